@@ -11,7 +11,8 @@ func requiredAcks(state State, cluster model.Cluster, instances []model.Instance
 	if cluster.OpensWithoutStandbys() && !l.Serving {
 		return 0
 	}
-	d := cluster.Spec.Durability
+
+	durability := cluster.Spec.Durability
 	wanted := cluster.Spec.Instances
 	staying := 0
 	for _, i := range instances {
@@ -19,14 +20,15 @@ func requiredAcks(state State, cluster model.Cluster, instances []model.Instance
 			staying++
 		}
 	}
+
 	primary := l.Primary
-	center := ""
 	if primary == "" {
 		primary = l.Rule.Primary
 	}
+
 	eligible := 0
 	moving := 0
-	remote := 0
+	center := "" // the primary's
 	centers := map[string]int{}
 	for _, i := range instances {
 		if i.Incarnation != primary && (i.Desired == model.DesiredRemoved || cluster.Spec.Tags[i.Name].AsyncOnly()) {
@@ -45,16 +47,20 @@ func requiredAcks(state State, cluster model.Cluster, instances []model.Instance
 			center = host.DataCenter
 		}
 	}
+
+	remote := 0
 	for name, count := range centers {
 		if name != center {
 			remote += count
 		}
 	}
-	if d.AcrossDataCenters && d.Mode == model.Quorum && remote > 0 {
+	if durability.AcrossDataCenters && durability.Mode == model.Quorum && remote > 0 {
 		return (remote + 1) / 2
 	}
+
 	eligible -= min(moving, max(0, staying-wanted))
-	return d.Acks(min(wanted, eligible+max(0, wanted-staying))) // assume that instances not yet placed will be eligible
+	unplaced := max(0, wanted-staying) // assume that they will be eligible
+	return durability.Acks(min(wanted, eligible+unplaced))
 }
 
 // inAnyRule reports whether commits or an election may still depend on the incarnation.

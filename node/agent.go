@@ -89,12 +89,14 @@ type agent struct {
 func (n *Node) manageAgents(ctx context.Context) {
 	defer n.stopAgents()
 	n.awaitStore(ctx)
+
 	for first := true; ctx.Err() == nil; first = false {
 		state := n.Store.State()
 		wanted := map[string]model.Instance{}
 		for i := range state.InstancesOf(n.Host) {
 			wanted[i.Name] = i
 		}
+
 		for _, a := range n.stopUnassignedAgents(wanted, ErrUnassigned) {
 			n.roles.remove(a.self.Name)
 		}
@@ -104,6 +106,7 @@ func (n *Node) manageAgents(ctx context.Context) {
 				n.newJobsFrom.Store(int64(n.Clock() + jobResumeTime))
 			}
 		}
+
 		waitCtx, cancel := context.WithTimeout(ctx, time.Second)
 		if n.Store.Wait(waitCtx, "", state.Index()) == nil { // after a timeout, just poll again
 			n.stateChanged.Store(true)
@@ -143,6 +146,7 @@ func (n *Node) stopUnassignedAgents(wanted map[string]model.Instance, cause erro
 		}
 	}
 	n.mu.Unlock()
+
 	for _, a := range removed {
 		a.stop(cause)
 		<-a.done
@@ -160,15 +164,18 @@ func (n *Node) ensureAgent(ctx context.Context, i model.Instance, state State) {
 	if exists || !hasSpec {
 		return
 	}
+
 	log := n.Log.With("instance", i.Name, "incarnation", i.Incarnation)
 	manager, err := n.OpenInstance(i, cluster)
 	if errors.Is(err, ErrVolumePending) {
 		log.Debug("cannot open the instance yet", "reason", err)
 		return
-	} else if err != nil {
+	}
+	if err != nil {
 		log.Error("failed to open instance", "error", err)
 		return
 	}
+
 	running, stop := context.WithCancelCause(ctx)
 	a := &agent{
 		node:        n,
@@ -184,6 +191,7 @@ func (n *Node) ensureAgent(ctx context.Context, i model.Instance, state State) {
 		healthyAt:   n.Clock(),
 		failsafe:    newFailsafeState(n.Clock()),
 	}
+
 	n.mu.Lock()
 	n.agents[i.Name] = a
 	n.mu.Unlock()
@@ -202,6 +210,7 @@ func (a *agent) run(ctx context.Context) {
 	wg.Go(func() { a.watchPostmaster(ctx) })
 	wg.Go(func() { a.runHealthChecks(ctx) })
 	wg.Go(func() { a.runFailsafe(ctx) })
+
 	for {
 		a.liveness.checkIn()
 		delay := a.spreadPoll(a.iterate(ctx))
@@ -212,6 +221,7 @@ func (a *agent) run(ctx context.Context) {
 			break
 		}
 	}
+
 	a.spreadPoll(ha.TickInterval)
 	a.cancelOperation(context.Cause(ctx))
 	a.dequeueStep()
@@ -256,6 +266,7 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 	if cluster.WasReplaced(a.self.Incarnation) || !cluster.HasOrdinal(a.self.Ordinal) {
 		return ha.HeartbeatInterval
 	}
+
 	hadStep := a.op != nil // it may end after the observation
 	a.cancelOutdated(leadership)
 	observed := a.observe(ctx, leadership)
@@ -266,12 +277,18 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 		a.recordSuccess(ha.Start)
 	}
 	a.noteFailover(leadership.Phase)
+
 	steps := act(view, &cluster)
 	queued := a.queueStep(view, observed, steps)
 	a.publish(view, observed, queued)
+
 	task := Task{
-		View: view, Cluster: cluster, Hosts: hosts, LeaseExpiry: a.node.leaseExpiry(a.self.Cluster, leadership.Epoch),
-		Idle: observed.Idle, Notify: func() { notify(a.wake) },
+		View:        view,
+		Cluster:     cluster,
+		Hosts:       hosts,
+		LeaseExpiry: a.node.leaseExpiry(a.self.Cluster, leadership.Epoch),
+		Idle:        observed.Idle,
+		Notify:      func() { notify(a.wake) },
 	}
 	if len(steps) == 0 || queued != "" {
 		a.cancelSuperseded(nil)
@@ -279,10 +296,12 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 		a.resting = !hadStep && a.atRest(view)
 		return a.pollInterval(view)
 	}
+
 	a.cancelSuperseded(steps)
 	if a.failedAt != 0 && a.node.Clock()-a.failedAt < stepRetryDelay {
 		return slowPoll
 	}
+
 	// Slots are reconciled even while a sync rule is being confirmed: a standby may need its slot to
 	// acknowledge.
 	if len(steps) > 1 && steps[0].Action == ha.ReconcileSlots {
@@ -295,6 +314,7 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 		}
 		steps = steps[1:]
 	}
+
 	if a.op == nil && (steps[0].Action.JobName() == "" || a.queued.ticket != nil) {
 		task.Step = steps[0]
 		a.startOperation(ctx, task)
@@ -322,9 +342,11 @@ func (a *agent) observe(ctx context.Context, l model.Leadership) Observation {
 	if a.resting && l.Phase == model.Steady && l.NextRule == nil && !mayBeCutOff {
 		observe = a.manager.ObserveIdle
 	}
+
 	observed := observe(ctx)
 	limitTimeline(&observed.Local, &l)
 	a.resting = false
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	observed.DiskFull = a.diskFull
@@ -343,6 +365,7 @@ func (a *agent) view(state State, l model.Leadership, observed Observation) (ha.
 		LeaseRemaining: a.node.leaseRemaining(a.self.Cluster, l.Epoch),
 		LeaseAcquired:  a.node.heldLease(a.self.Cluster, l),
 	}
+
 	hosts := map[string]model.Host{}
 	for i := range state.Instances(a.self.Cluster) {
 		v.Members = append(v.Members, i)
@@ -353,11 +376,13 @@ func (a *agent) view(state State, l model.Leadership, observed Observation) (ha.
 			hosts[i.Host] = host
 		}
 	}
+
 	if a.op != nil && !a.op.task.Preemptible() {
 		v.Postgres.Busy = string(a.op.task.Action)
 	}
 	v.UnackedFor, a.replyAge = a.replies.Update(&v, &observed, a.node.Clock())
 	a.inconsistent = observed.RewoundEnd > 0
+
 	a.fetchSource(&v, hosts)
 	cluster, _ := state.Cluster(a.self.Cluster)
 	a.applyTags(&v, cluster.Spec.Tags, hosts, a.node.Clock())
@@ -402,6 +427,7 @@ func (a *agent) maybeReconcile(task Task) {
 		a.reconciled = key
 		a.reconciledAt = now - reconcileInterval + reconcileDelayAfterOpen
 	}
+
 	busy := a.op != nil && (!a.op.task.Preemptible() || now-a.op.startedAt < reconcileInterval)
 	backingOff := a.failedAt != 0 && now-a.failedAt < stepRetryDelay
 	upToDate := key == a.reconciled && now-a.reconciledAt < a.reconcileEvery(&task, now) && len(a.requests) == 0
@@ -409,14 +435,17 @@ func (a *agent) maybeReconcile(task Task) {
 	if busy || backingOff || upToDate || yielding || task.View.Postgres.State != ha.Running {
 		return
 	}
+
 	select {
 	case a.reconciling <- struct{}{}:
 	default:
 		return
 	}
+
 	awaited := key != a.reconciled // a client may be waiting for the report that the spec is in effect
 	a.reconciled = key
 	a.reconciledAt = now
+
 	var result chan error
 	select {
 	case result = <-a.requests:
@@ -424,6 +453,7 @@ func (a *agent) maybeReconcile(task Task) {
 		task.Idle = false
 	default:
 	}
+
 	a.background.Go(func() {
 		defer func() { <-a.reconciling }()
 		timeoutCtx, cancel := context.WithTimeout(a.ctx, time.Minute)
@@ -432,6 +462,7 @@ func (a *agent) maybeReconcile(task Task) {
 		if err != nil && a.ctx.Err() == nil {
 			a.log.Warn("failed to reconcile instance", "error", err)
 		}
+
 		if result != nil {
 			result <- err
 		}

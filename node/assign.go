@@ -27,6 +27,7 @@ func (c *controller) assign(
 	if cluster.Spec.Instances == 0 || cluster.Restore.Stops() {
 		return nil
 	}
+
 	settled, leaving := assignmentStatus(state, cluster, instances, hasLeadership)
 	if settled {
 		return nil
@@ -36,6 +37,7 @@ func (c *controller) assign(
 			return c.node.Proposer.SetInstances(ctx, cluster.Name, nil, removed, nil)
 		}
 	}
+
 	if hasLeadership && !l.Phase.Stable() {
 		return nil // finish the election first
 	}
@@ -44,13 +46,18 @@ func (c *controller) assign(
 			return c.node.Proposer.SetInstances(ctx, cluster.Name, nil, removed, nil)
 		}
 	}
+
 	plan, placeErr := placement.Place(placement.Request{
-		Cluster: cluster, Instances: instances, Primary: primaryName(l, instances), Hosts: c.candidates(state, cluster.Name),
-		Limits: state.TeamLimits(cluster.Team),
+		Cluster:   cluster,
+		Instances: instances,
+		Primary:   primaryName(l, instances),
+		Hosts:     c.candidates(state, cluster.Name),
+		Limits:    state.TeamLimits(cluster.Team),
 	})
 	if placeErr != nil && len(plan.Add) == 0 {
 		c.reportUnplaced(ctx, &cluster, placeErr.Error())
 	}
+
 	switch {
 	case len(plan.Add) > 0 && c.targetsSilentHost(plan):
 		return nil
@@ -90,10 +97,12 @@ type shortage struct {
 // reportUnplaced records each shortage once, although placement is retried in every round. The cluster's status shows
 // the latest such event since its revision.
 func (c *controller) reportUnplaced(ctx context.Context, cluster *model.Cluster, reason string) {
-	s, key := shortage{cluster.Revision, reason}, "unplaced "+cluster.Name // a failover must not wait for the event
+	s := shortage{cluster.Revision, reason}
+	key := "unplaced " + cluster.Name // a failover must not wait for the event
 	if c.unplaced[cluster.Name] == s || !c.isFree(key) {
 		return
 	}
+
 	c.unplaced[cluster.Name] = s
 	e := model.Event{Severity: model.SeverityWarning, Cluster: cluster.Name, Kind: model.EventUnplaced, Message: reason}
 	c.propose(ctx, key, func(context.Context) error {
@@ -119,7 +128,10 @@ func (c *controller) warnOrphanedTags(cluster model.Cluster, evicted []string) {
 	for _, name := range evicted {
 		if _, tagged := cluster.Spec.Tags[name]; tagged {
 			c.node.RecordEvent(model.Event{
-				Severity: model.SeverityWarning, Cluster: cluster.Name, Instance: name, Kind: "instance.untagged",
+				Severity: model.SeverityWarning,
+				Cluster:  cluster.Name,
+				Instance: name,
+				Kind:     "instance.untagged",
 				Message: name + " is being removed from its host; its settings in spec.pgctl.instances " +
 					"do not apply to the replacement instance unless you add them under the new name",
 			})
@@ -143,6 +155,7 @@ func (c *controller) expire(cluster model.Cluster, awaitsWAL bool) proposal {
 		timer = retentionTimer{revision: cluster.Revision, start: now}
 		c.retention[cluster.Name] = timer
 	}
+
 	switch kept := now - timer.start; {
 	case cluster.Deleted.Kept+kept >= cluster.Deleted.Keep && !awaitsWAL:
 		delete(c.retention, cluster.Name)
@@ -205,7 +218,9 @@ func (c *controller) primaryHealthy(l model.Leadership, instances []model.Instan
 func replacementsReady(
 	state State, cluster model.Cluster, instances []model.Instance, l model.Leadership, reports map[string]InstanceReport,
 ) bool {
-	center, allLost, targets := "", true, map[string]bool{} // center is the primary's
+	center := "" // the primary's
+	allLost := true
+	targets := map[string]bool{}
 	for _, i := range instances {
 		if i.Incarnation == l.Primary {
 			center = dataCenterOf(state, i.Host)
@@ -215,11 +230,13 @@ func replacementsReady(
 			targets[i.MoveTo] = true
 		}
 	}
+
 	for _, i := range instances {
 		if i.Desired == model.DesiredRemoved || isMoving(state, i) || i.Incarnation == l.Primary ||
 			l.Rule.HasStandby(i.Incarnation) || allLost && len(targets) > 0 && !targets[i.Host] {
 			continue
 		}
+
 		heard := reports[i.Name]
 		streaming := heard.Age <= ha.ContactTimeout && heard.Report.Incarnation == i.Incarnation &&
 			(heard.Report.Upstream != "" || cluster.Spec.Standby.Cluster != "" && heard.Report.State == ha.Running)
@@ -243,6 +260,7 @@ func (c *controller) desiredStateUpdates(cluster model.Cluster, instances []mode
 	if cluster.Deleted != nil || cluster.Spec.Instances == 0 || cluster.Restore.Stops() {
 		want = model.DesiredStopped
 	}
+
 	for _, i := range instances {
 		if i.Desired != want && i.Desired != model.DesiredRemoved {
 			i.Desired = want
@@ -300,11 +318,15 @@ func (c *controller) candidates(state State, cluster string) []placement.Host {
 	status := c.node.Observer.Hosts()
 	loads := c.hostLoads(state)
 	rooms := c.hostRooms(state)
+
 	var hosts []placement.Host
 	for h := range state.Hosts() {
 		hosts = append(hosts, placement.Host{
-			Host: h, Alive: status[h.Name].Alive(), Instances: loads[h.Name],
-			Primaries: c.primariesOn(state, h.Name, cluster), Room: rooms[h.Name],
+			Host:      h,
+			Alive:     status[h.Name].Alive(),
+			Instances: loads[h.Name],
+			Primaries: c.primariesOn(state, h.Name, cluster),
+			Room:      rooms[h.Name],
 		})
 	}
 	return hosts
@@ -314,11 +336,13 @@ func (c *controller) addInstances(cluster model.Cluster, plan placement.Plan, ha
 	if !hasLeadership && c.node.Clock() < c.node.settleUntil() {
 		return nil // the first heartbeats are still arriving
 	}
+
 	chosen := choice{added: plan.Add}
 	if !hasLeadership && plan.Add[0].Ordinal == 0 {
 		chosen.primary = plan.Add[0].Host
 	}
 	c.choices[cluster.Name] = chosen
+
 	return func(ctx context.Context) error {
 		var put []model.Instance
 		var events []model.Event
@@ -335,12 +359,16 @@ func (c *controller) addInstances(cluster model.Cluster, plan placement.Plan, ha
 			})
 			if a.Overcommits {
 				events = append(events, model.Event{
-					Severity: model.SeverityWarning, Cluster: cluster.Name, Instance: i.Name, Host: i.Host,
-					Kind:    "host.overcommitted",
-					Message: i.Host + " has no room for " + i.Name + ", but takes it to replace a lost instance",
+					Severity: model.SeverityWarning,
+					Cluster:  cluster.Name,
+					Instance: i.Name,
+					Host:     i.Host,
+					Kind:     "host.overcommitted",
+					Message:  i.Host + " has no room for " + i.Name + ", but takes it to replace a lost instance",
 				})
 			}
 		}
+
 		return c.node.Proposer.SetInstances(ctx, cluster.Name, put, nil, events)
 	}
 }
@@ -355,11 +383,16 @@ func (c *controller) markForRemoval(cluster string, instances []model.Instance, 
 				i.Desired = model.DesiredRemoved
 				put = append(put, i)
 				events = append(events, model.Event{
-					Severity: model.SeverityInfo, Cluster: cluster, Instance: i.Name, Host: i.Host,
-					Kind: model.EventRemoving, Message: i.Name + " is being removed from host " + i.Host,
+					Severity: model.SeverityInfo,
+					Cluster:  cluster,
+					Instance: i.Name,
+					Host:     i.Host,
+					Kind:     model.EventRemoving,
+					Message:  i.Name + " is being removed from host " + i.Host,
 				})
 			}
 		}
+
 		return c.node.Proposer.SetInstances(ctx, cluster, put, nil, events)
 	}
 }
@@ -373,6 +406,7 @@ func (c *controller) bootstrap(cluster model.Cluster, instances []model.Instance
 			if cluster.Spec.Standby.Enabled() && len(cluster.Replaced) == 0 {
 				next.Phase = model.Following
 			}
+
 			return func(ctx context.Context) error {
 				return c.node.Proposer.SetLeadership(ctx, model.Leadership{Cluster: cluster.Name}, next, []model.Event{{
 					Severity: model.SeverityInfo,

@@ -69,6 +69,7 @@ func (n *Node) runController(ctx context.Context) {
 	for next := time.Duration(0); sleep(ctx, min(next, n.untilNext(interval)), n.wakeController); {
 		n.controllerLiveness.checkIn()
 		n.Observer.tick(n.Clock())
+
 		leads := n.Quorum.IsLeader()
 		interval = ha.HeartbeatInterval
 		if leads {
@@ -76,6 +77,7 @@ func (n *Node) runController(ctx context.Context) {
 		}
 		next = interval
 		n.Observer.setTickInterval(interval)
+
 		switch {
 		case leads && c == nil:
 			n.Observer.becomeLeader()
@@ -87,6 +89,7 @@ func (n *Node) runController(ctx context.Context) {
 			n.failRequests()
 			c = nil
 		}
+
 		n.reconcileVoters(ctx, leads)
 		nextInquiry := n.watchHosts(ctx)
 		if c != nil {
@@ -95,6 +98,7 @@ func (n *Node) runController(ctx context.Context) {
 			next = c.nextRound
 		}
 	}
+
 	if c != nil {
 		c.background.Wait()
 	}
@@ -115,9 +119,11 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 	c.queue.active[cluster.Name] = true // cleared below if there is nothing to do
 	delete(c.choices, cluster.Name)
 	c.queue.notePhase(cluster.Name, leadership.Phase, c.node.Clock())
+
 	if cluster.Upgrade.In(model.UpgradeStopping) && cluster.Deleted == nil {
 		return // the upgrade is given up if the primary fails meanwhile
 	}
+
 	instances := slices.Collect(state.Instances(cluster.Name))
 	if plan := c.assign(ctx, state, cluster, instances, leadership, hasLeadership); plan != nil {
 		c.propose(ctx, cluster.Name, plan)
@@ -127,15 +133,17 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 		c.abandonRollout(ctx, state, cluster.Name)
 		return
 	}
-	m := c.tracker(cluster.Name)
+
+	tracker := c.tracker(cluster.Name)
 	if c.runScheduled(ctx, cluster.Name, leadership, instances) {
 		return
 	}
 	if leadership.Phase == model.Following {
-		c.evaluateStandby(ctx, state, cluster, instances, c.view(state, cluster, instances, leadership, m))
+		c.evaluateStandby(ctx, state, cluster, instances, c.view(state, cluster, instances, leadership, tracker))
 		return
 	}
-	view, decision := c.decideWithPause(ctx, cluster, instances, c.view(state, cluster, instances, leadership, m))
+
+	view, decision := c.decideWithPause(ctx, cluster, instances, c.view(state, cluster, instances, leadership, tracker))
 	c.reportRejection(cluster.Name, &decision)
 	if decision.Next == nil {
 		decision.Replace = append(decision.Replace, readyForReinit(leadership, view, instances)...)
@@ -144,16 +152,19 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 	if decision.Next == nil {
 		c.node.completeRequest(cluster.Name, decision)
 	}
+
 	if err := ha.Check(view, decision); err != nil {
 		data, _ := json.Marshal(view) // for pgctl debug replay; views contain no secrets
 		c.node.Log.Error("failover decision failed the safety check and was discarded",
 			"error", err, "view", string(data))
 		return
 	}
+
 	c.callStandbys(ctx, state, view, decision)
-	m.RecordDecision(view, decision)
+	tracker.RecordDecision(view, decision)
 	c.node.Observer.recordDecision(&view, &decision)
 	c.recordChoice(view, decision)
+
 	if decision.Next == nil && len(decision.Replace) == 0 && len(decision.Events) > 0 {
 		c.propose(ctx, cluster.Name, func(ctx context.Context) error {
 			return c.node.Proposer.SetInstances(ctx, cluster.Name, nil, nil, decision.Events)
@@ -167,6 +178,7 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 		}
 		return
 	}
+
 	c.propose(ctx, cluster.Name, func(ctx context.Context) error { return c.commitDecision(ctx, leadership, decision) })
 }
 
@@ -234,8 +246,10 @@ func (c *controller) reportRejection(cluster string, d *ha.Decision) {
 	if reason := c.node.rejections[cluster]; reason != nil {
 		delete(c.node.rejections, cluster)
 		d.Events = append(d.Events, model.Event{
-			Severity: model.SeverityWarning, Cluster: cluster, Kind: model.EventScheduleRefused,
-			Message: "scheduled operation was rejected: " + reason.Error(),
+			Severity: model.SeverityWarning,
+			Cluster:  cluster,
+			Kind:     model.EventScheduleRefused,
+			Message:  "scheduled operation was rejected: " + reason.Error(),
 		})
 	}
 }
@@ -257,12 +271,14 @@ func (c *controller) runAsync(ctx context.Context, limit time.Duration, key stri
 	c.mu.Lock()
 	c.busy[key] = true
 	c.mu.Unlock()
+
 	c.background.Go(func() {
 		timeoutCtx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
 		if err := work(timeoutCtx); err != nil && ctx.Err() == nil {
 			c.node.Log.Info("failed to commit decision; will retry", "cluster", key, "error", err)
 		}
+
 		c.mu.Lock()
 		delete(c.busy, key)
 		c.mu.Unlock()
@@ -280,7 +296,8 @@ func (c *controller) replaceIncarnations(ctx context.Context, cluster string, in
 			old := i.Incarnation
 			i.Incarnation = c.node.NewIncarnation()
 			i.Reinit = false
-			i.PendingRestart, i.Restart = "", 0 // a new clone starts with the current settings
+			i.PendingRestart = "" // a new clone starts with the current settings
+			i.Restart = 0
 			put = append(put, i)
 			events = append(events, model.Event{
 				Severity: model.SeverityWarning,
@@ -293,6 +310,7 @@ func (c *controller) replaceIncarnations(ctx context.Context, cluster string, in
 			})
 		}
 	}
+
 	if len(put) == 0 {
 		return nil
 	}
@@ -301,7 +319,7 @@ func (c *controller) replaceIncarnations(ctx context.Context, cluster string, in
 
 // view builds the input of ha.Decide.
 func (c *controller) view(
-	state State, cluster model.Cluster, instances []model.Instance, l model.Leadership, m *ha.ClusterTracker,
+	state State, cluster model.Cluster, instances []model.Instance, l model.Leadership, tracker *ha.ClusterTracker,
 ) ha.View {
 	d := cluster.Spec.Durability
 	v := ha.View{
@@ -322,6 +340,7 @@ func (c *controller) view(
 		Members:      make([]ha.Member, 0, len(instances)),
 		MassFailover: c.node.Clock() < c.queue.massFailoverUntil,
 	}
+
 	for _, i := range instances {
 		host, _ := state.Host(i.Host)
 		report, age := c.node.Observer.report(i.Host, i.Name, c.electedAt)
@@ -339,8 +358,9 @@ func (c *controller) view(
 			Misplaced:   !cluster.Spec.Placement.Allows(host.DataCenter),
 		})
 	}
+
 	c.countPrimaries(state, &v)
-	m.Observe(&v, c.node.Observer.now())
+	tracker.Observe(&v, c.node.Observer.now())
 	return v
 }
 
@@ -374,12 +394,14 @@ func (n *Node) View(name string) (DecisionRecord, error) {
 	if err := n.requireRaftLeader(); err != nil {
 		return DecisionRecord{}, err
 	}
+
 	n.mu.Lock()
 	last, decided := n.decisions[name]
 	n.mu.Unlock()
 	if decided {
 		return last, nil
 	}
+
 	v, ok := n.CurrentView(name)
 	if !ok {
 		return DecisionRecord{}, model.Errorf(model.CodeNotFound, "cluster %q does not exist or is not initialized yet", name)
@@ -396,6 +418,7 @@ func (n *Node) CurrentView(name string) (ha.View, bool) {
 	if !ok || !hasLeadership {
 		return ha.View{}, false
 	}
+
 	c := &controller{node: n}
 	return c.view(state, cluster, slices.Collect(state.Instances(name)), l, ha.NewClusterTracker(n.Observer.now())), true
 }

@@ -19,8 +19,9 @@ import (
 
 // HostTimeout is the setting for how long a host may be silent before its primaries are replaced.
 var HostTimeout = settings.Key[settings.Duration]{
-	Name: "failover.host_timeout", Default: settings.Duration(ha.DefaultHostTimeout),
-	Doc: "Silence after which the primaries of a host are replaced; 250ms to 10s",
+	Name:    "failover.host_timeout",
+	Default: settings.Duration(ha.DefaultHostTimeout),
+	Doc:     "Silence after which the primaries of a host are replaced; 250ms to 10s",
 	Check: func(d settings.Duration) error {
 		if time.Duration(d) < ha.MinHostTimeout || time.Duration(d) > ha.HangTimeout {
 			return fmt.Errorf("must be between %s and %s", ha.MinHostTimeout, ha.HangTimeout)
@@ -38,6 +39,7 @@ func (n *Node) watchHosts(ctx context.Context) time.Duration {
 	for _, q := range due {
 		byWitness[q.Witness] = append(byWitness[q.Witness], q)
 	}
+
 	for witness, inquiries := range byWitness {
 		n.background.Go(func() {
 			answers := n.askWitness(ctx, state, witness, inquiries)
@@ -61,6 +63,7 @@ func (n *Node) askWitness(
 		answers, _ = n.serveWitness(ctx, n.Host, hosts)
 		return answers
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(HostTimeout.Get(state.SettingValue))+ha.CheckInterval)
 	defer cancel()
 	host, _ := state.Host(witness)
@@ -79,6 +82,7 @@ func (n *Node) serveWitness(_ context.Context, server string, hosts []string) (m
 	state := n.Store.State()
 	began := n.Clock()
 	wait := time.Duration(HostTimeout.Get(state.SettingValue)) / 4
+
 	found := make([]ha.Answer, len(hosts))
 	var all sync.WaitGroup
 	for k, name := range hosts {
@@ -86,6 +90,7 @@ func (n *Node) serveWitness(_ context.Context, server string, hosts []string) (m
 		all.Go(func() { found[k] = testKernel(h.API, primaryAddress(state, name, n.Host), wait) })
 	}
 	all.Wait()
+
 	asker, _ := state.Host(server)
 	reliable := !slices.Contains(found, ha.NoAnswer) ||
 		peer.Handshake(asker.API, wait) == nil && n.Clock()-began <= 4*wait
@@ -110,10 +115,12 @@ func testKernel(daemon, postgres string, wait time.Duration) ha.Answer {
 		first <- answer // from a router, or a firewall
 	case <-time.After(wait):
 	}
+
 	second := answerOf(peer.Handshake(postgres, wait))
 	if answer := <-first; answer != ha.NoAnswer {
 		return answer
-	} else if second == ha.Refused { // this says nothing about the daemon
+	}
+	if second == ha.Refused { // this says nothing about the daemon
 		return ha.Accepted
 	}
 	return second

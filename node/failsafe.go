@@ -47,6 +47,7 @@ func (a *agent) runFailsafe(ctx context.Context) {
 			_ = a.node.Store.Wait(ctx, a.self.Cluster, state.Index()) // an error shortens only the wait
 			continue
 		}
+
 		extend := a.node.leaseRemaining(a.self.Cluster, l.Epoch) < ha.LeaseDuration-ha.FailsafeAfter
 		a.failsafeRound(ctx, state, l, extend)
 	}
@@ -64,6 +65,7 @@ func (a *agent) failsafeRound(ctx context.Context, state State, l model.Leadersh
 			req.Members = append(req.Members, i.Incarnation)
 		}
 	}
+
 	timeoutCtx, cancel := context.WithTimeout(ctx, ha.FailsafeTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
@@ -81,6 +83,7 @@ func (a *agent) failsafeRound(ctx context.Context, state State, l model.Leadersh
 	}
 	wg.Wait()
 	close(errs)
+
 	err, failed := <-errs
 	switch {
 	case !extend:
@@ -100,6 +103,7 @@ func (a *agent) callFailsafe(ctx context.Context, address string, m model.Instan
 	if err := a.node.Peers.Call(ctx, address, "failsafe", req, &resp); err != nil || !resp.Registered {
 		return err
 	}
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.failsafe.registeredEpoch != req.Epoch || a.failsafe.registeredAt == nil {
@@ -123,6 +127,7 @@ func (a *agent) handleFailsafe(ctx context.Context, req ha.FailsafeRequest) (ha.
 	if err := a.checkFailsafe(req, false); err != nil {
 		return ha.FailsafeResponse{}, err
 	}
+
 	a.mu.Lock()
 	listed := a.observed.Local.FailsafePrimary
 	noData := a.observed.Directory == ha.NoDirectory
@@ -133,6 +138,7 @@ func (a *agent) handleFailsafe(ctx context.Context, req ha.FailsafeRequest) (ha.
 		}
 		notify(a.wake) // report the registration promptly
 	}
+
 	if !req.Extend {
 		return ha.FailsafeResponse{Registered: !noData}, nil
 	}
@@ -152,6 +158,7 @@ func (a *agent) checkFailsafe(req ha.FailsafeRequest, extend bool) error {
 	if err := ha.CheckFailsafe(req, a.self.Incarnation, max(local.Promise, a.failsafe.minEpoch), known); err != nil {
 		return err
 	}
+
 	if extend {
 		a.failsafe.approvedAt = a.node.Clock()
 	}

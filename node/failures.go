@@ -68,6 +68,7 @@ func (a *agent) recordFailure(action ha.Action, err error) {
 	if errors.Is(err, context.Canceled) || !a.failures.add(action, err) {
 		return
 	}
+
 	severity := model.SeverityWarning
 	if action == ha.Start || action == ha.Initialize {
 		severity = model.SeverityError

@@ -40,6 +40,7 @@ func (c *controller) evaluateStandby(
 			view.Reinit = append(view.Reinit, i.Incarnation)
 		}
 	}
+
 	d := standby.Decide(view)
 	if d.Next == nil {
 		c.node.completeRequest(cluster.Name, d)
@@ -50,6 +51,7 @@ func (c *controller) evaluateStandby(
 		}
 		return
 	}
+
 	c.propose(ctx, cluster.Name, func(ctx context.Context) error { return c.commitDecision(ctx, v.Leadership, d) })
 }
 
@@ -58,6 +60,7 @@ func (n *Node) serveInspect(ctx context.Context, _, instance string) (standby.Ev
 	if err != nil {
 		return standby.Evidence{}, err
 	}
+
 	state := n.Store.State()
 	cluster, _ := state.Cluster(a.self.Cluster)
 	l, _ := state.Leadership(a.self.Cluster)

@@ -24,6 +24,7 @@ func (n *Node) grantRound(ctx context.Context) {
 	if len(renewals) == 0 {
 		return
 	}
+
 	timeoutCtx, cancel := context.WithTimeout(ctx, time.Second)
 	err := n.Quorum.Verify(timeoutCtx)
 	cancel()
@@ -75,6 +76,7 @@ func (o *Observer) addRenewal(renewals map[string]grant, i model.Instance, epoch
 		h.Reports[i.Name].Incarnation != i.Incarnation || h.Reports[i.Name].Epoch != epoch {
 		return
 	}
+
 	g := renewals[i.Host]
 	if g.leases == nil {
 		g = grant{number: h.Sequence, leases: map[string]model.Epoch{}}

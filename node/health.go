@@ -32,16 +32,18 @@ func (a *agent) runHealthChecks(ctx context.Context) {
 		a.mu.Lock()
 		delay := ha.CheckDelay(a.checkedAt, a.node.Clock())
 		last := cmp.Or(a.checkedAt, a.node.Clock()) + delay
-		a.starvedFor = a.starvedFor + delay
+		a.starvedFor += delay
 		a.checkedAt = 0
 		thorough := needsThoroughCheck(a.self.Incarnation, &a.observed, &l, a.node.Clock() >= due)
 		required := a.observed.State == ha.Running || a.observed.Unresponsive
 		diskOnly := a.observed.State == ha.Down && a.observed.Crashed || a.diskFull
 		a.mu.Unlock()
+
 		if !required && !diskOnly {
 			a.recordHealth(nil, false, last)
 			continue
 		}
+
 		timeoutCtx, cancel := context.WithTimeout(ctx, ha.ConfirmedHangTimeout)
 		err := a.manager.CheckHealth(timeoutCtx, thorough)
 		cancel()
@@ -66,6 +68,7 @@ func needsThoroughCheck(self model.Incarnation, o *Observation, l *model.Leaders
 func (a *agent) recordHealth(err error, required bool, since time.Duration) {
 	full := errors.Is(err, ErrDiskFull)
 	frozen := errors.Is(err, ErrFrozen)
+
 	a.mu.Lock()
 	changed := full != a.diskFull || frozen != a.frozen
 	a.diskFull = full
@@ -78,6 +81,7 @@ func (a *agent) recordHealth(err error, required bool, since time.Duration) {
 		a.starvedFor += a.node.Clock() - since
 	}
 	a.mu.Unlock()
+
 	if changed {
 		notify(a.wake)
 	}
@@ -93,15 +97,18 @@ func (a *agent) probePrimary(ctx context.Context) {
 		if m.Incarnation != l.Primary || m.Incarnation == a.self.Incarnation || !known {
 			continue
 		}
+
 		timeoutCtx, cancel := context.WithTimeout(ctx, ha.CheckInterval)
 		p := a.manager.ProbePrimary(timeoutCtx, host.Address, cluster.Port)
 		cancel()
 		p.Primary = l.Primary
 		p.Epoch = l.Epoch
+
 		a.mu.Lock()
 		a.probe = &p
 		a.probedAt = a.node.Clock()
 		a.mu.Unlock()
+
 		a.log.Info("probed the primary", "address", net.JoinHostPort(host.Address, strconv.Itoa(cluster.Port)),
 			"progress", p.Progress, "answered", p.Answered, "refused", p.Refused)
 		notify(a.node.wakeHeartbeat)

@@ -30,9 +30,11 @@ const heartbeatHistory = 64 // 19 s of regular heartbeats; a lease lasts 5 s
 func (n *Node) runHeartbeats(ctx context.Context) {
 	for {
 		n.heartbeatLiveness.checkIn()
+		payloads := n.sendHeartbeat()
 		// The gap coalesces changes that arrive together. It grows with the cost of a heartbeat.
-		minGap := min(max(5*time.Millisecond, time.Duration(n.sendHeartbeat())*time.Millisecond), ha.TickInterval/2)
+		minGap := min(max(5*time.Millisecond, time.Duration(payloads)*time.Millisecond), ha.TickInterval/2)
 		sent := n.Clock()
+
 		if !sleep(ctx, n.untilNext(ha.HeartbeatInterval), n.wakeHeartbeat) {
 			return
 		}
@@ -51,6 +53,7 @@ func (n *Node) runKeepalives(ctx context.Context) {
 			return
 		case <-n.wakeKeepalive:
 		}
+
 		for range ha.HeartbeatInterval/ha.TickInterval - 1 {
 			if !sleep(ctx, n.untilNext(ha.TickInterval), nil) {
 				return
@@ -66,6 +69,7 @@ func (n *Node) sendHeartbeat() int {
 	complete := n.resendReports.Swap(false) || n.Store.Age() > ha.MaxStoreAge
 	storeAge := n.storeAge()
 	now := n.Clock()
+
 	n.mu.Lock()
 	payloads := make([][]byte, 0, len(n.agents)+1)
 	for _, a := range n.agents {
@@ -78,6 +82,7 @@ func (n *Node) sendHeartbeat() int {
 		}
 	}
 	n.mu.Unlock()
+
 	if len(payloads) == 0 {
 		payloads = append(payloads, []byte("{}")) // a host without instances sends heartbeats too
 	}
@@ -91,6 +96,7 @@ func (n *Node) send(now time.Duration, payloads [][]byte) {
 	if err != nil {
 		n.Log.Debug("failed to send heartbeat", "error", err)
 	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.detectHostPause(now)
@@ -143,6 +149,7 @@ func (n *Node) HandleHeartbeat(host string, number uint64, payloads [][]byte) []
 	if n.decoders[host] == nil {
 		n.decoders[host] = newReportDecoder()
 	}
+
 	resend := false
 	for _, p := range payloads {
 		r, missing := n.decoders[host].decode(p)
@@ -151,10 +158,12 @@ func (n *Node) HandleHeartbeat(host string, number uint64, payloads [][]byte) []
 			reports = append(reports, r)
 		}
 	}
+
 	n.Observer.tick(n.Clock())
 	if n.Observer.record(host, number, reports) {
 		notify(n.wakeController)
 	}
+
 	reply := n.Observer.takeReply(host)
 	reply.Resend = resend
 	if reply.Granted == 0 && !resend {
@@ -178,6 +187,7 @@ func (n *Node) HandleHeartbeatReply(payload []byte) {
 		n.resendReports.Store(true)
 		notify(n.wakeHeartbeat)
 	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	renewed := false

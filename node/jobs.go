@@ -38,6 +38,7 @@ func (a *agent) queueStep(v ha.InstanceView, observed Observation, steps []ha.St
 	if len(steps) == 0 || steps[0].Action.JobName() == "" {
 		return ""
 	}
+
 	action := steps[0].Action
 	priority := jobPriority(v)
 	cluster, _ := a.node.Store.State().Cluster(a.self.Cluster)
@@ -51,6 +52,7 @@ func (a *agent) queueStep(v ha.InstanceView, observed Observation, steps []ha.St
 	if priority > jobqueue.Blocking && a.node.Clock() < time.Duration(a.node.newJobsFrom.Load()) {
 		return fmt.Sprintf("%s is queued on host %s (its daemon is starting)", name, a.self.Host)
 	}
+
 	if a.queued.ticket == nil {
 		job := jobqueue.Job{Priority: priority, Owner: cluster.Team, OnAdmit: func() { notify(a.wake) }}
 		if a.failures.action == action {
@@ -59,11 +61,13 @@ func (a *agent) queueStep(v ha.InstanceView, observed Observation, steps []ha.St
 		a.queued = queuedStep{action, a.node.Jobs.Add(job)}
 	}
 	a.queued.ticket.SetPriority(priority)
+
 	waiting = a.queued.ticket.Waiting()
 	if waiting == "" {
 		a.queued.ticket.SetPriority(jobPriority(v)) // a resumed copy must not occupy the slots of urgent jobs
 		return ""
 	}
+
 	waiting = fmt.Sprintf("%s is queued on host %s (%s)", name, a.self.Host, waiting)
 	if a.lastError != "" && observed.State == ha.Running { // otherwise it is in Report.LastError
 		waiting += "; last error: " + a.lastError
@@ -92,6 +96,7 @@ func jobPriority(v ha.InstanceView) jobqueue.Priority {
 	case !l.Serving:
 		return jobqueue.Create
 	}
+
 	// The source may have been fetched long ago, and a strict rule keeps failed standbys. Trust the lower count.
 	rule := l.EffectiveRule()
 	standbys := 0

@@ -32,7 +32,9 @@ func TestQueuedRewindDoesNotDelayElection(t *testing.T) {
 			Position: model.Position{Timeline: 1, LSN: 200},
 		}}, failure: context.DeadlineExceeded}
 		steady := in.store.state.leadership
-		steady.Epoch, steady.Primary, steady.Rule.Primary = 2, "bbbbbbbb", "bbbbbbbb"
+		steady.Epoch = 2
+		steady.Primary = "bbbbbbbb"
+		steady.Rule.Primary = "bbbbbbbb"
 		steady.Rule.Standbys = []model.Incarnation{"cccccccc"}
 		steady.History = append(steady.History,
 			model.TimelineRecord{Timeline: 2, Parent: 1, Switch: 100, Epoch: 2, State: model.TimelineSteady})

@@ -33,6 +33,7 @@ func (n *Node) renewLease(cluster string, epoch model.Epoch, until model.Instant
 		old.Epoch == epoch && old.Until.Boot == until.Boot && old.Until.Up >= until.Up {
 		return false
 	}
+
 	n.leases[cluster] = lease{epoch, until}
 	for _, a := range n.agents {
 		if a.self.Cluster == cluster && n.ExtendGuardDeadline != nil {

@@ -47,6 +47,7 @@ func (n *Node) stuckLoop() string {
 		return ""
 	}
 	defer n.mu.Unlock()
+
 	for name, a := range n.agents {
 		if a.liveness.exceeds(ha.StarvedTimeout) { // it may be waiting for a disk, and should be able to report that
 			return name

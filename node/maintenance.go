@@ -31,6 +31,7 @@ func (n *Node) RequestMaintenance(ctx context.Context, m MaintenanceRequest) err
 	if err := n.requireRaftLeader(); err != nil {
 		return err
 	}
+
 	state := n.Store.State()
 	instances := slices.Collect(state.Instances(m.Cluster))
 	switch {
@@ -41,9 +42,11 @@ func (n *Node) RequestMaintenance(ctx context.Context, m MaintenanceRequest) err
 		return model.Errorf(model.CodeInvalid, "%s is in the past", m.At.UTC().Format(time.RFC3339)).At("at").
 			WithHint("omit the time to run the operation immediately")
 	}
+
 	req := ha.Request{}
-	switch paused := m.Action == "pause"; {
+	switch {
 	case m.Action == "pause" || m.Action == "resume":
+		paused := m.Action == "pause"
 		req.Pause = &paused
 	case m.Action == "cancel":
 		req.Schedule = &model.ScheduledTask{}
@@ -54,8 +57,10 @@ func (n *Node) RequestMaintenance(ctx context.Context, m MaintenanceRequest) err
 		}
 	case !m.At.IsZero() && (m.Action == "switchover" || m.Action == "restart"):
 		req.Schedule = &model.ScheduledTask{
-			Task: model.Task(m.Action), Rolling: m.Rolling, Pending: m.Pending,
-			At: m.At.UTC().Truncate(time.Second),
+			Task:    model.Task(m.Action),
+			Rolling: m.Rolling,
+			Pending: m.Pending,
+			At:      m.At.UTC().Truncate(time.Second),
 		}
 		for _, i := range instances {
 			if i.Name == m.Instance {
@@ -75,6 +80,7 @@ func (n *Node) RequestMaintenance(ctx context.Context, m MaintenanceRequest) err
 	default:
 		return model.Errorf(model.CodeInvalid, "unknown maintenance action %q", m.Action).At("action")
 	}
+
 	return n.submit(ctx, m.Cluster, &pendingRequest{request: req, result: make(chan error, 1)})
 }
 
@@ -87,6 +93,7 @@ func (n *Node) requestRestart(ctx context.Context, m MaintenanceRequest) error {
 	} else if m.Rolling {
 		kind = model.RestartRolling
 	}
+
 	var put []model.Instance
 	for i := range n.Store.State().Instances(m.Cluster) {
 		pending := len(reports[i.Name].Report.PendingRestart) > 0
@@ -98,9 +105,13 @@ func (n *Node) requestRestart(ctx context.Context, m MaintenanceRequest) error {
 	if len(put) == 0 {
 		return model.Errorf(model.CodeConflict, "no instance of cluster %s has a pending restart", m.Cluster)
 	}
+
 	err := n.Proposer.SetInstances(ctx, m.Cluster, put, nil, []model.Event{{
-		Severity: model.SeverityInfo, Cluster: m.Cluster, Instance: m.Instance, Kind: "restart.requested",
-		Message: fmt.Sprintf("restart of %d instances requested (%s)", len(put), kind),
+		Severity: model.SeverityInfo,
+		Cluster:  m.Cluster,
+		Instance: m.Instance,
+		Kind:     "restart.requested",
+		Message:  fmt.Sprintf("restart of %d instances requested (%s)", len(put), kind),
 	}})
 	if err != nil || !m.Now {
 		return err
@@ -122,9 +133,12 @@ func (n *Node) cancelRestarts(
 	if len(put) == 0 {
 		return false, nil
 	}
+
 	return true, n.Proposer.SetInstances(ctx, cluster, put, nil, []model.Event{{
-		Severity: model.SeverityInfo, Cluster: cluster, Kind: "restart.cancelled",
-		Message: fmt.Sprintf("restart of %d instances was canceled", len(put)),
+		Severity: model.SeverityInfo,
+		Cluster:  cluster,
+		Kind:     "restart.cancelled",
+		Message:  fmt.Sprintf("restart of %d instances was canceled", len(put)),
 	}})
 }
 
@@ -143,6 +157,7 @@ func (n *Node) requestReinit(ctx context.Context, m MaintenanceRequest) error {
 		case i.Reinit:
 			return model.Errorf(model.CodeConflict, "reinitialization of %s is already pending", i.Name)
 		}
+
 		i.Reinit = true
 		return n.Proposer.SetInstances(ctx, m.Cluster, []model.Instance{i}, nil, []model.Event{{
 			Severity: model.SeverityWarning,
@@ -164,6 +179,7 @@ func (n *Node) reload(ctx context.Context, state State, instances []model.Instan
 		if !known || i.Desired != model.DesiredRunning {
 			continue
 		}
+
 		timeoutCtx, cancel := context.WithTimeout(ctx, sourceTimeout)
 		if err := n.Peers.Call(timeoutCtx, host.API, "reload", i.Name, nil); err != nil {
 			failed = append(failed, model.Errorf(model.CodeUnavailable, "%s: %v", i.Name, err))
@@ -186,6 +202,7 @@ func readyForReinit(l model.Leadership, v ha.View, instances []model.Instance) (
 	if l.Phase != model.Steady || primary == nil || !isHealthyPrimary(primary.Report, primary.Age) {
 		return nil
 	}
+
 	for _, i := range instances {
 		if i.Reinit && !inAnyRule(l, i.Incarnation) {
 			incarnations = append(incarnations, i.Incarnation)
@@ -203,28 +220,39 @@ func (c *controller) runScheduled(
 	if s == nil || c.node.WallClock().Before(s.At) {
 		return false
 	}
+
 	next := l
 	next.Scheduled = nil
 	c.propose(ctx, name, func(timeoutCtx context.Context) error {
 		err := c.node.Proposer.SetLeadership(timeoutCtx, l, next, []model.Event{{
-			Severity: model.SeverityInfo, Cluster: name, Epoch: l.Epoch, Kind: model.EventScheduleDue,
-			Message: fmt.Sprintf("starting scheduled %s", s.Task),
+			Severity: model.SeverityInfo,
+			Cluster:  name,
+			Epoch:    l.Epoch,
+			Kind:     model.EventScheduleDue,
+			Message:  fmt.Sprintf("starting scheduled %s", s.Task),
 		}})
 		if err != nil {
 			return err
 		}
+
 		if s.Task == model.TaskRestart {
 			err := c.node.requestRestart(timeoutCtx, MaintenanceRequest{
-				Cluster: name, Rolling: s.Rolling, Pending: s.Pending, Now: true, // the operator chose this time
+				Cluster: name,
+				Rolling: s.Rolling,
+				Pending: s.Pending,
+				Now:     true, // the operator chose this time
 			})
 			if err != nil {
 				c.node.RecordEvent(model.Event{
-					Severity: model.SeverityWarning, Cluster: name, Kind: model.EventScheduleRefused,
-					Message: "scheduled restart was skipped: " + err.Error(),
+					Severity: model.SeverityWarning,
+					Cluster:  name,
+					Kind:     model.EventScheduleRefused,
+					Message:  "scheduled restart was skipped: " + err.Error(),
 				})
 			}
 			return err
 		}
+
 		begin := func(reason error) {
 			r := &pendingRequest{request: ha.Request{To: s.To}, result: make(chan error, 1), scheduled: true}
 			if reason == nil && !c.node.enqueue(name, r) {
@@ -232,11 +260,14 @@ func (c *controller) runScheduled(
 			}
 			if reason != nil {
 				c.node.RecordEvent(model.Event{
-					Severity: model.SeverityWarning, Cluster: name, Kind: model.EventScheduleRefused,
-					Message: "scheduled switchover was skipped: " + reason.Error(),
+					Severity: model.SeverityWarning,
+					Cluster:  name,
+					Kind:     model.EventScheduleRefused,
+					Message:  "scheduled switchover was skipped: " + reason.Error(),
 				})
 			}
 		}
+
 		if c.isFree(checkpointKey(name)) {
 			c.afterCheckpoint(ctx, l, instances, begin)
 		} else {

@@ -28,6 +28,7 @@ func (n *Node) reconcileVoters(ctx context.Context, leads bool) {
 	if n.Membership == nil || !n.presence.due(now) {
 		return
 	}
+
 	view, err := n.Membership.Servers()
 	if err != nil {
 		n.Log.Info("failed to read Raft membership", "error", err)
@@ -35,6 +36,7 @@ func (n *Node) reconcileVoters(ctx context.Context, leads bool) {
 	}
 	state := n.Store.State()
 	n.presence.update(now, state, view.Members, n.Observer.sequences())
+
 	if leads {
 		view = n.presence.addHosts(view, state)
 		n.mu.Lock()
@@ -50,11 +52,13 @@ func (n *Node) startVoterChange(ctx context.Context, next voters.Change) {
 	if !n.changingVoters.CompareAndSwap(false, true) {
 		return // one at a time
 	}
+
 	n.setVoterChange(next)
 	if next.Action == voters.Nothing {
 		n.changingVoters.Store(false)
 		return
 	}
+
 	n.background.Go(func() {
 		defer n.changingVoters.Store(false)
 		timeoutCtx, cancel := context.WithTimeout(ctx, voterChangeTimeout)
@@ -80,9 +84,12 @@ func (n *Node) recordJoin(host string, err error) {
 	}
 	delay := n.joinBackoff.fail(host, n.Clock())
 	n.mu.Unlock()
+
 	n.RecordEvent(model.Event{
-		Severity: model.SeverityWarning, Host: host, Kind: "server.join_failed",
-		Message: fmt.Sprintf("%s failed to join the Raft group: %v; will retry within %v", host, err, delay),
+		Severity: model.SeverityWarning,
+		Host:     host,
+		Kind:     "server.join_failed",
+		Message:  fmt.Sprintf("%s failed to join the Raft group: %v; will retry within %v", host, err, delay),
 	})
 }
 

@@ -250,6 +250,7 @@ func (n *Node) Run(ctx context.Context, sender HeartbeatSender) {
 	running.Go(func() { n.runHeartbeats(ctx) })
 	running.Go(func() { n.runKeepalives(ctx) })
 	running.Go(func() { n.watchLiveness(ctx) })
+
 	if n.Quorum != nil {
 		running.Go(func() { n.runController(ctx) })
 		running.Go(func() {
@@ -259,6 +260,7 @@ func (n *Node) Run(ctx context.Context, sender HeartbeatSender) {
 		})
 		running.Go(func() { n.runLeaseGrants(ctx) })
 	}
+
 	running.Wait()
 }
 

@@ -76,6 +76,7 @@ func (o *Observer) record(host string, number uint64, reports []ha.Report) bool 
 	for _, instance := range changed {
 		o.changed[instance] = true
 	}
+
 	from := o.tracker.Hosts()[host]
 	for instance, at := range from.ReportedAt {
 		r := from.Reports[instance]
@@ -116,6 +117,7 @@ func (o *Observer) inquiries(self string, state State) ([]ha.Inquiry, time.Durat
 		o.hostsIndex = state.Index()
 		o.standbyHosts = map[string][]string{}
 	}
+
 	return o.tracker.Inquiries(self, func(host string) []string {
 		if _, known := o.standbyHosts[host]; !known {
 			o.standbyHosts[host] = standbyHosts(state, host)

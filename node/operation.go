@@ -43,6 +43,7 @@ func (a *agent) cancelOperation(cause error) {
 	if a.op == nil {
 		return
 	}
+
 	a.op.cancel(cause)
 	a.liveness.suspend() // a stalled disk blocks this instance but must not get the daemon restarted
 	<-a.op.done
@@ -57,6 +58,7 @@ func (a *agent) startOperation(ctx context.Context, task Task) {
 	op := &operation{task: task, cancel: cancel, done: make(chan error, 1), startedAt: a.node.Clock()}
 	a.op = op
 	a.rejectEpochsBefore(task.View.Leadership.Epoch)
+
 	a.log.Info("step started", "action", task.Action, "reason", task.Reason, "epoch", task.View.Leadership.Epoch)
 	go func() {
 		op.done <- a.manager.Do(running, task)
@@ -78,6 +80,7 @@ func (a *agent) collectOperation(v *ha.InstanceView) {
 		a.op = nil
 		v.Postgres.Busy = "looking again" // v predates the end of the step, so it must not be acted on
 		notify(a.wake)
+
 		if err != nil {
 			a.handleStepError(task, err)
 			return

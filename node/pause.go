@@ -86,11 +86,13 @@ func (c *controller) poolersPaused(
 	if !spec.Replica && (replicaOnly || !spec.Primary) {
 		return true
 	}
+
 	pause, drainTimeout := NewPause(cluster, instances, l)
 	pause.ReplicaOnly = replicaOnly
 	if drained, ok := c.drained.Load(cluster.Name); ok && drained == pause {
 		return true
 	}
+
 	if c.isFree(pauseKey(cluster.Name)) {
 		c.runAsync(ctx, pause.Timeout, pauseKey(cluster.Name), func(ctx context.Context) error {
 			c.runPause(ctx, pause, cluster.PoolerNeighbors(instances), drainTimeout)
@@ -109,7 +111,9 @@ func NewPause(
 		drainTimeout = sessionDrainTimeout
 	}
 	return PoolerPause{
-		Cluster: cluster.Name, Before: CountDisruptions(l, instances), Timeout: drainTimeout + 2*startAfterDrain,
+		Cluster: cluster.Name,
+		Before:  CountDisruptions(l, instances),
+		Timeout: drainTimeout + 2*startAfterDrain,
 	}, drainTimeout
 }
 
@@ -119,12 +123,16 @@ func NewPause(
 func (n *Node) PrepareOutage(
 	ctx context.Context, cluster model.Cluster, instances []model.Instance, l model.Leadership,
 ) error {
-	err := n.checkpoint(ctx, l, instances)
-	if err == nil && cluster.Spec.Pooler.Enabled() {
-		pause, drainTimeout := NewPause(cluster, instances, l)
-		(&controller{node: n}).callPoolers(ctx, pause, cluster.PoolerNeighbors(instances), drainTimeout)
+	if err := n.checkpoint(ctx, l, instances); err != nil {
+		return err
 	}
-	return err
+
+	if cluster.Spec.Pooler.Enabled() {
+		pause, drainTimeout := NewPause(cluster, instances, l)
+		c := &controller{node: n}
+		c.callPoolers(ctx, pause, cluster.PoolerNeighbors(instances), drainTimeout)
+	}
+	return nil
 }
 
 // runPause drains the poolers beside neighbors, and resumes them if the disruption does not follow.
@@ -140,19 +148,25 @@ func (c *controller) runPause(
 		}
 		cancel()
 	})
+
 	late := c.callPoolers(ctx, pause, neighbors, drainTimeout)
 	if ctx.Err() != nil {
 		return
 	}
+
 	c.drained.Store(pause.Cluster, pause)
 	notify(c.node.wakeController)
 	for _, host := range late {
 		c.node.RecordEvent(model.Event{
-			Severity: model.SeverityWarning, Cluster: pause.Cluster, Host: host, Kind: "pooler.undrained",
+			Severity: model.SeverityWarning,
+			Cluster:  pause.Cluster,
+			Host:     host,
+			Kind:     "pooler.undrained",
 			Message: "the pooler on " + host + " was not idle after " + drainTimeout.String() +
 				"; its remaining transactions or sessions will be interrupted",
 		})
 	}
+
 	notStarted := sleep(ctx, startAfterDrain, nil)
 	c.drained.Delete(pause.Cluster)
 	if notStarted {
@@ -175,6 +189,7 @@ func (c *controller) callPoolers(
 ) (late []string) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	var calls sync.WaitGroup
 	timedOut := make([]string, len(neighbors))
 	for n, i := range neighbors {
@@ -193,5 +208,6 @@ func (c *controller) callPoolers(
 		})
 	}
 	calls.Wait()
+
 	return slices.DeleteFunc(timedOut, func(host string) bool { return host == "" })
 }

@@ -48,6 +48,7 @@ func (c *controller) admitRestart(
 	case causes.Requested:
 		m.Workers = 0
 	}
+
 	c.setRollout(ctx, r, rollout.Begin(r, cluster, causes.Changes(cluster), now), m.Workers)
 	return false, true
 }
@@ -55,13 +56,15 @@ func (c *controller) admitRestart(
 // recordRestart starts the operation for a restart that has none, because changed parameters have caused it or an
 // earlier attempt has failed. The restart does not wait for the record.
 func (c *controller) recordRestart(ctx context.Context, cluster string) {
-	key := "operation " + cluster
-	if !c.isFree(key) || slices.ContainsFunc(c.node.Store.State().Operations(cluster), func(op model.Operation) bool {
+	coversRestart := func(op model.Operation) bool {
 		return op.Active() &&
 			(op.Kind == model.OpRestart && !op.Scheduled() || model.OpRestart.During(op.Kind) == model.AdmitNever)
-	}) {
+	}
+	key := "operation " + cluster
+	if !c.isFree(key) || slices.ContainsFunc(c.node.Store.State().Operations(cluster), coversRestart) {
 		return
 	}
+
 	c.propose(ctx, key, func(ctx context.Context) error {
 		return c.node.Proposer.StartOperation(ctx, model.Operation{Cluster: cluster, Kind: model.OpRestart})
 	})
@@ -76,15 +79,19 @@ func (c *controller) reviewRollout(
 		delete(c.stepTimers, cluster.Name)
 		return false
 	}
+
 	l := v.Leadership
 	now := c.node.Clock()
 	position := rolloutPosition{r.Started.UnixNano(), CountDisruptions(l, instances).Restarts, l.Rule.Primary}
 	if c.stepTimers[cluster.Name].position != position {
 		c.stepTimers[cluster.Name] = stepTimer{position, now}
 	}
+
 	p := rollout.Progress{
-		Cluster: cluster, Changes: plan.causes.Changes(cluster), Obstacle: plan.obstacle(v),
-		Idle: now - c.stepTimers[cluster.Name].since,
+		Cluster:  cluster,
+		Changes:  plan.causes.Changes(cluster),
+		Obstacle: plan.obstacle(v),
+		Idle:     now - c.stepTimers[cluster.Name].since,
 		Leaving: slices.ContainsFunc(instances, func(i model.Instance) bool {
 			return i.Incarnation == l.Primary && isMoving(state, i)
 		}),
@@ -94,6 +101,7 @@ func (c *controller) reviewRollout(
 			p.Error = m.Instance + ": " + text
 		}
 	}
+
 	next, changed := rollout.Review(r, p)
 	if changed {
 		c.setRollout(ctx, r, next, 0)
@@ -117,6 +125,7 @@ func (c *controller) setRollout(ctx context.Context, old, next model.Rollout, wo
 	if !c.isFree(rolloutKey) {
 		return
 	}
+
 	var events []model.Event
 	event := func(severity model.Severity, kind, message string) {
 		events = append(events, model.Event{Severity: severity, Cluster: next.Cluster, Kind: kind, Message: message})
@@ -130,6 +139,7 @@ func (c *controller) setRollout(ctx context.Context, old, next model.Rollout, wo
 	case next.Failure == "" && old.Running && !next.Running:
 		event(model.SeverityInfo, "rollout.finished", "the rolling restart has finished")
 	}
+
 	c.propose(ctx, rolloutKey, func(ctx context.Context) error {
 		return c.node.Proposer.SetRollout(ctx, next, workers, events)
 	})
@@ -164,10 +174,13 @@ func (n *Node) waiveWindow(ctx context.Context, name string, work model.Work) (e
 		if len(m.Windows(&cluster)) == 0 || r.Now {
 			return nil
 		}
+
 		r.Now = true
 		err = n.Proposer.SetRollout(ctx, r, 0, []model.Event{{
-			Severity: model.SeverityInfo, Cluster: name, Kind: "window.waived",
-			Message: "pending work may begin outside the maintenance window, as requested by an operator",
+			Severity: model.SeverityInfo,
+			Cluster:  name,
+			Kind:     "window.waived",
+			Message:  "pending work may begin outside the maintenance window, as requested by an operator",
 		}})
 		if model.CodeOf(err) != model.CodeConflict {
 			break
@@ -184,11 +197,14 @@ func (n *Node) dismissFailures(ctx context.Context, name string) error {
 		if r.Cluster != name || r.Failure == "" {
 			continue
 		}
+
 		r.Failure = ""
 		r.Dismissed = true
 		err = n.Proposer.SetRollout(ctx, r, 0, []model.Event{{
-			Severity: model.SeverityInfo, Cluster: name, Kind: "rollout.continued",
-			Message: "an operator dismissed the failed " + string(r.Work) + "; other clusters continue",
+			Severity: model.SeverityInfo,
+			Cluster:  name,
+			Kind:     "rollout.continued",
+			Message:  "an operator dismissed the failed " + string(r.Work) + "; other clusters continue",
 		}})
 		if err != nil {
 			break

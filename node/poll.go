@@ -19,6 +19,7 @@ func (a *agent) pollInterval(v ha.InstanceView) time.Duration {
 	l := v.Leadership
 	s := v.Postgres
 	busy := a.op != nil
+
 	switch {
 	case s.Directory == ha.NoDirectory && (l.Phase == model.Bootstrapping || a.queued.ticket != nil):
 		return ha.IdlePollInterval // the queue, the step or the store wakes the loop
@@ -58,6 +59,7 @@ func (a *agent) spreadPoll(delay time.Duration) time.Duration {
 	} else if a.hurriedAt == 0 {
 		a.hurriedAt = now
 	}
+
 	if a.counted {
 		a.node.hurriedAgents.Add(-1)
 	}
@@ -66,6 +68,7 @@ func (a *agent) spreadPoll(delay time.Duration) time.Duration {
 	if a.counted {
 		a.node.hurriedAgents.Add(1)
 	}
+
 	return max(delay, min(time.Duration(others)*pollSpacing, ha.TickInterval))
 }
 

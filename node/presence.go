@@ -33,6 +33,7 @@ func (p *presence) update(now time.Duration, state State, members []voters.Membe
 	if p.updatedAt == 0 {
 		elapsed = time.Nanosecond // the first sample marks every host as silent
 	}
+
 	names := map[string]bool{}
 	for h := range state.Hosts() {
 		names[h.Name] = true
@@ -40,6 +41,7 @@ func (p *presence) update(now time.Duration, state State, members []voters.Membe
 	for _, m := range members {
 		names[m.Name] = true
 	}
+
 	hosts := map[string]hostPresence{}
 	for name := range names {
 		next := p.hosts[name]
@@ -50,6 +52,7 @@ func (p *presence) update(now time.Duration, state State, members []voters.Membe
 		}
 		hosts[name] = next
 	}
+
 	p.updatedAt = now
 	p.hosts = hosts
 }
@@ -66,12 +69,14 @@ func (p *presence) addHosts(v voters.View, state State) voters.View {
 			}
 		}
 	}
+
 	level := 0
 	for h := range state.Hosts() {
 		if h.Server {
 			level = max(level, h.Level)
 		}
 	}
+
 	for h := range state.Hosts() {
 		now := p.hosts[h.Name]
 		policy := voters.Policy(h.MayServe)
@@ -79,8 +84,12 @@ func (p *presence) addHosts(v voters.View, state State) voters.View {
 			policy = voters.Never // its binary is too old to store the whole state
 		}
 		v.Hosts = append(v.Hosts, voters.Host{
-			Name: h.Name, DataCenter: h.DataCenter, Policy: policy, Drained: h.Drained, Alive: now.alive,
-			Silent: now.silent,
+			Name:       h.Name,
+			DataCenter: h.DataCenter,
+			Policy:     policy,
+			Drained:    h.Drained,
+			Alive:      now.alive,
+			Silent:     now.silent,
 		})
 	}
 	return v

@@ -7,7 +7,9 @@ import (
 )
 
 // ReconcilePrimary has the primary of a cluster compare itself with the spec now, and waits for the result. It does
-// nothing unless the cluster has a steady primary that should be running.
+// nothing unless the cluster has a steady primary that should be running. It returns the error of the reconciliation,
+// or that of the RPC if the primary's host does not answer. A reconciliation that has been queued still runs after ctx
+// is done.
 func (n *Node) ReconcilePrimary(ctx context.Context, cluster string) error {
 	state := n.Store.State()
 	l, _ := state.Leadership(cluster)
@@ -26,12 +28,14 @@ func (n *Node) serveReconcile(ctx context.Context, _, instance string) (struct{}
 	if err != nil {
 		return struct{}{}, err
 	}
+
 	result := make(chan error, 1)
 	select {
 	case a.requests <- result:
 		notify(a.wake)
 	case <-ctx.Done():
 	}
+
 	select {
 	case err = <-result:
 	case <-ctx.Done():
@@ -40,7 +44,8 @@ func (n *Node) serveReconcile(ctx context.Context, _, instance string) (struct{}
 	return struct{}{}, err
 }
 
-// ApplyFence calls InstanceManager.ApplyFence for a local instance.
+// ApplyFence calls InstanceManager.ApplyFence for a local instance and returns its error. It fails with
+// model.CodeNotFound if the instance has no agent on this host.
 func (n *Node) ApplyFence(ctx context.Context, instance string) error {
 	a, err := n.agentOf(instance)
 	if err != nil {

@@ -19,7 +19,7 @@ type ReinitRequiredError struct{ Err error }
 // Error returns the message of the cause.
 func (e ReinitRequiredError) Error() string { return e.Err.Error() }
 
-// Unwrap returns the cause.
+// Unwrap returns the error of the step.
 func (e ReinitRequiredError) Unwrap() error { return e.Err }
 
 // publish updates the instance's report and triggers a heartbeat if its state changed. During an election it
@@ -27,14 +27,15 @@ func (e ReinitRequiredError) Unwrap() error { return e.Err }
 func (a *agent) publish(v ha.InstanceView, observed Observation, queued string) {
 	report := a.buildReport(v, observed, queued)
 	a.reportLoss(report.IncarnationLost)
+
 	a.mu.Lock()
 	now := a.node.Clock()
 	if report.Progress != a.report.Progress {
 		a.progressAt = now
 	}
+	electing := !v.Leadership.Phase.Stable() && v.Leadership.Phase != model.Bootstrapping
 	changed := !report.SameState(&a.report) ||
-		!v.Leadership.Phase.Stable() && v.Leadership.Phase != model.Bootstrapping &&
-			(!report.SameStateAndProgress(&a.report) || now-a.announcedAt >= ha.TickInterval)
+		electing && (!report.SameStateAndProgress(&a.report) || now-a.announcedAt >= ha.TickInterval)
 	if changed {
 		a.announcedAt = now
 	}
@@ -42,6 +43,7 @@ func (a *agent) publish(v ha.InstanceView, observed Observation, queued string) 
 	a.observed = observed
 	a.ackedAt = now - a.replyAge
 	a.mu.Unlock()
+
 	if changed {
 		notify(a.node.wakeHeartbeat)
 	}
@@ -60,6 +62,7 @@ func (a *agent) buildReport(v ha.InstanceView, observed Observation, queued stri
 		activity.IncarnationLost = standby.Lost(&v)
 		v.Leadership.Phase = model.Bootstrapping
 	}
+
 	report := ha.NewReport(v, observed, activity)
 	if op := a.op; op != nil && op.task.Action == ha.Initialize && op.task.Cluster.Origin != nil && observed.Detail == "" {
 		report.Detail = "the restore is running"
@@ -69,6 +72,7 @@ func (a *agent) buildReport(v ha.InstanceView, observed Observation, queued stri
 		report.Assignment = a.op.task.View.Self.Revision // the step may yet start PostgreSQL
 	}
 	report.ReplayLag = a.lag.Update(&observed, a.node.Clock())
+
 	if a.node.PoolerError != nil {
 		report.PoolerError = a.node.PoolerError(v.Self.Cluster)
 	}
@@ -96,6 +100,7 @@ func (a *agent) idleFor() time.Duration {
 func (a *agent) currentReport(now, storeAge time.Duration) ha.Report {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	r := a.report
 	r.HealthCheckAge = now - a.healthyAt
 	r.FailsafeAge = now - a.failsafe.approvedAt

@@ -45,6 +45,7 @@ func (e *reportEncoder) encode(r ha.Report, complete bool) ([]byte, error) {
 		ages = binary.AppendVarint(ages, int64(*age))
 		*age = 0
 	}
+
 	content, err := json.Marshal(&r)
 	if err != nil {
 		return nil, err
@@ -54,6 +55,7 @@ func (e *reportEncoder) encode(r ha.Report, complete bool) ([]byte, error) {
 		e.version = rand.Uint64()
 		e.sent = 0
 	}
+
 	payload := append(binary.BigEndian.AppendUint64([]byte{compactReport}, e.version), ages...)
 	e.sent++
 	if complete || e.sent <= contentRepeats {
@@ -79,6 +81,7 @@ func (d *reportDecoder) decode(payload []byte) (r ha.Report, missing bool) {
 	if len(payload) < headerSize || payload[0] != compactReport {
 		return r, false
 	}
+
 	version := binary.BigEndian.Uint64(payload[1:])
 	rest := payload[headerSize:]
 	var ages [ageCount]int64
@@ -90,6 +93,7 @@ func (d *reportDecoder) decode(payload []byte) (r ha.Report, missing bool) {
 		}
 		rest = rest[size:]
 	}
+
 	r, known := d.reports[version]
 	if !known {
 		if len(rest) == 0 || json.Unmarshal(rest, &r) != nil {
@@ -99,6 +103,7 @@ func (d *reportDecoder) decode(payload []byte) (r ha.Report, missing bool) {
 		d.reports[version] = r
 		d.versions[r.Instance] = version
 	}
+
 	for i, age := range agesOf(&r) {
 		*age = time.Duration(ages[i])
 	}

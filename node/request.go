@@ -40,11 +40,16 @@ func (n *Node) RequestLeaderChange(ctx context.Context, change LeaderChange) err
 	if err := n.requireRaftLeader(); err != nil {
 		return err
 	}
+
 	state := n.Store.State()
 	r := &pendingRequest{
 		request: ha.Request{
-			Failover: change.Failover, AllowDataLoss: change.AllowDataLoss, OldPrimaryIsDead: change.OldPrimaryIsDead,
-			Reason: change.Reason, AllowSlotLoss: change.AllowSlotLoss, AllowCollationChange: change.AllowCollationChange,
+			Failover:             change.Failover,
+			AllowDataLoss:        change.AllowDataLoss,
+			OldPrimaryIsDead:     change.OldPrimaryIsDead,
+			Reason:               change.Reason,
+			AllowSlotLoss:        change.AllowSlotLoss,
+			AllowCollationChange: change.AllowCollationChange,
 		},
 		result: make(chan error, 1),
 	}
@@ -52,6 +57,7 @@ func (n *Node) RequestLeaderChange(ctx context.Context, change LeaderChange) err
 	if !hasLeadership {
 		return model.Errorf(model.CodeNotFound, "cluster %q does not exist or is not initialized yet", change.Cluster)
 	}
+
 	for i := range state.Instances(change.Cluster) {
 		if i.Name == change.To {
 			r.request.To = i.Incarnation
@@ -60,6 +66,7 @@ func (n *Node) RequestLeaderChange(ctx context.Context, change LeaderChange) err
 	if change.To != "" && r.request.To == "" {
 		return model.Errorf(model.CodeNotFound, "cluster %s has no instance %q", change.Cluster, change.To).At("to")
 	}
+
 	if !change.Failover {
 		n.awaitCollations(ctx, state, change.Cluster)
 		if err := n.checkpoint(ctx, l, slices.Collect(state.Instances(change.Cluster))); err != nil {
@@ -107,6 +114,7 @@ func (n *Node) checkpoint(ctx context.Context, l model.Leadership, instances []m
 		}
 		cancel()
 	}
+
 	if now, _ := n.Store.State().Leadership(l.Cluster); now.Epoch != l.Epoch {
 		return model.Errorf(model.CodeConflict, "the primary changed while the switchover was being prepared").
 			WithHint("see pgctl history %s", l.Cluster)
@@ -148,6 +156,7 @@ func (n *Node) await(ctx context.Context, cluster string, r *pendingRequest) err
 			delete(n.requests, cluster)
 		}
 	}()
+
 	select {
 	case err := <-r.result:
 		return err
@@ -180,6 +189,7 @@ func (n *Node) completeRequest(cluster string, d ha.Decision) {
 	if d.Rejection == nil && !d.Accepted {
 		return
 	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	r := n.requests[cluster]
@@ -187,6 +197,7 @@ func (n *Node) completeRequest(cluster string, d ha.Decision) {
 		return
 	}
 	delete(n.requests, cluster)
+
 	if d.Rejection != nil && r.scheduled {
 		n.Log.Warn("scheduled operation was rejected", "cluster", cluster, "error", d.Rejection)
 		n.rejections[cluster] = d.Rejection

@@ -26,6 +26,7 @@ func newRestartPlan(cluster *model.Cluster, instances []model.Instance, v ha.Vie
 		slots = primary.Report.LogicalSlots
 		collations = primary.Report.Collations
 	}
+
 	for i, m := range v.Members {
 		r := m.Report
 		// Without a standby that has the logical slots, the primary restarts in place.
@@ -34,6 +35,7 @@ func newRestartPlan(cluster *model.Cluster, instances []model.Instance, v ha.Vie
 			(len(slots) > 0 || len(cluster.LogicalSlots) == 0 || l.Phase == model.Following)
 		// It also does if a switchover would have to wait for a check of the indexes, or for an operator.
 		fit := len(lacking) == 0 && (r.Collations.Unknown || r.Collations.SwitchoverObstacle(&collations) == "")
+
 		requested := instances[i].PendingRestart != ""
 		parameters := r.PendingRestart
 		if r.Settings.RestartHeld || deferred {
@@ -44,6 +46,7 @@ func newRestartPlan(cluster *model.Cluster, instances []model.Instance, v ha.Vie
 		current := (r.AppliedRevision == cluster.Revision || r.SpecRejected && requested) && examined
 		serving := m.Incarnation == l.Primary && r.AdmitsClients() || r.Upstream == m.Incarnation.MemberName(l.Epoch)
 		following := l.Phase == model.Following // no switchover would spare a writer anything
+
 		plan.causes.Add(instances[i].PendingRestart, parameters)
 		plan.members = append(plan.members, rollout.Member{
 			Instance:       m.Instance,
@@ -65,6 +68,7 @@ func (p restartPlan) obstacle(v ha.View) string {
 	if !v.Leadership.Phase.Stable() {
 		return "the cluster has no primary"
 	}
+
 	remaining := ""
 	for i, m := range p.members {
 		switch member := v.Members[i]; {
@@ -76,6 +80,7 @@ func (p restartPlan) obstacle(v ha.View) string {
 			remaining = m.Instance + " has not replayed the primary's lower limits"
 		}
 	}
+
 	if remaining != "" && v.Leadership.Paused {
 		return "the cluster is paused"
 	}
@@ -95,6 +100,7 @@ func (c *controller) advanceRestart(
 	if !l.Phase.Stable() || l.NextRule != nil || !l.Serving || l.Paused || v.Request != nil {
 		return false
 	}
+
 	next := rollout.Decide(plan.members)
 	if next.Kind == rollout.Nothing {
 		return false
@@ -102,6 +108,7 @@ func (c *controller) advanceRestart(
 	if base, _ := state.Cluster(model.BaseName(cluster.Name)); base.Migration.CutsOver() {
 		return true // a restart of either side would prolong the cutover, or make it fail
 	}
+
 	c.recordRestart(ctx, cluster.Name)
 	admitted, retry := c.admitRestart(ctx, state, &cluster, plan.causes)
 	if !admitted {
@@ -201,17 +208,23 @@ func (c *controller) restart(ctx context.Context, instances []model.Instance, na
 		if i.Name != name {
 			continue
 		}
+
 		reason := "changed parameters require a restart"
 		if i.PendingRestart == model.RestartUpgrade {
 			reason = "minor upgrade"
 		} else if i.PendingRestart != "" {
 			reason = "requested by an operator"
 		}
-		i.Restart = i.Restart + 1
+
+		i.Restart++
 		i.PendingRestart = ""
 		return c.node.Proposer.SetInstances(ctx, i.Cluster, []model.Instance{i}, nil, []model.Event{{
-			Severity: model.SeverityInfo, Cluster: i.Cluster, Instance: i.Name, Host: i.Host, Kind: "instance.restart",
-			Message: i.Name + " is restarting: " + reason,
+			Severity: model.SeverityInfo,
+			Cluster:  i.Cluster,
+			Instance: i.Name,
+			Host:     i.Host,
+			Kind:     "instance.restart",
+			Message:  i.Name + " is restarting: " + reason,
 		}})
 	}
 	return nil

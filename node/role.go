@@ -34,19 +34,25 @@ func roleOf(v *ha.InstanceView) Role {
 	handsOver := l.Phase == model.Recruiting && l.Switchover != nil && !l.Switchover.Released &&
 		l.Switchover.From == v.Self.Incarnation
 	primary := s.Primary && (l.Primary == v.Self.Incarnation || handsOver)
+
 	const grace = ha.HeartbeatInterval + ha.TickInterval // between two observations, with some slack
 	unacked := s.CommitWait > grace || l.EffectiveRule().Acks > 0 && v.UnackedFor > time.Second+grace
+
 	return Role{
-		Cluster: v.Self.Cluster, Instance: v.Self.Name, Epoch: l.Epoch,
-		Primary: primary, Open: s.State == ha.Running && s.Open && !s.Opening && primary == s.Primary,
-		CutOff: s.Primary && s.Open && v.StoreAge > ha.MaxStoreAge && unacked,
+		Cluster:  v.Self.Cluster,
+		Instance: v.Self.Name,
+		Epoch:    l.Epoch,
+		Primary:  primary,
+		Open:     s.State == ha.Running && s.Open && !s.Opening && primary == s.Primary,
+		CutOff:   s.Primary && s.Open && v.StoreAge > ha.MaxStoreAge && unacked,
 	}
 }
 
 // MaxReplicaLag is the setting for how long a standby may be behind before it leaves the replica endpoints.
 var MaxReplicaLag = settings.Key[settings.Duration]{
-	Name: "max_replica_lag", Default: settings.Duration(30 * time.Second),
-	Doc: "Time behind, beyond its replayDelay, after which a standby leaves the replica endpoints; or off",
+	Name:    "max_replica_lag",
+	Default: settings.Duration(30 * time.Second),
+	Doc:     "Time behind, beyond its replayDelay, after which a standby leaves the replica endpoints; or off",
 }
 
 // LagLimit returns the limit for ha.Report.Lagging. A standby's replayDelay does not count.
@@ -121,6 +127,7 @@ func (t *roleTable) update(edit func(map[string]Role)) {
 	maps.Copy(roles, t.roles)
 	edit(roles)
 	t.roles = roles
+
 	if t.changed != nil {
 		close(t.changed)
 		t.changed = nil

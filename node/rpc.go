@@ -56,10 +56,11 @@ func (n *Node) serveSource(ctx context.Context, _ string, req sourceRequest) (ha
 // so that a hung standby can still confirm that the primary is alive.
 func (n *Node) serveProbe(ctx context.Context, _, instance string) (struct{}, error) {
 	a, err := n.agentOf(instance)
-	if err == nil {
-		a.probePrimary(ctx)
+	if err != nil {
+		return struct{}{}, err
 	}
-	return struct{}{}, err
+	a.probePrimary(ctx)
+	return struct{}{}, nil
 }
 
 // serveFailsafe accepts only hosts of the instance's cluster, because a failsafe check can postpone an election.
@@ -68,6 +69,7 @@ func (n *Node) serveFailsafe(ctx context.Context, from string, req ha.FailsafeRe
 	if err != nil {
 		return ha.FailsafeResponse{}, err
 	}
+
 	for i := range n.Store.State().Instances(a.self.Cluster) {
 		if i.Host == from {
 			return a.handleFailsafe(ctx, req)

@@ -41,6 +41,7 @@ func (a *agent) fetchSource(v *ha.InstanceView, hosts map[string]model.Host) {
 		a.useEarlySource(next, v, hosts)
 		return
 	}
+
 	switch {
 	case !needed && !a.cascadeBypassed && !a.inconsistent:
 	case a.fetch.result != nil:
@@ -77,6 +78,7 @@ func (a *agent) requestSource(v *ha.InstanceView, hosts map[string]model.Host) {
 		if m.Incarnation != upstream || !known {
 			continue
 		}
+
 		result := make(chan *ha.Source, 1)
 		a.fetch.result = result
 		req := sourceRequest{Instance: m.Name, Epoch: v.Leadership.Epoch, End: v.Postgres.Position}
@@ -113,9 +115,11 @@ func (a *agent) describeSource(ctx context.Context, req sourceRequest) (ha.Sourc
 				a.self.Name, epoch)
 		}
 	}
+
 	state := a.node.Store.State()
 	cluster, _ := state.Cluster(a.self.Cluster)
 	host, _ := state.Host(a.self.Host)
+
 	// Observe again. The caller stopped receiving before it asked, so a fresh end of WAL covers everything it
 	// received from here; the cached one might not.
 	ctx, cancel := context.WithTimeout(ctx, ha.CheckInterval)
@@ -125,6 +129,7 @@ func (a *agent) describeSource(ctx context.Context, req sourceRequest) (ha.Sourc
 	if !ha.Followable(l, a.self.Incarnation, epoch, o, req.End) {
 		return ha.Source{}, model.Errorf(model.CodeUnavailable, "PostgreSQL instance %s is not responding", a.self.Name)
 	}
+
 	if l.Phase == model.Promoting && !o.Primary {
 		o.OldestWAL = 0 // keep the caller off the archive, which may continue this timeline past the promotion
 	}
@@ -134,6 +139,7 @@ func (a *agent) describeSource(ctx context.Context, req sourceRequest) (ha.Sourc
 			streaming = append(streaming, s.Incarnation)
 		}
 	}
+
 	return ha.Source{
 		Streaming:          streaming,
 		Incarnation:        a.self.Incarnation,

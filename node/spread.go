@@ -24,6 +24,7 @@ func (c *controller) hostLoads(state State) map[string]int {
 			loads[i.Host]++
 		}
 	}
+
 	for cluster, chosen := range c.choices {
 		for _, a := range chosen.added {
 			if !hasInstanceOn(state, cluster, a.Host) {
@@ -45,6 +46,7 @@ func (c *controller) hostRooms(state State) map[string]placement.Room {
 	if c.rooms.byHost == nil || c.rooms.index != state.Index() {
 		c.rooms = roomCache{index: state.Index(), byHost: state.Rooms()}
 	}
+
 	rooms := maps.Clone(c.rooms.byHost)
 	for name, chosen := range c.choices {
 		for _, a := range chosen.added {
@@ -100,6 +102,7 @@ func (p *primaryCache) on(state State, host string) []string {
 	if known {
 		return clusters
 	}
+
 	for i := range state.InstancesOf(host) {
 		l, exists := state.Leadership(i.Cluster)
 		if i.Desired != model.DesiredStopped && (exists && nextPrimary(&l) == i.Incarnation || !exists && i.Ordinal == 0) {

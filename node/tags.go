@@ -19,6 +19,7 @@ func (a *agent) applyTags(
 	if v.Source == nil || v.Source.Incarnation != v.Leadership.Primary {
 		return
 	}
+
 	from := own.From
 	if v.Postgres.Directory == ha.NoDirectory {
 		from = ""
@@ -31,6 +32,7 @@ func (a *agent) applyTags(
 			}
 		}
 	}
+
 	for _, m := range v.Members {
 		host, known := hosts[m.Host]
 		if !known || m.Name != from || m.Incarnation == v.Leadership.Primary {
@@ -40,6 +42,7 @@ func (a *agent) applyTags(
 			a.cascadeBypassed = true // follow the primary until the upstream streams again
 			continue
 		}
+
 		redirected := *v.Source
 		redirected.Via = host.Address
 		v.Source = &redirected

@@ -54,7 +54,9 @@ type workQueue struct {
 
 func newWorkQueue() workQueue {
 	return workQueue{
-		revisions: map[string]uint64{}, active: map[string]bool{}, deferred: map[string]bool{},
+		revisions:   map[string]uint64{},
+		active:      map[string]bool{},
+		deferred:    map[string]bool{},
 		failingOver: map[string]time.Duration{},
 	}
 }
@@ -65,11 +67,13 @@ func (q *workQueue) notePhase(cluster string, phase model.Phase, now time.Durati
 		delete(q.failingOver, cluster)
 		return
 	}
+
 	if since, known := q.failingOver[cluster]; !known {
 		q.failingOver[cluster] = now
 	} else if now-since >= stuckAfter {
 		return
 	}
+
 	for other, since := range q.failingOver {
 		if other != cluster && now-since < stuckAfter {
 			q.massFailoverUntil = now + reconnectTime
@@ -107,6 +111,7 @@ func (c *controller) dueClusters(state State) map[string]bool {
 			due[follower] = true
 		}
 	}
+
 	if now := c.node.Clock(); len(q.backlog) == 0 && now < q.nextPassAt {
 		c.nextRound = min(c.nextRound, q.nextPassAt-now)
 	} else if len(q.backlog) == 0 { // a pass takes a single round except in a mass failure
@@ -118,9 +123,11 @@ func (c *controller) dueClusters(state State) map[string]bool {
 		due[name] = true
 	}
 	q.backlog = q.backlog[batch:]
+
 	for _, name := range c.node.clustersWithRequests() {
 		due[name] = true
 	}
+
 	for range min(len(q.names), len(q.names)/int(sweepInterval/ha.TickInterval)+1, sweepBudget) {
 		q.cursor = (q.cursor + 1) % len(q.names)
 		due[q.names[q.cursor]] = true
@@ -149,6 +156,7 @@ func (c *controller) refreshClusters(state State) {
 	if now := c.node.Clock(); !c.node.stateChanged.Swap(false) && q.names != nil && now-q.listedAt < sweepInterval {
 		return
 	}
+
 	q.listedAt = c.node.Clock()
 	q.names = q.names[:0]
 	for cluster := range state.Clusters() {
@@ -158,6 +166,7 @@ func (c *controller) refreshClusters(state State) {
 			q.active[cluster.Name] = true
 		}
 	}
+
 	if len(q.names) == len(q.revisions) {
 		return
 	}

@@ -64,6 +64,7 @@ func (t *errorReporter) report(key string, e *model.Error) {
 	if suppressed {
 		return
 	}
+
 	t.log.Warn("gossip: " + e.Error())
 	if t.onError != nil {
 		t.onError(e)

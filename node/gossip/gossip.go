@@ -78,27 +78,33 @@ type Gossip struct {
 	members map[string]Member
 }
 
-// Open starts listening and joins the pool in the background, retrying until Close is called.
+// Open starts listening and joins the pool in the background, retrying until Close is called. It fails with
+// model.CodeInvalid if the name, an address, a key or the size of the tags is invalid, and with model.CodeUnavailable
+// if it cannot listen. Peers that are unreachable cause no error.
 func Open(config Config) (*Gossip, error) {
 	settings, err := memberlistConfig(config)
 	if err != nil {
 		return nil, err
 	}
+
 	g := &Gossip{
-		config: config, members: map[string]Member{},
-		errors: &errorReporter{lastReported: map[string]time.Time{}, onError: config.OnError, log: config.Log},
+		config:  config,
+		members: map[string]Member{},
+		errors:  &errorReporter{lastReported: map[string]time.Time{}, onError: config.OnError, log: config.Log},
 	}
 	g.tags, _ = json.Marshal(config.Tags) // strings and Booleans only: cannot fail
 	if len(g.tags) > memberlist.MetaMaxSize {
 		return nil, model.Errorf(model.CodeInvalid, "the host's tags have %d bytes, the limit is %d",
 			len(g.tags), memberlist.MetaMaxSize).WithHint("shorten the name of the data center")
 	}
+
 	events := &delegate{g}
 	settings.Delegate = events
 	settings.Events = events
 	settings.Conflict = events
 	settings.Logger = log.New(&logWriter{log: config.Log, errors: g.errors}, "", 0)
 	g.keys = settings.Keyring
+
 	settings.Transport, err = listen(settings)
 	if err == nil {
 		g.list, err = memberlist.Create(settings)
@@ -107,6 +113,7 @@ func Open(config Config) (*Gossip, error) {
 		return nil, model.Errorf(model.CodeUnavailable, "cannot start gossip: %v", err).
 			WithHint("check that the address belongs to this host and is not in use by another daemon")
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	g.stop = cancel
 	g.joining.Go(func() { g.joinLoop(ctx) })
@@ -121,12 +128,13 @@ func memberlistConfig(config Config) (*memberlist.Config, error) {
 		return nil, model.Errorf(model.CodeInvalid, "gossip requires a host name").At("name")
 	}
 	advertise := cmp.Or(config.Advertise, config.Bind)
-	bind, err1 := netip.ParseAddrPort(config.Bind)
-	public, err2 := netip.ParseAddrPort(advertise)
-	if err1 != nil || err2 != nil {
+	bind, bindErr := netip.ParseAddrPort(config.Bind)
+	public, publicErr := netip.ParseAddrPort(advertise)
+	if bindErr != nil || publicErr != nil {
 		return nil, model.Invalid("gossip address",
 			"%q or %q is not an address of the form ip:port", config.Bind, advertise)
 	}
+
 	settings := memberlist.DefaultLANConfig()
 	settings.Name = config.Name
 	settings.BindAddr = bind.Addr().String()
@@ -138,6 +146,7 @@ func memberlistConfig(config Config) (*memberlist.Config, error) {
 		return nil, err
 	}
 	settings.Keyring = keyring
+
 	settings.EnableCompression = false // messages are small, and compressing them dominates CPU usage
 	settings.TCPTimeout = 3 * time.Second
 	settings.GossipInterval = time.Second // changes are rare; keep idle daemons asleep
@@ -158,11 +167,13 @@ func checkKeys(keys [][]byte) error {
 	return nil
 }
 
-// SetKeys replaces the keys. The first encrypts outgoing messages; all are accepted.
+// SetKeys replaces the keys. The first encrypts outgoing messages; all are accepted. It fails with model.CodeInvalid,
+// and keeps the current keys, if there is no key or one does not have KeySize bytes.
 func (g *Gossip) SetKeys(keys [][]byte) error {
 	if err := checkKeys(keys); err != nil {
 		return err
 	}
+
 	for _, key := range keys {
 		if err := g.keys.AddKey(key); err != nil {
 			return err
@@ -171,6 +182,7 @@ func (g *Gossip) SetKeys(keys [][]byte) error {
 	if err := g.keys.UseKey(keys[0]); err != nil {
 		return err
 	}
+
 	for _, old := range g.keys.GetKeys() {
 		if !slices.ContainsFunc(keys, func(key []byte) bool { return bytes.Equal(key, old) }) {
 			if err := g.keys.RemoveKey(old); err != nil {
@@ -192,6 +204,7 @@ func (g *Gossip) joinLoop(ctx context.Context) {
 				known = append(known, m.Address)
 			}
 		}
+
 		for _, address := range known {
 			if ctx.Err() != nil || g.alive(address) {
 				continue
@@ -202,6 +215,7 @@ func (g *Gossip) joinLoop(ctx context.Context) {
 				g.config.Log.Debug("failed to join gossip peer", "address", address, "error", text)
 			}
 		}
+
 		wait := backoff.Delay(attempts, minJoinBackoff, maxJoinBackoff)
 		if g.list.NumMembers() > 1 {
 			wait = rejoinInterval
@@ -235,7 +249,8 @@ func (g *Gossip) Members() []Member {
 	return slices.SortedFunc(maps.Values(g.members), func(a, b Member) int { return strings.Compare(a.Name, b.Name) })
 }
 
-// Close shuts down without announcing a leave, and waits for background work to finish.
+// Close shuts down without announcing a leave, and waits for background work to finish. It returns the error of
+// memberlist's Shutdown, which only logs a failure to close the sockets.
 func (g *Gossip) Close() error {
 	g.stop()
 	err := g.list.Shutdown()
@@ -248,6 +263,7 @@ func (g *Gossip) updateMember(n *memberlist.Node, alive bool) {
 	if err := json.Unmarshal(n.Meta, &m.Tags); err != nil && len(n.Meta) > 0 {
 		g.config.Log.Warn("failed to decode gossip tags", "host", n.Name, "error", err)
 	}
+
 	g.mu.Lock()
 	if known, ok := g.members[n.Name]; ok && len(n.Meta) == 0 {
 		m.Tags = known.Tags

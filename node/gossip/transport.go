@@ -24,7 +24,9 @@ type transport struct {
 // listen opens the sockets that memberlist would, and updates settings if their port is 0.
 func listen(settings *memberlist.Config) (memberlist.Transport, error) {
 	config := &memberlist.NetTransportConfig{
-		BindAddrs: []string{settings.BindAddr}, BindPort: settings.BindPort, Logger: settings.Logger,
+		BindAddrs: []string{settings.BindAddr},
+		BindPort:  settings.BindPort,
+		Logger:    settings.Logger,
 	}
 	inner, err := memberlist.NewNetTransport(config)
 	for tries := 1; err != nil && settings.BindPort == 0 && tries < 10; tries++ { // the UDP port may be taken
@@ -33,10 +35,12 @@ func listen(settings *memberlist.Config) (memberlist.Transport, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if settings.BindPort == 0 {
 		settings.BindPort = inner.GetAutoBindPort()
 		settings.AdvertisePort = inner.GetAutoBindPort()
 	}
+
 	t := &transport{NetTransport: inner, streams: make(chan net.Conn), stopped: make(chan struct{})}
 	t.stop = sync.OnceFunc(func() { close(t.stopped) })
 	go t.admit(&connlimit.Limits{Total: 32, PerGroup: 8})

@@ -83,17 +83,22 @@ func seal(buf []byte, aead cipher.AEAD, session token, sequence uint64, f *frame
 	buf = append(buf[:0], frameVersion)
 	buf = append(buf, session[:]...)
 	buf = binary.BigEndian.AppendUint64(buf, sequence)
+
 	buf = append(buf, f.kind)
 	buf = append(buf, f.token[:]...)
 	buf = binary.BigEndian.AppendUint32(buf, f.lane)
 	buf = binary.BigEndian.AppendUint64(buf, f.heartbeat)
 	buf = binary.BigEndian.AppendUint16(buf, f.part)
 	buf = binary.BigEndian.AppendUint16(buf, f.parts)
-	buf = append(append(buf, byte(len(f.host))), f.host...)
-	buf = append(append(buf, byte(len(f.boot))), f.boot...)
+	buf = append(buf, byte(len(f.host)))
+	buf = append(buf, f.host...)
+	buf = append(buf, byte(len(f.boot)))
+	buf = append(buf, f.boot...)
 	for _, p := range f.payloads {
-		buf = append(binary.AppendUvarint(buf, uint64(len(p))), p...)
+		buf = binary.AppendUvarint(buf, uint64(len(p)))
+		buf = append(buf, p...)
 	}
+
 	n := nonce(sequence)
 	return aead.Seal(buf[:headerSize], n[:], buf[headerSize:], buf[:headerSize])
 }
@@ -121,6 +126,7 @@ func decode(plain []byte, f *frame) error {
 	if len(plain) < fixedSize+2 {
 		return errMalformed
 	}
+
 	f.kind = plain[0]
 	plain = plain[1:]
 	plain = plain[copy(f.token[:], plain):]
@@ -129,12 +135,14 @@ func decode(plain []byte, f *frame) error {
 	f.part = binary.BigEndian.Uint16(plain[12:])
 	f.parts = binary.BigEndian.Uint16(plain[14:])
 	plain = plain[16:]
-	var ok1, ok2 bool
-	f.host, plain, ok1 = cutString(plain)
-	f.boot, plain, ok2 = cutString(plain)
-	if !ok1 || !ok2 || f.kind < kindHeartbeat || f.kind > kindAnswer {
+
+	var hasHost, hasBoot bool
+	f.host, plain, hasHost = cutString(plain)
+	f.boot, plain, hasBoot = cutString(plain)
+	if !hasHost || !hasBoot || f.kind < kindHeartbeat || f.kind > kindAnswer {
 		return errMalformed
 	}
+
 	f.payloads = f.payloads[:0]
 	for len(plain) > 0 {
 		size, used := binary.Uvarint(plain)

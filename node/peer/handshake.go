@@ -30,12 +30,14 @@ func Handshake(address string, timeout time.Duration) error {
 		family = unix.AF_INET
 		to = &unix.SockaddrInet4{Port: port, Addr: ip.As4()}
 	}
+
 	fd, err := unix.Socket(family, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return err
 	}
 	socket := os.NewFile(uintptr(fd), address)
 	defer func() { _ = socket.Close() }() // nothing was written
+
 	err = unix.Connect(fd, to)
 	ended := func(uintptr) bool { // repeating connect(2) returns the state of the attempt
 		if errors.Is(err, unix.EINPROGRESS) || errors.Is(err, unix.EALREADY) {
@@ -46,6 +48,7 @@ func Handshake(address string, timeout time.Duration) error {
 	if raw, rawErr := socket.SyscallConn(); rawErr == nil && socket.SetWriteDeadline(time.Now().Add(timeout)) == nil {
 		_ = raw.Write(ended) // it can only time out
 	}
+
 	switch {
 	case !ended(0), errors.Is(err, unix.EHOSTUNREACH), errors.Is(err, unix.ENETUNREACH), errors.Is(err, unix.ETIMEDOUT):
 		return ErrNoAnswer

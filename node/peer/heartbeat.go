@@ -106,12 +106,14 @@ type packetConn interface {
 	Close() error
 }
 
-// Listen opens the socket and starts receiving.
+// Listen opens the socket and starts receiving. It fails with model.CodeInvalid if the address, the names or the keys
+// in config are unusable, and with model.CodeUnavailable if the address cannot be bound. No socket stays open then.
 func Listen(config Config) (*Heartbeats, error) {
 	address, err := netip.ParseAddrPort(config.Listen)
 	if err != nil {
 		return nil, model.Invalid("heartbeat address", "%q is not an address of the form ip:port", config.Listen)
 	}
+
 	conn, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(address))
 	if err != nil {
 		return nil, model.Errorf(model.CodeUnavailable, "cannot listen for heartbeats: %v", err).
@@ -129,13 +131,16 @@ func start(config Config, conn packetConn) (*Heartbeats, error) {
 		return nil, errors.Join(conn.Close(),
 			model.Errorf(model.CodeInvalid, "heartbeats require a host name, a boot ID and a host key"))
 	}
+
 	h := &Heartbeats{config: config, conn: conn, done: make(chan struct{}), byTarget: map[netip.AddrPort]*lane{}}
 	if err := h.SetKeys(config.Keys); err != nil {
 		return nil, errors.Join(conn.Close(), err)
 	}
 	h.receiver = receiver{
-		bySession: map[token]*session{}, byHost: map[string]*peerState{}, answered: map[string]answerPosition{},
-		plain: make([]byte, bufferSize),
+		bySession: map[token]*session{},
+		byHost:    map[string]*peerState{},
+		answered:  map[string]answerPosition{},
+		plain:     make([]byte, bufferSize),
 	}
 	h.SetHosts(config.Hosts)
 	h.reader.Go(h.readLoop)
@@ -144,7 +149,8 @@ func start(config Config, conn packetConn) (*Heartbeats, error) {
 
 // SetKeys replaces the keys. The first encrypts outgoing datagrams; all are accepted. Changing the first key
 // starts a new session, which receivers challenge as after a restart. That costs a round trip but loses no
-// heartbeat.
+// heartbeat. It fails with model.CodeInvalid, and keeps the current keys, if there is no key or one is shorter than 16
+// bytes.
 func (h *Heartbeats) SetKeys(shared [][]byte) error {
 	var next []sharedKey
 	for _, key := range shared {
@@ -157,6 +163,7 @@ func (h *Heartbeats) SetKeys(shared [][]byte) error {
 	if len(next) == 0 {
 		return model.Errorf(model.CodeInvalid, "heartbeats require a key of 16 bytes or more")
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(h.keys) == 0 || !bytes.Equal(h.keys[0].root, next[0].root) {
@@ -184,7 +191,8 @@ func (h *Heartbeats) keysAndSession() ([]sharedKey, token) {
 // Addr returns the local address of the socket.
 func (h *Heartbeats) Addr() netip.AddrPort { return h.conn.LocalAddr().(*net.UDPAddr).AddrPort() }
 
-// Close closes the socket and waits for running callbacks to return. Further calls do nothing.
+// Close closes the socket, waits for running callbacks to end, and returns the socket's error. Further calls do nothing
+// and return nil.
 func (h *Heartbeats) Close() error {
 	var err error
 	h.closeOnce.Do(func() {
@@ -198,10 +206,12 @@ func (h *Heartbeats) Close() error {
 // Send sends one heartbeat to every target, packing the payloads into datagrams in order, and returns the
 // heartbeat's number. The caller must not modify the payloads before the next Send, because they are
 // retransmitted if a receiver replies with a challenge. An error for one payload or target does not affect
-// the others.
+// the others. The errors are joined: model.CodeInvalid for a payload above PayloadLimit, and one for each datagram that
+// cannot be written or whose target has no registered key. The number is valid in any case.
 func (h *Heartbeats) Send(payloads [][]byte, targets []netip.AddrPort) (uint64, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	var errs []error
 	h.heartbeat++
 	h.packed = h.packed[:0]
@@ -225,6 +235,7 @@ func (h *Heartbeats) Send(payloads [][]byte, targets []netip.AddrPort) (uint64, 
 	if len(h.packed) == 0 {
 		h.packed = append(h.packed, nil) // an empty heartbeat still signals liveness
 	}
+
 	for _, t := range targets {
 		errs = append(errs, h.sendTo(h.laneTo(t)))
 	}
@@ -246,8 +257,13 @@ func (h *Heartbeats) sendTo(l *lane) error {
 	var errs []error
 	for i, payloads := range h.packed {
 		errs = append(errs, h.write(h.servers[l.target], l.target, &frame{
-			kind: kindHeartbeat, token: l.challenge, lane: l.number, heartbeat: h.heartbeat,
-			part: uint16(i + 1), parts: uint16(len(h.packed)), payloads: payloads,
+			kind:      kindHeartbeat,
+			token:     l.challenge,
+			lane:      l.number,
+			heartbeat: h.heartbeat,
+			part:      uint16(i + 1),
+			parts:     uint16(len(h.packed)),
+			payloads:  payloads,
 		}))
 	}
 	return errors.Join(errs...)
@@ -259,10 +275,12 @@ func (h *Heartbeats) write(host string, to netip.AddrPort, f *frame) error {
 	h.sequence++
 	h.scratch = seal(h.scratch, h.aead, h.session, h.sequence, f)
 	datagram, err := h.appendMAC(h.scratch, h.scratch, host)
-	if err == nil {
-		h.scratch = datagram
-		_, err = h.conn.WriteToUDPAddrPort(datagram, to)
+	if err != nil {
+		return err
 	}
+
+	h.scratch = datagram
+	_, err = h.conn.WriteToUDPAddrPort(datagram, to)
 	return err
 }
 
@@ -271,9 +289,13 @@ func (h *Heartbeats) reply(to netip.AddrPort, sessionID token, kind byte, reques
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	err := h.write(string(request.host), to, &frame{
-		kind: kind, token: sessionID, lane: request.lane,
-		heartbeat: request.heartbeat, part: request.part, parts: request.parts,
-		payloads: [][]byte{payload},
+		kind:      kind,
+		token:     sessionID,
+		lane:      request.lane,
+		heartbeat: request.heartbeat,
+		part:      request.part,
+		parts:     request.parts,
+		payloads:  [][]byte{payload},
 	})
 	if err != nil {
 		h.config.Log.Debug("failed to send heartbeat reply", "to", to, "error", err)
@@ -292,6 +314,7 @@ func (h *Heartbeats) handleChallenge(f *frame) {
 	if f.heartbeat > h.heartbeat || f.heartbeat < l.challenged || challenge == l.challenge {
 		return // stale or duplicate: every datagram of a heartbeat is challenged
 	}
+
 	l.challenge = challenge
 	l.challenged = f.heartbeat
 	if err := h.sendTo(l); err != nil {

@@ -50,6 +50,7 @@ func (h *Heartbeats) SetHosts(keys []HostKey) {
 			servers[key.Address] = key.Host
 		}
 	}
+
 	h.pairs = pairs
 	h.servers = servers
 }
@@ -67,6 +68,7 @@ func (h *Heartbeats) appendMAC(to, datagram []byte, host string) ([]byte, error)
 		}
 		p.mac = hmac.New(sha256.New, key)
 	}
+
 	p.mac.Reset()
 	p.mac.Write(datagram)
 	return p.mac.Sum(to)[:len(to)+macSize], nil

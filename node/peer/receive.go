@@ -64,6 +64,7 @@ func (h *Heartbeats) readLoop() {
 			}
 			continue
 		}
+
 		from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
 		err = h.handle(buf[:n], from)
 		if errors.Is(err, errUnknownKey) && time.Since(h.receiver.lastKeyWarning) > keyWarningInterval {
@@ -80,6 +81,7 @@ func (h *Heartbeats) handle(datagram []byte, from netip.AddrPort) error {
 	if err != nil {
 		return err
 	}
+
 	r := &h.receiver
 	accepted, own := h.keysAndSession()
 	s := r.bySession[id]
@@ -92,12 +94,13 @@ func (h *Heartbeats) handle(datagram []byte, from netip.AddrPort) error {
 	} else {
 		s, err = r.openNewSession(datagram, id, sequence, accepted)
 	}
-	if err == nil {
-		err = h.authenticate(datagram, id, string(f.host))
-	}
 	if err != nil {
 		return err
 	}
+	if err := h.authenticate(datagram, id, string(f.host)); err != nil {
+		return err
+	}
+
 	switch {
 	case f.kind == kindHeartbeat && h.config.OnHeartbeat != nil:
 		h.handleHeartbeat(s, f, sequence, from)
@@ -113,7 +116,11 @@ func (h *Heartbeats) handle(datagram []byte, from netip.AddrPort) error {
 		host := string(f.host)
 		r.answered[host] = answerPosition{f.heartbeat, f.part}
 		h.config.OnAnswer(Answer{
-			Host: host, Heartbeat: f.heartbeat, Part: int(f.part) - 1, Payload: f.payloads[0], From: from,
+			Host:      host,
+			Heartbeat: f.heartbeat,
+			Part:      int(f.part) - 1,
+			Payload:   f.payloads[0],
+			From:      from,
 		})
 	}
 	return nil
@@ -140,6 +147,7 @@ func (h *Heartbeats) handleHeartbeat(s *session, f *frame, sequence uint64, from
 		p = &peerState{name: string(f.host)}
 		h.receiver.byHost[p.name] = p
 	}
+
 	switch {
 	case s != p.active && s != p.candidate:
 		// One candidate per host suffices: two processes with the same name are a misconfiguration.
@@ -162,10 +170,17 @@ func (h *Heartbeats) handleHeartbeat(s *session, f *frame, sequence uint64, from
 		p.active = s
 		p.candidate = nil
 	}
+
 	s.sequence = sequence
 	answer := h.config.OnHeartbeat(Heartbeat{
-		Host: p.name, Boot: s.boot, Number: f.heartbeat, Part: int(f.part) - 1, Parts: int(f.parts),
-		Sequence: sequence, Payloads: f.payloads, From: from,
+		Host:     p.name,
+		Boot:     s.boot,
+		Number:   f.heartbeat,
+		Part:     int(f.part) - 1,
+		Parts:    int(f.parts),
+		Sequence: sequence,
+		Payloads: f.payloads,
+		From:     from,
 	})
 	if answer == nil {
 		return

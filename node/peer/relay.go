@@ -37,6 +37,7 @@ func (c *Client) Relay(r *http.Request, host model.Host, target string) (*http.R
 	ctx, cancel := context.WithCancel(r.Context())
 	timer := time.AfterFunc(relayTimeout, cancel)
 	defer timer.Stop()
+
 	request, err := http.NewRequestWithContext(ctx, r.Method, "https://"+host.API+Path+target, r.Body)
 	if err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "%v", err)
@@ -46,6 +47,7 @@ func (c *Client) Relay(r *http.Request, host model.Host, target string) (*http.R
 		request.Body = nil // lets the transport retry on a stale connection
 	}
 	request.Header["Accept"] = r.Header["Accept"]
+
 	response, err := c.http.Do(request)
 	if err != nil {
 		return nil, model.Errorf(model.CodeUnavailable, "no response from host %s: %v", host.Name, err).
@@ -54,6 +56,7 @@ func (c *Client) Relay(r *http.Request, host model.Host, target string) (*http.R
 	if response.StatusCode == http.StatusOK {
 		return response, nil
 	}
+
 	defer response.Body.Close()
 	var e model.Error
 	if json.NewDecoder(io.LimitReader(response.Body, BodyLimit)).Decode(&e) != nil || e.Code == "" {

@@ -51,6 +51,7 @@ func Handler(methods map[string]Method, hostOf func(*x509.Certificate) string) h
 		if err != nil {
 			return err
 		}
+
 		body, err := json.Marshal(answer)
 		if err != nil {
 			return err
@@ -58,6 +59,7 @@ func Handler(methods map[string]Method, hostOf func(*x509.Certificate) string) h
 		if len(body) > BodyLimit {
 			return model.Errorf(model.CodeInternal, "response has %d bytes, the limit is %d", len(body), BodyLimit)
 		}
+
 		w.Header().Set("Content-Type", "application/json")
 		_, _ = w.Write(body) // fails only if the caller has disconnected
 		return nil
@@ -90,6 +92,7 @@ func serve(r *http.Request, from string, methods map[string]Method) (any, error)
 		return nil, model.Errorf(model.CodeNotFound, "unknown RPC method %s %s", r.Method, r.URL.Path).
 			WithHint("check whether the two hosts run different versions of pgctl")
 	}
+
 	body, err := untrusted.ReadAll(r.Body, BodyLimit)
 	if err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "cannot read request: %v", err)
@@ -158,6 +161,7 @@ func (c *Client) Call(ctx context.Context, address, method string, in, out any) 
 	if err != nil {
 		return model.Errorf(model.CodeInvalid, "%s: %v", method, err)
 	}
+
 	response, err := c.http.Do(request)
 	if err != nil {
 		return c.transportError(address, method, err)
@@ -166,6 +170,7 @@ func (c *Client) Call(ctx context.Context, address, method string, in, out any) 
 	if closeErr := response.Body.Close(); err == nil {
 		err = closeErr
 	}
+
 	switch {
 	case err != nil:
 		return c.transportError(address, method, err)
@@ -183,6 +188,7 @@ func (c *Client) Call(ctx context.Context, address, method string, in, out any) 
 	case out == nil:
 		return nil
 	}
+
 	if err := json.Unmarshal(answer, out); err != nil {
 		return model.Errorf(model.CodeInternal, "RPC %s to %s: malformed response: %v", method, address, err)
 	}

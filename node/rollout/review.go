@@ -73,6 +73,8 @@ func Review(r model.Rollout, p Progress) (next model.Rollout, changed bool) {
 			}
 		}
 	}
-	return next, next.Running != r.Running || next.Now != r.Now || next.Failure != r.Failure ||
+
+	changed = next.Running != r.Running || next.Now != r.Now || next.Failure != r.Failure ||
 		len(next.Changes) != len(r.Changes)
+	return next, changed
 }

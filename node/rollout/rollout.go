@@ -50,6 +50,7 @@ func Decide(members []Member) Step {
 			primary = m
 			continue
 		}
+
 		if m.Promotable {
 			promotable++
 		}
@@ -61,6 +62,7 @@ func Decide(members []Member) Step {
 			standby = m
 		}
 	}
+
 	switch {
 	case primary == nil:
 		return Step{}

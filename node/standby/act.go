@@ -34,6 +34,7 @@ func Act(v ha.InstanceView, source model.Standby) []ha.Step {
 	if steps := ha.Act(v); steps != nil { // those that apply in every phase
 		return steps
 	}
+
 	isLeader := l.Primary == v.Self.Incarnation
 	switch {
 	case s.Busy != "" || v.Self.Desired != model.DesiredRunning && !isLeader || v.Self.Desired == model.DesiredStopped:
@@ -73,13 +74,15 @@ func follow(v *ha.InstanceView, source model.Standby) []ha.Step {
 	case v.Self.Restart > v.Local.Restarted:
 		return []ha.Step{{Action: ha.Restart, Timeout: ha.PlannedStopTimeout, Reason: "restart requested"}}
 	}
+
 	var slots []string
 	for _, m := range v.Members {
 		if m.Incarnation != v.Self.Incarnation && m.Desired != model.DesiredRemoved {
 			slots = append(slots, m.Incarnation.Slot())
 		}
 	}
-	if slices.Sort(slots); !slices.Equal(slots, s.Slots) {
+	slices.Sort(slots)
+	if !slices.Equal(slots, s.Slots) {
 		return []ha.Step{{Action: ha.ReconcileSlots, Slots: slots, Reason: "replication slots do not match the members"}}
 	}
 	return nil

@@ -34,6 +34,7 @@ func Decide(v View) ha.Decision {
 	if v.Spec.Instances == 0 || maintenance || promoted {
 		return ha.Decide(v.View)
 	}
+
 	leader := v.member(v.Leadership.Primary)
 	if v.Request != nil {
 		return v.decideRequest(leader)
@@ -41,6 +42,7 @@ func Decide(v View) ha.Decision {
 	if reason := v.unfit(leader); reason != "" {
 		return v.replaceLeader(leader, reason)
 	}
+
 	switch {
 	case !v.Source.Enabled():
 		return v.promote(leader)
@@ -57,6 +59,7 @@ func Decide(v View) ha.Decision {
 	case v.Source.Streams() && leader.Report.Upstream != leaderName(leader.Instance):
 		return ha.Decision{} // its own data may turn out to be useless, so it is no source for others
 	}
+
 	var d ha.Decision
 	for i := range v.Members {
 		m := &v.Members[i]
@@ -88,6 +91,7 @@ func (v *View) unfit(leader *ha.Member) string {
 	if leader == nil {
 		return "the cluster has no standby leader"
 	}
+
 	r := &leader.Report
 	name := leader.Instance
 	// If only its daemon is down, it still follows the source and holds the slot there.
@@ -153,6 +157,7 @@ func (v *View) replaceLeader(leader *ha.Member, reason string) ha.Decision {
 	if v.Leadership.Paused && leader != nil {
 		return ha.Decision{Waiting: reason + "; automatic failover is paused (pgctl resume)"}
 	}
+
 	best := v.successor(leader)
 	empty := v.empty(leader)
 	copying := leader == nil && !v.Leadership.Serving // see copyAgain
@@ -181,7 +186,7 @@ func (v *View) copyAgain(leader *ha.Member, reason string) ha.Decision {
 
 func (v *View) lead(m *ha.Member, severity model.Severity, reason string) ha.Decision {
 	next := v.Leadership
-	next.Epoch = next.Epoch + 1
+	next.Epoch++
 	next.Primary = m.Incarnation
 	next.Rule = model.SyncRule{Primary: m.Incarnation, Version: next.Rule.Version + 1}
 	return v.commit(next, severity, "standby.leader", m, "%s; %s is the standby leader now", reason, m.Instance)
@@ -193,6 +198,7 @@ func (v *View) decideRequest(leader *ha.Member) ha.Decision {
 	if v.Request.To != "" {
 		to = v.member(v.Request.To)
 	}
+
 	switch name := v.Leadership.Cluster; {
 	case v.Request.Failover:
 		return ha.Decision{Rejection: model.Errorf(model.CodeRefused, "%s is a standby cluster and has no primary", name).
@@ -203,6 +209,7 @@ func (v *View) decideRequest(leader *ha.Member) ha.Decision {
 		return ha.Decision{Rejection: model.Errorf(model.CodeConflict, "no such standby can take over now").
 			WithHint("see pgctl status %s", name)}
 	}
+
 	d := v.lead(to, model.SeverityInfo, cmp.Or(v.Request.Reason, "operator requested a switchover"))
 	d.Accepted = true
 	return d
@@ -217,11 +224,16 @@ func (v *View) promote(leader *ha.Member) ha.Decision {
 	if !inContact(leader) || p == nil || p.Epoch != l.Epoch || !p.Position.Known() {
 		return ha.Decision{Waiting: "waiting for " + leader.Instance + " to stop following the source"}
 	}
+
 	next := l
-	next.Epoch, next.Phase, next.Primary, next.SteadyEpoch = l.Epoch+1, model.Recruiting, "", l.Epoch
+	next.Epoch = l.Epoch + 1
+	next.Phase = model.Recruiting
+	next.Primary = ""
+	next.SteadyEpoch = l.Epoch
 	next.Mode = cmp.Or(v.Spec.Mode, l.Mode)
 	next.Serving = true
 	next.SystemID = leader.Report.SystemID
+
 	next.Rule = model.SyncRule{Primary: leader.Incarnation, Version: l.Rule.Version + 1}
 	for i := range v.Members {
 		m := &v.Members[i]
@@ -233,12 +245,15 @@ func (v *View) promote(leader *ha.Member) ha.Decision {
 	}
 	slices.Sort(next.Rule.Standbys)
 	next.Rule.Acks = len(next.Rule.Standbys)
+
 	if promotable(leader) {
 		next.Switchover = &model.Switchover{From: leader.Incarnation, To: leader.Incarnation, Released: true}
 	}
 	next.History = []model.TimelineRecord{{
-		Timeline: p.Position.Timeline, Primary: leader.Incarnation, State: model.TimelineSteady,
-		Reason: "inherited from the source of the standby cluster",
+		Timeline: p.Position.Timeline,
+		Primary:  leader.Incarnation,
+		State:    model.TimelineSteady,
+		Reason:   "inherited from the source of the standby cluster",
 	}}
 	return v.commit(next, model.SeverityInfo, "standby.promoting", leader,
 		"%s has stopped following the source at %s; electing a primary", leader.Instance, p.Position)
@@ -248,7 +263,12 @@ func (v *View) commit(
 	next model.Leadership, severity model.Severity, kind string, m *ha.Member, format string, args ...any,
 ) ha.Decision {
 	return ha.Decision{Next: &next, Events: []model.Event{{
-		Severity: severity, Cluster: v.Leadership.Cluster, Instance: m.Instance, Host: m.Host, Epoch: next.Epoch,
-		Kind: kind, Message: fmt.Sprintf(format, args...),
+		Severity: severity,
+		Cluster:  v.Leadership.Cluster,
+		Instance: m.Instance,
+		Host:     m.Host,
+		Epoch:    next.Epoch,
+		Kind:     kind,
+		Message:  fmt.Sprintf(format, args...),
 	}}}
 }

@@ -50,6 +50,7 @@ func Prove(e Evidence, stated model.LSN) *model.Error {
 	if e.Streaming {
 		return model.Errorf(model.CodeConflict, "the source is still running and may take writes").WithHint(stop)
 	}
+
 	const state = "if the source has been shut down, pass the latest checkpoint location that pg_controldata prints " +
 		"for it with --checkpoint"
 	for _, h := range e.Hosts {
@@ -61,6 +62,7 @@ func Prove(e Evidence, stated model.LSN) *model.Error {
 			return model.Errorf(model.CodeConflict, "%s %s", h.Address, h.State).WithHint(stop)
 		}
 	}
+
 	const again = "start the source, wait until the cluster streams from it, and shut it down with mode fast"
 	switch {
 	case e.Checkpoint == 0 && e.Replayed < e.End.LSN:

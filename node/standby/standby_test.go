@@ -10,7 +10,11 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 )
 
-const a, b, c model.Incarnation = "aaaaaaaa", "bbbbbbbb", "cccccccc"
+const (
+	a model.Incarnation = "aaaaaaaa"
+	b model.Incarnation = "bbbbbbbb"
+	c model.Incarnation = "cccccccc"
+)
 
 func at(lsn model.LSN) model.Position { return model.Position{Timeline: 4, LSN: lsn} }
 
@@ -34,7 +38,9 @@ func healthy() View {
 }
 
 func loseLeaderHost(v *View) {
-	v.Members[0].Age, v.Members[1].Report.Upstream, v.Members[2].Report.Upstream = time.Minute, "", ""
+	v.Members[0].Age = time.Minute
+	v.Members[1].Report.Upstream = ""
+	v.Members[2].Report.Upstream = ""
 }
 
 func promise(m *ha.Member, epoch model.Epoch) {
