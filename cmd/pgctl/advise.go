@@ -27,6 +27,7 @@ func adviseCommand() *cli.Command {
 			}
 			return s.print(out, func(w io.Writer) { printAdvice(w, out) })
 		}
+
 		all, err := s.api.AllAdvice(ctx)
 		if err != nil {
 			return err
@@ -46,11 +47,13 @@ func printAdvice(w io.Writer, out api.ClusterAdvice) {
 	if len(out.Advice) == 0 {
 		fmt.Fprintf(w, "%s: no advice\n", out.Cluster)
 	}
+
 	for _, a := range out.Advice {
 		place := out.Cluster
 		if a.Database != "" {
 			place += ", database " + a.Database
 		}
+
 		fmt.Fprintln(w, untrusted.Line(place+": "+a.Summary))
 		for _, fact := range a.Evidence {
 			fmt.Fprintln(w, "  -", untrusted.Line(fact))
@@ -61,6 +64,7 @@ func printAdvice(w io.Writer, out api.ClusterAdvice) {
 		}
 		fmt.Fprintln(w)
 	}
+
 	for _, u := range out.Unchecked {
 		fmt.Fprintln(w, untrusted.Line(out.Cluster+": not checked: "+u.Subject+": "+u.Reason))
 	}

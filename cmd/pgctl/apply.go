@@ -64,6 +64,7 @@ func diffCommand() *cli.Command {
 		if err != nil {
 			return err
 		}
+
 		if err := s.print(plans, func(w io.Writer) { printPlans(w, plans) }); err != nil {
 			return err
 		}
@@ -85,6 +86,7 @@ func readManifests(path string, stdin io.Reader) ([]manifest, error) {
 	if path == "" {
 		return nil, usageError("no manifest specified").WithHint("use -f FILE, or -f - for standard input")
 	}
+
 	paths := []string{path}
 	if info, err := os.Stat(path); path != "-" && err == nil && info.IsDir() {
 		paths = nil
@@ -97,6 +99,7 @@ func readManifests(path string, stdin io.Reader) ([]manifest, error) {
 			return nil, usageError("%s contains no *.yaml, *.yml or *.json files", path).At("file")
 		}
 	}
+
 	var out []manifest
 	for _, p := range paths {
 		text, err := readManifest(p, stdin)
@@ -121,6 +124,7 @@ func readManifest(path string, stdin io.Reader) ([]byte, error) {
 		defer file.Close()
 		from = file
 	}
+
 	text, err := io.ReadAll(io.LimitReader(from, maxManifestSize+1))
 	if err != nil {
 		return nil, usageError("cannot read input: %v", err).At("file")
@@ -140,14 +144,17 @@ func (s *session) plan(
 	if err != nil {
 		return nil, secrets, err
 	}
+
 	plans := []api.ClusterPlan{}
 	from := map[string]string{}
 	for i, m := range manifests {
 		if m.skipped {
 			continue
 		}
+
 		result, err := s.api.ApplyAs(ctx, claim, m.name, m.text, true)
-		if model.CodeOf(err) == model.CodeNotFound && (len(plans)+len(secrets.plans) > 0 || i < len(manifests)-1) {
+		mayBeSkipped := len(plans)+len(secrets.plans) > 0 || i < len(manifests)-1
+		if model.CodeOf(err) == model.CodeNotFound && mayBeSkipped {
 			s.progressf("warning: %s; skipping it", model.Message(err))
 			manifests[i].skipped = true
 			continue
@@ -155,6 +162,7 @@ func (s *session) plan(
 		if err != nil {
 			return nil, secrets, withFileName(m.name, err)
 		}
+
 		for _, p := range result.Clusters {
 			if other, ok := from[p.Name]; ok {
 				return nil, secrets, usageError("cluster %s is defined in both %s and %s", p.Name, other, m.name)
@@ -173,10 +181,14 @@ func (s *session) plan(
 // unchanged.
 func withFileName(name string, err error) error {
 	e, ok := errors.AsType[*model.Error](err)
-	if !ok || e.Code != model.CodeInvalid && e.Code != model.CodeRefused && e.Code != model.CodeConflict ||
-		strings.HasPrefix(e.Message, name+":") {
+	if !ok {
 		return err
 	}
+	aboutManifest := e.Code == model.CodeInvalid || e.Code == model.CodeRefused || e.Code == model.CodeConflict
+	if !aboutManifest || strings.HasPrefix(e.Message, name+":") {
+		return err
+	}
+
 	if e.Field != "" {
 		e.Message = e.Field + ": " + e.Message
 		e.Field = ""
@@ -190,6 +202,7 @@ func apply(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
+
 	claim := api.Claim{TakeOver: s.Bool("take-over"), KeepSource: s.Bool("keep-source")}
 	plans, secrets, err := s.plan(ctx, claim, manifests)
 	if err != nil {
@@ -200,6 +213,7 @@ func apply(ctx context.Context, s *session, _ []string) error {
 			plans[i].Wait = nil
 		}
 	}
+
 	if s.Bool("dry-run") {
 		return s.print(plans, func(w io.Writer) { printPlans(w, plans) })
 	}
@@ -209,6 +223,7 @@ func apply(ctx context.Context, s *session, _ []string) error {
 	if err := s.confirmDisruption(plans); err != nil {
 		return err
 	}
+
 	var stored api.SecretsResult
 	if secrets.hasChanges() {
 		stored, err = s.api.PutSecrets(ctx, secrets.secrets, false)
@@ -216,6 +231,7 @@ func apply(ctx context.Context, s *session, _ []string) error {
 			return err
 		}
 	}
+
 	done := []api.ClusterPlan{}
 	index := uint64(0)
 	for _, m := range manifests {
@@ -229,6 +245,7 @@ func apply(ctx context.Context, s *session, _ []string) error {
 		done = append(done, result.Clusters...)
 		index = result.Index
 	}
+
 	if err := s.followUp(ctx, done, index); err != nil || !s.Bool("wait") {
 		return err
 	}
@@ -251,16 +268,19 @@ func (s *session) followUp(ctx context.Context, done []api.ClusterPlan, index ui
 			change = wait.Change{Index: out.Index}
 			done[n].Wait = nil
 		}
+
 		changes[p.Name] = change
 		if p.Action != api.ActionNone && !s.Bool("wait") {
 			s.progressf("%s: applied; check progress with pgctl status %s", p.Name, p.Name)
 		}
 	}
+
 	if s.format != "table" {
 		if err := s.print(done, nil); err != nil {
 			return err
 		}
 	}
+
 	if !s.Bool("wait") {
 		return nil
 	}
@@ -303,6 +323,7 @@ func printPlans(w io.Writer, plans []api.ClusterPlan) {
 		for _, text := range p.Drift {
 			fmt.Fprintf(w, "  ! %s\n", text)
 		}
+
 		for _, c := range p.Changes {
 			switch {
 			case c.From == "":
@@ -320,6 +341,7 @@ func printPlans(w io.Writer, plans []api.ClusterPlan) {
 			}
 			fmt.Fprintln(w)
 		}
+
 		if p.Wait != nil {
 			fmt.Fprintf(w, "  note: planned work %s; use --now to override\n", p.Wait.Message)
 		}

@@ -13,20 +13,23 @@ import (
 // unknown commands and options and suggests the closest match.
 func reorderArgs(app *cli.App, args []string) ([]string, error) {
 	if len(args) > 2 && args[1] == "help" && !strings.HasPrefix(args[2], "-") {
-		args = append(append([]string{args[0]}, args[2:]...), "--help")
+		args = slices.Concat(args[:1], args[2:], []string{"--help"})
 	}
 	if slices.Contains(args, "--generate-bash-completion") {
 		return args, nil
 	}
+
 	a := argParser{commands: app.Commands, flags: app.Flags, name: app.Name}
 	rest := args[1:]
 	for len(rest) > 0 {
 		word := rest[0]
 		rest = rest[1:]
+
 		var err error
 		switch {
 		case word == "--":
-			a.arguments = append(append(a.arguments, "--"), rest...)
+			a.arguments = append(a.arguments, "--")
+			a.arguments = append(a.arguments, rest...)
 			rest = nil
 		case len(word) > 1 && word[0] == '-':
 			rest, err = a.option(word, rest)
@@ -37,6 +40,7 @@ func reorderArgs(app *cli.App, args []string) ([]string, error) {
 			return nil, err
 		}
 	}
+
 	return slices.Concat(args[:1], a.path, a.options, a.arguments), nil
 }
 
@@ -79,12 +83,14 @@ func (a *argParser) option(word string, rest []string) ([]string, error) {
 		a.options = append(a.options, word)
 		return rest, nil
 	}
+
 	var names []string
 	for _, flag := range a.flags {
 		if !slices.Contains(flag.Names(), name) {
 			names = append(names, flag.Names()...)
 			continue
 		}
+
 		a.options = append(a.options, word)
 		if _, isBool := flag.(*cli.BoolFlag); isBool || hasValue {
 			return rest, nil
@@ -96,6 +102,7 @@ func (a *argParser) option(word string, rest []string) ([]string, error) {
 		a.options = append(a.options, rest[0])
 		return rest[1:], nil
 	}
+
 	e := usageError("unknown option %s for %s", word, a.name).WithHint("see %s --help", a.name)
 	if near := model.Nearest(name, names); len(name) > 1 && len(near) > 1 { // any two letters are near
 		_ = e.WithHint("did you mean --%s?", near)
@@ -111,6 +118,7 @@ func (a *argParser) argument(word string) error {
 		a.arguments = append(a.arguments, word)
 		return nil
 	}
+
 	var names []string
 	for _, c := range a.commands {
 		if c.HasName(word) {
@@ -123,10 +131,12 @@ func (a *argParser) argument(word string) error {
 		}
 		names = append(names, c.Name)
 	}
+
 	if a.optional {
 		a.commands = nil
 		return a.argument(word)
 	}
+
 	e := usageError("unknown command %q for %s", word, a.name).WithHint("see %s --help", a.name)
 	if len(a.path) == 0 {
 		_ = e.WithHint("see pgctl help --all")
@@ -148,6 +158,7 @@ func checkArguments(c *cli.Context) error {
 	if end := slices.IndexFunc(names, func(name string) bool { return name[0] == '-' || name == "[--" }); end >= 0 {
 		names = names[:end]
 	}
+
 	var e *model.Error
 	switch n := len(args); {
 	case n < len(names) && !isOptional(names[n]):

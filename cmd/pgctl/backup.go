@@ -23,9 +23,14 @@ func backupCommand() *cli.Command {
 			Name: name, ArgsUsage: args, Usage: usage, Description: description,
 			Flags: waitFlags(longWaitTimeout),
 		}, func(ctx context.Context, s *session, args []string) error {
-			return s.startBackupWork(ctx, kind, args[0], append(args, "")[1])
+			id := ""
+			if len(args) > 1 {
+				id = args[1]
+			}
+			return s.startBackupWork(ctx, kind, args[0], id)
 		})
 	}
+
 	create := task("create", model.OpBackup, "NAME", "take a backup now", withExamples(
 		"Uses a standby where possible, stores the blocks that have changed, and then deletes expired\n"+
 			"backups.",
@@ -34,10 +39,12 @@ func backupCommand() *cli.Command {
 		&cli.BoolFlag{Name: "full", Usage: "store all blocks again, instead of sharing those of earlier backups"},
 		&cli.BoolFlag{Name: "keep", Usage: "let the backup never expire"},
 		&cli.BoolFlag{Name: "second", Usage: "store it in the second repository"})
+
 	verify := task("verify", model.OpDrill, "NAME [ID]", "prove that a backup can be restored", withExamples(
 		"Restores the backup, by default the newest, into a scratch instance, replays all WAL\n"+
 			"and runs pg_amcheck.", "pgctl backup verify shop --wait"))
 	verify.Flags = append(verify.Flags, &cli.BoolFlag{Name: "second", Usage: "take the newest of the second repository"})
+
 	return &cli.Command{
 		Name: "backup", Usage: "create, list, verify or delete backups; recover from a total loss",
 		Subcommands: []*cli.Command{
@@ -66,8 +73,13 @@ func scrubCommand() *cli.Command {
 				"repaired from an intact one. With --wait, the command fails if it finds damage.",
 			"pgctl backup scrub shop --wait"),
 		Flags: waitFlags(longWaitTimeout),
-	}, func(ctx context.Context, s *session, args []string) (failed error) {
+	}, func(ctx context.Context, s *session, args []string) error {
 		out, err := s.api.Scrub(ctx, args[0])
+		if err != nil {
+			return err
+		}
+
+		var failed error
 		for i := 0; i < len(out.Operations) && s.Bool("wait") && ctx.Err() == nil; i++ {
 			op, waitErr := s.waiter().Operation(ctx, out.Operations[i].ID)
 			failed = cmp.Or(failed, waitErr)
@@ -75,14 +87,13 @@ func scrubCommand() *cli.Command {
 				out.Operations[i] = op
 			}
 		}
-		if err != nil {
-			return err
-		}
-		return cmp.Or(s.print(out, func(w io.Writer) {
+
+		printErr := s.print(out, func(w io.Writer) {
 			for _, op := range out.Operations {
 				fmt.Fprintf(w, "%s\t%s\t%s\n", op.Target, op, op.Describe())
 			}
-		}), failed)
+		})
+		return cmp.Or(printErr, failed)
 	})
 }
 
@@ -103,6 +114,7 @@ func (s *session) startBackupWork(ctx context.Context, kind model.OperationKind,
 	if s.Bool("logical") {
 		kind = model.OpDump
 	}
+
 	if kind == model.OpDrill && id == "" {
 		out, err := s.api.Backups(ctx, name, client.ReadOptions{})
 		if err != nil {
@@ -116,8 +128,11 @@ func (s *session) startBackupWork(ctx context.Context, kind model.OperationKind,
 		}
 		id = out.Backups[len(out.Backups)-1].ID
 	}
+
 	op := model.Operation{Cluster: name, Kind: kind, Target: id, Second: s.Bool("second")}
-	switch full, keep := s.Bool("full"), s.Bool("keep"); {
+	full := s.Bool("full")
+	keep := s.Bool("keep")
+	switch {
 	case full && keep:
 		return usageError("--full cannot be combined with --keep").WithHint("take the full backup first")
 	case full:
@@ -125,10 +140,12 @@ func (s *session) startBackupWork(ctx context.Context, kind model.OperationKind,
 	case keep:
 		op.Mode = model.ModeKeep
 	}
+
 	op, err := s.api.StartBackupWork(ctx, op)
 	if err != nil {
 		return err
 	}
+
 	if s.Bool("wait") {
 		return s.awaitOperation(ctx, op.ID)
 	}
@@ -141,10 +158,12 @@ func listBackups(ctx context.Context, s *session, args []string) error {
 	if len(args) == 0 {
 		return summarizeBackups(ctx, s)
 	}
+
 	out, err := s.api.Backups(ctx, args[0], client.ReadOptions{})
 	if err != nil {
 		return err
 	}
+
 	return s.print(out, func(w io.Writer) {
 		for _, op := range out.Operations {
 			s.progressf("%s: %s", op, op.Describe())
@@ -157,6 +176,7 @@ func listBackups(ctx context.Context, s *session, args []string) error {
 				s.progressf("second repository: the last %s has failed: %s", kind, second.Last[kind].Error)
 			}
 		}
+
 		printPeriods(w, out.Series())
 		fmt.Fprintln(w)
 		printBackups(w, out.Series())
@@ -176,6 +196,7 @@ func summarizeBackups(ctx context.Context, s *session) error {
 		return err
 	}
 	all.Clusters = api.WithEarlierSeries(all.Clusters, earlier.Series)
+
 	return s.print(all.Clusters, func(w io.Writer) {
 		fmt.Fprintln(w, "CLUSTER\tBACKUPS")
 		for _, c := range all.Clusters {

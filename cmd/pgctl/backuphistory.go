@@ -35,16 +35,19 @@ func pruneBackups(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
+
 	request := api.PruneRequest{Before: before.Time, Forget: s.Bool("forget"), DryRun: true}
 	plan, err := s.api.PruneBackups(ctx, name, request)
 	if err != nil {
 		return err
-	} else if len(plan.Series) == 0 {
+	}
+	if len(plan.Series) == 0 {
 		return s.print(plan, func(w io.Writer) { fmt.Fprintf(w, "cluster %s has no such earlier backups\n", name) })
 	}
 	if err := s.print(plan, func(w io.Writer) { printPrunePlan(w, plan.Series) }); err != nil || s.Bool("dry-run") {
 		return err
 	}
+
 	effect := "delete these backups of " + name + " for good"
 	done := "the backups are being deleted; see pgctl backup list"
 	if request.Forget {
@@ -54,11 +57,14 @@ func pruneBackups(ctx context.Context, s *session, args []string) error {
 	if err := s.confirmByName(name, effect); err != nil {
 		return err
 	}
-	request.DryRun, request.Before = false, plan.Series[0].Ended // spares a series that has ended since the plan
-	if _, err = s.api.PruneBackups(ctx, name, request); err == nil {
-		s.progressf("%s", done)
+
+	request.DryRun = false
+	request.Before = plan.Series[0].Ended // spares a series that has ended since the plan
+	if _, err := s.api.PruneBackups(ctx, name, request); err != nil {
+		return err
 	}
-	return err
+	s.progressf("%s", done)
+	return nil
 }
 
 func printPrunePlan(w io.Writer, all []api.BackupSeries) {
@@ -79,16 +85,17 @@ func printPeriods(w io.Writer, all []api.BackupSeries) {
 		row := func(from, until string) {
 			fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\n", from, until, e.Version, e.Repository.URL, e.Describe())
 		}
+
 		if len(e.Windows) == 0 {
 			row("-", "-")
 		}
 		for _, window := range slices.Backward(e.Windows) {
 			from := window.Start.Time.Truncate(time.Second).Add(time.Second)
 			until := window.End.Time
-			if layout := time.RFC3339; until.Before(from) { // it contains no whole second
+			if until.Before(from) { // it contains no whole second
 				row(window.Start.Time.Local().Format(time.RFC3339Nano), until.Local().Format(time.RFC3339Nano))
 			} else {
-				row(from.Local().Format(layout), until.Local().Format(layout))
+				row(from.Local().Format(time.RFC3339), until.Local().Format(time.RFC3339))
 			}
 		}
 	}
@@ -100,21 +107,24 @@ func printBackups(w io.Writer, all []api.BackupSeries) {
 	for _, e := range slices.Backward(all) {
 		for _, b := range e.Backups {
 			from := b.WindowStart().Local().Format(time.RFC3339)
-			if b.Unusable != "" {
+			switch {
+			case b.Unusable != "":
 				from = "unusable"
-			} else if b.Damage != "" {
+			case b.Damage != "":
 				from += " (has damaged pages)"
-			} else if b.Detached {
+			case b.Detached:
 				from = "only by its ID (kept)"
-			} else if b.Keep {
+			case b.Keep:
 				from += " (kept)"
 			}
 			if e.Second {
 				from += " (second)"
 			}
+
 			fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\n", b.ID, from, b.End,
 				b.Timeline, e.Version, model.FormatBytes(b.Size), model.FormatBytes(b.Stored), b.Instance)
 		}
+
 		for _, d := range e.Dumps {
 			fmt.Fprintf(w, "%s\t-\t-\t-\t%d\t%s\t%s\t%s\n",
 				d.ID, e.Version, model.FormatBytes(d.Size), model.FormatBytes(d.Stored), d.Instance)

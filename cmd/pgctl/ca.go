@@ -25,6 +25,7 @@ func caCommand() *cli.Command {
 		if err != nil {
 			return err
 		}
+
 		out := map[string]string{"certificate": string(text), "fingerprint": pki.FingerprintPEM(text)}
 		return s.print(out, func(w io.Writer) { _, _ = w.Write(text) })
 	})

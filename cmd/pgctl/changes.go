@@ -34,6 +34,7 @@ func listChanges(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
+
 	if err := s.print(out, func(w io.Writer) { printChanges(w, args[0], s.String("since"), out) }); err != nil {
 		return err
 	}
@@ -51,21 +52,25 @@ func printChanges(w io.Writer, cluster, since string, out api.DataChanges) {
 		fmt.Fprintf(w, "no destructive commit was found since %s\n", since)
 		return
 	}
+
 	fmt.Fprintln(w, "ID\tCOMMITTED\tCHANGE\tDATABASE\tOBJECT\tROWS\tBY\tSTATEMENT")
 	for _, c := range out.Changes {
 		rows := "-"
-		by := "-"
-		statement := "-"
 		if c.Rows > 0 {
 			rows = fmt.Sprint(c.Rows)
 		}
+
+		by := "-"
+		statement := "-"
 		if s := c.Session; s != nil {
 			by = s.User + " " + s.Application + " " + s.Client
 			statement = s.Statement
 		}
+
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%.60s\n", c.ID, c.Time.Format(time.RFC3339), c.Kind,
 			untrusted.Line(c.Database), untrusted.Line(c.Describe()), rows, untrusted.Line(by), untrusted.Line(statement))
 	}
+
 	if out.More {
 		fmt.Fprintln(w, "\nThere are more; narrow the list with --since or --table.")
 	}

@@ -21,6 +21,7 @@ func completionCommand() *cli.Command {
 			if err := checkArguments(c); err != nil {
 				return err
 			}
+
 			shell := c.Args().First()
 			script, err := fs.ReadFile(packaging.Files, "completions/pgctl."+shell)
 			if err != nil {
@@ -36,6 +37,7 @@ func completionCommand() *cli.Command {
 // a second so that the shell does not hang.
 func completeClusters(c *cli.Context) {
 	cli.DefaultCompleteWithFlags(c.Command)(c)
+
 	cfg, err := clientConfig(c)
 	if err != nil || c.NArg() > 0 {
 		return
@@ -45,12 +47,14 @@ func completeClusters(c *cli.Context) {
 		return
 	}
 	defer apiClient.Close()
+
 	ctx, cancel := context.WithTimeout(c.Context, time.Second)
 	defer cancel()
 	list, err := apiClient.Clusters(ctx, client.ReadOptions{})
 	if err != nil {
 		return
 	}
+
 	for _, cluster := range list.Clusters {
 		fmt.Fprintln(c.App.Writer, cluster.Name)
 	}

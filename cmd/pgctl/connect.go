@@ -55,20 +55,22 @@ func execPsql(ctx context.Context, s *session, args []string) error {
 			WithHint("Debian, Ubuntu: apt install postgresql-client; Fedora, RHEL: dnf install postgresql; "+
 				"or use another client with pgctl dsn %s and pgctl password %[1]s USER", args[0])
 	}
+
 	// An operator's workstation may not resolve the cluster's name, and may pipe a dump into psql.
 	request := api.DSNRequest{Target: s.target(), Via: api.ViaHosts, Bulk: true}
 	password, err := s.connectAsPerson(ctx, &request)
 	if err != nil {
 		return err
 	}
-	if c, err := s.api.Cluster(ctx, args[0], client.ReadOptions{}); err == nil &&
-		(c.Cluster.Spec.Standby.Enabled() || c.Cluster.IsSubscriber()) {
+	detail, err := s.api.Cluster(ctx, args[0], client.ReadOptions{})
+	if err == nil && (detail.Cluster.Spec.Standby.Enabled() || detail.Cluster.IsSubscriber()) {
 		request.Replica = true // it has no primary that admits clients
 	}
 	conn, err := s.api.DSN(ctx, args[0], request)
 	if err != nil {
 		return err
 	}
+
 	if password == "" {
 		stored, err := s.api.Password(ctx, args[0], conn.User)
 		if err != nil {
@@ -81,6 +83,7 @@ func execPsql(ctx context.Context, s *session, args []string) error {
 			fmt.Fprintf(s.App.ErrWriter, "warning: %s; to use another, set PGPASSWORD\n", stored.Warning)
 		}
 	}
+
 	arguments := []string{"psql", "--dbname=" + conn.DSN}
 	if rest := args[1:]; len(rest) > 0 && rest[0] == "--" {
 		// psql would let it replace the whole connection string, and reach the local server.
@@ -91,6 +94,7 @@ func execPsql(ctx context.Context, s *session, args []string) error {
 	} else if len(rest) > 0 {
 		return usageError("unexpected argument %q", rest[0]).WithHint("put psql arguments after --")
 	}
+
 	s.slowNotice.Stop()
 	return syscall.Exec(path, arguments, append(os.Environ(), "PGPASSWORD="+password)) //nolint:gosec // the user's own
 }
@@ -102,11 +106,16 @@ func (s *session) connectAsPerson(ctx context.Context, request *api.DSNRequest) 
 	if err != nil || cfg.TokenSource == nil {
 		return "", err
 	}
+
 	caller, err := s.api.Caller(ctx)
-	name := strings.TrimPrefix(caller.Name, apilogin.PersonPrefix)
-	if err != nil || request.User != "" && request.User != name {
+	if err != nil {
 		return "", err
 	}
+	name := strings.TrimPrefix(caller.Name, apilogin.PersonPrefix)
+	if request.User != "" && request.User != name {
+		return "", nil
+	}
+
 	request.User = name
 	request.RootCert = cmp.Or(os.Getenv("PGSSLROOTCERT"), cfg.CA, "system")
 	return cfg.TokenSource(ctx)
@@ -128,7 +137,10 @@ func addressFlags() []cli.Flag {
 
 func (s *session) dsnRequest() api.DSNRequest {
 	return api.DSNRequest{
-		Target: s.target(), Via: api.Via(s.String("via")), RootCert: s.String("sslrootcert"), Bulk: s.Bool("bulk"),
+		Target:   s.target(),
+		Via:      api.Via(s.String("via")),
+		RootCert: s.String("sslrootcert"),
+		Bulk:     s.Bool("bulk"),
 	}
 }
 
@@ -164,6 +176,7 @@ func printDSN(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
+
 	text := out.DSN
 	if s.Bool("keywords") {
 		text = out.Keywords
@@ -171,6 +184,7 @@ func printDSN(ctx context.Context, s *session, args []string) error {
 			return usageError("%s has no keyword/value format", out.Driver)
 		}
 	}
+
 	for _, warning := range out.Warnings {
 		fmt.Fprintln(s.App.ErrWriter, "warning:", warning)
 	}
@@ -217,6 +231,7 @@ func passwordCommand() *cli.Command {
 		if err != nil {
 			return err
 		}
+
 		if err := s.print(out, func(w io.Writer) { fmt.Fprintln(w, out.Password) }); err != nil || !s.Bool("rotate") {
 			return err
 		}
@@ -232,11 +247,14 @@ func passwordFlags() []cli.Flag {
 }
 
 // awaitPasswords waits for the operations that put new passwords into effect, unless --no-wait is given.
-func (s *session) awaitPasswords(ctx context.Context, ids ...model.OperationID) (err error) {
+func (s *session) awaitPasswords(ctx context.Context, ids ...model.OperationID) error {
+	if s.Bool("no-wait") {
+		return nil
+	}
 	for _, id := range ids {
-		if err == nil && !s.Bool("no-wait") {
-			err = s.await(ctx, id)
+		if err := s.await(ctx, id); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }

@@ -48,6 +48,7 @@ func replayFile(c *cli.Context) error {
 	if err := checkArguments(c); err != nil {
 		return err
 	}
+
 	from := c.App.Reader
 	if path := c.Args().First(); path != "" && path != "-" {
 		file, err := os.Open(path)
@@ -61,6 +62,7 @@ func replayFile(c *cli.Context) error {
 	if err != nil {
 		return usageError("cannot read the view: %v", err)
 	}
+
 	decision, err := backend.Replay(view)
 	if err != nil {
 		return err

@@ -38,37 +38,42 @@ func deleteCluster(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
+
 	if detail.Cluster.Deleted != nil && !s.IsSet("keep") {
 		s.progressf("cluster %s is already deleted; use --keep to change the retention period", name)
 		if !s.Bool("wait") {
 			return nil
 		}
+
 		all, err := s.api.Operations(ctx, name, client.ReadOptions{})
+		if err != nil {
+			return err
+		}
 		id := model.OperationID(0)
 		for _, op := range all.Operations {
 			if op.Kind == model.OpDelete {
 				id = op.ID
 			}
 		}
-		if err != nil {
-			return err
-		}
 		return s.await(ctx, id)
 	}
+
 	claim := api.Claim{TakeOver: s.Bool("take-over")}
 	if err := detail.Cluster.CheckSource(claim.Source, claim.TakeOver); err != nil {
 		return err
 	}
+
 	effect := fmt.Sprintf("stop cluster %s and remove its data after %s", name, api.FormatDuration(keep))
 	remove := s.api.Delete
 	if detail.WALAtRisk != "" {
 		s.progressf("warning: the archive lacks %s", detail.WALAtRisk)
-		effect = effect + ", including WAL that is not archived by then"
+		effect += ", including WAL that is not archived by then"
 		remove = s.api.DeleteDiscardingWAL
 	}
 	if err := s.confirmByName(name, effect); err != nil {
 		return err
 	}
+
 	out, err := remove(ctx, claim, name, keep)
 	return s.followChange(ctx, out, err)
 }

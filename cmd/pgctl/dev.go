@@ -54,13 +54,14 @@ func devCommand() *cli.Command {
 			Name: "kill", ArgsUsage: "HOST", Usage: "simulate a host failure by killing all its processes",
 			Action: withPlayground(func(c *cli.Context, p *dev.Playground, args []string) error {
 				h, err := p.Host(args[0])
-				if err == nil {
-					err = h.Kill(c.Context)
+				if err != nil {
+					return err
 				}
-				if err == nil {
-					progressTo(c.App.Writer)("%s killed; restart it with `pgctl dev start %s`", h.Name, h.Name)
+				if err := h.Kill(c.Context); err != nil {
+					return err
 				}
-				return err
+				progressTo(c.App.Writer)("%s killed; restart it with `pgctl dev start %s`", h.Name, h.Name)
+				return nil
 			}),
 		},
 		{
@@ -82,12 +83,14 @@ func devCommand() *cli.Command {
 			},
 		},
 	}
+
 	for _, c := range commands {
 		c.Flags = append(c.Flags, &cli.StringFlag{
 			Name: "dir", EnvVars: []string{"PGCTL_DEV_DIR"},
 			Usage: "playground `DIR` (default: ~/.local/share/pgctl-dev, or " + dev.SystemDir + " for root)",
 		})
 	}
+
 	return &cli.Command{
 		Name: "dev", Usage: "run a multi-host playground on this machine", Subcommands: commands,
 		Description: withExamples("Each host is a daemon on its own loopback address.",
@@ -114,6 +117,7 @@ func withPlayground(do func(*cli.Context, *dev.Playground, []string) error) cli.
 		if err := checkArguments(c); err != nil {
 			return err
 		}
+
 		dir, err := devDir(c.String("dir"), "")
 		if err != nil {
 			return err
@@ -135,21 +139,26 @@ func devUp(ctx context.Context, dir string, hosts int, withBackups bool, progres
 	if err != nil {
 		return err
 	}
+
 	_, err = dev.Open(dir)
 	isNew := model.CodeOf(err) == model.CodeNotFound
 	if isNew && hosts == 0 {
 		hosts = 3
 	}
 	p, err := dev.Prepare(dir, hosts, time.Now(), progress)
-	if err == nil && isNew && withBackups {
-		err = p.CreateRepository(progress)
-	}
 	if err != nil {
 		return err
 	}
+	if isNew && withBackups {
+		if err := p.CreateRepository(progress); err != nil {
+			return err
+		}
+	}
+
 	if err := p.Up(ctx, command, progress); err != nil {
 		return err
 	}
+
 	found, err := p.InstallContext()
 	if err != nil {
 		return err
@@ -158,6 +167,7 @@ func devUp(ctx context.Context, dir string, hosts int, withBackups bool, progres
 		progress("\nYour client configuration was left unchanged. To use this playground:\n\n"+
 			"    export PGCTL_CONFIG=%s", p.ContextFile())
 	}
+
 	progress("\nTry: pgctl hosts; pgctl apply -f examples/shop.yaml --wait; pgctl dev kill dev-1")
 	progress("Stop it with: pgctl dev down")
 	return nil
@@ -168,10 +178,12 @@ func devDown(c *cli.Context, p *dev.Playground, _ []string) error {
 	if err := p.Stop(c.Context, progress); err != nil {
 		return err
 	}
+
 	if !c.Bool("purge") {
 		progress("stopped; data is kept in %s (restart: pgctl dev up; remove: pgctl dev down --purge)", p.Dir)
 		return nil
 	}
+
 	if err := p.UninstallContext(); err != nil {
 		return err
 	}
@@ -191,6 +203,7 @@ func devStart(c *cli.Context, p *dev.Playground, args []string) error {
 	if err != nil {
 		return err
 	}
+
 	if err := h.Start(command); err != nil {
 		return err
 	}
@@ -221,6 +234,7 @@ func devStatus(c *cli.Context, p *dev.Playground, _ []string) error {
 		return err
 	}
 	defer api.Close()
+
 	ctx, cancel := context.WithTimeout(c.Context, 3*time.Second)
 	defer cancel()
 	instances := map[string][]string{}
@@ -228,6 +242,7 @@ func devStatus(c *cli.Context, p *dev.Playground, _ []string) error {
 	for _, h := range known.Hosts {
 		instances[h.Name] = h.Instances
 	}
+
 	var states []devHostStatus
 	for _, h := range p.Hosts() {
 		daemon, _ := h.Daemon()
@@ -237,13 +252,20 @@ func devStatus(c *cli.Context, p *dev.Playground, _ []string) error {
 			return err
 		}
 		states = append(states, devHostStatus{
-			Name: h.Name, DataCenter: h.DataCenter, Address: h.Address,
-			Daemon: daemon.PID, Guard: guard.PID, Postgres: len(servers), Instances: instances[h.Name],
+			Name:       h.Name,
+			DataCenter: h.DataCenter,
+			Address:    h.Address,
+			Daemon:     daemon.PID,
+			Guard:      guard.PID,
+			Postgres:   len(servers),
+			Instances:  instances[h.Name],
 		})
 	}
+
 	if err := s.print(states, func(w io.Writer) { printDevStatus(w, states) }); err != nil || s.format != "table" {
 		return err
 	}
+
 	if apiErr != nil {
 		fmt.Fprintf(c.App.Writer, "\n%s\n", model.Message(apiErr))
 		return nil
@@ -262,6 +284,7 @@ func printDevStatus(w io.Writer, states []devHostStatus) {
 		}
 		return fmt.Sprintf("process %d", pid)
 	}
+
 	fmt.Fprintln(w, "HOST\tDATA CENTER\tADDRESS\tDAEMON\tGUARD\tPOSTGRESQL\tINSTANCES")
 	for _, h := range states {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d running\t%s\n", h.Name, h.DataCenter, h.Address,

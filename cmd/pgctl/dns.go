@@ -59,6 +59,7 @@ func enableDNSUpdates(ctx context.Context, s *session, args []string) error {
 	if s.String("key-file") == "" {
 		return usageError("--key-file is required").WithHint("create a key with: tsig-keygen pgctl > pgctl.key")
 	}
+
 	text, err := os.ReadFile(s.String("key-file"))
 	if err != nil {
 		return model.Invalid("key-file", "%v", err)
@@ -67,6 +68,7 @@ func enableDNSUpdates(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
+
 	updates.Server = args[0]
 	return s.printChanged(s.api.EnableDNSUpdates(ctx, updates))
 }

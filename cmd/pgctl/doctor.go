@@ -22,13 +22,17 @@ func doctorCommand() *cli.Command {
 			"pgctl doctor -o json"),
 	}, func(ctx context.Context, s *session, _ []string) error {
 		out, err := s.api.Checkup(ctx)
-		if err == nil {
-			err = s.print(out, func(w io.Writer) { printCheckup(w, out) })
+		if err != nil {
+			return err
 		}
-		if err == nil && !out.Ready {
+
+		if err := s.print(out, func(w io.Writer) { printCheckup(w, out) }); err != nil {
+			return err
+		}
+		if !out.Ready {
 			return exitError(exitDegraded)
 		}
-		return err
+		return nil
 	})
 }
 
@@ -39,14 +43,20 @@ func printCheckup(w io.Writer, out api.Checkup) {
 			fmt.Fprintf(w, "ok\t%s\t%s\n", c.Name, c.Message)
 			continue
 		}
+
 		failed++
-		subject := strings.TrimPrefix(strings.Join(c.Clusters, ", ")+": ", ": ")
+		subject := ""
+		if len(c.Clusters) > 0 {
+			subject = strings.Join(c.Clusters, ", ") + ": "
+		}
 		fmt.Fprintf(w, "LACKS\t%s\t%s%s\n\t\tfix: %s\n", c.Name, subject, untrusted.Line(c.Message), c.Fix)
 	}
+
 	if len(out.Exempt) > 0 {
 		fmt.Fprintf(w, "\nLeft out: %s\n", strings.Join(out.Exempt, ", "))
 	}
 	fmt.Fprintf(w, "\npgctl cannot check:\n  %s\n", strings.Join(out.Unchecked, "\n  "))
+
 	if failed > 0 {
 		fmt.Fprintf(w, "\n%d to fix before production\n", failed)
 	} else {

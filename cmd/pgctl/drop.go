@@ -21,6 +21,7 @@ func dropCommand() *cli.Command {
 			return dropObject(ctx, s, kind, args[0], args[1])
 		})
 	}
+
 	return &cli.Command{
 		Name: "drop", Usage: "drop a database or role",
 		Subcommands: []*cli.Command{
@@ -38,6 +39,7 @@ func dropObject(ctx context.Context, s *session, kind, cluster, name string) err
 	if err := s.confirmByName(cluster, fmt.Sprintf("drop %s %s from %s for good", kind, name, cluster)); err != nil {
 		return err
 	}
+
 	for _, i := range detail.Instances {
 		if detail.Leadership != nil && i.Incarnation == detail.Leadership.Primary {
 			return s.printChanged(s.api.Drop(ctx, i.Name, kind, name))

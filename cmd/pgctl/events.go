@@ -33,9 +33,11 @@ func eventsCommand() *cli.Command {
 func showEvents(ctx context.Context, s *session, _ []string) error {
 	if s.Bool("audit") {
 		return s.showAuditLog(ctx)
-	} else if s.IsSet("caller") || s.IsSet("limit") {
+	}
+	if s.IsSet("caller") || s.IsSet("limit") {
 		return usageError("--caller and --limit need --audit")
 	}
+
 	name := s.Args().First()
 	out, err := s.api.Events(ctx, name, s.Uint64("after"))
 	if err != nil {
@@ -48,6 +50,7 @@ func showEvents(ctx context.Context, s *session, _ []string) error {
 			}
 		})
 	}
+
 	s.slowNotice.Stop()
 	after := out.Index
 	for _, e := range out.Events {
@@ -80,19 +83,23 @@ func (s *session) showAuditLog(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	return s.print(out.Entries, func(w io.Writer) {
 		fmt.Fprintln(w, "TIME\tCALLER\tROLE\tSOURCE\tOUTCOME\tCLUSTER\tREQUEST")
 		for _, d := range out.Entries {
 			if d.Skipped > 0 {
 				d.Detail += fmt.Sprintf(" (after %d more that failed)", d.Skipped)
 			}
-			fmt.Fprint(w, d.At.Local().Format(time.DateTime))
-			for _, cell := range []string{
+			cells := []string{
 				d.Caller.Name, string(d.Caller.Role), d.From, d.Outcome, orDash(d.Cluster), d.Request + " " + d.Detail,
-			} {
+			}
+
+			fmt.Fprint(w, d.At.Local().Format(time.DateTime))
+			for _, cell := range cells {
 				fmt.Fprint(w, "\t", untrusted.Line(cell))
 			}
 			fmt.Fprintln(w)
+
 			for _, change := range d.Changes {
 				fmt.Fprintf(w, "\t\t\t\t\t\t  %s\n", untrusted.Line(change))
 			}

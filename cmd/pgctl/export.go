@@ -43,6 +43,7 @@ func export(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
+
 	if s.String("dir") == "" {
 		s.slowNotice.Stop()
 		for _, f := range files {
@@ -52,6 +53,7 @@ func export(ctx context.Context, s *session, _ []string) error {
 		}
 		return nil
 	}
+
 	if s.String("team") == "" && !s.Bool("kubernetes") {
 		more, err := exportInstallation(ctx, s)
 		if err != nil {
@@ -67,10 +69,12 @@ func exportClusters(ctx context.Context, s *session) (files []manifest, err erro
 	if err != nil {
 		return nil, err
 	}
+
 	for _, c := range list.Clusters {
 		if c.Deleted || s.IsSet("team") && c.Team != s.String("team") {
 			continue
 		}
+
 		detail, err := s.api.Cluster(ctx, c.Name, client.ReadOptions{})
 		if err != nil {
 			return nil, err
@@ -79,6 +83,7 @@ func exportClusters(ctx context.Context, s *session) (files []manifest, err erro
 			return nil, model.Errorf(model.CodeUnauthorized, "cluster %s has values that are hidden from viewers", c.Name).
 				WithHint("export with role operator")
 		}
+
 		text := []byte(detail.Manifest)
 		if s.Bool("kubernetes") {
 			text, err = kube.Export(detail.Cluster)
@@ -104,6 +109,7 @@ func exportInstallation(ctx context.Context, s *session) (files []manifest, err 
 		}
 		files = append(files, manifest{name: "teams/" + t.Name + ".yaml", text: text})
 	}
+
 	settings, err := s.api.Settings(ctx)
 	if err != nil {
 		return nil, err
@@ -117,6 +123,7 @@ func exportInstallation(ctx context.Context, s *session) (files []manifest, err 
 	if len(values) == 0 {
 		return files, nil
 	}
+
 	text, err := yaml.Marshal(map[string]any{
 		"apiVersion": "acid.zalan.do/v1", "kind": "OperatorConfiguration", "configuration": values,
 	})
@@ -134,14 +141,15 @@ func writeExport(s *session, files []manifest) error {
 		}
 		paths = append(paths, path)
 	}
+
 	for i, path := range paths {
-		err := os.MkdirAll(filepath.Dir(path), 0o755)
-		if err == nil {
-			err = os.WriteFile(path, files[i].text, 0o644)
+		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+			return usageError("%v", err).At("dir")
 		}
-		if err != nil {
+		if err := os.WriteFile(path, files[i].text, 0o644); err != nil {
 			return usageError("%v", err).At("dir")
 		}
 	}
+
 	return s.print(paths, func(w io.Writer) { fmt.Fprintln(w, strings.Join(paths, "\n")) })
 }

@@ -56,20 +56,31 @@ func extractCommand() *cli.Command {
 
 func extractBackup(ctx context.Context, s *session, args []string) error {
 	key, err := readFileFlag(s.Context, "key")
-	x := backup.Extraction{
-		Path: args[1], Dir: args[2], Backup: s.String("backup"), AllWAL: s.Bool("all-wal"),
-		Access: backup.Access{
-			URL: args[0], Identities: key,
-			AccessID: os.Getenv("AWS_ACCESS_KEY_ID"), AccessKey: os.Getenv("AWS_SECRET_ACCESS_KEY"),
-		},
-	}
-	if err := cmp.Or(err, applyS3Flags(s.Context, &x.Access)); err != nil {
+	if err != nil {
 		return err
 	}
+
+	x := backup.Extraction{
+		Path:   args[1],
+		Dir:    args[2],
+		Backup: s.String("backup"),
+		AllWAL: s.Bool("all-wal"),
+		Access: backup.Access{
+			URL:        args[0],
+			Identities: key,
+			AccessID:   os.Getenv("AWS_ACCESS_KEY_ID"),
+			AccessKey:  os.Getenv("AWS_SECRET_ACCESS_KEY"),
+		},
+	}
+	if err := applyS3Flags(s.Context, &x.Access); err != nil {
+		return err
+	}
+
 	out, err := x.Run(ctx, func(u backup.Update) { s.progressf("%s", u.Describe()) })
 	if err != nil {
 		return err
 	}
+
 	return s.print(out, func(w io.Writer) {
 		fmt.Fprintf(w, "extracted backup %s, with WAL up to %s, to %s\n", out.Backup.ID, out.End, out.Dir)
 		fmt.Fprintf(w, "give it to the user postgres, start PostgreSQL %s on it, and run psql -h %s -U pgctl postgres\n",

@@ -83,10 +83,14 @@ func clientConfig(c *cli.Context) (client.Config, error) {
 		chosen.Cert = ""
 		chosen.Key = ""
 	}
+
 	out := client.Config{
-		Addresses: chosen.Addresses, CA: cmp.Or(c.String("ca"), chosen.CA), UserAgent: userAgent(),
-		Cert: cmp.Or(c.String("cert"), chosen.Cert), Key: cmp.Or(c.String("key"), chosen.Key),
-		Token: cmp.Or(c.String("token"), chosen.Token),
+		Addresses: chosen.Addresses,
+		CA:        cmp.Or(c.String("ca"), chosen.CA),
+		UserAgent: userAgent(),
+		Cert:      cmp.Or(c.String("cert"), chosen.Cert),
+		Key:       cmp.Or(c.String("key"), chosen.Key),
+		Token:     cmp.Or(c.String("token"), chosen.Token),
 	}
 	if list := c.String("address"); list != "" {
 		out.Addresses = strings.Split(list, ",")
@@ -99,6 +103,7 @@ func clientConfig(c *cli.Context) (client.Config, error) {
 			"  or use --address HOST:7432 --ca ca.pem --cert me.pem --key me-key.pem\n"+
 			"  or start a playground on this machine: pgctl dev up", path)
 	}
+
 	out.TokenSource = contexts.PersonalToken(out)
 	return out, nil
 }

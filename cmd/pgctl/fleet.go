@@ -59,6 +59,7 @@ func (s *session) readInventory() (*fleet.Inventory, error) {
 			return nil, err
 		}
 	}
+
 	text, err := readManifest(path, s.App.Reader)
 	if err != nil {
 		return nil, err

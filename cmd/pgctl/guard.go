@@ -28,6 +28,7 @@ func runGuard(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+
 	name := []byte("guard: ")
 	end := []byte{'\n'}
 	log := func(line []byte) {
@@ -35,6 +36,7 @@ func runGuard(c *cli.Context) error {
 		_, _ = os.Stderr.Write(line)
 		_, _ = os.Stderr.Write(end)
 	}
+
 	device := cfg.WatchdogDevice
 	if cfg.Watchdog == config.GuardOff {
 		device = ""
@@ -45,6 +47,7 @@ func runGuard(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+
 	if err := guard.LockMemory(); err != nil {
 		log([]byte("failed to lock memory: " + err.Error()))
 	}

@@ -139,9 +139,10 @@ func manCommand() *cli.Command {
 		Name: "man", Hidden: true, Usage: "print the manual page",
 		Action: func(c *cli.Context) error {
 			page, err := c.App.ToManWithSection(1)
-			if err == nil {
-				_, err = io.WriteString(c.App.Writer, page)
+			if err != nil {
+				return err
 			}
+			_, err = io.WriteString(c.App.Writer, page)
 			return err
 		},
 	}

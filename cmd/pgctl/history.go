@@ -26,6 +26,7 @@ func historyCommand() *cli.Command {
 		if out.Leadership == nil {
 			return model.Errorf(model.CodeNotFound, "cluster %s has no timeline history yet", args[0])
 		}
+
 		events, err := s.api.Events(ctx, args[0], 0)
 		if err != nil {
 			return err
@@ -41,14 +42,15 @@ func printHistory(w io.Writer, d api.ClusterDetail, events []model.Event) {
 	for _, i := range d.Instances {
 		names[i.Incarnation] = i.Name
 	}
+
 	fmt.Fprintln(w,
 		"TIMELINE\tTIME\tEPOCH\tPRIMARY\tSTATE\tSWITCHPOINT\tDURATION\tDETECTION\tELECTION\tPROMOTION\tOPENING\tREASON")
 	for _, r := range d.Leadership.History {
 		primary := names[r.Primary]
-		at := "-"
 		if primary == "" {
 			primary = cmp.Or(electedIn(r.Epoch, events), string(r.Primary)) + " (removed)"
 		}
+		at := "-"
 		if r.Switch > 0 {
 			at = fmt.Sprintf("%d@%s", r.Parent, r.Switch)
 		}
@@ -58,9 +60,11 @@ func printHistory(w io.Writer, d api.ClusterDetail, events []model.Event) {
 				durations[i] = t.Round(10 * time.Millisecond).String()
 			}
 		}
+
 		fmt.Fprintf(w, "%d\t%s\t%d\t%s\t%s\t%s\t%s\t%s\n", r.Timeline, r.At.UTC().Format(time.RFC3339), r.Epoch,
 			primary, r.State, at, strings.Join(durations, "\t"), r.Reason)
 	}
+
 	for _, e := range events {
 		if e.Kind == "timeline.foreign" {
 			fmt.Fprintf(w, "-\t%s\t-\t%s\t%s%s\t%s\n",

@@ -79,14 +79,17 @@ func enableRenewal(ctx context.Context, s *session, _ []string) error {
 		return usageError("no CA specified").At("ca-from").
 			WithHint("use --ca-from with the directory that contains ca.pem and ca-key.pem")
 	}
+
 	root, err := pki.LoadCA(filepath.Join(dir, "ca.pem"), filepath.Join(dir, "ca-key.pem"))
-	if err == nil {
-		err = fleet.EnableCertificateRenewal(ctx, s.api, root)
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		s.progressf("the Raft servers now renew host certificates")
+	if err := fleet.EnableCertificateRenewal(ctx, s.api, root); err != nil {
+		return err
 	}
-	return err
+
+	s.progressf("the Raft servers now renew host certificates")
+	return nil
 }
 
 func rebootHosts(c *cli.Context) error {
@@ -98,9 +101,13 @@ func rebootHosts(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+
 	return fleet.Reboot(c.Context, fleet.RebootOptions{
-		Options: s.sshOptions(), Inventory: inventory, Hosts: c.Args().Slice(), Now: c.Bool("now"),
-		Force: c.Bool("force"),
+		Options:   s.sshOptions(),
+		Inventory: inventory,
+		Hosts:     c.Args().Slice(),
+		Now:       c.Bool("now"),
+		Force:     c.Bool("force"),
 		ShowPlan: func(plan fleet.RebootPlan) error {
 			return s.print(plan.Primaries, func(w io.Writer) {
 				fmt.Fprintln(w, "HOST\tSWITCHOVERS")
@@ -121,6 +128,7 @@ func listHosts(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
+
 	return s.print(hosts, func(w io.Writer) {
 		fmt.Fprintln(w, "NAME\tDATA CENTER\tADDRESS\tSERVER\tVERSION\tPOSTGRESQL\tSTATE\tLAST SEEN\t"+
 			"CPUS LEFT\tMEMORY LEFT\tSTORAGE LEFT\tINSTANCES")
@@ -138,18 +146,21 @@ func showHost(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
+
 	var names []string
 	for _, h := range hosts {
 		names = append(names, h.Name)
 		if h.Name != args[0] {
 			continue
 		}
+
 		return s.print(h, func(w io.Writer) {
 			var labels []string
 			for _, key := range slices.Sorted(maps.Keys(h.Labels)) {
 				labels = append(labels, key+"="+h.Labels[key])
 			}
-			for _, line := range append([][2]string{
+
+			lines := [][2]string{
 				{"name", h.Name},
 				{"data center", h.DataCenter},
 				{"labels", strings.Join(labels, " ")},
@@ -165,11 +176,13 @@ func showHost(ctx context.Context, s *session, args []string) error {
 				{"rebooting", yesOrDash(h.Rebooting)},
 				{"last seen", formatLastSeen(h.HeartbeatAgeMs)},
 				{"instances", strings.Join(h.Instances, " ")},
-			}, h.roomLines()...) {
+			}
+			for _, line := range append(lines, h.roomLines()...) {
 				fmt.Fprintf(w, "%s\t%s\n", line[0], orDash(line[1]))
 			}
 		})
 	}
+
 	return model.Errorf(model.CodeNotFound, "host %s not found", args[0]).Suggest(args[0], names)
 }
 

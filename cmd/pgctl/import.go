@@ -54,6 +54,7 @@ func importCommand() *cli.Command {
 		case !s.Bool("abort"):
 			return s.startImport(ctx, args[0])
 		}
+
 		if err := s.confirm("delete cluster " + args[0] + " with its copy of the source"); err != nil {
 			return err
 		}
@@ -63,19 +64,30 @@ func importCommand() *cli.Command {
 
 func (s *session) startImport(ctx context.Context, name string) error {
 	source, credentials, err := client.ParseSource(s.String("from"))
-	if err == nil && credentials[api.SourcePasswordKey] == "" {
-		s.slowNotice.Stop()
-		credentials[api.SourcePasswordKey], err = terminalPrompter{}.Secret(
-			"Password of " + credentials[api.SourceUsernameKey] + " on the source: ")
-	}
 	if err != nil {
 		return err
 	}
+	if credentials[api.SourcePasswordKey] == "" {
+		s.slowNotice.Stop()
+		prompt := "Password of " + credentials[api.SourceUsernameKey] + " on the source: "
+		credentials[api.SourcePasswordKey], err = terminalPrompter{}.Secret(prompt)
+		if err != nil {
+			return err
+		}
+	}
+
 	plan, err := s.api.PlanImport(ctx, api.ImportRequest{
-		Name: name, Team: s.String("team"), Instances: s.Int("instances"), Standby: source, Credentials: credentials,
-		VolumeSize: s.String("volume-size"), AllowCollationChange: s.Bool("allow-collation-change"),
-		Logical: s.Bool("logical"), Version: s.Int("version"), Databases: s.StringSlice("database"),
-		SkipExtensions: s.StringSlice("skip-extension"),
+		Name:                 name,
+		Team:                 s.String("team"),
+		Instances:            s.Int("instances"),
+		Standby:              source,
+		Credentials:          credentials,
+		VolumeSize:           s.String("volume-size"),
+		AllowCollationChange: s.Bool("allow-collation-change"),
+		Logical:              s.Bool("logical"),
+		Version:              s.Int("version"),
+		Databases:            s.StringSlice("database"),
+		SkipExtensions:       s.StringSlice("skip-extension"),
 	})
 	if err != nil {
 		return err
@@ -83,12 +95,14 @@ func (s *session) startImport(ctx context.Context, name string) error {
 	if _, err := s.api.Apply(ctx, "import", []byte(plan.Manifest), true); err != nil {
 		return err
 	}
+
 	if err := s.print(plan, func(w io.Writer) { printImportPlan(w, plan) }); err != nil || s.Bool("dry-run") {
 		return err
 	}
 	if err := s.confirm("change the source as listed, and copy it"); err != nil {
 		return err
 	}
+
 	secret := api.Secret{Owner: model.Owner(s.String("team")), Name: plan.Secret, Data: map[string][]byte{}}
 	for key, value := range credentials {
 		secret.Data[key] = []byte(value)
@@ -96,16 +110,21 @@ func (s *session) startImport(ctx context.Context, name string) error {
 	if _, err := s.api.PutSecrets(ctx, []api.Secret{secret}, false); err != nil {
 		return err
 	}
+
 	result, err := s.api.Apply(ctx, "import", []byte(plan.Manifest), false)
-	if err == nil {
-		err = s.followClone(ctx, name, result.Index)
+	if err != nil {
+		return err
 	}
-	if err == nil && s.Bool("logical") {
+	if err := s.followClone(ctx, name, result.Index); err != nil {
+		return err
+	}
+
+	if s.Bool("logical") {
 		s.progressf("%s: once pgctl status %[1]s is healthy, stop the source's writers and run pgctl cutover %[1]s", name)
-	} else if err == nil {
+	} else {
 		s.progressf("%s: once pgctl status %[1]s is healthy, continue with pgctl cutover %[1]s --await-shutdown", name)
 	}
-	return err
+	return nil
 }
 
 // printImportPlan prints the manifest with the rest as comments, so that the output can be applied.
@@ -149,10 +168,12 @@ const defaultCutoverTimeout = 30 * time.Minute
 
 func cutOver(ctx context.Context, s *session, args []string) error {
 	detail, err := s.api.Cluster(ctx, args[0], client.ReadOptions{})
+	if err != nil {
+		return err
+	}
+
 	isLogical := detail.Cluster.Migration != nil || slices.ContainsFunc([]string{"reverse", "back", "checksums"}, s.IsSet)
 	switch {
-	case err != nil:
-		return err
 	case !isLogical:
 		return s.promoteStandby(ctx, args[0])
 	case s.IsSet("checkpoint") || s.IsSet("await-shutdown"):
@@ -170,24 +191,31 @@ func (s *session) promoteStandby(ctx context.Context, name string) error {
 			return err
 		}
 	}
+
 	status, err := s.api.CutoverStatus(ctx, name, checkpoint)
 	switch {
 	case err != nil:
+		return err
 	case status.Pending && s.Bool("await-shutdown"):
 		status.Message = "the source has shut down"
-		err = s.waiter().SourceShutdown(ctx, name, status.Index, checkpoint)
+		if err := s.waiter().SourceShutdown(ctx, name, status.Index, checkpoint); err != nil {
+			return err
+		}
 	case !status.Ready:
-		err = model.Errorf(model.CodeRefused, "%s", status.Message).WithHint("nothing was changed; %s", status.Hint)
+		return model.Errorf(model.CodeRefused, "%s", status.Message).WithHint("nothing was changed; %s", status.Hint)
 	}
-	if err == nil && !s.Bool("dry-run") {
+
+	if !s.Bool("dry-run") {
 		status, err = s.api.CutOver(ctx, name, checkpoint)
+		if err != nil {
+			return err
+		}
 	}
-	if err != nil {
-		return err
-	}
+
 	if err := s.print(status, func(w io.Writer) { fmt.Fprintln(w, status.Message) }); err != nil || s.Bool("dry-run") {
 		return err
 	}
+
 	op, err := s.waiter().Operation(ctx, status.Operation)
 	if err != nil {
 		return err

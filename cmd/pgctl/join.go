@@ -42,6 +42,7 @@ func initInstallation(ctx context.Context, s *session, _ []string) error {
 	if err != nil || s.Bool("dry-run") {
 		return err
 	}
+
 	s.progressf("\nOn the next machine, run: pgctl join %s --ca-fingerprint %s\n"+
 		"Create its token here with: pgctl token create join --role admin --expires 1h",
 		inventory.List.Hosts[0].Address, result.CAFingerprint)
@@ -73,9 +74,15 @@ func joinInstallation(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
+
 	return fleet.Join(ctx, fleet.JoinOptions{
-		Options: s.localOptions(), Inventory: inventory, Server: address, CA: ca, Token: s.readToken,
-		PackageDir: s.String("packages"), ShowPlan: s.printHostPlans,
+		Options:    s.localOptions(),
+		Inventory:  inventory,
+		Server:     address,
+		CA:         ca,
+		Token:      s.readToken,
+		PackageDir: s.String("packages"),
+		ShowPlan:   s.printHostPlans,
 	})
 }
 
@@ -84,6 +91,7 @@ func localInventory(c *cli.Context, installation string) (*fleet.Inventory, erro
 	if os.Geteuid() != 0 {
 		return nil, model.Errorf(model.CodeUnauthorized, "only root can set up a host").WithHint("run it with sudo")
 	}
+
 	entry, err := entryFromFlags(c)
 	if err != nil {
 		return nil, err
@@ -95,6 +103,7 @@ func localInventory(c *cli.Context, installation string) (*fleet.Inventory, erro
 		}
 		entry.Name, _, _ = strings.Cut(strings.ToLower(name), ".")
 	}
+
 	entry.Address = c.String("address")
 	if entry.Address == "" {
 		entry.Address, err = fleet.LocalAddress()
@@ -102,5 +111,6 @@ func localInventory(c *cli.Context, installation string) (*fleet.Inventory, erro
 			return nil, err
 		}
 	}
+
 	return fleet.NewInventory(&provision.HostList{Installation: installation, Hosts: []provision.HostEntry{entry}})
 }

@@ -57,11 +57,14 @@ func rotateKey(ctx context.Context, s *session, args []string) (err error) {
 	if err != nil {
 		return err
 	}
+
 	key, err := s.waiter().KeyRotation(ctx, name)
 	if err != nil {
 		return err
 	}
-	if s.progressf("%s: the key is replaced", name); name == api.KeySecret {
+
+	s.progressf("%s: the key is replaced", name)
+	if name == api.KeySecret {
 		s.progressf("a recovery kit from before lacks this key; write a new one with pgctl backup kit")
 	}
 	return s.printKeys(key)
@@ -72,6 +75,7 @@ func (s *session) rotateCA(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	s.slowNotice.Stop()
 	passphrase := func() (string, error) { return s.readPassphrase("the installation", false) }
 	root, err := fleet.RootCA(s.String("ca-from"), cfg.CA, passphrase)

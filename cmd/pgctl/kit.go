@@ -35,6 +35,7 @@ func writeKit(ctx context.Context, s *session, args []string) error {
 	if _, err := os.Lstat(path); err == nil { // before the prompt; WriteKit checks again
 		return model.Errorf(model.CodeConflict, "%s exists", path).WithHint("choose another name; a kit replaces no file")
 	}
+
 	answer, err := s.api.Kit(ctx)
 	if err != nil {
 		return err
@@ -43,6 +44,7 @@ func writeKit(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
+
 	s.slowNotice.Stop()
 	recipients, err := s.kitRecipients()
 	if err != nil {
@@ -52,6 +54,7 @@ func writeKit(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
+
 	holds, lacks := kit.Describe()
 	for _, text := range lacks {
 		s.progressf("warning: the kit lacks %s", text)
@@ -70,6 +73,7 @@ func (s *session) kitRecipients() ([]age.Recipient, error) {
 		}
 		return all, nil
 	}
+
 	phrase, err := s.readPassphrase("the recovery kit", true)
 	if err != nil {
 		return nil, err

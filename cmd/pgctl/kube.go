@@ -81,8 +81,13 @@ func kubeManifests(_ context.Context, s *session, _ []string) error {
 	if err != nil {
 		return usageError("cannot read the CA certificate: %v", err).At("ca")
 	}
+
 	d := kube.Deployment{
-		Config: config, Image: s.String("image"), Addresses: api.Addresses, CA: string(ca), CRD: s.Bool("crd"),
+		Config:    config,
+		Image:     s.String("image"),
+		Addresses: api.Addresses,
+		CA:        string(ca),
+		CRD:       s.Bool("crd"),
 	}
 	return d.WriteManifests(s.App.Writer)
 }
@@ -93,7 +98,11 @@ func kubeRun(ctx context.Context, s *session, _ []string) error {
 		return err
 	}
 	return kube.Run(ctx, kube.Options{
-		Config: config, API: api, Kubeconfig: s.String("kubeconfig"), TokenDir: s.String("token-dir"),
-		LeaseDuration: s.Duration("lease-duration"), Log: slog.New(slog.NewTextHandler(s.App.ErrWriter, nil)),
+		Config:        config,
+		API:           api,
+		Kubeconfig:    s.String("kubeconfig"),
+		TokenDir:      s.String("token-dir"),
+		LeaseDuration: s.Duration("lease-duration"),
+		Log:           slog.New(slog.NewTextHandler(s.App.ErrWriter, nil)),
 	})
 }

@@ -32,7 +32,12 @@ var listOrders = map[string]func(a, b listedCluster) int{
 	"restorable": func(a, b listedCluster) int { return a.RestorableUntil.Compare(b.RestorableUntil) },
 }
 
-func orNegative(n *int64) int64 { return *cmp.Or(n, new(int64(-1))) }
+func orNegative(n *int64) int64 {
+	if n == nil {
+		return -1
+	}
+	return *n
+}
 
 func listCommand() *cli.Command {
 	orders := strings.Join(slices.Sorted(maps.Keys(listOrders)), ", ")
@@ -46,11 +51,13 @@ func listCommand() *cli.Command {
 		if order == nil {
 			return usageError("cannot sort by %q", s.String("sort")).At("sort").WithHint("use %s", orders)
 		}
+
 		out, err := s.api.Clusters(ctx, client.ReadOptions{})
 		if err != nil {
 			return err
 		}
 		loads, _ := s.api.FleetLoad(ctx) // the list is of use without it
+
 		list := []listedCluster{}
 		for _, c := range out.Clusters {
 			list = append(list, listedCluster{c, loads.Clusters[c.Name]})
@@ -67,13 +74,14 @@ func printClusters(w io.Writer, list []listedCluster) {
 		}
 		return model.FormatBytes(*n)
 	}
+
 	fmt.Fprintln(w, "NAME\tHEALTH\tVERSION\tINSTANCES\tPORT\tPRIMARY\tSIZE\tLOAD\tLAG\tRESTORABLE\tSUMMARY")
 	for _, c := range list {
 		load := "-"
-		restorable := "-"
 		if c.Load.Cores > 0 {
 			load = fmt.Sprintf("%.1f/%d", c.Load.Sessions, c.Load.Cores)
 		}
+		restorable := "-"
 		if !c.RestorableUntil.IsZero() {
 			restorable = c.RestorableUntil.UTC().Format(time.RFC3339)
 		}

@@ -46,6 +46,7 @@ func login(ctx context.Context, s *session, _ []string) error {
 		return usageError("no address specified").WithHint("give the address of any daemon: pgctl login 10.0.0.11:7432")
 	}
 	address = withDefaultPort(address)
+
 	ca, err := s.trustCA(ctx, address)
 	if err != nil {
 		return err
@@ -54,9 +55,16 @@ func login(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
+
 	options := contexts.LoginOptions{
-		Path: path, Name: s.String("context"), Address: address, CA: ca, UserAgent: userAgent(),
-		Cert: s.String("cert"), Key: s.String("key"), Token: s.readToken,
+		Path:      path,
+		Name:      s.String("context"),
+		Address:   address,
+		CA:        ca,
+		UserAgent: userAgent(),
+		Cert:      s.String("cert"),
+		Key:       s.String("key"),
+		Token:     s.readToken,
 	}
 	if s.Bool("oidc") {
 		if options.Cert != "" || options.Key != "" || s.String("token") != "" {
@@ -66,6 +74,7 @@ func login(ctx context.Context, s *session, _ []string) error {
 			s.progressf("To sign in, open %s\nand enter or confirm the code %s", device.URL, device.UserCode)
 		}
 	}
+
 	result, err := contexts.Login(ctx, options)
 	if err != nil {
 		return err
@@ -108,6 +117,7 @@ func (s *session) readToken() (string, error) {
 		}
 		return strings.TrimSpace(string(text)), nil
 	}
+
 	if isTerminal() {
 		return terminalPrompter{}.Secret("Token: ")
 	}

@@ -33,7 +33,11 @@ func logsCommand() *cli.Command {
 
 func showLogs(ctx context.Context, s *session, args []string) error {
 	viewer := logview.Viewer{
-		Client: s.api, Follow: s.Bool("follow"), Interval: time.Second, Warn: s.progressf, Show: s.printLogEntries,
+		Client:   s.api,
+		Follow:   s.Bool("follow"),
+		Interval: time.Second,
+		Warn:     s.progressf,
+		Show:     s.printLogEntries,
 	}
 	return viewer.Run(ctx, args[0], client.LogQuery{
 		Since: s.String("since"), Grep: s.String("grep"), Severity: s.String("severity"), Limit: s.Int("limit"),

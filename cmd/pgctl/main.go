@@ -72,6 +72,7 @@ func newApp() *cli.App {
 		ExitErrHandler:        func(*cli.Context, error) {}, // run handles errors
 		OnUsageError:          func(_ *cli.Context, err error, _ bool) error { return usageError("%v", err) },
 	}
+
 	for _, c := range app.Commands {
 		c.OnUsageError = app.OnUsageError
 	}
@@ -93,10 +94,12 @@ func run(app *cli.App, args []string, stderr io.Writer) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	stderr = untrusted.Terminal{Raw: stderr}
+
 	args, err := reorderArgs(app, args)
 	if err == nil {
 		err = classify(app.RunContext(ctx, args))
 	}
+
 	status, ok := errors.AsType[exitError](err)
 	switch {
 	case err == nil:
@@ -107,6 +110,7 @@ func run(app *cli.App, args []string, stderr io.Writer) int {
 		fmt.Fprintln(stderr, "pgctl: interrupted; submitted operations continue (see pgctl operations); rerun to finish")
 		return exitInterrupted
 	}
+
 	if f, ok := errors.AsType[formattedError](err); ok {
 		_ = encode(stderr, f.format, f.error) // there is nowhere to report a failure
 	} else {

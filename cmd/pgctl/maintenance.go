@@ -64,8 +64,10 @@ func restartCommand() *cli.Command {
 		}, scheduleFlags(), waitFlags(defaultWaitTimeout)),
 	}, func(ctx context.Context, s *session, args []string) error {
 		request := api.MaintenanceRequest{
-			Action: api.MaintenanceRestart, Rolling: s.Bool("rolling"), Pending: s.Bool("pending"),
-			Now: s.Bool("now"),
+			Action:  api.MaintenanceRestart,
+			Rolling: s.Bool("rolling"),
+			Pending: s.Bool("pending"),
+			Now:     s.Bool("now"),
 		}
 		if len(args) > 1 {
 			request.Instance = args[1]
@@ -119,6 +121,7 @@ func parseTime(text string, now time.Time) (time.Time, error) {
 	if when, err := time.Parse(time.RFC3339, text); err == nil {
 		return when, nil
 	}
+
 	timeOfDay, err := time.ParseInLocation("15:04", text, now.Location())
 	if err != nil {
 		return time.Time{}, usageError("invalid time %q", text).At("at").

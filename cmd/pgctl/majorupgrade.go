@@ -24,6 +24,7 @@ func majorUpgradeCommand() *cli.Command {
 			return s.controlUpgrade(ctx, args[0], a)
 		})
 	}
+
 	return &cli.Command{
 		Name: "major-upgrade", Usage: "follow, retry or roll back an upgrade to another major version",
 		Description: "To begin an upgrade, raise spec.postgresql.version in the cluster's manifest and apply it.\n" +
@@ -64,16 +65,21 @@ func showUpgrade(ctx context.Context, s *session, args []string) error {
 		return model.Errorf(model.CodeNotFound, "cluster %s has no upgrade", c.Name).
 			WithHint("raise spec.postgresql.version in its manifest to begin one")
 	}
+
 	all, err := s.api.Operations(ctx, c.Name, client.ReadOptions{})
 	if err != nil {
 		return err
 	}
+
 	return s.print(u, func(w io.Writer) {
 		row := func(label string, values ...string) {
-			for _, value := range slices.DeleteFunc(slices.Clone(values), func(v string) bool { return v == "" }) {
-				fmt.Fprintf(w, "%s\t%s\n", label, value)
+			for _, value := range values {
+				if value != "" {
+					fmt.Fprintf(w, "%s\t%s\n", label, value)
+				}
 			}
 		}
+
 		fmt.Fprintf(w, "upgrade\tPostgreSQL %d to %d\n", u.From, u.To)
 		row("phase", string(u.Phase))
 		row("instance", u.Instance)
@@ -83,15 +89,17 @@ func showUpgrade(ctx context.Context, s *session, args []string) error {
 			}
 		}
 		row("error", u.Error)
+
 		if m := c.Migration; m != nil {
 			row("follower", model.FollowerOf(c.Name)+": "+string(m.Phase))
 			row("error", m.Error, m.Status.Problem)
 			row("last cutover", m.Cutover.Result, m.Cutover.Error)
 			row("note", m.Notes...)
 		}
-		if expected := api.ExpectedDowntime(c); u.Downtime > 0 {
+
+		if u.Downtime > 0 {
 			fmt.Fprintf(w, "downtime\t%.1f s\n", u.Downtime)
-		} else if expected > 0 {
+		} else if expected := api.ExpectedDowntime(c); expected > 0 {
 			fmt.Fprintf(w, "downtime\tabout %s; pg_upgrade took %.1f s on a copy of %s\n",
 				expected, u.Report.Seconds, model.FormatBytes(u.Report.Size))
 		}
@@ -105,13 +113,17 @@ func showUpgrade(ctx context.Context, s *session, args []string) error {
 
 func (s *session) controlUpgrade(ctx context.Context, name string, action api.UpgradeAction) error {
 	request := api.UpgradeRequest{
-		Action: action, AcceptLosses: s.Bool("accept-losses"), OldPrimaryIsDead: s.Bool("old-primary-is-dead"), DryRun: true,
-		AllowSlotLoss: s.Bool("allow-slot-loss"),
+		Action:           action,
+		AcceptLosses:     s.Bool("accept-losses"),
+		OldPrimaryIsDead: s.Bool("old-primary-is-dead"),
+		DryRun:           true,
+		AllowSlotLoss:    s.Bool("allow-slot-loss"),
 	}
 	plan, err := s.api.ControlUpgrade(ctx, name, request)
 	if err != nil {
 		return err
 	}
+
 	if err := s.printSteps(plan, name, plan.Summary, plan.Steps); err != nil || s.Bool("dry-run") {
 		return err
 	}
@@ -120,17 +132,27 @@ func (s *session) controlUpgrade(ctx context.Context, name string, action api.Up
 			return err
 		}
 	}
+
 	request.DryRun = false
 	request.Revision = plan.Revision
 	plan, err = s.api.ControlUpgrade(ctx, name, request)
-	if err == nil && s.Bool("now") {
-		_, err = s.startNow(ctx, name, "")
-	}
-	if err != nil || plan.Operation == 0 {
+	if err != nil {
 		return err
 	}
-	if err = s.follow(ctx, plan.Operation); err == nil && action == api.UpgradeRollback {
+	if s.Bool("now") {
+		if _, err := s.startNow(ctx, name, ""); err != nil {
+			return err
+		}
+	}
+	if plan.Operation == 0 {
+		return nil
+	}
+
+	if err := s.follow(ctx, plan.Operation); err != nil {
+		return err
+	}
+	if action == api.UpgradeRollback {
 		s.progressf("%s: to stay on this version, set it in the manifest", name)
 	}
-	return err
+	return nil
 }

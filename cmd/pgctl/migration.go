@@ -11,13 +11,17 @@ import (
 // controlMigration shows the plan of an action on a logical import or an online upgrade, and carries it out.
 func (s *session) controlMigration(ctx context.Context, name string, action api.MigrationAction) error {
 	request := api.MigrationRequest{
-		Action: action, Reverse: s.Bool("reverse"), Checksums: s.Bool("checksums"),
-		AllowSlotLoss: s.Bool("allow-slot-loss"), DryRun: true,
+		Action:        action,
+		Reverse:       s.Bool("reverse"),
+		Checksums:     s.Bool("checksums"),
+		AllowSlotLoss: s.Bool("allow-slot-loss"),
+		DryRun:        true,
 	}
 	plan, err := s.api.ControlMigration(ctx, name, request)
 	if err != nil {
 		return err
 	}
+
 	if err := s.printSteps(plan, name, plan.Summary, plan.Steps); err != nil || s.Bool("dry-run") {
 		return err
 	}
@@ -27,12 +31,15 @@ func (s *session) controlMigration(ctx context.Context, name string, action api.
 			return err
 		}
 	}
+
 	request.DryRun = false
 	request.Revision = plan.Revision
-	switch plan, err = s.api.ControlMigration(ctx, name, request); {
-	case err != nil || plan.Operation == 0:
+	plan, err = s.api.ControlMigration(ctx, name, request)
+	if err != nil || plan.Operation == 0 {
 		return err
-	case destructive:
+	}
+
+	if destructive {
 		return s.follow(ctx, plan.Operation)
 	}
 	return s.await(ctx, plan.Operation)

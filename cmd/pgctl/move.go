@@ -34,10 +34,11 @@ func moveCommand() *cli.Command {
 
 func moveInstance(ctx context.Context, s *session, args []string) error {
 	cluster, ordinal := model.SplitInstanceName(args[0])
-	if d, err := s.api.Cluster(ctx, model.FollowerOf(cluster), client.ReadOptions{}); err == nil &&
-		d.Cluster.HasOrdinal(ordinal) {
-		cluster = d.Cluster.Name
+	follower, err := s.api.Cluster(ctx, model.FollowerOf(cluster), client.ReadOptions{})
+	if err == nil && follower.Cluster.HasOrdinal(ordinal) {
+		cluster = follower.Cluster.Name
 	}
+
 	switch {
 	case cluster == "":
 		return usageError("%q is not the name of an instance", args[0]).WithHint("pgctl show NAME lists the instances")
@@ -48,11 +49,13 @@ func moveInstance(ctx context.Context, s *session, args []string) error {
 	case s.String("to") == "":
 		return usageError("no host specified").At("to").WithHint("use --to HOST; pgctl hosts shows which have room")
 	}
+
 	request := api.MoveRequest{Instance: args[0], To: s.String("to"), DryRun: true}
 	move, err := s.api.Move(ctx, cluster, request)
 	if err != nil {
 		return err
 	}
+
 	if err := s.print(move, func(w io.Writer) { printMove(w, move) }); err != nil || s.Bool("dry-run") {
 		return err
 	}
@@ -64,6 +67,7 @@ func moveInstance(ctx context.Context, s *session, args []string) error {
 			return err
 		}
 	}
+
 	request.DryRun = false
 	move, err = s.api.Move(ctx, cluster, request)
 	if err != nil {
@@ -93,6 +97,7 @@ func (s *session) cancelMove(ctx context.Context, cluster, instance string) erro
 	if err != nil {
 		return err
 	}
+
 	for _, op := range list.Operations {
 		if op.Kind == model.OpMove && op.Active() && op.Target == instance {
 			return s.cancelOperation(ctx, op.ID)

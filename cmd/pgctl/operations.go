@@ -26,6 +26,7 @@ func operationsCommand() *cli.Command {
 			return do(s, ctx, model.OperationID(id))
 		}
 	}
+
 	return clusterCommand(&cli.Command{
 		Name: "operations", ArgsUsage: "[CLUSTER]", Usage: "list, follow or cancel backups, restarts and other operations",
 		Description: withExamples("Lists the operations in progress, and the last five of each kind that have ended.",
@@ -44,17 +45,19 @@ func operationsCommand() *cli.Command {
 	}, listOperations)
 }
 
-func listOperations(ctx context.Context, s *session, args []string) error {
-	out, err := s.api.Operations(ctx, append(args, "")[0], client.ReadOptions{})
+func listOperations(ctx context.Context, s *session, _ []string) error {
+	out, err := s.api.Operations(ctx, s.Args().First(), client.ReadOptions{})
 	if err != nil {
 		return err
 	}
+
 	return s.print(out.Operations, func(w io.Writer) {
 		fmt.Fprintln(w, "ID\tCLUSTER\tKIND\tPHASE\tCREATED\tTOOK\tDETAIL")
 		for _, op := range out.Operations {
 			took := "-"
 			if !op.Started.IsZero() {
-				took = api.FormatDuration(cmp.Or(op.Finished, time.Now()).Sub(op.Started).Round(time.Second))
+				end := cmp.Or(op.Finished, time.Now())
+				took = api.FormatDuration(end.Sub(op.Started).Round(time.Second))
 			}
 			fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%s\t%s\n", op.ID, op.Cluster, op.Kind, op.Phase,
 				op.Created.Local().Format(time.DateTime), took, op.Describe())
@@ -95,17 +98,22 @@ func (s *session) await(ctx context.Context, id model.OperationID) error {
 		return model.Errorf(model.CodeUnavailable, "the request is stored, but is not known to be in effect").
 			WithHint("see pgctl operations and pgctl status")
 	}
+
 	op, err := s.waiter().Operation(ctx, id)
-	if err == nil {
-		s.progressf("%s: %s", op.Cluster, op.Result)
+	if err != nil {
+		return err
 	}
-	return err
+	s.progressf("%s: %s", op.Cluster, op.Result)
+	return nil
 }
 
 // followChange prints the response to a request, and follows the operation that the request has started.
 func (s *session) followChange(ctx context.Context, out api.ChangeResult, err error) error {
-	if err := s.printChanged(out, err); err != nil || out.Operation == 0 && !s.Bool("wait") {
+	if err := s.printChanged(out, err); err != nil {
 		return err
+	}
+	if out.Operation == 0 && !s.Bool("wait") {
+		return nil
 	}
 	return s.follow(ctx, out.Operation)
 }

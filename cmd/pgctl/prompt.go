@@ -26,6 +26,7 @@ func (terminalPrompter) Secret(question string) (string, error) {
 		return "", model.Errorf(model.CodeUnauthorized, "cannot prompt without a terminal: %s",
 			strings.TrimSuffix(question, ": "))
 	}
+
 	terminal.Lock()
 	defer terminal.Unlock()
 	fmt.Fprint(os.Stderr, question)
@@ -39,6 +40,7 @@ func (terminalPrompter) Confirm(question string) bool {
 	if !isTerminal() {
 		return false
 	}
+
 	terminal.Lock()
 	defer terminal.Unlock()
 	fmt.Fprint(os.Stderr, question+" (yes/no) ")
@@ -83,6 +85,7 @@ func (s *session) confirmByName(cluster, effect string) error {
 	if given == "" && !s.Bool("yes") && isTerminal() {
 		given = s.ask("This will " + effect + ".\nType the name of the cluster to continue: ")
 	}
+
 	switch given {
 	case cluster:
 		return nil
@@ -101,6 +104,7 @@ const remindInterval = 8 * time.Second
 func reminding(printf func(string, ...any)) func(string, ...any) {
 	last := "connecting"
 	since := time.Now()
+
 	terminal.Lock()
 	defer terminal.Unlock()
 	var timer *time.Timer
@@ -110,6 +114,7 @@ func reminding(printf func(string, ...any)) func(string, ...any) {
 		printf("still working; last message %s ago: %s", time.Since(since).Round(time.Second), last)
 		timer.Reset(remindInterval)
 	})
+
 	return func(format string, args ...any) {
 		terminal.Lock()
 		defer terminal.Unlock()

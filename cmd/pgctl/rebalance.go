@@ -36,6 +36,7 @@ func rebalancePrimaries(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
+
 	err = s.print(plan, func(w io.Writer) { printRebalancePlan(w, plan) })
 	if err != nil || s.Bool("dry-run") || len(plan.Moves) == 0 {
 		return err
@@ -43,6 +44,7 @@ func rebalancePrimaries(ctx context.Context, s *session, _ []string) error {
 	if err := s.confirm("disrupt connected applications with each switchover"); err != nil {
 		return err
 	}
+
 	for n, m := range plan.Moves {
 		s.progressf("%s: switching over to %s (%d of %d)", m.Cluster, m.To, n+1, len(plan.Moves))
 		if err := s.movePrimary(ctx, m); err != nil {
@@ -66,6 +68,7 @@ func (s *session) movePrimary(ctx context.Context, m rebalance.Move) error {
 		s.progressf("%s: left alone: it %s", m.Cluster, wait.Message)
 		return nil
 	}
+
 	s.slowNotice = startNotice(s.App.ErrWriter, switchoverNotice)
 	defer s.slowNotice.Stop()
 	out, err := s.api.Switchover(ctx, m.Cluster, api.PromotionRequest{To: m.To.Instance, Now: s.Bool("now")})
@@ -80,6 +83,7 @@ func printRebalancePlan(w io.Writer, plan rebalance.Plan) {
 	for _, h := range plan.Hosts {
 		fmt.Fprintf(w, "%s\t%d\t%d\n", h.Name, h.Before, h.After)
 	}
+
 	fmt.Fprintln(w)
 	for _, m := range plan.Moves {
 		fmt.Fprintf(w, "%s: switch over from %s to %s\n", m.Cluster, m.From, m.To)

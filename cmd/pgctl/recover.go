@@ -43,6 +43,7 @@ func recoverBackups(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
+
 	s.slowNotice.Stop()
 	opts := backups.RecoverOptions{
 		Snapshot: s.String("snapshot"), Time: target.Time, DryRun: s.Bool("dry-run"), Progress: s.progressf,
@@ -51,10 +52,12 @@ func recoverBackups(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
+
 	items, err := backups.Recover(ctx, s.api, opts)
 	if err != nil {
 		return err
 	}
+
 	waits := s.Bool("wait") && !opts.DryRun
 	if !waits || s.format == "table" {
 		if err := s.print(items, func(w io.Writer) { printRecovered(w, items, opts.DryRun) }); err != nil {
@@ -83,6 +86,7 @@ func (s *session) lostInstallation() (installation string, access backup.Access,
 			return "", access, err
 		}
 	}
+
 	var kit backup.Kit
 	if path := s.String("kit"); path != "" {
 		passphrase := func() (string, error) { return s.readPassphrase("the recovery kit", false) }
@@ -91,6 +95,7 @@ func (s *session) lostInstallation() (installation string, access backup.Access,
 			return "", access, err
 		}
 	}
+
 	access = kit.Snapshots
 	access.URL = cmp.Or(s.Args().First(), access.URL)
 	access.Identities = cmp.Or(keys["snapshot-key"], access.Identities)
@@ -101,6 +106,7 @@ func (s *session) lostInstallation() (installation string, access backup.Access,
 		access.AccessID = os.Getenv("AWS_ACCESS_KEY_ID")
 		access.AccessKey = os.Getenv("AWS_SECRET_ACCESS_KEY")
 	}
+
 	if access.URL == "" || access.Identities == "" {
 		return "", access, usageError("the repository of the snapshots and their key are required").
 			WithHint("give a --kit that was written after snapshot_repository was set, or REPOSITORY and --snapshot-key")

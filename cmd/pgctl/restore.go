@@ -50,40 +50,51 @@ func restoreCommand() *cli.Command {
 }
 
 func restore(ctx context.Context, s *session, args []string) error {
-	point, err := manifests.ParseTarget(s.String("to-time"), s.String("to-lsn"))
-	target := api.RecoveryTarget{Time: point.Time, LSN: point.LSN, Before: s.String("before"), Backup: s.String("backup")}
-	anySet := func(flags ...string) bool { return slices.ContainsFunc(flags, s.IsSet) }
 	// An unset variable in a script must not turn the command into another.
 	for _, flag := range []string{"as", "before", "database", "table", "expires", "mask"} {
 		if s.IsSet(flag) && s.String(flag) == "" {
 			return usageError("--%s needs a value", flag)
 		}
 	}
-	switch {
-	case err != nil:
+	point, err := manifests.ParseTarget(s.String("to-time"), s.String("to-lsn"))
+	if err != nil {
 		return err
+	}
+
+	target := api.RecoveryTarget{Time: point.Time, LSN: point.LSN, Before: s.String("before"), Backup: s.String("backup")}
+	anySet := func(flags ...string) bool { return slices.ContainsFunc(flags, s.IsSet) }
+	switch {
 	case !s.IsSet("as") && anySet("same-spec", "thin", "expires", "mask"):
 		return usageError("--same-spec, --thin, --expires and --mask need --as")
 	case !s.IsSet("as"):
 		return s.restoreInPlace(ctx, args[0], api.RestoreRequest{
-			RecoveryTarget: target, Database: s.String("database"), Table: s.String("table"),
-			Undo: s.Bool("undo"), OldPrimaryIsDead: s.Bool("old-primary-is-dead"),
+			RecoveryTarget:   target,
+			Database:         s.String("database"),
+			Table:            s.String("table"),
+			Undo:             s.Bool("undo"),
+			OldPrimaryIsDead: s.Bool("old-primary-is-dead"),
 		})
 	case anySet("undo", "old-primary-is-dead", "database", "table"):
 		return usageError("--as excludes --database, --table, --undo and --old-primary-is-dead")
 	}
+
 	var mask []byte
 	if s.IsSet("mask") {
 		mask, err = os.ReadFile(s.Path("mask"))
 		if err != nil {
 			return err
-		} else if len(mask) == 0 {
+		}
+		if len(mask) == 0 {
 			return usageError("%s is empty, so it would mask nothing", s.Path("mask"))
 		}
 	}
 	return s.restoreAs(ctx, args[0], api.CloneRequest{
-		Name: s.String("as"), RecoveryTarget: target, SameSpec: s.Bool("same-spec"),
-		Thin: s.Bool("thin"), Expires: s.String("expires"), Mask: string(mask),
+		Name:           s.String("as"),
+		RecoveryTarget: target,
+		SameSpec:       s.Bool("same-spec"),
+		Thin:           s.Bool("thin"),
+		Expires:        s.String("expires"),
+		Mask:           string(mask),
 	})
 }
 
@@ -93,6 +104,7 @@ func (s *session) restoreInPlace(ctx context.Context, name string, request api.R
 	if err != nil {
 		return err
 	}
+
 	if err := s.printSteps(plan, name, plan.Summary, plan.Steps); err != nil || s.Bool("dry-run") {
 		return err
 	}
@@ -101,6 +113,7 @@ func (s *session) restoreInPlace(ctx context.Context, name string, request api.R
 			return err
 		}
 	}
+
 	request.DryRun = false
 	request.Revision = plan.Revision
 	plan, err = s.api.Restore(ctx, name, request)
@@ -126,18 +139,23 @@ func (s *session) restoreAs(ctx context.Context, source string, request api.Clon
 	if err != nil {
 		return err
 	}
-	if existing, err := s.api.Cluster(ctx, name, client.ReadOptions{}); err == nil && existing.Cluster.Deleted != nil {
+
+	existing, err := s.api.Cluster(ctx, name, client.ReadOptions{})
+	switch {
+	case err == nil && existing.Cluster.Deleted != nil:
 		return model.Errorf(model.CodeConflict, "cluster %s is deleted, but its data is still kept", name).
 			WithHint("choose another name, or discard that data with pgctl delete %s --keep 0", name)
-	} else if err == nil {
+	case err == nil:
 		return model.Errorf(model.CodeConflict, "cluster %s already exists", name).WithHint("choose another name")
-	} else if model.CodeOf(err) != model.CodeNotFound {
+	case model.CodeOf(err) != model.CodeNotFound:
 		return err
 	}
+
 	result, err := s.api.Apply(ctx, "restore", []byte(clone.Manifest), s.Bool("dry-run"))
 	if err != nil {
 		return err
 	}
+
 	if err := s.print(result.Clusters, func(w io.Writer) { printPlans(w, result.Clusters) }); err != nil {
 		return err
 	}

@@ -45,6 +45,7 @@ func startRollout(ctx context.Context, s *session, args []string) error {
 	if err := s.printChanged(out, err); err != nil || !s.Bool("wait") {
 		return err
 	}
+
 	if out.Operation != 0 { // a restart
 		if err := s.await(ctx, out.Operation); err != nil {
 			return err
@@ -62,6 +63,7 @@ func listRollouts(ctx context.Context, s *session, _ []string) error {
 		m := c.Maintenance
 		return m == nil || len(m.Pending) == 0 && !m.Running && m.Failure == ""
 	})
+
 	return s.print(list, func(w io.Writer) {
 		if len(list) == 0 {
 			fmt.Fprintln(w, "nothing is pending")
@@ -104,10 +106,12 @@ func drainHost(ctx context.Context, s *session, args []string) error {
 			}
 		}
 	}
+
 	out, err := s.api.Drain(ctx, args[0])
 	if err := s.printChanged(out, err); err != nil {
 		return err
 	}
+
 	all, err := s.api.Statuses(ctx, client.ReadOptions{})
 	if err != nil {
 		return err
@@ -128,6 +132,7 @@ func drainHost(ctx context.Context, s *session, args []string) error {
 			s.progressf("%s: the switchover %s; use --now to override", c.Name, wait.Message)
 		}
 	}
+
 	if !s.Bool("wait") {
 		return nil
 	}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -27,6 +26,7 @@ func (s *session) hostsWithRoom(ctx context.Context) ([]hostWithRoom, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	hosts := make([]hostWithRoom, len(out.Hosts))
 	for n, h := range out.Hosts {
 		hosts[n].HostDetail = h
@@ -43,13 +43,22 @@ func (h hostWithRoom) left() string {
 	if h.Room == nil {
 		return "-\t-\t-"
 	}
+
 	format := func(of placement.Resource, a api.Allotment) string {
-		return of.Format(*cmp.Or(a.Left, new(a.Total-a.Reserved)))
+		if a.Left == nil {
+			return of.Format(a.Total - a.Reserved)
+		}
+		return of.Format(*a.Left)
 	}
 	var pools []string
 	for _, p := range h.Room.Pools {
-		pools = append(pools, strings.TrimPrefix(p.Name+": "+format(placement.Storage(p.Name), p.Allotment), ": "))
+		text := format(placement.Storage(p.Name), p.Allotment)
+		if p.Name != "" {
+			text = p.Name + ": " + text
+		}
+		pools = append(pools, text)
 	}
+
 	return format(placement.CPU, h.Room.CPU) + "\t" + format(placement.Memory, h.Room.Memory) + "\t" +
 		orDash(strings.Join(pools, ", "))
 }
@@ -59,6 +68,7 @@ func (h hostWithRoom) roomLines() [][2]string {
 	if h.Room == nil {
 		return nil
 	}
+
 	describe := func(of placement.Resource, a api.Allotment) string {
 		text := fmt.Sprintf("%s, %s reserved, ", of.Format(a.Total), of.Format(a.Reserved))
 		if a.Left == nil {
@@ -66,6 +76,7 @@ func (h hostWithRoom) roomLines() [][2]string {
 		}
 		return text + of.Format(*a.Left) + " left"
 	}
+
 	lines := [][2]string{
 		{"cpus", describe(placement.CPU, h.Room.CPU)}, {"memory", describe(placement.Memory, h.Room.Memory)},
 	}

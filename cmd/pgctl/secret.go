@@ -29,6 +29,7 @@ func secretCommand() *cli.Command {
 		}
 		return append([]cli.Flag{team, installation}, more...)
 	}
+
 	return &cli.Command{
 		Name: "secret", Usage: "store, show, list or delete secrets",
 		Subcommands: []*cli.Command{
@@ -81,11 +82,16 @@ func setSecret(ctx context.Context, s *session, args []string) (err error) {
 			}
 		}
 	}
+
 	out, err := s.api.PutSecrets(ctx, []api.Secret{secret}, s.Bool("dry-run"))
 	if err != nil {
 		return err
 	}
-	tense := map[bool]string{true: "will be", false: "was"}[s.Bool("dry-run")]
+
+	tense := "was"
+	if s.Bool("dry-run") {
+		tense = "will be"
+	}
 	if err := s.print(out.Secrets, func(w io.Writer) { printSecretPlans(w, out.Secrets, tense) }); err != nil {
 		return err
 	}
@@ -108,6 +114,7 @@ func getSecret(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
+
 	keys := slices.Sorted(maps.Keys(out.Data))
 	if len(args) == 1 {
 		return s.print(out.Secret, func(w io.Writer) {
@@ -116,6 +123,7 @@ func getSecret(ctx context.Context, s *session, args []string) error {
 			}
 		})
 	}
+
 	value, ok := out.Data[args[1]]
 	if !ok {
 		return model.Errorf(model.CodeNotFound, "secret %s has no key %q", out.Name, args[1]).
@@ -133,6 +141,7 @@ func listSecrets(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
+
 	return s.print(out.Secrets, func(w io.Writer) {
 		fmt.Fprintln(w, "TEAM\tNAME\tKEYS\tUSED BY")
 		for _, e := range out.Secrets {
@@ -157,7 +166,8 @@ func (s *session) planSecrets(ctx context.Context, files []manifest) (out manife
 		if err != nil {
 			return out, err
 		}
-		files[i].text, files[i].skipped = split.Rest, split.Rest == nil
+		files[i].text = split.Rest
+		files[i].skipped = split.Rest == nil
 		teams = append(teams, split.Teams...)
 		for _, secret := range split.Secrets {
 			out.secrets = append(out.secrets, api.Secret{Owner: model.Owner(secret.Team), Name: secret.Name, Data: secret.Data})
@@ -166,16 +176,19 @@ func (s *session) planSecrets(ctx context.Context, files []manifest) (out manife
 	if len(out.secrets) == 0 {
 		return out, nil
 	}
+
 	slices.Sort(teams)
 	teams = slices.Compact(teams)
 	for i, secret := range out.secrets {
 		if secret.Owner == model.NoTeam && len(teams) > 1 {
 			return out, usageError("secret %s could belong to any of the teams %q", secret.Name, teams).
 				WithHint("set metadata.labels.team")
-		} else if secret.Owner == model.NoTeam && len(teams) == 1 {
+		}
+		if secret.Owner == model.NoTeam && len(teams) == 1 {
 			out.secrets[i].Owner = model.Owner(teams[0])
 		}
 	}
+
 	result, err := s.api.PutSecrets(ctx, out.secrets, true)
 	out.plans = result.Secrets
 	if s.format == "table" {

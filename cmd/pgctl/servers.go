@@ -37,6 +37,7 @@ func (s *session) showServers(out api.Servers) error {
 				v.Name, orDash(v.DataCenter), v.Address, v.Role, index, trip, formatLastSeen(v.LastContactMs))
 		}
 	})
+
 	timeout := ""
 	if out.DetectionTimeoutMs > 0 {
 		timeout = fmt.Sprintf("Raft election timeout: %s", time.Duration(out.DetectionTimeoutMs)*time.Millisecond)
@@ -77,12 +78,14 @@ func recoverServers(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 	defer survivor.Close()
+
 	lost := s.StringSlice("lost")
 	if !s.Bool("yes") {
 		if !isTerminal() {
 			return model.Errorf(model.CodeRefused, "recovery removes all servers except %s", args[0]).
 				WithHint("nothing was done; use --yes and --lost NAME for each lost server")
 		}
+
 		known, err := survivor.Servers(ctx)
 		if err != nil {
 			return err
@@ -90,16 +93,19 @@ func recoverServers(ctx context.Context, s *session, args []string) error {
 		if err := s.showServers(known); err != nil {
 			return err
 		}
+
 		var others []string
 		for _, v := range known.Servers {
 			if v.Name != args[0] {
 				others = append(others, v.Name)
 			}
 		}
-		lost = strings.Fields(s.ask(fmt.Sprintf(
+		answer := s.ask(fmt.Sprintf(
 			"\nState known only to the other servers will be lost. Type their names to remove them (%s): ",
-			strings.Join(others, " "))))
+			strings.Join(others, " ")))
+		lost = strings.Fields(answer)
 	}
+
 	return s.printChanged(survivor.Recover(ctx, args[0], lost))
 }
 

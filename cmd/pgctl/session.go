@@ -89,8 +89,10 @@ func clientAction(do action) cli.ActionFunc {
 			return err
 		}
 		defer s.api.Close()
+
 		s.slowNotice = startNotice(s.App.ErrWriter, "waiting for a response from "+strings.Join(cfg.Addresses, ", ")+" ...")
 		defer s.slowNotice.Stop()
+
 		format := s.format // do may change it
 		err = do(client.Confirming(ctx, s.StringSlice("confirm")...), s, args)
 		if e, ok := errors.AsType[*model.Error](classify(err)); ok && format != "table" {
@@ -125,6 +127,7 @@ func offlineSession(c *cli.Context) (*session, error) {
 	if !slices.Contains([]string{"table", "json", "yaml"}, format) {
 		return nil, usageError("unknown format %q", format).At("output").WithHint("use table, json or yaml")
 	}
+
 	s := &session{Context: c, format: format, raw: c.App.Writer, slowNotice: notice{func() {}}}
 	if escaped, ok := s.raw.(untrusted.Terminal); ok { // by an earlier session
 		s.raw = escaped.Raw
@@ -149,10 +152,12 @@ func encode(w io.Writer, format string, value any) error {
 		encoder.SetIndent("", "  ")
 		return encoder.Encode(value)
 	}
+
 	text, err := yaml.Marshal(value)
-	if err == nil {
-		_, err = w.Write(text)
+	if err != nil {
+		return err
 	}
+	_, err = w.Write(text)
 	return err
 }
 
@@ -167,12 +172,14 @@ func (s *session) print(value any, table func(w io.Writer)) error {
 	if s.format != "table" {
 		return encode(out, s.format, value)
 	}
+
 	var buffer strings.Builder
 	w := tabwriter.NewWriter(&buffer, 0, 0, 2, ' ', 0)
 	table(w)
 	if err := w.Flush(); err != nil {
 		return err
 	}
+
 	for line := range strings.Lines(buffer.String()) {
 		fmt.Fprintln(out, strings.TrimRight(line, " \n"))
 	}

@@ -58,7 +58,6 @@ func settingsCommand() *cli.Command {
 // applySettings runs settings apply and settings diff.
 func applySettings(ctx context.Context, s *session, _ []string) error {
 	path := s.String("file")
-	isDiff := s.Command.Name == "diff"
 	if path == "" {
 		return usageError("no file specified").WithHint("use -f FILE, or -f - for standard input")
 	}
@@ -66,10 +65,13 @@ func applySettings(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
+
+	isDiff := s.Command.Name == "diff"
 	out, err := s.api.ApplySettings(ctx, text, isDiff)
 	if err != nil {
 		return withFileName(path, err)
 	}
+
 	err = s.print(out, func(w io.Writer) {
 		if len(out.Changes) == 0 {
 			fmt.Fprintln(w, "the settings are up to date")
@@ -85,10 +87,14 @@ func applySettings(ctx context.Context, s *session, _ []string) error {
 			fmt.Fprintf(w, "warning: %s\n", text)
 		}
 	})
-	if err == nil && isDiff && len(out.Changes) > 0 {
+	if err != nil {
+		return err
+	}
+
+	if isDiff && len(out.Changes) > 0 {
 		return exitError(exitDifferent)
 	}
-	return err
+	return nil
 }
 
 func setSetting(ctx context.Context, s *session, args []string) error {

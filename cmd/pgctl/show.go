@@ -29,6 +29,7 @@ func showCommand() *cli.Command {
 		if err != nil {
 			return err
 		}
+
 		if s.Bool("manifest") {
 			_, err = io.WriteString(s.raw, out.Manifest)
 			return err
@@ -43,6 +44,7 @@ func printServices(w io.Writer, c *model.Cluster) {
 			fmt.Fprintf(w, "%s\t%s mode on port %d\n", s, c.Spec.Pooler.Mode, port)
 		}
 	}
+
 	for _, v := range c.VirtualIPs {
 		holder := ""
 		if v.Host != "" {
@@ -64,6 +66,7 @@ func printDetail(w io.Writer, d api.ClusterDetail) {
 	if c.Source != model.Manual {
 		fmt.Fprintf(w, "source\t%s\n", c.Source)
 	}
+
 	if c.UpgradePending() {
 		fmt.Fprintf(w, "upgrade\tto %d: %s\n", c.Upgrade.To, c.Upgrade.Phase)
 		c.Spec.Version = c.Upgrade.From
@@ -77,6 +80,7 @@ func printDetail(w io.Writer, d api.ClusterDetail) {
 	if c.Deleted != nil {
 		fmt.Fprintf(w, "deleted\t%s, data is kept for %s\n", c.Deleted.At.UTC().Format(time.RFC3339), c.Deleted.Keep)
 	}
+
 	if l := d.Leadership; l != nil {
 		fmt.Fprintf(w, "leadership\t%s, epoch %d, %s mode\n", l.Phase, l.Epoch, l.Mode)
 		rule := l.EffectiveRule()
@@ -87,40 +91,50 @@ func printDetail(w io.Writer, d api.ClusterDetail) {
 			fmt.Fprintf(w, "diverged WAL\t%s: %s on %s\n", i.Name, i.Live.DivergedWAL, i.Host)
 		}
 	}
+
 	if len(d.Instances) == 0 {
 		return
 	}
 	fmt.Fprintln(w, "\nINSTANCE\tROLE\tSTATE\tHOST\tDATA CENTER\tTIMELINE\tLSN\tLAG\tLAST SEEN\tNOTE")
 	for _, i := range d.Instances {
-		role := "-"
-		state := "-"
-		timeline := "-"
-		lsn := "-"
-		lag := "-"
-		lastSeen := "never"
-		note := ""
-		if l := i.Live; l != nil {
-			role = orDash(string(l.Role))
-			state = string(l.State)
-			if l.Role == api.RolePrimary && !l.Open {
-				state = "closed"
-			}
-			if l.Role == api.RolePrimary && d.Leadership != nil && d.Leadership.Primary != "" &&
-				d.Leadership.Primary != i.Incarnation {
-				role = "former primary"
-			}
-			if l.Timeline > 0 {
-				timeline = fmt.Sprint(l.Timeline)
-				lsn = l.LSN.String()
-			}
-			if l.LagBytes != nil {
-				lag = model.FormatBytes(*l.LagBytes)
-			}
-			lastSeen = formatAge(l.AgeMs)
-			notes := slices.DeleteFunc([]string{l.Activity, l.Problem}, func(t string) bool { return t == "" })
-			note = strings.Join(notes, "; ")
-		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
-			i.Name, role, state, i.Host, orDash(i.DataCenter), timeline, lsn, lag, lastSeen, note)
+		printInstanceRow(w, i, d.Leadership)
 	}
+}
+
+// printInstanceRow prints a row of the table of instances. leadership may be nil.
+func printInstanceRow(w io.Writer, i api.InstanceDetail, leadership *model.Leadership) {
+	role := "-"
+	state := "-"
+	timeline := "-"
+	lsn := "-"
+	lag := "-"
+	lastSeen := "never"
+	note := ""
+
+	if l := i.Live; l != nil {
+		role = orDash(string(l.Role))
+		state = string(l.State)
+		if l.Role == api.RolePrimary && !l.Open {
+			state = "closed"
+		}
+		anotherLeads := leadership != nil && leadership.Primary != "" && leadership.Primary != i.Incarnation
+		if l.Role == api.RolePrimary && anotherLeads {
+			role = "former primary"
+		}
+
+		if l.Timeline > 0 {
+			timeline = fmt.Sprint(l.Timeline)
+			lsn = l.LSN.String()
+		}
+		if l.LagBytes != nil {
+			lag = model.FormatBytes(*l.LagBytes)
+		}
+
+		lastSeen = formatAge(l.AgeMs)
+		notes := slices.DeleteFunc([]string{l.Activity, l.Problem}, func(t string) bool { return t == "" })
+		note = strings.Join(notes, "; ")
+	}
+
+	fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
+		i.Name, role, state, i.Host, orDash(i.DataCenter), timeline, lsn, lag, lastSeen, note)
 }

@@ -26,10 +26,12 @@ func slotsCommand() *cli.Command {
 			out, err := s.api.ForgetSlot(ctx, args[0], slot)
 			return s.followChange(ctx, out, err)
 		}
+
 		status, err := s.api.Status(ctx, args[0], client.ReadOptions{})
 		if err != nil {
 			return err
 		}
+
 		return s.print(append([]api.SlotStatus{}, status.Slots...), func(w io.Writer) {
 			fmt.Fprintln(w, "SLOT\tDATABASE\tPLUGIN\tSTATE\tLAG\tRETAINED\tPROTECTED ON\tNOTE")
 			for _, slot := range status.Slots {

@@ -44,6 +44,7 @@ func restoreSnapshot(ctx context.Context, s *session, args []string) error {
 		return usageError("cannot read the snapshot: %v", err)
 	}
 	defer file.Close()
+
 	if err := s.confirm("replace the state of every cluster"); err != nil {
 		return err
 	}

@@ -52,6 +52,7 @@ func showStatus(ctx context.Context, s *session, args []string) error {
 		value = out
 		installation = out.Installation
 	}
+
 	err := s.print(value, func(w io.Writer) {
 		printStatus(w, list)
 		printInstallation(w, installation)
@@ -59,6 +60,7 @@ func showStatus(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
+
 	worst := api.LevelHealthy
 	if installation != nil {
 		worst = installation.Health
@@ -72,6 +74,7 @@ func showStatus(ctx context.Context, s *session, args []string) error {
 			worst = c.Health
 		}
 	}
+
 	switch worst {
 	case api.LevelDown:
 		return exitError(exitDown)
@@ -112,10 +115,12 @@ func quorumProblem(all api.Servers) string {
 		}
 		known = known || v.LastContactMs != nil
 		voters++
-		if v.Role == "leader" || v.LastContactMs != nil && *v.LastContactMs < serverHeartbeatTimeout.Milliseconds() {
+		heardFrom := v.LastContactMs != nil && *v.LastContactMs < serverHeartbeatTimeout.Milliseconds()
+		if v.Role == "leader" || heardFrom {
 			reachable++
 		}
 	}
+
 	if 2*reachable > voters || !known {
 		return ""
 	}
@@ -129,6 +134,7 @@ func printStatus(w io.Writer, list []api.ClusterStatus) {
 	if len(list) == 0 {
 		fmt.Fprintln(w, "no clusters; create one with pgctl apply -f FILE")
 	}
+
 	several := len(list) > 1
 	for _, c := range list {
 		fmt.Fprintf(w, "%s: %s: %s\n", c.Name, c.Health, c.Summary)
@@ -140,6 +146,7 @@ func printStatus(w io.Writer, list []api.ClusterStatus) {
 				printDiagnosis(w, p)
 			}
 		}
+
 		if c.Backups != "" || c.Health != api.LevelStopped {
 			fmt.Fprintf(w, "  backups: %s\n", cmp.Or(c.Backups, noBackups))
 		}
@@ -152,11 +159,13 @@ func printStatus(w io.Writer, list []api.ClusterStatus) {
 		if c.Volumes != "" {
 			fmt.Fprintf(w, "  volumes: %s\n", c.Volumes)
 		}
+
 		printMaintenance(w, c.Name, c.Maintenance)
 		for _, note := range c.Notes {
 			fmt.Fprintf(w, "  note: %s\n", note)
 		}
 	}
+
 	if several {
 		printTotals(w, list)
 	}
@@ -167,6 +176,7 @@ func printInstallation(w io.Writer, i *api.InstallationStatus) {
 	if i == nil || len(i.Problems)+len(i.Notes) == 0 {
 		return
 	}
+
 	fmt.Fprintf(w, "\ninstallation: %s\n", i.Health)
 	for _, p := range i.Problems {
 		fmt.Fprintf(w, "  %s: %s\n", p.Level, p.Message)
@@ -208,6 +218,7 @@ func printTotals(w io.Writer, list []api.ClusterStatus) {
 			}
 		}
 	}
+
 	var totals []string
 	for _, level := range api.Levels {
 		if clusters[level] > 0 {
@@ -215,6 +226,7 @@ func printTotals(w io.Writer, list []api.ClusterStatus) {
 		}
 	}
 	fmt.Fprintf(w, "\n%d clusters: %s\n", len(list), strings.Join(totals, ", "))
+
 	for _, host := range slices.Sorted(maps.Keys(silent)) {
 		fmt.Fprintf(w, "host %s is unreachable, which affects %d of them\n", host, len(silent[host]))
 		first := silent[host][0]

@@ -31,13 +31,16 @@ func switchoverCommand() *cli.Command {
 		if s.Bool("cancel") || s.String("at") != "" {
 			return s.schedule(ctx, args[0], api.MaintenanceRequest{Action: api.MaintenanceSwitchover, Instance: s.String("to")})
 		}
+
 		if s.Bool("wait") {
 			s.waiter().ForElection(ctx, args[0])
 			s.slowNotice = startNotice(s.App.ErrWriter, switchoverNotice)
 			defer s.slowNotice.Stop()
 		}
 		out, err := s.api.Switchover(ctx, args[0], api.PromotionRequest{
-			To: s.String("to"), Now: s.Bool("now"), AllowSlotLoss: s.Bool("allow-slot-loss"),
+			To:                   s.String("to"),
+			Now:                  s.Bool("now"),
+			AllowSlotLoss:        s.Bool("allow-slot-loss"),
 			AllowCollationChange: s.Bool("allow-collation-change"),
 		})
 		return s.followChange(ctx, out, err)
@@ -67,14 +70,19 @@ func failover(ctx context.Context, s *session, args []string) error {
 		return usageError("no instance to promote specified").
 			WithHint("use --to INSTANCE; pgctl show %s lists the instances and their LSNs", name)
 	}
+
 	// With a stale epoch, the previous change of primary would be taken for this one.
 	before, err := s.api.Status(ctx, name, client.ReadOptions{Consistent: true})
 	if err != nil {
 		return err
 	}
-	if err := s.printChanged(s.api.Failover(ctx, name, api.PromotionRequest{
-		To: s.String("to"), AllowDataLoss: s.Bool("allow-data-loss"), OldPrimaryIsDead: s.Bool("old-primary-is-dead"),
-	})); err != nil || !s.Bool("wait") {
+
+	out, err := s.api.Failover(ctx, name, api.PromotionRequest{
+		To:               s.String("to"),
+		AllowDataLoss:    s.Bool("allow-data-loss"),
+		OldPrimaryIsDead: s.Bool("old-primary-is-dead"),
+	})
+	if err := s.printChanged(out, err); err != nil || !s.Bool("wait") {
 		return err
 	}
 	return s.waiter().Failover(ctx, before, s.String("to"))

@@ -20,6 +20,7 @@ import (
 func syncCommand() *cli.Command {
 	fetchCommand := childCommand("fetch", fetch.Read)
 	fetchCommand.Before = func(*cli.Context) error { return fetch.Confine() }
+
 	return &cli.Command{
 		Name: "sync", Usage: "apply the manifests in a git repository continuously",
 		Subcommands: []*cli.Command{
@@ -79,12 +80,20 @@ func syncAddCommand() *cli.Command {
 		}, syncRunFlags()),
 	}, func(ctx context.Context, s *session, args []string) error {
 		request := api.GitSourceRequest{Replace: s.Bool("replace"), Config: model.GitConfig{
-			Name: args[0], URL: args[1], Branch: s.String("branch"), Path: s.String("path"),
-			Secret: s.String("secret"), Interval: s.String("interval"), Role: model.Role(s.String("role")),
-			Team: s.String("team"), Prune: s.Bool("prune"), CorrectDrift: s.Bool("correct-drift"),
+			Name:         args[0],
+			URL:          args[1],
+			Branch:       s.String("branch"),
+			Path:         s.String("path"),
+			Secret:       s.String("secret"),
+			Interval:     s.String("interval"),
+			Role:         model.Role(s.String("role")),
+			Team:         s.String("team"),
+			Prune:        s.Bool("prune"),
+			CorrectDrift: s.Bool("correct-drift"),
 		}}
 		request.TakeOver = s.Bool("take-over")
 		request.DryRun = s.Bool("dry-run")
+
 		out, err := s.api.AddGitSource(ctx, request)
 		if err != nil {
 			return err
@@ -126,9 +135,11 @@ func (s *session) awaitGitSource(ctx context.Context, source api.GitSource) (err
 			return err
 		}
 	}
+
 	if err := s.printGitSource(source); err != nil || s.Bool("dry-run") || !s.Bool("wait") {
 		return err
 	}
+
 	all, err := s.api.Clusters(ctx, client.ReadOptions{Consistent: true})
 	if err != nil {
 		return err
@@ -167,7 +178,6 @@ func (s *session) printGitSource(source api.GitSource) error {
 }
 
 func printGitStatus(w io.Writer, c model.GitConfig, status model.GitStatus) {
-	changed := ""
 	options := fmt.Sprintf("--role %s --interval %s", c.Role, c.Interval)
 	if c.Secret != "" {
 		options += " --secret " + c.Secret
@@ -178,9 +188,12 @@ func printGitStatus(w io.Writer, c model.GitConfig, status model.GitStatus) {
 	if c.CorrectDrift {
 		options += " --correct-drift"
 	}
+
+	changed := ""
 	if !status.Changed.IsZero() {
 		changed = status.Changed.UTC().Format(time.RFC3339)
 	}
+
 	for _, row := range [][2]string{
 		{"source", c.Name},
 		{"url", c.URL},
@@ -197,6 +210,7 @@ func printGitStatus(w io.Writer, c model.GitConfig, status model.GitStatus) {
 			fmt.Fprintf(w, "%s\t%s\n", row[0], row[1])
 		}
 	}
+
 	if len(status.Files)+len(status.Orphans) > 0 {
 		fmt.Fprintln(w, "\nFILE\tSTATE\tMESSAGE")
 	}

@@ -42,6 +42,7 @@ func printTeams(s *session, out api.Teams) error {
 			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", t.ID,
 				orDash(strings.Join(t.Members, ",")), orDash(strings.Join(t.Superusers, ",")), orDash(t.Problem))
 		}
+
 		if len(out.PostgresTeams) > 0 {
 			fmt.Fprintln(w, "\nPOSTGRESTEAM")
 		}
@@ -59,10 +60,12 @@ func applyTeams(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
+
 	out, err := s.api.ApplyPostgresTeams(ctx, api.PostgresTeamsRequest{Manifest: string(text), DryRun: s.Bool("dry-run")})
 	if err != nil {
 		return err
 	}
+
 	return s.print(out, func(w io.Writer) {
 		for _, warning := range out.Warnings {
 			s.progressf("warning: %s", warning)

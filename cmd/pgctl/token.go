@@ -74,6 +74,7 @@ func createToken(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
+
 	if cfg, err := clientConfig(s.Context); err == nil && s.format == "table" {
 		trust := ""
 		if text, err := os.ReadFile(cfg.CA); err == nil {

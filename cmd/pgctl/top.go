@@ -49,6 +49,7 @@ func showTop(ctx context.Context, s *session, args []string) error {
 	if slices.ContainsFunc([]string{"since", "until", "by", "compare", "role"}, s.IsSet) {
 		return showLoad(ctx, s, args[0])
 	}
+
 	view := top.View{Sort: s.String("sort"), All: s.Bool("all")}
 	if !slices.Contains(top.Orders(), view.Sort) {
 		return usageError("cannot sort by %q", view.Sort).At("sort").WithHint("use %s", strings.Join(top.Orders(), ", "))
@@ -57,10 +58,12 @@ func showTop(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
+
 	if !s.Bool("once") && s.format == "table" && isTerminal() && term.IsTerminal(int(os.Stdout.Fd())) {
 		s.slowNotice.Stop()
 		return top.Run(ctx, s.api, target, view)
 	}
+
 	sample, err := s.api.Sample(ctx, target.Instance, target.At)
 	if err != nil {
 		return err
@@ -72,21 +75,34 @@ func showLoad(ctx context.Context, s *session, cluster string) error {
 	if s.IsSet("at") || s.IsSet("sort") {
 		return usageError("--at and --sort apply to one sample, not to the load of a range")
 	}
-	from, fromErr := top.ParseTime(s.String("since"), "since")
-	to, toErr := top.ParseTime(s.String("until"), "until")
-	if err := cmp.Or(fromErr, toErr); err != nil {
+	from, err := top.ParseTime(s.String("since"), "since")
+	if err != nil {
 		return err
 	}
+	to, err := top.ParseTime(s.String("until"), "until")
+	if err != nil {
+		return err
+	}
+
 	out, err := s.api.Load(ctx, cluster, url.Values{
-		"from": {from}, "to": {to}, "by": {cmp.Or(s.String("by"), "query")}, "compare": {s.String("compare")},
-		"role": {s.String("role")},
+		"from":    {from},
+		"to":      {to},
+		"by":      {cmp.Or(s.String("by"), "query")},
+		"compare": {s.String("compare")},
+		"role":    {s.String("role")},
 	})
 	if e, ok := errors.AsType[*model.Error](err); ok {
-		e.Field = cmp.Or(map[string]string{"from": "--since", "to": "--until"}[e.Field], e.Field)
+		switch e.Field {
+		case "from":
+			e.Field = "--since"
+		case "to":
+			e.Field = "--until"
+		}
 	}
 	if err != nil {
 		return err
 	}
+
 	rows := 15
 	if s.Bool("all") {
 		rows = len(out.Rows) + len(out.Marks)

@@ -32,19 +32,22 @@ func uiCommand() *cli.Command {
 
 func serveConsole(ctx context.Context, s *session, args []string) error {
 	// The first request reports bad credentials or a wrong name here instead of in the browser.
-	_, err := s.api.Hosts(ctx, client.ReadOptions{})
-	cluster := ""
-	if err == nil && len(args) == 1 {
-		cluster = args[0]
-		_, err = s.api.Status(ctx, cluster, client.ReadOptions{})
-	}
-	if err != nil {
+	if _, err := s.api.Hosts(ctx, client.ReadOptions{}); err != nil {
 		return err
 	}
+	cluster := ""
+	if len(args) == 1 {
+		cluster = args[0]
+		if _, err := s.api.Status(ctx, cluster, client.ReadOptions{}); err != nil {
+			return err
+		}
+	}
+
 	local, err := ui.Listen(s.api, s.Uint("port"), cluster)
 	if err != nil {
 		return err
 	}
+
 	s.progressf("The console is at this link until you press Ctrl-C:")
 	fmt.Fprintln(s.App.Writer, local.URL())
 	if !s.Bool("no-browser") {
@@ -62,6 +65,7 @@ func openBrowser(url string) {
 			return
 		}
 	}
+
 	command := exec.Command(opener, url)
 	command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // out of the reach of Ctrl-C
 	_ = command.Start()                                       // the user has the link

@@ -62,6 +62,7 @@ func addHost(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
+
 	opts := s.sshOptions()
 	if err := inventory.AddHost(ctx, opts.SSH, entry, args[0]); err != nil {
 		return err
@@ -85,6 +86,7 @@ func replaceHost(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
+
 	opts := s.sshOptions()
 	if err := inventory.ReplaceHost(ctx, opts.SSH, args[0], s.Args().Get(1)); err != nil {
 		return err
@@ -125,16 +127,19 @@ func (s *session) up(ctx context.Context, opts fleet.UpOptions) (fleet.UpResult,
 	opts.Passphrase = func(isNew bool) (string, error) {
 		return s.readPassphrase(opts.Inventory.List.Installation, isNew)
 	}
+
 	result, err := fleet.Up(ctx, opts)
-	if err == nil && !opts.DryRun {
-		next := "apply -f FILE --wait"
-		if opts.Reinitialize {
-			next = "backup recover --kit FILE --dry-run"
-		}
-		s.progressf("%s is running: %d hosts, %d servers\n\nTry: %s %s; %[4]s doctor",
-			result.Name, result.Hosts, result.Servers, commandPrefix(result.Name, result.CurrentContext), next)
+	if err != nil || opts.DryRun {
+		return result, err
 	}
-	return result, err
+
+	next := "apply -f FILE --wait"
+	if opts.Reinitialize {
+		next = "backup recover --kit FILE --dry-run"
+	}
+	s.progressf("%s is running: %d hosts, %d servers\n\nTry: %s %s; %[4]s doctor",
+		result.Name, result.Hosts, result.Servers, commandPrefix(result.Name, result.CurrentContext), next)
+	return result, nil
 }
 
 // readPassphrase reads the passphrase from --passphrase-file or prompts for it, twice if it is new.
@@ -146,6 +151,7 @@ func (s *session) readPassphrase(installation string, isNew bool) (string, error
 		}
 		return strings.TrimSpace(string(text)), nil
 	}
+
 	var prompter terminalPrompter
 	phrase, err := prompter.Secret("Passphrase for the keys of " + installation + ": ")
 	if err != nil {
@@ -185,6 +191,7 @@ func summarizeSteps(steps []string) string {
 	if files > 0 {
 		parts = append(parts, fmt.Sprintf("write %d files", files))
 	}
+
 	if len(parts) == 0 {
 		return "nothing"
 	}

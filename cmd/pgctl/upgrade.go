@@ -38,6 +38,7 @@ func upgrade(c *cli.Context) error {
 	if !c.Bool("postgres") && (c.Bool("now") || c.Bool("ignore-slots")) {
 		return usageError("--now and --ignore-slots apply only with --postgres")
 	}
+
 	s, err := offlineSession(c)
 	if err != nil {
 		return err
@@ -46,9 +47,14 @@ func upgrade(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+
 	return fleet.Upgrade(c.Context, fleet.UpgradeOptions{
-		Options: s.sshOptions(), Inventory: inventory, Postgres: c.Bool("postgres"), Rollback: c.Bool("rollback"),
-		Now: c.Bool("now"), IgnoreSlots: c.Bool("ignore-slots"),
+		Options:     s.sshOptions(),
+		Inventory:   inventory,
+		Postgres:    c.Bool("postgres"),
+		Rollback:    c.Bool("rollback"),
+		Now:         c.Bool("now"),
+		IgnoreSlots: c.Bool("ignore-slots"),
 		ShowPlan: func(plan []fleet.HostUpgrade) error {
 			return s.print(plan, func(w io.Writer) { printUpgradePlan(w, plan) })
 		},
@@ -60,6 +66,7 @@ func printUpgradePlan(out io.Writer, plan []fleet.HostUpgrade) {
 		fmt.Fprintln(out, "nothing to do")
 		return
 	}
+
 	fmt.Fprintln(out, "HOST\tACTIONS\tREASON")
 	for _, c := range plan {
 		var steps []string

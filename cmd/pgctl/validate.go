@@ -32,6 +32,7 @@ func validate(_ context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
+
 	results, err := gitsync.Validate(files, features.Settings())
 	if err != nil {
 		return usageError("%v", err).At("file")
@@ -42,6 +43,7 @@ func validate(_ context.Context, s *session, _ []string) error {
 			invalid++
 		}
 	}
+
 	err = s.print(results, func(w io.Writer) {
 		for _, r := range results {
 			for _, warning := range r.Warnings {
@@ -53,10 +55,14 @@ func validate(_ context.Context, s *session, _ []string) error {
 		}
 		fmt.Fprintf(w, "%d valid, %d invalid\n", len(results)-invalid, invalid)
 	})
-	if err == nil && invalid > 0 {
+	if err != nil {
+		return err
+	}
+
+	if invalid > 0 {
 		return exitError(exitUsage)
 	}
-	return err
+	return nil
 }
 
 // readFiles is like readManifests, but searches a directory recursively.
@@ -68,6 +74,7 @@ func readFiles(path string, stdin io.Reader) ([]fetch.File, error) {
 		}
 		return []fetch.File{{Path: found[0].name, Data: found[0].text}}, nil
 	}
+
 	files, err := fetch.ReadDir(path)
 	if err != nil {
 		return nil, usageError("%v", err).At("file")

@@ -35,12 +35,14 @@ func versionCommand() *cli.Command {
 		}, clientFlags()),
 		Action: func(c *cli.Context) error {
 			if c.Bool("daemon") {
-				return clientAction(showAction((*client.Client).Version, func(s *session, out api.Version) error {
+				show := showAction((*client.Client).Version, func(s *session, out api.Version) error {
 					return s.print(out, func(w io.Writer) {
 						fmt.Fprintf(w, "pgctl %s on host %s, %s\n", out.Version, out.Host, out.Go)
 					})
-				}))(c)
+				})
+				return clientAction(show)(c)
 			}
+
 			s, err := offlineSession(c)
 			if err != nil {
 				return err

@@ -75,18 +75,24 @@ func getWAL(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+
 	name := c.Args().Get(0)
 	path := c.Args().Get(1)
 	store := openArchive(c, c.String("from"))
-	if permit := c.String("permit"); permit != "" {
+	permit := c.String("permit")
+	errorFile := c.String("follow")
+	timeline := model.Timeline(c.Uint("timeline"))
+	switch {
+	case permit != "":
 		err = wal.GetForStandby(c.Context, store, permit, name, path)
-	} else if errorFile := c.String("follow"); errorFile != "" {
+	case errorFile != "":
 		err = wal.GetForStandbyCluster(c.Context, c.String("repository"), c.String("from"), name, path, errorFile)
-	} else if timeline := model.Timeline(c.Uint("timeline")); timeline != 0 {
+	case timeline != 0:
 		err = wal.GetForRestore(c.Context, store, timeline, c.String("last"), name, path)
-	} else {
+	default:
 		err = wal.Get(c.Context, store, name, path, c.Bool("allow-data-loss"))
 	}
+
 	if errors.Is(err, wal.ErrEndOfWAL) {
 		return exitError(exitFailed)
 	}

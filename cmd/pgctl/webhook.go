@@ -76,10 +76,12 @@ func setWebhook(ctx context.Context, s *session, owner model.Owner) error {
 			return usageError("the input has no URL").At("url-file")
 		}
 	}
+
 	out, err := s.api.PutWebhook(ctx, owner, request)
 	if err != nil {
 		return err
 	}
+
 	return s.print(out, func(w io.Writer) {
 		fmt.Fprintf(w, "the webhook of %s gets %s in the format %s\n", owner.Describe(), strings.Join(out.Events, ", "),
 			out.Format)

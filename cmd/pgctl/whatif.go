@@ -30,10 +30,12 @@ func whatifCommand() *cli.Command {
 		if len(host)+len(dc) > 1 {
 			return usageError("give only one --host or --dc")
 		}
+
 		out, err := s.api.WhatIf(ctx, strings.Join(host, ""), strings.Join(dc, ""))
 		if err != nil {
 			return err
 		}
+
 		if len(out.Losses) != 1 || len(host)+len(dc) == 0 {
 			return s.print(out, func(w io.Writer) { printLosses(w, out.Losses) })
 		}
@@ -74,13 +76,15 @@ func printLoss(w io.Writer, l api.Loss) {
 		fmt.Fprintln(w, "no cluster would be affected")
 		return
 	}
+
 	fmt.Fprintln(w, "CLUSTER\tCOMMITS\tROOM ON\tOUTCOME")
 	for _, c := range l.Clusters {
 		commits := "safe"
-		outcome := string(c.Outcome)
 		if c.MayLoseCommits {
 			commits = "MAY BE LOST"
 		}
+
+		outcome := string(c.Outcome)
 		if c.NewPrimary != nil {
 			outcome = "fails over to " + c.NewPrimary.String()
 		} else if c.Reason != "" {
@@ -89,8 +93,10 @@ func printLoss(w io.Writer, l api.Loss) {
 		for _, other := range c.Alternatives {
 			outcome += ", or to " + other.String()
 		}
+
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", c.Name, commits, orDash(strings.Join(c.RoomOn, ",")), outcome)
 	}
+
 	separator := "\n"
 	for _, c := range l.Clusters {
 		if c.NoRoom != "" {

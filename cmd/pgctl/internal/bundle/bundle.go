@@ -27,12 +27,14 @@ type partSet map[string]func() (any, error)
 
 // Save writes the installation's state, events and decision views to path as a gzipped tar of JSON files, with
 // secrets redacted. A part that cannot be fetched contains the error instead. Save returns the number of parts and
-// their uncompressed size in bytes.
+// their uncompressed size in bytes. It fails if the clusters cannot be listed or ctx ends, and with durable.ErrCreate
+// if path cannot be created.
 func Save(ctx context.Context, daemon *client.Client, path string, progress ProgressFunc) (int, int64, error) {
 	clusters, err := daemon.Clusters(ctx, client.ReadOptions{})
 	if err != nil {
 		return 0, 0, err
 	}
+
 	parts := partSet{
 		"version.json": func() (any, error) { return daemon.Version(ctx) },
 		"status.json":  func() (any, error) { return daemon.Statuses(ctx, client.ReadOptions{}) },
@@ -49,6 +51,7 @@ func Save(ctx context.Context, daemon *client.Client, path string, progress Prog
 		}
 		parts["views/"+c.Name+".json"] = func() (any, error) { return daemon.View(ctx, c.Name) }
 	}
+
 	size, err := durable.WriteFunc(path, func(w io.Writer) (int64, error) {
 		return writeArchive(ctx, w, parts, progress)
 	})
@@ -59,6 +62,7 @@ func Save(ctx context.Context, daemon *client.Client, path string, progress Prog
 func writeArchive(ctx context.Context, w io.Writer, parts partSet, progress ProgressFunc) (int64, error) {
 	zip := gzip.NewWriter(w)
 	archive := tar.NewWriter(zip)
+
 	total := int64(0)
 	reportedAt := time.Now()
 	names := slices.Sorted(maps.Keys(parts))
@@ -67,6 +71,7 @@ func writeArchive(ctx context.Context, w io.Writer, parts partSet, progress Prog
 			reportedAt = time.Now()
 			progress("%d of %d parts ...", i, len(names))
 		}
+
 		value, err := parts[name]()
 		if ctx.Err() != nil {
 			return total, ctx.Err()
@@ -78,6 +83,7 @@ func writeArchive(ctx context.Context, w io.Writer, parts partSet, progress Prog
 		if err != nil {
 			return total, model.Errorf(model.CodeInternal, "%s: %v", name, err)
 		}
+
 		header := &tar.Header{Name: "pgctl-bundle/" + name, Mode: 0o600, Size: int64(len(text))}
 		if err := archive.WriteHeader(header); err != nil {
 			return total, err
@@ -87,6 +93,7 @@ func writeArchive(ctx context.Context, w io.Writer, parts partSet, progress Prog
 		}
 		total += header.Size
 	}
+
 	if err := archive.Close(); err != nil {
 		return total, err
 	}

@@ -21,13 +21,16 @@ const (
 	snapshotSecret  = "snapshot-key"
 )
 
-// CreateRepository creates the directory that Up makes the default backup repository, and the key of its snapshots.
+// CreateRepository creates the directory that Up makes the default backup repository, and the key of its snapshots. It
+// returns the file system's errors and may be repeated. A path that no repository may have is not an error: it is
+// reported to progress, and nothing is created.
 func (p *Playground) CreateRepository(progress ProgressFunc) error {
 	dir := p.file(repositoryDir)
 	if err := manifest.CheckRepository(model.Repository{URL: dir}); err != nil {
 		progress("clusters get no backups by default, because the path of a repository %v", err)
 		return nil
 	}
+
 	key, err := age.GenerateX25519Identity()
 	if err != nil {
 		return err
@@ -35,6 +38,7 @@ func (p *Playground) CreateRepository(progress ProgressFunc) error {
 	if err := os.WriteFile(p.file(snapshotKeyFile), []byte(key.String()+"\n"), 0o600); err != nil {
 		return err
 	}
+
 	progress("backups go to %s", dir)
 	return errors.Join(os.MkdirAll(dir, 0o700), os.Chmod(dir, 0o777|fs.ModeSticky)) // PostgreSQL may run as another user
 }
@@ -44,16 +48,19 @@ func (p *Playground) useRepository(ctx context.Context, c *client.Client) error 
 	key, err := os.ReadFile(p.file(snapshotKeyFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
 	if _, err := c.Setting(ctx, "snapshot_repository"); model.CodeOf(err) != model.CodeNotFound {
 		return err
 	}
+
 	secret := api.Secret{Owner: model.Installation, Name: snapshotSecret, Data: map[string][]byte{"AGE_SECRET_KEY": key}}
 	if _, err := c.PutSecrets(ctx, []api.Secret{secret}, false); err != nil {
 		return err
 	}
+
 	repository := model.Repository{URL: p.file(repositoryDir)}
 	if err := setDefault(ctx, c, "backup_repository", repository); err != nil {
 		return err
@@ -65,9 +72,11 @@ func (p *Playground) useRepository(ctx context.Context, c *client.Client) error 
 // setDefault stores a setting unless it has been set.
 func setDefault(ctx context.Context, c *client.Client, key string, value any) error {
 	text, err := json.Marshal(value)
-	if err == nil {
-		_, err = c.PutSetting(ctx, key, text, new(uint64))
+	if err != nil {
+		return err
 	}
+
+	_, err = c.PutSetting(ctx, key, text, new(uint64))
 	if model.CodeOf(err) == model.CodeConflict {
 		return nil
 	}

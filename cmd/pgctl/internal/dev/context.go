@@ -16,8 +16,10 @@ const contextName = "dev"
 // ClientConfig returns an API client configuration with the playground's operator certificate.
 func (p *Playground) ClientConfig() client.Config {
 	return client.Config{
-		Addresses: p.apiAddresses(), CA: p.file("ca.pem"),
-		Cert: p.file("operator.pem"), Key: p.file("operator-key.pem"),
+		Addresses: p.apiAddresses(),
+		CA:        p.file("ca.pem"),
+		Cert:      p.file("operator.pem"),
+		Key:       p.file("operator-key.pem"),
 		UserAgent: "pgctl-dev",
 	}
 }
@@ -33,7 +35,7 @@ func (p *Playground) writeContext() error {
 }
 
 // InstallContext makes the playground the user's default context and reports whether it did. It never
-// overwrites a configuration that the user wrote or added a context to.
+// overwrites a configuration that the user wrote or added a context to. It fails only if ContextFile cannot be read.
 func (p *Playground) InstallContext() (bool, error) {
 	path, err := contexts.DefaultPath()
 	if err != nil {
@@ -43,21 +45,25 @@ func (p *Playground) InstallContext() (bool, error) {
 	if err != nil {
 		return false, err
 	}
+
 	if !canOverwrite(path) {
 		return false, nil
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return false, nil // likewise for a read-only home directory
 	}
-	return os.WriteFile(path, text, 0o600) == nil, nil
+	err = os.WriteFile(path, text, 0o600)
+	return err == nil, nil
 }
 
-// UninstallContext removes the user's client configuration if it is the one that InstallContext wrote.
+// UninstallContext removes the user's client configuration if it is the one that InstallContext wrote. It fails only if
+// that file cannot be removed.
 func (p *Playground) UninstallContext() error {
 	path, err := contexts.DefaultPath()
 	if err != nil {
 		return nil
 	}
+
 	installed, err1 := os.ReadFile(path)
 	own, err2 := os.ReadFile(p.ContextFile())
 	if err1 != nil || err2 != nil || !bytes.Equal(installed, own) {

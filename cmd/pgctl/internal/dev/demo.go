@@ -1,7 +1,6 @@
 package dev
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,6 +46,7 @@ func Demo(ctx context.Context, dir string, progress ProgressFunc) (err error) {
 			return err
 		}
 	}
+
 	p, err := Prepare(dir, 3, time.Now(), progress)
 	if err != nil {
 		return err
@@ -61,23 +61,27 @@ func Demo(ctx context.Context, dir string, progress ProgressFunc) (err error) {
 	if err := p.CreateRepository(progress); err != nil {
 		return err
 	}
+
 	limited, cancel := context.WithTimeout(ctx, demoTimeout)
 	defer cancel()
 	if err := p.Up(limited, command, progress); err != nil {
 		return err
 	}
+
 	connection, err := client.New(p.ClientConfig())
 	if err != nil {
 		return err
 	}
 	defer connection.Close()
-	return (&demo{p: p, command: command, progress: progress, api: connection}).run(limited)
+	d := &demo{p: p, command: command, progress: progress, api: connection}
+	return d.run(limited)
 }
 
 // destroy kills all hosts and removes the playground, even if ctx is done.
 func (p *Playground) destroy(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*killTimeout)
 	defer cancel()
+
 	var errs []error
 	for _, h := range p.Hosts() {
 		errs = append(errs, h.Kill(ctx))
@@ -94,6 +98,7 @@ func (d *demo) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	stopEvents := d.showEvents(ctx, after)
 	defer stopEvents()
 	if err := d.await(ctx, "the cluster is healthy", func(ctx context.Context) (bool, string, error) {
@@ -113,6 +118,7 @@ func (d *demo) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	report, host, err := d.killPrimary(ctx, w)
 	if err != nil {
 		w.Stop()
@@ -121,6 +127,7 @@ func (d *demo) run(ctx context.Context) error {
 		}
 		return err
 	}
+
 	missing, err := w.Missing(ctx)
 	if err != nil {
 		return err
@@ -130,12 +137,14 @@ func (d *demo) run(ctx context.Context) error {
 			len(missing), report.Acknowledged, missing[0])
 	}
 	d.progress("==> all %d acknowledged rows are present", report.Acknowledged)
+
 	if err := d.restartHost(ctx, host); err != nil {
 		return err
 	}
 	if err := d.undoDrop(ctx, dsn); err != nil {
 		return err
 	}
+
 	d.progress("\nThe primary's host was killed. Writes paused for %s, %d rows were acknowledged, none was lost;\n"+
 		"the host is back as a standby. A table was dropped, and is back. Total time: %s.",
 		seconds(report.LongestGap), report.Acknowledged, seconds(time.Since(began)))
@@ -150,6 +159,7 @@ func (d *demo) createCluster(ctx context.Context) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	d.progress("\n==> pgctl apply -f examples/shop.yaml")
 	result, err := d.api.Apply(ctx, "shop.yaml", examples.Shop, false)
 	if err != nil {
@@ -189,6 +199,7 @@ func (d *demo) await(ctx context.Context, what string, done func(context.Context
 		case err != nil:
 			now = model.Message(err)
 		}
+
 		select {
 		case <-ctx.Done():
 			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
@@ -216,6 +227,7 @@ func (d *demo) dsn(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	d.progress("==> pgctl dsn %s: %s", demoCluster, endpoints.ReadWrite.URI)
 	quoted := strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(password.Password)
 	return endpoints.ReadWrite.Keywords + " password='" + quoted + "'", nil
@@ -230,9 +242,11 @@ func (d *demo) killPrimary(ctx context.Context, w *writer.Writer) (writer.Report
 			return r.Acknowledged >= from+demoRows, now, nil
 		}
 	}
+
 	if err := d.await(ctx, "rows are written", rows(0)); err != nil {
 		return writer.Report{}, Host{}, err
 	}
+
 	endpoints, err := d.api.Endpoints(ctx, demoCluster, api.Target{}, client.ReadOptions{Consistent: true})
 	if err != nil {
 		return writer.Report{}, Host{}, err
@@ -244,12 +258,14 @@ func (d *demo) killPrimary(ctx context.Context, w *writer.Writer) (writer.Report
 	if err != nil {
 		return writer.Report{}, Host{}, err
 	}
+
 	before := w.Report()
 	d.progress("==> %d rows acknowledged; killing all processes on %s, the host of primary %s",
 		before.Acknowledged, h.Name, endpoints.Primary.Instance)
 	if err := h.Kill(ctx); err != nil {
 		return writer.Report{}, Host{}, err
 	}
+
 	if err := d.await(ctx, "rows are written again", rows(w.Report().Acknowledged)); err != nil {
 		return writer.Report{}, Host{}, err
 	}
@@ -265,6 +281,7 @@ func (d *demo) restartHost(ctx context.Context, h Host) error {
 	if err := h.Start(d.command); err != nil {
 		return err
 	}
+
 	return d.await(ctx, "the host is back as a standby", func(ctx context.Context) (bool, string, error) {
 		detail, err := d.api.Cluster(ctx, demoCluster, client.ReadOptions{})
 		for _, i := range detail.Instances {
@@ -285,6 +302,7 @@ func (d *demo) undoDrop(ctx context.Context, dsn string) error {
 	}); err != nil {
 		return err
 	}
+
 	conn, err := pgx.Connect(ctx, dsn)
 	if err != nil {
 		return err
@@ -296,28 +314,36 @@ func (d *demo) undoDrop(ctx context.Context, dsn string) error {
 			return err
 		}
 	}
+
 	found, err := d.api.Changes(ctx, demoCluster, "", "orders", func(int64) {})
-	if err != nil || len(found.Changes) == 0 {
-		return cmp.Or(err, fmt.Errorf("pgctl changes does not list the drop: %q", found.Problems))
+	if err != nil {
+		return err
+	}
+	if len(found.Changes) == 0 {
+		return fmt.Errorf("pgctl changes does not list the drop: %q", found.Problems)
 	}
 	c := found.Changes[0]
 	d.progress("==> pgctl changes %s: %s  %s  %s", demoCluster, c.ID, c.Kind, c.Object)
+
 	d.progress("==> %s", c.UndoCommand(demoCluster))
 	plan, err := d.api.Restore(ctx, demoCluster, api.RestoreRequest{
 		RecoveryTarget: api.RecoveryTarget{Before: c.ID}, Database: c.Database, Table: c.Object,
 	})
-	if err == nil {
-		quiet := wait.Waiter{Client: d.api, Timeout: demoTimeout, Progress: func(string, ...any) {}} // the events tell
-		_, err = quiet.Operation(ctx, plan.Operation)
+	if err != nil {
+		return err
 	}
+	quiet := wait.Waiter{Client: d.api, Timeout: demoTimeout, Progress: func(string, ...any) {}} // the events tell
+	if _, err := quiet.Operation(ctx, plan.Operation); err != nil {
+		return err
+	}
+
 	var rows int
-	if err == nil {
-		err = conn.QueryRow(ctx, "select count(*) from orders").Scan(&rows)
+	if err := conn.QueryRow(ctx, "select count(*) from orders").Scan(&rows); err != nil {
+		return err
 	}
-	if err == nil && rows != 1000 {
-		err = model.Errorf(model.CodeInternal, "the restored table has %d rows instead of 1000", rows)
-	} else if err == nil {
-		d.progress("==> orders has its %d rows again", rows)
+	if rows != 1000 {
+		return model.Errorf(model.CodeInternal, "the restored table has %d rows instead of 1000", rows)
 	}
-	return err
+	d.progress("==> orders has its %d rows again", rows)
+	return nil
 }

@@ -55,6 +55,7 @@ func (p *Playground) writeFiles(now time.Time) error {
 	if err != nil {
 		return err
 	}
+
 	for _, h := range p.Hosts() {
 		for _, dir := range []string{h.Dir, h.dataDir(), h.socketDir()} {
 			if err := makeDir(dir); err != nil {
@@ -62,6 +63,7 @@ func (p *Playground) writeFiles(now time.Time) error {
 			}
 		}
 	}
+
 	if err := errors.Join(ca.Save(p.file("ca.pem"), p.file("ca-key.pem")), p.writeKeys()); err != nil {
 		return err
 	}
@@ -79,16 +81,18 @@ func (p *Playground) renewCertificates(now time.Time) error {
 	if err != nil {
 		return err
 	}
+
 	for _, c := range p.certificates() {
 		id, err := pki.Load(p.file("ca.pem"), c.base+".pem", c.base+"-key.pem", now)
 		if err == nil && id.Leaf().NotAfter.Sub(now) > renewBefore {
 			continue
 		}
+
 		pair, err := ca.Issue(c.Request, now)
-		if err == nil {
-			err = pair.Save(c.base+".pem", c.base+"-key.pem")
-		}
 		if err != nil {
+			return err
+		}
+		if err := pair.Save(c.base+".pem", c.base+"-key.pem"); err != nil {
 			return err
 		}
 	}
@@ -111,6 +115,7 @@ func (p *Playground) writeKeys() error {
 	if err != nil {
 		return err
 	}
+
 	err = os.WriteFile(p.file("gossip.key"), []byte(base64.StdEncoding.EncodeToString(gossip)+"\n"), 0o600)
 	for _, h := range p.Hosts() {
 		if h.Server {
@@ -128,10 +133,15 @@ func (p *Playground) writeConfig(h Host) error {
 	c.DataDir = h.dataDir()
 	c.SocketDir = h.socketDir()
 	c.Listen = config.Listen{
-		API: h.listen(apiPort), Raft: h.listen(raftPort), Gossip: h.listen(gossipPort),
-		Heartbeat: h.listen(heartbeatPort), Discovery: h.listen(discoveryPort), DNS: h.listen(dnsPort),
+		API:       h.listen(apiPort),
+		Raft:      h.listen(raftPort),
+		Gossip:    h.listen(gossipPort),
+		Heartbeat: h.listen(heartbeatPort),
+		Discovery: h.listen(discoveryPort),
+		DNS:       h.listen(dnsPort),
 	}
 	c.TLS = config.TLS{CA: p.file("ca.pem"), Cert: h.Dir + "/host.pem", Key: h.Dir + "/host-key.pem"}
+
 	c.Cluster.GossipKeyFile = p.file("gossip.key")
 	c.Cluster.SecretKeyFile = ""
 	c.Cluster.Server = h.Server
@@ -144,6 +154,7 @@ func (p *Playground) writeConfig(h Host) error {
 			c.Cluster.Servers = append(c.Cluster.Servers, other.Name+"="+other.listen(raftPort))
 		}
 	}
+
 	return writeTOML(h.configFile(), c)
 }
 

@@ -12,7 +12,8 @@ import (
 )
 
 // CopyLogs writes the hosts' daemon logs to w, prefixing each line with the host name if there are several hosts. If
-// follow is set, it keeps copying new lines until ctx is done.
+// follow is set, it keeps copying new lines until ctx is done. It returns the first error from reading a log or writing
+// to w; a missing log and the end of ctx are not errors.
 func CopyLogs(ctx context.Context, w io.Writer, hosts []Host, follow bool) error {
 	offsets := make([]int64, len(hosts))
 	for {
@@ -27,6 +28,7 @@ func CopyLogs(ctx context.Context, w io.Writer, hosts []Host, follow bool) error
 			}
 			offsets[i] += n
 		}
+
 		if !follow || clock.Sleep(ctx, 200*time.Millisecond) != nil {
 			return nil
 		}
@@ -43,10 +45,12 @@ func copyLines(w io.Writer, path string, offset int64, prefix string) (int64, er
 		return 0, err
 	}
 	defer file.Close()
+
 	text, err := io.ReadAll(io.NewSectionReader(file, offset, 1<<30))
 	if err != nil {
 		return 0, err
 	}
+
 	end := strings.LastIndexByte(string(text), '\n') + 1
 	for line := range strings.Lines(string(text[:end])) {
 		if _, err := io.WriteString(w, prefix+line); err != nil {
@@ -80,20 +84,31 @@ func (p *Playground) saveLogs(progress ProgressFunc) {
 	if len(logs) == 0 {
 		return
 	}
-	dir, err := os.MkdirTemp("", "pgctl-demo-logs-")
-	for _, path := range logs {
-		if err == nil {
-			var text []byte
-			name := strings.ReplaceAll(strings.TrimPrefix(path, p.Dir+"/"), "/", "_")
-			text, err = os.ReadFile(path)
-			if err == nil {
-				err = os.WriteFile(filepath.Join(dir, name), text, 0o600)
-			}
-		}
-	}
+
+	dir, err := p.copyToTempDir(logs)
 	if err != nil {
 		progress("failed to save logs: %v", err)
 		return
 	}
 	progress("logs saved in %s", dir)
+}
+
+// copyToTempDir copies files of the playground to a new temporary directory, named after their paths, and returns it.
+func (p *Playground) copyToTempDir(paths []string) (string, error) {
+	dir, err := os.MkdirTemp("", "pgctl-demo-logs-")
+	if err != nil {
+		return "", err
+	}
+
+	for _, path := range paths {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			return "", err
+		}
+		name := strings.ReplaceAll(strings.TrimPrefix(path, p.Dir+"/"), "/", "_")
+		if err := os.WriteFile(filepath.Join(dir, name), text, 0o600); err != nil {
+			return "", err
+		}
+	}
+	return dir, nil
 }

@@ -66,12 +66,16 @@ func (p *Playground) Hosts() []Host {
 	if p.Count < servers {
 		servers = 1
 	}
+
 	all := make([]Host, p.Count)
 	for i := range all {
 		name := fmt.Sprintf("dev-%d", i+1)
 		all[i] = Host{
-			Name: name, Address: fmt.Sprintf("%s.%d", cmp.Or(p.Network, "127.0.0"), i+1),
-			DataCenter: string(rune('a' + i%3)), Dir: p.file(name), Server: i < servers,
+			Name:       name,
+			Address:    fmt.Sprintf("%s.%d", cmp.Or(p.Network, "127.0.0"), i+1),
+			DataCenter: string(rune('a' + i%3)),
+			Dir:        p.file(name),
+			Server:     i < servers,
 		}
 	}
 	return all
@@ -98,7 +102,8 @@ func (p *Playground) apiAddresses() []string {
 	return all
 }
 
-// DefaultDir returns the current user's default playground directory.
+// DefaultDir returns the current user's default playground directory. It returns CodeInvalid if that depends on a home
+// directory and there is none.
 func DefaultDir() (string, error) {
 	if os.Getuid() == 0 {
 		return SystemDir, nil
@@ -106,6 +111,7 @@ func DefaultDir() (string, error) {
 	if data := os.Getenv("XDG_DATA_HOME"); filepath.IsAbs(data) {
 		return filepath.Join(data, "pgctl-dev"), nil
 	}
+
 	home, err := os.UserHomeDir()
 	if err != nil {
 		return "", model.Errorf(model.CodeInvalid, "cannot determine the playground directory: %v", err).
@@ -121,6 +127,7 @@ func Open(dir string) (*Playground, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	info, err := os.Lstat(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, notFoundError(dir)
@@ -133,6 +140,7 @@ func Open(dir string) (*Playground, error) {
 		return nil, model.Errorf(model.CodeRefused, "%s is not a directory owned by user %d", dir, os.Getuid()).
 			WithHint("run as its owner, or choose another directory with --dir")
 	}
+
 	text, err := os.ReadFile(filepath.Join(dir, markerFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		entries, err := os.ReadDir(dir)
@@ -142,6 +150,7 @@ func Open(dir string) (*Playground, error) {
 		return nil, model.Errorf(model.CodeRefused, "%s is not empty and is not a playground", dir).
 			WithHint("choose an empty or new directory with --dir")
 	}
+
 	p := &Playground{Dir: dir}
 	if err == nil {
 		err = json.Unmarshal(text, p)
@@ -166,6 +175,7 @@ func create(dir string, count int) (*Playground, error) {
 	if count < 1 || count > maxHosts {
 		return nil, model.Invalid("hosts", "invalid number of hosts: %d", count).WithHint("use 1 to %d", maxHosts)
 	}
+
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "cannot create the playground: %v", err).
 			WithHint("choose another directory with --dir")
@@ -179,6 +189,7 @@ func create(dir string, count int) (*Playground, error) {
 			return nil, errors.Join(err, os.Remove(dir))
 		}
 	}
+
 	p := &Playground{Dir: dir, Version: 1, Count: count}
 	text, err := json.Marshal(p)
 	if err != nil {
@@ -198,6 +209,7 @@ func checkTraversable(dir string) error {
 	if err != nil {
 		return err
 	}
+
 	resolved, err := filepath.EvalSymlinks(dir)
 	if err != nil {
 		return err
@@ -207,27 +219,31 @@ func checkTraversable(dir string) error {
 		if err := syscall.Stat(d, &s); err != nil {
 			return fmt.Errorf("%s: %w", d, err)
 		}
-		bit := uint32(0o001)
+
+		bit := uint32(syscall.S_IXOTH)
 		if fmt.Sprint(s.Uid) == u.Uid {
-			bit = 0o100
+			bit = syscall.S_IXUSR
 		} else if gid := fmt.Sprint(s.Gid); gid == u.Gid || slices.Contains(groups, gid) {
-			bit = 0o010
+			bit = syscall.S_IXGRP
 		}
 		if s.Mode&bit == 0 {
 			return model.Errorf(model.CodeInvalid, "user postgres cannot access %s (mode %o)",
 				d, s.Mode&0o777).WithHint("choose another directory with --dir, or run: chmod o+x %s", d)
 		}
+
 		if d == "/" {
 			return nil
 		}
 	}
 }
 
-// Remove deletes the playground's directory after verifying its marker file.
+// Remove deletes the playground's directory after verifying its marker file. It fails as Open does, or with the file
+// system's error, after which it may be repeated.
 func (p *Playground) Remove() error {
 	if _, err := Open(p.Dir); err != nil {
 		return err
 	}
+
 	// Remove the marker last so that an interrupted removal can be repeated.
 	entries, err := os.ReadDir(p.Dir)
 	if err != nil {

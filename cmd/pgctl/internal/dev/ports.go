@@ -16,9 +16,12 @@ func (p *Playground) checkPorts() error {
 		if _, running := h.Daemon(); running {
 			continue
 		}
+
 		for _, port := range []int{apiPort, raftPort, gossipPort, discoveryPort, dnsPort, firstPostgresPort} {
-			if postmasters, err := h.Postmasters(); port == firstPostgresPort && (err != nil || len(postmasters) > 0) {
-				continue // PostgreSQL outlives its daemon
+			if port == firstPostgresPort {
+				if postmasters, err := h.Postmasters(); err != nil || len(postmasters) > 0 {
+					continue // PostgreSQL outlives its daemon
+				}
 			}
 			listener, err := net.Listen("tcp", h.listen(port))
 			if err != nil {
@@ -26,6 +29,7 @@ func (p *Playground) checkPorts() error {
 			}
 			_ = listener.Close()
 		}
+
 		for _, port := range []int{gossipPort, heartbeatPort, dnsPort} {
 			socket, err := net.ListenPacket("udp", h.listen(port))
 			if err != nil {
@@ -58,6 +62,7 @@ func portHolder(network string, port int) string {
 	if err != nil {
 		return ""
 	}
+
 	sockets := listeningSockets(proc, network, port)
 	for _, p := range processes {
 		targets, _ := p.FileDescriptorTargets() // empty if the process has exited or is inaccessible
@@ -83,6 +88,7 @@ func listeningSockets(proc procfs.FS, network string, port int) map[string]bool 
 		v6, _ := proc.NetTCP6() //nolint:staticcheck // as above
 		table = procfs.NetIPSocket(slices.Concat(v4, v6))
 	}
+
 	sockets := map[string]bool{}
 	for _, s := range table {
 		if s.LocalPort == uint64(port) && (network == "udp" || s.St == tcpListen) {

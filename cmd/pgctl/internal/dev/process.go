@@ -50,7 +50,9 @@ func (h Host) startDaemon(command []string) error {
 	return h.launch(append(slices.Clone(command), h.configFile()), h.pidFile())
 }
 
-// Start starts the host's daemon and guard as detached processes. For command, see DaemonCommand.
+// Start starts the host's daemon and guard as detached processes. For command, see DaemonCommand. It fails if a process
+// cannot be started or its PID file written. The daemon may then run without its guard; another call starts only what
+// is missing.
 func (h Host) Start(command []string) error {
 	if err := h.startDaemon(command); err != nil {
 		return err
@@ -59,7 +61,7 @@ func (h Host) Start(command []string) error {
 }
 
 // DaemonCommand returns the command line that runs this binary as a daemon, without the final argument, the
-// path of the configuration file.
+// path of the configuration file. It fails only if os.Executable does.
 func DaemonCommand() ([]string, error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -90,6 +92,7 @@ func terminate(ctx context.Context, id Process, signal syscall.Signal, grace tim
 	if poll(graceCtx, func() bool { return !id.alive() }) {
 		return nil
 	}
+
 	if err := id.signal(syscall.SIGKILL); err != nil {
 		return err
 	}
@@ -128,6 +131,7 @@ func workDirs(dir string) (map[string]bool, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	found := map[string]bool{}
 	for _, proc := range processes {
 		cwd, err1 := os.Readlink(proc + "/cwd")
@@ -135,6 +139,7 @@ func workDirs(dir string) (map[string]bool, error) {
 		if err1 != nil || err2 != nil {
 			continue // exited, or owned by another user
 		}
+
 		binary := strings.TrimSuffix(filepath.Base(exe), " (deleted)")
 		cwd = strings.TrimSuffix(cwd, " (deleted)")
 		if strings.HasPrefix(cwd, resolved+"/") && slices.Contains(postgresBinaries, binary) {
@@ -146,10 +151,12 @@ func workDirs(dir string) (map[string]bool, error) {
 
 var postgresBinaries = []string{"postgres", "initdb", "pg_basebackup", "pg_rewind", "pg_upgrade"}
 
-// Kill simulates a host failure by sending SIGKILL to the daemon, the guard and all PostgreSQL processes.
+// Kill simulates a host failure by sending SIGKILL to the daemon, the guard and all PostgreSQL processes. It fails if a
+// process cannot be signaled or does not exit in time, and may be repeated.
 func (h Host) Kill(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
+
 	if err := h.stop(ctx, "daemon", h.pidFile(), syscall.SIGKILL); err != nil {
 		return err
 	}
@@ -174,6 +181,7 @@ func (h Host) killPostgres(ctx context.Context) error {
 		if err != nil || len(dirs) == 0 {
 			return err
 		}
+
 		for dir := range dirs {
 			if err := (process.Local{}).KillAll(ctx, dir); err != nil {
 				return err
@@ -185,12 +193,14 @@ func (h Host) killPostgres(ctx context.Context) error {
 	}
 }
 
-// Postmasters returns the host's running postmaster processes.
+// Postmasters returns the host's running postmaster processes. It fails if the host's data directory exists but its
+// path cannot be resolved.
 func (h Host) Postmasters() ([]Process, error) {
 	dirs, err := workDirs(h.dataDir())
 	if err != nil {
 		return nil, err
 	}
+
 	var all []Process
 	for dir := range dirs {
 		if pid, started, _, running := (process.Local{}).Find(dir); running {
@@ -202,7 +212,8 @@ func (h Host) Postmasters() ([]Process, error) {
 
 // Stop shuts the playground down. Daemons stop first so that they restart nothing. All instances are then
 // signaled together, because a primary waits for its standbys to receive its WAL. Guards stop last so that
-// leases are enforced until the end.
+// leases are enforced until the end. Stop continues past a process that it cannot end, and returns all such errors
+// joined.
 func (p *Playground) Stop(ctx context.Context, progress ProgressFunc) error {
 	var errs []error
 	for _, h := range p.Hosts() {
@@ -211,6 +222,7 @@ func (p *Playground) Stop(ctx context.Context, progress ProgressFunc) error {
 			errs = append(errs, h.stop(ctx, "daemon", h.pidFile(), syscall.SIGTERM))
 		}
 	}
+
 	var all []Process
 	for _, h := range p.Hosts() {
 		ids, err := h.Postmasters()
@@ -223,9 +235,11 @@ func (p *Playground) Stop(ctx context.Context, progress ProgressFunc) error {
 	for _, id := range all {
 		errs = append(errs, id.signal(syscall.SIGINT))
 	}
+
 	graceCtx, cancel := context.WithTimeout(ctx, postgresStopTimeout)
 	defer cancel()
 	poll(graceCtx, func() bool { return !slices.ContainsFunc(all, Process.alive) })
+
 	last, cancelLast := context.WithTimeout(context.WithoutCancel(ctx), killTimeout)
 	defer cancelLast()
 	for _, h := range p.Hosts() {
@@ -253,6 +267,7 @@ func (h Host) launch(command []string, pidFile string, env ...string) error {
 	if _, running := runningProcess(pidFile); running {
 		return nil
 	}
+
 	// A container or a CI runner may pass on systemd's socket, and the daemon would then take itself for a service.
 	env = append(env, "NOTIFY_SOCKET=")
 	local := process.Local{TimerSlack: time.Millisecond}
@@ -261,6 +276,7 @@ func (h Host) launch(command []string, pidFile string, env ...string) error {
 	if err != nil {
 		return err
 	}
+
 	id := Process{PID: pid, Started: started}
 	text, err := json.Marshal(id)
 	if err == nil {

@@ -24,7 +24,8 @@ const (
 type ProgressFunc func(format string, args ...any)
 
 // Prepare opens the playground in dir or creates it, redoing an interrupted creation. For an existing
-// playground, hosts must be 0 or its number of hosts.
+// playground, hosts must be 0 or its number of hosts. It returns CodeConflict if it is not, CodeInvalid if a new
+// playground cannot have that many hosts or be created in dir, and the errors of Open other than CodeNotFound.
 func Prepare(dir string, hosts int, now time.Time, progress ProgressFunc) (*Playground, error) {
 	p, err := Open(dir)
 	switch {
@@ -39,9 +40,11 @@ func Prepare(dir string, hosts int, now time.Time, progress ProgressFunc) (*Play
 		return nil, model.Errorf(model.CodeConflict, "the playground in %s has %d hosts", p.Dir, p.Count).
 			WithHint("remove it with `pgctl dev down --purge`")
 	}
+
 	if _, err := os.Stat(p.ContextFile()); err == nil {
 		return p, p.renewCertificates(now) // the context file is written last, so creation was complete
 	}
+
 	progress("creating playground %s", p.Dir)
 	if err := p.writeFiles(now); err != nil {
 		return nil, err
@@ -49,11 +52,14 @@ func Prepare(dir string, hosts int, now time.Time, progress ProgressFunc) (*Play
 	return p, p.writeContext()
 }
 
-// Up starts all hosts and waits until they have joined the installation. For command, see DaemonCommand.
+// Up starts all hosts and waits until they have joined the installation. For command, see DaemonCommand. It returns
+// CodeConflict if a port is in use, and CodeUnavailable if a daemon exits or the hosts do not join in time. Hosts that
+// have started keep running, and Up may be repeated.
 func (p *Playground) Up(ctx context.Context, command []string, progress ProgressFunc) error {
 	if err := p.checkPorts(); err != nil {
 		return err
 	}
+
 	for _, h := range p.Hosts() {
 		if err := h.Start(command); err != nil {
 			return err
@@ -61,23 +67,27 @@ func (p *Playground) Up(ctx context.Context, command []string, progress Progress
 		id, _ := h.Daemon()
 		progress("%s: daemon on %s, data center %s (process %d)", h.Name, h.Address, h.DataCenter, id.PID)
 	}
+
 	api, err := client.New(p.ClientConfig())
 	if err != nil {
 		return err
 	}
 	defer api.Close()
+
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	if err := p.awaitGroup(ctx, api, progress); err != nil {
 		return err
 	}
+
 	ca, err := pki.LoadCA(p.file("ca.pem"), p.file("ca-key.pem"))
-	if err == nil {
-		err = fleet.EnableCertificateRenewal(ctx, api, ca)
-	}
 	if err != nil {
 		return err
 	}
+	if err := fleet.EnableCertificateRenewal(ctx, api, ca); err != nil {
+		return err
+	}
+
 	if err := setDefault(ctx, api, firstPortSetting, firstPostgresPort); err != nil {
 		return err
 	}
@@ -100,6 +110,7 @@ func (p *Playground) awaitGroup(ctx context.Context, api *client.Client, progres
 		if ready {
 			return nil
 		}
+
 		for _, h := range p.Hosts() {
 			if _, running := h.Daemon(); !running {
 				return model.Errorf(model.CodeUnavailable, "the daemon on %s exited:\n%s",
@@ -107,6 +118,7 @@ func (p *Playground) awaitGroup(ctx context.Context, api *client.Client, progres
 					WithHint("the full log is %s; stop the other hosts with `pgctl dev down`", h.logFile())
 			}
 		}
+
 		select {
 		case <-ctx.Done():
 			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
@@ -122,6 +134,7 @@ func (p *Playground) awaitGroup(ctx context.Context, api *client.Client, progres
 func (p *Playground) groupState(ctx context.Context, api *client.Client) (ready bool, now string) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
+
 	servers, err := api.Servers(ctx)
 	if err != nil {
 		return false, "waiting for the API"
@@ -135,6 +148,7 @@ func (p *Playground) groupState(ctx context.Context, api *client.Client) (ready 
 	if leader == "" {
 		return false, "waiting for a Raft leader"
 	}
+
 	hosts, err := api.Hosts(ctx, client.ReadOptions{})
 	joined := 0
 	for _, h := range hosts.Hosts {

@@ -32,15 +32,18 @@ var instanceName = regexp.MustCompile(`^(.+)-\d+$`)
 func (v Viewer) Run(ctx context.Context, name string, q client.LogQuery) error {
 	page, err := v.Client.Logs(ctx, name, q)
 	if m := instanceName.FindStringSubmatch(name); m != nil && model.CodeOf(err) == model.CodeNotFound {
-		name, q.Instance = m[1], name
+		q.Instance = name
+		name = m[1]
 		page, err = v.Client.Logs(ctx, name, q)
 	}
 	if err != nil {
 		return err
 	}
+
 	q.Limit = 0
 	var warned []string // instances, and "" for the daemons
-	for incomplete := false; ; page, err = v.Client.Logs(ctx, name, q) {
+	incomplete := false
+	for {
 		switch {
 		case err == nil:
 			if err := v.Show(page.Entries); err != nil {
@@ -52,8 +55,10 @@ func (v Viewer) Run(ctx context.Context, name string, q client.LogQuery) error {
 		default:
 			return err
 		}
+
 		warned = v.warn(page.Problems, warned)
 		incomplete = incomplete || len(warned) > 0
+
 		switch {
 		case page.More:
 		case v.Follow:
@@ -65,6 +70,8 @@ func (v Viewer) Run(ctx context.Context, name string, q client.LogQuery) error {
 		default:
 			return nil
 		}
+
+		page, err = v.Client.Logs(ctx, name, q)
 	}
 }
 
@@ -94,6 +101,7 @@ func Format(e api.LogEntry) string {
 	if e.Severity != "" {
 		parts = append(parts, e.Severity+": ")
 	}
+
 	text := strings.Join(append(parts, e.Message), " ")
 	if e.Details != "" {
 		text += "\n" + e.Details

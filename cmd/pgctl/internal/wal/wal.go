@@ -51,6 +51,7 @@ func Get(ctx context.Context, store archive.Store, name, path string, allowGap b
 		}
 		return restore(store, history, name, path)
 	})
+
 	switch {
 	case err == nil:
 		return nil
@@ -61,13 +62,15 @@ func Get(ctx context.Context, store archive.Store, name, path string, allowGap b
 }
 
 // GetForRestore is like Get for a restore job, which follows the given timeline and runs in its data directory. It
-// fetches ahead. The WAL ends with the segment named last, so the absence of an earlier one aborts recovery.
+// fetches ahead. The WAL ends with the segment named last, so the absence of an earlier one aborts recovery. That, like
+// any failure other than ErrEndOfWAL, is a CodeUnavailable error.
 func GetForRestore(ctx context.Context, store archive.Store, timeline model.Timeline, last, name, path string) error {
 	const timelineDigits = 8
 	isSegment := len(name) == len(last) && len(name) > timelineDigits
 	if isSegment && name[timelineDigits:] > last[timelineDigits:] {
 		return ErrEndOfWAL
 	}
+
 	err := withTimeout(ctx, func() error {
 		history, err := archive.HistoryOf(store, timeline)
 		if err != nil {
@@ -79,6 +82,7 @@ func GetForRestore(ctx context.Context, store archive.Store, timeline model.Time
 		}
 		return backup.ApplyPatches(name, path)
 	})
+
 	switch {
 	case err == nil:
 		return nil
@@ -92,6 +96,7 @@ func GetForRestore(ctx context.Context, store archive.Store, timeline model.Time
 // the store. Push can then report it to the daemon, and GetForStandby can ignore it.
 func OpenRepository(file, path string, both bool) (store archive.Store) {
 	backup.LimitMemory()
+
 	var err error
 	if both {
 		store, err = backup.OpenArchive(file, path)
@@ -120,6 +125,7 @@ func GetForStandby(ctx context.Context, store archive.Store, permit, name, path 
 	if err != nil || json.Unmarshal(text, &history) != nil || strings.HasSuffix(name, ".history") {
 		return ErrEndOfWAL
 	}
+
 	permitted := func() bool {
 		_, err := os.Stat(permit)
 		return err == nil
@@ -131,6 +137,7 @@ func GetForStandby(ctx context.Context, store archive.Store, permit, name, path 
 		}
 		cancel()
 	}()
+
 	err = withTimeout(ctx, func() error { return restore(store, history, name, path) })
 	if err != nil || !permitted() {
 		return ErrEndOfWAL
@@ -151,16 +158,19 @@ func GetForStandbyCluster(ctx context.Context, accessFile, dir, name, path, erro
 		if err := errors.Join(err, os.MkdirAll(backup.SpoolDir, 0o700)); err != nil {
 			return fmt.Errorf("cannot read the archive: %v", err) // not %w: a missing archive is not the end of WAL
 		}
+
 		if err := restore(store, history, name, path); err != nil {
 			return err
 		}
 		return backup.CheckTablespaces(".", path)
 	})
+
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
 		_ = os.Remove(errorFile) // usually does not exist
 	} else {
 		_ = os.WriteFile(errorFile, []byte(model.Message(err)), 0o600) // the next attempt writes it again
 	}
+
 	if err != nil {
 		return ErrEndOfWAL
 	}
@@ -180,6 +190,7 @@ func restore(s archive.Store, h model.TimelineHistory, name, path string) error 
 func withTimeout(ctx context.Context, do func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, fileTimeout)
 	defer cancel()
+
 	done := make(chan error, 1)
 	go func() { done <- do() }()
 	select {
