@@ -40,6 +40,7 @@ func Start(t testing.TB) *Browser {
 	if err != nil {
 		t.Skip("chromium is not installed; make test installs it")
 	}
+
 	dir := t.TempDir()
 	cmd := exec.Command(path, "--headless", "--remote-debugging-pipe", "--user-data-dir="+dir, "--no-first-run",
 		"--disable-gpu", "--disable-extensions", "--disable-background-networking", "--disable-component-update",
@@ -51,7 +52,9 @@ func Start(t testing.TB) *Browser {
 	cmd.Env = append(os.Environ(), "XDG_CONFIG_HOME="+dir, "XDG_CACHE_HOME="+dir)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	var output strings.Builder
-	cmd.Stderr, cmd.WaitDelay = &output, 10*time.Second // Wait returns when all of Chromium's processes are gone
+	cmd.Stderr = &output
+	cmd.WaitDelay = 10 * time.Second // Wait returns when all of Chromium's processes are gone
+
 	b := &Browser{t: t}
 	input, commands, err := os.Pipe()
 	b.check(err)
@@ -61,10 +64,13 @@ func Start(t testing.TB) *Browser {
 	b.commands = commands
 	b.replies = replies
 	b.reader = bufio.NewReader(replies)
+
 	b.check(errors.Join(cmd.Start(), input.Close(), results.Close()))
 	t.Cleanup(func() {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // fails only if it has exited
-		_, _, _ = cmd.Wait(), commands.Close(), replies.Close()
+		_ = cmd.Wait()
+		_ = commands.Close()
+		_ = replies.Close()
 		if b.session == "" {
 			t.Logf("Chromium's output:\n%s", &output)
 		}
@@ -74,6 +80,7 @@ func Start(t testing.TB) *Browser {
 	b.Call("Target.createTarget", Params{"url": "about:blank"}, &tab)
 	b.Call("Target.attachToTarget", Params{"targetId": tab.TargetID, "flatten": true}, &tab)
 	b.session = tab.SessionID
+
 	b.Call("Runtime.enable", nil, nil)
 	b.Call("Log.enable", nil, nil)
 	b.Call("Emulation.setFocusEmulationEnabled", Params{"enabled": true}, nil)
@@ -108,6 +115,7 @@ func (b *Browser) call(method string, params Params, result any) error {
 	b.check(err)
 	_, err = b.commands.Write(append(command, 0))
 	b.check(errors.Join(err, b.replies.SetReadDeadline(time.Now().Add(timeout))))
+
 	for {
 		text, err := b.reader.ReadBytes(0)
 		b.check(err)
@@ -118,6 +126,7 @@ func (b *Browser) call(method string, params Params, result any) error {
 			Params        struct{ Entry struct{ Source string } }
 		}
 		b.check(json.Unmarshal(text[:len(text)-1], &message))
+
 		switch {
 		case message.Method == "Runtime.exceptionThrown" || message.Params.Entry.Source == "security":
 			b.t.Errorf("error in the page: %s", text)
@@ -155,8 +164,9 @@ func (b *Browser) eval(expression string) (json.RawMessage, error) {
 		ExceptionDetails *struct{ Exception struct{ Description string } }
 	}
 	err := b.call("Runtime.evaluate", Params{
-		"expression":   "(async () => {" + helpers + "return (" + expression + ")})()",
-		"awaitPromise": true, "returnByValue": true,
+		"expression":    "(async () => {" + helpers + "return (" + expression + ")})()",
+		"awaitPromise":  true,
+		"returnByValue": true,
 	}, &reply)
 	if err == nil && reply.ExceptionDetails != nil {
 		err = errors.New(reply.ExceptionDetails.Exception.Description)
@@ -222,10 +232,12 @@ func (b *Browser) ClickAt(fraction float64, element string) {
 		b.Await("%s", element)
 		var at struct{ X, Y float64 }
 		b.check(json.Unmarshal([]byte(b.Eval(aimScript, fraction, element)), &at))
+
 		for _, kind := range []string{"mousePressed", "mouseReleased"} {
 			b.Call("Input.dispatchMouseEvent",
 				Params{"type": kind, "x": at.X, "y": at.Y, "button": "left", "clickCount": 1}, nil)
 		}
+
 		// An error means that the click has started to load another page.
 		if missed, _ := b.eval("(window.clickGuard?.abort(), window.clickMissed === true)"); string(missed) != "true" {
 			return
@@ -236,8 +248,16 @@ func (b *Browser) ClickAt(fraction float64, element string) {
 // Press presses a key, given as a character or as Enter, Escape, ArrowLeft or ArrowRight.
 func (b *Browser) Press(key string) {
 	b.t.Helper()
-	code := map[string]int{"Enter": 13, "Escape": 27, "ArrowLeft": 37, "ArrowRight": 39}[key]
-	text := map[int]string{0: key, 13: "\r"}[code]
+	keyCodes := map[string]int{"Enter": 13, "Escape": 27, "ArrowLeft": 37, "ArrowRight": 39}
+	code, isNamed := keyCodes[key]
+	text := ""
+	switch {
+	case !isNamed:
+		text = key
+	case key == "Enter":
+		text = "\r"
+	}
+
 	for _, kind := range []string{"keyDown", "keyUp"} {
 		b.Call("Input.dispatchKeyEvent", Params{"type": kind, "key": key, "text": text, "windowsVirtualKeyCode": code}, nil)
 	}

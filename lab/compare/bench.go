@@ -69,7 +69,9 @@ func (b *bench) runFault(ctx context.Context, f fault) result {
 	if r.Moved {
 		r.Durations = after.Durations
 	}
-	if ctx.Err() == nil && (err != nil || b.name == pgctlName && r.Gap > f.target.median) {
+
+	missedTarget := b.name == pgctlName && r.Gap > f.target.median
+	if ctx.Err() == nil && (err != nil || missedTarget) {
 		err = errors.Join(err, b.saveLogs(ctx, r))
 	}
 	if err != nil || f.needsNewLab && b.name == pgctlName {
@@ -90,6 +92,7 @@ func (b *bench) measure(ctx context.Context, f fault, r *result) error {
 	if err != nil {
 		return err
 	}
+
 	config := writerConfig
 	config.Dial = b.lab.Dial
 	config.DSN, err = b.system.dsn(ctx)
@@ -102,10 +105,12 @@ func (b *bench) measure(ctx context.Context, f fault, r *result) error {
 	if err != nil {
 		return err
 	}
+
 	failure := b.injectAndHeal(ctx, f, s, client, r)
 	if failure != nil {
 		failure = errors.Join(failure, client.Failure())
 	}
+
 	report := client.Stop()
 	missing, err := client.Missing(ctx)
 	r.Gap = report.LongestGap
@@ -116,6 +121,7 @@ func (b *bench) measure(ctx context.Context, f fault, r *result) error {
 	if err := errors.Join(failure, err); err != nil {
 		return err
 	}
+
 	now, _, err := b.system.primary(ctx)
 	r.Moved = now.Name != s.primary.Name
 	return err
@@ -126,6 +132,7 @@ func (b *bench) saveLogs(ctx context.Context, r result) error {
 	if b.logDir == "" || b.lab == nil {
 		return nil
 	}
+
 	dir := filepath.Join(b.logDir, fmt.Sprintf("%s-%s-%d", r.System, r.Fault, r.At.Unix()))
 	failures := []error{os.MkdirAll(dir, 0o755)}
 	for _, h := range b.lab.Hosts() {
@@ -147,6 +154,7 @@ func (b *bench) topology(ctx context.Context) (s topology, err error) {
 	if err != nil {
 		return s, err
 	}
+
 	for _, h := range b.lab.Hosts() {
 		if h.Server {
 			s.servers = append(s.servers, h)
@@ -154,6 +162,7 @@ func (b *bench) topology(ctx context.Context) (s topology, err error) {
 			s.standbys = append(s.standbys, h)
 		}
 	}
+
 	s.consensusLeader, err = b.system.consensusLeader(ctx)
 	return s, err
 }
@@ -163,6 +172,7 @@ func (b *bench) injectAndHeal(ctx context.Context, f fault, s topology, client *
 	if err := harness.WaitForWrites(ctx, client, b.timeout); err != nil {
 		return err
 	}
+
 	began := time.Now()
 	if err := f.inject(ctx, b, s); err != nil {
 		return err
@@ -175,6 +185,7 @@ func (b *bench) injectAndHeal(ctx context.Context, f fault, s topology, client *
 	if err := harness.Sleep(ctx, time.Until(began.Add(f.duration))); err != nil {
 		return err
 	}
+
 	healed := time.Now()
 	if err := b.heal(ctx); err != nil {
 		return err
@@ -186,6 +197,7 @@ func (b *bench) injectAndHeal(ctx context.Context, f fault, s topology, client *
 		return err
 	}
 	r.Recovery = time.Since(healed)
+
 	return harness.WaitForWrites(ctx, client, b.timeout)
 }
 
@@ -210,6 +222,7 @@ func (b *bench) up(ctx context.Context) error {
 	if err := b.remove(); err != nil { // left by a killed run
 		return err
 	}
+
 	self, err := os.Executable()
 	if err != nil {
 		return err
@@ -219,6 +232,7 @@ func (b *bench) up(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	b.system, err = newSystem(ctx, b.name, b.lab)
 	return err
 }

@@ -42,19 +42,23 @@ func compareClients(ctx context.Context, o options) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
+
 	c := &clientBench{dir: dir, gaps: map[api.Via]map[api.Driver][]time.Duration{}}
 	c.programs, err = drivers.Build(ctx, dir)
 	if err != nil {
 		return err
 	}
 	defer func() { fmt.Print(c.table()) }()
-	for _, side := range []struct {
+
+	sides := []struct {
 		system string
 		run    func(context.Context) error
-	}{{pgctlName, c.runPgctl}, {"patroni-fastest", c.runPatroni}} {
+	}{{pgctlName, c.runPgctl}, {"patroni-fastest", c.runPatroni}}
+	for _, side := range sides {
 		c.bench = &bench{options: o, name: side.system, sites: clientSites}
 		sideCtx, cancel := context.WithCancel(ctx)
-		if err = c.up(sideCtx); err == nil {
+		err := c.up(sideCtx)
+		if err == nil {
 			err = side.run(sideCtx)
 		}
 		cancel()
@@ -74,6 +78,7 @@ func (c *clientBench) runPgctl(ctx context.Context) error {
 	if err := c.startTool(ctx, "unbound", harness.UnboundConfig("127.0.0.1:53", zone, servers), "-d", "-c"); err != nil {
 		return err
 	}
+
 	for _, via := range clientVias[:3] {
 		err := c.measure(ctx, via, func(driver api.Driver) (api.DSN, error) {
 			return env.DriverDSN(ctx, api.DSNRequest{Driver: driver, Via: via})
@@ -95,6 +100,7 @@ func (c *clientBench) runPatroni(ctx context.Context) error {
 	if err := c.startTool(ctx, "haproxy", config, "-db", "-f"); err != nil {
 		return err
 	}
+
 	return c.measure(ctx, viaHAProxy, func(driver api.Driver) (api.DSN, error) {
 		request := api.DSNRequest{Driver: driver, Target: api.Target{User: database, Database: database}}
 		out, err := dsn.Build(dsn.Addresses{Hosts: []string{"127.0.0.1"}, Port: 5000}, request)
@@ -110,6 +116,7 @@ func (c *clientBench) startTool(ctx context.Context, name, config string, flags 
 	if err := errors.Join(err, os.WriteFile(file, []byte(config), 0o644)); err != nil {
 		return err
 	}
+
 	tool := c.lab.ClientCommand(ctx, slices.Concat([]string{path}, flags, []string{file})...)
 	if err := tool.Start(); err != nil {
 		return err
@@ -139,6 +146,7 @@ func (c *clientBench) measure(ctx context.Context, via api.Via, dsnFor func(api.
 				configs = append(configs, drivers.Config{Driver: driver, DSN: out.DSN, Command: c.command})
 			}
 		}
+
 		gaps, err := c.losePrimary(ctx, configs)
 		if err != nil {
 			return fmt.Errorf("via %s: %w", via, err)
@@ -160,6 +168,7 @@ func (c *clientBench) losePrimary(ctx context.Context, configs []drivers.Config)
 		return nil, err
 	}
 	admin.DialFunc = c.lab.Dial
+
 	return c.programs.Measure(ctx, admin, configs,
 		func(ctx context.Context) error { return c.lab.Kill(ctx, primary) },
 		func(ctx context.Context) error { return errors.Join(c.heal(ctx), c.system.waitHealthy(ctx)) })

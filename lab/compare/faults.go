@@ -142,6 +142,7 @@ func powerOffBoth(ctx context.Context, b *bench, s topology) error {
 	for _, h := range both {
 		go func() { ended <- b.lab.Kill(ctx, h) }()
 	}
+
 	var failures []error
 	for range both {
 		failures = append(failures, <-ended)
@@ -154,6 +155,7 @@ func switchOver(ctx context.Context, b *bench, s topology) error {
 	if err := b.system.switchover(ctx, s.primary); err != nil {
 		return err
 	}
+
 	return harness.Poll(ctx, b.timeout, "the primary to move", func(ctx context.Context) error {
 		now, _, err := b.system.primary(ctx)
 		if err == nil && now.Name == s.primary.Name {

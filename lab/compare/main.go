@@ -46,6 +46,7 @@ func run(ctx context.Context, args []string) error {
 		}
 		return hosts.RunRouter(ctx, lab)
 	}
+
 	o := options{}
 	onlyTable := false
 	flags := flag.NewFlagSet("compare", flag.ExitOnError)
@@ -62,6 +63,7 @@ func run(ctx context.Context, args []string) error {
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
+
 	if *clients {
 		return compareClients(ctx, o)
 	}
@@ -70,6 +72,7 @@ func run(ctx context.Context, args []string) error {
 	if err := o.check(); err != nil {
 		return err
 	}
+
 	results, err := scenario.Records[result](o.record)
 	if err == nil && !onlyTable {
 		var fresh []result
@@ -100,11 +103,15 @@ func runAll(ctx context.Context, o options) ([]result, error) {
 	for _, name := range o.systems {
 		b := &bench{options: o, name: name, sites: []int{2, 2, 2}}
 		for _, f := range faults {
-			for n := 0; slices.Contains(o.faults, f.name) && n < o.times && ctx.Err() == nil; n++ {
+			if !slices.Contains(o.faults, f.name) {
+				continue
+			}
+			for n := 0; n < o.times && ctx.Err() == nil; n++ {
 				r := b.runFault(ctx, f)
 				if ctx.Err() != nil { // do not record an interrupted run as a failure
 					break
 				}
+
 				logf("%s, %s, %d of %d: %s", name, f.name, n+1, o.times, r)
 				all = append(all, r)
 				if err := appendResult(o.record, r); err != nil {
@@ -112,6 +119,7 @@ func runAll(ctx context.Context, o options) ([]result, error) {
 				}
 			}
 		}
+
 		if err := b.down(); err != nil {
 			return all, err
 		}

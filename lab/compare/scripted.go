@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -44,7 +45,8 @@ func newScriptedSystem(ctx context.Context, lab *hosts.Lab, script, service, spe
 			p.data = append(p.data, h)
 		}
 	}
-	for _, h := range append(p.servers[:len(p.servers):len(p.servers)], p.data...) {
+
+	for _, h := range slices.Concat(p.servers, p.data) {
 		err := errors.Join(
 			os.WriteFile(filepath.Join(h.Root(), scriptPath), []byte(script), 0o755),
 			os.WriteFile(filepath.Join(h.Root(), "etc/peer.env"), []byte(p.environment(h, speed)), 0o644))
@@ -58,6 +60,7 @@ func newScriptedSystem(ctx context.Context, lab *hosts.Lab, script, service, spe
 	if err := p.waitHealthy(ctx); err != nil {
 		return nil, err
 	}
+
 	primary, _, err := p.primary(ctx)
 	if err != nil {
 		return nil, err
@@ -75,6 +78,7 @@ func (p *scriptedSystem) environment(h hosts.Host, speed string) string {
 		}
 		return strings.Join(words, " ")
 	}
+
 	role := "data"
 	if h.Server {
 		role = "server"
@@ -91,6 +95,7 @@ func (p *scriptedSystem) call(ctx context.Context, h hosts.Host, command string)
 	if err != nil {
 		return "", err
 	}
+
 	var stderr strings.Builder
 	c.Stderr = &stderr
 	out, err := c.Output()

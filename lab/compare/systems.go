@@ -51,6 +51,7 @@ func newSystem(ctx context.Context, name string, lab *hosts.Lab) (system, error)
 			return newScriptedSystem(ctx, lab, p.script, service, speed)
 		}
 	}
+
 	env, err := scenario.New(lab, logf)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)

@@ -30,6 +30,7 @@ func (r result) String() string {
 	if r.Failure != "" {
 		return "FAILED: " + r.Failure
 	}
+
 	text := fmt.Sprintf("gap %.2f s, %d rows, %d lost, healthy after another %.1f s",
 		r.Gap.Seconds(), r.Rows, r.Lost, r.Recovery.Seconds())
 	if r.Durations.Total() > 0 {
@@ -59,6 +60,7 @@ func table(results []result) string {
 		time.Now().Format(time.DateOnly), runtime.NumCPU(), runtime.GOOS, runtime.GOARCH)
 	text.WriteString("| fault | system | runs | write gap, median | worst | rows lost | split brain | remarks |\n")
 	text.WriteString("|---|---|---|---|---|---|---|---|\n")
+
 	for _, f := range faults {
 		for _, name := range systemNames() {
 			if of := runsOf(results, name, f); len(of) > 0 {
@@ -77,10 +79,7 @@ func runsOf(results []result, system string, f fault) []result {
 
 // cells returns the table cells for the runs of one fault on one system.
 func cells(all []result) []string {
-	measured := slices.DeleteFunc(slices.Clone(all), func(r result) bool { return r.Failure != "" })
-	var remarks []string
 	lost := 0
-	ended := 0
 	splitBrains := 0
 	for _, r := range all {
 		lost += r.Lost
@@ -92,23 +91,29 @@ func cells(all []result) []string {
 	if splitBrains > 0 {
 		writers = fmt.Sprintf("in %d runs", splitBrains)
 	}
+
+	measured := slices.DeleteFunc(slices.Clone(all), func(r result) bool { return r.Failure != "" })
+	var remarks []string
 	if n := len(all) - len(measured); n > 0 {
 		remarks = append(remarks, fmt.Sprintf("%d more failed", n))
 	}
 	if len(measured) == 0 {
 		return []string{"0", "", "", fmt.Sprint(lost), writers, strings.Join(remarks, "; ")}
 	}
+
 	var gaps []time.Duration
+	blocked := 0
 	for _, r := range measured {
 		gaps = append(gaps, r.Gap)
 		if r.Blocked {
-			ended++
+			blocked++
 		}
 	}
 	slices.Sort(gaps)
-	if ended > 0 {
-		remarks = append(remarks, fmt.Sprintf("%d blocked until the fault ended", ended))
+	if blocked > 0 {
+		remarks = append(remarks, fmt.Sprintf("%d blocked until the fault ended", blocked))
 	}
+
 	seconds := func(d time.Duration) string { return fmt.Sprintf("%.2f s", d.Seconds()) }
 	return []string{
 		fmt.Sprint(len(measured)), seconds(median(gaps)), seconds(gaps[len(gaps)-1]), fmt.Sprint(lost), writers,

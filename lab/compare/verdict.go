@@ -23,11 +23,13 @@ func verdicts(results []result) string {
 	fmt.Fprintf(&text, "| pgctl, ms | runs | target, median / worst | measured | | %s |\n",
 		strings.Join(phaseNames[:], " | "))
 	text.WriteString(strings.Repeat("|---", 5+len(phaseNames)) + "|\n")
+
 	for _, f := range faults {
 		runs := runsOf(results, pgctlName, f)
 		if len(runs) == 0 {
 			continue
 		}
+
 		gaps := sorted(runs, func(r result) time.Duration { return r.Gap })
 		medianGap := median(gaps)
 		worst := slices.Max(gaps)
@@ -35,6 +37,7 @@ func verdicts(results []result) string {
 		if medianGap > f.target.median || worst > f.target.worst || slices.ContainsFunc(runs, f.target.violatedBy) {
 			verdict = "**missed**"
 		}
+
 		fmt.Fprintf(&text, "| %s | %d | %d / %d | %d / %d | %s |",
 			f.title, len(runs), f.target.median/ms, f.target.worst/ms, medianGap/ms, worst/ms, verdict)
 		for n := range phaseNames {

@@ -47,7 +47,8 @@ func CacheDir() string {
 // Programs is a directory with the client programs.
 type Programs string
 
-// Build writes the client programs to the empty directory dir. It must run inside the source tree.
+// Build writes the client programs to the empty directory dir. It must run inside the source tree. It fails if dir
+// already has these files, or with the compiler's output if the pgx client does not build; dir is not cleaned up.
 func Build(ctx context.Context, dir string) (Programs, error) {
 	files, err := fs.Sub(sources, "clients")
 	if err != nil {
@@ -57,6 +58,7 @@ func Build(ctx context.Context, dir string) (Programs, error) {
 	if err := errors.Join(os.CopyFS(dir, files), os.Symlink(modules, filepath.Join(dir, "node_modules"))); err != nil {
 		return "", err
 	}
+
 	build := exec.CommandContext(ctx, "go", "build", "-o", filepath.Join(dir, "pgx/pgx"),
 		"github.com/pgctl/pgctl/lab/drivers/clients/pgx")
 	if out, err := build.CombinedOutput(); err != nil {
@@ -117,11 +119,13 @@ type Client struct {
 	lastError string
 }
 
-// Start starts a client. The caller must stop it.
+// Start starts a client. The caller must stop it. It fails only if the process cannot be started; a client that cannot
+// connect shows that in its Report.
 func (p Programs) Start(ctx context.Context, config Config) (*Client, error) {
 	args, _ := p.command(config.Driver)
 	ctx, cancel := context.WithCancel(ctx)
 	c := &Client{Config: config, cancel: cancel, done: make(chan struct{})}
+
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	if config.Command != nil {
 		cmd = config.Command(ctx, args...)
@@ -132,6 +136,7 @@ func (p Programs) Start(ctx context.Context, config Config) (*Client, error) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	stdout, err1 := cmd.StdoutPipe()
 	stderr, err2 := cmd.StderrPipe()
+
 	started := make(chan error)
 	go func() {
 		defer close(c.done)
@@ -139,15 +144,18 @@ func (p Programs) Start(ctx context.Context, config Config) (*Client, error) {
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		err := errors.Join(err1, err2, cmd.Start())
-		if started <- err; err != nil {
+		started <- err
+		if err != nil {
 			return
 		}
+
 		var wg sync.WaitGroup
 		wg.Go(func() { c.readLines(stdout, c.recordRow) })
 		c.readLines(stderr, func(line string) { c.lastError = line })
 		wg.Wait()
 		_ = cmd.Wait() // the client runs until it is killed; an early exit shows as missing progress
 	}()
+
 	if err := <-started; err != nil {
 		cancel()
 		return nil, fmt.Errorf("starting the %s client: %w", config.Driver, err)
@@ -202,6 +210,7 @@ func Progress(clients []*Client) func(context.Context) error {
 	for i, c := range clients {
 		from[i] = len(c.Report().IDs)
 	}
+
 	return func(context.Context) error {
 		var errs []error
 		for i, c := range clients {

@@ -37,6 +37,7 @@ func TimeIsUp() bool {
 func Poll(ctx context.Context, timeout time.Duration, what string, check func(context.Context) error) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("timed out after %s", timeout))
 	defer cancel()
+
 	for {
 		err := check(ctx)
 		if err == nil {
@@ -58,7 +59,8 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// WaitForWrites waits until ProgressRows more rows of w are acknowledged.
+// WaitForWrites waits until ProgressRows more rows of w are acknowledged. It fails as Poll does, with the writer's last
+// error.
 func WaitForWrites(ctx context.Context, w *writer.Writer, timeout time.Duration) error {
 	before := w.Report().Acknowledged
 	return Poll(ctx, timeout, "writes to resume", func(context.Context) error {

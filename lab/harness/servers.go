@@ -10,7 +10,7 @@ import (
 )
 
 // NetworkTool returns the path of named, unbound or haproxy: from the cache of scripts/install-network-tools, or else
-// from PATH.
+// from PATH. If it is in neither, the error names that script.
 func NetworkTool(name string) (string, error) {
 	userCache, _ := os.UserCacheDir() // empty without a home directory
 	for _, dir := range []string{"/var/cache/pgctl-test", filepath.Join(userCache, "pgctl")} {
@@ -18,6 +18,7 @@ func NetworkTool(name string) (string, error) {
 			return path, nil
 		}
 	}
+
 	path, err := exec.LookPath(name)
 	if err != nil {
 		return "", fmt.Errorf("%s is missing; run scripts/install-network-tools", name)
@@ -25,10 +26,11 @@ func NetworkTool(name string) (string, error) {
 	return path, nil
 }
 
-// Prometheus returns the path of prometheus: from the cache of scripts/install-prometheus, or else from PATH.
+// Prometheus returns the path of prometheus: from the cache of scripts/install-prometheus, or else from PATH. It
+// returns exec.ErrNotFound if it is in neither.
 func Prometheus() (string, error) { return unpacked("prometheus", "prometheus") }
 
-// Alertmanager is like Prometheus for prometheus-alertmanager.
+// Alertmanager is like Prometheus for prometheus-alertmanager, and fails in the same way.
 func Alertmanager() (string, error) { return unpacked("alertmanager", "prometheus-alertmanager") }
 
 func unpacked(name, program string) (string, error) {
@@ -48,6 +50,7 @@ func UnboundConfig(listen, zone string, servers []string) string {
 		host, port, _ := net.SplitHostPort(address)
 		return host + "@" + port
 	}
+
 	var b strings.Builder
 	fmt.Fprintf(&b, `server:
   interface: %s

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -36,6 +37,7 @@ func (l *Lab) cgroupDirs(h Host) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	all := []string{filepath.Join(unified, l.Name, h.Name)}
 	if named := "/sys/fs/cgroup/systemd"; unified != "/sys/fs/cgroup" {
 		if _, err := os.Stat(named); err == nil {
@@ -93,6 +95,7 @@ func (l *Lab) removeCgroups(h Host) error {
 	if err != nil {
 		return err
 	}
+
 	for _, dir := range groups {
 		var dirs []string
 		err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
@@ -104,8 +107,9 @@ func (l *Lab) removeCgroups(h Host) error {
 		if err != nil {
 			return err
 		}
-		for i := len(dirs) - 1; i >= 0; i-- {
-			if err := os.Remove(dirs[i]); err != nil && !errors.Is(err, fs.ErrNotExist) {
+
+		for _, group := range slices.Backward(dirs) {
+			if err := os.Remove(group); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return err
 			}
 		}
@@ -114,7 +118,8 @@ func (l *Lab) removeCgroups(h Host) error {
 	return nil
 }
 
-// Freeze pauses all processes of h and drops its packets until Thaw is called. Its connections stay open.
+// Freeze pauses all processes of h and drops its packets until Thaw is called. Its connections stay open. It fails if
+// the processes have not stopped after 10 seconds; the packets are dropped nonetheless.
 func (l *Lab) Freeze(ctx context.Context, h Host) error {
 	if err := l.nft(ctx, element("add", "frozen", h.Name)); err != nil {
 		return err
@@ -133,7 +138,7 @@ func (l *Lab) stopProcesses(ctx context.Context, h Host) error {
 }
 
 // Thaw resumes a frozen or suspended host. It restores the network first so that the first packets are not
-// lost.
+// lost. If that fails, it still resumes the processes.
 func (l *Lab) Thaw(ctx context.Context, h Host) error {
 	return errors.Join(l.thawNetwork(ctx, h), l.writeCgroupFile(h, "cgroup.freeze", "0"))
 }
@@ -156,6 +161,7 @@ func (l *Lab) initProcess(h Host) (int, error) {
 	if err != nil {
 		return 0, fmt.Errorf("%s is not running: %w", h.Name, err)
 	}
+
 	first, _, _ := strings.Cut(strings.TrimSpace(string(text)), "\n")
 	return strconv.Atoi(first)
 }
@@ -164,6 +170,7 @@ func (l *Lab) initProcess(h Host) (int, error) {
 func await(ctx context.Context, timeout time.Duration, description string, ok func() bool) error {
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	for !ok() {
 		select {
 		case <-limited.Done():

@@ -35,6 +35,7 @@ func (r *router) serve(path string) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	go func() {
 		for {
 			conn, err := socket.Accept()
@@ -50,11 +51,13 @@ func (r *router) serve(path string) (net.Listener, error) {
 func (r *router) handle(conn net.Conn) {
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(controlTimeout))
+
 	var req request
 	err := json.NewDecoder(conn).Decode(&req)
 	if err == nil {
 		err = r.apply(req)
 	}
+
 	text := ""
 	if err != nil {
 		text = err.Error()
@@ -90,6 +93,7 @@ func (r *router) apply(req request) error {
 	default:
 		return fmt.Errorf("unknown router action %q", req.Action)
 	}
+
 	from := slices.Index(r.sites, req.From)
 	to := slices.Index(r.sites, req.To)
 	if from < 0 || to < 0 || from == to {
@@ -117,6 +121,7 @@ func (l *line) change(update func(*linkFaults)) {
 func (l *Lab) callRouter(ctx context.Context, req request) error {
 	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
 	defer cancel()
+
 	conn, err := (&net.Dialer{}).DialContext(ctx, "unix", l.file(controlSocket))
 	if err != nil {
 		return fmt.Errorf("connect to router: %w", err)
@@ -126,6 +131,7 @@ func (l *Lab) callRouter(ctx context.Context, req request) error {
 	if err := conn.SetDeadline(deadline); err != nil {
 		return err
 	}
+
 	var failure string
 	if err := errors.Join(json.NewEncoder(conn).Encode(req), json.NewDecoder(conn).Decode(&failure)); err != nil {
 		return err

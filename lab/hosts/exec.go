@@ -10,7 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Command returns a command that runs as root on h. It uses nsenter, so network faults do not affect it.
+// Command returns a command that runs as root on h. It uses nsenter, so network faults do not affect it. It fails if h
+// is not running.
 func (l *Lab) Command(ctx context.Context, h Host, args ...string) (*exec.Cmd, error) {
 	pid, err := l.initProcess(h)
 	if err != nil {
@@ -22,7 +23,8 @@ func (l *Lab) Command(ctx context.Context, h Host, args ...string) (*exec.Cmd, e
 	return exec.CommandContext(ctx, "nsenter", append(enter, args...)...), nil
 }
 
-// Exec runs a command on h and returns its combined output.
+// Exec runs a command on h and returns its combined output. It fails if h is not running, and with an *exec.ExitError,
+// beside the output, if the command does.
 func (l *Lab) Exec(ctx context.Context, h Host, args ...string) (string, error) {
 	c, err := l.Command(ctx, h, args...)
 	if err != nil {
@@ -49,14 +51,16 @@ func (l *Lab) ClientCommand(ctx context.Context, args ...string) *exec.Cmd {
 	return exec.CommandContext(ctx, command[0], command[1:]...)
 }
 
-// Dial connects from the client network to an IP address in the lab. It does not resolve host names.
+// Dial connects from the client network to an IP address in the lab. It does not resolve host names. It fails with
+// fs.ErrNotExist if the lab is down, and otherwise as net.Dialer does.
 func (l *Lab) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	return inNamespace(l.client().namespace, func() (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, network, address)
 	})
 }
 
-// Listen listens on a TCP port of all present and future addresses of h.
+// Listen listens on a TCP port of all present and future addresses of h. It fails with fs.ErrNotExist if h is powered
+// off, and otherwise as net.Listen does.
 func (l *Lab) Listen(h Host, port int) (net.Listener, error) {
 	return inNamespace(h.namespace, func() (net.Listener, error) {
 		return net.ListenTCP("tcp4", &net.TCPAddr{Port: port})
@@ -70,7 +74,8 @@ func inNamespace[T any](namespace string, open func() (T, error)) (socket T, err
 		defer close(done)
 		// Never unlocked: the thread changes its namespace and must exit with this goroutine.
 		runtime.LockOSThread()
-		if err = enterNet(namespace); err == nil {
+		err = enterNet(namespace)
+		if err == nil {
 			socket, err = open()
 		}
 	}()
@@ -78,18 +83,11 @@ func inNamespace[T any](namespace string, open func() (T, error)) (socket T, err
 	return socket, err
 }
 
-// Listen opens a TCP port of the calling process in the network of a running host.
-func (h Host) Listen(address string) (listener net.Listener, err error) {
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		runtime.LockOSThread() // never unlocked, as in Dial
-		if err = enterNet(h.namespace); err == nil {
-			listener, err = net.Listen("tcp", address)
-		}
-	}()
-	<-done
-	return listener, err
+// Listen opens a TCP port of the calling process in the network of a running host. It fails as Lab.Listen does.
+func (h Host) Listen(address string) (net.Listener, error) {
+	return inNamespace(h.namespace, func() (net.Listener, error) {
+		return net.Listen("tcp", address)
+	})
 }
 
 // enterNet moves the calling thread, which must be locked, into a network namespace.

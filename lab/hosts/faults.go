@@ -25,7 +25,7 @@ func element(verb, set, value string) string {
 	return fmt.Sprintf("%s element bridge lab %s { %s }", verb, set, value)
 }
 
-// Isolate cuts a host off from all others and from the clients.
+// Isolate cuts a host off from all others and from the clients. If nft fails, nothing has changed.
 func (l *Lab) Isolate(ctx context.Context, h Host, direction Direction) error {
 	var commands []string
 	if direction != Incoming {
@@ -37,7 +37,8 @@ func (l *Lab) Isolate(ctx context.Context, h Host, direction Direction) error {
 	return l.nft(ctx, commands...)
 }
 
-// Cut drops the packets between a and others whose source or destination port matches ports.
+// Cut drops the packets between a and others whose source or destination port matches ports. If nft fails, nothing has
+// changed.
 func (l *Lab) Cut(ctx context.Context, a Host, others []Host, direction Direction, ports Ports) error {
 	var commands []string
 	add := func(from, to Host) {
@@ -48,6 +49,7 @@ func (l *Lab) Cut(ctx context.Context, a Host, others []Host, direction Directio
 		}
 		commands = append(commands, element("add", "service", fmt.Sprintf("%s . %d-%d", pair, ports.First, ports.Last)))
 	}
+
 	for _, b := range others {
 		if b.Name == a.Name {
 			continue
@@ -59,6 +61,7 @@ func (l *Lab) Cut(ctx context.Context, a Host, others []Host, direction Directio
 			add(b, a)
 		}
 	}
+
 	if len(commands) == 0 {
 		return nil
 	}
@@ -69,26 +72,30 @@ func (l *Lab) Cut(ctx context.Context, a Host, others []Host, direction Directio
 func (l *Lab) Client() Host { return l.client() }
 
 // Delay adds delay plus a random duration up to jitter to packets from one data center to another. Clients
-// are in the data center "outside".
+// are in the data center "outside". It fails as CutSites does.
 func (l *Lab) Delay(ctx context.Context, from, to string, delay, jitter time.Duration) error {
 	return l.callRouter(ctx, request{Action: "delay", From: from, To: to, Delay: delay, Jitter: jitter})
 }
 
-// CutSites drops all packets from one data center to another, in that direction only.
+// CutSites drops all packets from one data center to another, in that direction only. It fails if from and to are not
+// two different data centers, or if the router does not answer.
 func (l *Lab) CutSites(ctx context.Context, from, to string) error {
 	return l.callRouter(ctx, request{Action: "cut", From: from, To: to})
 }
 
-// SetPacketLoss drops the given percentage of packets between data centers and to and from clients.
+// SetPacketLoss drops the given percentage of packets between data centers and to and from clients. It fails only if
+// the router does not answer.
 func (l *Lab) SetPacketLoss(ctx context.Context, percent float64) error {
 	return l.callRouter(ctx, request{Action: "lose", Percent: percent})
 }
 
-// Heal clears all network and disk faults and thaws all hosts. It does not start hosts that are powered off.
+// Heal clears all network and disk faults and thaws all hosts. It does not start hosts that are powered off. It stops
+// at the first fault that it fails to clear, and may be repeated.
 func (l *Lab) Heal(ctx context.Context) error {
 	if err := l.healNetwork(ctx); err != nil {
 		return err
 	}
+
 	for _, h := range l.Hosts() {
 		if err := l.unstall(h); err != nil {
 			return err

@@ -69,6 +69,7 @@ func Open(name string) (*Lab, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	text, err := os.ReadFile(filepath.Join(l.Dir, markerFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("lab %q does not exist; create it with `lab up`: %w", l.Name, err)
@@ -100,6 +101,7 @@ func create(config Config) (*Lab, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if config.Sites == nil {
 		config.Sites = []int{1, 1, 1}
 	}
@@ -111,6 +113,7 @@ func create(config Config) (*Lab, error) {
 	l.Layout = layoutVersion
 	l.Sites = config.Sites
 	l.Bare = config.Bare
+
 	if entries, err := os.ReadDir(l.Dir); err == nil && len(entries) > 0 {
 		return nil, fmt.Errorf("%s is not empty and does not contain a lab", l.Dir)
 	}
@@ -143,11 +146,15 @@ func (l *Lab) Hosts() []Host {
 		for n := range count {
 			name := fmt.Sprintf("h%d", len(all)+1)
 			all = append(all, Host{
-				Name: name, DataCenter: l.sites()[site], Address: address(site, n), dir: l.file(name),
-				namespace: l.Name + "-" + name,
+				Name:       name,
+				DataCenter: l.sites()[site],
+				Address:    address(site, n),
+				dir:        l.file(name),
+				namespace:  l.Name + "-" + name,
 			})
 		}
 	}
+
 	voters := maxVoters
 	if len(all) < voters {
 		voters = 1
@@ -163,7 +170,7 @@ func (l *Lab) Hosts() []Host {
 	return all
 }
 
-// Host returns the host with the given name.
+// Host returns the host with the given name. For an unknown name, the error lists the hosts.
 func (l *Lab) Host(name string) (Host, error) {
 	var names []string
 	for _, h := range l.Hosts() {
@@ -182,8 +189,11 @@ func (l *Lab) HostsIn(dataCenter string) []Host {
 
 func (l *Lab) client() Host {
 	return Host{
-		Name: clientName, DataCenter: outside, Address: address(len(l.Sites), 0), dir: l.file(clientName),
-		namespace: l.Name + "-" + clientName,
+		Name:       clientName,
+		DataCenter: outside,
+		Address:    address(len(l.Sites), 0),
+		dir:        l.file(clientName),
+		namespace:  l.Name + "-" + clientName,
 	}
 }
 
@@ -194,14 +204,22 @@ func MissingPrerequisites() []string {
 	if os.Getuid() != 0 {
 		missing = append(missing, "root")
 	}
-	for binary, from := range map[string]string{
-		"systemd-nspawn": "systemd-container", "mmdebstrap": "mmdebstrap", "nft": "nftables", "ip": "iproute2",
-		"nsenter": "util-linux", "mkfs.ext4": "e2fsprogs", "ssh-keygen": "openssh-client",
-	} {
+
+	packages := map[string]string{
+		"systemd-nspawn": "systemd-container",
+		"mmdebstrap":     "mmdebstrap",
+		"nft":            "nftables",
+		"ip":             "iproute2",
+		"nsenter":        "util-linux",
+		"mkfs.ext4":      "e2fsprogs",
+		"ssh-keygen":     "openssh-client",
+	}
+	for binary, from := range packages {
 		if _, err := exec.LookPath(binary); err != nil {
 			missing = append(missing, fmt.Sprintf("%s (package %s)", binary, from))
 		}
 	}
+
 	for _, device := range []string{"/dev/net/tun", "/dev/loop-control"} {
 		if _, err := os.Stat(device); err != nil {
 			missing = append(missing, device)
@@ -210,6 +228,7 @@ func MissingPrerequisites() []string {
 	if _, err := cgroupMount(); err != nil {
 		missing = append(missing, err.Error())
 	}
+
 	slices.Sort(missing)
 	return missing
 }

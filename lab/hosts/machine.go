@@ -35,11 +35,13 @@ func (h Host) Root() string { return h.file("root") }
 // SharedDir returns the local path of the world-writable directory that hosts mount at SharedMount.
 func (l *Lab) SharedDir() string { return l.file("shared") }
 
-// Start powers on h and waits until it has booted. It does nothing if h is already running.
+// Start powers on h and waits until it has booted. It does nothing if h is already running. It fails if the cgroups,
+// disks or network of h cannot be set up, or if h has not booted after a minute. Nothing is undone then.
 func (l *Lab) Start(ctx context.Context, h Host) error {
 	if l.Running(h) {
 		return nil
 	}
+
 	if err := errors.Join(l.createCgroups(h), l.writeCgroupFile(h, "cgroup.freeze", "0")); err != nil {
 		return err
 	}
@@ -52,6 +54,7 @@ func (l *Lab) Start(ctx context.Context, h Host) error {
 	if err := h.tuneNetwork(ctx); err != nil {
 		return err
 	}
+
 	if err := l.spawn(h); err != nil {
 		return err
 	}
@@ -71,6 +74,7 @@ func (l *Lab) spawn(h Host) error {
 	for _, dir := range groups {
 		enter += fmt.Sprintf("echo $$ >%s/cgroup.procs && ", dir)
 	}
+
 	offset, err := l.clockOffset(h)
 	if err != nil {
 		return err
@@ -82,11 +86,13 @@ func (l *Lab) spawn(h Host) error {
 		"--directory="+h.Root(), "--bind="+h.disk()+":"+dataMount, "--bind="+l.SharedDir()+":"+SharedMount,
 		"--network-namespace-path="+netnsDir+h.namespace, "--capability=CAP_NET_ADMIN,CAP_BPF",
 		"--system-call-filter=bpf", "--boot")
+
 	console, err := os.OpenFile(h.Console(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {
 		return err
 	}
 	defer console.Close()
+
 	// systemd-nspawn exits with status 133 when the container reboots.
 	c := exec.Command("sh", "-c", enter+`while "$@"; [ $? = 133 ]; do :; done`, "sh")
 	c.Args = append(c.Args, command...)
@@ -101,7 +107,7 @@ func (l *Lab) spawn(h Host) error {
 }
 
 // Kill simulates a power loss. It disconnects h so that peers see no FIN or RST, kills all its processes, and
-// discards unsynced writes to its data disk.
+// discards unsynced writes to its data disk. It fails if a process survives, or the disk stays in use, for 20 seconds.
 func (l *Lab) Kill(ctx context.Context, h Host) error {
 	ran := l.Running(h)
 	if err := l.halt(ctx, h); err != nil || !ran {
@@ -118,6 +124,7 @@ func (l *Lab) halt(ctx context.Context, h Host) error {
 	if !l.Running(h) {
 		return nil
 	}
+
 	if err := l.writeCgroupFile(h, "cgroup.kill", "1"); err != nil {
 		return err
 	}
@@ -125,6 +132,7 @@ func (l *Lab) halt(ctx context.Context, h Host) error {
 	if err := l.unstall(h); err != nil {
 		return err
 	}
+
 	err := await(ctx, killTimeout, h.Name+" is still running after SIGKILL", func() bool { return !l.Running(h) })
 	_ = l.thawNetwork(ctx, h) // shutdown must succeed even if the router is gone
 	return err
@@ -142,6 +150,7 @@ func (l *Lab) mountDisk(ctx context.Context, h Host) error {
 			return fmt.Errorf("mount %s: %w", h.Root(), err)
 		}
 	}
+
 	if mounted(h.disk()) {
 		return nil
 	}
@@ -174,7 +183,8 @@ func (l *Lab) unmount(h Host) error {
 }
 
 // SetClockOffset sets how far the host's monotonic and boot-time clocks run ahead of the machine's, in whole
-// seconds. It takes effect at the next start. All hosts share the wall clock.
+// seconds. It takes effect at the next start. All hosts share the wall clock. It fails only if the offset cannot be
+// written to the host's directory.
 func (l *Lab) SetClockOffset(h Host, ahead time.Duration) error {
 	return os.WriteFile(h.file("clock"), []byte(strconv.Itoa(int(ahead/time.Second))), 0o644)
 }

@@ -71,6 +71,7 @@ func (l *Lab) createNetwork(ctx context.Context) error {
 	if _, err := run(ctx, "ip", "netns", "add", l.Name); err != nil {
 		return err
 	}
+
 	commands := []string{"link set lo up"}
 	for _, site := range l.sites() {
 		commands = append(commands,
@@ -83,6 +84,7 @@ func (l *Lab) createNetwork(ctx context.Context) error {
 	if err := ipBatch(ctx, l.Name, commands...); err != nil {
 		return err
 	}
+
 	if err := l.nft(ctx, filter); err != nil {
 		return err
 	}
@@ -97,6 +99,7 @@ func (l *Lab) connect(ctx context.Context, h Host) error {
 	if _, err := run(ctx, "ip", "netns", "add", h.namespace); err != nil {
 		return err
 	}
+
 	if err := ipBatch(ctx, l.Name,
 		fmt.Sprintf("link add %s type veth peer name host0 address %s netns %s",
 			h.Name, macAddress(h.Address), h.namespace),
@@ -104,6 +107,7 @@ func (l *Lab) connect(ctx context.Context, h Host) error {
 	); err != nil {
 		return err
 	}
+
 	gate := gateway(h.site())
 	return ipBatch(ctx, h.namespace,
 		"link set lo up",

@@ -43,7 +43,9 @@ type Operator struct {
 // Operator returns the settings for reaching the API from the client network.
 func (l *Lab) Operator() Operator {
 	o := Operator{
-		CA: l.file("ca.pem"), Cert: l.file("operator.pem"), Key: l.file("operator-key.pem"),
+		CA:     l.file("ca.pem"),
+		Cert:   l.file("operator.pem"),
+		Key:    l.file("operator-key.pem"),
 		Config: l.file("client.toml"),
 	}
 	for _, h := range l.Hosts() {
@@ -79,6 +81,7 @@ func (l *Lab) provision(now time.Time) error {
 	if err != nil {
 		return err
 	}
+
 	o := l.Operator()
 	if err := errors.Join(ca.Save(o.CA, l.file("ca-key.pem")), pair.Save(o.Cert, o.Key)); err != nil {
 		return err
@@ -88,12 +91,14 @@ func (l *Lab) provision(now time.Time) error {
 	if err := os.WriteFile(o.Config, []byte(client), 0o600); err != nil {
 		return err
 	}
+
 	gossip := make([]byte, keySize)
 	_, _ = rand.Read(gossip) // documented never to fail
 	secret, err := age.GenerateX25519Identity()
 	if err != nil {
 		return err
 	}
+
 	for _, h := range l.Hosts() {
 		if err := l.provisionHost(h, ca, base64.StdEncoding.EncodeToString(gossip), secret.String(), now); err != nil {
 			return fmt.Errorf("%s: %w", h.Name, err)
@@ -121,12 +126,14 @@ func (l *Lab) provisionHost(h Host, ca *pki.CA, gossip, secret string, now time.
 	if err != nil {
 		return err
 	}
+
 	in := func(name string) string { return filepath.Join(h.Root(), name) }
 	for _, dir := range []string{"etc/pgctl/tls", "etc/systemd/system/multi-user.target.wants"} {
 		if err := os.MkdirAll(in(dir), 0o755); err != nil {
 			return err
 		}
 	}
+
 	write := func(name, text string, mode os.FileMode) error { return os.WriteFile(in(name), []byte(text), mode) }
 	err = errors.Join(
 		pair.Save(in("etc/pgctl/tls/host.pem"), in("etc/pgctl/tls/host-key.pem")),
@@ -135,6 +142,7 @@ func (l *Lab) provisionHost(h Host, ca *pki.CA, gossip, secret string, now time.
 		write("etc/pgctl/gossip.key", gossip+"\n", 0o600),
 		write("etc/pgctl/pgctl.toml", l.config(h), 0o644),
 	)
+
 	for _, name := range units {
 		unit, missing := packaging.Files.ReadFile(name)
 		err = errors.Join(err, missing, write("etc/systemd/system/"+name, string(unit), 0o644),
@@ -159,6 +167,7 @@ func (l *Lab) config(h Host) string {
 	if h.Server {
 		label = "server"
 	}
+
 	return fmt.Sprintf("name = %q\ndata_center = %q\naddress = %q\n\n"+
 		"[labels]\nrole = %q\n\n[listen]\ndiscovery = \":%d\"\n\n"+
 		"[cluster]\nserver = %t\nservers = %s\njoin = %s\n",
@@ -189,6 +198,7 @@ func copyFile(from, to string) error {
 		return err
 	}
 	defer in.Close()
+
 	out, err := os.OpenFile(to, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o755)
 	if err != nil {
 		return err

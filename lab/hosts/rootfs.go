@@ -60,7 +60,8 @@ const (
 
 // EnsureRootFS returns the directory of the root file system that all hosts of a suite share, and builds it if it
 // is not cached. Building needs a Debian mirror and takes about a minute. Each list of extraPackages is cached
-// separately.
+// separately. It fails for an unknown suite, and with the output of mmdebstrap if that fails or takes over 15 minutes.
+// A failed build is not cached.
 func EnsureRootFS(ctx context.Context, suite Suite, extraPackages []string, logf func(string, ...any)) (string, error) {
 	packages := slices.Concat(rootPackages, extraPackages)
 	args := []string{
@@ -68,7 +69,8 @@ func EnsureRootFS(ctx context.Context, suite Suite, extraPackages []string, logf
 		`--aptopt=Acquire::Languages "none"`, "--essential-hook=" + noCluster,
 		"--customize-hook=" + fmt.Sprintf(maskUnits, strings.Join(rootMasked, " ")),
 	}
-	switch suite = cmp.Or(suite, Bookworm); suite {
+	suite = cmp.Or(suite, Bookworm)
+	switch suite {
 	case Bookworm:
 	case Trixie:
 		args = append(args, "--setup-hook="+addBookworm)
@@ -76,12 +78,14 @@ func EnsureRootFS(ctx context.Context, suite Suite, extraPackages []string, logf
 		return "", fmt.Errorf("unknown suite %q: use %s or %s", suite, Bookworm, Trixie)
 	}
 	args = append(args, string(suite))
+
 	// Key the cache by the arguments: the lower layer of an existing host's overlay must never change.
 	sum := sha256.Sum256([]byte(strings.Join(args, "\n")))
 	root := filepath.Join(rootCache, fmt.Sprintf("root-%x", sum[:6]))
 	if _, err := os.Stat(root); err == nil {
 		return root, nil
 	}
+
 	if err := os.MkdirAll(rootCache, 0o755); err != nil {
 		return "", err
 	}
@@ -90,6 +94,7 @@ func EnsureRootFS(ctx context.Context, suite Suite, extraPackages []string, logf
 		return "", err
 	}
 	defer os.RemoveAll(work)
+
 	logf("building the root file system (mmdebstrap, Debian %s); this takes about a minute, once", suite)
 	ctx, cancel := context.WithTimeout(ctx, rootTimeout)
 	defer cancel()

@@ -62,12 +62,14 @@ type packet struct {
 	frame []byte
 }
 
-// RunRouter runs the lab's router until ctx is done. `lab up` starts it in a separate process.
+// RunRouter runs the lab's router until ctx is done. `lab up` starts it in a separate process. It fails if a TAP device
+// cannot be opened or read, or the control socket cannot be created. The end of ctx is not an error.
 func RunRouter(ctx context.Context, l *Lab) error {
 	r := &router{sites: l.sites(), failed: make(chan error, 1)}
 	if err := r.open(l); err != nil {
 		return err
 	}
+
 	for from := range r.sites {
 		for to := range r.sites {
 			if from != to {
@@ -76,11 +78,13 @@ func RunRouter(ctx context.Context, l *Lab) error {
 		}
 		go func() { r.failed <- r.forward(from) }()
 	}
+
 	socket, err := r.serve(l.file(controlSocket))
 	if err != nil {
 		return err
 	}
 	defer socket.Close()
+
 	select {
 	case <-ctx.Done():
 		return nil
@@ -98,6 +102,7 @@ func (r *router) open(l *Lab) error {
 		}
 		r.taps = append(r.taps, device)
 	}
+
 	for range r.sites {
 		var row []*line
 		for to := range r.sites {
@@ -126,6 +131,7 @@ func openTap(namespace, name string) (*os.File, error) {
 			done <- result{err: err}
 			return
 		}
+
 		request, err := unix.NewIfreq(name)
 		if err == nil {
 			request.SetUint16(unix.IFF_TAP | unix.IFF_NO_PI)
@@ -136,6 +142,7 @@ func openTap(namespace, name string) (*os.File, error) {
 		}
 		done <- result{fd, err}
 	}()
+
 	r := <-done
 	if r.err != nil {
 		return nil, r.err
@@ -151,6 +158,7 @@ func (r *router) forward(from int) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", r.taps[from].Name(), err)
 		}
+
 		r.learn(frame[:n])
 		if to := routeFrame(frame[:n], len(r.sites)); to >= 0 && to != from {
 			if mac, ok := r.neighbors.Load(netip.AddrFrom4([4]byte(frame[ipTarget:]))); ok {
@@ -163,7 +171,11 @@ func (r *router) forward(from int) error {
 
 // learn records the sender of an ARP packet.
 func (r *router) learn(frame []byte) {
-	const typeARP, senderMAC, senderIP = 0x0806, 22, 28
+	const (
+		typeARP   = 0x0806
+		senderMAC = 22 // offset in the frame
+		senderIP  = 28 // offset in the frame
+	)
 	if len(frame) >= senderIP+4 && binary.BigEndian.Uint16(frame[etherType:]) == typeARP {
 		r.neighbors.Store(netip.AddrFrom4([4]byte(frame[senderIP:])), [6]byte(frame[senderMAC:]))
 	}
@@ -180,6 +192,7 @@ func routeFrame(frame []byte, sites int) int {
 	if site < 0 || site >= sites {
 		return -1
 	}
+
 	copy(frame[0:6], macAddress(to))
 	copy(frame[6:12], macAddress(gateway(site)))
 	return site
@@ -189,9 +202,12 @@ func routeFrame(frame []byte, sites int) int {
 func (l *line) send(frame []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.faults.cut || l.faults.loss > 0 && rand.Float64()*100 < l.faults.loss || len(l.queue) >= maxQueueLen {
+
+	lost := l.faults.loss > 0 && rand.Float64()*100 < l.faults.loss
+	if l.faults.cut || lost || len(l.queue) >= maxQueueLen {
 		return
 	}
+
 	wait := l.faults.delay
 	if l.faults.jitter > 0 {
 		wait += rand.N(l.faults.jitter)
@@ -200,6 +216,7 @@ func (l *line) send(frame []byte) {
 		_, _ = l.out.Write(frame) // a full device drops the frame, like a congested link
 		return
 	}
+
 	due := time.Now().Add(wait)
 	if n := len(l.queue); n > 0 && due.Before(l.queue[n-1].due) {
 		due = l.queue[n-1].due // jitter must not reorder packets
@@ -215,6 +232,7 @@ func (l *line) send(frame []byte) {
 func (l *line) deliver(ctx context.Context) {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
+
 	for {
 		timer.Reset(l.flush(time.Now()))
 		select {
@@ -230,6 +248,7 @@ func (l *line) deliver(ctx context.Context) {
 func (l *line) flush(now time.Time) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	for len(l.queue) > 0 {
 		if left := l.queue[0].due.Sub(now); left > 0 {
 			return left

@@ -8,7 +8,8 @@ import (
 )
 
 // Suspend is like Freeze, but routed packets are queued until Thaw, as in the TAP device of a paused virtual
-// machine. Packets within the host's data center are dropped.
+// machine. Packets within the host's data center are dropped. It fails as Freeze does, or if the router does not
+// answer.
 func (l *Lab) Suspend(ctx context.Context, h Host) error {
 	if err := l.nft(ctx, element("add", "suspended", h.Name)); err != nil {
 		return err

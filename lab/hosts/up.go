@@ -25,11 +25,14 @@ type Binaries struct {
 }
 
 // Up creates a lab or starts an existing one. It waits for the router and for all hosts to boot, but not for
-// the daemons to elect a Raft leader.
+// the daemons to elect a Raft leader. It fails if there are MissingPrerequisites, or if the lab exists with other
+// sites. A new lab whose file systems cannot be created is removed; after a later failure it remains, for Down or
+// another Up.
 func Up(ctx context.Context, config Config, binaries Binaries, logf func(string, ...any)) (*Lab, error) {
 	if missing := MissingPrerequisites(); len(missing) > 0 {
 		return nil, fmt.Errorf("missing lab prerequisites: %s", strings.Join(missing, "; "))
 	}
+
 	l, err := Open(config.Name)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -45,6 +48,7 @@ func Up(ctx context.Context, config Config, binaries Binaries, logf func(string,
 	case config.Sites != nil && !slices.Equal(config.Sites, l.Sites):
 		return nil, fmt.Errorf("lab %s already exists with sites %v; remove it with `lab down -purge`", l.Name, l.Sites)
 	}
+
 	if err := errors.Join(os.MkdirAll(l.SharedDir(), 0o755), os.Chmod(l.SharedDir(), 0o777)); err != nil {
 		return nil, err
 	}
@@ -59,6 +63,7 @@ func Up(ctx context.Context, config Config, binaries Binaries, logf func(string,
 			return nil, err
 		}
 	}
+
 	if l.callRouter(ctx, request{Action: "ask"}) != nil { // no router: first start, or after `lab down`
 		if err := l.createNetwork(ctx); err != nil {
 			return nil, err
@@ -82,6 +87,7 @@ func (l *Lab) startAll(ctx context.Context, logf func(string, ...any)) error {
 			}
 		})
 	}
+
 	starts.Wait()
 	return errors.Join(failures...)
 }
@@ -92,6 +98,7 @@ func (l *Lab) populate(ctx context.Context, config Config, logf func(string, ...
 	if err != nil {
 		return err
 	}
+
 	var suite Suite
 	for i, h := range l.Hosts() {
 		if i < len(config.Suites) {
@@ -101,6 +108,7 @@ func (l *Lab) populate(ctx context.Context, config Config, logf func(string, ...
 		if err != nil {
 			return err
 		}
+
 		for _, dir := range []string{"root", "layer", "work", "disk"} {
 			if err := os.MkdirAll(h.file(dir), 0o755); err != nil {
 				return err
@@ -113,6 +121,7 @@ func (l *Lab) populate(ctx context.Context, config Config, logf func(string, ...
 			return err
 		}
 	}
+
 	if l.Bare {
 		return nil
 	}
@@ -125,6 +134,7 @@ func (l *Lab) startRouter(ctx context.Context, command []string) error {
 		return err
 	}
 	defer log.Close()
+
 	c := exec.Command(command[0], command[1:]...)
 	c.Stdout = log
 	c.Stderr = log
@@ -135,10 +145,12 @@ func (l *Lab) startRouter(ctx context.Context, command []string) error {
 	if err := os.WriteFile(l.file("router.pid"), []byte(strconv.Itoa(c.Process.Pid)), 0o644); err != nil {
 		return errors.Join(err, c.Process.Kill())
 	}
+
 	// The router stands for network hardware, which busy hosts cannot starve. With autogroups, its session's weight
 	// counts; see sched(7). The file is missing if the kernel has none.
 	_ = os.WriteFile("/proc/"+strconv.Itoa(c.Process.Pid)+"/autogroup", []byte("-20"), 0o644)
 	go func() { _ = c.Wait() }() // reap only; the router outlives this process
+
 	return await(ctx, groupTimeout, "router did not start, see "+log.Name(), func() bool {
 		return l.callRouter(ctx, request{Action: "ask"}) == nil
 	})
@@ -157,6 +169,7 @@ func (l *Lab) stopRouter(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	if l.callRouter(ctx, request{Action: "ask"}) == nil { // otherwise the PID may have been reused
 		if err := unix.Kill(pid, unix.SIGTERM); err != nil && !errors.Is(err, unix.ESRCH) {
 			return err
@@ -169,7 +182,8 @@ func (l *Lab) stopRouter(ctx context.Context) error {
 }
 
 // Down powers off all hosts and removes the networks. If purge is set, it also deletes the lab's directory
-// with the hosts' disks.
+// with the hosts' disks. It continues past a host or network that it fails to stop, returns all such errors, and then
+// purges nothing. It may be repeated.
 func (l *Lab) Down(ctx context.Context, purge bool) error {
 	var failures []error
 	for _, h := range l.Hosts() {
@@ -179,11 +193,13 @@ func (l *Lab) Down(ctx context.Context, purge bool) error {
 	if err := errors.Join(failures...); err != nil || !purge {
 		return err
 	}
+
 	for _, h := range l.Hosts() {
 		if mounted(h.Root()) || mounted(h.disk()) {
 			return fmt.Errorf("cannot remove %s: a file system is still mounted", h.dir)
 		}
 	}
+
 	// Remove the marker last, so that an interrupted purge can be retried.
 	entries, err := os.ReadDir(l.Dir)
 	if err != nil {

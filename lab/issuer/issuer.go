@@ -38,6 +38,7 @@ func Start(t testing.TB) string {
 	if _, err := os.Stat(filepath.Join(drivers.CacheDir(), "node_modules/oidc-provider")); err != nil {
 		t.Skip("oidc-provider is not installed; run scripts/install-drivers")
 	}
+
 	var stderr bytes.Buffer
 	node := exec.Command("node", "--input-type=module", "-e", program, drivers.CacheDir())
 	node.Stderr = &stderr
@@ -46,7 +47,11 @@ func Start(t testing.TB) string {
 	if err := node.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _, _ = stdin.Close(), node.Wait() })
+	t.Cleanup(func() {
+		_ = stdin.Close()
+		_ = node.Wait()
+	})
+
 	for lines := bufio.NewScanner(stdout); lines.Scan(); {
 		if address, ok := strings.CutPrefix(lines.Text(), "issuer "); ok {
 			return address
@@ -66,12 +71,14 @@ func Approve(t testing.TB, link, name string) {
 	t.Helper()
 	jar, _ := cookiejar.New(nil)
 	browser := &http.Client{Jar: jar}
+
 	response, err := browser.Get(link)
 	for range 10 {
 		page := read(t, response, err)
 		if strings.Contains(page, "Sign-in Success") {
 			return
 		}
+
 		action := formAction.FindStringSubmatch(page)
 		if action == nil {
 			t.Fatalf("unexpected page of the issuer:\n%s", page)
@@ -100,18 +107,21 @@ func Login(t testing.TB, issuer, client, name, audience string) (tokens Tokens) 
 	if audience != "" {
 		form.Set("resource", audience)
 	}
+	post := func(path string, into any) {
+		response, err := http.PostForm(issuer+path, form)
+		body := read(t, response, err)
+		if response.StatusCode != http.StatusOK || json.Unmarshal([]byte(body), into) != nil {
+			t.Fatalf("%s: %s", path, body)
+		}
+	}
+
 	var device struct {
 		Code string `json:"device_code"`
 		Link string `json:"verification_uri_complete"`
 	}
-	post := func(path string, into any) {
-		response, err := http.PostForm(issuer+path, form)
-		if body := read(t, response, err); response.StatusCode != http.StatusOK || json.Unmarshal([]byte(body), into) != nil {
-			t.Fatalf("%s: %s", path, body)
-		}
-	}
 	post("/device/auth", &device)
 	Approve(t, device.Link, name)
+
 	form.Set("grant_type", "urn:ietf:params:oauth:grant-type:device_code")
 	form.Set("device_code", device.Code)
 	post("/token", &tokens)

@@ -105,6 +105,7 @@ func line(pairs ...any) *yaml.Node {
 // add appends alternating keys and values to a mapping. It leaves out "", false, nil and empty lists.
 func add(mapping *yaml.Node, pairs ...any) *yaml.Node {
 	text := func(s string) *yaml.Node { return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s} }
+
 	for pair := range slices.Chunk(pairs, 2) {
 		var value *yaml.Node
 		switch v := pair[1].(type) {
@@ -132,6 +133,7 @@ func add(mapping *yaml.Node, pairs ...any) *yaml.Node {
 		default:
 			panic(fmt.Sprintf("openapi: cannot encode a %T", v))
 		}
+
 		if value != nil {
 			mapping.Content = append(mapping.Content, text(pair[0].(string)), value)
 		}

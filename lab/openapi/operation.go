@@ -18,14 +18,16 @@ var wildcard = regexp.MustCompile(`\{(\w+)\}`)
 // operation describes a route.
 func operation(s *schemas, r server.Route) *yaml.Node {
 	d := r.Doc
-	description := d.Description
 	security := &yaml.Node{Kind: yaml.SequenceNode, Style: yaml.FlowStyle}
-	if role := []string{string(r.Role)}; r.Role != server.Anonymous {
+	if r.Role != server.Anonymous {
+		role := []string{string(r.Role)}
 		security.Content = []*yaml.Node{line("certificate", role), line("token", role)}
 	}
+	description := d.Description
 	if r.AuditReads {
 		description = strings.TrimSpace(description + " The request is recorded in the audit log.")
 	}
+
 	o := block("operationId", d.ID, "summary", d.Summary, "description", description, "security", security,
 		"parameters", parameters(r))
 	if d.Request != nil {
@@ -46,6 +48,7 @@ func content(s *schemas, body any) *yaml.Node {
 	if !ok {
 		media = server.Media{"application/json": body}
 	}
+
 	types := block()
 	for _, name := range slices.Sorted(maps.Keys(media)) {
 		text, isText := media[name].(string)
@@ -70,6 +73,7 @@ func parameters(r server.Route) (all []*yaml.Node) {
 		name, example, _ := strings.Cut(head, "=")
 		query = append(query, parameter{name, example, description})
 	}
+
 	describe := func(p parameter, in string) {
 		rest, required := strings.CutPrefix(p.description, "required")
 		all = append(all, line("name", p.name, "in", in, "required", required || in == "path",
@@ -83,6 +87,7 @@ func parameters(r server.Route) (all []*yaml.Node) {
 		}
 		describe(p, "path")
 	}
+
 	for _, p := range query {
 		describe(p, "query")
 	}
@@ -116,6 +121,7 @@ func responses(s *schemas, r server.Route) *yaml.Node {
 		add(ok, "headers", line("Pgctl-Index", ref("headers/Pgctl-Index"), "Pgctl-Age-Ms", ref("headers/Pgctl-Age-Ms")))
 	}
 	all := block("200", add(ok, "content", content(s, d.Response)))
+
 	authenticated := r.Role != server.Anonymous
 	changes := r.Method != "GET" && !r.ReadOnly
 	for _, e := range []struct {

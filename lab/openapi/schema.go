@@ -58,6 +58,7 @@ func (s *schemas) shape(t reflect.Type) *yaml.Node {
 	case encoding.TextMarshaler:
 		return line("type", "string")
 	}
+
 	switch v := reflect.Zero(t); {
 	case t.Kind() == reflect.Struct:
 		return s.reference(t)
@@ -81,6 +82,7 @@ func (s *schemas) shape(t reflect.Type) *yaml.Node {
 	case v.CanFloat():
 		return line("type", "number")
 	}
+
 	s.problems = append(s.problems, fmt.Errorf("type %s has no schema", t))
 	return line()
 }
@@ -91,13 +93,16 @@ func (s *schemas) reference(t reflect.Type) *yaml.Node {
 	if t.Name() == "" {
 		return s.object(t, line())
 	}
+
 	if s.names[t] == "" {
 		name := t.Name()
 		pkg := path.Base(t.PkgPath())
 		if s.named[name] != nil {
 			name = strings.ToUpper(pkg[:1]) + pkg[1:] + name
 		}
-		s.names[t], s.named[name] = name, block() // before the fields, which may refer to t
+		// Register the name before the fields, which may refer to t.
+		s.names[t] = name
+		s.named[name] = block()
 		s.object(t, s.named[name])
 	}
 	return ref("schemas/" + s.names[t])
@@ -118,11 +123,13 @@ func (s *schemas) object(t reflect.Type, schema *yaml.Node) *yaml.Node {
 			values := slices.Concat(s.source.constants[f.Type.String()], strings.Split(more, ","))
 			property = line("type", "string", "enum", values, "description", description)
 		}
+
 		add(properties, f.key, add(property, "readOnly", f.Tag.Get("readOnly") == "true"))
 		if f.required {
 			required = append(required, f.key)
 		}
 	}
+
 	description := inJSONTerms(s.source.comments[t.String()], fields, t.Name())
 	return add(schema, "type", "object", "description", description, "required", required, "properties", properties)
 }
@@ -167,9 +174,11 @@ func inJSONTerms(comment string, fields []field, keep string) string {
 		if w == "nil" {
 			return "absent"
 		}
+
 		// An acronym such as CPU or WAL is more often meant as a word.
-		if i := slices.IndexFunc(fields, func(f field) bool { return f.Name == w }); i >= 0 && w != keep &&
-			w != strings.ToUpper(w) {
+		isAcronym := w == strings.ToUpper(w)
+		i := slices.IndexFunc(fields, func(f field) bool { return f.Name == w })
+		if i >= 0 && w != keep && !isAcronym {
 			return "`" + fields[i].key + "`"
 		}
 		return w

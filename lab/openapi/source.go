@@ -25,6 +25,7 @@ func readSource(root string, dirs ...string) (source, error) {
 		if err != nil || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
 			return err
 		}
+
 		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ParseComments|parser.SkipObjectResolution)
 		if err != nil {
 			return err
@@ -36,6 +37,7 @@ func readSource(root string, dirs ...string) (source, error) {
 		}
 		return nil
 	}
+
 	for _, dir := range dirs {
 		if err := filepath.WalkDir(filepath.Join(root, dir), read); err != nil {
 			return s, err

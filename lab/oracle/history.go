@@ -56,9 +56,12 @@ func (h *History) Check(p Period, facts []string) error {
 	var errs []error
 	eras := append(slices.Clone(h.past), h.current)
 	for i, e := range eras {
-		if e.takeover.From.After(p.To) || i+1 < len(eras) && eras[i+1].takeover.To.Before(p.From) {
+		beganLater := e.takeover.From.After(p.To)
+		endedEarlier := i+1 < len(eras) && eras[i+1].takeover.To.Before(p.From)
+		if beganLater || endedEarlier {
 			continue
 		}
+
 		err := e.check(p, facts)
 		if err == nil {
 			return nil
@@ -87,9 +90,11 @@ func (e era) check(p Period, facts []string) error {
 			allowed[c.Fact] = true
 		}
 	}
+
 	var surplus []string
 	for _, fact := range facts {
-		if delete(required, fact); !allowed[fact] {
+		delete(required, fact)
+		if !allowed[fact] {
 			surplus = append(surplus, fact)
 		}
 	}
@@ -97,6 +102,7 @@ func (e era) check(p Period, facts []string) error {
 	if len(required)+len(surplus) == 0 {
 		return nil
 	}
+
 	missing := slices.Sorted(maps.Keys(required))
 	return fmt.Errorf("as of %s, %d facts are missing %q and %d are surplus %q",
 		p, len(missing), missing[:min(5, len(missing))], len(surplus), surplus[:min(5, len(surplus))])

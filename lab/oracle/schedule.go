@@ -72,6 +72,7 @@ var anchors = []Choice{
 func (m Moment) In(windows, steps []Period) time.Time {
 	index, within := math.Modf(m.Fraction * float64(len(windows)))
 	w := windows[int(index)]
+
 	var t time.Time
 	switch m.Anchor {
 	case windowStart:
@@ -85,9 +86,11 @@ func (m Moment) In(windows, steps []Period) time.Time {
 	case afterStep:
 		t = steps[m.Step].To
 	}
-	return slices.MinFunc(windows, func(a, b Period) int {
+
+	closest := slices.MinFunc(windows, func(a, b Period) int {
 		return int(a.nearest(t).Sub(t).Abs() - b.nearest(t).Sub(t).Abs())
-	}).nearest(t)
+	})
+	return closest.nearest(t)
 }
 
 // dice derives every decision from its name instead of a sequence. A new choice therefore changes a schedule only where
@@ -119,24 +122,32 @@ func (d dice) pick(choices []Choice) (best int) {
 func Draw(seed uint64, round int, operations, faults []Choice) Round {
 	d := dice(fmt.Sprint(seed)).of(round)
 	r := Round{
-		Instances: 1 + d.below("instances", 3)/2, Busy: d.roll("busy") < 0.4, Encrypted: d.roll("encrypted") < 0.6,
-		SmallSegments: d.roll("segments") < 0.4, Eager: d.roll("eager") < 0.5, Second: d.roll("second") < 0.35,
-		Consumer: d.roll("consumer") < 0.5,
+		Instances:     1 + d.below("instances", 3)/2,
+		Busy:          d.roll("busy") < 0.4,
+		Encrypted:     d.roll("encrypted") < 0.6,
+		SmallSegments: d.roll("segments") < 0.4,
+		Eager:         d.roll("eager") < 0.5,
+		Second:        d.roll("second") < 0.35,
+		Consumer:      d.roll("consumer") < 0.5,
 	}
+
 	drawn := make([]Choice, 2+d.below("steps", 3))
 	for i := range drawn {
 		drawn[i] = operations[d.of(i).of("operation").pick(operations)]
 	}
+
 	var lastsFrom, lastsTo int
 	if d.roll("lasting") < 0.6 {
 		lastsFrom = d.below("from", len(drawn)-1)
 		lastsTo = min(len(drawn)+d.below("closing", 2), lastsFrom+2+d.below("length", 3))
 	}
+
 	for _, op := range operations {
 		if d.of("closes").roll(op.Name) < op.Closes {
 			drawn = append(drawn, op)
 		}
 	}
+
 	var lures []Choice
 	for i, op := range drawn {
 		at := d.of(i)
@@ -146,12 +157,14 @@ func Draw(seed uint64, round int, operations, faults []Choice) Round {
 			s.Target.Anchor = anchors[at.of("anchor").pick(anchors)].Name
 			s.Target.Step = at.of("lure").pick(lures)
 		}
+
 		if lastsFrom <= i && i < lastsTo {
 			s.Fault = faults[d.of("fault").pick(faults)].Name
 		} else if len(op.Points) > 0 && at.roll("inside") < 0.45 {
 			s.Fault = faults[at.of("fault").pick(faults)].Name
 			s.Point = op.Points[at.below("point", len(op.Points))]
 		}
+
 		r.Steps = append(r.Steps, s)
 		lures = append(lures, Choice{Name: fmt.Sprint(i), Weight: 1 + op.Lure})
 	}
@@ -172,6 +185,7 @@ func (s Step) String() string {
 	if s.Backlog {
 		text += ", after a backlog of WAL"
 	}
+
 	switch {
 	case s.Point != "":
 		return fmt.Sprintf("%s; when %s: %s", text, s.Point, s.Fault)

@@ -42,6 +42,7 @@ func archiveOutage(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
+
 	if err := os.Chmod(shared, 0o700); err != nil { // locks out the cluster's user
 		return err
 	}
@@ -52,6 +53,7 @@ func archiveOutage(ctx context.Context, r *run) error {
 			return err
 		}
 	}
+
 	if err := errors.Join(losePrimary(ctx, r), os.Chmod(shared, 0o777), r.waitForWrites(ctx)); err != nil {
 		return err
 	}
@@ -59,6 +61,7 @@ func archiveOutage(ctx context.Context, r *run) error {
 	if err := harness.Sleep(ctx, writeTimeout+writeInterval); err != nil { // let in-flight writes finish
 		return err
 	}
+
 	now, err := r.observe(ctx)
 	if err != nil {
 		return err
@@ -78,6 +81,7 @@ func archiveOutage(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
+
 	return r.verifyRecovery(ctx, host)
 }
 
@@ -86,6 +90,7 @@ func (r *run) verifyRecovery(ctx context.Context, host hosts.Host) error {
 	if err := r.exec(ctx, host, "sh", "-ec", recoveryScript, r.cluster, r.osUser()); err != nil {
 		return err
 	}
+
 	err := r.poll(ctx, "recovery of all acknowledged rows", func(ctx context.Context) error {
 		dsn := "host=" + r.Lab.SharedDir() + "/restored port=5999 user=pgctl dbname=" + database
 		missing, err := r.client.MissingAt(ctx, dsn)
@@ -94,6 +99,7 @@ func (r *run) verifyRecovery(ctx context.Context, host hosts.Host) error {
 		}
 		return err
 	})
+
 	stopErr := r.exec(ctx, host, "runuser", "-u", r.osUser(), "--",
 		pgBinDir+"pg_ctl", "-D", backupDir, "-m", "immediate", "stop")
 	return errors.Join(err, stopErr)

@@ -42,9 +42,13 @@ func (r *run) startClients(ctx context.Context, clients int) (*clientPool, error
 		defer cancel()
 		return r.Lab.Dial(timeoutCtx, network, address)
 	}
+
 	c := &clientPool{}
 	running, cancel := context.WithCancel(ctx)
-	c.stop = func() { cancel(); c.tasks.Wait() }
+	c.stop = func() {
+		cancel()
+		c.tasks.Wait()
+	}
 	for range clients {
 		c.tasks.Go(func() {
 			for running.Err() == nil {
@@ -66,6 +70,7 @@ func (c *clientPool) holdSession(ctx context.Context, config *pgx.ConnConfig) {
 		return
 	}
 	defer conn.Close(context.WithoutCancel(ctx))
+
 	c.connected.Add(1)
 	defer c.connected.Add(-1)
 	for {
@@ -98,9 +103,11 @@ func reconnectStorm(clients int) fault {
 		if err := c.waitConnected(ctx, r, clients); err != nil {
 			return err
 		}
+
 		if err := losePrimary(ctx, r); err != nil {
 			return err
 		}
+
 		start := time.Now()
 		if err := c.waitConnected(ctx, r, clients); err != nil {
 			return err

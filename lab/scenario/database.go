@@ -17,6 +17,7 @@ func exhaustConnections(ctx context.Context, r *run) error {
 		return err
 	}
 	defer c.stop()
+
 	err = r.poll(ctx, "a refused connection", func(context.Context) error {
 		if c.refused.Load() == 0 {
 			return fmt.Errorf("%d clients are connected", c.connected.Load())
@@ -51,6 +52,7 @@ func killBackendTwice(ctx context.Context, r *run) error {
 		}
 		return r.waitForWrites(ctx)
 	}
+
 	if err := kill(r.before.primary); err != nil {
 		return err
 	}
@@ -61,15 +63,19 @@ func killBackendTwice(ctx context.Context, r *run) error {
 	if second.primary.incarnation == r.before.primary.incarnation {
 		return errors.New("the first crash did not cause a failover")
 	}
+
 	if err := errors.Join(r.WaitHealthy(ctx), kill(second.primary)); err != nil {
 		return err
 	}
 	third, err := r.observe(ctx)
-	if err == nil && third.primary.incarnation != second.primary.incarnation {
-		err = fmt.Errorf("the second crash caused another failover, from %s to %s",
+	if err != nil {
+		return err
+	}
+	if third.primary.incarnation != second.primary.incarnation {
+		return fmt.Errorf("the second crash caused another failover, from %s to %s",
 			second.primary.name, third.primary.name)
 	}
-	return err
+	return nil
 }
 
 // clearSyncStandbyNames disables synchronous replication with ALTER SYSTEM and expects pgctl to restore it.
@@ -79,6 +85,7 @@ func clearSyncStandbyNames(ctx context.Context, r *run) error {
 	if _, err := r.sql(ctx, primary, disable, "select pg_reload_conf()"); err != nil {
 		return err
 	}
+
 	start := time.Now()
 	err := r.poll(ctx, "synchronous_standby_names to be restored", func(ctx context.Context) error {
 		names, err := r.sql(ctx, primary, "show synchronous_standby_names")
@@ -90,6 +97,7 @@ func clearSyncStandbyNames(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
+
 	r.logf("synchronous_standby_names was restored within %.1f s", time.Since(start).Seconds())
 	return r.waitForEvent(ctx, "settings.guarded", "synchronous_standby_names")
 }
@@ -102,6 +110,7 @@ func promoteManually(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
+
 	if err := errors.Join(r.waitForWrites(ctx), r.waitForEvent(ctx, "timeline.foreign", m.name)); err != nil {
 		return err
 	}

@@ -40,6 +40,7 @@ func (r *run) startTool(ctx context.Context, name, config string, flags ...strin
 		return nil, err
 	}
 	defer log.Close()
+
 	running, cancel := context.WithCancel(ctx)
 	c := r.Lab.ClientCommand(running, slices.Concat([]string{path}, flags, []string{file})...)
 	c.Stdout = log
@@ -48,6 +49,7 @@ func (r *run) startTool(ctx context.Context, name, config string, flags ...strin
 		cancel()
 		return nil, err
 	}
+
 	return func() {
 		cancel()
 		_ = c.Wait() // killed by cancel
@@ -58,7 +60,10 @@ func (r *run) startTool(ctx context.Context, name, config string, flags ...strin
 func (r *run) dsnFor(ctx context.Context, address string) (string, error) {
 	password, err := r.api.Password(ctx, r.cluster, user)
 	u := url.URL{
-		Scheme: "postgres", User: url.UserPassword(user, password.Password), Host: address, Path: database,
+		Scheme:   "postgres",
+		User:     url.UserPassword(user, password.Password),
+		Host:     address,
+		Path:     database,
 		RawQuery: "sslmode=require",
 	}
 	return u.String(), err
@@ -92,6 +97,7 @@ func viaDNS(ctx context.Context, r *run) (dsn string, end func(), err error) {
 	if err != nil {
 		return "", nil, err
 	}
+
 	resolver := net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
 		return r.Lab.Dial(ctx, network, resolverAddress)
 	}}
@@ -110,6 +116,7 @@ func viaHAProxy(ctx context.Context, r *run) (dsn string, end func(), err error)
 	if err != nil {
 		return "", nil, err
 	}
+
 	var addresses []string
 	for _, m := range s.members {
 		addresses = append(addresses, m.host.Address.String())
@@ -126,6 +133,7 @@ func cutFromAllHosts(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
+
 	cut := r.primaryHost()
 	others := slices.DeleteFunc(r.Lab.Hosts(), func(h hosts.Host) bool { return h.Name == cut.Name })
 	if err := r.Lab.Cut(ctx, cut, others, hosts.BothWays, hosts.Ports{}); err != nil {
@@ -134,12 +142,14 @@ func cutFromAllHosts(ctx context.Context, r *run) error {
 	if err := r.waitForWrites(ctx); err != nil {
 		return err
 	}
+
 	return r.poll(ctx, "SERVFAIL from "+cut.Name, func(ctx context.Context) error {
 		conn, err := r.Lab.Dial(ctx, "udp", net.JoinHostPort(cut.Address.String(), dnsPort))
 		if err != nil {
 			return err
 		}
 		defer conn.Close()
+
 		query := new(dns.Msg).SetQuestion(dns.Fqdn(names.Primary), dns.TypeA)
 		reply, _, err := new(dns.Client).ExchangeWithConnContext(ctx, query, &dns.Conn{Conn: conn})
 		if err == nil && reply.Rcode != dns.RcodeServerFailure {

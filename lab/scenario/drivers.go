@@ -2,7 +2,6 @@ package scenario
 
 import (
 	"context"
-	"errors"
 	"os"
 
 	"github.com/jackc/pgx/v5"
@@ -11,7 +10,8 @@ import (
 	"github.com/pgctl/pgctl/lab/drivers"
 )
 
-// DriverDSN returns the connection string of the cluster under test for a driver.
+// DriverDSN returns the connection string of the cluster under test for a driver. It returns the error of
+// client.Client.DSN.
 func (env *Env) DriverDSN(ctx context.Context, request api.DSNRequest) (api.DSN, error) {
 	return env.api.DSN(ctx, env.cluster, request)
 }
@@ -19,17 +19,24 @@ func (env *Env) DriverDSN(ctx context.Context, request api.DSNRequest) (api.DSN,
 // underDrivers injects f while every installed driver writes with its own connection string.
 func underDrivers(f fault) fault {
 	return func(ctx context.Context, r *run) error {
-		dir, err1 := os.MkdirTemp(r.dir, "drivers")
-		text, err2 := r.DSN(ctx)
-		if err := errors.Join(err1, err2); err != nil {
+		dir, err := os.MkdirTemp(r.dir, "drivers")
+		if err != nil {
 			return err
 		}
-		programs, err1 := drivers.Build(ctx, dir)
-		admin, err2 := pgx.ParseConfig(text)
-		if err := errors.Join(err1, err2); err != nil {
+		text, err := r.DSN(ctx)
+		if err != nil {
+			return err
+		}
+		programs, err := drivers.Build(ctx, dir)
+		if err != nil {
+			return err
+		}
+		admin, err := pgx.ParseConfig(text)
+		if err != nil {
 			return err
 		}
 		admin.DialFunc = r.Lab.Dial
+
 		var configs []drivers.Config
 		for _, driver := range api.Drivers {
 			out, err := r.DriverDSN(ctx, api.DSNRequest{Driver: driver, Pooler: r.route.Pooler})
@@ -40,6 +47,7 @@ func underDrivers(f fault) fault {
 				configs = append(configs, drivers.Config{Driver: driver, DSN: out.DSN, Command: r.Lab.ClientCommand})
 			}
 		}
+
 		gaps, err := programs.Measure(ctx, admin, configs,
 			func(ctx context.Context) error { return f(ctx, r) }, func(context.Context) error { return nil })
 		r.logf("longest write gap by driver: %v", gaps)

@@ -25,6 +25,7 @@ func loseStandbysStrict(ctx context.Context, r *run) error {
 	if err := harness.Sleep(ctx, time.Second); err != nil { // let in-flight writes finish
 		return err
 	}
+
 	before := r.client.Report().Acknowledged
 	if err := harness.Sleep(ctx, 8*time.Second); err != nil {
 		return err
@@ -32,6 +33,7 @@ func loseStandbysStrict(ctx context.Context, r *run) error {
 	if n := r.client.Report().Acknowledged - before; n > 0 {
 		return fmt.Errorf("%d rows were acknowledged without a standby", n)
 	}
+
 	if err := r.powerOn(ctx, standbys[0]); err != nil {
 		return err
 	}
@@ -54,6 +56,7 @@ func losePrimaryWithLatency(ctx context.Context, r *run) error {
 			}
 		}
 	}
+
 	if err := errors.Join(harness.Sleep(ctx, 3*time.Second), r.waitForWrites(ctx)); err != nil {
 		return err
 	}
@@ -66,34 +69,35 @@ func loseAllInTransaction(ctx context.Context, r *run) error {
 	primary := r.before.primary
 	const loop = "do $$ begin for i in 1..100 loop " +
 		"begin insert into batch values (i); exception when others then null; end; end loop; end $$"
-	_, err := r.sql(ctx, primary, "create table if not exists batch (x int)")
-	if err == nil {
-		err = r.holdTransaction(ctx, primary, loop)
+	if _, err := r.sql(ctx, primary, "create table if not exists batch (x int)"); err != nil {
+		return err
 	}
-	if err == nil {
-		_, err = r.sql(ctx, primary, "checkpoint")
+	if err := r.holdTransaction(ctx, primary, loop); err != nil {
+		return err
 	}
-	if err == nil {
-		err = r.waitForWrites(ctx)
+
+	if _, err := r.sql(ctx, primary, "checkpoint"); err != nil {
+		return err
 	}
-	var others []hosts.Host
+	if err := r.waitForWrites(ctx); err != nil {
+		return err
+	}
 	for _, m := range r.before.standbys() {
-		if err == nil {
-			_, err = r.sql(ctx, m, "checkpoint")
+		if _, err := r.sql(ctx, m, "checkpoint"); err != nil {
+			return err
 		}
 	}
+
+	var others []hosts.Host
 	for _, h := range r.Lab.Hosts() {
 		if h.Name != primary.host.Name {
 			others = append(others, h)
 		}
 	}
-	if err == nil {
-		err = r.powerOff(ctx, r.Lab.Hosts()...)
+	if err := r.powerOff(ctx, r.Lab.Hosts()...); err != nil {
+		return err
 	}
-	if err == nil {
-		err = r.powerOn(ctx, others...)
-	}
-	if err != nil {
+	if err := r.powerOn(ctx, others...); err != nil {
 		return err
 	}
 	return r.waitForWrites(ctx)

@@ -58,11 +58,17 @@ const (
 	inOneSubnet // the hosts of data center a
 )
 
-// New returns an Env for a running lab. Progress is reported to logf.
+// New returns an Env for a running lab. Progress is reported to logf. It fails if the operator's credentials cannot be
+// loaded, as in a bare lab.
 func New(lab *hosts.Lab, logf func(string, ...any)) (*Env, error) {
 	o := lab.Operator()
 	api, err := client.New(client.Config{
-		Addresses: o.Addresses, CA: o.CA, Cert: o.Cert, Key: o.Key, UserAgent: "pgctl-lab", Dial: dialWithTimeout(lab),
+		Addresses: o.Addresses,
+		CA:        o.CA,
+		Cert:      o.Cert,
+		Key:       o.Key,
+		UserAgent: "pgctl-lab",
+		Dial:      dialWithTimeout(lab),
 	})
 	return &Env{Lab: lab, Load: Idle, api: api, logf: logf}, err
 }
@@ -96,6 +102,7 @@ func (env *Env) observe(ctx context.Context) (state, error) {
 	if err != nil {
 		return s, err
 	}
+
 	primaryName, _ := harness.Primary(detail)
 	for _, i := range detail.Instances {
 		if i.Host == "" {
@@ -114,7 +121,7 @@ func (env *Env) observe(ctx context.Context) (state, error) {
 	return s, nil
 }
 
-// RaftLeader waits for a Raft leader and returns its host.
+// RaftLeader waits for a Raft leader and returns its host. It fails if there is none after 90 seconds.
 func (env *Env) RaftLeader(ctx context.Context) (hosts.Host, error) {
 	var found hosts.Host
 	err := env.poll(ctx, "a Raft leader", func(ctx context.Context) error {
@@ -152,6 +159,7 @@ func (env *Env) waitForHosts(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		if n := len(env.Lab.Hosts()); len(known.Hosts) < n {
 			return fmt.Errorf("%d of %d", len(known.Hosts), n)
 		}
@@ -174,6 +182,7 @@ func (env *Env) createCluster(ctx context.Context, s clusterSpec) error {
 			return err
 		}
 	}
+
 	env.created++
 	env.cluster = fmt.Sprintf("lab%d-%d", time.Now().Unix()%100000, env.created)
 	env.clusterSpec = s
@@ -184,6 +193,7 @@ func (env *Env) createCluster(ctx context.Context, s clusterSpec) error {
 	if err != nil {
 		return err
 	}
+
 	return env.WaitHealthy(ctx)
 }
 
@@ -207,6 +217,7 @@ func (env *Env) manifest() string {
 	if env.settings != "" {
 		text += "    parameters: " + env.settings + "\n"
 	}
+
 	labels := ""
 	switch env.placement {
 	case onDataHosts:
@@ -219,6 +230,7 @@ func (env *Env) manifest() string {
 		rules = "dataCenters: [a]"
 	}
 	text += env.extra + "  pgctl:\n    placement: {" + rules + "}\n"
+
 	if env.durability != "" {
 		text += "    durability: " + env.durability + "\n"
 	}
@@ -233,6 +245,7 @@ func (env *Env) deleteCluster(ctx context.Context) error {
 	if env.cluster == "" {
 		return nil
 	}
+
 	if err := env.poll(ctx, "the cluster to be deleted", func(ctx context.Context) error {
 		_, err := env.api.Delete(ctx, api.Claim{}, env.cluster, time.Second)
 		if model.CodeOf(err) == model.CodeNotFound {
@@ -246,7 +259,8 @@ func (env *Env) deleteCluster(ctx context.Context) error {
 	return nil
 }
 
-// WaitHealthy waits until the cluster is healthy and its sync rule includes all eligible standbys.
+// WaitHealthy waits until the cluster is healthy and its sync rule includes all eligible standbys. After 90 seconds it
+// fails with the cluster's last status.
 func (env *Env) WaitHealthy(ctx context.Context) error {
 	return env.poll(ctx, env.cluster+" to become healthy", func(ctx context.Context) error {
 		status, err := env.api.Status(ctx, env.cluster, client.ReadOptions{})
@@ -257,6 +271,7 @@ func (env *Env) WaitHealthy(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		l := s.detail.Leadership
 		// With acrossDataCenters, the rule omits the standbys in the primary's data center.
 		settled := l != nil && l.NextRule == nil &&
@@ -268,7 +283,8 @@ func (env *Env) WaitHealthy(ctx context.Context) error {
 	})
 }
 
-// DSN returns the application's multi-host read-write connection string, including the password.
+// DSN returns the application's multi-host read-write connection string, including the password. It fails with the
+// API's error, and does not wait for the cluster.
 func (env *Env) DSN(ctx context.Context) (string, error) {
 	password, err := env.api.Password(ctx, env.cluster, user)
 	if err != nil {
@@ -278,6 +294,7 @@ func (env *Env) DSN(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	u, err := url.Parse(endpoints.ReadWrite.URI)
 	if err != nil {
 		return "", err
@@ -300,5 +317,6 @@ func (env *Env) heal(ctx context.Context) error {
 	if err := errors.Join(failures...); err != nil {
 		return err
 	}
+
 	return env.waitForHosts(ctx)
 }

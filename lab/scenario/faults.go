@@ -74,6 +74,7 @@ func losePrimaryAndRaftLeader(ctx context.Context, r *run) error {
 			return err
 		}
 	}
+
 	all := []hosts.Host{raft}
 	if raft.Name != r.primaryHost().Name {
 		all = append(all, r.primaryHost())
@@ -99,6 +100,7 @@ func (r *run) switchover(ctx context.Context, to member) error {
 	if _, err := r.api.Switchover(ctx, r.cluster, api.PromotionRequest{To: to.name}); err != nil {
 		return err
 	}
+
 	return r.poll(ctx, to.name+" to become primary", func(ctx context.Context) error {
 		now, err := r.observe(ctx)
 		if err != nil {
@@ -124,6 +126,7 @@ func loseTwoPrimaries(ctx context.Context, r *run) error {
 	if now.primary.incarnation == "" || now.primary.incarnation == r.before.primary.incarnation {
 		return errors.New("no standby was promoted")
 	}
+
 	if err := r.powerOff(ctx, now.primary.host); err != nil {
 		return err
 	}
@@ -186,6 +189,7 @@ func skewClocks(ctx context.Context, r *run) error {
 	if err := r.powerOn(ctx, r.Lab.Hosts()...); err != nil {
 		return err
 	}
+
 	err := r.waitForWrites(ctx)
 	if err == nil {
 		r.before, err = r.observe(ctx)
@@ -193,6 +197,7 @@ func skewClocks(ctx context.Context, r *run) error {
 	if err == nil {
 		err = losePrimary(ctx, r)
 	}
+
 	for _, h := range r.Lab.Hosts() { // takes effect at the next boot
 		err = errors.Join(err, r.Lab.SetClockOffset(h, 0))
 	}
@@ -207,6 +212,7 @@ func switchovers(times int) fault {
 			if err != nil {
 				return err
 			}
+
 			to := s.standbys()
 			if err := r.switchover(ctx, to[n%len(to)]); err != nil {
 				return fmt.Errorf("switchover %d: %w", n+1, err)

@@ -24,11 +24,16 @@ type Record struct {
 	Failure    string        // empty if the run passed
 }
 
-// AppendResult adds r to the journal file, which collects results across test processes.
+// AppendResult adds r to the journal file, which collects results across test processes. It fails as Append does.
 func AppendResult(journal string, load Load, r Result) error {
 	run := Record{
-		Fault: r.Name, Load: load, Ended: time.Now(),
-		Gap: r.Gap, Moved: r.Moved, Lost: r.Lost, SplitBrain: len(r.SplitBrain),
+		Fault:      r.Name,
+		Load:       load,
+		Ended:      time.Now(),
+		Gap:        r.Gap,
+		Moved:      r.Moved,
+		Lost:       r.Lost,
+		SplitBrain: len(r.SplitBrain),
 	}
 	if r.Failure != nil {
 		run.Failure = r.Failure.Error()
@@ -36,12 +41,14 @@ func AppendResult(journal string, load Load, r Result) error {
 	return Append(journal, run)
 }
 
-// Append adds a record to a JSON Lines file, creating the file if needed.
+// Append adds a record to a JSON Lines file, creating the file if needed. A failed write may leave part of a line,
+// which Records rejects.
 func Append(path string, record any) error {
 	line, err := json.Marshal(record)
 	if err != nil {
 		return err
 	}
+
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {
 		return err
@@ -50,7 +57,8 @@ func Append(path string, record any) error {
 	return errors.Join(err, file.Close())
 }
 
-// Records reads a JSON Lines file. A missing file has no records.
+// Records reads a JSON Lines file. A missing file has no records. If a line does not decode as a T, it fails and
+// returns none.
 func Records[T any](path string) ([]T, error) {
 	file, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -60,12 +68,16 @@ func Records[T any](path string) ([]T, error) {
 		return nil, err
 	}
 	defer file.Close()
+
 	var all []T
-	for lines := json.NewDecoder(file); ; {
+	lines := json.NewDecoder(file)
+	for {
 		var r T
-		if err := lines.Decode(&r); errors.Is(err, io.EOF) {
+		err := lines.Decode(&r)
+		if errors.Is(err, io.EOF) {
 			return all, nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
 		all = append(all, r)
@@ -84,6 +96,7 @@ func Table(all []Record) string {
 			faults = append(faults, r.Fault)
 		}
 	}
+
 	var text, failures strings.Builder
 	text.WriteString("| | idle | with pgbench | without writes | primary |\n|---|---|---|---|---|\n")
 	lost := 0
@@ -96,12 +109,14 @@ func Table(all []Record) string {
 			if r.Fault != fault {
 				continue
 			}
-			runs = runs + 1
-			lost = lost + r.Lost
-			splitBrain = splitBrain + r.SplitBrain
+
+			runs++
+			lost += r.Lost
+			splitBrain += r.SplitBrain
 			if r.Moved {
 				moved++
 			}
+
 			gap := r.gap()
 			if r.Failure != "" {
 				gap += " (!)"
@@ -109,11 +124,13 @@ func Table(all []Record) string {
 			}
 			gaps[r.Load] = append(gaps[r.Load], gap)
 		}
+
 		if runs > 0 {
 			fmt.Fprintf(&text, "| %s | %s | %s | %s | moved %d of %d |\n", fault, strings.Join(gaps[Idle], "; "),
 				strings.Join(gaps[Pgbench], "; "), strings.Join(gaps[NoWrites], "; "), moved, runs)
 		}
 	}
+
 	fmt.Fprintf(&text, "\n%d runs, %d acknowledged rows lost, %d split brains.\n%s",
 		len(all), lost, splitBrain, &failures)
 	return text.String()

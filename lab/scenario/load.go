@@ -31,21 +31,30 @@ func (r *run) startWorkload(ctx context.Context, s Scenario) (dsn string, end fu
 		return "", nil, err
 	}
 	stopLoad, err := r.startPgbench(ctx, dsn)
-	if err == nil && s.route != (api.DSNRequest{}) {
+	if err != nil {
+		return "", nil, err
+	}
+
+	if s.route != (api.DSNRequest{}) {
 		dsn, err = r.routedDSN(ctx, s.route, api.DriverPgx)
 		if err != nil {
 			stopLoad()
+			return "", nil, err
 		}
 	}
-	if err != nil || s.proxy == nil {
-		return dsn, stopLoad, err
+	if s.proxy == nil {
+		return dsn, stopLoad, nil
 	}
+
 	dsn, stopProxy, err := s.proxy(ctx, r)
 	if err != nil {
 		stopLoad()
 		return "", nil, err
 	}
-	return dsn, func() { stopProxy(); stopLoad() }, nil
+	return dsn, func() {
+		stopProxy()
+		stopLoad()
+	}, nil
 }
 
 // startPgbench runs pgbench until end is called, if the load is Pgbench. pgbench exits when a failover breaks
@@ -54,10 +63,12 @@ func (r *run) startPgbench(ctx context.Context, dsn string) (end func(), err err
 	if r.Load != Pgbench {
 		return func() {}, nil
 	}
+
 	dsn += "&tcp_user_timeout=10000"
 	if out, err := r.Lab.ClientCommand(ctx, "pgbench", "-i", "-q", "-s", "10", dsn).CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("pgbench -i: %w: %s", err, out)
 	}
+
 	running, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})
 	go func() {
@@ -67,5 +78,9 @@ func (r *run) startPgbench(ctx context.Context, dsn string) (end func(), err err
 			_ = harness.Sleep(running, 100*time.Millisecond)
 		}
 	}()
-	return func() { cancel(); <-ended }, nil
+
+	return func() {
+		cancel()
+		<-ended
+	}, nil
 }

@@ -23,6 +23,7 @@ func createTablespace(ctx context.Context, r *run) error {
 	if err := r.exec(ctx, r.primaryHost(), "install", "-d", "-o", r.osUser(), dir); err != nil {
 		return err
 	}
+
 	if _, err := r.sql(ctx, r.before.primary, "create tablespace space location '"+dir+"'"); err != nil {
 		return err
 	}
@@ -30,6 +31,7 @@ func createTablespace(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
+
 	_, err = r.sql(ctx, r.before.primary, "drop tablespace space")
 	return err
 }
@@ -49,6 +51,7 @@ func reinitWithTablespace(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
+
 	hasTable := func(ctx context.Context) error {
 		out, err := r.sql(ctx, m,
 			"select n || pg_tablespace_location(oid) from public.box, pg_tablespace where spcname = 'quick'")
@@ -60,6 +63,7 @@ func reinitWithTablespace(ctx context.Context, r *run) error {
 	if err := harness.Poll(ctx, time.Minute, "the standby has the table", hasTable); err != nil {
 		return err
 	}
+
 	request := api.MaintenanceRequest{Action: api.MaintenanceReinit, Instance: m.name}
 	if _, err := r.api.RequestMaintenance(ctx, r.cluster, request); err != nil {
 		return err
@@ -69,6 +73,7 @@ func reinitWithTablespace(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
+
 	_, err = r.sql(ctx, r.before.primary, "drop table public.box", "drop tablespace quick")
 	return err
 }
@@ -85,6 +90,7 @@ func pauseReplay(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
+
 	if err := losePrimary(ctx, r); err != nil {
 		return err
 	}
@@ -101,6 +107,7 @@ func sendInvalidRequests(ctx context.Context, r *run) error {
 	_, late := r.api.RequestMaintenance(ctx, r.cluster, api.MaintenanceRequest{
 		Action: api.MaintenanceSwitchover, At: &past,
 	})
+
 	refusals := map[string]error{
 		"has no instance": unknown, "is not known to have failed": healthy, "is in the past": late,
 	}

@@ -20,8 +20,12 @@ import (
 // throughPooler returns a scenario whose writer knows only the poolers. Its commits may wait for a pause.
 func throughPooler(name string, f fault) Scenario {
 	return Scenario{
-		Name: name, MaxGap: failoverGap, longWriteTimeout: true, fault: f,
-		extra: "  enableConnectionPooler: true\n", route: api.DSNRequest{Pooler: true, Via: api.ViaHosts},
+		Name:             name,
+		MaxGap:           failoverGap,
+		longWriteTimeout: true,
+		fault:            f,
+		extra:            "  enableConnectionPooler: true\n",
+		route:            api.DSNRequest{Pooler: true, Via: api.ViaHosts},
 	}
 }
 
@@ -31,6 +35,7 @@ func (r *run) routedDSN(ctx context.Context, request api.DSNRequest, driver api.
 	if err != nil {
 		return "", err
 	}
+
 	request.Driver = driver
 	out, err := r.api.DSN(ctx, r.cluster, request)
 	if err != nil {
@@ -79,13 +84,17 @@ func underPgbench(planned fault) fault {
 		if out, err := r.Lab.ClientCommand(ctx, "pgbench", "-i", "-q", dsn).CombinedOutput(); err != nil {
 			return fmt.Errorf("pgbench -i: %w: %s", err, out)
 		}
+
 		running, cancel := context.WithCancel(ctx)
 		defer cancel()
 		results := make(chan error, 2)
-		for name, args := range map[string][]string{"short": {"-c", "8", "-R", "100"}, "5 s": {"-c", "2", "-f", script}} {
+		workloads := map[string][]string{"short": {"-c", "8", "-R", "100"}, "5 s": {"-c", "2", "-f", script}}
+		for name, args := range workloads {
 			go func() { results <- r.pgbench(running, name, append(args, dsn)) }()
 		}
-		if err = r.waitForLongTransaction(ctx); err == nil {
+
+		err = r.waitForLongTransaction(ctx)
+		if err == nil {
 			err = planned(ctx, r)
 		}
 		if err != nil {
@@ -135,6 +144,7 @@ func killDaemonsInPause(ctx context.Context, r *run) error {
 	endpoints := r.poolerHosts()
 	switched := make(chan error, 1)
 	go func() { switched <- r.retrySwitchover(ctx) }()
+
 	stateFile := "/run/pgctl-pool/" + strconv.Itoa(r.before.detail.Cluster.PoolerPort) + "/pgctl.json"
 	var err error
 	for _, m := range endpoints {
@@ -143,6 +153,7 @@ func killDaemonsInPause(ctx context.Context, r *run) error {
 		}))
 		err = errors.Join(err, r.exec(ctx, m.host, "systemctl", "kill", "--signal=KILL", "--kill-who=main", "pgctl"))
 	}
+
 	return errors.Join(err, <-switched, r.waitForEvent(ctx, "primary.serving", ""), r.WaitHealthy(ctx))
 }
 
@@ -165,20 +176,27 @@ func losePrimaryBehindPooler(ctx context.Context, r *run) error {
 			return err
 		}
 	}
+
 	conn, err := r.connectVia(ctx, r.route)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = conn.Close(ctx) }()
+
 	queryCtx, cancel := context.WithTimeout(ctx, failoverGap)
 	defer cancel()
 	ended := make(chan time.Time, 1)
-	go func() { _, _ = conn.Exec(queryCtx, "select pg_sleep(3600)"); ended <- time.Now() }()
+	go func() {
+		_, _ = conn.Exec(queryCtx, "select pg_sleep(3600)")
+		ended <- time.Now()
+	}()
+
 	err = r.waitForLongTransaction(ctx)
 	lost := time.Now()
 	if err == nil {
 		err = losePrimary(ctx, r)
 	}
-	r.logf("the query in flight ended %s after the power loss", (<-ended).Sub(lost).Round(time.Millisecond))
+	endedAt := <-ended
+	r.logf("the query in flight ended %s after the power loss", endedAt.Sub(lost).Round(time.Millisecond))
 	return errors.Join(err, queryCtx.Err())
 }

@@ -18,9 +18,12 @@ func RandomSequence(seed uint64, duration time.Duration) Scenario {
 	})
 	// A second crash within ten minutes is restarted in place, so this covers both paths.
 	candidates = append(candidates, Scenario{Name: "postmaster SIGKILL, possibly repeated", fault: killPostmaster})
+
 	return Scenario{
-		Name:   fmt.Sprintf("random faults for %s, seed %d", duration, seed),
-		MaxGap: waitTimeout, placement: onDataHosts, fresh: true,
+		Name:      fmt.Sprintf("random faults for %s, seed %d", duration, seed),
+		MaxGap:    waitTimeout,
+		placement: onDataHosts,
+		fresh:     true,
 		fault: func(ctx context.Context, r *run) error {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			for end := time.Now().Add(duration); time.Now().Before(end); {
@@ -43,16 +46,18 @@ func (r *run) injectAndHeal(ctx context.Context, s Scenario) error {
 	if _, err := r.moved(ctx); err != nil { // there must be a primary during the fault
 		return err
 	}
+
 	if err := r.endFault(ctx); err != nil {
 		return err
 	}
 	moved, err := r.moved(ctx)
-	if err == nil && moved && s.NoFailover {
-		err = errors.New("unexpected failover")
-	}
 	if err != nil {
 		return err
 	}
+	if moved && s.NoFailover {
+		return errors.New("unexpected failover")
+	}
+
 	r.before, err = r.observe(ctx)
 	return err
 }

@@ -20,6 +20,7 @@ func blockReplay(megabytes int) fault {
 				return err
 			}
 		}
+
 		work := []string{
 			"begin; lock table pgctl_writer in access exclusive mode; commit",
 			"create table if not exists backlog (id int, fill text)",
@@ -31,6 +32,7 @@ func blockReplay(megabytes int) fault {
 		if _, err := r.sql(ctx, r.before.primary, work...); err != nil {
 			return err
 		}
+
 		for _, m := range r.before.standbys() {
 			var behind string
 			if err := r.poll(ctx, m.name+" to stop replaying", func(ctx context.Context) (err error) {
@@ -46,6 +48,7 @@ func blockReplay(megabytes int) fault {
 			}
 			r.logf("%s has %s left to replay", m.name, behind)
 		}
+
 		return losePrimary(ctx, r)
 	}
 }
@@ -60,6 +63,7 @@ func invalidateSlot(ctx context.Context, r *run) error {
 	if err := r.waitForWrites(ctx); err != nil {
 		return err
 	}
+
 	for range 288 { // 4 MB segments; exceeds max_slot_wal_keep_size, 1/8 of the disk
 		const emit = "select pg_logical_emit_message(true, 'lab', '')"
 		if _, err := r.sql(ctx, r.before.primary, emit, "select pg_switch_wal()"); err != nil {
@@ -69,6 +73,7 @@ func invalidateSlot(ctx context.Context, r *run) error {
 	if _, err := r.sql(ctx, r.before.primary, "checkpoint"); err != nil { // removes the segments
 		return err
 	}
+
 	if err := errors.Join(r.powerOn(ctx, standby.host), r.WaitHealthy(ctx)); err != nil {
 		return err
 	}
@@ -94,6 +99,7 @@ func cancelCommits(ctx context.Context, r *run) error {
 	if err := r.Lab.Cut(ctx, r.primaryHost(), others, hosts.BothWays, hosts.Ports{}); err != nil {
 		return err
 	}
+
 	err := r.poll(ctx, "commits to succeed with a warning", func(ctx context.Context) error {
 		_, err := r.sql(ctx, r.before.primary,
 			"select pg_cancel_backend(pid) from pg_stat_activity where wait_event = 'SyncRep'")
@@ -105,5 +111,6 @@ func cancelCommits(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
+
 	return losePrimary(ctx, r)
 }

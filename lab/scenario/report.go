@@ -16,17 +16,18 @@ import (
 // Summary formats r as one line.
 func Summary(r Result) string {
 	moved := "stayed"
-	splitBrain := "never"
-	verdict := "ok"
 	if r.Moved {
 		moved = "moved"
 	}
+	splitBrain := "never"
 	if len(r.SplitBrain) > 0 {
 		splitBrain = "YES"
 	}
+	verdict := "ok"
 	if r.Failure != nil {
 		verdict = "FAILED"
 	}
+
 	return fmt.Sprintf("%s, gap %.2f s, %d rows, lost %d, unknown %d, split brain %s, primary %s, took %.0f s, %s",
 		r.Name, r.Gap.Seconds(), r.Acknowledged, r.Lost, r.Unknown, splitBrain, moved, r.Duration.Seconds(), verdict)
 }
@@ -40,6 +41,7 @@ func (env *Env) collectDiagnostics(ctx context.Context, dir string) error {
 		}
 		failures = append(failures, os.WriteFile(filepath.Join(dir, name), text, 0o644))
 	}
+
 	timeoutCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	events, err := env.api.Events(timeoutCtx, env.cluster, 0)
 	var lines strings.Builder
@@ -48,12 +50,14 @@ func (env *Env) collectDiagnostics(ctx context.Context, dir string) error {
 		lines.Write(append(line, '\n'))
 	}
 	keep("events", []byte(lines.String()), err)
+
 	view, err := env.api.View(timeoutCtx, env.cluster)
 	keep("view.json", view, err)
 	status, err := env.api.Status(timeoutCtx, env.cluster, client.ReadOptions{})
 	text, _ := json.MarshalIndent(status, "", "  ")
 	keep("status.json", text, err)
 	cancel()
+
 	for _, h := range env.Lab.Hosts() {
 		if !env.Lab.Running(h) {
 			keep(h.Name+".log", nil, errors.New("host is powered off"))

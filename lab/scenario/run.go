@@ -101,7 +101,8 @@ func (env *Env) Run(ctx context.Context, s Scenario, dir string) Result {
 	return result
 }
 
-// Reset heals the lab and deletes the cluster under test, so that the next scenario creates a new one.
+// Reset heals the lab and deletes the cluster under test, so that the next scenario creates a new one. It tries to
+// delete the cluster even if healing fails, and returns both errors.
 func (env *Env) Reset(ctx context.Context) error {
 	return errors.Join(env.heal(ctx), env.deleteCluster(ctx))
 }
@@ -110,6 +111,7 @@ func (r *run) execute(ctx context.Context, s Scenario, result *Result) error {
 	if err := r.prepareCluster(ctx, s); err != nil {
 		return fmt.Errorf("before the fault: %w", err)
 	}
+
 	dsn, end, err := r.startWorkload(ctx, s)
 	if err != nil {
 		return err
@@ -123,6 +125,7 @@ func (r *run) execute(ctx context.Context, s Scenario, result *Result) error {
 	if err := r.startWriter(ctx, dsn, file, s.longWriteTimeout); err != nil {
 		return err
 	}
+
 	r.paused.Store(r.Load == NoWrites)
 	failure := s.fault(ctx, r)
 	if failure == nil {
@@ -131,10 +134,12 @@ func (r *run) execute(ctx context.Context, s Scenario, result *Result) error {
 	if failure != nil { // collect while the fault is still in effect
 		failure = errors.Join(failure, r.collectDiagnostics(ctx, filepath.Join(r.dir, "fault")))
 	}
+
 	failure = errors.Join(failure, r.endFault(ctx))
 	if failure == nil {
 		result.Moved, failure = r.moved(ctx) // healing can also trigger a failover
 	}
+
 	report := r.client.Stop()
 	result.Acknowledged = report.Acknowledged
 	result.Unknown = report.Unknown
@@ -150,12 +155,17 @@ func (r *run) execute(ctx context.Context, s Scenario, result *Result) error {
 // prepareCluster provides a healthy cluster for s, reusing the current one if possible.
 func (r *run) prepareCluster(ctx context.Context, s Scenario) error {
 	wanted := clusterSpec{
-		placement: s.placement, size: s.size, settings: s.settings, durability: s.durability, archived: s.archived,
-		extra: s.extra,
+		placement:  s.placement,
+		size:       s.size,
+		settings:   s.settings,
+		durability: s.durability,
+		archived:   s.archived,
+		extra:      s.extra,
 	}
 	if wanted.size == 0 {
 		wanted.size = 3
 	}
+
 	if s.fresh || r.cluster == "" || r.clusterSpec != wanted {
 		return r.createCluster(ctx, wanted)
 	}
@@ -168,17 +178,27 @@ func (r *run) startWriter(ctx context.Context, dsn string, journal io.Writer, lo
 	if longTimeout {
 		timeout = waitTimeout
 	}
+
 	timeoutCtx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	r.client, err = writer.Start(timeoutCtx, writer.Config{
-		DSN: dsn, Connections: connections, Interval: writeInterval, Dial: r.Lab.Dial, Lookup: r.lookup,
-		ConnectTimeout: connectTimeout, WriteTimeout: timeout, Journal: journal, Paused: r.paused.Load,
-		Pooled: r.route.Pooler,
+		DSN:            dsn,
+		Connections:    connections,
+		Interval:       writeInterval,
+		Dial:           r.Lab.Dial,
+		Lookup:         r.lookup,
+		ConnectTimeout: connectTimeout,
+		WriteTimeout:   timeout,
+		Journal:        journal,
+		Paused:         r.paused.Load,
+		Pooled:         r.route.Pooler,
 	})
 	if err != nil {
 		return err
 	}
-	if err = r.waitForWrites(ctx); err == nil {
+
+	err = r.waitForWrites(ctx)
+	if err == nil {
 		r.before, err = r.observe(ctx)
 		r.since = r.before.detail.Index
 	}
@@ -195,6 +215,7 @@ func (r *run) promotions(ctx context.Context) []string {
 	if err != nil {
 		return nil
 	}
+
 	var output []string
 	for _, e := range events.Events {
 		if e.Kind == "primary.serving" {
@@ -248,11 +269,14 @@ func (r *run) waitForWrites(ctx context.Context) error {
 func (r *run) moved(ctx context.Context) (moved bool, err error) {
 	err = r.poll(ctx, "a primary", func(ctx context.Context) error {
 		now, err := r.observe(ctx)
-		if err == nil && now.primary.incarnation == "" {
-			err = errors.New("the cluster has no primary")
+		if err != nil {
+			return err
 		}
-		moved = err == nil && len(now.detail.Leadership.History) != len(r.before.detail.Leadership.History)
-		return err
+		if now.primary.incarnation == "" {
+			return errors.New("the cluster has no primary")
+		}
+		moved = len(now.detail.Leadership.History) != len(r.before.detail.Leadership.History)
+		return nil
 	})
 	return moved, err
 }

@@ -43,6 +43,7 @@ func (r *run) holdTransaction(ctx context.Context, m member, statements string) 
 	if err := r.exec(ctx, m.host, args...); err != nil {
 		return err
 	}
+
 	return r.poll(ctx, "an open transaction on "+m.name, func(ctx context.Context) error {
 		n, err := r.sql(ctx, m, asleep)
 		if err == nil && n == "0" {

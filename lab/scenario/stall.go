@@ -54,6 +54,7 @@ func freezeRepeatedly(selectHosts hostSelector, d time.Duration, times int) faul
 			if err != nil {
 				return err
 			}
+
 			start := time.Now()
 			if err := inParallel(all, func(h hosts.Host) error { return r.Lab.Freeze(ctx, h) }); err != nil {
 				return err
@@ -64,6 +65,7 @@ func freezeRepeatedly(selectHosts hostSelector, d time.Duration, times int) faul
 			if err := inParallel(all, func(h hosts.Host) error { return r.Lab.Thaw(ctx, h) }); err != nil {
 				return err
 			}
+
 			if err := r.waitForWrites(ctx); err != nil {
 				return err
 			}

@@ -36,8 +36,14 @@ var (
 // throughVIP returns a scenario for two instances in one subnet, whose writer knows only the given route.
 func throughVIP(name string, route api.DSNRequest, f fault) Scenario {
 	return Scenario{
-		Name: name, MaxGap: failoverGap, longWriteTimeout: route.Pooler, fault: f,
-		placement: inOneSubnet, size: 2, extra: loadBalancers, route: route,
+		Name:             name,
+		MaxGap:           failoverGap,
+		longWriteTimeout: route.Pooler,
+		fault:            f,
+		placement:        inOneSubnet,
+		size:             2,
+		extra:            loadBalancers,
+		route:            route,
 	}
 }
 
@@ -77,6 +83,7 @@ func measureMove(f fault) fault {
 			return err
 		}
 		defer listener.Close()
+
 		vip := net.JoinHostPort(r.before.virtualIP(model.ServicePrimary).Address, strconv.Itoa(discardPort))
 		direct := net.JoinHostPort(next.Address.String(), strconv.Itoa(r.before.detail.Cluster.Port))
 		sampleCtx, cancel := context.WithTimeout(ctx, failoverGap)
@@ -85,6 +92,7 @@ func measureMove(f fault) fault {
 		var samplers sync.WaitGroup
 		samplers.Go(func() { moved = r.firstAccepted(sampleCtx, vip) })
 		samplers.Go(func() { opened = r.firstAccepted(sampleCtx, direct) })
+
 		err = f(ctx, r)
 		samplers.Wait()
 		if moved.IsZero() || opened.IsZero() {
@@ -97,12 +105,14 @@ func measureMove(f fault) fault {
 
 // firstAccepted returns the time of the first accepted connection after a failed one, or zero if ctx ends first.
 func (r *run) firstAccepted(ctx context.Context, address string) time.Time {
-	for failed := false; harness.Sleep(ctx, sampleInterval) == nil; {
+	failed := false
+	for harness.Sleep(ctx, sampleInterval) == nil {
 		dialCtx, cancel := context.WithTimeout(ctx, 2*sampleInterval)
 		conn, err := r.Lab.Dial(dialCtx, "tcp", address)
 		cancel()
 		if err == nil {
-			if _ = conn.Close(); failed {
+			_ = conn.Close()
+			if failed {
 				return time.Now()
 			}
 		}
@@ -123,6 +133,7 @@ func (r *run) checkReplicaVIP(ctx context.Context) error {
 			return err
 		}
 		defer func() { _ = conn.Close(ctx) }()
+
 		var standby bool
 		err = conn.QueryRow(ctx, "select pg_is_in_recovery()").Scan(&standby)
 		if err == nil && standby != (status.Health == api.LevelHealthy) {
@@ -143,6 +154,7 @@ func restartDaemonsUnderSessions(ctx context.Context, r *run) error {
 		defer func() { _ = conn.Close(ctx) }()
 		sessions = append(sessions, conn)
 	}
+
 	for _, m := range r.before.members {
 		for _, command := range [][]string{{"restart"}, {"kill", "--signal=KILL", "--kill-who=main"}} {
 			err := r.exec(ctx, m.host, slices.Concat([]string{"systemctl"}, command, []string{"pgctl"})...)
@@ -151,6 +163,7 @@ func restartDaemonsUnderSessions(ctx context.Context, r *run) error {
 			}
 		}
 	}
+
 	for _, conn := range sessions {
 		if err := conn.Ping(ctx); err != nil {
 			return fmt.Errorf("the session on %s ended: %w", conn.Config().Host, err)
@@ -175,6 +188,7 @@ func narrowSourceRanges(ctx context.Context, r *run) error {
 		}
 		_ = conn.Close(ctx)
 	}
+
 	err := r.applyEdited(ctx, "10.77.0.0/16", "192.0.2.0/24")
 	for _, route := range routes {
 		err = errors.Join(err, r.poll(ctx, "the client to be refused", func(ctx context.Context) error {
@@ -188,6 +202,7 @@ func narrowSourceRanges(ctx context.Context, r *run) error {
 			return err
 		}))
 	}
+
 	return errors.Join(err, r.applyEdited(ctx, "", ""))
 }
 
@@ -221,9 +236,11 @@ func reenableVirtualIPs(ctx context.Context, r *run) error {
 			return r.exec(ctx, m.host, "sh", "-c", `! ip address | grep '/32 ' && ! pgrep -x pgbouncer`)
 		}))
 	}
+
 	if err := errors.Join(err, r.WaitHealthy(ctx), r.applyEdited(ctx, "", ""), r.WaitHealthy(ctx)); err != nil {
 		return err
 	}
+
 	return r.poll(ctx, "a session on the new address", func(ctx context.Context) error {
 		conn, err := r.connectVia(ctx, viaVIP)
 		if err != nil {

@@ -51,6 +51,7 @@ func killPostmaster(_ context.Context, p *playground, s topology) error {
 	if err != nil || len(found) != 1 {
 		return fmt.Errorf("%d postmasters of %s: %w", len(found), s.primary, err)
 	}
+
 	text, err := os.ReadFile(found[0])
 	if err != nil {
 		return err
@@ -60,6 +61,7 @@ func killPostmaster(_ context.Context, p *playground, s topology) error {
 	if err != nil {
 		return err
 	}
+
 	return syscall.Kill(pid, syscall.SIGKILL)
 }
 
@@ -68,11 +70,12 @@ func crashOnce(ctx context.Context, p *playground) error {
 	if p.crashed {
 		return nil
 	}
+
 	s, err := p.observe(ctx)
-	if err == nil {
-		err = killPostmaster(ctx, p, s)
-	}
 	if err != nil {
+		return err
+	}
+	if err := killPostmaster(ctx, p, s); err != nil {
 		return err
 	}
 	return p.waitForNewEpoch(ctx, s)
@@ -88,6 +91,7 @@ func moveToRaftLeader(ctx context.Context, p *playground) error {
 	if err != nil {
 		return err
 	}
+
 	if host := harness.RaftLeader(servers.Servers); host != "" && host != s.host {
 		_, err = p.pgctl(ctx, "", "switchover", p.cluster, "--to", s.instances[host], "--wait")
 	}
@@ -134,6 +138,7 @@ func thaw(ctx context.Context, p *playground, s topology) error {
 func (p *playground) signal(host string, sig syscall.Signal) error {
 	dir := filepath.Join(p.dir, host)
 	pids := map[int]bool{}
+
 	files, err := filepath.Glob(filepath.Join(dir, "*.pid"))
 	if err != nil {
 		return err
@@ -144,6 +149,7 @@ func (p *playground) signal(host string, sig syscall.Signal) error {
 			pids[process.PID] = true
 		}
 	}
+
 	links, err := filepath.Glob("/proc/[1-9]*/cwd")
 	if err != nil {
 		return err
@@ -155,6 +161,7 @@ func (p *playground) signal(host string, sig syscall.Signal) error {
 			}
 		}
 	}
+
 	for pid := range pids {
 		if err := syscall.Kill(pid, sig); err != nil && !errors.Is(err, syscall.ESRCH) {
 			return err

@@ -49,12 +49,14 @@ func run(ctx context.Context, args []string) error {
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
+
 	o.faults = strings.Split(wanted, ",")
 	for _, name := range o.faults {
 		if _, known := faults[name]; !known {
 			return fmt.Errorf("unknown fault %q", name)
 		}
 	}
+
 	p, err := newPlayground(ctx, o)
 	if err != nil {
 		return err
@@ -85,6 +87,7 @@ func measure(ctx context.Context, p *playground, o options) error {
 		}
 		summaries = append(summaries, summary(name, all))
 	}
+
 	fmt.Println(strings.Join(summaries, "\n"))
 	return nil
 }

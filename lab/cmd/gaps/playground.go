@@ -55,6 +55,7 @@ func newPlayground(ctx context.Context, o options) (*playground, error) {
 	if err := os.Chmod(tempDir, 0o755); err != nil { // the postgres user needs access
 		return nil, err
 	}
+
 	p := &playground{binary: o.binary, tempDir: tempDir, dir: filepath.Join(tempDir, "playground")}
 	p.env = append(os.Environ(), "PGCTL_DEV_DIR="+p.dir, "PGCTL_CONFIG="+filepath.Join(p.dir, "client.toml"))
 	if p.binary == "" {
@@ -65,6 +66,7 @@ func newPlayground(ctx context.Context, o options) (*playground, error) {
 			return nil, fmt.Errorf("go build: %w: %s", err, out)
 		}
 	}
+
 	if _, err := p.pgctl(ctx, "", "dev", "up", "--no-backups", "--hosts", strconv.Itoa(o.hosts)); err != nil {
 		return nil, errors.Join(err, p.stop(ctx, o.keep))
 	}
@@ -110,6 +112,7 @@ func (p *playground) observe(ctx context.Context) (topology, error) {
 	if err := p.getJSON(ctx, &detail, "show", p.cluster); err != nil || detail.Leadership == nil {
 		return topology{}, errors.Join(err, errors.New("the cluster has no primary"))
 	}
+
 	s := topology{epoch: detail.Leadership.Epoch, history: detail.Leadership.History, instances: map[string]string{}}
 	for _, i := range detail.Instances {
 		s.instances[i.Host] = i.Name
@@ -132,6 +135,7 @@ func (p *playground) ensureHealthy(ctx context.Context, fresh bool) error {
 			return err
 		}
 	}
+
 	return harness.Poll(ctx, waitTimeout, "the cluster to become healthy", func(context.Context) error {
 		var status api.Status
 		var detail api.ClusterDetail
@@ -139,6 +143,7 @@ func (p *playground) ensureHealthy(ctx context.Context, fresh bool) error {
 		if err != nil {
 			return err
 		}
+
 		l := detail.Leadership
 		if l == nil || status.Health != api.LevelHealthy || len(l.Rule.Standbys) != 2 || l.NextRule != nil {
 			return fmt.Errorf("%s: %s", status.Health, status.Summary)
@@ -196,6 +201,7 @@ func (p *playground) dsn(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	u, err := url.Parse(strings.TrimSpace(text))
 	if err != nil {
 		return "", err

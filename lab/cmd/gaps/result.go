@@ -38,6 +38,7 @@ func summary(name string, all []result) string {
 		slices.Sort(values)
 		return values[len(values)/2]
 	}
+
 	worst := slices.MaxFunc(all, func(a, b result) int { return int(a.gap - b.gap) })
 	return fmt.Sprintf("%s: %d runs, median %s, worst %s; "+
 		"medians: detection %s, election %s, promotion %s, opening %s, rest %s; no lost rows, no split brain",

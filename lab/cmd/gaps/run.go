@@ -30,6 +30,7 @@ func (p *playground) runFault(ctx context.Context, f fault) (r result, err error
 			return r, err
 		}
 	}
+
 	config := writerConfig
 	if f.longWriteTimeout {
 		config.WriteTimeout = waitTimeout
@@ -42,6 +43,7 @@ func (p *playground) runFault(ctx context.Context, f fault) (r result, err error
 	if err != nil {
 		return r, err
 	}
+
 	timeoutCtx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	client, err := writer.Start(timeoutCtx, config)
@@ -53,6 +55,7 @@ func (p *playground) runFault(ctx context.Context, f fault) (r result, err error
 	if err != nil {
 		return r, errors.Join(err, client.Failure())
 	}
+
 	missing, err := client.Missing(timeoutCtx)
 	if err != nil || len(missing) > 0 || len(report.SplitBrain) > 0 {
 		return r, fmt.Errorf("%d acknowledged rows are lost; split brain: %v; %w", len(missing), report.SplitBrain, err)
@@ -65,12 +68,14 @@ func (p *playground) injectAndRepair(ctx context.Context, f fault, before topolo
 	if err := waitForSteadyWrites(ctx, client); err != nil {
 		return err
 	}
+
 	if err := f.inject(ctx, p, before); err != nil {
 		return err
 	}
 	if err := waitForSteadyWrites(ctx, client); err != nil {
 		return err
 	}
+
 	if f.repair == nil {
 		return nil
 	}
@@ -103,6 +108,7 @@ func (p *playground) analyze(ctx context.Context, before topology, report writer
 	if err != nil {
 		return r, err
 	}
+
 	r.primary = now.primary
 	if last := now.history[len(now.history)-1]; last.Epoch > before.epoch {
 		r.phases = last.Durations
@@ -128,12 +134,14 @@ func (p *playground) steps(r result) string {
 			all = append(all, line{at, fmt.Sprintf("%8s  ", ms(since)) + fmt.Sprintf(format, args...)})
 		}
 	}
+
 	var events []model.Event
 	if err := p.getJSON(context.Background(), &events, "events", p.cluster); err == nil {
 		for _, e := range events {
 			add(e.At, "%s: %s", e.Kind, e.Message)
 		}
 	}
+
 	files, _ := filepath.Glob(filepath.Join(p.dir, "*", "daemon.log")) // fails only for a malformed pattern
 	for _, file := range files {
 		log, err := os.Open(file)
@@ -151,6 +159,7 @@ func (p *playground) steps(r result) string {
 		}
 		_ = log.Close() // read-only
 	}
+
 	slices.SortStableFunc(all, func(a, b line) int { return a.at.Compare(b.at) })
 	var text strings.Builder
 	for _, l := range all {

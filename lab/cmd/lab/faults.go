@@ -22,6 +22,7 @@ func (c *cli) isolate(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	direction := hosts.BothWays
 	switch {
 	case *out && *in:
@@ -52,6 +53,7 @@ func (c *cli) cut(ctx context.Context) error {
 	if err := c.parse(flags, 2, 2); err != nil {
 		return err
 	}
+
 	a, from, err1 := c.side(c.args[0])
 	b, to, err2 := c.side(c.args[1])
 	if err := errors.Join(err1, err2); err != nil {
@@ -60,13 +62,14 @@ func (c *cli) cut(ctx context.Context) error {
 	if c.args[0] == c.args[1] {
 		return fmt.Errorf("%s cannot be cut from itself", c.args[0])
 	}
+
 	if from != "" && to != "" && *span == "" { // the router partitions whole data centers
-		err := c.lab.CutSites(ctx, from, to)
-		if err == nil && !*oneWay {
-			err = c.lab.CutSites(ctx, to, from)
+		if err := c.lab.CutSites(ctx, from, to); err != nil || *oneWay {
+			return err
 		}
-		return err
+		return c.lab.CutSites(ctx, to, from)
 	}
+
 	var ports hosts.Ports
 	if *span != "" {
 		if _, err := fmt.Sscanf(*span, "%d-%d", &ports.First, &ports.Last); err != nil {
@@ -77,6 +80,7 @@ func (c *cli) cut(ctx context.Context) error {
 	if *oneWay {
 		direction = hosts.Outgoing
 	}
+
 	for _, h := range a {
 		if err := c.lab.Cut(ctx, h, b, direction, ports); err != nil {
 			return err
@@ -89,14 +93,19 @@ func (c *cli) delay(ctx context.Context) error {
 	if len(c.args) < 3 || len(c.args) > 4 {
 		return errors.New("usage: lab delay DC1 DC2 TIME [JITTER]")
 	}
+
 	wait, err := time.ParseDuration(c.args[2])
-	var jitter time.Duration
-	if err == nil && len(c.args) == 4 {
-		jitter, err = time.ParseDuration(c.args[3])
-	}
 	if err != nil {
 		return err
 	}
+	var jitter time.Duration
+	if len(c.args) == 4 {
+		jitter, err = time.ParseDuration(c.args[3])
+		if err != nil {
+			return err
+		}
+	}
+
 	a := c.args[0]
 	b := c.args[1]
 	return errors.Join(c.lab.Delay(ctx, a, b, wait, jitter), c.lab.Delay(ctx, b, a, wait, jitter))
@@ -106,12 +115,13 @@ func (c *cli) lose(ctx context.Context) error {
 	if len(c.args) != 1 {
 		return errors.New("usage: lab lose PERCENT")
 	}
+
 	percent, err := strconv.ParseFloat(c.args[0], 64)
-	if err == nil && (percent < 0 || percent > 100) {
-		err = fmt.Errorf("percentage %v is not between 0 and 100", percent)
-	}
 	if err != nil {
 		return err
+	}
+	if percent < 0 || percent > 100 {
+		return fmt.Errorf("percentage %v is not between 0 and 100", percent)
 	}
 	return c.lab.SetPacketLoss(ctx, percent)
 }
@@ -124,12 +134,13 @@ func (c *cli) clock(context.Context) error {
 	if len(c.args) != 1 {
 		return errors.New("usage: lab clock HOST DURATION")
 	}
+
 	ahead, err := time.ParseDuration(c.args[0])
-	if err == nil && ahead < 0 {
-		err = errors.New("clock offset must not be negative; advance the other hosts instead")
-	}
 	if err != nil {
 		return err
+	}
+	if ahead < 0 {
+		return errors.New("clock offset must not be negative; advance the other hosts instead")
 	}
 	return c.lab.SetClockOffset(h, ahead)
 }

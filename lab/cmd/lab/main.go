@@ -51,6 +51,7 @@ type cli struct {
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
+
 	err := run(ctx, os.Args[1:])
 	var exitErr *exec.ExitError
 	switch {
@@ -66,13 +67,15 @@ func run(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet("lab", flag.ContinueOnError)
 	flags.Usage = func() { fmt.Fprint(os.Stderr, usage) }
 	name := flags.String("name", hosts.DefaultName, "name of the lab")
-	if err := flags.Parse(args); err != nil || flags.NArg() == 0 {
-		if err == nil || errors.Is(err, flag.ErrHelp) {
-			flags.Usage()
-			return nil
-		}
+	err := flags.Parse(args)
+	if err != nil && !errors.Is(err, flag.ErrHelp) {
 		return err
 	}
+	if err != nil || flags.NArg() == 0 {
+		flags.Usage()
+		return nil
+	}
+
 	c := &cli{name: *name, args: flags.Args()[1:]}
 	command := flags.Arg(0)
 	switch command {
@@ -82,20 +85,34 @@ func run(ctx context.Context, args []string) error {
 		_, err := hosts.EnsureRootFS(ctx, hosts.Suite(flags.Arg(1)), nil, c.logf)
 		return err
 	}
-	var err error
+
 	c.lab, err = hosts.Open(c.name)
 	if err != nil {
 		return err
 	}
-	do, known := map[string]func(context.Context) error{
-		"down": c.down, "status": c.status, "ssh": c.ssh, "exec": c.exec, "client": c.client, "route": c.route,
-		"kill": c.onHost(c.lab.Kill), "start": c.onHost(c.lab.Start),
-		"freeze": c.onHost(c.lab.Freeze), "suspend": c.onHost(c.lab.Suspend), "thaw": c.onHost(c.lab.Thaw),
+
+	commands := map[string]func(context.Context) error{
+		"down":       c.down,
+		"status":     c.status,
+		"ssh":        c.ssh,
+		"exec":       c.exec,
+		"client":     c.client,
+		"route":      c.route,
+		"kill":       c.onHost(c.lab.Kill),
+		"start":      c.onHost(c.lab.Start),
+		"freeze":     c.onHost(c.lab.Freeze),
+		"suspend":    c.onHost(c.lab.Suspend),
+		"thaw":       c.onHost(c.lab.Thaw),
 		"fill-disk":  c.onHost(func(_ context.Context, h hosts.Host) error { return c.lab.FillDisk(h) }),
 		"stall-disk": c.onHost(func(_ context.Context, h hosts.Host) error { return c.lab.StallDisk(h) }),
-		"isolate":    c.isolate, "cut": c.cut, "delay": c.delay, "lose": c.lose, "clock": c.clock,
-		"heal": c.lab.Heal,
-	}[command]
+		"isolate":    c.isolate,
+		"cut":        c.cut,
+		"delay":      c.delay,
+		"lose":       c.lose,
+		"clock":      c.clock,
+		"heal":       c.lab.Heal,
+	}
+	do, known := commands[command]
 	if !known {
 		return fmt.Errorf("unknown command %q; see lab -h", command)
 	}
@@ -116,6 +133,7 @@ func (c *cli) parse(flags *flag.FlagSet, minArgs, maxArgs int) error {
 			left = left[1:]
 		}
 	}
+
 	c.args = rest
 	if len(rest) < minArgs || len(rest) > maxArgs {
 		return fmt.Errorf("wrong number of arguments (%d); see lab -h", len(rest))
@@ -134,6 +152,7 @@ func (c *cli) up(ctx context.Context) error {
 	if err := c.parse(flags, 0, 0); err != nil {
 		return err
 	}
+
 	config := hosts.Config{Name: c.name, Bare: *bare, Suites: hosts.ParseSuites(*suites)}
 	for count := range strings.FieldsFuncSeq(*sites, func(r rune) bool { return r == ',' }) {
 		n, err := strconv.Atoi(count)
@@ -142,6 +161,7 @@ func (c *cli) up(ctx context.Context) error {
 		}
 		config.Sites = append(config.Sites, n)
 	}
+
 	self, err := os.Executable()
 	if err != nil {
 		return err
@@ -152,6 +172,7 @@ func (c *cli) up(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	if lab.Bare {
 		c.logf("up after %.1f s. Try: lab ssh h1; the key is %s", time.Since(start).Seconds(), lab.Key())
 		return nil
@@ -173,10 +194,10 @@ func (c *cli) down(ctx context.Context) error {
 func (c *cli) status(context.Context) error {
 	for _, h := range c.lab.Hosts() {
 		power := "off"
-		server := ""
 		if c.lab.Running(h) {
 			power = "on"
 		}
+		server := ""
 		if h.Server {
 			server = "server"
 		}
@@ -201,11 +222,11 @@ func (c *cli) host() (hosts.Host, error) {
 func (c *cli) onHost(do func(context.Context, hosts.Host) error) func(context.Context) error {
 	return func(ctx context.Context) error {
 		h, err := c.host()
-		if err == nil && len(c.args) > 0 {
-			err = fmt.Errorf("unexpected arguments %q after the host name", c.args)
-		}
 		if err != nil {
 			return err
+		}
+		if len(c.args) > 0 {
+			return fmt.Errorf("unexpected arguments %q after the host name", c.args)
 		}
 		return do(ctx, h)
 	}

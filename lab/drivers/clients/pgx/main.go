@@ -31,11 +31,13 @@ func session(ctx context.Context, dsn, statement string) error {
 			return c.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.SOL_TCP, unix.TCP_USER_TIMEOUT, 3000) })
 		},
 	}).DialContext
+
 	conn, err := pgx.ConnectConfig(ctx, config)
 	if err != nil {
 		return err
 	}
 	defer conn.Close(ctx)
+
 	for {
 		var id string
 		if err := conn.QueryRow(ctx, statement).Scan(&id); err != nil {
