@@ -86,6 +86,7 @@ func (c *Confirmer) check(ctx context.Context, primary model.Instance) bool {
 	state := c.State()
 	host, _ := state.Host(primary.Host)
 	cluster, _ := state.Cluster(primary.Cluster)
+
 	callCtx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var serves bool

@@ -109,7 +109,9 @@ func (in installation) lead(cluster string, change func(*model.Leadership)) {
 func (in installation) promote(cluster string, n int) {
 	in.t.Helper()
 	in.lead(cluster, func(l *model.Leadership) {
-		l.Phase, l.Primary, l.Rule.Primary = model.Steady, incarnation(cluster, n), incarnation(cluster, n)
+		l.Phase = model.Steady
+		l.Primary = incarnation(cluster, n)
+		l.Rule.Primary = l.Primary
 	})
 }
 

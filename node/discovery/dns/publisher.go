@@ -44,7 +44,10 @@ type Publisher struct {
 // Controller returns the leader controller that publishes the records. Any change in the store may affect them.
 func (p *Publisher) Controller() service.Controller {
 	return service.Controller{
-		Name: "dns-updates", Topics: []raftstore.Topic{raftstore.Everything}, Pause: minPassGap, MaxBackoff: maxBackoff,
+		Name:       "dns-updates",
+		Topics:     []raftstore.Topic{raftstore.Everything},
+		Pause:      minPassGap,
+		MaxBackoff: maxBackoff,
 		Keys: func(state *raftstore.State) service.Keys {
 			if server, enabled := parseUpdateServer(state.SettingValue(names.SettingUpdates)); enabled {
 				return service.Keys{{Name: server.Address}: state.Index()}
@@ -96,9 +99,15 @@ func (p *publication) restart(setting string) error {
 	if err != nil {
 		return fmt.Errorf("cannot read the TSIG key; run pgctl dns enable-updates again: %w", err)
 	}
+
 	*p = publication{
-		Publisher: p.Publisher, setting: setting, server: server, secret: string(secret),
-		auditAt: clock.SinceBoot() + firstAudit, sent: map[string]*sent{}, reported: map[string]bool{},
+		Publisher: p.Publisher,
+		setting:   setting,
+		server:    server,
+		secret:    string(secret),
+		auditAt:   clock.SinceBoot() + firstAudit,
+		sent:      map[string]*sent{},
+		reported:  map[string]bool{},
 	}
 	return nil
 }
@@ -120,17 +129,20 @@ func (p *publication) pass(ctx context.Context) (again time.Duration, err error)
 			return 0, err
 		}
 	}
+
 	p.zone = p.zone.refreshed(state)
 	changes := p.changes(state)
 	if len(changes) == 0 && clock.SinceBoot() < p.auditAt {
 		p.reportRecovery()
 		return pollInterval, nil // standbys come and go without a change in the store
 	}
+
 	s, err := openSession(ctx, p.server, p.secret, p.zone.origin)
 	if err != nil {
 		return 0, err
 	}
 	defer s.close()
+
 	if len(changes) == 0 {
 		p.audit(s)
 	}
@@ -153,7 +165,8 @@ func (p *publication) changes(state *raftstore.State) []change {
 		last := p.sent[name]
 		current := records(name, e, r.targets(e))
 		same := last != nil && slices.EqualFunc(last.records, current, dns.IsDuplicate)
-		switch l, _ := state.Leadership(e.cluster); {
+		l, _ := state.Leadership(e.cluster)
+		switch {
 		case l.Phase == model.Unknown: // the store was restored, so the server's records may be the newer ones
 		case len(current) == 0: // the last records stay: resolvers keep an empty answer for the zone's negative TTL
 		case !same:
@@ -162,6 +175,7 @@ func (p *publication) changes(state *raftstore.State) []change {
 			due = append(due, change{name: name, cluster: e.cluster, records: current})
 		}
 	}
+
 	for name, e := range p.zone.entries {
 		consider(name, e)
 	}
@@ -172,11 +186,13 @@ func (p *publication) changes(state *raftstore.State) []change {
 			}
 		}
 	}
+
 	for name, last := range p.sent {
 		if !wanted[name] && now >= last.retryAt {
 			due = append(due, change{name: name})
 		}
 	}
+
 	slices.SortFunc(due, func(a, b change) int {
 		// A cluster's shortest name is normally that of its primary.
 		return cmp.Or(cmp.Compare(b.urgency, a.urgency), cmp.Compare(len(a.name), len(b.name)))
@@ -192,6 +208,7 @@ func (p *publication) send(s *session, c change) (err error) {
 	case dns.IsSubDomain(s.zone, dns.Fqdn(c.name)): // false after db_hosted_zone has moved to another zone
 		err = s.remove(c.name)
 	}
+
 	_, concernsName := errors.AsType[nameError](err)
 	switch {
 	case concernsName:
@@ -216,6 +233,7 @@ func (p *publication) audit(s *session) {
 		p.Log.Warn("cannot transfer the DNS zone; names of removed clusters may remain in it",
 			"server", p.server.Address, "zone", s.zone, "error", err)
 	}
+
 	for _, name := range owned {
 		if p.sent[name] == nil {
 			p.sent[name] = &sent{}
@@ -251,6 +269,7 @@ func (p *publication) reportRecovery() {
 			return
 		}
 	}
+
 	clear(p.reported)
 	p.RecordEvent(model.Event{
 		Severity: model.SeverityInfo, Kind: "dns.update.recovered",

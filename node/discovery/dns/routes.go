@@ -50,6 +50,7 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View)
 	clusters := slices.Collect(view.State.Clusters())
 	updates, _ := parseUpdateServer(view.State.SettingValue(names.SettingUpdates))
 	out := api.DNS{Meta: view.Meta, Zone: scheme.Zone, UpdateServer: updates.Address, Clusters: []api.DNSNames{}}
+
 	assigned, _ := scheme.Assign(clusters)
 	caller := server.CallerFrom(r.Context())
 	for _, c := range clusters {
@@ -68,6 +69,7 @@ func (h handlers) enableUpdates(w http.ResponseWriter, r *http.Request, request 
 	if err != nil {
 		return err
 	}
+
 	state := h.store.State()
 	next.Owner = cmp.Or(request.Owner, owner(state))
 	if next.Owner == "" {
@@ -77,6 +79,7 @@ func (h handlers) enableUpdates(w http.ResponseWriter, r *http.Request, request 
 	if err != nil {
 		return err
 	}
+
 	origin := names.FromSettings(state.SettingValue).Zone
 	s, err := openSession(r.Context(), next, request.Secret, origin)
 	if err == nil {
@@ -87,6 +90,7 @@ func (h handlers) enableUpdates(w http.ResponseWriter, r *http.Request, request 
 		return model.Errorf(model.CodeRefused, "cannot update %s on %s: %v", origin, next.Address, err).
 			WithHint("check the key, the server's update policy and the setting %s", names.SettingZone)
 	}
+
 	message := "names in " + origin + " are now sent to " + next.Address
 	if s.negativeTTL > time.Minute {
 		message += fmt.Sprintf("\nwarning: a name that is looked up before it exists stays hidden for %s; lower the "+
@@ -127,9 +131,11 @@ func newUpdateServer(request api.DNSUpdates) (updateServer, error) {
 		port = "53"
 	}
 	s.Address = net.JoinHostPort(host, port)
+
 	secret, secretErr := base64.StdEncoding.DecodeString(request.Secret)
-	switch _, err := strconv.ParseUint(port, 10, 16); {
-	case host == "" || err != nil:
+	_, portErr := strconv.ParseUint(port, 10, 16)
+	switch {
+	case host == "" || portErr != nil:
 		return s, model.Invalid("server", "%.80q is not an address such as 10.0.0.53 or ns.example.org:53", request.Server)
 	case !isDomainName(dns.Fqdn(s.KeyName)) || s.KeyName == "":
 		return s, model.Invalid("keyName", "%.80q is not a domain name", request.KeyName)
@@ -149,7 +155,8 @@ var (
 	secretPattern    = regexp.MustCompile(`\bsecret\s+"([^"]+)"\s*;`)
 )
 
-// ParseKeyFile reads one key statement of BIND's configuration, as tsig-keygen prints it. It leaves Server empty.
+// ParseKeyFile reads one key statement of BIND's configuration, as tsig-keygen prints it. It leaves Server empty. It
+// returns CodeInvalid unless text has exactly one key name, one algorithm and one secret.
 func ParseKeyFile(text string) (api.DNSUpdates, error) {
 	var fields []string
 	for _, pattern := range []*regexp.Regexp{keyNamePattern, algorithmPattern, secretPattern} {

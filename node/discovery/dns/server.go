@@ -47,13 +47,15 @@ type Server struct {
 	zone *zone
 }
 
-// Run serves queries until ctx is canceled.
+// Run serves queries until ctx is canceled. It always returns an error: the cause of ctx, or that of the UDP or TCP
+// socket if one cannot be opened or stops serving.
 func (s *Server) Run(ctx context.Context) error {
 	packets, err := net.ListenPacket("udp", s.Address)
 	if err != nil {
 		return fmt.Errorf("cannot serve DNS; check listen.dns: %w", err)
 	}
 	defer packets.Close()
+
 	listener, err := net.Listen("tcp", s.Address)
 	if err != nil {
 		return fmt.Errorf("cannot serve DNS; check listen.dns: %w", err)
@@ -64,13 +66,12 @@ func (s *Server) Run(ctx context.Context) error {
 	defer wg.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
+	limits := &connlimit.Limits{Total: maxConnections, PerGroup: maxConnections}
+	udp := &dns.Server{PacketConn: packets, UDPSize: maxUDPSize}
+	tcp := &dns.Server{Listener: impatientListener{limits.Listener(listener)}}
 	handler := s.handler(ctx)
-	for _, server := range []*dns.Server{
-		{PacketConn: packets, UDPSize: maxUDPSize},
-		{Listener: impatientListener{
-			(&connlimit.Limits{Total: maxConnections, PerGroup: maxConnections}).Listener(listener),
-		}},
-	} {
+	for _, server := range []*dns.Server{udp, tcp} {
 		server.Handler = handler
 		server.NotifyStartedFunc = func() { // Shutdown fails before this point
 			wg.Go(func() {
@@ -80,6 +81,7 @@ func (s *Server) Run(ctx context.Context) error {
 		}
 		wg.Go(func() { cancel(server.ActivateAndServe()) })
 	}
+
 	<-ctx.Done()
 	return context.Cause(ctx)
 }
@@ -98,6 +100,7 @@ func (s *Server) handler(ctx context.Context) dns.HandlerFunc {
 				s.Log.Error("DNS handler panicked", "panic", p)
 			}
 		}()
+
 		reply := s.reply(ctx, query)
 		size := dns.MinMsgSize
 		if edns := query.IsEdns0(); edns != nil {
@@ -108,6 +111,7 @@ func (s *Server) handler(ctx context.Context) dns.HandlerFunc {
 			size = dns.MaxMsgSize
 		}
 		reply.Truncate(size)
+
 		if w.WriteMsg(reply) != nil && size == dns.MaxMsgSize {
 			_ = w.Close() // the stream may end in a partial message
 		}
@@ -140,6 +144,7 @@ func (s *Server) reply(ctx context.Context, query *dns.Msg) *dns.Msg {
 	m := new(dns.Msg).SetReply(query)
 	stale := s.Age() > staleAfter // read first: the state may be newer than this, never older
 	r := s.resolver()
+
 	switch edns := query.IsEdns0(); {
 	case query.Opcode != dns.OpcodeQuery:
 		m.Rcode = dns.RcodeNotImplemented
@@ -188,6 +193,7 @@ func (s *Server) answer(ctx context.Context, m *dns.Msg, r *resolver, stale bool
 	case !found:
 		return dns.RcodeNameError
 	}
+
 	targets := r.targets(e)
 	// A restored store is current as far as Raft is concerned, but may be older than the cluster.
 	if l, _ := r.state.Leadership(e.cluster); stale || l.Phase == model.Unknown {
@@ -195,6 +201,7 @@ func (s *Server) answer(ctx context.Context, m *dns.Msg, r *resolver, stale bool
 			return dns.RcodeServerFailure
 		}
 	}
+
 	rand.Shuffle(len(targets), func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
 	slices.SortStableFunc(targets, func(a, b target) int { return cmp.Compare(a.priority(), b.priority()) })
 	m.Answer = ofType(records(q.Name, e, targets), q.Qtype)
@@ -234,7 +241,13 @@ func (s *Server) soa(r *resolver) dns.RR {
 		server = origin
 	}
 	return &dns.SOA{
-		Hdr: header(origin, dns.TypeSOA), Ns: server, Mbox: "hostmaster." + origin,
-		Serial: uint32(r.state.Index()), Refresh: 3600, Retry: 600, Expire: 86400, Minttl: ttl,
+		Hdr:     header(origin, dns.TypeSOA),
+		Ns:      server,
+		Mbox:    "hostmaster." + origin,
+		Serial:  uint32(r.state.Index()),
+		Refresh: 3600,
+		Retry:   600,
+		Expire:  86400,
+		Minttl:  ttl,
 	}
 }

@@ -62,23 +62,26 @@ func openSession(ctx context.Context, server updateServer, secret, origin string
 	}
 	s := &session{server: server, keys: map[string]string{dns.Fqdn(server.KeyName): secret}, conn: conn}
 	s.stop = context.AfterFunc(ctx, func() { _ = conn.Close() })
+
 	query := new(dns.Msg).SetQuestion(dns.Fqdn(origin), dns.TypeSOA)
 	query.RecursionDesired = false
 	reply, err := s.exchange(query)
-	if err == nil {
-		for _, r := range slices.Concat(reply.Answer, reply.Ns) {
-			if soa, ok := r.(*dns.SOA); ok && reply.Authoritative {
-				// BIND 9.18 sends a TTL of 0 if the name does not exist yet; see findings/bind-soa-ttl-in-negative-answer.sh.
-				seconds := min(cmp.Or(soa.Hdr.Ttl, soa.Minttl), soa.Minttl)
-				s.zone = soa.Hdr.Name
-				s.negativeTTL = time.Duration(seconds) * time.Second
-				return s, nil
-			}
+	if err != nil {
+		s.close()
+		return nil, err
+	}
+
+	for _, r := range slices.Concat(reply.Answer, reply.Ns) {
+		if soa, ok := r.(*dns.SOA); ok && reply.Authoritative {
+			// BIND 9.18 sends a TTL of 0 if the name does not exist yet; see findings/bind-soa-ttl-in-negative-answer.sh.
+			seconds := min(cmp.Or(soa.Hdr.Ttl, soa.Minttl), soa.Minttl)
+			s.zone = soa.Hdr.Name
+			s.negativeTTL = time.Duration(seconds) * time.Second
+			return s, nil
 		}
-		err = fmt.Errorf("the server is not authoritative for %s", origin)
 	}
 	s.close()
-	return nil, err
+	return nil, fmt.Errorf("the server is not authoritative for %s", origin)
 }
 
 func (s *session) close() {
@@ -148,6 +151,7 @@ func (s *session) put(name string, records []dns.RR) error {
 	if applied || err != nil {
 		return err
 	}
+
 	applied, err = s.update(func(m *dns.Msg) {
 		m.NameNotUsed([]dns.RR{s.marker(name)})
 		m.Insert(append([]dns.RR{s.marker(name)}, records...))
@@ -175,7 +179,9 @@ func (s *session) probe(origin string) error {
 
 // owned transfers the zone and returns the names that this installation owns. It closes the connection.
 func (s *session) owned() ([]string, error) {
-	defer time.AfterFunc(transferTimeout, func() { _ = s.conn.Close() }).Stop()
+	timeout := time.AfterFunc(transferTimeout, func() { _ = s.conn.Close() })
+	defer timeout.Stop()
+
 	transfer := dns.Transfer{Conn: &dns.Conn{Conn: s.conn}, TsigSecret: s.keys, ReadTimeout: exchangeTimeout}
 	if err := s.conn.SetWriteDeadline(time.Now().Add(exchangeTimeout)); err != nil {
 		return nil, err
@@ -184,6 +190,7 @@ func (s *session) owned() ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var owned []string
 	for message := range messages {
 		err = errors.Join(err, message.Error)

@@ -66,6 +66,7 @@ func (z *zone) refreshed(state *raftstore.State) *zone {
 	if z != nil && z.version == version {
 		return z
 	}
+
 	scheme := names.FromSettings(state.SettingValue)
 	z = &zone{version: version, origin: scheme.Zone, entries: map[string]entry{}, parents: map[string]bool{}}
 	z.clusters, _ = scheme.Assign(slices.Collect(state.Clusters()))
@@ -74,6 +75,7 @@ func (z *zone) refreshed(state *raftstore.State) *zone {
 			delete(z.clusters, c.Name)
 			continue
 		}
+
 		z.add(z.clusters[c.Name].Primary, entry{kind: kindPrimary, cluster: c.Name})
 		z.add(z.clusters[c.Name].Replica, entry{kind: kindReplica, cluster: c.Name})
 		if c.PoolerPort != 0 {
@@ -91,10 +93,12 @@ func (z *zone) add(name string, e entry) {
 	if name == "" {
 		return
 	}
+
 	z.entries[name] = e
 	e.service = true
 	name = names.Service(name)
 	z.entries[name] = e
+
 	for name != z.origin {
 		_, name, _ = strings.Cut(name, ".")
 		z.parents[name] = true
@@ -108,6 +112,7 @@ func (z *zone) find(state *raftstore.State, name string) (entry, bool) {
 	if e, ok := z.entries[name]; ok {
 		return e, true
 	}
+
 	label, parent, _ := strings.Cut(name, ".")
 	if host, ok := strings.CutPrefix(label, "ns-"); ok && parent == z.origin {
 		_, ok = state.Host(host)
@@ -209,13 +214,14 @@ func (r *resolver) standbys(cluster string) []target {
 	c, _ := r.state.Cluster(cluster)
 	l, _ := r.state.Leadership(cluster)
 	reports := r.live(cluster)
+
 	var found []target
 	for i := range r.state.Instances(cluster) {
 		readable := func(s api.LiveStatus) bool {
 			return isRecent(s, i) && s.Role == api.RoleStandby && s.Open && !s.Lagging
 		}
-		if i.Desired == model.DesiredRunning && i.Incarnation != addressee(&l) && !c.Spec.Tags[i.Name].NoLoadBalance &&
-			(len(reports) == 0 || slices.ContainsFunc(reports, readable)) {
+		eligible := i.Desired == model.DesiredRunning && i.Incarnation != addressee(&l) && !c.Spec.Tags[i.Name].NoLoadBalance
+		if eligible && (len(reports) == 0 || slices.ContainsFunc(reports, readable)) {
 			found = r.appendInstance(found, i)
 		}
 	}
@@ -240,6 +246,7 @@ func (r *resolver) poolers(cluster string, service model.Service, name string) [
 	if len(up) > 0 {
 		return up
 	}
+
 	reports := r.live(cluster)
 	for _, i := range c.PoolerNeighbors(slices.Collect(r.state.Instances(cluster))) {
 		t := target{name: r.zone.clusters[cluster].Instance(i.Name), port: c.PortOf(service)}

@@ -29,7 +29,8 @@ type object map[string]any
 
 // set adds a field unless its value is the zero value.
 func set[T comparable](o object, key string, value T) {
-	if value != *new(T) {
+	var zero T
+	if value != zero {
 		o[key] = value
 	}
 }
@@ -77,6 +78,7 @@ func (m *member) describe(state *raftstore.State) object {
 		"state": cmp.Or(states[r.State], "stopped"), "role": roleReplica,
 		"patroni": object{"version": apiVersion, "scope": m.cluster.Name, "name": m.name},
 	}
+
 	switch {
 	case r.State == "", r.State == ha.Absent:
 		o["role"] = "uninitialized"
@@ -95,6 +97,7 @@ func (m *member) describe(state *raftstore.State) object {
 			o[role] = true
 		}
 	}
+
 	set(o, "server_version", versionNumber(r.Version))
 	set(o, "timeline", r.End.Timeline)
 	set(o, "database_system_identifier", r.SystemID)
@@ -116,6 +119,7 @@ func (m *member) describeSenders(state *raftstore.State) []object {
 			if s.Incarnation != i.Incarnation {
 				continue
 			}
+
 			host, _ := state.Host(i.Host)
 			o := object{
 				"application_name": i.Name, "client_addr": host.Address, "state": "catchup",
@@ -146,6 +150,7 @@ func describeCluster(state *raftstore.State, c *model.Cluster, l *model.Leadersh
 		if at < 0 || live[at].AgeMs > ha.HangTimeout.Milliseconds() || i.Desired != model.DesiredRunning {
 			continue
 		}
+
 		host, _ := state.Host(i.Host)
 		o := describeMember(&live[at], l, primaryEnd(l, live))
 		o["host"] = host.Address
@@ -156,6 +161,7 @@ func describeCluster(state *raftstore.State, c *model.Cluster, l *model.Leadersh
 		}
 		members = append(members, o)
 	}
+
 	o := object{"scope": c.Name, "members": members}
 	set(o, "pause", l.Paused)
 	return o
@@ -172,11 +178,14 @@ func describeMember(s *api.LiveStatus, l *model.Leadership, end model.LSN) objec
 	if s.Incarnation == l.Primary {
 		return o
 	}
+
 	o["role"] = syncRole(l, s.Incarnation)
 	if s.Streaming && s.State == api.StateRunning {
 		o["state"] = stateStreaming
 	}
-	var lsn, lag any = unknown, unknown
+
+	var lsn any = unknown
+	var lag any = unknown
 	if s.LSN > 0 {
 		lsn = s.LSN.String()
 	}
@@ -197,6 +206,7 @@ func describeHistory(state *raftstore.State, l *model.Leadership) [][]any {
 	for i := range state.Instances(l.Cluster) {
 		instances[i.Incarnation] = i.Name
 	}
+
 	rows := [][]any{}
 	for _, r := range l.History {
 		if r.State == model.TimelineSteady && r.Parent != 0 {

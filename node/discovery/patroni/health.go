@@ -38,6 +38,7 @@ func (s *Service) serve(w http.ResponseWriter, r *http.Request, key service.Key)
 		http.Error(w, "this API is read-only; use pgctl or its REST API", http.StatusMethodNotAllowed)
 		return
 	}
+
 	state := s.Store.State()
 	m := member{name: key.Instance}
 	m.live = sync.OnceValue(func() []api.LiveStatus { return s.Live(key.Cluster) })
@@ -47,7 +48,7 @@ func (s *Service) serve(w http.ResponseWriter, r *http.Request, key service.Key)
 	m.lagLimit = node.LagLimit(state.SettingValue, m.cluster.Spec.Tags[m.name])
 
 	status := http.StatusOK
-	body := any(nil)
+	var body any
 	switch path := strings.Trim(r.URL.Path, "/"); path {
 	case "cluster":
 		body = describeCluster(state, &m.cluster, &m.leadership, m.live())
@@ -59,6 +60,7 @@ func (s *Service) serve(w http.ResponseWriter, r *http.Request, key service.Key)
 			status = http.StatusServiceUnavailable
 		}
 	}
+
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
 	if r.Method == http.MethodGet {
@@ -76,6 +78,7 @@ func (m *member) passes(path string, query url.Values) bool {
 	case "readiness":
 		return m.ServesWrites() || m.isReady(query)
 	}
+
 	replica := m.isReplica(query)
 	role := syncRole(&m.leadership, m.Report.Incarnation)
 	var ok bool
@@ -105,16 +108,26 @@ func (m *member) isOpenStandby() bool {
 }
 
 func (m *member) isReplica(query url.Values) bool {
-	limit, limited := parseSize(query.Get("lag"))
+	if !m.isOpenStandby() || m.cluster.Spec.Tags[m.name].NoLoadBalance {
+		return false
+	}
+
+	var current bool
+	if limit, limited := parseSize(query.Get("lag")); limited {
+		current = m.isWithin(limit, m.Report.Replayed)
+	} else {
+		current = !m.isLagging()
+	}
 	state := query.Get("replication_state")
-	return m.isOpenStandby() && !m.cluster.Spec.Tags[m.name].NoLoadBalance &&
-		(!limited && !m.isLagging() || limited && m.isWithin(limit, m.Report.Replayed)) &&
-		(state == "" || state == m.replicationState())
+	return current && (state == "" || state == m.replicationState())
 }
 
 // isLagging asks the servers only if the standby cannot tell by itself, because it does not stream.
 func (m *member) isLagging() bool {
-	return m.Report.Lagging(m.lagLimit, 0) || m.lagLimit > 0 && m.Report.ReplayLag > m.lagLimit &&
+	if m.Report.Lagging(m.lagLimit, 0) {
+		return true
+	}
+	return m.lagLimit > 0 && m.Report.ReplayLag > m.lagLimit &&
 		slices.ContainsFunc(m.live(), func(l api.LiveStatus) bool { return l.Instance == m.name && l.Lagging })
 }
 
@@ -123,6 +136,7 @@ func (m *member) isReady(query url.Values) bool {
 	if !limited {
 		limit = defaultReadinessLag
 	}
+
 	position := m.Report.Replayed
 	if query.Get("mode") == "write" {
 		position = m.Report.End.LSN
@@ -149,7 +163,10 @@ func (m *member) hasTags(query url.Values) bool {
 	tags := describeTags(m.cluster.Spec.Tags[m.name])
 	for key := range query {
 		name, isTag := strings.CutPrefix(key, "tag_")
-		if value, ok := tags[name]; isTag && (!ok || !strings.EqualFold(fmt.Sprint(value), query.Get(key))) {
+		if !isTag {
+			continue
+		}
+		if value, ok := tags[name]; !ok || !strings.EqualFold(fmt.Sprint(value), query.Get(key)) {
 			return false
 		}
 	}
@@ -164,7 +181,8 @@ func parseSize(text string) (bytes int64, ok bool) {
 	if match == nil {
 		return 0, false
 	}
+
 	number, err := strconv.ParseFloat(match[1], 64)
-	unit := map[string]float64{"": 1, "B": 1, "kB": 1 << 10, "MB": 1 << 20, "GB": 1 << 30, "TB": 1 << 40}[match[2]]
-	return int64(min(number*unit, 1<<62)), err == nil
+	units := map[string]float64{"": 1, "B": 1, "kB": 1 << 10, "MB": 1 << 20, "GB": 1 << 30, "TB": 1 << 40}
+	return int64(min(number*units[match[2]], 1<<62)), err == nil
 }

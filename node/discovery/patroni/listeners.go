@@ -32,7 +32,8 @@ const (
 	retryInterval  = 5 * time.Second // at most, after a port could not be opened
 )
 
-// CheckPortOffset validates the JSON value of SettingPortOffset.
+// CheckPortOffset validates the JSON value of SettingPortOffset. It returns CodeInvalid for anything but an integer
+// from 0 to 65535.
 func CheckPortOffset(value string) error {
 	if offset, err := strconv.Atoi(value); err != nil || offset < 0 || offset > maxPort {
 		return model.Invalid(SettingPortOffset, "%.20s is not a number from 0 to %d", value, maxPort).
@@ -66,8 +67,11 @@ type Service struct {
 // Controller returns the host controller that opens and closes listeners as instances come and go.
 func (s *Service) Controller() service.Controller {
 	return service.Controller{
-		Name: "patroni-api", Keys: s.bindings, New: s.listener, MaxBackoff: retryInterval,
-		Topics: []raftstore.Topic{raftstore.HostTopic(s.Host), raftstore.ClustersTopic, raftstore.SettingsTopic},
+		Name:       "patroni-api",
+		Keys:       s.bindings,
+		New:        s.listener,
+		MaxBackoff: retryInterval,
+		Topics:     []raftstore.Topic{raftstore.HostTopic(s.Host), raftstore.ClustersTopic, raftstore.SettingsTopic},
 	}
 }
 
@@ -79,6 +83,7 @@ func (s *Service) bindings(state *raftstore.State) service.Keys {
 		reserved[c.PoolerPort] = true
 		reserved[c.ReplicaPoolerPort] = true
 	}
+
 	wanted := service.Keys{}
 	for i := range state.InstancesOf(s.Host) {
 		c, ok := state.Cluster(i.Cluster)
@@ -111,11 +116,15 @@ func (s *Service) listener(key service.Key) service.Step {
 func (s *Service) serveOn(ctx context.Context, listener net.Listener, key service.Key) error {
 	server := &http.Server{
 		Handler:           http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.serve(w, r, key) }),
-		ReadHeaderTimeout: requestTimeout, ReadTimeout: requestTimeout, WriteTimeout: requestTimeout,
-		MaxHeaderBytes: 8 << 10, ErrorLog: slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug),
+		ReadHeaderTimeout: requestTimeout,
+		ReadTimeout:       requestTimeout,
+		WriteTimeout:      requestTimeout,
+		MaxHeaderBytes:    8 << 10,
+		ErrorLog:          slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug),
 	}
 	server.SetKeepAlivesEnabled(false) // as in Patroni; idle clients cannot use up maxConnections
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
+
 	// Serve retries temporary errors, and closes the listener when it returns.
 	limits := &connlimit.Limits{Total: maxConnections, PerGroup: maxConnections}
 	return server.Serve(limits.Listener(listener))

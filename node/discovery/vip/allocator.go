@@ -55,8 +55,11 @@ type installation struct {
 // all would choose the same free address.
 func (a *Allocator) Allocation() service.Controller {
 	return service.Controller{
-		Name: "virtual-ip-allocation", Topics: []raftstore.Topic{raftstore.ClustersTopic, raftstore.VirtualIPsTopic},
-		Reconcile: a.allocate, Workers: 1, MaxBackoff: allocateInterval,
+		Name:       "virtual-ip-allocation",
+		Topics:     []raftstore.Topic{raftstore.ClustersTopic, raftstore.VirtualIPsTopic},
+		Reconcile:  a.allocate,
+		Workers:    1,
+		MaxBackoff: allocateInterval,
 		Keys: func(state *raftstore.State) service.Keys {
 			keys := service.Keys{}
 			pools := service.Version(slices.Collect(state.VirtualIPPools()))
@@ -74,8 +77,10 @@ func (a *Allocator) Allocation() service.Controller {
 // which is slow.
 func (a *Allocator) Assignment() service.Controller {
 	return service.Controller{
-		Name: "virtual-ip-assignment", Topics: []raftstore.Topic{raftstore.ClustersTopic, raftstore.VirtualIPsTopic},
-		Reconcile: a.assign, MaxBackoff: assignInterval,
+		Name:       "virtual-ip-assignment",
+		Topics:     []raftstore.Topic{raftstore.ClustersTopic, raftstore.VirtualIPsTopic},
+		Reconcile:  a.assign,
+		MaxBackoff: assignInterval,
 		Keys: func(state *raftstore.State) service.Keys {
 			keys := service.Keys{}
 			for c := range state.Clusters() {
@@ -92,13 +97,19 @@ func (a *Allocator) view(cluster string) *view {
 	state := a.Store.State()
 	shared := a.latest.Load()
 	if shared == nil || shared.index != state.Index() || time.Since(shared.at) > assignInterval/4 {
-		pools := slices.Collect(state.VirtualIPPools())
-		shared = &installation{state.Index(), time.Now(), map[string]model.Host{}, pools, a.HostStatus()}
+		shared = &installation{
+			index:  state.Index(),
+			at:     time.Now(),
+			hosts:  map[string]model.Host{},
+			pools:  slices.Collect(state.VirtualIPPools()),
+			status: a.HostStatus(),
+		}
 		for h := range state.Hosts() {
 			shared.hosts[h.Name] = h
 		}
 		a.latest.Store(shared)
 	}
+
 	v := &view{hosts: shared.hosts, pools: shared.pools, status: shared.status}
 	v.cluster, _ = state.Cluster(cluster)
 	v.leadership, _ = state.Leadership(cluster)
@@ -119,10 +130,13 @@ func (a *Allocator) assign(ctx context.Context, key service.Key) (time.Duration,
 			continue
 		}
 		host, confirm := v.holder(ip)
-		if host == ip.Host ||
-			confirm && peer.Reachable(ctx, v.hosts[ip.Host].Address, v.cluster.PortOf(ip.Service), dialTimeout) {
+		if host == ip.Host {
 			continue
 		}
+		if confirm && peer.Reachable(ctx, v.hosts[ip.Host].Address, v.cluster.PortOf(ip.Service), dialTimeout) {
+			continue
+		}
+
 		next[n].Host = host
 		if host == "" {
 			events = append(events, event(v, model.SeverityInfo, "vip.unassigned",
@@ -132,6 +146,7 @@ func (a *Allocator) assign(ctx context.Context, key service.Key) (time.Duration,
 				"virtual IP %s of the %s was assigned to %s", ip.Address, ip.Service, host))
 		}
 	}
+
 	err := a.commit(ctx, v, next, v.cluster.VirtualIPError, events)
 	return service.Aligned(assignInterval), err
 }
@@ -148,12 +163,14 @@ func (a *Allocator) commit(
 	if slices.Equal(next, c.VirtualIPs) && problem == c.VirtualIPError {
 		return nil
 	}
+
 	commands := []raftstore.Command{
 		raftstore.SetVirtualIPs{Cluster: c.Name, Expect: c.VirtualIPs, Set: next, Error: problem},
 	}
 	if len(events) > 0 {
 		commands = append(commands, raftstore.RecordEvents{Events: events})
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	_, err := a.Store.Apply(ctx, commands...)
@@ -164,6 +181,7 @@ func (a *Allocator) commit(
 func (a *Allocator) allocate(ctx context.Context, key service.Key) (time.Duration, error) {
 	v := a.view(key.Cluster)
 	again := service.Aligned(allocateInterval)
+
 	var next []model.VirtualIP
 	var events []model.Event
 	for _, ip := range v.cluster.VirtualIPs {
@@ -177,6 +195,7 @@ func (a *Allocator) allocate(ctx context.Context, key service.Key) (time.Duratio
 	if len(events) > 0 { // the holder must let go before the address is probed for another service
 		return allocateInterval, a.commit(ctx, v, next, v.cluster.VirtualIPError, events)
 	}
+
 	slots, problems := v.slots()
 	reservations := slices.Collect(a.Store.State().Reservations())
 	for _, s := range slots {
@@ -189,6 +208,7 @@ func (a *Allocator) allocate(ctx context.Context, key service.Key) (time.Duratio
 			problems = append(problems, fmt.Sprintf("no address for the %s: %v", s.service, err))
 			continue
 		}
+
 		next = append(next, model.VirtualIP{Service: s.service, Address: address, Subnet: s.subnet})
 		events = append(events, event(v, model.SeverityInfo, "vip.allocated",
 			"virtual IP %s was allocated for the %s", address, s.service))
@@ -197,6 +217,7 @@ func (a *Allocator) allocate(ctx context.Context, key service.Key) (time.Duratio
 				"the %s has virtual IP %s instead of %s, which is in use or in no pool", s.service, address, old))
 		}
 	}
+
 	problem := strings.Join(problems, "; ")
 	if problem != "" && problem != v.cluster.VirtualIPError {
 		events = append(events, event(v, model.SeverityWarning, "vip.missing", "a virtual IP is missing: %s", problem))
@@ -217,12 +238,14 @@ func (a *Allocator) findAddress(ctx context.Context, v *view, s slot, own []mode
 				return "", fmt.Errorf("%s is the address of host %s", addr, h.Name)
 			}
 		}
+
 		used, err := a.probe(ctx, v, s, []netip.Addr{addr})
 		if owner, found := used[addr]; found {
 			return "", fmt.Errorf("%s is in use by %s", addr, owner)
 		}
 		return s.fixed, err
 	}
+
 	taken := map[string]bool{}
 	for c := range a.Store.State().Clusters() {
 		for _, address := range c.ClaimedAddresses() {
@@ -235,6 +258,7 @@ func (a *Allocator) findAddress(ctx context.Context, v *view, s slot, own []mode
 	for _, h := range v.hosts { // a host that is down does not answer
 		taken[h.Address] = true
 	}
+
 	free := v.choices(s, taken, slices.Collect(a.Store.State().Reservations()), time.Now())
 	for batch := range slices.Chunk(free, probeBatch) {
 		used, err := a.probe(ctx, v, s, batch)
@@ -247,6 +271,7 @@ func (a *Allocator) findAddress(ctx context.Context, v *view, s slot, own []mode
 			}
 		}
 	}
+
 	if len(free) > 0 {
 		return "", fmt.Errorf("other machines use the next %d addresses of the pools in %s", len(free), s.subnet)
 	}
@@ -261,6 +286,7 @@ func (a *Allocator) probe(ctx context.Context, v *view, s slot, batch []netip.Ad
 		if !v.attached(i.Host, s.subnet) || !v.alive(i.Host) {
 			continue
 		}
+
 		var used map[netip.Addr]string
 		if err := a.Peers.Call(ctx, v.hosts[i.Host].API, MethodProbe, ProbeRequest{s.subnet, batch}, &used); err != nil {
 			return nil, fmt.Errorf("%s cannot check for other owners: %w", i.Host, err)

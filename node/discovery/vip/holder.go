@@ -80,12 +80,16 @@ func (h *Holder) claims(state *raftstore.State) (all []claim) {
 		for _, v := range c.VirtualIPs {
 			l, _ := state.Leadership(c.Name)
 			addr, err := netip.ParseAddr(v.Address)
-			switch primary := v.Service == model.ServicePrimary; {
-			case err != nil || i.Desired == model.DesiredStopped || primary && !slices.Contains(self.Subnets, v.Subnet):
+			primary := v.Service == model.ServicePrimary
+			if err != nil || i.Desired == model.DesiredStopped || primary && !slices.Contains(self.Subnets, v.Subnet) {
+				continue
+			}
+
+			switch {
 			case primary && (l.Primary == "" || l.Phase == model.Unknown):
-				all = append(all, claim{v, c.Name, addr, true})
+				all = append(all, claim{VirtualIP: v, cluster: c.Name, addr: addr, keepOnly: true})
 			case primary && l.Primary == i.Incarnation, v.Host == h.Host:
-				all = append(all, claim{v, c.Name, addr, false})
+				all = append(all, claim{VirtualIP: v, cluster: c.Name, addr: addr})
 			}
 		}
 	}
@@ -97,11 +101,14 @@ func (h *Holder) claims(state *raftstore.State) (all []claim) {
 func (h *Holder) Controller() service.Controller {
 	h.unrepeated = map[netip.Addr]int{}
 	h.reported = map[string]time.Duration{}
+
 	defense := service.Key{Name: "defense"}
 	topic := raftstore.HostTopic(h.Host)
 	return service.Controller{
-		Name: "virtual-ips", Topics: []raftstore.Topic{topic}, MaxBackoff: checkInterval,
-		Keys: func(state *raftstore.State) service.Keys { return service.Keys{{}: state.Changed(topic), defense: 0} },
+		Name:       "virtual-ips",
+		Topics:     []raftstore.Topic{topic},
+		MaxBackoff: checkInterval,
+		Keys:       func(state *raftstore.State) service.Keys { return service.Keys{{}: state.Changed(topic), defense: 0} },
 		Reconcile: func(_ context.Context, key service.Key) (time.Duration, error) {
 			if key == defense {
 				return checkInterval, h.defend()
@@ -127,6 +134,7 @@ func (h *Holder) apply(claims []claim) error {
 	if err != nil {
 		return err
 	}
+
 	var added []claim
 	failures := map[netip.Addr]error{}
 	for _, c := range claims {
@@ -146,12 +154,14 @@ func (h *Holder) apply(claims []claim) error {
 		added = append(added, c)
 	}
 	err = errors.Join(err, forEachLink(present, added, announce))
+
 	h.mu.Lock()
 	h.failures = failures
 	for _, c := range added {
 		h.unrepeated[c.addr] = repeats
 	}
 	h.mu.Unlock()
+
 	for _, a := range present {
 		if a.ours && !slices.ContainsFunc(claims, func(c claim) bool { return c.addr == a.prefix.Addr() }) {
 			err = errors.Join(err, h.release(a))
@@ -185,6 +195,7 @@ func forEachLink(present []address, claims []claim, do func(*net.Interface, []ne
 	for _, c := range claims {
 		groups[c.Subnet] = append(groups[c.Subnet], c.addr)
 	}
+
 	for subnet, addresses := range groups {
 		link, failure := interfaceIn(present, subnet)
 		if failure == nil {
@@ -202,10 +213,12 @@ func (h *Holder) defend() error {
 	if len(claims) == 0 || h.Store.Age() > maxStoreAge {
 		return nil
 	}
+
 	rivals, err := h.reannounce(claims)
 	h.mu.Lock()
 	failures := h.failures
 	h.mu.Unlock()
+
 	for _, c := range claims {
 		if owner, found := rivals[c.addr]; found {
 			h.report(c, model.SeverityWarning, "vip.conflict",
@@ -234,6 +247,7 @@ func (h *Holder) reannounce(claims []claim) (rivals map[netip.Addr]net.HardwareA
 	if err != nil {
 		return nil, err
 	}
+
 	idle := func(c claim) bool { return c.keepOnly || !holds(present, c.addr) }
 	rivals = map[netip.Addr]net.HardwareAddr{}
 	err = forEachLink(present, slices.DeleteFunc(slices.Clone(claims), idle),
@@ -242,6 +256,7 @@ func (h *Holder) reannounce(claims []claim) (rivals map[netip.Addr]net.HardwareA
 			maps.Copy(rivals, owners)
 			return err
 		})
+
 	var due []claim
 	claims = slices.DeleteFunc(h.claims(h.Store.State()), idle) // it may have moved during the probe
 	h.mu.Lock()
@@ -255,6 +270,7 @@ func (h *Holder) reannounce(claims []claim) (rivals map[netip.Addr]net.HardwareA
 		}
 	}
 	h.mu.Unlock()
+
 	return rivals, errors.Join(err, forEachLink(present, due, announce))
 }
 
@@ -267,13 +283,16 @@ type ProbeRequest struct {
 	Addresses []netip.Addr `json:"addresses"`
 }
 
-// Probe returns the requested addresses that are in use, each with a description of its owner.
+// Probe returns the requested addresses that are in use, each with a description of its owner. It returns CodeInvalid
+// unless there are 1 to probeBatch addresses, all in the subnet. It also fails if this host has no Ethernet interface
+// in the subnet, or lacks CAP_NET_RAW.
 func Probe(_ context.Context, _ string, request ProbeRequest) (map[netip.Addr]string, error) {
 	subnet, _ := netip.ParsePrefix(request.Subnet)
-	if n := len(request.Addresses); n == 0 || n > probeBatch ||
-		slices.ContainsFunc(request.Addresses, func(a netip.Addr) bool { return !subnet.Contains(a) }) {
+	outside := func(a netip.Addr) bool { return !subnet.Contains(a) }
+	if n := len(request.Addresses); n == 0 || n > probeBatch || slices.ContainsFunc(request.Addresses, outside) {
 		return nil, model.Invalid("addresses", "must be 1 to %d addresses in the subnet", probeBatch)
 	}
+
 	present, err := listAddresses()
 	if err != nil {
 		return nil, err
@@ -282,6 +301,7 @@ func Probe(_ context.Context, _ string, request ProbeRequest) (map[netip.Addr]st
 	if err != nil {
 		return nil, err
 	}
+
 	used := map[netip.Addr]string{}
 	for range probeAttempts {
 		owners, err := probe(link, request.Addresses, probeWait)
@@ -292,6 +312,7 @@ func Probe(_ context.Context, _ string, request ProbeRequest) (map[netip.Addr]st
 			used[addr] = "the machine with MAC address " + owner.String()
 		}
 	}
+
 	for _, a := range present {
 		if slices.Contains(request.Addresses, a.prefix.Addr()) {
 			used[a.prefix.Addr()] = "the probing host itself"

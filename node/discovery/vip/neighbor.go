@@ -55,17 +55,20 @@ func probe(link *net.Interface, addresses []netip.Addr, wait time.Duration) (map
 		return nil, err
 	}
 	defer n.Close()
+
 	for _, addr := range addresses {
 		if err := n.ask(addr); err != nil {
 			return nil, err
 		}
 	}
+
 	owners := map[netip.Addr]net.HardwareAddr{}
 	for deadline := time.Now().Add(wait); len(owners) < len(addresses); {
 		addr, owner, err := n.receive(deadline)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			break
-		} else if err != nil {
+		}
+		if err != nil {
 			return nil, err
 		}
 		if slices.Contains(addresses, addr) && !bytes.Equal(owner, link.HardwareAddr) {
@@ -92,6 +95,7 @@ func openARP(link *net.Interface) (neighbors, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open an ARP socket: %w", err)
 	}
+
 	everyone := &unix.SockaddrLinklayer{
 		Protocol: binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, unix.ETH_P_ARP)),
 		Ifindex:  link.Index, Halen: macSize, Addr: [8]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff},
@@ -159,6 +163,7 @@ func openNDP(link *net.Interface) (neighbors, error) {
 		return nil, fmt.Errorf("open an ICMPv6 socket: %w", err)
 	}
 	n := ndp{ipv6.NewPacketConn(socket), link}
+
 	var filter ipv6.ICMPFilter
 	filter.SetAll(true)
 	filter.Accept(ipv6.ICMPTypeNeighborAdvertisement)
@@ -203,6 +208,7 @@ func parseAdvertisement(packet []byte) (netip.Addr, net.HardwareAddr) {
 	if len(packet) < ndpOptionsStart || packet[0] != byte(ipv6.ICMPTypeNeighborAdvertisement) {
 		return netip.Addr{}, nil
 	}
+
 	target := netip.AddrFrom16([16]byte(packet[8:ndpOptionsStart]))
 	for options := packet[ndpOptionsStart:]; len(options) >= ndpOptionUnit && options[1] > 0; {
 		if options[0] == ndpTargetMAC {

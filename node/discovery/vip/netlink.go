@@ -42,6 +42,7 @@ func listAddresses() ([]address, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list IP addresses: %w", err)
 	}
+
 	var all []address
 	for _, m := range replies {
 		if len(m.Data) < unix.SizeofIfAddrmsg {
@@ -51,6 +52,7 @@ func listAddresses() ([]address, error) {
 		if err != nil {
 			return nil, fmt.Errorf("list IP addresses: %w", err)
 		}
+
 		a := address{link: int(binary.NativeEndian.Uint32(m.Data[4:]))}
 		addr := netip.Addr{}
 		for attributes.Next() {
@@ -61,6 +63,7 @@ func listAddresses() ([]address, error) {
 				a.ours = attributes.Uint32() == marker
 			}
 		}
+
 		a.prefix = netip.PrefixFrom(addr, int(m.Data[1]))
 		if addr.IsGlobalUnicast() {
 			a.ours = a.ours && a.prefix.IsSingleIP()
@@ -79,7 +82,8 @@ func (a address) ethernet() (*net.Interface, bool) {
 	return link, err == nil && len(link.HardwareAddr) == macSize && link.Flags&net.FlagBroadcast != 0
 }
 
-// Subnets returns the subnets in which this host can hold virtual IPs, as sorted CIDR blocks.
+// Subnets returns the subnets in which this host can hold virtual IPs, as sorted CIDR blocks. It fails, and returns
+// none, if the kernel does not list the addresses over netlink.
 func Subnets() ([]string, error) {
 	addresses, err := listAddresses()
 	var subnets []string
@@ -88,6 +92,7 @@ func Subnets() ([]string, error) {
 			subnets = append(subnets, a.prefix.Masked().String())
 		}
 	}
+
 	slices.Sort(subnets)
 	subnets = slices.Compact(subnets)
 	return subnets[:min(len(subnets), maxSubnets)], err
@@ -141,6 +146,7 @@ func changeAddress(
 	if err != nil {
 		return err
 	}
+
 	header := binary.NativeEndian.AppendUint32([]byte{familyOf(addr), byte(addr.BitLen()), 0, 0}, uint32(link))
 	_, err = execute(unix.NETLINK_ROUTE, kind, netlink.Acknowledge|flags, append(header, encoded...))
 	return err
@@ -167,6 +173,7 @@ func resetConnections(addr netip.Addr) error {
 	if err != nil {
 		return err
 	}
+
 	for _, m := range sockets {
 		if len(m.Data) < replyIDStart+socketIDSize {
 			continue
@@ -175,6 +182,7 @@ func resetConnections(addr netip.Addr) error {
 		if source, _ := netip.AddrFromSlice(id[idSourceStart:][:addr.BitLen()/8]); source != addr {
 			continue
 		}
+
 		copy(request[requestIDStart:], id)
 		_, err := execute(unix.NETLINK_SOCK_DIAG, unix.SOCK_DESTROY, netlink.Acknowledge, request)
 		if err != nil && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.ESTALE) { // closed meanwhile

@@ -59,6 +59,7 @@ func (v *view) slots() (slots []slot, problems []string) {
 		if !enabled || len(providers) == 0 {
 			continue
 		}
+
 		var own []slot
 		var uncovered []string
 		for _, i := range providers {
@@ -68,6 +69,7 @@ func (v *view) slots() (slots []slot, problems []string) {
 			}
 			own = append(own, slices.DeleteFunc(offered, func(s slot) bool { return slices.Contains(own, s) })...)
 		}
+
 		before := len(problems)
 		for _, address := range fixed {
 			if !slices.ContainsFunc(own, func(s slot) bool { return s.fixed == address }) {
@@ -80,6 +82,7 @@ func (v *view) slots() (slots []slot, problems []string) {
 			problems = append(problems, fmt.Sprintf("no pool or fixed address for the %s is in a subnet of %s",
 				service, cmp.Or(strings.Join(uncovered, ", "), "its hosts")))
 		}
+
 		slots = append(slots, own...)
 	}
 	return slots, problems
@@ -91,13 +94,13 @@ func (v *view) slotsOn(host string, service model.Service) (slots []slot) {
 		before := len(slots)
 		for _, address := range v.cluster.Spec.VirtualIPs[service] {
 			if inSubnet(subnet, address) {
-				slots = append(slots, slot{service, subnet, address})
+				slots = append(slots, slot{service: service, subnet: subnet, fixed: address})
 			}
 		}
-		if len(slots) == before && slices.ContainsFunc(v.pools, func(p model.VirtualIPPool) bool {
-			return p.Subnet == subnet
-		}) {
-			slots = append(slots, slot{service, subnet, ""})
+
+		hasPool := slices.ContainsFunc(v.pools, func(p model.VirtualIPPool) bool { return p.Subnet == subnet })
+		if len(slots) == before && hasPool {
+			slots = append(slots, slot{service: service, subnet: subnet})
 		}
 	}
 	return slots
@@ -119,13 +122,17 @@ func (v *view) keeps(ip model.VirtualIP) bool {
 		return false
 	case slices.Contains(fixed, ip.Address):
 		return true
-	case slices.ContainsFunc(fixed, func(address string) bool { return inSubnet(ip.Subnet, address) }),
-		slices.ContainsFunc(model.Services, func(s model.Service) bool {
-			return slices.Contains(v.cluster.Spec.VirtualIPs[s], ip.Address)
-		}),
-		!slices.ContainsFunc(v.pools, func(p model.VirtualIPPool) bool { return p.Contains(ip.Address) }):
+	}
+
+	superseded := slices.ContainsFunc(fixed, func(address string) bool { return inSubnet(ip.Subnet, address) })
+	fixedForOther := slices.ContainsFunc(model.Services, func(s model.Service) bool {
+		return slices.Contains(v.cluster.Spec.VirtualIPs[s], ip.Address)
+	})
+	inPool := slices.ContainsFunc(v.pools, func(p model.VirtualIPPool) bool { return p.Contains(ip.Address) })
+	if superseded || fixedForOther || !inPool {
 		return false
 	}
+
 	// Release it once the cluster has left the data centers that the subnet reaches.
 	reached := map[string]bool{}
 	for name, h := range v.hosts {
@@ -162,6 +169,7 @@ func (v *view) candidates(ip model.VirtualIP) []string {
 			standbys = append(standbys, i.Host)
 		}
 	}
+
 	if ip.Service.Pooled() || len(standbys) == 0 {
 		standbys = append(standbys, primary...)
 	}
@@ -176,6 +184,7 @@ func (v *view) holder(ip model.VirtualIP) (host string, confirm bool) {
 	if slices.Contains(candidates, ip.Host) {
 		return ip.Host, false
 	}
+
 	if len(candidates) > 0 {
 		host = candidates[0]
 	}
@@ -208,6 +217,7 @@ func (v *view) choices(s slot, taken map[string]bool, reservations []model.Reser
 		first = append(first, addr)
 		taken[own] = true
 	}
+
 	for _, r := range reservations {
 		for _, ip := range r.VirtualIPs {
 			taken[ip.Address] = taken[ip.Address] || now.Before(r.Until)
@@ -219,8 +229,11 @@ func (v *view) choices(s slot, taken map[string]bool, reservations []model.Reser
 // unallocated returns up to limit addresses of the pools in subnet that are not in taken.
 func unallocated(pools []model.VirtualIPPool, subnet string, taken map[string]bool, limit int) (free []netip.Addr) {
 	for _, p := range pools {
+		if p.Subnet != subnet {
+			continue
+		}
 		first, last := p.Range()
-		for a := first; p.Subnet == subnet && a.IsValid() && !last.Less(a) && len(free) < limit; a = a.Next() {
+		for a := first; a.IsValid() && !last.Less(a) && len(free) < limit; a = a.Next() {
 			if !taken[a.String()] {
 				free = append(free, a)
 			}

@@ -44,6 +44,7 @@ func (h handlers) list(w http.ResponseWriter, _ *http.Request, view server.View)
 				detail.Hosts = append(detail.Hosts, host.Name)
 			}
 		}
+
 		for r := range view.State.Reservations() {
 			for _, ip := range r.VirtualIPs {
 				if p.Contains(ip.Address) && time.Now().Before(r.Until) {
@@ -58,6 +59,7 @@ func (h handlers) list(w http.ResponseWriter, _ *http.Request, view server.View)
 				}
 			}
 		}
+
 		out.Pools = append(out.Pools, detail)
 	}
 	return server.WriteJSON(w, view.Meta, out)
@@ -85,6 +87,7 @@ func newPool(request api.VirtualIPPoolRequest, hosts []model.Host) (model.Virtua
 		return model.VirtualIPPool{}, model.Invalid("range", "%.80q is not a range of unicast addresses", request.Range).
 			WithHint("use a form such as 10.0.0.100-10.0.0.150 or 10.0.0.128/28")
 	}
+
 	var subnet netip.Prefix
 	var known []string
 	for _, h := range hosts {
@@ -105,6 +108,7 @@ func newPool(request api.VirtualIPPoolRequest, hosts []model.Host) (model.Virtua
 			WithHint("the hosts' subnets: %s", cmp.Or(strings.Join(known[:min(len(known), maxSubnets)], ", "),
 				"none; virtual IPs need an Ethernet interface, so pgctl dev has none"))
 	}
+
 	if !usable(subnet, first) {
 		first = first.Next()
 	}
