@@ -65,13 +65,16 @@ func (t *InstanceTLS) custom(i model.Incarnation) (c customState, ok bool) {
 }
 
 // Credentials returns the PEM-encoded certificate chain and key for an incarnation of a local instance, and the CAs by
-// which it verifies other members. The certificate is that of spec.tls, unless there is none or it has expired.
+// which it verifies other members. The certificate is that of spec.tls, unless there is none or it has expired. It
+// fails if the CA file cannot be read, or like [PostgresTLS.Credentials] while the instance has no certificate from
+// pgctl's CA.
 func (t *InstanceTLS) Credentials(i model.Incarnation) (cert, key, ca []byte, err error) {
 	cert, key, ca, err = t.issued(i)
 	custom, ok := t.custom(i)
 	if err != nil || !ok {
 		return cert, key, ca, err
 	}
+
 	if time.Until(custom.NotAfter) > customCertMargin {
 		cert = custom.Chain
 		key = custom.Key
@@ -92,8 +95,10 @@ func (t *InstanceTLS) ClientCA(i model.Incarnation) []byte {
 func (t *InstanceTLS) CustomController() service.Controller {
 	host := t.Host.Config.Name
 	return service.Controller{
-		Name: "custom-certificates", Topics: []raftstore.Topic{raftstore.HostTopic(host), raftstore.SecretsTopic},
-		Pause: instanceCertPause, MaxBackoff: customCertMaxRetry,
+		Name:       "custom-certificates",
+		Topics:     []raftstore.Topic{raftstore.HostTopic(host), raftstore.SecretsTopic},
+		Pause:      instanceCertPause,
+		MaxBackoff: customCertMaxRetry,
 		Keys: func(state *raftstore.State) service.Keys {
 			keys := service.Keys{}
 			for i := range state.InstancesOf(host) {
@@ -133,6 +138,7 @@ func (t *customCert) reconcile(ctx context.Context) (again time.Duration, err er
 		again = customCertRecheck
 		err = t.update(ctx, i, &c, isNew(state, i))
 	}
+
 	if t.stepAt != 0 {
 		again = time.Second
 	}
@@ -146,17 +152,20 @@ func (t *customCert) advance(i model.Incarnation, want secrets.Certificate, atOn
 	if atOnce {
 		next = customState{want, nil}
 	}
+
 	if next.AlsoTrusted == nil {
 		t.stepAt = 0
 	} else if t.stepAt == 0 || !bytes.Equal(next.AlsoTrusted, current.AlsoTrusted) {
 		t.stepAt = clock.SinceBoot()
 	}
+
 	if next.Root == nil && next.AlsoTrusted == nil {
 		return os.RemoveAll(t.customPath(i))
 	}
 	if reflect.DeepEqual(next, current) {
 		return nil
 	}
+
 	text, err := json.Marshal(next)
 	if err != nil {
 		return err
@@ -168,16 +177,19 @@ func (t *customCert) advance(i model.Incarnation, want secrets.Certificate, atOn
 func (t *customCert) update(ctx context.Context, i model.Instance, cluster *model.Cluster, atOnce bool) error {
 	ctx, cancel := context.WithTimeout(ctx, postgresCertTimeout)
 	defer cancel()
+
 	read := func(ref secrets.Ref) (secrets.Data, error) { return t.Secrets.Read(ctx, ref) }
 	next, err := secrets.LoadCertificate(read, cluster, time.Now())
 	if code := model.CodeOf(err); code == model.CodeUnavailable || code == model.CodeUnauthorized || ctx.Err() != nil {
 		return err
-	} else if err != nil {
+	}
+	if err != nil {
 		t.warnOnce(i, fmt.Sprintf("cannot use secret %s: %v; %s serves its previous certificate until that expires, "+
 			"and otherwise one from pgctl's CA", cluster.Spec.TLS.SecretName, err, i.Name))
 		t.stepAt = 0
 		return nil
 	}
+
 	if time.Until(next.NotAfter) < customCertNotice {
 		t.warnOnce(i, fmt.Sprintf("the certificate in secret %s expires on %s; %s will then serve one from pgctl's CA",
 			cluster.Spec.TLS.SecretName, next.NotAfter.Format(time.DateTime), i.Name))
@@ -191,8 +203,12 @@ func (t *customCert) warnOnce(i model.Instance, message string) {
 	if t.warned != key {
 		t.warned = key
 		t.RecordEvent(model.Event{
-			Severity: model.SeverityWarning, Cluster: i.Cluster, Instance: i.Name, Host: i.Host,
-			Kind: "certificate.custom", Message: message,
+			Severity: model.SeverityWarning,
+			Cluster:  i.Cluster,
+			Instance: i.Name,
+			Host:     i.Host,
+			Kind:     "certificate.custom",
+			Message:  message,
 		})
 	}
 }

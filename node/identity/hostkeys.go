@@ -35,6 +35,7 @@ type hostKeysFile struct {
 }
 
 // LoadHostKeys reads the keys. If the file is missing or damaged it generates a new key, which the host then registers.
+// It fails only if no key can be generated. A failure to save it is logged, and [HostKeys.Controller] tries again.
 func LoadHostKeys(cfg config.Daemon, log *slog.Logger) (_ *HostKeys, err error) {
 	k := &HostKeys{path: filepath.Join(cfg.DataDir, "heartbeat-keys.json")}
 	var file hostKeysFile
@@ -46,6 +47,7 @@ func LoadHostKeys(cfg config.Daemon, log *slog.Logger) (_ *HostKeys, err error) 
 			return k, nil
 		}
 	}
+
 	k.Own, err = ecdh.X25519().GenerateKey(rand.Reader)
 	if err != nil {
 		return nil, err
@@ -61,16 +63,20 @@ func (k *HostKeys) save(hosts []peer.HostKey) error {
 	if err != nil || bytes.Equal(text, k.saved) {
 		return err
 	}
-	if err = durable.WriteFile(k.path, text); err == nil {
-		k.saved = text
+
+	if err := durable.WriteFile(k.path, text); err != nil {
+		return err
 	}
-	return err
+	k.saved = text
+	return nil
 }
 
 // Controller returns the host controller that passes the keys in the store on to heartbeats, and saves them.
 func (k *HostKeys) Controller(store *raftstore.Store, heartbeats *peer.Heartbeats) service.Controller {
 	return service.Controller{
-		Name: "heartbeat-keys", Topics: []raftstore.Topic{raftstore.HostsTopic}, MaxBackoff: time.Second,
+		Name:       "heartbeat-keys",
+		Topics:     []raftstore.Topic{raftstore.HostsTopic},
+		MaxBackoff: time.Second,
 		Reconcile: func(context.Context, service.Key) (time.Duration, error) {
 			hosts := RegisteredKeys(store.State())
 			heartbeats.SetHosts(hosts)

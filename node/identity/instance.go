@@ -59,6 +59,7 @@ func (i Issuer) serveInstanceCertificate(
 	if !ok || instance.Host != from {
 		return nil, model.Errorf(model.CodeUnauthorized, "instance %.80s is not assigned to host %s", r.Instance, from)
 	}
+
 	ca, key, err := i.prepare(r.PublicKey)
 	if err != nil {
 		return nil, err
@@ -100,7 +101,10 @@ func (t *InstanceTLS) issued(i model.Incarnation) (cert, key, ca []byte, err err
 // of former instances.
 func (t *InstanceTLS) Controller() service.Controller {
 	return service.Controller{
-		Name: "instance-certificates", Keys: t.keys, Pause: instanceCertPause, MaxBackoff: instanceCertMaxRetry,
+		Name:       "instance-certificates",
+		Keys:       t.keys,
+		Pause:      instanceCertPause,
+		MaxBackoff: instanceCertMaxRetry,
 		Topics: []raftstore.Topic{
 			raftstore.HostTopic(t.Host.Config.Name), raftstore.SettingsTopic, raftstore.CertificatesTopic,
 		},
@@ -138,6 +142,7 @@ func (t *InstanceTLS) removeUnused() error {
 		used[t.path(i.Incarnation)] = true
 		used[t.customPath(i.Incarnation)] = true
 	}
+
 	for _, path := range slices.Concat(issued, custom) {
 		if !used[path] {
 			err = errors.Join(err, os.RemoveAll(path))
@@ -164,6 +169,7 @@ func (t *InstanceTLS) ensure(ctx context.Context, i model.Instance, aliases []st
 	if covers(current, aliases) && !t.Host.isDue(current) {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, postgresCertTimeout)
 	defer cancel()
 	key, publicKey, err := pki.NewKeyForSigning()
@@ -174,6 +180,7 @@ func (t *InstanceTLS) ensure(ctx context.Context, i model.Instance, aliases []st
 	if err := t.Host.Servers.CallAny(ctx, methodInstanceCertificate, request, &chain); err != nil {
 		return err
 	}
+
 	if err := t.Host.Identity.VerifyPEM(chain); err != nil { // for example, the root CA has name constraints
 		return err
 	}
@@ -185,6 +192,7 @@ func (t *InstanceTLS) ensure(ctx context.Context, i model.Instance, aliases []st
 	case covers(current, aliases) && !t.Host.improves(next, current):
 		return nil
 	}
+
 	keyPEM, err := key.PEM()
 	if err != nil {
 		return err

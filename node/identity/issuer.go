@@ -33,7 +33,9 @@ func (i Issuer) Methods() map[string]peer.Method {
 }
 
 // SignNewHost signs the first certificate of an agent, records it in the store and returns its PEM chain.
-// creator is the caller who admits it.
+// creator is the caller who admits it. It returns CodeNotFound if the servers have no intermediate CA, CodeRefused if
+// its key cannot be decrypted, and the error of [raftstore.Store.Apply] if the record fails. After an error the chain
+// must not be handed out.
 func (i Issuer) SignNewHost(
 	ctx context.Context, name, address, creator string, key crypto.PublicKey,
 ) ([]byte, error) {
@@ -41,6 +43,7 @@ func (i Issuer) SignNewHost(
 	if err != nil {
 		return nil, err
 	}
+
 	chain, err := ca.Sign(pki.Request{
 		Name: name, Role: pki.Agent, Addresses: []string{address}, Validity: pki.HostCertificateValidity,
 	}, key, time.Now())
@@ -55,12 +58,14 @@ func (i Issuer) serveRenewal(ctx context.Context, from string, publicKey []byte)
 	if err != nil {
 		return nil, err
 	}
+
 	// The host evidently holds this certificate, so its earlier ones can be revoked.
 	current := peer.CallerCertificate(ctx)
 	inUse := raftstore.RecordCertificate{Host: from, Fingerprint: fingerprint(current), Renewed: true}
 	if _, err := i.Store.Apply(ctx, inUse); err != nil {
 		return nil, err
 	}
+
 	chain, err := ca.Renew(current, key, time.Now())
 	if err != nil {
 		return nil, err

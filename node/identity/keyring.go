@@ -31,12 +31,14 @@ type KeySet struct {
 func keyringFile(cfg config.Daemon) string { return filepath.Join(cfg.DataDir, "keyring.json") }
 
 // LoadKeys returns the keys that this host installed last. If there is no usable record of them, it returns the
-// initial key from the configuration, and [Keyring.Sync] fetches the current ones later.
+// initial key from the configuration, and [Keyring.Sync] fetches the current ones later. It fails if
+// cluster.gossip_key_file cannot be read, and with CodeInvalid if that holds no key, even if later keys are installed.
 func LoadKeys(cfg config.Daemon) (KeySet, error) {
 	initial, err := readInitialKey(cfg.Cluster.GossipKeyFile)
 	if err != nil {
 		return KeySet{}, err
 	}
+
 	var set KeySet
 	data, err := os.ReadFile(keyringFile(cfg))
 	if err == nil && json.Unmarshal(data, &set) == nil && len(set.Keys) > 0 && len(set.Keys[0]) == gossip.KeySize {
@@ -51,6 +53,7 @@ func readInitialKey(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	key, err := base64.StdEncoding.DecodeString(string(encoded))
 	if err != nil || len(key) != gossip.KeySize {
 		return nil, model.Invalid(field, "%s must contain %d bytes in base64", path, gossip.KeySize).
@@ -93,6 +96,7 @@ func (k *Keyring) Sync(ctx context.Context) (uint64, error) {
 	if want == k.Step {
 		return k.Step, nil
 	}
+
 	set, err := k.fetch(ctx)
 	if err != nil {
 		return k.Step, err
@@ -100,6 +104,7 @@ func (k *Keyring) Sync(ctx context.Context) (uint64, error) {
 	if set.Step < want { // the responding server lags behind
 		return k.Step, errStaleState
 	}
+
 	if err := k.install(set); err != nil {
 		return k.Step, err
 	}
@@ -118,6 +123,7 @@ func (k *Keyring) install(set KeySet) (err error) {
 			}
 		}
 	}
+
 	data, err := json.Marshal(set)
 	if err != nil {
 		return err
@@ -125,6 +131,7 @@ func (k *Keyring) install(set KeySet) (err error) {
 	if err := durable.WriteFile(keyringFile(k.Config), data); err != nil {
 		return err
 	}
+
 	if err := k.Gossip.SetKeys(set.Keys); err != nil {
 		return err
 	}
@@ -137,6 +144,7 @@ func (k *Keyring) fetch(ctx context.Context) (set KeySet, err error) {
 		err = k.Servers.CallAny(ctx, methodKeyring, nil, &set)
 		return set, err
 	}
+
 	state := k.Store.State()
 	ring := state.Keyring()
 	set.Step = ring.Step

@@ -47,10 +47,12 @@ type PostgresTLS struct {
 func (p *PostgresTLS) Credentials() (cert, key, ca []byte, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	ca, err = os.ReadFile(p.Config.TLS.CA)
 	if err != nil {
 		return nil, nil, nil, err
 	}
+
 	path := filepath.Join(p.Config.DataDir, "postgres.pem")
 	retry := postgresCertRetry
 	cert, key = readBundle(path)
@@ -58,6 +60,7 @@ func (p *PostgresTLS) Credentials() (cert, key, ca []byte, err error) {
 	if current != nil && !p.isRetired(current) {
 		retry = postgresRenewRetry
 	}
+
 	due := current == nil || p.isDue(current)
 	if now := clock.SinceBoot(); due && (p.lastAttempt == 0 || now-p.lastAttempt > retry) {
 		p.lastAttempt = now
@@ -67,6 +70,7 @@ func (p *PostgresTLS) Credentials() (cert, key, ca []byte, err error) {
 		}
 		cert, key = readBundle(path)
 	}
+
 	if p.validLeaf(cert) == nil { // such as one that has expired unused
 		if cert, installedKey, _, err := p.installed(ca); err == nil || key == nil {
 			return cert, installedKey, ca, err
@@ -86,6 +90,7 @@ func (p *PostgresTLS) installed(ca []byte) (_, _, _ []byte, err error) {
 			path, p.Config.Address, p.lastError).
 			WithHint("give the servers an intermediate CA with pgctl host authority")
 	}
+
 	hostKey := bytes.Equal(leaf.RawSubjectPublicKeyInfo, p.Identity.Leaf().RawSubjectPublicKeyInfo)
 	if role, _ := pki.Subject(leaf); role != "" || hostKey {
 		return nil, nil, nil, model.Errorf(model.CodeRefused,
@@ -99,6 +104,7 @@ func (p *PostgresTLS) installed(ca []byte) (_, _, _ []byte, err error) {
 func (p *PostgresTLS) request(path string, current *x509.Certificate) error {
 	ctx, cancel := context.WithTimeout(context.Background(), postgresCertTimeout)
 	defer cancel()
+
 	key, publicKey, err := pki.NewKeyForSigning()
 	if err != nil {
 		return err
@@ -110,6 +116,7 @@ func (p *PostgresTLS) request(path string, current *x509.Certificate) error {
 	if next := p.validLeaf(chain); current != nil && (next == nil || !p.improves(next, current)) {
 		return nil
 	}
+
 	keyPEM, err := key.PEM()
 	if err != nil {
 		return err

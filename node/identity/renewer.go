@@ -39,8 +39,10 @@ type Renewer struct {
 // valid, or from a CA that was replaced. The servers' addresses come from the store, so that must have caught up.
 func (r *Renewer) Controller() service.Controller {
 	return service.Controller{
-		Name: "certificate-renewal", Topics: []raftstore.Topic{raftstore.CertificatesTopic}, Reconcile: r.check,
-		Pause: time.Second,
+		Name:      "certificate-renewal",
+		Topics:    []raftstore.Topic{raftstore.CertificatesTopic},
+		Reconcile: r.check,
+		Pause:     time.Second,
 	}
 }
 
@@ -52,9 +54,11 @@ func (r *Renewer) check(ctx context.Context, _ service.Key) (time.Duration, erro
 	if r.Store.State().IsRevoked(pki.IssuerID(leaf)) {
 		return time.Second, r.renew(ctx)
 	}
+
 	if now.Before(leaf.NotBefore) || delay <= 0 {
 		err := r.renew(ctx)
 		delay = leaf.NotAfter.Sub(leaf.NotBefore) / 1000 // short-lived certificates are retried sooner
+
 		remaining := leaf.NotAfter.Sub(now)
 		warningDue := r.lastWarning == 0 || clock.SinceBoot()-r.lastWarning > expiryWarningInterval
 		if err != nil && remaining < expiryWarningPeriod && warningDue {
@@ -69,6 +73,7 @@ func (r *Renewer) check(ctx context.Context, _ service.Key) (time.Duration, erro
 func (r *Renewer) renew(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, renewTimeout)
 	defer cancel()
+
 	key, publicKey, err := pki.NewKeyForSigning()
 	if err != nil {
 		return err
@@ -81,6 +86,7 @@ func (r *Renewer) renew(ctx context.Context) error {
 	if err := r.Identity.VerifyPEM(chain); err != nil { // never install what other hosts would reject
 		return err
 	}
+
 	if err := key.Replace(chain, r.Files.Cert, r.Files.Key); err != nil {
 		return err
 	}
@@ -88,6 +94,7 @@ func (r *Renewer) renew(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	r.Identity.UseCertificateOf(next)
 	r.Servers.Peers.Close()
 	r.OnRenewed()
@@ -102,6 +109,7 @@ func (r *Renewer) warnExpiry(leaf *x509.Certificate, remaining time.Duration, ca
 		severity = model.SeverityError
 		verb = "expired"
 	}
+
 	message := fmt.Sprintf("the certificate of %s %s on %s UTC and could not be renewed: %v; "+
 		"run pgctl up, or install new ones as %s and postgres.pem beside it and restart the daemon; "+
 		"other daemons accept an expired certificate, but standbys and clients that verify one cannot connect",

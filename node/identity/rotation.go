@@ -18,7 +18,8 @@ const (
 )
 
 // NewKeyRotation generates a gossip key and returns the store command that starts a rotation to it. Keys are rotated
-// whenever a host that knows them is removed or replaced.
+// whenever a host that knows them is removed or replaced. It returns CodeRefused on an agent, which has no secret key
+// to encrypt it with.
 func NewKeyRotation(store *raftstore.Store) (raftstore.Command, error) {
 	key := make([]byte, gossip.KeySize)
 	_, _ = rand.Read(key) // documented never to fail
@@ -38,8 +39,11 @@ type KeyRotator struct {
 // Controller returns the controller that advances rotations.
 func (r *KeyRotator) Controller() service.Controller {
 	return service.Controller{
-		Name: "key-rotation", Topics: []raftstore.Topic{raftstore.KeyringTopic}, Pause: rotationPollInterval,
-		Reconcile: r.advance, MaxBackoff: rotationPollInterval,
+		Name:       "key-rotation",
+		Topics:     []raftstore.Topic{raftstore.KeyringTopic},
+		Pause:      rotationPollInterval,
+		Reconcile:  r.advance,
+		MaxBackoff: rotationPollInterval,
 	}
 }
 

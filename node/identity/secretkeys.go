@@ -38,7 +38,8 @@ type SecretKeys struct {
 	mu sync.Mutex // serializes changes of the file
 }
 
-// Exchange adds the keys in text to those of this server, and returns them all.
+// Exchange adds the keys in text to those of this server, and returns them all. If text is malformed or the key file
+// cannot be written, it adds none and returns the previous keys with the error.
 func (k *SecretKeys) Exchange(_ context.Context, _ string, text string) (string, error) {
 	more, err := raftstore.ParseSecretKeys(text)
 	if err == nil {
@@ -51,16 +52,19 @@ func (k *SecretKeys) Exchange(_ context.Context, _ string, text string) (string,
 func (k *SecretKeys) add(more raftstore.SecretKeys) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	old := k.Store.SecretKeys()
 	next := old.Merge(more, k.Store.State().SecretKeyID())
 	if slices.Equal(old, next) {
 		return nil
 	}
+
 	files := k.Config.SecretKeyFiles()
 	if err := durable.WriteFile(files[0], []byte(next.Text())); err != nil {
 		return err
 	}
 	k.Store.UseSecretKeys(next)
+
 	// The configured file is what survives the loss of the data directory.
 	if _, err := os.Stat(files[len(files)-1]); err == nil && len(files) > 1 {
 		_ = durable.WriteFile(files[1], []byte(next.Text())) // it may be read-only; the key is then fetched again
@@ -72,11 +76,13 @@ func (k *SecretKeys) add(more raftstore.SecretKeys) error {
 func (k *SecretKeys) exchange(ctx context.Context, keys raftstore.SecretKeys) (servers int, errs []error) {
 	ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
 	defer cancel()
+
 	members, err := k.Store.Servers()
 	if err != nil {
 		return 0, []error{err}
 	}
 	members = slices.DeleteFunc(members, func(m raftstore.ServerInfo) bool { return !m.Voter })
+
 	errs = make([]error, len(members))
 	service.Each(members, func(i int, m raftstore.ServerInfo) {
 		if m.Name == k.Config.Name {
@@ -92,7 +98,9 @@ func (k *SecretKeys) exchange(ctx context.Context, keys raftstore.SecretKeys) (s
 	return len(members), slices.DeleteFunc(errs, func(err error) bool { return err == nil })
 }
 
-// Prepare generates a key and has a majority of the servers save it. It returns the command that puts it into use.
+// Prepare generates a key and has a majority of the servers save it. It returns the command that puts it into use. It
+// fails if the local key file cannot be written, and with CodeUnavailable if no majority has saved the key. The old key
+// then stays in use, and the call may be repeated.
 func (k *SecretKeys) Prepare(ctx context.Context) (raftstore.Command, error) {
 	key, err := age.GenerateX25519Identity()
 	if err != nil {
@@ -101,6 +109,7 @@ func (k *SecretKeys) Prepare(ctx context.Context) (raftstore.Command, error) {
 	if err := k.add(raftstore.SecretKeys{key}); err != nil {
 		return nil, err
 	}
+
 	if servers, errs := k.exchange(ctx, k.Store.SecretKeys()); 2*len(errs) >= servers {
 		return nil, model.Errorf(model.CodeUnavailable, "no majority of the servers has saved the new key: %v",
 			errors.Join(errs...)).WithHint("the old key is still in use; see pgctl servers")
@@ -111,15 +120,19 @@ func (k *SecretKeys) Prepare(ctx context.Context) (raftstore.Command, error) {
 // Controller returns the host controller that makes this server use the key that the store names.
 func (k *SecretKeys) Controller() service.Controller {
 	return service.Controller{
-		Name: "secret-key", Topics: []raftstore.Topic{raftstore.KeyringTopic}, MaxBackoff: 5 * time.Second,
+		Name:       "secret-key",
+		Topics:     []raftstore.Topic{raftstore.KeyringTopic},
+		MaxBackoff: 5 * time.Second,
 		Reconcile: func(ctx context.Context, _ service.Key) (time.Duration, error) {
 			id := k.Store.State().SecretKeyID()
 			lacksKey := func() bool { return id != "" && !slices.Contains(k.Store.SecretKeys().IDs(), id) }
 			if !k.Config.Cluster.Server {
 				return 0, nil
-			} else if !lacksKey() {
+			}
+			if !lacksKey() {
 				return 0, k.add(nil)
 			}
+
 			if _, errs := k.exchange(ctx, nil); lacksKey() {
 				return 0, errors.Join(append(errs, errors.New("no server has provided the secret key "+id))...)
 			}
@@ -132,15 +145,19 @@ func (k *SecretKeys) Controller() service.Controller {
 // looking, because a request that began earlier, or a restored snapshot, can add others.
 func (k *SecretKeys) Reencrypter() service.Controller {
 	return service.Controller{
-		Name: "secret-reencryption", Topics: []raftstore.Topic{raftstore.KeyringTopic}, MaxBackoff: 5 * time.Second,
+		Name:       "secret-reencryption",
+		Topics:     []raftstore.Topic{raftstore.KeyringTopic},
+		MaxBackoff: 5 * time.Second,
 		Reconcile: func(ctx context.Context, _ service.Key) (time.Duration, error) {
 			state := k.Store.State()
 			outdated := state.Outdated()
 			if state.SecretKeyID() == "" {
 				return 0, nil
-			} else if len(outdated) == 0 {
+			}
+			if len(outdated) == 0 {
 				return time.Minute, nil
 			}
+
 			if err := k.add(nil); err != nil || k.Store.SecretKeys().IDs()[0] != state.SecretKeyID() {
 				return time.Second, err
 			}
@@ -165,10 +182,12 @@ func (k *SecretKeys) reencrypt(ctx context.Context, outdated [][]byte) (err erro
 			err = failure
 			continue
 		}
+
 		batch.Old = append(batch.Old, old)
 		batch.New = append(batch.New, next)
-		size = size + len(old)
+		size += len(old)
 	}
+
 	if size > 0 {
 		_, err = k.Store.Apply(ctx, batch)
 	}

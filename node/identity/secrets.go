@@ -34,6 +34,7 @@ func (s *Secrets) servePasswords(_ context.Context, from, cluster string) (map[s
 			return s.decryptPasswords(cluster)
 		}
 	}
+
 	state := s.Store.State()
 	wanted, exists := state.Cluster(cluster)
 	allowed := map[string]bool{}
@@ -49,6 +50,7 @@ func (s *Secrets) servePasswords(_ context.Context, from, cluster string) (map[s
 	if len(allowed) == 0 {
 		return nil, model.Errorf(model.CodeUnauthorized, "host %s has no instance of cluster %s", from, cluster)
 	}
+
 	passwords, err := s.decryptPasswords(cluster)
 	maps.DeleteFunc(passwords, func(role, _ string) bool { return !allowed[role] })
 	return passwords, err
@@ -78,13 +80,15 @@ func (s *Secrets) decryptPasswords(cluster string) (map[string]string, error) {
 		}
 		passwords[secret.User] = string(plaintext)
 	}
+
 	if passwords[pgconfig.ReplicationRole] == "" {
 		return nil, model.Errorf(model.CodeNotFound, "cluster %s has no replication password yet", cluster)
 	}
 	return passwords, nil
 }
 
-// NewPassword generates a password for a role and returns it with its encrypted form, which the caller must store.
+// NewPassword generates a password for a role and returns it with its encrypted form, which the caller must store. It
+// returns CodeRefused on an agent, which has no secret key.
 func (s *Secrets) NewPassword(cluster, role string) (string, model.Secret, error) {
 	password := named.NewPassword()
 	ciphertext, err := s.Store.Encrypt([]byte(password))
@@ -93,17 +97,18 @@ func (s *Secrets) NewPassword(cluster, role string) (string, model.Secret, error
 
 // GenerateMissing generates passwords for the roles of a cluster that have none in the local state, including the
 // replication role and, for a new cluster, the default superuser. A new standby cluster gets those of its source
-// instead, if it can. The caller must store them.
+// instead, if it can. The caller must store them. It fails like [Secrets.NewPassword].
 func (s *Secrets) GenerateMissing(cluster model.Cluster) ([]model.Secret, error) {
 	exists := map[string]bool{}
 	for secret := range s.Store.State().Secrets(cluster.Name) {
 		exists[secret.User] = true
 	}
+
 	roles := append([]string{pgconfig.ReplicationRole}, cluster.Spec.RolesWithPasswords()...)
 	// A standby cluster, also after its cutover, has the password of its source, which must not be replaced unasked.
-	wanted := cluster.Revision == 0 && !cluster.Spec.Standby.Enabled() ||
-		slices.Contains(slices.Collect(maps.Values(cluster.Spec.Databases)), pgconfig.DefaultSuperuser)
-	if wanted && !slices.Contains(roles, pgconfig.DefaultSuperuser) {
+	isNew := cluster.Revision == 0 && !cluster.Spec.Standby.Enabled()
+	ownsDatabase := slices.Contains(slices.Collect(maps.Values(cluster.Spec.Databases)), pgconfig.DefaultSuperuser)
+	if (isNew || ownsDatabase) && !slices.Contains(roles, pgconfig.DefaultSuperuser) {
 		roles = append(roles, pgconfig.DefaultSuperuser)
 	}
 	if cluster.Spec.Pooler.Enabled() {
@@ -112,6 +117,7 @@ func (s *Secrets) GenerateMissing(cluster model.Cluster) ([]model.Secret, error)
 	if len(cluster.Spec.Publications) > 0 {
 		roles = append(roles, pgconfig.SubscriberRole)
 	}
+
 	var secrets []model.Secret
 	for _, shared := range s.Store.State().SharedPasswords(&cluster) {
 		if !exists[shared.User] {
@@ -119,6 +125,7 @@ func (s *Secrets) GenerateMissing(cluster model.Cluster) ([]model.Secret, error)
 			exists[shared.User] = true
 		}
 	}
+
 	for _, role := range roles {
 		if exists[role] {
 			continue

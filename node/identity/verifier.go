@@ -20,11 +20,13 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// Load reads the host's certificate and key, after completing any renewal that a crash interrupted.
+// Load reads the host's certificate and key, after completing any renewal that a crash interrupted. It fails like
+// [pki.Load], and with CodeInvalid if the certificate was not issued to this host.
 func Load(cfg config.Daemon) (*pki.Identity, error) {
 	if err := pki.FinishReplacing(cfg.TLS.Cert, cfg.TLS.Key); err != nil {
 		return nil, err
 	}
+
 	id, err := pki.Load(cfg.TLS.CA, cfg.TLS.Cert, cfg.TLS.Key, time.Now())
 	if err != nil {
 		return nil, err
@@ -68,6 +70,7 @@ func (v *Verifier) revoked(c *x509.Certificate) bool {
 	if store == nil {
 		return false
 	}
+
 	state := store.State()
 	fingerprints := pki.Fingerprints(c)
 	record, ok := state.Certificate(fingerprints[0])
@@ -75,6 +78,7 @@ func (v *Verifier) revoked(c *x509.Certificate) bool {
 	if state.IsRevoked(fingerprints...) || !record.Issued && state.IsRevoked(pki.IssuerID(c)) {
 		return true
 	}
+
 	if !ok && v.isServer && pki.HostOf(c) != "" {
 		select {
 		case v.unrecorded <- c:
@@ -113,7 +117,8 @@ func (v *Verifier) StoreTLS() *tls.Config {
 }
 
 // VerifyStorePeer verifies the peer of a store connection; address is empty for an incoming one. Only hosts are
-// accepted; the store tells servers from agents.
+// accepted; the store tells servers from agents. It returns CodeUnauthorized for an incoming connection without a host
+// certificate, and otherwise the error of [pki.Identity.VerifyHost] or [pki.Identity.VerifyClient].
 func (v *Verifier) VerifyStorePeer(address string, state tls.ConnectionState) error {
 	if address != "" {
 		return v.id.VerifyHost(address, state)
@@ -144,6 +149,7 @@ func (v *Verifier) Caller(c *x509.Certificate) (model.Caller, bool) {
 	if !role.IsHost() && time.Now().After(c.NotAfter) { // a connection can outlast it
 		return model.Caller{}, false
 	}
+
 	caller := model.Caller{Name: name}
 	switch {
 	case role == pki.Operator:

@@ -27,11 +27,12 @@ type Client struct {
 
 // CallAny calls a method on one server after another until it succeeds. If all fail, it returns the last error.
 func (c *Client) CallAny(ctx context.Context, method string, in, out any) error {
-	var err error = model.Errorf(model.CodeUnavailable, "no Raft server is known")
 	alive := map[string]bool{}
 	for _, m := range c.Gossip.Members() {
 		alive[m.Name] = m.Alive
 	}
+
+	var err error = model.Errorf(model.CodeUnavailable, "no Raft server is known")
 	for _, wantAlive := range []bool{true, false} { // dead servers last: calls to them usually time out
 		for host := range c.Store.State().Hosts() {
 			if !host.Server || alive[host.Name] != wantAlive {
@@ -46,12 +47,14 @@ func (c *Client) CallAny(ctx context.Context, method string, in, out any) error 
 }
 
 // CallLeader calls a method on the Raft leader. If there is none or it is unavailable, CallLeader waits a few seconds
-// for the next leader and calls that, so that an election does not fail an operator's request.
+// for the next leader and calls that, so that an election does not fail an operator's request. It returns the error of
+// the last call, or CodeUnavailable if no leader was elected in time.
 func (c *Client) CallLeader(ctx context.Context, method string, in, out any) error {
 	var err error = model.Errorf(model.CodeUnavailable, "the Raft group has no leader").
 		WithHint("run pgctl servers to see which servers are unreachable")
 	called := ""
 	deadline := time.Now().Add(electionTimeout)
+
 	for {
 		servers, listErr := c.Store.Servers()
 		if listErr != nil {
@@ -63,6 +66,7 @@ func (c *Client) CallLeader(ctx context.Context, method string, in, out any) err
 				leader = s.Name
 			}
 		}
+
 		if leader != called { // allows another call to the same server if it is re-elected
 			called = ""
 		}
@@ -72,6 +76,7 @@ func (c *Client) CallLeader(ctx context.Context, method string, in, out any) err
 				return err
 			}
 		}
+
 		if time.Now().After(deadline) || clock.Sleep(ctx, 100*time.Millisecond) != nil {
 			return err
 		}

@@ -39,11 +39,13 @@ func (g *Group) Methods() map[string]peer.Method {
 	}
 }
 
-// Servers returns the current Raft members and the settings that govern their number and replacement.
+// Servers returns the current Raft members and the settings that govern their number and replacement. If
+// [raftstore.Store.Servers] fails, it returns that error and a view with the settings.
 func (g *Group) Servers() (voters.View, error) {
 	members, err := g.Store.Servers()
 	state := g.Store.State()
 	view := voters.View{Timeout: defaultServersTimeout}
+
 	// The store validates these settings when they are written.
 	if timeout, ok := state.Setting(raftstore.SettingServersTimeout); ok {
 		view.Timeout, _ = raftstore.ParseDurationSetting(timeout.Value)
@@ -51,6 +53,7 @@ func (g *Group) Servers() (voters.View, error) {
 	if size, ok := state.Setting(raftstore.SettingServersCount); ok {
 		_ = json.Unmarshal([]byte(size.Value), &view.Size)
 	}
+
 	for _, m := range members {
 		host, known := state.Host(m.Name)
 		view.Members = append(view.Members, voters.Member{
@@ -61,7 +64,9 @@ func (g *Group) Servers() (voters.View, error) {
 	return view, err
 }
 
-// Change carries out one membership change. It must be called on the Raft leader.
+// Change carries out one membership change. It must be called on the Raft leader. Adding a host fails with CodeNotFound
+// if it is not registered, and with CodeUnavailable if it does not respond or its Raft port is taken. Errors of the
+// store are passed on. A failed change may be half done, such as a server that has no vote yet, and may be repeated.
 func (g *Group) Change(ctx context.Context, c voters.Change) error {
 	switch c.Action {
 	case voters.Add:
@@ -81,6 +86,7 @@ func (g *Group) add(ctx context.Context, c voters.Change) error {
 	if err != nil {
 		return err
 	}
+
 	members, err := g.Store.Servers()
 	if err != nil {
 		return err
@@ -93,9 +99,11 @@ func (g *Group) add(ctx context.Context, c voters.Change) error {
 			}
 		}
 	}
+
 	if err := g.Store.AddServer(ctx, joining); err != nil {
 		return err
 	}
+
 	// Wait for the host to update its record. Until then it would appear to have lost its Raft directory.
 	for {
 		state := g.Store.State()
@@ -106,6 +114,7 @@ func (g *Group) add(ctx context.Context, c voters.Change) error {
 			return err
 		}
 	}
+
 	return g.recordEvent(ctx, "server.joined", c.Host, c.Host+" joined the Raft group: "+c.Reason)
 }
 
@@ -121,6 +130,7 @@ func (g *Group) remove(ctx context.Context, c voters.Change) error {
 	if i < 0 {
 		return nil
 	}
+
 	if err := g.Store.RemoveServer(members[i]); err != nil {
 		return err
 	}
@@ -132,6 +142,7 @@ func (g *Group) remove(ctx context.Context, c voters.Change) error {
 			return err
 		}
 	}
+
 	return g.recordEvent(ctx, "server.removed", c.Host, c.Host+" was removed from the Raft group: "+c.Reason)
 }
 

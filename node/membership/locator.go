@@ -30,6 +30,7 @@ func LoadSeeds(cfg config.Daemon, log *slog.Logger) (all config.Seeds) {
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			log.Warn("failed to read saved server addresses", "file", path, "error", err)
 		}
+
 		all.Raft = append(all.Raft, seeds.Raft...)
 		all.Gossip = append(all.Gossip, seeds.Gossip...)
 	}
@@ -53,6 +54,7 @@ func (l *Locator) RaftAddresses() []string {
 			addresses = append(addresses, m.Tags.Raft)
 		}
 	}
+
 	configured, _ := l.Config.Voters() // validated by config.Load
 	for _, v := range configured {
 		addresses = append(addresses, v.Address)
@@ -69,6 +71,7 @@ func (l *Locator) BootstrapVeto() string {
 	if len(configured) != 1 {
 		return ""
 	}
+
 	for _, address := range l.Seeds.Raft {
 		if address != configured[0].Address && address != l.Config.Listen.Raft {
 			return fmt.Sprintf("the group had another server at %s; only if all servers are lost for good, "+
@@ -86,6 +89,7 @@ func (l *Locator) SaveSeeds(ctx context.Context, store *raftstore.Store) {
 		if current := l.seedsOf(state); len(current.Raft) > 0 && !reflect.DeepEqual(current, saved) && l.save(current) {
 			saved = current
 		}
+
 		waitCtx, cancel := context.WithTimeout(ctx, 10*time.Second) // the timeout picks up changes in gossip
 		_, _ = store.Wait(waitCtx, state.Index(), raftstore.HostsTopic)
 		cancel()

@@ -21,8 +21,8 @@ const (
 // Recover restarts this server as the only member of a new Raft group, after quorum has been lost permanently. It
 // returns the last applied index. As confirmation, lost must name all other members.
 //
-// Recover refuses if a reachable server has newer state, if a majority of the voters is reachable, or if any host has
-// recently been in contact with a Raft leader.
+// Recover returns CodeRefused if a reachable server has newer state, if a majority of the voters is reachable, or if
+// any host has recently been in contact with a Raft leader. It returns CodeConflict if lost names other servers.
 func (g *Group) Recover(ctx context.Context, lost []string) (uint64, error) {
 	local, err := g.Store.Status()
 	if err != nil {
@@ -31,6 +31,7 @@ func (g *Group) Recover(ctx context.Context, lost []string) (uint64, error) {
 	if local.Empty || !local.HasMember(local.Name, local.Incarnation) {
 		return 0, model.Errorf(model.CodeRefused, "%s is not a member of a Raft group", local.Name)
 	}
+
 	var others []string
 	var ahead string
 	votes := 0
@@ -43,6 +44,7 @@ func (g *Group) Recover(ctx context.Context, lost []string) (uint64, error) {
 			continue
 		}
 		others = append(others, m.Name)
+
 		remote, err := g.Store.PeerStatus(ctx, m.Address)
 		if err != nil || remote.Incarnation != m.Incarnation {
 			continue
@@ -54,6 +56,7 @@ func (g *Group) Recover(ctx context.Context, lost []string) (uint64, error) {
 			reachable = append(reachable, m.Name)
 		}
 	}
+
 	if len(reachable) > votes/2 {
 		return 0, model.Errorf(model.CodeRefused, "recovery is not needed: %d of %d servers (%s) form a majority",
 			len(reachable), votes, strings.Join(reachable, ", ")).
@@ -63,6 +66,7 @@ func (g *Group) Recover(ctx context.Context, lost []string) (uint64, error) {
 		return 0, model.Errorf(model.CodeRefused, "%s is running and has newer state than %s", ahead, local.Name).
 			WithHint("recover from that server instead: pgctl raft recover %s", ahead)
 	}
+
 	slices.Sort(others)
 	slices.Sort(lost)
 	if !slices.Equal(others, lost) {
@@ -70,12 +74,14 @@ func (g *Group) Recover(ctx context.Context, lost []string) (uint64, error) {
 			local.Name, strings.Join(others, ", ")).At("lost").
 			WithHint("Raft entries that only they hold will be lost, but no PostgreSQL data; list them to confirm")
 	}
+
 	host, ago := latestContact(ctx, g.Store, g.Peers, func(h model.Host) bool { return h.Name != g.Config.Name })
 	if host.Name != "" && ago <= recentContact {
 		return 0, model.Errorf(model.CodeRefused,
 			"%s was in contact with a Raft leader %v ago: a majority is running and %s is cut off from it",
 			host.Name, ago.Round(time.Millisecond), local.Name).WithHint("if quorum was lost just now, try again")
 	}
+
 	if err := raftstore.RequestRecovery(g.Config.RaftDir()); err != nil {
 		return 0, err
 	}
@@ -91,6 +97,7 @@ func latestContact(
 ) (best model.Host, ago time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, lastContactTimeout)
 	defer cancel()
+
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for host := range store.State().Hosts() {
@@ -102,6 +109,7 @@ func latestContact(
 			if peers.Call(ctx, host.API, methodLastContact, nil, &age) != nil {
 				return
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
 			if best.Name == "" || age < ago {
@@ -113,6 +121,7 @@ func latestContact(
 			}
 		})
 	}
+
 	wg.Wait()
 	return best, ago
 }

@@ -51,19 +51,23 @@ type Registrar struct {
 // for the store to catch up.
 func (r *Registrar) Controller() service.Controller {
 	return service.Controller{
-		Name: "host-registration", Topics: []raftstore.Topic{raftstore.HostTopic(r.Config.Name), raftstore.KeyringTopic},
-		Wake: func() <-chan struct{} { return r.InventoryChanged }, Reconcile: r.register,
+		Name:      "host-registration",
+		Topics:    []raftstore.Topic{raftstore.HostTopic(r.Config.Name), raftstore.KeyringTopic},
+		Wake:      func() <-chan struct{} { return r.InventoryChanged },
+		Reconcile: r.register,
 	}
 }
 
 // register only logs failures. They are normal while a group forms, and an event could not be stored either.
 func (r *Registrar) register(ctx context.Context, _ service.Key) (time.Duration, error) {
-	host, again := r.staticRecord(), time.Minute // picks up other changes, such as a mounted pool
+	host := r.staticRecord()
+	again := time.Minute // picks up other changes, such as a mounted pool
 	step, err := r.SyncKeys(ctx)
 	if err != nil {
 		r.Log.Debug("failed to update gossip keys; will retry", "error", err)
 		again = time.Second
 	}
+
 	stored, _ := r.Store.State().Host(host.Name)
 	// While new servers await a restore, an agent keeps the state of the previous ones and does not see its own
 	// writes. Compare with what it last submitted instead.
@@ -71,6 +75,7 @@ func (r *Registrar) register(ctx context.Context, _ service.Key) (time.Duration,
 	if awaitingRestore {
 		stored = r.submitted
 	}
+
 	host.Keyring = step
 	host.Pools = r.pools(ctx)
 	host.EnforcingPools = slices.DeleteFunc(slices.Clone(host.Pools), func(name string) bool {
@@ -79,6 +84,7 @@ func (r *Registrar) register(ctx context.Context, _ service.Key) (time.Duration,
 	r.Inventory(&host)
 	r.Credentials(&host)
 	host.Capacity = r.Capacity(stored.Capacity, host.Pools)
+
 	// These fields are maintained by the store and by operators.
 	host.Revision = stored.Revision
 	host.Drained = stored.Drained
@@ -87,11 +93,13 @@ func (r *Registrar) register(ctx context.Context, _ service.Key) (time.Duration,
 		r.writes = 0
 		return again, nil
 	}
+
 	if err := r.put(ctx, host); err != nil {
 		r.Log.Info("host registration failed; will retry", "error", err)
 	} else if awaitingRestore {
 		r.submitted = host
 	}
+
 	// Back off after a success too, and despite the change that it causes: the local state may not show it yet.
 	r.writes++
 	return time.Millisecond, clock.Sleep(ctx, backoff.Delay(r.writes, minRegisterBackoff, maxRegisterBackoff))
@@ -101,10 +109,17 @@ func (r *Registrar) register(ctx context.Context, _ service.Key) (time.Duration,
 func (r *Registrar) staticRecord() model.Host {
 	cfg := r.Config
 	host := model.Host{
-		Name: cfg.Name, DataCenter: cfg.DataCenter, Labels: cfg.Labels,
-		Address: cfg.Address, API: cfg.Listen.API, Heartbeat: cfg.Listen.Heartbeat,
-		Server: cfg.Cluster.Server, MayServe: cfg.Cluster.MayServe,
-		Version: r.Version, Level: raftstore.Level, Boot: clock.BootID(),
+		Name:       cfg.Name,
+		DataCenter: cfg.DataCenter,
+		Labels:     cfg.Labels,
+		Address:    cfg.Address,
+		API:        cfg.Listen.API,
+		Heartbeat:  cfg.Listen.Heartbeat,
+		Server:     cfg.Cluster.Server,
+		MayServe:   cfg.Cluster.MayServe,
+		Version:    r.Version,
+		Level:      raftstore.Level,
+		Boot:       clock.BootID(),
 	}
 	if host.Server {
 		host.Raft = cfg.Listen.Raft
@@ -127,6 +142,7 @@ func (r *Registrar) pools(ctx context.Context) []string {
 	if len(r.Config.Pools) == 0 {
 		return nil
 	}
+
 	names, err := r.ReadyPools(ctx)
 	if err == nil {
 		r.lastPoolError = ""

@@ -25,6 +25,7 @@ func RemoveStaleSecretKey(cfg config.Daemon, log *slog.Logger) {
 	if cfg.Cluster.Server || !raftstore.HasLeft(cfg.RaftDir()) {
 		return
 	}
+
 	for _, path := range cfg.SecretKeyFiles() {
 		if _, err := os.Lstat(path); err != nil {
 			continue
@@ -52,6 +53,7 @@ func (g *Group) invite(ctx context.Context, name string) (info raftstore.ServerI
 	if err != nil {
 		return info, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, inviteTimeout)
 	defer cancel()
 	err = g.Peers.Call(ctx, host.API, methodInvite, invitation{SecretKey: string(key)}, &info)
@@ -72,6 +74,7 @@ func (g *Group) serveInvitation(_ context.Context, from string, request invitati
 	if request.SecretKey == "" {
 		return info, model.Errorf(model.CodeInvalid, "the request contains no secret key")
 	}
+
 	// An agent does not listen on the Raft port. If it is taken, the daemon would fail to start as a server.
 	listener, err := net.Listen("tcp", g.Config.Listen.Raft)
 	if err != nil {
@@ -80,6 +83,7 @@ func (g *Group) serveInvitation(_ context.Context, from string, request invitati
 	if err := listener.Close(); err != nil {
 		return info, err
 	}
+
 	if err := durable.WriteFile(g.Config.SecretKeyFiles()[0], []byte(request.SecretKey+"\n")); err != nil {
 		return info, err
 	}
@@ -87,6 +91,7 @@ func (g *Group) serveInvitation(_ context.Context, from string, request invitati
 	if err != nil {
 		return info, err
 	}
+
 	g.Log.Info("restarting as a Raft server", "inviter", from)
 	g.Restart()
 	return info, nil

@@ -63,6 +63,7 @@ func (c Checks) checkChange(ctx context.Context, cipher Cipher, state *raftstore
 		}
 		return Open(cipher, state, ref)
 	}
+
 	refs := refsOf(changed)
 	for _, u := range c.all(state) {
 		var err error
@@ -75,6 +76,7 @@ func (c Checks) checkChange(ctx context.Context, cipher Cipher, state *raftstore
 			return e
 		}
 	}
+
 	for _, ref := range refs {
 		if err := c.checkLoss(ctx, cipher, state, ref, changed[ref]); err != nil {
 			return err
@@ -105,6 +107,7 @@ func (u Use) checkPrivate(read ReadFunc, others []Ref) error {
 	if u.Private == nil {
 		return nil
 	}
+
 	own, err := read(u.Ref)
 	for _, ref := range others {
 		if ref.Owner == model.Installation || err != nil {
@@ -121,9 +124,11 @@ func (c Checks) checkLoss(ctx context.Context, cipher Cipher, state *raftstore.S
 	old, err := Open(cipher, state, ref)
 	if model.CodeOf(err) == model.CodeNotFound {
 		return nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
+
 	if loss := c.Loss(state, ref, old, next); loss != "" && !server.Confirmed(ctx, ref.Name) {
 		return model.Errorf(model.CodeRefused, "secret %s %s", ref, loss).WithHint(keepKeysHint, ref.Name)
 	}
@@ -140,12 +145,14 @@ func (c Checks) CheckSettings(
 ) error {
 	next := func(name string) string { return cmp.Or(changed[name], state.SettingValue(name)) }
 	read := ReadFrom(cipher, state)
+
 	before := c.Installation(state, state.SettingValue)
 	for _, u := range c.Installation(state, next) {
 		same := func(old Use) bool { return old.Ref == u.Ref && old.Field == u.Field && old.Optional == u.Optional }
 		if next(u.Field) == state.SettingValue(u.Field) && slices.ContainsFunc(before, same) {
 			continue // a use that is already broken must not stand in the way of an unrelated change
 		}
+
 		err := cmp.Or(u.check(read), u.checkPrivate(read, teamSecrets(state)))
 		switch {
 		case err == nil, u.Optional && model.CodeOf(err) == model.CodeNotFound:
@@ -155,6 +162,7 @@ func (c Checks) CheckSettings(
 			return model.AsError(err).At(u.Field)
 		}
 	}
+
 	for name := range changed {
 		if loss := c.SettingLoss(state, read, name, next); loss != "" && !server.Confirmed(ctx, name) {
 			return model.Errorf(model.CodeRefused, "%s", loss).At(name).WithHint(keepKeysHint, name)

@@ -62,11 +62,13 @@ func accountsOf(state *raftstore.State, c *model.Cluster) []account {
 			logins[login.Role] = append(logins[login.Role], s)
 		}
 	}
+
 	template := nameTemplate.Get(state.SettingValue)
 	var all []account
 	for s := range state.Secrets(c.Name) {
 		if s.User != config.ReplicationRole && !strings.Contains(s.User, "/") {
-			all = append(all, account{Ref{c.Owner(), model.SecretName(template, c, s.User)}, s, logins[s.User]})
+			ref := Ref{c.Owner(), model.SecretName(template, c, s.User)}
+			all = append(all, account{ref: ref, own: s, logins: logins[s.User]})
 		}
 	}
 	return all
@@ -127,7 +129,8 @@ func (a account) seal(cipher Cipher, data Data) (row model.Secret, err error) {
 	return row, err
 }
 
-// Passwords returns the passwords of a cluster's roles as the secrets that Adopt takes. It works only on servers.
+// Passwords returns the passwords of a cluster's roles as the secrets that Adopt takes. It works only on servers, and
+// fails with model.CodeRefused if one cannot be decrypted.
 func Passwords(cipher Cipher, state *raftstore.State, c *model.Cluster) (all []api.Secret, err error) {
 	for _, a := range accountsOf(state, c) {
 		data, err := a.open(cipher)
@@ -141,7 +144,8 @@ func Passwords(cipher Cipher, state *raftstore.State, c *model.Cluster) (all []a
 
 // Adopt replaces the generated passwords of a cluster's new roles with those that its team has stored beforehand under
 // the roles' secret names. It returns the rows to store, and the commands that delete those secrets, whose names then
-// refer to the rows. It works only on servers.
+// refer to the rows. It works only on servers, and fails like [Open], or like [model.CheckCredentials] if such a secret
+// is unfit for its role.
 func Adopt(
 	cipher Cipher, state *raftstore.State, c *model.Cluster, generated []model.Secret,
 ) (rows []model.Secret, deletions []raftstore.Command, err error) {
@@ -153,6 +157,7 @@ func Adopt(
 			rows = append(rows, own)
 			continue
 		}
+
 		data, err := Open(cipher, state, a.ref)
 		if err != nil {
 			return nil, nil, err
@@ -161,6 +166,7 @@ func Adopt(
 		if err != nil {
 			return nil, nil, err
 		}
+
 		rows = append(rows, row)
 		if row.User != own.User {
 			rows = append(rows, own)

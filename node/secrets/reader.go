@@ -48,6 +48,7 @@ func (r *Reader) Read(ctx context.Context, ref Ref) (Data, error) {
 	if known && old.changed == changed {
 		return old.data, nil
 	}
+
 	var data Data
 	var err error
 	if r.IsServer {
@@ -55,6 +56,7 @@ func (r *Reader) Read(ctx context.Context, ref Ref) (Data, error) {
 	} else {
 		err = r.CallServer(ctx, methodRead, readRequest{ref, state.Index()}, &data)
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch code := model.CodeOf(err); {
@@ -102,6 +104,7 @@ func (r *Reader) serve(ctx context.Context, from string, request readRequest) (D
 			return nil, err
 		}
 	}
+
 	uses := func(c *model.Cluster) bool {
 		return slices.ContainsFunc(r.Uses(state, c), func(u Use) bool { return u.Ref == request.Ref })
 	}

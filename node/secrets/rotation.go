@@ -101,6 +101,7 @@ func (p policy) steps(a account, m mode, now time.Time) (due []step) {
 	if login, ok := model.ParseLogin(current.User); ok && m == newLogin {
 		since = login.Created
 	}
+
 	switch {
 	case m == never:
 		return nil
@@ -114,15 +115,19 @@ func (p policy) steps(a account, m mode, now time.Time) (due []step) {
 		row := model.Secret{Cluster: current.Cluster, User: login.Key()}
 		due = append(due, step{row, NewPassword, fmt.Sprintf("added login %s for role %s", login.Name(), role)})
 	}
+
 	previous := a.own
 	for _, next := range a.logins {
 		successor, _ := model.ParseLogin(next.User)
 		end := successor.Created.Add(p.overlap)
 		retire := !now.Before(end) && previous.Since.Before(end) // otherwise it is still valid, or retired already
-		if login, isLogin := model.ParseLogin(previous.User); retire && isLogin {
-			due = append(due, step{previous, func() string { return "" }, "login " + login.Name() + " has expired"})
-		} else if retire {
-			due = append(due, step{previous, NewPassword, "replaced the original password of role " + role})
+		if retire {
+			if login, isLogin := model.ParseLogin(previous.User); isLogin {
+				noPassword := func() string { return "" }
+				due = append(due, step{previous, noPassword, "login " + login.Name() + " has expired"})
+			} else {
+				due = append(due, step{previous, NewPassword, "replaced the original password of role " + role})
+			}
 		}
 		previous = next
 	}
@@ -137,8 +142,11 @@ type Rotator struct {
 // Controller returns the leader controller that rotates the passwords of each cluster.
 func (r *Rotator) Controller() service.Controller {
 	return service.Controller{
-		Name: "password-rotation", Topics: []raftstore.Topic{raftstore.ClustersTopic, raftstore.SettingsTopic},
-		Keys: rotating, Pause: minCheckPause, Workers: 1, // a new policy must not flood Raft, which failovers need
+		Name:    "password-rotation",
+		Topics:  []raftstore.Topic{raftstore.ClustersTopic, raftstore.SettingsTopic},
+		Keys:    rotating,
+		Pause:   minCheckPause,
+		Workers: 1, // a new policy must not flood Raft, which failovers need
 		Reconcile: func(ctx context.Context, key service.Key) (time.Duration, error) {
 			return checkInterval, r.RotateDue(ctx, key.Cluster, time.Now())
 		},
@@ -170,6 +178,7 @@ func (r *Rotator) RotateDue(ctx context.Context, cluster string, now time.Time) 
 	if !p.covers(&c) {
 		return nil
 	}
+
 	roles := c.Spec.Roles()
 	owners := slices.Collect(maps.Values(c.Spec.AllDatabases()))
 	for _, a := range accountsOf(state, &c) {
@@ -190,6 +199,7 @@ func (r *Rotator) commit(ctx context.Context, s step, now time.Time) (err error)
 			return err
 		}
 	}
+
 	commands := []raftstore.Command{raftstore.PutSecrets{Secrets: []model.Secret{s.row}, IfUnchanged: true}}
 	if s.message != "" {
 		commands = append(commands, raftstore.Eventf(s.row.Cluster, model.SeverityInfo, "password.rotated", "%s", s.message))

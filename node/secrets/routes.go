@@ -34,6 +34,7 @@ func Routes(store server.Store, checks Checks) []server.Route {
 			Params: []string{team[0], server.ConfirmDoc},
 		}},
 	}
+
 	for i := range routes {
 		routes[i].Scope = server.ScopeHandler
 	}
@@ -83,28 +84,37 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	out := api.Secrets{Meta: view.Meta, Secrets: []api.SecretEntry{}}
+
 	users := h.checks.users(view.State, false)
 	for _, names := range users {
 		for i := range names {
 			names[i] = strings.TrimPrefix(names[i], "cluster ")
 		}
 	}
+
+	out := api.Secrets{Meta: view.Meta, Secrets: []api.SecretEntry{}}
 	for s := range view.State.NamedSecrets() {
 		if owner == model.NoTeam || s.Owner == owner {
 			out.Secrets = append(out.Secrets, api.SecretEntry{
-				Owner: s.Owner, Name: s.Name, Keys: s.Keys, Updated: s.Updated, UsedBy: users[Ref{s.Owner, s.Name}],
+				Owner:    s.Owner,
+				Name:     s.Name,
+				Keys:     s.Keys,
+				Updated:  s.Updated,
+				UsedBy:   users[Ref{s.Owner, s.Name}],
 				Revision: s.Revision,
 			})
 		}
 	}
 	for a := range accounts(view.State, owner) {
 		out.Secrets = append(out.Secrets, api.SecretEntry{
-			Owner: a.ref.Owner, Name: a.ref.Name, Keys: []string{model.PasswordKey, model.UsernameKey},
+			Owner:    a.ref.Owner,
+			Name:     a.ref.Name,
+			Keys:     []string{model.PasswordKey, model.UsernameKey},
 			UsedBy:   []string{a.own.Cluster},
 			Revision: a.current().Revision,
 		})
 	}
+
 	slices.SortFunc(out.Secrets, func(a, b api.SecretEntry) int {
 		return cmp.Or(strings.Compare(string(a.Owner), string(b.Owner)), strings.Compare(a.Name, b.Name))
 	})
@@ -120,6 +130,7 @@ func (h handlers) get(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+
 	var data Data
 	if a, ok := findAccount(view.State, ref); ok {
 		server.SetAuditCluster(r.Context(), a.own.Cluster)
@@ -131,6 +142,7 @@ func (h handlers) get(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+
 	w.Header().Set("Cache-Control", "no-store")
 	secret := api.Secret{Owner: ref.Owner, Name: ref.Name, Data: data}
 	return server.WriteJSON(w, view.Meta, api.SecretDetail{Meta: view.Meta, Secret: secret})
@@ -138,12 +150,15 @@ func (h handlers) get(w http.ResponseWriter, r *http.Request) error {
 
 func (h handlers) delete(w http.ResponseWriter, r *http.Request) error {
 	ref, err := requested(r)
-	if err == nil && ref.Owner == model.Installation {
-		err = requireAdmin(r, "deleting a secret of the installation")
-	}
 	if err != nil {
 		return err
 	}
+	if ref.Owner == model.Installation {
+		if err := requireAdmin(r, "deleting a secret of the installation"); err != nil {
+			return err
+		}
+	}
+
 	state := h.store.State()
 	_, stored := state.NamedSecret(ref.Owner, ref.Name)
 	if a, ok := findAccount(state, ref); ok && !stored {
@@ -157,6 +172,7 @@ func (h handlers) delete(w http.ResponseWriter, r *http.Request) error {
 	if err := h.checks.checkLoss(r.Context(), h.store, state, ref, nil); err != nil {
 		return err
 	}
+
 	return server.CommitChange(w, r, h.store, "secret "+ref.String()+" is deleted",
 		raftstore.DeleteNamedSecret{Owner: ref.Owner, Name: ref.Name})
 }
@@ -166,6 +182,7 @@ func (h handlers) put(w http.ResponseWriter, r *http.Request, request api.Secret
 	if err != nil {
 		return err
 	}
+
 	audit := struct {
 		DryRun  bool  `json:"dryRun,omitempty"`
 		Secrets []Ref `json:"secrets"`
@@ -175,6 +192,7 @@ func (h handlers) put(w http.ResponseWriter, r *http.Request, request api.Secret
 		audit.Secrets = append(audit.Secrets, Ref{cmp.Or(s.Owner, owner), s.Name})
 	}
 	server.SetAuditDetail(r.Context(), audit)
+
 	b := batch{store: h.store, state: view.State, changed: map[Ref]Data{}, plans: []api.SecretPlan{}}
 	for _, s := range request.Secrets {
 		if err := b.add(r, s); err != nil {
@@ -184,6 +202,7 @@ func (h handlers) put(w http.ResponseWriter, r *http.Request, request api.Secret
 	if err := h.checks.checkChange(r.Context(), h.store, view.State, b.changed); err != nil {
 		return err
 	}
+
 	out := api.SecretsResult{Meta: view.Meta, Secrets: b.plans}
 	if !request.DryRun && len(b.commands) > 0 {
 		index, err := server.Commit(r.Context(), h.store, b.commands...)
@@ -219,6 +238,7 @@ func (b *batch) add(r *http.Request, s api.Secret) (err error) {
 	if err := raftstore.CheckSecretName(ref.Owner, ref.Name); err != nil {
 		return err
 	}
+
 	a, isAccount := findAccount(b.state, ref)
 	if isAccount {
 		ref = a.ref
@@ -226,6 +246,7 @@ func (b *batch) add(r *http.Request, s api.Secret) (err error) {
 	if slices.ContainsFunc(b.plans, func(p api.SecretPlan) bool { return Ref{p.Owner, p.Name} == ref }) {
 		return model.Invalid("name", "secret %s is defined twice", ref)
 	}
+
 	plan := api.SecretPlan{Owner: ref.Owner, Name: ref.Name, Action: api.ActionChange}
 	if isAccount {
 		err = b.setPassword(r, a, s.Data, &plan)
@@ -249,18 +270,23 @@ func (b *batch) setNamed(r *http.Request, ref Ref, data Data, plan *api.SecretPl
 	if err != nil {
 		return model.InFile("secret "+ref.Name, err)
 	}
+
 	old, err := Open(b.store, b.state, ref)
 	if model.CodeOf(err) == model.CodeNotFound {
 		plan.Action = api.ActionCreate
 	} else if err != nil {
 		return err
 	}
-	for _, key := range slices.Compact(slices.Sorted(slices.Values(append(old.Keys(), data.Keys()...)))) {
+
+	keys := slices.Concat(old.Keys(), data.Keys())
+	slices.Sort(keys)
+	for _, key := range slices.Compact(keys) {
 		before, had := old[key]
 		if after, has := data[key]; had != has || !bytes.Equal(before, after) {
 			plan.Keys = append(plan.Keys, key)
 		}
 	}
+
 	if len(plan.Keys) > 0 {
 		b.commands = append(b.commands, put)
 		b.changed[ref] = data
@@ -273,11 +299,17 @@ func (b *batch) setPassword(r *http.Request, a account, data Data, plan *api.Sec
 	if err != nil {
 		return err
 	}
+
 	if old, ok := b.state.Secret(row.Cluster, row.User); ok {
-		if password, err := b.store.Decrypt(old.Ciphertext); err != nil || bytes.Equal(password, data[model.PasswordKey]) {
+		password, err := b.store.Decrypt(old.Ciphertext)
+		if err != nil {
 			return err
 		}
+		if bytes.Equal(password, data[model.PasswordKey]) {
+			return nil
+		}
 	}
+
 	plan.Keys = []string{model.PasswordKey}
 	b.passwords = append(b.passwords, row)
 	b.commands = append(b.commands, raftstore.PutSecrets{Secrets: []model.Secret{row}, Replace: true})

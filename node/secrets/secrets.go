@@ -57,11 +57,13 @@ type Cipher interface {
 	Decrypt(cipher []byte) ([]byte, error)
 }
 
-// Seal validates and encrypts data, and returns the command that stores it. It works only on servers.
+// Seal validates and encrypts data, and returns the command that stores it. It works only on servers. It fails with
+// model.CodeInvalid if data is empty, exceeds 128 KiB or has a malformed key.
 func Seal(cipher Cipher, ref Ref, data Data) (raftstore.PutNamedSecret, error) {
 	if err := data.check(); err != nil {
 		return raftstore.PutNamedSecret{}, err
 	}
+
 	plain, err := json.Marshal(data)
 	if err != nil {
 		return raftstore.PutNamedSecret{}, err
@@ -81,6 +83,7 @@ func Open(cipher Cipher, state *raftstore.State, ref Ref) (Data, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var data Data
 	if json.Unmarshal(plain, &data) != nil { // the error could quote the secret
 		return nil, fmt.Errorf("secret %s is malformed", ref)

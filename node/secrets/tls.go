@@ -58,6 +58,7 @@ func LoadCertificate(read ReadFunc, c *model.Cluster, now time.Time) (out Certif
 	if err != nil {
 		return out, err
 	}
+
 	certFile := cmp.Or(spec.CertificateFile, keyCertificate)
 	keyFile := cmp.Or(spec.PrivateKeyFile, keyPrivateKey)
 	for _, key := range []string{certFile, keyFile} {
@@ -73,6 +74,7 @@ func LoadCertificate(read ReadFunc, c *model.Cluster, now time.Time) (out Certif
 	if err != nil {
 		return out, err
 	}
+
 	var clientCAs []*x509.Certificate
 	if spec.CAFile != "" {
 		caData, err := read(Ref{c.Owner(), cmp.Or(spec.CASecretName, spec.SecretName)})
@@ -84,16 +86,21 @@ func LoadCertificate(read ReadFunc, c *model.Cluster, now time.Time) (out Certif
 			return out, fmt.Errorf("key %s is missing or holds no certificate", spec.CAFile)
 		}
 	}
-	chain, err := verify(pair.Leaf, slices.Concat(parseCertificates(data[certFile]), parseCertificates(data[keyCA]),
-		clientCAs), now)
+
+	known := slices.Concat(parseCertificates(data[certFile]), parseCertificates(data[keyCA]), clientCAs)
+	chain, err := verify(pair.Leaf, known, now)
 	if err != nil {
 		return out, fmt.Errorf("%s: %w", certFile, err)
 	}
+
 	last := len(chain) - 1
+	firstToExpire := slices.MinFunc(chain, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
 	return Certificate{
-		Chain: encodeCertificates(chain[:max(last, 1)]), Root: encodeCertificates(chain[last:]),
-		Key: pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}), ClientCA: encodeCertificates(clientCAs),
-		NotAfter: slices.MinFunc(chain, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }).NotAfter,
+		Chain:    encodeCertificates(chain[:max(last, 1)]),
+		Root:     encodeCertificates(chain[last:]),
+		Key:      pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}),
+		ClientCA: encodeCertificates(clientCAs),
+		NotAfter: firstToExpire.NotAfter,
 	}, nil
 }
 
@@ -107,6 +114,7 @@ func verify(leaf *x509.Certificate, known []*x509.Certificate, now time.Time) ([
 			options.Intermediates.AddCert(c)
 		}
 	}
+
 	chains, err := leaf.Verify(options)
 	if _, unknown := errors.AsType[x509.UnknownAuthorityError](err); unknown {
 		return nil, fmt.Errorf("%w; add its root certificate as key %s, so that standbys can verify it", err, keyCA)
@@ -114,6 +122,7 @@ func verify(leaf *x509.Certificate, known []*x509.Certificate, now time.Time) ([
 	if err != nil {
 		return nil, err
 	}
+
 	for _, c := range chains[0] {
 		rsaKey, isRSA := c.PublicKey.(*rsa.PublicKey)
 		ecKey, isEC := c.PublicKey.(*ecdsa.PublicKey)

@@ -48,6 +48,7 @@ func (u Use) check(read ReadFunc) error {
 			return e
 		}
 	}
+
 	if u.Check == nil {
 		return nil
 	}
@@ -58,7 +59,8 @@ func (u Use) check(read ReadFunc) error {
 }
 
 // CheckCluster validates the secrets that wanted refers to and current, which may be nil, does not yet. It returns
-// those that do not exist, since the caller may be about to create them. It works only on servers.
+// those that do not exist, since the caller may be about to create them. It works only on servers. It fails with
+// model.CodeInvalid, at the manifest's field, if a secret exists but is unfit.
 func (uses Uses) CheckCluster(
 	cipher Cipher, state *raftstore.State, current, wanted *model.Cluster,
 ) ([]api.MissingSecret, error) {
@@ -66,6 +68,7 @@ func (uses Uses) CheckCluster(
 	if current != nil && current.Spec.TLS == wanted.Spec.TLS {
 		before = uses(state, current)
 	}
+
 	read := ReadFrom(cipher, state)
 	var missing []api.MissingSecret
 	for _, u := range uses(state, wanted) {
@@ -74,6 +77,7 @@ func (uses Uses) CheckCluster(
 		if u.Optional || !strings.HasPrefix(u.Field, "spec.") || slices.ContainsFunc(before, same) {
 			continue
 		}
+
 		if _, ok := state.NamedSecret(u.Owner, u.Name); !ok {
 			e := notFound(u.Ref)
 			e.Hint += u.Hint
