@@ -50,14 +50,22 @@ func On(tb testing.TB, store *raftstore.Store) *Backend { return &Backend{Store:
 func New(tb testing.TB) *Backend {
 	tb.Helper()
 	b := On(tb, NewStore(tb))
+
+	dataCenters := []string{"a", "b", "c"}
 	var commands []raftstore.Command
 	for n := 1; n <= 3; n++ {
 		commands = append(commands, raftstore.PutHost{Host: model.Host{
-			Name: fmt.Sprint("db", n), DataCenter: "abc"[n-1 : n], Address: fmt.Sprint("10.0.0.1", n), Server: true,
-			API: "127.0.0.1:1", Version: "1.0", Level: raftstore.Level,
-			Postgres: []model.PostgresVersion{{Major: 15, Version: "15.18", Bin: "/usr/lib/postgresql/15/bin"}},
+			Name:       fmt.Sprint("db", n),
+			DataCenter: dataCenters[n-1],
+			Address:    fmt.Sprint("10.0.0.1", n),
+			Server:     true,
+			API:        "127.0.0.1:1",
+			Version:    "1.0",
+			Level:      raftstore.Level,
+			Postgres:   []model.PostgresVersion{{Major: 15, Version: "15.18", Bin: "/usr/lib/postgresql/15/bin"}},
 		}})
 	}
+
 	password, err := b.Store.Encrypt([]byte("s3cret"))
 	check(tb, err)
 	b.Commit(slices.Concat(commands, Cluster(tb, "shop"), []raftstore.Command{
@@ -67,6 +75,7 @@ func New(tb testing.TB) *Backend {
 		}},
 		Events(model.Event{Cluster: "shop", Kind: "cluster.created", Message: "cluster created"}),
 	})...)
+
 	b.Commit(Events(
 		model.Event{Cluster: "shop", Instance: "shop-1", Epoch: 1, Kind: "primary.steady", Message: "is primary"},
 		model.Event{Severity: model.SeverityWarning, Host: "db3", Kind: "host.slow", Message: "disk is slow"}))
@@ -85,22 +94,34 @@ func Cluster(tb testing.TB, name string) []raftstore.Command {
 	tb.Helper()
 	documents, err := manifest.Parse(name, []byte(Manifest(name, 3)), manifest.Options{})
 	check(tb, err)
+
 	instances := raftstore.SetInstances{Cluster: name}
 	var all []model.Incarnation
 	for n := 1; n <= 3; n++ {
 		all = append(all, model.Incarnation(fmt.Sprint((name + "aaaaaaa")[:7], n)))
 		instances.Put = append(instances.Put, model.Instance{
-			Name: fmt.Sprint(name, "-", n), Cluster: name, Ordinal: n, Host: fmt.Sprint("db", n),
-			Incarnation: all[n-1], Desired: model.DesiredRunning,
+			Name:        fmt.Sprint(name, "-", n),
+			Cluster:     name,
+			Ordinal:     n,
+			Host:        fmt.Sprint("db", n),
+			Incarnation: all[n-1],
+			Desired:     model.DesiredRunning,
 		})
 	}
+
 	return []raftstore.Command{
 		raftstore.PutCluster{Cluster: documents[0].Cluster},
 		instances,
 		raftstore.SetLeadership{Next: model.Leadership{
-			Cluster: name, Mode: model.Quorum, Epoch: 1, SteadyEpoch: 1, Phase: model.Steady, Primary: all[0],
-			Serving: true, Rule: model.SyncRule{Primary: all[0], Standbys: all[1:], Acks: 1, Version: 2},
-			SystemID: "7300000000000000001",
+			Cluster:     name,
+			Mode:        model.Quorum,
+			Epoch:       1,
+			SteadyEpoch: 1,
+			Phase:       model.Steady,
+			Primary:     all[0],
+			Serving:     true,
+			Rule:        model.SyncRule{Primary: all[0], Standbys: all[1:], Acks: 1, Version: 2},
+			SystemID:    "7300000000000000001",
 		}},
 	}
 }
@@ -108,7 +129,8 @@ func Cluster(tb testing.TB, name string) []raftstore.Command {
 // Events returns the command that records events at FixedTime. Their severity defaults to info.
 func Events(events ...model.Event) raftstore.Command {
 	for i := range events {
-		events[i].At, events[i].Severity = FixedTime, cmp.Or(events[i].Severity, model.SeverityInfo)
+		events[i].At = FixedTime
+		events[i].Severity = cmp.Or(events[i].Severity, model.SeverityInfo)
 	}
 	return raftstore.RecordEvents{Events: events}
 }
@@ -138,18 +160,32 @@ func (b *Backend) Options() server.Options {
 	daemon := config.Daemon{Name: "db1"}
 	daemon.Cluster.Server = true
 	peers := peer.NewClient(func(string) *tls.Config { return nil }, nil)
+
 	options := backend.Options(backend.Deps{
-		Config: daemon, Version: "1.0", Log: log, Store: b.Store, CaughtUp: func() bool { return true },
-		Controller: controller{b}, Live: heartbeats{b}, Peers: peers,
-		Group:    &membership.Group{Config: daemon, Store: b.Store, Peers: peers, Log: log},
-		Secrets:  &identity.Secrets{IsServer: true, Store: b.Store},
-		Settings: features.Settings(), SecretUses: features.SecretChecks(), Planners: features.Planners(),
+		Config:     daemon,
+		Version:    "1.0",
+		Log:        log,
+		Store:      b.Store,
+		CaughtUp:   func() bool { return true },
+		Controller: controller{b},
+		Live:       heartbeats{b},
+		Peers:      peers,
+		Group:      &membership.Group{Config: daemon, Store: b.Store, Peers: peers, Log: log},
+		Secrets:    &identity.Secrets{IsServer: true, Store: b.Store},
+		Settings:   features.Settings(),
+		SecretUses: features.SecretChecks(),
+		Planners:   features.Planners(),
 		Parameters: &backend.ParameterValidator{
 			Config: daemon, Store: b.Store, Peers: peers, Log: log, Versions: func() []model.PostgresVersion { return nil },
 		},
 	})
+
 	options.Routes = append(options.Routes, features.Routes(features.Deps{
-		Host: "db1", Store: b.Store, Peers: peers, HostStatus: heartbeats{b}.Hosts, LiveStatus: b.LiveStatus,
+		Host:       "db1",
+		Store:      b.Store,
+		Peers:      peers,
+		HostStatus: heartbeats{b}.Hosts,
+		LiveStatus: b.LiveStatus,
 		WhatIf: whatif.Deps{
 			HostStatus: heartbeats{b}.Hosts, Servers: b.Store.Servers, View: heartbeats{b}.view,
 		},
@@ -157,6 +193,7 @@ func (b *Backend) Options() server.Options {
 		Kits:       backups.Kits{Store: b.Store, Installation: "test", SecretKeys: b.Store.SecretKeys},
 		SecretKeys: &identity.SecretKeys{Config: daemon, Store: b.Store, Peers: peers},
 	})...)
+
 	options.IdentifyCertificate = func(c *x509.Certificate) (model.Caller, bool) {
 		return model.Caller{Name: cmp.Or(c.Subject.CommonName, "me"), Role: model.Admin}, true
 	}

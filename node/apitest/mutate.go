@@ -22,6 +22,7 @@ var AllFeatures = []string{
 func Mutations(document []byte) map[string][]byte {
 	var root any
 	_ = json.Unmarshal(document, &root) // otherwise there are none
+
 	all := map[string][]byte{}
 	var walk func(path string, value any, set func(any))
 	walk = func(path string, value any, set func(any)) {
@@ -44,12 +45,14 @@ func Mutations(document []byte) map[string][]byte {
 				odd = append(odd, map[string]any{"": v[key]}, map[string]any{"a b\n": v[key]}, map[string]any{"pgctl": v[key]})
 			}
 		}
+
 		for n, next := range odd {
 			set(next)
 			all[fmt.Sprintf("%s #%d", path, n)], _ = json.Marshal(root) // it came from JSON
 		}
 		set(value)
 	}
+
 	walk("", root, func(next any) { root = next })
 	return all
 }

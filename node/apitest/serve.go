@@ -29,14 +29,21 @@ func NewStore(tb testing.TB) *raftstore.Store {
 	check(tb, err)
 	key, err := age.GenerateX25519Identity()
 	check(tb, err)
+
 	const timeout = 50 * time.Millisecond
 	store, err := raftstore.Open(raftstore.Config{
-		Dir: tb.TempDir(), Name: "db1", Listener: listener, SecretKey: key.String(),
+		Dir:       tb.TempDir(),
+		Name:      "db1",
+		Listener:  listener,
+		SecretKey: key.String(),
 		Servers:   []raftstore.Peer{{Name: "db1", Address: listener.Addr().String()}},
-		Heartbeat: timeout, Election: timeout, Lease: timeout,
+		Heartbeat: timeout,
+		Election:  timeout,
+		Lease:     timeout,
 	})
 	check(tb, err)
 	tb.Cleanup(func() { check(tb, store.Close()) })
+
 	ctx, cancel := context.WithTimeout(tb.Context(), time.Minute)
 	defer cancel()
 	for store.Linearize(ctx) != nil {
@@ -75,12 +82,14 @@ func (a *CA) Issue(tb testing.TB, name string) *tls.Config {
 	request := pki.Request{Name: name, Role: pki.Server, Addresses: []string{"127.0.0.1"}, Validity: time.Hour}
 	issued, err := a.root.Issue(request, time.Now())
 	check(tb, err)
+
 	certificate := filepath.Join(a.dir, name+".pem")
 	key := filepath.Join(a.dir, name+"-key.pem")
 	check(tb, issued.Save(certificate, key))
 	pair, err := tls.LoadX509KeyPair(certificate, key)
 	check(tb, err)
 	pair.Certificate = append(pair.Certificate, a.root.Certificate.Raw)
+
 	pool := x509.NewCertPool()
 	pool.AddCert(a.root.Certificate)
 	return &tls.Config{
@@ -95,7 +104,10 @@ func (a *CA) Serve(tb testing.TB, handler http.Handler) string {
 	s.TLS = a.Issue(tb, "host")
 	s.Config.ErrorLog = log.New(io.Discard, "", 0) // connections that tests break on purpose
 	s.StartTLS()
-	tb.Cleanup(func() { s.CloseClientConnections(); s.Close() })
+	tb.Cleanup(func() {
+		s.CloseClientConnections()
+		s.Close()
+	})
 	return s.Listener.Addr().String()
 }
 

@@ -42,11 +42,22 @@ func (h heartbeats) Instances(cluster string) (all []api.LiveStatus) {
 	state := h.Store.State()
 	c, _ := state.Cluster(cluster)
 	l, _ := state.Leadership(cluster)
+
 	for i := range state.Instances(cluster) {
 		live := api.LiveStatus{
-			Instance: i.Name, Host: i.Host, Incarnation: i.Incarnation, Role: api.RoleStandby, State: api.StateRunning,
-			Open: true, Timeline: 1, LSN: 0x3000060, LagBytes: new(int64(len(all) * 512)), Streaming: true,
-			AppliedRevision: c.Revision, AppliedPasswords: state.Index(), AgeMs: 100,
+			Instance:         i.Name,
+			Host:             i.Host,
+			Incarnation:      i.Incarnation,
+			Role:             api.RoleStandby,
+			State:            api.StateRunning,
+			Open:             true,
+			Timeline:         1,
+			LSN:              0x3000060,
+			LagBytes:         new(int64(len(all) * 512)),
+			Streaming:        true,
+			AppliedRevision:  c.Revision,
+			AppliedPasswords: state.Index(),
+			AgeMs:            100,
 		}
 		if i.Incarnation == l.Rule.Primary {
 			live.Role = api.RolePrimary
@@ -81,6 +92,7 @@ func (h heartbeats) view(cluster string) (v ha.View, exists bool) {
 	c, _ := state.Cluster(cluster)
 	v.Leadership, exists = state.Leadership(cluster)
 	v.Spec = ha.Spec{Instances: c.Spec.Instances, Acks: c.Spec.Acks(), Strict: c.Spec.Durability.Strict}
+
 	var senders []ha.WALSender
 	for _, l := range h.Instances(cluster) {
 		if l.Streaming {
@@ -88,14 +100,24 @@ func (h heartbeats) view(cluster string) (v ha.View, exists bool) {
 				ha.WALSender{Incarnation: l.Incarnation, Epoch: v.Leadership.Epoch, Streaming: true, Flushed: l.LSN})
 		}
 		v.Members = append(v.Members, ha.Member{
-			Instance: l.Instance, Host: l.Host, Incarnation: l.Incarnation, HostStatus: hosts[l.Host],
-			Tags: c.Spec.Tags[l.Instance], Report: ha.Report{
-				Incarnation: l.Incarnation, SystemID: v.Leadership.SystemID, State: ha.Running, Open: l.Open,
-				Primary: l.Role == api.RolePrimary, End: model.Position{Timeline: l.Timeline, LSN: l.LSN}, Replayed: l.LSN,
+			Instance:    l.Instance,
+			Host:        l.Host,
+			Incarnation: l.Incarnation,
+			HostStatus:  hosts[l.Host],
+			Tags:        c.Spec.Tags[l.Instance],
+			Report: ha.Report{
+				Incarnation:     l.Incarnation,
+				SystemID:        v.Leadership.SystemID,
+				State:           ha.Running,
+				Open:            l.Open,
+				Primary:         l.Role == api.RolePrimary,
+				End:             model.Position{Timeline: l.Timeline, LSN: l.LSN},
+				Replayed:        l.LSN,
 				FailsafePrimary: v.Leadership.Primary,
 			},
 		})
 	}
+
 	for n := range v.Members {
 		if v.Members[n].Report.Primary {
 			v.Members[n].Report.Senders = senders
@@ -113,16 +135,20 @@ func (c controller) ChangePrimary(_ context.Context, change node.LeaderChange) e
 		return model.Errorf(model.CodeRefused, "the primary of %s is healthy", change.Cluster).
 			WithHint("use pgctl switchover %s", change.Cluster)
 	}
+
 	to, _ := c.Store.State().Instance(cmp.Or(change.To, change.Cluster+"-2"))
 	old, _ := c.Store.State().Leadership(change.Cluster)
 	event := model.Event{
 		Cluster: change.Cluster, Instance: to.Name, Epoch: old.Epoch + 1, Kind: "primary.steady", Message: "is primary",
 	}
+
 	c.SetLeadership(change.Cluster, func(l *model.Leadership) {
 		l.Rule.Standbys = slices.DeleteFunc(append([]model.Incarnation{l.Rule.Primary}, l.Rule.Standbys...),
 			func(i model.Incarnation) bool { return i == to.Incarnation })
 		l.Switchover = &model.Switchover{From: l.Primary, To: to.Incarnation, Timeout: time.Minute}
-		l.Epoch, l.Primary, l.Rule.Primary = event.Epoch, to.Incarnation, to.Incarnation
+		l.Epoch = event.Epoch
+		l.Primary = to.Incarnation
+		l.Rule.Primary = to.Incarnation
 	}, Events(event))
 	return nil
 }
@@ -130,7 +156,12 @@ func (c controller) ChangePrimary(_ context.Context, change node.LeaderChange) e
 // RequestMaintenance records an event. Only pause and resume take effect.
 func (c controller) RequestMaintenance(_ context.Context, r node.MaintenanceRequest) error {
 	c.SetLeadership(r.Cluster, func(l *model.Leadership) {
-		l.Paused = r.Action == string(api.MaintenancePause) || l.Paused && r.Action != string(api.MaintenanceResume)
+		switch r.Action {
+		case string(api.MaintenancePause):
+			l.Paused = true
+		case string(api.MaintenanceResume):
+			l.Paused = false
+		}
 	}, Events(model.Event{
 		Cluster: r.Cluster, Instance: r.Instance, Kind: "request." + r.Action,
 		Message: fmt.Sprintf("rolling %v, pending %v, scheduled %v", r.Rolling, r.Pending, !r.At.IsZero()),

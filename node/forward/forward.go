@@ -52,13 +52,19 @@ func (f Forwarder) Routes(routes []Route) []server.Route {
 	var public []server.Route
 	for _, route := range routes {
 		public = append(public, server.Route{
-			Method: route.Method, Path: "/instances/{name}" + route.Path, Role: route.Role, Timeout: route.Timeout,
-			Scope: server.ScopeHandler, OnServer: route.privileged(), Doc: route.Doc,
+			Method:   route.Method,
+			Path:     "/instances/{name}" + route.Path,
+			Role:     route.Role,
+			Timeout:  route.Timeout,
+			Scope:    server.ScopeHandler,
+			OnServer: route.privileged(),
+			Doc:      route.Doc,
 			Handler: func(w http.ResponseWriter, r *http.Request) error {
 				instance, err := f.visibleInstance(r)
 				if err != nil {
 					return err
 				}
+
 				server.SetAuditCluster(r.Context(), instance.Cluster)
 				w.Header().Set("Cache-Control", "no-store")
 				if instance.Host == f.Host {
@@ -81,9 +87,11 @@ func (f Forwarder) visibleInstance(r *http.Request) (model.Instance, error) {
 		cluster, exists := state.Cluster(instance.Cluster)
 		return instance, ok && exists && server.MayAccess(caller, cluster.Team)
 	}
+
 	if instance, ok := find(); ok {
 		return instance, nil
 	}
+
 	if _, err := server.ReadView(r, ""); err != nil { // waits for a daemon that has just started to catch up
 		return model.Instance{}, err
 	}
@@ -100,17 +108,20 @@ func (f Forwarder) relay(w deadlineWriter, r *http.Request, instance model.Insta
 	if !ok {
 		return model.Errorf(model.CodeUnavailable, "host %s of %s is not registered", instance.Host, instance.Name)
 	}
+
 	response, err := f.Peers.Relay(r, host, strings.TrimPrefix(r.URL.RequestURI(), api.Prefix+"/"))
 	if err != nil {
 		return err
 	}
 	defer response.Body.Close()
+
 	for _, name := range []string{"Content-Type", "Content-Length", api.HeaderIndex, api.HeaderAge} {
 		if value := response.Header.Get(name); value != "" {
 			w.Header().Set(name, value)
 		}
 	}
 	_ = w.FlushError() // a stream may stay silent for long; failure shows in the first write
+
 	if _, err := io.Copy(flushingWriter{w}, response.Body); err != nil && r.Context().Err() == nil {
 		panic(http.ErrAbortHandler) // so that the client cannot mistake a partial response for a complete one
 	}
@@ -125,6 +136,7 @@ func (f Forwarder) Handler(routes []Route, hostOf func(*x509.Certificate) string
 			if sender, _ := f.Store.State().Host(from); route.privileged() && !sender.Server {
 				return model.Errorf(model.CodeUnauthorized, "%s is not a Raft server and may not relay this request", from)
 			}
+
 			name := r.PathValue("name")
 			instance, ok := f.Store.State().Instance(name)
 			if !ok || instance.Host != f.Host {
@@ -135,6 +147,7 @@ func (f Forwarder) Handler(routes []Route, hostOf func(*x509.Certificate) string
 		}
 		mux.Handle(route.Method+" "+Path+"{name}"+route.Path, peer.RelayHandler(serve, hostOf))
 	}
+
 	mux.Handle("/", peer.Handler(nil, hostOf)) // reports an unknown method
 	return mux
 }
@@ -168,8 +181,8 @@ type flushingWriter struct{ deadlineWriter }
 
 func (w flushingWriter) Write(p []byte) (int, error) {
 	n, err := w.deadlineWriter.Write(p)
-	if err == nil {
-		err = w.FlushError()
+	if err != nil {
+		return n, err
 	}
-	return n, err
+	return n, w.FlushError()
 }

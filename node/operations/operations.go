@@ -32,7 +32,8 @@ type Kind struct {
 	Cancel func(*raftstore.State, model.Operation) ([]raftstore.Command, error)
 }
 
-// Withdraw is the Kind.Cancel of work that the store withdraws by itself; see [raftstore.CancelOperation].
+// Withdraw is the Kind.Cancel of work that the store withdraws by itself; see [raftstore.CancelOperation]. It never
+// fails.
 func Withdraw(*raftstore.State, model.Operation) ([]raftstore.Command, error) { return nil, nil }
 
 // Kinds holds the kinds of all features.
@@ -48,6 +49,7 @@ func Start(
 	if err != nil {
 		return op, err
 	}
+
 	for _, stored := range slices.Backward(store.State().Operations(op.Cluster)) {
 		if stored.Kind == op.Kind && stored.Index <= index && (op.Target == "" || stored.Target == op.Target) {
 			return stored, nil
@@ -67,6 +69,7 @@ func Update(ctx context.Context, store server.Store, next model.Operation, comma
 	if len(commands) == 0 && reflect.DeepEqual(next, stored) {
 		return nil
 	}
+
 	_, err := server.Commit(ctx, store, append(commands, raftstore.UpdateOperation{Operation: next})...)
 	return err
 }
@@ -114,7 +117,9 @@ type Tracker struct {
 // Controller returns the controller, which has a key for each such operation.
 func (t Tracker) Controller() service.Controller {
 	return service.Controller{
-		Name: "operations", Topics: []raftstore.Topic{raftstore.OperationsTopic}, Reconcile: t.track,
+		Name:      "operations",
+		Topics:    []raftstore.Topic{raftstore.OperationsTopic},
+		Reconcile: t.track,
 		Keys: func(state *raftstore.State) service.Keys {
 			keys := service.Keys{}
 			for _, op := range state.ActiveOperations() {
@@ -134,10 +139,12 @@ func (t Tracker) track(ctx context.Context, key service.Key) (time.Duration, err
 	if !v.Operation.Active() {
 		return 0, nil
 	}
+
 	v.Cluster, _ = v.State.Cluster(key.Cluster)
 	v.Leadership, _ = v.State.Leadership(key.Cluster)
 	v.Instances = slices.Collect(v.State.Instances(key.Cluster))
 	next := t.Kinds[v.Operation.Kind].Track(v)
+
 	again := 100 * time.Millisecond
 	if next.Wait != nil || v.Now.Sub(next.Created) > time.Minute {
 		again = time.Second

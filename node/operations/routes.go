@@ -26,6 +26,7 @@ func Routes(store server.Store, kinds Kinds) []server.Route {
 			ID: "cancelOperation", Summary: "Cancel an operation", Response: api.OperationResult{},
 		}},
 	}
+
 	for i := range routes {
 		routes[i].Scope = server.ScopeHandler
 	}
@@ -51,9 +52,12 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View)
 	all := slices.DeleteFunc(view.State.Operations(name), func(op model.Operation) bool {
 		return !isVisible(r, view.State, op) || onlyActive && !op.Active()
 	})
-	if _, exists := view.State.Cluster(name); name != "" && len(all) == 0 &&
-		(!exists || !isVisible(r, view.State, model.Operation{Cluster: name})) {
-		return model.Errorf(model.CodeNotFound, "cluster %.80s does not exist", name)
+
+	if name != "" && len(all) == 0 {
+		_, exists := view.State.Cluster(name)
+		if !exists || !isVisible(r, view.State, model.Operation{Cluster: name}) {
+			return model.Errorf(model.CodeNotFound, "cluster %.80s does not exist", name)
+		}
 	}
 	return server.WriteJSON(w, view.Meta, api.Operations{Meta: view.Meta, Operations: append([]model.Operation{}, all...)})
 }
@@ -63,6 +67,7 @@ func find(r *http.Request, state *raftstore.State) (model.Operation, error) {
 	if err != nil {
 		return model.Operation{}, model.Invalid("id", "%.40q is not the number of an operation", r.PathValue("id"))
 	}
+
 	op, exists := state.Operation(model.OperationID(id))
 	if !exists || !isVisible(r, state, op) {
 		return model.Operation{}, model.Errorf(model.CodeNotFound, "operation %d does not exist", id).
@@ -86,6 +91,7 @@ func (h handlers) cancel(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	server.SetAuditDetail(r.Context(), map[string]any{"cluster": op.Cluster, "kind": op.Kind})
+
 	switch {
 	case !op.Active():
 		return model.Errorf(model.CodeConflict, "%s has already ended: %s", op, op.Phase)
@@ -96,15 +102,18 @@ func (h handlers) cancel(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+
 	caller := server.CallerFrom(r.Context()).Name
 	// It comes first, because the other commands may end the operation in their own words.
-	index, err := server.Commit(r.Context(), h.store, append([]raftstore.Command{
+	ending := []raftstore.Command{
 		raftstore.CancelOperation{ID: op.ID, Reason: "canceled by " + caller},
 		raftstore.Eventf(op.Cluster, model.SeverityInfo, "operation.canceled", "%s was canceled by %s", op, caller),
-	}, commands...)...)
+	}
+	index, err := server.Commit(r.Context(), h.store, append(ending, commands...)...)
 	if err != nil {
 		return err
 	}
+
 	meta := api.Meta{Index: index}
 	op, _ = h.store.State().Operation(op.ID)
 	return server.WriteJSON(w, meta, api.OperationResult{Meta: meta, Operation: op})

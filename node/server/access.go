@@ -22,6 +22,7 @@ func (s *server) authenticate(r *http.Request, route Route) (model.Caller, error
 	if scheme, text, _ := strings.Cut(r.Header.Get("Authorization"), " "); scheme != "" {
 		return s.authenticateToken(r, route, scheme, text)
 	}
+
 	if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 {
 		return model.Caller{}, model.Errorf(model.CodeUnauthorized, "a token or client certificate is required").
 			WithHint("run pgctl login, or pass --token, or --cert and --key")
@@ -31,6 +32,7 @@ func (s *server) authenticate(r *http.Request, route Route) (model.Caller, error
 		return model.Caller{}, &statusError{http.StatusForbidden, model.Errorf(model.CodeUnauthorized,
 			"a cross-site request cannot use a client certificate")}
 	}
+
 	caller, ok := s.IdentifyCertificate(r.TLS.VerifiedChains[0][0])
 	if !ok {
 		return caller, &statusError{http.StatusForbidden, model.Errorf(model.CodeUnauthorized,
@@ -46,14 +48,16 @@ func (s *server) authenticateToken(r *http.Request, route Route, scheme, text st
 	}
 	privileged := route.Role != model.Viewer || r.Method != http.MethodGet
 	confirm := view.Meta.AgeMs > maxTokenStateAge.Milliseconds() && privileged && !route.WithoutQuorum
+
 	text = strings.TrimSpace(text)
-	if s.People != nil && strings.EqualFold(scheme, "Bearer") && !strings.HasPrefix(text, TokenPrefix) &&
-		s.People.Enabled() {
+	bearer := strings.EqualFold(scheme, "Bearer")
+	if bearer && !strings.HasPrefix(text, TokenPrefix) && s.People != nil && s.People.Enabled() {
 		return s.authenticatePerson(r, text, confirm)
 	}
+
 	hash := sha256.Sum256([]byte(text))
 	token, ok := view.State.TokenOf(hash[:])
-	if !ok || !strings.EqualFold(scheme, "Bearer") {
+	if !ok || !bearer {
 		revoked, _ := view.State.RevokedToken(hash[:])
 		return revoked.Caller, model.Errorf(model.CodeUnauthorized, "unknown token").
 			WithHint("it was revoked or belongs to another installation; get a new one and run pgctl login")
@@ -63,6 +67,7 @@ func (s *server) authenticateToken(r *http.Request, route Route, scheme, text st
 			token.Expires.UTC().Format(time.DateTime)).
 			WithHint("get a new token from an admin and run pgctl login")
 	}
+
 	if confirm {
 		view, err = s.view(r.Context(), true)
 		if err != nil {
@@ -87,9 +92,11 @@ func (s *server) whileAllowed(w http.ResponseWriter, r *http.Request, route Rout
 		caller, err := s.authenticate(probe, Route{Role: model.Viewer})
 		if model.CodeOf(err) == model.CodeUnauthorized {
 			return err
-		} else if err == nil && caller != info.caller {
+		}
+		if err == nil && caller != info.caller {
 			return Forbidden("permission denied: the rights of %s have changed", caller.Name)
 		}
+
 		if name := info.subject.Load(); name != nil {
 			if c, ok := s.Store.State().Cluster(*name); ok && !MayAccess(info.caller, c.Team) {
 				return model.Errorf(model.CodeNotFound, "there is no cluster %q", *name)
@@ -97,15 +104,18 @@ func (s *server) whileAllowed(w http.ResponseWriter, r *http.Request, route Rout
 		}
 		return nil
 	}
+
 	ctx, end := context.WithCancelCause(r.Context())
 	defer end(nil)
-	defer time.AfterFunc(recheckInterval, func() {
+	rechecks := time.AfterFunc(recheckInterval, func() {
 		for err := ctx.Err(); err == nil; err = clock.Sleep(ctx, recheckInterval) {
 			if err := info.recheck(); err != nil {
 				end(err)
 			}
 		}
-	}).Stop()
+	})
+	defer rechecks.Stop()
+
 	err := route.Handler(w, r.WithContext(ctx))
 	if denied, ok := errors.AsType[*model.Error](context.Cause(ctx)); ok && err != nil {
 		return denied
@@ -141,6 +151,7 @@ func checkScope(r *http.Request, route Route) error {
 	if route.Scope != ScopeCluster || CallerFrom(r.Context()).Team == "" {
 		return nil
 	}
+
 	view, err := CurrentView(r.Context(), false)
 	if err != nil {
 		return err

@@ -65,27 +65,36 @@ func claimAuditEntry(ctx context.Context, outcome string) (model.AuditEntry, boo
 }
 
 // Commit applies commands atomically with the audit entry of the request in ctx, and returns the index of the change.
-// It waits for the change to reach the local state, so that a client can read its own writes.
+// It waits for the change to reach the local state, so that a client can read its own writes. It fails like
+// [raftstore.Store.Apply]. If ctx ends during the wait, it returns the index and the context's error, and the change
+// stands.
 func Commit(ctx context.Context, store Store, commands ...raftstore.Command) (uint64, error) {
 	entry, audited := claimAuditEntry(ctx, model.AuditDone)
 	if audited {
 		commands = append(commands, raftstore.RecordAuditEntry{AuditEntry: entry})
 	}
+
 	result, err := store.Apply(ctx, commands...)
-	if audited && err == nil {
+	if err != nil {
+		return result.Index, err
+	}
+	if audited {
 		requestInfoFrom(ctx).server.logEntry(entry, nil)
 	}
-	for err == nil {
+
+	for {
 		index := store.State().Index()
 		if index >= result.Index {
-			break
+			return result.Index, nil
 		}
-		_, err = store.Wait(ctx, index, raftstore.Everything)
+		if _, err := store.Wait(ctx, index, raftstore.Everything); err != nil {
+			return result.Index, err
+		}
 	}
-	return result.Index, err
 }
 
-// AuditRequest stores the audit entry of the request in ctx ahead of an action that cannot be committed with it.
+// AuditRequest stores the audit entry of the request in ctx ahead of an action that cannot be committed with it. It
+// fails like [raftstore.Store.Apply]; the daemon's log has the entry even then.
 func AuditRequest(ctx context.Context, store Store) (err error) {
 	if entry, ok := claimAuditEntry(ctx, model.AuditRequested); ok {
 		_, err = store.Apply(ctx, raftstore.RecordAuditEntry{AuditEntry: entry})
@@ -99,14 +108,19 @@ func (s *server) logEntry(e model.AuditEntry, err error) {
 	fields := []any{
 		"caller", e.Caller.Name, "role", e.Caller.Role, "from", e.From, "request", e.Request, "outcome", e.Outcome,
 	}
-	for key, value := range slices.All([]string{e.Caller.Team, e.Cluster, e.Detail, strings.Join(e.Changes, "; ")}) {
+	optional := func(key, value string) {
 		if value != "" {
-			fields = append(fields, []string{"team", "cluster", "detail", "changes"}[key], value)
+			fields = append(fields, key, value)
 		}
 	}
+	optional("team", e.Caller.Team)
+	optional("cluster", e.Cluster)
+	optional("detail", e.Detail)
+	optional("changes", strings.Join(e.Changes, "; "))
 	if e.Skipped > 0 {
 		fields = append(fields, "skipped", e.Skipped)
 	}
+
 	if err != nil {
 		s.Log.Warn("audit", append(fields, "notStored", err)...)
 	} else {
@@ -144,17 +158,24 @@ func (s *server) newRequestInfo(r *http.Request, caller model.Caller, route Rout
 	request := r.Method + " " + strings.TrimPrefix(r.URL.EscapedPath(), api.Prefix)
 	options := url.Values{} // only those that the route knows, so that no other can push them out
 	for _, param := range route.Doc.Params {
-		if name := param[:strings.IndexAny(param+":", "=:")]; query.Get(name) != "" {
+		name, _, _ := strings.Cut(param, ":") // see Doc.Params
+		name, _, _ = strings.Cut(name, "=")
+		if query.Get(name) != "" {
 			options.Set(name, fmt.Sprintf("%.100s", query.Get(name)))
 		}
 	}
 	if len(options) > 0 {
 		request += "?" + options.Encode()
 	}
+
 	internal, isInternal := internalCallerOf(r)
 	info := &requestInfo{
-		server: s, caller: caller, audited: audited(r, route), internal: isInternal, confirmed: query[api.ConfirmParam],
-		entry: model.AuditEntry{Caller: caller, From: origin(r), Host: s.Host, Request: truncate(request)},
+		server:    s,
+		caller:    caller,
+		audited:   audited(r, route),
+		internal:  isInternal,
+		confirmed: query[api.ConfirmParam],
+		entry:     model.AuditEntry{Caller: caller, From: origin(r), Host: s.Host, Request: truncate(request)},
 	}
 	if isInternal {
 		info.entry.From = truncate(internal.from)
@@ -232,31 +253,37 @@ func (s *server) finishAudit(w http.ResponseWriter, info *requestInfo, err error
 	if !info.audited || info.internal || err == nil && info.recorded {
 		return
 	}
+
 	// Do not make the client wait for the audit log, which blocks while Raft has no quorum.
 	_ = http.NewResponseController(w).Flush()
+
 	entry := info.entry
 	entry.Outcome = model.AuditDone
 	if err != nil {
 		entry.Outcome = string(model.CodeOf(err))
 		entry.Changes = nil
+		if !s.failures.admit(entry, func(e model.AuditEntry) { _ = s.storeEntry(e) }) {
+			return
+		}
 	}
-	switch {
-	case err != nil && !s.failures.admit(entry, func(e model.AuditEntry) { _ = s.storeEntry(e) }):
-	case model.CodeOf(err) == model.CodeUnavailable: // the store would fail again
+
+	if model.CodeOf(err) == model.CodeUnavailable { // the store would fail again
 		s.logEntry(entry, err)
-	default:
-		_ = s.storeEntry(entry, info.rejectionEvents(err)...)
+		return
 	}
+	_ = s.storeEntry(entry, info.rejectionEvents(err)...)
 }
 
 // storeEntry writes an entry to the store and to the log, where it also reports a failure.
 func (s *server) storeEntry(entry model.AuditEntry, events ...model.Event) (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), recordTimeout)
 	defer cancel()
+
 	commands := []raftstore.Command{raftstore.RecordAuditEntry{AuditEntry: entry}}
 	if len(events) > 0 {
 		commands = append(commands, raftstore.RecordEvents{Events: events})
 	}
+
 	if s.Forwarder != nil {
 		err = errors.New("only Raft servers can store audit entries")
 	} else {

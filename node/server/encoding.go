@@ -22,6 +22,7 @@ func ReadJSON(r *http.Request, into any) error {
 	if len(bytes.TrimSpace(body)) == 0 {
 		return nil
 	}
+
 	decoder := json.NewDecoder(bytes.NewReader(body))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(into); err != nil {
@@ -47,7 +48,8 @@ func ReadBody(r *http.Request) ([]byte, error) {
 	return body, err
 }
 
-// ParseBool parses the value of the query parameter name. Empty means false.
+// ParseBool parses the value of the query parameter name. Empty means false. It fails with model.CodeInvalid, at name,
+// for what strconv.ParseBool does not accept.
 func ParseBool(text, name string) (bool, error) {
 	if text == "" {
 		return false, nil
@@ -59,7 +61,8 @@ func ParseBool(text, name string) (bool, error) {
 	return value, nil
 }
 
-// ParseUint parses the value of the query parameter name. Empty means 0.
+// ParseUint parses the value of the query parameter name. Empty means 0. It fails with model.CodeInvalid, at name, for
+// anything but a decimal number that fits.
 func ParseUint(text, name string) (uint64, error) {
 	if text == "" {
 		return 0, nil
@@ -71,7 +74,8 @@ func ParseUint(text, name string) (uint64, error) {
 	return value, nil
 }
 
-// WriteJSON sends body with status 200, and m in the response headers.
+// WriteJSON sends body with status 200, and m in the response headers. It fails only if body cannot be encoded, and has
+// then sent nothing. A client that has disconnected is no error.
 func WriteJSON(w http.ResponseWriter, m api.Meta, body any) error {
 	var buffer bytes.Buffer
 	if err := json.NewEncoder(&buffer).Encode(body); err != nil {
@@ -83,7 +87,8 @@ func WriteJSON(w http.ResponseWriter, m api.Meta, body any) error {
 	return nil
 }
 
-// WriteChanged sends an [api.ChangeResult] for the change committed at index.
+// WriteChanged sends an [api.ChangeResult] for the change committed at index. It never fails; the result is for
+// handlers to return.
 func WriteChanged(w http.ResponseWriter, index uint64, message string) error {
 	m := api.Meta{Index: index}
 	return WriteJSON(w, m, api.ChangeResult{Meta: m, Message: message})

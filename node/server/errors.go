@@ -40,6 +40,7 @@ func (s *server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	if r.Context().Err() == context.Canceled {
 		return // the client has disconnected
 	}
+
 	status := 0
 	if e, ok := errors.AsType[*statusError](err); ok {
 		status = e.status
@@ -63,6 +64,7 @@ func (s *server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	if status == 0 {
 		status = StatusOf(e.Code)
 	}
+
 	if e.Code == model.CodeUnavailable {
 		w.Header().Set("Retry-After", "1")
 	}

@@ -29,6 +29,7 @@ type failures struct {
 func (c *failureCounter) admit(e model.AuditEntry, record func(model.AuditEntry)) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	key := e.Caller.Key()
 	f := c.byCaller[key]
 	if f == nil {
@@ -47,7 +48,8 @@ func (c *failureCounter) admit(e model.AuditEntry, record func(model.AuditEntry)
 			}
 		})
 	}
-	f.n = f.n + 1
+
+	f.n++
 	f.last = e
 	return f.n <= failureBurst
 }

@@ -41,12 +41,14 @@ func (s *server) forward(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+
 	if r.Header.Get("Authorization") == "" && r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
 		w.Header().Set("Location", "https://"+address+r.URL.RequestURI())
 		return &statusError{http.StatusTemporaryRedirect, model.Errorf(model.CodeUnavailable,
 			"%s is not a Raft server, and only a server can authorize this request by certificate", s.Host).
 			WithHint("send it to %s, or use a token", address)}
 	}
+
 	proxy := httputil.ReverseProxy{
 		Transport: s.Forwarder.Transport,
 		Rewrite: func(p *httputil.ProxyRequest) {

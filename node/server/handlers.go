@@ -28,7 +28,8 @@ func WithView(handle func(http.ResponseWriter, *http.Request, View) error) Handl
 	}
 }
 
-// CommitChange commits change as [Commit] does, and responds with message.
+// CommitChange commits change as [Commit] does, and responds with message. If the commit fails, it returns that error
+// and has sent nothing.
 func CommitChange(w http.ResponseWriter, r *http.Request, s Store, message string, change ...raftstore.Command) error {
 	index, err := Commit(r.Context(), s, change...)
 	if err != nil {

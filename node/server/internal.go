@@ -44,6 +44,7 @@ func (t Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		served.Body = http.NoBody
 	}
 	defer served.Body.Close()
+
 	w := &bufferedResponse{header: http.Header{}}
 	t.Handler.ServeHTTP(w, served)
 	if w.Len() == 0 && r.Context().Err() != nil { // nothing is written to a canceled request

@@ -21,7 +21,10 @@ const (
 )
 
 // Limits of the streams and blocking queries that need no credentials.
-const maxWatchers, maxWatchersOfAddress = 4096, 1024
+const (
+	maxWatchers          = 4096
+	maxWatchersOfAddress = 1024
+)
 
 // counter counts running requests by key.
 type counter struct {
@@ -37,6 +40,7 @@ func (c *counter) add(key string, limit, total int) (done func(), ok bool) {
 	if c.byKey[key] >= limit || c.total >= total {
 		return nil, false
 	}
+
 	if c.byKey == nil {
 		c.byKey = map[string]int{}
 	}
@@ -79,8 +83,10 @@ func (s *server) admit(w http.ResponseWriter, r *http.Request, info *requestInfo
 		ExemptConnection(r)
 		return func() {}, nil
 	}
+
 	share := info.caller.Share()
-	if assignConnection(r, "caller "+share); r.Method != http.MethodGet {
+	assignConnection(r, "caller "+share)
+	if r.Method != http.MethodGet {
 		return s.writes.Acquire(r.Context(), share)
 	}
 	done, ok := s.reads.add(share, maxReadsOfShare, 64*maxReadsOfShare)
@@ -91,12 +97,14 @@ func (s *server) admit(w http.ResponseWriter, r *http.Request, info *requestInfo
 }
 
 // AdmitPlan waits until r may parse or plan a manifest, which takes memory and starts processes. It first reads the
-// body into memory, so that a slow client holds no slot. The caller must call release, and may do so more than once.
+// body into memory, so that a slow client holds no slot. The caller must call release, and may do so more than once. It
+// fails like [ReadBody], or like [share.Slots.Acquire] if the request ends while it waits.
 func AdmitPlan(r *http.Request) (release func(), err error) {
 	info := requestInfoFrom(r.Context())
 	if info.caller.IsAdmin() {
 		return func() {}, nil
 	}
+
 	body, err := ReadBody(r)
 	if err != nil {
 		return nil, err
@@ -105,7 +113,8 @@ func AdmitPlan(r *http.Request) (release func(), err error) {
 	return info.server.plans.Acquire(r.Context(), info.caller.Share())
 }
 
-// AdmitWatcher counts a stream of an [Anonymous] route against the listener's limits until done is called.
+// AdmitWatcher counts a stream of an [Anonymous] route against the listener's limits until done is called. It fails
+// with model.CodeUnavailable if there are too many, in all or from the client's address.
 func AdmitWatcher(r *http.Request) (done func(), err error) {
 	address := connlimit.AddressGroup(r.RemoteAddr)
 	done, ok := requestInfoFrom(r.Context()).server.watchers.add(address, maxWatchersOfAddress, maxWatchers)
@@ -132,6 +141,7 @@ func (s *server) serveAnonymous(w http.ResponseWriter, r *http.Request, route Ro
 			defer done()
 		}
 	}
+
 	r.Body = http.MaxBytesReader(w, r.Body, maxAnonymousBody)
 	return route.Handler(w, r)
 }

@@ -35,6 +35,7 @@ func (s *server) authenticatePerson(r *http.Request, token string, confirm bool)
 			caller, err = s.People.Identify(r.Context(), clientAddress(r), token)
 		}
 	}
+
 	if e, ok := errors.AsType[*model.Error](err); ok && e.Code == model.CodeUnauthorized {
 		// e may be shared with other requests.
 		return caller, model.Errorf(e.Code, "%s", e.Message).WithHint("sign in again, or run pgctl login --oidc")

@@ -36,6 +36,7 @@ func (l *limiterSet) limiter(key string) *rate.Limiter {
 	if found, ok := l.byKey[key]; ok {
 		return found
 	}
+
 	if len(l.byKey) >= maxLimiters {
 		for k, used := range l.byKey {
 			if used.Tokens() >= float64(l.burst) {
@@ -46,6 +47,7 @@ func (l *limiterSet) limiter(key string) *rate.Limiter {
 	if len(l.byKey) >= maxLimiters { // none is idle: new keys share one bucket
 		key = ""
 	}
+
 	limiter := l.byKey[key]
 	if limiter == nil {
 		limiter = rate.NewLimiter(l.limit, l.burst)
@@ -65,6 +67,7 @@ func (s *server) authenticateWithLimits(w http.ResponseWriter, r *http.Request, 
 	if internal, ok := internalCallerOf(r); ok {
 		return internal.caller, nil
 	}
+
 	caller, err := s.authenticate(r, route)
 	if err != nil {
 		invalid := r.Header.Get("Authorization") != "" && model.CodeOf(err) == model.CodeUnauthorized
@@ -73,6 +76,7 @@ func (s *server) authenticateWithLimits(w http.ResponseWriter, r *http.Request, 
 		}
 		return caller, err
 	}
+
 	if s.RateLimit > 0 && !s.callers.limiter(caller.Key()).Allow() {
 		return caller, tooManyRequests(w, "%s exceeded the limit of %d requests per second", caller.Name, s.RateLimit)
 	}

@@ -61,6 +61,7 @@ func (s *server) newMux(routes []Route) http.Handler {
 		mux.HandleFunc(route.Method+" "+path, s.wrap(route))
 		allowed[path] = append(allowed[path], route.Method)
 	}
+
 	for path, methods := range allowed {
 		mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Allow", strings.Join(methods, ", "))
@@ -68,6 +69,7 @@ func (s *server) newMux(routes []Route) http.Handler {
 				"method %s is not allowed; this path only supports %s", r.Method, strings.Join(methods, ", "))})
 		})
 	}
+
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		e := model.Errorf(model.CodeNotFound, "path %s not found", r.URL.Path)
 		var paths []string
@@ -94,11 +96,13 @@ func (s *server) wrap(route Route) http.HandlerFunc {
 			}
 		}
 	}
+
 	return func(w http.ResponseWriter, r *http.Request) {
 		index := s.Store.State().Index()
 		caller, err := s.authenticateWithLimits(w, r, route)
 		info := s.newRequestInfo(r, caller, route)
 		info.checked = index
+
 		switch {
 		case err != nil:
 			info.audited = caller.Name != "" && model.CodeOf(err) == model.CodeUnauthorized // such as a revoked token
@@ -108,6 +112,7 @@ func (s *server) wrap(route Route) http.HandlerFunc {
 		default:
 			err = s.serve(w, r, route, info)
 		}
+
 		if err != nil {
 			s.writeError(w, r, err)
 		}
@@ -123,6 +128,7 @@ func (s *server) serve(w http.ResponseWriter, r *http.Request, route Route, info
 	if err := checkDryRun(r, route); err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithCancel(context.WithValue(r.Context(), requestInfoKey{}, info))
 	defer cancel()
 	if route.Timeout != NoTimeout {
@@ -131,11 +137,13 @@ func (s *server) serve(w http.ResponseWriter, r *http.Request, route Route, info
 	}
 	r = r.WithContext(ctx)
 	r.Body = http.MaxBytesReader(w, r.Body, cmp.Or(route.MaxBody, defaultMaxBody))
+
 	done, err := s.admit(w, r, info)
 	if err != nil {
 		return err
 	}
 	defer done()
+
 	if info.audited && !route.WithoutQuorum { // a change must not be planned on the state of a starting daemon
 		if _, err := s.view(ctx, false); err != nil {
 			return err
@@ -144,6 +152,7 @@ func (s *server) serve(w http.ResponseWriter, r *http.Request, route Route, info
 	if err := checkScope(r, route); err != nil {
 		return err
 	}
+
 	if route.AuditReads {
 		held := &auditedWriter{ResponseWriter: w, ctx: ctx}
 		err = route.Handler(held, r)
@@ -181,6 +190,7 @@ func nearestPath(path string, patterns []string) string {
 		}
 		candidates = append(candidates, strings.Join(segments, "/"))
 	}
+
 	if near := model.Nearest(path, candidates); near != path {
 		return near
 	}

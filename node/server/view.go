@@ -57,12 +57,14 @@ func (v View) Events(after uint64, cluster string, limit int) []model.Event {
 		filter.Limit = limit
 		return v.State.Events(filter)
 	}
+
 	var visible []model.Event
 	for _, e := range v.State.Events(filter) {
 		if v.seesEvent(&e) {
 			visible = append(visible, e)
 		}
 	}
+
 	if after == 0 {
 		return visible[max(0, len(visible)-limit):]
 	}
@@ -92,6 +94,7 @@ func (v View) NotFound(name string) error {
 	if v.caller.Role == "" {
 		return e // the route is anonymous
 	}
+
 	var names []string
 	for c := range v.Clusters() {
 		names = append(names, c.Name)
@@ -120,25 +123,29 @@ func (s *server) view(ctx context.Context, consistent bool) (View, error) {
 				WithHint("try again, or connect to another daemon")
 		}
 	}
+
 	var age time.Duration
 	if !consistent {
 		age = s.Store.Age()
 	} else if err := s.Store.Linearize(ctx); err != nil {
 		return View{}, err
 	}
+
 	state := s.Store.State()
 	meta := api.Meta{Index: state.Index(), AgeMs: age.Milliseconds()}
 	return View{State: state, Meta: meta, caller: CallerFrom(ctx)}, nil
 }
 
 // ReadView returns a snapshot that honors the query parameters consistent, index and wait. It waits for
-// a change to cluster, or for any change if cluster is empty.
+// a change to cluster, or for any change if cluster is empty. It fails like [CurrentView], with model.CodeInvalid for a
+// malformed parameter, and with model.CodeUnavailable if the request ends during the wait.
 func ReadView(r *http.Request, cluster string) (View, error) {
 	query := r.URL.Query()
 	consistent, err := ParseBool(query.Get("consistent"), "consistent")
 	if err != nil {
 		return View{}, err
 	}
+
 	if wait := query.Get("wait"); wait != "" {
 		index, err := ParseUint(query.Get("index"), "index")
 		if err != nil {
@@ -148,6 +155,7 @@ func ReadView(r *http.Request, cluster string) (View, error) {
 		if err != nil || d < 0 {
 			return View{}, model.Errorf(model.CodeInvalid, "%q is not a duration such as 30s", wait).At("wait")
 		}
+
 		ctx, cancel := context.WithTimeout(r.Context(), min(d, maxWait))
 		defer cancel()
 		// An expired wait is not an error: the response shows the current state.
@@ -158,10 +166,12 @@ func ReadView(r *http.Request, cluster string) (View, error) {
 			return View{}, model.Errorf(model.CodeUnavailable, "request canceled: %v", err)
 		}
 	}
+
 	return CurrentView(r.Context(), consistent)
 }
 
-// ReadCluster is like [ReadView], and also returns the cluster that the path parameter {name} names.
+// ReadCluster is like [ReadView], and also returns the cluster that the path parameter {name} names. It fails with
+// model.CodeNotFound if the caller sees no such cluster.
 func ReadCluster(r *http.Request) (View, *model.Cluster, error) {
 	name := r.PathValue("name")
 	view, err := ReadView(r, name)
@@ -176,7 +186,7 @@ func ReadCluster(r *http.Request) (View, *model.Cluster, error) {
 }
 
 // AwaitChange blocks until the cluster has a change or event newer than index, or ctx is done. An empty cluster matches
-// any change. ctx must be that of a request.
+// any change. ctx must be that of a request. It fails like [raftstore.Store.Wait].
 func AwaitChange(ctx context.Context, cluster string, index uint64) error {
 	topic := raftstore.Everything
 	if cluster != "" {

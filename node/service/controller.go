@@ -130,6 +130,7 @@ func (r *Runtime) Service(c Controller) Service {
 			wg.Wait()
 			l.setKeys(nil)
 		}()
+
 		wg.Go(func() { l.dispatch(ctx, &wg) })
 		return l.watch(ctx)
 	}}
@@ -158,12 +159,15 @@ func (l *loop) watch(ctx context.Context) error {
 		if l.Wake != nil {
 			wake = l.Wake()
 		}
+
 		state := l.Store.State()
 		keys := Keys{{}: round}
 		if l.Keys != nil {
 			keys = l.Keys(state)
 		}
-		if l.setKeys(keys); l.Pause > 0 && clock.Sleep(ctx, l.Pause) != nil {
+		l.setKeys(keys)
+
+		if l.Pause > 0 && clock.Sleep(ctx, l.Pause) != nil {
 			return nil
 		}
 		if err := l.await(ctx, state.Index(), wake); err != nil {
@@ -197,6 +201,7 @@ func (l *loop) setKeys(keys Keys) {
 			}
 		}
 	}
+
 	for key, version := range keys {
 		switch s := l.keys[key]; {
 		case s == nil:
@@ -213,17 +218,20 @@ func (l *loop) setKeys(keys Keys) {
 
 // dispatch starts a goroutine for each key that is due.
 func (l *loop) dispatch(ctx context.Context, wg *sync.WaitGroup) {
-	slots := make(chan struct{}, cmp.Or(l.Workers, 1<<30))
+	const unlimited = 1 << 30
+	slots := make(chan struct{}, cmp.Or(l.Workers, unlimited))
 	for {
 		slots <- struct{}{}
 		key, closed := l.queue.Get()
 		if closed {
 			return
 		}
+
 		wg.Go(func() {
 			e := l.reconcile(ctx, key)
 			l.queue.Done(key) // first, because recording blocks while there is no Raft leader
-			if <-slots; e.Kind != "" {
+			<-slots
+			if e.Kind != "" {
 				e.Cluster = key.Cluster
 				e.Instance = key.Instance
 				e.Host = l.Host
@@ -237,6 +245,7 @@ func (l *loop) dispatch(ctx context.Context, wg *sync.WaitGroup) {
 func (l *loop) reconcile(ctx context.Context, key Key) (e model.Event) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	l.mu.Lock()
 	s := l.keys[key]
 	if s != nil {
@@ -247,11 +256,13 @@ func (l *loop) reconcile(ctx context.Context, key Key) (e model.Event) {
 	if s == nil || ctx.Err() != nil {
 		return e
 	}
+
 	var again time.Duration
 	err := Recovering(l.Log, l.Name, func() (err error) {
 		again, err = l.call(ctx, key, s)
 		return err
 	})
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	subject := l.Name
@@ -259,11 +270,13 @@ func (l *loop) reconcile(ctx context.Context, key Key) (e model.Event) {
 		subject += " (" + key.Name + ")"
 	}
 	subject += " on " + l.Host
+
 	switch {
 	case ctx.Err() != nil: // the key is gone, or has been queued for its new version
 		return e
 	case err == nil:
-		if l.count(l.Name, 1, 0, 0); s.failing {
+		l.count(l.Name, 1, 0, 0)
+		if s.failing {
 			l.count(l.Name, 0, 0, -1)
 			e = model.Event{Severity: model.SeverityInfo, Kind: "controller.recovered", Message: subject + " works again"}
 		}
@@ -276,6 +289,7 @@ func (l *loop) reconcile(ctx context.Context, key Key) (e model.Event) {
 		if s.failures > 1 || model.CodeOf(err) != model.CodeConflict { // a lost race is routine
 			l.Log.Warn(subject+" failed; will retry", "cluster", key.Cluster, "instance", key.Instance, "error", err)
 		}
+
 		if !s.failing && (s.failures >= failingAfter || errors.Is(err, errPanic)) {
 			s.failing = true
 			l.count(l.Name, 0, 0, 1)
@@ -285,6 +299,7 @@ func (l *loop) reconcile(ctx context.Context, key Key) (e model.Event) {
 			}
 		}
 	}
+
 	if again > 0 {
 		timer := time.AfterFunc(again, func() { l.queue.Add(key) })
 		s.cancel = func() { timer.Stop() }

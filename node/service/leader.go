@@ -50,6 +50,7 @@ func runUntil(ctx context.Context, stop <-chan struct{}, run func(context.Contex
 		case <-ctx.Done():
 		}
 	})
+
 	if err := run(ctx); ctx.Err() == nil {
 		return err
 	}

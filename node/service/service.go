@@ -52,6 +52,7 @@ func Loop(run func(context.Context)) func(context.Context) error {
 func Run(ctx context.Context, log *slog.Logger, services ...Service) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	errs := make([]error, len(services))
 	var wg sync.WaitGroup
 	for i, s := range services {
@@ -74,12 +75,14 @@ func (s Service) supervise(ctx context.Context, log *slog.Logger) error {
 		}
 		return nil
 	}
+
 	for failures := 1; ; failures++ {
 		started := time.Now()
 		err := Recovering(log, s.Name, func() error { return s.Run(ctx) })
 		if err == nil || ctx.Err() != nil {
 			return nil
 		}
+
 		if time.Since(started) > maxBackoff {
 			failures = 1
 		}
@@ -119,7 +122,9 @@ func Each[T any](items []T, do func(n int, item T)) {
 			do(n, item)
 		})
 	}
-	if wg.Wait(); len(panics) > 0 {
+
+	wg.Wait()
+	if len(panics) > 0 {
 		panic(<-panics)
 	}
 }

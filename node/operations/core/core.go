@@ -55,6 +55,7 @@ func trackSchedule(v operations.View) model.Operation {
 	if s := v.Leadership.Scheduled; s != nil && model.OperationKind(s.Task) == op.Kind {
 		return op
 	}
+
 	for _, e := range slices.Backward(v.State.Events(raftstore.EventFilter{Cluster: op.Cluster, AfterIndex: op.Index})) {
 		switch {
 		case e.Kind == model.EventScheduleRefused:
@@ -92,6 +93,7 @@ func trackSwitchover(v operations.View) model.Operation {
 	failed := func(format string, args ...any) model.Operation {
 		return op.Fail(model.Errorf(model.CodeConflict, format, args...).WithHint("see pgctl events %s", op.Cluster))
 	}
+
 	switch l := v.Leadership; {
 	case op.Phase == model.OpPending && v.Now.Sub(op.Created) > startTimeout:
 		return op.Fail(notBegun())
@@ -135,6 +137,7 @@ func trackRotation(v operations.View) model.Operation {
 	spec := &v.Cluster.Spec
 	role, _, _ := strings.Cut(op.Target, "/") // see model.Login.Key
 	primary, open := v.Primary()
+
 	applied := v.Status(primary).AppliedPasswords
 	_, managed := spec.Roles()[role]
 	switch role {
@@ -148,6 +151,7 @@ func trackRotation(v operations.View) model.Operation {
 	case spec.Pooler.User:
 		managed = managed || spec.Pooler.Enabled()
 	}
+
 	notInEffect := func(until string) model.Operation {
 		return op.Fail(model.Errorf(model.CodeRefused, "the password of role %s is stored, but not in effect until %s",
 			role, until))
@@ -181,12 +185,14 @@ func trackDeletion(v operations.View) model.Operation {
 	case v.Cluster.Deleted.Keep == 0:
 		return op.Run("removing the cluster")
 	}
+
 	var silent error
 	for _, i := range v.Instances {
 		var last api.LiveStatus // however old: an agent that knows that it must stop starts nothing
 		if at := slices.IndexFunc(v.Live, func(l api.LiveStatus) bool { return l.Incarnation == i.Incarnation }); at >= 0 {
 			last = v.Live[at]
 		}
+
 		stopped := last.State == api.StateStopped || last.State == api.StateFailed
 		switch state := v.Status(i).State; {
 		case v.Leadership.Epoch == 0: // no agent has begun
@@ -198,6 +204,7 @@ func trackDeletion(v operations.View) model.Operation {
 				WithHint("it is stopped when the daemon on host %s is back", i.Host)
 		}
 	}
+
 	primary, _ := v.Primary()
 	switch state := v.Status(primary).State; {
 	case silent != nil:

@@ -132,7 +132,9 @@ func TestDeletionNeedsEveryAgent(t *testing.T) {
 		revisions = append(revisions, i.Revision)
 	}
 	w.want(model.OpDelete, time.Hour, model.OpRunning, "stopping shop-1") // it may be about to start
-	w.live[0].Assignment, w.live[1].Assignment, w.live[2].AgeMs = revisions[0], revisions[1], 9000
+	w.live[0].Assignment = revisions[0]
+	w.live[1].Assignment = revisions[1]
+	w.live[2].AgeMs = 9000
 	w.want(model.OpDelete, time.Hour, model.OpFailed, "shop-3 is not known to have stopped")
 	w.live[2].Assignment = revisions[2]
 	w.want(model.OpDelete, 0, model.OpSucceeded, "")

@@ -25,6 +25,7 @@ func restartStateOf(v operations.View) (s restartState) {
 		if live.RestartHeld || deferred {
 			live.PendingRestart = nil
 		}
+
 		// A restart resets these revisions before it advances Restarted.
 		ready := serves(v, i) && live.Restarted == i.Restart &&
 			max(live.AppliedRevision, live.SpecErrorRevision) >= v.Cluster.Revision
@@ -33,6 +34,7 @@ func restartStateOf(v operations.View) (s restartState) {
 		}
 		s.causes.Add(i.PendingRestart, live.PendingRestart)
 		s.touched = s.touched || i.Revision > v.Operation.Index
+
 		switch target := v.Operation.Target; {
 		case i.Desired == model.DesiredRemoved || target != "" && target != i.Name:
 		case i.PendingRestart != "" || len(live.PendingRestart) > 0 && live.Restarted == i.Restart:
@@ -55,12 +57,14 @@ func trackRestart(v operations.View) model.Operation {
 	rollout := m.Rollout(c.Name, model.WorkRestart)
 	done := s.pending == "" && s.unready == ""
 	_, exists := v.State.Instance(op.Target)
+
 	wait := func(w *model.Wait) model.Operation {
 		op.Phase = model.OpPending
 		op.Wait = w
 		op.Step = ""
 		return op
 	}
+
 	switch admission := m.RestartWait(c, s.causes, v.Now); {
 	case c.Rollback != nil && c.Revision > op.Index:
 		return op.Fail(model.Errorf(model.CodeRefused, "%s: %s", c.Rollback.Summary(), c.Rollback.Reason))
