@@ -95,7 +95,11 @@ func startPGActivity(b *testing.B, server *testServer, role string, args ...stri
 	c.Env = append(c.Env, "TERM=xterm-256color", "LC_ALL=C.UTF-8")
 	terminal, err := pty.StartWithSize(c, &pty.Winsize{Rows: 50, Cols: 200})
 	must(b, err)
-	b.Cleanup(func() { _, _, _ = c.Process.Kill(), c.Wait(), terminal.Close() })
+	b.Cleanup(func() {
+		_ = c.Process.Kill()
+		_ = c.Wait()
+		_ = terminal.Close()
+	})
 	drain := exec.Command("cat") // not in this process, whose CPU time counts as the sampler's
 	drain.Stdin = terminal
 	background(b, drain)

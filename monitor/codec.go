@@ -50,12 +50,16 @@ func (e *snapshotEncoder) encode(s *snapshot, at int64) []byte {
 		header, _ = json.Marshal(s.header) // all its numbers are finite
 	}
 	e.previous = s
+
 	removed, old, changed := diffRows(previous, s.rows)
-	b := append(binary.AppendVarint(nil, int64(len(header))), header...)
-	b = appendPIDs(appendPIDs(b, removed), changed)
+	b := binary.AppendVarint(nil, int64(len(header)))
+	b = append(b, header...)
+	b = appendPIDs(b, removed)
+	b = appendPIDs(b, changed)
 	for i, r := range changed {
 		b = binary.AppendVarint(b, changedColumns(old[i], r))
 	}
+
 	for column := range numberColumns {
 		for i, r := range changed {
 			if v := r.numbers[column]; v != old[i].numbers[column] {
@@ -149,10 +153,12 @@ func decodeSnapshot(records []history.Record) (*snapshot, error) {
 	decoder := snapshotDecoder{rows: map[int]*row{}, texts: []string{""}}
 	for _, record := range records {
 		d := history.Decoder{Data: record.Detail}
-		if decoder.apply(&d, record.Time); d.Err != nil {
+		decoder.apply(&d, record.Time)
+		if d.Err != nil {
 			return nil, d.Err
 		}
 	}
+
 	s := &snapshot{}
 	for _, pid := range slices.Sorted(maps.Keys(decoder.rows)) {
 		s.rows = append(s.rows, decoder.rows[pid])
@@ -167,6 +173,7 @@ func (s *snapshotDecoder) apply(d *history.Decoder, at int64) {
 	for _, pid := range readPIDs(d) {
 		delete(s.rows, pid)
 	}
+
 	pids := readPIDs(d)
 	changed := make([]*row, len(pids))
 	masks := make([]int64, len(pids))
@@ -177,6 +184,7 @@ func (s *snapshotDecoder) apply(d *history.Decoder, at int64) {
 		changed[i] = s.rows[pid]
 		masks[i] = d.Int()
 	}
+
 	for column := range numberColumns {
 		for i, r := range changed {
 			if masks[i]&(1<<column) != 0 {

@@ -47,12 +47,17 @@ func statDirectory(path string) directory {
 // directorySize returns the space allocated below dir, without pg_wal and without following symbolic links. It pauses
 // regularly, so that a million files do not monopolize a core or the disk. It returns 0 if it cannot read dir.
 func directorySize(ctx context.Context, dir string) (size int64) {
-	const filesPerPause, pause = 500, 20 * time.Millisecond
+	const (
+		filesPerPause = 500
+		pause         = 20 * time.Millisecond
+	)
+
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return 0
 	}
 	defer root.Close()
+
 	files := 0
 	err = untrusted.Walk(root, ".", func(path string, entry fs.DirEntry, err error) error {
 		switch {
@@ -63,6 +68,7 @@ func directorySize(ctx context.Context, dir string) (size int64) {
 		case path == "pg_wal" && entry.IsDir():
 			return fs.SkipDir
 		}
+
 		if info, err := entry.Info(); err == nil {
 			size += info.Sys().(*syscall.Stat_t).Blocks * sectorSize
 		}
@@ -113,6 +119,7 @@ func (f *fileSystem) addSpace(out *pgview.FileSystem, total, free int64, now tim
 	}
 	f.free = free
 	f.measuredAt = now
+
 	out.Total = &total
 	out.Free = &free
 	if f.filled > 0 && f.elapsed >= minFillHistory.Seconds() {
@@ -131,6 +138,7 @@ func (f *fileSystem) addIO(out *pgview.FileSystem, disk blockdevice.Diskstats, i
 	if a == nil || b.ReadSectors < a.ReadSectors || b.WriteSectors < a.WriteSectors {
 		return
 	}
+
 	out.Read = new(int64(float64(b.ReadSectors-a.ReadSectors)/interval.Seconds()) * sectorSize)
 	out.Write = new(int64(float64(b.WriteSectors-a.WriteSectors)/interval.Seconds()) * sectorSize)
 	if requests := int64(b.ReadIOs + b.WriteIOs - a.ReadIOs - a.WriteIOs); requests > 0 {
@@ -149,7 +157,8 @@ func (all fileSystems) use(d directory) {
 	if all[d.Device] == nil {
 		all[d.Device] = &fileSystem{}
 	}
-	all[d.Device].path, all[d.Device].used = d.Path, true
+	all[d.Device].path = d.Path
+	all[d.Device].used = true
 }
 
 // sample measures the file systems that were passed to use since the last call, and forgets the others. A file system
@@ -168,6 +177,7 @@ func (all fileSystems) sample(
 	if len(all) == 0 {
 		return nil
 	}
+
 	disks, _ := devices.ProcDiskstats() // without it, the I/O values are missing
 	samples := make(map[uint64]pgview.FileSystem, len(all))
 	for device, f := range all {
@@ -180,6 +190,7 @@ func (all fileSystems) sample(
 		if out.Device == "" {
 			f.io = nil
 		}
+
 		if stat, _ := f.space.finish(expired); stat != nil {
 			f.addSpace(&out, int64(stat.Blocks)*stat.Frsize, int64(stat.Bavail)*stat.Frsize, now)
 		}

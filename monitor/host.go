@@ -38,16 +38,23 @@ func (h *hostSampler) sample() pgview.HostUsage {
 			usage.CPU = cpuShares(*previous, stat.CPUTotal)
 		}
 	}
+
 	if load, err := h.fs.LoadAvg(); err == nil {
 		usage.Load = []float64{load.Load1, load.Load5, load.Load15}
 	}
 	if m, err := h.fs.Meminfo(); err == nil {
 		usage.Memory = &pgview.Memory{
-			Total: signed(m.MemTotalBytes), Free: signed(m.MemFreeBytes), Available: signed(m.MemAvailableBytes),
-			Buffers: signed(m.BuffersBytes), Cached: signed(m.CachedBytes), Dirty: signed(m.DirtyBytes),
-			CommitLimit: signed(m.CommitLimitBytes), Committed: signed(m.CommittedASBytes),
+			Total:       signed(m.MemTotalBytes),
+			Free:        signed(m.MemFreeBytes),
+			Available:   signed(m.MemAvailableBytes),
+			Buffers:     signed(m.BuffersBytes),
+			Cached:      signed(m.CachedBytes),
+			Dirty:       signed(m.DirtyBytes),
+			CommitLimit: signed(m.CommitLimitBytes),
+			Committed:   signed(m.CommittedASBytes),
 		}
 	}
+
 	pressure := pgview.Pressure{CPU: h.pressure("cpu"), Memory: h.pressure("memory"), IO: h.pressure("io")}
 	if pressure != (pgview.Pressure{}) {
 		usage.Pressure = &pressure
@@ -74,9 +81,14 @@ func signed(v *uint64) *int64 {
 // decrease; see proc_stat(5).
 func cpuShares(a, b procfs.CPUStat) *pgview.CPU {
 	cpu := &pgview.CPU{
-		User: b.User - a.User, Nice: b.Nice - a.Nice, System: b.System + b.IRQ + b.SoftIRQ - a.System - a.IRQ - a.SoftIRQ,
-		Idle: b.Idle - a.Idle, IOWait: b.Iowait - a.Iowait, Steal: b.Steal - a.Steal,
+		User:   b.User - a.User,
+		Nice:   b.Nice - a.Nice,
+		System: b.System + b.IRQ + b.SoftIRQ - a.System - a.IRQ - a.SoftIRQ,
+		Idle:   b.Idle - a.Idle,
+		IOWait: b.Iowait - a.Iowait,
+		Steal:  b.Steal - a.Steal,
 	}
+
 	modes := []*float64{&cpu.User, &cpu.Nice, &cpu.System, &cpu.Idle, &cpu.IOWait, &cpu.Steal}
 	total := 0.0
 	for _, mode := range modes {
@@ -86,6 +98,7 @@ func cpuShares(a, b procfs.CPUStat) *pgview.CPU {
 	if total < 0.5/ticksPerSecond {
 		return nil
 	}
+
 	for _, mode := range modes {
 		*mode = round(100 * *mode / total)
 	}

@@ -81,17 +81,21 @@ func (i *instance) scan(ctx context.Context, now time.Time, interval time.Durati
 	if i.postmaster != nil {
 		i.checkClocks(now)
 	}
+
 	thorough := i.isActive(now) || now.Sub(time.UnixMilli(i.watchedAt.Load())) < activePeriod
 	age := now.Add(Interval / 2).Sub(i.statisticsAt) // ticks are not exactly one Interval apart
 	statements := thorough || i.activeAt.After(i.statementsAt)
+	statistics := age > idleStatisticsInterval ||
+		thorough && age > statisticsInterval ||
+		statements && !sameMinute(now, i.statisticsAt) // so that they count for the minute in which they ran
 	request := queryRequest{
-		at:   now,
-		find: i.postmaster == nil,
-		statistics: age > idleStatisticsInterval || thorough && age > statisticsInterval ||
-			statements && !sameMinute(now, i.statisticsAt), // so that they count for the minute in which they ran
+		at:         now,
+		find:       i.postmaster == nil,
+		statistics: statistics,
 		statements: statements,
 		sql:        !now.Before(i.retryAt),
 	}
+
 	for _, p := range i.processes {
 		if !p.sample(i.proc, interval, thorough || request.statistics && request.sql) {
 			i.forget(p, now)
@@ -101,6 +105,7 @@ func (i *instance) scan(ctx context.Context, now time.Time, interval time.Durati
 			i.totals.Written += int64(float64(max(p.numbers[colWrite], 0)<<10) * interval.Seconds())
 		}
 	}
+
 	if i.query.running() {
 		return
 	}
@@ -115,6 +120,7 @@ func (i *instance) scan(ctx context.Context, now time.Time, interval time.Durati
 			request.untyped = append(request.untyped, pid)
 		}
 	}
+
 	if request.find || len(request.untyped)+len(request.pids) > 0 || request.statistics && request.sql {
 		session := i.session
 		i.query.start(now, func() queryResult { return session.run(ctx, request) })
@@ -134,12 +140,14 @@ func (i *instance) checkClocks(now time.Time) {
 			i.activeAt = now
 		}
 	}
+
 	i.workStreak++
 	if !working {
 		i.workStreak = 0
 	} else if i.workStreak >= sustainedWork {
 		i.activeAt = now
 	}
+
 	if i.postmaster == nil || i.postmaster.cpuDelta == 0 { // it cannot fork without running
 		return
 	}
@@ -188,6 +196,7 @@ func (i *instance) merge(r queryResult, now time.Time) {
 			i.sizedAt = time.Time{}
 		}
 	}
+
 	if r.postmaster != 0 {
 		i.postmaster = newProcess(r.postmaster)
 		i.postmaster.texts[colType] = pgview.TypePostmaster
@@ -202,6 +211,7 @@ func (i *instance) merge(r queryResult, now time.Time) {
 	if i.postmaster == nil || r.find {
 		return
 	}
+
 	i.ownPID = r.ownPID
 	if i.processes[r.ownPID] != nil {
 		i.forget(i.processes[r.ownPID], now)
@@ -213,6 +223,7 @@ func (i *instance) merge(r queryResult, now time.Time) {
 			p.dirty = true
 		}
 	}
+
 	if r.statistics != nil {
 		i.header.Statistics = &r.statistics.Statistics
 		i.header.MaxConnections = r.statistics.MaxConnections
@@ -225,6 +236,7 @@ func (i *instance) merge(r queryResult, now time.Time) {
 			i.statementsAt = r.statistics.at
 		}
 	}
+
 	if !r.sql {
 		return
 	}
@@ -238,6 +250,7 @@ func (i *instance) merge(r queryResult, now time.Time) {
 		}
 		return
 	}
+
 	i.failures = 0
 	for _, activity := range r.activity {
 		if p := i.processes[activity.pid]; p != nil {
@@ -257,11 +270,13 @@ func (p *process) setActivity(r row) {
 			r.texts[colBlockedBy] = p.texts[colBlockedBy]
 		}
 	}
+
 	copy(p.texts[colType:], r.texts[colType:])
 	p.queryID = r.queryID
 	for _, column := range []int{colTransactionStart, colQueryStart, colLeader} {
 		p.numbers[column] = r.numbers[column]
 	}
+
 	p.client = p.texts[colDatabase] != "" && p.texts[colUser] != "" && !isInternal(p.texts[colUser])
 	p.queried = true
 	p.dirty = true
@@ -298,6 +313,7 @@ func (i *instance) publish(now time.Time) {
 	if i.latest != nil && !i.changed && i.latest.header == i.header {
 		return
 	}
+
 	next := &snapshot{header: i.header, rows: make([]*row, 0, len(i.processes))}
 	for _, p := range i.processes {
 		next.rows = append(next.rows, p.published)

@@ -63,6 +63,7 @@ func (c *loadCounter) count(i *instance, now time.Time, cores int) (complete *mi
 	known := s.Status == pgview.StatusRunning && s.Statistics != nil
 	start := now.UnixMilli() / load.Minute * load.Minute
 	primary := known && s.Statistics.Role == "primary"
+
 	if m := c.current; m != nil && (m.start != start || known && m.primary != primary) {
 		complete = c.ended
 		c.ended = m
@@ -71,10 +72,15 @@ func (c *loadCounter) count(i *instance, now time.Time, cores int) (complete *mi
 	}
 	if known && c.current == nil {
 		c.current = &minute{
-			stream: i.stream, start: start, primary: primary, cores: cores,
-			activities: map[activity]int64{}, texts: map[int64]string{},
+			stream:     i.stream,
+			start:      start,
+			primary:    primary,
+			cores:      cores,
+			activities: map[activity]int64{},
+			texts:      map[int64]string{},
 		}
 	}
+
 	if m := cmp.Or(c.ended, c.current); m != nil && len(m.statements) < maxActivities {
 		m.statements = append(m.statements, i.growth...)
 	}
@@ -83,6 +89,7 @@ func (c *loadCounter) count(i *instance, now time.Time, cores int) (complete *mi
 		c.ended = nil
 	}
 	i.growth = nil
+
 	if !known {
 		return complete
 	}
@@ -94,6 +101,7 @@ func (c *loadCounter) count(i *instance, now time.Time, cores int) (complete *mi
 			active++
 		}
 	}
+
 	// A moving average with a time constant of 30 samples, like the load average of Unix.
 	c.recent = pgview.CurrentLoad{Sessions: c.recent.Sessions + (active-c.recent.Sessions)/30, Cores: cores}
 	return complete
@@ -101,13 +109,28 @@ func (c *loadCounter) count(i *instance, now time.Time, cores int) (complete *mi
 
 func (m *minute) add(r *row) {
 	t := &r.texts
-	a := activity{t[colWaitType], t[colWait], t[colUser], t[colApplication], t[colDatabase], r.queryID, ""}
+	a := activity{
+		waitType:    t[colWaitType],
+		wait:        t[colWait],
+		user:        t[colUser],
+		application: t[colApplication],
+		database:    t[colDatabase],
+		queryID:     r.queryID,
+	}
 	if a.queryID == 0 {
 		a.query = t[colQuery]
 	}
 	if len(m.activities) >= maxActivities && m.activities[a] == 0 {
-		a = activity{a.waitType, a.wait, pgview.Other, pgview.Other, pgview.Other, 0, pgview.Other}
+		a = activity{
+			waitType:    a.waitType,
+			wait:        a.wait,
+			user:        pgview.Other,
+			application: pgview.Other,
+			database:    pgview.Other,
+			query:       pgview.Other,
+		}
 	}
+
 	m.activities[a]++
 	if a.queryID != 0 && m.texts[a.queryID] == "" {
 		m.texts[a.queryID] = t[colQuery]
@@ -119,6 +142,7 @@ func (m *minute) period() *load.Period {
 	p := load.NewPeriod(m.start, m.primary)
 	p.Seconds = m.seconds
 	p.Cores = m.cores
+
 	names := map[int64]string{}
 	for _, g := range m.statements {
 		p.Table(pgview.ByQuery).Add(g.name, g.Usage)
@@ -129,12 +153,13 @@ func (m *minute) period() *load.Period {
 			names[id] = load.QueryName(text, false)
 		}
 	}
+
 	for a, samples := range m.activities {
 		wait := "CPU"
-		query := names[a.queryID]
 		if a.wait != "" {
 			wait = a.waitType + ":" + a.wait
 		}
+		query := names[a.queryID]
 		if a.queryID == 0 {
 			query = load.QueryName(a.query, false)
 		}
@@ -153,18 +178,24 @@ type loadRecorder struct {
 }
 
 func (r *loadRecorder) save(minutes []*minute, now time.Time) (err error) {
-	if err := cmp.Or(os.MkdirAll(r.dir, 0o700), checkFreeSpace(r.dir)); err != nil {
+	if err := os.MkdirAll(r.dir, 0o700); err != nil {
 		return err
 	}
+	if err := checkFreeSpace(r.dir); err != nil {
+		return err
+	}
+
 	if now.Sub(r.sweptAt) >= 24*time.Hour {
 		r.writers = map[string]*load.Writer{}
 		r.sweptAt = now
 		err = r.sweep(now)
 	}
+
 	for _, m := range minutes {
 		if r.writers[m.stream] == nil {
 			w, openErr := load.NewWriter(filepath.Join(r.dir, m.stream))
-			if err = errors.Join(err, openErr); openErr != nil {
+			if openErr != nil {
+				err = errors.Join(err, openErr)
 				continue
 			}
 			r.writers[m.stream] = w
@@ -198,11 +229,13 @@ func (l *loop) recordLoad(now time.Time) {
 		}
 		l.loadFailed = err != nil
 	}
+
 	minutes := l.minutes[max(len(l.minutes)-maxUnsavedMinutes, 0):]
 	l.minutes = nil
 	if l.options.HistoryAge == 0 || l.options.LoadDir == "" {
 		return
 	}
+
 	if l.loadSaving.running() {
 		l.minutes = minutes
 	} else if len(minutes) > 0 || now.Sub(l.loadSavedAt) >= time.Hour { // a host without instances has to sweep too

@@ -46,7 +46,10 @@ func newProcess(pid int) *process {
 // checkClock updates the CPU time and reports whether the process still exists.
 func (p *process) checkClock() bool {
 	cpu, ok := osprocess.CPUTime(p.pid)
-	p.cpu, p.cpuDelta, p.settling = cpu, cpu-p.cpu, p.working
+	p.cpuDelta = cpu - p.cpu
+	p.cpu = cpu
+	p.settling = p.working
+
 	switch {
 	case p.client:
 		p.working = p.cpuDelta != 0
@@ -72,6 +75,7 @@ func (p *process) sample(proc *procReader, interval time.Duration, thorough bool
 	if read {
 		return p.read(proc, interval)
 	}
+
 	for column, counter := range p.counters {
 		if counter != missing && p.numbers[column] != 0 {
 			p.numbers[column] = 0
@@ -103,10 +107,12 @@ func (p *process) read(proc *procReader, interval time.Duration) bool {
 	} else if _, exists := osprocess.CPUTime(p.pid); !exists {
 		return false
 	}
+
 	io := proc.read(p.pid, &p.files, ioFile, keep)
 	counters[colRead] = parseIO(io, "\nread_bytes: ")
 	counters[colWrite] = parseIO(io, "\nwrite_bytes: ")
 	p.numbers[colMemory] = parseStatm(proc.read(p.pid, &p.files, statmFile, keep))
+
 	// If earlier samples skipped the process, the last interval gets the share that corresponds to its CPU time.
 	share := 1.0
 	if unread := p.cpu - p.cpuAtRead; unread > 0 {

@@ -48,11 +48,12 @@ func (r *procReader) read(pid int, files *procFiles, file int, keep bool) []byte
 		}
 		if keep && r.budget > 0 {
 			files[file] = fd + 1
-			r.budget = r.budget - 1
+			r.budget--
 		} else {
 			defer unix.Close(fd)
 		}
 	}
+
 	n, err := unix.Pread(fd, r.buffer[:], 0)
 	if err != nil { // a kept descriptor never reaches another process with the same PID
 		r.release(files)
@@ -66,7 +67,7 @@ func (r *procReader) release(files *procFiles) {
 		if fd > 0 {
 			_ = unix.Close(fd - 1)
 			files[file] = 0
-			r.budget = r.budget + 1
+			r.budget++
 		}
 	}
 }

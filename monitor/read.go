@@ -23,7 +23,8 @@ func (s *Sampler) lookup(name string) (*moment, instanceMoment, error) {
 }
 
 // Latest returns the most recent sample of a local instance. For some seconds afterwards, the instance is sampled as
-// thoroughly as an active one.
+// thoroughly as an active one. It fails with model.CodeUnavailable if the instance has not been sampled yet or is not
+// on this host.
 func (s *Sampler) Latest(name string) (pgview.Sample, error) {
 	m, i, err := s.lookup(name)
 	if err != nil {
@@ -58,6 +59,7 @@ func (s *Sampler) Overviews() (all []Overview) {
 	if m == nil {
 		return nil
 	}
+
 	for _, i := range m.instances {
 		o := Overview{Sample: i.sample(i.Target, m.time, m.host, false), Totals: i.totals, Team: i.Team}
 		o.HistoryProblem = m.historyProblem
@@ -85,6 +87,7 @@ func (s *Sampler) At(name string, t time.Time) (pgview.Sample, error) {
 	if age := t.UnixMilli() - m.time; age >= 0 && age <= maxSampleAge.Milliseconds() { // may not be saved yet
 		return i.sample(i.Target, m.time, m.host, true), nil
 	}
+
 	notFound := model.Errorf(model.CodeNotFound, "there is no sample of %s at %s", name, formatTime(t.UnixMilli()))
 	hosts, err := s.reader(hostStream).Until(t.UnixMilli())
 	var records []history.Record
@@ -104,6 +107,7 @@ func (s *Sampler) At(name string, t time.Time) (pgview.Sample, error) {
 	case t.UnixMilli()-last.Time > maxSampleAge.Milliseconds():
 		return pgview.Sample{}, notFound.WithHint("the last one before that is at %s", formatTime(last.Time))
 	}
+
 	var host hostRecord
 	snapshot, err := decodeSnapshot(records)
 	if err == nil {
@@ -130,10 +134,18 @@ func (s *Sampler) oldest(i instanceMoment) *time.Time {
 // sample returns the API form of s.
 func (s *snapshot) sample(target Target, at int64, host hostRecord, withProcesses bool) pgview.Sample {
 	sample := pgview.Sample{
-		Instance: target.Name, Cluster: target.Cluster, Time: time.UnixMilli(at).UTC(),
-		Status: s.Status, Problem: s.Problem, Host: host.Usage, Connections: s.connections(), Postgres: s.Statistics,
-		Partitions: []pgview.Partition{}, Processes: []pgview.Process{},
+		Instance:    target.Name,
+		Cluster:     target.Cluster,
+		Time:        time.UnixMilli(at).UTC(),
+		Status:      s.Status,
+		Problem:     s.Problem,
+		Host:        host.Usage,
+		Connections: s.connections(),
+		Postgres:    s.Statistics,
+		Partitions:  []pgview.Partition{},
+		Processes:   []pgview.Process{},
 	}
+
 	for n, name := range []string{"data", "wal"} {
 		if d := s.Directories[n]; d.Path != "" {
 			partition := pgview.Partition{Type: name, Path: d.Path, FileSystem: host.FileSystems[d.Device]}
@@ -143,8 +155,9 @@ func (s *snapshot) sample(target Target, at int64, host hostRecord, withProcesse
 			sample.Partitions = append(sample.Partitions, partition)
 		}
 	}
-	for _, r := range s.rows {
-		if withProcesses {
+
+	if withProcesses {
+		for _, r := range s.rows {
 			sample.Processes = append(sample.Processes, r.process(at))
 		}
 	}
@@ -156,6 +169,7 @@ func (s *snapshot) connections() *pgview.Connections {
 	if s.Status != pgview.StatusRunning || s.Statistics == nil {
 		return nil
 	}
+
 	c := &pgview.Connections{Max: s.MaxConnections, Total: 1} // the sampler's own session has no row
 	for _, r := range s.rows {
 		if r.texts[colType] != pgview.TypeClient {

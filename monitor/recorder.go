@@ -56,6 +56,7 @@ func (r *recorder) save(m *moment) (err error) {
 		}
 		r.streams = map[string]*recordedStream{}
 	}
+
 	if len(m.instances) > 0 {
 		err = r.append(m)
 	}
@@ -68,18 +69,21 @@ func (r *recorder) append(m *moment) error {
 	if err := checkFreeSpace(r.dir); err != nil {
 		return err
 	}
+
 	var failure error
 	for _, i := range m.instances {
 		if err := r.appendInstance(i, m.time); err != nil {
 			failure = err
 		}
 	}
+
 	for name, s := range r.streams {
 		if i, ok := m.instances[s.target.Name]; !ok || i.stream != name {
 			r.writer.EndSegment(name)
 			delete(r.streams, name)
 		}
 	}
+
 	if failure != nil {
 		return failure
 	}
@@ -98,6 +102,7 @@ func (r *recorder) appendInstance(i instanceMoment, at int64) error {
 	if s.target == i.Target && s.significant == i.significant && s.at < at && at-s.at < idleRecordInterval.Milliseconds() {
 		return nil
 	}
+
 	s.target = i.Target
 	s.at = 0
 	err := r.writer.Append(i.stream, at, i.summary(), func(first bool) []byte {
@@ -106,11 +111,12 @@ func (r *recorder) appendInstance(i instanceMoment, at int64) error {
 		}
 		return s.encoder.encode(i.snapshot, at)
 	})
-	if err == nil {
-		s.at = at
-		s.significant = i.significant
+	if err != nil {
+		return err
 	}
-	return err
+	s.at = at
+	s.significant = i.significant
+	return nil
 }
 
 func checkFreeSpace(dir string) error {

@@ -75,16 +75,32 @@ func (r *row) process(at int64) pgview.Process {
 		}
 		return new(max(at-r.numbers[column]*startUnit, 0))
 	}
+
 	n := &r.numbers
 	t := &r.texts
 	p := pgview.Process{
-		PID: r.pid, Started: max(n[colStarted], 0), Type: t[colType], Leader: int(max(n[colLeader], 0)),
-		OSState: t[colOSState], UserCPU: scaled(n[colUserCPU], 1), SystemCPU: scaled(n[colSystemCPU], 1),
-		Read: scaled(n[colRead], 1024), Write: scaled(n[colWrite], 1024), PrivateMemory: scaled(n[colMemory], 1024),
-		State: t[colState], TransactionAgeMs: age(colTransactionStart), QueryAgeMs: age(colQueryStart),
-		WaitEventType: t[colWaitType], WaitEvent: t[colWait], Query: t[colQuery],
-		Database: t[colDatabase], User: t[colUser], Application: t[colApplication], Client: t[colClient],
+		PID:              r.pid,
+		Started:          max(n[colStarted], 0),
+		Type:             t[colType],
+		Leader:           int(max(n[colLeader], 0)),
+		OSState:          t[colOSState],
+		UserCPU:          scaled(n[colUserCPU], 1),
+		SystemCPU:        scaled(n[colSystemCPU], 1),
+		Read:             scaled(n[colRead], 1024),
+		Write:            scaled(n[colWrite], 1024),
+		PrivateMemory:    scaled(n[colMemory], 1024),
+		State:            t[colState],
+		TransactionAgeMs: age(colTransactionStart),
+		QueryAgeMs:       age(colQueryStart),
+		WaitEventType:    t[colWaitType],
+		WaitEvent:        t[colWait],
+		Query:            t[colQuery],
+		Database:         t[colDatabase],
+		User:             t[colUser],
+		Application:      t[colApplication],
+		Client:           t[colClient],
 	}
+
 	for field := range strings.SplitSeq(t[colBlockedBy], ",") {
 		if pid, err := strconv.Atoi(field); err == nil {
 			p.BlockedBy = append(p.BlockedBy, pid)

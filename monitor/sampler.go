@@ -96,7 +96,8 @@ func New(options Options) *Sampler {
 	return &Sampler{options: options, procDir: procfs.DefaultMountPoint}
 }
 
-// Run samples until ctx is canceled.
+// Run samples until ctx is canceled. It fails only at the start, if /proc is not mounted. Later problems appear in the
+// samples.
 func (s *Sampler) Run(ctx context.Context) error {
 	l, err := s.newLoop()
 	if err != nil {
@@ -105,6 +106,7 @@ func (s *Sampler) Run(ctx context.Context) error {
 	defer l.stop()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	ticker := time.NewTicker(Interval)
 	defer ticker.Stop()
 	for {
@@ -149,8 +151,11 @@ func (s *Sampler) newLoop() (*loop, error) {
 	}
 	devices, err := blockdevice.NewFS(s.procDir, s.procDir) // sysfs is not used and may be missing
 	return &loop{
-		Sampler: s, proc: newProcReader(s.procDir), devices: devices,
-		host: newHostSampler(fs, s.options.Host), fileSystems: fileSystems{},
+		Sampler:      s,
+		proc:         newProcReader(s.procDir),
+		devices:      devices,
+		host:         newHostSampler(fs, s.options.Host),
+		fileSystems:  fileSystems{},
 		recorder:     &recorder{dir: s.options.HistoryDir, age: s.options.HistoryAge, size: s.options.HistorySize},
 		loadRecorder: &loadRecorder{dir: s.options.LoadDir},
 	}, err
@@ -163,6 +168,7 @@ func (l *loop) sample(ctx context.Context, now time.Time) {
 	}
 	l.sampledAt = now
 	l.updateTargets()
+
 	m := &moment{instances: make(map[string]instanceMoment, len(l.instances))}
 	m.host.Usage = l.host.sample()
 	for _, i := range l.instances {
@@ -171,6 +177,7 @@ func (l *loop) sample(ctx context.Context, now time.Time) {
 			l.fileSystems.use(d)
 		}
 	}
+
 	wait, cancel := context.WithTimeout(ctx, taskWait)
 	defer cancel()
 	m.host.FileSystems = l.fileSystems.sample(l.devices, now, interval, wait.Done())
@@ -185,14 +192,24 @@ func (l *loop) sample(ctx context.Context, now time.Time) {
 	if ctx.Err() != nil { // the queries were interrupted
 		return
 	}
+
 	m.time = now.UnixMilli()
 	for name, i := range l.instances {
 		i.publish(now)
 		if complete := i.load.count(i, now, m.host.Usage.Cores); complete != nil {
 			l.minutes = append(l.minutes, complete)
 		}
-		m.instances[name] = instanceMoment{i.latest, i.Target, i.stream, i.significant, i.totals, &i.watchedAt, i.load.recent}
+		m.instances[name] = instanceMoment{
+			snapshot:    i.latest,
+			Target:      i.Target,
+			stream:      i.stream,
+			significant: i.significant,
+			totals:      i.totals,
+			watchedAt:   &i.watchedAt,
+			load:        i.load.recent,
+		}
 	}
+
 	l.record(m, now)
 	l.recordLoad(now)
 	l.latest.Store(m)
@@ -218,10 +235,12 @@ func (l *loop) updateTargets() {
 			l.retire(i)
 		}
 	}
+
 	retired := l.retired
 	l.retired = nil
 	for _, i := range retired {
-		if _, _ = i.query.poll(); i.query.running() {
+		_, _ = i.query.poll()
+		if i.query.running() {
 			l.retired = append(l.retired, i)
 		} else {
 			i.session.close()
@@ -244,6 +263,7 @@ func (l *loop) measureSizes(ctx context.Context, now time.Time) {
 	if store, ok := l.sizing.poll(); ok {
 		store()
 	}
+
 	var next *instance
 	for _, i := range l.instances {
 		age := now.Sub(i.sizedAt)
@@ -255,6 +275,7 @@ func (l *loop) measureSizes(ctx context.Context, now time.Time) {
 	if next == nil || l.sizing.running() {
 		return
 	}
+
 	next.sizedAt = now
 	directories := next.header.Directories
 	l.sizing.start(now, func() func() {
@@ -279,6 +300,7 @@ func (l *loop) record(m *moment, now time.Time) {
 		m.historyProblem = "the history is disabled on this host"
 		return
 	}
+
 	if err, ok := l.recording.poll(); ok {
 		if err != nil && l.historyProblem == "" {
 			l.options.Log.Warn("failed to save the pgview history; will retry", "error", err)
@@ -289,6 +311,7 @@ func (l *loop) record(m *moment, now time.Time) {
 		}
 	}
 	m.historyProblem = l.historyProblem
+
 	if !l.recording.running() {
 		l.recording.start(now, func() error { return l.recorder.save(m) })
 	} else if now.Sub(l.recording.started) > maxSampleAge {
@@ -301,14 +324,17 @@ func (l *loop) stop() {
 	l.latest.Store(nil)
 	wait, cancel := context.WithTimeout(context.Background(), stopWait)
 	defer cancel()
+
 	for _, i := range l.instances {
 		l.retire(i)
 	}
 	for _, i := range l.retired {
-		if _, _ = i.query.finish(wait.Done()); !i.query.running() {
+		_, _ = i.query.finish(wait.Done())
+		if !i.query.running() {
 			i.session.close()
 		}
 	}
+
 	_, _ = l.sizing.finish(wait.Done())
 	_, _ = l.recording.finish(wait.Done())
 	_, _ = l.loadSaving.finish(wait.Done())

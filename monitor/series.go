@@ -58,13 +58,16 @@ func hostSummary(u pgview.HostUsage) []int64 {
 func (s *snapshot) summary() []int64 {
 	sum := slices.Repeat([]int64{missing}, instanceSummarySize)
 	sum[sumStatus] = int64(slices.Index(statuses, s.Status))
+
+	totalOf := [...]int{colUserCPU: sumCPU, colSystemCPU: sumCPU, colRead: sumRead, colWrite: sumWrite}
 	for _, r := range s.rows {
-		for column, total := range [...]int{colUserCPU: sumCPU, colSystemCPU: sumCPU, colRead: sumRead, colWrite: sumWrite} {
+		for column, total := range totalOf {
 			if v := r.numbers[column]; v != missing {
 				sum[total] = max(sum[total], 0) + v
 			}
 		}
 	}
+
 	if c := s.connections(); c != nil {
 		sum[sumConnections] = int64(c.Total)
 		sum[sumActive] = int64(c.Active)
@@ -80,16 +83,19 @@ func (s *snapshot) summary() []int64 {
 }
 
 // Series summarizes the history of a local instance from one time to a later one in at most the given number of steps,
-// each a whole number of sampling intervals long.
+// each a whole number of sampling intervals long. It fails like [Sampler.Latest], or if the history cannot be listed. A
+// damaged part is a gap.
 func (s *Sampler) Series(name string, from, to time.Time, steps int) (pgview.Series, error) {
 	_, i, err := s.lookup(name)
 	if err != nil {
 		return pgview.Series{}, err
 	}
+
 	start := from.UnixMilli()
 	end := to.UnixMilli()
 	interval := Interval.Milliseconds()
 	step := max((end-start+int64(steps)*interval-1)/(int64(steps)*interval), 1) * interval
+
 	hosts, err := s.reader(hostStream).Summaries(start, end)
 	if err != nil {
 		return pgview.Series{}, err
@@ -97,8 +103,12 @@ func (s *Sampler) Series(name string, from, to time.Time, steps int) (pgview.Ser
 	instances, err := s.reader(i.stream).Summaries(start-maxRecordAge.Milliseconds(), end)
 	points := summarize(hosts, instances, step)
 	return pgview.Series{
-		Instance: name, Oldest: s.oldest(i), From: from.UTC(), To: to.UTC(), StepMs: step,
-		Points: points[max(len(points)-steps, 0):],
+		Instance: name,
+		Oldest:   s.oldest(i),
+		From:     from.UTC(),
+		To:       to.UTC(),
+		StepMs:   step,
+		Points:   points[max(len(points)-steps, 0):],
 	}, err
 }
 
@@ -120,6 +130,7 @@ func summarize(hosts, instances []history.Record, step int64) []pgview.Point {
 		if host.IsGap() || instances[0].IsGap() {
 			continue
 		}
+
 		if b.time != 0 && host.Time/step != b.time/step {
 			points = append(points, b.point())
 			b = bucket{}
@@ -148,8 +159,8 @@ type accumulator struct{ count, sum, max int64 }
 func accumulate(accumulators []accumulator, values []int64) {
 	for i, v := range values[:min(len(values), len(accumulators))] {
 		if a := &accumulators[i]; v != missing {
-			a.count = a.count + 1
-			a.sum = a.sum + v
+			a.count++
+			a.sum += v
 			a.max = max(a.max, v)
 		}
 	}
@@ -173,12 +184,21 @@ func (b *bucket) point() pgview.Point {
 	h := &b.host
 	i := &b.instance
 	return pgview.Point{
-		Time: time.UnixMilli(b.time).UTC(), Status: statuses[min(int(i[sumStatus].max), len(statuses)-1)],
-		CPUUser: h[sumCPUUser].mean(0.1), CPUSystem: h[sumCPUSystem].mean(0.1),
-		CPUIOWait: h[sumCPUIOWait].mean(0.1), CPUSteal: h[sumCPUSteal].mean(0.1),
-		Load: h[sumLoad].mean(0.01), MemoryUsed: h[sumMemoryUsed].mean(1 << 20),
-		CPU: i[sumCPU].mean(1), Read: i[sumRead].mean(1024), Write: i[sumWrite].mean(1024),
-		Transactions: i[sumTransactions].mean(0.1), WAL: i[sumWAL].mean(1),
-		Connections: i[sumConnections].maximum(), Active: i[sumActive].maximum(), Blocked: i[sumBlocked].maximum(),
+		Time:         time.UnixMilli(b.time).UTC(),
+		Status:       statuses[min(int(i[sumStatus].max), len(statuses)-1)],
+		CPUUser:      h[sumCPUUser].mean(0.1),
+		CPUSystem:    h[sumCPUSystem].mean(0.1),
+		CPUIOWait:    h[sumCPUIOWait].mean(0.1),
+		CPUSteal:     h[sumCPUSteal].mean(0.1),
+		Load:         h[sumLoad].mean(0.01),
+		MemoryUsed:   h[sumMemoryUsed].mean(1 << 20),
+		CPU:          i[sumCPU].mean(1),
+		Read:         i[sumRead].mean(1024),
+		Write:        i[sumWrite].mean(1024),
+		Transactions: i[sumTransactions].mean(0.1),
+		WAL:          i[sumWAL].mean(1),
+		Connections:  i[sumConnections].maximum(),
+		Active:       i[sumActive].maximum(),
+		Blocked:      i[sumBlocked].maximum(),
 	}
 }

@@ -61,6 +61,7 @@ func (s *session) run(ctx context.Context, request queryRequest) queryResult {
 		}
 		return result
 	}
+
 	result.sql = request.sql && (request.statistics || len(request.pids) > 0)
 	if result.sql {
 		ctx, cancel := context.WithTimeout(ctx, queryTimeout)
@@ -75,6 +76,7 @@ func (s *session) run(ctx context.Context, request queryRequest) queryResult {
 	if s.conn != nil {
 		result.ownPID = int(s.conn.PgConn().PID())
 	}
+
 	result.types = make(map[int]string, len(request.untyped))
 	for _, pid := range request.untyped {
 		result.types[pid] = ""
@@ -105,6 +107,7 @@ func (s *session) query(ctx context.Context, request queryRequest, result *query
 			s.close()
 		}
 	}()
+
 	if len(request.pids) > 0 {
 		result.activity, err = queryActivity(ctx, s.conn, request.pids)
 		if err != nil {
@@ -161,7 +164,6 @@ const activitySQL = `select a.pid, coalesce(a.backend_type, ''), coalesce(a.stat
 const prepared = pgx.QueryExecModeCacheStatement
 
 func queryActivity(ctx context.Context, conn *pgx.Conn, pids []int) ([]row, error) {
-	rows, _ := conn.Query(ctx, activitySQL, prepared, pids, maxQuerySize+1) // ForEachRow returns the error
 	var (
 		r                            row
 		transactionStart, queryStart *time.Time
@@ -172,6 +174,8 @@ func queryActivity(ctx context.Context, conn *pgx.Conn, pids []int) ([]row, erro
 		columns = append(columns, &r.texts[column])
 	}
 	columns = append(columns, &transactionStart, &queryStart, &r.numbers[colLeader], &r.queryID)
+
+	rows, _ := conn.Query(ctx, activitySQL, prepared, pids, maxQuerySize+1) // ForEachRow returns the error
 	_, err := pgx.ForEachRow(rows, columns, func() error {
 		r.numbers[colTransactionStart] = startTime(transactionStart)
 		r.numbers[colQueryStart] = startTime(queryStart)

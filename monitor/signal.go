@@ -44,6 +44,7 @@ type Signal struct {
 func (s *Sampler) Send(ctx context.Context, name string, signal Signal) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
+
 	pg, err := s.options.Locate(name)
 	if err != nil {
 		return err
@@ -53,6 +54,7 @@ func (s *Sampler) Send(ctx context.Context, name string, signal Signal) error {
 		return model.Errorf(model.CodeUnavailable, "cannot connect to %s: %v", name, briefError(err))
 	}
 	defer (&session{conn: conn}).close()
+
 	outcome := "false"
 	if signal.Started == 0 || int64(osprocess.StartTime(signal.PID)) == signal.Started {
 		err = conn.QueryRow(ctx, signalSQL, prepared, signal.PID, signal.Terminate, internalRoles).Scan(&outcome)

@@ -20,7 +20,8 @@ const (
 	// maxStatementEntries is ten times the default of pg_stat_statements.max. A server that has more is not read.
 	maxStatementEntries = 50_000
 	// maxStatementTexts limits those that are remembered, and maxStatementTextSize the characters that are read of one.
-	maxStatementTexts, maxStatementTextSize = 500, 16_000
+	maxStatementTexts    = 500
+	maxStatementTextSize = 16_000
 )
 
 // statementSampler finds the statements whose execution time grows fastest.
@@ -55,12 +56,14 @@ func (s *statementSampler) sample(ctx context.Context, conn *pgx.Conn, now time.
 	if sameMinute(now, s.at) && (s.top != nil || s.totals == nil) {
 		return nil
 	}
+
 	previous := s.totals
 	elapsed := now.Sub(s.at)
 	growth := []statementGrowth{}
 	s.at = now
 	s.totals = nil
 	s.top = nil
+
 	var schema string
 	err := conn.QueryRow(ctx, `select extnamespace::regnamespace::text from pg_extension
 		where extname = 'pg_stat_statements'`, prepared).Scan(&schema)
@@ -72,9 +75,11 @@ func (s *statementSampler) sample(ctx context.Context, conn *pgx.Conn, now time.
 	if s.totals == nil || previous == nil {
 		return growth
 	}
+
 	grown := growthOf(previous, s.totals)
 	named := grown[:min(len(grown), namedStatements)]
 	s.queryTexts(ctx, conn, function, named)
+
 	s.top = []pgview.Statement{}
 	others := load.Table{}
 	for n, g := range grown {
@@ -129,6 +134,7 @@ func queryStatementTotals(ctx context.Context, conn *pgx.Conn, function string, 
 	rows, _ := conn.Query(ctx, `select userid, dbid, queryid, calls, rows, (total_exec_time * 1000)::bigint
 		from `+function+`(false) where toplevel and userid not in (select oid from pg_roles where rolname = any($1))
 		limit $2`, prepared, internalRoles, maxStatementEntries+1)
+
 	var k statementKey
 	var u load.Usage
 	totals := make(map[statementKey]load.Usage, guess)
@@ -147,6 +153,7 @@ func (s *statementSampler) queryTexts(ctx context.Context, conn *pgx.Conn, funct
 	if s.texts == nil || len(s.texts) > maxStatementTexts {
 		s.texts = map[statementKey]statementText{}
 	}
+
 	var users, databases []uint32
 	var ids []int64
 	for _, g := range wanted {
@@ -159,6 +166,7 @@ func (s *statementSampler) queryTexts(ctx context.Context, conn *pgx.Conn, funct
 	if len(ids) == 0 {
 		return
 	}
+
 	rows, _ := conn.Query(ctx, `select userid, dbid, queryid, pg_get_userbyid(userid)::text, datname::text, left(query, $4)
 		from `+function+`(true) join unnest($1::oid[], $2::oid[], $3::bigint[]) w(userid, dbid, queryid)
 		using (userid, dbid, queryid) join pg_database d on d.oid = dbid where toplevel and query is not null`,

@@ -60,11 +60,13 @@ func (s *session) queryStatistics(ctx context.Context, request queryRequest) (*s
 	if err := json.Unmarshal(text, current); err != nil {
 		return nil, err
 	}
+
 	current.Time = current.at.UTC().Truncate(time.Millisecond)
 	current.StartTime = current.StartTime.UTC()
 	for i, standby := range current.Replication {
 		current.Replication[i].Name = s.memberName(standby.Name)
 	}
+
 	if previous := s.previous; previous != nil {
 		elapsed := current.at.Sub(previous.at)
 		current.Commits = rate(current.TotalCommits-previous.TotalCommits, elapsed)
@@ -76,6 +78,7 @@ func (s *session) queryStatistics(ctx context.Context, request queryRequest) (*s
 		}
 	}
 	s.previous = current
+
 	if request.statements {
 		current.growth = s.statements.sample(ctx, s.conn, current.at)
 	} else {

@@ -20,6 +20,7 @@ func (t *task[T]) start(now time.Time, f func() T) {
 	done := make(chan func() T, 1)
 	t.done = done
 	t.started = now
+
 	go func() {
 		defer func() {
 			if p := recover(); p != nil {
@@ -38,6 +39,7 @@ func (t *task[T]) finish(expired <-chan struct{}) (result T, ok bool) {
 	if !t.running() {
 		return result, false
 	}
+
 	var get func() T
 	select {
 	case get = <-t.done:

@@ -25,6 +25,7 @@ func Convert(s pgview.Sample) Object {
 			postgres["data_directory"] = p.Path
 		}
 	}
+
 	if c := s.Connections; c != nil {
 		postgres["connections"] = Object{
 			"max": c.Max, "total": c.Total, "idle_in_transaction": c.IdleInTransaction, "active": c.Active,
@@ -40,10 +41,16 @@ func Convert(s pgview.Sample) Object {
 			postgres["wal"] = present(Object{"replay": kib(st.WAL)})
 		}
 	}
+
 	return present(Object{
-		"hostname": s.Host.Name, "time": s.Time.UnixMilli(), "sysname": "Linux: " + s.Host.Kernel,
-		"cpu_cores":  nonZero(s.Host.Cores),
-		"postgresql": postgres, "system_stats": system(s), "disk_stats": disks, "processes": processes(s.Processes),
+		"hostname":     s.Host.Name,
+		"time":         s.Time.UnixMilli(),
+		"sysname":      "Linux: " + s.Host.Kernel,
+		"cpu_cores":    nonZero(s.Host.Cores),
+		"postgresql":   postgres,
+		"system_stats": system(s),
+		"disk_stats":   disks,
+		"processes":    processes(s.Processes),
 	})
 }
 
@@ -86,6 +93,7 @@ func processes(all []pgview.Process) []Object {
 			blockers[pid] = true
 		}
 	}
+
 	list := []Object{}
 	for _, p := range all {
 		if p.Type == pgview.TypePostmaster || p.Type == pgview.TypeClient && p.State == "idle" && !blockers[p.PID] {
@@ -105,12 +113,14 @@ func process(p pgview.Process) Object {
 		"database": nonZero(p.Database), "username": nonZero(p.User), "query": nonZero(p.Query),
 		"wait_event_type": nonZero(p.WaitEventType), "wait_event": nonZero(p.WaitEvent),
 	}
+
 	if strings.HasPrefix(p.State, "idle") {
 		o["query"] = p.State
 	}
 	if p.TransactionAgeMs != nil {
 		o["age"] = *p.TransactionAgeMs / 1000
 	}
+
 	var blockers []int
 	for _, pid := range p.BlockedBy {
 		if pid != 0 { // bg_mon does not list prepared transactions

@@ -24,6 +24,9 @@ import (
 // segment, time and values are differences from the previous record. Fixed-size integers are little-endian.
 const magic = "pgh1"
 
+// prefixSize is the size of the two fixed fields that begin a record of an open segment, and a sealed segment.
+const prefixSize = 8
+
 // maxDecodedSize protects against files that claim an absurd size.
 const maxDecodedSize = 256 << 20
 
@@ -98,9 +101,11 @@ func readHead(d *Decoder, previous Record) (r Record, detailSize int) {
 }
 
 func encodeOpen(r Record) []byte {
-	b := append(appendHead(make([]byte, 8, 128+len(r.Detail)), r, Record{}), r.Detail...)
-	binary.LittleEndian.PutUint32(b, uint32(len(b)-8))
-	binary.LittleEndian.PutUint32(b[4:], crc32.ChecksumIEEE(b[8:]))
+	b := make([]byte, prefixSize, 128+len(r.Detail))
+	b = appendHead(b, r, Record{})
+	b = append(b, r.Detail...)
+	binary.LittleEndian.PutUint32(b, uint32(len(b)-prefixSize))
+	binary.LittleEndian.PutUint32(b[4:], crc32.ChecksumIEEE(b[prefixSize:]))
 	return b
 }
 
@@ -117,6 +122,7 @@ func decodeOpen(data []byte, start int64) (records []Record) {
 		data = rest
 		gap.Time = r.Time + 1
 	}
+
 	for offset := range data {
 		if _, _, ok := readOpen(data[offset:], start); ok {
 			return append(records, gap)
@@ -127,16 +133,20 @@ func decodeOpen(data []byte, start int64) (records []Record) {
 
 // readOpen decodes the record at the beginning of data.
 func readOpen(data []byte, start int64) (r Record, rest []byte, ok bool) {
-	if len(data) < 8 {
+	if len(data) < prefixSize {
 		return r, nil, false
 	}
-	file := Decoder{Data: data[8:]}
+
+	file := Decoder{Data: data[prefixSize:]}
 	d := Decoder{Data: file.Bytes(int(binary.LittleEndian.Uint32(data)))}
 	// Checking the time first keeps the search for an intact record from computing a checksum at every offset.
-	if at, n := binary.Varint(d.Data); n <= 0 || at < start || at-start >= maxSegmentSpan ||
-		crc32.ChecksumIEEE(d.Data) != binary.LittleEndian.Uint32(data[4:]) {
+	if at, n := binary.Varint(d.Data); n <= 0 || at < start || at-start >= maxSegmentSpan {
 		return r, nil, false
 	}
+	if crc32.ChecksumIEEE(d.Data) != binary.LittleEndian.Uint32(data[4:]) {
+		return r, nil, false
+	}
+
 	r, size := readHead(&d, Record{})
 	r.Detail = d.Bytes(size)
 	return r, file.Data, d.Err == nil
@@ -150,11 +160,12 @@ func encodeSealed(records []Record) []byte {
 		details = append(details, r.Detail...)
 		previous = r
 	}
+
 	// The encoder takes megabytes and is rarely needed, so it is not kept. Only invalid options make it fail.
 	encoder, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20),
 		zstd.WithEncoderLevel(zstd.SpeedBetterCompression))
 	b := encoder.EncodeAll(heads, []byte(magic+"\x00\x00\x00\x00"))
-	binary.LittleEndian.PutUint32(b[4:], uint32(len(b)-8))
+	binary.LittleEndian.PutUint32(b[4:], uint32(len(b)-prefixSize))
 	return encoder.EncodeAll(details, b)
 }
 
@@ -165,34 +176,45 @@ var decompressor = sync.OnceValue(func() *zstd.Decoder {
 
 func decompress(r io.Reader, size int64) (Decoder, error) {
 	data, err := untrusted.ReadPrefix(r, min(size, maxDecodedSize))
-	if err == nil {
-		data, err = decompressor().DecodeAll(data, nil)
+	if err != nil {
+		return Decoder{}, err
 	}
+	data, err = decompressor().DecodeAll(data, nil)
 	return Decoder{Data: data}, err
 }
 
 func decodeSealed(file io.Reader, withDetails bool) (records []Record, err error) {
-	var header [8]byte
+	var header [prefixSize]byte
 	if _, err := io.ReadFull(file, header[:]); err != nil || string(header[:4]) != magic {
 		return nil, errMalformed
 	}
-	var heads, details Decoder
-	heads, err = decompress(file, int64(binary.LittleEndian.Uint32(header[4:])))
-	if err == nil && withDetails {
-		details, err = decompress(file, maxDecodedSize)
+
+	heads, err := decompress(file, int64(binary.LittleEndian.Uint32(header[4:])))
+	if err != nil {
+		return nil, err
 	}
+	var details Decoder
+	if withDetails {
+		details, err = decompress(file, maxDecodedSize)
+		if err != nil {
+			return nil, err
+		}
+	}
+
 	var previous Record
-	for err == nil && len(heads.Data) > 0 && len(records) < maxSegmentRecords {
+	for len(heads.Data) > 0 && len(records) < maxSegmentRecords {
 		r, size := readHead(&heads, previous)
 		if withDetails {
 			r.Detail = details.Bytes(size)
 		}
 		records = append(records, r)
 		previous = r
-		err = errors.Join(heads.Err, details.Err)
+		if err := errors.Join(heads.Err, details.Err); err != nil {
+			return records, err
+		}
 	}
-	if err == nil && len(records) == 0 {
-		err = errMalformed
+	if len(records) == 0 {
+		return nil, errMalformed
 	}
-	return records, err
+	return records, nil
 }

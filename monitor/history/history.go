@@ -65,6 +65,7 @@ func listSegments(dir string) ([]segment, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
+
 	var segments []segment
 	for _, entry := range entries {
 		span, kind, _ := strings.Cut(entry.Name(), ".")
@@ -94,7 +95,8 @@ type stream struct {
 	appending bool      // the last segment is open and intact
 }
 
-// NewWriter creates dir if necessary and indexes the segments in it.
+// NewWriter creates dir if necessary and indexes the segments in it. It fails if dir cannot be created, or if it or a
+// stream cannot be listed. It reads no segment, so damage is no error.
 func NewWriter(dir string) (*Writer, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
@@ -103,6 +105,7 @@ func NewWriter(dir string) (*Writer, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	w := &Writer{dir: dir, streams: map[string]*stream{}}
 	for _, entry := range entries {
 		if !entry.IsDir() {
@@ -131,6 +134,7 @@ func (w *Writer) Append(name string, at int64, summary []int64, detail func(firs
 		s = &stream{dir: filepath.Join(w.dir, name)}
 		w.streams[name] = s
 	}
+
 	first := !s.hasRoom(at)
 	flags := os.O_WRONLY | os.O_APPEND
 	s.appending = false
@@ -140,6 +144,7 @@ func (w *Writer) Append(name string, at int64, summary []int64, detail func(firs
 		}
 		flags |= os.O_CREATE | os.O_EXCL
 	}
+
 	path := filepath.Join(s.dir, segment{start: at, open: true}.name())
 	if !first {
 		path = filepath.Join(s.dir, s.segments[len(s.segments)-1].name())
@@ -153,6 +158,7 @@ func (w *Writer) Append(name string, at int64, summary []int64, detail func(firs
 	}
 	n, err := file.Write(encodeOpen(Record{Time: at, Summary: summary, Detail: detail(first)}))
 	err = errors.Join(err, file.Close())
+
 	last := len(s.segments) - 1
 	s.resize(last, s.segments[last].size+int64(n))
 	s.segments[last].end = at
@@ -191,12 +197,14 @@ func (s *stream) sealAll() error {
 			}
 			continue
 		}
+
 		sealed := segment{start: open.start, end: records[len(records)-1].Time}
 		data := encodeSealed(records)
 		options := durable.Options{TempSuffix: ".tmp"} // the attempt after a crash reuses the name
 		if err := options.WriteFile(filepath.Join(s.dir, sealed.name()), data); err != nil {
 			return err
 		}
+
 		s.resize(i, int64(len(data)))
 		sealed.size = int64(len(data))
 		s.segments[i] = sealed
@@ -219,7 +227,8 @@ func (s *stream) remove(i int) error {
 }
 
 // Trim removes the segments that end before the given time. While the rest occupies more than size bytes, it removes
-// the oldest segment of the largest stream, so that a busy stream cannot displace the others.
+// the oldest segment of the largest stream, so that a busy stream cannot displace the others. It stops with the error
+// of the first file that it cannot remove, which the next call tries again.
 func (w *Writer) Trim(before, size int64) error {
 	var total int64
 	for name, s := range w.streams {
@@ -234,6 +243,7 @@ func (w *Writer) Trim(before, size int64) error {
 			delete(w.streams, name)
 		}
 	}
+
 	for total > size {
 		largest := &stream{}
 		for _, s := range w.streams {

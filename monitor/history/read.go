@@ -22,6 +22,7 @@ func (r Reader) Until(at int64) ([]Record, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for _, s := range slices.Backward(segments) {
 		if s.start > at {
 			continue
@@ -39,7 +40,7 @@ func (r Reader) Until(at int64) ([]Record, error) {
 }
 
 // Summaries returns the records of a period, including its ends, in order and without Detail. It skips damaged
-// segments.
+// segments. It fails only if the directory exists and cannot be listed.
 func (r Reader) Summaries(from, to int64) ([]Record, error) {
 	segments, err := listSegments(string(r))
 	var all []Record
@@ -101,6 +102,7 @@ func (r Reader) read(s segment, details bool) ([]Record, error) {
 	if !errors.Is(err, fs.ErrNotExist) {
 		return records, err
 	}
+
 	segments, err := listSegments(string(r))
 	for _, sealed := range segments {
 		if s.open && !sealed.open && sealed.start == s.start {
@@ -116,6 +118,7 @@ func readSegment(dir string, s segment, details bool) ([]Record, error) {
 		return nil, err
 	}
 	defer file.Close()
+
 	if s.open {
 		data, err := untrusted.ReadPrefix(file, maxDecodedSize)
 		return decodeOpen(data, s.start), err

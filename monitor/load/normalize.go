@@ -10,7 +10,10 @@ import (
 )
 
 // A name keeps this many bytes of the beginning and of the end of a long statement.
-const nameHead, nameTail = 400, 200
+const (
+	nameHead = 400
+	nameTail = 200
+)
 
 // QueryName returns the name under which the history keeps a statement: valid UTF-8 without comments, with single
 // spaces, and with ? in place of each constant, parameter or list of them.
@@ -46,7 +49,9 @@ func normalize(text string) string {
 		}
 		out = append(out, '?')
 	}
-	for n := 0; text != ""; text = text[n:] {
+
+	for text != "" {
+		var n int // length of the token
 		switch c := text[0]; {
 		case c <= ' ':
 			n = 1
@@ -77,6 +82,7 @@ func normalize(text string) string {
 			}
 			out = append(out, text[:n]...)
 		}
+		text = text[n:]
 	}
 	return strings.TrimRight(string(out), " ;")
 }
@@ -93,6 +99,7 @@ func constantLength(text string) int {
 	if len(text) > 1 {
 		next = text[1]
 	}
+
 	switch {
 	case c == '\'':
 		return stringLength(text, false)
@@ -121,13 +128,14 @@ func stringLength(text string, backslashes bool) int {
 }
 
 func commentLength(text string) int {
-	for n, depth := 0, 0; n < len(text); n++ {
+	depth := 0
+	for n := 0; n < len(text); n++ {
 		if strings.HasPrefix(text[n:], "/*") {
-			n = n + 1
-			depth = depth + 1
+			n++
+			depth++
 		} else if strings.HasPrefix(text[n:], "*/") {
-			n = n + 1
-			depth = depth - 1
+			n++
+			depth--
 			if depth == 0 {
 				return n + 1
 			}

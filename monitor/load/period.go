@@ -106,12 +106,14 @@ func (p *Period) encode(queries int) (summary []int64, detail []byte) {
 	if p.Primary {
 		summary[sumPrimary] = 1
 	}
+
 	for n, table := range p.Tables {
 		if pgview.Dimensions[n] == pgview.ByQuery {
 			table = table.top(queries)
 		} else {
 			table = table.top(queries / 2)
 		}
+
 		var section []byte
 		for _, name := range slices.Sorted(maps.Keys(table)) {
 			u := table[name]
@@ -141,9 +143,12 @@ func decodeTable(detail []byte, n int, entry func(name []byte, u Usage)) {
 	for range n {
 		d.Bytes(d.Count())
 	}
-	for d = (history.Decoder{Data: d.Bytes(d.Count())}); len(d.Data) > 0; {
-		name := d.Bytes(d.Count())
-		if u := (Usage{d.Int(), d.Int(), d.Int(), d.Int()}); d.Err == nil {
+
+	section := history.Decoder{Data: d.Bytes(d.Count())}
+	for len(section.Data) > 0 {
+		name := section.Bytes(section.Count())
+		u := Usage{Samples: section.Int(), Calls: section.Int(), Rows: section.Int(), Micros: section.Int()}
+		if section.Err == nil {
 			entry(name, u)
 		}
 	}

@@ -19,7 +19,10 @@ const (
 	MaxPoints = 360
 
 	// How many names a Part has in its table and in its points, and a result in its rows and its series.
-	partRows, partSeries, resultRows, resultSeries = 200, 20, 100, 7
+	partRows     = 200
+	partSeries   = 20
+	resultRows   = 100
+	resultSeries = 7
 )
 
 // A Query selects a part of a history. From and To are multiples of the length of the periods, which is an hour if Step
@@ -100,6 +103,7 @@ func Read(dir string, q Query) Part {
 	for column, name := range part.Series {
 		r.names[name].column = column
 	}
+
 	for _, at := range slices.Sorted(maps.Keys(r.steps)) {
 		s := r.steps[at]
 		s.Samples = make([]int64, len(part.Series))
@@ -145,14 +149,16 @@ func (r *reading) read(from history.Reader, start, end int64) {
 		if !ok || p.Primary != r.Primary {
 			continue
 		}
+
 		at := r.From + (record.Time-r.From)/r.Step*r.Step
 		s := r.steps[at]
 		if s == nil {
 			s = &step{Point: Point{Time: at}}
 			r.steps[at] = s
 		}
-		s.Seconds = s.Seconds + p.Seconds
+		s.Seconds += p.Seconds
 		s.Cores = p.Cores
+
 		decodeTable(record.Detail, section, func(name []byte, u Usage) {
 			n := r.names[string(name)]
 			if n == nil {
@@ -170,33 +176,41 @@ func (r *reading) read(from history.Reader, start, end int64) {
 // Merge combines the answers of a cluster's instances to q. It leaves Cluster, Marks and Problems empty.
 func Merge(q Query, parts []Part) pgview.Load {
 	out := pgview.Load{
-		By: q.By, Role: "standby", Range: pgview.Range{From: time.UnixMilli(q.From).UTC(), To: time.UnixMilli(q.To).UTC()},
-		StepMs: q.Step, Points: []pgview.LoadPoint{}, Rows: []pgview.LoadRow{}, Marks: []pgview.Mark{},
+		By:     q.By,
+		Role:   "standby",
+		Range:  pgview.Range{From: time.UnixMilli(q.From).UTC(), To: time.UnixMilli(q.To).UTC()},
+		StepMs: q.Step,
+		Points: []pgview.LoadPoint{},
+		Rows:   []pgview.LoadRow{},
+		Marks:  []pgview.Mark{},
 	}
 	if q.Primary {
 		out.Role = "primary"
 	}
+
 	all := Table{}
 	for _, part := range parts {
 		for name, u := range part.Rows {
 			all.Add(name, u)
 		}
 	}
+
 	series := all.largest(resultSeries, samplesOf)
 	out.Series = append(slices.Clip(series), pgview.Other)
 	for _, p := range mergePoints(q, parts, series) {
 		point := pgview.LoadPoint{Time: time.UnixMilli(p.Time).UTC(), Cores: p.Cores}
 		for _, samples := range p.Samples {
 			point.Sessions = append(point.Sessions, mean(samples, p.Seconds))
-			p.Total = p.Total - samples
+			p.Total -= samples
 		}
 		point.Sessions = append(point.Sessions, mean(p.Total, p.Seconds))
 		out.Points = append(out.Points, point)
-		out.Seconds = out.Seconds + p.Seconds
+		out.Seconds += p.Seconds
 	}
 	if out.Seconds == 0 {
 		return out
 	}
+
 	for name, u := range all {
 		out.Rows = append(out.Rows, pgview.LoadRow{Name: name, Usage: pgview.Usage{
 			Sessions: mean(u.Samples, out.Seconds), Calls: mean(u.Calls, out.Seconds), Rows: mean(u.Rows, out.Seconds),
@@ -215,16 +229,18 @@ func mergePoints(q Query, parts []Part, series []string) []*Point {
 			if p.Seconds <= 0 || len(p.Samples) != len(part.Series) {
 				continue
 			}
+
 			sum := cmp.Or(points[p.Time], &Point{Time: p.Time, Samples: make([]int64, len(series))})
 			points[p.Time] = sum
-			sum.Total = sum.Total + p.Total
+			sum.Total += p.Total
 			if q.Primary {
-				sum.Seconds = sum.Seconds + p.Seconds
+				sum.Seconds += p.Seconds
 				sum.Cores = max(sum.Cores, p.Cores)
 			} else {
 				sum.Seconds = max(sum.Seconds, p.Seconds)
-				sum.Cores = sum.Cores + p.Cores
+				sum.Cores += p.Cores
 			}
+
 			for n, name := range series {
 				if column := slices.Index(part.Series, name); column >= 0 {
 					sum.Samples[n] += p.Samples[column]
@@ -264,6 +280,7 @@ func Finish(out pgview.Load, before *pgview.Load) pgview.Load {
 	if before != nil {
 		out.Before = &before.Range
 	}
+
 	if before != nil && before.Seconds > 0 && out.Seconds > 0 {
 		earlier := map[string]pgview.Usage{}
 		for _, r := range before.Rows {
@@ -278,6 +295,7 @@ func Finish(out pgview.Load, before *pgview.Load) pgview.Load {
 		}
 		sortRows(out.Rows, func(r pgview.LoadRow) float64 { return change(r, out.Seconds, before.Seconds) })
 	}
+
 	out.Rows = out.Rows[:min(len(out.Rows), resultRows)]
 	return out
 }
@@ -293,6 +311,7 @@ func change(r pgview.LoadRow, seconds, secondsBefore int64) float64 {
 	if r.Calls == 0 || r.Before.Calls == 0 {
 		return difference
 	}
+
 	noise := func(now, before float64) float64 {
 		return 3 * math.Sqrt(now/float64(seconds)+before/float64(secondsBefore))
 	}

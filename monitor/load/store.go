@@ -15,9 +15,12 @@ const (
 	MaxSize = 48_000_000
 
 	// How many queries a period keeps.
-	queriesPerMinute, queriesPerHour = 30, 60
+	queriesPerMinute = 30
+	queriesPerHour   = 60
 
-	minutes, hours = "minutes", "hours" // names of the streams
+	// Names of the streams.
+	minutes = "minutes"
+	hours   = "hours"
 )
 
 // A Writer adds to the history of one instance. It is not safe for concurrent use, but [Read] may run beside it.
@@ -28,7 +31,8 @@ type Writer struct {
 	summed  int64 // the hours before this have their records
 }
 
-// NewWriter opens or creates the history in dir.
+// NewWriter opens or creates the history in dir. It fails like [history.NewWriter], and the Writer must then not be
+// used.
 func NewWriter(dir string) (*Writer, error) {
 	h, err := history.NewWriter(dir)
 	return &Writer{dir: dir, history: h, summed: summedUntil(dir)}, err
@@ -45,6 +49,8 @@ func summedUntil(dir string) int64 {
 }
 
 // Add saves the period of a minute, sums up the hours that have ended before it, and removes what is too old or large.
+// It takes all three steps and joins their file errors. A period must not be added again after an error, since it may
+// have been saved.
 func (w *Writer) Add(p *Period) error {
 	var err error
 	if hour := p.Start / Hour * Hour; hour > w.summed {
@@ -52,6 +58,7 @@ func (w *Writer) Add(p *Period) error {
 		err = w.sumHours(w.summed, hour)
 		w.summed = hour
 	}
+
 	w.last++
 	if w.last/Minute*Minute != p.Start { // the times of records must differ
 		w.last = p.Start
@@ -76,6 +83,7 @@ func (w *Writer) sumHours(from, to int64) (err error) {
 		clear(sums[:])
 		w.history.EndSegment(hours) // summedUntil relies on a segment having one hour
 	}
+
 	var hour int64
 	for r := range stream(w.dir, minutes).Records(from, to-1) {
 		p, ok := decodeHead(r)
@@ -86,6 +94,7 @@ func (w *Writer) sumHours(from, to int64) (err error) {
 			flush()
 			hour = p.Start / Hour * Hour
 		}
+
 		role := 0
 		if p.Primary {
 			role = 1
@@ -93,8 +102,9 @@ func (w *Writer) sumHours(from, to int64) (err error) {
 		if sums[role] == nil {
 			sums[role] = NewPeriod(hour, p.Primary)
 		}
+
 		sum := sums[role]
-		sum.Seconds = sum.Seconds + p.Seconds
+		sum.Seconds += p.Seconds
 		sum.Cores = p.Cores
 		for n, table := range sum.Tables {
 			decodeTable(r.Detail, n, func(name []byte, u Usage) { table.Add(string(name), u) })
@@ -104,7 +114,8 @@ func (w *Writer) sumHours(from, to int64) (err error) {
 	return err
 }
 
-// Trim removes what has expired by now or exceeds MaxSize, and the directory once it is empty.
+// Trim removes what has expired by now or exceeds MaxSize, and the directory once it is empty. It fails like
+// [history.Writer.Trim].
 func (w *Writer) Trim(now int64) error {
 	err := w.history.Trim(now-Retention, MaxSize)
 	_ = os.Remove(w.dir) // fails unless it is empty

@@ -40,19 +40,22 @@ func (s *screen) search() {
 		s.layout.RemoveItem(input)
 		s.app.SetFocus(s.table)
 	})
+
 	s.layout.AddItem(input, 1, 0, false)
 	s.app.SetFocus(input)
 }
 
 // confirm asks before it signals the selected process. action is as for client.Client.SignalProcess.
 func (s *screen) confirm(action, verb string) {
-	e, ok := s.selected()
 	if s.target.At != "" {
 		s.notice = "the display is paused and the process may have moved on; press l for live data first"
-	}
-	if !ok || s.target.At != "" {
 		return
 	}
+	e, ok := s.selected()
+	if !ok {
+		return
+	}
+
 	const maxQuery = 200
 	instance := s.sample.Instance
 	question := fmt.Sprintf("%s process %d of %s (user %s)?\n\n%.*s", verb, e.PID, printable(instance), orAbsent(e.User),
@@ -60,10 +63,13 @@ func (s *screen) confirm(action, verb string) {
 	modal := tview.NewModal().SetText(tview.Escape(question)).SetTextColor(tcell.ColorWhite).
 		SetButtonStyle(tcell.StyleDefault).SetButtonActivatedStyle(tcell.StyleDefault.Reverse(true)).
 		AddButtons([]string{"No", "Yes"})
+
 	modal.SetDoneFunc(func(_ int, answer string) {
-		if s.pages.RemovePage(dialogPage); answer != "Yes" {
+		s.pages.RemovePage(dialogPage)
+		if answer != "Yes" {
 			return
 		}
+
 		s.wg.Go(func() {
 			ctx, cancel := context.WithTimeout(s.ctx, requestTimeout)
 			defer cancel()

@@ -43,13 +43,15 @@ func size(bytes int64) string {
 	for ; v >= 1000; unit++ {
 		v /= 1024
 	}
+
+	prefixes := []string{"", "K", "M", "G", "T", "P", "E"}
 	switch {
 	case unit == 0:
 		return integer(bytes)
 	case v < 10:
-		return fmt.Sprintf("%.1f%c", v, " KMGTPE"[unit])
+		return fmt.Sprintf("%.1f%s", v, prefixes[unit])
 	}
-	return fmt.Sprintf("%.0f%c", v, " KMGTPE"[unit])
+	return fmt.Sprintf("%.0f%s", v, prefixes[unit])
 }
 
 func age(ms int64) string {

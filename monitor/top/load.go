@@ -17,6 +17,7 @@ func LoadReport(w io.Writer, l pgview.Load, maxRows int) {
 		return fmt.Sprintf("%s to %s, samples cover %.0f%%", r.From.Local().Format(layout),
 			r.To.Local().Format(layout+" MST"), min(100*float64(r.Seconds)/r.To.Sub(r.From).Seconds(), 100))
 	}
+
 	fmt.Fprintf(w, "%s, %s: %s\n", l.Cluster, l.Role, describe(l.Range))
 	if l.Before != nil {
 		fmt.Fprintf(w, "compared with %s\n", describe(*l.Before))
@@ -24,6 +25,7 @@ func LoadReport(w io.Writer, l pgview.Load, maxRows int) {
 	for _, problem := range l.Problems {
 		fmt.Fprintf(w, "warning: %s\n", printable(problem))
 	}
+
 	if l.Seconds == 0 {
 		fmt.Fprintln(w, "there are no samples in this range; a minute appears once it has ended")
 		return
@@ -32,6 +34,7 @@ func LoadReport(w io.Writer, l pgview.Load, maxRows int) {
 	for _, m := range l.Marks[max(len(l.Marks)-maxRows, 0):] {
 		fmt.Fprintf(w, "%s  %s\n", m.Time.Local().Format(layout), printable(m.Text))
 	}
+
 	if len(l.Rows) == 0 {
 		fmt.Fprintln(w, "\nno session was active")
 		return
@@ -41,9 +44,11 @@ func LoadReport(w io.Writer, l pgview.Load, maxRows int) {
 
 // sparkline draws the active sessions, with blanks for gaps.
 func sparkline(l pgview.Load) string {
+	const maxColumns = 72
 	step := time.Duration(l.StepMs) * time.Millisecond
-	step *= (l.To.Sub(l.From) + 72*step - 1) / (72 * step)
+	step *= (l.To.Sub(l.From) + maxColumns*step - 1) / (maxColumns * step)
 	columns := (l.To.Sub(l.From) + step - 1) / step
+
 	sums := make([]float64, columns)
 	counts := make([]float64, columns)
 	for _, p := range l.Points {
@@ -53,11 +58,13 @@ func sparkline(l pgview.Load) string {
 		}
 		counts[n]++
 	}
+
 	var peak float64
 	for n := range sums {
 		sums[n] /= max(counts[n], 1)
 		peak = max(peak, sums[n])
 	}
+
 	bars := []rune("▁▂▃▄▅▆▇█")
 	line := []rune(strings.Repeat(" ", len(sums)))
 	for n, sessions := range sums {
@@ -75,6 +82,13 @@ func loadTable(by pgview.Dimension, rows []pgview.LoadRow) [][]string {
 		}
 		return amount(total / u.Calls)
 	}
+	callRate := func(u pgview.Usage) string {
+		if u.Calls == 0 {
+			return absent
+		}
+		return amount(u.Calls)
+	}
+
 	type column struct {
 		name string
 		cell func(pgview.Usage) string
@@ -82,10 +96,11 @@ func loadTable(by pgview.Dimension, rows []pgview.LoadRow) [][]string {
 	columns := []column{{"SESSIONS", func(u pgview.Usage) string { return amount(u.Load()) }}}
 	if by == pgview.ByQuery {
 		columns = append(columns,
-			column{"CALLS/s", func(u pgview.Usage) string { return perCall(u.Calls*u.Calls, u) }},
+			column{"CALLS/s", callRate},
 			column{"ms/CALL", func(u pgview.Usage) string { return perCall(u.TimeMs, u) }},
 			column{"ROWS/CALL", func(u pgview.Usage) string { return perCall(u.Rows, u) }})
 	}
+
 	table := make([][]string, len(rows)+1)
 	for _, c := range columns {
 		table[0] = append(table[0], c.name)

@@ -55,13 +55,12 @@ func problems(s pgview.Sample) (text string) {
 // summary returns the lines about the host, the sessions and the partitions.
 func summary(s pgview.Sample) string {
 	cpu := absent
-	load := absent
-	memory := absent
-	sessions := absent
 	if c := s.Host.CPU; c != nil {
 		cpu = fmt.Sprintf("%.1f%% user, %.1f%% system, %.1f%% iowait, %.1f%% steal, %.1f%% idle of %d cores",
 			c.User+c.Nice, c.System, c.IOWait, c.Steal, c.Idle, s.Host.Cores)
 	}
+
+	load := absent
 	if l := s.Host.Load; len(l) == 3 {
 		load = fmt.Sprintf("%.2f %.2f %.2f", l[0], l[1], l[2])
 	}
@@ -69,15 +68,20 @@ func summary(s pgview.Sample) string {
 		load += fmt.Sprintf("; pressure %s%% CPU, %s%% memory, %s%% I/O",
 			show(p.CPU, decimal), show(p.Memory, decimal), show(p.IO, decimal))
 	}
+
+	memory := absent
 	if m := s.Host.Memory; m != nil {
 		memory = fmt.Sprintf("%s total, %s free, %s buffers, %s cached, %s dirty; %s committed of %s",
 			show(m.Total, size), show(m.Free, size), show(m.Buffers, size), show(m.Cached, size), show(m.Dirty, size),
 			show(m.Committed, size), show(m.CommitLimit, size))
 	}
+
+	sessions := absent
 	if c := s.Connections; c != nil {
 		sessions = fmt.Sprintf("%d active / %d of maximum %d; %d idle in transaction, %d blocked",
 			c.Active, c.Total, c.Max, c.IdleInTransaction, c.Blocked)
 	}
+
 	lines := [][]string{{"CPU", cpu}, {"Load", load}, {"Memory", memory}, {"Sessions", sessions}}
 	if p := s.Postgres; p != nil {
 		rates := fmt.Sprintf("%s commits/s, %s rollbacks/s, %s/s WAL; %d million IDs until wraparound",
@@ -87,6 +91,7 @@ func summary(s pgview.Sample) string {
 		}
 		lines = append(lines, []string{"Activity", rates})
 	}
+
 	partitions := [][]string{
 		{"PARTITION", "DEVICE", "AWAIT ms", "READ/s", "WRITE/s", "FREE", "TOTAL", "FULL IN", "SIZE", "PATH"},
 	}
@@ -112,18 +117,21 @@ func statistics(p *pgview.Statistics) string {
 	if p == nil {
 		return ""
 	}
+
 	standbys := [][]string{{"STANDBY", "STATE", "SYNC", "LAG", "LAG TIME"}}
 	for _, r := range p.Replication {
 		standbys = append(standbys, []string{
 			orAbsent(r.Name), orAbsent(r.State), orAbsent(r.SyncState), show(r.LagBytes, size), show(r.LagMs, age),
 		})
 	}
+
 	slots := [][]string{{"SLOT", "TYPE", "ACTIVE", "WAL STATUS", "RETAINED"}}
 	for _, s := range p.Slots {
 		slots = append(slots, []string{
 			orAbsent(s.Name), orAbsent(s.Type), fmt.Sprint(s.Active), orAbsent(s.WALStatus), show(s.RetainedBytes, size),
 		})
 	}
+
 	vacuums := [][]string{{"VACUUM PID", "DATABASE", "TABLE OID", "PHASE", "BLOCKS SCANNED"}}
 	for _, v := range p.Vacuums {
 		vacuums = append(vacuums, []string{
@@ -131,6 +139,7 @@ func statistics(p *pgview.Statistics) string {
 			fmt.Sprintf("%d of %d", v.BlocksScanned, v.BlocksTotal),
 		})
 	}
+
 	statements := [][]string{{"TIME ms/s", "CALLS/s", "DATABASE", "USER", "STATEMENT"}}
 	for _, s := range p.Statements {
 		statements = append(statements, []string{

@@ -50,12 +50,15 @@ type screen struct {
 	notice  string             // result of the last action
 }
 
-// Run takes over the terminal and displays target until the user quits or ctx is canceled.
+// Run takes over the terminal and displays target until the user quits or ctx is canceled. It returns the client's
+// error if the first sample fails, and model.CodeInvalid if the terminal is unusable. Later failures of requests are
+// displayed.
 func Run(ctx context.Context, c *client.Client, target Target, view View) error {
 	first, err := c.Sample(ctx, target.Instance, target.At)
 	if err != nil {
 		return err
 	}
+
 	tty, err := tcell.NewScreen()
 	if err == nil {
 		err = tty.Init()
@@ -63,10 +66,12 @@ func Run(ctx context.Context, c *client.Client, target Target, view View) error 
 	if err != nil {
 		return model.Errorf(model.CodeInvalid, "cannot use the terminal: %v", err).WithHint("use --once")
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	s := &screen{ctx: ctx, client: c, tty: tty, target: target, view: view}
 	defer s.wg.Wait()
 	defer cancel()
+
 	s.build()
 	s.show(first, nil)
 	s.wg.Go(func() {
@@ -93,11 +98,13 @@ func (initialized) Init() error { return nil }
 func (s *screen) build() {
 	tview.Styles.PrimitiveBackgroundColor = tcell.ColorDefault
 	tview.Styles.PrimaryTextColor = tcell.ColorDefault
+
 	s.header = tview.NewTextView().SetDynamicColors(true).SetWrap(false)
 	s.footer = tview.NewTextView().SetWordWrap(true)
 	s.table = tview.NewTable().SetSelectable(true, false).SetFixed(1, 1).
 		SetSelectedStyle(tcell.StyleDefault.Reverse(true))
 	s.table.SetInputCapture(s.handleKey)
+
 	s.layout = tview.NewFlex().SetDirection(tview.FlexRow).
 		AddItem(s.header, 0, 0, false).AddItem(s.table, 0, 1, true).AddItem(s.footer, 2, 0, false)
 	s.pages = tview.NewPages().AddPage("main", s.layout, true, true)
@@ -131,13 +138,16 @@ func (s *screen) load() {
 	s.loading = cancel
 	target := s.target
 	findPrimary := target.PrimaryOf != "" && target.At == "" && (s.failure != "" || !isRunningPrimary(s.sample))
+
 	s.wg.Go(func() {
 		moved := false
 		if findPrimary {
 			if current, err := Resolve(ctx, s.client, target.PrimaryOf, ""); err == nil {
-				target, moved = current, current.Instance != target.Instance
+				moved = current.Instance != target.Instance
+				target = current
 			}
 		}
+
 		sample, err := s.client.Sample(ctx, target.Instance, target.At)
 		s.post(func() {
 			if ctx.Err() != context.Canceled {
@@ -188,11 +198,13 @@ func (s *screen) render() {
 	if s.view.Search != "" {
 		mode += ", matching " + printable(s.view.Search)
 	}
+
 	text := fmt.Sprintf("[::b]%s[::-] (%s)\n[red]%s[-]%s", tview.Escape(title(s.sample)), tview.Escape(mode),
 		tview.Escape(s.failure+problems(s.sample)), tview.Escape(summary(s.sample)))
 	s.header.SetText(text)
 	s.layout.ResizeItem(s.header, strings.Count(text, "\n")+1, 0)
-	if s.footer.SetText(keys); s.notice != "" {
+	s.footer.SetText(keys)
+	if s.notice != "" {
 		s.footer.SetText(s.notice)
 	}
 
@@ -236,13 +248,15 @@ func (s *screen) handleKey(event *tcell.EventKey) *tcell.EventKey {
 		key = string(event.Rune())
 	}
 	s.notice = ""
+
 	switch key {
 	case "q":
 		s.app.Stop()
 	case "Left", "Right", "[", "]":
 		s.travel(travelKeys[key])
 	case " ", "l":
-		if s.abortLoad(); s.target.At == "" && key == " " {
+		s.abortLoad()
+		if s.target.At == "" && key == " " {
 			s.target.At = s.sample.Time.Format(time.RFC3339Nano)
 		} else {
 			s.target.At = ""
@@ -271,6 +285,7 @@ func (s *screen) handleKey(event *tcell.EventKey) *tcell.EventKey {
 	default:
 		return event
 	}
+
 	s.render()
 	return nil
 }

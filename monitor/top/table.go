@@ -61,6 +61,7 @@ func (v View) entries(processes []pgview.Process) []entry {
 	sorted := slices.Clone(processes)
 	key := sortKeys[v.Sort]
 	slices.SortStableFunc(sorted, func(a, b pgview.Process) int { return cmp.Compare(key(b), key(a)) })
+
 	byPID := map[int]pgview.Process{}
 	waiters := map[int][]pgview.Process{}
 	for _, p := range sorted {
@@ -69,6 +70,7 @@ func (v View) entries(processes []pgview.Process) []entry {
 			waiters[blocker] = append(waiters[blocker], p)
 		}
 	}
+
 	pending := map[int]bool{}
 	var include func(pid int)
 	include = func(pid int) {
@@ -84,12 +86,13 @@ func (v View) entries(processes []pgview.Process) []entry {
 			include(p.PID)
 		}
 	}
+
 	var list []entry
 	var add func(p pgview.Process, depth int)
 	add = func(p pgview.Process, depth int) {
 		if pending[p.PID] {
 			delete(pending, p.PID)
-			list = append(list, entry{p, depth, len(waiters[p.PID]) > 0})
+			list = append(list, entry{Process: p, depth: depth, blocks: len(waiters[p.PID]) > 0})
 			for _, waiter := range waiters[p.PID] {
 				add(waiter, depth+1)
 			}
@@ -113,23 +116,30 @@ var processColumns = []string{
 
 // cells returns printable text for each of processColumns.
 func (e entry) cells() []string {
-	const maxIndent, maxBlockers = 4, 2
+	const (
+		maxIndent   = 4
+		maxBlockers = 2
+	)
+
 	pid := strconv.Itoa(e.PID)
 	if e.depth > 0 {
 		pid = strings.Repeat(" ", min(e.depth, maxIndent)-1) + "└" + pid
 	}
+
 	blockers := e.blockers()
 	if len(blockers) > maxBlockers {
 		blockers = append(blockers[:maxBlockers], "…")
 	}
+
 	wait := e.WaitEventType
-	query := e.Query
 	if e.WaitEvent != "" {
 		wait += ":" + e.WaitEvent
 	}
+	query := e.Query
 	if e.State != "active" && e.State != "" {
 		query = strings.TrimSuffix(e.State+": "+query, ": ")
 	}
+
 	return []string{
 		pid, strings.Join(blockers, ","), orAbsent(strings.TrimPrefix(e.Type, "client ")),
 		show(e.UserCPU, integer), show(e.SystemCPU, integer), show(e.Read, size), show(e.Write, size),

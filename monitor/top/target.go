@@ -20,12 +20,15 @@ type Target struct {
 }
 
 // Resolve finds the instance with the given name, or the primary of the cluster with that name. at is empty, a
-// duration before now, an RFC 3339 time or a local time. If it is set, the primary is the one of that time.
+// duration before now, an RFC 3339 time or a local time. If it is set, the primary is the one of that time. It fails
+// with model.CodeInvalid if at is malformed, with model.CodeNotFound if the name or the primary is unknown, and
+// otherwise like the client.
 func Resolve(ctx context.Context, c *client.Client, name, at string) (Target, error) {
 	when, at, err := parseAt(at, "at", time.Now())
 	if err != nil {
 		return Target{}, err
 	}
+
 	target := Target{At: at}
 	cluster, err := c.Cluster(ctx, name, client.ReadOptions{})
 	if dash := strings.LastIndexByte(name, '-'); model.CodeOf(err) == model.CodeNotFound && dash > 0 {
@@ -38,6 +41,7 @@ func Resolve(ctx context.Context, c *client.Client, name, at string) (Target, er
 	if err != nil {
 		return Target{}, err
 	}
+
 	if target.Instance == "" {
 		target.PrimaryOf = name
 	}
@@ -48,6 +52,7 @@ func Resolve(ctx context.Context, c *client.Client, name, at string) (Target, er
 			target.Instance = i.Name
 		}
 	}
+
 	if !slices.Contains(target.Instances, target.Instance) {
 		e := model.Errorf(model.CodeNotFound, "there is no cluster or instance %q", name)
 		if target.Instance == "" {
@@ -83,6 +88,7 @@ func parseAt(text, field string, now time.Time) (time.Time, string, error) {
 	if ago, err := api.ParseDuration(strings.TrimPrefix(text, "-"), field); err == nil {
 		return now.Add(-ago), text, nil
 	}
+
 	layouts := []string{time.RFC3339, time.DateTime, "2006-01-02 15:04", time.DateOnly, time.TimeOnly, "15:04"}
 	for _, layout := range layouts {
 		t, err := time.ParseInLocation(layout, text, now.Location())
