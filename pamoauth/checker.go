@@ -47,7 +47,9 @@ type check struct {
 }
 
 // Identify returns whose token this is. source is the client's address, for rate limiting. A call that asks the
-// provider does not end early with ctx, because others may be waiting for the answer; it takes at most 5 seconds.
+// provider does not end early with ctx, because others may be waiting for the answer; it takes at most 5 seconds. It
+// fails with model.CodeUnauthorized if the token is refused, and with model.CodeUnavailable if it could not be checked,
+// as when a rate limit is reached. Failures are not cached.
 func (c *Checker) Identify(ctx context.Context, source, token string) (Identity, error) {
 	if !isBearerToken(token) {
 		return Identity{}, refused("the password is not a bearer token")
@@ -56,15 +58,17 @@ func (c *Checker) Identify(ctx context.Context, source, token string) (Identity,
 	if err != nil {
 		return Identity{}, err
 	}
+
 	now := time.Now()
-	key := sha256.Sum256([]byte(token))
 	if c.now != nil {
 		now = c.now()
 	}
+	key := sha256.Sum256([]byte(token))
 	ch, ask, err := c.join(wanted, key, source, now)
 	if err != nil {
 		return Identity{}, err
 	}
+
 	if ask != nil {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), providerTimeout)
 		defer cancel()
@@ -104,12 +108,14 @@ func (c *Checker) join(wanted *provider, key [sha256.Size]byte, source string, n
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.useLocked(wanted)
+
 	if ch := c.checks[key]; ch != nil && (ch.validUntil.IsZero() || now.Before(ch.validUntil)) {
 		return ch, nil, nil
 	}
 	if err := c.admitLocked(source, now); err != nil {
 		return nil, nil, err
 	}
+
 	if len(c.checks) >= maxEntries {
 		maps.DeleteFunc(c.checks, func(_ [sha256.Size]byte, ch *check) bool { return !ch.validUntil.IsZero() })
 	}
@@ -119,12 +125,15 @@ func (c *Checker) join(wanted *provider, key [sha256.Size]byte, source string, n
 
 // useLocked switches to wanted, unless the current provider has the same configuration.
 func (c *Checker) useLocked(wanted *provider) {
-	if p := c.provider; p == nil || !reflect.DeepEqual(p.Config, wanted.Config) ||
-		p.clientID != wanted.clientID || p.clientSecret != wanted.clientSecret {
-		wanted.http = newHTTPClient(wanted.CA)
-		c.provider = wanted
-		c.checks = map[[sha256.Size]byte]*check{}
+	p := c.provider
+	if p != nil && reflect.DeepEqual(p.Config, wanted.Config) &&
+		p.clientID == wanted.clientID && p.clientSecret == wanted.clientSecret {
+		return
 	}
+
+	wanted.http = newHTTPClient(wanted.CA)
+	c.provider = wanted
+	c.checks = map[[sha256.Size]byte]*check{}
 }
 
 // admitLocked counts a request to the provider if the limits allow it. The caller must decrement c.requests later.
@@ -135,6 +144,7 @@ func (c *Checker) admitLocked(source string, now time.Time) error {
 	if c.limiters[source] == nil {
 		c.limiters[source] = rate.NewLimiter(sourceRate, sourceBurst)
 	}
+
 	if !c.limiters[source].AllowN(now, 1) {
 		return unavailable("too many requests to the identity provider for this address")
 	}
@@ -149,6 +159,7 @@ func (c *Checker) finish(ch *check, key [sha256.Size]byte, identity Identity, er
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.requests--
+
 	ch.identity = identity
 	ch.err = err
 	if err == nil {

@@ -29,6 +29,7 @@ func parseClaims(text []byte) (claims, error) {
 	if first, _ := decoder.Token(); first != json.Delim('{') || !utf8.Valid(text) || !json.Valid(text) {
 		return nil, errors.New("not a JSON object")
 	}
+
 	all := claims{}
 	for decoder.More() {
 		token, err := decoder.Token()
@@ -85,6 +86,7 @@ func (p policy) identify(c claims, expires, now time.Time) (Identity, error) {
 	if p.usernameClaim == "email" && c["email_verified"] != true {
 		return Identity{}, refused("the token's email address is not verified")
 	}
+
 	// Unpaired surrogates all decode to RuneError, which would make different names equal.
 	name := c.text(p.usernameClaim)
 	if name == "" || strings.ContainsFunc(name, unicode.IsControl) || strings.ContainsRune(name, utf8.RuneError) {

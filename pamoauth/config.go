@@ -116,10 +116,16 @@ type Config struct {
 // ConfigFrom returns the configuration in the installation's settings.
 func ConfigFrom(lookup settings.Lookup) Config {
 	return Config{
-		TokenInfo: tokenInfoKey.Get(lookup), Issuer: issuerKey.Get(lookup), ClientID: clientIDKey.Get(lookup),
-		Audience: audienceKey.Get(lookup), UsernameClaim: usernameClaimKey.Get(lookup),
-		RequiredClaims: requiredClaimsKey.Get(lookup), IntrospectionSecret: introspectionKey.Get(lookup),
-		CA: caKey.Get(lookup), Scopes: scopesKey.Get(lookup), Resource: resourceKey.Get(lookup),
+		TokenInfo:           tokenInfoKey.Get(lookup),
+		Issuer:              issuerKey.Get(lookup),
+		ClientID:            clientIDKey.Get(lookup),
+		Audience:            audienceKey.Get(lookup),
+		UsernameClaim:       usernameClaimKey.Get(lookup),
+		RequiredClaims:      requiredClaimsKey.Get(lookup),
+		IntrospectionSecret: introspectionKey.Get(lookup),
+		CA:                  caKey.Get(lookup),
+		Scopes:              scopesKey.Get(lookup),
+		Resource:            resourceKey.Get(lookup),
 	}
 }
 
@@ -150,6 +156,7 @@ func parseTokenInfo(text string) (prefix string, p policy, err error) {
 	if u, _ := url.Parse(words[0]); u.Path == "" && u.RawQuery == "" {
 		return "", p, errors.New("the URL needs a path or query, because the token is appended to it")
 	}
+
 	p = policy{usernameClaim: words[1], required: map[string]string{}}
 	for _, word := range words[2:] {
 		claim, value, ok := strings.Cut(word, "=")

@@ -24,6 +24,7 @@ func (c *Checker) StartLogin(ctx context.Context, source string) (login.DeviceLo
 	if err != nil {
 		return login.DeviceLogin{}, err
 	}
+
 	device := login.DeviceLogin{
 		URL:      cmp.Or(reply.text("verification_uri_complete"), reply.text("verification_uri")),
 		UserCode: reply.text("user_code"), DeviceCode: reply.text("device_code"),
@@ -33,6 +34,7 @@ func (c *Checker) StartLogin(ctx context.Context, source string) (login.DeviceLo
 		return login.DeviceLogin{}, model.Errorf(model.CodeRefused, "the identity provider refuses the login: %.60q",
 			problem).WithHint("oidc.client_id must be a public client that may use the device grant and oidc.scopes")
 	}
+
 	// The link and the code are shown in terminals and web pages.
 	link, _, _ := strings.Cut(device.URL, "#")
 	if checkURL(link) != nil || device.DeviceCode == "" ||
@@ -42,26 +44,34 @@ func (c *Checker) StartLogin(ctx context.Context, source string) (login.DeviceLo
 	return device, nil
 }
 
-// Grant exchanges a device code or a refresh token for a token that Identify accepts.
+// Grant exchanges a device code or a refresh token for a token that Identify accepts. A login that is still pending
+// yields a Grant without a token. Grant fails with model.CodeInvalid unless exactly one of the two is given,
+// model.CodeRefused unless [Config.OffersLogin], model.CodeUnauthorized if the login has expired or was denied, and
+// model.CodeUnavailable if the provider gives no valid answer or a rate limit is reached.
 func (c *Checker) Grant(ctx context.Context, source string, request login.GrantRequest) (login.Grant, error) {
-	form := url.Values{"grant_type": {"refresh_token"}, "refresh_token": {request.RefreshToken}}
 	if (request.DeviceCode == "") == (request.RefreshToken == "") {
 		return login.Grant{}, model.Invalid("deviceCode", "give either a device code or a refresh token")
-	} else if request.DeviceCode != "" {
+	}
+
+	form := url.Values{"grant_type": {"refresh_token"}, "refresh_token": {request.RefreshToken}}
+	if request.DeviceCode != "" {
 		form = url.Values{
 			"grant_type": {"urn:ietf:params:oauth:grant-type:device_code"}, "device_code": {request.DeviceCode},
 		}
 	}
+
 	now := time.Now()
 	reply, err := c.asClient(ctx, source, "token_endpoint", form)
-	switch problem := reply.text("error"); {
-	case err != nil:
+	if err != nil {
 		return login.Grant{}, err
+	}
+	switch problem := reply.text("error"); {
 	case problem == "authorization_pending" || problem == "slow_down":
 		return login.Grant{SlowDown: problem == "slow_down"}, nil
 	case problem != "":
 		return login.Grant{}, refused("the login has expired or was denied: the identity provider reports %.60q", problem)
 	}
+
 	kind := "access_token"
 	lifetime := cmp.Or(reply.seconds("expires_in"), time.Minute)
 	if c.Config().usesIDTokens() { // expires_in is not about those
@@ -70,9 +80,11 @@ func (c *Checker) Grant(ctx context.Context, source string, request login.GrantR
 	}
 	if request.RefreshToken != "" && reply.text(kind) == "" { // OpenID Connect Core 1.0, section 12.2, allows that
 		return login.Grant{}, refused("the login has expired: the identity provider does not renew its %s", kind)
-	} else if !isBearerToken(reply.text(kind)) {
+	}
+	if !isBearerToken(reply.text(kind)) {
 		return login.Grant{}, unavailable("the identity provider's response has no valid %s", kind)
 	}
+
 	return login.Grant{
 		Token: reply.text(kind), Expires: now.Add(lifetime).UTC(),
 		RefreshToken: cmp.Or(reply.text("refresh_token"), request.RefreshToken),
@@ -102,6 +114,7 @@ func (c *Checker) asClient(ctx context.Context, source, endpoint string, form ur
 		defer c.mu.Unlock()
 		c.requests--
 	}()
+
 	issuer, err := p.discover(ctx, time.Now())
 	if err != nil {
 		return nil, err
@@ -114,12 +127,14 @@ func (c *Checker) asClient(ctx context.Context, source, endpoint string, form ur
 	if err != nil {
 		return nil, err
 	}
+
 	response, err := p.http.Do(request)
 	if err != nil {
 		return nil, unavailable("no response from the identity provider: %s",
 			excerpt(err, form.Get("refresh_token")+form.Get("device_code")))
 	}
 	defer response.Body.Close()
+
 	body, _ := untrusted.ReadAll(response.Body, maxResponseSize) // a partial body is not valid JSON
 	reply, err := parseClaims(body)
 	status := response.StatusCode
@@ -138,6 +153,7 @@ func (c *Checker) admit(ctx context.Context, source string) (*provider, error) {
 		return nil, model.Errorf(model.CodeRefused, "this installation has no identity provider").
 			WithHint("an admin can set oidc.issuer and oidc.client_id")
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.useLocked(wanted)

@@ -25,6 +25,7 @@ func newHTTPClient(ca string) *http.Client {
 		config.RootCAs = x509.NewCertPool()
 		config.RootCAs.AppendCertsFromPEM([]byte(ca)) // if this fails, no server is trusted
 	}
+
 	return &http.Client{
 		Timeout:       providerTimeout,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
@@ -60,6 +61,7 @@ func fetchClaims(client *http.Client, r *http.Request) (c claims, status int, er
 		return nil, 0, err
 	}
 	defer response.Body.Close()
+
 	body, err := untrusted.ReadAll(response.Body, maxResponseSize)
 	switch {
 	case response.StatusCode != http.StatusOK:

@@ -38,6 +38,7 @@ func (p *provider) identify(ctx context.Context, token string, now time.Time) (I
 	if p.Audience == "" && p.ClientID == "" { // every token of the issuer would do, whatever it was meant for
 		return Identity{}, unavailable("oidc.issuer requires oidc.audience or oidc.client_id")
 	}
+
 	issuer, err := p.discover(ctx, now)
 	if err != nil {
 		return Identity{}, err
@@ -70,6 +71,7 @@ func (p *provider) tokenInfo(ctx context.Context, token string, now time.Time) (
 	if err != nil {
 		return Identity{}, unavailable("pam_configuration has an invalid URL")
 	}
+
 	c, status, err := fetchClaims(p.http, request)
 	refusals := []int{http.StatusBadRequest, http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound}
 	switch {
@@ -91,6 +93,7 @@ func (p *provider) introspect(ctx context.Context, issuer *oidc.Provider, token 
 		return Identity{}, err
 	}
 	request.SetBasicAuth(url.QueryEscape(p.clientID), url.QueryEscape(p.clientSecret)) // RFC 6749, section 2.3.1
+
 	c, _, err := fetchClaims(p.http, request)
 	switch {
 	case err != nil:
@@ -123,9 +126,11 @@ func (p *provider) verifyJWT(ctx context.Context, issuer *oidc.Provider, token s
 	verified, err := issuer.Verifier(config).Verify(ctx, token)
 	if err != nil && strings.Contains(err.Error(), "signature: fetching keys") { // go-oidc has no type for this
 		return Identity{}, unavailable("cannot get the issuer's keys: %s", excerpt(err, token))
-	} else if err != nil {
+	}
+	if err != nil {
 		return Identity{}, refused("the token is not a valid JWT of the issuer: %s", excerpt(err, token))
 	}
+
 	var payload json.RawMessage
 	_ = verified.Claims(&payload) // an empty payload fails below
 	c, err := parseClaims(payload)

@@ -56,26 +56,31 @@ type Server struct {
 }
 
 // Run serves until ctx is canceled. It does not wait for requests to the provider, which end by themselves, so that a
-// provider that hangs cannot delay the daemon's restart.
+// provider that hangs cannot delay the daemon's restart. It fails if the socket cannot be created, as when its
+// directory belongs to another user, or if accepting a connection fails.
 func (s *Server) Run(ctx context.Context) error {
 	listener, err := listen(filepath.Clean(s.SocketDir) + "-pam")
 	if err != nil {
 		return fmt.Errorf("listen for the PAM module: %w", err)
 	}
+
 	s.checks = share.New(maxConnections, maxRequests/2)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer listener.Close()
 	defer context.AfterFunc(ctx, func() { _ = listener.Close() })()
+
 	limits := &connlimit.Limits{Total: maxConnections, PerGroup: maxConnections / 2}
 	logLimit := rate.NewLimiter(5, 100)
 	for {
 		conn, err := listener.AcceptUnix()
 		if ctx.Err() != nil {
 			return nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return err
 		}
+
 		uid, ok := s.postgresUser(conn)
 		if !ok {
 			_ = conn.Close()
@@ -102,6 +107,7 @@ func listen(dir string) (*net.UnixListener, error) {
 	if !info.IsDir() || int(info.Sys().(*syscall.Stat_t).Uid) != os.Getuid() {
 		return nil, fmt.Errorf("%s is not a directory of the daemon's user", dir)
 	}
+
 	path := filepath.Join(dir, "socket")
 	_ = os.Remove(path) // left by a crash; if it remains, listening fails
 	listener, err := net.ListenUnix("unix", &net.UnixAddr{Name: path})
@@ -128,6 +134,7 @@ func (s *Server) postgresUser(conn *net.UnixConn) (uid string, ok bool) {
 	if peer == nil {
 		return "", false
 	}
+
 	uid = strconv.Itoa(int(peer.Uid))
 	if int(peer.Uid) == os.Getuid() || model.OSUser(peer.Uid).Valid() {
 		return uid, true
@@ -142,10 +149,12 @@ func (s *Server) serve(ctx context.Context, conn net.Conn, uid string) error {
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+
 	l, err := readLogin(bufio.NewReader(conn))
 	if err != nil {
 		return fmt.Errorf("read the request of the PAM module: %w", err)
 	}
+
 	release, err := s.checks.Acquire(ctx, uid)
 	if err != nil {
 		return fmt.Errorf("wait for the other logins of OS user %s: %w", uid, err)
@@ -160,6 +169,7 @@ func (s *Server) serve(ctx context.Context, conn net.Conn, uid string) error {
 	case <-ctx.Done():
 		err = ctx.Err()
 	}
+
 	reply := replyUnavailable
 	if err == nil {
 		reply = replyPass
@@ -191,6 +201,7 @@ func readLogin(r io.Reader) (l attempt, err error) {
 	if _, err := io.ReadFull(r, word[:]); err != nil || string(word[:]) != requestMagic {
 		return l, errors.New("unknown protocol")
 	}
+
 	for _, field := range []*string{&l.user, &l.source, &l.token} {
 		if _, err := io.ReadFull(r, word[:]); err != nil {
 			return l, err
