@@ -57,13 +57,19 @@ type adapter struct {
 
 func newAdapter(c Config, kubernetes dynamic.Interface, clients map[string]*client.Client, log *slog.Logger) *adapter {
 	a := &adapter{
-		Config: c, kubernetes: kubernetes, clients: clients, log: log,
+		Config:     c,
+		kubernetes: kubernetes,
+		clients:    clients,
+		log:        log,
 		resources:  newInformer(kubernetes.Resource(postgresqls.resource), "", resyncInterval),
-		dependents: map[string]*namespace{}, memories: map[key]*memory{}, routers: map[key]*router{},
-		observed: map[key]string{},
+		dependents: map[string]*namespace{},
+		memories:   map[key]*memory{},
+		routers:    map[key]*router{},
+		observed:   map[key]string{},
 		queue: workqueue.NewTypedRateLimitingQueue(
 			workqueue.NewTypedItemExponentialFailureRateLimiter[key](minRetry, maxRetry)),
 	}
+
 	onChange(a.resources, func(before, after *object) {
 		// A change of only the status must not cut the backoff of a failing resource short. No change at all is a resync.
 		if before == nil || after == nil || differs(before, after) ||
@@ -107,11 +113,13 @@ func (a *adapter) run(ctx context.Context) {
 	for team := range a.clients {
 		wg.Go(func() { a.poll(ctx, team) })
 	}
+
 	if cache.WaitForCacheSync(ctx.Done(), a.resources.HasSynced) {
 		for range workers {
 			wg.Go(func() { a.work(ctx) })
 		}
 	}
+
 	<-ctx.Done()
 	a.queue.ShutDown()
 	wg.Wait()
@@ -154,6 +162,7 @@ func (a *adapter) poll(ctx context.Context, team string) {
 				a.queue.Add(k)
 			}
 		}
+
 		a.mu.Lock()
 		for k, health := range a.observed { // a pass may have seen a state that came and went between two polls
 			if a.Teams[k.Namespace] == team && health != current[k].health {
@@ -161,6 +170,7 @@ func (a *adapter) poll(ctx context.Context, team string) {
 			}
 		}
 		a.mu.Unlock()
+
 		previous = current
 		_ = clock.Sleep(ctx, pollInterval)
 	}
@@ -181,6 +191,7 @@ func (a *adapter) observe(k key, h api.ClusterStatus) {
 func (a *adapter) fingerprints(ctx context.Context, team string) map[key]fingerprint {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
+
 	clusters, err := a.clients[team].Clusters(ctx, client.ReadOptions{})
 	if err != nil {
 		return nil
@@ -189,12 +200,14 @@ func (a *adapter) fingerprints(ctx context.Context, team string) map[key]fingerp
 	if err != nil {
 		return nil
 	}
+
 	revisions := map[string][]uint64{}
 	for _, s := range list.Secrets {
 		for _, cluster := range s.UsedBy {
 			revisions[cluster] = append(revisions[cluster], s.Revision)
 		}
 	}
+
 	all := map[key]fingerprint{}
 	for _, c := range clusters.Clusters {
 		namespace, name, _ := c.Source.Kubernetes()

@@ -31,7 +31,8 @@ type Config struct {
 	Namespace string
 }
 
-// ParseTeams parses entries of the form NAMESPACE=TEAM.
+// ParseTeams parses entries of the form NAMESPACE=TEAM. It returns CodeInvalid for a malformed entry, and for a
+// namespace that is mapped to two teams.
 func ParseTeams(entries []string) (map[string]string, error) {
 	teams := map[string]string{}
 	for _, entry := range entries {
@@ -59,6 +60,7 @@ func (c Config) Check() error {
 	case len(validation.IsDNS1123Label(c.Namespace)) > 0:
 		return model.Invalid("own-namespace", "%.80q is not the name of a namespace", c.Namespace)
 	}
+
 	for _, block := range c.SourceRanges {
 		if prefix, err := netip.ParsePrefix(block); err != nil || prefix != prefix.Masked() {
 			return model.Invalid("source-range", "%.80q is not a network such as 10.244.0.0/16", block)

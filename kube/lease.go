@@ -39,6 +39,7 @@ func (l *lease) run(ctx context.Context, lead func(context.Context)) {
 		if err != nil && ctx.Err() == nil {
 			l.log.Warn("failed to acquire or renew the lease; will retry", "error", err)
 		}
+
 		switch {
 		case held:
 			renewed = began
@@ -53,6 +54,7 @@ func (l *lease) run(ctx context.Context, lead func(context.Context)) {
 		}
 		_ = clock.Sleep(ctx, period)
 	}
+
 	if stop != nil {
 		stop()
 		l.release(context.WithoutCancel(ctx), period)
@@ -63,10 +65,12 @@ func (l *lease) run(ctx context.Context, lead func(context.Context)) {
 func (l *lease) acquire(ctx context.Context, timeout time.Duration) (held bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	spec := map[string]any{
 		"holderIdentity": l.identity, "leaseDurationSeconds": int64(math.Ceil(l.duration.Seconds())),
 		"renewTime": time.Now().UTC().Format(metav1.RFC3339Micro),
 	}
+
 	o, err := l.client.Get(ctx, adapterName, metav1.GetOptions{})
 	switch {
 	case apierrors.IsNotFound(err):
@@ -74,6 +78,7 @@ func (l *lease) acquire(ctx context.Context, timeout time.Duration) (held bool, 
 		o.Object["spec"] = spec
 		_, err = l.client.Create(ctx, o, metav1.CreateOptions{})
 	case err != nil:
+		return false, err
 	case !l.available(o):
 		return false, nil
 	default:

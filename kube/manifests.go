@@ -24,11 +24,13 @@ type Deployment struct {
 	CRD       bool     // include a CRD, for a Kubernetes cluster without the operator
 }
 
-// WriteManifests writes the YAML documents that install the adapter, except for the Secret with its tokens.
+// WriteManifests writes the YAML documents that install the adapter, except for the Secret with its tokens. It fails
+// like [Config.Check] before it writes anything, or with the error of w.
 func (d Deployment) WriteManifests(w io.Writer) error {
 	if err := d.Check(); err != nil {
 		return err
 	}
+
 	args := []string{"--address=" + strings.Join(d.Addresses, ","), "--name=" + d.Name, "--own-namespace=" + d.Namespace}
 	for _, namespace := range d.namespaces() {
 		args = append(args, "--namespace="+namespace+"="+d.Teams[namespace])
@@ -36,6 +38,7 @@ func (d Deployment) WriteManifests(w io.Writer) error {
 	for _, block := range d.SourceRanges {
 		args = append(args, "--source-range="+block)
 	}
+
 	quote := func(s string) (string, error) {
 		text, err := json.Marshal(s)
 		return string(text), err
@@ -44,6 +47,7 @@ func (d Deployment) WriteManifests(w io.Writer) error {
 	if err != nil {
 		return err
 	}
+
 	if d.CRD {
 		text, err := yaml.Marshal(crd())
 		if err != nil {
@@ -64,6 +68,7 @@ func crd() map[string]any {
 	r := postgresqls.resource
 	str := m{"type": "string"}
 	column := func(name, columnType, path string) m { return m{"name": name, "type": columnType, "jsonPath": path} }
+
 	return m{
 		"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
 		"metadata": m{"name": r.GroupResource().String()},
@@ -105,6 +110,7 @@ func structural(s *manifest.JSONSchema) map[string]any {
 		out["x-kubernetes-preserve-unknown-fields"] = true
 		return out
 	}
+
 	out["type"] = s.Type[0]
 	if len(s.Enum) > 0 {
 		out["enum"] = s.Enum
@@ -112,6 +118,7 @@ func structural(s *manifest.JSONSchema) map[string]any {
 	if len(s.Required) > 0 {
 		out["required"] = s.Required
 	}
+
 	if s.Items != nil {
 		out["items"] = structural(s.Items)
 	}

@@ -195,14 +195,18 @@ func (n *namespace) write(
 		}
 		next = current.DeepCopy()
 	}
+
 	next.SetLabels(merged(next.GetLabels(),
 		map[string]string{managedByLabel: controllerName, resourceLabel: resource.GetName()}))
 	next.SetOwnerReferences([]metav1.OwnerReference{{
 		APIVersion: postgresqls.apiVersion(), Kind: postgresqls.name, Name: resource.GetName(), UID: resource.GetUID(),
 		Controller: new(true),
 	}})
-	switch err = edit(next); {
-	case err != nil:
+	if err := edit(next); err != nil {
+		return err
+	}
+
+	switch {
 	case current == nil:
 		_, err = n.client(k).Create(ctx, next, metav1.CreateOptions{})
 	case !reflect.DeepEqual(current.Object, next.Object):
@@ -217,6 +221,7 @@ func (n *namespace) remove(ctx context.Context, k kind, name string, resource *o
 	if o == nil {
 		return nil
 	}
+
 	unchanged := &metav1.Preconditions{UID: new(o.GetUID()), ResourceVersion: new(o.GetResourceVersion())}
 	err := n.client(k).Delete(ctx, name, metav1.DeleteOptions{Preconditions: unchanged})
 	if err != nil && !apierrors.IsNotFound(err) {
@@ -234,6 +239,7 @@ func (n *namespace) withdraw(ctx context.Context, resource *object) error {
 	if err != nil {
 		return err
 	}
+
 	for _, o := range list.Items {
 		failed := n.client(endpointSlices).Delete(ctx, o.GetName(), metav1.DeleteOptions{})
 		if !apierrors.IsNotFound(failed) {

@@ -51,13 +51,20 @@ func (a *adapter) reconcile(term context.Context, k key) error {
 		a.forget(k)
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(term, passTimeout)
 	defer cancel()
 	p := &pass{
-		adapter: a, term: term, resource: resource, memory: a.memoryOf(resource),
-		source: model.KubernetesSource(a.Name, k.Namespace, k.Name),
-		team:   a.Teams[k.Namespace], api: a.clients[a.Teams[k.Namespace]], namespace: a.dependents[k.Namespace],
+		adapter:   a,
+		term:      term,
+		resource:  resource,
+		memory:    a.memoryOf(resource),
+		source:    model.KubernetesSource(a.Name, k.Namespace, k.Name),
+		team:      a.Teams[k.Namespace],
+		api:       a.clients[a.Teams[k.Namespace]],
+		namespace: a.dependents[k.Namespace],
 	}
+
 	var o outcome
 	switch {
 	case !managed:
@@ -72,11 +79,13 @@ func (a *adapter) reconcile(term context.Context, k key) error {
 	default:
 		o = p.converge(ctx)
 	}
+
 	a.observe(k, o.health)
 	err := errors.Join(o.refused, o.failed)
 	if transient(err) && a.queue.NumRequeues(k) < quietRetries {
 		return err
 	}
+
 	// Reporting has its own timeout, since the pass may have used up its own.
 	reportCtx, cancel := context.WithTimeout(term, passTimeout)
 	defer cancel()
@@ -96,6 +105,7 @@ func (p *pass) converge(ctx context.Context) (o outcome) {
 	}
 	o.exists = p.owns(current)
 	routeErr := p.route(ctx, current) // before anything slow
+
 	d, err := p.declare(p.resource, p.siblingCluster)
 	switch {
 	case err != nil:
@@ -119,6 +129,7 @@ func (p *pass) converge(ctx context.Context) (o outcome) {
 	if !o.exists {
 		return o
 	}
+
 	published, routeErr := p.routerOf(keyOf(p.resource)).result()
 	health, err := p.api.Status(ctx, current.Cluster.Name, consistent)
 	o.failed = errors.Join(err, routeErr, p.deliverPasswords(ctx, &current.Cluster))
@@ -145,10 +156,12 @@ func (p *pass) findCluster(ctx context.Context) (*api.ClusterDetail, error) {
 		return nil, model.Errorf(model.CodeUnauthorized,
 			"the adapter's token for team %s must have role admin and be restricted to that team", p.team)
 	}
+
 	named, err := p.getCluster(ctx, clusterNameOf(p.resource))
 	if err != nil || p.owns(named) {
 		return named, err
 	}
+
 	list, err := p.api.Clusters(ctx, consistent)
 	for _, c := range list.Clusters {
 		if c.Source == p.source && !c.Deleted {
@@ -188,6 +201,7 @@ func (p *pass) apply(ctx context.Context, current *api.ClusterDetail, d *declara
 			return false, fmt.Errorf("%s: %s", c.Rollback.Summary(), c.Rollback.Reason)
 		}
 	}
+
 	claim := api.Claim{Source: p.source, TakeOver: p.resource.GetAnnotations()[takeOverAnnotation] == "true"}
 	if err := p.checkName(ctx, current, d.cluster.Name, claim); err != nil {
 		return false, err
@@ -198,6 +212,7 @@ func (p *pass) apply(ctx context.Context, current *api.ClusterDetail, d *declara
 		}
 		changed = true
 	}
+
 	result, err := p.api.ApplyAs(ctx, claim, "cluster", d.manifest, true)
 	if err != nil {
 		return changed, err
@@ -211,6 +226,7 @@ func (p *pass) apply(ctx context.Context, current *api.ClusterDetail, d *declara
 		p.memory.revision = plan.Revision
 		return changed, nil
 	}
+
 	if err := p.commit(ctx, d, claim); err != nil {
 		return changed, err
 	}
@@ -253,6 +269,7 @@ func (p *pass) commit(ctx context.Context, d *declaration, claim api.Claim) erro
 	if err := p.offerPasswords(ctx, &d.cluster); err != nil {
 		return err
 	}
+
 	result, err := p.api.ApplyAs(ctx, claim, "cluster", d.manifest, false)
 	if err != nil {
 		return err
@@ -260,6 +277,7 @@ func (p *pass) commit(ctx context.Context, d *declaration, claim api.Claim) erro
 	plan := result.Clusters[0]
 	p.memory.digest = d.digest
 	p.memory.revision = plan.Revision
+
 	message := "created cluster " + plan.Name
 	if plan.Action == api.ActionCreate {
 		p.memory.progress = phaseCreating
@@ -270,6 +288,7 @@ func (p *pass) commit(ctx context.Context, d *declaration, claim api.Claim) erro
 		}
 	}
 	p.record(ctx, p.resource, eventNormal, "Applied", message)
+
 	warnings := d.warnings
 	for _, w := range plan.Warnings { // the daemon repeats some of the parser's, with lines of the generated manifest
 		if !slices.ContainsFunc(d.warnings, func(known string) bool { return strings.HasSuffix(w, known) }) {
@@ -315,6 +334,7 @@ func (p *pass) setFinalizer(ctx context.Context, present bool) error {
 	if slices.Contains(finalizers, finalizer) == present {
 		return nil
 	}
+
 	finalizers = slices.DeleteFunc(finalizers, func(f string) bool { return f == finalizer })
 	if present {
 		finalizers = append(finalizers, finalizer)
@@ -322,10 +342,11 @@ func (p *pass) setFinalizer(ctx context.Context, present bool) error {
 	patched, err := p.patch(ctx, map[string]any{
 		"metadata": map[string]any{"finalizers": finalizers, "resourceVersion": p.resource.GetResourceVersion()},
 	})
-	if err == nil {
-		p.resource = patched
+	if err != nil {
+		return err
 	}
-	return err
+	p.resource = patched
+	return nil
 }
 
 func (p *pass) patch(ctx context.Context, patch map[string]any, subresource ...string) (*object, error) {
@@ -365,6 +386,7 @@ func (p *pass) release(ctx context.Context) error {
 			return err
 		}
 	}
+
 	if err := p.setFinalizer(ctx, false); !apierrors.IsNotFound(err) {
 		return err
 	}
@@ -375,7 +397,7 @@ func (p *pass) release(ctx context.Context) error {
 // applications still use the Services.
 func (p *pass) route(ctx context.Context, c *api.ClusterDetail) error {
 	k := keyOf(p.resource)
-	r := p.routerOf(keyOf(p.resource))
+	r := p.routerOf(k)
 	routable := p.owns(c)
 	if !routable {
 		service, err := p.namespace.fetch(ctx, services, k.Name)
@@ -385,6 +407,7 @@ func (p *pass) route(ctx context.Context, c *api.ClusterDetail) error {
 		routable = c != nil && c.Cluster.Deleted == nil && service != nil && belongsTo(service, p.resource) &&
 			service.GetAnnotations()[clusterAnnotation] == c.Cluster.Name
 	}
+
 	switch {
 	case !routable:
 		p.setRouter(k, nil)

@@ -56,9 +56,12 @@ func newRouter(p *pass, c *api.ClusterDetail) *router {
 	resource := p.resource
 	name := c.Cluster.Name
 	return &router{
-		namespace: p.namespace, resource: resource, cluster: name, instances: c.Instances,
-		wakeups: make(chan struct{}, 1),
-		watch:   func(ctx context.Context, f func(api.Endpoints)) { p.api.WatchEndpoints(ctx, name, f) },
+		namespace: p.namespace,
+		resource:  resource,
+		cluster:   name,
+		instances: c.Instances,
+		wakeups:   make(chan struct{}, 1),
+		watch:     func(ctx context.Context, f func(api.Endpoints)) { p.api.WatchEndpoints(ctx, name, f) },
 		confirm: func(ctx context.Context) (api.Endpoints, error) {
 			return p.api.Endpoints(ctx, name, api.Target{}, consistent)
 		},
@@ -91,23 +94,27 @@ func (r *router) result() (published bool, err error) {
 }
 
 func (r *router) run(ctx context.Context) {
-	defer start(ctx, func(ctx context.Context) {
+	stopWatching := start(ctx, func(ctx context.Context) {
 		r.watch(ctx, func(e api.Endpoints) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			r.endpoints = &e
 			r.wake()
 		})
-	})()
+	})
+	defer stopWatching()
+
 	var retry <-chan time.Time
 	var announced *api.Endpoints // the latest with a primary
-	for failures := 0; ; {
+	failures := 0
+	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-r.wakeups:
 		case <-retry:
 		}
+
 		r.mu.Lock()
 		e := r.endpoints
 		instances := r.instances
@@ -115,6 +122,7 @@ func (r *router) run(ctx context.Context) {
 		if e == nil {
 			continue
 		}
+
 		err := r.publish(ctx, e, instances)
 		retry = nil
 		if err != nil {
@@ -124,6 +132,7 @@ func (r *router) run(ctx context.Context) {
 			failures = 0
 		}
 		r.setResult(err)
+
 		if e.Primary != nil && (announced == nil || e.Epoch > announced.Epoch) {
 			if announced != nil && announced.Primary.Instance != e.Primary.Instance {
 				r.record(ctx, "PrimaryChanged", fmt.Sprintf("%s on host %s is the primary in epoch %d",
@@ -148,6 +157,7 @@ func (r *router) setResult(err error) {
 func (r *router) publish(ctx context.Context, e *api.Endpoints, instances []api.InstanceDetail) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
 	defer cancel()
+
 	for _, service := range model.Services {
 		name := r.resource.GetName() + serviceSuffixes[service]
 		addresses, enabled := targets(service, e, instances)
@@ -157,6 +167,7 @@ func (r *router) publish(ctx context.Context, e *api.Endpoints, instances []api.
 		} else {
 			failed = r.namespace.remove(ctx, services, name, r.resource)
 		}
+
 		// A slice would add its addresses to the Service of that name, regardless of its owner.
 		_, foreign := errors.AsType[foreignError](failed)
 		for _, family := range families {
@@ -191,6 +202,7 @@ func targets(service model.Service, e *api.Endpoints, instances []api.InstanceDe
 			all = append(all, netip.AddrPortFrom(ip.Unmap(), uint16(port)))
 		}
 	}
+
 	vips, endpoints, ok := candidates(service, e, instances)
 	for _, vip := range vips {
 		if vip.Host != "" {
@@ -217,6 +229,7 @@ func candidates(
 			return i < 0 || instances[i].Live == nil || !works(instances[i].Live)
 		})
 	}
+
 	if service.Pooled() {
 		pooler := e.Pooler
 		if service == model.ServiceReplicaPooler {
@@ -232,6 +245,7 @@ func candidates(
 		}
 		return pooler.VirtualIPs, endpoints, true
 	}
+
 	vips = e.PrimaryVIPs
 	if service == model.ServiceReplica {
 		vips = e.ReplicaVIPs
@@ -240,6 +254,7 @@ func candidates(
 	if len(endpoints) == 0 && e.Primary != nil {
 		endpoints = []api.Endpoint{*e.Primary}
 	}
+
 	awaits := func(i api.InstanceDetail) bool { return i.Live != nil && i.Live.AwaitsVirtualIPs() }
 	if slices.ContainsFunc(instances, awaits) {
 		vips = nil
@@ -251,11 +266,14 @@ func candidates(
 func (r *router) editService(o *object) error {
 	o.SetAnnotations(merged(o.GetAnnotations(), map[string]string{clusterAnnotation: r.cluster}))
 	unstructured.RemoveNestedField(o.Object, "spec", "selector")
+
 	ports, _, _ := unstructured.NestedSlice(o.Object, "spec", "ports")
 	var others []any
 	for _, item := range ports {
 		port, _ := item.(map[string]any)
-		switch named, numbered := port["name"] == portName, port["port"] == int64(servicePort); {
+		named := port["name"] == portName
+		numbered := port["port"] == int64(servicePort)
+		switch {
 		case named && numbered:
 			return nil
 		case !named && !numbered:
@@ -278,11 +296,13 @@ func (r *router) editSlice(
 			return err
 		}
 	}
+
 	o.SetAnnotations(merged(o.GetAnnotations(), map[string]string{epochAnnotation: strconv.FormatUint(uint64(epoch), 10)}))
 	o.SetLabels(merged(o.GetLabels(), map[string]string{
 		"kubernetes.io/service-name": service, "endpointslice.kubernetes.io/managed-by": controllerName,
 	}))
 	o.Object["addressType"] = addressType
+
 	var endpoints []any
 	for _, a := range addresses {
 		endpoints = append(endpoints,

@@ -48,11 +48,13 @@ func Run(ctx context.Context, o Options) error {
 		return model.Invalid("token-dir", "%q is not a directory", o.TokenDir).
 			WithHint("it needs a file per team, with a token from pgctl token create NAME --role admin --team TEAM")
 	}
+
 	klog.SetSlogLogger(o.Log)
 	kubernetes, err := connect(o.Kubeconfig, o.API.UserAgent)
 	if err != nil {
 		return model.Invalid("kubeconfig", "%v", err)
 	}
+
 	teams := map[string]*client.Client{}
 	for _, team := range o.Teams {
 		if teams[team] != nil {
@@ -64,6 +66,7 @@ func Run(ctx context.Context, o Options) error {
 		}
 		defer teams[team].Close()
 	}
+
 	host, _ := os.Hostname() // only tells people which pod leads
 	l := &lease{
 		client: kubernetes.Resource(leases.resource).Namespace(o.Namespace), identity: host + "_" + rand.Text(),
@@ -82,6 +85,7 @@ func connect(kubeconfig, userAgent string) (dynamic.Interface, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	// The loss of a host moves many primaries at once, and the default of 5 requests per second would delay their
 	// EndpointSlices. All retries back off, and the API server has its own flow control.
 	config.QPS = -1

@@ -39,18 +39,21 @@ func (p *pass) credentials(ctx context.Context, c *model.Cluster) ([]credential,
 	if err != nil {
 		return nil, err
 	}
+
 	values := map[string]string{}
-	revisions := map[string]uint64{}
 	for _, s := range stored.Settings {
 		values[s.Key] = string(s.Value)
 	}
+	revisions := map[string]uint64{}
 	for _, s := range list.Secrets {
 		revisions[s.Name] = s.Revision
 	}
+
 	roles := append(c.Spec.RolesWithPasswords(), config.DefaultSuperuser)
 	if c.Spec.Pooler.Enabled() {
 		roles = append(roles, c.Spec.Pooler.User)
 	}
+
 	template := settings.Key[string]{Name: model.SecretNameSetting, Default: model.DefaultSecretName}.
 		Get(func(key string) string { return values[key] })
 	resource := &model.Cluster{Name: p.resource.GetName(), Namespace: p.resource.GetNamespace()}
@@ -81,6 +84,7 @@ func (p *pass) offerPasswords(ctx context.Context, c *model.Cluster) error {
 	if err != nil {
 		return err
 	}
+
 	var offers []api.Secret
 	for _, credential := range all {
 		if credential.revision != 0 {
@@ -93,12 +97,14 @@ func (p *pass) offerPasswords(ctx context.Context, c *model.Cluster) error {
 		if secret == nil || dataOf(secret)["password"] == nil {
 			continue
 		}
+
 		data := dataOf(secret)
 		if _, err := model.CheckCredentials(credential.name, credential.role, data); err != nil {
 			return err
 		}
 		offers = append(offers, api.Secret{Owner: model.Owner(p.team), Name: credential.inPgctl, Data: data})
 	}
+
 	if len(offers) > 0 {
 		_, err = p.api.PutSecrets(ctx, offers, false)
 	}
@@ -133,12 +139,13 @@ func (p *pass) read(ctx context.Context, c credential) (api.SecretDetail, error)
 
 func (p *pass) editSecret(ctx context.Context, o *object, c credential) error {
 	stamp := func() string { // too short to confirm a guess of the password
-		return fmt.Sprintf("%s/%d/%s", c.inPgctl, c.revision,
-			digest([]byte(text(o, "data", "username")+"/"+text(o, "data", "password")), 4))
+		credentials := text(o, "data", "username") + "/" + text(o, "data", "password")
+		return fmt.Sprintf("%s/%d/%s", c.inPgctl, c.revision, digest([]byte(credentials), 4))
 	}
 	if o.GetAnnotations()[stampAnnotation] == stamp() {
 		return nil
 	}
+
 	secret, err := p.read(ctx, c)
 	if err != nil {
 		return err
@@ -176,6 +183,7 @@ func (p *pass) compare(ctx context.Context, secret *object, c credential) error 
 				(got["username"] == nil || bytes.Equal(got["username"], want.Data["username"])),
 		}
 	}
+
 	if p.memory.compared[c.name].equal {
 		return nil
 	}

@@ -72,6 +72,7 @@ func (o outcome) status(progress string) status {
 	if ops := o.health.Operations; message != "" && len(ops) > 0 { // without its progress, which would cause many writes
 		message += fmt.Sprintf("; %s is %s", ops[0], ops[0].Phase)
 	}
+
 	stuck := len(o.health.Problems) > 0 &&
 		!slices.ContainsFunc(o.health.Problems, func(p api.Problem) bool { return !p.NeedsOperator })
 	phase := phaseRunning
@@ -108,6 +109,7 @@ func (p *pass) report(ctx context.Context, o outcome) error {
 	if o.pending && m.progress == "" && o.err() == nil {
 		return nil // the router asks for another pass
 	}
+
 	next := o.status(m.progress)
 	if next.Phase == phaseRunning {
 		m.progress = ""
@@ -124,6 +126,7 @@ func (p *pass) report(ctx context.Context, o outcome) error {
 		}
 		m.status = next
 	}
+
 	inProgress := next.Phase == phaseCreating || next.Phase == phaseUpdating
 	eventType := eventNormal
 	topic := next.Phase
@@ -146,10 +149,12 @@ func (a *adapter) record(ctx context.Context, resource *object, eventType, reaso
 		level = slog.LevelWarn
 	}
 	a.log.Log(ctx, level, message, "resource", keyOf(resource), "reason", reason)
+
 	n := a.dependents[resource.GetNamespace()]
 	if n == nil {
 		return // the adapter has no rights there
 	}
+
 	now := time.Now()
 	stamp := now.UTC().Format(time.RFC3339)
 	event := events.new(fmt.Sprintf("%.200s.%x", resource.GetName(), now.UnixNano()))
@@ -162,6 +167,7 @@ func (a *adapter) record(ctx context.Context, resource *object, eventType, reaso
 			"namespace": resource.GetNamespace(), "name": resource.GetName(), "uid": string(resource.GetUID()),
 		},
 	})
+
 	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
 	defer cancel()
 	if _, err := n.client(events).Create(ctx, event, metav1.CreateOptions{}); err != nil {

@@ -62,17 +62,20 @@ func (c Config) declare(resource *object, sibling func(name string) string) (*de
 	if err != nil {
 		return nil, err
 	}
+
 	cluster := &d.cluster
 	team := c.Teams[resource.GetNamespace()]
 	cluster.Team = cmp.Or(cluster.Team, team)
 	if cluster.Team != team {
 		return nil, model.Invalid("spec.teamId", "must be %s in namespace %s", team, cluster.Namespace)
 	}
+
 	rename(cluster, clusterNameOf(resource))
 	if len(validation.IsDNS1035Label(cluster.Name)) > 0 || len(cluster.Name) > maxClusterName {
 		return nil, model.Invalid("metadata.annotations."+clusterAnnotation, "%.80q is not a valid cluster name",
 			cluster.Name)
 	}
+
 	if source := cluster.Spec.Clone.Cluster; source != "" {
 		cluster.Spec.Clone.Cluster = sibling(source)
 	}
@@ -80,6 +83,7 @@ func (c Config) declare(resource *object, sibling func(name string) string) (*de
 	for _, name := range []string{controllerAnnotation, clusterAnnotation, takeOverAnnotation, digestAnnotation} {
 		delete(cluster.Annotations, name)
 	}
+
 	d.manifest, err = manifest.Encode(cluster)
 	if err != nil {
 		return nil, err
@@ -102,6 +106,7 @@ func parse(resource *object) (*declaration, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	parsed, err := manifest.Parse("resource", document, manifest.Options{})
 	if problems, ok := errors.AsType[manifest.Problems](err); ok {
 		var messages []string
@@ -109,9 +114,11 @@ func parse(resource *object) (*declaration, error) {
 			messages = append(messages, p.Cause.Error())
 		}
 		return nil, errors.New(strings.Join(messages, "; "))
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, err
 	}
+
 	d := &declaration{cluster: parsed[0].Cluster}
 	for _, w := range parsed[0].Warnings {
 		d.warnings = append(d.warnings, w.Path+": "+w.Message)
@@ -136,6 +143,7 @@ func rename(c *model.Cluster, name string) {
 		}
 		return name + strings.TrimPrefix(old, c.Name)
 	}
+
 	tags := map[string]model.Tags{}
 	for old, t := range c.Spec.Tags {
 		t.From = instance(t.From)
@@ -152,6 +160,7 @@ func Export(c model.Cluster) ([]byte, error) {
 	if err := checkMetadata(&c); err != nil {
 		return nil, model.InFile("cluster "+c.Name, err)
 	}
+
 	annotations := merged(maps.Clone(c.Annotations),
 		map[string]string{controllerAnnotation: controllerName, clusterAnnotation: c.Name})
 	delete(annotations, digestAnnotation)
@@ -160,6 +169,7 @@ func Export(c model.Cluster) ([]byte, error) {
 	}
 	c.Spec.Clone = model.Clone{}
 	c.Spec.VolumeSize = cmp.Or(c.Spec.VolumeSize, "1Gi")
+
 	encoded, err := manifest.Encode(&c)
 	if err != nil {
 		return nil, err
@@ -168,6 +178,7 @@ func Export(c model.Cluster) ([]byte, error) {
 	if err := yaml.Unmarshal(encoded, &resource.Object); err != nil {
 		return nil, err
 	}
+
 	spec := resource.Object["spec"].(map[string]any)
 	section, err := json.Marshal(spec["pgctl"])
 	if err != nil {
