@@ -83,16 +83,22 @@ func (l *Limits) move(c *conn, group string) {
 	if c.group == "" || c.group == group {
 		return
 	}
-	if l.remove(c); group == "" {
+
+	l.remove(c)
+	if group == "" {
 		return
 	}
+
 	if l.groups == nil {
 		l.groups = map[string][]*conn{}
 	}
-	c.group, l.groups[group], l.count = group, append(l.groups[group], c), l.count+1
+	c.group = group
+	l.groups[group] = append(l.groups[group], c)
+	l.count++
 	if len(l.groups[group]) <= l.PerGroup && l.count <= l.Total {
 		return
 	}
+
 	for name, members := range l.groups {
 		if len(members) > len(l.groups[group]) || len(l.groups[group]) == 1 && name != group {
 			group = name
@@ -106,7 +112,7 @@ func (l *Limits) move(c *conn, group string) {
 func (l *Limits) remove(c *conn) {
 	if at := slices.Index(l.groups[c.group], c); at >= 0 {
 		l.groups[c.group] = slices.Delete(l.groups[c.group], at, at+1)
-		l.count = l.count - 1
+		l.count--
 	}
 	if len(l.groups[c.group]) == 0 {
 		delete(l.groups, c.group)

@@ -31,44 +31,45 @@ type Options struct {
 // Owner is a numeric user and group.
 type Owner struct{ UID, GID int }
 
-// WriteFile is [Options.WriteFile] with the zero Options.
+// WriteFile is [Options.WriteFile] with the zero Options, and fails like it.
 func WriteFile(path string, data []byte) error { return Options{}.WriteFile(path, data) }
 
-// WriteFunc is [Options.WriteFunc] with the zero Options.
+// WriteFunc is [Options.WriteFunc] with the zero Options, and fails like it.
 func WriteFunc(path string, write func(io.Writer) (int64, error)) (int64, error) {
 	return Options{}.WriteFunc(path, write)
 }
 
-// WriteFile atomically creates or replaces path with data.
+// WriteFile atomically creates or replaces path with data. It fails like [Options.WriteFunc].
 func (o Options) WriteFile(path string, data []byte) error {
 	_, err := o.WriteFunc(path, bytes.NewReader(data).WriteTo)
 	return err
 }
 
 // WriteFunc atomically creates or replaces path with the output of write, and returns the size that write reports.
-// If write fails, path is unchanged. A symbolic link at path or at the temporary name is replaced, not followed.
+// A symbolic link at path or at the temporary name is replaced, not followed.
+//
+// The error wraps [ErrCreate] if the temporary file cannot be created. After an error path is unchanged, unless only
+// the final sync of the directory has failed: the new file is then in place, but may not survive a power loss.
 func (o Options) WriteFunc(path string, write func(io.Writer) (int64, error)) (int64, error) {
 	file, err := o.createTemp(path)
 	if err != nil {
 		return 0, fmt.Errorf("%w %s: %w", ErrCreate, path, err)
 	}
+
 	size, err := write(file)
-	if err == nil && o.Mode != 0 {
-		err = file.Chmod(o.Mode)
+	if err == nil {
+		err = o.finishTemp(file)
 	}
-	if err == nil && o.Owner != nil {
-		err = file.Chown(o.Owner.UID, o.Owner.GID)
-	}
-	if err == nil && !o.SkipFileSync {
-		err = file.Sync()
-	}
-	if err = cmp.Or(err, file.Close()); err == nil {
+	closeErr := file.Close()
+	err = cmp.Or(err, closeErr)
+	if err == nil {
 		err = os.Rename(file.Name(), path)
 	}
 	if err != nil {
 		_ = os.Remove(file.Name())
 		return size, err
 	}
+
 	if o.SkipDirSync {
 		return size, nil
 	}
@@ -84,4 +85,22 @@ func (o Options) createTemp(path string) (*os.File, error) {
 		return nil, err
 	}
 	return os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+}
+
+// finishTemp sets the mode and owner of a file that has been written, and syncs it.
+func (o Options) finishTemp(file *os.File) (err error) {
+	if o.Mode != 0 {
+		if err := file.Chmod(o.Mode); err != nil {
+			return err
+		}
+	}
+	if o.Owner != nil {
+		if err := file.Chown(o.Owner.UID, o.Owner.GID); err != nil {
+			return err
+		}
+	}
+	if !o.SkipFileSync {
+		err = file.Sync()
+	}
+	return err
 }

@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"encoding"
 	"encoding/json"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -30,11 +29,21 @@ type Release struct {
 // Each runs test for every release that has fixtures. It fails if there is none.
 func Each(t *testing.T, test func(Release)) {
 	root, err := filepath.Abs("testdata/formats")
-	if dir := filepath.Join(root, *writing); err == nil && *writing != "" {
-		err = errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o755))
+	if err != nil {
+		t.Fatal(err)
 	}
-	releases, readErr := os.ReadDir(root)
-	if err := cmp.Or(err, readErr); err != nil || len(releases) == 0 {
+	if *writing != "" {
+		dir := filepath.Join(root, *writing)
+		if err := os.RemoveAll(dir); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.MkdirAll(dir, 0o755); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	releases, err := os.ReadDir(root)
+	if err != nil || len(releases) == 0 {
 		t.Fatalf("no fixtures in %s: %v", root, err)
 	}
 	for _, r := range releases {
@@ -51,6 +60,7 @@ func (r Release) File(name string, current []byte) []byte {
 			r.Fatal(err)
 		}
 	}
+
 	content, err := os.ReadFile(path)
 	if err != nil {
 		r.Fatal(err)
@@ -98,6 +108,7 @@ func fields(path string, t reflect.Type, outer []reflect.Type) (all []string) {
 	case kind != reflect.Struct:
 		return []string{path + " " + kind.String()}
 	}
+
 	for f := range t.Fields() {
 		switch name, _, _ := strings.Cut(f.Tag.Get("json"), ","); {
 		case name == "" && f.Anonymous && f.Type.Kind() == reflect.Struct:
@@ -113,10 +124,14 @@ func fields(path string, t reflect.Type, outer []reflect.Type) (all []string) {
 func (r Release) Values(path string, v any) []string {
 	r.Helper()
 	text, err := json.Marshal(v)
+	if err != nil {
+		r.Fatal(err)
+	}
+
 	var tree any
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.UseNumber()
-	if err := cmp.Or(err, decoder.Decode(&tree)); err != nil {
+	if err := decoder.Decode(&tree); err != nil {
 		r.Fatal(err)
 	}
 	return values(path, tree)

@@ -44,16 +44,20 @@ func (r *Repository) Push(files map[string]string) string {
 	r.tb.Helper()
 	for name, content := range files {
 		path := filepath.Join(r.Work, name)
-		err := os.RemoveAll(path)
-		if err == nil && content != "" {
-			if err = os.MkdirAll(filepath.Dir(path), 0o755); err == nil {
-				err = os.WriteFile(path, []byte(content), 0o644)
-			}
+		if err := os.RemoveAll(path); err != nil {
+			r.tb.Fatal(err)
 		}
-		if err != nil {
+		if content == "" {
+			continue
+		}
+		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+			r.tb.Fatal(err)
+		}
+		if err := os.WriteFile(path, []byte(content), 0o644); err != nil {
 			r.tb.Fatal(err)
 		}
 	}
+
 	r.Git("add", "-A")
 	r.Git("commit", "-q", "--allow-empty", "-m", "Change")
 	r.Git("push", "-q", "-f", r.Bare, "HEAD")

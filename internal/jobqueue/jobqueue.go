@@ -79,6 +79,7 @@ func New(limit int) *Queue { return &Queue{limit: limit} }
 func (q *Queue) Add(job Job) *Ticket {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	q.added++
 	t := &Ticket{queue: q, number: q.added, job: job}
 	if job.Failures > 1 {
@@ -116,6 +117,7 @@ func (q *Queue) admit() {
 			return cmp.Or(cmp.Compare(a.job.Priority, b.job.Priority), cmp.Compare(held[a.job.Owner], held[b.job.Owner]),
 				cmp.Compare(a.number, b.number))
 		})
+
 		next := slices.IndexFunc(q.waiting, q.canStart)
 		if next < 0 {
 			return
@@ -139,6 +141,7 @@ func (q *Queue) canStart(t *Ticket) bool {
 			owners[other.job.Owner] = true
 		}
 	}
+
 	monopoly := len(owners) == 1 && !owners[t.job.Owner]
 	return t.job.Priority == Immediate || t.backoff == nil && (competing < q.limit || monopoly)
 }

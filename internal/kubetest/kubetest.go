@@ -71,13 +71,16 @@ func Start(t testing.TB) *Server {
 	etcd := local(testport.Reserve(t))
 	peer := local(testport.Reserve(t))
 	s.url = fmt.Sprint("https://127.0.0.1:", port)
+
 	s.writeKeys()
 	s.write("tokens.csv", s.token+",admin,1,system:masters\n")
 	s.write("audit.json", auditPolicy)
 	s.kubeconfig = s.writeKubeconfig("admin", s.token)
+
 	t.Cleanup(s.run("etcd", "--unsafe-no-fsync", "--data-dir=etcd", "--listen-client-urls="+etcd,
 		"--advertise-client-urls="+etcd, "--listen-peer-urls="+peer, "--initial-advertise-peer-urls="+peer,
 		"--initial-cluster=default="+peer))
+
 	s.args = []string{
 		"--etcd-servers=" + etcd, "--bind-address=127.0.0.1", fmt.Sprint("--secure-port=", port),
 		"--tls-cert-file=server.pem", "--tls-private-key-file=key.pem",
@@ -142,11 +145,13 @@ func (s *Server) writeKeys() {
 	}
 	certificate, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
 	s.check(err)
+
 	encodedKey, err := x509.MarshalECPrivateKey(key)
 	s.check(err)
 	encoded := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate})
 	s.write("server.pem", string(encoded))
 	s.write("key.pem", string(pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: encodedKey})))
+
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(encoded)
 	s.http = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}}
@@ -164,13 +169,18 @@ func (s *Server) run(program string, args ...string) (stop func()) {
 	log, err := os.Create(filepath.Join(s.dir, program+".log"))
 	s.check(err)
 	defer log.Close()
+
 	cmd := exec.Command(filepath.Join(s.prefix, "bin", program), args...)
 	cmd.Dir = s.dir
 	cmd.Stdout = log
 	cmd.Stderr = log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	s.check(cmd.Start())
-	return func() { _, _ = cmd.Process.Kill(), cmd.Wait() } // it is expected to fail
+
+	return func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait() // it is expected to fail
+	}
 }
 
 // Kubectl runs kubectl as an administrator, and returns its standard output. An error includes its standard error.
@@ -182,6 +192,7 @@ func (s *Server) Kubectl(input string, args ...string) (string, error) {
 	var stderr bytes.Buffer
 	cmd.Stdin = strings.NewReader(input)
 	cmd.Stderr = &stderr
+
 	out, err := cmd.Output()
 	if err != nil {
 		err = fmt.Errorf("kubectl %s: %w: %s", strings.Join(args, " "), err, stderr.String())
@@ -229,7 +240,8 @@ func (s *Server) Kubeconfig(namespace, account string) string {
 // ErrNotFound is the error for status 404.
 var ErrNotFound = errors.New("not found")
 
-// Open sends a GET request as an administrator, and returns the body of the response.
+// Open sends a GET request as an administrator, and returns the body of the response. It fails for any status but 200,
+// and wraps ErrNotFound for 404.
 func (s *Server) Open(ctx context.Context, path string) (io.ReadCloser, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, s.url+path, nil)
 	if err != nil {
@@ -240,6 +252,7 @@ func (s *Server) Open(ctx context.Context, path string) (io.ReadCloser, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if response.StatusCode == http.StatusOK {
 		return response.Body, nil
 	}
@@ -250,7 +263,8 @@ func (s *Server) Open(ctx context.Context, path string) (io.ReadCloser, error) {
 	return nil, fmt.Errorf("%s: %s", path, response.Status)
 }
 
-// Get decodes the JSON at path into a value, unless that is nil. It costs much less than kubectl.
+// Get decodes the JSON at path into a value, unless that is nil. It costs much less than kubectl. It fails like Open,
+// or if the JSON does not fit.
 func (s *Server) Get(path string, into any) error {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()

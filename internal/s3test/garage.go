@@ -20,6 +20,7 @@ func StartGarage(t testing.TB) (endpoint, accessID, accessKey string) {
 	binary := findBinary(t, "garage", "garage")
 	dir := t.TempDir()
 	ports := freePorts(t, 2)
+
 	accessID = "GK" + strings.Repeat("1", 24)
 	accessKey = strings.Repeat("2", 64)
 	config := fmt.Sprintf(`metadata_dir = "meta"
@@ -32,6 +33,7 @@ func StartGarage(t testing.TB) (endpoint, accessID, accessKey string) {
 	if err := os.WriteFile(filepath.Join(dir, "garage.toml"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	garage := func(args string) *exec.Cmd {
 		cmd := exec.Command(binary, strings.Fields("-c garage.toml "+args)...)
 		cmd.Dir = dir
@@ -42,15 +44,22 @@ func StartGarage(t testing.TB) (endpoint, accessID, accessKey string) {
 	if err := server.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _, _ = server.Process.Kill(), server.Wait() }) // it is expected to fail
+	t.Cleanup(func() {
+		_ = server.Process.Kill()
+		_ = server.Wait() // it is expected to fail
+	})
 	for tries := 0; garage("status").Run() != nil && tries < 600; tries++ {
 		_ = clock.Sleep(t.Context(), 100*time.Millisecond) // the next command reports a failure
 	}
+
 	node, _ := garage("node id -q").Output()
 	node, _, _ = bytes.Cut(node, []byte("@"))
 	for _, args := range []string{
-		"layout assign -z a -c 1G " + string(node), "layout apply --version 1", "bucket create " + Bucket,
-		"key import --yes " + accessID + " " + accessKey, "bucket allow --read --write " + Bucket + " --key " + accessID,
+		"layout assign -z a -c 1G " + string(node),
+		"layout apply --version 1",
+		"bucket create " + Bucket,
+		"key import --yes " + accessID + " " + accessKey,
+		"bucket allow --read --write " + Bucket + " --key " + accessID,
 	} {
 		if out, err := garage(args).CombinedOutput(); err != nil {
 			t.Fatalf("garage %s: %v\n%s", args, err, out)

@@ -38,6 +38,7 @@ func Start(t testing.TB) (endpoint string) {
 	if err := os.WriteFile(filepath.Join(dir, "s3.json"), []byte(identities), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	args := []string{
 		"server", "-s3", "-dir=.", "-s3.config=s3.json", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-s3.port.iceberg=0",
 		"-master.telemetry=false", "-master.volumeSizeLimitMB=256", "-volume.max=32", "-master.raftHashicorp",
@@ -47,6 +48,7 @@ func Start(t testing.TB) (endpoint string) {
 	for i, part := range []string{"s3", "master", "volume", "filer"} {
 		args = append(args, fmt.Sprintf("-%s.port=%d", part, ports[2*i]), fmt.Sprintf("-%s.port.grpc=%d", part, ports[2*i+1]))
 	}
+
 	cmd := exec.Command(findBinary(t, "seaweedfs", "weed"), args...)
 	return serve(t, cmd, dir, fmt.Sprint("127.0.0.1:", ports[0]), minio.MakeBucketOptions{})
 }
@@ -59,6 +61,7 @@ func serve(t testing.TB, cmd *exec.Cmd, dir, address string, bucket minio.MakeBu
 	cmd.Stdout = &log
 	cmd.Stderr = &log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+
 	started := make(chan error)
 	exited := make(chan struct{})
 	go func() {
@@ -77,6 +80,7 @@ func serve(t testing.TB, cmd *exec.Cmd, dir, address string, bucket minio.MakeBu
 		<-exited
 	}
 	t.Cleanup(stop)
+
 	if err := createBucket(t.Context(), address, bucket); err != nil {
 		stop()
 		t.Fatalf("%s did not start: %v\n%s", cmd.Path, err, log.String())
@@ -117,6 +121,7 @@ func createBucket(ctx context.Context, address string, options minio.MakeBucketO
 	if err != nil {
 		return err
 	}
+
 	for stored := 0; ; {
 		_ = client.MakeBucket(ctx, Bucket, options) // an earlier attempt may have created it
 		_, err := client.PutObject(ctx, Bucket, "ready", bytes.NewReader([]byte("x")), 1, minio.PutObjectOptions{})

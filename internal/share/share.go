@@ -31,15 +31,16 @@ func New(total, perOwner int64) *Slots {
 // Acquire waits for a slot, or returns the error of ctx. Calls of release after the first do nothing.
 func (s *Slots) Acquire(ctx context.Context, owner string) (release func(), err error) {
 	own := s.count(owner, +1)
-	if err = own.Acquire(ctx, 1); err == nil {
-		if err = s.all.Acquire(ctx, 1); err != nil {
-			own.Release(1)
-		}
-	}
-	if err != nil {
+	if err := own.Acquire(ctx, 1); err != nil {
 		s.count(owner, -1)
 		return nil, err
 	}
+	if err := s.all.Acquire(ctx, 1); err != nil {
+		own.Release(1)
+		s.count(owner, -1)
+		return nil, err
+	}
+
 	return sync.OnceFunc(func() {
 		s.all.Release(1)
 		own.Release(1)
@@ -55,6 +56,7 @@ func (s *Slots) count(owner string, n int) *ownerSlots {
 		own = &ownerSlots{Weighted: semaphore.NewWeighted(s.perOwner)}
 		s.owners[owner] = own
 	}
+
 	own.users += n
 	if own.users == 0 {
 		delete(s.owners, owner)

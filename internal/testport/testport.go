@@ -10,7 +10,10 @@ import (
 
 // Ports come from below the kernel's ephemeral range, which starts at 32768 by default. An outgoing connection could
 // otherwise take a port while its server is not running.
-const first, count = 10000, 5000
+const (
+	first = 10000
+	count = 5000
+)
 
 // Reserve returns a port that is free on 127.0.0.1. No other caller gets it until t ends, in this process or another.
 func Reserve(t testing.TB) int {
@@ -22,6 +25,7 @@ func Reserve(t testing.TB) int {
 			continue
 		}
 		t.Cleanup(func() { _ = lock.Close() })
+
 		if probe, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(port)); err == nil && probe.Close() == nil {
 			return port
 		}

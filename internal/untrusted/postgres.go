@@ -26,6 +26,7 @@ func Connect(ctx context.Context, config *pgx.ConnConfig) (*pgx.Conn, error) {
 }
 
 // ConnectForCopy is like Connect, but admits any number of rows from COPY, which are not kept, each of maxRow bytes.
+// The connection fails on a longer message, or if the rest of a response exceeds 16 MiB.
 func ConnectForCopy(ctx context.Context, config *pgx.ConnConfig, maxRow int) (*pgx.Conn, error) {
 	return connect(ctx, config, maxRow)
 }
@@ -60,24 +61,38 @@ func (m *meter) Write(p []byte) (int, error) {
 }
 
 func (m *meter) Read(p []byte) (int, error) {
+	const (
+		headerSize      = 5
+		parameterStatus = 'S'
+		copyData        = 'd'
+	)
 	if m.response.Load() > maxResponse || m.statuses > maxStatuses {
 		return 0, fmt.Errorf("the response of the server is %w", ErrTooLarge)
 	}
+
 	n, err := m.r.Read(p)
 	m.response.Add(int64(n))
+
 	for rest := p[:n]; len(rest) > 0; {
 		if skip := min(m.body, len(rest)); skip > 0 {
-			m.body = m.body - skip
+			m.body -= skip
 			rest = rest[skip:]
-		} else if m.header, rest = append(m.header, rest[0]), rest[1:]; len(m.header) == 5 {
-			m.body = int(binary.BigEndian.Uint32(m.header[1:])) - 4
-			if m.header[0] == 'S' {
-				m.statuses += entryOverhead + m.body
-			} else if m.copies && m.header[0] == 'd' {
-				m.response.Add(-int64(len(m.header) + m.body))
-			}
-			m.header = m.header[:0]
+			continue
 		}
+
+		m.header = append(m.header, rest[0])
+		rest = rest[1:]
+		if len(m.header) < headerSize {
+			continue
+		}
+
+		m.body = int(binary.BigEndian.Uint32(m.header[1:])) - 4
+		if m.header[0] == parameterStatus {
+			m.statuses += entryOverhead + m.body
+		} else if m.copies && m.header[0] == copyData {
+			m.response.Add(-int64(headerSize + m.body))
+		}
+		m.header = m.header[:0]
 	}
 	return n, err
 }

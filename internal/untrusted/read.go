@@ -35,7 +35,7 @@ var (
 	ErrNotRegular = errors.New("not a regular file")
 )
 
-// ReadAll reads r to its end, and fails if it has more than limit bytes.
+// ReadAll reads r to its end, and fails with ErrTooLarge if it has more than limit bytes.
 func ReadAll(r io.Reader, limit int64) ([]byte, error) {
 	data, err := ReadPrefix(r, limit+1)
 	if int64(len(data)) > limit {
@@ -44,13 +44,14 @@ func ReadAll(r io.Reader, limit int64) ([]byte, error) {
 	return data, err
 }
 
-// ReadPrefix reads at most limit bytes of r.
+// ReadPrefix reads at most limit bytes of r. If r fails, it returns that error and what it has read.
 func ReadPrefix(r io.Reader, limit int64) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(r, limit))
 }
 
 // Open opens a regular file for reading. It refuses a symbolic link, which could expose a file that only root may read,
-// and special files such as pipes, which could block.
+// and special files such as pipes, which could block. The error wraps syscall.ELOOP for a link, and ErrNotRegular for a
+// directory or pipe.
 func Open(path string) (*os.File, error) {
 	file, _, err := open(path)
 	return file, err
@@ -68,7 +69,7 @@ func open(path string) (file *os.File, size int64, err error) {
 	return file, info.Size(), nil
 }
 
-// ReadFile reads a file that Open accepts, and fails if it has more than MaxFile bytes.
+// ReadFile reads a file that Open accepts, and fails with ErrTooLarge if it has more than MaxFile bytes.
 func ReadFile(path string) ([]byte, error) {
 	file, size, err := open(path)
 	if err != nil {
@@ -81,7 +82,7 @@ func ReadFile(path string) ([]byte, error) {
 	return ReadAll(file, MaxFile) // it may be growing
 }
 
-// ReadFilePrefix reads at most limit bytes of a file that Open accepts.
+// ReadFilePrefix reads at most limit bytes of a file that Open accepts. It fails like Open and ReadPrefix.
 func ReadFilePrefix(path string, limit int64) ([]byte, error) {
 	file, err := Open(path)
 	if err != nil {
@@ -91,13 +92,14 @@ func ReadFilePrefix(path string, limit int64) ([]byte, error) {
 	return ReadPrefix(file, limit)
 }
 
-// ReadDir is like os.ReadDir, but fails for a directory with more than about 250,000 entries.
+// ReadDir is like os.ReadDir, but fails with ErrTooLarge for a directory with more than about 250,000 entries.
 func ReadDir(path string) (entries []fs.DirEntry, err error) {
 	dir, err := os.OpenFile(path, os.O_RDONLY|syscall.O_DIRECTORY, 0)
 	if err != nil {
 		return nil, err
 	}
 	defer dir.Close()
+
 	for size := 0; err == nil; {
 		var batch []fs.DirEntry
 		batch, err = dir.ReadDir(1024)
@@ -107,6 +109,7 @@ func ReadDir(path string) (entries []fs.DirEntry, err error) {
 			return nil, fmt.Errorf("directory %s is %w: it has more than %d entries", path, ErrTooLarge, len(entries)-1)
 		}
 	}
+
 	slices.SortFunc(entries, func(a, b fs.DirEntry) int { return strings.Compare(a.Name(), b.Name()) })
 	if errors.Is(err, io.EOF) {
 		err = nil
@@ -132,11 +135,14 @@ func Walk(root *os.Root, name string, visit fs.WalkDirFunc) error {
 }
 
 func walk(root *os.Root, name string, entry fs.DirEntry, visit fs.WalkDirFunc) error {
-	if err := visit(name, entry, nil); errors.Is(err, fs.SkipDir) {
+	err := visit(name, entry, nil)
+	if errors.Is(err, fs.SkipDir) {
 		return nil
-	} else if err != nil || !entry.IsDir() {
+	}
+	if err != nil || !entry.IsDir() {
 		return err
 	}
+
 	if strings.Count(name, "/") > maxDepth {
 		return visit(name, entry, fmt.Errorf("the depth of %.200s is %w", name, ErrTooLarge))
 	}
@@ -145,6 +151,7 @@ func walk(root *os.Root, name string, entry fs.DirEntry, visit fs.WalkDirFunc) e
 		return visit(name, entry, err)
 	}
 	defer dir.Close()
+
 	for err == nil {
 		var batch []fs.DirEntry
 		batch, err = dir.ReadDir(128)
@@ -205,7 +212,7 @@ func (t *Tail) Write(p []byte) (int, error) {
 // String returns what has been kept.
 func (t *Tail) String() string { return string(t.data) }
 
-// CombinedOutput is like that of exec.Cmd, but returns only the Tail of the output.
+// CombinedOutput is like that of exec.Cmd, but returns only the Tail of the output. The error is that of cmd.Run.
 func CombinedOutput(cmd *exec.Cmd) ([]byte, error) {
 	var output Tail
 	cmd.Stdout = &output

@@ -87,7 +87,10 @@ func TestWalk(t *testing.T) {
 		top, _, _ := strings.Cut(name, "/")
 		if err != nil {
 			failures++
-		} else if seen[top]++; name == "skipped" {
+			return nil
+		}
+		seen[top]++
+		if name == "skipped" {
 			return fs.SkipDir
 		}
 		return nil

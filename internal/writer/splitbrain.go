@@ -41,6 +41,7 @@ func (w *Writer) recordAck(a ack) {
 		t = &timelineAcks{firstReceived: a.received}
 		w.timelines[a.timeline] = t
 	}
+
 	if !slices.Contains(t.instances, a.instance) {
 		t.instances = append(t.instances, a.instance)
 	}
@@ -49,6 +50,7 @@ func (w *Writer) recordAck(a ack) {
 		t.lastSent = a.sent
 		t.lastID = a.id
 	}
+
 	if w.config.Journal != nil && w.journalErr == nil {
 		_, w.journalErr = fmt.Fprintf(w.config.Journal, "%d %d %d %s %s\n",
 			a.received, a.sent, a.id, a.instance, a.timeline)

@@ -75,7 +75,8 @@ type Writer struct {
 	journalErr   error
 }
 
-// Start creates the table, retrying until ctx is done, and starts writing.
+// Start creates the table, retrying until ctx is done, and starts writing. If ctx ends first, it returns the error of
+// the last attempt.
 func Start(ctx context.Context, config Config) (*Writer, error) {
 	if config.ConnectTimeout == 0 {
 		config.ConnectTimeout = connectTimeout
@@ -83,10 +84,12 @@ func Start(ctx context.Context, config Config) (*Writer, error) {
 	if config.WriteTimeout == 0 {
 		config.WriteTimeout = writeTimeout
 	}
+
 	w := &Writer{config: config, timelines: map[string]*timelineAcks{}, connecting: make(chan struct{}, 1)}
 	if err := w.prepare(ctx); err != nil {
 		return nil, err
 	}
+
 	// ctx limits only the setup; writing continues until Stop.
 	running, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	w.stop = cancel
@@ -114,6 +117,7 @@ func (w *Writer) prepare(ctx context.Context) error {
 		if err == nil {
 			return nil
 		}
+
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("create the writer's table: %w", err)
@@ -129,6 +133,7 @@ func (w *Writer) connect(ctx context.Context, warned *bool) (*pgx.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	config.ConnectTimeout = w.config.ConnectTimeout
 	if w.config.Dial != nil {
 		config.DialFunc = w.config.Dial
@@ -179,6 +184,7 @@ func (w *Writer) reconnect(ctx context.Context, warned *bool) (*pgx.Conn, error)
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+
 	conn, err := w.connect(ctx, warned)
 	if err != nil {
 		pause(ctx, retryInterval)
@@ -195,6 +201,7 @@ func (w *Writer) write(ctx context.Context, conn *pgx.Conn, warned *bool) error 
 			pause(ctx, retryInterval)
 			continue
 		}
+
 		// Never reuse an ID: a failed insert may have committed.
 		id := w.nextID.Add(1)
 		*warned = false
@@ -205,6 +212,7 @@ func (w *Writer) write(ctx context.Context, conn *pgx.Conn, warned *bool) error 
 		var name string
 		err := conn.QueryRow(limited, insert, id).Scan(&name, &a.timeline)
 		cancel()
+
 		if w.config.Pooled {
 			a.instance = name
 		}
@@ -229,6 +237,7 @@ func (w *Writer) recordOutcome(a ack, acknowledged bool) {
 		w.unknown++
 		return
 	}
+
 	now := time.Now()
 	if !w.last.IsZero() && now.Sub(w.last) > w.longest {
 		w.longest = now.Sub(w.last)
@@ -251,6 +260,7 @@ func pause(ctx context.Context, d time.Duration) {
 func (w *Writer) Report() Report {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	r := Report{
 		Acknowledged: len(w.acknowledged), Unknown: w.unknown, Warned: w.warned,
 		LongestGap: w.longest, GapBegan: w.gapBegan,
@@ -285,14 +295,18 @@ func (w *Writer) Stop() Report {
 	return r
 }
 
-// Missing returns the IDs of acknowledged rows that the primary does not have, that is, lost commits.
+// Missing returns the IDs of acknowledged rows that the primary does not have, that is, lost commits. It makes one
+// attempt, and fails if no primary accepts the connection or the table cannot be read.
 func (w *Writer) Missing(ctx context.Context) ([]int64, error) { return w.MissingAt(ctx, w.config.DSN) }
 
-// MissingAt is like Missing but checks the instance at dsn, such as one restored from an archive.
+// MissingAt is like Missing but checks the instance at dsn, such as one restored from an archive. It fails if that
+// cannot be reached within 10 s or lacks the table.
 func (w *Writer) MissingAt(ctx context.Context, dsn string) ([]int64, error) {
-	present := map[int64]bool{}
 	other := Writer{config: w.config}
-	other.config.DSN, other.config.ConnectTimeout = dsn, 10*time.Second // latency does not matter here
+	other.config.DSN = dsn
+	other.config.ConnectTimeout = 10 * time.Second // latency does not matter here
+
+	present := map[int64]bool{}
 	err := other.withConn(ctx, func(conn *pgx.Conn) error {
 		rows, err := conn.Query(ctx, "SELECT id FROM "+table)
 		if err != nil {
@@ -307,6 +321,7 @@ func (w *Writer) MissingAt(ctx context.Context, dsn string) ([]int64, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var missing []int64
