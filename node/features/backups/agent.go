@@ -59,7 +59,8 @@ func (a *Agent) locate(i model.Instance) (*control.Instance, model.Cluster, erro
 	return pg, c, nil
 }
 
-// Handle returns the handle of a local instance, with the programs of its PostgreSQL version.
+// Handle returns the handle of a local instance, with the programs of its PostgreSQL version. It fails only if Locate
+// does, with the same error.
 func (a *Agent) Handle(i model.Instance) (*control.Instance, error) {
 	pg, _, err := a.locate(i)
 	return pg, err
@@ -97,11 +98,13 @@ func (a *Agent) writeAccess(ctx context.Context, i model.Instance, second bool) 
 	if err != nil {
 		return nil, err
 	}
+
 	if !c.For(true).Spec.Backup.Enabled() {
 		if err := pg.WriteRepositoryFile(true, nil); err != nil || second {
 			return pg, err
 		}
 	}
+
 	access, err := a.access(ctx, c.For(second).Spec.Backup.Repository, c.Owner())
 	if err != nil {
 		return nil, err
@@ -124,6 +127,7 @@ func (a *Agent) access(ctx context.Context, r model.Repository, owner model.Owne
 		errs = errors.Join(errs, err)
 		return text
 	}
+
 	text, err := json.Marshal(accessTo(r, value)) //nolint:gosec // the file exists to carry the secrets
 	return text, errors.Join(errs, err)
 }
@@ -148,12 +152,18 @@ func flushWanted(state *raftstore.State, c *model.Cluster) uint64 {
 
 // Restore returns what the first instance of a clone needs to restore its data directory. It first waits until a
 // running source has archived everything that was committed before the clone was requested.
+//
+// It returns CodeUnavailable if that WAL does not arrive and the clone has no target, or if the source of a live copy
+// has no primary; both may be retried. It returns CodeNotFound if that source or a secret of the repository is gone.
+// Once an attempt has proved the restore impossible, it returns that failure again.
 func (a *Agent) Restore(ctx context.Context, c model.Cluster, pg *control.Instance) (control.Restore, error) {
 	if err := finalFailure(a.Store.State(), c.Name); err != nil {
 		return control.Restore{}, err
-	} else if c.Origin.Live {
+	}
+	if c.Origin.Live {
 		return a.copyJob(ctx, c, pg)
 	}
+
 	request, job, err := a.prepareRestore(ctx, c, pg)
 	if err != nil {
 		return job, err
@@ -170,12 +180,14 @@ func (a *Agent) prepareRestore(
 	if flushErr != nil && !origin.Clone.HasTarget() { // the job notices by itself if it does not reach a target
 		return request, job, flushErr
 	}
+
 	known, _ := knownEnd(sourcesOf(a.Store.State(), origin), origin)
 	job.Access, err = a.access(ctx, origin.Repository, origin.Owner())
 	if err != nil {
 		return request, job, err
 	}
 	job.Groups = sourceGroups(origin, pg.OSUser)
+
 	if origin.Fallback.URL != "" {
 		job.Other, err = a.access(ctx, origin.Fallback, origin.Owner())
 		if err != nil {
@@ -183,10 +195,18 @@ func (a *Agent) prepareRestore(
 			job.Other = nil
 		}
 	}
+
 	return forCluster(&c, backup.Request{
-		Action: backup.ActionRestore, AccessFile: pg.OriginFile(), Target: origin.Clone,
-		Path: filepath.Join(origin.Clone.Cluster, origin.Clone.UID), Bin: pg.Version.Bin, Incarnation: pg.Incarnation,
-		Standby: c.Spec.Standby.Enabled(), Archived: known, Unflushed: flushErr != nil, Seed: pg.Seed(),
+		Action:      backup.ActionRestore,
+		AccessFile:  pg.OriginFile(),
+		Target:      origin.Clone,
+		Path:        filepath.Join(origin.Clone.Cluster, origin.Clone.UID),
+		Bin:         pg.Version.Bin,
+		Incarnation: pg.Incarnation,
+		Standby:     c.Spec.Standby.Enabled(),
+		Archived:    known,
+		Unflushed:   flushErr != nil,
+		Seed:        pg.Seed(),
 	}), job, nil
 }
 
@@ -195,11 +215,15 @@ func withRequest(
 	job control.Restore, c *model.Cluster, pg *control.Instance, request backup.Request,
 ) (control.Restore, error) {
 	if mask := c.Origin.Clone.Mask; mask != "" {
-		job.Mask, request.Target.Mask, request.MaskFile, request.MaskDatabase = []byte(mask), "", pg.MaskFile(), "postgres"
+		job.Mask = []byte(mask)
+		request.Target.Mask = ""
+		request.MaskFile = pg.MaskFile()
+		request.MaskDatabase = "postgres"
 		if declared := slices.Collect(maps.Keys(c.Spec.AllDatabases())); len(declared) == 1 {
 			request.MaskDatabase = declared[0]
 		}
 	}
+
 	text, err := json.Marshal(request)
 	job.Args = append(backup.Command(), string(text))
 	return job, err
@@ -208,8 +232,10 @@ func withRequest(
 func (a *Agent) awaitFlush(ctx context.Context, clone model.Cluster) error {
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
+
 	name := clone.Origin.Clone.Cluster
-	for began := clock.SinceBoot(); ; {
+	began := clock.SinceBoot()
+	for {
 		state := a.Store.State()
 		source, _ := state.Cluster(name)
 		series := sourcesOf(state, clone.Origin)
@@ -221,6 +247,7 @@ func (a *Agent) awaitFlush(ctx context.Context, clone model.Cluster) error {
 		if covered || flushed && (whole || !last.coming(clock.SinceBoot()-began)) {
 			return checkLastWAL(state, clone.Origin)
 		}
+
 		if clock.Sleep(ctx, 100*time.Millisecond) != nil {
 			return model.Errorf(model.CodeUnavailable, "%s has not archived its latest WAL; see pgctl status %[1]s, "+
 				"or restore only what is archived with a target from pgctl backup list %[1]s", name)

@@ -26,11 +26,13 @@ func choose(history []model.SeriesEntry, target model.Clone) (choice, error) {
 		return choice{}, model.Errorf(model.CodeNotFound, "cluster %s has no backup %.40s", target.Cluster, target.Backup).
 			WithHint("see pgctl backup list %s", target.Cluster)
 	}
+
 	var found []choice
 	for i, e := range history {
 		if i > 0 && !target.HasTarget() && !e.Mirrors(history[0]) {
 			break
 		}
+
 		reached, proven := reaches(e, target)
 		if target.Backup != "" && e.Backups[0].Detached {
 			reached = !target.HasTarget() || target.LSN == e.Backups[0].End
@@ -44,6 +46,7 @@ func choose(history []model.SeriesEntry, target model.Clone) (choice, error) {
 	if len(found) == 0 {
 		return choice{}, unreachable(history, target)
 	}
+
 	chosen := found[max(0, slices.IndexFunc(found, func(c choice) bool { return !c.unproven }))]
 	if at := slices.IndexFunc(found, func(c choice) bool { return c.Mirrors(chosen.SeriesEntry) }); at >= 0 {
 		chosen.fallback = found[at].Repository
@@ -79,6 +82,7 @@ func reaches(e model.SeriesEntry, target model.Clone) (reached, proven bool) {
 	if len(windows) == 0 {
 		return false, false
 	}
+
 	named := target.UID != "" || target.Backup != ""
 	last := windows[len(windows)-1]
 	_, broken := gapAfter(e, last)
@@ -132,6 +136,7 @@ func unreachable(history []model.SeriesEntry, target model.Clone) error {
 			}
 		}
 	}
+
 	var text string
 	name := target.Cluster
 	switch {
@@ -176,6 +181,7 @@ func (c choice) use(origin *model.Origin) string {
 	if i, err := backup.Choose(c.Backups, nil, origin.Clone); err == nil && c.Backups[i].Unusable != "" {
 		origin.Clone.Backup = c.backup.ID // the repository's catalog does not know that the newer one is unusable
 	}
+
 	text := fmt.Sprintf("backup %s of %s (%s", c.backup.ID, c.Cluster, model.FormatBytes(c.backup.Size))
 	if !c.Current() {
 		text += fmt.Sprintf(", PostgreSQL %d in %s, from before %s at %s",
@@ -186,6 +192,7 @@ func (c choice) use(origin *model.Origin) string {
 	if c.backup.Detached {
 		return text + ") as of its end at " + formatTime(c.backup.Finished) + ", since the later WAL has expired"
 	}
+
 	text += ")" + describeTarget(origin.Clone)
 	if c.unproven {
 		text += ", which is not known to be complete"

@@ -1,7 +1,6 @@
 package backups
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,6 +59,7 @@ func (d *Drainer) Controller() service.Controller {
 	var found []control.Outbox
 	var wakes uint64
 	var nextScan time.Duration
+
 	return service.Controller{
 		Name: "wal-drain", Reconcile: d.reconcile, MaxBackoff: maxDrainDelay, Resync: outboxScanEvery,
 		Topics: []raftstore.Topic{raftstore.HostTopic(d.agent.Host), raftstore.ClustersTopic, raftstore.BackupsTopic},
@@ -70,6 +70,7 @@ func (d *Drainer) Controller() service.Controller {
 				nextScan = now + outboxScanEvery
 				found, _ = d.outboxes("*") // a missing disk has its own event
 			}
+
 			keys := service.Keys{}
 			for _, o := range found {
 				keys[service.Key{Cluster: state.ClusterOf(o.Name), Instance: o.Name}] = wakes
@@ -127,21 +128,25 @@ func (d *Drainer) reconcile(ctx context.Context, key service.Key) (time.Duration
 			return stopPollInterval, err
 		}
 	}
+
 	// A host that is cut off could take a deposed primary for the current one, and archive WAL beyond the fork.
 	if err := a.Store.Linearize(ctx); err != nil {
 		return 0, err
 	}
+
 	p := &drainPass{Agent: a, state: a.Store.State(), name: key.Instance}
 	l, _ := p.state.Leadership(key.Cluster)
 	p.cluster, _ = p.state.Cluster(key.Cluster)
 	if p.cluster.Name == "" {
 		return 0, nil // the purge removes the outbox
-	} else if l.Phase == model.Recruiting || l.Phase == model.Promoting || l.Phase == model.Unknown {
+	}
+	if l.Phase == model.Recruiting || l.Phase == model.Promoting || l.Phase == model.Unknown {
 		if !isRunning(&p.cluster) { // no election takes place
 			return outboxScanEvery, nil
 		}
 		return pollInterval, nil // the history is not settled
 	}
+
 	var stop *model.RecoveryPoint
 	i, _ := p.state.Instance(key.Instance)
 	if i.Host == a.Host && lastWALWanted(p.state, i) != 0 {
@@ -149,10 +154,12 @@ func (d *Drainer) reconcile(ctx context.Context, key service.Key) (time.Duration
 		stop, err = p.setLastWALAside(ctx, i, &l, now)
 		if errors.Is(err, errStillRunning) {
 			return stopPollInterval, nil
-		} else if err != nil {
+		}
+		if err != nil {
 			p.left = append(p.left, p.entry(p.cluster.UID(l.SystemID), err))
 		}
 	}
+
 	outboxes, err := d.outboxes(key.Instance)
 	if err != nil {
 		return 0, err
@@ -160,6 +167,7 @@ func (d *Drainer) reconcile(ctx context.Context, key service.Key) (time.Duration
 	for _, o := range outboxes {
 		err = errors.Join(err, p.drain(ctx, o))
 	}
+
 	var commands []raftstore.Command
 	if stop != nil && len(p.left) == 0 {
 		var err error
@@ -168,9 +176,12 @@ func (d *Drainer) reconcile(ctx context.Context, key service.Key) (time.Duration
 			p.left = append(p.left, p.entry(p.cluster.UID(l.SystemID), err))
 		}
 	}
-	if err = errors.Join(err, p.record(ctx, p.left, commands...)); p.unfinished {
+
+	err = errors.Join(err, p.record(ctx, p.left, commands...))
+	if p.unfinished {
 		return stopPollInterval, err
-	} else if len(p.left) > 0 {
+	}
+	if len(p.left) > 0 {
 		return maxDrainDelay, err
 	}
 	return 0, err
@@ -187,15 +198,19 @@ func (p *drainPass) setLastWALAside(
 	if err != nil {
 		return nil, err
 	}
+
 	data, err := pg.ControlData(ctx)
 	if _, _, _, running := pg.Processes.Find(pg.PGData()); running {
 		return nil, errStillRunning
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, err
 	}
+
 	if _, err := pg.SetWALAside(p.cluster.UID(l.SystemID), steadyTimeline(l)); err != nil {
 		return nil, err
 	}
+
 	end, complete := data.SwitchedAt()
 	if !complete {
 		return nil, errors.New("PostgreSQL has not completed its last segment with a clean shutdown")
@@ -228,11 +243,13 @@ func (p *drainPass) destination(uid string) (l model.Leadership, spec model.Clus
 	if p.cluster.UID(l.SystemID) == uid {
 		return l, p.cluster.Spec, true
 	}
+
 	at := slices.IndexFunc(p.cluster.Replaced, func(g model.Generation) bool { return g.UID() == uid })
 	spec = p.cluster.Spec
 	if at < 0 {
 		return l, spec, false
 	}
+
 	history := p.state.History(model.BaseName(p.cluster.Name), p.cluster.Team)
 	if n := slices.IndexFunc(history, func(e model.SeriesEntry) bool { return e.UID == uid }); n >= 0 {
 		spec.Backup = model.Backup{Repository: history[n].Repository}
@@ -249,9 +266,11 @@ func (p *drainPass) drain(ctx context.Context, o control.Outbox) error {
 	l, spec, known := p.destination(o.UID)
 	if !known {
 		return nil
-	} else if !spec.ArchivesWAL() { // the plan that removed the archive has said so
+	}
+	if !spec.ArchivesWAL() { // the plan that removed the archive has said so
 		return os.RemoveAll(o.Path)
 	}
+
 	outbox := archive.Outbox{
 		Dir: o.Path, WAL: filepath.Join(o.PGData(), "pg_wal"), Timeline: steadyTimeline(&l),
 		Primary: l.Primary != "" && strings.HasPrefix(string(o.Incarnation), string(l.Primary)),
@@ -264,6 +283,7 @@ func (p *drainPass) drain(ctx context.Context, o control.Outbox) error {
 	if needed && w.Files > 0 && len(p.stored()) == 0 {
 		_ = p.record(ctx, []model.UnarchivedWAL{w}) // so that nothing removes it meanwhile; archiving matters more
 	}
+
 	timedOut, err := p.push(ctx, o, spec, outbox)
 	after, listErr := outbox.Segments()
 	if timedOut && len(after) < len(before) {
@@ -273,6 +293,7 @@ func (p *drainPass) drain(ctx context.Context, o control.Outbox) error {
 		_ = os.Remove(o.Path) // fails if the instance is filling it again
 		return err
 	}
+
 	w = p.entry(o.UID, errors.Join(err, listErr))
 	if needed {
 		w.Files = len(after)
@@ -290,6 +311,7 @@ func (p *drainPass) push(
 	timeout := drainTimeout + time.Duration(control.SegmentSize(o.Path)/slowestRate)*time.Second
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, limit)
 	defer cancel()
+
 	request := backup.Request{
 		Action: backup.ActionDrain, Path: model.BaseName(p.cluster.Name) + "/" + o.UID,
 		AccessFile: o.RepositoryFile(false),
@@ -304,6 +326,7 @@ func (p *drainPass) push(
 			request.Drain.Second = access
 		}
 	}
+
 	_, err = control.RunChild(ctx, o.Instance, control.DrainDir, backup.Command(), request, func(backup.Update) {})
 	return errors.Is(err, limit), err
 }
@@ -317,17 +340,19 @@ func (p *drainPass) endWindows(
 	if len(views) == 0 { // a plain archive
 		views = append(views, &p.cluster)
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	states := make([]model.BackupState, len(views))
 	errs := make([]error, len(views))
 	service.Each(views, func(n int, c *model.Cluster) {
 		states[n], errs[n] = p.endWindow(ctx, c, primary, l, stop)
-		if s := (model.Series{Backups: states[n].Backups, Gaps: states[n].Gaps}); errs[n] == nil && len(s.Backups) > 0 &&
-			s.Broken() == "" {
+		s := model.Series{Backups: states[n].Backups, Gaps: states[n].Gaps}
+		if errs[n] == nil && len(s.Backups) > 0 && s.Broken() == "" {
 			time.AfterFunc(tolerance, cancel)
 		}
 	})
+
 	for n, state := range states {
 		if errs[n] == nil && (len(state.Backups) > 0 || errors.Join(errs...) == nil) {
 			commands = append(commands, raftstore.SetBackups{Cluster: p.cluster.Name, State: state})
@@ -350,6 +375,7 @@ func (p *drainPass) endWindow(
 		if err != nil {
 			return next, fmt.Errorf("failed to check the repository: %w", err)
 		}
+
 		at := slices.IndexFunc(p.cluster.Unarchived, func(w model.UnarchivedWAL) bool {
 			return w.Instance != p.name && w.Files > 0 && w.UID == found.UID
 		})
@@ -359,6 +385,7 @@ func (p *drainPass) endWindow(
 		next.Backups = found.Backups
 		next.Gaps = found.Gaps
 	}
+
 	next.Stopped = primary.Revision
 	next.Flushed = max(next.Flushed, p.state.Index())
 	next.Archived = stop
@@ -375,13 +402,18 @@ func (p *drainPass) surveyUpTo(
 	if err != nil {
 		return series, err
 	}
+
 	history, err := pg.History(stop.Timeline)
+	if err != nil {
+		return series, err
+	}
 	size := control.SegmentSize(filepath.Join(pg.PGData(), "pg_wal"))
-	if err != nil || size == 0 {
-		return series, cmp.Or(err, errors.New("pg_wal has no segment"))
+	if size == 0 {
+		return series, errors.New("pg_wal has no segment")
 	}
 	history = append(history, model.TimelineSwitch{Timeline: stop.Timeline, End: archive.OpenEnded})
 	series.Archived = onHistory(series.Archived, history)
+
 	survey := func(from model.LSN) (model.Series, error) {
 		ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 		defer cancel()
@@ -391,11 +423,15 @@ func (p *drainPass) surveyUpTo(
 		}
 		dir := control.DrainDir.For(series.Second)
 		result, err := control.RunChild(ctx, pg, dir, backup.Command(), request, func(backup.Update) {})
-		if err != nil || result.Found == nil {
-			return series, cmp.Or(err, errors.New("the survey has reported nothing"))
+		if err != nil {
+			return series, err
+		}
+		if result.Found == nil {
+			return series, errors.New("the survey has reported nothing")
 		}
 		return *result.Found, nil
 	}
+
 	if series.Archived.LSN != 0 && series.Broken() == "" {
 		if found, err := survey(series.Archived.LSN); err != nil || len(found.Gaps) == 0 {
 			return series, err
@@ -418,13 +454,15 @@ func (p *drainPass) stored() []model.UnarchivedWAL {
 // as in the name of a temporary file, count as the same.
 func (p *drainPass) record(ctx context.Context, left []model.UnarchivedWAL, commands ...raftstore.Command) error {
 	same := func(a, b model.UnarchivedWAL) bool {
-		a.Error, b.Error = digits.ReplaceAllString(a.Error, ""), digits.ReplaceAllString(b.Error, "")
+		a.Error = digits.ReplaceAllString(a.Error, "")
+		b.Error = digits.ReplaceAllString(b.Error, "")
 		return a == b
 	}
 	if !slices.EqualFunc(left, p.stored(), same) {
 		commands = append(commands,
 			raftstore.SetUnarchived{Cluster: p.cluster.Name, Instance: p.name, Host: p.Host, WAL: left})
 	}
+
 	if len(commands) == 0 {
 		return nil
 	}

@@ -37,6 +37,7 @@ func (t *attempt) dump(ctx context.Context, pg *control.Instance, request backup
 		return backup.Update{}, err
 	}
 	defer stop()
+
 	retention := cmp.Or(t.cluster.Spec.LogicalBackup.Retention, dumpRetention.Get(t.Store.State().SettingValue))
 	request.Conninfo = conninfo
 	request.KeepSince = manifest.RetentionStart(retention, time.Now())

@@ -101,27 +101,34 @@ func (a *Agent) expireSeries(ctx context.Context, state *raftstore.State, e mode
 		_, err := a.Store.Apply(ctx, raftstore.UpdateSeries{Entry: next})
 		return pollInterval, err
 	}
+
 	// A host that is cut off may not know that the cluster writes to the series again, or that a restore has begun.
 	if err := a.Store.Linearize(ctx); err != nil {
 		return 0, err
-	} else if now := a.Store.State(); now.Changed(raftstore.HistoryTopic) > state.Index() || checkUnused(now, e) != nil {
+	}
+	if now := a.Store.State(); now.Changed(raftstore.HistoryTopic) > state.Index() || checkUnused(now, e) != nil {
 		return pollInterval, nil
 	}
+
 	left, err := a.deleteExpired(ctx, state, e, later)
 	if err == nil && left.InUse {
 		_, err := a.Store.Apply(ctx, raftstore.UpdateSeries{Entry: e, Forget: true})
 		return pollInterval, err
-	} else if err == nil && (len(e.Backups) > 0 && len(left.Catalog) == 0 || len(e.Dumps) > 0 && len(left.Dumps) == 0) {
+	}
+	lacksUnexpired := len(e.Backups) > 0 && len(left.Catalog) == 0 || len(e.Dumps) > 0 && len(left.Dumps) == 0
+	if err == nil && lacksUnexpired {
 		err = fmt.Errorf("%s lacks the backups in %s that have not expired; it may not be mounted on %s",
 			e.Repository.URL, e.Path(), a.Host)
 	}
 	if err != nil {
 		if expiry := *e.Expiry; expiry.Error == "" && ctx.Err() == nil {
-			expiry.Error, e.Expiry = fmt.Sprintf("%.500s", model.Message(err)), &expiry
+			expiry.Error = fmt.Sprintf("%.500s", model.Message(err))
+			e.Expiry = &expiry
 			_, _ = a.Store.Apply(ctx, raftstore.UpdateSeries{Entry: e}) // only informs
 		}
 		return 0, err
 	}
+
 	// The repository may have backups that the list lacked. They get a decision of their own.
 	hadBackups := e.Expiry.Through != "" || len(e.Expiry.Dumps) > 0
 	e.Backups = keepDamage(left.Catalog[max(0, len(left.Catalog)-maxListed):], e.Backups)
@@ -131,14 +138,18 @@ func (a *Agent) expireSeries(ctx context.Context, state *raftstore.State, e mode
 		e.Gaps = nil
 		e.Archived = model.RecoveryPoint{}
 	}
+
 	update := raftstore.UpdateSeries{Entry: e, Forget: len(e.Backups)+len(e.Dumps) == 0}
-	if _, err = a.Store.Apply(ctx, update); err == nil && update.Forget && hadBackups {
+	if _, err := a.Store.Apply(ctx, update); err != nil {
+		return pollInterval, err
+	}
+	if update.Forget && hadBackups {
 		a.RecordEvent(model.Event{
 			Severity: model.SeverityInfo, Cluster: e.Cluster, Host: a.Host, Kind: "backup.expired",
 			Message: fmt.Sprintf("deleted the backups from before %s at %s", e.EndedBy.Describe(), formatTime(e.Ended)),
 		})
 	}
-	return pollInterval, err
+	return pollInterval, nil
 }
 
 // deleteExpired carries out e.Expiry as the user that wrote the files. After a recovery they may have been given to the
@@ -148,6 +159,7 @@ func (a *Agent) deleteExpired(
 ) (left backup.Update, err error) {
 	ctx, cancel := context.WithTimeout(ctx, expiryTimeout)
 	defer cancel()
+
 	deletion := backup.Deletion{Path: e.Path(), Expiry: *e.Expiry, Ended: e.Ended, Later: later}
 	access, err := a.access(ctx, e.Repository, e.Owner())
 	if err != nil {
@@ -156,6 +168,7 @@ func (a *Agent) deleteExpired(
 	if err := json.Unmarshal(access, &deletion.Access); err != nil {
 		return left, err
 	}
+
 	users := []model.OSUser{e.OSUser}
 	if c, _ := state.Cluster(e.Cluster); !isPurged(state, e) {
 		users = slices.Compact(append(users, c.OSUser))
@@ -165,6 +178,7 @@ func (a *Agent) deleteExpired(
 		Args: backup.Command(), Dir: "/",
 	}
 	request := backup.Request{Action: backup.ActionExpireEarlier, Deletion: &deletion}
+
 	var failures error
 	for _, user := range users {
 		child.Credential, err = a.Credential(user)

@@ -51,12 +51,13 @@ type savedCluster struct {
 // installation that is about to be recovered adds nothing to the repository.
 func versionOf(state *raftstore.State) string {
 	sum := sha256.New()
-	isEmpty := true
 	fmt.Fprintln(sum, state.Changed(raftstore.ClustersTopic), state.Changed(raftstore.SettingsTopic),
 		state.Changed(raftstore.SecretsTopic), state.Changed(raftstore.TeamsTopic), state.Changed(raftstore.HistoryTopic),
 		slices.Collect(state.VirtualIPPools()), gitSources(state), state.Changed(raftstore.CertificatesTopic),
 		state.SecretKeyID(), len(state.Outdated()) > 0)
+
 	var archived time.Time
+	isEmpty := true
 	for c := range state.Clusters() {
 		l, _ := state.Leadership(c.Name)
 		fmt.Fprintln(sum, c.Revision, c.UID(l.SystemID))
@@ -72,6 +73,7 @@ func versionOf(state *raftstore.State) string {
 	if isEmpty {
 		return ""
 	}
+
 	fmt.Fprintln(sum, archived.Truncate(time.Hour).Unix())
 	return string(sum.Sum(nil))
 }
@@ -88,6 +90,7 @@ func export(cipher secrets.Cipher, state *raftstore.State) (out installation, er
 		Settings: map[string]string{}, PostgresTeams: slices.Collect(state.PostgresTeams()), Series: exportSeries(state),
 		VirtualIPPools: slices.Collect(state.VirtualIPPools()), GitSources: gitSources(state), Revoked: state.Revocations(),
 	}
+
 	for s := range state.Settings() {
 		if s.Key != names.SettingUpdates { // holds a key that only these servers can decrypt
 			out.Settings[s.Key] = s.Value
@@ -97,6 +100,7 @@ func export(cipher secrets.Cipher, state *raftstore.State) (out installation, er
 	if err != nil {
 		return out, err
 	}
+
 	for s := range state.NamedSecrets() {
 		data, err := secrets.Open(cipher, state, secrets.Ref{Owner: s.Owner, Name: s.Name})
 		if err != nil {
@@ -104,11 +108,13 @@ func export(cipher secrets.Cipher, state *raftstore.State) (out installation, er
 		}
 		out.Secrets = append(out.Secrets, api.Secret{Owner: s.Owner, Name: s.Name, Data: data})
 	}
+
 	reservations := slices.Collect(state.Reservations())
 	for c := range state.Clusters() {
 		if c.Deleted != nil || c.IsSubscriber() { // recovering a subscriber would open an incomplete copy
 			continue
 		}
+
 		c.Spec.Clone = model.Clone{}
 		c.Spec.Import = model.Import{}
 		text, encodeErr := manifest.Encode(&c)
@@ -116,6 +122,7 @@ func export(cipher secrets.Cipher, state *raftstore.State) (out installation, er
 		if err := errors.Join(encodeErr, err); err != nil {
 			return out, err
 		}
+
 		saved := savedCluster{Name: c.Name, Manifest: string(text), Addresses: c.Reservation(), Passwords: passwords}
 		if c.Origin != nil {
 			saved.Origin = c.Origin.Clone
@@ -143,6 +150,7 @@ func exportSeries(state *raftstore.State) (all []model.SeriesEntry) {
 			all = append(all, e)
 		}
 	}
+
 	earlier := slices.Collect(state.EarlierSeries())
 	slices.SortStableFunc(earlier, func(a, b model.SeriesEntry) int { return b.Ended.Compare(a.Ended) })
 	return append(all, earlier...)

@@ -60,10 +60,13 @@ func findSource(state *raftstore.State, caller model.Caller, name, team string) 
 	if exists && server.MayAccess(caller, c.Team) && (team == "" || team == c.Team || state.History(name, team) == nil) {
 		return source{&c, state.History(name, c.Team)}, true
 	}
+
 	var last *model.SeriesEntry
 	for e := range state.EarlierSeries() {
-		if e.Cluster == name && server.MayAccess(caller, e.Team) &&
-			(last == nil || e.Team == team || last.Team != team && e.Ended.After(last.Ended)) {
+		if e.Cluster != name || !server.MayAccess(caller, e.Team) {
+			continue
+		}
+		if last == nil || e.Team == team || last.Team != team && e.Ended.After(last.Ended) {
 			last = &e
 		}
 	}
@@ -129,19 +132,24 @@ func (h handlers) cloneManifest(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+
 	var request api.CloneRequest
 	if err := server.ReadJSON(r, &request); err != nil {
 		return err
 	}
 	target, err := targetOf(r.PathValue("name"), request.RecoveryTarget)
-	target.Thin = request.Thin
-	target.Mask = request.Mask
-	if err == nil && request.Expires != "" {
-		target.Expires, err = api.ParseDuration(request.Expires, "expires")
-	}
 	if err != nil {
 		return err
 	}
+	target.Thin = request.Thin
+	target.Mask = request.Mask
+	if request.Expires != "" {
+		target.Expires, err = api.ParseDuration(request.Expires, "expires")
+		if err != nil {
+			return err
+		}
+	}
+
 	clone := s.cloneAt(request.Name, target)
 	if !request.SameSpec {
 		manifest.Shrink(clone)
@@ -164,6 +172,7 @@ func (s source) cloneAt(name string, target model.Clone) *model.Cluster {
 		}
 		return manifest.CloneOf(model.Cluster{Name: e.Cluster, Team: e.Team, Spec: e.Spec, Tuned: e.Tuned}, name, target)
 	}
+
 	clone := manifest.CloneOf(*s.cluster, name, target)
 	clone.Upgrade = nil
 	if err == nil && chosen.Version != clone.Spec.Version && (target.HasTarget() || target.Backup != "") {
@@ -185,13 +194,16 @@ func (h handlers) prune(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+
 	var request api.PruneRequest
 	if err := server.ReadJSON(r, &request); err != nil {
 		return err
 	}
-	if server.SetAuditDetail(r.Context(), request); s.cluster != nil && s.cluster.Spec.DeletionProtection {
+	server.SetAuditDetail(r.Context(), request)
+	if s.cluster != nil && s.cluster.Spec.DeletionProtection {
 		return s.cluster.CheckUnprotected("prune the backups of")
 	}
+
 	selected := slices.DeleteFunc(s.earlier(), func(e model.SeriesEntry) bool {
 		return !request.Before.IsZero() && e.Ended.After(request.Before) || e.Revision == 0 // a follower writes to it
 	})
@@ -200,6 +212,7 @@ func (h handlers) prune(w http.ResponseWriter, r *http.Request) error {
 		if err := checkUnused(view.State, e); err != nil {
 			return err
 		}
+
 		var dumps []string
 		for _, d := range e.Dumps {
 			dumps = append(dumps, d.ID)
@@ -209,6 +222,7 @@ func (h handlers) prune(w http.ResponseWriter, r *http.Request) error {
 		e.Expiry.Error = ""
 		commands = append(commands, raftstore.UpdateSeries{Entry: e, Forget: request.Forget})
 	}
+
 	out := api.BackupSeriesList{Meta: view.Meta, Series: describeSeries(view.State, selected)}
 	if !request.DryRun && len(commands) > 0 {
 		out.Index, err = server.Commit(r.Context(), h.store, commands...)
@@ -229,6 +243,7 @@ func resolveSource(state *raftstore.State, caller model.Caller, wanted *model.Cl
 			return "", err
 		}
 	}
+
 	target := origin.Clone
 	l, _ := state.Leadership(target.Cluster)
 	namesCurrent := s.cluster != nil && cmp.Or(target.UID, s.cluster.UID(l.SystemID)) == s.cluster.UID(l.SystemID)
@@ -260,13 +275,16 @@ func resolveSource(state *raftstore.State, caller model.Caller, wanted *model.Cl
 	case len(s.history) == 0 && !s.cluster.Spec.Backup.Enabled():
 		return "", noRepositoryError(target.Cluster).At("spec.clone.cluster")
 	}
+
 	chosen, err := chooseFor(s.history, target, version)
 	if err != nil {
 		return "", err
-	} else if chosen.Version != version {
+	}
+	if chosen.Version != version {
 		return "", model.Invalid("spec.postgresql.version", "must be %d, like that of %s at the target",
 			chosen.Version, target.Cluster)
 	}
+
 	origin.SourceUser = &chosen.OSUser
 	return chosen.use(origin), nil
 }

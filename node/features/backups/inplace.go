@@ -20,9 +20,11 @@ func (h handlers) restore(w http.ResponseWriter, r *http.Request, request api.Re
 	c, ok := state.Cluster(r.PathValue("name"))
 	if !ok {
 		return model.Errorf(model.CodeNotFound, "cluster %.80s does not exist", r.PathValue("name"))
-	} else if request.Database != "" || request.Table != "" {
+	}
+	if request.Database != "" || request.Table != "" {
 		return h.restoreObject(w, r, state, &c, request)
 	}
+
 	pending, plan, err := planRestore(state, &c, request)
 	if err != nil {
 		return err
@@ -40,6 +42,7 @@ func (h handlers) restore(w http.ResponseWriter, r *http.Request, request api.Re
 	if request.DryRun {
 		return server.WriteJSON(w, plan.Meta, plan)
 	}
+
 	set := raftstore.SetRestore{Cluster: c.Name, Expect: c.Revision, Restore: pending}
 	if request.Revision != 0 {
 		set.Expect = request.Revision
@@ -49,7 +52,10 @@ func (h handlers) restore(w http.ResponseWriter, r *http.Request, request api.Re
 	if err != nil {
 		return err
 	}
-	plan.Index, plan.Revision, plan.Operation = op.Index, op.Index, op.ID
+
+	plan.Index = op.Index
+	plan.Revision = op.Index
+	plan.Operation = op.ID
 	return server.WriteJSON(w, plan.Meta, plan)
 }
 
@@ -57,10 +63,13 @@ func (h handlers) restore(w http.ResponseWriter, r *http.Request, request api.Re
 func planRestore(
 	state *raftstore.State, c *model.Cluster, request api.RestoreRequest,
 ) (pending *model.PendingRestore, plan api.RestorePlan, err error) {
-	target, err := targetOf(c.Name, request.RecoveryTarget)
 	pending = &model.PendingRestore{OldPrimaryIsDead: request.OldPrimaryIsDead, Stopping: c.Restore.Stops()}
+	target, err := targetOf(c.Name, request.RecoveryTarget)
+	if err != nil {
+		return pending, plan, err
+	}
+
 	switch {
-	case err != nil:
 	case c.Spec.DeletionProtection && c.Restore == nil && !isRestoring(state, c):
 		err = c.CheckUnprotected("replace the data of")
 	case c.Deleted != nil:
@@ -94,6 +103,7 @@ func chooseOwn(state *raftstore.State, c *model.Cluster, origin *model.Origin) (
 	if err := cmp.Or(checkTarget(origin.Clone, "time", "lsn"), checkChange(state, &origin.Clone)); err != nil {
 		return "", err
 	}
+
 	chosen, err := chooseFor(state.History(c.Name, c.Team), origin.Clone, c.Spec.Version)
 	switch {
 	case err != nil:
@@ -137,6 +147,7 @@ func planUndo(state *raftstore.State, c *model.Cluster) (api.RestorePlan, error)
 				i.Name, i.Host).WithHint("restore to a time before %s instead", last.Until.Format(time.RFC3339))
 		}
 	}
+
 	plan := api.RestorePlan{
 		Summary: "return to the data that was replaced at " + last.Until.Format(time.RFC3339),
 		Steps:   []string{"stop all instances"},

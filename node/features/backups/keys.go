@@ -31,6 +31,7 @@ func checkValues(ref secrets.Ref, keys []string) func(secrets.ReadFunc) error {
 		if err != nil {
 			return err
 		}
+
 		for _, key := range keys {
 			text := strings.TrimSpace(string(data[key]))
 			switch {
@@ -63,13 +64,15 @@ func keysIn(read secrets.ReadFunc, owner model.Owner, name string) []string {
 func SettingUses(state *raftstore.State, get settings.Lookup) []secrets.Use {
 	uses := usesOf(snapshotRepository.Get(get), model.Installation, "")
 	for i, u := range uses {
-		uses[i].Field, uses[i].User = snapshotRepository.Name, "setting "+snapshotRepository.Name
+		uses[i].Field = snapshotRepository.Name
+		uses[i].User = "setting " + snapshotRepository.Name
 		if slices.Contains(u.Keys, keyIdentity) {
 			uses[i].Private = func(own secrets.Data, ref secrets.Ref, other secrets.Data) error {
 				return checkKeyIsPrivate(string(own[keyIdentity]), []api.Secret{{Owner: ref.Owner, Name: ref.Name, Data: other}})
 			}
 		}
 	}
+
 	// Each team has its own secrets for the default repository. At least one team must have them.
 	for _, u := range usesOf(defaultRepository.Get(get), "TEAM", "") {
 		var refs []secrets.Ref
@@ -81,6 +84,7 @@ func SettingUses(state *raftstore.State, get settings.Lookup) []secrets.Use {
 		if refs == nil {
 			refs = append(refs, u.Ref)
 		}
+
 		for _, ref := range refs {
 			uses = append(uses, secrets.Use{
 				Ref: ref, Field: defaultRepository.Name, User: "setting " + defaultRepository.Name, Keys: u.Keys,
@@ -107,10 +111,11 @@ func (k keyChange) inSeries(e model.SeriesEntry) string {
 	if len(dropped) == 0 {
 		return ""
 	}
+
 	isSafe := func(id, key string) bool {
 		return dropped[0] != k.old[0] && key == k.old[0] && backup.Began(id).After(k.since.Add(keyMargin))
 	}
-	var backups, dumps, parts []string
+	var backups, dumps []string
 	for _, b := range e.Backups {
 		if !isSafe(b.ID, b.Key) {
 			backups = append(backups, b.ID)
@@ -121,6 +126,8 @@ func (k keyChange) inSeries(e model.SeriesEntry) string {
 			dumps = append(dumps, d.ID)
 		}
 	}
+
+	var parts []string
 	if len(backups) > 0 {
 		parts = append(parts, describeRange("backup", backups)+" with WAL")
 	} else if len(e.Backups) == 0 && e.Current() {
@@ -204,6 +211,7 @@ func SecretLoss(state *raftstore.State, ref secrets.Ref, old, next secrets.Data)
 	if len(k.dropped()) == 0 && (next[keyAccessKey] != nil || old[keyAccessKey] == nil) {
 		return ""
 	}
+
 	var needers, locked []string
 	for _, e := range allSeries(state) {
 		if e.Owner() == ref.Owner && e.Repository.EncryptionSecret == ref.Name {
@@ -214,6 +222,7 @@ func SecretLoss(state *raftstore.State, ref secrets.Ref, old, next secrets.Data)
 			locked = append(locked, describeOwner(e))
 		}
 	}
+
 	for c := range state.Clusters() {
 		reads := isRestoring(state, &c) || c.Spec.Standby.Cluster != "" && c.Origin != nil
 		if reads && len(k.dropped()) > 0 && c.Origin.External &&
@@ -224,6 +233,7 @@ func SecretLoss(state *raftstore.State, ref secrets.Ref, old, next secrets.Data)
 	if ref == (secrets.Ref{Owner: model.Installation, Name: snapshotRepository.Get(state.SettingValue).EncryptionSecret}) {
 		needers = append(needers, k.inSnapshots(currentSnapshots(state)))
 	}
+
 	loss := describeLoss(k.dropped(), needers)
 	if loss == "" && len(locked) > 0 {
 		return "would lose the credentials for the backups of " + abridge(locked, "; ")
@@ -245,12 +255,18 @@ func clusterLoss(state *raftstore.State, read secrets.ReadFunc, current, wanted 
 		if from == to && current.Team == wanted.Team || e.Second != current.IsSecond() {
 			continue
 		}
-		k := keyChange{keysIn(read, current.Owner(), from), keysIn(read, wanted.Owner(), to), keysSince(state, e)}
+
+		k := keyChange{
+			old:   keysIn(read, current.Owner(), from),
+			next:  keysIn(read, wanted.Owner(), to),
+			since: keysSince(state, e),
+		}
 		if text := k.inSeries(e); text != "" {
 			dropped = append(dropped, k.dropped()...)
 			needers = append(needers, text)
 		}
 	}
+
 	slices.Sort(dropped)
 	return describeLoss(slices.Compact(dropped), needers)
 }
@@ -265,6 +281,7 @@ func unencryptedLoss(state *raftstore.State, current, wanted *model.Cluster) str
 			!strict(next.Spec.Backup.Repository) {
 			continue
 		}
+
 		// The absence of a key is like a key that is dropped.
 		k := keyChange{old: []string{"none"}, since: keysSince(state, e)}
 		if n := len(e.Backups); e.Repository.EncryptionSecret != "" && n > 0 && e.Backups[n-1].Key != "" {
@@ -292,6 +309,7 @@ func checkKeysFor(state *raftstore.State, read secrets.ReadFunc, current, wanted
 		return model.Errorf(model.CodeRefused, "cluster %s %s", current.Name, loss).At(fieldOf(current, "acceptUnencrypted")).
 			WithHint("set this to true until they have expired; to accept the loss, use --confirm %s", current.Name)
 	}
+
 	from := current.Spec.Backup.Repository.EncryptionSecret
 	to := wanted.For(current.IsSecond()).Spec.Backup.Repository.EncryptionSecret
 	if _, exists := state.NamedSecret(wanted.Owner(), to); to != "" && !exists {
@@ -314,6 +332,7 @@ func SettingLoss(state *raftstore.State, read secrets.ReadFunc, setting string, 
 	if setting != snapshotRepository.Name || !from.SameLocation(to) {
 		return ""
 	}
+
 	k := keyChange{
 		old:  keysIn(read, model.Installation, from.EncryptionSecret),
 		next: keysIn(read, model.Installation, to.EncryptionSecret),

@@ -70,6 +70,7 @@ func (k *kitContent) addRepository(
 	a := accessTo(r, func(secret, key string) string {
 		return strings.TrimSpace(string(data[slices.Index(names, secret)][key]))
 	})
+
 	k.add("the location of "+what, essential, a.URL, a.Endpoint, a.Region, a.CA)
 	if a.AccessKey != "" {
 		k.add("the credentials for "+what, essential, a.AccessID, a.AccessKey)
@@ -85,6 +86,7 @@ func (k Kits) content(state *raftstore.State) (out kitContent, err error) {
 	if len(keys) == 0 || keys.IDs()[0] != cmp.Or(state.SecretKeyID(), keys.IDs()[0]) {
 		return out, model.Errorf(model.CodeUnavailable, "this server has not received the secret key yet")
 	}
+
 	read := secrets.ReadFrom(k.Store, state)
 	out.Installation = k.Installation
 	out.SecretKey = strings.TrimSpace(keys.Text())
@@ -95,6 +97,7 @@ func (k Kits) content(state *raftstore.State) (out kitContent, err error) {
 			return out, err
 		}
 	}
+
 	type owned struct {
 		model.Repository
 		owner model.Owner
@@ -108,6 +111,7 @@ func (k Kits) content(state *raftstore.State) (out kitContent, err error) {
 	for e := range state.EarlierSeries() {
 		all = append(all, owned{e.Repository, e.Owner()})
 	}
+
 	// A kit that is written before a team's first cluster is then not outdated by it.
 	fallback := DefaultRepository(state)
 	for s := range state.NamedSecrets() {
@@ -115,6 +119,7 @@ func (k Kits) content(state *raftstore.State) (out kitContent, err error) {
 			all = append(all, owned{fallback, s.Owner})
 		}
 	}
+
 	for i, r := range all {
 		if slices.Contains(all[:i], r) {
 			continue
@@ -127,6 +132,7 @@ func (k Kits) content(state *raftstore.State) (out kitContent, err error) {
 			out.Repositories = append(out.Repositories, access)
 		}
 	}
+
 	for h := range state.Hosts() {
 		out.Hosts = append(out.Hosts, h.Name+" "+h.Address)
 		out.add("host "+h.Name, false, h.Name, h.Address)
@@ -178,6 +184,7 @@ func (k Kits) review(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	old := state.Kit()
 	if next := reviewKit(old, content.items); next.Unusable != old.Unusable || !slices.Equal(next.Lacks, old.Lacks) {
 		_, err = server.Commit(ctx, k.Store, raftstore.SetKit{State: next, Review: true})
@@ -207,15 +214,17 @@ func (k Kits) get(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+
 	out := api.Kit{Meta: view.Meta, Recorded: len(reviewKit(view.State.Kit(), content.items).Lacks) == 0}
 	for _, item := range content.items {
 		out.Digests = append(out.Digests, item.digests[0])
 	}
 	content.Created = time.Now().UTC().Truncate(time.Second)
-	out.Content, err = json.Marshal(content.Kit)
-	if err != nil { //nolint:gosec // the kit exists to carry the secrets
+	out.Content, err = json.Marshal(content.Kit) //nolint:gosec // the kit exists to carry the secrets
+	if err != nil {
 		return err
 	}
+
 	if err := server.AuditRequest(r.Context(), k.Store); err != nil { // no key leaves without a record
 		return err
 	}
@@ -231,6 +240,7 @@ func (k Kits) put(w http.ResponseWriter, r *http.Request, request api.KitRequest
 	if err != nil {
 		return err
 	}
+
 	slices.Sort(request.Digests)
 	kit := reviewKit(model.KitState{Written: time.Now().UTC(), Digests: slices.Compact(request.Digests)}, content.items)
 	return server.CommitChange(w, r, k.Store, "the recovery kit is recorded", raftstore.SetKit{State: kit})

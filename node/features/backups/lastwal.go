@@ -24,6 +24,7 @@ func lastWALOf(state *raftstore.State, origin *model.Origin) lastWAL {
 	if origin.Live || series.UID == "" {
 		return lastWAL{complete: true}
 	}
+
 	w := lastWAL{left: slices.DeleteFunc(slices.Clone(source.Unarchived), func(w model.UnarchivedWAL) bool {
 		return w.UID != series.UID
 	})}
@@ -65,6 +66,7 @@ func (w lastWAL) lacks() (what string, held bool) {
 	case len(w.left) == 0:
 		return "the last WAL of its primary", w.expected
 	}
+
 	what = w.left[0].String()
 	if w.left[0].Error != "" {
 		what += " (" + w.left[0].Error + ")"
@@ -88,6 +90,7 @@ func LastWALWarning(state *raftstore.State, origin *model.Origin, live func(clus
 	if origin == nil {
 		return ""
 	}
+
 	last := lastWALOf(state, origin)
 	switch what, held := last.lacks(); {
 	case last.running && live != nil:

@@ -43,6 +43,7 @@ func ReviewWAL(
 		}
 		return changes, warnings
 	}
+
 	changes = slices.Clone(changes)
 	for n, c := range changes {
 		isLocation := slices.ContainsFunc([]string{".repository", ".endpoint", ".archive.directory"},
@@ -51,6 +52,7 @@ func ReviewWAL(
 			changes[n].Effect = manifest.EffectArchive
 		}
 	}
+
 	warning := "no moment between this change and the end of the next base backup can be restored"
 	if !wanted.Spec.ArchivesWAL() {
 		warning = "no moment after this change can be restored"
@@ -71,6 +73,7 @@ func FlushBeforeLeaving(ctx context.Context, store server.Store, wanted *model.C
 	if !exists || !c.NeedsWAL() || !c.Spec.Backup.Enabled() || !isRunning(&c) {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
 	var flushes sync.WaitGroup // one repository may be down
@@ -86,7 +89,8 @@ func FlushBeforeLeaving(ctx context.Context, store server.Store, wanted *model.C
 func awaitFlush(ctx context.Context, store server.Store, c model.Cluster) {
 	name := c.Name
 	second := c.IsSecond()
-	for index := store.State().Index() + 1; c.BackupState().Flushed < index; c = clusterFor(store.State(), name, second) {
+	index := store.State().Index() + 1
+	for c.BackupState().Flushed < index {
 		if next := c.BackupState(); next.FlushWanted < index {
 			next.FlushWanted = index
 			_, _ = store.Apply(ctx, raftstore.SetBackups{Cluster: name, State: next}) // repeated until it shows
@@ -94,5 +98,6 @@ func awaitFlush(ctx context.Context, store server.Store, c model.Cluster) {
 		if clock.Sleep(ctx, stopPollInterval) != nil {
 			return
 		}
+		c = clusterFor(store.State(), name, second)
 	}
 }

@@ -20,6 +20,7 @@ func planCopy(source *model.Cluster, current model.Generation, wanted *model.Clu
 	case source.Spec.TLS != wanted.Spec.TLS: // the clone verifies the source's certificate with its own CAs
 		return "", model.Invalid("spec.tls", "must equal that of %s until it has been copied", source.Name)
 	}
+
 	wanted.Origin.Live = true
 	wanted.Origin.Clone.UID = current.UID()
 	if wanted.Spec.Clone.Thin {
@@ -42,6 +43,7 @@ func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Instan
 	if host.Address == "" || primary.Desired == model.DesiredStopped {
 		return control.Restore{}, model.Errorf(model.CodeUnavailable, "cluster %s has no primary", source.Name)
 	}
+
 	passwords, err := a.Passwords(ctx, source.Name)
 	if err != nil {
 		return control.Restore{}, err
@@ -52,12 +54,14 @@ func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Instan
 		from.Bulk = true
 		return config.GoConninfo(from)
 	}
+
 	job := control.Restore{Access: []byte(control.PassfileLine("*", passwords[config.ReplicationRole]))}
 	request := forCluster(&c, backup.Request{
 		Action: backup.ActionCopy, Conninfo: conninfo(host.Address), Bin: pg.Version.Bin, Incarnation: pg.Incarnation,
 	})
 	if c.Origin.Clone.Thin {
-		request.Thin, request.Conninfo = &backup.Thin{Primary: request.Conninfo}, conninfo(a.Address)
+		request.Thin = &backup.Thin{Primary: request.Conninfo}
+		request.Conninfo = conninfo(a.Address)
 		request.Thin.Files, job.Done, err = a.serveFiles(source.Name, pg)
 		if err != nil {
 			return job, err
@@ -118,6 +122,7 @@ func (l *LiveClones) Changed(source string) (index uint64) {
 func (l *LiveClones) clonesOf(state *raftstore.State, source string) []model.Cluster {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if changed := state.Changed(raftstore.ClustersTopic); changed > l.changed {
 		l.changed = changed
 		l.bySource = map[string][]model.Cluster{}

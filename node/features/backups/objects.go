@@ -35,6 +35,7 @@ func (h handlers) restoreObject(
 	if request.DryRun {
 		return server.WriteJSON(w, plan.Meta, plan)
 	}
+
 	primary, _ := state.Primary(c.Name)
 	op, err := operations.Start(r.Context(), h.store, model.Operation{
 		Cluster: c.Name, Kind: model.OpRestoreObject, Instance: primary.Name, Object: object,
@@ -43,6 +44,7 @@ func (h handlers) restoreObject(
 	if err != nil {
 		return err
 	}
+
 	plan.Index = op.Index
 	plan.Operation = op.ID
 	return server.WriteJSON(w, plan.Meta, plan)
@@ -69,6 +71,7 @@ func planObject(
 	if err != nil {
 		return nil, api.RestorePlan{}, err
 	}
+
 	object := &model.ObjectRestore{Origin: *newOrigin(target), Database: request.Database, Table: request.Table}
 	source, err := chooseOwn(state, c, &object.Origin)
 	steps := []string{
@@ -120,7 +123,8 @@ func (a *Agent) ObjectController() service.Controller {
 			for i := range state.InstancesOf(a.Host) {
 				if all := objectOperations(state, i.Cluster); len(all) > 0 {
 					l, _ := state.Leadership(i.Cluster)
-					version := service.Version(all[len(all)-1].ID, all[len(all)-1].Active(), l.Primary == i.Incarnation)
+					last := all[len(all)-1]
+					version := service.Version(last.ID, last.Active(), l.Primary == i.Incarnation)
 					if op := objectAssignedTo(i.Name, all); op.ID != 0 {
 						version = uint64(op.ID)
 					}
@@ -157,6 +161,7 @@ func (a *Agent) reconcileObjects(ctx context.Context, key service.Key) (time.Dur
 	if err != nil {
 		return 0, err
 	}
+
 	all := objectOperations(state, c.Name)
 	op := objectAssignedTo(i.Name, all)
 	local, _ := a.Node.Local(i.Name)
@@ -179,6 +184,7 @@ func dropStaging(ctx context.Context, pg *control.Instance, all []model.Operatio
 		if op.Error == nil || op.Object.Table != "" {
 			continue
 		}
+
 		conn, err := pg.Connect(ctx, "postgres")
 		if err != nil {
 			return err
@@ -195,6 +201,7 @@ func (a *Agent) runObject(ctx context.Context, pg *control.Instance, c model.Clu
 	if err := operations.Update(ctx, a.Store, op.Run("waiting for the latest WAL")); err != nil {
 		return err
 	}
+
 	update := func(change func(model.Operation) model.Operation, commands ...raftstore.Command) error {
 		stored, _ := a.Store.State().Operation(op.ID)
 		if !stored.Active() {
@@ -202,6 +209,7 @@ func (a *Agent) runObject(ctx context.Context, pg *control.Instance, c model.Clu
 		}
 		return operations.Update(ctx, a.Store, change(stored), commands...)
 	}
+
 	result, failure := a.copyObject(ctx, pg, c, op, func(u backup.Update) {
 		_ = update(func(op model.Operation) model.Operation { // only informs
 			op.Progress = model.Progress{Done: u.Done, Total: u.Total}
@@ -211,6 +219,7 @@ func (a *Agent) runObject(ctx context.Context, pg *control.Instance, c model.Clu
 	if failure != nil {
 		_ = clock.Sleep(ctx, settleTime) // after a failover, TrackObject has the better reason
 	}
+
 	for err := ctx.Err(); err == nil; err = clock.Sleep(ctx, pollInterval) {
 		if failure != nil {
 			err = update(func(op model.Operation) model.Operation { return op.Fail(failure) })
@@ -236,15 +245,21 @@ func (a *Agent) copyObject(
 	if err != nil {
 		return backup.Update{}, err
 	}
+
 	target, stop, err := pg.ServeDumpSessions(ctx)
 	if err != nil {
 		return backup.Update{}, err
 	}
 	defer stop()
+
 	request.Object = &objectcopy.Request{
 		Database: op.Object.Database, Table: op.Object.Table, Target: target, Staging: stagingName(op),
 	}
-	request.Incarnation, request.Seed, request.Port = "", "", 0 // the data is for no instance
+	// The data is for no instance.
+	request.Incarnation = ""
+	request.Seed = ""
+	request.Port = 0
+
 	if err := pg.WriteOriginFiles(access); err != nil {
 		return backup.Update{}, err
 	}

@@ -39,6 +39,7 @@ func interrupt(op model.Operation, reason string) model.Operation {
 	if op.Attempts >= maxAttempts {
 		return op.Fail(model.Errorf(model.CodeUnavailable, "it was interrupted %d times: %s", op.Attempts, reason))
 	}
+
 	op.Phase = model.OpPending
 	op.Instance = ""
 	op.Progress = model.Progress{}
@@ -72,6 +73,7 @@ func record(ctx context.Context, store server.Store, host string, op model.Opera
 	if op.Second {
 		e.Message = secondKey + ": " + e.Message
 	}
+
 	return operations.Update(ctx, store, op, raftstore.RecordEvents{Events: []model.Event{e}},
 		raftstore.SetBackups{Cluster: op.Cluster, State: withOutcome(backups, op, time.Now().UTC())})
 }
@@ -104,7 +106,7 @@ func withOutcome(s model.BackupState, op model.Operation, now time.Time) model.B
 }
 
 // Cancel is [operations.Kind.Cancel] for backups, drills, dumps and deletions of backups. Their host stops the work
-// once it sees that the operation has ended.
+// once it sees that the operation has ended. It never fails.
 func Cancel(state *raftstore.State, op model.Operation) ([]raftstore.Command, error) {
 	c := clusterFor(state, op.Cluster, op.Second)
 	op.Phase = model.OpCanceled

@@ -31,6 +31,7 @@ func streamsFrom(state *raftstore.State, s model.Standby, source *model.Cluster)
 	if err != nil || slices.ContainsFunc(addresses, func(a model.Address) bool { return a.Port != source.Port }) {
 		return false
 	}
+
 	known := names.FromSettings(state.SettingValue).For(source).All()
 	for _, ip := range source.VirtualIPs {
 		known = append(known, ip.Address)
@@ -58,6 +59,7 @@ func PasswordWarnings(state *raftstore.State, current, wanted *model.Cluster) []
 	default:
 		return nil
 	}
+
 	if len(roles) == 0 {
 		return nil
 	}

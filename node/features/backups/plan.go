@@ -59,6 +59,7 @@ func SecretUses(state *raftstore.State, c *model.Cluster) []secrets.Use {
 		}
 	}
 	uses = append(uses, usesOf(c.Spec.Backup.Second.Repository, c.Owner(), "spec.pgctl.backup.second")...)
+
 	if follows := c.Spec.Standby.Cluster != "" && c.Origin != nil; follows || isRestoring(state, c) {
 		origin := c.Origin
 		if follows {
@@ -67,6 +68,7 @@ func SecretUses(state *raftstore.State, c *model.Cluster) []secrets.Use {
 		uses = append(uses, usesOf(origin.Fallback, origin.Owner(), "origin")...)
 		uses = append(uses, usesOf(origin.Repository, origin.Owner(), "origin")...)
 	}
+
 	for _, e := range state.History(c.Name, c.Team) {
 		if !e.Current() {
 			uses = append(uses, usesOf(e.Repository, e.Owner(), "earlier backups")...)
@@ -95,6 +97,10 @@ func isRestoring(state *raftstore.State, c *model.Cluster) bool {
 
 // Prepare completes the wanted cluster of a plan: it applies the default repository and, for a new clone, sets Origin.
 // It returns a description of the restore, if there is one. The caller must have access to its source.
+//
+// It returns CodeInvalid for fields that contradict each other or the source, CodeNotFound for a source or backup that
+// the caller cannot see, and CodeRefused if the source cannot provide the target or a running restore would change.
+// wanted may be partly completed by then.
 func Prepare(state *raftstore.State, caller model.Caller, current, wanted *model.Cluster) (string, error) {
 	spec := &wanted.Spec
 	if spec.Backup.Repository == (model.Repository{}) && spec.Archive.Dir == "" {
@@ -103,7 +109,9 @@ func Prepare(state *raftstore.State, caller model.Caller, current, wanted *model
 	if err := checkSecond(spec.Backup); err != nil {
 		return "", err
 	}
-	switch wanted.Origin = nil; {
+
+	wanted.Origin = nil
+	switch {
 	case spec.Backup.Enabled() && spec.Archive.Dir != "":
 		return "", model.Invalid("spec.pgctl.archive.directory", "WAL is archived to the backup repository; remove this")
 	case spec.Backup.Repository.URL == "" && spec.Backup != (model.Backup{}):
@@ -120,6 +128,7 @@ func Prepare(state *raftstore.State, caller model.Caller, current, wanted *model
 	case current != nil || spec.Clone.Cluster == "":
 		return "", nil
 	}
+
 	if err := checkTarget(spec.Clone, "spec.clone.timestamp", "spec.clone.lsn"); err != nil {
 		return "", err
 	}
@@ -185,16 +194,20 @@ func describeTarget(target model.Clone) string {
 }
 
 func sameClone(a, b model.Clone) bool {
-	a.Time, a.Expires, b.Time, b.Expires = a.Time.UTC(), 0, b.Time.UTC(), 0
+	a.Time = a.Time.UTC()
+	b.Time = b.Time.UTC()
+	a.Expires = 0
+	b.Expires = 0
 	return a == b
 }
 
 // targetOf returns the target of a request about a cluster.
 func targetOf(cluster string, t api.RecoveryTarget) (target model.Clone, err error) {
-	target = (model.Clone{Time: t.Time, LSN: t.LSN})
-	if t.Before != "" && target.HasTarget() {
-		return target, model.Invalid("before", "cannot be combined with a time or an LSN")
-	} else if t.Before != "" {
+	target = model.Clone{Time: t.Time, LSN: t.LSN}
+	if t.Before != "" {
+		if target.HasTarget() {
+			return target, model.Invalid("before", "cannot be combined with a time or an LSN")
+		}
 		target, err = model.ParseChangeID(t.Before)
 	}
 	target.Cluster = cluster
@@ -210,6 +223,7 @@ func checkChange(state *raftstore.State, target *model.Clone) error {
 	if target.Timeline == 0 || target.UID != "" || !exists {
 		return nil // the restore verifies it in any case
 	}
+
 	target.UID = c.UID(l.SystemID)
 	if l.Descends(model.Position{Timeline: target.Timeline, LSN: target.LSN}) {
 		return nil
@@ -231,6 +245,7 @@ func restoringFrom(state *raftstore.State, source string) (clones []model.Cluste
 			clones = append(clones, c)
 		}
 	}
+
 	for _, op := range objectOperations(state, source) {
 		if c, _ := state.Cluster(source); op.Active() {
 			clones = append(clones, asClone(c, op))

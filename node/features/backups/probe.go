@@ -43,7 +43,8 @@ func (p *Prober) Check(
 		found, err := p.check(ctx, read, current, view)
 		if err != nil && !confirmed && !spare {
 			return nil, err
-		} else if err != nil {
+		}
+		if err != nil {
 			found = []string{"the repository " + view.Spec.Backup.Repository.URL + " " + model.AsError(err).Message}
 			spare = false
 		}
@@ -56,12 +57,13 @@ func (p *Prober) check(
 	ctx context.Context, read secrets.ReadFunc, current, wanted *model.Cluster,
 ) (warnings []string, err error) {
 	r := wanted.Spec.Backup.Repository
-	complete := true
 	if !strings.HasPrefix(r.URL, "s3://") ||
 		current != nil && current.At(r) != nil && current.At(r).Spec.Backup.Repository == r {
 		return nil, nil
 	}
+
 	r.EncryptionSecret = ""
+	complete := true
 	access := accessTo(r, func(secret, key string) string {
 		data, _ := read(secrets.Ref{Owner: wanted.Owner(), Name: secret})
 		complete = complete && (secret == "" || len(data[key]) > 0)
@@ -70,6 +72,7 @@ func (p *Prober) check(
 	if !complete {
 		return nil, nil
 	}
+
 	switch result := p.probe(ctx, access, wanted.Name); {
 	case result.err != nil:
 		return nil, model.Errorf(model.CodeRefused, "has failed its test: %.600s", model.Message(result.err)).
@@ -89,11 +92,13 @@ func (p *Prober) probe(ctx context.Context, access backup.Access, cluster string
 	if result.access == access && clock.SinceBoot()-result.at < probeReuse {
 		return result
 	}
+
 	limited, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	result.weaker, result.err = backup.Probe(limited, access, cluster)
 	result.access = access
 	result.at = clock.SinceBoot()
+
 	if ctx.Err() == nil {
 		p.mu.Lock()
 		defer p.mu.Unlock()

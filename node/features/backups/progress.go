@@ -32,7 +32,9 @@ type progress struct {
 func (p *progress) add(s sample, segmentSize model.LSN, failing bool) {
 	n := len(p.pending)
 	idle := s.snapshot == p.snapshot && s.flush == 0
-	switch p.snapshot = s.snapshot; {
+	p.snapshot = s.snapshot
+
+	switch {
 	case idle && failing:
 	case idle && n == 0:
 		p.archived.Time = s.Time
@@ -52,9 +54,10 @@ func (p *progress) awaits(lsn model.LSN) bool { return len(p.pending) > 0 && p.p
 
 // advance takes the news that all WAL before lsn is in the repository.
 func (p *progress) advance(lsn model.LSN) {
-	for ; p.awaits(lsn); p.pending = p.pending[1:] {
+	for p.awaits(lsn) {
 		p.archived = p.pending[0].RecoveryPoint
 		p.flushed = max(p.flushed, p.pending[0].flush)
+		p.pending = p.pending[1:]
 	}
 }
 
@@ -83,7 +86,8 @@ func onHistory(p model.RecoveryPoint, h model.TimelineHistory) model.RecoveryPoi
 // recordEnd returns the end of the last record, given pg_current_wal_insert_lsn(). At the start of a page, that points
 // past the page's header.
 func recordEnd(insert, segmentSize, pageSize model.LSN) model.LSN {
-	const shortHeader, longHeader = 24, 40
+	const shortHeader = 24
+	const longHeader = 40
 	if insert%segmentSize == longHeader || insert%pageSize == shortHeader {
 		return insert - insert%pageSize
 	}
@@ -97,6 +101,7 @@ func newDamage(known, found model.Series) (gaps []model.ArchiveGap, backups []mo
 			gaps = append(gaps, gap)
 		}
 	}
+
 	for _, b := range found.Backups {
 		same := func(k model.BaseBackup) bool { return k.ID == b.ID && k.Unusable != "" }
 		if b.Unusable != "" && !slices.ContainsFunc(known.Backups, same) {
@@ -113,6 +118,7 @@ func keepDamage(listed, known []model.BaseBackup) (all []model.BaseBackup) {
 	for _, k := range known {
 		byID[k.ID] = k
 	}
+
 	for _, b := range listed {
 		switch k, isKnown := byID[b.ID]; {
 		case k.Unusable != "":

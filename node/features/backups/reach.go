@@ -48,6 +48,7 @@ func whyUnreachable(s model.Series, target model.Clone) string {
 	if len(windows) == 0 {
 		return "no backup can be restored"
 	}
+
 	end := windows[len(windows)-1].End
 	text := fmt.Sprintf("%s (LSN %s)", end.Time.UTC().Format(time.RFC3339Nano), end.LSN)
 	switch {

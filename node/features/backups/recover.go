@@ -91,6 +91,7 @@ func Recover(ctx context.Context, c *client.Client, opts RecoverOptions) ([]Reco
 	if err := r.begin(ctx, source); err != nil {
 		return nil, err
 	}
+
 	if n := len(r.saved.Revoked); n > 0 {
 		r.add("revocations", fmt.Sprintf("of %d certificates", n), func() error { return r.revoke(ctx) })
 	}
@@ -108,6 +109,7 @@ func Recover(ctx context.Context, c *client.Client, opts RecoverOptions) ([]Reco
 	for _, pool := range r.saved.VirtualIPPools {
 		r.addPool(ctx, pool)
 	}
+
 	r.addClusters(ctx)
 	r.finish(ctx)
 	return r.items, ctx.Err()
@@ -133,6 +135,7 @@ func (r *recovery) begin(ctx context.Context, source backup.SnapshotName) error 
 	if r.DryRun || len(missing) == 0 {
 		return nil
 	}
+
 	for some := range slices.Chunk(missing, 100) {
 		if _, err := r.api.ReserveAddresses(ctx, api.ReservationRequest{Reservations: some}); err != nil {
 			return err
@@ -149,6 +152,7 @@ func (r *recovery) finish(ctx context.Context) {
 	for _, source := range r.saved.GitSources {
 		r.addGitSource(ctx, source, failed)
 	}
+
 	switch key := snapshotRepository.Name; {
 	case r.saved.Settings[key] == "":
 	case failed && !r.exists[[2]string{"setting", key}]:
@@ -156,6 +160,7 @@ func (r *recovery) finish(ctx context.Context) {
 	default:
 		r.addSetting(ctx, key)
 	}
+
 	if updates := r.saved.DNSUpdates; updates != nil {
 		r.exists[[2]string{"DNS updates", updates.Server}] = r.exists[[2]string{"setting", names.SettingUpdates}]
 		r.add("DNS updates", updates.Server, func() (err error) {
@@ -167,7 +172,7 @@ func (r *recovery) finish(ctx context.Context) {
 	}
 }
 
-// RecoveryError returns an error if any of items has failed.
+// RecoveryError returns CodeRefused for the first of items that has failed, or nil.
 func RecoveryError(items []Recovered) error {
 	for _, i := range items {
 		if i.Outcome == Failed {
@@ -193,6 +198,7 @@ func (r *recovery) listExisting(ctx context.Context) error {
 		}
 		r.network.clusters = append(r.network.clusters, detail.Cluster)
 	}
+
 	hosts, err := r.api.Hosts(ctx, client.ReadOptions{})
 	if err != nil {
 		return err
@@ -200,6 +206,7 @@ func (r *recovery) listExisting(ctx context.Context) error {
 	for _, h := range hosts.Hosts {
 		r.network.hosts = append(r.network.hosts, h.Host)
 	}
+
 	stored, err := r.api.Secrets(ctx, "")
 	if err != nil {
 		return err
@@ -207,6 +214,7 @@ func (r *recovery) listExisting(ctx context.Context) error {
 	for _, s := range stored.Secrets {
 		r.exists[[2]string{"secret", secrets.Ref{Owner: s.Owner, Name: s.Name}.String()}] = true
 	}
+
 	settings, err := r.api.Settings(ctx)
 	if err != nil {
 		return err
@@ -215,6 +223,7 @@ func (r *recovery) listExisting(ctx context.Context) error {
 		r.exists[[2]string{"setting", s.Key}] = true
 		r.settings[s.Key] = compactJSON(s.Value)
 	}
+
 	pools, err := r.api.VirtualIPPools(ctx)
 	if err != nil {
 		return err
@@ -223,6 +232,7 @@ func (r *recovery) listExisting(ctx context.Context) error {
 		r.exists[[2]string{"VIP pool", p.Name}] = true
 		r.network.pools = append(r.network.pools, p.VirtualIPPool)
 	}
+
 	sources, err := r.api.GitSources(ctx)
 	if err != nil {
 		return err
@@ -230,6 +240,7 @@ func (r *recovery) listExisting(ctx context.Context) error {
 	for _, s := range sources.Sources {
 		r.exists[[2]string{"git source", s.Config.Name}] = true
 	}
+
 	teams, err := r.api.Teams(ctx)
 	for _, t := range teams.PostgresTeams {
 		r.exists[[2]string{"PostgresTeam", t.Name}] = true
@@ -250,14 +261,17 @@ func (r *recovery) add(kind, name string, create func() error) *Recovered {
 	return &r.items[len(r.items)-1]
 }
 
-func (r *recovery) revoke(ctx context.Context) (err error) {
+func (r *recovery) revoke(ctx context.Context) error {
+	if r.DryRun {
+		return nil
+	}
 	for _, fingerprint := range r.saved.Revoked {
-		if !r.DryRun && err == nil {
-			time.Sleep(requestPause)
-			_, err = r.api.RevokeCertificate(ctx, fingerprint)
+		time.Sleep(requestPause)
+		if _, err := r.api.RevokeCertificate(ctx, fingerprint); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // addSecret creates a secret. If it exists, it gets the encryption keys that it lacks, after its own: pgctl up makes
@@ -268,6 +282,7 @@ func (r *recovery) addSecret(ctx context.Context, s api.Secret) {
 	if item.Outcome != Exists || len(s.Data[keyIdentity]) == 0 {
 		return
 	}
+
 	stored, err := r.api.Secret(ctx, s.Owner, s.Name)
 	own := string(stored.Data[keyIdentity])
 	missing := slices.DeleteFunc(strings.Fields(string(s.Data[keyIdentity])), func(key string) bool {
@@ -300,6 +315,7 @@ func (r *recovery) addSetting(ctx context.Context, key string) {
 		}
 		return err
 	})
+
 	if item.Outcome == Created {
 		r.settings[key] = value
 	} else if item.Outcome == Exists && r.settings[key] != value {
@@ -329,6 +345,7 @@ func (r *recovery) addPool(ctx context.Context, pool model.VirtualIPPool) {
 		}
 		return err
 	})
+
 	if item.Outcome == Created {
 		r.network.pools = append(r.network.pools, pool)
 	} else if err != nil && model.CodeOf(err) != model.CodeUnavailable {
@@ -343,6 +360,7 @@ func (r *recovery) addGitSource(ctx context.Context, source model.GitConfig, fai
 		r.items = append(r.items, Recovered{Kind: kind, Name: source.Name, Outcome: Skipped, Detail: untilNothingFails})
 		return
 	}
+
 	item := r.add(kind, source.Name, func() (err error) {
 		if !r.DryRun {
 			_, err = r.api.AddGitSource(ctx, api.GitSourceRequest{Config: source})
@@ -360,12 +378,15 @@ func (r *recovery) putTeam(ctx context.Context, t model.PostgresTeam) error {
 		"additionalMembers": t.AdditionalMembers,
 	}
 	maps.DeleteFunc(spec, func(_ string, lists map[string][]string) bool { return len(lists) == 0 })
+
 	text, err := json.Marshal(map[string]any{
 		"apiVersion": "acid.zalan.do/v1", "kind": "PostgresTeam", "metadata": map[string]string{"name": t.Name},
 		"spec": spec,
 	})
-	if err == nil {
-		_, err = r.api.ApplyPostgresTeams(ctx, api.PostgresTeamsRequest{Manifest: string(text), DryRun: r.DryRun})
+	if err != nil {
+		return err
 	}
+
+	_, err = r.api.ApplyPostgresTeams(ctx, api.PostgresTeamsRequest{Manifest: string(text), DryRun: r.DryRun})
 	return err
 }

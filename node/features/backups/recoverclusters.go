@@ -23,7 +23,6 @@ func (r *recovery) addClusters(ctx context.Context) {
 	type owner struct{ cluster, team string }
 	var owners []owner
 	histories := map[owner][]lostSeries{}
-	failures := map[owner]error{}
 	for _, e := range r.saved.Series {
 		o := owner{e.Cluster, e.Team}
 		if histories[o] == nil {
@@ -31,10 +30,13 @@ func (r *recovery) addClusters(ctx context.Context) {
 		}
 		histories[o] = append(histories[o], r.inspect(e))
 	}
+
+	failures := map[owner]error{}
 	for _, o := range owners {
 		joinMirrors(histories[o])
 		failures[o] = r.addHistory(ctx, histories[o])
 	}
+
 	for _, c := range r.saved.Clusters {
 		if o := (owner{c.Name, c.Addresses.Team}); failures[o] == nil {
 			r.addCluster(ctx, c, histories[o])
@@ -48,15 +50,20 @@ func (r *recovery) inspect(e model.SeriesEntry) lostSeries {
 	if !s.current {
 		return s
 	}
+
 	found, short, err := backup.Inspect(r.accessTo(e), e)
 	if err != nil {
 		s.unread = oneLine(err)
-	} else if s.SeriesEntry = found; short {
-		s.short = e.Archived
+	} else {
+		s.SeriesEntry = found
+		if short {
+			s.short = e.Archived
+		}
 	}
 	s.later = slices.DeleteFunc(backup.LaterSeries(r.accessTo(e), s.SeriesEntry), func(uid string) bool {
 		return slices.ContainsFunc(r.saved.Series, func(known model.SeriesEntry) bool { return known.UID == uid })
 	})
+
 	s.Ended = s.Archived.Time
 	s.EndedBy = model.EndedByLoss
 	for _, b := range s.Backups {
@@ -98,6 +105,7 @@ func (r *recovery) addHistory(ctx context.Context, history []lostSeries) (err er
 		}
 		item.Outcome = Listed
 	}
+
 	item.Detail = api.DescribeWindows(windows)
 	if err != nil {
 		item.Outcome = Failed
@@ -123,6 +131,7 @@ func (r *recovery) addCluster(ctx context.Context, saved savedCluster, history [
 		r.items = append(r.items, item)
 		return
 	}
+
 	series, target, err := chooseLatest(history, saved.Origin)
 	if !r.Time.IsZero() && (saved.deleted || slices.ContainsFunc(history, isOwn)) {
 		series, target, err = chooseAt(history, r.Time)
@@ -138,6 +147,7 @@ func (r *recovery) addCluster(ctx context.Context, saved savedCluster, history [
 		item.Detail, item.Notes = describeChoice(series, target, r.Time)
 		err = r.createCluster(ctx, &item, saved, series, target)
 	}
+
 	if err != nil {
 		item.Outcome = Failed
 		item.Detail = oneLine(err)
@@ -152,9 +162,11 @@ func definition(saved savedCluster, series lostSeries, target model.Clone) (*mod
 	documents, err := manifest.Parse(saved.Name, []byte(saved.Manifest), manifest.Options{})
 	if err != nil {
 		return nil, err
-	} else if len(documents) != 1 {
+	}
+	if len(documents) != 1 {
 		return nil, model.Errorf(model.CodeInvalid, "the snapshot has no manifest of %s", saved.Name)
 	}
+
 	c := &documents[0].Cluster
 	c.Spec.Clone = target
 	if c.Spec.Version != series.Version {
@@ -178,6 +190,7 @@ func (r *recovery) createCluster(
 		return err
 	}
 	item.Manifest = string(text)
+
 	for _, s := range saved.Passwords {
 		if !r.exists[[2]string{"secret", secrets.Ref{Owner: s.Owner, Name: s.Name}.String()}] {
 			if err := r.putSecret(ctx, s); err != nil {
@@ -188,6 +201,7 @@ func (r *recovery) createCluster(
 	if _, err := r.api.Apply(ctx, c.Name, text, r.DryRun); err != nil {
 		return err
 	}
+
 	kept, changes := r.network.predict(saved.Addresses, c.Spec)
 	item.virtualIPs = kept
 	item.Notes = slices.Concat(item.Notes, changes, r.differences(c, series))
@@ -209,6 +223,7 @@ func (r *recovery) differences(c *model.Cluster, series lostSeries) (notes []str
 	if is.Replica != was.Replica {
 		notes = append(notes, "the DNS name of its standbys is now "+is.Replica+" instead of "+was.Replica)
 	}
+
 	if !series.current {
 		notes = append(notes, fmt.Sprintf("this data is of PostgreSQL %d, and was replaced or deleted at %s",
 			series.Version, exactTime(series.Ended)))
@@ -221,6 +236,7 @@ func (r *recovery) differences(c *model.Cluster, series lostSeries) (notes []str
 			notes = append(notes, "logical slot "+name+" is lost; see pgctl status "+c.Name)
 		}
 	}
+
 	spec := c.Spec
 	spec.ExtensionWorkers = model.WorkersStopped // as in any clone; this may be a rehearsal
 	if note := api.DescribeStoppedWorkers(spec); note != "" {
@@ -234,15 +250,18 @@ const allocationTimeout = 20 * time.Second
 
 // AwaitRecovery waits for the restores of the clusters among items, and sets their Result. One that fails gets the
 // outcome Failed, and does not end the wait for the others. Notes get the virtual IPs that have turned out to differ.
+// The only error is that of ctx.
 func AwaitRecovery(ctx context.Context, w wait.Waiter, items []Recovered) error {
 	for n := range items {
 		item := &items[n]
 		if item.Kind != kindCluster || item.Outcome != Created && item.Outcome != Exists {
 			continue
 		}
-		if err := awaitRestore(ctx, w, item); ctx.Err() != nil {
+		err := awaitRestore(ctx, w, item)
+		if ctx.Err() != nil {
 			return ctx.Err()
-		} else if err != nil {
+		}
+		if err != nil {
 			item.Outcome = Failed
 			item.Result = oneLine(err)
 		}
@@ -261,12 +280,14 @@ func awaitRestore(ctx context.Context, w wait.Waiter, item *Recovered) error {
 	if err != nil || last.ID == 0 {
 		return err
 	}
+
 	last, err = w.Operation(ctx, last.ID)
 	if err != nil {
 		return err
 	}
-	var changes []string
 	item.Result = last.Result
+
+	var changes []string
 	w.Timeout = allocationTimeout
 	w.Progress = func(string, ...any) {}
 	err = w.Until(ctx, item.Name, 0, func(ctx context.Context) (bool, string, error) {
@@ -278,6 +299,7 @@ func awaitRestore(ctx context.Context, w wait.Waiter, item *Recovered) error {
 		changes, pending = changedVirtualIPs(item.virtualIPs, &detail.Cluster)
 		return !pending, "", nil
 	})
+
 	item.Notes = append(item.Notes, changes...)
 	if len(changes) > 0 {
 		return nil

@@ -26,7 +26,8 @@ func (s lostSeries) incomplete() string {
 	windows := s.Windows()
 	if s.short.LSN != 0 {
 		return "the archive reached " + exactTime(s.short.Time) + ", but the repository has lost its end"
-	} else if len(windows) == 0 {
+	}
+	if len(windows) == 0 {
 		return cmp.Or(s.Broken(), "no backup is usable")
 	}
 	if gap, broken := gapAfter(s.SeriesEntry, windows[len(windows)-1]); broken {
@@ -41,10 +42,12 @@ func joinMirrors(history []lostSeries) {
 	if len(history) < 2 || !history[0].current || !history[1].current {
 		return
 	}
+
 	a := &history[0]
 	b := &history[1]
 	a.Ended = latest(a.Ended, b.Ended)
 	b.Ended = a.Ended
+
 	order := cmp.Or(cmp.Compare(a.Archived.Timeline, b.Archived.Timeline), cmp.Compare(a.Archived.LSN, b.Archived.LSN))
 	if len(a.Backups) == 0 || len(b.Backups) > 0 && (order < 0 || order == 0 && a.unread+a.incomplete() != "") {
 		*a, *b = *b, *a
@@ -71,6 +74,7 @@ func chooseLatest(history []lostSeries, origin model.Clone) (lostSeries, model.C
 	if len(history) == 0 || history[0].EndedBy == model.EndedByRepository { // it has gone on without backups
 		return lostSeries{}, model.Clone{}, errNoBackup
 	}
+
 	i := first(func(s lostSeries) bool { return history[0].current && s.UID == history[0].UID })
 	if i < 0 {
 		i = first(func(s lostSeries) bool { return s.Cluster == origin.Cluster && s.UID == origin.UID })
@@ -85,6 +89,7 @@ func chooseLatest(history []lostSeries, origin model.Clone) (lostSeries, model.C
 	if i < 0 {
 		return lostSeries{}, model.Clone{}, errNoBackup
 	}
+
 	s := history[i]
 	if reason := s.incomplete(); reason != "" {
 		return s, model.Clone{}, model.Errorf(model.CodeRefused, "%s", reason).
@@ -116,6 +121,7 @@ func chooseAt(history []lostSeries, t time.Time) (lostSeries, model.Clone, error
 			return s, target, nil
 		}
 	}
+
 	if !slices.ContainsFunc(history, func(s lostSeries) bool { return len(s.Backups) > 0 }) {
 		return lostSeries{}, model.Clone{}, errNoBackup
 	}
@@ -142,6 +148,7 @@ func describeChoice(s lostSeries, target model.Clone, t time.Time) (detail strin
 		notes = append(notes, "the repository has later backups in "+s.Cluster+"/"+uid+", which the snapshot does not "+
 			"know; if they are this cluster's, restore them with that spec.clone.uid instead")
 	}
+
 	switch {
 	case !t.IsZero() && !target.HasTarget():
 		detail += ", which is before the target; restoring all of it"
@@ -182,6 +189,7 @@ func (n network) predict(old model.Reservation, spec model.ClusterSpec) (kept []
 			}
 		}
 	}
+
 	for _, ip := range old.VirtualIPs {
 		owner := slices.IndexFunc(n.clusters, func(c model.Cluster) bool {
 			return slices.Contains(c.ClaimedAddresses(), ip.Address)
@@ -225,6 +233,7 @@ func changedVirtualIPs(old []model.VirtualIP, c *model.Cluster) (changes []strin
 		if has(func(v model.VirtualIP) bool { return v.Address == ip.Address }) >= 0 {
 			continue
 		}
+
 		if i := has(func(v model.VirtualIP) bool { return !slices.Contains(old, withoutHost(v)) }); i >= 0 {
 			changes = append(changes, fmt.Sprintf("the %s has virtual IP %s instead of %s",
 				ip.Service, c.VirtualIPs[i].Address, ip.Address))

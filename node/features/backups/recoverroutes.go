@@ -23,6 +23,7 @@ func ReservationRoutes(store server.Store) []server.Route {
 
 func (h handlers) reserve(w http.ResponseWriter, r *http.Request, request api.ReservationRequest) error {
 	server.SetAuditDetail(r.Context(), request)
+
 	var commands []raftstore.Command
 	for _, reservation := range request.Reservations {
 		commands = append(commands, raftstore.ReserveAddresses{Reservation: reservation})

@@ -36,6 +36,7 @@ func chooseInstallation(heads []head, start, resumed string) (head, error) {
 	named := func(installation string) []head {
 		return slices.DeleteFunc(slices.Clone(heads), func(h head) bool { return h.name.Installation() != installation })
 	}
+
 	candidates := named(cmp.Or(start, resumed))
 	if len(candidates) == 0 {
 		candidates = slices.DeleteFunc(slices.Clone(heads), func(h head) bool { return len(successors(h)) > 0 })
@@ -50,6 +51,7 @@ func chooseInstallation(heads []head, start, resumed string) (head, error) {
 			return h, nil
 		}
 	}
+
 	var newest []string
 	for _, h := range candidates {
 		newest = append(newest, string(h.name))
@@ -89,9 +91,12 @@ func (r *recovery) readHeads(all map[string][]backup.SnapshotName, wanted string
 			break
 		}
 	}
+
 	if len(heads) == 0 {
-		return nil, cmp.Or(append(unreadable,
-			model.Errorf(model.CodeNotFound, "%s has no snapshot of an installation", r.Access.URL))...)
+		if len(unreadable) > 0 {
+			return nil, unreadable[0]
+		}
+		return nil, model.Errorf(model.CodeNotFound, "%s has no snapshot of an installation", r.Access.URL)
 	}
 	for _, err := range unreadable {
 		r.Progress("warning: ignoring another installation, which may be a later one: %s", model.AsError(err).Message)
@@ -111,10 +116,12 @@ func (r *recovery) choose(all map[string][]backup.SnapshotName) (name, newest ba
 	case name != "":
 		all = map[string][]backup.SnapshotName{wanted: all[wanted]}
 	}
+
 	heads, err := r.readHeads(all, wanted)
 	if err != nil {
 		return "", "", err
 	}
+
 	resumed := lostSnapshot(r.settings)
 	h, err := chooseInstallation(heads, wanted, resumed.Installation())
 	if h.from == resumed && slices.Contains(all[h.name.Installation()], resumed) {
@@ -130,23 +137,27 @@ func (r *recovery) load() (backup.SnapshotName, error) {
 		return "", err
 	}
 	name, newest, err := r.choose(all)
-	if err == nil {
-		r.saved, err = r.read(name)
+	if err != nil {
+		return "", err
 	}
+	r.saved, err = r.read(name)
 	if err != nil {
 		return "", err
 	}
 	r.Progress("using snapshot %s", name)
+
 	older := all[name.Installation()]
 	for i := slices.Index(older, name); i >= 0 && i < len(older) && !r.Time.IsZero(); i++ {
 		then, err := r.read(older[i])
 		if model.CodeOf(err) == model.CodeNotFound {
 			continue
-		} else if err != nil {
+		}
+		if err != nil {
 			r.Progress("warning: clusters that were deleted after the target may be missing: %s", oneLine(err))
 			continue
 		}
-		if r.saved.addDeleted(then); older[i].Time().Before(r.Time) {
+		r.saved.addDeleted(then)
+		if older[i].Time().Before(r.Time) {
 			r.saved.markLater(then) // without such a snapshot, every cluster may have existed
 			break
 		}
@@ -160,6 +171,7 @@ func (s *installation) addDeleted(earlier installation) {
 		if s.has(c.Name) {
 			continue
 		}
+
 		c.deleted = true
 		s.Clusters = append(s.Clusters, c)
 		for _, secret := range earlier.Secrets {
@@ -194,6 +206,7 @@ func (r *recovery) accessTo(e model.SeriesEntry) backup.Access {
 		}
 		return ""
 	}
+
 	at := e.Repository
 	if at.SameLocation(snapshotRepository.Get(func(key string) string { return r.saved.Settings[key] })) {
 		at.URL = r.Access.URL

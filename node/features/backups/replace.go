@@ -26,7 +26,10 @@ const (
 	MethodDeleted = "instance-deleted"
 )
 
-const askInterval, askTimeout = 250 * time.Millisecond, 2 * time.Second
+const (
+	askInterval = 250 * time.Millisecond
+	askTimeout  = 2 * time.Second
+)
 
 // Replacer is the leader controller that carries out restores in place. It has the primary archive its WAL, stops the
 // cluster, and replaces the incarnations of its instances. From there on the cluster is an ordinary new clone.
@@ -65,15 +68,18 @@ func (r *Replacer) advance(ctx context.Context, key service.Key, waited time.Dur
 	op := state.LastOperation(key.Cluster, model.OpRestore)
 	if c.Restore == nil || op.ID != key.Operation {
 		return nil
-	} else if c.Restore.Stopping {
+	}
+	if c.Restore.Stopping {
 		return r.replace(ctx, state, c)
 	}
-	set := raftstore.SetRestore{Cluster: c.Name, Expect: c.Revision}
-	stop := true
-	refusal := ""
+
 	if news, err := storeLastWords(ctx, r.Store, c, r.LiveStatus(c.Name)); news {
 		return err
-	} else if c.Restore.Origin != nil {
+	}
+
+	stop := true
+	refusal := ""
+	if c.Restore.Origin != nil {
 		stop, refusal = mayStop(c, r.LiveStatus(c.Name), waited)
 		if stop {
 			stop, refusal = mayReach(state, c, waited)
@@ -85,17 +91,21 @@ func (r *Replacer) advance(ctx context.Context, key service.Key, waited time.Dur
 		stop = false
 		refusal = "the directories with the previous data have been deleted"
 	}
-	var err error
+
+	set := raftstore.SetRestore{Cluster: c.Name, Expect: c.Revision}
 	if stop {
 		next := *c.Restore
-		next.Stopping, set.Restore = true, &next
-		_, err = r.Store.Apply(ctx, set)
-	} else if refusal != "" {
+		next.Stopping = true
+		set.Restore = &next
+		_, err := r.Store.Apply(ctx, set)
+		return err
+	}
+	if refusal != "" {
 		failure := model.Errorf(model.CodeConflict, "%s", refusal).WithHint("nothing was changed")
-		err = operations.Update(ctx, r.Store, op.Fail(failure), set, raftstore.Eventf(c.Name, model.SeverityError,
+		return operations.Update(ctx, r.Store, op.Fail(failure), set, raftstore.Eventf(c.Name, model.SeverityError,
 			"restore.canceled", "the restore was canceled, and nothing has changed: %s", refusal))
 	}
-	return err
+	return nil
 }
 
 // mayStop reports whether a cluster may be stopped for its pending restore, or else why that must be given up. If
@@ -127,6 +137,7 @@ func mayReach(state *raftstore.State, c *model.Cluster, waited time.Duration) (s
 	if err := checkLastWAL(state, c.Restore.Origin); err != nil {
 		refusal = model.Message(err)
 	}
+
 	if refusal != "" && lastWALOf(state, c.Restore.Origin).coming(waited) && waited <= flushTimeout {
 		return false, ""
 	}
@@ -142,6 +153,7 @@ func mayRollBack(
 	if slices.Contains(g.Discarded, g.Leadership.Primary) {
 		needed = g.Leadership.Rule.Standbys
 	}
+
 	var problems []string
 	for _, i := range g.Instances {
 		if !slices.Contains(needed, i.Incarnation) {
@@ -156,6 +168,7 @@ func mayRollBack(
 			return true, ""
 		}
 	}
+
 	if waited <= abandonAfter { // a daemon may be restarting
 		return false, ""
 	}
@@ -189,6 +202,7 @@ func (r *Replacer) replace(ctx context.Context, state *raftstore.State, c *model
 		}
 		swap.Incarnations[i.Name] = node.NewIncarnation()
 	}
+
 	message := "the restore was given up"
 	if c.Restore.Origin == nil && c.VersionOf(c.Replaced[len(c.Replaced)-1]) != c.Spec.Version {
 		message = "the upgrade is being rolled back; the newer data is kept in " + model.ReplacedDirs(instances)
@@ -211,12 +225,14 @@ func (r *Replacer) ask(ctx context.Context, state *raftstore.State, method strin
 
 // ServeStopped reports whether this host knows that an instance must be stopped, and runs no postmaster for it. A
 // heartbeat would not do: it also shows a crashed primary as stopped, which is about to restart. After a true answer,
-// at most a start step from before can still run, and that leaves the instance closed to writes.
+// at most a start step from before can still run, and that leaves the instance closed to writes. It fails only if
+// Locate does.
 func (a *Agent) ServeStopped(_ context.Context, _ string, asked model.Instance) (bool, error) {
 	i, _ := a.Store.State().Instance(asked.Name)
 	if i.Host != a.Host || i.Revision != asked.Revision || i.Desired != model.DesiredStopped {
 		return false, nil
 	}
+
 	pg, _, err := a.locate(i)
 	if err != nil {
 		return false, err
@@ -225,7 +241,8 @@ func (a *Agent) ServeStopped(_ context.Context, _ string, asked model.Instance) 
 	return !running, nil
 }
 
-// ServeDeleted reports whether this host has no directory for a replaced incarnation.
+// ServeDeleted reports whether this host has no directory for a replaced incarnation. It fails only if Locate does; a
+// directory that cannot be examined counts as present.
 func (a *Agent) ServeDeleted(_ context.Context, _ string, i model.Instance) (bool, error) {
 	pg, _, err := a.locate(i)
 	if err != nil {

@@ -44,6 +44,7 @@ func TrackClone(v operations.View) model.Operation {
 	if op, halted := v.Halted(); halted {
 		return op
 	}
+
 	c := &v.Cluster
 	l := &v.Leadership
 	op := v.Operation
@@ -77,6 +78,7 @@ func TrackClone(v operations.View) model.Operation {
 		}
 		return v.Run("waiting for the standbys of %s", first.Name)
 	}
+
 	op = v.Copying(first)
 	for _, step := range []string{backup.StepVerifyWAL, backup.StepReplay} {
 		if op.Progress.Done > 0 && strings.Contains(v.Status(first).Activity, step) {
@@ -86,7 +88,8 @@ func TrackClone(v operations.View) model.Operation {
 	return op
 }
 
-// CancelRestore leaves the cluster with the data that it had, as long as it has no other.
+// CancelRestore leaves the cluster with the data that it had, as long as it has no other. Once the data has been
+// replaced, it returns CodeRefused.
 func CancelRestore(state *raftstore.State, op model.Operation) ([]raftstore.Command, error) {
 	c, _ := state.Cluster(op.Cluster)
 	set := raftstore.SetRestore{Cluster: c.Name, Expect: c.Revision}
@@ -100,7 +103,8 @@ func CancelRestore(state *raftstore.State, op model.Operation) ([]raftstore.Comm
 	return []raftstore.Command{set}, nil
 }
 
-// CancelClone deletes a cluster that has no data yet.
+// CancelClone deletes a cluster that has no data yet. It returns CodeRefused if the cluster has data, or streams from a
+// source on which it may have a slot.
 func CancelClone(state *raftstore.State, op model.Operation) ([]raftstore.Command, error) {
 	switch c, _ := state.Cluster(op.Cluster); {
 	case c.Spec.Standby.Streams():

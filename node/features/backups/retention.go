@@ -52,6 +52,7 @@ func retentionOf(state *raftstore.State, e model.SeriesEntry) retention {
 				AddDate(0, 0, max(last.Spec.Backup.KeepDays, purgedBackupDays.Get(state.SettingValue)))
 		}
 	}
+
 	r.policy = c.Spec.Backup
 	r.dumps = cmp.Or(c.Spec.LogicalBackup.Retention, dumpRetention.Get(state.SettingValue))
 	return r
@@ -64,17 +65,20 @@ func (r retention) expire(e model.SeriesEntry, now time.Time) (model.SeriesEntry
 	if slices.ContainsFunc(r.history, justLost) || r.history[0].Current() && len(r.history[0].Windows()) == 0 {
 		return e, false
 	}
+
 	isOver := !r.until.IsZero() && now.After(r.until)
 	n := 0
 	for n < len(e.Backups) && !e.Backups[n].Keep && (isOver || !r.keeps(e, n, now)) {
 		n++
 	}
+
 	var dumps []string
 	for _, d := range e.Dumps {
 		if d.Finished.Before(manifest.RetentionStart(r.dumps, now)) && (isOver || r.hasDumpAfter(d.Finished)) {
 			dumps = append(dumps, d.ID)
 		}
 	}
+
 	onlyWAL := len(e.Backups) == 0 && (e.Archived.LSN != 0 || len(e.Dumps) == 0)
 	return withExpiry(e, n, dumps), n > 0 || len(dumps) > 0 || onlyWAL
 }
@@ -92,6 +96,7 @@ func (r retention) keeps(e model.SeriesEntry, i int, now time.Time) bool {
 			}
 		}
 	}
+
 	neededUntil := e.Ended
 	if i+1 < len(e.Backups) {
 		neededUntil = e.Backups[i+1].Finished
@@ -117,6 +122,7 @@ func withExpiry(e model.SeriesEntry, n int, dumps []string) model.SeriesEntry {
 		expiry.Through = e.Backups[n-1].ID
 	}
 	expiry.Dumps = slices.Concat(expiry.Dumps, dumps)
+
 	e.Expiry = &expiry
 	e.Backups = e.Backups[n:]
 	e.Dumps = slices.DeleteFunc(slices.Clone(e.Dumps), func(d model.Dump) bool { return slices.Contains(dumps, d.ID) })

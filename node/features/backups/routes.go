@@ -38,8 +38,10 @@ func Routes(store server.Store, live func(cluster string) []api.LiveStatus) []se
 			Response: api.RestorePlan{},
 		}},
 	}
+
 	for i := range routes {
-		routes[i].Path, routes[i].Scope = "/clusters/{name}"+routes[i].Path, server.ScopeCluster
+		routes[i].Path = "/clusters/{name}" + routes[i].Path
+		routes[i].Scope = server.ScopeCluster
 	}
 	return append(routes, h.historyRoutes()...)
 }
@@ -64,6 +66,7 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View)
 	if err != nil {
 		return err
 	}
+
 	out := api.Backups{Meta: view.Meta, Earlier: describeSeries(view.State, s.earlier())}
 	if c := s.cluster; c != nil && c.Spec.Backup.Enabled() {
 		out.BackupState = c.BackupState()
@@ -98,12 +101,15 @@ func (h handlers) submit(kind model.OperationKind) server.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		state := h.store.State()
 		c, err := findCluster(state, r.PathValue("name"))
+		if err != nil {
+			return err
+		}
+
 		op := model.Operation{Cluster: c.Name, Kind: kind, Target: r.PathValue("id")}
 		op.Second = r.URL.Query().Get("second") == "true" || concernsSecond(state, &c, op.Target)
+		op.Mode = model.OperationMode(r.URL.Query().Get("mode"))
 		c = *c.For(op.Second)
-		switch op.Mode = model.OperationMode(r.URL.Query().Get("mode")); {
-		case err != nil:
-			return err
+		switch {
 		case op.Mode != "" && (kind != model.OpBackup || op.Mode != model.ModeFull && op.Mode != model.ModeKeep):
 			return model.Invalid("mode", "must be full or keep, and applies only to a base backup")
 		case op.Second && kind == model.OpDump:
@@ -119,6 +125,7 @@ func (h handlers) submit(kind model.OperationKind) server.HandlerFunc {
 		if err := checkListed(state, &c, op); err != nil {
 			return err
 		}
+
 		op, err = operations.Start(r.Context(), h.store, op)
 		if err != nil {
 			return err
@@ -136,6 +143,7 @@ func checkListed(state *raftstore.State, c *model.Cluster, op model.Operation) e
 	delisted := op.Attempts > 0 || slices.ContainsFunc(state.Operations(c.Name), func(o model.Operation) bool {
 		return o.Kind == model.OpDeleteBackup && o.Target == op.Target && o.Phase == model.OpFailed
 	})
+
 	switch {
 	case op.Target == "", op.Kind == model.OpDeleteBackup && isDump:
 		return nil

@@ -45,6 +45,7 @@ func (s Scheduler) Controller() service.Controller {
 						state.Changed(raftstore.SettingsTopic))
 				}
 			}
+
 			for c := range state.Clusters() {
 				if isRestoring(state, &c) {
 					if source := (service.Key{Cluster: c.Origin.Clone.Cluster}); keys[source] != 0 {
@@ -52,6 +53,7 @@ func (s Scheduler) Controller() service.Controller {
 					}
 				}
 			}
+
 			for _, op := range ownOperations(state.ActiveOperations()) {
 				key := service.Key{Cluster: op.Cluster}
 				keys[key] = max(keys[key], op.Revision)
@@ -67,8 +69,12 @@ func (s Scheduler) newStep(key service.Key) service.Step {
 		state := s.Store.State()
 		c, _ := state.Cluster(key.Cluster)
 		v := view{
-			cluster: &c, operations: state.Operations(key.Cluster), live: s.LiveStatus(key.Cluster),
-			now: time.Now(), observing: time.Since(started), damaged: map[string]bool{},
+			cluster:    &c,
+			operations: state.Operations(key.Cluster),
+			live:       s.LiveStatus(key.Cluster),
+			now:        time.Now(),
+			observing:  time.Since(started),
+			damaged:    map[string]bool{},
 		}
 		for i := range state.Instances(key.Cluster) {
 			v.damaged[i.Name] = i.Damaged()
@@ -76,16 +82,19 @@ func (s Scheduler) newStep(key service.Key) service.Step {
 		if logical := c.Spec.LogicalBackup; logical.Enabled {
 			v.dumpSchedule = cmp.Or(logical.Schedule, dumpSchedule.Get(state.SettingValue))
 		}
+
 		news, err := storeLastWords(ctx, s.Store, &c, v.live)
 		if news {
 			return pollInterval, err
 		}
+
 		op, again := v.decideEither()
 		// A restore or a change of repository may be waiting for such news.
 		flushing := func(c *model.Cluster) bool { return c.BackupState().FlushWanted > c.BackupState().Flushed }
 		if len(restoringFrom(state, c.Name)) > 0 || isRunning(&c) && slices.ContainsFunc(c.Repositories(), flushing) {
 			again = min(again, pollInterval)
 		}
+
 		switch stored, _ := state.Operation(op.ID); {
 		case op.Kind == "":
 		case op.ID == 0:
@@ -120,6 +129,7 @@ func (v view) decideEither() (op model.Operation, again time.Duration) {
 	if len(own) > 0 && own[0].Second {
 		return second.decide()
 	}
+
 	op, again = v.decide()
 	if len(own) > 0 || op.Kind != "" {
 		return op, again
@@ -135,6 +145,7 @@ func (v view) decide() (op model.Operation, again time.Duration) {
 	if len(own) == 0 {
 		return v.decideStart()
 	}
+
 	op = own[0] // the others wait for it
 	silentFor := func(d time.Duration) bool {
 		return v.observing > d && !slices.ContainsFunc(v.live, func(l api.LiveStatus) bool {
@@ -173,6 +184,7 @@ func (v view) decideStart() (op model.Operation, again time.Duration) {
 			again = min(again, due.Sub(v.now))
 			continue
 		}
+
 		mustWait := func(o model.Operation) bool { return o.Active() && kind.During(o.Kind) != model.AdmitAlongside }
 		if on := v.chooseInstance(kind); on != "" && !v.mayNotArchive() && !slices.ContainsFunc(v.operations, mustWait) {
 			op = model.Operation{Cluster: v.cluster.Name, Kind: kind, Instance: on, Second: v.cluster.IsSecond()}
@@ -219,6 +231,7 @@ func (v view) nextTime(kind model.OperationKind) (due time.Time, scheduled bool)
 	if schedule == "" || last.Finished.IsZero() {
 		return v.now, schedule != ""
 	}
+
 	if kind == model.OpBackup && last.Retry.IsZero() && v.cluster.Series("").Broken() != "" {
 		// The pause keeps a repository that loses files from being busy with backups all the time.
 		last.Retry = last.Finished.Add(max(firstRetry, time.Duration(last.Seconds*float64(time.Second))))
@@ -239,7 +252,8 @@ func (v view) nextTime(kind model.OperationKind) (due time.Time, scheduled bool)
 func (v view) chooseInstance(kind model.OperationKind) string {
 	var primary, standby string
 	for _, l := range v.live {
-		switch l = l.Current(); {
+		l = l.Current()
+		switch {
 		case !l.Open, v.cluster.Upgrade.Exclusive():
 		case l.Role == api.RolePrimary:
 			primary = l.Instance
@@ -248,6 +262,7 @@ func (v view) chooseInstance(kind model.OperationKind) string {
 			standby = max(standby, l.Instance)
 		}
 	}
+
 	state := v.cluster.BackupState()
 	needsPrimary := len(state.Backups) == 0 || state.Last[model.OpBackup].Error != "" ||
 		v.cluster.Series("").Broken() != ""

@@ -2,7 +2,6 @@ package backups
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -57,13 +56,18 @@ func (s *Snapshotter) save(ctx context.Context, state *raftstore.State, reposito
 	if err != nil {
 		return err
 	}
+
 	var raw bytes.Buffer
 	snapshot.Portable, err = json.MarshalIndent(portable, "", "  ")
 	err = errors.Join(err, json.Unmarshal(access, &snapshot.Access), s.Store.SaveSnapshot(&raw))
-	if err := cmp.Or(err, checkKeyIsPrivate(snapshot.Access.Identities, portable.Secrets)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := checkKeyIsPrivate(snapshot.Access.Identities, portable.Secrets); err != nil {
 		return err
 	}
 	snapshot.State = raw.Bytes()
+
 	// Unlike a goroutine, a process can be ended if the file system hangs.
 	child := process.Child{Name: "snapshot", Args: backup.Command(), Dir: "/"}
 	request := backup.Request{Action: backup.ActionSnapshot, Snapshot: &snapshot}

@@ -115,6 +115,7 @@ func (l *snapshotLoop) step(ctx context.Context) (time.Duration, error) {
 	if err := clock.Sleep(ctx, time.Until(l.ended.Truncate(time.Second).Add(time.Second))); err != nil {
 		return 0, err // snapshots are named after their second
 	}
+
 	state := l.Store.State()
 	began := time.Now()
 	version := versionOf(state)
@@ -130,11 +131,15 @@ func (l *snapshotLoop) step(ctx context.Context) (time.Duration, error) {
 	case version == l.version && began.Sub(l.savedAt) < maxSnapshotAge, began.Before(l.notBefore):
 		return snapshotInterval, nil
 	}
-	if err := l.attempt(ctx, state); ctx.Err() != nil {
+
+	err := l.attempt(ctx, state)
+	if ctx.Err() != nil {
 		return 0, ctx.Err()
-	} else if err != nil {
+	}
+	if err != nil {
 		return 0, errors.Join(err, l.fail(ctx, known, err))
 	}
+
 	keys := keysIn(secrets.ReadFrom(l.Store, state), model.Installation, known.Repository.EncryptionSecret)
 	if err := l.store(ctx, afterSnapshot(known, keys, began.UTC())); err != nil {
 		return 0, err
@@ -142,6 +147,7 @@ func (l *snapshotLoop) step(ctx context.Context) (time.Duration, error) {
 	if l.failures.Swap(0) > 0 || l.version == "" {
 		l.record(model.SeverityInfo, "snapshot.saved", "saving snapshots of the installation to "+known.Repository.URL)
 	}
+
 	pause := min(max(snapshotInterval, 10*l.took), maxSnapshotDelay) // bounds the load
 	l.version = version
 	l.access = accessVersion(state)
@@ -155,6 +161,7 @@ func (l *snapshotLoop) attempt(ctx context.Context, state *raftstore.State) erro
 	timeout := min(max(minSnapshotTimeout, 4*l.took), snapshotTimeout)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	err := l.save(ctx, state, snapshotRepository.Get(state.SettingValue))
 	l.ended = time.Now()
 	l.took = time.Since(began)

@@ -18,21 +18,26 @@ func planStandby(state *raftstore.State, caller model.Caller, wanted *model.Clus
 	if source.Streams() {
 		return "a read-only copy of " + source.String(), nil
 	}
+
 	text, err := resolveSource(state, caller, wanted)
 	if e, ok := errors.AsType[*model.Error](err); ok {
 		e.Field = strings.Replace(e.Field, "spec.clone", "spec.standby", 1)
 	}
+	if err != nil {
+		return "", err
+	}
+
 	// Unlike a clone, it keeps the repository's credentials and key, where its superusers can read them.
 	owner, exists := state.Cluster(source.Cluster)
-	if err == nil && (exists && owner.Team != wanted.Team || !wanted.Origin.Live && wanted.Origin.Team != wanted.Team) {
+	if exists && owner.Team != wanted.Team || !wanted.Origin.Live && wanted.Origin.Team != wanted.Team {
 		return "", model.Errorf(model.CodeRefused, "cluster %s belongs to another team", source.Cluster).
 			At("spec.standby.cluster").WithHint("use the same teamId, or standby_host")
 	}
-	if err == nil && wanted.Origin.Live {
+	if wanted.Origin.Live {
 		return "", model.Errorf(model.CodeRefused, "cluster %s has no backup", source.Cluster).At("spec.standby.cluster").
 			WithHint("set its spec.pgctl.backup and wait for the first one, or use standby_host")
 	}
-	return text + ", read-only", err
+	return text + ", read-only", nil
 }
 
 // followedOrigin returns the origin of a standby cluster, with the source's present other repository as Fallback.
@@ -47,7 +52,8 @@ func followedOrigin(state *raftstore.State, c *model.Cluster) *model.Origin {
 }
 
 // OriginAccess returns the content of the files with which a standby cluster opens the repositories of its source.
-// other is nil if there is only one.
+// other is nil if there is only one. It returns CodeNotFound if a repository's secret or one of its keys is missing,
+// CodeInvalid if a value is empty, and otherwise fails like [secrets.Reader.Read].
 func (a *Agent) OriginAccess(ctx context.Context, c *model.Cluster) (access, other []byte, err error) {
 	state := a.Store.State()
 	origin := followedOrigin(state, c)
@@ -57,6 +63,7 @@ func (a *Agent) OriginAccess(ctx context.Context, c *model.Cluster) (access, oth
 		}
 		return a.access(ctx, r, origin.Owner())
 	}
+
 	access, err = open(origin.Repository)
 	if err == nil && origin.Fallback.URL != "" {
 		other, err = open(origin.Fallback)

@@ -1,7 +1,6 @@
 package backups
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -58,6 +57,7 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 	if len(series.Backups) == 0 { // there is no window to verify
 		w.surveyState = surveyState{}
 	}
+
 	var accessChanged int64
 	if info, err := os.Lstat(w.pg.RepositoryFile(w.second)); err == nil {
 		accessChanged = info.ModTime().UnixNano()
@@ -69,6 +69,7 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 	if !full && !due && !w.awaits(w.written) {
 		return nil
 	}
+
 	through, err := archive.ArchivedThrough(w.pg.PGData(), w.written, int64(w.segmentSize))
 	if err != nil {
 		return err
@@ -82,6 +83,7 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 		full = err != nil || len(found.Gaps)+len(lost) > 0
 		w.shortDue = clock.SinceBoot() + w.surveyInterval()
 	}
+
 	if full {
 		if inputs != w.inputs {
 			w.inputs = inputs
@@ -91,6 +93,7 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 			return err
 		}
 	}
+
 	if !w.blocked && (full || w.awaits(through)) {
 		w.verified = max(w.verified, through)
 		w.advance(through)
@@ -130,6 +133,7 @@ func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through mo
 		w.round += rand.IntN(1 << 20) //nolint:gosec // only keeps restarts from reading the same files
 	}
 	known.Archived = w.archived
+
 	// A new primary archives some WAL again, which must not hide a gap before the end of the window.
 	request := backup.Survey{Series: known, Through: max(through, w.archived.LSN), Round: w.round}
 	request.Light = began < w.sampleAt
@@ -138,6 +142,7 @@ func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through mo
 	if err == nil && !request.Light {
 		w.sampleAt = began + maxSurveyInterval
 	}
+
 	now := clock.SinceBoot()
 	interval := w.surveyInterval()
 	w.took = now - began
@@ -149,11 +154,13 @@ func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through mo
 	} else {
 		w.troubles = 0
 	}
+
 	w.surveyErr = err
 	w.blocked = true
 	if err != nil {
 		return ctx.Err()
 	}
+
 	if gaps, backups := newDamage(stored, found); len(gaps)+len(backups) > 0 {
 		if w.suspect == nil {
 			w.suspected = now
@@ -168,6 +175,7 @@ func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through mo
 			return nil
 		}
 	}
+
 	if err := w.recordDamage(ctx, found); err != nil {
 		w.fullDue = now
 		return err
@@ -185,6 +193,7 @@ func (w *watcher) survey(ctx context.Context, s backup.Survey) (model.Series, er
 		access.URL != wanted.URL || access.Endpoint != wanted.Endpoint {
 		return model.Series{}, model.Errorf(model.CodeUnavailable, "the daemon has not provided access to the repository")
 	}
+
 	if w.flushing() == w.flushed { // otherwise someone is waiting
 		select {
 		case w.keeper.surveys <- struct{}{}:
@@ -193,6 +202,7 @@ func (w *watcher) survey(ctx context.Context, s backup.Survey) (model.Series, er
 		case <-ctx.Done():
 		}
 	}
+
 	ctx, cancel := context.WithTimeoutCause(ctx, min(max(minSurveyTimeout, 4*w.took), maxSurveyTimeout),
 		model.Errorf(model.CodeUnavailable, "the repository does not respond in time"))
 	defer cancel()
@@ -205,8 +215,11 @@ func (w *watcher) survey(ctx context.Context, s backup.Survey) (model.Series, er
 	}
 	result, err := control.RunChild[backup.Request, backup.Update](
 		ctx, w.pg, control.SurveyDir.For(w.second), backup.Command(), request, nil)
-	if err != nil || result.Found == nil {
-		return model.Series{}, cmp.Or[error](err, model.Errorf(model.CodeInternal, "the survey has reported nothing"))
+	if err != nil {
+		return model.Series{}, err
+	}
+	if result.Found == nil {
+		return model.Series{}, model.Errorf(model.CodeInternal, "the survey has reported nothing")
 	}
 	return *result.Found, nil
 }
@@ -220,6 +233,7 @@ func (w *watcher) recordDamage(ctx context.Context, found model.Series) error {
 	if !slices.Equal(backupIDs(next.Backups), backupIDs(found.Backups)) {
 		return model.Errorf(model.CodeConflict, "the backups of %s have changed during their survey", c.Name)
 	}
+
 	sameFlaw := func(a, b model.BaseBackup) bool { return a.Unusable == b.Unusable && a.BadFile == b.BadFile }
 	sameGap := func(a, b model.ArchiveGap) bool {
 		return a.From == b.From && a.Until == b.Until && a.Reason == b.Reason && a.After.Time.Equal(b.After.Time)
@@ -227,6 +241,7 @@ func (w *watcher) recordDamage(ctx context.Context, found model.Series) error {
 	if slices.EqualFunc(next.Backups, found.Backups, sameFlaw) && slices.EqualFunc(next.Gaps, found.Gaps, sameGap) {
 		return nil
 	}
+
 	next.Backups = found.Backups
 	next.Gaps = found.Gaps
 	expiring := len(ownOperations(state.Operations(c.Name))) > 0
@@ -246,6 +261,7 @@ func damageEvents(subject model.Event, known, found model.Series, expiring bool)
 		}
 		events = append(events, e)
 	}
+
 	gaps, backups := newDamage(known, found)
 	if n := len(gaps); n > 0 {
 		gap := gaps[n-1]

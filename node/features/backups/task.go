@@ -73,6 +73,7 @@ func (a *Agent) work(ctx context.Context, key service.Key) (time.Duration, error
 		op := interrupt(t.op, "the daemon on "+a.Host+" has lost track of it, usually by a restart")
 		return pollInterval, record(ctx, a.Store, a.Host, op, t.cluster.BackupState())
 	}
+
 	pg, _, err := a.locate(i)
 	if err != nil {
 		return 0, err
@@ -80,6 +81,7 @@ func (a *Agent) work(ctx context.Context, key service.Key) (time.Duration, error
 	if err := pg.RemoveWorkDir(ctx, control.ScratchDir); err != nil {
 		return 0, err
 	}
+
 	for _, op := range slices.Backward(state.Operations(key.Cluster)) {
 		if actions[op.Kind] != "" && op.Phase == model.OpCanceled && op.Instance == i.Name && op.Attempts > 0 {
 			t.cluster = *t.cluster.For(op.Second)
@@ -96,10 +98,12 @@ func (t *attempt) relist(ctx context.Context, canceled model.Operation) error {
 		isRestoring(t.Store.State(), &t.cluster) {
 		return nil
 	}
+
 	result, err := t.execute(ctx, backup.ActionList)
 	if err != nil {
 		return err
 	}
+
 	backups.Dumps = nil
 	backups.Relisted = canceled.ID
 	if result.Catalog == nil {
@@ -149,8 +153,9 @@ func (t *attempt) current() (op model.Operation, backups model.BackupState, same
 	c, path := locateData(state, t.op.Cluster, t.op.Second)
 	now := c.Spec.Backup.Repository
 	then := t.cluster.Spec.Backup.Repository
-	return op, c.BackupState(), i.Incarnation == t.instance.Incarnation && path == t.path && !c.Upgrade.Exclusive() &&
+	sameData = i.Incarnation == t.instance.Incarnation && path == t.path && !c.Upgrade.Exclusive() &&
 		now.URL == then.URL && now.Endpoint == then.Endpoint
+	return op, c.BackupState(), sameData
 }
 
 // isMine reports whether op, as stored, is still assigned to the instance.
@@ -164,7 +169,8 @@ func (t *attempt) run(ctx context.Context) error {
 		Priority: jobqueue.Routine, Owner: t.cluster.Team, OnAdmit: func() { close(admitted) },
 	})
 	defer ticket.Done()
-	if op, why := t.op, ticket.Waiting(); why != "" {
+	if why := ticket.Waiting(); why != "" {
+		op := t.op
 		op.Step = "queued on " + t.Host + ": " + why
 		_ = operations.Update(ctx, t.Store, op) // only informs
 	}
@@ -173,9 +179,11 @@ func (t *attempt) run(ctx context.Context) error {
 	case <-ctx.Done():
 		return nil
 	}
+
 	if begun, err := t.begin(ctx); !begun {
 		return err
 	}
+
 	var result backup.Update
 	var err error
 	before := t.observe()
@@ -188,8 +196,10 @@ func (t *attempt) run(ctx context.Context) error {
 		do()
 	})
 	ticket.Done()
+
 	interrupted := errors.Is(err, process.ErrInterrupted)
-	if readsInstance := t.op.Kind == model.OpBackup || t.op.Kind == model.OpDump; err != nil && readsInstance {
+	readsInstance := t.op.Kind == model.OpBackup || t.op.Kind == model.OpDump
+	if err != nil && readsInstance {
 		_ = clock.Sleep(ctx, settleTime) // finish notices the end of ctx
 		interrupted = interrupted || !before.Open || t.observe() != before
 	}
@@ -206,6 +216,7 @@ func (t *attempt) begin(ctx context.Context) (begun bool, err error) {
 	if err := checkListed(t.Store.State(), &c, op); err != nil {
 		return false, operations.Update(ctx, t.Store, op.Cancel("%s", model.AsError(err).Message))
 	}
+
 	var commands []raftstore.Command
 	if op.Kind == model.OpDeleteBackup { // however it ends, the list must not promise the backup
 		isBackup := func(b model.BaseBackup) bool { return b.ID == op.Target }
@@ -237,19 +248,23 @@ func (t *attempt) observe() (r postgresRun) {
 
 // publishProgress copies the progress to the store until ctx is done, or returns errOtherData.
 func (t *attempt) publishProgress(ctx context.Context) error {
-	for askedForWAL := false; clock.Sleep(ctx, 100*time.Millisecond) == nil; {
+	askedForWAL := false
+	for clock.Sleep(ctx, 100*time.Millisecond) == nil {
 		op, backups, sameData := t.current()
 		u := t.latest.Load()
 		if !sameData {
 			return errOtherData
-		} else if u == nil || !t.isMine(op) {
+		}
+		if u == nil || !t.isMine(op) {
 			continue
 		}
+
 		var commands []raftstore.Command
 		if u.NeedsWAL && !askedForWAL {
 			backups.FlushWanted = t.Store.State().Index() + 1
 			commands = append(commands, raftstore.SetBackups{Cluster: op.Cluster, State: backups})
 		}
+
 		op.Progress = model.Progress{Done: u.Done, Total: u.Total}
 		if n := len(backups.Dumps); op.Kind == model.OpDump && n > 0 {
 			op.Progress.Total = backups.Dumps[n-1].Size
@@ -279,6 +294,7 @@ func (t *attempt) finish(ctx context.Context, result backup.Update, failure erro
 		default:
 			op = succeed(op, result)
 		}
+
 		if err = record(ctx, t.Store, t.Host, op, backups); err == nil || ctx.Err() != nil {
 			break
 		}
@@ -289,7 +305,8 @@ func (t *attempt) finish(ctx context.Context, result backup.Update, failure erro
 
 func succeed(op model.Operation, result backup.Update) model.Operation {
 	op.Target = cmp.Or(result.Backup, op.Target)
-	switch took := time.Since(op.Started).Abs().Round(100 * time.Millisecond); op.Kind {
+	took := time.Since(op.Started).Abs().Round(100 * time.Millisecond)
+	switch op.Kind {
 	case model.OpDrill:
 		return op.Succeed("restored backup %s up to %s, and checked it, in %s", op.Target, result.Reached, took)
 	case model.OpDeleteBackup:
@@ -305,13 +322,21 @@ func (t *attempt) execute(ctx context.Context, action backup.Action) (backup.Upd
 	if err != nil {
 		return backup.Update{}, err
 	}
+
 	request := backup.Request{
-		Action: action, Backup: t.op.Target, AccessFile: pg.RepositoryFile(second), Bin: pg.Version.Bin,
-		Path: t.path, Target: model.Clone{Cluster: t.cluster.Name}, Policy: t.cluster.Spec.Backup, Instance: t.instance.Name,
+		Action:     action,
+		Backup:     t.op.Target,
+		AccessFile: pg.RepositoryFile(second),
+		Bin:        pg.Version.Bin,
+		Path:       t.path,
+		Target:     model.Clone{Cluster: t.cluster.Name},
+		Policy:     t.cluster.Spec.Backup,
+		Instance:   t.instance.Name,
 	}
 	whole, _ := t.Store.State().Cluster(t.cluster.Name)
 	request.Archived = t.cluster.BackupState().Archived
 	request.KeepWAL = neededByOther(&whole, second, time.Now())
+
 	switch t.op.Kind {
 	case model.OpBackup:
 		return t.create(ctx, pg, request)
@@ -334,6 +359,7 @@ func (t *attempt) create(
 	request.Keep = t.op.Mode == model.ModeKeep // which must not inherit damage that no sample has met yet
 	request.Full = t.op.Mode == model.ModeFull || request.Keep || hasDamagedPacks(t.cluster.BackupState())
 	request.AcceptDamage = t.instance.Damaged() // the scheduler has found no other
+
 	whole, _ := t.Store.State().Cluster(t.cluster.Name)
 	if others := whole.For(!t.op.Second).BackupState().Backups; len(others) > 0 {
 		request.After = others[len(others)-1].ID
@@ -342,6 +368,7 @@ func (t *attempt) create(
 	if err != nil {
 		return result, err
 	}
+
 	result, err = t.runChild(ctx, pg, request)
 	if result.Damage != "" && !request.AcceptDamage {
 		_, recordErr := t.Store.Apply(ctx, raftstore.RecordScrub{
@@ -353,6 +380,7 @@ func (t *attempt) create(
 	if err != nil || checkNoRestore(t.Store.State(), t.cluster.Name) != nil {
 		return result, err
 	}
+
 	_, latest, _ := t.current()
 	for _, b := range latest.Backups {
 		if b.Unusable != "" {

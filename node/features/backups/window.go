@@ -96,6 +96,7 @@ func (k *WindowKeeper) Controller() service.Controller {
 				if !exists {
 					return 0, nil
 				}
+
 				second := key.Name == secondKey
 				if series := seriesVersion(state, i, second); series != w.series {
 					w = &watcher{Agent: k.Agent, keeper: k, instance: i, series: series, second: second}
@@ -120,6 +121,7 @@ func (k *WindowKeeper) keys(state *raftstore.State) service.Keys {
 			}
 		}
 	}
+
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.primaries = len(keys)
@@ -162,6 +164,7 @@ type period struct {
 func (w *watcher) step(ctx context.Context, state *raftstore.State) (again time.Duration, err error) {
 	w.cluster = clusterFor(state, w.instance.Cluster, w.second)
 	w.instance, _ = state.Instance(w.instance.Name)
+
 	local, ok := w.Node.Local(w.instance.Name)
 	serving := ok && local.ServesWrites()
 	changed := w.history != nil && local.Report.End.Timeline > w.history.Parent().Timeline
@@ -176,6 +179,7 @@ func (w *watcher) step(ctx context.Context, state *raftstore.State) (again time.
 	if !serving && !stopped {
 		return service.Aligned(pollInterval), nil
 	}
+
 	if w.pg == nil {
 		w.pg, _, err = w.locate(w.instance)
 		if err != nil {
@@ -219,11 +223,14 @@ func (w *watcher) watchRunning(
 			_ = w.store(ctx, true) // the series may be about to end, even if the flush fails
 		}
 	}
+
 	if flush != 0 || clock.SinceBoot() >= w.sampleDue {
-		if w.sampleErr = w.sample(ctx, flush, failing); w.sampleErr != nil {
+		w.sampleErr = w.sample(ctx, flush, failing)
+		if w.sampleErr != nil {
 			w.sampleDue = 0
 		}
 	}
+
 	if w.history != nil {
 		w.publish() // the survey may take long
 		err = w.verify(ctx, failing)
@@ -231,6 +238,7 @@ func (w *watcher) watchRunning(
 	if err == nil && w.history != nil {
 		err = w.store(ctx, failing || w.surveyErr != nil)
 	}
+
 	switch {
 	case err == nil && flush != 0 && w.sampleErr != nil:
 		return 0, w.sampleErr
@@ -260,6 +268,7 @@ func (w *watcher) sample(ctx context.Context, flush uint64, failing bool) error 
 		w.opened = now
 		w.sampleDue = min(w.sampleDue, now+warmUp)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
 	conn, err := w.pg.Connect(ctx, "postgres")
@@ -267,6 +276,7 @@ func (w *watcher) sample(ctx context.Context, flush uint64, failing bool) error 
 		return err
 	}
 	defer func() { _ = conn.Close(ctx) }() // nothing is pending
+
 	s := sample{taken: now, flush: flush}
 	var micros, insert, flushed, timeline, size, page int64
 	var archives bool
@@ -284,6 +294,7 @@ func (w *watcher) sample(ctx context.Context, flush uint64, failing bool) error 
 			return err
 		}
 	}
+
 	w.segmentSize = model.LSN(size)
 	s.Time = time.UnixMicro(micros).UTC()
 	s.Timeline = model.Timeline(timeline)
@@ -292,19 +303,21 @@ func (w *watcher) sample(ctx context.Context, flush uint64, failing bool) error 
 		return err
 	}
 	w.written = w.floor(model.LSN(flushed))
+
 	late := len(w.pending) > 0 && !w.awaits(w.written) && !failing && now >= w.opened+warmUp &&
 		s.Time.Sub(w.archived.Time) >= policy.ArchiveTimeout()
 	if flush != 0 || late {
-		const sql = "select (pg_current_wal_flush_lsn() - '0/0')::bigint"
-		if _, err = conn.Exec(ctx, "select pg_switch_wal()"); err == nil {
-			err = conn.QueryRow(ctx, sql).Scan(&flushed)
+		if _, err := conn.Exec(ctx, "select pg_switch_wal()"); err != nil {
+			return err
 		}
-		if err != nil {
+		const sql = "select (pg_current_wal_flush_lsn() - '0/0')::bigint"
+		if err := conn.QueryRow(ctx, sql).Scan(&flushed); err != nil {
 			return err
 		}
 		w.written = w.floor(model.LSN(flushed))
 		w.switchedAt = now
 	}
+
 	w.add(s, w.segmentSize, failing || w.blocked)
 	return nil
 }
@@ -319,17 +332,20 @@ func (w *watcher) follow(timeline model.Timeline) error {
 		}
 		return nil
 	}
+
 	h, err := w.pg.History(timeline)
 	if err != nil {
 		return err
 	}
 	w.history = append(h, model.TimelineSwitch{Timeline: timeline, End: archive.OpenEnded})
+
 	points := []model.RecoveryPoint{w.archived, w.cluster.BackupState().Archived, w.recall()}
 	for _, l := range w.keeper.LiveStatus(w.cluster.Name) {
 		if l.Incarnation != w.instance.Incarnation && w.cluster.BackupState().Archived.LSN != 0 { // else another series
 			points = append(points, l.RepositoryOf(&w.cluster).Archived)
 		}
 	}
+
 	w.archived = model.RecoveryPoint{}
 	for _, p := range points {
 		if isLater(onHistory(p, w.history), w.archived) {
@@ -354,6 +370,7 @@ func (w *watcher) publish() {
 		r.failsAt = w.failingFrom + tolerance
 	}
 	w.remember()
+
 	w.keeper.mu.Lock()
 	defer w.keeper.mu.Unlock()
 	if w.keeper.reports == nil {
@@ -409,16 +426,18 @@ func (w *watcher) store(ctx context.Context, stalled bool) error {
 	if w.flushed <= next.Flushed && valid == next.Archived && (!due || !isLater(w.archived, valid)) {
 		return nil
 	}
+
 	next.Archived = valid
 	next.Flushed = max(next.Flushed, w.flushed)
 	if isLater(w.archived, valid) {
 		next.Archived = w.archived
 	}
-	err := w.commit(ctx, next)
-	if err == nil {
-		w.storedAt = now
+
+	if err := w.commit(ctx, next); err != nil {
+		return err
 	}
-	return err
+	w.storedAt = now
+	return nil
 }
 
 // commit stores a backup state that was derived from the current one, unless the watcher has been superseded.
@@ -429,6 +448,7 @@ func (w *watcher) commit(ctx context.Context, next model.BackupState, events ...
 	if l.Primary != i.Incarnation || seriesVersion(state, i, w.second) != w.series {
 		return model.Errorf(model.CodeConflict, "%s no longer writes to that repository", w.instance.Name)
 	}
+
 	commands := []raftstore.Command{raftstore.SetBackups{Cluster: w.cluster.Name, State: next}}
 	if len(events) > 0 {
 		commands = append(commands, raftstore.RecordEvents{Events: events})
@@ -444,10 +464,9 @@ func storeLastWords(
 ) (bool, error) {
 	l, _ := store.State().Leadership(c.Name)
 	for _, c := range c.Repositories() {
-		next := c.BackupState()
-		news := false
-		next.Archived, news = lastWords(c, l.Primary, live)
-		if news {
+		if archived, news := lastWords(c, l.Primary, live); news {
+			next := c.BackupState()
+			next.Archived = archived
 			_, err := store.Apply(ctx, raftstore.SetBackups{Cluster: c.Name, State: next})
 			return true, err
 		}

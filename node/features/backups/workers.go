@@ -12,7 +12,8 @@ import (
 )
 
 // PrepareWorkers decides whether the extensions of wanted run their background workers, and returns what its owner must
-// know about that. current is nil for a new cluster. It must follow Prepare, which finds the source of a clone.
+// know about that. current is nil for a new cluster. It must follow Prepare, which finds the source of a clone. It
+// returns CodeInvalid if the manifest says neither running nor stopped, or stops the workers of a standby cluster.
 func PrepareWorkers(state *raftstore.State, current, wanted *model.Cluster) (warnings []string, err error) {
 	var source *model.ClusterSpec
 	if current == nil && wanted.Spec.Clone.Cluster != "" {
@@ -41,6 +42,7 @@ func decideWorkers(source *model.ClusterSpec, current *model.Cluster, spec *mode
 	case declared == "" && source != nil && len(libraries)+len(source.WorkerLibraries()) > 0:
 		spec.ExtensionWorkers = model.WorkersStopped // the source's jobs are in the data, even if the library comes later
 	}
+
 	var warnings []string
 	names := strings.Join(libraries, ", ")
 	switch stopped := spec.StoppedLibraries(); {
