@@ -43,6 +43,7 @@ func (f *findings) checkSource(s *source.Survey) {
 			"see --logical")
 		return
 	}
+
 	if s.HasRole && !s.RoleIsUsable {
 		f.refuse("it has a role %s that is not a superuser with LOGIN; rename it", config.AgentRole)
 	}
@@ -56,6 +57,7 @@ func (f *findings) checkSource(s *source.Survey) {
 	if len(s.LogicalSlots) > 0 {
 		f.warn("logical replication slots are not copied: %s", strings.Join(s.LogicalSlots, ", "))
 	}
+
 	for _, d := range s.Databases {
 		if d.Error != "" {
 			f.refuse("database %s cannot be examined: %s", d.Name, d.Error)
@@ -82,6 +84,7 @@ func (f *findings) checkHost(h *model.Host, probe *HostProbe, s *source.Survey, 
 		f.warn("%s has PostgreSQL %s, which is older than the source's %s",
 			h.Name, postgres.Version, formatVersion(s.Version))
 	}
+
 	for _, d := range s.Databases {
 		for _, name := range h.MissingExtensions(postgres.Major, d.Extensions) {
 			f.refuse("extension %s is not installed on %s", name, h.Name)
@@ -92,6 +95,7 @@ func (f *findings) checkHost(h *model.Host, probe *HostProbe, s *source.Survey, 
 			}
 		}
 	}
+
 	if probe == nil {
 		f.warn("%s does not respond and was not checked", h.Name)
 		return

@@ -36,11 +36,13 @@ func (h handlers) cutoverStatus(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 	}
+
 	state := h.store.State()
 	c, err := streamingCluster(state, r)
 	if err != nil {
 		return err
 	}
+
 	p, obstacle := h.prove(r.Context(), state, &c, stated)
 	out := api.CutoverStatus{Meta: api.Meta{Index: state.Index()}, Ready: obstacle == nil, Message: p.message}
 	if obstacle != nil {
@@ -58,6 +60,7 @@ func (h handlers) cutOver(w http.ResponseWriter, r *http.Request, request api.Cu
 	if err != nil {
 		return err
 	}
+
 	p, obstacle := h.prove(r.Context(), state, &c, request.Checkpoint)
 	if obstacle != nil {
 		return obstacle
@@ -67,6 +70,7 @@ func (h handlers) cutOver(w http.ResponseWriter, r *http.Request, request api.Cu
 	if err != nil {
 		return err
 	}
+
 	meta := api.Meta{Index: index}
 	op := h.store.State().LastOperation(c.Name, model.OpCutover)
 	return server.WriteJSON(w, meta, api.CutoverStatus{Meta: meta, Ready: true, Message: p.message, Operation: op.ID})
@@ -80,6 +84,7 @@ func TrackCutover(v operations.View) model.Operation {
 	if op, halted := v.Halted(); halted {
 		return op
 	}
+
 	switch primary, open := v.Primary(); {
 	case open:
 		return v.Operation.Succeed("%s is primary and accepts writes", primary.Name)
@@ -101,6 +106,7 @@ func (h handlers) prove(
 		return proof{}, model.Errorf(model.CodeRefused, "%s is stopped or has not copied its source yet", c.Name).
 			WithHint("keep the source running, and see pgctl status %s", c.Name)
 	}
+
 	leader := instances[at]
 	e, err := h.inspect(ctx, state, leader, leaderTimeout)
 	if err != nil {
@@ -110,6 +116,7 @@ func (h handlers) prove(
 	if obstacle := standby.Prove(e, stated); obstacle != nil {
 		return proof{}, obstacle
 	}
+
 	cutover := model.Cutover{End: e.End, Holders: h.holders(ctx, state, slices.Delete(instances, at, at+1), e.End)}
 	if acks := c.Spec.Acks(); len(cutover.Holders) < acks {
 		return proof{}, model.Errorf(model.CodeConflict, "%d of the %d standbys that commits wait for have the final WAL",
@@ -145,6 +152,7 @@ func (h handlers) inspect(
 	if !known {
 		return e, errors.New("its host has been removed")
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	err = h.peers.Call(ctx, host.API, standby.MethodInspect, i.Name, &e)

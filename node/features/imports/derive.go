@@ -22,10 +22,13 @@ func (f *findings) deriveCluster(request *api.ImportRequest, s *source.Survey) *
 	slot := source.SlotPrefix + strings.ReplaceAll(request.Name, "-", "_")
 	slot = slot[:min(len(slot), 63)]
 	c := &model.Cluster{Name: request.Name, Team: request.Team, Spec: model.ClusterSpec{
-		Version: s.Version / 10000, Instances: request.Instances, Durability: model.Durability{Mode: model.Quorum},
+		Version:    s.Version / 10000,
+		Instances:  request.Instances,
+		Durability: model.Durability{Mode: model.Quorum},
 		Standby:    model.Standby{Hosts: request.Standby.Hosts, Ports: request.Standby.Ports, Slot: slot},
 		VolumeSize: cmp.Or(request.VolumeSize, fmt.Sprintf("%dGi", 2*s.Bytes>>30+1)),
-		InitDB:     initDBOptions(s), HBA: f.rules(s.Rules),
+		InitDB:     initDBOptions(s),
+		HBA:        f.rules(s.Rules),
 	}}
 	c.Spec.Parameters = f.parameters(s.Settings)
 	return c
@@ -50,7 +53,7 @@ var localParameters = regexp.MustCompile(
 // parameters returns the settings that the cluster takes over.
 func (f *findings) parameters(settings map[string]string) map[string]string {
 	kept := map[string]string{}
-	omitted := []string(nil)
+	var omitted []string
 	redacted := manifest.Redact(&model.Cluster{Spec: model.ClusterSpec{Parameters: settings}}).Spec.Parameters
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		value := settings[name]
@@ -66,6 +69,7 @@ func (f *findings) parameters(settings map[string]string) map[string]string {
 			kept[name] = value
 		}
 	}
+
 	if omitted != nil {
 		f.warn("pgctl sets these parameters itself: %s", strings.Join(omitted, ", "))
 	}
@@ -84,6 +88,7 @@ func (f *findings) rules(rules []source.Rule) (lines []string) {
 		words := []string{r.Type, hbaList(r.Databases), hbaList(r.Users), r.Address, r.Netmask, r.Method}
 		lines = append(lines, strings.Join(slices.DeleteFunc(words, func(w string) bool { return w == "" }), " "))
 	}
+
 	if omitted != nil {
 		f.warn("these lines of pg_hba.conf are not copied: %s; see spec.patroni.pg_hba", strings.Join(omitted, ", "))
 	}

@@ -28,7 +28,9 @@ import (
 // Routes returns the routes that plan, abort and complete an import.
 func Routes(store server.Store, peers *peer.Client) []server.Route {
 	h := handlers{store, peers, share.New(4, 1)}
-	const abort, cutover = "/clusters/{name}/import", "/clusters/{name}/cutover"
+	const abort = "/clusters/{name}/import"
+	const cutover = "/clusters/{name}/cutover"
+
 	return []server.Route{
 		{
 			Method: "POST", Path: "/import-plan", Role: model.Operator, Scope: server.ScopeHandler,
@@ -80,20 +82,24 @@ func SecretUses(state *raftstore.State, c *model.Cluster) []secrets.Use {
 	} else if !c.Spec.Standby.Streams() {
 		return nil
 	}
+
 	ref := SecretOf(state, c)
 	return []secrets.Use{{
 		Ref: ref, Field: field, Keys: []string{api.SourceUsernameKey, api.SourcePasswordKey},
 		Check: func(read secrets.ReadFunc) error {
 			data, err := read(ref)
-			if err == nil {
-				_, err = source.ParseLogin(data)
+			if err != nil {
+				return err
 			}
+			_, err = source.ParseLogin(data)
 			return err
 		},
 	}}
 }
 
-// CheckSpec validates spec.standby in a plan, and returns warnings. current is nil for a new cluster.
+// CheckSpec validates spec.standby in a plan, and returns warnings. current is nil for a new cluster. It returns
+// CodeInvalid for fields that are malformed or exclude each other. It returns CodeRefused for a promotion before the
+// copy is complete or by a takeover, and for a change of team while a repository is being followed.
 func CheckSpec(state *raftstore.State, current, wanted *model.Cluster) (warnings []string, err error) {
 	s := wanted.Spec.Standby
 	if err := s.Check(); err != nil {
@@ -102,9 +108,11 @@ func CheckSpec(state *raftstore.State, current, wanted *model.Cluster) (warnings
 	if err := checkTeams(state, current, wanted); err != nil {
 		return nil, err
 	}
+
 	l, _ := state.Leadership(wanted.Name)
 	_, reserved := wanted.Spec.Roles()[model.StandbyRole]
-	switch promotes := current != nil && current.Spec.Standby.Enabled() && !s.Enabled(); {
+	promotes := current != nil && current.Spec.Standby.Enabled() && !s.Enabled()
+	switch {
 	case promotes && (l.Phase == "" || l.Phase == model.Following && !l.Serving):
 		return nil, model.Errorf(model.CodeRefused, "cannot be removed before the source has been copied").
 			At("spec.standby").WithHint("wait for it, or delete the cluster")
@@ -123,6 +131,7 @@ func CheckSpec(state *raftstore.State, current, wanted *model.Cluster) (warnings
 	case current != nil:
 		return nil, nil
 	}
+
 	if s.Streams() {
 		warnings = append(warnings, "if missing, these are created on the source: "+strings.Join(creations(s, true), "; "))
 	}
@@ -194,11 +203,13 @@ func (h handlers) abort(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+
 	ref := SecretOf(state, &c)
 	data, err := secrets.Open(h.store, state, ref)
 	if err != nil {
 		return err
 	}
+
 	if c.Deleted == nil { // a cutover in the meantime changes the revision
 		deletion := raftstore.DeleteCluster{Name: c.Name, Keep: abortRetention, Expect: &c.Revision}
 		if _, err := server.Commit(ctx, h.store, deletion); err != nil {
@@ -206,6 +217,7 @@ func (h handlers) abort(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	stopErr := h.awaitLeaderStop(ctx, c.Name)
+
 	var removed []string
 	if isLogical {
 		removed, err = cleanLogical(ctx, data, &c)
@@ -217,11 +229,13 @@ func (h handlers) abort(w http.ResponseWriter, r *http.Request) error {
 			WithHint("repeat the command; or drop what is named pgctl* there yourself, and run pgctl delete %s --keep 0s",
 				c.Name)
 	}
+
 	index, err := server.Commit(ctx, h.store, raftstore.DeleteCluster{Name: c.Name, Again: true},
 		raftstore.DeleteNamedSecret{Owner: ref.Owner, Name: ref.Name})
 	if err != nil {
 		return err
 	}
+
 	if removed == nil {
 		removed = []string{"nothing"}
 	}
@@ -237,11 +251,12 @@ func (h handlers) awaitLeaderStop(ctx context.Context, cluster string) error {
 		state := h.store.State()
 		leader, exists := state.Primary(cluster)
 		host, known := state.Host(leader.Host)
+		gone := !exists || leader.Desired == model.DesiredRemoved || !known
 		var stopped bool
-		if !exists || leader.Desired == model.DesiredRemoved || !known ||
-			h.peers.Call(waiting, host.API, backups.MethodStopped, leader, &stopped) == nil && stopped {
+		if gone || h.peers.Call(waiting, host.API, backups.MethodStopped, leader, &stopped) == nil && stopped {
 			return clock.Sleep(ctx, abortSettleTime)
 		}
+
 		if clock.Sleep(waiting, 100*time.Millisecond) != nil {
 			return fmt.Errorf("host %s has not confirmed that %s is stopped, which may create the slot again",
 				host.Name, leader.Name)
@@ -269,6 +284,7 @@ func clean(ctx context.Context, data secrets.Data, s model.Standby, followed []s
 	if !strings.HasPrefix(s.Slot, source.SlotPrefix) { // a manifest has named it, so it may have been there before
 		s.Slot = ""
 	}
+
 	for _, a := range addresses {
 		more, cleanErr := login.Clean(ctx, a, s.Slot, followed)
 		removed = append(removed, more...)

@@ -54,7 +54,9 @@ func TestTakeOverDoesNotPromote(t *testing.T) {
 	}{{model.Manual, git, true}, {git, git, false}, {git, model.Manual, false}} {
 		current, _ := state.Cluster("shop")
 		wanted := current
-		current.Source, wanted.Source, wanted.Spec.Standby = test.from, test.to, model.Standby{}
+		current.Source = test.from
+		wanted.Source = test.to
+		wanted.Spec.Standby = model.Standby{}
 		if _, err := imports.CheckSpec(state, &current, &wanted); (err != nil) != test.refused {
 			t.Errorf("%+v: %v", test, err)
 		}

@@ -30,11 +30,13 @@ func planLogical(ctx context.Context, state *raftstore.State, request *api.Impor
 		return api.ImportPlan{}, model.Errorf(model.CodeRefused, "cannot examine the source: %v", err).
 			WithHint("it must admit %s from pgctl's hosts", login.User)
 	}
+
 	f := findings{obstacles: survey.Obstacles, warnings: slices.Concat(survey.Losses, survey.Warnings)}
 	c := f.deriveSubscriber(request, &survey, cmp.Or(request.Version, newestVersion(state, request.Instances)))
 	if major := survey.Version / 10000; major > c.Spec.Version {
 		f.refuse("it runs PostgreSQL %d, which is newer than the cluster's %d", major, c.Spec.Version)
 	}
+
 	hosts, err := chooseHosts(state, c)
 	if err != nil {
 		return api.ImportPlan{}, err
@@ -52,11 +54,17 @@ func planLogical(ctx context.Context, state *raftstore.State, request *api.Impor
 	if len(f.obstacles) > 0 {
 		return api.ImportPlan{}, f.err()
 	}
+
 	f.warn("pg_hba.conf and most parameters are not copied; add allowedSourceRanges and resources to the manifest")
 	text, err := manifest.Encode(c)
 	return api.ImportPlan{
-		Meta: api.Meta{Index: state.Index()}, Source: survey.Address.String(), Version: formatVersion(survey.Version),
-		Bytes: survey.Bytes, Warnings: f.warnings, Secret: SecretOf(state, c).Name, Manifest: string(text),
+		Meta:     api.Meta{Index: state.Index()},
+		Source:   survey.Address.String(),
+		Version:  formatVersion(survey.Version),
+		Bytes:    survey.Bytes,
+		Warnings: f.warnings,
+		Secret:   SecretOf(state, c).Name,
+		Manifest: string(text),
 		Creates: []string{"publications and a replication slot named " + model.LinkPrefix + "* in each of the databases " +
 			strings.Join(survey.Databases, ", ") + "; the slots retain WAL until the cluster has applied it"},
 	}, err
@@ -89,6 +97,7 @@ func (f *findings) deriveSubscriber(request *api.ImportRequest, s *logical.Surve
 			parameters["shared_preload_libraries"] = strings.Join(kept, ",")
 		}
 	}
+
 	parameters["wal_level"] = "logical" // for the way back
 	if n := len(s.Databases); n > 4 {   // each has a subscription
 		parameters["max_logical_replication_workers"] = strconv.Itoa(n + 2)
@@ -97,9 +106,13 @@ func (f *findings) deriveSubscriber(request *api.ImportRequest, s *logical.Surve
 			parameters[name] = strconv.Itoa(own + n)
 		}
 	}
+
 	return &model.Cluster{Name: request.Name, Team: request.Team, Spec: model.ClusterSpec{
-		Version: version, Instances: request.Instances, Durability: model.Durability{Mode: model.Quorum},
-		VolumeSize: cmp.Or(request.VolumeSize, fmt.Sprintf("%dGi", 3*s.Bytes>>30+1)), Parameters: parameters,
+		Version:    version,
+		Instances:  request.Instances,
+		Durability: model.Durability{Mode: model.Quorum},
+		VolumeSize: cmp.Or(request.VolumeSize, fmt.Sprintf("%dGi", 3*s.Bytes>>30+1)),
+		Parameters: parameters,
 		Import: model.Import{
 			Hosts: request.Standby.Hosts, Ports: request.Standby.Ports, Databases: request.Databases,
 			SkipExtensions: request.SkipExtensions,
@@ -121,11 +134,17 @@ func cleanLogical(ctx context.Context, data secrets.Data, c *model.Cluster) (rem
 	var s logical.Server
 	s.Addresses, _ = c.Spec.Import.Source().Addresses() // the manifest was valid
 	s.Login, err = source.ParseLogin(data)
-	if err == nil && c.Migration.MustOpenSource() {
-		err = logical.SetReadOnly(ctx, s, c.Migration.Databases, false)
+	if err != nil {
+		return nil, err
 	}
-	if err == nil {
-		err = logical.Release(ctx, s, c.LinkPrefix(), "")
+
+	if c.Migration.MustOpenSource() {
+		if err := logical.SetReadOnly(ctx, s, c.Migration.Databases, false); err != nil {
+			return nil, err
+		}
 	}
-	return []string{"the slots and publications " + c.LinkPrefix() + "*"}, err
+	if err := logical.Release(ctx, s, c.LinkPrefix(), ""); err != nil {
+		return nil, err
+	}
+	return []string{"the slots and publications " + c.LinkPrefix() + "*"}, nil
 }

@@ -29,11 +29,13 @@ func (h handlers) plan(w http.ResponseWriter, r *http.Request, request api.Impor
 	if err := checkRequest(server.CallerFrom(ctx), state, &request); err != nil {
 		return err
 	}
+
 	release, err := h.surveys.Acquire(ctx, server.CallerFrom(ctx).Share())
 	if err != nil {
 		return err
 	}
 	defer release()
+
 	if request.Logical {
 		plan, err := planLogical(ctx, state, &request)
 		if err != nil {
@@ -41,14 +43,17 @@ func (h handlers) plan(w http.ResponseWriter, r *http.Request, request api.Impor
 		}
 		return server.WriteJSON(w, plan.Meta, plan)
 	}
+
 	primary, survey, err := surveySource(ctx, &request)
 	if err != nil {
 		return err
 	}
 	f := findings{allowCollationChange: request.AllowCollationChange}
-	if f.checkSource(&survey); len(f.obstacles) > 0 {
+	f.checkSource(&survey)
+	if len(f.obstacles) > 0 {
 		return f.err()
 	}
+
 	var locations []model.Reference
 	for _, path := range survey.Tablespaces {
 		locations = append(locations, model.Reference{Kind: model.DirectoryReference, Value: path, Field: "tablespaces"})
@@ -56,6 +61,7 @@ func (h handlers) plan(w http.ResponseWriter, r *http.Request, request api.Impor
 	if err := state.CheckAllowed(server.CallerFrom(ctx), request.Team, locations); err != nil {
 		return err
 	}
+
 	f.checkMembers(&survey, request.Standby)
 	c := f.deriveCluster(&request, &survey)
 	hosts, err := chooseHosts(state, c)
@@ -68,15 +74,21 @@ func (h handlers) plan(w http.ResponseWriter, r *http.Request, request api.Impor
 	if len(f.obstacles) > 0 {
 		return f.err()
 	}
+
 	text, err := manifest.Encode(c)
 	if err != nil {
 		return err
 	}
 	meta := api.Meta{Index: state.Index()}
 	return server.WriteJSON(w, meta, api.ImportPlan{
-		Meta: meta, Source: primary.String(), Version: formatVersion(survey.Version), Bytes: survey.Bytes,
-		Creates: creations(c.Spec.Standby, !survey.HasRole), Warnings: f.warnings,
-		Secret: SecretOf(state, c).Name, Manifest: string(text),
+		Meta:     meta,
+		Source:   primary.String(),
+		Version:  formatVersion(survey.Version),
+		Bytes:    survey.Bytes,
+		Creates:  creations(c.Spec.Standby, !survey.HasRole),
+		Warnings: f.warnings,
+		Secret:   SecretOf(state, c).Name,
+		Manifest: string(text),
 	})
 }
 
@@ -104,6 +116,7 @@ func surveySource(ctx context.Context, request *api.ImportRequest) (model.Addres
 	if err != nil {
 		return model.Address{}, source.Survey{}, model.Invalid("credentials", "%v", err)
 	}
+
 	addresses, _ := request.Standby.Addresses() // validated by checkRequest
 	var reasons []string
 	for _, a := range addresses {
@@ -133,6 +146,7 @@ func chooseHosts(state *raftstore.State, c *model.Cluster) (hosts []model.Host, 
 			c.Spec.Version, c.Spec.VolumeSize, model.Message(err)).
 			WithHint("the hosts need that major version; see also --instances and --volume-size")
 	}
+
 	for _, a := range plan.Add {
 		h, _ := state.Host(a.Host)
 		hosts = append(hosts, h)

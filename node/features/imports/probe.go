@@ -34,7 +34,9 @@ type Prober struct {
 	DataDir string
 }
 
-// Probe connects to the source as a standby on this host would. Only servers may call it.
+// Probe connects to the source as a standby on this host would. Only servers may call it. It fails if the credentials
+// or addresses are malformed, or the data directory cannot be measured. A connection that fails is no error; see
+// HostProbe.Failure.
 func (p Prober) Probe(ctx context.Context, _ string, request ProbeRequest) (out HostProbe, err error) {
 	login, err := source.ParseLogin(request.Credentials)
 	if err != nil {
@@ -44,11 +46,13 @@ func (p Prober) Probe(ctx context.Context, _ string, request ProbeRequest) (out 
 	if err != nil {
 		return out, err
 	}
+
 	if link, err := login.Find(ctx, addresses); err != nil {
 		out.Failure = model.Message(err)
 	} else {
 		link.Close()
 	}
+
 	version, _ := exec.CommandContext(ctx, "getconf", "GNU_LIBC_VERSION").Output() // other C libraries have none
 	out.CLibrary = strings.TrimPrefix(strings.TrimSpace(string(version)), "glibc ")
 	for _, location := range request.Tablespaces {
@@ -56,6 +60,7 @@ func (p Prober) Probe(ctx context.Context, _ string, request ProbeRequest) (out 
 			out.MissingTablespaces = append(out.MissingTablespaces, location)
 		}
 	}
+
 	var disk syscall.Statfs_t
 	err = syscall.Statfs(p.DataDir, &disk)
 	out.FreeBytes = int64(disk.Bavail) * disk.Bsize

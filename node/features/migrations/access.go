@@ -26,6 +26,7 @@ func (t *task) ensureRoles(ctx context.Context) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	spec := roles.Spec{Passwords: map[string]string{}, Users: map[string][]string{
 		config.MigrationRole: {"SUPERUSER", "REPLICATION"}, config.FeedRole: {"REPLICATION"},
 	}}
@@ -34,6 +35,7 @@ func (t *task) ensureRoles(ctx context.Context) (map[string]string, error) {
 		mac.Write([]byte(role))
 		spec.Passwords[role] = hex.EncodeToString(mac.Sum(nil))
 	}
+
 	_, err = t.pg.Alter(ctx, "postgres", func(conn *pgx.Conn) ([]string, error) { return roles.Apply(ctx, conn, spec) })
 	return spec.Passwords, err
 }
@@ -47,7 +49,11 @@ func (t *task) dropRoles(ctx context.Context) error {
 			return pgx.CollectRows(rows, pgx.RowTo[string])
 		})
 	}
+
 	databases, err := query("postgres", "select datname::text from pg_database where datallowconn")
+	if err != nil {
+		return err
+	}
 	for _, database := range databases {
 		if _, err := query(database, `do $$ begin
 			execute format('reassign owned by `+both+` to %I', pg_get_userbyid(10));
@@ -55,9 +61,8 @@ func (t *task) dropRoles(ctx context.Context) error {
 			return fmt.Errorf("failed to drop the roles %s in database %s: %w", both, database, err)
 		}
 	}
-	if err == nil {
-		_, err = query("postgres", "drop role "+both)
-	}
+
+	_, err = query("postgres", "drop role "+both)
 	return err
 }
 
@@ -72,9 +77,12 @@ func (t *task) linkName(number uint64) string { return fmt.Sprint(t.cluster.Link
 // newLink describes a link between the current primaries of two sides.
 func (t *task) newLink(ctx context.Context, number uint64, from, to side) (logical.Link, error) {
 	link := logical.Link{
-		Name: t.linkName(number), Databases: t.migration.Databases, Mirror: t.migration.Kind == model.MigrationUpgrade,
+		Name:         t.linkName(number),
+		Databases:    t.migration.Databases,
+		Mirror:       t.migration.Kind == model.MigrationUpgrade,
 		AllDatabases: t.migration.Kind == model.MigrationUpgrade || from.cluster == nil && t.selected() == nil,
 	}
+
 	passwords, err := t.ensureRoles(ctx)
 	if err != nil {
 		return link, err
@@ -87,12 +95,15 @@ func (t *task) newLink(ctx context.Context, number uint64, from, to side) (logic
 	if err != nil {
 		return link, err
 	}
-	role := config.MigrationRole
-	switch link.Feed = link.From; {
-	case from.cluster == nil:
+
+	link.Feed = link.From
+	if from.cluster == nil {
 		link.FeedCA, err = t.pg.WriteSourceCA(link.From.Login.CA)
 		return link, err
-	case to.cluster == nil:
+	}
+
+	role := config.MigrationRole
+	if to.cluster == nil {
 		role = config.FeedRole
 	}
 	// The subscriber's host may have no file with the CA. SCRAM's channel binding authenticates the publisher instead.
@@ -105,7 +116,8 @@ func (t *task) newLink(ctx context.Context, number uint64, from, to side) (logic
 func (t *task) selected() []string {
 	if t.migration.Kind == model.MigrationUpgrade {
 		return nil
-	} else if t.migration.Reversed {
+	}
+	if t.migration.Reversed {
 		return t.migration.Databases
 	}
 	return t.cluster.Spec.Import.Databases

@@ -40,7 +40,8 @@ type CopyUpdate struct {
 	Refused  bool // no retry can succeed
 }
 
-// RunCopy is the child job that copies the publisher, in its working directory.
+// RunCopy is the child job that copies the publisher, in its working directory. It fails like [logical.Link.Copy].
+// After CodeRefused, which the last update reports as Refused, no retry can succeed.
 func RunCopy(ctx context.Context, r CopyRequest, report func(CopyUpdate)) error {
 	r.Options.Dir = "."
 	baseline, notes, err := r.Link.Copy(ctx, r.Options, func(p logical.Progress) { report(CopyUpdate{Progress: p}) })
@@ -58,6 +59,7 @@ func (t *task) copy(ctx context.Context) error {
 			return errors.New(reason)
 		}
 	}
+
 	survey, err := logical.Inspect(ctx, t.link.From, t.selected())
 	if err != nil {
 		return err
@@ -65,11 +67,12 @@ func (t *task) copy(ctx context.Context) error {
 	if obstacles := t.obstacles(&survey); len(obstacles) > 0 {
 		return t.giveUpLink(ctx, strings.Join(obstacles, "; "), true)
 	}
+
 	m := t.migration
 	m.Link = m.Revision
 	m.Databases = survey.Databases
 	m.Bytes = survey.Bytes
-	m.Copies = m.Copies + 1
+	m.Copies++
 	err = t.commit(ctx, m, t.event(model.SeverityInfo, "migration.copying", "copying %s from %s to %s, with slots and "+
 		"publications named %s_*", model.FormatBytes(m.Bytes), t.publisher.name, t.subscriber.name, t.linkName(m.Link)))
 	if err != nil {
@@ -77,6 +80,7 @@ func (t *task) copy(ctx context.Context) error {
 	}
 	t.link.Name = t.linkName(m.Link)
 	t.link.Databases = m.Databases
+
 	// The original keeps its schema, since that of a newer version may not load. Only an import's can be altered by hand.
 	result, err := t.runCopy(ctx, m.Reversed)
 	if m.Reversed && m.Kind == model.MigrationUpgrade && (err != nil || !result.Baseline.SameSchemas(t.baseline())) {
@@ -86,9 +90,11 @@ func (t *task) copy(ctx context.Context) error {
 	}
 	if ctx.Err() != nil {
 		return ctx.Err()
-	} else if err != nil {
+	}
+	if err != nil {
 		return t.giveUpLink(ctx, "the copy failed: "+model.AsError(err).Message, result.Refused)
 	}
+
 	m = withBaseline(t.migration, result.Baseline)
 	m.Phase = model.MigrationFollowing
 	m.Error = ""
@@ -106,10 +112,13 @@ func (s side) unsettled() string {
 	if reason := s.unavailable(); reason != "" || s.cluster == nil {
 		return reason
 	}
-	if slices.ContainsFunc(s.live, func(l api.LiveStatus) bool {
-		return l.Incarnation == s.leadership.Primary && (l.AppliedRevision != s.cluster.Revision && l.SpecError == "" ||
-			slices.ContainsFunc(l.PendingRestart, model.IsReplicationParameter))
-	}) {
+
+	isPending := func(l api.LiveStatus) bool {
+		reloads := l.AppliedRevision != s.cluster.Revision && l.SpecError == ""
+		restarts := slices.ContainsFunc(l.PendingRestart, model.IsReplicationParameter)
+		return l.Incarnation == s.leadership.Primary && (reloads || restarts)
+	}
+	if slices.ContainsFunc(s.live, isPending) {
 		return "the primary of " + s.name + " has yet to restart or reload with its new parameters"
 	}
 	return ""
@@ -127,12 +136,17 @@ func (t *task) obstacles(s *logical.Survey) []string {
 	if to.cluster == nil {
 		return all
 	}
-	const setting, byDefault = "max_logical_replication_workers", 4
+
+	const setting = "max_logical_replication_workers"
 	workers, err := strconv.Atoi(config.Value(to.cluster.Spec.Parameters, setting))
-	if n := len(s.Databases); err != nil && n > byDefault || err == nil && n > workers {
+	if err != nil {
+		workers = 4 // PostgreSQL's default
+	}
+	if n := len(s.Databases); n > workers {
 		all = append(all, fmt.Sprintf("each of the %d databases needs a worker and a slot: raise %s, and if necessary "+
 			"max_worker_processes, max_replication_slots and max_wal_senders", n, setting))
 	}
+
 	for _, i := range to.instances {
 		host, _ := t.Store.State().Host(i.Host)
 		for _, name := range host.MissingExtensions(to.cluster.Spec.Version, s.Extensions) {
@@ -157,10 +171,13 @@ func (t *task) runCopy(ctx context.Context, dataOnly bool) (CopyUpdate, error) {
 		Installed: t.Versions(), Jobs: min(max(runtime.NumCPU(), 2), maxJobs), DataOnly: dataOnly,
 		SkipExtensions: t.skippedExtensions(),
 	}}
+
 	var step string
 	var reported time.Duration
 	return control.RunChild(ctx, t.pg, control.CopyDir, copyCommand, request, func(u CopyUpdate) {
-		if p, now := u.Progress, clock.SinceBoot(); p.Step != "" && (p.Step != step || now-reported > 2*time.Second) {
+		p := u.Progress
+		now := clock.SinceBoot()
+		if p.Step != "" && (p.Step != step || now-reported > 2*time.Second) {
 			step = p.Step
 			reported = now
 			ctx, cancel := context.WithTimeout(ctx, time.Second)

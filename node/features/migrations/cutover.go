@@ -27,12 +27,15 @@ func (t *task) cutOver(ctx context.Context) error {
 	own, _ := t.own()
 	failure := errors.New("it was interrupted by a change of the primary or a restart of its daemon")
 	if m := t.migration; m.In(model.MigrationCuttingOver) && m.Cutover.Epoch == own.leadership.Epoch {
-		if err := t.attempt(ctx); err == nil {
+		err := t.attempt(ctx)
+		if err == nil {
 			return nil
-		} else if ctx.Err() == nil {
+		}
+		if ctx.Err() == nil {
 			failure = err
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), checkInterval)
 	defer cancel()
 	if err := t.Store.Linearize(ctx); err != nil {
@@ -47,6 +50,7 @@ func (t *task) cutOver(ctx context.Context) error {
 			return err
 		}
 	}
+
 	if err := t.Node.ApplyFence(ctx, t.key.Instance); err != nil {
 		return err
 	}
@@ -62,6 +66,7 @@ func (t *task) attempt(ctx context.Context) error {
 		}
 		return err
 	}
+
 	reverse := t.migration.Revision
 	cutover, err := t.prepare(ctx, reverse)
 	if err != nil {
@@ -71,10 +76,12 @@ func (t *task) attempt(ctx context.Context) error {
 	if reason := t.broken(cutover.Status); reason != "" {
 		return errors.New(reason)
 	}
+
 	t.checkpoint(ctx)
 	if err := cutover.CatchUp(ctx); err != nil || ctx.Err() != nil {
 		return unlessInterrupted(err)
 	}
+
 	began := clock.SinceBoot()
 	if err := t.pausePoolers(ctx, time.Minute); err != nil {
 		return err
@@ -86,6 +93,7 @@ func (t *task) attempt(ctx context.Context) error {
 	}
 	t.Log.Info("completing a cutover", "cluster", t.cluster.Name,
 		"drain", drained-began, "proof", clock.SinceBoot()-drained)
+
 	m := withBaseline(t.migration, result.Reverse)
 	m.Link = reverse
 	m.Cutover.Result = clip(result.Summary)
@@ -100,23 +108,29 @@ func (t *task) attempt(ctx context.Context) error {
 func (t *task) prepare(ctx context.Context, reverse uint64) (*logical.Cutover, error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	if err := cmp.Or(t.Node.ApplyFence(ctx, t.key.Instance), t.connect(ctx)); err != nil {
+	if err := t.Node.ApplyFence(ctx, t.key.Instance); err != nil {
+		return nil, err
+	}
+	if err := t.connect(ctx); err != nil {
 		return nil, err
 	}
 	if err := t.subscribe(ctx); err != nil {
 		return nil, err
 	}
+
 	m := &t.migration
 	options := logical.CutoverOptions{
-		Counts: m.Kind == model.MigrationImport, Checksums: m.Cutover.Checksums, Fenced: t.publisher.cluster != nil,
+		Counts:    m.Kind == model.MigrationImport,
+		Checksums: m.Cutover.Checksums,
+		Fenced:    t.publisher.cluster != nil,
 		KeepRoles: t.subscriber.cluster == nil,
 	}
 	if m.Cutover.Reverse {
 		link, err := t.newLink(ctx, reverse, t.subscriber, t.publisher)
-		options.Reverse = &link
 		if err != nil {
 			return nil, err
 		}
+		options.Reverse = &link
 	}
 	return t.link.PrepareCutover(ctx, t.baseline(), options)
 }
@@ -126,6 +140,7 @@ func (t *task) checkpoint(ctx context.Context) {
 	if t.migration.Kind != model.MigrationUpgrade {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	for range 2 {
@@ -149,6 +164,7 @@ func (t *task) finish(ctx context.Context, cutover *logical.Cutover) (result log
 		ctx, cancel = context.WithTimeout(ctx, maxFence)
 		defer cancel()
 	}
+
 	m.Phase = model.MigrationFenced
 	m.SourceReadOnly = m.Kind == model.MigrationImport
 	if err := t.commit(ctx, m); err != nil {
@@ -157,6 +173,7 @@ func (t *task) finish(ctx context.Context, cutover *logical.Cutover) (result log
 	if err := t.Node.ApplyFence(ctx, t.key.Instance); err != nil {
 		return result, err
 	}
+
 	result, err = cutover.Finish(ctx)
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		err = fmt.Errorf("clients would have waited for more than %s: %w", maxFence, cmp.Or(err, ctx.Err()))
@@ -172,6 +189,7 @@ func (t *task) pausePoolers(ctx context.Context, limit time.Duration) error {
 	if t.migration.Kind != model.MigrationUpgrade || !spec.Enabled() {
 		return nil
 	}
+
 	pause, drainTimeout := node.NewPause(*t.cluster, from.instances, from.leadership)
 	pause.Timeout = limit
 	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
@@ -181,6 +199,7 @@ func (t *task) pausePoolers(ctx context.Context, limit time.Duration) error {
 			return l.Instance == i.Name && l.State == api.StateUnreachable
 		})
 	})
+
 	failures := make([]error, len(neighbors))
 	service.Each(neighbors, func(n int, i model.Instance) {
 		host, _ := t.Store.State().Host(i.Host)

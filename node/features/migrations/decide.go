@@ -137,6 +137,7 @@ func (v *view) notReady() string {
 	case to.cluster == nil:
 		return ""
 	}
+
 	acks := from.leadership.Rule.Acks
 	if from.cluster == nil {
 		acks = to.cluster.Spec.Acks()

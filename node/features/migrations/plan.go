@@ -8,13 +8,16 @@ import (
 )
 
 // Prepare checks a manifest against the cluster's migration, and returns warnings. It also lets the tags of a manifest
-// apply to instances that a cutover has renumbered. current is nil for a new cluster.
+// apply to instances that a cutover has renumbered. current is nil for a new cluster. It fails like
+// [model.Cluster.CheckMigration], and with CodeInvalid if a role would need the secret that holds the source's
+// credentials.
 func Prepare(state *raftstore.State, current, wanted *model.Cluster) (warnings []string, err error) {
 	if current == nil {
 		current = &model.Cluster{Name: wanted.Name}
 	}
 	wanted.FirstOrdinal = current.FirstOrdinal
 	wanted.Spec.Tags = current.Renumber(wanted.Spec.Tags)
+
 	if err := current.CheckMigration(wanted); err != nil {
 		return nil, err
 	}
@@ -22,6 +25,7 @@ func Prepare(state *raftstore.State, current, wanted *model.Cluster) (warnings [
 		return nil, model.Invalid("spec.users."+model.StandbyRole,
 			"its secret holds the credentials for %s", model.ImportField)
 	}
+
 	slots := current.ConsumerSlots()
 	if wanted.Spec.OnlineUpgrade && wanted.Spec.Version > current.Declared().Spec.Version && len(slots) > 0 {
 		warnings = append(warnings, "the cutover will lose logical slot "+strings.Join(slots, ", "))

@@ -30,7 +30,10 @@ func (h Handlers) Routes() []server.Route {
 	}}
 }
 
-// Control plans a request about the cluster in the path, and commits it unless it is a dry run.
+// Control plans a request about the cluster in the path, and commits it unless it is a dry run. It returns CodeNotFound
+// if no migration is in progress, CodeInvalid for an unknown action, CodeConflict if the cluster has changed since the
+// plan or a copy or cutover is in the way, and CodeRefused if the migration is not ready for the action. Nothing is
+// changed in those cases.
 func (h Handlers) Control(w http.ResponseWriter, r *http.Request, request api.MigrationRequest) error {
 	ctx := r.Context()
 	state := h.Store.State()
@@ -40,6 +43,7 @@ func (h Handlers) Control(w http.ResponseWriter, r *http.Request, request api.Mi
 	if v == nil || v.cluster.Deleted != nil || v.migration.In(model.MigrationEnding) {
 		return model.Errorf(model.CodeNotFound, "%.80s has no logical import or online upgrade in progress", name)
 	}
+
 	plan, err := v.plan(request)
 	if err != nil {
 		return err
@@ -49,27 +53,37 @@ func (h Handlers) Control(w http.ResponseWriter, r *http.Request, request api.Mi
 	if request.DryRun {
 		return server.WriteJSON(w, plan.Meta, plan)
 	}
+
 	commands := []raftstore.Command{
 		raftstore.SetMigration{Cluster: name, Migration: v.migration},
 		raftstore.Eventf(name, model.SeverityInfo, "migration.requested", "requested to %s", plan.Summary),
 	}
-	op := model.Operation{Cluster: name, Kind: model.OpCutover, Mode: model.ModeLogical}
 	if v.migration.CutsOver() {
-		op, err = operations.Start(ctx, h.Store, op, commands...)
+		cutover := model.Operation{Cluster: name, Kind: model.OpCutover, Mode: model.ModeLogical}
+		op, err := operations.Start(ctx, h.Store, cutover, commands...)
+		if err != nil {
+			return err
+		}
 		plan.Index = op.Index
-	} else if plan.Index, err = server.Commit(ctx, h.Store, commands...); request.Action == api.MigrationRetry {
-		op = h.Store.State().LastOperation(name, model.OpCopy)
+		plan.Operation = op.ID
+		return server.WriteJSON(w, plan.Meta, plan)
 	}
-	plan.Operation = op.ID
+
+	plan.Index, err = server.Commit(ctx, h.Store, commands...)
 	if err != nil {
 		return err
+	}
+	if request.Action == api.MigrationRetry {
+		plan.Operation = h.Store.State().LastOperation(name, model.OpCopy).ID
 	}
 	return server.WriteJSON(w, plan.Meta, plan)
 }
 
 // plan changes v.migration as the request asks, and describes that.
 func (v *view) plan(r api.MigrationRequest) (plan api.UpgradePlan, err error) {
-	switch m, name := &v.migration, v.cluster.Name; {
+	m := &v.migration
+	name := v.cluster.Name
+	switch {
 	case r.Revision != 0 && r.Revision != v.cluster.Revision:
 		err = model.Errorf(model.CodeConflict, "cluster %s has changed since the plan was made", name).
 			WithHint("repeat the command")
@@ -130,6 +144,7 @@ func (v *view) planCutover(r api.MigrationRequest) (plan api.UpgradePlan) {
 	m.Cutover = model.MigrationCutover{
 		Epoch: own.leadership.Epoch, Reverse: r.Reverse || upgrade || m.Reversed, Checksums: r.Checksums,
 	}
+
 	plan.Summary = fmt.Sprintf("move the writes from %s to %s, keeping every commit", from, to)
 	step := func(applies bool, format string, args ...any) {
 		if applies {
@@ -146,6 +161,7 @@ func (v *view) planCutover(r api.MigrationRequest) (plan api.UpgradePlan) {
 		v.subscriber.primary().Name, v.cluster.Name)
 	step(!upgrade, "open %s for writes", to)
 	step(m.Cutover.Reverse, "let %s follow, so that there is a way back", from)
+
 	before := hostsOf(v.publisher)
 	after := hostsOf(v.subscriber)
 	step(upgrade && before != after, "the hosts change from %s to %s, so poolers may move, and lists of hosts in "+
@@ -165,7 +181,9 @@ func hostsOf(s side) string {
 }
 
 func (v *view) planEnd() (plan api.UpgradePlan, err error) {
-	switch m, name := &v.migration, v.cluster.Name; {
+	m := &v.migration
+	name := v.cluster.Name
+	switch {
 	case m.Kind == model.MigrationUpgrade:
 		plan.Summary = fmt.Sprintf("delete %s with the data of %s, and stay on %s", v.subscriber.name,
 			v.describe(v.subscriber), v.describe(v.publisher))

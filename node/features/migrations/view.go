@@ -29,7 +29,14 @@ func newSide(state *raftstore.State, live LiveStatus, name string) side {
 		return side{name: name}
 	}
 	l, _ := state.Leadership(name)
-	return side{name, &c, l, slices.Collect(state.Instances(name)), live(name), state.Operations(name)}
+	return side{
+		name:       name,
+		cluster:    &c,
+		leadership: l,
+		instances:  slices.Collect(state.Instances(name)),
+		live:       live(name),
+		operations: state.Operations(name),
+	}
 }
 
 // Requirements returns what an instance of a cluster or follower must configure.
@@ -40,6 +47,7 @@ func Requirements(state *raftstore.State, self model.Instance) (r config.Migrati
 	if m == nil && !model.IsFollower(name) {
 		return r
 	}
+
 	l, _ := state.Leadership(name)
 	r.Fence = c.FenceOf(self, l.Epoch)
 	r.Feed = m.Is(model.MigrationImport) && (m.Reversed || m.CutsOver() && m.Cutover.Reverse)
@@ -58,10 +66,13 @@ func TrackCopy(o operations.View) model.Operation {
 	v := newView(o.State, o.LiveStatus, o.Cluster.Name)
 	if op, halted := o.Halted(); halted {
 		return op
-	} else if v == nil {
+	}
+	if v == nil {
 		return o.Operation.Cancel("the migration has ended")
 	}
-	switch m, waiting := &v.migration, v.notReady(); {
+
+	m := &v.migration
+	switch waiting := v.notReady(); {
 	case m.In(model.MigrationFailed):
 		return o.Operation.Fail(model.Errorf(model.CodeRefused, "%s", m.Error).WithHint("%s", api.MigrationHint(v.cluster)))
 	case m.Status.Problem != "":
@@ -81,9 +92,11 @@ func TrackCutover(o operations.View) model.Operation {
 	v := newView(o.State, o.LiveStatus, o.Cluster.Name)
 	if op, halted := o.Halted(); halted {
 		return op
-	} else if v == nil {
+	}
+	if v == nil {
 		return o.Operation.Cancel("the migration has ended")
 	}
+
 	switch m := &v.migration; {
 	case m.In(model.MigrationCuttingOver):
 		return o.Run("letting %s catch up", v.subscriber.name)
@@ -92,8 +105,9 @@ func TrackCutover(o operations.View) model.Operation {
 	case m.Cutover.Result == "":
 		return o.Operation.Fail(model.Errorf(model.CodeRefused, "%s", m.Cutover.Error).
 			WithHint("nothing is lost; writes still go to %s", v.publisher.name))
-	case v.publisher.unavailable() != "" || m.SourceReadOnly && !m.Reversed || m.Status == (model.MigrationStatus{}) &&
-		!m.In(model.MigrationFailed):
+	case v.publisher.unavailable() != "",
+		m.SourceReadOnly && !m.Reversed,
+		m.Status == (model.MigrationStatus{}) && !m.In(model.MigrationFailed):
 		return o.Run("opening %s", v.publisher.name)
 	case m.Cutover.Reverse && v.publisher.cluster != nil && len(v.publisher.instances) > 1:
 		return o.Operation.Succeed("%s accepts writes; %s; a failover ends the way back until pgctl status shows its slots "+
@@ -103,7 +117,7 @@ func TrackCutover(o operations.View) model.Operation {
 	}
 }
 
-// CancelCopy stops the copy of a migration and drops its slots.
+// CancelCopy stops the copy of a migration and drops its slots. It never fails.
 func CancelCopy(state *raftstore.State, op model.Operation) ([]raftstore.Command, error) {
 	c, _ := state.Cluster(op.Cluster)
 	if !c.Migration.In(model.MigrationCopying, model.MigrationFollowing) {
@@ -113,7 +127,8 @@ func CancelCopy(state *raftstore.State, op model.Operation) ([]raftstore.Command
 	return []raftstore.Command{raftstore.SetMigration{Cluster: c.Name, Migration: m}}, nil
 }
 
-// CancelCutover gives up the cutover of a migration, unless it is complete.
+// CancelCutover gives up the cutover of a migration. It returns CodeRefused once that is complete, and for the cutover
+// of a standby cluster.
 func CancelCutover(state *raftstore.State, op model.Operation) ([]raftstore.Command, error) {
 	c, _ := state.Cluster(op.Cluster)
 	if !c.Migration.CutsOver() {

@@ -55,6 +55,7 @@ func (w *Worker) Controller() service.Controller {
 				if c.Migration == nil && !model.IsFollower(c.Name) || c.Deleted != nil {
 					continue
 				}
+
 				var phase model.MigrationPhase // a cutover must not interrupt itself
 				if m := c.Migration; m != nil && !m.CutsOver() {
 					phase = m.Phase
@@ -86,6 +87,7 @@ func (t *task) run(ctx context.Context) (again time.Duration, err error) {
 	if local, _ := t.Node.Local(t.key.Instance); !local.ServesWrites() {
 		return waitInterval, nil
 	}
+
 	// A host that is cut off could take the current link for a leftover.
 	if err := t.Store.Linearize(ctx); err != nil {
 		return 0, err
@@ -96,6 +98,7 @@ func (t *task) run(ctx context.Context) (again time.Duration, err error) {
 	if primary.Name != t.key.Instance {
 		return 0, nil
 	}
+
 	t.pg, err = t.Locate(primary, c)
 	if err != nil || t.pg.OnOtherPort() {
 		return waitInterval, err
@@ -104,6 +107,7 @@ func (t *task) run(ctx context.Context) (again time.Duration, err error) {
 		_, err := t.ensureRoles(ctx)
 		return checkInterval, err
 	}
+
 	t.view = newView(state, t.LiveStatus, c.Name)
 	if t.view == nil {
 		return 0, nil
@@ -113,6 +117,7 @@ func (t *task) run(ctx context.Context) (again time.Duration, err error) {
 		t.since = clock.SinceBoot()
 		t.tidied = false
 	}
+
 	if t.migration.CutsOver() {
 		return 0, t.cutOver(ctx)
 	}
@@ -120,6 +125,7 @@ func (t *task) run(ctx context.Context) (again time.Duration, err error) {
 	if err == nil || ctx.Err() != nil {
 		return again, nil
 	}
+
 	// The status has the error, so it need not be an event too.
 	if !t.migration.Status.Streaming && clock.SinceBoot()-t.since < settleTime {
 		return waitInterval, nil
@@ -143,6 +149,7 @@ func (t *task) advance(ctx context.Context) (time.Duration, error) {
 	if t.migration.In(model.MigrationCopying) && !t.migration.MustOpenSource() {
 		return checkInterval, t.copy(ctx)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	switch m := t.migration; {
@@ -165,21 +172,26 @@ func (t *task) follow(ctx context.Context) error {
 	if reason := t.publisher.unavailable(); reason != "" {
 		return errors.New(reason)
 	}
+
 	subscribeErr := t.subscribe(ctx) // the publisher needs the check even if the subscriber is gone
 	status, err := t.link.Check(ctx, t.baseline())
 	if err != nil {
 		return errors.Join(subscribeErr, err)
-	} else if reason := t.broken(status); reason != "" {
+	}
+	if reason := t.broken(status); reason != "" {
 		return t.giveUpLink(ctx, reason, false)
 	}
+
 	const unit = 1 << 20 // an idle link causes no writes to the store
 	t.migration.Status.Lag = status.Lag / unit * unit
 	t.migration.Status.Retained = status.Retained / unit * unit
 	if subscribeErr != nil {
 		return subscribeErr
-	} else if status.Stalled != "" {
+	}
+	if status.Stalled != "" {
 		return errors.New(status.Stalled)
 	}
+
 	t.migration.Status.Streaming = true
 	t.migration.Status.Problem = ""
 	return t.report(ctx, t.migration.Status)
@@ -223,6 +235,7 @@ func (t *task) tidy(ctx context.Context, keep string) (err error) {
 	if t.tidied {
 		return nil
 	}
+
 	// The side that may still subscribe is first. If it is not, its worker can make the drop of a slot fail once.
 	sides := []side{t.subscriber, t.publisher}
 	servers := []logical.Server{t.link.To, t.link.From}
@@ -230,6 +243,7 @@ func (t *task) tidy(ctx context.Context, keep string) (err error) {
 		sides = []side{t.publisher, t.subscriber}
 		servers = []logical.Server{t.link.From, t.link.To}
 	}
+
 	for n, s := range sides {
 		err = errors.Join(err, t.release(ctx, s, servers[n], keep))
 	}
@@ -245,6 +259,7 @@ func (t *task) release(ctx context.Context, s side, at logical.Server, keep stri
 	if err := logical.Release(ctx, at, prefix, keep); err != nil || s.name != t.cluster.Name {
 		return err
 	}
+
 	c, _ := t.Store.State().Cluster(s.name)
 	for _, slot := range c.LogicalSlots { // one that a failover has lost would be reported forever
 		if strings.HasPrefix(slot.Name, prefix) && !strings.HasPrefix(slot.Name, keep+"_") {
@@ -263,20 +278,25 @@ func (t *task) end(ctx context.Context) error {
 	here := t.link.From
 	there := t.link.To
 	if own.cluster == nil {
-		own, other, here, there = other, own, there, here
+		own, other = other, own
+		here, there = there, here
 	}
 	if err := t.release(ctx, own, here, ""); err != nil {
 		return err
 	}
+
 	event := t.event(model.SeverityInfo, "migration.ended", "the %s has ended", t.migration.Kind)
 	if t.migration.Kind == model.MigrationImport {
-		if err := t.release(ctx, other, there, ""); err != nil && clock.SinceBoot()-t.since < releaseTime {
+		err := t.release(ctx, other, there, "")
+		if err != nil && clock.SinceBoot()-t.since < releaseTime {
 			return err
-		} else if err != nil {
+		}
+		if err != nil {
 			event = t.event(model.SeverityWarning, "migration.ended", "the import has ended, but the slots, publications and "+
 				"subscriptions %s* must be dropped from %s by hand: %.300s", t.cluster.LinkPrefix(), other.name, err)
 		}
 	}
+
 	if own.runs(model.OpCutover) { // its tracker needs the record
 		return t.report(ctx, model.MigrationStatus{Step: "dropping the roles"})
 	}
@@ -298,11 +318,13 @@ func (t *task) event(severity model.Severity, kind, format string, args ...any) 
 func (t *task) commit(ctx context.Context, m model.Migration, more ...raftstore.Command) (err error) {
 	set := raftstore.SetMigration{Cluster: t.cluster.Name, Migration: m}
 	m.Revision, err = server.Commit(ctx, t.Store, append(more, set)...)
-	if err == nil {
-		m.Status = model.MigrationStatus{}
-		t.migration = m
+	if err != nil {
+		return err
 	}
-	return err
+
+	m.Status = model.MigrationStatus{}
+	t.migration = m
+	return nil
 }
 
 // report stores a status unless the store has it.

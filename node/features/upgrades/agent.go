@@ -93,6 +93,7 @@ func (a *Agent) run(ctx context.Context, key service.Key) (again time.Duration, 
 	if string(i.Incarnation) != key.Name {
 		return 0, nil
 	}
+
 	r := a.result(i.Name, stepOf(&c, i))
 	pg, err := a.Locate(i, c)
 	if err == nil && r.step == 0 {
@@ -103,6 +104,7 @@ func (a *Agent) run(ctx context.Context, key service.Key) (again time.Duration, 
 	if ctx.Err() != nil {
 		return 0, nil
 	}
+
 	r.attempts++
 	r.Done = err == nil || model.CodeOf(err) == model.CodeRefused || r.attempts >= attempts
 	if !r.Done {
@@ -122,7 +124,8 @@ func (a *Agent) report(ctx context.Context, c *model.Cluster, u upgrade.Update) 
 	if now, _ := state.Cluster(c.Name); !now.Upgrade.In(model.UpgradeRehearsing) || now.Upgrade.Step != c.Upgrade.Step {
 		return
 	}
-	op.Progress = (model.Progress{Done: u.Done, Total: u.Total})
+
+	op.Progress = model.Progress{Done: u.Done, Total: u.Total}
 	if u.Done > 0 {
 		u.Progress = "copying the data"
 	}
@@ -163,9 +166,11 @@ func (a *Agent) rehearse(ctx context.Context, pg *control.Instance, c *model.Clu
 	case <-ctx.Done():
 		return model.UpgradeReport{}, ctx.Err()
 	}
+
 	if err := checkRoom(ctx, pg, c.Upgrade); err != nil {
 		return model.UpgradeReport{}, err
 	}
+
 	source := pg.Upstream(a.Address, c.Port, "pgctl-copy")
 	source.Bulk = true
 	request := upgrade.Request{
@@ -184,12 +189,16 @@ func checkRoom(ctx context.Context, pg *control.Instance, u *model.Upgrade) erro
 	if err := pg.RemoveUpgradeFiles(ctx); err != nil { // an earlier daemon may have left a copy
 		return err
 	}
+
 	free, err := pg.FreeSpace()
-	if needed := max(u.Report.Size, 0) + spareSpace; err == nil && free < uint64(needed) {
+	if err != nil {
+		return err
+	}
+	if needed := max(u.Report.Size, 0) + spareSpace; free < uint64(needed) {
 		return model.Errorf(model.CodeRefused, "its disk has %s free, and the copy needs %s",
 			model.FormatBytes(int64(free)), model.FormatBytes(needed))
 	}
-	return err
+	return nil
 }
 
 // permittedPlugins returns the output plugins that this host's new version will permit, or nil if it permits all.
@@ -212,11 +221,13 @@ func (a *Agent) runJob(
 	if !hasOld || !hasNew {
 		return latest, model.Errorf(model.CodeRefused, "%s needs both PostgreSQL %d and %d", a.Host, u.From, u.To)
 	}
+
 	pg.Version = from
 	request.OldBin = from.Bin
 	request.NewBin = to.Bin
 	request.Superuser = u.Report.Superuser
 	request.Parameters = config.ForRelease(to.Version, u.Parameters)
+
 	latest, err = control.RunChild(ctx, pg, control.RehearsalDir, upgrade.Command(), request, func(u upgrade.Update) {
 		a.report(ctx, c, u)
 	})
@@ -236,6 +247,7 @@ func (a *Agent) ServeProbe(ctx context.Context, _ string, r ProbeRequest) (p Pro
 	if i.Host != a.Host || i.Incarnation != r.Incarnation || c.Upgrade == nil || c.Upgrade.Step != r.Step && !stopping {
 		return p, model.Errorf(model.CodeUnavailable, "%s does not know of this step of the upgrade", a.Host)
 	}
+
 	pg, err := a.Locate(i, c)
 	if err != nil {
 		return p, err
@@ -248,6 +260,7 @@ func (a *Agent) ServeProbe(ctx context.Context, _ string, r ProbeRequest) (p Pro
 	if err != nil {
 		return p, err
 	}
+
 	_, _, _, running := pg.Processes.Find(pg.PGData())
 	switch {
 	case stopping && running:

@@ -54,14 +54,15 @@ func mayAdvance(state *raftstore.State, c *model.Cluster) bool {
 }
 
 func (c *Controller) newStep(key service.Key) service.Step {
-	step := uint64(0)
-	since := time.Duration(0)
+	var step uint64
+	var since time.Duration
 	return func(ctx context.Context) (time.Duration, error) {
 		state := c.Store.State()
 		cluster, _ := state.Cluster(key.Cluster)
 		if !mayAdvance(state, &cluster) {
 			return pollInterval, nil
 		}
+
 		if cluster.Upgrade.Step != step {
 			step = cluster.Upgrade.Step
 			since = clock.SinceBoot()
@@ -88,6 +89,7 @@ func (c *Controller) advance(ctx context.Context, v *view, op model.Operation) (
 	if model.CodeOf(err) == model.CodeConflict { // a backoff would prolong the outage
 		err = nil
 	}
+
 	switch {
 	case u.Exclusive():
 		return downPollInterval, err
@@ -101,12 +103,14 @@ func (c *Controller) advance(ctx context.Context, v *view, op model.Operation) (
 func (c *Controller) view(state *raftstore.State, cluster model.Cluster, stepAge time.Duration) *view {
 	v := &view{cluster: cluster, stepAge: stepAge}
 	v.leadership, _ = state.Leadership(cluster.Name)
+
 	maintenance := state.Maintenance()
 	now := time.Now()
 	rollout := maintenance.UpgradeRollout(cluster.Name)
 	v.wait = maintenance.Wait(&cluster, rollout, now)
 	v.hasWorker = rollout.Running
 	v.admission = raftstore.PutRollout{Rollout: rollout.Start(now), Workers: maintenance.Workers}
+
 	hosts := c.Node.Observer.Hosts()
 	live := c.LiveStatus(cluster.Name)
 	plain := cluster
@@ -124,6 +128,7 @@ func (c *Controller) view(state *raftstore.State, cluster model.Cluster, stepAge
 		v.members = append(v.members, m)
 		health.Instances = append(health.Instances, &i)
 	}
+
 	if status := api.Health(health); status.Health != api.LevelHealthy && status.Health != api.LevelStopped {
 		v.unhealthy = status.Summary
 	}
@@ -143,13 +148,16 @@ func (c *Controller) probe(ctx context.Context, v *view) {
 			i.probe = &p
 		}
 	}
+
 	worker := v.member(u.Instance)
 	if worker == nil || u.In(model.UpgradeConverting) {
 		return
 	}
-	if ask(worker); worker.probe == nil || !worker.probe.Done && !worker.probe.Stopped {
+	ask(worker)
+	if worker.probe == nil || !worker.probe.Done && !worker.probe.Stopped {
 		return
 	}
+
 	service.Each(v.members, func(n int, i member) {
 		if i.Name != worker.Name {
 			ask(&v.members[n])
@@ -177,6 +185,7 @@ func commands(v *view, m move, newIncarnation func() model.Incarnation) []raftst
 	if m.release {
 		return []raftstore.Command{raftstore.EndRollout{Cluster: name, Work: model.WorkUpgrade, Failure: m.next.Error}}
 	}
+
 	set := raftstore.SetUpgrade{
 		Cluster: name, Upgrade: m.next, Expect: v.cluster.Revision, Leadership: raftstore.ExpectLeadership(v.leadership),
 	}
@@ -187,6 +196,7 @@ func commands(v *view, m move, newIncarnation func() model.Incarnation) []raftst
 			set.Incarnations[i.Name] = newIncarnation()
 		}
 	}
+
 	all := []raftstore.Command{set}
 	if m.next.In(model.UpgradeStopping) && !v.cluster.Upgrade.Exclusive() {
 		all = append(all, v.admission)

@@ -270,7 +270,10 @@ func (w *world) act(name string) {
 		w.data[i.Incarnation] = d
 		if !old.clean || old.running || w.chance(15) {
 			d.failure = "pg_upgrade failed"
-		} else if old.linked = c.Upgrade.Link; w.chance(15) {
+			break
+		}
+		old.linked = c.Upgrade.Link
+		if w.chance(15) {
 			d.failure = "pg_upgrade failed after linking"
 		}
 	case (d == nil || d.linked) && l.Phase == model.Steady && l.Primary != i.Incarnation && primary.running:

@@ -97,6 +97,7 @@ func decide(v *view) move {
 	if v.cluster.Deleted != nil || v.cluster.Restore != nil || v.leadership.Phase == model.Unknown && !m.next.Exclusive() {
 		return m
 	}
+
 	switch m.next.Phase {
 	case model.UpgradeChecking, model.UpgradePreparing:
 		m.inspect(v)
@@ -166,14 +167,15 @@ func (m *move) work(v *view, preferred *member, otherwise string) *Probe {
 // inspect has the primary inspected, and goes on to the rehearsal or, the second time, stops the primary.
 func (m *move) inspect(v *view) {
 	u := &m.next
-	primary := v.primary()
-	waiting := "for a primary"
 	preparing := u.In(model.UpgradePreparing)
 	if preparing && v.wait != nil {
 		m.enter(model.UpgradeWaiting)
 		m.wait = v.wait
 		return
 	}
+
+	primary := v.primary()
+	waiting := "for a primary"
 	if preparing && v.unhealthy != "" {
 		primary = nil
 		waiting = "until the cluster is healthy: " + v.unhealthy
@@ -182,12 +184,14 @@ func (m *move) inspect(v *view) {
 	if result == nil {
 		return
 	}
+
 	found := result.Report
 	found.Seconds = u.Report.Seconds
 	found.CopySeconds = u.Report.CopySeconds
 	found.Notes = u.Report.Notes
 	u.Report = found
 	u.Link = slices.ContainsFunc(v.members, v.canTakeOver)
+
 	switch problem := cmp.Or(result.Error, v.lacks(u)); {
 	case problem != "":
 		m.fail(problem)
@@ -224,6 +228,7 @@ func (m *move) rehearse(v *view) {
 			preferred = &v.members[n]
 		}
 	}
+
 	switch result := m.work(v, preferred, "for a primary"); {
 	case result == nil:
 	case result.Error != "":
@@ -236,6 +241,7 @@ func (m *move) rehearse(v *view) {
 		if m.hold() {
 			return
 		}
+
 		m.enter(model.UpgradePreparing)
 		rehearsed := v.cluster
 		rehearsed.Upgrade = u
@@ -265,9 +271,11 @@ func (m *move) stop(v *view) {
 		m.fail(primary.Name + " did not shut down cleanly")
 		return
 	}
+
+	end := primary.probe.End
 	for _, i := range v.members {
-		if end := primary.probe.End; v.canTakeOver(i) && i.probe != nil && i.probe.End.Timeline == end.Timeline &&
-			i.probe.End.LSN > end.LSN {
+		hasAllWAL := i.probe != nil && i.probe.End.Timeline == end.Timeline && i.probe.End.LSN > end.LSN
+		if v.canTakeOver(i) && hasAllWAL {
 			m.complete = append(m.complete, i.Incarnation)
 		}
 	}
@@ -278,6 +286,7 @@ func (m *move) stop(v *view) {
 	if v.cluster.ArchivesLastWAL(l, primary.Instance) && v.stepAge < lastWALTimeout {
 		return
 	}
+
 	u.Phase = model.UpgradeConverting
 	m.announce(model.SeverityInfo, "converting", "running pg_upgrade on %s", primary.Name)
 }
@@ -288,10 +297,12 @@ func (m *move) convert(v *view) {
 	l := &v.leadership
 	source := v.member(m.next.Instance)
 	previous := v.cluster.Replaced[len(v.cluster.Replaced)-1].Leadership
+
 	reason := ""
 	switch {
 	case l.Serving:
-		if m.enter(model.UpgradeAnalyzing); u.Link { // its files are now those of the new primary
+		m.enter(model.UpgradeAnalyzing)
+		if u.Link { // its files are now those of the new primary
 			m.discard = []model.Incarnation{previous.Primary}
 		}
 		m.announce(model.SeverityInfo, "opened", "PostgreSQL %d is opening to clients; %s",
@@ -313,6 +324,7 @@ func (m *move) convert(v *view) {
 			m.await("for the standbys to be copied, because synchronous mode is strict")
 		}
 	}
+
 	if reason != "" {
 		u.Phase = model.UpgradeRollingBack
 		u.Error = fmt.Sprintf("%.1200s", reason)
@@ -326,7 +338,8 @@ func (m *move) analyze(v *view) {
 	if result == nil {
 		return
 	}
-	if m.enter(model.UpgradeFinishing); result.Error != "" {
+	m.enter(model.UpgradeFinishing)
+	if result.Error != "" {
 		m.announce(model.SeverityWarning, "unanalyzed", "ANALYZE failed after the upgrade; run it manually: %s", result.Error)
 	}
 }
@@ -346,6 +359,7 @@ func (m *move) rollBack(v *view) {
 	if v.primary() == nil && v.cluster.Spec.Instances > 0 {
 		return
 	}
+
 	if n := len(v.cluster.Replaced); n > 0 && !v.cluster.Replaced[n-1].Leadership.Serving {
 		for _, i := range v.cluster.Replaced[n-1].Instances {
 			m.discard = append(m.discard, i.Incarnation)
@@ -400,6 +414,7 @@ func (v *view) lacks(u *model.Upgrade) string {
 		if i.Incarnation != v.leadership.Primary || !u.Link { // the new data does not replace the old
 			needed += uint64(max(u.Report.Size, 0))
 		}
+
 		switch {
 		case !ok:
 			problems = append(problems, fmt.Sprintf("PostgreSQL %d is not installed on %s", u.To, i.Host))

@@ -36,6 +36,7 @@ func Plan(
 	if current == nil {
 		return changes, nil
 	}
+
 	from := current.Spec.Version
 	to := wanted.Spec.Version
 	declared := current.Declared()
@@ -48,6 +49,7 @@ func Plan(
 		}
 		return changes, nil
 	}
+
 	changes = slices.DeleteFunc(changes, func(c manifest.Change) bool { return strings.HasPrefix(c.Path, postgresPath) })
 	version.Reason = refusal(state, current, wanted)
 	if version.Reason != "" {
@@ -55,6 +57,7 @@ func Plan(
 		version.Effect = manifest.EffectRefused
 		return append(changes, version), nil
 	}
+
 	if to != declared.Spec.Version {
 		version.Effect = manifest.EffectUpgrade
 		changes = append(changes, version)
@@ -66,6 +69,7 @@ func Plan(
 		warnings = append(describe(wanted), fmt.Sprintf("changing parameters starts the upgrade to PostgreSQL %d again; "+
 			"to change them without it, set the version back to %d", to, from))
 	}
+
 	for _, c := range manifest.Diff(declared, wanted, nil) {
 		if strings.HasPrefix(c.Path, postgresPath) && c.Path != versionPath {
 			c.Effect = manifest.EffectUpgrade
@@ -78,6 +82,7 @@ func Plan(
 			changes = append(changes, c)
 		}
 	}
+
 	slices.SortStableFunc(changes, func(a, b manifest.Change) int { return strings.Compare(a.Path, b.Path) })
 	wanted.Upgrade = &model.Upgrade{From: from, To: to}
 	return changes, warnings
@@ -91,13 +96,15 @@ func refusal(state *raftstore.State, current, wanted *model.Cluster) string {
 	if current.Spec.Standby.Enabled() || wanted.Spec.Standby.Enabled() {
 		return "a standby cluster has the version of its source; promote it first"
 	}
-	if before, after := &current.Spec, &wanted.Spec; after.TuningProfile != before.TuningProfile ||
-		after.TuningProfile != "" && after.Resources != before.Resources {
+	before := &current.Spec
+	after := &wanted.Spec
+	if after.TuningProfile != before.TuningProfile || after.TuningProfile != "" && after.Resources != before.Resources {
 		return "tuned parameters would follow the resources only with the upgrade; change them before or after it"
 	}
 	if wanted.Spec.Version == current.Declared().Spec.Version { // a pending upgrade checks the hosts itself
 		return ""
 	}
+
 	var lacking []string
 	for i := range state.Instances(current.Name) {
 		host, _ := state.Host(i.Host)
@@ -105,7 +112,8 @@ func refusal(state *raftstore.State, current, wanted *model.Cluster) string {
 			lacking = append(lacking, i.Host)
 		}
 	}
-	if slices.Sort(lacking); len(lacking) > 0 {
+	if len(lacking) > 0 {
+		slices.Sort(lacking)
 		return fmt.Sprintf("PostgreSQL %d is not installed on %s; install it beside the old version",
 			wanted.Spec.Version, strings.Join(lacking, ", "))
 	}

@@ -1,7 +1,6 @@
 package upgrades
 
 import (
-	"cmp"
 	"fmt"
 	"net/http"
 	"slices"
@@ -51,6 +50,7 @@ func (h handlers) control(w http.ResponseWriter, r *http.Request, request api.Up
 			Action: action, AllowSlotLoss: request.AllowSlotLoss, DryRun: request.DryRun, Revision: request.Revision,
 		})
 	}
+
 	command, plan, err := planRequest(state, &c, request)
 	if err != nil {
 		return err
@@ -60,19 +60,30 @@ func (h handlers) control(w http.ResponseWriter, r *http.Request, request api.Up
 	if request.DryRun {
 		return server.WriteJSON(w, plan.Meta, plan)
 	}
+
 	event := raftstore.Eventf(c.Name, model.SeverityWarning, "upgrade.requested", "requested to %s", plan.Summary)
-	op := model.Operation{Cluster: c.Name, Kind: model.OpRestore, Target: "rollback"}
 	if request.Action == api.UpgradeRollback {
-		op, err = operations.Start(r.Context(), h.store, op, command, event)
+		rollback := model.Operation{Cluster: c.Name, Kind: model.OpRestore, Target: "rollback"}
+		op, err := operations.Start(r.Context(), h.store, rollback, command, event)
+		if err != nil {
+			return err
+		}
 		plan.Index = op.Index
-	} else if plan.Index, err = server.Commit(r.Context(), h.store, command, event); request.Action == api.UpgradeRetry {
-		kind := map[bool]model.OperationKind{false: model.OpUpgrade, true: model.OpCopy}[c.Spec.OnlineUpgrade]
-		op = h.store.State().LastOperation(c.Name, kind)
+		plan.Operation = op.ID
+		return server.WriteJSON(w, plan.Meta, plan)
 	}
+
+	plan.Index, err = server.Commit(r.Context(), h.store, command, event)
 	if err != nil {
 		return err
 	}
-	plan.Operation = op.ID
+	if request.Action == api.UpgradeRetry {
+		kind := model.OpUpgrade
+		if c.Spec.OnlineUpgrade {
+			kind = model.OpCopy
+		}
+		plan.Operation = h.store.State().LastOperation(c.Name, kind).ID
+	}
 	return server.WriteJSON(w, plan.Meta, plan)
 }
 
@@ -102,6 +113,7 @@ func planRetry(c *model.Cluster, acceptLosses bool) (raftstore.Command, api.Upgr
 		return nil, api.UpgradePlan{}, model.Errorf(model.CodeRefused, "%s has no upgrade that has failed or is held",
 			c.Name).WithHint("raise spec.postgresql.version in its manifest to begin one")
 	}
+
 	u := *c.Upgrade
 	plan := api.UpgradePlan{Summary: fmt.Sprintf("continue the upgrade from PostgreSQL %d to %d", u.From, u.To)}
 	if acceptLosses {
@@ -110,6 +122,7 @@ func planRetry(c *model.Cluster, acceptLosses bool) (raftstore.Command, api.Upgr
 			plan.Steps = append(plan.Steps, "accept the loss of "+loss)
 		}
 	}
+
 	u.Error = ""
 	if u.In(model.UpgradeHeld) {
 		u.Phase = model.UpgradePreparing
@@ -141,10 +154,15 @@ func planRollback(
 			Summary: fmt.Sprintf("give up the upgrade and start PostgreSQL %d again, which loses nothing", u.From),
 		}, nil
 	}
+
 	last, err := wayBack(state, c)
-	if err := cmp.Or(err, c.CheckUnprotected("replace the data of")); err != nil {
+	if err != nil {
 		return nil, api.UpgradePlan{}, err
 	}
+	if err := c.CheckUnprotected("replace the data of"); err != nil {
+		return nil, api.UpgradePlan{}, err
+	}
+
 	pending := &model.PendingRestore{OldPrimaryIsDead: oldPrimaryIsDead, Stopping: c.Restore.Stops()}
 	return raftstore.SetRestore{Cluster: c.Name, Expect: c.Revision, Restore: pending}, api.UpgradePlan{
 		Summary: fmt.Sprintf("return to PostgreSQL %d and LOSE EVERY COMMIT since the upgrade at %s",
@@ -173,6 +191,7 @@ func wayBack(state *raftstore.State, c *model.Cluster) (last model.Generation, e
 		return last, model.Errorf(model.CodeRefused, "the data of PostgreSQL %d has been discarded", last.Version).
 			WithHint("a new cluster of that version can be cloned from the backups of %s", c.Name)
 	}
+
 	for _, i := range last.Instances {
 		host, _ := state.Host(i.Host)
 		if _, ok := host.Installation(last.Version); !ok {
@@ -198,6 +217,7 @@ func planDiscard(c *model.Cluster) (raftstore.Command, api.UpgradePlan, error) {
 		return nil, api.UpgradePlan{}, model.Errorf(model.CodeConflict, "the upgrade of %s is %s, and may need that data",
 			c.Name, c.Upgrade.Phase).WithHint("wait until it has ended")
 	}
+
 	for _, i := range instances {
 		command.Incarnations = append(command.Incarnations, i.Incarnation)
 	}
