@@ -18,8 +18,10 @@ const (
 
 	sequenceUsed = 0.75 // the share of a sequence's range from which it is near its end
 
-	minGrowthSpan, minGrowthPoints = 12 * time.Hour, 5
-	fullWithinDays, roomForDays    = 30, 90
+	minGrowthSpan   = 12 * time.Hour
+	minGrowthPoints = 5
+	fullWithinDays  = 30
+	roomForDays     = 90
 )
 
 // cluster is the input of decide.
@@ -62,6 +64,7 @@ func decide(c cluster) api.ClusterAdvice {
 		r.checkVolumes()
 		r.checkDatabases()
 	}
+
 	out := api.ClusterAdvice{Advice: []api.Advice{}}
 	for _, kind := range kinds {
 		all := slices.DeleteFunc(slices.Clone(r.advice), func(a api.Advice) bool { return a.Kind != kind })
@@ -77,7 +80,8 @@ func decide(c cluster) api.ClusterAdvice {
 func (r *report) add(a api.Advice) { r.advice = append(r.advice, a) }
 
 func (r *report) skip(subject, format string, args ...any) {
-	if u := (api.Unchecked{Subject: subject, Reason: fmt.Sprintf(format, args...)}); !slices.Contains(r.unchecked, u) {
+	u := api.Unchecked{Subject: subject, Reason: fmt.Sprintf(format, args...)}
+	if !slices.Contains(r.unchecked, u) {
 		r.unchecked = append(r.unchecked, u)
 	}
 }
@@ -89,7 +93,9 @@ func (r *report) checkDatabases() {
 		r.skip(subject, "the cluster has no primary")
 		return
 	}
-	switch r.primary = r.members[at]; {
+
+	r.primary = r.members[at]
+	switch {
 	case r.primary.Error != "":
 		r.skip(subject, "%s: %s", r.primary.name, r.primary.Error)
 		return
@@ -97,6 +103,7 @@ func (r *report) checkDatabases() {
 		r.skip(subject, "%s is a standby; ask the cluster that it follows", r.primary.name)
 		return
 	}
+
 	for _, db := range r.primary.Databases {
 		for _, part := range []string{partIndexes, partTables, partSequences} {
 			if problem := db.Problems[part]; problem != "" {
@@ -142,18 +149,21 @@ func (r *report) checkSequence(db database, s sequence) {
 	if !s.nearEnd() {
 		return
 	}
+
 	a := api.Advice{
 		Kind: api.AdviceSequence, Database: db.Name,
 		Summary:  fmt.Sprintf("sequence %s has %.0f values left", s.Name, s.left()),
 		Evidence: []string{fmt.Sprintf("it started at %d, is at %d and ends at %d", s.Start, s.Last, s.End)},
 		Action:   "Widen it, and any column that stores its values.",
 	}
+
 	var statements []string
 	for _, c := range s.Columns {
 		a.Evidence = append(a.Evidence, fmt.Sprintf("its column %s of %s holds up to %d", c.Name, c.Table, c.Max))
 		a.Action = "Widen it, and all columns that store its values. That rewrites each table under an exclusive lock."
 		statements = append(statements, fmt.Sprintf("ALTER TABLE %s ALTER COLUMN %s TYPE bigint;", c.Table, c.Name))
 	}
+
 	switch {
 	case s.Increment > 0 && s.End != math.MaxInt64:
 		statements = append(statements, "ALTER SEQUENCE "+s.Name+" AS bigint NO MAXVALUE;")
@@ -162,6 +172,7 @@ func (r *report) checkSequence(db database, s sequence) {
 	case len(statements) == 0:
 		a.Action = "No sequence is wider than bigint. Restart it in a range that is unused."
 	}
+
 	a.SQL = strings.Join(statements, "\n")
 	r.add(a)
 }
@@ -172,12 +183,14 @@ func (v volume) growth() (float64, bool) {
 	if len(v.Space) < minGrowthPoints || v.Space[len(v.Space)-1].At.Sub(v.Space[0].At) < minGrowthSpan {
 		return 0, false
 	}
+
 	var rates []float64
 	for n, b := range v.Space[1:] {
 		a := v.Space[n]
 		rates = append(rates, float64((b.Total-b.Free)-(a.Total-a.Free))*float64(day)/float64(max(b.At.Sub(a.At), 1)))
 	}
 	slices.Sort(rates)
+
 	first := v.Space[0]
 	last := v.Space[len(v.Space)-1]
 	// What grows all day and is deleted at night has a positive median.
@@ -192,6 +205,7 @@ func (r *report) checkVolumes() {
 			r.skip("disk space of "+m.name, "%s", m.Error)
 			continue
 		}
+
 		known := len(m.Volumes) > 0
 		for _, v := range m.Volumes {
 			perDay, ok := v.growth()
@@ -204,6 +218,7 @@ func (r *report) checkVolumes() {
 			young = append(young, m.name)
 		}
 	}
+
 	if len(young) > 0 {
 		r.skip("disk space of "+strings.Join(young, ", "), "pgview has less than %s of history", span(minGrowthSpan))
 	}
@@ -219,14 +234,16 @@ func (r *report) checkVolume(instance string, v volume, perDay float64) {
 			model.FormatBytes(int64(perDay))),
 	}
 	if maximum := r.spec.Volume(v.Kind).AutoGrow.Maximum; v.Enforced && model.SizeBytes(maximum) > 0 {
-		room = room + max(model.SizeBytes(maximum)-now.Total, 0)
+		room += max(model.SizeBytes(maximum)-now.Total, 0)
 		field = v.Kind.Field() + ".autoGrow.maximum"
 		evidence = append(evidence, "it can grow to "+maximum+", which is counted as free")
 	}
+
 	days := float64(room) / perDay
 	if days >= fullWithinDays {
 		return
 	}
+
 	a := api.Advice{
 		Kind: api.AdviceVolume, Evidence: evidence,
 		Summary: fmt.Sprintf("the %s volume of %s will be full in about %s", v.Kind, instance,

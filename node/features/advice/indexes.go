@@ -22,13 +22,16 @@ func (r *report) checkIndexes(db database) {
 		at := slices.IndexFunc(twins, func(o index) bool {
 			return !i.Pinned && (!i.Valid || byNeed(o, i) < 0) && (i.Unique == "" || i.Unique == o.Unique)
 		})
+
 		drop := "DROP INDEX CONCURRENTLY " + i.Name + ";"
 		switch {
 		case !i.Valid && !i.Abandoned:
 			r.skip("index "+i.Name+" in database "+db.Name, "it is invalid, but a command may still be working on it")
 		case !i.Valid:
 			a := api.Advice{
-				Kind: api.AdviceInvalidIndex, Database: db.Name, Summary: "index " + i.Name + " is invalid",
+				Kind:     api.AdviceInvalidIndex,
+				Database: db.Name,
+				Summary:  "index " + i.Name + " is invalid",
 				Evidence: []string{"no query can use it, and no command is building it on " + i.Table},
 				Action:   "Rebuild it, or drop it if no query needs it. A unique index first needs unique rows.",
 				SQL:      "REINDEX INDEX CONCURRENTLY " + i.Name + ";",
@@ -41,9 +44,12 @@ func (r *report) checkIndexes(db database) {
 			r.add(a)
 		case at >= 0:
 			r.add(api.Advice{
-				Kind: api.AdviceDuplicateIndex, Database: db.Name, Summary: "index " + i.Name + " duplicates " + twins[at].Name,
+				Kind:     api.AdviceDuplicateIndex,
+				Database: db.Name,
+				Summary:  "index " + i.Name + " duplicates " + twins[at].Name,
 				Evidence: []string{"both have the same method, columns, order, operator classes and predicate", cost(i)},
-				Action:   "Drop it.", SQL: drop,
+				Action:   "Drop it.",
+				SQL:      drop,
 			})
 		case i.Idle && len(twins) == 1: // queries choose any of several twins
 			r.checkUnused(db, i, drop)
@@ -77,6 +83,7 @@ func (r *report) checkUnused(db database, i index, drop string) {
 	if r.unusedAfter == 0 {
 		return
 	}
+
 	var evidence []string
 	var doubt string
 	for _, m := range r.members {
@@ -87,6 +94,7 @@ func (r *report) checkUnused(db database, i index, drop string) {
 		doubt = cmp.Or(doubt, why)
 		evidence = append(evidence, m.name+" has counted no scan in "+span(idle))
 	}
+
 	if r.removed != "" && r.sinceRemoval < r.unusedAfter {
 		doubt = cmp.Or(doubt, r.removed+" was removed "+span(r.sinceRemoval)+" ago, and its statistics with it")
 	} else if r.logged < r.unusedAfter {
@@ -97,10 +105,14 @@ func (r *report) checkUnused(db database, i index, drop string) {
 		r.skip("unused indexes in database "+db.Name, "%s", doubt)
 		return
 	}
+
 	r.add(api.Advice{
-		Kind: api.AdviceUnusedIndex, Database: db.Name, Summary: "index " + i.Name + " is unused on every instance",
-		Evidence: append(evidence, cost(i)), SQL: drop,
-		Action: "Drop it, unless a rarer job, or a standby cluster that reads the backups, needs it. Save its definition.",
+		Kind:     api.AdviceUnusedIndex,
+		Database: db.Name,
+		Summary:  "index " + i.Name + " is unused on every instance",
+		Evidence: append(evidence, cost(i)),
+		SQL:      drop,
+		Action:   "Drop it, unless a rarer job, or a standby cluster that reads the backups, needs it. Save its definition.",
 	})
 }
 
@@ -111,6 +123,7 @@ func (r *report) idleFor(m member, name string, oid int64) (idle time.Duration, 
 	if at < 0 {
 		return 0, m.name + ": " + cmp.Or(m.Error, "it has not reported on that database")
 	}
+
 	db := m.Databases[at]
 	at = slices.IndexFunc(db.Indexes, func(i index) bool { return i.OID == oid && i.Idle })
 	switch {
@@ -125,18 +138,20 @@ func (r *report) idleFor(m member, name string, oid int64) (idle time.Duration, 
 	case db.Indexes[at].Created.IsZero():
 		return 0, "the file system of " + m.name + " does not tell when an index was created"
 	}
+
 	since := m.CountingSince
 	cause := m.name + " started, crashed or had its statistics reset"
 	if db.Reset.After(since) {
 		since = db.Reset
 		cause = "statistics on " + m.name + " were reset"
 	}
-	if created := db.Indexes[at].Created; created.After(since) && m.Now.Sub(since) >= r.unusedAfter {
-		since = created
-		cause = "some were created or rebuilt"
-	} else if created.After(since) {
+	if created := db.Indexes[at].Created; created.After(since) {
+		if m.Now.Sub(since) >= r.unusedAfter {
+			cause = "some were created or rebuilt"
+		}
 		since = created
 	}
+
 	idle = m.Now.Sub(since)
 	if idle < r.unusedAfter {
 		return 0, cause + " less than " + span(r.unusedAfter) + " ago"

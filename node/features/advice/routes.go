@@ -41,6 +41,7 @@ func Routes(peers *peer.Client) []server.Route {
 			if err != nil {
 				return err
 			}
+
 			out := decide(gather(r.Context(), peers, view.State, c))
 			out.Meta = view.Meta
 			out.Cluster = c.Name
@@ -63,6 +64,7 @@ func gather(ctx context.Context, peers *peer.Client, state *raftstore.State, c *
 	if out.unavailable != "" {
 		return out
 	}
+
 	for _, e := range state.Events(raftstore.EventFilter{Cluster: c.Name}) {
 		out.logged = max(out.logged, time.Since(e.At))
 		if e.Kind == model.EventRemoving {
@@ -70,6 +72,7 @@ func gather(ctx context.Context, peers *peer.Client, state *raftstore.State, c *
 			out.sinceRemoval = time.Since(e.At)
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout+5*time.Second)
 	defer cancel()
 	instances := slices.Collect(state.Instances(c.Name))

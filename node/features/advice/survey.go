@@ -52,6 +52,7 @@ func (s Surveyor) Method() peer.Method {
 		if !ok || i.Host != s.Host {
 			return out, model.Errorf(model.CodeUnavailable, "instance %s is not on host %s", name, s.Host)
 		}
+
 		ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 		defer cancel()
 		release, err := slots.Acquire(ctx, name)
@@ -59,6 +60,7 @@ func (s Surveyor) Method() peer.Method {
 			return out, model.Errorf(model.CodeUnavailable, "its host is busy with other requests for advice")
 		}
 		defer release()
+
 		pg, err := s.Handle(i)
 		if err == nil {
 			out, err = surveyPostgres(ctx, pg)
@@ -73,20 +75,25 @@ func (s Surveyor) Method() peer.Method {
 
 // volumes reads the space of an instance's file systems from pgview's history, which has a day by default.
 func (s Surveyor) volumes(instance string, now time.Time) (all []volume) {
-	const points, step = 13, 2*time.Hour - time.Minute
+	const points = 13
+	const step = 2*time.Hour - time.Minute
+
 	for n := range points {
 		sample, err := s.SampleAt(instance, now.Add(-time.Duration(n)*step))
 		if err != nil && n == 0 {
 			return nil
-		} else if n > 0 && sample.Status == pgview.StatusStopped { // it may have been cloned or restored
+		}
+		if n > 0 && sample.Status == pgview.StatusStopped { // it may have been cloned or restored
 			continue
 		}
+
 		for at, p := range sample.Partitions {
 			data := sample.Partitions[0]
 			kind := model.VolumeKind(p.Type)
 			if p.Total == nil || p.Free == nil {
 				continue
 			}
+
 			withData := at > 0 && data.Total != nil && *data.Total == *p.Total && data.Device == p.Device
 			if n == 0 && !withData {
 				enforced := func(u model.VolumeUsage) bool { return u.Kind == kind && u.Enforced }
@@ -109,9 +116,11 @@ func query[T any](ctx context.Context, conn *pgx.Conn, sql string, args ...any) 
 func brief(err error) string {
 	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return fmt.Sprintf("%.200s", e.Message)
-	} else if pgconn.Timeout(err) || errors.Is(err, context.DeadlineExceeded) {
+	}
+	if pgconn.Timeout(err) || errors.Is(err, context.DeadlineExceeded) {
 		return "the time limit of " + span(surveyTimeout) + " was reached"
-	} else if _, ok := errors.AsType[*pgconn.ConnectError](err); ok {
+	}
+	if _, ok := errors.AsType[*pgconn.ConnectError](err); ok {
 		return "PostgreSQL accepts no connection"
 	}
 	return fmt.Sprintf("%.200s", err)
@@ -120,13 +129,14 @@ func brief(err error) string {
 // surveyPostgres has one session at a time. An error in one database, or in one part of it, does not affect the others.
 func surveyPostgres(ctx context.Context, pg *control.Instance) (survey, error) {
 	out, err := surveyServer(ctx, pg)
+
 	room := maxIndexes
 	bytes := maxDetails
 	for n := range out.Databases {
 		db := &out.Databases[n]
 		db.Problems = map[string]string{}
 		if n == maxDatabases {
-			db.Name = db.Name + " and others"
+			db.Name += " and others"
 			db.XIDAge = 0
 			db.MultiXactAge = 0
 			db.fail(fmt.Errorf("only %d databases are examined", maxDatabases), partIndexes, partTables, partSequences)
@@ -145,12 +155,15 @@ func surveyServer(ctx context.Context, pg *control.Instance) (out survey, err er
 		return out, err
 	}
 	defer conn.Close(ctx)
+
 	var crowded bool
 	if err := conn.QueryRow(ctx, crowdedSQL).Scan(&crowded); err != nil {
 		return out, err
-	} else if crowded {
+	}
+	if crowded {
 		return out, errors.New("only the connections that are reserved for superusers are left")
 	}
+
 	servers, err := query[instanceFacts](ctx, conn, serverSQL)
 	if err != nil {
 		return out, err
@@ -173,6 +186,7 @@ func (db *database) limitTo(limit int) int {
 	if text, err := json.Marshal(db); err == nil && len(text) <= limit {
 		return len(text)
 	}
+
 	db.Indexes = nil
 	db.Tables = nil
 	db.Sequences = nil
@@ -182,10 +196,12 @@ func (db *database) limitTo(limit int) int {
 
 func (db *database) examine(ctx context.Context, pg *control.Instance, standby bool, room int) {
 	conn, err := pg.ConnectAdvice(ctx, db.Name)
-	if db.fail(err, partIndexes, partTables, partSequences); err != nil {
+	if err != nil {
+		db.fail(err, partIndexes, partTables, partSequences)
 		return
 	}
 	defer conn.Close(ctx)
+
 	db.fail(db.readIndexes(ctx, conn, pg.PGData(), room), partIndexes)
 	if !standby {
 		db.Tables, err = query[table](ctx, conn, tablesSQL)
@@ -202,6 +218,7 @@ func (db *database) readIndexes(ctx context.Context, conn *pgx.Conn, dataDir str
 	if err != nil {
 		return err
 	}
+
 	// In this order, a build that ends meanwhile is either still busy or no longer invalid.
 	type row struct{ OID int64 }
 	var busy, invalid []row
@@ -215,13 +232,16 @@ func (db *database) readIndexes(ctx context.Context, conn *pgx.Conn, dataDir str
 			return err
 		}
 	}
+
 	// After the counters, or a reset in between would pass for weeks without a scan.
 	var reset *time.Time
 	if err := conn.QueryRow(ctx, resetSQL).Scan(&reset); err != nil {
 		return err
-	} else if reset != nil {
+	}
+	if reset != nil {
 		db.Reset = *reset
 	}
+
 	for _, i := range all[:min(len(all), room)] {
 		i.Abandoned = slices.Contains(invalid, row{i.OID}) && !slices.Contains(busy, row{i.OID})
 		if i.Idle && filepath.IsLocal(i.Path) {
@@ -251,13 +271,16 @@ func (db *database) readSequences(ctx context.Context, conn *pgx.Conn) error {
 		if err != nil || len(batch) == 0 {
 			return err
 		}
+
 		after = batch[len(batch)-1].OID
 		for _, s := range batch {
-			if s.nearEnd() && len(db.Sequences) == maxSequences {
-				return fmt.Errorf("only %d that are near their end are listed", maxSequences)
-			} else if s.nearEnd() {
-				db.Sequences = append(db.Sequences, s)
+			if !s.nearEnd() {
+				continue
 			}
+			if len(db.Sequences) == maxSequences {
+				return fmt.Errorf("only %d that are near their end are listed", maxSequences)
+			}
+			db.Sequences = append(db.Sequences, s)
 		}
 	}
 }

@@ -33,14 +33,19 @@ func (r *report) checkWraparound(db database) {
 	if idRange-age >= fewIDs {
 		return
 	}
+
 	a := api.Advice{
-		Kind: api.AdviceWraparound, Database: db.Name, Action: "Vacuum the database as a superuser.", SQL: "VACUUM;",
+		Kind:     api.AdviceWraparound,
+		Database: db.Name,
+		Action:   "Vacuum the database as a superuser.",
+		SQL:      "VACUUM;",
 		Summary:  fmt.Sprintf("%d million %s IDs are left until PostgreSQL refuses writes", (idRange-age)/1e6, what),
 		Evidence: []string{fmt.Sprintf("its oldest unfrozen %s ID has the age %d", what, age)},
 	}
 	if !db.Examine {
 		a.Action = "Vacuum the database as a superuser, or let autovacuum finish if it accepts no connections."
 	}
+
 	if h, ok := r.oldestHolder(db, func(h holder) bool { return h.Age > db.XIDAge/2 }); ok && age == db.XIDAge {
 		fact, action, sql := r.describe(h)
 		a.Evidence = append(a.Evidence, fact)
@@ -89,6 +94,7 @@ func (r *report) describe(h holder) (fact, action, sql string) {
 		return "standby " + standby + " " + holds,
 			"End the long queries on " + standby + ", or start or remove it if it is down.", ""
 	}
+
 	if _, declared := r.spec.Slots[h.Name]; declared { // pgctl would create it again
 		return "replication slot " + h.Name + " " + holds,
 			"Let its consumer catch up. If that is gone for good, remove the slot from spec.patroni.slots.", ""
@@ -112,6 +118,7 @@ func (r *report) checkVacuum(db database) {
 	p := r.primary
 	long := slices.DeleteFunc(slices.Clone(p.Vacuums), func(v vacuum) bool { return p.Now.Sub(v.Since) < longRunning })
 	h, held := r.oldestHolder(db, func(h holder) bool { return h.Kind != heldByCatalog })
+
 	var blocked, neglected, waiting []string
 	for _, t := range db.Tables {
 		fact := fmt.Sprintf("%s has about %d dead and %d live rows, and autovacuum is due at %d", t.Name, t.Dead, t.Live,
@@ -141,6 +148,7 @@ func (r *report) checkVacuum(db database) {
 			waiting = append(waiting, fact)
 		}
 	}
+
 	group := func(tables []string, a api.Advice) {
 		a.Kind = api.AdviceVacuum
 		a.Database = db.Name

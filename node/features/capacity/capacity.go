@@ -81,6 +81,7 @@ func Rooms(state *raftstore.State) []api.HostRoom {
 		if room.Capacity == nil {
 			continue
 		}
+
 		host := api.HostRoom{
 			Name: name, CPU: allotment(room, placement.CPU), Memory: allotment(room, placement.Memory),
 			Pools: []api.PoolRoom{},
@@ -119,6 +120,7 @@ func Request(
 			pending[host]++
 		}
 	}
+
 	for h := range state.Hosts() {
 		host := placement.Host{
 			Host: h, Room: rooms[h.Name], Instances: pending[h.Name],

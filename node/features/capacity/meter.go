@@ -33,24 +33,28 @@ func (m *Meter) Measure(stored *model.Capacity, pools []string) *model.Capacity 
 	if m.last != nil && slices.Equal(pools, m.pools) && clock.SinceBoot()-m.measuredAt < measureInterval {
 		return m.last
 	}
+
 	next := &model.Capacity{CPU: int64(runtime.NumCPU()) * 1000, Pools: map[string]model.PoolSpace{}}
 	var info unix.Sysinfo_t
 	if unix.Sysinfo(&info) == nil {
 		next.Memory = int64(info.Totalram) * int64(info.Unit)
 	}
+
 	if stored == nil {
 		stored = &model.Capacity{}
 	}
 	for _, pool := range append([]string{""}, pools...) {
 		old, known := stored.Pools[pool]
 		space, err := m.Space(pool)
-		switch space.Reflink = err == nil && !space.Enforced && m.CanReflink != nil && m.CanReflink(pool); {
+		space.Reflink = err == nil && !space.Enforced && m.CanReflink != nil && m.CanReflink(pool)
+		switch {
 		case known && (err != nil || isClose(old, space)):
 			next.Pools[pool] = old
 		case err == nil:
 			next.Pools[pool] = space
 		}
 	}
+
 	m.last = next
 	m.pools = pools
 	m.measuredAt = clock.SinceBoot()
@@ -69,7 +73,8 @@ func isClose(old, space model.PoolSpace) bool {
 
 func distance(a, b int64) int64 { return max(a-b, b-a) }
 
-// DirectorySpace returns the size of the file system that holds dir, without the blocks that are reserved for root.
+// DirectorySpace returns the size of the file system that holds dir, without the blocks that are reserved for root. Its
+// error is the bare errno of statfs(2).
 func DirectorySpace(dir string) (model.PoolSpace, error) {
 	var stat unix.Statfs_t
 	if err := unix.Statfs(dir, &stat); err != nil {

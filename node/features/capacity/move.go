@@ -1,7 +1,6 @@
 package capacity
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -18,7 +17,8 @@ import (
 )
 
 // StartMove adds the new instance, marks the old one and records e about it, in a single commit. The controller on any
-// Raft leader can complete the move from that.
+// Raft leader can complete the move from that. It fails like [operations.Start], and with CodeConflict if old has
+// changed since it was read.
 func StartMove(
 	ctx context.Context, store server.Store, old, added model.Instance, e model.Event,
 ) (model.Operation, error) {
@@ -43,12 +43,16 @@ func (d Deps) startMove(w http.ResponseWriter, r *http.Request, request api.Move
 	if request.To == "" {
 		return model.Invalid("to", "the host to move to is required")
 	}
+
 	c, _ := state.Cluster(old.Cluster)
 	op := state.LastOperation(c.Name, model.OpMove)
 	added, _ := state.Instance(op.Instance)
 	joins := op.Active() && op.Target == old.Name && added.Host == request.To // the request is a repeated one
 	if !joins {
-		if err := cmp.Or(model.OpMove.Admit(state.Operations(c.Name)), checkMovable(state, &c)); err != nil {
+		if err := model.OpMove.Admit(state.Operations(c.Name)); err != nil {
+			return err
+		}
+		if err := checkMovable(state, &c); err != nil {
 			return err
 		}
 		a, err := placement.Move(Request(state, d.HostStatus(), &c), old, request.To)
@@ -57,10 +61,16 @@ func (d Deps) startMove(w http.ResponseWriter, r *http.Request, request api.Move
 		}
 		added = a.Instance(c.Name, node.NewIncarnation())
 	}
+
 	l, _ := state.Leadership(c.Name)
 	out := api.InstanceMove{
-		Meta: api.Meta{Index: state.Index()}, Instance: old.Name, From: old.Host, To: added.Host, Replacement: added.Name,
-		Primary: l.Primary == old.Incarnation, Warnings: moveWarnings(state, &c, old, added),
+		Meta:        api.Meta{Index: state.Index()},
+		Instance:    old.Name,
+		From:        old.Host,
+		To:          added.Host,
+		Replacement: added.Name,
+		Primary:     l.Primary == old.Incarnation,
+		Warnings:    moveWarnings(state, &c, old, added),
 	}
 	if out.Primary {
 		out.Wait = state.Maintenance().SwitchoverWait(&c, time.Now())
@@ -69,7 +79,10 @@ func (d Deps) startMove(w http.ResponseWriter, r *http.Request, request api.Move
 				"move, and must stay until it has archived it", wal, old.Host, old.Name))
 		}
 	}
-	if !joins && !request.DryRun {
+
+	if joins {
+		out.Operation = op.ID
+	} else if !request.DryRun {
 		old.Lost = false
 		op, err := StartMove(r.Context(), d.Store, old, added, model.Event{
 			Severity: model.SeverityInfo, Kind: "instance.moving",
@@ -81,8 +94,6 @@ func (d Deps) startMove(w http.ResponseWriter, r *http.Request, request api.Move
 		}
 		out.Index = op.Index
 		out.Operation = op.ID
-	} else if joins {
-		out.Operation = op.ID
 	}
 	return server.WriteJSON(w, out.Meta, out)
 }
@@ -92,6 +103,7 @@ func TrackMove(v operations.View) model.Operation {
 	if op, halted := v.Halted(); halted {
 		return op
 	}
+
 	op := v.Operation
 	old, _ := v.State.Instance(op.Target)
 	added, exists := v.State.Instance(op.Instance)
@@ -111,6 +123,7 @@ func TrackMove(v operations.View) model.Operation {
 	case old.Incarnation != v.Leadership.Primary && v.Leadership.Phase.Stable():
 		return v.Run("waiting until %s can be removed without loss of redundancy", old.Name)
 	}
+
 	op = v.Run("switching over to %s once it has caught up", added.Name)
 	op.Wait = v.State.Maintenance().SwitchoverWait(&v.Cluster, v.Now)
 	return op
@@ -129,9 +142,10 @@ func checkMovable(state *raftstore.State, c *model.Cluster) error {
 	count := 0
 	leaving := false
 	for i := range state.Instances(c.Name) {
-		count = count + 1
+		count++
 		leaving = leaving || i.Desired == model.DesiredRemoved || i.MoveTo != ""
 	}
+
 	reason := ""
 	switch l, _ := state.Leadership(c.Name); {
 	case c.Deleted != nil || c.Spec.Instances == 0:
@@ -153,6 +167,7 @@ func moveWarnings(state *raftstore.State, c *model.Cluster, old, added model.Ins
 		warnings = append(warnings, fmt.Sprintf("the settings of %s in spec.pgctl.instances do not apply to %s",
 			old.Name, added.Name))
 	}
+
 	var others []string // data centers
 	for i := range state.Instances(c.Name) {
 		if h, _ := state.Host(i.Host); i.Name != old.Name && i.Name != added.Name {

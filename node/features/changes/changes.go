@@ -27,11 +27,13 @@ import (
 )
 
 const (
-	methodScan, methodSessions = "changes.scan", "changes.sessions"
+	methodScan     = "changes.scan"
+	methodSessions = "changes.sessions"
 
 	// A request waits answerTimeout for a scan, which goes on for up to scanTimeout and leaves its work in the cache.
 	// Reading the index of a backup of terabytes takes minutes.
-	answerTimeout, scanTimeout = 10 * time.Second, 30 * time.Minute
+	answerTimeout = 10 * time.Second
+	scanTimeout   = 30 * time.Minute
 	// maxScans limits those that run on a host at once. Each cluster has one at a time.
 	maxScans = 2
 )
@@ -92,9 +94,11 @@ func (f *Finder) serve(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+
 	primary, _ := view.State.Primary(c.Name)
 	request := scanRequest{Instance: primary.Name, Query: changes.Query{Table: r.URL.Query().Get("table")}}
-	switch request.Since, err = api.ParseSince(cmp.Or(r.URL.Query().Get("since"), "24h"), time.Now()); {
+	request.Since, err = api.ParseSince(cmp.Or(r.URL.Query().Get("since"), "24h"), time.Now())
+	switch {
 	case err != nil:
 		return err
 	case len(request.Table) > 260:
@@ -105,12 +109,14 @@ func (f *Finder) serve(w http.ResponseWriter, r *http.Request) error {
 	case primary.Name == "":
 		return model.Errorf(model.CodeUnavailable, "cluster %s has no primary", c.Name)
 	}
+
 	ctx, cancel := context.WithTimeout(r.Context(), 2*answerTimeout)
 	defer cancel()
 	out, err := call(ctx, f, primary, methodScan, f.scan, request)
 	if err != nil {
 		return err
 	}
+
 	out.Meta = view.Meta
 	if out.Unread == 0 {
 		f.addSessions(ctx, slices.Collect(view.State.Instances(c.Name)), out.Changes)
@@ -128,6 +134,7 @@ func (f *Finder) addSessions(ctx context.Context, instances []model.Instance, al
 	service.Each(instances, func(n int, i model.Instance) {
 		found[n], _ = call(ctx, f, i, methodSessions, f.findSessions, sessionsRequest{i.Name, newest})
 	})
+
 	for _, sessions := range found {
 		for n, s := range sessions[:min(len(sessions), len(newest))] {
 			newest[n].Session = cmp.Or(newest[n].Session, s)
@@ -154,6 +161,7 @@ func (f *Finder) scan(ctx context.Context, _ string, request scanRequest) (api.D
 		defer cancel()
 		return f.runJob(ctx, request)
 	})
+
 	select {
 	case r := <-result:
 		if out, _ := r.Val.(api.DataChanges); own {
@@ -171,12 +179,14 @@ func (f *Finder) runJob(ctx context.Context, request scanRequest) (out api.DataC
 	if err != nil {
 		return out, err
 	}
+
 	c, _ := state.Cluster(i.Cluster)
 	release, err := f.slots.Acquire(ctx, c.Name)
 	if err != nil {
 		return out, err
 	}
 	defer release()
+
 	pg, err := f.Handle(i)
 	if err != nil {
 		return out, err
@@ -202,6 +212,7 @@ func readBoth(
 			job.Retained = append(job.Retained, b.ID)
 		}
 	}
+
 	var failure error // of the last job that failed
 	var unread *model.Cluster
 	var hasRead bool
@@ -215,12 +226,14 @@ func readBoth(
 			unread = view
 			continue
 		}
+
 		part, err := control.RunChild(ctx, pg, control.ChangesDir, changes.Command(), job, func(api.DataChanges) {})
 		if err != nil {
 			unread = view
 			failure = model.Errorf(model.CodeUnavailable, "failed to read the WAL of %s: %v", c.Name, err)
 			continue
 		}
+
 		hasRead = true
 		job.Until = job.Backups[0].End
 		out = joinOlder(out, part)
@@ -228,17 +241,22 @@ func readBoth(
 			return out, nil
 		}
 	}
+
 	if !hasRead {
-		return out, cmp.Or[error](failure, model.Errorf(model.CodeRefused, "cluster %s has no usable backup yet", c.Name).
-			WithHint("see pgctl backup list %s", c.Name))
+		if failure != nil {
+			return out, failure
+		}
+		return out, model.Errorf(model.CodeRefused, "cluster %s has no usable backup yet", c.Name).
+			WithHint("see pgctl backup list %s", c.Name)
 	}
+
 	earlier := func(b model.BaseBackup) bool { return !b.Detached && b.End < job.Until }
 	if unread != nil && slices.ContainsFunc(unread.BackupState().Backups, earlier) {
 		which := "first"
-		reason := "its backups of that time are unusable"
 		if unread.IsSecond() {
 			which = "second"
 		}
+		reason := "its backups of that time are unusable"
 		if failure != nil {
 			reason = model.Message(failure)
 		}
@@ -252,8 +270,11 @@ func readBoth(
 func joinOlder(newer, older api.DataChanges) api.DataChanges {
 	all := append(newer.Changes, older.Changes...)
 	return api.DataChanges{
-		Changes: all[:min(len(all), changes.MaxListed)], More: newer.More || older.More || len(all) > changes.MaxListed,
-		Begins: older.Begins, Unread: older.Unread, Problems: append(newer.Problems, older.Problems...),
+		Changes:  all[:min(len(all), changes.MaxListed)],
+		More:     newer.More || older.More || len(all) > changes.MaxListed,
+		Begins:   older.Begins,
+		Unread:   older.Unread,
+		Problems: append(newer.Problems, older.Problems...),
 	}
 }
 
@@ -266,11 +287,13 @@ func readEnd(ctx context.Context, pg *control.Instance, job *changes.Request) er
 		return err
 	}
 	defer conn.Close(ctx)
+
 	var flushed, timeline int64
 	if err := conn.QueryRow(ctx, `select (lsn - '0/0')::bigint, ('x' || left(pg_walfile_name(lsn), 8))::bit(32)::bigint
 		from pg_current_wal_flush_lsn() lsn`).Scan(&flushed, &timeline); err != nil {
 		return err
 	}
+
 	history, err := pg.History(model.Timeline(timeline))
 	job.History = append(history, model.TimelineSwitch{Timeline: model.Timeline(timeline), End: archive.OpenEnded})
 	job.Flushed = model.LSN(flushed)

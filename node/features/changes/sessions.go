@@ -15,7 +15,8 @@ import (
 
 const (
 	// maxAttributed is how many of the newest changes get their sessions, within sessionsTimeout.
-	maxAttributed, sessionsTimeout = 50, 2 * time.Second
+	maxAttributed   = 50
+	sessionsTimeout = 2 * time.Second
 	// logSpan is how long before its commit a statement is looked for in the log. A longer one shows in pgview.
 	logSpan = time.Minute
 	// logDelay is how long after a commit the duration of its statement may be logged.
@@ -32,6 +33,7 @@ func (f *Finder) findSessions(ctx context.Context, _ string, r sessionsRequest) 
 	if _, err := f.localInstance(f.Store.State(), r.Instance); err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, sessionsTimeout)
 	defer cancel()
 	for _, c := range r.Changes[:min(len(r.Changes), maxAttributed)] {
@@ -66,6 +68,7 @@ func statementPattern(c api.DataChange) *regexp.Regexp {
 	if c.Unnamed != "" || verbs[c.Kind] == "" {
 		return nil
 	}
+
 	const before = `\s+(?:(?:if\s+exists|table|only)\s+)*(?:[^\s,;]+\s*,\s*)*(?:[^\s,;.]+\.)?"?`
 	pattern, _ := regexp.Compile(`(?i)\b` + verbs[c.Kind] + before + regexp.QuoteMeta(name) + `(?:["\s,;]|$)`)
 	return pattern // nil for a name that is not UTF-8

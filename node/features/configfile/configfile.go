@@ -47,6 +47,7 @@ func Routes(store server.Store, declared settings.Registry, checks secrets.Check
 		if err != nil {
 			return model.Invalid("file", "is incomplete or larger than %d KiB", maxFile>>10)
 		}
+
 		view, err := server.ReadView(r, "")
 		if err != nil {
 			return err
@@ -55,6 +56,7 @@ func Routes(store server.Store, declared settings.Registry, checks secrets.Check
 		if err != nil {
 			return err
 		}
+
 		var commands []raftstore.Command
 		changed := map[string]string{}
 		for _, c := range out.Changes {
@@ -66,6 +68,7 @@ func Routes(store server.Store, declared settings.Registry, checks secrets.Check
 		if err := checks.CheckSettings(r.Context(), store, view.State, changed); err != nil {
 			return err
 		}
+
 		out.Meta = view.Meta
 		if !dryRun && len(commands) > 0 {
 			out.Index, err = server.Commit(r.Context(), store, commands...)
@@ -75,6 +78,7 @@ func Routes(store server.Store, declared settings.Registry, checks secrets.Check
 		}
 		return server.WriteJSON(w, out.Meta, out)
 	}
+
 	return []server.Route{{Method: "POST", Path: "/settings", Role: model.Admin, Handler: apply, Doc: server.Doc{
 		ID: "applySettings", Summary: "Store the settings in a file, either all or none",
 		Request:  server.Media{"application/yaml": "an OperatorConfiguration, a ConfigMap or a flat map"},
@@ -82,7 +86,8 @@ func Routes(store server.Store, declared settings.Registry, checks secrets.Check
 	}}}
 }
 
-// Check validates a file as if the installation had no settings and no clusters.
+// Check validates a file as if the installation had no settings and no clusters. It returns CodeInvalid for a malformed
+// file, or with one line for each key that is refused.
 func Check(declared settings.Registry, file []byte) (warnings []string, err error) {
 	out, err := plan(declared, func(string) string { return "" }, nil, file)
 	return out.Warnings, err
@@ -97,6 +102,7 @@ func plan(
 	if err != nil {
 		return out, err
 	}
+
 	var problems []string
 	next := map[string]string{}
 	ignored := map[string][]string{}
@@ -107,10 +113,15 @@ func plan(
 				ignored[g.note] = append(ignored[g.note], key)
 				continue
 			}
-		} else if value, err = declared.Normalize(key, values[key]); err == nil {
-			err = raftstore.CheckSetting(key, string(value))
+		} else {
+			value, err = declared.Normalize(key, values[key])
+			if err == nil {
+				err = raftstore.CheckSetting(key, string(value))
+			}
 		}
-		if old := stored(key); err != nil {
+
+		old := stored(key)
+		if err != nil {
 			problems = append(problems, err.Error())
 		} else if old != string(value) && (old != "" || string(value) != settings.Unset) {
 			next[key] = string(value)
@@ -120,9 +131,11 @@ func plan(
 	if len(problems) > 0 {
 		return out, model.Errorf(model.CodeInvalid, "%s", strings.Join(problems[:min(len(problems), maxProblems)], "\n"))
 	}
+
 	for _, note := range slices.Sorted(maps.Keys(ignored)) {
 		out.Warnings = append(out.Warnings, "no effect, because "+note+": "+strings.Join(ignored[note], ", "))
 	}
+
 	if !slices.ContainsFunc(out.Changes, func(c api.Change) bool { return names.IsSetting(c.Path) }) {
 		return out, nil
 	}
@@ -132,7 +145,6 @@ func plan(
 
 // parse returns the keys and JSON values of a file in any of the three formats.
 func parse(file []byte) (object, error) {
-	var top object
 	if err := checkOneDocument(file); err != nil {
 		return nil, err
 	}
@@ -140,9 +152,11 @@ func parse(file []byte) (object, error) {
 	if err != nil {
 		return nil, model.Invalid("file", "is not valid YAML: %.200v", err)
 	}
+	var top object
 	if json.Unmarshal(text, &top) != nil || len(top) == 0 {
 		return nil, model.Invalid("file", "is not an OperatorConfiguration, a ConfigMap or a map of settings")
 	}
+
 	switch kind := string(top["kind"]); kind {
 	case "":
 		return flatten(top)
@@ -164,6 +178,7 @@ func checkOneDocument(file []byte) error {
 	if bytes.Contains(file, []byte("%TAG")) { // parsing time is quadratic in the number of directives
 		return model.Invalid("file", "has a %%TAG directive")
 	}
+
 	decoder := goyaml.NewDecoder(bytes.NewReader(file))
 	for n := 0; ; n++ {
 		var root goyaml.Node
@@ -196,6 +211,7 @@ func flatten(configuration object) (object, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		delete(flat, name)
 		for _, key := range slices.Sorted(maps.Keys(section)) {
 			if flat[key] != nil {

@@ -25,7 +25,8 @@ const (
 )
 
 // Prepare checks the expiry of the wanted cluster of a plan, and chooses the host of a new thin clone. It must follow
-// backups.Prepare. current is nil for a new cluster, and live may be nil.
+// backups.Prepare. current is nil for a new cluster, and live may be nil. It returns CodeInvalid for fields that cannot
+// be combined or changed, and CodeRefused if no instance of the source can share its files.
 func Prepare(state *raftstore.State, live func(cluster string) []api.LiveStatus, current, wanted *model.Cluster) error {
 	const protection = "spec.pgctl.deletionProtection"
 	switch clone := wanted.Spec.Clone; {
@@ -46,6 +47,7 @@ func Prepare(state *raftstore.State, live func(cluster string) []api.LiveStatus,
 	case wanted.Spec.Instances != 1:
 		return model.Invalid("spec.numberOfInstances", "must be 1 for a new thin clone")
 	}
+
 	source, _ := state.Cluster(wanted.Spec.Clone.Cluster)
 	var candidates []candidate
 	for i := range state.Instances(source.Name) {
@@ -63,6 +65,7 @@ func Prepare(state *raftstore.State, live func(cluster string) []api.LiveStatus,
 		}
 		candidates = append(candidates, c)
 	}
+
 	var err error
 	wanted.Origin.Host, err = chooseHost(candidates)
 	return err
@@ -111,11 +114,17 @@ func chooseHost(candidates []candidate) (string, error) {
 		return "", model.Errorf(model.CodeRefused, "no instance can share its files: %s", strings.Join(reasons, "; ")).
 			At("spec.clone.thin").WithHint("without --thin or that field, the clone is a full copy")
 	}
-	rank := map[bool]int{true: 1}
-	return slices.MinFunc(candidates, func(a, b candidate) int {
-		return cmp.Or(rank[a.live.Role == api.RolePrimary]-rank[b.live.Role == api.RolePrimary],
-			cmp.Compare(b.space.Free, a.space.Free))
-	}).Host, nil
+
+	primaryLast := func(c candidate) int {
+		if c.live.Role == api.RolePrimary {
+			return 1
+		}
+		return 0
+	}
+	best := slices.MinFunc(candidates, func(a, b candidate) int {
+		return cmp.Or(cmp.Compare(primaryLast(a), primaryLast(b)), cmp.Compare(b.space.Free, a.space.Free))
+	})
+	return best.Host, nil
 }
 
 // Expirer returns the leader controller that deletes copies when they expire. It warns an hour before, or after three
@@ -146,12 +155,13 @@ func Expirer(store server.Store) service.Controller {
 				case left > 0 && warned.Equal(at):
 					return min(left, time.Minute), nil
 				case left > 0:
-					if _, err = server.Commit(ctx, store, raftstore.Eventf(c.Name, model.SeverityWarning, "clone.expiring",
-						"%s", api.DescribeExpiry(at))); err == nil {
+					warning := raftstore.Eventf(c.Name, model.SeverityWarning, "clone.expiring", "%s", api.DescribeExpiry(at))
+					if _, err = server.Commit(ctx, store, warning); err == nil {
 						warned = at
 					}
 					return min(left, time.Minute), err
 				}
+
 				deletion := raftstore.DeleteCluster{Name: c.Name, Expect: &c.Revision, Source: c.Source, Keep: expiredKeep}
 				if c.IsThin(slices.Collect(store.State().Instances(c.Name))) {
 					deletion.Keep = 0 // it would hold on to old blocks of its source
@@ -184,6 +194,7 @@ func SpaceGuard(host string, store server.Store, space func(pool string) (model.
 			if !c.IsThin(slices.Collect(state.Instances(c.Name))) || c.Deleted != nil && c.Deleted.Keep == 0 {
 				return time.Minute, nil
 			}
+
 			disk, err := space(c.Spec.Pool)
 			if err == nil && disk.Free < model.ThinReserve(disk.Total) {
 				_, err = store.Apply(ctx, raftstore.DiscardThinClone{Name: c.Name, Reason: fmt.Sprintf(

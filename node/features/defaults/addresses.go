@@ -15,6 +15,7 @@ func (r Request) whyNoVirtualIP(c *model.Cluster) string {
 	if r.State.CheckLimits(&next, r.Earlier...) != nil {
 		return "team " + c.Team + " has reached its limit"
 	}
+
 	// The other services of the manifest come first.
 	free := FreeAddresses(r.State, append(slices.Clone(r.Earlier), *c)...)
 	team := r.State.TeamLimits(c.Team)
@@ -23,6 +24,7 @@ func (r Request) whyNoVirtualIP(c *model.Cluster) string {
 		if h.Drained || !c.Spec.Placement.Allows(h.DataCenter) || !team.Allows(&h) || !own.Allows(&h) {
 			continue
 		}
+
 		covered := false
 		for _, subnet := range h.Subnets {
 			n, hasPool := free[subnet]
@@ -46,6 +48,7 @@ func FreeAddresses(state *raftstore.State, pending ...model.Cluster) map[string]
 	for _, p := range pools {
 		free[p.Subnet] += p.Size()
 	}
+
 	taken := map[string]string{} // subnets by address
 	for r := range state.Reservations() {
 		for _, ip := range r.VirtualIPs {
@@ -54,6 +57,7 @@ func FreeAddresses(state *raftstore.State, pending ...model.Cluster) map[string]
 			}
 		}
 	}
+
 	clusters := map[string]model.Cluster{}
 	for c := range state.Clusters() {
 		clusters[c.Name] = c
@@ -62,6 +66,7 @@ func FreeAddresses(state *raftstore.State, pending ...model.Cluster) map[string]
 		c.VirtualIPs = clusters[c.Name].VirtualIPs
 		clusters[c.Name] = c
 	}
+
 	waiting := 0
 	for _, c := range clusters {
 		for _, ip := range c.VirtualIPs {
@@ -73,6 +78,7 @@ func FreeAddresses(state *raftstore.State, pending ...model.Cluster) map[string]
 			}
 		}
 	}
+
 	for address, subnet := range taken {
 		if _, known := free[subnet]; known && model.InPool(pools, address) {
 			free[subnet]--

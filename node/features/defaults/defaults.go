@@ -24,7 +24,8 @@ const (
 	none       = "none"
 
 	// defaultRanges becomes ownRanges while a manifest has other source ranges than the cluster was given.
-	defaultRanges, ownRanges = "source-ranges", "own-source-ranges"
+	defaultRanges = "source-ranges"
+	ownRanges     = "own-source-ranges"
 )
 
 // An item is a part of a spec that can have a default.
@@ -144,6 +145,7 @@ func Apply(r Request, wanted *model.Cluster) (warnings []string, err error) {
 			return warnings, nil
 		}
 	}
+
 	value := cmp.Or(strings.Join(present(&wanted.Spec, taken), ", "), none)
 	wanted.Annotations = with(wanted.Annotations, Annotation, value)
 	return warnings, nil
@@ -210,12 +212,14 @@ func (r Request) offer(c *model.Cluster) (offer model.ClusterSpec, warnings []st
 	if len(c.Spec.HBA) > 0 { // its owner has decided who may connect
 		offer.AllowedSources = nil
 	}
+
 	tuned := c.Spec
 	takeTuning(&tuned, &offer)
 	// The default memory says nothing about a cluster that is sized by hand.
 	if _, sized := c.Spec.Parameters["shared_buffers"]; sized && memoryOf(&c.Spec) == 0 || tuning.Check(&tuned) != nil {
 		offer.TuningProfile = ""
 	}
+
 	if hasVirtualIP(&offer) && !hasVirtualIP(&c.Spec) && !c.Declined.VirtualIP {
 		if reason := r.whyNoVirtualIP(c); reason != "" {
 			offer.VirtualIPs = nil

@@ -1,7 +1,6 @@
 package defaults
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -38,8 +37,11 @@ var (
 	verifySchedule = settings.Key[string]{
 		Name: settings.DefaultVerifySchedule, Doc: "Cron expression for the restore drills of new clusters",
 		Check: func(schedule string) error {
-			if _, err := manifest.NextTime(schedule, time.Unix(0, 0)); err != nil || strings.ContainsAny(schedule, "\t\r\n") {
-				return cmp.Or(err, errors.New("must be one line"))
+			if _, err := manifest.NextTime(schedule, time.Unix(0, 0)); err != nil {
+				return err
+			}
+			if strings.ContainsAny(schedule, "\t\r\n") {
+				return errors.New("must be one line")
 			}
 			return nil
 		},

@@ -34,6 +34,7 @@ func (v *view) reviewClusters() (checks []api.Check, exempt []string) {
 			all = append(all, c)
 		}
 	}
+
 	for _, k := range []struct {
 		name, passed string
 		problem      func(cluster) (message, fix string)
@@ -57,6 +58,7 @@ func (v *view) reviewClusters() (checks []api.Check, exempt []string) {
 				found[n].Fix = strings.ReplaceAll(f.Fix, "NAME", f.Clusters[0])
 			}
 		}
+
 		checks = append(checks, found...)
 		if len(found) == 0 && len(all) > 0 {
 			checks = append(checks, api.Check{Name: k.name, Passed: true, Message: k.passed})

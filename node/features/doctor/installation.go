@@ -59,12 +59,14 @@ func (v *view) review() api.Checkup {
 		result.Name = c.name
 		out.Checks = append(out.Checks, result)
 	}
+
 	for _, owner := range slices.Sorted(maps.Keys(v.failingWebhooks)) {
 		out.Checks = append(out.Checks, api.Check{
 			Name: "webhooks", Message: "the webhook of " + owner.Describe() + " keeps failing: " + v.failingWebhooks[owner],
 			Fix: "correct it, and run pgctl webhook test" + owner.Flag(),
 		})
 	}
+
 	checks, exempt := v.reviewClusters()
 	out.Checks = append(out.Checks, checks...)
 	out.Exempt = exempt
@@ -89,6 +91,7 @@ func (v *view) checkServers() api.Check {
 	if problem, fix, _ := strings.Cut(voters.Advice(v.servers), "; "); problem != "" {
 		return fail(problem, fix)
 	}
+
 	for _, s := range v.servers {
 		if !v.responsive[s.Name] {
 			return fail("Raft server "+s.Name+" does not respond", "start its daemon; see pgctl servers")
@@ -134,14 +137,20 @@ func (v *view) checkAddress() api.Check {
 	const moreAddresses = "add a range in that subnet to virtualIPs in hosts.yaml, and run pgctl up"
 	if len(v.defaults.VirtualIPs) == 0 && v.hasZone {
 		return pass("new clusters get a DNS name")
-	} else if len(v.defaults.VirtualIPs) == 0 && len(v.freeAddresses) > 0 { // pgctl up would leave the setting as it is
+	}
+	if len(v.defaults.VirtualIPs) == 0 && len(v.freeAddresses) > 0 { // pgctl up would leave the setting as it is
 		return fail("new clusters get no virtual IP", "run pgctl settings set "+settings.DefaultVirtualIP+" true")
-	} else if len(v.freeAddresses) == 0 {
+	}
+	if len(v.freeAddresses) == 0 {
 		return fail("new clusters get no address that follows the primary",
 			viaUp("virtualIPs (or dns.zone, where addresses cannot move)"))
 	}
+
 	for _, h := range v.hosts {
-		hasPool := func(subnet string) bool { _, ok := v.freeAddresses[subnet]; return ok }
+		hasPool := func(subnet string) bool {
+			_, ok := v.freeAddresses[subnet]
+			return ok
+		}
 		if !h.Drained && !slices.ContainsFunc(h.Subnets, hasPool) {
 			return fail("no pool of virtual IPs is in a subnet of host "+h.Name, moreAddresses)
 		}
@@ -166,6 +175,7 @@ func (v *view) checkSnapshots() api.Check {
 	if v.snapshots.URL == "" {
 		return fail("the installation's clusters, passwords and keys are saved nowhere", viaUp("backups.repository"))
 	}
+
 	problems := v.installation.Problems
 	if v.kit.Unusable { // the last one is that of checkKit
 		problems = problems[:len(problems)-1]

@@ -50,15 +50,23 @@ func (d Deps) serve(w http.ResponseWriter, _ *http.Request, from server.View) er
 	if err != nil {
 		return err
 	}
+
 	state := from.State
 	now := time.Now()
 	v := view{
-		now: now, hosts: slices.Collect(state.Hosts()), responsive: map[string]bool{},
-		repository: backups.DefaultRepository(state), defaults: defaults.Offered(state.SettingValue),
-		freeAddresses: defaults.FreeAddresses(state), hasZone: state.SettingValue(names.SettingZone) != "",
-		installation: backups.InstallationStatus(state, now), snapshots: backups.SnapshotRepository(state),
-		kit: state.Kit(), failingWebhooks: map[model.Owner]string{},
+		now:             now,
+		hosts:           slices.Collect(state.Hosts()),
+		responsive:      map[string]bool{},
+		repository:      backups.DefaultRepository(state),
+		defaults:        defaults.Offered(state.SettingValue),
+		freeAddresses:   defaults.FreeAddresses(state),
+		hasZone:         state.SettingValue(names.SettingZone) != "",
+		installation:    backups.InstallationStatus(state, now),
+		snapshots:       backups.SnapshotRepository(state),
+		kit:             state.Kit(),
+		failingWebhooks: map[model.Owner]string{},
 	}
+
 	for w := range state.Webhooks() {
 		if w.Failures >= webhooks.FailingAfter {
 			v.failingWebhooks[w.Owner] = w.Error
@@ -77,6 +85,7 @@ func (d Deps) serve(w http.ResponseWriter, _ *http.Request, from server.View) er
 		c, _ := state.Cluster(status.Name)
 		v.clusters = append(v.clusters, cluster{&c, status, slices.Collect(state.Instances(c.Name))})
 	}
+
 	out := v.review()
 	out.Meta = from.Meta
 	return server.WriteJSON(w, out.Meta, out)

@@ -2,7 +2,6 @@
 package drop
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -67,6 +66,7 @@ func (d Deps) drop(ctx context.Context, instance model.Instance, kind, name stri
 	if origin := d.origin(ctx, &cluster, kind, name); origin != "" {
 		return model.Errorf(model.CodeRefused, "%s %s is %s", kind, name, origin).WithHint("nothing was dropped")
 	}
+
 	pg, err := d.Locate(instance, cluster)
 	if err != nil {
 		return err
@@ -75,9 +75,13 @@ func (d Deps) drop(ctx context.Context, instance model.Instance, kind, name stri
 		_, err := conn.Exec(ctx, "drop "+kind+" "+pgx.Identifier{name}.Sanitize())
 		return nil, err
 	})
+	err = explain(err)
+
 	// Also if the role is missing, so that repeating the request completes it.
-	if err = explain(err); kind == "role" && (err == nil || model.CodeOf(err) == model.CodeNotFound) {
-		return cmp.Or(d.forgetPasswords(ctx, cluster.Name, name), err)
+	if kind == "role" && (err == nil || model.CodeOf(err) == model.CodeNotFound) {
+		if err := d.forgetPasswords(ctx, cluster.Name, name); err != nil {
+			return err
+		}
 	}
 	return err
 }
@@ -118,6 +122,7 @@ func explain(err error) error {
 	case pgErr.Code == "3D000" || pgErr.Code == "42704": // invalid_catalog_name, undefined_object
 		return model.Errorf(model.CodeNotFound, "%s", pgErr.Message)
 	}
+
 	e := model.Errorf(model.CodeRefused, "%s", pgErr.Message)
 	if pgErr.Detail != "" {
 		e = e.WithHint("%.500s", strings.ReplaceAll(pgErr.Detail, "\n", "; "))

@@ -56,6 +56,7 @@ func Inspect(files []fetch.File) ([]Declaration, error) {
 		if count > maxObjects {
 			return nil, fmt.Errorf("the files declare more than %d objects", maxObjects)
 		}
+
 		for _, object := range objects {
 			other, taken := first[object]
 			if !taken {
@@ -91,6 +92,7 @@ func (d *Declaration) parse() error {
 	if d.Problem != "" {
 		return model.Errorf(model.CodeInvalid, "%s: %s", d.Path, d.Problem)
 	}
+
 	kinds := manifest.Kinds(d.Data)
 	d.Settings = slices.Contains(kinds, kindSettings)
 	d.Secrets = slices.Contains(kinds, "Secret")
@@ -103,6 +105,7 @@ func (d *Declaration) parse() error {
 			d.Teams = append(d.Teams, t.Name)
 		}
 	}
+
 	if !slices.Contains(kinds, "postgresql") {
 		return nil
 	}

@@ -77,12 +77,14 @@ func (p *pass) apply(ctx context.Context, declared []Declaration, files []model.
 			}
 		}
 	}
+
 	view := pruneView{sync: p.sync, declared: declared, files: status.Files}
 	for c := range p.before.Clusters() {
 		if c.Source == p.claim().Source && c.Deleted == nil {
 			view.clusters = append(view.clusters, c.Name)
 		}
 	}
+
 	applied := slices.Clone(p.sync.Status.Teams)
 	for _, f := range status.Files {
 		if f.Applied {
@@ -95,6 +97,7 @@ func (p *pass) apply(ctx context.Context, declared []Declaration, files []model.
 		}
 	}
 	status.Teams = view.teams
+
 	p.prune(p.as(ctx, ""), findOrphans(view), &status)
 	summarize(&status)
 	return status
@@ -104,13 +107,16 @@ func (p *pass) apply(ctx context.Context, declared []Declaration, files []model.
 func (p *pass) prune(ctx context.Context, orphans []model.GitOrphan, status *model.GitStatus) {
 	for _, o := range orphans {
 		if o.State == model.GitPending && p.writes != nil {
-			err := p.write(ctx, func(ctx context.Context) (err error) {
+			err := p.write(ctx, func(ctx context.Context) error {
 				if o.Kind == kindCluster {
-					_, err = p.api.Delete(ctx, api.Claim{Source: p.claim().Source}, o.Name, keepPruned)
-				} else if _, err = p.api.DeletePostgresTeam(ctx, o.Name); err == nil {
-					status.Teams = slices.DeleteFunc(status.Teams, func(name string) bool { return name == o.Name })
+					_, err := p.api.Delete(ctx, api.Claim{Source: p.claim().Source}, o.Name, keepPruned)
+					return err
 				}
-				return err
+				if _, err := p.api.DeletePostgresTeam(ctx, o.Name); err != nil {
+					return err
+				}
+				status.Teams = slices.DeleteFunc(status.Teams, func(name string) bool { return name == o.Name })
+				return nil
 			})
 			if err == nil {
 				continue
@@ -131,6 +137,7 @@ func (p *pass) syncFile(ctx context.Context, d *Declaration, f *model.GitFile) {
 		f.Teams = nil
 		return
 	}
+
 	steps, err := p.plan(ctx, d)
 	var planned, left []string
 	for _, s := range steps {
@@ -149,6 +156,7 @@ func (p *pass) syncFile(ctx context.Context, d *Declaration, f *model.GitFile) {
 		f.Message = err.Error()
 		return
 	}
+
 	f.Clusters = d.Clusters
 	f.Teams = d.Teams
 	switch {
@@ -197,6 +205,7 @@ func (p *pass) plan(ctx context.Context, d *Declaration) (steps []step, err erro
 			return nil, err
 		}
 	}
+
 	more, err := p.planClusters(ctx, d)
 	return append(steps, more...), err
 }
@@ -232,8 +241,10 @@ func (p *pass) planClusters(ctx context.Context, d *Declaration) (steps []step, 
 	if err != nil {
 		return nil, err
 	}
+
 	for _, document := range documents {
-		path, text := d.Path, d.Data // unlike an encoded cluster, it has the line numbers that errors should name
+		path := d.Path
+		text := d.Data // unlike an encoded cluster, it has the line numbers that errors should name
 		if len(documents) > 1 {
 			path = "normalized manifest of " + document.Cluster.Name
 			text, err = manifest.Encode(&document.Cluster)
@@ -241,6 +252,7 @@ func (p *pass) planClusters(ctx context.Context, d *Declaration) (steps []step, 
 				return nil, err
 			}
 		}
+
 		s, err := p.planCluster(ctx, document.Cluster.Name, path, text)
 		if err != nil {
 			return nil, err
@@ -258,6 +270,7 @@ func (p *pass) planCluster(ctx context.Context, name, path string, text []byte) 
 		_, err := p.api.ApplyAs(ctx, p.claim(), path, text, false)
 		return err
 	}}
+
 	current, _ := p.store.State().Cluster(name)
 	if current.Deleted != nil && current.Source == p.claim().Source { // as after a revert of its removal
 		apply := s.do
@@ -270,6 +283,7 @@ func (p *pass) planCluster(ctx context.Context, name, path string, text []byte) 
 		}
 		return s, nil
 	}
+
 	result, err := p.api.ApplyAs(ctx, p.claim(), path, text, true)
 	if err != nil {
 		return step{}, err

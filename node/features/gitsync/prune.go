@@ -41,16 +41,19 @@ func findOrphans(v pruneView) []model.GitOrphan {
 		}
 		return deletions
 	}
+
 	var clusters, teams []string
 	for i, d := range v.declared {
 		clusters = append(append(clusters, d.Clusters...), v.files[i].Clusters...)
 		teams = append(append(teams, d.Teams...), v.files[i].Teams...)
 	}
+
 	n := add(kindCluster, v.clusters, clusters)
 	add(kindTeam, v.teams, teams)
 	if !isMassDeletion(n, len(v.clusters)) || v.sync.Run != nil && v.sync.Run.ConfirmPrune == n {
 		return orphans
 	}
+
 	for i := range orphans {
 		if o := &orphans[i]; o.State == model.GitPending {
 			o.State = model.GitFailed

@@ -48,8 +48,10 @@ func Routes(store server.Store, syncer *Syncer) []server.Route {
 			},
 		},
 	}
+
 	for i := range routes {
-		routes[i].Scope, routes[i].OnServer = server.ScopeHandler, true
+		routes[i].Scope = server.ScopeHandler
+		routes[i].OnServer = true
 	}
 	return routes
 }
@@ -102,6 +104,7 @@ func (h handlers) add(w http.ResponseWriter, r *http.Request, request api.GitSou
 	if err != nil {
 		return err
 	}
+
 	c := request.Config
 	server.SetAuditDetail(r.Context(), request) // the URL is now known to hold no password
 	if err := authorize(caller, c); err != nil {
@@ -113,6 +116,7 @@ func (h handlers) add(w http.ResponseWriter, r *http.Request, request api.GitSou
 	if err := checkSecret(view.State, c, keys); err != nil {
 		return err
 	}
+
 	sync, exists := view.State.GitSync(c.Name)
 	if sync.Config.URL != c.URL || sync.Config.Team != c.Team {
 		if err := view.State.CheckAllowed(caller, c.Team, []model.Reference{fetch.Server(c.URL)}); err != nil {
@@ -125,6 +129,7 @@ func (h handlers) add(w http.ResponseWriter, r *http.Request, request api.GitSou
 				WithHint("choose another name or, if it is yours, use --replace to change it")
 		}
 	}
+
 	sync.Config = c
 	return h.start(w, r, api.GitSource{Meta: view.Meta, GitSync: sync}, request.GitRunRequest)
 }
@@ -199,6 +204,7 @@ func normalize(c *model.GitConfig, caller model.Caller) (keys []string, err erro
 	if c.Path == "." {
 		c.Path = ""
 	}
+
 	interval, err := api.ParseDuration(c.Interval, "interval")
 	switch {
 	case err != nil:
@@ -216,6 +222,7 @@ func normalize(c *model.GitConfig, caller model.Caller) (keys []string, err erro
 	case c.Team != "" && manifest.CheckTeamID(c.Team) != nil:
 		return nil, model.Invalid("team", "%v", manifest.CheckTeamID(c.Team))
 	}
+
 	c.Interval = api.FormatDuration(interval)
 	return fetch.Check(c.URL, c.Branch)
 }
@@ -227,6 +234,7 @@ func SecretUses(state *raftstore.State) (uses []secrets.Use) {
 		if c.Secret == "" {
 			continue
 		}
+
 		ref := secrets.Ref{Owner: c.Owner(), Name: c.Secret}
 		keys, _ := fetch.Check(c.URL, c.Branch) // it passed when the source was added
 		check := func(read secrets.ReadFunc) error {

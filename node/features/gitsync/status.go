@@ -22,6 +22,7 @@ func initialResults(declared []Declaration, previous []model.GitFile) (files []m
 	for _, f := range previous {
 		byPath[f.Path] = f
 	}
+
 	for _, d := range declared {
 		sum := sha256.Sum256(d.Data)
 		path := printable(strings.ReplaceAll(d.Path, "\n", "?"))
@@ -50,12 +51,14 @@ func summarize(s *model.GitStatus) {
 		}
 		budget -= len(*message)
 	}
+
 	for i := range s.Files {
 		note(s.Files[i].State, &s.Files[i].Message)
 	}
 	for i := range s.Orphans {
 		note(s.Orphans[i].State, &s.Orphans[i].Message)
 	}
+
 	s.State = model.GitSynced
 	for _, state := range []model.GitState{model.GitDrifted, model.GitPending, model.GitFailed} {
 		if seen[state] {

@@ -71,6 +71,7 @@ func (s *Syncer) Controller() service.Controller {
 					return 0, err
 				}
 				defer release()
+
 				err = s.check(ctx, key.Name, p, writes)
 				p.trim(maxCached / max(1, len(sources(s.Store.State()))))
 				interval, _ := api.ParseDuration(source.Config.Interval, "interval") // validated when it was stored
@@ -107,9 +108,11 @@ func (s *Syncer) check(ctx context.Context, name string, p *progress, writes *ra
 	sync, exists := state.GitSync(name)
 	if !exists {
 		return nil
-	} else if sync.Revision != p.revision {
+	}
+	if sync.Revision != p.revision {
 		*p = progress{revision: sync.Revision}
 	}
+
 	known := p.snapshot.Commit
 	settled := p.settled != "" && !changedSince(state, p.index)
 	if settled {
@@ -123,6 +126,7 @@ func (s *Syncer) check(ctx context.Context, name string, p *progress, writes *ra
 		}
 		snapshot = p.snapshot
 	}
+
 	var declared []Declaration
 	p.settled = ""
 	if err == nil {
@@ -133,6 +137,7 @@ func (s *Syncer) check(ctx context.Context, name string, p *progress, writes *ra
 		p.failures++
 		return s.saveFailure(ctx, sync, err)
 	}
+
 	p.failures = 0
 	status, err := s.apply(ctx, s.newPass(state, sync, snapshot.Commit, writes), declared)
 	if err == nil && status.State != model.GitFailed {
@@ -161,6 +166,7 @@ func (s *Syncer) apply(ctx context.Context, p *pass, declared []Declaration) (mo
 			return model.GitStatus{State: model.GitFailed}, s.saveFailure(ctx, p.sync, err)
 		}
 	}
+
 	passCtx, cancel := context.WithTimeout(ctx, passTimeout)
 	defer cancel()
 	s.prepare(passCtx, declared)
@@ -175,6 +181,7 @@ func (s *Syncer) prepare(ctx context.Context, declared []Declaration) {
 	if s.Prepare == nil {
 		return
 	}
+
 	all := map[int][]map[string]string{}
 	for _, d := range declared {
 		for major, sets := range d.parameters {
@@ -188,8 +195,12 @@ func (s *Syncer) prepare(ctx context.Context, declared []Declaration) {
 
 func (s *Syncer) newPass(before *raftstore.State, sync model.GitSync, commit string, writes *rate.Limiter) *pass {
 	p := &pass{
-		api: client.NewInProcess(server.Transport{Handler: s.API}), store: s.Store, writes: writes,
-		sync: sync, before: before, commit: commit,
+		api:    client.NewInProcess(server.Transport{Handler: s.API}),
+		store:  s.Store,
+		writes: writes,
+		sync:   sync,
+		before: before,
+		commit: commit,
 	}
 	if sync.Run != nil {
 		p.run = *sync.Run
@@ -216,6 +227,7 @@ func (s *Syncer) saveFailure(ctx context.Context, sync model.GitSync, cause erro
 	if current.Revision != sync.Revision || ctx.Err() != nil {
 		return nil
 	}
+
 	status := current.Status
 	status.Revision = sync.Revision
 	status.State = model.GitFailed
@@ -229,6 +241,7 @@ func (s *Syncer) save(ctx context.Context, sync model.GitSync, status model.GitS
 	if err := ctx.Err(); err != nil { // the results of an interrupted pass are errors
 		return err
 	}
+
 	name := sync.Config.Name
 	current, _ := s.Store.State().GitSync(name)
 	status.Changed = current.Status.Changed
@@ -236,6 +249,7 @@ func (s *Syncer) save(ctx context.Context, sync model.GitSync, status model.GitS
 	if next, _ := json.Marshal(status); bytes.Equal(stored, next) {
 		return nil
 	}
+
 	commands := []raftstore.Command{raftstore.SetGitStatus{Name: name, Status: status}}
 	failed := status.State == model.GitFailed
 	if status.State != model.GitPending && failed != (sync.Status.State == model.GitFailed) {
@@ -250,11 +264,14 @@ func (s *Syncer) save(ctx context.Context, sync model.GitSync, status model.GitS
 		}
 		commands = append(commands, raftstore.RecordEvents{Events: []model.Event{e}})
 	}
+
 	_, err := server.Commit(ctx, s.Store, commands...)
 	return err
 }
 
-// Plan returns what a synchronization of sync would do, and changes nothing. It works on any server.
+// Plan returns what a synchronization of sync would do, and changes nothing. It works on any server. It returns
+// CodeInvalid if the repository cannot be read, even temporarily, or declares too many objects. The errors of single
+// files are in the status.
 func (s *Syncer) Plan(ctx context.Context, sync model.GitSync) (model.GitStatus, error) {
 	state := s.Store.State()
 	snapshot, err := s.fetch(ctx, state, sync.Config, "")
@@ -265,6 +282,7 @@ func (s *Syncer) Plan(ctx context.Context, sync model.GitSync) (model.GitStatus,
 	if err != nil {
 		return model.GitStatus{}, model.Errorf(model.CodeInvalid, "%s", printable(err.Error()))
 	}
+
 	s.prepare(ctx, declared)
 	files := initialResults(declared, sync.Status.Files)
 	return s.newPass(state, sync, snapshot.Commit, nil).apply(ctx, declared, files), ctx.Err()

@@ -15,7 +15,8 @@ type Validation struct {
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// Validate runs the checks of a synchronization that need no daemon.
+// Validate runs the checks of a synchronization that need no daemon. It fails only if the files declare too many
+// objects; the errors of each are in its Validation.
 func Validate(files []fetch.File, declared settings.Registry) ([]Validation, error) {
 	all, err := Inspect(files)
 	results := []Validation{}
@@ -27,6 +28,7 @@ func Validate(files []fetch.File, declared settings.Registry) ([]Validation, err
 		case d.Secrets:
 			result.Warnings = append(result.Warnings, "has a Secret, which pgctl apply stores but pgctl sync refuses")
 		}
+
 		if d.Err != nil {
 			result.Errors = strings.Split(d.Err.Error(), "\n")
 		} else if d.Settings {

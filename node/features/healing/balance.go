@@ -46,6 +46,7 @@ func (b Balancer) balance(ctx context.Context, _ service.Key) (time.Duration, er
 	if !due {
 		return min(v.settleTime()/2, time.Minute), nil
 	}
+
 	op, err := operations.Start(ctx, b.Store, model.Operation{
 		Cluster: move.Cluster, Kind: model.OpSwitchover, Target: move.To.Instance, Step: "preparing the primary",
 	}, raftstore.Eventf(move.Cluster, model.SeverityInfo, "rebalance.started",
@@ -53,6 +54,7 @@ func (b Balancer) balance(ctx context.Context, _ service.Key) (time.Duration, er
 	if err != nil {
 		return 0, err
 	}
+
 	err = b.ChangePrimary(ctx, node.LeaderChange{
 		Cluster: move.Cluster, To: move.To.Instance, Reason: "spreading the primaries: switching over",
 	})
@@ -74,6 +76,7 @@ func (v View) nextMove(all func(*raftstore.State) []rebalance.Cluster) (rebalanc
 			return rebalance.Move{}, false
 		}
 	}
+
 	running := func(op model.Operation) bool { return op.Kind == model.OpSwitchover && !op.Scheduled() }
 	movable := map[string]bool{}
 	for c := range v.State.Clusters() {
@@ -84,6 +87,7 @@ func (v View) nextMove(all func(*raftstore.State) []rebalance.Cluster) (rebalanc
 	if len(movable) == 0 || slices.ContainsFunc(v.State.ActiveOperations(), running) {
 		return rebalance.Move{}, false
 	}
+
 	clusters := all(v.State)
 	for n := range clusters {
 		clusters[n].Pinned = !movable[clusters[n].Cluster.Name]
@@ -101,11 +105,13 @@ func (v View) mayMove(c *model.Cluster) bool {
 	if when == "off" || when == "window" && len(m.Windows(c)) == 0 || m.WindowWait(c, v.Now) != nil {
 		return false
 	}
+
 	l, _ := v.State.Leadership(c.Name)
 	recent := func(t time.Time) bool { return v.Now.Sub(t).Abs() < v.settleTime() }
-	return l.Phase == model.Steady && !config.LogicalDecodingEnabled(c.Spec.Parameters) && len(c.LogicalSlots) == 0 &&
-		!slices.ContainsFunc(l.History, func(r model.TimelineRecord) bool { return recent(r.At) }) &&
-		!slices.ContainsFunc(v.State.Operations(c.Name), func(op model.Operation) bool {
-			return op.Active() || op.Kind == model.OpSwitchover && recent(op.Finished)
-		})
+	recentlyPromoted := slices.ContainsFunc(l.History, func(r model.TimelineRecord) bool { return recent(r.At) })
+	busy := slices.ContainsFunc(v.State.Operations(c.Name), func(op model.Operation) bool {
+		return op.Active() || op.Kind == model.OpSwitchover && recent(op.Finished)
+	})
+	decodes := config.LogicalDecodingEnabled(c.Spec.Parameters) || len(c.LogicalSlots) > 0
+	return l.Phase == model.Steady && !decodes && !recentlyPromoted && !busy
 }

@@ -63,8 +63,8 @@ func (v View) Outlook(c *model.Cluster) (outlook map[string]string) {
 		if outlook == nil {
 			outlook = map[string]string{}
 		}
-		_, outlook[i.Name] = v.replacement(c, i)
-		outlook[i.Name] = cmp.Or(outlook[i.Name], "it is about to be rebuilt on another host")
+		_, wait := v.replacement(c, i)
+		outlook[i.Name] = cmp.Or(wait, "it is about to be rebuilt on another host")
 	}
 	return outlook
 }
@@ -88,6 +88,7 @@ func (v View) replacement(c *model.Cluster, old model.Instance) (a placement.Ass
 	if err != nil {
 		return a, "it cannot be rebuilt: " + model.Message(err)
 	}
+
 	switch after := v.after(); {
 	case v.Hosts[old.Host].Absence() < after:
 		wait = "it will be rebuilt elsewhere once the host has been silent for " + after.String()
@@ -140,10 +141,7 @@ func (v View) policyObstacle(c *model.Cluster, old model.Instance) string {
 
 // partitionLikely reports whether several hosts are missing that are all of a data center, or a third of all hosts.
 func (v View) partitionLikely(center string) bool {
-	all := 0
-	missing := 0
-	local := 0
-	localMissing := 0
+	var all, missing, local, localMissing int
 	for h := range v.State.Hosts() {
 		if h.Drained {
 			continue
@@ -155,17 +153,21 @@ func (v View) partitionLikely(center string) bool {
 				localMissing++
 			}
 		}
+
 		if !lost {
 			all++
 			continue
 		}
 		for range v.State.InstancesOf(h.Name) { // one that has been emptied no longer matters
-			all = all + 1
-			missing = missing + 1
+			all++
+			missing++
 			break
 		}
 	}
-	return local > 1 && localMissing == local || missing > 1 && 3*missing >= all
+
+	centerMissing := local > 1 && localMissing == local
+	thirdMissing := missing > 1 && 3*missing >= all
+	return centerMissing || thirdMissing
 }
 
 // isReturning reports whether all hosts of a data center that are up have only just returned. After a power cut, the
@@ -192,6 +194,7 @@ func (v View) clusterObstacle(c *model.Cluster, old model.Instance) string {
 	after := v.after()
 	isSource := func(s api.LiveStatus) bool { return s.Incarnation == l.Primary && s.Current().Open && !s.DiskFull }
 	changes := func(i model.Instance) bool { return i.Desired != model.DesiredRunning || i.MoveTo != "" }
+
 	switch {
 	case l.Paused:
 		return will + "once automatic failover is resumed"
@@ -231,6 +234,7 @@ func (v View) lostInstances() (lost []model.Instance) {
 			}
 		}
 	}
+
 	slices.SortFunc(lost, func(a, b model.Instance) int {
 		return cmp.Or(cmp.Compare(working[a.Cluster], working[b.Cluster]), cmp.Compare(a.Name, b.Name))
 	})
@@ -246,6 +250,7 @@ func (v View) cancelReason(op model.Operation) string {
 		l.Primary == added.Incarnation {
 		return ""
 	}
+
 	live := operations.View{Live: v.Live(op.Cluster)}
 	switch after := v.after(); {
 	case old.Incarnation == l.Primary,
@@ -284,6 +289,7 @@ func (h Healer) replace(ctx context.Context, _ service.Key) (_ time.Duration, fa
 			failed = errors.Join(failed, err)
 		}
 	}
+
 	for _, old := range v.lostInstances() {
 		v.State = h.Store.State() // with the replacements that have just begun
 		c, _ := v.State.Cluster(old.Cluster)
@@ -291,6 +297,7 @@ func (h Healer) replace(ctx context.Context, _ service.Key) (_ time.Duration, fa
 		if wait != "" {
 			continue
 		}
+
 		added := a.Instance(c.Name, node.NewIncarnation())
 		old.Lost = true
 		_, err := capacity.StartMove(ctx, h.Store, old, added, model.Event{

@@ -51,6 +51,7 @@ func (d Deps) rotate(w http.ResponseWriter, r *http.Request) (err error) {
 	if err != nil {
 		return err
 	}
+
 	message := "the " + string(name) + " key is being replaced"
 	return server.CommitChange(w, r, store, message, command,
 		raftstore.Eventf("", model.SeverityInfo, "key.rotated", "%s", message))
@@ -60,6 +61,7 @@ func (d Deps) list(w http.ResponseWriter, _ *http.Request, view server.View) err
 	state := view.State
 	ring := view.State.Keyring()
 	hosts := d.HostStatus()
+
 	secret := api.Key{Name: api.KeySecret, ID: state.SecretKeyID()}
 	if own := d.SecretKeys.Store.SecretKeys().IDs(); len(own) > 0 {
 		secret.ID = cmp.Or(secret.ID, own[0])
@@ -67,6 +69,7 @@ func (d Deps) list(w http.ResponseWriter, _ *http.Request, view server.View) err
 	if n := len(state.Outdated()); n > 0 {
 		secret.Pending = fmt.Sprintf("%d secrets are still encrypted with an earlier key", n)
 	}
+
 	authority, _ := state.CA()
 	ca := api.Key{Name: api.KeyCA, ID: pki.FingerprintPEM(authority.Certificate)}
 	gossip := api.Key{Name: api.KeyGossip, ID: strconv.FormatUint(ring.Use, 10)}
@@ -87,5 +90,6 @@ func (d Deps) list(w http.ResponseWriter, _ *http.Request, view server.View) err
 	if ring.Rotating() {
 		gossip.Pending = cmp.Or(gossip.Pending, "the hosts still accept an earlier key")
 	}
+
 	return server.WriteJSON(w, view.Meta, api.Keys{Meta: view.Meta, Keys: []api.Key{secret, ca, gossip}})
 }

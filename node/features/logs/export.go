@@ -36,7 +36,8 @@ const (
 	sendTimeout    = 30 * time.Second
 )
 
-// CheckSetting validates the value of a setting if its key starts with "logs.".
+// CheckSetting validates the value of a setting if its key starts with "logs.". It returns CodeInvalid for an unknown
+// key, and for a value that is neither off nor a URL of a supported scheme without credentials.
 func CheckSetting(key string, value []byte) error {
 	if !strings.HasPrefix(key, "logs.") {
 		return nil
@@ -50,6 +51,7 @@ func parseDestination(key string, value []byte) (*url.URL, error) {
 	if schemes[key] == nil {
 		return nil, model.Invalid(key, "unknown setting").WithHint("use %s or %s", SettingSyslog, SettingHTTP)
 	}
+
 	var text string
 	err := json.Unmarshal(value, &text)
 	if len(value) == 0 || err == nil && text == "off" {
@@ -111,6 +113,7 @@ func (e *Exporter) open(key service.Key) service.Step {
 		x.positions = nil
 		x.warnf("logs.export.repeated", "%s is damaged; the logs are sent again", x.positionFile())
 	}
+
 	return func(ctx context.Context) (time.Duration, error) {
 		more, err := x.round(ctx)
 		for more && clock.Sleep(ctx, exportInterval/100) == nil {
@@ -138,6 +141,7 @@ func (e *export) round(ctx context.Context) (more bool, err error) {
 	if to == nil {
 		return false, err
 	}
+
 	var readErr, sendErr error
 	next := map[model.Incarnation]position{} // without the instances that have left
 	next[auditLog], more, sendErr = e.sendAudit(ctx, state, to)
@@ -147,13 +151,15 @@ func (e *export) round(ctx context.Context) (more bool, err error) {
 		if sendErr != nil {
 			continue
 		}
+
 		p, err := e.Reader.readLocal(ctx, query{Instance: i.Name, After: &after, Limit: batchSize, exporting: true})
 		if err != nil {
 			readErr = fmt.Errorf("read the log of %s: %w", i.Name, err)
 			continue
 		}
 		cluster, _ := state.Cluster(i.Cluster)
-		if sendErr = e.send(ctx, to, cluster, p.Records); sendErr != nil {
+		sendErr = e.send(ctx, to, cluster, p.Records)
+		if sendErr != nil {
 			continue
 		}
 		next[i.Incarnation] = p.Next
@@ -162,6 +168,7 @@ func (e *export) round(ctx context.Context) (more bool, err error) {
 			e.warnf("logs.export.skipped", "a log was rotated twice during the export; entries are missing")
 		}
 	}
+
 	e.positions = next
 	return more && sendErr == nil, errors.Join(sendErr, readErr, e.save())
 }
@@ -186,6 +193,7 @@ func (e *export) sendAudit(
 	if uint64(p.Offset) > state.Index() { // of another Raft group
 		p.Offset = 0
 	}
+
 	for entry := range state.AuditEntriesAfter(uint64(p.Offset)) {
 		more = len(entries) >= batchSize && int64(entry.Index) != p.Offset
 		if more {
@@ -196,6 +204,7 @@ func (e *export) sendAudit(
 			entries = append(entries, exportAudit(entry))
 		}
 	}
+
 	if err := e.deliver(ctx, to, entries); err != nil {
 		return e.positions[auditLog], false, err
 	}
@@ -218,11 +227,12 @@ func (e *export) save() error {
 	if maps.Equal(e.positions, e.saved) {
 		return nil
 	}
+
 	text, err := json.Marshal(e.positions)
-	if err == nil {
-		err = durable.WriteFile(e.positionFile(), text)
-	}
 	if err != nil {
+		return fmt.Errorf("save the position: %w", err)
+	}
+	if err := durable.WriteFile(e.positionFile(), text); err != nil {
 		return fmt.Errorf("save the position: %w", err)
 	}
 	e.saved = e.positions

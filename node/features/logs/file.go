@@ -36,17 +36,19 @@ func openSegment(path string) (segment, error) {
 	if err != nil {
 		return segment{}, err
 	}
+
 	s := segment{file: file}
 	// The head is read first, so that a rotation before the size is read also counts as a change.
 	s.head, err = s.readHead()
-	if err == nil {
-		s.size, err = file.Seek(0, io.SeekEnd)
-	}
-	if err == nil && len(s.head) < headSize {
-		s.size = int64(len(s.head))
-	}
 	if err != nil {
 		return segment{}, errors.Join(err, file.Close())
+	}
+	s.size, err = file.Seek(0, io.SeekEnd)
+	if err != nil {
+		return segment{}, errors.Join(err, file.Close())
+	}
+	if len(s.head) < headSize {
+		s.size = int64(len(s.head))
 	}
 	return s, nil
 }
@@ -78,6 +80,7 @@ func openLog(path string) (*logFile, error) {
 		current.close()
 		return nil, err
 	}
+
 	if bytes.HasPrefix(current.head, rotated.head) { // a rotation has copied the log, but not shortened it yet
 		rotated.close()
 		rotated = segment{}
@@ -108,6 +111,7 @@ func (f *logFile) ReadAt(p []byte, offset int64) (n int, err error) {
 			return n, err
 		}
 	}
+
 	if f.current.file == nil {
 		return n, io.EOF
 	}

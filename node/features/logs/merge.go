@@ -50,6 +50,7 @@ func mergeForward(names []string, pages []page, limit int, c cursor) (entries []
 				more = more || p.More
 			}
 		}
+
 		i := earliest(pages)
 		if i < 0 || more || len(entries) == limit {
 			return entries, more || i >= 0
@@ -67,6 +68,7 @@ func mergeTails(names []string, pages []page, limit int, c cursor) (entries []ap
 	for i, p := range pages {
 		c.Positions[names[i]] = p.Next
 	}
+
 	for i := earliest(pages); i >= 0; i = earliest(pages) {
 		if pages[i].More {
 			entries = nil

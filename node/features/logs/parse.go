@@ -75,6 +75,7 @@ func (s *scanner) peek() *line {
 	if s.next != nil {
 		return s.next
 	}
+
 	chunk, err := s.reader.ReadSlice('\n')
 	text := string(chunk)
 	size := len(chunk)
@@ -88,6 +89,7 @@ func (s *scanner) peek() *line {
 		}
 		return nil
 	}
+
 	l := splitLine(strings.TrimSuffix(text, "\n"))
 	l.truncated = size > len(text)
 	l.end = s.offset + int64(size)
@@ -119,6 +121,7 @@ func (s *scanner) scan() (api.LogEntry, bool) {
 		return api.LogEntry{}, false
 	}
 	s.consume()
+
 	e := parsePrefix(first.prefix, s.location)
 	if e.Time.IsZero() {
 		e.Time = s.lastTime
@@ -133,6 +136,7 @@ func (s *scanner) scan() (api.LogEntry, bool) {
 		part.WriteString(text[:min(len(text), room)])
 		e.Truncated = e.Truncated || len(text) > room
 	}
+
 	if slices.Contains(detailLabels, first.label) { // its message precedes the range
 		write(first.label + ":  ")
 	} else {
@@ -149,6 +153,7 @@ func (s *scanner) scan() (api.LogEntry, bool) {
 			write("\n" + l.label + ":  " + l.text)
 		}
 	}
+
 	// Passwords are removed before any filter runs, or a pattern could guess them character by character.
 	e.Message = redact.Password(strings.ToValidUTF8(message.String(), "?"))
 	e.Details = redact.Password(strings.ToValidUTF8(strings.TrimPrefix(details.String(), "\n"), "?"))
@@ -169,6 +174,7 @@ func parsePrefix(prefix string, location *time.Location) (e api.LogEntry) {
 		}
 		prefix = prefix[:at[0]] + prefix[at[1]:]
 	}
+
 	if at := pidPattern.FindStringIndex(prefix); at != nil {
 		e.PID, _ = strconv.Atoi(prefix[at[0]+1 : at[1]-1]) // at most nine digits
 		prefix = prefix[:at[0]] + prefix[at[1]:]

@@ -41,6 +41,7 @@ func (q query) filter() (func(api.LogEntry) bool, error) {
 		return nil, model.Invalid("severity", "unknown severity %.40q", q.Severity).
 			WithHint("use one of %s", strings.ToLower(strings.Join(severities, ", ")))
 	}
+
 	if len(q.Grep) > maxPattern {
 		return nil, model.Invalid("grep", "the pattern is longer than %d bytes", maxPattern)
 	}
@@ -48,6 +49,7 @@ func (q query) filter() (func(api.LogEntry) bool, error) {
 	if err != nil {
 		return nil, model.Invalid("grep", "%v", err).WithHint(`escape special characters, as in \(`)
 	}
+
 	return func(e api.LogEntry) bool {
 		return slices.Index(severities, e.Severity) >= lowest &&
 			(pattern.MatchString(e.Message) || pattern.MatchString(e.Details) || pattern.MatchString(e.Session))
@@ -78,11 +80,13 @@ func readLog(ctx context.Context, path string, location *time.Location, q query)
 	if err != nil {
 		return page{}, err
 	}
+
 	for ctx.Err() == nil {
 		file, err := openLog(path)
 		if err != nil {
 			return page{}, err
 		}
+
 		r := reading{query: q, file: file, location: location, matches: matches}
 		read := r.forward
 		if q.isTail() {
@@ -127,8 +131,10 @@ func (r reading) forward(ctx context.Context) (p page, err error) {
 	} else {
 		start = r.search()
 	}
+
 	s := r.scanner(start, r.file.size())
-	for size := 0; len(p.Records) < r.Limit && size < maxPageSize && s.offset-start < maxScanSize; {
+	size := 0
+	for len(p.Records) < r.Limit && size < maxPageSize && s.offset-start < maxScanSize {
 		if ctx.Err() != nil {
 			return page{}, ctx.Err()
 		}
@@ -138,9 +144,10 @@ func (r reading) forward(ctx context.Context) (p page, err error) {
 		}
 		if match != nil {
 			p.Records = append(p.Records, *match)
-			size = size + match.encodedSize()
+			size += match.encodedSize()
 		}
 	}
+
 	p.Next = r.file.positionAt(s.offset)
 	p.More = s.peek() != nil
 	return p, s.err
@@ -174,6 +181,7 @@ func (r reading) tail(ctx context.Context) (p page, err error) {
 		if ctx.Err() != nil {
 			return page{}, ctx.Err()
 		}
+
 		limit := start
 		start = max(0, start-windowSize)
 		s := r.scanner(start, end)
@@ -182,6 +190,7 @@ func (r reading) tail(ctx context.Context) (p page, err error) {
 		}
 		isLast := end == r.file.size()
 		end = s.offset
+
 		var window []record
 		for match, ok := r.next(s); ok; match, ok = r.next(s) {
 			if match != nil {
@@ -194,12 +203,14 @@ func (r reading) tail(ctx context.Context) (p page, err error) {
 		if isLast {
 			p.Next = r.file.positionAt(s.offset)
 		}
+
 		for i := len(window) - 1; i >= 0 && !p.More; i-- {
 			p.Records = append(p.Records, window[i])
-			size = size + window[i].encodedSize()
+			size += window[i].encodedSize()
 			p.More = len(p.Records) >= r.Limit || size >= maxPageSize
 		}
 	}
+
 	slices.Reverse(p.Records)
 	return p, nil
 }

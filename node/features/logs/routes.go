@@ -81,6 +81,7 @@ func (r *Reader) readLocal(ctx context.Context, q query) (page, error) {
 	if !ok || instance.Host != r.Host {
 		return page{}, model.Errorf(model.CodeUnavailable, "instance %s is not on host %s", q.Instance, r.Host)
 	}
+
 	cluster, _ := state.Cluster(instance.Cluster)
 	owner := cluster.Owner()
 	if q.exporting {
@@ -92,6 +93,7 @@ func (r *Reader) readLocal(ctx context.Context, q query) (page, error) {
 		return page{}, err
 	}
 	defer release()
+
 	location, err := time.LoadLocation(parameter(cluster, "log_timezone"))
 	if err != nil { // PostgreSQL accepts more spellings than Go
 		location = time.UTC
@@ -130,6 +132,7 @@ func (r *Reader) serve(w http.ResponseWriter, request *http.Request, view server
 	if err != nil {
 		return err
 	}
+
 	out := r.readAll(request.Context(), view.State, instances, q, c)
 	out.Meta = view.Meta
 	w.Header().Set("Cache-Control", "no-store")
@@ -148,6 +151,7 @@ func (r *Reader) readAll(
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	pages := make([]page, len(instances))
 	errs := make([]error, len(instances))
 	service.Each(instances, func(n int, i model.Instance) {
@@ -174,6 +178,7 @@ func (r *Reader) readAll(
 		names = append(names, i.Name)
 		answers = append(answers, pages[n])
 	}
+
 	entries, more := merge(names, answers, q.Limit, c)
 	out.Entries = append([]api.LogEntry{}, entries...)
 	out.More = more
@@ -187,6 +192,7 @@ func selectInstances(state *raftstore.State, cluster, instance string) ([]model.
 		return nil, model.Errorf(model.CodeNotFound, "there is no cluster %q", cluster).
 			WithHint("pgctl list shows all clusters")
 	}
+
 	instances := slices.DeleteFunc(slices.Collect(state.Instances(cluster)), func(i model.Instance) bool {
 		return instance != "" && i.Name != instance
 	})
@@ -206,11 +212,13 @@ func parseQuery(values url.Values, now time.Time) (q query, c cursor, err error)
 	if err != nil || q.Limit < 1 || q.Limit > maxLimit {
 		return q, c, model.Invalid("limit", "must be a number from 1 to %d", maxLimit)
 	}
+
 	if after := values.Get("after"); after != "" {
 		c, err = parseCursor(after)
 		q.Since = c.Since
 		return q, c, err
 	}
+
 	c = cursor{Positions: map[string]position{}, Since: now}
 	if since := values.Get("since"); since != "" {
 		c.Since, err = api.ParseSince(since, now)
@@ -220,6 +228,8 @@ func parseQuery(values url.Values, now time.Time) (q query, c cursor, err error)
 }
 
 // Search returns the entries of a local instance that match a pattern, from a time on. It reads only a few megabytes.
+// It returns CodeInvalid for a bad pattern, and CodeUnavailable if the instance is not on this host. A missing log is
+// empty.
 func (r *Reader) Search(ctx context.Context, instance string, since time.Time, pattern string) ([]api.LogEntry, error) {
 	p, err := r.readLocal(ctx, query{Instance: instance, Since: since, Grep: pattern, Limit: maxLimit})
 	entries := make([]api.LogEntry, len(p.Records))

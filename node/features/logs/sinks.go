@@ -49,6 +49,7 @@ func sendHTTP(ctx context.Context, to *url.URL, authFile string, entries []expor
 			return err
 		}
 	}
+
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, to.String(), &body)
 	if err != nil {
 		return err
@@ -61,6 +62,7 @@ func sendHTTP(ctx context.Context, to *url.URL, authFile string, entries []expor
 		}
 		request.Header.Set("Authorization", string(value))
 	}
+
 	// A redirect would turn the POST into a GET, whose success says nothing about the entries.
 	client := http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	response, err := client.Do(request)
@@ -90,20 +92,21 @@ var syslogLevels = map[string]int{
 // formatSyslog returns e in the format of RFC 5424, with the instance as the MSGID.
 func formatSyslog(e exportedEntry) string {
 	stamp := "-"
-	pid := "-"
-	text := e.Message
 	if !e.Time.IsZero() {
 		stamp = e.Time.Format(syslogTime)
 	}
+	pid := "-"
 	if e.PID != 0 {
 		pid = strconv.Itoa(e.PID)
 	}
+	text := e.Message
 	if e.Severity != "" {
 		text = e.Severity + ":  " + text
 	}
 	if e.Details != "" {
 		text += "\n" + e.Details
 	}
+
 	// The instance is repeated in the text, because the default templates of syslog daemons omit the MSGID.
 	message := fmt.Sprintf("<%d>1 %s %s postgres %s %.32s - [%s] %s", facilityLocal0*8+syslogLevels[e.Severity],
 		stamp, e.Host, pid, e.Instance, e.Instance, strings.TrimSpace(e.Session+" "+text))
@@ -138,6 +141,7 @@ func sendSyslog(ctx context.Context, to *url.URL, entries []exportedEntry) (err 
 	}
 	defer func() { err = errors.Join(err, conn.Close()) }()
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Now()) })()
+
 	var messages []string
 	for _, e := range entries {
 		if e.Audit != nil {
@@ -146,6 +150,7 @@ func sendSyslog(ctx context.Context, to *url.URL, entries []exportedEntry) (err 
 			messages = append(messages, formatSyslog(e))
 		}
 	}
+
 	for _, message := range messages {
 		if network == "tcp" {
 			message = strconv.Itoa(len(message)) + " " + message

@@ -39,16 +39,19 @@ func TableReconciler() instance.BackgroundReconciler {
 			return instance.ReconcilerFunc(func(ctx context.Context, task node.Task) error {
 				l := &task.View.Leadership
 				status := &task.View.Postgres
-				if checked == task.Cluster.Revision || !status.Primary || !status.Open || task.Cluster.IsSubscriber() ||
-					l.Primary != self.Incarnation || l.Phase != model.Steady ||
-					!strings.Contains(strings.ToLower(parameter(task.Cluster, "log_destination")), "csvlog") {
+				isOpenPrimary := status.Primary && status.Open && l.Primary == self.Incarnation && l.Phase == model.Steady
+				if checked == task.Cluster.Revision || !isOpenPrimary || task.Cluster.IsSubscriber() {
 					return nil
 				}
-				err := ensureTable(ctx, pg)
-				if err == nil {
-					checked = task.Cluster.Revision
+				if !strings.Contains(strings.ToLower(parameter(task.Cluster, "log_destination")), "csvlog") {
+					return nil
 				}
-				return err
+
+				if err := ensureTable(ctx, pg); err != nil {
+					return err
+				}
+				checked = task.Cluster.Revision
+				return nil
 			})
 		},
 	}
@@ -59,6 +62,7 @@ func ensureTable(ctx context.Context, pg *control.Instance) error {
 	if err != nil {
 		return err
 	}
+
 	var missing bool // Connect falls back to template1, from which the table would spread
 	err = conn.QueryRow(ctx, "select current_database() = 'postgres' and to_regclass('public.postgres_log') is null").
 		Scan(&missing)

@@ -15,6 +15,7 @@ func addRooms(b *batch, state *raftstore.State) {
 			b.gauge(name, help, float64(*a.Left)/unit, l.with("state", "left"))
 		}
 	}
+
 	const states = ": in total, reserved by instances, and left to reserve."
 	for _, h := range capacity.Rooms(state) {
 		l := labels{"host": h.Name}

@@ -18,6 +18,7 @@ func (s Sources) addInstances(b *batch, caller model.Caller) {
 		if !server.MayAccess(caller, o.Team) {
 			continue
 		}
+
 		// Prometheus uses the label "instance" for the scrape target.
 		l := labels{"cluster": o.Cluster, "pg_instance": o.Instance, "team": o.Team}
 		b.gauge("instance_up", "Whether PostgreSQL answers queries.", flag(o.Status == pgview.StatusRunning), l)
@@ -73,6 +74,7 @@ func addStatistics(b *batch, o monitor.Overview, l labels) {
 	b.gauge("instance_xids_left", "Transaction IDs until wraparound.", float64(p.XIDsLeft), l)
 	b.gauge("instance_multixacts_left", "Multixact IDs until wraparound.", float64(p.MultiXactsLeft), l)
 	b.gauge("instance_vacuums", "Running vacuums.", float64(len(p.Vacuums)), l)
+
 	for _, standby := range p.Replication {
 		b.optional("instance_replication_lag_bytes", "WAL that a connected standby has not replayed.", standby.LagBytes,
 			l.with("standby", standby.Name))

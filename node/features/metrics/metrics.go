@@ -77,6 +77,7 @@ func (s Sources) serve(w http.ResponseWriter, r *http.Request) error {
 		s.addInstallation(b, s.Statuses(view))
 		addWebhooks(b, view.State, server.CallerFrom(r.Context()))
 	}
+
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(b, collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -94,6 +95,7 @@ func (s Sources) addDaemon(b *batch) {
 	if leader, _ := s.Store.Leader(); s.IsServer {
 		b.gauge("raft_has_leader", "Whether this Raft server knows a leader.", flag(leader != ""), nil)
 	}
+
 	running, queued := s.Jobs.Counts()
 	for name, n := range map[string]int{"running": running, "queued": queued} {
 		b.gauge("jobs", "Runs of initdb, base backups and rewinds on this host.", float64(n), labels{"state": name})
@@ -117,6 +119,7 @@ func (s Sources) addDaemon(b *batch) {
 			certificates["intermediate_ca"] = intermediate
 		}
 	}
+
 	for name, c := range certificates {
 		b.gauge("certificate_expiry_timestamp_seconds", "End of a certificate's validity.", float64(c.NotAfter.Unix()),
 			labels{"certificate": name})
@@ -131,6 +134,7 @@ func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 		b.gauge("host_state", "1 for the state that pgctl hosts reports.", 1,
 			labels{"host": host, "state": string(status.State)})
 	}
+
 	b.gauge("snapshot_failures", "Attempts in a row that failed to save the state to snapshot_repository.",
 		float64(s.SnapshotFailures()), nil)
 	if saved := state.Snapshots().Saved; !saved.IsZero() {
@@ -140,6 +144,7 @@ func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 		b.gauge("recovery_kit_outdated", "1 if the last recovery kit lacks something.", flag(len(kit.Lacks) > 0), nil)
 	}
 	addRooms(b, state)
+
 	risks := s.Risks(state)
 	for _, status := range statuses {
 		cluster, _ := state.Cluster(status.Name)
@@ -148,6 +153,7 @@ func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 			b.gauge("cluster_health", "1 for the health that pgctl status reports, 0 for the others.",
 				flag(status.Health == level), l.with("health", string(level)))
 		}
+
 		addRisks(b, state, &cluster, risks, l)
 		addBackups(b, &cluster, status.Windows, l)
 		if second := cluster.For(true); second.Spec.Backup.Enabled() {
@@ -162,13 +168,14 @@ func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 		addMaintenance(b, status.Maintenance, l)
 		b.gauge("cluster_volume_errors", "Instances with a volume that cannot be created, mounted or grown.",
 			float64(len(cluster.Volumes.Errors)), l)
+
 		leadership, _ := state.Leadership(status.Name)
 		var last model.TimelineRecord
 		promotions := 0
 		for _, record := range leadership.History {
 			if record.Parent != 0 && record.State == model.TimelineSteady {
 				last = record
-				promotions = promotions + 1
+				promotions++
 			}
 		}
 		b.counter("cluster_promotions_total", "Completed failovers and switchovers.", float64(promotions), l)
@@ -189,6 +196,7 @@ func addRisks(b *batch, state *raftstore.State, c *model.Cluster, all map[string
 		return
 	}
 	b.gauge("cluster_at_risk", help, flag(risks.Host), l.with("loss", "host"))
+
 	centers := map[string]bool{}
 	for i := range state.Instances(c.Name) {
 		h, _ := state.Host(i.Host)
@@ -311,6 +319,7 @@ func addBackups(b *batch, cluster *model.Cluster, windows []model.RecoveryWindow
 		b.gauge("cluster_recovery_window_end_timestamp_seconds", "Latest time to which the cluster can be restored.",
 			float64(windows[n-1].End.Time.Unix()), l)
 	}
+
 	if n := len(usable); n > 0 {
 		b.gauge("cluster_last_backup_timestamp_seconds", "End of the newest base backup.",
 			float64(usable[n-1].Finished.Unix()), l)

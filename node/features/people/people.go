@@ -53,12 +53,14 @@ func (l Logins) Enabled() bool {
 	return pamoauth.ConfigFrom(l.Store.State().SettingValue).OffersLogin()
 }
 
-// Identify checks a token and returns its owner's current rights. The role is empty for a person without a team.
+// Identify checks a token and returns its owner's current rights. The role is empty for a person without a team. It
+// returns CodeUnauthorized for a token that is refused, and CodeUnavailable if the check could not be completed.
 func (l Logins) Identify(ctx context.Context, source, token string) (model.Caller, error) {
 	person, err := l.Checker.Identify(ctx, source, token)
 	if err != nil {
 		return model.Caller{}, err
 	}
+
 	state := l.Store.State()
 	caller := model.Caller{Name: login.PersonPrefix + person.Name}
 	if teams.IsAdministrator(state, person.Name) {

@@ -22,11 +22,14 @@ import (
 )
 
 const (
-	methodLoad, methodCurrentLoad = "load.read", "load.current"
+	methodLoad        = "load.read"
+	methodCurrentLoad = "load.current"
 
 	// How long a request waits for a host. One that is known to be silent is not asked.
-	loadTimeout, currentLoadTimeout = 5 * time.Second, time.Second
-	maxMarks                        = 200
+	loadTimeout        = 5 * time.Second
+	currentLoadTimeout = time.Second
+
+	maxMarks = 200
 )
 
 // Loads serves the load history. Each host keeps that of its own instances, so a request asks all that have had one.
@@ -76,6 +79,7 @@ func (l Loads) read(ctx context.Context, _ string, request loadRequest) ([]load.
 	if err := request.Check(); err != nil || !exists || l.Sampler == nil {
 		return nil, err
 	}
+
 	select {
 	case seriesSlots <- struct{}{}:
 		defer func() { <-seriesSlots }()
@@ -114,13 +118,16 @@ func (l Loads) getFleetLoad(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	clusters, hosts := map[string]string{}, map[string]bool{} // by primary
+
+	clusters := map[string]string{} // by primary
+	hosts := map[string]bool{}
 	for c := range view.Clusters() {
 		if primary, ok := view.State.Primary(c.Name); ok && !l.isSilent(c.Name, primary.Host) {
 			clusters[primary.Name] = c.Name
 			hosts[primary.Host] = true
 		}
 	}
+
 	out := pgview.FleetLoad{Clusters: map[string]pgview.CurrentLoad{}}
 	if l.Sampler != nil {
 		ctx, cancel := context.WithTimeout(r.Context(), currentLoadTimeout)
@@ -146,28 +153,44 @@ func (l Loads) isSilent(cluster, host string) bool {
 
 // parseLoadQuery returns the range as it was asked for, and how much earlier the one to compare with is, or 0.
 func parseLoadQuery(values url.Values, c *model.Cluster, now time.Time) (q load.Query, shift int64, err error) {
-	to, err := parseTime(values.Get("to"), "to", now)
-	from := to.Add(-time.Hour)
-	if text := values.Get("from"); text != "" && err == nil {
-		from, err = parseTime(text, "from", now)
+	primary := !c.Spec.Standby.Enabled()
+	if role := values.Get("role"); role == "primary" || role == "standby" {
+		primary = role == "primary"
+	} else if role != "" {
+		return q, 0, model.Invalid("role", "%.40q is neither primary nor standby", role)
 	}
-	var earlier time.Duration
-	if text := values.Get("compare"); text != "" && err == nil {
-		earlier, err = api.ParseDuration(text, "compare")
-		if err == nil && (earlier == 0 || earlier%time.Minute != 0) {
-			err = model.Invalid("compare", "must be a whole number of minutes").WithHint("such as 1d or 1w")
+
+	to, err := parseTime(values.Get("to"), "to", now)
+	if err != nil {
+		return q, 0, err
+	}
+	from := to.Add(-time.Hour)
+	if text := values.Get("from"); text != "" {
+		from, err = parseTime(text, "from", now)
+		if err != nil {
+			return q, 0, err
 		}
 	}
+
+	var earlier time.Duration
+	if text := values.Get("compare"); text != "" {
+		earlier, err = api.ParseDuration(text, "compare")
+		if err != nil {
+			return q, 0, err
+		}
+		if earlier == 0 || earlier%time.Minute != 0 {
+			return q, 0, model.Invalid("compare", "must be a whole number of minutes").WithHint("such as 1d or 1w")
+		}
+	}
+
 	q = load.Query{
-		From: from.UnixMilli(), To: to.UnixMilli(), Step: load.Retention, Primary: !c.Spec.Standby.Enabled(),
-		By: cmp.Or(pgview.Dimension(values.Get("by")), pgview.ByWait),
+		From:    from.UnixMilli(),
+		To:      to.UnixMilli(),
+		Step:    load.Retention,
+		Primary: primary,
+		By:      cmp.Or(pgview.Dimension(values.Get("by")), pgview.ByWait),
 	}
-	if role := values.Get("role"); role == "primary" || role == "standby" {
-		q.Primary = role == "primary"
-	} else if role != "" {
-		err = model.Invalid("role", "%.40q is neither primary nor standby", role)
-	}
-	return q, earlier.Milliseconds(), cmp.Or(err, q.Check())
+	return q, earlier.Milliseconds(), q.Check()
 }
 
 func (l Loads) getLoad(w http.ResponseWriter, r *http.Request) error {
@@ -179,11 +202,12 @@ func (l Loads) getLoad(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+
 	queries := []load.Query{q}
 	if shift != 0 {
 		start := q.Widen(false).From
-		q.From = q.From - shift
-		q.To = q.To - shift
+		q.From -= shift
+		q.To -= shift
 		if shift >= q.To-q.From && q.From < start {
 			q.To = min(q.To, start) // widening would make the two share a period
 		}
@@ -192,6 +216,7 @@ func (l Loads) getLoad(w http.ResponseWriter, r *http.Request) error {
 			return model.Invalid("compare", "reaches back before 1970")
 		}
 	}
+
 	hosts, problems := l.hostsOf(view.State, c.Name)
 	results := make([]pgview.Load, len(queries))
 	service.Each(queries, func(n int, q load.Query) { results[n] = l.gather(r.Context(), hosts, c.Name, q) })
@@ -200,6 +225,7 @@ func (l Loads) getLoad(w http.ResponseWriter, r *http.Request) error {
 		before = &results[1]
 		problems = append(problems, results[1].Problems...)
 	}
+
 	out := load.Finish(results[0], before)
 	out.Cluster = c.Name
 	out.Marks = marks(view.State, c, out.From, out.To)
@@ -217,6 +243,7 @@ func (l Loads) hostsOf(state *raftstore.State, cluster string) (hosts, problems 
 	for _, e := range state.Events(raftstore.EventFilter{Cluster: cluster}) {
 		all[e.Host] = true
 	}
+
 	for name := range all {
 		if _, registered := state.Host(name); l.isSilent(cluster, name) {
 			problems = append(problems, missingHost(name, "it sends no heartbeats"))
@@ -242,6 +269,7 @@ func (l Loads) gather(ctx context.Context, hosts []string, cluster string, asked
 		if !hourly && ctx.Err() == nil && slices.ContainsFunc(parts, func(p load.Part) bool { return p.Coarse }) {
 			continue
 		}
+
 		out := load.Merge(q, parts)
 		for n, err := range errs {
 			if err != nil {
@@ -263,6 +291,7 @@ func marks(state *raftstore.State, c *model.Cluster, from, to time.Time) []pgvie
 			all = append(all, pgview.Mark{Time: at, Kind: kind, Text: fmt.Sprintf("%.200s", text)})
 		}
 	}
+
 	for _, e := range state.Events(raftstore.EventFilter{Cluster: c.Name}) {
 		if e.Kind == model.EventSpecChanged {
 			add(e.At, "manifest", e.Message)
@@ -286,6 +315,7 @@ func marks(state *raftstore.State, c *model.Cluster, from, to time.Time) []pgvie
 			}
 		}
 	}
+
 	slices.SortStableFunc(all, func(a, b pgview.Mark) int { return a.Time.Compare(b.Time) })
 	return all[max(len(all)-maxMarks, 0):]
 }

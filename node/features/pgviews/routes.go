@@ -72,6 +72,7 @@ func (s handlers) getSample(w http.ResponseWriter, r *http.Request, instance mod
 	if err != nil {
 		return err
 	}
+
 	var sample pgview.Sample
 	if query.Get("at") == "" {
 		sample, err = s.Latest(instance.Name)
@@ -81,6 +82,7 @@ func (s handlers) getSample(w http.ResponseWriter, r *http.Request, instance mod
 	if err != nil {
 		return err
 	}
+
 	if format == "bg_mon" {
 		return server.WriteJSON(w, api.Meta{}, bgmon.Convert(sample))
 	}
@@ -95,7 +97,6 @@ func (s handlers) getSeries(w http.ResponseWriter, r *http.Request, instance mod
 		return err
 	}
 	from := to.Add(-defaultPeriod)
-	points := defaultPoints
 	if text := query.Get("from"); text != "" {
 		from, err = parseTime(text, "from", now)
 		if err != nil {
@@ -105,12 +106,15 @@ func (s handlers) getSeries(w http.ResponseWriter, r *http.Request, instance mod
 	if !from.Before(to) {
 		return model.Invalid("from", "must be before the end of the period")
 	}
+
+	points := defaultPoints
 	if text := query.Get("points"); text != "" {
 		points, err = strconv.Atoi(text)
 		if err != nil || points < 1 || points > maxPoints {
 			return model.Invalid("points", "%q is not a number from 1 to %d", text, maxPoints)
 		}
 	}
+
 	select {
 	case seriesSlots <- struct{}{}:
 	case <-r.Context().Done():
@@ -151,10 +155,12 @@ func (s handlers) postSignal(w http.ResponseWriter, r *http.Request, instance mo
 	if err := server.ReadJSON(r, &request); err != nil {
 		return err
 	}
+
 	signal := monitor.Signal{PID: int(pid), Started: request.Started, Terminate: path.Base(r.URL.Path) == "terminate"}
 	if err := s.Send(r.Context(), instance.Name, signal); err != nil {
 		return err
 	}
+
 	message := fmt.Sprintf("asked process %d of %s to cancel its query", pid, instance.Name)
 	if signal.Terminate {
 		message = fmt.Sprintf("asked process %d of %s to terminate", pid, instance.Name)

@@ -24,10 +24,11 @@ func StatementsReconciler() instance.BackgroundReconciler {
 				l := &task.View.Leadership
 				status := &task.View.Postgres
 				c := task.Cluster
-				if exists || !status.Primary || !status.Open || c.IsSubscriber() || c.Migration != nil ||
-					l.Primary != self.Incarnation || l.Phase != model.Steady {
+				isOpenPrimary := status.Primary && status.Open && l.Primary == self.Incarnation && l.Phase == model.Steady
+				if exists || !isOpenPrimary || c.IsSubscriber() || c.Migration != nil {
 					return nil
 				}
+
 				skip--
 				if skip < 0 {
 					exists, err = ensureExtension(ctx, pg)
@@ -46,6 +47,7 @@ func ensureExtension(ctx context.Context, pg *control.Instance) (exists bool, er
 	if err != nil {
 		return false, err
 	}
+
 	var possible bool // Connect falls back to template1, from which the extension would spread
 	err = conn.QueryRow(ctx, `select exists (select from pg_extension where extname = 'pg_stat_statements'),
 		current_database() = 'postgres' and to_regnamespace('public') is not null

@@ -36,12 +36,14 @@ func (w *worker) checkLogin(ctx context.Context) (again time.Duration, _ error) 
 		w.recordOutcome(loginOf(w.id), nil)
 		return 0, nil
 	}
+
 	w.control.Lock()
 	paused := w.state.Pause != nil
 	w.control.Unlock()
 	if problem, _ := w.outcomes.Load(w.id); problem != "" || paused || l.Phase != model.Steady {
 		return loginWaitInterval, nil
 	}
+
 	databases := []string{"postgres"}
 	if len(cluster.Spec.HBA) > 0 { // the rules may admit the pooler only to some, so each failure moves on to the next
 		databases = append(databases, slices.Sorted(maps.Keys(cluster.Spec.AllDatabases()))...)
@@ -53,6 +55,7 @@ func (w *worker) checkLogin(ctx context.Context) (again time.Duration, _ error) 
 		}
 		return nil
 	}
+
 	n := w.login.database + w.login.failures
 	err := try(n)
 	if ctx.Err() != nil {
@@ -67,6 +70,7 @@ func (w *worker) checkLogin(ctx context.Context) (again time.Duration, _ error) 
 		w.recordOutcome(loginOf(w.id), nil)
 		return loginInterval, nil
 	}
+
 	w.login.failures++
 	if w.login.failures < loginAttempts {
 		return time.Duration(w.login.failures) * loginWaitInterval, nil

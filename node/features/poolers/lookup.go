@@ -72,6 +72,7 @@ func (l *lookup) Reconcile(ctx context.Context, task node.Task) error {
 		l.recordOutcome(l.self.Incarnation, nil)
 		return nil
 	}
+
 	if key := fmt.Sprint(task.Cluster.Revision, v.Leadership.Epoch); key != l.applied || now-l.auditedAt > auditInterval {
 		l.applied = key
 		l.checked = map[uint32]check{}
@@ -83,6 +84,7 @@ func (l *lookup) Reconcile(ctx context.Context, task node.Task) error {
 	if index == l.index && !task.Requested && (l.settled || now-l.searchedAt < databasesInterval) {
 		return nil
 	}
+
 	var databases []database
 	repaired, err := l.pg.Alter(ctx, "postgres", func(conn *pgx.Conn) (_ []string, err error) {
 		rows, _ := conn.Query(ctx, databasesSQL, spec.User) // CollectRows reports the error
@@ -98,11 +100,14 @@ func (l *lookup) Reconcile(ctx context.Context, task node.Task) error {
 			Kind: "spec.restored", Message: "repaired the pooler's password lookup: " + fault,
 		})
 	}
+
 	complete, installErr := l.install(ctx, spec, databases)
 	if err = errors.Join(err, installErr); err == nil && len(databases) == 0 {
 		return nil
 	}
-	if l.recordOutcome(l.self.Incarnation, errors.Join(err, checkLimits(databases))); err == nil {
+
+	l.recordOutcome(l.self.Incarnation, errors.Join(err, checkLimits(databases)))
+	if err == nil {
 		limited := slices.ContainsFunc(databases, func(d database) bool { return d.Limit > 1 }) // sessions write no WAL
 		l.index = index
 		l.searchedAt = now
@@ -126,6 +131,7 @@ func (l *lookup) install(ctx context.Context, spec model.Pooler, databases []dat
 				return false, err
 			}
 		}
+
 		_, failure := l.pg.Alter(ctx, d.Name, func(conn *pgx.Conn) ([]string, error) {
 			return nil, pooler.InstallLookup(ctx, conn, spec)
 		})

@@ -80,7 +80,8 @@ func (m *Manager) Service(runtime *service.Runtime) service.Service {
 // awaitState waits until the store can be acted on. If that takes long, it ends the pauses that the previous daemon
 // left: no switchover can be in progress without a Raft quorum.
 func (m *Manager) awaitState(ctx context.Context) bool {
-	for timeout := time.After(catchUpTimeout); ; {
+	timeout := time.After(catchUpTimeout)
+	for {
 		select {
 		case <-m.CaughtUp:
 			return true
@@ -88,6 +89,7 @@ func (m *Manager) awaitState(ctx context.Context) bool {
 			return false
 		case <-timeout:
 		}
+
 		for _, port := range m.Processes.Ports() {
 			if err := (pooler.Process{Host: m.Processes, Port: port}).Resume(ctx); err != nil {
 				m.Log.Warn("failed to resume a pooler", "port", port, "error", err)
@@ -117,6 +119,7 @@ func beside(state *raftstore.State, i model.Instance) (all []identity) {
 		!slices.Contains(c.PoolerNeighbors(slices.Collect(state.Instances(c.Name))), i) {
 		return nil
 	}
+
 	for _, kind := range []model.Service{model.ServicePooler, model.ServiceReplicaPooler} {
 		if port := c.PortOf(kind); port != 0 {
 			all = append(all, identity{c.Name, kind, port, c.OSUser})
@@ -132,12 +135,14 @@ func (m *Manager) Problem(cluster string) string {
 	if c, _ := state.Cluster(cluster); !c.Spec.Pooler.Enabled() {
 		return ""
 	}
+
 	outcome := func(key any, pending string) string {
 		if text, ok := m.outcomes.Load(key); ok {
 			return text.(string)
 		}
 		return pending
 	}
+
 	l, _ := state.Leadership(cluster)
 	problem := ""
 	for i := range state.Instances(cluster) {
@@ -167,6 +172,7 @@ func (m *Manager) recordOutcome(key any, err error) {
 func (m *Manager) keys(state *raftstore.State) service.Keys {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	keys := service.Keys{}
 	workers := map[int]*worker{}
 	m.steps = map[service.Key]service.Step{}
@@ -175,6 +181,7 @@ func (m *Manager) keys(state *raftstore.State) service.Keys {
 		keys[key] = version
 		m.steps[key] = step
 	}
+
 	for port, id := range m.wanted(state) {
 		w := m.workers[port]
 		if w == nil || w.id != id {
@@ -185,6 +192,7 @@ func (m *Manager) keys(state *raftstore.State) service.Keys {
 			add(w, "removal", 0, w.remove)
 			continue
 		}
+
 		add(w, w.name, state.Changed(raftstore.ClusterTopic(id.cluster))+w.wakes.Load(), w.reconcile)
 		add(w, "login to "+w.name, state.Changed(raftstore.ClusterTopic(id.cluster))+w.wakes.Load(), w.checkLogin)
 		add(w, "unused connections of "+w.name, uint64(id.user), w.closeUnused)
@@ -212,6 +220,7 @@ func (m *Manager) Pause(ctx context.Context, from string, request node.PoolerPau
 	if !m.Store.IsServer(from) && (c.Migration == nil || primary.Host != from) {
 		return struct{}{}, model.Errorf(model.CodeUnauthorized, "%s is not a Raft server and may not call this method", from)
 	}
+
 	var affected []*worker
 	m.mu.Lock()
 	started := m.workers != nil
@@ -224,14 +233,19 @@ func (m *Manager) Pause(ctx context.Context, from string, request node.PoolerPau
 	if !started {
 		return struct{}{}, model.Errorf(model.CodeUnavailable, "the daemon on %s is starting", m.Name)
 	}
+
 	var err error
 	for _, w := range affected {
 		err = errors.Join(err, w.pause(ctx, request))
 	}
+	if err != nil || request.Timeout <= 0 {
+		return struct{}{}, err
+	}
+
 	for _, w := range affected {
-		if err == nil && request.Timeout > 0 {
-			err = w.awaitIdle(ctx)
+		if err := w.awaitIdle(ctx); err != nil {
+			return struct{}{}, err
 		}
 	}
-	return struct{}{}, err
+	return struct{}{}, nil
 }

@@ -45,6 +45,7 @@ func (v *view) route(service model.Service, current string) (target model.Instan
 	if steady {
 		primary = l.Primary
 	}
+
 	var standbys []model.Instance
 	for _, i := range v.instances {
 		switch {
@@ -57,6 +58,7 @@ func (v *view) route(service model.Service, current string) (target model.Instan
 			standbys = append(standbys, i)
 		}
 	}
+
 	if len(standbys) == 0 {
 		return target, steady && v.serves(target, api.RolePrimary)
 	}

@@ -22,6 +22,7 @@ func (w *worker) closeUnused(ctx context.Context) (again time.Duration, _ error)
 	for _, s := range servers {
 		w.unused[s.Database] = append(w.unused[s.Database], s)
 	}
+
 	for database, now := range w.unused {
 		if err := w.closeUnusedOf(ctx, cluster.Spec.Pooler.User, database, before[database], now); err != nil {
 			w.Log.Debug("failed to close a pooler's unused connections", "pooler", w.name, "error", err)
@@ -30,19 +31,22 @@ func (w *worker) closeUnused(ctx context.Context) (again time.Duration, _ error)
 	return checkInterval, nil
 }
 
-func (w *worker) closeUnusedOf(ctx context.Context, user, database string, before, now []pooler.Server) (err error) {
+func (w *worker) closeUnusedOf(ctx context.Context, user, database string, before, now []pooler.Server) error {
 	used := func(s pooler.Server) bool { return s.Busy || !slices.Contains(before, s) }
 	if !slices.ContainsFunc(now, used) {
 		if closed, err := w.process.CloseIfDeserted(ctx, database); closed && err == nil {
 			return nil
 		}
 	}
+
 	lookups := slices.DeleteFunc(slices.Clone(now), func(s pooler.Server) bool { return s.User != user })
 	if slices.ContainsFunc(lookups, used) {
 		return nil
 	}
-	for n := 0; n < len(lookups) && err == nil; n++ {
-		err = w.process.CloseLookup(ctx, user, database)
+	for range lookups {
+		if err := w.process.CloseLookup(ctx, user, database); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }

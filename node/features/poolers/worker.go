@@ -70,8 +70,12 @@ type worker struct {
 // newWorker returns the worker for id, which takes over the port from previous unless that is nil.
 func newWorker(m *Manager, id identity, previous *worker) *worker {
 	w := &worker{
-		Manager: m, id: id, name: id.cluster + "-pooler", control: new(sync.Mutex), mayBeHeld: true,
-		process: pooler.Process{Host: m.Processes, Port: id.port, User: id.user},
+		Manager:   m,
+		id:        id,
+		name:      id.cluster + "-pooler",
+		control:   new(sync.Mutex),
+		mayBeHeld: true,
+		process:   pooler.Process{Host: m.Processes, Port: id.port, User: id.user},
 	}
 	if previous != nil {
 		w.control = previous.control
@@ -81,6 +85,7 @@ func newWorker(m *Manager, id identity, previous *worker) *worker {
 	if id.service == model.ServiceReplicaPooler {
 		w.name += "-repl"
 	}
+
 	w.reload.Store(true)
 	_ = json.Unmarshal(w.process.ReadFile(stateFile), &w.state) // without it, a running process is restarted
 	if p := w.state.Pause; p != nil {
@@ -129,12 +134,14 @@ func (w *worker) reconcile(ctx context.Context) (again time.Duration, err error)
 	if ctx.Err() != nil {
 		return 0, ctx.Err()
 	}
+
 	v := w.view()
 	target, ready := v.route(w.id.service, w.state.Target)
 	if target.Name != "" && v.cluster.PortOf(w.id.service) == w.id.port && w.process.HasSecrets() {
 		defer func() { w.recordOutcome(w.id, err) }()
 		err = w.apply(ctx, v, target)
 	}
+
 	if p := w.state.Pause; p != nil && p.over(v, ready && err == nil, w.Clock()) {
 		w.state.Pause = nil
 		err = errors.Join(err, w.saveState())
@@ -144,6 +151,7 @@ func (w *worker) reconcile(ctx context.Context) (again time.Duration, err error)
 		w.mayBeHeld = resumeErr != nil
 		err = errors.Join(err, resumeErr)
 	}
+
 	if w.state.Pause != nil {
 		return pausedPollInterval, err
 	}
@@ -153,9 +161,13 @@ func (w *worker) reconcile(ctx context.Context) (again time.Duration, err error)
 func (w *worker) config(v *view, target model.Instance) pooler.Config {
 	_, hasVirtualIPs := v.cluster.Spec.VirtualIPs[w.id.service]
 	c := pooler.Config{
-		Spec: v.cluster.Spec.Pooler, Version: w.Version(), Listen: model.ListenAddress(w.Address, hasVirtualIPs),
-		Address: w.Address, ServerHost: v.hosts[target.Host].Address, ServerPort: v.cluster.Port,
-		Sources: slices.Clone(v.cluster.Spec.AllowedSources),
+		Spec:       v.cluster.Spec.Pooler,
+		Version:    w.Version(),
+		Listen:     model.ListenAddress(w.Address, hasVirtualIPs),
+		Address:    w.Address,
+		ServerHost: v.hosts[target.Host].Address,
+		ServerPort: v.cluster.Port,
+		Sources:    slices.Clone(v.cluster.Spec.AllowedSources),
 	}
 	c.Spec.Instances = len(v.cluster.PoolerNeighbors(v.instances))
 	for _, h := range v.hosts {
@@ -172,8 +184,12 @@ func (w *worker) apply(ctx context.Context, v *view, target model.Instance) erro
 			return err
 		}
 	}
+
 	moved := w.state.Target != target.Name || v.leadership.SteadyEpoch != w.epoch
-	w.state.Name, w.state.Listen, w.state.User, w.state.Target = w.name, c.Listen, w.id.user, target.Name
+	w.state.Name = w.name
+	w.state.Listen = c.Listen
+	w.state.User = w.id.user
+	w.state.Target = target.Name
 	changed, err := w.process.WriteConfig(c)
 	// A promotion can change the role of the same target.
 	if changed || v.leadership.SteadyEpoch != w.epoch {
@@ -183,23 +199,31 @@ func (w *worker) apply(ctx context.Context, v *view, target model.Instance) erro
 	if err := errors.Join(err, w.saveState()); err != nil {
 		return err
 	}
-	if err = w.process.Ping(ctx); errors.Is(err, pooler.ErrNotRunning) {
+
+	err = w.process.Ping(ctx)
+	if errors.Is(err, pooler.ErrNotRunning) {
 		w.resources = &c.Spec.Resources
 		w.mayBeHeld = false
 		w.reload.Store(false)
 		return w.process.Start(ctx, w.name, c.Spec.Resources)
 	}
-	if err == nil && w.reload.Swap(false) {
-		if err = w.load(ctx, c, moved && w.id.service == model.ServicePooler); err != nil {
+	if err != nil {
+		return err
+	}
+
+	if w.reload.Swap(false) {
+		if err := w.load(ctx, c, moved && w.id.service == model.ServicePooler); err != nil {
 			w.reload.Store(true)
+			return err
 		}
 	}
-	if err == nil && (w.resources == nil || *w.resources != c.Spec.Resources) {
-		if err = w.process.SetLimits(ctx, w.name, c.Spec.Resources); err == nil {
-			w.resources = &c.Spec.Resources
+	if w.resources == nil || *w.resources != c.Spec.Resources {
+		if err := w.process.SetLimits(ctx, w.name, c.Spec.Resources); err != nil {
+			return err
 		}
+		w.resources = &c.Spec.Resources
 	}
-	return err
+	return nil
 }
 
 // load makes PgBouncer use its files. It pauses meanwhile to spare clients errors, but not in a failover.
@@ -268,6 +292,7 @@ func (w *worker) pause(ctx context.Context, request node.PoolerPause) error {
 		}
 		return nil
 	}
+
 	w.state.Pause = &pause{Before: request.Before, Until: w.Clock() + min(request.Timeout, maxPause)}
 	w.mayBeHeld = true
 	if err := w.saveState(); err != nil {
@@ -293,13 +318,15 @@ func (w *worker) awaitIdle(ctx context.Context) error {
 func (w *worker) refreshSecrets(ctx context.Context) (again time.Duration, err error) {
 	s := w.Store.State()
 	// The periodic fetch corrects an answer from a server that was behind.
-	if index := s.Changed(raftstore.ClusterTopic(w.id.cluster)); index != w.fetchedIndex ||
-		w.Clock()-w.fetchedAt > passwordInterval {
+	index := s.Changed(raftstore.ClusterTopic(w.id.cluster))
+	if index != w.fetchedIndex || w.Clock()-w.fetchedAt > passwordInterval {
 		fetchCtx, cancel := context.WithTimeout(ctx, passwordTimeout)
 		defer cancel()
 		w.passwords, err = w.Passwords(fetchCtx, w.id.cluster)
-		w.fetchedIndex, w.fetchedAt = index, w.Clock()
+		w.fetchedIndex = index
+		w.fetchedAt = w.Clock()
 	}
+
 	if err == nil {
 		err = w.writeSecrets(ctx, s)
 	}
@@ -317,6 +344,7 @@ func (w *worker) writeSecrets(ctx context.Context, s *raftstore.State) (err erro
 	if secrets.Password == "" {
 		return fmt.Errorf("role %q has no password yet", secrets.User)
 	}
+
 	var neighbor model.Incarnation
 	for i := range s.Instances(w.id.cluster) {
 		if i.Host == w.Name {
@@ -327,6 +355,7 @@ func (w *worker) writeSecrets(ctx context.Context, s *raftstore.State) (err erro
 	if err != nil {
 		return err
 	}
+
 	w.control.Lock() // a reload must not see a key without its certificate
 	defer w.control.Unlock()
 	if ctx.Err() != nil {

@@ -23,7 +23,8 @@ import (
 const (
 	restartpointTimeout = 5 * time.Minute
 	// A scrub waits startTimeout for its instance to run, and reads it maxReads times if it keeps being restarted.
-	startTimeout, maxReads = time.Minute, 3
+	startTimeout = time.Minute
+	maxReads     = 3
 )
 
 // Agent scrubs the local instances.
@@ -60,16 +61,18 @@ func (a Agent) work(ctx context.Context, key service.Key) (time.Duration, error)
 	if err != nil {
 		return 0, err
 	}
+
 	began := a.Store.State().Index()
 	result, failure := a.scrub(ctx, key.Operation, i, pg)
-	var record []raftstore.Command
 	result.Damage = fmt.Sprintf("%.300s", result.Damage)
+	var record []raftstore.Command
 	if failure == nil {
 		record = append(record, raftstore.RecordScrub{
 			Instance: i.Name, Incarnation: i.Incarnation, Damage: result.Damage, Began: began,
 			NoRoom: result.Damage != "" && !pg.HasRoomFor(result.Size),
 		})
 	}
+
 	for ctx.Err() == nil { // it insists, since the alternative is to read everything again
 		op, _ := a.Store.State().Operation(key.Operation)
 		if operations.Update(ctx, a.Store, outcome(op, result, failure), record...) == nil {
@@ -147,12 +150,14 @@ func (a Agent) read(
 		_ = pg.Checkpoint(flushing) // without it, the scrub may take those for damage
 		cancel()
 	}
+
 	request := backup.Request{Action: backup.ActionScrub, Bin: pg.Version.Bin, DataDir: pg.PGData()}
 	progressInterval := operations.ProgressInterval
 	if op, _ := a.Store.State().Operation(id); isSlow(op) { // it may run for days, and each report is a commit
 		request.Policy.MaxReadRate = rate.Get(a.Store.State().SettingValue)
 		progressInterval = time.Minute
 	}
+
 	var latest atomic.Pointer[backup.Update]
 	latest.Store(&backup.Update{})
 	working, stop := context.WithCancel(ctx)
@@ -195,9 +200,11 @@ func Routes(store server.Store) []server.Route {
 				out.Operations = append(out.Operations, op)
 				out.Index = max(out.Index, op.Revision)
 			}
+
 			if _, exists := state.Cluster(name); !exists {
 				return model.Errorf(model.CodeNotFound, "cluster %.80s does not exist", name)
-			} else if len(out.Operations) == 0 {
+			}
+			if len(out.Operations) == 0 {
 				return model.Errorf(model.CodeRefused, "cluster %s is stopped", name)
 			}
 			return server.WriteJSON(w, out.Meta, out)

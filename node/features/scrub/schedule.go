@@ -46,7 +46,8 @@ func Settings() []settings.Declaration { return []settings.Declaration{interval,
 
 const (
 	// How long a scrub or switchover that has failed or was canceled is not repeated by the schedule, and by a repair.
-	scheduleRetry, repairRetry = 24 * time.Hour, time.Minute
+	scheduleRetry = 24 * time.Hour
+	repairRetry   = time.Minute
 	// firstRepairRetry replaces repairRetry after a single failure, such as a switchover that met another change.
 	firstRepairRetry   = 5 * time.Second
 	repairPollInterval = time.Second
@@ -79,6 +80,7 @@ func (v view) decide() action {
 	if a := v.repair(); a.kind != "" || v.interval == 0 {
 		return a
 	}
+
 	for _, i := range v.instances {
 		last := cmp.Or(i.LastScrub().Finished, c.Created)
 		if v.now.Sub(last).Abs() >= v.interval && !v.busyHosts[i.Host] &&
@@ -92,11 +94,12 @@ func (v view) decide() action {
 // mayStart reports whether i is fit for an operation of a kind, and none is active or has failed within retry.
 func (v view) mayStart(kind model.OperationKind, i model.Instance, retry time.Duration) bool {
 	fit := v.running[i.Incarnation] || kind == model.OpReinit
+	blocks := func(op model.Operation) bool {
+		failedRecently := op.Error != nil && v.now.Sub(op.Finished).Abs() < retry
+		return op.Kind == kind && op.Target == i.Name && (op.Active() || failedRecently)
+	}
 	return fit && i.Desired == model.DesiredRunning && kind.Admit(v.operations) == nil &&
-		!slices.ContainsFunc(v.operations, func(op model.Operation) bool {
-			return op.Kind == kind && op.Target == i.Name &&
-				(op.Active() || op.Error != nil && v.now.Sub(op.Finished).Abs() < retry)
-		})
+		!slices.ContainsFunc(v.operations, blocks)
 }
 
 // mayRepair is mayStart for a step of a repair, which is repeated soon after its first failure.
@@ -122,12 +125,14 @@ func (v view) repair() action {
 	if at < 0 || v.leadership.Phase != model.Steady || v.leadership.Paused || slices.ContainsFunc(v.operations, moving) {
 		return action{}
 	}
+
 	if primary := v.instances[at]; primary.Damaged() {
 		return v.leave(primary)
 	}
 	if slices.ContainsFunc(v.instances, func(i model.Instance) bool { return !v.running[i.Incarnation] && !i.Damaged() }) {
 		return action{} // a damaged standby is better than none
 	}
+
 	for _, damaged := range v.instances {
 		if !damaged.Damaged() || damaged.Reinit || damaged.LastScrub().RepairObstacle() != "" ||
 			!v.mayRepair(model.OpReinit, damaged) {
@@ -194,11 +199,13 @@ func (s Scheduler) reconcile(ctx context.Context, _ service.Key) (again time.Dur
 	if v.interval > 0 {
 		again = min(again, max(v.interval/4, repairPollInterval))
 	}
+
 	for _, op := range state.ActiveOperations() {
 		if i, exists := state.Instance(op.Target); exists && op.Kind == model.OpScrub {
 			v.busyHosts[i.Host] = true
 		}
 	}
+
 	for c := range state.Clusters() {
 		v.cluster = &c
 		v.instances = slices.Collect(state.Instances(c.Name))
@@ -214,6 +221,7 @@ func (s Scheduler) reconcile(ctx context.Context, _ service.Key) (again time.Dur
 		if v.decide().kind == "" { // the usual case, which needs no heartbeats
 			continue
 		}
+
 		clear(v.running)
 		for _, l := range s.LiveStatus(c.Name) {
 			v.running[l.Incarnation] = l.Current().State == api.StateRunning
@@ -239,6 +247,7 @@ func (s Scheduler) start(ctx context.Context, a action) error {
 				"repairing %s from an intact instance; its damaged files are kept", i.Name))
 		return err
 	}
+
 	op, err := operations.Start(ctx, s.Store, model.Operation{
 		Cluster: i.Cluster, Kind: model.OpSwitchover, Target: i.Name, Step: "preparing the primary",
 	})

@@ -24,6 +24,7 @@ func Routes(store server.Store) []server.Route {
 				return model.Errorf(model.CodeNotFound, "cluster %.80s has no logical slot %.80s",
 					r.PathValue("name"), r.PathValue("slot"))
 			}
+
 			index, err := server.Commit(r.Context(), store, raftstore.UpdateSlot{Cluster: c.Name, Slot: slot, Forget: true},
 				raftstore.Eventf(c.Name, model.SeverityWarning, "slot.forgotten",
 					"an operator has accepted that the consumer of logical slot %s may miss changes", slot.Name))

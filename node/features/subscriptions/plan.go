@@ -23,9 +23,10 @@ func SecretUses(_ *raftstore.State, c *model.Cluster) (uses []secrets.Use) {
 			Keys: []string{api.SourceUsernameKey, api.SourcePasswordKey},
 			Check: func(read secrets.ReadFunc) error {
 				data, err := read(ref)
-				if err == nil {
-					_, err = source.ParseLogin(data)
+				if err != nil {
+					return err
 				}
+				_, err = source.ParseLogin(data)
 				return err
 			},
 		})
@@ -48,6 +49,7 @@ func publisherOf(state *raftstore.State, c *model.Cluster, s model.Subscription)
 	case !declared:
 		return nil, model.Errorf(model.CodeNotFound, "cluster %s declares no publication %s", s.Cluster, s.Publication)
 	}
+
 	for _, table := range publication.Tables {
 		if circulates(state, c, s, table) {
 			return nil, model.Errorf(model.CodeInvalid, "the changes of table %s would return to %s in a loop", table, c.Name)
@@ -67,9 +69,11 @@ func circulates(state *raftstore.State, c *model.Cluster, first model.Subscripti
 		p := from.Spec.Publications[queue[n].Publication]
 		if _, has := slices.BinarySearch(p.Tables, table); !has || from.Team != c.Team {
 			continue
-		} else if from.Name == c.Name && p.Database == first.Database {
+		}
+		if from.Name == c.Name && p.Database == first.Database {
 			return true
 		}
+
 		for _, s := range from.Spec.Subscriptions {
 			if s.Database == p.Database && !slices.Contains(queue, s) {
 				queue = append(queue, s)
@@ -80,7 +84,9 @@ func circulates(state *raftstore.State, c *model.Cluster, first model.Subscripti
 }
 
 // CheckSpec validates the links between wanted and other clusters in a plan. current is nil for a new cluster. A
-// missing publisher is only a warning, because the same manifest may declare it.
+// missing publisher is only a warning, because the same manifest may declare it. It returns CodeInvalid for a
+// subscription of a standby cluster, one to the cluster itself or in a loop, and for a change of team or the removal of
+// a publication that would break a subscription.
 func CheckSpec(state *raftstore.State, current, wanted *model.Cluster) (warnings []string, err error) {
 	if len(wanted.Spec.Subscriptions) > 0 && wanted.Spec.Standby.Enabled() {
 		return nil, model.Invalid(model.SubscriptionsField, "a standby cluster is read-only, so it cannot subscribe")
@@ -89,6 +95,7 @@ func CheckSpec(state *raftstore.State, current, wanted *model.Cluster) (warnings
 		warnings = append(warnings, model.SubscriptionsField+": in lease mode, a failover can discard changes that were "+
 			"confirmed to the publisher, so the subscriptions must be resynchronized after each")
 	}
+
 	for _, name := range wanted.Spec.SubscriptionNames() {
 		s := wanted.Spec.Subscriptions[name]
 		field := model.SubscriptionsField + "." + name + ".cluster"
@@ -101,6 +108,7 @@ func CheckSpec(state *raftstore.State, current, wanted *model.Cluster) (warnings
 			return nil, model.AsError(err).At(field)
 		}
 	}
+
 	if current == nil || len(current.Spec.Publications)+len(current.Spec.Subscriptions) == 0 {
 		return warnings, nil
 	}

@@ -65,26 +65,30 @@ func (r *reconciler) Reconcile(ctx context.Context, task node.Task) error {
 	if r.cleaned == current && clock.SinceBoot() < r.due {
 		return nil
 	}
-	var err error
+
 	r.due = clock.SinceBoot() + checkInterval
+	var err error
 	if primary {
 		err = r.dropOrphans(ctx, state, &c)
 	}
 	if r.cleaned == current && len(c.Spec.Publications)+len(c.Spec.Subscriptions) == 0 {
 		return err
 	}
+
 	var existing []pubsub.Existing
 	var databases []string
-	if r.alter(ctx, "postgres", func(ctx context.Context, conn *pgx.Conn) (_ []string, err error) {
+	listErr := r.alter(ctx, "postgres", func(ctx context.Context, conn *pgx.Conn) (_ []string, err error) {
 		existing, err = pubsub.List(ctx, conn)
 		if err == nil && primary && r.cleaned != current {
 			databases, err = pubsub.PublishingDatabases(ctx, conn)
 		}
 		return nil, err
-	}) != nil { // PostgreSQL is stopping or unwell, which the agent reports
+	})
+	if listErr != nil { // PostgreSQL is stopping or unwell, which the agent reports
 		r.reports.Delete(r.self.Incarnation)
 		return err
 	}
+
 	var reports []model.PubSubReport
 	if primary {
 		reports = slices.Concat(r.publish(ctx, &c), r.unsubscribe(ctx, &c, existing), r.subscribe(ctx, state, &c, existing))
@@ -94,12 +98,15 @@ func (r *reconciler) Reconcile(ctx context.Context, task node.Task) error {
 			_, _ = r.prepare(ctx, state, &c, name) // reported if it still fails after a promotion
 		}
 	}
-	if r.reports.Store(r.self.Incarnation, datedReports{reports, clock.SinceBoot()}); len(reports) == 0 {
+
+	r.reports.Store(r.self.Incarnation, datedReports{reports, clock.SinceBoot()})
+	if len(reports) == 0 {
 		r.reports.Delete(r.self.Incarnation)
 	}
 	if slices.ContainsFunc(reports, func(r model.PubSubReport) bool { return r.State != model.PubSubActive }) {
 		r.due = 0
 	}
+
 	undeclared := func(e pubsub.Existing) bool { return !isDeclared(&c, e) }
 	if err = errors.Join(err, r.prune(&c, existing)); err == nil && !slices.ContainsFunc(existing, undeclared) {
 		r.cleaned = current
@@ -124,6 +131,7 @@ func (r *reconciler) alter(
 		}
 		return change(ctx, conn)
 	})
+
 	if len(changes) > 0 {
 		r.RecordEvent(model.Event{
 			Severity: model.SeverityInfo, Cluster: r.self.Cluster, Instance: r.self.Name, Host: r.self.Host,
@@ -209,10 +217,12 @@ func (r *reconciler) subscribe(
 			s.Existing = &existing[at]
 			if !isDeclared(c, existing[at]) {
 				continue // unsubscribe comes first
-			} else if s.Existing.Database != declared.Database || s.Existing.Publication != declared.Publication {
+			}
+			if s.Existing.Database != declared.Database || s.Existing.Publication != declared.Publication {
 				err = errors.New("it exists with another database or publication; " + pubsub.Resynchronize)
 			}
 		}
+
 		var sample pubsub.Sample
 		if err == nil {
 			err = r.alter(ctx, declared.Database, func(ctx context.Context, conn *pgx.Conn) (changes []string, err error) {
@@ -225,6 +235,7 @@ func (r *reconciler) subscribe(
 		if gap := cmp.Or(slot.Gap, c.SubscriptionGaps[name]); err == nil && gap != "" {
 			err = fmt.Errorf("it may have missed changes: %s; %s", gap, pubsub.Resynchronize)
 		}
+
 		r.progress[name] = earlier[name]
 		if earlier[name] == nil {
 			r.progress[name] = &pubsub.Progress{}
@@ -248,6 +259,7 @@ func (r *reconciler) unsubscribe(
 		if isDeclared(c, e) {
 			continue
 		}
+
 		inside := e.Slot == c.SubscriptionSlot(e.Name, false)
 		outside := e.Slot == c.SubscriptionSlot(e.Name, true)
 		err := r.alter(ctx, e.Database, func(ctx context.Context, conn *pgx.Conn) ([]string, error) {
@@ -276,6 +288,7 @@ func (r *reconciler) dropOrphans(ctx context.Context, state *raftstore.State, c 
 		if id == "" {
 			continue
 		}
+
 		var admitted, wanted bool
 		for other := range state.Clusters() {
 			if other.ID == id && other.MaySubscribeTo(c) {
@@ -289,6 +302,7 @@ func (r *reconciler) dropOrphans(ctx context.Context, state *raftstore.State, c 
 		if wanted {
 			continue
 		}
+
 		r.orphans[slot.Name] = cmp.Or(earlier[slot.Name], now)
 		if admitted && slot.Gap == "" && now-r.orphans[slot.Name] < orphanGrace {
 			continue

@@ -64,6 +64,7 @@ func subscribersOf(state *raftstore.State, name string) (all []struct{ cluster, 
 	if len(publisher.Spec.Publications) == 0 {
 		return nil
 	}
+
 	for c := range state.Clusters() {
 		for name, p := range publisher.Spec.Publications {
 			admitted := slices.ContainsFunc(publisher.LogicalSlots, func(s model.LogicalSlot) bool {
@@ -126,11 +127,13 @@ func (a *Agent) resolve(
 	if s.Cluster == "" {
 		p.Addresses, _ = s.Addresses() // the manifest is valid
 		data, err := a.Secrets.Read(ctx, secrets.Ref{Owner: c.Owner(), Name: s.Secret})
-		if err == nil {
-			p.Login, err = source.ParseLogin(data)
+		if err != nil {
+			return p, err
 		}
+		p.Login, err = source.ParseLogin(data)
 		return p, err
 	}
+
 	publisher, err := publisherOf(state, c, s)
 	if err != nil {
 		return p, err
@@ -138,6 +141,7 @@ func (a *Agent) resolve(
 	for _, address := range hostsOf(state, s.Cluster) {
 		p.Addresses = append(p.Addresses, model.Address{Host: address, Port: publisher.Port})
 	}
+
 	passwords, err := a.Passwords(ctx, s.Cluster)
 	p.Database = publisher.Spec.Publications[s.Publication].Database
 	// Channel binding proves that the server knows the password, whichever CA has signed its certificate.

@@ -61,6 +61,7 @@ func (c apiClient) get(ctx context.Context, address string) (status int, body []
 	if c.token != "" {
 		request.Header.Set("Authorization", "Bearer "+c.token)
 	}
+
 	client := http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	response, err := client.Do(request)
 	if err != nil {
@@ -80,6 +81,7 @@ func parseMembers(body []byte) (members []string, warning string, err error) {
 	if len(members) > raftstore.MaxTeamMembers {
 		return nil, "", fmt.Errorf("the team has more than %d members", raftstore.MaxTeamMembers)
 	}
+
 	slices.Sort(members)
 	members = slices.DeleteFunc(slices.Compact(members), func(name string) bool {
 		invalid := manifest.CheckRoleName(name)

@@ -41,6 +41,7 @@ func desiredPeople(state *raftstore.State, cluster *model.Cluster) (roles.People
 		Members: Members(state, cluster.Team), LoginGroup: PAMRole.Get(get), AdminGroup: adminRole.Get(get),
 		Settings: memberSettings.Get(get),
 	}
+
 	var errs []error
 	for _, name := range sortedKeys(p.Members) {
 		if err := checkAvailable(get, declared, name); err != nil {
@@ -66,11 +67,13 @@ func desiredGrants(state *raftstore.State, cluster *model.Cluster) roles.Spec {
 			s.MemberOf[owner] = groups
 		}
 	}
+
 	admin := adminRole.Get(get)
 	declared := spec.Roles()
 	if _, taken := declared[admin]; taken || admin == "" || len(Members(state, cluster.Team)) == 0 {
 		return s
 	}
+
 	var granted, revoked []string
 	for name, database := range spec.PreparedDatabases {
 		set := database.RoleSets(name)[0]
@@ -84,6 +87,7 @@ func desiredGrants(state *raftstore.State, cluster *model.Cluster) roles.Spec {
 			revoked = append(revoked, name)
 		}
 	}
+
 	s.AdminOf = map[string][]string{admin: granted}
 	s.NotMemberOf = map[string][]string{admin: revoked}
 	return s
@@ -97,6 +101,7 @@ func (d Deps) desiredInfrastructure(
 		Users: map[string][]string{}, Passwords: map[string]string{},
 		MemberOf: map[string][]string{}, Settings: map[string]map[string]string{},
 	}
+
 	all, err := d.infrastructureRoles(ctx, state.SettingValue)
 	declared := declaredRoles(&cluster.Spec)
 	for _, name := range sortedKeys(all) {

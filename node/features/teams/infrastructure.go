@@ -56,6 +56,7 @@ func parseRoleSecret(text string) ([]roleSecret, error) {
 	if text == "" {
 		return nil, nil
 	}
+
 	fields := map[string]any{}
 	for item := range strings.SplitSeq(text, ",") {
 		name, value, _ := strings.Cut(item, ":")
@@ -66,6 +67,7 @@ func parseRoleSecret(text string) ([]roleSecret, error) {
 			fields[name] = value == "true"
 		}
 	}
+
 	encoded, err := json.Marshal(fields)
 	if err != nil {
 		return nil, err
@@ -147,6 +149,7 @@ func SettingUses(state *raftstore.State, get settings.Lookup) (uses []secrets.Us
 		}
 		uses = append(uses, secrets.Use{Ref: ref, Field: s.setting, User: "setting " + s.setting, Check: check})
 	}
+
 	if name := tokenSecret.Get(get); name != "" {
 		_, exists := state.NamedSecret(model.Installation, secretRef(name).Name)
 		uses = append(uses, secrets.Use{
@@ -177,6 +180,7 @@ func (d Deps) infrastructureRoles(ctx context.Context, get settings.Lookup) (map
 		role.InRole = slices.Concat(role.InRole, groups)
 		all[name] = role
 	}
+
 	var errs []error
 	for _, source := range roleSources(get) {
 		data, err := d.Secrets.Read(ctx, secretRef(source.SecretName))
@@ -192,6 +196,7 @@ func (d Deps) infrastructureRoles(ctx context.Context, get settings.Lookup) (map
 			}
 		}
 	}
+
 	for _, name := range sortedKeys(described) {
 		if _, ok := all[name]; !ok {
 			errs = append(errs, fmt.Errorf("%s: no secret has a password for role %s", roleDetails.Name, name))
@@ -211,6 +216,7 @@ func (s roleSecret) read(data secrets.Data, add func(name, password string, grou
 			}
 		}
 	}
+
 	var errs []error
 	for _, suffix := range suffixes {
 		invalid := func(key, problem string) {

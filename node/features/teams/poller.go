@@ -54,6 +54,7 @@ func pollKeys(state *raftstore.State) service.Keys {
 	for team := range state.Teams() {
 		keys[service.Key{Name: team.ID}] = 0
 	}
+
 	token, _ := state.NamedSecret(model.Installation, secretRef(tokenSecret.Get(get)).Name)
 	version := service.Version(apiURL.Get(get), interval.Get(get), tokenSecret.Get(get), token.Revision)
 	for _, id := range polled(state) {
@@ -70,6 +71,7 @@ func (d Deps) poll(ctx context.Context, key service.Key) (time.Duration, error) 
 		_, err := server.Commit(ctx, d.Store, raftstore.DeleteTeam{ID: team.ID})
 		return 0, err
 	}
+
 	client, err := d.client(ctx, state)
 	if err == nil {
 		team.Members, team.Problem, err = client.members(ctx, team.ID)
@@ -107,6 +109,7 @@ func (d Deps) record(ctx context.Context, team model.Team, failure error) error 
 	if _, err := server.Commit(ctx, d.Store, raftstore.PutTeam{Team: team}); err != nil {
 		return err
 	}
+
 	event := model.Event{Severity: model.SeverityWarning, Kind: "team.problem", Message: team.Problem}
 	if team.Problem == "" {
 		event = model.Event{Severity: model.SeverityInfo, Kind: "team.recovered", Message: "the members are up to date"}

@@ -106,9 +106,13 @@ func (r *reconciler) Reconcile(ctx context.Context, task node.Task) error {
 		!status.Primary || !status.Open || l.Primary != r.self.Incarnation || l.Phase != model.Steady {
 		return nil
 	}
+
 	current := inputs{
-		state.Changed(raftstore.TeamsTopic), state.Changed(raftstore.SettingsTopic),
-		state.Changed(raftstore.SecretsTopic), cluster.Revision, l.Epoch,
+		teams:    state.Changed(raftstore.TeamsTopic),
+		settings: state.Changed(raftstore.SettingsTopic),
+		secrets:  state.Changed(raftstore.SecretsTopic),
+		cluster:  cluster.Revision,
+		epoch:    l.Epoch,
 	}
 	r.settled = r.settled && task.Idle
 	if current != r.inputs {
@@ -116,6 +120,7 @@ func (r *reconciler) Reconcile(ctx context.Context, task node.Task) error {
 	} else if time.Now().Before(r.due) || r.settled {
 		return nil
 	}
+
 	p := r.makePlan(ctx, state, &cluster)
 	changes, err := r.pg.Alter(ctx, "postgres", func(conn *pgx.Conn) ([]string, error) {
 		version, err := roles.ReadVersion(ctx, conn)
@@ -123,19 +128,21 @@ func (r *reconciler) Reconcile(ctx context.Context, task node.Task) error {
 			return nil, err
 		}
 		changes, err := p.apply(ctx, conn)
-		r.matched = (roles.Version{})
+		r.matched = roles.Version{}
 		if err == nil && p.skipped == nil && len(changes) == 0 {
 			r.matched = version
 		}
 		return changes, err
 	})
 	err = errors.Join(p.skipped, err)
+
 	r.inputs = current
 	r.due = time.Now().Add(checkInterval)
 	r.settled = task.Idle && err == nil && r.matched != roles.Version{}
 	if p.empty && err == nil {
 		r.due = time.Now().Add(idleInterval)
 	}
+
 	if len(changes) > 0 {
 		r.event(model.SeverityInfo, "roles.changed", changes)
 	}

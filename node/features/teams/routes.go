@@ -47,6 +47,7 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View)
 		if !server.MayAccess(caller, id) {
 			continue
 		}
+
 		reported, _ := view.State.Team(id)
 		access := api.TeamAccess{ID: id, Problem: reported.Problem}
 		people := d.people(id)
@@ -59,6 +60,7 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View)
 		}
 		out.Teams = append(out.Teams, access)
 	}
+
 	if caller.Team == "" {
 		out.PostgresTeams = slices.Collect(view.State.PostgresTeams())
 	}
@@ -71,6 +73,7 @@ func (h handlers) apply(w http.ResponseWriter, r *http.Request, request api.Post
 	if err != nil {
 		return err
 	}
+
 	state := h.store.State()
 	out, commands := planTeams(state, wanted)
 	out.Index = state.Index()
@@ -90,6 +93,7 @@ func planTeams(state *raftstore.State, wanted []model.PostgresTeam) (api.Postgre
 	for t := range state.PostgresTeams() {
 		all[t.Name] = t
 	}
+
 	out := api.PostgresTeamsResult{Changes: []string{}}
 	var commands []raftstore.Command
 	for _, t := range wanted {
@@ -104,6 +108,7 @@ func planTeams(state *raftstore.State, wanted []model.PostgresTeam) (api.Postgre
 			commands = append(commands, raftstore.PutPostgresTeam{Team: t})
 		}
 	}
+
 	for _, field := range []string{"additionalSuperuserTeams", "additionalTeams"} {
 		g := graph{}
 		for _, t := range all {
@@ -139,7 +144,9 @@ func diffTeams(old, new model.PostgresTeam) (changes []string) {
 		merge(both, before[field])
 		merge(both, after[field])
 		for _, id := range sortedKeys(both) {
-			if from, to := before[field][id], after[field][id]; !slices.Equal(from, to) {
+			from := before[field][id]
+			to := after[field][id]
+			if !slices.Equal(from, to) {
 				changes = append(changes, fmt.Sprintf("%s: spec.%s.%s: %s -> %s", new.Name, field, id, show(from), show(to)))
 			}
 		}

@@ -47,12 +47,18 @@ func merge(into, from map[string][]string) {
 func newDirectory(state *raftstore.State) *directory {
 	get := state.SettingValue
 	d := &directory{
-		state: state, api: apiEnabled.Get(get), global: superuserTeams.Get(get), everyone: allSuperusers.Get(get),
-		teams: graph{}, superusers: graph{}, members: map[string][]string{},
+		state:      state,
+		api:        apiEnabled.Get(get),
+		global:     superuserTeams.Get(get),
+		everyone:   allSuperusers.Get(get),
+		teams:      graph{},
+		superusers: graph{},
+		members:    map[string][]string{},
 	}
 	if !postgresTeamsEnabled.Get(get) {
 		return d
 	}
+
 	superusers := postgresTeamsSuperusers.Get(get)
 	for t := range state.PostgresTeams() {
 		merge(d.teams, t.AdditionalTeams)

@@ -58,6 +58,7 @@ func (h handlers) create(w http.ResponseWriter, r *http.Request, request api.Tok
 	if err != nil {
 		return err
 	}
+
 	text := server.TokenPrefix + rand.Text() + rand.Text() // at least 256 random bits
 	hash := sha256.Sum256([]byte(text))
 	expires := time.Now().Add(validity).UTC().Truncate(time.Second)
@@ -68,6 +69,7 @@ func (h handlers) create(w http.ResponseWriter, r *http.Request, request api.Tok
 	if err != nil {
 		return err
 	}
+
 	w.Header().Set("Cache-Control", "no-store")
 	meta := api.Meta{Index: index}
 	return server.WriteJSON(w, meta, api.NewToken{Meta: meta, Caller: token.Caller, Expires: expires, Text: text})
@@ -79,6 +81,7 @@ func (h handlers) revoke(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+
 	message := "token " + name + " is revoked"
 	if made := madeBy(h.store.State(), name); len(made) > 0 {
 		message += "; what it has created remains: " + strings.Join(made, ", ")

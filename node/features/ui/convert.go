@@ -28,6 +28,7 @@ func convert(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer release()
+
 	body, err := server.ReadBody(r)
 	if err != nil {
 		return err
@@ -39,6 +40,7 @@ func convert(w http.ResponseWriter, r *http.Request) error {
 	if len(documents) != 1 {
 		return model.Errorf(model.CodeInvalid, "the manifest must contain exactly one cluster")
 	}
+
 	cluster := &documents[0].Cluster
 	if name := r.URL.Query().Get("cloneAs"); name != "" {
 		cluster = manifest.Shrink(manifest.CloneOf(*cluster, name, model.Clone{}))
@@ -47,6 +49,7 @@ func convert(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+
 	var out api.Converted
 	out.Document, err = yaml.YAMLToJSON(text)
 	if err != nil {

@@ -44,14 +44,20 @@ type Local struct {
 }
 
 // Listen opens port on 127.0.0.1, or any free port for 0. The console starts on the page of cluster, unless it is "".
+// It returns CodeInvalid if the port cannot be opened.
 func Listen(c *client.Client, port uint, cluster string) (*Local, error) {
 	listener, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
 	if err != nil {
 		return nil, model.Invalid("port", "%v", err).WithHint("choose another port, or omit it")
 	}
+
 	l := &Local{
-		api: c, listener: listener, page: "/clusters", key: rand.Text(),
-		launchCode: rand.Text(), launchBy: time.Now().Add(launchValidity),
+		api:        c,
+		listener:   listener,
+		page:       "/clusters",
+		key:        rand.Text(),
+		launchCode: rand.Text(),
+		launchBy:   time.Now().Add(launchValidity),
 	}
 	if cluster != "" {
 		l.page += "/" + url.PathEscape(cluster)
@@ -70,12 +76,14 @@ func (l *Local) LaunchURL() string {
 	return "http://" + l.listener.Addr().String() + "/launch/" + l.launchCode
 }
 
-// Serve serves until ctx is canceled, and then returns nil.
+// Serve serves until ctx is canceled, and then returns nil. If the listener fails earlier, it returns that error. The
+// port is closed in either case.
 func (l *Local) Serve(ctx context.Context) error {
 	mux := http.NewServeMux()
 	Mount(mux)
 	mux.HandleFunc("GET /launch/{code}", l.launch)
 	mux.HandleFunc(api.Prefix+"/", l.relay)
+
 	s := &http.Server{
 		Handler:           requireLoopbackHost(http.NewCrossOriginProtection().Handler(mux)),
 		ReadHeaderTimeout: 5 * time.Second,
@@ -123,13 +131,11 @@ func (l *Local) relay(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusBadRequest, model.Errorf(model.CodeInvalid, "cannot read request body: %v", err))
 		return
 	}
+
 	path := strings.TrimPrefix(r.URL.EscapedPath(), api.Prefix)
 	response, err := l.api.Relay(r.Context(), r.Method, path, r.URL.Query(), body)
 	if err != nil {
-		e, ok := errors.AsType[*model.Error](err)
-		if !ok {
-			e = model.Errorf(model.CodeInternal, "%v", err)
-		}
+		e := model.AsError(err)
 		status := server.StatusOf(e.Code)
 		if status == http.StatusUnauthorized { // would make the console drop the key, which is not at fault
 			status = http.StatusForbidden
@@ -138,6 +144,7 @@ func (l *Local) relay(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer response.Body.Close()
+
 	w.Header().Set("Content-Type", response.Header.Get("Content-Type"))
 	if _, err := io.Copy(w, response.Body); err != nil {
 		panic(http.ErrAbortHandler) // so that the browser cannot mistake a partial response for a complete one

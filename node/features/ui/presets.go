@@ -68,6 +68,7 @@ func (p sizePreset) check() error {
 	text := fmt.Appendf(nil, `{apiVersion: acid.zalan.do/v1, kind: postgresql, metadata: {name: preset}, spec: {
 		numberOfInstances: 1, postgresql: {version: "17"}, resources: {limits: {cpu: %q, memory: %q}}, volume: %s}}`,
 		p.CPU, p.Memory, volume)
+
 	_, err := manifest.Parse("preset", text, manifest.Options{})
 	if problems, ok := errors.AsType[manifest.Problems](err); ok {
 		return errors.New(problems[0].Cause.Error())

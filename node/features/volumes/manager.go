@@ -87,7 +87,6 @@ func (m *Manager) Controller() service.Controller {
 // have left. A key has no cluster, because it must stay the same when the instance is unassigned.
 func (m *Manager) keys(state *raftstore.State) service.Keys {
 	keys := service.Keys{}
-	assigned := map[string]bool{}
 	names, err := m.Volumes.Names()
 	if err != nil {
 		m.Log.Warn("failed to list the volumes of this host; will retry", "error", err)
@@ -95,6 +94,8 @@ func (m *Manager) keys(state *raftstore.State) service.Keys {
 	for _, name := range names {
 		keys[service.Key{Name: instance.OfVolume(name)}] = 0
 	}
+
+	assigned := map[string]bool{}
 	for i := range state.InstancesOf(m.Host) {
 		key := service.Key{Name: i.Name}
 		keys[key] = 0
@@ -103,6 +104,7 @@ func (m *Manager) keys(state *raftstore.State) service.Keys {
 			keys[key] = state.Changed(raftstore.ClusterTopic(i.Cluster))
 		}
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	maps.DeleteFunc(m.usage, func(name string, _ []model.VolumeUsage) bool { return !assigned[name] })
@@ -151,13 +153,15 @@ type groupSpace struct {
 }
 
 // GroupSpace returns the total and the unallocated bytes of an LVM pool. The result is up to five minutes old, unless
-// this host has changed a volume since.
+// this host has changed a volume since. It fails if LVM does not report on the volume group within ten seconds, and
+// then repeats that error for 30 seconds without asking again.
 func (m *Manager) GroupSpace(ctx context.Context, pool string) (total, free int64, err error) {
 	m.queryingGroups.Lock()
 	defer m.queryingGroups.Unlock()
 	m.mu.Lock()
 	s := m.groups[pool]
 	m.mu.Unlock()
+
 	if now := clock.SinceBoot(); now >= s.validUntil {
 		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 		defer cancel()
@@ -166,6 +170,7 @@ func (m *Manager) GroupSpace(ctx context.Context, pool string) (total, free int6
 		if s.err != nil {
 			s.validUntil = now + watchInterval
 		}
+
 		m.mu.Lock()
 		if m.groups == nil {
 			m.groups = map[string]groupSpace{}

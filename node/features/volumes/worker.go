@@ -76,6 +76,7 @@ func (w *worker) check(ctx context.Context, sizes sizeCache) {
 		self = model.Instance{}
 		cluster = model.Cluster{}
 	}
+
 	specChanged := cluster.Revision != w.cluster.Revision
 	w.self = self
 	w.cluster = cluster
@@ -86,6 +87,7 @@ func (w *worker) check(ctx context.Context, sizes sizeCache) {
 	if !caughtUp {
 		w.interval = growableInterval
 	}
+
 	for _, kind := range model.VolumeKinds {
 		s := w.states[kind]
 		if specChanged || clock.SinceBoot() >= s.retryAt {
@@ -97,6 +99,7 @@ func (w *worker) check(ctx context.Context, sizes sizeCache) {
 			w.interval = min(w.interval, volumeInterval)
 		}
 	}
+
 	if assigned && ctx.Err() == nil {
 		w.publishUsage(sizes)
 		w.report(ctx, caughtUp)
@@ -115,8 +118,9 @@ func (w *worker) attempt(ctx context.Context, s *volumeState, caughtUp bool) {
 		s.retryAt = 0
 		return
 	}
+
 	s.err = fmt.Errorf("%s volume: %w", s.kind, err)
-	s.failures = s.failures + 1
+	s.failures++
 	s.retryAt = clock.SinceBoot() + backoff.Delay(s.failures, time.Second, maxRetryDelay)
 	if s.failures == 1 && ctx.Err() == nil {
 		w.eventf(model.SeverityError, "volume.failed", "%s: %v; will retry", w.name, s.err)
@@ -135,6 +139,7 @@ func (w *worker) reconcile(ctx context.Context, s *volumeState, caughtUp bool) (
 			return err
 		}
 	}
+
 	// In this order, an instance that is being placed right now is seen as new or as placed.
 	isNew, newErr := w.Disks.IsNew(w.name)
 	inUse, err := w.Disks.UsesVolume(w.name, s.kind)
@@ -143,6 +148,7 @@ func (w *worker) reconcile(ctx context.Context, s *volumeState, caughtUp bool) (
 	}
 	pool := w.Disks.PoolFor(&w.cluster.Spec, s.kind)
 	needed := w.assigned() && (inUse || isNew && w.Pools[pool].Enforces())
+
 	switch {
 	case s.volume != nil:
 	case !needed || !caughtUp:
@@ -155,6 +161,7 @@ func (w *worker) reconcile(ctx context.Context, s *volumeState, caughtUp bool) (
 			return fmt.Errorf("cannot create it: %w", err)
 		}
 	}
+
 	if err := w.Volumes.Mount(ctx, s.volume); err != nil {
 		return fmt.Errorf("cannot mount it: %w", err)
 	}
@@ -164,6 +171,7 @@ func (w *worker) reconcile(ctx context.Context, s *volumeState, caughtUp bool) (
 	case !caughtUp:
 		return nil
 	}
+
 	if empty, err := w.Disks.Vacate(w.name, s.kind); !empty {
 		return err
 	}
@@ -183,6 +191,7 @@ func (w *worker) create(ctx context.Context, s *volumeState, name, pool string) 
 	if err := errors.Join(volume.Supported(w.Pools[pool].Type), w.Disks.OpenPool(pool)); err != nil {
 		return err
 	}
+
 	s.volume, err = w.Volumes.Create(ctx, name, pool, w.Pools[pool], size)
 	if err != nil {
 		s.volume = nil
@@ -206,7 +215,9 @@ func (w *worker) sizing(s *volumeState) sizing {
 	return sizing{
 		declared: max(w.cluster.VolumeBytes(s.kind), model.MinVolumeSize),
 		autoGrow: w.cluster.Spec.Volume(s.kind).AutoGrow,
-		current:  s.volume.Size, used: s.used, setAside: s.setAsideBytes,
+		current:  s.volume.Size,
+		used:     s.used,
+		setAside: s.setAsideBytes,
 		creating: s.setAsideBytes > 0 && !w.Disks.HasData(w.self),
 	}
 }
@@ -221,6 +232,7 @@ func (w *worker) grow(ctx context.Context, s *volumeState, caughtUp bool) error 
 		s.setAside = dirs
 		s.setAsideBytes = fileBytes(ctx, dirs)
 	}
+
 	filling := used > s.used
 	s.used = used
 	sizing := w.sizing(s)
@@ -231,6 +243,7 @@ func (w *worker) grow(ctx context.Context, s *volumeState, caughtUp bool) error 
 			w.interval = fillingInterval
 		}
 	}
+
 	target := sizing.target()
 	reason := ""
 	switch {
@@ -239,6 +252,7 @@ func (w *worker) grow(ctx context.Context, s *volumeState, caughtUp bool) error 
 	case sizing.declared <= before && target > before:
 		reason = ", to make room beside the data of an earlier incarnation"
 	}
+
 	if err := w.Volumes.Grow(ctx, s.volume, target); err != nil {
 		return fmt.Errorf("cannot grow it to %s: %w", model.FormatBytes(max(target, before)), err)
 	}
@@ -278,12 +292,14 @@ func (w *worker) usageOf(s *volumeState, sizes sizeCache) (u model.VolumeUsage, 
 			Kind: s.kind, Pool: s.volume.PoolName, Enforced: true, SizeBytes: s.volume.Size, UsedBytes: used,
 		}, err == nil
 	}
+
 	u.Kind = s.kind
 	if w.cluster.Spec.Volume(s.kind).Size != "" {
 		u.SizeBytes = w.cluster.VolumeBytes(s.kind)
 	} else if s.kind != model.DataVolume {
 		return u, false
 	}
+
 	measured := sizes(w.name)
 	u.UsedBytes = measured[s.kind]
 	if w.cluster.Spec.WALVolume.Pool == "" {
@@ -302,6 +318,7 @@ func (w *worker) publishUsage(sizes sizeCache) {
 		if !known {
 			continue
 		}
+
 		if u.NearlyFull() && !s.warned {
 			w.eventf(model.SeverityWarning, "volume.filling", "%s", api.VolumeWarning(w.name, u))
 		}
@@ -325,12 +342,14 @@ func (w *worker) report(ctx context.Context, caughtUp bool) {
 		}
 	}
 	report.Error = strings.Join(problems, "; ")
+
 	stored := w.cluster.Volumes.Errors[w.name]
 	now := clock.SinceBoot()
 	newError := report.Error != stored && (report.Error == "" || stored == "" || now >= w.refreshErrorAt)
 	if !caughtUp || !newError && len(report.Grown) == 0 {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	if _, err := w.Store.Apply(ctx, report); err != nil {

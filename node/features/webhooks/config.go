@@ -85,6 +85,7 @@ func (c config) check() error {
 		return model.Invalid("key", "must be %s and at least %d bytes in base64", keyPrefix, minKey).
 			WithHint("use --new-key")
 	}
+
 	for n, choice := range c.events {
 		if !choicePattern.MatchString(choice) {
 			return model.Invalid("events", "entry %d is neither a severity nor a kind of event", n+1).

@@ -79,16 +79,19 @@ func chatText(events []model.Event) string {
 			if cmp.Or(e.Severity, model.SeverityInfo) != severity {
 				continue
 			}
-			line := chatEscaper.Replace(untrusted.Line(fmt.Sprintf("%s %s %s (%s): %.500s",
-				e.At.UTC().Format("2006-01-02 15:04:05 UTC"), strings.ToUpper(string(severity)),
-				cmp.Or(e.Instance, e.Cluster, e.Host, "pgctl"), e.Kind, e.Message))) + "\n"
+
+			at := e.At.UTC().Format("2006-01-02 15:04:05 UTC")
+			subject := cmp.Or(e.Instance, e.Cluster, e.Host, "pgctl")
+			text := fmt.Sprintf("%s %s %s (%s): %.500s", at, strings.ToUpper(string(severity)), subject, e.Kind, e.Message)
+			line := chatEscaper.Replace(untrusted.Line(text)) + "\n"
 			if size+len(line) <= maxText {
 				lines[n] = line
-				size = size + len(line)
-				omitted = omitted - 1
+				size += len(line)
+				omitted--
 			}
 		}
 	}
+
 	if omitted > 0 {
 		lines = append(lines, fmt.Sprintf("and %d more; see pgctl events", omitted))
 	}

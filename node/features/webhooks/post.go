@@ -29,16 +29,21 @@ func (c config) post(ctx context.Context, events []model.Event, permits func(net
 	if err != nil {
 		return errors.New("the URL is invalid")
 	}
+
 	id := "events_" + eventID(events[0]) + "_" + eventID(events[len(events)-1])
 	now := strconv.FormatInt(time.Now().Unix(), 10)
 	request.Header = http.Header{
-		"Content-Type": {"application/json"}, "User-Agent": {"pgctl"},
-		"Webhook-Id": {id}, "Webhook-Timestamp": {now}, "Webhook-Signature": {signature(c.keyBytes(), id, now, body)},
+		"Content-Type":      {"application/json"},
+		"User-Agent":        {"pgctl"},
+		"Webhook-Id":        {id},
+		"Webhook-Timestamp": {now},
+		"Webhook-Signature": {signature(c.keyBytes(), id, now, body)},
 	}
 	if user := request.URL.User; user != nil {
 		password, _ := user.Password()
 		request.SetBasicAuth(user.Username(), password)
 	}
+
 	// Control sees the address of each connection, so a name cannot resolve to another after the check.
 	dialer := net.Dialer{Timeout: requestTimeout, Control: func(_, address string, _ syscall.RawConn) error {
 		if to, err := netip.ParseAddrPort(address); err != nil || !permits(to) {
@@ -50,6 +55,7 @@ func (c config) post(ctx context.Context, events []model.Event, permits func(net
 		DialContext: dialer.DialContext, DisableKeepAlives: true, MaxResponseHeaderBytes: 64 << 10,
 		TLSHandshakeTimeout: requestTimeout, // it would outlive ctx
 	}
+
 	response, err := transport.RoundTrip(request)
 	if err != nil {
 		return describe(err)

@@ -59,6 +59,7 @@ func reachOf(state *raftstore.State) (reach, error) {
 			r.own = append(r.own, addr.Unmap())
 		}
 	}
+
 	for h := range state.Hosts() {
 		apiHost, _, _ := net.SplitHostPort(h.API)
 		add(apiHost)
@@ -70,6 +71,7 @@ func reachOf(state *raftstore.State) (reach, error) {
 			add(v.Address)
 		}
 	}
+
 	local, err := net.InterfaceAddrs()
 	for _, a := range local {
 		if network, ok := a.(*net.IPNet); ok {
@@ -90,6 +92,7 @@ func (r reach) permits(to netip.AddrPort) bool {
 		exact, err := netip.ParseAddrPort(entry)
 		return err == nil && exact == netip.AddrPortFrom(addr, to.Port())
 	}
+
 	switch {
 	case slices.ContainsFunc(r.allowed, listed):
 		return true

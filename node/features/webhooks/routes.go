@@ -28,6 +28,7 @@ func Routes(store server.Store) []server.Route {
 			Handler: handler, Doc: doc,
 		}
 	}
+
 	return []server.Route{
 		{
 			Method: "GET", Path: "/webhooks", Role: model.Viewer, OnServer: true, Handler: server.WithView(h.list),
@@ -54,11 +55,16 @@ func requested(r *http.Request) (model.Owner, *raftstore.State, error) {
 	caller := server.CallerFrom(r.Context())
 	if owner == model.Installation && !caller.IsAdmin() {
 		return "", nil, server.Forbidden("permission denied: the webhook of the installation requires an admin of it")
-	} else if !server.MayAccess(caller, string(owner)) {
+	}
+	if !server.MayAccess(caller, string(owner)) {
 		return "", nil, server.Forbidden("permission denied: %s is restricted to team %s", caller.Name, caller.Team)
 	}
+	if err := raftstore.CheckSecretName(owner, raftstore.WebhookSecret); err != nil {
+		return "", nil, err
+	}
+
 	view, err := server.CurrentView(r.Context(), true)
-	return owner, view.State, cmp.Or(raftstore.CheckSecretName(owner, raftstore.WebhookSecret), err)
+	return owner, view.State, err
 }
 
 func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View) error {
@@ -79,6 +85,7 @@ func (h handlers) describe(state *raftstore.State, owner model.Owner) api.Webhoo
 		out.Error = "its secret is unusable: " + err.Error()
 		return out
 	}
+
 	out.Format = c.format
 	out.Events = c.events
 	if started {
@@ -96,6 +103,7 @@ func (h handlers) put(w http.ResponseWriter, r *http.Request, request api.Webhoo
 	if err != nil && model.CodeOf(err) != model.CodeNotFound {
 		return err
 	}
+
 	c := old.with(request)
 	if err := c.check(); err != nil {
 		return err
@@ -103,12 +111,14 @@ func (h handlers) put(w http.ResponseWriter, r *http.Request, request api.Webhoo
 	server.SetAuditDetail(r.Context(), map[string]any{
 		"format": c.format, "events": c.events, "newURL": c.url != old.url, "newKey": c.key != old.key,
 	})
+
 	put, err := secrets.Seal(h.store, secretOf(owner), c.data())
 	if err != nil {
 		return err
 	}
 	secret, _ := state.NamedSecret(owner, raftstore.WebhookSecret)
 	put.Expect = &secret.Revision
+
 	// What is pending stays so, but a wider choice does not reach further into the past.
 	update := raftstore.UpdateWebhook{Owner: owner, Cursor: state.Index()}
 	if row, started := state.Webhook(owner); started {
@@ -120,6 +130,7 @@ func (h handlers) put(w http.ResponseWriter, r *http.Request, request api.Webhoo
 	if err != nil {
 		return err
 	}
+
 	out := api.WebhookResult{Meta: api.Meta{Index: index}, Webhook: h.describe(h.store.State(), owner)}
 	if c.key != old.key {
 		out.Key = c.key
@@ -148,10 +159,10 @@ func (c config) with(request api.WebhookRequest) config {
 
 func (h handlers) delete(w http.ResponseWriter, r *http.Request) error {
 	owner, state, err := requested(r)
-	if err == nil {
-		_, err = load(h.store, state, owner)
-	}
 	if err != nil {
+		return err
+	}
+	if _, err := load(h.store, state, owner); err != nil {
 		return err
 	}
 	return server.CommitChange(w, r, h.store, "the webhook of "+owner.Describe()+" is deleted",
@@ -161,12 +172,13 @@ func (h handlers) delete(w http.ResponseWriter, r *http.Request) error {
 // test records an event and watches the cursor, so it tests the real way and is subject to its limits.
 func (h handlers) test(w http.ResponseWriter, r *http.Request) error {
 	owner, state, err := requested(r)
-	if err == nil {
-		_, err = load(h.store, state, owner)
-	}
 	if err != nil {
 		return err
 	}
+	if _, err := load(h.store, state, owner); err != nil {
+		return err
+	}
+
 	endBackoff := raftstore.UpdateWebhook{Owner: owner}
 	if _, started := state.Webhook(owner); !started {
 		endBackoff.Cursor = state.Index()
@@ -178,9 +190,11 @@ func (h handlers) test(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(r.Context(), testTimeout)
 	defer cancel()
-	for state = h.store.State(); err == nil; state, err = h.store.Wait(ctx, state.Index(), raftstore.WebhooksTopic) {
+	state = h.store.State()
+	for {
 		switch row, _ := state.Webhook(owner); {
 		case row.Cursor >= index:
 			return server.WriteChanged(w, index, "the webhook of "+owner.Describe()+" has accepted the test")
@@ -188,6 +202,10 @@ func (h handlers) test(w http.ResponseWriter, r *http.Request) error {
 			return model.Errorf(model.CodeRefused, "the test has failed: %s", row.Error).
 				WithHint("it will be retried; see pgctl webhook list")
 		}
+
+		state, err = h.store.Wait(ctx, state.Index(), raftstore.WebhooksTopic)
+		if err != nil {
+			return model.Errorf(model.CodeRefused, "the test is still pending").WithHint("see pgctl webhook list")
+		}
 	}
-	return model.Errorf(model.CodeRefused, "the test is still pending").WithHint("see pgctl webhook list")
 }

@@ -61,19 +61,25 @@ func (s *sender) step(ctx context.Context) (time.Duration, error) {
 	if err := s.save(ctx); err != nil {
 		return 0, err
 	}
+
 	state := s.store.State()
 	secret, exists := state.NamedSecret(s.owner, raftstore.WebhookSecret)
 	row, started := state.Webhook(s.owner)
 	if !exists {
 		return 0, nil
-	} else if !started { // the secret was recovered, or stored as such
+	}
+	if !started { // the secret was recovered, or stored as such
 		s.unsaved = []raftstore.Command{raftstore.UpdateWebhook{Owner: s.owner, Cursor: secret.Revision}}
 		return 0, s.save(ctx)
 	}
+
 	// A request in the future was dated by another clock, and must not stop deliveries.
-	if since, pause := time.Since(row.Attempted), max(row.Backoff, s.interval); since > -s.interval && since < pause {
+	since := time.Since(row.Attempted)
+	pause := max(row.Backoff, s.interval)
+	if since > -s.interval && since < pause {
 		return pause - since, nil
 	}
+
 	if s.revision != secret.Revision {
 		c, err := load(s.store, state, s.owner)
 		if err != nil {
@@ -88,6 +94,7 @@ func (s *sender) step(ctx context.Context) (time.Duration, error) {
 		s.scanned = state.Index()
 		return 0, nil
 	}
+
 	// A new Raft leader may not have applied the last delivery yet, and a deposed one could not record the next.
 	if err := s.store.Linearize(ctx); err != nil {
 		return 0, err
@@ -95,8 +102,10 @@ func (s *sender) step(ctx context.Context) (time.Duration, error) {
 	if current, _ := s.store.State().Webhook(s.owner); current != row {
 		return time.Millisecond, nil
 	}
+
 	events = firstBatch(events)
-	s.unsaved = s.outcome(row, state.Index(), events, s.deliver(ctx, state, s.config, events))
+	deliverErr := s.deliver(ctx, state, s.config, events)
+	s.unsaved = s.outcome(row, state.Index(), events, deliverErr)
 	return s.interval, s.save(ctx)
 }
 
@@ -115,6 +124,7 @@ func (s *sender) deliver(ctx context.Context, state *raftstore.State, c config, 
 	if err := c.check(); err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
 	if s.owner == model.Installation { // only an admin can set it
@@ -135,6 +145,7 @@ func (s *sender) outcome(row raftstore.Webhook, index uint64, events []model.Eve
 			Severity: severity, Owner: s.owner, Kind: kind, Message: "the webhook of " + s.owner.Describe() + " " + text,
 		}}}
 	}
+
 	if err == nil {
 		update.Cursor = events[len(events)-1].Index
 		if row.Failures >= FailingAfter {
@@ -142,6 +153,7 @@ func (s *sender) outcome(row raftstore.Webhook, index uint64, events []model.Eve
 		}
 		return []raftstore.Command{update}
 	}
+
 	update.Error = err.Error()
 	state := s.store.State()
 	secret, _ := state.NamedSecret(s.owner, raftstore.WebhookSecret)

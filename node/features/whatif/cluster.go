@@ -36,6 +36,7 @@ func newReplay(v ha.View, lost func(host string) bool) *replay {
 	r.Request = nil
 	r.PhaseAge = longAgo
 	r.LeaseAge = longAgo
+
 	primary := r.member(v.Leadership.Primary)
 	for n := range r.Members {
 		m := &r.Members[n]
@@ -44,6 +45,7 @@ func newReplay(v ha.View, lost func(host string) bool) *replay {
 			m.HostStatus = ha.HostStatus{State: model.HostUnreachable, Age: longAgo, Silence: longAgo}
 			continue
 		}
+
 		m.Age = 0
 		m.HostStatus = ha.HostStatus{State: model.HostUp}
 		m.StreamingFor = longAgo
@@ -54,10 +56,12 @@ func newReplay(v ha.View, lost func(host string) bool) *replay {
 		}
 		if primary != nil && r.isCurrent(primary, m) {
 			backlog := m.Report.End.LSN - min(m.Report.Replayed, m.Report.End.LSN)
-			m.Report.End, m.Report.PrimaryEnd = primary.Report.End, primary.Report.End.LSN
+			m.Report.End = primary.Report.End
+			m.Report.PrimaryEnd = primary.Report.End.LSN
 			m.Report.Replayed = m.Report.End.LSN - backlog
 		}
 	}
+
 	if primary != nil {
 		primary.Report.Senders = slices.DeleteFunc(slices.Clone(primary.Report.Senders), func(s ha.WALSender) bool {
 			return !works(r.member(s.Incarnation))
@@ -94,6 +98,7 @@ func (r *replay) run(source model.Standby) {
 			r.act()
 			d = ha.Decide(r.View)
 		}
+
 		for _, incarnation := range d.Resume {
 			r.member(incarnation).Report.ReplayPaused = false
 		}
@@ -124,12 +129,15 @@ func (r *replay) act() {
 		p.End.Timeline = timeline
 		p.Promoted = &ha.Promotion{Epoch: l.Epoch, Timeline: timeline, Record: p.End.LSN}
 	}
+
 	for n := range r.Members {
 		m := &r.Members[n]
 		if !works(m) {
 			continue
 		}
-		switch m.Report.Epoch = l.Epoch; {
+
+		m.Report.Epoch = l.Epoch
+		switch {
 		case l.Phase == model.Recruiting:
 			if c := l.CatchUp; c != nil && c.Incarnation == m.Incarnation {
 				m.Report.End = r.member(c.From).Report.End
@@ -161,6 +169,7 @@ func (r *replay) blocker(raftQuorum bool) string {
 	case !raftQuorum && l.UsesLease() && slices.ContainsFunc(r.Members, func(m ha.Member) bool { return m.Age > 0 }):
 		return "without a Raft quorum, its primary keeps its lease only while all instances are reachable"
 	}
+
 	rule := l.EffectiveRule()
 	streaming := 0
 	for _, s := range primary.Report.Senders {
@@ -200,6 +209,7 @@ func predict(v ha.View, source model.Standby, lost func(host string) bool, raftQ
 	out.LosesPrimary = old != nil && lost(old.Host)
 	out.MayLoseCommits = old != nil && !survivors[old.Incarnation] && v.Leadership.Phase != model.Following &&
 		(v.Leadership.Mode == model.Lease || !ha.HasQuorum(ha.ElectionRule(&v.Leadership), survivors))
+
 	if raftQuorum {
 		r.run(source)
 	}
@@ -208,6 +218,7 @@ func predict(v ha.View, source model.Standby, lost func(host string) bool, raftQ
 		out.Outcome = api.LossStops
 		return out
 	}
+
 	for range v.Members {
 		winner := r.member(r.Leadership.Primary)
 		if winner == nil || winner.Incarnation == v.Leadership.Primary {
@@ -222,6 +233,7 @@ func predict(v ha.View, source model.Standby, lost func(host string) bool, raftQ
 		} else {
 			break
 		}
+
 		// The election is repeated with the winner's host as the least attractive one.
 		v.Members = slices.Clone(v.Members)
 		(&replay{View: v}).member(winner.Incarnation).Primaries = math.MaxInt

@@ -38,7 +38,10 @@ func healthyView(hosts string) ha.View {
 
 func TestPredict(t *testing.T) {
 	lease := func(v *ha.View) {
-		v.Leadership.Mode, v.Spec.Acks, v.Leadership.Rule.Acks, v.Leadership.Rule.Standbys = model.Lease, 0, 0, nil
+		v.Leadership.Mode = model.Lease
+		v.Spec.Acks = 0
+		v.Leadership.Rule.Acks = 0
+		v.Leadership.Rule.Standbys = nil
 	}
 	strict := func(v *ha.View) { v.Spec.Strict = true }
 	lagging := func(v *ha.View) { v.Members[1].Report.End.LSN, v.Members[0].Report.Senders[0].Flushed = 1<<20, 1<<20 }

@@ -44,6 +44,7 @@ func (d Deps) serve(w http.ResponseWriter, r *http.Request, view server.View) er
 	if err != nil {
 		return err
 	}
+
 	visible := map[string]bool{}
 	for c := range view.Clusters() {
 		visible[c.Name] = true
@@ -68,6 +69,7 @@ func (d Deps) Risks(state *raftstore.State) map[string]Risks {
 	if err != nil {
 		return nil
 	}
+
 	all := map[string]Risks{}
 	for name := range f.views {
 		all[name] = Risks{}
@@ -76,7 +78,7 @@ func (d Deps) Risks(state *raftstore.State) map[string]Risks {
 	for _, loss := range losses {
 		f.predict(&loss)
 		for _, name := range loss.Names(func(c api.ClusterLoss) bool { return c.Outcome == api.LossStops }) {
-			all[name] = Risks{all[name].Host || loss.Host != "", all[name].DataCenter || loss.Host == ""}
+			all[name] = Risks{Host: all[name].Host || loss.Host != "", DataCenter: all[name].DataCenter || loss.Host == ""}
 		}
 	}
 	return all
@@ -102,6 +104,7 @@ func selectLosses(state *raftstore.State, host, center string) ([]api.Loss, erro
 	case host != "" || center != "":
 		return []api.Loss{{Host: host, DataCenter: center}}, nil
 	}
+
 	losses := []api.Loss{}
 	for _, name := range hosts {
 		losses = append(losses, api.Loss{Host: name})
@@ -128,6 +131,7 @@ func (d Deps) capture(state *raftstore.State) (*fleet, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	f := &fleet{
 		state: state, status: d.HostStatus(),
 		centers: map[string]string{}, views: map[string]ha.View{}, primaries: map[string]int{},
@@ -144,6 +148,7 @@ func (d Deps) capture(state *raftstore.State) (*fleet, error) {
 			f.voters = append(f.voters, s.Name)
 		}
 	}
+
 	for c := range state.Clusters() {
 		v, ok := d.View(c.Name)
 		if !ok || c.Deleted != nil || c.Spec.Instances == 0 || !v.Leadership.Serving {
@@ -166,7 +171,6 @@ func (f *fleet) lostIn(loss *api.Loss) func(host string) bool {
 // predict fills in loss, except for room.
 func (f *fleet) predict(loss *api.Loss) {
 	lost := f.lostIn(loss)
-	affected := map[string]bool{}
 	for _, name := range f.voters {
 		loss.Voters++
 		if !lost(name) && f.status[name].Responsive() {
@@ -174,7 +178,8 @@ func (f *fleet) predict(loss *api.Loss) {
 		}
 	}
 	loss.RaftQuorum = loss.VotersLeft > loss.Voters/2
-	loss.Clusters = []api.ClusterLoss{}
+
+	affected := map[string]bool{}
 	for host := range f.centers {
 		if lost(host) || !loss.RaftQuorum && !f.status[host].Responsive() { // the failsafe check needs every instance
 			for i := range f.state.InstancesOf(host) {
@@ -182,12 +187,15 @@ func (f *fleet) predict(loss *api.Loss) {
 			}
 		}
 	}
+
+	loss.Clusters = []api.ClusterLoss{}
 	gained := map[string]int{} // primaries, by host
 	for _, name := range slices.Sorted(maps.Keys(affected)) {
 		v, running := f.views[name]
 		if !running {
 			continue
 		}
+
 		v.Members = slices.Clone(v.Members)
 		for n, m := range v.Members {
 			v.Members[n].Primaries = f.primaries[m.Host] + gained[m.Host]
@@ -211,6 +219,7 @@ func (f *fleet) findRoom(loss *api.Loss) {
 	for n := range hosts {
 		hosts[n].Alive = hosts[n].Alive && !lost(hosts[n].Name)
 	}
+
 	for n := range loss.Clusters {
 		effect := &loss.Clusters[n]
 		c, _ := f.state.Cluster(effect.Name)
@@ -225,6 +234,7 @@ func (f *fleet) findRoom(loss *api.Loss) {
 				effect.NoRoom = model.Message(err)
 				break
 			}
+
 			effect.RoomOn = append(effect.RoomOn, a.Host)
 			r.Instances = append(r.Instances, a.Instance(c.Name, ""))
 			h := &hosts[slices.IndexFunc(hosts, func(h placement.Host) bool { return h.Name == a.Host })]

@@ -37,14 +37,15 @@ func IsLocal(url string) bool { return strings.HasPrefix(strings.TrimPrefix(url,
 // Server returns the server of a URL that Check has accepted and that is not local.
 func Server(url string) model.Reference {
 	if e, err := transport.NewEndpoint(url); err == nil {
-		port := cmp.Or(e.Port, map[string]int{"https": 443, "ssh": 22}[e.Protocol])
+		defaultPorts := map[string]int{"https": 443, "ssh": 22}
+		port := cmp.Or(e.Port, defaultPorts[e.Protocol])
 		url = e.Protocol + "://" + net.JoinHostPort(strings.Trim(e.Host, "[]"), strconv.Itoa(port))
 	}
 	return model.ServerOf(url, "url")
 }
 
-// Check validates a URL and a branch, and returns the keys that the credentials must have. Its errors do not quote the
-// URL, which might hold a password.
+// Check validates a URL and a branch, and returns the keys that the credentials must have. Its errors have CodeInvalid,
+// and do not quote the URL, which might hold a password.
 func Check(url, branch string) (keys []string, err error) {
 	if branch != "" && (len(branch) > maxPath || plumbing.NewBranchReferenceName(branch).Validate() != nil) {
 		return nil, model.Invalid("branch", "%.80q is not a valid branch name", branch)
@@ -55,6 +56,7 @@ func Check(url, branch string) (keys []string, err error) {
 	if IsLocal(url) {
 		return nil, nil
 	}
+
 	endpoint, err := transport.NewEndpoint(url)
 	switch {
 	case err != nil || endpoint.Host == "" || endpoint.Protocol != "https" && endpoint.Protocol != "ssh":
@@ -73,6 +75,7 @@ func CheckCredentials(url string, credentials map[string][]byte) error {
 	if IsLocal(url) {
 		return nil
 	}
+
 	auth, err := authMethod(url, credentials)
 	switch ca, hasCA := credentials[KeyCA]; {
 	case err != nil:
@@ -94,6 +97,7 @@ func authMethod(url string, credentials map[string][]byte) (transport.AuthMethod
 	if endpoint.Protocol == "ssh" {
 		return sshAuth(endpoint, credentials)
 	}
+
 	text := func(key string) string { return strings.TrimSpace(string(credentials[key])) }
 	if text(KeyPassword) == "" {
 		return nil, nil
@@ -107,6 +111,7 @@ func sshAuth(endpoint *transport.Endpoint, credentials map[string][]byte) (trans
 	if err != nil {
 		return nil, errors.New(KeySSHKey + " is not a private key without a passphrase")
 	}
+
 	// The parser of known_hosts reads only files.
 	fd, err := unix.MemfdCreate("known_hosts", unix.MFD_CLOEXEC)
 	if err != nil {
@@ -121,6 +126,7 @@ func sshAuth(endpoint *transport.Endpoint, credentials map[string][]byte) (trans
 	if err != nil {
 		return nil, fmt.Errorf("%s is not in the format of ssh-keyscan's output", KeyKnownHosts)
 	}
+
 	// Without the algorithms, the server might present a key of another type than the known one.
 	address := net.JoinHostPort(strings.Trim(endpoint.Host, "[]"), strconv.Itoa(cmp.Or(endpoint.Port, ssh.DefaultPort)))
 	auth.HostKeyCallback = known.HostKeyCallback()

@@ -62,16 +62,19 @@ func Fetch(ctx context.Context, request Request) (Snapshot, error) {
 // outOfMemory matches the ways in which the Go runtime, with or without the race detector, fails at RLIMIT_AS.
 var outOfMemory = regexp.MustCompile(`out of memory|cannot allocate memory|address space collisions`)
 
-// Read is the work of the child job of [Fetch]. It may irreversibly give up root.
+// Read is the work of the child job of [Fetch]. It may irreversibly give up root. It reports nothing and returns an
+// error if the repository cannot be read, lacks the branch or the directory, or exceeds a limit.
 func Read(ctx context.Context, request Request, report func(Snapshot)) error {
 	snapshot, err := read(ctx, request)
-	if err == nil {
-		report(snapshot)
+	if err != nil {
+		return err
 	}
-	return err
+	report(snapshot)
+	return nil
 }
 
-// Confine irreversibly limits the memory of this process.
+// Confine irreversibly limits the memory of this process. It fails if /proc/self/status cannot be read or setrlimit(2)
+// refuses; the process must then read no repository.
 func Confine() error {
 	_ = os.WriteFile("/proc/self/oom_score_adj", []byte("1000"), 0) // may be forbidden in a container
 	self, err := procfs.Self()
@@ -82,6 +85,7 @@ func Confine() error {
 	if err != nil {
 		return err
 	}
+
 	debug.SetMemoryLimit(maxMemory / 2)
 	// RLIMIT_DATA would let one allocation of any size pass, because Go maps it over address space that it has reserved.
 	limit := status.VmSize + maxMemory

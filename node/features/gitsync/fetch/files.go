@@ -44,7 +44,8 @@ func isHidden(name string) bool { return strings.HasPrefix(name, ".") }
 
 // count enforces the limits that apply to every entry.
 func (c *collector) count(name string) error {
-	switch c.entries++; {
+	c.entries++
+	switch {
 	case c.entries > maxEntries:
 		return fmt.Errorf("the directory has more than %d entries; select a smaller one", maxEntries)
 	case len(name) > maxPath:
@@ -79,8 +80,9 @@ func (c *collector) add(name string, regular bool, open func() (io.ReadCloser, e
 			file.Problem = fmt.Sprintf("is larger than %d KiB", manifest.MaxSize>>10)
 		}
 	}
+
 	c.files = append(c.files, file)
-	c.size = c.size + len(file.Data)
+	c.size += len(file.Data)
 	if len(c.files) > maxFiles || c.size > maxTotalSize {
 		return fmt.Errorf("the directory has more than %d files or %d MiB of YAML and JSON; select a smaller one",
 			maxFiles, maxTotalSize>>20)
@@ -97,33 +99,41 @@ func (c *collector) sorted() []File {
 func (c *collector) addTree(repository objectReader, dir string, tree *object.Tree) error {
 	for _, entry := range tree.Entries {
 		name := strings.TrimPrefix(dir+"/"+entry.Name, "/")
-		err := c.count(name)
-		switch {
-		case err != nil || isHidden(entry.Name):
-		case entry.Mode == filemode.Dir:
-			var child *object.Tree
-			child, err = object.GetTree(repository, entry.Hash)
-			if err == nil {
-				err = c.addTree(repository, name, child)
-			}
-		default:
-			regular := entry.Mode != filemode.Symlink && entry.Mode != filemode.Submodule
-			err = c.add(name, regular, func() (io.ReadCloser, error) {
-				blob, err := object.GetBlob(repository, entry.Hash)
-				if err != nil {
-					return nil, err
-				}
-				return blob.Reader()
-			})
+		if err := c.count(name); err != nil {
+			return err
 		}
-		if err != nil {
+		if isHidden(entry.Name) {
+			continue
+		}
+
+		if entry.Mode == filemode.Dir {
+			child, err := object.GetTree(repository, entry.Hash)
+			if err != nil {
+				return err
+			}
+			if err := c.addTree(repository, name, child); err != nil {
+				return err
+			}
+			continue
+		}
+
+		regular := entry.Mode != filemode.Symlink && entry.Mode != filemode.Submodule
+		open := func() (io.ReadCloser, error) {
+			blob, err := object.GetBlob(repository, entry.Hash)
+			if err != nil {
+				return nil, err
+			}
+			return blob.Reader()
+		}
+		if err := c.add(name, regular, open); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// ReadDir returns the files that [Fetch] would return if dir were committed. Their paths begin with dir.
+// ReadDir returns the files that [Fetch] would return if dir were committed. Their paths begin with dir. At the first
+// entry that cannot be read or exceeds a limit of the directory, it returns an error with the files so far.
 func ReadDir(dir string) ([]File, error) {
 	var c collector
 	root := os.DirFS(dir)
@@ -140,6 +150,7 @@ func ReadDir(dir string) ([]File, error) {
 		case entry.IsDir() || isHidden(entry.Name()):
 			return nil
 		}
+
 		open := func() (io.ReadCloser, error) { return root.Open(name) }
 		return c.add(filepath.Join(dir, name), entry.Type().IsRegular(), open)
 	})

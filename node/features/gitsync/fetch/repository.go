@@ -35,6 +35,7 @@ func read(ctx context.Context, request Request) (Snapshot, error) {
 	if err != nil || head.String() == request.Known {
 		return Snapshot{Commit: head.String()}, err
 	}
+
 	commit, err := object.GetCommit(objects, head)
 	if err != nil {
 		return Snapshot{}, fmt.Errorf("commit %s: %w", head, err)
@@ -46,6 +47,7 @@ func read(ctx context.Context, request Request) (Snapshot, error) {
 	if err != nil {
 		return Snapshot{}, fmt.Errorf("commit %.12s has no directory %q", head, request.Path)
 	}
+
 	var c collector
 	if err := c.addTree(objects, request.Path, tree); err != nil {
 		return Snapshot{}, fmt.Errorf("commit %.12s: %w", head, err)
@@ -74,11 +76,13 @@ func openRemote(ctx context.Context, request Request) (objectReader, plumbing.Ha
 		return nil, plumbing.ZeroHash, err
 	}
 	dropPrivileges()
+
 	storage := &limitedStorage{Storage: memory.NewStorage()}
 	ca := request.Credentials[KeyCA]
 	https := &http.Client{Transport: http.DefaultTransport, CheckRedirect: stayOnServer}
 	client.InstallProtocol("https", githttp.NewClient(https))
 	remote := git.NewRemote(storage, &config.RemoteConfig{Name: git.DefaultRemoteName, URLs: []string{request.URL}})
+
 	listed, err := remote.ListContext(ctx, &git.ListOptions{Auth: auth, CABundle: ca})
 	if err != nil {
 		return nil, plumbing.ZeroHash, explain(err)
@@ -94,14 +98,19 @@ func openRemote(ctx context.Context, request Request) (objectReader, plumbing.Ha
 	if branch.Hash().String() == request.Known {
 		return nil, branch.Hash(), nil
 	}
+
 	const fetched = "refs/heads/fetched"
 	err = remote.FetchContext(ctx, &git.FetchOptions{
 		RefSpecs: []config.RefSpec{config.RefSpec("+" + branch.Name() + ":" + fetched)},
-		Depth:    1, Tags: git.NoTags, Auth: auth, CABundle: ca,
+		Depth:    1,
+		Tags:     git.NoTags,
+		Auth:     auth,
+		CABundle: ca,
 	})
-	if err == nil {
-		branch, err = storage.Reference(fetched) // the branch may have moved since it was listed
+	if err != nil {
+		return nil, plumbing.ZeroHash, explain(err)
 	}
+	branch, err = storage.Reference(fetched) // the branch may have moved since it was listed
 	if err != nil {
 		return nil, plumbing.ZeroHash, explain(err)
 	}
