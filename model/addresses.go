@@ -18,6 +18,7 @@ func ParseAddressRange(text string) (first, last netip.Addr, ok bool) {
 			last, _ = netip.ParseAddr(to)
 		}
 	}
+
 	plain := func(a netip.Addr) bool { return a.IsGlobalUnicast() && a.Zone() == "" && !a.Is4In6() }
 	return first, last, plain(first) && plain(last) && first.Is4() == last.Is4() && !last.Less(first)
 }

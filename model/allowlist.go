@@ -47,6 +47,7 @@ func (s *ClusterSpec) References() []Reference {
 		r.Field = ImportField + ".host"
 		all = append(all, r)
 	}
+
 	if s.Archive.Dir != "" {
 		all = append(all, Reference{DirectoryReference, s.Archive.Dir, "spec.pgctl.archive.directory"})
 	}
@@ -56,6 +57,7 @@ func (s *ClusterSpec) References() []Reference {
 			all = append(all, Reference{ServerReference, a.String(), SubscriptionsField + "." + name + ".host"})
 		}
 	}
+
 	for _, service := range Services {
 		for _, address := range s.VirtualIPs[service] {
 			all = append(all, Reference{AddressReference, address, "spec.pgctl.virtualIPs." + string(service)})
@@ -90,6 +92,7 @@ func ServerOf(address, field string) Reference {
 	if err != nil {
 		return Reference{ServerReference, "", field}
 	}
+
 	port := u.Port()
 	if port == "" {
 		port = map[string]string{"http": "80", "https": "443", "ssh": "22"}[u.Scheme]
@@ -104,18 +107,21 @@ func (l AllowList) Validate() error {
 			return fmt.Errorf("addresses: %.60q is not a network such as 10.0.1.32/28", entry)
 		}
 	}
+
 	for _, entry := range l.Directories {
 		if !path.IsAbs(entry) {
 			return fmt.Errorf("directories: %.80q is not an absolute path", entry)
 		}
 	}
+
 	for _, entry := range l.Servers {
 		host, port := splitServer(entry)
-		_, notNetwork := netip.ParsePrefix(entry)
-		_, notAddress := netip.ParseAddr(host)
-		_, notPort := strconv.ParseUint("0"+port, 10, 16)
+		_, networkErr := netip.ParsePrefix(entry)
+		_, addressErr := netip.ParseAddr(host)
+		_, portErr := strconv.ParseUint("0"+port, 10, 16)
 		named := host == "*" || hostName.MatchString(strings.TrimPrefix(host, "*."))
-		if notNetwork != nil && (notPort != nil || notAddress != nil && !named) {
+		isServer := portErr == nil && (addressErr == nil || named)
+		if networkErr != nil && !isServer {
 			return fmt.Errorf("servers: %.80q is neither a network nor HOST[:PORT]", entry)
 		}
 	}
@@ -126,7 +132,8 @@ func (l AllowList) Validate() error {
 func splitServer(server string) (host, port string) {
 	host = strings.ToLower(server)
 	if at := strings.LastIndex(host, ":"); at > 0 && (at == strings.Index(host, ":") || host[at-1] == ']') {
-		host, port = host[:at], host[at+1:]
+		port = host[at+1:]
+		host = host[:at]
 	}
 	return strings.TrimSuffix(strings.TrimPrefix(host, "["), "]"), port
 }
@@ -139,6 +146,7 @@ func (l AllowList) Includes(r Reference) bool {
 		address, _ := netip.ParseAddr(host)
 		return network.Contains(address)
 	}
+
 	switch r.Kind {
 	case AddressReference:
 		return slices.ContainsFunc(l.Addresses, inNetwork)
@@ -147,10 +155,12 @@ func (l AllowList) Includes(r Reference) bool {
 			return strings.HasPrefix(path.Clean(r.Value)+"/", strings.TrimSuffix(path.Clean(dir), "/")+"/")
 		})
 	}
+
 	return host != "" && slices.ContainsFunc(l.Servers, func(entry string) bool {
 		pattern, only := splitServer(entry)
 		domain, wildcard := strings.CutPrefix(pattern, "*")
-		return inNetwork(entry) || (only == "" || only == port) &&
-			(host == pattern || wildcard && strings.HasSuffix(host, domain))
+		portMatches := only == "" || only == port
+		hostMatches := host == pattern || wildcard && strings.HasSuffix(host, domain)
+		return inNetwork(entry) || portMatches && hostMatches
 	})
 }

@@ -179,7 +179,8 @@ type BackupState struct {
 func (s BackupState) WithLast(kind OperationKind, outcome BackupOutcome) BackupState {
 	last := map[OperationKind]BackupOutcome{}
 	maps.Copy(last, s.Last)
-	last[kind], s.Last = outcome, last
+	last[kind] = outcome
+	s.Last = last
 	return s
 }
 

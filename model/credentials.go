@@ -24,8 +24,11 @@ const maxPassword = 1024 // bytes
 // SecretName returns the name of the secret that presents the password of a role.
 func SecretName(template string, c *Cluster, role string) string {
 	return strings.NewReplacer(
-		"{username}", strings.ReplaceAll(role, "_", "-"), "{cluster}", c.Name,
-		"{namespace}", cmp.Or(c.Namespace, "default"), "{tprkind}", "postgresql", "{tprgroup}", "acid.zalan.do",
+		"{username}", strings.ReplaceAll(role, "_", "-"),
+		"{cluster}", c.Name,
+		"{namespace}", cmp.Or(c.Namespace, "default"),
+		"{tprkind}", "postgresql",
+		"{tprgroup}", "acid.zalan.do",
 	).Replace(template)
 }
 
@@ -33,7 +36,6 @@ func SecretName(template string, c *Cluster, role string) string {
 // role or a login of it; the result is its key in the store. Errors have CodeInvalid.
 func CheckCredentials(secret, role string, data map[string][]byte) (user string, err error) {
 	username := string(data[UsernameKey])
-	password := string(data[PasswordKey])
 	date, isLogin := strings.CutPrefix(username, role)
 	login, ok := ParseLogin(role + "/" + date)
 	switch {
@@ -44,6 +46,8 @@ func CheckCredentials(secret, role string, data map[string][]byte) (user string,
 	case username != "":
 		return "", Invalid(UsernameKey, "must be %s in secret %s", role, secret)
 	}
+
+	password := string(data[PasswordKey])
 	if password == "" || len(password) > maxPassword || !utf8.ValidString(password) ||
 		strings.ContainsFunc(password, unicode.IsControl) {
 		return "", Invalid(PasswordKey, "must be one line of 1 to %d bytes in secret %s", maxPassword, secret).

@@ -18,15 +18,17 @@ type DivergedWAL struct {
 // String returns text such as "0/3000060 to 0/3004A18 of timeline 1 (12 commits), kept in /var/lib/pgctl/…".
 func (d DivergedWAL) String() string {
 	commits := "commits"
-	kept := "kept in " + d.Dir
 	if d.Commits == 1 {
 		commits = "commit"
 	}
+
+	kept := "kept in " + d.Dir
 	switch {
 	case d.Dir == "":
 		kept = "not kept"
 	case d.Partial:
 		kept = "partly " + kept
 	}
+
 	return fmt.Sprintf("%s to %s of timeline %d (%d %s), %s", d.From, d.To, d.Timeline, d.Commits, commits, kept)
 }

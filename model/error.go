@@ -49,7 +49,10 @@ func Errorf(code Code, format string, args ...any) *Error {
 }
 
 // At sets the offending field and returns e.
-func (e *Error) At(field string) *Error { e.Field = field; return e }
+func (e *Error) At(field string) *Error {
+	e.Field = field
+	return e
+}
 
 // WithHint sets the suggested fix and returns e.
 func (e *Error) WithHint(format string, args ...any) *Error {

@@ -48,6 +48,7 @@ func (c *Cluster) Renumber(tags map[string]Tags) map[string]Tags {
 	if len(tags) == 0 {
 		return nil
 	}
+
 	rename := func(instance string) string {
 		_, ordinal := SplitInstanceName(instance)
 		return InstanceName(c.Name, c.FirstOrdinal+ordinal%OrdinalRange)
@@ -82,11 +83,12 @@ func IsReplicationParameter(name string) bool {
 // and what serves clients.
 func (c *Cluster) Follow(f Cluster) Cluster {
 	own := f.Spec
-	s := &f.Spec
 	f.Namespace = c.Namespace
 	f.Team = c.Team
 	f.Labels = c.Labels
 	f.Spec = c.Spec
+
+	s := &f.Spec
 	s.Version = own.Version
 	s.Parameters = own.Parameters
 	if c.UpgradePending() {
@@ -95,6 +97,7 @@ func (c *Cluster) Follow(f Cluster) Cluster {
 		f.Tuned = c.Upgrade.Tuned
 	}
 	s.Tags = f.Renumber(c.Spec.Tags)
+
 	s.DeletionProtection = false
 	s.Pooler = Pooler{}
 	s.VirtualIPs = nil
@@ -145,6 +148,7 @@ func (c *Cluster) FormerSeries(e SeriesEntry) SeriesEntry {
 			e.Backups = nil
 		}
 	}
+
 	e.Unused = append(slices.Clone(e.Unused), UnusedPeriod{After: until, Until: e.Ended.AddDate(100, 0, 0)})
 	return e
 }

@@ -28,13 +28,17 @@ func ParseSize(s string) (float64, bool) {
 	if m == nil {
 		return 0, false
 	}
-	size, err := strconv.ParseFloat(m[1], 64)
-	if m[2] != "" {
+
+	number := m[1]
+	unit := m[2]
+	size, err := strconv.ParseFloat(number, 64)
+	if unit != "" {
 		base := 1000.0
-		if strings.HasSuffix(m[2], "i") {
+		if strings.HasSuffix(unit, "i") {
 			base = 1024
 		}
-		for range 1 + strings.Index("KMGTPE", strings.ToUpper(m[2][:1])) {
+		exponent := 1 + strings.Index("KMGTPE", strings.ToUpper(unit[:1]))
+		for range exponent {
 			size *= base
 		}
 	}

@@ -20,10 +20,14 @@ const (
 // Describe returns a phrase such as "a major upgrade", or "" for a series that has not ended.
 func (e SeriesEnd) Describe() string {
 	return map[SeriesEnd]string{
-		EndedByRestore: "a restore in place", EndedByUndo: "the undoing of a restore", EndedByUpgrade: "a major upgrade",
-		EndedByRollback: "the rollback of an upgrade", EndedByRepository: "a change of repository",
-		EndedByPurge: "the purge of the cluster", EndedByLoss: "the loss of the installation",
-		EndedByCutover: "a cutover",
+		EndedByRestore:    "a restore in place",
+		EndedByUndo:       "the undoing of a restore",
+		EndedByUpgrade:    "a major upgrade",
+		EndedByRollback:   "the rollback of an upgrade",
+		EndedByRepository: "a change of repository",
+		EndedByPurge:      "the purge of the cluster",
+		EndedByLoss:       "the loss of the installation",
+		EndedByCutover:    "a cutover",
 	}[e]
 }
 
@@ -71,8 +75,15 @@ func (r Repository) SameLocation(other Repository) bool {
 // SeriesEntry returns the series that the cluster is writing to, given its system identifier. It returns false if the
 // cluster has no repository or no data yet, or is a standby cluster.
 func (c *Cluster) SeriesEntry(systemID string) (SeriesEntry, bool) {
-	return SeriesEntry{
-		Series: c.Series(systemID), Cluster: BaseName(c.Name), ClusterID: c.ID, Team: c.Team, OSUser: c.OSUser,
-		Dumps: c.BackupState().Dumps, Spec: c.Spec, Tuned: c.Tuned,
-	}, c.Spec.Backup.Enabled() && systemID != "" && !c.Spec.Standby.Enabled()
+	entry := SeriesEntry{
+		Series:    c.Series(systemID),
+		Cluster:   BaseName(c.Name),
+		ClusterID: c.ID,
+		Team:      c.Team,
+		OSUser:    c.OSUser,
+		Dumps:     c.BackupState().Dumps,
+		Spec:      c.Spec,
+		Tuned:     c.Tuned,
+	}
+	return entry, c.Spec.Backup.Enabled() && systemID != "" && !c.Spec.Standby.Enabled()
 }

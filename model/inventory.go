@@ -16,6 +16,7 @@ func NormalizeLocale(name string) string {
 	if !hasCodeset {
 		return name
 	}
+
 	codeset = strings.Map(func(r rune) rune {
 		if 'a' <= r && r <= 'z' || '0' <= r && r <= '9' {
 			return r
@@ -25,6 +26,7 @@ func NormalizeLocale(name string) string {
 	if strings.Trim(codeset, "0123456789") == "" {
 		codeset = "iso" + codeset
 	}
+
 	if hasModifier {
 		codeset += "@" + modifier
 	}

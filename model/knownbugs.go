@@ -46,7 +46,9 @@ func BugWarnings(hosts []*Host, major int) (warnings []string) {
 				releases = append(releases, v.Version)
 			}
 		}
-		if slices.Sort(releases); len(releases) > 0 {
+
+		if len(releases) > 0 {
+			slices.Sort(releases)
 			warnings = append(warnings, fmt.Sprintf("known bug of PostgreSQL %s: %s; %s (%s)",
 				strings.Join(slices.Compact(releases), ", "), b.Effect, b.Remedy, b.Source))
 		}

@@ -39,12 +39,23 @@ func (l TeamLimits) Validate() error {
 	if _, ok := ParseSize(l.Storage); l.Storage != "" && !ok {
 		return fmt.Errorf("storage %.40q is not a size such as 500Gi", l.Storage)
 	}
-	for i, n := range []*int{l.Instances, l.Clusters, l.Ports, l.VirtualIPs, l.Secrets} {
-		if n != nil && *n < 0 {
-			key := []string{"instances", "clusters", "ports", "virtualIPs", "secrets"}[i]
-			return fmt.Errorf("%s must not be negative, but is %d", key, *n)
+
+	counts := []struct {
+		key   string
+		limit *int
+	}{
+		{"instances", l.Instances},
+		{"clusters", l.Clusters},
+		{"ports", l.Ports},
+		{"virtualIPs", l.VirtualIPs},
+		{"secrets", l.Secrets},
+	}
+	for _, count := range counts {
+		if count.limit != nil && *count.limit < 0 {
+			return fmt.Errorf("%s must not be negative, but is %d", count.key, *count.limit)
 		}
 	}
+
 	if l.Hosts != nil && len(l.Hosts) == 0 {
 		return errors.New("hosts is empty; omit it to allow all hosts, or set instances to 0 to allow none")
 	}
@@ -70,13 +81,16 @@ type Usage struct {
 
 // Add counts c with n instances. A volume that grows automatically counts with its maximum.
 func (u *Usage) Add(n int, c *Cluster, pools []VirtualIPPool) {
-	u.Clusters = u.Clusters + 1
-	u.Ports = u.Ports + 1
+	u.Clusters++
+	u.Instances += n
+
+	u.Ports++
 	for _, enabled := range []bool{c.Spec.Pooler.Primary, c.Spec.Pooler.Replica} {
 		if enabled {
 			u.Ports++
 		}
 	}
+
 	for _, fixed := range c.Spec.VirtualIPs {
 		if len(fixed) == 0 {
 			u.VirtualIPs++
@@ -87,12 +101,12 @@ func (u *Usage) Add(n int, c *Cluster, pools []VirtualIPPool) {
 			}
 		}
 	}
+
 	const limit = 1 << 62 // beyond any limit that matters, and safe from overflow
 	size := 0.0
 	for _, kind := range VolumeKinds {
 		size += float64(max(c.VolumeBytes(kind), SizeBytes(c.Spec.Volume(kind).AutoGrow.Maximum)))
 	}
-	u.Instances = u.Instances + n
 	u.Storage = int64(min(float64(u.Storage)+float64(n)*size, limit))
 }
 
@@ -115,6 +129,7 @@ func (l TeamLimits) Check(c *Cluster, before, after Usage) error {
 				At(n.field).WithHint(hint)
 		}
 	}
+
 	limit, limited := ParseSize(l.Storage)
 	switch {
 	case limited && c.Spec.VolumeSize == "" && (after.Instances > before.Instances || after.Storage < before.Storage):

@@ -31,10 +31,11 @@ func (l LSN) MarshalText() ([]byte, error) { return []byte(l.String()), nil }
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (l *LSN) UnmarshalText(text []byte) error {
 	parsed, err := ParseLSN(string(text))
-	if err == nil {
-		*l = parsed
+	if err != nil {
+		return err
 	}
-	return err
+	*l = parsed
+	return nil
 }
 
 // Timeline is a PostgreSQL timeline ID; zero means unknown. The store allocates all IDs after the first, so
@@ -83,6 +84,7 @@ func ParseHistory(text string) (TimelineHistory, error) {
 		if len(f) == 0 || strings.HasPrefix(f[0], "#") {
 			continue
 		}
+
 		if len(f) < 2 {
 			return nil, errors.New("invalid timeline history: missing switch point")
 		}
@@ -99,6 +101,7 @@ func ParseHistory(text string) (TimelineHistory, error) {
 		}
 		h = append(h, TimelineSwitch{Timeline: Timeline(t), End: end})
 	}
+
 	// A recovery that stops on an ancestor of its target timeline lists timelines that it never reached, with later
 	// switch points. PostgreSQL reads the entries from the last one, so these timelines are empty.
 	for i := len(h) - 2; i >= 0; i-- {

@@ -138,7 +138,8 @@ const (
 func (c *Cluster) FenceOf(i Instance, epoch Epoch) Fence {
 	if c.IsSubscriber() {
 		return FenceSubscriber
-	} else if !c.HasOrdinal(i.Ordinal) || c.Migration.In(MigrationFenced) && c.Migration.Cutover.Epoch == epoch {
+	}
+	if !c.HasOrdinal(i.Ordinal) || c.Migration.In(MigrationFenced) && c.Migration.Cutover.Epoch == epoch {
 		return FenceCutover
 	}
 	return ""
@@ -175,6 +176,7 @@ func (c *Cluster) CheckMigration(next *Cluster) error {
 	to := next.Spec.Import
 	upgrades := next.Spec.Version > c.Spec.Version
 	begins := c.Revision == 0 && to.Enabled() || c.Revision != 0 && upgrades && next.Spec.OnlineUpgrade
+
 	switch {
 	case c.Revision != 0 && to.Enabled() && !from.Enabled():
 		return Errorf(CodeRefused, "only a new cluster can be an import").At(ImportField)
@@ -207,7 +209,8 @@ func (c *Cluster) CheckNotMigrating(action string) error {
 	if c.Migration.Is(MigrationUpgrade) {
 		return Errorf(CodeRefused, "cannot %s %s during its online upgrade", action, c.Name).
 			WithHint("run pgctl major-upgrade discard %s first", c.Name)
-	} else if c.Migration.Is(MigrationImport) {
+	}
+	if c.Migration.Is(MigrationImport) {
 		return Errorf(CodeRefused, "cannot %s %s during its import", action, c.Name).
 			WithHint("end that first; see pgctl import --help")
 	}

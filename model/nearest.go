@@ -5,11 +5,12 @@ import "strings"
 // Nearest returns the candidate most similar to name, for "did you mean" hints. It ignores case. It returns
 // "" if name is longer than 64 bytes or every candidate differs in more than a third of its characters.
 func Nearest(name string, candidates []string) string {
-	best := ""
-	distance := max(1, len(name)/3) + 1
 	if len(name) > 64 {
 		return ""
 	}
+
+	best := ""
+	distance := max(1, len(name)/3) + 1
 	for _, candidate := range candidates {
 		if d := editDistance(strings.ToLower(name), strings.ToLower(candidate)); d < distance {
 			best = candidate
@@ -29,6 +30,7 @@ func editDistance(a, b string) int {
 	for j := range len(b) + 1 {
 		rows[0][j] = j
 	}
+
 	for i := 1; i <= len(a); i++ {
 		for j := 1; j <= len(b); j++ {
 			cost := 1

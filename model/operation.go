@@ -48,45 +48,114 @@ const (
 )
 
 // Admission is what happens when an operation is requested while another is active in the same cluster.
-type Admission byte
+type Admission string
 
-// Admissions, by their symbols in the table.
+// Admissions.
 const (
-	AdmitAlongside Admission = '.' // both run
-	AdmitQueued    Admission = 'Q' // the new one waits for the active one
-	AdmitReplacing Admission = 'C' // the active one is canceled
-	AdmitNever     Admission = 'X' // the new one is refused
+	AdmitAlongside Admission = "alongside" // both run
+	AdmitQueued    Admission = "queued"    // the new one waits for the active one
+	AdmitReplacing Admission = "replacing" // the active one is canceled
+	AdmitNever     Admission = "never"     // the new one is refused
 )
 
-// admissions has a row for each requested kind, with a column for each active kind, in the order of the rows. Features
-// may refuse more, depending on the state of the cluster.
-var admissions = []struct {
-	columns string // spaces only group them
-	kind    OperationKind
-}{
-	{"QQQQ QQ... .... X...", OpBackup},
-	{"QQQQ QQ... .... X...", OpDrill},
-	{"QQQQ QQ... .... X...", OpDump},
-	{"QQQQ XX... .... X.X.", OpDeleteBackup},
-	{"CCCC CCCCX CCC. XCC.", OpRestore},
-	{".... XXXXX .... X...", OpClone},
-	{".... QQCQQ .Q.. X.Q.", OpUpgrade},
-	{".... XXXXX .... X...", OpMove},
-	{".... X.XXX .... X...", OpCutover},
-	{".... X.... .... X...", OpRestart},
-	{".... ..... .... X...", OpReinit},
-	{".... X.... .... X...", OpSwitchover},
-	{".... ..... .... X...", OpRotation},
-	{"CCCC CCCCC CCCC .CCC", OpDelete},
-	{".... X.... .... X...", OpScrub},
-	{"...Q XX..X .... X.Q.", OpRestoreObject},
-	{".... XX... .... X...", OpCopy},
+// admissionRule lists the active kinds that matter when kind is requested. It runs alongside all others.
+type admissionRule struct {
+	kind          OperationKind
+	waitsFor      []OperationKind
+	cancels       []OperationKind
+	refusedDuring []OperationKind
+}
+
+// admissions has a rule for each kind. Features may refuse more, depending on the state of the cluster.
+var admissions = []admissionRule{
+	{
+		kind:          OpBackup,
+		waitsFor:      []OperationKind{OpBackup, OpDrill, OpDump, OpDeleteBackup, OpRestore, OpClone},
+		refusedDuring: []OperationKind{OpDelete},
+	},
+	{
+		kind:          OpDrill,
+		waitsFor:      []OperationKind{OpBackup, OpDrill, OpDump, OpDeleteBackup, OpRestore, OpClone},
+		refusedDuring: []OperationKind{OpDelete},
+	},
+	{
+		kind:          OpDump,
+		waitsFor:      []OperationKind{OpBackup, OpDrill, OpDump, OpDeleteBackup, OpRestore, OpClone},
+		refusedDuring: []OperationKind{OpDelete},
+	},
+	{
+		kind:          OpDeleteBackup,
+		waitsFor:      []OperationKind{OpBackup, OpDrill, OpDump, OpDeleteBackup},
+		refusedDuring: []OperationKind{OpRestore, OpClone, OpDelete, OpRestoreObject},
+	},
+	{
+		kind: OpRestore,
+		cancels: []OperationKind{
+			OpBackup, OpDrill, OpDump, OpDeleteBackup, OpRestore, OpClone, OpUpgrade, OpMove,
+			OpRestart, OpReinit, OpSwitchover, OpScrub, OpRestoreObject,
+		},
+		refusedDuring: []OperationKind{OpCutover, OpDelete},
+	},
+	{
+		kind:          OpClone,
+		refusedDuring: []OperationKind{OpRestore, OpClone, OpUpgrade, OpMove, OpCutover, OpDelete},
+	},
+	{
+		kind:          OpUpgrade,
+		waitsFor:      []OperationKind{OpRestore, OpClone, OpMove, OpCutover, OpReinit, OpRestoreObject},
+		cancels:       []OperationKind{OpUpgrade},
+		refusedDuring: []OperationKind{OpDelete},
+	},
+	{
+		kind:          OpMove,
+		refusedDuring: []OperationKind{OpRestore, OpClone, OpUpgrade, OpMove, OpCutover, OpDelete},
+	},
+	{
+		kind:          OpCutover,
+		refusedDuring: []OperationKind{OpRestore, OpUpgrade, OpMove, OpCutover, OpDelete},
+	},
+	{
+		kind:          OpRestart,
+		refusedDuring: []OperationKind{OpRestore, OpDelete},
+	},
+	{
+		kind:          OpReinit,
+		refusedDuring: []OperationKind{OpDelete},
+	},
+	{
+		kind:          OpSwitchover,
+		refusedDuring: []OperationKind{OpRestore, OpDelete},
+	},
+	{
+		kind:          OpRotation,
+		refusedDuring: []OperationKind{OpDelete},
+	},
+	{
+		kind: OpDelete,
+		cancels: []OperationKind{
+			OpBackup, OpDrill, OpDump, OpDeleteBackup, OpRestore, OpClone, OpUpgrade, OpMove, OpCutover,
+			OpRestart, OpReinit, OpSwitchover, OpRotation, OpScrub, OpRestoreObject, OpCopy,
+		},
+	},
+	{
+		kind:          OpScrub,
+		refusedDuring: []OperationKind{OpRestore, OpDelete},
+	},
+	{
+		kind:          OpRestoreObject,
+		waitsFor:      []OperationKind{OpDeleteBackup, OpRestoreObject},
+		refusedDuring: []OperationKind{OpRestore, OpClone, OpCutover, OpDelete},
+	},
+	{
+		kind:          OpCopy,
+		refusedDuring: []OperationKind{OpRestore, OpClone, OpDelete},
+	},
 }
 
 // OperationKinds returns all kinds of operations.
 func OperationKinds() (kinds []OperationKind) {
-	for _, row := range admissions {
-		kinds = append(kinds, row.kind)
+	for _, rule := range admissions {
+		kinds = append(kinds, rule.kind)
 	}
 	return kinds
 }
@@ -94,12 +163,21 @@ func OperationKinds() (kinds []OperationKind) {
 // During returns how an operation of kind k is admitted while one of another kind is active. Unknown kinds exclude all.
 func (k OperationKind) During(active OperationKind) Admission {
 	kinds := OperationKinds()
-	row := slices.Index(kinds, k)
-	column := slices.Index(kinds, active)
-	if row < 0 || column < 0 {
+	at := slices.Index(kinds, k)
+	if at < 0 || !slices.Contains(kinds, active) {
 		return AdmitNever
 	}
-	return slices.DeleteFunc([]Admission(admissions[row].columns), func(a Admission) bool { return a == ' ' })[column]
+
+	rule := admissions[at]
+	switch {
+	case slices.Contains(rule.refusedDuring, active):
+		return AdmitNever
+	case slices.Contains(rule.cancels, active):
+		return AdmitReplacing
+	case slices.Contains(rule.waitsFor, active):
+		return AdmitQueued
+	}
+	return AdmitAlongside
 }
 
 // Admit returns a CodeConflict error if one of a cluster's operations is active and excludes one of kind k.
@@ -249,10 +327,12 @@ func (p Progress) Next(done, total int64, at time.Time) Progress {
 	if p.At.IsZero() || elapsed <= 0 || done < p.Done {
 		return next
 	}
+
 	next.Rate = int64(min(float64(done-p.Done)/elapsed, 1<<50))
 	if p.Rate > 0 {
 		next.Rate = p.Rate + int64(float64(next.Rate-p.Rate)*min(elapsed/rateWindow.Seconds(), 1))
 	}
+
 	if next.Rate > 0 && total > done {
 		next.SecondsLeft = (total-done)/next.Rate + 1
 	}

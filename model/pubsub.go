@@ -30,7 +30,8 @@ type Subscription struct {
 	Secret         string `json:"secret,omitempty"` // has username and password, and optionally sslmode and ca.crt
 }
 
-// Addresses returns those of an outside publisher.
+// Addresses returns those of an outside publisher. It fails with CodeInvalid if Host or Port is malformed, or if the
+// publisher is a cluster. The error names a field of spec.standby.
 func (s Subscription) Addresses() ([]Address, error) {
 	return Standby{Hosts: s.Host, Ports: s.Port}.Addresses()
 }

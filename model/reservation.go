@@ -20,8 +20,12 @@ type Reservation struct {
 // Reservation returns the ports and virtual IPs that the cluster has.
 func (c *Cluster) Reservation() Reservation {
 	r := Reservation{
-		Cluster: c.Name, Team: c.Team, Port: c.Port, PoolerPort: c.PoolerPort, ReplicaPoolerPort: c.ReplicaPoolerPort,
-		VirtualIPs: slices.Clone(c.VirtualIPs),
+		Cluster:           c.Name,
+		Team:              c.Team,
+		Port:              c.Port,
+		PoolerPort:        c.PoolerPort,
+		ReplicaPoolerPort: c.ReplicaPoolerPort,
+		VirtualIPs:        slices.Clone(c.VirtualIPs),
 	}
 	for i := range r.VirtualIPs {
 		r.VirtualIPs[i].Host = ""

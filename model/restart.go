@@ -51,6 +51,7 @@ func (p *RestartCauses) Changes(c *Cluster) (changes []string) {
 		}
 		changes = append(changes, change)
 	}
+
 	if p.Upgrade {
 		changes = append(changes, "minor upgrade")
 	}

@@ -20,13 +20,16 @@ func (r *Rollback) Summary() string {
 // ChangedParameters returns the names of the parameters that differ between two specs, in lower case and sorted.
 func ChangedParameters(old, new map[string]string) []string {
 	var names []string
-	for _, pair := range [][2]map[string]string{{old, new}, {new, old}} {
-		for name, value := range pair[0] {
-			if other, ok := pair[1][name]; !ok || other != value {
+	addUnmatched := func(from, in map[string]string) {
+		for name, value := range from {
+			if other, ok := in[name]; !ok || other != value {
 				names = append(names, strings.ToLower(name))
 			}
 		}
 	}
+	addUnmatched(old, new)
+	addUnmatched(new, old)
+
 	slices.Sort(names)
 	return slices.Compact(names)
 }

@@ -125,6 +125,7 @@ func (m Maintenance) failureWait(c *Cluster, r Rollout, now time.Time) *Wait {
 	if r.Failure != "" { // a retry; two clusters in which a change has failed must not wait for each other
 		return nil
 	}
+
 	var until time.Time
 	for _, other := range m.Rollouts {
 		shared := func(change string) bool { return slices.Contains(other.Changes, change) }
@@ -133,7 +134,8 @@ func (m Maintenance) failureWait(c *Cluster, r Rollout, now time.Time) *Wait {
 		}
 		if other.Team == c.Team {
 			return &Wait{
-				For: WaitFailure, Cluster: other.Cluster,
+				For:     WaitFailure,
+				Cluster: other.Cluster,
 				Message: "is held because the same change failed in cluster " + other.Cluster,
 			}
 		}
@@ -141,11 +143,13 @@ func (m Maintenance) failureWait(c *Cluster, r Rollout, now time.Time) *Wait {
 			until = end
 		}
 	}
+
 	if !until.After(now) {
 		return nil
 	}
 	return &Wait{
-		For: WaitFailure, Until: until,
+		For:     WaitFailure,
+		Until:   until,
 		Message: "is held until " + formatMinute(until) + " because the same change failed in a cluster of another team",
 	}
 }

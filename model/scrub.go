@@ -19,7 +19,10 @@ type Scrub struct {
 }
 
 // After maxRepairs within repairPeriod, a disk is likely to damage any further copy too.
-const maxRepairs, repairPeriod = 2, 30 * 24 * time.Hour
+const (
+	maxRepairs   = 2
+	repairPeriod = 30 * 24 * time.Hour
+)
 
 // Following returns s with the count of repairs, given the instance's previous result.
 func (s Scrub) Following(previous Scrub) Scrub {

@@ -20,6 +20,7 @@ func (c *Cluster) For(second bool) *Cluster {
 	if !second || c.IsSecond() {
 		return c
 	}
+
 	view := *c
 	own := c.Spec.Backup.Second
 	b := &view.Spec.Backup
@@ -27,8 +28,9 @@ func (c *Cluster) For(second bool) *Cluster {
 	b.Schedule = cmp.Or(own.Schedule, b.Schedule)
 	b.Keep = own.Keep
 	b.KeepDays = own.KeepDays
-	view.Backups = cmp.Or(c.SecondBackups, &BackupState{Second: true})
 	b.Second = SecondBackup{}
+
+	view.Backups = cmp.Or(c.SecondBackups, &BackupState{Second: true})
 	view.SecondBackups = nil
 	return &view
 }
@@ -59,10 +61,13 @@ func (c *Cluster) At(r Repository) *Cluster {
 
 // SetBackupState replaces the state of the repository that state.Second names.
 func (c *Cluster) SetBackupState(state BackupState) {
-	if !state.Second {
+	switch {
+	case !state.Second:
 		c.Backups = &state
-	} else if c.SecondBackups = &state; c.Spec.Backup.Second.Repository.URL == "" {
+	case c.Spec.Backup.Second.Repository.URL == "":
 		c.SecondBackups = nil
+	default:
+		c.SecondBackups = &state
 	}
 }
 

@@ -64,8 +64,14 @@ type Series struct {
 func (c *Cluster) Series(systemID string) Series {
 	state := c.BackupState()
 	return Series{
-		UID: c.UID(systemID), Version: c.Spec.Version, Repository: c.Spec.Backup.Repository, Second: state.Second,
-		Backups: state.Backups, Gaps: state.Gaps, Unused: state.Unused, Archived: state.Archived,
+		UID:        c.UID(systemID),
+		Version:    c.Spec.Version,
+		Repository: c.Spec.Backup.Repository,
+		Second:     state.Second,
+		Backups:    state.Backups,
+		Gaps:       state.Gaps,
+		Unused:     state.Unused,
+		Archived:   state.Archived,
 	}
 }
 
@@ -83,6 +89,7 @@ func (s Series) Windows() (windows []RecoveryWindow) {
 		if gap >= 0 {
 			w.End = s.Gaps[gap].After
 		}
+
 		switch {
 		case b.Unusable != "" || b.Detached || seen[gap]:
 			continue
@@ -92,6 +99,7 @@ func (s Series) Windows() (windows []RecoveryWindow) {
 		default:
 			w.End = w.Start // a backup is listed only once its own WAL is archived, which Archived may not show yet
 		}
+
 		seen[gap] = true
 		windows = append(windows, w.without(s.Unused)...)
 	}
@@ -104,6 +112,7 @@ func (w RecoveryWindow) without(periods []UnusedPeriod) (parts []RecoveryWindow)
 		if !w.End.Time.After(p.After.Time) || !w.Start.Time.Before(p.Until) {
 			continue
 		}
+
 		if !p.After.Time.Before(w.Start.Time) {
 			parts = append(parts, RecoveryWindow{Start: w.Start, End: p.After})
 			w.Start = p.After
@@ -121,6 +130,7 @@ func (s Series) Broken() string {
 	if len(s.Backups) == 0 {
 		return ""
 	}
+
 	newest := s.Backups[len(s.Backups)-1]
 	if newest.Unusable != "" {
 		return "backup " + newest.ID + " is unusable: " + newest.Unusable

@@ -102,7 +102,9 @@ func (p VirtualIPPool) Overlaps(other VirtualIPPool) bool {
 // Size returns the number of addresses in the pool, but at most 65536.
 func (p VirtualIPPool) Size() int {
 	first, last := p.Range()
-	n := new(big.Int).Sub(new(big.Int).SetBytes(last.AsSlice()), new(big.Int).SetBytes(first.AsSlice()))
+	low := new(big.Int).SetBytes(first.AsSlice())
+	high := new(big.Int).SetBytes(last.AsSlice())
+	n := new(big.Int).Sub(high, low)
 	if n.BitLen() > 16 {
 		return 1 << 16
 	}

@@ -57,11 +57,13 @@ func (c *Cluster) CheckSource(from Source, takeOver bool) error {
 	if c.Source == from || takeOver {
 		return nil
 	}
+
 	owner := "by " + string(c.Source)
 	if c.Source == Manual {
 		owner = "manually"
 	}
 	e := Errorf(CodeConflict, "cluster %s is managed %s", c.Name, owner).At("source")
+
 	if name, ok := from.Git(); ok {
 		return e.WithHint("to take it over, run pgctl sync run %s --take-over", name)
 	}

@@ -81,13 +81,16 @@ func (s Standby) Addresses() ([]Address, error) {
 	if len(ports) != 1 && len(ports) != len(hosts) {
 		return nil, Invalid("spec.standby.standby_port", "must be one port, or one for each of the %d hosts", len(hosts))
 	}
+
 	addresses := make([]Address, len(hosts))
 	for i, host := range hosts {
 		host = strings.TrimSpace(host)
 		ip, err := netip.ParseAddr(host)
-		if len(host) > maxHostName || (err != nil || ip.Zone() != "") && !hostName.MatchString(host) {
+		isAddress := err == nil && ip.Zone() == ""
+		if len(host) > maxHostName || !isAddress && !hostName.MatchString(host) {
 			return nil, Invalid("spec.standby.standby_host", "%.80q is neither a host name nor an IP address", host)
 		}
+
 		text := strings.TrimSpace(ports[min(i, len(ports)-1)])
 		port, err := strconv.ParseUint(text, 10, 16)
 		if err != nil || port == 0 {
@@ -116,6 +119,7 @@ func (s Standby) Check() error {
 	case !slotName.MatchString(s.Slot):
 		return Invalid("spec.standby.standby_primary_slot_name", "must have at most 63 of a-z, 0-9 and _")
 	}
+
 	_, err := s.Addresses()
 	return err
 }

@@ -28,14 +28,20 @@ func (l *Leadership) Check() error {
 	case l.CatchUp != nil && (l.Phase != Recruiting || l.CatchUp.Incarnation == l.CatchUp.From):
 		return invalidLeadership(l, "catchUp", "requires phase recruiting (is %s) and two different instances", l.Phase)
 	}
-	for i, r := range []*SyncRule{&l.Rule, l.NextRule, l.Joint} {
-		if r == nil {
+
+	rules := []struct {
+		field string
+		rule  *SyncRule
+	}{{"rule", &l.Rule}, {"nextRule", l.NextRule}, {"joint", l.Joint}}
+	for _, r := range rules {
+		if r.rule == nil {
 			continue
 		}
-		if err := l.checkRule([]string{"rule", "nextRule", "joint"}[i], r); err != nil {
+		if err := l.checkRule(r.field, r.rule); err != nil {
 			return err
 		}
 	}
+
 	for i, r := range l.History {
 		twice := slices.ContainsFunc(l.History[:i], func(o TimelineRecord) bool { return o.Timeline == r.Timeline })
 		if r.Timeline == 0 || twice {
@@ -76,6 +82,7 @@ func (l *Leadership) CheckSuccessor(next *Leadership) error {
 		return invalidLeadership(next, "rule.version", "%d cannot follow %d",
 			next.EffectiveRule().Version, l.EffectiveRule().Version)
 	}
+
 	var lost []Incarnation
 	for _, l := range []*Leadership{l, next} {
 		for _, r := range []*SyncRule{&l.Rule, l.NextRule, l.Joint} {
@@ -89,6 +96,7 @@ func (l *Leadership) CheckSuccessor(next *Leadership) error {
 			return invalidLeadership(next, "rule", "%s is lost and cannot be a standby", incarnation)
 		}
 	}
+
 	highest := Timeline(0)
 	for _, r := range next.History {
 		highest = max(highest, r.Timeline)

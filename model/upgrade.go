@@ -155,18 +155,23 @@ func (l *Leadership) AfterCleanStop(complete []Incarnation) Leadership {
 	if len(complete) == 0 {
 		return next
 	}
+
 	version := l.Rule.Version
 	for _, r := range []*SyncRule{l.NextRule, l.Joint} {
 		if r != nil {
 			version = max(version, r.Version)
 		}
 	}
+
 	next.Mode = Quorum
 	next.NextMode = ""
 	next.NextRule = nil
 	next.Joint = nil
 	next.Rule = SyncRule{
-		Primary: l.Primary, Standbys: slices.Sorted(slices.Values(complete)), Acks: len(complete), Version: version + 1,
+		Primary:  l.Primary,
+		Standbys: slices.Sorted(slices.Values(complete)),
+		Acks:     len(complete),
+		Version:  version + 1,
 	}
 	return next
 }

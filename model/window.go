@@ -27,21 +27,25 @@ func ParseWindow(text string) (Window, error) {
 	invalid := func(reason, hint string) (Window, error) {
 		return Window{}, Errorf(CodeInvalid, "%.40q %s", text, reason).WithHint("%s", hint)
 	}
+
 	m := windowPattern.FindStringSubmatch(strings.TrimSpace(text))
 	if m == nil {
 		return invalid("is not a maintenance window", "use 01:00-05:00 or Sat:23:00-02:00, in UTC")
 	}
-	if m[1] != "" && !slices.Contains(weekdays, m[1]) {
+	day := m[1]
+	if day != "" && !slices.Contains(weekdays, day) {
 		return invalid("has an unknown weekday", "use Mon, Tue, Wed, Thu, Fri, Sat or Sun")
 	}
-	var n [4]int
-	for i := range n {
-		n[i], _ = strconv.Atoi(m[i+2]) // the pattern admits only digits
-	}
-	if max(n[0], n[2]) > 23 || max(n[1], n[3]) > 59 {
+
+	// The pattern admits only digits.
+	startHour, _ := strconv.Atoi(m[2])
+	startMinute, _ := strconv.Atoi(m[3])
+	endHour, _ := strconv.Atoi(m[4])
+	endMinute, _ := strconv.Atoi(m[5])
+	if max(startHour, endHour) > 23 || max(startMinute, endMinute) > 59 {
 		return invalid("has an invalid time", "use times from 00:00 to 23:59; the last minute is included")
 	}
-	return Window{day: m[1], start: n[0]*60 + n[1], end: n[2]*60 + n[3]}, nil
+	return Window{day: day, start: startHour*60 + startMinute, end: endHour*60 + endMinute}, nil
 }
 
 // String returns w in the syntax of ParseWindow.
@@ -55,6 +59,7 @@ func (w Window) Next(now time.Time) time.Time {
 	const minutesPerDay = 24 * 60
 	now = now.UTC()
 	length := time.Duration((w.end-w.start+minutesPerDay)%minutesPerDay+1) * time.Minute
+
 	for day := now.Day() - 1; ; day++ { // yesterday's window may reach into today
 		opens := time.Date(now.Year(), now.Month(), day, 0, w.start, 0, 0, time.UTC)
 		switch {

@@ -40,6 +40,7 @@ func (s ClusterSpec) WorkerLibraries() (libraries []string) {
 			}
 		}
 	}
+
 	slices.Sort(libraries)
 	return slices.Compact(libraries)
 }

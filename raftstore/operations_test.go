@@ -62,7 +62,7 @@ func TestEveryPairOfOperations(t *testing.T) {
 				got = model.AdmitQueued
 			}
 			if want := wantedAdmission(requested, active); got != want {
-				t.Errorf("%s during %s: got %c (%v), want %c", requested, active, got, err, want)
+				t.Errorf("%s during %s: got %s (%v), want %s", requested, active, got, err, want)
 			}
 			if m.must(startOperation("b", requested)); m.state().LastOperation("b", requested).Wait != nil {
 				t.Errorf("%s waits for the %s of another cluster", requested, active)

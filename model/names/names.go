@@ -58,10 +58,12 @@ func FromSettings(value func(key string) string) Scheme {
 		}
 		return ""
 	}
+
 	var updates struct{ Address string }
 	if raw := value(SettingUpdates); raw != "" {
 		_ = json.Unmarshal([]byte(raw), &updates) // an invalid value disables updates
 	}
+
 	zone := get(SettingZone)
 	primary := cmp.Or(get(SettingPrimaryFormat), get(SettingOldFormat), defaultFormat)
 	return Scheme{
@@ -168,6 +170,7 @@ type Conflict struct{ Name, Cluster, Owner string }
 func (s Scheme) Assign(clusters []model.Cluster) (map[string]Names, []Conflict) {
 	clusters = slices.Clone(clusters)
 	slices.SortFunc(clusters, func(a, b model.Cluster) int { return cmp.Compare(a.Port, b.Port) })
+
 	assigned := make(map[string]Names, len(clusters))
 	owners := map[string]string{}
 	var conflicts []Conflict
@@ -187,7 +190,8 @@ func (s Scheme) Assign(clusters []model.Cluster) (map[string]Names, []Conflict) 
 	return assigned, conflicts
 }
 
-// Check returns an error if the scheme gives one name two meanings, for the given clusters or for any single one.
+// Check fails if the scheme gives one name two meanings: with model.CodeInvalid if it does so for any single cluster,
+// and with model.CodeConflict if for two of the given ones.
 func (s Scheme) Check(clusters []model.Cluster) error {
 	if _, conflicts := s.Assign([]model.Cluster{{Name: "example", Team: "team"}}); len(conflicts) > 0 {
 		return model.Errorf(model.CodeInvalid, "the replica name must differ from a cluster's other DNS names")
@@ -200,14 +204,15 @@ func (s Scheme) Check(clusters []model.Cluster) error {
 	return nil
 }
 
-// CheckCluster returns an error if creating or changing wanted would claim a name of another cluster. existing
-// includes deleted clusters, which keep their names until they are purged.
+// CheckCluster returns a model.CodeConflict error if creating or changing wanted would claim a name of another cluster.
+// existing includes deleted clusters, which keep their names until they are purged.
 func (s Scheme) CheckCluster(wanted *model.Cluster, existing []model.Cluster) error {
 	n := s.For(wanted)
 	unchanged := func(c model.Cluster) bool { return c.Name == wanted.Name && s.For(&c) == n }
 	if slices.ContainsFunc(existing, unchanged) {
 		return nil
 	}
+
 	claimed := n.All()
 	for i := range existing {
 		other := &existing[i]

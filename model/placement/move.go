@@ -18,6 +18,7 @@ func Move(r Request, old model.Instance, to string) (Assignment, error) {
 		}
 		return Assignment{}, e.Suggest(to, names)
 	}
+
 	host := r.Hosts[at]
 	reason := r.obstacles()[to]
 	if reason == "" && r.Cluster.Spec.Pooler.Enabled() && host.PgBouncer == "" {
@@ -29,16 +30,14 @@ func Move(r Request, old model.Instance, to string) (Assignment, error) {
 	if err := (Shortages{to: r.lacks(host)}).Err(&r.Cluster.Spec, old.Name); err != nil {
 		return Assignment{}, err
 	}
+
 	return Assignment{Ordinal: r.freeOrdinal(0), Host: to}, nil
 }
 
 // Replace returns the assignment of an instance that is to replace old, whose host is lost. It chooses as Place does,
-// but overcommits no host, and does not give up the second data center of a cluster whose commits wait for one.
+// but overcommits no host, and does not give up the second data center of a cluster whose commits wait for one. It
+// fails with model.CodeUnavailable if no host qualifies.
 func Replace(r Request, old model.Instance) (Assignment, error) {
-	center := map[string]string{}
-	for _, h := range r.Hosts {
-		center[h.Name] = h.DataCenter
-	}
 	others := slices.DeleteFunc(r.current(), func(i model.Instance) bool {
 		return i.Name == old.Name || !r.isAlive(i.Host)
 	})
@@ -47,6 +46,11 @@ func Replace(r Request, old model.Instance) (Assignment, error) {
 		return Assignment{}, err
 	}
 	a := plan.Add[0]
+
+	center := map[string]string{}
+	for _, h := range r.Hosts {
+		center[h.Name] = h.DataCenter
+	}
 	elsewhere := func(i model.Instance) bool { return center[i.Host] != center[a.Host] }
 	if r.Cluster.Spec.Durability.AcrossDataCenters && len(others) > 0 && !slices.ContainsFunc(others, elsewhere) {
 		return Assignment{}, model.Errorf(model.CodeUnavailable,

@@ -40,8 +40,12 @@ type Assignment struct {
 // Instance returns the record of the new instance.
 func (a Assignment) Instance(cluster string, incarnation model.Incarnation) model.Instance {
 	return model.Instance{
-		Name: model.InstanceName(cluster, a.Ordinal), Cluster: cluster, Ordinal: a.Ordinal, Host: a.Host,
-		Incarnation: incarnation, Desired: model.DesiredRunning,
+		Name:        model.InstanceName(cluster, a.Ordinal),
+		Cluster:     cluster,
+		Ordinal:     a.Ordinal,
+		Host:        a.Host,
+		Incarnation: incarnation,
+		Desired:     model.DesiredRunning,
 	}
 }
 
@@ -71,6 +75,7 @@ func Place(r Request) (Plan, error) {
 	if want == 0 {
 		return Plan{}, nil
 	}
+
 	staying, moving := splitByMoving(r.current(), r.Hosts)
 	switch {
 	case len(staying) > want:
@@ -79,6 +84,7 @@ func Place(r Request) (Plan, error) {
 		lost := slices.ContainsFunc(moving, func(i model.Instance) bool { return !r.isAlive(i.Host) })
 		return additions(r, staying, want-len(staying), lost)
 	}
+
 	evict := removals(moving, len(moving), r)
 	// The primary must go if it is moving or it was elected while being removed.
 	isPrimary := func(i model.Instance) bool { return i.Name == r.Primary }
@@ -121,6 +127,7 @@ func removals(current []model.Instance, n int, r Request) []string {
 		return cmp.Or(cmp.Compare(aliveRank(a), aliveRank(b)), cmp.Compare(b.Ordinal, a.Ordinal),
 			strings.Compare(b.Name, a.Name))
 	})
+
 	var names []string
 	for _, i := range sorted {
 		if len(names) < n && i.Name != r.Primary {
@@ -139,7 +146,7 @@ func additions(r Request, current []model.Instance, missing int, overcommit bool
 			centers[hosts[at].DataCenter]++
 		}
 	}
-	var plan Plan
+
 	var rejections []string
 	obstacles := r.obstacles()
 	shortages := map[string]int{}
@@ -156,7 +163,9 @@ func additions(r Request, current []model.Instance, missing int, overcommit bool
 		}
 		return reason != ""
 	})
-	for ordinal := 0; missing > 0 && len(candidates) > 0; missing, ordinal = missing-1, ordinal+1 {
+
+	var plan Plan
+	for ordinal := 0; missing > 0 && len(candidates) > 0; ordinal++ {
 		best := slices.MinFunc(candidates, func(a, b Host) int {
 			return cmp.Or(cmp.Compare(shortages[a.Name], shortages[b.Name]),
 				cmp.Compare(centers[a.DataCenter], centers[b.DataCenter]),
@@ -166,10 +175,12 @@ func additions(r Request, current []model.Instance, missing int, overcommit bool
 		centers[best.DataCenter]++
 		plan.Add = append(plan.Add, Assignment{Ordinal: ordinal, Host: best.Name, Overcommits: shortages[best.Name] > 0})
 		candidates = slices.DeleteFunc(candidates, func(h Host) bool { return h.Name == best.Name })
+		missing--
 	}
 	if len(r.Instances) == 0 {
 		spreadPrimary(plan.Add, hosts)
 	}
+
 	if missing == 0 {
 		return plan, nil
 	}
@@ -185,6 +196,7 @@ func (r Request) obstacles() map[string]string {
 			taken[i.Host] = "has not yet removed " + i.Name
 		}
 	}
+
 	pooled := slices.ContainsFunc(r.Hosts, func(h Host) bool { return len(h.Pools) > 0 })
 	reasons := map[string]string{}
 	for _, h := range r.Hosts {
@@ -216,6 +228,7 @@ func spreadPrimary(added []Assignment, hosts []Host) {
 	for _, h := range hosts {
 		primaries[h.Name] = h.Primaries
 	}
+
 	best := 0
 	for at, a := range added {
 		if primaries[a.Host] < primaries[added[best].Host] {
@@ -241,6 +254,7 @@ func shortageError(c model.Cluster, placed, missing int, rejections []string) er
 	case len(rejections) == 0:
 		reason = "every host already runs an instance of this cluster"
 	}
+
 	return model.Errorf(model.CodeUnavailable, "%s: no host for %d of %d instances (%s)",
 		c.Name, missing, c.Spec.Instances, reason).
 		At("spec.numberOfInstances").
@@ -255,6 +269,7 @@ func rejectionReason(spec model.ClusterSpec, h Host, taken string, pooled bool) 
 	if taken != "" {
 		return taken
 	}
+
 	var list []string
 	if h.Drained {
 		list = append(list, "is drained")
@@ -262,6 +277,7 @@ func rejectionReason(spec model.ClusterSpec, h Host, taken string, pooled bool) 
 	if !h.Alive {
 		list = append(list, "is unreachable")
 	}
+
 	if dcs := spec.Placement.DataCenters; !spec.Placement.Allows(h.DataCenter) {
 		list = append(list, fmt.Sprintf("is in data center %q, not in %s", h.DataCenter, strings.Join(dcs, " or ")))
 	}
@@ -273,12 +289,14 @@ func rejectionReason(spec model.ClusterSpec, h Host, taken string, pooled bool) 
 			list = append(list, fmt.Sprintf("label %s is %s, not %s", key, value, want))
 		}
 	}
+
 	if pooled && spec.Pool != "" && !slices.Contains(h.Pools, spec.Pool) {
 		list = append(list, "has no storage pool "+spec.Pool)
 	}
 	if wal := spec.WALVolume.Pool; wal != "" && !slices.Contains(h.Pools, wal) {
 		list = append(list, "has no storage pool "+wal)
 	}
+
 	if _, ok := h.Installation(spec.Version); !ok {
 		list = append(list, fmt.Sprintf("has no PostgreSQL %d", spec.Version))
 	}

@@ -36,6 +36,7 @@ func Requirements(spec model.ClusterSpec) []Requirement {
 			all = append(all, Requirement{Locale, spec.InitDB[option], "spec.patroni.initdb." + option})
 		}
 	}
+
 	names := slices.Sorted(maps.Keys(spec.Parameters))
 	searchesElsewhere := slices.ContainsFunc(names, func(name string) bool {
 		return strings.EqualFold(name, "dynamic_library_path") && spec.Parameters[name] != "$libdir"
@@ -57,16 +58,19 @@ func Requirements(spec model.ClusterSpec) []Requirement {
 			}
 		}
 	}
+
 	for _, database := range slices.Sorted(maps.Keys(spec.PreparedDatabases)) {
 		for _, name := range slices.Sorted(maps.Keys(spec.PreparedDatabases[database].Extensions)) {
 			all = append(all, Requirement{Extension, name, "spec.preparedDatabases." + database + ".extensions." + name})
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(spec.Slots)) {
 		if slot := spec.Slots[name]; slot.Logical() && !searchesElsewhere {
 			all = append(all, Requirement{Library, slot.Plugin, "spec.patroni.slots." + name + ".plugin"})
 		}
 	}
+
 	if slices.ContainsFunc(spec.HBA, pamLine.MatchString) {
 		all = append(all, Requirement{Support, "PAM", "spec.patroni.pg_hba"})
 	}

@@ -106,6 +106,7 @@ func demand(c *model.Cluster, h *model.Host, pool string) Amounts {
 		all[CPU] = min(cmp.Or(r.CPURequest, r.CPULimit), maxAmount)
 		all[Memory] = min(cmp.Or(r.MemoryRequest, r.MemoryLimit), maxAmount)
 	}
+
 	pools := map[model.VolumeKind]string{model.DataVolume: h.PoolFor(pool), model.WALVolume: c.Spec.WALVolume.Pool}
 	for kind, pool := range pools {
 		size := c.VolumeBytes(kind)
@@ -116,6 +117,7 @@ func demand(c *model.Cluster, h *model.Host, pool string) Amounts {
 			all.Add(Amounts{Storage(pool): size})
 		}
 	}
+
 	maps.DeleteFunc(all, func(_ Resource, n int64) bool { return n <= 0 })
 	return all
 }
@@ -218,6 +220,7 @@ func (s Shortages) Err(spec *model.ClusterSpec, subject string) error {
 	if len(list) == 0 {
 		return nil
 	}
+
 	if len(list) > maxListed {
 		list = append(list[:maxListed:maxListed], fmt.Sprintf("and %d more", len(list)-maxListed))
 	}
@@ -245,6 +248,7 @@ func Reserve(r Request) (hosts []string, err error) {
 	if missing <= 0 {
 		return nil, nil
 	}
+
 	plan, _ := additions(r, current, missing, false)
 	for _, a := range plan.Add {
 		hosts = append(hosts, a.Host)
@@ -254,6 +258,7 @@ func Reserve(r Request) (hosts []string, err error) {
 	if missing == 0 {
 		return hosts, nil
 	}
+
 	short := Shortages{}
 	obstacles := r.obstacles()
 	for _, h := range r.Hosts {

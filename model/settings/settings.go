@@ -59,6 +59,7 @@ func (d *Duration) UnmarshalText(text []byte) error {
 	if string(text) == "off" {
 		return nil
 	}
+
 	parsed, err := time.ParseDuration(string(text))
 	*d = Duration(parsed)
 	if parsed < 0 {
@@ -80,10 +81,11 @@ func (k Key[T]) parse(raw []byte) (value T, err error) {
 	default:
 		err = parseJSON(raw, &value)
 	}
-	if err == nil && k.Check != nil {
-		err = k.Check(value)
+	if err != nil || k.Check == nil {
+		return value, err
 	}
-	return value, err
+
+	return value, k.Check(value)
 }
 
 func parseJSON(raw []byte, into any) error {
@@ -91,6 +93,7 @@ func parseJSON(raw []byte, into any) error {
 		*text = string(bytes.TrimSpace(raw))
 		return nil
 	}
+
 	decoder := json.NewDecoder(bytes.NewReader(raw))
 	decoder.DisallowUnknownFields()
 	err := decoder.Decode(into)
@@ -102,6 +105,7 @@ func parseJSON(raw []byte, into any) error {
 
 func parseText(text string, into any) (err error) {
 	items := strings.FieldsFunc(text, func(r rune) bool { return r == ',' })
+
 	switch value := into.(type) {
 	case *string:
 		*value = text
@@ -218,10 +222,12 @@ func (r Registry) Normalize(name string, value []byte) ([]byte, error) {
 	if !ok {
 		return nil, model.Invalid(name, "unknown setting").Suggest(name, slices.Sorted(maps.Keys(r)))
 	}
+
 	value, err := d.normalize(bytes.TrimSpace(value))
 	if e, ok := errors.AsType[*model.Error](err); ok {
 		return nil, &model.Error{Code: model.CodeInvalid, Field: name, Message: e.Message, Hint: e.Hint}
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, model.Invalid(name, "%v", err)
 	}
 	return value, nil

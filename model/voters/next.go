@@ -57,6 +57,7 @@ func Next(v View) Change {
 		return Change{Reason: fmt.Sprintf("only %d of %d servers are reachable; "+
 			"membership cannot change without a majority", reachable, voting)}
 	}
+
 	desired := v.desiredVoters()
 	for _, m := range v.Members {
 		switch wanted := slices.Contains(desired, m.Name) && !m.Gone; {
@@ -69,17 +70,20 @@ func Next(v View) Change {
 			return Change{Remove, m.Name, m.Incarnation, "it did not finish joining"}
 		}
 	}
+
 	for _, name := range desired {
 		if !v.isVoter(name) && voting <= len(desired) {
 			return Change{Add, name, "", v.additionReason(desired)}
 		}
 	}
+
 	if leaving := v.nextToRemove(desired); leaving != nil {
 		if leaving.Leader {
 			return Change{TransferLeadership, leaving.Name, "", v.removalReason(*leaving)}
 		}
 		return Change{Remove, leaving.Name, leaving.Incarnation, v.removalReason(*leaving)}
 	}
+
 	return Change{Reason: v.waitReason()}
 }
 
@@ -115,28 +119,31 @@ func (v View) isVoter(name string) bool {
 
 // desiredVoters returns the hosts that should be servers. A current voter is displaced only by a better host.
 func (v View) desiredVoters() []string {
-	var eligible, fallback []Host // fallback: voters that stay only for lack of a replacement
-	incumbents := 0
 	minUptime := v.Timeout
 	if voting, _ := v.countVoters(); voting < 3 {
 		minUptime /= 10 // one more failure could be fatal, so add servers sooner
 	}
+
+	var eligible, fallback []Host // fallback: voters that stay only for lack of a replacement
+	incumbents := 0
 	for _, h := range v.hostsByPreference() {
 		isVoter := v.isVoter(h.Name)
 		joining := slices.ContainsFunc(v.Members, func(m Member) bool {
 			return m.Name == h.Name && !m.Voter && !m.Gone
 		})
 		unwanted := h.Drained || h.Policy == Never
+		stable := h.Alive >= minUptime && h.Silent == 0
 		switch {
 		case isVoter && (unwanted || h.Silent >= v.Timeout):
 			fallback = append(fallback, h)
-		case !unwanted && (isVoter || joining && h.Silent < v.Timeout || h.Alive >= minUptime && h.Silent == 0):
+		case !unwanted && (isVoter || joining && h.Silent < v.Timeout || stable):
 			eligible = append(eligible, h)
 			if isVoter {
 				incumbents++
 			}
 		}
 	}
+
 	always := 0
 	for _, h := range eligible {
 		if h.Policy == Always {
@@ -144,9 +151,12 @@ func (v View) desiredVoters() []string {
 		}
 	}
 	size := v.targetSize(always, len(eligible), len(fallback), incumbents)
+
 	chosen := pick(eligible, fallback, size)
-	for ; size > max(3, always|1) && len(dataCenters(eligible)) >= 3 && majorityInOneDataCenter(chosen); size -= 2 {
-		chosen = pick(eligible, fallback, size-2)
+	minSize := max(3, always|1) // the next odd number
+	for size > minSize && len(dataCenters(eligible)) >= 3 && majorityInOneDataCenter(chosen) {
+		size -= 2
+		chosen = pick(eligible, fallback, size)
 	}
 	return namesOf(chosen)
 }
@@ -162,6 +172,7 @@ func pick(eligible, fallback []Host, size int) (chosen []Host) {
 			from = append(from, h)
 		}
 	}
+
 	for len(chosen) < size && len(from)+len(fallback) > 0 {
 		if len(from) == 0 {
 			from = fallback[:1:1]
@@ -184,22 +195,30 @@ func majorityInOneDataCenter(servers []Host) bool {
 // hostsByPreference returns the hosts in this order: Raft leader, voters, joining members, non-members,
 // timed-out members.
 func (v View) hostsByPreference() []Host {
+	const (
+		leader = iota
+		voter
+		joining
+		nonMember
+		timedOut
+	)
 	rank := func(h Host) int {
 		for _, m := range v.Members {
 			if m.Name == h.Name && !m.Gone {
 				switch {
 				case h.Silent >= v.Timeout:
-					return 4
+					return timedOut
 				case m.Leader:
-					return 0
+					return leader
 				case m.Voter:
-					return 1
+					return voter
 				}
-				return 2
+				return joining
 			}
 		}
-		return 3
+		return nonMember
 	}
+
 	return slices.SortedFunc(slices.Values(v.Hosts), func(a, b Host) int {
 		return cmp.Or(rank(a)-rank(b), strings.Compare(a.Name, b.Name))
 	})
@@ -221,18 +240,25 @@ func floorOdd(n int) int { return max(n-(n+1)%2, 0) }
 // nextToRemove returns the next surplus member, preferring lost members and taking the Raft leader last. It
 // returns nil if there is none or its removal would lose the quorum.
 func (v View) nextToRemove(desired []string) *Member {
-	var leaving *Member
+	const (
+		gone = iota
+		silent
+		follower
+		leader
+	)
 	rank := func(m *Member) int {
 		switch {
 		case m.Gone:
-			return 0
+			return gone
 		case v.host(m.Name).Silent > 0:
-			return 1
+			return silent
 		case m.Leader:
-			return 3
+			return leader
 		}
-		return 2
+		return follower
 	}
+
+	var leaving *Member
 	for i := range v.Members {
 		m := &v.Members[i]
 		if (m.Gone || !slices.Contains(desired, m.Name)) && (leaving == nil || rank(m) < rank(leaving)) {
@@ -242,8 +268,9 @@ func (v View) nextToRemove(desired []string) *Member {
 	if leaving == nil {
 		return nil
 	}
+
 	voting, reachable := v.countVoters()
-	if rank(leaving) > 1 {
+	if rank(leaving) > silent {
 		reachable--
 	}
 	if reachable < majority(voting-1) {

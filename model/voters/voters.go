@@ -49,6 +49,7 @@ func Choose(hosts []Host) ([]string, error) {
 				At("server of " + h.Name)
 		}
 	}
+
 	wanted := min(defaultSize(hosts, len(always)), floorOdd(len(always)+len(auto)))
 	switch {
 	case wanted < 1:
@@ -62,6 +63,7 @@ func Choose(hosts []Host) ([]string, error) {
 		return nil, model.Errorf(model.CodeInvalid, "%d servers exceed the maximum of %d", wanted, maxServers).
 			At("server")
 	}
+
 	return namesOf(pick(slices.Concat(always, auto), nil, wanted)), nil
 }
 
@@ -122,6 +124,7 @@ func Advice(servers []Host) string {
 		return "without " + servers[0].Name + ", failover and configuration changes are unavailable; " +
 			"three servers tolerate the loss of one"
 	}
+
 	all := dataCenters(servers)
 	if len(all) == 1 {
 		return "" // assume that a single data center is deliberate
