@@ -75,6 +75,7 @@ func (s *Store) Apply(ctx context.Context, cmds ...Command) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
 	var index uint64
@@ -104,6 +105,7 @@ func (s *Store) withLeader(ctx context.Context, try func(leader string) error) e
 				break
 			}
 		}
+
 		pause := retryDelay
 		if hint != "" {
 			pause = time.Millisecond
@@ -148,12 +150,14 @@ func (s *Store) proposeBatches() {
 				return
 			}
 		}
+
 		select {
 		case s.slots <- struct{}{}:
 		case <-s.ctx.Done():
 			next.done(0, errNotLeader)
 			return
 		}
+
 		var batch []*pendingUnit
 		batch, next = s.collectBatch(next)
 		s.proposed <- &proposal{batch, s.raft.Apply(encodeEntry(batch), 0)}
@@ -191,6 +195,7 @@ func (s *Store) announceCommits() {
 			return
 		case index = <-s.committed:
 		}
+
 		for quiet := false; !quiet; {
 			select {
 			case <-s.ctx.Done():
@@ -200,6 +205,7 @@ func (s *Store) announceCommits() {
 				quiet = true
 			}
 		}
+
 		if s.raft.State() == raft.Leader && s.raft.LastIndex() == index {
 			_ = s.awaitBarrier(s.raft.Barrier(0)) // best effort
 		}
@@ -211,7 +217,9 @@ func (s *Store) announceCommits() {
 func isUrgent(batch []*pendingUnit) bool {
 	for _, p := range batch {
 		r := wireReader{data: p.unit}
-		_, _, _ = r.byte(), r.varint(), r.uvarint()
+		_ = r.byte()    // version
+		_ = r.varint()  // time
+		_ = r.uvarint() // number of commands
 		switch string(r.bytes()) {
 		case "setting.put", "events.record", "host.put":
 		default:
@@ -226,6 +234,7 @@ func (s *Store) deliverResults() {
 	for p := range s.proposed {
 		err := s.awaitFuture(p.future)
 		<-s.slots
+
 		if err == nil && len(s.waiting) == 0 && len(s.proposed) == 0 {
 			if isUrgent(p.batch) {
 				s.loops.Go(func() { _ = s.awaitBarrier(s.raft.Barrier(0)) }) // best effort
@@ -237,6 +246,7 @@ func (s *Store) deliverResults() {
 				s.committed <- p.future.Index()
 			}
 		}
+
 		switch {
 		case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
 			err = errNotLeader
@@ -249,6 +259,7 @@ func (s *Store) deliverResults() {
 			}
 			continue
 		}
+
 		results, _ := p.future.Response().([]error)
 		for i, unit := range p.batch {
 			switch {
@@ -261,6 +272,7 @@ func (s *Store) deliverResults() {
 			}
 		}
 	}
+
 	for len(s.waiting) > 0 { // shutting down: fail the units that were never proposed
 		(<-s.waiting).done(0, errNotLeader)
 	}

@@ -62,11 +62,13 @@ func (c RecordAuditEntry) apply(t *tx) error {
 	next.Index = t.index
 	next.Seq = t.seq
 	next.At = t.at
+
 	cluster := find[model.Cluster](t, clustersTable, next.Cluster)
 	if !next.Failed() && next.ClusterID != "" && cluster != nil && cluster.ID != next.ClusterID {
 		return model.Errorf(model.CodeConflict, "cluster %s was purged during the request", next.Cluster)
 	}
 	t.put(auditEntriesTable, &next)
+
 	expired := func(e *model.AuditEntry) bool { return t.at.Sub(e.At) > auditRetention }
 	for e := range rows[model.AuditEntry](t.txn, auditEntriesTable, "id_prefix", "") {
 		if t.derived.auditEntries <= keptAuditEntries || !expired(e) {
@@ -74,15 +76,18 @@ func (c RecordAuditEntry) apply(t *tx) error {
 		}
 		t.drop(auditEntriesTable, e)
 	}
+
 	group := auditGroup(&next)
 	share := auditShare
-	if next.Failed() {
+	switch {
+	case next.Failed():
 		share = failuresShare
-	} else if next.Caller.IsAdmin() {
+	case next.Caller.IsAdmin():
 		return nil
-	} else if strings.HasSuffix(next.Request, "/failover") || strings.HasSuffix(next.Request, "/switchover") {
+	case strings.HasSuffix(next.Request, "/failover"), strings.HasSuffix(next.Request, "/switchover"):
 		share += auditReserve
 	}
+
 	for e := range rows[model.AuditEntry](t.txn, auditEntriesTable, "group_prefix", group) {
 		if t.derived.auditBytes[group] <= share {
 			break

@@ -35,6 +35,7 @@ func (s *Store) authorize(host string, unit []byte) error {
 	if err != nil {
 		return err
 	}
+
 	for _, c := range commands {
 		if own, ok := c.(hostCommand); !ok || !own.allowedFor(s.State(), host) {
 			return model.Errorf(model.CodeUnauthorized,
@@ -99,6 +100,7 @@ func (a *peerAuthority) proof(conn any, side string) ([]byte, error) {
 	if a == nil || len(a.secretKeys()) == 0 || !ok {
 		return nil, errors.New("this daemon has no secret key")
 	}
+
 	state := secure.ConnectionState()
 	keys := a.secretKeys()
 	material, err := state.ExportKeyingMaterial("EXPORTER-pgctl-server", []byte(side), sha256.Size)
@@ -113,9 +115,10 @@ func (a *peerAuthority) proof(conn any, side string) ([]byte, error) {
 
 func (a *peerAuthority) sendProof(conn io.Writer, side string) error {
 	proof, err := a.proof(conn, side)
-	if err == nil {
-		_, err = conn.Write(proof)
+	if err != nil {
+		return err
 	}
+	_, err = conn.Write(proof)
 	return err
 }
 
@@ -124,6 +127,7 @@ func (a *peerAuthority) checkProof(conn io.Reader, side string) error {
 	if err != nil {
 		return err
 	}
+
 	var n [1]byte
 	_, _ = io.ReadFull(conn, n[:]) // after an error there is no proof
 	got := make([]byte, int(n[0])*sha256.Size)
@@ -134,6 +138,7 @@ func (a *peerAuthority) checkProof(conn io.Reader, side string) error {
 			}
 		}
 	}
+
 	host, _ := a.outsider(conn)
 	return fmt.Errorf("%s is not in the Raft configuration and did not prove that it has the secret key", host)
 }

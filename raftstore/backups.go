@@ -30,6 +30,7 @@ func (c SetBackups) apply(t *tx) error {
 	if err := expectRevision("the backup state of "+c.Cluster, &c.State.Revision, current); err != nil {
 		return err
 	}
+
 	next := *old
 	c.State.Revision = t.index
 	next.SetBackupState(c.State)
@@ -52,6 +53,7 @@ func keepBackups(t *tx, old, next *model.Cluster) {
 		return
 	}
 	next.Origin = old.Origin
+
 	repositories := func(c *model.Cluster) (model.Repository, model.Repository) {
 		return c.Spec.Backup.Repository, c.Spec.Backup.Second.Repository
 	}
@@ -61,6 +63,7 @@ func keepBackups(t *tx, old, next *model.Cluster) {
 		second.URL != "" && second.EncryptionSecret != nextSecond.EncryptionSecret {
 		next.KeyChanged = t.at
 	}
+
 	for _, view := range old.Repositories() {
 		if next.At(view.Spec.Backup.Repository) == nil {
 			t.endSeriesOf(view, model.EndedByRepository)
@@ -69,11 +72,14 @@ func keepBackups(t *tx, old, next *model.Cluster) {
 	if old.Team != next.Team {
 		t.moveHistory(old.Name, old.Team, next.Team)
 	}
+
 	for _, isSecond := range []bool{false, true} {
 		view := next.For(isSecond)
-		if r := view.Spec.Backup.Repository; r.SameLocation(old.For(isSecond).Spec.Backup.Repository) {
+		repository := view.Spec.Backup.Repository
+		if repository.SameLocation(old.For(isSecond).Spec.Backup.Repository) {
 			continue
-		} else if swapped := old.At(r); swapped != nil {
+		}
+		if swapped := old.At(repository); swapped != nil {
 			state := swapped.BackupState()
 			state.Second = isSecond
 			state.Revision = t.index
@@ -90,6 +96,7 @@ func (s *State) CopySource(clone *model.Cluster) (model.Cluster, bool) {
 	if clone.Origin == nil || !clone.Origin.Live || clone.Deleted != nil {
 		return model.Cluster{}, false
 	}
+
 	own, _ := s.Leadership(clone.Name)
 	source, exists := s.Cluster(clone.Origin.Clone.Cluster)
 	l, _ := s.Leadership(source.Name)

@@ -40,8 +40,7 @@ func (s *State) CA() (CA, bool) {
 }
 
 // Certificate records a certificate that a host has presented or that was revoked, or an intermediate CA that was
-// replaced, by its pki.ID. Revocations are kept
-// forever, because hosts do not check each other's expiry dates.
+// replaced, by its pki.ID. Revocations are kept forever, because hosts do not check each other's expiry dates.
 type Certificate struct {
 	Fingerprint string `json:"fingerprint"` // SHA-256, hexadecimal
 	Host        string `json:"host"`        // empty for an operator's certificate
@@ -85,6 +84,7 @@ func (c RecordCertificate) apply(t *tx) error {
 		known = &Certificate{Fingerprint: c.Fingerprint, Host: c.Host, Since: t.index, Issued: c.Issued, Creator: c.Creator}
 		t.put(certificatesTable, known)
 	}
+
 	if known.Revoked {
 		return model.Errorf(model.CodeUnauthorized, "this certificate of %s was revoked", c.Host)
 	}
@@ -117,6 +117,7 @@ func (c RevokeCertificate) apply(t *tx) error {
 	if known := find[Certificate](t, certificatesTable, c.Fingerprint); known != nil {
 		next = *known
 	}
+
 	next.Revoked = true
 	t.put(certificatesTable, &next)
 	t.touch(CertificatesTopic)

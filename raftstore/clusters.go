@@ -47,6 +47,7 @@ func (c PutCluster) check() error {
 	if u := c.Cluster.OSUser; u != 0 && !u.Valid() {
 		return model.Invalid("osUser", "%d is outside the range for clusters", u)
 	}
+
 	for _, s := range c.Secrets {
 		if s.Cluster != c.Cluster.Name {
 			return model.Errorf(model.CodeInvalid, "secret belongs to another cluster, %.80q", s.Cluster).At("secrets")
@@ -75,6 +76,7 @@ func (c PutCluster) put(t *tx) error {
 	if err := expectRevision("cluster "+next.Name, c.Expect, old.Revision); err != nil {
 		return err
 	}
+
 	next.Revision = t.index
 	next.Deleted = nil
 	next.Rollback = nil
@@ -83,6 +85,7 @@ func (c PutCluster) put(t *tx) error {
 		next.ID = t.newClusterID(next.Name)
 		t.forgetOperations(next.Name)
 	}
+
 	if err := old.CheckSource(next.Source, c.TakeOver); err != nil {
 		return err
 	}
@@ -90,6 +93,7 @@ func (c PutCluster) put(t *tx) error {
 		return model.Errorf(model.CodeConflict, "cluster %s is deleted, but its data is still retained", next.Name).
 			WithHint("undelete it first, or choose another name")
 	}
+
 	next.Volumes = keptVolumes(t, old, &next)
 	if err := checkLimits(t.txn, &next); err != nil {
 		return err
@@ -97,6 +101,7 @@ func (c PutCluster) put(t *tx) error {
 	if err := reserveRoom(t, old, &next); err != nil {
 		return err
 	}
+
 	if err := assignPorts(t, old, &next); err != nil {
 		return err
 	}
@@ -106,6 +111,7 @@ func (c PutCluster) put(t *tx) error {
 	if err := checkFixedAddresses(t, old, &next); err != nil {
 		return err
 	}
+
 	if err := keepMigration(t, old, &next); err != nil {
 		return err
 	}
@@ -118,12 +124,16 @@ func (c PutCluster) put(t *tx) error {
 	next.Unarchived = old.Unarchived
 	keepSlots(old, &next)
 	keepSubscriptionGaps(old, &next, "")
+
 	t.putCluster(&next)
 	t.useReservation(&next)
 	if err := t.updateFollower(next.Name); err != nil {
 		return err
 	}
-	return cmp.Or(t.recordDeclared(old, &next), PutSecrets{Secrets: c.Secrets}.apply(t))
+	if err := t.recordDeclared(old, &next); err != nil {
+		return err
+	}
+	return PutSecrets{Secrets: c.Secrets}.apply(t)
 }
 
 // newClusterID returns the same ID on every server, and by the proposer's time another one in every installation.
@@ -156,6 +166,7 @@ func assignPorts(t *tx, old, next *model.Cluster) error {
 		}
 		return port
 	}
+
 	next.Port = assign(true, old.Port, own.Port)
 	next.PoolerPort = assign(next.Spec.Pooler.Primary, old.PoolerPort, own.PoolerPort)
 	next.ReplicaPoolerPort = assign(next.Spec.Pooler.Replica, old.ReplicaPoolerPort, own.ReplicaPoolerPort)
@@ -208,6 +219,7 @@ func (c DeleteCluster) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
+
 	if err := cmp.Or(old.CheckSource(c.Source, c.TakeOver), old.CheckUnprotected("delete")); err != nil {
 		return err
 	}
@@ -221,6 +233,7 @@ func (c DeleteCluster) delete(t *tx, old *model.Cluster) error {
 	if (old.Deleted != nil) != c.Again {
 		return model.Errorf(model.CodeConflict, "cluster %s is already deleted, or was undeleted", c.Name)
 	}
+
 	next := *old
 	deleted := model.Deletion{At: t.at, Keep: c.Keep, DiscardWAL: c.DiscardWAL}
 	if c.Again {
@@ -236,9 +249,12 @@ func (c DeleteCluster) delete(t *tx, old *model.Cluster) error {
 			return err
 		}
 	}
+
 	t.dropPrefix(rolloutsTable, c.Name+"\x00")
 	t.putCluster(&next)
-	if t.changeOperations(c.Name, model.OpDelete, func(op model.Operation) (model.Operation, bool) { return op, true }) {
+
+	unchanged := func(op model.Operation) (model.Operation, bool) { return op, true }
+	if t.changeOperations(c.Name, model.OpDelete, unchanged) {
 		return nil
 	}
 	return t.startOperation(model.Operation{Cluster: c.Name, Kind: model.OpDelete})
@@ -262,9 +278,11 @@ func (c DiscardThinClone) apply(t *tx) error {
 	old, err := findCluster(t, c.Name)
 	if err != nil {
 		return err
-	} else if !old.IsThin(t.instancesOf(c.Name)) {
+	}
+	if !old.IsThin(t.instancesOf(c.Name)) {
 		return model.Errorf(model.CodeRefused, "cluster %s is not a thin clone", c.Name)
 	}
+
 	if model.IsFollower(c.Name) && old.Deleted == nil { // an online upgrade has made a full copy, which stays
 		upgraded := new(*find[model.Cluster](t, clustersTable, model.BaseName(c.Name)))
 		if err := t.endMigration(upgraded); err != nil {
@@ -273,10 +291,13 @@ func (c DiscardThinClone) apply(t *tx) error {
 		t.putCluster(upgraded)
 		old = t.followerOf(c.Name)
 	}
-	return cmp.Or(
-		DeleteCluster{Name: c.Name, Source: old.Source, Again: old.Deleted != nil, DiscardWAL: true}.apply(t),
-		Eventf(c.Name, model.SeverityError, "clone.discarded", "the thin clone is deleted to spare its source: %.200s",
-			c.Reason).apply(t))
+
+	discard := DeleteCluster{Name: c.Name, Source: old.Source, Again: old.Deleted != nil, DiscardWAL: true}
+	if err := discard.apply(t); err != nil {
+		return err
+	}
+	return Eventf(c.Name, model.SeverityError, "clone.discarded",
+		"the thin clone is deleted to spare its source: %.200s", c.Reason).apply(t)
 }
 
 // AgeCluster adds By to the elapsed retention time of a deleted cluster.
@@ -295,12 +316,13 @@ func (c AgeCluster) check() error {
 
 func (c AgeCluster) apply(t *tx) error {
 	old, err := findClusterAt(t, c.Name, &c.Expect)
-	if err == nil && old.Deleted == nil {
-		err = model.Errorf(model.CodeRefused, "cluster %s is not deleted", c.Name)
-	}
 	if err != nil {
 		return err
 	}
+	if old.Deleted == nil {
+		return model.Errorf(model.CodeRefused, "cluster %s is not deleted", c.Name)
+	}
+
 	next := *old
 	deleted := *old.Deleted
 	deleted.Kept += c.By
@@ -343,6 +365,7 @@ func (c UndeleteCluster) apply(t *tx) error {
 	if err := old.CheckSource(c.Source, c.TakeOver || c.Source == model.Manual); err != nil {
 		return err
 	}
+
 	next := *old
 	next.Revision = t.index
 	next.Deleted = nil
@@ -354,10 +377,12 @@ func (c UndeleteCluster) apply(t *tx) error {
 		}
 		next.Spec.Clone.Expires = 0
 	}
+
 	t.changeOperations(c.Name, model.OpDelete, func(op model.Operation) (model.Operation, bool) {
 		return op.Cancel("the cluster was undeleted"), !c.Briefly
 	})
-	if t.putCluster(&next); c.Briefly {
+	t.putCluster(&next)
+	if c.Briefly {
 		return nil
 	}
 	return t.recordDeclared(old, &next) // a copy of data begins again
@@ -379,6 +404,7 @@ func (c PurgeCluster) apply(t *tx) error {
 	if old.Deleted == nil {
 		return model.Errorf(model.CodeRefused, "cluster %s is not deleted", c.Name).WithHint("delete it first")
 	}
+
 	t.touchCluster(c.Name)
 	t.drop(clustersTable, old)
 	t.markPurged(old)
@@ -387,6 +413,7 @@ func (c PurgeCluster) apply(t *tx) error {
 	for _, tb := range []*table{leadershipsTable, instancesTable, secretsTable} {
 		t.dropPrefix(tb, c.Name+"\x00")
 	}
+
 	t.touch(ClustersTopic)
 	t.forget(ClusterTopic(c.Name))
 	return nil

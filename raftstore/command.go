@@ -146,9 +146,11 @@ func encodeUnit(at time.Time, cmds []Command) ([]byte, error) {
 		return nil, model.Errorf(model.CodeInvalid, "a change must have 1 to %d commands, not %d",
 			maxCommands, len(cmds))
 	}
+
 	unit := append(make([]byte, 0, 256), wireVersion)
 	unit = binary.AppendVarint(unit, at.UnixNano())
 	unit = binary.AppendUvarint(unit, uint64(len(cmds)))
+
 	for _, c := range cmds {
 		if err := c.check(); err != nil {
 			return nil, err
@@ -157,6 +159,7 @@ func encodeUnit(at time.Time, cmds []Command) ([]byte, error) {
 		if kind == "" {
 			return nil, model.Errorf(model.CodeInternal, "command %T is not listed in kinds", c)
 		}
+
 		unit = appendBytes(unit, kind)
 		if p, ok := c.(packer); ok {
 			unit = appendBytes(append(unit, bodyPacked), p.pack(make([]byte, 0, 512)))
@@ -168,6 +171,7 @@ func encodeUnit(at time.Time, cmds []Command) ([]byte, error) {
 		}
 		unit = appendBytes(append(unit, bodyJSON), body)
 	}
+
 	if len(unit) > maxUnit {
 		return nil, model.Errorf(model.CodeInvalid, "change of %d bytes exceeds the limit of %d", len(unit), maxUnit).
 			WithHint("split it into smaller changes")
@@ -187,6 +191,7 @@ func decodeUnit(unit []byte) (time.Time, []Command, error) {
 	if n == 0 || n > maxCommands {
 		r.fail()
 	}
+
 	cmds := make([]Command, 0, min(n, maxCommands))
 	for range n {
 		kind := r.bytes()
@@ -195,6 +200,7 @@ func decodeUnit(unit []byte) (time.Time, []Command, error) {
 		if r.err != nil {
 			break
 		}
+
 		c, err := decodeCommand(string(kind), version, body)
 		if err != nil {
 			return at, nil, err
@@ -204,6 +210,7 @@ func decodeUnit(unit []byte) (time.Time, []Command, error) {
 		}
 		cmds = append(cmds, c)
 	}
+
 	if r.end() != nil {
 		return at, nil, model.Errorf(model.CodeInvalid, "malformed change")
 	}
@@ -218,7 +225,8 @@ func checkSupported(unit []byte) error {
 	if version != wireVersion && r.err == nil {
 		return newerVersionError("change format version %d", version)
 	}
-	_ = r.varint()
+
+	_ = r.varint() // time
 	for n := r.uvarint(); n > 0 && r.err == nil; n-- {
 		kind := string(r.bytes())
 		encoding := r.byte()
@@ -266,6 +274,7 @@ func encodeEntry(batch []*pendingUnit) []byte {
 	for _, p := range batch {
 		size += len(p.unit) + binary.MaxVarintLen32
 	}
+
 	entry := append(make([]byte, 0, size), wireVersion)
 	entry = binary.AppendUvarint(entry, uint64(len(batch)))
 	for _, p := range batch {
@@ -282,6 +291,7 @@ func decodeEntry(entry []byte) ([][]byte, error) {
 	if v != wireVersion || n > uint64(len(entry)) {
 		return nil, fmt.Errorf("invalid entry header: version %d, %d units", v, n)
 	}
+
 	units := make([][]byte, 0, n)
 	for range n {
 		units = append(units, r.bytes())
@@ -368,8 +378,10 @@ func checkName(field, name string, limit int) error {
 
 func isName(name string) bool {
 	for i, c := range []byte(name) {
-		letter := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9'
-		if !letter && (i == 0 || i == len(name)-1 || c != '-' && c != '_' && c != '.') {
+		alphanumeric := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9'
+		separator := c == '-' || c == '_' || c == '.'
+		atEdge := i == 0 || i == len(name)-1
+		if !alphanumeric && (atEdge || !separator) {
 			return false
 		}
 	}

@@ -30,10 +30,12 @@ func initDir(dir string, generation uint64) (lock *os.File, self identity, err e
 	if err != nil {
 		return nil, self, err
 	}
+
 	lock, err = LockDir(dir)
 	if err != nil {
 		return nil, self, err
 	}
+
 	// The identity is written first, so that a crash cannot leave an initialized directory without one.
 	self, err = loadIdentity(dir, generation)
 	if err != nil {
@@ -54,6 +56,7 @@ func checkDirFormat(dir string) (initialized bool, err error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, model.Errorf(model.CodeUnavailable, "cannot read the store directory: %v", err)
 	}
+
 	switch string(format) {
 	case "":
 		return false, nil
@@ -72,6 +75,7 @@ func LockDir(dir string) (*os.File, error) {
 		return nil, model.Errorf(model.CodeUnavailable, "cannot lock the data directory: %v", err).
 			WithHint("it must be on a local, writable file system and be owned by the daemon's user")
 	}
+
 	// Retry briefly: a killed daemon appears dead before its last thread has exited and released the lock.
 	for deadline := time.Now().Add(time.Second); ; time.Sleep(10 * time.Millisecond) {
 		err = syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
@@ -85,6 +89,7 @@ func LockDir(dir string) (*os.File, error) {
 		return nil, model.Errorf(model.CodeConflict, "another daemon (process %s) is using data directory %s",
 			pid, dir).WithHint("stop that daemon, or configure a different data_dir")
 	}
+
 	if err := lock.Truncate(0); err == nil {
 		_, _ = lock.WriteAt(fmt.Append(nil, os.Getpid()), 0)
 	}

@@ -33,7 +33,9 @@ func (t *tx) recordDeclared(old, next *model.Cluster) error {
 	if len(next.Replaced) > 0 {
 		kind = model.OpRestore
 	}
-	switch lacksData := next.Origin != nil && next.Restore == nil && (l == nil || l.SystemID == ""); {
+
+	lacksData := next.Origin != nil && next.Restore == nil && (l == nil || l.SystemID == "")
+	switch {
 	case lacksData && next.Spec.Instances > 0:
 		return t.startOnce(next.Name, kind)
 	case lacksData:
@@ -66,9 +68,12 @@ func (t *tx) recordUpgrade(c *model.Cluster, previous *model.Upgrade) error {
 			return err
 		}
 	}
+
 	old := lastOperation(t.txn, c.Name, model.OpUpgrade)
 	next := old.Run("%s", upgradeSteps[u.Phase])
-	switch next.Instance, next.Progress = u.Instance, (model.Progress{}); {
+	next.Instance = u.Instance
+	next.Progress = model.Progress{}
+	switch {
 	case old.Queued() && previous.Active():
 		return model.Errorf(model.CodeConflict, "%s %s", old, old.Wait.Message)
 	case old.Queued() || !old.Active():
@@ -85,6 +90,7 @@ func (t *tx) recordUpgrade(c *model.Cluster, previous *model.Upgrade) error {
 		next = next.Await(model.WaitOperator, "waits for pgctl major-upgrade retry %s --accept-losses, because it would "+
 			"lose %s", c.Name, strings.Join(u.Report.Losses, "; "))
 	}
+
 	t.updateOperation(old, next)
 	return nil
 }
@@ -125,9 +131,13 @@ func (t *tx) withdrawMove(op model.Operation) error {
 		return model.Errorf(model.CodeRefused, "the move of %s is too far along to be canceled", op.Target).
 			WithHint("let it finish, then move the new instance back")
 	}
-	put := []model.Instance{*old, *added}
-	put[0].MoveTo, put[0].Lost, put[1].Desired = "", false, model.DesiredRemoved
-	return SetInstances{Cluster: op.Cluster, Put: put}.apply(t)
+
+	kept := *old
+	kept.MoveTo = ""
+	kept.Lost = false
+	removed := *added
+	removed.Desired = model.DesiredRemoved
+	return SetInstances{Cluster: op.Cluster, Put: []model.Instance{kept, removed}}.apply(t)
 }
 
 // discardCanceledCopy lets the host of a removed instance delete its data if that is the copy of a canceled move: the
@@ -136,8 +146,8 @@ func (t *tx) discardCanceledCopy(i *model.Instance) {
 	op := lastOperation(t.txn, i.Cluster, model.OpMove)
 	l := find[model.Leadership](t, leadershipsTable, i.Cluster)
 	wasPrimary := func(r model.TimelineRecord) bool { return r.Primary == i.Incarnation }
-	if op.Phase == model.OpCanceled && op.Instance == i.Name && op.Revision == i.Revision &&
-		l != nil && !slices.ContainsFunc(l.History, wasPrimary) {
+	canceledCopy := op.Phase == model.OpCanceled && op.Instance == i.Name && op.Revision == i.Revision
+	if canceledCopy && l != nil && !slices.ContainsFunc(l.History, wasPrimary) {
 		t.put(purgedTable, &Purged{Incarnation: i.Incarnation, Cluster: model.BaseName(i.Cluster), At: t.at})
 		t.touch(ClustersTopic)
 	}

@@ -55,6 +55,7 @@ func openDisk(dir string, fail func(error), generation uint64) (*disk, identity,
 	if err != nil {
 		return nil, self, err
 	}
+
 	d := &disk{lock: lock, fail: fail}
 	if err := d.openDatabase(filepath.Join(dir, databaseFile)); err != nil {
 		err = model.Errorf(model.CodeUnavailable, "cannot open the Raft log in %s: %v", dir, err).
@@ -64,6 +65,7 @@ func openDisk(dir string, fail func(error), generation uint64) (*disk, identity,
 	if err := durable.SyncDirs(dir, filepath.Dir(dir)); err != nil {
 		return nil, self, errors.Join(err, d.Close())
 	}
+
 	d.reserveSpace()
 	return d, self, nil
 }
@@ -73,11 +75,13 @@ func (d *disk) openDatabase(path string) (err error) {
 	if err != nil {
 		return err
 	}
+
 	// A daemon killed between write and sync leaves its last transaction in the page cache only. Make it durable
 	// before Raft acknowledges its entries and before bbolt reuses the pages that it freed.
 	if err := d.file.Sync(); err != nil {
 		return errors.Join(err, d.file.Close())
 	}
+
 	d.BoltStore, err = raftboltdb.New(raftboltdb.Options{
 		Path:                    path,
 		MsgpackUseNewTimeFormat: true,
@@ -140,10 +144,12 @@ func (d *disk) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
 	}
+
 	stall := time.AfterFunc(stallTimeout, func() {
 		_ = d.checkWrite("the Raft log", fmt.Errorf("write timed out after %v", stallTimeout))
 	})
 	defer stall.Stop()
+
 	return d.write("the Raft log", func() error {
 		if err := d.prepareAppend(logs[0].Index); err != nil {
 			return err
@@ -158,6 +164,7 @@ func (d *disk) prepareAppend(index uint64) error {
 	if err != nil {
 		return err
 	}
+
 	snapshot := d.lastSnapshot.Load()
 	switch {
 	case last > 0 && index == last+1, last == 0 && snapshot == nil:
@@ -256,9 +263,9 @@ func (s *snapshotSink) Write(p []byte) (int, error) {
 
 // Close makes the snapshot durable and records it as the newest.
 func (s *snapshotSink) Close() error {
-	err := s.disk.checkWrite("a snapshot", s.SnapshotSink.Close())
-	if err == nil {
-		s.disk.lastSnapshot.Store(&s.last)
+	if err := s.disk.checkWrite("a snapshot", s.SnapshotSink.Close()); err != nil {
+		return err
 	}
-	return err
+	s.disk.lastSnapshot.Store(&s.last)
+	return nil
 }

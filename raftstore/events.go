@@ -96,6 +96,7 @@ func (c RecordEvents) apply(t *tx) error {
 			e.ClusterID = c.ID
 			e.Owner = c.Owner()
 		}
+
 		t.put(eventsTable, &e)
 		t.touch(EventsTopic)
 		if e.Cluster != "" {

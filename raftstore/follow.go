@@ -36,7 +36,8 @@ const (
 
 // Follow starts an agent's store: an in-memory copy of the state, without secrets, streamed from any server.
 // It remains readable while no server is reachable; see Store.Age. Follow does not block, and State has index
-// 0 until the first server responds.
+// 0 until the first server responds. It fails with CodeInvalid if Name is malformed or Addresses is nil, and with
+// CodeUnavailable if GenerationFile exists but cannot be read.
 func Follow(c FollowConfig) (*Store, error) {
 	if err := checkName("name", c.Name, maxHostName); err != nil {
 		return nil, err
@@ -48,6 +49,7 @@ func Follow(c FollowConfig) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s := newStore(c.Name, c.TLS, c.Log, generations)
 	s.addresses = c.Addresses
 	s.dialer.verify = c.VerifyPeer
@@ -66,6 +68,7 @@ func (s *Store) followServers() {
 		if i := slices.Index(all, lost); i >= 0 {
 			all = append(slices.Delete(all, i, i+1), lost)
 		}
+
 		for _, address := range all {
 			if s.ctx.Err() != nil {
 				return
@@ -86,11 +89,13 @@ func (s *Store) followServer(address string) error {
 	}
 	defer conn.Close()
 	defer context.AfterFunc(s.ctx, func() { _ = conn.Close() })()
+
 	w := &streamWriter{conn, bufio.NewWriter(conn)}
 	_ = w.frame(frameResume, binary.AppendUvarint(nil, s.State().index)) // Flush reports the error
 	if err := w.out.Flush(); err != nil {
 		return err
 	}
+
 	r := bufio.NewReaderSize(conn, 64<<10)
 	for wait := streamReadTimeout; ; wait = streamIdleTimeout {
 		_ = conn.SetReadDeadline(time.Now().Add(wait))
@@ -102,6 +107,7 @@ func (s *Store) followServer(address string) error {
 		if err != nil {
 			return err
 		}
+
 		received := time.Since(s.started)
 		switch kind {
 		case frameSnapshot:
@@ -136,6 +142,7 @@ func (s *Store) recordAge(received time.Duration, payload []byte) error {
 	if time.Duration(age) > maxServerAge {
 		return errServerIsolated
 	}
+
 	if at := received - time.Duration(age); time.Duration(age) >= 0 && at > 0 {
 		s.currentAt.Store(max(int64(at), s.currentAt.Load()))
 	}
@@ -170,6 +177,7 @@ func (s *Store) loadStream(r *snapshotReader) error {
 	if _, err := io.Copy(io.Discard, r); err != nil { // consume frameEnd
 		return err
 	}
+
 	if current := s.State(); index < current.index {
 		if current.hasClusters() && !(&State{txn: db.Txn(false)}).hasClusters() {
 			s.awaitingRestore.Store(true)
@@ -178,6 +186,7 @@ func (s *Store) loadStream(r *snapshotReader) error {
 		s.fail(ErrGroupReplaced)
 		return ErrGroupReplaced
 	}
+
 	s.awaitingRestore.Store(false)
 	s.fsm.replace(db, d, index)
 	return nil
@@ -210,6 +219,7 @@ func (r *snapshotReader) Read(p []byte) (int, error) {
 			return 0, fmt.Errorf("unexpected frame type %q in a snapshot", kind)
 		}
 	}
+
 	n := copy(p, r.part)
 	r.part = r.part[n:]
 	return n, nil

@@ -1,7 +1,6 @@
 package raftstore
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/hashicorp/go-memdb"
@@ -31,30 +30,48 @@ func (t *tx) beginOnlineUpgrade(c *model.Cluster) error {
 		return model.Errorf(model.CodeConflict, "an earlier migration of %s has not ended", c.Name).
 			WithHint("see pgctl status %s, and try again", c.Name)
 	}
+
 	u := *c.Upgrade
-	u.Phase, c.Upgrade = model.UpgradeReplicating, &u
+	u.Phase = model.UpgradeReplicating
+	c.Upgrade = &u
 	c.Migration = &model.Migration{Kind: model.MigrationUpgrade, Phase: model.MigrationCopying, Revision: t.index}
+
 	put := PutCluster{Cluster: c.NewFollower()}
-	if err := cmp.Or(put.check(), put.put(t)); err != nil {
+	if err := put.check(); err != nil {
 		return err
 	}
+	if err := put.put(t); err != nil {
+		return err
+	}
+
 	f := *t.followerOf(c.Name)
 	f.OSUser = c.OSUser
 	f.Volumes.Grown = c.Volumes.Grown
 	c.OtherPort = f.Port
 	t.putCluster(&f)
 	t.putCluster(c)
+
 	place := SetInstances{Cluster: f.Name}
 	for _, i := range t.instancesOf(c.Name) {
-		ordinal := f.FirstOrdinal + i.Ordinal%model.OrdinalRange
-		if name := model.InstanceName(f.Name, ordinal); i.Desired != model.DesiredRemoved && i.MoveTo == "" {
-			place.Put = append(place.Put, model.Instance{
-				Name: name, Cluster: f.Name, Ordinal: ordinal, Host: i.Host, Desired: i.Desired,
-				Incarnation: model.Incarnation(t.newClusterID(name)[:8]),
-			})
+		if i.Desired == model.DesiredRemoved || i.MoveTo != "" {
+			continue
 		}
+		ordinal := f.FirstOrdinal + i.Ordinal%model.OrdinalRange
+		name := model.InstanceName(f.Name, ordinal)
+		place.Put = append(place.Put, model.Instance{
+			Name:        name,
+			Cluster:     f.Name,
+			Ordinal:     ordinal,
+			Host:        i.Host,
+			Desired:     i.Desired,
+			Incarnation: model.Incarnation(t.newClusterID(name)[:8]),
+		})
 	}
-	return cmp.Or(place.apply(t), t.startOnce(c.Name, model.OpCopy))
+	if err := place.apply(t); err != nil {
+		return err
+	}
+
+	return t.startOnce(c.Name, model.OpCopy)
 }
 
 // updateFollower begins an online upgrade that a cluster has just been given, or passes its spec on to its follower.
@@ -62,7 +79,8 @@ func (t *tx) updateFollower(cluster string) error {
 	c := new(*find[model.Cluster](t, clustersTable, cluster))
 	if c.Migration.Is(model.MigrationUpgrade) {
 		return PutCluster{Cluster: c.Follow(*t.followerOf(c.Name))}.put(t)
-	} else if c.Spec.OnlineUpgrade && c.Upgrade.In(model.UpgradeChecking) {
+	}
+	if c.Spec.OnlineUpgrade && c.Upgrade.In(model.UpgradeChecking) {
 		return t.beginOnlineUpgrade(c)
 	}
 	return nil
@@ -75,6 +93,7 @@ func swap[T any](a, b *T) { *a, *b = *b, *a }
 func (t *tx) exchange(c, f *model.Cluster) {
 	t.demote(c)
 	t.promote(f)
+
 	u := *c.Upgrade
 	u.Phase = model.UpgradeCompleted
 	u.Revision = t.index
@@ -83,7 +102,11 @@ func (t *tx) exchange(c, f *model.Cluster) {
 		u.Parameters = c.Spec.Parameters
 		u.Tuned = c.Tuned
 	}
-	c.Upgrade, c.Rollback, f.Rollback, f.Revision = &u, nil, nil, t.index
+	c.Upgrade = &u
+	c.Rollback = nil
+	f.Rollback = nil
+	f.Revision = t.index
+
 	swap(&c.Spec.Version, &f.Spec.Version)
 	swap(&c.Spec.Parameters, &f.Spec.Parameters)
 	swap(&c.Spec.Tags, &f.Spec.Tags)
@@ -97,28 +120,33 @@ func (t *tx) exchange(c, f *model.Cluster) {
 	swap(&c.Unarchived, &f.Unarchived)
 	swap(&c.Replaced, &f.Replaced)
 	swap(&c.Volumes, &f.Volumes)
+
 	for _, view := range f.Repositories() { // outdates reports on the other data
 		state := view.BackupState()
 		state.Revision = t.index
 		state.FlushWanted = t.index
 		f.SetBackupState(state)
 	}
+
 	// Consumers come to the same address, so their records stay, and keep declared slots from being created empty.
 	consumers := c.ConsumerSlots()
 	records := c.LogicalSlots
-	c.LogicalSlots, f.LogicalSlots = nil, nil
+	c.LogicalSlots = nil
+	f.LogicalSlots = nil
 	for _, s := range records {
 		s.Gap = "a cutover has replaced the data"
 		if slices.Contains(consumers, s.Name) {
 			c.LogicalSlots = append(c.LogicalSlots, s)
 		}
 	}
+
 	outgoing := t.generationOf(c.Name)
 	incoming := t.generationOf(f.Name)
 	t.swapGeneration(outgoing, renamed(incoming, outgoing))
 	t.swapGeneration(incoming, renamed(outgoing, incoming))
 	t.putCluster(f)
 	t.touch(HistoryTopic)
+
 	for _, op := range slices.Concat(t.activeOperations(c.Name), t.activeOperations(f.Name)) {
 		if op.Kind != model.OpCutover && op.Kind != model.OpRotation {
 			t.putOperation(op, op.Cancel("a cutover has replaced the instances"))
@@ -139,10 +167,12 @@ func renamed(g, replaced model.Generation) model.Generation {
 		restart += i.Restart
 	}
 	restart /= uint64(max(len(g.Instances), 1))
+
 	l := &g.Leadership
 	l.Cluster = replaced.Leadership.Cluster
 	l.Paused = replaced.Leadership.Paused
 	l.Scheduled = nil
+
 	g.Instances = slices.Clone(g.Instances)
 	for n := range g.Instances {
 		i := &g.Instances[n]
@@ -160,6 +190,7 @@ func (s *State) FormerSeries(cluster string) (all []model.SeriesEntry) {
 	if f.Demoted == nil || f.Name == cluster {
 		return nil
 	}
+
 	l, _ := s.Leadership(f.Name)
 	for _, e := range f.SeriesEntries(l.SystemID) {
 		all = append(all, f.FormerSeries(e))

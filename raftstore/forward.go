@@ -27,6 +27,7 @@ const (
 	opError     = '-' // errorResponse as JSON
 	opNotLeader = '>' // the leader's address, if known
 
+	idAndOpLen   = 8 + 1    // bytes that the length of a frame counts besides the payload
 	maxFrame     = 8 << 20  // bytes
 	maxUnsent    = 32 << 20 // bytes
 	writeTimeout = 5 * time.Second
@@ -60,10 +61,12 @@ func (f *framer) put(id uint64, op byte, payload []byte) bool {
 		f.mu.Unlock()
 		return false
 	}
-	f.buffer = binary.BigEndian.AppendUint32(f.buffer, uint32(9+len(payload)))
+	f.buffer = binary.BigEndian.AppendUint32(f.buffer, uint32(idAndOpLen+len(payload)))
 	f.buffer = binary.BigEndian.AppendUint64(f.buffer, id)
-	f.buffer = append(append(f.buffer, op), payload...)
+	f.buffer = append(f.buffer, op)
+	f.buffer = append(f.buffer, payload...)
 	f.mu.Unlock()
+
 	offer(f.ready, struct{}{})
 	return true
 }
@@ -77,15 +80,18 @@ func (f *framer) run(done <-chan struct{}) {
 			return
 		case <-f.ready:
 		}
+
 		f.mu.Lock()
 		out := f.buffer
 		f.buffer = spare[:0]
 		f.mu.Unlock()
+
 		_ = f.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
 		if _, err := f.conn.Write(out); err != nil {
 			_ = f.conn.Close()
 			return
 		}
+
 		spare = out
 		if cap(spare) > 1<<20 {
 			spare = nil
@@ -94,15 +100,16 @@ func (f *framer) run(done <-chan struct{}) {
 }
 
 func readFrame(r *bufio.Reader) (id uint64, op byte, payload []byte, err error) {
-	var head [13]byte
+	var head [4 + idAndOpLen]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return 0, 0, nil, err
 	}
 	size := binary.BigEndian.Uint32(head[:])
-	if size < 9 || size > maxFrame {
+	if size < idAndOpLen || size > maxFrame {
 		return 0, 0, nil, fmt.Errorf("invalid frame size %d", size)
 	}
-	payload = make([]byte, size-9)
+
+	payload = make([]byte, size-idAndOpLen)
 	_, err = io.ReadFull(r, payload)
 	return binary.BigEndian.Uint64(head[4:]), head[12], payload, err
 }
@@ -141,6 +148,7 @@ func (c *clientPool) send(ctx context.Context, address string, op byte, payload 
 	if conn.err != nil {
 		return errNotLeader
 	}
+
 	conn.mu.Lock()
 	if conn.calls == nil {
 		conn.mu.Unlock()
@@ -150,6 +158,7 @@ func (c *clientPool) send(ctx context.Context, address string, op byte, payload 
 	id := conn.lastID
 	conn.calls[id] = response
 	conn.mu.Unlock()
+
 	if !conn.framer.put(id, op, payload) && conn.take(id) != nil {
 		return errNotLeader
 	}
@@ -163,12 +172,14 @@ func (c *clientPool) get(ctx context.Context, address string) *client {
 	if conn, ok := c.open[address]; ok {
 		return conn
 	}
+
 	conn := &client{ready: make(chan struct{}), calls: map[uint64]responseFunc{}}
 	if c.closed {
 		conn.err = errNotLeader
 		close(conn.ready)
 		return conn
 	}
+
 	c.open[address] = conn
 	c.wg.Go(func() { c.run(context.WithoutCancel(ctx), conn, address) })
 	return conn
@@ -192,14 +203,17 @@ func (c *clientPool) run(ctx context.Context, conn *client, address string) {
 	if err != nil {
 		return
 	}
+
 	done := make(chan struct{})
 	c.wg.Go(func() { conn.framer.run(done) })
 	err = conn.read(func() { c.prefer(address) })
 	_ = socket.Close()
 	close(done)
+
 	c.mu.Lock()
 	delete(c.open, address)
 	c.mu.Unlock()
+
 	conn.mu.Lock()
 	calls := conn.calls
 	conn.calls = nil
@@ -259,6 +273,7 @@ func (c *client) read(onSuccess func()) error {
 		if response == nil {
 			continue
 		}
+
 		switch op {
 		case opNotLeader:
 			response(nil, &notLeaderError{string(payload)})

@@ -60,9 +60,14 @@ func (f *fsm) publish(index uint64) {
 	next := make(chan struct{})
 	f.derived.shared = true
 	state := &State{
-		txn: f.db.Txn(false), byHost: f.derived.byHost, index: index,
-		next: next, replaced: f.replaced, supersede: func() { close(next) },
+		txn:       f.db.Txn(false),
+		byHost:    f.derived.byHost,
+		index:     index,
+		next:      next,
+		replaced:  f.replaced,
+		supersede: func() { close(next) },
 	}
+
 	f.current.Store(state)
 	if before != nil {
 		before.supersede()
@@ -77,6 +82,7 @@ func (f *fsm) Apply(entry *raft.Log) any {
 	if err != nil {
 		f.log.Error("skipping malformed Raft log entry", "index", entry.Index, "err", err)
 	}
+
 	results := make([]error, len(units))
 	if f.haltIfUnsupported(entry.Data, units) {
 		for i := range results {
@@ -84,6 +90,7 @@ func (f *fsm) Apply(entry *raft.Log) any {
 		}
 		return results
 	}
+
 	t := f.begin(entry.Index)
 	for i, unit := range units {
 		results[i] = t.apply(unit)
@@ -94,6 +101,7 @@ func (f *fsm) Apply(entry *raft.Log) any {
 			return slices.Repeat([]error{f.haltErr}, len(units))
 		}
 	}
+
 	t.txn.Commit()
 	f.recent.add(entry.Index, t.journal)
 	f.publish(entry.Index)
@@ -107,12 +115,14 @@ func (f *fsm) haltIfUnsupported(entry []byte, units [][]byte) bool {
 	if f.stop == nil || f.haltErr != nil {
 		return f.haltErr != nil
 	}
+
 	if len(entry) > 0 && entry[0] > wireVersion {
 		f.haltErr = newerVersionError("entry format version %d", entry[0])
 	}
 	for _, unit := range units {
 		f.haltErr = cmp.Or(f.haltErr, checkSupported(unit))
 	}
+
 	if f.haltErr != nil {
 		f.stop(f.haltErr)
 	}
@@ -121,7 +131,11 @@ func (f *fsm) haltIfUnsupported(entry []byte, units [][]byte) bool {
 
 func (f *fsm) begin(index uint64) *tx {
 	return &tx{
-		txn: f.db.Txn(true), base: f.current.Load().txn, latest: map[rowKey]any{}, derived: f.derived, index: index,
+		txn:     f.db.Txn(true),
+		base:    f.current.Load().txn,
+		latest:  map[rowKey]any{},
+		derived: f.derived,
+		index:   index,
 	}
 }
 
@@ -131,6 +145,7 @@ func (t *tx) apply(unit []byte) error {
 	if err != nil {
 		return err
 	}
+
 	t.at = at
 	mark := len(t.journal)
 	for _, c := range cmds {
@@ -194,6 +209,7 @@ func loadSnapshot(r io.Reader, unmarshal unmarshalFunc) (*memdb.MemDB, *derived,
 		txn.Abort()
 		return nil, nil, 0, err
 	}
+
 	txn.Commit()
 	return db, d, index, nil
 }
@@ -251,10 +267,12 @@ func (r *changeBuffer) add(index uint64, changes []change) {
 	defer r.mu.Unlock()
 	r.entries = append(r.entries, &delta{index: index, changes: changes})
 	r.changes += len(changes)
+
 	for len(r.entries) > maxRecentEntries || r.changes > maxRecentChanges && len(r.entries) > 0 {
 		r.since = r.entries[0].index
 		r.changes -= len(r.entries[0].changes)
-		r.entries[0], r.entries = nil, r.entries[1:]
+		r.entries[0] = nil
+		r.entries = r.entries[1:]
 	}
 }
 
@@ -265,6 +283,7 @@ func (r *changeBuffer) after(index uint64) ([]*delta, bool) {
 	if index < r.since {
 		return nil, false
 	}
+
 	for i, d := range r.entries {
 		if d.index > index {
 			return r.entries[i:len(r.entries):len(r.entries)], true

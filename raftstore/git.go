@@ -8,7 +8,10 @@ import (
 )
 
 // maxGitSyncs bounds the work of the Raft leader.
-const maxGitSyncs, maxGitSyncsOfTeam = 200, 50
+const (
+	maxGitSyncs       = 200
+	maxGitSyncsOfTeam = 50
+)
 
 var gitSyncsTable = newTable("gitsyncs", func(s *model.GitSync) string { return s.Config.Name })
 
@@ -36,6 +39,7 @@ func (c PutGitSync) apply(t *tx) error {
 	if old := find[model.GitSync](t, gitSyncsTable, c.Config.Name); old != nil {
 		next = *old
 	}
+
 	all := 0
 	own := 0
 	for other := range rows[model.GitSync](t.txn, gitSyncsTable, "id_prefix", "") {
@@ -53,6 +57,7 @@ func (c PutGitSync) apply(t *tx) error {
 	if err := expectRevision("git source "+c.Config.Name, &c.Expect, next.Revision); err != nil {
 		return err
 	}
+
 	next.Config = c.Config
 	next.Run = &c.Run
 	next.Revision = t.index
@@ -75,6 +80,7 @@ func (c SetGitStatus) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
+
 	next := *old
 	next.Status = c.Status
 	next.Status.Changed = t.at
@@ -100,8 +106,10 @@ func (c DeleteGitSync) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
+
 	t.drop(gitSyncsTable, old)
 	t.touch(GitTopic)
+
 	for _, cluster := range slices.Collect(rows[model.Cluster](t.txn, clustersTable, "id_prefix", "")) {
 		if cluster.Source == model.GitSource(c.Name) {
 			next := *cluster

@@ -51,6 +51,7 @@ func (id *groupIdentity) observe(generation uint64) error {
 	if generation <= ours {
 		return nil
 	}
+
 	err := id.latest.advance(generation)
 	if id.self != nil {
 		id.onSuperseded(generation)
@@ -65,10 +66,14 @@ func (id *groupIdentity) clientHandshake(conn io.ReadWriter, h handshake) error 
 	if _, outside := id.authority.outsider(conn); outside && h.protocol == forwardProtocol {
 		h.protocol = provenProtocol // its generation and status can exclude this server
 	}
+
 	hello := binary.BigEndian.AppendUint64([]byte{protocolVersion, h.protocol}, ours)
-	if _, err := conn.Write(append(append(hello, byte(len(h.to))), h.to...)); err != nil {
+	hello = append(hello, byte(len(h.to)))
+	hello = append(hello, h.to...)
+	if _, err := conn.Write(hello); err != nil {
 		return err
 	}
+
 	response := make([]byte, handshakeResponseLen)
 	if _, err := io.ReadFull(conn, response[:1]); err != nil {
 		return err
@@ -79,6 +84,7 @@ func (id *groupIdentity) clientHandshake(conn io.ReadWriter, h handshake) error 
 	if _, err := io.ReadFull(conn, response[1:]); err != nil {
 		return err
 	}
+
 	theirs := binary.BigEndian.Uint64(response[1:])
 	if h.protocol == provenProtocol && theirs >= ours {
 		if err := id.authority.checkProof(conn, listeningSide); err != nil {
@@ -88,14 +94,16 @@ func (id *groupIdentity) clientHandshake(conn io.ReadWriter, h handshake) error 
 	if err := id.observe(theirs); err != nil {
 		return err
 	}
+
+	status := response[handshakeResponseLen-1]
 	switch {
-	case response[handshakeResponseLen-1] == statusWrongIncarnation:
+	case status == statusWrongIncarnation:
 		return errWrongIncarnation
 	case theirs < ours:
 		return fmt.Errorf("peer belongs to Raft group generation %d, which was superseded by %d", theirs, ours)
-	case response[handshakeResponseLen-1] == statusProve:
+	case status == statusProve:
 		return id.authority.sendProof(conn, dialingSide)
-	case response[handshakeResponseLen-1] != statusAccepted:
+	case status != statusAccepted:
 		return errors.New("peer rejected the handshake")
 	}
 	return nil
@@ -113,6 +121,7 @@ func (id *groupIdentity) serverHandshake(conn io.ReadWriter) (h handshake, err e
 		mismatch := fmt.Errorf("peer uses store protocol version %d, this daemon uses %d", hello[0], protocolVersion)
 		return h, errors.Join(mismatch, err)
 	}
+
 	if _, err := io.ReadFull(conn, hello[1:]); err != nil {
 		return h, err
 	}
@@ -121,8 +130,7 @@ func (id *groupIdentity) serverHandshake(conn io.ReadWriter) (h handshake, err e
 		return h, err
 	}
 	h = handshake{protocol: hello[1], generation: binary.BigEndian.Uint64(hello[2:]), to: string(to)}
-	status := byte(statusAccepted)
-	raft := h.protocol == raftProtocol
+
 	_, outside := id.authority.outsider(conn)
 	var observeErr error
 	if outside && h.generation > id.self.Generation {
@@ -131,6 +139,9 @@ func (id *groupIdentity) serverHandshake(conn io.ReadWriter) (h handshake, err e
 	} else {
 		observeErr = id.observe(h.generation)
 	}
+
+	status := byte(statusAccepted)
+	raft := h.protocol == raftProtocol
 	switch {
 	case raft && h.to != id.self.Incarnation:
 		status = statusWrongIncarnation
@@ -142,6 +153,7 @@ func (id *groupIdentity) serverHandshake(conn io.ReadWriter) (h handshake, err e
 	case raft && outside:
 		status = statusProve
 	}
+
 	response := binary.BigEndian.AppendUint64([]byte{protocolVersion}, id.self.Generation)
 	_, writeErr := conn.Write(append(response, status))
 	if status == statusProve {

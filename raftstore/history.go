@@ -27,12 +27,17 @@ func (s *State) History(cluster, team string) []model.SeriesEntry {
 	if c.Team == team {
 		all = append(all, s.FormerSeries(cluster)...)
 	}
+
 	slices.SortStableFunc(all, func(a, b model.SeriesEntry) int {
-		if a.Mirrors(b) {
-			return map[bool]int{false: -1, true: 1}[a.Second]
+		if !a.Mirrors(b) {
+			return b.Ended.Compare(a.Ended)
 		}
-		return b.Ended.Compare(a.Ended)
+		if a.Second {
+			return 1
+		}
+		return -1
 	})
+
 	l, _ := s.Leadership(cluster)
 	if c.Team == team {
 		all = append(c.SeriesEntries(l.SystemID), all...)
@@ -100,12 +105,14 @@ func (t *tx) resumeSeriesOf(c *model.Cluster, systemID string, moved bool) model
 	if e == nil {
 		return state
 	}
+
 	t.drop(seriesTable, e)
 	t.touch(HistoryTopic)
 	state.Backups = e.Backups
 	state.Dumps = e.Dumps
 	state.Gaps = e.Gaps
 	state.Archived = e.Archived
+
 	if windows := e.Windows(); len(windows) > 0 {
 		last := windows[len(windows)-1].End
 		state.Unused = slices.DeleteFunc(slices.Clone(e.Unused), func(p model.UnusedPeriod) bool {
@@ -115,9 +122,12 @@ func (t *tx) resumeSeriesOf(c *model.Cluster, systemID string, moved bool) model
 			state.Unused = append(state.Unused, model.UnusedPeriod{After: last, Until: t.at})
 			return state
 		}
+
 		// How much WAL went elsewhere is unknown, but every later backup starts beyond the last known point.
 		state.Gaps = append(slices.Clone(e.Gaps), model.ArchiveGap{
-			After: last, Until: max(last.LSN, e.Archived.LSN) + 1, Reason: "the cluster did not use this repository",
+			After:  last,
+			Until:  max(last.LSN, e.Archived.LSN) + 1,
+			Reason: "the cluster did not use this repository",
 		})
 	}
 	return state
@@ -163,6 +173,7 @@ func (c AddSeries) apply(t *tx) error {
 			return nil
 		}
 	}
+
 	if find[model.SeriesEntry](t, seriesTable, key) == nil {
 		c.Entry.Added = t.at
 		t.putSeries(c.Entry)
@@ -191,11 +202,13 @@ func (c UpdateSeries) apply(t *tx) error {
 	if old == nil || old.Revision != e.Revision {
 		return model.Errorf(model.CodeConflict, "the earlier backups of %s were modified concurrently", e.Cluster)
 	}
+
 	if c.Forget {
 		t.drop(seriesTable, old)
 		t.touch(HistoryTopic)
 		return nil
 	}
+
 	next := *old
 	next.Backups = e.Backups
 	next.Dumps = e.Dumps

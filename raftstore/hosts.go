@@ -27,6 +27,7 @@ func (c PutHost) apply(t *tx) error {
 		next.Drained = old.Drained
 		next.Rebooting = old.Rebooting && old.Boot == next.Boot
 	}
+
 	t.put(hostsTable, &next)
 	t.touch(HostsTopic)
 	t.touch(HostTopic(next.Name))
@@ -46,6 +47,7 @@ func (c PlanReboot) apply(t *tx) error {
 	if old == nil {
 		return model.Errorf(model.CodeNotFound, "host %s does not exist", c.Name)
 	}
+
 	next := *old
 	next.Rebooting = c.Planned
 	next.Revision = t.index
@@ -71,15 +73,19 @@ func (c DrainHost) apply(t *tx) error {
 	if old.Drained == c.Drained {
 		return nil
 	}
+
 	next := *old
 	next.Drained = c.Drained
 	next.Revision = t.index
 	t.put(hostsTable, &next)
 	t.touch(HostsTopic)
 	t.touch(HostTopic(next.Name))
+
 	e := model.Event{
-		Severity: model.SeverityInfo, Host: c.Name, Kind: "host.drained",
-		Message: c.Name + " is being drained: its instances will move to other hosts",
+		Severity: model.SeverityInfo,
+		Host:     c.Name,
+		Kind:     "host.drained",
+		Message:  c.Name + " is being drained: its instances will move to other hosts",
 	}
 	if !c.Drained {
 		e.Kind = "host.undrained"
@@ -110,6 +116,7 @@ func (c RemoveHost) apply(t *tx) error {
 	if err := t.forgetUnarchived(c.Name, c.DiscardWAL); err != nil {
 		return err
 	}
+
 	t.drop(hostsTable, old)
 	t.revokeHostCertificates(c.Name, t.index+1)
 	t.touch(HostsTopic)

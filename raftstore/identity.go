@@ -44,10 +44,10 @@ func (i identity) qualify(nameOrAddress string) string {
 
 func (i identity) save(dir string) error {
 	text, err := json.Marshal(i)
-	if err == nil {
-		err = durable.WriteFile(filepath.Join(dir, identityFile), text)
+	if err != nil {
+		return err
 	}
-	return err
+	return durable.WriteFile(filepath.Join(dir, identityFile), text)
 }
 
 // IsServerDir reports whether dir holds a server's store or has been prepared for one.
@@ -58,7 +58,8 @@ func IsServerDir(dir string) bool {
 }
 
 // PrepareJoin initializes dir for a server that will join an existing group and returns its incarnation. It
-// is idempotent. See Config for generationFile.
+// is idempotent. See Config for generationFile. It fails with CodeUnavailable if dir, its identity or generationFile
+// cannot be read or created, and with the file system's error if the identity cannot be updated.
 func PrepareJoin(dir, generationFile string) (incarnation string, err error) {
 	n, err := openGenerationStore(generationFile)
 	if err != nil {
@@ -67,12 +68,13 @@ func PrepareJoin(dir, generationFile string) (incarnation string, err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return "", model.Errorf(model.CodeUnavailable, "cannot create the store directory: %v", err)
 	}
+
 	i, err := loadIdentity(dir, n.get())
-	if err == nil && !i.Invited {
-		i.Invited = true
-		err = i.save(dir)
+	if err != nil || i.Invited {
+		return i.Incarnation, err
 	}
-	return i.Incarnation, err
+	i.Invited = true
+	return i.Incarnation, i.save(dir)
 }
 
 // HasLeft reports whether Leave was ever called on dir. If so, a group exists and this host must not
@@ -84,7 +86,7 @@ func HasLeft(dir string) bool {
 
 // Leave moves the contents of dir into a new subdirectory, left-N, and returns its path. The files are never
 // used again. A subdirectory is used because dir may be a mount point. The identity is moved last, so that
-// IsServerDir stays true if Leave is interrupted.
+// IsServerDir stays true if Leave is interrupted. It fails with the file system's error, and may then be repeated.
 func Leave(dir string) (aside string, err error) {
 	for n := 1; ; n++ {
 		aside = filepath.Join(dir, fmt.Sprint("left-", n))
@@ -96,6 +98,7 @@ func Leave(dir string) (aside string, err error) {
 	if err := errors.Join(err, readErr); err != nil {
 		return "", err
 	}
+
 	names := []string{}
 	for _, e := range entries {
 		if name := e.Name(); !strings.HasPrefix(name, "left-") && name != versionFile && name != identityFile {
@@ -108,12 +111,15 @@ func Leave(dir string) (aside string, err error) {
 			return "", err
 		}
 	}
+
 	// The caller next removes the secret key, possibly from another disk. If a power loss undid only the renames,
 	// the host would be a server without a key and could not start.
 	return aside, durable.SyncDirs(aside, dir)
 }
 
-// RequestRecovery makes the next Open of dir form a new single-server group from the state stored there.
+// RequestRecovery makes the next Open of dir form a new single-server group from the state stored there. It fails with
+// CodeUnavailable if the identity in dir cannot be read or created, and with the file system's error if it cannot be
+// updated.
 func RequestRecovery(dir string) error {
 	i, err := loadIdentity(dir, 0)
 	if err != nil {
@@ -155,6 +161,7 @@ func openGenerationStore(path string) (*generationStore, error) {
 	if path == "" {
 		return n, nil
 	}
+
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return n, nil
@@ -181,6 +188,7 @@ func (n *generationStore) advance(generation uint64) error {
 	if generation <= n.generation {
 		return nil
 	}
+
 	n.generation = generation
 	if n.path == "" {
 		return nil

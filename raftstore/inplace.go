@@ -23,6 +23,7 @@ func (c SetRestore) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
+
 	if old.Deleted != nil || c.Restore != nil && c.Restore.Origin == nil && len(old.Replaced) == 0 {
 		return model.Errorf(model.CodeRefused, "cluster %s is deleted, or has no earlier data", c.Cluster)
 	}
@@ -33,10 +34,11 @@ func (c SetRestore) apply(t *tx) error {
 		return err
 	}
 	// A restore that has begun may still be completed or given up.
-	if err := old.CheckUnprotected("replace the data of"); err != nil && c.Restore != nil && old.Restore == nil &&
-		t.systemID(c.Cluster) != "" {
+	beginsReplacing := c.Restore != nil && old.Restore == nil && t.systemID(c.Cluster) != ""
+	if err := old.CheckUnprotected("replace the data of"); err != nil && beginsReplacing {
 		return err
 	}
+
 	next := *old
 	next.Revision = t.index
 	next.Restore = c.Restore
@@ -44,6 +46,7 @@ func (c SetRestore) apply(t *tx) error {
 	if !c.Restore.Stops() {
 		return nil
 	}
+
 	for _, i := range t.instancesOf(c.Cluster) { // also those that are being removed, which may still be needed
 		i.Desired = model.DesiredStopped
 		i.Revision = t.index
@@ -73,6 +76,7 @@ func (c ReplaceData) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
+
 	var leadership model.Leadership
 	if l := find[model.Leadership](t, leadershipsTable, c.Cluster); l != nil {
 		leadership = *l
@@ -80,15 +84,22 @@ func (c ReplaceData) apply(t *tx) error {
 	if c.Expect != old.Revision || c.Leadership != ExpectLeadership(leadership) || !old.Restore.Stops() {
 		return model.Errorf(model.CodeConflict, "cluster %s was modified concurrently", c.Cluster)
 	}
+
 	current := old.Generation(leadership, t.instancesOf(c.Cluster))
 	current.Until = t.at
 	next := *old
 	incoming := model.Generation{Origin: old.Restore.Origin}
-	if last := len(old.Replaced) - 1; incoming.Origin == nil {
-		next.Replaced, incoming = old.Replaced[:last], old.Replaced[last]
-	} else if incoming.Instances, err = c.renew(current.Instances); err != nil {
-		return err
+	if incoming.Origin == nil { // an undo
+		last := len(old.Replaced) - 1
+		next.Replaced = old.Replaced[:last]
+		incoming = old.Replaced[last]
+	} else {
+		incoming.Instances, err = c.renew(current.Instances)
+		if err != nil {
+			return err
+		}
 	}
+
 	rolledBack := rollBackUpgrade(t, &next, &current, incoming)
 	if leadership.SystemID != "" || rolledBack { // otherwise a restore has failed, and there is nothing to keep
 		next.Replaced = appendGeneration(next.Replaced, current)
@@ -96,6 +107,7 @@ func (c ReplaceData) apply(t *tx) error {
 	next.Revision = t.index
 	next.Restore = nil
 	next.Origin = incoming.Origin
+
 	switch {
 	case rolledBack:
 		t.endSeries(old, model.EndedByRollback)
@@ -104,6 +116,7 @@ func (c ReplaceData) apply(t *tx) error {
 	default:
 		t.endSeries(old, model.EndedByRestore)
 	}
+
 	const gap = "the cluster has returned to earlier data"
 	next.LogicalSlots = slices.Clone(next.LogicalSlots)
 	for i := range next.LogicalSlots {
@@ -112,6 +125,7 @@ func (c ReplaceData) apply(t *tx) error {
 	if !old.Upgrade.In(model.UpgradeRollingBack) { // otherwise the new version has never opened
 		keepSubscriptionGaps(old, &next, gap)
 	}
+
 	t.resumeSeries(&next, incoming.Leadership.SystemID)
 	t.putCluster(&next) // notifies the hosts of the outgoing instances
 	t.swapGeneration(current, incoming)
@@ -131,8 +145,13 @@ func (c ReplaceData) renew(instances []model.Instance) (renewed []model.Instance
 			return nil, model.Errorf(model.CodeConflict, "%s has no new incarnation", i.Name)
 		}
 		renewed = append(renewed, model.Instance{
-			Name: i.Name, Cluster: i.Cluster, Ordinal: i.Ordinal, Host: i.Host, Pool: i.Pool,
-			Incarnation: incarnation, Desired: model.DesiredStopped,
+			Name:        i.Name,
+			Cluster:     i.Cluster,
+			Ordinal:     i.Ordinal,
+			Host:        i.Host,
+			Pool:        i.Pool,
+			Incarnation: incarnation,
+			Desired:     model.DesiredStopped,
 		})
 	}
 	return renewed, nil
@@ -146,6 +165,7 @@ func (t *tx) swapGeneration(outgoing, incoming model.Generation) {
 	for _, i := range outgoing.Instances {
 		t.drop(instancesTable, find[model.Instance](t, instancesTable, instanceKey(i.Cluster, i.Name)))
 	}
+
 	if l := incoming.Leadership; l.Cluster != "" {
 		l.Revision = t.index
 		t.put(leadershipsTable, &l)

@@ -29,6 +29,7 @@ func (c SetInstances) check() error {
 	if err := checkName("cluster", c.Cluster, maxClusterName); err != nil {
 		return err
 	}
+
 	for _, i := range c.Put {
 		if err := checkName("name", i.Name, maxHostName); err != nil {
 			return err
@@ -52,6 +53,7 @@ func (c SetInstances) apply(t *tx) error {
 	if err := checkRoomForNew(t, cluster, c.Put); err != nil {
 		return err
 	}
+
 	for _, name := range c.Remove {
 		old := find[model.Instance](t, instancesTable, instanceKey(c.Cluster, name))
 		if old == nil {
@@ -64,10 +66,12 @@ func (c SetInstances) apply(t *tx) error {
 			return err
 		}
 	}
+
 	for _, next := range c.Put {
 		if clusterOf(t.txn, next.Name) != c.Cluster {
 			return model.Errorf(model.CodeConflict, "a cutover has replaced the instances of %s", c.Cluster)
 		}
+
 		revision := uint64(0)
 		host := ""
 		if old := find[model.Instance](t, instancesTable, instanceKey(c.Cluster, next.Name)); old != nil {
@@ -86,9 +90,11 @@ func (c SetInstances) apply(t *tx) error {
 				return err
 			}
 		}
+
 		next.Revision = t.index
 		t.put(instancesTable, &next)
 	}
+
 	releaseReserved(t, cluster)
 	t.touchCluster(c.Cluster)
 	return nil
@@ -120,22 +126,29 @@ func (c RecordScrub) apply(t *tx) error {
 	if old == nil || old.Incarnation != c.Incarnation || c.Damage == "" && c.Began < old.LastScrub().Index {
 		return nil
 	}
-	next := *old
+
 	result := model.Scrub{Incarnation: c.Incarnation, Finished: t.at, Index: c.Began, Damage: c.Damage, NoRoom: c.NoRoom}
 	if c.Damage != "" {
 		result.Index = t.index
 	}
 	result = result.Following(*cmp.Or(old.Scrub, &model.Scrub{}))
+
+	next := *old
 	next.Scrub = &result
 	next.Revision = t.index
 	t.put(instancesTable, &next)
 	t.touchCluster(next.Cluster)
 	t.touch(OperationsTopic) // a repair may be due
+
 	if c.Damage == "" || c.Damage == old.LastScrub().Damage {
 		return nil
 	}
 	return RecordEvents{Events: []model.Event{{
-		Severity: model.SeverityError, Cluster: next.Cluster, Instance: next.Name, Host: next.Host,
-		Kind: model.EventDamaged, Message: next.Name + " is damaged: " + c.Damage,
+		Severity: model.SeverityError,
+		Cluster:  next.Cluster,
+		Instance: next.Name,
+		Host:     next.Host,
+		Kind:     model.EventDamaged,
+		Message:  next.Name + " is damaged: " + c.Damage,
 	}}}.apply(t)
 }

@@ -29,7 +29,10 @@ func (k Keyring) next() (Keyring, bool) {
 }
 
 // Rotating reports whether a key rotation is in progress.
-func (k Keyring) Rotating() bool { _, more := k.next(); return more }
+func (k Keyring) Rotating() bool {
+	_, more := k.next()
+	return more
+}
 
 // SealedKey is a gossip key encrypted with Store.Encrypt. It is not replicated to agents, which request keys
 // from a server.
@@ -93,6 +96,7 @@ func (c AdvanceKeyRotation) apply(t *tx) error {
 	if current.Step != c.Step || !more {
 		return model.Errorf(model.CodeConflict, "the keyring is at step %d, not %d", current.Step, c.Step)
 	}
+
 	for _, number := range current.Accept {
 		old := find[SealedKey](t, sealedKeysTable, fmt.Sprintf("%020d", number))
 		if old != nil && !slices.Contains(next.Accept, number) {

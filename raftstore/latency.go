@@ -35,12 +35,14 @@ func newRTTTracker() *rttTracker {
 func (d *rttTracker) observe(address string, conn net.Conn) {
 	host, _, _ := net.SplitHostPort(address)
 	before := d.longest()
+
 	d.mu.Lock()
 	rtt := min(d.measure(conn), maxRoundTrip)
 	if known := d.byHost[host]; rtt > 0 && (known == 0 || rtt < known) { // the minimum filters out transient delays
 		d.byHost[host] = rtt
 	}
 	d.mu.Unlock()
+
 	if d.longest() != before {
 		offer(d.changed, struct{}{})
 	}
@@ -63,6 +65,7 @@ func roundTrip(conn net.Conn) time.Duration {
 	if accepted, ok := conn.(*trackedConn); ok {
 		conn = accepted.Conn
 	}
+
 	socket, ok := conn.(syscall.Conn)
 	if !ok {
 		return 0
@@ -71,6 +74,7 @@ func roundTrip(conn net.Conn) time.Duration {
 	if err != nil {
 		return 0
 	}
+
 	var rtt time.Duration
 	_ = raw.Control(func(fd uintptr) {
 		if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {

@@ -41,6 +41,7 @@ func (c SetLeadership) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
+
 	have := LeadershipExpectation{}
 	old := find[model.Leadership](t, leadershipsTable, name)
 	if old != nil {
@@ -55,6 +56,7 @@ func (c SetLeadership) apply(t *tx) error {
 			return err
 		}
 	}
+
 	next := c.Next
 	next.Revision = t.index
 	next.History = slices.Clone(next.History)
@@ -65,6 +67,7 @@ func (c SetLeadership) apply(t *tx) error {
 	}
 	t.put(leadershipsTable, &next)
 	t.touchCluster(name)
+
 	if old != nil {
 		t.recordLeadership(old, &next, c.Events)
 		t.recordLossyFailover(cluster, old, &next)

@@ -26,6 +26,7 @@ func (s *State) checkLevel(cmds []Command) error {
 			need = max(need, l.minLevel())
 		}
 	}
+
 	for h := range s.Hosts() {
 		if h.Level < need {
 			return model.Errorf(model.CodeUnavailable, "%s runs pgctl %s, which does not support this change",

@@ -32,6 +32,7 @@ func teamLimits(txn *memdb.Txn, team string) model.TeamLimits {
 	if s := get[Setting](txn, settingsTable, SettingTeamLimits); s != nil {
 		_ = json.Unmarshal([]byte(s.Value), &all) // validated by the API
 	}
+
 	if own, ok := all[team]; ok {
 		return own
 	}
@@ -49,11 +50,13 @@ func (s *State) CheckAllowed(
 	if caller.IsAdmin() || len(references) == 0 {
 		return nil
 	}
+
 	for c := range s.Clusters() {
 		if c.Team == team {
 			known = append(known, c.Spec.References()...)
 		}
 	}
+
 	list := s.TeamLimits(team).AllowList
 	pools := slices.Collect(s.VirtualIPPools())
 	for _, r := range references {
@@ -72,6 +75,7 @@ func checkLimits(txn *memdb.Txn, next *model.Cluster, earlier ...model.Cluster) 
 	if next.Owner() == model.NoTeam {
 		return nil
 	}
+
 	pools := slices.Collect((&State{txn: txn}).VirtualIPPools())
 	addresses := 0
 	for _, p := range pools {
@@ -79,6 +83,7 @@ func checkLimits(txn *memdb.Txn, next *model.Cluster, earlier ...model.Cluster) 
 	}
 	first, last := portRange(txn)
 	limits := teamLimits(txn, next.Team).WithDefaults(last-first+1, addresses)
+
 	add := func(u *model.Usage, c *model.Cluster) {
 		n := c.Spec.Instances
 		if n == 0 { // a stopped cluster keeps its data
@@ -86,6 +91,7 @@ func checkLimits(txn *memdb.Txn, next *model.Cluster, earlier ...model.Cluster) 
 		}
 		u.Add(n, c, pools)
 	}
+
 	all := map[string]*model.Cluster{}
 	for c := range rows[model.Cluster](txn, clustersTable, "id_prefix", "") {
 		if c.Team == next.Team {
@@ -95,17 +101,20 @@ func checkLimits(txn *memdb.Txn, next *model.Cluster, earlier ...model.Cluster) 
 	for i := range earlier {
 		all[earlier[i].Name] = &earlier[i]
 	}
+
 	var before, after model.Usage
 	for _, name := range slices.Sorted(maps.Keys(all)) { // the rounding of the sum must be the same on all servers
 		c := all[name]
 		if c.Team != next.Team {
 			continue
 		}
-		if add(&before, c); c.Name != next.Name {
+		add(&before, c)
+		if c.Name != next.Name {
 			add(&after, c)
 		}
 	}
 	add(&after, next)
+
 	return limits.Check(next, before, after)
 }
 

@@ -42,14 +42,21 @@ func (s *Store) Status() (ServerStatus, error) {
 		return ServerStatus{}, model.Errorf(model.CodeUnavailable, "this daemon is an agent").
 			WithHint("connect to a server; `pgctl servers` lists them")
 	}
+
 	members, err := s.Servers()
 	_, leader := s.raft.LeaderWithID()
 	term, _ := strconv.ParseUint(s.raft.Stats()["last_log_term"], 10, 64) // always numeric
 	self := s.dialer.group.self
 	return ServerStatus{
-		Name: s.name, Incarnation: self.Incarnation, Generation: self.Generation,
-		Empty: s.raft.LastIndex() == 0, HasLeader: leader != "",
-		Applied: s.raft.AppliedIndex(), LastTerm: term, LastIndex: s.raft.LastIndex(), Members: members,
+		Name:        s.name,
+		Incarnation: self.Incarnation,
+		Generation:  self.Generation,
+		Empty:       s.raft.LastIndex() == 0,
+		HasLeader:   leader != "",
+		Applied:     s.raft.AppliedIndex(),
+		LastTerm:    term,
+		LastIndex:   s.raft.LastIndex(),
+		Members:     members,
 	}, err
 }
 
@@ -65,7 +72,8 @@ func (s ServerStatus) HasMember(name, incarnation string) bool {
 	})
 }
 
-// PeerStatus requests the status of the server at address (host:port). It waits at most 2 s.
+// PeerStatus requests the status of the server at address (host:port). It fails if that server is unreachable, rejects
+// the handshake or does not respond within 2 s.
 func (s *Store) PeerStatus(ctx context.Context, address string) (status ServerStatus, err error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
@@ -84,6 +92,7 @@ func (s *Store) query(ctx context.Context, address string, op byte, into any) er
 	if err := s.clients.send(ctx, address, op, nil, deliver); err != nil {
 		return fmt.Errorf("%s is unreachable", address)
 	}
+
 	select {
 	case r := <-results:
 		if r.err != nil {
@@ -111,6 +120,7 @@ func (s *Store) bootstrap(c *Config) {
 		}
 		return
 	}
+
 	logged := ""
 	for s.raft.LastIndex() == 0 {
 		configuration, missing := s.initialConfiguration(c)
@@ -120,6 +130,7 @@ func (s *Store) bootstrap(c *Config) {
 			}
 			return
 		}
+
 		if missing != logged {
 			s.log.Info("waiting for all initial servers before bootstrapping the Raft group", "missing", missing)
 			logged = missing
@@ -137,6 +148,7 @@ func (s *Store) initialConfiguration(c *Config) (configuration raft.Configuratio
 			return configuration, peer.Name + ", which already belongs to a Raft group"
 		}
 	}
+
 	for _, p := range c.Servers {
 		m := ServerInfo{Name: p.Name, Address: p.Address, Incarnation: s.dialer.group.self.Incarnation}
 		if p.Name != s.name {
@@ -170,6 +182,7 @@ func (s *Store) watchMembership(c *Config) {
 	interval := min(5*time.Second, c.JoinTimeout/4)
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
+
 	for excludedFor := time.Duration(0); ; {
 		select {
 		case <-s.ctx.Done():
@@ -179,10 +192,12 @@ func (s *Store) watchMembership(c *Config) {
 			continue
 		case <-ticker.C:
 		}
+
 		if s.raft.State() == raft.Leader || time.Since(s.raft.LastContact()) < interval {
 			excludedFor = 0
 			continue
 		}
+
 		certain, reporter := s.findExclusion(c)
 		excludedFor += interval
 		if reporter == "" {
@@ -203,7 +218,9 @@ func (s *Store) findExclusion(c *Config) (certain bool, reporter string) {
 	if err != nil {
 		return false, ""
 	}
-	certain = !(ServerStatus{Members: members}).HasMember(s.name, self) && (len(members) > 0 || len(c.Servers) > 0)
+	isMember := ServerStatus{Members: members}.HasMember(s.name, self)
+	certain = !isMember && (len(members) > 0 || len(c.Servers) > 0)
+
 	for _, address := range s.peerAddresses(c, members...) {
 		peer, err := s.PeerStatus(s.ctx, address)
 		if err == nil && peer.HasLeader && peer.HasMember(peer.Name, peer.Incarnation) && !peer.HasMember(s.name, self) {
@@ -224,6 +241,7 @@ func (s *Store) peerAddresses(c *Config, members ...ServerInfo) (addresses []str
 	if c.DiscoverServers != nil {
 		addresses = append(addresses, c.DiscoverServers()...)
 	}
+
 	slices.Sort(addresses)
 	return slices.DeleteFunc(slices.Compact(addresses), func(a string) bool { return a == s.address })
 }
@@ -237,12 +255,14 @@ func (s *Store) AddServer(ctx context.Context, m ServerInfo) error {
 		return errChangeInProgress
 	}
 	defer s.membershipMu.Unlock()
+
 	member := m.raftServer()
 	needed := s.raft.CommitIndex()
 	configIndex, existing, err := s.findMember(member.ID)
 	if err != nil || existing != nil && existing.Suffrage == raft.Voter {
 		return err
 	}
+
 	if existing == nil {
 		reachCtx, cancel := context.WithTimeout(ctx, reachTimeout)
 		defer cancel()
@@ -253,9 +273,11 @@ func (s *Store) AddServer(ctx context.Context, m ServerInfo) error {
 			return err
 		}
 	}
+
 	if err := s.awaitServer(ctx, m, needed); err != nil {
 		return err
 	}
+
 	configIndex, existing, err = s.findMember(member.ID)
 	if err != nil || existing == nil {
 		return errors.Join(err, model.Errorf(model.CodeConflict, "%s was removed while it was joining", m.Name))
@@ -284,12 +306,15 @@ func (s *Store) awaitServer(ctx context.Context, m ServerInfo, index uint64) err
 }
 
 // RemoveServer removes m from the Raft group. It must be called on the Raft leader, which cannot remove
-// itself; see TransferLeadership.
+// itself (CodeRefused); see TransferLeadership. Removing a non-member succeeds. It fails with CodeConflict on a
+// concurrent membership change, and with CodeUnavailable if Raft does not confirm the change, which may still take
+// effect.
 func (s *Store) RemoveServer(m ServerInfo) error {
 	if !s.membershipMu.TryLock() {
 		return errChangeInProgress
 	}
 	defer s.membershipMu.Unlock()
+
 	id := m.raftServer().ID
 	configIndex, existing, err := s.findMember(id)
 	if err != nil || existing == nil {
@@ -298,10 +323,12 @@ func (s *Store) RemoveServer(m ServerInfo) error {
 	if m.Name == s.name && m.Incarnation == s.dialer.group.self.Incarnation {
 		return model.Errorf(model.CodeRefused, "cannot remove %s while it is the Raft leader", m.Name)
 	}
+
 	return s.awaitChange(s.raft.RemoveServer(id, configIndex, changeTimeout))
 }
 
-// TransferLeadership hands Raft leadership to another server.
+// TransferLeadership hands Raft leadership to another server. It fails with CodeUnavailable if this server is not the
+// leader or no other takes over in time.
 func (s *Store) TransferLeadership() error { return s.awaitChange(s.raft.LeadershipTransfer()) }
 
 // findMember returns the index of the last configuration change (0 if unknown, which Raft treats as any) and

@@ -37,7 +37,8 @@ func findMigrating(t *tx, name string, revision uint64) (*model.Cluster, error) 
 	c, err := findCluster(t, name)
 	if err != nil {
 		return nil, err
-	} else if c.Migration == nil || c.Migration.Revision != revision {
+	}
+	if c.Migration == nil || c.Migration.Revision != revision {
 		return nil, model.Errorf(model.CodeConflict, "the migration of %s was modified concurrently", name)
 	}
 	return new(*c), nil
@@ -48,11 +49,13 @@ func (c SetMigration) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
+
 	old := *next.Migration
 	m := c.Migration
 	switch {
 	case c.StatusOnly:
-		old.Status, next.Migration = m.Status, &old
+		old.Status = m.Status
+		next.Migration = &old
 		t.put(clustersTable, next)
 		return nil
 	case c.Remove != old.In(model.MigrationEnding) || m.Kind != old.Kind || m.Reversed != old.Reversed:
@@ -66,38 +69,54 @@ func (c SetMigration) apply(t *tx) error {
 		t.putCluster(next)
 		return err
 	}
-	m.Revision, m.Status, next.Migration = t.index, model.MigrationStatus{}, &m
+
+	m.Revision = t.index
+	m.Status = model.MigrationStatus{}
+	next.Migration = &m
 	t.putCluster(next)
+
 	if m.In(model.MigrationCopying) {
 		return t.startOnce(c.Cluster, model.OpCopy)
-	} else if old.In(model.MigrationCopying) && m.In(model.MigrationFollowing) {
+	}
+	if old.In(model.MigrationCopying) && m.In(model.MigrationFollowing) {
 		return t.backUpSubscriber(next)
 	}
 	return nil
 }
 
 // backUpSubscriber spares a restore the replay of the whole copy.
-func (t *tx) backUpSubscriber(c *model.Cluster) (err error) {
+func (t *tx) backUpSubscriber(c *model.Cluster) error {
 	c = cmp.Or(t.followerOf(c.Name), c)
 	if !c.IsSubscriber() {
 		return nil
 	}
+
 	for _, view := range c.Repositories() {
-		err = cmp.Or(err, t.startOperation(model.Operation{Cluster: c.Name, Kind: model.OpBackup, Second: view.IsSecond()}))
+		backup := model.Operation{Cluster: c.Name, Kind: model.OpBackup, Second: view.IsSecond()}
+		if err := t.startOperation(backup); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 // endMigration moves the migration of c, which the caller must store, to its last phase.
 func (t *tx) endMigration(c *model.Cluster) error {
 	m := *c.Migration
-	m.Phase, m.Revision, m.Status, c.Migration = model.MigrationEnding, t.index, model.MigrationStatus{}, &m
+	m.Phase = model.MigrationEnding
+	m.Revision = t.index
+	m.Status = model.MigrationStatus{}
+	c.Migration = &m
 	c.Revision = t.index
 	t.cancelLast(c.Name, model.OpCopy, "the "+string(m.Kind)+" was given up")
+
 	if c.Upgrade.In(model.UpgradeReplicating) {
 		u := *c.Upgrade
-		u.Phase, u.Revision, c.Upgrade = model.UpgradeCanceled, t.index, &u
+		u.Phase = model.UpgradeCanceled
+		u.Revision = t.index
+		c.Upgrade = &u
 	}
+
 	if f := t.followerOf(c.Name); f != nil && f.Deleted == nil {
 		return DeleteCluster{Name: f.Name, DiscardWAL: f.Demoted == nil}.delete(t, f)
 	}
@@ -116,6 +135,7 @@ func keepMigration(t *tx, old, next *model.Cluster) error {
 	if old.Revision == 0 && next.Spec.Import.Enabled() {
 		next.Migration = &model.Migration{Kind: model.MigrationImport, Phase: model.MigrationCopying, Revision: t.index}
 	}
+
 	if err := old.CheckMigration(next); err != nil {
 		return err
 	}
@@ -148,12 +168,14 @@ func (c CompleteCutover) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
+
 	old := next.Migration
-	m := c.Migration
 	if !old.In(model.MigrationFenced) || next.Deleted != nil || !t.isSteady(c.Cluster, old.Cutover.Epoch) ||
 		old.Kind == model.MigrationUpgrade && !t.isSteady(model.FollowerOf(c.Cluster), c.FollowerEpoch) {
 		return model.Errorf(model.CodeConflict, "a primary has changed during the cutover of %s", c.Cluster)
 	}
+
+	m := c.Migration
 	m.Kind = old.Kind
 	m.Phase = model.MigrationFollowing
 	m.Reversed = !old.Reversed
@@ -163,6 +185,7 @@ func (c CompleteCutover) apply(t *tx) error {
 	m.Error = ""
 	next.Migration = &m
 	next.Revision = t.index
+
 	switch {
 	case m.Kind == model.MigrationUpgrade:
 		t.exchange(next, new(*t.followerOf(c.Cluster)))
@@ -207,9 +230,10 @@ func migrationAfterStoreRestore(old *model.Migration, index uint64) *model.Migra
 	if old == nil {
 		return nil
 	}
+
 	m := *old
 	m.Revision = index
-	m.Status = (model.MigrationStatus{})
+	m.Status = model.MigrationStatus{}
 	m.SourceReadOnly = false
 	if !m.In(model.MigrationEnding) {
 		m.Phase = model.MigrationFailed

@@ -70,6 +70,7 @@ func (c PutNamedSecret) apply(t *tx) error {
 	if err := checkSecretLimits(t, &next, revision == 0); err != nil {
 		return err
 	}
+
 	next.Updated = t.at
 	next.Revision = t.index
 	t.put(namedSecretsTable, &next)
@@ -82,14 +83,16 @@ func checkSecretLimits(t *tx, next *NamedSecret, isNew bool) error {
 	if next.Owner == model.Installation {
 		limit = model.DefaultSecrets
 	}
+
 	n := 0
 	size := len(next.Ciphertext)
 	for s := range rows[NamedSecret](t.txn, namedSecretsTable, "id_prefix", string(next.Owner)+"\x00") {
 		if s.Name != next.Name {
-			n = n + 1
-			size = size + len(s.Ciphertext)
+			n++
+			size += len(s.Ciphertext)
 		}
 	}
+
 	const hint = "delete unused secrets, or have an admin raise secrets in the setting " + SettingTeamLimits
 	switch room := max(limit, model.DefaultSecrets) * usualSecret; {
 	case isNew && n >= limit:
@@ -115,6 +118,7 @@ func (c DeleteNamedSecret) apply(t *tx) error {
 	if old == nil {
 		return model.Errorf(model.CodeNotFound, "secret %s does not exist", c.Name)
 	}
+
 	t.drop(namedSecretsTable, old)
 	if w := find[Webhook](t, webhooksTable, string(c.Owner)); w != nil && c.Name == WebhookSecret {
 		t.drop(webhooksTable, w)

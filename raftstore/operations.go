@@ -90,20 +90,24 @@ func (t *tx) startOperation(op model.Operation) error {
 	if err != nil {
 		return err
 	}
+
 	op.ID = 1
 	if last, _ := t.txn.Last(operationsTable.name, "id"); last != nil {
 		op.ID += last.(*model.Operation).ID
 	}
+
 	active := t.activeOperations(op.Cluster)
 	if err := op.Kind.Admit(active); err != nil {
 		return err
 	}
 	for _, other := range active {
-		if other.Queued() && other.Kind == op.Kind && other.Target == op.Target && other.Mode == op.Mode &&
-			other.Second == op.Second && op.Object == nil && op.Kind.During(other.Kind) == model.AdmitQueued {
+		sameWork := other.Kind == op.Kind && other.Target == op.Target && other.Mode == op.Mode &&
+			other.Second == op.Second && op.Object == nil
+		if sameWork && other.Queued() && op.Kind.During(other.Kind) == model.AdmitQueued {
 			return nil
 		}
 	}
+
 	active = slices.DeleteFunc(active, func(other model.Operation) bool {
 		replaced := op.Kind.During(other.Kind) == model.AdmitReplacing
 		if replaced {
@@ -116,6 +120,7 @@ func (t *tx) startOperation(op model.Operation) error {
 		return model.Errorf(model.CodeConflict, "cluster %s has %d operations in progress", op.Cluster, len(active)).
 			WithHint("see pgctl operations %s", op.Cluster)
 	}
+
 	op.Team = cluster.Team
 	op.Phase = model.OpPending
 	op.Created = t.at
@@ -164,6 +169,7 @@ func (c UpdateOperation) apply(t *tx) error {
 	if err := expectRevision(old.String(), &in.Revision, old.Revision); err != nil {
 		return err
 	}
+
 	next := *old
 	next.Phase = in.Phase
 	next.Target = in.Target
@@ -181,6 +187,7 @@ func (c UpdateOperation) apply(t *tx) error {
 		}
 		next.Progress = next.Progress.Next(in.Progress.Done, in.Progress.Total, t.at)
 	}
+
 	t.updateOperation(*old, next)
 	return nil
 }
@@ -206,7 +213,8 @@ func (c CancelOperation) apply(t *tx) error {
 
 // updateOperation replaces the active operation old. If that ends it, those that have waited for it may run.
 func (t *tx) updateOperation(old, next model.Operation) {
-	if t.putOperation(old, next); !next.Active() {
+	t.putOperation(old, next)
+	if !next.Active() {
 		t.queueOperations(next.Cluster)
 	}
 }
@@ -228,6 +236,7 @@ func (t *tx) queueOperations(cluster string) {
 		} else if old.Queued() {
 			next.Wait = nil
 		}
+
 		if !reflect.DeepEqual(next.Wait, old.Wait) {
 			t.putOperation(old, next)
 		}
@@ -237,31 +246,38 @@ func (t *tx) queueOperations(cluster string) {
 // putOperation replaces old, which is zero for a new operation. It bounds the texts, which hosts and tools supply.
 func (t *tx) putOperation(old, next model.Operation) {
 	clip := func(text string, limit int) string { return fmt.Sprintf("%.*s", limit, text) }
-	next.Target, next.Step, next.Result = clip(next.Target, 200), clip(next.Step, 300), clip(next.Result, 1000)
+	next.Target = clip(next.Target, 200)
+	next.Step = clip(next.Step, 300)
+	next.Result = clip(next.Result, 1000)
 	if e := next.Error; e != nil {
 		next.Error = &model.Error{Code: e.Code, Message: clip(e.Message, 1200), Hint: clip(e.Hint, 300)}
 	}
+
 	if next.Phase != model.OpPending && (next.Started.IsZero() || old.Phase == model.OpPending && next.Active()) {
 		next.Started = t.at
 	}
 	if next.Phase == model.OpRunning && old.Phase != model.OpRunning {
 		next.Attempts++
 	}
+
 	if !next.Active() {
 		next.Finished = t.at
 		next.Step = ""
 		next.Progress = model.Progress{}
 		next.Wait = nil
+
 		ended := slices.DeleteFunc(operationsOf(t.txn, next.Cluster), func(op model.Operation) bool {
 			return op.Active() || op.Kind != next.Kind
 		})
 		for n, op := range ended {
-			if left := len(ended) - n; left >= keptOperations &&
-				(t.at.Sub(op.Finished) > keptAtLeast || left >= maxActiveOperations) {
+			left := len(ended) - n
+			expired := t.at.Sub(op.Finished) > keptAtLeast
+			if left >= keptOperations && (expired || left >= maxActiveOperations) {
 				t.dropOperation(op.ID)
 			}
 		}
 	}
+
 	next.Revision = t.index
 	t.put(operationsTable, &next)
 	if next.Phase != old.Phase || next.Instance != old.Instance || !reflect.DeepEqual(next.Wait, old.Wait) {
@@ -285,6 +301,7 @@ func (t *tx) purgeOperations(cluster string) {
 			t.putOperation(op, op.Cancel("cluster %s was deleted", cluster))
 		}
 	}
+
 	for _, op := range operationsOf(t.txn, "") {
 		if t.at.Sub(op.Finished) > keptAfterPurge && t.lookup(clustersTable, op.Cluster) == nil {
 			t.dropOperation(op.ID)

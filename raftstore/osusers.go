@@ -14,7 +14,9 @@ func assignOSUser(t *tx, old, next *model.Cluster) error {
 	if next.OSUser == 0 {
 		return nil
 	}
-	taken, former := map[model.OSUser]bool{}, map[model.OSUser]bool{} // former: of the team's purged clusters
+
+	taken := map[model.OSUser]bool{}
+	former := map[model.OSUser]bool{} // of the team's purged clusters
 	for c := range rows[model.Cluster](t.txn, clustersTable, "id_prefix", "") {
 		taken[c.OSUser] = true
 	}
@@ -24,10 +26,12 @@ func assignOSUser(t *tx, old, next *model.Cluster) error {
 			former[p.OSUser] = true
 		}
 	}
+
 	if len(former) >= model.OSUsers/2 && (!former[next.OSUser] || taken[next.OSUser]) {
 		return model.Errorf(model.CodeRefused, "the purged clusters of team %s hold half of all OS users", next.Team).
 			At("metadata.name").WithHint("reuse the name of one of them")
 	}
+
 	for range model.OSUsers {
 		if !taken[next.OSUser] {
 			return nil

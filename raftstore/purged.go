@@ -45,6 +45,7 @@ func (t *tx) markPurged(c *model.Cluster) {
 		}
 		t.put(purgedTable, &p)
 	}
+
 	if l := find[model.Leadership](t, leadershipsTable, c.Name); l != nil && l.SystemID != "" {
 		mark(Purged{SystemID: l.SystemID})
 	} else if c.Origin != nil || len(c.Replaced) > 0 || model.IsFollower(c.Name) {
@@ -52,6 +53,7 @@ func (t *tx) markPurged(c *model.Cluster) {
 			mark(Purged{Incarnation: i.Incarnation})
 		}
 	}
+
 	for _, g := range c.Replaced {
 		if g.Leadership.SystemID != "" {
 			mark(Purged{SystemID: g.Leadership.SystemID})
@@ -70,6 +72,7 @@ func (s *State) IsPurged(cluster, systemID string, incarnation model.Incarnation
 		stored, found := value[Purged](s.txn, purgedTable, p.key())
 		return found && stored.Keep == 0
 	}
+
 	c, _ := s.Cluster(cluster)
 	l, _ := s.Leadership(cluster)
 	kept := slices.ContainsFunc(c.Replaced, func(g model.Generation) bool { return g.Leadership.SystemID == systemID })
@@ -82,11 +85,20 @@ func (t *tx) retire(i *model.Instance) error {
 	if !i.Lost || i.MoveTo == "" {
 		return nil
 	}
+
 	t.put(purgedTable, &Purged{
-		Incarnation: i.Incarnation, Cluster: model.BaseName(i.Cluster), At: t.at, Host: i.Host, Keep: model.DefaultKeep,
+		Incarnation: i.Incarnation,
+		Cluster:     model.BaseName(i.Cluster),
+		At:          t.at,
+		Host:        i.Host,
+		Keep:        model.DefaultKeep,
 	})
 	return RecordEvents{[]model.Event{{
-		Severity: model.SeverityInfo, Cluster: i.Cluster, Instance: i.Name, Host: i.Host, Kind: "instance.retired",
+		Severity: model.SeverityInfo,
+		Cluster:  i.Cluster,
+		Instance: i.Name,
+		Host:     i.Host,
+		Kind:     "instance.retired",
 		Message: fmt.Sprintf("%s has been replaced; if host %s returns, it keeps the data for %d days",
 			i.Name, i.Host, model.DefaultKeep/(24*time.Hour)),
 	}}}.apply(t)
@@ -121,6 +133,7 @@ func (c AgeRetired) apply(t *tx) error {
 	if old == nil {
 		return model.Errorf(model.CodeNotFound, "cluster %s has no such replaced instance", c.Cluster)
 	}
+
 	next := *old
 	next.Keep = max(old.Keep-c.By, 0)
 	t.put(purgedTable, &next)

@@ -75,6 +75,7 @@ func (c *Config) setDefaults() error {
 	if err := checkName("name", c.Name, maxHostName); err != nil {
 		return err
 	}
+
 	c.Heartbeat = cmp.Or(c.Heartbeat, defaultTimeout)
 	c.Election = cmp.Or(c.Election, defaultTimeout)
 	c.Lease = cmp.Or(c.Lease, defaultTimeout)
@@ -114,21 +115,25 @@ func Open(c Config) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s := newStore(c.Name, c.TLS, c.Log, generations)
 	s.dialer.open = c.Dial
 	s.dialer.verify = c.VerifyPeer
 	s.dialer.limiter.explain = c.ExplainError
 	s.dialer.group.authority = s.newPeerAuthority(&c)
 	s.checkCluster = c.CheckCluster
+
 	keys, err := ParseSecretKeys(c.SecretKey)
 	if err != nil {
 		return nil, err
 	}
 	s.UseSecretKeys(keys)
+
 	if err := s.openServer(&c); err != nil {
 		_ = s.shutdown()
 		return nil, err
 	}
+
 	s.transport.start()
 	s.start(s.trackLeadership, s.expediteElections, s.proposeBatches, s.deliverResults, s.announceCommits,
 		s.confirmReads, s.snapshotBySize, s.enforceRevocations,
@@ -143,12 +148,14 @@ func (s *Store) openServer(c *Config) error {
 	}
 	s.disk = disk
 	s.dialer.group.self = &self
+
 	if self.Generation < s.dialer.group.latest.get() && !self.Recover {
 		return ErrExcluded
 	}
 	if self.Invited {
 		c.Servers = nil
 	}
+
 	listener := c.Listener
 	if listener == nil {
 		listener, err = net.Listen("tcp", c.Listen)
@@ -157,9 +164,12 @@ func (s *Store) openServer(c *Config) error {
 				WithHint("check for another daemon on this host, or change listen.raft")
 		}
 	}
+
 	s.address = cmp.Or(c.Advertise, listener.Addr().String())
 	s.transport = newTransport(listener, self.qualify(s.address), &s.dialer, map[byte]func(net.Conn){
-		forwardProtocol: s.serveForward, provenProtocol: s.serveProvenForward, streamProtocol: s.serveStream,
+		forwardProtocol: s.serveForward,
+		provenProtocol:  s.serveProvenForward,
+		streamProtocol:  s.serveStream,
 	})
 	return s.startRaft(c)
 }
@@ -171,6 +181,7 @@ func (s *Store) startRaft(c *Config) (err error) {
 	s.net = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: s.transport, MaxPool: 4, Timeout: 2 * time.Second, Logger: rc.Logger,
 	})
+
 	dir := filepath.Join(c.Dir, "snapshots")
 	s.fsm.discard = func(snapshot string) error { return os.RemoveAll(filepath.Join(dir, snapshot+".tmp")) }
 	unfinished, err := filepath.Glob(filepath.Join(dir, "*.tmp")) // left by a killed daemon
@@ -180,6 +191,7 @@ func (s *Store) startRaft(c *Config) (err error) {
 	if err != nil {
 		return err
 	}
+
 	snapshots, err := raft.NewFileSnapshotStoreWithLogger(filepath.Clean(c.Dir), 2, rc.Logger)
 	if err != nil {
 		return model.Errorf(model.CodeUnavailable, "cannot open the snapshot directory: %v", err)
@@ -189,6 +201,7 @@ func (s *Store) startRaft(c *Config) (err error) {
 			return err
 		}
 	}
+
 	wrapped := &snapshotStore{snapshots, s.disk}
 	if err := wrapped.loadPosition(); err != nil {
 		return model.Errorf(model.CodeUnavailable, "cannot list Raft snapshots: %v", err)
@@ -197,6 +210,7 @@ func (s *Store) startRaft(c *Config) (err error) {
 	if err != nil {
 		return err
 	}
+
 	defer func() { // Raft panics when its first write fails
 		if p := recover(); p != nil {
 			err = model.Errorf(model.CodeUnavailable, "cannot start Raft: %v", p)

@@ -24,6 +24,7 @@ func (s *Store) recover(c *Config, rc *raft.Config, snapshots raft.SnapshotStore
 	generation := nextGeneration(max(own.Generation, s.dialer.group.latest.get()))
 	next := identity{Incarnation: own.Incarnation, Generation: generation}
 	self := ServerInfo{Name: s.name, Incarnation: own.Incarnation, Address: s.address, Voter: true}
+
 	f := newFSM(s.log)
 	f.stop = func(error) {} // halt at entries of a newer version; Snapshot returns the error
 	err := raft.RecoverCluster(rc, &recoveryFSM{f}, s.disk, s.disk, &recoverySnapshotStore{snapshots}, s.net,
@@ -31,6 +32,7 @@ func (s *Store) recover(c *Config, rc *raft.Config, snapshots raft.SnapshotStore
 	if err != nil {
 		return model.Errorf(model.CodeUnavailable, "cannot recover the Raft group from %s: %v", c.Dir, err)
 	}
+
 	if err := errors.Join(s.dialer.group.latest.advance(next.Generation), next.save(c.Dir)); err != nil {
 		return model.Errorf(model.CodeUnavailable, "cannot save the new Raft group generation: %v", err)
 	}
@@ -53,11 +55,13 @@ func (r *recoveryFSM) Snapshot() (raft.FSMSnapshot, error) {
 	if r.haltErr != nil {
 		return nil, r.haltErr
 	}
+
 	var have bytes.Buffer
 	state := r.current.Load()
 	if err := writeSnapshot(&have, state, savedTables); err != nil {
 		return nil, err
 	}
+
 	t := r.begin(state.index + recoveryGap)
 	t.at = time.Now()
 	err := t.restore(&have, model.Event{
@@ -67,6 +71,7 @@ func (r *recoveryFSM) Snapshot() (raft.FSMSnapshot, error) {
 	if err != nil {
 		return nil, fmt.Errorf("resetting leadership records: %w", err)
 	}
+
 	t.txn.Commit()
 	r.publish(state.index + recoveryGap)
 	return r.fsm.Snapshot()

@@ -32,11 +32,13 @@ func (t *tx) recordRequests(old, next model.Instance) error {
 	if next.Reinit && !old.Reinit {
 		return t.startOperation(model.Operation{Cluster: next.Cluster, Kind: model.OpReinit, Target: next.Name})
 	}
+
 	wasPending := old.PendingRestart != ""
 	old.PendingRestart = next.PendingRestart
 	if !reflect.DeepEqual(old, next) {
 		return nil // the change is not about the request
 	}
+
 	if next.PendingRestart != "" {
 		return t.requestRestart(next)
 	}
@@ -75,17 +77,20 @@ func (t *tx) recordLeadership(old, next *model.Leadership, events []model.Event)
 		})
 	case s != nil && (old.Scheduled == nil || *s != *old.Scheduled):
 		planned := model.Operation{
-			Cluster: next.Cluster, Kind: model.OperationKind(s.Task), Target: t.instanceName(next.Cluster, s.To),
+			Cluster: next.Cluster,
+			Kind:    model.OperationKind(s.Task),
+			Target:  t.instanceName(next.Cluster, s.To),
 			Wait: &model.Wait{
 				For: model.WaitSchedule, Until: s.At, Message: "is scheduled for " + s.At.UTC().Format(time.RFC3339),
 			},
 		}
-		if !t.changeOperations(next.Cluster, planned.Kind, func(op model.Operation) (model.Operation, bool) {
+		reschedule := func(op model.Operation) (model.Operation, bool) {
 			moved := op.Scheduled()
 			op.Target = planned.Target
 			op.Wait = planned.Wait
 			return op, moved
-		}) {
+		}
+		if !t.changeOperations(next.Cluster, planned.Kind, reschedule) {
 			_ = t.startOperation(planned) // if another operation excludes it now, that may be over by then
 		}
 	case s == nil && old.Scheduled != nil:
@@ -104,6 +109,7 @@ func (t *tx) withdrawRequest(op model.Operation) error {
 		next.Scheduled = nil
 		return SetLeadership{Expect: ExpectLeadership(*l), Next: next}.apply(t)
 	}
+
 	var put []model.Instance
 	for _, i := range t.instancesOf(op.Cluster) {
 		switch {
@@ -119,6 +125,7 @@ func (t *tx) withdrawRequest(op model.Operation) error {
 	if len(put) > 0 {
 		return SetInstances{Cluster: op.Cluster, Put: put}.apply(t)
 	}
+
 	err := model.Errorf(model.CodeRefused, "%s has no request left to withdraw", op)
 	if op.Kind == model.OpRestart {
 		err.Hint = "to avoid a restart for changed parameters, apply the previous manifest"

@@ -63,14 +63,17 @@ func (t *tx) useReservation(c *model.Cluster) {
 	if old == nil || !old.IsFor(c) {
 		return
 	}
+
 	next := model.Reservation{Cluster: old.Cluster, Team: old.Team, Until: old.Until}
 	for _, wanted := range old.VirtualIPs {
-		if !slices.ContainsFunc(c.VirtualIPs, func(v model.VirtualIP) bool {
+		assigned := slices.ContainsFunc(c.VirtualIPs, func(v model.VirtualIP) bool {
 			return v.Address == wanted.Address || v.Service == wanted.Service && v.Subnet == wanted.Subnet
-		}) {
+		})
+		if !assigned {
 			next.VirtualIPs = append(next.VirtualIPs, wanted)
 		}
 	}
+
 	if len(next.VirtualIPs) == 0 {
 		t.drop(reservationsTable, old)
 	} else {

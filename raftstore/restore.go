@@ -64,11 +64,15 @@ func (s *Store) SaveSnapshot(w io.Writer) error {
 // its saved primary, sync rules and history but enters phase Unknown, which suspends automatic action until
 // the running primary confirms it or an operator intervenes. On return the local State reflects the restore;
 // other daemons may lag briefly.
+//
+// It fails with CodeInvalid, before any change, if the snapshot is corrupt or has an invalid cluster, with CodeConflict
+// if another restore starts meanwhile, and otherwise like Apply. A snapshot is restored completely or not at all.
 func (s *Store) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 	data, err := io.ReadAll(r)
 	if err != nil {
 		return fmt.Errorf("reading the snapshot: %w", err)
 	}
+
 	var invalid error
 	_, err = readSnapshot(bytes.NewReader(data), unmarshalStrict, func(_ *table, row any) error {
 		if c, ok := row.(*model.Cluster); ok && invalid == nil {
@@ -81,6 +85,7 @@ func (s *Store) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 	if err := cmp.Or(err, invalid); err != nil {
 		return err
 	}
+
 	id := rand.Text()
 	seq := 0
 	if _, err := s.Apply(ctx, restoreBegin{id}); err != nil {
@@ -95,6 +100,7 @@ func (s *Store) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 	if _, err = s.Apply(ctx, restoreCommit{id, seq}); err != nil {
 		return err
 	}
+
 	if err := s.Linearize(ctx); err != nil {
 		return model.Errorf(model.CodeUnavailable, "snapshot restored, but this daemon has not caught up yet: %v", err)
 	}
@@ -155,6 +161,7 @@ func (c restoreCommit) apply(t *tx) error {
 	if len(parts) != c.Chunks {
 		return model.Errorf(model.CodeConflict, "received %d of %d snapshot chunks", len(parts), c.Chunks)
 	}
+
 	return t.restore(io.MultiReader(parts...), model.Event{
 		Severity: model.SeverityWarning, Kind: "store.restored", Message: "The state was restored from a snapshot",
 	})
@@ -172,6 +179,7 @@ func (t *tx) restore(from io.Reader, e model.Event) error {
 	if err != nil {
 		return err
 	}
+
 	for _, tb := range tables {
 		if !slices.Contains(securityTables, tb) {
 			t.dropPrefix(tb, "")
@@ -185,6 +193,7 @@ func (t *tx) restore(from io.Reader, e model.Event) error {
 			t.queueOperations(op.Cluster)
 		}
 	}
+
 	t.touch(topicRestored)
 	e.Message = fmt.Sprintf("%s (index %d). The leadership of every cluster is unknown until its running primary "+
 		"confirms it or an operator promotes an instance.", e.Message, savedIndex)
@@ -205,26 +214,7 @@ func (t *tx) restoreRow(c change, savedIndex uint64) {
 		row.Since = min(row.Since, t.index) // the index may be that of another Raft group
 		t.touch(CertificatesTopic)
 	case *model.Cluster:
-		row.Revision = t.index
-		if row.Deleted != nil { // restart retention: the cluster may have been undeleted since the snapshot
-			row.Deleted.At = t.at
-			row.Deleted.Kept = 0
-		}
-		row.Restore = nil // it has since been carried out or canceled
-		row.Upgrade = afterStoreRestore(row, t.index)
-		row.Migration = migrationAfterStoreRestore(row.Migration, t.index)
-		for _, b := range []*model.BackupState{row.Backups, row.SecondBackups} {
-			if b != nil { // the indexes may be those of another Raft group
-				b.Revision = t.index
-				b.Flushed = 0
-				b.FlushWanted = min(b.FlushWanted, t.index)
-			}
-		}
-		for i := range row.Replaced {
-			l := &row.Replaced[i].Leadership
-			l.Phase = model.Unknown
-			l.CatchUp = nil
-		}
+		t.resetRestoredCluster(row)
 	case *model.Leadership:
 		row.Revision = t.index
 		row.CatchUp = nil
@@ -241,15 +231,7 @@ func (t *tx) restoreRow(c change, savedIndex uint64) {
 		row.Running = false
 		row.Now = false
 	case *model.Operation:
-		row.Revision = t.index
-		row.Index = min(row.Index, t.index)
-		if row.Active() && (row.Kind == model.OpRestore || row.Kind == model.OpUpgrade || row.Kind == model.OpRestoreObject) {
-			*row = row.Fail(model.Errorf(model.CodeConflict, "the store was restored from a snapshot"))
-			row.Finished = t.at
-			row.Step = ""
-			row.Progress = model.Progress{}
-			row.Wait = nil
-		}
+		t.resetRestoredOperation(row)
 	case *model.SeriesEntry:
 		row.Revision = t.index
 	case *model.Host:
@@ -272,5 +254,46 @@ func (t *tx) restoreRow(c change, savedIndex uint64) {
 			row.Seq = t.seq
 		}
 	}
+
 	t.put(c.table, c.after)
+}
+
+// resetRestoredOperation gives a saved operation a new revision, and fails an active restore or upgrade.
+func (t *tx) resetRestoredOperation(op *model.Operation) {
+	op.Revision = t.index
+	op.Index = min(op.Index, t.index)
+
+	if op.Active() && (op.Kind == model.OpRestore || op.Kind == model.OpUpgrade || op.Kind == model.OpRestoreObject) {
+		*op = op.Fail(model.Errorf(model.CodeConflict, "the store was restored from a snapshot"))
+		op.Finished = t.at
+		op.Step = ""
+		op.Progress = model.Progress{}
+		op.Wait = nil
+	}
+}
+
+// resetRestoredCluster gives a saved cluster new revisions, and drops what may have changed since it was saved.
+func (t *tx) resetRestoredCluster(c *model.Cluster) {
+	c.Revision = t.index
+	if c.Deleted != nil { // restart retention: the cluster may have been undeleted since the snapshot
+		c.Deleted.At = t.at
+		c.Deleted.Kept = 0
+	}
+	c.Restore = nil // it has since been carried out or canceled
+	c.Upgrade = afterStoreRestore(c, t.index)
+	c.Migration = migrationAfterStoreRestore(c.Migration, t.index)
+
+	for _, b := range []*model.BackupState{c.Backups, c.SecondBackups} {
+		if b != nil { // the indexes may be those of another Raft group
+			b.Revision = t.index
+			b.Flushed = 0
+			b.FlushWanted = min(b.FlushWanted, t.index)
+		}
+	}
+
+	for i := range c.Replaced {
+		l := &c.Replaced[i].Leadership
+		l.Phase = model.Unknown
+		l.CatchUp = nil
+	}
 }

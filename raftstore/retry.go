@@ -31,7 +31,10 @@ func (t *retryingTransport) AppendEntries(
 	heartbeat := req.PrevLogEntry == 0 && len(req.Entries) == 0
 	for {
 		err := t.NetworkTransport.AppendEntries(id, target, req, resp)
-		if err == nil || heartbeat || clock.Sleep(t.ctx, appendRetryDelay) != nil || !t.replicates(id, target, req.Term) {
+		if err == nil || heartbeat {
+			return err
+		}
+		if clock.Sleep(t.ctx, appendRetryDelay) != nil || !t.replicates(id, target, req.Term) {
 			return err
 		}
 		*resp = raft.AppendEntriesResponse{}

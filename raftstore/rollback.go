@@ -35,13 +35,18 @@ func (c RollBackParameters) apply(t *tx) error {
 	if len(changed) == 0 {
 		return nil
 	}
+
 	next := *old
 	next.Revision = t.index
 	next.Spec.Parameters = c.Parameters
 	next.Rollback = &model.Rollback{Parameters: changed, Instance: c.Instance, Reason: c.Reason}
 	t.putCluster(&next)
+
 	return RecordEvents{[]model.Event{{
-		Severity: model.SeverityError, Cluster: c.Cluster, Instance: c.Instance, Kind: "spec.rolled_back",
-		Message: next.Rollback.Summary() + ", and instances that already use it will restart: " + c.Reason,
+		Severity: model.SeverityError,
+		Cluster:  c.Cluster,
+		Instance: c.Instance,
+		Kind:     "spec.rolled_back",
+		Message:  next.Rollback.Summary() + ", and instances that already use it will restart: " + c.Reason,
 	}}}.apply(t)
 }

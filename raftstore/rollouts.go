@@ -33,6 +33,7 @@ func (s *State) Maintenance() model.Maintenance {
 	read(SettingEnableWindows, &enabled)
 	read(SettingWorkers, &m.Workers)
 	m.IgnoreWindows = !enabled
+
 	m.Rollouts = slices.Collect(values(rows[model.Rollout](s.txn, rolloutsTable, "id_prefix", "")))
 	return m
 }
@@ -67,8 +68,10 @@ func (c PutRollout) apply(t *tx) error {
 	if cluster.Deleted != nil {
 		return model.Errorf(model.CodeConflict, "cluster %s is deleted", cluster.Name)
 	}
+
 	m := model.Maintenance{
-		Workers: c.Workers, Rollouts: slices.Collect(values(rows[model.Rollout](t.txn, rolloutsTable, "id_prefix", ""))),
+		Workers:  c.Workers,
+		Rollouts: slices.Collect(values(rows[model.Rollout](t.txn, rolloutsTable, "id_prefix", ""))),
 	}
 	old := m.Rollout(next.Cluster, next.Work)
 	if err := expectRevision("the rollout of "+next.Cluster, &next.Revision, old.Revision); err != nil {
@@ -77,6 +80,7 @@ func (c PutRollout) apply(t *tx) error {
 	if next.Running && !m.HasWorker(next.Cluster) {
 		return model.Errorf(model.CodeConflict, "planned work is already running in %d clusters", c.Workers)
 	}
+
 	if next.Now && !old.Now { // a command that follows the restart must not give up on the window
 		t.changeOperations(next.Cluster, model.OpRestart, func(op model.Operation) (model.Operation, bool) {
 			waived := next.Work == model.WorkRestart && !op.Scheduled()
@@ -84,6 +88,7 @@ func (c PutRollout) apply(t *tx) error {
 			return op, waived
 		})
 	}
+
 	next.Team = cluster.Team
 	t.putRollout(old, next)
 	return nil
@@ -108,11 +113,13 @@ func (c EndRollout) apply(t *tx) error {
 	if err := expectRevision("the rollout of "+c.Cluster, c.Expect, old.Revision); err != nil {
 		return err
 	}
+
 	if c.Failure == "" {
 		t.drop(rolloutsTable, old)
 		t.touchCluster(c.Cluster)
 		return nil
 	}
+
 	next := *old
 	next.Running = false
 	next.Now = false
@@ -132,6 +139,7 @@ func (t *tx) putRollout(old, next model.Rollout) {
 	default:
 		next.FailedAt = old.FailedAt
 	}
+
 	next.Revision = t.index
 	t.put(rolloutsTable, &next)
 	t.touchCluster(next.Cluster)

@@ -50,7 +50,14 @@ type ledger struct {
 }
 
 func newLedger(txn *memdb.Txn, byHost hostIndex, pending []model.Cluster) ledger {
-	l := ledger{txn, byHost, placement.Overcommit{}, map[string]*model.Cluster{}, map[string][]*model.Cluster{}}
+	l := ledger{
+		txn:        txn,
+		byHost:     byHost,
+		overcommit: placement.Overcommit{},
+		pending:    map[string]*model.Cluster{},
+		reserving:  map[string][]*model.Cluster{},
+	}
+
 	for _, r := range []placement.Resource{placement.CPU, placement.Memory, placement.Storage("")} {
 		factor := DefaultOvercommit
 		if s := get[Setting](txn, settingsTable, SettingOvercommit+r.Kind); s != nil {
@@ -58,6 +65,7 @@ func newLedger(txn *memdb.Txn, byHost hostIndex, pending []model.Cluster) ledger
 		}
 		l.overcommit[r.Kind] = factor
 	}
+
 	reserve := func(c *model.Cluster) {
 		for _, host := range c.Reserved {
 			if c.Deleted == nil {
@@ -88,6 +96,7 @@ func (l ledger) room(h *model.Host) placement.Room {
 			room.Reserved.Add(placement.Held(c, i, h))
 		}
 	}
+
 	for _, c := range l.reserving[h.Name] {
 		room.Reserved.Add(placement.Demand(c, h))
 	}
@@ -126,12 +135,14 @@ func (l ledger) checkGrowth(next *model.Cluster) error {
 		}
 		short[host] = l.lacks(h, more)
 	}
+
 	for i := range rows[model.Instance](l.txn, instancesTable, "id_prefix", next.Name+"\x00") {
 		if h := reportingHost(l.txn, i.Host); h != nil && old != nil && i.Desired != model.DesiredRemoved {
 			i = withPool(i, old)
 			short[i.Host] = l.lacks(h, placement.Held(next, i, h).Beyond(placement.Held(old, i, h)))
 		}
 	}
+
 	if old == nil {
 		return short.Err(&next.Spec, next.Name)
 	}
@@ -151,9 +162,13 @@ func withPool(i *model.Instance, c *model.Cluster) *model.Instance {
 // reserveRoom is the part of PutCluster that concerns capacity. old is the zero value for a new cluster.
 func reserveRoom(t *tx, old, next *model.Cluster) error {
 	next.Reserved = stillReserved(t, next)
-	if err := newLedger(t.txn, t.derived.byHost, nil).checkGrowth(next); err != nil || old.Spec.Pool == next.Spec.Pool {
+	if err := newLedger(t.txn, t.derived.byHost, nil).checkGrowth(next); err != nil {
 		return err
 	}
+	if old.Spec.Pool == next.Spec.Pool {
+		return nil
+	}
+
 	for _, i := range slices.Collect(rows[model.Instance](t.txn, instancesTable, "id_prefix", next.Name+"\x00")) {
 		if i.Pool == nil && reportingHost(t.txn, i.Host) != nil {
 			i = withPool(i, old)
@@ -170,6 +185,7 @@ func stillReserved(t *tx, c *model.Cluster) []string {
 	if len(c.Reserved) == 0 {
 		return nil
 	}
+
 	hosts := slices.Clone(c.Reserved)
 	missing := c.Spec.Instances
 	for i := range rows[model.Instance](t.txn, instancesTable, "id_prefix", c.Name+"\x00") {
@@ -178,6 +194,7 @@ func stillReserved(t *tx, c *model.Cluster) []string {
 			missing--
 		}
 	}
+
 	if missing <= 0 || len(hosts) == 0 {
 		return nil
 	}

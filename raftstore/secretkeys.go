@@ -19,7 +19,8 @@ import (
 // They travel between servers by TLS and never enter the Raft log, so a stolen key does not yield its successor.
 type SecretKeys []*age.X25519Identity
 
-// ParseSecretKeys parses age identities (AGE-SECRET-KEY-1…) that are separated by white space.
+// ParseSecretKeys parses age identities (AGE-SECRET-KEY-1…) that are separated by white space. It fails with
+// CodeInvalid if one is malformed. Empty text yields no keys.
 func ParseSecretKeys(text string) (keys SecretKeys, err error) {
 	for field := range strings.FieldsSeq(text) {
 		key, err := age.ParseX25519Identity(field)
@@ -92,6 +93,7 @@ func (s *Store) Encrypt(plain []byte) ([]byte, error) {
 	if len(keys) == 0 {
 		return nil, errNoKey
 	}
+
 	var cipher bytes.Buffer
 	w, err := age.Encrypt(&cipher, namedRecipient{keys[0].Recipient()})
 	if err != nil {
@@ -113,6 +115,7 @@ func (s *Store) Decrypt(cipher []byte) ([]byte, error) {
 	if len(identities) == 0 {
 		return nil, errNoKey
 	}
+
 	r, err := age.Decrypt(bytes.NewReader(cipher), identities...)
 	if err != nil {
 		return nil, model.Errorf(model.CodeRefused, "cannot decrypt secret: %v", err).
@@ -161,6 +164,7 @@ func (s *State) mapCiphertexts(change func([]byte) []byte, put func(*table, any)
 	mapColumn(s, namedSecretsTable, func(r *NamedSecret) *[]byte { return &r.Ciphertext }, change, put)
 	mapColumn(s, caTable, func(r *CA) *[]byte { return &r.Key }, change, put)
 	mapColumn(s, sealedKeysTable, func(r *SealedKey) *[]byte { return &r.Sealed }, change, put)
+
 	for setting := range s.Settings() {
 		next := setting
 		next.Value = embeddedCiphertext.ReplaceAllStringFunc(setting.Value, func(quoted string) string {
@@ -190,6 +194,7 @@ func (s *State) Outdated() (all [][]byte) {
 	if s.SecretKeyID() == "" {
 		return nil
 	}
+
 	mark := []byte("\n-> " + keyStanza + " " + s.SecretKeyID() + "\n")
 	seen := map[string]bool{}
 	s.mapCiphertexts(func(cipher []byte) []byte {
@@ -232,6 +237,7 @@ func (c Reencrypt) apply(t *tx) error {
 	for i, old := range c.Old {
 		replacements[string(old)] = c.New[i]
 	}
+
 	(&State{txn: t.txn}).mapCiphertexts(func(cipher []byte) []byte {
 		if next, ok := replacements[string(cipher)]; ok {
 			return next

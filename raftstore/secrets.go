@@ -57,6 +57,7 @@ func (c PutSecrets) apply(t *tx) error {
 		if err := cluster.CheckNotFollower("set a password in"); err != nil {
 			return err
 		}
+
 		old := cmp.Or(find[model.Secret](t, secretsTable, secretKey(s.Cluster, s.User)), &model.Secret{})
 		if c.IfUnchanged {
 			if err := expectRevision("the password of role "+s.User, &s.Revision, old.Revision); err != nil {
@@ -65,12 +66,15 @@ func (c PutSecrets) apply(t *tx) error {
 		} else if !c.Replace && old.Ciphertext != nil {
 			continue
 		}
+
 		// The replication role's previous password is kept under a name that is no role's.
 		_, isLogin := model.ParseLogin(s.User)
-		if (c.Replace || c.IfUnchanged) && !bytes.Equal(s.Ciphertext, old.Ciphertext) &&
-			(isLogin || !strings.Contains(s.User, "/")) {
+		ofRole := isLogin || !strings.Contains(s.User, "/")
+		changed := (c.Replace || c.IfUnchanged) && !bytes.Equal(s.Ciphertext, old.Ciphertext)
+		if changed && ofRole {
 			t.recordRotation(s)
 		}
+
 		s.Revision = t.index
 		t.put(secretsTable, &s)
 		t.touchCluster(s.Cluster)
@@ -82,6 +86,7 @@ func (c PutSecrets) apply(t *tx) error {
 			grown = s.Cluster
 		}
 	}
+
 	if grown != "" && count(t.txn, secretsTable, grown+"\x00") > maxPasswords {
 		return model.Errorf(model.CodeRefused, "cluster %s would have more than %d stored passwords", grown, maxPasswords).
 			WithHint("remove unused roles with pgctl drop")
@@ -108,11 +113,15 @@ func (c DeleteSecrets) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
+
 	pooler := cluster.Spec.Pooler
-	if _, declared := cluster.Spec.Roles()[c.Role]; declared || pooler.Enabled() && c.Role == pooler.User ||
-		c.Role == "postgres" || strings.HasPrefix(c.Role, "pgctl_") {
+	_, declared := cluster.Spec.Roles()[c.Role]
+	ofPooler := pooler.Enabled() && c.Role == pooler.User
+	builtIn := c.Role == "postgres" || strings.HasPrefix(c.Role, "pgctl_")
+	if declared || ofPooler || builtIn {
 		return model.Errorf(model.CodeConflict, "cluster %s needs the password of role %s", c.Cluster, c.Role)
 	}
+
 	for _, s := range slices.Collect(rows[model.Secret](t.txn, secretsTable, "id_prefix", c.Cluster+"\x00")) {
 		login, isLogin := model.ParseLogin(s.User)
 		if s.User == c.Role || isLogin && (login.Role == c.Role || login.Name() == c.Role) {

@@ -23,6 +23,7 @@ func (s *Store) serveForward(conn net.Conn) {
 	wg.Go(func() { f.run(done) })
 	defer wg.Wait()
 	defer close(done)
+
 	for r := bufio.NewReaderSize(conn, 64<<10); ; {
 		id, op, payload, err := readFrame(r)
 		if err != nil {
@@ -53,15 +54,15 @@ func (s *Store) handleRequest(f *framer, id uint64, op byte, payload []byte) {
 		}
 		return
 	}
+
 	done := func(index uint64, err error) { s.respond(f, id, index, err) }
-	var err error
 	if op == opApply {
-		err = s.authorizePeer(f.conn, payload)
+		if err := s.authorizePeer(f.conn, payload); err != nil {
+			done(0, err)
+			return
+		}
 	}
-	if err == nil {
-		err = s.enqueue(s.ctx, op, payload, done)
-	}
-	if err != nil {
+	if err := s.enqueue(s.ctx, op, payload, done); err != nil {
 		done(0, err)
 	}
 }
@@ -99,6 +100,7 @@ func (s *Store) enqueue(ctx context.Context, op byte, payload []byte, done func(
 	if s.raft.State() != raft.Leader {
 		return errNotLeader
 	}
+
 	switch op {
 	case opApply:
 		if len(payload) > maxUnit {
@@ -132,6 +134,7 @@ func (s *Store) callLeader(ctx context.Context, leader string, op byte, payload 
 		err   error
 	}
 	results := make(chan result, 1)
+
 	var err error
 	if leader == "" {
 		err = s.enqueue(ctx, op, payload, func(index uint64, err error) { results <- result{index, err} })
@@ -147,6 +150,7 @@ func (s *Store) callLeader(ctx context.Context, leader string, op byte, payload 
 	if err != nil {
 		return 0, err
 	}
+
 	select {
 	case r := <-results:
 		return r.index, r.err
@@ -186,6 +190,7 @@ func (s *Store) confirmReads() {
 		for range len(s.reads) { // there is no other receiver
 			batch = append(batch, <-s.reads)
 		}
+
 		index, err := s.readIndex()
 		for _, r := range batch {
 			r.done(index, err)
@@ -206,6 +211,7 @@ func (s *Store) readIndex() (uint64, error) {
 	if s.verifyQuorum() != nil || s.raft.CurrentTerm() != term {
 		return 0, errNotLeader
 	}
+
 	for {
 		state := s.State()
 		if s.fsm.applied() >= committed {
@@ -246,6 +252,7 @@ func (s *Store) VerifyLeader(ctx context.Context) error {
 func (s *Store) Linearize(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
+
 	var index uint64
 	err := s.withLeader(ctx, func(leader string) (err error) {
 		index, err = s.callLeader(ctx, leader, opRead, nil)
@@ -257,6 +264,7 @@ func (s *Store) Linearize(ctx context.Context) error {
 	if err != nil || index == 0 {
 		return err
 	}
+
 	if _, err := s.Wait(ctx, index-1, Everything); err != nil {
 		return model.Errorf(model.CodeUnavailable, "this daemon did not catch up with the Raft leader in time: %v", err)
 	}

@@ -64,6 +64,7 @@ func (c PutSetting) check() error {
 		return model.Errorf(model.CodeInvalid, "value must be valid UTF-8 of at most %d bytes (got %d)",
 			maxSettingValue, len(c.Value)).At(c.Key)
 	}
+
 	if c.Key == SettingPortFirst || c.Key == SettingPortLast {
 		if port, err := strconv.Atoi(c.Value); err != nil || port < 1024 || port > 65535 {
 			return model.Errorf(model.CodeInvalid, "%.20q is not a port from 1024 to 65535", c.Value).At(c.Key)
@@ -82,10 +83,12 @@ func (c PutSetting) check() error {
 	return nil
 }
 
-// CheckSetting validates the settings that the store itself interprets, and the size of any other.
+// CheckSetting validates the settings that the store itself interprets, and the size of any other. It fails with
+// CodeInvalid.
 func CheckSetting(key, value string) error { return PutSetting{Key: key, Value: value}.check() }
 
-// ParseDurationSetting parses a setting whose value is a JSON string in the syntax of time.ParseDuration.
+// ParseDurationSetting parses a setting whose value is a JSON string in the syntax of time.ParseDuration. It fails with
+// the error of encoding/json or of that function, without a model.Code.
 func ParseDurationSetting(value string) (time.Duration, error) {
 	var text string
 	if err := json.Unmarshal([]byte(value), &text); err != nil {

@@ -28,6 +28,7 @@ func (s *State) SharedPasswords(c *model.Cluster) (shared []model.Secret) {
 	if !ok {
 		return nil
 	}
+
 	for secret := range s.Secrets(source.Name) {
 		if isShared(secret.User) {
 			secret.Cluster = c.Name
@@ -64,18 +65,25 @@ func (t *tx) sharePassword(source *model.Cluster, old, next model.Secret) {
 	if !isShared(next.User) {
 		return
 	}
+
 	var copies []model.Secret
 	for c := range rows[model.Cluster](t.txn, clustersTable, "id_prefix", "") {
-		if c.Origin == nil || c.Origin.Passwords != source.Name || !sharesPasswords(c, source,
-			find[model.Leadership](t, leadershipsTable, c.Name), find[model.Leadership](t, leadershipsTable, source.Name)) {
+		if c.Origin == nil || c.Origin.Passwords != source.Name {
 			continue
 		}
+		leadership := find[model.Leadership](t, leadershipsTable, c.Name)
+		sourceLeadership := find[model.Leadership](t, leadershipsTable, source.Name)
+		if !sharesPasswords(c, source, leadership, sourceLeadership) {
+			continue
+		}
+
 		own := find[model.Secret](t, secretsTable, secretKey(c.Name, next.User))
 		if own == nil || bytes.Equal(own.Ciphertext, old.Ciphertext) {
 			next.Cluster = c.Name
 			copies = append(copies, next)
 		}
 	}
+
 	for _, secret := range copies {
 		t.put(secretsTable, &secret)
 		t.touchCluster(secret.Cluster)

@@ -33,7 +33,8 @@ var slotName = regexp.MustCompile(`^[a-z0-9_]{1,63}$`)
 func (c UpdateSlot) check() error {
 	if !slotName.MatchString(c.Slot.Name) {
 		return model.Invalid("slot", "%.80q is not the name of a replication slot", c.Slot.Name)
-	} else if len(c.Slot.Database)+len(c.Slot.Plugin)+len(c.Slot.Gap) > 1000 {
+	}
+	if len(c.Slot.Database)+len(c.Slot.Plugin)+len(c.Slot.Gap) > 1000 {
 		return model.Invalid("slot", "is too long")
 	}
 	return checkName("cluster", c.Cluster, maxClusterName)
@@ -48,12 +49,9 @@ func (c UpdateSlot) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
-	next := *old
+
 	slot := c.Slot
 	known, exists := old.LogicalSlot(slot.Name)
-	next.LogicalSlots = slices.DeleteFunc(slices.Clone(old.LogicalSlots), func(s model.LogicalSlot) bool {
-		return s.Name == slot.Name
-	})
 	slot.Slot = cmp.Or(slot.Slot, known.Slot)
 	slot.Resumed = cmp.Or(slot.Resumed, known.Resumed)
 	slot.Unchecked = cmp.Or(known.Unchecked, slot.Unchecked)
@@ -65,6 +63,11 @@ func (c UpdateSlot) apply(t *tx) error {
 	} else if !c.Found {
 		slot.Gap = cmp.Or(slot.Gap, known.Gap)
 	}
+
+	next := *old
+	next.LogicalSlots = slices.DeleteFunc(slices.Clone(old.LogicalSlots), func(s model.LogicalSlot) bool {
+		return s.Name == slot.Name
+	})
 	switch {
 	case !exists && (c.Forget || !slot.Logical()):
 		return nil
@@ -76,7 +79,9 @@ func (c UpdateSlot) apply(t *tx) error {
 	case len(next.LogicalSlots) == 0:
 		next.LogicalSlots = nil
 	}
-	if t.putCluster(&next); c.Forget || slot.Gap == known.Gap || slot.Gap == "" {
+	t.putCluster(&next)
+
+	if c.Forget || slot.Gap == known.Gap || slot.Gap == "" {
 		return nil
 	}
 	return Eventf(c.Cluster, model.SeverityError, "slot.gap",

@@ -45,13 +45,15 @@ func tableOf(tag byte) (*table, error) {
 func writeSnapshot(w io.Writer, s *State, include []*table) error {
 	sum := crc32.New(castagnoli)
 	out := bufio.NewWriterSize(io.MultiWriter(w, sum), 64<<10)
+
 	header, err := json.Marshal(snapshotHeader{s.index})
 	if err != nil {
 		return err
 	}
 	fmt.Fprintf(out, "%s%s\n", snapshotFormat, header) // a bufio.Writer keeps its first error
-	count := uint64(0)
-	head := []byte(nil)
+
+	var count uint64
+	var head []byte
 	for _, tb := range include {
 		found, err := s.txn.Get(tb.name, "id_prefix", "")
 		if err != nil {
@@ -70,6 +72,7 @@ func writeSnapshot(w io.Writer, s *State, include []*table) error {
 			count++
 		}
 	}
+
 	_, _ = out.Write(binary.AppendUvarint([]byte{0}, count))
 	if err := out.Flush(); err != nil {
 		return err
@@ -110,6 +113,7 @@ func readSnapshot(from io.Reader, unmarshal unmarshalFunc, each func(*table, any
 	if _, err := io.ReadFull(r, format); err != nil || string(format) != snapshotFormat {
 		return 0, model.Errorf(model.CodeInvalid, "not a pgctl snapshot, or unsupported format %q", format)
 	}
+
 	line, err := readLine(r)
 	if err != nil {
 		return 0, corruptSnapshotError(err)
@@ -118,6 +122,7 @@ func readSnapshot(from io.Reader, unmarshal unmarshalFunc, each func(*table, any
 	if err := json.Unmarshal(line, &header); err != nil {
 		return 0, corruptSnapshotError(err)
 	}
+
 	count, err := readRows(r, unmarshal, each)
 	if err != nil {
 		return 0, corruptSnapshotError(err)
@@ -153,7 +158,7 @@ func (batch *rowBatch) decode(unmarshal unmarshalFunc) {
 // runs in parallel.
 func readRows(r *crcReader, unmarshal unmarshalFunc, each func(*table, any) error) (count uint64, err error) {
 	var waiting []*rowBatch
-	next := func() {
+	deliverOldest := func() { // sets err
 		first := waiting[0]
 		waiting = waiting[1:]
 		<-first.done
@@ -166,9 +171,10 @@ func readRows(r *crcReader, unmarshal unmarshalFunc, each func(*table, any) erro
 	}
 	defer func() {
 		for len(waiting) > 0 { // wait for all decoding goroutines
-			next()
+			deliverOldest()
 		}
 	}()
+
 	for more := true; more; {
 		batch := &rowBatch{done: make(chan struct{})}
 		for more && len(batch.tables) < rowBatchSize {
@@ -177,11 +183,13 @@ func readRows(r *crcReader, unmarshal unmarshalFunc, each func(*table, any) erro
 				return 0, err
 			}
 		}
+
 		count += uint64(len(batch.tables))
 		waiting = append(waiting, batch)
 		go batch.decode(unmarshal)
 		if len(waiting) > runtime.GOMAXPROCS(0) {
-			if next(); err != nil {
+			deliverOldest()
+			if err != nil {
 				return 0, err
 			}
 		}
@@ -199,6 +207,7 @@ func (batch *rowBatch) read(r *crcReader) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+
 	raw, err := readRow(r, tb)
 	batch.tables = append(batch.tables, tb)
 	batch.raw = append(batch.raw, raw)
@@ -225,6 +234,7 @@ func readRow(r *crcReader, tb *table) ([]byte, error) {
 	if size > maxRow {
 		return nil, fmt.Errorf("row of %s is too large: %d bytes", tb.name, size)
 	}
+
 	raw := make([]byte, size)
 	_, err = io.ReadFull(r, raw)
 	return raw, err
@@ -252,6 +262,7 @@ func readTrailer(r *crcReader, count uint64) error {
 	if _, err := io.ReadFull(r, want); err != nil {
 		return corruptSnapshotError(err)
 	}
+
 	if wantCount != count || binary.BigEndian.Uint32(want) != have {
 		return corruptSnapshotError(fmt.Errorf("read %d of %d rows; checksum %08x, expected %x",
 			count, wantCount, have, want))

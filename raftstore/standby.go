@@ -22,6 +22,7 @@ func (c CutOver) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
+
 	next := *old
 	next.Revision = t.index
 	next.Spec.Standby = model.Standby{}

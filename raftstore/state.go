@@ -164,19 +164,21 @@ func (s *State) Events(f EventFilter) []model.Event {
 	if err != nil {
 		return nil
 	}
+
 	var events []model.Event
 	current, exists := s.Cluster(f.Cluster)
 	for row := found.Next(); row != nil; row = found.Next() {
 		e := row.(*model.Event)
-		last := len(events) - 1
-		if f.Cluster != "" && e.Cluster != f.Cluster ||
-			f.Limit > 0 && last+1 >= f.Limit && e.Index != events[last].Index {
+		pastCluster := f.Cluster != "" && e.Cluster != f.Cluster
+		pastLimit := f.Limit > 0 && len(events) >= f.Limit && e.Index != events[len(events)-1].Index
+		if pastCluster || pastLimit {
 			break
 		}
 		if !exists || e.ClusterID == current.ID {
 			events = append(events, *e)
 		}
 	}
+
 	if f.AfterIndex == 0 {
 		slices.Reverse(events)
 	}

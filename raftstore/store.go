@@ -80,6 +80,7 @@ func newStore(name string, t *tls.Config, log *slog.Logger, generations *generat
 	s.fsm.stop = s.fail
 	s.closeOnce = sync.OnceValue(s.shutdown)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+
 	group := &groupIdentity{latest: generations, onSuperseded: s.onSuperseded, onRumor: s.onRumor}
 	s.dialer = dialer{tls: t, log: log, rtt: newRTTTracker(), group: group}
 	s.clients = clientPool{dialer: &s.dialer, open: map[string]*client{}}
@@ -92,13 +93,15 @@ func (s *Store) start(loops ...func()) {
 	}
 }
 
-// Close shuts the store down and waits for its goroutines. It does not transfer Raft leadership.
+// Close shuts the store down and waits for its goroutines. It does not transfer Raft leadership. It returns the joined
+// errors of stopping Raft and closing its files; the store is closed regardless, and later calls return the same.
 func (s *Store) Close() error { return s.closeOnce() }
 
 func (s *Store) shutdown() error {
-	var errs []error
 	s.cancel()
 	s.loops.Wait() // must come first: Raft leaves some futures unresolved when it shuts down
+
+	var errs []error
 	if s.raft != nil {
 		errs = append(errs, s.raft.Shutdown().Error())
 	}
@@ -168,6 +171,7 @@ func (s *Store) Age() time.Duration {
 		}
 		return max(time.Since(s.started)-time.Duration(at), 0)
 	}
+
 	if s.IsLeader() {
 		return 0
 	}
@@ -218,6 +222,7 @@ func (s *Store) trackLeadership() {
 			if !isLeader {
 				continue
 			}
+
 			term := s.raft.CurrentTerm()
 			barrier := s.raft.Barrier(0)
 			if s.awaitBarrier(barrier) != nil {
@@ -246,6 +251,7 @@ func (s *Store) adjustTimeouts(isLeader bool) {
 		}
 		config.ElectionTimeout = max(config.HeartbeatTimeout, follower.election)
 	}
+
 	if err := s.raft.ReloadConfig(config); err != nil {
 		s.log.Warn("failed to update Raft timeouts", "err", err)
 	}
@@ -261,12 +267,14 @@ func (s *Store) expediteElections() {
 	})
 	s.raft.RegisterObserver(observer)
 	defer s.raft.DeregisterObserver(observer)
+
 	for {
 		select {
 		case <-s.ctx.Done():
 			return
 		case <-preVotes:
 		}
+
 		if clock.Sleep(s.ctx, s.followerTimeouts().heartbeat-time.Since(s.raft.LastContact())) != nil {
 			return
 		}
@@ -288,15 +296,17 @@ type ServerInfo struct {
 }
 
 // Servers returns the members of the Raft group. A server uses its own configuration; an agent queries a
-// server.
+// server. It fails with CodeUnavailable if the configuration cannot be read, or no server responds within 5 s.
 func (s *Store) Servers() ([]ServerInfo, error) {
 	if s.raft == nil {
 		return s.fetchServers()
 	}
+
 	future := s.raft.GetConfiguration()
 	if err := future.Error(); err != nil {
 		return nil, model.Errorf(model.CodeUnavailable, "cannot read the Raft configuration: %v", err)
 	}
+
 	_, leader := s.raft.LeaderWithID()
 	var all []ServerInfo
 	for _, m := range future.Configuration().Servers {

@@ -57,6 +57,7 @@ func readStreamFrame(r *bufio.Reader) (byte, []byte, error) {
 	if size < 1 || size > maxStreamFrame {
 		return 0, nil, fmt.Errorf("invalid frame size %d", size)
 	}
+
 	payload := make([]byte, size-1)
 	_, err := io.ReadFull(r, payload)
 	return head[4], payload, err
@@ -70,6 +71,7 @@ func (s *Store) serveStream(conn net.Conn) {
 	if err != nil || kind != frameResume || n <= 0 {
 		return
 	}
+
 	gone := make(chan struct{})
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -78,13 +80,15 @@ func (s *Store) serveStream(conn net.Conn) {
 		_, _ = r.ReadByte()
 		close(gone)
 	})
-	w := &streamWriter{conn, bufio.NewWriterSize(conn, 64<<10)}
+
 	if have > s.State().index {
 		have, err = s.resumeIndex(have)
 		if err != nil {
 			return // the agent will try another server
 		}
 	}
+
+	w := &streamWriter{conn, bufio.NewWriterSize(conn, 64<<10)}
 	ticker := time.NewTicker(ageInterval)
 	defer ticker.Stop()
 	for sendAge := true; ; {
@@ -100,6 +104,7 @@ func (s *Store) serveStream(conn net.Conn) {
 		if err != nil || w.out.Flush() != nil {
 			return
 		}
+
 		select {
 		case <-state.next:
 			sendAge = false
@@ -121,6 +126,7 @@ func (s *Store) resumeIndex(have uint64) (uint64, error) {
 	if err := s.Linearize(ctx); err != nil {
 		return have, err
 	}
+
 	switch index := s.State().index; {
 	case index == 0:
 		return have, errors.New("the store is still empty")
@@ -136,14 +142,15 @@ func (s *Store) sendSince(w *streamWriter, state *State, have uint64) (uint64, e
 	if state.index <= have {
 		return have, nil
 	}
+
 	deltas, complete := s.fsm.recent.after(have)
 	if !complete || have == 0 {
-		err := writeSnapshot(w, state, agentTables)
-		if err == nil {
-			err = w.frame(frameEnd, nil)
+		if err := writeSnapshot(w, state, agentTables); err != nil {
+			return state.index, err
 		}
-		return state.index, err
+		return state.index, w.frame(frameEnd, nil)
 	}
+
 	for _, d := range deltas {
 		if err := w.frame(frameChange, d.encoded()); err != nil {
 			return have, err
@@ -201,6 +208,7 @@ func (f *fsm) applyDelta(payload []byte) error {
 	if r.err != nil || index <= f.current.Load().index {
 		return fmt.Errorf("malformed or out-of-order change at index %d", index)
 	}
+
 	t := f.begin(index)
 	for _, c := range changes {
 		if c.after != nil {

@@ -31,6 +31,7 @@ func (t *tx) recordLossyFailover(c *model.Cluster, old, next *model.Leadership) 
 	if known || r.Parent == 0 || strings.HasSuffix(r.Reason, model.ReasonCleanShutdown) {
 		return
 	}
+
 	if old.Mode == model.Lease || strings.HasPrefix(r.Reason, model.ReasonDataLossAccepted) {
 		marked := *c
 		keepSubscriptionGaps(c, &marked, "a failover may have discarded commits")

@@ -38,6 +38,7 @@ func (c CreateToken) check() error {
 			return err
 		}
 	}
+
 	switch {
 	case !c.Token.Role.Includes(model.Viewer):
 		return model.Errorf(model.CodeInvalid, "%.40q is not a role", c.Token.Role).At("role").
@@ -59,6 +60,7 @@ func (c CreateToken) apply(t *tx) error {
 	if n := count(t.txn, tokensTable, ""); n >= maxTokens {
 		return model.Errorf(model.CodeRefused, "limit of %d tokens reached", n).WithHint("revoke unused tokens")
 	}
+
 	next := c.Token
 	next.Created = t.at
 	t.put(tokensTable, &next)
@@ -78,6 +80,7 @@ func (c RevokeToken) apply(t *tx) error {
 		return model.Errorf(model.CodeNotFound, "token %s does not exist", c.Name).WithHint("see `pgctl token list`")
 	}
 	t.drop(tokensTable, old)
+
 	kept := 0
 	for revoked := range rows[model.Token](t.txn, revokedTokensTable, "id_prefix", "") {
 		kept++

@@ -55,6 +55,7 @@ func (d *dialer) dial(ctx context.Context, address string, protocol byte) (net.C
 	address, incarnation, _ := strings.Cut(address, "/")
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
+
 	conn, err := d.connect(ctx, address)
 	if err != nil {
 		if ctx.Err() == nil {
@@ -62,6 +63,7 @@ func (d *dialer) dial(ctx context.Context, address string, protocol byte) (net.C
 		}
 		return nil, fmt.Errorf("connecting to %s: %w", address, err)
 	}
+
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 	err = d.group.clientHandshake(conn, handshake{protocol: protocol, to: incarnation})
 	if !stop() && err == nil {
@@ -88,6 +90,7 @@ func (d *dialer) connect(ctx context.Context, address string) (net.Conn, error) 
 	if d.tls == nil {
 		return conn, nil
 	}
+
 	config := d.tls.Clone()
 	config.MinVersion = tls.VersionTLS13
 	if config.ServerName == "" {
@@ -97,6 +100,7 @@ func (d *dialer) connect(ctx context.Context, address string) (net.Conn, error) 
 		config.InsecureSkipVerify = true // verified by VerifyConnection
 		config.VerifyConnection = func(state tls.ConnectionState) error { return d.verify(config.ServerName, state) }
 	}
+
 	tlsConn := tls.Client(conn, config)
 	if err := tlsConn.HandshakeContext(ctx); err != nil {
 		return nil, errors.Join(err, conn.Close())
@@ -139,10 +143,16 @@ type transport struct {
 
 func newTransport(l net.Listener, advertise string, d *dialer, handlers map[byte]func(net.Conn)) *transport {
 	t := &transport{
-		Listener: l, advertise: advertise, dialer: d, handlers: handlers, raft: make(chan net.Conn),
-		conns: map[net.Conn]*tls.Conn{}, unauthenticated: connlimit.Limits{Total: 1024, PerGroup: 128},
+		Listener:        l,
+		advertise:       advertise,
+		dialer:          d,
+		handlers:        handlers,
+		raft:            make(chan net.Conn),
+		conns:           map[net.Conn]*tls.Conn{},
+		unauthenticated: connlimit.Limits{Total: 1024, PerGroup: 128},
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
+
 	if d.tls != nil {
 		t.tls = d.tls.Clone()
 		t.tls.MinVersion = tls.VersionTLS13
@@ -219,9 +229,11 @@ func (t *transport) run() {
 			}
 			continue
 		}
+
 		setTCPTimeouts(conn)
 		raw := conn
 		conn = t.unauthenticated.Admit(raw)
+
 		t.mu.Lock()
 		if t.ctx.Err() != nil {
 			t.mu.Unlock()
@@ -250,11 +262,13 @@ func (t *transport) serve(tcp, raw net.Conn) {
 	}
 	connlimit.Assign(tcp, "")
 	t.markAccepted(tcp, conn)
+
 	if protocol != raftProtocol {
 		defer conn.Close()
 		t.handlers[protocol](conn)
 		return
 	}
+
 	t.dialer.rtt.observe(tcp.RemoteAddr().String(), raw)
 	select {
 	case t.raft <- conn:
@@ -306,6 +320,7 @@ func (q *warnLimiter) warn(log *slog.Logger, message, peer string, err error) {
 		host = peer
 	}
 	key := message + host + err.Error()
+
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	now := time.Now()
@@ -316,6 +331,7 @@ func (q *warnLimiter) warn(log *slog.Logger, message, peer string, err error) {
 		q.last = map[string]time.Time{}
 	}
 	q.last[key] = now
+
 	if q.explain != nil {
 		err = q.explain(host, err)
 	}

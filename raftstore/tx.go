@@ -32,9 +32,11 @@ func newTable[T any](name string, id func(*T) string, indexes ...index[T]) *tabl
 	for _, i := range indexes {
 		all[i.name] = &memdb.IndexSchema{Name: i.name, AllowMissing: true, Indexer: keyIndexer[T](i.key)}
 	}
+
 	return &table{
-		name: name, schema: &memdb.TableSchema{Name: name, Indexes: all},
-		id: func(row any) string { return id(row.(*T)) },
+		name:   name,
+		schema: &memdb.TableSchema{Name: name, Indexes: all},
+		id:     func(row any) string { return id(row.(*T)) },
 		decode: func(data []byte, unmarshal unmarshalFunc) (any, error) {
 			row := new(T)
 			return row, unmarshal(data, row)
@@ -80,6 +82,7 @@ func newDB() *memdb.MemDB {
 	if err != nil {
 		panic(err) // the schema is static
 	}
+
 	// Every watcher watches this row. It must exist, because a memdb watch on a missing row also fires for
 	// its neighbors.
 	txn := db.Txn(true)
@@ -169,6 +172,7 @@ func (t *tx) write(c change) {
 	if err != nil {
 		panic(err)
 	}
+
 	t.latest[rowKey{c.table, c.table.id(row)}] = c.after
 	t.derived.update(c)
 }
@@ -266,6 +270,7 @@ func (d *derived) markPort(row any, taken bool) {
 	if !ok {
 		return
 	}
+
 	for _, port := range []int{c.Port, c.PoolerPort, c.ReplicaPoolerPort} {
 		switch {
 		case port <= 0 || port > 65535:
@@ -286,6 +291,7 @@ func (d *derived) indexInstance(row any, present bool) {
 		d.byHost = maps.Clone(d.byHost)
 		d.shared = false
 	}
+
 	all := d.byHost[i.Host]
 	at, found := slices.BinarySearchFunc(all, i, func(a, b *model.Instance) int {
 		return cmp.Or(strings.Compare(a.Cluster, b.Cluster), strings.Compare(a.Name, b.Name))
@@ -298,6 +304,7 @@ func (d *derived) indexInstance(row any, present bool) {
 		at++
 	}
 	next = append(next, all[at:]...)
+
 	if len(next) == 0 {
 		delete(d.byHost, i.Host)
 	} else {

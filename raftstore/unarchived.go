@@ -41,21 +41,23 @@ func (c SetUnarchived) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
+
 	next := *old
-	added := c.WAL
 	next.Unarchived = slices.DeleteFunc(slices.Clone(old.Unarchived), func(w model.UnarchivedWAL) bool {
 		return w.Host == c.Host && w.Instance == c.Instance
 	})
+
 	room := maxUnarchivedPerHost
 	for _, w := range next.Unarchived {
 		if w.Host == c.Host {
 			room--
 		}
 	}
-	next.Unarchived = append(next.Unarchived, added[:min(len(added), room)]...)
+	next.Unarchived = append(next.Unarchived, c.WAL[:min(len(c.WAL), room)]...)
 	if len(next.Unarchived) == 0 {
 		next.Unarchived = nil
 	}
+
 	t.put(clustersTable, &next)
 	t.touch(BackupsTopic)
 	return nil
@@ -73,6 +75,7 @@ func (t *tx) forgetUnarchived(host string, discard bool) error {
 			return model.Errorf(model.CodeRefused, "this would discard WAL that is not archived: %s", c.Unarchived[at]).
 				WithHint("run the daemon on %s until pgctl status %s no longer shows it, or use --discard-wal", host, c.Name)
 		}
+
 		next := *c
 		next.Unarchived = slices.DeleteFunc(slices.Clone(c.Unarchived), onHost)
 		if len(next.Unarchived) == 0 {

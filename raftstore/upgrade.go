@@ -10,33 +10,49 @@ import (
 
 // keepUpgrade carries over the upgrade of a cluster whose spec changes. If next proposes one, its version and
 // parameters move there, and the spec keeps those of the data. If it does not, a pending upgrade is withdrawn.
-func keepUpgrade(t *tx, old, next *model.Cluster) (err error) {
+func keepUpgrade(t *tx, old, next *model.Cluster) error {
 	proposed := next.Upgrade != nil && old.Revision != 0
 	u := old.Upgrade
-	switch next.Upgrade = u; {
+	next.Upgrade = u
+	switch {
 	case u.Exclusive(), proposed && u.In(model.UpgradeAnalyzing, model.UpgradeFinishing):
 		return errUpgrading(old)
 	case !proposed && old.UpgradePending():
 		next.Upgrade = nil
 		t.cancelLast(old.Name, model.OpUpgrade, "the manifest has withdrawn it")
 		return EndRollout{Cluster: old.Name, Work: model.WorkUpgrade}.apply(t)
-	case proposed && next.Spec.Version <= old.Spec.Version:
+	case !proposed:
+		return nil
+	case next.Spec.Version <= old.Spec.Version:
 		return model.Invalid("spec.postgresql.version", "must be above %d for an upgrade", old.Spec.Version)
-	case proposed:
-		if !u.In(model.UpgradeReplicating) && (!old.UpgradePending() || u.To != next.Spec.Version ||
-			!maps.Equal(u.Parameters, next.Spec.Parameters) || old.Spec.OnlineUpgrade != next.Spec.OnlineUpgrade) {
-			next.Upgrade = &model.Upgrade{
-				From: old.Spec.Version, To: next.Spec.Version, Parameters: next.Spec.Parameters,
-				Phase: model.UpgradeChecking, Revision: t.index, Step: t.index,
-			}
-			t.cancelLast(old.Name, model.OpUpgrade, "another version or other parameters were declared")
-			err = endRollout(t, old.Name, u)
-		}
-		declared := *next.Upgrade
-		declared.Parameters, declared.Tuned, next.Upgrade = next.Spec.Parameters, next.Tuned, &declared
-		next.Spec.Version, next.Spec.Parameters, next.Tuned = old.Spec.Version, parametersUntilUpgrade(old, next), old.Tuned
 	}
-	return err
+
+	unchanged := old.UpgradePending() && u.To == next.Spec.Version && maps.Equal(u.Parameters, next.Spec.Parameters) &&
+		old.Spec.OnlineUpgrade == next.Spec.OnlineUpgrade
+	if !unchanged && !u.In(model.UpgradeReplicating) {
+		next.Upgrade = &model.Upgrade{
+			From:       old.Spec.Version,
+			To:         next.Spec.Version,
+			Parameters: next.Spec.Parameters,
+			Phase:      model.UpgradeChecking,
+			Revision:   t.index,
+			Step:       t.index,
+		}
+		t.cancelLast(old.Name, model.OpUpgrade, "another version or other parameters were declared")
+		if err := endRollout(t, old.Name, u); err != nil {
+			return err
+		}
+	}
+
+	declared := *next.Upgrade
+	declared.Parameters = next.Spec.Parameters
+	declared.Tuned = next.Tuned
+	next.Upgrade = &declared
+
+	next.Spec.Version = old.Spec.Version
+	next.Spec.Parameters = parametersUntilUpgrade(old, next)
+	next.Tuned = old.Tuned
+	return nil
 }
 
 // parametersUntilUpgrade returns those of old, and for an online upgrade those of next that replication needs.
@@ -44,6 +60,7 @@ func parametersUntilUpgrade(old, next *model.Cluster) map[string]string {
 	if !next.Spec.OnlineUpgrade {
 		return old.Spec.Parameters
 	}
+
 	parameters := maps.Collect(maps.All(next.Spec.Parameters))
 	maps.DeleteFunc(parameters, func(name, _ string) bool { return !model.IsReplicationParameter(name) })
 	for name, value := range old.Spec.Parameters {
@@ -58,8 +75,8 @@ func parametersUntilUpgrade(old, next *model.Cluster) map[string]string {
 // nil. If it has failed after the cluster was stopped, that holds back the upgrades of other clusters.
 func endRollout(t *tx, cluster string, u *model.Upgrade) error {
 	end := EndRollout{Cluster: cluster, Work: model.WorkUpgrade}
-	if r := find[model.Rollout](t, rolloutsTable, rolloutKey(cluster, end.Work)); r != nil && u != nil &&
-		!u.In(model.UpgradeCompleted) {
+	r := find[model.Rollout](t, rolloutsTable, rolloutKey(cluster, end.Work))
+	if r != nil && u != nil && !u.In(model.UpgradeCompleted) {
 		end.Failure = r.Failure
 		if r.Running {
 			end.Failure = u.Error
@@ -99,32 +116,41 @@ func (c SetUpgrade) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
+
 	l := find[model.Leadership](t, leadershipsTable, c.Cluster)
-	u := c.Upgrade
 	if l == nil {
 		l = &model.Leadership{}
 	}
+	u := c.Upgrade
 	if old.Upgrade == nil || old.Upgrade.Revision != u.Revision || !c.follows(old, l) {
 		return model.Errorf(model.CodeConflict, "the upgrade of %s was modified concurrently", c.Cluster)
 	}
+
 	next := *old
 	entered := u.Phase != old.Upgrade.Phase
-	next.Upgrade, u.Revision, u.Step = &u, t.index, old.Upgrade.Step
+	u.Revision = t.index
+	u.Step = old.Upgrade.Step
+	next.Upgrade = &u
 	if !entered && u.Instance == old.Upgrade.Instance && u.Epoch == old.Upgrade.Epoch {
 		t.put(clustersTable, &next) // findings alone wake nothing
 		return nil
 	}
+
 	if next.Spec.OnlineUpgrade && u.In(model.UpgradeChecking) { // a retry
 		return t.beginOnlineUpgrade(&next)
 	}
 	if err := t.recordUpgrade(&next, old.Upgrade); err != nil {
 		return err
 	}
-	switch u.Step = t.index; {
+
+	u.Step = t.index
+	switch {
 	case !entered:
 	case u.In(model.UpgradePreparing) && next.Backups != nil: // shortens the backlog that the stop must wait for
 		backups := *next.Backups
-		backups.FlushWanted, backups.Revision, next.Backups = t.index, t.index, &backups
+		backups.FlushWanted = t.index
+		backups.Revision = t.index
+		next.Backups = &backups
 	case u.In(model.UpgradeStopping):
 		u.Stopped = t.at
 		for _, i := range t.instancesOf(c.Cluster) {
@@ -144,7 +170,9 @@ func (c SetUpgrade) apply(t *tx) error {
 		t.put(clustersTable, &next)
 		return ReplaceData{Cluster: c.Cluster, Expect: next.Revision, Leadership: ExpectLeadership(*l)}.apply(t)
 	}
-	if t.putCluster(&next); !u.Active() {
+
+	t.putCluster(&next)
+	if !u.Active() {
 		return endRollout(t, c.Cluster, &u)
 	}
 	return nil
@@ -154,7 +182,10 @@ func (c SetUpgrade) apply(t *tx) error {
 func (c SetUpgrade) follows(old *model.Cluster, l *model.Leadership) bool {
 	current := c.Expect == old.Revision && c.Leadership == ExpectLeadership(*l) && l.Phase == model.Steady &&
 		old.Restore == nil && old.Deleted == nil
-	switch from, to := old.Upgrade.Phase, c.Upgrade.Phase; {
+	from := old.Upgrade.Phase
+	to := c.Upgrade.Phase
+
+	switch {
 	case from == to:
 		return true
 	case to == model.UpgradeStopping:
@@ -182,6 +213,7 @@ func (c SetUpgrade) convert(t *tx, next *model.Cluster, l *model.Leadership) (er
 	if u.Link && len(c.Complete) == 0 {
 		return model.Errorf(model.CodeRefused, "linking would leave %s without an untouched instance", c.Cluster)
 	}
+
 	t.endSeries(next, model.EndedByUpgrade)
 	switchVersion(next, &current, incoming)
 	next.Replaced = appendGeneration(next.Replaced, current)
@@ -190,14 +222,21 @@ func (c SetUpgrade) convert(t *tx, next *model.Cluster, l *model.Leadership) (er
 	next.Rollback = nil
 	next.SetBackupState(model.BackupState{Revision: t.index})
 	next.SetBackupState(model.BackupState{Revision: t.index, Second: true})
+
 	primary := c.Incarnations[u.Instance]
 	incoming.Leadership = model.Leadership{
-		Cluster: c.Cluster, Mode: l.Mode, Epoch: next.FirstEpoch(), Phase: model.Bootstrapping,
-		Primary: primary, Rule: model.SyncRule{Primary: primary, Version: 1}, Scheduled: l.Scheduled,
+		Cluster:   c.Cluster,
+		Mode:      l.Mode,
+		Epoch:     next.FirstEpoch(),
+		Phase:     model.Bootstrapping,
+		Primary:   primary,
+		Rule:      model.SyncRule{Primary: primary, Version: 1},
+		Scheduled: l.Scheduled,
 	}
 	for n := range incoming.Instances {
 		incoming.Instances[n].Desired = model.DesiredRunning
 	}
+
 	t.putCluster(next)
 	t.swapGeneration(current, incoming)
 	t.touchCluster(c.Cluster)
@@ -225,15 +264,23 @@ func rollBackUpgrade(t *tx, c *model.Cluster, outgoing *model.Generation, incomi
 	if c.VersionOf(incoming) == c.Spec.Version {
 		return false
 	}
+
 	declared := c.Declared()
 	u := model.Upgrade{
-		From: incoming.Version, To: declared.Spec.Version, Parameters: declared.Spec.Parameters, Tuned: declared.Tuned,
-		Phase: model.UpgradeRollingBack, Revision: t.index, Step: t.index, Error: "an operator rolled it back",
+		From:       incoming.Version,
+		To:         declared.Spec.Version,
+		Parameters: declared.Spec.Parameters,
+		Tuned:      declared.Tuned,
+		Phase:      model.UpgradeRollingBack,
+		Revision:   t.index,
+		Step:       t.index,
+		Error:      "an operator rolled it back",
 	}
 	if !outgoing.Leadership.Serving && c.Upgrade != nil {
 		u.Error = cmp.Or(c.Upgrade.Error, u.Error)
 		u.Report = c.Upgrade.Report
 	}
+
 	c.Upgrade = &u
 	c.Rollback = nil
 	switchVersion(c, outgoing, incoming)
@@ -246,6 +293,7 @@ func afterStoreRestore(c *model.Cluster, index uint64) *model.Upgrade {
 	if c.Upgrade == nil {
 		return nil
 	}
+
 	u := *c.Upgrade
 	u.Revision = index
 	u.Step = index
@@ -277,6 +325,7 @@ func (c DiscardData) apply(t *tx) error {
 	if old.Upgrade.Exclusive() || old.Upgrade.In(model.UpgradeRollingBack) || old.Restore != nil {
 		return model.Errorf(model.CodeConflict, "the data of %s is being replaced", c.Cluster)
 	}
+
 	next := *old
 	next.Revision = t.index
 	next.Replaced = slices.Clone(old.Replaced)

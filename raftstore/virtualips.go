@@ -26,6 +26,7 @@ func (c AddVirtualIPPool) check() error {
 	if err != nil || subnet != subnet.Masked() {
 		return model.Invalid("subnet", "%.60q is not a network in CIDR notation", c.Pool.Subnet)
 	}
+
 	first, last := c.Pool.Range()
 	switch {
 	case !subnet.Contains(first) || !subnet.Contains(last):
@@ -49,6 +50,7 @@ func (c AddVirtualIPPool) apply(t *tx) error {
 	if n := count(t.txn, virtualIPPoolsTable, ""); n >= maxVirtualIPPools {
 		return model.Errorf(model.CodeRefused, "limit of %d pools reached", n)
 	}
+
 	t.put(virtualIPPoolsTable, &c.Pool)
 	t.touch(VirtualIPsTopic)
 	return nil
@@ -74,6 +76,7 @@ func (c RemoveVirtualIPPool) apply(t *tx) error {
 			}
 		}
 	}
+
 	t.drop(virtualIPPoolsTable, pool)
 	t.touch(VirtualIPsTopic)
 	return nil
@@ -106,6 +109,7 @@ func (c SetVirtualIPs) apply(t *tx) error {
 	if !slices.Equal(old.VirtualIPs, c.Expect) {
 		return model.Errorf(model.CodeConflict, "the virtual IPs of cluster %s were modified concurrently", c.Cluster)
 	}
+
 	for _, v := range c.Set {
 		if slices.ContainsFunc(old.VirtualIPs, func(o model.VirtualIP) bool { return o.Address == v.Address }) {
 			continue
@@ -114,6 +118,7 @@ func (c SetVirtualIPs) apply(t *tx) error {
 			return err
 		}
 	}
+
 	next := *old
 	next.VirtualIPs = c.Set
 	next.VirtualIPError = c.Error

@@ -37,8 +37,8 @@ func (c ReportVolumes) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
+
 	grown := map[model.VolumeKind]int64{}
-	problems := map[string]string{}
 	maps.Copy(grown, old.Volumes.Grown)
 	for _, kind := range model.VolumeKinds {
 		maximum := model.SizeBytes(old.Spec.Volume(kind).AutoGrow.Maximum)
@@ -46,6 +46,8 @@ func (c ReportVolumes) apply(t *tx) error {
 			grown[kind] = size
 		}
 	}
+
+	problems := map[string]string{}
 	for _, i := range t.instancesOf(c.Cluster) { // drops the errors of removed instances
 		text := old.Volumes.Errors[i.Name]
 		if i.Name == c.Instance {
@@ -55,6 +57,7 @@ func (c ReportVolumes) apply(t *tx) error {
 			problems[i.Name] = text
 		}
 	}
+
 	next := *old
 	next.Volumes = model.VolumeStatus{} // empty maps would not be omitted
 	if len(grown) > 0 {
@@ -75,7 +78,8 @@ func keptVolumes(t *tx, old, next *model.Cluster) model.VolumeStatus {
 		if next.Spec.Volume(kind).Size == "" && old.VolumeBytes(kind) > kept.Grown[kind] && isEnforced(t, old, kind) {
 			grown := map[model.VolumeKind]int64{}
 			maps.Copy(grown, kept.Grown)
-			grown[kind], kept.Grown = old.VolumeBytes(kind), grown
+			grown[kind] = old.VolumeBytes(kind)
+			kept.Grown = grown
 		}
 	}
 	return kept

@@ -59,6 +59,7 @@ func (s *State) Changed(topic Topic) uint64 {
 	if topic == Everything {
 		return s.index
 	}
+
 	at := uint64(0)
 	if row := get[topicChange](s.txn, topicsTable, string(topic)); row != nil {
 		at = row.Index
@@ -97,6 +98,7 @@ func (s *Store) Wait(ctx context.Context, index uint64, topics ...Topic) (*State
 			}
 			state.watch(t, set)
 		}
+
 		set.Add(s.ctx.Done())
 		if err := set.WatchCtx(ctx); err != nil {
 			return s.State(), err

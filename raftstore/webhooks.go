@@ -64,6 +64,7 @@ func (c UpdateWebhook) apply(t *tx) error {
 	if find[NamedSecret](t, namedSecretsTable, secretKey(string(c.Owner), WebhookSecret)) == nil {
 		return model.Errorf(model.CodeNotFound, "%s has no webhook", c.Owner.Describe())
 	}
+
 	next := *cmp.Or(find[Webhook](t, webhooksTable, string(c.Owner)), &Webhook{Owner: c.Owner})
 	next.Cursor = max(next.Cursor, c.Cursor)
 	next.Backoff = c.Backoff
@@ -76,10 +77,11 @@ func (c UpdateWebhook) apply(t *tx) error {
 			next.Delivered = t.at
 			next.Failures = 0
 		} else {
-			next.Errors = next.Errors + 1
-			next.Failures = next.Failures + 1
+			next.Errors++
+			next.Failures++
 		}
 	}
+
 	t.put(webhooksTable, &next)
 	t.touch(WebhooksTopic)
 	return nil
