@@ -44,6 +44,7 @@ func describeBackups(c *model.Cluster, windows []model.RecoveryWindow, unverifie
 	case len(state.Backups) == 0:
 		return "none yet"
 	}
+
 	text := DescribeWindows(windows)
 	if unverified != "" {
 		text += " (" + unverifiedMark + ")"
@@ -61,27 +62,40 @@ func describeBackups(c *model.Cluster, windows []model.RecoveryWindow, unverifie
 // checkBackups reports a backup or restore drill that has failed, until one succeeds.
 func (h *healthChecker) checkBackups() {
 	defer h.refer(runbookBackup, len(h.problems))
+	h.checkWindow()
+
 	state := h.Cluster.BackupState()
 	name := h.Cluster.Name
-	if h.checkWindow(); state.Second {
+	if state.Second {
 		name += " --second"
 	}
+
 	if t := state.Last[model.OpBackup]; t.Error != "" {
 		h.add(Problem{
-			Level: LevelDegraded, Message: "the last backup has failed", Reason: t.Error, Instance: t.Instance,
-			Hint: "pgctl retries by itself; to retry now, run pgctl backup create " + name + " --wait",
+			Level:    LevelDegraded,
+			Message:  "the last backup has failed",
+			Reason:   t.Error,
+			Instance: t.Instance,
+			Hint:     "pgctl retries by itself; to retry now, run pgctl backup create " + name + " --wait",
 		})
 	}
 	if t := state.Last[model.OpDump]; t.Error != "" && h.Cluster.Spec.LogicalBackup.Enabled {
 		h.add(Problem{
-			Level: LevelDegraded, Message: "the last logical backup has failed", Reason: t.Error, Instance: t.Instance,
-			Hint: "pgctl retries by itself; to retry now, run pgctl backup create " + name + " --logical --wait",
+			Level:    LevelDegraded,
+			Message:  "the last logical backup has failed",
+			Reason:   t.Error,
+			Instance: t.Instance,
+			Hint:     "pgctl retries by itself; to retry now, run pgctl backup create " + name + " --logical --wait",
 		})
 	}
 	if t := state.Last[model.OpDrill]; t.Error != "" {
 		h.add(Problem{
-			Level: LevelDegraded, Message: "the last restore drill has failed", Reason: t.Error, Instance: t.Instance,
-			Hint: "pgctl backup create " + name + " --wait, then pgctl backup verify " + name + " --wait", NeedsOperator: true,
+			Level:         LevelDegraded,
+			Message:       "the last restore drill has failed",
+			Reason:        t.Error,
+			Instance:      t.Instance,
+			Hint:          "pgctl backup create " + name + " --wait, then pgctl backup verify " + name + " --wait",
+			NeedsOperator: true,
 		})
 	}
 }
@@ -94,13 +108,18 @@ func (h *healthChecker) checkRestore() bool {
 	if h.Cluster.Origin == nil || h.Leadership.Phase != model.Bootstrapping || live.LastError == "" || live.Copied > 0 {
 		return false
 	}
+
 	hint := "pgctl keeps retrying; fix the cause, or run "
 	if strings.Contains(live.LastError, model.RestoreImpossible) {
 		hint = "run "
 	}
 	h.add(Problem{
-		Level: LevelDown, Message: "the restore has failed", Reason: live.LastError, Instance: live.Instance,
-		Hint: hint + AbandonRestoreCommand(h.Cluster), NeedsOperator: true,
+		Level:         LevelDown,
+		Message:       "the restore has failed",
+		Reason:        live.LastError,
+		Instance:      live.Instance,
+		Hint:          hint + AbandonRestoreCommand(h.Cluster),
+		NeedsOperator: true,
 	})
 	return true
 }

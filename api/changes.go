@@ -83,12 +83,16 @@ var plainWord = regexp.MustCompile(`^[-\w@/.]+$`)
 
 // UndoCommand returns the command that brings back what c has destroyed in a cluster.
 func (c DataChange) UndoCommand(cluster string) string {
-	words := []string{"pgctl", "restore", cluster, "--before", c.ID, "--database", c.Database}
-	if c.Database == "" {
-		words = append(words[:5], "--as", cluster+"-before")
-	} else if c.Object != "" && c.Kind != DropSchema {
-		words = append(words, "--table", c.Object)
+	words := []string{"pgctl", "restore", cluster, "--before", c.ID}
+	switch {
+	case c.Database == "":
+		words = append(words, "--as", cluster+"-before")
+	case c.Object != "" && c.Kind != DropSchema:
+		words = append(words, "--database", c.Database, "--table", c.Object)
+	default:
+		words = append(words, "--database", c.Database)
 	}
+
 	for i, word := range words {
 		if !plainWord.MatchString(word) {
 			words[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
@@ -106,6 +110,7 @@ func (h *healthChecker) copyNotes() (notes []string) {
 	if at := h.Cluster.ExpiresAt(); !at.IsZero() {
 		notes = append(notes, DescribeExpiry(at))
 	}
+
 	var instances []model.Instance
 	for _, i := range h.Instances {
 		instances = append(instances, *i)

@@ -56,8 +56,11 @@ type DSNRequest struct {
 
 func (r *DSNRequest) parameters() (map[string]*string, map[string]*bool) {
 	texts := map[string]*string{
-		"user": &r.User, "database": &r.Database, "sslrootcert": &r.RootCert,
-		"driver": (*string)(&r.Driver), "via": (*string)(&r.Via),
+		"user":        &r.User,
+		"database":    &r.Database,
+		"sslrootcert": &r.RootCert,
+		"driver":      (*string)(&r.Driver),
+		"via":         (*string)(&r.Via),
 	}
 	return texts, map[string]*bool{"replica": &r.Replica, "pooler": &r.Pooler, "bulk": &r.Bulk}
 }

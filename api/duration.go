@@ -21,12 +21,13 @@ func ParseDuration(text, field string) (time.Duration, error) {
 		if m[2] == "w" {
 			unit *= 7
 		}
-		days = days + time.Duration(n)*unit
+		days += time.Duration(n) * unit
 		rest = m[3]
 	}
 	if rest == "" && text != "" {
 		return days, nil
 	}
+
 	d, err := time.ParseDuration(rest)
 	if err != nil || d < 0 || days+d < 0 {
 		return 0, model.Errorf(model.CodeInvalid, "%q is not a valid duration", text).At(field).

@@ -44,23 +44,28 @@ func Health(v HealthView) ClusterStatus {
 	for _, l := range v.Live {
 		h.live[l.Incarnation] = l
 	}
+
 	status := ClusterStatus{Name: v.Cluster.Name, NoHeartbeats: v.NoHeartbeats}
 	var primary model.Incarnation
 	if l := v.Leadership; l != nil {
 		primary = l.Primary
 		status.Epoch = l.Epoch
 		status.Phase = l.Phase
-		status.Primary, status.Windows = h.name(l.Primary), Windows(v.Cluster, l.Primary, v.Live)
+		status.Primary = h.name(l.Primary)
+		status.Windows = Windows(v.Cluster, l.Primary, v.Live)
 		status.SecondWindows = Windows(v.Cluster.For(true), l.Primary, v.Live)
 	}
+
 	status.Backups = describeBackups(v.Cluster, status.Windows, Unverified(v.Cluster, primary, v.Live))
 	second := v.Cluster.For(true)
 	if text := describeBackups(second, status.SecondWindows, Unverified(second, primary, v.Live)); text != "" {
 		status.Backups += "; " + inSecond + text
 	}
+
 	status.Maintenance = h.plannedWork()
 	status.Operations = v.Operations
 	status.UpgradeCanceled = v.Cluster.Upgrade.In(model.UpgradeCanceled)
+
 	switch {
 	case v.Cluster.Deleted != nil:
 		left := FormatDuration(v.Cluster.Deleted.Keep - v.Cluster.Deleted.Kept.Truncate(time.Hour))
@@ -82,9 +87,11 @@ func Health(v HealthView) ClusterStatus {
 	}
 	h.checkUnarchived()
 	h.refer(runbookGeneral, 0)
+
 	slices.SortStableFunc(h.problems, func(a, b Problem) int {
 		return cmp.Compare(b.Level.severity(), a.Level.severity())
 	})
+
 	status.Volumes = h.describeVolumes()
 	status.Slots = h.describeSlots()
 	status.PubSub = h.describePubSub()
@@ -138,25 +145,31 @@ func (h *healthChecker) checkAll() {
 	}
 	if len(h.Instances) == 0 {
 		h.add(Problem{
-			Level: h.notWritable(h.Unplaced != ""), Message: "no instance has been placed on a host yet",
-			Reason: h.Unplaced, Hint: h.placementHint(), Runbook: runbookCreation,
+			Level:   h.notWritable(h.Unplaced != ""),
+			Message: "no instance has been placed on a host yet",
+			Reason:  h.Unplaced,
+			Hint:    h.placementHint(),
+			Runbook: runbookCreation,
 		})
 		return
 	}
 	if l == nil {
 		h.add(Problem{
-			Level: h.notWritable(false), Message: "the cluster is being created",
-			Reason: "no instance has been chosen to run initdb yet",
+			Level:   h.notWritable(false),
+			Message: "the cluster is being created",
+			Reason:  "no instance has been chosen to run initdb yet",
 		})
 		return
 	}
 	if h.checkRestore() {
 		return
 	}
+
 	h.checkVolumes()
 	h.checkRollback()
 	h.checkMigration()
 	h.concerning(ConcernOther, func() { h.eachRepository(h.checkBackups) })
+
 	switch l.Phase {
 	case model.Bootstrapping:
 		h.checkBootstrapping()
@@ -171,6 +184,7 @@ func (h *healthChecker) checkAll() {
 	default:
 		h.checkUnknown()
 	}
+
 	for _, i := range h.Instances {
 		if i.Incarnation != l.Primary && i.Desired == model.DesiredRunning && l.Phase != model.Following {
 			h.concerning(ConcernRedundancy, func() { h.checkStandby(i) })
@@ -179,18 +193,24 @@ func (h *healthChecker) checkAll() {
 		h.checkDamage(i)
 		h.checkCollations(i)
 	}
+
 	if running := len(h.desiredRunning()); running < h.Cluster.Spec.Instances {
 		h.add(Problem{
 			Level:   LevelDegraded,
 			Message: fmt.Sprintf("%d of %d instances are placed", running, h.Cluster.Spec.Instances),
-			Reason:  h.Unplaced, Hint: h.placementHint(), Concern: ConcernRedundancy, Runbook: runbookCreation,
+			Reason:  h.Unplaced,
+			Hint:    h.placementHint(),
+			Concern: ConcernRedundancy,
+			Runbook: runbookCreation,
 		})
 	}
 	h.checkSpec()
 	if l.Paused {
 		h.add(Problem{
-			Level: LevelDegraded, Message: "automatic failover is paused", Concern: ConcernOther,
-			Reason: "paused by an operator; a failed primary is not replaced until pgctl resume",
+			Level:   LevelDegraded,
+			Message: "automatic failover is paused",
+			Concern: ConcernOther,
+			Reason:  "paused by an operator; a failed primary is not replaced until pgctl resume",
 		})
 	}
 }
@@ -218,6 +238,7 @@ func (h *healthChecker) checkBootstrapping() {
 	if h.Cluster.Origin != nil {
 		p.Message = "the cluster is being restored"
 	}
+
 	if i, ok := h.instance(h.Leadership.Primary); ok {
 		p.Instance = i.Name
 		p.Host = i.Host
@@ -234,6 +255,7 @@ func (h *healthChecker) checkBootstrapping() {
 			p.Hint = "correct the manifest, or fix the cause on host " + i.Host
 		}
 	}
+
 	p.Level = h.notWritable(p.Hint != "")
 	h.add(p)
 }
@@ -242,7 +264,8 @@ func (h *healthChecker) checkBootstrapping() {
 // it is down.
 func (h *healthChecker) notWritable(failed bool) Level {
 	c := h.Cluster
-	if failed || len(c.Replaced) > 0 || c.Upgrade != nil || c.Origin != nil && c.Origin.Clone.Cluster == c.Name {
+	restoresItself := c.Origin != nil && c.Origin.Clone.Cluster == c.Name
+	if failed || len(c.Replaced) > 0 || c.Upgrade != nil || restoresItself {
 		return LevelDown
 	}
 	return LevelCreating
@@ -253,12 +276,14 @@ func (h *healthChecker) checkSteady() {
 	primary, ok := h.instance(l.Primary)
 	if !ok {
 		h.add(Problem{
-			Level: LevelDown, Message: "the primary has no instance",
-			Reason: "incarnation " + string(l.Primary) + " is not assigned to a host",
-			Hint:   "pgctl failover " + h.Cluster.Name + " --to INSTANCE",
+			Level:   LevelDown,
+			Message: "the primary has no instance",
+			Reason:  "incarnation " + string(l.Primary) + " is not assigned to a host",
+			Hint:    "pgctl failover " + h.Cluster.Name + " --to INSTANCE",
 		})
 		return
 	}
+
 	if !h.NoHeartbeats {
 		h.checkPrimary(primary)
 		h.concerning(ConcernOther, func() {
@@ -280,6 +305,7 @@ func (h *healthChecker) checkPrimary(primary *model.Instance) {
 	p := Problem{Level: LevelDown, Instance: primary.Name, Host: primary.Host, WaitingFor: h.refs(primary.Incarnation)}
 	rule := h.Leadership.EffectiveRule()
 	streaming := h.streaming(rule)
+
 	switch {
 	case failed && h.unreachable(primary.Incarnation) && len(streaming) > 0 && len(streaming) >= rule.Acks:
 		// Standbys are still streaming, so only the daemon is down.
@@ -298,17 +324,7 @@ func (h *healthChecker) checkPrimary(primary *model.Instance) {
 		p.Reason = text
 		p.WaitingFor, p.Hint = h.failoverAdvice(primary)
 	case !live.Open && !h.Leadership.Serving:
-		p.Level = h.notWritable(h.Unplaced != "" || slices.ContainsFunc(h.Instances, func(i *model.Instance) bool {
-			live, reported := h.live[i.Incarnation]
-			return reported && (h.unreachable(i.Incarnation) || live.LastError != "" || live.Problem != "")
-		}))
-		p.Message = "the new cluster is waiting for its standbys"
-		p.Reason = fmt.Sprintf("connections are allowed once %s", standbysCaughtUp(h.Cluster.Spec.Acks()))
-		if h.Cluster.Spec.Instances == 1 {
-			p.Message = "the new cluster is about to accept connections"
-			p.Reason = ""
-		}
-		p.WaitingFor = h.refsExcept(primary.Incarnation)
+		h.explainFirstOpening(&p, primary)
 	case !live.Open:
 		p.Message = "primary " + primary.Name + " is not accepting connections"
 		p.Reason = "connections are allowed once the standbys in the sync rule confirm that they follow it"
@@ -320,17 +336,7 @@ func (h *healthChecker) checkPrimary(primary *model.Instance) {
 		p.Message = "primary " + primary.Name + " is not responding"
 		p.Reason = live.Activity
 	case rule.Acks > len(streaming):
-		p.Message = "commits are blocked"
-		p.Runbook = runbookStandby
-		p.Reason = fmt.Sprintf("%s must acknowledge, and %d of %s are streaming",
-			countStandbys(rule.Acks), len(streaming), h.names(rule.Standbys))
-		p.WaitingFor = h.refs(without(rule.Standbys, streaming)...)
-		p.Hint = "failed standbys leave the sync rule within seconds, unless synchronous mode is strict"
-		if len(streaming) == 0 && h.allWork(rule.Standbys) {
-			p.Reason += ", although they are running"
-			p.WaitingFor = h.refs(primary.Incarnation)
-			p.Hint = "check host " + primary.Host + " and its network; a failed primary is replaced within seconds"
-		}
+		h.explainBlockedCommits(&p, primary, streaming)
 	case live.GuardError != "":
 		p.Level = LevelDegraded
 		p.Message = "no guard is watching primary " + primary.Name
@@ -341,7 +347,42 @@ func (h *healthChecker) checkPrimary(primary *model.Instance) {
 	default:
 		return
 	}
+
 	h.add(p)
+}
+
+// explainFirstOpening completes p for a primary that has never accepted connections.
+func (h *healthChecker) explainFirstOpening(p *Problem, primary *model.Instance) {
+	hasFailed := func(i *model.Instance) bool {
+		live, reported := h.live[i.Incarnation]
+		return reported && (h.unreachable(i.Incarnation) || live.LastError != "" || live.Problem != "")
+	}
+	p.Level = h.notWritable(h.Unplaced != "" || slices.ContainsFunc(h.Instances, hasFailed))
+	p.WaitingFor = h.refsExcept(primary.Incarnation)
+
+	if h.Cluster.Spec.Instances == 1 {
+		p.Message = "the new cluster is about to accept connections"
+		return
+	}
+	p.Message = "the new cluster is waiting for its standbys"
+	p.Reason = "connections are allowed once " + standbysCaughtUp(h.Cluster.Spec.Acks())
+}
+
+// explainBlockedCommits completes p for a primary with fewer streaming standbys than its sync rule needs.
+func (h *healthChecker) explainBlockedCommits(p *Problem, primary *model.Instance, streaming []model.Incarnation) {
+	rule := h.Leadership.EffectiveRule()
+	p.Message = "commits are blocked"
+	p.Runbook = runbookStandby
+	p.Reason = fmt.Sprintf("%s must acknowledge, and %d of %s are streaming",
+		countStandbys(rule.Acks), len(streaming), h.names(rule.Standbys))
+	p.WaitingFor = h.refs(without(rule.Standbys, streaming)...)
+	p.Hint = "failed standbys leave the sync rule within seconds, unless synchronous mode is strict"
+
+	if len(streaming) == 0 && h.allWork(rule.Standbys) {
+		p.Reason += ", although they are running"
+		p.WaitingFor = h.refs(primary.Incarnation)
+		p.Hint = "check host " + primary.Host + " and its network; a failed primary is replaced within seconds"
+	}
 }
 
 // allWork reports whether no failure of the incarnations is known.
@@ -358,10 +399,12 @@ func (h *healthChecker) checkArchive(primary *model.Instance) {
 		to := h.Cluster.Spec.Backup.Repository
 		to.URL = cmp.Or(h.Cluster.Spec.Archive.Dir, to.URL)
 		h.add(Problem{
-			Level: LevelDegraded, Instance: primary.Name, Host: primary.Host,
-			Message: "WAL of " + h.Cluster.Name + " is not being archived",
-			Reason:  reason,
-			Hint:    repositoryHint(reason, to, h.Cluster.Owner(), "on host "+primary.Host, "the PostgreSQL user"),
+			Level:    LevelDegraded,
+			Instance: primary.Name,
+			Host:     primary.Host,
+			Message:  "WAL of " + h.Cluster.Name + " is not being archived",
+			Reason:   reason,
+			Hint:     repositoryHint(reason, to, h.Cluster.Owner(), "on host "+primary.Host, "the PostgreSQL user"),
 		})
 	}
 }
@@ -373,10 +416,14 @@ func (h *healthChecker) checkVacuum(primary *model.Instance) {
 	if slot == "" {
 		return
 	}
+
 	p := Problem{
-		Level: LevelDegraded, Instance: primary.Name, Host: primary.Host, Message: "VACUUM cannot remove dead rows",
-		Reason: "replication slot " + slot + " retains them for a lagging consumer",
-		Hint:   "resume the consumer, or drop the slot",
+		Level:    LevelDegraded,
+		Instance: primary.Name,
+		Host:     primary.Host,
+		Message:  "VACUUM cannot remove dead rows",
+		Reason:   "replication slot " + slot + " retains them for a lagging consumer",
+		Hint:     "resume the consumer, or drop the slot",
 	}
 	for _, i := range h.Instances {
 		if i.Incarnation.Slot() == slot {
@@ -398,8 +445,11 @@ func (h *healthChecker) checkRedundancy(primary *model.Instance) {
 	if l.Mode != model.Quorum || l.Rule.Acks == desired || !l.Serving {
 		return
 	}
+
 	p := Problem{
-		Level: LevelDegraded, Instance: primary.Name, Host: primary.Host,
+		Level:      LevelDegraded,
+		Instance:   primary.Name,
+		Host:       primary.Host,
 		WaitingFor: h.refsExcept(primary.Incarnation, l.Rule.Standbys...),
 		Message:    fmt.Sprintf("commits wait for %s instead of %d", countStandbys(l.Rule.Acks), desired),
 		Reason:     "the other standbys are down, behind, or not ready yet",
@@ -421,6 +471,7 @@ func (h *healthChecker) healthySummary() string {
 	if h.Leadership.Phase == model.Following {
 		return h.followingSummary()
 	}
+
 	rule := h.Leadership.EffectiveRule()
 	text := h.name(h.Leadership.Primary) + " is primary"
 	if h.Cluster.IsSubscriber() {

@@ -32,11 +32,13 @@ func (h *healthChecker) checkCollations(i *model.Instance) {
 	if l.Phase != model.Steady || i.Desired != model.DesiredRunning || h.unreachable(i.Incarnation) {
 		return
 	}
+
 	p := Problem{Level: LevelDegraded, Instance: i.Name, Host: i.Host, Concern: ConcernOther}
 	p.Reason = "its host has other collation versions (" + r.Libraries + ") than the indexes were built with"
 	if r.Rebuild > 0 {
 		p.Reason += "; to rebuild: " + r.Indexes
 	}
+
 	switch {
 	case i.Incarnation == l.Primary && r.Unknown && live.State == StateRunning:
 		p.Message = "the collation versions of primary " + i.Name + " are not known yet"
@@ -63,6 +65,7 @@ func (h *healthChecker) checkCollations(i *model.Instance) {
 	default:
 		return
 	}
+
 	h.add(p)
 }
 

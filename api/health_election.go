@@ -27,6 +27,7 @@ func (h *healthChecker) checkRecruiting() {
 		h.add(p)
 		return
 	}
+
 	if reason, waitingFor := h.electionBlocker(h.available("")); reason != "" {
 		p.Message = "the cluster has no primary and cannot elect one"
 		p.Reason = reason
@@ -45,9 +46,13 @@ func (h *healthChecker) checkPromoting() {
 		h.add(Problem{Level: LevelDown, Message: "the elected primary has no instance"})
 		return
 	}
+
 	rule := h.Leadership.Rule
 	p := Problem{
-		Level: LevelDown, Message: i.Name + " is being promoted", Instance: i.Name, Host: i.Host,
+		Level:      LevelDown,
+		Message:    i.Name + " is being promoted",
+		Instance:   i.Name,
+		Host:       i.Host,
 		Reason:     "connections are allowed once " + standbysCaughtUp(rule.Acks) + " with it",
 		WaitingFor: append(h.refs(i.Incarnation), h.refsExcept(i.Incarnation)...),
 	}
@@ -58,6 +63,7 @@ func (h *healthChecker) checkPromoting() {
 		p.Reason = text
 		p.Hint = "another instance is elected within seconds if enough are reachable"
 	}
+
 	history := h.Leadership.History
 	if n := len(history); n > 1 && history[n-2].State == model.TimelineFailed && history[n-2].Primary == i.Incarnation {
 		p.Message = i.Name + " could not be promoted; retrying"
@@ -72,9 +78,12 @@ func (h *healthChecker) checkPromoting() {
 func (h *healthChecker) checkUnknown() {
 	defer h.refer(runbookUnknownPrimary, len(h.problems))
 	p := Problem{
-		Level: LevelDown, Message: "the primary is unknown", WaitingFor: h.refsExcept(""),
-		Reason: "the replicated state was restored or recovered, so it may be older than the data",
+		Level:      LevelDown,
+		Message:    "the primary is unknown",
+		WaitingFor: h.refsExcept(""),
+		Reason:     "the replicated state was restored or recovered, so it may be older than the data",
 	}
+
 	for _, incarnation := range h.available("") {
 		if live := h.live[incarnation]; live.Role == RolePrimary && live.Open {
 			p.Level = LevelDegraded
@@ -86,6 +95,7 @@ func (h *healthChecker) checkUnknown() {
 				"in that case run pgctl failover %s --to %s", h.Cluster.Name, p.Instance)
 		}
 	}
+
 	if p.Level == LevelDown {
 		p.Hint = fmt.Sprintf("compare the WAL positions in pgctl show %s, then run pgctl failover %[1]s --to %s",
 			h.Cluster.Name, h.mostAdvanced())
@@ -98,10 +108,14 @@ func (h *healthChecker) checkStandby(i *model.Instance) {
 	if h.NoHeartbeats {
 		return
 	}
+
 	p := Problem{
-		Level: LevelDegraded, Instance: i.Name, Host: i.Host,
+		Level:      LevelDegraded,
+		Instance:   i.Name,
+		Host:       i.Host,
 		WaitingFor: []InstanceRef{{Instance: i.Name, Host: i.Host}},
 	}
+
 	live, reported := h.live[i.Incarnation]
 	text, failed := h.failure(i)
 	switch {
@@ -132,6 +146,7 @@ func (h *healthChecker) checkStandby(i *model.Instance) {
 	default:
 		return
 	}
+
 	h.add(p)
 }
 
@@ -142,10 +157,15 @@ func (h *healthChecker) checkReplay(i *model.Instance) {
 	if !live.Lagging || !live.Streaming && !live.ReplayPaused || h.unreachable(i.Incarnation) {
 		return
 	}
+
 	p := Problem{
-		Level: LevelDegraded, Instance: i.Name, Host: i.Host, Concern: ConcernOther,
-		Message: i.Name + " is lagging", Reason: live.Activity + ", so it is not among the replica endpoints",
-		Hint: "look for a long query on it that conflicts with recovery, or for a slow disk on host " + i.Host,
+		Level:    LevelDegraded,
+		Instance: i.Name,
+		Host:     i.Host,
+		Concern:  ConcernOther,
+		Message:  i.Name + " is lagging",
+		Reason:   live.Activity + ", so it is not among the replica endpoints",
+		Hint:     "look for a long query on it that conflicts with recovery, or for a slow disk on host " + i.Host,
 	}
 	if live.ReplayPaused {
 		p.Message = "WAL replay is paused on " + i.Name
@@ -189,8 +209,8 @@ func (h *healthChecker) unreachable(incarnation model.Incarnation) bool {
 func (h *healthChecker) available(except model.Incarnation) []model.Incarnation {
 	var out []model.Incarnation
 	for _, i := range h.Instances {
-		if i.Incarnation != except && !h.unreachable(i.Incarnation) && h.live[i.Incarnation].State != StateCreating &&
-			h.live[i.Incarnation].State != StateFailed {
+		state := h.live[i.Incarnation].State
+		if i.Incarnation != except && !h.unreachable(i.Incarnation) && state != StateCreating && state != StateFailed {
 			out = append(out, i.Incarnation)
 		}
 	}
@@ -217,6 +237,7 @@ func (h *healthChecker) electionBlocker(reachable []model.Incarnation) (string, 
 		h.Leadership.Mode == model.Lease && slices.ContainsFunc(reachable, registered) {
 		return "", nil
 	}
+
 	primary := "the last primary"
 	if name := h.name(rule.Primary); name != "" {
 		primary = name
@@ -228,6 +249,7 @@ func (h *healthChecker) electionBlocker(reachable []model.Incarnation) (string, 
 	if rule.Acks == 0 {
 		return "only " + primary + " has every acknowledged commit", h.refs(rule.Primary)
 	}
+
 	absent := without(rule.Standbys, reachable)
 	need := len(absent) + len(rule.Lost) - rule.Acks + 1
 	if need <= 0 {
@@ -263,6 +285,7 @@ func (h *healthChecker) recoveryHint(refs []InstanceRef) string {
 			hosts = append(hosts, p.Host)
 		}
 	}
+
 	text := "start " + strings.Join(hosts, " or ")
 	if len(hosts) == 0 {
 		text = "the required instances no longer exist"

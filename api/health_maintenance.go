@@ -16,12 +16,14 @@ func (h *healthChecker) plannedWork() *MaintenanceStatus {
 	if c.Deleted != nil || c.Spec.Instances == 0 {
 		return nil
 	}
+
 	s := &MaintenanceStatus{Windows: m.Windows(c), Open: true}
 	s.Default = len(s.Windows) > 0 && len(c.Spec.MaintenanceWindows) == 0
 	if w := m.WindowWait(c, h.Now); w != nil {
 		s.Open = false
 		s.NextWindow = w.Until
 	}
+
 	var causes model.RestartCauses
 	for _, i := range h.Instances {
 		if live := h.live[i.Incarnation]; live.RestartHeld || h.restartIsScheduled() {
@@ -36,6 +38,7 @@ func (h *healthChecker) plannedWork() *MaintenanceStatus {
 		s.Wait = m.RestartWait(c, causes, h.Now)
 		h.restartWaits = s.Wait != nil
 	}
+
 	if primary, ok := h.leavingPrimary(); ok {
 		s.Pending = append(s.Pending, "switchover, because "+primary.Name+" leaves host "+primary.Host)
 		if w := m.SwitchoverWait(c, h.Now); w != nil {
@@ -43,17 +46,20 @@ func (h *healthChecker) plannedWork() *MaintenanceStatus {
 			h.switchoverWaits = true
 		}
 	}
+
 	if c.UpgradePending() && c.Upgrade.Active() {
 		s.Pending = append(s.Pending, fmt.Sprint("upgrade to PostgreSQL ", c.Upgrade.To))
 		s.ForSpec = true
 		s.Wait = cmp.Or(s.Wait, m.Wait(c, m.UpgradeRollout(c.Name), h.Now))
 	}
+
 	for _, r := range m.Rollouts {
 		if r.Cluster == c.Name {
 			s.Running = s.Running || r.Running
 			s.Failure = cmp.Or(s.Failure, r.Failure)
 		}
 	}
+
 	s.Summary = s.summary()
 	if s.Summary == "" {
 		return nil

@@ -16,11 +16,17 @@ func (h *healthChecker) checkSpec() {
 	if !l.Phase.Stable() || !l.Serving {
 		return
 	}
+
 	for _, i := range h.Instances {
 		if i.Desired == model.DesiredRemoved {
 			h.add(Problem{
-				Level: LevelDegraded, Message: i.Name + " is being removed", Instance: i.Name, Host: i.Host,
-				Reason: "it must leave the sync rule first", WaitingFor: h.refs(i.Incarnation), Concern: ConcernRedundancy,
+				Level:      LevelDegraded,
+				Message:    i.Name + " is being removed",
+				Instance:   i.Name,
+				Host:       i.Host,
+				Reason:     "it must leave the sync rule first",
+				WaitingFor: h.refs(i.Incarnation),
+				Concern:    ConcernRedundancy,
 			})
 			continue
 		}
@@ -28,6 +34,7 @@ func (h *healthChecker) checkSpec() {
 		if slices.ContainsFunc(h.problems, known) {
 			continue
 		}
+
 		work, hasWork := h.pendingWork(i)
 		change, hasChange := h.pendingChange(i)
 		add := func(p Problem) {
@@ -44,12 +51,14 @@ func (h *healthChecker) checkSpec() {
 			add(work)
 		}
 	}
+
 	if l.Phase == model.Following { // the rest concerns writers
 		return
 	}
 	h.checkLogins()
 	h.checkPoolers()
 	h.checkVirtualIPs()
+
 	desired := h.Cluster.Spec.Durability
 	switch running := len(h.desiredRunning()); {
 	case l.Mode != desired.Mode && desired.Mode != "":
@@ -66,12 +75,16 @@ func (h *healthChecker) checkSpec() {
 		h.add(Problem{
 			Level:   LevelDegraded,
 			Message: fmt.Sprintf("the cluster has %d instances instead of %d", running, h.Cluster.Spec.Instances),
-			Reason:  reason, Concern: ConcernRedundancy,
+			Reason:  reason,
+			Concern: ConcernRedundancy,
 		})
 	case l.NextRule != nil && !slices.ContainsFunc(h.problems, func(p Problem) bool { return p.Concern != ConcernOther }):
 		h.add(Problem{
-			Level: LevelDegraded, Message: "the sync rule is changing", WaitingFor: h.refs(l.Primary),
-			Reason: "the primary has not confirmed the new rule yet", Concern: ConcernRedundancy,
+			Level:      LevelDegraded,
+			Message:    "the sync rule is changing",
+			WaitingFor: h.refs(l.Primary),
+			Reason:     "the primary has not confirmed the new rule yet",
+			Concern:    ConcernRedundancy,
 		})
 	}
 }
@@ -92,8 +105,13 @@ func (h *healthChecker) checkLogins() {
 				hint = "restore the cluster to a time before that, or finish the DROP DATABASE to get an empty database"
 			}
 			h.add(Problem{
-				Level: LevelDegraded, Message: "clients cannot log in", Reason: reason, Instance: i.Name, Host: i.Host,
-				Hint: hint, NeedsOperator: true,
+				Level:         LevelDegraded,
+				Message:       "clients cannot log in",
+				Reason:        reason,
+				Instance:      i.Name,
+				Host:          i.Host,
+				Hint:          hint,
+				NeedsOperator: true,
 			})
 		}
 	}
@@ -105,10 +123,15 @@ func (h *healthChecker) checkDamage(i *model.Instance) {
 	if !i.Damaged() {
 		return
 	}
+
 	p := Problem{
-		Level: LevelDegraded, Message: i.Name + " is damaged", Reason: i.LastScrub().Damage, Instance: i.Name, Host: i.Host,
-		Hint:    "check the disk of " + i.Host + "; it is repaired once the others run and a scrub finds one intact",
-		Concern: ConcernOther,
+		Level:    LevelDegraded,
+		Message:  i.Name + " is damaged",
+		Reason:   i.LastScrub().Damage,
+		Instance: i.Name,
+		Host:     i.Host,
+		Hint:     "check the disk of " + i.Host + "; it is repaired once the others run and a scrub finds one intact",
+		Concern:  ConcernOther,
 	}
 	switch {
 	case !slices.ContainsFunc(h.Instances, func(other *model.Instance) bool { return !other.Damaged() }):
@@ -129,8 +152,10 @@ func (h *healthChecker) checkPoolers() {
 	for _, i := range h.Instances {
 		if reason := h.live[i.Incarnation].PoolerError; reason != "" && !h.unreachable(i.Incarnation) {
 			h.add(Problem{
-				Level: LevelDegraded, Message: "connection pooling on " + i.Host + " is not ready", Reason: reason,
-				Host: i.Host,
+				Level:   LevelDegraded,
+				Message: "connection pooling on " + i.Host + " is not ready",
+				Reason:  reason,
+				Host:    i.Host,
 			})
 		}
 	}
@@ -142,16 +167,20 @@ func (h *healthChecker) checkVirtualIPs() {
 	c := h.Cluster
 	if c.VirtualIPError != "" {
 		h.add(Problem{
-			Level: LevelDegraded, Message: "a virtual IP is missing", Reason: c.VirtualIPError,
-			Hint: "see pgctl vip pool list; allocation is retried automatically",
+			Level:   LevelDegraded,
+			Message: "a virtual IP is missing",
+			Reason:  c.VirtualIPError,
+			Hint:    "see pgctl vip pool list; allocation is retried automatically",
 		})
 		return
 	}
+
 	for _, service := range model.Services {
 		_, wanted := c.Spec.VirtualIPs[service]
-		if wanted && !slices.ContainsFunc(c.VirtualIPs, func(v model.VirtualIP) bool {
+		held := func(v model.VirtualIP) bool {
 			return v.Service == service && (v.Host != "" || service == model.ServicePrimary)
-		}) {
+		}
+		if wanted && !slices.ContainsFunc(c.VirtualIPs, held) {
 			h.add(Problem{Level: LevelDegraded, Message: fmt.Sprintf("no host has a virtual IP of the %s yet", service)})
 		}
 	}
@@ -162,8 +191,11 @@ func (h *healthChecker) checkRollback() {
 	defer h.refer(runbookChange, len(h.problems))
 	if r := h.Cluster.Rollback; r != nil {
 		h.add(Problem{
-			Level: LevelDegraded, Message: r.Summary(), Reason: r.Reason, NeedsOperator: true,
-			Hint: "apply a corrected manifest, or the same one after removing the cause",
+			Level:         LevelDegraded,
+			Message:       r.Summary(),
+			Reason:        r.Reason,
+			NeedsOperator: true,
+			Hint:          "apply a corrected manifest, or the same one after removing the cause",
 		})
 	}
 }
@@ -173,29 +205,36 @@ func (h *healthChecker) pendingWork(i *model.Instance) (Problem, bool) {
 	switch waits := h.switchoverWaits && i.Incarnation == h.Leadership.Primary; {
 	case i.Reinit && !i.Damaged():
 		return Problem{
-			Message: i.Name + " will be reinitialized", Concern: ConcernRedundancy,
-			Reason: "requested by an operator; it must leave the sync rule first",
+			Message: i.Name + " will be reinitialized",
+			Concern: ConcernRedundancy,
+			Reason:  "requested by an operator; it must leave the sync rule first",
 		}, true
 	case i.Lost && i.MoveTo != "":
 		return Problem{
-			Message: i.Name + " is being rebuilt on " + i.MoveTo, Concern: ConcernOther,
-			Reason: "host " + i.Host + " is lost; if it returns first, the copy is canceled",
+			Message: i.Name + " is being rebuilt on " + i.MoveTo,
+			Concern: ConcernOther,
+			Reason:  "host " + i.Host + " is lost; if it returns first, the copy is canceled",
 		}, true
 	case i.MoveTo != "" && !waits:
 		return Problem{
-			Message: i.Name + " is moving to " + i.MoveTo, Reason: "its replacement there must join first",
-			Hint: "to keep it on " + i.Host + ", run pgctl move " + i.Name + " --cancel", Concern: ConcernOther,
+			Message: i.Name + " is moving to " + i.MoveTo,
+			Reason:  "its replacement there must join first",
+			Hint:    "to keep it on " + i.Host + ", run pgctl move " + i.Name + " --cancel",
+			Concern: ConcernOther,
 		}, true
 	case slices.Contains(h.Drained, i.Host) && !waits:
 		return Problem{
-			Message: i.Name + " will move off " + i.Host + ", which is drained", Concern: ConcernOther,
-			Reason: "its replacement on another host must join first, and a primary needs a successor",
-			Hint:   "if this persists, no other host is eligible or has room: add one, or run pgctl host undrain " + i.Host,
+			Message: i.Name + " will move off " + i.Host + ", which is drained",
+			Concern: ConcernOther,
+			Reason:  "its replacement on another host must join first, and a primary needs a successor",
+			Hint:    "if this persists, no other host is eligible or has room: add one, or run pgctl host undrain " + i.Host,
 		}, true
 	case i.PendingRestart != "" && !h.restartWaits:
 		return Problem{
-			Message: i.Name + " will be restarted", Reason: "requested by an operator", Concern: ConcernOther,
-			Hint: "instances restart when the cluster is otherwise healthy, standbys first",
+			Message: i.Name + " will be restarted",
+			Reason:  "requested by an operator",
+			Concern: ConcernOther,
+			Hint:    "instances restart when the cluster is otherwise healthy, standbys first",
 		}, true
 	}
 	return Problem{}, false
@@ -205,13 +244,18 @@ func (h *healthChecker) pendingWork(i *model.Instance) (Problem, bool) {
 func (h *healthChecker) pendingChange(i *model.Instance) (Problem, bool) {
 	live := h.live[i.Incarnation]
 	reachable := !h.NoHeartbeats && !h.unreachable(i.Incarnation) && live.State == StateRunning
+	spec := &h.Cluster.Spec
+	shouldBeSynchronous := i.Desired == model.DesiredRunning && spec.Acks() > 0 && !spec.Tags[i.Name].AsyncOnly() &&
+		!spec.Durability.AcrossDataCenters && !live.Lagging
+
 	switch l := h.Leadership; {
 	case reachable && i.Restart != live.Restarted:
 		return Problem{Message: i.Name + " is restarting", Reason: "a restart was requested"}, true
 	case reachable && len(live.PendingRestart) > 0 && !live.RestartHeld && !h.restartWaits:
 		p := Problem{
-			Message: i.Name + " has a pending restart", Drift: true,
-			Reason: "changed parameters: " + strings.Join(live.PendingRestart, ", "),
+			Message: i.Name + " has a pending restart",
+			Drift:   true,
+			Reason:  "changed parameters: " + strings.Join(live.PendingRestart, ", "),
 		}
 		p.Hint = "instances restart when the cluster is otherwise healthy, standbys first"
 		if l.Paused {
@@ -221,8 +265,11 @@ func (h *healthChecker) pendingChange(i *model.Instance) (Problem, bool) {
 		return p, true
 	case reachable && live.SpecError != "" && live.SpecErrorRevision >= h.Cluster.Revision:
 		return Problem{
-			Message: i.Name + " does not run with the declared settings", Reason: live.SpecError,
-			Hint: "correct the manifest, or remove the cause", Drift: true, NeedsOperator: true,
+			Message:       i.Name + " does not run with the declared settings",
+			Reason:        live.SpecError,
+			Hint:          "correct the manifest, or remove the cause",
+			Drift:         true,
+			NeedsOperator: true,
 		}, true
 	case reachable && live.AppliedRevision < h.Cluster.Revision:
 		return Problem{
@@ -231,26 +278,30 @@ func (h *healthChecker) pendingChange(i *model.Instance) (Problem, bool) {
 		}, true
 	case reachable && live.LimitsRaised && !h.restartWaits:
 		return Problem{
-			Message: i.Name + " has higher limits than declared", Drift: true,
-			Reason: "a standby can lower max_connections and the like only once it has replayed the primary's change",
+			Message: i.Name + " has higher limits than declared",
+			Drift:   true,
+			Reason:  "a standby can lower max_connections and the like only once it has replayed the primary's change",
 		}, true
 	case reachable && len(live.PendingRestart) > 0 && !h.restartWaits:
 		return Problem{
-			Message: i.Name + " has a pending restart that no plan announced", Drift: true, NeedsOperator: true,
-			Reason: "changed by ALTER SYSTEM or an upgrade of pgctl: " + strings.Join(live.PendingRestart, ", "),
-			Hint:   "run pgctl restart " + h.Cluster.Name + " --pending, or undo the change", Concern: ConcernOther,
+			Message:       i.Name + " has a pending restart that no plan announced",
+			Drift:         true,
+			NeedsOperator: true,
+			Reason:        "changed by ALTER SYSTEM or an upgrade of pgctl: " + strings.Join(live.PendingRestart, ", "),
+			Hint:          "run pgctl restart " + h.Cluster.Name + " --pending, or undo the change",
+			Concern:       ConcernOther,
 		}, true
 	case l.Phase == model.Following:
 	case reachable && l.Mode == model.Lease && i.Incarnation != l.Primary && live.FailsafePrimary != l.Primary:
 		return Problem{
 			Message: i.Name + " is not a failover candidate yet",
-			Reason:  "the primary has not included it in its failsafe check yet", Concern: ConcernRedundancy,
+			Reason:  "the primary has not included it in its failsafe check yet",
+			Concern: ConcernRedundancy,
 		}, true
-	case l.Mode == model.Quorum && i.Incarnation != l.Primary && i.Desired == model.DesiredRunning &&
-		!l.Rule.HasStandby(i.Incarnation) && h.Cluster.Spec.Acks() > 0 && !h.Cluster.Spec.Tags[i.Name].AsyncOnly() &&
-		!h.Cluster.Spec.Durability.AcrossDataCenters && !live.Lagging:
+	case l.Mode == model.Quorum && i.Incarnation != l.Primary && shouldBeSynchronous && !l.Rule.HasStandby(i.Incarnation):
 		return Problem{
-			Message: i.Name + " is not a synchronous standby yet", Reason: "it has not been streaming long enough",
+			Message: i.Name + " is not a synchronous standby yet",
+			Reason:  "it has not been streaming long enough",
 			Concern: ConcernRedundancy,
 		}, true
 	}
@@ -265,15 +316,22 @@ func (h *healthChecker) checkStopped() {
 		if reachable && (live.State == StateStopped || live.State == StateFailed) || h.NoHeartbeats {
 			continue // trust the last report, however old
 		}
+
 		if h.unreachable(i.Incarnation) {
 			h.add(Problem{
-				Level: LevelStopped, Message: i.Name + " is not known to have stopped",
-				Reason: "no heartbeat from its host", Instance: i.Name, Host: i.Host,
+				Level:      LevelStopped,
+				Message:    i.Name + " is not known to have stopped",
+				Reason:     "no heartbeat from its host",
+				Instance:   i.Name,
+				Host:       i.Host,
 				WaitingFor: h.refs(i.Incarnation),
 			})
 		} else {
 			h.add(Problem{
-				Level: LevelDegraded, Message: i.Name + " is being stopped", Instance: i.Name, Host: i.Host,
+				Level:      LevelDegraded,
+				Message:    i.Name + " is being stopped",
+				Instance:   i.Name,
+				Host:       i.Host,
 				WaitingFor: h.refs(i.Incarnation),
 			})
 		}

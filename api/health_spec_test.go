@@ -67,7 +67,9 @@ func TestHealthPendingChanges(t *testing.T) {
 		"a restart under way":           {func(v *api.HealthView) { v.Instances[1].Restart = 2 }, "shop-2 is restarting"},
 		"a standby keeps higher limits": {func(v *api.HealthView) { v.Live[1].LimitsRaised = true }, "higher limits"},
 		"an error of an earlier spec": {func(v *api.HealthView) {
-			v.Cluster.Revision, v.Live[0].SpecError, v.Live[0].SpecErrorRevision = 7, "invalid", 6
+			v.Cluster.Revision = 7
+			v.Live[0].SpecError = "invalid"
+			v.Live[0].SpecErrorRevision = 6
 		}, "shop-1 has not applied the current spec yet"},
 		"an unresponsive primary": {
 			func(v *api.HealthView) { v.Live[0].State = api.StateStarting }, "primary shop-1 is not responding",
@@ -77,7 +79,9 @@ func TestHealthPendingChanges(t *testing.T) {
 		}, "the last attempt failed: no such file"},
 		"behind the spec": {func(v *api.HealthView) {
 			v.Cluster.Revision = 7
-			v.Live[0].AppliedRevision, v.Live[1].AppliedRevision, v.Live[2].AppliedRevision = 7, 8, 6
+			v.Live[0].AppliedRevision = 7
+			v.Live[1].AppliedRevision = 8
+			v.Live[2].AppliedRevision = 6
 		}, "shop-3 has not applied the current spec yet"},
 	} {
 		t.Run(name, func(t *testing.T) {

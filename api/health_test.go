@@ -249,7 +249,9 @@ func TestHealth(t *testing.T) {
 			"shop-3 on host db3",
 		},
 		{"standby cloning", 3, func(v *api.HealthView) {
-			v.Live[2].State, v.Live[2].Activity, v.Live[2].Streaming = api.StateCreating, "base backup 43 %", false
+			v.Live[2].State = api.StateCreating
+			v.Live[2].Activity = "base backup 43 %"
+			v.Live[2].Streaming = false
 		}, api.LevelDegraded, []string{"shop-3 is not ready yet", "base backup 43 %"}, "shop-3 on host db3"},
 		{
 			"standby does not follow", 3, func(v *api.HealthView) { v.Live[2].Streaming = false }, api.LevelDegraded,

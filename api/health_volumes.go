@@ -24,6 +24,7 @@ func (h *healthChecker) checkVolumes() {
 			h.add(p)
 			continue
 		}
+
 		for _, u := range live.Volumes {
 			if size := h.Cluster.Spec.Volume(u.Kind).Size; u.Enforced && u.SizeBytes < model.SizeBytes(size) {
 				p.Message = fmt.Sprintf("the %s volume of %s is growing to %s", u.Kind, i.Name, size)
@@ -71,6 +72,7 @@ func (h *healthChecker) describeVolumes() string {
 		if text == "" {
 			continue
 		}
+
 		if maximum := h.Cluster.Spec.Volume(kind).AutoGrow.Maximum; maximum != "" {
 			text += " (grows up to " + maximum + ")"
 		}

@@ -35,6 +35,7 @@ func (s BackupSeries) Describe() string {
 			text += " (second repository)"
 		}
 	}
+
 	switch {
 	case s.Unverified != "":
 		return text + "; " + unverifiedMark + ": " + s.Unverified
@@ -53,6 +54,7 @@ func (b Backups) Series() []BackupSeries {
 	if b.Repository.URL == "" {
 		return b.Earlier
 	}
+
 	current := model.Series{Version: b.Version, Repository: b.Repository, Backups: b.Backups}
 	all := []BackupSeries{{Series: current, Windows: b.Windows, Dumps: b.Dumps, Unverified: b.Unverified}}
 	if s := b.SecondRepository; s != nil {
@@ -80,6 +82,7 @@ func WithEarlierSeries(clusters []ClusterStatus, all []BackupSeries) []ClusterSt
 				note = "; deleting expired ones has failed"
 			}
 		}
+
 		text := "earlier backups"
 		if !from.IsZero() {
 			text += " from " + from.UTC().Add(time.Second).Format(time.RFC3339)
@@ -87,6 +90,7 @@ func WithEarlierSeries(clusters []ClusterStatus, all []BackupSeries) []ClusterSt
 		if !first.KeptUntil.IsZero() {
 			text += ", kept until " + first.KeptUntil.Format(time.DateOnly)
 		}
+
 		at := slices.IndexFunc(clusters, func(c ClusterStatus) bool { return c.Name == first.Cluster })
 		if first.Purged || at < 0 {
 			clusters = append(clusters, ClusterStatus{Name: first.Cluster, Backups: "purged; " + text + note})

@@ -53,6 +53,7 @@ func (h *healthChecker) checkMigration() {
 	if m == nil {
 		return
 	}
+
 	from, to := c.MigrationSides()
 	p := Problem{Level: LevelDegraded, Reason: m.Status.Problem, Concern: ConcernOther}
 	switch {
@@ -81,6 +82,7 @@ func (h *healthChecker) checkMigration() {
 	default:
 		return
 	}
+
 	h.add(p)
 }
 
@@ -89,9 +91,11 @@ func (h *healthChecker) migrationNotes() []string {
 	m := h.Cluster.Migration
 	if model.IsFollower(c.Name) {
 		return []string{"this is the other version in the online upgrade of " + model.BaseName(c.Name)}
-	} else if !m.In(model.MigrationFollowing) || !m.Status.Streaming {
+	}
+	if !m.In(model.MigrationFollowing) || !m.Status.Streaming {
 		return nil
 	}
+
 	from, to := c.MigrationSides()
 	next := "pgctl cutover " + c.Name + " moves the writes there"
 	if m.Reversed && m.Kind == model.MigrationUpgrade {
@@ -99,6 +103,7 @@ func (h *healthChecker) migrationNotes() []string {
 	} else if m.Reversed {
 		next = fmt.Sprintf("pgctl cutover %s --back returns to it, and pgctl import %[1]s --finish lets it go", c.Name)
 	}
+
 	lag := "less than 1 MiB"
 	if m.Status.Lag > 0 {
 		lag = model.FormatBytes(m.Status.Lag)

@@ -14,9 +14,11 @@ func (h *healthChecker) describePubSub() (all []model.PubSubReport) {
 	if h.Leadership == nil || spec.Standby.Enabled() || spec.Instances == 0 || h.Cluster.Deleted != nil {
 		return nil
 	}
+
 	if !h.unreachable(h.Leadership.Primary) {
 		all = slices.Clone(h.live[h.Leadership.Primary].PubSub)
 	}
+
 	expect := func(kind model.PubSubKind, names []string) {
 		for _, name := range names {
 			if !slices.ContainsFunc(all, func(r model.PubSubReport) bool { return r.Kind == kind && r.Name == name }) {
@@ -36,8 +38,10 @@ func (h *healthChecker) checkPubSub() {
 	for _, r := range h.describePubSub() {
 		if r.State != model.PubSubActive {
 			h.add(Problem{
-				Level: LevelDegraded, Message: fmt.Sprintf("%s %s is %s", r.Kind, r.Name, r.State), Reason: r.Reason,
-				Hint: "see pgctl logs " + h.Cluster.Name + " and docs/cdc.md",
+				Level:   LevelDegraded,
+				Message: fmt.Sprintf("%s %s is %s", r.Kind, r.Name, r.State),
+				Reason:  r.Reason,
+				Hint:    "see pgctl logs " + h.Cluster.Name + " and docs/cdc.md",
 			})
 		}
 	}

@@ -58,6 +58,7 @@ func DescribeWindows(windows []model.RecoveryWindow) string {
 	if len(windows) == 0 {
 		return "not restorable"
 	}
+
 	var parts []string
 	omitted := max(0, len(windows)-3)
 	if omitted > 0 {
@@ -81,13 +82,19 @@ const inSecond = "second repository: "
 // eachRepository runs a check for the first repository, and for the second if there is one.
 func (h *healthChecker) eachRepository(check func()) {
 	check()
-	if c, known := h.Cluster, len(h.problems); c.For(true).Spec.Backup.Enabled() {
-		h.Cluster = c.For(true)
-		check()
-		h.Cluster = c
-		for n := known; n < len(h.problems); n++ {
-			h.problems[n].Message = inSecond + h.problems[n].Message
-		}
+
+	c := h.Cluster
+	second := c.For(true)
+	if !second.Spec.Backup.Enabled() {
+		return
+	}
+
+	known := len(h.problems)
+	h.Cluster = second
+	check()
+	h.Cluster = c
+	for n := known; n < len(h.problems); n++ {
+		h.problems[n].Message = inSecond + h.problems[n].Message
 	}
 }
 
@@ -96,8 +103,10 @@ func (h *healthChecker) checkWindow() {
 	defer h.refer(runbookArchive, len(h.problems))
 	if reason := h.Cluster.Series("").Broken(); reason != "" {
 		h.add(Problem{
-			Level: LevelDegraded, Message: "the newest backup cannot be recovered up to the present", Reason: reason,
-			Hint: "pgctl takes a new backup by itself; putting back a lost file or key also repairs the recovery window",
+			Level:   LevelDegraded,
+			Message: "the newest backup cannot be recovered up to the present",
+			Reason:  reason,
+			Hint:    "pgctl takes a new backup by itself; putting back a lost file or key also repairs the recovery window",
 		})
 	}
 }
@@ -108,6 +117,7 @@ func (h *healthChecker) checkRepository(primary *model.Instance) {
 	live := h.live[primary.Incarnation]
 	spec := h.Cluster.Spec.Backup
 	live.Repository = live.RepositoryOf(h.Cluster)
+
 	p := Problem{Level: LevelDegraded, Instance: primary.Name, Host: primary.Host}
 	failure := live.ArchiveError + live.Repository.Error
 	p.Hint = repositoryHint(failure, spec.Repository, h.Cluster.Owner(), "on host "+primary.Host, "the PostgreSQL user")
@@ -116,6 +126,7 @@ func (h *healthChecker) checkRepository(primary *model.Instance) {
 		p.Reason = live.Repository.Error
 		h.add(p)
 	}
+
 	if live.Repository.Overdue {
 		p.Message = "commits have not reached the repository within maxDataLoss (" + spec.DataLossLimit().String() + ")"
 		p.Reason = "no commit is known to be archived"
@@ -141,14 +152,17 @@ func (h *healthChecker) windowNotes() []string {
 
 func windowNotesOf(c *model.Cluster) (notes []string) {
 	series := c.Series("")
-	if reason := series.Broken(); reason != "" && (c.Deleted != nil || c.Spec.Instances == 0) {
-		return []string{"the newest backup cannot be recovered up to the stop: " + reason}
-	} else if reason != "" { // checkWindow reports it
-		return nil
+	if reason := series.Broken(); reason != "" {
+		if c.Deleted != nil || c.Spec.Instances == 0 {
+			return []string{"the newest backup cannot be recovered up to the stop: " + reason}
+		}
+		return nil // checkWindow reports it
 	}
+
 	if n := len(series.Gaps); n > 0 {
 		notes = append(notes, "the recovery window has a gap before the newest backup: "+series.Gaps[n-1].Reason)
 	}
+
 	var unusable []model.BaseBackup
 	for _, b := range series.Backups {
 		if b.Unusable != "" {

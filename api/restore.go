@@ -46,9 +46,11 @@ func (h *healthChecker) checkPendingRestore() bool {
 	if pending == nil {
 		return false
 	}
+
 	p := Problem{
-		Level: LevelDown, Message: "the instances are stopping for a restore",
-		Hint: "pgctl restore " + h.Cluster.Name + " --undo cancels it",
+		Level:   LevelDown,
+		Message: "the instances are stopping for a restore",
+		Hint:    "pgctl restore " + h.Cluster.Name + " --undo cancels it",
 	}
 	if !pending.Stopping {
 		p.Level = LevelDegraded
@@ -57,6 +59,7 @@ func (h *healthChecker) checkPendingRestore() bool {
 			p.Message = "a restore is about to be undone"
 		}
 	}
+
 	for _, i := range h.Instances {
 		if pending.Stopping && h.Leadership != nil && h.unreachable(i.Incarnation) &&
 			pending.WaitsFor(h.Leadership, i.Incarnation) {
@@ -66,6 +69,7 @@ func (h *healthChecker) checkPendingRestore() bool {
 			p.Hint = "if you are certain that it is powered off, repeat the command with --old-primary-is-dead"
 		}
 	}
+
 	h.add(p)
 	return pending.Stopping
 }

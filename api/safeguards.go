@@ -49,17 +49,24 @@ func InstallationHealth(v InstallationView) InstallationStatus {
 	degrade := func(message, reason, hint string) {
 		out.Health = LevelDegraded
 		out.Problems = append(out.Problems, Problem{
-			Level: LevelDegraded, Message: message, Reason: reason, Hint: hint, Concern: ConcernOther,
+			Level:   LevelDegraded,
+			Message: message,
+			Reason:  reason,
+			Hint:    hint,
+			Concern: ConcernOther,
 			Runbook: runbookSnapshots,
 		})
 	}
+
 	url := v.Repository.URL
 	state := v.Snapshots
 	if url == "" || !state.Repository.SameLocation(v.Repository) {
 		state = model.SnapshotState{}
 	}
 	age := max(v.Now.Sub(state.Saved), 0).Truncate(time.Second)
-	switch out.LastSnapshot = state.Saved; {
+
+	out.LastSnapshot = state.Saved
+	switch {
 	case url == "":
 		out.Snapshots = "none: snapshot_repository is not set"
 	case !state.Saved.IsZero():
@@ -69,6 +76,7 @@ func InstallationHealth(v InstallationView) InstallationStatus {
 	default:
 		out.Snapshots = "none yet: they begin with the first cluster"
 	}
+
 	switch {
 	case state.Error != "":
 		degrade("snapshots of the installation are failing", state.Error,
@@ -77,6 +85,7 @@ func InstallationHealth(v InstallationView) InstallationStatus {
 		degrade("the snapshot of the installation is overdue", "one is due every day",
 			"check that there is a Raft leader with pgctl servers")
 	}
+
 	const write = "run pgctl backup kit FILE, and keep that file outside the installation"
 	switch lacks := "it lacks " + strings.Join(v.Kit.Lacks, ", "); {
 	case v.Kit.Unusable:
@@ -103,6 +112,7 @@ func repositoryHint(failure string, r model.Repository, owner model.Owner, where
 	team := owner.Flag()
 	isS3 := strings.HasPrefix(r.URL, "s3://")
 	denied := isS3 && mentions("access key", "access denied", "accessdenied", "signature", "forbidden", "credential")
+
 	switch {
 	case r.EncryptionSecret != "" && mentions("age identity", "another key", "age_secret_key"):
 		return "store the right age key with pgctl secret set " + r.EncryptionSecret + team +

@@ -42,13 +42,17 @@ func ServicesOf(
 			primaryHost, _ = host(i.Host)
 		}
 	}
+
 	pooler := func(service model.Service) *PoolerEndpoints {
 		port := c.PortOf(service)
 		if port == 0 {
 			return nil
 		}
+
 		p := &PoolerEndpoints{
-			Mode: c.Spec.Pooler.Mode, Endpoints: []Endpoint{}, VirtualIPs: virtualIPs(c, service, primaryHost),
+			Mode:       c.Spec.Pooler.Mode,
+			Endpoints:  []Endpoint{},
+			VirtualIPs: virtualIPs(c, service, primaryHost),
 		}
 		for _, i := range c.PoolerNeighbors(instances) {
 			if h, ok := host(i.Host); ok {
@@ -58,10 +62,12 @@ func ServicesOf(
 		}
 		return p
 	}
+
 	return Services{
-		PrimaryVIPs: virtualIPs(c, model.ServicePrimary, primaryHost),
-		ReplicaVIPs: virtualIPs(c, model.ServiceReplica, primaryHost),
-		Pooler:      pooler(model.ServicePooler), ReplicaPooler: pooler(model.ServiceReplicaPooler),
+		PrimaryVIPs:   virtualIPs(c, model.ServicePrimary, primaryHost),
+		ReplicaVIPs:   virtualIPs(c, model.ServiceReplica, primaryHost),
+		Pooler:        pooler(model.ServicePooler),
+		ReplicaPooler: pooler(model.ServiceReplicaPooler),
 	}
 }
 
@@ -80,7 +86,9 @@ func virtualIPs(c *model.Cluster, service model.Service, primaryHost model.Host)
 		if service == model.ServicePrimary && slices.Contains(primaryHost.Subnets, v.Subnet) {
 			v.Host = primaryHost.Name
 		}
-		if vip := (VIPEndpoint{Address: v.Address, Port: c.PortOf(service), Host: v.Host}); vip.Host != "" {
+
+		vip := VIPEndpoint{Address: v.Address, Port: c.PortOf(service), Host: v.Host}
+		if vip.Host != "" {
 			assigned = append(assigned, vip)
 		} else {
 			unassigned = append(unassigned, vip)

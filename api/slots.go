@@ -31,6 +31,7 @@ func (s SlotStatus) Describe() string {
 		parts[0] = "invalidated"
 	default:
 	}
+
 	if len(s.ProtectedOn) > 0 {
 		parts = append(parts, "protected on "+strings.Join(s.ProtectedOn, ", "))
 	}
@@ -45,6 +46,7 @@ func (h *healthChecker) describeSlots() (all []SlotStatus) {
 			if !h.unreachable(i.Incarnation) {
 				report = h.live[i.Incarnation].LogicalSlots.Find(slot.Name)
 			}
+
 			switch {
 			case h.Leadership != nil && i.Incarnation == h.Leadership.Primary:
 				s.State = report.State
@@ -97,6 +99,7 @@ func (h *healthChecker) checkSlots() {
 		default:
 			continue
 		}
+
 		h.add(p)
 	}
 }

@@ -72,29 +72,36 @@ func (h *healthChecker) checkFollowing() {
 	if h.NoHeartbeats {
 		return
 	}
+
 	source := h.Cluster.Spec.Standby
 	if !source.Enabled() {
 		h.add(Problem{
-			Level: LevelDown, Message: "the standby cluster is being promoted", WaitingFor: h.refs(h.Leadership.Primary),
-			Reason: "the standby leader must first stop following the source, with all WAL that it is known to have sent",
+			Level:      LevelDown,
+			Message:    "the standby cluster is being promoted",
+			WaitingFor: h.refs(h.Leadership.Primary),
+			Reason:     "the standby leader must first stop following the source, with all WAL that it is known to have sent",
 		})
 		return
 	}
-	level := LevelDown
-	if slices.ContainsFunc(h.Instances, func(i *model.Instance) bool {
+
+	servesReads := func(i *model.Instance) bool {
 		live := h.live[i.Incarnation].Current()
 		return live.Open && live.State == StateRunning
-	}) {
+	}
+	level := LevelDown
+	if slices.ContainsFunc(h.Instances, servesReads) {
 		level = LevelDegraded
 	}
-	if g, o := h.Followed, h.Cluster.Origin; g != nil && o != nil && !o.External &&
-		(g.UID != o.Clone.UID || g.Repository.URL != o.Repository.URL && g.Repository.URL != o.Fallback.URL) {
+
+	if h.followsEndedSeries() {
 		h.add(Problem{
-			Level: level, Message: "the cluster no longer receives the changes of " + source.Cluster,
-			Reason: source.Cluster + " has been upgraded, restored or created again, or has changed its repository",
-			Hint:   "delete this cluster and create it again; a promotion would lack all later commits",
+			Level:   level,
+			Message: "the cluster no longer receives the changes of " + source.Cluster,
+			Reason:  source.Cluster + " has been upgraded, restored or created again, or has changed its repository",
+			Hint:    "delete this cluster and create it again; a promotion would lack all later commits",
 		})
 	}
+
 	for _, isLeader := range []bool{true, false} { // the leader's problem explains those of the others
 		for _, i := range h.Instances {
 			if (i.Incarnation == h.Leadership.Primary) != isLeader || i.Desired != model.DesiredRunning {
@@ -111,6 +118,18 @@ func (h *healthChecker) checkFollowing() {
 	}
 }
 
+// followsEndedSeries reports whether the source of a standby cluster is known to write to another series by now.
+func (h *healthChecker) followsEndedSeries() bool {
+	current := h.Followed
+	origin := h.Cluster.Origin
+	if current == nil || origin == nil || origin.External {
+		return false
+	}
+
+	url := current.Repository.URL
+	return current.UID != origin.Clone.UID || url != origin.Repository.URL && url != origin.Fallback.URL
+}
+
 // followingProblem returns the problem of one instance of a standby cluster, or the zero value.
 func (h *healthChecker) followingProblem(i *model.Instance, isLeader bool) Problem {
 	live := h.live[i.Incarnation]
@@ -120,6 +139,7 @@ func (h *healthChecker) followingProblem(i *model.Instance, isLeader bool) Probl
 	if !isLeader && source.Streams() {
 		upstream = "the standby leader"
 	}
+
 	text, failed := h.failure(i)
 	switch {
 	case h.unreachable(i.Incarnation):

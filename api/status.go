@@ -104,12 +104,14 @@ func (c ClusterStatus) Outstanding(reloadOnly bool) (string, error) {
 	if c.Deleted {
 		return "", model.Errorf(model.CodeConflict, "cluster %s is deleted", c.Name)
 	}
+
 	problems := slices.DeleteFunc(slices.Clone(c.Problems), func(p Problem) bool {
 		return p.Concern == ConcernOther || p.Concern == ConcernRedundancy && reloadOnly
 	})
 	if at := slices.IndexFunc(problems, func(p Problem) bool { return !p.NeedsOperator }); at >= 0 {
 		return strings.TrimSuffix(problems[at].Message+": "+problems[at].Reason, ": "), nil
 	}
+
 	switch m := c.Maintenance; {
 	case c.NoHeartbeats:
 		return "this daemon has no heartbeat data; if that persists, connect to one listed by pgctl servers", nil
@@ -127,13 +129,15 @@ func (c ClusterStatus) Outstanding(reloadOnly bool) (string, error) {
 	default:
 		return "pending work " + m.Wait.Message, nil
 	}
+
 	if c.UpgradeCanceled {
 		return "", model.Errorf(model.CodeRefused, "%s: the upgrade to the declared version was canceled", c.Name).
 			WithHint("run pgctl major-upgrade retry %s, or set the version back", c.Name)
 	}
 	for _, op := range c.Operations {
+		forSpec := op.Kind == model.OpClone || op.Kind == model.OpUpgrade || op.Kind == model.OpCopy
 		switch {
-		case op.Kind != model.OpClone && op.Kind != model.OpUpgrade && op.Kind != model.OpCopy || c.Health == LevelStopped:
+		case !forSpec || c.Health == LevelStopped:
 		case op.Wait != nil && op.Wait.For == model.WaitOperator:
 			return "", op.Unfinished()
 		default:

@@ -53,9 +53,14 @@ type ClusterDetail struct {
 
 // OpenPrimary returns the name of the primary or standby leader if a heartbeat of the last second shows it as open.
 func (d ClusterDetail) OpenPrimary() string {
+	l := d.Leadership
+	if l == nil || !l.Phase.Stable() {
+		return ""
+	}
+
 	for _, i := range d.Instances {
-		if l := d.Leadership; l != nil && l.Phase.Stable() && i.Incarnation == l.Primary && i.Live != nil &&
-			i.Live.Open && i.Live.AgeMs < 1000 && (i.Live.Role == RolePrimary || l.Phase == model.Following) {
+		open := i.Live != nil && i.Live.Open && i.Live.AgeMs < 1000
+		if open && i.Incarnation == l.Primary && (i.Live.Role == RolePrimary || l.Phase == model.Following) {
 			return i.Name
 		}
 	}
@@ -354,6 +359,7 @@ func (l LiveStatus) Current() LiveStatus {
 	if l.AgeMs <= heartbeatTimeout.Milliseconds() {
 		return l
 	}
+
 	l.Activity = "last reported as " + cmp.Or(string(l.Role), string(l.State))
 	l.Role = RoleUnknown
 	l.State = StateUnreachable

@@ -19,6 +19,7 @@ func WALAtRisk(c *model.Cluster, l *model.Leadership, instances []model.Instance
 			all = append(all, fmt.Sprintf("%s (%s)", w, cmp.Or(w.Error, "its host has yet to archive that")))
 		}
 	}
+
 	primary := l.PrimaryAmong(instances)
 	status := LiveStatus{State: StateUnreachable}
 	if at := slices.IndexFunc(live, func(s LiveStatus) bool { return s.Incarnation == l.Primary }); at >= 0 {
@@ -36,6 +37,7 @@ func WALAtRisk(c *model.Cluster, l *model.Leadership, instances []model.Instance
 	case status.State != StateRunning && primary.Desired == model.DesiredRunning:
 		all = append(all, fmt.Sprintf("the latest WAL of %s (PostgreSQL is not running)", primary.Name))
 	}
+
 	return strings.Join(all, "; ")
 }
 
@@ -46,10 +48,15 @@ func (h *healthChecker) checkUnarchived() {
 		if w.Error == "" {
 			continue
 		}
+
 		p := Problem{
-			Level: LevelDegraded, Concern: ConcernOther, Instance: w.Instance, Host: w.Host,
-			Message: "the archive lacks " + w.String(), Reason: w.Error,
-			Hint: "after a crash, only a start of the cluster archives it; otherwise pgctl keeps retrying",
+			Level:    LevelDegraded,
+			Concern:  ConcernOther,
+			Instance: w.Instance,
+			Host:     w.Host,
+			Message:  "the archive lacks " + w.String(),
+			Reason:   w.Error,
+			Hint:     "after a crash, only a start of the cluster archives it; otherwise pgctl keeps retrying",
 		}
 		if w.Dir != "" {
 			p.Hint = fmt.Sprintf("pgctl keeps retrying from %s; check that %s is writable on host %s",
@@ -71,16 +78,21 @@ func (h *healthChecker) holdingPurge(p Problem) Problem {
 func (h *healthChecker) checkLastWAL() {
 	defer h.refer(runbookArchive, len(h.problems))
 	l := h.Leadership
-	primary := model.Instance{}
 	if l == nil {
 		return
 	}
+
+	var primary model.Instance
 	if i, ok := h.instance(l.Primary); ok {
 		primary = *i
 	}
+
 	p := Problem{
-		Level: LevelStopped, Concern: ConcernOther, Instance: primary.Name, Host: primary.Host,
-		Message: "the last WAL is not known to be archived",
+		Level:    LevelStopped,
+		Concern:  ConcernOther,
+		Instance: primary.Name,
+		Host:     primary.Host,
+		Message:  "the last WAL is not known to be archived",
 	}
 	switch {
 	case !h.Cluster.LacksLastWAL(l, primary):
@@ -98,5 +110,6 @@ func (h *healthChecker) checkLastWAL() {
 		p.Concern = ConcernSpec
 		p.Message = "the last WAL of " + primary.Name + " is being archived"
 	}
+
 	h.add(h.holdingPurge(p))
 }

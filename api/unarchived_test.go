@@ -11,7 +11,9 @@ import (
 func TestUnarchivedWAL(t *testing.T) {
 	halt := func(v *api.HealthView) {
 		stop(v)
-		v.Cluster.Spec.Instances, v.Instances[0].Desired, v.Instances[0].Revision = 0, model.DesiredStopped, 7
+		v.Cluster.Spec.Instances = 0
+		v.Instances[0].Desired = model.DesiredStopped
+		v.Instances[0].Revision = 7
 	}
 	fail := func(v *api.HealthView) {
 		v.Cluster.Unarchived = []model.UnarchivedWAL{{Instance: "shop-1", Host: "db1", Files: 5, Dir: "/d", Error: "denied"}}

@@ -49,6 +49,7 @@ func ExpectedDowntime(c *model.Cluster) time.Duration {
 	if u.Report.Seconds == 0 {
 		return 0
 	}
+
 	seconds := stopAndStart + u.Report.Seconds
 	if !u.Link {
 		seconds += u.Report.CopySeconds
@@ -68,6 +69,7 @@ func (h *healthChecker) checkUpgrade() bool {
 	if u == nil || u.In(model.UpgradeWaiting, model.UpgradeCompleted, model.UpgradeCanceled, model.UpgradeReplicating) {
 		return false
 	}
+
 	subject := fmt.Sprintf("the upgrade to PostgreSQL %d ", u.To)
 	p := Problem{Level: LevelDegraded, Message: subject + "is " + string(u.Phase), Hint: "see pgctl operations " + name}
 	withdraw := fmt.Sprintf("; or set the version back to %d", u.From)
@@ -100,6 +102,7 @@ func (h *healthChecker) checkUpgrade() bool {
 		p.NeedsOperator = true
 	default:
 	}
+
 	h.add(p)
 	return u.Exclusive()
 }
@@ -113,6 +116,7 @@ func (h *healthChecker) upgradeNotes() (notes []string) {
 		notes = append(notes, fmt.Sprintf("the upgrade to PostgreSQL %d was canceled; run pgctl major-upgrade retry %s, "+
 			"or set the version back to %d", u.To, c.Name, u.From))
 	}
+
 	if len(c.KeptByUpgrades()) > 0 && !c.Upgrade.Active() {
 		notes = append(notes, "data of another PostgreSQL version is kept; pgctl major-upgrade discard "+c.Name+
 			" deletes it")

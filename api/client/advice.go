@@ -20,12 +20,14 @@ func (c *Client) AllAdvice(ctx context.Context) ([]api.ClusterAdvice, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	all := []api.ClusterAdvice{}
 	for _, s := range statuses.Clusters {
 		if s.Health != api.LevelStopped {
 			all = append(all, api.ClusterAdvice{Cluster: s.Name, Advice: []api.Advice{}})
 		}
 	}
+
 	var group errgroup.Group
 	group.SetLimit(4)
 	for n := range all {

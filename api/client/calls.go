@@ -253,6 +253,7 @@ func (c *Client) FollowEvents(ctx context.Context, name string, after uint64, ha
 				return err
 			}
 		}
+
 		_ = clock.Sleep(ctx, 300*time.Millisecond)
 	}
 	return ctx.Err()
@@ -270,6 +271,7 @@ func readEvents(stream io.Reader, last *model.Event, handle func(model.Event) er
 		if e.Index < last.Index || e.Index == last.Index && e.Seq <= last.Seq {
 			continue
 		}
+
 		if err := handle(e); err != nil {
 			return err
 		}
@@ -289,7 +291,7 @@ func (c *Client) Setting(ctx context.Context, key string) (api.Setting, error) {
 }
 
 // PutSetting stores a setting. If revision is not nil, it must match the current value; 0 requires that none
-// exists.
+// exists. A mismatch fails with model.CodeConflict, or with model.CodeNotFound if the setting does not exist.
 func (c *Client) PutSetting(
 	ctx context.Context, key string, value json.RawMessage, revision *uint64,
 ) (api.Setting, error) {
@@ -363,7 +365,8 @@ func (c *Client) RemoveVirtualIPPool(ctx context.Context, name string) (api.Chan
 	return c.change(ctx, request{method: http.MethodDelete, path: "/vip-pools/" + escapeSegment(name)})
 }
 
-// SaveSnapshot writes a snapshot of the replicated state and returns its size in bytes.
+// SaveSnapshot writes a snapshot of the replicated state and returns its size in bytes. If the transfer fails, it
+// returns the read or write error, and the caller must discard what was written.
 func (c *Client) SaveSnapshot(ctx context.Context, to io.Writer) (int64, error) {
 	response, err := c.do(ctx, request{method: http.MethodGet, path: "/snapshot"})
 	if err != nil {
@@ -373,7 +376,8 @@ func (c *Client) SaveSnapshot(ctx context.Context, to io.Writer) (int64, error) 
 	return io.Copy(to, response.Body)
 }
 
-// RestoreSnapshot replaces the replicated state. Every cluster is in phase model.Unknown afterwards.
+// RestoreSnapshot replaces the replicated state. Every cluster is in phase model.Unknown afterwards. Only one daemon is
+// tried, because from cannot be read twice.
 func (c *Client) RestoreSnapshot(ctx context.Context, from io.Reader) (api.ChangeResult, error) {
 	return c.change(ctx, request{method: http.MethodPut, path: "/snapshot", stream: from})
 }

@@ -42,6 +42,15 @@ type Config struct {
 }
 
 // A Client calls the REST API. It is safe for concurrent use.
+//
+// Unless a method says otherwise, it fails with the error of its context or of Config.TokenSource, or with a
+// *model.Error. That is the daemon's own if one has answered. Otherwise its code is
+//   - model.CodeUnavailable if no daemon was reached or the response broke off,
+//   - model.CodeUnauthorized if either side has rejected the other's certificate, or
+//   - model.CodeInternal if an error response does not come from pgctl.
+//
+// Reads and idempotent changes are tried on each daemon in turn, and other changes only until one may have received
+// them. A change that fails with model.CodeUnavailable or the context's error may still have been applied.
 type Client struct {
 	baseURLs  []string
 	http      *http.Client
@@ -70,11 +79,13 @@ func (r ReadOptions) query() url.Values {
 	return q
 }
 
-// New returns a client. It reads the credential files but does not connect.
+// New returns a client. It reads the credential files but does not connect. It fails with model.CodeInvalid if there is
+// no address, one is malformed, or a file is unusable.
 func New(config Config) (*Client, error) {
 	if len(config.Addresses) == 0 {
 		return nil, model.Errorf(model.CodeInvalid, "no daemon address is configured").At("addresses")
 	}
+
 	c := &Client{userAgent: config.UserAgent, source: config.TokenSource}
 	for _, address := range config.Addresses {
 		base := address
@@ -88,6 +99,7 @@ func New(config Config) (*Client, error) {
 		}
 		c.baseURLs = append(c.baseURLs, strings.TrimSuffix(base, "/"))
 	}
+
 	tlsConfig, err := config.tlsConfig()
 	if err != nil {
 		return nil, err
@@ -96,6 +108,7 @@ func New(config Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	dial := config.Dial
 	if dial == nil {
 		dial = (&net.Dialer{Timeout: 2 * time.Second}).DialContext
@@ -132,6 +145,7 @@ func (c Config) tlsConfig() (*tls.Config, error) {
 			return nil, model.Errorf(model.CodeInvalid, "%s contains no PEM certificate", c.CA).At("ca")
 		}
 	}
+
 	if c.Cert == "" && c.Key == "" {
 		return out, nil
 	}
@@ -164,6 +178,7 @@ func (c Config) readToken() (string, error) {
 	if c.Token == "" {
 		return "", nil
 	}
+
 	info, err := os.Stat(c.Token)
 	if err != nil && tokenPattern.MatchString(c.Token) { // an error with the path would put it into the logs of a pipeline
 		return "", model.Errorf(model.CodeInvalid, "must be the path of a file, not the token itself").At("token")
@@ -172,6 +187,7 @@ func (c Config) readToken() (string, error) {
 		return "", model.Errorf(model.CodeInvalid, "token file %s is accessible to other users", c.Token).At("token").
 			WithHint("chmod 600 %s", c.Token)
 	}
+
 	text, err := os.ReadFile(c.Token)
 	if err != nil {
 		return "", model.Errorf(model.CodeInvalid, "cannot read token file: %v", err).
@@ -213,11 +229,13 @@ func call[T any](ctx context.Context, c *Client, r request) (out T, err error) {
 			return out, err
 		}
 	}
+
 	response, err := c.do(ctx, r)
 	if err != nil {
 		return out, err
 	}
 	defer response.Body.Close()
+
 	if err := json.NewDecoder(response.Body).Decode(&out); err != nil {
 		if ctx.Err() != nil {
 			return out, ctx.Err()
@@ -239,6 +257,7 @@ func (c *Client) do(ctx context.Context, r request) (*http.Response, error) {
 			return nil, err
 		}
 	}
+
 	first := int(c.preferred.Load())
 	var failures []error
 	for i := range c.baseURLs {
@@ -251,8 +270,10 @@ func (c *Client) do(ctx context.Context, r request) (*http.Response, error) {
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
+
 		failures = append(failures, err)
-		if isFinal(err) || r.stream != nil || !r.idempotent && r.method != http.MethodGet && !neverSent(err) {
+		repeatable := r.idempotent || r.method == http.MethodGet || neverSent(err)
+		if isFinal(err) || r.stream != nil || !repeatable {
 			break
 		}
 	}
@@ -269,6 +290,7 @@ func (c *Client) send(ctx context.Context, base string, r request) (*http.Respon
 	if body == nil && r.body != nil {
 		body = bytes.NewReader(r.body)
 	}
+
 	var conn net.Conn
 	trace := &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) { conn = got.Conn }}
 	request, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), r.method, target, body)
@@ -282,6 +304,7 @@ func (c *Client) send(ctx context.Context, base string, r request) (*http.Respon
 	if r.token != "" {
 		request.Header.Set("Authorization", "Bearer "+r.token)
 	}
+
 	response, err := c.http.Do(request)
 	if errors.Is(err, net.ErrClosed) && conn != nil { // net/http drops a TLS alert that precedes the request
 		_, err = conn.Read(make([]byte, 1))
@@ -290,6 +313,7 @@ func (c *Client) send(ctx context.Context, base string, r request) (*http.Respon
 	if err != nil {
 		return nil, err
 	}
+
 	if response.StatusCode < 300 {
 		if redirected := response.Request.Response != nil; redirected && r.method != http.MethodGet {
 			c.catchUp(ctx, base)
@@ -343,6 +367,7 @@ func summarizeFailures(bases []string, failures []error) error {
 			return e
 		}
 	}
+
 	last := failures[len(failures)-1]
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](last); ok {
 		return model.Errorf(model.CodeUnauthorized, "cannot verify the daemon's certificate: %v", last).At("ca").
@@ -353,6 +378,7 @@ func summarizeFailures(bases []string, failures []error) error {
 			At("cert").
 			WithHint("it must be signed by the installation's CA and be neither expired nor revoked")
 	}
+
 	var lines []string
 	for _, err := range failures {
 		if u, ok := errors.AsType[*url.Error](err); ok {

@@ -58,6 +58,7 @@ func (c *Client) StartBackupWork(ctx context.Context, op model.Operation) (model
 	if op.Second {
 		r.query.Set("second", "true")
 	}
+
 	switch op.Kind {
 	case model.OpDump:
 		r.path = clusterPath(name, "/dumps")
@@ -65,8 +66,9 @@ func (c *Client) StartBackupWork(ctx context.Context, op model.Operation) (model
 		r.path += "/" + url.PathEscape(id) + "/verify"
 	case model.OpDeleteBackup:
 		r.method = http.MethodDelete
-		r.path = r.path + "/" + url.PathEscape(id)
+		r.path += "/" + url.PathEscape(id)
 	}
+
 	out, err := call[api.OperationResult](ctx, c, r)
 	return out.Operation, err
 }
@@ -303,13 +305,20 @@ func (c *Client) Services(ctx context.Context, names []string, request api.DSNRe
 			names = append(names, cluster.Name)
 		}
 	}
+
 	services := map[string]api.DSN{}
 	for _, name := range names {
-		for service, replica := range map[string]bool{name: false, name + "-repl": true} {
+		for _, replica := range []bool{false, true} {
+			service := name
+			if replica {
+				service += "-repl"
+			}
 			if replica && slices.Contains(names, service) {
 				continue
 			}
+
 			request.Replica = replica
+
 			out, err := c.DSN(ctx, name, request)
 			switch code := model.CodeOf(err); {
 			case err == nil:
@@ -334,10 +343,15 @@ type LogQuery struct {
 
 // Logs returns one page of the merged PostgreSQL logs of a cluster.
 func (c *Client) Logs(ctx context.Context, cluster string, q LogQuery) (api.Logs, error) {
+	filters := map[string]string{
+		"instance": q.Instance,
+		"since":    q.Since,
+		"after":    q.After,
+		"grep":     q.Grep,
+		"severity": q.Severity,
+	}
 	query := url.Values{}
-	for name, value := range map[string]string{
-		"instance": q.Instance, "since": q.Since, "after": q.After, "grep": q.Grep, "severity": q.Severity,
-	} {
+	for name, value := range filters {
 		if value != "" {
 			query.Set(name, value)
 		}
@@ -345,5 +359,6 @@ func (c *Client) Logs(ctx context.Context, cluster string, q LogQuery) (api.Logs
 	if q.Limit != 0 {
 		query.Set("limit", strconv.Itoa(q.Limit))
 	}
+
 	return get[api.Logs](ctx, c, "/clusters/"+url.PathEscape(cluster)+"/logs", query)
 }

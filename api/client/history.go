@@ -28,11 +28,13 @@ func (c *Client) PruneBackups(ctx context.Context, name string, in api.PruneRequ
 // Changes returns the destructive commits of a cluster once all its WAL has been read, and meanwhile calls left with
 // the bytes that remain. since and table may be empty.
 func (c *Client) Changes(ctx context.Context, name, since, table string, left func(int64)) (api.DataChanges, error) {
-	for query := (url.Values{"since": {since}, "table": {table}}); ; {
+	query := url.Values{"since": {since}, "table": {table}}
+	for {
 		out, err := get[api.DataChanges](ctx, c, clusterPath(name, "/changes"), query)
 		if err != nil || out.Unread == 0 {
 			return out, err
-		} else if out.Unread > 1 {
+		}
+		if out.Unread > 1 { // 1 means unknown
 			left(out.Unread)
 		}
 	}

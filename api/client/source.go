@@ -16,7 +16,7 @@ import (
 
 // ParseSource converts a libpq connection string or URI to the source and credentials of an api.ImportRequest. Like
 // libpq, it falls back to the environment and the password file. It refuses a password in dsn, which as an argument of
-// a command is visible to all users of a machine.
+// a command is visible to all users of a machine. Errors have model.CodeInvalid.
 func ParseSource(dsn string) (source model.Standby, credentials map[string]string, err error) {
 	invalid := func(reason string) *model.Error { return model.Invalid("from", "%s", reason) }
 	if hasPassword.MatchString(dsn) || parameter(dsn, "password", "") != "" {
@@ -26,12 +26,14 @@ func ParseSource(dsn string) (source model.Standby, credentials map[string]strin
 	if err != nil { // the error would quote dsn
 		return source, nil, invalid("is not a valid connection string, or names a file that cannot be read")
 	}
+
 	addresses := []model.Address{{Host: cfg.Host, Port: int(cfg.Port)}}
 	for _, f := range cfg.Fallbacks {
 		if a := (model.Address{Host: f.Host, Port: int(f.Port)}); !slices.Contains(addresses, a) {
 			addresses = append(addresses, a)
 		}
 	}
+
 	var hosts, ports []string
 	for _, a := range addresses {
 		if strings.HasPrefix(a.Host, "/") {
@@ -43,6 +45,7 @@ func ParseSource(dsn string) (source model.Standby, credentials map[string]strin
 	if len(slices.Compact(slices.Clone(ports))) == 1 {
 		ports = ports[:1]
 	}
+
 	credentials = map[string]string{api.SourceUsernameKey: cfg.User, api.SourcePasswordKey: cfg.Password}
 	mode := parameter(dsn, "sslmode", "PGSSLMODE")
 	if file := parameter(dsn, "sslrootcert", "PGSSLROOTCERT"); file != "" {
@@ -58,6 +61,7 @@ func ParseSource(dsn string) (source model.Standby, credentials map[string]strin
 	if mode != "" {
 		credentials[api.SourceSSLModeKey] = mode
 	}
+
 	return model.Standby{Hosts: strings.Join(hosts, ","), Ports: strings.Join(ports, ",")}, credentials, nil
 }
 

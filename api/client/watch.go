@@ -25,6 +25,7 @@ const (
 func (c *Client) WatchEndpoints(ctx context.Context, name string, handle func(api.Endpoints)) {
 	var mu sync.Mutex
 	views := make([]*api.Endpoints, len(c.baseURLs))
+
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for i, base := range c.baseURLs {
@@ -39,6 +40,7 @@ func (c *Client) WatchEndpoints(ctx context.Context, name string, handle func(ap
 				handle(*best)
 			}
 		}
+
 		wg.Go(func() {
 			for ctx.Err() == nil {
 				c.streamEndpoints(ctx, base, name, update)
@@ -75,18 +77,21 @@ func (c *Client) streamEndpoints(ctx context.Context, base, name string, update 
 	defer cancel()
 	silence := time.AfterFunc(maxSilence, cancel)
 	defer silence.Stop()
+
 	response, err := c.send(ctx, base,
 		request{method: http.MethodGet, path: clusterPath(name, "/endpoints"), accept: "text/event-stream"})
 	if err != nil {
 		return
 	}
 	defer response.Body.Close()
+
 	for lines := bufio.NewScanner(response.Body); lines.Scan(); {
 		silence.Reset(maxSilence)
 		data, ok := bytes.CutPrefix(lines.Bytes(), []byte("data: "))
 		if !ok {
 			continue
 		}
+
 		view := &api.Endpoints{}
 		if json.Unmarshal(data, view) != nil || view.AgeMs >= maxEndpointsAge.Milliseconds() {
 			view = nil

@@ -38,11 +38,13 @@ func Build(addresses Addresses, request api.DSNRequest) (api.DSN, error) {
 	if err := validate(request); err != nil {
 		return api.DSN{}, err
 	}
+
 	request.Via = cmp.Or(request.Via, addresses.best())
 	hosts, err := addresses.hosts(request.Via)
 	if err != nil {
 		return api.DSN{}, err
 	}
+
 	out := api.DSN{Driver: request.Driver, Via: request.Via, User: request.User, Database: request.Database}
 	if len(hosts) > 1 {
 		out.Warnings = hostListWarnings[request.Driver]
@@ -54,8 +56,11 @@ func Build(addresses Addresses, request api.DSNRequest) (api.DSN, error) {
 		out.Warnings = append(slices.Clone(out.Warnings),
 			"before PgBouncer 1.21, transaction pooling needs statement_cache_size=0")
 	}
+
 	c := connection{
-		DSNRequest: request, hosts: hosts, port: strconv.Itoa(addresses.Port),
+		DSNRequest:         request,
+		hosts:              hosts,
+		port:               strconv.Itoa(addresses.Port),
 		transactionPooling: addresses.TransactionPooling,
 	}
 	out.DSN = c.uri()
@@ -89,6 +94,7 @@ func WithDefaults(target api.Target, spec model.ClusterSpec) api.Target {
 			target.Database = databases[0]
 		}
 	}
+
 	// The owner of a prepared database is a group, which may have a login role.
 	owner := spec.AllDatabases()[target.Database]
 	logins := spec.RolesWithPasswords()
@@ -97,6 +103,7 @@ func WithDefaults(target api.Target, spec model.ClusterSpec) api.Target {
 	} else if _, declared := spec.Roles()[owner]; declared && !slices.Contains(logins, owner) {
 		owner = "postgres"
 	}
+
 	users := append(slices.Sorted(maps.Keys(spec.Users)), "postgres")
 	target.User = cmp.Or(target.User, owner, users[0])
 	return target
@@ -118,6 +125,7 @@ func validate(r api.DSNRequest) error {
 		return model.Errorf(model.CodeInvalid, "unknown driver %.40q", r.Driver).At("driver").
 			WithHint("choose one of %v", api.Drivers)
 	}
+
 	// The service file has no quoting, so a line break would start another parameter.
 	for _, p := range []parameter{{"user", r.User}, {"database", r.Database}, {"sslrootcert", r.RootCert}} {
 		if strings.ContainsFunc(p.value, unicode.IsControl) {
@@ -178,6 +186,7 @@ func (c connection) uri() string {
 	for i, host := range c.hosts {
 		addresses[i] = net.JoinHostPort(host, c.port)
 	}
+
 	prefix := "postgresql://"
 	parameters := c.parameters()
 	switch {
@@ -190,6 +199,7 @@ func (c connection) uri() string {
 	if c.Driver == api.DriverPostgresJS && escape(c.Database) != c.Database {
 		parameters = append(parameters, parameter{"dbname", c.Database}) // it does not decode the path
 	}
+
 	return fmt.Sprintf("%s%s/%s?%s",
 		prefix, strings.Join(addresses, ","), escape(c.Database), join(parameters, "&", escapeValue))
 }

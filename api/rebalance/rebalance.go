@@ -67,6 +67,7 @@ func New(clusters []Cluster) Plan {
 		if c.Status.Health == api.LevelStopped {
 			continue
 		}
+
 		r := &role{cluster: c.Cluster.Name}
 		for _, i := range c.Instances {
 			load[i.Host] += 0 // list hosts without primaries too
@@ -75,6 +76,7 @@ func New(clusters []Cluster) Plan {
 				load[i.Host]++
 			}
 		}
+
 		if reason := c.obstacle(); reason != "" {
 			plan.Skipped = append(plan.Skipped, SkippedCluster{Cluster: r.cluster, Reason: reason})
 			continue
@@ -83,10 +85,12 @@ func New(clusters []Cluster) Plan {
 		r.options = append(c.targets(), r.origin)
 		roles = append(roles, r)
 	}
+
 	before := maps.Clone(load)
 	for moved := true; moved; {
 		moved = shift(roles, load)
 	}
+
 	for _, host := range slices.Sorted(maps.Keys(load)) {
 		plan.Hosts = append(plan.Hosts, HostLoad{Name: host, Before: before[host], After: load[host]})
 	}
@@ -142,6 +146,7 @@ func shift(roles []*role, load map[string]int) bool {
 	hosts := slices.SortedFunc(maps.Keys(load), func(a, b string) int {
 		return cmp.Or(cmp.Compare(load[b], load[a]), cmp.Compare(a, b))
 	})
+
 	for _, source := range hosts {
 		reached, order := reachable(source, byHost)
 		// Of the hosts that would gain, prefer a short chain, which needs fewer switchovers, and then a low load.
@@ -152,6 +157,7 @@ func shift(roles []*role, load map[string]int) bool {
 		target := slices.MinFunc(order, func(a, b string) int {
 			return cmp.Or(cmp.Compare(reached[a].length, reached[b].length), cmp.Compare(load[a], load[b]))
 		})
+
 		load[source]--
 		load[target]++
 		for host := target; host != source; {

@@ -24,27 +24,32 @@ type Change struct {
 // not end the wait for the others; the first such error is returned, and the others are reported.
 func (w Waiter) Applied(ctx context.Context, changes map[string]Change) error {
 	names := slices.Sorted(maps.Keys(changes))
-	shown := map[string]string{}
 	if len(names) == 0 {
 		return nil
 	}
+
 	only := names[0]
 	after := changes[names[0]].Index
 	w.interval = 100 * time.Millisecond
 	for _, name := range names[1:] {
-		only, after, w.interval = "", min(after, changes[name].Index), time.Second // each response is large
+		only = ""
+		after = min(after, changes[name].Index)
+		w.interval = time.Second // each response is large
 	}
 	w.hide = func(e model.Event) bool {
 		c, awaited := changes[e.Cluster]
 		return !awaited || e.Index < c.Index || only == "" && e.Severity == model.SeverityInfo
 	}
+
 	var failures []error
+	shown := map[string]string{}
 	err := w.Until(ctx, only, max(after, 1)-1, func(ctx context.Context) (bool, string, error) {
 		all, err := w.statuses(ctx, only)
 		names = slices.DeleteFunc(names, func(name string) bool {
 			if err != nil || all.Index < changes[name].Index {
 				return false
 			}
+
 			text, failure := all.Of(name).Outstanding(changes[name].ReloadOnly)
 			switch {
 			case failure != nil:
@@ -60,11 +65,15 @@ func (w Waiter) Applied(ctx context.Context, changes map[string]Change) error {
 			shown[name] = text
 			return text == ""
 		})
+
 		state := fmt.Sprintf("%d of %d clusters are ready; waiting for %s",
 			len(changes)-len(names)-len(failures), len(changes), strings.Join(names, ", "))
 		return len(names) == 0, cmp.Or(shown[only], state), err
 	})
-	return cmp.Or(append(failures, err)...)
+	if len(failures) > 0 {
+		return failures[0]
+	}
+	return err
 }
 
 // statuses returns the status of the named cluster, or of all.
@@ -93,6 +102,7 @@ func (w Waiter) Failover(ctx context.Context, before api.Status, to string) erro
 			return false, "", model.Errorf(model.CodeConflict, "%s became primary instead of %s", primary, to).
 				WithHint("see pgctl events %s", before.Name)
 		}
+
 		w.Progress("%s: %s is primary in epoch %d and accepts connections", before.Name, to, detail.Leadership.Epoch)
 		return true, "", nil
 	})
@@ -110,26 +120,33 @@ func (w Waiter) ForElection(ctx context.Context, name string) {
 }
 
 // Drained waits until a host that was drained at the given store index has no instances other than those of deleted
-// clusters, whose data is only retained.
+// clusters, whose data is only retained. It fails like [Waiter.Until]; the drain then continues.
 func (w Waiter) Drained(ctx context.Context, host string, index uint64) error {
 	return w.Until(ctx, "", index-1, func(ctx context.Context) (bool, string, error) {
 		all, err := w.Client.Clusters(ctx, client.ReadOptions{})
-		on := map[bool][]string{} // by whether the cluster is deleted
+		var remaining, deleted []string
 		for _, c := range all.Clusters {
-			if slices.Contains(c.Hosts, host) {
-				on[c.Deleted] = append(on[c.Deleted], c.Name)
+			if !slices.Contains(c.Hosts, host) {
+				continue
+			}
+			if c.Deleted {
+				deleted = append(deleted, c.Name)
+			} else {
+				remaining = append(remaining, c.Name)
 			}
 		}
-		done := all.Index >= index && len(on[false]) == 0
-		if done && len(on[true]) > 0 {
+
+		done := all.Index >= index && len(remaining) == 0
+		if done && len(deleted) > 0 {
 			w.Progress("%s retains data of deleted clusters: %s (remove it with pgctl delete NAME --keep 0s)",
-				host, strings.Join(on[true], ", "))
+				host, strings.Join(deleted, ", "))
 		}
-		return done, host + " still has instances of " + strings.Join(on[false], ", "), err
+		return done, host + " still has instances of " + strings.Join(remaining, ", "), err
 	})
 }
 
-// GitSource waits until a git source has finished the run that was requested at revision, or a later one.
+// GitSource waits until a git source has finished the run that was requested at revision, or a later one. It fails like
+// [Waiter.Until]. A run that has failed is no error; the status shows it.
 func (w Waiter) GitSource(ctx context.Context, name string, revision uint64) (out api.GitSource, err error) {
 	w.interval = 100 * time.Millisecond
 	err = w.Until(ctx, "", noEvents, func(ctx context.Context) (_ bool, _ string, err error) {

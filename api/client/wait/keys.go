@@ -19,6 +19,7 @@ func (w Waiter) KeyRotation(ctx context.Context, name api.KeyName) (key api.Key,
 		if err != nil && model.CodeOf(err) != model.CodeUnavailable {
 			return key, err
 		}
+
 		for _, k := range out.Keys {
 			if k.Name == name {
 				key = k
@@ -30,10 +31,12 @@ func (w Waiter) KeyRotation(ctx context.Context, name api.KeyName) (key api.Key,
 		case key.Pending == "":
 			return key, nil
 		}
+
 		if key.Pending != reported {
 			reported = key.Pending
 			w.Progress("%s: in progress: %s", name, reported)
 		}
+
 		if clock.SinceBoot() > deadline {
 			return key, model.Errorf(model.CodeUnavailable, "the rotation is not complete after %s: %s", w.Timeout, reported).
 				WithHint("it continues; see pgctl keys list")

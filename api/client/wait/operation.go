@@ -14,8 +14,11 @@ import (
 func (w Waiter) Operation(ctx context.Context, id model.OperationID) (op model.Operation, err error) {
 	deadline := time.Now().Add(w.Timeout)
 	held := func() bool {
-		return op.Wait != nil && (op.Wait.For == model.WaitFailure || op.Wait.For == model.WaitOperator ||
-			op.Kind == model.OpRestart && op.Wait.Until.After(deadline))
+		if op.Wait == nil {
+			return false
+		}
+		dueTooLate := op.Kind == model.OpRestart && op.Wait.Until.After(deadline)
+		return op.Wait.For == model.WaitFailure || op.Wait.For == model.WaitOperator || dueTooLate
 	}
 	read := func(ctx context.Context, options client.ReadOptions) error {
 		latest, err := w.Client.Operation(ctx, id, options)
@@ -24,10 +27,12 @@ func (w Waiter) Operation(ctx context.Context, id model.OperationID) (op model.O
 		}
 		return err
 	}
+
 	err = w.Until(ctx, "", noEvents, func(ctx context.Context) (bool, string, error) {
 		err := read(ctx, client.ReadOptions{Consistent: true}) // another daemon may have just changed it
 		return err == nil, "", err
 	})
+
 	w.interval = 100 * time.Millisecond
 	if err == nil && op.Active() {
 		err = w.Until(ctx, op.Cluster, op.Index-1, func(ctx context.Context) (bool, string, error) {
@@ -38,6 +43,7 @@ func (w Waiter) Operation(ctx context.Context, id model.OperationID) (op model.O
 			return !op.Active() || held(), op.String() + ": " + op.Describe(), err
 		})
 	}
+
 	switch e, isModel := errors.AsType[*model.Error](err); {
 	case isModel && e.Code == model.CodeUnavailable:
 		return op, e.WithHint("the operation continues; follow it with pgctl operations wait %d", id)
@@ -46,6 +52,7 @@ func (w Waiter) Operation(ctx context.Context, id model.OperationID) (op model.O
 	case err != nil || op.Error == nil:
 		return op, err
 	}
+
 	outcome := map[model.OperationPhase]string{model.OpFailed: "failed", model.OpCanceled: "was canceled"}[op.Phase]
 	return op, model.Errorf(op.Error.Code, "the %s of %s %s: %s", op.Kind, op.Cluster, outcome, op.Error.Message).
 		WithHint("%s", op.Error.Hint)

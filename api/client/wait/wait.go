@@ -41,10 +41,12 @@ func (w Waiter) Until(ctx context.Context, name string, after uint64, done Condi
 	defer background.Wait()
 	ctx, cancel := context.WithTimeout(ctx, w.Timeout)
 	defer cancel()
+
 	states := make(chan string)
 	defer close(states)
 	background.Go(func() { w.reportEvents(ctx, name, after) })
 	background.Go(func() { w.reportStates(name, states) })
+
 	for state := "no response yet"; ; {
 		finished, text, err := done(ctx)
 		switch {
@@ -59,14 +61,18 @@ func (w Waiter) Until(ctx context.Context, name string, after uint64, done Condi
 			state = text
 			states <- state
 		}
+
 		select {
 		case <-time.After(cmp.Or(w.interval, 250*time.Millisecond)):
 		case <-ctx.Done():
 			if ctx.Err() != context.DeadlineExceeded {
 				return ctx.Err()
 			}
-			return model.Errorf(model.CodeUnavailable, "%s after %s: %s",
-				strings.TrimPrefix("cluster "+name+" is not ready", "cluster  is "), w.Timeout, state).
+			problem := "not ready"
+			if name != "" {
+				problem = "cluster " + name + " is not ready"
+			}
+			return model.Errorf(model.CodeUnavailable, "%s after %s: %s", problem, w.Timeout, state).
 				WithHint("the work continues; see %s", strings.TrimSpace("pgctl status "+name))
 		}
 	}
@@ -74,13 +80,15 @@ func (w Waiter) Until(ctx context.Context, name string, after uint64, done Condi
 
 // reportStates reports each state, and repeats the last one while nothing changes or a request hangs.
 func (w Waiter) reportStates(name string, states <-chan string) {
-	for state, open := "no response yet", true; ; {
+	state := "no response yet"
+	for {
 		select {
-		case state, open = <-states:
+		case next, open := <-states:
+			if !open {
+				return
+			}
+			state = next
 		case <-time.After(maxSilence):
-		}
-		if !open {
-			return
 		}
 		w.Progress("%s  %s", time.Now().Format(time.TimeOnly), strings.TrimPrefix(name+": "+state, ": "))
 	}
@@ -89,11 +97,12 @@ func (w Waiter) reportStates(name string, states <-chan string) {
 func (w Waiter) reportEvents(ctx context.Context, name string, after uint64) {
 	if after == 0 {
 		now, err := w.Client.Hosts(ctx, client.ReadOptions{Consistent: true})
-		after = now.Index
 		if err != nil {
 			return
 		}
+		after = now.Index
 	}
+
 	_ = w.Client.FollowEvents(ctx, name, after, func(e model.Event) error {
 		if w.hide == nil || !w.hide(e) {
 			w.Progress("%s  %s", e.At.Local().Format(time.TimeOnly), FormatEvent(e))
