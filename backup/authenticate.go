@@ -44,10 +44,10 @@ func (k placedKey) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	want, err := k.origin(fileKey)
-	if err != nil || !slices.ContainsFunc(stanzas, func(s *age.Stanza) bool {
-		return s.Type == originStanza && hmac.Equal(s.Body, want)
-	}) {
+	isOrigin := func(s *age.Stanza) bool { return s.Type == originStanza && hmac.Equal(s.Body, want) }
+	if err != nil || !slices.ContainsFunc(stanzas, isOrigin) {
 		return nil, errOrigin
 	}
 	return fileKey, nil

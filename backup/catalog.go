@@ -21,8 +21,10 @@ const (
 	catalogDir   = "catalog"
 	backupPrefix = "backup-"
 	// Empty files in the directory of a backup; see model.BaseBackup.Keep.
-	keepMark, detachedMark = "keep", "detached"
-	idLayout               = "20060102T150405Z"
+	keepMark     = "keep"
+	detachedMark = "detached"
+
+	idLayout = "20060102T150405Z"
 	// defaultKeep is the number of backups to keep if the policy has neither a count nor an age.
 	defaultKeep = 7
 	// maxRecordSize also applies to the parts of an index.
@@ -64,10 +66,12 @@ func (r *Repository) catalog() (all []record, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var refusal error
 	for _, name := range names {
 		id := strings.TrimSuffix(name, ".json")
-		switch b, err := r.record(id); {
+		b, err := r.record(id)
+		switch {
 		case errors.Is(err, fs.ErrNotExist): // expired meanwhile
 		case model.CodeOf(err) == model.CodeRefused:
 			refusal = err
@@ -78,6 +82,7 @@ func (r *Repository) catalog() (all []record, err error) {
 			all = append(all, b)
 		}
 	}
+
 	if !slices.ContainsFunc(all, func(b record) bool { return b.Unusable == "" }) {
 		return nil, refusal
 	}
@@ -89,6 +94,7 @@ func (r *Repository) record(id string) (record, error) {
 	if err != nil || !b.Keep {
 		return b, err
 	}
+
 	names, err := r.List(b.dir())
 	b.Detached = slices.Contains(names, detachedMark)
 	return b, err
@@ -111,13 +117,15 @@ func readRecords[T any](r *Repository, dir string, valid func(record T, name str
 	if err != nil {
 		return nil, err
 	}
+
 	for _, name := range names {
 		b, err := readRecord(r, dir+"/"+name, func(b T) bool { return valid(b, name) })
-		if errors.Is(err, fs.ErrNotExist) { // expired meanwhile
+		switch {
+		case errors.Is(err, fs.ErrNotExist): // expired meanwhile
 			continue
-		} else if lacksKey(err) && name != names[len(names)-1] {
+		case lacksKey(err) && name != names[len(names)-1]:
 			continue
-		} else if err != nil {
+		case err != nil:
 			return nil, err
 		}
 		all = append(all, b)
@@ -131,9 +139,11 @@ func readRecord[T any](r *Repository, name string, valid func(T) bool) (b T, err
 		return b, err
 	}
 	text, err := untrusted.ReadAll(f, maxRecordSize)
-	if err := cmp.Or(err, f.Close(), r.checkHeader(name, text)); err != nil {
+	closeErr := f.Close()
+	if err := cmp.Or(err, closeErr, r.checkHeader(name, text)); err != nil {
 		return b, err
 	}
+
 	if json.Unmarshal(text, &b) != nil || !valid(b) {
 		return b, model.Errorf(model.CodeRefused, "%s is not the record of a backup", name)
 	}
@@ -149,6 +159,7 @@ func (r *Repository) writeRecord(id, dir string, files int, name string, record 
 	if len(names) != files {
 		return model.Errorf(model.CodeConflict, "backup %s has %d files instead of %d", id, len(names), files)
 	}
+
 	text, err := json.MarshalIndent(record, "", "  ")
 	if err != nil {
 		return err
@@ -174,7 +185,8 @@ func inHistory(b model.BaseBackup, h model.TimelineHistory) bool {
 // reach target, or of the one that target names. h may be nil if it is unknown.
 //
 // The backup must have ended before the target: given an earlier time, PostgreSQL may return later data without a word.
-// One with damaged pages is the last resort.
+// One with damaged pages is the last resort. It returns CodeRefused if no backup is usable, or all end after the
+// target.
 func Choose(backups []model.BaseBackup, h model.TimelineHistory, target model.Clone) (int, error) {
 	var oldest *model.BaseBackup
 	damaged := -1
@@ -182,7 +194,9 @@ func Choose(backups []model.BaseBackup, h model.TimelineHistory, target model.Cl
 		if !inHistory(b, h) || cmp.Or(target.Backup, b.ID) != b.ID || b.Detached && target.Backup == "" {
 			continue
 		}
-		if (target.Time.IsZero() || !b.Finished.After(target.Time)) && (target.LSN == 0 || b.End <= target.LSN) {
+		endsBeforeTime := target.Time.IsZero() || !b.Finished.After(target.Time)
+		endsBeforeLSN := target.LSN == 0 || b.End <= target.LSN
+		if endsBeforeTime && endsBeforeLSN {
 			damaged = max(damaged, i)
 			if b.Damage == "" {
 				return i, nil
@@ -190,6 +204,7 @@ func Choose(backups []model.BaseBackup, h model.TimelineHistory, target model.Cl
 		}
 		oldest = &b
 	}
+
 	if damaged >= 0 {
 		return damaged, nil
 	}
@@ -238,10 +253,12 @@ func (r *Repository) expire(policy model.Backup, now time.Time, unusable ...stri
 			all[i].Unusable = "surveyed"
 		}
 	}
+
 	h, err := archive.LatestHistory(r)
 	if err != nil {
 		return err
 	}
+
 	for _, b := range all[:firstKept(summaries(all), h, policy, now)] {
 		switch {
 		case b.Detached, b.Start == 0 && r.mayBeKept(b): // its record is unreadable, and its key may return
@@ -254,6 +271,7 @@ func (r *Repository) expire(policy model.Backup, now time.Time, unusable ...stri
 			return err
 		}
 	}
+
 	return r.collectGarbage()
 }
 
@@ -266,12 +284,18 @@ func (r *Repository) mayBeKept(b record) bool {
 // deleteRecords deletes the records of expired backups, oldest first. It includes those that records skips.
 func (r *Repository) deleteRecords(expired func(id string) bool) error {
 	names, err := r.List(catalogDir)
+	if err != nil {
+		return err
+	}
+
 	for _, name := range names {
-		if id, ok := strings.CutSuffix(name, ".json"); ok && err == nil && expired(id) {
-			err = r.Delete(recordName(id))
+		if id, ok := strings.CutSuffix(name, ".json"); ok && expired(id) {
+			if err := r.Delete(recordName(id)); err != nil {
+				return err
+			}
 		}
 	}
-	return err
+	return nil
 }
 
 // remove deletes one backup.
@@ -299,15 +323,19 @@ func (r *Repository) collectGarbage(deleted ...string) error {
 	if names, err := r.List(catalogDir); err != nil || len(names) > len(all) {
 		return err // what an unreadable backup needs is unknown, and its key may return
 	}
+
 	dirs, err := r.List("")
 	if err != nil {
 		return err
 	}
+
 	newest := all[len(all)-1]
 	used := packSet{}
-	needed, spared := newest.Start, map[string]bool{} // the names of segments, without the timeline
+	needed := newest.Start
+	spared := map[string]bool{} // the names of segments, without the timeline
 	for _, b := range all {
-		if used.addAll(b.Packs); !b.Detached {
+		used.addAll(b.Packs)
+		if !b.Detached {
 			needed = min(needed, b.Start) // a later backup of a standby may start earlier
 			continue
 		}
@@ -315,9 +343,11 @@ func (r *Repository) collectGarbage(deleted ...string) error {
 			spared[archive.SegmentName(0, at, b.SegmentSize)[8:]] = true
 		}
 	}
+
 	for _, dir := range dirs {
 		listed := slices.ContainsFunc(all, func(b record) bool { return b.dir() == dir })
-		switch id, hasPacks := strings.CutPrefix(dir, packPrefix); {
+		id, hasPacks := strings.CutPrefix(dir, packPrefix)
+		switch {
 		case strings.HasPrefix(dir, backupPrefix) && !listed && dir < newest.dir():
 			err = r.removeDir(dir)
 		case hasPacks && needed != 0 && (id <= newest.ID || slices.Contains(deleted, id)):
@@ -330,6 +360,7 @@ func (r *Repository) collectGarbage(deleted ...string) error {
 			return err
 		}
 	}
+
 	if needed == 0 { // a record is unreadable
 		return nil
 	}
@@ -347,6 +378,7 @@ func (r *Repository) discardUnfinished() error {
 	if err := errors.Join(err, dirsErr); err != nil {
 		return err
 	}
+
 	for _, dir := range dirs {
 		kind, id, _ := strings.Cut(dir, "-")
 		if (kind+"-" == backupPrefix || kind+"-" == packPrefix) && id > newestID(records) {
@@ -365,6 +397,7 @@ func (r *Repository) removeExcept(dir string, keep func(name string) bool) error
 	if err != nil {
 		return err
 	}
+
 	names = slices.DeleteFunc(names, keep)
 	for i := range names {
 		names[i] = dir + "/" + names[i]

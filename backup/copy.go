@@ -22,12 +22,14 @@ const admissionTimeout = time.Minute
 // copyLive is like restore, with a base backup of a running primary instead of one from a repository.
 func (j *job) copyLive(ctx context.Context) (Update, error) {
 	result, err := j.copyFiles(ctx)
-	if err == nil {
-		err = checkCreatedTablespaces(j.dir)
+	if err != nil {
+		return result, err
 	}
-	if err == nil {
-		result.Reached, err = j.replay(ctx, j.dir, route{})
+	if err := checkCreatedTablespaces(j.dir); err != nil {
+		return result, err
 	}
+
+	result.Reached, err = j.replay(ctx, j.dir, route{})
 	return result, err
 }
 
@@ -39,10 +41,14 @@ func (j *job) copyFiles(ctx context.Context) (result Update, err error) {
 		return result, err
 	}
 	defer source.Close()
+
 	m := &meter{report: j.report, step: "copying"}
 	c := &datacopy.Copy{
-		Target: datacopy.Target{Dir: j.dir, Link: j.link, Seed: j.Seed}, Source: source, Slot: j.Slot,
-		Progress: m.addOf, Durable: j.Action == ActionStandby,
+		Target:   datacopy.Target{Dir: j.dir, Link: j.link, Seed: j.Seed},
+		Source:   source,
+		Slot:     j.Slot,
+		Progress: m.addOf,
+		Durable:  j.Action == ActionStandby,
 	}
 	switch {
 	case j.Thin != nil:
@@ -55,6 +61,7 @@ func (j *job) copyFiles(ctx context.Context) (result Update, err error) {
 	case j.Action == ActionCopy: // a standby is tried even if it may not fit, and the daemon watches the disk
 		c.CheckSpace = func(missing int64) error { return checkSpace(j.dir, missing) }
 	}
+
 	result.Fetched, result.Damage, err = c.Run(ctx)
 	if errors.Is(err, datacopy.ErrNoReflink) {
 		err = impossible(err).WithHint("without spec.clone.thin, the clone is a full copy")
@@ -69,16 +76,23 @@ func (j *job) copyFiles(ctx context.Context) (result Update, err error) {
 // sharesBlocks reports whether a copy in dir can have reflinks to all files of a data directory. Tablespaces may be
 // on other file systems.
 func sharesBlocks(pgdata, dir string) bool {
-	var from, to unix.Stat_t
 	tablespaces, err := os.ReadDir(filepath.Join(pgdata, "pg_tblspc"))
-	return errors.Join(err, unix.Stat(pgdata, &from), unix.Stat(dir, &to)) == nil && len(tablespaces) == 0 &&
-		from.Dev == to.Dev && datacopy.CanReflink(dir)
+	if err != nil || len(tablespaces) > 0 {
+		return false
+	}
+
+	var from, to unix.Stat_t
+	if unix.Stat(pgdata, &from) != nil || unix.Stat(dir, &to) != nil {
+		return false
+	}
+	return from.Dev == to.Dev && datacopy.CanReflink(dir)
 }
 
 func (j *job) catchUp(ctx context.Context, source *datacopy.Session) error {
 	if j.Thin.Primary == j.Conninfo {
 		return nil
 	}
+
 	j.report(Update{Progress: "waiting for the standby to replay a checkpoint"})
 	primary, err := j.connect(ctx, j.Thin.Primary)
 	if err != nil {
@@ -90,10 +104,15 @@ func (j *job) catchUp(ctx context.Context, source *datacopy.Session) error {
 
 func (j *job) connect(ctx context.Context, conninfo string) (*datacopy.Session, error) {
 	const rejected = "28000" // invalid_authorization_specification
-	for began := time.Now(); ; {
+	began := time.Now()
+	for {
 		s, err := datacopy.Connect(ctx, conninfo)
-		if e, ok := errors.AsType[*pgconn.PgError](err); !ok || e.Code != rejected || j.Action != ActionCopy ||
-			time.Since(began) > admissionTimeout || clock.Sleep(ctx, 500*time.Millisecond) != nil {
+		pgErr, ok := errors.AsType[*pgconn.PgError](err)
+		awaitsAdmission := ok && pgErr.Code == rejected && j.Action == ActionCopy
+		if !awaitsAdmission || time.Since(began) > admissionTimeout {
+			return s, err
+		}
+		if clock.Sleep(ctx, 500*time.Millisecond) != nil {
 			return s, err
 		}
 	}

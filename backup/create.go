@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,6 +27,7 @@ func (j *job) create(ctx context.Context) (result Update, err error) {
 			err = errors.Join(err, j.repository.discardUnfinished())
 		}
 	}()
+
 	if _, err := j.repository.probe(); err != nil {
 		return result, err
 	}
@@ -36,6 +36,7 @@ func (j *job) create(ctx context.Context) (result Update, err error) {
 	if err != nil {
 		return result, err
 	}
+
 	b := record{BaseBackup: model.BaseBackup{Instance: j.Instance, Keep: j.Keep}}
 	b.ID, err = j.repository.nextID(ctx, max(base.latest, j.After))
 	if err != nil {
@@ -44,6 +45,7 @@ func (j *job) create(ctx context.Context) (result Update, err error) {
 	if err := j.repository.write(b.dir()+"/manifest.yaml", j.Manifest); err != nil {
 		return result, err
 	}
+
 	if err := j.readInstance(ctx, &b, base); err != nil {
 		return result, fmt.Errorf("base backup of %s: %w", j.Instance, err)
 	}
@@ -52,12 +54,17 @@ func (j *job) create(ctx context.Context) (result Update, err error) {
 	if b.Damage != "" && !j.AcceptDamage {
 		return result, model.Errorf(model.CodeRefused, "%s has an %s", j.Instance, b.Damage)
 	}
+
 	b.Finished = time.Now().UTC()
 	b.Stored = j.repository.written.Load()
 	j.report(Update{Progress: "waiting for WAL to be archived", NeedsWAL: true})
-	if err := cmp.Or(j.awaitWAL(ctx, b), ctx.Err()); err != nil {
+	if err := j.awaitWAL(ctx, b); err != nil {
 		return result, err
 	}
+	if err := ctx.Err(); err != nil {
+		return result, err
+	}
+
 	b.Key = j.repository.soleKey(b)
 	result.Backup = b.ID
 	return result, j.repository.commit(b, base.newest)
@@ -76,6 +83,7 @@ func (j *job) readInstance(ctx context.Context, b *record, base *base) error {
 		return err
 	}
 	defer session.Close()
+
 	j.report(Update{Progress: "waiting for a checkpoint"})
 	b.Start, err = session.StartBackup(ctx, "pgctl "+b.ID)
 	if err != nil {
@@ -85,6 +93,7 @@ func (j *job) readInstance(ctx context.Context, b *record, base *base) error {
 	if err != nil {
 		return err
 	}
+
 	ending, end, err := session.StopBackup(ctx)
 	b.Ending = ending
 	b.Timeline = end.Timeline
@@ -100,21 +109,29 @@ func (j *job) storeFiles(ctx context.Context, b *record, base *base, verifier *d
 	if err != nil {
 		return err
 	}
+
 	readRate, _ := model.ParseSize(j.Policy.MaxReadRate) // 0 if there is none
 	uploadRate, _ := model.ParseSize(j.Policy.MaxUploadRate)
 	s := &storer{
-		repository: j.repository, id: b.ID, base: base, used: packSet{}, uploads: datacopy.NewLimiter(uploadRate),
-		reader: datacopy.Reader{Dir: j.DataDir, Limiter: datacopy.NewLimiter(readRate), Verifier: verifier},
-		meter:  meter{report: j.report, step: "copying", total: datacopy.TotalSize(files)},
+		repository: j.repository,
+		id:         b.ID,
+		base:       base,
+		used:       packSet{},
+		uploads:    datacopy.NewLimiter(uploadRate),
+		reader:     datacopy.Reader{Dir: j.DataDir, Limiter: datacopy.NewLimiter(readRate), Verifier: verifier},
+		meter:      meter{report: j.report, step: "copying", total: datacopy.TotalSize(files)},
 	}
+
 	batches := datacopy.Batches(files)
 	err = datacopy.Each(ctx, len(batches), func(ctx context.Context, n int) error { return s.store(ctx, n, batches[n]) })
 	b.Parts = len(batches)
 	b.Packs = s.used
 	b.Size = s.meter.done
-	if err == nil {
-		b.Damage, err = s.reader.Damage(ctx)
+	if err != nil {
+		return err
 	}
+
+	b.Damage, err = s.reader.Damage(ctx)
 	return err
 }
 
@@ -127,6 +144,7 @@ func (j *job) awaitWAL(ctx context.Context, b record) error {
 		if err != nil || missing == "" {
 			return err
 		}
+
 		if missing != awaited {
 			awaited = missing
 			since = time.Now()
@@ -136,6 +154,7 @@ func (j *job) awaitWAL(ctx context.Context, b record) error {
 				return err
 			}
 		}
+
 		// Segments are archived in parallel, so a gap may close, but not after long.
 		if waited := time.Since(since); waited > archiveTimeout || later && waited > archiveTimeout/20 {
 			return model.Errorf(model.CodeUnavailable, "the backup needs %s, which has not been archived", missing)
@@ -176,28 +195,36 @@ func (r *Repository) missingWAL(b record) (name string, later bool, err error) {
 func (r *Repository) commit(b record, newest string) error {
 	check := func() error {
 		names, err := r.List(catalogDir)
+		if err != nil {
+			return err
+		}
 		others := slices.DeleteFunc(names, func(name string) bool { return name == b.ID+".json" })
-		if err == nil && newestID(others) != newest {
+		if newestID(others) != newest {
 			return model.Errorf(model.CodeConflict, "another backup was created or deleted during backup %s", b.ID)
 		}
+		return nil
+	}
+
+	present, err := r.listPacks(slices.Collect(maps.Keys(b.Packs)))
+	if err != nil {
 		return err
 	}
-	present, err := r.listPacks(slices.Collect(maps.Keys(b.Packs)))
-	if err := cmp.Or(err, check()); err != nil {
+	if err := check(); err != nil {
 		return err
 	}
 	if missing, lacks := b.Packs.firstMissingFrom(present); lacks {
 		return model.Errorf(model.CodeConflict, "%s was deleted during backup %s", missing.name(), b.ID)
 	}
+
 	files := 1 + b.Parts // with manifest.yaml
 	b.header = r.header(recordName(b.ID))
 	if b.Keep {
-		files = files + 1
-		err = r.write(b.dir()+"/"+keepMark, nil)
-		if err != nil {
+		files++
+		if err := r.write(b.dir()+"/"+keepMark, nil); err != nil {
 			return err
 		}
 	}
+
 	if err := r.writeRecord(b.ID, b.dir(), files, recordName(b.ID), b); err != nil {
 		return err
 	}

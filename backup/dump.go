@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -41,13 +42,11 @@ func (j *job) runDump(ctx context.Context) (err error) {
 	} else {
 		err = j.repository.removeDump(j.Backup)
 	}
+
 	all, listErr := j.repository.dumps()
 	result.Dumps = all
-	if err == nil {
-		err = listErr
-	}
 	j.report(result)
-	return err
+	return cmp.Or(err, listErr)
 }
 
 // dump stores the output of pg_dumpall. After a failure it removes what it has stored.
@@ -55,11 +54,13 @@ func (j *job) dump(ctx context.Context) (id string, err error) {
 	if _, err := j.repository.probe(); err != nil {
 		return "", err
 	}
+
 	record := dumpRecord{Dump: model.Dump{Instance: j.Instance}}
 	record.ID, err = j.repository.unusedID(ctx, dumpPrefix, model.DumpSuffix)
 	if err != nil {
 		return "", err
 	}
+
 	dir := dumpPrefix + record.ID
 	out := &dumpWriter{partWriter: j.repository.newPartWriter(dir + "/" + dumpStream), report: j.report}
 	// The limit keeps a forgotten transaction from holding up the cluster's other backups for good.
@@ -70,14 +71,17 @@ func (j *job) dump(ctx context.Context) (id string, err error) {
 	cmd.Stdout = out
 	cmd.Stderr = &messages
 	cmd.WaitDelay = time.Minute
+
 	runErr := cmd.Run()
-	if err = out.Close(); err == nil && runErr != nil { // a failure to store also breaks pg_dumpall's pipe
+	err = out.Close()
+	if err == nil && runErr != nil { // a failure to store also breaks pg_dumpall's pipe
 		err = fmt.Errorf("pg_dumpall: %w: %.500s", runErr, strings.Join(strings.Fields(messages.String()), " "))
 	}
 	if err != nil {
 		_ = j.repository.removeDir(dir) // or the next logical backup does
 		return "", err
 	}
+
 	record.Finished = time.Now().UTC()
 	record.Parts = out.parts
 	record.Size = out.size
@@ -145,12 +149,14 @@ func (r *Repository) expireDumps(newest string, keepSince time.Time) error {
 	if err != nil {
 		return err
 	}
+
 	for _, name := range names { // those whose key has been given up expire like the others
 		id := strings.TrimSuffix(name, ".json")
 		if !slices.ContainsFunc(all, func(d model.Dump) bool { return d.ID == id }) {
 			all = append(all, model.Dump{ID: id, Finished: Began(id)})
 		}
 	}
+
 	for _, dir := range dirs {
 		id, isDump := strings.CutPrefix(dir, dumpPrefix)
 		isKept := func(d model.Dump) bool { return d.ID == id && !d.Finished.Before(keepSince) }

@@ -52,6 +52,7 @@ func (d *Deletion) run() (left Update, err error) {
 		}
 		return left, nil
 	}
+
 	names, err := r.List(catalogDir)
 	left.InUse = slices.ContainsFunc(d.Later, func(id string) bool { return slices.Contains(names, id+".json") })
 	if err != nil || left.InUse {
@@ -60,16 +61,19 @@ func (d *Deletion) run() (left Update, err error) {
 	if err := d.checkWriter(r, names); err != nil {
 		return left, err
 	}
+
 	if err := r.deleteRecords(func(id string) bool { return id <= d.Expiry.Through }); err != nil {
 		return left, err
 	}
 	for _, id := range d.Expiry.Dumps {
 		if strings.Contains(id, "/") {
 			return left, model.Errorf(model.CodeInvalid, "%.40q is not the ID of a backup", id)
-		} else if err := r.removeDump(id); err != nil {
+		}
+		if err := r.removeDump(id); err != nil {
 			return left, err
 		}
 	}
+
 	all, err := r.catalog()
 	if err != nil {
 		return left, err
@@ -79,6 +83,7 @@ func (d *Deletion) run() (left Update, err error) {
 		return left, err
 	}
 	left.Catalog = summaries(all)
+
 	if len(all) > 0 {
 		return left, r.collectGarbage()
 	}
@@ -94,14 +99,17 @@ func (d *Deletion) checkWriter(r *Repository, names []string) error {
 			return model.Errorf(model.CodeRefused, "%s has the later backup %s, so another installation writes to it",
 				d.Path, id)
 		}
+
 		f, err := r.Get(catalogDir + "/" + name)
 		if model.CodeOf(err) == model.CodeRefused {
 			continue
-		} else if err != nil {
+		}
+		if err != nil {
 			return err
 		}
 		text, err := untrusted.ReadAll(f, maxRecordSize)
-		if err := cmp.Or(err, f.Close(), r.checkHeader(catalogDir+"/"+name, text)); err != nil {
+		closeErr := f.Close()
+		if err := cmp.Or(err, closeErr, r.checkHeader(catalogDir+"/"+name, text)); err != nil {
 			return err
 		}
 	}
@@ -114,15 +122,18 @@ func (r *Repository) removeSeries(kept []model.Dump) error {
 	if err != nil {
 		return err
 	}
+
 	for _, dir := range dirs {
 		id, isDump := strings.CutPrefix(dir, dumpPrefix)
-		isDump = isDump && model.IsDumpID(id) && !slices.ContainsFunc(kept, func(d model.Dump) bool { return d.ID == id })
-		if isDump || ownDirPattern.MatchString(dir) {
+		isKept := slices.ContainsFunc(kept, func(d model.Dump) bool { return d.ID == id })
+		isExpiredDump := isDump && model.IsDumpID(id) && !isKept
+		if isExpiredDump || ownDirPattern.MatchString(dir) {
 			if err := r.removeDir(dir); err != nil {
 				return err
 			}
 		}
 	}
+
 	if root, ok := r.objects.(archive.Dir); ok { // each removal fails unless the directory is empty
 		for _, dir := range append(dirs, "", "..") {
 			_ = syscall.Rmdir(filepath.Join(string(root), dir))

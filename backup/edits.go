@@ -17,16 +17,22 @@ import (
 // patchFile holds archive.Edits.Patches as JSON, for restore_command. It is relative to the data directory.
 const patchFile = SpoolDir + "/patches.json"
 
-// ApplyPatches edits the copy at path of a segment as the restore job has asked. It must run in the data directory.
+// ApplyPatches edits the copy at path of a segment as the restore job has asked. It must run in the data directory. It
+// fails with fs.ErrNotExist if the job has left no file of patches. After a failed write, the copy is partly edited and
+// must not be replayed.
 func ApplyPatches(segment, path string) error {
 	text, err := os.ReadFile(patchFile)
-	var patches map[string][]archive.Patch
-	if err == nil {
-		err = json.Unmarshal(text, &patches)
-	}
-	if err != nil || len(patches[segment]) == 0 {
+	if err != nil {
 		return err
 	}
+	var patches map[string][]archive.Patch
+	if err := json.Unmarshal(text, &patches); err != nil {
+		return err
+	}
+	if len(patches[segment]) == 0 {
+		return nil
+	}
+
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		return err
@@ -62,6 +68,7 @@ func (j *job) prepareEdits(pgdata string, edits archive.Edits) error {
 	if err != nil || len(edits.Tablespaces) == 0 {
 		return err
 	}
+
 	// Recovery resolves a location both from the data directory and from the link that it creates in pg_tblspc.
 	aliases := filepath.Join("pg_tblspc", archive.AliasDir)
 	err = errors.Join(os.Mkdir(filepath.Join(pgdata, aliases), 0o700),
@@ -78,6 +85,7 @@ func (j *job) finishEdits(pgdata string, edits archive.Edits) error {
 	if len(edits.Tablespaces) == 0 {
 		return nil
 	}
+
 	links := filepath.Join(pgdata, "pg_tblspc")
 	used := map[string]bool{}
 	for _, t := range edits.Tablespaces {
@@ -90,6 +98,7 @@ func (j *job) finishEdits(pgdata string, edits archive.Edits) error {
 		}
 		used[j.relocated(t)] = true
 	}
+
 	for _, t := range edits.Tablespaces {
 		if dir := j.relocated(t); !used[dir] {
 			_ = os.Remove(dir) // fails unless it is empty
@@ -97,8 +106,12 @@ func (j *job) finishEdits(pgdata string, edits archive.Edits) error {
 			return err
 		}
 	}
-	return errors.Join(os.RemoveAll(filepath.Join(links, archive.AliasDir)),
-		os.Remove(filepath.Join(pgdata, archive.AliasDir)), durable.SyncDirs(links))
+
+	return errors.Join(
+		os.RemoveAll(filepath.Join(links, archive.AliasDir)),
+		os.Remove(filepath.Join(pgdata, archive.AliasDir)),
+		durable.SyncDirs(links),
+	)
 }
 
 // reviveDatabases undoes each DROP DATABASE that began after the backup and had not committed at the target. It has
@@ -109,6 +122,7 @@ func (s *server) reviveDatabases(ctx context.Context, overwritten []string) (not
 	if err != nil {
 		return nil, err
 	}
+
 	// -2 is DATCONNLIMIT_INVALID_DB. The select does not see the update.
 	rows, _ := conn.Query(ctx, `with revived as (update pg_database set datconnlimit = -1
 			where case when datconnlimit = -2 then pg_database_size(oid) > 0 end

@@ -35,24 +35,34 @@ func (j *job) extract(ctx context.Context, b record, pgdata string, durable bool
 	if err != nil {
 		return 0, fmt.Errorf("read the index of backup %s: %w", b.ID, err)
 	}
+
 	e := &extractor{
-		repository: j.repository, sizes: map[string]int64{},
-		target: datacopy.Target{Dir: pgdata, Link: j.link, Seed: j.Seed, Scratch: j.Object != nil},
-		meter:  meter{report: j.report, step: "restoring", total: datacopy.TotalSize(files)},
+		repository: j.repository,
+		sizes:      map[string]int64{},
+		target:     datacopy.Target{Dir: pgdata, Link: j.link, Seed: j.Seed, Scratch: j.Object != nil},
+		meter:      meter{report: j.report, step: "restoring", total: datacopy.TotalSize(files)},
 	}
 	missing, err := e.target.Prepare(files)
+	if err != nil {
+		return 0, err
+	}
+
 	for _, f := range files {
 		if j.omits == nil || !j.omits(f.Path) {
 			e.sizes[f.Path] = f.Size
-		} else if name := filepath.Join(pgdata, f.Path); err == nil {
-			err = errors.Join(os.WriteFile(name, nil, 0o600), os.Truncate(name, f.Size))
-			missing = missing - f.Size
-			e.meter.total = e.meter.total - f.Size
+			continue
 		}
+		name := filepath.Join(pgdata, f.Path)
+		if err := errors.Join(os.WriteFile(name, nil, 0o600), os.Truncate(name, f.Size)); err != nil {
+			return 0, err
+		}
+		missing -= f.Size
+		e.meter.total -= f.Size
 	}
-	if err := cmp.Or(err, checkSpace(pgdata, missing)); err != nil {
+	if err := checkSpace(pgdata, missing); err != nil {
 		return 0, err
 	}
+
 	err = datacopy.Each(ctx, b.Parts, func(ctx context.Context, n int) error {
 		return e.extractPart(ctx, indexName(b.ID, n))
 	})
@@ -73,6 +83,7 @@ func (r *Repository) files(ctx context.Context, b record) (files []datacopy.Exte
 		}
 		return err
 	})
+
 	for _, part := range parts {
 		for _, e := range part {
 			switch last := len(files) - 1; {
@@ -98,6 +109,7 @@ func (e *extractor) extractPart(ctx context.Context, name string) (err error) {
 	if err != nil {
 		return err
 	}
+
 	needed := make([][]place, len(part.Packs))
 	for _, extent := range part.Extents {
 		if extent.End() > e.sizes[extent.Path] {
@@ -115,6 +127,7 @@ func (e *extractor) extractPart(ctx context.Context, name string) (err error) {
 			}
 		}
 	}
+
 	w := e.target.NewWriter()
 	defer func() { err = errors.Join(err, w.Close()) }()
 	return e.repository.fetch(ctx, part.Packs, needed, func(p place, data []byte) error {
@@ -130,11 +143,13 @@ func (r *Repository) fetch(ctx context.Context, packs []pack, needed [][]place, 
 		if len(places) == 0 {
 			continue
 		}
+
 		slices.SortStableFunc(places, func(a, b place) int { return cmp.Compare(a.block.offset, b.block.offset) })
 		blocks := make([]block, len(places))
 		for i, p := range places {
 			blocks[i] = p.block
 		}
+
 		err := r.readBlocks(packs[n], blocks, func(i int, data []byte) error { return write(places[i], data) })
 		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return err
@@ -150,7 +165,10 @@ func checkSpace(dir string, need int64) error {
 	if err := unix.Statfs(dir, &disk); err != nil {
 		return err
 	}
-	if free := int64(disk.Bavail) * disk.Bsize; free < need+need/5+min(need, 1<<30) {
+
+	free := int64(disk.Bavail) * disk.Bsize
+	reserve := need/5 + min(need, 1<<30)
+	if free < need+reserve {
 		return model.Errorf(model.CodeUnavailable, "not enough disk space to restore %s: %s free in %s",
 			model.FormatBytes(need), model.FormatBytes(free), dir)
 	}
@@ -161,7 +179,8 @@ func checkSpace(dir string, need int64) error {
 func (j *job) link(dir datacopy.Extent) string {
 	if dir.Location != "" {
 		return j.tablespaceDir(path.Base(dir.Path), dir.Location)
-	} else if dir.Path == "pg_wal" {
+	}
+	if dir.Path == "pg_wal" {
 		return j.WALDir
 	}
 	return ""
@@ -177,10 +196,15 @@ func (j *job) tablespaceDir(oid, location string) string {
 
 // checkCreatedTablespaces is CheckTablespaces for all WAL in pgdata.
 func checkCreatedTablespaces(pgdata string) error {
-	err := os.MkdirAll(filepath.Join(pgdata, SpoolDir), 0o700)
-	segments, _ := filepath.Glob(filepath.Join(pgdata, "pg_wal", "0*")) // well formed; sorted
-	for i := 0; i < len(segments) && err == nil; i++ {
-		err = CheckTablespaces(pgdata, segments[i])
+	if err := os.MkdirAll(filepath.Join(pgdata, SpoolDir), 0o700); err != nil {
+		return err
 	}
-	return err
+
+	segments, _ := filepath.Glob(filepath.Join(pgdata, "pg_wal", "0*")) // well formed; sorted
+	for _, segment := range segments {
+		if err := CheckTablespaces(pgdata, segment); err != nil {
+			return err
+		}
+	}
+	return nil
 }

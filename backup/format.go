@@ -9,7 +9,10 @@ import (
 )
 
 // The only formats of records that this build writes and reads. Base backups of format 1 were tar files.
-const recordFormat, baseBackupFormat = 1, 2
+const (
+	recordFormat     = 1
+	baseBackupFormat = 2
+)
 
 // header is part of every record in a catalog. Whatever else changes, a record remains a JSON object with these keys.
 type header struct {

@@ -20,7 +20,12 @@ import (
 // some batches, checks the packs and collects garbage. The files are sparse and the packs empty, and only the parts of
 // the index for those batches list all their blocks. Run it with -benchtime 1x.
 func BenchmarkHugeCatalog(b *testing.B) {
-	const files, fileSize, packsPerFile, stored = 5 << 10, 1 << 30, 86, 12
+	const (
+		files        = 5 << 10
+		fileSize     = 1 << 30
+		packsPerFile = 86
+		stored       = 12
+	)
 	dir := b.TempDir()
 	r := must(Open(Access{URL: b.TempDir()}, "shop/huge"))
 	check := func(err error) {

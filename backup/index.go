@@ -62,7 +62,7 @@ func (e *indexedExtent) blocks() iter.Seq2[int, block] {
 		for i := range len(e.Blocks) / blockEntrySize {
 			entry := e.Blocks[i*blockEntrySize:]
 			number := func(n int) uint32 { return binary.BigEndian.Uint32(entry[len(datacopy.Hash{})+4*n:]) }
-			if !yield(i, block{datacopy.Hash(entry), number(0), number(1), number(2)}) {
+			if !yield(i, block{hash: datacopy.Hash(entry), pack: number(0), offset: number(1), length: number(2)}) {
 				return
 			}
 		}
@@ -115,9 +115,11 @@ func (r *Repository) loadBase(ctx context.Context, full bool) (*base, error) {
 	if err := errors.Join(err, dirsErr); err != nil {
 		return nil, err
 	}
+
 	b := &base{repository: r.strict(), newest: newestID(records), usable: packSet{}, live: map[string][]uint16{}}
-	var names []string
 	b.latest = b.newest
+
+	var names []string
 	if b.newest != "" && !full {
 		newest, err := b.repository.record(b.newest)
 		if err != nil && !isFlaw(err) {
@@ -127,6 +129,7 @@ func (r *Repository) loadBase(ctx context.Context, full bool) (*base, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		for id := range newest.Packs.all() {
 			if present.has(id) {
 				b.usable.add(id)
@@ -136,10 +139,12 @@ func (r *Repository) loadBase(ctx context.Context, full bool) (*base, error) {
 			names = append(names, indexName(b.newest, n))
 		}
 	}
+
 	resumed, err := b.findUnfinished(dirs)
 	if err != nil {
 		return nil, err
 	}
+
 	all := append(names, resumed...)
 	b.parts = make([]partRange, len(all))
 	return b, datacopy.Each(ctx, len(all), func(_ context.Context, i int) error {
@@ -168,6 +173,7 @@ func (b *base) findUnfinished(dirs []string) (parts []string, err error) {
 		if indexes == maxResumed {
 			continue // later indexes refer to its packs
 		}
+
 		names, err := b.repository.List(dir)
 		if err != nil {
 			return nil, err
@@ -181,6 +187,7 @@ func (b *base) findUnfinished(dirs []string) (parts []string, err error) {
 			indexes++
 		}
 	}
+
 	present, err := b.repository.listPacks(ids)
 	b.usable.addAll(present)
 	return parts, err
@@ -196,7 +203,8 @@ func (b *base) read(name string) (indexPart, error) {
 	part, err := b.repository.indexPart(name)
 	if err != nil && isFlaw(err) {
 		return indexPart{}, nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return indexPart{}, err
 	}
 	return part, nil
@@ -209,12 +217,14 @@ func (b *base) countLive(part indexPart) {
 			live[block.pack]++
 		}
 	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for i, p := range part.Packs {
 		counts := b.live[p.Backup]
 		counts = append(counts, make([]uint16, max(p.Number+1-len(counts), 0))...)
-		counts[p.Number], b.live[p.Backup] = uint16(min(int(counts[p.Number])+live[i], packBlocks)), counts
+		counts[p.Number] = uint16(min(int(counts[p.Number])+live[i], packBlocks))
+		b.live[p.Backup] = counts
 	}
 }
 
@@ -222,11 +232,16 @@ func (b *base) countLive(part indexPart) {
 // stored again, so that it can expire and a restore fetches at most four times what it needs. The limit varies, or a
 // cluster that changes evenly would be stored again all at once.
 func (b *base) isWorthKeeping(p pack) bool {
-	if !b.usable.has(p.packID) || p.Backup > b.newest {
-		return b.usable.has(p.packID)
+	if !b.usable.has(p.packID) {
+		return false
 	}
+	if p.Backup > b.newest {
+		return true
+	}
+
 	counts := b.live[p.Backup]
-	return p.Number < len(counts) && 100*int(counts[p.Number]) >= (50-p.Number%26)*p.Blocks
+	leastLivePercent := 50 - p.Number%26
+	return p.Number < len(counts) && 100*int(counts[p.Number]) >= leastLivePercent*p.Blocks
 }
 
 // overlapping returns the names of the parts that may have blocks of a batch.

@@ -10,12 +10,14 @@ import (
 )
 
 // Inspect returns a series to which nothing writes any more as its repository has it, given what was last known of it.
-// short reports that the WAL ends before known.Archived. It writes nothing.
+// short reports that the WAL ends before known.Archived. It writes nothing. It returns CodeNotFound if known has
+// backups and the repository has none. With any error, found is known.
 func Inspect(access Access, known model.SeriesEntry) (found model.SeriesEntry, short bool, err error) {
 	r, err := Open(access, known.Path())
 	if err != nil {
 		return known, false, err
 	}
+
 	found = known
 	all, err := r.records()
 	switch {
@@ -30,6 +32,7 @@ func Inspect(access Access, known model.SeriesEntry) (found model.SeriesEntry, s
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return known, false, err
 	}
+
 	wal, err := r.WAL()
 	if err != nil {
 		return known, false, err
@@ -38,6 +41,7 @@ func Inspect(access Access, known model.SeriesEntry) (found model.SeriesEntry, s
 	if err != nil {
 		return known, false, err
 	}
+
 	reach, reachErr := r.Reach()
 	found.Backups = summaries(all)
 	found.Archived = reach
@@ -48,6 +52,7 @@ func Inspect(access Access, known model.SeriesEntry) (found model.SeriesEntry, s
 			found.Archived = p
 		}
 	}
+
 	for _, b := range known.Backups { // a survey reads only a sample, and what was unreadable before
 		if i := slices.IndexFunc(all, func(r record) bool { return r.ID == b.ID }); i >= 0 {
 			found.Backups[i].BadFile = b.BadFile

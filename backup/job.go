@@ -160,7 +160,7 @@ type job struct {
 func Command() []string { return []string{"backup", "job"} }
 
 // Run carries out a request. It restores into the working directory, and keeps what is of use there. It is the work of
-// a child job: it limits the memory of the process, and I/O on the repository may outlast ctx.
+// a child job: it limits the memory of the process, and I/O on the repository may outlast ctx. It fails like RunIn.
 func Run(ctx context.Context, request Request, report func(Update)) error {
 	LimitMemory()
 	if request.Action == ActionCreate || request.Action == ActionRestore || request.Action == ActionVerify {
@@ -173,29 +173,32 @@ func Run(ctx context.Context, request Request, report func(Update)) error {
 	return RunIn(ctx, dir, request, report)
 }
 
-// RunIn is like Run with another directory.
+// RunIn is like Run with another directory. It fails like OpenCluster if the action needs a repository, and with
+// CodeInvalid for an unknown action. An action that fails still reports the result that it has so far.
 func RunIn(ctx context.Context, dir string, request Request, report func(Update)) error {
 	binary, err := os.Executable() // for restore_command
 	if err != nil {
 		return err
 	}
-	if request.Action == ActionSnapshot {
+
+	switch request.Action {
+	case ActionSnapshot:
 		return request.Snapshot.save(time.Now())
-	}
-	if request.Action == ActionExpireEarlier {
+	case ActionExpireEarlier:
 		left, err := request.Deletion.run()
 		report(left)
 		return err
-	}
-	if request.Action == ActionDrain {
+	case ActionDrain:
 		return request.drain()
 	}
+
 	j := &job{Request: request, binary: binary, dir: dir, report: report}
 	if work := j.withoutRepository(); work != nil {
 		result, err := work(ctx)
 		report(result)
 		return err
 	}
+
 	j.repository, err = OpenCluster(j.AccessFile, &j.Path)
 	if err != nil {
 		return err
@@ -215,6 +218,7 @@ func (j *job) run(ctx context.Context) (err error) {
 	if j.Action == ActionDump || j.Action == ActionDelete && model.IsDumpID(j.Backup) {
 		return j.runDump(ctx)
 	}
+
 	var result Update
 	switch j.Action {
 	case ActionSurvey:
@@ -241,6 +245,7 @@ func (j *job) run(ctx context.Context) (err error) {
 	default:
 		return model.Errorf(model.CodeInvalid, "unknown action %.40q", j.Action)
 	}
+
 	if j.Action != ActionRestore { // even a failed action may have changed the catalog
 		all, listErr := j.repository.catalog()
 		result.Catalog = summaries(all)
@@ -254,12 +259,20 @@ func (j *job) run(ctx context.Context) (err error) {
 
 // withoutRepository returns the work of an action that needs no repository, or nil.
 func (j *job) withoutRepository() func(context.Context) (Update, error) {
-	return map[Action]func(context.Context) (Update, error){
-		ActionCopy: j.copyLive, ActionStandby: j.copyFiles, ActionScrub: j.scrub,
-	}[j.Action]
+	switch j.Action {
+	case ActionCopy:
+		return j.copyLive
+	case ActionStandby:
+		return j.copyFiles
+	case ActionScrub:
+		return j.scrub
+	default:
+		return nil
+	}
 }
 
-// OpenCluster is like OpenFile. If path lacks the UID and the repository has only one, it is added.
+// OpenCluster is like OpenFile. If path lacks the UID and the repository has only one, it is added. With none it
+// returns CodeNotFound, and with several CodeConflict.
 func OpenCluster(accessFile string, path *string) (*Repository, error) {
 	access, err := readAccess(accessFile)
 	if err != nil {
@@ -274,6 +287,7 @@ func openCluster(access Access, path *string, backup, advice string) (*Repositor
 	if err != nil || strings.Contains(*path, "/") {
 		return repository, err
 	}
+
 	uids, err := repository.List("")
 	var described []string
 	if len(uids) > 1 { // a versioned bucket may go on listing a directory whose files are all deleted
@@ -286,6 +300,7 @@ func openCluster(access Access, path *string, backup, advice string) (*Repositor
 			return false
 		})
 	}
+
 	switch {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return nil, err
@@ -295,6 +310,7 @@ func openCluster(access Access, path *string, backup, advice string) (*Repositor
 		return nil, model.Errorf(model.CodeConflict, "the repository has several clusters named %s", *path).
 			WithHint("%s one of %s", advice, strings.Join(described, ", "))
 	}
+
 	*path += "/" + uids[0]
 	return Open(access, *path)
 }

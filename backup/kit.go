@@ -76,12 +76,15 @@ func WriteKit(path string, k Kit, to ...age.Recipient) error {
 	if err := errors.Join(k.pack(plain), plain.Close()); err != nil {
 		return err
 	}
+
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {
 		return model.Errorf(model.CodeConflict, "%s exists", path).WithHint("choose another name; a kit replaces no file")
-	} else if err != nil {
+	}
+	if err != nil {
 		return model.Errorf(model.CodeInvalid, "cannot write the kit: %v", err)
 	}
+
 	_, err = sealed.WriteTo(file)
 	if err := errors.Join(err, file.Sync(), file.Close()); err != nil {
 		return errors.Join(err, os.Remove(path))
@@ -101,6 +104,7 @@ func (k Kit) pack(w io.Writer) (err error) {
 			files[name] = []byte(key + "\n")
 		}
 	}
+
 	out := tar.NewWriter(w)
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		header := tar.Header{Name: name, Mode: 0o600, Size: int64(len(files[name])), ModTime: k.Created}
@@ -122,6 +126,7 @@ func ReadKit(path, identities string, passphrase func() (string, error)) (Kit, e
 		return Kit{}, model.Errorf(model.CodeInvalid, "cannot read the kit: %v", err)
 	}
 	defer file.Close()
+
 	keys, err := kitIdentities(identities, passphrase)
 	if err != nil {
 		return Kit{}, err
@@ -130,6 +135,7 @@ func ReadKit(path, identities string, passphrase func() (string, error)) (Kit, e
 	if _, wrong := errors.AsType[*age.NoIdentityMatchError](err); wrong {
 		return Kit{}, model.Errorf(model.CodeUnauthorized, "%s is encrypted with another passphrase or key", path)
 	}
+
 	var k Kit
 	if err == nil {
 		k, err = unpackKit(io.LimitReader(plain, maxKitSize))
@@ -148,6 +154,7 @@ func kitIdentities(identities string, passphrase func() (string, error)) ([]age.
 		}
 		return keys, nil
 	}
+
 	text, err := passphrase()
 	if err != nil {
 		return nil, err
@@ -158,11 +165,13 @@ func kitIdentities(identities string, passphrase func() (string, error)) ([]age.
 
 func unpackKit(r io.Reader) (k Kit, err error) {
 	files := map[string][]byte{}
-	for in := tar.NewReader(r); ; {
+	in := tar.NewReader(r)
+	for {
 		header, err := in.Next()
 		if errors.Is(err, io.EOF) {
 			break
-		} else if err != nil {
+		}
+		if err != nil {
 			return k, err
 		}
 		if !filepath.IsLocal(header.Name) || strings.Contains(header.Name, "/") || header.Size > maxKitSize {
@@ -173,6 +182,7 @@ func unpackKit(r io.Reader) (k Kit, err error) {
 			return k, err
 		}
 	}
+
 	err = json.Unmarshal(files[kitIndex], &k)
 	for _, name := range []string{kitIndex, kitSnapshotKey, kitSecretKey} {
 		delete(files, name)

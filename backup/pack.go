@@ -23,7 +23,8 @@ import (
 const (
 	packPrefix = "packs-"
 	// A pack ends with either of these, or with its batch.
-	packSize, packBlocks = partSize - 2*datacopy.BlockSize, 1024
+	packSize   = partSize - 2*datacopy.BlockSize
+	packBlocks = 1024
 	// maxPackNumber bounds the memory that a forged name can claim. It allows for 64 TB in one backup.
 	maxPackNumber = 1 << 24
 )
@@ -56,7 +57,8 @@ func (s packSet) has(id packID) bool {
 }
 
 func (s packSet) add(id packID) {
-	s.grow(id.Backup, id.Number/8+1)[id.Number/8] |= 1 << (id.Number % 8)
+	bitmap := s.grow(id.Backup, id.Number/8+1)
+	bitmap[id.Number/8] |= 1 << (id.Number % 8)
 }
 
 func (s packSet) grow(backup string, size int) []byte {
@@ -137,6 +139,7 @@ func (r *Repository) putPack(p *pack, frames []byte) error {
 		}
 		frames = stored.Bytes()
 	}
+
 	p.Size = int64(len(frames))
 	r.written.Add(p.Size)
 	return r.objects.Put(p.name(), bytes.NewReader(frames))
@@ -152,10 +155,13 @@ var blockDecoder = sync.OnceValue(func() *zstd.Decoder {
 // readBlocks passes each of the given blocks of a pack to use, by its index, once it has matched its hash. If they are
 // few, it fetches only those.
 func (r *Repository) readBlocks(p pack, blocks []block, use func(i int, data []byte) error) error {
-	const fewOf, maxFrame = 16, 2 * datacopy.BlockSize
+	const (
+		fewOf    = 16
+		maxFrame = 2 * datacopy.BlockSize
+	)
+
 	stored := &storedFile{objects: r.objects, name: p.name()}
 	var frames io.ReaderAt = stored
-	var err error
 	if len(blocks)*fewOf > p.Blocks {
 		whole := newBuffer()
 		defer buffers.Put(whole)
@@ -169,25 +175,34 @@ func (r *Repository) readBlocks(p pack, blocks []block, use func(i int, data []b
 		}
 		frames = bytes.NewReader(whole.Bytes())
 	}
+
+	unreadable := func(err error) error { return cmp.Or(stored.err, damaged(p.name(), err)) }
 	if p.Encrypted {
-		frames, _, err = age.DecryptReaderAt(frames, p.Size, r.keysFor(p.name())...)
+		decrypted, _, err := age.DecryptReaderAt(frames, p.Size, r.keysFor(p.name())...)
+		if err != nil {
+			return unreadable(err)
+		}
+		frames = decrypted
 	}
+
 	frame := make([]byte, maxFrame)
 	data := make([]byte, 0, datacopy.BlockSize)
-	for i := 0; i < len(blocks) && err == nil; i++ {
-		b := blocks[i]
-		if n, readErr := frames.ReadAt(frame[:min(b.length, maxFrame)], int64(b.offset)); n == 0 || n != int(b.length) {
-			err = cmp.Or(readErr, io.ErrUnexpectedEOF)
-		} else if data, err = blockDecoder().DecodeAll(frame[:n], data[:0]); err == nil && datacopy.Sum(data) != b.hash {
-			err = errors.New("a block does not match its hash")
-		} else if err == nil {
-			if err := use(i, data); err != nil {
-				return err
-			}
+	for i, b := range blocks {
+		n, err := frames.ReadAt(frame[:min(b.length, maxFrame)], int64(b.offset))
+		if n == 0 || n != int(b.length) {
+			return unreadable(cmp.Or(err, io.ErrUnexpectedEOF))
 		}
-	}
-	if err != nil {
-		return cmp.Or(stored.err, damaged(p.name(), err))
+		data, err = blockDecoder().DecodeAll(frame[:n], data[:0])
+		if err != nil {
+			return unreadable(err)
+		}
+		if datacopy.Sum(data) != b.hash {
+			return unreadable(errors.New("a block does not match its hash"))
+		}
+
+		if err := use(i, data); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -203,18 +218,25 @@ func (f *storedFile) ReadAt(p []byte, offset int64) (n int, err error) {
 	var from io.ReadCloser
 	if b, ok := f.objects.(*bucket); ok {
 		from, err = b.getFrom(f.name, offset, int64(len(p)))
-	} else if from, err = f.objects.Get(f.name); err == nil {
-		_, err = from.(io.Seeker).Seek(offset, io.SeekStart)
+	} else {
+		from, err = f.objects.Get(f.name)
+		if err == nil {
+			_, err = from.(io.Seeker).Seek(offset, io.SeekStart)
+		}
 	}
 	if from != nil {
 		defer from.Close()
 	}
-	for m := 0; n < len(p) && err == nil; n += m {
-		m, err = from.Read(p[n:])
+
+	for n < len(p) && err == nil {
+		var read int
+		read, err = from.Read(p[n:])
+		n += read
 	}
 	if n == len(p) {
 		return n, nil
-	} else if err != io.EOF { // as in io.Reader; a wrapped one stems from a broken connection
+	}
+	if err != io.EOF { // as in io.Reader; a wrapped one stems from a broken connection
 		f.err = cmp.Or(f.err, err)
 	}
 	return n, err

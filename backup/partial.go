@@ -26,11 +26,14 @@ import (
 
 // ReadFiles returns the content of those files of a backup for which want returns true, by their paths. want is called
 // from several goroutines. Parts of a file that the backup has missed, because it was truncated meanwhile, are zeros.
+// It fails with fs.ErrNotExist if the backup or one of its files is gone, and with CodeRefused if one is damaged or
+// needs another key.
 func (r *Repository) ReadFiles(ctx context.Context, id string, want func(string) bool) (map[string][]byte, error) {
 	b, err := r.record(id)
 	if err != nil {
 		return nil, err
 	}
+
 	var mu sync.Mutex
 	files := map[string][]byte{}
 	write := func(p place, data []byte) error {
@@ -41,15 +44,23 @@ func (r *Repository) ReadFiles(ctx context.Context, id string, want func(string)
 		copy(files[p.path][p.offset:], data)
 		return nil
 	}
+
 	return files, datacopy.Each(ctx, b.Parts, func(ctx context.Context, n int) error {
 		part, err := r.indexPart(indexName(id, n))
+		if err != nil {
+			return err
+		}
+
 		needed := make([][]place, len(part.Packs))
-		for _, e := range slices.DeleteFunc(part.Extents, func(e indexedExtent) bool { return !want(e.Path) }) {
+		for _, e := range part.Extents {
+			if !want(e.Path) {
+				continue
+			}
 			for i, b := range e.blocks() {
 				needed[b.pack] = append(needed[b.pack], place{b, e.Path, e.Offset + int64(i)*datacopy.BlockSize})
 			}
 		}
-		return cmp.Or(err, r.fetch(ctx, part.Packs, needed, write))
+		return r.fetch(ctx, part.Packs, needed, write)
 	})
 }
 
@@ -64,10 +75,16 @@ func (j *job) restoreObject(ctx context.Context, r route) (result Update, err er
 	ctx, stop := whileSpaceLasts(ctx, j.dir)
 	defer stop()
 	defer func() { err = cmp.Or(context.Cause(ctx), err) }()
+
+	result.Backup = r.backup.ID
 	wanted, err := j.guessDatabases(ctx, r.backup, j.Object.Database, "template1")
+	if err != nil {
+		return result, err
+	}
 	wanted = append(wanted, r.stop.Edits.Templates...)
-	for pgdata := filepath.Join(j.dir, "pgdata"); err == nil; err = errors.Join(os.RemoveAll(pgdata),
-		j.clearRelocated(r.stop.Edits)) {
+
+	pgdata := filepath.Join(j.dir, "pgdata")
+	for {
 		var omitted []uint32
 		j.omits = func(path string) bool {
 			m := databaseFile.FindStringSubmatch(path)
@@ -82,17 +99,20 @@ func (j *job) restoreObject(ctx context.Context, r route) (result Update, err er
 		}
 		result.Fetched, err = j.extract(ctx, r.backup, pgdata, false)
 		if err != nil {
-			break
+			return result, err
 		}
+
 		var missed uint32
 		result.Result, missed, err = j.recoverAndCopy(ctx, pgdata, r, omitted)
 		if missed == 0 {
-			break
+			return result, err
 		}
+
 		wanted = append(wanted, missed)
+		if err := errors.Join(os.RemoveAll(pgdata), j.clearRelocated(r.stop.Edits)); err != nil {
+			return result, err
+		}
 	}
-	result.Backup = r.backup.ID
-	return result, err
 }
 
 // guessDatabases returns the OIDs that precede the names in the backup's pg_database, even in dead rows.
@@ -102,9 +122,11 @@ func (j *job) guessDatabases(ctx context.Context, b record, names ...string) (oi
 	if _, found := files[pgDatabase]; !found && err == nil { // VACUUM FULL has moved it
 		files, err = j.repository.ReadFiles(ctx, b.ID, func(path string) bool { return filepath.Dir(path) == "global" })
 	}
+
 	for _, content := range files {
 		for _, name := range names {
-			parts := bytes.Split(content, append([]byte(name), make([]byte, max(64-len(name), 1))...))
+			padded := append([]byte(name), make([]byte, max(64-len(name), 1))...) // as the type name stores it
+			parts := bytes.Split(content, padded)
 			for _, before := range parts[:len(parts)-1] {
 				if len(before) >= 4 {
 					oids = append(oids, binary.NativeEndian.Uint32(before[len(before)-4:]))
@@ -124,13 +146,16 @@ func (j *job) recoverAndCopy(
 		return "", 0, err
 	}
 	defer server.close()
+
 	conn, err := server.sharedSession(ctx)
 	if err != nil {
 		return "", 0, err
 	}
 	var oid uint32
 	err = conn.QueryRow(ctx, "select oid from pg_database where datname = $1", j.Object.Database).Scan(&oid)
-	switch err = cmp.Or(err, conn.Close(ctx)); {
+	closeErr := conn.Close(ctx)
+	err = cmp.Or(err, closeErr)
+	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		j.recovered = true
 		return "", 0, fmt.Errorf("database %s did not exist at the target", j.Object.Database)
@@ -139,10 +164,14 @@ func (j *job) recoverAndCopy(
 	case slices.Contains(omitted, oid):
 		return "", oid, nil
 	}
+
 	j.recovered = true
 	j.report(Update{Progress: StepCopyObject})
 	result, err = objectcopy.Copy{
-		Request: *j.Object, Source: server.conninfo(), Connect: server.session, Bin: j.Bin,
+		Request:    *j.Object,
+		Source:     server.conninfo(),
+		Connect:    server.session,
+		Bin:        j.Bin,
 		CheckSpace: func(size int64) error { return checkSpace(j.dir, size) },
 	}.Run(ctx)
 	if last := r.stop.LastCommit; !last.IsZero() {
@@ -160,7 +189,10 @@ func whileSpaceLasts(ctx context.Context, dir string) (_ context.Context, stop f
 			if unix.Statfs(dir, &disk) != nil {
 				continue // the work itself fails
 			}
-			if free := int64(disk.Bavail) * disk.Bsize; free < min(int64(disk.Blocks)*disk.Bsize/10, 1<<30) {
+
+			free := int64(disk.Bavail) * disk.Bsize
+			reserve := min(int64(disk.Blocks)*disk.Bsize/10, 1<<30)
+			if free < reserve {
 				cancel(fmt.Errorf("not enough disk space: only %s were left for the primary; restore a copy with --as instead",
 					model.FormatBytes(free)))
 			}

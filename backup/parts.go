@@ -39,6 +39,7 @@ func (w *partWriter) Write(p []byte) (int, error) {
 			w.flush()
 		}
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(p), w.err
@@ -49,7 +50,8 @@ func (w *partWriter) flush() {
 	name := partName(w.name, w.parts)
 	w.slots <- struct{}{}
 	w.pending = newBuffer()
-	w.parts = w.parts + 1
+	w.parts++
+
 	w.wg.Go(func() {
 		err := w.repository.write(name, part.Bytes())
 		buffers.Put(part)

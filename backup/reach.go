@@ -12,15 +12,18 @@ func (r *Repository) WAL() (archive.WAL, error) {
 	all, err := r.records()
 	if err != nil {
 		return archive.WAL{}, err
-	} else if len(all) == 0 {
+	}
+	if len(all) == 0 {
 		return archive.WAL{}, model.Errorf(model.CodeNotFound, "the repository has no backup of the cluster")
 	}
+
 	history, err := archive.LatestHistory(r)
 	return archive.WAL{Store: r, History: history, SegmentSize: all[0].SegmentSize}, err
 }
 
 // Reach returns the time and the end of the last commit in the repository, where a restore without a target ends. It
-// is zero if there was none since the oldest backup began. Only the last segments are read, so gaps may precede it.
+// is zero if there was none since the oldest backup began. Only the last segments are read, so gaps may precede it. It
+// returns CodeNotFound if there is no backup.
 func (r *Repository) Reach() (model.RecoveryPoint, error) {
 	wal, err := r.WAL()
 	if err != nil {
@@ -30,6 +33,7 @@ func (r *Repository) Reach() (model.RecoveryPoint, error) {
 	if err != nil || len(all) == 0 {
 		return model.RecoveryPoint{}, err
 	}
+
 	end, err := wal.End()
 	if err != nil {
 		return model.RecoveryPoint{}, err

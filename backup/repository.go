@@ -70,7 +70,8 @@ type Repository struct {
 	keepWAL    model.LSN    // see Request.KeepWAL
 }
 
-// OpenFile is like Open, with the Access that a file holds as JSON.
+// OpenFile is like Open, with the Access that a file holds as JSON. It returns CodeUnavailable if the file cannot be
+// read, and CodeInvalid if it is malformed.
 func OpenFile(file, path string) (*Repository, error) {
 	access, err := readAccess(file)
 	if err != nil {
@@ -90,7 +91,8 @@ func readAccess(file string) (access Access, err error) {
 	return access, nil
 }
 
-// Open returns the directory path of a repository. It does no I/O.
+// Open returns the directory path of a repository. It does no I/O. It returns CodeInvalid for a malformed endpoint or
+// encryption key.
 func Open(access Access, path string) (r *Repository, err error) {
 	r = &Repository{objects: archive.Dir(filepath.Join(access.URL, path)), path: path, lenient: access.AcceptUnencrypted}
 	if strings.HasPrefix(access.URL, "s3://") {
@@ -99,6 +101,7 @@ func Open(access Access, path string) (r *Repository, err error) {
 			return nil, err
 		}
 	}
+
 	if access.Identities == "" {
 		return r, nil
 	}
@@ -150,6 +153,7 @@ func (r *Repository) Put(name string, content io.Reader) (err error) {
 	if err != nil {
 		return err
 	}
+
 	e := encoders.Get().(*zstd.Encoder)
 	defer encoders.Put(e)
 	if sized, ok := content.(interface{ Size() int64 }); ok {
@@ -163,13 +167,15 @@ func (r *Repository) Put(name string, content io.Reader) (err error) {
 	if err := errors.Join(e.Close(), out.Close()); err != nil {
 		return err
 	}
+
 	r.written.Add(int64(stored.Len()))
 	err = r.objects.Put(name, bytes.NewReader(stored.Bytes()))
 	if errors.Is(err, fs.ErrExist) && strings.HasSuffix(name, ".history") && r.isUnencryptedCopy(name, stored.Bytes()) {
 		// Each later backup needs the history, so it would never expire. If this is interrupted, the next segment brings it.
-		if err = r.Delete(name); err == nil {
-			err = r.objects.Put(name, bytes.NewReader(stored.Bytes()))
+		if err := r.Delete(name); err != nil {
+			return err
 		}
+		return r.objects.Put(name, bytes.NewReader(stored.Bytes()))
 	}
 	return err
 }
@@ -200,12 +206,14 @@ func (r *Repository) isUnencryptedCopy(name string, encrypted []byte) bool {
 	if len(r.identities) == 0 {
 		return false
 	}
+
 	keyless := Repository{objects: r.objects}
 	file, err := keyless.Get(name)
 	if err != nil {
 		return false
 	}
 	defer file.Close()
+
 	old, readErr := io.ReadAll(file)
 	next, err := r.decode(name, encrypted)
 	return err == nil && readErr == nil && bytes.Equal(old, next)
@@ -231,6 +239,7 @@ func (r *Repository) Get(name string) (io.ReadCloser, error) {
 	if err := errors.Join(err, stored.Close()); err != nil {
 		return nil, fmt.Errorf("read %s: %w", name, err)
 	}
+
 	plain, err := r.decode(name, raw.Bytes())
 	if err != nil {
 		return nil, err
@@ -238,36 +247,40 @@ func (r *Repository) Get(name string) (io.ReadCloser, error) {
 	return &pooledReader{Reader: bytes.NewReader(plain), buffer: bytes.NewBuffer(plain)}, nil
 }
 
-func (r *Repository) decode(name string, data []byte) (plain []byte, err error) {
-	if bytes.HasPrefix(data, []byte(ageMagic)) {
-		opened := newBuffer()
-		defer buffers.Put(opened)
-		var from io.Reader
-		from, err = age.Decrypt(bytes.NewReader(data), r.keysFor(name)...)
+func (r *Repository) decode(name string, data []byte) ([]byte, error) {
+	mustBeEncrypted := len(r.identities) > 0 && !r.lenient
+	switch {
+	case bytes.HasPrefix(data, []byte(ageMagic)):
+		from, err := age.Decrypt(bytes.NewReader(data), r.keysFor(name)...)
 		if _, wrongKey := errors.AsType[*age.NoIdentityMatchError](err); wrongKey || len(r.identities) == 0 {
 			return nil, model.Errorf(model.CodeRefused, "%s %s", name, otherKey).
 				WithHint("add that key to the secret that spec.pgctl.backup.encryptionSecret names")
 		}
-		if err == nil {
-			_, err = opened.ReadFrom(from)
+		if err != nil {
+			return nil, damaged(name, err)
+		}
+
+		opened := newBuffer()
+		defer buffers.Put(opened)
+		if _, err := opened.ReadFrom(from); err != nil {
+			return nil, damaged(name, err)
 		}
 		data = opened.Bytes()
-	} else if len(r.identities) > 0 && !r.lenient && bytes.HasPrefix(data, []byte(zstdMagic)) {
+	case mustBeEncrypted && bytes.HasPrefix(data, []byte(zstdMagic)):
 		return nil, model.Errorf(model.CodeRefused, "%s %s", name, notEncrypted).
 			WithHint("if it was written before the repository had a key, set spec.pgctl.backup.acceptUnencrypted")
-	} else if len(r.identities) > 0 && !r.lenient {
-		err = errors.New("it is not an age file")
+	case mustBeEncrypted:
+		return nil, damaged(name, "it is not an age file")
 	}
-	if err == nil && len(data) == 0 {
-		err = io.ErrUnexpectedEOF
+	if len(data) == 0 {
+		return nil, damaged(name, io.ErrUnexpectedEOF)
 	}
-	if err == nil {
-		room := newBuffer()
-		if IsPack(name) { // DecodeAll copies all earlier output for each frame that does not fit (compress 1.20.5)
-			room.Grow(packBlocks * datacopy.BlockSize)
-		}
-		plain, err = decoder().DecodeAll(data, room.AvailableBuffer())
+
+	room := newBuffer()
+	if IsPack(name) { // DecodeAll copies all earlier output for each frame that does not fit (compress 1.20.5)
+		room.Grow(packBlocks * datacopy.BlockSize)
 	}
+	plain, err := decoder().DecodeAll(data, room.AvailableBuffer())
 	if err != nil {
 		return nil, damaged(name, err)
 	}
@@ -297,7 +310,9 @@ func (p *pooledReader) Close() error {
 }
 
 // Probe verifies that a repository can be written, read and listed, with a file below NAME that it then deletes. weaker
-// is true if the repository ignores conditional writes, so that two writers of one name can both succeed.
+// is true if the repository ignores conditional writes, so that two writers of one name can both succeed. It returns
+// CodeRefused if such a service also loses a file that it fails to replace. See IsWrongAccess for the errors that every
+// host would get.
 func Probe(ctx context.Context, access Access, cluster string) (weaker bool, err error) {
 	r, err := Open(access, cluster+"/_probe")
 	if err != nil {
@@ -315,12 +330,14 @@ func (r *Repository) probe() (weaker bool, err error) {
 		return false, fmt.Errorf("cannot write to the repository: %w", err)
 	}
 	defer func() { _ = r.Delete(name) }() // a locked bucket may refuse, and so may its credentials
+
 	if b, ok := r.objects.(*bucket); ok {
 		weaker, err = b.checkOverwrite(name)
 		if err != nil {
 			return false, err
 		}
 	}
+
 	names, err := r.List(path.Dir(name))
 	if err == nil && !slices.Contains(names, path.Base(name)) {
 		err = errors.New("the repository does not list a file that it has just stored")

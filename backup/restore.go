@@ -27,14 +27,16 @@ const SpoolDir = "pgctl_prefetch"
 // A drill checks the result with pg_amcheck instead, and leaves files for the caller to delete.
 func (j *job) restore(ctx context.Context) (result Update, err error) {
 	r, err := j.plan(ctx)
-	if err == nil {
-		err = j.clearRelocated(r.stop.Edits)
-	}
 	if err != nil {
 		return result, err
-	} else if j.Object != nil {
+	}
+	if err := j.clearRelocated(r.stop.Edits); err != nil {
+		return result, err
+	}
+	if j.Object != nil {
 		return j.restoreObject(ctx, r)
 	}
+
 	pgdata := j.dir
 	result.Backup = r.backup.ID
 	if j.Action == ActionVerify {
@@ -45,12 +47,14 @@ func (j *job) restore(ctx context.Context) (result Update, err error) {
 		}
 		_ = manifest.Close() // Get has verified it
 	}
+
 	result.Size = r.backup.Size
 	result.Damage = r.backup.Damage
 	result.Fetched, err = j.extract(ctx, r.backup, pgdata, j.Standby)
 	if err != nil {
 		return result, err
 	}
+
 	if j.Standby {
 		return result, control.WriteDurable(filepath.Join(pgdata, "standby.signal"), nil)
 	}
@@ -69,9 +73,12 @@ func (j *job) recover(ctx context.Context, pgdata string, r route) (s *server, n
 	if err != nil {
 		return nil, nil, err
 	}
-	if err = s.awaitPromotion(ctx); err == nil {
-		notes, err = s.reviveDatabases(ctx, r.stop.Edits.Overwritten)
+
+	if err := s.awaitPromotion(ctx); err != nil {
+		s.close()
+		return s, nil, err
 	}
+	notes, err = s.reviveDatabases(ctx, r.stop.Edits.Overwritten)
 	if err != nil {
 		s.close()
 	}
@@ -85,17 +92,26 @@ func (j *job) replay(ctx context.Context, pgdata string, r route) (reached strin
 		return "", err
 	}
 	defer server.close()
+
 	if j.Action == ActionVerify {
 		notes, err = j.amcheck(ctx, server, notes)
-	} else if err = server.detach(ctx, j); err == nil && j.MaskFile != "" {
-		err = j.mask(ctx, server)
+		if err != nil {
+			return "", err
+		}
+	} else {
+		if err := server.detach(ctx, j); err != nil {
+			return "", err
+		}
+		if j.MaskFile != "" {
+			if err := j.mask(ctx, server); err != nil {
+				return "", err
+			}
+		}
 	}
-	if err == nil {
-		err = server.stop(ctx)
-	}
-	if err != nil {
+	if err := server.stop(ctx); err != nil {
 		return "", err
 	}
+
 	end, err := j.finishRecovery(ctx, pgdata)
 	if err := errors.Join(err, j.finishEdits(pgdata, r.stop.Edits)); err != nil {
 		return "", err
@@ -112,6 +128,7 @@ func (j *job) amcheck(ctx context.Context, s *server, notes []string) ([]string,
 	if failure == nil {
 		return notes, nil
 	}
+
 	conn, err := s.sharedSession(ctx)
 	if err != nil {
 		return nil, errors.Join(failure, err)
@@ -120,6 +137,7 @@ func (j *job) amcheck(ctx context.Context, s *server, notes []string) ([]string,
 	if err = errors.Join(err, conn.Close(ctx)); err != nil || !mismatch {
 		return nil, errors.Join(failure, err)
 	}
+
 	note := "only the tables have passed pg_amcheck; the indexes were built with other collation versions than this " +
 		"host's " + libraries
 	return append(notes, note), j.runTool(ctx, "pg_amcheck", append(args, "--no-dependent-indexes")...)
@@ -164,10 +182,15 @@ func describeEnd(fork model.TimelineSwitch, stop archive.Stop, logged string, no
 
 func (j *job) checkVersion(b record) error {
 	version, err := exec.Command(filepath.Join(j.Bin, "postgres"), "--version").Output()
-	if major, _, _ := strings.Cut(b.Version, "."); err == nil && !strings.Contains(string(version), ") "+major+".") {
+	if err != nil {
+		return err
+	}
+
+	major, _, _ := strings.Cut(b.Version, ".")
+	if !strings.Contains(string(version), ") "+major+".") {
 		return impossible(fmt.Errorf("backup %s needs PostgreSQL %s", b.ID, major))
 	}
-	return err
+	return nil
 }
 
 // toolOptions override the defaults of a database in the sessions of PostgreSQL's programs.
@@ -186,10 +209,18 @@ func (j *job) runTool(ctx context.Context, name string, args ...string) error {
 // recoverySettings returns what makes a config.Sandbox recover along a route.
 func (j *job) recoverySettings(r route) map[string]string {
 	settings := map[string]string{
-		"hot_standby": "off", "lc_messages": "C", "log_timezone": "UTC", "log_checkpoints": "off", "wal_log_hints": "on",
-		"min_wal_size": "2GB", "max_wal_size": "2GB", "wal_recycle": "off", // valid for every segment size
+		"hot_standby":     "off",
+		"lc_messages":     "C",
+		"log_timezone":    "UTC",
+		"log_checkpoints": "off",
+		"wal_log_hints":   "on",
+		"min_wal_size":    "2GB", // valid for every segment size
+		"max_wal_size":    "2GB",
+		"wal_recycle":     "off",
 	}
-	if maps.Copy(settings, j.targetSettings(r)); j.Object != nil {
+	maps.Copy(settings, j.targetSettings(r))
+
+	if j.Object != nil {
 		settings["fsync"] = "off" // the data is thrown away
 	} else if j.Thin != nil {
 		settings["recovery_init_sync_method"] = "syncfs" // the files have only new metadata
@@ -206,9 +237,11 @@ func (j *job) targetSettings(r route) map[string]string {
 	return map[string]string{
 		"restore_command": config.ShellCommand(j.binary, "wal", "get", "--repository", j.AccessFile, "--from", j.Path,
 			"--timeline", timeline, "--last", r.wal.Segment(r.stop.End-1)) + " %f %p",
-		"recovery_target_timeline": timeline, "recovery_target_action": "promote",
+		"recovery_target_timeline": timeline,
+		"recovery_target_action":   "promote",
 		// An exclusive target would need the next record, which may not be archived.
-		"recovery_target_lsn": r.stop.Start.String(), "recovery_target_inclusive": "on",
+		"recovery_target_lsn":       r.stop.Start.String(),
+		"recovery_target_inclusive": "on",
 	}
 }
 
@@ -218,12 +251,14 @@ func (j *job) finishRecovery(ctx context.Context, pgdata string) (model.Timeline
 	if err != nil {
 		return model.TimelineSwitch{}, err
 	}
+
 	path := filepath.Join(pgdata, "pg_wal", fmt.Sprintf("%08X.history", uint32(data.Timeline)))
 	text, err := os.ReadFile(path)
 	h, parseErr := model.ParseHistory(string(text))
 	if err := errors.Join(err, parseErr, os.RemoveAll(filepath.Join(pgdata, SpoolDir))); err != nil {
 		return model.TimelineSwitch{}, err
 	}
+
 	h = reachedHistory(h)
 	text = nil
 	for _, s := range h {
@@ -251,6 +286,7 @@ func CheckTablespaces(pgdata, path string) error {
 	if err != nil {
 		return fmt.Errorf("look for new tablespaces: %v", err) // not %w: this is not the end of WAL
 	}
+
 	links, _ := filepath.Glob(filepath.Join(pgdata, "pg_tblspc", "*")) // well formed
 	for _, location := range locations {
 		entries, _ := os.ReadDir(location) // recovery reports a missing one

@@ -40,8 +40,10 @@ func (j *job) plan(ctx context.Context) (r route, err error) {
 		if err != nil || j.Standby {
 			return r, err
 		}
+
 		r.wal = archive.WAL{Store: j.repository, History: history, SegmentSize: r.backup.SegmentSize}
-		switch r.stop, err = j.resolve(ctx, r); {
+		r.stop, err = j.resolve(ctx, r)
+		switch {
 		case errors.Is(err, archive.ErrLaterBackup): // the clock of the host that took it was behind
 			tooLate = append(tooLate, r.backup.ID)
 		case errors.Is(err, archive.ErrNoSuchCommit):
@@ -55,11 +57,13 @@ func (j *job) plan(ctx context.Context) (r route, err error) {
 }
 
 func (j *job) resolve(ctx context.Context, r route) (archive.Stop, error) {
-	if b := r.backup.BaseBackup; b.Detached && j.Target.HasTarget() && j.Target.LSN != b.End {
-		return archive.Stop{}, impossible(fmt.Errorf("the WAL after backup %s has expired", b.ID))
-	} else if b.Detached {
+	if b := r.backup.BaseBackup; b.Detached {
+		if j.Target.HasTarget() && j.Target.LSN != b.End {
+			return archive.Stop{}, impossible(fmt.Errorf("the WAL after backup %s has expired", b.ID))
+		}
 		return r.wal.Resolve(archive.Goal{Backup: b, Target: model.Clone{LSN: b.End}})
 	}
+
 	listed, err := r.wal.End()
 	if err != nil {
 		return archive.Stop{}, err
@@ -73,12 +77,14 @@ func (j *job) resolve(ctx context.Context, r route) (archive.Stop, error) {
 		}
 		listed = max(again, listed, r.backup.End)
 	}
+
 	m := meter{report: j.report, step: StepVerifyWAL, total: int64(max(listed, r.backup.End) - r.backup.Start)}
 	r.wal.Store = watchedStore{Store: j.repository, get: func(name string) (io.ReadCloser, error) {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
 		m.add(r.wal.SegmentSize)
+
 		f, err := j.repository.Get(name)
 		if errors.Is(err, fs.ErrNotExist) && j.Action == ActionVerify && j.other != nil {
 			if err := j.repository.catchUp(j.other, []string{name}); err != nil { // the next survey would
@@ -91,6 +97,7 @@ func (j *job) resolve(ctx context.Context, r route) (archive.Stop, error) {
 		}
 		return f, err
 	}}
+
 	return r.wal.Resolve(archive.Goal{Backup: r.backup.BaseBackup, Target: j.Target, Known: j.Archived, Listed: listed})
 }
 
@@ -134,10 +141,14 @@ func (j *job) choose(except []string) (record, model.TimelineHistory, error) {
 	all, err := j.repository.records()
 	if err != nil {
 		return record{}, nil, err
-	} else if len(all) == 0 { // not final: the repository may only be away
-		return record{}, nil, cmp.Or[error](j.repository.checkReachable(),
-			model.Errorf(model.CodeNotFound, "the repository has no backup in %s", j.Path))
 	}
+	if len(all) == 0 { // not final: the repository may only be away
+		if err := j.repository.checkReachable(); err != nil {
+			return record{}, nil, err
+		}
+		return record{}, nil, model.Errorf(model.CodeNotFound, "the repository has no backup in %s", j.Path)
+	}
+
 	all = slices.DeleteFunc(all, func(b record) bool {
 		return j.Backup != "" && b.ID != j.Backup || slices.Contains(except, b.ID)
 	})
@@ -145,14 +156,17 @@ func (j *job) choose(except []string) (record, model.TimelineHistory, error) {
 	if err != nil && len(all)+len(except) > 0 {
 		return record{}, nil, err
 	}
+
 	target := j.Target
 	target.Backup = cmp.Or(j.Backup, target.Backup)
 	i, err := Choose(summaries(all), history, target)
-	if err == nil && j.Bin == "" { // it is only extracted
-		return all[i], history, nil
-	} else if err == nil {
+	if err == nil {
+		if j.Bin == "" { // it is only extracted
+			return all[i], history, nil
+		}
 		return all[i], history, j.checkVersion(all[i])
 	}
+
 	if _, none := Choose(summaries(all), history, model.Clone{}); none == nil {
 		err = impossible(err)
 	} else if len(except) > 0 {

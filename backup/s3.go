@@ -38,6 +38,7 @@ func openBucket(access Access, dir string) (*bucket, error) {
 	if err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "invalid S3 endpoint: %v", err)
 	}
+
 	transport, err := minio.DefaultTransport(endpoint.Scheme == "https")
 	if err != nil {
 		return nil, err
@@ -46,16 +47,24 @@ func openBucket(access Access, dir string) (*bucket, error) {
 		transport.TLSClientConfig.RootCAs = x509.NewCertPool()
 		transport.TLSClientConfig.RootCAs.AppendCertsFromPEM([]byte(access.CA)) // the handshake reports an empty pool
 	}
+
 	client, err := minio.New(endpoint.Host, &minio.Options{
-		Creds:  credentials.NewStaticV4(access.AccessID, access.AccessKey, ""),
-		Secure: endpoint.Scheme == "https", Region: access.Region, MaxRetries: 5, Transport: ownBody{transport},
+		Creds:      credentials.NewStaticV4(access.AccessID, access.AccessKey, ""),
+		Secure:     endpoint.Scheme == "https",
+		Region:     access.Region,
+		MaxRetries: 5,
+		Transport:  ownBody{transport},
 	})
 	if err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "invalid S3 endpoint: %v", err)
 	}
+
 	name, prefix, _ := strings.Cut(strings.TrimPrefix(access.URL, "s3://"), "/")
 	return &bucket{
-		client: minio.Core{Client: client}, name: name, prefix: path.Join(prefix, dir) + "/", ctx: context.Background(),
+		client: minio.Core{Client: client},
+		name:   name,
+		prefix: path.Join(prefix, dir) + "/",
+		ctx:    context.Background(),
 	}, nil
 }
 
@@ -81,14 +90,15 @@ func (b *bucket) Put(name string, content io.Reader) error {
 	if _, err := io.Copy(&copied, content); err != nil {
 		return fmt.Errorf("store %s: %w", name, err)
 	}
-	err := fs.ErrNotExist
+
 	if !strings.HasPrefix(name, packPrefix) {
-		err = b.checkContent(name, copied.Bytes())
+		if err := b.checkContent(name, copied.Bytes()); !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
 	}
-	if !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	if err = b.putNew(name, copied.Bytes()); errors.Is(err, fs.ErrExist) {
+
+	err := b.putNew(name, copied.Bytes())
+	if errors.Is(err, fs.ErrExist) {
 		// After a lost reply, minio-go repeats the request, which then meets its own first attempt.
 		if b.checkContent(name, copied.Bytes()) == nil {
 			return nil
@@ -115,7 +125,8 @@ func (b *bucket) checkContent(name string, content []byte) error {
 		return err
 	}
 	stored, err := io.ReadAll(io.LimitReader(f, int64(len(content))+1))
-	if err = errors.Join(err, f.Close()); err == nil && !bytes.Equal(stored, content) {
+	err = errors.Join(err, f.Close())
+	if err == nil && !bytes.Equal(stored, content) {
 		err = fs.ErrExist
 	}
 	return b.translate(name, err)
@@ -125,11 +136,14 @@ func (b *bucket) checkContent(name string, content []byte) error {
 // rejected request also destroys the file, since such a service writes in place and can leave mixed or cut files.
 func (b *bucket) checkOverwrite(name string) (unconditional bool, err error) {
 	content := []byte("second")
-	if err := b.putNew(name, content); errors.Is(err, fs.ErrExist) {
+	err = b.putNew(name, content)
+	if errors.Is(err, fs.ErrExist) {
 		return false, nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return false, err
 	}
+
 	ctx, cancel := context.WithTimeout(b.ctx, requestTimeout)
 	defer cancel()
 	const wrongMD5 = "AAAAAAAAAAAAAAAAAAAAAA=="
@@ -138,7 +152,9 @@ func (b *bucket) checkOverwrite(name string) (unconditional bool, err error) {
 	if err == nil {
 		return true, nil // it does not verify digests, so this proves nothing
 	}
-	if err = b.checkContent(name, content); errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrExist) {
+
+	err = b.checkContent(name, content)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrExist) {
 		return true, model.Errorf(model.CodeRefused, "the S3 service loses a file when a request to replace it fails").
 			WithHint("use one that writes atomically")
 	}
@@ -183,6 +199,7 @@ func (c cancelOnClose) Close() error {
 func (b *bucket) List(dir string) (names []string, err error) {
 	ctx, cancel := context.WithTimeout(b.ctx, requestTimeout)
 	defer cancel()
+
 	prefix := path.Join(b.prefix, dir) + "/"
 	for object := range b.client.Client.ListObjects(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix}) {
 		if object.Err != nil {

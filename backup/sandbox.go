@@ -19,7 +19,8 @@ import (
 	"github.com/pgctl/pgctl/postgres/logical"
 )
 
-// MajorOf returns the PostgreSQL major version of a data directory.
+// MajorOf returns the PostgreSQL major version of a data directory. It fails with fs.ErrNotExist if that has no
+// PG_VERSION.
 func MajorOf(pgdata string) (int, error) {
 	text, err := os.ReadFile(filepath.Join(pgdata, "PG_VERSION"))
 	if err != nil {
@@ -36,6 +37,7 @@ func (j *job) sandboxSettings(ctx context.Context, pgdata string) (settings, sou
 	if err := errors.Join(controlErr, err); err != nil {
 		return nil, nil, err
 	}
+
 	conf, _ := os.ReadFile(filepath.Join(pgdata, "postgresql.conf")) // recovery can do without
 	source = config.ParseLines(string(conf))
 	parameters := maps.Clone(source)
@@ -53,6 +55,7 @@ func (s *server) detach(ctx context.Context, j *job) error {
 	if err != nil {
 		return err
 	}
+
 	var hasCronDatabase bool
 	database := cmp.Or(j.CronDatabase, s.source["cron.database_name"], "postgres")
 	if _, err = conn.Exec(ctx, "update pg_subscription set subenabled = false, subslotname = null"); err == nil {
@@ -62,9 +65,13 @@ func (s *server) detach(ctx context.Context, j *job) error {
 	if err == nil && !s.partial {
 		err = s.dropLinks(ctx, conn)
 	}
-	from, _ := strconv.Atoi(s.source["port"]) // 0 if unknown
-	if err := errors.Join(err, conn.Close(ctx)); err != nil || !hasCronDatabase || j.Port == 0 || j.Port == from {
+	if err := errors.Join(err, conn.Close(ctx)); err != nil {
 		return err
+	}
+
+	from, _ := strconv.Atoi(s.source["port"]) // 0 if unknown
+	if !hasCronDatabase || j.Port == 0 || j.Port == from {
+		return nil
 	}
 	if err := s.redirectCronJobs(ctx, database, from, j.Port); err != nil {
 		return fmt.Errorf("point the jobs of pg_cron at the copy: %w", err)
@@ -79,6 +86,7 @@ func (s *server) dropLinks(ctx context.Context, shared *pgx.Conn) error {
 		rows, _ := conn.Query(ctx, query) // CollectRows returns the error
 		return pgx.CollectRows(rows, pgx.RowTo[string])
 	}
+
 	databases, err := column(shared, "select datname::text from pg_database where datallowconn")
 	for _, database := range databases {
 		if conn, closed := s.session(ctx, database); closed == nil {
@@ -99,6 +107,7 @@ func (s *server) redirectCronJobs(ctx context.Context, database string, from, to
 	if err != nil {
 		return err
 	}
+
 	// Only a superuser can create the extension, whereas any owner of a database can create a table of this name.
 	var installed bool
 	err = conn.QueryRow(ctx, "select exists (select from pg_extension where extname = 'pg_cron')").Scan(&installed)
@@ -132,11 +141,17 @@ func (s *server) session(ctx context.Context, database string) (*pgx.Conn, error
 	if err != nil {
 		return nil, err
 	}
+
 	settings.Database = database
 	maps.Copy(settings.RuntimeParams, map[string]string{
-		"role": "none", "default_transaction_read_only": "off", "search_path": "pg_catalog", "statement_timeout": "0",
-		"session_replication_role": "replica", "session_preload_libraries": "", "local_preload_libraries": "",
-		"client_encoding": "UTF8",
+		"role":                          "none",
+		"default_transaction_read_only": "off",
+		"search_path":                   "pg_catalog",
+		"statement_timeout":             "0",
+		"session_replication_role":      "replica",
+		"session_preload_libraries":     "",
+		"local_preload_libraries":       "",
+		"client_encoding":               "UTF8",
 	})
 	return pgx.ConnectConfig(ctx, settings)
 }

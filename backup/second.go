@@ -50,13 +50,15 @@ func openOther(file, path string) *Repository {
 	return other
 }
 
-// OpenArchive is like OpenFile, but returns the WAL archive in both repositories of a cluster that has two.
+// OpenArchive is like OpenFile, but returns the WAL archive in both repositories of a cluster that has two. It fails
+// only if neither can be opened, with the error of the first.
 func OpenArchive(file, path string) (archive.Store, error) {
 	first, err := OpenFile(file, path)
 	return pairOf(first, openOther(file, path), err)
 }
 
 // OpenFollowed is like OpenArchive for the source of a standby cluster, whose path may lack the UID; see OpenCluster.
+// If neither repository can be opened, it returns the error of OpenCluster.
 func OpenFollowed(file, path string) (archive.Store, error) {
 	first, err := OpenCluster(file, &path)
 	return pairOf(first, openOther(file, path), err)
@@ -79,6 +81,7 @@ func (r *Repository) catchUp(other *Repository, names []string) error {
 	if other == nil || len(names) == 0 {
 		return nil
 	}
+
 	var copied atomic.Int64
 	transfer := func(name string) error {
 		f, err := other.Get(name)
@@ -92,6 +95,7 @@ func (r *Repository) catchUp(other *Repository, names []string) error {
 		}
 		return nil
 	}
+
 	err := within(func() error {
 		for rest := names; len(rest) > 0; {
 			dir := path.Dir(rest[0])
@@ -105,6 +109,7 @@ func (r *Repository) catchUp(other *Repository, names []string) error {
 			if len(present) == 0 {
 				continue
 			}
+
 			if err := transfer(dir + "/" + dir + ".history"); err != nil {
 				return err
 			}
@@ -115,13 +120,15 @@ func (r *Repository) catchUp(other *Repository, names []string) error {
 		}
 		return nil
 	})
-	if errors.Is(err, errTimeout) && copied.Load() > 0 {
+	if !errors.Is(err, errTimeout) {
+		return err
+	}
+
+	if copied.Load() > 0 {
 		return model.Errorf(model.CodeUnavailable, "it lacks %d WAL files, which are being copied from the other repository",
 			max(1, int64(len(names))-copied.Load()))
-	} else if errors.Is(err, errTimeout) {
-		return nil
 	}
-	return err
+	return nil
 }
 
 // restoreFromEither restores from the job's repository and, if that fails, from the other one. Both are held to the
@@ -130,6 +137,7 @@ func (j *job) restoreFromEither(ctx context.Context) (result Update, err error) 
 	if j.other == nil {
 		return j.restore(ctx)
 	}
+
 	attempt := func() (Update, error) {
 		if err := within(j.repository.checkReachable); err != nil {
 			return Update{}, err
@@ -140,6 +148,7 @@ func (j *job) restoreFromEither(ctx context.Context) (result Update, err error) 
 	if err == nil || ctx.Err() != nil || j.recovered {
 		return result, err
 	}
+
 	j.report(Update{Progress: "turning to the other repository"})
 	j.repository = j.other
 	j.AccessFile = control.OtherAccessFile(j.AccessFile)
@@ -148,6 +157,7 @@ func (j *job) restoreFromEither(ctx context.Context) (result Update, err error) 
 		return result, err
 	}
 	result, otherErr := attempt()
+
 	final := func(err error) bool { return strings.Contains(err.Error(), model.RestoreImpossible) }
 	switch {
 	case otherErr == nil:

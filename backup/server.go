@@ -41,11 +41,13 @@ func (j *job) startRecovery(ctx context.Context, pgdata string, r route) (*serve
 	if err != nil {
 		return nil, err
 	}
+
 	s := &server{source: source, partial: j.Object != nil, promoted: make(chan struct{}), exited: make(chan struct{})}
 	m := meter{report: j.report, step: StepReplay, total: int64(r.stop.End - r.backup.Start)}
 	s.restored = func() { m.add(r.wal.SegmentSize) }
 	// The working directory is private and is removed with the job, but its real path may be too long for a socket.
 	s.dir = fmt.Sprintf("/proc/%d/cwd", os.Getpid())
+
 	maps.Copy(settings, j.recoverySettings(r))
 	settings["unix_socket_directories"] = s.dir
 	settings["unix_socket_permissions"] = "0700"
@@ -61,10 +63,15 @@ func configureRecovery(pgdata string, settings map[string]string) (err error) {
 	for name, value := range settings {
 		conf += config.Line(name, value)
 	}
-	for name, text := range map[string]string{
-		"postgresql.conf": conf, "postgresql.auto.conf": "", "pg_hba.conf": "local all all trust\n",
-		"pg_ident.conf": "", "recovery.signal": "",
-	} {
+	files := map[string]string{
+		"postgresql.conf":      conf,
+		"postgresql.auto.conf": "",
+		"pg_hba.conf":          "local all all trust\n",
+		"pg_ident.conf":        "",
+		"recovery.signal":      "",
+	}
+
+	for name, text := range files {
 		err = errors.Join(err, os.WriteFile(filepath.Join(pgdata, name), []byte(text), 0o600))
 	}
 	return errors.Join(err, os.RemoveAll(filepath.Join(pgdata, "standby.signal")),
@@ -75,12 +82,13 @@ func (s *server) start(ctx context.Context, bin, pgdata string) error {
 	s.cmd = exec.CommandContext(ctx, filepath.Join(bin, "postgres"), "-D", pgdata)
 	s.cmd.Cancel = func() error { return s.cmd.Process.Signal(syscall.SIGQUIT) }
 	log, err := s.cmd.StderrPipe()
-	if err == nil {
-		err = s.cmd.Start()
-	}
 	if err != nil {
 		return err
 	}
+	if err := s.cmd.Start(); err != nil {
+		return err
+	}
+
 	go func() {
 		defer close(s.exited)
 		s.readLog(log)
@@ -97,7 +105,8 @@ var (
 
 func (s *server) readLog(log io.Reader) {
 	promoted := s.promoted
-	for lines := bufio.NewScanner(log); lines.Scan(); {
+	lines := bufio.NewScanner(log)
+	for lines.Scan() {
 		line := lines.Text()
 		if m := commitPattern.FindStringSubmatch(line); m != nil {
 			s.commit = m[1]

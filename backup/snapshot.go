@@ -48,12 +48,15 @@ func (s *Snapshot) save(now time.Time) error {
 		return errNoSnapshotKey
 	}
 	r, err := Open(s.Access, snapshotDir+"/"+s.Installation)
-	if err == nil && filepath.IsAbs(s.Access.URL) {
-		err = claimDir(filepath.Join(s.Access.URL, snapshotDir))
-	}
 	if err != nil {
 		return err
 	}
+	if filepath.IsAbs(s.Access.URL) {
+		if err := claimDir(filepath.Join(s.Access.URL, snapshotDir)); err != nil {
+			return err
+		}
+	}
+
 	id := now.UTC().Format(idLayout)
 	if err := r.write(id+"/"+stateFile, s.State); err != nil {
 		return err
@@ -61,6 +64,7 @@ func (s *Snapshot) save(now time.Time) error {
 	if err := r.write(id+"/"+installationFile, s.Portable); err != nil {
 		return err
 	}
+
 	ids, err := r.snapshotIDs()
 	if err != nil {
 		return err
@@ -79,11 +83,13 @@ func claimDir(dir string) error {
 	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
+
 	var stat unix.Stat_t
 	if err := unix.Lstat(dir, &stat); err != nil {
 		return fmt.Errorf("%s: %w", dir, err)
 	}
-	if stat.Mode&unix.S_IFMT != unix.S_IFDIR || int(stat.Uid) != os.Geteuid() && stat.Uid != nobody {
+	isOwn := int(stat.Uid) == os.Geteuid() || stat.Uid == nobody
+	if stat.Mode&unix.S_IFMT != unix.S_IFDIR || !isOwn {
 		return model.Errorf(model.CodeRefused, "%s is not a directory of the daemon's user; move it away", dir)
 	}
 	return nil
@@ -127,7 +133,8 @@ func (n SnapshotName) Time() time.Time {
 	return t
 }
 
-// ListSnapshots returns the names of the snapshots by installation, newest first. Some may be incomplete.
+// ListSnapshots returns the names of the snapshots by installation, newest first. Some may be incomplete. It fails like
+// Open, or if a listing does; a directory that does not exist only has no snapshots.
 func ListSnapshots(access Access) (map[string][]SnapshotName, error) {
 	all, err := Open(access, snapshotDir)
 	if err != nil {
@@ -137,6 +144,7 @@ func ListSnapshots(access Access) (map[string][]SnapshotName, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
+
 	names := map[string][]SnapshotName{}
 	for _, installation := range installations {
 		r, err := Open(access, snapshotDir+"/"+installation)
@@ -165,17 +173,20 @@ func LoadSnapshot(access Access, name SnapshotName) (portable []byte, err error)
 	if err != nil {
 		return nil, err
 	}
+
 	file := string(name) + "/" + installationFile
 	stored, err := r.objects.Get(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, model.Errorf(model.CodeNotFound, "%s has no snapshot %.80s", access.URL, name)
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, err
 	}
 	raw, err := untrusted.ReadPrefix(stored, maxFileSize)
 	if err := errors.Join(err, stored.Close()); err != nil {
 		return nil, err
 	}
+
 	portable, err = r.decode(file, raw)
 	if e, ok := errors.AsType[*model.Error](err); ok && e.Hint != "" {
 		e.Hint = "use the key in the secret that the setting snapshot_repository named"

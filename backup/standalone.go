@@ -41,17 +41,23 @@ func (x Extraction) Run(ctx context.Context, report func(Update)) (out Extracted
 	if err != nil {
 		return out, err
 	}
-	if entries, err := os.ReadDir(out.Dir); len(entries) > 0 {
+	entries, err := os.ReadDir(out.Dir)
+	if len(entries) > 0 {
 		return out, model.Errorf(model.CodeRefused, "%s is not empty", out.Dir)
-	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return out, err
 	}
+
 	j := &job{dir: out.Dir, report: report}
 	j.repository, err = openCluster(x.Access, &x.Path, x.Backup, "give "+x.Path+"/UID, with")
 	if err != nil {
 		return out, err
 	}
-	j.Path, j.Backup, j.Target.Cluster = x.Path, x.Backup, x.Path
+	j.Path = x.Path
+	j.Backup = x.Backup
+	j.Target.Cluster = x.Path
+
 	b, history, err := j.choose(nil)
 	if err != nil {
 		return out, err
@@ -63,6 +69,7 @@ func (x Extraction) Run(ctx context.Context, report func(Update)) (out Extracted
 			return out, err
 		}
 	}
+
 	out.Backup = b.BaseBackup
 	out.End = max(b.End, r.stop.End)
 	if _, err := j.extract(ctx, b, out.Dir, true); err != nil {
@@ -71,17 +78,27 @@ func (x Extraction) Run(ctx context.Context, report func(Update)) (out Extracted
 	if err := j.addWAL(ctx, r, out.End); err != nil {
 		return out, err
 	}
+
 	settings, _, err := j.sandboxSettings(ctx, out.Dir)
 	if err != nil {
 		return out, err
 	}
 	maps.Copy(settings, map[string]string{
-		"unix_socket_directories": out.Dir, "hot_standby": "off", "restore_command": "false", "fsync": "on",
+		"unix_socket_directories":  out.Dir,
+		"hot_standby":              "off",
+		"restore_command":          "false",
+		"fsync":                    "on",
 		"recovery_target_timeline": fmt.Sprint(r.wal.SegmentTimeline(out.End - 1)),
-		"min_wal_size":             "2GB", "max_wal_size": "2GB",
+		"min_wal_size":             "2GB",
+		"max_wal_size":             "2GB",
 	})
-	return out, errors.Join(configureRecovery(out.Dir, settings), checkCreatedTablespaces(out.Dir),
-		os.RemoveAll(filepath.Join(out.Dir, SpoolDir)), os.Chmod(out.Dir, 0o700), durable.SyncDirs(out.Dir))
+	return out, errors.Join(
+		configureRecovery(out.Dir, settings),
+		checkCreatedTablespaces(out.Dir),
+		os.RemoveAll(filepath.Join(out.Dir, SpoolDir)),
+		os.Chmod(out.Dir, 0o700),
+		durable.SyncDirs(out.Dir),
+	)
 }
 
 // addWAL writes the segments from the start of a backup up to end, and the history of their timelines, to pg_wal.
@@ -90,7 +107,9 @@ func (j *job) addWAL(ctx context.Context, r route, end model.LSN) error {
 	size := model.LSN(r.wal.SegmentSize)
 	first := r.backup.Start - r.backup.Start%size
 	m := meter{report: j.report, step: "fetching WAL", total: int64(end - first)}
-	err := datacopy.Each(ctx, int((end-first+size-1)/size), func(_ context.Context, n int) error {
+	segments := int((end - first + size - 1) / size)
+
+	err := datacopy.Each(ctx, segments, func(_ context.Context, n int) error {
 		at := first + model.LSN(n)*size
 		f, err := j.repository.Get(r.wal.Key(at))
 		if err != nil {
@@ -100,14 +119,22 @@ func (j *job) addWAL(ctx context.Context, r route, end model.LSN) error {
 			return io.Copy(w, f)
 		})
 		m.add(r.wal.SegmentSize)
-		return cmp.Or(err, f.Close())
+		closeErr := f.Close()
+		return cmp.Or(err, closeErr)
 	})
+	if err != nil {
+		return err
+	}
+
 	var text []byte
 	for _, s := range r.wal.History {
-		if len(text) > 0 && err == nil {
-			err = durable.WriteFile(filepath.Join(dir, fmt.Sprintf("%08X.history", uint32(s.Timeline))), text)
+		if len(text) > 0 {
+			name := fmt.Sprintf("%08X.history", uint32(s.Timeline))
+			if err := durable.WriteFile(filepath.Join(dir, name), text); err != nil {
+				return err
+			}
 		}
 		text = fmt.Appendf(text, "%d\t%s\textracted by pgctl\n", s.Timeline, s.End)
 	}
-	return err
+	return nil
 }

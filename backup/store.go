@@ -44,13 +44,17 @@ func (s *storer) store(ctx context.Context, n int, batch []datacopy.Extent) erro
 	buffer := newBuffer()
 	defer buffers.Put(buffer)
 	w := &batchWriter{
-		storer: s, encoder: encoders.Get().(*zstd.Encoder), frames: buffer.AvailableBuffer(),
-		known: map[datacopy.Hash]block{}, positions: map[uint32]uint32{},
+		storer:    s,
+		encoder:   encoders.Get().(*zstd.Encoder),
+		frames:    buffer.AvailableBuffer(),
+		known:     map[datacopy.Hash]block{},
+		positions: map[uint32]uint32{},
 	}
 	defer encoders.Put(w.encoder)
 	if err := w.loadKnown(batch); err != nil {
 		return err
 	}
+
 	part := indexPart{header: s.repository.header(indexName(s.id, n))}
 	for _, e := range batch {
 		var entries []byte
@@ -61,13 +65,15 @@ func (s *storer) store(ctx context.Context, n int, batch []datacopy.Extent) erro
 		})
 		if err != nil {
 			return err
-		} else if found {
+		}
+		if found {
 			part.Extents = append(part.Extents, indexedExtent{read, entries})
 		}
 	}
 	if err := w.flush(ctx); err != nil {
 		return err
 	}
+
 	part.Packs = make([]pack, len(w.positions))
 	s.mu.Lock()
 	for candidate, position := range w.positions {
@@ -75,6 +81,7 @@ func (s *storer) store(ctx context.Context, n int, batch []datacopy.Extent) erro
 		s.used.add(w.candidates[candidate].packID)
 	}
 	s.mu.Unlock()
+
 	text, err := json.Marshal(part)
 	if err != nil {
 		return err
@@ -85,15 +92,17 @@ func (s *storer) store(ctx context.Context, n int, batch []datacopy.Extent) erro
 // loadKnown looks up the blocks that earlier backups have had in the files of a batch.
 func (w *batchWriter) loadKnown(batch []datacopy.Extent) error {
 	wanted := map[string]datacopy.Extent{}
-	candidates := map[packID]uint32{}
 	for _, e := range batch {
 		wanted[e.Path] = e
 	}
+
+	candidates := map[packID]uint32{}
 	for _, name := range w.base.overlapping(batch) {
 		part, err := w.base.read(name)
 		if err != nil {
 			return err
 		}
+
 		positions := make([]int, len(part.Packs)) // in candidates, or -1
 		for i, p := range part.Packs {
 			if _, listed := candidates[p.packID]; !listed && w.base.isWorthKeeping(p) {
@@ -106,10 +115,12 @@ func (w *batchWriter) loadKnown(batch []datacopy.Extent) error {
 				positions[i] = -1
 			}
 		}
+
 		for _, old := range part.Extents {
 			e := wanted[old.Path]
 			for i, b := range old.blocks() {
-				if at := old.Offset + int64(i)*datacopy.BlockSize; positions[b.pack] >= 0 && at >= e.Offset && at < e.End() {
+				at := old.Offset + int64(i)*datacopy.BlockSize
+				if positions[b.pack] >= 0 && at >= e.Offset && at < e.End() {
 					b.pack = uint32(positions[b.pack])
 					w.known[b.hash] = b
 				}
@@ -131,8 +142,9 @@ func (w *batchWriter) add(ctx context.Context, entries, data []byte) ([]byte, er
 			last := len(w.candidates) - 1
 			offset := len(w.frames)
 			w.frames = w.encoder.EncodeAll(content, w.frames)
-			b = block{hash, uint32(last), uint32(offset), uint32(len(w.frames) - offset)}
+			b = block{hash: hash, pack: uint32(last), offset: uint32(offset), length: uint32(len(w.frames) - offset)}
 			w.known[hash] = b
+
 			w.candidates[last].Blocks++
 			if w.candidates[last].Blocks == packBlocks || len(w.frames) >= packSize {
 				if err := w.flush(ctx); err != nil {
@@ -140,6 +152,7 @@ func (w *batchWriter) add(ctx context.Context, entries, data []byte) ([]byte, er
 				}
 			}
 		}
+
 		position, used := w.positions[b.pack]
 		if !used {
 			position = uint32(len(w.positions))

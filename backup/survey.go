@@ -59,12 +59,17 @@ type surveyor struct {
 // survey returns request.Series with the Gaps and the unusable Backups that the repository has now.
 func (r *Repository) survey(request Survey, other *Repository) (*model.Series, error) {
 	s := &surveyor{
-		Survey: request, repository: r, other: other, listings: map[string][]string{}, packs: packSet{},
-		wal: archive.WAL{Store: r, History: request.History, SegmentSize: request.SegmentSize},
+		Survey:     request,
+		repository: r,
+		other:      other,
+		listings:   map[string][]string{},
+		packs:      packSet{},
+		wal:        archive.WAL{Store: r, History: request.History, SegmentSize: request.SegmentSize},
 	}
 	if err := r.checkReachable(); err != nil {
 		return nil, err
 	}
+
 	found := request.Series
 	if s.From != 0 {
 		found.Backups = s.findRecords()
@@ -78,7 +83,10 @@ func (r *Repository) survey(request Survey, other *Repository) (*model.Series, e
 			found = withoutCutBackups(found, s.wal)
 		}
 	}
-	return &found, cmp.Or(s.err, r.checkReachable())
+	if s.err != nil {
+		return &found, s.err
+	}
+	return &found, r.checkReachable()
 }
 
 // checkReachable returns an error unless the absence of a file from the repository proves that it is gone.
@@ -105,10 +113,12 @@ func withoutCutBackups(s model.Series, wal archive.WAL) model.Series {
 	for i, b := range s.Backups {
 		for _, gap := range s.Gaps {
 			if s.Backups[i].Unusable == "" && gap.From < b.End && gap.Until > b.Start {
-				s.Backups[i].Unusable, s.Backups[i].BadFile = gap.Reason, wal.Key(max(gap.From, b.Start))
+				s.Backups[i].Unusable = gap.Reason
+				s.Backups[i].BadFile = wal.Key(max(gap.From, b.Start))
 			}
 		}
 	}
+
 	from := neededFrom(s.Backups)
 	s.Gaps = slices.DeleteFunc(s.Gaps, func(gap model.ArchiveGap) bool { return from == 0 || gap.Until <= from })
 	return s
@@ -130,11 +140,13 @@ func (s *surveyor) flaw(name string, err error) string {
 
 // look returns what is wrong with a file, or "". It calls read, or consults the listing if that is nil.
 func (s *surveyor) look(name string, read func() error) string {
-	dir := path.Dir(name)
-	names, listed := s.listings[dir]
 	if s.err != nil {
 		return ""
-	} else if !listed && read == nil {
+	}
+
+	dir := path.Dir(name)
+	names, listed := s.listings[dir]
+	if !listed && read == nil {
 		var err error
 		names, err = s.repository.List(dir)
 		if err != nil {
@@ -143,9 +155,11 @@ func (s *surveyor) look(name string, read func() error) string {
 		s.listings[dir] = names
 		listed = true
 	}
+
 	if _, found := slices.BinarySearch(names, path.Base(name)); listed && !found {
 		return s.flaw(name, fs.ErrNotExist)
-	} else if read == nil {
+	}
+	if read == nil {
 		return ""
 	}
 	return s.flaw(name, read())
@@ -163,12 +177,13 @@ func (s *surveyor) read(name string) string {
 
 // sampleSize returns how many files of a size make up a sample.
 func (s *surveyor) sampleSize(fileSize int64) int {
-	if _, isDir := s.repository.objects.(archive.Dir); !isDir && s.Light {
-		return 0
-	} else if !isDir {
-		return 1
+	if _, isDir := s.repository.objects.(archive.Dir); isDir {
+		return int(max(1, sampleBytes/fileSize))
 	}
-	return int(max(1, sampleBytes/fileSize))
+	if s.Light {
+		return 0
+	}
+	return 1
 }
 
 // inSample reports whether the sample of this round has file i of n.
@@ -199,6 +214,7 @@ func (s *surveyor) checkBackups() []model.BaseBackup {
 	} else if model.CodeOf(err) != model.CodeNotFound { // without any WAL, that is the better reason
 		noHistory = s.flaw("the history of the latest timeline", err)
 	}
+
 	records := make([]record, len(backups))
 	used := packSet{}
 	var files []string // that may be sampled
@@ -212,6 +228,7 @@ func (s *surveyor) checkBackups() []model.BaseBackup {
 			}
 		}
 	}
+
 	spoil := func(name, reason string) {
 		for i := range backups {
 			if b := &backups[i]; reason != "" && b.Unusable == "" && records[i].needs(name) {
@@ -226,13 +243,14 @@ func (s *surveyor) checkBackups() []model.BaseBackup {
 	for _, name := range s.Suspects {
 		spoil(name, s.read(name))
 	}
-	n := len(files)
+
 	total := len(files) + used.count()
 	for n, name := range files {
 		if s.inSample(n, total, partSize) {
 			spoil(name, s.read(name))
 		}
 	}
+	n := len(files)
 	for id := range used.all() {
 		if s.inSample(n, total, partSize) {
 			spoil(id.name(), s.read(id.name()))
@@ -251,13 +269,16 @@ func (s *surveyor) checkBackup(b *model.BaseBackup) (stored record) {
 		b.Unusable = "a failover has discarded its WAL"
 		return stored
 	}
+
 	b.Unusable = s.look(recordName(b.ID), func() (err error) {
 		stored, err = s.repository.record(b.ID)
 		return err
 	})
 	if b.Unusable == "" && s.err == nil {
-		s.SegmentSize, s.wal.SegmentSize = stored.SegmentSize, stored.SegmentSize
+		s.SegmentSize = stored.SegmentSize
+		s.wal.SegmentSize = stored.SegmentSize
 	}
+
 	for n := 0; n < stored.Parts && b.Unusable == ""; n++ {
 		b.Unusable = s.look(indexName(b.ID, n), nil)
 	}
@@ -268,6 +289,7 @@ func (s *surveyor) checkBackup(b *model.BaseBackup) (stored record) {
 		}
 	}
 	b.Detached = b.Detached || stored.Detached
+
 	if known != "" {
 		if reason := s.read(known); reason != "" {
 			b.Unusable = cmp.Or(b.Unusable, reason)
@@ -289,6 +311,7 @@ func (s *surveyor) missingPack(packs packSet) string {
 		}
 		s.packs[id] = present[id]
 	}
+
 	if missing, lacks := packs.firstMissingFrom(s.packs); lacks && s.err == nil {
 		return s.flaw(missing.name(), fs.ErrNotExist)
 	}
@@ -299,6 +322,7 @@ func (s *surveyor) findGaps(from model.LSN) []model.ArchiveGap {
 	size := model.LSN(s.SegmentSize)
 	from -= from % size
 	n := int((max(s.Through, from) - from) / size)
+
 	var missing []string
 	for at := from; at+size <= s.Through && s.other != nil; at += size {
 		if s.look(s.wal.Key(at), nil) != "" {
@@ -309,11 +333,13 @@ func (s *surveyor) findGaps(from model.LSN) []model.ArchiveGap {
 		s.err = s.repository.catchUp(s.other, missing)
 		s.listings = map[string][]string{}
 	}
+
 	return s.wal.Gaps(from, s.Through, func(at model.LSN, suspect bool) string {
 		i := int((at - from) / size)
 		known := slices.ContainsFunc(s.Series.Gaps, func(gap model.ArchiveGap) bool { return gap.From == at })
-		if suspect || known || i >= n-s.sampleSize(s.SegmentSize) ||
-			s.From == 0 && (i == 0 && s.sampleSize(s.SegmentSize) > 0 || s.inSample(i, n, s.SegmentSize)) {
+		isNewest := i >= n-s.sampleSize(s.SegmentSize)
+		isOldest := i == 0 && s.sampleSize(s.SegmentSize) > 0
+		if suspect || known || isNewest || s.From == 0 && (isOldest || s.inSample(i, n, s.SegmentSize)) {
 			return s.look(s.wal.Key(at), func() error { return s.wal.CheckSegment(at) })
 		}
 		return s.look(s.wal.Key(at), nil)
@@ -336,6 +362,7 @@ func (s *surveyor) dateGaps(from model.LSN, gaps []model.ArchiveGap) {
 				s.err = err // otherwise no window ends here
 			}
 		}
+
 		if end := s.Series.Archived; end.LSN <= gap.From && end.Time.After(gap.After.Time) {
 			gap.After = end
 		}

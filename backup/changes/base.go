@@ -40,20 +40,23 @@ func (s *state) loadBase(read readFiles) error {
 		files, err := read(func(name string) bool {
 			file, _, isRelation := parsePath(name)
 			_, have := all[name]
-			return !have && (isRelation && s.Names.follows(file.Node) || path.Base(name) == "pg_filenode.map" ||
-				strings.HasPrefix(name, "pg_xact/"))
+			isCatalog := isRelation && s.Names.follows(file.Node)
+			return !have && (isCatalog || path.Base(name) == "pg_filenode.map" || strings.HasPrefix(name, "pg_xact/"))
 		})
 		if err != nil {
 			return err
 		}
+
 		for name, content := range files {
 			s.Names.loadFile(name, content)
 		}
 		maps.Copy(all, files)
 	}
+
 	if s.Names.PersistenceAt == 0 {
 		return errors.New("the backup's pg_class has an unknown layout; upgrade pgctl")
 	}
+
 	for file, pages := range s.Names.Files {
 		for block, p := range pages {
 			for offset, t := range p {
@@ -79,13 +82,15 @@ func (c *catalogs) loadFile(name string, content []byte) {
 			c.Catalogs[u32(content, 12+8*n)] = u32(content, 8+8*n)
 		}
 	}
+
 	file, segment, isRelation := parsePath(name)
 	if !isRelation {
 		return
 	}
 	block := segment * segmentPages
 	for image := range slices.Chunk(content[:len(content)-len(content)%pageSize], pageSize) {
-		if c.putPage(file, block, image); c.Catalogs[file.Node] == pgClass {
+		c.putPage(file, block, image)
+		if c.Catalogs[file.Node] == pgClass {
 			c.noteRewrites(image)
 			for _, t := range c.page(file, block) {
 				if oid := t.Row.oid(); oid == pgNamespace || oid == pgInherits { // not in pg_filenode.map
@@ -100,7 +105,10 @@ func (c *catalogs) loadFile(name string, content []byte) {
 // settle looks up the transactions of a tuple in pg_xact. One that has not committed may have begun before the backup,
 // and end in the WAL after it.
 func (s *state) settle(files map[string][]byte, at place, t tuple) {
-	const perFile, committed = 32 * pageSize * 4, 1 // see access/clog.h
+	const ( // see access/clog.h
+		perFile   = 32 * pageSize * 4
+		committed = 1
+	)
 	isOpen := func(xid uint32) bool {
 		log := files[fmt.Sprintf("pg_xact/%04X", xid/perFile)]
 		n := int(xid % perFile)
@@ -109,6 +117,7 @@ func (s *state) settle(files map[string][]byte, at place, t tuple) {
 		}
 		return xid >= firstNormalXID && !s.Names.Committed[xid]
 	}
+
 	if isOpen(t.Xmin) {
 		s.open(t.Xmin).Added[at] = t.Row
 	}

@@ -10,17 +10,27 @@ import (
 
 // The catalogs that hold the names and the partitions, and the first OID that is not PostgreSQL's own.
 const (
-	pgClass, pgDatabase, pgNamespace, pgInherits = 1259, 1262, 2615, 2611
-	firstUserOID                                 = 16384
+	pgClass     = 1259
+	pgDatabase  = 1262
+	pgNamespace = 2615
+	pgInherits  = 2611
+
+	firstUserOID = 16384
 )
 
 // The layout of pages and tuples, from PostgreSQL's storage/bufpage.h and access/htup_details.h.
 const (
-	pageSize, pageHeaderSize, tupleHeaderSize = 8192, 24, 23
-	segmentPages                              = 131072
+	pageSize        = 8192
+	pageHeaderSize  = 24
+	tupleHeaderSize = 23
+	segmentPages    = 131072
 
-	xmaxLockOnly, xminCommitted, xminInvalid = 0x80, 0x100, 0x200
-	xmaxCommitted, xmaxInvalid, xmaxIsMulti  = 0x400, 0x800, 0x1000
+	xmaxLockOnly  = 0x80
+	xminCommitted = 0x100
+	xminInvalid   = 0x200
+	xmaxCommitted = 0x400
+	xmaxInvalid   = 0x800
+	xmaxIsMulti   = 0x1000
 
 	firstNormalXID = 3
 	nameSize       = 64
@@ -121,9 +131,13 @@ type catalogs struct {
 func newCatalogs() catalogs {
 	return catalogs{
 		Catalogs: map[uint32]uint32{
-			pgClass: pgClass, pgDatabase: pgDatabase, pgNamespace: pgNamespace, pgInherits: pgInherits,
+			pgClass:     pgClass,
+			pgDatabase:  pgDatabase,
+			pgNamespace: pgNamespace,
+			pgInherits:  pgInherits,
 		},
-		Files: map[fileID]map[uint32]page{}, Committed: map[uint32]bool{},
+		Files:     map[fileID]map[uint32]page{},
+		Committed: map[uint32]bool{},
 	}
 }
 
@@ -132,7 +146,8 @@ func (c *catalogs) follows(node uint32) bool { return leastRowSize[c.Catalogs[no
 // noteRewrites learns of the next files of catalogs from a page or tuple of pg_class.
 func (c *catalogs) noteRewrites(data []byte) {
 	for _, m := range transientCatalog.FindAllSubmatchIndex(data, -1) {
-		if oid, _ := strconv.ParseUint(string(data[m[2]:m[3]]), 10, 32); m[0] >= 4 {
+		if m[0] >= 4 {
+			oid, _ := strconv.ParseUint(string(data[m[2]:m[3]]), 10, 32)
 			c.Catalogs[u32(data, m[0]-4)] = uint32(oid)
 		}
 	}
@@ -175,16 +190,20 @@ func (c *catalogs) putPage(file fileID, block uint32, image []byte) {
 		if pointer>>15&3 != normal || size < tupleHeaderSize || start+size > len(image) {
 			continue
 		}
+
 		raw := image[start : start+size]
-		t := tuple{u32(raw, 0), u32(raw, 4), bytes.Clone(raw[min(int(raw[22]), size):])}
+		t := tuple{Xmin: u32(raw, 0), Xmax: u32(raw, 4), Row: bytes.Clone(raw[min(int(raw[22]), size):])}
 		mask := u16(raw, 20)
 		if mask&(xmaxInvalid|xmaxLockOnly) != 0 {
 			t.Xmax = 0
 		}
+		aborted := mask&(xminCommitted|xminInvalid) == xminInvalid
 		// Without the members of a multixact, a missing name is better than an outdated one.
-		if mask&(xminCommitted|xminInvalid) == xminInvalid || t.Xmax != 0 && mask&(xmaxCommitted|xmaxIsMulti) != 0 {
+		deleted := t.Xmax != 0 && mask&(xmaxCommitted|xmaxIsMulti) != 0
+		if aborted || deleted {
 			continue
 		}
+
 		if mask&xminCommitted != 0 {
 			c.Committed[t.Xmin] = true
 		}
@@ -199,7 +218,8 @@ func (c *catalogs) isVisible(t tuple) bool {
 // each yields the tuples of a catalog of one database.
 func (c *catalogs) each(catalog, database uint32, yield func(place, tuple)) {
 	for node, oid := range c.Catalogs {
-		if file := (fileID{database, node}); oid == catalog {
+		if oid == catalog {
+			file := fileID{database, node}
 			for block, p := range c.Files[file] {
 				for offset, t := range p {
 					yield(place{file, block, offset}, t)
@@ -238,6 +258,7 @@ func (c *catalogs) table(file fileID) row {
 	if t, ok := c.get(c.found[file]); ok && fits(t) {
 		return t.Row
 	}
+
 	if c.found == nil {
 		c.found = map[fileID]place{}
 	}

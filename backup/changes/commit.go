@@ -27,7 +27,12 @@ type transaction struct {
 }
 
 func newTransaction() *transaction {
-	return &transaction{map[fileID]int64{}, map[fileID]int64{}, map[place]row{}, map[place]row{}}
+	return &transaction{
+		Deleted: map[fileID]int64{},
+		Updated: map[fileID]int64{},
+		Added:   map[place]row{},
+		Removed: map[place]row{},
+	}
 }
 
 func (s *state) open(xid uint32) *transaction {
@@ -47,12 +52,14 @@ type ending struct {
 // end returns the destructive changes of a transaction that has ended, without their ID and time.
 func (s *state) end(e ending) (changes []api.DataChange) {
 	whole := newTransaction()
-	touched := []uint32(nil)
+	var touched []uint32
 	for _, xid := range e.xids {
 		t := s.Open[xid]
-		if delete(s.Open, xid); t == nil || !e.committed {
+		delete(s.Open, xid)
+		if t == nil || !e.committed {
 			continue
 		}
+
 		for file, n := range t.Deleted {
 			whole.Deleted[file] += n
 		}
@@ -60,22 +67,29 @@ func (s *state) end(e ending) (changes []api.DataChange) {
 			whole.Updated[file] += n
 		}
 		maps.Copy(whole.Added, t.Added)
-		if maps.Copy(whole.Removed, t.Removed); len(t.Added)+len(t.Removed) > 0 {
+		maps.Copy(whole.Removed, t.Removed)
+		if len(t.Added)+len(t.Removed) > 0 {
 			touched = append(touched, xid)
 		}
 	}
+
 	found := effects{}
-	changes = slices.Concat(s.judgeCatalogs(whole, found), s.judgeRows(whole, api.DeleteRows, whole.Deleted, found),
-		s.judgeRows(whole, api.UpdateRows, whole.Updated, found))
+	changes = slices.Concat(
+		s.judgeCatalogs(whole, found),
+		s.judgeRows(whole, api.DeleteRows, whole.Deleted, found),
+		s.judgeRows(whole, api.UpdateRows, whole.Updated, found),
+	)
 	for key, tables := range found {
 		changes = append(changes, s.describe(key, tables)...)
 	}
+
 	for _, xid := range touched { // only now, so that the names are those from before
 		s.Names.Committed[xid] = true
 	}
 	for _, file := range e.unlinked {
 		delete(s.Names.Files, file)
 	}
+
 	order := func(b, a api.DataChange) int { // backwards, since lists begin with the newest
 		return cmp.Or(strings.Compare(a.Object, b.Object), cmp.Compare(a.Kind, b.Kind),
 			strings.Compare(a.Unnamed, b.Unnamed), strings.Compare(a.Database, b.Database))
@@ -90,6 +104,7 @@ func (s *state) end(e ending) (changes []api.DataChange) {
 func (s *state) judgeCatalogs(t *transaction, found effects) (changes []api.DataChange) {
 	type object struct{ catalog, database, oid uint32 }
 	objectAt := func(at place, r row) object { return object{s.Names.Catalogs[at.File.Node], at.File.Database, r.oid()} }
+
 	versions := map[object][]row{}
 	survives := map[object]bool{}
 	transient := map[uint32]bool{}
@@ -101,6 +116,7 @@ func (s *state) judgeCatalogs(t *transaction, found effects) (changes []api.Data
 			transient[r.oid()] = true // which is also its first file node
 		}
 	}
+
 	var gone []uint32
 	for at, old := range t.Removed {
 		switch o := objectAt(at, old); {
@@ -118,6 +134,7 @@ func (s *state) judgeCatalogs(t *transaction, found effects) (changes []api.Data
 			changes = append(changes, s.inDatabase(api.DataChange{Kind: api.DropSchema, Object: quote(old.name())}, o.database))
 		}
 	}
+
 	for _, database := range gone {
 		maps.DeleteFunc(s.Names.Files, func(file fileID, _ map[uint32]page) bool { return file.Database == database })
 	}
@@ -146,12 +163,14 @@ func (s *state) judgeRows(
 	if total < api.ManyRows {
 		return nil
 	}
+
 	created := map[uint32]bool{}
 	for at, r := range t.Added {
 		if s.Names.Catalogs[at.File.Node] == pgClass {
 			created[r.fileNode()] = true
 		}
 	}
+
 	for file, n := range counts {
 		switch r := s.Names.table(file); {
 		case r == nil && !created[file.Node] && n >= api.ManyRows:
@@ -176,7 +195,8 @@ func (s *state) ofTable(kind api.ChangeKind, database uint32, r row) api.DataCha
 func (s *state) qualify(database uint32, r row) string {
 	if r == nil {
 		return ""
-	} else if schema := s.Names.name(pgNamespace, database, r.namespace()); schema != "" {
+	}
+	if schema := s.Names.name(pgNamespace, database, r.namespace()); schema != "" {
 		return quote(schema) + "." + quote(r.name())
 	}
 	return ""

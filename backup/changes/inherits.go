@@ -38,14 +38,14 @@ type hierarchy struct {
 
 // describe returns a change for each table, except that one statement on a parent is one change of that parent.
 func (s *state) describe(key effectKey, effects map[uint32]effect) (changes []api.DataChange) {
-	h := hierarchy{s, key, effects, map[uint32][]uint32{}}
 	parents := map[uint32]uint32{}
-	roots := map[uint32]bool{}
 	s.Names.each(pgInherits, key.database, func(_ place, t tuple) {
 		if t.Row.isFirstParent() && s.Names.isVisible(t) {
 			parents[t.Row.oid()] = t.Row.parent()
 		}
 	})
+
+	roots := map[uint32]bool{}
 	for oid := range effects {
 		for seen := map[uint32]bool{oid: true}; parents[oid] != 0; oid = parents[oid] {
 			if seen[parents[oid]] { // only a damaged catalog has a cycle
@@ -56,6 +56,8 @@ func (s *state) describe(key effectKey, effects map[uint32]effect) (changes []ap
 		}
 		roots[oid] = true
 	}
+
+	h := hierarchy{state: s, effectKey: key, effects: effects, children: map[uint32][]uint32{}}
 	for child, parent := range parents {
 		h.children[parent] = append(h.children[parent], child)
 	}
@@ -74,6 +76,7 @@ func (h hierarchy) changesBelow(oid uint32, ancestors []uint32) (changes []api.D
 	if h.standsFor(oid) && h.table(oid) != nil {
 		return h.change(oid, affected, ancestors)
 	}
+
 	if _, ok := h.effects[oid]; ok {
 		changes = h.change(oid, []uint32{oid}, ancestors)
 	}
@@ -103,6 +106,7 @@ func (h hierarchy) standsFor(oid uint32) bool {
 		isSpared := func(child uint32) bool { return h.affected(child) == nil }
 		return itself || len(slices.DeleteFunc(slices.Clone(children), isSpared)) > 1
 	}
+
 	if !itself { // a partitioned table has no file that a truncation could replace
 		if table := h.table(oid); h.kind != api.Truncate || table == nil || !h.Names.isPartitioned(table) {
 			return false
@@ -128,8 +132,12 @@ func (h hierarchy) change(oid uint32, affected, ancestors []uint32) []api.DataCh
 	if rows > 0 && rows < api.ManyRows {
 		return nil
 	}
+
 	names := func(oids []uint32) (all []string) {
-		for _, other := range slices.DeleteFunc(slices.Clone(oids), func(other uint32) bool { return other == oid }) {
+		for _, other := range oids {
+			if other == oid {
+				continue
+			}
 			if name := h.qualify(h.database, h.table(other)); name != "" {
 				all = append(all, name)
 			}
@@ -137,6 +145,8 @@ func (h hierarchy) change(oid uint32, affected, ancestors []uint32) []api.DataCh
 		return all
 	}
 	change := h.ofTable(h.kind, h.database, h.table(oid))
-	change.Rows, change.Children, change.Parents = rows, slices.Sorted(slices.Values(names(affected))), names(ancestors)
+	change.Rows = rows
+	change.Children = slices.Sorted(slices.Values(names(affected)))
+	change.Parents = names(ancestors)
 	return []api.DataChange{change}
 }

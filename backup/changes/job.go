@@ -51,8 +51,12 @@ func (q Query) matches(c api.DataChange) bool {
 		return strings.HasSuffix("."+object, "."+q.Table) ||
 			strings.HasSuffix("."+strings.ReplaceAll(object, `"`, ""), "."+q.Table)
 	}
-	return !c.Time.Before(q.Since) && (q.Table == "" || c.Kind != api.DropSchema && isTable(c.Object) ||
-		slices.ContainsFunc(c.Children, isTable) || slices.ContainsFunc(c.Parents, isTable))
+	if c.Time.Before(q.Since) {
+		return false
+	}
+	isAffected := c.Kind != api.DropSchema && isTable(c.Object)
+	return q.Table == "" || isAffected ||
+		slices.ContainsFunc(c.Children, isTable) || slices.ContainsFunc(c.Parents, isTable)
 }
 
 // Request is the input of Run.
@@ -87,6 +91,9 @@ type job struct {
 
 // Run reports the changes that match a query, as far as it gets within a few seconds. The next run continues from
 // there. It keeps copies of WAL in the working directory.
+//
+// WAL or a backup that cannot be read is not an error but one of the reported Problems. Run fails without a report if
+// it cannot open the repository, and after the report if ctx has ended or it cannot clean the cache.
 func Run(ctx context.Context, request Request, report func(api.DataChanges)) error {
 	j := &job{Request: request, deadline: clock.SinceBoot() + workTime}
 	if err := j.open(); err != nil {
@@ -102,6 +109,7 @@ func (j *job) collect(ctx context.Context) api.DataChanges {
 	if len(j.Backups) > 0 && j.Backups[0].Finished.After(j.Since) {
 		result.Begins = j.Backups[0].Finished
 	}
+
 	for _, b := range slices.Backward(j.Backups) {
 		p := period{backup: b, file: filepath.Join(j.CacheDir, b.ID)}
 		if err := j.advance(ctx, &p, until); err != nil {
@@ -109,17 +117,20 @@ func (j *job) collect(ctx context.Context) api.DataChanges {
 		} else if p.Reached < until && !p.atEnd {
 			result.Unread += int64(until - p.Reached)
 		}
+
 		for _, c := range slices.Backward(p.Changes) {
 			if id, _ := model.ParseChangeID(c.ID); id.LSN < until && j.matches(c) {
 				result.Changes = append(result.Changes, c)
 			}
 		}
+
 		result.More = result.More || p.Trimmed || len(result.Changes) > MaxListed
 		until = b.End
 		if b.Finished.Before(j.Since) || len(result.Changes) > MaxListed {
 			break
 		}
 	}
+
 	result.Changes = result.Changes[:min(len(result.Changes), MaxListed)]
 	return result
 }
@@ -129,16 +140,19 @@ func (j *job) open() error {
 	if err != nil {
 		return err
 	}
+
 	j.dumper = dumper{bin: j.Bin, dir: "."}
 	j.readBackup = repository.ReadFiles
 	j.dumper.wal, err = repository.WAL()
 	if err != nil {
 		return err
 	}
+
 	if j.History == nil {
 		j.Flushed, err = j.dumper.wal.End()
 		return err
 	}
+
 	archived, err := backup.OpenArchive(j.AccessFile, j.Path)
 	j.dumper.wal.Store = withLocal{archived, j.WALDir}
 	j.dumper.wal.History = j.History
@@ -182,6 +196,7 @@ func (j *job) advance(ctx context.Context, p *period, until model.LSN) error {
 	if p.Reached >= until || j.hasRead && clock.SinceBoot() > j.deadline {
 		return nil
 	}
+
 	j.hasRead = true
 	if !cached {
 		s = newState()
@@ -192,25 +207,32 @@ func (j *job) advance(ctx context.Context, p *period, until model.LSN) error {
 			return err
 		}
 	}
+
 	var readErr error
-	for more := true; more; more = readErr == nil && !p.atEnd && clock.SinceBoot() < j.deadline {
+	for {
 		var b batch
 		b, readErr = s.readBatch(wal, p.Reached, until)
 		changes, err := s.apply(ctx, j.dumper, b, p.backup.End)
 		if err != nil {
 			return err
 		}
+
 		// The primary may have flushed only a part of its last record.
-		if j.History != nil && until == j.Flushed && model.CodeOf(readErr) == model.CodeRefused &&
-			until-b.end < model.LSN(wal.SegmentSize) {
+		nearFlushed := j.History != nil && until == j.Flushed && until-b.end < model.LSN(wal.SegmentSize)
+		if nearFlushed && model.CodeOf(readErr) == model.CodeRefused {
 			readErr = nil
 			p.atEnd = true
 		}
+
 		p.atEnd = p.atEnd || b.end == until || b.end == p.Reached
 		p.Reached = b.end
 		p.Timeline = wal.TimelineAt(b.end)
 		p.add(changes)
+		if readErr != nil || p.atEnd || clock.SinceBoot() >= j.deadline {
+			break
+		}
 	}
+
 	return errors.Join(readErr, p.save(s))
 }
 
@@ -234,6 +256,7 @@ func (p *period) save(s *state) error {
 	if err != nil {
 		return err
 	}
+
 	encoder := gob.NewEncoder(f)
 	if err := errors.Join(encoder.Encode(p), encoder.Encode(s), f.Close()); err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
@@ -248,6 +271,7 @@ func (p *period) add(changes []api.DataChange) {
 	if excess <= 0 {
 		return
 	}
+
 	size := func(c api.DataChange) int64 { return cmp.Or(c.Rows, 1<<62) }
 	sizes := make([]int64, len(p.Changes))
 	for i, c := range p.Changes {
@@ -256,6 +280,7 @@ func (p *period) add(changes []api.DataChange) {
 	slices.Sort(sizes)
 	limit := sizes[excess-1]
 	ties := excess - slices.Index(sizes, limit)
+
 	p.Changes = slices.DeleteFunc(p.Changes, func(c api.DataChange) bool {
 		if size(c) == limit {
 			ties--

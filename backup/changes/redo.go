@@ -12,11 +12,24 @@ import (
 // Kinds of records and their flags, from PostgreSQL's access/rmgrlist.h, access/heapam_xlog.h and
 // commands/dbcommands_xlog.h.
 const (
-	rmgrXLOG, rmgrTransaction, rmgrDatabase, rmgrHeap2, rmgrHeap = 0, 1, 4, 9, 10
+	rmgrXLOG        = 0
+	rmgrTransaction = 1
+	rmgrDatabase    = 4
+	rmgrHeap2       = 9
+	rmgrHeap        = 10
 
-	kindMask, initPage                           = 0x70, 0x80
-	heapInsert, heapDelete, heapUpdate, heapHOT  = 0x00, 0x10, 0x20, 0x40
-	prefixFromOld, suffixFromOld, databaseByCopy = 0x20, 0x40, 0x00
+	kindMask = 0x70
+	initPage = 0x80
+
+	heapInsert = 0x00
+	heapDelete = 0x10
+	heapUpdate = 0x20
+	heapHOT    = 0x40
+
+	prefixFromOld = 0x20
+	suffixFromOld = 0x40
+
+	databaseByCopy = 0x00
 )
 
 // catalogRecord is a WAL record that changes a followed catalog. pg_waldump prints no tuples, so it cannot supply them.
@@ -43,6 +56,7 @@ func (c *catalogs) extract(r archive.Record, blocks []archive.Block, data []byte
 		if b.Fork != 0 || !c.follows(b.FileNode) {
 			continue
 		}
+
 		image, err := b.Page()
 		if err != nil {
 			return nil, err
@@ -53,10 +67,11 @@ func (c *catalogs) extract(r archive.Record, blocks []archive.Block, data []byte
 		}
 		kept = append(kept, catalogBlock{fileID{b.Database, b.FileNode}, b.Number, image, bytes.Clone(b.Data)})
 	}
+
 	if kept == nil && (rmgr != rmgrDatabase || info != databaseByCopy) {
 		return nil, nil
 	}
-	return &catalogRecord{r.Start, r.XID(), rmgr, info, bytes.Clone(data), kept}, nil
+	return &catalogRecord{lsn: r.Start, xid: r.XID(), rmgr: rmgr, info: info, data: bytes.Clone(data), blocks: kept}, nil
 }
 
 // redo applies a record to the catalogs, and notes the rows that its transaction adds and removes.
@@ -69,10 +84,12 @@ func (s *state) redo(r *catalogRecord) {
 			s.Names.putPage(b.file, b.number, b.image)
 		}
 	}
+
 	if r.rmgr != rmgrHeap {
 		return
 	}
-	first, last := r.blocks[0], r.blocks[len(r.blocks)-1] // an update names the old page last
+	first := r.blocks[0]
+	last := r.blocks[len(r.blocks)-1] // an update names the old page last
 	switch kind := r.info & kindMask; {
 	case kind == heapInsert && len(r.data) >= 2:
 		s.add(r, first, u16(r.data, 0), 0, nil)
@@ -103,6 +120,7 @@ func (s *state) add(r *catalogRecord, b catalogBlock, offset int, flags byte, ol
 		delete(s.Names.page(b.file, b.number), offset)
 		s.Names.put(at, tuple{Xmin: r.xid, Row: newRow(b.data, flags, old)})
 	}
+
 	if t, ok := s.Names.get(at); ok {
 		s.open(r.xid).Added[at] = t.Row
 	}
@@ -119,6 +137,7 @@ func newRow(data []byte, flags byte, old row) row {
 			data = data[2:]
 		}
 	}
+
 	if len(data) < headerSize || shared[0] > len(old) || shared[1] > len(old) {
 		return nil
 	}

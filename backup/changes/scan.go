@@ -15,7 +15,8 @@ import (
 
 const (
 	// A batch ends after this much WAL, which bounds the copies for pg_waldump, or this many records of catalogs.
-	batchBytes, batchRecords = 256 << 20, 8192
+	batchBytes   = 256 << 20
+	batchRecords = 8192
 	// leastGap is the distance at which starting pg_waldump again is cheaper than letting it read on.
 	leastGap = 2 << 20
 )
@@ -35,26 +36,29 @@ type suspect struct {
 
 // readBatch reads the records that end after from and by to. It may return some together with an error.
 func (s *state) readBatch(wal archive.WAL, from, to model.LSN) (b batch, err error) {
-	b = batch{end: from, suspects: map[uint32]suspect{}}
-	var blocks []archive.Block
 	wal, stop := readAhead(wal, from, to)
 	defer stop()
+
+	b = batch{end: from, suspects: map[uint32]suspect{}}
+	var blocks []archive.Block
 	for r, err := range wal.Records(from, to) {
 		if err != nil || r.End > to {
 			return b, err
-		} else if r.End <= from {
+		}
+		if r.End <= from {
 			continue
 		}
-		var data []byte
-		var found *catalogRecord
+
 		if rmgr, _ := r.Kind(); rmgr <= rmgrHeap { // the others concern indexes
+			var data []byte
 			blocks, data = r.Parse(blocks[:0])
-			found, err = s.Names.extract(r, blocks, data)
+			found, err := s.Names.extract(r, blocks, data)
 			if err != nil {
 				return b, err
 			}
 			b.note(r, data, found, s.Open)
 		}
+
 		b.end = r.End
 		if b.end == to || b.end-from >= batchBytes || len(b.records) >= batchRecords {
 			break
@@ -67,7 +71,6 @@ func (s *state) readBatch(wal archive.WAL, from, to model.LSN) (b batch, err err
 func readAhead(wal archive.WAL, from, to model.LSN) (_ archive.WAL, stop func()) {
 	queue := make(chan fetched)
 	done := make(chan struct{})
-	ahead := wal
 	go func() {
 		defer close(queue)
 		for size := model.LSN(wal.SegmentSize); from-from%size < to; from += size {
@@ -79,6 +82,8 @@ func readAhead(wal archive.WAL, from, to model.LSN) (_ archive.WAL, stop func())
 			}
 		}
 	}()
+
+	ahead := wal
 	ahead.Store = queuedStore{wal.Store, queue}
 	return ahead, func() { close(done) }
 }
@@ -100,7 +105,14 @@ func (s queuedStore) Get(string) (io.ReadCloser, error) {
 
 func (b *batch) note(r archive.Record, data []byte, found *catalogRecord, open map[uint32]*transaction) {
 	// From access/xact.h. A commit or abort has a time and, with the flag, a word that tells what else follows.
-	const commit, abort, abortPrepared, hasInfo, subxactsOrFilesOrPrepared = 0x00, 0x20, 0x40, 0x80, 2 | 4 | 16
+	const (
+		commit                    = 0x00
+		abort                     = 0x20
+		abortPrepared             = 0x40
+		hasInfo                   = 0x80
+		subxactsOrFilesOrPrepared = 2 | 4 | 16
+	)
+
 	rmgr, info := r.Kind()
 	kind := info & kindMask
 	xid := r.XID()
@@ -109,6 +121,7 @@ func (b *batch) note(r archive.Record, data []byte, found *catalogRecord, open m
 		b.records = append(b.records, found)
 		weight = api.ManyRows
 	}
+
 	switch {
 	case rmgr == rmgrHeap && (found != nil || kind == heapDelete || kind == heapUpdate || kind == heapHOT):
 	case rmgr != rmgrTransaction || kind != commit && (kind < abort || kind > abortPrepared):
@@ -118,6 +131,7 @@ func (b *batch) note(r archive.Record, data []byte, found *catalogRecord, open m
 		delete(b.suspects, xid)
 		return
 	}
+
 	known := b.suspects[xid]
 	b.suspects[xid] = suspect{span{cmp.Or(known.from, r.Start), r.End}, known.records + weight}
 }
@@ -143,6 +157,7 @@ func (s *state) apply(ctx context.Context, d dumper, b batch, after model.LSN) (
 			s.redo(b.records[0])
 		}
 	}
+
 	onLine := func(l line) {
 		if _, wanted := b.suspects[l.xid]; !wanted {
 			return
@@ -158,6 +173,7 @@ func (s *state) apply(ctx context.Context, d dumper, b batch, after model.LSN) (
 			if !ends || err != nil {
 				return
 			}
+
 			redoUpTo(lsn)
 			for _, change := range s.end(e) {
 				change.ID = model.Position{Timeline: d.wal.TimelineAt(lsn + 1), LSN: lsn}.String()
@@ -168,6 +184,7 @@ func (s *state) apply(ctx context.Context, d dumper, b batch, after model.LSN) (
 			}
 		}
 	}
+
 	for _, span := range b.spans() {
 		if err := d.dump(ctx, span, onLine); err != nil {
 			return nil, err

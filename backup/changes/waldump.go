@@ -41,20 +41,23 @@ func (d dumper) dump(ctx context.Context, s span, onLine func(line)) (err error)
 			return err
 		}
 	}
+
 	cmd := exec.CommandContext(ctx, filepath.Join(d.bin, "pg_waldump"), "--path", d.dir, "--timeline=1",
 		"--start", s.from.String(), "--end", s.to.String(), "--rmgr=Heap", "--rmgr=Transaction")
 	var messages bytes.Buffer
 	cmd.Env = append(os.Environ(), "TZ=UTC", "LC_ALL=C")
 	cmd.Stderr = &messages
 	output, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
 	if err != nil {
 		return err
 	}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+
 	lines := bufio.NewScanner(output)
-	for lines.Buffer(make([]byte, 64<<10), maxLine); lines.Scan(); {
+	lines.Buffer(make([]byte, 64<<10), maxLine)
+	for lines.Scan() {
 		if l, ok := parseLine(lines.Bytes()); ok {
 			onLine(l)
 		}
@@ -71,6 +74,7 @@ func (d dumper) fetch(at model.LSN, name string) error {
 		return err
 	}
 	defer from.Close()
+
 	to, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
@@ -96,6 +100,7 @@ func parseLine(text []byte) (l line, ok bool) {
 		value, text, _ = bytes.Cut(bytes.TrimLeft(text, " "), []byte(end))
 		return value
 	}
+
 	l.isHeap = string(field("rmgr:", " ")) == "Heap"
 	l.xid = number(string(field("tx:", ",")))
 	l.lsn = field("lsn:", ",")
@@ -131,6 +136,7 @@ func (l line) ending() (e ending, at time.Time, ok bool) {
 	if kind != "COMMIT" && kind != "ABORT" {
 		return e, at, false
 	}
+
 	e = ending{committed: kind == "COMMIT", xids: []uint32{l.xid}}
 	parts := strings.Split(string(l.rest), "; ")
 	if prepared {
@@ -138,18 +144,23 @@ func (l line) ending() (e ending, at time.Time, ok bool) {
 		e.xids[0] = number(xid)
 		parts[0] = stamp
 	}
+
 	for _, part := range parts[1:] {
 		label, list, _ := strings.Cut(part, ":")
-		for item := range strings.FieldsSeq(list) {
-			if label == "subxacts" {
+		switch label {
+		case "subxacts":
+			for item := range strings.FieldsSeq(list) {
 				e.xids = append(e.xids, number(item))
-			} else if label != "rels" {
-				break
-			} else if file, _, ok := parsePath(item); ok {
-				e.unlinked = append(e.unlinked, file)
+			}
+		case "rels":
+			for item := range strings.FieldsSeq(list) {
+				if file, _, ok := parsePath(item); ok {
+					e.unlinked = append(e.unlinked, file)
+				}
 			}
 		}
 	}
+
 	at, err := time.Parse("2006-01-02 15:04:05.999999 MST", parts[0])
 	return e, at.UTC(), err == nil
 }

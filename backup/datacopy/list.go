@@ -31,8 +31,9 @@ const (
 	// ControlFile is the path of pg_control, which is not listed, since it must be read after all other files.
 	ControlFile = "global/pg_control"
 
-	minBatchSize, maxBatchSize = 8 << 20, 1 << 30
-	maxBatchExtents            = 2048
+	minBatchSize    = 8 << 20
+	maxBatchSize    = 1 << 30
+	maxBatchExtents = 2048
 	// leastBatches bounds the share of a copy that is in progress, and lost, when it is interrupted.
 	leastBatches = 64
 )
@@ -104,12 +105,14 @@ func list(major string, readDir func(dir string) ([]Extent, error)) ([]Extent, e
 		if err != nil {
 			return nil, err
 		}
+
 		unlogged := map[string]bool{}
 		for _, e := range entries {
 			if m := relationPattern.FindStringSubmatch(e.Path); m != nil && m[3] == "init" {
 				unlogged[m[2]] = true
 			}
 		}
+
 		for _, e := range entries {
 			if isOmitted(e.Path, major, unlogged) {
 				continue
@@ -120,6 +123,7 @@ func list(major string, readDir func(dir string) ([]Extent, error)) ([]Extent, e
 			}
 		}
 	}
+
 	slices.SortFunc(all, func(a, b Extent) int { return strings.Compare(a.Path, b.Path) })
 	return all, nil
 }
@@ -139,12 +143,14 @@ func isOmitted(name, major string, unlogged map[string]bool) bool {
 func isTablespace(name string) bool { return path.Dir(name) == "pg_tblspc" }
 
 // List returns the directories and files of a data directory that belong into a copy, sorted by path. It skips special
-// files, and links other than those that PostgreSQL supports.
+// files, and links other than those that PostgreSQL supports. What vanishes meanwhile is skipped too, but it fails with
+// fs.ErrNotExist if PG_VERSION or the location of a tablespace is missing.
 func List(pgdata string) ([]Extent, error) {
 	major, err := os.ReadFile(filepath.Join(pgdata, "PG_VERSION"))
 	if err != nil {
 		return nil, err
 	}
+
 	return list(string(major), func(dir string) (all []Extent, err error) {
 		entries, err := os.ReadDir(filepath.Join(pgdata, dir))
 		for _, entry := range entries {
@@ -160,12 +166,14 @@ func List(pgdata string) ([]Extent, error) {
 			default:
 				continue
 			}
+
 			if err == nil {
 				all = append(all, e)
 			} else if !errors.Is(err, fs.ErrNotExist) {
 				return nil, err
 			}
 		}
+
 		if errors.Is(err, fs.ErrNotExist) && dir != "." && !isTablespace(dir) { // dropped meanwhile, but not unmounted
 			err = nil
 		}
@@ -176,7 +184,9 @@ func List(pgdata string) ([]Extent, error) {
 // Batches divides the result of List into units of work, in order. Large files are cut at multiples of a power of two,
 // so that most batches of two copies have the same bounds.
 func Batches(files []Extent) (batches [][]Extent) {
-	limit := int64(min(max(1<<bits.Len64(uint64(TotalSize(files)/leastBatches/2)), minBatchSize), maxBatchSize))
+	powerOfTwo := int64(1) << bits.Len64(uint64(TotalSize(files)/leastBatches/2))
+	limit := min(max(powerOfTwo, minBatchSize), maxBatchSize)
+
 	var size int64
 	for _, f := range files {
 		for e := f; !e.last; e.Offset += limit {
@@ -187,7 +197,7 @@ func Batches(files []Extent) (batches [][]Extent) {
 				size = 0
 			}
 			batches[len(batches)-1] = append(batches[len(batches)-1], e)
-			size = size + e.Size
+			size += e.Size
 		}
 	}
 	return batches
@@ -204,8 +214,10 @@ func Each(ctx context.Context, n int, work func(ctx context.Context, i int) erro
 	for i := 0; i < n && working.Err() == nil; i++ {
 		group.Go(func() error { return work(working, i) })
 	}
-	if err := group.Wait(); ctx.Err() == nil {
-		return err
+
+	err := group.Wait()
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
 	}
-	return context.Cause(ctx)
+	return err
 }

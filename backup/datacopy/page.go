@@ -16,10 +16,12 @@ import (
 
 const (
 	// The defaults of PostgreSQL's build. Pages of other builds are not verified.
-	pageSize, segmentPages = 8 << 10, 128 << 10
+	pageSize     = 8 << 10
+	segmentPages = 128 << 10
 
 	// Offsets in the header of a page; see "Database Page Layout" in the manual.
-	checksumOffset, upperOffset = 8, 14
+	checksumOffset = 8
+	upperOffset    = 14
 
 	maxSuspects = 4096
 	// tornTime is the time for which a page may be half written.
@@ -47,6 +49,7 @@ func (v *Verifier) Check(path string, offset int64, data []byte) {
 	if v == nil || m == nil || m[3] == "fsm" || m[3] == "vm" {
 		return
 	}
+
 	segment, _ := strconv.ParseInt(m[4], 10, 32) // the first has no number
 	for ; len(data) >= pageSize; data, offset = data[pageSize:], offset+pageSize {
 		if page := (*[pageSize]byte)(data); !isValid(page, uint32(segment*segmentPages+offset/pageSize)) {
@@ -61,11 +64,13 @@ func (v *Verifier) Check(path string, offset int64, data []byte) {
 }
 
 // Confirm reads the invalid pages again, and describes those that have not changed, or returns "". It must follow all
-// calls of Check. read returns a page, or less if it no longer exists.
+// calls of Check. read returns a page, or less if it no longer exists. Damage is not an error: Confirm fails only if
+// read does or ctx ends.
 func (v *Verifier) Confirm(ctx context.Context, read func(path string, offset int64) ([]byte, error)) (string, error) {
 	if v == nil || len(v.suspects) == 0 {
 		return "", nil
 	}
+
 	err := clock.Sleep(ctx, v.lastAt+tornTime-clock.SinceBoot())
 	damaged := slices.DeleteFunc(v.suspects, func(s suspect) bool {
 		var page []byte
@@ -77,6 +82,7 @@ func (v *Verifier) Confirm(ctx context.Context, read func(path string, offset in
 	if err != nil || len(damaged) == 0 {
 		return "", err
 	}
+
 	first := slices.MinFunc(damaged, func(a, b suspect) int {
 		return cmp.Or(cmp.Compare(a.path, b.path), cmp.Compare(a.offset, b.offset))
 	})
@@ -94,6 +100,7 @@ func isValid(page *[pageSize]byte, block uint32) bool {
 	if binary.NativeEndian.Uint16(page[upperOffset:]) == 0 {
 		return bytes.Equal(page[:], zeroPage[:])
 	}
+
 	stored := binary.NativeEndian.Uint16(page[checksumOffset:])
 	binary.NativeEndian.PutUint16(page[checksumOffset:], 0)
 	sum := checksum(page)
@@ -121,8 +128,10 @@ func checksum(page *[pageSize]byte) (sum uint32) {
 		d := laneSeeds[lane+3]
 		for at := 4 * lane; at+16 <= pageSize; at += 4 * len(laneSeeds) {
 			words := (*[16]byte)(page[at:])
-			a, b = mix(a, binary.NativeEndian.Uint32(words[0:])), mix(b, binary.NativeEndian.Uint32(words[4:]))
-			c, d = mix(c, binary.NativeEndian.Uint32(words[8:])), mix(d, binary.NativeEndian.Uint32(words[12:]))
+			a = mix(a, binary.NativeEndian.Uint32(words[0:]))
+			b = mix(b, binary.NativeEndian.Uint32(words[4:]))
+			c = mix(c, binary.NativeEndian.Uint32(words[8:]))
+			d = mix(d, binary.NativeEndian.Uint32(words[12:]))
 		}
 		sum ^= mix(mix(a, 0), 0) ^ mix(mix(b, 0), 0) ^ mix(mix(c, 0), 0) ^ mix(mix(d, 0), 0)
 	}

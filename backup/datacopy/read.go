@@ -27,7 +27,7 @@ func NewLimiter(bytesPerSecond float64) *Limiter {
 	return (*Limiter)(rate.NewLimiter(rate.Limit(bytesPerSecond), chunkSize))
 }
 
-// Wait waits until n bytes may pass, or ctx is done.
+// Wait waits until n bytes may pass. It fails if ctx ends first, and at once if its deadline is too near.
 func (l *Limiter) Wait(ctx context.Context, n int) error {
 	for ; l != nil && n > 0; n -= chunkSize {
 		if err := (*rate.Limiter)(l).WaitN(ctx, min(n, chunkSize)); err != nil {
@@ -47,28 +47,35 @@ type Reader struct {
 }
 
 // Read passes the content of an extent to use, in pieces that are whole blocks except at the end of the file, and
-// that are valid until use returns. It returns the extent with the size that it had, or false if the file is gone.
+// that are valid until use returns. It returns the extent with the size that it had, or false if the file is gone. It
+// stops at the first error of the file, the Limiter or use, and returns that. An invalid page is no error; see Damage.
 func (r *Reader) Read(ctx context.Context, e Extent, use func(data []byte) error) (_ Extent, found bool, _ error) {
 	if e.Dir {
 		return e, true, nil
 	}
+
 	f, err := r.open(e.Path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return e, false, nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return e, false, err
 	}
 	defer func() { _ = f.Close() }() // read-only
+
 	buffer := chunks.Get().(*[chunkSize]byte)
 	defer chunks.Put(buffer)
+
 	limit := e.readLimit()
 	for e.Size = 0; e.End() < limit; {
 		n, err := readAt(f, buffer[:], e.End())
 		r.Verifier.Check(e.Path, e.End(), buffer[:n])
 		e.Size += int64(n)
-		if err == nil {
-			err = errors.Join(r.Limiter.Wait(ctx, n), use(buffer[:n]))
+		if err != nil {
+			return e, true, err
 		}
+
+		err = errors.Join(r.Limiter.Wait(ctx, n), use(buffer[:n]))
 		if err != nil || n < chunkSize {
 			return e, true, err
 		}
@@ -95,15 +102,18 @@ func readAt(f *os.File, buffer []byte, offset int64) (int, error) {
 	return n, err
 }
 
-// Damage returns the result of [Verifier.Confirm] for what has been read.
+// Damage returns the result of [Verifier.Confirm] for what has been read. It fails if ctx ends, or if a file that still
+// exists cannot be read again.
 func (r *Reader) Damage(ctx context.Context) (string, error) {
 	buffer := chunks.Get().(*[chunkSize]byte)
 	defer chunks.Put(buffer)
+
 	return r.Verifier.Confirm(ctx, func(name string, offset int64) ([]byte, error) {
 		f, err := r.open(name)
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil, nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return nil, err
 		}
 		n, err := readAt(f, buffer[:pageSize], offset)

@@ -39,46 +39,59 @@ func (c *Copy) reflinkAll(ctx context.Context, files []Extent) error {
 			return nil
 		}
 		defer c.Progress(e.Size, c.total)
+
 		from, err := c.Open(e.Path)
 		if errors.Is(err, fs.ErrNotExist) {
 			c.setEnd(e.Path, -1)
 			return nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return err
 		}
 		defer from.Close()
+
 		to, err := os.OpenFile(filepath.Join(c.Dir, e.Path), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 		if err != nil {
 			return err
 		}
 		defer to.Close()
-		if err := unix.IoctlFileClone(int(to.Fd()), int(from.Fd())); err == unix.EXDEV || err == unix.EOPNOTSUPP {
+
+		err = unix.IoctlFileClone(int(to.Fd()), int(from.Fd()))
+		if err == unix.EXDEV || err == unix.EOPNOTSUPP {
 			return fmt.Errorf("%s: %w", e.Path, ErrNoReflink)
-		} else if err != nil {
+		}
+		if err != nil {
 			return fmt.Errorf("reflink %s: %w", e.Path, err)
 		}
+
 		info, err := to.Stat()
-		if err == nil {
-			c.setEnd(e.Path, info.Size())
+		if err != nil {
+			return err
 		}
-		return err
+		c.setEnd(e.Path, info.Size())
+		return nil
 	})
 }
 
 // CatchUp makes the next backup of s, which may be a standby, begin at a new checkpoint of its primary. It then has all
-// earlier commits, and next to no WAL to replay.
+// earlier commits, and next to no WAL to replay. It waits for the replay until ctx ends or a statement fails in either
+// session.
 func (s *Session) CatchUp(ctx context.Context, primary *Session) error {
 	if _, err := primary.StartBackup(ctx, "pgctl checkpoint"); err != nil { // the role may not run CHECKPOINT
 		return err
 	}
 	_, end, err := primary.StopBackup(ctx)
-	for err == nil {
-		var row []string
-		row, err = s.row(ctx, "select not pg_is_in_recovery() or pg_last_wal_replay_lsn() >= "+literal(end.LSN.String()))
-		if err != nil || row[0] == "t" {
-			break
-		}
-		err = clock.Sleep(ctx, 10*time.Millisecond)
+	if err != nil {
+		return err
 	}
-	return err
+
+	for {
+		row, err := s.row(ctx, "select not pg_is_in_recovery() or pg_last_wal_replay_lsn() >= "+literal(end.LSN.String()))
+		if err != nil || row[0] == "t" {
+			return err
+		}
+		if err := clock.Sleep(ctx, 10*time.Millisecond); err != nil {
+			return err
+		}
+	}
 }

@@ -20,7 +20,8 @@ import (
 
 const (
 	// A copy takes one of the source's WAL senders for each bytesPerSession, up to maxSessions, and one for its WAL.
-	bytesPerSession, maxSessions = 128 << 20, 4
+	bytesPerSession = 128 << 20
+	maxSessions     = 4
 	// leftToOthers is how many the further sessions leave for members, for the clients and for a second copy.
 	leftToOthers = 10
 	// A statement reads at most this many chunks, which bounds its duration and the size of its text.
@@ -53,36 +54,48 @@ func (c *Copy) Run(ctx context.Context) (fetched int64, damage string, err error
 		return 0, "", err
 	}
 	defer closeConn(stream.conn)
+
 	start, err := c.Source.StartBackup(ctx, "pgctl copy")
 	if err != nil {
 		return 0, "", err
 	}
+
 	files, err := c.Source.list(ctx)
 	if err != nil {
 		return 0, "", err
 	}
 	missing, err := c.Prepare(files)
-	if err == nil && c.CheckSpace != nil {
-		err = c.CheckSpace(missing)
-	}
 	if err != nil {
 		return 0, "", err
 	}
+	if c.CheckSpace != nil {
+		if err := c.CheckSpace(missing); err != nil {
+			return 0, "", err
+		}
+	}
+
 	c.total = TotalSize(files)
+	copyFiles := func(ctx context.Context) (err error) {
+		if c.Open != nil {
+			return c.reflinkAll(ctx, files)
+		}
+		fetched, err = c.fetchAll(ctx, Batches(files))
+		if err != nil {
+			return err
+		}
+		damage, err = c.refetchInvalid(ctx)
+		return err
+	}
+
 	var ending Ending
-	err = stream.receiveWhile(ctx, filepath.Join(c.Dir, "pg_wal"), start,
-		func(ctx context.Context) (end model.Position, err error) {
-			if c.Open != nil {
-				err = c.reflinkAll(ctx, files)
-			} else if fetched, err = c.fetchAll(ctx, Batches(files)); err == nil {
-				damage, err = c.refetchInvalid(ctx)
-			}
-			if err == nil {
-				ending, end, err = c.Source.StopBackup(ctx)
-			}
+	copyAndStop := func(ctx context.Context) (end model.Position, err error) {
+		if err := copyFiles(ctx); err != nil {
 			return end, err
-		})
-	if err != nil {
+		}
+		ending, end, err = c.Source.StopBackup(ctx)
+		return end, err
+	}
+	if err := stream.receiveWhile(ctx, filepath.Join(c.Dir, "pg_wal"), start, copyAndStop); err != nil {
 		return fetched, "", err
 	}
 	return fetched, damage, c.Finish(ctx, ending, c.Durable)
@@ -108,6 +121,7 @@ func (s *Session) list(ctx context.Context) ([]Extent, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return list(string(major), func(dir string) (all []Extent, err error) {
 		location := "''"
 		if dir == "pg_tblspc" {
@@ -116,6 +130,7 @@ func (s *Session) list(ctx context.Context) ([]Extent, error) {
 		rows, err := query(ctx, s.conn, fmt.Sprintf(`select name, isdir, size, %s
 			from pg_ls_dir(%s, %t, false) name, pg_stat_file(%[2]s || '/' || name, true) where size is not null`,
 			location, literal(dir), dir != "."))
+
 		for _, row := range rows {
 			e := Extent{Path: path.Join(dir, row[0]), Dir: row[1] == "t"}
 			if !e.Dir {
@@ -136,8 +151,10 @@ func (c *Copy) fetchAll(ctx context.Context, batches [][]Extent) (fetched int64,
 		queue <- batch
 	}
 	close(queue)
+
 	group, ctx := errgroup.WithContext(ctx)
-	fetchers := make([]fetcher, min(c.total/bytesPerSession+1, maxSessions, max(c.Source.spare-leftToOthers, 1)))
+	admitted := max(c.Source.spare-leftToOthers, 1)
+	fetchers := make([]fetcher, min(c.total/bytesPerSession+1, maxSessions, admitted))
 	for i := range fetchers {
 		group.Go(func() (err error) {
 			f := &fetchers[i]
@@ -150,6 +167,7 @@ func (c *Copy) fetchAll(ctx context.Context, batches [][]Extent) (fetched int64,
 				}
 				defer closeConn(f.conn)
 			}
+
 			f.writer = c.NewWriter()
 			for batch := range queue {
 				if err = f.fetch(ctx, batch); err != nil {
@@ -159,6 +177,7 @@ func (c *Copy) fetchAll(ctx context.Context, batches [][]Extent) (fetched int64,
 			return errors.Join(err, f.writer.Close())
 		})
 	}
+
 	err = group.Wait()
 	for _, f := range fetchers {
 		fetched += f.fetched
@@ -184,13 +203,16 @@ func (f *fetcher) fetch(ctx context.Context, batch []Extent) error {
 		if err != nil {
 			return err
 		}
+
 		for at := e.Offset; !e.Dir && at < e.readLimit(); at += chunkSize {
 			chunk := Extent{Path: e.Path, Offset: at, Size: min(e.End()-at, chunkSize)}
 			fmt.Fprintf(&f.values, `,(%d,%s,%d,'\x`, len(f.chunks), literal(e.Path), at)
-			for n := 0; n < chunkSize/BlockSize && len(hashes) > 0; n, hashes = n+1, hashes[1:] {
+			for range min(chunkSize/BlockSize, len(hashes)) {
 				fmt.Fprintf(&f.values, "%x", hashes[0][:])
+				hashes = hashes[1:]
 			}
 			f.values.WriteString("'::bytea)")
+
 			f.chunks = append(f.chunks, chunk)
 			if len(f.chunks) == chunksPerStatement {
 				if err := f.flush(ctx); err != nil {
@@ -240,6 +262,7 @@ func (f *fetcher) Write(message []byte) (int, error) {
 	if int(n) >= len(f.chunks) {
 		return 0, errMalformedRow
 	}
+
 	chunk := f.chunks[n]
 	switch {
 	case length < 0:
@@ -247,7 +270,9 @@ func (f *fetcher) Write(message []byte) (int, error) {
 	case length != chunk.Size:
 		f.copy.setEnd(chunk.Path, chunk.Offset+length)
 	}
-	if block := fields[3]; len(fields[2]) == 4 {
+
+	if len(fields[2]) == 4 {
+		block := fields[3]
 		offset := chunk.Offset + int64(binary.BigEndian.Uint32(fields[2]))
 		f.copy.Source.Verifier.Check(chunk.Path, offset, block)
 		f.fetched += int64(len(block))
@@ -259,14 +284,20 @@ func (f *fetcher) Write(message []byte) (int, error) {
 // splitRow returns the fields of a row in the binary format of COPY, which may follow its header, or nil for the
 // trailer. A null is empty.
 func splitRow(row []byte) (fields [][]byte, err error) {
-	const headerSize, null = 19, 1<<32 - 1
+	const (
+		headerSize = 19
+		null       = 1<<32 - 1
+	)
+
 	if bytes.HasPrefix(row, []byte("PGCOPY\n")) && len(row) >= headerSize {
 		row = row[headerSize:]
 	}
 	if len(row) < 2 {
 		return nil, errMalformedRow
 	}
-	for row = row[2:]; len(row) >= 4; { // the number of fields follows from the length
+
+	row = row[2:] // the number of fields follows from the length
+	for len(row) >= 4 {
 		size := binary.BigEndian.Uint32(row)
 		row = row[4:]
 		if size == null {

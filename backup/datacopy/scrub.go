@@ -16,7 +16,8 @@ var verifiablePattern = regexp.MustCompile(fmt.Sprintf(
 
 // Scrub reads all files of a running instance from its disk, and describes what is damaged, or returns "". verified is
 // false if the pages have no checksums, so that only read errors show. bin has PostgreSQL's programs. progress gets the
-// bytes that have just been read and their total, from several goroutines.
+// bytes that have just been read and their total, from several goroutines. EIO while reading a file counts as damage;
+// any other failure, as of pg_controldata, is an error.
 func Scrub(
 	ctx context.Context, bin, pgdata string, limiter *Limiter, progress func(n, total int64),
 ) (damage string, verified bool, err error) {
@@ -26,11 +27,13 @@ func Scrub(
 	if err != nil {
 		return "", false, fmt.Errorf("pg_controldata: %w", err)
 	}
+
 	r := &Reader{Dir: pgdata, Limiter: limiter, Uncached: true}
 	verified = verifiablePattern.Match(control)
 	if verified {
 		r.Verifier = &Verifier{}
 	}
+
 	files, err := List(pgdata)
 	if err != nil {
 		return "", verified, err
@@ -51,9 +54,11 @@ func Scrub(
 	})
 	if errors.Is(err, syscall.EIO) {
 		return err.Error(), verified, nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return "", verified, err
 	}
+
 	damage, err = r.Damage(ctx)
 	return damage, verified, err
 }

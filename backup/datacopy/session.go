@@ -39,15 +39,23 @@ func connect(ctx context.Context, conninfo, replication string) (*pgconn.PgConn,
 		return nil, err
 	}
 	maps.Copy(config.RuntimeParams, map[string]string{
-		"replication": replication, "search_path": "pg_catalog", "standard_conforming_strings": "on",
-		"client_encoding": "SQL_ASCII", "bytea_output": "hex", "jit": "off", "enable_memoize": "off",
-		"default_transaction_isolation": "read committed", "lock_timeout": "0",
+		"replication":                   replication,
+		"search_path":                   "pg_catalog",
+		"standard_conforming_strings":   "on",
+		"client_encoding":               "SQL_ASCII",
+		"bytea_output":                  "hex",
+		"jit":                           "off",
+		"enable_memoize":                "off",
+		"default_transaction_isolation": "read committed",
+		"lock_timeout":                  "0",
 	})
 	config.DialFunc = (&net.Dialer{KeepAlive: 5 * time.Second}).DialContext
+
 	conn, err := pgconn.ConnectConfig(ctx, config)
 	if err != nil || replication != "database" {
 		return conn, err
 	}
+
 	const since17 = `select set_config('transaction_timeout', '0', false)
 		where current_setting('transaction_timeout', true) <> '0'`
 	if _, err := query(ctx, conn, since17); err != nil {
@@ -57,22 +65,27 @@ func connect(ctx context.Context, conninfo, replication string) (*pgconn.PgConn,
 	return conn, nil
 }
 
-// Connect opens a session. conninfo is in the syntax of pgx.
+// Connect opens a session. conninfo is in the syntax of pgx. If the server refuses the session, the error wraps a
+// *pgconn.PgError. It does not retry.
 func Connect(ctx context.Context, conninfo string) (*Session, error) {
 	conn, err := connect(ctx, conninfo, "database")
 	if err != nil {
 		return nil, err
 	}
+
 	s := &Session{conn: conn, conninfo: conninfo, Version: conn.ParameterStatus("server_version")}
 	row, err := s.row(ctx, fmt.Sprintf(`select pg_size_bytes(current_setting('wal_segment_size')),
 		current_setting('data_checksums') = 'on' and current_setting('block_size') = '%d'
 		and pg_size_bytes(current_setting('segment_size')) = %d,
 		current_setting('max_wal_senders')::int - (select count(*) from pg_stat_get_wal_senders())`,
 		pageSize, pageSize*segmentPages))
-	if err == nil {
-		s.spare, _ = strconv.ParseInt(row[2], 10, 32) // a bigint
-		s.SegmentSize, err = strconv.ParseInt(row[0], 10, 32)
+	if err != nil {
+		s.Close()
+		return nil, err
 	}
+
+	s.spare, _ = strconv.ParseInt(row[2], 10, 32) // a bigint
+	s.SegmentSize, err = strconv.ParseInt(row[0], 10, 32)
 	if err != nil {
 		s.Close()
 		return nil, err
@@ -100,6 +113,7 @@ func query(ctx context.Context, conn *pgconn.PgConn, sql string) (rows [][]strin
 	if err != nil {
 		return nil, err
 	}
+
 	for _, values := range results[0].Rows {
 		row := make([]string, len(values))
 		for i, value := range values {
@@ -114,7 +128,8 @@ func (s *Session) row(ctx context.Context, sql string) ([]string, error) {
 	rows, err := query(ctx, s.conn, sql)
 	if err != nil {
 		return nil, err
-	} else if len(rows) != 1 {
+	}
+	if len(rows) != 1 {
 		return nil, fmt.Errorf("PostgreSQL has returned %d rows instead of one", len(rows))
 	}
 	return rows[0], nil
@@ -129,7 +144,8 @@ func (s *Session) readFile(ctx context.Context, path string, offset, size int64)
 	return hex.DecodeString(strings.TrimPrefix(row[0], `\x`))
 }
 
-// StartBackup begins a backup with a fast checkpoint, and returns the position from which it needs WAL.
+// StartBackup begins a backup with a fast checkpoint, and returns the position from which it needs WAL. PostgreSQL
+// refuses it with a *pgconn.PgError if the session has a backup in progress or the role lacks the privilege.
 func (s *Session) StartBackup(ctx context.Context, label string) (model.LSN, error) {
 	row, err := s.row(ctx, "select pg_backup_start("+literal(label)+", true)")
 	if err != nil {
@@ -138,7 +154,8 @@ func (s *Session) StartBackup(ctx context.Context, label string) (model.LSN, err
 	return model.ParseLSN(row[0])
 }
 
-// While calls work, and cancels it if the session ends. work must not use the session.
+// While calls work, and cancels it if the session ends. work must not use the session. It returns the error of work,
+// whose context has the session's error as its cause.
 func (s *Session) While(ctx context.Context, work func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	watched := make(chan struct{})
@@ -146,6 +163,7 @@ func (s *Session) While(ctx context.Context, work func(context.Context) error) e
 		defer close(watched)
 		cancel(s.conn.WaitForNotification(ctx)) // none comes; the end of ctx leaves the connection usable
 	}()
+
 	err := work(ctx)
 	cancel(nil)
 	<-watched
@@ -167,6 +185,7 @@ func (s *Session) StopBackup(ctx context.Context) (e Ending, end model.Position,
 	if err != nil {
 		return e, end, err
 	}
+
 	row, err := s.row(ctx, "select lsn, labelfile from pg_backup_stop(false)")
 	if err != nil {
 		return e, end, err
@@ -175,6 +194,7 @@ func (s *Session) StopBackup(ctx context.Context) (e Ending, end model.Position,
 	if m == nil {
 		return e, end, errors.New("the backup label names no timeline")
 	}
+
 	e.Label = row[1]
 	row[1] = m[1]
 	if strings.Contains(e.Label, "\nBACKUP FROM: standby\n") {
@@ -185,6 +205,7 @@ func (s *Session) StopBackup(ctx context.Context) (e Ending, end model.Position,
 			return e, end, fmt.Errorf("read the end of the standby's backup: %w", err)
 		}
 	}
+
 	timeline, timelineErr := strconv.ParseUint(row[1], 10, 32)
 	lsn, err := model.ParseLSN(row[0])
 	return e, model.Position{Timeline: model.Timeline(timeline), LSN: lsn}, errors.Join(err, timelineErr)

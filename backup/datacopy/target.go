@@ -39,7 +39,9 @@ type Target struct {
 }
 
 // Prepare creates the directories among files, which are sorted by path, and removes all that is not among them. It
-// returns the number of bytes that have yet to be written to Dir itself, outside links.
+// returns the number of bytes that have yet to be written to Dir itself, outside links. It returns CodeRefused for a
+// path outside the data directory, and CodeUnavailable if it cannot create a link or its target. It may be called again
+// after a failure.
 func (t *Target) Prepare(files []Extent) (missing int64, err error) {
 	t.files = files
 	t.have = map[string]int64{}
@@ -48,6 +50,7 @@ func (t *Target) Prepare(files []Extent) (missing int64, err error) {
 	if err := t.prepareDir(Extent{Path: "."}); err != nil {
 		return 0, err
 	}
+
 	var links []string
 	for _, e := range files {
 		switch {
@@ -56,7 +59,8 @@ func (t *Target) Prepare(files []Extent) (missing int64, err error) {
 		case e.Dir:
 			if err := t.prepareDir(e); err != nil {
 				return 0, err
-			} else if t.Link(e) != "" {
+			}
+			if t.Link(e) != "" {
 				links = append(links, e.Path+"/")
 			}
 		case !slices.ContainsFunc(links, func(link string) bool { return strings.HasPrefix(e.Path, link) }):
@@ -78,19 +82,22 @@ func (t *Target) prepareDir(dir Extent) error {
 	} else if err := os.Mkdir(name, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
+
 	if isTablespace(path.Dir(dir.Path)) && t.Seed != "" { // its name changes with the major version
 		found, _ := filepath.Glob(filepath.Join(t.Seed, path.Dir(dir.Path), "PG_*")) // no seed otherwise
 		if len(found) > 0 {
 			t.seeded[dir.Path] = found[0]
 		}
 	}
+
 	entries, err := os.ReadDir(name)
 	for _, entry := range entries {
 		wanted := Extent{Path: path.Join(dir.Path, entry.Name())}
 		at, listed := slices.BinarySearchFunc(t.files, wanted, func(a, b Extent) int {
 			return strings.Compare(a.Path, b.Path)
 		})
-		switch info, infoErr := entry.Info(); {
+		info, infoErr := entry.Info()
+		switch {
 		case listed && t.files[at].Dir && (entry.IsDir() || t.Link(t.files[at]) != ""):
 		case listed && !t.files[at].Dir && infoErr == nil && info.Mode().IsRegular():
 			t.have[wanted.Path] = info.Size()
@@ -101,7 +108,8 @@ func (t *Target) prepareDir(dir Extent) error {
 	return err
 }
 
-// Hashes returns those of the blocks of an extent that the target has. The blocks after them are missing.
+// Hashes returns those of the blocks of an extent that the target has. The blocks after them are missing. It fails if
+// ctx ends or the file in Dir cannot be read; what cannot be read in Seed only counts as missing.
 func (t *Target) Hashes(ctx context.Context, e Extent) (hashes []Hash, err error) {
 	end := min(t.have[e.Path], e.End())
 	if from := max(end, e.Offset); from < e.End() && t.Seed != "" {
@@ -110,13 +118,16 @@ func (t *Target) Hashes(ctx context.Context, e Extent) (hashes []Hash, err error
 	if end <= e.Offset {
 		return nil, nil
 	}
+
 	f, err := os.Open(filepath.Join(t.Dir, e.Path))
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }() // read-only
+
 	buffer := chunks.Get().(*[chunkSize]byte)
 	defer chunks.Put(buffer)
+
 	for at := e.Offset; at < end; at += chunkSize {
 		data := buffer[:min(end-at, chunkSize)]
 		if _, err := f.ReadAt(data, at); err != nil || ctx.Err() != nil {
@@ -136,22 +147,27 @@ func (t *Target) seed(name string, offset, size int64) int64 {
 	if database := path.Dir(name); t.seeded[path.Dir(database)] != "" {
 		source = filepath.Join(t.seeded[path.Dir(database)], path.Base(database), path.Base(name))
 	}
+
 	from, err := os.OpenFile(source, os.O_RDONLY|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return 0
 	}
 	defer func() { _ = from.Close() }() // read-only
+
 	to, err := t.open(name)
 	if err != nil {
 		return 0
 	}
+
 	_, fromErr := from.Seek(offset, io.SeekStart)
 	_, toErr := to.Seek(offset, io.SeekStart)
 	var n int64
 	if fromErr == nil && toErr == nil {
 		n, _ = io.CopyN(to, from, size) // by copy_file_range(2)
 	}
-	if t.startWriteback(to, offset, n); to.Close() != nil {
+
+	t.startWriteback(to, offset, n)
+	if to.Close() != nil {
 		return 0
 	}
 	return n
@@ -179,23 +195,30 @@ func (t *Target) setEnd(name string, size int64) {
 }
 
 // Finish gives the files their sizes and adds the two of the Ending. It syncs everything if durable is set; otherwise
-// PostgreSQL does before it recovers.
+// PostgreSQL does before it recovers. It fails if a file is shorter than in the source. After any failure, the copy
+// must not be started.
 func (t *Target) Finish(ctx context.Context, ending Ending, durable bool) error {
 	w := t.NewWriter()
 	err := errors.Join(w.WriteAt("backup_label", 0, []byte(ending.Label)), w.WriteAt(ControlFile, 0, ending.Control))
 	if err := errors.Join(err, w.Close()); err != nil {
 		return err
 	}
-	all := append(t.files, Extent{Path: "backup_label", Size: int64(len(ending.Label))},
-		Extent{Path: ControlFile, Size: int64(len(ending.Control))}, Extent{Path: ".", Dir: true})
+
+	all := append(t.files,
+		Extent{Path: "backup_label", Size: int64(len(ending.Label))},
+		Extent{Path: ControlFile, Size: int64(len(ending.Control))},
+		Extent{Path: ".", Dir: true},
+	)
 	return Each(ctx, len(all), func(_ context.Context, i int) error {
 		e := all[i]
-		name := filepath.Join(t.Dir, all[i].Path)
-		if end, known := t.ends[e.Path]; end < 0 {
-			return os.RemoveAll(name)
-		} else if known {
+		name := filepath.Join(t.Dir, e.Path)
+		if end, known := t.ends[e.Path]; known {
+			if end < 0 {
+				return os.RemoveAll(name)
+			}
 			e.Size = end
 		}
+
 		flags := os.O_WRONLY | os.O_CREATE
 		if e.Dir {
 			flags = os.O_RDONLY
@@ -204,6 +227,7 @@ func (t *Target) Finish(ctx context.Context, ending Ending, durable bool) error 
 		if err != nil {
 			return err
 		}
+
 		if info, statErr := f.Stat(); statErr != nil || !e.Dir && info.Size() < e.Size {
 			err = errors.Join(statErr, fmt.Errorf("the copy of %s is incomplete", e.Path))
 		} else if !e.Dir && info.Size() > e.Size {
@@ -231,20 +255,27 @@ func (t *Target) NewWriter() *Writer {
 	return &Writer{target: t, buffer: chunks.Get().(*[chunkSize]byte)}
 }
 
-// WriteAt writes at most one block to a file.
+// WriteAt writes at most one block to a file. Blocks are buffered, so the error of a write shows in a later call or in
+// Close.
 func (w *Writer) WriteAt(path string, offset int64, block []byte) (err error) {
 	if path != w.path || offset != w.offset+int64(w.pending) || w.pending+len(block) > chunkSize {
 		err = w.flush(path != w.path)
 		w.offset = offset
+		if err != nil {
+			return err
+		}
 	}
-	if err == nil && w.file == nil {
+
+	if w.file == nil {
 		w.path = path
 		w.file, err = w.target.open(path)
+		if err != nil {
+			return err
+		}
 	}
-	if err == nil {
-		w.pending += copy(w.buffer[w.pending:], block)
-	}
-	return err
+
+	w.pending += copy(w.buffer[w.pending:], block)
+	return nil
 }
 
 func (w *Writer) flush(closeFile bool) error {
@@ -261,7 +292,7 @@ func (w *Writer) flush(closeFile bool) error {
 	return err
 }
 
-// Close writes what is pending.
+// Close writes what is pending. If it fails, blocks that WriteAt has accepted may be missing.
 func (w *Writer) Close() error {
 	defer chunks.Put(w.buffer)
 	return w.flush(true)

@@ -39,6 +39,7 @@ func openStream(ctx context.Context, source *Session, slot string) (*walStream, 
 	if err != nil {
 		return nil, err
 	}
+
 	s := &walStream{conn: conn, slot: slot, segmentSize: source.SegmentSize}
 	if slot == "" {
 		s.slot = fmt.Sprint("copy_", conn.PID())
@@ -64,11 +65,13 @@ func (s *walStream) identify(ctx context.Context) error {
 	if timeline <= 1 {
 		return err
 	}
+
 	rows, err = query(ctx, s.conn, fmt.Sprint("TIMELINE_HISTORY ", timeline))
-	if err == nil {
-		s.history = []byte(rows[0][1])
+	if err != nil {
+		return err
 	}
-	return err
+	s.history = []byte(rows[0][1])
+	return nil
 }
 
 var errTimelineChanged = errors.New("the source has changed its timeline during the copy")
@@ -85,12 +88,15 @@ func (s *walStream) receiveWhile(
 			return err
 		}
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
-		cancel(fmt.Errorf("receive WAL: %w", s.receive(ctx, start-start%model.LSN(s.segmentSize))))
+		err := s.receive(ctx, start-start%model.LSN(s.segmentSize))
+		cancel(fmt.Errorf("receive WAL: %w", err))
 	}()
+
 	end, err := work(ctx)
 	if err == nil && end.Timeline != s.timeline {
 		err = errTimelineChanged
@@ -101,6 +107,7 @@ func (s *walStream) receiveWhile(
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
+
 	cancel(nil)
 	<-stopped
 	closeConn(s.conn)
@@ -112,7 +119,11 @@ func (s *walStream) receiveWhile(
 
 // receive ends only with an error.
 func (s *walStream) receive(ctx context.Context, from model.LSN) error {
-	const dataHeader, keepaliveSize = 25, 18
+	const (
+		dataHeader    = 25
+		keepaliveSize = 18
+	)
+
 	s.received.Store(uint64(from))
 	err := s.send(&pgproto3.Query{
 		String: fmt.Sprintf(`START_REPLICATION SLOT "%s" PHYSICAL %s TIMELINE %d`, s.slot, from, s.timeline),
@@ -148,15 +159,20 @@ func (s *walStream) reply() error {
 			return err
 		}
 	}
-	status := binary.BigEndian.AppendUint64([]byte{'r'}, s.received.Load())
-	status = append(status, status[1:]...)                                          // written and flushed
-	return s.send(&pgproto3.CopyData{Data: append(status, make([]byte, 8+8+1)...)}) // no replay, clock or request
+
+	received := s.received.Load()
+	status := []byte{'r'}
+	status = binary.BigEndian.AppendUint64(status, received) // written
+	status = binary.BigEndian.AppendUint64(status, received) // flushed
+	status = append(status, make([]byte, 8+8+1)...)          // no replay, clock or request
+	return s.send(&pgproto3.CopyData{Data: status})
 }
 
 func (s *walStream) write(at uint64, data []byte) (err error) {
 	if at != s.received.Load() {
 		return fmt.Errorf("the source has sent %s instead of %s", model.LSN(at), model.LSN(s.received.Load()))
 	}
+
 	for len(data) > 0 {
 		name := archive.SegmentName(s.timeline, model.LSN(at), s.segmentSize)
 		offset := int64(at) % s.segmentSize
@@ -164,10 +180,12 @@ func (s *walStream) write(at uint64, data []byte) (err error) {
 			s.segment, err = os.OpenFile(filepath.Join(s.dir, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 			if err != nil {
 				return err
-			} else if err := s.segment.Truncate(s.segmentSize); err != nil {
+			}
+			if err := s.segment.Truncate(s.segmentSize); err != nil {
 				return err
 			}
 		}
+
 		n, err := s.segment.Write(data[:min(int64(len(data)), s.segmentSize-offset)])
 		complete := offset+int64(n) == s.segmentSize
 		if complete {
@@ -177,9 +195,11 @@ func (s *walStream) write(at uint64, data []byte) (err error) {
 		if err != nil {
 			return err
 		}
-		at = at + uint64(n)
+
+		at += uint64(n)
 		data = data[n:]
-		if s.received.Store(at); complete {
+		s.received.Store(at)
+		if complete {
 			if err := s.reply(); err != nil {
 				return err
 			}

@@ -42,7 +42,9 @@ type Copy struct {
 	CheckSpace func(bytes int64) error // may refuse the copy
 }
 
-// Run describes what it has copied, under which name, and what it has left out.
+// Run describes what it has copied, under which name, and what it has left out. It fails before it changes the cluster
+// if the object is missing or CheckSpace refuses. A later failure may leave the database Staging; a table is loaded in
+// one transaction.
 func (c Copy) Run(ctx context.Context) (string, error) {
 	if c.Table != "" {
 		return c.copyTable(ctx)
@@ -71,6 +73,7 @@ func (r Request) connectTarget(ctx context.Context, database string) (*pgx.Conn,
 	if err != nil {
 		return nil, err
 	}
+
 	// pgx takes an abstract socket for the name of a host.
 	config.LookupFunc = func(_ context.Context, host string) ([]string, error) { return []string{host}, nil }
 	config.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -93,6 +96,7 @@ func (c Copy) transfer(ctx context.Context, from, to string, dumpArgs, restoreAr
 		"--dbname", withDatabase(c.Source, from))...)
 	restore, restoreMessages := command("pg_restore", append(restoreArgs, "--exit-on-error",
 		"--dbname", withDatabase(c.Target, to))...)
+
 	reader, writer, err := os.Pipe()
 	if err != nil {
 		return err
@@ -102,6 +106,7 @@ func (c Copy) transfer(ctx context.Context, from, to string, dumpArgs, restoreAr
 	if err := errors.Join(dump.Start(), restore.Start(), reader.Close(), writer.Close()); err != nil {
 		return err
 	}
+
 	restoreErr := restore.Wait()
 	dumpErr := dump.Wait()
 	if restoreErr == nil {
@@ -125,18 +130,24 @@ func (c Copy) copyDatabase(ctx context.Context) (string, error) {
 		return "", err
 	}
 	defer scratch.Close(ctx)
+
 	var size, subscriptions int64
 	err = scratch.QueryRow(ctx, `select pg_database_size(oid), (select count(*) from pg_subscription where subdbid = d.oid)
 		from pg_database d where datname = $1`, c.Database).Scan(&size, &subscriptions)
-	if err := cmp.Or(err, c.CheckSpace(size)); err != nil {
+	if err != nil {
 		return "", err
 	}
+	if err := c.CheckSpace(size); err != nil {
+		return "", err
+	}
+
 	if _, err := scratch.Exec(ctx, "alter database "+quote(c.Database)+" rename to "+quote(c.Staging)); err != nil {
 		return "", err
 	}
 	if err := c.transfer(ctx, c.Staging, "postgres", []string{"--create"}, []string{"--create"}); err != nil {
 		return "", fmt.Errorf("failed to copy the database: %w", err)
 	}
+
 	name, err := c.publishDatabase(ctx)
 	result := "restored database " + c.Database
 	if name != c.Database {
@@ -153,26 +164,32 @@ func (c Copy) publishDatabase(ctx context.Context) (name string, err error) {
 	if staged, err := c.connectTarget(ctx, c.Staging); err == nil {
 		err = dropCopiedMaps(ctx, staged)
 		_, _ = staged.Exec(ctx, "analyze") // or autovacuum does later
-		if _ = staged.Close(ctx); err != nil {
+		_ = staged.Close(ctx)
+		if err != nil {
 			return "", err
 		}
 	}
+
 	live, err := c.connectTarget(ctx, "postgres")
 	if err != nil {
 		return "", err
 	}
 	defer live.Close(ctx)
+
 	taken, err := column(ctx, live, "select datname::text from pg_database")
-	if err == nil {
-		_, err = live.Exec(ctx, "select pg_terminate_backend(pid) from pg_stat_activity where datname = $1", c.Staging)
+	if err != nil {
+		return c.Database, err
 	}
 	name = c.Database
 	if slices.Contains(taken, name) {
 		name = nameBeside(name, taken)
 	}
-	if err == nil {
-		_, err = live.Exec(ctx, "alter database "+quote(c.Staging)+" rename to "+quote(name))
+
+	_, err = live.Exec(ctx, "select pg_terminate_backend(pid) from pg_stat_activity where datname = $1", c.Staging)
+	if err != nil {
+		return name, err
 	}
+	_, err = live.Exec(ctx, "alter database "+quote(c.Staging)+" rename to "+quote(name))
 	return name, err
 }
 
@@ -184,20 +201,23 @@ func dropCopiedMaps(ctx context.Context, conn *pgx.Conn) error {
 	}
 	tables, err := column(ctx, conn, `select oid::regclass::text from pg_class
 		where oid < 16384 and relkind = 'r' and not relisshared`) // FirstNormalObjectId
-	if err == nil {
-		_, err = conn.Exec(ctx, "vacuum full "+strings.Join(tables, ", "))
+	if err != nil {
+		return err
 	}
+	_, err = conn.Exec(ctx, "vacuum full "+strings.Join(tables, ", "))
 	return err
 }
 
 // nameBeside returns NAME_restored, or the first of NAME_restored_2 and so on that is not taken. It shortens NAME to
 // keep within the 63 bytes of an identifier.
 func nameBeside(name string, taken []string) string {
-	for n, suffix := 2, "_restored"; ; n, suffix = n+1, fmt.Sprint("_restored_", n) {
+	suffix := "_restored"
+	for n := 2; ; n++ {
 		next := strings.ToValidUTF8(name[:min(len(name), 63-len(suffix))], "") + suffix
 		if !slices.Contains(taken, next) {
 			return next
 		}
+		suffix = fmt.Sprint("_restored_", n)
 	}
 }
 

@@ -32,6 +32,7 @@ func (c Copy) copyTable(ctx context.Context) (_ string, err error) {
 		return "", err
 	}
 	defer t.live.Close(ctx)
+
 	if err := t.findFamily(ctx); err != nil {
 		return "", err
 	}
@@ -39,30 +40,39 @@ func (c Copy) copyTable(ctx context.Context) (_ string, err error) {
 	result := "restored table " + name()
 	t.leftOut = t.query(ctx, leftOutSQL)
 	t.execute(ctx, t.query(ctx, detachSQL))
+
 	old := name()
 	isBeside := t.renameTaken(ctx) && name() != old
 	if isBeside {
 		result += " as " + name() + ", because its name is taken,"
 	}
+
 	rows, _ := t.scratch.Query(ctx, foreignKeysSQL, t.family) // CollectRows returns the error
 	keys, err := pgx.CollectRows(rows, pgx.RowToStructByPos[foreignKey])
 	for _, k := range keys {
 		t.execute(ctx, []string{k.alter("drop")})
 	}
-	var size, count int64
 	tables := t.query(ctx, "select unnest($1::oid[])::regclass::text")
-	if err = cmp.Or(t.err, err); err == nil {
-		err = t.scratch.QueryRow(ctx, "select (select sum(pg_total_relation_size(oid))::bigint from unnest($1::oid[]) oid), "+
-			"count(*) from "+tables[0], t.family).Scan(&size, &count)
-	}
-	if err := cmp.Or(err, c.CheckSpace(size)); err != nil {
+	if err := cmp.Or(t.err, err); err != nil {
 		return "", err
 	}
+
+	var size, count int64
+	err = t.scratch.QueryRow(ctx, "select (select sum(pg_total_relation_size(oid))::bigint from unnest($1::oid[]) oid), "+
+		"count(*) from "+tables[0], t.family).Scan(&size, &count)
+	if err != nil {
+		return "", err
+	}
+	if err := c.CheckSpace(size); err != nil {
+		return "", err
+	}
+
 	if err := t.load(ctx); err != nil {
 		return "", err
 	}
 	t.addForeignKeys(ctx, keys)
 	_, _ = t.live.Exec(ctx, "analyze "+tables[0]) // or autovacuum does later
+
 	result += fmt.Sprintf(" with %d rows", count)
 	if count == 1 {
 		result = strings.TrimSuffix(result, "s")
@@ -138,6 +148,7 @@ func (t *tableCopy) renameTaken(ctx context.Context) bool {
 			and refclassid = 'pg_class'::regclass and refobjid = any ($1) and deptype in ('a', 'i'))
 		order by c.oid`, t.family) // CollectRows returns the error
 	relations, err := pgx.CollectRows(rows, pgx.RowToStructByPos[struct{ Schema, Name string }])
+
 	inCluster := map[string][]string{}
 	inEither := map[string][]string{}
 	for _, r := range relations {
@@ -154,13 +165,13 @@ func (t *tableCopy) renameTaken(ctx context.Context) bool {
 			t.execute(ctx, []string{"alter table " + quote(r.Schema, r.Name) + " rename to " + quote(next)})
 		}
 	}
+
 	t.err = cmp.Or(t.err, err)
 	return t.err == nil
 }
 
 // load copies the family in one transaction, after creating any schema that is missing.
 func (t *tableCopy) load(ctx context.Context) (err error) {
-	args := []string{"--strict-names"}
 	rows, _ := t.scratch.Query(ctx, `select nspname, pg_get_userbyid(nspowner), relname
 		from pg_class c join pg_namespace n on n.oid = relnamespace where c.oid = any ($1)`, t.family)
 	tables, err := pgx.CollectRows(rows, pgx.RowToStructByPos[struct{ Schema, Owner, Name string }])
@@ -168,11 +179,14 @@ func (t *tableCopy) load(ctx context.Context) (err error) {
 	if err := cmp.Or(err, schemasErr); err != nil {
 		return err
 	}
+
+	args := []string{"--strict-names"}
 	for _, table := range tables {
 		args = append(args, "--table", quote(table.Schema, table.Name))
 		if slices.Contains(schemas, table.Schema) {
 			continue
 		}
+
 		if _, err := t.live.Exec(ctx, "create schema "+quote(table.Schema)+" authorization "+quote(table.Owner)); err != nil {
 			return err
 		}
@@ -184,6 +198,7 @@ func (t *tableCopy) load(ctx context.Context) (err error) {
 			}
 		}()
 	}
+
 	if err = t.transfer(ctx, t.Database, t.Database, args, []string{"--single-transaction"}); err != nil {
 		return fmt.Errorf("failed to copy the table: %w; create what it lacks, or restore its database without --table", err)
 	}
@@ -213,6 +228,7 @@ func (t *tableCopy) addForeignKeys(ctx context.Context, keys []foreignKey) {
 		if k.Validate {
 			add += " not valid"
 		}
+
 		_, err := t.live.Exec(ctx, add)
 		if err == nil && k.Validate {
 			what = "the validation of " + what
