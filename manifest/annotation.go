@@ -17,7 +17,11 @@ const SpecAnnotation = "pgctl/spec"
 // readSpecAnnotation reads the annotation as if its value stood at spec.pgctl. Problems are reported at the line of
 // the annotation.
 func (r *reader) readSpecAnnotation() {
-	const path, section = "metadata.annotations." + SpecAnnotation, "spec.pgctl"
+	const (
+		path    = "metadata.annotations." + SpecAnnotation
+		section = "spec.pgctl"
+	)
+
 	if strings.TrimSpace(r.specAnnotation) == "" {
 		return
 	}
@@ -26,6 +30,7 @@ func (r *reader) readSpecAnnotation() {
 		r.problem(at, model.Errorf(model.CodeInvalid, "cannot be combined with %s", section).WithHint("keep one of them"))
 		return
 	}
+
 	root, err := parseEmbedded(r.specAnnotation)
 	if err != nil {
 		r.invalid(at, "is not valid YAML: %s", strings.ReplaceAll(strings.TrimPrefix(err.Error(), "yaml: "), "\n", " "))
@@ -34,10 +39,12 @@ func (r *reader) readSpecAnnotation() {
 	if root == nil {
 		return
 	}
+
 	setLines(root, at.line)
 	p := newElement(&element{}, section, root)
 	before := len(r.file.problems)
-	if r.file.checkStructure(p, 0); len(r.file.problems) == before {
+	r.file.checkStructure(p, 0)
+	if len(r.file.problems) == before {
 		r.lines[section] = at.line
 		r.object(p, section)
 	}
@@ -48,6 +55,7 @@ func parseEmbedded(text string) (*yaml.Node, error) {
 	if tagDirective.MatchString(text) {
 		return nil, errors.New("%TAG directives are not supported")
 	}
+
 	decoder := yaml.NewDecoder(strings.NewReader(text))
 	var first, second yaml.Node
 	if err := decoder.Decode(&first); err != nil && !errors.Is(err, io.EOF) {

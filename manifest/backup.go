@@ -15,7 +15,10 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-const backupPath, secondPath = "spec.pgctl.backup", "spec.pgctl.backup.second"
+const (
+	backupPath = "spec.pgctl.backup"
+	secondPath = "spec.pgctl.backup.second"
+)
 
 // backupSection covers backups.
 var backupSection = section{
@@ -98,20 +101,30 @@ func checked(check func(string) error) readFunc[string] {
 	}
 }
 
-// CheckRepository validates a repository that does not come from a manifest. The zero value is valid.
+// CheckRepository validates a repository that does not come from a manifest. The zero value is valid. The error has no
+// model.Code, and says what the first invalid field must be without naming it.
 func CheckRepository(r model.Repository) error {
 	if r == (model.Repository{}) {
 		return nil
 	}
-	return cmp.Or(checkRepositoryURL(r.URL), checkEndpoint(cmp.Or(r.Endpoint, "https://default")),
-		checkPlainName(cmp.Or(r.Region, "default")), checkPlainName(cmp.Or(r.CredentialsSecret, "none")),
-		checkPlainName(cmp.Or(r.EncryptionSecret, "none")), checkCA(r.CA))
+	return cmp.Or(
+		checkRepositoryURL(r.URL),
+		checkEndpoint(cmp.Or(r.Endpoint, "https://default")),
+		checkPlainName(cmp.Or(r.Region, "default")),
+		checkPlainName(cmp.Or(r.CredentialsSecret, "none")),
+		checkPlainName(cmp.Or(r.EncryptionSecret, "none")),
+		checkCA(r.CA),
+	)
 }
 
 func checkCA(text string) error {
+	if text == "" {
+		return nil
+	}
+
 	isOdd := func(c rune) bool { return c != '\n' && (c < ' ' || c > '~') }
-	if text != "" && (len(text) > 16<<10 || strings.ContainsFunc(text, isOdd) || strings.Contains(text, "PRIVATE KEY") ||
-		!x509.NewCertPool().AppendCertsFromPEM([]byte(text))) {
+	if len(text) > 16<<10 || strings.ContainsFunc(text, isOdd) || strings.Contains(text, "PRIVATE KEY") ||
+		!x509.NewCertPool().AppendCertsFromPEM([]byte(text)) {
 		return errors.New("must be at most 16 kB of PEM certificates, without a private key")
 	}
 	return nil
@@ -121,8 +134,12 @@ func checkCA(text string) error {
 func (r *reader) certificates(p *element, into *string) {
 	if !strings.Contains(p.node.Value, "\n") {
 		checked(checkCA)(r, p, into)
-	} else if *into = p.node.Value; checkCA(*into) != nil {
-		r.invalid(p, "%v", checkCA(*into))
+		return
+	}
+
+	*into = p.node.Value
+	if err := checkCA(*into); err != nil {
+		r.invalid(p, "%v", err)
 	}
 }
 
@@ -165,7 +182,8 @@ func checkSchedule(s string) error {
 	return err
 }
 
-// NextTime returns the first time after the given one that matches a five-field cron expression in UTC.
+// NextTime returns the first time after the given one that matches a five-field cron expression in UTC. It fails if the
+// expression is malformed, names a zone, or matches no date.
 func NextTime(schedule string, after time.Time) (time.Time, error) {
 	invalid := errors.New(`must be a cron expression of five fields, such as "30 2 * * *", that matches some date`)
 	if len(strings.Fields(schedule)) != 5 || strings.ContainsAny(schedule, "=@") {

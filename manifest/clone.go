@@ -78,9 +78,14 @@ func (r *reader) cloneTime(p *element, into *time.Time) {
 }
 
 func (r *reader) cloneLSN(p *element, into *model.Clone) {
-	if s, ok := r.scalar(p); ok && into.LSN != 0 {
+	s, ok := r.scalar(p)
+	if ok && into.LSN != 0 {
 		r.invalid(p, "cannot be combined with spec.clone.before")
-	} else if into.LSN, _ = model.ParseLSN(s); ok && into.LSN == 0 {
+		return
+	}
+
+	into.LSN, _ = model.ParseLSN(s)
+	if ok && into.LSN == 0 {
 		r.invalid(p, "%q is not an LSN, such as 16/B374D848", truncate(s))
 	}
 }
@@ -113,9 +118,13 @@ func (r *reader) cloneMask(p *element, into *string) {
 	isOdd := func(c rune) bool { return unicode.IsControl(c) && !strings.ContainsRune("\t\r\n", c) }
 	if !strings.ContainsAny(p.node.Value, "\t\r\n") {
 		*into, _ = r.text(p)
-	} else if *into = p.node.Value; strings.ContainsFunc(*into, isOdd) {
-		r.invalid(p, "must not contain control characters")
+	} else {
+		*into = p.node.Value
+		if strings.ContainsFunc(*into, isOdd) {
+			r.invalid(p, "must not contain control characters")
+		}
 	}
+
 	if len(*into) > maxMask {
 		r.invalid(p, "must have at most %d kB", maxMask>>10)
 	}
@@ -136,6 +145,7 @@ func diffClone(d *differ, old, new *model.Cluster) {
 		path = "spec.clone.before"
 	}
 	d.value(path, from.ChangeID()+formatLSN(from), to.ChangeID()+formatLSN(to), EffectNone, onlyNewClusters)
+
 	describe := func(mask string) string { return unlessDefault(fmt.Sprint(len(mask), " bytes"), "0 bytes") }
 	d.value("spec.clone.mask", describe(from.Mask), describe(to.Mask), EffectNone, onlyNewClusters)
 }
@@ -169,7 +179,8 @@ func formatExpires(d time.Duration) string {
 }
 
 // ParseTarget parses a recovery target, of which at most one part may be set. The time is in RFC 3339 format or as
-// PostgreSQL prints a timestamptz.
+// PostgreSQL prints a timestamptz. It returns CodeInvalid if both are set, or one is malformed, the LSN 0/0 or a time
+// before 2000.
 func ParseTarget(at, lsn string) (target model.Clone, err error) {
 	switch {
 	case at != "" && lsn != "":
@@ -183,6 +194,7 @@ func ParseTarget(at, lsn string) (target model.Clone, err error) {
 	case at == "":
 		return target, nil
 	}
+
 	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05-07"} { // both accept fractions of a second
 		if t, err := time.Parse(layout, strings.Replace(at, " ", "T", 1)); err == nil && t.Year() >= 2000 {
 			return model.Clone{Time: t.UTC()}, nil
@@ -205,6 +217,7 @@ func CloneOf(source model.Cluster, name string, target model.Clone) *model.Clust
 	c.Spec.Import = model.Import{}
 	c.Spec.DeletionProtection = false
 	c.Spec.Subscriptions = nil
+
 	if source.UpgradePending() {
 		c.Spec.Version = source.Upgrade.From
 	}

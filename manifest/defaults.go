@@ -19,6 +19,7 @@ func WithDefaults(changes []Change, c *model.Cluster) []Change {
 			changes = append(changes, Change{Path: path, New: value, Effect: EffectCreate, Reason: reason})
 		}
 	}
+
 	provider := spec.InitDB["locale-provider"]
 	if spec.InitDB["locale"] == "" && spec.InitDB["lc-collate"] == "" && (provider == "" || provider == "libc") {
 		note("spec.patroni.initdb.locale", config.InitLocale,
@@ -43,6 +44,7 @@ func WithDefaults(changes []Change, c *model.Cluster) []Change {
 	if _, declared := spec.Users[config.DefaultSuperuser]; !declared {
 		note("spec.users."+config.DefaultSuperuser, "SUPERUSER", "default")
 	}
+
 	slices.SortStableFunc(changes, func(a, b Change) int { return strings.Compare(a.Path, b.Path) })
 	return changes
 }

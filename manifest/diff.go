@@ -54,12 +54,15 @@ func Diff(old, new *model.Cluster, restarts func(version int, parameter string) 
 	case old == nil:
 		created := Diff(&model.Cluster{}, new, nil)
 		for i := range created {
-			created[i].Old, created[i].Effect, created[i].Reason = "", EffectCreate, ""
+			created[i].Old = ""
+			created[i].Effect = EffectCreate
+			created[i].Reason = ""
 		}
 		return created
 	case new == nil:
 		return []Change{{Path: "metadata.name", Old: old.Name, Effect: EffectDelete}}
 	}
+
 	d := &differ{restarts: restarts}
 	for _, s := range sections {
 		for _, f := range s.fields {
@@ -71,6 +74,7 @@ func Diff(old, new *model.Cluster, restarts func(version int, parameter string) 
 			s.diff(d, old, new)
 		}
 	}
+
 	slices.SortStableFunc(d.changes, func(a, b Change) int { return strings.Compare(a.Path, b.Path) })
 	return d.changes
 }
@@ -96,12 +100,14 @@ func (d *differ) entries(path string, old, new map[string]string, effect effectF
 	union := map[string]string{}
 	maps.Copy(union, new)
 	maps.Copy(union, old)
+
 	for _, key := range slices.Sorted(maps.Keys(union)) {
 		o, inOld := old[key]
 		n, inNew := new[key]
 		if o == n && inOld == inNew {
 			continue
 		}
+
 		o = displayValue(o, inOld)
 		n = displayValue(n, inNew)
 		e, reason := effect(key, o, n)
@@ -124,7 +130,9 @@ func fixedEffect(e Effect, reason string) effectFunc {
 
 // field records the changes of a bound field.
 func (d *differ) field(f field, old, new *model.Cluster, effect Effect, reason string) {
-	switch from, to := f.value(&old.Spec), f.value(&new.Spec); from := from.(type) {
+	from := f.value(&old.Spec)
+	to := f.value(&new.Spec)
+	switch from := from.(type) {
 	case map[string]string:
 		d.entries(f.path, from, to.(map[string]string), fixedEffect(effect, reason))
 	case []string:

@@ -101,6 +101,7 @@ func (r *reader) resolveDurability() {
 				"has no effect: spec.pgctl.durability.mode is "+string(d.Mode))
 		}
 	}
+
 	if d.Mode == model.Lease {
 		const quorumOnly = "requires quorum mode; replication is asynchronous in lease mode"
 		if r.pgctl.nodes != nil {
@@ -118,6 +119,7 @@ func (r *reader) resolveDurability() {
 		}
 		return
 	}
+
 	for _, input := range []durabilityInput{r.patroni, r.pgctl} {
 		if input.nodes != nil {
 			d.SyncNodes = *input.nodes
@@ -128,6 +130,7 @@ func (r *reader) resolveDurability() {
 	}
 	d.AcrossDataCenters = r.pgctl.across != nil && *r.pgctl.across
 	d.ReadFencing = r.pgctl.fencing != nil && *r.pgctl.fencing
+
 	if d.ReadFencing && r.cluster.Spec.Instances == 1 {
 		r.warn(r.at("spec.pgctl.durability.readFencing"), "has no effect with a single instance")
 	}
@@ -146,6 +149,7 @@ func (r *reader) resolveDurability() {
 		r.warn(r.at("spec.patroni.maximum_lag_on_failover"),
 			"has no effect in quorum mode: no failover may lose an acknowledged commit")
 	}
+
 	const commit = "synchronous_commit"
 	value := strings.ToLower(r.cluster.Spec.Parameters[commit])
 	if slices.Contains([]string{"off", "local", "remote_write", "false", "no", "0"}, value) {
@@ -168,11 +172,13 @@ func diffDurability(d *differ, old, new *model.Cluster) {
 	from := old.Spec.Durability
 	to := new.Spec.Durability
 	const path = "spec.pgctl.durability."
+
 	reason := "replication becomes asynchronous once the primary holds a lease; a failover may lose recent commits"
 	if to.Mode == model.Quorum {
 		reason = "replication becomes synchronous once standbys have joined the sync rule"
 	}
 	d.value(path+"mode", string(from.Mode), string(to.Mode), EffectSyncRule, reason)
+
 	number := func(n int64, none string) string {
 		if n == 0 {
 			return none

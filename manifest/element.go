@@ -71,13 +71,14 @@ func (f *file) checkStructure(p *element, depth int) {
 		f.add(p.line, "", model.Errorf(model.CodeInvalid, "is nested deeper than %d levels", maxDepth))
 		return
 	}
+
 	content := p.node.Content
-	switch {
-	case p.node.Kind == yaml.SequenceNode:
+	switch p.node.Kind {
+	case yaml.SequenceNode:
 		for i, n := range content {
 			f.checkChild(p, "["+strconv.Itoa(i)+"]", n, depth)
 		}
-	case p.node.Kind == yaml.MappingNode:
+	case yaml.MappingNode:
 		lines := make(map[string]int, len(content)/2)
 		for i := 0; i+1 < len(content); i += 2 {
 			key := content[i]
@@ -93,6 +94,7 @@ func (f *file) checkStructure(p *element, depth int) {
 					WithHint("remove one of them"))
 				continue
 			}
+
 			lines[key.Value] = key.Line
 			f.checkChild(p, key.Value, content[i+1], depth)
 		}
@@ -146,9 +148,14 @@ func (r *reader) wrongType(p *element, want string) {
 // kind or exceeds a size limit.
 func (r *reader) children(p *element, kind yaml.Kind) ([]*element, bool) {
 	if p.node.Kind != kind {
-		r.wrongType(p, map[yaml.Kind]string{yaml.MappingNode: aMapping, yaml.SequenceNode: aList}[kind])
+		want := aList
+		if kind == yaml.MappingNode {
+			want = aMapping
+		}
+		r.wrongType(p, want)
 		return nil, false
 	}
+
 	content := p.node.Content
 	entries := len(content)
 	if kind == yaml.MappingNode {
@@ -158,6 +165,7 @@ func (r *reader) children(p *element, kind yaml.Kind) ([]*element, bool) {
 		r.invalid(p, "has more than %d entries", maxEntries)
 		return nil, false
 	}
+
 	var list []*element
 	for i, n := range content {
 		var child *element
@@ -173,6 +181,7 @@ func (r *reader) children(p *element, kind yaml.Kind) ([]*element, bool) {
 			}
 			r.lines[child.path()] = child.line
 		}
+
 		list = append(list, child)
 		r.file.expanded += 16 + len(child.node.Value)
 		if r.file.expanded > maxExpanded {
@@ -230,6 +239,7 @@ func (r *reader) integer(p *element, low, high int64) (int64, bool) {
 		r.wrongType(p, aNumber)
 		return 0, false
 	}
+
 	n, err := strconv.ParseInt(p.node.Value, 10, 64)
 	if err != nil || n < low || n > high {
 		r.problem(p, model.Errorf(model.CodeInvalid, "must be an integer from %d to %d, not %s",

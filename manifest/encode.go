@@ -12,7 +12,7 @@ import (
 )
 
 // Encode returns c as a YAML manifest that Parse reads back unchanged. It omits the fields that the store assigns:
-// Port, Revision and Deleted.
+// Port, Revision and Deleted. It returns CodeInternal if the YAML encoder rejects a value.
 func Encode(c *model.Cluster) ([]byte, error) {
 	e := newEncoder()
 	for _, s := range sections {
@@ -69,6 +69,7 @@ func (e *encoder) node(path string) *yaml.Node {
 	if path == "" {
 		return &e.root
 	}
+
 	parentPath, name := splitPath(path)
 	parent := e.node(parentPath)
 	for entry := range slices.Chunk(parent.Content, 2) {
@@ -76,6 +77,7 @@ func (e *encoder) node(path string) *yaml.Node {
 			return entry[1]
 		}
 	}
+
 	child := &yaml.Node{Kind: yaml.MappingNode}
 	parent.Content = append(parent.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: name}, child)
 	return child

@@ -20,6 +20,7 @@ func (r *reader) env(p *element) {
 			ignored = true
 			continue
 		}
+
 		translated, err := r.backupVariable(name.node.Value, entry)
 		switch {
 		case err != nil:
@@ -32,6 +33,7 @@ func (r *reader) env(p *element) {
 			ignored = true
 		}
 	}
+
 	if ignored {
 		r.warn(p, "has no effect: pgctl does not use Spilo")
 	}
@@ -71,6 +73,7 @@ func (r *reader) backupVariable(name string, entry *element) (translated bool, e
 		}
 		return ""
 	}
+
 	b := &r.envBackup
 	value := text("value")
 	switch name {
@@ -101,6 +104,7 @@ func (r *reader) backupVariable(name string, entry *element) (translated bool, e
 		}
 		return true, nil
 	}
+
 	// These select behavior that is automatic in pgctl.
 	return name == "AWS_S3_FORCE_PATH_STYLE" || name == "USE_WALG_BACKUP" || name == "USE_WALG_RESTORE", nil
 }

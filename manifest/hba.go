@@ -32,10 +32,8 @@ type token struct {
 func hbaFields(line string) ([][]token, *model.Error) {
 	var fields [][]token
 	var word strings.Builder
-	inWord := false
-	quoted := false
-	inQuotes := false
-	afterComma := false
+	var inWord, quoted, inQuotes, afterComma bool
+
 	end := func() {
 		if !inWord {
 			return
@@ -51,6 +49,7 @@ func hbaFields(line string) ([][]token, *model.Error) {
 		quoted = false
 		afterComma = false
 	}
+
 scan:
 	for _, c := range line {
 		switch {
@@ -72,6 +71,7 @@ scan:
 			word.WriteRune(c)
 		}
 	}
+
 	if inQuotes {
 		return nil, model.Errorf(model.CodeInvalid, "has an unterminated quote")
 	}
@@ -93,6 +93,7 @@ func parseHBA(line string) (hbaRule, *model.Error) {
 		return hbaRule{}, model.Errorf(model.CodeInvalid,
 			"ends with a backslash, which would join it with the next line")
 	}
+
 	fields, err := hbaFields(line)
 	if err != nil || len(fields) == 0 {
 		return hbaRule{}, err
@@ -101,27 +102,30 @@ func parseHBA(line string) (hbaRule, *model.Error) {
 	if !slices.Contains(config.HBATypes, kind) || len(fields[0]) > 1 {
 		return hbaRule{}, unknownWord("connection type", kind, config.HBATypes)
 	}
-	at := 4 // index of the method
+
+	methodAt := 4
 	if kind == "local" {
-		at = 3
+		methodAt = 3
 	} else if len(fields) > 4 {
 		if _, err := netip.ParseAddr(fields[3][0].text); err == nil {
-			at = 5 // an address without a prefix is followed by a mask
+			methodAt = 5 // an address without a prefix is followed by a mask
 		}
 	}
-	if len(fields) <= at {
+	if len(fields) <= methodAt {
 		return hbaRule{}, model.Errorf(model.CodeInvalid, "is incomplete").
 			WithHint("TYPE DATABASE USER ADDRESS METHOD, without ADDRESS for local")
 	}
+
 	if kind != "local" && !isHBAAddress(fields[3][0].text) {
 		return hbaRule{}, model.Errorf(model.CodeInvalid, "%q is not an address", truncate(fields[3][0].text)).
 			WithHint("a network such as 10.0.0.0/8, all, samehost, samenet or a host name")
 	}
-	method := fields[at][0].text
+	method := fields[methodAt][0].text
 	if !slices.Contains(config.HBAMethods, method) {
 		return hbaRule{}, unknownWord("method", method, config.HBAMethods)
 	}
-	for _, option := range fields[at+1:] {
+
+	for _, option := range fields[methodAt+1:] {
 		if !strings.Contains(option[0].text, "=") {
 			return hbaRule{}, model.Errorf(model.CodeInvalid, "has an authentication option that is not NAME=VALUE")
 		}
@@ -177,6 +181,7 @@ func (r *reader) hba(p *element) {
 			r.problem(c, err)
 			continue
 		}
+
 		if name := rule.internalRole(); name != "" {
 			r.problem(c, model.Errorf(model.CodeRefused, "refers to role %s, reserved for pgctl", truncate(name)).
 				WithHint("remove the line; pgctl adds the rules it needs"))
@@ -208,6 +213,7 @@ func diffHBA(d *differ, old, new *model.Cluster) {
 	if slices.Equal(from, to) {
 		return
 	}
+
 	without := func(lines, others []string) []string {
 		return slices.DeleteFunc(slices.Clone(lines), func(l string) bool { return slices.Contains(others, l) })
 	}
@@ -217,8 +223,11 @@ func diffHBA(d *differ, old, new *model.Cluster) {
 		removed = from
 		added = to
 	}
+
 	d.changes = append(d.changes, Change{
-		Path: "spec.patroni.pg_hba", Effect: EffectReload,
-		Old: redactOptions(strings.Join(removed, "\n")), New: redactOptions(strings.Join(added, "\n")),
+		Path:   "spec.patroni.pg_hba",
+		Old:    redactOptions(strings.Join(removed, "\n")),
+		New:    redactOptions(strings.Join(added, "\n")),
+		Effect: EffectReload,
 	})
 }

@@ -27,13 +27,15 @@ func (r *reader) checkHeader(top *element, children []*element) bool {
 	before := len(r.file.problems)
 	found := map[string]bool{}
 	for _, c := range children {
-		switch found[c.name] = true; c.name {
+		found[c.name] = true
+		switch c.name {
 		case "apiVersion":
 			r.apiVersion(c)
 		case "kind":
 			r.kind(c)
 		}
 	}
+
 	for _, name := range []string{"apiVersion", "kind"} {
 		if !found[name] {
 			r.file.add(top.line, name, model.Errorf(model.CodeInvalid, "is missing").

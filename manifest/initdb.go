@@ -26,10 +26,17 @@ var initdbOptions = []string{
 
 // ignoredInitdbOptions has the options that make no difference to the data, with what applies instead.
 var ignoredInitdbOptions = map[string]string{
-	"auth": generatedHBA, "auth-host": generatedHBA, "auth-local": generatedHBA,
-	"set": "declare the parameter in spec.postgresql.parameters", "lc-messages": "pgctl reads messages in English",
-	"debug": ownInitdb, "no-clean": ownInitdb, "no-instructions": ownInitdb, "no-sync": ownInitdb,
-	"sync-method": ownInitdb, "allow-group-access": "pgctl sets the permissions of the data directory",
+	"auth":               generatedHBA,
+	"auth-host":          generatedHBA,
+	"auth-local":         generatedHBA,
+	"set":                "declare the parameter in spec.postgresql.parameters",
+	"lc-messages":        "pgctl reads messages in English",
+	"debug":              ownInitdb,
+	"no-clean":           ownInitdb,
+	"no-instructions":    ownInitdb,
+	"no-sync":            ownInitdb,
+	"sync-method":        ownInitdb,
+	"allow-group-access": "pgctl sets the permissions of the data directory",
 }
 
 const (

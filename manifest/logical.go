@@ -33,7 +33,8 @@ func checkOptionalSchedule(s string) error {
 // sense as a retention period.
 var retentionPattern = regexp.MustCompile(`^([1-9][0-9]{0,3}) ?(hour|day|week|month|year)s?$`)
 
-// CheckRetention validates a retention period such as "2 weeks". The empty string means forever.
+// CheckRetention validates a retention period such as "2 weeks". The empty string means forever. The error has no
+// model.Code, and is worded to follow the name of the field.
 func CheckRetention(period string) error {
 	if period != "" && !retentionPattern.MatchString(period) {
 		return errors.New(`must be 1 to 9999 hours, days, weeks, months or years, such as "2 weeks"`)
@@ -47,8 +48,10 @@ func RetentionStart(period string, now time.Time) time.Time {
 	if m == nil {
 		return time.Time{}
 	}
+
 	n, _ := strconv.Atoi(m[1]) // at most four digits
-	switch now = now.UTC(); m[2] {
+	now = now.UTC()
+	switch m[2] {
 	case "hour":
 		return now.Add(-time.Duration(n) * time.Hour)
 	case "day":

@@ -81,6 +81,7 @@ func Parse(name string, data []byte, o Options) ([]Document, error) {
 	if len(f.documents) == 0 {
 		return nil, model.Errorf(model.CodeNotFound, "%s contains no object of kind postgresql", name)
 	}
+
 	first := &f.documents[0]
 	first.Warnings = append(first.Warnings, f.skipped...)
 	slices.SortStableFunc(first.Warnings, func(a, b Warning) int { return cmp.Compare(a.Line, b.Line) })
@@ -177,11 +178,13 @@ func (f *file) document(n *yaml.Node) {
 	if f.skip(n) {
 		return
 	}
+
 	before := len(f.problems)
 	f.checkStructure(newElement(nil, "", n), 0)
 	if len(f.problems) > before {
 		return // duplicate or invalid keys make the document ambiguous
 	}
+
 	for _, item := range objects(n) {
 		switch {
 		case f.skip(item):
@@ -199,6 +202,7 @@ func (f *file) skip(n *yaml.Node) bool {
 	if f.wantTeams {
 		return kind != "PostgresTeam" && kind != "List"
 	}
+
 	reason := "pgctl reads only kind postgresql"
 	switch kind {
 	case "PostgresTeam":
@@ -208,9 +212,11 @@ func (f *file) skip(n *yaml.Node) bool {
 	case "Secret":
 		reason = "pgctl apply stores it with a separate request, POST /v1/secrets"
 	}
+
 	if foreign && len(f.skipped) < maxProblems {
 		f.skipped = append(f.skipped, Warning{
-			Path: "kind", Line: n.Line,
+			Path:    "kind",
+			Line:    n.Line,
 			Message: fmt.Sprintf("%q is skipped: %s", truncate(kind), reason),
 		})
 	}
@@ -241,11 +247,13 @@ func (f *file) cluster(top *element) {
 		f.truncated = true
 		return
 	}
+
 	r := &reader{file: f, lines: map[string]int{}}
 	r.read(top)
 	if len(f.problems) > before || f.truncated {
 		return
 	}
+
 	if line, ok := f.clusters[r.cluster.Name]; ok {
 		f.add(r.lineOf("metadata.name"), "metadata.name", model.Errorf(model.CodeInvalid,
 			"cluster %q is already defined on line %d", r.cluster.Name, line))
@@ -256,6 +264,7 @@ func (f *file) cluster(top *element) {
 			size>>10, maxStored>>10))
 		return
 	}
+
 	f.clusters[r.cluster.Name] = r.lineOf("metadata.name")
 	slices.SortStableFunc(r.warnings, func(a, b Warning) int { return cmp.Compare(a.Line, b.Line) })
 	f.documents = append(f.documents, Document{Cluster: r.cluster, Warnings: r.warnings})

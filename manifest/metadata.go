@@ -44,7 +44,8 @@ func (r *reader) team(p *element) {
 	}
 }
 
-// CheckTeam validates the name of a team that does not come from a manifest.
+// CheckTeam validates the name of a team that does not come from a manifest. The error has no model.Code, and names the
+// allowed characters.
 func CheckTeam(name string) error { return checkPlainName(name) }
 
 func (r *reader) labels(p *element) { r.cluster.Labels = r.metadata(p) }
@@ -75,11 +76,13 @@ func (r *reader) metadata(p *element) map[string]string {
 			r.invalid(c, "must have a non-empty name and no control characters")
 			continue
 		}
+
 		if c.name != lastApplied {
 			size += len(c.name) + len(c.node.Value)
 		}
 		put(&m, c.name, c.node.Value)
 	}
+
 	if size > maxMetadata {
 		r.invalid(p, "totals %d bytes; the maximum is %d", size, maxMetadata)
 	}

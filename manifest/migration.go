@@ -27,7 +27,7 @@ var migrationSection = section{
 			(*reader).texts, listOf(text(""), "Extensions to leave out")).causes(EffectNone, "applies to the next copy"),
 		{path: "spec.pgctl.upgrade", treatment: object},
 		bindAs(upgradeMethodPath, func(s *spec) *bool { return &s.OnlineUpgrade }, (*reader).upgradeMethod,
-			func(online bool) string { return map[bool]string{true: "logical"}[online] },
+			formatUpgradeMethod,
 			text("How the cluster gets a higher major version", "pg_upgrade", "logical")).causes(EffectNone, ""),
 	},
 	check: (*reader).checkMigration,
@@ -35,9 +35,12 @@ var migrationSection = section{
 
 func (r *reader) texts(p *element, into *[]string) {
 	for _, c := range r.list(p) {
-		if s, ok := r.text(c); ok && (s == "" || len(s) > 63 || slices.Contains(*into, s)) {
+		s, ok := r.text(c)
+		switch {
+		case !ok:
+		case s == "" || len(s) > 63 || slices.Contains(*into, s):
 			r.invalid(c, "must be a distinct name of 1 to 63 bytes")
-		} else if ok {
+		default:
 			*into = append(*into, s)
 		}
 	}
@@ -51,6 +54,13 @@ func (r *reader) upgradeMethod(p *element, online *bool) {
 	}
 }
 
+func formatUpgradeMethod(online bool) string {
+	if online {
+		return "logical"
+	}
+	return "" // the default
+}
+
 func (r *reader) checkMigration() {
 	s := &r.cluster.Spec
 	if _, present := r.lines[model.ImportField]; present {
@@ -59,6 +69,7 @@ func (r *reader) checkMigration() {
 			r.invalid(r.at(model.ImportField+"."+strings.TrimPrefix(e.Field, "spec.standby.standby_")), "%s", e.Message)
 		}
 	}
+
 	isLevel := func(name string) bool { return strings.EqualFold(name, "wal_level") }
 	switch {
 	case !s.OnlineUpgrade || config.LogicalDecodingEnabled(s.Parameters):

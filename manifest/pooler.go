@@ -16,7 +16,11 @@ const (
 
 // defaultPooler holds the operator's defaults (connection_pooler_* in its configuration).
 var defaultPooler = model.Pooler{
-	Instances: 2, Mode: model.PoolTransaction, User: "pooler", Schema: "pooler", MaxDBConnections: 60,
+	Instances:        2,
+	Mode:             model.PoolTransaction,
+	User:             "pooler",
+	Schema:           "pooler",
+	MaxDBConnections: 60,
 }
 
 var (
@@ -99,6 +103,7 @@ func (r *reader) poolerMemory(p *element) {
 	if !ok {
 		return
 	}
+
 	n, ok := model.ParseSize(s)
 	if !ok || n < 16<<20 || n >= 1<<62 {
 		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a size of at least 16Mi", truncate(s)).
@@ -117,12 +122,13 @@ func (r *reader) checkPooler() {
 		p.Primary = true
 	}
 	if !p.Enabled() {
-		*p = (model.Pooler{})
+		*p = model.Pooler{}
 		if hasSection {
 			r.warn(r.at(poolerPath), "has no effect: spec.enableConnectionPooler is false")
 		}
 		return
 	}
+
 	if p.Instances > spec.Instances && spec.Instances > 0 {
 		r.warn(r.at(poolerPath+".numberOfInstances"), "exceeds spec.numberOfInstances; one pooler runs per instance")
 	}
@@ -131,6 +137,7 @@ func (r *reader) checkPooler() {
 	p.User = cmp.Or(p.User, defaultPooler.User)
 	p.Schema = cmp.Or(p.Schema, defaultPooler.Schema)
 	p.MaxDBConnections = cmp.Or(p.MaxDBConnections, defaultPooler.MaxDBConnections)
+
 	if _, taken := spec.Roles()[p.User]; taken {
 		r.problem(r.at(poolerPath+".user"), model.Errorf(model.CodeInvalid, "role %s is also in spec.users", p.User).
 			WithHint("the pooler's role can read password hashes; give it another name"))
@@ -154,6 +161,7 @@ func encodePooler(e *encoder, c *model.Cluster) {
 	if !p.Enabled() {
 		return
 	}
+
 	e.set("spec.enableConnectionPooler", p.Primary)
 	e.setOptional("spec.enableReplicaConnectionPooler", p.Replica)
 	e.setOptional(poolerPath+".numberOfInstances", unlessDefault(p.Instances, defaultPooler.Instances))
@@ -180,18 +188,21 @@ func diffPooler(d *differ, old, new *model.Cluster) {
 	}
 	toggle("spec.enableConnectionPooler", from.Primary, to.Primary)
 	toggle("spec.enableReplicaConnectionPooler", from.Replica, to.Replica)
+
 	if !to.Enabled() {
 		return
 	}
 	if !from.Enabled() {
 		from = defaultPooler
 	}
+
 	effect := EffectEndpoints
 	if to.Instances < from.Instances {
 		effect = EffectDisconnect
 	}
 	d.value(poolerPath+".numberOfInstances", strconv.Itoa(from.Instances), strconv.Itoa(to.Instances), effect,
 		"changes the list of pooler addresses")
+
 	value := func(name, from, to string) { d.value(poolerPath+"."+name, from, to, EffectEndpoints, "") }
 	value("mode", string(from.Mode), string(to.Mode))
 	value("user", from.User, to.User)

@@ -29,6 +29,7 @@ func (r *reader) version(p *element) {
 	if !ok {
 		return
 	}
+
 	if i := slices.Index(versions, s); i >= 0 {
 		r.cluster.Spec.Version = 15 + i
 		return
@@ -39,6 +40,7 @@ func (r *reader) version(p *element) {
 		r.warn(p, "PostgreSQL "+s+" has not been tested with this pgctl; failovers and backups may not work")
 		return
 	}
+
 	e := model.Errorf(model.CodeInvalid, "PostgreSQL %s is not supported", truncate(s)).
 		WithHint("supported versions: %s", strings.Join(versions, ", "))
 	if major, _, minor := strings.Cut(s, "."); minor && slices.Contains(versions, major) {
@@ -64,6 +66,7 @@ func (r *reader) parameters(p *element) {
 		if !ok || !r.matches(c, c.name, parameterNames) {
 			continue
 		}
+
 		adjusted := config.Adjust(c.name, s)
 		if adjusted.Warning != "" {
 			r.warn(c, adjusted.Warning)
@@ -71,6 +74,7 @@ func (r *reader) parameters(p *element) {
 		if adjusted.Drop {
 			continue
 		}
+
 		if err := config.CheckValue(strings.ToLower(c.name), adjusted.Value); err != nil {
 			r.problem(c, model.AsError(err))
 			continue
@@ -85,6 +89,7 @@ func (r *reader) checkParameters() {
 	if r.file.options.CheckParameters == nil || c.Version == 0 || len(c.Parameters) == 0 {
 		return
 	}
+
 	const parent = "spec.postgresql.parameters"
 	for _, e := range r.file.options.CheckParameters(c.Version, c.Parameters) {
 		path := parent + "." + strings.TrimPrefix(e.Field, parent+".")

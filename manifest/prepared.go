@@ -41,6 +41,7 @@ func (r *reader) preparedDatabases(p *element) {
 		if r.matches(c, c.name, databaseNames) {
 			r.rejectReserved(c, reservedDatabase(c.name))
 		}
+
 		database := defaultPrepared()
 		r.record(c, map[string]func(*element){
 			"defaultUsers": func(f *element) { database.DefaultUsers, _ = r.boolean(f) },
@@ -87,6 +88,7 @@ func (r *reader) schemas(p *element) (schemas map[string]model.PreparedSchema) {
 		if r.matches(c, c.name, databaseNames) && (strings.HasPrefix(c.name, "pg_") || c.name == "information_schema") {
 			r.rejectReserved(c, "it is the name of a system schema")
 		}
+
 		schema := model.PreparedSchema{DefaultRoles: true}
 		r.record(c, map[string]func(*element){
 			"defaultRoles": func(f *element) { schema.DefaultRoles, _ = r.boolean(f) },
@@ -112,6 +114,7 @@ func (r *reader) checkPrepared() {
 		}
 		put(&spec.PreparedDatabases, name, defaultPrepared())
 	}
+
 	origins := map[string]string{} // by the prefix of a role set
 	for _, name := range slices.Sorted(maps.Keys(spec.PreparedDatabases)) {
 		for _, set := range spec.PreparedDatabases[name].RoleSets(name) {
@@ -126,6 +129,7 @@ func (r *reader) checkPrepared() {
 			r.checkRoleSet(path, set)
 		}
 	}
+
 	r.checkOwners()
 }
 
@@ -155,6 +159,7 @@ func encodePrepared(e *encoder, c *model.Cluster) {
 		Extensions   map[string]string `yaml:"extensions,omitempty"`
 		Schemas      map[string]schema `yaml:"schemas,omitempty"`
 	}
+
 	databases := map[string]database{}
 	for name, d := range c.Spec.PreparedDatabases {
 		encoded := database{DefaultUsers: d.DefaultUsers, Extensions: d.Extensions}

@@ -44,6 +44,7 @@ func (ps Problems) As(target any) bool {
 	if !ok {
 		return false
 	}
+
 	code := model.CodeRefused
 	if slices.ContainsFunc(ps, func(p *Problem) bool { return p.Cause.Code != model.CodeRefused }) {
 		code = model.CodeInvalid

@@ -62,6 +62,7 @@ func (r *reader) publications(p *element) {
 			"database": func(f *element) { databaseNames.read(r, f, &pub.Database) },
 			"tables":   func(f *element) { tableNames.readList(r, f, &pub.Tables) },
 		})
+
 		for i, table := range pub.Tables {
 			if !strings.Contains(table, ".") {
 				pub.Tables[i] = "public." + table
@@ -69,6 +70,7 @@ func (r *reader) publications(p *element) {
 		}
 		slices.Sort(pub.Tables)
 		pub.Tables = slices.Compact(pub.Tables)
+
 		if pub.Database == "" || len(pub.Tables) == 0 {
 			r.invalid(c, "needs database and tables")
 			continue
@@ -89,6 +91,7 @@ func (r *reader) subscriptions(p *element) {
 			"sourceDatabase": func(f *element) { databaseNames.read(r, f, &s.SourceDatabase) },
 			"secret":         func(f *element) { r.secretName(f, &s.Secret) },
 		})
+
 		switch _, err := s.Addresses(); {
 		case s.Database == "" || s.Publication == "":
 			r.invalid(c, "needs database and publication")
@@ -119,10 +122,12 @@ func (r *reader) checkPubSub() {
 	for _, name := range spec.SubscriptionNames() {
 		declared(model.SubscriptionsField+"."+name, spec.Subscriptions[name].Database)
 	}
+
 	if len(spec.Publications) > 0 && !config.LogicalDecodingEnabled(spec.Parameters) {
 		r.problem(r.at(model.PublicationsField), model.Errorf(model.CodeInvalid, "a publication needs logical decoding").
 			WithHint("add wal_level: logical to spec.postgresql.parameters"))
 	}
+
 	workers, err := strconv.Atoi(cmp.Or(config.Value(spec.Parameters, "max_logical_replication_workers"), "4"))
 	if n := len(spec.Subscriptions); n > 0 && err == nil && workers <= n {
 		r.problem(r.at(model.SubscriptionsField), model.Errorf(model.CodeInvalid, "leaves no worker to copy tables").
@@ -132,8 +137,13 @@ func (r *reader) checkPubSub() {
 
 func subscriptionFields(s model.Subscription) map[string]string {
 	fields := map[string]string{
-		"database": s.Database, "publication": s.Publication, "cluster": s.Cluster,
-		"host": s.Host, "port": s.Port, "sourceDatabase": s.SourceDatabase, "secret": s.Secret,
+		"database":       s.Database,
+		"publication":    s.Publication,
+		"cluster":        s.Cluster,
+		"host":           s.Host,
+		"port":           s.Port,
+		"sourceDatabase": s.SourceDatabase,
+		"secret":         s.Secret,
 	}
 	maps.DeleteFunc(fields, func(_, value string) bool { return value == "" })
 	return fields
@@ -175,15 +185,20 @@ func diffPubSub(d *differ, old, new *model.Cluster) {
 		}
 		return EffectSQL, "a table is published once it exists and has a replica identity"
 	})
+
 	d.entries(model.SubscriptionsField, oldSubscriptions, subscriptions, func(name, from, to string) (Effect, string) {
-		a := old.Spec.Subscriptions[name]
-		b := new.Spec.Subscriptions[name]
-		switch a.Host, a.Port, a.Secret = b.Host, b.Port, b.Secret; {
+		wanted := new.Spec.Subscriptions[name]
+		allowed := old.Spec.Subscriptions[name]
+		allowed.Host = wanted.Host
+		allowed.Port = wanted.Port
+		allowed.Secret = wanted.Secret
+
+		switch {
 		case from == "":
 			return EffectSQL, "starts once its tables exist and are empty"
 		case to == "":
 			return EffectDisconnect, "drops the subscription and its slot; the rows stay"
-		case a != b:
+		case allowed != wanted:
 			return EffectRefused, "only host, port and secret can change; use another name"
 		}
 		return EffectSQL, ""

@@ -58,8 +58,10 @@ func (r *reader) read(top *element) {
 	if !ok || !r.checkHeader(top, children) {
 		return
 	}
+
 	r.object(top, "")
 	r.readSpecAnnotation()
+
 	r.checkRequired()
 	r.defaultVersion()
 	for _, s := range sections {

@@ -22,10 +22,12 @@ func Redact(c *model.Cluster) *model.Cluster {
 	for name, value := range redacted.Spec.Parameters {
 		redacted.Spec.Parameters[name] = redactValue(".parameters."+name, value)
 	}
+
 	redacted.Spec.HBA = slices.Clone(c.Spec.HBA)
 	for i, line := range redacted.Spec.HBA {
 		redacted.Spec.HBA[i] = redactOptions(line)
 	}
+
 	if c.Spec.Clone.Mask != "" {
 		redacted.Spec.Clone.Mask = redactedValue
 	}

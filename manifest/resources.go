@@ -45,6 +45,7 @@ func (r *reader) cpu(p *element, into *int64) {
 	if !ok {
 		return
 	}
+
 	number, milli := strings.CutSuffix(s, "m")
 	n, err := strconv.ParseFloat(number, 64)
 	if !milli {
@@ -65,6 +66,7 @@ func memory(least float64) readFunc[int64] {
 		if !ok {
 			return
 		}
+
 		switch n, ok := model.ParseSize(s); {
 		case !ok || n >= 1<<62:
 			r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a size", truncate(s)).
@@ -78,7 +80,8 @@ func memory(least float64) readFunc[int64] {
 	}
 }
 
-// CheckMemory validates the memory of an instance, such as 4Gi, that does not come from a manifest.
+// CheckMemory validates the memory of an instance, such as 4Gi, that does not come from a manifest. It rejects less
+// than 128Mi, with an error that has no model.Code.
 func CheckMemory(quantity string) error {
 	if n, ok := model.ParseSize(quantity); !ok || n < minMemory || n >= 1<<62 {
 		return errors.New("must be a size of at least 128Mi, such as 4Gi")

@@ -29,8 +29,11 @@ func diffScale(d *differ, old, new *model.Cluster) {
 	case to < from:
 		effect = EffectRemoveInstance
 	}
+
 	reason := ""
-	if before, after := old.Spec.Acks(), new.Spec.Acks(); before != after && from > 0 && to > 0 {
+	before := old.Spec.Acks()
+	after := new.Spec.Acks()
+	if before != after && from > 0 && to > 0 {
 		reason = fmt.Sprintf("the number of standbys that a commit waits for changes from %d to %d", before, after)
 	}
 	d.value("spec.numberOfInstances", strconv.Itoa(from), strconv.Itoa(to), effect, reason)

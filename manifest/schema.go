@@ -35,9 +35,12 @@ func Schema() *JSONSchema {
 		case refused:
 			s = &JSONSchema{Description: "Not supported: " + f.note, Refused: true}
 		}
+
 		parent, name := splitPath(f.path)
-		byPath[parent].Properties[name], byPath[f.path] = s, s
+		byPath[parent].Properties[name] = s
+		byPath[f.path] = s
 	}
+
 	for _, path := range append([]string{"apiVersion", "kind"}, requiredPaths...) {
 		for path != "" {
 			parent, name := splitPath(path)
@@ -50,7 +53,7 @@ func Schema() *JSONSchema {
 	return root
 }
 
-// MarshalJSON returns s as a complete schema document.
+// MarshalJSON returns s as a complete schema document. It never fails.
 func (s *JSONSchema) MarshalJSON() ([]byte, error) {
 	document := s.keywords(false)
 	document["$schema"] = "http://json-schema.org/draft-07/schema#"
@@ -63,6 +66,7 @@ func (s *JSONSchema) keywords(optional bool) map[string]any {
 	if s.Description != "" {
 		out["description"] = s.Description
 	}
+
 	types := s.Type
 	var enum []any
 	for _, value := range s.Enum {
@@ -72,6 +76,7 @@ func (s *JSONSchema) keywords(optional bool) map[string]any {
 		types = append(slices.Clone(types), "null")
 		enum = append(enum, nil)
 	}
+
 	if len(s.Type) > 0 {
 		out["type"] = types
 	}
@@ -81,6 +86,7 @@ func (s *JSONSchema) keywords(optional bool) map[string]any {
 	if s.Refused {
 		out["enum"] = []any{nil, false, "", []any{}, map[string]any{}}
 	}
+
 	if s.Properties != nil {
 		properties := map[string]any{}
 		for name, p := range s.Properties {

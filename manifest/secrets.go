@@ -67,6 +67,7 @@ func (r *reader) checkSecrets() {
 	case t.CASecretName != "" && t.CAFile == "":
 		r.invalid(r.at("spec.tls.caFile"), "is missing; it names the key in caSecretName")
 	}
+
 	listed := map[string]string{}
 	users := spec.Roles()
 	paths := []string{newLoginPath, inPlacePath, neverPath}

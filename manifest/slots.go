@@ -34,6 +34,7 @@ func (r *reader) slots(p *element) {
 		if r.matches(c, c.name, slotNames) && (isInternalRole(c.name) || strings.HasPrefix(c.name, "pg_")) {
 			r.rejectReserved(c, "the prefixes pgctl and pg_ are reserved for the slots of pgctl and PostgreSQL")
 		}
+
 		var slot model.Slot
 		var kind string
 		name := func(into *string, rule nameRule) func(*element) {
@@ -49,6 +50,7 @@ func (r *reader) slots(p *element) {
 			"database": name(&slot.Database, databaseNames),
 			"plugin":   name(&slot.Plugin, plainNames),
 		})
+
 		physical := slot == model.Slot{}
 		switch {
 		case kind != "" && kind != "physical" && kind != "logical":
@@ -68,6 +70,7 @@ func (r *reader) checkSlots() {
 	if len(spec.Slots) == 0 {
 		return
 	}
+
 	limit := config.DefaultMaxSlots
 	for name, value := range spec.Parameters {
 		if n, err := strconv.Atoi(value); err == nil && strings.EqualFold(name, "max_replication_slots") {
@@ -79,6 +82,7 @@ func (r *reader) checkSlots() {
 		r.problem(r.at(slotsPath), model.Errorf(model.CodeInvalid, "leaves too few slots for the cluster's instances").
 			WithHint("set max_replication_slots to at least %d", needed))
 	}
+
 	databases := spec.AllDatabases()
 	for _, name := range slices.Sorted(maps.Keys(spec.Slots)) {
 		slot := spec.Slots[name]
@@ -119,6 +123,7 @@ func diffSlots(d *differ, old, new *model.Cluster) {
 		}
 		return texts
 	}
+
 	d.entries(slotsPath, describe(old), describe(new), func(_, old, new string) (Effect, string) {
 		switch {
 		case old == "":

@@ -23,7 +23,8 @@ var sourcesSection = section{
 	},
 }
 
-// CheckNetworks validates source ranges that do not come from a manifest. They must be in their normal form.
+// CheckNetworks validates source ranges that do not come from a manifest. They must be in their normal form. The error
+// names the first that is malformed, in another form or repeated; it has no model.Code.
 func CheckNetworks(networks []string) error {
 	for n, text := range networks {
 		prefix, err := netip.ParsePrefix(text)
@@ -45,6 +46,7 @@ func (r *reader) allowedSources(p *element, sources *[]string) {
 		if !ok {
 			continue
 		}
+
 		prefix, err := netip.ParsePrefix(s)
 		if err != nil {
 			e := model.Errorf(model.CodeInvalid, "%q is not a network", truncate(s)).
@@ -55,6 +57,7 @@ func (r *reader) allowedSources(p *element, sources *[]string) {
 			r.problem(c, e)
 			continue
 		}
+
 		if masked := prefix.Masked(); masked != prefix {
 			r.warn(c, "has host bits set and is treated as "+masked.String())
 		}
@@ -62,6 +65,7 @@ func (r *reader) allowedSources(p *element, sources *[]string) {
 			*sources = append(*sources, network)
 		}
 	}
+
 	r.cluster.Declined.SourceRanges = len(*sources) == 0
 }
 

@@ -36,6 +36,7 @@ func SplitSecrets(name string, data []byte) (Split, error) {
 	if err != nil {
 		return whole, nil //nolint:nilerr // see above
 	}
+
 	var out Split
 	f := &file{name: name}
 	lines := bytes.SplitAfter(data, []byte("\n"))
@@ -52,6 +53,7 @@ func SplitSecrets(name string, data []byte) (Split, error) {
 			others = true
 		}
 	}
+
 	if len(f.problems) > 0 {
 		return Split{}, f.sorted()
 	}
@@ -80,6 +82,7 @@ func lookup(n *yaml.Node, path ...string) string {
 	if len(path) == 0 {
 		return n.Value
 	}
+
 	key := path[0]
 	rest := path[1:]
 	for i := 0; n.Kind == yaml.MappingNode && i+1 < len(n.Content); i += 2 {
@@ -105,20 +108,25 @@ func (r *reader) secret(top *element) Secret {
 	if s.Name == "" {
 		r.file.add(top.line, "metadata.name", model.Errorf(model.CodeInvalid, "is missing"))
 	}
+
 	for _, section := range r.mapping(top) {
-		if section.name != "data" && section.name != "stringData" || isNull(section.node) {
-			if !slices.Contains([]string{"apiVersion", "kind", "metadata", "type", "immutable"}, section.name) &&
-				!isNull(section.node) {
+		if isNull(section.node) {
+			continue
+		}
+		if section.name != "data" && section.name != "stringData" {
+			if !slices.Contains([]string{"apiVersion", "kind", "metadata", "type", "immutable"}, section.name) {
 				r.invalid(section, "is not a field of a Secret")
 			}
 			continue
 		}
+
 		for _, c := range r.mapping(section) {
 			value := []byte(c.node.Value)
-			err := error(nil)
+			var err error
 			if section.name == "data" {
 				value, err = base64.StdEncoding.DecodeString(c.node.Value)
 			}
+
 			_, present := s.Data[c.name]
 			switch {
 			case c.node.Kind != yaml.ScalarNode || isNull(c.node):
@@ -140,6 +148,7 @@ func Kinds(data []byte) (kinds []string) {
 	if len(data) > MaxSize || tagDirective.Match(data) {
 		return []string{cluster}
 	}
+
 	roots, err := parseDocuments(data)
 	for _, root := range roots {
 		for _, item := range objects(root) {
@@ -150,6 +159,7 @@ func Kinds(data []byte) (kinds []string) {
 			kinds = append(kinds, kind)
 		}
 	}
+
 	if err != nil || len(kinds) == 0 {
 		return []string{cluster}
 	}

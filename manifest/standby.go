@@ -44,6 +44,7 @@ func (r *reader) checkStandby() {
 	if present && s.Hosts == "" && s.Cluster == "" && len(r.file.problems) == 0 {
 		r.invalid(r.at(standbyPath), "needs either standby_host or cluster")
 	}
+
 	_, err := s.Addresses()
 	if e, ok := errors.AsType[*model.Error](err); ok && s.Streams() {
 		r.invalid(r.at(e.Field), "%s", e.Message)
@@ -61,6 +62,7 @@ func diffStandby(d *differ, old, new *model.Cluster) {
 		d.value(standbyPath, from.String(), "", EffectPromote, reason)
 		return
 	}
+
 	effect := EffectReload
 	reason := ""
 	switch {
@@ -71,6 +73,7 @@ func diffStandby(d *differ, old, new *model.Cluster) {
 		effect = EffectRefused
 		reason = "the repository that a standby cluster follows is fixed; create a new cluster"
 	}
+
 	for _, f := range standbyFields {
 		d.field(f, old, new, effect, reason)
 	}

@@ -69,6 +69,7 @@ func (r *reader) tags(p *element) {
 			e := model.Errorf(model.CodeInvalid, "is not a known field").WithHint("valid fields: %s", strings.Join(names, ", "))
 			r.problem(c, suggest(e, c.name, names))
 		}
+
 		if t != (model.Tags{}) {
 			put(&r.cluster.Spec.Tags, entry.name, t)
 		}
@@ -85,11 +86,14 @@ func (r *reader) checkTags() {
 		t := c.Spec.Tags[name]
 		at := path + "." + name
 		ordinal, hasPrefix := strings.CutPrefix(name, c.Name+"-")
-		if n, err := strconv.Atoi(ordinal); !hasPrefix || err != nil || n < 0 || n > 99 || strconv.Itoa(n) != ordinal {
+		n, err := strconv.Atoi(ordinal)
+		isOrdinal := err == nil && n >= 0 && n <= 99 && strconv.Itoa(n) == ordinal
+		if !hasPrefix || !isOrdinal {
 			r.file.add(r.lineOf(at), at, model.Errorf(model.CodeInvalid, "is not an instance of %s", c.Name).
 				WithHint("instances are named %s-0, %s-1 …", c.Name, c.Name))
 			continue
 		}
+
 		if t.NoFailover || t.Delay > 0 {
 			promotable--
 		}
@@ -97,6 +101,7 @@ func (r *reader) checkTags() {
 			r.file.add(r.lineOf(at+".replicateFrom"), at+".replicateFrom", model.Errorf(model.CodeInvalid, "%s", reason))
 		}
 	}
+
 	if promotable <= 0 && c.Spec.Instances > 0 {
 		r.invalid(r.at(path), "leaves no instance that can be the primary: all have noFailover or replayDelay")
 	}
@@ -132,8 +137,12 @@ func encodeTags(e *encoder, c *model.Cluster) {
 	entries := map[string]encodedTags{}
 	for name, t := range c.Spec.Tags {
 		entry := encodedTags{
-			NoFailover: t.NoFailover, Priority: t.Priority, NoSync: t.NoSync,
-			NoLoadBalance: t.NoLoadBalance, CloneFrom: t.CloneFrom, From: t.From,
+			NoFailover:    t.NoFailover,
+			Priority:      t.Priority,
+			NoSync:        t.NoSync,
+			NoLoadBalance: t.NoLoadBalance,
+			CloneFrom:     t.CloneFrom,
+			From:          t.From,
 		}
 		if t.Delay > 0 {
 			entry.Delay = t.Delay.String()
@@ -165,6 +174,7 @@ func diffTags(d *differ, old, new *model.Cluster) {
 		}
 		return out
 	}
+
 	d.entries("spec.pgctl.instances", split(from), split(to), func(key, _, _ string) (Effect, string) {
 		switch _, field, _ := strings.Cut(key, "."); field {
 		case "noSync", "replicateFrom":

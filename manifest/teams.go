@@ -41,7 +41,8 @@ func CheckTeamID(id string) error {
 // ParseTeams returns the objects of kind PostgresTeam in a file, and skips all others. Errors are as for Parse.
 func ParseTeams(name string, data []byte) ([]model.PostgresTeam, error) {
 	f := &file{name: name, wantTeams: true}
-	if f.read(data); len(f.problems) > 0 {
+	f.read(data)
+	if len(f.problems) > 0 {
 		return nil, f.sorted()
 	}
 	if len(f.teams) == 0 {
@@ -56,6 +57,7 @@ func (f *file) team(top *element) {
 	lists := func(into *map[string][]string, check func(string) error) func(*element) {
 		return func(p *element) { *into = r.teamLists(p, check) }
 	}
+
 	r.record(top, map[string]func(*element){
 		"apiVersion": r.apiVersion,
 		"kind":       func(*element) {},
@@ -78,6 +80,7 @@ func (f *file) team(top *element) {
 			})
 		},
 	})
+
 	sameName := func(other model.PostgresTeam) bool { return other.Name == team.Name }
 	if _, given := r.lines["metadata.name"]; !given {
 		r.invalid(r.at("metadata.name"), "is missing")
@@ -93,6 +96,7 @@ func (r *reader) teamLists(p *element, check func(string) error) (lists map[stri
 		if !r.matches(c, c.name, plainNames) || isNull(c.node) {
 			continue
 		}
+
 		var names []string
 		for _, item := range r.list(c) {
 			name, ok := r.text(item)
@@ -101,14 +105,15 @@ func (r *reader) teamLists(p *element, check func(string) error) (lists map[stri
 			}
 			names = append(names, name)
 		}
-		if slices.Sort(names); len(names) > 0 {
+		if len(names) > 0 {
+			slices.Sort(names)
 			put(&lists, c.name, slices.Compact(names))
 		}
 	}
 	return lists
 }
 
-// EncodeTeam returns t as a YAML manifest that ParseTeams reads back unchanged.
+// EncodeTeam returns t as a YAML manifest that ParseTeams reads back unchanged. It fails like Encode.
 func EncodeTeam(t model.PostgresTeam) ([]byte, error) {
 	e := newEncoder()
 	e.set("apiVersion", "acid.zalan.do/v1")

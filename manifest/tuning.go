@@ -29,10 +29,16 @@ func (r *reader) checkTuning() {
 
 func diffTuning(d *differ, old, new *model.Cluster) {
 	d.value(tuning.Field, old.Spec.TuningProfile, new.Spec.TuningProfile, EffectNone, "")
-	origin := map[bool]string{true: " (tuned)", false: " (explicit)"}
+
+	origin := func(c *model.Cluster, name string) string {
+		if c.IsTuned(name) {
+			return " (tuned)"
+		}
+		return " (explicit)"
+	}
 	for _, name := range slices.Sorted(maps.Keys(new.Spec.Parameters)) {
 		if value, existed := old.Spec.Parameters[name]; existed && value == new.Spec.Parameters[name] {
-			d.value("spec.postgresql.parameters."+name, value+origin[old.IsTuned(name)], value+origin[new.IsTuned(name)],
+			d.value("spec.postgresql.parameters."+name, value+origin(old, name), value+origin(new, name),
 				EffectNone, "the value stays")
 		}
 	}

@@ -30,6 +30,7 @@ func (r *reader) users(p *element) {
 		if r.matches(c, c.name, roleNames) {
 			r.rejectReserved(c, reservedRole(c.name))
 		}
+
 		var flags []string
 		if !isNull(c.node) {
 			flags = r.flags(c)
@@ -47,6 +48,7 @@ func (r *reader) flags(p *element) []string {
 	for _, f := range userFlags {
 		all = append(all, "NO"+f)
 	}
+
 	var flags []string
 	for _, c := range r.list(p) {
 		s, ok := r.text(c)
@@ -63,6 +65,7 @@ func (r *reader) flags(p *element) []string {
 			flags = append(flags, flag)
 		}
 	}
+
 	slices.Sort(flags)
 	return flags
 }
@@ -73,7 +76,9 @@ func (r *reader) databases(p *element) {
 		if c.name == "postgres" && owner == config.DefaultSuperuser {
 			r.warn(c, "has no effect: every cluster has this database")
 			continue
-		} else if r.matches(c, c.name, databaseNames) {
+		}
+
+		if r.matches(c, c.name, databaseNames) {
 			r.rejectReserved(c, reservedDatabase(c.name))
 		}
 		if ok && owner == "" {
@@ -102,6 +107,7 @@ func (r *reader) checkOwners() {
 		if _, ok := roles[owner]; ok || owner == config.DefaultSuperuser {
 			continue
 		}
+
 		e := model.Errorf(model.CodeInvalid, "owner %q is not listed in spec.users", owner).
 			WithHint("add `%s: []` to spec.users", owner)
 		path := "spec.databases." + name

@@ -38,10 +38,12 @@ func Validate(c *model.Cluster) error {
 	if err == nil || c.Rollback == nil && c.Upgrade == nil {
 		return err
 	}
+
 	earlier := model.Cluster{Name: c.Name, Spec: model.ClusterSpec{Version: c.Spec.Version, Parameters: c.Spec.Parameters}}
 	if _, err := Normalize(&earlier, Options{}); err != nil {
 		return err
 	}
+
 	rest := *c
 	rest.Spec.Version = max(c.Spec.Version, config.FailoverSlotsMajor)
 	rest.Spec.Parameters = map[string]string{"wal_level": "logical", "max_replication_slots": "10000"}
@@ -70,9 +72,11 @@ func Normalize(c *model.Cluster, o Options) (Document, error) {
 	documents, err := Parse("", text, o)
 	if problems, ok := errors.AsType[Problems](err); ok {
 		return Document{}, problems.withoutLines()
-	} else if err != nil {
+	}
+	if err != nil {
 		return Document{}, err
 	}
+
 	given := *c
 	given.Spec.Parameters = c.ExplicitParameters()
 	if path := firstLost(treeOf(&given), treeOf(&documents[0].Cluster), ""); path != "" {
@@ -87,6 +91,7 @@ func (ps Problems) withoutLines() *model.Error {
 	if len(ps) == 1 {
 		return &ps[0].Cause
 	}
+
 	e := model.AsError(ps)
 	lines := make([]string, len(ps))
 	for i, p := range ps {
@@ -130,6 +135,7 @@ func firstLost(from, to any, path string) string {
 			return ""
 		}
 	}
+
 	if from == nil || from == "" || reflect.DeepEqual(from, to) {
 		return ""
 	}

@@ -54,6 +54,7 @@ func (r *reader) fixedAddresses(p *element, service model.Service) {
 		r.invalid(p, "has more than %d addresses", maxFixedAddresses)
 		return
 	}
+
 	for _, c := range list {
 		s, ok := r.text(c)
 		if !ok {
@@ -65,6 +66,7 @@ func (r *reader) fixedAddresses(p *element, service model.Service) {
 				WithHint("use an unused address in the hosts' subnet, without a prefix length"))
 			continue
 		}
+
 		for other, addresses := range r.cluster.Spec.VirtualIPs {
 			if slices.Contains(addresses, addr.String()) {
 				r.invalid(c, "%s is already listed in %s", addr, fixedPath(other))
@@ -98,7 +100,8 @@ func (r *reader) checkVirtualIPs() {
 func encodeVirtualIPs(e *encoder, c *model.Cluster) {
 	for _, s := range model.Services {
 		fixed, enabled := c.Spec.VirtualIPs[s]
-		if e.setOptional(loadBalancerPaths[s], enabled); s == model.ServicePrimary && c.Declined.VirtualIP {
+		e.setOptional(loadBalancerPaths[s], enabled)
+		if s == model.ServicePrimary && c.Declined.VirtualIP {
 			e.set(loadBalancerPaths[s], enabled)
 		}
 		if len(fixed) > 0 {
@@ -111,6 +114,7 @@ func diffVirtualIPs(d *differ, old, new *model.Cluster) {
 	for _, s := range model.Services {
 		from, was := old.Spec.VirtualIPs[s]
 		to, is := new.Spec.VirtualIPs[s]
+
 		effect := EffectEndpoints
 		reason := ""
 		switch {
@@ -125,6 +129,7 @@ func diffVirtualIPs(d *differ, old, new *model.Cluster) {
 			reason = "releases the addresses"
 		}
 		d.value(loadBalancerPaths[s], trueOrEmpty(was), trueOrEmpty(is), effect, reason)
+
 		effect = EffectEndpoints
 		if was && is {
 			effect = EffectDisconnect // an address may be replaced

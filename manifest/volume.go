@@ -84,6 +84,7 @@ func checkVolumeExtension(r *reader) {
 			r.invalid(r.at(path), "is required by %s", by)
 		}
 	}
+
 	if spec.WALVolume != (model.Volume{}) {
 		require(walPath+".size", spec.WALVolume.Size, walPath)
 		require(walPath+".storageClass", spec.WALVolume.Pool, walPath)
@@ -91,6 +92,7 @@ func checkVolumeExtension(r *reader) {
 	if spec.AutoGrow.Maximum != "" {
 		require("spec.volume.size", spec.VolumeSize, autoGrowPath)
 	}
+
 	for n, path := range []string{autoGrowPath, walAutoGrowPath} {
 		v := spec.Volume(model.VolumeKinds[n])
 		if v.AutoGrow.Threshold != 0 {
@@ -118,6 +120,7 @@ func (r *reader) additionalVolumes(p *element) {
 			}
 		}
 	}
+
 	if harmless < len(volumes) {
 		r.problem(p, model.Errorf(model.CodeRefused,
 			"is not supported: the volumes would not be mounted, and their data would be misplaced or lost").
@@ -130,9 +133,12 @@ func (r *reader) additionalVolumes(p *element) {
 func (d *differ) volumeSize(kind model.VolumeKind, old, new *model.Cluster) {
 	from := old.Spec.Volume(kind)
 	to := new.Spec.Volume(kind)
+	size := model.SizeBytes(to.Size)
+	grown := old.Volumes.Grown[kind]
+
 	effect := EffectNone
 	reason := "volumes grow online; a plain directory is only watched"
-	switch size, grown := model.SizeBytes(to.Size), old.Volumes.Grown[kind]; {
+	switch {
 	case to.Size == "":
 		reason = "existing volumes keep their size"
 	case size < model.SizeBytes(from.Size):
