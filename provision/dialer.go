@@ -33,8 +33,11 @@ type Route struct {
 // Or returns r with its empty fields taken from other.
 func (r Route) Or(other Route) Route {
 	return Route{
-		Address: cmp.Or(r.Address, other.Address), User: cmp.Or(r.User, other.User), Port: cmp.Or(r.Port, other.Port),
-		Jump: cmp.Or(r.Jump, other.Jump), Key: cmp.Or(r.Key, other.Key),
+		Address: cmp.Or(r.Address, other.Address),
+		User:    cmp.Or(r.User, other.User),
+		Port:    cmp.Or(r.Port, other.Port),
+		Jump:    cmp.Or(r.Jump, other.Jump),
+		Key:     cmp.Or(r.Key, other.Key),
 	}
 }
 
@@ -59,8 +62,15 @@ type hop struct {
 	knownHosts    []string // known_hosts files; new keys are added to the first
 }
 
-func (h hop) name() string { host, _, _ := net.SplitHostPort(h.address); return host }
-func (h hop) port() string { _, port, _ := net.SplitHostPort(h.address); return port }
+func (h hop) name() string {
+	host, _, _ := net.SplitHostPort(h.address)
+	return host
+}
+
+func (h hop) port() string {
+	_, port, _ := net.SplitHostPort(h.address)
+	return port
+}
 
 const maxHops = 8
 
@@ -81,6 +91,7 @@ func (d *Dialer) resolve(r Route) ([]hop, error) {
 		return nil, model.Errorf(model.CodeInvalid, "SSH ProxyCommand for %s is not supported", r.Address).
 			WithHint("use ProxyJump instead, or set `jump` in the host list")
 	}
+
 	own := Route{Address: r.Address}
 	port, _ := get("Port") // parse errors were reported above
 	own.Port, _ = strconv.Atoi(port)
@@ -92,6 +103,7 @@ func (d *Dialer) resolve(r Route) ([]hop, error) {
 			r.User = me.Username
 		}
 	}
+
 	target := hop{user: r.User, keys: d.settings.GetAll(r.Address, "IdentityFile")}
 	if r.Key != "" {
 		target.keys = []string{r.Key}
@@ -100,6 +112,7 @@ func (d *Dialer) resolve(r Route) ([]hop, error) {
 	}
 	known, _ := get("UserKnownHostsFile")
 	target.knownHosts = strings.Fields(known)
+
 	name, err := get("HostName")
 	if err != nil || name == "" {
 		name = r.Address
@@ -113,6 +126,7 @@ func (d *Dialer) resolveJumps(jumps string, target hop) ([]hop, error) {
 	if jumps == "" || jumps == "none" {
 		return []hop{target}, nil
 	}
+
 	var path []hop
 	for jump := range strings.SplitSeq(jumps, ",") {
 		var r Route
@@ -128,6 +142,7 @@ func (d *Dialer) resolveJumps(jumps string, target hop) ([]hop, error) {
 				return nil, model.Errorf(model.CodeInvalid, "%q is not a port", port).At("jump")
 			}
 		}
+
 		if len(path) > 0 {
 			r.Jump = "none" // only the first jump host may have its own ProxyJump
 		}
@@ -140,6 +155,7 @@ func (d *Dialer) resolveJumps(jumps string, target hop) ([]hop, error) {
 			path = append(path, h)
 		}
 	}
+
 	if len(path) >= maxHops {
 		return nil, model.Errorf(model.CodeInvalid, "more than %d SSH hops to %s", maxHops, target.address).At("jump")
 	}
@@ -149,24 +165,28 @@ func (d *Dialer) resolveJumps(jumps string, target hop) ([]hop, error) {
 // authMethods returns public key authentication, followed by password authentication if it is enabled.
 func (d *Dialer) authMethods(h hop) []ssh.AuthMethod {
 	all := []ssh.AuthMethod{ssh.PublicKeysCallback(func() ([]ssh.Signer, error) { return d.signers(h.keys), nil })}
-	if d.AskPassword {
-		question := "Password for " + h.user + "@" + h.name() + ": "
-		tries := 0
-		ask := func() (string, error) { tries++; return d.secret("password", question, tries > 1) }
-		all = append(all, ssh.RetryableAuthMethod(ssh.PasswordCallback(ask), 3),
-			ssh.KeyboardInteractive(func(_, _ string, questions []string, _ []bool) ([]string, error) {
-				answers := make([]string, len(questions))
-				for i := range questions {
-					var err error
-					answers[i], err = ask()
-					if err != nil {
-						return nil, err
-					}
-				}
-				return answers, nil
-			}))
+	if !d.AskPassword {
+		return all
 	}
-	return all
+
+	question := "Password for " + h.user + "@" + h.name() + ": "
+	tries := 0
+	ask := func() (string, error) {
+		tries++
+		return d.secret("password", question, tries > 1)
+	}
+	answerAll := func(_, _ string, questions []string, _ []bool) ([]string, error) {
+		answers := make([]string, len(questions))
+		for i := range questions {
+			var err error
+			answers[i], err = ask()
+			if err != nil {
+				return nil, err
+			}
+		}
+		return answers, nil
+	}
+	return append(all, ssh.RetryableAuthMethod(ssh.PasswordCallback(ask), 3), ssh.KeyboardInteractive(answerAll))
 }
 
 // secret returns the secret cached under cacheKey. It prompts if there is none, or if retry is set.
@@ -176,14 +196,16 @@ func (d *Dialer) secret(cacheKey, question string, retry bool) (string, error) {
 	if known, ok := d.passwords[cacheKey]; ok && !retry {
 		return known, nil
 	}
+
 	answer, err := d.Prompter.Secret(question)
-	if err == nil {
-		if d.passwords == nil {
-			d.passwords = map[string]string{}
-		}
-		d.passwords[cacheKey] = answer
+	if err != nil {
+		return answer, err
 	}
-	return answer, err
+	if d.passwords == nil {
+		d.passwords = map[string]string{}
+	}
+	d.passwords[cacheKey] = answer
+	return answer, nil
 }
 
 // signers returns the keys from files and from ssh-agent. Unreadable files are skipped, as in OpenSSH. It
@@ -197,12 +219,14 @@ func (d *Dialer) signers(files []string) []ssh.Signer {
 		if err != nil {
 			continue
 		}
+
 		signer, err := ssh.ParsePrivateKey(text)
 		if _, locked := errors.AsType[*ssh.PassphraseMissingError](err); locked && !fromAgent {
 			if phrase, e := d.secret(path, "Passphrase for "+path+": ", false); e == nil {
 				signer, err = ssh.ParsePrivateKeyWithPassphrase(text, []byte(phrase))
 			}
 		}
+
 		duplicate := func(s ssh.Signer) bool { return sameKey(s.PublicKey(), signer.PublicKey()) }
 		if err == nil && !slices.ContainsFunc(found, duplicate) {
 			found = append([]ssh.Signer{signer}, found...) // configured keys first, because of sshd's MaxAuthTries

@@ -31,7 +31,8 @@ type RemoteExecutor struct {
 // directory.
 const cachePathFormat = ".cache/pgctl/pgctl-%s"
 
-// Platform returns the host's GOOS/GOARCH, such as "linux/amd64".
+// Platform returns the host's GOOS/GOARCH, such as "linux/amd64". It fails like Run; an unknown machine keeps the name
+// that uname gives it.
 func (r *Remote) Platform(ctx context.Context) (string, error) {
 	out, err := r.Run(ctx, "uname -sm", nil)
 	if err != nil {
@@ -65,12 +66,14 @@ func compress(binary []byte) ([]byte, error) {
 }
 
 // Upload copies the binary to the host's cache unless it is already there. The checksum is verified before
-// the file gets its final name, so an interrupted upload is never executed.
+// the file gets its final name, so an interrupted upload is never executed. A failed transfer is CodeUnavailable, and
+// may be repeated.
 func (r *Remote) Upload(ctx context.Context, b *Binary) error {
 	path := fmt.Sprintf(cachePathFormat, b.Sum)
 	if _, err := r.Run(ctx, "test -x "+path, nil); err == nil {
 		return nil
 	}
+
 	compressed, err := b.compressed()
 	if err != nil {
 		return err
@@ -86,7 +89,7 @@ func (r *Remote) Upload(ctx context.Context, b *Binary) error {
 }
 
 // StartExecutor runs `pgctl host serve` as root on r, using sudo if needed. The binary must have been
-// uploaded.
+// uploaded. It returns CodeUnauthorized if sudo refuses the user. That the binary does not run shows only in Execute.
 func (d *Dialer) StartExecutor(ctx context.Context, r *Remote, b *Binary) (*RemoteExecutor, error) {
 	command, password, err := d.sudoPrefix(ctx, r)
 	if err != nil {
@@ -96,22 +99,27 @@ func (d *Dialer) StartExecutor(ctx context.Context, r *Remote, b *Binary) (*Remo
 	if err != nil {
 		return nil, err
 	}
+
 	e := &RemoteExecutor{session: session, stderr: &bytes.Buffer{}}
 	session.Stderr = e.stderr
 	out, err := session.StdoutPipe()
-	if err == nil {
-		e.in, err = session.StdinPipe()
-	}
-	if err == nil {
-		err = session.Start(command + fmt.Sprintf(cachePathFormat, b.Sum) + " host serve")
-	}
-	if err == nil && password != "" {
-		_, err = fmt.Fprintln(e.in, password)
-	}
 	if err != nil {
 		return nil, errors.Join(err, session.Close())
 	}
 	e.responses = json.NewDecoder(out)
+	e.in, err = session.StdinPipe()
+	if err != nil {
+		return nil, errors.Join(err, session.Close())
+	}
+
+	if err := session.Start(command + fmt.Sprintf(cachePathFormat, b.Sum) + " host serve"); err != nil {
+		return nil, errors.Join(err, session.Close())
+	}
+	if password != "" {
+		if _, err := fmt.Fprintln(e.in, password); err != nil {
+			return nil, errors.Join(err, session.Close())
+		}
+	}
 	return e, nil
 }
 
@@ -124,6 +132,7 @@ func (d *Dialer) sudoPrefix(ctx context.Context, r *Remote) (command, password s
 	if _, err := r.Run(ctx, "sudo -n true", nil); err == nil {
 		return "sudo -n ", "", nil
 	}
+
 	for try := range 3 {
 		password, err = d.secret("sudo", "sudo password for "+r.User+": ", try > 0)
 		if err != nil {
@@ -138,10 +147,12 @@ func (d *Dialer) sudoPrefix(ctx context.Context, r *Remote) (command, password s
 	return "", "", model.Errorf(model.CodeUnauthorized, "sudo failed for user %s: %v", r.User, err)
 }
 
-// Execute sends a request and waits for the response. Canceling ctx closes the session.
+// Execute sends a request and waits for the response. Canceling ctx closes the session. It returns the host's own
+// error, or CodeUnavailable if the session is lost, in which case the request may have taken effect.
 func (e *RemoteExecutor) Execute(ctx context.Context, request host.Request) (host.Response, error) {
 	stop := context.AfterFunc(ctx, func() { _ = e.session.Close() })
 	defer stop()
+
 	var response host.Response
 	text, err := json.Marshal(request)
 	if err == nil {
@@ -150,6 +161,7 @@ func (e *RemoteExecutor) Execute(ctx context.Context, request host.Request) (hos
 	if err == nil {
 		err = e.responses.Decode(&response)
 	}
+
 	switch {
 	case ctx.Err() != nil:
 		return response, ctx.Err()
@@ -163,7 +175,8 @@ func (e *RemoteExecutor) Execute(ctx context.Context, request host.Request) (hos
 	return response, nil
 }
 
-// Close closes the remote process's stdin and waits for it to exit.
+// Close closes the remote process's stdin and waits for it to exit. If the process has failed, the error has the end of
+// its standard error.
 func (e *RemoteExecutor) Close() error {
 	err := e.in.Close()
 	if wait := e.session.Wait(); wait != nil && err == nil {

@@ -24,6 +24,7 @@ func (h hop) checkKnownHosts(remote net.Addr, key ssh.PublicKey) error {
 			files = append(files, f)
 		}
 	}
+
 	check, err := knownhosts.New(files...)
 	if err != nil {
 		return model.Errorf(model.CodeInvalid, "cannot read known_hosts: %v", err)
@@ -36,6 +37,7 @@ func (h hop) checkKnownHosts(remote net.Addr, key ssh.PublicKey) error {
 func (d *Dialer) verifyHostKey(h hop, remote net.Addr, key ssh.PublicKey) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	err := h.checkKnownHosts(remote, key)
 	keyErr, ok := errors.AsType[*knownhosts.KeyError](err)
 	if !ok { // known, revoked or unreadable
@@ -47,6 +49,7 @@ func (d *Dialer) verifyHostKey(h hop, remote net.Addr, key ssh.PublicKey) error 
 			WithHint("this may be a man-in-the-middle attack; if the host was reinstalled, remove line %d of %s",
 				keyErr.Want[0].Line, keyErr.Want[0].Filename)
 	}
+
 	given := slices.ContainsFunc(d.Fingerprints, func(f string) bool {
 		return "SHA256:"+strings.TrimPrefix(f, "SHA256:") == fingerprint
 	})
@@ -68,6 +71,7 @@ func (h hop) addKnownHost(key ssh.PublicKey) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
+
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
@@ -89,6 +93,7 @@ func (noKey) Verify([]byte, *ssh.Signature) error { return errors.New("no key") 
 func (d *Dialer) hostKeyAlgorithms(h hop) []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	keyErr, ok := errors.AsType[*knownhosts.KeyError](h.checkKnownHosts(&net.TCPAddr{}, noKey{}))
 	if !ok || len(keyErr.Want) == 0 {
 		return []string{
@@ -96,6 +101,7 @@ func (d *Dialer) hostKeyAlgorithms(h hop) []string {
 			ssh.KeyAlgoRSASHA512, ssh.KeyAlgoRSASHA256,
 		}
 	}
+
 	var all []string
 	for _, want := range keyErr.Want {
 		kind := want.Key.Type()

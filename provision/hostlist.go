@@ -100,6 +100,7 @@ func ReadHostList(text []byte) (*HostList, error) {
 		problem := strings.TrimPrefix(err.Error(), "error unmarshaling JSON: while decoding JSON: ")
 		return nil, model.Errorf(model.CodeInvalid, "%s", strings.TrimPrefix(problem, "json: "))
 	}
+
 	list.Installation = cmp.Or(list.Installation, "pgctl")
 	if !namePattern.MatchString(list.Installation) {
 		return nil, model.Invalid("installation", "invalid name %q: use 1 to 63 of a-z, 0-9 and -", list.Installation)
@@ -110,6 +111,7 @@ func ReadHostList(text []byte) (*HostList, error) {
 	if err := cmp.Or(list.DNS.check(), list.Postgres.check(), list.checkPackages(), list.check(list.Hosts)); err != nil {
 		return nil, err
 	}
+
 	taken := map[string]bool{}
 	addresses := map[netip.Addr]string{}
 	for i := range list.Hosts {
@@ -121,6 +123,7 @@ func ReadHostList(text []byte) (*HostList, error) {
 		if taken[h.Name] {
 			return nil, model.Invalid(at+"name", "duplicate host name %s", h.Name)
 		}
+
 		address, err := netip.ParseAddr(h.Address)
 		if err != nil || address.IsUnspecified() || address.Zone() != "" {
 			return nil, model.Invalid(at+"address", "invalid IP address %q for host %s", h.Address, h.Name).
@@ -131,6 +134,7 @@ func ReadHostList(text []byte) (*HostList, error) {
 		}
 		taken[h.Name] = true
 		addresses[address] = h.Name
+
 		if h.DataDir != "" && !isDirPath(h.DataDir) {
 			return nil, model.Invalid(at+"dataDir", "%q is not an absolute directory path", h.DataDir)
 		}
@@ -139,6 +143,7 @@ func ReadHostList(text []byte) (*HostList, error) {
 				return nil, model.Invalid(at+"pools."+pool, "%v", err)
 			}
 		}
+
 		h.DataCenter = cmp.Or(h.DataCenter, "default")
 		h.SSH = h.SSH.Or(list.SSH).Or(Route{Address: h.Address})
 		if h.SSH.Port < 0 || h.SSH.Port > 65535 {
@@ -162,6 +167,7 @@ func (l *HostList) checkPackages() error {
 		}
 		return nil
 	}
+
 	err := check("extensionPackages", l.ExtensionPackages)
 	for i, h := range l.Hosts {
 		err = cmp.Or(err, check(fmt.Sprintf("hosts[%d].extensionPackages", i), h.ExtensionPackages))

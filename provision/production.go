@@ -50,10 +50,12 @@ func (b Backups) check() error {
 	case !b.IsS3() && location != model.Repository{URL: b.Repository}:
 		return model.Invalid("backups", "endpoint, region and ca apply only to S3")
 	}
+
 	for n, team := range b.Teams {
 		if err := manifest.CheckTeam(team); err != nil {
 			return model.Invalid(fmt.Sprintf("backups.teams[%d]", n), "%v", err)
-		} else if slices.Contains(b.Teams[:n], team) {
+		}
+		if slices.Contains(b.Teams[:n], team) {
 			return model.Invalid(fmt.Sprintf("backups.teams[%d]", n), "%s is listed twice", team)
 		}
 	}
@@ -67,6 +69,7 @@ func (p Production) check(hosts []HostEntry) error {
 	if err := manifest.CheckMemory(p.DefaultMemory); err != nil && p.DefaultMemory != "" {
 		return model.Invalid("defaultMemory", "%v", err)
 	}
+
 	var earlier []model.VirtualIPPool
 	for n, text := range p.VirtualIPs {
 		at := fmt.Sprintf("virtualIPs[%d]", n)
@@ -75,6 +78,7 @@ func (p Production) check(hosts []HostEntry) error {
 			return model.Invalid(at, "%.80q is not a range of unicast addresses", text).
 				WithHint("use a form such as 10.0.0.100-10.0.0.150 or 10.0.0.128/28")
 		}
+
 		pool := model.VirtualIPPool{First: first.String(), Last: last.String()}
 		for _, h := range hosts {
 			if pool.Contains(h.Address) {
@@ -86,5 +90,6 @@ func (p Production) check(hosts []HostEntry) error {
 		}
 		earlier = append(earlier, pool)
 	}
+
 	return p.Backups.check()
 }

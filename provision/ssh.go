@@ -37,7 +37,7 @@ type Remote struct {
 	hops   []*ssh.Client // jump hosts
 }
 
-// Close closes the connections to the host and its jump hosts.
+// Close closes the connections to the host and its jump hosts. It goes on after a failure, and joins the errors.
 func (r *Remote) Close() error {
 	err := r.client.Close()
 	for i := len(r.hops) - 1; i >= 0; i-- {
@@ -46,18 +46,23 @@ func (r *Remote) Close() error {
 	return err
 }
 
-// DialContext opens a connection from the remote host to address, tunneled over SSH.
+// DialContext opens a connection from the remote host to address, tunneled over SSH. If the host cannot connect, or
+// forbids forwarding, the error is an *ssh.OpenChannelError.
 func (r *Remote) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
 	return r.client.DialContext(ctx, network, address)
 }
 
 // Dial connects and authenticates to a host, through jump hosts if configured. Canceling ctx after Dial
 // returns does not affect the connection.
+//
+// It returns CodeInvalid for an unusable SSH configuration, CodeUnavailable if a host is unreachable or the handshake
+// fails, CodeRefused for an unknown or changed host key, and CodeUnauthorized if the login is rejected.
 func (d *Dialer) Dial(ctx context.Context, r Route) (*Remote, error) {
 	path, err := d.resolve(r)
 	if err != nil {
 		return nil, err
 	}
+
 	remote := &Remote{}
 	for i, h := range path {
 		client, err := d.dialHop(ctx, remote.client, h)
@@ -70,6 +75,7 @@ func (d *Dialer) Dial(ctx context.Context, r Route) (*Remote, error) {
 			}
 			return nil, err
 		}
+
 		if remote.client != nil {
 			remote.hops = append(remote.hops, remote.client)
 		}
@@ -92,10 +98,13 @@ func (d *Dialer) dialHop(ctx context.Context, from *ssh.Client, h hop) (*ssh.Cli
 		return nil, model.Errorf(model.CodeUnavailable, "cannot connect to %s over SSH: %v", h.address, err).
 			WithHint("check the address, that sshd is running, and any firewall in between")
 	}
+
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() }) // aborts the handshake
 	defer stop()
 	config := &ssh.ClientConfig{
-		User: h.user, Auth: d.authMethods(h), HostKeyAlgorithms: d.hostKeyAlgorithms(h),
+		User:              h.user,
+		Auth:              d.authMethods(h),
+		HostKeyAlgorithms: d.hostKeyAlgorithms(h),
 		HostKeyCallback: func(_ string, remote net.Addr, key ssh.PublicKey) error {
 			return d.verifyHostKey(h, remote, key)
 		},
@@ -104,6 +113,7 @@ func (d *Dialer) dialHop(ctx context.Context, from *ssh.Client, h hop) (*ssh.Cli
 	if err == nil {
 		return ssh.NewClient(c, channels, requests), nil
 	}
+
 	if known, ok := errors.AsType[*model.Error](err); ok {
 		err = known
 	} else if strings.Contains(err.Error(), "unable to authenticate") {
@@ -124,7 +134,8 @@ func closeIfOpen(conn io.Closer) error {
 }
 
 // Run runs command in the remote login shell and returns its stdout. The command is not escaped, so user
-// input must be passed through stdin.
+// input must be passed through stdin. If the command fails, the error wraps an *ssh.ExitError and has the end of its
+// standard error.
 func (r *Remote) Run(ctx context.Context, command string, stdin io.Reader) (string, error) {
 	session, err := r.client.NewSession()
 	if err != nil {
@@ -133,6 +144,7 @@ func (r *Remote) Run(ctx context.Context, command string, stdin io.Reader) (stri
 	defer session.Close()
 	stop := context.AfterFunc(ctx, func() { _ = session.Close() })
 	defer stop()
+
 	var out, stderr bytes.Buffer
 	session.Stdin = stdin
 	session.Stdout = &out

@@ -119,11 +119,16 @@ func Default() Daemon {
 		MaxJobs:        2,
 		Listen:         Listen{API: ":7432", Raft: ":7433", Gossip: ":7434", Heartbeat: ":7435", DNS: ":7453"},
 		TLS: TLS{
-			CA: "/etc/pgctl/tls/ca.pem", Cert: "/etc/pgctl/tls/host.pem", Key: "/etc/pgctl/tls/host-key.pem",
+			CA:   "/etc/pgctl/tls/ca.pem",
+			Cert: "/etc/pgctl/tls/host.pem",
+			Key:  "/etc/pgctl/tls/host-key.pem",
 		},
 		Cluster: Cluster{
-			MayServe: string(voters.Auto), Servers: []string{}, Join: []string{},
-			GossipKeyFile: "/etc/pgctl/gossip.key", SecretKeyFile: "/etc/pgctl/secret.key",
+			MayServe:      string(voters.Auto),
+			Servers:       []string{},
+			Join:          []string{},
+			GossipKeyFile: "/etc/pgctl/gossip.key",
+			SecretKeyFile: "/etc/pgctl/secret.key",
 		},
 		Monitor: Monitor{HistoryHours: 24, HistorySizeMB: 1024},
 		Log:     Log{Level: "info", Format: "text"},
@@ -149,6 +154,7 @@ func Load(path string) (Daemon, error) {
 	if err != nil {
 		return Daemon{}, err
 	}
+
 	local := filepath.Join(filepath.Dir(path), localFile)
 	text, err = os.ReadFile(local)
 	if err == nil {
@@ -157,6 +163,7 @@ func Load(path string) (Daemon, error) {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return Daemon{}, err
 	}
+
 	if cfg.Name == "" {
 		cfg.Name, err = os.Hostname()
 		if err != nil {
@@ -199,6 +206,7 @@ func DecodeTOML(path string, text []byte, into any) error {
 		}
 		return model.Errorf(model.CodeInvalid, "%s: %s", path, text)
 	}
+
 	unknown := meta.Undecoded()
 	if len(unknown) == 0 {
 		return nil
@@ -216,6 +224,7 @@ func tomlKeys(t reflect.Type, prefix string, unknown toml.Key) []string {
 		if !field.IsExported() || field.Tag.Get("toml") == "-" {
 			continue
 		}
+
 		key := prefix + field.Tag.Get("toml")
 		fieldType := field.Type
 		if fieldType.Kind() == reflect.Map && fieldType.Elem().Kind() == reflect.Struct && len(unknown) > 1 {
@@ -247,6 +256,7 @@ func (c *Daemon) complete() error {
 		return model.Invalid("address", "%q is not the IP address of this host", c.Address).
 			WithHint(`set the address at which applications reach PostgreSQL, for example address = "10.0.0.11"`)
 	}
+
 	for _, pool := range slices.Sorted(maps.Keys(c.Pools)) {
 		if err := c.Pools[pool].Check(pool); err != nil {
 			return model.Invalid("pools."+pool, "%v", err)
@@ -264,6 +274,7 @@ func (c *Daemon) complete() error {
 			return model.Invalid(path.key, "%q is not an absolute path", path.value)
 		}
 	}
+
 	if len(c.SocketDir) > 80 {
 		return model.Invalid("socket_dir", "path is too long for Unix sockets (at most 80 characters)")
 	}
@@ -276,10 +287,17 @@ func (c *Daemon) complete() error {
 	if len(c.PostgresPaths) == 0 {
 		return model.Invalid("postgres_paths", "must list at least one PostgreSQL bin directory")
 	}
-	return cmp.Or(
-		oneOf("log.level", c.Log.Level, "debug", "info", "warn", "error"),
-		oneOf("log.format", c.Log.Format, "text", "json"),
-		c.completeListeners(), c.Monitor.validate(), c.validateGuard(), c.validateCluster())
+	if err := oneOf("log.level", c.Log.Level, "debug", "info", "warn", "error"); err != nil {
+		return err
+	}
+	if err := oneOf("log.format", c.Log.Format, "text", "json"); err != nil {
+		return err
+	}
+
+	if err := c.completeListeners(); err != nil {
+		return err
+	}
+	return cmp.Or(c.Monitor.validate(), c.validateGuard(), c.validateCluster())
 }
 
 func oneOf(key, value string, valid ...string) error {
@@ -306,6 +324,7 @@ func (c *Daemon) completeListeners() error {
 		if *l.value == "" && (l.key == "listen.discovery" || l.key == "listen.dns") {
 			continue
 		}
+
 		host, port, err := splitAddress(*l.value)
 		if err != nil {
 			return model.Invalid(l.key, "%v", err)
@@ -317,6 +336,7 @@ func (c *Daemon) completeListeners() error {
 			return model.Invalid(l.key, "%q is not an IP address", host)
 		}
 		*l.value = net.JoinHostPort(host, port)
+
 		// Heartbeats use UDP, so they can conflict only with gossip and DNS, which use both UDP and TCP.
 		if l.key == "listen.heartbeat" && *l.value != c.Listen.Gossip && *l.value != c.Listen.DNS {
 			continue
@@ -341,6 +361,7 @@ func (c *Daemon) validateCluster() error {
 			return model.Invalid(key, "%q is not an address such as 10.0.0.12:7434", address)
 		}
 	}
+
 	names := make([]string, 0, len(initial))
 	for _, v := range initial {
 		names = append(names, v.Name)

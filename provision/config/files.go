@@ -18,6 +18,7 @@ func ReadKeyFile(path, field string) ([]byte, error) {
 	if info.Mode().Perm()&0o077 != 0 {
 		return nil, model.Invalid(field, "key file %s has group or world access", path).WithHint("chmod 600 %s", path)
 	}
+
 	key, err := os.ReadFile(path)
 	if err != nil {
 		return nil, model.Invalid(field, "cannot read the key: %v", err)
@@ -78,7 +79,8 @@ func (c *Daemon) SecretKeyFiles() []string {
 	return []string{received, c.Cluster.SecretKeyFile}
 }
 
-// ReadSecretKey reads the key that encrypts secrets in the store. Only servers have it.
+// ReadSecretKey reads the key that encrypts secrets in the store. Only servers have it. It returns CodeInvalid if the
+// key is missing, unreadable, or accessible to other users.
 func (c *Daemon) ReadSecretKey() ([]byte, error) {
 	files := c.SecretKeyFiles()
 	if _, err := os.Stat(files[0]); err != nil {

@@ -22,6 +22,7 @@ func (c *Daemon) validateGuard() error {
 	if err := cmp.Or(oneOf("guard", c.Guard, modes...), oneOf("watchdog", c.Watchdog, modes...)); err != nil {
 		return err
 	}
+
 	switch {
 	case c.Guard == GuardOff && c.Watchdog != GuardOff:
 		return model.Invalid("watchdog", "requires the guard, but guard is off").WithHint(`set guard = "auto"`)

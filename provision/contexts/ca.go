@@ -32,6 +32,7 @@ func TrustCA(ctx context.Context, address string, opts TrustOptions) (*x509.Cert
 	if err != nil {
 		return nil, err
 	}
+
 	got := pki.FingerprintPEM(pki.EncodeCertificate(ca.Raw))
 	want := strings.ToLower(strings.ReplaceAll(opts.Fingerprint, ":", ""))
 	question := fmt.Sprintf("The CA of %s is %s, SHA-256 %s. Trust it?", address, ca.Subject.CommonName, got)
@@ -76,6 +77,7 @@ func fetchCA(ctx context.Context, address string) (*x509.Certificate, error) {
 	if err := conn.Close(); err != nil {
 		return nil, err
 	}
+
 	host, _, _ := net.SplitHostPort(address)
 	intermediates := x509.NewCertPool()
 	for _, c := range chain[1:] {

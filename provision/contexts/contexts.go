@@ -33,7 +33,8 @@ type Context struct {
 	Token     string   `toml:"token"`     // path of an API token, an alternative to Cert and Key
 }
 
-// DefaultPath returns the path of the current user's configuration file.
+// DefaultPath returns the path of the current user's configuration file. It returns CodeInvalid if the environment
+// names no configuration directory.
 func DefaultPath() (string, error) {
 	dir, err := os.UserConfigDir()
 	if err != nil {
@@ -44,7 +45,8 @@ func DefaultPath() (string, error) {
 }
 
 // Load returns the named context, or the current one if name is empty, with its paths resolved. If name is empty and
-// there is no current context, it returns the zero Context; the file may then be missing unless mustExist is set.
+// there is no current context, it returns the zero Context; the file may then be missing unless mustExist is set. It
+// returns CodeInvalid if the file is unreadable or malformed, and CodeNotFound if it lacks the context.
 func Load(path, name string, mustExist bool) (Context, error) {
 	text, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) && !mustExist && name == "" {
@@ -57,6 +59,7 @@ func Load(path, name string, mustExist bool) (Context, error) {
 	if err != nil {
 		return Context{}, err
 	}
+
 	name = cmp.Or(name, cfg.Current)
 	chosen, ok := cfg.Contexts[name]
 	if !ok && name == "" {
@@ -67,6 +70,7 @@ func Load(path, name string, mustExist bool) (Context, error) {
 		names := slices.Sorted(maps.Keys(cfg.Contexts))
 		return chosen, e.WithHint("available contexts: %s", strings.Join(names, ", ")).Suggest(name, names)
 	}
+
 	for _, file := range []*string{&chosen.CA, &chosen.Cert, &chosen.Key, &chosen.Token} {
 		if *file != "" && !filepath.IsAbs(*file) {
 			*file = filepath.Join(filepath.Dir(path), *file)
@@ -75,7 +79,8 @@ func Load(path, name string, mustExist bool) (Context, error) {
 	return chosen, nil
 }
 
-// ResolveName returns name if it is not empty, and otherwise the name of the current context, if any.
+// ResolveName returns name if it is not empty, and otherwise the name of the current context, if any. It returns
+// CodeInvalid if it needs the file, and that exists but is unreadable or malformed.
 func ResolveName(path, name string) (string, error) {
 	if name != "" {
 		return name, nil
@@ -101,48 +106,55 @@ func readOptional(path string) (text []byte, cfg Config, err error) {
 }
 
 // Add appends a context to the file, preserving the user's comments and formatting. An existing context of that name
-// is left unchanged. The first context becomes the current one. Add reports whether the context is current.
+// is left unchanged. The first context becomes the current one. Add reports whether the context is current. It creates
+// a missing file, and returns CodeInvalid for one that is unreadable or malformed.
 func Add(path, name string, added Context) (current bool, err error) {
 	text, cfg, err := readOptional(path)
 	if err != nil {
 		return false, err
 	}
-	if _, exists := cfg.Contexts[name]; !exists {
-		if cfg.Current == "" && len(cfg.Contexts) == 0 {
-			text = append([]byte(fmt.Sprintf("current = %q\n", name)), text...)
-			cfg.Current = name
-		}
-		text = fmt.Appendf(text, "\n[contexts.%s]\naddresses = [\"%s\"]\n", name, strings.Join(added.Addresses, `", "`))
-		for _, f := range []struct{ key, file string }{
-			{"ca", added.CA}, {"cert", added.Cert}, {"key", added.Key}, {"token", added.Token},
-		} {
-			if f.file != "" {
-				text = fmt.Appendf(text, "%s = %q\n", f.key, f.file)
-			}
-		}
-		err = durable.WriteFile(path, text)
+	if _, exists := cfg.Contexts[name]; exists {
+		return cfg.Current == name, nil
 	}
-	return cfg.Current == name, err
+
+	if cfg.Current == "" && len(cfg.Contexts) == 0 {
+		text = append([]byte(fmt.Sprintf("current = %q\n", name)), text...)
+		cfg.Current = name
+	}
+	text = fmt.Appendf(text, "\n[contexts.%s]\naddresses = [\"%s\"]\n", name, strings.Join(added.Addresses, `", "`))
+	for _, f := range []struct{ key, file string }{
+		{"ca", added.CA}, {"cert", added.Cert}, {"key", added.Key}, {"token", added.Token},
+	} {
+		if f.file != "" {
+			text = fmt.Appendf(text, "%s = %q\n", f.key, f.file)
+		}
+	}
+	return cfg.Current == name, durable.WriteFile(path, text)
 }
 
-// SetAddresses replaces the addresses of a context written by Add, leaving the rest of the file unchanged.
+// SetAddresses replaces the addresses of a context written by Add, leaving the rest of the file unchanged. It returns
+// CodeInvalid if the file is unreadable or malformed. A context in another layout is left as it is, without an error.
 func SetAddresses(path, name string, addresses []string) error {
 	text, cfg, err := readOptional(path)
 	if err != nil || slices.Equal(cfg.Contexts[name].Addresses, addresses) {
 		return err
 	}
+
 	line := regexp.MustCompile(`(?m)^(\[contexts\.` + regexp.QuoteMeta(name) + `\]\naddresses = )\[.*\]$`)
 	replacement := fmt.Appendf(nil, `${1}["%s"]`, strings.Join(addresses, `", "`))
 	return durable.WriteFile(path, line.ReplaceAll(text, replacement))
 }
 
 // Rename gives a context another name, if it exists, and moves its paths from the directory of the old name to that of
-// the new one. It renames no file, and does not change which name is current.
+// the new one. It renames no file, and does not change which name is current. It returns CodeInvalid if the file is
+// unreadable or malformed, and CodeRefused, without changing it, if the new name is taken or the context is in an
+// unknown layout.
 func Rename(path, from, to string) error {
 	text, cfg, err := readOptional(path)
 	if _, exists := cfg.Contexts[from]; err != nil || !exists {
 		return err
 	}
+
 	header := regexp.MustCompile(`^\s*\[contexts\.["']?` + regexp.QuoteMeta(from) + `["']?\]`)
 	files := strings.NewReplacer(`"`+from+"/", `"`+to+"/", `'`+from+"/", `'`+to+"/")
 	var next []byte
@@ -156,6 +168,7 @@ func Rename(path, from, to string) error {
 		}
 		next = append(next, line...)
 	}
+
 	cfg, err = Parse(path, next)
 	if _, remains := cfg.Contexts[from]; err != nil || remains {
 		return model.Errorf(model.CodeRefused, "cannot rename the context %s in %s", from, path).WithHint("rename it by hand")

@@ -49,6 +49,7 @@ func Login(ctx context.Context, opts LoginOptions) (LoginResult, error) {
 	if err := opts.checkConflict(); err != nil {
 		return LoginResult{}, err
 	}
+
 	added, hosts, err := opts.saveCredentials(ctx)
 	if err != nil {
 		return LoginResult{}, err
@@ -59,6 +60,7 @@ func Login(ctx context.Context, opts LoginOptions) (LoginResult, error) {
 			added.Addresses = append(added.Addresses, h.API)
 		}
 	}
+
 	current, err := Add(opts.Path, opts.Name, added)
 	if err != nil {
 		return LoginResult{}, err
@@ -81,6 +83,7 @@ func (o LoginOptions) checkConflict() error {
 		return model.Errorf(model.CodeConflict, "%s already has a context %s", o.Path, o.Name).
 			WithHint("choose another name with --context")
 	}
+
 	saved, err := os.ReadFile(o.file("ca.pem"))
 	if err == nil && pki.FingerprintPEM(saved) != pki.FingerprintPEM(pki.EncodeCertificate(o.CA.Raw)) {
 		return model.Errorf(model.CodeConflict, "context %s belongs to an installation with a different CA", o.Name).
@@ -103,6 +106,7 @@ func (o LoginOptions) saveCredentials(ctx context.Context) (Context, []api.HostD
 	if err != nil {
 		return Context{}, nil, err
 	}
+
 	added := Context{CA: o.Name + "/ca.pem"}
 	trial := client.Config{Addresses: []string{o.Address}, CA: newCA, UserAgent: o.UserAgent}
 	var grant login.Grant
@@ -113,31 +117,42 @@ func (o LoginOptions) saveCredentials(ctx context.Context) (Context, []api.HostD
 		}
 		o.Token = func() (string, error) { return grant.Token, nil }
 	}
+
 	if o.Cert != "" || o.Key != "" {
 		added.Cert, err = filepath.Abs(o.Cert)
-		if err == nil {
-			added.Key, err = filepath.Abs(o.Key)
+		if err != nil {
+			return Context{}, nil, err
+		}
+		added.Key, err = filepath.Abs(o.Key)
+		if err != nil {
+			return Context{}, nil, err
 		}
 		trial.Cert = added.Cert
 		trial.Key = added.Key
 	} else {
-		added.Token, trial.Token = o.Name+"/token", newToken
-		err = WriteToken(newToken, o.Token)
+		added.Token = o.Name + "/token"
+		trial.Token = newToken
+		if err := WriteToken(newToken, o.Token); err != nil {
+			return Context{}, nil, err
+		}
 	}
-	if err != nil {
-		return Context{}, nil, err
-	}
+
 	hosts, err := listHosts(ctx, trial)
 	if err != nil {
 		return Context{}, nil, err
 	}
-	if err = os.Rename(newCA, o.file("ca.pem")); err == nil && added.Token != "" {
+
+	if err := os.Rename(newCA, o.file("ca.pem")); err != nil {
+		return added, hosts, err
+	}
+	if added.Token != "" {
 		err = errors.Join(os.Rename(newToken, o.file("token")), saveGrant(o.file("token"), grant))
 	}
 	return added, hosts, err
 }
 
-// WriteToken calls read for an API token and writes it to a file that only the owner can read.
+// WriteToken calls read for an API token and writes it to a file that only the owner can read. It writes nothing if
+// read fails, or if the token is empty, which is CodeInvalid.
 func WriteToken(path string, read func() (string, error)) error {
 	token, err := read()
 	if err != nil {

@@ -34,13 +34,16 @@ func deviceLogin(ctx context.Context, cfg client.Config, show func(login.DeviceL
 		return login.Grant{}, err
 	}
 	defer daemon.Close()
+
 	device, err := daemon.StartLogin(ctx)
 	if err != nil {
 		return login.Grant{}, err
 	}
 	show(device)
+
 	failures := 0
-	for interval := time.Duration(max(device.IntervalSeconds, 1)) * time.Second; ; {
+	interval := time.Duration(max(device.IntervalSeconds, 1)) * time.Second
+	for {
 		if err := clock.Sleep(ctx, interval); err != nil {
 			return login.Grant{}, err
 		}
@@ -50,6 +53,7 @@ func deviceLogin(ctx context.Context, cfg client.Config, show func(login.DeviceL
 			interval += time.Second // RFC 8628, section 3.5, asks for slower polls after a timeout
 			continue
 		}
+
 		failures = 0
 		if err != nil || grant.Token != "" {
 			return grant, err
@@ -68,6 +72,7 @@ func saveGrant(tokenPath string, grant login.Grant) error {
 		}
 		return nil
 	}
+
 	text, err := json.Marshal(grant) //nolint:gosec // only the owner can read the file
 	if err != nil {
 		return err
@@ -82,6 +87,7 @@ func PersonalToken(cfg client.Config) func(context.Context) (string, error) {
 	if _, err := os.Stat(path + grantSuffix); path == "" || err != nil {
 		return nil
 	}
+
 	anonymous := client.Config{Addresses: cfg.Addresses, CA: cfg.CA, UserAgent: cfg.UserAgent, Dial: cfg.Dial}
 	return func(ctx context.Context) (string, error) {
 		// Providers end a login whose refresh token is used twice, so commands take turns.
@@ -93,6 +99,7 @@ func PersonalToken(cfg client.Config) func(context.Context) (string, error) {
 		if err := syscall.Flock(int(dir.Fd()), syscall.LOCK_EX); err != nil {
 			return "", err
 		}
+
 		token, err := currentToken(ctx, anonymous, path)
 		if e, ok := errors.AsType[*model.Error](err); ok && e.Code == model.CodeUnauthorized {
 			return "", e.WithHint("run pgctl login --oidc %s", strings.TrimPrefix(cfg.Addresses[0], "https://"))
@@ -109,11 +116,13 @@ func currentToken(ctx context.Context, anonymous client.Config, path string) (st
 	if grant.RefreshToken == "" || time.Until(grant.Expires) > renewBefore {
 		return grant.Token, nil
 	}
+
 	daemon, err := client.New(anonymous)
 	if err != nil {
 		return "", err
 	}
 	defer daemon.Close()
+
 	// Ctrl-C must not lose the new refresh token.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 15*time.Second)
 	defer cancel()

@@ -70,19 +70,25 @@ func (i *installation) desiredState(
 	h provision.HostEntry, facts *host.Facts, now time.Time,
 ) (*host.DesiredState, error) {
 	desired := &host.DesiredState{
-		Ports: i.ports(h), Packages: i.packages, Extensions: slices.Concat(i.extensions, h.ExtensionPackages),
-		DataDir: cmp.Or(h.DataDir, host.DefaultDataDir), Pools: h.Pools,
-		Majors: i.postgres.Versions, PGDG: i.postgres.Repository == provision.PGDG,
+		Ports:      i.ports(h),
+		Packages:   i.packages,
+		Extensions: slices.Concat(i.extensions, h.ExtensionPackages),
+		DataDir:    cmp.Or(h.DataDir, host.DefaultDataDir),
+		Pools:      h.Pools,
+		Majors:     i.postgres.Versions,
+		PGDG:       i.postgres.Repository == provision.PGDG,
 	}
 	put := func(path string, mode fs.FileMode, text []byte, units ...string) {
 		desired.Files = append(desired.Files, host.File{Path: path, Mode: mode, Text: text, RestartUnits: units})
 	}
+
 	cfg, err := i.daemonConfig(h)
 	if err != nil {
 		return nil, err
 	}
 	put(host.CAPath, 0o644, []byte(i.Certificate), host.DaemonUnit)
 	put("/etc/pgctl/gossip.key", 0o600, []byte(i.GossipKey+"\n"), host.DaemonUnit)
+
 	// Once the daemon has run, the servers distribute, rotate and remove the secret key themselves.
 	const keyPath = "/etc/pgctl/secret.key"
 	hasRun := facts != nil &&
@@ -90,8 +96,12 @@ func (i *installation) desiredState(
 	if i.isServer(h.Name) && !hasRun {
 		put(keyPath, 0o600, []byte(i.SecretKey+"\n"), host.DaemonUnit)
 	}
+
 	request := pki.Request{
-		Name: h.Name, Role: pki.Agent, Addresses: []string{h.Address}, Validity: pki.HostCertificateValidity,
+		Name:      h.Name,
+		Role:      pki.Agent,
+		Addresses: []string{h.Address},
+		Validity:  pki.HostCertificateValidity,
 	}
 	if i.isServer(h.Name) {
 		request.Role = pki.Server
@@ -112,6 +122,7 @@ func (i *installation) desiredState(
 		put("/etc/pgctl/tls/postgres.pem", 0o600, postgres)
 		addCertificate(desired, certificate, key)
 	}
+
 	put(config.DefaultPath, 0o644, cfg, host.DaemonUnit, host.GuardUnit)
 	if !h.KeepKernel {
 		text, err := packaging.Files.ReadFile("sysctl.conf")
@@ -120,6 +131,7 @@ func (i *installation) desiredState(
 		}
 		put("/etc/sysctl.d/60-pgctl.conf", 0o644, text, host.SysctlUnit)
 	}
+
 	for _, unit := range []string{host.DaemonUnit, host.GuardUnit} {
 		file, err := unitFile(unit)
 		if err != nil {
@@ -168,9 +180,14 @@ func addCertificate(desired *host.DesiredState, certificate, key []byte) {
 // daemonConfig returns the content of a host's configuration file.
 func (i *installation) daemonConfig(h provision.HostEntry) ([]byte, error) {
 	c := hostConfig{
-		Name: h.Name, DataCenter: h.DataCenter, Address: h.Address, DataDir: h.DataDir, Pools: map[string]any{},
-		PostgresPaths: host.PostgresPaths, Labels: h.Labels,
-		Cluster: clusterConfig{Server: i.isServer(h.Name), MayServe: h.Server, Join: i.serverAddresses(gossipPort)},
+		Name:          h.Name,
+		DataCenter:    h.DataCenter,
+		Address:       h.Address,
+		DataDir:       h.DataDir,
+		Pools:         map[string]any{},
+		PostgresPaths: host.PostgresPaths,
+		Labels:        h.Labels,
+		Cluster:       clusterConfig{Server: i.isServer(h.Name), MayServe: h.Server, Join: i.serverAddresses(gossipPort)},
 	}
 	for name, pool := range h.Pools {
 		c.Pools[name] = pool.Path
@@ -181,10 +198,12 @@ func (i *installation) daemonConfig(h provision.HostEntry) ([]byte, error) {
 	if i.dnsPort != 0 {
 		c.Listen = map[string]string{"dns": ":" + strconv.Itoa(i.dnsPort)}
 	}
+
 	// Agents get the list too, so that one with an outdated gossip key can still find the servers.
 	for n, address := range i.serverAddresses(raftPort) {
 		c.Cluster.Servers = append(c.Cluster.Servers, i.Servers[n].Name+"="+address)
 	}
+
 	var text bytes.Buffer
 	text.WriteString(configHeader)
 	err := toml.NewEncoder(&text).Encode(c)

@@ -78,6 +78,7 @@ func (f *fleet) loadBinary() error {
 		}
 		path = own
 	}
+
 	binary, err := os.ReadFile(path)
 	if err == nil {
 		f.platform, err = host.PlatformOf(binary)
@@ -109,6 +110,7 @@ func (f *fleet) forEach(ctx context.Context, targets []*target, do func(*target)
 	if err := ctx.Err(); err != nil {
 		return err // canceled; the per-host errors are only symptoms
 	}
+
 	var failed []error
 	for i, err := range failures {
 		if err != nil {
@@ -118,6 +120,7 @@ func (f *fleet) forEach(ctx context.Context, targets []*target, do func(*target)
 	if len(failed) < 2 {
 		return errors.Join(failed...)
 	}
+
 	for _, err := range failed {
 		f.Progress("%s", model.Message(err))
 	}
@@ -148,10 +151,12 @@ func (f *fleet) connectAPI(ctx context.Context) ([]api.Server, error) {
 		return nil, err
 	}
 	defer anyDaemon.Close()
+
 	out, err := anyDaemon.Servers(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	addresses = nil
 	for _, t := range f.targets { // only servers have the heartbeat data for health checks
 		if slices.ContainsFunc(out.Servers, func(s api.Server) bool { return s.Name == t.entry.Name }) {
@@ -178,9 +183,11 @@ func (f *fleet) dialAPI(ctx context.Context, network, address string) (net.Conn,
 // clientConfig returns an API client configuration with the operator certificate issued by Up.
 func (f *fleet) clientConfig(addresses []string) client.Config {
 	return client.Config{
-		Addresses: addresses, Dial: f.dialAPI, UserAgent: "pgctl/" + f.Version,
-		CA:   filepath.Join(f.dir, "ca.pem"),
-		Cert: filepath.Join(f.dir, "operator.pem"),
-		Key:  filepath.Join(f.dir, "operator-key.pem"),
+		Addresses: addresses,
+		Dial:      f.dialAPI,
+		UserAgent: "pgctl/" + f.Version,
+		CA:        filepath.Join(f.dir, "ca.pem"),
+		Cert:      filepath.Join(f.dir, "operator.pem"),
+		Key:       filepath.Join(f.dir, "operator-key.pem"),
 	}
 }

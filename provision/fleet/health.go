@@ -109,6 +109,7 @@ func (f *fleet) checkSafeToStop(ctx context.Context, host string, matters func(a
 	if err != nil {
 		return err
 	}
+
 	servers, err := f.api.Servers(ctx)
 	if err != nil {
 		return err
@@ -129,6 +130,7 @@ func checkLoss(loss api.Loss, votes bool, matters func(api.ClusterLoss) bool) er
 			loss.Host, loss.Voters, loss.VotersLeft).
 			WithHint("restore the other servers first; see pgctl servers")
 	}
+
 	for _, c := range loss.Clusters {
 		if c.Outcome == api.LossStops && matters != nil && matters(c) {
 			return model.Errorf(model.CodeRefused, "cluster %s would accept no writes while %s is down: %s",

@@ -84,6 +84,7 @@ func openInstallation(name string, opts UpOptions, now time.Time) (i *installati
 	if me, err := user.Current(); err == nil {
 		i.operatorName = me.Username
 	}
+
 	sealed, err := os.ReadFile(i.keyFile())
 	isNew = opts.Reinitialize || errors.Is(err, fs.ErrNotExist)
 	if err != nil && !isNew {
@@ -93,19 +94,23 @@ func openInstallation(name string, opts UpOptions, now time.Time) (i *installati
 	if err != nil {
 		return nil, false, err
 	}
+
 	if isNew {
 		err = i.generateKeys(opts.CADir, now)
 	} else {
 		err = i.decrypt(sealed)
 	}
-	if err == nil {
-		i.ca, err = pki.ParseCA(i.keyFile(), []byte(i.Certificate), i.keyFile(), []byte(i.Key))
+	if err != nil {
+		return i, isNew, err
 	}
+
+	i.ca, err = pki.ParseCA(i.keyFile(), []byte(i.Certificate), i.keyFile(), []byte(i.Key))
 	return i, isNew, err
 }
 
 // RootCA loads the root CA with its key from dir. If that is empty, it looks next to the client's CA file: for the
-// keys.age of Up, which needs the passphrase, and for ca-key.pem.
+// keys.age of Up, which needs the passphrase, and for ca-key.pem. It returns CodeInvalid if neither exists or keys.age
+// is corrupt, and CodeUnauthorized for a wrong passphrase.
 func RootCA(dir, caFile string, passphrase func() (string, error)) (*pki.CA, error) {
 	i := &installation{dir: cmp.Or(dir, filepath.Dir(caFile))}
 	sealed, err := os.ReadFile(i.keyFile())
@@ -116,13 +121,15 @@ func RootCA(dir, caFile string, passphrase func() (string, error)) (*pki.CA, err
 		}
 		return pki.LoadCA(i.file("ca.pem"), i.file("ca-key.pem"))
 	}
-	if err == nil {
-		i.passphrase, err = passphrase()
-	}
-	if err == nil {
-		err = i.decrypt(sealed)
-	}
 	if err != nil {
+		return nil, err
+	}
+
+	i.passphrase, err = passphrase()
+	if err != nil {
+		return nil, err
+	}
+	if err := i.decrypt(sealed); err != nil {
 		return nil, err
 	}
 	return pki.ParseCA(i.keyFile(), []byte(i.Certificate), i.keyFile(), []byte(i.Key))
@@ -133,6 +140,7 @@ func (i *installation) readPackages(dir string) error {
 	if dir == "" {
 		return nil
 	}
+
 	for _, kind := range []string{"*.deb", "*.rpm"} {
 		found, err := filepath.Glob(filepath.Join(dir, kind))
 		if err != nil {
@@ -148,6 +156,7 @@ func (i *installation) readPackages(dir string) error {
 			})
 		}
 	}
+
 	if len(i.packages) == 0 {
 		return model.Invalid("packages", "no .deb or .rpm files in %s", dir)
 	}
@@ -166,12 +175,14 @@ func (i *installation) generateKeys(caDir string, now time.Time) error {
 	if err != nil {
 		return err
 	}
+
 	gossip := make([]byte, gossipKeySize)
 	_, _ = rand.Read(gossip) // documented never to fail
 	secret, err := age.GenerateX25519Identity()
 	if err != nil {
 		return err
 	}
+
 	i.Certificate = string(certificate)
 	i.Key = string(key)
 	i.GossipKey = base64.StdEncoding.EncodeToString(gossip)
@@ -202,16 +213,17 @@ func (i *installation) save() error {
 	if err := os.MkdirAll(i.dir, 0o700); err != nil {
 		return err
 	}
+
 	recipient, err := age.NewScryptRecipient(i.passphrase)
 	if err != nil {
 		return err
 	}
 	_, err = durable.WriteFunc(i.keyFile(), func(w io.Writer) (int64, error) {
 		sealed, err := age.Encrypt(w, recipient)
-		if err == nil {
-			err = errors.Join(json.NewEncoder(sealed).Encode(i), sealed.Close())
+		if err != nil {
+			return 0, err
 		}
-		return 0, err
+		return 0, errors.Join(json.NewEncoder(sealed).Encode(i), sealed.Close())
 	})
 	return err
 }
@@ -223,23 +235,26 @@ func (i *installation) addContext(addresses []string, now time.Time) (current bo
 	own, err := os.ReadFile(i.file("operator.pem"))
 	if err != nil || !i.ca.HasIssued(own, request, now.Add(renewBefore)) {
 		pair, err := i.ca.Issue(request, now)
-		if err == nil {
-			err = pair.Save(i.file("operator.pem"), i.file("operator-key.pem"))
-		}
 		if err != nil {
+			return false, err
+		}
+		if err := pair.Save(i.file("operator.pem"), i.file("operator-key.pem")); err != nil {
 			return false, err
 		}
 	}
 	if err := os.WriteFile(i.file("ca.pem"), []byte(i.Certificate), 0o644); err != nil {
 		return false, err
 	}
+
 	path, err := contexts.DefaultPath()
 	if err != nil {
 		return false, err
 	}
 	return contexts.Add(path, i.Name, contexts.Context{
-		Addresses: addresses, CA: i.Name + "/ca.pem",
-		Cert: i.Name + "/operator.pem", Key: i.Name + "/operator-key.pem",
+		Addresses: addresses,
+		CA:        i.Name + "/ca.pem",
+		Cert:      i.Name + "/operator.pem",
+		Key:       i.Name + "/operator-key.pem",
 	})
 }
 
@@ -249,12 +264,14 @@ func (i *installation) chooseServers(hosts []provision.HostEntry) error {
 	if len(i.Servers) > 0 {
 		return i.validateHosts(hosts)
 	}
+
 	var candidates []voters.Host
 	for _, h := range hosts {
 		candidates = append(candidates, voters.Host{
 			Name: h.Name, DataCenter: h.DataCenter, Policy: voters.Policy(h.Server),
 		})
 	}
+
 	names, err := voters.Choose(candidates)
 	for _, h := range hosts {
 		if slices.Contains(names, h.Name) {

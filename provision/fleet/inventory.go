@@ -29,7 +29,7 @@ type Inventory struct {
 	text []byte
 }
 
-// ParseInventory parses and validates a host list in YAML.
+// ParseInventory parses and validates a host list in YAML. It fails like provision.ReadHostList.
 func ParseInventory(text []byte) (*Inventory, error) {
 	list, err := provision.ReadHostList(text)
 	if err != nil {
@@ -38,7 +38,7 @@ func ParseInventory(text []byte) (*Inventory, error) {
 	return &Inventory{List: list, text: text}, nil
 }
 
-// NewInventory validates a host list and fills in its defaults.
+// NewInventory validates a host list and fills in its defaults. It fails like provision.ReadHostList.
 func NewInventory(list *provision.HostList) (*Inventory, error) {
 	inv := &Inventory{List: list}
 	if err := inv.normalize(); err != nil {
@@ -58,6 +58,7 @@ func SavedInventoryPath(name string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	path := filepath.Join(filepath.Dir(configPath), name, inventoryFile)
 	if _, err := os.Stat(path); name == "" || errors.Is(err, fs.ErrNotExist) {
 		return "", model.Errorf(model.CodeInvalid, "no host list specified").
@@ -67,12 +68,15 @@ func SavedInventoryPath(name string) (string, error) {
 }
 
 // AddHost adds the machine at dest, [USER@]ADDRESS[:PORT], to the inventory. It logs in to discover the machine's
-// address and, if entry has no name, its host name. Adding an identical entry again has no effect.
+// address and, if entry has no name, its host name. Adding an identical entry again has no effect. It fails like
+// provision.Dialer.Dial, or with CodeInvalid if dest is malformed or the list would be invalid; after the latter, inv
+// is unusable.
 func (inv *Inventory) AddHost(ctx context.Context, ssh *provision.Dialer, entry provision.HostEntry, dest string,
 ) error {
 	if err := inv.discover(ctx, ssh, &entry, dest); err != nil {
 		return err
 	}
+
 	// Existing entries have their defaults filled in, which the comparison must allow for.
 	entry.DataCenter = cmp.Or(entry.DataCenter, "default")
 	identical := func(h provision.HostEntry) bool {
@@ -86,7 +90,8 @@ func (inv *Inventory) AddHost(ctx context.Context, ssh *provision.Dialer, entry 
 }
 
 // ReplaceHost points the named entry at the machine at dest; an empty dest keeps its address. Pass the name in
-// UpOptions.Replaced to revoke the old machine's certificates.
+// UpOptions.Replaced to revoke the old machine's certificates. It returns CodeNotFound if the name is not listed, and
+// otherwise fails like AddHost.
 func (inv *Inventory) ReplaceHost(ctx context.Context, ssh *provision.Dialer, name, dest string) error {
 	i := slices.IndexFunc(inv.List.Hosts, func(h provision.HostEntry) bool { return h.Name == name })
 	if i < 0 {
@@ -106,14 +111,12 @@ func hostNotListed(name string) error {
 
 // discover logs in to dest and sets h's SSH route, its address and, if empty, its name.
 func (inv *Inventory) discover(ctx context.Context, ssh *provision.Dialer, h *provision.HostEntry, dest string) error {
-	h.SSH = provision.Route{}
 	user, address, found := strings.Cut(dest, "@")
 	if !found {
 		user = ""
 		address = dest
 	}
-	h.SSH.User = user
-	h.SSH.Address = address
+	h.SSH = provision.Route{User: user, Address: address}
 	if name, port, err := net.SplitHostPort(address); err == nil {
 		h.SSH.Address = name
 		h.SSH.Port, err = strconv.Atoi(port)
@@ -121,11 +124,13 @@ func (inv *Inventory) discover(ctx context.Context, ssh *provision.Dialer, h *pr
 			return model.Invalid("ADDRESS", "invalid port %q", port)
 		}
 	}
+
 	remote, err := ssh.Dial(ctx, h.SSH.Or(inv.List.SSH))
 	if err != nil {
 		return err
 	}
 	defer remote.Close()
+
 	// SSH_CONNECTION is "client-address client-port server-address server-port"; see ssh(1).
 	out, err := remote.Run(ctx, `echo "$(uname -n) $SSH_CONNECTION"`, nil)
 	if err != nil {
@@ -136,6 +141,7 @@ func (inv *Inventory) discover(ctx context.Context, ssh *provision.Dialer, h *pr
 		return model.Errorf(model.CodeUnavailable, "cannot determine the address of %s", dest).
 			WithHint("add the host to the host list and run `pgctl up -f`")
 	}
+
 	h.Address = fields[3]
 	if h.Name == "" {
 		h.Name, _, _ = strings.Cut(strings.ToLower(fields[0]), ".")

@@ -32,7 +32,9 @@ type JoinOptions struct {
 }
 
 // Join adds the local machine to an existing installation. It needs no key file: a Raft server issues the host
-// certificate and supplies the gossip key.
+// certificate and supplies the gossip key. Before it changes the machine, it returns CodeRefused if a preflight check
+// fails or the plan is not confirmed, and CodeUnavailable if a server's port is unreachable. After a later failure, it
+// can be run again.
 func Join(ctx context.Context, opts JoinOptions) error {
 	in := &installer{
 		fleet:        &fleet{Options: opts.Options},
@@ -45,6 +47,7 @@ func Join(ctx context.Context, opts JoinOptions) error {
 	if err := in.loadBinary(); err != nil {
 		return err
 	}
+
 	in.addTargets(opts.Inventory.List.Hosts, "")
 	defer in.close()
 	t := in.targets[0]
@@ -54,6 +57,7 @@ func Join(ctx context.Context, opts JoinOptions) error {
 	if t.facts.Units[host.DaemonUnit].Active {
 		return in.resumeJoin(ctx, t)
 	}
+
 	if _, err := in.showPlan(); err != nil || in.DryRun {
 		return err
 	}
@@ -61,6 +65,7 @@ func Join(ctx context.Context, opts JoinOptions) error {
 	if err := in.confirm("Add this machine to " + name + " as host " + t.entry.Name + "?"); err != nil {
 		return err
 	}
+
 	server, done, err := in.adminClient(opts)
 	if err != nil {
 		return err
@@ -69,6 +74,7 @@ func Join(ctx context.Context, opts JoinOptions) error {
 	if err := in.requestAdmission(ctx, server, t); err != nil {
 		return err
 	}
+
 	if err := in.applySteps(ctx, t); err != nil {
 		return err
 	}
@@ -90,6 +96,7 @@ func (in *installer) resumeJoin(ctx context.Context, t *target) error {
 	facts.LacksExtensions = nil
 	desired := host.DesiredState{Units: []string{host.DaemonUnit, host.GuardUnit}}
 	t.steps = desired.Plan(&facts)
+
 	if !in.DryRun {
 		if err := in.applySteps(ctx, t); err != nil {
 			return err
@@ -106,21 +113,33 @@ func (in *installer) adminClient(opts JoinOptions) (server *client.Client, done 
 		return nil, nil, err
 	}
 	cleanup := func() { _ = os.RemoveAll(dir) } // a leftover is readable only by root
+
 	ca := filepath.Join(dir, "ca.pem")
 	token := filepath.Join(dir, "token")
-	if err = durable.WriteFile(ca, []byte(in.installation.Certificate)); err == nil {
-		err = contexts.WriteToken(token, opts.Token)
+	if err := durable.WriteFile(ca, []byte(in.installation.Certificate)); err != nil {
+		cleanup()
+		return nil, nil, err
 	}
-	if err == nil {
-		server, err = client.New(client.Config{
-			Addresses: []string{opts.Server}, CA: ca, Token: token, UserAgent: "pgctl/" + in.Version,
-		})
+	if err := contexts.WriteToken(token, opts.Token); err != nil {
+		cleanup()
+		return nil, nil, err
 	}
+
+	server, err = client.New(client.Config{
+		Addresses: []string{opts.Server},
+		CA:        ca,
+		Token:     token,
+		UserAgent: "pgctl/" + in.Version,
+	})
 	if err != nil {
 		cleanup()
 		return nil, nil, err
 	}
-	return server, func() { server.Close(); cleanup() }, nil
+	done = func() {
+		server.Close()
+		cleanup()
+	}
+	return server, done, nil
 }
 
 // requestAdmission obtains the host's certificate and the gossip key from a server, checks connectivity and plans the
@@ -134,14 +153,17 @@ func (in *installer) requestAdmission(ctx context.Context, server *client.Client
 	if err != nil {
 		return err
 	}
+
 	admission, err := server.AdmitHost(ctx, api.JoinRequest{
-		Name: t.entry.Name, Address: t.entry.Address,
-		Key: string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: public})),
+		Name:    t.entry.Name,
+		Address: t.entry.Address,
+		Key:     string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: public})),
 	})
 	if err != nil {
 		return err
 	}
 	in.installation.GossipKey = admission.GossipKey
+
 	var ports []host.Port
 	owner := map[string]string{}
 	for _, s := range admission.Servers {
@@ -155,6 +177,7 @@ func (in *installer) requestAdmission(ctx context.Context, server *client.Client
 	if err := t.probePorts(ctx, ports, owner); err != nil {
 		return err
 	}
+
 	desired, err := in.installation.desiredState(t.entry, t.facts, time.Now())
 	if err != nil {
 		return err
@@ -170,6 +193,7 @@ func LocalAddress() (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	var found []string
 	for _, a := range all {
 		if network, ok := a.(*net.IPNet); ok && network.IP.IsGlobalUnicast() {

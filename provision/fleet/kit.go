@@ -28,6 +28,7 @@ func WriteKit(
 	if err != nil {
 		return kit, err
 	}
+
 	if err := backup.WriteKit(path, kit, to...); err != nil {
 		return kit, err
 	}
@@ -41,10 +42,11 @@ func WriteKit(
 // still encrypted with their passphrase, and its inventory. It omits those that this machine does not have.
 func kitFiles(caPath string) (map[string][]byte, error) {
 	files := map[string][]byte{}
-	i := installation{dir: filepath.Dir(caPath)}
 	if caPath == "" {
 		return files, nil
 	}
+
+	i := installation{dir: filepath.Dir(caPath)}
 	for _, path := range []string{i.keyFile(), i.file(inventoryFile)} {
 		if text, err := os.ReadFile(path); err == nil {
 			files[filepath.Base(path)] = text

@@ -20,6 +20,7 @@ func (f *fleet) restartClusters(ctx context.Context, now bool) error {
 			names = append(names, base)
 		}
 	}
+
 	before, err := f.api.Statuses(ctx, client.ReadOptions{})
 	if err != nil {
 		return err
@@ -27,6 +28,7 @@ func (f *fleet) restartClusters(ctx context.Context, now bool) error {
 	requested := slices.DeleteFunc(before.Clusters, func(c api.ClusterStatus) bool {
 		return c.Health == api.LevelStopped || !slices.Contains(names, model.BaseName(c.Name))
 	})
+
 	var ids []model.OperationID
 	for _, c := range requested {
 		out, err := f.api.RequestMaintenance(ctx, c.Name, api.MaintenanceRequest{
@@ -37,6 +39,7 @@ func (f *fleet) restartClusters(ctx context.Context, now bool) error {
 		}
 		ids = append(ids, out.Operation)
 	}
+
 	for len(ids) > 0 { // the timeout starts again whenever a cluster is done
 		ids, err = f.awaitRestart(ctx, ids)
 		if err != nil {

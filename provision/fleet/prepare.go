@@ -37,6 +37,7 @@ func (in *installer) planProduction(ctx context.Context, isNew bool) (int, error
 	if !wanted.IsSet() {
 		return 0, nil
 	}
+
 	var has inventoried
 	known := isNew
 	if !isNew {
@@ -52,6 +53,7 @@ func (in *installer) planProduction(ctx context.Context, isNew bool) (int, error
 		in.Progress("installation: add what it lacks of the backups, networks and virtual IPs in the host list")
 		return 1, nil
 	}
+
 	in.checkNewHosts(ctx, has)
 	a := in.planAdditions(has)
 	steps := a.describe()
@@ -77,10 +79,12 @@ func (in *installer) checkNewHosts(ctx context.Context, has inventoried) {
 	var stored model.Repository
 	_ = json.Unmarshal(has.settings[settings.BackupRepository], &stored) // it stays empty if the setting is unset
 	isNew := func(t *target) bool { return !t.facts.Units[host.DaemonUnit].Active }
-	if b := in.opts.Inventory.List.Backups; b.IsS3() || stored.URL == "" || stored.URL != b.Repository ||
-		!slices.ContainsFunc(in.targets, isNew) {
+	b := in.opts.Inventory.List.Backups
+	usesListedDir := !b.IsS3() && stored.URL != "" && stored.URL == b.Repository
+	if !usesListedDir || !slices.ContainsFunc(in.targets, isNew) {
 		return
 	}
+
 	if err := in.checkShared(ctx, stored.URL); err != nil {
 		in.Progress("warning: %s", model.Message(err))
 	}
@@ -95,7 +99,11 @@ func (in *installer) checkAdditions(ctx context.Context, a additions) error {
 	if len(a.credentials) > 0 && !in.credentialsChecked {
 		return in.checkCredentials(ctx, a.credentials[0])
 	}
-	isRepository := func(s setting) bool { _, ok := s.value.(model.Repository); return ok }
+
+	isRepository := func(s setting) bool {
+		_, ok := s.value.(model.Repository)
+		return ok
+	}
 	if b := in.opts.Inventory.List.Backups; !b.IsS3() && slices.ContainsFunc(a.settings, isRepository) {
 		return in.checkShared(ctx, b.Repository)
 	}
@@ -109,6 +117,7 @@ func (in *installer) checkCredentials(ctx context.Context, secret secretName) er
 		return model.Invalid("backups.repository", format, args...).
 			WithHint("export %s for that bucket, and run this again", strings.Join(credentialKeys, " and "))
 	}
+
 	for _, key := range credentialKeys {
 		if os.Getenv(key) == "" {
 			return refuse("needs credentials for secret %s, but %s is not set", secret.owner.Qualify(secret.name), key)
@@ -117,16 +126,22 @@ func (in *installer) checkCredentials(ctx context.Context, secret secretName) er
 	if os.Getenv("AWS_SESSION_TOKEN") != "" {
 		return refuse("needs credentials that do not expire, but AWS_SESSION_TOKEN is set")
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	b := in.opts.Inventory.List.Backups
 	_, err := backup.Probe(ctx, backup.Access{
-		URL: b.Repository, Endpoint: b.Endpoint, Region: b.Region, CA: b.CA,
-		AccessID: strings.TrimSpace(os.Getenv(credentialKeys[0])), AccessKey: strings.TrimSpace(os.Getenv(credentialKeys[1])),
+		URL:       b.Repository,
+		Endpoint:  b.Endpoint,
+		Region:    b.Region,
+		CA:        b.CA,
+		AccessID:  strings.TrimSpace(os.Getenv(credentialKeys[0])),
+		AccessKey: strings.TrimSpace(os.Getenv(credentialKeys[1])),
 	}, "_up") // no cluster has that name
 	if backup.IsWrongAccess(err) {
 		return refuse("has failed its test: %.600s", model.Message(err))
-	} else if err != nil {
+	}
+	if err != nil {
 		in.Progress("warning: from this machine, the repository has failed its test: %.600s; "+
 			"if the credentials are wrong, replace them with pgctl secret set", model.Message(err))
 	}
@@ -140,6 +155,7 @@ func (in *installer) checkShared(ctx context.Context, dir string) error {
 	if in.SSH == nil {
 		return nil
 	}
+
 	probe := ".pgctl-probe-" + rand.Text()
 	run := func(t *target, script string) bool {
 		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
@@ -151,6 +167,7 @@ func (in *installer) checkShared(ctx context.Context, dir string) error {
 		return model.Invalid("backups.repository", format, args...).
 			WithHint("mount one file system on all hosts, such as NFS, and run install -d -m 1777 %s; or use S3", dir)
 	}
+
 	first := in.targets[0]
 	if !run(first, `test -n "$(find . -maxdepth 0 -perm -1777)" && : >`+probe) {
 		return refuse("%s is not a writable directory with mode 1777 on %s", dir, first.entry.Name)
@@ -169,6 +186,7 @@ func readInventoried(ctx context.Context, c *client.Client) (inventoried, error)
 	if _, err := c.Hosts(ctx, client.ReadOptions{Consistent: true}); err != nil { // the daemon catches up
 		return has, err
 	}
+
 	stored, err := c.Settings(ctx)
 	if err != nil {
 		return has, err
@@ -176,6 +194,7 @@ func readInventoried(ctx context.Context, c *client.Client) (inventoried, error)
 	for _, s := range stored.Settings {
 		has.settings[s.Key] = s.Value
 	}
+
 	secrets, err := c.Secrets(ctx, model.NoTeam) // those of all owners
 	if err != nil {
 		return has, err
@@ -183,6 +202,7 @@ func readInventoried(ctx context.Context, c *client.Client) (inventoried, error)
 	for _, s := range secrets.Secrets {
 		has.secrets[secretName{s.Owner, s.Name}] = true
 	}
+
 	pools, err := c.VirtualIPPools(ctx)
 	for _, p := range pools.Pools {
 		has.pools = append(has.pools, p.VirtualIPPool)
@@ -196,17 +216,21 @@ func (in *installer) prepareProduction(ctx context.Context) error {
 	if !wanted.IsSet() {
 		return nil
 	}
+
 	has, err := readInventoried(ctx, in.api)
 	if err != nil {
 		return err
 	}
-	if marker := in.installation.file(recoveringFile); in.isRecovering(has) {
+	marker := in.installation.file(recoveringFile)
+	if in.isRecovering(has) {
 		in.Progress("the keys, settings and virtual IPs are left to pgctl backup recover; "+
 			"to begin without them, delete %s and run pgctl up", marker)
 		return nil
-	} else if err := os.RemoveAll(marker); err != nil {
+	}
+	if err := os.RemoveAll(marker); err != nil {
 		return err
 	}
+
 	a := in.planAdditions(has)
 	for _, note := range a.notes {
 		in.Progress("note: %s", note)
@@ -225,12 +249,14 @@ func (a additions) store(ctx context.Context, c *client.Client) error {
 	if err := a.storeSecrets(ctx, c); err != nil {
 		return err
 	}
+
 	for _, p := range a.pools {
 		text := p.First + "-" + p.Last
 		if _, err := c.AddVirtualIPPool(ctx, api.VirtualIPPoolRequest{Name: p.Name, Range: text}); err != nil {
 			return model.InFile("virtualIPs "+text, err)
 		}
 	}
+
 	for _, s := range a.settings {
 		value, err := json.Marshal(s.value)
 		if err != nil {
@@ -239,7 +265,8 @@ func (a additions) store(ctx context.Context, c *client.Client) error {
 		old, err := c.Setting(ctx, s.name) // one that was reset keeps a revision
 		if err != nil && model.CodeOf(err) != model.CodeNotFound {
 			return err
-		} else if err == nil && string(old.Value) != settings.Unset {
+		}
+		if err == nil && string(old.Value) != settings.Unset {
 			continue
 		}
 		if _, err := c.PutSetting(ctx, s.name, value, &old.Revision); err != nil {
@@ -259,6 +286,7 @@ func (a additions) storeSecrets(ctx context.Context, c *client.Client) error {
 		data := map[string][]byte{"AGE_SECRET_KEY": []byte(key.String() + "\n")}
 		all = append(all, api.Secret{Owner: s.owner, Name: s.name, Data: data})
 	}
+
 	for _, s := range a.credentials {
 		data := map[string][]byte{}
 		for _, key := range credentialKeys {
@@ -266,6 +294,7 @@ func (a additions) storeSecrets(ctx context.Context, c *client.Client) error {
 		}
 		all = append(all, api.Secret{Owner: s.owner, Name: s.name, Data: data})
 	}
+
 	if len(all) == 0 {
 		return nil
 	}
@@ -279,6 +308,7 @@ func (in *installer) renewKit(ctx context.Context) error {
 	if err != nil || answer.Recorded {
 		return err
 	}
+
 	recipient, err := age.NewScryptRecipient(in.installation.passphrase)
 	if err != nil {
 		return err

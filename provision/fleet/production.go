@@ -14,8 +14,10 @@ import (
 
 // The names of the secrets that Up creates.
 const (
-	backupKey, backupCredentials     = "backup-key", "backup-s3"
-	snapshotKey, snapshotCredentials = "snapshot-key", "snapshot-s3"
+	backupKey           = "backup-key"
+	backupCredentials   = "backup-s3"
+	snapshotKey         = "snapshot-key"
+	snapshotCredentials = "snapshot-s3"
 )
 
 const (
@@ -53,6 +55,7 @@ func planAdditions(wanted provision.Production, has inventoried) (a additions) {
 	if !wanted.IsSet() {
 		return a
 	}
+
 	if b := wanted.Backups; b.Repository != "" {
 		owners := []model.Owner{model.NoTeam}
 		for _, team := range b.Teams {
@@ -62,6 +65,7 @@ func planAdditions(wanted provision.Production, has inventoried) (a additions) {
 		a.addRepository(has, b, settings.SnapshotRepository, snapshotKey, snapshotCredentials, model.Installation)
 		a.suggest(has, settings.DefaultVerifySchedule, weekly)
 	}
+
 	if len(wanted.ClientNetworks) > 0 {
 		a.want(has, settings.DefaultSourceRanges, wanted.ClientNetworks)
 	}
@@ -71,6 +75,7 @@ func planAdditions(wanted provision.Production, has inventoried) (a additions) {
 	if len(wanted.VirtualIPs) > 0 {
 		a.suggest(has, settings.DefaultVirtualIP, true)
 	}
+
 	if wanted.DefaultMemory != "" {
 		a.want(has, settings.DefaultMemory, wanted.DefaultMemory)
 	}
@@ -99,9 +104,10 @@ func (a *additions) want(has inventoried, name string, value any) {
 	if a.add(has, name, value) {
 		return
 	}
+
 	stored := reflect.New(reflect.TypeOf(value))
-	if err := json.Unmarshal(has.settings[name], stored.Interface()); err != nil ||
-		!reflect.DeepEqual(stored.Elem().Interface(), value) {
+	err := json.Unmarshal(has.settings[name], stored.Interface())
+	if err != nil || !reflect.DeepEqual(stored.Elem().Interface(), value) {
 		text, _ := json.Marshal(value) // plain data
 		a.notes = append(a.notes, fmt.Sprintf("the setting %s differs from the host list, and is left as it is; "+
 			"to change it for new clusters, run pgctl settings set %[1]s '%s'", name, text))
@@ -117,8 +123,10 @@ func (a *additions) addRepository(
 	if b.IsS3() {
 		r.CredentialsSecret = credentials
 	}
+
 	var stored model.Repository
-	if _ = json.Unmarshal(has.settings[name], &stored); stored.URL != "" { // it stays empty if the setting is unset
+	_ = json.Unmarshal(has.settings[name], &stored) // it stays empty if the setting is unset
+	if stored.URL != "" {
 		if !stored.SameLocation(r) {
 			a.notes = append(a.notes, fmt.Sprintf("the setting %s names %s, and is left as it is; see docs/production.md",
 				name, stored.URL))
@@ -126,6 +134,7 @@ func (a *additions) addRepository(
 		}
 		r = stored // a new team gets its secrets under the names that an admin has chosen
 	}
+
 	a.add(has, name, r)
 	for _, owner := range owners {
 		if s := (secretName{owner, r.EncryptionSecret}); s.name != "" && !has.secrets[s] {
@@ -146,6 +155,7 @@ func (a *additions) addPool(has inventoried, text string) {
 		a.pools = append(a.pools, pool)
 		return
 	}
+
 	// A pool leaves out the addresses of its subnet and of broadcasts.
 	if from, to := has.pools[at].Range(); first.Next().Less(from) || to.Less(last.Prev()) {
 		a.notes = append(a.notes, fmt.Sprintf("the range %s overlaps pool %s (%s-%s), which is left as it is; "+

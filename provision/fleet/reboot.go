@@ -35,12 +35,16 @@ type RebootPlan struct {
 // Reboot reboots hosts one at a time, switching over their primaries first. It stops if taking a host down would cost
 // the Raft quorum or a cluster's writes, or if the clusters do not regain their previous health. It reboots no host
 // while one of that host's clusters is outside its maintenance window.
+//
+// It returns CodeNotFound for a host that is not in the inventory, CodeRefused if a host is not safe to stop or the
+// plan is not confirmed, and CodeUnavailable if a host does not come back. Another call reboots all its hosts again.
 func Reboot(ctx context.Context, opts RebootOptions) error {
 	f, err := openFleet(opts.Options, opts.Inventory.List)
 	if err != nil {
 		return err
 	}
 	defer f.close()
+
 	chosen, err := f.selectTargets(opts.Hosts)
 	if err != nil {
 		return err
@@ -51,6 +55,7 @@ func Reboot(ctx context.Context, opts RebootOptions) error {
 	if _, err := f.connectAPI(ctx); err != nil {
 		return err
 	}
+
 	primaries, err := f.primariesByHost(ctx)
 	if err != nil {
 		return err
@@ -59,6 +64,7 @@ func Reboot(ctx context.Context, opts RebootOptions) error {
 	for _, t := range chosen {
 		plan.Hosts = append(plan.Hosts, t.entry.Name)
 	}
+
 	if err := f.checkWindows(ctx, plan.Hosts, opts.Now); err != nil {
 		return err
 	}
@@ -68,22 +74,24 @@ func Reboot(ctx context.Context, opts RebootOptions) error {
 	if err := f.confirm("Reboot " + strings.Join(opts.Hosts, ", ") + ", one at a time?"); err != nil {
 		return err
 	}
+
 	before, err := f.api.Statuses(ctx, client.ReadOptions{})
 	if err != nil {
 		return err
 	}
+	matters := func(c api.ClusterLoss) bool { return !opts.Force && !c.LosesPrimary }
 	for _, t := range chosen {
-		err := f.checkWindows(ctx, []string{t.entry.Name}, opts.Now) // one may have closed meanwhile
-		if err == nil {
-			err = f.checkSafeToStop(ctx, t.entry.Name, func(c api.ClusterLoss) bool { return !opts.Force && !c.LosesPrimary })
+		if err := f.checkWindows(ctx, []string{t.entry.Name}, opts.Now); err != nil { // one may have closed meanwhile
+			return t.wrapError(err)
 		}
-		if err == nil {
-			err = f.reboot(ctx, t, before.Clusters, opts.Force)
+		if err := f.checkSafeToStop(ctx, t.entry.Name, matters); err != nil {
+			return t.wrapError(err)
 		}
-		if err == nil {
-			err = f.awaitRecovery(ctx, t, before.Clusters)
+
+		if err := f.reboot(ctx, t, before.Clusters, opts.Force); err != nil {
+			return t.wrapError(err)
 		}
-		if err != nil {
+		if err := f.awaitRecovery(ctx, t, before.Clusters); err != nil {
 			return t.wrapError(err)
 		}
 		f.Progress("%s is back", t.entry.Name)
@@ -97,6 +105,7 @@ func (f *fleet) checkWindows(ctx context.Context, hosts []string, now bool) erro
 	if now {
 		return nil
 	}
+
 	list, err := f.api.Clusters(ctx, client.ReadOptions{})
 	if err != nil {
 		return err
@@ -105,6 +114,7 @@ func (f *fleet) checkWindows(ctx context.Context, hosts []string, now bool) erro
 	for _, c := range list.Clusters {
 		affected[c.Name] = slices.ContainsFunc(c.Hosts, func(name string) bool { return slices.Contains(hosts, name) })
 	}
+
 	all, err := f.api.Statuses(ctx, client.ReadOptions{})
 	for _, c := range all.Clusters {
 		if wait := c.Maintenance.WindowWait(); wait != nil && affected[c.Name] {
@@ -120,6 +130,7 @@ func (f *fleet) selectTargets(hosts []string) ([]*target, error) {
 		return nil, model.Errorf(model.CodeInvalid, "no hosts specified").
 			WithHint("usage: pgctl host reboot HOST...")
 	}
+
 	var chosen []*target
 	for _, name := range hosts {
 		i := slices.IndexFunc(f.targets, func(t *target) bool { return t.entry.Name == name })
@@ -139,6 +150,7 @@ func (f *fleet) primariesByHost(ctx context.Context) (map[string][]string, error
 	if err != nil {
 		return nil, err
 	}
+
 	primaries := map[string][]string{}
 	for _, c := range list.Clusters {
 		detail, err := f.api.Cluster(ctx, c.Name, client.ReadOptions{})
@@ -168,16 +180,18 @@ func (f *fleet) reboot(ctx context.Context, t *target, before []api.ClusterStatu
 			return c.Name == cluster && c.Maintenance != nil
 		})
 		out, err := f.api.Switchover(ctx, cluster, api.PromotionRequest{Now: hasWindow})
-		if err == nil {
-			_, err = f.recoveryWaiter().Operation(ctx, out.Operation)
-		}
 		if err != nil {
 			return err
 		}
+		if _, err := f.recoveryWaiter().Operation(ctx, out.Operation); err != nil {
+			return err
+		}
 	}
-	if err := f.awaitHealth(ctx, slices.DeleteFunc(slices.Clone(before), func(c api.ClusterStatus) bool {
+
+	switched := slices.DeleteFunc(slices.Clone(before), func(c api.ClusterStatus) bool {
 		return !slices.Contains(primaries[t.entry.Name], c.Name)
-	})); err != nil {
+	})
+	if err := f.awaitHealth(ctx, switched); err != nil {
 		return err
 	}
 	if err := f.checkSafeToStop(ctx, t.entry.Name, func(api.ClusterLoss) bool { return !force }); err != nil {
@@ -192,6 +206,7 @@ func (f *fleet) restartHost(ctx context.Context, t *target) error {
 	if err != nil {
 		return err
 	}
+
 	if _, err := f.api.PlanReboot(ctx, t.entry.Name, true); err != nil {
 		return err
 	}
@@ -203,6 +218,7 @@ func (f *fleet) restartHost(ctx context.Context, t *target) error {
 		_, undone := f.api.PlanReboot(ctx, t.entry.Name, false)
 		return errors.Join(err, undone)
 	}
+
 	err = retry(ctx, bootTimeout, time.Second, func(ctx context.Context) error { return f.reconnect(ctx, t, bootID) })
 	if err == nil || ctx.Err() != nil {
 		return ctx.Err()
@@ -220,6 +236,7 @@ func (f *fleet) reconnect(ctx context.Context, t *target, bootID string) error {
 	}
 	_ = oldExecutor.Close() // the reboot breaks both connections
 	_ = old.Close()
+
 	resp, err := t.executor.Execute(ctx, host.Request{Inspect: &host.Query{}})
 	if err == nil && resp.Facts.BootID == bootID {
 		err = model.Errorf(model.CodeUnavailable, "the host has not shut down yet")

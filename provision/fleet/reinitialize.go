@@ -43,16 +43,19 @@ func readEarlier(inventory *Inventory) (e earlier, err error) {
 	}
 	name := inventory.List.Installation
 	dir := filepath.Join(filepath.Dir(path), name)
+
 	current, err := contexts.Load(path, name, false)
 	e.context = current.Addresses
 	e.exists = err == nil
 	if _, err := os.Lstat(dir); err == nil {
 		e.exists = true
 	}
+
 	for _, file := range []string{current.CA, filepath.Join(dir, "ca.pem")} {
 		text, _ := os.ReadFile(file) // without a CA, whatever listens counts as an answer
 		e.ca = append(e.ca, text...)
 	}
+
 	text, _ := os.ReadFile(filepath.Join(dir, inventoryFile)) // a context alone has none
 	if saved, err := ParseInventory(text); err == nil {
 		for _, h := range saved.List.Hosts {
@@ -119,6 +122,7 @@ func (in *installer) findsServer(ctx context.Context) bool {
 	if listed == len(in.installation.Servers) {
 		return true
 	}
+
 	if members {
 		if _, err := in.connectAPI(ctx); model.CodeOf(err) != model.CodeUnavailable || err == nil {
 			return true // or the operator's certificate must be renewed before one can ask
@@ -139,18 +143,22 @@ func (in *installer) answering(ctx context.Context, addresses []string) []string
 			dialers = append(dialers, remote.DialContext)
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	found := make([]string, len(addresses)*len(dialers))
 	for n := range found {
+		address := addresses[n/len(dialers)]
+		dial := dialers[n%len(dialers)]
 		wg.Go(func() {
-			if address := addresses[n/len(dialers)]; answers(ctx, dialers[n%len(dialers)], address, in.earlier.ca) {
+			if answers(ctx, dial, address, in.earlier.ca) {
 				found[n] = address
 			}
 		})
 	}
 	wg.Wait()
+
 	slices.Sort(found)
 	return slices.DeleteFunc(slices.Compact(found), func(address string) bool { return address == "" })
 }
@@ -170,6 +178,7 @@ func answers(ctx context.Context, dial dialFunc, address string, ca []byte) bool
 		return false
 	}
 	defer conn.Close()
+
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(ca) {
 		return true
@@ -198,6 +207,7 @@ func (in *installer) setAside(now time.Time) error {
 		}
 		in.Progress("the keys and the context of the lost installation are kept as %s", aside)
 	}
+
 	if err := os.MkdirAll(i.dir, 0o700); err != nil {
 		return err
 	}

@@ -39,6 +39,7 @@ func (i *installation) addContextAddresses(servers []api.Server) error {
 	if err != nil {
 		return err
 	}
+
 	missing := slices.DeleteFunc(addressesOf(servers, APIPort), func(address string) bool {
 		return slices.Contains(current.Addresses, address)
 	})

@@ -29,6 +29,7 @@ func (f *fleet) checkSlots(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	var problems []string
 	for _, c := range list.Clusters {
 		if c.Health == api.LevelStopped || !f.willRestrictPlugins(hosts.Hosts, c) {
@@ -45,6 +46,7 @@ func (f *fleet) checkSlots(ctx context.Context) error {
 			problems = append(problems, c.Name+": "+text)
 		}
 	}
+
 	if len(problems) == 0 {
 		return ctx.Err()
 	}
@@ -82,6 +84,7 @@ func (f *fleet) statistics(ctx context.Context, name string, parameters map[stri
 	if name == "" {
 		return nil, model.Errorf(model.CodeUnavailable, "it has no primary")
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
 	var first *pgview.Statistics
@@ -97,6 +100,7 @@ func (f *fleet) statistics(ctx context.Context, name string, parameters map[stri
 		case first == nil:
 			first = stats
 		}
+
 		if clock.Sleep(ctx, 250*time.Millisecond) != nil {
 			return nil, model.Errorf(model.CodeUnavailable, "%s does not answer queries", name)
 		}
@@ -109,6 +113,7 @@ func slotProblem(stats *pgview.Statistics, parameters map[string]string) string 
 	if config.RestrictsOutputPlugins(stats.Version) {
 		return ""
 	}
+
 	permitted := config.PermittedOutputPlugins(parameters)
 	needed := slices.Clone(permitted)
 	var slots []string
@@ -121,6 +126,7 @@ func slotProblem(stats *pgview.Statistics, parameters map[string]string) string 
 			needed = append(needed, s.Plugin)
 		}
 	}
+
 	if len(slots) == 0 {
 		return ""
 	}

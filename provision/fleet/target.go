@@ -50,11 +50,13 @@ func (f *fleet) connectHost(ctx context.Context, t *target) error {
 		t.executor = &host.Executor{}
 		return nil
 	}
+
 	remote, err := f.SSH.Dial(ctx, t.entry.SSH)
 	if err != nil {
 		return err
 	}
 	t.remote.Store(remote)
+
 	platform, err := remote.Platform(ctx)
 	if err != nil {
 		return err
@@ -63,14 +65,16 @@ func (f *fleet) connectHost(ctx context.Context, t *target) error {
 		return model.Errorf(model.CodeInvalid, "the host is %s, but the binary is for %s", platform, f.platform).
 			WithHint("use --binary with a build for the host's platform").At("binary")
 	}
+
 	if err := remote.Upload(ctx, f.binary); err != nil {
 		return err
 	}
 	started, err := f.SSH.StartExecutor(ctx, remote, f.binary)
-	if err == nil {
-		t.executor = started
+	if err != nil {
+		return err
 	}
-	return err
+	t.executor = started
+	return nil
 }
 
 // probePorts verifies that the host can reach the given ports. owner maps Port.String to a host name.
@@ -78,6 +82,7 @@ func (t *target) probePorts(ctx context.Context, ports []host.Port, owner map[st
 	if len(ports) == 0 {
 		return nil
 	}
+
 	resp, err := t.executor.Execute(ctx, host.Request{Probe: ports})
 	if err != nil {
 		return err

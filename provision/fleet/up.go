@@ -65,6 +65,10 @@ type installer struct {
 // keys, configuration and systemd units, waits for the daemons and adds a client context. It then adds what the
 // installation lacks of the inventory's provision.Production. The installation's keys, its inventory and its recovery
 // kits are saved next to the client configuration. A dry run returns the zero UpResult.
+//
+// Before it changes anything, it returns CodeUnauthorized for a wrong passphrase, CodeRefused if a preflight check
+// fails or the plan is not confirmed, and CodeUnavailable if the hosts cannot reach each other. A later failure undoes
+// nothing, and the next call continues.
 func Up(ctx context.Context, opts UpOptions) (UpResult, error) {
 	in := &installer{fleet: &fleet{Options: opts.Options}, opts: opts}
 	isNew, err := in.open()
@@ -72,6 +76,7 @@ func Up(ctx context.Context, opts UpOptions) (UpResult, error) {
 		return UpResult{}, err
 	}
 	defer in.close()
+
 	steps, err := in.plan(ctx, isNew)
 	if err != nil || opts.DryRun {
 		return UpResult{}, err
@@ -81,6 +86,7 @@ func Up(ctx context.Context, opts UpOptions) (UpResult, error) {
 			return UpResult{}, err
 		}
 	}
+
 	current, err := in.saveLocalState(isNew)
 	if err != nil {
 		return UpResult{}, err
@@ -91,9 +97,13 @@ func Up(ctx context.Context, opts UpOptions) (UpResult, error) {
 	if err := os.RemoveAll(in.installation.file(unfinishedFile)); err != nil {
 		return UpResult{}, err
 	}
+
 	return UpResult{
-		Name: in.installation.Name, Hosts: len(in.targets), Servers: len(in.installation.Servers),
-		CurrentContext: current, CAFingerprint: pki.FingerprintPEM([]byte(in.installation.Certificate)),
+		Name:           in.installation.Name,
+		Hosts:          len(in.targets),
+		Servers:        len(in.installation.Servers),
+		CurrentContext: current,
+		CAFingerprint:  pki.FingerprintPEM([]byte(in.installation.Certificate)),
 	}, nil
 }
 
@@ -102,6 +112,7 @@ func (in *installer) open() (isNew bool, err error) {
 	if err := in.loadBinary(); err != nil {
 		return false, err
 	}
+
 	list := in.opts.Inventory.List
 	in.earlier, err = readEarlier(in.opts.Inventory)
 	if err != nil {
@@ -112,6 +123,7 @@ func (in *installer) open() (isNew bool, err error) {
 	if err != nil {
 		return false, err
 	}
+
 	in.installation.dnsPort = list.DNS.Port
 	in.installation.extensions = list.ExtensionPackages
 	in.installation.postgres = list.Postgres
@@ -132,6 +144,7 @@ func (in *installer) plan(ctx context.Context, isNew bool) (int, error) {
 			return 0, errNotLost(in.installation.Name, alive)
 		}
 	}
+
 	in.Progress("inspecting %d hosts", len(in.targets))
 	if err := in.forEach(ctx, in.targets, func(t *target) error { return in.inspect(ctx, t) }); err != nil {
 		return 0, err
@@ -145,6 +158,7 @@ func (in *installer) plan(ctx context.Context, isNew bool) (int, error) {
 	if err := in.forEach(ctx, in.targets, func(t *target) error { return in.checkConnectivity(ctx, t) }); err != nil {
 		return 0, err
 	}
+
 	steps, err := in.showPlan()
 	if err != nil {
 		return 0, err
@@ -158,6 +172,7 @@ func (in *installer) inspect(ctx context.Context, t *target) error {
 	if err := in.connectHost(ctx, t); err != nil {
 		return err
 	}
+
 	desired, err := in.installation.desiredState(t.entry, nil, time.Now())
 	if err != nil {
 		return err
@@ -167,12 +182,14 @@ func (in *installer) inspect(ctx context.Context, t *target) error {
 		return err
 	}
 	t.facts = resp.Facts
+
 	if problems := desired.Preflight(t.facts, time.Now(), in.installation.Certificate); len(problems) > 0 {
 		for _, p := range problems[1:] {
 			in.Progress("%s: %s", t.entry.Name, model.Message(p))
 		}
 		return problems[0]
 	}
+
 	desired, err = in.installation.desiredState(t.entry, t.facts, time.Now())
 	if err != nil {
 		return err
@@ -212,6 +229,7 @@ func (in *installer) showPlan() (steps int, err error) {
 		steps += len(p.Steps)
 		plans = append(plans, p)
 	}
+
 	var servers []voters.Host
 	for _, h := range in.opts.Inventory.List.Hosts {
 		if in.installation.isServer(h.Name) {
@@ -241,6 +259,7 @@ func (in *installer) saveLocalState(isNew bool) (current bool, err error) {
 		in.Progress("the installation's keys are in %s; back up this file and its passphrase",
 			in.installation.keyFile())
 	}
+
 	if err := os.WriteFile(in.installation.file(inventoryFile), in.opts.Inventory.text, 0o600); err != nil {
 		return false, err
 	}
@@ -258,12 +277,14 @@ func (in *installer) apply(ctx context.Context) error {
 			return err
 		}
 	}
+
 	if err := in.applyAllSteps(ctx); err != nil {
 		return err
 	}
 	if err := in.forEach(ctx, in.targets, func(t *target) error { return in.awaitDaemon(ctx, t) }); err != nil {
 		return err
 	}
+
 	if _, err := in.connectAPI(ctx); err != nil {
 		return err
 	}
@@ -285,6 +306,7 @@ func (in *installer) setZone(ctx context.Context) error {
 	if zone == "" {
 		return nil
 	}
+
 	value := strconv.Quote(zone)
 	if current, err := in.api.Setting(ctx, names.SettingZone); err == nil && string(current.Value) == value {
 		return nil
@@ -300,20 +322,21 @@ func (in *installer) applyAllSteps(ctx context.Context) error {
 	if err := in.forEach(ctx, in.targets, func(t *target) error { return t.removePreviousBinary(ctx) }); err != nil {
 		return err
 	}
+
 	running := func(t *target) bool { return t.facts.Units[host.DaemonUnit].Active }
 	stopped := slices.DeleteFunc(slices.Clone(in.targets), running)
 	if err := in.forEach(ctx, stopped, func(t *target) error { return in.applySteps(ctx, t) }); err != nil {
 		return err
 	}
+
 	for _, t := range in.targets {
 		if !running(t) || len(t.steps) == 0 {
 			continue
 		}
-		err := in.applySteps(ctx, t)
-		if err == nil {
-			err = in.awaitDaemon(ctx, t)
+		if err := in.applySteps(ctx, t); err != nil {
+			return t.wrapError(err)
 		}
-		if err != nil {
+		if err := in.awaitDaemon(ctx, t); err != nil {
 			return t.wrapError(err)
 		}
 	}
@@ -326,6 +349,7 @@ func (in *installer) revokeReplaced(ctx context.Context) error {
 	if i < 0 {
 		return nil
 	}
+
 	certificate := []byte(in.targets[i].facts.Certificate) // an interrupted run may have written it
 	for _, step := range in.targets[i].steps {
 		if step.File != nil && step.File.Path == host.CertificatePath {
@@ -366,8 +390,10 @@ func ReplaceIntermediate(ctx context.Context, daemon *client.Client, root *pki.C
 		return err
 	}
 	certificate, key, err := intermediate.PEM()
-	if err == nil {
-		_, err = daemon.SetCA(ctx, api.CAKey{Certificate: string(certificate), Key: string(key)})
+	if err != nil {
+		return err
 	}
+
+	_, err = daemon.SetCA(ctx, api.CAKey{Certificate: string(certificate), Key: string(key)})
 	return err
 }

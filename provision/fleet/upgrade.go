@@ -41,32 +41,40 @@ type HostUpgrade struct {
 // Upgrade upgrades pgctl or PostgreSQL one host at a time. It stops if taking a host down would cost the Raft quorum,
 // or if the clusters do not regain their previous health. A PostgreSQL upgrade ends with a rolling restart of the
 // affected clusters.
+//
+// It returns CodeRefused for a downgrade, a slot that the new release would lock out, a plan that is not confirmed, or
+// a host that is not safe to stop. The hosts before a failure stay upgraded, and the next call continues.
 func Upgrade(ctx context.Context, opts UpgradeOptions) error {
 	f, err := openFleet(opts.Options, opts.Inventory.List)
 	if err != nil {
 		return err
 	}
 	defer f.close()
+
 	unit, err := unitFile(host.DaemonUnit)
 	if err != nil {
 		return err
 	}
 	query := &host.Query{
-		Units: []string{host.GuardUnit, host.DaemonUnit}, Files: []string{unit.Path}, Updates: opts.Postgres,
+		Units:   []string{host.GuardUnit, host.DaemonUnit},
+		Files:   []string{unit.Path},
+		Updates: opts.Postgres,
 	}
 	inspect := func(t *target) error {
 		resp, err := t.executor.Execute(ctx, host.Request{Inspect: query})
 		t.facts = resp.Facts
 		return err
 	}
-	if err := f.forEach(ctx, f.targets, func(t *target) error {
+	err = f.forEach(ctx, f.targets, func(t *target) error {
 		if err := f.connectHost(ctx, t); err != nil {
 			return err
 		}
 		return inspect(t)
-	}); err != nil {
+	})
+	if err != nil {
 		return err
 	}
+
 	servers, err := f.connectAPI(ctx)
 	if err != nil {
 		return err
@@ -75,6 +83,7 @@ func Upgrade(ctx context.Context, opts UpgradeOptions) error {
 	for _, c := range plan {
 		c.target.steps = c.Steps
 	}
+
 	if err := f.checkUpgrade(ctx, opts, plan); err != nil {
 		return err
 	}
@@ -84,6 +93,7 @@ func Upgrade(ctx context.Context, opts UpgradeOptions) error {
 	if err := f.confirm("Apply these changes?"); err != nil {
 		return err
 	}
+
 	if err := f.forEach(ctx, f.targets, func(t *target) error { return t.removePreviousBinary(ctx) }); err != nil {
 		return err
 	}
@@ -96,6 +106,7 @@ func Upgrade(ctx context.Context, opts UpgradeOptions) error {
 		}
 		return f.restartClusters(ctx, opts.Now)
 	}
+
 	// The systemd units are not upgraded, because a rolled-back binary might not run under newer ones.
 	oldUnit := func(t *target) bool { return !t.facts.Packaged && t.facts.Files[unit.Path] != host.Sum(unit.Text) }
 	if !opts.Rollback && slices.ContainsFunc(f.targets, oldUnit) {
@@ -122,6 +133,7 @@ func (f *fleet) checkNoDowngrade(ctx context.Context) error {
 	if err != nil || f.Binary != "" {
 		return err
 	}
+
 	for _, h := range out.Hosts {
 		if h.Level > raftstore.Level {
 			return model.Errorf(model.CodeRefused,
@@ -160,6 +172,7 @@ func upgradePlan(targets []*target, servers []api.Server, postgres, rollback boo
 		}
 		plan = append(plan, c)
 	}
+
 	rank := func(c HostUpgrade) int {
 		i := slices.IndexFunc(servers, func(s api.Server) bool { return s.Name == c.Host })
 		switch {
@@ -182,16 +195,19 @@ func (f *fleet) rollOut(ctx context.Context, plan []HostUpgrade) error {
 	if err != nil {
 		return err
 	}
+	upgradeHost := func(c HostUpgrade) error {
+		if err := f.checkSafeToStop(ctx, c.Host, nil); err != nil { // PostgreSQL keeps running
+			return err
+		}
+		if err := f.applySteps(ctx, c.target); err != nil {
+			return err
+		}
+		return f.awaitRecovery(ctx, c.target, before.Clusters)
+	}
+
 	for n, c := range plan {
 		f.Progress("%s (%d of %d)", c.Host, n+1, len(plan))
-		err := f.checkSafeToStop(ctx, c.Host, nil) // PostgreSQL keeps running
-		if err == nil {
-			err = f.applySteps(ctx, c.target)
-		}
-		if err == nil {
-			err = f.awaitRecovery(ctx, c.target, before.Clusters)
-		}
-		if err != nil {
+		if err := upgradeHost(c); err != nil {
 			f.Progress("stopped: %d of %d hosts were not changed", len(plan)-n-1, len(plan))
 			return c.target.wrapError(err)
 		}

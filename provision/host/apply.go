@@ -24,11 +24,13 @@ const BackupSuffix = ".before-pgctl"
 // of it. A reboot restarts all units and clears the directory.
 const staleDir = "/run/pgctl-setup"
 
-// Apply executes a step on the local host. An interrupted step can be repeated.
+// Apply executes a step on the local host. An interrupted step can be repeated. If a command fails, the error has the
+// last lines of its output. An unknown step or a relative path is CodeInvalid.
 func Apply(ctx context.Context, s Step) error {
 	if err := markStale(s.affectedUnits()); err != nil {
 		return err
 	}
+
 	switch s.Kind {
 	case AddPGDG:
 		return addPGDG(ctx)
@@ -71,6 +73,7 @@ func run(ctx context.Context, binary string, args ...string) error {
 	if err == nil {
 		return nil
 	}
+
 	lines := strings.Split(strings.TrimSpace(output.String()), "\n")
 	tail := strings.Join(lines[max(0, len(lines)-3):], "; ")
 	return fmt.Errorf("%s %s: %w: %s", binary, strings.Join(args, " "), err, tail)
@@ -92,6 +95,7 @@ func installBinary() error {
 			return err
 		}
 	}
+
 	from, err := os.Open("/proc/self/exe")
 	if err != nil {
 		return err
@@ -107,6 +111,7 @@ func writeFile(f *File) error {
 	if err := os.MkdirAll(filepath.Dir(f.Path), 0o755); err != nil {
 		return err
 	}
+
 	// Back up the original with a hard link, which preserves its metadata and never overwrites an earlier
 	// backup.
 	if err := ignore(os.Link(f.Path, f.Path+BackupSuffix), fs.ErrNotExist, fs.ErrExist); err != nil {

@@ -23,6 +23,7 @@ func installExtensions(ctx context.Context, names []string) error {
 	if _, packager := distribution(); packager == Dnf {
 		return run(ctx, "dnf", append([]string{"install", "-y"}, names...)...)
 	}
+
 	// Without Pattern-Only, apt-get takes an unknown name with a dot or a plus sign for a regular expression.
 	args := append([]string{"--no-remove", "-o", "APT::Cmd::Pattern-Only=true"}, names...)
 	err := installWithApt(ctx, args)                              // an extension may depend on another major version

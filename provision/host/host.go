@@ -244,6 +244,7 @@ func (d *DesiredState) Plan(facts *Facts) []Step {
 		}
 		steps = append(steps, install)
 	}
+
 	// Debian generates the locale from files that PostgreSQL depends on. dnf has to download it.
 	if facts.LacksLocale && (facts.Packager == Apt || facts.Packager == Dnf && len(d.Packages) == 0) {
 		steps = append(steps, Step{Kind: InstallLocale})
@@ -257,8 +258,9 @@ func (d *DesiredState) Plan(facts *Facts) []Step {
 	if facts.LacksXFS && d.enforcesSizes() && facts.Packager != "" {
 		steps = append(steps, Step{Kind: InstallXFS})
 	}
-	changed := facts.InstalledSum != facts.RunningSum
-	if changed {
+
+	newBinary := facts.InstalledSum != facts.RunningSum
+	if newBinary {
 		steps = append(steps, Step{Kind: InstallBinary})
 	}
 	stale := map[string]bool{}
@@ -271,11 +273,12 @@ func (d *DesiredState) Plan(facts *Facts) []Step {
 			stale[unit] = true
 		}
 	}
+
 	if stale[SysctlUnit] || facts.Units[SysctlUnit].Stale { // a oneshot unit
 		steps = append(steps, Step{Kind: StartUnit, Unit: SysctlUnit})
 	}
 	for _, unit := range d.Units {
-		if changed || stale[unit] || !facts.Units[unit].upToDate() {
+		if newBinary || stale[unit] || !facts.Units[unit].upToDate() {
 			steps = append(steps, Step{Kind: StartUnit, Unit: unit})
 		}
 	}
@@ -294,6 +297,7 @@ func (d *DesiredState) Preflight(facts *Facts, now time.Time, caPEM string) []*m
 	refuse := func(hint, format string, args ...any) {
 		all = append(all, model.Errorf(model.CodeRefused, format, args...).WithHint("%s", hint))
 	}
+
 	if !facts.Systemd {
 		refuse("pgctl runs as a systemd unit", "the host is not running systemd (%s)", facts.OS)
 	}
@@ -313,6 +317,7 @@ func (d *DesiredState) Preflight(facts *Facts, now time.Time, caPEM string) []*m
 		refuse("install them manually, and remove them from the host list",
 			"pgctl cannot install extensionPackages on %s", facts.OS)
 	}
+
 	if facts.CA != "" && facts.CA != caPEM {
 		refuse("to reuse the host, stop pgctl on it and move /etc/pgctl and /var/lib/pgctl aside",
 			"the host belongs to another installation")
@@ -321,6 +326,7 @@ func (d *DesiredState) Preflight(facts *Facts, now time.Time, caPEM string) []*m
 		refuse("set `dataDir: "+facts.DataDir+"`; to change it, drain and remove the host, then add it again",
 			"the host's data directory is %s, not %s", facts.DataDir, d.DataDir)
 	}
+
 	if skew := facts.Clock.Sub(now); skew.Abs() > maxClockSkew {
 		refuse("set up time synchronization on the host, for example with chrony",
 			"the host's clock differs by %s from this machine's", skew.Round(time.Second))
@@ -329,6 +335,7 @@ func (d *DesiredState) Preflight(facts *Facts, now time.Time, caPEM string) []*m
 	if facts.FreeBytes < minFreeBytes {
 		refuse("free up space, or mount a disk there", "only %d MB free for %s", facts.FreeBytes>>20, d.DataDir)
 	}
+
 	if !facts.Units[DaemonUnit].Active {
 		for _, p := range d.Ports {
 			if cause := facts.PortErrors[p.String()]; cause != "" {
@@ -346,7 +353,8 @@ func Sum(text []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// PlatformOf returns the GOOS/GOARCH of an ELF executable, such as "linux/amd64".
+// PlatformOf returns the GOOS/GOARCH of an ELF executable, such as "linux/amd64". For any other file, it returns the
+// error of debug/elf.
 func PlatformOf(binary []byte) (string, error) {
 	file, err := elf.NewFile(bytes.NewReader(binary))
 	if err != nil {

@@ -26,7 +26,8 @@ import (
 var PostgresPaths = []string{"/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin", "/usr/bin"}
 
 // Inspect gathers facts about the local host. It also listens on those of q.Ports that are free until l is
-// closed, so that other hosts can probe them.
+// closed, so that other hosts can probe them. What the host lacks is a fact, not an error: Inspect fails if an existing
+// file is unreadable, or if systemctl or the check for updates fails.
 func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 	data, err := configuredDataDir(ConfigPath)
 	if err != nil {
@@ -36,13 +37,19 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	f := &Facts{
-		Clock: time.Now(), RunningSum: runningSum, Files: map[string]string{}, Units: map[string]Unit{},
-		DataDir: data, PGDG: hasPGDG(ctx),
-		Systemd: exists("/run/systemd/system"), Packaged: exists("/usr/lib/systemd/system/" + DaemonUnit),
+		Clock:      time.Now(),
+		RunningSum: runningSum,
+		Files:      map[string]string{},
+		Units:      map[string]Unit{},
+		DataDir:    data,
+		PGDG:       hasPGDG(ctx),
+		Systemd:    exists("/run/systemd/system"),
+		Packaged:   exists("/usr/lib/systemd/system/" + DaemonUnit),
+		Arch:       runtime.GOARCH,
 	}
 	f.OS, f.Packager = distribution()
-	f.Arch = runtime.GOARCH
 	f.findPostgres(ctx)
 	f.LacksLocale = !(&model.Host{Locales: control.Locales(ctx)}).HasLocale(model.DefaultLocale)
 	f.LacksPgBouncer = pooler.Binary() == ""
@@ -51,6 +58,7 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for _, path := range append([]string{BinaryPath}, q.Files...) {
 		sum, err := fileSum(path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -65,11 +73,13 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 	if err != nil {
 		f.PreviousSum = ""
 	}
+
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
 		return nil, err
 	}
 	f.BootID = strings.TrimSpace(string(boot))
+
 	if q.Updates {
 		f.Updates, err = availableUpdates(ctx)
 		if err != nil {
@@ -77,6 +87,7 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 		}
 		f.Outdated = outdatedInstances("/proc")
 	}
+
 	for path, into := range map[string]*string{CAPath: &f.CA, CertificatePath: &f.Certificate} {
 		text, err := os.ReadFile(path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -84,6 +95,7 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 		}
 		*into = string(text)
 	}
+
 	if f.Systemd && len(q.Units) > 0 {
 		args := append([]string{"show", "-p", "Id,UnitFileState,ActiveState"}, q.Units...)
 		out, err := exec.CommandContext(ctx, "systemctl", args...).Output()
@@ -92,6 +104,7 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 		}
 		f.Units = parseUnits(out)
 	}
+
 	f.PortErrors = l.open(ctx, q.Ports)
 	f.PoolErrors = checkPools(ctx, q)
 	f.LacksXFS = !volume.HasXFS()
@@ -170,6 +183,7 @@ func parseRelease(text []byte) (name string, packager PackageManager) {
 		key, value, _ := strings.Cut(line, "=")
 		values[key] = strings.Trim(value, `"'`)
 	}
+
 	for _, family := range strings.Fields(values["ID"] + " " + values["ID_LIKE"]) {
 		switch family {
 		case "debian":

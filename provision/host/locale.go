@@ -21,11 +21,13 @@ func installLocale(ctx context.Context) error {
 	if _, packager := distribution(); packager == Dnf {
 		return run(ctx, "dnf", "install", "-y", "glibc-langpack-en")
 	}
+
 	if !exists("/usr/share/i18n/locales/en_US") {
 		if err := run(ctx, "apt-get", "install", "-qy", "--no-install-recommends", "locales"); err != nil {
 			return err
 		}
 	}
+
 	text, err := os.ReadFile(localeGenPath)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -32,6 +32,7 @@ func installPostgres(ctx context.Context, files []string, majors []int) (err err
 	if err != nil {
 		return err
 	}
+
 	var now Facts
 	now.findPostgres(ctx)
 	if lacking := now.lacks(majors); len(lacking) > 0 {
@@ -52,6 +53,7 @@ func installMajors(ctx context.Context, majors []int) error {
 	if err := run(ctx, "apt-get", "update", "-q"); err != nil {
 		return err
 	}
+
 	args := []string{"--no-remove"}
 	for _, major := range majors {
 		name := fmt.Sprint("postgresql-", major)
@@ -104,6 +106,7 @@ func installWithApt(ctx context.Context, packages []string) error {
 		return err
 	}
 	defer os.Remove(override)
+
 	if len(packages) == 0 {
 		if err := run(ctx, "apt-get", "update", "-q"); err != nil {
 			return err
@@ -143,6 +146,7 @@ func installWithDnf(ctx context.Context, packages []string) error {
 	if len(packages) > 0 {
 		return run(ctx, "dnf", append([]string{"install", "-y", "--disablerepo=*"}, packages...)...)
 	}
+
 	for _, module := range []string{"postgresql:16", "postgresql:15"} {
 		if succeeds(ctx, "dnf", "module", "enable", "-y", module) {
 			break
@@ -160,6 +164,7 @@ func installedPackages(ctx context.Context) ([]string, error) {
 			WithHint("pgctl upgrades packages only on Debian and Ubuntu; " +
 				"elsewhere upgrade them manually, then run `pgctl restart CLUSTER --rolling`")
 	}
+
 	var names []string
 	for line := range strings.Lines(string(out)) {
 		var status, name string
@@ -186,6 +191,7 @@ func availableUpdates(ctx context.Context) ([]string, error) {
 	if err := run(ctx, "apt-get", "update", "-q"); err != nil {
 		return nil, err
 	}
+
 	args := append([]string{"install", "--only-upgrade", "--simulate", "-qq"}, names...)
 	out, err := exec.CommandContext(ctx, "apt-get", args...).Output()
 	if err != nil {
@@ -217,6 +223,7 @@ func upgradePostgres(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("systemctl list-units: %w", err)
 	}
+
 	args := append([]string{"install", "-qy", "--only-upgrade", "-o", "Dpkg::Options::=--force-confold"}, names...)
 	err = run(ctx, "apt-get", args...)
 	for line := range strings.Lines(string(activeUnits)) {
@@ -240,6 +247,7 @@ func outdatedInstances(procRoot string) []string {
 	if err != nil {
 		return nil
 	}
+
 	var names []string
 	for _, proc := range procs {
 		binary, err := proc.Executable()
@@ -251,6 +259,7 @@ func outdatedInstances(procRoot string) []string {
 			names = append(names, match[1])
 		}
 	}
+
 	slices.Sort(names)
 	return slices.Compact(names)
 }

@@ -62,7 +62,9 @@ func CheckPool(path string) *model.Error {
 
 // MountPoint returns the mount point of the file system that contains path. The path need not exist.
 func MountPoint(path string) string {
-	for path = filepath.Clean(path); path != "/" && !IsMountPoint(path); path = filepath.Dir(path) {
+	path = filepath.Clean(path)
+	for path != "/" && !IsMountPoint(path) {
+		path = filepath.Dir(path)
 	}
 	return path
 }

@@ -54,6 +54,7 @@ func (l *Listeners) listen(ctx context.Context, p Port) error {
 		l.wg.Go(func() { echo(conn) })
 		return nil
 	}
+
 	listener, err := config.Listen(ctx, "tcp", p.Address)
 	if err != nil {
 		return err
@@ -82,7 +83,7 @@ func echo(conn net.PacketConn) {
 	}
 }
 
-// Close closes all listeners and waits for their goroutines.
+// Close closes all listeners and waits for their goroutines. It goes on after a failure, and joins the errors.
 func (l *Listeners) Close() error {
 	var failures []error
 	for _, end := range l.closers {
@@ -98,6 +99,7 @@ func (l *Listeners) Close() error {
 func Probe(ctx context.Context, ports []Port) map[string]string {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	unreachable := map[string]string{}
@@ -124,13 +126,21 @@ func probePort(ctx context.Context, p Port) error {
 	if p.Network != "udp" {
 		return nil
 	}
+
 	buffer := make([]byte, len(probePayload))
-	for {
-		if _, err = conn.Write([]byte(probePayload)); err == nil {
-			if err = conn.SetReadDeadline(time.Now().Add(probeRetryInterval)); err == nil {
-				_, err = conn.Read(buffer)
-			}
+	exchange := func() error {
+		if _, err := conn.Write([]byte(probePayload)); err != nil {
+			return err
 		}
+		if err := conn.SetReadDeadline(time.Now().Add(probeRetryInterval)); err != nil {
+			return err
+		}
+		_, err := conn.Read(buffer)
+		return err
+	}
+
+	for {
+		err := exchange()
 		if err == nil || ctx.Err() != nil {
 			return err
 		}

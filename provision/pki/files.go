@@ -18,7 +18,7 @@ const (
 	keyBlock         = "PRIVATE KEY"
 )
 
-// PEM returns the PEM encodings of the certificate and the PKCS #8 private key.
+// PEM returns the PEM encodings of the certificate and the PKCS #8 private key. It fails like Key.PEM.
 func (p *KeyPair) PEM() (certificate, key []byte, err error) {
 	key, err = (&Key{p.key}).PEM()
 	return EncodeCertificate(p.Certificate.Raw), key, err
@@ -29,7 +29,8 @@ func EncodeCertificate(der []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: certificateBlock, Bytes: der})
 }
 
-// Save writes the certificate (mode 0644) and the key (mode 0600) as PEM. Each file is replaced atomically.
+// Save writes the certificate (mode 0644) and the key (mode 0600) as PEM. Each file is replaced atomically. After a
+// failure, the new key may stand beside the old certificate; Key.Replace guards against that.
 func (p *KeyPair) Save(certificateFile, keyFile string) error {
 	certificate, key, err := p.PEM()
 	if err != nil {
@@ -46,7 +47,8 @@ func writeAtomic(file string, text []byte, mode os.FileMode) error {
 	return durable.Options{Mode: mode, SkipDirSync: true}.WriteFile(file, text)
 }
 
-// LoadCA reads a CA certificate and its private key from PEM files.
+// LoadCA reads a CA certificate and its private key from PEM files. It returns CodeInvalid if a file is missing or
+// access to it is denied, and otherwise fails like ParseCA.
 func LoadCA(certificateFile, keyFile string) (*CA, error) {
 	certificate, err := readFile(certificateFile)
 	if err != nil {
@@ -59,7 +61,8 @@ func LoadCA(certificateFile, keyFile string) (*CA, error) {
 	return ParseCA(certificateFile, certificate, keyFile, key)
 }
 
-// ParseCA parses a PEM-encoded CA certificate and its private key. The file names are used only in errors.
+// ParseCA parses a PEM-encoded CA certificate and its private key. The file names are used only in errors. It returns
+// CodeInvalid if either is malformed, the certificate is not a CA's, or the key does not match it.
 func ParseCA(certificateFile string, certificate []byte, keyFile string, keyPEM []byte) (*CA, error) {
 	certificates, err := parseCertificates(certificateFile, certificate)
 	if err != nil {
@@ -69,6 +72,7 @@ func ParseCA(certificateFile string, certificate []byte, keyFile string, keyPEM 
 	if err != nil {
 		return nil, err
 	}
+
 	if !certificates[0].IsCA {
 		return nil, model.Errorf(model.CodeInvalid, "%s is not a CA certificate", certificateFile)
 	}
@@ -98,6 +102,7 @@ func parseCertificates(file string, text []byte) ([]*x509.Certificate, error) {
 		}
 		found = append(found, c)
 	}
+
 	if len(found) == 0 {
 		return nil, model.Errorf(model.CodeInvalid, "%s contains no PEM certificate", file)
 	}
@@ -148,12 +153,14 @@ func checkKeyMatches(c *x509.Certificate, key crypto.Signer, certificateFile, ke
 	return nil
 }
 
-// ReadCertificates returns the certificates in a PEM file, without any keys or text that it also holds.
+// ReadCertificates returns the certificates in a PEM file, without any keys or text that it also holds. It returns
+// CodeInvalid if the file is unreadable, or has no certificate or a malformed one.
 func ReadCertificates(path string) ([]byte, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "cannot read the certificate: %v", err)
 	}
+
 	found, err := parseCertificates(path, text)
 	var out []byte
 	for _, c := range found {

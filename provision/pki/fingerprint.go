@@ -25,6 +25,7 @@ func Fingerprints(c *x509.Certificate) []string {
 	if _, err := asn1.Unmarshal(c.Raw, &outer); err != nil {
 		return all
 	}
+
 	signatures := [][]byte{c.Signature}
 	var pair struct{ R, S *big.Int }
 	if _, err := asn1.Unmarshal(c.Signature, &pair); err == nil { // ECDSA, on the curve of an issuer that is not at hand
@@ -36,6 +37,7 @@ func Fingerprints(c *x509.Certificate) []string {
 			}
 		}
 	}
+
 	for _, signature := range signatures {
 		outer.Signature = asn1.BitString{Bytes: signature, BitLength: 8 * len(signature)}
 		if der, err := asn1.Marshal(outer); err == nil {

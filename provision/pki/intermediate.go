@@ -14,22 +14,26 @@ import (
 
 // NewIntermediate creates the intermediate CA with which servers sign host certificates. Name constraints
 // limit it to the server and agent roles, so its key cannot be used to create operator or client
-// certificates. It expires together with its parent.
+// certificates. It expires together with its parent. It returns CodeRefused if this CA may not sign intermediates.
 func (a *CA) NewIntermediate(now time.Time) (*CA, error) {
 	name := a.Certificate.Subject.CommonName
 	if a.Certificate.MaxPathLenZero {
 		return nil, model.Errorf(model.CodeRefused, "CA %s does not permit intermediate CAs", name).
 			WithHint("run pgctl up once a year to renew host certificates")
 	}
+
 	pair, err := sign(&x509.Certificate{
 		Subject: pkix.Name{
 			CommonName: name + " hosts", Organization: []string{scheme}, SerialNumber: rand.Text(),
 		},
-		NotBefore:             now.Add(-clockSkew),
-		NotAfter:              a.Certificate.NotAfter,
-		KeyUsage:              x509.KeyUsageCertSign,
-		BasicConstraintsValid: true, IsCA: true, MaxPathLenZero: true,
-		PermittedURIDomains: []string{string(Server), string(Agent)}, PermittedDNSDomainsCritical: true,
+		NotBefore:                   now.Add(-clockSkew),
+		NotAfter:                    a.Certificate.NotAfter,
+		KeyUsage:                    x509.KeyUsageCertSign,
+		BasicConstraintsValid:       true,
+		IsCA:                        true,
+		MaxPathLenZero:              true,
+		PermittedURIDomains:         []string{string(Server), string(Agent)},
+		PermittedDNSDomainsCritical: true,
 	}, a)
 	if err != nil {
 		return nil, err
@@ -44,7 +48,8 @@ func (a *CA) HasSigned(certificate []byte) bool {
 }
 
 // Renew signs a host certificate for a new key, with the name, role, addresses and validity period of the
-// presented one. It returns a PEM chain: the new certificate followed by this CA's.
+// presented one. It returns a PEM chain: the new certificate followed by this CA's. It fails with CodeUnauthorized if
+// presented is not a host's, and with CodeInvalid if it cannot certify the key.
 func (a *CA) Renew(presented *x509.Certificate, key crypto.PublicKey, now time.Time) ([]byte, error) {
 	next, err := a.renewalTemplate(presented, now)
 	if err != nil {
@@ -55,7 +60,7 @@ func (a *CA) Renew(presented *x509.Certificate, key crypto.PublicKey, now time.T
 
 // SignServingCertificate signs a certificate for a TLS service on a host, such as PostgreSQL, and returns a
 // PEM chain as Renew does. The certificate is valid for the host's addresses and for aliases, which are DNS names or IP
-// addresses. It has no role, so it grants no access to pgctl.
+// addresses. It has no role, so it grants no access to pgctl. It fails like Renew.
 func (a *CA) SignServingCertificate(
 	host *x509.Certificate, key crypto.PublicKey, now time.Time, validity time.Duration, aliases ...string,
 ) ([]byte, error) {
@@ -63,10 +68,12 @@ func (a *CA) SignServingCertificate(
 	if err != nil {
 		return nil, err
 	}
+
 	addAddresses(next, aliases)
 	next.Subject.Organization = []string{scheme} // with no URI, this tells API clients that it is not a daemon
 	next.URIs = nil
 	next.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
+
 	// Standbys do check the validity period. It begins with the CA's, so that a clock that is behind breaks nothing.
 	if end := next.NotBefore.Add(clockSkew + validity); end.Before(a.Certificate.NotAfter) {
 		next.NotAfter = end
@@ -85,7 +92,8 @@ const ServingValidity = 30 * 24 * time.Hour
 func ServingRenewAt(c *x509.Certificate) time.Time { return c.NotAfter.Add(-ServingValidity * 2 / 3) }
 
 // IssueServingBundle is like SignServingCertificate, but generates the key. It returns the key followed by the chain,
-// in PEM. No server renews it, so it lasts as long as a host's certificate.
+// in PEM. No server renews it, so it lasts as long as a host's certificate. It returns CodeUnauthorized if host is not
+// a host certificate.
 func (a *CA) IssueServingBundle(host *x509.Certificate, now time.Time) ([]byte, error) {
 	key, err := NewKey()
 	if err != nil {
@@ -105,15 +113,20 @@ func (a *CA) renewalTemplate(presented *x509.Certificate, now time.Time) (*x509.
 	if !role.IsHost() {
 		return nil, model.Errorf(model.CodeUnauthorized, "only host certificates can be renewed")
 	}
+
 	// Tolerate a wrong clock: a certificate dated outside the CA's validity period would never be valid.
 	if now.Before(a.Certificate.NotBefore) || !now.Before(a.Certificate.NotAfter) {
 		now = a.Certificate.NotBefore.Add(clockSkew)
 	}
 	next := &x509.Certificate{
-		Subject: presented.Subject, URIs: []*url.URL{{Scheme: scheme, Host: string(role), Path: "/" + name}},
-		DNSNames: presented.DNSNames, IPAddresses: presented.IPAddresses,
-		KeyUsage: presented.KeyUsage, ExtKeyUsage: presented.ExtKeyUsage,
-		NotBefore: now.Add(-clockSkew), NotAfter: now.Add(validityPeriod(presented)),
+		Subject:     presented.Subject,
+		URIs:        []*url.URL{{Scheme: scheme, Host: string(role), Path: "/" + name}},
+		DNSNames:    presented.DNSNames,
+		IPAddresses: presented.IPAddresses,
+		KeyUsage:    presented.KeyUsage,
+		ExtKeyUsage: presented.ExtKeyUsage,
+		NotBefore:   now.Add(-clockSkew),
+		NotAfter:    now.Add(validityPeriod(presented)),
 	}
 	if next.NotAfter.After(a.Certificate.NotAfter) {
 		next.NotAfter = a.Certificate.NotAfter
@@ -121,7 +134,8 @@ func (a *CA) renewalTemplate(presented *x509.Certificate, now time.Time) (*x509.
 	return next, nil
 }
 
-// Sign is like Issue, but certifies an existing public key. It returns a PEM chain as Renew does.
+// Sign is like Issue, but certifies an existing public key. It returns a PEM chain as Renew does. A key that it cannot
+// certify is CodeInvalid too.
 func (a *CA) Sign(r Request, key crypto.PublicKey, now time.Time) ([]byte, error) {
 	template, err := a.template(r, now)
 	if err != nil {

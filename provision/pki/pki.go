@@ -58,7 +58,8 @@ type KeyPair struct {
 	key         crypto.Signer
 }
 
-// NewCA creates the self-signed root CA of an installation, valid for ten years from now.
+// NewCA creates the self-signed root CA of an installation, valid for ten years from now. It fails if X.509 cannot
+// encode the name, as when that is not UTF-8.
 func NewCA(name string, now time.Time) (*CA, error) {
 	template := &x509.Certificate{
 		Subject:               pkix.Name{CommonName: name, Organization: []string{scheme}},
@@ -85,7 +86,8 @@ type Request struct {
 }
 
 // Issue generates a P-256 key and signs a certificate for it. The certificate is backdated by one hour and
-// expires after r.Validity or with the CA, whichever comes first.
+// expires after r.Validity or with the CA, whichever comes first. It returns CodeInvalid, with the field, for an
+// invalid name, role or validity, or a host without an address.
 func (a *CA) Issue(r Request, now time.Time) (*KeyPair, error) {
 	template, err := a.template(r, now)
 	if err != nil {
@@ -108,6 +110,7 @@ func (a *CA) template(r Request, now time.Time) (*x509.Certificate, error) {
 	case r.Validity <= 0:
 		return nil, model.Errorf(model.CodeInvalid, "must be positive").At("validity")
 	}
+
 	template := &x509.Certificate{
 		Subject: pkix.Name{
 			CommonName: r.Name, Organization: []string{scheme}, OrganizationalUnit: []string{string(r.Role)},
@@ -146,6 +149,7 @@ func (a *CA) HasIssued(certificate []byte, r Request, at time.Time) bool {
 	if err != nil {
 		return false
 	}
+
 	leaf := found[0]
 	role, name := Subject(leaf)
 	for _, address := range r.Addresses {
@@ -153,6 +157,7 @@ func (a *CA) HasIssued(certificate []byte, r Request, at time.Time) bool {
 			return false
 		}
 	}
+
 	roots := x509.NewCertPool()
 	intermediates := x509.NewCertPool()
 	roots.AddCert(a.Certificate)
@@ -160,8 +165,10 @@ func (a *CA) HasIssued(certificate []byte, r Request, at time.Time) bool {
 		intermediates.AddCert(c) // renewed certificates are signed by the intermediate CA
 	}
 	_, err = leaf.Verify(x509.VerifyOptions{
-		Roots: roots, Intermediates: intermediates, CurrentTime: at,
-		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+		Roots:         roots,
+		Intermediates: intermediates,
+		CurrentTime:   at,
+		KeyUsages:     []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	})
 	return role == r.Role && name == r.Name && err == nil
 }
@@ -171,12 +178,14 @@ func sign(template *x509.Certificate, issuer *CA) (*KeyPair, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	parent := template
 	signer := crypto.Signer(key)
 	if issuer != nil {
 		parent = issuer.Certificate
 		signer = issuer.key
 	}
+
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, key.Public(), signer)
 	if err != nil {
 		return nil, err
@@ -213,12 +222,14 @@ func Subject(c *x509.Certificate) (role Role, name string) {
 	return role, name
 }
 
-// NewKeyForSigning generates a private key and returns it with the PKIX DER public key to send to the signer.
+// NewKeyForSigning generates a private key and returns it with the PKIX DER public key to send to the signer. It fails
+// like NewKey.
 func NewKeyForSigning() (key *Key, public []byte, err error) {
 	key, err = NewKey()
-	if err == nil {
-		public, err = x509.MarshalPKIXPublicKey(key.Public())
+	if err != nil {
+		return key, nil, err
 	}
+	public, err = x509.MarshalPKIXPublicKey(key.Public())
 	return key, public, err
 }
 

@@ -15,7 +15,7 @@ import (
 // Key is a private key that has no certificate yet.
 type Key struct{ signer crypto.Signer }
 
-// NewKey generates an ECDSA P-256 key.
+// NewKey generates an ECDSA P-256 key. It fails only if the system's source of randomness does.
 func NewKey() (*Key, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	return &Key{key}, err
@@ -24,7 +24,8 @@ func NewKey() (*Key, error) {
 // Public returns the public key.
 func (k *Key) Public() crypto.PublicKey { return k.signer.Public() }
 
-// PEM returns the private key in PEM-encoded PKCS #8 form.
+// PEM returns the private key in PEM-encoded PKCS #8 form. It fails only for a type of key that PKCS #8 lacks, which
+// this package never yields.
 func (k *Key) PEM() ([]byte, error) {
 	der, err := x509.MarshalPKCS8PrivateKey(k.signer)
 	return pem.EncodeToMemory(&pem.Block{Type: keyBlock, Bytes: der}), err
@@ -34,12 +35,13 @@ func (k *Key) PEM() ([]byte, error) {
 const pendingSuffix = ".next"
 
 // Replace installs k and its PEM certificate over the existing files. If it is interrupted, FinishReplacing
-// restores a matching pair.
+// restores a matching pair. The same holds after an error.
 func (k *Key) Replace(certificate []byte, certificateFile, keyFile string) error {
 	keyPEM, err := k.PEM()
 	if err != nil {
 		return err
 	}
+
 	if err := writeAtomic(certificateFile+pendingSuffix, certificate, 0o644); err != nil {
 		return err
 	}
@@ -50,12 +52,14 @@ func (k *Key) Replace(certificate []byte, certificateFile, keyFile string) error
 }
 
 // FinishReplacing recovers from an interrupted Replace. It installs a pending certificate that matches the
-// key file, and removes one that does not, since its key was never written.
+// key file, and removes one that does not, since its key was never written. It changes nothing if it cannot read both;
+// a malformed or missing key, or a malformed certificate, is CodeInvalid.
 func FinishReplacing(certificateFile, keyFile string) error {
 	pending := certificateFile + pendingSuffix
 	if _, err := os.Stat(pending); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
+
 	chain, err := readCertificates(pending)
 	if err != nil {
 		return err
@@ -64,6 +68,7 @@ func FinishReplacing(certificateFile, keyFile string) error {
 	if err != nil {
 		return err
 	}
+
 	if checkKeyMatches(chain[0], key, pending, keyFile) != nil {
 		return os.Remove(pending)
 	}

@@ -36,7 +36,7 @@ func (id *Identity) UseCertificateOf(next *Identity) { id.current.Store(next.cur
 
 // Load reads an identity from PEM files. To report mistakes before the first connection, it checks that the
 // certificate matches the key, has a role and chains to the CA. Certificates other than host certificates
-// must also be valid at now.
+// must also be valid at now. A failed check, or a missing or malformed file, is CodeInvalid and names the file.
 func Load(caFile, certificateFile, keyFile string, now time.Time) (*Identity, error) {
 	caCerts, err := readCertificates(caFile)
 	if err != nil {
@@ -54,6 +54,7 @@ func Load(caFile, certificateFile, keyFile string, now time.Time) (*Identity, er
 	if err := checkKeyMatches(leaf, key, certificateFile, keyFile); err != nil {
 		return nil, err
 	}
+
 	id := &Identity{caCerts: caCerts, roots: x509.NewCertPool()}
 	for _, a := range caCerts {
 		id.roots.AddCert(a)
@@ -63,6 +64,7 @@ func Load(caFile, certificateFile, keyFile string, now time.Time) (*Identity, er
 		presented.Certificate = append(presented.Certificate, c.Raw)
 	}
 	id.current.Store(presented)
+
 	id.Role, id.Name = Subject(leaf)
 	if id.Role == "" {
 		return nil, model.Errorf(model.CodeInvalid, "%s was not issued by pgctl: it has no role", certificateFile)
@@ -77,6 +79,7 @@ func checkIdentity(id *Identity, chain []*x509.Certificate, caFile, certificateF
 	err := id.verifyChain(chain, x509.VerifyOptions{
 		CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	})
+
 	invalid, isInvalid := errors.AsType[x509.CertificateInvalidError](err)
 	_, isUnknown := errors.AsType[x509.UnknownAuthorityError](err)
 	switch {
@@ -95,7 +98,8 @@ func checkIdentity(id *Identity, chain []*x509.Certificate, caFile, certificateF
 	return model.Errorf(model.CodeInvalid, "%s: %v", certificateFile, err)
 }
 
-// VerifyPEM checks that a PEM chain, leaf first, leads to a trusted CA. It does not check for revocation.
+// VerifyPEM checks that a PEM chain, leaf first, leads to a trusted CA. It does not check for revocation. It returns
+// CodeInvalid if the chain is malformed or not trusted.
 func (id *Identity) VerifyPEM(certificate []byte) error {
 	chain, err := parseCertificates("the certificate", certificate)
 	if err != nil {
@@ -112,7 +116,9 @@ func (id *Identity) VerifyPEM(certificate []byte) error {
 // Raft's.
 func (id *Identity) ServerConfig() *tls.Config {
 	return &tls.Config{
-		MinVersion: tls.VersionTLS13, ClientCAs: id.roots, ClientAuth: tls.RequireAnyClientCert,
+		MinVersion:       tls.VersionTLS13,
+		ClientCAs:        id.roots,
+		ClientAuth:       tls.RequireAnyClientCert,
 		GetCertificate:   func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return id.current.Load(), nil },
 		VerifyConnection: func(state tls.ConnectionState) error { return id.VerifyClient(state) },
 	}
@@ -130,6 +136,7 @@ func (id *Identity) APIConfig() *tls.Config {
 		}
 		return id.VerifyClient(state)
 	}
+
 	config.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 		presented := *id.current.Load()
 		presented.Certificate = slices.Clone(presented.Certificate)
@@ -145,7 +152,9 @@ func (id *Identity) APIConfig() *tls.Config {
 // It accepts only a host certificate of this installation that is valid for that address.
 func (id *Identity) ClientConfig(address string) *tls.Config {
 	return &tls.Config{
-		MinVersion: tls.VersionTLS13, ServerName: address, RootCAs: id.roots,
+		MinVersion:         tls.VersionTLS13,
+		ServerName:         address,
+		RootCAs:            id.roots,
 		InsecureSkipVerify: true, //nolint:gosec // replaced by VerifyHost, which does not depend on the wall clock
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			return id.current.Load(), nil
@@ -155,7 +164,7 @@ func (id *Identity) ClientConfig(address string) *tls.Config {
 }
 
 // VerifyHost checks that the peer of an outgoing connection presented a trusted, unrevoked host certificate
-// for address.
+// for address. It fails like VerifyClient, or with a plain error if the certificate is not a host's.
 func (id *Identity) VerifyHost(address string, state tls.ConnectionState) error {
 	chain := state.PeerCertificates
 	if len(chain) == 0 || HostOf(chain[0]) == "" {
@@ -167,7 +176,8 @@ func (id *Identity) VerifyHost(address string, state tls.ConnectionState) error 
 }
 
 // VerifyClient checks that the certificate of an incoming connection is trusted and not revoked. The client
-// must have presented one.
+// must have presented one. It returns CodeUnauthorized for a revoked certificate, and the error of crypto/x509 for one
+// that is not trusted; see Explain.
 func (id *Identity) VerifyClient(state tls.ConnectionState) error {
 	options := x509.VerifyOptions{KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
 	return id.verifyPeer(state.PeerCertificates, options)
@@ -196,6 +206,7 @@ func (id *Identity) verifyChain(chain []*x509.Certificate, options x509.VerifyOp
 	if err == nil || HostOf(chain[0]) == "" {
 		return err
 	}
+
 	// If the validity periods in the chain overlap at all, the latest NotBefore lies in the overlap.
 	for _, c := range slices.Concat(chain[:min(len(chain), 3)], id.caCerts) {
 		options.CurrentTime = c.NotBefore
@@ -246,6 +257,7 @@ func Explain(err error) error {
 		return model.Errorf(model.CodeUnauthorized, "the certificate of %s is not valid for address %s",
 			e.Certificate.Subject.CommonName, e.Host).WithHint("reissue it for this address, or use one that it lists")
 	}
+
 	for _, a := range alerts {
 		if strings.Contains(err.Error(), a.text) {
 			return model.Errorf(model.CodeUnauthorized, "%s", a.message).WithHint("%s", a.hint)
