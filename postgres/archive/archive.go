@@ -54,6 +54,7 @@ func push(s Store, path string) error {
 	if err != nil || !file.segment && !file.history {
 		return err
 	}
+
 	f, err := os.Open(path)
 	if err != nil {
 		return err
@@ -63,11 +64,14 @@ func push(s Store, path string) error {
 	if err != nil {
 		return err
 	}
+
 	content := io.MultiReader(f, checkAtEOF(func() error { return file.verify(f) }))
 	err = s.Put(file.key(), sizedReader{content, info.Size()})
 	if !errors.Is(err, fs.ErrExist) {
 		return err
 	}
+
+	// The name is taken, which is harmless if it holds the same WAL.
 	stored, err := s.Get(file.key())
 	if err != nil {
 		return err
@@ -76,14 +80,21 @@ func push(s Store, path string) error {
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
+
 	same, err := sameContent(f, stored)
-	if err == nil && !same && file.segment {
-		same, err = sameRecords(s, file, path)
+	if err != nil {
+		return err
 	}
-	if err == nil && !same {
+	if !same && file.segment {
+		same, err = sameRecords(s, file, path)
+		if err != nil {
+			return err
+		}
+	}
+	if !same {
 		return errDiffers
 	}
-	return err
+	return nil
 }
 
 // sameRecords compares the file at path with its archived copy, as far as recovery would read them.
@@ -104,23 +115,28 @@ func LatestHistory(s Store) (model.TimelineHistory, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	dirs = slices.DeleteFunc(dirs, func(name string) bool { return !timelineDirPattern.MatchString(name) })
 	for _, dir := range slices.Backward(dirs) {
 		timeline := model.Timeline(parseHex(dir))
 		if h, err := HistoryOf(s, timeline); !errors.Is(err, fs.ErrNotExist) {
 			return h, err
 		}
+
 		// A Put that has failed or is still running leaves an empty directory, which is no timeline yet.
-		if names, err := s.List(dir); err != nil {
+		names, err := s.List(dir)
+		if err != nil {
 			return nil, err
-		} else if len(names) > 0 {
+		}
+		if len(names) > 0 {
 			return HistoryOf(s, timeline) // it may have arrived meanwhile
 		}
 	}
 	return nil, model.Errorf(model.CodeNotFound, "the archive contains no WAL")
 }
 
-// HistoryOf is like LatestHistory for a given timeline.
+// HistoryOf is like LatestHistory for a given timeline. It returns fs.ErrNotExist if the timeline's history file is not
+// archived.
 func HistoryOf(s Store, timeline model.Timeline) (model.TimelineHistory, error) {
 	var text []byte
 	if timeline > 1 {
@@ -133,6 +149,7 @@ func HistoryOf(s Store, timeline model.Timeline) (model.TimelineHistory, error) 
 			return nil, err
 		}
 	}
+
 	h, err := model.ParseHistory(string(text))
 	return append(h, model.TimelineSwitch{Timeline: timeline, End: OpenEnded}), err
 }
@@ -145,6 +162,7 @@ func Get(s Store, h model.TimelineHistory, name string, to io.Writer) error {
 	if err != nil {
 		return fs.ErrNotExist
 	}
+
 	f, err := s.Get(wanted.key())
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && wanted.history && wanted.timeline < h.Parent().Timeline:
@@ -154,10 +172,12 @@ func Get(s Store, h model.TimelineHistory, name string, to io.Writer) error {
 	case err != nil:
 		return err
 	}
+
 	size, err := io.Copy(to, f)
 	if err := errors.Join(err, f.Close()); err != nil {
 		return err
 	}
+
 	if !wanted.history && !wanted.inHistory(h, size) {
 		return fs.ErrNotExist
 	}
@@ -179,6 +199,7 @@ func missingSegmentError(s Store, h model.TimelineHistory, wanted walFile) error
 			if err != nil || !f.segment {
 				continue
 			}
+
 			if size == 0 {
 				size, err = segmentSize(s, f)
 				if err != nil {
@@ -188,6 +209,7 @@ func missingSegmentError(s Store, h model.TimelineHistory, wanted walFile) error
 			later = later || f.timeline == wanted.timeline && name > wanted.name
 		}
 	}
+
 	if size == 0 || !later || !wanted.inHistory(h, size) {
 		return fs.ErrNotExist
 	}
@@ -219,6 +241,7 @@ func sameContent(a, b io.Reader) (bool, error) {
 	for {
 		n, err := io.ReadFull(a, left)
 		m, errB := io.ReadFull(b, right)
+
 		isEOF := func(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) }
 		same := bytes.Equal(left[:n], right[:m])
 		switch {

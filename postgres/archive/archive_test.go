@@ -126,7 +126,11 @@ func TestGetFollowsTimelineHistory(t *testing.T) {
 	w.must(w.push("00000003.history", []byte("1\t0/480000\tno recovery target specified\n"))) // timeline 2 is unused
 	w.must(w.push(name(3, 4), segment(4, 'c')))
 	w.must(w.push(name(3, 6), segment(6, 'c')))
-	const there, isEOF, hole = "there", "ends", "hole"
+	const (
+		there = "there"
+		isEOF = "ends"
+		hole  = "hole"
+	)
 	standby := model.TimelineHistory{{Timeline: 1, End: 0x480000}, {Timeline: 3, End: 0x600000}}
 	for _, c := range []struct {
 		h    model.TimelineHistory

@@ -36,6 +36,7 @@ func ReadBacklog(data string) (b Backlog) {
 	if err != nil {
 		return b
 	}
+
 	archived := map[string]bool{}
 	for _, m := range statuses {
 		if name, ok := strings.CutSuffix(m.Name(), doneSuffix); ok {
@@ -44,6 +45,7 @@ func ReadBacklog(data string) (b Backlog) {
 			b.Files++
 		}
 	}
+
 	entries, _ := untrusted.ReadDir(wal) // on error, From stays unknown
 	size := int64(0)
 	for _, e := range entries {
@@ -61,6 +63,7 @@ func ReadBacklog(data string) (b Backlog) {
 		}
 	}
 	b.Bytes = int64(b.Files) * size
+
 	var disk syscall.Statfs_t
 	if syscall.Statfs(wal, &disk) == nil {
 		b.Free = int64(disk.Bavail) * disk.Bsize
@@ -71,7 +74,7 @@ func ReadBacklog(data string) (b Backlog) {
 // Requeue marks the WAL that a standby has received as ready for archiving after its promotion. PostgreSQL
 // marks received segments as done even if the primary never archived them. h is the standby's history,
 // including its current timeline up to its end of WAL. Segments that end at or before from are already
-// archived and are skipped.
+// archived and are skipped. After a file system error only some files may be marked; it can be repeated.
 func Requeue(data string, h model.TimelineHistory, from model.LSN) error {
 	status := filepath.Join(data, "pg_wal", "archive_status")
 	statuses, err := untrusted.ReadDir(status)
@@ -84,6 +87,7 @@ func Requeue(data string, h model.TimelineHistory, from model.LSN) error {
 		if !ok || err != nil {
 			continue
 		}
+
 		info, err := os.Stat(filepath.Join(data, "pg_wal", name))
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
@@ -91,12 +95,15 @@ func Requeue(data string, h model.TimelineHistory, from model.LSN) error {
 		if err != nil {
 			return err
 		}
+
 		_, known := h.EndOf(f.timeline)
-		if f.history && known || f.inHistory(h, info.Size()) && f.start(info.Size())+model.LSN(info.Size()) > from {
+		unarchived := f.inHistory(h, info.Size()) && f.start(info.Size())+model.LSN(info.Size()) > from
+		if f.history && known || unarchived {
 			if err := os.Rename(filepath.Join(status, m.Name()), filepath.Join(status, name+readySuffix)); err != nil {
 				return err
 			}
 		}
 	}
+
 	return durable.SyncDirs(status)
 }

@@ -28,13 +28,17 @@ func inParallel(n int, size int64, do func(i int)) {
 	slots := make(chan struct{}, min(max(2, parallelBytes/size), maxParallel))
 	for i := range n {
 		slots <- struct{}{}
-		wg.Go(func() { do(i); <-slots })
+		wg.Go(func() {
+			do(i)
+			<-slots
+		})
 	}
 	wg.Wait()
 }
 
 // PushBacklog is like Push, but also archives the next segments that are waiting, in parallel, and marks them as done.
-// It first archives the history of the segment's timeline, which is missing if archiving began after a promotion.
+// It first archives the history of the segment's timeline, which is missing if archiving began after a promotion. It
+// returns the error of Push for that history or for path. A later segment that fails just stays waiting.
 func PushBacklog(s Store, path string) error {
 	dir := filepath.Dir(path)
 	first, err := parseName(filepath.Base(path))
@@ -42,12 +46,14 @@ func PushBacklog(s Store, path string) error {
 	if err != nil || statErr != nil || !first.segment || info.Size() == 0 {
 		return Push(s, path)
 	}
+
 	history := filepath.Join(dir, first.name[:8]+".history")
 	if _, err := os.Stat(history); err == nil {
 		if err := Push(s, history); err != nil {
 			return err
 		}
 	}
+
 	status := func(name string) string { return filepath.Join(dir, "archive_status", name) }
 	names := []string{first.name}
 	for i := range batchBytes/info.Size() - 1 {
@@ -57,19 +63,23 @@ func PushBacklog(s Store, path string) error {
 		}
 		names = append(names, next)
 	}
+
 	errs := make([]error, len(names))
 	var mu sync.Mutex
 	inParallel(len(names), info.Size(), func(i int) {
 		mu.Lock()
 		err := errors.Join(errs...) // after a failure, further segments would only widen a gap
 		mu.Unlock()
+
 		if err == nil {
 			err = Push(s, filepath.Join(dir, names[i]))
 		}
+
 		mu.Lock()
 		defer mu.Unlock()
 		errs[i] = err
 	})
+
 	for i := 1; i < len(names) && errs[0] == nil && errs[i] == nil; i++ {
 		_ = os.Rename(status(names[i]+readySuffix), status(names[i]+doneSuffix)) // or it is pushed again
 	}
@@ -89,6 +99,7 @@ func (p Prefetcher) Get(name string) (io.ReadCloser, error) {
 	if err != nil || !file.segment || file.name != p.Wanted {
 		return p.Store.Get(name)
 	}
+
 	path := filepath.Join(p.Spool, file.name)
 	if _, err := os.Stat(path); err != nil {
 		if err := p.fetch(file.name); err != nil {
@@ -98,6 +109,7 @@ func (p Prefetcher) Get(name string) (io.ReadCloser, error) {
 			p.fetchAfter(file, info.Size())
 		}
 	}
+
 	f, err := os.Open(path)
 	if err := errors.Join(err, os.Remove(path)); err != nil {
 		return nil, fmt.Errorf("read the prefetched segment: %v", err) // not %w: this is not the end of WAL
@@ -116,22 +128,30 @@ func (p Prefetcher) fetch(segment string) error {
 	if _, err := os.Stat(filepath.Join(p.Spool, segment)); err == nil {
 		return nil
 	}
+
 	from, err := p.Store.Get(segment[:8] + "/" + segment)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = from.Close() }() // read-only
-	to, err := os.CreateTemp(p.Spool, "partial")
-	if err == nil {
-		_, err = io.Copy(to, from)
-		if err = errors.Join(err, to.Close()); err == nil {
-			err = os.Rename(to.Name(), filepath.Join(p.Spool, segment))
-		}
-	}
-	if err != nil {
+
+	if err := p.spool(segment, from); err != nil {
 		return fmt.Errorf("fetch %s: %v", segment, err) // not %w: this is not the end of WAL
 	}
 	return nil
+}
+
+// spool writes a segment to p.Spool, where it gets its name only when it is complete.
+func (p Prefetcher) spool(segment string, from io.Reader) error {
+	to, err := os.CreateTemp(p.Spool, "partial")
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(to, from)
+	if err := errors.Join(err, to.Close()); err != nil {
+		return err
+	}
+	return os.Rename(to.Name(), filepath.Join(p.Spool, segment))
 }
 
 // SegmentName returns the name of the segment of the given size in bytes that contains lsn.
@@ -140,7 +160,8 @@ func SegmentName(t model.Timeline, lsn model.LSN, size int64) string {
 }
 
 // FirstMissing returns the name of the first segment of history h between two LSNs that s lacks, or "". later reports
-// whether s has a subsequent segment of the same timeline.
+// whether s has a subsequent segment of the same timeline. It returns the errors of s.List, except that a missing
+// directory counts as empty.
 func FirstMissing(
 	s Store, h model.TimelineHistory, from, to model.LSN, size int64,
 ) (name string, later bool, err error) {
@@ -149,11 +170,13 @@ func FirstMissing(
 		if at >= to || at+model.LSN(size) > t.End { // the segment with a switch point belongs to the child
 			continue
 		}
+
 		names, err := s.List(fmt.Sprintf("%08X", uint32(t.Timeline)))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return "", false, err
 		}
 		names = slices.DeleteFunc(names, func(name string) bool { return strings.Contains(name, ".") })
+
 		for ; at < to && at+model.LSN(size) <= t.End; at += model.LSN(size) {
 			name := SegmentName(t.Timeline, at, size)
 			if i, found := slices.BinarySearch(names, name); !found {
@@ -164,13 +187,16 @@ func FirstMissing(
 	return "", false, nil
 }
 
-// SegmentsBefore returns the store names of the segments, on any timeline, that end at or before lsn.
+// SegmentsBefore returns the store names of the segments, on any timeline, that end at or before lsn. If any s.List
+// fails, it returns that error and no names.
 func SegmentsBefore(s Store, lsn model.LSN, size int64) (keys []string, err error) {
 	dirs, err := s.List("")
 	if err != nil {
 		return nil, err
 	}
-	for _, dir := range slices.DeleteFunc(dirs, func(name string) bool { return !timelineDirPattern.MatchString(name) }) {
+
+	dirs = slices.DeleteFunc(dirs, func(name string) bool { return !timelineDirPattern.MatchString(name) })
+	for _, dir := range dirs {
 		names, err := s.List(dir)
 		if err != nil {
 			return nil, err

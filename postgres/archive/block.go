@@ -12,13 +12,26 @@ import (
 
 // The flags of XLogRecordBlockHeader and XLogRecordBlockImageHeader, from PostgreSQL's access/xlogrecord.h.
 const (
-	forkMask, hasImage, sameRelation = 0x0F, 0x10, 0x80
+	forkMask     = 0x0F
+	hasImage     = 0x10
+	sameRelation = 0x80
 
-	hasHole, byPGLZ, byLZ4, byZstd = 0x01, 0x04, 0x08, 0x10
-	compressed                     = byPGLZ | byLZ4 | byZstd
+	hasHole    = 0x01
+	byPGLZ     = 0x04
+	byLZ4      = 0x08
+	byZstd     = 0x10
+	compressed = byPGLZ | byLZ4 | byZstd
 
 	maxBlockID       = 32
 	relationPageSize = 8192
+)
+
+// The IDs of the headers in a record that are not block references.
+const (
+	idDataShort   = 255 // XLR_BLOCK_ID_DATA_SHORT
+	idDataLong    = 254 // XLR_BLOCK_ID_DATA_LONG
+	idOrigin      = 253 // XLR_BLOCK_ID_ORIGIN
+	idToplevelXID = 252 // XLR_BLOCK_ID_TOPLEVEL_XID
 )
 
 // Block is the reference of a Record to a page of a relation. It is valid as long as the record.
@@ -39,26 +52,28 @@ type Block struct {
 func (r Record) Parse(blocks []Block) (_ []Block, data []byte) {
 	rest := r.bytes[recordHeaderSize:]
 	first := len(blocks)
+
+	// All headers come first. They announce the size of the payload that follows them.
 	payload := 0
 	var previous Block
 	for len(rest) > payload {
 		skip := 5
 		switch id := rest[0]; {
-		case id == 255 && len(rest) >= 2: // XLR_BLOCK_ID_DATA_SHORT
+		case id == idDataShort && len(rest) >= 2:
 			skip = 2
-			payload = payload + int(rest[1])
-		case id == 254 && len(rest) >= 5: // XLR_BLOCK_ID_DATA_LONG
+			payload += int(rest[1])
+		case id == idDataLong && len(rest) >= 5:
 			payload += int(binary.NativeEndian.Uint32(rest[1:]))
-		case id == 253: // XLR_BLOCK_ID_ORIGIN
+		case id == idOrigin:
 			skip = 3
-		case id == 252: // XLR_BLOCK_ID_TOPLEVEL_XID
+		case id == idToplevelXID:
 		case id <= maxBlockID:
 			skip = previous.readHeader(rest)
 			if skip == 0 {
 				return blocks[:first], nil
 			}
 			blocks = append(blocks, previous)
-			payload = payload + previous.imageSize + previous.dataSize
+			payload += previous.imageSize + previous.dataSize
 		default:
 			return blocks[:first], nil
 		}
@@ -67,6 +82,7 @@ func (r Record) Parse(blocks []Block) (_ []Block, data []byte) {
 	if len(rest) != payload {
 		return blocks[:first], nil
 	}
+
 	for i := first; i < len(blocks); i++ {
 		b := &blocks[i]
 		b.image = rest[:b.imageSize]
@@ -82,10 +98,19 @@ func (b *Block) readHeader(text []byte) (size int) {
 	copy(header[:], text)
 	short := func(at int) int { return int(binary.NativeEndian.Uint16(header[at:])) }
 	long := func(at int) uint32 { return binary.NativeEndian.Uint32(header[at:]) }
-	b.Fork, b.dataSize, b.imageSize, size = header[1]&forkMask, short(2), 0, 4
+
+	b.Fork = header[1] & forkMask
+	b.dataSize = short(2)
+	b.imageSize = 0
+	size = 4
+
 	if header[1]&hasImage != 0 {
-		b.imageSize, b.holeOffset, b.imageFlags, size = short(4), short(6), header[8], 9
-		switch b.holeLength = 0; {
+		b.imageSize = short(4)
+		b.holeOffset = short(6)
+		b.imageFlags = header[8]
+		b.holeLength = 0
+		size = 9
+		switch {
 		case b.imageFlags&compressed == 0:
 			b.holeLength = relationPageSize - b.imageSize
 		case b.imageFlags&hasHole != 0:
@@ -93,11 +118,16 @@ func (b *Block) readHeader(text []byte) (size int) {
 			size = 11
 		}
 	}
+
 	if header[1]&sameRelation == 0 {
-		b.Tablespace, b.Database, b.FileNode, size = long(size), long(size+4), long(size+8), size+12
+		b.Tablespace = long(size)
+		b.Database = long(size + 4)
+		b.FileNode = long(size + 8)
+		size += 12
 	}
+
 	b.Number = long(size)
-	size = size + 4
+	size += 4
 	if size > len(text) {
 		return 0
 	}
@@ -110,12 +140,15 @@ var imageDecoder = sync.OnceValues(func() (*zstd.Decoder, error) {
 	return zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecodeAllCapLimit(true))
 })
 
-// Page returns a copy of the full-page image of b, or nil if it has none. It supports every wal_compression.
+// Page returns a copy of the full-page image of b, or nil if it has none. It supports every wal_compression. It fails
+// if the image does not expand to exactly one page.
 func (b Block) Page() (page []byte, err error) {
 	if len(b.image) == 0 {
 		return nil, nil
 	}
-	switch page = make([]byte, 0, relationPageSize); b.imageFlags & compressed {
+
+	page = make([]byte, 0, relationPageSize)
+	switch b.imageFlags & compressed {
 	case byPGLZ:
 		page = expandPGLZ(page, b.image)
 	case byLZ4:
@@ -129,6 +162,7 @@ func (b Block) Page() (page []byte, err error) {
 	default:
 		page = append(page, b.image...)
 	}
+
 	if err != nil || b.holeLength < 0 || len(page)+b.holeLength != relationPageSize || b.holeOffset > len(page) {
 		return nil, errors.Join(errBadImage, err)
 	}
@@ -162,9 +196,10 @@ func expandPGLZ(page, rest []byte) []byte {
 			offset := int(rest[0]&0xF0)<<4 | int(rest[1])
 			rest = rest[2:]
 			if length == 18 {
-				length = length + int(rest[0])
+				length += int(rest[0])
 				rest = rest[1:]
 			}
+
 			if offset == 0 || offset > len(page) {
 				return nil
 			}

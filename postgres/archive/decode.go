@@ -43,21 +43,31 @@ func (d *decoder) decode(segment io.Reader, address, size model.LSN, yield func(
 	if model.LSN(binary.NativeEndian.Uint32(header[32:])) != size || pageSize < 1<<10 || size%pageSize != 0 {
 		return false, fmt.Errorf("invalid segment header at %s", address)
 	}
+
 	d.page = append(append(d.page[:0], header[:]...), make([]byte, pageSize-headerSize)...)
 	for at, read := address, headerSize; at < address+size; at, read = at+pageSize, 0 {
 		if _, err := io.ReadFull(segment, d.page[read:]); err != nil {
 			return false, err
 		}
 		offset, err := d.beginPage(at, max(read, pageHeaderSize))
-		if err == nil && at == address && d.endsSwitch(offset) {
+		if err != nil {
+			return false, err
+		}
+		if at == address && d.endsSwitch(offset) {
 			return true, nil
 		}
-		for err == nil && offset < len(d.page) {
+
+		for offset < len(d.page) {
 			var complete bool
 			offset, complete, err = d.take(at, offset)
+			if err != nil {
+				return false, err
+			}
+
 			if !complete {
 				continue
 			}
+
 			r := d.record
 			d.previous = r.Start
 			d.record.bytes = r.bytes[:0]
@@ -69,9 +79,6 @@ func (d *decoder) decode(segment io.Reader, address, size model.LSN, yield func(
 			if !yield(r) {
 				return false, nil
 			}
-		}
-		if err != nil {
-			return false, err
 		}
 	}
 	return true, nil
@@ -85,7 +92,10 @@ func (d *decoder) beginPage(address model.LSN, header int) (offset int, err erro
 		d.record.bytes = d.record.bytes[:0]
 		d.record.pieces = d.record.pieces[:0]
 	}
-	switch continues, begun := flags&pageContinues != 0, len(d.record.bytes) > 0; {
+
+	continues := flags&pageContinues != 0
+	begun := len(d.record.bytes) > 0
+	switch {
 	case model.LSN(binary.NativeEndian.Uint64(d.page[8:])) != address:
 		return 0, fmt.Errorf("the page at %s has another address", address)
 	case continues && !begun && d.previous == 0:
@@ -108,14 +118,22 @@ func (d *decoder) take(address model.LSN, offset int) (next int, complete bool, 
 	var want int
 	if len(r.bytes) > 0 {
 		want = r.missing()
-	} else if r.Start, want = address+model.LSN(offset), int(binary.NativeEndian.Uint32(data)); want < recordHeaderSize {
-		return 0, false, fmt.Errorf("there is no record at %s", r.Start)
+	} else {
+		r.Start = address + model.LSN(offset)
+		want = int(binary.NativeEndian.Uint32(data))
+		if want < recordHeaderSize {
+			return 0, false, fmt.Errorf("there is no record at %s", r.Start)
+		}
 	}
+
 	n := min(want, len(data))
 	r.bytes = append(r.bytes, data[:n]...)
 	r.pieces = append(r.pieces, piece{address + model.LSN(offset), n})
 	next = align(offset + n)
-	switch r.End = address + model.LSN(next); {
+	r.End = address + model.LSN(next)
+
+	switch {
+
 	case n < want:
 		return next, false, nil
 	case checksum(r.bytes) != binary.NativeEndian.Uint32(r.bytes[crcOffset:]):

@@ -26,7 +26,10 @@ type Dir string
 const partialDir = "partial"
 
 // The modes are set explicitly, because archive_command inherits PostgreSQL's umask of 077.
-const dirMode, fileMode = 0o750, 0o640
+const (
+	dirMode  = 0o750
+	fileMode = 0o640
+)
 
 // Put implements Store. It writes a temporary file and links it into place; unlike rename, link never
 // overwrites.
@@ -35,23 +38,29 @@ func (d Dir) Put(name string, content io.Reader) error {
 	if err := checkAbsent(path); err != nil {
 		return err
 	}
+
 	for _, dir := range []string{filepath.Dir(path), filepath.Join(string(d), partialDir)} {
-		if err := makeDir(dir, 3); errors.Is(err, fs.ErrPermission) && model.OSUser(os.Geteuid()).Valid() {
+		err := makeDir(dir, 3)
+		if self := model.OSUser(os.Geteuid()); errors.Is(err, fs.ErrPermission) && self.Valid() {
+			parent := filepath.Dir(string(d))
 			return fmt.Errorf("%w (give %s mode 1777; %s, if it exists, must belong to user %s)", err,
-				filepath.Dir(filepath.Dir(string(d))), filepath.Dir(string(d)), model.OSUser(os.Geteuid()).Name())
-		} else if err != nil {
+				filepath.Dir(parent), parent, self.Name())
+		}
+		if err != nil {
 			return err
 		}
 	}
 	if err := d.checkOwner(); err != nil {
 		return err
 	}
+
 	pattern := partialPattern(name)
 	f, err := os.CreateTemp(filepath.Join(string(d), partialDir), pattern)
 	if err != nil {
 		return err
 	}
 	_ = f.Chmod(fileMode) // not all file systems have modes
+
 	_, err = io.Copy(f, content)
 	if err == nil {
 		err = f.Sync()
@@ -66,6 +75,7 @@ func (d Dir) Put(name string, content io.Reader) error {
 		}
 		return fmt.Errorf("store %s: %w", path, err)
 	}
+
 	left, _ := filepath.Glob(filepath.Join(string(d), partialDir, pattern)) // includes those of killed attempts
 	for _, name := range left {
 		_ = os.Remove(name) // leftovers are harmless
@@ -82,6 +92,7 @@ func (d Dir) checkOwner() error {
 	if !self.Valid() || syscall.Lstat(parent, &stat) != nil {
 		return nil // writing the file reports the error
 	}
+
 	if owner := model.OSUser(stat.Uid); owner.Valid() && owner != self {
 		return model.Errorf(model.CodeRefused, "%s belongs to user %s instead of %s", parent, owner.Name(), self.Name()).
 			WithHint("move it away")
@@ -125,6 +136,7 @@ func (d Dir) List(dir string) ([]string, error) {
 	if errors.Is(err, fs.ErrNotExist) && dir != "" {
 		return nil, nil
 	}
+
 	names := make([]string, len(entries))
 	for i, e := range entries {
 		names[i] = e.Name()
@@ -143,6 +155,7 @@ func (d Dir) Delete(names ...string) error {
 			return err
 		}
 	}
+
 	for dir := range dirs {
 		if err := durable.SyncDirs(dir); err != nil {
 			return err
@@ -167,6 +180,7 @@ func makeDir(dir string, depth int) error {
 	if err != nil {
 		return err
 	}
+
 	_ = os.Chmod(dir, dirMode) // not all file systems have modes
 	return durable.SyncDirs(filepath.Dir(dir))
 }

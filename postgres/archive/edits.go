@@ -12,11 +12,15 @@ import (
 
 // More kinds of records, from PostgreSQL's commands/dbcommands_xlog.h, commands/tablespace.h and access/heapam_xlog.h.
 const (
-	infoNoop                       = 0x20
-	infoDropTablespace             = 0x10
-	rmgrDatabase, infoDropDatabase = 4, 0x20
-	infoCopyDatabase               = 0x00
-	rmgrHeap, infoInplace          = 10, 0x70
+	infoNoop           = 0x20
+	infoDropTablespace = 0x10
+
+	rmgrDatabase     = 4
+	infoCopyDatabase = 0x00
+	infoDropDatabase = 0x20
+
+	rmgrHeap    = 10
+	infoInplace = 0x70
 
 	globalTablespace = 1664 // GLOBALTABLESPACE_OID
 	oidSize          = 4
@@ -101,31 +105,37 @@ func (e *editor) note(r Record) {
 func (e *editor) upTo(end model.LSN) (edits Edits, err error) {
 	edits.Patches = map[string][]Patch{}
 	edits.Templates = e.templates
+
 	for _, r := range e.creations {
 		_, data := r.Parse(nil) // xl_tblspc_create_rec
 		path := data[min(oidSize, len(data)):]
 		if r.End > end || !bytes.HasPrefix(path, []byte("/")) { // or it is inside the data directory
 			continue
 		}
+
 		t := Tablespace{
-			OID: binary.NativeEndian.Uint32(data), Location: string(bytes.TrimRight(path, "\x00")),
-			Alias: AliasDir + "/" + strconv.FormatInt(int64(len(edits.Tablespaces)), 36),
+			OID:      binary.NativeEndian.Uint32(data),
+			Location: string(bytes.TrimRight(path, "\x00")),
+			Alias:    AliasDir + "/" + strconv.FormatInt(int64(len(edits.Tablespaces)), 36),
 		}
 		if len(t.Alias) > len(t.Location) {
 			return edits, model.Errorf(model.CodeRefused,
 				"the WAL creates a tablespace in %s, which is too short a path to be replaced; use a later backup", t.Location)
 		}
+
 		clear(path[copy(path, t.Alias):])
 		edits.Tablespaces = append(edits.Tablespaces, t)
 		e.patch(r, edits.Patches)
 	}
+
 	for _, r := range e.drops {
 		if r.End <= end {
-			r.bytes[16] = infoNoop
-			r.bytes[17] = rmgrXLOG
+			r.bytes[infoOffset] = infoNoop
+			r.bytes[rmgrOffset] = rmgrXLOG
 			e.patch(r, edits.Patches)
 		}
 	}
+
 	for row, at := range e.overwritten {
 		if at <= end {
 			edits.Overwritten = append(edits.Overwritten, row)

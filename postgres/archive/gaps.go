@@ -15,12 +15,14 @@ import (
 // flaw gets the start of a segment. Damage tends to come in runs, so suspect is true next to a flawed segment, and flaw
 // may be asked again about a segment that it has passed.
 func (w WAL) Gaps(from, to model.LSN, flaw func(at model.LSN, suspect bool) string) (gaps []model.ArchiveGap) {
-	size, clean := model.LSN(w.SegmentSize), w.floor(from) // no segment before clean needs another look
+	size := model.LSN(w.SegmentSize)
+	clean := w.floor(from) // no segment before it needs another look
 	for at := clean; at+size <= to; at += size {
 		gap := model.ArchiveGap{From: at, Until: at + size, Reason: flaw(at, false)}
 		if gap.Reason == "" {
 			continue
 		}
+
 		for ; gap.From > clean; gap.From -= size {
 			reason := flaw(gap.From-size, true)
 			if reason == "" {
@@ -31,6 +33,7 @@ func (w WAL) Gaps(from, to model.LSN, flaw func(at model.LSN, suspect bool) stri
 		for gap.Until+size <= to && flaw(gap.Until, true) != "" {
 			gap.Until += size
 		}
+
 		gaps = append(gaps, gap)
 		at = gap.Until
 		clean = gap.Until + size
@@ -52,16 +55,21 @@ func (w WAL) CheckSegment(at model.LSN) error {
 		return err
 	}
 	defer func() { _ = f.Close() }() // read-only
+
 	address, size, invalid := readHeader(f)
 	rest, err := io.Copy(io.Discard, f)
-	if err == nil && (invalid != nil || address != at || size != w.SegmentSize || headerSize+rest != size) {
-		err = model.Errorf(model.CodeRefused, "%s is damaged: it does not hold the WAL at %s", w.Key(at), at)
+	if err != nil {
+		return err
 	}
-	return err
+	if invalid != nil || address != at || size != w.SegmentSize || headerSize+rest != size {
+		return model.Errorf(model.CodeRefused, "%s is damaged: it does not hold the WAL at %s", w.Key(at), at)
+	}
+	return nil
 }
 
 // ArchivedThrough returns the LSN before which a primary has no segment left to archive. written is the end of its last
-// complete segment, and must have been determined before.
+// complete segment, and must have been determined before. It fails if archive_status cannot be read, and the LSN then
+// proves nothing.
 func ArchivedThrough(data string, written model.LSN, segmentSize int64) (model.LSN, error) {
 	statuses, err := untrusted.ReadDir(filepath.Join(data, "pg_wal", "archive_status"))
 	for _, status := range statuses {

@@ -19,7 +19,8 @@ import (
 // archives that WAL once it is a standby, and both a restartpoint and pg_rewind remove it from pg_wal.
 
 // Waiting returns the files in the directory wal, a pg_wal, that belong in an outbox: the segments that are ready for
-// archiving and, if there are any, the timeline histories. It ignores the timelines after newest.
+// archiving and, if there are any, the timeline histories. It ignores the timelines after newest. It fails if wal or
+// its archive_status cannot be read.
 func Waiting(wal string, newest model.Timeline) (names []string, err error) {
 	statuses, err := untrusted.ReadDir(filepath.Join(wal, "archive_status"))
 	for _, status := range statuses {
@@ -31,6 +32,7 @@ func Waiting(wal string, newest model.Timeline) (names []string, err error) {
 	if len(names) == 0 {
 		return nil, err
 	}
+
 	entries, err := untrusted.ReadDir(wal)
 	for _, e := range entries {
 		if f, err := parseName(e.Name()); err == nil && f.history && f.timeline <= newest {
@@ -49,7 +51,7 @@ type Outbox struct {
 	Primary  bool           `json:"primary,omitempty"` // the files come from that primary
 }
 
-// Segments returns the names of the segments in o, sorted.
+// Segments returns the names of the segments in o, sorted. It returns fs.ErrNotExist if o.Dir is missing.
 func (o Outbox) Segments() (names []string, err error) {
 	entries, err := untrusted.ReadDir(o.Dir)
 	for _, e := range entries {
@@ -67,12 +69,14 @@ func Drain(s Store, o Outbox) error {
 	if err != nil {
 		return err
 	}
+
 	histories, _ := untrusted.Glob(filepath.Join(o.Dir, "*.history")) // the pattern is valid
 	if len(names) > 0 {
 		if err := o.pushSegments(s, names, histories); err != nil {
 			return err
 		}
 	}
+
 	for _, path := range histories {
 		err = errors.Join(err, os.Remove(path))
 	}
@@ -86,19 +90,24 @@ func (o Outbox) pushSegments(s Store, names, histories []string) error {
 			return err
 		}
 	}
+
 	h, err := HistoryOf(s, o.Timeline)
 	if errors.Is(err, fs.ErrNotExist) {
 		return model.Errorf(model.CodeUnavailable, "the primary has not archived the history of timeline %d", o.Timeline)
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
+
 	for _, t := range h[:len(h)-1] { // their primaries may have archived nothing at all
-		if path := filepath.Join(o.Dir, fmt.Sprintf("%08X.history", uint32(t.Timeline))); slices.Contains(histories, path) {
+		path := filepath.Join(o.Dir, fmt.Sprintf("%08X.history", uint32(t.Timeline)))
+		if slices.Contains(histories, path) {
 			if err := Push(s, path); err != nil {
 				return err
 			}
 		}
 	}
+
 	first, err := os.Stat(filepath.Join(o.Dir, names[0]))
 	if err != nil {
 		return err
@@ -108,9 +117,11 @@ func (o Outbox) pushSegments(s Store, names, histories []string) error {
 		mu.Lock()
 		failed := err
 		mu.Unlock()
+
 		if failed == nil {
 			failed = o.pushSegment(s, h, names[i])
 		}
+
 		mu.Lock()
 		defer mu.Unlock()
 		if err == nil {
@@ -133,12 +144,14 @@ func (o Outbox) pushSegment(s Store, h model.TimelineHistory, name string) error
 	if err != nil {
 		return err
 	}
+
 	if file.inHistory(h, info.Size()) {
 		// PostgreSQL recycles only what it has archived itself.
 		if err := Push(s, path); err != nil && !file.recycled(f) {
 			return err
 		}
 	}
+
 	status := filepath.Join(o.WAL, "archive_status", name)
 	_ = os.Rename(status+readySuffix, status+doneSuffix) // or it is pushed again
 	return os.Remove(path)

@@ -33,16 +33,20 @@ func (p *Pair) push(path string) error {
 			}
 		}
 	}
+
 	results := make(chan outcome[struct{}], len(p.Stores))
 	for side, s := range p.Stores {
 		go func() { results <- outcome[struct{}]{side: side, err: push(s, path)} }()
 	}
+
 	first := <-results
+	if errors.Is(first.err, errDiffers) { // the other may hold a different history from now on
+		return first.err
+	}
+
 	var timeout <-chan time.Time
 	if first.err == nil {
 		timeout = time.After(p.Grace)
-	} else if errors.Is(first.err, errDiffers) { // the other may hold a different history from now on
-		return first.err
 	}
 	last := outcome[struct{}]{side: 1 - first.side}
 	select {
@@ -50,11 +54,13 @@ func (p *Pair) push(path string) error {
 	case <-timeout:
 		last.err = errors.New("too slow")
 	}
+
 	p.behind[first.side].Store(first.err != nil)
 	p.behind[last.side].Store(last.err != nil)
 	if errors.Is(last.err, errDiffers) {
 		return last.err
-	} else if first.err != nil && last.err != nil {
+	}
+	if first.err != nil && last.err != nil {
 		return bothFailed(first, last)
 	}
 	return nil
@@ -85,6 +91,7 @@ func either[T any](p *Pair, do func(Store) (T, error)) (T, error) {
 			results <- outcome[T]{side, value, err}
 		}()
 	}
+
 	preferred := 0
 	if p.behind[0].Load() {
 		preferred = 1
@@ -104,6 +111,7 @@ func either[T any](p *Pair, do func(Store) (T, error)) (T, error) {
 	if first.err == nil {
 		return first.value, nil
 	}
+
 	var last outcome[T]
 	var timeout <-chan time.Time
 	if errors.Is(first.err, fs.ErrNotExist) { // a standby asks for what neither has whenever it stops streaming
@@ -138,13 +146,17 @@ func (p *Pair) List(dir string) ([]string, error) {
 			results <- outcome[[]string]{side, names, err}
 		}()
 	}
+
 	first := <-results
-	var timeout <-chan time.Time
 	if first.err == nil && p.behind[1-first.side].Load() {
 		return first.value, nil
-	} else if first.err == nil || errors.Is(first.err, fs.ErrNotExist) {
+	}
+
+	var timeout <-chan time.Time
+	if first.err == nil || errors.Is(first.err, fs.ErrNotExist) {
 		timeout = time.After(p.Grace)
 	}
+
 	last := outcome[[]string]{side: 1 - first.side}
 	select {
 	case last = <-results:
@@ -152,6 +164,7 @@ func (p *Pair) List(dir string) ([]string, error) {
 		last.err = errSlow
 		p.behind[last.side].Store(true)
 	}
+
 	if first.err != nil && last.err != nil {
 		return nil, bothFailed(first, last)
 	}

@@ -9,11 +9,14 @@ import (
 
 // Kinds of records, from PostgreSQL's access/rmgrlist.h, access/xact.h and catalog/pg_control.h.
 const (
-	infoShutdownCheckpoint, infoOnlineCheckpoint = 0x00, 0x10
+	infoShutdownCheckpoint = 0x00
+	infoOnlineCheckpoint   = 0x10
 
-	rmgrTransaction                    = 1
-	infoCommit, infoPrepare, infoAbort = 0x00, 0x10, 0x20
-	infoAbortPrepared                  = 0x40 // follows COMMIT PREPARED; no later kind ends a transaction
+	rmgrTransaction   = 1
+	infoCommit        = 0x00
+	infoPrepare       = 0x10
+	infoAbort         = 0x20
+	infoAbortPrepared = 0x40 // follows COMMIT PREPARED; no later kind ends a transaction
 )
 
 // checkpointTimeOffsets has the offset of CheckPoint.time by the size of the struct: up to PostgreSQL 18, and in 19. A
@@ -37,7 +40,9 @@ type piece struct {
 func (r Record) missing() int { return int(binary.NativeEndian.Uint32(r.bytes)) - len(r.bytes) }
 
 // is is for the resource managers that keep a flag in the highest bit of xl_info.
-func (r Record) is(rmgr, info byte) bool { return r.bytes[17] == rmgr && r.bytes[16]&0x70 == info }
+func (r Record) is(rmgr, info byte) bool {
+	return r.bytes[rmgrOffset] == rmgr && r.bytes[infoOffset]&operationMask == info
+}
 
 // Stamp returns a time at or after which the record was written, or the zero time if it has none. commit reports
 // whether it is that of a commit. PREPARE TRANSACTION and ROLLBACK PREPARED count as such, since they must last too.
@@ -52,9 +57,10 @@ func (r Record) Stamp() (t time.Time, commit bool) {
 		return t, false
 	case r.is(rmgrTransaction, infoPrepare):
 		offset = 16 // of prepared_at
-	case r.bytes[17] != rmgrTransaction || r.bytes[16]&0x70 > infoAbortPrepared:
+	case r.bytes[rmgrOffset] != rmgrTransaction || r.bytes[infoOffset]&operationMask > infoAbortPrepared:
 		return t, false
 	}
+
 	_, data := r.Parse(nil)
 	if len(data) < offset+8 {
 		return t, false
@@ -65,7 +71,9 @@ func (r Record) Stamp() (t time.Time, commit bool) {
 }
 
 // Kind returns the record's resource manager, and that manager's bits of xl_info.
-func (r Record) Kind() (rmgr, info byte) { return r.bytes[17], r.bytes[16] & 0xF0 }
+func (r Record) Kind() (rmgr, info byte) {
+	return r.bytes[rmgrOffset], r.bytes[infoOffset] & rmgrInfoMask
+}
 
 // XID returns the ID of the transaction or subtransaction that has written the record, or 0.
 func (r Record) XID() uint32 { return binary.NativeEndian.Uint32(r.bytes[4:]) }

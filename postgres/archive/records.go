@@ -16,8 +16,16 @@ const (
 	pageHeaderSize   = 24 // XLogPageHeaderData
 	recordHeaderSize = 24 // XLogRecord
 
-	rmgrXLOG, infoSwitch             = 0, 0x40
-	rmgrTablespace, infoCreateTblspc = 5, 0x00
+	infoOffset    = 16   // of xl_info in XLogRecord
+	rmgrOffset    = 17   // of xl_rmid
+	rmgrInfoMask  = 0xF0 // the resource manager's bits of xl_info
+	operationMask = 0x70 // the same without the highest, which some use as a flag
+
+	rmgrXLOG   = 0
+	infoSwitch = 0x40
+
+	rmgrTablespace   = 5
+	infoCreateTblspc = 0x00
 )
 
 // withoutPageHeaders returns the records of a segment as one sequence of bytes, and how many of them continue a record
@@ -30,6 +38,7 @@ func withoutPageHeaders(segment []byte) (stream []byte, continued int) {
 	if pageSize < 1<<10 || len(segment)%pageSize != 0 {
 		return nil, 0
 	}
+
 	stream = append(make([]byte, 0, len(segment)), segment[headerSize:pageSize]...)
 	for at := pageSize; at < len(segment); at += pageSize {
 		stream = append(stream, segment[at+pageHeaderSize:at+pageSize]...)
@@ -41,18 +50,18 @@ func withoutPageHeaders(segment []byte) (stream []byte, continued int) {
 // The last one may be cut off. Checksums are not verified.
 func records(stream []byte, from int) iter.Seq2[int, []byte] {
 	return func(yield func(int, []byte) bool) {
-		for at := (from + 7) &^ 7; at+recordHeaderSize <= len(stream); {
+		for at := align(from); at+recordHeaderSize <= len(stream); {
 			length := int(binary.NativeEndian.Uint32(stream[at:]))
 			if length < recordHeaderSize || !yield(at, stream[at:min(at+length, len(stream))]) {
 				return
 			}
-			at = (at + length + 7) &^ 7
+			at = align(at + length)
 		}
 	}
 }
 
 func isRecord(record []byte, rmgr, info byte) bool {
-	return record[17] == rmgr && record[16]&0xF0 == info
+	return record[rmgrOffset] == rmgr && record[infoOffset]&rmgrInfoMask == info
 }
 
 // sameUpToSwitch reports whether two copies of a segment are equal up to and including a switch record. Nothing after
@@ -69,7 +78,8 @@ func sameUpToSwitch(a, b []byte) bool {
 }
 
 // CreatedTablespaces returns the locations in the CREATE TABLESPACE records that end in the WAL file at path. To find
-// one that begins in the previous segment, it must have been called for that with the same directory spool.
+// one that begins in the previous segment, it must have been called for that with the same directory spool. Only I/O on
+// path or spool can fail; a file that is no segment has no locations.
 func CreatedTablespaces(path, spool string) ([]string, error) {
 	segment, err := os.ReadFile(path)
 	if err != nil {
@@ -79,11 +89,13 @@ func CreatedTablespaces(path, spool string) ([]string, error) {
 	if err != nil {
 		return nil, nil //nolint:nilerr // a history file, or a segment that recovery rejects
 	}
+
 	headFile := func(boundary int64) string { return filepath.Join(spool, fmt.Sprintf("head-%X", boundary)) }
 	head, err := os.ReadFile(headFile(int64(address)))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
+
 	locations, head := createdTablespaces(head, segment)
 	if len(head) == 0 {
 		return locations, os.RemoveAll(headFile(int64(address) + size)) // of this segment on another timeline
@@ -99,6 +111,7 @@ func createdTablespaces(head, segment []byte) (locations []string, next []byte) 
 		stream = append(head[:len(head):len(head)], stream...)
 		from = 0
 	}
+
 	for at, record := range records(stream, from) {
 		from = at + len(record)
 		switch complete := len(record) == int(binary.NativeEndian.Uint32(record)); {
@@ -113,7 +126,8 @@ func createdTablespaces(head, segment []byte) (locations []string, next []byte) 
 			}
 		}
 	}
-	if rest := stream[min((from+7)&^7, len(stream)):]; len(rest) < recordHeaderSize {
+
+	if rest := stream[min(align(from), len(stream)):]; len(rest) < recordHeaderSize {
 		return locations, rest // too short to tell its kind
 	}
 	return locations, nil
@@ -121,17 +135,16 @@ func createdTablespaces(head, segment []byte) (locations []string, next []byte) 
 
 // tablespaceLocation returns the path in an xl_tblspc_create_rec, which follows the record's fragment headers.
 func tablespaceLocation(body []byte) []byte {
-	const oidSize = 4
 	for len(body) > 0 {
 		var skip int
 		switch body[0] {
-		case 255: // XLR_BLOCK_ID_DATA_SHORT
+		case idDataShort:
 			return bytes.TrimRight(body[min(2+oidSize, len(body)):], "\x00")
-		case 254: // XLR_BLOCK_ID_DATA_LONG
+		case idDataLong:
 			return bytes.TrimRight(body[min(5+oidSize, len(body)):], "\x00")
-		case 253: // XLR_BLOCK_ID_ORIGIN
+		case idOrigin:
 			skip = 3
-		default: // XLR_BLOCK_ID_TOPLEVEL_XID
+		default: // idToplevelXID
 			skip = 5
 		}
 		body = body[min(skip, len(body)):]

@@ -42,6 +42,7 @@ func (w WAL) Resolve(g Goal) (stop Stop, err error) {
 	if err != nil {
 		return stop, err
 	}
+
 	var read model.LSN
 	edits := editor{wal: w, backupEnd: g.Backup.End, overwritten: map[string]model.LSN{}}
 	reached := false
@@ -52,24 +53,32 @@ func (w WAL) Resolve(g Goal) (stop Stop, err error) {
 		if err != nil {
 			break
 		}
+
 		t, commit := r.Stamp()
 		later := g.Target.LSN != 0 && r.End > g.Target.LSN || !g.Target.Time.IsZero() && t.After(g.Target.Time)
 		reached = later && stop.End != 0
-		if reached && g.Target.Timeline != 0 &&
-			(!commit || r.Start != g.Target.LSN || w.TimelineAt(r.Start+1) != g.Target.Timeline) {
-			return stop, ErrNoSuchCommit
-		} else if reached {
+		if reached {
+			isTargetCommit := commit && r.Start == g.Target.LSN && w.TimelineAt(r.Start+1) == g.Target.Timeline
+			if g.Target.Timeline != 0 && !isTargetCommit {
+				return stop, ErrNoSuchCommit
+			}
 			break
-		} else if later && commit {
+		}
+		if later && commit {
 			return stop, ErrLaterBackup
 		}
-		if edits.note(r); commit {
+
+		edits.note(r)
+		if commit {
 			stop.LastCommit = t
 		}
 		if r.End >= g.Backup.End && (commit || r.endsMove() || stop.End == 0) {
-			stop.Start, stop.End, stop.Timeline = r.Start, r.End, w.TimelineAt(r.End)
+			stop.Start = r.Start
+			stop.End = r.End
+			stop.Timeline = w.TimelineAt(r.End)
 		}
 	}
+
 	if err == nil { // including the beginning of a record that is cut off
 		read = max(read, w.floor(end-1)+model.LSN(w.SegmentSize))
 	}
@@ -80,6 +89,7 @@ func (w WAL) Resolve(g Goal) (stop Stop, err error) {
 	if read >= known.LSN && known.Time.After(proven) {
 		proven = known.Time
 	}
+
 	switch target := g.Target; {
 	case stop.End == 0:
 		return stop, cmp.Or(err, fmt.Errorf("the WAL has no record that ends the backup at %s", g.Backup.End))
@@ -89,6 +99,7 @@ func (w WAL) Resolve(g Goal) (stop Stop, err error) {
 	case target.HasTarget():
 		return stop, fmt.Errorf("%w, which ends at %s", ErrBeyond, describeEnd(read, proven))
 	}
+
 	stop.Edits, err = edits.upTo(stop.End)
 	return stop, err
 }

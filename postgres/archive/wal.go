@@ -38,7 +38,8 @@ func (w WAL) TimelineAt(lsn model.LSN) model.Timeline {
 
 func (w WAL) floor(lsn model.LSN) model.LSN { return lsn - lsn%model.LSN(w.SegmentSize) }
 
-// End returns the end of the last segment of the history that the archive lists, or 0. Earlier ones may be missing.
+// End returns the end of the last segment of the history that the archive lists, or 0. Earlier ones may be missing. Its
+// errors are those of Store.List.
 func (w WAL) End() (end model.LSN, err error) {
 	for _, t := range w.History {
 		names, err := w.Store.List(fmt.Sprintf("%08X", uint32(t.Timeline)))
@@ -74,10 +75,12 @@ func (w WAL) read(d *decoder, address model.LSN, yield func(Record) bool) (more 
 	f, err := w.Store.Get(name[:8] + "/" + name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, model.Errorf(model.CodeNotFound, "gap in the WAL archive: %s is missing", name)
-	} else if err != nil {
+	}
+	if err != nil {
 		return false, err
 	}
 	defer func() { _ = f.Close() }() // read-only
+
 	more, err = d.decode(f, address, model.LSN(w.SegmentSize), yield)
 	if err != nil {
 		return false, model.Errorf(model.CodeRefused, "%s is damaged: %v", name, err)
@@ -93,7 +96,8 @@ func (w WAL) LastCommit(from, to model.LSN) (last model.RecoveryPoint, err error
 		for r, err := range w.Records(end-1, to) {
 			if err != nil {
 				return model.RecoveryPoint{}, err
-			} else if r.Start >= end {
+			}
+			if r.Start >= end {
 				break
 			}
 			if t, commit := r.Stamp(); commit {

@@ -31,13 +31,15 @@ func parseName(name string) (walFile, error) {
 	if m == nil {
 		return walFile{}, model.Errorf(model.CodeInvalid, "%q is not a WAL file name", name)
 	}
-	f := walFile{
-		name: name, timeline: model.Timeline(parseHex(m[1])),
-		history: m[2] == "", segment: m[2] != "" && m[4] == "",
-	}
-	f.high = parseHex(m[2])
-	f.low = parseHex(m[3])
-	return f, nil
+
+	return walFile{
+		name:     name,
+		timeline: model.Timeline(parseHex(m[1])),
+		history:  m[2] == "",
+		segment:  m[2] != "" && m[4] == "",
+		high:     parseHex(m[2]),
+		low:      parseHex(m[3]),
+	}, nil
 }
 
 // parseHex parses up to eight already validated hexadecimal digits. It returns 0 for the empty string.
@@ -65,6 +67,7 @@ func (f walFile) verify(r io.ReaderAt) error {
 	if f.history {
 		return nil
 	}
+
 	address, size, err := readHeader(io.NewSectionReader(r, 0, headerSize))
 	if err != nil || address != f.start(size) {
 		return errors.Join(err,
@@ -84,6 +87,7 @@ func readHeader(r io.Reader) (address model.LSN, size int64, err error) {
 	if _, err := io.ReadFull(r, page[:]); err != nil {
 		return 0, 0, err
 	}
+
 	address = model.LSN(binary.NativeEndian.Uint64(page[8:]))
 	size = int64(binary.NativeEndian.Uint32(page[32:]))
 	if size < 1<<20 || size > 1<<30 || size&(size-1) != 0 {
