@@ -17,7 +17,7 @@ const maxRepairRounds = 3
 
 // EnsureAccess creates or repairs pgctl's own roles and database postgres, so that agents and members can connect.
 // config.ReplicationRole gets password unless it has one of those tolerated. EnsureAccess returns the problems that it
-// repaired, even if others remain, and does nothing on a standby.
+// repaired, even if others remain, together with an error for each repair that failed. It does nothing on a standby.
 //
 // It commits locally, because no standby can acknowledge anything until the replication role works.
 func (i *Instance) EnsureAccess(
@@ -28,14 +28,16 @@ func (i *Instance) EnsureAccess(
 		err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
 			var standby bool
 			err := c.QueryRow(ctx, "select pg_is_in_recovery()").Scan(&standby)
-			if err == nil && !standby {
-				repairs, err = roles.CheckInternal(ctx, c, password, tolerated...)
+			if err != nil || standby {
+				return err
 			}
+			repairs, err = roles.CheckInternal(ctx, c, password, tolerated...)
 			return err
 		})
 		if err != nil || len(repairs) == 0 {
 			return repaired, err
 		}
+
 		var done []string
 		done, err = i.repair(ctx, repairs)
 		repaired = append(repaired, done...)
@@ -58,6 +60,7 @@ func (i *Instance) repair(ctx context.Context, repairs []roles.Repair) (done []s
 		}
 		return failed
 	}
+
 	conn, err := i.open(ctx, "pgctl-agent", "postgres", map[string]string{
 		"statement_timeout":        "0",
 		"session_replication_role": "replica", // disables event triggers
@@ -94,7 +97,8 @@ func needsRescue(err error) bool {
 	return ok && (pgErr.Code == codeNoLogin || pgErr.Code == codeNoPrivilege || pgErr.Code == codeTooManyConnections)
 }
 
-// UnlockAgent restores config.AgentRole on a stopped primary in single-user mode, which needs no role.
+// UnlockAgent restores config.AgentRole on a stopped primary in single-user mode, which needs no role. It returns
+// model.CodeConflict for a standby.
 func (i *Instance) UnlockAgent(ctx context.Context) error {
 	if exists(i.file(standbySignal)) {
 		return model.Errorf(model.CodeConflict, "%s is a standby, whose roles cannot be changed", i.Name)

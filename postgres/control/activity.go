@@ -24,12 +24,14 @@ func (i *Instance) ActivityMark(o *Observation) (ActivityMark, bool) {
 	if o.State != Running || o.segmentSize == 0 {
 		return ActivityMark{}, false
 	}
+
 	end := uint64(o.End.LSN)
 	m := ActivityMark{segment: fmt.Sprintf("%08X%08X%08X", uint32(o.End.Timeline), end>>32, end&0xFFFFFFFF/o.segmentSize)}
 	var stat syscall.Stat_t
 	if syscall.Stat(filepath.Join(i.PGData(), "pg_wal", m.segment), &stat) == nil { // it may not exist yet
 		m.modified = stat.Mtim
 	}
+
 	var exists bool
 	m.postmasterCPU, exists = process.CPUTime(o.PID)
 	return m, exists
@@ -42,5 +44,6 @@ func (o *Observation) Settled() bool {
 	if o.State != Running || len(o.WaitingCommits) > 0 || slices.ContainsFunc(o.Senders, behind) {
 		return false
 	}
-	return !o.InRecovery || !o.Paused && o.Replay >= o.End.LSN && o.Receiver != nil && o.Receiver.Status == "streaming"
+	streaming := o.Receiver != nil && o.Receiver.Status == "streaming"
+	return !o.InRecovery || !o.Paused && o.Replay >= o.End.LSN && streaming
 }

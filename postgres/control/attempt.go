@@ -33,6 +33,7 @@ func (a *attempt) start(f func(context.Context) error) {
 	if r := a.current; r != nil && (!r.over() || clock.SinceBoot()-r.ended < 2*queryTimeout) {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout)
 	r := &attemptRun{cancel: cancel, done: make(chan struct{})}
 	a.current = r
@@ -61,6 +62,7 @@ func (a *attempt) await(ctx context.Context) error {
 	if r == nil {
 		return nil
 	}
+
 	select {
 	case <-r.done:
 	case <-ctx.Done():
@@ -68,6 +70,7 @@ func (a *attempt) await(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.current == r {

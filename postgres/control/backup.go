@@ -53,7 +53,8 @@ func (i *Instance) writeAccess(file string, access []byte) error {
 	return err
 }
 
-// RemoveRepositoryFiles removes both RepositoryFile, which only an incarnation in use needs.
+// RemoveRepositoryFiles removes both RepositoryFile, which only an incarnation in use needs. A missing file is no
+// error.
 func (i *Instance) RemoveRepositoryFiles() error { return removeAccess(i.RepositoryFile(false)) }
 
 func removeAccess(file string) error { return errors.Join(remove(file), remove(OtherAccessFile(file))) }
@@ -61,7 +62,8 @@ func removeAccess(file string) error { return errors.Join(remove(file), remove(O
 // MaskFile is like OriginFile for the script that masks a clone.
 func (i *Instance) MaskFile() string { return filepath.Join(i.Dir(), "mask") }
 
-// WriteOriginFiles writes the files of a restore, and removes those that it does not have.
+// WriteOriginFiles writes the files of a restore, and removes those that it does not have. It attempts every file and
+// joins the errors.
 func (i *Instance) WriteOriginFiles(r Restore) error {
 	return errors.Join(i.writeAccess(i.OriginFile(), r.Access), i.writeAccess(OtherAccessFile(i.OriginFile()), r.Other),
 		i.writeAccess(i.MaskFile(), r.Mask))
@@ -80,6 +82,7 @@ func (i *Instance) removeRestoredTablespaces(ctx context.Context) (err error) {
 			err = errors.Join(err, i.runAsOwner(context.WithoutCancel(ctx), []string{"rm", "-rf", target}))
 		}
 	}
+
 	if exists(filepath.Join(i.stagingDir(), "recovery.signal")) || exists(filepath.Join(i.stagingDir(), ConvertingFile)) {
 		err = errors.Join(err, i.RemoveTablespaces(context.WithoutCancel(ctx), i.stagingDir()))
 	}
@@ -98,12 +101,14 @@ type Restore struct {
 }
 
 // Restore is like Init, but fills the data directory from a backup. It calls prepare unless the job is already running,
-// and passes each line of the job's output to onLine. The job finds the files that an earlier one has left.
+// and passes each line of the job's output to onLine. The job finds the files that an earlier one has left. It returns
+// the error of prepare, or the job's last messages. A failed job's files are kept unless the disk is full.
 func (i *Instance) Restore(ctx context.Context, prepare func() (Restore, error), onLine func([]byte)) error {
 	return i.runProgram(ctx, restoreKey, prepare, onLine)
 }
 
-// Convert is like Restore for the job of a major upgrade, which always begins with an empty directory.
+// Convert is like Restore for the job of a major upgrade, which always begins with an empty directory. What a failed
+// job has written is removed.
 func (i *Instance) Convert(ctx context.Context, r Restore) error {
 	return i.runProgram(ctx, "convert", func() (Restore, error) { return r, nil }, func([]byte) {})
 }
@@ -115,20 +120,26 @@ func (i *Instance) runProgram(
 	if err != nil {
 		return err
 	}
+
 	var r Restore
 	j := job{key: key, dir: i.stagingDir(), tool: "restore", binary: binary}
 	j.groups = func() []uint32 { return r.Groups }
 	j.urgent = func() bool { return r.Urgent }
-	err = i.createDataDir(ctx, j, func() (_ []string, err error) {
+
+	arguments := func() (_ []string, err error) {
 		r, err = prepare()
-		if err == nil {
-			err = i.WriteOriginFiles(r)
+		if err != nil {
+			return nil, err
 		}
-		return r.Args, err
-	}, func() error { return i.finishJob(ctx, j, &process.LineWriter{OnLine: onLine}) })
+		return r.Args, i.WriteOriginFiles(r)
+	}
+	finish := func() error { return i.finishJob(ctx, j, &process.LineWriter{OnLine: onLine}) }
+
+	err = i.createDataDir(ctx, j, arguments, finish)
 	if r.Done != nil {
 		r.Done()
 	}
+
 	if ctx.Err() != nil { // the job may still be running
 		return err
 	}
@@ -167,14 +178,19 @@ var workDirs sync.Map
 
 // RunChild is process.RunChild as the instance's OS user. The working directory is empty, and is removed afterwards.
 //
-// It first waits for an earlier job in the same directory: the cleanup of a canceled one would kill its successor.
+// It first waits for an earlier job in the same directory: the cleanup of a canceled one would kill its successor. If
+// ctx is done meanwhile, it returns the cause. A failure of the cleanup is joined to the job's error.
 func RunChild[Request, Update any](
 	ctx context.Context, i *Instance, dir WorkDir, args []string, request Request, onUpdate func(Update),
 ) (latest Update, err error) {
 	child := process.Child{
-		Name: i.Name + "." + string(dir), Args: args, Env: i.environment(), Dir: filepath.Join(i.Dir(), string(dir)),
+		Name:       i.Name + "." + string(dir),
+		Args:       args,
+		Env:        i.environment(),
+		Dir:        filepath.Join(i.Dir(), string(dir)),
 		Credential: i.credential,
 	}
+
 	entry, _ := workDirs.LoadOrStore(child.Dir, make(chan struct{}, 1))
 	turn, _ := entry.(chan struct{})
 	select {
@@ -183,24 +199,38 @@ func RunChild[Request, Update any](
 	case <-ctx.Done():
 		return latest, context.Cause(ctx)
 	}
-	err = errors.Join(i.RemoveWorkDir(ctx, dir), i.mkdirOwned(child.Dir))
-	if err == nil && dir == RehearsalDir {
-		err = i.mkdirOwned(filepath.Join(i.Dir(), PreparedDirName))
-	} else if err == nil && dir == ChangesDir {
-		err = i.mkdirOwned(i.ChangesCache())
-	}
+
+	err = i.prepareWorkDir(ctx, dir)
 	if err == nil {
 		latest, err = process.RunChild(ctx, child, request, onUpdate)
 	}
 	return latest, errors.Join(err, i.RemoveWorkDir(ctx, dir))
 }
 
-// RemoveWorkDir removes what RunChild has left under an earlier daemon, with any PostgreSQL that runs there.
+// prepareWorkDir creates an empty working directory, and any other directory that its job writes to.
+func (i *Instance) prepareWorkDir(ctx context.Context, dir WorkDir) error {
+	if err := errors.Join(i.RemoveWorkDir(ctx, dir), i.mkdirOwned(filepath.Join(i.Dir(), string(dir)))); err != nil {
+		return err
+	}
+
+	switch dir {
+	case RehearsalDir:
+		return i.mkdirOwned(filepath.Join(i.Dir(), PreparedDirName))
+	case ChangesDir:
+		return i.mkdirOwned(i.ChangesCache())
+	default:
+		return nil
+	}
+}
+
+// RemoveWorkDir removes what RunChild has left under an earlier daemon, with any PostgreSQL that runs there. It fails
+// if a process outlasts jobKillTimeout, but removes the files even then.
 func (i *Instance) RemoveWorkDir(ctx context.Context, name WorkDir) (err error) {
 	dir := filepath.Join(i.Dir(), string(name))
 	if !exists(dir) {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), jobKillTimeout)
 	defer cancel()
 	for _, sub := range []string{"", "pgdata", "pgdata.new"} {

@@ -21,7 +21,10 @@ func (i *Instance) CompareCollations(ctx context.Context) (libraries string, mis
 // closed, so that none can hold up replay. They fire no event triggers.
 func (i *Instance) ConnectForIndexes(ctx context.Context, database string) (*pgx.Conn, error) {
 	return i.open(ctx, "pgctl-collations", database, map[string]string{
-		"synchronous_commit": "on", "statement_timeout": "0", "lock_timeout": "0",
-		"client_connection_check_interval": "50ms", "session_replication_role": "replica",
+		"synchronous_commit":               "on",
+		"statement_timeout":                "0",
+		"lock_timeout":                     "0",
+		"client_connection_check_interval": "50ms",
+		"session_replication_role":         "replica",
 	})
 }

@@ -37,6 +37,7 @@ func (i *Instance) WriteFiles(ctx context.Context, f config.Files) (bool, error)
 	if ok, err := i.Exists(""); err != nil || !ok {
 		return false, errors.Join(err, i.errIfAbsent(ok))
 	}
+
 	if err := i.ensureClosedLibraries(); err != nil {
 		i.Log.Warn("failed to prepare for closing the subscriptions; will retry", "error", err)
 	}
@@ -44,11 +45,13 @@ func (i *Instance) WriteFiles(ctx context.Context, f config.Files) (bool, error)
 	if err != nil || i.hasFiles(f) {
 		return stripped, err
 	}
+
 	i.loadedConf.Store(nil)
 	i.reportEdits(f)
 	if err := i.checkOnce(ctx, f.Conf); err != nil {
 		return stripped, err
 	}
+
 	if err := i.writeHBA(ctx, f); err != nil {
 		return stripped, err
 	}
@@ -100,11 +103,12 @@ func (i *Instance) checkOnce(ctx context.Context, conf string) error {
 	if checked := i.validConf.Load(); checked != nil && *checked == rest {
 		return nil
 	}
-	err := i.checkConf(ctx, conf)
-	if err == nil {
-		i.validConf.Store(&rest)
+
+	if err := i.checkConf(ctx, conf); err != nil {
+		return err
 	}
-	return err
+	i.validConf.Store(&rest)
+	return nil
 }
 
 // checkConf validates the contents of a postgresql.conf with the postgres binary.
@@ -113,6 +117,7 @@ func (i *Instance) checkConf(ctx context.Context, conf string) error {
 	if err := i.mkdirOwned(dir); err != nil {
 		return err
 	}
+
 	err := i.tryConf(ctx, dir, conf)
 	if failed, ok := errors.AsType[*toolError](err); ok && ctx.Err() == nil {
 		return model.Errorf(model.CodeInvalid, "PostgreSQL rejected the configuration: %s", failed.message())
@@ -131,17 +136,20 @@ func (i *Instance) tryConf(ctx context.Context, dir, conf string, options ...str
 }
 
 // DefaultLocks returns the value that config.LocksLimit has if no file sets it. Only the first successful call runs the
-// postgres binary, whose --describe-config prints 0 for the default of every number.
+// postgres binary, whose --describe-config prints 0 for the default of every number. It fails if that takes over ten
+// seconds.
 func (i *Instance) DefaultLocks(ctx context.Context) (int, error) {
 	if n := i.defaultLocks.Load(); n != 0 {
 		return int(n), nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	out, err := i.runTool(ctx, "/", nil, "postgres", "-C", config.LocksLimit, "-D", "/", "--config-file="+os.DevNull)
 	if err != nil {
 		return 0, err
 	}
+
 	n, err := strconv.Atoi(strings.TrimSpace(out))
 	i.defaultLocks.Store(int64(n))
 	return n, err
@@ -170,11 +178,13 @@ func (i *Instance) writeHBA(ctx context.Context, f config.Files) error {
 	changed := false
 	for name, text := range map[string]string{hbaName: f.HBA, identName: f.Ident} {
 		before, err := untrusted.ReadFile(i.file(name))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ELOOP) &&
-			!errors.Is(err, untrusted.ErrNotRegular) && !errors.Is(err, untrusted.ErrTooLarge) {
+		replaceable := errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ELOOP) ||
+			errors.Is(err, untrusted.ErrNotRegular) || errors.Is(err, untrusted.ErrTooLarge)
+		if err != nil && !replaceable {
 			return err
 		}
 		old[name] = before
+
 		wrote, err := i.write(i.file(name), []byte(text))
 		if err != nil {
 			return err
@@ -184,6 +194,7 @@ func (i *Instance) writeHBA(ctx context.Context, f config.Files) error {
 	if _, _, _, running := i.Processes.Find(i.PGData()); !running || !changed {
 		return nil // the lines were checked when they were rendered
 	}
+
 	var problem string
 	err := i.queryValue(ctx, &problem, `select coalesce(string_agg(p, '; '), '') from (
 			select format('pg_hba.conf line %s: %s', line_number, error) p
@@ -194,6 +205,7 @@ func (i *Instance) writeHBA(ctx context.Context, f config.Files) error {
 	if err != nil || problem == "" {
 		return nil // if the query failed, rely on PostgreSQL, which ignores invalid files on reload
 	}
+
 	for name, text := range old {
 		if _, err := i.write(i.file(name), text); err != nil {
 			return err
@@ -207,7 +219,7 @@ var autoLine = regexp.MustCompile(
 	`^\s*(?:([A-Za-z_][A-Za-z0-9_.$]*)\s*(?:=\s*|\s)(?:'(?:[^'\\]|''|\\.)*'|[^'\s#]+)\s*)?(?:#.*)?$`)
 
 // ResetAlterSystem removes the named parameters (in lower case) from postgresql.auto.conf, and reports whether the
-// file changed.
+// file changed. A missing file is no error.
 func (i *Instance) ResetAlterSystem(names []string) (bool, error) { return i.stripAuto(names...) }
 
 // stripAuto applies stripGuarded to postgresql.auto.conf and reports whether the file changed.
@@ -219,10 +231,12 @@ func (i *Instance) stripAuto(also ...string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+
 	kept, stripped := stripGuarded(string(text), also)
 	if len(stripped) == 0 {
 		return false, nil
 	}
+
 	i.reportRepair("removed from " + autoName + " (ALTER SYSTEM): " + strings.Join(stripped, ", "))
 	_, err = i.write(i.file(autoName), []byte(kept))
 	return true, err
@@ -264,6 +278,7 @@ func (i *Instance) reportEdits(f config.Files) {
 			changed = append(changed, file.name)
 		}
 	}
+
 	present := config.Files{Conf: text[0], HBA: text[1], Ident: text[2]}
 	_, _, _, running := i.Processes.Find(i.PGData())
 	rendered := strings.HasPrefix(present.Conf, config.Header)
@@ -273,6 +288,7 @@ func (i *Instance) reportEdits(f config.Files) {
 	if _, err := os.Lstat(i.file("backup_label")); err == nil && !running {
 		return // a new copy, whose source may have changed its files between two of them
 	}
+
 	i.reportRepair("rewrote manually edited or corrupt files: " + strings.Join(changed, ", "))
 }
 
@@ -292,20 +308,23 @@ func (i *Instance) CheckParameters(ctx context.Context, params map[string]string
 	if len(params) == 0 {
 		return nil
 	}
+
 	dir, err := os.MkdirTemp("", "pgctl-parameters-") // use a file: command-line arguments are visible to all users
-	if err == nil {
-		defer os.RemoveAll(dir)
-		err = i.mkdirOwned(dir)
-	}
 	if err != nil {
 		return []error{err}
 	}
+	defer os.RemoveAll(dir)
+	if err := i.mkdirOwned(dir); err != nil {
+		return []error{err}
+	}
+
 	var errs []error
 	var bisect func(names []string)
 	bisect = func(names []string) {
 		if len(errs) >= maxParameterErrors {
 			return
 		}
+
 		var conf strings.Builder
 		for _, name := range names {
 			conf.WriteString(config.Line(name, params[name]))
@@ -322,6 +341,7 @@ func (i *Instance) CheckParameters(ctx context.Context, params map[string]string
 			bisect(names[len(names)/2:])
 		}
 	}
+
 	bisect(slices.Sorted(maps.Keys(params)))
 	return errs
 }
@@ -337,6 +357,7 @@ func (i *Instance) CheckNumbers(ctx context.Context, numbers []string) error {
 	if err := i.mkdirOwned(dir); err != nil {
 		return err
 	}
+
 	var options []string
 	for _, number := range numbers {
 		options = append(options, "-c", number)
@@ -345,16 +366,18 @@ func (i *Instance) CheckNumbers(ctx context.Context, numbers []string) error {
 }
 
 // Reload sends SIGHUP to the postmaster. It does not wait; see AwaitConfigLoaded.
+// It returns model.CodeConflict if the instance is not running.
 func (i *Instance) Reload(_ context.Context) error { return i.signal(sigReload) }
 
 // ReloadAndWait reloads and waits until the postmaster has done so. It does not wait for an instance that accepts no
-// queries, which cannot be asked.
+// queries, which cannot be asked. It fails like Reload, or if ctx is done or a query fails during the wait.
 func (i *Instance) ReloadAndWait(ctx context.Context) error {
 	loadTime := func() ([]string, error) { return i.queryStrings(ctx, "select pg_conf_load_time()::text") }
 	before, queryErr := loadTime()
 	if err := i.Reload(ctx); err != nil || queryErr != nil {
 		return err
 	}
+
 	err := i.wait(ctx, func() (bool, error) {
 		now, err := loadTime()
 		return err == nil && !slices.Equal(now, before), err
@@ -366,7 +389,8 @@ func (i *Instance) ReloadAndWait(ctx context.Context) error {
 }
 
 // AwaitConfigLoaded waits until a new session shows the checksum of the installed configuration. All later
-// connections are then subject to the installed pg_hba.conf.
+// connections are then subject to the installed pg_hba.conf. It fails if ctx is done first, or as soon as the file
+// cannot be read or a session cannot be opened.
 func (i *Instance) AwaitConfigLoaded(ctx context.Context) error {
 	err := i.wait(ctx, func() (bool, error) {
 		// The file is read each time, because one that has been replaced meanwhile may never be loaded.
@@ -375,11 +399,13 @@ func (i *Instance) AwaitConfigLoaded(ctx context.Context) error {
 			return false, err
 		}
 		wanted := config.Files{Conf: string(conf)}.RecordedChecksum()
+
 		pid, _, _, _ := i.Processes.Find(i.PGData())
 		seen := fmt.Sprint(pid, " ", wanted)
 		if known := i.loadedConf.Load(); known != nil && *known == seen {
 			return true, nil // already verified, and not rewritten since
 		}
+
 		if shown, err := i.Show(ctx, "pgctl.config"); err != nil || shown != wanted {
 			return false, err
 		}

@@ -17,7 +17,9 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// ControlData reads pg_control. The file lags behind the data while PostgreSQL runs and after a crash.
+// ControlData reads pg_control. The file lags behind the data while PostgreSQL runs and after a crash. It returns
+// fs.ErrNotExist without a data directory, and fails if neither ParseControlData nor, for a newer layout,
+// pg_controldata can read the file.
 func (i *Instance) ControlData(ctx context.Context) (ControlData, error) {
 	return readControlData(ctx, i.PGData(), func(ctx context.Context) (string, error) {
 		return i.runTool(ctx, "/", nil, "pg_controldata", "-D", i.PGData())
@@ -25,7 +27,7 @@ func (i *Instance) ControlData(ctx context.Context) (ControlData, error) {
 }
 
 // ReadControlData is like [Instance.ControlData] for a data directory of the calling user that belongs to no instance.
-// bin has the programs of its major version; without it, only known layouts can be read.
+// bin has the programs of its major version; without it, a newer layout is an error.
 func ReadControlData(ctx context.Context, bin, pgdata string) (ControlData, error) {
 	return readControlData(ctx, pgdata, func(ctx context.Context) (string, error) {
 		if bin == "" { // one in PATH may be of another version, and would print wrong values
@@ -46,16 +48,19 @@ func readControlData(
 	if err != nil {
 		return ControlData{}, err
 	}
+
 	c, unknown := ParseControlData(data)
 	if !errors.Is(unknown, errNewerControl) {
 		return c, unknown
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	out, err := run(ctx)
-	if err == nil {
-		c, err = parseControlText(out)
+	if err != nil {
+		return ControlData{}, fmt.Errorf("%w: %w", unknown, err)
 	}
+	c, err = parseControlText(out)
 	if err != nil {
 		return ControlData{}, fmt.Errorf("%w: %w", unknown, err)
 	}
@@ -69,6 +74,7 @@ func parseControlText(out string) (c ControlData, err error) {
 		name, value, _ := strings.Cut(line, ":")
 		fields[name] = strings.TrimSpace(value)
 	}
+
 	check := func(name string, ok bool) {
 		if !ok && err == nil {
 			err = fmt.Errorf("pg_controldata printed no valid %q", name)
@@ -84,10 +90,13 @@ func parseControlText(out string) (c ControlData, err error) {
 		check(name, err == nil)
 		return at
 	}
+
 	c = ControlData{
-		SystemID: fmt.Sprint(number("Database system identifier")), State: fields["Database cluster state"],
+		SystemID:   fmt.Sprint(number("Database system identifier")),
+		State:      fields["Database cluster state"],
 		Timeline:   model.Timeline(number("Latest checkpoint's TimeLineID")),
-		Checkpoint: lsn("Latest checkpoint location"), Redo: lsn("Latest checkpoint's REDO location"),
+		Checkpoint: lsn("Latest checkpoint location"),
+		Redo:       lsn("Latest checkpoint's REDO location"),
 		MinRecovery: model.Position{
 			LSN:      lsn("Minimum recovery ending location"),
 			Timeline: model.Timeline(number("Min recovery ending loc's timeline")),
@@ -117,29 +126,38 @@ var controlStates = []string{
 }
 
 // ParseControlData parses pg_control as written by a 64-bit build in native byte order. The layout is
-// ControlFileData in PostgreSQL's catalog/pg_control.h. The CRC is not verified.
+// ControlFileData in PostgreSQL's catalog/pg_control.h. The CRC is not verified. It fails if data is truncated, or has
+// an unknown version or state.
 func ParseControlData(data []byte) (ControlData, error) {
 	const end = 208
 	if len(data) < end {
 		return ControlData{}, fmt.Errorf("pg_control is truncated: %d bytes", len(data))
 	}
+
 	number := func(at int) uint32 { return binary.NativeEndian.Uint32(data[at:]) }
 	lsn := func(at int) model.LSN { return model.LSN(binary.NativeEndian.Uint64(data[at:])) }
+
 	version := number(8)
 	size, known := checkpointSizes[version]
 	if !known && version > slices.Max(slices.Collect(maps.Keys(checkpointSizes))) {
 		return ControlData{}, fmt.Errorf("%w (%d)", errNewerControl, version)
-	} else if !known {
+	}
+	if !known {
 		return ControlData{}, fmt.Errorf("unsupported pg_control version %d", version)
 	}
-	rest := 40 + size // what follows checkPointCopy
+
 	state := number(16)
 	if int(state) >= len(controlStates) {
 		return ControlData{}, fmt.Errorf("unknown state %d in pg_control", state)
 	}
+
+	rest := 40 + size // what follows checkPointCopy
 	return ControlData{
-		SystemID: fmt.Sprint(binary.NativeEndian.Uint64(data)), State: controlStates[state],
-		Timeline: model.Timeline(number(48)), Checkpoint: lsn(32), Redo: lsn(40),
+		SystemID:    fmt.Sprint(binary.NativeEndian.Uint64(data)),
+		State:       controlStates[state],
+		Timeline:    model.Timeline(number(48)),
+		Checkpoint:  lsn(32),
+		Redo:        lsn(40),
 		MinRecovery: model.Position{LSN: lsn(rest + 8), Timeline: model.Timeline(number(rest + 16))},
 		PrimaryLimits: map[string]int{
 			"max_connections":           int(number(rest + 52)),
@@ -160,6 +178,9 @@ func (c ControlData) Clean() bool {
 // SwitchedAt returns the end of the last segment with commits, if a primary has completed it at a clean shutdown. While
 // archive_mode is on, PostgreSQL switches to a new segment for the shutdown checkpoint.
 func (c ControlData) SwitchedAt() (end model.LSN, complete bool) {
-	const smallestSegment, firstRecord = 1 << 20, 40 // SizeOfXLogLongPHD; other pages have 24 bytes of header
+	const (
+		smallestSegment = 1 << 20
+		firstRecord     = 40 // SizeOfXLogLongPHD; other pages have 24 bytes of header
+	)
 	return c.Checkpoint - firstRecord, c.State == "shut down" && c.Checkpoint%smallestSegment == firstRecord
 }

@@ -36,6 +36,7 @@ func (i *Instance) Init(ctx context.Context, options map[string]string) error {
 	if err != nil {
 		return err
 	}
+
 	j := job{key: "initdb", dir: i.stagingDir(), tool: "initdb", args: args}
 	prepare := func() ([]string, error) { return nil, nil }
 	return i.createDataDir(ctx, j, prepare, func() error {
@@ -53,6 +54,7 @@ func (i *Instance) CheckInitOptions(ctx context.Context, options map[string]stri
 	if err != nil {
 		return err.Error(), nil
 	}
+
 	_, err = i.runTool(ctx, "/", nil, "initdb", args...)
 	failed, ok := errors.AsType[*toolError](err)
 	switch {
@@ -79,6 +81,7 @@ func initArguments(dir string, options map[string]string) ([]string, error) {
 		}
 		args = append(args, "--"+name+"="+options[name])
 	}
+
 	if options["encoding"] == "" {
 		args = append(args, "--encoding=UTF8")
 	}
@@ -118,9 +121,12 @@ func (i *Instance) BaseBackup(
 	if i.skipChecksums.Load() { // a standby with corrupt pages is better than none
 		args = append(args, "--no-verify-checksums")
 	}
+
 	j := job{
-		key: fmt.Sprint("pg_basebackup ", from.Host, " ", from.Port),
-		dir: i.stagingDir(), tool: "pg_basebackup", args: args,
+		key:  fmt.Sprint("pg_basebackup ", from.Host, " ", from.Port),
+		dir:  i.stagingDir(),
+		tool: "pg_basebackup",
+		args: args,
 	}
 	prepare := func() ([]string, error) {
 		if err := i.checkSpace(); err != nil {
@@ -132,7 +138,8 @@ func (i *Instance) BaseBackup(
 }
 
 // Copy is like BaseBackup, but runs this program with args, and resumes an earlier attempt. source identifies the
-// instance that is copied. The job writes lines of JSON, which onLine gets, with its progress in "done" and "total".
+// instance that is copied. The job writes lines of JSON, which onLine gets, with its progress in "done" and "total". It
+// fails like BaseBackup, but never with ErrPageChecksum, and keeps what it has copied unless the disk is full.
 func (i *Instance) Copy(
 	ctx context.Context, source string, args []string, progress func(done, total int64), onLine func([]byte),
 ) error {
@@ -140,6 +147,7 @@ func (i *Instance) Copy(
 	if err != nil {
 		return err
 	}
+
 	j := job{key: copyKeyPrefix + source, dir: i.stagingDir(), tool: "base backup", binary: binary, args: args}
 	prepare := func() ([]string, error) { return nil, i.checkSpace() }
 	return i.createDataDir(ctx, j, prepare, func() error { return i.finishBaseBackup(ctx, j, progress, onLine) })
@@ -195,18 +203,21 @@ func (i *Instance) finishBaseBackup(
 	if before == 0 { // started by the previous daemon
 		before, _ = freeSpace(i.Dir()) // watchSpace has a lower bound
 	}
+
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	watch := i.watchSpace(stop, before, progress)
 	var output io.Writer = watch
 	if onLine != nil {
 		output = &process.LineWriter{OnLine: func(line []byte) {
+			onLine(line)
 			var report struct{ Done, Total int64 }
-			if onLine(line); json.Unmarshal(line, &report) == nil && report.Total > 0 {
+			if json.Unmarshal(line, &report) == nil && report.Total > 0 {
 				watch(report.Done, report.Total)
 			}
 		}}
 	}
+
 	if err := i.finishJob(ctx, j, output); err != nil {
 		if isDiskFull(err) {
 			i.noSpace.Store(&spaceFailure{free: before})
@@ -220,6 +231,7 @@ func (i *Instance) finishBaseBackup(
 		}
 		return err
 	}
+
 	i.noSpace.Store(nil)
 	_, err := i.write(filepath.Join(i.stagingDir(), standbySignal), nil)
 	return err
@@ -286,31 +298,36 @@ func (i *Instance) createDataDir(
 	if done, err := i.Exists(""); done || err != nil {
 		return err
 	}
+
 	if err := i.ensureDirs(); err != nil {
 		return i.withHint(fmt.Errorf("create directories of %s: %w", i.Name, err))
 	}
 	if exists(i.stagingDir()) && !exists(i.stagingOwnerFile()) {
 		return model.Errorf(model.CodeRefused, "%s was not created by pgctl", i.stagingDir()).WithHint("move it away")
 	}
+
 	s, err := i.jobStatus()
 	if err != nil {
 		return err
 	}
-	if s.key != j.key || !i.canResumeCreation(s) {
-		err = i.startCreation(ctx, j, prepare)
+	populate := func() error {
+		if s.key != j.key || !i.canResumeCreation(s) {
+			if err := i.startCreation(ctx, j, prepare); err != nil {
+				return err
+			}
+		}
+		if err := finish(); err != nil {
+			return err
+		}
+		return i.placeWAL(ctx, i.stagingDir())
 	}
-	if err == nil {
-		err = finish()
-	}
-	if err == nil {
-		err = i.placeWAL(ctx, i.stagingDir())
-	}
-	if err != nil {
+	if err := populate(); err != nil {
 		if ctx.Err() == nil { // otherwise the next attempt cleans up
 			_ = i.endJob(isResumable(j.key) && !lacksSpace(err))
 		}
 		return i.withHint(fmt.Errorf("create data directory of %s: %w", i.Name, err))
 	}
+
 	if err := i.writeMarker(i.stagingDir()); err != nil {
 		return err
 	}
@@ -331,6 +348,7 @@ func (i *Instance) startCreation(ctx context.Context, j job, prepare func() ([]s
 	if err := i.endJob(isResumable(j.key)); err != nil {
 		return err
 	}
+
 	more, err := prepare()
 	if err != nil {
 		return err
@@ -340,6 +358,7 @@ func (i *Instance) startCreation(ctx context.Context, j job, prepare func() ([]s
 		return err
 	}
 	j.args = slices.Concat(j.args, more, wal)
+
 	return i.startJob(ctx, j, func() error {
 		if _, err := i.write(i.stagingOwnerFile(), []byte(i.Incarnation)); err != nil {
 			return err
@@ -357,6 +376,7 @@ func (i *Instance) removeStaging(ctx context.Context, keepData bool) error {
 	if !exists(i.stagingOwnerFile()) {
 		return nil
 	}
+
 	if err := i.Processes.KillAll(ctx, i.stagingDir()); err != nil { // pg_basebackup's child may outlive it
 		return err
 	}
@@ -365,6 +385,7 @@ func (i *Instance) removeStaging(ctx context.Context, keepData bool) error {
 			return err
 		}
 	}
+
 	if keepData {
 		return i.removeStagedWAL()
 	}
@@ -382,9 +403,10 @@ type progressWriter func(done, total int64)
 
 func (p progressWriter) Write(text []byte) (int, error) {
 	if all := progressPattern.FindAllSubmatch(text, -1); len(all) > 0 {
-		done, err1 := strconv.ParseInt(string(all[len(all)-1][1]), 10, 53)
-		total, err2 := strconv.ParseInt(string(all[len(all)-1][2]), 10, 53)
-		if err1 == nil && err2 == nil {
+		last := all[len(all)-1]
+		done, doneErr := strconv.ParseInt(string(last[1]), 10, 53)
+		total, totalErr := strconv.ParseInt(string(last[2]), 10, 53)
+		if doneErr == nil && totalErr == nil {
 			p(done<<10, total<<10)
 		}
 	}

@@ -20,16 +20,19 @@ type Passwords struct {
 	Behind   []string // hosts that still expect Previous
 }
 
-// WritePassfile writes the password file. libpq reads it for every connection, so it needs no Reload.
+// WritePassfile writes the password file. libpq reads it for every connection, so it needs no Reload. It returns
+// model.CodeInvalid for a password with a line break or a zero byte.
 func (i *Instance) WritePassfile(p Passwords) error {
 	if strings.ContainsAny(p.Current+p.Previous, "\n\r\x00") {
 		return model.Errorf(model.CodeInvalid, "the replication password contains a line break")
 	}
+
 	text := ""
 	for _, host := range p.Behind {
 		text += PassfileLine(host, p.Previous)
 	}
 	text += PassfileLine("*", p.Current)
+
 	if _, err := i.write(i.Passfile(), []byte(text)); err != nil {
 		return i.withHint(fmt.Errorf("write credentials of %s: %w", i.Name, err))
 	}
@@ -46,11 +49,12 @@ func PassfileLine(host, password string) string {
 func (i *Instance) ClientCA() string { return filepath.Join(i.Dir(), "tls", "client-ca.crt") }
 
 // WriteCertificates writes the TLS files of s. It reports whether any changed, in which case a running instance needs
-// a Reload.
+// a Reload. After a failure the certificate and the key may not match until a call succeeds.
 func (i *Instance) WriteCertificates(s Secrets) (changed bool, err error) {
 	if s.ClientCA == nil {
 		s.ClientCA = s.CA
 	}
+
 	tls := i.TLS()
 	for path, data := range map[string][]byte{tls.Cert: s.Cert, tls.Key: s.Key, tls.CA: s.CA, i.ClientCA(): s.ClientCA} {
 		wrote, err := i.write(path, data)
@@ -67,11 +71,13 @@ func (i *Instance) WriteCertificates(s Secrets) (changed bool, err error) {
 func (i *Instance) AcceptsPassword(ctx context.Context, member config.Upstream, password string) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
+
 	cfg, err := upstreamConfig(member, "")
 	if err != nil {
 		return false, err
 	}
 	cfg.Password = password
+
 	conn, err := untrusted.Connect(ctx, cfg)
 	if pgErr, ok := asPgError(err); ok && pgErr.Code == codeWrongPassword {
 		return false, nil

@@ -14,17 +14,21 @@ import (
 const fenceSQL = "coalesce(current_setting('" + config.FenceSetting + "', true), '')"
 
 // EnforceFence verifies that PostgreSQL has loaded the configuration with the given fence. Unless that is empty, it
-// then terminates all sessions but pgctl's own, and waits for them to exit.
+// then terminates all sessions but pgctl's own, and waits for them to exit. It returns model.CodeUnavailable if another
+// fence is loaded.
 func (i *Instance) EnforceFence(ctx context.Context, want model.Fence) error {
 	if err := i.AwaitConfigLoaded(ctx); err != nil || want == "" {
 		return err
 	}
+
 	var loaded model.Fence
 	if err := i.queryValue(ctx, &loaded, "select "+fenceSQL); err != nil {
 		return err
-	} else if loaded != want {
+	}
+	if loaded != want {
 		return model.Errorf(model.CodeUnavailable, "%s has not closed to clients", i.Name)
 	}
+
 	arriving := i.Processes.TerminateConnecting(i.PGData())
 	for {
 		left, err := i.terminateAll(ctx, func() int { return i.countAlive(arriving) },
@@ -70,9 +74,11 @@ const portTimeout = time.Minute
 
 // awaitPort waits until the instance that had the port before a cutover has released it.
 func (i *Instance) awaitPort(ctx context.Context) {
-	if i.onOtherPort.Store(false); i.OtherPort == 0 {
+	i.onOtherPort.Store(false)
+	if i.OtherPort == 0 {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, portTimeout)
 	defer cancel()
 	_ = i.wait(ctx, func() (bool, error) { // otherwise the start fails with PostgreSQL's message

@@ -38,10 +38,12 @@ func Discover(ctx context.Context, globs []string) []model.PostgresVersion {
 			}
 		}
 	}
+
 	var all []model.PostgresVersion
 	for _, major := range slices.Sorted(maps.Keys(newest)) {
 		if v := newest[major]; major >= config.OldestMajor {
-			v.Libraries, v.Extensions = baseNames(libraryDir(v), ".so"), baseNames(extensionDir(v), ".control")
+			v.Libraries = baseNames(libraryDir(v), ".so")
+			v.Extensions = baseNames(extensionDir(v), ".control")
 			v.LacksPAM = lacksPAM(v)
 			all = append(all, v)
 		}
@@ -58,15 +60,18 @@ func versionOf(ctx context.Context, path string) (v model.PostgresVersion, minor
 	if m == nil {
 		return v, 0, fmt.Errorf("%s is not a released PostgreSQL version: %s", path, out)
 	}
+
 	v = model.PostgresVersion{Version: m[1], Bin: filepath.Dir(path)}
 	v.Major, err = strconv.Atoi(m[2])
-	if err == nil {
-		minor, err = strconv.Atoi(m[3])
+	if err != nil {
+		return v, 0, err
 	}
+	minor, err = strconv.Atoi(m[3])
 	return v, minor, err
 }
 
-// LoadCatalog returns the parameter catalog of the postgres binary in directory bin.
+// LoadCatalog returns the parameter catalog of the postgres binary in directory bin. It fails if the binary does not
+// run or config.ParseCatalog rejects its output.
 func LoadCatalog(ctx context.Context, bin string) (config.Catalog, error) {
 	out, err := exec.CommandContext(ctx, filepath.Join(bin, "postgres"), "--describe-config").Output()
 	if err != nil {

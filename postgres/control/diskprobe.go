@@ -34,6 +34,7 @@ func (p *DiskProbes) write(dir string) error {
 	if p == nil || syscall.Stat(dir, &stat) != nil {
 		return writeProbeFile(path)
 	}
+
 	entry, _ := p.fileSystems.LoadOrStore(stat.Dev, &fileSystemProbe{})
 	probe := entry.(*fileSystemProbe)
 	probe.mu.Lock()
@@ -41,6 +42,7 @@ func (p *DiskProbes) write(dir string) error {
 	if p.Clock() < probe.validUntil {
 		return nil
 	}
+
 	if err := writeProbeFile(path); err != nil {
 		return err
 	}

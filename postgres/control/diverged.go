@@ -26,7 +26,11 @@ const (
 	maxDivergedBytes = 256 << 20 // per rewind
 	maxDivergedSets  = 3         // per incarnation
 
-	rmXact, xactOpMask, xactCommit, xactCommitPrepared = 1, 0x70, 0x00, 0x30 // see access/xact.h
+	// From PostgreSQL's access/rmgrlist.h and access/xact.h.
+	rmXact             = 1
+	xactOpMask         = 0x70
+	xactCommit         = 0x00
+	xactCommitPrepared = 0x30
 
 	endless = model.LSN(math.MaxUint64)
 )
@@ -46,6 +50,7 @@ func forkPoint(a, b Lineage) model.LSN {
 	conflicts := func(o model.TimelineOrigin) bool {
 		return slices.ContainsFunc(b.Origins, func(p model.TimelineOrigin) bool { return p.Timeline == o.Timeline && p != o })
 	}
+
 	var fork model.LSN
 	for n := range min(len(ours), len(theirs)) {
 		t := ours[n].Timeline
@@ -68,20 +73,24 @@ func (i *Instance) findDivergence(ctx context.Context, source Lineage) (*model.D
 	if err != nil || control.SystemID != source.SystemID {
 		return nil, nil, err
 	}
+
 	own := Lineage{Timeline: max(control.Timeline, control.MinRecovery.Timeline)}
 	own.History, err = i.History(own.Timeline)
 	if err != nil {
 		return nil, nil, err
 	}
 	own.Origins = i.Origins(own.Timeline, own.History)
+
 	d := &model.DivergedWAL{Timeline: own.Timeline, From: forkPoint(own, source)}
 	if d.From == endless {
 		return nil, nil, nil
 	}
+
 	w := &walReader{dir: filepath.Join(i.PGData(), "pg_wal"), newest: own.Timeline, history: own.History}
 	err = w.countCommits(ctx, d.From, d)
 	if err == nil && d.To == 0 && control.Redo > d.From { // the beginning has been recycled
-		d.Partial, err = true, w.countCommits(ctx, control.Redo, d)
+		d.Partial = true
+		err = w.countCommits(ctx, control.Redo, d)
 	}
 	if err != nil || d.To == 0 {
 		return nil, w, err
@@ -96,6 +105,7 @@ func (w *walReader) countCommits(ctx context.Context, at model.LSN, d *model.Div
 		if err != nil || end == 0 {
 			return err
 		}
+
 		if op := w.record[16] & xactOpMask; w.record[17] == rmXact && (op == xactCommit || op == xactCommitPrepared) {
 			d.Commits++
 		}
@@ -124,25 +134,32 @@ func (i *Instance) KeepDivergedWAL(ctx context.Context, source Lineage) (*model.
 	if d == nil {
 		return nil, err
 	}
+
 	dir := i.divergedSet(d)
 	if kept, err := readDivergedSet(dir); err == nil && kept.To == d.To {
 		return nil, nil
 	}
+
 	if err := errors.Join(i.pruneDivergedSets(), os.MkdirAll(dir, 0o700)); err != nil {
 		return d, err
 	}
-	free, err := freeSpace(dir)
-	if err == nil {
-		err = w.copySegments(ctx, d, dir, model.LSN(min(maxDivergedBytes, free/4)))
-	}
-	if err == nil {
-		err = writeDivergedSet(dir, *d)
-	}
-	if err != nil {
+	if err := w.fillDivergedSet(ctx, d, dir); err != nil {
 		return d, errors.Join(err, os.RemoveAll(dir))
 	}
 	d.Dir = dir
 	return d, nil
+}
+
+// fillDivergedSet copies as much of d as may be kept to dir, and then writes the summary.
+func (w *walReader) fillDivergedSet(ctx context.Context, d *model.DivergedWAL, dir string) error {
+	free, err := freeSpace(dir)
+	if err != nil {
+		return err
+	}
+	if err := w.copySegments(ctx, d, dir, model.LSN(min(maxDivergedBytes, free/4))); err != nil {
+		return err
+	}
+	return writeDivergedSet(dir, *d)
 }
 
 // copySegments copies the segments of d to dir, up to limit bytes, and sets d.Partial if any is left out.
@@ -150,6 +167,7 @@ func (w *walReader) copySegments(ctx context.Context, d *model.DivergedWAL, dir 
 	if limit < w.size {
 		return fmt.Errorf("too little space for a WAL segment of %s", model.FormatBytes(int64(w.size)))
 	}
+
 	w.reached = 0
 	for at := d.From - d.From%w.size; at < d.To; at += w.size {
 		if err := errors.Join(w.open(at), ctx.Err()); err != nil {
@@ -159,6 +177,7 @@ func (w *walReader) copySegments(ctx context.Context, d *model.DivergedWAL, dir 
 			d.Partial = true
 			continue
 		}
+
 		limit -= w.size
 		_, err := durable.WriteFunc(filepath.Join(dir, filepath.Base(w.file.Name())), func(to io.Writer) (int64, error) {
 			return io.CopyN(to, w.file, int64(w.size))
@@ -178,6 +197,7 @@ func (i *Instance) pruneDivergedSets() (err error) {
 		return min(d.Commits, 1)
 	}
 	slices.SortStableFunc(dirs, func(a, b string) int { return cmp.Compare(worth(a), worth(b)) })
+
 	for _, dir := range dirs[:max(0, len(dirs)-maxDivergedSets+1)] {
 		err = errors.Join(err, os.RemoveAll(dir))
 	}
@@ -186,7 +206,8 @@ func (i *Instance) pruneDivergedSets() (err error) {
 
 // NoteDivergedWAL records which WAL of a retired incarnation source lacks. name is that of its directory, next to this
 // incarnation's. Nothing is copied, since the whole data directory is kept. The result is nil if there is no such WAL
-// or the directory has been examined before.
+// or the directory has been examined before. One whose pg_control or WAL could not be read is an error, and does not
+// count as examined.
 func (i *Instance) NoteDivergedWAL(ctx context.Context, name string, source Lineage) (*model.DivergedWAL, error) {
 	retired := &Instance{Options: i.Options}
 	retired.Incarnation = model.Incarnation(name)
@@ -194,14 +215,17 @@ func (i *Instance) NoteDivergedWAL(ctx context.Context, name string, source Line
 	if exists(dir) || exists(retired.rewindingFile()) || !exists(retired.PGData()) {
 		return nil, nil
 	}
+
 	d, w, err := retired.findDivergence(ctx, source)
 	if w != nil {
 		w.close()
 	}
-	if err == nil {
-		err = os.MkdirAll(dir, 0o700)
+	if err != nil {
+		return nil, err
 	}
-	if err != nil || d == nil {
+
+	// Even an empty directory records that the incarnation has been examined.
+	if err := os.MkdirAll(dir, 0o700); err != nil || d == nil {
 		return nil, err
 	}
 	if err := writeDivergedSet(dir, *d); err != nil {

@@ -20,7 +20,8 @@ const dumpApplication = "pgctl-dump"
 
 // ServeDumpSessions lets the instance's OS user open sessions as the agent until stop is called, and returns a libpq
 // connection string for them. That user owns the data already, but pg_hba.conf admits only the daemon's, as which no
-// program should read what a cluster's superusers control. The daemon therefore relays the connections.
+// program should read what a cluster's superusers control. The daemon therefore relays the connections. It fails only
+// if it cannot listen; if PostgreSQL is down, clients see their connections closed.
 func (i *Instance) ServeDumpSessions(ctx context.Context) (conninfo string, stop func(), err error) {
 	host := "@pgctl-" + rand.Text() // abstract, because a path below Dir may be too long for a socket
 	address := &net.UnixAddr{Net: "unix", Name: fmt.Sprintf("%s/.s.PGSQL.%d", host, i.Port)}
@@ -28,6 +29,7 @@ func (i *Instance) ServeDumpSessions(ctx context.Context) (conninfo string, stop
 	if err != nil {
 		return "", nil, err
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	context.AfterFunc(ctx, func() { _ = listener.Close() })
 	var wg sync.WaitGroup
@@ -41,13 +43,18 @@ func (i *Instance) ServeDumpSessions(ctx context.Context) (conninfo string, stop
 			wg.Go(func() { i.relay(ctx, client) })
 		}
 	})
+
 	// The options override the defaults of databases, which their owners control.
 	conninfo = fmt.Sprintf("host=%s port=%d user=%s application_name=%s options='-c role=none "+
 		"-c session_preload_libraries= -c local_preload_libraries= -c idle_session_timeout=0 -c statement_timeout=0 "+
 		"-c synchronous_commit=on -c default_transaction_read_only=off "+ // for the restore of a database or table
 		"-c client_connection_check_interval=1s'", // or a session that waits for a lock would outlast the dump
 		host, i.Port, config.AgentRole, dumpApplication)
-	return conninfo, func() { cancel(); wg.Wait() }, nil
+	stop = func() {
+		cancel()
+		wg.Wait()
+	}
+	return conninfo, stop, nil
 }
 
 // relay connects a process of the instance's OS user to PostgreSQL, until either side closes or ctx is done.
@@ -56,12 +63,17 @@ func (i *Instance) relay(ctx context.Context, client *net.UnixConn) {
 	if uid, ok := peerUID(client); !ok || uid != i.uid {
 		return
 	}
+
 	server, err := process.DialSocket(ctx, i.socketPath())
 	if err != nil {
 		return // the client reports that the connection was closed
 	}
-	closeBoth := func() { _, _ = client.Close(), server.Close() }
+	closeBoth := func() {
+		_ = client.Close()
+		_ = server.Close()
+	}
 	defer context.AfterFunc(ctx, closeBoth)()
+
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		_, _ = io.Copy(server, client)
@@ -77,6 +89,7 @@ func peerUID(conn *net.UnixConn) (uid int, ok bool) {
 	if err != nil {
 		return 0, false
 	}
+
 	err = raw.Control(func(fd uintptr) {
 		if peer, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
 			uid = int(peer.Uid)

@@ -14,7 +14,7 @@ import (
 )
 
 // WriteDurable atomically replaces a file, with mode 0600, and syncs both the file and its directory. After a
-// power loss the file has either its old or its new contents.
+// failure or a power loss the file has either its old or its new contents.
 func WriteDurable(path string, data []byte) error {
 	return writeDurable(path, data, os.Getuid(), os.Getgid())
 }
@@ -53,6 +53,7 @@ func (i *Instance) ensureDirs() error {
 	if i.User == 0 && !exists(i.SocketDir) {
 		own = append(own, i.SocketDir)
 	}
+
 	upper := filepath.Dir(i.Dir())
 	for _, dir := range []string{filepath.Dir(upper), upper} { // never i.Data: its disk may be unmounted
 		err := os.Mkdir(dir, 0o755)
@@ -63,6 +64,7 @@ func (i *Instance) ensureDirs() error {
 			return err
 		}
 	}
+
 	if err := os.Mkdir(i.Dir(), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
@@ -74,6 +76,7 @@ func (i *Instance) ensureDirs() error {
 			return err
 		}
 	}
+
 	if i.User != 0 {
 		return errors.Join(i.ensurePrivateSockets(), durable.SyncDirs(filepath.Dir(i.Dir())))
 	}
@@ -88,7 +91,8 @@ func (i *Instance) ensureDirs() error {
 
 // ProtectState makes the daemon's user the owner of Dir and the JSON files in it, which hold the state that the daemon
 // trusts. The instance's OS user can then read Dir, but write only to subdirectories. An operator's chown may have
-// given Dir to that user. ProtectState does nothing if Dir does not exist.
+// given Dir to that user. ProtectState does nothing if Dir does not exist. It returns fs.ErrPermission if an owner must
+// change and the daemon is not root.
 func (i *Instance) ProtectState() error {
 	info, err := os.Stat(i.Dir())
 	if errors.Is(err, fs.ErrNotExist) {
@@ -97,6 +101,7 @@ func (i *Instance) ProtectState() error {
 	if err != nil {
 		return err
 	}
+
 	const mode = 0o750
 	// Change only what is wrong, so that a read-only file system is no obstacle.
 	if owner := ownerOf(info); owner.UID != os.Getuid() || owner.GID != i.gid || info.Mode().Perm() != mode {
@@ -104,6 +109,7 @@ func (i *Instance) ProtectState() error {
 			return err
 		}
 	}
+
 	entries, err := untrusted.ReadDir(i.Dir())
 	for _, entry := range entries {
 		path := filepath.Join(i.Dir(), entry.Name())
@@ -139,7 +145,8 @@ type Secrets struct {
 }
 
 // WriteSecrets writes the password file and the TLS files. It must precede the first Start or BaseBackup. It
-// reports whether a TLS file changed, in which case a running instance needs a Reload.
+// reports whether a TLS file changed, in which case a running instance needs a Reload. It returns fs.ErrNotExist if
+// Options.Data is missing, and otherwise fails like WritePassfile and WriteCertificates.
 func (i *Instance) WriteSecrets(s Secrets) (bool, error) {
 	if err := i.ensureDirs(); err != nil {
 		return false, i.withHint(fmt.Errorf("create directories of %s: %w", i.Name, err))

@@ -24,6 +24,7 @@ func (i *Instance) removeEmptyTimelines(above model.Timeline) error {
 		if err != nil || begun {
 			return err
 		}
+
 		left, err := i.timelineSegments(t)
 		if err != nil {
 			return err
@@ -51,6 +52,7 @@ func (i *Instance) hasRecords(t model.Timeline) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+
 	segments, err := i.timelineSegments(t)
 	if err != nil || len(segments) == 0 {
 		return false, err
@@ -59,6 +61,7 @@ func (i *Instance) hasRecords(t model.Timeline) (bool, error) {
 	if err != nil || info.Size() == 0 {
 		return true, err // unknown: keep the timeline
 	}
+
 	end := int64(h.Parent().End)
 	size := info.Size()
 	name := fmt.Sprintf("%08X%08X%08X", uint32(t), end>>32, end&0xFFFFFFFF/size)
@@ -70,6 +73,7 @@ func (i *Instance) hasRecords(t model.Timeline) (bool, error) {
 		return false, err
 	}
 	defer file.Close()
+
 	var first [8]byte // a record starts with its length and a page with its magic number; neither is zero
 	if _, err := file.ReadAt(first[:], end%size); err != nil && !errors.Is(err, io.EOF) {
 		return false, err

@@ -92,6 +92,7 @@ func (i *Instance) StartupFailure() error {
 		time.Sleep(10 * time.Millisecond)
 		messages = i.lastMessages()
 	}
+
 	err := model.Errorf(model.CodeUnavailable, "%s exited during startup: %s", i.Name, messages)
 	hint := i.hint(err)
 	if hint == "" {

@@ -16,13 +16,15 @@ import (
 )
 
 // ServeFiles lets the OS user of another instance open the files in this one's data directory for reading, until stop
-// is called. It returns the address for OpenServed. The daemon only passes descriptors: it reads and writes no data.
+// is called. It returns the address for OpenServed. The daemon only passes descriptors: it reads and writes no data. It
+// fails only if it cannot listen.
 func (i *Instance) ServeFiles(to *Instance) (address string, stop func(), err error) {
 	address = "@pgctl-" + rand.Text()
 	listener, err := net.ListenUnix("unixpacket", &net.UnixAddr{Net: "unixpacket", Name: address})
 	if err != nil {
 		return "", nil, err
 	}
+
 	var serving sync.WaitGroup
 	serving.Go(func() {
 		defer listener.Close() // refuses further clients instead of leaving them waiting
@@ -37,7 +39,12 @@ func (i *Instance) ServeFiles(to *Instance) (address string, stop func(), err er
 			_ = client.Close() // nothing is buffered
 		}
 	})
-	return address, func() { _ = listener.Close(); serving.Wait() }, nil
+
+	stop = func() {
+		_ = listener.Close()
+		serving.Wait()
+	}
+	return address, stop, nil
 }
 
 // serveFile answers a path with one byte, which is an errno or comes with a descriptor. The client reports any failure.
@@ -48,6 +55,7 @@ func (i *Instance) serveFile(client *net.UnixConn) {
 	if err != nil {
 		return
 	}
+
 	fd, err := i.openOwn(string(path[:n]))
 	if err != nil {
 		errno, _ := errors.AsType[syscall.Errno](err)
@@ -64,11 +72,13 @@ func (i *Instance) openOwn(path string) (fd int, err error) {
 	if !filepath.IsLocal(path) {
 		return 0, unix.EPERM
 	}
+
 	handle, err := unix.Open(filepath.Join(i.PGData(), path), unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return 0, err
 	}
 	defer func() { _ = unix.Close(handle) }()
+
 	var stat unix.Stat_t
 	if err := unix.Fstat(handle, &stat); err != nil || stat.Mode&unix.S_IFMT != unix.S_IFREG || int(stat.Uid) != i.uid {
 		return 0, unix.EPERM
@@ -76,13 +86,16 @@ func (i *Instance) openOwn(path string) (fd int, err error) {
 	return unix.Open(fmt.Sprint("/proc/self/fd/", handle), unix.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 }
 
-// OpenServed opens a path, relative to the data directory, through the address that ServeFiles has returned.
+// OpenServed opens a path, relative to the data directory, through the address that ServeFiles has returned. It returns
+// fs.ErrNotExist only if the file is missing, and fs.ErrPermission unless it is a regular file of the serving
+// instance's user.
 func OpenServed(address, path string) (*os.File, error) {
 	conn, err := net.DialUnix("unixpacket", nil, &net.UnixAddr{Net: "unixpacket", Name: address})
 	if err != nil {
 		return nil, fmt.Errorf("the daemon no longer serves the files of the source: %v", err) // not %w: they may exist
 	}
 	defer conn.Close()
+
 	answer := make([]byte, 1)
 	rights := make([]byte, unix.CmsgSpace(4))
 	if _, err = conn.Write([]byte(path)); err == nil {
@@ -93,6 +106,7 @@ func OpenServed(address, path string) (*os.File, error) {
 	if answer[0] != 0 {
 		err = syscall.Errno(answer[0])
 	}
+
 	if messages, _ := unix.ParseSocketControlMessage(rights); err == nil && len(messages) == 1 {
 		if fds, _ := unix.ParseUnixRights(&messages[0]); len(fds) == 1 {
 			return os.NewFile(uintptr(fds[0]), path), nil

@@ -24,14 +24,16 @@ func SourcePassfile(user, password string) []byte {
 	return []byte("*:*:*:" + escape(user) + ":" + escape(password) + "\n")
 }
 
-// WriteSourceFiles writes SourceAccessFile and SourceCAFile. They are read for every connection.
+// WriteSourceFiles writes SourceAccessFile and SourceCAFile. They are read for every connection. It attempts both and
+// joins the errors.
 func (i *Instance) WriteSourceFiles(access, ca []byte) error {
 	_, accessErr := i.write(i.SourceAccessFile(), access)
 	_, caErr := i.write(i.SourceCAFile(), ca)
 	return errors.Join(accessErr, caErr)
 }
 
-// WriteSourceRepositories writes SourceAccessFile and its OtherAccessFile. It removes the latter if other is nil.
+// WriteSourceRepositories writes SourceAccessFile and its OtherAccessFile. It removes the latter if other is nil. It
+// attempts both and joins the errors.
 func (i *Instance) WriteSourceRepositories(access, other []byte) error {
 	file := i.SourceAccessFile()
 	return errors.Join(i.writeAccess(file, access), i.writeAccess(OtherAccessFile(file), other))
@@ -73,13 +75,15 @@ func (i *Instance) LastReplayedCommit(ctx context.Context) (time.Time, error) {
 }
 
 // ShutdownCheckpoint returns the start of the record that ends at end if it is a shutdown checkpoint, and otherwise
-// zero. Records cannot be read backwards, so it tries each position at which one of that size may start.
+// zero. Records cannot be read backwards, so it tries each position at which one of that size may start. Missing or
+// invalid WAL gives zero; it fails if pg_wal cannot be read.
 func (i *Instance) ShutdownCheckpoint(end model.Position) (model.LSN, error) {
 	const (
 		xlogCheckpointShutdown = 0x00                 // XLOG_CHECKPOINT_SHUTDOWN
 		redoOffset             = recordHeaderSize + 2 // CheckPoint.redo follows a short data header
 		maxSize                = 256                  // the record has 114 bytes, and may span a page header
 	)
+
 	w := &walReader{dir: filepath.Join(i.PGData(), "pg_wal"), newest: end.Timeline}
 	defer w.close()
 	for back := model.LSN(8); back <= maxSize; back += 8 {
@@ -87,9 +91,8 @@ func (i *Instance) ShutdownCheckpoint(end model.Position) (model.LSN, error) {
 		if err != nil {
 			return 0, err
 		}
-		if next == end.LSN && len(w.record) >= redoOffset+8 && w.record[17] == rmXLOG &&
-			w.record[16]&0xF0 == xlogCheckpointShutdown &&
-			model.LSN(binary.NativeEndian.Uint64(w.record[redoOffset:])) == start {
+		isShutdown := next == end.LSN && len(w.record) >= redoOffset+8 && w.isXLOG(xlogCheckpointShutdown)
+		if isShutdown && model.LSN(binary.NativeEndian.Uint64(w.record[redoOffset:])) == start {
 			return start, nil
 		}
 	}

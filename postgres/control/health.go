@@ -33,30 +33,34 @@ const walSwitchThreshold = 512 << 10
 
 // PrepareStop shortens an upcoming switchover. It switches to a new WAL segment, because standbys stream the
 // current segment again after a promotion, and runs a checkpoint. It then waits up to 500 ms for the
-// streaming standbys to flush the old segment.
+// streaming standbys to flush the old segment. It is no error if they take longer.
 func (i *Instance) PrepareStop(ctx context.Context) error {
+	if err := i.exec(ctx, writeSQL); err != nil { // pg_switch_wal does nothing without new WAL
+		return err
+	}
+
 	var text string
-	err := i.exec(ctx, writeSQL) // pg_switch_wal does nothing without new WAL
-	if err == nil {
-		err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
-			const sql = `select pg_switch_wal() from pg_walfile_name_offset(pg_current_wal_flush_lsn())
-				where file_offset > $1`
-			if _, err := c.Exec(ctx, sql, walSwitchThreshold); err != nil {
-				return err
-			}
-			return c.QueryRow(ctx, "select pg_current_wal_flush_lsn()::text").Scan(&text)
-		})
-	}
-	if err == nil {
-		err = i.Checkpoint(ctx)
-	}
+	err := i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
+		const sql = `select pg_switch_wal() from pg_walfile_name_offset(pg_current_wal_flush_lsn())
+			where file_offset > $1`
+		if _, err := c.Exec(ctx, sql, walSwitchThreshold); err != nil {
+			return err
+		}
+		return c.QueryRow(ctx, "select pg_current_wal_flush_lsn()::text").Scan(&text)
+	})
 	if err != nil {
 		return err
 	}
+
+	if err := i.Checkpoint(ctx); err != nil {
+		return err
+	}
+
 	end, err := model.ParseLSN(text)
 	if err != nil {
 		return err
 	}
+
 	bounded, cancel := context.WithTimeout(ctx, queryTimeout/2)
 	defer cancel()
 	err = i.wait(bounded, func() (bool, error) {
@@ -79,6 +83,7 @@ func (i *Instance) PrepareStop(ctx context.Context) error {
 func (i *Instance) HealthProbe(parent context.Context) Health {
 	ctx, cancel := context.WithTimeout(parent, queryTimeout)
 	defer cancel()
+
 	i.loginProbe.start(i.probeLogin)
 	h := i.checkDisk(ctx, nil) // another instance's write says nothing about this directory
 	if err := i.loginProbe.await(ctx); err != nil {
@@ -97,6 +102,7 @@ func (i *Instance) probeLogin(ctx context.Context) error {
 	defer all.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	results := make(chan error, 2)
 	pending := 1
 	all.Go(func() {
@@ -105,6 +111,7 @@ func (i *Instance) probeLogin(ctx context.Context) error {
 			return err
 		})
 	})
+
 	var err error
 	select {
 	case err = <-results:
@@ -114,6 +121,7 @@ func (i *Instance) probeLogin(ctx context.Context) error {
 		}
 	case <-time.After(queryTimeout / 2):
 	}
+
 	all.Go(func() { results <- i.probeReplication(ctx) })
 	for range pending + 1 {
 		if err = <-results; responded(err) {
@@ -168,6 +176,7 @@ func (i *Instance) dial(ctx context.Context, database string, settings map[strin
 	if err != nil {
 		return nil, fmt.Errorf("configure connection to %s: %w", i.Name, err)
 	}
+
 	cfg = cfg.Copy()
 	cfg.Host = i.Sockets()
 	cfg.Port = uint16(i.listenPort())
@@ -180,10 +189,12 @@ func (i *Instance) dial(ctx context.Context, database string, settings map[strin
 	cfg.Fallbacks = nil
 	cfg.RuntimeParams = settings
 	cfg.DefaultQueryExecMode = pgx.QueryExecModeSimpleProtocol // WAL senders support only this protocol
+
 	conn, err := untrusted.Connect(ctx, cfg)
 	if !needsRescue(err) {
 		return conn, err
 	}
+
 	cfg.User = config.RescueRole
 	if conn, rescueErr := untrusted.Connect(ctx, cfg); !needsRescue(rescueErr) {
 		return conn, rescueErr
@@ -206,6 +217,7 @@ func upstreamConfig(u config.Upstream, replication string) (*pgx.ConnConfig, err
 	if err != nil {
 		return nil, fmt.Errorf("configure connection to %s: %w", u.Host, err)
 	}
+
 	maps.DeleteFunc(cfg.RuntimeParams, func(name, _ string) bool { // drop libpq options unknown to pgx
 		return name != "application_name" && name != "options"
 	})
@@ -225,6 +237,7 @@ func (i *Instance) checkDisk(ctx context.Context, shared *DiskProbes) Health {
 		i.diskFull.Store(errors.Is(err, syscall.ENOSPC))
 		return err
 	})
+
 	if err := i.diskProbe.await(ctx); err != nil {
 		return Health{DiskFull: isDiskFull(err), Errors: []string{fmt.Sprintf("write and fsync in %s: %v", i.Dir(), err)}}
 	}
@@ -245,6 +258,7 @@ func checkFreeSpace(dir string, wasFull bool) error {
 	if wasFull {
 		minimum = recoveredSpace
 	}
+
 	free, err := freeSpace(dir)
 	if err == nil && free < minimum {
 		err = fmt.Errorf("only %d MB free: %w", free>>20, syscall.ENOSPC)
@@ -252,7 +266,8 @@ func checkFreeSpace(dir string, wasFull bool) error {
 	return err
 }
 
-// FreeSpace returns the bytes available to PostgreSQL on its disk, or math.MaxUint64 if unknown.
+// FreeSpace returns the bytes available to PostgreSQL on its disk, or math.MaxUint64 if unknown. It returns
+// fs.ErrNotExist before Dir exists.
 func (i *Instance) FreeSpace() (uint64, error) { return freeSpace(i.Dir()) }
 
 // freeSpace returns the bytes available to unprivileged users on the file system of dir, or math.MaxUint64 if

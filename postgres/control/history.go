@@ -23,6 +23,7 @@ func (i *Instance) History(t model.Timeline) (model.TimelineHistory, error) {
 	if t <= 1 {
 		return nil, nil
 	}
+
 	text, err := untrusted.ReadFile(i.historyFile(t))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, model.Errorf(model.CodeNotFound, "%s has no history file for timeline %d", i.Name, t)
@@ -44,6 +45,7 @@ func (i *Instance) writePlaceholders(from, to model.Timeline) error {
 		return model.Errorf(model.CodeConflict, "%s already has a history file for timeline %d", i.Name, to).
 			WithHint("promote to a higher timeline")
 	}
+
 	for t := from + 1; t < to; t++ {
 		if exists(i.historyFile(t)) {
 			continue
@@ -62,6 +64,7 @@ func (i *Instance) removeHistoriesAbove(t model.Timeline) error {
 	if err != nil {
 		return err
 	}
+
 	for _, e := range entries {
 		m := historyPattern.FindStringSubmatch(e.Name())
 		if m != nil && parseHex(m[1]) > uint64(t) {
@@ -81,6 +84,7 @@ func (i *Instance) highestTimeline(covers func(high, low uint64) bool) (model.Ti
 	if err != nil {
 		return 0, err
 	}
+
 	var highest model.Timeline
 	for _, e := range entries {
 		if m := segmentPattern.FindStringSubmatch(e.Name()); m != nil && covers(parseHex(m[2]), parseHex(m[3])) {
@@ -96,12 +100,14 @@ func (i *Instance) WALRange() (from, to model.LSN) {
 	if err != nil {
 		return 0, 0
 	}
+
 	for _, e := range entries {
 		m := segmentPattern.FindStringSubmatch(e.Name())
 		info, err := e.Info()
 		if m == nil || m[4] != "" || err != nil { // not a complete segment, or recycled concurrently
 			continue
 		}
+
 		at := model.LSN(parseHex(m[2])<<32 + parseHex(m[3])*uint64(info.Size()))
 		to = max(to, at+model.LSN(info.Size()))
 		if from == 0 || at < from {

@@ -95,6 +95,16 @@ type Options struct {
 }
 
 // Instance is a PostgreSQL instance on this host. It is safe for concurrent use.
+//
+// Unless a method says otherwise, it fails in one of these ways and can be repeated:
+//
+//   - One that uses SQL returns the error of pgx, which wraps a *pgconn.PgError if PostgreSQL has answered, or
+//     model.CodeConflict if the socket belongs to another data directory. Most share the agent's session, in which an
+//     exchange times out after one second. A statement that has timed out may still take effect.
+//   - One that changes files returns the error of the file system. Each file then has its old or its new contents.
+//     Removing a missing file is no error.
+//   - One that runs a PostgreSQL binary returns model.CodeUnavailable if that is missing, and otherwise an error with
+//     its last messages.
 type Instance struct {
 	Options
 	uid, gid   int                 // owner of files and processes
@@ -132,11 +142,13 @@ func New(o Options) (*Instance, error) {
 	if !o.Incarnation.Valid() {
 		return nil, model.Errorf(model.CodeInvalid, "invalid incarnation %q", o.Incarnation)
 	}
+
 	i := &Instance{Options: o, connLock: make(chan struct{}, 1)}
 	i.connLock <- struct{}{}
 	if err := i.setUser(); err != nil {
 		return nil, err
 	}
+
 	if path := i.socketPath(); len(path) > maxSocketPath {
 		return nil, model.Errorf(model.CodeInvalid, "socket path %s is too long: %d bytes, maximum %d",
 			path, len(path), maxSocketPath).WithHint("choose a shorter socket directory")
@@ -146,7 +158,8 @@ func New(o Options) (*Instance, error) {
 }
 
 // CredentialOf returns the credential of the processes of a new instance with the given Options.OSUser and
-// Options.User, or nil if they run as the daemon's user.
+// Options.User, or nil if they run as the daemon's user. As root, it returns model.CodeInvalid if the user that
+// postgres names does not exist.
 func CredentialOf(postgres string, user model.OSUser) (*syscall.Credential, error) {
 	i := &Instance{Options: Options{Data: os.DevNull, OSUser: postgres, User: user}}
 	err := i.setUser()
@@ -160,6 +173,7 @@ func (i *Instance) setUser() error {
 		i.User = 0
 		return nil
 	}
+
 	if i.OSUser == "" {
 		i.OSUser = "postgres"
 	}
@@ -168,6 +182,7 @@ func (i *Instance) setUser() error {
 		return model.Errorf(model.CodeInvalid, "cannot run PostgreSQL: OS user %q does not exist", i.OSUser).
 			WithHint("install the PostgreSQL package, or configure another user")
 	}
+
 	i.User = UserOf(i.Dir(), i.User)
 	if i.User != 0 && i.User.ID() != u.Uid {
 		i.uid = int(i.User)
@@ -175,6 +190,7 @@ func (i *Instance) setUser() error {
 		i.credential = &syscall.Credential{Uid: uint32(i.User), Gid: uint32(i.User)}
 		return nil
 	}
+
 	i.User = 0
 	groups, err := u.GroupIds()
 	if err != nil {
@@ -188,6 +204,7 @@ func (i *Instance) setUser() error {
 		}
 		ids[n] = uint32(id)
 	}
+
 	i.uid = int(ids[0])
 	i.gid = int(ids[1])
 	i.credential = &syscall.Credential{Uid: ids[0], Gid: ids[1], Groups: ids[2:]}

@@ -23,6 +23,7 @@ func Locales(ctx context.Context) []string {
 	if err != nil {
 		return nil
 	}
+
 	var names []string
 	for name := range strings.FieldsSeq(string(out)) {
 		names = append(names, model.NormalizeLocale(name))
@@ -48,6 +49,7 @@ func lacksPAM(v model.PostgresVersion) bool {
 		return false // it may be a wrapper script
 	}
 	defer file.Close()
+
 	libraries, err := file.ImportedLibraries()
 	return err == nil && !slices.ContainsFunc(libraries, func(name string) bool {
 		return strings.HasPrefix(name, "libpam.so")

@@ -43,9 +43,11 @@ func (i *Instance) ensurePrivateSockets() error {
 	if info, err := os.Lstat(parent); err != nil || !info.IsDir() || ownerOf(info).UID != 0 {
 		return errors.Join(err, fmt.Errorf("%s is not a directory of root", parent))
 	}
+
 	if err := i.mkdirOwned(i.Sockets()); err != nil {
 		return err
 	}
+
 	err := errors.Join(ensureLink(filepath.Clean(i.SocketDir)+"-pam", i.Sockets()+"-pam"),
 		ensureLink(i.socketPath(), filepath.Join(i.SocketDir, filepath.Base(i.socketPath()))))
 	if err != nil { // PostgreSQL and the agent need neither

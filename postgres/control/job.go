@@ -61,7 +61,10 @@ const (
 )
 
 // The keys of the jobs that continue with what an earlier one has left in the staging directory.
-const restoreKey, copyKeyPrefix = "restore", "copy "
+const (
+	restoreKey    = "restore"
+	copyKeyPrefix = "copy "
+)
 
 func isResumable(key string) bool { return key == restoreKey || strings.HasPrefix(key, copyKeyPrefix) }
 
@@ -85,16 +88,19 @@ func (i *Instance) jobStatus() (s jobStatus, err error) {
 	f, err := untrusted.Open(i.jobFile())
 	if errors.Is(err, os.ErrNotExist) {
 		return s, nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return s, err
 	}
 	defer func() { _ = f.Close() }() // read-only
+
 	// Test the lock first: once it is free, the output is complete.
 	err = unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB)
 	s.running = errors.Is(err, unix.EWOULDBLOCK)
 	if err != nil && !s.running {
 		return s, fmt.Errorf("lock %s: %w", f.Name(), err)
 	}
+
 	head, err := untrusted.ReadPrefix(f, 1<<10)
 	size, seekErr := f.Seek(0, io.SeekEnd)
 	header, output, complete := strings.Cut(string(head), "\n")
@@ -105,6 +111,7 @@ func (i *Instance) jobStatus() (s jobStatus, err error) {
 	s.key = key
 	s.thisBoot = boot == clock.BootID()
 	s.hasOutput = output != ""
+
 	tail, err := untrusted.ReadPrefix(io.NewSectionReader(f, max(size-jobTail, int64(len(header))), jobTail), jobTail)
 	s.tail = string(tail)
 	if m := exitStatusPattern.FindStringSubmatchIndex(s.tail); m != nil {
@@ -121,13 +128,14 @@ func (i *Instance) jobStatus() (s jobStatus, err error) {
 // file is durable and shows that the tool has not started.
 func (i *Instance) startJob(ctx context.Context, j job, prepare func() error) error {
 	binary := j.binary
-	err := error(nil)
+	var err error
 	if binary == "" {
 		binary, err = i.binaryPath(j.tool)
 	}
 	if err := errors.Join(err, ctx.Err(), remove(i.jobFile())); err != nil {
 		return err
 	}
+
 	f, err := os.OpenFile(i.jobFile(), os.O_WRONLY|os.O_APPEND|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
@@ -136,14 +144,17 @@ func (i *Instance) startJob(ctx context.Context, j job, prepare func() error) er
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX); err != nil {
 		return fmt.Errorf("lock %s: %w", f.Name(), err)
 	}
+
 	_ = unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, jobFileReserve) // not all file systems can
 	_, err = fmt.Fprintln(f, clock.BootID(), j.key)
 	if err := errors.Join(err, f.Sync(), durable.SyncDirs(i.Dir())); err != nil {
 		return err
 	}
+
 	if err := prepare(); err != nil {
 		return err
 	}
+
 	args := append([]string{"-c", jobScript, "pgctl-job", binary}, j.args...)
 	start := i.Processes.StartJob
 	if j.urgent != nil && j.urgent() {
@@ -170,14 +181,17 @@ func (i *Instance) awaitJob(ctx context.Context, progress io.Writer) (jobStatus,
 		return jobStatus{}, err
 	}
 	defer func() { _ = f.Close() }() // read-only
+
 	working, stop := process.UntilStalled(ctx, i.Dir(), process.StallTimeout)
 	defer stop()
 	var pending bytes.Buffer
-	for waited := time.Duration(0); ; {
+	var waited time.Duration
+	for {
 		s, err := i.jobStatus()
 		if err != nil {
 			return s, err
 		}
+
 		n, err := pending.ReadFrom(io.LimitReader(f, untrusted.MaxFile))
 		if err != nil {
 			return s, err
@@ -189,10 +203,13 @@ func (i *Instance) awaitJob(ctx context.Context, progress io.Writer) (jobStatus,
 		if pending.Len() > untrusted.MaxFile {
 			pending.Reset() // no tool writes such a line
 		}
+
 		delay := min(pollInterval+waited/20, maxJobPollInterval)
-		if err := clock.Sleep(working, delay); ctx.Err() != nil {
+		err = clock.Sleep(working, delay)
+		if ctx.Err() != nil {
 			return s, ctx.Err()
-		} else if err != nil {
+		}
+		if err != nil {
 			return s, errors.Join(context.Cause(working), i.StopJob())
 		}
 		waited += delay
@@ -215,7 +232,8 @@ func (i *Instance) HasJob() bool {
 }
 
 // AbortJob kills the initdb, base backup or rewind that a canceled call has left running, and removes an incomplete
-// new data directory. It takes no context because it follows a cancellation.
+// new data directory. It takes no context because it follows a cancellation. If the job outlasts jobKillTimeout, it
+// fails and removes nothing.
 func (i *Instance) AbortJob() error { return i.endJob(false) }
 
 // StopJob is like AbortJob, but keeps what a restore or copy has transferred for the next attempt.
@@ -230,6 +248,7 @@ func (i *Instance) StopJob() error {
 func (i *Instance) endJob(keepData bool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), jobKillTimeout)
 	defer cancel()
+
 	err := i.wait(ctx, func() (bool, error) {
 		s, err := i.jobStatus()
 		if err != nil || !s.running {
@@ -243,6 +262,7 @@ func (i *Instance) endJob(keepData bool) error {
 	if err != nil {
 		return fmt.Errorf("kill the job of %s: %w", i.Name, err)
 	}
+
 	if err := errors.Join(remove(i.jobFile()), i.WriteOriginFiles(Restore{})); err != nil {
 		return err
 	}

@@ -80,7 +80,8 @@ func (i *Instance) LogicalSlotsNow(ctx context.Context) (slots LogicalSlots, err
 	return slots, err
 }
 
-// UpstreamLogicalSlots reads those of another instance, and before that the files of those that it has among names.
+// UpstreamLogicalSlots reads those of another instance, and before that the files of those that it has among names. It
+// returns the errors of pgx, and leaves out a file that is not intact.
 func UpstreamLogicalSlots(
 	ctx context.Context, of config.Upstream, names []string,
 ) (slots LogicalSlots, files map[string]SlotFile, err error) {
@@ -88,6 +89,7 @@ func UpstreamLogicalSlots(
 	if err != nil {
 		return slots, nil, err
 	}
+
 	files = map[string]SlotFile{}
 	var name string
 	var content []byte
@@ -99,6 +101,7 @@ func UpstreamLogicalSlots(
 		}
 		return nil
 	})
+
 	if err == nil {
 		err = conn.QueryRow(ctx, logicalSlotsSQL).Scan(&slots)
 	}
@@ -109,7 +112,13 @@ func UpstreamLogicalSlots(
 // it is the only way to give a standby a slot at the position of the primary's. PostgreSQL reads it when it starts.
 type SlotFile []byte
 
-const slotNameOffset, slotDatabaseOffset, slotPersistencyOffset, slotRestartOffset = 16, 80, 84, 96
+// Offsets in a SlotFile.
+const (
+	slotNameOffset        = 16
+	slotDatabaseOffset    = 80
+	slotPersistencyOffset = 84
+	slotRestartOffset     = 96
+)
 
 var slotNamePattern = regexp.MustCompile(`^[a-z0-9_]{1,63}$`)
 
@@ -117,10 +126,12 @@ var slotNamePattern = regexp.MustCompile(`^[a-z0-9_]{1,63}$`)
 func (f SlotFile) Name() string {
 	const magic = 0x1051CA1
 	word := func(at int) uint32 { return binary.NativeEndian.Uint32(f[at:]) }
-	if len(f) < slotRestartOffset+8 || word(0) != magic || int(word(12)) != len(f)-slotNameOffset ||
-		word(4) != crc32.Checksum(f[8:], crc32.MakeTable(crc32.Castagnoli)) || word(slotPersistencyOffset) != 0 {
+	intact := len(f) >= slotRestartOffset+8 && word(0) == magic && int(word(12)) == len(f)-slotNameOffset &&
+		word(4) == crc32.Checksum(f[8:], crc32.MakeTable(crc32.Castagnoli))
+	if !intact || word(slotPersistencyOffset) != 0 {
 		return ""
 	}
+
 	if name, _, _ := bytes.Cut(f[slotNameOffset:], []byte{0}); slotNamePattern.Match(name) {
 		return string(name)
 	}
@@ -143,16 +154,19 @@ func (i *Instance) HasWALFor(f SlotFile) bool {
 	return f.Name() != "" && oldest != 0 && oldest <= model.LSN(binary.NativeEndian.Uint64(f[slotRestartOffset:]))
 }
 
-// InstallSlot gives a stopped instance a slot, unless it has one of that name or lacks the WAL for it.
+// InstallSlot gives a stopped instance a slot, unless it has one of that name or lacks the WAL for it. A failure may
+// leave a directory NAME.tmp, which PostgreSQL removes.
 func (i *Instance) InstallSlot(f SlotFile) error {
 	return i.inSlotDir(func(root *os.Root) error {
 		if _, err := root.Lstat(f.Name()); !errors.Is(err, fs.ErrNotExist) || !i.HasWALFor(f) {
 			return nil //nolint:nilerr // the next look at the slots shows what is there
 		}
+
 		dir := f.Name() + ".tmp" // which PostgreSQL removes
 		if err := errors.Join(root.RemoveAll(dir), root.Mkdir(dir, 0o700)); err != nil {
 			return err
 		}
+
 		file, err := root.OpenFile(path.Join(dir, "state"), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 		if err != nil {
 			return err
@@ -163,6 +177,7 @@ func (i *Instance) InstallSlot(f SlotFile) error {
 		if err != nil {
 			return err
 		}
+
 		return root.Rename(dir, f.Name())
 	})
 }
@@ -178,6 +193,7 @@ func (i *Instance) inSlotDir(change func(*os.Root) error) error {
 		return err
 	}
 	defer pgdata.Close()
+
 	root, err := pgdata.OpenRoot("pg_replslot")
 	if err != nil {
 		return err
@@ -186,7 +202,7 @@ func (i *Instance) inSlotDir(change func(*os.Root) error) error {
 }
 
 // AdvanceSlotCopy advances a standby's logical slot, at most to the replay position. It reports whether the slot is
-// broken, because WAL that it needs is gone.
+// broken, because WAL that it needs is gone. That is reported together with the error.
 func (i *Instance) AdvanceSlotCopy(ctx context.Context, name, database string, to model.LSN) (broken bool, err error) {
 	conn, err := i.Connect(ctx, database)
 	if err == nil {
@@ -196,6 +212,7 @@ func (i *Instance) AdvanceSlotCopy(ctx context.Context, name, database string, t
 			name, to.String())
 		err = errors.Join(err, closeConn(conn))
 	}
+
 	if err != nil {
 		pgErr, ok := asPgError(err)
 		return ok && pgErr.Code == "58P01", fmt.Errorf("advance slot %s: %w", name, err) // undefined_file
@@ -209,7 +226,8 @@ func (i *Instance) DropSlotCopy(ctx context.Context, name string) error {
 		where slot_name = $1 and slot_type = 'logical' and active_pid is null and pg_is_in_recovery()`, name)
 }
 
-// DropLogicalSlot drops a slot of a primary, if it exists, and disconnects its consumer.
+// DropLogicalSlot drops a slot of a primary, if it exists, and disconnects its consumer. It fails for an invalid name,
+// or if the slot is still in use after 100 attempts.
 func (i *Instance) DropLogicalSlot(ctx context.Context, name string) error {
 	if !slotNamePattern.MatchString(name) {
 		return fmt.Errorf("%.80q is not the name of a slot", name)
@@ -224,6 +242,7 @@ func (i *Instance) SkipWAL(ctx context.Context, beyond model.LSN) (end model.LSN
 	if err != nil {
 		return 0, err
 	}
+
 	for err == nil && end <= beyond {
 		var text string
 		err = conn.QueryRow(ctx, `select pg_current_wal_flush_lsn()::text from (select pg_switch_wal()

@@ -34,15 +34,18 @@ const (
 // directory is present but unusable: its marker is missing or does not match, its system identifier differs
 // from a non-empty systemID, or a rewind was interrupted.
 func (i *Instance) Exists(systemID string) (bool, error) {
-	if _, err := os.Lstat(i.PGData()); errors.Is(err, fs.ErrNotExist) {
+	_, err := os.Lstat(i.PGData())
+	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return false, err // an I/O error does not prove that the data is lost
 	}
 	if exists(i.rewindingFile()) {
 		return false, i.foreignDataError("pg_rewind was interrupted").
 			WithHint("reinitialize the instance")
 	}
+
 	found, err := systemIdentifier(i.PGData())
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return false, i.foreignDataError("%v", err)
@@ -53,6 +56,7 @@ func (i *Instance) Exists(systemID string) (bool, error) {
 	if systemID != "" && found != systemID {
 		return false, i.foreignDataError("its system identifier is %s, the cluster's is %s", found, systemID)
 	}
+
 	text, err := untrusted.ReadFile(filepath.Join(i.PGData(), markerName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, i.foreignDataError("the pgctl marker file is missing")
@@ -60,6 +64,7 @@ func (i *Instance) Exists(systemID string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+
 	var m marker
 	if err := json.Unmarshal(text, &m); err != nil || m.Version != markerVersion {
 		return false, i.foreignDataError("the pgctl marker file is invalid")
@@ -79,8 +84,11 @@ func (i *Instance) foreignDataError(format string, args ...any) *model.Error {
 
 func (i *Instance) marker(systemID string) marker {
 	return marker{
-		Version: markerVersion, Incarnation: i.Incarnation, Instance: i.Name, Cluster: model.BaseName(i.Cluster),
-		SystemID: systemID,
+		Version:     markerVersion,
+		Incarnation: i.Incarnation,
+		Instance:    i.Name,
+		Cluster:     model.BaseName(i.Cluster),
+		SystemID:    systemID,
 	}
 }
 
@@ -89,6 +97,7 @@ func (i *Instance) writeMarker(dir string) error {
 	if err != nil {
 		return err
 	}
+
 	text, err := json.Marshal(i.marker(id))
 	if err != nil {
 		return err
@@ -104,6 +113,7 @@ func systemIdentifier(dir string) (string, error) {
 		return "", err
 	}
 	defer func() { _ = f.Close() }() // read-only
+
 	var id uint64
 	if err := binary.Read(f, binary.NativeEndian, &id); err != nil {
 		return "", fmt.Errorf("read %s: %w", f.Name(), err)
@@ -111,11 +121,13 @@ func systemIdentifier(dir string) (string, error) {
 	return strconv.FormatUint(id, 10), nil
 }
 
-// SetStandby creates or removes standby.signal, which determines the role at the next start.
+// SetStandby creates or removes standby.signal, which determines the role at the next start. It returns
+// model.CodeRefused if Exists rejects the data directory.
 func (i *Instance) SetStandby(standby bool) error {
 	if _, err := i.Exists(""); err != nil {
 		return err
 	}
+
 	path := filepath.Join(i.PGData(), standbySignal)
 	if !standby {
 		return remove(path)

@@ -15,11 +15,14 @@ func (i *Instance) ConnectMonitor(ctx context.Context) (*pgx.Conn, error) {
 	conn, err := i.open(ctx, "pgctl-monitor", "postgres", map[string]string{
 		"plan_cache_mode": "force_generic_plan",
 		// A statement per second would flood a log that is meant for the application's.
-		"log_statement": "none", "log_duration": "off", "log_min_duration_statement": "-1",
+		"log_statement":              "none",
+		"log_duration":               "off",
+		"log_min_duration_statement": "-1",
 	})
 	if err != nil {
 		return nil, err
 	}
+
 	if _, err := conn.Exec(ctx, "set client_encoding = 'SQL_ASCII'"); err != nil {
 		return nil, errors.Join(err, closeConn(conn))
 	}
@@ -33,6 +36,8 @@ const adviceApplication = "pgctl-advice"
 // seconds and wait half a second for a lock, and UnblockReplay terminates it. The caller must close it.
 func (i *Instance) ConnectAdvice(ctx context.Context, database string) (*pgx.Conn, error) {
 	return i.open(ctx, adviceApplication, database, map[string]string{
-		"statement_timeout": "3s", "default_transaction_read_only": "on", "max_parallel_workers_per_gather": "0",
+		"statement_timeout":               "3s",
+		"default_transaction_read_only":   "on",
+		"max_parallel_workers_per_gather": "0",
 	})
 }

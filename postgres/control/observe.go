@@ -126,6 +126,7 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 		o.State = Down
 		return o, nil
 	}
+
 	o.PID = pid
 	o.Started = started
 	o.State = Starting
@@ -139,30 +140,18 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 		o.Reason = "PostgreSQL is starting up or recovering"
 		return o, nil
 	}
+
 	var tli model.Timeline
 	var lsn model.LSN
 	var s observeResult
 	var systemID string
 	err := i.patientSession(ctx, func(ctx context.Context, c *pgx.Conn) (err error) {
-		if i.prepared != c {
-			i.systemID, _, _, err = identify(ctx, c)
-			if err != nil {
-				return err
-			}
-			if _, err = c.Exec(ctx, "prepare pgctl_observe as "+observeSQL); err != nil {
-				return err
-			}
-			i.prepared = c
-		}
-		var text string
-		if err = c.QueryRow(ctx, "execute pgctl_observe").Scan(&text); err != nil {
-			return err
-		}
-		s = observeResult{}
-		if err = json.Unmarshal([]byte(text), &s); err != nil {
+		s, err = i.queryObservation(ctx, c)
+		if err != nil {
 			return err
 		}
 		systemID = i.systemID
+
 		if s.Recovery { // no SQL function returns a standby's replay timeline
 			_, tli, lsn, err = identify(ctx, c)
 			return err
@@ -180,8 +169,31 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 		o.Reason = err.Error()
 		return o, fmt.Errorf("observe %s: %w", i.Name, err)
 	}
+
 	o.SystemID = systemID
-	return o, i.fill(&o, s, tli, lsn)
+	err = i.fill(&o, s, tli, lsn)
+	return o, err
+}
+
+// queryObservation runs observeSQL in the agent's session c. In a new session, it also reads i.systemID.
+func (i *Instance) queryObservation(ctx context.Context, c *pgx.Conn) (s observeResult, err error) {
+	if i.prepared != c {
+		i.systemID, _, _, err = identify(ctx, c)
+		if err != nil {
+			return s, err
+		}
+		if _, err := c.Exec(ctx, "prepare pgctl_observe as "+observeSQL); err != nil {
+			return s, err
+		}
+		i.prepared = c
+	}
+
+	var text string
+	if err := c.QueryRow(ctx, "execute pgctl_observe").Scan(&text); err != nil {
+		return s, err
+	}
+	err = json.Unmarshal([]byte(text), &s)
+	return s, err
 }
 
 // fill completes o from the query results. On a standby, tli and lsn cover only the timeline being replayed;
@@ -200,7 +212,10 @@ func (i *Instance) fill(o *Observation, s observeResult, tli model.Timeline, lsn
 			o.End = model.Position{Timeline: received, LSN: s.Receive}
 		}
 	}
-	o.Replay, o.Receive, o.Streamed = s.Replay, s.Receive, s.Receive != 0
+
+	o.Replay = s.Replay
+	o.Receive = s.Receive
+	o.Streamed = s.Receive != 0
 	o.AtEnd = s.AtEnd
 	o.Paused = s.Paused
 	o.Detached = s.Detached
@@ -229,6 +244,7 @@ func identify(ctx context.Context, c *pgx.Conn) (string, model.Timeline, model.L
 	if len(results) != 1 || len(results[0].Rows) != 1 || len(results[0].Rows[0]) < 3 {
 		return "", 0, 0, fmt.Errorf("IDENTIFY_SYSTEM: unexpected result")
 	}
+
 	row := results[0].Rows[0]
 	tli, err := strconv.ParseUint(string(row[1]), 10, 32)
 	if err != nil {

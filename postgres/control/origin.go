@@ -24,11 +24,10 @@ func (i *Instance) Origins(t model.Timeline, history model.TimelineHistory) (ori
 		w := &walReader{dir: filepath.Join(i.PGData(), "pg_wal"), newest: t, reached: t}
 		_, end, err := w.next(history[n].End, 0)
 		w.close()
-		if err == nil && end != 0 && w.record[17] == rmXLOG {
-			if kind := w.record[16] & 0xF0; kind == xlogEndOfRecovery || kind == xlogOverwriteContrecord {
-				checksum := binary.NativeEndian.Uint32(w.record[20:])
-				origins = append(origins, model.TimelineOrigin{Timeline: t, Checksum: checksum})
-			}
+
+		if err == nil && end != 0 && (w.isXLOG(xlogEndOfRecovery) || w.isXLOG(xlogOverwriteContrecord)) {
+			checksum := binary.NativeEndian.Uint32(w.record[20:])
+			origins = append(origins, model.TimelineOrigin{Timeline: t, Checksum: checksum})
 		}
 		t = history[n].Timeline
 	}

@@ -30,7 +30,8 @@ func (i *Instance) OutboxPath(uid string) string {
 }
 
 // SetWALAside puts the WAL that a stopped primary has not archived into its outbox, and reports whether there was any.
-// It copies nothing, so it is quick and needs next to no space. Timelines after newest are left out.
+// It copies nothing, so it is quick and needs next to no space. Timelines after newest are left out. If a file cannot
+// be linked, it links the others, and returns true with the first error.
 //
 // PostgreSQL must not recycle segments while the outbox exists; see config.Settings.KeepsWAL.
 func (i *Instance) SetWALAside(uid string, newest model.Timeline) (bool, error) {
@@ -41,6 +42,7 @@ func (i *Instance) SetWALAside(uid string, newest model.Timeline) (bool, error) 
 	if len(names) == 0 {
 		return false, err
 	}
+
 	link := filepath.Join(i.Dir(), OutboxPrefix+uid)
 	dir := link
 	if i.WALRoot != "" {
@@ -49,6 +51,7 @@ func (i *Instance) SetWALAside(uid string, newest model.Timeline) (bool, error) 
 			return false, err
 		}
 	}
+
 	for _, name := range names {
 		from := filepath.Join(i.file("pg_wal"), name)
 		to := filepath.Join(dir, name)

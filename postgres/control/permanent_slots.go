@@ -31,6 +31,7 @@ func otherSlots(ctx context.Context, conn *pgx.Conn) (map[string]SlotStatus, err
 		xmin is not null or catalog_xmin is not null, j @> '{"failover": true}', j @> '{"synced": true}'
 		from pg_replication_slots s, to_jsonb(s) j where slot_name !~ '^pgctl_'`) // rows has the error
 	list, err := pgx.CollectRows(rows, pgx.RowToStructByPos[SlotStatus])
+
 	slots := map[string]SlotStatus{}
 	for _, s := range list {
 		slots[s.Name] = s
@@ -38,7 +39,8 @@ func otherSlots(ctx context.Context, conn *pgx.Conn) (map[string]SlotStatus, err
 	return slots, err
 }
 
-// PermanentSlots maintains the slots that a spec declares, on a connection of its own. Call Close when done.
+// PermanentSlots maintains the slots that a spec declares, on a connection of its own. Call Close when done. Its
+// methods return the errors of pgx, and have no timeout other than ctx.
 type PermanentSlots struct {
 	Existing map[string]SlotStatus // by name, as of OpenPermanentSlots
 
@@ -62,20 +64,25 @@ func (i *Instance) OpenPermanentSlots(ctx context.Context) (*PermanentSlots, err
 // Close closes the connection.
 func (p *PermanentSlots) Close() error { return closeConn(p.conn) }
 
-// Drop drops a slot and disconnects its consumer. It leaves a synchronized slot to the slot sync worker.
+// Drop drops a slot and disconnects its consumer. It leaves a synchronized slot to the slot sync worker. It fails if
+// the slot is still in use after 100 attempts.
 func (p *PermanentSlots) Drop(ctx context.Context, name string) error {
 	if s, ok := p.Existing[name]; !ok || s.Synced {
 		return nil
 	}
-	_, err := p.conn.Exec(ctx, dropSlotSQL(name))
-	if err == nil {
-		delete(p.Existing, name)
+
+	if _, err := p.conn.Exec(ctx, dropSlotSQL(name)); err != nil {
+		return err
 	}
-	return err
+	delete(p.Existing, name)
+	return nil
 }
 
 // Ensure creates a slot that is missing, and replaces an invalidated physical one. It reports whether it did. A
 // logical slot needs a primary, and is left for a later call while its database or logical decoding is missing.
+//
+// It fails without a change for a reserved name, and for an existing slot that differs from slot, or is logical and
+// invalidated or without failover.
 func (p *PermanentSlots) Ensure(ctx context.Context, name string, slot model.Slot) (created bool, err error) {
 	s, exists := p.Existing[name]
 	failover := p.pg.Version.Major >= config.FailoverSlotsMajor
@@ -92,18 +99,22 @@ func (p *PermanentSlots) Ensure(ctx context.Context, name string, slot model.Slo
 	case !s.Lost:
 		return false, nil
 	}
+
 	if !slot.Logical() {
-		if err = p.Drop(ctx, name); err == nil {
-			_, err = p.conn.Exec(ctx, "select pg_create_physical_replication_slot($1, true)", name)
+		if err := p.Drop(ctx, name); err != nil {
+			return false, err
 		}
+		_, err = p.conn.Exec(ctx, "select pg_create_physical_replication_slot($1, true)", name)
 		return err == nil, err
 	}
+
 	var ready bool
 	err = p.conn.QueryRow(ctx, `select current_setting('wal_level') = 'logical'
 		and exists (select from pg_database where datname = $1)`, slot.Database).Scan(&ready)
 	if !ready {
 		return false, err
 	}
+
 	conn, err := p.pg.Connect(ctx, slot.Database)
 	if err != nil {
 		return false, err
@@ -117,7 +128,8 @@ func (p *PermanentSlots) Ensure(ctx context.Context, name string, slot model.Slo
 }
 
 // Follow advances a standby's unused physical slots to their positions on upstream, so that it retains the WAL that
-// their consumers need after a promotion, and no more.
+// their consumers need after a promotion, and no more. It stops at the first slot that fails, and names it in the
+// error.
 func (p *PermanentSlots) Follow(ctx context.Context, upstream config.Upstream, names []string) error {
 	conn, err := dialUpstream(ctx, upstream, "")
 	if err != nil {
@@ -127,11 +139,13 @@ func (p *PermanentSlots) Follow(ctx context.Context, upstream config.Upstream, n
 	if err := errors.Join(err, closeConn(conn)); err != nil {
 		return err
 	}
+
 	for _, name := range names {
 		local, exists := p.Existing[name]
 		if !exists || local.Logical() || local.Active || remote[name].Restart == "" {
 			continue
 		}
+
 		_, err := p.conn.Exec(ctx, `select pg_replication_slot_advance(slot_name, target)
 			from pg_replication_slots, least($2::pg_lsn, pg_last_wal_replay_lsn()) target
 			where slot_name = $1 and active_pid is null and restart_lsn < target and pg_is_in_recovery()`,

@@ -35,6 +35,7 @@ func knowsOutputPlugins(binary string) bool {
 	if known, scanned := scannedBinaries.Load(key); scanned {
 		return known.(bool)
 	}
+
 	data, err := os.ReadFile(binary) //nolint:forbidigo // installed by root
 	if err != nil {
 		return false

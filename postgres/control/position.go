@@ -46,6 +46,7 @@ func (i *Instance) RecordPosition(p model.Position) error {
 	if !ok {
 		return nil
 	}
+
 	text, err := json.Marshal(positionRecord{Version: positionVersion, Position: p, Sum: sum})
 	if err != nil {
 		return err
@@ -70,15 +71,18 @@ func (i *Instance) VerifyPosition() error {
 	if err != nil {
 		return err
 	}
+
 	var n positionRecord
 	if err := json.Unmarshal(text, &n); err != nil || n.Version != positionVersion {
 		return model.Errorf(model.CodeRefused, "cannot parse %s", i.positionFile()).
 			WithHint("remove the file only if %s has not been replaced with other data", i.PGData())
 	}
+
 	control, err := i.ControlData(context.Background())
 	if err != nil || control.Redo > n.Position.LSN {
 		return err // if redo is past the position, its segment may have been recycled
 	}
+
 	sums, err := i.pageSums(n.Position)
 	if err != nil {
 		return err
@@ -88,6 +92,7 @@ func (i *Instance) VerifyPosition() error {
 			return nil
 		}
 	}
+
 	return model.Errorf(model.CodeRefused, "%s was replaced with an older copy: it no longer has WAL up to %s",
 		i.PGData(), n.Position).
 		WithHint("restore the newer data, or remove %s to accept the data loss", i.positionFile())
@@ -106,11 +111,13 @@ func (i *Instance) pageSums(p model.Position) (map[model.Timeline]string, error)
 	if p.LSN == 0 {
 		return nil, nil
 	}
+
 	dir := filepath.Join(i.PGData(), "pg_wal")
 	entries, err := untrusted.ReadDir(dir)
 	if err != nil {
 		return nil, err
 	}
+
 	last := uint64(p.LSN) - 1
 	sums := map[model.Timeline]string{}
 	for _, e := range entries {
@@ -118,6 +125,7 @@ func (i *Instance) pageSums(p model.Position) (map[model.Timeline]string, error)
 		if m == nil || parseHex(m[2]) != last>>32 {
 			continue
 		}
+
 		info, err := e.Info()
 		if errors.Is(err, fs.ErrNotExist) { // recycled concurrently
 			continue
@@ -129,6 +137,7 @@ func (i *Instance) pageSums(p model.Position) (map[model.Timeline]string, error)
 		if size < walPageSize || parseHex(m[3]) != last&0xFFFFFFFF/size {
 			continue
 		}
+
 		sum, err := pageSum(filepath.Join(dir, e.Name()), last%size)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
@@ -147,6 +156,7 @@ func pageSum(path string, last uint64) (string, error) {
 		return "", err
 	}
 	defer func() { _ = f.Close() }() // read-only
+
 	begin := last - last%walPageSize + checksumOffset
 	if last < begin {
 		return "", fs.ErrNotExist
@@ -155,6 +165,7 @@ func pageSum(path string, last uint64) (string, error) {
 	if _, err := f.ReadAt(page, int64(begin)); err != nil {
 		return "", fmt.Errorf("read %s: %w", path, err)
 	}
+
 	sum := sha256.Sum256(page)
 	return hex.EncodeToString(sum[:16]), nil
 }

@@ -50,6 +50,7 @@ func (i *Instance) lacksLibrary(name, searchPath string) bool {
 	if name == "" {
 		return false
 	}
+
 	if rest, ok := strings.CutPrefix(name, "$libdir/"); ok || !strings.Contains(name, "/") {
 		dir := libraryDir(i.Version)
 		if dir == "" || searchPath != "$libdir" {
@@ -57,6 +58,7 @@ func (i *Instance) lacksLibrary(name, searchPath string) bool {
 		}
 		name = dir + "/" + rest
 	}
+
 	missing := func(path string) bool {
 		_, err := os.Stat(path)
 		return errors.Is(err, fs.ErrNotExist)

@@ -20,7 +20,8 @@ type Preview struct {
 	Warnings   []string      `json:"warnings,omitempty"`
 }
 
-// PreviewParameters checks a change of the user's parameters against the instance's libraries and data.
+// PreviewParameters checks a change of the user's parameters against the instance's libraries and data. What it finds
+// is in the Preview; an error means that a query failed.
 func (i *Instance) PreviewParameters(ctx context.Context, current, wanted map[string]string) (p Preview, err error) {
 	err = i.newSession(ctx, nil, func(ctx context.Context, c *pgx.Conn) error {
 		changed := model.ChangedParameters(current, wanted)
@@ -33,6 +34,7 @@ func (i *Instance) PreviewParameters(ctx context.Context, current, wanted map[st
 				return err
 			}
 		}
+
 		rows, _ := c.Query(ctx, overridesSQL+" order by 1 limit 10", changed)
 		p.Warnings, err = pgx.CollectRows(rows, pgx.RowTo[string])
 		return err
@@ -66,6 +68,7 @@ func (p *Preview) checkExtension(ctx context.Context, c *pgx.Conn, name string, 
 	if !restart {
 		p.Reloadable = append(p.Reloadable, name)
 	}
+
 	value := config.Value(wanted, name)
 	if value == "" {
 		return nil
@@ -104,11 +107,13 @@ func (p *Preview) checkData(ctx context.Context, c *pgx.Conn, name string, wante
 	default:
 		return nil
 	}
+
 	rows, _ := c.Query(ctx, sql)
 	names, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil || len(names) <= limit {
 		return err
 	}
+
 	slices.Sort(names)
 	const shown = 10
 	if len(names) > shown {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"syscall"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgctl/pgctl/model"
@@ -37,27 +38,42 @@ func (i *Instance) ProbePrimary(ctx context.Context, primary config.Upstream) Pr
 		return PrimaryProbe{Answered: answered, Refused: refused}
 	}
 	defer func() { _ = conn.Close(ctx) }()
+
 	found := PrimaryProbe{Answered: true}
-	var open, end string
+	var open string
 	var fence model.Fence
 	if conn.QueryRow(ctx, openSQL).Scan(&found.SyncNames, &open, &fence) == nil {
 		found.Open = found.SyncNames != config.BlockCommits && open != "off" && fence != model.FenceCutover
 		found.Closed = !found.Open
 	}
+
+	found.Written = writeAndFlush(ctx, conn)
+	return found
+}
+
+// writeAndFlush commits one WAL record locally and returns the flush position after it, or 0 if any step fails.
+func writeAndFlush(ctx context.Context, conn *pgx.Conn) model.LSN {
 	tx, err := conn.Begin(ctx)
 	if err != nil {
-		return found
+		return 0
 	}
-	if _, err = tx.Exec(ctx, "SET LOCAL synchronous_commit = local"); err == nil {
-		_, err = tx.Exec(ctx, writeSQL)
+	if _, err := tx.Exec(ctx, "SET LOCAL synchronous_commit = local"); err != nil {
+		return 0
 	}
-	if err == nil {
-		err = tx.Commit(ctx)
+	_, err = tx.Exec(ctx, writeSQL)
+	if err != nil {
+		return 0
 	}
-	if err == nil && conn.QueryRow(ctx, "SELECT pg_current_wal_flush_lsn()::text").Scan(&end) == nil {
-		found.Written, _ = model.ParseLSN(end) // 0 means unknown
+	if err := tx.Commit(ctx); err != nil {
+		return 0
 	}
-	return found
+
+	var end string
+	if err := conn.QueryRow(ctx, "SELECT pg_current_wal_flush_lsn()::text").Scan(&end); err != nil {
+		return 0
+	}
+	written, _ := model.ParseLSN(end) // 0 means unknown
+	return written
 }
 
 // FreeSlot terminates the upstream's WAL sender that holds this standby's slot, if it is more than a second

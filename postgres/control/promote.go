@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"github.com/jackc/pgx/v5"
+
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -20,11 +21,13 @@ func (i *Instance) Promote(ctx context.Context, to model.Timeline) error {
 	if isStartingUp(err) { // it may never accept connections without more WAL; see StartupMonitor
 		var control ControlData
 		control, err = i.ControlData(ctx)
-		recovering, at = true, max(control.Timeline, control.MinRecovery.Timeline) // existing history files are kept
+		recovering = true
+		at = max(control.Timeline, control.MinRecovery.Timeline) // existing history files are kept
 	}
 	if err != nil {
 		return err
 	}
+
 	if !recovering {
 		return i.checkTimeline(at, to)
 	}
@@ -32,12 +35,14 @@ func (i *Instance) Promote(ctx context.Context, to model.Timeline) error {
 		return model.Errorf(model.CodeConflict, "%s is already on timeline %d and cannot be promoted to timeline %d",
 			i.Name, at, to).WithHint("promote to a higher timeline")
 	}
+
 	if err := i.writePlaceholders(at, to); err != nil {
 		return err
 	}
 	if err := i.signalPromote(); err != nil {
 		return fmt.Errorf("promote %s: %w", i.Name, err)
 	}
+
 	polls := 0
 	err = i.wait(ctx, func() (bool, error) {
 		// pg_control shows the promotion as early as a query would, and takes no CPU from PostgreSQL. It does
@@ -47,6 +52,7 @@ func (i *Instance) Promote(ctx context.Context, to model.Timeline) error {
 		if readErr == nil && control.State == "in archive recovery" && polls%50 != 0 {
 			return false, nil
 		}
+
 		recovering, at, err = i.recoveryState(ctx)
 		if isStartingUp(err) {
 			return false, nil

@@ -15,11 +15,13 @@ const reserveSize = 4 << 20
 
 func (i *Instance) reserveFile() string { return filepath.Join(i.Dir(), "reserve") }
 
-// ReserveSpace creates the ballast file, unless it exists or disk space is low.
+// ReserveSpace creates the ballast file, unless it exists or disk space is low. If it fails to fill the file, it
+// removes it.
 func (i *Instance) ReserveSpace() error {
 	if _, err := os.Stat(i.reserveFile()); err == nil || checkFreeSpace(i.Dir(), true) != nil {
 		return nil
 	}
+
 	f, err := os.OpenFile(i.reserveFile(), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err

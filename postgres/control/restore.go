@@ -17,9 +17,11 @@ func (i *Instance) PermitRestore(h model.TimelineHistory) error {
 	if h == nil {
 		return remove(i.RestorePermitFile())
 	}
+
 	text, err := json.Marshal(h)
-	if err == nil {
-		_, err = i.write(i.RestorePermitFile(), text)
+	if err != nil {
+		return err
 	}
+	_, err = i.write(i.RestorePermitFile(), text)
 	return err
 }

@@ -54,6 +54,7 @@ func (i *Instance) Rewind(ctx context.Context, source config.Upstream, f config.
 	if _, _, _, running := i.Processes.Find(i.PGData()); running {
 		return model.Errorf(model.CodeConflict, "%s is running", i.Name).WithHint("stop it first")
 	}
+
 	if exists(i.rewindingFile()) {
 		s, err := i.jobStatus()
 		if err != nil {
@@ -64,12 +65,14 @@ func (i *Instance) Rewind(ctx context.Context, source config.Upstream, f config.
 		}
 		return i.awaitRewind(ctx, f)
 	}
+
 	if ok, err := i.Exists(""); err != nil || !ok {
 		return errors.Join(err, i.errIfAbsent(ok))
 	}
 	if exists(i.rewoundFile()) {
 		return nil
 	}
+
 	source.Name = "pgctl-rewind"
 	source.Bulk = true
 	if err := i.checkRewindSource(ctx, source); err != nil {
@@ -81,6 +84,7 @@ func (i *Instance) Rewind(ctx context.Context, source config.Upstream, f config.
 	if err := i.ensureTimelineCheckpoint(ctx); err != nil {
 		return err
 	}
+
 	args := []string{
 		"-D", i.PGData(), "--source-server=" + config.Conninfo(source), "--no-ensure-shutdown", "--progress",
 	}
@@ -90,6 +94,7 @@ func (i *Instance) Rewind(ctx context.Context, source config.Upstream, f config.
 		}
 		return i.rewindError(err)
 	}
+
 	if err := onStart(); err != nil {
 		return err
 	}
@@ -115,6 +120,7 @@ func (i *Instance) awaitRewind(ctx context.Context, f config.Files) error {
 	if err != nil {
 		return err
 	}
+
 	failure := s.failure("pg_rewind")
 	// A missing line alone proves nothing, since a write may have failed.
 	if failure != nil && (!s.hasOutput || !plan.matched && connectionErrorPattern.MatchString(s.tail)) {
@@ -124,6 +130,7 @@ func (i *Instance) awaitRewind(ctx context.Context, f config.Files) error {
 		return fmt.Errorf("%w; %w",
 			model.Errorf(model.CodeUnavailable, "rewind of %s did not begin: %v", i.Name, failure), ErrNotRewound)
 	}
+
 	if missing := i.missingSegment(); failure == nil && missing != "" {
 		failure = fmt.Errorf("%s needs WAL segment %s, which its source has removed", i.Name, missing)
 	}
@@ -141,6 +148,7 @@ func (i *Instance) missingSegment() string {
 	if err != nil {
 		return ""
 	}
+
 	var begin, checkpoint model.LSN
 	for line := range strings.Lines(string(label)) {
 		if text, found := strings.CutPrefix(line, "START WAL LOCATION: "); found {
@@ -151,6 +159,7 @@ func (i *Instance) missingSegment() string {
 			checkpoint, _ = model.ParseLSN(strings.TrimSpace(text))
 		}
 	}
+
 	w := &walReader{dir: filepath.Join(i.PGData(), "pg_wal")}
 	if begin == 0 || w.detectSegmentSize() != nil {
 		return ""
@@ -169,6 +178,7 @@ func (i *Instance) missingSegment() string {
 func (i *Instance) dryRunRewind(ctx context.Context, args []string) error {
 	runCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	plan := &matchWriter{text: []byte(rewindPlanned), onMatch: cancel}
 	_, err := i.runTool(runCtx, i.PGData(), plan, "pg_rewind", append(args, "--dry-run")...)
 	if plan.matched {
@@ -208,6 +218,7 @@ func (i *Instance) checkRewindSource(ctx context.Context, source config.Upstream
 	if err != nil {
 		return model.Errorf(model.CodeUnavailable, "%s cannot connect to its rewind source: %v", i.Name, err)
 	}
+
 	var ready bool
 	err = conn.QueryRow(ctx, `select case when pg_is_in_recovery() then false else
 		lpad(upper(to_hex(timeline_id)), 8, '0') = substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8) end
@@ -228,6 +239,7 @@ func (i *Instance) runCrashRecovery(ctx context.Context) error {
 	if err != nil || control.Clean() {
 		return err
 	}
+
 	if err := i.StartDetached(ctx); err != nil {
 		return err
 	}
@@ -245,6 +257,7 @@ func (i *Instance) runCrashRecovery(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("recover %s before rewind: %w", i.Name, err)
 	}
+
 	clean, err := i.Stop(ctx, time.Minute)
 	if err == nil && !clean {
 		err = model.Errorf(model.CodeUnavailable, "%s did not shut down cleanly before rewind", i.Name)
@@ -293,6 +306,7 @@ func (i *Instance) finishRewind(ctx context.Context, f config.Files) error {
 	if _, err := i.write(i.file(standbySignal), nil); err != nil {
 		return err
 	}
+
 	if _, err := i.stripAuto(); err != nil {
 		return err
 	}
@@ -301,6 +315,7 @@ func (i *Instance) finishRewind(ctx context.Context, f config.Files) error {
 			return err
 		}
 	}
+
 	if err := os.Rename(i.rewindingFile(), i.rewoundFile()); err != nil {
 		return err
 	}

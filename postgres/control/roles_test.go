@@ -95,7 +95,11 @@ func testPreparedDatabase(t *testing.T, n *node) {
 			n.must(as(creator, "create table "+schema+"."+creator+" (id serial)"))
 		}
 	}
-	const read, write, create = 1, 2, 3
+	const (
+		read   = 1
+		write  = 2
+		create = 3
+	)
 	for role, reach := range map[string]map[string]int{
 		"shop_reader_user": {"data": read, `"Plain"`: read}, "shop_writer_user": {"data": write, `"Plain"`: write},
 		"shop_data_reader_user": {"data": read}, "shop_data_writer_user": {"data": write},

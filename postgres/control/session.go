@@ -41,17 +41,26 @@ var userSettings = map[string]string{
 
 // unlogged keeps the text of pgctl's statements, which can have password verifiers, out of the log and the statistics.
 var unlogged = map[string]string{
-	"log_statement": "none", "log_min_error_statement": "panic", "log_error_verbosity": "terse",
-	"log_min_duration_statement": "-1", "log_min_duration_sample": "-1", "log_transaction_sample_rate": "0",
-	"debug_print_parse": "off", "debug_print_rewritten": "off", "debug_print_plan": "off",
-	"log_min_messages": "warning", "pgaudit.log": "none", "pg_stat_statements.track_utility": "off",
+	"log_statement":                    "none",
+	"log_min_error_statement":          "panic",
+	"log_error_verbosity":              "terse",
+	"log_min_duration_statement":       "-1",
+	"log_min_duration_sample":          "-1",
+	"log_transaction_sample_rate":      "0",
+	"debug_print_parse":                "off",
+	"debug_print_rewritten":            "off",
+	"debug_print_plan":                 "off",
+	"log_min_messages":                 "warning",
+	"pgaudit.log":                      "none",
+	"pg_stat_statements.track_utility": "off",
 }
 
 // sessionSettings returns userSettings together with those that only the agent can set.
 func (i *Instance) sessionSettings(name string) map[string]string {
 	s := maps.Clone(userSettings)
 	s["application_name"] = name
-	s["session_preload_libraries"], s["local_preload_libraries"] = "", "" // a library may be missing on this host
+	s["session_preload_libraries"] = "" // a library may be missing on this host
+	s["local_preload_libraries"] = ""
 	maps.Copy(s, unlogged)
 	if i.Version.Major >= 17 {
 		s["event_triggers"] = "off"
@@ -73,10 +82,11 @@ func (i *Instance) open(ctx context.Context, name, database string, extra map[st
 	if err != nil {
 		return nil, err
 	}
+
 	var dir string
 	err = conn.QueryRow(ctx, "show data_directory").Scan(&dir)
 	if err == nil && dir != i.PGData() {
-		if real, e := filepath.EvalSymlinks(i.PGData()); e != nil || real != dir {
+		if resolved, linkErr := filepath.EvalSymlinks(i.PGData()); linkErr != nil || resolved != dir {
 			err = model.Errorf(model.CodeConflict, "PostgreSQL at %s uses data directory %s, expected %s",
 				i.socketPath(), dir, i.PGData())
 		}
@@ -96,7 +106,8 @@ func (i *Instance) Connect(ctx context.Context, database string) (*pgx.Conn, err
 }
 
 // Alter calls change with a session like that of Connect, and returns its results. The session waits at most two
-// seconds for a lock, so that an open transaction that has altered a role cannot hold up the caller.
+// seconds for a lock, so that an open transaction that has altered a role cannot hold up the caller. The changes are
+// returned even with an error: Alter opens no transaction.
 func (i *Instance) Alter(
 	ctx context.Context, database string, change func(*pgx.Conn) ([]string, error),
 ) (changes []string, err error) {
@@ -104,6 +115,7 @@ func (i *Instance) Alter(
 	if err != nil {
 		return nil, err
 	}
+
 	if _, err = conn.Exec(ctx, "set lock_timeout = '2s'"); err == nil {
 		changes, err = change(conn)
 	}
@@ -122,6 +134,7 @@ func closeConn(c *pgx.Conn) error {
 func (i *Instance) session(ctx context.Context, f func(context.Context, *pgx.Conn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
+
 	select {
 	case <-i.connLock:
 		defer func() { i.connLock <- struct{}{} }()
@@ -136,11 +149,13 @@ func (i *Instance) session(ctx context.Context, f func(context.Context, *pgx.Con
 func (i *Instance) patientSession(ctx context.Context, f func(context.Context, *pgx.Conn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
+
 	select {
 	case <-i.connLock:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+
 	query := &attempt{}
 	i.query.Store(query)
 	query.start(func(ctx context.Context) error {
@@ -165,6 +180,7 @@ func (i *Instance) useSession(ctx context.Context, f func(context.Context, *pgx.
 			return err
 		}
 	}
+
 	conn, err := i.openSender(ctx)
 	if err != nil {
 		return err
@@ -216,6 +232,7 @@ func (i *Instance) closeSession(ctx context.Context) {
 	if query := i.query.Load(); query != nil {
 		query.cancel()
 	}
+
 	select {
 	case <-i.connLock:
 	case <-ctx.Done():
@@ -258,6 +275,7 @@ func (i *Instance) exec(ctx context.Context, sql string, args ...any) error {
 func (i *Instance) Show(ctx context.Context, setting string) (value string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
+
 	show := func(ctx context.Context, c *pgx.Conn) error {
 		return c.QueryRow(ctx, "select current_setting($1)", setting).Scan(&value)
 	}
@@ -268,13 +286,14 @@ func (i *Instance) Show(ctx context.Context, setting string) (value string, err 
 }
 
 // Close closes the agent's session and waits up to one second for pending probes. PostgreSQL keeps
-// running.
+// running. The error is always nil.
 func (i *Instance) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), queryTimeout)
 	defer cancel()
 	i.closeSession(ctx)
 	i.loginProbe.cancel()
-	_, _ = i.loginProbe.await(ctx), i.diskProbe.await(ctx) // their results no longer matter
+	_ = i.loginProbe.await(ctx) // their results no longer matter
+	_ = i.diskProbe.await(ctx)
 	return nil
 }
 

@@ -8,17 +8,20 @@ import (
 )
 
 // EnsureSlots creates a physical slot for each incarnation, reserving WAL immediately, and recreates slots
-// invalidated by max_slot_wal_keep_size. It leaves other slots alone; see DropSlot.
+// invalidated by max_slot_wal_keep_size. It leaves other slots alone; see DropSlot. It stops at the first failure,
+// which is model.CodeInvalid for an invalid incarnation.
 func (i *Instance) EnsureSlots(ctx context.Context, incarnations []model.Incarnation) error {
 	for _, incarnation := range incarnations {
 		if !incarnation.Valid() {
 			return model.Errorf(model.CodeInvalid, "invalid incarnation %q", incarnation)
 		}
+
 		err := i.exec(ctx, `select pg_drop_replication_slot(slot_name) from pg_replication_slots
 			where slot_name = $1 and wal_status = 'lost' and active_pid is null`, incarnation.Slot())
 		if err != nil {
 			return err
 		}
+
 		err = i.exec(ctx, `select pg_create_physical_replication_slot($1, true)
 			where not exists (select from pg_replication_slots where slot_name = $1)`, incarnation.Slot())
 		if err != nil {
@@ -35,6 +38,7 @@ func (i *Instance) Slots(ctx context.Context) (map[model.Incarnation]model.LSN, 
 	if err != nil {
 		return nil, err
 	}
+
 	slots := map[model.Incarnation]model.LSN{}
 	for _, row := range rows {
 		name, text, _ := strings.Cut(strings.TrimPrefix(row, "pgctl_"), " ")
@@ -56,7 +60,8 @@ func (i *Instance) AdvanceSlot(ctx context.Context, incarnation model.Incarnatio
 		incarnation.Slot(), to.String())
 }
 
-// DropSlot drops a member's slot if it exists, terminating any WAL sender that holds it.
+// DropSlot drops a member's slot if it exists, terminating any WAL sender that holds it. It fails if the slot is still
+// in use after 100 attempts.
 func (i *Instance) DropSlot(ctx context.Context, incarnation model.Incarnation) error {
 	return i.exec(ctx, dropSlotSQL(incarnation.Slot()))
 }

@@ -37,12 +37,14 @@ func (s *StartupMonitor) StalledFor(i *Instance, now time.Duration) time.Duratio
 		*s = StartupMonitor{}
 		return 0
 	}
+
 	if pid != s.pid {
 		*s = StartupMonitor{pid: pid, idleSince: now, sampledAt: now - sampleInterval}
 	}
 	if now-s.sampledAt >= sampleInterval {
 		s.sample(i, now)
 	}
+
 	if waited := now - s.idleSince; waited >= stallThreshold {
 		return waited
 	}
@@ -66,6 +68,7 @@ func (s *StartupMonitor) sample(i *Instance, now time.Duration) {
 	default:
 		s.busySamples = 0
 	}
+
 	s.sampledAt = now
 	s.HasReceiver = hasReceiver
 	if read != "" {

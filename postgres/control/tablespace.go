@@ -31,6 +31,7 @@ func (i *Instance) CreateTablespaceDir(ctx context.Context) (string, error) {
 	if exists(dir) {
 		return "", nil
 	}
+
 	refused := func(reason string) error {
 		return model.Errorf(model.CodeRefused, "%s cannot replay CREATE TABLESPACE: %s", i.Name, reason).
 			WithHint("create directory %s on the instance's host, owned by user %s", dir, i.owner())
@@ -43,6 +44,7 @@ func (i *Instance) CreateTablespaceDir(ctx context.Context) (string, error) {
 	if parent == sockets || strings.Contains(parent+"/", "/instances/") { // in any storage pool
 		return "", refused("the location is inside a directory managed by pgctl")
 	}
+
 	if err := i.runAsOwner(ctx, []string{"mkdir", "-m", "700", filepath.Join(parent, filepath.Base(dir))}); err != nil {
 		return "", refused(err.Error())
 	}

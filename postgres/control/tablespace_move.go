@@ -59,6 +59,7 @@ func tablespacesOf(pgdata string) ([]tablespace, error) {
 	if err := errors.Join(err, versionErr); err != nil {
 		return nil, err
 	}
+
 	var all []tablespace
 	for _, entry := range entries {
 		link := filepath.Join(pgdata, "pg_tblspc", entry.Name())
@@ -131,6 +132,7 @@ func (i *Instance) move(ctx context.Context, t tablespace, to string) (moved boo
 	case files != "" || there == "":
 		return false, nil
 	}
+
 	commands = append(commands, []string{"ln", "-sfn", to, t.link}, []string{"sync", filepath.Dir(t.link)})
 	if err := i.runAsOwner(ctx, commands...); err != nil {
 		return false, fmt.Errorf("move tablespace %s to %s: %w", t.target, to, err)
@@ -139,13 +141,15 @@ func (i *Instance) move(ctx context.Context, t tablespace, to string) (moved boo
 }
 
 // SetTablespacesAside moves the tablespaces of a stopped incarnation into its private directories, to make room for
-// its successor. The data directory remains usable. It returns where the tablespaces are afterwards.
+// its successor. The data directory remains usable. It returns where the tablespaces are afterwards. It attempts all of
+// them and joins the errors; a later call completes a move that was interrupted.
 func (i *Instance) SetTablespacesAside(ctx context.Context) (locations []string, err error) {
 	all, err := tablespacesOf(i.PGData())
 	for _, t := range all {
 		if private := i.privateDir(DeclaredLocation(t.target)); t.target != private && !i.isShared(t) {
 			moved, moveErr := i.move(ctx, t, private)
-			if err = errors.Join(err, moveErr); moved {
+			err = errors.Join(err, moveErr)
+			if moved {
 				t.target = private
 			}
 		}
@@ -160,14 +164,18 @@ func (i *Instance) placeTablespaces(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	for _, t := range all {
 		location := DeclaredLocation(t.target)
 		if t.target != i.privateDir(location) {
 			continue
 		}
-		if moved, err := i.move(ctx, t, location); err != nil {
+
+		moved, err := i.move(ctx, t, location)
+		if err != nil {
 			return err
-		} else if moved {
+		}
+		if moved {
 			_ = i.runAsOwner(ctx, []string{"rmdir", t.target}) // an empty directory does no harm
 		}
 	}
@@ -175,7 +183,7 @@ func (i *Instance) placeTablespaces(ctx context.Context) error {
 }
 
 // RemoveTablespaces deletes the tablespaces of the stopped data directory pgdata, except those that another one
-// shares. It leaves their locations and everything else in them.
+// shares. It leaves their locations and everything else in them. It attempts all of them and joins the errors.
 func (i *Instance) RemoveTablespaces(ctx context.Context, pgdata string) error {
 	all, err := tablespacesOf(pgdata)
 	for _, t := range all {
@@ -202,15 +210,17 @@ func (i *Instance) stageTablespaces(ctx context.Context, from config.Upstream) (
 	if len(targets) == 0 {
 		return nil, nil
 	}
+
 	escape := strings.NewReplacer("=", `\=`).Replace
 	list := ""
 	mkdir := []string{"mkdir", "-p", "-m", "700"}
 	for _, target := range targets {
 		private := i.privateDir(DeclaredLocation(target))
-		list = list + private + "\x00"
+		list += private + "\x00"
 		mkdir = append(mkdir, private)
 		args = append(args, "--tablespace-mapping="+escape(target)+"="+escape(private))
 	}
+
 	if err := WriteDurable(i.stagedTablespacesFile(), []byte(list)); err != nil {
 		return nil, err
 	}
@@ -229,6 +239,7 @@ func sourceTablespaces(ctx context.Context, from config.Upstream) ([]string, err
 	if err != nil {
 		return nil, err
 	}
+
 	rows, _ := conn.Query(ctx, `select l from pg_catalog.pg_tablespace, pg_catalog.pg_tablespace_location(oid) l
 		where l like '/%'`)
 	targets, err := pgx.CollectRows(rows, pgx.RowTo[string])
@@ -241,13 +252,17 @@ func (i *Instance) removeStagedTablespaces(ctx context.Context) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if _, statErr := os.Lstat(i.PGData()); err == nil && errors.Is(statErr, fs.ErrNotExist) {
+	if err != nil {
+		return err
+	}
+
+	if _, err := os.Lstat(i.PGData()); errors.Is(err, fs.ErrNotExist) {
 		dirs := strings.FieldsFunc(string(list), func(r rune) bool { return r == 0 })
 		dirs = slices.DeleteFunc(dirs, func(dir string) bool { return dir != i.privateDir(filepath.Dir(dir)) })
 		err = i.runAsOwner(context.WithoutCancel(ctx), append([]string{"rm", "-rf"}, dirs...)) // may take minutes
-	}
-	if err != nil {
-		return err
+		if err != nil {
+			return err
+		}
 	}
 	return remove(i.stagedTablespacesFile())
 }

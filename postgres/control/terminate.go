@@ -19,6 +19,7 @@ func (i *Instance) terminateAll(
 ) (left int, err error) {
 	bounded, cancel := context.WithTimeout(ctx, terminateTimeout)
 	defer cancel()
+
 	poll := func() (bool, error) {
 		others := countHidden()
 		err = i.queryValue(ctx, &left, sql, args...)
@@ -58,7 +59,8 @@ func (i *Instance) countAlive(processes map[int]uint64) (n int) {
 }
 
 // TerminateSessions terminates client sessions, workers and WAL senders, and returns how many remain after at
-// most 300 ms. It never cancels them, since a canceled commit reports success (fact P9).
+// most 300 ms. It never cancels them, since a canceled commit reports success (fact P9). Remaining sessions are no
+// error, and after an error the count is unreliable.
 //
 // Connections still authenticating, possibly against an old pg_hba.conf, are included. Later ones are not:
 // after AwaitConfigLoaded the new file applies to them, and reconnecting clients must not delay closing.
@@ -139,6 +141,7 @@ func (i *Instance) StopIfPausedByLimits(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	values := make([]int, 0, len(config.HotStandbyLimits))
 	for _, name := range config.HotStandbyLimits {
 		values = append(values, data.PrimaryLimits[name])

@@ -45,12 +45,14 @@ func (i *Instance) runTool(
 	if err != nil {
 		return "", err
 	}
+
 	var stdout, stderr untrusted.Tail
 	cmd.Stdout = &stdout
 	cmd.Stderr = &stderr
 	if errOut != nil {
 		cmd.Stderr = io.MultiWriter(&stderr, errOut)
 	}
+
 	if i.CheckOnly && systemd.IsService() {
 		err = runInUnit(ctx, cmd, "", io.MultiWriter(&stdout, cmd.Stderr))
 	} else {
@@ -73,6 +75,7 @@ func (i *Instance) runSingleUser(ctx context.Context, dir, script string, option
 	if err != nil {
 		return err
 	}
+
 	var output untrusted.Tail
 	if systemd.IsService() {
 		err = runInUnit(ctx, cmd, script, &output)
@@ -99,8 +102,13 @@ func runInUnit(ctx context.Context, cmd *exec.Cmd, stdin string, output io.Write
 	if err := errors.Join(err, feed.Close()); err != nil {
 		return err
 	}
+
 	p := systemd.Command{
-		Path: cmd.Path, Args: cmd.Args[1:], Env: cmd.Env, Dir: cmd.Dir, Credential: cmd.SysProcAttr.Credential,
+		Path:       cmd.Path,
+		Args:       cmd.Args[1:],
+		Env:        cmd.Env,
+		Dir:        cmd.Dir,
+		Credential: cmd.SysProcAttr.Credential,
 	}
 	return systemd.Run(ctx, "check."+rand.Text()[:8], p, input, output)
 }
@@ -111,6 +119,7 @@ func (i *Instance) toolCommand(ctx context.Context, dir, name string, args ...st
 	if err != nil {
 		return nil, err
 	}
+
 	cmd := exec.CommandContext(ctx, binary, args...)
 	cmd.Dir = dir
 	cmd.Env = i.environment()

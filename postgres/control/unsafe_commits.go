@@ -52,7 +52,7 @@ type CanceledWaitCounter struct {
 }
 
 // Count returns the number of canceled waits since the last call. It scans at most the last 8 MB, so the
-// result is a lower bound.
+// result is a lower bound. It fails if the log cannot be read; the next call then covers that part too.
 func (c *CanceledWaitCounter) Count(i *Instance) (int, error) {
 	const limit = 8 << 20
 	log, err := untrusted.Open(i.ServerLog())
@@ -60,6 +60,7 @@ func (c *CanceledWaitCounter) Count(i *Instance) (int, error) {
 		return 0, err
 	}
 	defer log.Close()
+
 	end, err := log.Seek(0, io.SeekEnd)
 	if err != nil {
 		return 0, err
@@ -68,6 +69,7 @@ func (c *CanceledWaitCounter) Count(i *Instance) (int, error) {
 		c.started = true
 		c.offset = end
 	}
+
 	text := make([]byte, min(limit, end-c.offset))
 	if _, err := log.ReadAt(text, end-int64(len(text))); err != nil {
 		return 0, err

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/jackc/pgx/v5"
+
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -19,6 +20,7 @@ func (i *Instance) FlushedProbe(ctx context.Context) (lsn model.LSN, err error) 
 		if _, err := c.Exec(ctx, writeSQL); err != nil {
 			return err
 		}
+
 		var text string
 		if err := c.QueryRow(ctx, "select pg_current_wal_flush_lsn()::text").Scan(&text); err != nil {
 			return err
@@ -39,7 +41,8 @@ type Waiter struct {
 	err      error // result of the commit; valid once done is closed
 }
 
-// StartWaiter starts a commit with synchronous_commit on in a new session. The caller must close the Waiter.
+// StartWaiter starts a commit with synchronous_commit on in a new session. The caller must close the Waiter. It fails
+// only if it cannot connect; Returned has the error of the commit.
 func (i *Instance) StartWaiter(ctx context.Context) (*Waiter, error) {
 	conn, err := i.open(ctx, "pgctl-probe", "postgres", map[string]string{
 		"synchronous_commit": "on", "statement_timeout": "0",
@@ -47,6 +50,7 @@ func (i *Instance) StartWaiter(ctx context.Context) (*Waiter, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	w := &Waiter{instance: i, conn: conn, pid: conn.PgConn().PID(), cancel: cancel, done: make(chan struct{})}
 	go func() {
@@ -56,7 +60,8 @@ func (i *Instance) StartWaiter(ctx context.Context) (*Waiter, error) {
 	return w, nil
 }
 
-// Waiting reports whether the commit is currently waiting for standbys.
+// Waiting reports whether the commit is currently waiting for standbys. An error is that of the query in the agent's
+// session, not of the commit.
 func (w *Waiter) Waiting(ctx context.Context) (waits bool, err error) {
 	err = w.instance.queryValue(ctx, &waits, `select exists (select from pg_stat_activity
 			where pid = $1 and wait_event = 'SyncRep')`, w.pid)
@@ -73,12 +78,14 @@ func (w *Waiter) Returned() (bool, error) {
 	}
 }
 
-// Close terminates the session, waiting or not.
+// Close terminates the session, waiting or not. After an error the connection is closed, but its backend may still be
+// waiting.
 func (w *Waiter) Close() error {
 	var err error
 	if returned, _ := w.Returned(); !returned {
 		err = w.instance.exec(context.Background(), "select pg_terminate_backend($1)", w.pid)
 	}
+
 	w.cancel()
 	<-w.done
 	return errors.Join(err, closeConn(w.conn))

@@ -24,13 +24,16 @@ func (i *Instance) EndOfWAL(ctx context.Context) (model.Position, error) {
 	if err != nil {
 		return model.Position{}, err
 	}
+
 	current := max(control.Timeline, control.MinRecovery.Timeline)
 	newest := current
 	// Find the latest timeline as recovery does. Placeholders have no ancestors and are skipped.
 	for t := current + 1; exists(i.historyFile(t)); t++ {
-		if h, err := i.History(t); err != nil {
+		h, err := i.History(t)
+		if err != nil {
 			return model.Position{}, err
-		} else if _, from := h.EndOf(current); from {
+		}
+		if _, descends := h.EndOf(current); descends {
 			newest = t
 		}
 	}
@@ -38,23 +41,25 @@ func (i *Instance) EndOfWAL(ctx context.Context) (model.Position, error) {
 	if err != nil {
 		return model.Position{}, err
 	}
+
 	w := &walReader{dir: filepath.Join(i.PGData(), "pg_wal"), newest: newest, history: history}
 	defer w.close()
 	last, end, err := w.scan(ctx, control.Redo)
 	if err != nil {
 		return model.Position{}, err
 	}
+
 	now, err := i.ControlData(ctx)
-	if err == nil && now.Redo != control.Redo { // segments may have been removed during the scan
-		err = model.Errorf(model.CodeUnavailable, "%s completed a restartpoint during the WAL scan", i.Name)
-	}
-	control = now
-	if err == nil && end < control.MinRecovery.LSN {
-		err = model.Errorf(model.CodeUnavailable, "WAL of %s ends at %s, before the minimum recovery point %s",
-			i.Name, end, control.MinRecovery.LSN)
-	}
 	if err != nil {
 		return model.Position{}, err
+	}
+	if now.Redo != control.Redo { // segments may have been removed during the scan
+		return model.Position{}, model.Errorf(model.CodeUnavailable,
+			"%s completed a restartpoint during the WAL scan", i.Name)
+	}
+	if end < now.MinRecovery.LSN {
+		return model.Position{}, model.Errorf(model.CodeUnavailable,
+			"WAL of %s ends at %s, before the minimum recovery point %s", i.Name, end, now.MinRecovery.LSN)
 	}
 	return model.Position{Timeline: w.timelineAt(last), LSN: end}, nil
 }
@@ -69,7 +74,8 @@ const (
 	pageIsFirst    = 2 // XLP_LONG_HEADER
 	pageOverwrites = 8 // XLP_FIRST_IS_OVERWRITE_CONTRECORD: the previous record was never completed
 
-	rmXLOG, xlogSwitch = 0, 0x40 // RM_XLOG_ID, XLOG_SWITCH: the rest of the segment is unused
+	rmXLOG     = 0    // RM_XLOG_ID
+	xlogSwitch = 0x40 // XLOG_SWITCH: the rest of the segment is unused
 )
 
 var crcTable = crc32.MakeTable(crc32.Castagnoli)
@@ -119,6 +125,7 @@ func (w *walReader) scan(ctx context.Context, at model.LSN) (last, end model.LSN
 		if next == 0 {
 			return last, end, nil
 		}
+
 		last = start
 		end = next
 		begin = next
@@ -139,6 +146,7 @@ func (w *walReader) next(at, before model.LSN) (start, end model.LSN, err error)
 		}
 		at += pageHeaderSize(info)
 	}
+
 	rest := page[at%walPageSize:]
 	total := int(binary.NativeEndian.Uint32(rest))
 	if total < recordHeaderSize {
@@ -146,6 +154,7 @@ func (w *walReader) next(at, before model.LSN) (start, end model.LSN, err error)
 	}
 	w.record = append(w.record[:0], rest[:min(len(rest), total)]...)
 	end = at + maxAlign(total)
+
 	for from := at - at%walPageSize; len(w.record) < total; {
 		from += walPageSize
 		page, info, err = w.page(from)
@@ -155,6 +164,7 @@ func (w *walReader) next(at, before model.LSN) (start, end model.LSN, err error)
 		if info&pageOverwrites != 0 {
 			return w.next(from, before)
 		}
+
 		left := total - len(w.record)
 		if info&pageContinues == 0 || int(binary.NativeEndian.Uint32(page[16:])) != left {
 			return 0, 0, nil
@@ -163,13 +173,19 @@ func (w *walReader) next(at, before model.LSN) (start, end model.LSN, err error)
 		w.record = append(w.record, rest[:min(len(rest), left)]...)
 		end = from + pageHeaderSize(info) + maxAlign(left)
 	}
+
 	if !w.validRecord(before) {
 		return 0, 0, nil
 	}
-	if w.record[17] == rmXLOG && w.record[16]&0xF0 == xlogSwitch && end%w.size != 0 {
+	if w.isXLOG(xlogSwitch) && end%w.size != 0 {
 		end += w.size - end%w.size
 	}
 	return at, end, nil
+}
+
+// isXLOG reports whether w.record belongs to resource manager XLOG (xl_rmid) and is of the given kind (xl_info).
+func (w *walReader) isXLOG(kind byte) bool {
+	return w.record[17] == rmXLOG && w.record[16]&0xF0 == kind
 }
 
 // validRecord reports whether w.record has a correct CRC and, unless before is 0, links back to before.
@@ -187,6 +203,7 @@ func (w *walReader) page(at model.LSN) ([]byte, uint16, error) {
 			return nil, 0, err
 		}
 	}
+
 	if w.bufLSN != at || at == 0 {
 		w.bufLSN = 0
 		if _, err := w.file.ReadAt(w.buf[:], int64(at%w.size)); err != nil {
@@ -197,6 +214,7 @@ func (w *walReader) page(at model.LSN) ([]byte, uint16, error) {
 		}
 		w.bufLSN = at
 	}
+
 	if model.LSN(binary.NativeEndian.Uint64(w.buf[8:])) != at {
 		return nil, 0, nil
 	}
@@ -208,10 +226,12 @@ func (w *walReader) page(at model.LSN) ([]byte, uint16, error) {
 func (w *walReader) open(at model.LSN) error {
 	w.close()
 	w.bufLSN = 0
+
 	timelines := []model.Timeline{w.newest}
 	for n := len(w.history) - 1; n >= 0; n-- {
 		timelines = append(timelines, w.history[n].Timeline)
 	}
+
 	if w.size == 0 {
 		if err := w.detectSegmentSize(); err != nil {
 			return err
@@ -222,6 +242,7 @@ func (w *walReader) open(at model.LSN) error {
 		if t < w.reached {
 			break
 		}
+
 		name := fmt.Sprintf("%08X", uint32(t)) + w.segmentName(at)
 		file, err := untrusted.Open(filepath.Join(w.dir, name))
 		if err == nil {
@@ -250,6 +271,7 @@ func (w *walReader) detectSegmentSize() error {
 	if err != nil {
 		return err
 	}
+
 	for _, e := range entries {
 		if m := segmentPattern.FindStringSubmatch(e.Name()); m == nil || m[4] != "" {
 			continue

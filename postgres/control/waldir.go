@@ -38,6 +38,7 @@ func (i *Instance) makeWALDir() error {
 			return err
 		}
 	}
+
 	if err := os.RemoveAll(i.WALDir()); err != nil {
 		return err
 	}
@@ -50,11 +51,13 @@ func (i *Instance) prepareWALDir(j job) (args []string, err error) {
 	if i.WALRoot == "" {
 		return nil, nil
 	}
+
 	if err := os.Remove(i.WALDir()); errors.Is(err, unix.ENOTEMPTY) {
 		if err := os.Rename(i.WALDir(), i.WALDir()+".kept-"+rand.Text()[:8]); err != nil {
 			return nil, err
 		}
 	}
+
 	if j.tool == "initdb" || j.tool == "pg_basebackup" {
 		args = []string{"--waldir=" + i.WALDir()}
 	}
@@ -75,13 +78,18 @@ func (i *Instance) placeWAL(ctx context.Context, dir string) error {
 	if i.WALRoot == "" {
 		return nil
 	}
+
 	// PostgreSQL's user owns both directories; os.Root keeps its links from leading the daemon elsewhere.
 	data, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
 	}
 	defer data.Close()
-	const wal, moved = "pg_wal", "pg_wal.moved"
+
+	const (
+		wal   = "pg_wal"
+		moved = "pg_wal.moved"
+	)
 	if info, err := data.Lstat(wal); err == nil && info.IsDir() {
 		if err := i.copyWAL(ctx, data); err != nil {
 			return fmt.Errorf("move the WAL to %s: %w", i.WALDir(), err)
@@ -93,6 +101,7 @@ func (i *Instance) placeWAL(ctx context.Context, dir string) error {
 	if _, err := data.Lstat(moved); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
+
 	if err := data.Symlink(i.WALDir(), wal); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
@@ -107,6 +116,7 @@ func (i *Instance) copyWAL(ctx context.Context, data *os.Root) error {
 	if err := i.makeWALDir(); err != nil {
 		return err
 	}
+
 	from, err := data.OpenRoot("pg_wal")
 	if err != nil {
 		return err
@@ -117,15 +127,17 @@ func (i *Instance) copyWAL(ctx context.Context, data *os.Root) error {
 		return err
 	}
 	defer to.Close()
+
 	var dirs []string
 	err = untrusted.Walk(from, ".", func(name string, entry fs.DirEntry, err error) error {
-		switch err = errors.Join(err, ctx.Err()); {
-		case err != nil:
+		if err := errors.Join(err, ctx.Err()); err != nil {
 			return err
-		case entry.IsDir():
+		}
+
+		if entry.IsDir() {
 			dirs = append(dirs, filepath.Join(i.WALDir(), name))
 			err = to.MkdirAll(name, 0o700)
-		default:
+		} else {
 			err = copyBetween(from, to, name)
 		}
 		return errors.Join(err, to.Lchown(name, i.uid, i.gid))
@@ -142,6 +154,7 @@ func copyBetween(from, to *os.Root, name string) error {
 	if info, err := in.Stat(); err != nil || !info.Mode().IsRegular() {
 		return errors.Join(err, fmt.Errorf("%s is not a regular file", name))
 	}
+
 	out, err := to.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
@@ -150,11 +163,13 @@ func copyBetween(from, to *os.Root, name string) error {
 	return errors.Join(err, out.Sync(), out.Close())
 }
 
-// RemoveWAL deletes the incarnation's directories below WALRoot.
+// RemoveWAL deletes the incarnation's directories below WALRoot. It fails if WALRoot is not available; see
+// CheckWALRoot.
 func (i *Instance) RemoveWAL() error {
 	if err := i.CheckWALRoot(); err != nil || i.WALRoot == "" {
 		return err
 	}
+
 	dirs, err := untrusted.Glob(i.WALDir() + "*")
 	for _, dir := range dirs {
 		err = errors.Join(err, os.RemoveAll(dir))
@@ -162,7 +177,7 @@ func (i *Instance) RemoveWAL() error {
 	return err
 }
 
-// probeWALDisk is the part of probeDisk that concerns WALRoot.
+// probeWALDisk is the part of checkDisk that concerns WALRoot.
 func (i *Instance) probeWALDisk(shared *DiskProbes, wasFull bool) error {
 	dir := filepath.Dir(i.WALDir())
 	if err := i.CheckWALRoot(); err != nil || i.WALRoot == "" || !exists(dir) {
