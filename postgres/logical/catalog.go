@@ -21,7 +21,9 @@ const (
 
 // published has the operations of each publication. Unlogged tables and those of extensions are in none.
 var published = map[replication]string{
-	allChanges: "insert, update, delete, truncate", onlyInserts: "insert, truncate", onlyTruncates: "truncate",
+	allChanges:    "insert, update, delete, truncate",
+	onlyInserts:   "insert, truncate",
+	onlyTruncates: "truncate",
 }
 
 // table is an ordinary table or a leaf partition.
@@ -147,6 +149,7 @@ func (c *session) fingerprint(ctx context.Context, link string) (string, error) 
 	for n, d := range definitions {
 		parts = append(parts, fmt.Sprintf("select hashtextextended(row(%s)::text collate \"C\", %d) from %s", d[0], n, d[1]))
 	}
+
 	return scalar[string](ctx, c, `with temporary as (select oid from pg_namespace where nspname ~ '^pg_(toast_)?temp_'),
 		r as (select * from pg_class where oid >= 16384 and relpersistence <> 't' and relkind not in ('i', 'I', 't'))
 		select concat(sum(hash), '/', (select sum(hashtextextended(concat(m.oid, ' ', p.xmin), 0))
@@ -176,6 +179,7 @@ func (c *session) sequences(ctx context.Context) (sequences, error) {
 	type sequence struct{ Name, State string }
 	all, err := structs[sequence](ctx, c, `select c.oid::regclass::text,
 		coalesce(pg_sequence_last_value(c.oid) || ', true', '') from pg_class c where `+sequenceSQL+` and `+readableSQL)
+
 	states := sequences{}
 	var unused []string // or restarted; only the relation has their next value
 	for _, s := range all {
@@ -184,6 +188,7 @@ func (c *session) sequences(ctx context.Context) (sequences, error) {
 			unused = append(unused, "select "+literal(s.Name)+", last_value || ', ' || is_called from "+s.Name)
 		}
 	}
+
 	for batch := range slices.Chunk(unused, 50) {
 		all, err = structs[sequence](ctx, c, strings.Join(batch, " union all "))
 		if err != nil {
@@ -209,6 +214,7 @@ func (c *session) setSequences(ctx context.Context, wanted, known sequences) err
 			calls = append(calls, "setval(to_regclass("+literal(name)+"), "+state+")")
 		}
 	}
+
 	for batch := range slices.Chunk(calls, 1000) {
 		if err := c.exec(ctx, "set local synchronous_commit = off; select "+strings.Join(batch, ", ")); err != nil {
 			return c.wrap(err)

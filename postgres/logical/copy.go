@@ -53,6 +53,9 @@ type copier struct {
 
 // Copy creates the publications and slots, which must not exist, and replaces all databases of To by the state of From
 // at the beginning of the slots. It returns what differs. It holds whole rows in memory, so it belongs in a child job.
+//
+// It fails if a schema changes meanwhile. A failure leaves To partly replaced, and publications and slots on From,
+// which [Release] must drop before another attempt.
 func (l Link) Copy(ctx context.Context, o CopyOptions, report func(Progress)) (b Baseline, notes []string, err error) {
 	c := &copier{Link: l, CopyOptions: o, report: report}
 	c.servers, err = l.connect(ctx)
@@ -60,10 +63,12 @@ func (l Link) Copy(ctx context.Context, o CopyOptions, report func(Progress)) (b
 		return b, nil, err
 	}
 	defer c.servers.close()
+
 	b.FromTimeline, b.ToTimeline, err = c.servers.timelines(ctx)
 	if err != nil {
 		return b, nil, err
 	}
+
 	if !o.DataOnly {
 		c.step("copying the roles", 0)
 		notes, err = l.createDatabases(ctx, c.servers)
@@ -76,6 +81,7 @@ func (l Link) Copy(ctx context.Context, o CopyOptions, report func(Progress)) (b
 			return b, nil, err
 		}
 	}
+
 	c.step("creating the publications", 0)
 	tables := map[string][]table{}
 	b.Schemas = map[string]string{}
@@ -88,6 +94,7 @@ func (l Link) Copy(ctx context.Context, o CopyOptions, report func(Progress)) (b
 			return b, nil, err
 		}
 	}
+
 	err = c.copyDatabases(ctx, tables, b)
 	return b, append(notes, c.notes...), err
 }
@@ -106,6 +113,7 @@ func (c *copier) copyDatabases(ctx context.Context, tables map[string][]table, b
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	watcher.Go(func() { cancel(c.watch(ctx, b)) })
+
 	for _, database := range c.Databases {
 		if err := c.copyDatabase(ctx, database, tables[database], b.Schemas[database]); err != nil {
 			return cmp.Or(context.Cause(ctx), err)
@@ -122,6 +130,7 @@ func (c *copier) watch(ctx context.Context, b Baseline) error {
 		c.progress.Done = c.done.Load()
 		c.report(c.progress)
 		c.mu.Unlock()
+
 		if elapsed%watchInterval != 0 {
 			continue
 		}
@@ -150,6 +159,7 @@ func (c *copier) copyDatabase(ctx context.Context, database string, tables []tab
 		return err
 	}
 	defer p.close()
+
 	c.step("waiting for older transactions, to create the slot of database "+database, 0)
 	options := "EXPORT_SNAPSHOT"
 	if p.from.major() >= config.FailoverSlotsMajor {
@@ -161,6 +171,7 @@ func (c *copier) copyDatabase(ctx context.Context, database string, tables []tab
 	if err != nil {
 		return p.from.wrap(err)
 	}
+
 	schema := schemaCopy{c.CopyOptions, p}
 	if !c.DataOnly {
 		c.step("copying the schema of database "+database, 0)
@@ -170,17 +181,24 @@ func (c *copier) copyDatabase(ctx context.Context, database string, tables []tab
 			return err
 		}
 	}
+
 	if err := c.copyTables(ctx, database, tables, snapshot, fingerprint); err != nil {
 		return err
 	}
-	if p.from.close(); !c.DataOnly { // the snapshot holds back VACUUM
+
+	p.from.close() // the snapshot holds back VACUUM
+	if !c.DataOnly {
 		c.step("building the indexes of database "+database, 0)
 		if err := schema.afterData(ctx); err != nil {
 			return err
 		}
 	}
+
 	c.step("analyzing database "+database, 0)
-	return p.to.wrap(cmp.Or(p.to.exec(ctx, "set synchronous_commit = off"), p.to.exec(ctx, "analyze")))
+	if err := p.to.exec(ctx, "set synchronous_commit = off"); err != nil {
+		return p.to.wrap(err)
+	}
+	return p.to.wrap(p.to.exec(ctx, "analyze"))
 }
 
 // copyTables leaves those of extensions to the cutover, so that a copy has no jobs of pg_cron before then.
@@ -194,30 +212,44 @@ func (c *copier) copyTables(ctx context.Context, database string, tables []table
 		}
 	}
 	close(queue)
+
 	c.step("copying the tables of database "+database, total)
 	group, ctx := errgroup.WithContext(ctx)
 	for range min(c.Jobs, len(queue)) {
-		group.Go(func() error {
-			p, err := c.servers.open(ctx, database, connectForRows(1<<30))
-			if err != nil {
-				return err
-			}
-			defer p.close()
-			// A transaction for each table keeps the locks few and short.
-			begin := "begin isolation level repeatable read read only; set transaction snapshot " + literal(snapshot)
-			if err = p.from.exec(ctx, begin); err == nil {
-				err = asError(p.from.verifySchema(ctx, c.Name, fingerprint))
-			}
-			for t := range queue {
-				if err != nil {
-					break
-				}
-				err = cmp.Or(p.copyTable(ctx, t, &c.done), p.from.exec(ctx, "commit"), p.from.exec(ctx, begin))
-			}
-			return err
-		})
+		group.Go(func() error { return c.copyQueued(ctx, database, queue, snapshot, fingerprint) })
 	}
 	return group.Wait()
+}
+
+// copyQueued copies tables in sessions of its own until queue is empty.
+func (c *copier) copyQueued(ctx context.Context, database string, queue <-chan table, snapshot, schema string) error {
+	p, err := c.servers.open(ctx, database, connectForRows(1<<30))
+	if err != nil {
+		return err
+	}
+	defer p.close()
+
+	begin := "begin isolation level repeatable read read only; set transaction snapshot " + literal(snapshot)
+	if err := p.from.exec(ctx, begin); err != nil {
+		return err
+	}
+	if err := asError(p.from.verifySchema(ctx, c.Name, schema)); err != nil {
+		return err
+	}
+
+	// A transaction for each table keeps the locks few and short.
+	for t := range queue {
+		if err := p.copyTable(ctx, t, &c.done); err != nil {
+			return err
+		}
+		if err := p.from.exec(ctx, "commit"); err != nil {
+			return err
+		}
+		if err := p.from.exec(ctx, begin); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // copyTable replaces the rows of a table on To, and adds their bytes to done. The commit is asynchronous.
@@ -229,13 +261,18 @@ func (p pair) copyTable(ctx context.Context, t table, done *atomic.Int64) error 
 	if err != nil {
 		return p.to.wrap(err)
 	}
+
 	options := "encoding 'UTF8'"
 	if p.from.PgConn().ParameterStatus("server_encoding") == p.to.PgConn().ParameterStatus("server_encoding") {
 		options = "encoding 'SQL_ASCII'" // no conversion
 	}
+	columns := ""
+	if t.Columns != "" {
+		columns = " (" + t.Columns + ")"
+	}
+
 	clear := "truncate only " + t.Name
 	freeze := ", freeze"
-	columns := ""
 	if referenced || t.Extension {
 		clear = "delete" + t.rows()
 		freeze = ""
@@ -243,21 +280,23 @@ func (p pair) copyTable(ctx context.Context, t table, done *atomic.Int64) error 
 	if triggers {
 		clear = "set local session_replication_role = replica; " + clear
 	}
-	if t.Columns != "" {
-		columns = " (" + t.Columns + ")"
-	}
+
 	if err := p.to.exec(ctx, "begin; set local synchronous_commit = off; "+clear); err != nil {
 		return p.to.wrap(err)
 	}
+
 	r, w := io.Pipe()
 	var reader errgroup.Group
 	reader.Go(func() error {
 		buffered := bufio.NewWriterSize(countingWriter{w, done}, 64<<10-5) // as much as pgconn sends in one message
 		_, err := p.from.PgConn().CopyTo(ctx, buffered, "copy (select "+t.Columns+t.rows()+") to stdout ("+options+")")
-		err = cmp.Or(err, buffered.Flush())
+		if err == nil {
+			err = buffered.Flush()
+		}
 		_ = w.CloseWithError(err) // it never fails
 		return p.from.wrap(err)
 	})
+
 	_, err = p.to.PgConn().CopyFrom(ctx, r, "copy "+t.Name+columns+" from stdin ("+options+freeze+")")
 	_ = r.Close() // it never fails
 	if readErr := reader.Wait(); err != nil || readErr != nil {

@@ -69,27 +69,39 @@ type Result struct {
 	Summary string
 }
 
-// PrepareCutover does the part of a cutover during which clients can still write.
+// PrepareCutover does the part of a cutover during which clients can still write. It fails if the link is broken or a
+// schema has changed. Its sessions are then closed, but parts of the reverse link may be left for [Release].
 func (l Link) PrepareCutover(ctx context.Context, b Baseline, o CutoverOptions) (*Cutover, error) {
 	servers, err := l.connect(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	c := &Cutover{link: l, options: o, servers: servers}
-	c.Status, err = l.checkPublisher(ctx, servers.from, b)
-	if err = asError(c.Status.Broken, err); err == nil {
-		c.Status.ToTimeline, err = servers.to.timeline(ctx)
-	}
-	for _, database := range l.Databases {
-		if err == nil {
-			err = c.prepare(ctx, database, b.Schemas[database])
-		}
-	}
-	if err != nil {
+	if err := c.prepareAll(ctx, b); err != nil {
 		c.Close()
 		return nil, err
 	}
 	return c, nil
+}
+
+// prepareAll sets c.Status and prepares each database.
+func (c *Cutover) prepareAll(ctx context.Context, b Baseline) (err error) {
+	c.Status, err = c.link.checkPublisher(ctx, c.servers.from, b)
+	if err := asError(c.Status.Broken, err); err != nil {
+		return err
+	}
+	c.Status.ToTimeline, err = c.servers.to.timeline(ctx)
+	if err != nil {
+		return err
+	}
+
+	for _, database := range c.link.Databases {
+		if err := c.prepare(ctx, database, b.Schemas[database]); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Close closes the sessions.
@@ -107,6 +119,7 @@ func (c *Cutover) prepare(ctx context.Context, database, schema string) (err err
 		return err
 	}
 	c.databases = append(c.databases, d)
+
 	d.tables, err = d.from.tables(ctx)
 	if err != nil {
 		return err
@@ -119,6 +132,7 @@ func (c *Cutover) prepare(ctx context.Context, database, schema string) (err err
 	d.tables = slices.DeleteFunc(d.tables, func(t table) bool {
 		return t.Extension && (!t.Usable || !slices.Contains(usable, t.Name))
 	})
+
 	if reverse := c.options.Reverse; reverse != nil {
 		_, d.reverseSchema, err = reverse.publish(ctx, d.to)
 		if err == nil {
@@ -128,8 +142,12 @@ func (c *Cutover) prepare(ctx context.Context, database, schema string) (err err
 			return fmt.Errorf("failed to prepare the way back: %w", err)
 		}
 	}
+
 	// Both also fill the caches of the sessions.
-	return cmp.Or(asError(d.from.verifySchema(ctx, c.link.Name, d.schema)), d.copySequences(ctx))
+	if err := asError(d.from.verifySchema(ctx, c.link.Name, d.schema)); err != nil {
+		return err
+	}
+	return d.copySequences(ctx)
 }
 
 func (d *databaseCutover) copySequences(ctx context.Context) error {
@@ -141,7 +159,8 @@ func (d *databaseCutover) copySequences(ctx context.Context) error {
 	return err
 }
 
-// CatchUp waits until To is only moments behind.
+// CatchUp waits until To is only moments behind. It fails if To takes over a minute to apply one commit of From. If To
+// keeps applying but never gets close, it gives up without an error.
 func (c *Cutover) CatchUp(ctx context.Context) error {
 	for deadline := clock.SinceBoot() + catchUpTimeout; clock.SinceBoot() < deadline; {
 		began := clock.SinceBoot()
@@ -156,25 +175,40 @@ func (c *Cutover) CatchUp(ctx context.Context) error {
 // so it has done that once it receives a later position.
 func (c *Cutover) awaitApplied(ctx context.Context) error {
 	mark, err := scalar[string](ctx, c.servers.from, markSQL)
-	for began := clock.SinceBoot(); err == nil; {
-		var done int
-		done, err = scalar[int](ctx, c.servers.to, `select count(*) from pg_stat_subscription
+	if err != nil {
+		return err
+	}
+
+	began := clock.SinceBoot()
+	for {
+		done, err := scalar[int](ctx, c.servers.to, `select count(*) from pg_stat_subscription
 			where starts_with(subname, $1 || '_') and relid is null and received_lsn >= $2::pg_lsn`, c.link.Name, mark)
 		waited := clock.SinceBoot() - began
 		if done == len(c.databases) {
 			return nil
-		} else if waited > catchUpTimeout {
+		}
+		if waited > catchUpTimeout {
 			return fmt.Errorf("the subscriber has not caught up within %s: it has a conflict, or too much load", catchUpTimeout)
 		}
-		if err == nil && waited > closeEnough { // the WAL sender of 12.3 does not report every position
-			err = c.servers.from.exec(ctx, markSQL)
+		if err != nil {
+			return err
 		}
-		err = cmp.Or(err, clock.Sleep(ctx, min(time.Millisecond+waited/10, closeEnough)))
+
+		if waited > closeEnough { // the WAL sender of 12.3 does not report every position
+			if err := c.servers.from.exec(ctx, markSQL); err != nil {
+				return err
+			}
+		}
+		if err := clock.Sleep(ctx, min(time.Millisecond+waited/10, closeEnough)); err != nil {
+			return err
+		}
 	}
-	return err
 }
 
 // Finish makes To complete and proves that. Its standbys then have everything too.
+//
+// It returns model.CodeRefused if From has prepared transactions or a replicated table differs. It also fails if From
+// is still written to or a schema has changed. From may then be read-only; see [CutoverOptions].
 func (c *Cutover) Finish(ctx context.Context) (r Result, err error) {
 	var before string
 	if !c.options.Fenced {
@@ -183,25 +217,36 @@ func (c *Cutover) Finish(ctx context.Context) (r Result, err error) {
 			return r, err
 		}
 	}
+
 	prepared, err := column(ctx, c.servers.from, "select gid from pg_prepared_xacts where database = any ($1::text[])",
 		c.link.Databases)
+	if err != nil {
+		return r, err
+	}
 	if len(prepared) > 0 {
 		return r, refused("prepared transactions must be committed or rolled back: %s", some(prepared))
 	}
-	if err := cmp.Or(err, c.drain(ctx)); err != nil {
+	if err := c.drain(ctx); err != nil {
 		return r, err
 	}
+
 	notes, err := c.complete(ctx)
-	if err == nil && !c.options.Fenced {
-		err = c.verifyUnchanged(ctx, before, true)
+	r.Summary = c.summary(notes)
+	if err != nil {
+		return r, err
 	}
-	if err == nil {
-		err = c.servers.to.exec(ctx, markSQL)
+	if !c.options.Fenced {
+		if err := c.verifyUnchanged(ctx, before, true); err != nil {
+			return r, err
+		}
 	}
-	if err == nil && c.options.Reverse != nil {
+	if err := c.servers.to.exec(ctx, markSQL); err != nil {
+		return r, err
+	}
+
+	if c.options.Reverse != nil {
 		r.Reverse, err = c.createReverseSlots(ctx)
 	}
-	r.Summary = c.summary(notes)
 	return r, err
 }
 
@@ -209,27 +254,33 @@ func (c *Cutover) Finish(ctx context.Context) (r Result, err error) {
 func (c *Cutover) complete(ctx context.Context) (notes []string, err error) {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(4)
+
 	group.Go(func() (err error) {
-		if err = asError(c.link.verifyDatabases(ctx, c.servers.from)); err == nil && !c.options.KeepRoles {
-			notes, err = c.link.copyGlobals(ctx, c.servers)
+		if err := asError(c.link.verifyDatabases(ctx, c.servers.from)); err != nil || c.options.KeepRoles {
+			return err
 		}
-		if err == nil && !c.options.KeepRoles && !c.link.Mirror {
-			err = note(ctx, c.servers.to, &notes, "these roles have no password: %s", `select rolname::text from pg_authid
-				where rolcanlogin and rolpassword is null and rolname !~ '^pgctl' order by 1`)
+		notes, err = c.link.copyGlobals(ctx, c.servers)
+		if err != nil || c.link.Mirror {
+			return err
 		}
-		return err
+		return note(ctx, c.servers.to, &notes, "these roles have no password: %s", `select rolname::text from pg_authid
+			where rolcanlogin and rolpassword is null and rolname !~ '^pgctl' order by 1`)
 	})
+
 	for _, d := range c.databases {
 		group.Go(func() error {
-			err := asError(d.from.verifySchema(ctx, c.link.Name, d.schema))
+			if err := asError(d.from.verifySchema(ctx, c.link.Name, d.schema)); err != nil {
+				return err
+			}
 			for _, t := range d.tables {
-				if err == nil {
-					err = d.reconcile(ctx, t, c.options)
+				if err := d.reconcile(ctx, t, c.options); err != nil {
+					return err
 				}
 			}
-			return cmp.Or(err, d.copySequences(ctx))
+			return d.copySequences(ctx)
 		})
 	}
+
 	err = group.Wait()
 	return notes, err
 }
@@ -249,6 +300,7 @@ func (d *databaseCutover) reconcile(ctx context.Context, t table, o CutoverOptio
 	if replicated && !o.Counts && !o.Checksums {
 		return nil
 	}
+
 	var have string
 	var other errgroup.Group
 	other.Go(func() (err error) {
@@ -257,11 +309,14 @@ func (d *databaseCutover) reconcile(ctx context.Context, t table, o CutoverOptio
 	})
 	want, err := d.from.digest(ctx, t, o.Checksums || !replicated)
 	d.compared++
-	if err := cmp.Or(other.Wait(), err); err != nil || have == want {
+	otherErr := other.Wait()
+	if err := cmp.Or(otherErr, err); err != nil || have == want {
 		return err
-	} else if replicated {
+	}
+	if replicated {
 		return refused("table %s of database %s has %s, but its copy has %s", t.Name, d.from.database, want, have)
 	}
+
 	from, err := d.from.server.dial(ctx, d.from.database, connectForRows(maxCutoverRow))
 	if err != nil {
 		return err
@@ -272,11 +327,12 @@ func (d *databaseCutover) reconcile(ctx context.Context, t table, o CutoverOptio
 }
 
 func (c *Cutover) createReverseSlots(ctx context.Context) (Baseline, error) {
-	b := Baseline{map[string]string{}, c.Status.ToTimeline, c.Status.FromTimeline}
+	b := Baseline{Schemas: map[string]string{}, FromTimeline: c.Status.ToTimeline, ToTimeline: c.Status.FromTimeline}
 	var group errgroup.Group
 	for _, d := range c.databases {
-		sql := "select pg_create_logical_replication_slot($1, 'pgoutput')"
 		b.Schemas[d.to.database] = d.reverseSchema
+
+		sql := "select pg_create_logical_replication_slot($1, 'pgoutput')"
 		if d.to.major() >= config.FailoverSlotsMajor {
 			sql = "select pg_create_logical_replication_slot($1, 'pgoutput', failover => true)"
 		}
@@ -289,10 +345,11 @@ func (c *Cutover) summary(notes []string) string {
 	var compared, carried int
 	var copied []string
 	for _, d := range c.databases {
-		compared = compared + d.compared
-		carried = carried + len(d.sequences)
+		compared += d.compared
+		carried += len(d.sequences)
 		copied = append(copied, d.copied...)
 	}
+
 	parts := []string{fmt.Sprintf("every commit was applied; tables compared: %d; sequences set: %d", compared, carried)}
 	if len(copied) > 0 {
 		parts = append(parts, "copied again: "+some(copied))
@@ -306,9 +363,13 @@ func (c *Cutover) stopWrites(ctx context.Context) (state string, err error) {
 	if err != nil {
 		return "", err
 	}
-	if err := cmp.Or(clock.Sleep(ctx, quietTime), c.verifyUnchanged(ctx, state, false)); err != nil {
+	if err := clock.Sleep(ctx, quietTime); err != nil {
 		return "", err
 	}
+	if err := c.verifyUnchanged(ctx, state, false); err != nil {
+		return "", err
+	}
+
 	if err := c.servers.from.setReadOnly(ctx, c.link.Databases, true); err != nil {
 		return "", err
 	}
@@ -329,10 +390,13 @@ func (c *Cutover) verifyUnchanged(ctx context.Context, before string, thorough b
 func (c *Cutover) drain(ctx context.Context) error {
 	writers, err := column(ctx, c.servers.from, "select "+describeClientSQL+clientsSQL+" and backend_xid is not null",
 		c.link.Databases)
+	if err != nil {
+		return err
+	}
 	if len(writers) > 0 {
 		return fmt.Errorf("%w: %s", errWriting, some(writers))
 	}
-	return cmp.Or(err, c.awaitApplied(ctx))
+	return c.awaitApplied(ctx)
 }
 
 // state returns a value that changes with each write to From; unless thorough, only with those that are replicated.
@@ -341,11 +405,13 @@ func (c *Cutover) state(ctx context.Context, thorough bool) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	var state strings.Builder
 	add := func(part any, failure error) {
 		fmt.Fprintln(&state, part)
 		err = cmp.Or(err, failure)
 	}
+
 	add(column(ctx, c.servers.to, "select remote_lsn::text from pg_replication_origin_status order by local_id"))
 	for _, d := range c.databases {
 		add(d.from.sequences(ctx))
@@ -378,32 +444,39 @@ func SetReadOnly(ctx context.Context, s Server, databases []string, on bool) err
 	return c.setReadOnly(ctx, databases, on)
 }
 
-func (c *session) setReadOnly(ctx context.Context, databases []string, on bool) (err error) {
+func (c *session) setReadOnly(ctx context.Context, databases []string, on bool) error {
 	const mayEnd = `(current_setting('is_superuser')::bool
 		or not rolsuper and (pg_has_role(usesysid, 'usage') or pg_has_role('pg_signal_backend', 'usage')))`
 	// The spelling tells this setting from one that the database has had before, which is left alone.
 	const hasSetting = `exists (select from pg_db_role_setting, unnest(setconfig) s
 		where setdatabase = d.oid and setrole = 0 and s ~ ('^default_transaction_read_only=' || $2))`
+
 	action := " reset default_transaction_read_only"
 	condition := hasSetting
 	value := "Yes"
-	var others []string
 	if on {
 		action = " set default_transaction_read_only = 'Yes'"
 		condition = "not " + hasSetting
 		value = "(on|true)"
-		others, err = column(ctx, c, "select "+describeClientSQL+clientsSQL+" and not rolsuper and not "+mayEnd, databases)
+
+		others, err := column(ctx, c, "select "+describeClientSQL+clientsSQL+" and not rolsuper and not "+mayEnd, databases)
+		if err != nil {
+			return err
+		}
+		if len(others) > 0 {
+			return refused("these sessions of the source must end, or the role needs pg_signal_backend: %s", some(others))
+		}
 	}
-	if len(others) > 0 {
-		return refused("these sessions of the source must end, or the role needs pg_signal_backend: %s", some(others))
-	}
-	altered, listErr := column(ctx, c, "select datname::text from pg_database d where datname = any ($1::text[]) and "+
+
+	altered, err := column(ctx, c, "select datname::text from pg_database d where datname = any ($1::text[]) and "+
 		condition, databases, value)
-	if err = cmp.Or(err, listErr); !on && len(altered) == 0 {
+	if err != nil || !on && len(altered) == 0 {
 		return err
 	}
-	for _, database := range altered {
-		err = cmp.Or(err, c.exec(ctx, "alter database "+quote(database)+action))
+
+	for _, database := range altered { // one failure must not leave the others read-only
+		failure := c.exec(ctx, "alter database "+quote(database)+action)
+		err = cmp.Or(err, failure)
 	}
 	if err != nil {
 		return c.wrap(err)

@@ -71,20 +71,23 @@ func (l Link) globals(ctx context.Context, p pair, c *session) ([]global, error)
 	if !l.Mirror {
 		own = append(own, config.DefaultSuperuser)
 	}
-	sql := globalsSQL
+
 	roles := "pg_roles"
-	options := "case when bool_or(admin_option) then 'with admin option' end"
 	if p.from.superuser {
 		roles = "pg_authid"
 	}
+
 	major := min(p.from.major(), p.to.major())
+	sql := globalsSQL
 	if major >= 15 {
 		sql += parameterPrivilegesSQL
 	}
+	options := "case when bool_or(admin_option) then 'with admin option' end"
 	if major >= 16 {
 		options = "'with admin ' || bool_or(admin_option) || ', inherit ' || bool_or(inherit_option) || ', set ' || " +
 			"bool_or(set_option)"
 	}
+
 	return structs[global](ctx, c, strings.NewReplacer("ROLES", roles, "OPTIONS", options).Replace(sql),
 		l.Databases, own, l.Mirror)
 }
@@ -99,6 +102,7 @@ func (l Link) copyGlobals(ctx context.Context, p pair) (notes []string, err erro
 	if err != nil {
 		return nil, err
 	}
+
 	for _, g := range l.differences(wanted, present) {
 		err := p.to.exec(ctx, g.Do)
 		if e, ok := errors.AsType[*pgconn.PgError](err); ok && g.Optional {
@@ -118,6 +122,7 @@ func (l Link) differences(wanted, present []global) (changes []global) {
 	for _, g := range present {
 		done[g.Do] = true
 	}
+
 	for _, g := range wanted {
 		subjects[g.Subject] = true
 		roles[g.Role] = true
@@ -125,6 +130,7 @@ func (l Link) differences(wanted, present []global) (changes []global) {
 			changes = append(changes, g)
 		}
 	}
+
 	for _, g := range slices.Backward(present) {
 		if !subjects[g.Subject] && g.Undo != "" && (l.Mirror || roles[g.Role]) {
 			changes = append(changes, global{Subject: g.Subject, Do: g.Undo, Optional: true})
@@ -147,12 +153,13 @@ const clearSQL = `select format('drop publication %I', pubname) from pg_publicat
 func (l Link) createDatabases(ctx context.Context, p pair) (notes []string, err error) {
 	err = p.to.execAll(ctx, "select format('drop database %I with (force)', datname) from pg_database where oid >= 16384 "+
 		"and datname <> 'postgres' and not datistemplate")
-	if err == nil {
-		err = p.to.execAll(ctx, clearSQL)
-	}
 	if err != nil {
 		return nil, err
 	}
+	if err := p.to.execAll(ctx, clearSQL); err != nil {
+		return nil, err
+	}
+
 	databases, err := structs[struct{ Name, Encoding, Locale string }](ctx, p.from, `select datname::text,
 			pg_encoding_to_char(encoding)::text, concat(format('lc_collate %L lc_ctype %L', datcollate, datctype),
 				' locale_provider ', provider, ' ' || provider || '_locale ' ||
@@ -160,12 +167,19 @@ func (l Link) createDatabases(ctx context.Context, p pair) (notes []string, err 
 		from pg_database d, to_jsonb(d) j,
 			lower(case j->>'datlocprovider' when 'i' then 'icu' when 'b' then 'builtin' else 'libc' end) provider
 		where datname = any ($1::text[]) and datname <> 'postgres'`, l.Databases)
+	if err != nil {
+		return nil, err
+	}
+
 	strategy := config.DatabaseStrategy(p.to.PgConn().ParameterStatus("server_version"))
 	for _, d := range databases {
 		create := "create database " + quote(d.Name) + strategy + " template template0 encoding " + literal(d.Encoding) + " "
 		err = p.to.exec(ctx, create+d.Locale)
 		if e, ok := errors.AsType[*pgconn.PgError](err); ok && !l.Mirror && slices.Contains(localeErrors, e.Code) {
-			locale := map[bool]string{true: config.InitLocale, false: "C"}[d.Encoding == "UTF8"]
+			locale := "C"
+			if d.Encoding == "UTF8" {
+				locale = config.InitLocale
+			}
 			notes = append(notes, fmt.Sprintf("database %s sorts text by the locale %s: %s", d.Name, locale, e.Message))
 			err = p.to.exec(ctx, create+"locale_provider libc locale "+literal(locale))
 		}
@@ -173,7 +187,7 @@ func (l Link) createDatabases(ctx context.Context, p pair) (notes []string, err 
 			return nil, p.to.wrap(err)
 		}
 	}
-	return notes, err
+	return notes, nil
 }
 
 // localeErrors are the SQLSTATEs of a locale that is missing, does not fit the encoding, or needs a missing provider.

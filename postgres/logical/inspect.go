@@ -21,19 +21,22 @@ type Survey struct {
 	Warnings  []string
 }
 
-// Inspect examines the given databases of a server, or all if there are none. It changes nothing.
+// Inspect examines the given databases of a server, or all if there are none. It changes nothing. It returns
+// model.CodeUnavailable if it reaches no primary. What rules the copy out is no error, but one of the Obstacles.
 func Inspect(ctx context.Context, server Server, databases []string) (s Survey, err error) {
 	c, err := server.primary(ctx)
 	if err != nil {
 		return s, err
 	}
 	defer c.close()
+
 	s.Address = c.server.Addresses[0]
 	s.Version = c.version
 	if c.major() < OldestMajor {
 		s.Obstacles = []string{fmt.Sprintf("it runs PostgreSQL %d, and %d or later is needed", c.major(), OldestMajor)}
 		return s, nil
 	}
+
 	all := len(databases) == 0
 	if all {
 		databases, err = column(ctx, c, databasesSQL+" and "+copyableSQL+" order by 1")
@@ -45,6 +48,7 @@ func Inspect(ctx context.Context, server Server, databases []string) (s Survey, 
 			return s, err
 		}
 	}
+
 	for _, name := range databases {
 		err := c.in(ctx, name, func(c *session) error { return s.addDatabase(ctx, c, all) })
 		if isDenied(err) {
@@ -55,7 +59,9 @@ func Inspect(ctx context.Context, server Server, databases []string) (s Survey, 
 	}
 	slices.Sort(s.Extensions)
 	s.Extensions = slices.Compact(s.Extensions)
-	return s, s.addServer(ctx, c)
+
+	err = s.addServer(ctx, c)
+	return s, err
 }
 
 // note adds a message to a list if a query returns any names.
@@ -83,6 +89,7 @@ func (s *Survey) addServer(ctx context.Context, c *session) (err error) {
 			r.close()
 		}
 	}
+
 	for _, f := range []finding{
 		{&s.Obstacles, "wal_level is %s; set it to logical, and restart", `select setting from pg_settings
 			where name = 'wal_level' and setting <> 'logical'`},
@@ -111,6 +118,7 @@ func (s *Survey) addServer(ctx context.Context, c *session) (err error) {
 			return err
 		}
 	}
+
 	plain, err := c.server.Login.Connect(ctx, s.Address, c.database) // c overrides some
 	if err != nil {
 		return err
@@ -136,9 +144,11 @@ func (s *Survey) addDatabase(ctx context.Context, c *session, optional bool) err
 	if err != nil || optional && !owner && c.database == "postgres" && len(tables) == 0 {
 		return err
 	}
+
 	s.Databases = append(s.Databases, c.database)
-	s.Bytes = s.Bytes + size
+	s.Bytes += size
 	s.Extensions = append(s.Extensions, extensions...)
+
 	var d Survey
 	if !owner {
 		d.Obstacles = []string{"the role must be a member of its owner"}
@@ -154,6 +164,7 @@ func (s *Survey) addDatabase(ctx context.Context, c *session, optional bool) err
 		func(t table) bool { return !t.Usable && t.Extension })
 	add(&d.Warnings, "these tables are unlogged or have no replica identity, so the cutover compares and copies them: %s",
 		func(t table) bool { return t.Replication != allChanges && !t.Extension })
+
 	const relations = "select c.oid::regclass::text from pg_class c where "
 	for _, f := range []finding{
 		{
@@ -175,11 +186,14 @@ func (s *Survey) addDatabase(ctx context.Context, c *session, optional bool) err
 			return err
 		}
 	}
-	found := map[*[]string][]string{&s.Obstacles: d.Obstacles, &s.Losses: d.Losses, &s.Warnings: d.Warnings}
-	for into, texts := range found {
+
+	report := func(list *[]string, texts []string) {
 		for _, text := range texts {
-			*into = append(*into, "database "+c.database+": "+text)
+			*list = append(*list, "database "+c.database+": "+text)
 		}
 	}
+	report(&s.Obstacles, d.Obstacles)
+	report(&s.Losses, d.Losses)
+	report(&s.Warnings, d.Warnings)
 	return nil
 }

@@ -19,7 +19,7 @@ import (
 )
 
 // Link is logical replication from one server to another. Each database has three publications, a slot and a
-// subscription.
+// subscription. Its methods return model.CodeUnavailable if they reach no primary on a side that they need.
 type Link struct {
 	Name     string // begins the names of those objects; it must begin with model.LinkPrefix
 	From, To Server
@@ -96,9 +96,10 @@ func (p pair) open(ctx context.Context, database string, connect dialer) (next p
 
 func (p pair) timelines(ctx context.Context) (from, to model.Timeline, err error) {
 	from, err = p.from.timeline(ctx)
-	if err == nil {
-		to, err = p.to.timeline(ctx)
+	if err != nil {
+		return from, 0, err
 	}
+	to, err = p.to.timeline(ctx)
 	return from, to, err
 }
 
@@ -113,6 +114,7 @@ func (l Link) publish(ctx context.Context, c *session) (tables []table, fingerpr
 	if err != nil {
 		return nil, "", err
 	}
+
 	var statements []string
 	for r, operations := range published {
 		statements = append(statements, "create publication "+l.publication(r)+" with (publish = '"+operations+"')")
@@ -124,11 +126,13 @@ func (l Link) publish(ctx context.Context, c *session) (tables []table, fingerpr
 	if role := l.Feed.Login.User; role != l.From.Login.User {
 		statements = append(statements, "grant connect on database "+quote(c.database)+" to "+quote(role))
 	}
+
 	for _, sql := range statements {
 		if err := c.exec(ctx, sql); err != nil {
 			return nil, "", c.wrap(err)
 		}
 	}
+
 	fingerprint, err = c.fingerprint(ctx, l.Name)
 	if err != nil {
 		return nil, "", err
@@ -145,17 +149,28 @@ func asError(reason string, err error) error {
 
 // conninfo returns the libpq connection string of a database, without the password.
 func (s Server) conninfo(database, caFile string, more map[string]string) string {
-	var hosts, ports, words []string
+	var hosts, ports []string
 	for _, a := range s.Addresses {
 		hosts = append(hosts, a.Host)
 		ports = append(ports, strconv.Itoa(a.Port))
 	}
+
 	values := map[string]string{
-		"host": strings.Join(hosts, ","), "port": strings.Join(ports, ","), "dbname": database, "user": s.Login.User,
-		"sslmode": s.Login.SSLMode, "sslrootcert": caFile, "application_name": application, "connect_timeout": "10",
-		"keepalives_idle": "10", "keepalives_interval": "5", "keepalives_count": "4",
+		"host":                strings.Join(hosts, ","),
+		"port":                strings.Join(ports, ","),
+		"dbname":              database,
+		"user":                s.Login.User,
+		"sslmode":             s.Login.SSLMode,
+		"sslrootcert":         caFile,
+		"application_name":    application,
+		"connect_timeout":     "10",
+		"keepalives_idle":     "10",
+		"keepalives_interval": "5",
+		"keepalives_count":    "4",
 	}
 	maps.Copy(values, more)
+
+	var words []string
 	for _, key := range slices.Sorted(maps.Keys(values)) {
 		if values[key] != "" {
 			words = append(words, key+"='"+strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(values[key])+"'")
@@ -164,15 +179,18 @@ func (s Server) conninfo(database, caFile string, more map[string]string) string
 	return strings.Join(words, " ")
 }
 
-// Subscribe creates and enables the subscriptions, and points them at Feed. It never creates a slot.
+// Subscribe creates and enables the subscriptions, and points them at Feed. It never creates a slot. It attempts every
+// database, returns the first error, and can be repeated.
 func (l Link) Subscribe(ctx context.Context) error {
 	c, err := l.To.primary(ctx)
 	if err != nil {
 		return err
 	}
 	defer c.close()
+
 	for _, database := range l.Databases {
-		err = cmp.Or(err, c.in(ctx, database, func(c *session) error { return l.subscribe(ctx, c, true) }))
+		failure := c.in(ctx, database, func(c *session) error { return l.subscribe(ctx, c, true) })
+		err = cmp.Or(err, failure)
 	}
 	return err
 }
@@ -188,12 +206,14 @@ func (l Link) subscribe(ctx context.Context, c *session, enable bool) error {
 	if len(l.Feed.Addresses) > 1 {
 		more["target_session_attrs"] = "primary"
 	}
+
 	name := l.slot(c.database)
 	conninfo := literal(l.Feed.conninfo(c.database, l.FeedCA, more))
 	// Only a superuser can read the connection string back, so the comment has a digest of it.
 	mac := hmac.New(sha256.New, []byte(l.To.Login.Password))
 	mac.Write([]byte(name + conninfo)) // the comment of a dropped subscription remains
 	digest := hex.EncodeToString(mac.Sum(nil)[:8])
+
 	var exists, current, enabled, restricted bool
 	err := c.QueryRow(ctx, `select count(*) > 0, exists (select from pg_description where description = $2
 			and classoid = 'pg_subscription'::regclass), coalesce(bool_or(subenabled), false),
@@ -201,6 +221,10 @@ func (l Link) subscribe(ctx context.Context, c *session, enable bool) error {
 			where relkind = 'r' and (relforcerowsecurity or not has_table_privilege(relowner, oid, privilege)))
 		from pg_subscription where subname = $1`,
 		name, digest).Scan(&exists, &current, &enabled, &restricted)
+	if err != nil {
+		return c.wrap(err)
+	}
+
 	sql := "alter subscription " + name + " connection " + conninfo
 	if !exists {
 		options := "create_slot = false, copy_data = false, enabled = false, synchronous_commit = off"
@@ -213,26 +237,34 @@ func (l Link) subscribe(ctx context.Context, c *session, enable bool) error {
 		sql = fmt.Sprintf("create subscription %s connection %s publication %s, %s, %s with (%s)",
 			name, conninfo, l.publication(allChanges), l.publication(onlyInserts), l.publication(onlyTruncates), options)
 	}
-	if err == nil && !exists && !c.superuser { // a lack of rights must not put the password into the log
-		err = c.exec(ctx, "begin; create subscription "+name+" connection 'password=none' publication p "+
+
+	if !exists && !c.superuser { // a lack of rights must not put the password into the log
+		err := c.exec(ctx, "begin; create subscription "+name+" connection 'password=none' publication p "+
 			"with (connect = false); rollback")
+		if err != nil {
+			return c.wrap(err)
+		}
 	}
-	if err == nil && (!exists || !current) {
-		err = c.exec(ctx, sql+"; comment on subscription "+name+" is "+literal(digest))
+	if !exists || !current {
+		if err := c.exec(ctx, sql+"; comment on subscription "+name+" is "+literal(digest)); err != nil {
+			return c.wrap(err)
+		}
 	}
-	if err == nil && enable && !enabled {
-		err = c.exec(ctx, "alter subscription "+name+" enable")
+	if enable && !enabled {
+		return c.wrap(c.exec(ctx, "alter subscription "+name+" enable"))
 	}
-	return c.wrap(err)
+	return nil
 }
 
-// Check returns the state of the link. If To is unreachable, that is stalled, and From is checked nonetheless.
+// Check returns the state of the link. If To is unreachable, that is stalled, and From is checked nonetheless. An error
+// means that From could not be checked.
 func (l Link) Check(ctx context.Context, b Baseline) (Status, error) {
 	from, err := l.From.primary(ctx)
 	if err != nil {
 		return Status{}, err
 	}
 	defer from.close()
+
 	s, err := l.checkPublisher(ctx, from, b)
 	if err != nil {
 		return s, err
@@ -250,10 +282,12 @@ func (l Link) checkSubscriber(ctx context.Context, s *Status) error {
 		return err
 	}
 	defer c.close()
+
 	s.ToTimeline, err = c.timeline(ctx)
 	if err != nil {
 		return err
 	}
+
 	running, err := column(ctx, c, "select subname::text from pg_stat_subscription where received_lsn is not null")
 	for _, database := range slices.Backward(l.Databases) {
 		if !slices.Contains(running, l.slot(database)) {
@@ -269,6 +303,7 @@ func (l Link) checkPublisher(ctx context.Context, c *session, b Baseline) (s Sta
 	if err != nil {
 		return s, err
 	}
+
 	var usable []string
 	err = c.QueryRow(ctx, `select coalesce(array_agg(slot_name::text), '{}'),
 		greatest(max(pg_current_wal_lsn() - confirmed_flush_lsn), 0)::bigint,
@@ -278,12 +313,14 @@ func (l Link) checkPublisher(ctx context.Context, c *session, b Baseline) (s Sta
 	if err != nil {
 		return s, c.wrap(err)
 	}
+
 	for _, database := range l.Databases {
 		if !slices.Contains(usable, l.slot(database)) {
 			s.Broken = "the replication slot of database " + database + " is gone or invalidated"
 			return s, nil
 		}
 	}
+
 	s.Broken, err = l.verifyDatabases(ctx, c)
 	if s.Broken == "" && err == nil {
 		s.Broken, err = l.verifySchemas(ctx, c, b.Schemas)
@@ -316,13 +353,16 @@ func (l Link) verifyDatabases(ctx context.Context, c *session) (string, error) {
 }
 
 // Release drops the subscriptions, publications and slots of a server whose names begin with prefix, except for those
-// of the named link. It does not contact the other side.
+// of the named link. It does not contact the other side. It returns model.CodeUnavailable if it reaches no primary.
+// Otherwise it drops all it can, returns the first error, and can be repeated. It skips databases that do not admit the
+// role.
 func Release(ctx context.Context, s Server, prefix, except string) error {
 	c, err := s.primary(ctx)
 	if err != nil {
 		return err
 	}
 	defer c.close()
+
 	databases, err := column(ctx, c, databasesSQL+" and "+copyableSQL)
 	for _, database := range databases {
 		failure := c.in(ctx, database, func(c *session) error { return c.execAll(ctx, ReleaseSQL(prefix, except)) })
@@ -330,9 +370,11 @@ func Release(ctx context.Context, s Server, prefix, except string) error {
 			err = cmp.Or(err, failure)
 		}
 	}
+
 	for _, a := range s.Addresses { // a former primary keeps its slots
 		if a == c.server.Addresses[0] {
-			err = cmp.Or(err, c.dropSlots(ctx, selected("slot_name", prefix, except)))
+			failure := c.dropSlots(ctx, selected("slot_name", prefix, except))
+			err = cmp.Or(err, failure)
 		} else if other, unreachable := s.at(a).dialAny(ctx); unreachable == nil {
 			_ = other.dropSlots(ctx, selected("slot_name", prefix, except)) // a synchronized one goes by itself
 			other.close()

@@ -191,7 +191,9 @@ func (l *testLink) turn() {
 	for _, s := range []Server{l.To, l.From} {
 		l.must(Release(l.t.Context(), s, model.LinkPrefix, reverse.Name))
 	}
-	l.Link, l.from, l.to, l.baseline = reverse, l.to, l.from, result.Reverse
+	l.Link = reverse
+	l.from, l.to = l.to, l.from
+	l.baseline = result.Reverse
 	l.follow()
 }
 
@@ -362,7 +364,9 @@ func TestMirrorHasTheSameRoles(t *testing.T) {
 	if want, got := l.from.as("postgres", read), l.to.as("postgres", read); got != want {
 		t.Errorf("the copy has\n%s\ninstead of\n%s", got, want)
 	}
-	l.From, l.Feed, l.To, l.from, l.to = l.To, l.To, l.From, l.to, l.from // a newer schema loads into an older version
+	l.From, l.To = l.To, l.From // a newer schema loads into an older version
+	l.from, l.to = l.to, l.from
+	l.Feed = l.From
 	l.from.as("postgres", "grant all on kept to joiner; revoke truncate on kept from joiner")
 	l.copy(false)
 }

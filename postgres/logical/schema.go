@@ -3,7 +3,6 @@ package logical
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,6 +33,7 @@ func (s schemaCopy) run(ctx context.Context, c *session, tool string, args ...st
 	if !ok {
 		return nil, refused("the tools of PostgreSQL %d are not installed", major)
 	}
+
 	cmd := exec.CommandContext(ctx, filepath.Join(installed.Bin, tool), args...)
 	if c != nil {
 		var caFile string
@@ -43,6 +43,7 @@ func (s schemaCopy) run(ctx context.Context, c *session, tool string, args ...st
 				return nil, err
 			}
 		}
+
 		options := "-c role=none -c default_transaction_read_only=off -c synchronous_commit=off"
 		if c.superuser { // event triggers must not fire, and user mappings hold passwords
 			options += " -c session_replication_role=replica" +
@@ -52,6 +53,7 @@ func (s schemaCopy) run(ctx context.Context, c *session, tool string, args ...st
 		cmd.Args = append(cmd.Args, "--dbname", conninfo)
 		cmd.Env = append(os.Environ(), "PGPASSWORD="+c.server.Login.Password)
 	}
+
 	var messages bytes.Buffer
 	cmd.Stderr = &messages
 	err := cmd.Run()
@@ -95,18 +97,25 @@ func (s schemaCopy) partOf(line string) part {
 func (s schemaCopy) dump(ctx context.Context, snapshot string) error {
 	_, err := s.run(ctx, s.from, "pg_dump", "--format=custom", "--section=pre-data", "--section=post-data", "-B",
 		"--no-subscriptions", "--lock-wait-timeout=60000", "--snapshot", snapshot, "--file", s.path("schema"))
-	if err == nil {
-		_, err = s.run(ctx, nil, "pg_restore", "--list", "--file", s.path("list"), s.path("schema"))
+	if err != nil {
+		return err
 	}
+	if _, err := s.run(ctx, nil, "pg_restore", "--list", "--file", s.path("list"), s.path("schema")); err != nil {
+		return err
+	}
+
 	for _, p := range []part{objects, privileges, eventTriggers} {
-		err = cmp.Or(err, editLines(s.path("list"), s.path(string(p)), func(line string) string {
+		err := editLines(s.path("list"), s.path(string(p)), func(line string) string {
 			if s.partOf(line) != p {
 				return ""
 			}
 			return line
-		}))
+		})
+		if err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 // beforeData creates all but indexes, constraints and triggers. It returns the privileges that concern objects which
@@ -118,6 +127,7 @@ func (s schemaCopy) beforeData(ctx context.Context, snapshot string) (notes []st
 	if _, err := s.load(ctx, objects, "--section=pre-data"); err != nil {
 		return nil, err
 	}
+
 	failures, err := s.load(ctx, privileges)
 	for _, text := range slices.Compact(failures) {
 		text = "database " + s.to.database + ": a privilege was not copied: " + text
@@ -137,9 +147,12 @@ func (s schemaCopy) afterData(ctx context.Context) (err error) {
 		_, err = s.run(ctx, s.to, "pg_restore",
 			s.restoreArgs(objects, "--section=post-data", "--exit-on-error", "--jobs", strconv.Itoa(s.Jobs))...)
 	}
-	if err == nil { // only a managed service lets another role than a superuser own one
-		_, err = s.load(ctx, eventTriggers, "--no-owner")
+	if err != nil {
+		return err
 	}
+
+	// Only a managed service lets another role than a superuser own an event trigger.
+	_, err = s.load(ctx, eventTriggers, "--no-owner")
 	return err
 }
 
@@ -154,6 +167,7 @@ func (s schemaCopy) load(ctx context.Context, p part, args ...string) (failures 
 	if _, err := s.run(ctx, nil, "pg_restore", args...); err != nil {
 		return nil, err
 	}
+
 	err = editLines(s.path("original"), s.path("script"), func(line string) string {
 		if p == privileges && s.to.major() < 17 {
 			line = maintainPrivilege.ReplaceAllString(line, "")
@@ -163,6 +177,7 @@ func (s schemaCopy) load(ctx context.Context, p part, args ...string) (failures 
 	if err != nil {
 		return nil, err
 	}
+
 	return s.run(ctx, s.to, "psql", "--no-psqlrc", "--quiet", fmt.Sprint("--set=ON_ERROR_STOP=", p != privileges),
 		"--file", s.path("script"))
 }
@@ -177,10 +192,12 @@ func portable(line string) string {
 	if line == "SET transaction_timeout = 0;\n" {
 		return ""
 	}
+
 	m := columnOptions.FindStringSubmatch(line)
 	if m == nil {
 		return line
 	}
+
 	options := slices.DeleteFunc(strings.Split(m[2], ", "),
 		func(o string) bool { return strings.HasPrefix(o, "pg_attver=") })
 	if len(options) == 0 {
@@ -196,10 +213,12 @@ func editLines(from, to string, edit func(string) string) error {
 		return err
 	}
 	defer in.Close()
+
 	out, err := os.Create(to)
 	if err != nil {
 		return err
 	}
+
 	r := bufio.NewReader(in)
 	w := bufio.NewWriter(out)
 	for err == nil {

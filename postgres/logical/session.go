@@ -36,9 +36,19 @@ var formatSettings = map[string]string{"datestyle": "ISO", "intervalstyle": "pos
 // sessionSettings override the defaults of a role or database. Without row_security, a policy is an error instead of a
 // filter.
 var sessionSettings = map[string]string{
-	"application_name": application, "statement_timeout": "0", "lock_timeout": "0", "row_security": "off", "jit": "off",
-	"idle_in_transaction_session_timeout": "0", "default_transaction_isolation": "read committed", "xmloption": "content",
-	"synchronous_commit": "on", "timezone": "UTC0", "bytea_output": "hex", "lc_monetary": "C", "array_nulls": "on",
+	"application_name":                    application,
+	"statement_timeout":                   "0",
+	"lock_timeout":                        "0",
+	"row_security":                        "off",
+	"jit":                                 "off",
+	"idle_in_transaction_session_timeout": "0",
+	"default_transaction_isolation":       "read committed",
+	"xmloption":                           "content",
+	"synchronous_commit":                  "on",
+	"timezone":                            "UTC0",
+	"bytea_output":                        "hex",
+	"lc_monetary":                         "C",
+	"array_nulls":                         "on",
 }
 
 // optionalSettingsSQL sets what only some versions have, or only a superuser may set. As a replica, a session fires no
@@ -74,6 +84,7 @@ func (s Server) dial(ctx context.Context, database string, connect dialer) (*ses
 	if err != nil {
 		return nil, err
 	}
+
 	c := &session{Conn: conn, server: s, database: database}
 	err = conn.QueryRow(ctx, `select current_setting('server_version_num')::int, current_setting('is_superuser')::bool,
 		pg_is_in_recovery()`).Scan(&c.version, &c.superuser, &c.standby)
@@ -100,8 +111,14 @@ func (s Server) dialAny(ctx context.Context) (*session, error) {
 
 // isDenied reports whether a database does not exist, or does not admit the role.
 func isDenied(err error) bool {
+	const (
+		invalidAuthorization = "28000"
+		noPrivilege          = "42501"
+		noDatabase           = "3D000"
+	)
+
 	e, ok := errors.AsType[*source.ConnectError](err)
-	return ok && (e.Code() == "28000" || e.Code() == "42501" || e.Code() == "3D000")
+	return ok && (e.Code() == invalidAuthorization || e.Code() == noPrivilege || e.Code() == noDatabase)
 }
 
 // primary connects to the primary, in any database.
@@ -155,7 +172,11 @@ func (c *session) wrap(err error) error {
 	e, ok := err.(*pgconn.PgError) //nolint:errorlint // one that is wrapped has its place already
 	if !ok {
 		return err
-	} else if strings.HasPrefix(e.Code, "22") && e.Code != "22023" {
+	}
+
+	const dataException = "22" // a class
+	const invalidParameterValue = "22023"
+	if strings.HasPrefix(e.Code, dataException) && e.Code != invalidParameterValue {
 		e.Message = "a value is invalid"
 	}
 	return fmt.Errorf("database %s at %s: %w", c.database, c.server.Addresses[0], e)
