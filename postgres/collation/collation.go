@@ -1,5 +1,8 @@
 // Package collation finds and rebuilds the indexes that another version of the C library or of ICU puts out of order.
 // Its functions need a superuser's session whose search_path is pg_catalog. See docs/operating-system.md.
+//
+// Unless a function says otherwise, it runs as one transaction, returns the error of pgx unchanged, and can be
+// repeated.
 package collation
 
 import (
@@ -77,7 +80,7 @@ func Databases(ctx context.Context, conn *pgx.Conn) ([]string, error) {
 const checkFunction = "pg_catalog.pgctl_bt_index_check"
 
 // InstallCheck creates the function that Check calls in the session's database, unless it exists. A standby gets it by
-// replication.
+// replication. It fails if the amcheck library is not installed on the host.
 func InstallCheck(ctx context.Context, conn *pgx.Conn) error {
 	_, err := conn.Exec(ctx, `do $$ begin if to_regproc('`+checkFunction+`') is null then
 		create function `+checkFunction+`(regclass, boolean) returns void
@@ -140,9 +143,15 @@ func Affected(ctx context.Context, conn *pgx.Conn) ([]Index, error) {
 var ErrNotInstalled = errors.New("the primary has not installed amcheck's function yet")
 
 // Check reports whether a B-tree is right for this host's libraries. It reads the whole index, and for a computed one
-// also the table. It takes the locks of a SELECT, and works on a standby.
+// also the table. It takes the locks of a SELECT, and works on a standby. Corruption is a result, not an error. It
+// returns ErrNotInstalled if the function of InstallCheck is missing.
 func Check(ctx context.Context, conn *pgx.Conn, index Index) (inOrder bool, err error) {
-	const dataCorrupted, indexCorrupted, undefinedFunction = "XX001", "XX002", "42883"
+	const (
+		dataCorrupted     = "XX001"
+		indexCorrupted    = "XX002"
+		undefinedFunction = "42883"
+	)
+
 	_, err = conn.Exec(ctx, fmt.Sprintf("select %s(%d::oid::regclass, %t)", checkFunction, index.OID, index.Computed))
 	var failure *pgconn.PgError
 	switch {
@@ -162,14 +171,16 @@ func Rebuild(ctx context.Context, conn *pgx.Conn, index Index) error {
 	if index.Exclusion {
 		return errors.New("only REINDEX INDEX can rebuild an exclusion constraint; run it when its table may be locked")
 	}
+
 	_, err := conn.Exec(ctx, "reindex index concurrently "+index.Name)
-	if failure := (*pgconn.PgError)(nil); errors.As(err, &failure) && failure.Code == uniqueViolation {
+	var failure *pgconn.PgError
+	if errors.As(err, &failure) && failure.Code == uniqueViolation {
 		return errors.New("its table has duplicates; delete or change them")
 	}
 	return err
 }
 
-// Drop drops an unfinished index without blocking writes.
+// Drop drops an unfinished index without blocking writes. After a failure the index may remain, still unfinished.
 func Drop(ctx context.Context, conn *pgx.Conn, index Index) error {
 	_, err := conn.Exec(ctx, "drop index concurrently if exists "+index.Name)
 	return err

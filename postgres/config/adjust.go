@@ -53,8 +53,10 @@ var ignorable = []string{
 
 // removed maps parameters that older manifests still set to the PostgreSQL version that removed them.
 var removed = map[string]int{
-	"wal_keep_segments": 13, "operator_precedence_warning": 14, "vacuum_cleanup_index_scale_factor": 14,
-	"stats_temp_directory": 15,
+	"wal_keep_segments":                 13,
+	"operator_precedence_warning":       14,
+	"vacuum_cleanup_index_scale_factor": 14,
+	"stats_temp_directory":              15,
 }
 
 // Adjustment is how a user parameter is taken.
@@ -71,6 +73,7 @@ func Adjust(name, value string) Adjustment {
 	plain := strings.ToLower(strings.TrimSpace(value))
 	n, err := strconv.ParseInt(plain, 0, 64)
 	minimum, limited := minimums[name]
+
 	switch {
 	case slices.Contains(redundant[name], plain):
 		return Adjustment{Drop: true}

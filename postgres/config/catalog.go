@@ -22,7 +22,7 @@ type Parameter struct {
 // Catalog holds the parameters of one PostgreSQL version, keyed by lower-case name.
 type Catalog map[string]Parameter
 
-// ParseCatalog reads the output of postgres --describe-config.
+// ParseCatalog reads the output of postgres --describe-config. It fails if the text is empty or a line lacks fields.
 func ParseCatalog(text string) (Catalog, error) {
 	c := Catalog{}
 	for line := range strings.Lines(text) {
@@ -33,6 +33,7 @@ func ParseCatalog(text string) (Catalog, error) {
 		name := strings.ToLower(f[0])
 		c[name] = Parameter{Name: f[0], Context: f[1], Type: f[3], Min: f[5], Max: f[6]}
 	}
+
 	if len(c) == 0 {
 		return nil, fmt.Errorf("describe-config: no settings")
 	}
@@ -77,6 +78,7 @@ func (c Catalog) validate(name, value string) error {
 	if err := CheckValue(name, value); err != nil {
 		return err
 	}
+
 	p, known := c[name]
 	if !known && (strings.Contains(name, ".") || name == OutputPlugins) { // of an extension or a later minor release
 		return nil
@@ -88,6 +90,7 @@ func (c Catalog) validate(name, value string) error {
 		}
 		return e
 	}
+
 	if problem := p.check(value); problem != "" {
 		return invalidParameter(name, "%s", problem)
 	}
@@ -128,6 +131,7 @@ func CheckValue(name, value string) error {
 	if reason := GuardedReason(name); reason != "" {
 		return invalidParameter(name, "managed by pgctl: %s", reason)
 	}
+
 	if strings.ContainsRune(value, 0) {
 		return invalidParameter(name, "the value contains a zero byte")
 	}
@@ -151,14 +155,17 @@ func (p Parameter) check(value string) string {
 			return fmt.Sprintf("%q is not a Boolean value", value)
 		}
 	case "INTEGER", "REAL":
+		const unitLetters = "BkMGTsmhdinu"
 		n, bare := parseNumber(value)
-		if _, ok := parseNumber(strings.TrimSpace(strings.TrimRight(value, "BkMGTsmhdinu"))); !bare && !ok {
+		_, withUnit := parseNumber(strings.TrimSpace(strings.TrimRight(value, unitLetters)))
+		if !bare && !withUnit {
 			if strings.ContainsAny(value, "0123456789") {
 				return fmt.Sprintf("%q is not a number with a unit; the units are case-sensitive: "+
 					"B, kB, MB, GB, TB, us, ms, s, min, h, d", value)
 			}
 			return fmt.Sprintf("%q is not a number", value)
 		}
+
 		low, bounded := parseNumber(p.Min)
 		high, _ := parseNumber(p.Max)
 		if bare && bounded && (n < low || n > high) {

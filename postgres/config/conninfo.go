@@ -31,11 +31,15 @@ type Outside struct {
 // channel binding.
 func (o *Outside) adjust(pairs [][2]string) [][2]string {
 	values := map[string]string{
-		"port": strings.Join(o.Ports, ","), "user": o.User, "sslmode": o.SSLMode, "channel_binding": "prefer",
+		"port":            strings.Join(o.Ports, ","),
+		"user":            o.User,
+		"sslmode":         o.SSLMode,
+		"channel_binding": "prefer",
 	}
 	for i, p := range pairs {
 		pairs[i][1] = cmp.Or(values[p[0]], p[1])
 	}
+
 	if len(o.Ports) > 1 {
 		pairs = append(pairs, [2]string{"target_session_attrs", "primary"})
 	}
@@ -62,6 +66,7 @@ func conninfo(u Upstream, libpq bool) string {
 		seconds = "60s"
 		extra = " -c statement_timeout=0 -c role=none" // pg_rewind runs SQL, under the defaults of the database
 	}
+
 	pairs := [][2]string{
 		{"host", u.Host},
 		{"port", fmt.Sprint(u.Port)},
@@ -81,12 +86,14 @@ func conninfo(u Upstream, libpq bool) string {
 		{"options", "-c wal_sender_timeout=" + seconds + " -c tcp_user_timeout=" + seconds +
 			" -c idle_session_timeout=0" + extra},
 	}
+
 	if u.Outside != nil {
 		pairs = u.Outside.adjust(pairs)
 	}
 	pairs = slices.DeleteFunc(pairs, func(p [2]string) bool {
 		return !libpq && (p[0] == "tcp_user_timeout" || strings.HasPrefix(p[0], "keepalives"))
 	})
+
 	words := make([]string, len(pairs))
 	for i, p := range pairs {
 		words[i] = p[0] + "='" + strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(p[1]) + "'"

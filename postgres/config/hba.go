@@ -24,6 +24,7 @@ func (s Settings) ident() string {
 	if s.DaemonUser != "" && s.DaemonUser != "root" {
 		users = append(users, s.DaemonUser)
 	}
+
 	text := "# Written by pgctl; changes here are overwritten.\n"
 	for _, u := range users {
 		for _, role := range []string{AgentRole, RescueRole} {
@@ -43,6 +44,7 @@ func (s Settings) hba() (string, error) {
 		"local all,replication " + agent + " peer map=" + identMap,
 		"local all,replication " + both + " reject",
 	}
+
 	members, err := networks("members", s.Members)
 	if err != nil {
 		return "", err
@@ -61,6 +63,7 @@ func (s Settings) hba() (string, error) {
 		}
 	}
 	lines = append(lines, "host all,replication "+both+" all reject")
+
 	user, err := s.userLines(members)
 	if err != nil {
 		return "", err
@@ -73,6 +76,7 @@ func (s Settings) hba() (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	lines = append(lines, migration...)
 	if s.Open && !s.fenced() {
 		lines = slices.Concat(lines, subscribers, user)
@@ -92,6 +96,7 @@ func (s Settings) subscriberLines() (lines []string, err error) {
 			lines = append(lines, "hostssl "+hbaQuote(database)+" "+SubscriberRole+" "+host+" scram-sha-256")
 		}
 	}
+
 	const both = SubscriberRole + "," + ApplyRole
 	return append(lines, "local all,replication "+both+" reject", "host all,replication "+both+" all reject"), nil
 }
@@ -108,10 +113,12 @@ func (s Settings) userLines(members []string) ([]string, error) {
 		}
 		return lines, nil
 	}
+
 	sources, err := networks("allowedSources", s.AllowedSources)
 	if err != nil {
 		return nil, err
 	}
+
 	lines := []string{"local all all scram-sha-256"}
 	all := slices.Concat([]string{"127.0.0.0/8", "::1/128"}, members, sources)
 	slices.Sort(all)
@@ -159,6 +166,7 @@ func networks(field string, addresses []string) ([]string, error) {
 		}
 		cidrs = append(cidrs, prefix.Masked().String())
 	}
+
 	slices.Sort(cidrs)
 	return slices.Compact(cidrs), nil
 }
@@ -178,6 +186,7 @@ func checkHBA(line string) string {
 	if strings.ContainsAny(line, "\n\r\x00") || strings.HasSuffix(line, `\`) {
 		return "line break"
 	}
+
 	words, ok := hbaWords(line)
 	switch {
 	case !ok:
@@ -192,8 +201,14 @@ func checkHBA(line string) string {
 			return "unsupported @file reference"
 		}
 	}
+
 	rest := words[1:]
-	if words[0] != "local" {
+	if words[0] == "local" {
+		if len(rest) < 3 {
+			return "too few fields (local, databases, users, method)"
+		}
+		rest = rest[2:]
+	} else {
 		if len(rest) < 4 {
 			return "too few fields (type, databases, users, address, method)"
 		}
@@ -202,11 +217,8 @@ func checkHBA(line string) string {
 		if problem != "" {
 			return problem
 		}
-	} else if len(rest) < 3 {
-		return "too few fields (local, databases, users, method)"
-	} else {
-		rest = rest[2:]
 	}
+
 	if len(rest) == 0 || !slices.Contains(HBAMethods, rest[0]) {
 		return "missing or unknown authentication method"
 	}
@@ -228,6 +240,7 @@ func checkAddress(words []string) (rest []string, problem string) {
 		}
 		return rest, ""
 	}
+
 	if _, err := netip.ParseAddr(address); err != nil {
 		return rest, "" // all, samehost, samenet, or a host's name
 	}

@@ -33,6 +33,7 @@ func (s Settings) migrationLines() (lines []string, err error) {
 			lines = append(lines, "hostssl all "+FeedRole+" all scram-sha-256")
 		}
 	}
+
 	const both = MigrationRole + "," + FeedRole
 	return append(lines, "local all,replication "+both+" reject", "host all,replication "+both+" all reject"), err
 }

@@ -57,6 +57,7 @@ func Render(s Settings) (Files, error) {
 		return Files{}, model.Errorf(model.CodeInvalid, "PostgreSQL %d is not supported", s.Major).At("version").
 			WithHint("supported versions are %d to %d", OldestMajor, NewestMajor)
 	}
+
 	values, err := s.parameters()
 	if err != nil {
 		return Files{}, err
@@ -65,14 +66,14 @@ func Render(s Settings) (Files, error) {
 	if err != nil {
 		return Files{}, err
 	}
-	f := Files{HBA: hba, Ident: s.ident()}
-	f.Declared = model.ChangedParameters(nil, s.Parameters)
+
 	var b strings.Builder
 	b.WriteString(Header)
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		fmt.Fprintf(&b, "%s = %s\n", name, quote(values[name]))
 	}
-	f.Conf = b.String()
+
+	f := Files{Conf: b.String(), HBA: hba, Ident: s.ident(), Declared: model.ChangedParameters(nil, s.Parameters)}
 	f.Conf += checksumLine + quote(f.Checksum()) + "\n"
 	return f, nil
 }
@@ -101,6 +102,7 @@ func (s Settings) parameters() (map[string]string, error) {
 		values["min_wal_size"] = fmt.Sprintf("%dMB", 5*s.WALSegmentMB)
 		values["max_wal_size"] = fmt.Sprintf("%dMB", 64*s.WALSegmentMB)
 	}
+
 	for name, value := range s.RaiseLimits(s.Parameters) {
 		name = strings.ToLower(name)
 		if err := CheckValue(name, value); err != nil {
@@ -109,6 +111,7 @@ func (s Settings) parameters() (map[string]string, error) {
 		values[name] = value
 	}
 	defaultOrigins(s.Major, values)
+
 	maps.Copy(values, s.managedSettings())
 	maps.Copy(values, logSettings(values["log_destination"]))
 	if !s.Open {
@@ -125,6 +128,7 @@ func (s Settings) parameters() (map[string]string, error) {
 			values["wal_retrieve_retry_interval"] = "1s" // also that of their attempts, each of which logs an error
 		}
 	}
+
 	if s.fenced() { // pg_hba.conf does not stop background workers, such as the jobs of pg_cron
 		values[FenceSetting] = string(s.Migration.Fence)
 		values["default_transaction_read_only"] = "on"
@@ -167,13 +171,18 @@ func logSettings(wanted string) map[string]string {
 		}
 		collected = collected || one == "csvlog" || one == "jsonlog"
 	}
+
 	if !collected {
 		return map[string]string{"log_destination": strings.Join(to, ","), "logging_collector": "off"}
 	}
 	return map[string]string{
-		"log_destination": strings.Join(to, ","), "logging_collector": "on",
-		"log_directory": "../log", "log_filename": "postgresql.log",
-		"log_rotation_age": "0", "log_rotation_size": "0", "log_truncate_on_rotation": "off",
+		"log_destination":          strings.Join(to, ","),
+		"logging_collector":        "on",
+		"log_directory":            "../log",
+		"log_filename":             "postgresql.log",
+		"log_rotation_age":         "0",
+		"log_rotation_size":        "0",
+		"log_truncate_on_rotation": "off",
 	}
 }
 
@@ -186,13 +195,15 @@ var receiverSettings = map[string]string{
 }
 
 func (s Settings) managedSettings() map[string]string {
-	open, archives := "off", "off" // archive_mode without an archive would retain WAL forever
+	open := "off"
 	if s.Open {
 		open = "on"
 	}
+	archives := "off" // archive_mode without an archive would retain WAL forever
 	if s.Archive {
 		archives = "on"
 	}
+
 	managed := map[string]string{
 		OpenSetting: open,
 
@@ -227,6 +238,7 @@ func (s Settings) managedSettings() map[string]string {
 
 		"lc_messages": "C",
 	}
+
 	if s.Standby || !s.Open {
 		maps.Copy(managed, receiverSettings)
 	}
@@ -246,6 +258,7 @@ func (s Settings) managedSettings() map[string]string {
 		managed["max_standby_streaming_delay"] = "0"
 		managed["max_standby_archive_delay"] = "0"
 	}
+
 	if s.Major >= 17 {
 		managed["allow_alter_system"] = "off"
 	}

@@ -55,6 +55,7 @@ func (s Sandbox) Settings() map[string]string {
 	}
 	values["max_replication_slots"] = Value(values, "max_replication_slots")
 	defaultOrigins(s.Major, values)
+
 	if s.Replayed != nil {
 		least := map[string]int{
 			"max_prepared_transactions": max(s.Replayed["max_prepared_transactions"], replayRoom),
@@ -70,6 +71,7 @@ func (s Sandbox) Settings() map[string]string {
 			}
 		}
 	}
+
 	maps.Copy(values, NoWriters(s.Major))
 	return values
 }
@@ -78,8 +80,10 @@ func (s Sandbox) Settings() map[string]string {
 // Single-user mode needs none of them.
 func NoWriters(major int) map[string]string {
 	values := map[string]string{
-		"listen_addresses": "", "autovacuum": "off", "max_logical_replication_workers": "0",
-		"max_worker_processes": "0", // libraries are still loaded; PostgreSQL logs that their workers find no room
+		"listen_addresses":                "",
+		"autovacuum":                      "off",
+		"max_logical_replication_workers": "0",
+		"max_worker_processes":            "0", // libraries are still loaded; PostgreSQL logs that their workers find no room
 	}
 	if major >= 17 {
 		values["event_triggers"] = "off" // a login would fire them

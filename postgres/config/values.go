@@ -40,7 +40,8 @@ func (s Settings) RaiseLimits(parameters map[string]string) map[string]string {
 			raised := map[string]string{}
 			maps.Copy(raised, parameters)
 			maps.DeleteFunc(raised, func(key, _ string) bool { return strings.EqualFold(key, name) })
-			raised[name], parameters = strconv.Itoa(s.PrimaryLimits[name]), raised
+			raised[name] = strconv.Itoa(s.PrimaryLimits[name])
+			parameters = raised
 		}
 	}
 	return parameters

@@ -45,41 +45,48 @@ type Config struct {
 // server_login_retry is short because PgBouncer waits all of it after a failed connection, even if the host has
 // changed since. pgjdbc before 42.7 sends extra_float_digits at startup.
 func (c Config) ini(dir string, port int) string {
-	size := max(c.Spec.MaxDBConnections/max(c.Spec.Instances, 1), 1)
 	var b strings.Builder
 	fmt.Fprintf(&b, "; Written by pgctl; changes here are overwritten.\n[databases]\n* = host=%s port=%d\n\n[pgbouncer]\n",
 		c.ServerHost, c.ServerPort)
 	set := func(name string, value any) { fmt.Fprintf(&b, "%s = %v\n", name, value) }
+
 	set("listen_addr", c.Listen)
 	set("listen_port", port)
 	set("listen_backlog", 4096)
 	set("unix_socket_dir", dir)
 	set("unix_socket_mode", "0700")
+
 	set("admin_users", adminUser)
 	set("auth_type", "hba")
 	set("auth_hba_file", filepath.Join(dir, hbaFile))
 	set("auth_file", filepath.Join(dir, usersFile))
 	set("auth_user", c.Spec.User)
 	set("auth_query", fmt.Sprintf(`SELECT * FROM "%s".user_lookup($1)`, c.Spec.Schema))
+
 	set("client_tls_sslmode", "require")
 	set("client_tls_cert_file", filepath.Join(dir, certFile))
 	set("client_tls_key_file", filepath.Join(dir, keyFile))
 	set("client_tls_ca_file", filepath.Join(dir, caFile)) // otherwise each reload parses the system's roots
 	set("server_tls_sslmode", "verify-ca")
 	set("server_tls_ca_file", filepath.Join(dir, caFile))
+
+	size := max(c.Spec.MaxDBConnections/max(c.Spec.Instances, 1), 1)
 	set("pool_mode", c.Spec.Mode)
 	set("max_client_conn", 10000)
 	set("max_db_connections", size)
 	set("default_pool_size", size)
+
 	set("server_connect_timeout", 3)
 	set("server_login_retry", 0.2)
 	set("tcp_keepidle", 10)
 	set("tcp_keepintvl", 5)
 	set("tcp_keepcnt", 3)
 	set("ignore_startup_parameters", "extra_float_digits")
+
 	set("log_connections", 0)
 	set("log_disconnections", 0)
 	set("log_stats", 0)
+
 	var major, minor int
 	if _, err := fmt.Sscanf(c.Version, "%d.%d", &major, &minor); err == nil && (major > 1 || minor >= 21) {
 		set("max_prepared_statements", 200)
@@ -101,6 +108,7 @@ func (c Config) hba() string {
 		}
 	}
 	slices.Sort(networks)
+
 	text := "local pgbouncer " + adminUser + " trust\nlocal all " + quote(c.Spec.User) + " trust\n"
 	if addr, err := netip.ParseAddr(c.Address); err == nil {
 		text += fmt.Sprintf("hostssl all %s %s scram-sha-256\n", quote(c.Spec.User), netip.PrefixFrom(addr, addr.BitLen()))

@@ -51,14 +51,17 @@ func (p Process) withConsole(ctx context.Context, use func(console) error) error
 func (p Process) withSession(ctx context.Context, user, database string, use func(console) error) error {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
+
 	conn, err := process.DialSocket(ctx, filepath.Join(p.dir(), ".s.PGSQL."+strconv.Itoa(p.Port)))
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) {
 		return ErrNotRunning
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })() // interrupts a read
+
 	c := console{conn, pgproto3.NewFrontend(conn, conn)}
 	c.frontend.SetMaxBodyLen(maxFileSize)
 	_, err = c.exchange(&pgproto3.StartupMessage{
@@ -80,12 +83,14 @@ func (c console) exchange(request pgproto3.FrontendMessage) (rows []map[string]s
 	if err := c.frontend.Flush(); err != nil {
 		return nil, err
 	}
+
 	var columns []string
 	for len(rows) < maxRows {
 		reply, err := c.frontend.Receive()
 		if err != nil {
 			return nil, err
 		}
+
 		switch m := reply.(type) {
 		case *pgproto3.ErrorResponse:
 			return nil, commandError(m.Message)
@@ -114,7 +119,7 @@ func (p Process) query(ctx context.Context, command string) (rows []map[string]s
 	return rows, err
 }
 
-// Ping checks that the admin console answers.
+// Ping checks that the admin console answers. It returns ErrNotRunning if nothing listens on the socket.
 func (p Process) Ping(ctx context.Context) error {
 	return p.withConsole(ctx, func(console) error { return nil })
 }
@@ -131,12 +136,14 @@ func (p Process) Reload(ctx context.Context) error {
 }
 
 // Pause makes clients wait before their next transaction, or session in session mode, until Resume. It does not wait
-// for those in progress; Servers is empty once they have ended. It is idempotent.
+// for those in progress; Servers is empty once they have ended. It is idempotent. After an error the pause may have
+// begun.
 func (p Process) Pause(ctx context.Context) error {
 	return p.withConsole(ctx, func(c console) error {
 		if err := c.awaitLogins(ctx); err != nil {
 			return err
 		}
+
 		defer time.AfterFunc(pauseReplyTimeout, func() { _ = c.conn.SetReadDeadline(time.Unix(1, 0)) }).Stop()
 		_, err := c.exchange(&pgproto3.Query{String: "PAUSE"})
 		if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -192,14 +199,18 @@ func (p Process) Servers(ctx context.Context) ([]Server, error) {
 	for _, row := range rows {
 		busy := row["state"] != "idle" && row["state"] != "used"
 		servers = append(servers, Server{
-			Database: row["database"], User: row["user"], Host: row["addr"], Busy: busy,
-			LastUse: row["remote_pid"] + " " + row["request_time"],
+			Database: row["database"],
+			User:     row["user"],
+			Host:     row["addr"],
+			Busy:     busy,
+			LastUse:  row["remote_pid"] + " " + row["request_time"],
 		})
 	}
 	return servers, err
 }
 
-// Disconnect closes all client and server connections of a database. New clients can connect afterwards.
+// Disconnect closes all client and server connections of a database. New clients can connect afterwards. A failure may
+// leave the database paused; see ResumeDatabases.
 func (p Process) Disconnect(ctx context.Context, database string) error {
 	if _, err := p.query(ctx, "KILL "+quote(database)); err != nil {
 		return err

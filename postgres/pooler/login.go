@@ -21,20 +21,26 @@ import (
 func (p Process) CheckLogin(ctx context.Context, address string, spec model.Pooler, database string) error {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
+
 	config, err := pgx.ParseConfig(fmt.Sprintf(
 		"host=%s port=%d sslmode=require sslcert='' sslkey='' sslrootcert='' target_session_attrs=any", address, p.Port))
 	if err != nil {
 		return err
 	}
-	config.User, config.Password, config.Database = spec.User, p.password(spec.User), database
+	config.User = spec.User
+	config.Password = p.password(spec.User)
+	config.Database = database
 	config.RuntimeParams = nil
 	config.DialFunc = (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(address)}}).DialContext
+
 	conn, err := untrusted.Connect(ctx, config)
 	if pgErr, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return commandError(pgErr.Message)
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
+
 	session, err := conn.PgConn().Hijack()
 	if err != nil {
 		_ = conn.Close(ctx) // err says more
@@ -42,6 +48,7 @@ func (p Process) CheckLogin(ctx context.Context, address string, spec model.Pool
 	}
 	defer session.Conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = session.Conn.Close() })() // interrupts a read
+
 	_, err = console{session.Conn, session.Frontend}.exchange(&pgproto3.Query{
 		String: fmt.Sprintf("BEGIN; SELECT FROM %s.user_lookup('')", quote(spec.Schema)),
 	})

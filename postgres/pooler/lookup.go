@@ -47,13 +47,14 @@ select exists (
 
 // InstallLookup creates the function that auth_query calls in the database of conn, unless it is intact. PgBouncer
 // runs that query in the database that the client asks for. conn must be a superuser's session on the primary, and
-// the role spec.User must exist.
+// the role spec.User must exist. It is one transaction, and fails if it has to wait five seconds for a lock.
 func InstallLookup(ctx context.Context, conn *pgx.Conn, spec model.Pooler) error {
 	var installed bool
 	err := conn.QueryRow(ctx, installedSQL, spec.Schema, spec.User, lookupBody).Scan(&installed)
 	if err != nil || installed {
 		return err
 	}
+
 	schema := pgx.Identifier{spec.Schema}.Sanitize()
 	role := pgx.Identifier{spec.User}.Sanitize()
 	return pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{AccessMode: pgx.ReadWrite}, func(tx pgx.Tx) error {

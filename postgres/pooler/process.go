@@ -78,6 +78,9 @@ func (h Host) Ports() []int {
 // Process is the PgBouncer on one port. It outlives the daemon, and is found again by its Unix socket.
 //
 // The directory belongs to the unprivileged user. The daemon follows no link in it and trusts no content.
+//
+// Commands on the admin console return ErrNotRunning if nothing listens, and time out after three seconds. Each file is
+// replaced atomically, but a method that writes several may fail after only some of them.
 type Process struct {
 	Host
 	Port int
@@ -94,6 +97,7 @@ func (p Process) credential() (*syscall.Credential, error) {
 	if p.User != 0 && p.Units {
 		return &syscall.Credential{Uid: uint32(p.User), Gid: uint32(p.User)}, nil
 	}
+
 	u, err := user.Lookup(p.OSUser)
 	if err != nil {
 		return nil, fmt.Errorf("look up the OS user for PgBouncer: %w", err)
@@ -132,6 +136,7 @@ func (p Process) ReadFile(name string) []byte {
 		return nil
 	}
 	defer file.Close()
+
 	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() {
 		return nil
 	}
@@ -170,6 +175,7 @@ func (p Process) replace(name string, text []byte) error {
 	if err != nil {
 		return err
 	}
+
 	err = errors.Join(os.MkdirAll(p.dir(), 0o700), os.Chmod(p.RunDir, 0o755))
 	if err == nil && owner != nil {
 		err = os.Lchown(p.dir(), int(owner.Uid), int(owner.Gid))
@@ -177,6 +183,7 @@ func (p Process) replace(name string, text []byte) error {
 	if err != nil {
 		return err
 	}
+
 	path := filepath.Join(p.dir(), name)
 	_ = os.Remove(path + ".new") // left by a daemon that was killed
 	file, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
@@ -192,7 +199,8 @@ func (p Process) replace(name string, text []byte) error {
 	return os.Rename(path+".new", path)
 }
 
-// Start starts PgBouncer and waits until its admin console answers. name identifies its systemd unit.
+// Start starts PgBouncer and waits until its admin console answers. name identifies its systemd unit. It returns
+// model.CodeUnavailable if PgBouncer is not installed, exits, or does not answer within five seconds.
 func (p Process) Start(ctx context.Context, name string, resources model.Resources) error {
 	binary := Binary()
 	if binary == "" {
@@ -203,6 +211,7 @@ func (p Process) Start(ctx context.Context, name string, resources model.Resourc
 	if err != nil {
 		return err
 	}
+
 	args := []string{filepath.Join(p.dir(), iniFile)}
 	logs := filepath.Join(p.dir(), logFile)
 	var pid int
@@ -216,9 +225,11 @@ func (p Process) Start(ctx context.Context, name string, resources model.Resourc
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	for started := process.StartTime(pid); p.Ping(ctx) != nil; {
+	started := process.StartTime(pid)
+	for p.Ping(ctx) != nil {
 		if !(process.Local{}).Alive(pid, started) || clock.Sleep(ctx, pollInterval) != nil {
 			return model.Errorf(model.CodeUnavailable, "PgBouncer did not start on port %d", p.Port).
 				WithHint("check whether the port is in use; see %s", logs)
@@ -227,7 +238,8 @@ func (p Process) Start(ctx context.Context, name string, resources model.Resourc
 	return nil
 }
 
-// SetLimits changes the resource limits of the unit that Start created. It does nothing for a plain process.
+// SetLimits changes the resource limits of the unit that Start created. It does nothing for a plain process. It fails
+// like systemd.SetPoolerLimits.
 func (p Process) SetLimits(ctx context.Context, name string, resources model.Resources) error {
 	if !p.Units {
 		return nil
@@ -235,21 +247,23 @@ func (p Process) SetLimits(ctx context.Context, name string, resources model.Res
 	return systemd.SetPoolerLimits(ctx, name, resources)
 }
 
-// Stop ends the process, if it is running, and disconnects its clients.
+// Stop ends the process, if it is running, and disconnects its clients. It fails if the socket is still open after five
+// seconds; it sends no signal.
 func (p Process) Stop(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	for {
-		// PgBouncer exits without a reply.
-		if _, err := p.query(ctx, "SHUTDOWN"); errors.Is(err, ErrNotRunning) {
+		_, err := p.query(ctx, "SHUTDOWN") // PgBouncer exits without a reply
+		if errors.Is(err, ErrNotRunning) {
 			return nil
-		} else if clock.Sleep(ctx, pollInterval) != nil {
+		}
+		if clock.Sleep(ctx, pollInterval) != nil {
 			return fmt.Errorf("PgBouncer on port %d did not stop: %w", p.Port, errors.Join(err, ctx.Err()))
 		}
 	}
 }
 
-// Remove stops the process and removes its directory.
+// Remove stops the process and removes its directory. If Stop fails, the directory remains.
 func (p Process) Remove(ctx context.Context) error {
 	if err := p.Stop(ctx); err != nil {
 		return err

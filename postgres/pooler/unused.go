@@ -9,16 +9,18 @@ import (
 )
 
 // CloseIfDeserted closes the connections to a database if it has no client and none of them is in use or logging in.
-// It reports whether it did.
+// It reports whether it did. With an error, true means only that it tried.
 func (p Process) CloseIfDeserted(ctx context.Context, database string) (closed bool, err error) {
 	inUse := func(pool map[string]string) bool {
 		return pool["database"] == database && slices.ContainsFunc(
 			[]string{"cl_active", "cl_waiting", "sv_active", "sv_login"}, func(n string) bool { return pool[n] != "0" })
 	}
+
 	argument := database // has at most 63 bytes, including any quotes
 	if strings.Trim(database, "0123456789_abcdefghijklmnopqrstuvwxyz") != "" {
 		argument = quote(database)
 	}
+
 	err = p.withConsole(ctx, func(c console) error {
 		pools, err := c.exchange(&pgproto3.Query{String: "SHOW POOLS"})
 		closed = err == nil && !slices.ContainsFunc(pools, inUse)

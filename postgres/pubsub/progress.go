@@ -48,6 +48,7 @@ func (p *Progress) Update(s Sample, now time.Duration) (model.PubSubState, strin
 	if p.copied == nil || s.Copying != p.copied.Copying {
 		p.copied = &s
 	}
+
 	switch {
 	case s.ApplyErrors > p.advanced.ApplyErrors:
 		return model.PubSubFailing, "its worker fails to apply changes"

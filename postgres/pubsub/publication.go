@@ -1,6 +1,8 @@
 // Package pubsub maintains declared publications and subscriptions with SQL. It changes only what it has created:
 // publications that have its comment, and subscriptions that config.ApplyRole owns. Local sessions must come from
 // control.Instance.Connect. They never read a user's table, since planning that can run the functions of its owner.
+//
+// A statement that fails is reported with the error of pgx, and the call can be repeated in a new session.
 package pubsub
 
 import (
@@ -54,6 +56,7 @@ func planPublication(name string, p model.Publication, tables []table) (statemen
 			problems = errors.Join(problems, fmt.Errorf("table %s does not exist, or is unlogged", wanted))
 		}
 	}
+
 	complete := problems == nil
 	alter := "alter publication " + quote(name)
 	for _, t := range tables {
@@ -74,6 +77,7 @@ func planPublication(name string, p model.Publication, tables []table) (statemen
 		case !t.Published:
 			statements = append(statements, alter+" add table only "+quoted)
 		}
+
 		if !t.Readable {
 			statements = append(statements, "grant connect on database "+quote(p.Database)+" to "+reader,
 				"grant usage on schema "+quote(t.Schema)+" to "+reader, "grant select on "+quoted+" to "+reader)
@@ -89,9 +93,11 @@ func Publish(ctx context.Context, conn *pgx.Conn, name string, p model.Publicati
 		"select (oid, pubname) in ("+ownPublications+") from pg_publication where pubname = $1", name)
 	if err != nil {
 		return nil, err
-	} else if slices.Contains(own, false) {
+	}
+	if slices.Contains(own, false) {
 		return nil, errTaken
 	}
+
 	tables, err := records[table](ctx, conn, tablesSQL, name, p.Tables)
 	if err != nil {
 		return nil, err
@@ -102,6 +108,7 @@ func Publish(ctx context.Context, conn *pgx.Conn, name string, p model.Publicati
 			"create publication "+quote(name)+" with (publish_via_partition_root = true)",
 			"comment on publication "+quote(name)+" is "+marker)
 	}
+
 	done, err := run(ctx, conn, statements...)
 	return done, errors.Join(err, problems)
 }
@@ -114,7 +121,8 @@ func PublishingDatabases(ctx context.Context, conn *pgx.Conn) ([]string, error) 
 		where datallowconn and not datistemplate and datconnlimit <> -2 and to_regrole($1) is not null`, reader)
 }
 
-// Unpublish drops the publications of a database other than keep, and revokes the right to read unpublished tables.
+// Unpublish drops the publications of a database other than keep, and revokes the right to read unpublished tables. It
+// is one transaction, so a failure changes nothing.
 func Unpublish(ctx context.Context, conn *pgx.Conn, keep []string) ([]string, error) {
 	statements, err := column[string](ctx, conn, `with own as (`+ownPublications+`)
 		select format('drop publication %I', pubname) from own where pubname <> all ($1::text[])
@@ -129,7 +137,8 @@ func Unpublish(ctx context.Context, conn *pgx.Conn, keep []string) ([]string, er
 	return run(ctx, conn, statements...)
 }
 
-// DropSlot disconnects the consumer of a slot and drops it, if it exists.
+// DropSlot disconnects the consumer of a slot and drops it, if it exists. It fails if the consumer has not exited
+// within two seconds, or has reconnected.
 func DropSlot(ctx context.Context, conn *pgx.Conn, slot string) error {
 	from := " from pg_replication_slots where slot_name = " + literal(slot)
 	_, err := run(ctx, conn, "select pg_terminate_backend(active_pid, 2000)"+from,

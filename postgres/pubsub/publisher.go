@@ -28,6 +28,7 @@ func (p Publisher) conninfo() string {
 		hosts = append(hosts, a.Host)
 		ports = append(ports, strconv.Itoa(a.Port))
 	}
+
 	passfile, ca := control.SubscriptionFiles(p.Slot)
 	// With row_security=off, a policy makes the copy of a table fail instead of leaving out rows.
 	text := fmt.Sprintf("application_name=%s host=%s port=%s dbname=%s user='%s' passfile=%s sslmode=%s "+

@@ -43,6 +43,7 @@ func List(ctx context.Context, conn *pgx.Conn) ([]Existing, error) {
 func (e Existing) Drop(ctx context.Context, conn *pgx.Conn, withSlot bool) ([]string, error) {
 	alter := "alter subscription " + quote(e.Name)
 	drop := "drop subscription " + quote(e.Name)
+
 	if !withSlot {
 		// With a table that is being copied, PostgreSQL would connect even for a subscription without a slot.
 		if _, err := run(ctx, conn, alter+" disable", alter+" set (slot_name = none)",
@@ -51,11 +52,13 @@ func (e Existing) Drop(ctx context.Context, conn *pgx.Conn, withSlot bool) ([]st
 		}
 		return []string{drop}, nil
 	}
+
 	if e.Enabled || !e.Attached {
 		if _, err := run(ctx, conn, alter+" disable", alter+" set (slot_name = "+literal(e.Slot)+")"); err != nil {
 			return nil, err
 		}
 	}
+
 	done, err := run(ctx, conn, drop)
 	if err != nil && strings.Contains(err.Error(), `replication slot "`+e.Slot+`" does not exist`) {
 		return e.Drop(ctx, conn, false)
@@ -105,6 +108,7 @@ func (s Subscription) decide(up upstream, targets []target, copied map[string]in
 	case len(up.Tables) == 0:
 		return false, fmt.Errorf("publication %s has no tables", s.From.Publication)
 	}
+
 	byName := map[string]target{}
 	for _, t := range targets {
 		byName[t.Name] = t
@@ -130,14 +134,17 @@ func (s Subscription) Apply(ctx context.Context, conn *pgx.Conn) (sample Sample,
 	if err := s.configure(ctx, conn); err != nil {
 		return sample, nil, err
 	}
+
 	remote, up, err := s.From.open(ctx)
 	if err != nil {
 		return sample, nil, err
 	}
 	defer func() { _ = remote.Close(ctx) }() // nothing is pending
 	if up.HasSlot && up.Confirmed > 0 {
-		sample.Confirmed, sample.Lag = up.Confirmed, max(up.End-up.Confirmed, 0)
+		sample.Confirmed = up.Confirmed
+		sample.Lag = max(up.End-up.Confirmed, 0)
 	}
+
 	targets, err := records[target](ctx, conn, targetsSQL, s.Name, slices.Collect(maps.Keys(up.Tables)), config.ApplyRole)
 	if err != nil {
 		return sample, nil, err
@@ -147,23 +154,34 @@ func (s Subscription) Apply(ctx context.Context, conn *pgx.Conn) (sample Sample,
 		return sample, nil, err
 	}
 	change, err := s.decide(up, targets, copied)
-	if err == nil && (change || slices.ContainsFunc(targets, func(t target) bool { return !t.Granted })) {
-		_, err = roles.Apply(ctx, conn, s.owner(targets))
+	if err != nil {
+		return sample, nil, err
+	}
+
+	if change || slices.ContainsFunc(targets, func(t target) bool { return !t.Granted }) {
+		if _, err := roles.Apply(ctx, conn, s.owner(targets)); err != nil {
+			return sample, nil, err
+		}
 	}
 	switch {
-	case err != nil:
+
 	case s.Existing == nil:
 		changes, err = s.create(ctx, conn, remote, up.Major)
 	case change:
 		changes, err = run(ctx, conn, "alter subscription "+quote(s.Name)+" refresh publication")
 	}
-	if err == nil && !maps.Equal(copied, up.Tables) {
+	if err != nil {
+		return sample, changes, err
+	}
+
+	if !maps.Equal(copied, up.Tables) {
 		text, _ := json.Marshal(up.Tables) // strings and integers
-		_, err = run(ctx, conn, "comment on subscription "+quote(s.Name)+" is "+literal(string(text)))
+		if _, err := run(ctx, conn, "comment on subscription "+quote(s.Name)+" is "+literal(string(text))); err != nil {
+			return sample, changes, err
+		}
 	}
-	if err == nil {
-		err = sample.read(ctx, conn, s.Name)
-	}
+
+	err = sample.read(ctx, conn, s.Name)
 	return sample, changes, err
 }
 
@@ -178,20 +196,24 @@ func (s Subscription) copiedTables(ctx context.Context, conn *pgx.Conn) (tables 
 }
 
 // configure corrects the connection of an existing subscription, or checks that the name of a new one is free.
-func (s Subscription) configure(ctx context.Context, conn *pgx.Conn) (err error) {
-	switch e, alter := s.Existing, "alter subscription "+quote(s.Name); {
-	case e == nil:
-		var taken []bool
-		taken, err = column[bool](ctx, conn, `select true from pg_subscription join pg_database d on d.oid = subdbid
+func (s Subscription) configure(ctx context.Context, conn *pgx.Conn) error {
+	if s.Existing == nil {
+		taken, err := column[bool](ctx, conn, `select true from pg_subscription join pg_database d on d.oid = subdbid
 			where subname = $1 and datname = current_database()`, s.Name)
 		if len(taken) > 0 {
 			return errTaken
 		}
-	case e.Conninfo != s.From.conninfo() || !e.Synchronous:
-		if _, err = roles.Apply(ctx, conn, s.owner(nil)); err == nil {
-			_, err = run(ctx, conn, alter+" connection "+literal(s.From.conninfo()), alter+" set (synchronous_commit = on)")
-		}
+		return err
 	}
+	if s.Existing.Conninfo == s.From.conninfo() && s.Existing.Synchronous {
+		return nil
+	}
+
+	if _, err := roles.Apply(ctx, conn, s.owner(nil)); err != nil {
+		return err
+	}
+	alter := "alter subscription " + quote(s.Name)
+	_, err := run(ctx, conn, alter+" connection "+literal(s.From.conninfo()), alter+" set (synchronous_commit = on)")
 	return err
 }
 
@@ -219,22 +241,24 @@ func (s Subscription) create(ctx context.Context, conn, remote *pgx.Conn, publis
 			options += ", failover = true"
 		}
 	}
+
 	sql := fmt.Sprintf("%s connection %s publication %s with (%s); alter subscription %s owner to %s",
 		create, literal(s.From.conninfo()), quote(s.From.Publication), options, quote(s.Name), config.ApplyRole)
 	if s.Major < switchesUserMajor { // only a superuser can become the owner
 		sql = fmt.Sprintf("alter role %s superuser; %s; alter role %[1]s nosuperuser", config.ApplyRole, sql)
 	}
-	_, err := run(ctx, conn, "begin", sql, "rollback") // what is bound to fail must leave no slot behind
-	if err == nil {
-		err = DropSlot(ctx, remote, s.From.Slot) // of an interrupted attempt
+
+	if _, err := run(ctx, conn, "begin", sql, "rollback"); err != nil { // what is bound to fail must leave no slot behind
+		return nil, err
 	}
-	if err == nil {
-		_, err = run(ctx, remote, "select pg_create_logical_replication_slot("+arguments+")")
+
+	if err := DropSlot(ctx, remote, s.From.Slot); err != nil { // of an interrupted attempt
+		return nil, err
 	}
-	if err == nil {
-		_, err = run(ctx, conn, sql)
+	if _, err := run(ctx, remote, "select pg_create_logical_replication_slot("+arguments+")"); err != nil {
+		return nil, err
 	}
-	if err != nil {
+	if _, err := run(ctx, conn, sql); err != nil {
 		return nil, err
 	}
 	return []string{create}, nil

@@ -38,6 +38,7 @@ func readRoles(ctx context.Context, conn *pgx.Conn) (map[string]*role, error) {
 	for flag, column := range flagColumns {
 		flags = append(flags, literal(flag), column)
 	}
+
 	rows, err := conn.Query(ctx, `select rolname, coalesce(rolpassword, ''),
 		json_build_object(`+strings.Join(flags, ", ")+`),
 		(select json_agg(json_build_object('Group', pg_get_userbyid(roleid), 'Admin', admin_option,
@@ -52,6 +53,7 @@ func readRoles(ctx context.Context, conn *pgx.Conn) (map[string]*role, error) {
 		return nil, err
 	}
 	defer rows.Close()
+
 	all := map[string]*role{}
 	for rows.Next() {
 		var name string
@@ -76,10 +78,12 @@ type editor struct {
 
 func newEditor(ctx context.Context, conn *pgx.Conn) (*editor, error) {
 	all, err := readRoles(ctx, conn)
-	e := &editor{conn: conn, roles: all}
-	if err == nil {
-		err = conn.QueryRow(ctx, "select pg_get_userbyid(10)::text").Scan(&e.bootstrap)
+	if err != nil {
+		return nil, err
 	}
+
+	e := &editor{conn: conn, roles: all}
+	err = conn.QueryRow(ctx, "select pg_get_userbyid(10)::text").Scan(&e.bootstrap)
 	return e, err
 }
 

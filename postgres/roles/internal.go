@@ -71,13 +71,15 @@ const functionsSQL = `select oid, xmin from pg_proc where pronamespace = 'pg_cat
 
 // CheckInternal returns the repairs that pgctl's own roles and database postgres need, given the password of
 // config.ReplicationRole and any others that it may keep. It changes nothing. A role or database that is missing needs
-// further repairs once it exists, so call it again after executing the result.
+// further repairs once it exists, so call it again after executing the result. It reads pg_authid, so it fails with
+// insufficient_privilege unless conn is a superuser's.
 func CheckInternal(ctx context.Context, conn *pgx.Conn, password string, tolerated ...string) ([]Repair, error) {
 	rows, _ := conn.Query(ctx, repairsSQL, config.AgentRole, config.RescueRole, config.ReplicationRole, strategy(conn))
 	repairs, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Repair])
 	if err != nil {
 		return nil, err
 	}
+
 	verifiers, err := queryMap(ctx, conn,
 		"select rolname, coalesce(rolpassword, '') from pg_authid where rolname = "+literal(config.ReplicationRole))
 	current, found := verifiers[config.ReplicationRole]
@@ -85,6 +87,7 @@ func CheckInternal(ctx context.Context, conn *pgx.Conn, password string, tolerat
 	if err != nil || !found || isCurrent(password) || slices.ContainsFunc(tolerated, isCurrent) {
 		return repairs, err
 	}
+
 	v, err := verifier(password)
 	if err != nil {
 		return nil, err
@@ -102,7 +105,7 @@ type Version struct {
 	Databases string
 }
 
-// ReadVersion returns the current Version. Every change to a row gives it a new xmin.
+// ReadVersion returns the current Version. Every change to a row gives it a new xmin. It fails like CheckInternal.
 func ReadVersion(ctx context.Context, conn *pgx.Conn) (v Version, err error) {
 	const digest = `select count(*) || ':' || coalesce(sum(xmin::text::bigint), 0) from `
 	err = conn.QueryRow(ctx, `select

@@ -26,16 +26,19 @@ func ApplyPeople(ctx context.Context, conn *pgx.Conn, p People) (applied []strin
 	if err != nil {
 		return nil, err
 	}
+
 	for _, name := range sortedKeys(e.roles) { // first, so that no other error can delay it
 		if _, member := p.Members[name]; e.roles[name].person && !member {
 			e.lock(ctx, name, p)
 		}
 	}
+
 	for group, flags := range map[string][]string{p.LoginGroup: {"NOLOGIN"}, p.AdminGroup: {"NOLOGIN", "CREATEDB"}} {
 		if len(p.Members) > 0 && group != "" && e.roles[group] == nil {
 			e.setAttributes(ctx, group, flags, "")
 		}
 	}
+
 	for _, name := range sortedKeys(p.Members) {
 		if e.claim(ctx, name, p) {
 			e.admit(ctx, name, p)
@@ -50,6 +53,7 @@ func (e *editor) claim(ctx context.Context, name string, p People) bool {
 	subject := "member " + name
 	mark := "comment on role " + quote(name) + " is " + literal(personComment)
 	inLoginGroup := func(m membership) bool { return m.Group == p.LoginGroup }
+
 	switch {
 	case r == nil:
 		if !e.exec(ctx, subject, "create role "+quote(name)+"; "+mark) {
@@ -75,6 +79,7 @@ func (e *editor) admit(ctx context.Context, name string, p People) {
 	e.setParameters(ctx, name, p.Settings)
 	e.removePassword(ctx, name)
 	e.grant(ctx, name, false, p.LoginGroup)
+
 	if p.Members[name] {
 		e.setAttributes(ctx, name, []string{"SUPERUSER"}, "")
 		return
@@ -104,6 +109,7 @@ func (e *editor) lock(ctx context.Context, name string, p People) {
 	if active {
 		e.terminate(ctx, name)
 	}
+
 	e.removePassword(ctx, name)
 	e.revoke(ctx, name, p.LoginGroup, p.AdminGroup)
 }
@@ -115,6 +121,7 @@ func (e *editor) release(ctx context.Context, name string) {
 		groups = append(groups, m.Group)
 	}
 	e.revoke(ctx, name, groups...)
+
 	e.terminate(ctx, name)
 	if e.exec(ctx, "role "+name, "comment on role "+quote(name)+" is null") {
 		e.roleChanged(name, "no longer a person's")

@@ -18,9 +18,13 @@ import (
 // Declared returns the roles, memberships and databases that a cluster's spec declares, without passwords.
 func Declared(spec model.ClusterSpec) Spec {
 	s := Spec{
-		Users: spec.Roles(), Databases: spec.AllDatabases(),
-		MemberOf: map[string][]string{}, AdminOf: map[string][]string{}, Settings: map[string]map[string]string{},
+		Users:     spec.Roles(),
+		Databases: spec.AllDatabases(),
+		MemberOf:  map[string][]string{},
+		AdminOf:   map[string][]string{},
+		Settings:  map[string]map[string]string{},
 	}
+
 	for name, database := range spec.PreparedDatabases {
 		sets := database.RoleSets(name)
 		for _, set := range sets {
@@ -29,6 +33,7 @@ func Declared(spec model.ClusterSpec) Spec {
 				searchPath = []string{set.Schema}
 				s.AdminOf[sets[0].Owner()] = append(s.AdminOf[sets[0].Owner()], set.WithUser(set.Owner())...)
 			}
+
 			for role := range set.Roles() {
 				s.Settings[role] = map[string]string{"search_path": "$user, " + strings.Join(searchPath, ", ")}
 				if group, isUser := strings.CutSuffix(role, model.UserSuffix); isUser {
@@ -106,6 +111,7 @@ func wantedPrivileges(name string, database model.PreparedDatabase) []privilege 
 		all = append(all, privilege{Schema: schema, Type: "USAGE", Grantee: set.Reader()},
 			privilege{Schema: schema, Type: "USAGE", Grantee: set.Writer()})
 	}
+
 	for _, schema := range sortedKeys(database.Schemas) {
 		use(schema, sets[0])
 	}
@@ -118,7 +124,8 @@ func wantedPrivileges(name string, database model.PreparedDatabase) []privilege 
 }
 
 // Prepare creates the schemas, privileges and extensions of a prepared database, and revokes and drops nothing. conn
-// must be connected to that database, after Apply has created its roles. The results are as for Apply.
+// must be connected to that database, after Apply has created its roles. As in Apply, what fails does not hold up the
+// rest, and the changes are returned together with the errors.
 func Prepare(ctx context.Context, conn *pgx.Conn, name string, database model.PreparedDatabase) ([]string, error) {
 	e := &editor{conn: conn}
 	subject := "database " + name
@@ -127,6 +134,7 @@ func Prepare(ctx context.Context, conn *pgx.Conn, name string, database model.Pr
 	if err != nil {
 		return nil, err
 	}
+
 	owners := map[string]string{}
 	for _, schema := range database.Extensions {
 		if schemas[schema] == "" {
@@ -139,6 +147,7 @@ func Prepare(ctx context.Context, conn *pgx.Conn, name string, database model.Pr
 	for _, set := range sets[1:] {
 		owners[set.Schema] = set.Owner()
 	}
+
 	for _, schema := range sortedKeys(owners) {
 		sql := "alter schema %s owner to %s"
 		change := "%s: schema %s given to %s"
@@ -151,6 +160,7 @@ func Prepare(ctx context.Context, conn *pgx.Conn, name string, database model.Pr
 			e.changed(change, subject, schema, owner)
 		}
 	}
+
 	e.grantMissing(ctx, subject, wantedPrivileges(name, database))
 	e.applyExtensions(ctx, subject, database.Extensions)
 	return e.result()
@@ -168,6 +178,7 @@ func (e *editor) grantMissing(ctx context.Context, subject string, wanted []priv
 		e.fail(subject, err)
 		return
 	}
+
 	var statements []string
 	for _, p := range wanted {
 		if !granted[p] {
@@ -188,17 +199,24 @@ func (e *editor) applyExtensions(ctx context.Context, subject string, wanted map
 		e.fail(subject, err)
 		return
 	}
+
 	pending := maps.Clone(wanted)
-	earlierErrors := len(e.errs)
 	maps.DeleteFunc(pending, func(name, schema string) bool { return current[name] == schema })
+
+	earlierErrors := len(e.errs)
 	for before := 0; len(pending) != before && !e.stopped; {
 		before = len(pending)
 		e.errs = e.errs[:earlierErrors]
 		for _, name := range sortedKeys(pending) {
 			about := subject + ": extension " + name
 			schema := pending[name]
-			if current[name] == "" && e.createExtension(ctx, about, name, schema) ||
-				current[name] != "" && e.exec(ctx, about, "alter extension "+quote(name)+" set schema "+quote(schema)) {
+			var done bool
+			if current[name] == "" {
+				done = e.createExtension(ctx, about, name, schema)
+			} else {
+				done = e.exec(ctx, about, "alter extension "+quote(name)+" set schema "+quote(schema))
+			}
+			if done {
 				e.changed("%s: extension %s is in schema %s", subject, name, pending[name])
 				delete(pending, name)
 			}
@@ -228,20 +246,24 @@ func (e *editor) createExtension(ctx context.Context, subject, name, schema stri
 	var risky bool
 	err := e.conn.QueryRow(ctx, `select exists(select from pg_available_extensions a join pg_available_extension_versions v
 		on (v.name, v.version) = (a.name, a.default_version) where a.name = $1 and not v.trusted)`, name).Scan(&risky)
-	if err == nil && !risky {
+	if err != nil {
+		e.fail(subject, err)
+		return false
+	}
+	if !risky {
 		return e.exec(ctx, subject, create)
 	}
-	if err == nil {
-		err = e.checkForeignCode(ctx, name, schema)
+
+	if err := e.checkForeignCode(ctx, name, schema); err != nil {
+		e.fail(subject, err)
+		return false
 	}
-	if err == nil {
-		defer func() { _, _ = e.conn.Exec(ctx, "rollback") }() // does nothing after the commit
-		if !e.exec(ctx, subject, "begin; lock pg_proc, pg_operator, pg_type in share row exclusive mode") {
-			return false
-		}
-		err = e.checkForeignCode(ctx, name, schema)
+
+	defer func() { _, _ = e.conn.Exec(ctx, "rollback") }() // does nothing after the commit
+	if !e.exec(ctx, subject, "begin; lock pg_proc, pg_operator, pg_type in share row exclusive mode") {
+		return false
 	}
-	if err != nil {
+	if err := e.checkForeignCode(ctx, name, schema); err != nil {
 		e.fail(subject, err)
 		return false
 	}
@@ -252,6 +274,7 @@ func (e *editor) checkForeignCode(ctx context.Context, extension, schema string)
 	if err := e.awaitWriters(ctx); err != nil {
 		return err
 	}
+
 	var found string
 	switch err := e.conn.QueryRow(ctx, foreignCodeSQL, extension, schema).Scan(&found); {
 	case errors.Is(err, pgx.ErrNoRows):
@@ -271,6 +294,7 @@ func (e *editor) awaitWriters(ctx context.Context) error {
 		select backend_xid::text from pg_stat_activity
 			where datname = current_database() and backend_xid is not null and pid <> pg_backend_pid()
 		union all select transaction::text from pg_prepared_xacts where database = current_database())`).Scan(&open)
+
 	for tries := 0; err == nil && len(open) > 0; tries++ {
 		if tries == 20 || clock.Sleep(ctx, 100*time.Millisecond) != nil {
 			return fmt.Errorf("waiting for transaction %s to end", open[0])

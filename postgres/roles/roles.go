@@ -31,8 +31,13 @@ type Spec struct {
 
 // flagColumns maps the role attributes allowed in a manifest to their pg_authid columns.
 var flagColumns = map[string]string{
-	"SUPERUSER": "rolsuper", "CREATEDB": "rolcreatedb", "CREATEROLE": "rolcreaterole", "INHERIT": "rolinherit",
-	"LOGIN": "rolcanlogin", "REPLICATION": "rolreplication", "BYPASSRLS": "rolbypassrls",
+	"SUPERUSER":   "rolsuper",
+	"CREATEDB":    "rolcreatedb",
+	"CREATEROLE":  "rolcreaterole",
+	"INHERIT":     "rolinherit",
+	"LOGIN":       "rolcanlogin",
+	"REPLICATION": "rolreplication",
+	"BYPASSRLS":   "rolbypassrls",
 }
 
 // parseFlags returns the desired value of every role attribute. Only LOGIN and INHERIT default to true.
@@ -42,10 +47,12 @@ func parseFlags(user string, words []string) (map[string]bool, error) {
 	if slices.Contains(reserved, user) || strings.HasPrefix(user, "pg_") {
 		return nil, model.Errorf(model.CodeInvalid, "role name %q is reserved", user).At(field)
 	}
+
 	wanted := map[string]bool{}
 	for flag := range flagColumns {
 		wanted[flag] = flag == "LOGIN" || flag == "INHERIT"
 	}
+
 	for _, word := range words {
 		word = strings.ToUpper(word)
 		flag := word
@@ -75,12 +82,14 @@ func Apply(ctx context.Context, conn *pgx.Conn, s Spec) (applied []string, err e
 	if err != nil {
 		return nil, err
 	}
+
 	for _, name := range sortedKeys(s.Users) {
 		if r := e.roles[name]; r != nil && r.person { // the person must not keep the role's new privileges
 			e.release(ctx, name)
 		}
 		e.setAttributes(ctx, name, s.Users[name], s.Passwords[name])
 	}
+
 	for _, name := range sortedKeys(s.NotMemberOf) {
 		e.revoke(ctx, name, s.NotMemberOf[name]...)
 	}
@@ -91,6 +100,7 @@ func Apply(ctx context.Context, conn *pgx.Conn, s Spec) (applied []string, err e
 		missing := func(group string) bool { return e.roles[group] == nil }
 		e.grant(ctx, name, true, slices.DeleteFunc(slices.Clone(s.AdminOf[name]), missing)...)
 	}
+
 	for _, name := range sortedKeys(s.Settings) {
 		e.setParameters(ctx, name, s.Settings[name])
 	}
@@ -110,21 +120,29 @@ func (e *editor) setAttributes(ctx context.Context, name string, words []string,
 	if name == e.bootstrap { // PostgreSQL 16 and later insist, and so does pg_upgrade
 		wanted["SUPERUSER"] = true
 	}
+
 	current, found := e.roles[name]
 	verb := "alter"
 	if !found {
 		verb = "create"
 		current = &role{created: true}
 	}
+
 	var options, changes []string
 	for _, flag := range sortedKeys(wanted) {
-		if !found || current.flags[flag] != wanted[flag] {
-			options = append(options, map[bool]string{true: flag, false: "NO" + flag}[wanted[flag]])
+		if found && current.flags[flag] == wanted[flag] {
+			continue
+		}
+		if wanted[flag] {
+			options = append(options, flag)
+		} else {
+			options = append(options, "NO"+flag)
 		}
 	}
 	if len(options) > 0 {
 		changes = append(changes, strings.Join(options, " "))
 	}
+
 	if password != "" && !matches(current.verifier, password) {
 		v, err := verifier(password)
 		if err != nil {
@@ -134,10 +152,13 @@ func (e *editor) setAttributes(ctx context.Context, name string, words []string,
 		options = append(options, "PASSWORD "+literal(v))
 		changes = append(changes, "password set")
 	}
+
 	if len(options) == 0 || !e.exec(ctx, "role "+name, verb+" role "+quote(name)+" "+strings.Join(options, " ")) {
 		return
 	}
-	current.flags, e.roles[name] = wanted, current
+
+	current.flags = wanted
+	e.roles[name] = current
 	if !found {
 		e.changed("role %s created", name)
 	}
@@ -154,6 +175,7 @@ func (e *editor) grant(ctx context.Context, name string, admin bool, groups ...s
 		if r == nil || slices.ContainsFunc(r.memberships, satisfies) {
 			continue
 		}
+
 		sql := "grant " + quote(group) + " to " + quote(name)
 		if admin {
 			sql += " with admin option"
@@ -172,10 +194,12 @@ func (e *editor) revoke(ctx context.Context, name string, groups ...string) {
 	if r == nil {
 		return
 	}
+
 	r.memberships = slices.DeleteFunc(r.memberships, func(m membership) bool {
 		if !slices.Contains(groups, m.Group) {
 			return false
 		}
+
 		sql := "revoke " + quote(m.Group) + " from " + quote(name)
 		if m.Grantor != "" {
 			sql += " granted by " + quote(m.Grantor)
@@ -197,6 +221,7 @@ func (e *editor) setParameters(ctx context.Context, name string, parameters map[
 	if r == nil {
 		return
 	}
+
 	for _, parameter := range sortedKeys(parameters) {
 		key := strings.ToLower(parameter)
 		wanted := parameterValue(key, parameters[parameter])

@@ -36,6 +36,7 @@ func scram(password string, salt []byte, rounds int) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("derive SCRAM key: %w", err)
 	}
+
 	client := sha256.Sum256(mac(salted, "Client Key"))
 	b64 := base64.StdEncoding.EncodeToString
 	return fmt.Sprintf("SCRAM-SHA-256$%d:%s$%s:%s", rounds, b64(salt), b64(client[:]),
@@ -64,6 +65,7 @@ func matches(stored, password string) bool {
 	if err != nil {
 		return false
 	}
+
 	computed, err := scram(password, salt, rounds)
 	return err == nil && hmac.Equal([]byte(computed), []byte(stored))
 }

@@ -14,7 +14,8 @@ import (
 )
 
 // Link is a physical replication session. See "Streaming Replication Protocol" in the PostgreSQL manual. The exported
-// fields describe the server as of the start of the session.
+// fields describe the server as of the start of the session. A command that the server rejects fails with a
+// *pgconn.PgError.
 type Link struct {
 	Address  model.Address
 	Major    int
@@ -41,6 +42,7 @@ func (l *Link) row(ctx context.Context, command string, columns int) (values []s
 	if len(results) != 1 || len(results[0].Rows) != 1 || len(results[0].Rows[0]) < columns {
 		return nil, fmt.Errorf("%s: unexpected result", command)
 	}
+
 	for _, value := range results[0].Rows[0] {
 		values = append(values, string(value))
 	}
@@ -52,16 +54,18 @@ func (l *Link) identify(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	timeline, timelineErr := strconv.ParseUint(row[1], 10, 32)
 	lsn, lsnErr := model.ParseLSN(row[2])
 	_, versionErr := fmt.Sscanf(l.conn.ParameterStatus("server_version"), "%d", &l.Major)
+
 	l.SystemID = row[0]
 	l.End = model.Position{Timeline: model.Timeline(timeline), LSN: lsn}
 	l.Primary = l.conn.ParameterStatus("in_hot_standby") != "on"
 	return errors.Join(timelineErr, lsnErr, versionErr)
 }
 
-// History returns the history of the server's timeline.
+// History returns the history of the server's timeline. It fails if the server has lost the history file.
 func (l *Link) History(ctx context.Context) (model.TimelineHistory, error) {
 	if l.End.Timeline == 1 {
 		return nil, nil
@@ -74,12 +78,13 @@ func (l *Link) History(ctx context.Context) (model.TimelineHistory, error) {
 }
 
 // EnsureSlot creates a physical slot that retains WAL from now on, unless it exists and retains any. The name must
-// be valid.
+// be valid. A failure may come after it has dropped a slot that retained nothing; it can be repeated.
 func (l *Link) EnsureSlot(ctx context.Context, name string) (created bool, err error) {
 	row, err := l.row(ctx, `READ_REPLICATION_SLOT "`+name+`"`, 2)
 	if err != nil || row[1] != "" {
 		return false, err
 	}
+
 	if row[0] != "" { // it has been invalidated or never used
 		if err := l.conn.Exec(ctx, `DROP_REPLICATION_SLOT "`+name+`"`).Close(); err != nil {
 			return false, err
@@ -100,7 +105,8 @@ func (l *Link) DropSlot(ctx context.Context, name string) (dropped bool, err err
 }
 
 // HasRemoved reports whether the server no longer has the WAL at p, which must be in its history and before End. The
-// session is unusable afterwards.
+// session is unusable afterwards. Only a failure of the connection is an error; any other refusal by the server gives
+// false.
 func (l *Link) HasRemoved(ctx context.Context, p model.Position) (bool, error) {
 	const undefinedFile = "58P01"
 	wire := l.conn.Frontend()
@@ -108,6 +114,7 @@ func (l *Link) HasRemoved(ctx context.Context, p model.Position) (bool, error) {
 	if err := wire.Flush(); err != nil {
 		return false, err
 	}
+
 	for {
 		message, err := l.conn.ReceiveMessage(ctx)
 		if err != nil {

@@ -21,12 +21,14 @@ const roleComment = "created for a pgctl standby cluster"
 // SlotPrefix begins the names of the slots of imports.
 const SlotPrefix = "pgctl_import_"
 
-// EnsureRole creates config.AgentRole on a primary, because a standby cannot. It does nothing if the role exists.
+// EnsureRole creates config.AgentRole on a primary, because a standby cannot. It does nothing if the role exists. A
+// failure to connect is a *ConnectError. PostgreSQL refuses the role unless l is a superuser.
 func (l Login) EnsureRole(ctx context.Context, a model.Address) (created bool, err error) {
 	conn, err := l.Connect(ctx, a, "postgres")
 	if err != nil {
 		return false, err
 	}
+
 	var exists bool
 	err = conn.QueryRow(ctx, "select exists (select from pg_roles where rolname = $1)", config.AgentRole).Scan(&exists)
 	if err == nil && !exists {
@@ -37,7 +39,8 @@ func (l Login) EnsureRole(ctx context.Context, a model.Address) (created bool, e
 
 // Clean drops a slot from one server, even if it is in use. On a primary it also drops the role that EnsureRole has
 // created, unless that is still needed: by another import, by pgctl itself if it has managed the server, or because
-// the server's system identifier is among followed. It returns what it has removed.
+// the server's system identifier is among followed. It returns what it has removed, even with an error, and can be
+// repeated. A failure to connect is a *ConnectError.
 func (l Login) Clean(
 	ctx context.Context, a model.Address, slot string, followed []string,
 ) (removed []string, err error) {
@@ -46,6 +49,7 @@ func (l Login) Clean(
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, conn.Close(ctx)) }()
+
 	dropped, err := dropSlot(ctx, conn, slot)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", a, err)
@@ -53,6 +57,7 @@ func (l Login) Clean(
 	if dropped {
 		removed = append(removed, fmt.Sprintf("replication slot %s on %s", slot, a))
 	}
+
 	var systemID string
 	var drop bool
 	err = conn.QueryRow(ctx, `select (pg_control_system()).system_identifier::text, not pg_is_in_recovery()
@@ -60,12 +65,14 @@ func (l Login) Clean(
 		and exists (select from pg_roles where rolname = $1 and shobj_description(oid, 'pg_authid') = $2)
 		and not exists (select from pg_replication_slots where starts_with(slot_name, $3))`,
 		config.AgentRole, roleComment, SlotPrefix, config.ReplicationRole).Scan(&systemID, &drop)
-	if err == nil && drop && !slices.Contains(followed, systemID) {
-		if _, err = conn.Exec(ctx, "DROP ROLE "+config.AgentRole); err == nil {
-			removed = append(removed, "role "+config.AgentRole)
-		}
+	if err != nil || !drop || slices.Contains(followed, systemID) {
+		return removed, err
 	}
-	return removed, err
+
+	if _, err := conn.Exec(ctx, "DROP ROLE "+config.AgentRole); err != nil {
+		return removed, err
+	}
+	return append(removed, "role "+config.AgentRole), nil
 }
 
 // dropSlot tries several times, because a standby that is still running may take the slot again.
@@ -73,9 +80,10 @@ func dropSlot(ctx context.Context, conn *pgx.Conn, slot string) (dropped bool, e
 	for range 10 {
 		tag, dropErr := conn.Exec(ctx, `select pg_terminate_backend(active_pid, 5000), pg_drop_replication_slot(slot_name)
 			from pg_replication_slots where slot_name = $1 and slot_type = 'physical'`, slot)
-		if err = dropErr; err == nil {
+		if dropErr == nil {
 			return tag.RowsAffected() > 0, nil
 		}
+		err = dropErr
 	}
 	return false, err
 }

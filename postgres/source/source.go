@@ -9,6 +9,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"slices"
 	"strings"
@@ -45,9 +46,12 @@ func (l Login) String() string { return l.User }
 // ParseLogin reads the data of a secret; see api.SourceUsernameKey. Errors quote no values.
 func ParseLogin[V string | []byte](data map[string]V) (Login, error) {
 	l := Login{
-		User: string(data[api.SourceUsernameKey]), Password: string(data[api.SourcePasswordKey]),
-		SSLMode: cmp.Or(string(data[api.SourceSSLModeKey]), "prefer"), CA: []byte(data[api.SourceCAKey]),
+		User:     string(data[api.SourceUsernameKey]),
+		Password: string(data[api.SourcePasswordKey]),
+		SSLMode:  cmp.Or(string(data[api.SourceSSLModeKey]), "prefer"),
+		CA:       []byte(data[api.SourceCAKey]),
 	}
+
 	switch {
 	case l.User == "" || len(l.User) > 63 || l.Password == "" ||
 		strings.ContainsFunc(l.User+l.Password, unicode.IsControl):
@@ -75,6 +79,7 @@ func (l Login) config(a model.Address, database string) (*pgx.ConnConfig, error)
 	if err != nil {
 		return nil, err
 	}
+
 	cfg.User = l.User
 	cfg.Password = l.Password
 	cfg.Database = database
@@ -100,16 +105,19 @@ func (l Login) verify(state tls.ConnectionState, host string) error {
 	for _, c := range state.PeerCertificates[1:] {
 		options.Intermediates.AddCert(c)
 	}
+
 	_, err := state.PeerCertificates[0].Verify(options)
 	return err
 }
 
-// Connect opens an SQL session that no defaults of the role or database can break.
+// Connect opens an SQL session that no defaults of the role or database can break. A failure to connect is a
+// *ConnectError.
 func (l Login) Connect(ctx context.Context, a model.Address, database string) (*pgx.Conn, error) {
 	return l.ConnectWith(a, database, func(cfg *pgx.ConnConfig) (*pgx.Conn, error) { return untrusted.Connect(ctx, cfg) })
 }
 
-// ConnectWith is like Connect, but leaves the connection to a function that may change its settings.
+// ConnectWith is like Connect, but leaves the connection to a function that may change its settings. Its error becomes
+// a *ConnectError.
 func (l Login) ConnectWith(
 	a model.Address, database string, connect func(*pgx.ConnConfig) (*pgx.Conn, error),
 ) (*pgx.Conn, error) {
@@ -117,12 +125,15 @@ func (l Login) ConnectWith(
 	if err != nil {
 		return nil, err
 	}
-	for name, value := range map[string]string{
-		"search_path": "pg_catalog", "default_transaction_read_only": "off", "statement_timeout": "60s",
-		"standard_conforming_strings": "on", "client_encoding": "UTF8", "role": "none",
-	} {
-		cfg.RuntimeParams[name] = value
-	}
+	maps.Copy(cfg.RuntimeParams, map[string]string{
+		"search_path":                   "pg_catalog",
+		"default_transaction_read_only": "off",
+		"statement_timeout":             "60s",
+		"standard_conforming_strings":   "on",
+		"client_encoding":               "UTF8",
+		"role":                          "none",
+	})
+
 	conn, err := connect(cfg)
 	if err != nil {
 		return nil, &ConnectError{Address: a, cause: err}
@@ -164,6 +175,7 @@ func (l Login) Open(ctx context.Context, a model.Address) (*Link, error) {
 		return nil, err
 	}
 	cfg.RuntimeParams["replication"] = "true"
+
 	var refused, other atomic.Bool
 	cfg.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(ctx, network, address)
@@ -174,10 +186,12 @@ func (l Login) Open(ctx context.Context, a model.Address) (*Link, error) {
 		}
 		return conn, err
 	}
+
 	conn, err := untrusted.Connect(ctx, cfg)
 	if err != nil {
 		return nil, &ConnectError{Address: a, Refused: refused.Load() && !other.Load(), cause: err}
 	}
+
 	link := &Link{Address: a, conn: conn.PgConn()}
 	if err := link.identify(ctx); err != nil {
 		link.Close()
@@ -186,7 +200,8 @@ func (l Login) Open(ctx context.Context, a model.Address) (*Link, error) {
 	return link, nil
 }
 
-// Find opens a session with the server that a standby would follow: the only one, or else the first primary.
+// Find opens a session with the server that a standby would follow: the only one, or else the first primary. If there
+// is none, it returns model.CodeUnavailable with the reason for each address.
 func (l Login) Find(ctx context.Context, addresses []model.Address) (*Link, error) {
 	var reasons []string
 	for _, a := range addresses {

@@ -62,18 +62,21 @@ type Collation struct {
 	Version  string
 }
 
-// Survey examines the server at a. It changes nothing.
+// Survey examines the server at a. It changes nothing. A failure to connect is a *ConnectError. A database that cannot
+// be examined is no failure; see Database.Error.
 func (l Login) Survey(ctx context.Context, a model.Address) (s Survey, err error) {
 	conn, err := l.Connect(ctx, a, "postgres")
 	if err != nil {
 		return s, err
 	}
 	defer func() { err = errors.Join(err, conn.Close(ctx)) }()
+
 	err = conn.QueryRow(ctx, `select current_setting('server_version_num')::int, current_setting('is_superuser')::bool`).
 		Scan(&s.Version, &s.Superuser)
 	if err != nil || !s.Superuser || s.Version/10000 < config.OldestMajor {
 		return s, err
 	}
+
 	if err := s.readServer(ctx, conn); err != nil {
 		return s, fmt.Errorf("examine %s: %w", a, err)
 	}
@@ -105,12 +108,14 @@ func (s *Survey) readServer(ctx context.Context, conn *pgx.Conn) error {
 	if err != nil {
 		return err
 	}
+
 	rows, _ := conn.Query(ctx, `select line_number, type, database, user_name, coalesce(address, ''),
 		coalesce(netmask, ''), auth_method, options is not null from pg_hba_file_rules where error is null`)
 	s.Rules, err = pgx.CollectRows(rows, pgx.RowToStructByPos[Rule])
 	if err != nil {
 		return err
 	}
+
 	rows, _ = conn.Query(ctx, `select datname::text, pg_encoding_to_char(encoding)::text, datcollate, datctype
 		from pg_database where datallowconn order by datname`)
 	s.Databases, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (d Database, err error) {
@@ -126,11 +131,13 @@ func (l Login) examine(ctx context.Context, a model.Address, d *Database) (err e
 		return err
 	}
 	defer func() { err = errors.Join(err, conn.Close(ctx)) }()
+
 	err = conn.QueryRow(ctx, `select array(select extname::text from pg_extension order by 1),
 		(select count(*) from pg_class where relpersistence = 'u' and relkind = 'r')`).Scan(&d.Extensions, &d.Unlogged)
 	if err != nil {
 		return err
 	}
+
 	rows, _ := conn.Query(ctx, `select datlocprovider::text, datcollate,
 			coalesce(pg_database_collation_actual_version(oid), '') from pg_database where datname = current_database()
 		union select collprovider::text, coalesce(collcollate, ''), coalesce(pg_collation_actual_version(c.oid), '')

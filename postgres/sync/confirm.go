@@ -53,6 +53,7 @@ func Confirm(ctx context.Context, primary Primary, c Change) (model.LSN, error) 
 	if err := c.apply(ctx, primary); err != nil {
 		return 0, err
 	}
+
 	obs, err := primary.Observe(ctx)
 	if err != nil {
 		return 0, err
@@ -61,10 +62,12 @@ func Confirm(ctx context.Context, primary Primary, c Change) (model.LSN, error) 
 	for _, s := range obs.Senders {
 		existing[senderID{s.PID, s.Started}] = true
 	}
+
 	probe, err := primary.FlushedProbe(ctx)
 	if err != nil {
 		return 0, err
 	}
+
 	timeout := time.After(staleSenderTimeout)
 	var timedOut bool
 	for delay := pollInterval; ; delay = clock.NextPoll(delay) {
@@ -76,6 +79,7 @@ func Confirm(ctx context.Context, primary Primary, c Change) (model.LSN, error) 
 		if err == nil && len(blockers) == 0 && missing == 0 {
 			return probe, nil
 		}
+
 		for _, s := range blockers {
 			if timedOut || s.Impostor() {
 				if _, err := primary.TerminateSender(ctx, s); err != nil {
@@ -83,6 +87,7 @@ func Confirm(ctx context.Context, primary Primary, c Change) (model.LSN, error) 
 				}
 			}
 		}
+
 		select {
 		case <-ctx.Done():
 			return 0, unconfirmedError(blockers, missing, probe)
@@ -110,10 +115,12 @@ func (c Change) checkSenders(
 		if !named || s.State == "backup" {
 			continue
 		}
+
 		wanted := 0
 		if c.Acks > 0 && slices.Contains(c.Members, s.Name) {
 			wanted = 1
 		}
+
 		// A sender in catchup reloads before it releases any commit, so it need not have replied. Its
 		// priority must still be current, because other senders read it.
 		answered := s.State != "streaming" && s.State != "stopping" || s.Write >= probe
@@ -122,6 +129,7 @@ func (c Change) checkSenders(
 		if stale || wanted > 0 && s.Impostor() {
 			blockers = append(blockers, s)
 		}
+
 		if _, _, member := s.Member(); member && wanted > 0 && s.State == "streaming" && s.Flush >= probe {
 			flushed[incarnation] = true
 		}
@@ -146,6 +154,7 @@ func (c Change) apply(ctx context.Context, primary Primary) (err error) {
 	if !c.FromAsync && !c.ToAsync {
 		return c.setAndVerify(ctx, primary, c.Names)
 	}
+
 	if err := c.setAndVerify(ctx, primary, config.BlockCommits); err != nil {
 		return err
 	}
@@ -158,10 +167,12 @@ func (c Change) apply(ctx context.Context, primary Primary) (err error) {
 			err = errors.Join(err, w.Close())
 		}
 	}()
+
 	w, err = awaitBlockedCommit(ctx, primary, w)
 	if err != nil {
 		return err
 	}
+
 	if err := c.setAndVerify(ctx, primary, c.Names); err != nil || c.FromAsync {
 		return err
 	}
@@ -180,6 +191,7 @@ func awaitBlockedCommit(ctx context.Context, primary Primary, w *control.Waiter)
 		if !returned || err != nil {
 			return false, err
 		}
+
 		if err := w.Close(); err != nil {
 			return false, err
 		}

@@ -80,6 +80,7 @@ func Derive(c *model.Cluster) map[string]Setting {
 	if !known || Check(&c.Spec) != nil {
 		return nil
 	}
+
 	d := deriver{profile: p, spec: &c.Spec, explicit: lowerKeys(c.ExplicitParameters()), settings: map[string]Setting{}}
 	d.memory()
 	d.wal()
@@ -87,7 +88,8 @@ func Derive(c *model.Cluster) map[string]Setting {
 	return d.settings
 }
 
-// Apply sets wanted.Tuned and adds those values to its parameters. current is the stored cluster, or nil.
+// Apply sets wanted.Tuned and adds those values to its parameters. current is the stored cluster, or nil. It returns
+// the error of Check, and then leaves wanted unchanged.
 //
 // A stored value is replaced only if the change from current to wanted affects its formula. Applying a manifest again
 // therefore changes nothing, even with a version of pgctl that has other formulas.
@@ -95,6 +97,7 @@ func Apply(current, wanted *model.Cluster) error {
 	if err := Check(&wanted.Spec); err != nil {
 		return err
 	}
+
 	explicit := wanted.ExplicitParameters()
 	after := Derive(wanted)
 	wanted.Spec.Parameters = explicit
@@ -102,6 +105,7 @@ func Apply(current, wanted *model.Cluster) error {
 	if wanted.Spec.TuningProfile == "" {
 		return nil
 	}
+
 	tuned := map[string]string{}
 	var before map[string]Setting
 	if current != nil {
@@ -113,11 +117,13 @@ func Apply(current, wanted *model.Cluster) error {
 			tuned[name] = after[name].Value
 		}
 	}
+
 	overridden := lowerKeys(explicit)
 	maps.DeleteFunc(tuned, func(name, value string) bool {
 		_, set := overridden[name]
 		return set || value == ""
 	})
+
 	wanted.Spec.Parameters = maps.Clone(tuned)
 	wanted.Tuned = tuned
 	maps.Copy(wanted.Spec.Parameters, explicit)
@@ -158,6 +164,7 @@ func (d deriver) set(name, value, reason string, args ...any) {
 func (d deriver) memory() {
 	memory := min(memoryOf(d.spec), 8<<40) // keeps every value within the range of its parameter
 	of := size(memory) + " of memory"
+
 	// The manual's starting point for a dedicated server. The rest is left to the page cache.
 	d.set("shared_buffers", size(memory/4), "1/4 of %s", of)
 	// PGTune.
@@ -165,6 +172,7 @@ func (d deriver) memory() {
 	// PGTune, with the limit beyond which VACUUM does not use it before PostgreSQL 17. Each autovacuum worker may too.
 	d.set("maintenance_work_mem", size(min(memory/d.maintenanceShare, gb)), "1/%d of %s, at most 1GB",
 		d.maintenanceShare, of)
+
 	connections, err := strconv.ParseInt(strings.TrimSpace(d.explicit["max_connections"]), 0, 32)
 	if err != nil || connections <= 0 {
 		connections = 100 // the default
@@ -180,6 +188,7 @@ func (d deriver) wal() {
 	if _, set := d.explicit["max_wal_size"]; set {
 		return // a derived min_wal_size might exceed it
 	}
+
 	limit := d.maxWAL
 	reason := "fewer checkpoints under " + d.spec.TuningProfile + " load"
 	// The limit is soft, and replication slots and rewinds keep further WAL.
@@ -192,12 +201,14 @@ func (d deriver) wal() {
 		limit = int64(volume / 8)
 		reason = "1/8 of the volume of " + d.spec.VolumeSize
 	}
+
 	// PostgreSQL does not start unless min_wal_size has room for two segments. A clone may have the operator's 16 MB.
 	segment, _ := strconv.ParseInt(d.spec.InitDB["wal-segsize"], 10, 16)
 	if least := 8 * max(segment, 16) * mb; limit < least {
 		limit = least
 		reason = "the minimum for the WAL segment size"
 	}
+
 	d.set("max_wal_size", size(limit), "%s", reason)
 	d.set("min_wal_size", size(limit/4), "1/4 of max_wal_size") // PGTune
 }
@@ -208,6 +219,7 @@ func (d deriver) workers() {
 	if millicores <= 0 {
 		return
 	}
+
 	cpus := min(max(millicores/1000, 1), 1024)
 	count := func(n int64) string { return strconv.FormatInt(n, 10) }
 	d.set("max_worker_processes", count(max(cpus+4, 8)), "one per CPU and 4 for replication and extensions, at least 8")

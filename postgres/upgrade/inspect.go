@@ -62,9 +62,11 @@ func Inspect(ctx context.Context, connect Connect, plugins []string) (r model.Up
 		if len(obstacles) > 0 {
 			return model.Errorf(model.CodeRefused, "%.1000s", strings.Join(obstacles, "; "))
 		}
-		if err == nil {
-			r.Losses, err = queryStrings(ctx, conn, lossesSQL)
+		if err != nil {
+			return err
 		}
+
+		r.Losses, err = queryStrings(ctx, conn, lossesSQL)
 		if err != nil {
 			return err
 		}
@@ -77,6 +79,7 @@ func Inspect(ctx context.Context, connect Connect, plugins []string) (r model.Up
 	if err != nil {
 		return r, err
 	}
+
 	err = eachDatabase(ctx, connect, func(conn *pgx.Conn) error {
 		names, err := queryStrings(ctx, conn, "select extname::text from pg_extension")
 		r.Extensions = append(r.Extensions, names...)
@@ -88,22 +91,26 @@ func Inspect(ctx context.Context, connect Connect, plugins []string) (r model.Up
 }
 
 // Analyze rebuilds the planner's statistics after an upgrade to the given version. Before 18 there are none at all, so
-// it first collects rough ones everywhere, like vacuumdb --analyze-in-stages.
+// it first collects rough ones everywhere, like vacuumdb --analyze-in-stages. A stage attempts every database; if any
+// fails, the error names it and no further stage runs.
 func Analyze(ctx context.Context, connect Connect, version int) error {
 	stages := []string{"analyze"}
 	if version < 18 {
 		stages = []string{"set default_statistics_target = 1; analyze", "analyze"}
 	}
+
 	for _, sql := range stages {
 		err := eachDatabase(ctx, connect, func(conn *pgx.Conn) error {
 			// Index expressions may rely on the database's search_path. They run with the rights of the table's owner.
-			_, err := conn.Exec(ctx, `set synchronous_commit = local; set search_path = "$user", public`)
+			if _, err := conn.Exec(ctx, `set synchronous_commit = local; set search_path = "$user", public`); err != nil {
+				return err
+			}
 			for statement := range strings.SplitSeq(sql, ";") { // in one message, ANALYZE would hold all locks to the end
-				if err == nil {
-					_, err = conn.Exec(ctx, statement)
+				if _, err := conn.Exec(ctx, statement); err != nil {
+					return err
 				}
 			}
-			return err
+			return nil
 		})
 		if err != nil {
 			return err
@@ -119,6 +126,7 @@ func eachDatabase(ctx context.Context, connect Connect, use func(*pgx.Conn) erro
 			"select datname::text from pg_database where datallowconn and datconnlimit <> -2") // -2: half dropped
 		return err
 	})
+
 	for _, name := range names {
 		if failure := withSession(ctx, connect, name, use); failure != nil {
 			err = errors.Join(err, fmt.Errorf("database %s: %w", name, failure))

@@ -74,12 +74,14 @@ type job struct {
 	report func(Update)
 }
 
-// Run carries out a request in the working directory.
+// Run carries out a request in the working directory. It returns model.CodeInvalid for an unknown action. After a
+// failure, the caller must clean the directory; a Convert with Link may also have made OldData unable to start.
 func Run(ctx context.Context, request Request, report func(Update)) error {
 	dir, err := os.Getwd()
 	if err != nil {
 		return err
 	}
+
 	j := &job{Request: request, dir: dir, report: report}
 	switch j.Action {
 	case Rehearse:
@@ -98,11 +100,13 @@ func (j *job) rehearse(ctx context.Context) error {
 	j.OldData = filepath.Join(j.dir, "pgdata")
 	j.Link = true
 	newData := j.OldData + ".new"
+
 	began := clock.SinceBoot()
 	if err := j.copySource(ctx, sourceData); err != nil {
 		return err
 	}
 	result := Update{CopySeconds: (clock.SinceBoot() - began).Seconds()}
+
 	j.report(Update{Progress: "running pg_upgrade on the copy"})
 	err := j.initdb(ctx, newData)
 	began = clock.SinceBoot()
@@ -113,6 +117,7 @@ func (j *job) rehearse(ctx context.Context) error {
 		j.report(Update{Refused: true})
 		return err
 	}
+
 	result.Seconds = (clock.SinceBoot() - began).Seconds()
 	j.report(result)
 	return nil
@@ -122,9 +127,13 @@ func (j *job) rehearse(ctx context.Context) error {
 // blocks of sourceData, unless that is empty or the file system cannot.
 func (j *job) copySource(ctx context.Context, sourceData string) error {
 	request := backup.Request{
-		Action: backup.ActionCopy, Bin: j.OldBin, Parameters: j.OldParameters,
-		Conninfo: config.GoConninfo(j.Source), DataDir: sourceData,
+		Action:     backup.ActionCopy,
+		Bin:        j.OldBin,
+		Parameters: j.OldParameters,
+		Conninfo:   config.GoConninfo(j.Source),
+		DataDir:    sourceData,
 	}
+
 	err := os.Mkdir(j.OldData, 0o700)
 	if err == nil {
 		err = backup.RunIn(ctx, j.OldData, request, func(u backup.Update) {
@@ -161,22 +170,24 @@ func (j *job) convert(ctx context.Context) error {
 	} else { // an earlier attempt was interrupted
 		err = j.initdb(ctx, j.dir)
 	}
-	mark := filepath.Join(j.dir, control.ConvertingFile)
-	if err == nil {
-		err = durable.WriteFile(mark, nil)
-	}
-	if err == nil {
-		_, err = j.pgUpgrade(ctx, j.dir)
-	}
-	if err == nil {
-		err = j.separateTablespaces()
-	}
-	if err == nil {
-		err = os.Remove(mark)
-	}
 	if err != nil {
 		return err
 	}
+
+	mark := filepath.Join(j.dir, control.ConvertingFile)
+	if err := durable.WriteFile(mark, nil); err != nil {
+		return err
+	}
+	if _, err := j.pgUpgrade(ctx, j.dir); err != nil {
+		return err
+	}
+	if err := j.separateTablespaces(); err != nil {
+		return err
+	}
+	if err := os.Remove(mark); err != nil {
+		return err
+	}
+
 	// Before it links, pg_upgrade renames pg_control so that the old instance cannot be started. It does not sync that.
 	return durable.SyncDirs(filepath.Join(j.OldData, "global"))
 }

@@ -32,6 +32,7 @@ func (j *job) initdb(ctx context.Context, dir string) error {
 	if err != nil || checksums == nil || segment == nil {
 		return errors.Join(fmt.Errorf("read the control file of %s: %.300s", j.OldData, control), err)
 	}
+
 	size, _ := strconv.Atoi(segment[1]) // digits
 	args := []string{
 		"-D", dir, "--username=" + j.Superuser, "--auth-local=trust", "--auth-host=reject", "--no-instructions",
@@ -43,6 +44,7 @@ func (j *job) initdb(ctx context.Context, dir string) error {
 	} else if strings.Contains(help, "--no-data-checksums") {
 		args = append(args, "--no-data-checksums")
 	}
+
 	if output, err := j.run(ctx, j.NewBin, "initdb", args...); err != nil {
 		return fmt.Errorf("initdb: %w: %s", err, errorLines(output))
 	}
@@ -56,11 +58,13 @@ func (j *job) pgUpgrade(ctx context.Context, newData string) (notes []string, er
 	if err := errors.Join(oldErr, err); err != nil {
 		return nil, err
 	}
+
 	sockets, err := os.MkdirTemp("/tmp", "pgctl-upgrade-") // private, and short enough for a socket
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = os.RemoveAll(sockets) }() // holds nothing of value
+
 	hba := filepath.Join(sockets, "pg_hba.conf")
 	// The new server gets the declared parameters, such as the libraries that extensions need, but not their memory: in
 	// a rehearsal, the instance is running beside it.
@@ -68,12 +72,15 @@ func (j *job) pgUpgrade(ctx context.Context, newData string) (notes []string, er
 		appendSettings(newData, j.Parameters),
 		appendSettings(newData, config.Sandbox{Major: newMajor, Parameters: j.Parameters}.Settings()),
 		appendSettings(newData, map[string]string{
-			"shared_buffers": config.DefaultSharedBuffers, "huge_pages": "off", "lc_messages": "C",
+			"shared_buffers":  config.DefaultSharedBuffers,
+			"huge_pages":      "off",
+			"lc_messages":     "C",
 			"log_destination": "stderr",
 		}))
 	if err != nil {
 		return nil, err
 	}
+
 	args := []string{
 		"--old-bindir", j.OldBin, "--new-bindir", j.NewBin, "--old-datadir", j.OldData, "--new-datadir", newData,
 		"--username=" + j.Superuser, "--socketdir", sockets, "--jobs", strconv.Itoa(min(runtime.NumCPU(), 8)),
@@ -85,6 +92,7 @@ func (j *job) pgUpgrade(ctx context.Context, newData string) (notes []string, er
 	if output, err := j.run(ctx, j.NewBin, "pg_upgrade", args...); err != nil {
 		return nil, fmt.Errorf("pg_upgrade failed (%w): %s", err, explainFailure(output, os.ReadFile))
 	}
+
 	updates, _ := os.ReadFile(filepath.Join(j.dir, "update_extensions.sql")) // exists only if there are any
 	if names := updatePattern.FindAllString(string(updates), -1); len(names) > 0 {
 		slices.Sort(names)
@@ -102,9 +110,15 @@ func (j *job) pgUpgrade(ctx context.Context, newData string) (notes []string, er
 func oldOptions(major int, hba string) string {
 	settings := config.NoWriters(major)
 	maps.Copy(settings, map[string]string{
-		"hba_file": hba, "ssl": "off", "archive_command": "", "synchronous_standby_names": "",
-		"logging_collector": "off", "log_destination": "stderr", "lc_messages": "C",
+		"hba_file":                  hba,
+		"ssl":                       "off",
+		"archive_command":           "",
+		"synchronous_standby_names": "",
+		"logging_collector":         "off",
+		"log_destination":           "stderr",
+		"lc_messages":               "C",
 	})
+
 	var options []string
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		options = append(options, "-c", name+"="+settings[name])
@@ -129,12 +143,13 @@ func appendSettings(dir string, settings map[string]string) error {
 	if err != nil {
 		return err
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
-		if err == nil {
-			_, err = f.WriteString(config.Line(name, settings[name]))
+		if _, err := f.WriteString(config.Line(name, settings[name])); err != nil {
+			return errors.Join(err, f.Close())
 		}
 	}
-	return errors.Join(err, f.Close())
+	return f.Close()
 }
 
 var (
@@ -160,6 +175,7 @@ func explainFailure(output string, readFile func(string) ([]byte, error)) string
 			details = append(details, detail)
 		}
 	}
+
 	output = filePattern.ReplaceAllString(noisePattern.ReplaceAllString(output, ""), "")
 	output = strings.Join(strings.Fields(output), " ")
 	if len(details) == 0 { // the reason comes last

@@ -37,16 +37,20 @@ func (j *job) separate(link string, major int) error {
 	if len(names) != 1 {
 		return fmt.Errorf("%s has %d directories for PostgreSQL %d instead of one", shared, len(names), major)
 	}
+
 	private := control.PrivateDir(control.DeclaredLocation(shared), j.Incarnation)
-	for _, step := range []func() error{
-		func() error { return os.RemoveAll(private) }, // of an interrupted attempt
-		func() error { return os.Mkdir(private, 0o700) },
-		func() error { return os.Rename(filepath.Join(shared, names[0]), filepath.Join(private, names[0])) },
-		func() error { return errors.Join(os.Remove(link), os.Symlink(private, link)) },
-	} {
-		if err := step(); err != nil {
-			return err
-		}
+	if err := os.RemoveAll(private); err != nil { // of an interrupted attempt
+		return err
+	}
+	if err := os.Mkdir(private, 0o700); err != nil {
+		return err
+	}
+
+	if err := os.Rename(filepath.Join(shared, names[0]), filepath.Join(private, names[0])); err != nil {
+		return err
+	}
+	if err := errors.Join(os.Remove(link), os.Symlink(private, link)); err != nil {
+		return err
 	}
 	return durable.SyncDirs(shared, private, filepath.Dir(private), filepath.Dir(link))
 }
@@ -64,6 +68,7 @@ func crowdedTablespaces(ctx context.Context, conn *pgx.Conn) (obstacles []string
 		if syscall.Statfs(location, &disk) != nil || disk.Blocks == 0 {
 			return nil //nolint:nilerr // the daemon may lack access, and some network file systems report no size
 		}
+
 		needed[disk.Fsid] += size + size/10
 		if free := int64(disk.Bavail) * disk.Bsize; free < needed[disk.Fsid] {
 			obstacles = append(obstacles, fmt.Sprintf("the disk of tablespace %q has %s free, and a second copy needs %s",
