@@ -23,7 +23,8 @@ type PortRange struct{ First, Last int }
 
 // DenyBind keeps the OS users of clusters from binding the TCP and UDP ports in reserved and in owners, except their
 // own. It replaces the rule of the last call, and lasts until the next boot, whether or not the daemon runs. It needs
-// cgroup v2 and Linux 5.8.
+// cgroup v2 and Linux 5.8, and otherwise fails with the errno of open(2) or bpf(2). IPv4 and IPv6 are attempted
+// separately, and one that fails keeps its earlier rule.
 //
 // systemd's SocketBindDeny needs a build with BPF_FRAMEWORK, which that of Debian 12 (252.39) is not; see
 // systemctl --version.
@@ -58,14 +59,19 @@ func bindProgram(reserved []PortRange, owners map[int]model.OSUser) []instructio
 		getCurrentUIDGID = 15
 		userPort         = 24 // offset in the struct
 		move             = unix.BPF_ALU64 | unix.BPF_MOV
-		user, port       = 0, 2 // registers
+
+		// Registers.
+		user = 0
+		port = 2
 	)
+
 	skipIf := func(register, comparison uint8, value int, instructions int16) instruction {
 		return instruction{unix.BPF_JMP | unix.BPF_K | comparison, register, instructions, int32(value)}
 	}
 	allow := instruction{code: move, value: 1}
 	refuse := instruction{code: move}
 	exit := instruction{code: unix.BPF_JMP | unix.BPF_EXIT}
+
 	program := []instruction{
 		{code: move | unix.BPF_X, registers: 1<<4 | 6},
 		{code: unix.BPF_JMP | unix.BPF_CALL, value: getCurrentUIDGID},
@@ -97,18 +103,24 @@ func attach(cgroup *os.File, program []instruction, hook uint32) error {
 		name               [16]byte
 		_, expectedForHook uint32
 	}{
-		kind: unix.BPF_PROG_TYPE_CGROUP_SOCK_ADDR, count: uint32(len(program)), expectedForHook: hook,
-		program: unsafe.Pointer(&program[0]), license: unsafe.Pointer(&license[0]),
+		kind:            unix.BPF_PROG_TYPE_CGROUP_SOCK_ADDR,
+		count:           uint32(len(program)),
+		program:         unsafe.Pointer(&program[0]),
+		license:         unsafe.Pointer(&license[0]),
+		expectedForHook: hook,
 	}
 	copy(load.name[:], "pgctl_ports")
+
 	fd, _, errno := unix.Syscall(unix.SYS_BPF, unix.BPF_PROG_LOAD, uintptr(unsafe.Pointer(&load)), unsafe.Sizeof(load))
 	if errno != 0 {
 		return fmt.Errorf("load a BPF program: %w", errno)
 	}
 	defer unix.Close(int(fd))
+
 	link := [4]uint32{uint32(cgroup.Fd()), uint32(fd), hook, unix.BPF_F_ALLOW_OVERRIDE}
 	_, _, errno = unix.Syscall(unix.SYS_BPF, unix.BPF_PROG_ATTACH, uintptr(unsafe.Pointer(&link)), unsafe.Sizeof(link))
-	if runtime.KeepAlive(cgroup); errno != 0 {
+	runtime.KeepAlive(cgroup)
+	if errno != 0 {
 		return fmt.Errorf("attach a BPF program to %s: %w", cgroup.Name(), errno)
 	}
 	return nil

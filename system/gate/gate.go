@@ -28,6 +28,13 @@ const (
 	blockTimeout = 30 * time.Second
 )
 
+// The flags in a TCP header; see RFC 9293, section 3.1.
+const (
+	flagsOffset = 13
+	syn         = 0x02
+	ack         = 0x10
+)
+
 // Gate blocks ports of this host. It is safe for concurrent use. A nil *Gate blocks nothing.
 type Gate struct {
 	log                     *slog.Logger
@@ -61,6 +68,7 @@ func (g *Gate) Run(ctx context.Context) {
 	if g == nil {
 		return
 	}
+
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
 	for n := 1; ; n++ {
@@ -72,6 +80,7 @@ func (g *Gate) Run(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
+
 		g.mu.Lock()
 		if g.stale || len(g.ports) > 0 && (n%10 == 0 || !g.rulesExist()) {
 			g.refresh()
@@ -85,12 +94,14 @@ func (g *Gate) Block(port int, hosts []string) {
 	if g == nil {
 		return
 	}
+
 	var allowed []netip.Addr
 	for _, host := range hosts {
 		if a, err := netip.ParseAddr(host); err == nil { // nftables cannot match host names
 			allowed = append(allowed, a.Unmap())
 		}
 	}
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.ports[uint16(port)] = allowed
@@ -119,6 +130,7 @@ func (g *Gate) refresh() {
 	if err == nil {
 		err = g.replaceSets()
 	}
+
 	if err != nil && !g.stale {
 		g.log.Warn("failed to update blocked ports in nftables; will retry", "error", err)
 	}
@@ -160,6 +172,7 @@ func (g *Gate) replaceSets() error {
 	if err != nil {
 		return err
 	}
+
 	sets := map[*nftables.Set][]nftables.SetElement{g.blocked: nil, g.hosts4: nil, g.hosts6: nil}
 	seen := map[netip.Addr]bool{}
 	for port, hosts := range g.ports {
@@ -176,6 +189,7 @@ func (g *Gate) replaceSets() error {
 			}
 		}
 	}
+
 	for set, elements := range sets {
 		c.FlushSet(set)
 		if err := c.SetAddElements(set, elements); err != nil {
@@ -191,10 +205,12 @@ func (g *Gate) createTable() error {
 	if err != nil {
 		return err
 	}
+
 	table := &nftables.Table{Family: nftables.TableFamilyINet, Name: tableName}
 	c.AddTable(table) // deleting a missing table would fail
 	c.DelTable(table)
 	c.AddTable(table)
+
 	set := func(name string, key nftables.SetDatatype) *nftables.Set {
 		s := &nftables.Set{Table: table, Name: name, KeyType: key, HasTimeout: true}
 		if addErr := c.AddSet(s, nil); addErr != nil && err == nil {
@@ -203,16 +219,22 @@ func (g *Gate) createTable() error {
 		return s
 	}
 	g.blocked = set("shut", nftables.TypeInetService)
-	g.hosts4, g.hosts6 = set("hosts4", nftables.TypeIPAddr), set("hosts6", nftables.TypeIP6Addr)
+	g.hosts4 = set("hosts4", nftables.TypeIPAddr)
+	g.hosts6 = set("hosts6", nftables.TypeIP6Addr)
 	if err != nil {
 		return err
 	}
+
 	g.chain = c.AddChain(&nftables.Chain{
-		Table: table, Name: "input", Type: nftables.ChainTypeFilter,
-		Hooknum: nftables.ChainHookInput, Priority: nftables.ChainPriorityFilter,
+		Table:    table,
+		Name:     "input",
+		Type:     nftables.ChainTypeFilter,
+		Hooknum:  nftables.ChainHookInput,
+		Priority: nftables.ChainPriorityFilter,
 	})
 	c.AddRule(&nftables.Rule{Table: table, Chain: g.chain, Exprs: g.rule(unix.NFPROTO_IPV4, g.hosts4, 12, 4)})
 	c.AddRule(&nftables.Rule{Table: table, Chain: g.chain, Exprs: g.rule(unix.NFPROTO_IPV6, g.hosts6, 8, 16)})
+
 	if err := c.Flush(); err != nil {
 		return fmt.Errorf("nftables: %w", err)
 	}
@@ -222,7 +244,6 @@ func (g *Gate) createTable() error {
 // rule returns a rule that answers a SYN to a blocked port with a reset, unless the source is in hosts. The
 // offset and length locate the source address in the protocol's IP header.
 func (g *Gate) rule(protocol byte, hosts *nftables.Set, offset, length uint32) []expr.Any {
-	const flags, syn, ack = 13, 2, 16 // offset of the TCP flags, and two flag bits
 	return []expr.Any{
 		&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1},
 		&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: append([]byte("lo"), make([]byte, unix.IFNAMSIZ-2)...)},
@@ -230,7 +251,7 @@ func (g *Gate) rule(protocol byte, hosts *nftables.Set, offset, length uint32) [
 		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{protocol}},
 		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1},
 		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{unix.IPPROTO_TCP}},
-		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: flags, Len: 1},
+		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: flagsOffset, Len: 1},
 		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 1, Mask: []byte{syn | ack}, Xor: []byte{0}},
 		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{syn}},
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2},

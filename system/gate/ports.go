@@ -16,7 +16,8 @@ import (
 const portsTableName = "pgctl_ports"
 
 // ReservePorts keeps each user in owners from sending TCP packets from the ports of the others, and from those whose
-// owner is 0. It replaces all earlier reservations.
+// owner is 0. It replaces all earlier reservations. It fails without nftables or the privilege to use it, and those
+// then remain.
 //
 // Any user can listen on the port of an instance that is restarting. Clients that do not verify the server's name would
 // then give their passwords to another cluster's superuser.
@@ -38,17 +39,20 @@ func ReservePorts(owners map[int]model.OSUser, daemon []int) error {
 			users = append(users, nftables.SetElement{Key: user})
 		}
 	}
+
 	c := &nftables.Conn{}
 	table := &nftables.Table{Family: nftables.TableFamilyINet, Name: portsTableName}
 	c.AddTable(table) // deleting a missing table would fail
 	c.DelTable(table)
 	c.AddTable(table)
+
 	var err error
 	in := func(name string, key nftables.SetDatatype, elements []nftables.SetElement, invert bool) expr.Any {
 		s := &nftables.Set{Table: table, Name: name, KeyType: key}
 		err = errors.Join(err, c.AddSet(s, elements))
 		return &expr.Lookup{SourceRegister: 1, SetName: s.Name, SetID: s.ID, Invert: invert}
 	}
+
 	if len(users) > 0 {
 		const secondWord = unix.NFT_REG32_01 // of register 1
 		rule := []expr.Any{
@@ -64,10 +68,14 @@ func ReservePorts(owners map[int]model.OSUser, daemon []int) error {
 			&expr.Verdict{Kind: expr.VerdictDrop},
 		}
 		chain := c.AddChain(&nftables.Chain{
-			Table: table, Name: "output", Type: nftables.ChainTypeFilter,
-			Hooknum: nftables.ChainHookOutput, Priority: nftables.ChainPriorityFilter,
+			Table:    table,
+			Name:     "output",
+			Type:     nftables.ChainTypeFilter,
+			Hooknum:  nftables.ChainHookOutput,
+			Priority: nftables.ChainPriorityFilter,
 		})
 		c.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: rule})
+
 		var guarded []nftables.SetElement
 		for _, port := range slices.Compact(slices.Sorted(slices.Values(daemon))) {
 			guarded = append(guarded, nftables.SetElement{Key: binary.BigEndian.AppendUint16(nil, uint16(port))})
@@ -75,6 +83,7 @@ func ReservePorts(owners map[int]model.OSUser, daemon []int) error {
 		c.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: limitConnections(
 			in("daemon", nftables.TypeInetService, guarded, false), in("limited", nftables.TypeUID, users, false))})
 	}
+
 	if err == nil {
 		err = c.Flush()
 	}
@@ -87,7 +96,6 @@ func ReservePorts(owners map[int]model.OSUser, daemon []int) error {
 // limitConnections returns a rule that drops excess SYN packets, if register 1 satisfies toPort with their destination
 // port and ofUser with their user.
 func limitConnections(toPort, ofUser expr.Any) []expr.Any {
-	const flagsOffset, syn, ack = 13, 0x02, 0x10 // RFC 9293, section 3.1
 	return []expr.Any{
 		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1},
 		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{unix.IPPROTO_TCP}},

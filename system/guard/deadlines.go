@@ -23,7 +23,7 @@ type Instance struct {
 }
 
 // Deadlines is the daemon's side of the deadline file. It is safe for concurrent use and never waits for the
-// guard.
+// guard. Methods that open the file return model.CodeConflict if another daemon has locked it.
 type Deadlines struct {
 	path, boot string
 	clock      func() time.Duration
@@ -39,7 +39,7 @@ func NewDeadlines(path, boot string, clock func() time.Duration) *Deadlines {
 	return &Deadlines{path: path, boot: boot, clock: clock}
 }
 
-// Close closes the file. Armed deadlines stay in effect.
+// Close closes the file. Armed deadlines stay in effect. The error is always nil.
 func (d *Deadlines) Close() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -59,6 +59,7 @@ func (d *Deadlines) ensureOpen() error {
 		d.file.close()
 		d.file = nil
 	}
+
 	f, err := openFile(d.path, d.boot, daemonLock)
 	if errors.Is(err, errLocked) {
 		return model.Errorf(model.CodeConflict, "the guard's deadline file %s is locked by another daemon", d.path)
@@ -74,15 +75,21 @@ func (d *Deadlines) Arm(i Instance, epoch model.Epoch, until model.Instant) erro
 		return model.Errorf(model.CodeInvalid,
 			"deadline belongs to boot %q, but the current boot is %q", until.Boot, d.boot)
 	}
-	r := record{
-		State: stateArmed, Deadline: until.Up, Epoch: uint64(epoch), PID: int32(i.Postmaster), Started: i.Started,
-	}
+
 	var stat unix.Stat_t
 	if err := unix.Stat(i.Directory, &stat); err != nil {
 		return fmt.Errorf("stat %s: %w", i.Directory, err)
 	}
-	r.Device = stat.Dev
-	r.Inode = stat.Ino
+	r := record{
+		State:    stateArmed,
+		Deadline: until.Up,
+		Epoch:    uint64(epoch),
+		PID:      int32(i.Postmaster),
+		Started:  i.Started,
+		Device:   stat.Dev,
+		Inode:    stat.Ino,
+	}
+
 	name := copy(r.Instance[:], i.Name)
 	if name < len(i.Name) || !i.Incarnation.Valid() {
 		return model.Errorf(model.CodeInvalid,
@@ -91,6 +98,7 @@ func (d *Deadlines) Arm(i Instance, epoch model.Epoch, until model.Instant) erro
 	copy(r.Cluster[:], i.Cluster)
 	copy(r.Cgroup[:len(r.Cgroup)-1], cgroupOf(i.Postmaster, i.Name))
 	copy(r.Directory[:], i.Directory[max(0, len(i.Directory)-len(r.Directory)):])
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.put(i.Incarnation, r)
@@ -101,6 +109,7 @@ func (d *Deadlines) put(incarnation model.Incarnation, r record) error {
 	if err := d.ensureOpen(); err != nil {
 		return err
 	}
+
 	copy(r.Incarnation[:], incarnation)
 	copy(r.Boot[:], d.boot)
 	slot, _, found := d.find(incarnation)
@@ -110,6 +119,7 @@ func (d *Deadlines) put(incarnation model.Incarnation, r record) error {
 			return model.Errorf(model.CodeUnavailable, "the guard supports at most %d instances", slotCount)
 		}
 	}
+
 	d.write(slot, r)
 	d.file.announceArming()
 	return nil
@@ -125,6 +135,7 @@ func (d *Deadlines) write(slot int, r record) {
 			which = 1
 		}
 	}
+
 	r.Sequence++
 	r.encode(d.file.record(slot, which))
 }
@@ -160,20 +171,24 @@ func (d *Deadlines) freeSlot() int {
 }
 
 // Extend postpones the deadline of an armed incarnation. It does nothing if the incarnation is not armed, or
-// if until has passed or is not later than the current deadline.
+// if until has passed or is not later than the current deadline. It fails only if the file cannot be opened, and the
+// earlier deadline then stays in effect.
 func (d *Deadlines) Extend(incarnation model.Incarnation, epoch model.Epoch, until model.Instant) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if until.Boot != d.boot || until.Up <= d.clock() || d.file == nil && !exists(d.path) {
 		return nil // keep an expired deadline: the kill count to be reported is tied to it
 	}
 	if err := d.ensureOpen(); err != nil {
 		return err
 	}
+
 	slot, r, found := d.find(incarnation)
 	if !found || r.State != stateArmed || !r.fromBoot(d.boot) || until.Up <= r.Deadline {
 		return nil
 	}
+
 	next := *r
 	next.Deadline = until.Up
 	next.Epoch = uint64(epoch)
@@ -187,16 +202,19 @@ func exists(path string) bool {
 }
 
 // Disarm removes an incarnation's deadline. It writes a record even if the file has none, because the guard
-// may still hold a deadline from a file that was replaced.
+// may still hold a deadline from a file that was replaced. It returns model.CodeUnavailable if it needs a slot for that
+// and all are armed. After any error the deadline stays in effect.
 func (d *Deadlines) Disarm(incarnation model.Incarnation) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if d.file == nil && !exists(d.path) {
 		return nil
 	}
 	if err := d.ensureOpen(); err != nil {
 		return err
 	}
+
 	if _, r, found := d.find(incarnation); found && r.State == stateDisarmed {
 		return nil
 	}
@@ -219,13 +237,17 @@ func (d *Deadlines) Lookup(incarnation model.Incarnation) Slot {
 	if d.file == nil && !exists(d.path) || d.ensureOpen() != nil {
 		return Slot{}
 	}
+
 	slot, r, found := d.find(incarnation)
 	if !found || !r.fromBoot(d.boot) {
 		return Slot{}
 	}
 	return Slot{
-		Armed: r.State == stateArmed, Deadline: model.Instant{Boot: d.boot, Up: r.Deadline},
-		Postmaster: int(r.PID), Started: r.Started, Killed: d.file.killCount(slot, r.Deadline),
+		Armed:      r.State == stateArmed,
+		Deadline:   model.Instant{Boot: d.boot, Up: r.Deadline},
+		Postmaster: int(r.PID),
+		Started:    r.Started,
+		Killed:     d.file.killCount(slot, r.Deadline),
 	}
 }
 
@@ -236,6 +258,7 @@ func (d *Deadlines) CheckAlive() error {
 	if err := d.ensureOpen(); err != nil {
 		return err
 	}
+
 	at, _ := d.file.lastHeartbeat()
 	switch age := d.clock() - at; {
 	case at == 0:

@@ -72,6 +72,7 @@ func openFile(path, boot string, lock int64) (*file, error) {
 		if err != nil {
 			return nil, fmt.Errorf("open %s: %w", path, err)
 		}
+
 		f, err := mapFile(fd, path, boot, lock)
 		if f != nil || err != nil {
 			return f, err
@@ -103,6 +104,7 @@ func mapFile(fd int, path, boot string, lock int64) (*file, error) {
 			err = create(path, boot, os.Rename)
 		}
 	}
+
 	_ = unix.Close(fd)
 	return nil, err
 }
@@ -114,6 +116,7 @@ func (f *file) checkOwner(path string) error {
 	}
 	f.device = f.stat.Dev
 	f.ino = f.stat.Ino
+
 	if f.stat.Mode&unix.S_IFMT != unix.S_IFREG || int(f.stat.Uid) != os.Geteuid() || f.stat.Mode&0o077 != 0 {
 		return model.Errorf(model.CodeRefused,
 			"%s must be a regular file accessible only to UID %d", path, os.Geteuid()).
@@ -136,6 +139,7 @@ func create(path, boot string, place func(from, to string) error) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
+
 	head := make([]byte, fileSize)
 	le := binary.LittleEndian
 	copy(head, magic)
@@ -144,6 +148,7 @@ func create(path, boot string, place func(from, to string) error) error {
 	le.PutUint32(head[16:], slotSize)
 	copy(head[24:64], boot)
 	le.PutUint32(head[20:], headerChecksum(head))
+
 	temp := fmt.Sprintf("%s.new-%d", path, os.Getpid())
 	defer func() { _ = os.Remove(temp) }() // needed unless place renamed it
 	_ = os.Remove(temp)
@@ -151,6 +156,7 @@ func create(path, boot string, place func(from, to string) error) error {
 	if err != nil {
 		return err
 	}
+
 	_, err = file.Write(head)
 	if err := errors.Join(err, file.Close()); err != nil {
 		return err
@@ -213,6 +219,7 @@ func (f *file) newest(slot int, scratch *[2]record) (*record, slotState) {
 		}
 		scratch[which].decode(place, &f.buffer)
 	}
+
 	a := &scratch[0]
 	b := &scratch[1]
 	switch {

@@ -64,7 +64,7 @@ type slotWatch struct {
 	killed      int
 }
 
-// New returns a Guard. The deadline file is not opened until Run.
+// New returns a Guard. The deadline file is not opened until Run. It fails only if /proc cannot be opened.
 func New(o Options) (*Guard, error) {
 	k, err := newKiller()
 	if err != nil {
@@ -77,12 +77,14 @@ func New(o Options) (*Guard, error) {
 func (g *Guard) Run(ctx context.Context) error {
 	defer g.close()
 	g.prefault()
+
 	timer := time.NewTimer(PollInterval)
 	defer timer.Stop()
 	for ctx.Err() == nil {
 		if err := g.poll(); err != nil {
 			return err
 		}
+
 		if g.idle() && g.file.awaitArming(g.armCount, idleInterval) {
 			continue
 		}
@@ -114,6 +116,7 @@ func (g *Guard) poll() (err error) {
 			g.dropFile("cannot read the deadline file; reopening it")
 		}
 	}()
+
 	now := g.now()
 	if g.file == nil && now >= g.reopenAt {
 		if err := g.open(); errors.Is(err, errLocked) {
@@ -123,6 +126,7 @@ func (g *Guard) poll() (err error) {
 	if g.file != nil && g.file.replaced() {
 		g.dropFile("the deadline file was replaced; reopening it")
 	}
+
 	g.checkDeadlines(now)
 	if !g.stuck {
 		g.options.Watchdog.feed(now, g.armed())
@@ -145,6 +149,7 @@ func (g *Guard) open() error {
 		g.log("watching lease deadlines", nil, 0)
 		return nil
 	}
+
 	if g.lastError != err.Error() {
 		g.lastError = err.Error()
 		g.options.Log([]byte("cannot open the deadline file: " + g.lastError))
@@ -159,6 +164,7 @@ func (g *Guard) dropFile(reason string) {
 		g.file.close()
 		g.file = nil
 	}
+
 	for i := range g.slots {
 		if w := &g.slots[i]; w.known && w.State == stateArmed {
 			g.addOrphan(w)
@@ -187,9 +193,11 @@ func (g *Guard) checkDeadlines(now time.Duration) {
 		}
 		g.file.heartbeat(now, g.options.Watchdog.state())
 	}
+
 	for i := range g.orphans {
 		w := &g.orphans[i]
-		if g.enforce(w, -1, now); w.done {
+		g.enforce(w, -1, now)
+		if w.done {
 			*w = slotWatch{}
 		}
 	}
@@ -232,13 +240,15 @@ func (g *Guard) removeOrphan(r *record) {
 // enforce kills the instance if its deadline is armed, belongs to this boot and has expired. The slot of an
 // orphan is -1.
 func (g *Guard) enforce(w *slotWatch, slot int, now time.Duration) {
-	if !w.known || w.State != stateArmed || !w.fromBoot(g.options.Boot) ||
-		now < w.Deadline || w.done && now < w.nextScan {
+	expired := w.known && w.State == stateArmed && w.fromBoot(g.options.Boot) && now >= w.Deadline
+	if !expired || w.done && now < w.nextScan {
 		return
 	}
+
 	killed, found := g.killer.killInstance(&w.record)
 	w.nextScan = now + rescanInterval
 	w.done = found == 0
+
 	if w.killed == 0 && killed > 0 {
 		w.firstKillAt = now
 		g.log("lease expired; killed", &w.record, killed)
@@ -247,6 +257,7 @@ func (g *Guard) enforce(w *slotWatch, slot int, now time.Duration) {
 		g.stuck = true
 		g.log("processes still running after SIGKILL:", &w.record, found)
 	}
+
 	w.killed += killed
 	if slot >= 0 && w.killed > 0 {
 		g.file.recordKill(slot, w.Deadline, w.killed)
@@ -274,9 +285,13 @@ func (g *Guard) active(w *slotWatch) bool {
 func (g *Guard) log(message string, r *record, n int) {
 	b := append(g.line[:0], message...)
 	if r != nil {
-		b = append(append(b, ' '), r.instance()...)
-		b = append(append(append(b, " (incarnation "...), r.Incarnation[:]...), ')')
-		b = append(appendNumber(append(b, ", processes: "...), uint64(n)), "; "...)
+		b = append(b, ' ')
+		b = append(b, r.instance()...)
+		b = append(b, " (incarnation "...)
+		b = append(b, r.Incarnation[:]...)
+		b = append(b, "), processes: "...)
+		b = appendNumber(b, uint64(n))
+		b = append(b, "; "...)
 		b = append(b, r.directory()...)
 	}
 	g.options.Log(b[:min(len(b), len(g.line))])

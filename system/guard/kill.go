@@ -51,7 +51,10 @@ func newKiller() (*killer, error) {
 		return nil, fmt.Errorf("open /proc: %w", err)
 	}
 	return &killer{
-		proc: fd, cgroups: unifiedHierarchy(), self: int32(os.Getpid()), signal: unix.SIGKILL,
+		proc:    fd,
+		cgroups: unifiedHierarchy(),
+		self:    int32(os.Getpid()),
+		signal:  unix.SIGKILL,
 		victims: make([]victim, 0, maxVictims),
 	}, nil
 }
@@ -64,12 +67,14 @@ func (k *killer) killInstance(r *record) (killed, found int) {
 		k.known[v.pid/8] = 0
 	}
 	k.victims = k.victims[:0]
+
 	for grown := true; grown; { // repeat, because a child may be listed before its parent
 		grown = k.scan(r)
 	}
 	if len(k.victims) == 0 {
 		return 0, 0
 	}
+
 	k.killCgroup(r)
 	for _, v := range k.victims {
 		if k.kill(v) {
@@ -81,18 +86,27 @@ func (k *killer) killInstance(r *record) (killed, found int) {
 
 // scan reads /proc once and reports whether it added victims.
 func (k *killer) scan(r *record) (grown bool) {
+	// Offsets in struct linux_dirent64; see getdents(2).
+	const (
+		lengthOffset = 16
+		nameOffset   = 19
+	)
+
 	if _, err := unix.Seek(k.proc, 0, 0); err != nil {
 		return false
 	}
+
 	for {
 		n, err := unix.Getdents(k.proc, k.entries[:])
 		if err != nil || n <= 0 {
 			return grown
 		}
+
 		for at := 0; at < n; {
-			size := int(k.entries[at+16]) | int(k.entries[at+17])<<8
-			pid := parseUint(k.entries[at+19 : at+size])
+			size := int(k.entries[at+lengthOffset]) | int(k.entries[at+lengthOffset+1])<<8
+			pid := parseUint(k.entries[at+nameOffset : at+size])
 			at += size
+
 			if pid <= 1 || pid >= maxPID || int32(pid) == k.self || k.isKnown(int32(pid)) ||
 				len(k.victims) == maxVictims {
 				continue
@@ -122,6 +136,7 @@ func (k *killer) isVictim(pid int32) bool {
 	if !k.isKnown(pid) {
 		return false
 	}
+
 	p, ok := k.read(pid)
 	for _, v := range k.victims {
 		if v.pid == pid {
@@ -136,6 +151,7 @@ func (k *killer) runsInDataDir(pid int32, r *record) bool {
 	if r.Inode == 0 {
 		return false
 	}
+
 	fd, ok := k.open(pid, "/cwd", unix.O_PATH)
 	if !ok {
 		return false
@@ -145,6 +161,7 @@ func (k *killer) runsInDataDir(pid int32, r *record) bool {
 	if err != nil || k.stat.Dev != r.Device || k.stat.Ino != r.Inode {
 		return false
 	}
+
 	k.setPath(pid, "/exe")
 	n, _, errno := unix.Syscall6(unix.SYS_READLINKAT, uintptr(k.proc), uintptr(unsafe.Pointer(&k.path[0])),
 		uintptr(unsafe.Pointer(&k.text[0])), uintptr(len(k.text)), 0, 0)
@@ -167,6 +184,7 @@ func (k *killer) kill(v victim) bool {
 		return false
 	}
 	noPidfd := err != nil // before Linux 5.3, a small race remains after the check below
+
 	if p, ok := k.read(v.pid); !ok || p.started != v.started || p.dead {
 		err = unix.ESRCH
 	} else if noPidfd {
@@ -174,6 +192,7 @@ func (k *killer) kill(v victim) bool {
 	} else {
 		err = unix.PidfdSendSignal(fd, k.signal, nil, 0)
 	}
+
 	if !noPidfd {
 		_ = unix.Close(fd)
 	}
@@ -186,8 +205,12 @@ func (k *killer) killCgroup(r *record) {
 	if len(group) == 0 || k.cgroups == "" || bytes.Contains(group, dotDot) {
 		return
 	}
-	p := append(append(append(k.text[:0], k.cgroups...), group...), "/cgroup.kill\x00"...)
-	fd, errno := openRaw(unix.AT_FDCWD, p, unix.O_WRONLY)
+
+	path := append(k.text[:0], k.cgroups...)
+	path = append(path, group...)
+	path = append(path, "/cgroup.kill\x00"...)
+
+	fd, errno := openRaw(unix.AT_FDCWD, path, unix.O_WRONLY)
 	if errno != 0 {
 		return // no such cgroup, or Linux before 5.14
 	}
@@ -223,6 +246,7 @@ func (k *killer) read(pid int32) (process, bool) {
 	if err != nil {
 		return process{}, false
 	}
+
 	p, ok := parseStat(k.text[:n])
 	return p, ok && p.pid == pid
 }
@@ -233,10 +257,17 @@ func parseStat(line []byte) (p process, ok bool) {
 	if end < 0 || end+2 >= len(line) {
 		return p, false
 	}
+
 	p.pid = int32(parseUint(line))
 	rest := line[end+2:]
 	p.dead = rest[0] == 'Z' || rest[0] == 'X'
-	const parent, session, started = 1, 3, 19 // field indexes relative to the state field
+
+	// Field indexes, relative to the state field.
+	const (
+		parent  = 1
+		session = 3
+		started = 19
+	)
 	for field := 0; field <= started; field++ {
 		switch field {
 		case parent:
@@ -273,6 +304,7 @@ func unifiedHierarchy() string {
 	if err != nil {
 		return ""
 	}
+
 	for lines := bufio.NewScanner(bytes.NewReader(text)); lines.Scan(); {
 		if f := strings.Fields(lines.Text()); len(f) > 2 && f[2] == "cgroup2" && len(f[1]) < 200 {
 			return f[1]
@@ -288,6 +320,7 @@ func cgroupOf(pid int, instance string) string {
 	if err != nil {
 		return ""
 	}
+
 	for line := range strings.Lines(string(text)) {
 		group, unified := strings.CutPrefix(strings.TrimSpace(line), "0::")
 		if unified && filepath.Base(group) == "pgctl-postgres@"+instance+".service" {

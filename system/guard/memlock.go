@@ -15,10 +15,12 @@ import (
 func LockMemory() error {
 	// A transparent huge page would lock 2 MB for a few bytes. The call fails only on kernels without them.
 	_ = unix.Prctl(unix.PR_SET_THP_DISABLE, 1, 0, 0, 0)
+
 	smaps, _ := os.ReadFile("/proc/self/smaps") // without it, the guard only keeps more pages
 	code := cleanMappings(smaps)
 	debug.SetGCPercent(-1)
 	debug.FreeOSMemory()
+
 	// Each page that is used from here on brings in its neighbors, so nothing else may run before the lock.
 	for _, m := range code {
 		m.release()

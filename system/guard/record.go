@@ -81,12 +81,14 @@ func (r *record) encode(to []byte) {
 	le.PutUint64(b[48:], r.Started)
 	le.PutUint64(b[56:], r.Device)
 	le.PutUint64(b[64:], r.Inode)
+
 	copy(b[72:], r.Incarnation[:])
 	copy(b[80:], r.Boot[:])
 	copy(b[120:], r.Instance[:])
 	copy(b[192:], r.Cluster[:])
 	copy(b[256:], r.Cgroup[:])
 	copy(b[448:], r.Directory[:])
+
 	le.PutUint32(to, 0)
 	copy(to[4:], b[4:])
 	le.PutUint32(to, checksum(b[4:]))
@@ -101,6 +103,7 @@ func (r *record) decode(from []byte, b *[recordSize]byte) {
 	if !r.valid {
 		return
 	}
+
 	r.Sequence = le.Uint64(b[8:])
 	r.State = le.Uint32(b[16:])
 	r.Deadline = time.Duration(le.Uint64(b[24:]))
@@ -109,6 +112,7 @@ func (r *record) decode(from []byte, b *[recordSize]byte) {
 	r.Started = le.Uint64(b[48:])
 	r.Device = le.Uint64(b[56:])
 	r.Inode = le.Uint64(b[64:])
+
 	copy(r.Incarnation[:], b[72:])
 	copy(r.Boot[:], b[80:])
 	copy(r.Instance[:], b[120:])

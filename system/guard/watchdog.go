@@ -60,8 +60,13 @@ func (w *Watchdog) feed(now time.Duration, armed bool) {
 		w.release()
 		return
 	}
+
 	w.next = now + keepaliveInterval
-	w.failed = w.fd == 0 && !w.arm() || w.ioctl(w.fd, unix.WDIOC_KEEPALIVE, &w.argument) != nil
+	if w.fd == 0 && !w.arm() {
+		w.failed = true
+		return
+	}
+	w.failed = w.ioctl(w.fd, unix.WDIOC_KEEPALIVE, &w.argument) != nil
 }
 
 // arm starts the device by opening it and sets its timeout. It rejects a device that needs a longer timeout,
@@ -72,6 +77,7 @@ func (w *Watchdog) arm() bool {
 		return false
 	}
 	w.fd = fd
+
 	w.argument = int32(WatchdogTimeout / time.Second)
 	err := w.ioctl(w.fd, unix.WDIOC_SETTIMEOUT, &w.argument)
 	// The driver writes back the timeout that it actually uses.

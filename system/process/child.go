@@ -66,8 +66,10 @@ func RunChild[Request, Update any](
 	if err != nil {
 		return latest, err
 	}
+
 	ctx, stop := UntilStalled(ctx, c.Dir, StallTimeout)
 	defer stop()
+
 	var reason, other string
 	err = c.run(ctx, input, &LineWriter{Max: c.MaxLine, OnLine: func(line []byte) {
 		if text, failed := bytes.CutPrefix(line, []byte(ErrorPrefix)); failed {
@@ -78,6 +80,7 @@ func RunChild[Request, Update any](
 			onUpdate(latest)
 		}
 	}})
+
 	switch {
 	case err == nil:
 		return latest, nil
@@ -96,13 +99,17 @@ func (c Child) run(ctx context.Context, input []byte, output io.Writer) error {
 	if err := errors.Join(err, ctx.Err()); err != nil {
 		return err
 	}
+
 	stdin, lifeline, err := os.Pipe()
 	if err != nil {
 		return err
 	}
 	var writing sync.WaitGroup
 	defer writing.Wait()
-	defer func() { _, _ = stdin.Close(), lifeline.Close() }()
+	defer func() {
+		_ = stdin.Close()
+		_ = lifeline.Close()
+	}()
 	writing.Go(func() { _, _ = lifeline.Write(append(input, '\n')) }) // the child reports an incomplete request
 
 	overdue, kill := context.WithCancel(context.WithoutCancel(ctx))
@@ -111,10 +118,12 @@ func (c Child) run(ctx context.Context, input []byte, output io.Writer) error {
 		_ = lifeline.Close()
 		time.AfterFunc(descendantGrace+cleanupGrace+time.Second, kill)
 	})()
+
 	if systemd.IsService() {
 		p := systemd.Command{Path: binary, Args: c.Args, Env: c.Env, Dir: c.Dir, Credential: c.Credential}
 		return systemd.Run(overdue, c.Name, p, stdin, output)
 	}
+
 	cmd := exec.CommandContext(overdue, binary, c.Args...)
 	cmd.Dir = c.Dir
 	cmd.Env = append([]string{}, c.Env...)
@@ -123,6 +132,7 @@ func (c Child) run(ctx context.Context, input []byte, output io.Writer) error {
 	cmd.Stderr = output
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: c.Credential}
 	cmd.WaitDelay = time.Second
+
 	if err := cmd.Start(); err != nil {
 		return err
 	}
@@ -141,28 +151,40 @@ func ServeChild[Request, Update any](
 	ctx context.Context, argument string, input io.Reader, output io.Writer, work Work[Request, Update],
 ) bool {
 	keepTimerPending()
-	var err error
-	if strings.HasPrefix(argument, "/") {
-		input, err = os.Open(argument) // until the process exits
-	} else if argument != "" {
-		input = strings.NewReader(argument)
-	}
-	var request Request
-	if err == nil && json.NewDecoder(input).Decode(&request) != nil {
-		err = errors.New("malformed request") // the decoder's error could quote a secret
-	}
-	do := func(ctx context.Context) error {
-		return work(ctx, request, func(u Update) { _ = json.NewEncoder(output).Encode(u) }) // the daemon may have gone
-	}
-	if err == nil && argument == "" {
-		err = supervise(ctx, input, do)
-	} else if err == nil {
-		err = do(ctx)
-	}
+
+	err := serve(ctx, argument, input, output, work)
 	if err != nil && !errors.Is(err, ErrInterrupted) {
 		_, _ = fmt.Fprintln(output, ErrorPrefix+lineBreak.ReplaceAllString(model.Message(err), "; "))
 	}
 	return err == nil
+}
+
+// serve reads the request of ServeChild and carries it out.
+func serve[Request, Update any](
+	ctx context.Context, argument string, input io.Reader, output io.Writer, work Work[Request, Update],
+) error {
+	if strings.HasPrefix(argument, "/") {
+		file, err := os.Open(argument) // until the process exits
+		if err != nil {
+			return err
+		}
+		input = file
+	} else if argument != "" {
+		input = strings.NewReader(argument)
+	}
+
+	var request Request
+	if json.NewDecoder(input).Decode(&request) != nil {
+		return errors.New("malformed request") // the decoder's error could quote a secret
+	}
+
+	do := func(ctx context.Context) error {
+		return work(ctx, request, func(u Update) { _ = json.NewEncoder(output).Encode(u) }) // the daemon may have gone
+	}
+	if argument == "" {
+		return supervise(ctx, input, do)
+	}
+	return do(ctx)
 }
 
 // keepTimerPending limits a rare stall of the Go runtime (seen with 1.26.8) to a second. The stall halts all goroutines
@@ -174,7 +196,12 @@ var lineBreak = regexp.MustCompile(`\s*\n\s*`)
 // supervise calls do with the priorities of jobs, and leaves no descendant of this process behind. It gives up with
 // ErrInterrupted once lifeline ends or ctx is done, even if do hangs in I/O.
 func supervise(ctx context.Context, lifeline io.Reader, do func(context.Context) error) error {
-	const processGroup, bestEffort = 2, 2 << 13 // see ioprio_set(2)
+	// See ioprio_set(2).
+	const (
+		processGroup = 2
+		bestEffort   = 2 << 13
+	)
+
 	// Priorities belong to threads, and a process group names all of them. A container may forbid any of this.
 	if syscall.Setpgid(0, 0) == nil {
 		_ = syscall.Setpriority(syscall.PRIO_PGRP, 0, systemd.JobNice)
@@ -190,6 +217,7 @@ func supervise(ctx context.Context, lifeline io.Reader, do func(context.Context)
 		_, _ = io.Copy(io.Discard, lifeline)
 		cancel()
 	}()
+
 	done := make(chan error, 1)
 	go func() { done <- do(ctx) }()
 	select {
@@ -216,6 +244,7 @@ func endDescendants() {
 		if len(all) == 0 {
 			return
 		}
+
 		sig := syscall.SIGINT
 		if clock.SinceBoot() > kill {
 			sig = syscall.SIGKILL
@@ -243,6 +272,7 @@ func (w *LineWriter) Write(p []byte) (int, error) {
 			w.pending = nil
 		}
 	}
+
 	if len(w.pending) > cmp.Or(w.Max, maxLine) {
 		return 0, errors.New("output line is too long")
 	}

@@ -21,9 +21,11 @@ func (l Local) AwaitExit(ctx context.Context, pid int, started uint64) bool {
 	}
 	f := os.NewFile(uintptr(fd), "pidfd") // uses the runtime's poller, so no thread blocks
 	defer func() { _ = f.Close() }()
+
 	if !l.Alive(pid, started) {
 		return true
 	}
+
 	conn, err := f.SyscallConn()
 	if err != nil {
 		return false

@@ -13,7 +13,8 @@ import (
 
 // StartJob starts a process with low CPU and I/O priority and sends its output to the file. The process outlives the
 // caller and the context. It stays in the caller's session, because nice values have no effect between sessions if
-// the kernel's autogroup feature is on; see sched(7).
+// the kernel's autogroup feature is on; see sched(7). It fails only if nice(1) cannot be started; that path cannot be
+// executed shows in output.
 func (l Local) StartJob(
 	ctx context.Context, path string, args, env []string, dir string, output *os.File, credential *syscall.Credential,
 ) error {
@@ -22,10 +23,12 @@ func (l Local) StartJob(
 	if ionice, err := exec.LookPath("ionice"); err == nil {
 		words = append(words, ionice, "-t", "-c", "2", "-n", strconv.Itoa(systemd.JobIOPriority))
 	}
-	return l.StartUrgentJob(ctx, "nice", append(append(words, path), args...), env, dir, output, credential)
+	words = append(words, path)
+	words = append(words, args...)
+	return l.StartUrgentJob(ctx, "nice", words, env, dir, output, credential)
 }
 
-// StartUrgentJob is like StartJob with the normal priorities.
+// StartUrgentJob is like StartJob with the normal priorities. It fails if path cannot be executed in dir.
 func (l Local) StartUrgentJob(
 	_ context.Context, path string, args, env []string, dir string, output *os.File, credential *syscall.Credential,
 ) error {
@@ -35,6 +38,7 @@ func (l Local) StartUrgentJob(
 	cmd.Stdout = output
 	cmd.Stderr = output
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: credential}
+
 	if err := l.withSlack(cmd.Start); err != nil {
 		return fmt.Errorf("start %s: %w", path, err)
 	}

@@ -15,7 +15,9 @@ func TestKillAllFindsOrphanOfJob(t *testing.T) {
 	dir := t.TempDir()
 	orphan := exec.Command("sleep", "60")
 	other := exec.Command("sleep", "60")
-	orphan.Dir, other.Dir, orphan.Env = dir, dir, []string{JobMarker}
+	orphan.Dir = dir
+	orphan.Env = []string{JobMarker}
+	other.Dir = dir
 	if err := errors.Join(orphan.Start(), other.Start()); err != nil {
 		t.Fatal(err)
 	}

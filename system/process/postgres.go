@@ -43,12 +43,15 @@ func (Local) Find(dir string) (pid int, started uint64, status string, running b
 // lockOwner returns the running process that postmaster.pid names. Its PID may have been reused.
 func lockOwner(dir string) (pid int, status string, s stat, ok bool) {
 	text, err := readFile(filepath.Join(dir, "postmaster.pid"))
-	if err == nil {
-		pid, status, err = parsePIDFile(string(text))
+	if err != nil {
+		return 0, "", stat{}, false
 	}
-	if err == nil {
-		s, err = readStat(pid)
+	pid, status, err = parsePIDFile(string(text))
+	if err != nil {
+		return 0, "", stat{}, false
 	}
+
+	s, err = readStat(pid)
 	return pid, status, s, err == nil && s.running()
 }
 
@@ -138,7 +141,8 @@ func isDataDir(cwd, dir string) bool {
 }
 
 // KillAll sends SIGKILL to all PostgreSQL binaries and jobs running in dir, their descendants and the other processes
-// of their sessions. It repeats until none remains or ctx is done.
+// of their sessions. It repeats until none remains. It fails if ctx is done first, or if it may not signal a process,
+// in which case others may be left suspended.
 func (l Local) KillAll(ctx context.Context, dir string) error {
 	dir = resolve(dir)
 	sessions := map[int]bool{}
@@ -150,6 +154,7 @@ func (l Local) KillAll(ctx context.Context, dir string) error {
 		if len(victims) == 0 {
 			return nil
 		}
+
 		// A process that notices the postmaster's death stops waiting for standbys, and a subscription's worker would then
 		// confirm its commits; see findings/apply-worker-outlives-postmaster.sh.
 		for _, v := range victims {
@@ -160,6 +165,7 @@ func (l Local) KillAll(ctx context.Context, dir string) error {
 				return fmt.Errorf("kill process %d of %s: %w", v.pid, dir, err)
 			}
 		}
+
 		if err := clock.Sleep(ctx, 5*time.Millisecond); err != nil {
 			return fmt.Errorf("%d processes of %s are still running after SIGKILL: %w", len(victims), dir, err)
 		}
@@ -173,6 +179,7 @@ func processTree(dir string, sessions map[int]bool) ([]stat, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	in := map[int]bool{}
 	for _, s := range all {
 		if runsInDataDir(s.pid, dir) || isJobIn(s.pid, dir) {
@@ -182,6 +189,7 @@ func processTree(dir string, sessions map[int]bool) ([]stat, error) {
 			}
 		}
 	}
+
 	for grown := true; grown; {
 		grown = false
 		for _, s := range all {
@@ -191,6 +199,7 @@ func processTree(dir string, sessions map[int]bool) ([]stat, error) {
 			}
 		}
 	}
+
 	var found []stat
 	for _, s := range all {
 		if in[s.pid] && s.running() && s.pid != os.Getpid() {
@@ -205,6 +214,7 @@ func listProcesses() ([]stat, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list processes: %w", err)
 	}
+
 	var all []stat
 	for _, name := range names {
 		pid, err := strconv.Atoi(filepath.Base(name))
@@ -232,6 +242,7 @@ func (l Local) TerminateConnecting(dir string) map[int]uint64 {
 	if parent, _, status, running := l.Find(dir); running && status == "ready" {
 		awaitTitles(parent)
 	}
+
 	return l.signalChildren(dir, syscall.SIGTERM, func(pid int, parentTitle string) bool {
 		text := title(pid)
 		connecting := text == parentTitle && text != ""
@@ -269,6 +280,7 @@ func (l Local) RecoveryActivity(dir string) (segment string, cpuTicks uint64, ha
 	if !running {
 		return "", 0, false
 	}
+
 	for _, s := range children(parent) {
 		text := backendTitle(s.pid)
 		if receiver, receives := strings.CutPrefix(text, "walreceiver"); receives {
@@ -322,6 +334,7 @@ func (l Local) signalChildren(
 	if !running {
 		return nil
 	}
+
 	signalled := map[int]uint64{}
 	parentTitle := title(parent)
 	for _, s := range children(parent) {
@@ -355,6 +368,7 @@ func ChildPIDs(parent int) (pids []int) {
 			}
 		}
 	}
+
 	for field := range strings.FieldsSeq(string(text)) {
 		if child, err := strconv.Atoi(field); err == nil {
 			pids = append(pids, child)
@@ -381,6 +395,7 @@ func (l Local) Progress(dir string) (bytes uint64) {
 	} else {
 		all, _ = listProcesses() // empty without /proc
 	}
+
 	dir = resolve(dir)
 	for _, s := range all {
 		text := title(s.pid)
@@ -397,6 +412,7 @@ func ioBytes(pid int) (bytes uint64) {
 	if err != nil {
 		return 0
 	}
+
 	for line := range strings.Lines(string(counters)) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), ": ")
 		if n, err := strconv.ParseUint(value, 10, 64); err == nil && (name == "rchar" || name == "wchar") {

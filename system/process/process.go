@@ -28,7 +28,8 @@ type Local struct {
 }
 
 // Start starts a process in a new session and appends its output to the file log. The process outlives the
-// caller and the context. With a nil credential it runs as the current user.
+// caller and the context. With a nil credential it runs as the current user. It fails like OpenLog, or if path cannot
+// be executed in dir. A process that exits at once is no error.
 func (l Local) Start(
 	_ context.Context, path string, args, env []string, dir, log string, credential *syscall.Credential,
 ) (pid int, started uint64, err error) {
@@ -37,6 +38,7 @@ func (l Local) Start(
 		return 0, 0, err
 	}
 	defer func() { _ = out.Close() }() // only the child writes to it
+
 	cmd := exec.Command(path, args...)
 	cmd.Env = env
 	cmd.Dir = dir
@@ -46,6 +48,7 @@ func (l Local) Start(
 	if err := l.withSlack(cmd.Start); err != nil {
 		return 0, 0, fmt.Errorf("start %s: %w", path, err)
 	}
+
 	s, err := readStat(cmd.Process.Pid) // exists until this process reaps it
 	if err != nil {
 		return 0, 0, fmt.Errorf("read process status of %s: %w", path, err)
@@ -54,7 +57,7 @@ func (l Local) Start(
 }
 
 // OpenLog opens or creates a log file for appending, without following a symbolic link. If credential is not
-// nil, its user becomes the owner.
+// nil, its user becomes the owner. It fails with syscall.ELOOP for a link.
 func OpenLog(path string, credential *syscall.Credential) (*os.File, error) {
 	out, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE|syscall.O_NOFOLLOW, 0o640)
 	if err != nil {
@@ -89,6 +92,7 @@ func (l Local) withSlack(start func() error) error {
 	if err != nil {
 		return fmt.Errorf("set timer slack: %w", err)
 	}
+
 	return errors.Join(start(), unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(previous), 0, 0, 0))
 }
 
@@ -106,6 +110,7 @@ func (l Local) Signal(pid int, started uint64, sig syscall.Signal) error {
 		return fmt.Errorf("find process %d: %w", pid, err)
 	}
 	defer func() { _ = p.Release() }() // only frees the descriptor
+
 	if !l.Alive(pid, started) {
 		return os.ErrProcessDone
 	}
@@ -152,6 +157,7 @@ func parseStat(line string) (stat, error) {
 	if len(f) < 20 || len(f[0]) != 1 {
 		return stat{}, fmt.Errorf("process state %q is too short", line)
 	}
+
 	s := stat{state: f[0][0]}
 	var errs [6]error
 	var system uint64

@@ -17,11 +17,13 @@ func DialSocket(ctx context.Context, path string) (net.Conn, error) {
 		address := &net.UnixAddr{Net: "unix", Name: path}
 		return nil, &net.OpError{Op: "dial", Net: "unix", Addr: address, Err: os.NewSyscallError(call, err)}
 	}
+
 	fd, err := unix.Open(path, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return fail("open", err)
 	}
 	defer func() { _ = unix.Close(fd) }() // only a handle
+
 	var stat unix.Stat_t
 	if err := unix.Fstat(fd, &stat); err != nil {
 		return fail("fstat", err)
@@ -29,6 +31,7 @@ func DialSocket(ctx context.Context, path string) (net.Conn, error) {
 	if stat.Mode&unix.S_IFMT != unix.S_IFSOCK {
 		return fail("connect", unix.ECONNREFUSED)
 	}
+
 	conn, err := new(net.Dialer).DialContext(ctx, "unix", "/proc/self/fd/"+strconv.Itoa(fd))
 	if failed, ok := errors.AsType[*net.OpError](err); ok {
 		failed.Addr = &net.UnixAddr{Net: "unix", Name: path}

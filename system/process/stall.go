@@ -22,7 +22,11 @@ var ErrStalled = errors.New("the job has made no progress")
 // a second of CPU time within timeout. That needs no cooperation from them, and holds for every kind of job: one that
 // is suspended, or waits for a lock, a disk or a server, uses next to none. The caller must call stop.
 func UntilStalled(ctx context.Context, dir string, timeout time.Duration) (_ context.Context, stop func()) {
-	const checks, enough = 10, 50 // in ticks of 10 ms
+	const (
+		checks = 10
+		enough = 50 // in ticks of 10 ms
+	)
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
 		var last map[int]uint64
@@ -34,6 +38,7 @@ func UntilStalled(ctx context.Context, dir string, timeout time.Duration) (_ con
 				used += ticks - min(last[pid], ticks)
 			}
 			last = now
+
 			if used >= enough {
 				used = 0
 				quiet = 0

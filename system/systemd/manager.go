@@ -32,9 +32,11 @@ func connect(ctx context.Context) (*manager, error) {
 		cancel()
 		return nil, fmt.Errorf("connect to systemd: %w", err)
 	}
+
 	m := &manager{conn: conn, signals: make(chan *dbus.Signal, 100), cancel: cancel} // a start emits about 40
 	conn.Signal(m.signals)
 	defer context.AfterFunc(ctx, m.close)()
+
 	if err = conn.Auth([]dbus.Auth{dbus.AuthExternal("0")}); err == nil { // the socket accepts only root
 		err = m.ping(ctx)
 	}

@@ -28,7 +28,7 @@ func StartPooler(ctx context.Context, pooler string, p Command, r model.Resource
 	return start(ctx, PoolerUnitName(pooler), p, properties)
 }
 
-// SetPoolerLimits is SetLimits for a pooler.
+// SetPoolerLimits is SetLimits for a pooler. It fails with model.CodeNotFound if the pooler has no unit.
 func SetPoolerLimits(ctx context.Context, pooler string, r model.Resources) error {
 	return setLimits(ctx, PoolerUnitName(pooler), r)
 }

@@ -26,12 +26,14 @@ func sandbox(p Command) []property {
 	if p.Credential == nil || !model.OSUser(p.Credential.Uid).Valid() {
 		return nil
 	}
+
 	var private []tmpfs
 	for _, dir := range []string{"/tmp", "/var/tmp", "/dev/shm"} {
 		if !strings.HasPrefix(p.Dir, dir+"/") {
 			private = append(private, tmpfs{dir, "mode=1777"})
 		}
 	}
+
 	return []property{
 		set("NoNewPrivileges", true),
 		set("CapabilityBoundingSet", uint64(0)),
@@ -59,21 +61,14 @@ func ensureAccounts(ctx context.Context, p Command) error {
 	return nil
 }
 
-// ensureAccount runs systemd-sysusers in a unit, because the daemon cannot write to /etc. If the ID is in use, that
-// either does nothing or picks another one.
+// ensureAccount creates the account of u if it is missing, and checks its name and group.
 func ensureAccount(ctx context.Context, u model.OSUser) error {
 	unit := "pgctl-user@" + u.ID() + ".service"
 	account, err := user.LookupId(u.ID())
 	if _, missing := errors.AsType[user.UnknownUserIdError](err); missing {
-		p := Command{Dir: "/", Args: []string{"--inline", fmt.Sprintf(`u %s %d "pgctl cluster"`, u.Name(), u)}}
-		p.Path, err = exec.LookPath("systemd-sysusers")
-		if err == nil {
-			_, err = start(ctx, unit, p, append(commandProperties(p), set("Type", "oneshot")))
-		}
-		if err == nil {
-			account, err = user.LookupId(u.ID())
-		}
+		account, err = createAccount(ctx, unit, u)
 	}
+
 	if err == nil && (account.Username != u.Name() || account.Gid != u.ID()) {
 		err = fmt.Errorf("user %s has ID %s and group ID %s", account.Username, account.Uid, account.Gid)
 	}
@@ -82,4 +77,19 @@ func ensureAccount(ctx context.Context, u model.OSUser) error {
 			WithHint("no other user or group may have ID %d; see journalctl -u %s", u, unit)
 	}
 	return nil
+}
+
+// createAccount runs systemd-sysusers in a unit, because the daemon cannot write to /etc. If the ID is in use, that
+// either does nothing or picks another one. It returns the account that has the ID afterwards.
+func createAccount(ctx context.Context, unit string, u model.OSUser) (*user.User, error) {
+	path, err := exec.LookPath("systemd-sysusers")
+	if err != nil {
+		return nil, err
+	}
+
+	p := Command{Path: path, Dir: "/", Args: []string{"--inline", fmt.Sprintf(`u %s %d "pgctl cluster"`, u.Name(), u)}}
+	if _, err := start(ctx, unit, p, append(commandProperties(p), set("Type", "oneshot"))); err != nil {
+		return nil, err
+	}
+	return user.LookupId(u.ID())
 }

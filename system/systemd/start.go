@@ -38,25 +38,30 @@ func StartJob(ctx context.Context, instance string, p Command) error {
 func start(ctx context.Context, name string, p Command, properties []property) (pid int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
+
 	if err := ensureAccounts(ctx, p); err != nil {
 		return 0, err
 	}
+
 	m, err := connect(ctx)
 	if err != nil {
 		return 0, err
 	}
 	defer m.close()
+
 	job, err := m.startUnit(ctx, name, properties)
 	if isDBusError(err, "PropertyReadOnly") { // also the error for an unknown property
 		properties = slices.DeleteFunc(properties, func(p property) bool { return p.Name == protectProc })
 		job, err = m.startUnit(ctx, name, properties)
 	}
-	if err == nil {
-		err = m.awaitJob(ctx, name, job)
+	if err != nil {
+		return 0, fmt.Errorf("start %s: %w", name, err)
 	}
-	if err == nil {
-		pid, err = m.mainPID(ctx, name)
+
+	if err := m.awaitJob(ctx, name, job); err != nil {
+		return 0, fmt.Errorf("start %s: %w", name, err)
 	}
+	pid, err = m.mainPID(ctx, name)
 	if err != nil {
 		return 0, fmt.Errorf("start %s: %w", name, err)
 	}
@@ -68,6 +73,7 @@ func start(ctx context.Context, name string, p Command, properties []property) (
 func (m *manager) startUnit(ctx context.Context, name string, properties []property) (job dbus.ObjectPath, err error) {
 	unloadCtx, cancel := context.WithTimeout(ctx, unloadTimeout)
 	defer cancel()
+
 	var auxiliary []struct { // the aux argument of StartTransientUnit, unused
 		Name       string
 		Properties []property
@@ -83,6 +89,7 @@ func (m *manager) startUnit(ctx context.Context, name string, properties []prope
 		} else if err != nil {
 			return "", err
 		}
+
 		if clock.Sleep(unloadCtx, unitPollInterval) != nil {
 			return "", model.Errorf(model.CodeConflict, "unit already exists").WithHint("systemctl status %s", name)
 		}
@@ -103,6 +110,7 @@ func (m *manager) awaitJob(ctx context.Context, name string, job dbus.ObjectPath
 			if exit, ok := parseExitStatus(signal, name); ok { // keep the latest; the first may be the previous unit's
 				ran = exit.executed()
 			}
+
 			if signal.Name != managerInterface+".JobRemoved" || len(signal.Body) != 4 || signal.Body[1] != job {
 				continue
 			}
@@ -120,6 +128,7 @@ func (m *manager) awaitJob(ctx context.Context, name string, job dbus.ObjectPath
 func (m *manager) cancelJob(ctx context.Context, name string, job dbus.ObjectPath) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
 	defer cancel()
+
 	err := m.conn.Object(destination, job).CallWithContext(ctx, destination+".Job.Cancel", 0).Err
 	if err == nil {
 		// Cancelling does not stop a job that has begun, and until its exec, the process is not found by its directory.
@@ -149,6 +158,7 @@ func parseExitStatus(signal *dbus.Signal, name string) (e exitStatus, ok bool) {
 	if signal.Path != unitPath(name) || signal.Name != propertiesChanged || len(signal.Body) != 3 {
 		return exitStatus{}, false
 	}
+
 	changed, _ := signal.Body[1].(map[string]dbus.Variant)
 	e.code, ok = changed["ExecMainCode"].Value().(int32)
 	e.status, _ = changed["ExecMainStatus"].Value().(int32)
@@ -192,11 +202,13 @@ func SetLimits(ctx context.Context, instance string, r model.Resources) error {
 func setLimits(ctx context.Context, unit string, r model.Resources) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
+
 	m, err := connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer m.close()
+
 	err = m.call(ctx, "SetUnitProperties", unit, true, limits(r)).Err
 	switch {
 	case isDBusError(err, "NoSuchUnit"):

@@ -30,6 +30,7 @@ func Run(ctx context.Context, task string, p Command, input *os.File, output io.
 		return err
 	}
 	defer func() { _ = stop(context.WithoutCancel(ctx), name) }() // otherwise the next call does
+
 	properties := append(lowPriority(),
 		set("Description", "pgctl task "+task),
 		set("StandardInputFileDescriptor", dbus.UnixFD(input.Fd())),
@@ -54,22 +55,30 @@ func RunVolumeTool(ctx context.Context, volume string, p Command, output io.Writ
 // run runs p in the named unit, which has the given properties in addition, and waits until it has exited.
 func run(ctx context.Context, name string, p Command, output io.Writer, more ...property) error {
 	var ours, theirs [2]*os.File // stdout and stderr
-	defer func() { closeAll(ours[:]); closeAll(theirs[:]) }()
+	defer func() {
+		closeAll(ours[:])
+		closeAll(theirs[:])
+	}()
 	var errs [2]error
 	ours[0], theirs[0], errs[0] = os.Pipe()
 	ours[1], theirs[1], errs[1] = os.Pipe()
 	if err := errors.Join(errs[:]...); err != nil {
 		return err
 	}
-	p.Path, p.Args, p.Output = "/bin/sh", append([]string{"-c", taskScript, "pgctl-task", p.Path}, p.Args...), nil
+
+	p.Args = append([]string{"-c", taskScript, "pgctl-task", p.Path}, p.Args...)
+	p.Path = "/bin/sh"
+	p.Output = nil
 	if _, err := start(ctx, name, p, append(taskProperties(p, theirs), more...)); err != nil {
 		return err
 	}
 	closeAll(theirs[:])
+
 	defer context.AfterFunc(ctx, func() { closeAll(ours[:]) })()
 	if _, err := io.Copy(output, ours[0]); err != nil {
 		return cmp.Or(ctx.Err(), err) // the end of ctx closes the pipe
 	}
+
 	text, err := untrusted.ReadPrefix(ours[1], 1<<10)
 	switch status := strings.TrimSpace(string(text)); {
 	case err != nil || status == "0":
@@ -100,11 +109,13 @@ func closeAll(pipes []*os.File) {
 func stop(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
+
 	m, err := connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer m.close()
+
 	if err := m.call(ctx, "StopUnit", name, "replace").Err; err != nil && !isDBusError(err, "NoSuchUnit") {
 		return fmt.Errorf("stop %s: %w", name, err)
 	}

@@ -123,6 +123,7 @@ func commandProperties(p Command) []property {
 	for _, arg := range p.Args {
 		command = append(command, strings.ReplaceAll(arg, "$", "$$")) // prevent variable expansion
 	}
+
 	all := []property{
 		set("Slice", "system.slice"), // in the template's default slice, all instances would share one CPU weight
 		set("Type", "exec"),
@@ -131,6 +132,7 @@ func commandProperties(p Command) []property {
 		set("IgnoreOnIsolate", true), // the unit belongs to no target
 		set("CollectMode", "inactive-or-failed"),
 	}
+
 	if p.Output != nil {
 		output := dbus.UnixFD(p.Output.Fd())
 		all = append(all, set("StandardOutputFileDescriptor", output), set("StandardErrorFileDescriptor", output))
@@ -163,6 +165,7 @@ func limits(r model.Resources) []property {
 	if r.CPURequest > 0 { // one CPU maps to the default weight of 100
 		weight = uint64(min(max(r.CPURequest/10, 1), 10000))
 	}
+
 	return []property{
 		set("CPUQuotaPerSecUSec", quota),
 		set("CPUWeight", weight),

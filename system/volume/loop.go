@@ -43,6 +43,7 @@ func (l loopFile) allocate(_ context.Context, size int64, create bool) (_ int64,
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
+
 	var stat unix.Stat_t
 	free, err := freeSpace(l.dir)
 	if err := errors.Join(err, unix.Fstat(int(f.Fd()), &stat)); err != nil {
@@ -53,6 +54,7 @@ func (l loopFile) allocate(_ context.Context, size int64, create bool) (_ int64,
 	if needed := size - stat.Blocks*512; needed > free {
 		return 0, shortage{needed, free}
 	}
+
 	// The file gets its new size only once all blocks are allocated, and the file system only once that is durable.
 	if err := fallocate(f, stat.Size, size); err != nil {
 		return 0, errors.Join(err, f.Truncate(stat.Size)) // releases the blocks beyond the end
@@ -80,6 +82,7 @@ func (l loopFile) mount(ctx context.Context, dir string) error {
 	if err := l.exec(ctx, "mount", "-t", "xfs", "-o", "loop,"+mountOptions, l.path(), dir); err != nil {
 		return err
 	}
+
 	number, _, err := mounted(dir)
 	if err != nil {
 		return err
@@ -87,6 +90,7 @@ func (l loopFile) mount(ctx context.Context, dir string) error {
 	if _, err := l.inspect(number); err != nil {
 		return err
 	}
+
 	// A discard, as by fstrim, punches a hole into the file. Where sysfs is read-only, inspect repairs that afterwards.
 	_ = os.WriteFile(sysfs(number, "queue/discard_max_bytes"), []byte("0"), 0o644)
 	// Direct I/O keeps pages from being cached twice. Not every file system supports it, and fsync works without it.
@@ -108,6 +112,7 @@ func (l loopFile) inspect(number uint64) (int64, error) {
 	if err != nil || !strings.Contains(string(backing), l.name) {
 		return 0, errors.Join(ignoreMissing(err), wrongDevice(l))
 	}
+
 	// The loop driver turns a flush into an fsync of the file, but gets none while it claims to write through.
 	cache := sysfs(number, "queue/write_cache")
 	if mode, _ := os.ReadFile(cache); strings.HasPrefix(string(mode), "write through") {
@@ -115,6 +120,7 @@ func (l loopFile) inspect(number uint64) (int64, error) {
 			return 0, fmt.Errorf("fsync would not reach the disk: %w", err)
 		}
 	}
+
 	var stat unix.Stat_t
 	if err := unix.Stat(l.path(), &stat); err != nil {
 		return 0, &os.PathError{Op: "stat", Path: l.path(), Err: err}

@@ -27,6 +27,7 @@ func (l logicalVolume) path() string { return "/dev/" + l.qualified() }
 func (t tools) report(ctx context.Context, command, group, fields string) (map[string][]int64, error) {
 	output, err := t.run(ctx, t.label, "lvm", command,
 		"--noheadings", "--separator", "|", "--units", "b", "--nosuffix", "--options", fields, group)
+
 	rows := map[string][]int64{}
 	for line := range strings.Lines(output) {
 		columns := strings.Split(strings.TrimSpace(line), "|")
@@ -43,14 +44,15 @@ func (t tools) report(ctx context.Context, command, group, fields string) (map[s
 	return rows, err
 }
 
-// GroupSpace returns the total and the unallocated bytes of a volume group.
+// GroupSpace returns the total and the unallocated bytes of a volume group. It returns the error of run, and fails if
+// vgs does not list the group.
 func GroupSpace(ctx context.Context, run Runner, label, group string) (total, free int64, err error) {
 	rows, err := tools{run, label}.report(ctx, "vgs", group, "vg_name,vg_size,vg_free")
-	if err == nil && rows[group] == nil {
-		err = fmt.Errorf("vgs does not list volume group %s", group)
-	}
 	if err != nil {
 		return 0, 0, err
+	}
+	if rows[group] == nil {
+		return 0, 0, fmt.Errorf("vgs does not list volume group %s", group)
 	}
 	return rows[group][0], rows[group][1], nil
 }
@@ -78,6 +80,7 @@ func (l logicalVolume) allocate(ctx context.Context, size int64, create bool) (i
 	if err != nil || current >= size {
 		return current, err
 	}
+
 	bytes := fmt.Sprint(size, "b")
 	if create {
 		err = l.exec(ctx, "lvm", "lvcreate", "--yes", "--type", "linear", "--size", bytes, "--name", l.name, l.group)
@@ -87,6 +90,7 @@ func (l logicalVolume) allocate(ctx context.Context, size int64, create bool) (i
 	if err == nil {
 		return l.size(ctx) // rounded up to whole extents
 	}
+
 	if _, free, spaceErr := GroupSpace(ctx, l.run, l.label, l.group); spaceErr == nil && size-current > free {
 		return 0, shortage{size - current, free}
 	}
@@ -105,6 +109,7 @@ func (l logicalVolume) inspect(number uint64) (int64, error) {
 	if err := unix.Stat(l.path(), &stat); err != nil || stat.Rdev != number {
 		return 0, errors.Join(ignoreMissing(err), wrongDevice(l))
 	}
+
 	text, err := os.ReadFile(sysfs(number, "size"))
 	if err != nil {
 		return 0, err

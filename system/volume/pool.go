@@ -37,6 +37,7 @@ func (p *Pool) UnmarshalJSON(text []byte) error {
 	if json.Unmarshal(text, &p.Path) == nil {
 		return nil
 	}
+
 	type plain Pool
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.DisallowUnknownFields()
@@ -50,6 +51,7 @@ func (p *Pool) UnmarshalTOML(value any) error {
 	if !ok {
 		table = map[string]any{"path": value}
 	}
+
 	fields := map[string]*string{"type": (*string)(&p.Type), "path": &p.Path, "volume_group": &p.VolumeGroup}
 	for key, value := range table {
 		if fields[key] == nil {
@@ -66,7 +68,7 @@ func (p *Pool) UnmarshalTOML(value any) error {
 // groupPattern matches the names that lvm(8) allows for volume groups.
 var groupPattern = lazyregexp.New(`^[A-Za-z0-9+_][A-Za-z0-9+_.-]{0,126}$`)
 
-// Check returns why p is not a valid pool of the given name.
+// Check returns an error that says why p is not a valid pool of the given name, or nil.
 func (p Pool) Check(name string) error {
 	switch {
 	case !model.PoolPattern.MatchString(name):

@@ -22,22 +22,25 @@ type Runner func(ctx context.Context, label, program string, args ...string) (st
 // environment keeps LVM from commenting on inherited descriptors.
 var environment = []string{"LC_ALL=C", "LVM_SUPPRESS_FD_WARNINGS=1"}
 
-// RunDirectly is a Runner that starts a child process.
+// RunDirectly is a Runner that starts a child process. It returns model.CodeRefused if program is not installed.
 func RunDirectly(ctx context.Context, _, program string, args ...string) (string, error) {
 	path, err := lookPath(program)
 	if err != nil {
 		return "", err
 	}
+
 	cmd := exec.CommandContext(ctx, path, args...)
 	cmd.Env = append(os.Environ(), environment...)
 	// LVM defers SIGTERM while a device is suspended. SIGKILL would leave it so, with all I/O blocked.
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = time.Minute
+
 	output, err := cmd.CombinedOutput()
 	return result(program, output, err)
 }
 
-// RunInUnit is a Runner for a daemon whose own unit has neither the privileges nor the host's mount namespace.
+// RunInUnit is a Runner for a daemon whose own unit has neither the privileges nor the host's mount namespace. It fails
+// like RunDirectly, except that program keeps running if ctx is done.
 func RunInUnit(ctx context.Context, label, program string, args ...string) (string, error) {
 	path, err := lookPath(program)
 	if err != nil {
@@ -70,7 +73,8 @@ func HasXFS() bool {
 	return err == nil
 }
 
-// Supported returns why this process cannot manage volumes in pools of type t.
+// Supported returns an error if this process cannot manage volumes in pools of type t: it is not root, xfsprogs is
+// missing, or a Loop pool would have no loop devices.
 func Supported(t Type) error {
 	if os.Getuid() != 0 {
 		return errors.New("a pool that enforces sizes needs a daemon that runs as root")

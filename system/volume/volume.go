@@ -90,7 +90,7 @@ func (s *Store) device(v *Volume) device {
 	return loopFile{tools: tools, dir: v.Pool.Path, name: v.devicePrefix() + v.ID + ".img"}
 }
 
-// Names returns the names of all volumes.
+// Names returns the names of all volumes. It fails if their directory exists but cannot be read.
 func (s *Store) Names() (names []string, err error) {
 	entries, err := os.ReadDir(mountPoint(s.DataDir, ""))
 	for _, e := range entries {
@@ -101,12 +101,13 @@ func (s *Store) Names() (names []string, err error) {
 	return names, ignoreMissing(err)
 }
 
-// Load returns the record of a volume, or nil if there is none.
+// Load returns the record of a volume, or nil if there is none. It returns model.CodeRefused if the record is invalid.
 func (s *Store) Load(name string) (*Volume, error) {
 	text, err := os.ReadFile(s.Record(name))
 	if err != nil {
 		return nil, ignoreMissing(err)
 	}
+
 	var v Volume
 	var present struct{ Formatted *bool } // a missing key must not pass for a volume without data
 	err = errors.Join(json.Unmarshal(text, &v), json.Unmarshal(text, &present))
@@ -140,10 +141,12 @@ func (s *Store) Create(ctx context.Context, name, poolName string, pool Pool, si
 				WithHint("it may hold data of this instance and was not modified; rename or remove it")
 		}
 	}
+
 	dir := mountPoint(s.DataDir, name)
 	if err := errors.Join(os.MkdirAll(dir, 0o755), durable.SyncDirs(s.DataDir), s.save(v)); err != nil {
 		return nil, err
 	}
+
 	v.Size, err = s.allocate(ctx, v, size, true)
 	if err == nil {
 		// Without -K, mkfs discards all blocks. Sectors of 4096 bytes work on every disk.
@@ -152,6 +155,7 @@ func (s *Store) Create(ctx context.Context, name, poolName string, pool Pool, si
 	if err != nil {
 		return nil, errors.Join(err, s.Remove(ctx, v))
 	}
+
 	v.Formatted = true
 	return v, s.save(v)
 }
@@ -161,7 +165,9 @@ func (s *Store) allocate(ctx context.Context, v *Volume, size int64, create bool
 	lock := entry.(*sync.Mutex)
 	lock.Lock()
 	defer lock.Unlock()
-	size, err := s.device(v).allocate(ctx, (max(size, model.MinVolumeSize)+sizeUnit-1)/sizeUnit*sizeUnit, create)
+
+	rounded := (max(size, model.MinVolumeSize) + sizeUnit - 1) / sizeUnit * sizeUnit
+	size, err := s.device(v).allocate(ctx, rounded, create)
 	if short, ok := errors.AsType[shortage](err); ok {
 		return 0, model.Errorf(model.CodeUnavailable, "pool %s is exhausted: %v", v.PoolName, short).
 			WithHint("extend the pool, or remove data that is no longer needed")
@@ -186,25 +192,31 @@ func mounted(dir string) (number uint64, ok bool, err error) {
 }
 
 // Mount mounts a Formatted volume unless it is mounted, and makes sure that its Root exists. For a mounted volume it
-// runs no program.
+// runs no program. It returns model.CodeRefused if another file system is mounted in its place.
 func (s *Store) Mount(ctx context.Context, v *Volume) error {
 	dir := mountPoint(s.DataDir, v.Name)
 	d := s.device(v)
 	number, ok, err := mounted(dir)
-	if err == nil && !ok {
-		if err = os.MkdirAll(dir, 0o755); err == nil {
-			err = d.mount(ctx, dir)
-		}
-		if err == nil {
-			number, _, err = mounted(dir)
-		}
-	}
-	if err == nil {
-		_, err = d.inspect(number)
-	}
 	if err != nil {
 		return err
 	}
+
+	if !ok {
+		if err := os.MkdirAll(dir, 0o755); err != nil {
+			return err
+		}
+		if err := d.mount(ctx, dir); err != nil {
+			return err
+		}
+		number, _, err = mounted(dir)
+		if err != nil {
+			return err
+		}
+	}
+	if _, err := d.inspect(number); err != nil {
+		return err
+	}
+
 	root := Root(s.DataDir, v.Name)
 	if _, err := os.Lstat(root); !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -226,6 +238,7 @@ func (s *Store) Grow(ctx context.Context, v *Volume, size int64) error {
 	if err != nil || max(size, allocated) <= v.Size {
 		return err
 	}
+
 	grown := *v
 	grown.Size, err = s.allocate(ctx, v, max(size, allocated), false)
 	if err != nil {
@@ -237,6 +250,7 @@ func (s *Store) Grow(ctx context.Context, v *Volume, size int64) error {
 	if _, err := s.Run(ctx, v.Name, "xfs_growfs", "-d", dir); err != nil {
 		return err
 	}
+
 	if err := s.save(&grown); err != nil {
 		return err
 	}
@@ -244,7 +258,8 @@ func (s *Store) Grow(ctx context.Context, v *Volume, size int64) error {
 	return nil
 }
 
-// Used returns the bytes of a mounted volume that are not available for files.
+// Used returns the bytes of a mounted volume that are not available for files. It returns fs.ErrNotExist if the volume
+// is not mounted.
 func (s *Store) Used(v *Volume) (int64, error) {
 	free, err := freeSpace(Root(s.DataDir, v.Name))
 	return max(v.Size-free, 0), err
@@ -256,12 +271,15 @@ func (s *Store) Remove(ctx context.Context, v *Volume) error {
 	dir := mountPoint(s.DataDir, v.Name)
 	d := s.device(v)
 	number, isMounted, err := mounted(dir)
-	if err == nil && isMounted {
-		_, err = d.inspect(number)
-	}
 	if err != nil {
 		return err
 	}
+	if isMounted {
+		if _, err := d.inspect(number); err != nil {
+			return err
+		}
+	}
+
 	if v.Formatted {
 		if entries, err := os.ReadDir(dir); err != nil || !isMounted || len(entries) > 0 {
 			return errors.Join(err, model.Errorf(model.CodeRefused, "volume %s is not known to be empty", v.Name))
@@ -271,6 +289,7 @@ func (s *Store) Remove(ctx context.Context, v *Volume) error {
 			return err
 		}
 	}
+
 	if isMounted {
 		if _, err := s.Run(ctx, v.Name, "umount", dir); err != nil {
 			return err

@@ -23,6 +23,7 @@ func Main(m *testing.M) int {
 	if os.Getenv(privateMounts) != "" || os.Getuid() != 0 {
 		return m.Run()
 	}
+
 	cmd := exec.Command("/proc/self/exe", os.Args[1:]...) //nolint:gosec // the test binary, with its own arguments
 	cmd.Env = append(os.Environ(), privateMounts+"=1")
 	cmd.Stdout = os.Stdout
@@ -50,6 +51,7 @@ func NewDisk(tb testing.TB, size int64) Disk {
 	if os.Getenv(privateMounts) == "" {
 		tb.Skip("needs permission to create a mount namespace")
 	}
+
 	dir := tb.TempDir()
 	d := Disk{Dir: filepath.Join(dir, "disk"), image: filepath.Join(dir, "disk.img")}
 	err := errors.Join(os.Mkdir(d.Dir, 0o755), os.WriteFile(d.image, nil, 0o600), os.Truncate(d.image, size))
@@ -59,6 +61,7 @@ func NewDisk(tb testing.TB, size int64) Disk {
 	if _, err := volume.RunDirectly(tb.Context(), "", "mkfs.xfs", "-q", d.image); err != nil {
 		tb.Fatal(err)
 	}
+
 	if err := d.Mount(tb); err != nil {
 		tb.Skipf("needs loop devices and XFS: %v", err)
 	}
@@ -66,7 +69,7 @@ func NewDisk(tb testing.TB, size int64) Disk {
 	return d
 }
 
-// Mount mounts the disk.
+// Mount mounts the disk. It fails if the machine lacks loop devices or XFS.
 func (d Disk) Mount(tb testing.TB) error {
 	_, err := volume.RunDirectly(tb.Context(), "", "mount", "-o", "loop", d.image, d.Dir)
 	return err
@@ -84,7 +87,8 @@ func DataDir(tb testing.TB) string {
 	return dir
 }
 
-// Allocate gives the file at path size bytes of disk space without writing them.
+// Allocate gives the file at path size bytes of disk space without writing them. It fails with unix.ENOSPC if they do
+// not fit.
 func Allocate(path string, size int64) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
 	if err != nil {
