@@ -122,6 +122,9 @@ linters:
         pure:
           files: ["${base-path}/{api,model,model/placement,model/voters,node/ha,node/rollout}/*.go", "!$test"]
           allow: [$gostd, github.com/pgctl/pgctl/model]
+        pure-health:
+          files: ["${base-path}/node/health/*.go", "!$test"]
+          allow: [$gostd, github.com/pgctl/pgctl/api$, github.com/pgctl/pgctl/model]
         failover-core: # imports no feature
           files: ["${base-path}/node/*.go", "!$test"]
           allow:

@@ -4,8 +4,6 @@ import (
 	"regexp"
 	"strings"
 	"time"
-
-	"github.com/pgctl/pgctl/model"
 )
 
 // ManyRows is how many rows of one table a transaction must delete or update to count as destructive.
@@ -104,19 +102,4 @@ func (c DataChange) UndoCommand(cluster string) string {
 // DescribeExpiry says when a copy is going to be deleted, and how to keep it.
 func DescribeExpiry(at time.Time) string {
 	return "this copy will be deleted at " + at.UTC().Format(time.RFC3339) + "; to keep it, remove spec.clone.expires"
-}
-
-func (h *healthChecker) copyNotes() (notes []string) {
-	if at := h.Cluster.ExpiresAt(); !at.IsZero() {
-		notes = append(notes, DescribeExpiry(at))
-	}
-
-	var instances []model.Instance
-	for _, i := range h.Instances {
-		instances = append(instances, *i)
-	}
-	if h.Cluster.IsThin(instances) {
-		notes = append(notes, "this is a thin clone; it will be deleted if the disk that it shares is nearly full")
-	}
-	return notes
 }

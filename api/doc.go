@@ -1,6 +1,5 @@
-// Package api defines the request and response bodies of the pgctl REST API, and computes cluster health and
-// connection strings. Package server has the handlers and the OpenAPI document; package client has the Go
-// client.
+// Package api defines the request and response bodies of the pgctl REST API. Package server has the handlers and the
+// OpenAPI document; package client has the Go client.
 //
 // Bodies are JSON. Fields ending in Ms are milliseconds, LSNs use PostgreSQL's notation ("16/B374D848"), and
 // timestamps are RFC 3339.

@@ -38,7 +38,7 @@ func (s BackupSeries) Describe() string {
 
 	switch {
 	case s.Unverified != "":
-		return text + "; " + unverifiedMark + ": " + s.Unverified
+		return text + "; " + UnverifiedMark + ": " + s.Unverified
 	case s.Expiry != nil && s.Expiry.Error != "":
 		return text + "; deleting expired files has failed: " + s.Expiry.Error
 	case s.Expiry != nil:

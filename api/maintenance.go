@@ -51,3 +51,31 @@ type MaintenanceStatus struct {
 	Wait    *model.Wait `json:"wait,omitempty"`    // why it has not
 	Failure string      `json:"failure,omitempty"` // holds back the same change in other clusters
 }
+
+// WindowWait returns the Wait of planned work that began now, which is nil if a window is open. s may be nil.
+func (s *MaintenanceStatus) WindowWait() *model.Wait {
+	if s == nil || s.Open {
+		return nil
+	}
+	return model.WaitForWindow(s.NextWindow)
+}
+
+// WaitsFor reports whether pending work waits for cause. s may be nil.
+func (s *MaintenanceStatus) WaitsFor(cause model.WaitCause) bool {
+	return s != nil && s.Wait != nil && s.Wait.For == cause
+}
+
+// Hint returns what an operator can do about the wait or failure in the named cluster, or "".
+func (s *MaintenanceStatus) Hint(cluster string) string {
+	switch {
+	case s.Failure != "":
+		return "repair this cluster, or let the others go on with pgctl rollout continue " + cluster
+	case s.WaitsFor(model.WaitWindow):
+		return "to begin now, run pgctl rollout start " + cluster
+	case s.WaitsFor(model.WaitFailure) && s.Wait.Cluster != "":
+		return "repair " + s.Wait.Cluster + ", or go on with pgctl rollout continue " + s.Wait.Cluster
+	case s.WaitsFor(model.WaitFailure):
+		return "an admin can go on earlier; see pgctl rollout list"
+	}
+	return ""
+}

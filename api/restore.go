@@ -38,42 +38,6 @@ func AbandonRestoreCommand(c *model.Cluster) string {
 	return "pgctl delete " + c.Name + " --keep 0"
 }
 
-// checkPendingRestore reports whether the cluster is being stopped for a restore in place, which is then its only
-// problem.
-func (h *healthChecker) checkPendingRestore() bool {
-	defer h.refer(runbookCreation, len(h.problems))
-	pending := h.Cluster.Restore
-	if pending == nil {
-		return false
-	}
-
-	p := Problem{
-		Level:   LevelDown,
-		Message: "the instances are stopping for a restore",
-		Hint:    "pgctl restore " + h.Cluster.Name + " --undo cancels it",
-	}
-	if !pending.Stopping {
-		p.Level = LevelDegraded
-		p.Message = "a restore is waiting for the latest WAL to be archived"
-		if pending.Origin == nil {
-			p.Message = "a restore is about to be undone"
-		}
-	}
-
-	for _, i := range h.Instances {
-		if pending.Stopping && h.Leadership != nil && h.unreachable(i.Incarnation) &&
-			pending.WaitsFor(h.Leadership, i.Incarnation) {
-			p.Instance = i.Name
-			p.Host = i.Host
-			p.Message = "a restore is waiting for " + i.Name + " to stop, but host " + i.Host + " is unreachable"
-			p.Hint = "if you are certain that it is powered off, repeat the command with --old-primary-is-dead"
-		}
-	}
-
-	h.add(p)
-	return pending.Stopping
-}
-
 // RecoveryTarget is where a restore ends. At most one of Time, LSN and Before may be set; without any, all archived WAL
 // is replayed.
 type RecoveryTarget struct {

@@ -36,7 +36,7 @@ type Status struct {
 	ClusterStatus
 }
 
-// ClusterStatus is the health of a cluster, as computed by [Health].
+// ClusterStatus is the health of a cluster.
 type ClusterStatus struct {
 	Name         string      `json:"name"`
 	Health       Level       `json:"health"`
@@ -182,3 +182,6 @@ func (l Level) severity() int {
 // Worse reports whether l is more severe than other. The order is stopped, healthy, degraded, creating,
 // down.
 func (l Level) Worse(other Level) bool { return l.severity() > other.severity() }
+
+// RunbookQuorum is the section of the documentation about a Raft group without a majority.
+const RunbookQuorum = "docs/runbooks.md#no-raft-quorum"

@@ -353,10 +353,14 @@ type LiveStatus struct {
 	AgeMs       int64              `json:"ageMs"` // age of the heartbeat
 }
 
+// HeartbeatTimeout is the heartbeat age at which an instance is reported as unreachable. By then several
+// heartbeats are missing and the failover controller has had time to react.
+const HeartbeatTimeout = 2 * time.Second
+
 // Current returns l if its heartbeat is recent. Otherwise it withdraws the claims about the present, because the last
 // report of a dead primary would show a second primary. The last known position is kept.
 func (l LiveStatus) Current() LiveStatus {
-	if l.AgeMs <= heartbeatTimeout.Milliseconds() {
+	if l.AgeMs <= HeartbeatTimeout.Milliseconds() {
 		return l
 	}
 
@@ -391,3 +395,6 @@ const (
 	StateFailed      RunState = "failed"
 	StateUnreachable RunState = "unreachable" // no recent heartbeat; see LiveStatus.Current
 )
+
+// InvalidDatabase begins a LiveStatus.LoginError that is about declared databases, whose names follow.
+const InvalidDatabase = "an unfinished DROP DATABASE has left an invalid database: "

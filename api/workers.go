@@ -1,7 +1,6 @@
 package api
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
@@ -16,18 +15,4 @@ func DescribeStoppedWorkers(spec model.ClusterSpec) string {
 	}
 	return "the background workers of " + strings.Join(libraries, ", ") + " are stopped, and with them subscriptions " +
 		"and parallel query; to start them, set " + model.ExtensionWorkersField + " to running"
-}
-
-// workerNotes is silent until the instances have been restarted for the spec, because the workers run until then.
-func (h *healthChecker) workerNotes() []string {
-	note := DescribeStoppedWorkers(h.Cluster.Spec)
-	for _, live := range h.live {
-		if live.LimitsRaised || slices.Contains(live.PendingRestart, "max_worker_processes") {
-			return nil
-		}
-	}
-	if note == "" {
-		return nil
-	}
-	return []string{note}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/healing"
+	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -43,7 +44,7 @@ func clusterStatus(state *raftstore.State, live Heartbeats, c *model.Cluster) ap
 	}
 
 	hosts := live.Hosts()
-	return api.Health(api.HealthView{
+	return health.Status(health.View{
 		Outlook:      healing.View{State: state, Hosts: hosts, Live: live.Instances, Now: time.Now()}.Outlook(c),
 		Bugs:         model.BugWarnings(used, c.Spec.Version),
 		Drained:      drained,
@@ -61,7 +62,7 @@ func clusterStatus(state *raftstore.State, live Heartbeats, c *model.Cluster) ap
 	})
 }
 
-// unplacedReason returns api.HealthView.Unplaced.
+// unplacedReason returns health.View.Unplaced.
 func unplacedReason(state *raftstore.State, c *model.Cluster) string {
 	if len(slices.Collect(state.Instances(c.Name))) >= c.Spec.Instances {
 		return ""
@@ -75,7 +76,7 @@ func unplacedReason(state *raftstore.State, c *model.Cluster) string {
 	return ""
 }
 
-// followedBy returns api.HealthView.Followed.
+// followedBy returns health.View.Followed.
 func followedBy(state *raftstore.State, c *model.Cluster) *model.Series {
 	if c.Spec.Standby.Cluster == "" {
 		return nil

@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/service"
@@ -115,7 +116,7 @@ func (c *Controller) view(state *raftstore.State, cluster model.Cluster, stepAge
 	live := c.LiveStatus(cluster.Name)
 	plain := cluster
 	plain.Upgrade = nil
-	health := api.HealthView{Cluster: &plain, Leadership: &v.leadership, Live: live, Maintenance: maintenance, Now: now}
+	view := health.View{Cluster: &plain, Leadership: &v.leadership, Live: live, Maintenance: maintenance, Now: now}
 	for i := range state.Instances(cluster.Name) {
 		m := member{Instance: i, status: ha.HostStatus{Age: stepAge}}
 		m.host, _ = state.Host(i.Host)
@@ -126,10 +127,10 @@ func (c *Controller) view(state *raftstore.State, cluster model.Cluster, stepAge
 			m.live = live[n].Current()
 		}
 		v.members = append(v.members, m)
-		health.Instances = append(health.Instances, &i)
+		view.Instances = append(view.Instances, &i)
 	}
 
-	if status := api.Health(health); status.Health != api.LevelHealthy && status.Health != api.LevelStopped {
+	if status := health.Status(view); status.Health != api.LevelHealthy && status.Health != api.LevelStopped {
 		v.unhealthy = status.Summary
 	}
 	return v

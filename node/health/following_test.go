@@ -1,4 +1,4 @@
-package api_test
+package health_test
 
 import (
 	"strings"
@@ -6,6 +6,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/health"
 )
 
 func TestStandbyOfAbandonedArchive(t *testing.T) {
@@ -20,7 +21,7 @@ func TestStandbyOfAbandonedArchive(t *testing.T) {
 		v.Cluster.Origin = &model.Origin{Clone: model.Clone{UID: "7"}, Repository: model.Repository{URL: "/backups"}}
 		v.Cluster.Origin.Fallback.URL = "/second"
 		v.Followed = &model.Series{UID: test.systemID, Repository: model.Repository{URL: test.repository}}
-		status := api.Health(v)
+		status := health.Status(v)
 		if strings.Contains(status.Summary, "no longer receives") != test.abandoned ||
 			(status.Health == api.LevelDegraded) != test.abandoned {
 			t.Errorf("%+v: %s: %s", test, status.Health, status.Summary)

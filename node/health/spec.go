@@ -1,16 +1,17 @@
-package api
+package health
 
 import (
 	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 )
 
 // checkSpec reports where a serving cluster does not match its spec yet. It skips pending changes of
 // instances that already have a problem.
-func (h *healthChecker) checkSpec() {
+func (h *checker) checkSpec() {
 	defer h.refer(runbookChange, len(h.problems))
 	l := h.Leadership
 	if !l.Phase.Stable() || !l.Serving {
@@ -19,32 +20,32 @@ func (h *healthChecker) checkSpec() {
 
 	for _, i := range h.Instances {
 		if i.Desired == model.DesiredRemoved {
-			h.add(Problem{
-				Level:      LevelDegraded,
+			h.add(api.Problem{
+				Level:      api.LevelDegraded,
 				Message:    i.Name + " is being removed",
 				Instance:   i.Name,
 				Host:       i.Host,
 				Reason:     "it must leave the sync rule first",
 				WaitingFor: h.refs(i.Incarnation),
-				Concern:    ConcernRedundancy,
+				Concern:    api.ConcernRedundancy,
 			})
 			continue
 		}
-		known := func(p Problem) bool { return p.Instance == i.Name && p.Concern != ConcernOther }
+		known := func(p api.Problem) bool { return p.Instance == i.Name && p.Concern != api.ConcernOther }
 		if slices.ContainsFunc(h.problems, known) {
 			continue
 		}
 
 		work, hasWork := h.pendingWork(i)
 		change, hasChange := h.pendingChange(i)
-		add := func(p Problem) {
-			p.Level = LevelDegraded
+		add := func(p api.Problem) {
+			p.Level = api.LevelDegraded
 			p.Instance = i.Name
 			p.Host = i.Host
 			p.WaitingFor = h.refs(i.Incarnation)
 			h.add(p)
 		}
-		if hasChange && (!hasWork || change.Concern == ConcernSpec) {
+		if hasChange && (!hasWork || change.Concern == api.ConcernSpec) {
 			add(change)
 		}
 		if hasWork {
@@ -62,8 +63,8 @@ func (h *healthChecker) checkSpec() {
 	desired := h.Cluster.Spec.Durability
 	switch running := len(h.desiredRunning()); {
 	case l.Mode != desired.Mode && desired.Mode != "":
-		h.add(Problem{
-			Level:   LevelDegraded,
+		h.add(api.Problem{
+			Level:   api.LevelDegraded,
 			Message: fmt.Sprintf("the cluster is in %s mode instead of %s mode", l.Mode, desired.Mode),
 		})
 	case running > h.Cluster.Spec.Instances && !h.switchoverWaits:
@@ -72,28 +73,25 @@ func (h *healthChecker) checkSpec() {
 			reason = h.Instances[at].Name + " is lost, and is removed once its replacement on " + h.Instances[at].MoveTo +
 				" has joined"
 		}
-		h.add(Problem{
-			Level:   LevelDegraded,
+		h.add(api.Problem{
+			Level:   api.LevelDegraded,
 			Message: fmt.Sprintf("the cluster has %d instances instead of %d", running, h.Cluster.Spec.Instances),
 			Reason:  reason,
-			Concern: ConcernRedundancy,
+			Concern: api.ConcernRedundancy,
 		})
-	case l.NextRule != nil && !slices.ContainsFunc(h.problems, func(p Problem) bool { return p.Concern != ConcernOther }):
-		h.add(Problem{
-			Level:      LevelDegraded,
+	case l.NextRule != nil && !slices.ContainsFunc(h.problems, func(p api.Problem) bool { return p.Concern != api.ConcernOther }):
+		h.add(api.Problem{
+			Level:      api.LevelDegraded,
 			Message:    "the sync rule is changing",
 			WaitingFor: h.refs(l.Primary),
 			Reason:     "the primary has not confirmed the new rule yet",
-			Concern:    ConcernRedundancy,
+			Concern:    api.ConcernRedundancy,
 		})
 	}
 }
 
-// InvalidDatabase begins a LiveStatus.LoginError that is about declared databases, whose names follow.
-const InvalidDatabase = "an unfinished DROP DATABASE has left an invalid database: "
-
 // checkLogins reports the settings that make logins fail. Standbys usually share the primary's, so each is listed once.
-func (h *healthChecker) checkLogins() {
+func (h *checker) checkLogins() {
 	defer h.refer(runbookClients, len(h.problems))
 	seen := map[string]bool{"": true}
 	for _, i := range h.Instances {
@@ -101,11 +99,11 @@ func (h *healthChecker) checkLogins() {
 			seen[reason] = true
 			hint := "install the library, or reset the parameter as a superuser with " +
 				"PGOPTIONS='-c session_preload_libraries='"
-			if strings.HasPrefix(reason, InvalidDatabase) {
+			if strings.HasPrefix(reason, api.InvalidDatabase) {
 				hint = "restore the cluster to a time before that, or finish the DROP DATABASE to get an empty database"
 			}
-			h.add(Problem{
-				Level:         LevelDegraded,
+			h.add(api.Problem{
+				Level:         api.LevelDegraded,
 				Message:       "clients cannot log in",
 				Reason:        reason,
 				Instance:      i.Name,
@@ -118,20 +116,20 @@ func (h *healthChecker) checkLogins() {
 }
 
 // checkDamage reports invalid pages, and what their repair depends on.
-func (h *healthChecker) checkDamage(i *model.Instance) {
+func (h *checker) checkDamage(i *model.Instance) {
 	defer h.refer(runbookDamage, len(h.problems))
 	if !i.Damaged() {
 		return
 	}
 
-	p := Problem{
-		Level:    LevelDegraded,
+	p := api.Problem{
+		Level:    api.LevelDegraded,
 		Message:  i.Name + " is damaged",
 		Reason:   i.LastScrub().Damage,
 		Instance: i.Name,
 		Host:     i.Host,
 		Hint:     "check the disk of " + i.Host + "; it is repaired once the others run and a scrub finds one intact",
-		Concern:  ConcernOther,
+		Concern:  api.ConcernOther,
 	}
 	switch {
 	case !slices.ContainsFunc(h.Instances, func(other *model.Instance) bool { return !other.Damaged() }):
@@ -147,12 +145,12 @@ func (h *healthChecker) checkDamage(i *model.Instance) {
 	h.add(p)
 }
 
-func (h *healthChecker) checkPoolers() {
+func (h *checker) checkPoolers() {
 	defer h.refer(runbookClients, len(h.problems))
 	for _, i := range h.Instances {
 		if reason := h.live[i.Incarnation].PoolerError; reason != "" && !h.unreachable(i.Incarnation) {
-			h.add(Problem{
-				Level:   LevelDegraded,
+			h.add(api.Problem{
+				Level:   api.LevelDegraded,
 				Message: "connection pooling on " + i.Host + " is not ready",
 				Reason:  reason,
 				Host:    i.Host,
@@ -162,12 +160,12 @@ func (h *healthChecker) checkPoolers() {
 }
 
 // checkVirtualIPs reports the virtual IPs that the spec asks for and that are missing or have no holder.
-func (h *healthChecker) checkVirtualIPs() {
+func (h *checker) checkVirtualIPs() {
 	defer h.refer(runbookClients, len(h.problems))
 	c := h.Cluster
 	if c.VirtualIPError != "" {
-		h.add(Problem{
-			Level:   LevelDegraded,
+		h.add(api.Problem{
+			Level:   api.LevelDegraded,
 			Message: "a virtual IP is missing",
 			Reason:  c.VirtualIPError,
 			Hint:    "see pgctl vip pool list; allocation is retried automatically",
@@ -181,17 +179,17 @@ func (h *healthChecker) checkVirtualIPs() {
 			return v.Service == service && (v.Host != "" || service == model.ServicePrimary)
 		}
 		if wanted && !slices.ContainsFunc(c.VirtualIPs, held) {
-			h.add(Problem{Level: LevelDegraded, Message: fmt.Sprintf("no host has a virtual IP of the %s yet", service)})
+			h.add(api.Problem{Level: api.LevelDegraded, Message: fmt.Sprintf("no host has a virtual IP of the %s yet", service)})
 		}
 	}
 }
 
 // checkRollback reports a change of parameters that was undone.
-func (h *healthChecker) checkRollback() {
+func (h *checker) checkRollback() {
 	defer h.refer(runbookChange, len(h.problems))
 	if r := h.Cluster.Rollback; r != nil {
-		h.add(Problem{
-			Level:         LevelDegraded,
+		h.add(api.Problem{
+			Level:         api.LevelDegraded,
 			Message:       r.Summary(),
 			Reason:        r.Reason,
 			NeedsOperator: true,
@@ -201,58 +199,58 @@ func (h *healthChecker) checkRollback() {
 }
 
 // pendingWork returns the first request that i has yet to carry out and that does not stem from the spec, if any.
-func (h *healthChecker) pendingWork(i *model.Instance) (Problem, bool) {
+func (h *checker) pendingWork(i *model.Instance) (api.Problem, bool) {
 	switch waits := h.switchoverWaits && i.Incarnation == h.Leadership.Primary; {
 	case i.Reinit && !i.Damaged():
-		return Problem{
+		return api.Problem{
 			Message: i.Name + " will be reinitialized",
-			Concern: ConcernRedundancy,
+			Concern: api.ConcernRedundancy,
 			Reason:  "requested by an operator; it must leave the sync rule first",
 		}, true
 	case i.Lost && i.MoveTo != "":
-		return Problem{
+		return api.Problem{
 			Message: i.Name + " is being rebuilt on " + i.MoveTo,
-			Concern: ConcernOther,
+			Concern: api.ConcernOther,
 			Reason:  "host " + i.Host + " is lost; if it returns first, the copy is canceled",
 		}, true
 	case i.MoveTo != "" && !waits:
-		return Problem{
+		return api.Problem{
 			Message: i.Name + " is moving to " + i.MoveTo,
 			Reason:  "its replacement there must join first",
 			Hint:    "to keep it on " + i.Host + ", run pgctl move " + i.Name + " --cancel",
-			Concern: ConcernOther,
+			Concern: api.ConcernOther,
 		}, true
 	case slices.Contains(h.Drained, i.Host) && !waits:
-		return Problem{
+		return api.Problem{
 			Message: i.Name + " will move off " + i.Host + ", which is drained",
-			Concern: ConcernOther,
+			Concern: api.ConcernOther,
 			Reason:  "its replacement on another host must join first, and a primary needs a successor",
 			Hint:    "if this persists, no other host is eligible or has room: add one, or run pgctl host undrain " + i.Host,
 		}, true
 	case i.PendingRestart != "" && !h.restartWaits:
-		return Problem{
+		return api.Problem{
 			Message: i.Name + " will be restarted",
 			Reason:  "requested by an operator",
-			Concern: ConcernOther,
+			Concern: api.ConcernOther,
 			Hint:    "instances restart when the cluster is otherwise healthy, standbys first",
 		}, true
 	}
-	return Problem{}, false
+	return api.Problem{}, false
 }
 
 // pendingChange returns the first change that i has yet to complete, if any.
-func (h *healthChecker) pendingChange(i *model.Instance) (Problem, bool) {
+func (h *checker) pendingChange(i *model.Instance) (api.Problem, bool) {
 	live := h.live[i.Incarnation]
-	reachable := !h.NoHeartbeats && !h.unreachable(i.Incarnation) && live.State == StateRunning
+	reachable := !h.NoHeartbeats && !h.unreachable(i.Incarnation) && live.State == api.StateRunning
 	spec := &h.Cluster.Spec
 	shouldBeSynchronous := i.Desired == model.DesiredRunning && spec.Acks() > 0 && !spec.Tags[i.Name].AsyncOnly() &&
 		!spec.Durability.AcrossDataCenters && !live.Lagging
 
 	switch l := h.Leadership; {
 	case reachable && i.Restart != live.Restarted:
-		return Problem{Message: i.Name + " is restarting", Reason: "a restart was requested"}, true
+		return api.Problem{Message: i.Name + " is restarting", Reason: "a restart was requested"}, true
 	case reachable && len(live.PendingRestart) > 0 && !live.RestartHeld && !h.restartWaits:
-		p := Problem{
+		p := api.Problem{
 			Message: i.Name + " has a pending restart",
 			Drift:   true,
 			Reason:  "changed parameters: " + strings.Join(live.PendingRestart, ", "),
@@ -264,7 +262,7 @@ func (h *healthChecker) pendingChange(i *model.Instance) (Problem, bool) {
 		}
 		return p, true
 	case reachable && live.SpecError != "" && live.SpecErrorRevision >= h.Cluster.Revision:
-		return Problem{
+		return api.Problem{
 			Message:       i.Name + " does not run with the declared settings",
 			Reason:        live.SpecError,
 			Hint:          "correct the manifest, or remove the cause",
@@ -272,54 +270,54 @@ func (h *healthChecker) pendingChange(i *model.Instance) (Problem, bool) {
 			NeedsOperator: true,
 		}, true
 	case reachable && live.AppliedRevision < h.Cluster.Revision:
-		return Problem{
+		return api.Problem{
 			Message: i.Name + " has not applied the current spec yet",
 			Hint:    "if this persists, see pgctl events " + h.Cluster.Name,
 		}, true
 	case reachable && live.LimitsRaised && !h.restartWaits:
-		return Problem{
+		return api.Problem{
 			Message: i.Name + " has higher limits than declared",
 			Drift:   true,
 			Reason:  "a standby can lower max_connections and the like only once it has replayed the primary's change",
 		}, true
 	case reachable && len(live.PendingRestart) > 0 && !h.restartWaits:
-		return Problem{
+		return api.Problem{
 			Message:       i.Name + " has a pending restart that no plan announced",
 			Drift:         true,
 			NeedsOperator: true,
 			Reason:        "changed by ALTER SYSTEM or an upgrade of pgctl: " + strings.Join(live.PendingRestart, ", "),
 			Hint:          "run pgctl restart " + h.Cluster.Name + " --pending, or undo the change",
-			Concern:       ConcernOther,
+			Concern:       api.ConcernOther,
 		}, true
 	case l.Phase == model.Following:
 	case reachable && l.Mode == model.Lease && i.Incarnation != l.Primary && live.FailsafePrimary != l.Primary:
-		return Problem{
+		return api.Problem{
 			Message: i.Name + " is not a failover candidate yet",
 			Reason:  "the primary has not included it in its failsafe check yet",
-			Concern: ConcernRedundancy,
+			Concern: api.ConcernRedundancy,
 		}, true
 	case l.Mode == model.Quorum && i.Incarnation != l.Primary && shouldBeSynchronous && !l.Rule.HasStandby(i.Incarnation):
-		return Problem{
+		return api.Problem{
 			Message: i.Name + " is not a synchronous standby yet",
 			Reason:  "it has not been streaming long enough",
-			Concern: ConcernRedundancy,
+			Concern: api.ConcernRedundancy,
 		}, true
 	}
-	return Problem{}, false
+	return api.Problem{}, false
 }
 
 // checkStopped reports instances of a stopped or deleted cluster that may still be running.
-func (h *healthChecker) checkStopped() {
+func (h *checker) checkStopped() {
 	defer h.refer(runbookHost, len(h.problems))
 	for _, i := range h.Instances {
 		live, reachable := h.live[i.Incarnation]
-		if reachable && (live.State == StateStopped || live.State == StateFailed) || h.NoHeartbeats {
+		if reachable && (live.State == api.StateStopped || live.State == api.StateFailed) || h.NoHeartbeats {
 			continue // trust the last report, however old
 		}
 
 		if h.unreachable(i.Incarnation) {
-			h.add(Problem{
-				Level:      LevelStopped,
+			h.add(api.Problem{
+				Level:      api.LevelStopped,
 				Message:    i.Name + " is not known to have stopped",
 				Reason:     "no heartbeat from its host",
 				Instance:   i.Name,
@@ -327,8 +325,8 @@ func (h *healthChecker) checkStopped() {
 				WaitingFor: h.refs(i.Incarnation),
 			})
 		} else {
-			h.add(Problem{
-				Level:      LevelDegraded,
+			h.add(api.Problem{
+				Level:      api.LevelDegraded,
 				Message:    i.Name + " is being stopped",
 				Instance:   i.Name,
 				Host:       i.Host,

@@ -1,4 +1,4 @@
-package api_test
+package health_test
 
 import (
 	"strings"
@@ -6,25 +6,26 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/health"
 )
 
 func TestUnarchivedWAL(t *testing.T) {
-	halt := func(v *api.HealthView) {
+	halt := func(v *health.View) {
 		stop(v)
 		v.Cluster.Spec.Instances = 0
 		v.Instances[0].Desired = model.DesiredStopped
 		v.Instances[0].Revision = 7
 	}
-	fail := func(v *api.HealthView) {
+	fail := func(v *health.View) {
 		v.Cluster.Unarchived = []model.UnarchivedWAL{{Instance: "shop-1", Host: "db1", Files: 5, Dir: "/d", Error: "denied"}}
 	}
-	stoppedAt := func(revision uint64) func(*api.HealthView) {
-		return func(v *api.HealthView) { v.Cluster.Backups = &model.BackupState{Stopped: revision} }
+	stoppedAt := func(revision uint64) func(*health.View) {
+		return func(v *health.View) { v.Cluster.Backups = &model.BackupState{Stopped: revision} }
 	}
-	failing := func(v *api.HealthView) { v.Live[0].ArchiveError = "denied" }
-	silent := func(v *api.HealthView) { stopHeartbeats(v, 1) }
-	noArchive := func(v *api.HealthView) { v.Cluster.Spec.Archive.Dir = "" }
-	type edits = []func(*api.HealthView)
+	failing := func(v *health.View) { v.Live[0].ArchiveError = "denied" }
+	silent := func(v *health.View) { stopHeartbeats(v, 1) }
+	noArchive := func(v *health.View) { v.Cluster.Spec.Archive.Dir = "" }
+	type edits = []func(*health.View)
 	for name, test := range map[string]struct {
 		edits           edits
 		summary, atRisk string
@@ -46,7 +47,7 @@ func TestUnarchivedWAL(t *testing.T) {
 		for _, edit := range test.edits {
 			edit(&v)
 		}
-		status := api.Health(v)
+		status := health.Status(v)
 		atRisk := api.WALAtRisk(v.Cluster, v.Leadership, []model.Instance{*v.Instances[0]}, v.Live)
 		outstanding, err := status.Outstanding(false)
 		if !strings.Contains(status.Summary, test.summary) || (outstanding != "") != test.waits || err != nil {

@@ -1,4 +1,5 @@
-package api
+// Package health judges clusters by their stored state and their heartbeats. It does no I/O.
+package health
 
 import (
 	"cmp"
@@ -7,19 +8,16 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 )
 
-// heartbeatTimeout is the heartbeat age at which an instance is reported as unreachable. By then several
-// heartbeats are missing and the failover controller has had time to react.
-const heartbeatTimeout = 2 * time.Second
-
-// HealthView is the input of [Health].
-type HealthView struct {
+// View is the input of [Status].
+type View struct {
 	Cluster      *model.Cluster
 	Leadership   *model.Leadership // nil until the first primary has been chosen
 	Instances    []*model.Instance
-	Live         []LiveStatus
+	Live         []api.LiveStatus
 	Drained      []string // names of drained hosts
 	Bugs         []string // the model.BugWarnings for the hosts of Instances
 	Unplaced     string   // why further instances fit on no host, if known
@@ -38,27 +36,27 @@ type HealthView struct {
 	Now         time.Time // compared with the maintenance windows
 }
 
-// Health returns the health of a cluster, with its problems and suggested fixes. It is a pure function of v.
-func Health(v HealthView) ClusterStatus {
-	h := &healthChecker{HealthView: v, live: map[model.Incarnation]LiveStatus{}}
+// Status returns the health of a cluster, with its problems and suggested fixes. It is a pure function of v.
+func Status(v View) api.ClusterStatus {
+	h := &checker{View: v, live: map[model.Incarnation]api.LiveStatus{}}
 	for _, l := range v.Live {
 		h.live[l.Incarnation] = l
 	}
 
-	status := ClusterStatus{Name: v.Cluster.Name, NoHeartbeats: v.NoHeartbeats}
+	status := api.ClusterStatus{Name: v.Cluster.Name, NoHeartbeats: v.NoHeartbeats}
 	var primary model.Incarnation
 	if l := v.Leadership; l != nil {
 		primary = l.Primary
 		status.Epoch = l.Epoch
 		status.Phase = l.Phase
 		status.Primary = h.name(l.Primary)
-		status.Windows = Windows(v.Cluster, l.Primary, v.Live)
-		status.SecondWindows = Windows(v.Cluster.For(true), l.Primary, v.Live)
+		status.Windows = api.Windows(v.Cluster, l.Primary, v.Live)
+		status.SecondWindows = api.Windows(v.Cluster.For(true), l.Primary, v.Live)
 	}
 
-	status.Backups = describeBackups(v.Cluster, status.Windows, Unverified(v.Cluster, primary, v.Live))
+	status.Backups = describeBackups(v.Cluster, status.Windows, api.Unverified(v.Cluster, primary, v.Live))
 	second := v.Cluster.For(true)
-	if text := describeBackups(second, status.SecondWindows, Unverified(second, primary, v.Live)); text != "" {
+	if text := describeBackups(second, status.SecondWindows, api.Unverified(second, primary, v.Live)); text != "" {
 		status.Backups += "; " + inSecond + text
 	}
 
@@ -68,35 +66,35 @@ func Health(v HealthView) ClusterStatus {
 
 	switch {
 	case v.Cluster.Deleted != nil:
-		left := FormatDuration(v.Cluster.Deleted.Keep - v.Cluster.Deleted.Kept.Truncate(time.Hour))
-		status.Health = LevelStopped
+		left := api.FormatDuration(v.Cluster.Deleted.Keep - v.Cluster.Deleted.Kept.Truncate(time.Hour))
+		status.Health = api.LevelStopped
 		status.Deleted = true
 		status.Summary = "deleted; the data is kept for " + left + " more; pgctl undelete " + v.Cluster.Name +
 			" restores it"
 		h.checkStopped()
 		h.checkLastWAL()
 	case v.Cluster.Spec.Instances == 0:
-		status.Health = LevelStopped
+		status.Health = api.LevelStopped
 		status.Summary = "stopped: numberOfInstances is 0; the data is kept"
 		h.checkStopped()
 		h.checkLastWAL()
 	default:
 		h.checkAll()
-		status.Health = LevelHealthy
+		status.Health = api.LevelHealthy
 		status.Summary = h.healthySummary()
 	}
 	h.checkUnarchived()
 	h.refer(runbookGeneral, 0)
 
-	slices.SortStableFunc(h.problems, func(a, b Problem) int {
-		return cmp.Compare(b.Level.severity(), a.Level.severity())
+	slices.SortStableFunc(h.problems, func(a, b api.Problem) int {
+		return cmp.Compare(slices.Index(api.Levels, a.Level), slices.Index(api.Levels, b.Level))
 	})
 
 	status.Volumes = h.describeVolumes()
 	status.Slots = h.describeSlots()
 	status.PubSub = h.describePubSub()
 	status.Collations = h.describeCollations()
-	status.Problems = append([]Problem{}, h.problems...)
+	status.Problems = append([]api.Problem{}, h.problems...)
 	status.Notes = h.notes()
 	if len(h.problems) > 0 {
 		status.Health = h.problems[0].Level
@@ -105,20 +103,20 @@ func Health(v HealthView) ClusterStatus {
 	return status
 }
 
-// healthChecker collects the problems of one cluster.
-type healthChecker struct {
-	HealthView
-	live     map[model.Incarnation]LiveStatus
-	problems []Problem
+// checker collects the problems of one cluster.
+type checker struct {
+	View
+	live     map[model.Incarnation]api.LiveStatus
+	problems []api.Problem
 
 	// Planned work that has not been admitted yet is not a problem, since it may wait for days.
 	restartWaits, switchoverWaits bool
 }
 
-func (h *healthChecker) add(p Problem) { h.problems = append(h.problems, p) }
+func (h *checker) add(p api.Problem) { h.problems = append(h.problems, p) }
 
 // concerning runs check, and gives the problems that it finds a Concern.
-func (h *healthChecker) concerning(c Concern, check func()) {
+func (h *checker) concerning(c api.Concern, check func()) {
 	known := len(h.problems)
 	check()
 	for n := known; n < len(h.problems); n++ {
@@ -126,7 +124,7 @@ func (h *healthChecker) concerning(c Concern, check func()) {
 	}
 }
 
-func (h *healthChecker) notes() (notes []string) {
+func (h *checker) notes() (notes []string) {
 	for _, i := range h.Instances {
 		if d := h.live[i.Incarnation].DivergedWAL; d != nil {
 			notes = append(notes, fmt.Sprintf("%s had WAL that the primary lacks: %s on %s; "+
@@ -138,13 +136,13 @@ func (h *healthChecker) notes() (notes []string) {
 }
 
 // checkAll checks availability first, then redundancy and conformance to the spec.
-func (h *healthChecker) checkAll() {
+func (h *checker) checkAll() {
 	l := h.Leadership
 	if h.checkPendingRestore() || h.checkUpgrade() {
 		return
 	}
 	if len(h.Instances) == 0 {
-		h.add(Problem{
+		h.add(api.Problem{
 			Level:   h.notWritable(h.Unplaced != ""),
 			Message: "no instance has been placed on a host yet",
 			Reason:  h.Unplaced,
@@ -154,7 +152,7 @@ func (h *healthChecker) checkAll() {
 		return
 	}
 	if l == nil {
-		h.add(Problem{
+		h.add(api.Problem{
 			Level:   h.notWritable(false),
 			Message: "the cluster is being created",
 			Reason:  "no instance has been chosen to run initdb yet",
@@ -168,7 +166,7 @@ func (h *healthChecker) checkAll() {
 	h.checkVolumes()
 	h.checkRollback()
 	h.checkMigration()
-	h.concerning(ConcernOther, func() { h.eachRepository(h.checkBackups) })
+	h.concerning(api.ConcernOther, func() { h.eachRepository(h.checkBackups) })
 
 	switch l.Phase {
 	case model.Bootstrapping:
@@ -187,7 +185,7 @@ func (h *healthChecker) checkAll() {
 
 	for _, i := range h.Instances {
 		if i.Incarnation != l.Primary && i.Desired == model.DesiredRunning && l.Phase != model.Following {
-			h.concerning(ConcernRedundancy, func() { h.checkStandby(i) })
+			h.concerning(api.ConcernRedundancy, func() { h.checkStandby(i) })
 		}
 		h.checkReplay(i)
 		h.checkDamage(i)
@@ -195,27 +193,27 @@ func (h *healthChecker) checkAll() {
 	}
 
 	if running := len(h.desiredRunning()); running < h.Cluster.Spec.Instances {
-		h.add(Problem{
-			Level:   LevelDegraded,
+		h.add(api.Problem{
+			Level:   api.LevelDegraded,
 			Message: fmt.Sprintf("%d of %d instances are placed", running, h.Cluster.Spec.Instances),
 			Reason:  h.Unplaced,
 			Hint:    h.placementHint(),
-			Concern: ConcernRedundancy,
+			Concern: api.ConcernRedundancy,
 			Runbook: runbookCreation,
 		})
 	}
 	h.checkSpec()
 	if l.Paused {
-		h.add(Problem{
-			Level:   LevelDegraded,
+		h.add(api.Problem{
+			Level:   api.LevelDegraded,
 			Message: "automatic failover is paused",
-			Concern: ConcernOther,
+			Concern: api.ConcernOther,
 			Reason:  "paused by an operator; a failed primary is not replaced until pgctl resume",
 		})
 	}
 }
 
-func (h *healthChecker) placementHint() string {
+func (h *checker) placementHint() string {
 	if h.Unplaced == "" {
 		return "wait, or check pgctl events " + h.Cluster.Name + " for why hosts were rejected"
 	}
@@ -223,7 +221,7 @@ func (h *healthChecker) placementHint() string {
 }
 
 // desiredRunning returns the incarnations of the instances that should be running.
-func (h *healthChecker) desiredRunning() (all []model.Incarnation) {
+func (h *checker) desiredRunning() (all []model.Incarnation) {
 	for _, i := range h.Instances {
 		if i.Desired == model.DesiredRunning {
 			all = append(all, i.Incarnation)
@@ -232,9 +230,9 @@ func (h *healthChecker) desiredRunning() (all []model.Incarnation) {
 	return all
 }
 
-func (h *healthChecker) checkBootstrapping() {
+func (h *checker) checkBootstrapping() {
 	defer h.refer(runbookCreation, len(h.problems))
-	p := Problem{Message: "the cluster is being created", WaitingFor: h.refs(h.Leadership.Primary)}
+	p := api.Problem{Message: "the cluster is being created", WaitingFor: h.refs(h.Leadership.Primary)}
 	if h.Cluster.Origin != nil {
 		p.Message = "the cluster is being restored"
 	}
@@ -262,21 +260,21 @@ func (h *healthChecker) checkBootstrapping() {
 
 // notWritable returns the level of a cluster that is being set up. One whose data is being replaced has had clients, so
 // it is down.
-func (h *healthChecker) notWritable(failed bool) Level {
+func (h *checker) notWritable(failed bool) api.Level {
 	c := h.Cluster
 	restoresItself := c.Origin != nil && c.Origin.Clone.Cluster == c.Name
 	if failed || len(c.Replaced) > 0 || c.Upgrade != nil || restoresItself {
-		return LevelDown
+		return api.LevelDown
 	}
-	return LevelCreating
+	return api.LevelCreating
 }
 
-func (h *healthChecker) checkSteady() {
+func (h *checker) checkSteady() {
 	l := h.Leadership
 	primary, ok := h.instance(l.Primary)
 	if !ok {
-		h.add(Problem{
-			Level:   LevelDown,
+		h.add(api.Problem{
+			Level:   api.LevelDown,
 			Message: "the primary has no instance",
 			Reason:  "incarnation " + string(l.Primary) + " is not assigned to a host",
 			Hint:    "pgctl failover " + h.Cluster.Name + " --to INSTANCE",
@@ -286,7 +284,7 @@ func (h *healthChecker) checkSteady() {
 
 	if !h.NoHeartbeats {
 		h.checkPrimary(primary)
-		h.concerning(ConcernOther, func() {
+		h.concerning(api.ConcernOther, func() {
 			h.checkArchive(primary)
 			h.eachRepository(func() { h.checkRepository(primary) })
 			h.checkVacuum(primary)
@@ -294,22 +292,22 @@ func (h *healthChecker) checkSteady() {
 			h.checkPubSub()
 		})
 	}
-	h.concerning(ConcernRedundancy, func() { h.checkRedundancy(primary) })
+	h.concerning(api.ConcernRedundancy, func() { h.checkRedundancy(primary) })
 }
 
 // checkPrimary checks that a steady primary accepts connections and can commit.
-func (h *healthChecker) checkPrimary(primary *model.Instance) {
+func (h *checker) checkPrimary(primary *model.Instance) {
 	defer h.refer(runbookNoPrimary, len(h.problems))
 	live := h.live[primary.Incarnation]
 	text, failed := h.failure(primary)
-	p := Problem{Level: LevelDown, Instance: primary.Name, Host: primary.Host, WaitingFor: h.refs(primary.Incarnation)}
+	p := api.Problem{Level: api.LevelDown, Instance: primary.Name, Host: primary.Host, WaitingFor: h.refs(primary.Incarnation)}
 	rule := h.Leadership.EffectiveRule()
 	streaming := h.streaming(rule)
 
 	switch {
 	case failed && h.unreachable(primary.Incarnation) && len(streaming) > 0 && len(streaming) >= rule.Acks:
 		// Standbys are still streaming, so only the daemon is down.
-		p.Level = LevelDegraded
+		p.Level = api.LevelDegraded
 		p.Message = "the primary's daemon is unreachable, but PostgreSQL is still running"
 		p.Reason = text
 		p.Hint = "start pgctl on host " + primary.Host
@@ -329,20 +327,20 @@ func (h *healthChecker) checkPrimary(primary *model.Instance) {
 		p.Message = "primary " + primary.Name + " is not accepting connections"
 		p.Reason = "connections are allowed once the standbys in the sync rule confirm that they follow it"
 		p.WaitingFor = h.refs(rule.Standbys...)
-	case live.State != StateRunning && primary.Restart != live.Restarted:
+	case live.State != api.StateRunning && primary.Restart != live.Restarted:
 		p.Message = "primary " + primary.Name + " is restarting"
-	case live.State != StateRunning:
-		p.Level = LevelDegraded
+	case live.State != api.StateRunning:
+		p.Level = api.LevelDegraded
 		p.Message = "primary " + primary.Name + " is not responding"
 		p.Reason = live.Activity
 	case rule.Acks > len(streaming):
 		h.explainBlockedCommits(&p, primary, streaming)
 	case live.GuardError != "":
-		p.Level = LevelDegraded
+		p.Level = api.LevelDegraded
 		p.Message = "no guard is watching primary " + primary.Name
 		p.Reason = live.GuardError + "; if the daemon hangs, PostgreSQL is not stopped when its lease expires"
 		p.Hint = "start pgctl-guard on host " + primary.Host
-		p.Concern = ConcernOther
+		p.Concern = api.ConcernOther
 		p.Runbook = runbookGuard
 	default:
 		return
@@ -352,7 +350,7 @@ func (h *healthChecker) checkPrimary(primary *model.Instance) {
 }
 
 // explainFirstOpening completes p for a primary that has never accepted connections.
-func (h *healthChecker) explainFirstOpening(p *Problem, primary *model.Instance) {
+func (h *checker) explainFirstOpening(p *api.Problem, primary *model.Instance) {
 	hasFailed := func(i *model.Instance) bool {
 		live, reported := h.live[i.Incarnation]
 		return reported && (h.unreachable(i.Incarnation) || live.LastError != "" || live.Problem != "")
@@ -369,7 +367,7 @@ func (h *healthChecker) explainFirstOpening(p *Problem, primary *model.Instance)
 }
 
 // explainBlockedCommits completes p for a primary with fewer streaming standbys than its sync rule needs.
-func (h *healthChecker) explainBlockedCommits(p *Problem, primary *model.Instance, streaming []model.Incarnation) {
+func (h *checker) explainBlockedCommits(p *api.Problem, primary *model.Instance, streaming []model.Incarnation) {
 	rule := h.Leadership.EffectiveRule()
 	p.Message = "commits are blocked"
 	p.Runbook = runbookStandby
@@ -386,20 +384,20 @@ func (h *healthChecker) explainBlockedCommits(p *Problem, primary *model.Instanc
 }
 
 // allWork reports whether no failure of the incarnations is known.
-func (h *healthChecker) allWork(incarnations []model.Incarnation) bool {
+func (h *checker) allWork(incarnations []model.Incarnation) bool {
 	return !slices.ContainsFunc(h.Instances, func(i *model.Instance) bool {
 		_, failed := h.failure(i)
 		return failed && slices.Contains(incarnations, i.Incarnation)
 	})
 }
 
-func (h *healthChecker) checkArchive(primary *model.Instance) {
+func (h *checker) checkArchive(primary *model.Instance) {
 	defer h.refer(runbookArchive, len(h.problems))
 	if reason := h.live[primary.Incarnation].ArchiveError; reason != "" {
 		to := h.Cluster.Spec.Backup.Repository
 		to.URL = cmp.Or(h.Cluster.Spec.Archive.Dir, to.URL)
-		h.add(Problem{
-			Level:    LevelDegraded,
+		h.add(api.Problem{
+			Level:    api.LevelDegraded,
 			Instance: primary.Name,
 			Host:     primary.Host,
 			Message:  "WAL of " + h.Cluster.Name + " is not being archived",
@@ -410,15 +408,15 @@ func (h *healthChecker) checkArchive(primary *model.Instance) {
 }
 
 // checkVacuum reports a replication slot that holds back the xmin horizon.
-func (h *healthChecker) checkVacuum(primary *model.Instance) {
+func (h *checker) checkVacuum(primary *model.Instance) {
 	defer h.refer(runbookVacuum, len(h.problems))
 	slot := h.live[primary.Incarnation].VacuumBlocker
 	if slot == "" {
 		return
 	}
 
-	p := Problem{
-		Level:    LevelDegraded,
+	p := api.Problem{
+		Level:    api.LevelDegraded,
 		Instance: primary.Name,
 		Host:     primary.Host,
 		Message:  "VACUUM cannot remove dead rows",
@@ -435,7 +433,7 @@ func (h *healthChecker) checkVacuum(primary *model.Instance) {
 }
 
 // checkRedundancy compares the number of synchronous standbys with the spec.
-func (h *healthChecker) checkRedundancy(primary *model.Instance) {
+func (h *checker) checkRedundancy(primary *model.Instance) {
 	defer h.refer(runbookStandby, len(h.problems))
 	l := h.Leadership
 	desired := h.Cluster.Spec.Acks()
@@ -446,8 +444,8 @@ func (h *healthChecker) checkRedundancy(primary *model.Instance) {
 		return
 	}
 
-	p := Problem{
-		Level:      LevelDegraded,
+	p := api.Problem{
+		Level:      api.LevelDegraded,
 		Instance:   primary.Name,
 		Host:       primary.Host,
 		WaitingFor: h.refsExcept(primary.Incarnation, l.Rule.Standbys...),
@@ -464,7 +462,7 @@ func (h *healthChecker) checkRedundancy(primary *model.Instance) {
 	h.add(p)
 }
 
-func (h *healthChecker) healthySummary() string {
+func (h *checker) healthySummary() string {
 	if h.Leadership == nil {
 		return ""
 	}
@@ -506,7 +504,7 @@ func plural(n int) string {
 }
 
 // names returns the comma-separated instance names of incarnations.
-func (h *healthChecker) names(incarnations []model.Incarnation) string {
+func (h *checker) names(incarnations []model.Incarnation) string {
 	var names []string
 	for _, incarnation := range incarnations {
 		if name := h.name(incarnation); name != "" {

@@ -1,4 +1,4 @@
-package api
+package health
 
 import (
 	"cmp"
@@ -7,14 +7,15 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 )
 
 // checkRecruiting reports an election in progress, and the instances it is waiting for.
-func (h *healthChecker) checkRecruiting() {
+func (h *checker) checkRecruiting() {
 	defer h.refer(runbookNoPrimary, len(h.problems))
 	l := h.Leadership
-	p := Problem{Level: LevelDown, Message: "the cluster has no primary", Reason: "an election is in progress"}
+	p := api.Problem{Level: api.LevelDown, Message: "the cluster has no primary", Reason: "an election is in progress"}
 	if l.Switchover != nil && !h.unreachable(l.Switchover.To) {
 		p.Message = "a switchover to " + h.name(l.Switchover.To) + " is in progress"
 		p.WaitingFor = h.refs(l.Switchover.To)
@@ -39,17 +40,17 @@ func (h *healthChecker) checkRecruiting() {
 
 // checkPromoting reports the progress of the elected instance, which stays closed until enough standbys
 // follow it.
-func (h *healthChecker) checkPromoting() {
+func (h *checker) checkPromoting() {
 	defer h.refer(runbookNoPrimary, len(h.problems))
 	i, ok := h.instance(h.Leadership.Primary)
 	if !ok {
-		h.add(Problem{Level: LevelDown, Message: "the elected primary has no instance"})
+		h.add(api.Problem{Level: api.LevelDown, Message: "the elected primary has no instance"})
 		return
 	}
 
 	rule := h.Leadership.Rule
-	p := Problem{
-		Level:      LevelDown,
+	p := api.Problem{
+		Level:      api.LevelDown,
 		Message:    i.Name + " is being promoted",
 		Instance:   i.Name,
 		Host:       i.Host,
@@ -75,18 +76,18 @@ func (h *healthChecker) checkPromoting() {
 }
 
 // checkUnknown reports a leadership that may be outdated because the store was restored or recovered.
-func (h *healthChecker) checkUnknown() {
+func (h *checker) checkUnknown() {
 	defer h.refer(runbookUnknownPrimary, len(h.problems))
-	p := Problem{
-		Level:      LevelDown,
+	p := api.Problem{
+		Level:      api.LevelDown,
 		Message:    "the primary is unknown",
 		WaitingFor: h.refsExcept(""),
 		Reason:     "the replicated state was restored or recovered, so it may be older than the data",
 	}
 
 	for _, incarnation := range h.available("") {
-		if live := h.live[incarnation]; live.Role == RolePrimary && live.Open {
-			p.Level = LevelDegraded
+		if live := h.live[incarnation]; live.Role == api.RolePrimary && live.Open {
+			p.Level = api.LevelDegraded
 			p.Instance = h.name(incarnation)
 			p.Host = live.Host
 			p.Message = p.Instance + " is running as primary, but its leadership is not confirmed"
@@ -96,24 +97,24 @@ func (h *healthChecker) checkUnknown() {
 		}
 	}
 
-	if p.Level == LevelDown {
+	if p.Level == api.LevelDown {
 		p.Hint = fmt.Sprintf("compare the WAL positions in pgctl show %s, then run pgctl failover %[1]s --to %s",
 			h.Cluster.Name, h.mostAdvanced())
 	}
 	h.add(p)
 }
 
-func (h *healthChecker) checkStandby(i *model.Instance) {
+func (h *checker) checkStandby(i *model.Instance) {
 	defer h.refer(runbookStandby, len(h.problems))
 	if h.NoHeartbeats {
 		return
 	}
 
-	p := Problem{
-		Level:      LevelDegraded,
+	p := api.Problem{
+		Level:      api.LevelDegraded,
 		Instance:   i.Name,
 		Host:       i.Host,
-		WaitingFor: []InstanceRef{{Instance: i.Name, Host: i.Host}},
+		WaitingFor: []api.InstanceRef{{Instance: i.Name, Host: i.Host}},
 	}
 
 	live, reported := h.live[i.Incarnation]
@@ -134,7 +135,7 @@ func (h *healthChecker) checkStandby(i *model.Instance) {
 		p.Runbook = runbookDisk
 		p.Reason = "it cannot be a synchronous standby or be promoted"
 		p.Hint = "free disk space on host " + i.Host
-	case live.State == StateCreating || live.State == StateStarting:
+	case live.State == api.StateCreating || live.State == api.StateStarting:
 		p.Message = i.Name + " is not ready yet"
 		p.Reason = live.Activity
 		if live.LastError != "" {
@@ -151,18 +152,18 @@ func (h *healthChecker) checkStandby(i *model.Instance) {
 }
 
 // checkReplay reports a standby whose readers see stale data.
-func (h *healthChecker) checkReplay(i *model.Instance) {
+func (h *checker) checkReplay(i *model.Instance) {
 	defer h.refer(runbookStandby, len(h.problems))
 	live := h.live[i.Incarnation]
 	if !live.Lagging || !live.Streaming && !live.ReplayPaused || h.unreachable(i.Incarnation) {
 		return
 	}
 
-	p := Problem{
-		Level:    LevelDegraded,
+	p := api.Problem{
+		Level:    api.LevelDegraded,
 		Instance: i.Name,
 		Host:     i.Host,
-		Concern:  ConcernOther,
+		Concern:  api.ConcernOther,
 		Message:  i.Name + " is lagging",
 		Reason:   live.Activity + ", so it is not among the replica endpoints",
 		Hint:     "look for a long query on it that conflicts with recovery, or for a slow disk on host " + i.Host,
@@ -180,7 +181,7 @@ func (h *healthChecker) checkReplay(i *model.Instance) {
 }
 
 // failure returns the reason why i is not working, if one is known.
-func (h *healthChecker) failure(i *model.Instance) (string, bool) {
+func (h *checker) failure(i *model.Instance) (string, bool) {
 	live, ok := h.live[i.Incarnation]
 	switch {
 	case h.NoHeartbeats:
@@ -192,7 +193,7 @@ func (h *healthChecker) failure(i *model.Instance) (string, bool) {
 			(time.Duration(live.AgeMs) * time.Millisecond).Truncate(time.Second)), true
 	case live.Problem != "":
 		return live.Problem, true
-	case live.State == StateFailed || live.State == StateStopped:
+	case live.State == api.StateFailed || live.State == api.StateStopped:
 		return cmp.Or(live.LastError, "PostgreSQL state: "+string(live.State)), true
 	}
 	return "", false
@@ -200,17 +201,17 @@ func (h *healthChecker) failure(i *model.Instance) (string, bool) {
 
 // unreachable reports whether the incarnation's heartbeat is missing or overdue. It is false if the daemon
 // has no heartbeat data at all.
-func (h *healthChecker) unreachable(incarnation model.Incarnation) bool {
+func (h *checker) unreachable(incarnation model.Incarnation) bool {
 	live, ok := h.live[incarnation]
-	return !h.NoHeartbeats && (!ok || time.Duration(live.AgeMs)*time.Millisecond > heartbeatTimeout)
+	return !h.NoHeartbeats && (!ok || time.Duration(live.AgeMs)*time.Millisecond > api.HeartbeatTimeout)
 }
 
 // available returns the incarnations other than except that are reachable and have usable data.
-func (h *healthChecker) available(except model.Incarnation) []model.Incarnation {
+func (h *checker) available(except model.Incarnation) []model.Incarnation {
 	var out []model.Incarnation
 	for _, i := range h.Instances {
 		state := h.live[i.Incarnation].State
-		if i.Incarnation != except && !h.unreachable(i.Incarnation) && state != StateCreating && state != StateFailed {
+		if i.Incarnation != except && !h.unreachable(i.Incarnation) && state != api.StateCreating && state != api.StateFailed {
 			out = append(out, i.Incarnation)
 		}
 	}
@@ -218,7 +219,7 @@ func (h *healthChecker) available(except model.Incarnation) []model.Incarnation 
 }
 
 // streaming returns the reachable standbys of rule that are streaming WAL.
-func (h *healthChecker) streaming(rule model.SyncRule) []model.Incarnation {
+func (h *checker) streaming(rule model.SyncRule) []model.Incarnation {
 	return slices.DeleteFunc(slices.Clone(rule.Standbys), func(incarnation model.Incarnation) bool {
 		return h.unreachable(incarnation) || !h.live[incarnation].Streaming
 	})
@@ -227,7 +228,7 @@ func (h *healthChecker) streaming(rule model.SyncRule) []model.Incarnation {
 // electionBlocker returns why the reachable incarnations cannot elect a primary and which instances are
 // needed, or "" if they can. It mirrors ha.HasQuorum: an election needs the sync rule's primary, or so many
 // of its standbys that the rest cannot have acknowledged a commit alone.
-func (h *healthChecker) electionBlocker(reachable []model.Incarnation) (string, []InstanceRef) {
+func (h *checker) electionBlocker(reachable []model.Incarnation) (string, []api.InstanceRef) {
 	rule := h.Leadership.Rule
 	if h.Leadership.Joint != nil {
 		rule = *h.Leadership.Joint
@@ -264,7 +265,7 @@ func (h *healthChecker) electionBlocker(reachable []model.Incarnation) (string, 
 }
 
 // failoverAdvice returns the instances that can resolve a failure of the primary, and a hint.
-func (h *healthChecker) failoverAdvice(primary *model.Instance) ([]InstanceRef, string) {
+func (h *checker) failoverAdvice(primary *model.Instance) ([]api.InstanceRef, string) {
 	if reason, waitingFor := h.electionBlocker(h.available(primary.Incarnation)); reason != "" {
 		refs := h.refs(primary.Incarnation)
 		return append(refs, without(waitingFor, refs)...), "no standby can be promoted: " + reason +
@@ -278,7 +279,7 @@ func (h *healthChecker) failoverAdvice(primary *model.Instance) ([]InstanceRef, 
 }
 
 // recoveryHint suggests starting the hosts of refs, or else accepting data loss.
-func (h *healthChecker) recoveryHint(refs []InstanceRef) string {
+func (h *checker) recoveryHint(refs []api.InstanceRef) string {
 	var hosts []string
 	for _, p := range refs {
 		if !slices.Contains(hosts, p.Host) {
@@ -300,7 +301,7 @@ func (h *healthChecker) recoveryHint(refs []InstanceRef) string {
 
 // mostAdvanced returns the name of the available instance with the highest WAL position, or the placeholder
 // "INSTANCE".
-func (h *healthChecker) mostAdvanced() string {
+func (h *checker) mostAdvanced() string {
 	name := "INSTANCE"
 	best := model.Position{}
 	for _, incarnation := range h.available("") {
@@ -313,7 +314,7 @@ func (h *healthChecker) mostAdvanced() string {
 	return name
 }
 
-func (h *healthChecker) instance(incarnation model.Incarnation) (*model.Instance, bool) {
+func (h *checker) instance(incarnation model.Incarnation) (*model.Instance, bool) {
 	for _, i := range h.Instances {
 		if i.Incarnation == incarnation && incarnation != "" {
 			return i, true
@@ -323,25 +324,25 @@ func (h *healthChecker) instance(incarnation model.Incarnation) (*model.Instance
 }
 
 // name returns the name of the instance with the incarnation, or "".
-func (h *healthChecker) name(incarnation model.Incarnation) string {
+func (h *checker) name(incarnation model.Incarnation) string {
 	if i, ok := h.instance(incarnation); ok {
 		return i.Name
 	}
 	return ""
 }
 
-func (h *healthChecker) refs(incarnations ...model.Incarnation) []InstanceRef {
-	var out []InstanceRef
+func (h *checker) refs(incarnations ...model.Incarnation) []api.InstanceRef {
+	var out []api.InstanceRef
 	for _, incarnation := range incarnations {
 		if i, ok := h.instance(incarnation); ok {
-			out = append(out, InstanceRef{Instance: i.Name, Host: i.Host})
+			out = append(out, api.InstanceRef{Instance: i.Name, Host: i.Host})
 		}
 	}
 	return out
 }
 
 // refsExcept returns all instances that should be running, except the given ones.
-func (h *healthChecker) refsExcept(incarnation model.Incarnation, more ...model.Incarnation) []InstanceRef {
+func (h *checker) refsExcept(incarnation model.Incarnation, more ...model.Incarnation) []api.InstanceRef {
 	return h.refs(without(h.desiredRunning(), append(more, incarnation))...)
 }
 

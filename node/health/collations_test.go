@@ -1,12 +1,12 @@
-package api_test
+package health_test
 
 import (
 	"fmt"
 	"strings"
 	"testing"
 
-	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/health"
 )
 
 func TestHealthOfCollations(t *testing.T) {
@@ -35,7 +35,7 @@ func TestHealthOfCollations(t *testing.T) {
 	} {
 		v := healthyView(2)
 		v.Live[0].Collations, v.Live[1].Collations = c.primary, c.standby
-		s := api.Health(v)
+		s := health.Status(v)
 		if text := fmt.Sprint(s.Problems, s.Notes); len(s.Problems) != c.problems || !strings.Contains(text, c.has) {
 			t.Errorf("%s: want %d problems and %q, got %s", name, c.problems, c.has, text)
 		}

@@ -1,22 +1,23 @@
-package api
+package health
 
 import (
 	"fmt"
 	"strings"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 )
 
 // checkVolumes reports volumes that a host fails to provide, and those that are still smaller than the spec says.
-func (h *healthChecker) checkVolumes() {
+func (h *checker) checkVolumes() {
 	defer h.refer(runbookDisk, len(h.problems))
 	for _, i := range h.Instances {
-		p := Problem{Level: LevelDegraded, Instance: i.Name, Host: i.Host}
+		p := api.Problem{Level: api.LevelDegraded, Instance: i.Name, Host: i.Host}
 		live, reported := h.live[i.Incarnation]
 		p.Reason = h.Cluster.Volumes.Errors[i.Name]
 		if p.Reason != "" {
 			if !reported && !h.NoHeartbeats && i.Incarnation == h.Leadership.Primary {
-				p.Level = LevelDown
+				p.Level = api.LevelDown
 			}
 			p.Message = "a volume of " + i.Name + " on " + i.Host + " is not as declared"
 			p.NeedsOperator = true
@@ -34,29 +35,19 @@ func (h *healthChecker) checkVolumes() {
 	}
 }
 
-func (h *healthChecker) volumeNotes() (notes []string) {
+func (h *checker) volumeNotes() (notes []string) {
 	for _, i := range h.Instances {
 		for _, u := range h.live[i.Incarnation].Volumes {
 			if u.NearlyFull() {
-				notes = append(notes, VolumeWarning(i.Name, u))
+				notes = append(notes, api.VolumeWarning(i.Name, u))
 			}
 		}
 	}
 	return notes
 }
 
-// VolumeWarning returns the text that warns of an instance's nearly full volume.
-func VolumeWarning(instance string, u model.VolumeUsage) string {
-	consequence := "writes fail when it is full"
-	if !u.Enforced {
-		consequence = "the size is not enforced, so it can fill a disk that others use"
-	}
-	return fmt.Sprintf("%s uses %d%% of its %s volume of %s; %s; raise %s.size",
-		instance, u.Percent(), u.Kind, model.FormatBytes(u.SizeBytes), consequence, u.Kind.Field())
-}
-
 // describeVolumes returns the use of the fullest enforced volume of each kind, or "" if there is none.
-func (h *healthChecker) describeVolumes() string {
+func (h *checker) describeVolumes() string {
 	var parts []string
 	for _, kind := range model.VolumeKinds {
 		text := ""

@@ -1,15 +1,16 @@
-package api
+package health
 
 import (
 	"fmt"
 	"maps"
 	"slices"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 )
 
 // describePubSub returns the primary's reports, and one for each declared object that they lack.
-func (h *healthChecker) describePubSub() (all []model.PubSubReport) {
+func (h *checker) describePubSub() (all []model.PubSubReport) {
 	spec := &h.Cluster.Spec
 	if h.Leadership == nil || spec.Standby.Enabled() || spec.Instances == 0 || h.Cluster.Deleted != nil {
 		return nil
@@ -33,12 +34,12 @@ func (h *healthChecker) describePubSub() (all []model.PubSubReport) {
 	return all
 }
 
-func (h *healthChecker) checkPubSub() {
+func (h *checker) checkPubSub() {
 	defer h.refer(runbookSlots, len(h.problems))
 	for _, r := range h.describePubSub() {
 		if r.State != model.PubSubActive {
-			h.add(Problem{
-				Level:   LevelDegraded,
+			h.add(api.Problem{
+				Level:   api.LevelDegraded,
 				Message: fmt.Sprintf("%s %s is %s", r.Kind, r.Name, r.State),
 				Reason:  r.Reason,
 				Hint:    "see pgctl logs " + h.Cluster.Name + " and docs/cdc.md",

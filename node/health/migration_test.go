@@ -1,4 +1,4 @@
-package api_test
+package health_test
 
 import (
 	"fmt"
@@ -7,6 +7,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/health"
 )
 
 func TestFollowerWithOutdatedDataIsDegraded(t *testing.T) {
@@ -14,11 +15,11 @@ func TestFollowerWithOutdatedDataIsDegraded(t *testing.T) {
 	v.Base = &model.Cluster{
 		Name: "erp", Migration: &model.Migration{Kind: model.MigrationUpgrade, Phase: model.MigrationFollowing},
 	}
-	if s := api.Health(v); s.Health != api.LevelHealthy {
+	if s := health.Status(v); s.Health != api.LevelHealthy {
 		t.Errorf("while it follows: %v", s.Problems)
 	}
 	v.Base.Migration.Phase = model.MigrationFailed
-	s := api.Health(v)
+	s := health.Status(v)
 	if s.Health != api.LevelDegraded || !strings.Contains(fmt.Sprint(s.Problems), "erp.follower does not follow erp") {
 		t.Errorf("after the link has failed: %s: %v", s.Health, s.Problems)
 	}

@@ -1,10 +1,11 @@
-package api_test
+package health_test
 
 import (
 	"strings"
 	"testing"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/node/health"
 )
 
 // A member's slot is reported by instance name, any other slot by its own name.
@@ -14,7 +15,7 @@ func TestHealthNamesVacuumBlocker(t *testing.T) {
 		"cdc": "replication slot cdc", v.Live[1].Incarnation.Slot(): "kept for shop-2",
 	} {
 		v.Live[0].VacuumBlocker = slot
-		got := api.Health(v)
+		got := health.Status(v)
 		text := describe(got.Problems)
 		if got.Health != api.LevelDegraded || !strings.Contains(text, "VACUUM cannot remove dead rows") ||
 			!strings.Contains(text, want) {

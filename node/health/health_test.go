@@ -1,4 +1,4 @@
-package api_test
+package health_test
 
 import (
 	"fmt"
@@ -11,11 +11,12 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/proptest"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/health"
 )
 
 // healthyView returns a healthy cluster of n instances, with the first as primary.
-func healthyView(n int) api.HealthView {
-	v := api.HealthView{
+func healthyView(n int) health.View {
+	v := health.View{
 		Cluster: &model.Cluster{Name: "shop", Spec: model.ClusterSpec{
 			Version: 15, Instances: n, Durability: model.Durability{Mode: model.Quorum},
 		}},
@@ -49,21 +50,21 @@ func healthyView(n int) api.HealthView {
 func incarnation(n int) model.Incarnation { return model.Incarnation(fmt.Sprintf("inca000%d", n)) }
 
 // stopHeartbeats makes the last heartbeats of the hosts nine seconds old.
-func stopHeartbeats(v *api.HealthView, hosts ...int) {
+func stopHeartbeats(v *health.View, hosts ...int) {
 	for _, n := range hosts {
 		v.Live[n-1].AgeMs = 9000
 	}
 }
 
 // stop stops all instances.
-func stop(v *api.HealthView) {
+func stop(v *health.View) {
 	for i := range v.Live {
 		v.Live[i].State = api.StateStopped
 	}
 }
 
 // recruit starts an election.
-func recruit(v *api.HealthView) {
+func recruit(v *health.View) {
 	v.Leadership.Phase = model.Recruiting
 	v.Leadership.Primary = ""
 	v.Leadership.Epoch = 5
@@ -73,7 +74,7 @@ func recruit(v *api.HealthView) {
 }
 
 // useLeaseMode switches to asynchronous replication.
-func useLeaseMode(v *api.HealthView) {
+func useLeaseMode(v *health.View) {
 	v.Leadership.Mode, v.Cluster.Spec.Durability.Mode = model.Lease, model.Lease
 	v.Leadership.Rule.Acks = 0
 	v.Leadership.Rule.Standbys = nil
@@ -84,32 +85,32 @@ func TestHealth(t *testing.T) {
 	for _, c := range []struct {
 		name       string
 		n          int
-		change     func(*api.HealthView)
+		change     func(*health.View)
 		health     api.Level
 		has        []string // in the text of summary and problems
 		waitingFor string   // instances that the first problem is waiting for
 	}{
 		{
-			"healthy", 3, func(*api.HealthView) {}, api.LevelHealthy,
+			"healthy", 3, func(*health.View) {}, api.LevelHealthy,
 			[]string{"shop-1 is primary; commits wait for 1 of 2 standbys"},
 			"",
 		},
-		{"one instance", 1, func(*api.HealthView) {}, api.LevelHealthy, []string{"shop-1 is primary"}, ""},
-		{"asynchronous", 2, func(v *api.HealthView) {
+		{"one instance", 1, func(*health.View) {}, api.LevelHealthy, []string{"shop-1 is primary"}, ""},
+		{"asynchronous", 2, func(v *health.View) {
 			useLeaseMode(v)
 		}, api.LevelHealthy, []string{"replication is asynchronous"}, ""},
-		{"asynchronous, without a guard", 2, func(v *api.HealthView) {
+		{"asynchronous, without a guard", 2, func(v *health.View) {
 			useLeaseMode(v)
 			v.Live[0].GuardError = "the guard has been silent for 7s"
 		}, api.LevelDegraded, []string{
 			"no guard is watching primary shop-1", "silent for 7s", "start pgctl-guard on host db1",
 		}, "shop-1 on host db1"},
-		{"asynchronous, the primary is lost", 2, func(v *api.HealthView) {
+		{"asynchronous, the primary is lost", 2, func(v *health.View) {
 			useLeaseMode(v)
 			recruit(v)
 			stopHeartbeats(v, 1)
 		}, api.LevelDown, []string{"an election is in progress"}, ""},
-		{"asynchronous, lost before the first failsafe check", 2, func(v *api.HealthView) {
+		{"asynchronous, lost before the first failsafe check", 2, func(v *health.View) {
 			useLeaseMode(v)
 			recruit(v)
 			stopHeartbeats(v, 1)
@@ -117,19 +118,19 @@ func TestHealth(t *testing.T) {
 		}, api.LevelDown, []string{
 			"cannot elect one", "shop-1 may still accept writes", "start db1",
 		}, "shop-1 on host db1"},
-		{"not archived", 3, func(v *api.HealthView) {
+		{"not archived", 3, func(v *health.View) {
 			v.Cluster.Spec.Archive.Dir = "/mnt/archive"
 			v.Live[0].ArchiveError = "nothing was archived for 2m0s"
 		}, api.LevelDegraded, []string{
 			"WAL of shop is not being archived", "for 2m0s", "/mnt/archive exists on host db1",
 		}, ""},
-		{"deleted", 3, func(v *api.HealthView) {
+		{"deleted", 3, func(v *health.View) {
 			v.Cluster.Deleted = &model.Deletion{
 				At: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), Keep: 24 * time.Hour,
 			}
 			stop(v)
 		}, api.LevelStopped, []string{"kept for", "pgctl undelete shop"}, ""},
-		{"being deleted", 3, func(v *api.HealthView) {
+		{"being deleted", 3, func(v *health.View) {
 			v.Cluster.Deleted = &model.Deletion{}
 			stopHeartbeats(v, 1)
 			v.Live[2].State = api.StateStopped
@@ -137,12 +138,12 @@ func TestHealth(t *testing.T) {
 			"shop-2 is being stopped", "shop-1 is not known to have stopped",
 		}, "shop-2 on host db2"},
 		{
-			"stopped", 3, func(v *api.HealthView) { v.Cluster.Spec.Instances = 0; stop(v) }, api.LevelStopped,
+			"stopped", 3, func(v *health.View) { v.Cluster.Spec.Instances = 0; stop(v) }, api.LevelStopped,
 			[]string{"numberOfInstances is 0"},
 			"",
 		},
 		{
-			"nothing placed", 3, func(v *api.HealthView) {
+			"nothing placed", 3, func(v *health.View) {
 				v.Leadership = nil
 				v.Instances = nil
 			}, api.LevelCreating,
@@ -150,25 +151,25 @@ func TestHealth(t *testing.T) {
 			"",
 		},
 		{
-			"no first primary yet", 3, func(v *api.HealthView) { v.Leadership = nil }, api.LevelCreating,
+			"no first primary yet", 3, func(v *health.View) { v.Leadership = nil }, api.LevelCreating,
 			[]string{"the cluster is being created", "chosen to run initdb"},
 			"",
 		},
 		{
-			"some not placed", 3, func(v *api.HealthView) { v.Cluster.Spec.Instances = 4 }, api.LevelDegraded,
+			"some not placed", 3, func(v *health.View) { v.Cluster.Spec.Instances = 4 }, api.LevelDegraded,
 			[]string{"3 of 4 instances are placed"},
 			"",
 		},
-		{"bootstrapping", 3, func(v *api.HealthView) {
+		{"bootstrapping", 3, func(v *health.View) {
 			v.Leadership.Phase = model.Bootstrapping
 			v.Live[0].State, v.Live[0].Activity = api.StateCreating, "initdb"
 		}, api.LevelCreating, []string{"the cluster is being created", "initdb"}, "shop-1 on host db1"},
-		{"bootstrapping on a dead host", 3, func(v *api.HealthView) {
+		{"bootstrapping on a dead host", 3, func(v *health.View) {
 			v.Leadership.Phase = model.Bootstrapping
 			stopHeartbeats(v, 1)
 		}, api.LevelDown, []string{"host db1 sent its last heartbeat 9s ago"}, "shop-1 on host db1"},
 		{
-			"gathers members", 3, func(v *api.HealthView) {
+			"gathers members", 3, func(v *health.View) {
 				v.Leadership.Serving = false
 				v.Live[0].Open = false
 			},
@@ -177,28 +178,28 @@ func TestHealth(t *testing.T) {
 			"shop-2 on host db2; shop-3 on host db3",
 		},
 		{
-			"closed", 3, func(v *api.HealthView) { v.Live[0].Open = false }, api.LevelDown,
+			"closed", 3, func(v *health.View) { v.Live[0].Open = false }, api.LevelDown,
 			[]string{"primary shop-1 is not accepting connections"},
 			"shop-2 on host db2; shop-3 on host db3",
 		},
 		{
 			"commits are blocked", 3,
-			func(v *api.HealthView) { v.Live[1].Streaming, v.Live[2].Streaming = false, false }, api.LevelDown,
+			func(v *health.View) { v.Live[1].Streaming, v.Live[2].Streaming = false, false }, api.LevelDown,
 			[]string{"commits are blocked", "0 of shop-2, shop-3 are streaming, although", "check host db1"},
 			"shop-1 on host db1",
 		},
 		{
-			"commits are blocked by dead standbys", 3, func(v *api.HealthView) { stopHeartbeats(v, 2, 3) }, api.LevelDown,
+			"commits are blocked by dead standbys", 3, func(v *health.View) { stopHeartbeats(v, 2, 3) }, api.LevelDown,
 			[]string{"commits are blocked", "1 standby must acknowledge, and 0 of shop-2, shop-3 are streaming"},
 			"shop-2 on host db2; shop-3 on host db3",
 		},
 		{
-			"daemon of the primary dead", 3, func(v *api.HealthView) { stopHeartbeats(v, 1) }, api.LevelDegraded,
+			"daemon of the primary dead", 3, func(v *health.View) { stopHeartbeats(v, 1) }, api.LevelDegraded,
 			[]string{"but PostgreSQL is still running", "start pgctl on host db1"},
 			"shop-1 on host db1",
 		},
 		{
-			"primary dead", 3, func(v *api.HealthView) {
+			"primary dead", 3, func(v *health.View) {
 				stopHeartbeats(v, 1)
 				v.Live[1].Streaming, v.Live[2].Streaming = false, false
 			}, api.LevelDown,
@@ -206,7 +207,7 @@ func TestHealth(t *testing.T) {
 			"shop-1 on host db1; shop-2 on host db2; shop-3 on host db3",
 		},
 		{
-			"primary failed, paused", 3, func(v *api.HealthView) {
+			"primary failed, paused", 3, func(v *health.View) {
 				v.Live[0].State = api.StateFailed
 				v.Leadership.Paused = true
 			}, api.LevelDown,
@@ -215,50 +216,50 @@ func TestHealth(t *testing.T) {
 		},
 		{
 			"primary and a standby dead", 3,
-			func(v *api.HealthView) { stopHeartbeats(v, 1, 2); v.Live[2].Streaming = false }, api.LevelDown,
+			func(v *health.View) { stopHeartbeats(v, 1, 2); v.Live[2].Streaming = false }, api.LevelDown,
 			[]string{"no standby can be promoted: acknowledged commits may be on unreachable instances: " +
 				"the election needs shop-1, or 1 " +
 				"more of shop-2", "start db1 or db2", "--to shop-3 --allow-data-loss"},
 			"shop-1 on host db1; shop-2 on host db2",
 		},
 		{
-			"primary's disk", 3, func(v *api.HealthView) { v.Live[0].Problem = "no space left on /var/lib/pgctl" },
+			"primary's disk", 3, func(v *health.View) { v.Live[0].Problem = "no space left on /var/lib/pgctl" },
 			api.LevelDown,
 			[]string{"no space left on /var/lib/pgctl"},
 			"shop-1 on host db1; shop-2 on host db2; shop-3 on host db3",
 		},
-		{"all disks", 2, func(v *api.HealthView) {
+		{"all disks", 2, func(v *health.View) {
 			v.Live[0].DiskFull, v.Live[1].DiskFull = true, true
 		}, api.LevelDown, []string{
 			"the disk of primary shop-1 is full", "free disk space on host db1", "the disk of shop-2 is full",
 			"free disk space on host db2",
 		}, "shop-1 on host db1"},
 		{
-			"primary assigned nowhere", 3, func(v *api.HealthView) { v.Leadership.Primary = "nowhere1" }, api.LevelDown,
+			"primary assigned nowhere", 3, func(v *health.View) { v.Leadership.Primary = "nowhere1" }, api.LevelDown,
 			[]string{"the primary has no instance"},
 			"",
 		},
 		{
-			"standby silent", 3, func(v *api.HealthView) { stopHeartbeats(v, 3) }, api.LevelDegraded,
+			"standby silent", 3, func(v *health.View) { stopHeartbeats(v, 3) }, api.LevelDegraded,
 			[]string{"shop-3 is unavailable", "host db3 sent its last heartbeat 9s ago", "start host db3"},
 			"shop-3 on host db3",
 		},
 		{
-			"standby never reported", 3, func(v *api.HealthView) { v.Live = v.Live[:2] }, api.LevelDegraded,
+			"standby never reported", 3, func(v *health.View) { v.Live = v.Live[:2] }, api.LevelDegraded,
 			[]string{"no status received yet from host db3"},
 			"shop-3 on host db3",
 		},
-		{"standby cloning", 3, func(v *api.HealthView) {
+		{"standby cloning", 3, func(v *health.View) {
 			v.Live[2].State = api.StateCreating
 			v.Live[2].Activity = "base backup 43 %"
 			v.Live[2].Streaming = false
 		}, api.LevelDegraded, []string{"shop-3 is not ready yet", "base backup 43 %"}, "shop-3 on host db3"},
 		{
-			"standby does not follow", 3, func(v *api.HealthView) { v.Live[2].Streaming = false }, api.LevelDegraded,
+			"standby does not follow", 3, func(v *health.View) { v.Live[2].Streaming = false }, api.LevelDegraded,
 			[]string{"shop-3 is not streaming from the primary"},
 			"shop-3 on host db3",
 		},
-		{"alone", 2, func(v *api.HealthView) {
+		{"alone", 2, func(v *health.View) {
 			v.Leadership.Rule.Acks = 0
 			v.Leadership.Rule.Standbys = nil
 			stopHeartbeats(v, 2)
@@ -266,7 +267,7 @@ func TestHealth(t *testing.T) {
 			"there is no synchronous standby", "only shop-1 is sure to have all commits",
 		}, "shop-2 on host db2"},
 		{
-			"fewer than wanted", 5, func(v *api.HealthView) {
+			"fewer than wanted", 5, func(v *health.View) {
 				v.Leadership.Rule.Acks = 1
 				v.Leadership.Rule.Standbys = []model.Incarnation{incarnation(2)}
 			}, api.LevelDegraded,
@@ -274,12 +275,12 @@ func TestHealth(t *testing.T) {
 			"shop-3 on host db3; shop-4 on host db4; shop-5 on host db5",
 		},
 		{
-			"recruiting", 3, func(v *api.HealthView) { recruit(v); stopHeartbeats(v, 1) }, api.LevelDown,
+			"recruiting", 3, func(v *health.View) { recruit(v); stopHeartbeats(v, 1) }, api.LevelDown,
 			[]string{"the cluster has no primary", "an election is in progress"},
 			"",
 		},
 		{
-			"recruiting, candidate catches up", 3, func(v *api.HealthView) {
+			"recruiting, candidate catches up", 3, func(v *health.View) {
 				recruit(v)
 				stopHeartbeats(v, 1)
 				v.Leadership.CatchUp = &model.CatchUp{Incarnation: incarnation(3), From: incarnation(2)}
@@ -288,7 +289,7 @@ func TestHealth(t *testing.T) {
 			"shop-3 on host db3; shop-2 on host db2",
 		},
 		{
-			"recruiting, too few", 3, func(v *api.HealthView) { recruit(v); stopHeartbeats(v, 1, 3) }, api.LevelDown,
+			"recruiting, too few", 3, func(v *health.View) { recruit(v); stopHeartbeats(v, 1, 3) }, api.LevelDown,
 			[]string{
 				"cannot elect one", "the election needs shop-1, or 1 more of shop-3", "start db1 or db3",
 				"pgctl failover shop --to shop-2 --allow-data-loss",
@@ -297,12 +298,12 @@ func TestHealth(t *testing.T) {
 		},
 		{
 			"recruiting, the primary alone is enough", 3,
-			func(v *api.HealthView) { recruit(v); stopHeartbeats(v, 2, 3) }, api.LevelDown,
+			func(v *health.View) { recruit(v); stopHeartbeats(v, 2, 3) }, api.LevelDown,
 			[]string{"an election is in progress"},
 			"",
 		},
 		{
-			"primary without sync standby died", 2, func(v *api.HealthView) {
+			"primary without sync standby died", 2, func(v *health.View) {
 				v.Leadership.Rule.Acks = 0
 				v.Leadership.Rule.Standbys = nil
 				recruit(v)
@@ -312,7 +313,7 @@ func TestHealth(t *testing.T) {
 			"shop-1 on host db1",
 		},
 		{
-			"a lost incarnation counts", 3, func(v *api.HealthView) {
+			"a lost incarnation counts", 3, func(v *health.View) {
 				recruit(v)
 				stopHeartbeats(v, 1)
 				v.Leadership.Rule.Standbys = []model.Incarnation{incarnation(2)}
@@ -321,24 +322,24 @@ func TestHealth(t *testing.T) {
 			[]string{"too many instances that may hold acknowledged commits are lost", "only shop-1"},
 			"shop-1 on host db1",
 		},
-		{"the joint rule counts", 3, func(v *api.HealthView) {
+		{"the joint rule counts", 3, func(v *health.View) {
 			recruit(v)
 			stopHeartbeats(v, 1, 3)
 			joint := v.Leadership.Rule
 			v.Leadership.Rule.Standbys = []model.Incarnation{incarnation(2)}
 			v.Leadership.Joint = &joint
 		}, api.LevelDown, []string{"cannot elect one"}, "shop-1 on host db1; shop-3 on host db3"},
-		{"a cloning standby cannot vote", 3, func(v *api.HealthView) {
+		{"a cloning standby cannot vote", 3, func(v *health.View) {
 			recruit(v)
 			stopHeartbeats(v, 1)
 			v.Live[2].State = api.StateCreating
 		}, api.LevelDown, []string{"cannot elect one"}, "shop-1 on host db1; shop-3 on host db3"},
-		{"switchover", 3, func(v *api.HealthView) {
+		{"switchover", 3, func(v *health.View) {
 			recruit(v)
 			v.Leadership.Switchover = &model.Switchover{From: incarnation(1), To: incarnation(2)}
 		}, api.LevelDown, []string{"a switchover to shop-2 is in progress"}, "shop-2 on host db2"},
 		{
-			"promoting", 3, func(v *api.HealthView) {
+			"promoting", 3, func(v *health.View) {
 				recruit(v)
 				v.Leadership.Phase = model.Promoting
 				v.Leadership.Primary = incarnation(2)
@@ -347,7 +348,7 @@ func TestHealth(t *testing.T) {
 			"shop-2 on host db2; shop-1 on host db1; shop-3 on host db3",
 		},
 		{
-			"promoting, and it dies", 3, func(v *api.HealthView) {
+			"promoting, and it dies", 3, func(v *health.View) {
 				recruit(v)
 				v.Leadership.Phase = model.Promoting
 				v.Leadership.Primary = incarnation(2)
@@ -357,7 +358,7 @@ func TestHealth(t *testing.T) {
 			"shop-2 on host db2; shop-1 on host db1; shop-3 on host db3",
 		},
 		{
-			"promoting, for the second time", 3, func(v *api.HealthView) {
+			"promoting, for the second time", 3, func(v *health.View) {
 				recruit(v)
 				v.Leadership.Phase = model.Promoting
 				v.Leadership.Primary = incarnation(2)
@@ -372,13 +373,13 @@ func TestHealth(t *testing.T) {
 			"shop-2 on host db2; shop-1 on host db1; shop-3 on host db3",
 		},
 		{
-			"restored, primary still running", 3, func(v *api.HealthView) { v.Leadership.Phase = model.Unknown },
+			"restored, primary still running", 3, func(v *health.View) { v.Leadership.Phase = model.Unknown },
 			api.LevelDegraded,
 			[]string{"shop-1 is running as primary, but its leadership is not confirmed"},
 			"shop-1 on host db1; shop-2 on host db2; shop-3 on host db3",
 		},
 		{
-			"restored, no primary", 3, func(v *api.HealthView) {
+			"restored, no primary", 3, func(v *health.View) {
 				recruit(v)
 				v.Leadership.Phase = model.Unknown
 				v.Live[0].Role = api.RoleStandby
@@ -388,12 +389,12 @@ func TestHealth(t *testing.T) {
 			"shop-1 on host db1; shop-2 on host db2; shop-3 on host db3",
 		},
 		{
-			"paused", 3, func(v *api.HealthView) { v.Leadership.Paused = true }, api.LevelDegraded,
+			"paused", 3, func(v *health.View) { v.Leadership.Paused = true }, api.LevelDegraded,
 			[]string{"failover is paused"},
 			"",
 		},
 		{
-			"no heartbeats", 3, func(v *api.HealthView) {
+			"no heartbeats", 3, func(v *health.View) {
 				v.NoHeartbeats = true
 				v.Live = nil
 			}, api.LevelHealthy,
@@ -401,7 +402,7 @@ func TestHealth(t *testing.T) {
 			"",
 		},
 		{
-			"no heartbeats, recruiting", 3, func(v *api.HealthView) {
+			"no heartbeats, recruiting", 3, func(v *health.View) {
 				recruit(v)
 				v.NoHeartbeats = true
 				v.Live = nil
@@ -414,7 +415,7 @@ func TestHealth(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			v := healthyView(c.n)
 			c.change(&v)
-			got := api.Health(v)
+			got := health.Status(v)
 			text := got.Summary + "\n" + describe(got.Problems)
 			if got.Health != c.health {
 				t.Errorf("%s, want %s\n%s", got.Health, c.health, text)
@@ -467,8 +468,8 @@ func TestHealthInvariants(t *testing.T) {
 			v.Live[i].Streaming, v.Live[i].Open = rapid.Bool().Draw(t, "streams"), rapid.Bool().Draw(t, "open")
 		}
 		v.Live = v.Live[:rapid.IntRange(0, n).Draw(t, "heard")]
-		got := api.Health(v)
-		again := api.Health(v)
+		got := health.Status(v)
+		again := health.Status(v)
 		if describe(got.Problems) != describe(again.Problems) {
 			t.Fatalf("Health is not deterministic")
 		}

@@ -1,7 +1,4 @@
-package api
-
-// RunbookQuorum is the section of the documentation about a Raft group without a majority.
-const RunbookQuorum = "docs/runbooks.md#no-raft-quorum"
+package health
 
 // The values of Problem.Runbook. A test in docs checks that each section exists.
 const (
@@ -27,7 +24,7 @@ const (
 
 // refer gives a runbook to the problems from index first on that have none. A check defers it, so that it covers all
 // that the check finds.
-func (h *healthChecker) refer(runbook string, first int) {
+func (h *checker) refer(runbook string, first int) {
 	for n := first; n < len(h.problems); n++ {
 		if h.problems[n].Runbook == "" {
 			h.problems[n].Runbook = runbook

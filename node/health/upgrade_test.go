@@ -1,15 +1,16 @@
-package api
+package health_test
 
 import (
 	"testing"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/health"
 )
 
 func TestCanceledUpgradeIsNotInEffect(t *testing.T) {
 	for phase, refused := range map[model.UpgradePhase]bool{model.UpgradeCanceled: true, model.UpgradeCompleted: false} {
 		c := model.Cluster{Name: "shop", Upgrade: &model.Upgrade{From: 16, To: 18, Phase: phase}}
-		if text, err := Health(HealthView{Cluster: &c}).Outstanding(false); text != "" || (err != nil) != refused {
+		if text, err := health.Status(health.View{Cluster: &c}).Outstanding(false); text != "" || (err != nil) != refused {
 			t.Errorf("%s: %q, %v", phase, text, err)
 		}
 	}

@@ -1,4 +1,4 @@
-package api_test
+package health_test
 
 import (
 	"fmt"
@@ -8,12 +8,13 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/health"
 )
 
 func TestInstallationHealth(t *testing.T) {
 	now := time.Now()
 	s3 := model.Repository{URL: "s3://b", CredentialsSecret: "s3", EncryptionSecret: "key"}
-	type view = api.InstallationView
+	type view = health.InstallationView
 	for _, c := range []struct {
 		change   func(*view)
 		degraded bool
@@ -48,7 +49,7 @@ func TestInstallationHealth(t *testing.T) {
 			Kit: model.KitState{Written: now}, HasClusters: true, Now: now,
 		}
 		c.change(&v)
-		got := api.InstallationHealth(v)
+		got := health.Installation(v)
 		if text := fmt.Sprint(got); (got.Health == api.LevelDegraded) != c.degraded || !strings.Contains(text, c.want) {
 			t.Errorf("got %s, want %q and degraded %t", text, c.want, c.degraded)
 		}

@@ -1,4 +1,4 @@
-package api
+package health
 
 import (
 	"cmp"
@@ -6,18 +6,19 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 )
 
 // plannedWork returns the cluster's windows and planned work, or nil if it has neither.
-func (h *healthChecker) plannedWork() *MaintenanceStatus {
+func (h *checker) plannedWork() *api.MaintenanceStatus {
 	c := h.Cluster
 	m := h.Maintenance
 	if c.Deleted != nil || c.Spec.Instances == 0 {
 		return nil
 	}
 
-	s := &MaintenanceStatus{Windows: m.Windows(c), Open: true}
+	s := &api.MaintenanceStatus{Windows: m.Windows(c), Open: true}
 	s.Default = len(s.Windows) > 0 && len(c.Spec.MaintenanceWindows) == 0
 	if w := m.WindowWait(c, h.Now); w != nil {
 		s.Open = false
@@ -60,7 +61,7 @@ func (h *healthChecker) plannedWork() *MaintenanceStatus {
 		}
 	}
 
-	s.Summary = s.summary()
+	s.Summary = maintenanceSummary(s)
 	if s.Summary == "" {
 		return nil
 	}
@@ -68,13 +69,13 @@ func (h *healthChecker) plannedWork() *MaintenanceStatus {
 }
 
 // restartIsScheduled reports whether changed parameters wait for pgctl restart --pending --at.
-func (h *healthChecker) restartIsScheduled() bool {
+func (h *checker) restartIsScheduled() bool {
 	l := h.Leadership
 	return l != nil && l.Scheduled != nil && l.Scheduled.Task == model.TaskRestart && l.Scheduled.Pending
 }
 
 // leavingPrimary returns the primary if it must leave its host and its replacement has been placed.
-func (h *healthChecker) leavingPrimary() (*model.Instance, bool) {
+func (h *checker) leavingPrimary() (*model.Instance, bool) {
 	if h.Leadership == nil || len(h.desiredRunning()) <= h.Cluster.Spec.Instances {
 		return nil, false
 	}
@@ -82,8 +83,8 @@ func (h *healthChecker) leavingPrimary() (*model.Instance, bool) {
 	return primary, ok && (primary.MoveTo != "" || slices.Contains(h.Drained, primary.Host))
 }
 
-// summary returns "" if there is nothing to say.
-func (s *MaintenanceStatus) summary() string {
+// maintenanceSummary returns "" if there is nothing to say.
+func maintenanceSummary(s *api.MaintenanceStatus) string {
 	switch windows := strings.Join(s.Windows, ", "); {
 	case s.Failure != "":
 		return "failed: " + s.Failure
@@ -100,32 +101,4 @@ func (s *MaintenanceStatus) summary() string {
 	default:
 		return "nothing is pending; the window is closed (" + windows + " UTC)"
 	}
-}
-
-// WindowWait returns the Wait of planned work that began now, which is nil if a window is open. s may be nil.
-func (s *MaintenanceStatus) WindowWait() *model.Wait {
-	if s == nil || s.Open {
-		return nil
-	}
-	return model.WaitForWindow(s.NextWindow)
-}
-
-// WaitsFor reports whether pending work waits for cause. s may be nil.
-func (s *MaintenanceStatus) WaitsFor(cause model.WaitCause) bool {
-	return s != nil && s.Wait != nil && s.Wait.For == cause
-}
-
-// Hint returns what an operator can do about the wait or failure in the named cluster, or "".
-func (s *MaintenanceStatus) Hint(cluster string) string {
-	switch {
-	case s.Failure != "":
-		return "repair this cluster, or let the others go on with pgctl rollout continue " + cluster
-	case s.WaitsFor(model.WaitWindow):
-		return "to begin now, run pgctl rollout start " + cluster
-	case s.WaitsFor(model.WaitFailure) && s.Wait.Cluster != "":
-		return "repair " + s.Wait.Cluster + ", or go on with pgctl rollout continue " + s.Wait.Cluster
-	case s.WaitsFor(model.WaitFailure):
-		return "an admin can go on earlier; see pgctl rollout list"
-	}
-	return ""
 }

@@ -1,29 +1,24 @@
-package api
+package health
 
 import (
 	"cmp"
 	"fmt"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 )
 
-// CollationStatus is the report of an instance whose host has other collation versions than the recorded ones.
-type CollationStatus struct {
-	Instance string `json:"instance"`
-	model.CollationReport
-}
-
-func (h *healthChecker) describeCollations() (all []CollationStatus) {
+func (h *checker) describeCollations() (all []api.CollationStatus) {
 	for _, i := range h.Instances {
 		if r := h.live[i.Incarnation].Collations; r.Mismatch && i.Desired == model.DesiredRunning {
-			all = append(all, CollationStatus{i.Name, r})
+			all = append(all, api.CollationStatus{Instance: i.Name, CollationReport: r})
 		}
 	}
 	return all
 }
 
 // checkCollations reports an instance unless its indexes are known to be right for its host's libraries.
-func (h *healthChecker) checkCollations(i *model.Instance) {
+func (h *checker) checkCollations(i *model.Instance) {
 	defer h.refer(runbookCollations, len(h.problems))
 	live := h.live[i.Incarnation]
 	l := h.Leadership
@@ -33,14 +28,14 @@ func (h *healthChecker) checkCollations(i *model.Instance) {
 		return
 	}
 
-	p := Problem{Level: LevelDegraded, Instance: i.Name, Host: i.Host, Concern: ConcernOther}
+	p := api.Problem{Level: api.LevelDegraded, Instance: i.Name, Host: i.Host, Concern: api.ConcernOther}
 	p.Reason = "its host has other collation versions (" + r.Libraries + ") than the indexes were built with"
 	if r.Rebuild > 0 {
 		p.Reason += "; to rebuild: " + r.Indexes
 	}
 
 	switch {
-	case i.Incarnation == l.Primary && r.Unknown && live.State == StateRunning:
+	case i.Incarnation == l.Primary && r.Unknown && live.State == api.StateRunning:
 		p.Message = "the collation versions of primary " + i.Name + " are not known yet"
 		p.Reason = ""
 	case !r.Mismatch:
@@ -69,7 +64,7 @@ func (h *healthChecker) checkCollations(i *model.Instance) {
 	h.add(p)
 }
 
-func (h *healthChecker) collationNotes() (notes []string) {
+func (h *checker) collationNotes() (notes []string) {
 	for _, s := range h.describeCollations() {
 		text := s.Instance + " has other collation versions (" + s.Libraries + ") than the indexes were built with; "
 		if h.Leadership != nil && h.Leadership.Phase == model.Following {

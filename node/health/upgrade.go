@@ -1,0 +1,73 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+)
+
+// checkUpgrade reports an upgrade that is under way or needs an operator. It returns true if the cluster is down for
+// it, which is then its only problem.
+func (h *checker) checkUpgrade() bool {
+	defer h.refer(runbookMigration, len(h.problems))
+	name := h.Cluster.Name
+	u := h.Cluster.Upgrade
+	if u == nil || u.In(model.UpgradeWaiting, model.UpgradeCompleted, model.UpgradeCanceled, model.UpgradeReplicating) {
+		return false
+	}
+
+	subject := fmt.Sprintf("the upgrade to PostgreSQL %d ", u.To)
+	p := api.Problem{Level: api.LevelDegraded, Message: subject + "is " + string(u.Phase), Hint: "see pgctl operations " + name}
+	withdraw := fmt.Sprintf("; or set the version back to %d", u.From)
+	switch u.Phase {
+	case model.UpgradeStopping:
+		p.Level = api.LevelDown
+		p.Message = subject + "is stopping " + u.Instance
+	case model.UpgradeConverting:
+		p.Level = api.LevelDown
+		p.Message = subject + "is converting the data of " + u.Instance
+		if h.Leadership != nil && h.Leadership.Phase != model.Bootstrapping {
+			p.Message = subject + "is opening the new primary"
+			p.Reason = h.Cluster.Spec.UpgradeDurability()
+		}
+		p.Hint = "pgctl major-upgrade rollback " + name + " gives it up"
+	case model.UpgradeAnalyzing, model.UpgradeFinishing:
+		p.Reason = "it ends when ANALYZE has run, the cluster is healthy, and any first backup is made"
+		p.Hint = ""
+	case model.UpgradeRollingBack:
+		p.Reason = u.Error
+	case model.UpgradeHeld:
+		p.Message = subject + "would lose something"
+		p.Reason = strings.Join(u.Report.Losses, "; ")
+		p.Hint = "run pgctl major-upgrade retry " + name + " --accept-losses" + withdraw
+		p.NeedsOperator = true
+	case model.UpgradeFailed:
+		p.Message = fmt.Sprintf("%swas given up; the cluster has version %d", subject, u.From)
+		p.Reason = u.Error
+		p.Hint = "remove the cause and run pgctl major-upgrade retry " + name + withdraw
+		p.NeedsOperator = true
+	default:
+	}
+
+	h.add(p)
+	return u.Exclusive()
+}
+
+func (h *checker) upgradeNotes() (notes []string) {
+	c := h.Cluster
+	if u := c.Upgrade; u.In(model.UpgradeWaiting) {
+		notes = append(notes, fmt.Sprintf("the upgrade to PostgreSQL %d has been rehearsed and will pause writes for "+
+			"about %s", u.To, api.ExpectedDowntime(c)))
+	} else if u.In(model.UpgradeCanceled) {
+		notes = append(notes, fmt.Sprintf("the upgrade to PostgreSQL %d was canceled; run pgctl major-upgrade retry %s, "+
+			"or set the version back to %d", u.To, c.Name, u.From))
+	}
+
+	if len(c.KeptByUpgrades()) > 0 && !c.Upgrade.Active() {
+		notes = append(notes, "data of another PostgreSQL version is kept; pgctl major-upgrade discard "+c.Name+
+			" deletes it")
+	}
+	return notes
+}
