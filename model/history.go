@@ -87,3 +87,26 @@ func (c *Cluster) SeriesEntry(systemID string) (SeriesEntry, bool) {
 	}
 	return entry, c.Spec.Backup.Enabled() && systemID != "" && !c.Spec.Standby.Enabled()
 }
+
+// GapAfter returns the gap that ends a window of e, or false if the window extends to the end of the archive.
+func (e SeriesEntry) GapAfter(w RecoveryWindow) (ArchiveGap, bool) {
+	for _, gap := range e.Gaps {
+		if gap.Until > w.End.LSN {
+			return gap, true
+		}
+	}
+	return ArchiveGap{}, false
+}
+
+// DescribeWAL says how much WAL a restore replays. The text follows the name of a backup: " and WAL up to 0/3000060".
+func (c Clone) DescribeWAL() string {
+	switch {
+	case !c.Time.IsZero():
+		return " and WAL up to " + c.Time.Format(time.RFC3339Nano)
+	case c.Timeline != 0:
+		return " and WAL up to just before change " + c.ChangeID()
+	case c.LSN != 0:
+		return " and WAL up to " + c.LSN.String()
+	}
+	return " and all later WAL"
+}

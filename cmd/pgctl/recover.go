@@ -12,7 +12,7 @@ import (
 
 	"github.com/pgctl/pgctl/backup"
 	manifests "github.com/pgctl/pgctl/manifest"
-	"github.com/pgctl/pgctl/node/features/backups"
+	"github.com/pgctl/pgctl/provision/recovery"
 )
 
 func recoverBackupsCommand() *cli.Command {
@@ -45,7 +45,7 @@ func recoverBackups(ctx context.Context, s *session, _ []string) error {
 	}
 
 	s.slowNotice.Stop()
-	opts := backups.RecoverOptions{
+	opts := recovery.Options{
 		Snapshot: s.String("snapshot"), Time: target.Time, DryRun: s.Bool("dry-run"), Progress: s.progressf,
 	}
 	opts.Installation, opts.Access, err = s.lostInstallation()
@@ -53,7 +53,7 @@ func recoverBackups(ctx context.Context, s *session, _ []string) error {
 		return err
 	}
 
-	items, err := backups.Recover(ctx, s.api, opts)
+	items, err := recovery.Recover(ctx, s.api, opts)
 	if err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func recoverBackups(ctx context.Context, s *session, _ []string) error {
 		}
 	}
 	if waits {
-		if err := backups.AwaitRecovery(ctx, s.waiter(), items); err != nil {
+		if err := recovery.Await(ctx, s.waiter(), items); err != nil {
 			return err
 		}
 		if err := s.print(items, func(w io.Writer) { printRestored(w, items) }); err != nil {
@@ -74,7 +74,7 @@ func recoverBackups(ctx context.Context, s *session, _ []string) error {
 	} else if !opts.DryRun {
 		s.progressf("repeat this with --wait to follow the restores and see how far they got")
 	}
-	return backups.RecoveryError(items)
+	return recovery.Failure(items)
 }
 
 // lostInstallation returns what the kit, the flags and the environment say about the snapshots.
@@ -114,10 +114,10 @@ func (s *session) lostInstallation() (installation string, access backup.Access,
 	return kit.Installation, access, nil
 }
 
-func printRecovered(w io.Writer, items []backups.Recovered, dryRun bool) {
+func printRecovered(w io.Writer, items []recovery.Recovered, dryRun bool) {
 	fmt.Fprintln(w, "KIND\tNAME\tOUTCOME\tDETAIL")
 	for _, i := range items {
-		if dryRun && (i.Outcome == backups.Created || i.Outcome == backups.Listed) {
+		if dryRun && (i.Outcome == recovery.Created || i.Outcome == recovery.Listed) {
 			i.Outcome = "would be " + i.Outcome
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", i.Kind, i.Name, i.Outcome, orDash(i.Detail))
@@ -127,7 +127,7 @@ func printRecovered(w io.Writer, items []backups.Recovered, dryRun bool) {
 	}
 }
 
-func printRestored(w io.Writer, items []backups.Recovered) {
+func printRestored(w io.Writer, items []recovery.Recovered) {
 	fmt.Fprintln(w, "\nCLUSTER\tRESULT")
 	for _, i := range items {
 		if i.Kind != "cluster" {

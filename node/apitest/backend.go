@@ -18,7 +18,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/features"
-	"github.com/pgctl/pgctl/node/features/backups"
+	"github.com/pgctl/pgctl/node/features/kits"
 	"github.com/pgctl/pgctl/node/features/logs"
 	"github.com/pgctl/pgctl/node/features/whatif"
 	"github.com/pgctl/pgctl/node/identity"
@@ -190,7 +190,7 @@ func (b *Backend) Options() server.Options {
 			HostStatus: heartbeats{b}.Hosts, Servers: b.Store.Servers, View: heartbeats{b}.view,
 		},
 		Logs:       &logs.Reader{Store: b.Store, Peers: peers},
-		Kits:       backups.Kits{Store: b.Store, Installation: "test", SecretKeys: b.Store.SecretKeys},
+		Kits:       kits.Kits{Store: b.Store, Installation: "test", SecretKeys: b.Store.SecretKeys},
 		SecretKeys: &identity.SecretKeys{Config: daemon, Store: b.Store, Peers: peers},
 	})...)
 

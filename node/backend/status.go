@@ -10,8 +10,8 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/rebalance"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/healing"
+	"github.com/pgctl/pgctl/node/features/kits"
 	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
@@ -106,7 +106,7 @@ func (h *handlers) getStatus(w http.ResponseWriter, r *http.Request) error {
 func (h *handlers) listStatuses(w http.ResponseWriter, r *http.Request, view server.View) error {
 	out := api.Statuses{Meta: view.Meta, Clusters: Statuses(view, h.Live)}
 	if server.CallerFrom(r.Context()).Team == "" {
-		out.Installation = new(backups.InstallationStatus(view.State, time.Now()))
+		out.Installation = new(kits.InstallationStatus(view.State, time.Now()))
 	}
 
 	slices.SortStableFunc(out.Clusters, func(a, b api.ClusterStatus) int {

@@ -25,6 +25,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/changes"
 	"github.com/pgctl/pgctl/node/features/gitsync"
+	"github.com/pgctl/pgctl/node/features/kits"
 	"github.com/pgctl/pgctl/node/features/logs"
 	"github.com/pgctl/pgctl/node/features/poolers"
 	"github.com/pgctl/pgctl/node/features/subscriptions"
@@ -144,7 +145,7 @@ type daemon struct {
 	backups      *backups.Agent
 	drainer      *backups.Drainer
 	windows      *backups.WindowKeeper
-	snapshots    *backups.Snapshotter
+	snapshots    *kits.Snapshotter
 	upgrades     *upgrades.Agent
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/capacity"
 	"github.com/pgctl/pgctl/node/features/changes"
 	"github.com/pgctl/pgctl/node/features/imports"
+	"github.com/pgctl/pgctl/node/features/kits"
 	"github.com/pgctl/pgctl/node/features/migrations"
 	"github.com/pgctl/pgctl/node/features/poolers"
 	"github.com/pgctl/pgctl/node/features/scrub"
@@ -55,9 +56,9 @@ func (d *daemon) newBackupAgent(deps instance.Deps) backups.Agent {
 }
 
 // newSnapshotter names the installation after the fingerprint of its CA.
-func (d *daemon) newSnapshotter() *backups.Snapshotter {
+func (d *daemon) newSnapshotter() *kits.Snapshotter {
 	fingerprint := sha256.Sum256(d.identity.CACertificates()[0].Raw)
-	return &backups.Snapshotter{
+	return &kits.Snapshotter{
 		Store:        d.store,
 		Installation: hex.EncodeToString(fingerprint[:6]),
 		RecordEvent:  d.events.record,
@@ -72,8 +73,8 @@ func (d *daemon) scrubScheduler() scrub.Scheduler {
 	return scrub.Scheduler{Store: d.store, LiveStatus: d.live.Instances, ChangePrimary: d.node.RequestLeaderChange}
 }
 
-func (d *daemon) kits() backups.Kits {
-	return backups.Kits{Store: d.store, Installation: d.snapshots.Installation, SecretKeys: d.store.SecretKeys}
+func (d *daemon) kits() kits.Kits {
+	return kits.Kits{Store: d.store, Installation: d.snapshots.Installation, SecretKeys: d.store.SecretKeys}
 }
 
 func (d *daemon) newUpgradeAgent() *upgrades.Agent {

@@ -21,6 +21,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/gitsync"
 	"github.com/pgctl/pgctl/node/features/imports"
 	"github.com/pgctl/pgctl/node/features/keys"
+	"github.com/pgctl/pgctl/node/features/kits"
 	"github.com/pgctl/pgctl/node/features/logs"
 	"github.com/pgctl/pgctl/node/features/metrics"
 	"github.com/pgctl/pgctl/node/features/migrations"
@@ -58,7 +59,7 @@ type Deps struct {
 	WhatIf     whatif.Deps
 	Checker    *pamoauth.Checker
 	GitSync    *gitsync.Syncer
-	Kits       backups.Kits
+	Kits       kits.Kits
 	SecretKeys *identity.SecretKeys
 
 	HostStatus func() map[string]ha.HostStatus // by host
@@ -76,7 +77,7 @@ func Routes(deps Deps) []server.Route {
 		configfile.Routes(deps.Store, Settings(), SecretChecks()),
 		operations.Routes(deps.Store, Operations()),
 		backups.Routes(deps.Store, deps.LiveStatus),
-		backups.ReservationRoutes(deps.Store),
+		kits.ReservationRoutes(deps.Store),
 		deps.Kits.Routes(),
 		changes.Routes(deps.Changes),
 		pgviews.Loads{

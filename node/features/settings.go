@@ -1,6 +1,7 @@
 package features
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/pgctl/pgctl/model"
@@ -15,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/gitsync"
 	"github.com/pgctl/pgctl/node/features/healing"
 	"github.com/pgctl/pgctl/node/features/imports"
+	"github.com/pgctl/pgctl/node/features/kits"
 	"github.com/pgctl/pgctl/node/features/logs"
 	"github.com/pgctl/pgctl/node/features/people"
 	"github.com/pgctl/pgctl/node/features/scrub"
@@ -32,6 +34,7 @@ func Settings() settings.Registry {
 	return settings.NewRegistry(slices.Concat(
 		advice.Settings(),
 		backups.Settings(),
+		kits.Settings(),
 		capacity.Settings(),
 		defaults.Settings(),
 		healing.Settings(),
@@ -70,9 +73,13 @@ func SecretUses(state *raftstore.State, cluster *model.Cluster) []secrets.Use {
 // SecretChecks returns everything against which a change of a secret or setting is checked.
 func SecretChecks() secrets.Checks {
 	return secrets.Checks{
-		Clusters: SecretUses, Loss: backups.SecretLoss, SettingLoss: backups.SettingLoss,
+		Clusters: SecretUses, SettingLoss: kits.SettingLoss,
+		Loss: func(state *raftstore.State, ref secrets.Ref, old, next secrets.Data) string {
+			return cmp.Or(backups.SecretLoss(state, ref, old, next), kits.SecretLoss(state, ref, old, next))
+		},
 		Installation: func(state *raftstore.State, get settings.Lookup) []secrets.Use {
 			return slices.Concat(
+				kits.SettingUses(state, get),
 				backups.SettingUses(state, get),
 				teams.SettingUses(state, get),
 				introspectionSecret(get),

@@ -105,21 +105,21 @@ func (a *Agent) writeAccess(ctx context.Context, i model.Instance, second bool) 
 		}
 	}
 
-	access, err := a.access(ctx, c.For(second).Spec.Backup.Repository, c.Owner())
+	access, err := ReadAccess(ctx, a.Secrets, c.For(second).Spec.Backup.Repository, c.Owner())
 	if err != nil {
 		return nil, err
 	}
 	return pg, pg.WriteRepositoryFile(second, access)
 }
 
-// access returns the JSON of a backup.Access.
-func (a *Agent) access(ctx context.Context, r model.Repository, owner model.Owner) ([]byte, error) {
+// ReadAccess returns the JSON of a backup.Access. It fails if a secret that r names is missing, empty or unreadable.
+func ReadAccess(ctx context.Context, reader *secrets.Reader, r model.Repository, owner model.Owner) ([]byte, error) {
 	var errs error
 	value := func(secret, key string) string {
 		if secret == "" {
 			return ""
 		}
-		text, err := a.Secrets.Value(ctx, secrets.Ref{Owner: owner, Name: secret}, key)
+		text, err := reader.Value(ctx, secrets.Ref{Owner: owner, Name: secret}, key)
 		text = strings.TrimSpace(text)
 		if err == nil && text == "" { // would silently turn encryption off
 			err = model.Errorf(model.CodeInvalid, "%s in secret %s is empty", key, secret)
@@ -128,17 +128,8 @@ func (a *Agent) access(ctx context.Context, r model.Repository, owner model.Owne
 		return text
 	}
 
-	text, err := json.Marshal(accessTo(r, value)) //nolint:gosec // the file exists to carry the secrets
+	text, err := json.Marshal(backup.AccessTo(r, value)) //nolint:gosec // the file exists to carry the secrets
 	return text, errors.Join(errs, err)
-}
-
-// accessTo returns the access to r. value returns a value of one of its secrets, whose name may be empty.
-func accessTo(r model.Repository, value func(secret, key string) string) backup.Access {
-	return backup.Access{
-		URL: r.URL, Endpoint: r.Endpoint, Region: r.Region, CA: r.CA, Identities: value(r.EncryptionSecret, keyIdentity),
-		AccessID: value(r.CredentialsSecret, keyAccessID), AccessKey: value(r.CredentialsSecret, keyAccessKey),
-		AcceptUnencrypted: r.AcceptUnencrypted,
-	}
 }
 
 // flushWanted returns the store index before which all commits of a cluster are wanted in its repository.
@@ -182,14 +173,14 @@ func (a *Agent) prepareRestore(
 	}
 
 	known, _ := knownEnd(sourcesOf(a.Store.State(), origin), origin)
-	job.Access, err = a.access(ctx, origin.Repository, origin.Owner())
+	job.Access, err = ReadAccess(ctx, a.Secrets, origin.Repository, origin.Owner())
 	if err != nil {
 		return request, job, err
 	}
 	job.Groups = sourceGroups(origin, pg.OSUser)
 
 	if origin.Fallback.URL != "" {
-		job.Other, err = a.access(ctx, origin.Fallback, origin.Owner())
+		job.Other, err = ReadAccess(ctx, a.Secrets, origin.Fallback, origin.Owner())
 		if err != nil {
 			a.Log.Warn("failed to open the other repository; restoring without it", "cluster", c.Name, "error", err)
 			job.Other = nil

@@ -85,7 +85,7 @@ func reaches(e model.SeriesEntry, target model.Clone) (reached, proven bool) {
 
 	named := target.UID != "" || target.Backup != ""
 	last := windows[len(windows)-1]
-	_, broken := gapAfter(e, last)
+	_, broken := e.GapAfter(last)
 	switch {
 	case !target.HasTarget():
 		return !broken || named, !broken
@@ -98,16 +98,6 @@ func reaches(e model.SeriesEntry, target model.Clone) (reached, proven bool) {
 		return true, true
 	}
 	return named && !target.Time.After(e.Ended), false
-}
-
-// gapAfter returns the gap that ends a window of e, or false if the window extends to the end of the archive.
-func gapAfter(e model.SeriesEntry, w model.RecoveryWindow) (model.ArchiveGap, bool) {
-	for _, gap := range e.Gaps {
-		if gap.Until > w.End.LSN {
-			return gap, true
-		}
-	}
-	return model.ArchiveGap{}, false
 }
 
 func precedes(target model.Clone, p model.RecoveryPoint) bool {
@@ -130,7 +120,7 @@ func unreachable(history []model.SeriesEntry, target model.Clone) error {
 			} else if before == nil || w.End.Time.After(before.End.Time) {
 				before = &w
 				reason = e.EndedBy.Describe()
-				if gap, broken := gapAfter(e, w); broken {
+				if gap, broken := e.GapAfter(w); broken {
 					reason = "a gap in the WAL archive: " + gap.Reason
 				}
 			}
@@ -193,7 +183,7 @@ func (c choice) use(origin *model.Origin) string {
 		return text + ") as of its end at " + formatTime(c.backup.Finished) + ", since the later WAL has expired"
 	}
 
-	text += ")" + describeTarget(origin.Clone)
+	text += ")" + origin.Clone.DescribeWAL()
 	if c.unproven {
 		text += ", which is not known to be complete"
 	}

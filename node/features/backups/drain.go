@@ -318,11 +318,11 @@ func (p *drainPass) push(
 		Drain:      &backup.Drain{Outbox: outbox, ArchiveDir: spec.Archive.Dir},
 	}
 	// A host that may no longer read the cluster's secrets uses those that it has.
-	if access, err := p.access(ctx, spec.Backup.Repository, p.cluster.Owner()); err == nil {
+	if access, err := ReadAccess(ctx, p.Secrets, spec.Backup.Repository, p.cluster.Owner()); err == nil {
 		request.Drain.Access = access
 	}
 	if second := spec.Backup.Second.Repository; second.URL != "" {
-		if access, err := p.access(ctx, second, p.cluster.Owner()); err == nil {
+		if access, err := ReadAccess(ctx, p.Secrets, second, p.cluster.Owner()); err == nil {
 			request.Drain.Second = access
 		}
 	}

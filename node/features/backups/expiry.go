@@ -161,7 +161,7 @@ func (a *Agent) deleteExpired(
 	defer cancel()
 
 	deletion := backup.Deletion{Path: e.Path(), Expiry: *e.Expiry, Ended: e.Ended, Later: later}
-	access, err := a.access(ctx, e.Repository, e.Owner())
+	access, err := ReadAccess(ctx, a.Secrets, e.Repository, e.Owner())
 	if err != nil {
 		return left, err
 	}

@@ -265,7 +265,7 @@ func resolveSource(state *raftstore.State, caller model.Caller, wanted *model.Cl
 		origin.Repository = wanted.Spec.Backup.Repository
 		origin.Team = wanted.Team
 		origin.External = true
-		return fmt.Sprintf("a backup of %s from %s%s", target.Cluster, origin.Repository.URL, describeTarget(target)), nil
+		return fmt.Sprintf("a backup of %s from %s%s", target.Cluster, origin.Repository.URL, target.DescribeWAL()), nil
 	case !namesCurrent:
 	case s.cluster.Spec.Version != version && len(ofVersion(s.history, version)) == 0 && !target.HasTarget():
 		return "", model.Invalid("spec.postgresql.version", "must be %d, like that of %s",

@@ -8,7 +8,6 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
@@ -35,9 +34,9 @@ func checkValues(ref secrets.Ref, keys []string) func(secrets.ReadFunc) error {
 		for _, key := range keys {
 			text := strings.TrimSpace(string(data[key]))
 			switch {
-			case key == keyIdentity && len(keysOf(data)) == 0:
+			case key == backup.SecretIdentity && len(backup.KeysOf(data)) == 0:
 				return fmt.Errorf("%s is not an age identity, such as the output of age-keygen", key)
-			case key != keyIdentity && (text == "" || strings.ContainsFunc(text, unicode.IsControl)):
+			case key != backup.SecretIdentity && (text == "" || strings.ContainsFunc(text, unicode.IsControl)):
 				return fmt.Errorf("%s must be one line of text", key)
 			}
 		}
@@ -45,36 +44,18 @@ func checkValues(ref secrets.Ref, keys []string) func(secrets.ReadFunc) error {
 	}
 }
 
-// keysOf returns the public keys of the age identities in a secret, as backup.KeyID. The first one encrypts.
-func keysOf(data secrets.Data) []string {
-	keys := backup.Recipients(strings.TrimSpace(string(data[keyIdentity])))
-	for i, key := range keys {
-		keys[i] = backup.KeyID(key)
-	}
-	return keys
-}
-
-// keysIn is keysOf for a secret that may be unnamed or missing.
-func keysIn(read secrets.ReadFunc, owner model.Owner, name string) []string {
+// KeysIn is backup.KeysOf for a secret that may be unnamed or missing.
+func KeysIn(read secrets.ReadFunc, owner model.Owner, name string) []string {
 	data, _ := read(secrets.Ref{Owner: owner, Name: name})
-	return keysOf(data)
+	return backup.KeysOf(data)
 }
 
 // SettingUses returns the secrets that the settings of this package name.
 func SettingUses(state *raftstore.State, get settings.Lookup) []secrets.Use {
-	uses := usesOf(snapshotRepository.Get(get), model.Installation, "")
-	for i, u := range uses {
-		uses[i].Field = snapshotRepository.Name
-		uses[i].User = "setting " + snapshotRepository.Name
-		if slices.Contains(u.Keys, keyIdentity) {
-			uses[i].Private = func(own secrets.Data, ref secrets.Ref, other secrets.Data) error {
-				return checkKeyIsPrivate(string(own[keyIdentity]), []api.Secret{{Owner: ref.Owner, Name: ref.Name, Data: other}})
-			}
-		}
-	}
+	var uses []secrets.Use
 
 	// Each team has its own secrets for the default repository. At least one team must have them.
-	for _, u := range usesOf(defaultRepository.Get(get), "TEAM", "") {
+	for _, u := range UsesOf(defaultRepository.Get(get), "TEAM", "") {
 		var refs []secrets.Ref
 		for s := range state.NamedSecrets() {
 			if s.Name == u.Name && s.Owner != model.Installation {
@@ -156,22 +137,8 @@ func describeOwner(e model.SeriesEntry) string {
 	return fmt.Sprintf("cluster %s from before %s", e.Cluster, e.Ended.UTC().Format(time.RFC3339))
 }
 
-// inSnapshots describes the snapshots that need a dropped key, or returns "".
-func (k keyChange) inSnapshots(s model.SnapshotState) string {
-	var last time.Time
-	for _, key := range k.dropped() {
-		if s.Keys[key].After(last) {
-			last = s.Keys[key]
-		}
-	}
-	if last.IsZero() {
-		return ""
-	}
-	return "the snapshots of the installation up to " + last.UTC().Format(time.RFC3339)
-}
-
-// describeLoss completes a sentence about what has the keys. It returns "" if all of needers are empty.
-func describeLoss(dropped, needers []string) string {
+// DescribeKeyLoss completes a sentence about what has the keys. It returns "" if all of needers are empty.
+func DescribeKeyLoss(dropped, needers []string) string {
 	needers = slices.DeleteFunc(needers, func(text string) bool { return text == "" })
 	if len(needers) == 0 {
 		return ""
@@ -207,8 +174,8 @@ func keysSince(state *raftstore.State, e model.SeriesEntry) time.Time {
 
 // SecretLoss implements [secrets.Checks.Loss].
 func SecretLoss(state *raftstore.State, ref secrets.Ref, old, next secrets.Data) string {
-	k := keyChange{old: keysOf(old), next: keysOf(next)}
-	if len(k.dropped()) == 0 && (next[keyAccessKey] != nil || old[keyAccessKey] == nil) {
+	k := keyChange{old: backup.KeysOf(old), next: backup.KeysOf(next)}
+	if len(k.dropped()) == 0 && (next[backup.SecretAccessKey] != nil || old[backup.SecretAccessKey] == nil) {
 		return ""
 	}
 
@@ -218,7 +185,7 @@ func SecretLoss(state *raftstore.State, ref secrets.Ref, old, next secrets.Data)
 			k.since = keysSince(state, e)
 			needers = append(needers, k.inSeries(e))
 		}
-		if e.Owner() == ref.Owner && e.Repository.CredentialsSecret == ref.Name && next[keyAccessKey] == nil {
+		if e.Owner() == ref.Owner && e.Repository.CredentialsSecret == ref.Name && next[backup.SecretAccessKey] == nil {
 			locked = append(locked, describeOwner(e))
 		}
 	}
@@ -230,11 +197,8 @@ func SecretLoss(state *raftstore.State, ref secrets.Ref, old, next secrets.Data)
 			needers = append(needers, "the backups that cluster "+c.Name+" is reading")
 		}
 	}
-	if ref == (secrets.Ref{Owner: model.Installation, Name: snapshotRepository.Get(state.SettingValue).EncryptionSecret}) {
-		needers = append(needers, k.inSnapshots(currentSnapshots(state)))
-	}
 
-	loss := describeLoss(k.dropped(), needers)
+	loss := DescribeKeyLoss(k.dropped(), needers)
 	if loss == "" && len(locked) > 0 {
 		return "would lose the credentials for the backups of " + abridge(locked, "; ")
 	}
@@ -257,8 +221,8 @@ func clusterLoss(state *raftstore.State, read secrets.ReadFunc, current, wanted 
 		}
 
 		k := keyChange{
-			old:   keysIn(read, current.Owner(), from),
-			next:  keysIn(read, wanted.Owner(), to),
+			old:   KeysIn(read, current.Owner(), from),
+			next:  KeysIn(read, wanted.Owner(), to),
 			since: keysSince(state, e),
 		}
 		if text := k.inSeries(e); text != "" {
@@ -268,7 +232,7 @@ func clusterLoss(state *raftstore.State, read secrets.ReadFunc, current, wanted 
 	}
 
 	slices.Sort(dropped)
-	return describeLoss(slices.Compact(dropped), needers)
+	return DescribeKeyLoss(slices.Compact(dropped), needers)
 }
 
 // unencryptedLoss is like clusterLoss for a cluster that would begin to refuse files that are not encrypted.
@@ -323,19 +287,4 @@ func checkKeysFor(state *raftstore.State, read secrets.ReadFunc, current, wanted
 				"or add the annotation `%s: %s`", current.Name, discardKeys, from)
 	}
 	return nil
-}
-
-// SettingLoss implements [secrets.Checks.SettingLoss].
-func SettingLoss(state *raftstore.State, read secrets.ReadFunc, setting string, next settings.Lookup) string {
-	from := snapshotRepository.Get(state.SettingValue)
-	to := snapshotRepository.Get(next)
-	if setting != snapshotRepository.Name || !from.SameLocation(to) {
-		return ""
-	}
-
-	k := keyChange{
-		old:  keysIn(read, model.Installation, from.EncryptionSecret),
-		next: keysIn(read, model.Installation, to.EncryptionSecret),
-	}
-	return describeLoss(k.dropped(), []string{k.inSnapshots(currentSnapshots(state))})
 }

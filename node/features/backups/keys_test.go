@@ -37,17 +37,3 @@ func TestKeysThatASeriesNeeds(t *testing.T) {
 		}
 	}
 }
-
-func TestKeysThatSnapshotsNeed(t *testing.T) {
-	start := time.Now()
-	drop := keyChange{old: []string{"b", "a"}, next: []string{"b"}}
-	state := afterSnapshot(model.SnapshotState{}, []string{"a"}, start)
-	state = afterSnapshot(state, drop.old, start.Add(30*24*time.Hour))
-	if drop.inSnapshots(state) == "" {
-		t.Error("the old key is not needed after 30 days")
-	}
-	state = afterSnapshot(state, drop.old, start.Add(32*24*time.Hour))
-	if drop.inSnapshots(state) != "" {
-		t.Error("the old key is still needed after 32 days")
-	}
-}

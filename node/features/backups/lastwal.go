@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -39,7 +40,7 @@ func lastWALOf(state *raftstore.State, origin *model.Origin) lastWAL {
 	default:
 		w.complete = !source.LacksLastWAL(&l, primary)
 		w.expected = source.ArchivesLastWAL(&l, primary)
-		end := latest(series.Archived.Time, sources[len(sources)-1].Archived.Time)
+		end := clock.Later(series.Archived.Time, sources[len(sources)-1].Archived.Time)
 		if w.complete && origin.Clone.Time.After(end) { // the host confirms that it is still stopped
 			w.expected = lastWALWanted(state, primary) != 0
 		}

@@ -8,18 +8,12 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/raftstore"
-)
-
-// Keys of the secrets that a repository names.
-const (
-	keyAccessID  = "AWS_ACCESS_KEY_ID"
-	keyAccessKey = "AWS_SECRET_ACCESS_KEY" //nolint:gosec // the name of a key
-	keyIdentity  = "AGE_SECRET_KEY"
 )
 
 // defaultRepository applies to new clusters that name none. Its secrets are looked up in each cluster's team, because
@@ -37,55 +31,51 @@ func DefaultRepository(state *raftstore.State) model.Repository {
 	return defaultRepository.Get(state.SettingValue)
 }
 
-// SnapshotRepository returns where the snapshots of the installation are saved, or the zero value.
-func SnapshotRepository(state *raftstore.State) model.Repository {
-	return snapshotRepository.Get(state.SettingValue)
-}
-
 // Settings returns the installation settings of this package.
 func Settings() []settings.Declaration {
 	return []settings.Declaration{
-		defaultRepository, dumpSchedule, dumpRetention, snapshotRepository, purgedBackupDays, recoveredFrom,
+		defaultRepository, dumpSchedule, dumpRetention, purgedBackupDays,
 	}
 }
 
 // SecretUses implements [secrets.Uses]. A clone can read the secrets of its source only until it is restored,
 // and a standby cluster until it is promoted.
 func SecretUses(state *raftstore.State, c *model.Cluster) []secrets.Use {
-	uses := usesOf(c.Spec.Backup.Repository, c.Owner(), "spec.pgctl.backup")
+	uses := UsesOf(c.Spec.Backup.Repository, c.Owner(), "spec.pgctl.backup")
 	if c.Team != "" && len(uses) > 0 && c.Spec.Backup.Repository == DefaultRepository(state) {
 		for i := range uses {
 			uses[i].Hint = ", or add " + c.Team + " to backups.teams in hosts.yaml and run pgctl up"
 		}
 	}
-	uses = append(uses, usesOf(c.Spec.Backup.Second.Repository, c.Owner(), "spec.pgctl.backup.second")...)
+	uses = append(uses, UsesOf(c.Spec.Backup.Second.Repository, c.Owner(), "spec.pgctl.backup.second")...)
 
 	if follows := c.Spec.Standby.Cluster != "" && c.Origin != nil; follows || isRestoring(state, c) {
 		origin := c.Origin
 		if follows {
 			origin = followedOrigin(state, c)
 		}
-		uses = append(uses, usesOf(origin.Fallback, origin.Owner(), "origin")...)
-		uses = append(uses, usesOf(origin.Repository, origin.Owner(), "origin")...)
+		uses = append(uses, UsesOf(origin.Fallback, origin.Owner(), "origin")...)
+		uses = append(uses, UsesOf(origin.Repository, origin.Owner(), "origin")...)
 	}
 
 	for _, e := range state.History(c.Name, c.Team) {
 		if !e.Current() {
-			uses = append(uses, usesOf(e.Repository, e.Owner(), "earlier backups")...)
+			uses = append(uses, UsesOf(e.Repository, e.Owner(), "earlier backups")...)
 		}
 	}
 	return uses
 }
 
-func usesOf(r model.Repository, owner model.Owner, field string) (uses []secrets.Use) {
+// UsesOf returns the secrets that a repository names. field is its path in the manifest.
+func UsesOf(r model.Repository, owner model.Owner, field string) (uses []secrets.Use) {
 	add := func(name, field string, keys ...string) {
 		if name != "" {
 			ref := secrets.Ref{Owner: owner, Name: name}
 			uses = append(uses, secrets.Use{Ref: ref, Field: field, Keys: keys, Check: checkValues(ref, keys)})
 		}
 	}
-	add(r.CredentialsSecret, field+".credentialsSecret", keyAccessID, keyAccessKey)
-	add(r.EncryptionSecret, field+".encryptionSecret", keyIdentity)
+	add(r.CredentialsSecret, field+".credentialsSecret", backup.SecretAccessID, backup.SecretAccessKey)
+	add(r.EncryptionSecret, field+".encryptionSecret", backup.SecretIdentity)
 	return uses
 }
 
@@ -179,18 +169,6 @@ func checkTarget(target model.Clone, timeField, lsnField string) error {
 		return model.Invalid(timeField, "%s is in the future", target.Time.Format(time.RFC3339))
 	}
 	return nil
-}
-
-func describeTarget(target model.Clone) string {
-	switch {
-	case !target.Time.IsZero():
-		return " and WAL up to " + target.Time.Format(time.RFC3339Nano)
-	case target.Timeline != 0:
-		return " and WAL up to just before change " + target.ChangeID()
-	case target.LSN != 0:
-		return " and WAL up to " + target.LSN.String()
-	}
-	return " and all later WAL"
 }
 
 func sameClone(a, b model.Clone) bool {

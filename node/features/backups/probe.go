@@ -64,7 +64,7 @@ func (p *Prober) check(
 
 	r.EncryptionSecret = ""
 	complete := true
-	access := accessTo(r, func(secret, key string) string {
+	access := backup.AccessTo(r, func(secret, key string) string {
 		data, _ := read(secrets.Ref{Owner: wanted.Owner(), Name: secret})
 		complete = complete && (secret == "" || len(data[key]) > 0)
 		return strings.TrimSpace(string(data[key]))

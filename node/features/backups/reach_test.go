@@ -55,27 +55,3 @@ func TestKnownEndOfTwoRepositories(t *testing.T) {
 		t.Errorf("known up to %v", known)
 	}
 }
-
-func TestRecoveryPrefersTheRepositoryThatReachesFurther(t *testing.T) {
-	series := func(url string, end model.LSN, unread string) lostSeries {
-		s := lostSeries{current: true, unread: unread}
-		s.Repository.URL = url
-		s.Archived.LSN = end
-		s.Ended = time.Unix(int64(end), 0)
-		s.Second = url == "second"
-		s.Backups = []model.BaseBackup{{ID: "1", End: 10}}
-		return s
-	}
-	for want, history := range map[string][]lostSeries{
-		"first":   {series("first", 50, ""), series("second", 50, "")},
-		"first?":  {series("first", 50, ""), series("second", 20, "gone")},
-		"second":  {series("first", 20, ""), series("second", 50, "")},
-		"second?": {series("first", 50, "gone"), series("second", 50, "")},
-	} {
-		joinMirrors(history)
-		got := history[0].Repository.URL + map[bool]string{true: "?"}[history[0].mirror != ""]
-		if got != want || !history[0].Mirrors(history[1].SeriesEntry) {
-			t.Errorf("%s comes first, want %s; they end at %s and %s", got, want, history[0].Ended, history[1].Ended)
-		}
-	}
-}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
@@ -48,7 +49,7 @@ func retentionOf(state *raftstore.State, e model.SeriesEntry) retention {
 	if last := r.history[0]; isPurged(state, e) || !c.Spec.Backup.Enabled() {
 		c.Spec = last.Spec
 		if last.EndedBy != model.EndedByLoss { // otherwise this may be the only copy, which nobody has given up
-			r.until = latest(last.Ended, last.Added).
+			r.until = clock.Later(last.Ended, last.Added).
 				AddDate(0, 0, max(last.Spec.Backup.KeepDays, purgedBackupDays.Get(state.SettingValue)))
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
@@ -66,7 +67,7 @@ func neededByOther(c *model.Cluster, second bool, now time.Time) model.LSN {
 			continue
 		}
 		newest := state.Backups[len(state.Backups)-1]
-		if now.Sub(latest(state.Archived.Time, newest.Finished)) < catchUpTime {
+		if now.Sub(clock.Later(state.Archived.Time, newest.Finished)) < catchUpTime {
 			return cmp.Or(state.Archived.LSN, newest.Start)
 		}
 	}

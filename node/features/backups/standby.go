@@ -61,7 +61,7 @@ func (a *Agent) OriginAccess(ctx context.Context, c *model.Cluster) (access, oth
 		if source, _ := state.Cluster(origin.Clone.Cluster); source.At(r) != nil {
 			r.AcceptUnencrypted = r.AcceptUnencrypted && source.At(r).Spec.Backup.Repository.AcceptUnencrypted
 		}
-		return a.access(ctx, r, origin.Owner())
+		return ReadAccess(ctx, a.Secrets, r, origin.Owner())
 	}
 
 	access, err = open(origin.Repository)

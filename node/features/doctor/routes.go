@@ -14,6 +14,7 @@ import (
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/defaults"
+	"github.com/pgctl/pgctl/node/features/kits"
 	"github.com/pgctl/pgctl/node/features/webhooks"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/server"
@@ -61,8 +62,8 @@ func (d Deps) serve(w http.ResponseWriter, _ *http.Request, from server.View) er
 		defaults:        defaults.Offered(state.SettingValue),
 		freeAddresses:   defaults.FreeAddresses(state),
 		hasZone:         state.SettingValue(names.SettingZone) != "",
-		installation:    backups.InstallationStatus(state, now),
-		snapshots:       backups.SnapshotRepository(state),
+		installation:    kits.InstallationStatus(state, now),
+		snapshots:       kits.SnapshotRepository(state),
 		kit:             state.Kit(),
 		failingWebhooks: map[model.Owner]string{},
 	}

@@ -1,4 +1,4 @@
-package backups
+package kits
 
 import (
 	"fmt"
@@ -10,10 +10,10 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// ReservationRoutes returns the route through which [Recover] keeps the addresses of clusters for them.
+// ReservationRoutes returns the route through which a recovery keeps the addresses of clusters for them.
 func ReservationRoutes(store server.Store) []server.Route {
 	return []server.Route{{
-		Method: "POST", Path: "/reservations", Role: model.Admin, Handler: server.WithBody(handlers{store: store}.reserve),
+		Method: "POST", Path: "/reservations", Role: model.Admin, Handler: server.WithBody(Kits{Store: store}.reserve),
 		Doc: server.Doc{
 			ID: "reserveAddresses", Summary: "Reserve the ports and virtual IPs of a lost installation's clusters",
 			Request: api.ReservationRequest{}, Response: api.ChangeResult{},
@@ -21,7 +21,7 @@ func ReservationRoutes(store server.Store) []server.Route {
 	}}
 }
 
-func (h handlers) reserve(w http.ResponseWriter, r *http.Request, request api.ReservationRequest) error {
+func (k Kits) reserve(w http.ResponseWriter, r *http.Request, request api.ReservationRequest) error {
 	server.SetAuditDetail(r.Context(), request)
 
 	var commands []raftstore.Command
@@ -31,6 +31,6 @@ func (h handlers) reserve(w http.ResponseWriter, r *http.Request, request api.Re
 	if len(commands) == 0 {
 		return model.Invalid("reservations", "is required")
 	}
-	return server.CommitChange(w, r, h.store, fmt.Sprintf("reserved the addresses of %d clusters", len(commands)),
+	return server.CommitChange(w, r, k.Store, fmt.Sprintf("reserved the addresses of %d clusters", len(commands)),
 		commands...)
 }

@@ -1,4 +1,4 @@
-package backups
+package recovery
 
 import (
 	"context"
@@ -12,10 +12,10 @@ import (
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/api/client/wait"
 	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
-	"github.com/pgctl/pgctl/node/secrets"
 )
 
 // addClusters restores the history of every name and team, and then the clusters.
@@ -67,11 +67,11 @@ func (r *recovery) inspect(e model.SeriesEntry) lostSeries {
 	s.Ended = s.Archived.Time
 	s.EndedBy = model.EndedByLoss
 	for _, b := range s.Backups {
-		s.Ended = latest(s.Ended, b.Finished)
+		s.Ended = clock.Later(s.Ended, b.Finished)
 	}
 	for _, earlier := range r.saved.Series { // a history is ordered by this time
 		if earlier.Cluster == e.Cluster && !earlier.Current() {
-			s.Ended = latest(s.Ended, earlier.Ended.Add(time.Microsecond))
+			s.Ended = clock.Later(s.Ended, earlier.Ended.Add(time.Microsecond))
 		}
 	}
 	if s.Ended.IsZero() || s.unread != "" { // it may have gone on long after the snapshot
@@ -82,13 +82,6 @@ func (r *recovery) inspect(e model.SeriesEntry) lostSeries {
 
 // isOwn reports whether a series may be that of the cluster that had its name last.
 func isOwn(s lostSeries) bool { return s.EndedBy == model.EndedByLoss }
-
-func latest(a, b time.Time) time.Time {
-	if b.After(a) {
-		return b
-	}
-	return a
-}
 
 // addHistory lists those series of one name and team in the installation that are not empty.
 func (r *recovery) addHistory(ctx context.Context, history []lostSeries) (err error) {
@@ -117,7 +110,7 @@ func (r *recovery) addHistory(ctx context.Context, history []lostSeries) (err er
 	return err
 }
 
-func (r *recovery) addCluster(ctx context.Context, saved savedCluster, history []lostSeries) {
+func (r *recovery) addCluster(ctx context.Context, saved SavedCluster, history []lostSeries) {
 	item := Recovered{Kind: kindCluster, Name: saved.Name, Outcome: Created, Manifest: saved.Manifest}
 	existing := slices.IndexFunc(r.network.clusters, func(c model.Cluster) bool { return c.Name == saved.Name })
 	if existing >= 0 {
@@ -158,7 +151,7 @@ func (r *recovery) addCluster(ctx context.Context, saved savedCluster, history [
 
 // definition returns the saved cluster as a clone of one of its series. If that is from before a major upgrade, so are
 // the version and the parameters.
-func definition(saved savedCluster, series lostSeries, target model.Clone) (*model.Cluster, error) {
+func definition(saved SavedCluster, series lostSeries, target model.Clone) (*model.Cluster, error) {
 	documents, err := manifest.Parse(saved.Name, []byte(saved.Manifest), manifest.Options{})
 	if err != nil {
 		return nil, err
@@ -179,7 +172,7 @@ func definition(saved savedCluster, series lostSeries, target model.Clone) (*mod
 
 // createCluster stores the passwords under the names from which a new cluster adopts them, and applies the manifest.
 func (r *recovery) createCluster(
-	ctx context.Context, item *Recovered, saved savedCluster, series lostSeries, target model.Clone,
+	ctx context.Context, item *Recovered, saved SavedCluster, series lostSeries, target model.Clone,
 ) error {
 	c, err := definition(saved, series, target)
 	if err != nil {
@@ -192,7 +185,7 @@ func (r *recovery) createCluster(
 	item.Manifest = string(text)
 
 	for _, s := range saved.Passwords {
-		if !r.exists[[2]string{"secret", secrets.Ref{Owner: s.Owner, Name: s.Name}.String()}] {
+		if !r.exists[[2]string{"secret", s.Owner.Qualify(s.Name)}] {
 			if err := r.putSecret(ctx, s); err != nil {
 				return err
 			}
@@ -248,10 +241,10 @@ func (r *recovery) differences(c *model.Cluster, series lostSeries) (notes []str
 // allocationTimeout is how long virtual IPs may take after a restore has ended.
 const allocationTimeout = 20 * time.Second
 
-// AwaitRecovery waits for the restores of the clusters among items, and sets their Result. One that fails gets the
+// Await waits for the restores of the clusters among items, and sets their Result. One that fails gets the
 // outcome Failed, and does not end the wait for the others. Notes get the virtual IPs that have turned out to differ.
 // The only error is that of ctx.
-func AwaitRecovery(ctx context.Context, w wait.Waiter, items []Recovered) error {
+func Await(ctx context.Context, w wait.Waiter, items []Recovered) error {
 	for n := range items {
 		item := &items[n]
 		if item.Kind != kindCluster || item.Outcome != Created && item.Outcome != Exists {

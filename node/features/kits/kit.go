@@ -1,4 +1,6 @@
-package backups
+// Package kits prepares an installation for its total loss. It saves snapshots of the state to a repository, and
+// supplies the recovery kit that opens them. Package recovery reads both.
+package kits
 
 import (
 	"cmp"
@@ -16,13 +18,17 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-const digestSize = 8 // bytes
+const (
+	digestSize = 8 // bytes
+	maxNamed   = 8 // of the items that a kit lacks
+)
 
 // Kits supplies the content of recovery kits, and finds out when the last one is out of date. It works only on servers.
 type Kits struct {
@@ -67,7 +73,7 @@ func (k *kitContent) addRepository(
 			return backup.Access{}, err
 		}
 	}
-	a := accessTo(r, func(secret, key string) string {
+	a := backup.AccessTo(r, func(secret, key string) string {
 		return strings.TrimSpace(string(data[slices.Index(names, secret)][key]))
 	})
 
@@ -75,7 +81,7 @@ func (k *kitContent) addRepository(
 	if a.AccessKey != "" {
 		k.add("the credentials for "+what, essential, a.AccessID, a.AccessKey)
 	}
-	for _, key := range keysOf(data[1]) {
+	for _, key := range backup.KeysOf(data[1]) {
 		k.add("the key of "+what, essential, key)
 	}
 	return a, nil
@@ -113,7 +119,7 @@ func (k Kits) content(state *raftstore.State) (out kitContent, err error) {
 	}
 
 	// A kit that is written before a team's first cluster is then not outdated by it.
-	fallback := DefaultRepository(state)
+	fallback := backups.DefaultRepository(state)
 	for s := range state.NamedSecrets() {
 		if s.Name == fallback.EncryptionSecret && s.Owner != model.Installation {
 			all = append(all, owned{fallback, s.Owner})

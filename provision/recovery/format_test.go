@@ -1,4 +1,4 @@
-package backups
+package recovery
 
 import (
 	"testing"
@@ -9,6 +9,6 @@ import (
 // pgctl backup recover reads this from the snapshots of any earlier release.
 func TestStableFormat(t *testing.T) {
 	formattest.Each(t, func(r formattest.Release) {
-		r.Keeps("fields.txt", formattest.Fields("installation", installation{}))
+		r.Keeps("fields.txt", formattest.Fields("installation", Installation{}))
 	})
 }

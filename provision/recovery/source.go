@@ -1,4 +1,4 @@
-package backups
+package recovery
 
 import (
 	"cmp"
@@ -13,8 +13,8 @@ import (
 	"github.com/pgctl/pgctl/model/settings"
 )
 
-// recoveredFrom is the snapshot that was the newest of a lost installation when this one was recovered from it.
-var recoveredFrom = settings.Key[string]{
+// RecoveredFrom is the snapshot that was the newest of a lost installation when this one was recovered from it.
+var RecoveredFrom = settings.Key[string]{
 	Name: "recovered_from",
 	Doc:  "Set by pgctl backup recover, to link the snapshots of the lost installation to those of this one",
 }
@@ -60,7 +60,7 @@ func chooseInstallation(heads []head, start, resumed string) (head, error) {
 		WithHint("choose one with --snapshot; their newest are %s", strings.Join(newest, ", "))
 }
 
-func (r *recovery) read(name backup.SnapshotName) (saved installation, err error) {
+func (r *recovery) read(name backup.SnapshotName) (saved Installation, err error) {
 	text, err := backup.LoadSnapshot(r.Access, name)
 	if err == nil && json.Unmarshal(text, &saved) != nil { // the error could quote a secret
 		err = model.Errorf(model.CodeRefused, "snapshot %s is malformed", name)
@@ -69,7 +69,7 @@ func (r *recovery) read(name backup.SnapshotName) (saved installation, err error
 }
 
 func lostSnapshot(values map[string]string) backup.SnapshotName {
-	return backup.SnapshotName(recoveredFrom.Get(func(key string) string { return values[key] }))
+	return backup.SnapshotName(RecoveredFrom.Get(func(key string) string { return values[key] }))
 }
 
 // readHeads returns the head of each installation that the key opens. It fails if the wanted one has another key.
@@ -166,7 +166,7 @@ func (r *recovery) load() (backup.SnapshotName, error) {
 }
 
 // addDeleted adds the clusters of an earlier snapshot that s no longer has, with the secrets that their manifests name.
-func (s *installation) addDeleted(earlier installation) {
+func (s *Installation) addDeleted(earlier Installation) {
 	for _, c := range earlier.Clusters {
 		if s.has(c.Name) {
 			continue
@@ -185,14 +185,14 @@ func (s *installation) addDeleted(earlier installation) {
 }
 
 // markLater marks the clusters that were created after the last snapshot before the target.
-func (s *installation) markLater(before installation) {
+func (s *Installation) markLater(before Installation) {
 	for i, c := range s.Clusters {
 		s.Clusters[i].later = !before.has(c.Name)
 	}
 }
 
-func (s *installation) has(cluster string) bool {
-	return slices.ContainsFunc(s.Clusters, func(c savedCluster) bool { return c.Name == cluster })
+func (s *Installation) has(cluster string) bool {
+	return slices.ContainsFunc(s.Clusters, func(c SavedCluster) bool { return c.Name == cluster })
 }
 
 // accessTo returns what opens the repository of a series from this machine. If that is where the snapshots are, it is
@@ -208,10 +208,11 @@ func (r *recovery) accessTo(e model.SeriesEntry) backup.Access {
 	}
 
 	at := e.Repository
-	if at.SameLocation(snapshotRepository.Get(func(key string) string { return r.saved.Settings[key] })) {
+	snapshots := settings.Key[model.Repository]{Name: settings.SnapshotRepository}
+	if at.SameLocation(snapshots.Get(func(key string) string { return r.saved.Settings[key] })) {
 		at.URL = r.Access.URL
 		at.Endpoint = r.Access.Endpoint
 		at.CA = cmp.Or(r.Access.CA, at.CA)
 	}
-	return accessTo(at, value)
+	return backup.AccessTo(at, value)
 }

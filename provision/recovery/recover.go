@@ -1,4 +1,4 @@
-package backups
+package recovery
 
 import (
 	"bytes"
@@ -17,7 +17,7 @@ import (
 	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
-	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/model/settings"
 )
 
 // Outcome is what Recover did about one item of a snapshot.
@@ -42,7 +42,7 @@ type Recovered struct {
 	Notes   []string `json:"notes,omitempty"` // what is not as it was, such as an address
 	// For a cluster:
 	Manifest string `json:"manifest,omitempty"`
-	Result   string `json:"result,omitempty"` // of its restore, with the last commit; see AwaitRecovery
+	Result   string `json:"result,omitempty"` // of its restore, with the last commit; see Await
 
 	virtualIPs []model.VirtualIP // that it is expected to get
 }
@@ -55,8 +55,8 @@ const (
 // requestPause keeps the requests for hundreds of clusters below the default request_limit.
 const requestPause = 5 * time.Millisecond
 
-// RecoverOptions configures Recover. Access and Progress are required.
-type RecoverOptions struct {
+// Options configures Recover. Access and Progress are required.
+type Options struct {
 	Access       backup.Access // of the snapshots
 	Installation string        // the lost one, or one from which that was recovered; empty if unknown
 	Snapshot     string        // INSTALLATION or INSTALLATION/TIME, which overrides the choice
@@ -67,9 +67,9 @@ type RecoverOptions struct {
 
 // recovery is the state of Recover.
 type recovery struct {
-	RecoverOptions
+	Options
 	api      *client.Client
-	saved    installation
+	saved    Installation
 	exists   map[[2]string]bool // by kind and name
 	settings map[string]string  // that the installation has, or would have after a dry run
 	network  network
@@ -78,9 +78,9 @@ type recovery struct {
 
 // Recover adds what an installation lacks from the newest snapshot of a lost one. Clusters are restored from their
 // backups, with their passwords, addresses and recovery windows. It changes nothing that exists, so it can be repeated
-// after a failure. An item that fails does not stop the others, and is no error; see [RecoveryError].
-func Recover(ctx context.Context, c *client.Client, opts RecoverOptions) ([]Recovered, error) {
-	r := &recovery{RecoverOptions: opts, api: c, exists: map[[2]string]bool{}, settings: map[string]string{}}
+// after a failure. An item that fails does not stop the others, and is no error; see [Failure].
+func Recover(ctx context.Context, c *client.Client, opts Options) ([]Recovered, error) {
+	r := &recovery{Options: opts, api: c, exists: map[[2]string]bool{}, settings: map[string]string{}}
 	if err := r.listExisting(ctx); err != nil {
 		return nil, err
 	}
@@ -99,7 +99,7 @@ func Recover(ctx context.Context, c *client.Client, opts RecoverOptions) ([]Reco
 		r.addSecret(ctx, s)
 	}
 	for _, key := range slices.Sorted(maps.Keys(r.saved.Settings)) {
-		if key != snapshotRepository.Name && key != recoveredFrom.Name {
+		if key != settings.SnapshotRepository && key != RecoveredFrom.Name {
 			r.addSetting(ctx, key)
 		}
 	}
@@ -141,19 +141,19 @@ func (r *recovery) begin(ctx context.Context, source backup.SnapshotName) error 
 			return err
 		}
 	}
-	_, err := r.api.PutSetting(ctx, recoveredFrom.Name, json.RawMessage(strconv.Quote(string(source))), nil)
+	_, err := r.api.PutSetting(ctx, RecoveredFrom.Name, json.RawMessage(strconv.Quote(string(source))), nil)
 	return err
 }
 
 // finish adds what must wait until everything else is back. A git source would create the missing clusters without
 // their data, and a snapshot of the partial state would supersede the complete one.
 func (r *recovery) finish(ctx context.Context) {
-	failed := RecoveryError(r.items) != nil
+	failed := Failure(r.items) != nil
 	for _, source := range r.saved.GitSources {
 		r.addGitSource(ctx, source, failed)
 	}
 
-	switch key := snapshotRepository.Name; {
+	switch key := settings.SnapshotRepository; {
 	case r.saved.Settings[key] == "":
 	case failed && !r.exists[[2]string{"setting", key}]:
 		r.items = append(r.items, Recovered{Kind: "setting", Name: key, Outcome: Skipped, Detail: untilNothingFails})
@@ -172,8 +172,8 @@ func (r *recovery) finish(ctx context.Context) {
 	}
 }
 
-// RecoveryError returns CodeRefused for the first of items that has failed, or nil.
-func RecoveryError(items []Recovered) error {
+// Failure returns CodeRefused for the first of items that has failed, or nil.
+func Failure(items []Recovered) error {
 	for _, i := range items {
 		if i.Outcome == Failed {
 			return model.Errorf(model.CodeRefused, "not everything was recovered: %s %s: %s",
@@ -212,7 +212,7 @@ func (r *recovery) listExisting(ctx context.Context) error {
 		return err
 	}
 	for _, s := range stored.Secrets {
-		r.exists[[2]string{"secret", secrets.Ref{Owner: s.Owner, Name: s.Name}.String()}] = true
+		r.exists[[2]string{"secret", s.Owner.Qualify(s.Name)}] = true
 	}
 
 	settings, err := r.api.Settings(ctx)
@@ -277,21 +277,21 @@ func (r *recovery) revoke(ctx context.Context) error {
 // addSecret creates a secret. If it exists, it gets the encryption keys that it lacks, after its own: pgctl up makes
 // keys under the same names, with which the backups could not be read.
 func (r *recovery) addSecret(ctx context.Context, s api.Secret) {
-	name := secrets.Ref{Owner: s.Owner, Name: s.Name}.String()
+	name := s.Owner.Qualify(s.Name)
 	item := r.add("secret", name, func() error { return r.putSecret(ctx, s) })
-	if item.Outcome != Exists || len(s.Data[keyIdentity]) == 0 {
+	if item.Outcome != Exists || len(s.Data[backup.SecretIdentity]) == 0 {
 		return
 	}
 
 	stored, err := r.api.Secret(ctx, s.Owner, s.Name)
-	own := string(stored.Data[keyIdentity])
-	missing := slices.DeleteFunc(strings.Fields(string(s.Data[keyIdentity])), func(key string) bool {
+	own := string(stored.Data[backup.SecretIdentity])
+	missing := slices.DeleteFunc(strings.Fields(string(s.Data[backup.SecretIdentity])), func(key string) bool {
 		return !strings.HasPrefix(key, "AGE-SECRET-KEY-") || strings.Contains(own, key)
 	})
 	if err == nil && len(missing) > 0 {
 		s.Data = map[string][]byte{}
 		maps.Copy(s.Data, stored.Data)
-		s.Data[keyIdentity] = []byte(strings.TrimLeft(own+"\n", "\n") + strings.Join(missing, "\n") + "\n")
+		s.Data[backup.SecretIdentity] = []byte(strings.TrimLeft(own+"\n", "\n") + strings.Join(missing, "\n") + "\n")
 		item.Detail = "the encryption keys of the snapshot are added to it"
 		err = r.putSecret(ctx, s)
 	}

@@ -1,4 +1,4 @@
-package backups
+package recovery
 
 import (
 	"cmp"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -30,7 +31,7 @@ func (s lostSeries) incomplete() string {
 	if len(windows) == 0 {
 		return cmp.Or(s.Broken(), "no backup is usable")
 	}
-	if gap, broken := gapAfter(s.SeriesEntry, windows[len(windows)-1]); broken {
+	if gap, broken := s.GapAfter(windows[len(windows)-1]); broken {
 		return "gap in the WAL archive: " + gap.Reason
 	}
 	return ""
@@ -45,7 +46,7 @@ func joinMirrors(history []lostSeries) {
 
 	a := &history[0]
 	b := &history[1]
-	a.Ended = latest(a.Ended, b.Ended)
+	a.Ended = clock.Later(a.Ended, b.Ended)
 	b.Ended = a.Ended
 
 	order := cmp.Or(cmp.Compare(a.Archived.Timeline, b.Archived.Timeline), cmp.Compare(a.Archived.LSN, b.Archived.LSN))
@@ -156,7 +157,7 @@ func describeChoice(s lostSeries, target model.Clone, t time.Time) (detail strin
 		detail += "; restoring up to " + exactTime(t)
 	case !s.current:
 		notes = append(notes, "its latest data had no backup yet, so it gets the data from which that began"+
-			" (a backup"+describeTarget(target)+"); later commits are lost")
+			" (a backup"+target.DescribeWAL()+"); later commits are lost")
 	}
 	return detail, notes
 }

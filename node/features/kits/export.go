@@ -1,4 +1,4 @@
-package backups
+package kits
 
 import (
 	"cmp"
@@ -9,42 +9,15 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/node/discovery/dns"
 	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/provision/recovery"
 	"github.com/pgctl/pgctl/raftstore"
 )
-
-// installation is the part of the state that makes sense on other hosts and with another secret key. It is the content
-// of installation.json, which later versions of pgctl must be able to read.
-type installation struct {
-	Settings      map[string]string    `json:"settings"` // the values are JSON
-	Secrets       []api.Secret         `json:"secrets"`
-	PostgresTeams []model.PostgresTeam `json:"postgresTeams"`
-	Clusters      []savedCluster       `json:"clusters"` // without deleted ones; ordered by port
-
-	// Series has those of all clusters, including deleted and purged ones; for each name and team, the newest is first.
-	// A current one may have more backups and WAL than it says, but not less WAL.
-	Series []model.SeriesEntry `json:"series,omitempty"`
-
-	VirtualIPPools []model.VirtualIPPool `json:"virtualIPPools,omitempty"`
-	GitSources     []model.GitConfig     `json:"gitSources,omitempty"`
-	DNSUpdates     *api.DNSUpdates       `json:"dnsUpdates,omitempty"`
-	Revoked        []string              `json:"revoked,omitempty"` // fingerprints, for the same root CA
-}
-
-type savedCluster struct {
-	Name      string            `json:"name"`
-	Manifest  string            `json:"manifest"`
-	Addresses model.Reservation `json:"addresses"`
-	Origin    model.Clone       `json:"origin,omitzero"` // from where its data was restored, if it was
-	Passwords []api.Secret      `json:"passwords"`
-
-	deleted bool // it was deleted after the target of a recovery
-	later   bool // the last snapshot before that target lacks it
-}
 
 // versionOf returns a value that changes whenever the result of export does, except for what the repository tells
 // better: the backups of current series, and their ends within an hour. It is empty without clusters, so that an
@@ -63,7 +36,7 @@ func versionOf(state *raftstore.State) string {
 		fmt.Fprintln(sum, c.Revision, c.UID(l.SystemID))
 		isEmpty = false
 		for _, view := range c.Repositories() {
-			archived = latest(archived, view.BackupState().Archived.Time)
+			archived = clock.Later(archived, view.BackupState().Archived.Time)
 			fmt.Fprintln(sum, len(view.BackupState().Backups) > 0)
 		}
 		for password := range state.Secrets(c.Name) {
@@ -85,8 +58,8 @@ func gitSources(state *raftstore.State) (all []model.GitConfig) {
 	return all
 }
 
-func export(cipher secrets.Cipher, state *raftstore.State) (out installation, err error) {
-	out = installation{
+func export(cipher secrets.Cipher, state *raftstore.State) (out recovery.Installation, err error) {
+	out = recovery.Installation{
 		Settings: map[string]string{}, PostgresTeams: slices.Collect(state.PostgresTeams()), Series: exportSeries(state),
 		VirtualIPPools: slices.Collect(state.VirtualIPPools()), GitSources: gitSources(state), Revoked: state.Revocations(),
 	}
@@ -123,7 +96,7 @@ func export(cipher secrets.Cipher, state *raftstore.State) (out installation, er
 			return out, err
 		}
 
-		saved := savedCluster{Name: c.Name, Manifest: string(text), Addresses: c.Reservation(), Passwords: passwords}
+		saved := recovery.SavedCluster{Name: c.Name, Manifest: string(text), Addresses: c.Reservation(), Passwords: passwords}
 		if c.Origin != nil {
 			saved.Origin = c.Origin.Clone
 		}
@@ -132,7 +105,7 @@ func export(cipher secrets.Cipher, state *raftstore.State) (out installation, er
 		}
 		out.Clusters = append(out.Clusters, saved)
 	}
-	slices.SortFunc(out.Clusters, func(a, b savedCluster) int { return cmp.Compare(a.Addresses.Port, b.Addresses.Port) })
+	slices.SortFunc(out.Clusters, func(a, b recovery.SavedCluster) int { return cmp.Compare(a.Addresses.Port, b.Addresses.Port) })
 	return out, nil
 }
 

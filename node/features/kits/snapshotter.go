@@ -1,4 +1,4 @@
-package backups
+package kits
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
@@ -141,7 +142,7 @@ func (l *snapshotLoop) step(ctx context.Context) (time.Duration, error) {
 		return 0, errors.Join(err, l.fail(ctx, known, err))
 	}
 
-	keys := keysIn(secrets.ReadFrom(l.Store, state), model.Installation, known.Repository.EncryptionSecret)
+	keys := backups.KeysIn(secrets.ReadFrom(l.Store, state), model.Installation, known.Repository.EncryptionSecret)
 	if err := l.store(ctx, afterSnapshot(known, keys, began.UTC())); err != nil {
 		return 0, err
 	}

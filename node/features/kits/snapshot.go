@@ -1,4 +1,4 @@
-package backups
+package kits
 
 import (
 	"bytes"
@@ -12,7 +12,9 @@ import (
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
+	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/provision/recovery"
 	"github.com/pgctl/pgctl/raftstore"
 	"github.com/pgctl/pgctl/system/process"
 )
@@ -22,7 +24,7 @@ var snapshotRepository = settings.Key[model.Repository]{
 	Name: settings.SnapshotRepository,
 	Doc: "Where snapshots of the installation go, as in backup_repository. It needs an encryptionSecret, " +
 		"and its secrets belong to the installation",
-	ParseText: defaultRepository.ParseText,
+	ParseText: func(url string) (model.Repository, error) { return model.Repository{URL: url}, nil },
 	Check: func(r model.Repository) error {
 		if r != (model.Repository{}) && (r.EncryptionSecret == "" || r.URL == model.NoRepository) {
 			return errors.New(`must be null, or like {"url": "/mnt/backups/pgctl", "encryptionSecret": "snapshot-key"}`)
@@ -35,7 +37,7 @@ var snapshotRepository = settings.Key[model.Repository]{
 func checkKeyIsPrivate(identities string, all []api.Secret) error {
 	for key := range strings.FieldsSeq(identities) {
 		for _, s := range all {
-			shared := strings.HasPrefix(key, "AGE-SECRET-KEY-") && bytes.Contains(s.Data[keyIdentity], []byte(key))
+			shared := strings.HasPrefix(key, "AGE-SECRET-KEY-") && bytes.Contains(s.Data[backup.SecretIdentity], []byte(key))
 			if shared && s.Owner != model.Installation {
 				return model.Errorf(model.CodeRefused, "the key is also in secret %s of %s; snapshots need their own",
 					s.Name, s.Owner.Describe())
@@ -47,8 +49,8 @@ func checkKeyIsPrivate(identities string, all []api.Secret) error {
 
 func (s *Snapshotter) save(ctx context.Context, state *raftstore.State, repository model.Repository) error {
 	snapshot := backup.Snapshot{Installation: s.Installation}
-	agent := &Agent{Secrets: &secrets.Reader{IsServer: true, Store: s.Store}}
-	access, err := agent.access(ctx, repository, model.Installation)
+	reader := &secrets.Reader{IsServer: true, Store: s.Store}
+	access, err := backups.ReadAccess(ctx, reader, repository, model.Installation)
 	if err != nil {
 		return err
 	}
@@ -73,4 +75,14 @@ func (s *Snapshotter) save(ctx context.Context, state *raftstore.State, reposito
 	request := backup.Request{Action: backup.ActionSnapshot, Snapshot: &snapshot}
 	_, err = process.RunChild[backup.Request, backup.Update](ctx, child, request, nil)
 	return err
+}
+
+// SnapshotRepository returns where the snapshots of the installation are saved, or the zero value.
+func SnapshotRepository(state *raftstore.State) model.Repository {
+	return snapshotRepository.Get(state.SettingValue)
+}
+
+// Settings returns the installation settings of this package.
+func Settings() []settings.Declaration {
+	return []settings.Declaration{snapshotRepository, recovery.RecoveredFrom}
 }
