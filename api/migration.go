@@ -30,10 +30,10 @@ type MigrationRequest struct {
 func MigrationHint(c *model.Cluster) string {
 	retry := "pgctl import " + c.Name + " --retry"
 	end := "pgctl import " + c.Name + " --abort"
-	if c.Migration.Kind == model.MigrationUpgrade {
+	if c.Status.Migration.Kind == model.MigrationUpgrade {
 		retry = "pgctl major-upgrade retry " + c.Name
 		end = "pgctl major-upgrade discard " + c.Name
-	} else if c.Migration.Reversed {
+	} else if c.Status.Migration.Reversed {
 		end = "pgctl import " + c.Name + " --finish"
 	}
 	return "remove the cause; " + retry + " copies the data again, and " + end + " gives the copy up"

@@ -32,7 +32,7 @@ type RestorePlan struct {
 
 // AbandonRestoreCommand returns the command that gives up the restore of a cluster that has no data yet.
 func AbandonRestoreCommand(c *model.Cluster) string {
-	if len(c.Replaced) > 0 {
+	if len(c.Status.Replaced) > 0 {
 		return "pgctl restore " + c.Name + " --undo"
 	}
 	return "pgctl delete " + c.Name + " --keep 0"

@@ -79,7 +79,7 @@ func (l LiveStatus) AwaitsVirtualIPs() bool {
 
 func virtualIPs(c *model.Cluster, service model.Service, primaryHost model.Host) []VIPEndpoint {
 	var assigned, unassigned []VIPEndpoint
-	for _, v := range c.VirtualIPs {
+	for _, v := range c.Status.VirtualIPs {
 		if v.Service != service {
 			continue
 		}

@@ -13,7 +13,7 @@ import (
 // either. It returns "" if none is known. Plans show it before they remove data or leave an archive.
 func WALAtRisk(c *model.Cluster, l *model.Leadership, instances []model.Instance, live []LiveStatus) string {
 	var all []string
-	for _, w := range c.Unarchived {
+	for _, w := range c.Status.Data.Unarchived {
 		heard := func(s LiveStatus) bool { return s.Instance == w.Instance && s.Current().State != StateUnreachable }
 		if w.Error != "" || !slices.ContainsFunc(live, heard) {
 			all = append(all, fmt.Sprintf("%s (%s)", w, cmp.Or(w.Error, "its host has yet to archive that")))

@@ -43,7 +43,7 @@ type UpgradePlan struct {
 // ExpectedDowntime estimates for how long the upgrade of c will refuse writes, or is 0 before the rehearsal.
 func ExpectedDowntime(c *model.Cluster) time.Duration {
 	const stopAndStart = 1 // seconds
-	u := c.Upgrade
+	u := c.Status.Upgrade
 	if u.Report.Seconds == 0 {
 		return 0
 	}

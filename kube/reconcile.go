@@ -197,8 +197,8 @@ func (p *pass) apply(ctx context.Context, current *api.ClusterDetail, d *declara
 		if p.memory.digest == d.digest && p.memory.revision == c.Revision {
 			return false, nil
 		}
-		if c.Rollback != nil && c.Annotations[digestAnnotation] == d.digest { // another attempt would only restart it
-			return false, fmt.Errorf("%s: %s", c.Rollback.Summary(), c.Rollback.Reason)
+		if c.Status.Rollback != nil && c.Annotations[digestAnnotation] == d.digest { // another attempt would only restart it
+			return false, fmt.Errorf("%s: %s", c.Status.Rollback.Summary(), c.Status.Rollback.Reason)
 		}
 	}
 

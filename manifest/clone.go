@@ -219,7 +219,7 @@ func CloneOf(source model.Cluster, name string, target model.Clone) *model.Clust
 	c.Spec.Subscriptions = nil
 
 	if source.UpgradePending() {
-		c.Spec.Version = source.Upgrade.From
+		c.Spec.Version = source.Status.Upgrade.From
 	}
 	c.Spec.VirtualIPs = map[model.Service][]string{}
 	for service := range source.Spec.VirtualIPs {

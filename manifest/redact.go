@@ -31,9 +31,9 @@ func Redact(c *model.Cluster) *model.Cluster {
 	if c.Spec.Clone.Mask != "" {
 		redacted.Spec.Clone.Mask = redactedValue
 	}
-	if c.Origin != nil && c.Origin.Clone.Mask != "" {
-		redacted.Origin = new(*c.Origin)
-		redacted.Origin.Clone.Mask = redactedValue
+	if c.Status.Data.Origin != nil && c.Status.Data.Origin.Clone.Mask != "" {
+		redacted.Status.Data.Origin = new(*c.Status.Data.Origin)
+		redacted.Status.Data.Origin.Clone.Mask = redactedValue
 	}
 	return &redacted
 }

@@ -35,7 +35,7 @@ func Validate(c *model.Cluster) error {
 		return model.Invalid("spec.postgresql.version", "is missing")
 	}
 	err := validate(*c)
-	if err == nil || c.Rollback == nil && c.Upgrade == nil {
+	if err == nil || c.Status.Rollback == nil && c.Status.Upgrade == nil {
 		return err
 	}
 
@@ -51,7 +51,7 @@ func Validate(c *model.Cluster) error {
 }
 
 func validate(c model.Cluster) error {
-	c.Tuned = nil // which would hide parameters from Encode
+	c.Status.Tuned = nil // which would hide parameters from Encode
 	d, err := Normalize(&c, Options{})
 	if err != nil {
 		return err

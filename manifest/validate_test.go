@@ -26,7 +26,7 @@ func TestValidateCombinedCluster(t *testing.T) {
 		if c.change(&cluster.Spec); Validate(&cluster) == nil {
 			t.Errorf("%s: valid without a rollback", name)
 		}
-		cluster.Rollback = (&model.Rollback{})
+		cluster.Status.Rollback = (&model.Rollback{})
 		if (Validate(&cluster) == nil) != c.valid {
 			t.Errorf("%s: %v", name, Validate(&cluster))
 		}

@@ -134,7 +134,7 @@ func (d *differ) volumeSize(kind model.VolumeKind, old, new *model.Cluster) {
 	from := old.Spec.Volume(kind)
 	to := new.Spec.Volume(kind)
 	size := model.SizeBytes(to.Size)
-	grown := old.Volumes.Grown[kind]
+	grown := old.Status.Volumes.Grown[kind]
 
 	effect := EffectNone
 	reason := "volumes grow online; a plain directory is only watched"

@@ -100,8 +100,8 @@ type Origin struct {
 // UID returns what tells the cluster from others of the same name, given its system identifier. That alone would not
 // do for clones, which inherit it.
 func (c *Cluster) UID(systemID string) string {
-	if c.Origin != nil {
-		return systemID + "-" + c.Origin.ID
+	if c.Status.Data.Origin != nil {
+		return systemID + "-" + c.Status.Data.Origin.ID
 	}
 	return systemID
 }
@@ -186,8 +186,8 @@ func (s BackupState) WithLast(kind OperationKind, outcome BackupOutcome) BackupS
 
 // BackupState returns a copy of c.Backups, or the zero value if that is nil.
 func (c *Cluster) BackupState() BackupState {
-	if c.Backups == nil {
+	if c.Status.Data.Backups == nil {
 		return BackupState{}
 	}
-	return *c.Backups
+	return *c.Status.Data.Backups
 }

@@ -32,17 +32,17 @@ func (c Clone) ChangeID() string {
 
 // ExpiresAt returns when a copy is due for deletion, or the zero time.
 func (c *Cluster) ExpiresAt() time.Time {
-	if c.Spec.Clone.Expires == 0 || c.Deleted != nil || c.Created.IsZero() {
+	if c.Spec.Clone.Expires == 0 || c.Deleted != nil || c.Status.Created.IsZero() {
 		return time.Time{}
 	}
-	return c.Created.Add(c.Spec.Clone.Expires)
+	return c.Status.Created.Add(c.Spec.Clone.Expires)
 }
 
 // IsThin reports whether c is a thin clone whose only data may still share blocks with its source. That ends when it is
 // moved, restored in place or given a standby.
 func (c *Cluster) IsThin(instances []Instance) bool {
-	return c.Origin != nil && c.Origin.Clone.Thin && len(c.Replaced) == 0 && len(instances) > 0 &&
-		!slices.ContainsFunc(instances, func(i Instance) bool { return i.Host != c.Origin.Host })
+	return c.Status.Data.Origin != nil && c.Status.Data.Origin.Clone.Thin && len(c.Status.Replaced) == 0 && len(instances) > 0 &&
+		!slices.ContainsFunc(instances, func(i Instance) bool { return i.Host != c.Status.Data.Origin.Host })
 }
 
 // CheckUnprotected returns a CodeRefused error if c has deletion protection. action completes "cannot".

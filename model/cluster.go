@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Cluster is a user's cluster definition together with the fields that the store assigns.
+// Cluster is what a user has declared, in Spec, and what pgctl has assigned and recorded, in Status.
 type Cluster struct {
 	Name        string            `json:"name"` // unique in the installation
 	Namespace   string            `json:"namespace,omitempty"`
@@ -19,61 +19,11 @@ type Cluster struct {
 	// Source is git:NAME or kubernetes:CLUSTER/NAMESPACE/NAME, or empty if the cluster was applied by hand.
 	Source Source `json:"source,omitempty" readOnly:"true"`
 
-	ID ClusterID `json:"id,omitempty" readOnly:"true"` // assigned by the store
+	ID       ClusterID `json:"id,omitempty" readOnly:"true"` // assigned by the store
+	Revision uint64    `json:"revision"`                     // store index of the last change, for compare-and-set
+	Deleted  *Deletion `json:"deleted,omitempty"`            // non-nil while the cluster is stopped and waits to be purged
 
-	Port     int       `json:"port"`              // PostgreSQL port on every host; allocated by the store
-	Revision uint64    `json:"revision"`          // store index of the last change, for compare-and-set
-	Deleted  *Deletion `json:"deleted,omitempty"` // non-nil while the cluster is stopped and waits to be purged
-
-	OSUser OSUser `json:"osUser,omitempty"` // allocated by the store when the cluster is created
-
-	// The ports of the enabled poolers, allocated by the store from the same range as Port.
-	PoolerPort        int `json:"poolerPort,omitempty"`
-	ReplicaPoolerPort int `json:"replicaPoolerPort,omitempty"`
-
-	// VirtualIPs are allocated by the Raft leader. VirtualIPError explains why any that the spec asks for is missing.
-	VirtualIPs     []VirtualIP `json:"virtualIPs,omitempty"`
-	VirtualIPError string      `json:"virtualIPError,omitempty"`
-
-	Volumes VolumeStatus `json:"volumes,omitzero"` // changes without a new Revision
-
-	Rollback *Rollback `json:"rollback,omitempty"` // non-nil from a rollback of Spec.Parameters to the next change
-
-	// Tuned holds the parameters that were derived from Spec.TuningProfile. They are in Spec.Parameters too.
-	Tuned map[string]string `json:"tuned,omitempty"`
-	// Reserved lists the hosts that keep room for instances that are not placed yet. It shrinks without a new Revision.
-	Reserved []string `json:"reserved,omitempty" readOnly:"true"`
-
-	Origin  *Origin      `json:"origin,omitempty"`  // non-nil if the data stems from a clone, a restore or a standby
-	Cutover *Cutover     `json:"cutover,omitempty"` // non-nil after pgctl cutover
-	Backups *BackupState `json:"backups,omitempty"` // changes without a new Revision
-
-	SecondBackups *BackupState `json:"secondBackups,omitempty" readOnly:"true"` // the same for its second repository
-
-	Created    time.Time `json:"created,omitzero" readOnly:"true"`
-	KeyChanged time.Time `json:"keyChanged,omitzero" readOnly:"true"` // when its backups got another encryptionSecret
-
-	// Unarchived is the WAL that stopped and former primaries have left. It changes without a new Revision.
-	Unarchived []UnarchivedWAL `json:"unarchived,omitempty" readOnly:"true"`
-
-	// LogicalSlots is sorted by name, and changes without a new Revision.
-	LogicalSlots []LogicalSlot `json:"logicalSlots,omitempty" readOnly:"true"`
-	// SubscriptionGaps has, for declared subscriptions, why the cluster may lack changes that they have confirmed. It
-	// changes without a new Revision.
-	SubscriptionGaps map[string]string `json:"subscriptionGaps,omitempty" readOnly:"true"`
-
-	Restore  *PendingRestore `json:"restore,omitempty"`  // non-nil while a restore in place is being prepared
-	Replaced []Generation    `json:"replaced,omitempty"` // the data that restores in place have set aside, oldest first
-
-	Upgrade *Upgrade `json:"upgrade,omitempty"` // changes without a new Revision until it replaces the data
-
-	Migration *Migration `json:"migration,omitempty" readOnly:"true"` // changes without a new Revision until a cutover
-	// Demoted is set while the data is a subscriber after it has taken writes. Its time is that of the cutover.
-	Demoted *RecoveryPoint `json:"demoted,omitempty" readOnly:"true"`
-	// FirstOrdinal is the lowest that an instance can have. Each cutover of an online upgrade alternates it: 0 or 50.
-	FirstOrdinal int `json:"firstOrdinal,omitempty" readOnly:"true"`
-	// OtherPort is that of the other side of the last online upgrade, on which an instance runs until it has restarted.
-	OtherPort int `json:"otherPort,omitempty" readOnly:"true"`
+	Status Status `json:"status,omitzero" readOnly:"true"`
 }
 
 // Declined tells which fields a manifest turns off, as opposed to leaving them to the installation's defaults.

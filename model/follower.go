@@ -40,7 +40,7 @@ func SplitInstanceName(instance string) (base string, ordinal int) {
 
 // HasOrdinal reports whether an ordinal lies in the range of the instances of c.
 func (c *Cluster) HasOrdinal(ordinal int) bool {
-	return (ordinal >= OrdinalRange) == (c.FirstOrdinal > 0)
+	return (ordinal >= OrdinalRange) == (c.Status.Data.FirstOrdinal > 0)
 }
 
 // Renumber returns tags for the instances of c, given those for their counterparts in either range of ordinals.
@@ -51,7 +51,7 @@ func (c *Cluster) Renumber(tags map[string]Tags) map[string]Tags {
 
 	rename := func(instance string) string {
 		_, ordinal := SplitInstanceName(instance)
-		return InstanceName(c.Name, c.FirstOrdinal+ordinal%OrdinalRange)
+		return InstanceName(c.Name, c.Status.Data.FirstOrdinal+ordinal%OrdinalRange)
 	}
 	renumbered := map[string]Tags{}
 	for name, t := range tags {
@@ -67,7 +67,13 @@ func (c *Cluster) Renumber(tags map[string]Tags) map[string]Tags {
 
 // NewFollower returns the follower for the pending upgrade of c.
 func (c *Cluster) NewFollower() Cluster {
-	return c.Follow(Cluster{Name: FollowerOf(c.Name), FirstOrdinal: OrdinalRange - c.FirstOrdinal, OtherPort: c.Port})
+	return c.Follow(Cluster{
+		Name: FollowerOf(c.Name),
+		Status: Status{
+			OtherPort: c.Status.Port,
+			Data:      Data{FirstOrdinal: OrdinalRange - c.Status.Data.FirstOrdinal},
+		},
+	})
 }
 
 // IsReplicationParameter reports whether both sides of an online upgrade need a parameter. Unlike others, it takes
@@ -92,9 +98,9 @@ func (c *Cluster) Follow(f Cluster) Cluster {
 	s.Version = own.Version
 	s.Parameters = own.Parameters
 	if c.UpgradePending() {
-		s.Version = c.Upgrade.To
-		s.Parameters = c.Upgrade.Parameters
-		f.Tuned = c.Upgrade.Tuned
+		s.Version = c.Status.Upgrade.To
+		s.Parameters = c.Status.Upgrade.Parameters
+		f.Status.Tuned = c.Status.Upgrade.Tuned
 	}
 	s.Tags = f.Renumber(c.Spec.Tags)
 
@@ -120,10 +126,10 @@ func (c *Cluster) CheckNotFollower(action string) error {
 
 // servedUntil returns the last point at which the data of the subscriber c was the cluster's, or the zero value.
 func (c *Cluster) servedUntil() RecoveryPoint {
-	if c.Demoted == nil {
+	if c.Status.Data.Demoted == nil {
 		return RecoveryPoint{}
 	}
-	return *c.Demoted
+	return *c.Status.Data.Demoted
 }
 
 // BackupsAfterCutover returns the backup state of a subscriber that takes over at the given time. While it followed, it
@@ -140,8 +146,8 @@ func (c *Cluster) FormerSeries(e SeriesEntry) SeriesEntry {
 	until := c.servedUntil()
 	e.Ended = until.Time
 	e.EndedBy = EndedByCutover
-	if c.Demoted == nil {
-		e.Ended = c.Created
+	if c.Status.Data.Demoted == nil {
+		e.Ended = c.Status.Created
 		e.Expiry = &Expiry{}
 		if n := len(e.Backups); n > 0 {
 			e.Expiry.Through = e.Backups[n-1].ID

@@ -80,10 +80,10 @@ func (c *Cluster) SeriesEntry(systemID string) (SeriesEntry, bool) {
 		Cluster:   BaseName(c.Name),
 		ClusterID: c.ID,
 		Team:      c.Team,
-		OSUser:    c.OSUser,
+		OSUser:    c.Status.OSUser,
 		Dumps:     c.BackupState().Dumps,
 		Spec:      c.Spec,
-		Tuned:     c.Tuned,
+		Tuned:     c.Status.Tuned,
 	}
 	return entry, c.Spec.Backup.Enabled() && systemID != "" && !c.Spec.Standby.Enabled()
 }

@@ -121,7 +121,7 @@ func (c *Cluster) LinkPrefix() string { return fmt.Sprintf("%s%.8s_", LinkPrefix
 
 // IsSubscriber reports whether c follows another server in a migration. Its primary then admits no clients.
 func (c *Cluster) IsSubscriber() bool {
-	return IsFollower(c.Name) || c.Migration.Is(MigrationImport) && !c.Migration.Reversed
+	return IsFollower(c.Name) || c.Status.Migration.Is(MigrationImport) && !c.Status.Migration.Reversed
 }
 
 // Fence is why a primary that is open to the failover protocol admits no clients.
@@ -139,7 +139,7 @@ func (c *Cluster) FenceOf(i Instance, epoch Epoch) Fence {
 	if c.IsSubscriber() {
 		return FenceSubscriber
 	}
-	if !c.HasOrdinal(i.Ordinal) || c.Migration.In(MigrationFenced) && c.Migration.Cutover.Epoch == epoch {
+	if !c.HasOrdinal(i.Ordinal) || c.Status.Migration.In(MigrationFenced) && c.Status.Migration.Cutover.Epoch == epoch {
 		return FenceCutover
 	}
 	return ""
@@ -148,9 +148,9 @@ func (c *Cluster) FenceOf(i Instance, epoch Epoch) Fence {
 // MigrationSides names the publisher and the subscriber of the cluster's migration, for messages.
 func (c *Cluster) MigrationSides() (publisher, subscriber string) {
 	switch source := "the source " + c.Spec.Import.Source().String(); {
-	case c.Migration.Kind == MigrationUpgrade:
+	case c.Status.Migration.Kind == MigrationUpgrade:
 		return c.Name, FollowerOf(c.Name)
-	case c.Migration.Reversed:
+	case c.Status.Migration.Reversed:
 		return c.Name, source
 	default:
 		return source, c.Name
@@ -159,7 +159,7 @@ func (c *Cluster) MigrationSides() (publisher, subscriber string) {
 
 // ConsumerSlots returns the names of the logical slots of c that belong to no migration of its own.
 func (c *Cluster) ConsumerSlots() (names []string) {
-	for _, s := range c.LogicalSlots {
+	for _, s := range c.Status.Data.LogicalSlots {
 		if !strings.HasPrefix(s.Name, c.LinkPrefix()) {
 			names = append(names, s.Name)
 		}
@@ -171,7 +171,7 @@ func (c *Cluster) ConsumerSlots() (names []string) {
 // has the declared version. c is the zero value for a new cluster.
 func (c *Cluster) CheckMigration(next *Cluster) error {
 	const version = "spec.postgresql.version"
-	m := c.Migration
+	m := c.Status.Migration
 	from := c.Spec.Import
 	to := next.Spec.Import
 	upgrades := next.Spec.Version > c.Spec.Version
@@ -194,7 +194,7 @@ func (c *Cluster) CheckMigration(next *Cluster) error {
 	case m.Kind == MigrationImport && upgrades:
 		return Errorf(CodeRefused, "cannot be raised until the import has ended").At(version)
 	case !m.Is(MigrationUpgrade):
-	case upgrades && (m.Reversed || next.Spec.Version != c.Upgrade.To):
+	case upgrades && (m.Reversed || next.Spec.Version != c.Status.Upgrade.To):
 		return Errorf(CodeRefused, "cannot be raised while %s exists", FollowerOf(c.Name)).At(version).
 			WithHint("run pgctl major-upgrade discard %s first", c.Name)
 	case !next.Spec.OnlineUpgrade && (upgrades || m.Reversed):
@@ -206,11 +206,11 @@ func (c *Cluster) CheckMigration(next *Cluster) error {
 
 // CheckNotMigrating returns a CodeRefused error if c is one side of a migration. action completes "cannot".
 func (c *Cluster) CheckNotMigrating(action string) error {
-	if c.Migration.Is(MigrationUpgrade) {
+	if c.Status.Migration.Is(MigrationUpgrade) {
 		return Errorf(CodeRefused, "cannot %s %s during its online upgrade", action, c.Name).
 			WithHint("run pgctl major-upgrade discard %s first", c.Name)
 	}
-	if c.Migration.Is(MigrationImport) {
+	if c.Status.Migration.Is(MigrationImport) {
 		return Errorf(CodeRefused, "cannot %s %s during its import", action, c.Name).
 			WithHint("end that first; see pgctl import --help")
 	}

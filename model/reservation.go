@@ -22,10 +22,10 @@ func (c *Cluster) Reservation() Reservation {
 	r := Reservation{
 		Cluster:           c.Name,
 		Team:              c.Team,
-		Port:              c.Port,
-		PoolerPort:        c.PoolerPort,
-		ReplicaPoolerPort: c.ReplicaPoolerPort,
-		VirtualIPs:        slices.Clone(c.VirtualIPs),
+		Port:              c.Status.Port,
+		PoolerPort:        c.Status.PoolerPort,
+		ReplicaPoolerPort: c.Status.ReplicaPoolerPort,
+		VirtualIPs:        slices.Clone(c.Status.VirtualIPs),
 	}
 	for i := range r.VirtualIPs {
 		r.VirtualIPs[i].Host = ""

@@ -48,16 +48,20 @@ type Generation struct {
 }
 
 // UID is like Cluster.UID.
-func (g Generation) UID() string { return (&Cluster{Origin: g.Origin}).UID(g.Leadership.SystemID) }
+func (g Generation) UID() string {
+	return (&Cluster{
+		Status: Status{Data: Data{Origin: g.Origin}},
+	}).UID(g.Leadership.SystemID)
+}
 
 // Generation describes the current data of a cluster, given its leadership and instances.
 func (c *Cluster) Generation(l Leadership, instances []Instance) Generation {
-	return Generation{Origin: c.Origin, Leadership: l, Instances: instances}
+	return Generation{Origin: c.Status.Data.Origin, Leadership: l, Instances: instances}
 }
 
 // WasReplaced reports whether an incarnation belongs to one of c.Replaced.
 func (c *Cluster) WasReplaced(incarnation Incarnation) bool {
-	return slices.ContainsFunc(c.Replaced, func(g Generation) bool {
+	return slices.ContainsFunc(c.Status.Replaced, func(g Generation) bool {
 		return slices.ContainsFunc(g.Instances, func(i Instance) bool { return i.Incarnation == incarnation })
 	})
 }
@@ -66,7 +70,7 @@ func (c *Cluster) WasReplaced(incarnation Incarnation) bool {
 // ones, so that a host that returns late takes its old data for outdated.
 func (c *Cluster) FirstEpoch() Epoch {
 	var last Epoch
-	for _, g := range c.Replaced {
+	for _, g := range c.Status.Replaced {
 		last = max(last, g.Leadership.Epoch)
 	}
 	return last + 1

@@ -30,8 +30,8 @@ func (c *Cluster) For(second bool) *Cluster {
 	b.KeepDays = own.KeepDays
 	b.Second = SecondBackup{}
 
-	view.Backups = cmp.Or(c.SecondBackups, &BackupState{Second: true})
-	view.SecondBackups = nil
+	view.Status.Data.Backups = cmp.Or(c.Status.Data.SecondBackups, &BackupState{Second: true})
+	view.Status.Data.SecondBackups = nil
 	return &view
 }
 
@@ -63,11 +63,11 @@ func (c *Cluster) At(r Repository) *Cluster {
 func (c *Cluster) SetBackupState(state BackupState) {
 	switch {
 	case !state.Second:
-		c.Backups = &state
+		c.Status.Data.Backups = &state
 	case c.Spec.Backup.Second.Repository.URL == "":
-		c.SecondBackups = nil
+		c.Status.Data.SecondBackups = nil
 	default:
-		c.SecondBackups = &state
+		c.Status.Data.SecondBackups = &state
 	}
 }
 

@@ -54,7 +54,7 @@ func (p Pooler) Enabled() bool { return p.Primary || p.Replica }
 // running. The choice does not depend on roles, so poolers stay where they are when the primary moves. They also stay,
 // and hold their clients, while a major upgrade has stopped instances.
 func (c *Cluster) PoolerNeighbors(instances []Instance) []Instance {
-	upgrading := c.Upgrade.In(UpgradeStopping, UpgradeConverting, UpgradeAnalyzing, UpgradeFinishing, UpgradeRollingBack)
+	upgrading := c.Status.Upgrade.In(UpgradeStopping, UpgradeConverting, UpgradeAnalyzing, UpgradeFinishing, UpgradeRollingBack)
 	running := slices.DeleteFunc(slices.Clone(instances), func(i Instance) bool {
 		return i.Desired != DesiredRunning && (!upgrading || i.Desired != DesiredStopped)
 	})
@@ -120,18 +120,18 @@ func InPool(pools []VirtualIPPool, address string) bool {
 func (c *Cluster) PortOf(s Service) int {
 	switch s {
 	case ServicePooler:
-		return c.PoolerPort
+		return c.Status.PoolerPort
 	case ServiceReplicaPooler:
-		return c.ReplicaPoolerPort
+		return c.Status.ReplicaPoolerPort
 	default:
-		return c.Port
+		return c.Status.Port
 	}
 }
 
 // ClaimedAddresses returns the virtual IPs that the cluster has, and the fixed ones that its spec asks for.
 func (c *Cluster) ClaimedAddresses() []string {
 	var all []string
-	for _, v := range c.VirtualIPs {
+	for _, v := range c.Status.VirtualIPs {
 		all = append(all, v.Address)
 	}
 	for _, s := range Services {

@@ -24,8 +24,8 @@ const GapLost = "the slot was lost"
 
 // LogicalSlot returns the record of a slot.
 func (c *Cluster) LogicalSlot(name string) (LogicalSlot, bool) {
-	if at := slices.IndexFunc(c.LogicalSlots, func(s LogicalSlot) bool { return s.Name == name }); at >= 0 {
-		return c.LogicalSlots[at], true
+	if at := slices.IndexFunc(c.Status.Data.LogicalSlots, func(s LogicalSlot) bool { return s.Name == name }); at >= 0 {
+		return c.Status.Data.LogicalSlots[at], true
 	}
 	return LogicalSlot{}, false
 }

@@ -40,13 +40,13 @@ func (c *Cluster) LacksLastWAL(l *Leadership, primary Instance) bool {
 
 // HasWALOn reports whether a host has yet to archive WAL of the cluster.
 func (c *Cluster) HasWALOn(host string) bool {
-	return slices.ContainsFunc(c.Unarchived, func(w UnarchivedWAL) bool { return w.Host == host })
+	return slices.ContainsFunc(c.Status.Data.Unarchived, func(w UnarchivedWAL) bool { return w.Host == host })
 }
 
 // FailedWAL returns the first of c.Unarchived that its host has failed to archive.
 func (c *Cluster) FailedWAL() (UnarchivedWAL, bool) {
-	if at := slices.IndexFunc(c.Unarchived, func(w UnarchivedWAL) bool { return w.Error != "" }); at >= 0 {
-		return c.Unarchived[at], true
+	if at := slices.IndexFunc(c.Status.Data.Unarchived, func(w UnarchivedWAL) bool { return w.Error != "" }); at >= 0 {
+		return c.Status.Data.Unarchived[at], true
 	}
 	return UnarchivedWAL{}, false
 }
@@ -55,7 +55,7 @@ func (c *Cluster) FailedWAL() (UnarchivedWAL, bool) {
 // report that it cannot.
 func (c *Cluster) ArchivesLastWAL(l *Leadership, primary Instance) bool {
 	failed := func(w UnarchivedWAL) bool { return w.Instance == primary.Name && w.Error != "" }
-	return l.Phase == Steady && c.LacksLastWAL(l, primary) && !slices.ContainsFunc(c.Unarchived, failed)
+	return l.Phase == Steady && c.LacksLastWAL(l, primary) && !slices.ContainsFunc(c.Status.Data.Unarchived, failed)
 }
 
 // PrimaryAmong returns the instance that holds the leader lock, or the zero value.

@@ -85,16 +85,16 @@ func (u *Upgrade) Exclusive() bool { return u.In(UpgradeStopping, UpgradeConvert
 
 // UpgradePending reports whether the declared version is higher than that of the data, Upgrade.From.
 func (c *Cluster) UpgradePending() bool {
-	return c.Upgrade != nil && !c.Upgrade.In(UpgradeConverting, UpgradeAnalyzing, UpgradeFinishing, UpgradeCompleted)
+	return c.Status.Upgrade != nil && !c.Status.Upgrade.In(UpgradeConverting, UpgradeAnalyzing, UpgradeFinishing, UpgradeCompleted)
 }
 
 // Declared returns c with the version and parameters of its manifest.
 func (c *Cluster) Declared() *Cluster {
 	declared := *c
 	if c.UpgradePending() {
-		declared.Spec.Version = c.Upgrade.To
-		declared.Spec.Parameters = c.Upgrade.Parameters
-		declared.Tuned = c.Upgrade.Tuned
+		declared.Spec.Version = c.Status.Upgrade.To
+		declared.Spec.Parameters = c.Status.Upgrade.Parameters
+		declared.Status.Tuned = c.Status.Upgrade.Tuned
 	}
 	return &declared
 }
@@ -102,7 +102,7 @@ func (c *Cluster) Declared() *Cluster {
 // OpensWithoutStandbys reports whether the primary of an upgrade that is in progress may open before it has synchronous
 // standbys.
 func (c *Cluster) OpensWithoutStandbys() bool {
-	return c.Upgrade.In(UpgradeConverting) && !c.Spec.Durability.Strict
+	return c.Status.Upgrade.In(UpgradeConverting) && !c.Spec.Durability.Strict
 }
 
 // UpgradeRollout returns the rollout with which the upgrade of a cluster waits for its turn.
@@ -117,12 +117,12 @@ func (c *Cluster) VersionOf(g Generation) int { return cmp.Or(g.Version, c.Spec.
 
 // WasDiscarded reports whether the directory of a replaced incarnation may be deleted.
 func (c *Cluster) WasDiscarded(incarnation Incarnation) bool {
-	return slices.ContainsFunc(c.Replaced, func(g Generation) bool { return slices.Contains(g.Discarded, incarnation) })
+	return slices.ContainsFunc(c.Status.Replaced, func(g Generation) bool { return slices.Contains(g.Discarded, incarnation) })
 }
 
 // KeptByUpgrades returns the replaced instances that hold data of another major version and have not been discarded.
 func (c *Cluster) KeptByUpgrades() (kept []Instance) {
-	for _, g := range c.Replaced {
+	for _, g := range c.Status.Replaced {
 		for _, i := range g.Instances {
 			if c.VersionOf(g) != c.Spec.Version && !c.WasDiscarded(i.Incarnation) {
 				kept = append(kept, i)

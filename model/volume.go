@@ -62,7 +62,7 @@ type VolumeStatus struct {
 // VolumeBytes returns the size that each instance's volume must have: that of the spec or what automatic growth has
 // reached, whichever is larger. It returns 0 if there is neither.
 func (c *Cluster) VolumeBytes(kind VolumeKind) int64 {
-	return max(SizeBytes(c.Spec.Volume(kind).Size), c.Volumes.Grown[kind])
+	return max(SizeBytes(c.Spec.Volume(kind).Size), c.Status.Volumes.Grown[kind])
 }
 
 // SizeBytes is like ParseSize, but returns 0 for an invalid or empty size, and at most 2 EiB, so that the sum of two

@@ -141,7 +141,7 @@ func TestAgentLeavesReplacedDataAlone(t *testing.T) {
 		n := in.node
 		old := in.store.state.instances[1]
 		old.Incarnation = "dddddddd"
-		in.store.state.cluster.Replaced = []model.Generation{{Instances: []model.Instance{old}}}
+		in.store.state.cluster.Status.Replaced = []model.Generation{{Instances: []model.Instance{old}}}
 		n.OpenInstance = func(model.Instance, model.Cluster) (InstanceManager, error) { return manager, nil }
 		start := time.Now()
 		n.Clock = func() time.Duration { return boot + time.Since(start) }

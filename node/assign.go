@@ -24,7 +24,7 @@ func (c *controller) assign(
 	if cluster.Deleted != nil {
 		return c.expire(cluster, c.awaitsWAL(&cluster, &l, instances))
 	}
-	if cluster.Spec.Instances == 0 || cluster.Restore.Stops() {
+	if cluster.Spec.Instances == 0 || cluster.Status.Restore.Stops() {
 		return nil
 	}
 
@@ -175,10 +175,10 @@ func (c *controller) expire(cluster model.Cluster, awaitsWAL bool) proposal {
 func (c *controller) awaitsWAL(cluster *model.Cluster, l *model.Leadership, instances []model.Instance) bool {
 	primary := l.PrimaryAmong(instances)
 	if !cluster.Deleted.DiscardWAL {
-		return cluster.LacksLastWAL(l, primary) || len(cluster.Unarchived) > 0
+		return cluster.LacksLastWAL(l, primary) || len(cluster.Status.Data.Unarchived) > 0
 	}
 	return cluster.ArchivesLastWAL(l, primary) && !c.node.Observer.Host(primary.Host).Lost() ||
-		slices.ContainsFunc(cluster.Unarchived, func(w model.UnarchivedWAL) bool {
+		slices.ContainsFunc(cluster.Status.Data.Unarchived, func(w model.UnarchivedWAL) bool {
 			return w.Error == "" && !c.node.Observer.Host(w.Host).Lost()
 		})
 }
@@ -257,7 +257,7 @@ func dataCenterOf(state State, host string) string {
 // desiredStateUpdates returns updated copies of the instances that must start or stop to match the spec.
 func (c *controller) desiredStateUpdates(cluster model.Cluster, instances []model.Instance) (put []model.Instance) {
 	want := model.DesiredRunning
-	if cluster.Deleted != nil || cluster.Spec.Instances == 0 || cluster.Restore.Stops() {
+	if cluster.Deleted != nil || cluster.Spec.Instances == 0 || cluster.Status.Restore.Stops() {
 		want = model.DesiredStopped
 	}
 
@@ -403,7 +403,7 @@ func (c *controller) bootstrap(cluster model.Cluster, instances []model.Instance
 		if c.node.Observer.Host(i.Host).State == model.HostUp {
 			next := ha.NewLeadership(cluster.Name, cluster.Spec.Durability.Mode, i.Incarnation)
 			next.Epoch = cluster.FirstEpoch()
-			if cluster.Spec.Standby.Enabled() && len(cluster.Replaced) == 0 {
+			if cluster.Spec.Standby.Enabled() && len(cluster.Status.Replaced) == 0 {
 				next.Phase = model.Following
 			}
 

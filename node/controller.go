@@ -120,7 +120,7 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 	delete(c.choices, cluster.Name)
 	c.queue.notePhase(cluster.Name, leadership.Phase, c.node.Clock())
 
-	if cluster.Upgrade.In(model.UpgradeStopping) && cluster.Deleted == nil {
+	if cluster.Status.Upgrade.In(model.UpgradeStopping) && cluster.Deleted == nil {
 		return // the upgrade is given up if the primary fails meanwhile
 	}
 
@@ -129,7 +129,7 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 		c.propose(ctx, cluster.Name, plan)
 		return
 	}
-	if !hasLeadership || cluster.Deleted != nil || cluster.Restore.Stops() {
+	if !hasLeadership || cluster.Deleted != nil || cluster.Status.Restore.Stops() {
 		c.abandonRollout(ctx, state, cluster.Name)
 		return
 	}
@@ -331,7 +331,7 @@ func (c *controller) view(
 			ReadFencing:     d.ReadFencing,
 			Instances:       cluster.Spec.Instances,
 			MaximumLag:      d.MaximumLag,
-			LogicalSlots:    len(cluster.LogicalSlots),
+			LogicalSlots:    len(cluster.Status.Data.LogicalSlots),
 		},
 		Leadership:   l,
 		Request:      c.node.requestOf(cluster.Name),

@@ -144,7 +144,7 @@ func primaryAddress(state State, host, witness string) string {
 	for i := range state.InstancesOf(host) {
 		if isPrimary(state, i) && hasInstanceOn(state, i.Cluster, witness) {
 			c, _ := state.Cluster(i.Cluster)
-			return net.JoinHostPort(h.Address, strconv.Itoa(c.Port))
+			return net.JoinHostPort(h.Address, strconv.Itoa(c.Status.Port))
 		}
 	}
 	return h.API

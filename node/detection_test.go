@@ -46,7 +46,7 @@ func TestWitness(t *testing.T) {
 	state := &f.store.state
 	busy := listening(t, 100)
 	_, port, _ := net.SplitHostPort(busy)
-	state.cluster.Port, _ = strconv.Atoi(port)
+	state.cluster.Status.Port, _ = strconv.Atoi(port)
 	state.hosts = []model.Host{
 		{Name: "one", API: silent(t), Address: "127.0.0.1"}, // only its PostgreSQL is reachable
 		{Name: "busy", API: busy},

@@ -34,7 +34,7 @@ func limitTimeline(local *ha.Local, l *model.Leadership) {
 func (c *controller) evaluateStandby(
 	ctx context.Context, state State, cluster model.Cluster, instances []model.Instance, v ha.View,
 ) {
-	view := standby.View{View: v, Source: cluster.Spec.Standby, Cutover: cluster.Cutover}
+	view := standby.View{View: v, Source: cluster.Spec.Standby, Cutover: cluster.Status.Data.Cutover}
 	for _, i := range instances {
 		if i.Reinit {
 			view.Reinit = append(view.Reinit, i.Incarnation)

@@ -99,7 +99,7 @@ func (a *agent) probePrimary(ctx context.Context) {
 		}
 
 		timeoutCtx, cancel := context.WithTimeout(ctx, ha.CheckInterval)
-		p := a.manager.ProbePrimary(timeoutCtx, host.Address, cluster.Port)
+		p := a.manager.ProbePrimary(timeoutCtx, host.Address, cluster.Status.Port)
 		cancel()
 		p.Primary = l.Primary
 		p.Epoch = l.Epoch
@@ -109,7 +109,7 @@ func (a *agent) probePrimary(ctx context.Context) {
 		a.probedAt = a.node.Clock()
 		a.mu.Unlock()
 
-		a.log.Info("probed the primary", "address", net.JoinHostPort(host.Address, strconv.Itoa(cluster.Port)),
+		a.log.Info("probed the primary", "address", net.JoinHostPort(host.Address, strconv.Itoa(cluster.Status.Port)),
 			"progress", p.Progress, "answered", p.Answered, "refused", p.Refused)
 		notify(a.node.wakeHeartbeat)
 	}

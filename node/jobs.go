@@ -43,10 +43,10 @@ func (a *agent) queueStep(v ha.InstanceView, observed Observation, steps []ha.St
 	priority := jobPriority(v)
 	cluster, _ := a.node.Store.State().Cluster(a.self.Cluster)
 	name := action.JobName()
-	if action == ha.Initialize && cluster.Origin != nil {
+	if action == ha.Initialize && cluster.Status.Data.Origin != nil {
 		name = "the restore"
 	}
-	if observed.HasJob || cluster.Upgrade.Exclusive() {
+	if observed.HasJob || cluster.Status.Upgrade.Exclusive() {
 		priority = jobqueue.Immediate
 	}
 	if priority > jobqueue.Blocking && a.node.Clock() < time.Duration(a.node.newJobsFrom.Load()) {

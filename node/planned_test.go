@@ -143,7 +143,7 @@ func TestDrainSwitchesOverInWindow(t *testing.T) {
 func TestWaiverForSwitchoverDoesNotStartUpgrade(t *testing.T) {
 	for only, want := range map[model.Work]bool{model.WorkRestart: false, model.WorkUpgrade: true, "": true} {
 		f := newWindowFixture(t)
-		f.store.state.cluster.Upgrade = &model.Upgrade{Phase: model.UpgradeWaiting}
+		f.store.state.cluster.Status.Upgrade = &model.Upgrade{Phase: model.UpgradeWaiting}
 		request := MaintenanceRequest{Cluster: "shop", Action: "start", Work: only}
 		if err := f.node.RequestMaintenance(t.Context(), request); err != nil {
 			t.Fatal(err)
@@ -161,7 +161,7 @@ func TestRestoreFreesWorker(t *testing.T) {
 	f.stuck = true
 	f.run(5)
 	f.want("in the window", 1, true)
-	f.store.state.cluster.Restore = &model.PendingRestore{Stopping: true}
+	f.store.state.cluster.Status.Restore = &model.PendingRestore{Stopping: true}
 	f.run(5)
 	f.want("stopped for a restore", 1, false)
 }

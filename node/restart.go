@@ -32,7 +32,7 @@ func newRestartPlan(cluster *model.Cluster, instances []model.Instance, v ha.Vie
 		// Without a standby that has the logical slots, the primary restarts in place.
 		lacking := r.LogicalSlots.Lacking(slots)
 		examined := !slices.ContainsFunc(lacking, func(s model.SlotReport) bool { return s.State == "" }) &&
-			(len(slots) > 0 || len(cluster.LogicalSlots) == 0 || l.Phase == model.Following)
+			(len(slots) > 0 || len(cluster.Status.Data.LogicalSlots) == 0 || l.Phase == model.Following)
 		// It also does if a switchover would have to wait for a check of the indexes, or for an operator.
 		fit := len(lacking) == 0 && (r.Collations.Unknown || r.Collations.SwitchoverObstacle(&collations) == "")
 
@@ -105,7 +105,7 @@ func (c *controller) advanceRestart(
 	if next.Kind == rollout.Nothing {
 		return false
 	}
-	if base, _ := state.Cluster(model.BaseName(cluster.Name)); base.Migration.CutsOver() {
+	if base, _ := state.Cluster(model.BaseName(cluster.Name)); base.Status.Migration.CutsOver() {
 		return true // a restart of either side would prolong the cutover, or make it fail
 	}
 

@@ -65,7 +65,7 @@ func (a *agent) useEarlySource(next *ha.Source, v *ha.InstanceView, hosts map[st
 	for _, m := range v.Members {
 		if host, known := hosts[m.Host]; known && m.Incarnation == next.Incarnation {
 			next.Address = host.Address
-			next.Port = cluster.Port
+			next.Port = cluster.Status.Port
 			v.Source = next
 		}
 	}
@@ -152,6 +152,6 @@ func (a *agent) describeSource(ctx context.Context, req sourceRequest) (ha.Sourc
 		OldestWAL:          o.OldestWAL,
 		CheckpointTimeline: o.CheckpointTimeline,
 		Address:            host.Address,
-		Port:               cluster.Port,
+		Port:               cluster.Status.Port,
 	}, nil
 }

@@ -54,7 +54,7 @@ func (c *controller) hostRooms(state State) map[string]placement.Room {
 			if room.Capacity == nil || hasInstanceOn(state, name, a.Host) {
 				continue
 			}
-			if cluster, ok := state.Cluster(name); ok && !slices.Contains(cluster.Reserved, a.Host) {
+			if cluster, ok := state.Cluster(name); ok && !slices.Contains(cluster.Status.Reserved, a.Host) {
 				host, _ := state.Host(a.Host)
 				rooms[a.Host] = room.With(placement.Demand(&cluster, &host))
 			}

@@ -41,18 +41,18 @@ func (c SetBackups) apply(t *tx) error {
 
 // keepBackups carries over the fields about backups that a spec cannot change. Another repository ends the series.
 func keepBackups(t *tx, old, next *model.Cluster) {
-	next.Backups = old.Backups
-	next.Restore = old.Restore
-	next.Replaced = old.Replaced
-	next.Cutover = old.Cutover
-	next.SecondBackups = old.SecondBackups
-	next.Created = old.Created
-	next.KeyChanged = old.KeyChanged
+	next.Status.Data.Backups = old.Status.Data.Backups
+	next.Status.Restore = old.Status.Restore
+	next.Status.Replaced = old.Status.Replaced
+	next.Status.Data.Cutover = old.Status.Data.Cutover
+	next.Status.Data.SecondBackups = old.Status.Data.SecondBackups
+	next.Status.Created = old.Status.Created
+	next.Status.KeyChanged = old.Status.KeyChanged
 	if old.Revision == 0 {
-		next.Created = t.at
+		next.Status.Created = t.at
 		return
 	}
-	next.Origin = old.Origin
+	next.Status.Data.Origin = old.Status.Data.Origin
 
 	repositories := func(c *model.Cluster) (model.Repository, model.Repository) {
 		return c.Spec.Backup.Repository, c.Spec.Backup.Second.Repository
@@ -61,7 +61,7 @@ func keepBackups(t *tx, old, next *model.Cluster) {
 	nextFirst, nextSecond := repositories(next)
 	if first.EncryptionSecret != nextFirst.EncryptionSecret || old.Team != next.Team ||
 		second.URL != "" && second.EncryptionSecret != nextSecond.EncryptionSecret {
-		next.KeyChanged = t.at
+		next.Status.KeyChanged = t.at
 	}
 
 	for _, view := range old.Repositories() {
@@ -93,13 +93,13 @@ func keepBackups(t *tx, old, next *model.Cluster) {
 // CopySource returns the cluster that a live clone may still copy. That ends once the clone has its data, or if the
 // name of the source passes to other data.
 func (s *State) CopySource(clone *model.Cluster) (model.Cluster, bool) {
-	if clone.Origin == nil || !clone.Origin.Live || clone.Deleted != nil {
+	if clone.Status.Data.Origin == nil || !clone.Status.Data.Origin.Live || clone.Deleted != nil {
 		return model.Cluster{}, false
 	}
 
 	own, _ := s.Leadership(clone.Name)
-	source, exists := s.Cluster(clone.Origin.Clone.Cluster)
+	source, exists := s.Cluster(clone.Status.Data.Origin.Clone.Cluster)
 	l, _ := s.Leadership(source.Name)
-	same := exists && source.Deleted == nil && source.UID(l.SystemID) == clone.Origin.Clone.UID
+	same := exists && source.Deleted == nil && source.UID(l.SystemID) == clone.Status.Data.Origin.Clone.UID
 	return source, same && own.SystemID == ""
 }

@@ -42,7 +42,7 @@ func TestHostDiscardsOnlyItsThinClones(t *testing.T) {
 	m := newTestFSM(t)
 	c := putCluster("shop")
 	discard := DiscardThinClone{Name: "shop"}
-	c.Cluster.Origin = &model.Origin{Host: "h1", Clone: model.Clone{Thin: true}}
+	c.Cluster.Status.Data.Origin = &model.Origin{Host: "h1", Clone: model.Clone{Thin: true}}
 	m.must(c)
 	initialize(m, "aaaaaaaa", 4)
 	if !discard.allowedFor(m.state(), "h1") || discard.allowedFor(m.state(), "h2") {

@@ -44,7 +44,7 @@ func (c PutCluster) check() error {
 	if err := c.Cluster.Source.Check(); err != nil {
 		return err
 	}
-	if u := c.Cluster.OSUser; u != 0 && !u.Valid() {
+	if u := c.Cluster.Status.OSUser; u != 0 && !u.Valid() {
 		return model.Invalid("osUser", "%d is outside the range for clusters", u)
 	}
 
@@ -79,7 +79,7 @@ func (c PutCluster) put(t *tx) error {
 
 	next.Revision = t.index
 	next.Deleted = nil
-	next.Rollback = nil
+	next.Status.Rollback = nil
 	next.ID = old.ID
 	if old.Revision == 0 {
 		next.ID = t.newClusterID(next.Name)
@@ -94,7 +94,7 @@ func (c PutCluster) put(t *tx) error {
 			WithHint("undelete it first, or choose another name")
 	}
 
-	next.Volumes = keptVolumes(t, old, &next)
+	next.Status.Volumes = keptVolumes(t, old, &next)
 	if err := checkLimits(t.txn, &next); err != nil {
 		return err
 	}
@@ -119,9 +119,9 @@ func (c PutCluster) put(t *tx) error {
 		return err
 	}
 	keepBackups(t, old, &next)
-	next.VirtualIPs = old.VirtualIPs
-	next.VirtualIPError = old.VirtualIPError
-	next.Unarchived = old.Unarchived
+	next.Status.VirtualIPs = old.Status.VirtualIPs
+	next.Status.VirtualIPError = old.Status.VirtualIPError
+	next.Status.Data.Unarchived = old.Status.Data.Unarchived
 	keepSlots(old, &next)
 	keepSubscriptionGaps(old, &next, "")
 
@@ -167,9 +167,9 @@ func assignPorts(t *tx, old, next *model.Cluster) error {
 		return port
 	}
 
-	next.Port = assign(true, old.Port, own.Port)
-	next.PoolerPort = assign(next.Spec.Pooler.Primary, old.PoolerPort, own.PoolerPort)
-	next.ReplicaPoolerPort = assign(next.Spec.Pooler.Replica, old.ReplicaPoolerPort, own.ReplicaPoolerPort)
+	next.Status.Port = assign(true, old.Status.Port, own.Port)
+	next.Status.PoolerPort = assign(next.Spec.Pooler.Primary, old.Status.PoolerPort, own.PoolerPort)
+	next.Status.ReplicaPoolerPort = assign(next.Spec.Pooler.Replica, old.Status.ReplicaPoolerPort, own.ReplicaPoolerPort)
 	if exhausted {
 		return model.Errorf(model.CodeConflict, "no free PostgreSQL port between %d and %d", first, last).
 			WithHint("raise the setting %s, or delete clusters", SettingPortLast)
@@ -243,8 +243,8 @@ func (c DeleteCluster) delete(t *tx, old *model.Cluster) error {
 	next.Revision = t.index
 	next.Deleted = &deleted
 	next.Source = c.Source
-	next.Restore = nil
-	if next.Migration.Is(model.MigrationUpgrade) {
+	next.Status.Restore = nil
+	if next.Status.Migration.Is(model.MigrationUpgrade) {
 		if err := t.endMigration(&next); err != nil {
 			return err
 		}
@@ -271,7 +271,7 @@ func (c DiscardThinClone) check() error { return checkName("name", c.Name, maxCl
 
 func (c DiscardThinClone) allowedFor(state *State, host string) bool {
 	clone, _ := state.Cluster(c.Name)
-	return clone.Origin != nil && clone.Origin.Host == host
+	return clone.Status.Data.Origin != nil && clone.Status.Data.Origin.Host == host
 }
 
 func (c DiscardThinClone) apply(t *tx) error {

@@ -14,11 +14,11 @@ import (
 func TestPutCluster(t *testing.T) {
 	m := newTestFSM(t)
 	m.must(PutCluster{
-		Cluster: model.Cluster{Name: "shop", Port: 99, Team: "a"}, Expect: ptr(uint64(0)),
+		Cluster: model.Cluster{Name: "shop", Team: "a", Status: model.Status{Port: 99}}, Expect: ptr(uint64(0)),
 		Secrets: []model.Secret{{Cluster: "shop", User: "app", Ciphertext: []byte("x")}},
 	})
 	c, ok := m.state().Cluster("shop")
-	if !ok || c.Port != 5432 || c.Revision != 1 || c.Team != "a" {
+	if !ok || c.Status.Port != 5432 || c.Revision != 1 || c.Team != "a" {
 		t.Fatalf("%+v", c)
 	}
 	m.fails(model.CodeConflict, "revision", PutCluster{Cluster: model.Cluster{Name: "shop"}, Expect: ptr(uint64(0))})
@@ -35,7 +35,7 @@ func TestPutCluster(t *testing.T) {
 		Secrets: []model.Secret{{Cluster: "shop", User: "app", Ciphertext: []byte("y")}},
 	})
 	c, _ = m.state().Cluster("shop")
-	if c.Port != 5432 || c.Revision != m.index || c.Team != "b" {
+	if c.Status.Port != 5432 || c.Revision != m.index || c.Team != "b" {
 		t.Fatalf("%+v", c)
 	}
 	if s, _ := m.state().Secret("shop", "app"); string(s.Ciphertext) != "x" {
@@ -56,8 +56,8 @@ func TestPortsAreTheLowestFree(t *testing.T) {
 	m.fails(model.CodeConflict, "", putCluster("d")) // a deleted cluster keeps its port
 	m.must(PurgeCluster{Name: "b"})
 	m.must(putCluster("d"))
-	if d, _ := m.state().Cluster("d"); d.Port != 6001 {
-		t.Fatalf("port %d", d.Port)
+	if d, _ := m.state().Cluster("d"); d.Status.Port != 6001 {
+		t.Fatalf("port %d", d.Status.Port)
 	}
 	for _, bad := range []string{"x", "80", "70000", ""} {
 		m.fails(model.CodeInvalid, SettingPortFirst, PutSetting{Key: SettingPortFirst, Value: bad})

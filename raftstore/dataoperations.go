@@ -30,11 +30,11 @@ func (t *tx) cancelLast(cluster string, kind model.OperationKind, reason string)
 func (t *tx) recordDeclared(old, next *model.Cluster) error {
 	l := find[model.Leadership](t, leadershipsTable, next.Name)
 	kind := model.OpClone
-	if len(next.Replaced) > 0 {
+	if len(next.Status.Replaced) > 0 {
 		kind = model.OpRestore
 	}
 
-	lacksData := next.Origin != nil && next.Restore == nil && (l == nil || l.SystemID == "")
+	lacksData := next.Status.Data.Origin != nil && next.Status.Restore == nil && (l == nil || l.SystemID == "")
 	switch {
 	case lacksData && next.Spec.Instances > 0:
 		return t.startOnce(next.Name, kind)
@@ -42,9 +42,9 @@ func (t *tx) recordDeclared(old, next *model.Cluster) error {
 		t.cancelLast(next.Name, kind, "the cluster was stopped; the copy begins again when it is started")
 	case old.Spec.Standby.Enabled() && !next.Spec.Standby.Enabled():
 		return t.startOnce(next.Name, model.OpCutover)
-	case next.Migration.In(model.MigrationCopying):
+	case next.Status.Migration.In(model.MigrationCopying):
 		return t.startOnce(next.Name, model.OpCopy)
-	case next.Upgrade.In(model.UpgradeChecking) && !next.Spec.OnlineUpgrade:
+	case next.Status.Upgrade.In(model.UpgradeChecking) && !next.Spec.OnlineUpgrade:
 		return t.startOnce(next.Name, model.OpUpgrade)
 	}
 	return nil
@@ -62,7 +62,7 @@ var upgradeSteps = map[model.UpgradePhase]string{
 // recordUpgrade makes the operation of c's upgrade follow it into another step. It fails if that would advance an
 // upgrade that is queued.
 func (t *tx) recordUpgrade(c *model.Cluster, previous *model.Upgrade) error {
-	u := c.Upgrade
+	u := c.Status.Upgrade
 	if u.In(model.UpgradeChecking, model.UpgradePreparing) { // a retry needs a new one
 		if err := t.startOnce(c.Name, model.OpUpgrade); err != nil {
 			return err
@@ -105,12 +105,12 @@ func (t *tx) withdraw(op model.Operation) error {
 		return t.withdrawMove(op)
 	case op.Kind == model.OpRestart, op.Kind == model.OpReinit, op.Kind == model.OpSwitchover:
 		return t.withdrawRequest(op)
-	case op.Kind != model.OpUpgrade || c.Upgrade == nil:
-	case c.Upgrade.Exclusive() || !c.UpgradePending():
+	case op.Kind != model.OpUpgrade || c.Status.Upgrade == nil:
+	case c.Status.Upgrade.Exclusive() || !c.UpgradePending():
 		return model.Errorf(model.CodeRefused, "cluster %s has been stopped for its upgrade already", c.Name).
 			WithHint("see pgctl major-upgrade rollback --help")
 	default:
-		u := *c.Upgrade
+		u := *c.Status.Upgrade
 		u.Phase = model.UpgradeCanceled
 		u.Instance = ""
 		u.Epoch = 0

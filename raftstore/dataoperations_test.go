@@ -27,7 +27,7 @@ func wantOperations(t *testing.T, m *testFSM, want string) {
 func TestCloneFollowsItsManifest(t *testing.T) {
 	m := newTestFSM(t)
 	put := putCluster("shop")
-	put.Cluster.Origin = &model.Origin{ID: "one"}
+	put.Cluster.Status.Data.Origin = &model.Origin{ID: "one"}
 	for _, step := range []struct {
 		instances int
 		want      string
@@ -56,8 +56,8 @@ func TestUpgradeAndItsOperation(t *testing.T) {
 
 	m.must(startOperation("shop", model.OpRestore))
 	m.must(declare(18, "3MB"), CancelOperation{ID: 4}) // the same manifest does not begin it again
-	if c, _ := m.state().Cluster("shop"); !c.Upgrade.In(model.UpgradeCanceled) {
-		t.Errorf("a restore has not withdrawn %+v", c.Upgrade)
+	if c, _ := m.state().Cluster("shop"); !c.Status.Upgrade.In(model.UpgradeCanceled) {
+		t.Errorf("a restore has not withdrawn %+v", c.Status.Upgrade)
 	}
 
 	m.must(advance(m, model.UpgradePreparing))
@@ -97,7 +97,7 @@ func TestStoreRestoreLeavesNothingWaiting(t *testing.T) {
 	m.must(restoreBegin{"R1"}, restoreChunk{chunk{0, file.Bytes(), "R1"}}, restoreCommit{"R1", 1})
 	wantOperations(t, m, "restore:failed backup:pending")
 	c, _ := m.state().Cluster("shop")
-	if b := c.Backups; b.Flushed >= c.Revision || b.FlushWanted > m.index || m.operation(2).Index > m.index {
+	if b := c.Status.Data.Backups; b.Flushed >= c.Revision || b.FlushWanted > m.index || m.operation(2).Index > m.index {
 		t.Errorf("indexes lie beyond %d: %+v, %+v", m.index, b, m.operation(2))
 	}
 }

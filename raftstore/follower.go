@@ -26,15 +26,15 @@ func clusterOf(txn *memdb.Txn, instance string) string {
 
 // beginOnlineUpgrade gives c a migration and a follower on the same hosts.
 func (t *tx) beginOnlineUpgrade(c *model.Cluster) error {
-	if c.Migration != nil || t.followerOf(c.Name) != nil {
+	if c.Status.Migration != nil || t.followerOf(c.Name) != nil {
 		return model.Errorf(model.CodeConflict, "an earlier migration of %s has not ended", c.Name).
 			WithHint("see pgctl status %s, and try again", c.Name)
 	}
 
-	u := *c.Upgrade
+	u := *c.Status.Upgrade
 	u.Phase = model.UpgradeReplicating
-	c.Upgrade = &u
-	c.Migration = &model.Migration{Kind: model.MigrationUpgrade, Phase: model.MigrationCopying, Revision: t.index}
+	c.Status.Upgrade = &u
+	c.Status.Migration = &model.Migration{Kind: model.MigrationUpgrade, Phase: model.MigrationCopying, Revision: t.index}
 
 	put := PutCluster{Cluster: c.NewFollower()}
 	if err := put.check(); err != nil {
@@ -45,9 +45,9 @@ func (t *tx) beginOnlineUpgrade(c *model.Cluster) error {
 	}
 
 	f := *t.followerOf(c.Name)
-	f.OSUser = c.OSUser
-	f.Volumes.Grown = c.Volumes.Grown
-	c.OtherPort = f.Port
+	f.Status.OSUser = c.Status.OSUser
+	f.Status.Volumes.Grown = c.Status.Volumes.Grown
+	c.Status.OtherPort = f.Status.Port
 	t.putCluster(&f)
 	t.putCluster(c)
 
@@ -56,7 +56,7 @@ func (t *tx) beginOnlineUpgrade(c *model.Cluster) error {
 		if i.Desired == model.DesiredRemoved || i.MoveTo != "" {
 			continue
 		}
-		ordinal := f.FirstOrdinal + i.Ordinal%model.OrdinalRange
+		ordinal := f.Status.Data.FirstOrdinal + i.Ordinal%model.OrdinalRange
 		name := model.InstanceName(f.Name, ordinal)
 		place.Put = append(place.Put, model.Instance{
 			Name:        name,
@@ -77,10 +77,10 @@ func (t *tx) beginOnlineUpgrade(c *model.Cluster) error {
 // updateFollower begins an online upgrade that a cluster has just been given, or passes its spec on to its follower.
 func (t *tx) updateFollower(cluster string) error {
 	c := new(*find[model.Cluster](t, clustersTable, cluster))
-	if c.Migration.Is(model.MigrationUpgrade) {
+	if c.Status.Migration.Is(model.MigrationUpgrade) {
 		return PutCluster{Cluster: c.Follow(*t.followerOf(c.Name))}.put(t)
 	}
-	if c.Spec.OnlineUpgrade && c.Upgrade.In(model.UpgradeChecking) {
+	if c.Spec.OnlineUpgrade && c.Status.Upgrade.In(model.UpgradeChecking) {
 		return t.beginOnlineUpgrade(c)
 	}
 	return nil
@@ -94,32 +94,32 @@ func (t *tx) exchange(c, f *model.Cluster) {
 	t.demote(c)
 	t.promote(f)
 
-	u := *c.Upgrade
+	u := *c.Status.Upgrade
 	u.Phase = model.UpgradeCompleted
 	u.Revision = t.index
-	if !c.Migration.Reversed {
+	if !c.Status.Migration.Reversed {
 		u.Phase = model.UpgradeReplicating
 		u.Parameters = c.Spec.Parameters
-		u.Tuned = c.Tuned
+		u.Tuned = c.Status.Tuned
 	}
-	c.Upgrade = &u
-	c.Rollback = nil
-	f.Rollback = nil
+	c.Status.Upgrade = &u
+	c.Status.Rollback = nil
+	f.Status.Rollback = nil
 	f.Revision = t.index
 
 	swap(&c.Spec.Version, &f.Spec.Version)
 	swap(&c.Spec.Parameters, &f.Spec.Parameters)
 	swap(&c.Spec.Tags, &f.Spec.Tags)
-	swap(&c.Tuned, &f.Tuned)
-	swap(&c.FirstOrdinal, &f.FirstOrdinal)
-	swap(&c.Demoted, &f.Demoted)
-	swap(&c.Origin, &f.Origin)
-	swap(&c.Cutover, &f.Cutover)
-	swap(&c.Backups, &f.Backups)
-	swap(&c.SecondBackups, &f.SecondBackups)
-	swap(&c.Unarchived, &f.Unarchived)
-	swap(&c.Replaced, &f.Replaced)
-	swap(&c.Volumes, &f.Volumes)
+	swap(&c.Status.Tuned, &f.Status.Tuned)
+	swap(&c.Status.Data.FirstOrdinal, &f.Status.Data.FirstOrdinal)
+	swap(&c.Status.Data.Demoted, &f.Status.Data.Demoted)
+	swap(&c.Status.Data.Origin, &f.Status.Data.Origin)
+	swap(&c.Status.Data.Cutover, &f.Status.Data.Cutover)
+	swap(&c.Status.Data.Backups, &f.Status.Data.Backups)
+	swap(&c.Status.Data.SecondBackups, &f.Status.Data.SecondBackups)
+	swap(&c.Status.Data.Unarchived, &f.Status.Data.Unarchived)
+	swap(&c.Status.Replaced, &f.Status.Replaced)
+	swap(&c.Status.Volumes, &f.Status.Volumes)
 
 	for _, view := range f.Repositories() { // outdates reports on the other data
 		state := view.BackupState()
@@ -130,13 +130,13 @@ func (t *tx) exchange(c, f *model.Cluster) {
 
 	// Consumers come to the same address, so their records stay, and keep declared slots from being created empty.
 	consumers := c.ConsumerSlots()
-	records := c.LogicalSlots
-	c.LogicalSlots = nil
-	f.LogicalSlots = nil
+	records := c.Status.Data.LogicalSlots
+	c.Status.Data.LogicalSlots = nil
+	f.Status.Data.LogicalSlots = nil
 	for _, s := range records {
 		s.Gap = "a cutover has replaced the data"
 		if slices.Contains(consumers, s.Name) {
-			c.LogicalSlots = append(c.LogicalSlots, s)
+			c.Status.Data.LogicalSlots = append(c.Status.Data.LogicalSlots, s)
 		}
 	}
 
@@ -187,7 +187,7 @@ func renamed(g, replaced model.Generation) model.Generation {
 // history, but have no rows while the follower writes to them.
 func (s *State) FormerSeries(cluster string) (all []model.SeriesEntry) {
 	f, _ := s.Cluster(model.FollowerOf(cluster))
-	if f.Demoted == nil || f.Name == cluster {
+	if f.Status.Data.Demoted == nil || f.Name == cluster {
 		return nil
 	}
 

@@ -175,7 +175,7 @@ func TestRestartAllServers(t *testing.T) {
 		g.start(i)
 	}
 	s := g.stores[g.leader()]
-	if c, ok := s.State().Cluster("shop"); !ok || c.Port != 5432 {
+	if c, ok := s.State().Cluster("shop"); !ok || c.Status.Port != 5432 {
 		t.Fatalf("%+v", c)
 	}
 	index = apply(t, s, PutSetting{Key: "again"})

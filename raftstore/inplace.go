@@ -24,24 +24,24 @@ func (c SetRestore) apply(t *tx) error {
 		return err
 	}
 
-	if old.Deleted != nil || c.Restore != nil && c.Restore.Origin == nil && len(old.Replaced) == 0 {
+	if old.Deleted != nil || c.Restore != nil && c.Restore.Origin == nil && len(old.Status.Replaced) == 0 {
 		return model.Errorf(model.CodeRefused, "cluster %s is deleted, or has no earlier data", c.Cluster)
 	}
-	if old.Upgrade.Exclusive() {
+	if old.Status.Upgrade.Exclusive() {
 		return errUpgrading(old)
 	}
 	if err := old.CheckNotMigrating("replace the data of"); err != nil {
 		return err
 	}
 	// A restore that has begun may still be completed or given up.
-	beginsReplacing := c.Restore != nil && old.Restore == nil && t.systemID(c.Cluster) != ""
+	beginsReplacing := c.Restore != nil && old.Status.Restore == nil && t.systemID(c.Cluster) != ""
 	if err := old.CheckUnprotected("replace the data of"); err != nil && beginsReplacing {
 		return err
 	}
 
 	next := *old
 	next.Revision = t.index
-	next.Restore = c.Restore
+	next.Status.Restore = c.Restore
 	t.putCluster(&next)
 	if !c.Restore.Stops() {
 		return nil
@@ -81,18 +81,18 @@ func (c ReplaceData) apply(t *tx) error {
 	if l := find[model.Leadership](t, leadershipsTable, c.Cluster); l != nil {
 		leadership = *l
 	}
-	if c.Expect != old.Revision || c.Leadership != ExpectLeadership(leadership) || !old.Restore.Stops() {
+	if c.Expect != old.Revision || c.Leadership != ExpectLeadership(leadership) || !old.Status.Restore.Stops() {
 		return model.Errorf(model.CodeConflict, "cluster %s was modified concurrently", c.Cluster)
 	}
 
 	current := old.Generation(leadership, t.instancesOf(c.Cluster))
 	current.Until = t.at
 	next := *old
-	incoming := model.Generation{Origin: old.Restore.Origin}
+	incoming := model.Generation{Origin: old.Status.Restore.Origin}
 	if incoming.Origin == nil { // an undo
-		last := len(old.Replaced) - 1
-		next.Replaced = old.Replaced[:last]
-		incoming = old.Replaced[last]
+		last := len(old.Status.Replaced) - 1
+		next.Status.Replaced = old.Status.Replaced[:last]
+		incoming = old.Status.Replaced[last]
 	} else {
 		incoming.Instances, err = c.renew(current.Instances)
 		if err != nil {
@@ -102,27 +102,27 @@ func (c ReplaceData) apply(t *tx) error {
 
 	rolledBack := rollBackUpgrade(t, &next, &current, incoming)
 	if leadership.SystemID != "" || rolledBack { // otherwise a restore has failed, and there is nothing to keep
-		next.Replaced = appendGeneration(next.Replaced, current)
+		next.Status.Replaced = appendGeneration(next.Status.Replaced, current)
 	}
 	next.Revision = t.index
-	next.Restore = nil
-	next.Origin = incoming.Origin
+	next.Status.Restore = nil
+	next.Status.Data.Origin = incoming.Origin
 
 	switch {
 	case rolledBack:
 		t.endSeries(old, model.EndedByRollback)
-	case old.Restore.Origin == nil:
+	case old.Status.Restore.Origin == nil:
 		t.endSeries(old, model.EndedByUndo)
 	default:
 		t.endSeries(old, model.EndedByRestore)
 	}
 
 	const gap = "the cluster has returned to earlier data"
-	next.LogicalSlots = slices.Clone(next.LogicalSlots)
-	for i := range next.LogicalSlots {
-		next.LogicalSlots[i].Gap = gap
+	next.Status.Data.LogicalSlots = slices.Clone(next.Status.Data.LogicalSlots)
+	for i := range next.Status.Data.LogicalSlots {
+		next.Status.Data.LogicalSlots[i].Gap = gap
 	}
-	if !old.Upgrade.In(model.UpgradeRollingBack) { // otherwise the new version has never opened
+	if !old.Status.Upgrade.In(model.UpgradeRollingBack) { // otherwise the new version has never opened
 		keepSubscriptionGaps(old, &next, gap)
 	}
 

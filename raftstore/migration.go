@@ -38,7 +38,7 @@ func findMigrating(t *tx, name string, revision uint64) (*model.Cluster, error) 
 	if err != nil {
 		return nil, err
 	}
-	if c.Migration == nil || c.Migration.Revision != revision {
+	if c.Status.Migration == nil || c.Status.Migration.Revision != revision {
 		return nil, model.Errorf(model.CodeConflict, "the migration of %s was modified concurrently", name)
 	}
 	return new(*c), nil
@@ -50,18 +50,18 @@ func (c SetMigration) apply(t *tx) error {
 		return err
 	}
 
-	old := *next.Migration
+	old := *next.Status.Migration
 	m := c.Migration
 	switch {
 	case c.StatusOnly:
 		old.Status = m.Status
-		next.Migration = &old
+		next.Status.Migration = &old
 		t.put(clustersTable, next)
 		return nil
 	case c.Remove != old.In(model.MigrationEnding) || m.Kind != old.Kind || m.Reversed != old.Reversed:
 		return model.Errorf(model.CodeConflict, "the migration of %s is %s", c.Cluster, old.Phase)
 	case c.Remove:
-		next.Migration = nil
+		next.Status.Migration = nil
 		t.putCluster(next)
 		return nil
 	case m.In(model.MigrationEnding):
@@ -72,7 +72,7 @@ func (c SetMigration) apply(t *tx) error {
 
 	m.Revision = t.index
 	m.Status = model.MigrationStatus{}
-	next.Migration = &m
+	next.Status.Migration = &m
 	t.putCluster(next)
 
 	if m.In(model.MigrationCopying) {
@@ -102,23 +102,23 @@ func (t *tx) backUpSubscriber(c *model.Cluster) error {
 
 // endMigration moves the migration of c, which the caller must store, to its last phase.
 func (t *tx) endMigration(c *model.Cluster) error {
-	m := *c.Migration
+	m := *c.Status.Migration
 	m.Phase = model.MigrationEnding
 	m.Revision = t.index
 	m.Status = model.MigrationStatus{}
-	c.Migration = &m
+	c.Status.Migration = &m
 	c.Revision = t.index
 	t.cancelLast(c.Name, model.OpCopy, "the "+string(m.Kind)+" was given up")
 
-	if c.Upgrade.In(model.UpgradeReplicating) {
-		u := *c.Upgrade
+	if c.Status.Upgrade.In(model.UpgradeReplicating) {
+		u := *c.Status.Upgrade
 		u.Phase = model.UpgradeCanceled
 		u.Revision = t.index
-		c.Upgrade = &u
+		c.Status.Upgrade = &u
 	}
 
 	if f := t.followerOf(c.Name); f != nil && f.Deleted == nil {
-		return DeleteCluster{Name: f.Name, DiscardWAL: f.Demoted == nil}.delete(t, f)
+		return DeleteCluster{Name: f.Name, DiscardWAL: f.Status.Data.Demoted == nil}.delete(t, f)
 	}
 	return nil
 }
@@ -127,19 +127,19 @@ func (t *tx) endMigration(c *model.Cluster) error {
 // precede keepUpgrade.
 func keepMigration(t *tx, old, next *model.Cluster) error {
 	if old.Revision != 0 || !model.IsFollower(next.Name) {
-		next.FirstOrdinal = old.FirstOrdinal
-		next.OtherPort = old.OtherPort
-		next.Demoted = old.Demoted
+		next.Status.Data.FirstOrdinal = old.Status.Data.FirstOrdinal
+		next.Status.OtherPort = old.Status.OtherPort
+		next.Status.Data.Demoted = old.Status.Data.Demoted
 	}
-	next.Migration = old.Migration
+	next.Status.Migration = old.Status.Migration
 	if old.Revision == 0 && next.Spec.Import.Enabled() {
-		next.Migration = &model.Migration{Kind: model.MigrationImport, Phase: model.MigrationCopying, Revision: t.index}
+		next.Status.Migration = &model.Migration{Kind: model.MigrationImport, Phase: model.MigrationCopying, Revision: t.index}
 	}
 
 	if err := old.CheckMigration(next); err != nil {
 		return err
 	}
-	if old.Upgrade.In(model.UpgradeReplicating) && next.Upgrade == nil { // the manifest has withdrawn it
+	if old.Status.Upgrade.In(model.UpgradeReplicating) && next.Status.Upgrade == nil { // the manifest has withdrawn it
 		return t.endMigration(next)
 	}
 	return nil
@@ -169,7 +169,7 @@ func (c CompleteCutover) apply(t *tx) error {
 		return err
 	}
 
-	old := next.Migration
+	old := next.Status.Migration
 	if !old.In(model.MigrationFenced) || next.Deleted != nil || !t.isSteady(c.Cluster, old.Cutover.Epoch) ||
 		old.Kind == model.MigrationUpgrade && !t.isSteady(model.FollowerOf(c.Cluster), c.FollowerEpoch) {
 		return model.Errorf(model.CodeConflict, "a primary has changed during the cutover of %s", c.Cluster)
@@ -183,7 +183,7 @@ func (c CompleteCutover) apply(t *tx) error {
 	m.Status = model.MigrationStatus{}
 	m.Copies = 0
 	m.Error = ""
-	next.Migration = &m
+	next.Status.Migration = &m
 	next.Revision = t.index
 
 	switch {
@@ -208,8 +208,8 @@ func (t *tx) isSteady(cluster string, epoch model.Epoch) bool {
 
 // demote records that the data of c stops taking writes.
 func (t *tx) demote(c *model.Cluster) {
-	c.Demoted = new(c.BackupState().Archived)
-	c.Demoted.Time = t.at
+	c.Status.Data.Demoted = new(c.BackupState().Archived)
+	c.Status.Data.Demoted.Time = t.at
 }
 
 // promote records that the data of c begins to take writes.
@@ -220,7 +220,7 @@ func (t *tx) promote(c *model.Cluster) {
 		state.FlushWanted = t.index
 		c.SetBackupState(state)
 	}
-	c.Demoted = nil
+	c.Status.Data.Demoted = nil
 	t.touch(BackupsTopic)
 }
 

@@ -35,11 +35,11 @@ func (m *testFSM) raiseEpoch(name string) {
 
 // migrate moves the migration of shop to a phase, and returns the command that would complete a cutover there.
 func (m *testFSM) migrate(phase model.MigrationPhase) CompleteCutover {
-	next := *m.cluster("shop").Migration
+	next := *m.cluster("shop").Status.Migration
 	next.Phase = phase
 	next.Cutover.Epoch = m.epoch("shop")
 	m.must(SetMigration{Cluster: "shop", Migration: next})
-	return CompleteCutover{Cluster: "shop", Migration: *m.cluster("shop").Migration, FollowerEpoch: m.epoch(follower)}
+	return CompleteCutover{Cluster: "shop", Migration: *m.cluster("shop").Status.Migration, FollowerEpoch: m.epoch(follower)}
 }
 
 func newOnlineUpgrade(t *testing.T) *testFSM { return newOnlineUpgradeOf(t, declare(16, "1MB")) }
@@ -106,12 +106,12 @@ func TestCutoverNeedsAnUnbrokenFence(t *testing.T) {
 func TestCutoverExchangesTheData(t *testing.T) {
 	m := newOnlineUpgrade(t)
 	m.must(declareOnline(18, "3MB"))
-	port := m.cluster("shop").Port
+	port := m.cluster("shop").Status.Port
 	expect := func(name string, version int, workMem, instance string) {
 		t.Helper()
 		s := m.cluster(name).Spec
 		if i, _ := m.state().Instance(instance); s.Version != version || s.Parameters["work_mem"] != workMem ||
-			s.Parameters["wal_level"] != "logical" || i.Cluster != name || m.cluster("shop").Port != port {
+			s.Parameters["wal_level"] != "logical" || i.Cluster != name || m.cluster("shop").Status.Port != port {
 			t.Fatalf("%s: %+v\n%+v", name, s, i)
 		}
 	}
@@ -141,7 +141,7 @@ func TestFollowerGoesWithItsUpgrade(t *testing.T) {
 		"withdrawn": declareOnline(16, "1MB"), "deleted": DeleteCluster{Name: "shop"},
 	} {
 		m := newOnlineUpgrade(t)
-		if m.must(end); m.cluster(follower).Deleted == nil || !m.cluster("shop").Migration.In(model.MigrationEnding) {
+		if m.must(end); m.cluster(follower).Deleted == nil || !m.cluster("shop").Status.Migration.In(model.MigrationEnding) {
 			t.Errorf("%s: the follower remains", name)
 		}
 	}
@@ -149,7 +149,7 @@ func TestFollowerGoesWithItsUpgrade(t *testing.T) {
 
 func TestThinCloneIsDiscardedAfterItsCutover(t *testing.T) {
 	thin := declare(16, "1MB")
-	thin.Cluster.Origin = &model.Origin{Host: "h1", Clone: model.Clone{Thin: true}}
+	thin.Cluster.Status.Data.Origin = &model.Origin{Host: "h1", Clone: model.Clone{Thin: true}}
 	m := newOnlineUpgradeOf(t, thin)
 	m.must(m.migrate(model.MigrationFenced))
 	if m.must(DiscardThinClone{Name: follower}); m.cluster(follower).Deleted == nil || m.cluster("shop").Deleted != nil {

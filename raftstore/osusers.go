@@ -8,17 +8,17 @@ import "github.com/pgctl/pgctl/model"
 // cluster of the same name and team.
 func assignOSUser(t *tx, old, next *model.Cluster) error {
 	if old.Revision != 0 {
-		next.OSUser = old.OSUser
+		next.Status.OSUser = old.Status.OSUser
 		return nil
 	}
-	if next.OSUser == 0 {
+	if next.Status.OSUser == 0 {
 		return nil
 	}
 
 	taken := map[model.OSUser]bool{}
 	former := map[model.OSUser]bool{} // of the team's purged clusters
 	for c := range rows[model.Cluster](t.txn, clustersTable, "id_prefix", "") {
-		taken[c.OSUser] = true
+		taken[c.Status.OSUser] = true
 	}
 	for p := range rows[Purged](t.txn, purgedTable, "id_prefix", "") {
 		taken[p.OSUser] = taken[p.OSUser] || p.Cluster != next.Name || p.Team != next.Team
@@ -27,16 +27,16 @@ func assignOSUser(t *tx, old, next *model.Cluster) error {
 		}
 	}
 
-	if len(former) >= model.OSUsers/2 && (!former[next.OSUser] || taken[next.OSUser]) {
+	if len(former) >= model.OSUsers/2 && (!former[next.Status.OSUser] || taken[next.Status.OSUser]) {
 		return model.Errorf(model.CodeRefused, "the purged clusters of team %s hold half of all OS users", next.Team).
 			At("metadata.name").WithHint("reuse the name of one of them")
 	}
 
 	for range model.OSUsers {
-		if !taken[next.OSUser] {
+		if !taken[next.Status.OSUser] {
 			return nil
 		}
-		next.OSUser = next.OSUser.Next()
+		next.Status.OSUser = next.Status.OSUser.Next()
 	}
 	return model.Errorf(model.CodeConflict, "all %d OS users belong to current or purged clusters", model.OSUsers).
 		WithHint("reuse the name of a purged cluster, or set isolate_clusters to false")

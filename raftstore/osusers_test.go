@@ -11,9 +11,9 @@ func TestOSUsers(t *testing.T) {
 	m := newTestFSM(t)
 	put := func(name, team string, proposed, want model.OSUser) {
 		t.Helper()
-		m.must(PutCluster{Cluster: model.Cluster{Name: name, Team: team, OSUser: proposed}})
-		if c, _ := m.state().Cluster(name); c.OSUser != want {
-			t.Errorf("%s of team %s has user %d, want %d", name, team, c.OSUser, want)
+		m.must(PutCluster{Cluster: model.Cluster{Name: name, Team: team, Status: model.Status{OSUser: proposed}}})
+		if c, _ := m.state().Cluster(name); c.Status.OSUser != want {
+			t.Errorf("%s of team %s has user %d, want %d", name, team, c.Status.OSUser, want)
 		}
 	}
 	put("shop", "acme", last, last)
@@ -22,7 +22,10 @@ func TestOSUsers(t *testing.T) {
 	put("blog", "acme", last, first)
 	put("old", "acme", 0, 0)
 	put("old", "acme", last, 0) // its files belong to postgres
-	m.fails(model.CodeInvalid, "osUser", PutCluster{Cluster: model.Cluster{Name: "evil", OSUser: 1000}})
+	m.fails(model.CodeInvalid, "osUser", PutCluster{Cluster: model.Cluster{
+		Name:   "evil",
+		Status: model.Status{OSUser: 1000},
+	}})
 
 	m.must(SetLeadership{Next: model.Leadership{
 		Cluster: "shop", Mode: model.Quorum, Epoch: 1, Phase: model.Bootstrapping, SystemID: "7",

@@ -39,8 +39,8 @@ func (t *tx) markPurged(c *model.Cluster) {
 	mark := func(p Purged) {
 		p.Cluster = model.BaseName(c.Name)
 		p.At = t.at
-		if c.OSUser != 0 {
-			p.OSUser = c.OSUser
+		if c.Status.OSUser != 0 {
+			p.OSUser = c.Status.OSUser
 			p.Team = c.Team
 		}
 		t.put(purgedTable, &p)
@@ -48,13 +48,13 @@ func (t *tx) markPurged(c *model.Cluster) {
 
 	if l := find[model.Leadership](t, leadershipsTable, c.Name); l != nil && l.SystemID != "" {
 		mark(Purged{SystemID: l.SystemID})
-	} else if c.Origin != nil || len(c.Replaced) > 0 || model.IsFollower(c.Name) {
+	} else if c.Status.Data.Origin != nil || len(c.Status.Replaced) > 0 || model.IsFollower(c.Name) {
 		for _, i := range t.instancesOf(c.Name) {
 			mark(Purged{Incarnation: i.Incarnation})
 		}
 	}
 
-	for _, g := range c.Replaced {
+	for _, g := range c.Status.Replaced {
 		if g.Leadership.SystemID != "" {
 			mark(Purged{SystemID: g.Leadership.SystemID})
 			continue
@@ -75,7 +75,7 @@ func (s *State) IsPurged(cluster, systemID string, incarnation model.Incarnation
 
 	c, _ := s.Cluster(cluster)
 	l, _ := s.Leadership(cluster)
-	kept := slices.ContainsFunc(c.Replaced, func(g model.Generation) bool { return g.Leadership.SystemID == systemID })
+	kept := slices.ContainsFunc(c.Status.Replaced, func(g model.Generation) bool { return g.Leadership.SystemID == systemID })
 	return marked(Purged{Incarnation: incarnation, Cluster: cluster}) ||
 		marked(Purged{SystemID: systemID, Cluster: cluster}) && l.SystemID != systemID && !kept
 }

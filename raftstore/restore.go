@@ -279,11 +279,11 @@ func (t *tx) resetRestoredCluster(c *model.Cluster) {
 		c.Deleted.At = t.at
 		c.Deleted.Kept = 0
 	}
-	c.Restore = nil // it has since been carried out or canceled
-	c.Upgrade = afterStoreRestore(c, t.index)
-	c.Migration = migrationAfterStoreRestore(c.Migration, t.index)
+	c.Status.Restore = nil // it has since been carried out or canceled
+	c.Status.Upgrade = afterStoreRestore(c, t.index)
+	c.Status.Migration = migrationAfterStoreRestore(c.Status.Migration, t.index)
 
-	for _, b := range []*model.BackupState{c.Backups, c.SecondBackups} {
+	for _, b := range []*model.BackupState{c.Status.Data.Backups, c.Status.Data.SecondBackups} {
 		if b != nil { // the indexes may be those of another Raft group
 			b.Revision = t.index
 			b.Flushed = 0
@@ -291,8 +291,8 @@ func (t *tx) resetRestoredCluster(c *model.Cluster) {
 		}
 	}
 
-	for i := range c.Replaced {
-		l := &c.Replaced[i].Leadership
+	for i := range c.Status.Replaced {
+		l := &c.Status.Replaced[i].Leadership
 		l.Phase = model.Unknown
 		l.CatchUp = nil
 	}

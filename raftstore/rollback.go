@@ -22,7 +22,7 @@ func (c RollBackParameters) allowedFor(state *State, host string) bool {
 func (c RollBackParameters) cluster(state *State) model.Cluster {
 	next, _ := state.Cluster(c.Cluster)
 	next.Spec.Parameters = c.Parameters
-	next.Rollback = &model.Rollback{}
+	next.Status.Rollback = &model.Rollback{}
 	return next
 }
 
@@ -39,7 +39,7 @@ func (c RollBackParameters) apply(t *tx) error {
 	next := *old
 	next.Revision = t.index
 	next.Spec.Parameters = c.Parameters
-	next.Rollback = &model.Rollback{Parameters: changed, Instance: c.Instance, Reason: c.Reason}
+	next.Status.Rollback = &model.Rollback{Parameters: changed, Instance: c.Instance, Reason: c.Reason}
 	t.putCluster(&next)
 
 	return RecordEvents{[]model.Event{{
@@ -47,6 +47,6 @@ func (c RollBackParameters) apply(t *tx) error {
 		Cluster:  c.Cluster,
 		Instance: c.Instance,
 		Kind:     "spec.rolled_back",
-		Message:  next.Rollback.Summary() + ", and instances that already use it will restart: " + c.Reason,
+		Message:  next.Status.Rollback.Summary() + ", and instances that already use it will restart: " + c.Reason,
 	}}}.apply(t)
 }

@@ -23,12 +23,12 @@ func TestRollBackParameters(t *testing.T) {
 	m.must(rollback)
 	after, _ := m.state().Cluster("shop")
 	if len(after.Spec.Parameters) != 1 || after.Spec.Instances != 3 || after.Revision == before.Revision ||
-		after.Rollback == nil || !slices.Equal(after.Rollback.Parameters, []string{"shared_buffers"}) {
+		after.Status.Rollback == nil || !slices.Equal(after.Status.Rollback.Parameters, []string{"shared_buffers"}) {
 		t.Fatalf("after the rollback: %+v", after)
 	}
 	m.must(PutCluster{Cluster: after})
 	m.fails(model.CodeConflict, "revision", rollback) // a late one must not undo the user's next change
-	if next, _ := m.state().Cluster("shop"); next.Rollback != nil {
-		t.Errorf("the next change keeps %+v", next.Rollback)
+	if next, _ := m.state().Cluster("shop"); next.Status.Rollback != nil {
+		t.Errorf("the next change keeps %+v", next.Status.Rollback)
 	}
 }

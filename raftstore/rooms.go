@@ -18,7 +18,7 @@ const DefaultOvercommit = 1.0
 
 // reservingIndex finds the few clusters that have reserved room for instances that are not placed yet.
 var reservingIndex = index[model.Cluster]{"reserving", func(c *model.Cluster) string {
-	if len(c.Reserved) == 0 {
+	if len(c.Status.Reserved) == 0 {
 		return ""
 	}
 	return "yes"
@@ -67,7 +67,7 @@ func newLedger(txn *memdb.Txn, byHost hostIndex, pending []model.Cluster) ledger
 	}
 
 	reserve := func(c *model.Cluster) {
-		for _, host := range c.Reserved {
+		for _, host := range c.Status.Reserved {
 			if c.Deleted == nil {
 				l.reserving[host] = append(l.reserving[host], c)
 			}
@@ -124,13 +124,13 @@ func reportingHost(txn *memdb.Txn, name string) *model.Host {
 func (l ledger) checkGrowth(next *model.Cluster) error {
 	old := get[model.Cluster](l.txn, clustersTable, next.Name)
 	short := placement.Shortages{}
-	for _, host := range next.Reserved {
+	for _, host := range next.Status.Reserved {
 		h := reportingHost(l.txn, host)
 		if h == nil {
 			continue
 		}
 		more := placement.Demand(next, h)
-		if old != nil && slices.Contains(old.Reserved, host) {
+		if old != nil && slices.Contains(old.Status.Reserved, host) {
 			more = more.Beyond(placement.Demand(old, h))
 		}
 		short[host] = l.lacks(h, more)
@@ -161,7 +161,7 @@ func withPool(i *model.Instance, c *model.Cluster) *model.Instance {
 
 // reserveRoom is the part of PutCluster that concerns capacity. old is the zero value for a new cluster.
 func reserveRoom(t *tx, old, next *model.Cluster) error {
-	next.Reserved = stillReserved(t, next)
+	next.Status.Reserved = stillReserved(t, next)
 	if err := newLedger(t.txn, t.derived.byHost, nil).checkGrowth(next); err != nil {
 		return err
 	}
@@ -182,11 +182,11 @@ func reserveRoom(t *tx, old, next *model.Cluster) error {
 // stillReserved returns c.Reserved without the hosts that have an instance, and with no more hosts than instances are
 // missing.
 func stillReserved(t *tx, c *model.Cluster) []string {
-	if len(c.Reserved) == 0 {
+	if len(c.Status.Reserved) == 0 {
 		return nil
 	}
 
-	hosts := slices.Clone(c.Reserved)
+	hosts := slices.Clone(c.Status.Reserved)
 	missing := c.Spec.Instances
 	for i := range rows[model.Instance](t.txn, instancesTable, "id_prefix", c.Name+"\x00") {
 		hosts = slices.DeleteFunc(hosts, func(host string) bool { return host == i.Host })
@@ -203,9 +203,9 @@ func stillReserved(t *tx, c *model.Cluster) []string {
 
 // releaseReserved drops the reservations of c that its instances have made unnecessary.
 func releaseReserved(t *tx, c *model.Cluster) {
-	if reserved := stillReserved(t, c); len(reserved) != len(c.Reserved) {
+	if reserved := stillReserved(t, c); len(reserved) != len(c.Status.Reserved) {
 		next := *c
-		next.Reserved = reserved
+		next.Status.Reserved = reserved
 		t.put(clustersTable, &next)
 	}
 }
@@ -215,7 +215,7 @@ func releaseReserved(t *tx, c *model.Cluster) {
 func checkRoomForNew(t *tx, c *model.Cluster, put []model.Instance) error {
 	short := placement.Shortages{}
 	for _, i := range put {
-		if i.Revision != 0 || slices.Contains(c.Reserved, i.Host) {
+		if i.Revision != 0 || slices.Contains(c.Status.Reserved, i.Host) {
 			continue
 		}
 		if h := reportingHost(t.txn, i.Host); h != nil && !isReplacing(t, c) {

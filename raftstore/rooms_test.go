@@ -24,7 +24,7 @@ func newSizedFSM(t *testing.T) *testFSM {
 
 func sizedCluster(name string, memoryGiB int64, reserved ...string) PutCluster {
 	spec := model.ClusterSpec{Instances: 1, VolumeSize: "40Gi", Resources: model.Resources{MemoryRequest: memoryGiB * gib}}
-	return PutCluster{Cluster: model.Cluster{Name: name, Spec: spec, Reserved: reserved}}
+	return PutCluster{Cluster: model.Cluster{Name: name, Spec: spec, Status: model.Status{Reserved: reserved}}}
 }
 
 func placeOn(instance, host string) SetInstances {
@@ -50,8 +50,8 @@ func TestRoomIsTakenOnce(t *testing.T) {
 
 	// The controller may choose another host, which frees the reserved one.
 	m.must(placeOn("shop-0", "db2"))
-	if c, _ := m.state().Cluster("shop"); c.Reserved != nil {
-		t.Errorf("shop still reserves %v", c.Reserved)
+	if c, _ := m.state().Cluster("shop"); c.Status.Reserved != nil {
+		t.Errorf("shop still reserves %v", c.Status.Reserved)
 	}
 	m.must(placeOn("blog-0", "db1"), shop) // a stale copy reserves nothing
 	if got := m.state().Rooms()["db1"].Reserved[placement.Memory]; got != 5*gib {

@@ -13,10 +13,10 @@ import (
 
 // PasswordSource returns the cluster whose passwords the standby cluster c shares.
 func (s *State) PasswordSource(c *model.Cluster) (model.Cluster, bool) {
-	if c.Origin == nil {
+	if c.Status.Data.Origin == nil {
 		return model.Cluster{}, false
 	}
-	source, exists := s.Cluster(c.Origin.Passwords)
+	source, exists := s.Cluster(c.Status.Data.Origin.Passwords)
 	own, _ := s.Leadership(c.Name)
 	other, _ := s.Leadership(source.Name)
 	return source, exists && sharesPasswords(c, &source, &own, &other)
@@ -49,7 +49,7 @@ func (s *State) HasSourcePassword(c *model.Cluster, role string) bool {
 
 // sharesPasswords compares the system identifiers, which differ once the source has been upgraded or created again.
 func sharesPasswords(c, source *model.Cluster, own, other *model.Leadership) bool {
-	return c.Spec.Standby.Enabled() && c.Origin != nil && c.Origin.Passwords == source.Name && c.Team == source.Team &&
+	return c.Spec.Standby.Enabled() && c.Status.Data.Origin != nil && c.Status.Data.Origin.Passwords == source.Name && c.Team == source.Team &&
 		(own == nil || own.SystemID == "" || other != nil && own.SystemID == other.SystemID)
 }
 
@@ -68,7 +68,7 @@ func (t *tx) sharePassword(source *model.Cluster, old, next model.Secret) {
 
 	var copies []model.Secret
 	for c := range rows[model.Cluster](t.txn, clustersTable, "id_prefix", "") {
-		if c.Origin == nil || c.Origin.Passwords != source.Name {
+		if c.Status.Data.Origin == nil || c.Status.Data.Origin.Passwords != source.Name {
 			continue
 		}
 		leadership := find[model.Leadership](t, leadershipsTable, c.Name)

@@ -17,7 +17,7 @@ func TestStandbyClustersSharePasswords(t *testing.T) {
 		put := putCluster(name)
 		put.Cluster.Team = team
 		put.Cluster.Spec.Standby.Cluster = "main"
-		put.Cluster.Origin = &model.Origin{Passwords: "main"}
+		put.Cluster.Status.Data.Origin = &model.Origin{Passwords: "main"}
 		put.Secrets = m.state().SharedPasswords(&put.Cluster)
 		if (len(put.Secrets) == 1) != (team == "") {
 			t.Errorf("%s starts with %v", name, put.Secrets)

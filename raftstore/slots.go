@@ -65,19 +65,19 @@ func (c UpdateSlot) apply(t *tx) error {
 	}
 
 	next := *old
-	next.LogicalSlots = slices.DeleteFunc(slices.Clone(old.LogicalSlots), func(s model.LogicalSlot) bool {
+	next.Status.Data.LogicalSlots = slices.DeleteFunc(slices.Clone(old.Status.Data.LogicalSlots), func(s model.LogicalSlot) bool {
 		return s.Name == slot.Name
 	})
 	switch {
 	case !exists && (c.Forget || !slot.Logical()):
 		return nil
-	case len(next.LogicalSlots) >= model.MaxLogicalSlots:
+	case len(next.Status.Data.LogicalSlots) >= model.MaxLogicalSlots:
 		return model.Errorf(model.CodeRefused, "pgctl protects at most %d logical slots", model.MaxLogicalSlots)
 	case !c.Forget:
-		next.LogicalSlots = append(next.LogicalSlots, slot)
-		slices.SortFunc(next.LogicalSlots, func(a, b model.LogicalSlot) int { return strings.Compare(a.Name, b.Name) })
-	case len(next.LogicalSlots) == 0:
-		next.LogicalSlots = nil
+		next.Status.Data.LogicalSlots = append(next.Status.Data.LogicalSlots, slot)
+		slices.SortFunc(next.Status.Data.LogicalSlots, func(a, b model.LogicalSlot) int { return strings.Compare(a.Name, b.Name) })
+	case len(next.Status.Data.LogicalSlots) == 0:
+		next.Status.Data.LogicalSlots = nil
 	}
 	t.putCluster(&next)
 
@@ -91,13 +91,13 @@ func (c UpdateSlot) apply(t *tx) error {
 // keepSlots gives next the records of old. A new cluster that is restored under its own name, as after a total loss,
 // has consumers that are ahead of it, so its declared logical slots begin as lost.
 func keepSlots(old, next *model.Cluster) {
-	next.LogicalSlots = old.LogicalSlots
+	next.Status.Data.LogicalSlots = old.Status.Data.LogicalSlots
 	if old.Revision != 0 || next.Spec.Clone.Cluster != next.Name {
 		return
 	}
 	for _, name := range slices.Sorted(maps.Keys(next.Spec.Slots)) {
-		if s := next.Spec.Slots[name]; s.Logical() && len(next.LogicalSlots) < model.MaxLogicalSlots {
-			next.LogicalSlots = append(next.LogicalSlots, model.LogicalSlot{Name: name, Slot: s, Gap: model.GapLost})
+		if s := next.Spec.Slots[name]; s.Logical() && len(next.Status.Data.LogicalSlots) < model.MaxLogicalSlots {
+			next.Status.Data.LogicalSlots = append(next.Status.Data.LogicalSlots, model.LogicalSlot{Name: name, Slot: s, Gap: model.GapLost})
 		}
 	}
 }

@@ -16,15 +16,15 @@ func TestGapOfSlotStaysUntilItIsForgotten(t *testing.T) {
 	m.must(putCluster("shop"), update(feed), lost, update(model.LogicalSlot{Name: "feed", Gap: "first"}), lost, found,
 		update(model.LogicalSlot{Name: "unknown", Gap: "ignored"}), update(feed), putCluster("shop"))
 	feed.Gap = "first"
-	if c, _ := m.state().Cluster("shop"); len(c.LogicalSlots) != 1 || c.LogicalSlots[0] != feed {
-		t.Errorf("slots: %+v", c.LogicalSlots)
+	if c, _ := m.state().Cluster("shop"); len(c.Status.Data.LogicalSlots) != 1 || c.Status.Data.LogicalSlots[0] != feed {
+		t.Errorf("slots: %+v", c.Status.Data.LogicalSlots)
 	}
 	if update(feed).allowedFor(m.state(), "stranger") {
 		t.Error("a host without an instance may record slots")
 	}
 	m.must(UpdateSlot{Cluster: "shop", Slot: feed, Forget: true})
-	if c, _ := m.state().Cluster("shop"); c.LogicalSlots != nil {
-		t.Errorf("after forgetting: %+v", c.LogicalSlots)
+	if c, _ := m.state().Cluster("shop"); c.Status.Data.LogicalSlots != nil {
+		t.Errorf("after forgetting: %+v", c.Status.Data.LogicalSlots)
 	}
 }
 
@@ -41,8 +41,8 @@ func TestSlotStaysUncheckedSinceTheFirstFailover(t *testing.T) {
 	}
 	for i, want := range []model.LSN{100, 0} {
 		m.must(UpdateSlot{Cluster: "shop", Slot: feed, Checked: failovers[i]})
-		if c, _ := m.state().Cluster("shop"); c.LogicalSlots[0].Unchecked != want {
-			t.Errorf("after the check of failover %d: %+v", i+1, c.LogicalSlots)
+		if c, _ := m.state().Cluster("shop"); c.Status.Data.LogicalSlots[0].Unchecked != want {
+			t.Errorf("after the check of failover %d: %+v", i+1, c.Status.Data.LogicalSlots)
 		}
 	}
 }

@@ -26,7 +26,7 @@ func (c CutOver) apply(t *tx) error {
 	next := *old
 	next.Revision = t.index
 	next.Spec.Standby = model.Standby{}
-	next.Cutover = &c.Cutover
+	next.Status.Data.Cutover = &c.Cutover
 	t.putCluster(&next)
 	return t.recordDeclared(old, &next)
 }

@@ -10,13 +10,13 @@ import (
 // keepSubscriptionGaps gives next the gaps in old of the subscriptions that it still declares, and gives the others
 // reason, if there is one. A publisher skips what was confirmed without an error, so only the store can know.
 func keepSubscriptionGaps(old, next *model.Cluster, reason string) {
-	next.SubscriptionGaps = nil
+	next.Status.Data.SubscriptionGaps = nil
 	for name := range next.Spec.Subscriptions {
-		if gap := cmp.Or(old.SubscriptionGaps[name], reason); gap != "" {
-			if next.SubscriptionGaps == nil {
-				next.SubscriptionGaps = map[string]string{}
+		if gap := cmp.Or(old.Status.Data.SubscriptionGaps[name], reason); gap != "" {
+			if next.Status.Data.SubscriptionGaps == nil {
+				next.Status.Data.SubscriptionGaps = map[string]string{}
 			}
-			next.SubscriptionGaps[name] = gap
+			next.Status.Data.SubscriptionGaps[name] = gap
 		}
 	}
 }

@@ -29,10 +29,10 @@ func TestLossyFailoverLeavesGapInSubscriptions(t *testing.T) {
 			{Timeline: 2, Parent: 1, Epoch: 1, Primary: next.Primary, State: model.TimelineAllocated, Reason: c.reason},
 		}
 		m.must(SetLeadership{Expect: ExpectLeadership(l), Next: next}, put)
-		if gaps := m.cluster("shop").SubscriptionGaps; (gaps["feed"] != "") != c.gap {
+		if gaps := m.cluster("shop").Status.Data.SubscriptionGaps; (gaps["feed"] != "") != c.gap {
 			t.Errorf("%s, %s: the gaps are %v", c.mode, c.reason, gaps)
 		}
-		if m.must(declare(16, "1MB"), put); m.cluster("shop").SubscriptionGaps != nil {
+		if m.must(declare(16, "1MB"), put); m.cluster("shop").Status.Data.SubscriptionGaps != nil {
 			t.Errorf("%s, %s: a subscription that is declared again has the gap", c.mode, c.reason)
 		}
 	}

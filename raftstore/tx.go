@@ -271,7 +271,7 @@ func (d *derived) markPort(row any, taken bool) {
 		return
 	}
 
-	for _, port := range []int{c.Port, c.PoolerPort, c.ReplicaPoolerPort} {
+	for _, port := range []int{c.Status.Port, c.Status.PoolerPort, c.Status.ReplicaPoolerPort} {
 		switch {
 		case port <= 0 || port > 65535:
 		case taken:

@@ -43,19 +43,19 @@ func (c SetUnarchived) apply(t *tx) error {
 	}
 
 	next := *old
-	next.Unarchived = slices.DeleteFunc(slices.Clone(old.Unarchived), func(w model.UnarchivedWAL) bool {
+	next.Status.Data.Unarchived = slices.DeleteFunc(slices.Clone(old.Status.Data.Unarchived), func(w model.UnarchivedWAL) bool {
 		return w.Host == c.Host && w.Instance == c.Instance
 	})
 
 	room := maxUnarchivedPerHost
-	for _, w := range next.Unarchived {
+	for _, w := range next.Status.Data.Unarchived {
 		if w.Host == c.Host {
 			room--
 		}
 	}
-	next.Unarchived = append(next.Unarchived, c.WAL[:min(len(c.WAL), room)]...)
-	if len(next.Unarchived) == 0 {
-		next.Unarchived = nil
+	next.Status.Data.Unarchived = append(next.Status.Data.Unarchived, c.WAL[:min(len(c.WAL), room)]...)
+	if len(next.Status.Data.Unarchived) == 0 {
+		next.Status.Data.Unarchived = nil
 	}
 
 	t.put(clustersTable, &next)
@@ -67,19 +67,19 @@ func (c SetUnarchived) apply(t *tx) error {
 func (t *tx) forgetUnarchived(host string, discard bool) error {
 	onHost := func(w model.UnarchivedWAL) bool { return w.Host == host }
 	for _, c := range slices.Collect(rows[model.Cluster](t.txn, clustersTable, "id_prefix", "")) {
-		at := slices.IndexFunc(c.Unarchived, onHost)
+		at := slices.IndexFunc(c.Status.Data.Unarchived, onHost)
 		if at < 0 {
 			continue
 		}
 		if !discard {
-			return model.Errorf(model.CodeRefused, "this would discard WAL that is not archived: %s", c.Unarchived[at]).
+			return model.Errorf(model.CodeRefused, "this would discard WAL that is not archived: %s", c.Status.Data.Unarchived[at]).
 				WithHint("run the daemon on %s until pgctl status %s no longer shows it, or use --discard-wal", host, c.Name)
 		}
 
 		next := *c
-		next.Unarchived = slices.DeleteFunc(slices.Clone(c.Unarchived), onHost)
-		if len(next.Unarchived) == 0 {
-			next.Unarchived = nil
+		next.Status.Data.Unarchived = slices.DeleteFunc(slices.Clone(c.Status.Data.Unarchived), onHost)
+		if len(next.Status.Data.Unarchived) == 0 {
+			next.Status.Data.Unarchived = nil
 		}
 		t.put(clustersTable, &next)
 		t.touch(BackupsTopic)

@@ -11,14 +11,14 @@ import (
 // keepUpgrade carries over the upgrade of a cluster whose spec changes. If next proposes one, its version and
 // parameters move there, and the spec keeps those of the data. If it does not, a pending upgrade is withdrawn.
 func keepUpgrade(t *tx, old, next *model.Cluster) error {
-	proposed := next.Upgrade != nil && old.Revision != 0
-	u := old.Upgrade
-	next.Upgrade = u
+	proposed := next.Status.Upgrade != nil && old.Revision != 0
+	u := old.Status.Upgrade
+	next.Status.Upgrade = u
 	switch {
 	case u.Exclusive(), proposed && u.In(model.UpgradeAnalyzing, model.UpgradeFinishing):
 		return errUpgrading(old)
 	case !proposed && old.UpgradePending():
-		next.Upgrade = nil
+		next.Status.Upgrade = nil
 		t.cancelLast(old.Name, model.OpUpgrade, "the manifest has withdrawn it")
 		return EndRollout{Cluster: old.Name, Work: model.WorkUpgrade}.apply(t)
 	case !proposed:
@@ -30,7 +30,7 @@ func keepUpgrade(t *tx, old, next *model.Cluster) error {
 	unchanged := old.UpgradePending() && u.To == next.Spec.Version && maps.Equal(u.Parameters, next.Spec.Parameters) &&
 		old.Spec.OnlineUpgrade == next.Spec.OnlineUpgrade
 	if !unchanged && !u.In(model.UpgradeReplicating) {
-		next.Upgrade = &model.Upgrade{
+		next.Status.Upgrade = &model.Upgrade{
 			From:       old.Spec.Version,
 			To:         next.Spec.Version,
 			Parameters: next.Spec.Parameters,
@@ -44,14 +44,14 @@ func keepUpgrade(t *tx, old, next *model.Cluster) error {
 		}
 	}
 
-	declared := *next.Upgrade
+	declared := *next.Status.Upgrade
 	declared.Parameters = next.Spec.Parameters
-	declared.Tuned = next.Tuned
-	next.Upgrade = &declared
+	declared.Tuned = next.Status.Tuned
+	next.Status.Upgrade = &declared
 
 	next.Spec.Version = old.Spec.Version
 	next.Spec.Parameters = parametersUntilUpgrade(old, next)
-	next.Tuned = old.Tuned
+	next.Status.Tuned = old.Status.Tuned
 	return nil
 }
 
@@ -86,7 +86,7 @@ func endRollout(t *tx, cluster string, u *model.Upgrade) error {
 }
 
 func errUpgrading(c *model.Cluster) error {
-	return model.Errorf(model.CodeConflict, "cluster %s is being upgraded to PostgreSQL %d", c.Name, c.Upgrade.To).
+	return model.Errorf(model.CodeConflict, "cluster %s is being upgraded to PostgreSQL %d", c.Name, c.Status.Upgrade.To).
 		WithHint("wait for it, or run pgctl major-upgrade rollback %s", c.Name)
 }
 
@@ -122,16 +122,16 @@ func (c SetUpgrade) apply(t *tx) error {
 		l = &model.Leadership{}
 	}
 	u := c.Upgrade
-	if old.Upgrade == nil || old.Upgrade.Revision != u.Revision || !c.follows(old, l) {
+	if old.Status.Upgrade == nil || old.Status.Upgrade.Revision != u.Revision || !c.follows(old, l) {
 		return model.Errorf(model.CodeConflict, "the upgrade of %s was modified concurrently", c.Cluster)
 	}
 
 	next := *old
-	entered := u.Phase != old.Upgrade.Phase
+	entered := u.Phase != old.Status.Upgrade.Phase
 	u.Revision = t.index
-	u.Step = old.Upgrade.Step
-	next.Upgrade = &u
-	if !entered && u.Instance == old.Upgrade.Instance && u.Epoch == old.Upgrade.Epoch {
+	u.Step = old.Status.Upgrade.Step
+	next.Status.Upgrade = &u
+	if !entered && u.Instance == old.Status.Upgrade.Instance && u.Epoch == old.Status.Upgrade.Epoch {
 		t.put(clustersTable, &next) // findings alone wake nothing
 		return nil
 	}
@@ -139,18 +139,18 @@ func (c SetUpgrade) apply(t *tx) error {
 	if next.Spec.OnlineUpgrade && u.In(model.UpgradeChecking) { // a retry
 		return t.beginOnlineUpgrade(&next)
 	}
-	if err := t.recordUpgrade(&next, old.Upgrade); err != nil {
+	if err := t.recordUpgrade(&next, old.Status.Upgrade); err != nil {
 		return err
 	}
 
 	u.Step = t.index
 	switch {
 	case !entered:
-	case u.In(model.UpgradePreparing) && next.Backups != nil: // shortens the backlog that the stop must wait for
-		backups := *next.Backups
+	case u.In(model.UpgradePreparing) && next.Status.Data.Backups != nil: // shortens the backlog that the stop must wait for
+		backups := *next.Status.Data.Backups
 		backups.FlushWanted = t.index
 		backups.Revision = t.index
-		next.Backups = &backups
+		next.Status.Data.Backups = &backups
 	case u.In(model.UpgradeStopping):
 		u.Stopped = t.at
 		for _, i := range t.instancesOf(c.Cluster) {
@@ -166,7 +166,7 @@ func (c SetUpgrade) apply(t *tx) error {
 		u.Downtime = max(t.at.Sub(u.Stopped).Seconds(), 0)
 		next.Revision = t.index // outdates the plan of a rollback that would have lost nothing
 	case u.In(model.UpgradeRollingBack):
-		next.Restore = &model.PendingRestore{Stopping: true}
+		next.Status.Restore = &model.PendingRestore{Stopping: true}
 		t.put(clustersTable, &next)
 		return ReplaceData{Cluster: c.Cluster, Expect: next.Revision, Leadership: ExpectLeadership(*l)}.apply(t)
 	}
@@ -181,8 +181,8 @@ func (c SetUpgrade) apply(t *tx) error {
 // follows reports whether the proposed phase is safe, given the stored cluster and leadership.
 func (c SetUpgrade) follows(old *model.Cluster, l *model.Leadership) bool {
 	current := c.Expect == old.Revision && c.Leadership == ExpectLeadership(*l) && l.Phase == model.Steady &&
-		old.Restore == nil && old.Deleted == nil
-	from := old.Upgrade.Phase
+		old.Status.Restore == nil && old.Deleted == nil
+	from := old.Status.Upgrade.Phase
 	to := c.Upgrade.Phase
 
 	switch {
@@ -202,7 +202,7 @@ func (c SetUpgrade) follows(old *model.Cluster, l *model.Leadership) bool {
 
 // convert sets the current data aside, and makes the primary's next incarnation create its data from it.
 func (c SetUpgrade) convert(t *tx, next *model.Cluster, l *model.Leadership) (err error) {
-	u := next.Upgrade
+	u := next.Status.Upgrade
 	current := next.Generation(l.AfterCleanStop(c.Complete), t.instancesOf(c.Cluster))
 	current.Until = t.at
 	incoming := model.Generation{Version: u.To, Parameters: u.Parameters, Tuned: u.Tuned}
@@ -216,10 +216,10 @@ func (c SetUpgrade) convert(t *tx, next *model.Cluster, l *model.Leadership) (er
 
 	t.endSeries(next, model.EndedByUpgrade)
 	switchVersion(next, &current, incoming)
-	next.Replaced = appendGeneration(next.Replaced, current)
+	next.Status.Replaced = appendGeneration(next.Status.Replaced, current)
 	next.Revision = t.index
-	next.Origin = nil
-	next.Rollback = nil
+	next.Status.Data.Origin = nil
+	next.Status.Rollback = nil
 	next.SetBackupState(model.BackupState{Revision: t.index})
 	next.SetBackupState(model.BackupState{Revision: t.index, Second: true})
 
@@ -248,14 +248,14 @@ func (c SetUpgrade) convert(t *tx, next *model.Cluster, l *model.Leadership) (er
 func switchVersion(c *model.Cluster, outgoing *model.Generation, incoming model.Generation) {
 	outgoing.Version = c.Spec.Version
 	outgoing.Parameters = c.Spec.Parameters
-	outgoing.Tuned = c.Tuned
-	c.Replaced = slices.Clone(c.Replaced)
-	for n, g := range c.Replaced {
-		c.Replaced[n].Version = c.VersionOf(g)
+	outgoing.Tuned = c.Status.Tuned
+	c.Status.Replaced = slices.Clone(c.Status.Replaced)
+	for n, g := range c.Status.Replaced {
+		c.Status.Replaced[n].Version = c.VersionOf(g)
 	}
 	c.Spec.Version = incoming.Version
 	c.Spec.Parameters = incoming.Parameters
-	c.Tuned = incoming.Tuned
+	c.Status.Tuned = incoming.Tuned
 }
 
 // rollBackUpgrade is the part of an undo that returns to data of another version, and reports whether incoming is such.
@@ -270,19 +270,19 @@ func rollBackUpgrade(t *tx, c *model.Cluster, outgoing *model.Generation, incomi
 		From:       incoming.Version,
 		To:         declared.Spec.Version,
 		Parameters: declared.Spec.Parameters,
-		Tuned:      declared.Tuned,
+		Tuned:      declared.Status.Tuned,
 		Phase:      model.UpgradeRollingBack,
 		Revision:   t.index,
 		Step:       t.index,
 		Error:      "an operator rolled it back",
 	}
-	if !outgoing.Leadership.Serving && c.Upgrade != nil {
-		u.Error = cmp.Or(c.Upgrade.Error, u.Error)
-		u.Report = c.Upgrade.Report
+	if !outgoing.Leadership.Serving && c.Status.Upgrade != nil {
+		u.Error = cmp.Or(c.Status.Upgrade.Error, u.Error)
+		u.Report = c.Status.Upgrade.Report
 	}
 
-	c.Upgrade = &u
-	c.Rollback = nil
+	c.Status.Upgrade = &u
+	c.Status.Rollback = nil
 	switchVersion(c, outgoing, incoming)
 	return true
 }
@@ -290,11 +290,11 @@ func rollBackUpgrade(t *tx, c *model.Cluster, outgoing *model.Generation, incomi
 // afterStoreRestore returns the upgrade that a cluster gets when the store is restored. The real one may have gone
 // further, so this one must neither stop the cluster nor roll it back.
 func afterStoreRestore(c *model.Cluster, index uint64) *model.Upgrade {
-	if c.Upgrade == nil {
+	if c.Status.Upgrade == nil {
 		return nil
 	}
 
-	u := *c.Upgrade
+	u := *c.Status.Upgrade
 	u.Revision = index
 	u.Step = index
 	u.Instance = ""
@@ -322,15 +322,15 @@ func (c DiscardData) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
-	if old.Upgrade.Exclusive() || old.Upgrade.In(model.UpgradeRollingBack) || old.Restore != nil {
+	if old.Status.Upgrade.Exclusive() || old.Status.Upgrade.In(model.UpgradeRollingBack) || old.Status.Restore != nil {
 		return model.Errorf(model.CodeConflict, "the data of %s is being replaced", c.Cluster)
 	}
 
 	next := *old
 	next.Revision = t.index
-	next.Replaced = slices.Clone(old.Replaced)
-	for n := range next.Replaced {
-		g := &next.Replaced[n]
+	next.Status.Replaced = slices.Clone(old.Status.Replaced)
+	for n := range next.Status.Replaced {
+		g := &next.Status.Replaced[n]
 		for _, i := range g.Instances {
 			if slices.Contains(c.Incarnations, i.Incarnation) && !slices.Contains(g.Discarded, i.Incarnation) {
 				g.Discarded = append(slices.Clone(g.Discarded), i.Incarnation)

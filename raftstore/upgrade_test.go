@@ -12,7 +12,7 @@ func declare(version int, workMem string) PutCluster {
 	put.Cluster.Spec.Version = version
 	put.Cluster.Spec.Parameters = map[string]string{"work_mem": workMem}
 	if version > 16 {
-		put.Cluster.Upgrade = &model.Upgrade{}
+		put.Cluster.Status.Upgrade = &model.Upgrade{}
 	}
 	return put
 }
@@ -20,7 +20,7 @@ func declare(version int, workMem string) PutCluster {
 func advance(m *testFSM, phase model.UpgradePhase) SetUpgrade {
 	c, _ := m.state().Cluster("shop")
 	l, _ := m.state().Leadership("shop")
-	u := *c.Upgrade
+	u := *c.Status.Upgrade
 	u.Phase = phase
 	u.Instance = "shop-0"
 	return SetUpgrade{
@@ -37,8 +37,8 @@ func TestUpgrade(t *testing.T) {
 		t.Helper()
 		c, _ := m.state().Cluster("shop")
 		if c.Spec.Version != version || c.Declared().Spec.Version != declared || c.Spec.Parameters["work_mem"] != workMem ||
-			c.Upgrade.In(phase) != (phase != "") {
-			t.Fatalf("%+v\n%+v", c, c.Upgrade)
+			c.Status.Upgrade.In(phase) != (phase != "") {
+			t.Fatalf("%+v\n%+v", c, c.Status.Upgrade)
 		}
 	}
 	m.must(declare(18, "2MB"))
@@ -82,6 +82,6 @@ func TestUpgrade(t *testing.T) {
 	m.must(requestRestore(m, nil))
 	expect(16, 18, "1MB", model.UpgradeRollingBack)
 	if c, _ := m.state().Cluster("shop"); len(c.KeptByUpgrades()) != 1 || c.KeptByUpgrades()[0].Incarnation != "bbbbbbbb" {
-		t.Errorf("the newer data is not kept: %+v", c.Replaced)
+		t.Errorf("the newer data is not kept: %+v", c.Status.Replaced)
 	}
 }

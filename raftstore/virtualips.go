@@ -69,7 +69,7 @@ func (c RemoveVirtualIPPool) apply(t *tx) error {
 		return model.Errorf(model.CodeNotFound, "pool %s does not exist", c.Name).WithHint("see `pgctl vip pool list`")
 	}
 	for cluster := range rows[model.Cluster](t.txn, clustersTable, "id_prefix", "") {
-		for _, v := range cluster.VirtualIPs {
+		for _, v := range cluster.Status.VirtualIPs {
 			if pool.Contains(v.Address) && !slices.Contains(cluster.Spec.VirtualIPs[v.Service], v.Address) {
 				return model.Errorf(model.CodeRefused, "cluster %s uses %s from pool %s", cluster.Name, v.Address, c.Name).
 					WithHint("disable its load balancer, or make the address fixed in spec.pgctl.virtualIPs")
@@ -106,12 +106,12 @@ func (c SetVirtualIPs) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
-	if !slices.Equal(old.VirtualIPs, c.Expect) {
+	if !slices.Equal(old.Status.VirtualIPs, c.Expect) {
 		return model.Errorf(model.CodeConflict, "the virtual IPs of cluster %s were modified concurrently", c.Cluster)
 	}
 
 	for _, v := range c.Set {
-		if slices.ContainsFunc(old.VirtualIPs, func(o model.VirtualIP) bool { return o.Address == v.Address }) {
+		if slices.ContainsFunc(old.Status.VirtualIPs, func(o model.VirtualIP) bool { return o.Address == v.Address }) {
 			continue
 		}
 		if err := cmp.Or(checkAddressFree(t, c.Cluster, v.Address), checkNotHost(t, v.Address)); err != nil {
@@ -120,8 +120,8 @@ func (c SetVirtualIPs) apply(t *tx) error {
 	}
 
 	next := *old
-	next.VirtualIPs = c.Set
-	next.VirtualIPError = c.Error
+	next.Status.VirtualIPs = c.Set
+	next.Status.VirtualIPError = c.Error
 	t.putCluster(&next)
 	t.useReservation(&next)
 	t.touch(VirtualIPsTopic)

@@ -39,7 +39,7 @@ func (c ReportVolumes) apply(t *tx) error {
 	}
 
 	grown := map[model.VolumeKind]int64{}
-	maps.Copy(grown, old.Volumes.Grown)
+	maps.Copy(grown, old.Status.Volumes.Grown)
 	for _, kind := range model.VolumeKinds {
 		maximum := model.SizeBytes(old.Spec.Volume(kind).AutoGrow.Maximum)
 		if size := min(c.Grown[kind], maximum); size > old.VolumeBytes(kind) {
@@ -49,7 +49,7 @@ func (c ReportVolumes) apply(t *tx) error {
 
 	problems := map[string]string{}
 	for _, i := range t.instancesOf(c.Cluster) { // drops the errors of removed instances
-		text := old.Volumes.Errors[i.Name]
+		text := old.Status.Volumes.Errors[i.Name]
 		if i.Name == c.Instance {
 			text = c.Error
 		}
@@ -59,12 +59,12 @@ func (c ReportVolumes) apply(t *tx) error {
 	}
 
 	next := *old
-	next.Volumes = model.VolumeStatus{} // empty maps would not be omitted
+	next.Status.Volumes = model.VolumeStatus{} // empty maps would not be omitted
 	if len(grown) > 0 {
-		next.Volumes.Grown = grown
+		next.Status.Volumes.Grown = grown
 	}
 	if len(problems) > 0 {
-		next.Volumes.Errors = problems
+		next.Status.Volumes.Errors = problems
 	}
 	t.putCluster(&next)
 	return nil
@@ -73,7 +73,7 @@ func (c ReportVolumes) apply(t *tx) error {
 // keptVolumes returns old.Volumes, with the size of each enforced volume that next no longer declares. Such a volume
 // keeps its space, so it must go on counting towards the team's limit, and must not be declared again as a smaller one.
 func keptVolumes(t *tx, old, next *model.Cluster) model.VolumeStatus {
-	kept := old.Volumes
+	kept := old.Status.Volumes
 	for _, kind := range model.VolumeKinds {
 		if next.Spec.Volume(kind).Size == "" && old.VolumeBytes(kind) > kept.Grown[kind] && isEnforced(t, old, kind) {
 			grown := map[model.VolumeKind]int64{}

@@ -20,8 +20,8 @@ func TestReportVolumes(t *testing.T) {
 		t.Helper()
 		c, _ := m.state().Cluster("shop")
 		if c.VolumeBytes(model.DataVolume) != size || c.VolumeBytes(model.WALVolume) != 0 ||
-			c.Volumes.Errors["shop-0"] != text {
-			t.Errorf("got %+v, want %d bytes and error %q", c.Volumes, size, text)
+			c.Status.Volumes.Errors["shop-0"] != text {
+			t.Errorf("got %+v, want %d bytes and error %q", c.Status.Volumes, size, text)
 		}
 		return c
 	}

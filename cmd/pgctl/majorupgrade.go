@@ -60,7 +60,7 @@ func showUpgrade(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 	c := &detail.Cluster
-	u := detail.Cluster.Upgrade
+	u := detail.Cluster.Status.Upgrade
 	if u == nil {
 		return model.Errorf(model.CodeNotFound, "cluster %s has no upgrade", c.Name).
 			WithHint("raise spec.postgresql.version in its manifest to begin one")
@@ -90,7 +90,7 @@ func showUpgrade(ctx context.Context, s *session, args []string) error {
 		}
 		row("error", u.Error)
 
-		if m := c.Migration; m != nil {
+		if m := c.Status.Migration; m != nil {
 			row("follower", model.FollowerOf(c.Name)+": "+string(m.Phase))
 			row("error", m.Error, m.Status.Problem)
 			row("last cutover", m.Cutover.Result, m.Cutover.Error)

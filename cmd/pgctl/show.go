@@ -45,7 +45,7 @@ func printServices(w io.Writer, c *model.Cluster) {
 		}
 	}
 
-	for _, v := range c.VirtualIPs {
+	for _, v := range c.Status.VirtualIPs {
 		holder := ""
 		if v.Host != "" {
 			holder = " on " + v.Host
@@ -68,12 +68,12 @@ func printDetail(w io.Writer, d api.ClusterDetail) {
 	}
 
 	if c.UpgradePending() {
-		fmt.Fprintf(w, "upgrade\tto %d: %s\n", c.Upgrade.To, c.Upgrade.Phase)
-		c.Spec.Version = c.Upgrade.From
+		fmt.Fprintf(w, "upgrade\tto %d: %s\n", c.Status.Upgrade.To, c.Status.Upgrade.Phase)
+		c.Spec.Version = c.Status.Upgrade.From
 	}
-	fmt.Fprintf(w, "postgresql\t%d on port %d\n", c.Spec.Version, c.Port)
-	if c.OSUser != 0 {
-		fmt.Fprintf(w, "OS user\t%s\n", c.OSUser.Name())
+	fmt.Fprintf(w, "postgresql\t%d on port %d\n", c.Spec.Version, c.Status.Port)
+	if c.Status.OSUser != 0 {
+		fmt.Fprintf(w, "OS user\t%s\n", c.Status.OSUser.Name())
 	}
 	printServices(w, &c)
 	fmt.Fprintf(w, "spec\t%d instances, revision %d\n", c.Spec.Instances, c.Revision)

@@ -89,7 +89,7 @@ func archiveDir(t *testing.T) string {
 func socketOf(t *testing.T, cluster, instance string) (sockets, port string) {
 	t.Helper()
 	detail := getJSON[api.ClusterDetail](t, "show", cluster)
-	return filepath.Join(testbed.dir, hostOf(t, cluster, instance), "run"), fmt.Sprint(detail.Cluster.Port)
+	return filepath.Join(testbed.dir, hostOf(t, cluster, instance), "run"), fmt.Sprint(detail.Cluster.Status.Port)
 }
 
 // switchSegment switches to a new WAL segment and returns the name of the completed one.

@@ -342,7 +342,7 @@ func startPgctlSide(b *testing.B) backupTool {
 		detail := getJSON[api.ClusterDetail](b, "show", name)
 		i := detail.Instances[0]
 		return filepath.Join(testbed.dir, i.Host, "data/instances", i.Name, string(i.Incarnation), "pgdata"),
-			fmt.Sprintf("host=%s/%s/run port=%d user=pgctl dbname=postgres", testbed.dir, i.Host, detail.Cluster.Port)
+			fmt.Sprintf("host=%s/%s/run port=%d user=pgctl dbname=postgres", testbed.dir, i.Host, detail.Cluster.Status.Port)
 	}
 	t := backupTool{name: "pgctl"}
 	copies := 0

@@ -284,7 +284,7 @@ func TestRestoreWaitsForUnreachablePrimary(t *testing.T) {
 		return strings.Contains(out, "--old-primary-is-dead"), out
 	})
 	s.insertUpTo(target, 110)
-	if replaced := getJSON[api.ClusterDetail](t, "show", s.name).Cluster.Replaced; len(replaced) > 0 {
+	if replaced := getJSON[api.ClusterDetail](t, "show", s.name).Cluster.Status.Replaced; len(replaced) > 0 {
 		t.Fatalf("a running primary was replaced: %+v", replaced)
 	}
 

@@ -425,7 +425,7 @@ func restoreInConsole(t *testing.T, c console, name, clone, target string) {
 	c.confirm("Replace the data", name)
 	eventually(t, "the data is replaced", func() (bool, string) {
 		cluster := getJSON[api.ClusterDetail](t, "show", name).Cluster
-		return len(cluster.Replaced) == 1, fmt.Sprintf("%+v", cluster.Restore)
+		return len(cluster.Status.Replaced) == 1, fmt.Sprintf("%+v", cluster.Status.Restore)
 	})
 }
 

@@ -139,7 +139,7 @@ func TestDiscovery(t *testing.T) {
 	waitHealthy(t, "find", 2)
 	detail := getJSON[api.ClusterDetail](t, "show", "find")
 	c := findable{
-		T: t, port: detail.Cluster.Port, password: strings.TrimSpace(mustRun(t, "password", "find", "app")),
+		T: t, port: detail.Cluster.Status.Port, password: strings.TrimSpace(mustRun(t, "password", "find", "app")),
 		caFile: filepath.Join(t.TempDir(), "root.crt"),
 	}
 	for _, i := range detail.Instances {

@@ -170,7 +170,7 @@ func addressesOf(t testing.TB, cluster string) (addresses []string) {
 	t.Helper()
 	detail := getJSON[api.ClusterDetail](t, "show", cluster)
 	for _, i := range detail.Instances {
-		addresses = append(addresses, fmt.Sprintf("%s:%d", addressOf(i.Host), detail.Cluster.Port))
+		addresses = append(addresses, fmt.Sprintf("%s:%d", addressOf(i.Host), detail.Cluster.Status.Port))
 	}
 	return addresses
 }

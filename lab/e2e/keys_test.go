@@ -84,7 +84,7 @@ func TestKeyRotation(t *testing.T) {
 	_, primaryHost := primaryOf(t, name)
 	password := strings.TrimSpace(mustRun(t, "password", name, "app"))
 	viaPooler := fmt.Sprintf("postgresql://app:%s@%s:%d/app", url.QueryEscape(password), addressOf(primaryHost),
-		getJSON[api.ClusterDetail](t, "show", name).Cluster.PoolerPort)
+		getJSON[api.ClusterDetail](t, "show", name).Cluster.Status.PoolerPort)
 	waitForResult(t, viaPooler, "1", "1")
 	postgres, stopPostgres := startProber(t, direct)
 	pooler, stopPooler := startProber(t, viaPooler)

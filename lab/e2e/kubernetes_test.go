@@ -189,7 +189,7 @@ func checkKubernetesRollback(t *testing.T, k *kubernetes) {
 	k.awaitMessage("prod", "shop", "UpdateFailed", func(message string) bool {
 		return strings.HasPrefix(message, "the change of superuser_reserved_connections was rolled back")
 	})
-	if getJSON[api.ClusterDetail](t, "show", "shop-prod").Cluster.Rollback == nil {
+	if getJSON[api.ClusterDetail](t, "show", "shop-prod").Cluster.Status.Rollback == nil {
 		t.Error("the change was applied again")
 	}
 	setParameters("null")

@@ -77,7 +77,7 @@ func startWatcher(t *testing.T, cluster string) *watcher {
 	}
 	for _, i := range detail.Instances {
 		own := *u
-		own.Host = fmt.Sprintf("%s:%d", addresses[i.Host], detail.Cluster.Port)
+		own.Host = fmt.Sprintf("%s:%d", addresses[i.Host], detail.Cluster.Status.Port)
 		w.dsns[i.Name] = own.String()
 		w.wg.Go(func() {
 			w.poll(i.Name, i.Name,

@@ -60,7 +60,7 @@ func (u *onlineUpgrade) begin() {
 
 func migrationOf(t testing.TB, cluster string) *model.Migration {
 	t.Helper()
-	return getJSON[api.ClusterDetail](t, "show", cluster).Cluster.Migration
+	return getJSON[api.ClusterDetail](t, "show", cluster).Cluster.Status.Migration
 }
 
 func awaitMigration(t testing.TB, cluster, what string, ok func(*model.Migration) bool) {

@@ -161,7 +161,7 @@ func checkPooledPostgresJS(t *testing.T) {
 // switchoverInBackground requests a switchover and returns once the pooler on host is paused for it.
 func switchoverInBackground(t *testing.T, host string, flags ...string) <-chan error {
 	t.Helper()
-	port := getJSON[api.ClusterDetail](t, "show", pooled).Cluster.PoolerPort
+	port := getJSON[api.ClusterDetail](t, "show", pooled).Cluster.Status.PoolerPort
 	done := make(chan error, 1)
 	go func() {
 		out, err := runCLI("", append([]string{"switchover", pooled}, flags...)...)

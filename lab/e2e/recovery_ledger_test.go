@@ -141,7 +141,7 @@ func (r *recoveryRound) observe(cluster string) (facts []string) {
 		sockets = append(sockets, testbed.dir+"/"+host+"/run")
 	}
 	dsn := fmt.Sprintf("host=%s port=%d user=pgctl target_session_attrs=read-write dbname=",
-		strings.Join(sockets, ","), getJSON[api.ClusterDetail](r.t, "show", cluster).Cluster.Port)
+		strings.Join(sockets, ","), getJSON[api.ClusterDetail](r.t, "show", cluster).Cluster.Status.Port)
 	err := harness.Poll(r.t.Context(), waitTimeout/2, "its data", func(ctx context.Context) (err error) {
 		facts, err = readFacts(ctx, dsn, nil)
 		if err != nil && strings.Contains(err.Error(), "invalid database") {

@@ -192,7 +192,7 @@ func (r *recoveryRound) create() {
 		hosts = append(hosts, addressOf(host))
 	}
 	r.ledger.connectTo(fmt.Sprintf("host=%s port=%d user=app password='%s' dbname=app target_session_attrs=read-write",
-		strings.Join(hosts, ","), getJSON[api.ClusterDetail](r.t, "show", r.name).Cluster.Port,
+		strings.Join(hosts, ","), getJSON[api.ClusterDetail](r.t, "show", r.name).Cluster.Status.Port,
 		strings.TrimSpace(r.do("", "password", r.name, "app"))), true)
 	r.startFeed()
 }

@@ -42,7 +42,7 @@ func tlsSecret(t *testing.T) (document, rootCert string) {
 // waitForPsql waits until psql, connecting to the instance of vault on host with the given options, prints want.
 func waitForPsql(t *testing.T, host, options, sql, want string) {
 	t.Helper()
-	port := getJSON[api.ClusterDetail](t, "show", "vault").Cluster.Port
+	port := getJSON[api.ClusterDetail](t, "show", "vault").Cluster.Status.Port
 	conninfo := fmt.Sprintf("host=%s port=%d dbname=postgres %s", addressOf(host), port, options)
 	eventually(t, "psql prints "+want, func() (bool, string) {
 		out, _ := exec.CommandContext(t.Context(), "psql", "-wAtX", conninfo, "-c", sql).CombinedOutput()

@@ -48,7 +48,7 @@ func failoverGap(b *testing.B, name string, hasSlot bool) time.Duration {
 		return s.Operations == nil && (!hasSlot || len(s.Slots) == 1 && len(s.Slots[0].ProtectedOn) == 2), toJSON(s)
 	})
 	eventually(b, "the consumer has been seen since the last failover", func() (bool, string) {
-		slots := getJSON[api.ClusterDetail](b, "show", name).Cluster.LogicalSlots
+		slots := getJSON[api.ClusterDetail](b, "show", name).Cluster.Status.Data.LogicalSlots
 		return len(slots) == 0 || slots[0].Unchecked == 0, toJSON(slots)
 	})
 	waitHealthy(b, name, 2)

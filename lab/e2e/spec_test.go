@@ -195,7 +195,7 @@ func waitForSetting(t *testing.T, cluster, name, want string) {
 func instanceDSN(t *testing.T, cluster, host string) string {
 	t.Helper()
 	u := parseURL(t, dsn(t, cluster))
-	u.Host = fmt.Sprintf("%s:%d", addressOf(host), getJSON[api.ClusterDetail](t, "show", cluster).Cluster.Port)
+	u.Host = fmt.Sprintf("%s:%d", addressOf(host), getJSON[api.ClusterDetail](t, "show", cluster).Cluster.Status.Port)
 	q := u.Query()
 	q.Del("target_session_attrs")
 	u.RawQuery = q.Encode()

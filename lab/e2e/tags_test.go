@@ -130,7 +130,7 @@ func connectAsAgent(t *testing.T, cluster, instance string) *pgx.Conn {
 	var conn *pgx.Conn
 	eventually(t, instance+" accepts connections", func() (ok bool, _ string) {
 		var err error
-		target := fmt.Sprintf("host=%s port=%d user=pgctl dbname=postgres", sockets, detail.Cluster.Port)
+		target := fmt.Sprintf("host=%s port=%d user=pgctl dbname=postgres", sockets, detail.Cluster.Status.Port)
 		conn, err = pgx.Connect(t.Context(), target)
 		return err == nil, fmt.Sprint(err)
 	})

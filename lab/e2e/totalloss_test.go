@@ -161,7 +161,7 @@ func loseAllHosts(t *testing.T) {
 
 func portsOf(t *testing.T, clusters ...string) (ports []int) {
 	for _, name := range clusters {
-		ports = append(ports, getJSON[api.ClusterDetail](t, "show", name).Cluster.Port)
+		ports = append(ports, getJSON[api.ClusterDetail](t, "show", name).Cluster.Status.Port)
 	}
 	return ports
 }

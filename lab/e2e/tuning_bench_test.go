@@ -34,7 +34,7 @@ func BenchmarkTuning(b *testing.B) {
 		defer purgeCluster(b, name)
 		detail := getJSON[api.ClusterDetail](b, "show", name)
 		conninfos[n] = fmt.Sprintf("host=%s/%s/run port=%d user=pgctl dbname=app options='-c synchronous_commit=on'",
-			testbed.dir, detail.Instances[0].Host, detail.Cluster.Port)
+			testbed.dir, detail.Instances[0].Host, detail.Cluster.Status.Port)
 		for _, args := range [][]string{{"pgbench", "-iqs", "100"}, {"psql", "-c", "checkpoint"}} {
 			if out, err := exec.Command(benchBin+args[0], append(args[1:], conninfos[n])...).CombinedOutput(); err != nil {
 				b.Fatalf("%s: %v\n%s", args[0], err, out)

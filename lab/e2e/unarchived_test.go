@@ -66,7 +66,7 @@ func (s walStory) wantRows(cluster, want string) {
 func (s walStory) waitDrained() {
 	s.t.Helper()
 	eventually(s.t, "no WAL is left", func() (bool, string) {
-		left := storedCluster(s.t, s.name).Unarchived
+		left := storedCluster(s.t, s.name).Status.Data.Unarchived
 		files := countFiles(s.t, testbed.dir+"/*/data/instances/"+s.name+"-*/*/unarchived-*")
 		return len(left) == 0 && files == 0, fmt.Sprint(left, " in ", files, " directories")
 	})

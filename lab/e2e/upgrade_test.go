@@ -109,7 +109,7 @@ func TestMajorUpgrade(t *testing.T) {
 	w := startWriterAt(t, pooler.String())
 	beside := *pooler
 	_, host := primaryOf(t, s.name)
-	beside.Host = net.JoinHostPort(addressOf(host), strconv.Itoa(storedCluster(t, s.name).PoolerPort))
+	beside.Host = net.JoinHostPort(addressOf(host), strconv.Itoa(storedCluster(t, s.name).Status.PoolerPort))
 	held := connectToPooler(t, &beside) // must outlive the stop of the primary
 	waitForWrites(t, w)
 

@@ -33,7 +33,7 @@ runuser -u $1 -- ` + pgBinDir + `pg_ctl -D $PWD -l log start`
 func archiveOutage(ctx context.Context, r *run) error {
 	shared := r.Lab.SharedDir()
 	host := r.before.standbys()[0].host
-	port := fmt.Sprint(r.before.detail.Cluster.Port)
+	port := fmt.Sprint(r.before.detail.Cluster.Status.Port)
 	if err := os.RemoveAll(filepath.Join(shared, "restored")); err != nil { // left by an earlier run
 		return err
 	}

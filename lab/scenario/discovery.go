@@ -121,7 +121,7 @@ func viaHAProxy(ctx context.Context, r *run) (dsn string, end func(), err error)
 	for _, m := range s.members {
 		addresses = append(addresses, m.host.Address.String())
 	}
-	config := harness.HAProxyConfig(haproxyAddress, "/primary", addresses, s.detail.Cluster.Port)
+	config := harness.HAProxyConfig(haproxyAddress, "/primary", addresses, s.detail.Cluster.Status.Port)
 	end, err = r.startTool(ctx, "haproxy", config, "-db", "-f")
 	return dsn, end, err
 }

@@ -106,7 +106,7 @@ func (l *hostile) checkPortsDuringRestart() {
 	const bind = `perl -MIO::Socket::INET -e 'IO::Socket::INET->new(LocalPort => %d, Proto => "%s") or die $!'`
 	l.shell(l.host, "systemctl stop pgctl")
 	for _, protocol := range []string{"tcp", "udp"} {
-		for _, port := range []int{7432, 7433, 7434, 8008, l.cluster("bank").Port, 5440} { // the last is still free
+		for _, port := range []int{7432, 7433, 7434, 8008, l.cluster("bank").Status.Port, 5440} { // the last is still free
 			l.mustFail("rogue1", fmt.Sprintf(bind, port, protocol), "not permitted")
 		}
 	}

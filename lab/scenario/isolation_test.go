@@ -209,7 +209,7 @@ func (l tenants) restorePoint(name string) string {
 
 // psql runs statements as a superuser, the way docs/operations.md describes for root.
 func (l tenants) psql(name string, statements ...string) (string, error) {
-	args := []string{"psql", "-XqAt", "-v", "ON_ERROR_STOP=1", "-h", "/run/pgctl", "-p", fmt.Sprint(l.cluster(name).Port)}
+	args := []string{"psql", "-XqAt", "-v", "ON_ERROR_STOP=1", "-h", "/run/pgctl", "-p", fmt.Sprint(l.cluster(name).Status.Port)}
 	for _, s := range statements {
 		args = append(args, "-c", s)
 	}
@@ -247,9 +247,9 @@ func (l tenants) mainPID(unit string) string {
 
 func (l tenants) checkUsers() {
 	l.Helper()
-	bank := l.cluster("bank").OSUser
+	bank := l.cluster("bank").Status.OSUser
 	for unit, want := range map[string]string{
-		"pgctl-postgres@shared-0": "postgres", "pgctl-postgres@thief-0": l.cluster("thief").OSUser.Name(),
+		"pgctl-postgres@shared-0": "postgres", "pgctl-postgres@thief-0": l.cluster("thief").Status.OSUser.Name(),
 		"pgctl-postgres@bank-0": bank.Name(), "pgctl-pooler@bank-pooler": bank.Name(),
 	} {
 		if got := l.shell(l.host, "stat -c %U /proc/"+l.mainPID(unit)); got != want {
@@ -267,18 +267,18 @@ func (l tenants) checkAttacks() {
 	const denied = "Permission denied"
 	squat := fmt.Sprintf(`perl -MIO::Socket::INET -e '$a = "127.0.0.1:%d";`+
 		`$l = IO::Socket::INET->new(LocalAddr => $a, Listen => 1, ReuseAddr => 1) or die "cannot listen";`+
-		`IO::Socket::INET->new(PeerAddr => $a, Timeout => 2) or die "unreachable"'`, bank.Port)
+		`IO::Socket::INET->new(PeerAddr => $a, Timeout => 2) or die "unreachable"'`, bank.Status.Port)
 	for command, reason := range map[string]string{
 		squat:                                    "cannot listen",
 		"cat " + data + "/PG_VERSION":            denied,
 		"wc " + filepath.Dir(data) + "/passfile": denied,
 		"wc /proc/" + pid + "/cmdline":           "No such file",
 		"kill -HUP " + pid:                       "not permitted",
-		"kill -HUP " + l.mainPID("pgctl-pooler@bank-pooler"):               "not permitted",
-		fmt.Sprintf("psql -h /run/pgctl -p %d -U postgres -l", bank.Port):  denied,
-		fmt.Sprintf("psql -h %s -p %d -U postgres -l", sockets, bank.Port): denied,
-		fmt.Sprintf("wc /run/pgctl-pool/%d/users.txt", bank.PoolerPort):    denied,
-		"ls " + sharedRepository + "/bank":                                 denied,
+		"kill -HUP " + l.mainPID("pgctl-pooler@bank-pooler"):                      "not permitted",
+		fmt.Sprintf("psql -h /run/pgctl -p %d -U postgres -l", bank.Status.Port):  denied,
+		fmt.Sprintf("psql -h %s -p %d -U postgres -l", sockets, bank.Status.Port): denied,
+		fmt.Sprintf("wc /run/pgctl-pool/%d/users.txt", bank.Status.PoolerPort):    denied,
+		"ls " + sharedRepository + "/bank":                                        denied,
 	} {
 		if out := l.program("bank", command); !strings.HasSuffix(out, "exit 0") {
 			l.Errorf("bank: %s:\n%s", command, out)

@@ -70,7 +70,7 @@ func cutFromStandbys(ctx context.Context, r *run) error {
 
 // blockReplication blocks WAL streaming but not heartbeats.
 func blockReplication(ctx context.Context, r *run) error {
-	port := uint16(r.before.detail.Cluster.Port)
+	port := uint16(r.before.detail.Cluster.Status.Port)
 	ports := hosts.Ports{First: port, Last: port}
 	if err := r.Lab.Cut(ctx, r.primaryHost(), r.standbyHosts(), hosts.BothWays, ports); err != nil {
 		return err

@@ -145,7 +145,7 @@ func killDaemonsInPause(ctx context.Context, r *run) error {
 	switched := make(chan error, 1)
 	go func() { switched <- r.retrySwitchover(ctx) }()
 
-	stateFile := "/run/pgctl-pool/" + strconv.Itoa(r.before.detail.Cluster.PoolerPort) + "/pgctl.json"
+	stateFile := "/run/pgctl-pool/" + strconv.Itoa(r.before.detail.Cluster.Status.PoolerPort) + "/pgctl.json"
 	var err error
 	for _, m := range endpoints {
 		err = errors.Join(err, r.poll(ctx, "the pause", func(ctx context.Context) error {

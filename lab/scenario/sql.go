@@ -11,14 +11,14 @@ import (
 const pgBinDir = "/usr/lib/postgresql/15/bin/" // on lab hosts
 
 // osUser returns the name of the user that the cluster runs as.
-func (r *run) osUser() string { return r.before.detail.Cluster.OSUser.Name() }
+func (r *run) osUser() string { return r.before.detail.Cluster.Status.OSUser.Name() }
 
 // psql returns a command line that runs each statement in its own transaction, as superuser on the local
 // instance.
 func (r *run) psql(statements ...string) []string {
 	command := []string{
 		pgBinDir + "psql", "-XqAt", "-v", "ON_ERROR_STOP=1",
-		"-h", "/run/pgctl", "-p", strconv.Itoa(r.before.detail.Cluster.Port), "-U", "pgctl", "-d", database,
+		"-h", "/run/pgctl", "-p", strconv.Itoa(r.before.detail.Cluster.Status.Port), "-U", "pgctl", "-d", database,
 	}
 	for _, s := range statements {
 		command = append(command, "-c", s)

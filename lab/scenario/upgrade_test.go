@@ -71,9 +71,9 @@ func TestMajorUpgradeInSandbox(t *testing.T) {
 
 	l.pgctl(strings.Replace(text, `"16"`, `"18"`, 1), "apply", "-f", "-", "--yes", "--wait")
 	check("18 43")
-	if u, user := l.cluster("bank").Upgrade, l.sql("bank", "create temp table id (name text)",
+	if u, user := l.cluster("bank").Status.Upgrade, l.sql("bank", "create temp table id (name text)",
 		"copy id from program 'id -un'", "table id"); !u.In(model.UpgradeCompleted) || !u.Link ||
-		user != l.cluster("bank").OSUser.Name() {
+		user != l.cluster("bank").Status.OSUser.Name() {
 		t.Errorf("PostgreSQL runs as %s after %+v", user, u)
 	}
 	l.sql("bank", "update gold set bars = 44")

@@ -59,7 +59,7 @@ func (env *Env) ensureVirtualIPPool(ctx context.Context) error {
 }
 
 func (s state) virtualIP(service model.Service) model.VirtualIP {
-	for _, v := range s.detail.Cluster.VirtualIPs {
+	for _, v := range s.detail.Cluster.Status.VirtualIPs {
 		if v.Service == service {
 			return v
 		}
@@ -85,7 +85,7 @@ func measureMove(f fault) fault {
 		defer listener.Close()
 
 		vip := net.JoinHostPort(r.before.virtualIP(model.ServicePrimary).Address, strconv.Itoa(discardPort))
-		direct := net.JoinHostPort(next.Address.String(), strconv.Itoa(r.before.detail.Cluster.Port))
+		direct := net.JoinHostPort(next.Address.String(), strconv.Itoa(r.before.detail.Cluster.Status.Port))
 		sampleCtx, cancel := context.WithTimeout(ctx, failoverGap)
 		defer cancel()
 		var moved, opened time.Time

@@ -216,7 +216,7 @@ func (l pooledLab) checkGrowth() {
 	took := time.Since(began)
 	l.poll("all volumes to have the size that the store has recorded", func(context.Context) error {
 		detail := l.detail("shop")
-		return checkSize(detail, detail.Cluster.Volumes.Grown[model.DataVolume])
+		return checkSize(detail, detail.Cluster.Status.Volumes.Grown[model.DataVolume])
 	})
 	if l.put(shop); l.detail("shop").Cluster.Revision != before.Cluster.Revision {
 		l.Error("after automatic growth, the cluster differed from its manifest")

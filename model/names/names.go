@@ -169,7 +169,7 @@ type Conflict struct{ Name, Cluster, Owner string }
 // in ascending order.
 func (s Scheme) Assign(clusters []model.Cluster) (map[string]Names, []Conflict) {
 	clusters = slices.Clone(clusters)
-	slices.SortFunc(clusters, func(a, b model.Cluster) int { return cmp.Compare(a.Port, b.Port) })
+	slices.SortFunc(clusters, func(a, b model.Cluster) int { return cmp.Compare(a.Status.Port, b.Status.Port) })
 
 	assigned := make(map[string]Names, len(clusters))
 	owners := map[string]string{}

@@ -66,8 +66,8 @@ func TestInvalidSettings(t *testing.T) {
 }
 
 func TestConflicts(t *testing.T) {
-	shop := model.Cluster{Name: "shop", Port: 5432}
-	repl := model.Cluster{Name: "shop-repl", Port: 5433}
+	shop := model.Cluster{Name: "shop", Status: model.Status{Port: 5432}}
+	repl := model.Cluster{Name: "shop-repl", Status: model.Status{Port: 5433}}
 	both := []model.Cluster{repl, shop}
 	s := scheme()
 	if s.CheckCluster(&repl, []model.Cluster{shop}) == nil || s.CheckCluster(&shop, []model.Cluster{repl}) == nil ||

@@ -203,7 +203,7 @@ func (r Request) obstacles() map[string]string {
 		reasons[h.Name] = rejectionReason(r.Cluster.Spec, h, taken[h.Name], pooled)
 		if !r.Limits.Allows(&h.Host) {
 			reasons[h.Name] = "is not among the hosts of team " + r.Cluster.Team
-		} else if o := r.Cluster.Origin; o != nil && o.Host != "" && o.Host != h.Name && len(r.Instances) == 0 {
+		} else if o := r.Cluster.Status.Data.Origin; o != nil && o.Host != "" && o.Host != h.Name && len(r.Instances) == 0 {
 			reasons[h.Name] = "is not the host of the thin clone's source"
 		}
 	}
@@ -213,7 +213,7 @@ func (r Request) obstacles() map[string]string {
 // freeOrdinal returns the lowest ordinal for a new instance that is at least from. A replacement must not pick up tags
 // that were written for an earlier instance of the same name.
 func (r Request) freeOrdinal(from int) int {
-	from = max(from, r.Cluster.FirstOrdinal)
+	from = max(from, r.Cluster.Status.Data.FirstOrdinal)
 	replaces := len(r.Instances) >= r.Cluster.Spec.Instances
 	for slices.ContainsFunc(r.Instances, func(i model.Instance) bool { return i.Ordinal == from }) ||
 		replaces && hasTags(r.Cluster, from) {

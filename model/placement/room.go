@@ -234,7 +234,7 @@ func (s Shortages) Err(spec *model.ClusterSpec, subject string) error {
 
 // lacks returns what keeps h from taking a new instance. A host on which the cluster has reserved room lacks nothing.
 func (r Request) lacks(h Host) []Shortage {
-	if slices.Contains(r.Cluster.Reserved, h.Name) {
+	if slices.Contains(r.Cluster.Status.Reserved, h.Name) {
 		return nil
 	}
 	return h.Room.Lacks(Demand(&r.Cluster, &h.Host))

@@ -39,7 +39,7 @@ func TestDemandOfVolumes(t *testing.T) {
 	c := cluster(1)
 	c.Spec.VolumeSize = "10Gi"
 	c.Spec.WALVolume = model.Volume{Size: "1Mi", Pool: "log"}
-	c.Volumes.Grown = map[model.VolumeKind]int64{model.DataVolume: 12 * gib}
+	c.Status.Volumes.Grown = map[model.VolumeKind]int64{model.DataVolume: 12 * gib}
 	h := &model.Host{Pools: []string{"default", "log"}, EnforcingPools: []string{"default", "log"}}
 	want := Amounts{Storage("default"): 12 * gib, Storage("log"): gib}
 	if got := Demand(&c, h); !reflect.DeepEqual(got, want) {
@@ -102,7 +102,7 @@ func TestPlaceUsesOwnReservation(t *testing.T) {
 	if _, err := Place(r); err == nil || !strings.Contains(err.Error(), "a: has no room: memory") {
 		t.Errorf("without a reservation: %v", err)
 	}
-	r.Cluster.Reserved = []string{"a"}
+	r.Cluster.Status.Reserved = []string{"a"}
 	if plan, err := Place(r); err != nil || len(plan.Add) != 1 {
 		t.Errorf("with a reservation: %v, %v", plan, err)
 	}

@@ -238,7 +238,7 @@ func (h *handlers) storeCluster(
 		return 0, err
 	}
 
-	cluster.OSUser = h.proposeOSUser(cluster.Name)
+	cluster.Status.OSUser = h.proposeOSUser(cluster.Name)
 	return h.commitWithRoom(ctx, cluster, func(cluster model.Cluster) (uint64, error) {
 		put := raftstore.PutCluster{Cluster: cluster, Expect: &cluster.Revision, Secrets: passwords, TakeOver: takeOver}
 		return server.Commit(ctx, h.Store, slices.Concat(adopted, []raftstore.Command{put}, changeEvent(plan))...)

@@ -20,7 +20,7 @@ func (h *handlers) listClusters(w http.ResponseWriter, _ *http.Request, view ser
 			Team:      c.Team,
 			Version:   c.Spec.Version,
 			Instances: c.Spec.Instances,
-			Port:      c.Port,
+			Port:      c.Status.Port,
 			Primary:   status.Primary,
 			Health:    status.Health,
 			Summary:   status.Summary,

@@ -97,7 +97,7 @@ func instanceAddresses(state *raftstore.State, c *model.Cluster, replica bool, l
 	}
 
 	if replica {
-		return dsn.Addresses{Hosts: slices.Concat(standbys, primary), Port: c.Port}
+		return dsn.Addresses{Hosts: slices.Concat(standbys, primary), Port: c.Status.Port}
 	}
-	return dsn.Addresses{Hosts: slices.Concat(primary, standbys), Port: c.Port}
+	return dsn.Addresses{Hosts: slices.Concat(primary, standbys), Port: c.Status.Port}
 }

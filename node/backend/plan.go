@@ -57,9 +57,9 @@ func (h *handlers) plan(
 ) (api.ClusterPlan, error) {
 	out := api.ClusterPlan{Name: desired.Name, Action: api.ActionCreate}
 	current, exists := view.Cluster(desired.Name)
-	desired.Port = 0
+	desired.Status.Port = 0
 	desired.Revision = 0
-	desired.Rollback = nil
+	desired.Status.Rollback = nil
 	desired.Source = claim.Source
 
 	if exists {
@@ -77,7 +77,7 @@ func (h *handlers) plan(
 
 		out.Action = api.ActionChange
 		out.Revision = current.Revision
-		desired.Port = current.Port
+		desired.Status.Port = current.Status.Port
 		desired.Revision = current.Revision
 	}
 
@@ -233,8 +233,8 @@ func (h *handlers) compare(ctx context.Context, p *Plan, out *api.ClusterPlan) e
 		return joinRefusals(refused)
 	}
 
-	if current != nil && current.Rollback != nil {
-		noteRollback(out, current.Rollback)
+	if current != nil && current.Status.Rollback != nil {
+		noteRollback(out, current.Status.Rollback)
 	}
 	if needsVirtualIPPool(wanted.Spec) && len(slices.Collect(state.VirtualIPPools())) == 0 {
 		out.Warnings = append(out.Warnings,
@@ -242,7 +242,7 @@ func (h *handlers) compare(ctx context.Context, p *Plan, out *api.ClusterPlan) e
 	}
 	out.DNSName = names.FromSettings(state.SettingValue).For(wanted).Primary
 	if current == nil || wanted.Spec.Instances > current.Spec.Instances {
-		out.NewHosts = wanted.Reserved // see checkLimits
+		out.NewHosts = wanted.Status.Reserved // see checkLimits
 		out.Warnings = append(out.Warnings, lowSpaceWarnings(state, wanted)...)
 	}
 	return nil
@@ -331,7 +331,7 @@ func mutableBeforeInitdb(state *raftstore.State, cluster, path string) bool {
 	if l, ok := state.Leadership(cluster); ok && l.SystemID != "" {
 		return false
 	}
-	if c, ok := state.Cluster(cluster); ok && len(c.Replaced) > 0 { // it is being restored in place
+	if c, ok := state.Cluster(cluster); ok && len(c.Status.Replaced) > 0 { // it is being restored in place
 		return false
 	}
 	if path == "spec.postgresql.version" { // an assigned instance has already selected its binaries

@@ -15,8 +15,8 @@ import (
 // stored. It returns an error if the hosts lack the room for what wanted adds.
 func reserve(state *raftstore.State, live Heartbeats, wanted *model.Cluster, earlier []model.Cluster) error {
 	old, exists := state.Cluster(wanted.Name)
-	wanted.Reserved = nil
-	wanted.Volumes = old.Volumes
+	wanted.Status.Reserved = nil
+	wanted.Status.Volumes = old.Status.Volumes
 	if err := state.CheckRoom(wanted, earlier...); err != nil {
 		return err
 	}
@@ -29,7 +29,7 @@ func reserve(state *raftstore.State, live Heartbeats, wanted *model.Cluster, ear
 	}
 
 	hosts, err := placement.Reserve(capacity.Request(state, live.Hosts(), wanted, earlier...))
-	wanted.Reserved = hosts
+	wanted.Status.Reserved = hosts
 	if exists && wanted.Spec.Instances <= old.Spec.Instances && wanted.Spec.Resources == old.Spec.Resources &&
 		wanted.Spec.VolumeSize == old.Spec.VolumeSize && wanted.Spec.WALVolume.Size == old.Spec.WALVolume.Size {
 		return nil // it is already waiting for hosts, which must not block other changes
@@ -61,7 +61,7 @@ func (h *handlers) commitWithRoom(
 		if err := reserve(h.Store.State(), h.Live, &cluster, nil); err != nil {
 			return 0, err
 		}
-		if refusal != nil && slices.Equal(tried, cluster.Reserved) { // so room was not the reason
+		if refusal != nil && slices.Equal(tried, cluster.Status.Reserved) { // so room was not the reason
 			return 0, refusal
 		}
 
@@ -69,14 +69,14 @@ func (h *handlers) commitWithRoom(
 		if model.CodeOf(err) != model.CodeRefused || h.Store.Linearize(ctx) != nil {
 			return index, err
 		}
-		tried = cluster.Reserved
+		tried = cluster.Status.Reserved
 		refusal = err
 	}
 }
 
 // lowSpaceWarnings names the hosts that have room for a new volume of c on paper, but less free space than its size.
 func lowSpaceWarnings(state *raftstore.State, c *model.Cluster) (warnings []string) {
-	for _, name := range c.Reserved {
+	for _, name := range c.Status.Reserved {
 		h, ok := state.Host(name)
 		if !ok || h.Capacity == nil {
 			continue

@@ -87,8 +87,8 @@ func followedBy(state *raftstore.State, c *model.Cluster) *model.Series {
 		return nil
 	}
 
-	if c.Origin != nil && source.At(c.Origin.Repository) != nil {
-		source = *source.At(c.Origin.Repository)
+	if c.Status.Data.Origin != nil && source.At(c.Status.Data.Origin.Repository) != nil {
+		source = *source.At(c.Status.Data.Origin.Repository)
 	}
 	return new(source.Series(l.SystemID))
 }

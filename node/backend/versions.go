@@ -32,7 +32,7 @@ func defaultVersion(state *raftstore.State, c *model.Cluster) (major int) {
 	}
 	if source, ok := state.Cluster(c.Spec.Clone.Cluster); ok {
 		if source.UpgradePending() {
-			return source.Upgrade.From
+			return source.Status.Upgrade.From
 		}
 		return source.Spec.Version
 	}

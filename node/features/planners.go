@@ -107,7 +107,7 @@ func checkBackupKeys(p *backend.Plan) error {
 
 func reviewWAL(p *backend.Plan) {
 	changes, warnings := backups.ReviewWAL(p.Current, p.Wanted, p.WALAtRisk, p.Changes)
-	if warning := backups.LastWALWarning(p.State, p.Wanted.Origin, p.LiveStatus); warning != "" && p.Current == nil {
+	if warning := backups.LastWALWarning(p.State, p.Wanted.Status.Data.Origin, p.LiveStatus); warning != "" && p.Current == nil {
 		warnings = append(warnings, warning)
 	}
 	p.Changes = changes

@@ -69,7 +69,7 @@ func checkConsumers(t *testing.T, state *raftstore.State, c *model.Cluster) {
 		t.Errorf("no manifest declares the stored cluster: %v", err)
 	}
 	_, err := pgconfig.Render(pgconfig.Settings{
-		Major: c.Spec.Version, Instance: "odd-0", Listen: "10.0.0.11", Port: c.Port, SocketDir: "/run/pgctl",
+		Major: c.Spec.Version, Instance: "odd-0", Listen: "10.0.0.11", Port: c.Status.Port, SocketDir: "/run/pgctl",
 		DaemonUser: "root", Open: true, Parameters: c.Spec.Parameters, HBA: c.Spec.HBA,
 	})
 	if err != nil {

@@ -79,7 +79,7 @@ func (h *checker) checkBackups() {
 func (h *checker) checkRestore() bool {
 	defer h.refer(runbookCreation, len(h.problems))
 	live := h.live[h.Leadership.Primary]
-	if h.Cluster.Origin == nil || h.Leadership.Phase != model.Bootstrapping || live.LastError == "" || live.Copied > 0 {
+	if h.Cluster.Status.Data.Origin == nil || h.Leadership.Phase != model.Bootstrapping || live.LastError == "" || live.Copied > 0 {
 		return false
 	}
 

@@ -64,7 +64,7 @@ func (h *checker) checkFollowing() {
 // followsEndedSeries reports whether the source of a standby cluster is known to write to another series by now.
 func (h *checker) followsEndedSeries() bool {
 	current := h.Followed
-	origin := h.Cluster.Origin
+	origin := h.Cluster.Status.Data.Origin
 	if current == nil || origin == nil || origin.External {
 		return false
 	}

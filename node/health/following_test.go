@@ -18,8 +18,8 @@ func TestStandbyOfAbandonedArchive(t *testing.T) {
 		v.Leadership.Phase = model.Following
 		v.Live[0].Role = api.RoleStandby
 		v.Cluster.Spec.Standby.Cluster = "source"
-		v.Cluster.Origin = &model.Origin{Clone: model.Clone{UID: "7"}, Repository: model.Repository{URL: "/backups"}}
-		v.Cluster.Origin.Fallback.URL = "/second"
+		v.Cluster.Status.Data.Origin = &model.Origin{Clone: model.Clone{UID: "7"}, Repository: model.Repository{URL: "/backups"}}
+		v.Cluster.Status.Data.Origin.Fallback.URL = "/second"
 		v.Followed = &model.Series{UID: test.systemID, Repository: model.Repository{URL: test.repository}}
 		status := health.Status(v)
 		if strings.Contains(status.Summary, "no longer receives") != test.abandoned ||

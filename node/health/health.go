@@ -62,7 +62,7 @@ func Status(v View) api.ClusterStatus {
 
 	status.Maintenance = h.plannedWork()
 	status.Operations = v.Operations
-	status.UpgradeCanceled = v.Cluster.Upgrade.In(model.UpgradeCanceled)
+	status.UpgradeCanceled = v.Cluster.Status.Upgrade.In(model.UpgradeCanceled)
 
 	switch {
 	case v.Cluster.Deleted != nil:
@@ -233,7 +233,7 @@ func (h *checker) desiredRunning() (all []model.Incarnation) {
 func (h *checker) checkBootstrapping() {
 	defer h.refer(runbookCreation, len(h.problems))
 	p := api.Problem{Message: "the cluster is being created", WaitingFor: h.refs(h.Leadership.Primary)}
-	if h.Cluster.Origin != nil {
+	if h.Cluster.Status.Data.Origin != nil {
 		p.Message = "the cluster is being restored"
 	}
 
@@ -262,8 +262,8 @@ func (h *checker) checkBootstrapping() {
 // it is down.
 func (h *checker) notWritable(failed bool) api.Level {
 	c := h.Cluster
-	restoresItself := c.Origin != nil && c.Origin.Clone.Cluster == c.Name
-	if failed || len(c.Replaced) > 0 || c.Upgrade != nil || restoresItself {
+	restoresItself := c.Status.Data.Origin != nil && c.Status.Data.Origin.Clone.Cluster == c.Name
+	if failed || len(c.Status.Replaced) > 0 || c.Status.Upgrade != nil || restoresItself {
 		return api.LevelDown
 	}
 	return api.LevelCreating

@@ -48,8 +48,8 @@ func (h *checker) plannedWork() *api.MaintenanceStatus {
 		}
 	}
 
-	if c.UpgradePending() && c.Upgrade.Active() {
-		s.Pending = append(s.Pending, fmt.Sprint("upgrade to PostgreSQL ", c.Upgrade.To))
+	if c.UpgradePending() && c.Status.Upgrade.Active() {
+		s.Pending = append(s.Pending, fmt.Sprint("upgrade to PostgreSQL ", c.Status.Upgrade.To))
 		s.ForSpec = true
 		s.Wait = cmp.Or(s.Wait, m.Wait(c, m.UpgradeRollout(c.Name), h.Now))
 	}

@@ -12,10 +12,10 @@ import (
 func (h *checker) checkMigration() {
 	defer h.refer(runbookMigration, len(h.problems))
 	c := h.Cluster
-	if h.Base != nil && h.Base.Migration.In(model.MigrationFailed) { // its data is outdated
+	if h.Base != nil && h.Base.Status.Migration.In(model.MigrationFailed) { // its data is outdated
 		c = h.Base
 	}
-	m := c.Migration
+	m := c.Status.Migration
 	if m == nil {
 		return
 	}
@@ -54,7 +54,7 @@ func (h *checker) checkMigration() {
 
 func (h *checker) migrationNotes() []string {
 	c := h.Cluster
-	m := h.Cluster.Migration
+	m := h.Cluster.Status.Migration
 	if model.IsFollower(c.Name) {
 		return []string{"this is the other version in the online upgrade of " + model.BaseName(c.Name)}
 	}

@@ -13,12 +13,15 @@ import (
 func TestFollowerWithOutdatedDataIsDegraded(t *testing.T) {
 	v := healthyView(2)
 	v.Base = &model.Cluster{
-		Name: "erp", Migration: &model.Migration{Kind: model.MigrationUpgrade, Phase: model.MigrationFollowing},
+		Name: "erp",
+		Status: model.Status{
+			Migration: &model.Migration{Kind: model.MigrationUpgrade, Phase: model.MigrationFollowing},
+		},
 	}
 	if s := health.Status(v); s.Health != api.LevelHealthy {
 		t.Errorf("while it follows: %v", s.Problems)
 	}
-	v.Base.Migration.Phase = model.MigrationFailed
+	v.Base.Status.Migration.Phase = model.MigrationFailed
 	s := health.Status(v)
 	if s.Health != api.LevelDegraded || !strings.Contains(fmt.Sprint(s.Problems), "erp.follower does not follow erp") {
 		t.Errorf("after the link has failed: %s: %v", s.Health, s.Problems)

@@ -6,7 +6,7 @@ import "github.com/pgctl/pgctl/api"
 // problem.
 func (h *checker) checkPendingRestore() bool {
 	defer h.refer(runbookCreation, len(h.problems))
-	pending := h.Cluster.Restore
+	pending := h.Cluster.Status.Restore
 	if pending == nil {
 		return false
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 func (h *checker) describeSlots() (all []api.SlotStatus) {
-	for _, slot := range h.Cluster.LogicalSlots {
+	for _, slot := range h.Cluster.Status.Data.LogicalSlots {
 		s := api.SlotStatus{LogicalSlot: slot}
 		for _, i := range h.Instances {
 			var report model.SlotReport

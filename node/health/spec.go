@@ -163,11 +163,11 @@ func (h *checker) checkPoolers() {
 func (h *checker) checkVirtualIPs() {
 	defer h.refer(runbookClients, len(h.problems))
 	c := h.Cluster
-	if c.VirtualIPError != "" {
+	if c.Status.VirtualIPError != "" {
 		h.add(api.Problem{
 			Level:   api.LevelDegraded,
 			Message: "a virtual IP is missing",
-			Reason:  c.VirtualIPError,
+			Reason:  c.Status.VirtualIPError,
 			Hint:    "see pgctl vip pool list; allocation is retried automatically",
 		})
 		return
@@ -178,7 +178,7 @@ func (h *checker) checkVirtualIPs() {
 		held := func(v model.VirtualIP) bool {
 			return v.Service == service && (v.Host != "" || service == model.ServicePrimary)
 		}
-		if wanted && !slices.ContainsFunc(c.VirtualIPs, held) {
+		if wanted && !slices.ContainsFunc(c.Status.VirtualIPs, held) {
 			h.add(api.Problem{Level: api.LevelDegraded, Message: fmt.Sprintf("no host has a virtual IP of the %s yet", service)})
 		}
 	}
@@ -187,7 +187,7 @@ func (h *checker) checkVirtualIPs() {
 // checkRollback reports a change of parameters that was undone.
 func (h *checker) checkRollback() {
 	defer h.refer(runbookChange, len(h.problems))
-	if r := h.Cluster.Rollback; r != nil {
+	if r := h.Cluster.Status.Rollback; r != nil {
 		h.add(api.Problem{
 			Level:         api.LevelDegraded,
 			Message:       r.Summary(),

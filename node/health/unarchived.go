@@ -11,7 +11,7 @@ import (
 // checkUnarchived reports the WAL that stopped and former primaries have failed to archive.
 func (h *checker) checkUnarchived() {
 	defer h.refer(runbookArchive, len(h.problems))
-	for _, w := range h.Cluster.Unarchived {
+	for _, w := range h.Cluster.Status.Data.Unarchived {
 		if w.Error == "" {
 			continue
 		}

@@ -13,7 +13,7 @@ import (
 func (h *checker) checkUpgrade() bool {
 	defer h.refer(runbookMigration, len(h.problems))
 	name := h.Cluster.Name
-	u := h.Cluster.Upgrade
+	u := h.Cluster.Status.Upgrade
 	if u == nil || u.In(model.UpgradeWaiting, model.UpgradeCompleted, model.UpgradeCanceled, model.UpgradeReplicating) {
 		return false
 	}
@@ -57,7 +57,7 @@ func (h *checker) checkUpgrade() bool {
 
 func (h *checker) upgradeNotes() (notes []string) {
 	c := h.Cluster
-	if u := c.Upgrade; u.In(model.UpgradeWaiting) {
+	if u := c.Status.Upgrade; u.In(model.UpgradeWaiting) {
 		notes = append(notes, fmt.Sprintf("the upgrade to PostgreSQL %d has been rehearsed and will pause writes for "+
 			"about %s", u.To, api.ExpectedDowntime(c)))
 	} else if u.In(model.UpgradeCanceled) {
@@ -65,7 +65,7 @@ func (h *checker) upgradeNotes() (notes []string) {
 			"or set the version back to %d", u.To, c.Name, u.From))
 	}
 
-	if len(c.KeptByUpgrades()) > 0 && !c.Upgrade.Active() {
+	if len(c.KeptByUpgrades()) > 0 && !c.Status.Upgrade.Active() {
 		notes = append(notes, "data of another PostgreSQL version is kept; pgctl major-upgrade discard "+c.Name+
 			" deletes it")
 	}

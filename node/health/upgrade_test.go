@@ -9,7 +9,7 @@ import (
 
 func TestCanceledUpgradeIsNotInEffect(t *testing.T) {
 	for phase, refused := range map[model.UpgradePhase]bool{model.UpgradeCanceled: true, model.UpgradeCompleted: false} {
-		c := model.Cluster{Name: "shop", Upgrade: &model.Upgrade{From: 16, To: 18, Phase: phase}}
+		c := model.Cluster{Name: "shop", Status: model.Status{Upgrade: &model.Upgrade{From: 16, To: 18, Phase: phase}}}
 		if text, err := health.Status(health.View{Cluster: &c}).Outstanding(false); text != "" || (err != nil) != refused {
 			t.Errorf("%s: %q, %v", phase, text, err)
 		}

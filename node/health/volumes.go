@@ -14,7 +14,7 @@ func (h *checker) checkVolumes() {
 	for _, i := range h.Instances {
 		p := api.Problem{Level: api.LevelDegraded, Instance: i.Name, Host: i.Host}
 		live, reported := h.live[i.Incarnation]
-		p.Reason = h.Cluster.Volumes.Errors[i.Name]
+		p.Reason = h.Cluster.Status.Volumes.Errors[i.Name]
 		if p.Reason != "" {
 			if !reported && !h.NoHeartbeats && i.Incarnation == h.Leadership.Primary {
 				p.Level = api.LevelDown

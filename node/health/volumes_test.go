@@ -25,7 +25,7 @@ func TestHealthOfVolumes(t *testing.T) {
 	if got := health.Status(v); len(got.Problems) != 1 || got.Summary != "the data volume of shop-2 is growing to 2Gi" {
 		t.Errorf("during growth: %+v", got)
 	}
-	v.Cluster.Volumes.Errors = map[string]string{"shop-2": "pool fast is exhausted"}
+	v.Cluster.Status.Volumes.Errors = map[string]string{"shop-2": "pool fast is exhausted"}
 	if p := health.Status(v).Problems; len(p) != 1 || !p[0].NeedsOperator || p[0].Reason != "pool fast is exhausted" {
 		t.Errorf("with an exhausted pool: %+v", p)
 	}

@@ -45,7 +45,7 @@ func aliases(state *raftstore.State, assigned map[string]names.Names, i model.In
 		all = append(all, name)
 	}
 	c, _ := state.Cluster(model.BaseName(i.Cluster))
-	for _, vip := range c.VirtualIPs {
+	for _, vip := range c.Status.VirtualIPs {
 		all = append(all, vip.Address)
 	}
 	return all

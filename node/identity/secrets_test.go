@@ -27,7 +27,12 @@ func TestHostOfLiveCloneGetsOnlyReplicationPassword(t *testing.T) {
 	source := model.Cluster{Name: "shop"}
 	passwords, err := s.GenerateMissing(source)
 	check(t, err)
-	clone := model.Cluster{Name: "copy", Origin: &model.Origin{Live: true, Clone: model.Clone{Cluster: "shop", UID: "7"}}}
+	clone := model.Cluster{
+		Name: "copy",
+		Status: model.Status{
+			Data: model.Data{Origin: &model.Origin{Live: true, Clone: model.Clone{Cluster: "shop", UID: "7"}}},
+		},
+	}
 	commit(raftstore.PutCluster{Cluster: source, Secrets: passwords}, raftstore.PutCluster{Cluster: clone},
 		raftstore.SetInstances{Cluster: "copy", Put: []model.Instance{{Name: "copy-0", Cluster: "copy", Host: "db2"}}})
 	initialize("shop")

@@ -36,10 +36,10 @@ func (s *bootstrapSteps) initialize(ctx context.Context, task node.Task) error {
 		return err
 	}
 
-	if task.Cluster.Origin != nil {
+	if task.Cluster.Status.Data.Origin != nil {
 		return s.restore(ctx, task.Cluster)
 	}
-	if len(task.Cluster.Replaced) > 0 { // the cluster has had data, so initdb would be wrong in any case
+	if len(task.Cluster.Status.Replaced) > 0 { // the cluster has had data, so initdb would be wrong in any case
 		return s.upgrade(ctx, task.Cluster)
 	}
 
@@ -58,7 +58,7 @@ func (s *bootstrapSteps) restore(ctx context.Context, cluster model.Cluster) err
 
 	var latest backup.Update
 	defer s.dataDir.setRestoreProgress("", 0, 0)
-	s.dataDir.setRestoreProgress("waiting for the latest WAL of "+cluster.Origin.Clone.Cluster, 0, 0)
+	s.dataDir.setRestoreProgress("waiting for the latest WAL of "+cluster.Status.Data.Origin.Clone.Cluster, 0, 0)
 	prepare := func() (control.Restore, error) { return s.prepareRestore(ctx, cluster, s.pg) }
 	err := s.pg.Restore(ctx, prepare, func(line []byte) {
 		if json.Unmarshal(line, &latest) == nil {
@@ -69,11 +69,11 @@ func (s *bootstrapSteps) restore(ctx context.Context, cluster model.Cluster) err
 		return err
 	}
 
-	if latest.Reached != "" && cluster.Origin.Live {
-		s.eventf(model.SeverityInfo, "backup.restored", "copied %s up to %s", cluster.Origin.Clone.Cluster, latest.Reached)
+	if latest.Reached != "" && cluster.Status.Data.Origin.Live {
+		s.eventf(model.SeverityInfo, "backup.restored", "copied %s up to %s", cluster.Status.Data.Origin.Clone.Cluster, latest.Reached)
 	} else if latest.Reached != "" {
 		s.eventf(model.SeverityInfo, "backup.restored", "restored backup %s of %s up to %s",
-			latest.Backup, cluster.Origin.Clone.Cluster, latest.Reached)
+			latest.Backup, cluster.Status.Data.Origin.Clone.Cluster, latest.Reached)
 	}
 	s.reportCopy(ctx, latest, false)
 	return s.ensureRegistered(ctx)

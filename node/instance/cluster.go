@@ -47,7 +47,7 @@ func withLoopback(addresses []string) []string {
 func (c *clusterCache) endpoints() (port int, members []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.cluster.Port, c.members
+	return c.cluster.Status.Port, c.members
 }
 
 // get returns a shallow copy of the cluster.

@@ -35,7 +35,7 @@ type consumerGuard struct {
 // afterPromotion moves the WAL of a closed primary beyond what consumers can have seen. It never fails the promotion:
 // what it cannot do becomes a gap of the slots.
 func (g *consumerGuard) afterPromotion(ctx context.Context, task *node.Task) {
-	records := slices.Clone(task.Cluster.LogicalSlots)
+	records := slices.Clone(task.Cluster.Status.Data.LogicalSlots)
 	if len(records) == 0 {
 		return
 	}

@@ -51,7 +51,7 @@ func (w *divergedWAL) noteRetired(ctx context.Context, source *ha.Source) {
 func (w *divergedWAL) report(ctx context.Context, d *model.DivergedWAL, err error) {
 	const kind = "wal.diverged"
 	if d != nil {
-		w.consumers.afterDivergence(ctx, w.cluster.get().LogicalSlots, d)
+		w.consumers.afterDivergence(ctx, w.cluster.get().Status.Data.LogicalSlots, d)
 	}
 
 	switch {

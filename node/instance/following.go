@@ -99,7 +99,7 @@ func (s *followingSteps) route(ctx context.Context, task *node.Task) (route, err
 	r := route{login: login, slot: s.self.Incarnation.Slot(), caFile: s.pg.TLS().CA}
 	for _, m := range task.View.Members {
 		if host, known := task.Hosts[m.Host]; known && m.Incarnation == task.View.Leadership.Primary {
-			r.addresses = []model.Address{{Host: host.Address, Port: task.Cluster.Port}}
+			r.addresses = []model.Address{{Host: host.Address, Port: task.Cluster.Status.Port}}
 		}
 	}
 	if r.addresses == nil {
@@ -228,7 +228,7 @@ func (s *followingSteps) upstream(ctx context.Context, task *node.Task) (*upstre
 	}
 
 	binary, err := os.Executable()
-	from := task.Cluster.Origin.Clone
+	from := task.Cluster.Status.Data.Origin.Clone
 	up.Outside = &outsideUpstream{Restore: config.ShellCommand(binary, "wal", "get", "--from",
 		filepath.Join(from.Cluster, from.UID), "--repository", s.pg.SourceAccessFile(),
 		"--follow", restoreErrorFile(s.pg)) + " %f %p"}

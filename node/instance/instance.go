@@ -149,7 +149,7 @@ func (m *manager) AwaitExit(ctx context.Context) bool { return m.pg.AwaitExit(ct
 
 // Close stops background work and closes the agent's connections. PostgreSQL keeps running.
 func (m *manager) Close() error {
-	m.gate.release(m.cluster.get().Port)
+	m.gate.release(m.cluster.get().Status.Port)
 	m.observer.dirSync.stop()
 	m.background.stop()
 	return m.pg.Close()

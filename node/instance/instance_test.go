@@ -83,7 +83,7 @@ func newFixture(t *testing.T) *fixture {
 	}
 	spec := model.ClusterSpec{Version: versions[0].Major, Parameters: map[string]string{}}
 	b.task = node.Task{
-		Cluster: model.Cluster{Name: "shop", Port: port, Spec: spec},
+		Cluster: model.Cluster{Name: "shop", Spec: spec, Status: model.Status{Port: port}},
 		Hosts:   map[string]model.Host{"one": {Name: "one", Address: "127.0.0.1"}},
 	}
 	return b

@@ -48,8 +48,8 @@ func newJobFixture(t *testing.T) *jobFixture {
 	t.Cleanup(func() { _ = syscall.Kill(b.source, syscall.SIGCONT) })
 	b.self.Name = "shop-1"
 	b.self.Incarnation = "bbbbbbbb"
-	b.task.Cluster.Port = testport.Reserve(t)
-	b.task.View.Source = &ha.Source{Epoch: 1, Timeline: 1, Address: "127.0.0.1", Port: first.task.Cluster.Port}
+	b.task.Cluster.Status.Port = testport.Reserve(t)
+	b.task.View.Source = &ha.Source{Epoch: 1, Timeline: 1, Address: "127.0.0.1", Port: first.task.Cluster.Status.Port}
 	return b
 }
 

@@ -25,11 +25,11 @@ func (d Deps) Locate(i model.Instance, cluster model.Cluster) (*control.Instance
 		Incarnation: i.Incarnation,
 		Version:     model.PostgresVersion{Major: cluster.Spec.Version},
 		SocketDir:   d.SocketDir,
-		Port:        cluster.Port,
+		Port:        cluster.Status.Port,
 		OSUser:      d.OSUser,
 		User:        d.userOf(&cluster),
 		Log:         d.Log.With("instance", i.Name),
-		OtherPort:   cluster.OtherPort,
+		OtherPort:   cluster.Status.OtherPort,
 		Processes:   d.processes(i.Name, func() model.Resources { return cluster.Spec.Resources }),
 	})
 }
@@ -37,5 +37,5 @@ func (d Deps) Locate(i model.Instance, cluster model.Cluster) (*control.Instance
 // Credential returns that of the processes of a cluster with the given OS user, which may be 0. It is nil if they run
 // as the daemon's user. In a daemon that runs as root, it fails with model.CodeInvalid if Deps.OSUser does not exist.
 func (d Deps) Credential(user model.OSUser) (*syscall.Credential, error) {
-	return control.CredentialOf(d.OSUser, d.userOf(&model.Cluster{OSUser: user}))
+	return control.CredentialOf(d.OSUser, d.userOf(&model.Cluster{Status: model.Status{OSUser: user}}))
 }

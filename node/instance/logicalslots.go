@@ -58,7 +58,7 @@ func (r *logicalSlots) Reconcile(ctx context.Context, task node.Task) error {
 	observed := &task.View.Postgres
 	before := r.state.snapshot()
 	isPrimary := l.Primary == r.self.Incarnation
-	concerned := len(task.Cluster.LogicalSlots)+len(before.runtime.LogicalSlots) > 0 || before.runtime.SyncSlots ||
+	concerned := len(task.Cluster.Status.Data.LogicalSlots)+len(before.runtime.LogicalSlots) > 0 || before.runtime.SyncSlots ||
 		before.settings.slots != nil || isPrimary && r.mayHaveSlots(task.Cluster.Spec.Parameters)
 	if !concerned || l.Phase != model.Steady || observed.Primary != isPrimary || isPrimary && !observed.Open {
 		return nil
@@ -149,7 +149,7 @@ func (r *logicalSlots) record(
 			update(raftstore.UpdateSlot{Slot: model.LogicalSlot{Name: name}, Forget: true})
 		}
 	}
-	for _, s := range cluster.LogicalSlots {
+	for _, s := range cluster.Status.Data.LogicalSlots {
 		if _, exists := local.ByName[s.Name]; !exists && rc.LogicalSlots[s.Name] != epoch {
 			reports = append(reports, model.SlotReport{Name: s.Name, State: model.SlotMissing})
 			if s.Gap == "" {
@@ -215,7 +215,7 @@ func (r *logicalSlots) follow(
 	up := before.runtime.Upstream
 	v := standbySlots{
 		local:    local.ByName,
-		recorded: task.Cluster.LogicalSlots,
+		recorded: task.Cluster.Status.Data.LogicalSlots,
 		owned:    before.runtime.LogicalSlots,
 		eligible: !tags.NoFailover && tags.Delay == 0 && tags.From == "",
 	}

@@ -120,7 +120,7 @@ func (r *permanentSlots) apply(
 	}
 
 	if !observed.Primary && observed.Receiver != "" && len(names) > 0 {
-		upstream := r.pg.Upstream(observed.UpstreamAddress, task.Cluster.Port, "pgctl-slots")
+		upstream := r.pg.Upstream(observed.UpstreamAddress, task.Cluster.Status.Port, "pgctl-slots")
 		err = errors.Join(err, slots.Follow(ctx, upstream, names))
 	}
 	return kept, err

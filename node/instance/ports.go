@@ -66,7 +66,7 @@ func (p PortReservations) Controller() service.Controller {
 func (p PortReservations) reserved(state *raftstore.State) []gate.PortRange {
 	first, last := state.PortRange()
 	all := []gate.PortRange{{First: first, Last: last}}
-	if from := p.DaemonPortOf(state, &model.Cluster{Port: first}); from > 0 {
+	if from := p.DaemonPortOf(state, &model.Cluster{Status: model.Status{Port: first}}); from > 0 {
 		all = append(all, gate.PortRange{First: from, Last: from + last - first})
 	}
 	for _, port := range p.Daemon {
@@ -83,7 +83,7 @@ func (p PortReservations) owners(state *raftstore.State) map[int]model.OSUser {
 			owners[p.DaemonPortOf(state, &c)] = 0
 		}
 		for _, kind := range model.Services {
-			owners[c.PortOf(kind)] = c.OSUser
+			owners[c.PortOf(kind)] = c.Status.OSUser
 		}
 	}
 	delete(owners, 0) // of a pooler that is not enabled

@@ -31,7 +31,7 @@ func (d Deps) Preview(
 		Incarnation: self.Incarnation,
 		Version:     version,
 		SocketDir:   d.SocketDir,
-		Port:        cluster.Port,
+		Port:        cluster.Status.Port,
 		OSUser:      d.OSUser,
 		Processes:   process.Local{},
 		Log:         d.Log,

@@ -292,7 +292,7 @@ func (k *credentialKeeper) followRotation(ctx context.Context, task node.Task) (
 			continue
 		}
 		wg.Go(func() {
-			err := k.secrets.probe(ctx, h.Address, task.Cluster.Port)
+			err := k.secrets.probe(ctx, h.Address, task.Cluster.Status.Port)
 			mu.Lock()
 			defer mu.Unlock()
 			failed = errors.Join(failed, err)

@@ -28,7 +28,7 @@ func TestCloseTerminatesPendingConnections(t *testing.T) {
 	if err := s.pg.AwaitConfigLoaded(b.ctx); err != nil {
 		t.Fatal(err)
 	}
-	address := net.JoinHostPort("127.0.0.1", fmt.Sprint(b.task.Cluster.Port))
+	address := net.JoinHostPort("127.0.0.1", fmt.Sprint(b.task.Cluster.Status.Port))
 	silent, err := net.Dial("tcp", address)
 	if err != nil {
 		t.Fatal(err)
@@ -106,7 +106,7 @@ func TestImpostorSenderIsTerminated(t *testing.T) {
 	name := strings.ToUpper(model.Incarnation("bbbbbbbb").MemberName(1)) // PostgreSQL ignores case here
 	impostor := exec.CommandContext(b.ctx, tool, "--no-loop", "-D", t.TempDir(), "-d", fmt.Sprintf(
 		"host=127.0.0.1 port=%d user=pgctl_replication password=secret application_name=%s sslmode=require",
-		b.task.Cluster.Port, name))
+		b.task.Cluster.Status.Port, name))
 	if err := impostor.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -56,7 +56,7 @@ func TestWALSendersAreReservedForMembers(t *testing.T) {
 	}
 	read := func() error {
 		const options = "user=reader password=secret dbname=postgres replication=database sslmode=require"
-		c, err := pgx.Connect(b.ctx, fmt.Sprintf("host=127.0.0.1 port=%d %s", b.task.Cluster.Port, options))
+		c, err := pgx.Connect(b.ctx, fmt.Sprintf("host=127.0.0.1 port=%d %s", b.task.Cluster.Status.Port, options))
 		if err == nil {
 			t.Cleanup(func() { _ = c.Close(context.WithoutCancel(b.ctx)) })
 		}

@@ -26,7 +26,7 @@ func (d Deps) userOf(c *model.Cluster) model.OSUser {
 	if !d.Units {
 		return 0
 	}
-	return c.OSUser
+	return c.Status.OSUser
 }
 
 // processes returns what starts the processes of an instance.

@@ -20,8 +20,8 @@ import (
 
 // upgrade creates the data directory of a major upgrade's primary from that of the instance's previous incarnation.
 func (s *bootstrapSteps) upgrade(ctx context.Context, cluster model.Cluster) error {
-	u := cluster.Upgrade
-	previous := cluster.Replaced[len(cluster.Replaced)-1].Instances
+	u := cluster.Status.Upgrade
+	previous := cluster.Status.Replaced[len(cluster.Status.Replaced)-1].Instances
 	at := slices.IndexFunc(previous, func(i model.Instance) bool { return i.Name == s.self.Name })
 	if !u.In(model.UpgradeConverting) || u.Instance != s.self.Name || at < 0 {
 		return model.Errorf(model.CodeRefused, "%s does not have the data that is to be upgraded", s.self.Name)
@@ -76,5 +76,5 @@ func isDiscarded(state *raftstore.State, dir string, local ha.Local) bool {
 
 	_, missing := os.Lstat(filepath.Join(dir, "pgdata/global/pg_control"))
 	_, err := os.Lstat(filepath.Join(dir, "pgdata/global/pg_control.old"))
-	return err == nil && os.IsNotExist(missing) && len(c.Replaced) > 0 && l.Phase == model.Steady
+	return err == nil && os.IsNotExist(missing) && len(c.Status.Replaced) > 0 && l.Phase == model.Steady
 }

@@ -65,14 +65,14 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 		Incarnation: self.Incarnation,
 		Version:     versions[version],
 		SocketDir:   deps.SocketDir,
-		Port:        cluster.Port,
+		Port:        cluster.Status.Port,
 		OSUser:      deps.OSUser,
 		Processes:   processes,
 		Log:         log,
 		User:        deps.userOf(&cluster),
 		DiskProbes:  deps.DiskProbes,
 		WALRoot:     walRoot,
-		OtherPort:   cluster.OtherPort,
+		OtherPort:   cluster.Status.OtherPort,
 	})
 	if err != nil {
 		return nil, err

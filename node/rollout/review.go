@@ -29,7 +29,7 @@ type Progress struct {
 // manifest has been corrected and the changes are different ones.
 func Begin(r model.Rollout, c *model.Cluster, changes []string, now time.Time) model.Rollout {
 	failedBefore := func(change string) bool { return slices.Contains(r.Changes, change) }
-	if r.Failure == "" || c.Rollback == nil && len(changes) > 0 && !slices.ContainsFunc(changes, failedBefore) {
+	if r.Failure == "" || c.Status.Rollback == nil && len(changes) > 0 && !slices.ContainsFunc(changes, failedBefore) {
 		r.Changes = changes
 		r.Failure = ""
 	}
@@ -47,13 +47,13 @@ func Review(r model.Rollout, p Progress) (next model.Rollout, changed bool) {
 		next.Running = false
 		next.Now = false
 		next.Failure = ""
-	case r.Running && c.Rollback != nil && c.Revision > r.Revision:
-		next.Failure = c.Rollback.Summary() + ": " + c.Rollback.Reason
+	case r.Running && c.Status.Rollback != nil && c.Revision > r.Revision:
+		next.Failure = c.Status.Rollback.Summary() + ": " + c.Status.Rollback.Reason
 		return next, true
 	case p.Obstacle == "":
 		next.Running = false
 		next.Now = r.Now && p.Leaving
-		if c.Rollback == nil {
+		if c.Status.Rollback == nil {
 			next.Failure = ""
 		}
 	case !r.Running:

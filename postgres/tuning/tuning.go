@@ -101,7 +101,7 @@ func Apply(current, wanted *model.Cluster) error {
 	explicit := wanted.ExplicitParameters()
 	after := Derive(wanted)
 	wanted.Spec.Parameters = explicit
-	wanted.Tuned = nil
+	wanted.Status.Tuned = nil
 	if wanted.Spec.TuningProfile == "" {
 		return nil
 	}
@@ -110,7 +110,7 @@ func Apply(current, wanted *model.Cluster) error {
 	var before map[string]Setting
 	if current != nil {
 		before = Derive(current)
-		maps.Copy(tuned, current.Tuned)
+		maps.Copy(tuned, current.Status.Tuned)
 	}
 	for _, name := range slices.Concat(slices.Collect(maps.Keys(before)), slices.Collect(maps.Keys(after))) {
 		if before[name].Value != after[name].Value {
@@ -125,7 +125,7 @@ func Apply(current, wanted *model.Cluster) error {
 	})
 
 	wanted.Spec.Parameters = maps.Clone(tuned)
-	wanted.Tuned = tuned
+	wanted.Status.Tuned = tuned
 	maps.Copy(wanted.Spec.Parameters, explicit)
 	return nil
 }

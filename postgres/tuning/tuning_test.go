@@ -68,9 +68,9 @@ func TestInvalidInput(t *testing.T) {
 func TestOtherFormulasDoNotRetune(t *testing.T) {
 	// An earlier version had other values for two parameters, did not derive work_mem, and derived another one.
 	stored := applied(t, nil, cluster("oltp", 4*gb, 0, "16Gi", nil))
-	maps.Copy(stored.Tuned, parameters{"shared_buffers": "900MB", "max_wal_size": "3GB", "wal_buffers": "8MB"})
-	delete(stored.Tuned, "work_mem")
-	stored.Spec.Parameters = maps.Clone(stored.Tuned)
+	maps.Copy(stored.Status.Tuned, parameters{"shared_buffers": "900MB", "max_wal_size": "3GB", "wal_buffers": "8MB"})
+	delete(stored.Status.Tuned, "work_mem")
+	stored.Spec.Parameters = maps.Clone(stored.Status.Tuned)
 
 	if again := applied(t, stored, cluster("oltp", 4*gb, 0, "16Gi", nil)); !reflect.DeepEqual(again, stored) {
 		t.Errorf("the same manifest gives %v", again.Spec.Parameters)

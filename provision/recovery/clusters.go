@@ -118,7 +118,7 @@ func (r *recovery) addCluster(ctx context.Context, saved SavedCluster, history [
 		item.Outcome = Exists
 		item.Notes = changedPorts(saved.Addresses, c)
 		item.virtualIPs = saved.Addresses.VirtualIPs
-		if c.Origin == nil && len(history) > 0 {
+		if c.Status.Data.Origin == nil && len(history) > 0 {
 			item.Detail = "it was not restored from the backups; see pgctl backup list " + c.Name
 		}
 		r.items = append(r.items, item)
@@ -165,7 +165,7 @@ func definition(saved SavedCluster, series lostSeries, target model.Clone) (*mod
 	if c.Spec.Version != series.Version {
 		c.Spec.Version = series.Version
 		c.Spec.Parameters = series.Spec.Parameters
-		c.Tuned = series.Tuned
+		c.Status.Tuned = series.Tuned
 	}
 	return c, nil
 }

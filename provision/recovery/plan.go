@@ -229,7 +229,7 @@ func changedPorts(old model.Reservation, c *model.Cluster) (changes []string) {
 func changedVirtualIPs(old []model.VirtualIP, c *model.Cluster) (changes []string, pending bool) {
 	for _, ip := range old {
 		has := func(same func(model.VirtualIP) bool) int {
-			return slices.IndexFunc(c.VirtualIPs, func(v model.VirtualIP) bool { return v.Service == ip.Service && same(v) })
+			return slices.IndexFunc(c.Status.VirtualIPs, func(v model.VirtualIP) bool { return v.Service == ip.Service && same(v) })
 		}
 		if has(func(v model.VirtualIP) bool { return v.Address == ip.Address }) >= 0 {
 			continue
@@ -237,12 +237,12 @@ func changedVirtualIPs(old []model.VirtualIP, c *model.Cluster) (changes []strin
 
 		if i := has(func(v model.VirtualIP) bool { return !slices.Contains(old, withoutHost(v)) }); i >= 0 {
 			changes = append(changes, fmt.Sprintf("the %s has virtual IP %s instead of %s",
-				ip.Service, c.VirtualIPs[i].Address, ip.Address))
+				ip.Service, c.Status.VirtualIPs[i].Address, ip.Address))
 			continue
 		}
 		changes = append(changes, fmt.Sprintf("the %s does not have virtual IP %s; see pgctl status %s",
 			ip.Service, ip.Address, c.Name))
-		pending = pending || c.VirtualIPError == ""
+		pending = pending || c.Status.VirtualIPError == ""
 	}
 	return changes, pending
 }

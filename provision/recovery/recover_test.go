@@ -114,9 +114,12 @@ func TestRecoveryNamesChangedAddresses(t *testing.T) {
 		return model.VirtualIP{Service: service, Address: address}
 	}
 	n := network{
-		hosts:    []model.Host{{Address: "10.0.0.102", Subnets: []string{"10.0.0.0/24"}}},
-		pools:    []model.VirtualIPPool{{First: "10.0.0.100", Last: "10.0.0.110"}},
-		clusters: []model.Cluster{{Name: "early", Port: 5433, VirtualIPs: []model.VirtualIP{ip("primary", "10.0.0.101")}}},
+		hosts: []model.Host{{Address: "10.0.0.102", Subnets: []string{"10.0.0.0/24"}}},
+		pools: []model.VirtualIPPool{{First: "10.0.0.100", Last: "10.0.0.110"}},
+		clusters: []model.Cluster{{
+			Name:   "early",
+			Status: model.Status{Port: 5433, VirtualIPs: []model.VirtualIP{ip("primary", "10.0.0.101")}},
+		}},
 	}
 	old := model.Reservation{Port: 5432, PoolerPort: 5433, VirtualIPs: []model.VirtualIP{
 		ip("primary", "10.0.0.100"), ip("pooler", "10.0.0.101"), ip("replica", "10.0.0.102"), ip("primary", "10.0.1.100"),
@@ -131,7 +134,7 @@ func TestRecoveryNamesChangedAddresses(t *testing.T) {
 	if got := strings.Join(changes, "; "); got != want || len(kept) != 2 {
 		t.Errorf("kept %v; %s", kept, got)
 	}
-	c := &model.Cluster{VirtualIPs: []model.VirtualIP{ip("primary", "10.0.0.105")}}
+	c := &model.Cluster{Status: model.Status{VirtualIPs: []model.VirtualIP{ip("primary", "10.0.0.105")}}}
 	changes, pending := changedVirtualIPs(kept, c)
 	if !pending || len(changes) != 2 || changes[0] != "the primary has virtual IP 10.0.0.105 instead of 10.0.0.100" {
 		t.Errorf("pending %t: %q", pending, changes)

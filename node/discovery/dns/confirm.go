@@ -93,5 +93,5 @@ func (c *Confirmer) check(ctx context.Context, primary model.Instance) bool {
 	if err := c.Peers.Call(callCtx, host.API, methodServesWrites, primary.Name, &serves); err == nil {
 		return serves
 	}
-	return peer.Reachable(ctx, host.Address, cluster.Port, dialTimeout)
+	return peer.Reachable(ctx, host.Address, cluster.Status.Port, dialTimeout)
 }

@@ -56,7 +56,7 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View)
 	for _, c := range clusters {
 		if n := assigned[c.Name]; c.Deleted == nil && server.MayAccess(caller, c.Team) {
 			out.Clusters = append(out.Clusters,
-				api.DNSNames{Cluster: c.Name, Primary: n.Primary, Replica: n.Replica, Port: c.Port})
+				api.DNSNames{Cluster: c.Name, Primary: n.Primary, Replica: n.Replica, Port: c.Status.Port})
 		}
 	}
 	return server.WriteJSON(w, view.Meta, out)

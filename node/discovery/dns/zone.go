@@ -78,10 +78,10 @@ func (z *zone) refreshed(state *raftstore.State) *zone {
 
 		z.add(z.clusters[c.Name].Primary, entry{kind: kindPrimary, cluster: c.Name})
 		z.add(z.clusters[c.Name].Replica, entry{kind: kindReplica, cluster: c.Name})
-		if c.PoolerPort != 0 {
+		if c.Status.PoolerPort != 0 {
 			z.add(z.clusters[c.Name].Pooler, entry{kind: kindPooler, cluster: c.Name})
 		}
-		if c.ReplicaPoolerPort != 0 {
+		if c.Status.ReplicaPoolerPort != 0 {
 			z.add(z.clusters[c.Name].ReplicaPooler, entry{kind: kindReplicaPooler, cluster: c.Name})
 		}
 	}
@@ -166,7 +166,7 @@ func (r *resolver) targets(e entry) []target {
 
 func (r *resolver) appendInstance(to []target, i model.Instance) []target {
 	c, _ := r.state.Cluster(i.Cluster)
-	return r.appendHost(to, i.Host, target{name: r.zone.clusters[i.Cluster].Instance(i.Name), port: c.Port})
+	return r.appendHost(to, i.Host, target{name: r.zone.clusters[i.Cluster].Instance(i.Name), port: c.Status.Port})
 }
 
 func (r *resolver) appendHost(to []target, host string, t target) []target {
@@ -238,7 +238,7 @@ func isRecent(s api.LiveStatus, i model.Instance) bool {
 func (r *resolver) poolers(cluster string, service model.Service, name string) []target {
 	c, _ := r.state.Cluster(cluster)
 	var up, down []target
-	for _, vip := range c.VirtualIPs {
+	for _, vip := range c.Status.VirtualIPs {
 		if address, err := netip.ParseAddr(vip.Address); err == nil && vip.Service == service && vip.Host != "" {
 			up = append(up, target{name: name, address: address, port: c.PortOf(service), remote: r.isRemote(vip.Host)})
 		}

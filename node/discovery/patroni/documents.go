@@ -154,7 +154,7 @@ func describeCluster(state *raftstore.State, c *model.Cluster, l *model.Leadersh
 		host, _ := state.Host(i.Host)
 		o := describeMember(&live[at], l, primaryEnd(l, live))
 		o["host"] = host.Address
-		o["port"] = c.Port
+		o["port"] = c.Status.Port
 		o["api_url"] = "http://" + net.JoinHostPort(host.Address, strconv.Itoa(Port(state, c))) + "/patroni"
 		if tags := describeTags(c.Spec.Tags[i.Name]); len(tags) > 0 {
 			o["tags"] = tags

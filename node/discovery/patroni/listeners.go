@@ -48,10 +48,10 @@ func Port(state *raftstore.State, c *model.Cluster) int {
 	if err != nil {
 		offset = defaultPortOffset
 	}
-	if offset <= 0 || c.Port+offset > maxPort {
+	if offset <= 0 || c.Status.Port+offset > maxPort {
 		return 0
 	}
-	return c.Port + offset
+	return c.Status.Port + offset
 }
 
 // Service listens on one port for each instance of the local host.
@@ -79,9 +79,9 @@ func (s *Service) Controller() service.Controller {
 func (s *Service) bindings(state *raftstore.State) service.Keys {
 	reserved := map[int]bool{0: true}
 	for c := range state.Clusters() {
-		reserved[c.Port] = true
-		reserved[c.PoolerPort] = true
-		reserved[c.ReplicaPoolerPort] = true
+		reserved[c.Status.Port] = true
+		reserved[c.Status.PoolerPort] = true
+		reserved[c.Status.ReplicaPoolerPort] = true
 	}
 
 	wanted := service.Keys{}

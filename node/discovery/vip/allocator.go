@@ -64,7 +64,7 @@ func (a *Allocator) Allocation() service.Controller {
 			keys := service.Keys{}
 			pools := service.Version(slices.Collect(state.VirtualIPPools()))
 			for c := range state.Clusters() {
-				if len(c.Spec.VirtualIPs) > 0 || len(c.VirtualIPs) > 0 || c.VirtualIPError != "" {
+				if len(c.Spec.VirtualIPs) > 0 || len(c.Status.VirtualIPs) > 0 || c.Status.VirtualIPError != "" {
 					keys[service.Key{Cluster: c.Name}] = c.Revision + pools
 				}
 			}
@@ -84,7 +84,7 @@ func (a *Allocator) Assignment() service.Controller {
 		Keys: func(state *raftstore.State) service.Keys {
 			keys := service.Keys{}
 			for c := range state.Clusters() {
-				if slices.ContainsFunc(c.VirtualIPs, func(ip model.VirtualIP) bool { return ip.Service != model.ServicePrimary }) {
+				if slices.ContainsFunc(c.Status.VirtualIPs, func(ip model.VirtualIP) bool { return ip.Service != model.ServicePrimary }) {
 					keys[service.Key{Cluster: c.Name}] = 0 // heartbeats decide, so it polls
 				}
 			}
@@ -123,7 +123,7 @@ func (a *Allocator) view(cluster string) *view {
 // assign moves the cluster's replica and pooler addresses away from hosts that no longer provide the service.
 func (a *Allocator) assign(ctx context.Context, key service.Key) (time.Duration, error) {
 	v := a.view(key.Cluster)
-	next := slices.Clone(v.cluster.VirtualIPs)
+	next := slices.Clone(v.cluster.Status.VirtualIPs)
 	var events []model.Event
 	for n, ip := range next {
 		if ip.Service == model.ServicePrimary {
@@ -147,7 +147,7 @@ func (a *Allocator) assign(ctx context.Context, key service.Key) (time.Duration,
 		}
 	}
 
-	err := a.commit(ctx, v, next, v.cluster.VirtualIPError, events)
+	err := a.commit(ctx, v, next, v.cluster.Status.VirtualIPError, events)
 	return service.Aligned(assignInterval), err
 }
 
@@ -160,12 +160,12 @@ func (a *Allocator) commit(
 	ctx context.Context, v *view, next []model.VirtualIP, problem string, events []model.Event,
 ) error {
 	c := &v.cluster
-	if slices.Equal(next, c.VirtualIPs) && problem == c.VirtualIPError {
+	if slices.Equal(next, c.Status.VirtualIPs) && problem == c.Status.VirtualIPError {
 		return nil
 	}
 
 	commands := []raftstore.Command{
-		raftstore.SetVirtualIPs{Cluster: c.Name, Expect: c.VirtualIPs, Set: next, Error: problem},
+		raftstore.SetVirtualIPs{Cluster: c.Name, Expect: c.Status.VirtualIPs, Set: next, Error: problem},
 	}
 	if len(events) > 0 {
 		commands = append(commands, raftstore.RecordEvents{Events: events})
@@ -184,7 +184,7 @@ func (a *Allocator) allocate(ctx context.Context, key service.Key) (time.Duratio
 
 	var next []model.VirtualIP
 	var events []model.Event
-	for _, ip := range v.cluster.VirtualIPs {
+	for _, ip := range v.cluster.Status.VirtualIPs {
 		if v.keeps(ip) {
 			next = append(next, ip)
 		} else {
@@ -193,7 +193,7 @@ func (a *Allocator) allocate(ctx context.Context, key service.Key) (time.Duratio
 		}
 	}
 	if len(events) > 0 { // the holder must let go before the address is probed for another service
-		return allocateInterval, a.commit(ctx, v, next, v.cluster.VirtualIPError, events)
+		return allocateInterval, a.commit(ctx, v, next, v.cluster.Status.VirtualIPError, events)
 	}
 
 	slots, problems := v.slots()
@@ -219,7 +219,7 @@ func (a *Allocator) allocate(ctx context.Context, key service.Key) (time.Duratio
 	}
 
 	problem := strings.Join(problems, "; ")
-	if problem != "" && problem != v.cluster.VirtualIPError {
+	if problem != "" && problem != v.cluster.Status.VirtualIPError {
 		events = append(events, event(v, model.SeverityWarning, "vip.missing", "a virtual IP is missing: %s", problem))
 	}
 	return again, a.commit(ctx, v, next, problem, events)

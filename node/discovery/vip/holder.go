@@ -77,7 +77,7 @@ func (h *Holder) claims(state *raftstore.State) (all []claim) {
 	self, _ := state.Host(h.Host)
 	for i := range state.InstancesOf(h.Host) {
 		c, _ := state.Cluster(i.Cluster)
-		for _, v := range c.VirtualIPs {
+		for _, v := range c.Status.VirtualIPs {
 			l, _ := state.Leadership(c.Name)
 			addr, err := netip.ParseAddr(v.Address)
 			primary := v.Service == model.ServicePrimary

@@ -196,7 +196,7 @@ func (n *network) waitForOutcome(name, want string) {
 	n.Helper()
 	n.eventually(name+" has "+want, func() bool {
 		c, _ := n.store.State().Cluster(name)
-		return strings.Contains(fmt.Sprint(c.VirtualIPs, c.VirtualIPError), want)
+		return strings.Contains(fmt.Sprint(c.Status.VirtualIPs, c.Status.VirtualIPError), want)
 	})
 }
 

@@ -53,7 +53,7 @@ func (h handlers) list(w http.ResponseWriter, _ *http.Request, view server.View)
 			}
 		}
 		for c := range view.State.Clusters() {
-			for _, ip := range c.VirtualIPs {
+			for _, ip := range c.Status.VirtualIPs {
 				if p.Contains(ip.Address) {
 					detail.Allocated[ip.Address] = c.Name + "/" + string(ip.Service)
 				}

@@ -151,7 +151,7 @@ func (a *Agent) Restore(ctx context.Context, c model.Cluster, pg *control.Instan
 	if err := finalFailure(a.Store.State(), c.Name); err != nil {
 		return control.Restore{}, err
 	}
-	if c.Origin.Live {
+	if c.Status.Data.Origin.Live {
 		return a.copyJob(ctx, c, pg)
 	}
 
@@ -166,7 +166,7 @@ func (a *Agent) Restore(ctx context.Context, c model.Cluster, pg *control.Instan
 func (a *Agent) prepareRestore(
 	ctx context.Context, c model.Cluster, pg *control.Instance,
 ) (request backup.Request, job control.Restore, err error) {
-	origin := c.Origin
+	origin := c.Status.Data.Origin
 	flushErr := a.awaitFlush(ctx, c)
 	if flushErr != nil && !origin.Clone.HasTarget() { // the job notices by itself if it does not reach a target
 		return request, job, flushErr
@@ -205,7 +205,7 @@ func (a *Agent) prepareRestore(
 func withRequest(
 	job control.Restore, c *model.Cluster, pg *control.Instance, request backup.Request,
 ) (control.Restore, error) {
-	if mask := c.Origin.Clone.Mask; mask != "" {
+	if mask := c.Status.Data.Origin.Clone.Mask; mask != "" {
 		job.Mask = []byte(mask)
 		request.Target.Mask = ""
 		request.MaskFile = pg.MaskFile()
@@ -224,19 +224,19 @@ func (a *Agent) awaitFlush(ctx context.Context, clone model.Cluster) error {
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
 
-	name := clone.Origin.Clone.Cluster
+	name := clone.Status.Data.Origin.Clone.Cluster
 	began := clock.SinceBoot()
 	for {
 		state := a.Store.State()
 		source, _ := state.Cluster(name)
-		series := sourcesOf(state, clone.Origin)
-		_, covered := knownEnd(series, clone.Origin)
-		last := lastWALOf(state, clone.Origin)
+		series := sourcesOf(state, clone.Status.Data.Origin)
+		_, covered := knownEnd(series, clone.Status.Data.Origin)
+		last := lastWALOf(state, clone.Status.Data.Origin)
 		flushed := !last.running || source.Flushed() >= clone.Revision
 		// A flush includes a survey.
 		whole := last.running && slices.ContainsFunc(series, func(e model.SeriesEntry) bool { return e.Broken() == "" })
 		if covered || flushed && (whole || !last.coming(clock.SinceBoot()-began)) {
-			return checkLastWAL(state, clone.Origin)
+			return checkLastWAL(state, clone.Status.Data.Origin)
 		}
 
 		if clock.Sleep(ctx, 100*time.Millisecond) != nil {

@@ -76,7 +76,7 @@ func (d *Drainer) Controller() service.Controller {
 				keys[service.Key{Cluster: state.ClusterOf(o.Name), Instance: o.Name}] = wakes
 			}
 			for c := range state.Clusters() {
-				for _, w := range c.Unarchived {
+				for _, w := range c.Status.Data.Unarchived {
 					if w.Host == d.agent.Host {
 						keys[service.Key{Cluster: c.Name, Instance: w.Instance}] = wakes
 					}
@@ -244,7 +244,7 @@ func (p *drainPass) destination(uid string) (l model.Leadership, spec model.Clus
 		return l, p.cluster.Spec, true
 	}
 
-	at := slices.IndexFunc(p.cluster.Replaced, func(g model.Generation) bool { return g.UID() == uid })
+	at := slices.IndexFunc(p.cluster.Status.Replaced, func(g model.Generation) bool { return g.UID() == uid })
 	spec = p.cluster.Spec
 	if at < 0 {
 		return l, spec, false
@@ -258,7 +258,7 @@ func (p *drainPass) destination(uid string) (l model.Leadership, spec model.Clus
 			spec.Backup.Second.Repository = both[1].Repository
 		}
 	}
-	return p.cluster.Replaced[at].Leadership, spec, true
+	return p.cluster.Status.Replaced[at].Leadership, spec, true
 }
 
 // drain works on an outbox for a limited time, and notes what is left. Progress counts as success.
@@ -376,11 +376,11 @@ func (p *drainPass) endWindow(
 			return next, fmt.Errorf("failed to check the repository: %w", err)
 		}
 
-		at := slices.IndexFunc(p.cluster.Unarchived, func(w model.UnarchivedWAL) bool {
+		at := slices.IndexFunc(p.cluster.Status.Data.Unarchived, func(w model.UnarchivedWAL) bool {
 			return w.Instance != p.name && w.Files > 0 && w.UID == found.UID
 		})
 		if at >= 0 && found.Broken() != "" {
-			return next, fmt.Errorf("%s; waiting for %s", found.Broken(), p.cluster.Unarchived[at])
+			return next, fmt.Errorf("%s; waiting for %s", found.Broken(), p.cluster.Status.Data.Unarchived[at])
 		}
 		next.Backups = found.Backups
 		next.Gaps = found.Gaps
@@ -445,7 +445,7 @@ var digits = regexp.MustCompile(`[0-9A-F]+`)
 // stored returns what the store says about the instance on this host.
 func (p *drainPass) stored() []model.UnarchivedWAL {
 	c, _ := p.Store.State().Cluster(p.cluster.Name)
-	return slices.DeleteFunc(slices.Clone(c.Unarchived), func(w model.UnarchivedWAL) bool {
+	return slices.DeleteFunc(slices.Clone(c.Status.Data.Unarchived), func(w model.UnarchivedWAL) bool {
 		return w.Host != p.Host || w.Instance != p.name
 	})
 }

@@ -88,7 +88,7 @@ func (a *Agent) expiryController(
 func (a *Agent) expireSeries(ctx context.Context, state *raftstore.State, e model.SeriesEntry) (time.Duration, error) {
 	next, expired := retentionOf(state, e).expire(e, time.Now())
 	c, _ := state.Cluster(e.Cluster)
-	stillWritten := slices.ContainsFunc(c.Unarchived, func(w model.UnarchivedWAL) bool {
+	stillWritten := slices.ContainsFunc(c.Status.Data.Unarchived, func(w model.UnarchivedWAL) bool {
 		return w.UID == e.UID && w.Error == ""
 	})
 	later, settled := laterBackups(state.History(e.Cluster, e.Team), e)
@@ -171,7 +171,7 @@ func (a *Agent) deleteExpired(
 
 	users := []model.OSUser{e.OSUser}
 	if c, _ := state.Cluster(e.Cluster); !isPurged(state, e) {
-		users = slices.Compact(append(users, c.OSUser))
+		users = slices.Compact(append(users, c.Status.OSUser))
 	}
 	child := process.Child{
 		Name: fmt.Sprintf("%s.expiry-%x", e.Cluster, service.Version(seriesKey(state, e))),

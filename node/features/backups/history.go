@@ -170,15 +170,20 @@ func (s source) cloneAt(name string, target model.Clone) *model.Cluster {
 		if err == nil {
 			e = chosen.SeriesEntry
 		}
-		return manifest.CloneOf(model.Cluster{Name: e.Cluster, Team: e.Team, Spec: e.Spec, Tuned: e.Tuned}, name, target)
+		return manifest.CloneOf(model.Cluster{
+			Name:   e.Cluster,
+			Team:   e.Team,
+			Spec:   e.Spec,
+			Status: model.Status{Tuned: e.Tuned},
+		}, name, target)
 	}
 
 	clone := manifest.CloneOf(*s.cluster, name, target)
-	clone.Upgrade = nil
+	clone.Status.Upgrade = nil
 	if err == nil && chosen.Version != clone.Spec.Version && (target.HasTarget() || target.Backup != "") {
 		clone.Spec.Version = chosen.Version
 		clone.Spec.Parameters = chosen.Spec.Parameters
-		clone.Tuned = chosen.Tuned
+		clone.Status.Tuned = chosen.Tuned
 	}
 	return clone
 }
@@ -235,7 +240,7 @@ func (h handlers) prune(w http.ResponseWriter, r *http.Request) error {
 
 // resolveSource completes the origin of a clone, and describes where its data will come from.
 func resolveSource(state *raftstore.State, caller model.Caller, wanted *model.Cluster) (string, error) {
-	origin := wanted.Origin
+	origin := wanted.Status.Data.Origin
 	version := wanted.Spec.Version
 	s, _ := findSource(state, caller, origin.Clone.Cluster, wanted.Team)
 	if s.cluster != nil {

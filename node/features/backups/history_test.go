@@ -36,7 +36,7 @@ func newHistory(t *testing.T) *raftstore.Store {
 	old := shop
 	old.Spec.Version = 16
 	old.Spec.Parameters = map[string]string{"old_snapshot_threshold": "1"}
-	old.Spec.Backup.Repository, old.Backups = model.Repository{URL: "/old", EncryptionSecret: "old-key"}, new(state(1))
+	old.Spec.Backup.Repository, old.Status.Data.Backups = model.Repository{URL: "/old", EncryptionSecret: "old-key"}, new(state(1))
 	e, _ := old.SeriesEntry("6")
 	e.Ended = e.Archived.Time
 	e.EndedBy = model.EndedByUpgrade
@@ -83,7 +83,7 @@ func TestEarlierSeriesIsFound(t *testing.T) {
 		t.Errorf("a clone of the wrong version: %s", text)
 	}
 	clone, text := planOldClone(store, "a", 16)
-	if o := clone.Origin; !strings.Contains(text, "PostgreSQL 16 in /old") || o.Repository.URL != "/old" ||
+	if o := clone.Status.Data.Origin; !strings.Contains(text, "PostgreSQL 16 in /old") || o.Repository.URL != "/old" ||
 		o.Clone.UID != "6" || o.Archived.LSN != 200 {
 		t.Errorf("%s: %+v", text, o)
 	}
@@ -115,8 +115,8 @@ func TestHistoryOfPurgedClusterStaysInItsTeam(t *testing.T) {
 	wanted := cloneOf(model.Clone{Cluster: "shop"})
 	wanted.Team = "a"
 	wanted.Spec.Version = 17
-	if _, err := backups.Prepare(store.State(), model.Caller{}, nil, wanted); err != nil || wanted.Origin.Team != "a" {
-		t.Errorf("a clone in team a by a caller without a team: %+v, %v", wanted.Origin, err)
+	if _, err := backups.Prepare(store.State(), model.Caller{}, nil, wanted); err != nil || wanted.Status.Data.Origin.Team != "a" {
+		t.Errorf("a clone in team a by a caller without a team: %+v, %v", wanted.Status.Data.Origin, err)
 	}
 	askAs(t, store, "a", "POST", "/clusters/shop/prune-backups", `{"dryRun":true}`, oldBackup)
 	askAs(t, store, "a", "POST", "/clusters/shop/prune-backups", `{"before":"2025-12-07T00:00:00Z"}`, "!/new")

@@ -33,7 +33,7 @@ func (h handlers) restore(w http.ResponseWriter, r *http.Request, request api.Re
 		if warning := LastWALWarning(state, pending.Origin, h.live); warning != "" {
 			plan.Summary += "; " + warning
 		}
-		for _, s := range c.LogicalSlots {
+		for _, s := range c.Status.Data.LogicalSlots {
 			plan.Steps = append(plan.Steps, "logical slot "+s.Name+" may be lost; its consumer then fails until it starts over")
 		}
 	}
@@ -63,14 +63,14 @@ func (h handlers) restore(w http.ResponseWriter, r *http.Request, request api.Re
 func planRestore(
 	state *raftstore.State, c *model.Cluster, request api.RestoreRequest,
 ) (pending *model.PendingRestore, plan api.RestorePlan, err error) {
-	pending = &model.PendingRestore{OldPrimaryIsDead: request.OldPrimaryIsDead, Stopping: c.Restore.Stops()}
+	pending = &model.PendingRestore{OldPrimaryIsDead: request.OldPrimaryIsDead, Stopping: c.Status.Restore.Stops()}
 	target, err := targetOf(c.Name, request.RecoveryTarget)
 	if err != nil {
 		return pending, plan, err
 	}
 
 	switch {
-	case c.Spec.DeletionProtection && c.Restore == nil && !isRestoring(state, c):
+	case c.Spec.DeletionProtection && c.Status.Restore == nil && !isRestoring(state, c):
 		err = c.CheckUnprotected("replace the data of")
 	case c.Deleted != nil:
 		err = model.Errorf(model.CodeRefused, "cluster %s is deleted", c.Name).WithHint("run pgctl undelete %s", c.Name)
@@ -80,7 +80,7 @@ func planRestore(
 		err = model.Errorf(model.CodeRefused, "%s is a standby cluster, which has no backups of its own", c.Name)
 	case request.Undo && (target.HasTarget() || target.Backup != ""):
 		err = model.Invalid("undo", "cannot be combined with a target")
-	case request.Undo && c.Restore != nil && (c.Restore.Origin != nil || !request.OldPrimaryIsDead):
+	case request.Undo && c.Status.Restore != nil && (c.Status.Restore.Origin != nil || !request.OldPrimaryIsDead):
 		return nil, api.RestorePlan{Summary: "cancel the pending restore"}, nil
 	case request.Undo:
 		pending.Stopping = pending.Stopping || isRestoring(state, c) // otherwise the old data is looked for first
@@ -112,7 +112,7 @@ func chooseOwn(state *raftstore.State, c *model.Cluster, origin *model.Origin) (
 		return "", model.Errorf(model.CodeRefused, "at the target, %s had PostgreSQL %d instead of %d",
 			c.Name, chosen.Version, c.Spec.Version).
 			WithHint("add --as NEW to restore it as a new cluster of PostgreSQL %d", chosen.Version)
-	case chosen.OSUser != c.OSUser:
+	case chosen.OSUser != c.Status.OSUser:
 		origin.SourceUser = &chosen.OSUser
 	}
 	return chosen.use(origin), nil
@@ -133,10 +133,10 @@ func planReplacement(state *raftstore.State, c *model.Cluster, origin *model.Ori
 }
 
 func planUndo(state *raftstore.State, c *model.Cluster) (api.RestorePlan, error) {
-	if len(c.Replaced) == 0 {
+	if len(c.Status.Replaced) == 0 {
 		return api.RestorePlan{}, model.Errorf(model.CodeRefused, "cluster %s has not been restored in place", c.Name)
 	}
-	last := c.Replaced[len(c.Replaced)-1]
+	last := c.Status.Replaced[len(c.Status.Replaced)-1]
 	if c.VersionOf(last) != c.Spec.Version {
 		return api.RestorePlan{}, model.Errorf(model.CodeRefused, "the previous data of %s is of PostgreSQL %d",
 			c.Name, last.Version).WithHint("see pgctl major-upgrade rollback --help")

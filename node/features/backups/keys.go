@@ -166,8 +166,8 @@ func allSeries(state *raftstore.State) (all []model.SeriesEntry) {
 // keysSince returns keyChange.since for a series.
 func keysSince(state *raftstore.State, e model.SeriesEntry) time.Time {
 	secret, _ := state.NamedSecret(e.Owner(), e.Repository.EncryptionSecret)
-	if c, _ := state.Cluster(e.Cluster); c.KeyChanged.After(secret.Updated) {
-		return c.KeyChanged
+	if c, _ := state.Cluster(e.Cluster); c.Status.KeyChanged.After(secret.Updated) {
+		return c.Status.KeyChanged
 	}
 	return secret.Updated
 }
@@ -191,9 +191,9 @@ func SecretLoss(state *raftstore.State, ref secrets.Ref, old, next secrets.Data)
 	}
 
 	for c := range state.Clusters() {
-		reads := isRestoring(state, &c) || c.Spec.Standby.Cluster != "" && c.Origin != nil
-		if reads && len(k.dropped()) > 0 && c.Origin.External &&
-			ref == (secrets.Ref{Owner: c.Origin.Owner(), Name: c.Origin.Repository.EncryptionSecret}) {
+		reads := isRestoring(state, &c) || c.Spec.Standby.Cluster != "" && c.Status.Data.Origin != nil
+		if reads && len(k.dropped()) > 0 && c.Status.Data.Origin.External &&
+			ref == (secrets.Ref{Owner: c.Status.Data.Origin.Owner(), Name: c.Status.Data.Origin.Repository.EncryptionSecret}) {
 			needers = append(needers, "the backups that cluster "+c.Name+" is reading")
 		}
 	}

@@ -26,7 +26,7 @@ func lastWALOf(state *raftstore.State, origin *model.Origin) lastWAL {
 		return lastWAL{complete: true}
 	}
 
-	w := lastWAL{left: slices.DeleteFunc(slices.Clone(source.Unarchived), func(w model.UnarchivedWAL) bool {
+	w := lastWAL{left: slices.DeleteFunc(slices.Clone(source.Status.Data.Unarchived), func(w model.UnarchivedWAL) bool {
 		return w.UID != series.UID
 	})}
 	l, _ := state.Leadership(source.Name)
@@ -111,7 +111,7 @@ func flushWarning(state *raftstore.State, target model.Clone, live []api.LiveSta
 	l, _ := state.Leadership(c.Name)
 	windows := api.Windows(&c, l.Primary, live)
 	covers := func(w model.RecoveryWindow) bool { return target.HasTarget() && w.Covers(target) }
-	c.Unarchived = nil // that of former primaries does not hold up a flush
+	c.Status.Data.Unarchived = nil // that of former primaries does not hold up a flush
 	atRisk := api.WALAtRisk(&c, &l, slices.Collect(state.Instances(c.Name)), live)
 	if atRisk == "" || slices.ContainsFunc(windows, covers) {
 		return ""

@@ -31,7 +31,12 @@ func TestReviewWAL(t *testing.T) {
 			manifest.EffectArchive,
 		},
 	} {
-		current := model.Cluster{Name: "shop", Backups: &model.BackupState{Backups: make([]model.BaseBackup, test.backups)}}
+		current := model.Cluster{
+			Name: "shop",
+			Status: model.Status{
+				Data: model.Data{Backups: &model.BackupState{Backups: make([]model.BaseBackup, test.backups)}},
+			},
+		}
 		current.Spec.Instances = 1
 		current.Spec.Backup.Repository.URL = "/old"
 		wanted := current

@@ -21,8 +21,8 @@ func planCopy(source *model.Cluster, current model.Generation, wanted *model.Clu
 		return "", model.Invalid("spec.tls", "must equal that of %s until it has been copied", source.Name)
 	}
 
-	wanted.Origin.Live = true
-	wanted.Origin.Clone.UID = current.UID()
+	wanted.Status.Data.Origin.Live = true
+	wanted.Status.Data.Origin.Clone.UID = current.UID()
 	if wanted.Spec.Clone.Thin {
 		return "a thin clone of the running cluster " + source.Name, nil
 	}
@@ -36,7 +36,7 @@ func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Instan
 	source, ok := state.CopySource(&c)
 	if !ok {
 		return control.Restore{}, model.Errorf(model.CodeNotFound, "cluster %s has been deleted or replaced",
-			c.Origin.Clone.Cluster)
+			c.Status.Data.Origin.Clone.Cluster)
 	}
 	primary, _ := state.Primary(source.Name)
 	host, _ := state.Host(primary.Host)
@@ -49,7 +49,7 @@ func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Instan
 		return control.Restore{}, err
 	}
 	conninfo := func(address string) string {
-		from := pg.Upstream(address, source.Port, "pgctl-copy")
+		from := pg.Upstream(address, source.Status.Port, "pgctl-copy")
 		from.Passfile = pg.OriginFile()
 		from.Bulk = true
 		return config.GoConninfo(from)
@@ -59,7 +59,7 @@ func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Instan
 	request := forCluster(&c, backup.Request{
 		Action: backup.ActionCopy, Conninfo: conninfo(host.Address), Bin: pg.Version.Bin, Incarnation: pg.Incarnation,
 	})
-	if c.Origin.Clone.Thin {
+	if c.Status.Data.Origin.Clone.Thin {
 		request.Thin = &backup.Thin{Primary: request.Conninfo}
 		request.Conninfo = conninfo(a.Address)
 		request.Thin.Files, job.Done, err = a.serveFiles(source.Name, pg)
@@ -127,8 +127,8 @@ func (l *LiveClones) clonesOf(state *raftstore.State, source string) []model.Clu
 		l.changed = changed
 		l.bySource = map[string][]model.Cluster{}
 		for c := range state.Clusters() {
-			if c.Origin != nil && c.Origin.Live {
-				l.bySource[c.Origin.Clone.Cluster] = append(l.bySource[c.Origin.Clone.Cluster], c)
+			if c.Status.Data.Origin != nil && c.Status.Data.Origin.Live {
+				l.bySource[c.Status.Data.Origin.Clone.Cluster] = append(l.bySource[c.Status.Data.Origin.Clone.Cluster], c)
 			}
 		}
 	}

@@ -64,7 +64,7 @@ func planObject(
 		err = model.Invalid("table", "must be the name of a table, as in SQL")
 	case request.Table == "" && (request.Database == "template0" || request.Database == "template1"):
 		err = model.Invalid("database", "%s is built in", request.Database)
-	case !isRunning(c) || c.Spec.Standby.Enabled() || c.IsSubscriber() || c.Upgrade.Exclusive() || isRestoring(state, c):
+	case !isRunning(c) || c.Spec.Standby.Enabled() || c.IsSubscriber() || c.Status.Upgrade.Exclusive() || isRestoring(state, c):
 		err = model.Errorf(model.CodeRefused, "cluster %s does not accept writes", c.Name).
 			WithHint("see pgctl status %s, or restore a copy with --as", c.Name)
 	}
@@ -93,7 +93,7 @@ func TrackObject(v operations.View) model.Operation {
 	op := v.Operation
 	primary, _ := v.Primary()
 	switch running := op.Phase == model.OpRunning; {
-	case !isRunning(&v.Cluster) || v.Cluster.Upgrade.Exclusive():
+	case !isRunning(&v.Cluster) || v.Cluster.Status.Upgrade.Exclusive():
 		return failObject(op, "the cluster was stopped")
 	case running && op.Instance != primary.Name:
 		return failObject(op, op.Instance+" is no longer the primary")
@@ -269,7 +269,7 @@ func (a *Agent) copyObject(
 
 // asClone returns c as if it were the clone that an operation recovers in its scratch instance.
 func asClone(c model.Cluster, op model.Operation) model.Cluster {
-	c.Origin = &op.Object.Origin
+	c.Status.Data.Origin = &op.Object.Origin
 	c.Revision = op.Index
 	return c
 }

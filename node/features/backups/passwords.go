@@ -17,7 +17,7 @@ func passwordSource(state *raftstore.State, c *model.Cluster) string {
 			continue
 		}
 		l, _ := state.Leadership(source.Name)
-		from := c.Origin.Clone
+		from := c.Status.Data.Origin.Clone
 		if from.Cluster == source.Name && from.UID == source.UID(l.SystemID) || streamsFrom(state, c.Spec.Standby, &source) {
 			return source.Name
 		}
@@ -28,12 +28,12 @@ func passwordSource(state *raftstore.State, c *model.Cluster) string {
 // streamsFrom reports whether all addresses of s are those of source.
 func streamsFrom(state *raftstore.State, s model.Standby, source *model.Cluster) bool {
 	addresses, err := s.Addresses()
-	if err != nil || slices.ContainsFunc(addresses, func(a model.Address) bool { return a.Port != source.Port }) {
+	if err != nil || slices.ContainsFunc(addresses, func(a model.Address) bool { return a.Port != source.Status.Port }) {
 		return false
 	}
 
 	known := names.FromSettings(state.SettingValue).For(source).All()
-	for _, ip := range source.VirtualIPs {
+	for _, ip := range source.Status.VirtualIPs {
 		known = append(known, ip.Address)
 	}
 	for i := range state.Instances(source.Name) {

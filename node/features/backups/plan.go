@@ -49,8 +49,8 @@ func SecretUses(state *raftstore.State, c *model.Cluster) []secrets.Use {
 	}
 	uses = append(uses, UsesOf(c.Spec.Backup.Second.Repository, c.Owner(), "spec.pgctl.backup.second")...)
 
-	if follows := c.Spec.Standby.Cluster != "" && c.Origin != nil; follows || isRestoring(state, c) {
-		origin := c.Origin
+	if follows := c.Spec.Standby.Cluster != "" && c.Status.Data.Origin != nil; follows || isRestoring(state, c) {
+		origin := c.Status.Data.Origin
 		if follows {
 			origin = followedOrigin(state, c)
 		}
@@ -82,7 +82,7 @@ func UsesOf(r model.Repository, owner model.Owner, field string) (uses []secrets
 // isRestoring reports whether c is a clone that has no data yet.
 func isRestoring(state *raftstore.State, c *model.Cluster) bool {
 	l, _ := state.Leadership(c.Name)
-	return c.Origin != nil && c.Deleted == nil && l.SystemID == ""
+	return c.Status.Data.Origin != nil && c.Deleted == nil && l.SystemID == ""
 }
 
 // Prepare completes the wanted cluster of a plan: it applies the default repository and, for a new clone, sets Origin.
@@ -100,7 +100,7 @@ func Prepare(state *raftstore.State, caller model.Caller, current, wanted *model
 		return "", err
 	}
 
-	wanted.Origin = nil
+	wanted.Status.Data.Origin = nil
 	switch {
 	case spec.Backup.Enabled() && spec.Archive.Dir != "":
 		return "", model.Invalid("spec.pgctl.archive.directory", "WAL is archived to the backup repository; remove this")
@@ -109,7 +109,7 @@ func Prepare(state *raftstore.State, caller model.Caller, current, wanted *model
 	case spec.LogicalBackup.Enabled && !spec.Backup.Enabled():
 		return "", model.Invalid("spec.enableLogicalBackup", "needs a repository to keep the dumps in").
 			WithHint("set spec.pgctl.backup.repository, or the setting %s", defaultRepository.Name)
-	case current != nil && isRestoring(state, current) && len(current.Replaced) == 0 &&
+	case current != nil && isRestoring(state, current) && len(current.Status.Replaced) == 0 &&
 		spec.Clone.Cluster != "" && !sameClone(current.Spec.Clone, spec.Clone):
 		return "", model.Errorf(model.CodeRefused, "cannot be changed while the cluster is being restored").
 			At("spec.clone").WithHint("run pgctl delete %s --keep 0, and create it again", current.Name)
@@ -122,7 +122,7 @@ func Prepare(state *raftstore.State, caller model.Caller, current, wanted *model
 	if err := checkTarget(spec.Clone, "spec.clone.timestamp", "spec.clone.lsn"); err != nil {
 		return "", err
 	}
-	wanted.Origin = newOrigin(spec.Clone)
+	wanted.Status.Data.Origin = newOrigin(spec.Clone)
 	return resolveSource(state, caller, wanted)
 }
 
@@ -218,8 +218,8 @@ func noRepositoryError(cluster string) *model.Error {
 // restoringFrom returns the clusters that are being restored from the backups of source, which may be among them.
 func restoringFrom(state *raftstore.State, source string) (clones []model.Cluster) {
 	for c := range state.Clusters() {
-		pending := c.Name == source && c.Restore != nil && c.Restore.Origin != nil
-		if pending || c.Origin != nil && !c.Origin.Live && c.Origin.Clone.Cluster == source && isRestoring(state, &c) {
+		pending := c.Name == source && c.Status.Restore != nil && c.Status.Restore.Origin != nil
+		if pending || c.Status.Data.Origin != nil && !c.Status.Data.Origin.Live && c.Status.Data.Origin.Clone.Cluster == source && isRestoring(state, &c) {
 			clones = append(clones, c)
 		}
 	}

@@ -23,8 +23,12 @@ func TestMayStop(t *testing.T) {
 		"no primary":      {waited: time.Minute, stop: true},
 	} {
 		cluster := &model.Cluster{
-			Spec: model.ClusterSpec{Instances: 1}, Revision: 5, Backups: &model.BackupState{Flushed: c.flushed},
-			Restore: &model.PendingRestore{Origin: newOrigin(model.Clone{})},
+			Spec:     model.ClusterSpec{Instances: 1},
+			Revision: 5,
+			Status: model.Status{
+				Restore: &model.PendingRestore{Origin: newOrigin(model.Clone{})},
+				Data:    model.Data{Backups: &model.BackupState{Flushed: c.flushed}},
+			},
 		}
 		if stop, refusal := mayStop(cluster, c.live, c.waited); stop != c.stop || (refusal != "") != c.refuse {
 			t.Errorf("%s: mayStop = %v, %q", name, stop, refusal)

@@ -84,7 +84,13 @@ func TestKeepDamage(t *testing.T) {
 }
 
 func TestLastWords(t *testing.T) {
-	c := &model.Cluster{Backups: &model.BackupState{Archived: model.RecoveryPoint{Time: time.Unix(1, 0), LSN: 5}}}
+	c := &model.Cluster{
+		Status: model.Status{
+			Data: model.Data{
+				Backups: &model.BackupState{Archived: model.RecoveryPoint{Time: time.Unix(1, 0), LSN: 5}},
+			},
+		},
+	}
 	reported := model.ArchiveStatus{Archived: model.RecoveryPoint{Time: time.Unix(9, 0), LSN: 5}}
 	for age, want := range map[int64]bool{0: false, 60_000: true} {
 		live := []api.LiveStatus{{Incarnation: "a", State: api.StateRunning, AgeMs: age, Repository: reported}}

@@ -46,7 +46,7 @@ func (r *Replacer) Controller() service.Controller {
 		Keys: func(state *raftstore.State) service.Keys {
 			keys := service.Keys{}
 			for c := range state.Clusters() {
-				if c.Restore != nil {
+				if c.Status.Restore != nil {
 					keys[service.Key{Cluster: c.Name, Operation: state.LastOperation(c.Name, model.OpRestore).ID}] = c.Revision
 				}
 			}
@@ -66,10 +66,10 @@ func (r *Replacer) advance(ctx context.Context, key service.Key, waited time.Dur
 	cluster, _ := state.Cluster(key.Cluster)
 	c := &cluster
 	op := state.LastOperation(key.Cluster, model.OpRestore)
-	if c.Restore == nil || op.ID != key.Operation {
+	if c.Status.Restore == nil || op.ID != key.Operation {
 		return nil
 	}
-	if c.Restore.Stopping {
+	if c.Status.Restore.Stopping {
 		return r.replace(ctx, state, c)
 	}
 
@@ -79,12 +79,12 @@ func (r *Replacer) advance(ctx context.Context, key service.Key, waited time.Dur
 
 	stop := true
 	refusal := ""
-	if c.Restore.Origin != nil {
+	if c.Status.Restore.Origin != nil {
 		stop, refusal = mayStop(c, r.LiveStatus(c.Name), waited)
 		if stop {
 			stop, refusal = mayReach(state, c, waited)
 		}
-	} else if last := c.Replaced[len(c.Replaced)-1]; c.VersionOf(last) != c.Spec.Version {
+	} else if last := c.Status.Replaced[len(c.Status.Replaced)-1]; c.VersionOf(last) != c.Spec.Version {
 		isDeleted := func(i model.Instance) (bool, error) { return r.ask(ctx, state, MethodDeleted, i) }
 		stop, refusal = mayRollBack(last, isDeleted, waited)
 	} else if r.isDeleted(ctx, state, last) {
@@ -94,7 +94,7 @@ func (r *Replacer) advance(ctx context.Context, key service.Key, waited time.Dur
 
 	set := raftstore.SetRestore{Cluster: c.Name, Expect: c.Revision}
 	if stop {
-		next := *c.Restore
+		next := *c.Status.Restore
 		next.Stopping = true
 		set.Restore = &next
 		_, err := r.Store.Apply(ctx, set)
@@ -116,7 +116,7 @@ func mayStop(c *model.Cluster, live []api.LiveStatus, waited time.Duration) (sto
 	case !isRunning(c):
 		return true, ""
 	case at < 0: // a failover may be about to produce one
-		return c.Restore.OldPrimaryIsDead || waited > abandonAfter, ""
+		return c.Status.Restore.OldPrimaryIsDead || waited > abandonAfter, ""
 	case c.Flushed() < c.Revision && waited > flushTimeout:
 		return false, "the primary has not archived its latest WAL; repair archiving, " +
 			"or set numberOfInstances to 0 first, and restore to a target in the recovery window"
@@ -128,17 +128,17 @@ func mayStop(c *model.Cluster, live []api.LiveStatus, waited time.Duration) (sto
 
 // mayReach is like mayStop for the target of the restore, once no further WAL is expected from a running primary.
 func mayReach(state *raftstore.State, c *model.Cluster, waited time.Duration) (stop bool, refusal string) {
-	sources := sourcesOf(state, c.Restore.Origin)
-	target := c.Restore.Origin.Clone
+	sources := sourcesOf(state, c.Status.Restore.Origin)
+	target := c.Status.Restore.Origin.Clone
 	refusal = whyUnreachable(sources[0].Series, target)
-	if c.Restore.Origin.Fallback.URL != "" && whyUnreachable(sources[len(sources)-1].Series, target) == "" {
+	if c.Status.Restore.Origin.Fallback.URL != "" && whyUnreachable(sources[len(sources)-1].Series, target) == "" {
 		refusal = ""
 	}
-	if err := checkLastWAL(state, c.Restore.Origin); err != nil {
+	if err := checkLastWAL(state, c.Status.Restore.Origin); err != nil {
 		refusal = model.Message(err)
 	}
 
-	if refusal != "" && lastWALOf(state, c.Restore.Origin).coming(waited) && waited <= flushTimeout {
+	if refusal != "" && lastWALOf(state, c.Status.Restore.Origin).coming(waited) && waited <= flushTimeout {
 		return false, ""
 	}
 	return refusal == "", refusal
@@ -194,7 +194,7 @@ func (r *Replacer) replace(ctx context.Context, state *raftstore.State, c *model
 	}
 	for _, i := range instances {
 		stopped, err := r.ask(ctx, state, MethodStopped, i)
-		if err == nil && !stopped || err != nil && c.Restore.WaitsFor(&l, i.Incarnation) {
+		if err == nil && !stopped || err != nil && c.Status.Restore.WaitsFor(&l, i.Incarnation) {
 			return nil
 		}
 		if err == nil && i.Incarnation == l.Primary && c.ArchivesLastWAL(&l, i) {
@@ -204,7 +204,7 @@ func (r *Replacer) replace(ctx context.Context, state *raftstore.State, c *model
 	}
 
 	message := "the restore was given up"
-	if c.Restore.Origin == nil && c.VersionOf(c.Replaced[len(c.Replaced)-1]) != c.Spec.Version {
+	if c.Status.Restore.Origin == nil && c.VersionOf(c.Status.Replaced[len(c.Status.Replaced)-1]) != c.Spec.Version {
 		message = "the upgrade is being rolled back; the newer data is kept in " + model.ReplacedDirs(instances)
 	} else if l.SystemID != "" {
 		message = "the previous data is kept in " + model.ReplacedDirs(instances) +

@@ -17,19 +17,19 @@ func TrackRestore(v operations.View) model.Operation {
 	op := v.Operation
 	switch {
 	case c.Deleted != nil:
-	case c.Restore.Stops():
+	case c.Status.Restore.Stops():
 		for _, i := range v.Instances {
-			if v.Status(i).State == api.StateUnreachable && c.Restore.WaitsFor(&v.Leadership, i.Incarnation) {
+			if v.Status(i).State == api.StateUnreachable && c.Status.Restore.WaitsFor(&v.Leadership, i.Incarnation) {
 				return op.Await(model.WaitCluster, "waits for host %s to stop %s; if you are certain that it is powered "+
 					"off, repeat the command with --old-primary-is-dead", i.Host, i.Name)
 			}
 		}
 		return v.Run("stopping the instances")
-	case c.Restore != nil && c.Restore.Origin != nil:
+	case c.Status.Restore != nil && c.Status.Restore.Origin != nil:
 		return v.Run("archiving the latest WAL")
-	case c.Restore != nil:
+	case c.Status.Restore != nil:
 		return v.Run("looking for the previous data")
-	case c.Upgrade.In(model.UpgradeRollingBack):
+	case c.Status.Upgrade.In(model.UpgradeRollingBack):
 		return v.Run("starting PostgreSQL %d", c.Spec.Version)
 	case c.Spec.Instances == 0 && isRestoring(v.State, c):
 		return op.Succeed("the data is set aside; the backup will be restored when the cluster is started")
@@ -55,7 +55,7 @@ func TrackClone(v operations.View) model.Operation {
 	case open && first.Desired != model.DesiredStopped:
 		op = op.Succeed("%s is primary on PostgreSQL %d and accepts writes%s", first.Name, c.Spec.Version,
 			pointReached(v.State, op))
-		if warning := LastWALWarning(v.State, c.Origin, nil); warning != "" && pointReached(v.State, op) != "" {
+		if warning := LastWALWarning(v.State, c.Status.Data.Origin, nil); warning != "" && pointReached(v.State, op) != "" {
 			op.Result += "; " + warning
 		}
 		return op
@@ -94,9 +94,9 @@ func CancelRestore(state *raftstore.State, op model.Operation) ([]raftstore.Comm
 	c, _ := state.Cluster(op.Cluster)
 	set := raftstore.SetRestore{Cluster: c.Name, Expect: c.Revision}
 	switch restoring := isRestoring(state, &c); {
-	case restoring && c.Restore == nil:
+	case restoring && c.Status.Restore == nil:
 		set.Restore = &model.PendingRestore{Stopping: true}
-	case restoring || c.Restore == nil:
+	case restoring || c.Status.Restore == nil:
 		return nil, model.Errorf(model.CodeRefused, "the data of %s has been replaced already", c.Name).
 			WithHint("see pgctl restore %s --undo --dry-run", c.Name)
 	}

@@ -19,10 +19,10 @@ func TestTrackRestore(t *testing.T) {
 	for want, change := range map[string]func(*operations.View){
 		"succeeded: shop-0 is primary": func(*operations.View) {},
 		"running: archiving": func(v *operations.View) {
-			v.Cluster.Restore = &model.PendingRestore{Origin: &model.Origin{}}
+			v.Cluster.Status.Restore = &model.PendingRestore{Origin: &model.Origin{}}
 		},
 		"running: waits for host h1": func(v *operations.View) {
-			v.Cluster.Restore = &model.PendingRestore{Stopping: true}
+			v.Cluster.Status.Restore = &model.PendingRestore{Stopping: true}
 			v.Live[0].AgeMs = 9000
 		},
 		"running: setting the passwords": func(v *operations.View) { v.Live[0].AppliedPasswords = 0 },

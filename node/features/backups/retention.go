@@ -150,12 +150,12 @@ func laterBackups(history []model.SeriesEntry, e model.SeriesEntry) (ids []strin
 // checkUnused returns an error if something that is running may need the files of the earlier series e.
 func checkUnused(state *raftstore.State, e model.SeriesEntry) error {
 	for c := range state.Clusters() {
-		follows := c.Spec.Standby.Cluster == e.Cluster && c.Origin != nil && cmp.Or(c.Origin.Clone.UID, e.UID) == e.UID
+		follows := c.Spec.Standby.Cluster == e.Cluster && c.Status.Data.Origin != nil && cmp.Or(c.Status.Data.Origin.Clone.UID, e.UID) == e.UID
 		switch {
 		case follows:
 			return model.Errorf(model.CodeRefused, "the standby cluster %s follows earlier backups of %s", c.Name, e.Cluster).
 				WithHint("promote it, or delete it with --keep 0")
-		case c.Name == e.Cluster && c.Team == e.Team && (c.Restore != nil || c.Upgrade.Exclusive()):
+		case c.Name == e.Cluster && c.Team == e.Team && (c.Status.Restore != nil || c.Status.Upgrade.Exclusive()):
 			return model.Errorf(model.CodeRefused, "the data of %s is being replaced", c.Name).WithHint("wait for it")
 		}
 	}

@@ -48,7 +48,7 @@ func (s Scheduler) Controller() service.Controller {
 
 			for c := range state.Clusters() {
 				if isRestoring(state, &c) {
-					if source := (service.Key{Cluster: c.Origin.Clone.Cluster}); keys[source] != 0 {
+					if source := (service.Key{Cluster: c.Status.Data.Origin.Clone.Cluster}); keys[source] != 0 {
 						keys[source] = max(keys[source], c.Revision)
 					}
 				}
@@ -207,7 +207,7 @@ func (v view) mayNotArchive() bool {
 }
 
 func isRunning(c *model.Cluster) bool {
-	return c.Deleted == nil && c.Spec.Instances > 0 && !c.Restore.Stops()
+	return c.Deleted == nil && c.Spec.Instances > 0 && !c.Status.Restore.Stops()
 }
 
 // nextTime returns when a kind of operation is due, or false if it has no schedule. Missed times count as one.
@@ -254,7 +254,7 @@ func (v view) chooseInstance(kind model.OperationKind) string {
 	for _, l := range v.live {
 		l = l.Current()
 		switch {
-		case !l.Open, v.cluster.Upgrade.Exclusive():
+		case !l.Open, v.cluster.Status.Upgrade.Exclusive():
 		case l.Role == api.RolePrimary:
 			primary = l.Instance
 		case v.damaged[l.Instance]:

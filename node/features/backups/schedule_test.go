@@ -16,12 +16,12 @@ func TestDecide(t *testing.T) {
 	end := func(v *view, kind model.OperationKind, phase model.OperationPhase, times int) {
 		op := model.Operation{Kind: kind, Phase: phase, Error: model.Errorf(model.CodeInternal, "x")}
 		for range times {
-			*v.cluster.Backups = withOutcome(*v.cluster.Backups, op, backedUp)
+			*v.cluster.Status.Data.Backups = withOutcome(*v.cluster.Status.Data.Backups, op, backedUp)
 		}
 	}
 	fail := func(v *view, failures int) { end(v, model.OpBackup, model.OpFailed, failures) }
 	cancel := func(v *view) { end(v, model.OpBackup, model.OpCanceled, 1) }
-	cancelFirst := func(v *view) { v.cluster.Backups = &model.BackupState{}; cancel(v) }
+	cancelFirst := func(v *view) { v.cluster.Status.Data.Backups = &model.BackupState{}; cancel(v) }
 	running := func(v *view) {
 		v.operations = []model.Operation{{ID: 1, Kind: model.OpBackup, Phase: model.OpRunning, Instance: "shop-1"}}
 	}
@@ -34,10 +34,12 @@ func TestDecide(t *testing.T) {
 	restoring := func(v *view) {
 		v.operations = []model.Operation{{ID: 1, Kind: model.OpRestore, Phase: model.OpRunning}}
 	}
-	gap := func(v *view) { v.cluster.Backups.Gaps = []model.ArchiveGap{{Until: 1, Reason: "x is missing"}} }
+	gap := func(v *view) {
+		v.cluster.Status.Data.Backups.Gaps = []model.ArchiveGap{{Until: 1, Reason: "x is missing"}}
+	}
 	tomorrow := func(v *view) { v.now = backedUp.Add(24 * time.Hour) }
 	enabled := func(v *view, applied uint64) {
-		v.cluster.Backups = nil
+		v.cluster.Status.Data.Backups = nil
 		v.cluster.Revision = 2
 		v.live[0].AppliedRevision = applied
 	}
@@ -48,7 +50,7 @@ func TestDecide(t *testing.T) {
 	}
 	dumped := func(v *view, schedule, failure string) {
 		v.dumpSchedule = schedule
-		*v.cluster.Backups = v.cluster.Backups.WithLast(model.OpDump, model.BackupOutcome{Finished: backedUp})
+		*v.cluster.Status.Data.Backups = v.cluster.Status.Data.Backups.WithLast(model.OpDump, model.BackupOutcome{Finished: backedUp})
 		end(v, model.OpDump, model.OpFailed, len(failure))
 	}
 	for name, c := range map[string]struct {
@@ -56,12 +58,12 @@ func TestDecide(t *testing.T) {
 		want   string
 	}{
 		"nothing is due":         {func(*view) {}, ""},
-		"first backup":           {func(v *view) { v.cluster.Backups = nil }, "backup on shop-0"},
+		"first backup":           {func(v *view) { v.cluster.Status.Data.Backups = nil }, "backup on shop-0"},
 		"gap":                    {gap, "backup on shop-0"},
 		"gap right after backup": {func(v *view) { gap(v); v.now = backedUp }, ""},
 		"gap, canceled backup":   {func(v *view) { gap(v); cancel(v) }, ""},
-		"gap before the backup":  {func(v *view) { gap(v); v.cluster.Backups.Backups[0].Start = 1 }, ""},
-		"unusable backup":        {func(v *view) { v.cluster.Backups.Backups[0].Unusable = "x" }, "backup on shop-0"},
+		"gap before the backup":  {func(v *view) { gap(v); v.cluster.Status.Data.Backups.Backups[0].Start = 1 }, ""},
+		"unusable backup":        {func(v *view) { v.cluster.Status.Data.Backups.Backups[0].Unusable = "x" }, "backup on shop-0"},
 		"spec not applied yet":   {func(v *view) { enabled(v, 1) }, ""},
 		"spec fails":             {func(v *view) { enabled(v, 0) }, "backup on shop-0"},
 		"archive_mode is off":    {func(v *view) { tomorrow(v); v.live[0].PendingRestart = []string{"archive_mode"} }, ""},
@@ -100,9 +102,13 @@ func TestDecide(t *testing.T) {
 		v := view{
 			cluster: &model.Cluster{
 				Spec: model.ClusterSpec{Instances: 2, Backup: model.Backup{Repository: model.Repository{URL: "/backups"}}},
-				Backups: &model.BackupState{
-					Backups: []model.BaseBackup{{Finished: backedUp}},
-					Last:    map[model.OperationKind]model.BackupOutcome{model.OpBackup: {Finished: backedUp}},
+				Status: model.Status{
+					Data: model.Data{
+						Backups: &model.BackupState{
+							Backups: []model.BaseBackup{{Finished: backedUp}},
+							Last:    map[model.OperationKind]model.BackupOutcome{model.OpBackup: {Finished: backedUp}},
+						},
+					},
 				},
 			},
 			live: []api.LiveStatus{

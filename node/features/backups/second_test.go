@@ -19,7 +19,7 @@ func TestWALIsKeptForTheOtherRepository(t *testing.T) {
 		"the other is long gone":      {model.BackupState{Backups: backups, Archived: verified}, 7, 0},
 		"the other has no use for it": {model.BackupState{Archived: verified}, 5, 0},
 	} {
-		cluster := model.Cluster{Backups: &c.other}
+		cluster := model.Cluster{Status: model.Status{Data: model.Data{Backups: &c.other}}}
 		cluster.Spec.Backup.Repository.URL, cluster.Spec.Backup.Second.Repository.URL = "/near", "/far"
 		if got := neededByOther(&cluster, true, onDay(c.day)); got != c.want {
 			t.Errorf("%s: the second keeps WAL from %d, want %d", name, got, c.want)

@@ -13,8 +13,8 @@ import (
 // promotion it cannot share a directory in a repository with its source.
 func planStandby(state *raftstore.State, caller model.Caller, wanted *model.Cluster) (string, error) {
 	source := wanted.Spec.Standby
-	wanted.Origin = newOrigin(model.Clone{Cluster: source.Cluster, UID: source.UID})
-	defer func() { wanted.Origin.Passwords = passwordSource(state, wanted) }() // once the origin is complete
+	wanted.Status.Data.Origin = newOrigin(model.Clone{Cluster: source.Cluster, UID: source.UID})
+	defer func() { wanted.Status.Data.Origin.Passwords = passwordSource(state, wanted) }() // once the origin is complete
 	if source.Streams() {
 		return "a read-only copy of " + source.String(), nil
 	}
@@ -29,11 +29,11 @@ func planStandby(state *raftstore.State, caller model.Caller, wanted *model.Clus
 
 	// Unlike a clone, it keeps the repository's credentials and key, where its superusers can read them.
 	owner, exists := state.Cluster(source.Cluster)
-	if exists && owner.Team != wanted.Team || !wanted.Origin.Live && wanted.Origin.Team != wanted.Team {
+	if exists && owner.Team != wanted.Team || !wanted.Status.Data.Origin.Live && wanted.Status.Data.Origin.Team != wanted.Team {
 		return "", model.Errorf(model.CodeRefused, "cluster %s belongs to another team", source.Cluster).
 			At("spec.standby.cluster").WithHint("use the same teamId, or standby_host")
 	}
-	if wanted.Origin.Live {
+	if wanted.Status.Data.Origin.Live {
 		return "", model.Errorf(model.CodeRefused, "cluster %s has no backup", source.Cluster).At("spec.standby.cluster").
 			WithHint("set its spec.pgctl.backup and wait for the first one, or use standby_host")
 	}
@@ -43,7 +43,7 @@ func planStandby(state *raftstore.State, caller model.Caller, wanted *model.Clus
 // followedOrigin returns the origin of a standby cluster, with the source's present other repository as Fallback.
 // WAL counts as archived once either has it, so the cluster must read both.
 func followedOrigin(state *raftstore.State, c *model.Cluster) *model.Origin {
-	origin := *c.Origin
+	origin := *c.Status.Data.Origin
 	source, _ := state.Cluster(origin.Clone.Cluster)
 	if first := source.At(origin.Repository); first != nil && !origin.External && source.Team == origin.Team {
 		origin.Fallback = source.For(!first.IsSecond()).Spec.Backup.Repository
@@ -74,7 +74,7 @@ func (a *Agent) OriginAccess(ctx context.Context, c *model.Cluster) (access, oth
 // OriginGroups returns the groups that the instances of a standby cluster need in order to read those repositories.
 // postgres is the OS user of the clusters that have none of their own.
 func OriginGroups(state *raftstore.State, c *model.Cluster, postgres string) []uint32 {
-	if c.Spec.Standby.Cluster == "" || c.Origin == nil {
+	if c.Spec.Standby.Cluster == "" || c.Status.Data.Origin == nil {
 		return nil
 	}
 	return sourceGroups(followedOrigin(state, c), postgres)

@@ -28,9 +28,17 @@ func TestStandbyClusterFollowsChangesOfRepositories(t *testing.T) {
 		store := apitest.NewStore(t)
 		source := model.Cluster{Name: "shop", Team: test.team}
 		source.Spec.Backup.Repository, source.Spec.Backup.Second.Repository = at(test.first), at(test.second)
-		follower := model.Cluster{Name: "copy", Team: "x", Origin: &model.Origin{
-			Clone: model.Clone{Cluster: "shop"}, Team: "x", Repository: at("a"), Fallback: at("b"),
-		}}
+		follower := model.Cluster{
+			Name: "copy",
+			Team: "x",
+			Status: model.Status{
+				Data: model.Data{
+					Origin: &model.Origin{
+						Clone: model.Clone{Cluster: "shop"}, Team: "x", Repository: at("a"), Fallback: at("b"),
+					},
+				},
+			},
+		}
 		follower.Spec.Standby.Cluster = "shop"
 		commit(t, store, raftstore.PutCluster{Cluster: source})
 		var got string

@@ -63,7 +63,7 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 		accessChanged = info.ModTime().UnixNano()
 	}
 	w.named = w.namedAsDamaged()
-	inputs := service.Version(backupIDs(series.Backups), accessChanged, failing, len(w.cluster.Unarchived), w.named)
+	inputs := service.Version(backupIDs(series.Backups), accessChanged, failing, len(w.cluster.Status.Data.Unarchived), w.named)
 	full := len(series.Backups) > 0 && (inputs != w.inputs || clock.SinceBoot() >= w.fullDue)
 	due := len(series.Backups) > 0 && clock.SinceBoot() >= w.shortDue
 	if !full && !due && !w.awaits(w.written) {
@@ -106,7 +106,7 @@ func (w *watcher) namedAsDamaged() []string {
 	state := w.Store.State()
 	names := backup.DamagedFiles(w.cluster.BackupState().Last[model.OpDrill].Error)
 	for _, op := range state.ActiveOperations() {
-		if c, _ := state.Cluster(op.Cluster); op.Wait != nil && c.Origin != nil && c.Origin.Clone.Cluster == w.cluster.Name {
+		if c, _ := state.Cluster(op.Cluster); op.Wait != nil && c.Status.Data.Origin != nil && c.Status.Data.Origin.Clone.Cluster == w.cluster.Name {
 			names = append(names, backup.DamagedFiles(op.Wait.Message)...)
 		}
 	}
@@ -166,7 +166,7 @@ func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through mo
 			w.suspected = now
 		}
 		delay := confirmAfter
-		if len(w.cluster.Unarchived) > 0 {
+		if len(w.cluster.Status.Data.Unarchived) > 0 {
 			delay = confirmAfterHandover
 		}
 		w.suspect = &found

@@ -153,7 +153,7 @@ func (t *attempt) current() (op model.Operation, backups model.BackupState, same
 	c, path := locateData(state, t.op.Cluster, t.op.Second)
 	now := c.Spec.Backup.Repository
 	then := t.cluster.Spec.Backup.Repository
-	sameData = i.Incarnation == t.instance.Incarnation && path == t.path && !c.Upgrade.Exclusive() &&
+	sameData = i.Incarnation == t.instance.Incarnation && path == t.path && !c.Status.Upgrade.Exclusive() &&
 		now.URL == then.URL && now.Endpoint == then.Endpoint
 	return op, c.BackupState(), sameData
 }
@@ -352,7 +352,7 @@ func (t *attempt) execute(ctx context.Context, action backup.Action) (backup.Upd
 func (t *attempt) create(
 	ctx context.Context, pg *control.Instance, request backup.Request,
 ) (result backup.Update, err error) {
-	self := pg.Upstream(t.Address, t.cluster.Port, "pgctl-backup")
+	self := pg.Upstream(t.Address, t.cluster.Status.Port, "pgctl-backup")
 	self.Bulk = true
 	request.Conninfo = config.GoConninfo(self)
 	request.DataDir = pg.PGData()

@@ -195,7 +195,7 @@ func (w *watcher) step(ctx context.Context, state *raftstore.State) (again time.
 // isAtRest reports whether a cluster is stopped with all its WAL archived, and nothing is being done to its data.
 func isAtRest(c *model.Cluster, primary model.Instance) bool {
 	state := c.BackupState()
-	return c.Spec.Instances == 0 && c.Deleted == nil && c.Restore == nil && !c.Upgrade.Exclusive() &&
+	return c.Spec.Instances == 0 && c.Deleted == nil && c.Status.Restore == nil && !c.Status.Upgrade.Exclusive() &&
 		state.Stopped == primary.Revision && state.Archived.LSN != 0
 }
 

@@ -19,7 +19,7 @@ func PrepareWorkers(state *raftstore.State, current, wanted *model.Cluster) (war
 	if current == nil && wanted.Spec.Clone.Cluster != "" {
 		source = &model.ClusterSpec{}
 		c, known := state.Cluster(wanted.Spec.Clone.Cluster)
-		if o := wanted.Origin; known && !o.External && (o.Live || o.Team == c.Team) { // the name may have changed hands
+		if o := wanted.Status.Data.Origin; known && !o.External && (o.Live || o.Team == c.Team) { // the name may have changed hands
 			source = &c.Spec
 		}
 	}
@@ -89,7 +89,7 @@ func withWorkerStep(spec model.ClusterSpec, steps []string) []string {
 // forCluster completes a request that replays WAL with the settings of the cluster that gets the data.
 func forCluster(c *model.Cluster, request backup.Request) backup.Request {
 	request.Parameters = config.DataParameters(c.Spec.Parameters)
-	request.Port = c.Port
+	request.Port = c.Status.Port
 	request.CronDatabase = config.Value(c.Spec.Parameters, "cron.database_name")
 	return request
 }

@@ -116,7 +116,7 @@ func Request(
 	rooms := state.Rooms(append(slices.Clip(earlier), *c)...)
 	pending := map[string]int{}
 	for i := range earlier {
-		for _, host := range earlier[i].Reserved {
+		for _, host := range earlier[i].Status.Reserved {
 			pending[host]++
 		}
 	}

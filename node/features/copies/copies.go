@@ -67,7 +67,7 @@ func Prepare(state *raftstore.State, live func(cluster string) []api.LiveStatus,
 	}
 
 	var err error
-	wanted.Origin.Host, err = chooseHost(candidates)
+	wanted.Status.Data.Origin.Host, err = chooseHost(candidates)
 	return err
 }
 
@@ -182,7 +182,7 @@ func SpaceGuard(host string, store server.Store, space func(pool string) (model.
 		Keys: func(state *raftstore.State) service.Keys {
 			keys := service.Keys{}
 			for i := range state.InstancesOf(host) {
-				if c, _ := state.Cluster(i.Cluster); c.Origin != nil && c.Origin.Host == host {
+				if c, _ := state.Cluster(i.Cluster); c.Status.Data.Origin != nil && c.Status.Data.Origin.Host == host {
 					keys[service.Key{Cluster: c.Name}] = c.Revision
 				}
 			}

@@ -63,17 +63,17 @@ func FreeAddresses(state *raftstore.State, pending ...model.Cluster) map[string]
 		clusters[c.Name] = c
 	}
 	for _, c := range pending {
-		c.VirtualIPs = clusters[c.Name].VirtualIPs
+		c.Status.VirtualIPs = clusters[c.Name].Status.VirtualIPs
 		clusters[c.Name] = c
 	}
 
 	waiting := 0
 	for _, c := range clusters {
-		for _, ip := range c.VirtualIPs {
+		for _, ip := range c.Status.VirtualIPs {
 			taken[ip.Address] = ip.Subnet
 		}
 		for service := range c.Spec.VirtualIPs {
-			if !slices.ContainsFunc(c.VirtualIPs, func(ip model.VirtualIP) bool { return ip.Service == service }) {
+			if !slices.ContainsFunc(c.Status.VirtualIPs, func(ip model.VirtualIP) bool { return ip.Service == service }) {
 				waiting++
 			}
 		}

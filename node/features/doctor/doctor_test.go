@@ -25,7 +25,13 @@ func ready() *view {
 		freeAddresses: map[string]int{"10.0.0.0/24": 1}, kit: model.KitState{Written: now}, hasLeader: true,
 		installation: api.InstallationStatus{LastSnapshot: now},
 		clusters: []cluster{{
-			&model.Cluster{Name: "shop", Spec: spec, Backups: &model.BackupState{Verified: &model.BackupOutcome{Finished: now}}},
+			&model.Cluster{
+				Name: "shop",
+				Spec: spec,
+				Status: model.Status{
+					Data: model.Data{Backups: &model.BackupState{Verified: &model.BackupOutcome{Finished: now}}},
+				},
+			},
 			api.ClusterStatus{Health: api.LevelHealthy, Primary: "shop-0", Windows: []model.RecoveryWindow{{}}},
 			[]model.Instance{{Name: "shop-0", Desired: model.DesiredRunning}, {Name: "shop-1", Desired: model.DesiredRunning}},
 		}},
@@ -87,15 +93,17 @@ func TestReview(t *testing.T) {
 		{func(_ *view, c *cluster) { c.Spec.Backup = model.Backup{} }, "cluster-backups"},
 		{func(_ *view, c *cluster) { c.status.Windows = nil }, "cluster-backups"},
 		{func(_ *view, c *cluster) { c.Spec.Backup.VerifySchedule = "" }, "cluster-backups"},
-		{func(_ *view, c *cluster) { c.Backups = nil }, "cluster-backups"},
-		{func(_ *view, c *cluster) { *c.Backups = c.Backups.WithLast(model.OpDrill, failed) }, "cluster-backups"},
+		{func(_ *view, c *cluster) { c.Status.Data.Backups = nil }, "cluster-backups"},
+		{func(_ *view, c *cluster) {
+			*c.Status.Data.Backups = c.Status.Data.Backups.WithLast(model.OpDrill, failed)
+		}, "cluster-backups"},
 		{func(v *view, _ *cluster) { v.now = v.now.Add(maxDrillAge + time.Hour) }, "cluster-backups"},
 		{func(_ *view, c *cluster) {
-			c.Backups = nil
+			c.Status.Data.Backups = nil
 			c.Deleted = &model.Deletion{}
 		}, ""},
 		{func(_ *view, c *cluster) {
-			c.Backups = nil
+			c.Status.Data.Backups = nil
 			c.Annotations = map[string]string{"pgctl/production": "false"}
 		}, ""},
 	} {

@@ -298,9 +298,9 @@ func (p *pass) planCluster(ctx context.Context, name, path string, text []byte) 
 	default:
 		s.description += " differs in " + paths(plan.Changes)
 		s.takeOver = current.Source != p.claim().Source
-		s.rolledBack = current.Rollback != nil
+		s.rolledBack = current.Status.Rollback != nil
 		if s.rolledBack {
-			s.description += "; " + current.Rollback.Summary()
+			s.description += "; " + current.Status.Rollback.Summary()
 		}
 	}
 	return s, nil

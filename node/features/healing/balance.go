@@ -112,6 +112,6 @@ func (v View) mayMove(c *model.Cluster) bool {
 	busy := slices.ContainsFunc(v.State.Operations(c.Name), func(op model.Operation) bool {
 		return op.Active() || op.Kind == model.OpSwitchover && recent(op.Finished)
 	})
-	decodes := config.LogicalDecodingEnabled(c.Spec.Parameters) || len(c.LogicalSlots) > 0
+	decodes := config.LogicalDecodingEnabled(c.Spec.Parameters) || len(c.Status.Data.LogicalSlots) > 0
 	return l.Phase == model.Steady && !decodes && !recentlyPromoted && !busy
 }

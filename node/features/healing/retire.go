@@ -37,7 +37,7 @@ func (h Healer) age(ctx context.Context, by time.Duration) error {
 	for _, p := range v.State.Retired() {
 		c, _ := v.State.Cluster(p.Cluster)
 		if !v.Hosts[p.Host].Alive() || v.working(p.Cluster) < max(c.Spec.Instances, 1) ||
-			slices.ContainsFunc(c.Unarchived, func(w model.UnarchivedWAL) bool { return w.Host == p.Host }) {
+			slices.ContainsFunc(c.Status.Data.Unarchived, func(w model.UnarchivedWAL) bool { return w.Host == p.Host }) {
 			continue
 		}
 		_, err := server.Commit(ctx, h.Store, raftstore.AgeRetired{Cluster: p.Cluster, Incarnation: p.Incarnation, By: by})

@@ -196,7 +196,7 @@ func (h handlers) abort(w http.ResponseWriter, r *http.Request) error {
 	ctx := r.Context()
 	state := h.store.State()
 	c, err := streamingCluster(state, r)
-	isLogical := c.Migration.Is(model.MigrationImport)
+	isLogical := c.Status.Migration.Is(model.MigrationImport)
 	if isLogical {
 		err = checkAbortable(&c)
 	}

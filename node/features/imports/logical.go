@@ -122,7 +122,7 @@ func (f *findings) deriveSubscriber(request *api.ImportRequest, s *logical.Surve
 
 // checkAbortable returns an error unless the source of a logical import takes the writes.
 func checkAbortable(c *model.Cluster) error {
-	if m := c.Migration; m.Reversed || m.CutsOver() {
+	if m := c.Status.Migration; m.Reversed || m.CutsOver() {
 		return model.Errorf(model.CodeRefused, "%s has been cut over, or is being cut over", c.Name).
 			WithHint("pgctl cutover %s --back returns to the source, and pgctl import %[1]s --finish lets it go", c.Name)
 	}
@@ -138,8 +138,8 @@ func cleanLogical(ctx context.Context, data secrets.Data, c *model.Cluster) (rem
 		return nil, err
 	}
 
-	if c.Migration.MustOpenSource() {
-		if err := logical.SetReadOnly(ctx, s, c.Migration.Databases, false); err != nil {
+	if c.Status.Migration.MustOpenSource() {
+		if err := logical.SetReadOnly(ctx, s, c.Status.Migration.Databases, false); err != nil {
 			return nil, err
 		}
 	}

@@ -97,8 +97,8 @@ func export(cipher secrets.Cipher, state *raftstore.State) (out recovery.Install
 		}
 
 		saved := recovery.SavedCluster{Name: c.Name, Manifest: string(text), Addresses: c.Reservation(), Passwords: passwords}
-		if c.Origin != nil {
-			saved.Origin = c.Origin.Clone
+		if c.Status.Data.Origin != nil {
+			saved.Origin = c.Status.Data.Origin.Clone
 		}
 		if i := slices.IndexFunc(reservations, func(r model.Reservation) bool { return r.IsFor(&c) }); i >= 0 {
 			saved.Addresses.VirtualIPs = append(saved.Addresses.VirtualIPs, reservations[i].VirtualIPs...)

@@ -162,12 +162,12 @@ func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 		addScrubs(b, state, &cluster, l)
 		addSlots(b, status.Slots, l)
 		addCollations(b, &status, l)
-		addMigration(b, cluster.Migration, l)
+		addMigration(b, cluster.Status.Migration, l)
 		addPubSub(b, status.PubSub, l)
 		addOperations(b, state.Operations(status.Name), l)
 		addMaintenance(b, status.Maintenance, l)
 		b.gauge("cluster_volume_errors", "Instances with a volume that cannot be created, mounted or grown.",
-			float64(len(cluster.Volumes.Errors)), l)
+			float64(len(cluster.Status.Volumes.Errors)), l)
 
 		leadership, _ := state.Leadership(status.Name)
 		var last model.TimelineRecord
@@ -211,7 +211,7 @@ func addScrubs(b *batch, state *raftstore.State, c *model.Cluster, l labels) {
 	damaged := 0.0
 	oldest := time.Now()
 	for i := range state.Instances(c.Name) {
-		if last := cmp.Or(i.LastScrub().Finished, c.Created); last.Before(oldest) {
+		if last := cmp.Or(i.LastScrub().Finished, c.Status.Created); last.Before(oldest) {
 			oldest = last
 		}
 		damaged += flag(i.Damaged())

@@ -137,5 +137,5 @@ func (t *task) server(ctx context.Context, s side, passwords map[string]string) 
 
 func (t *task) address(s side, i model.Instance) model.Address {
 	host, _ := t.Store.State().Host(i.Host)
-	return model.Address{Host: host.Address, Port: s.cluster.Port}
+	return model.Address{Host: host.Address, Port: s.cluster.Status.Port}
 }

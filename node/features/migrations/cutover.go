@@ -42,10 +42,10 @@ func (t *task) cutOver(ctx context.Context) error {
 		return err
 	}
 	c, _ := t.Store.State().Cluster(t.cluster.Name)
-	if c.Migration == nil || c.Migration.Reversed != t.migration.Reversed {
+	if c.Status.Migration == nil || c.Status.Migration.Reversed != t.migration.Reversed {
 		return nil
 	}
-	if c.Migration.CutsOver() {
+	if c.Status.Migration.CutsOver() {
 		if _, err := server.Commit(ctx, t.Store, giveUpCutover(&c, failure.Error())); err != nil {
 			return err
 		}

@@ -15,7 +15,7 @@ func Prepare(state *raftstore.State, current, wanted *model.Cluster) (warnings [
 	if current == nil {
 		current = &model.Cluster{Name: wanted.Name}
 	}
-	wanted.FirstOrdinal = current.FirstOrdinal
+	wanted.Status.Data.FirstOrdinal = current.Status.Data.FirstOrdinal
 	wanted.Spec.Tags = current.Renumber(wanted.Spec.Tags)
 
 	if err := current.CheckMigration(wanted); err != nil {
@@ -37,5 +37,5 @@ func Prepare(state *raftstore.State, current, wanted *model.Cluster) (warnings [
 func NeedsSource(state *raftstore.State, c *model.Cluster) bool {
 	stored, exists := state.Cluster(c.Name)
 	return c.Spec.Import.Enabled() &&
-		(!exists || stored.Migration != nil && stored.Migration.Kind == model.MigrationImport)
+		(!exists || stored.Status.Migration != nil && stored.Status.Migration.Kind == model.MigrationImport)
 }

@@ -16,11 +16,11 @@ type LiveStatus = func(cluster string) []api.LiveStatus
 // newView returns nil if the cluster has no migration.
 func newView(state *raftstore.State, live LiveStatus, name string) *view {
 	c, _ := state.Cluster(name)
-	if c.Migration == nil {
+	if c.Status.Migration == nil {
 		return nil
 	}
 	publisher, subscriber := c.MigrationSides()
-	return &view{&c, *c.Migration, newSide(state, live, publisher), newSide(state, live, subscriber)}
+	return &view{&c, *c.Status.Migration, newSide(state, live, publisher), newSide(state, live, subscriber)}
 }
 
 func newSide(state *raftstore.State, live LiveStatus, name string) side {
@@ -43,7 +43,7 @@ func newSide(state *raftstore.State, live LiveStatus, name string) side {
 func Requirements(state *raftstore.State, self model.Instance) (r config.Migration) {
 	name := self.Cluster
 	c, _ := state.Cluster(name)
-	m := c.Migration
+	m := c.Status.Migration
 	if m == nil && !model.IsFollower(name) {
 		return r
 	}
@@ -120,10 +120,10 @@ func TrackCutover(o operations.View) model.Operation {
 // CancelCopy stops the copy of a migration and drops its slots. It never fails.
 func CancelCopy(state *raftstore.State, op model.Operation) ([]raftstore.Command, error) {
 	c, _ := state.Cluster(op.Cluster)
-	if !c.Migration.In(model.MigrationCopying, model.MigrationFollowing) {
+	if !c.Status.Migration.In(model.MigrationCopying, model.MigrationFollowing) {
 		return nil, nil
 	}
-	m := afterBreak(*c.Migration, "the copy was canceled", true)
+	m := afterBreak(*c.Status.Migration, "the copy was canceled", true)
 	return []raftstore.Command{raftstore.SetMigration{Cluster: c.Name, Migration: m}}, nil
 }
 
@@ -131,14 +131,14 @@ func CancelCopy(state *raftstore.State, op model.Operation) ([]raftstore.Command
 // of a standby cluster.
 func CancelCutover(state *raftstore.State, op model.Operation) ([]raftstore.Command, error) {
 	c, _ := state.Cluster(op.Cluster)
-	if !c.Migration.CutsOver() {
+	if !c.Status.Migration.CutsOver() {
 		return nil, model.Errorf(model.CodeRefused, "the cutover of %s can no longer be canceled", c.Name)
 	}
 	return []raftstore.Command{giveUpCutover(&c, "it was canceled")}, nil
 }
 
 func giveUpCutover(c *model.Cluster, reason string) raftstore.SetMigration {
-	m := *c.Migration
+	m := *c.Status.Migration
 	m.Phase = model.MigrationFollowing
 	m.Cutover.Error = clip(reason)
 	return raftstore.SetMigration{Cluster: c.Name, Migration: m}

@@ -52,12 +52,12 @@ func (w *Worker) Controller() service.Controller {
 			keys := service.Keys{}
 			for i := range state.InstancesOf(w.Host) {
 				c, _ := state.Cluster(i.Cluster)
-				if c.Migration == nil && !model.IsFollower(c.Name) || c.Deleted != nil {
+				if c.Status.Migration == nil && !model.IsFollower(c.Name) || c.Deleted != nil {
 					continue
 				}
 
 				var phase model.MigrationPhase // a cutover must not interrupt itself
-				if m := c.Migration; m != nil && !m.CutsOver() {
+				if m := c.Status.Migration; m != nil && !m.CutsOver() {
 					phase = m.Phase
 				}
 				if l, _ := state.Leadership(c.Name); l.Primary == i.Incarnation && l.Phase == model.Steady {
@@ -261,7 +261,7 @@ func (t *task) release(ctx context.Context, s side, at logical.Server, keep stri
 	}
 
 	c, _ := t.Store.State().Cluster(s.name)
-	for _, slot := range c.LogicalSlots { // one that a failover has lost would be reported forever
+	for _, slot := range c.Status.Data.LogicalSlots { // one that a failover has lost would be reported forever
 		if strings.HasPrefix(slot.Name, prefix) && !strings.HasPrefix(slot.Name, keep+"_") {
 			if _, err := t.Store.Apply(ctx, raftstore.UpdateSlot{Cluster: c.Name, Slot: slot, Forget: true}); err != nil {
 				return err
@@ -330,7 +330,7 @@ func (t *task) commit(ctx context.Context, m model.Migration, more ...raftstore.
 // report stores a status unless the store has it.
 func (t *task) report(ctx context.Context, status model.MigrationStatus) error {
 	c, _ := t.Store.State().Cluster(t.cluster.Name)
-	if c.Migration == nil || c.Migration.Revision != t.migration.Revision || c.Migration.Status == status {
+	if c.Status.Migration == nil || c.Status.Migration.Revision != t.migration.Revision || c.Status.Migration.Status == status {
 		return nil
 	}
 	m := model.Migration{Revision: t.migration.Revision, Status: status}

@@ -25,7 +25,7 @@ func StatementsReconciler() instance.BackgroundReconciler {
 				status := &task.View.Postgres
 				c := task.Cluster
 				isOpenPrimary := status.Primary && status.Open && l.Primary == self.Incarnation && l.Phase == model.Steady
-				if exists || !isOpenPrimary || c.IsSubscriber() || c.Migration != nil {
+				if exists || !isOpenPrimary || c.IsSubscriber() || c.Status.Migration != nil {
 					return nil
 				}
 

@@ -122,7 +122,7 @@ func beside(state *raftstore.State, i model.Instance) (all []identity) {
 
 	for _, kind := range []model.Service{model.ServicePooler, model.ServiceReplicaPooler} {
 		if port := c.PortOf(kind); port != 0 {
-			all = append(all, identity{c.Name, kind, port, c.OSUser})
+			all = append(all, identity{c.Name, kind, port, c.Status.OSUser})
 		}
 	}
 	return all
@@ -217,7 +217,7 @@ func (m *Manager) reconcile(ctx context.Context, key service.Key) (time.Duration
 func (m *Manager) Pause(ctx context.Context, from string, request node.PoolerPause) (struct{}, error) {
 	c, _ := m.Store.State().Cluster(request.Cluster)
 	primary, _ := m.Store.State().Primary(request.Cluster)
-	if !m.Store.IsServer(from) && (c.Migration == nil || primary.Host != from) {
+	if !m.Store.IsServer(from) && (c.Status.Migration == nil || primary.Host != from) {
 		return struct{}{}, model.Errorf(model.CodeUnauthorized, "%s is not a Raft server and may not call this method", from)
 	}
 

@@ -86,7 +86,7 @@ type pause struct {
 
 // over reports whether the pooler should resume. ready is the result of route.
 func (p pause) over(v *view, ready bool, now time.Duration) bool {
-	if m := v.cluster.Migration; m.CutsOver() && m.Cutover.Epoch == v.leadership.Epoch {
+	if m := v.cluster.Status.Migration; m.CutsOver() && m.Cutover.Epoch == v.leadership.Epoch {
 		ready = false // the primary is about to be fenced; a standby's restart is not the disruption to wait for
 	}
 	if node.CountDisruptions(v.leadership, v.instances).After(p.Before) {

@@ -86,8 +86,8 @@ func TestPauseEnds(t *testing.T) {
 func TestPauseOutlastsRestartOfStandbyInCutover(t *testing.T) {
 	p := pause{Before: node.Disruptions{Epoch: 1}, Until: time.Minute}
 	v := healthyView()
-	v.cluster.Migration = &model.Migration{Phase: model.MigrationFenced}
-	v.cluster.Migration.Cutover.Epoch = 1
+	v.cluster.Status.Migration = &model.Migration{Phase: model.MigrationFenced}
+	v.cluster.Status.Migration.Cutover.Epoch = 1
 	v.instances[1].Restart++
 	if p.over(v, true, 0) {
 		t.Error("clients are sent to the fenced primary")

@@ -166,7 +166,7 @@ func (w *worker) config(v *view, target model.Instance) pooler.Config {
 		Listen:     model.ListenAddress(w.Address, hasVirtualIPs),
 		Address:    w.Address,
 		ServerHost: v.hosts[target.Host].Address,
-		ServerPort: v.cluster.Port,
+		ServerPort: v.cluster.Status.Port,
 		Sources:    slices.Clone(v.cluster.Spec.AllowedSources),
 	}
 	c.Spec.Instances = len(v.cluster.PoolerNeighbors(v.instances))

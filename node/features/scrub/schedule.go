@@ -74,7 +74,7 @@ type action struct {
 
 func (v view) decide() action {
 	c := v.cluster
-	if c.Deleted != nil || c.Restore != nil || c.Upgrade.Exclusive() || !v.leadership.Phase.Stable() {
+	if c.Deleted != nil || c.Status.Restore != nil || c.Status.Upgrade.Exclusive() || !v.leadership.Phase.Stable() {
 		return action{}
 	}
 	if a := v.repair(); a.kind != "" || v.interval == 0 {
@@ -82,7 +82,7 @@ func (v view) decide() action {
 	}
 
 	for _, i := range v.instances {
-		last := cmp.Or(i.LastScrub().Finished, c.Created)
+		last := cmp.Or(i.LastScrub().Finished, c.Status.Created)
 		if v.now.Sub(last).Abs() >= v.interval && !v.busyHosts[i.Host] &&
 			v.mayStart(model.OpScrub, i, min(scheduleRetry, v.interval)) {
 			return action{model.OpScrub, i, model.ModeSlow}

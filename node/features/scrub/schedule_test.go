@@ -22,7 +22,7 @@ func TestDecide(t *testing.T) {
 		op := model.Operation{Kind: model.OpSwitchover, Target: "c", Finished: now.Add(-10 * time.Second)}
 		return func(v *view) { v.operations = slices.Repeat([]model.Operation{op.Fail(errors.New("busy"))}, times) }
 	}
-	old := func(v *view) { v.cluster.Created = now.Add(-2 * time.Hour) }
+	old := func(v *view) { v.cluster.Status.Created = now.Add(-2 * time.Hour) }
 	for name, c := range map[string]struct {
 		results []string
 		edit    func(*view)
@@ -61,7 +61,9 @@ func TestDecide(t *testing.T) {
 		}, ""},
 	} {
 		v := view{
-			cluster: &model.Cluster{Created: now}, leadership: model.Leadership{Phase: model.Steady, Primary: "a"},
+			cluster: &model.Cluster{
+				Status: model.Status{Created: now},
+			}, leadership: model.Leadership{Phase: model.Steady, Primary: "a"},
 			running: map[model.Incarnation]bool{}, busyHosts: map[string]bool{}, interval: time.Hour, now: now,
 		}
 		for _, name := range []string{"a", "b", "c"} {

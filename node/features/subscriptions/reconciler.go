@@ -232,7 +232,7 @@ func (r *reconciler) subscribe(
 		}
 		publisher, _ := state.Cluster(declared.Cluster)
 		slot, _ := publisher.LogicalSlot(from.Slot)
-		if gap := cmp.Or(slot.Gap, c.SubscriptionGaps[name]); err == nil && gap != "" {
+		if gap := cmp.Or(slot.Gap, c.Status.Data.SubscriptionGaps[name]); err == nil && gap != "" {
 			err = fmt.Errorf("it may have missed changes: %s; %s", gap, pubsub.Resynchronize)
 		}
 
@@ -283,7 +283,7 @@ func (r *reconciler) dropOrphans(ctx context.Context, state *raftstore.State, c 
 	earlier := r.orphans
 	now := clock.SinceBoot()
 	r.orphans = map[string]time.Duration{}
-	for _, slot := range c.LogicalSlots {
+	for _, slot := range c.Status.Data.LogicalSlots {
 		id, name := model.ParseSubscriptionSlot(slot.Name)
 		if id == "" {
 			continue

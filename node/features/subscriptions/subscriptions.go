@@ -67,7 +67,7 @@ func subscribersOf(state *raftstore.State, name string) (all []struct{ cluster, 
 
 	for c := range state.Clusters() {
 		for name, p := range publisher.Spec.Publications {
-			admitted := slices.ContainsFunc(publisher.LogicalSlots, func(s model.LogicalSlot) bool {
+			admitted := slices.ContainsFunc(publisher.Status.Data.LogicalSlots, func(s model.LogicalSlot) bool {
 				id, _ := model.ParseSubscriptionSlot(s.Name)
 				return id == c.ID && s.Database == p.Database
 			})
@@ -139,7 +139,7 @@ func (a *Agent) resolve(
 		return p, err
 	}
 	for _, address := range hostsOf(state, s.Cluster) {
-		p.Addresses = append(p.Addresses, model.Address{Host: address, Port: publisher.Port})
+		p.Addresses = append(p.Addresses, model.Address{Host: address, Port: publisher.Status.Port})
 	}
 
 	passwords, err := a.Passwords(ctx, s.Cluster)

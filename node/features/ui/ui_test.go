@@ -169,10 +169,13 @@ func TestPages(t *testing.T) {
 	following.Next.Phase = model.Following
 	backend.Commit(standby[0], standby[1], following)
 	backend.Commit(raftstore.PutCluster{Cluster: model.Cluster{
-		Name: "app002x", Team: "acme", Spec: model.ClusterSpec{Version: 17, Instances: 3}, Upgrade: &model.Upgrade{},
+		Name:   "app002x",
+		Team:   "acme",
+		Spec:   model.ClusterSpec{Version: 17, Instances: 3},
+		Status: model.Status{Upgrade: &model.Upgrade{}},
 	}})
 	upgraded, _ := backend.Store.State().Cluster("app002x")
-	upgrade := *upgraded.Upgrade
+	upgrade := *upgraded.Status.Upgrade
 	upgrade.Phase = model.UpgradeRehearsing
 	backend.Commit(raftstore.SetUpgrade{Cluster: "app002x", Upgrade: upgrade})
 	b.Eval(`location.hash = "/clusters/standby"`)

@@ -72,7 +72,7 @@ func (a *Agent) Controller() service.Controller {
 
 // stepOf returns the step of the cluster's upgrade that is assigned to i, or 0.
 func stepOf(c *model.Cluster, i model.Instance) uint64 {
-	if u := c.Upgrade; u.Active() && u.Instance == i.Name && c.Deleted == nil {
+	if u := c.Status.Upgrade; u.Active() && u.Instance == i.Name && c.Deleted == nil {
 		return u.Step
 	}
 	return 0
@@ -121,7 +121,7 @@ func (a *Agent) run(ctx context.Context, key service.Key) (again time.Duration, 
 func (a *Agent) report(ctx context.Context, c *model.Cluster, u upgrade.Update) {
 	state := a.Store.State()
 	op := state.LastOperation(c.Name, model.OpUpgrade)
-	if now, _ := state.Cluster(c.Name); !now.Upgrade.In(model.UpgradeRehearsing) || now.Upgrade.Step != c.Upgrade.Step {
+	if now, _ := state.Cluster(c.Name); !now.Status.Upgrade.In(model.UpgradeRehearsing) || now.Status.Upgrade.Step != c.Status.Upgrade.Step {
 		return
 	}
 
@@ -137,7 +137,7 @@ func (a *Agent) report(ctx context.Context, c *model.Cluster, u upgrade.Update) 
 func (a *Agent) work(
 	ctx context.Context, pg *control.Instance, c *model.Cluster,
 ) (report model.UpgradeReport, err error) {
-	switch u := c.Upgrade; {
+	switch u := c.Status.Upgrade; {
 	case u.In(model.UpgradeChecking):
 		return upgrade.Inspect(ctx, pg.Connect, a.permittedPlugins(u))
 	case u.In(model.UpgradeRehearsing):
@@ -167,16 +167,16 @@ func (a *Agent) rehearse(ctx context.Context, pg *control.Instance, c *model.Clu
 		return model.UpgradeReport{}, ctx.Err()
 	}
 
-	if err := checkRoom(ctx, pg, c.Upgrade); err != nil {
+	if err := checkRoom(ctx, pg, c.Status.Upgrade); err != nil {
 		return model.UpgradeReport{}, err
 	}
 
-	source := pg.Upstream(a.Address, c.Port, "pgctl-copy")
+	source := pg.Upstream(a.Address, c.Status.Port, "pgctl-copy")
 	source.Bulk = true
 	request := upgrade.Request{
 		Action: upgrade.Rehearse, Source: source, OldParameters: config.DataParameters(c.Spec.Parameters),
 	}
-	if c.Upgrade.Link && !c.Spec.Durability.Strict { // otherwise the time of a real copy predicts the pause
+	if c.Status.Upgrade.Link && !c.Spec.Durability.Strict { // otherwise the time of a real copy predicts the pause
 		request.OldData = pg.PGData()
 	}
 	result, err := a.runJob(ctx, pg, c, request)
@@ -214,7 +214,7 @@ func (a *Agent) permittedPlugins(u *model.Upgrade) []string {
 func (a *Agent) runJob(
 	ctx context.Context, pg *control.Instance, c *model.Cluster, request upgrade.Request,
 ) (latest upgrade.Update, err error) {
-	u := c.Upgrade
+	u := c.Status.Upgrade
 	host := model.Host{Postgres: a.Versions()}
 	from, hasOld := host.Installation(u.From)
 	to, hasNew := host.Installation(u.To)
@@ -243,8 +243,8 @@ func (a *Agent) ServeProbe(ctx context.Context, _ string, r ProbeRequest) (p Pro
 	i, _ := state.Instance(r.Instance)
 	c, _ := state.Cluster(i.Cluster)
 	// A standby's position does not depend on what its host knows.
-	stopping := c.Upgrade.In(model.UpgradePreparing, model.UpgradeStopping) && c.Upgrade.Instance != i.Name
-	if i.Host != a.Host || i.Incarnation != r.Incarnation || c.Upgrade == nil || c.Upgrade.Step != r.Step && !stopping {
+	stopping := c.Status.Upgrade.In(model.UpgradePreparing, model.UpgradeStopping) && c.Status.Upgrade.Instance != i.Name
+	if i.Host != a.Host || i.Incarnation != r.Incarnation || c.Status.Upgrade == nil || c.Status.Upgrade.Step != r.Step && !stopping {
 		return p, model.Errorf(model.CodeUnavailable, "%s does not know of this step of the upgrade", a.Host)
 	}
 
@@ -253,7 +253,7 @@ func (a *Agent) ServeProbe(ctx context.Context, _ string, r ProbeRequest) (p Pro
 		return p, err
 	}
 	defer func() { _ = pg.Close() }() // it has only read
-	if !c.Upgrade.Exclusive() {
+	if !c.Status.Upgrade.Exclusive() {
 		p = a.result(i.Name, r.Step).Probe
 	}
 	p.Free, err = pg.FreeSpace()
@@ -268,7 +268,7 @@ func (a *Agent) ServeProbe(ctx context.Context, _ string, r ProbeRequest) (p Pro
 		if err == nil && seen.InRecovery {
 			p.End = seen.End
 		}
-	case c.Upgrade.In(model.UpgradeStopping) && i.Desired == model.DesiredStopped && !running:
+	case c.Status.Upgrade.In(model.UpgradeStopping) && i.Desired == model.DesiredStopped && !running:
 		// From here on, at most a start step from before can still run, and that leaves the instance closed.
 		p.Stopped = true
 		if data, err := pg.ControlData(ctx); err == nil && data.State == "shut down" {

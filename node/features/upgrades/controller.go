@@ -42,7 +42,7 @@ func (c *Controller) Controller() service.Controller {
 			keys := service.Keys{}
 			for cluster := range state.Clusters() {
 				if mayAdvance(state, &cluster) {
-					keys[service.Key{Cluster: cluster.Name}] = cluster.Upgrade.Step
+					keys[service.Key{Cluster: cluster.Name}] = cluster.Status.Upgrade.Step
 				}
 			}
 			return keys
@@ -51,7 +51,7 @@ func (c *Controller) Controller() service.Controller {
 }
 
 func mayAdvance(state *raftstore.State, c *model.Cluster) bool {
-	return c.Upgrade.Active() && c.Deleted == nil && !state.LastOperation(c.Name, model.OpUpgrade).Queued()
+	return c.Status.Upgrade.Active() && c.Deleted == nil && !state.LastOperation(c.Name, model.OpUpgrade).Queued()
 }
 
 func (c *Controller) newStep(key service.Key) service.Step {
@@ -64,8 +64,8 @@ func (c *Controller) newStep(key service.Key) service.Step {
 			return pollInterval, nil
 		}
 
-		if cluster.Upgrade.Step != step {
-			step = cluster.Upgrade.Step
+		if cluster.Status.Upgrade.Step != step {
+			step = cluster.Status.Upgrade.Step
 			since = clock.SinceBoot()
 		}
 		v := c.view(state, cluster, clock.SinceBoot()-since)
@@ -74,7 +74,7 @@ func (c *Controller) newStep(key service.Key) service.Step {
 }
 
 func (c *Controller) advance(ctx context.Context, v *view, op model.Operation) (again time.Duration, err error) {
-	u := v.cluster.Upgrade
+	u := v.cluster.Status.Upgrade
 	c.probe(ctx, v)
 	m := decide(v)
 	if m.release || !reflect.DeepEqual(m.next, *u) {
@@ -115,7 +115,7 @@ func (c *Controller) view(state *raftstore.State, cluster model.Cluster, stepAge
 	hosts := c.Node.Observer.Hosts()
 	live := c.LiveStatus(cluster.Name)
 	plain := cluster
-	plain.Upgrade = nil
+	plain.Status.Upgrade = nil
 	view := health.View{Cluster: &plain, Leadership: &v.leadership, Live: live, Maintenance: maintenance, Now: now}
 	for i := range state.Instances(cluster.Name) {
 		m := member{Instance: i, status: ha.HostStatus{Age: stepAge}}
@@ -139,7 +139,7 @@ func (c *Controller) view(state *raftstore.State, cluster model.Cluster, stepAge
 // probe asks the instance that has work to do and, once that is done, the others. In that order, a standby's answer
 // covers the primary's shutdown.
 func (c *Controller) probe(ctx context.Context, v *view) {
-	u := v.cluster.Upgrade
+	u := v.cluster.Status.Upgrade
 	ask := func(i *member) {
 		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 		defer cancel()
@@ -171,7 +171,7 @@ func (c *Controller) commit(ctx context.Context, v *view, m move) error {
 	for _, i := range v.members {
 		instances = append(instances, i.Instance)
 	}
-	if m.next.In(model.UpgradeStopping) && !v.cluster.Upgrade.Exclusive() {
+	if m.next.In(model.UpgradeStopping) && !v.cluster.Status.Upgrade.Exclusive() {
 		if err := c.Node.PrepareOutage(ctx, v.cluster, instances, v.leadership); err != nil {
 			return err
 		}
@@ -190,7 +190,7 @@ func commands(v *view, m move, newIncarnation func() model.Incarnation) []raftst
 	set := raftstore.SetUpgrade{
 		Cluster: name, Upgrade: m.next, Expect: v.cluster.Revision, Leadership: raftstore.ExpectLeadership(v.leadership),
 	}
-	if m.next.In(model.UpgradeConverting) && v.cluster.Upgrade.In(model.UpgradeStopping) {
+	if m.next.In(model.UpgradeConverting) && v.cluster.Status.Upgrade.In(model.UpgradeStopping) {
 		set.Complete = m.complete
 		set.Incarnations = map[string]model.Incarnation{}
 		for _, i := range v.members {
@@ -199,7 +199,7 @@ func commands(v *view, m move, newIncarnation func() model.Incarnation) []raftst
 	}
 
 	all := []raftstore.Command{set}
-	if m.next.In(model.UpgradeStopping) && !v.cluster.Upgrade.Exclusive() {
+	if m.next.In(model.UpgradeStopping) && !v.cluster.Status.Upgrade.Exclusive() {
 		all = append(all, v.admission)
 	}
 	if len(m.discard) > 0 {

@@ -60,23 +60,23 @@ func TestRandomCrashes(t *testing.T) {
 		random := rand.New(rand.NewPCG(uint64(seed), proptest.Seed()-1))
 		w := &world{T: t, Rand: random, store: store, name: fmt.Sprint("seed", seed)}
 		w.create(1 + seed%3)
-		for n := 0; n < 400 || w.cluster().Upgrade.Active() || !w.commit(); n++ {
+		for n := 0; n < 400 || w.cluster().Status.Upgrade.Active() || !w.commit(); n++ {
 			w.faults = n < 400
 			if n > 5000 {
 				l, _ := store.State().Leadership(w.name)
-				t.Fatalf("%s is stuck: %+v\n%+v", w.name, w.cluster().Upgrade, l)
+				t.Fatalf("%s is stuck: %+v\n%+v", w.name, w.cluster().Status.Upgrade, l)
 			}
 			w.step()
 		}
 		c := w.cluster()
 		if r, _ := store.State().Rollout(w.name, model.WorkUpgrade); r.Running {
-			t.Errorf("%s still occupies a worker: %+v", w.name, c.Upgrade)
+			t.Errorf("%s still occupies a worker: %+v", w.name, c.Status.Upgrade)
 		}
 		want := map[int]model.OperationPhase{16: model.OpFailed, 18: model.OpSucceeded}[c.Spec.Version]
 		if all := store.State().Operations(w.name); len(all) != 1 || all[0].Phase != want {
 			t.Errorf("%s has version %d, and the operations %+v", w.name, c.Spec.Version, all)
 		}
-		outcomes[fmt.Sprint(c.Upgrade.Phase, " ", c.Spec.Version, " ", len(c.Replaced))]++
+		outcomes[fmt.Sprint(c.Status.Upgrade.Phase, " ", c.Spec.Version, " ", len(c.Status.Replaced))]++
 	}
 	for _, want := range []string{"completed 18 1", "failed 16 0", "failed 16 1"} { // the last one is a rollback
 		if outcomes[want] == 0 {
@@ -149,7 +149,7 @@ func (w *world) create(n int) {
 	}
 	w.apply(raftstore.PutCluster{Cluster: c}, set, raftstore.SetLeadership{Next: l})
 	c.Spec.Version = 18
-	c.Upgrade = &model.Upgrade{}
+	c.Status.Upgrade = &model.Upgrade{}
 	w.apply(raftstore.PutCluster{Cluster: c})
 	for _, h := range w.hosts {
 		h.state = w.store.State()
@@ -174,8 +174,8 @@ func (w *world) step() {
 		w.failover()
 	case 4:
 		v := w.view()
-		if m := decide(v); m.next.Phase != v.cluster.Upgrade.Phase || m.next.Instance != v.cluster.Upgrade.Instance ||
-			m.next.Epoch != v.cluster.Upgrade.Epoch {
+		if m := decide(v); m.next.Phase != v.cluster.Status.Upgrade.Phase || m.next.Instance != v.cluster.Status.Upgrade.Instance ||
+			m.next.Epoch != v.cluster.Status.Upgrade.Epoch {
 			w.pending = append(w.pending, commands(v, m, w.newIncarnation))
 		}
 	case 5:
@@ -265,14 +265,14 @@ func (w *world) act(name string) {
 			d.clean = true
 		}
 	case d == nil && l.Phase == model.Bootstrapping && l.Primary == i.Incarnation:
-		old := w.data[c.Replaced[len(c.Replaced)-1].Leadership.Primary]
+		old := w.data[c.Status.Replaced[len(c.Status.Replaced)-1].Leadership.Primary]
 		d = &data{wal: old.wal}
 		w.data[i.Incarnation] = d
 		if !old.clean || old.running || w.chance(15) {
 			d.failure = "pg_upgrade failed"
 			break
 		}
-		old.linked = c.Upgrade.Link
+		old.linked = c.Status.Upgrade.Link
 		if w.chance(15) {
 			d.failure = "pg_upgrade failed after linking"
 		}
@@ -288,7 +288,7 @@ func (w *world) act(name string) {
 func (w *world) failover() {
 	state := w.store.State()
 	c := w.cluster()
-	if c.Upgrade.In(model.UpgradeStopping) {
+	if c.Status.Upgrade.In(model.UpgradeStopping) {
 		return
 	}
 	l, _ := state.Leadership(w.name)
@@ -360,7 +360,7 @@ func (w *world) view() *view {
 			if !d.running && !d.clean {
 				p.End = model.Position{}
 			}
-			if c.Upgrade.Step == v.cluster.Upgrade.Step || i.Name != c.Upgrade.Instance {
+			if c.Status.Upgrade.Step == v.cluster.Status.Upgrade.Step || i.Name != c.Status.Upgrade.Instance {
 				m.probe = &p
 			}
 		}

@@ -89,12 +89,12 @@ type move struct {
 
 // decide returns the next state of the cluster's upgrade, which equals the current one if there is nothing to do.
 func decide(v *view) move {
-	m := move{next: *v.cluster.Upgrade}
+	m := move{next: *v.cluster.Status.Upgrade}
 	m.release = v.hasWorker && !m.next.Exclusive() && v.stepAge > workerTimeout
 	if m.release {
 		return m
 	}
-	if v.cluster.Deleted != nil || v.cluster.Restore != nil || v.leadership.Phase == model.Unknown && !m.next.Exclusive() {
+	if v.cluster.Deleted != nil || v.cluster.Status.Restore != nil || v.leadership.Phase == model.Unknown && !m.next.Exclusive() {
 		return m
 	}
 
@@ -244,7 +244,7 @@ func (m *move) rehearse(v *view) {
 
 		m.enter(model.UpgradePreparing)
 		rehearsed := v.cluster
-		rehearsed.Upgrade = u
+		rehearsed.Status.Upgrade = u
 		m.announce(model.SeverityInfo, "rehearsed", "the rehearsal has passed; writes will pause for about %s",
 			api.ExpectedDowntime(&rehearsed))
 	}
@@ -296,7 +296,7 @@ func (m *move) convert(v *view) {
 	u := &m.next
 	l := &v.leadership
 	source := v.member(m.next.Instance)
-	previous := v.cluster.Replaced[len(v.cluster.Replaced)-1].Leadership
+	previous := v.cluster.Status.Replaced[len(v.cluster.Status.Replaced)-1].Leadership
 
 	reason := ""
 	switch {
@@ -360,8 +360,8 @@ func (m *move) rollBack(v *view) {
 		return
 	}
 
-	if n := len(v.cluster.Replaced); n > 0 && !v.cluster.Replaced[n-1].Leadership.Serving {
-		for _, i := range v.cluster.Replaced[n-1].Instances {
+	if n := len(v.cluster.Status.Replaced); n > 0 && !v.cluster.Status.Replaced[n-1].Leadership.Serving {
+		for _, i := range v.cluster.Status.Replaced[n-1].Instances {
 			m.discard = append(m.discard, i.Incarnation)
 		}
 	}
@@ -396,7 +396,7 @@ func (v *view) canTakeOver(i member) bool {
 
 // reaches reports whether the host of any of the incarnations that were last replaced is alive.
 func (v *view) reaches(incarnations []model.Incarnation) bool {
-	return slices.ContainsFunc(v.cluster.Replaced[len(v.cluster.Replaced)-1].Instances, func(old model.Instance) bool {
+	return slices.ContainsFunc(v.cluster.Status.Replaced[len(v.cluster.Status.Replaced)-1].Instances, func(old model.Instance) bool {
 		i := v.member(old.Name)
 		return slices.Contains(incarnations, old.Incarnation) && i != nil && i.status.Age <= lostAfter
 	})

@@ -14,9 +14,15 @@ import (
 // prepared returns a cluster of two instances whose primary has been inspected for the last time.
 func prepared() *view {
 	v := &view{
-		cluster: model.Cluster{Name: "shop", Spec: model.ClusterSpec{Version: 16, Instances: 2}, Upgrade: &model.Upgrade{
-			From: 16, To: 18, Phase: model.UpgradePreparing, Instance: "shop-0", Epoch: 3,
-		}},
+		cluster: model.Cluster{
+			Name: "shop",
+			Spec: model.ClusterSpec{Version: 16, Instances: 2},
+			Status: model.Status{
+				Upgrade: &model.Upgrade{
+					From: 16, To: 18, Phase: model.UpgradePreparing, Instance: "shop-0", Epoch: 3,
+				},
+			},
+		},
 		leadership: model.Leadership{Phase: model.Steady, Epoch: 3, Primary: "0"},
 	}
 	for _, n := range []string{"0", "1"} {
@@ -64,14 +70,14 @@ func TestChecksBeforeStopping(t *testing.T) {
 		},
 		"new loss": {
 			func(v *view) {
-				v.cluster.Upgrade.Accepted = []string{"a"}
+				v.cluster.Status.Upgrade.Accepted = []string{"a"}
 				v.members[0].probe.Report.Losses = []string{"a", "b"}
 			},
 			model.UpgradeHeld, "",
 		},
 		"accepted loss": {
 			func(v *view) {
-				v.cluster.Upgrade.Accepted = []string{"a"}
+				v.cluster.Status.Upgrade.Accepted = []string{"a"}
 				v.members[0].probe.Report.Losses = []string{"a"}
 			},
 			model.UpgradeStopping, "",
@@ -93,8 +99,8 @@ func TestStopNeedsCompleteStandby(t *testing.T) {
 		{Timeline: 1, LSN: 101}: model.UpgradeFailed,
 	} {
 		v := prepared()
-		v.cluster.Upgrade.Phase = model.UpgradeStopping
-		v.cluster.Upgrade.Link = true
+		v.cluster.Status.Upgrade.Phase = model.UpgradeStopping
+		v.cluster.Status.Upgrade.Link = true
 		v.members[0].probe = &Probe{Stopped: true, End: model.Position{Timeline: 2, LSN: 100}}
 		v.members[1].probe.End = end
 		if m := decide(v); m.next.Phase != want || (len(m.complete) == 1) != (want == model.UpgradeConverting) {
@@ -105,7 +111,7 @@ func TestStopNeedsCompleteStandby(t *testing.T) {
 
 func TestStalledUpgradeFreesWorker(t *testing.T) {
 	v := prepared()
-	v.cluster.Upgrade.Phase = model.UpgradeFinishing
+	v.cluster.Status.Upgrade.Phase = model.UpgradeFinishing
 	v.unhealthy = "shop-1 is unreachable"
 	v.hasWorker = true
 	ends := func() bool {

@@ -32,7 +32,7 @@ func Baseline(current, wanted *model.Cluster) *model.Cluster {
 func Plan(
 	state *raftstore.State, current, wanted *model.Cluster, changes []manifest.Change,
 ) (_ []manifest.Change, warnings []string) {
-	wanted.Upgrade = nil
+	wanted.Status.Upgrade = nil
 	if current == nil {
 		return changes, nil
 	}
@@ -65,7 +65,7 @@ func Plan(
 	} else if current.Spec.OnlineUpgrade != wanted.Spec.OnlineUpgrade {
 		warnings = append(describe(wanted), fmt.Sprintf("changing the method starts the upgrade to PostgreSQL %d again", to))
 	} else if !maps.Equal(declared.Spec.Parameters, wanted.Spec.Parameters) && // also after a rollback
-		!current.Upgrade.In(model.UpgradeReplicating) {
+		!current.Status.Upgrade.In(model.UpgradeReplicating) {
 		warnings = append(describe(wanted), fmt.Sprintf("changing parameters starts the upgrade to PostgreSQL %d again; "+
 			"to change them without it, set the version back to %d", to, from))
 	}
@@ -84,7 +84,7 @@ func Plan(
 	}
 
 	slices.SortStableFunc(changes, func(a, b manifest.Change) int { return strings.Compare(a.Path, b.Path) })
-	wanted.Upgrade = &model.Upgrade{From: from, To: to}
+	wanted.Status.Upgrade = &model.Upgrade{From: from, To: to}
 	return changes, warnings
 }
 

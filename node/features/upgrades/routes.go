@@ -45,7 +45,7 @@ func (h handlers) control(w http.ResponseWriter, r *http.Request, request api.Up
 	if !ok {
 		return model.Errorf(model.CodeNotFound, "cluster %.80s does not exist", r.PathValue("name"))
 	}
-	if action := migrationActions[request.Action]; action != "" && c.Migration.Is(model.MigrationUpgrade) {
+	if action := migrationActions[request.Action]; action != "" && c.Status.Migration.Is(model.MigrationUpgrade) {
 		return h.online(w, r, api.MigrationRequest{
 			Action: action, AllowSlotLoss: request.AllowSlotLoss, DryRun: request.DryRun, Revision: request.Revision,
 		})
@@ -109,12 +109,12 @@ func planRequest(
 }
 
 func planRetry(c *model.Cluster, acceptLosses bool) (raftstore.Command, api.UpgradePlan, error) {
-	if !c.Upgrade.In(model.UpgradeFailed, model.UpgradeHeld, model.UpgradeCanceled) {
+	if !c.Status.Upgrade.In(model.UpgradeFailed, model.UpgradeHeld, model.UpgradeCanceled) {
 		return nil, api.UpgradePlan{}, model.Errorf(model.CodeRefused, "%s has no upgrade that has failed or is held",
 			c.Name).WithHint("raise spec.postgresql.version in its manifest to begin one")
 	}
 
-	u := *c.Upgrade
+	u := *c.Status.Upgrade
 	plan := api.UpgradePlan{Summary: fmt.Sprintf("continue the upgrade from PostgreSQL %d to %d", u.From, u.To)}
 	if acceptLosses {
 		u.Accepted = u.Report.Losses
@@ -142,8 +142,8 @@ func planRetry(c *model.Cluster, acceptLosses bool) (raftstore.Command, api.Upgr
 func planRollback(
 	state *raftstore.State, c *model.Cluster, oldPrimaryIsDead bool,
 ) (raftstore.Command, api.UpgradePlan, error) {
-	if l, _ := state.Leadership(c.Name); c.Upgrade.Exclusive() && !l.Serving || c.Upgrade.In(model.UpgradeStopping) {
-		u := *c.Upgrade
+	if l, _ := state.Leadership(c.Name); c.Status.Upgrade.Exclusive() && !l.Serving || c.Status.Upgrade.In(model.UpgradeStopping) {
+		u := *c.Status.Upgrade
 		u.Phase = model.UpgradeRollingBack
 		u.Error = "an operator rolled it back"
 		if c.UpgradePending() {
@@ -163,7 +163,7 @@ func planRollback(
 		return nil, api.UpgradePlan{}, err
 	}
 
-	pending := &model.PendingRestore{OldPrimaryIsDead: oldPrimaryIsDead, Stopping: c.Restore.Stops()}
+	pending := &model.PendingRestore{OldPrimaryIsDead: oldPrimaryIsDead, Stopping: c.Status.Restore.Stops()}
 	return raftstore.SetRestore{Cluster: c.Name, Expect: c.Revision, Restore: pending}, api.UpgradePlan{
 		Summary: fmt.Sprintf("return to PostgreSQL %d and LOSE EVERY COMMIT since the upgrade at %s",
 			last.Version, last.Until.Format(time.RFC3339)),
@@ -180,8 +180,8 @@ func planRollback(
 
 // wayBack returns the generation to which a rollback returns.
 func wayBack(state *raftstore.State, c *model.Cluster) (last model.Generation, err error) {
-	if n := len(c.Replaced); n > 0 {
-		last = c.Replaced[n-1]
+	if n := len(c.Status.Replaced); n > 0 {
+		last = c.Status.Replaced[n-1]
 	}
 	switch {
 	case c.VersionOf(last) >= c.Spec.Version:
@@ -213,9 +213,9 @@ func planDiscard(c *model.Cluster) (raftstore.Command, api.UpgradePlan, error) {
 	switch {
 	case len(instances) == 0:
 		return nil, api.UpgradePlan{}, model.Errorf(model.CodeRefused, "%s keeps no data of another version", c.Name)
-	case c.Upgrade.In(model.UpgradeConverting, model.UpgradeRollingBack):
+	case c.Status.Upgrade.In(model.UpgradeConverting, model.UpgradeRollingBack):
 		return nil, api.UpgradePlan{}, model.Errorf(model.CodeConflict, "the upgrade of %s is %s, and may need that data",
-			c.Name, c.Upgrade.Phase).WithHint("wait until it has ended")
+			c.Name, c.Status.Upgrade.Phase).WithHint("wait until it has ended")
 	}
 
 	for _, i := range instances {

@@ -105,7 +105,7 @@ func (f *fixture) eventually(what string, done func() bool) {
 	f.Helper()
 	for deadline := time.Now().Add(2 * time.Minute); !done(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			f.Fatalf("timed out waiting for %s; volumes: %+v", what, f.cluster("shop").Volumes)
+			f.Fatalf("timed out waiting for %s; volumes: %+v", what, f.cluster("shop").Status.Volumes)
 		}
 	}
 }
@@ -121,7 +121,7 @@ func (f *fixture) awaitSize(name string, size int64) {
 func (f *fixture) awaitError(cluster, text string) {
 	f.Helper()
 	f.eventually("the error "+text, func() bool {
-		got := f.cluster(cluster).Volumes.Errors[cluster+"-0"]
+		got := f.cluster(cluster).Status.Volumes.Errors[cluster+"-0"]
 		return strings.Contains(got, text) && (got == "") == (text == "")
 	})
 }
@@ -156,7 +156,7 @@ func TestGrowth(t *testing.T) {
 	f.assign("shop", "aaaaaaaa")
 	f.must(volumetest.Allocate(filepath.Join(f.occupy("shop-0"), "table"), 3*gib/4))
 	f.awaitSize("shop-0", 2*gib)
-	f.eventually("the store to learn of it", func() bool { return f.cluster("shop").Volumes.Grown["data"] == 2*gib })
+	f.eventually("the store to learn of it", func() bool { return f.cluster("shop").Status.Volumes.Grown["data"] == 2*gib })
 
 	f.assign("shop", "bbbbbbbb") // a reinitialization
 	f.eventually("room for a second copy", func() bool { return f.Usage("shop-0")[0].SizeBytes > 3*gib })
@@ -200,7 +200,7 @@ func TestVolumeOutlivesItsMountAndItsInstance(t *testing.T) {
 	expectError := func(text string) {
 		f.eventually("the error "+text, func() bool {
 			check()
-			return strings.Contains(f.cluster("shop").Volumes.Errors["shop-0"], text)
+			return strings.Contains(f.cluster("shop").Status.Volumes.Errors["shop-0"], text)
 		})
 	}
 	expectError("cannot mount it")

@@ -343,7 +343,7 @@ func (w *worker) report(ctx context.Context, caughtUp bool) {
 	}
 	report.Error = strings.Join(problems, "; ")
 
-	stored := w.cluster.Volumes.Errors[w.name]
+	stored := w.cluster.Status.Volumes.Errors[w.name]
 	now := clock.SinceBoot()
 	newError := report.Error != stored && (report.Error == "" || stored == "" || now >= w.refreshErrorAt)
 	if !caughtUp || !newError && len(report.Grown) == 0 {

@@ -67,7 +67,7 @@ func reachOf(state *raftstore.State) (reach, error) {
 		r.subnets = append(r.subnets, h.Subnets...)
 	}
 	for c := range state.Clusters() {
-		for _, v := range c.VirtualIPs {
+		for _, v := range c.Status.VirtualIPs {
 			add(v.Address)
 		}
 	}

@@ -66,8 +66,8 @@ func trackRestart(v operations.View) model.Operation {
 	}
 
 	switch admission := m.RestartWait(c, s.causes, v.Now); {
-	case c.Rollback != nil && c.Revision > op.Index:
-		return op.Fail(model.Errorf(model.CodeRefused, "%s: %s", c.Rollback.Summary(), c.Rollback.Reason))
+	case c.Status.Rollback != nil && c.Revision > op.Index:
+		return op.Fail(model.Errorf(model.CodeRefused, "%s: %s", c.Status.Rollback.Summary(), c.Status.Rollback.Reason))
 	case op.Target != "" && !exists:
 		return op.Cancel("%s was removed", op.Target)
 	case done && op.Started.IsZero() && !s.touched && c.Revision > op.Index:
