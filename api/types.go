@@ -301,56 +301,24 @@ type LiveStatus struct {
 	Restarted       uint64            `json:"restarted,omitempty"`       // last model.Instance.Restart carried out
 	AppliedRevision uint64            `json:"appliedRevision,omitempty"` // spec revision in effect
 	GuardArmed      bool              `json:"guardArmed,omitempty"`      // the guard stops it when its lease expires
-	GuardError      string            `json:"guardError,omitempty"`      // why no guard enforces the primary's lease
 	FailsafePrimary model.Incarnation `json:"failsafePrimary,omitempty"` // primary whose failsafe check includes it
-	Archived        model.LSN         `json:"archived,omitempty"`        // end of the primary's archived WAL
 	// ReplayPaused is true after pg_wal_replay_pause.
 	ReplayPaused bool `json:"replayPaused,omitempty"`
 	// Lagging is true if replay is paused or exceeds max_replica_lag. The replica endpoints omit such a standby.
 	Lagging bool `json:"lagging,omitempty"`
-	// Copied and ToCopy are the bytes of a running base backup or restore. ToCopy is an estimate.
-	Copied int64 `json:"copied,omitempty"`
-	ToCopy int64 `json:"toCopy,omitempty"`
 	// RestartHeld is true if no change of the spec has caused PendingRestart, so that it waits for an operator.
 	RestartHeld bool `json:"restartHeld,omitempty"`
 	// LimitsRaised is true while a standby keeps limits such as max_connections at its primary's higher values.
 	LimitsRaised bool `json:"limitsRaised,omitempty"`
-	// SpecError is why revision SpecErrorRevision of the spec, or some of its parameters, cannot take effect.
-	SpecError         string `json:"specError,omitempty"`
-	SpecErrorRevision uint64 `json:"specErrorRevision,omitempty"`
-	// AppliedPasswords is the store index up to which a primary has set the passwords of the managed roles.
-	AppliedPasswords uint64 `json:"appliedPasswords,omitempty"`
-	// AppliedReplicationPassword is the same for a rotated replication password.
-	AppliedReplicationPassword uint64 `json:"appliedReplicationPassword,omitempty"`
-	// Assignment is the revision of the instance on which its agent acts.
-	Assignment uint64 `json:"assignment,omitempty"`
-	// LoginError is a setting that makes the logins of clients fail, but not those of pgctl.
-	LoginError string `json:"loginError,omitempty"`
 	// LastError is why the last attempt to create or start PostgreSQL failed.
 	LastError string `json:"lastError,omitempty"`
-	// ArchiveError is the reason why WAL archiving on the primary fails or lags.
-	ArchiveError string `json:"archiveError,omitempty"`
-	// Repository is what the primary's host has verified in the backup repository.
-	Repository model.ArchiveStatus `json:"repository,omitzero"`
-	// SecondRepository is the same for the second one.
-	SecondRepository model.ArchiveStatus `json:"secondRepository,omitzero"`
-	// PoolerError is the reason why a pooler on the instance's host does not work, or why the primary cannot serve one.
-	PoolerError string `json:"poolerError,omitempty"`
-	// PubSub is the state of the declared publications and subscriptions on a primary.
-	PubSub []model.PubSubReport `json:"pubSub,omitempty"`
-	// Volumes has the use of the instance's volumes, to about one percent. It is empty until that is measured.
-	Volumes []model.VolumeUsage `json:"volumes,omitempty"`
 	// Collations compares the host's C library and ICU with those that the indexes were built with.
 	Collations model.CollationReport `json:"collations,omitzero"`
-	// VacuumBlocker is the replication slot on the primary that keeps VACUUM from removing dead rows.
-	VacuumBlocker string `json:"vacuumBlocker,omitempty"`
 	// LogicalSlots is the state of the cluster's logical slots on this instance.
 	LogicalSlots model.SlotReports `json:"logicalSlots,omitempty"`
-	// FormerLSN is the last LSN of a primary that has stopped.
-	FormerLSN model.LSN `json:"formerLSN,omitempty"`
-	// DivergedWAL is the latest WAL with commits that the instance gave up and that is still on its host, or nil.
-	DivergedWAL *model.DivergedWAL `json:"divergedWAL,omitempty"`
-	AgeMs       int64              `json:"ageMs"` // age of the heartbeat
+	AgeMs        int64             `json:"ageMs"` // age of the heartbeat
+
+	model.InstanceDetails
 }
 
 // HeartbeatTimeout is the heartbeat age at which an instance is reported as unreachable. By then several
@@ -395,6 +363,3 @@ const (
 	StateFailed      RunState = "failed"
 	StateUnreachable RunState = "unreachable" // no recent heartbeat; see LiveStatus.Current
 )
-
-// InvalidDatabase begins a LiveStatus.LoginError that is about declared databases, whose names follow.
-const InvalidDatabase = "an unfinished DROP DATABASE has left an invalid database: "

@@ -170,15 +170,9 @@ type Config struct {
 	// ReportLiveness is called every heartbeat interval with the name of a stuck loop, or "" if there is
 	// none. It must not block.
 	ReportLiveness func(stuck string)
-	// PoolerError returns why this host's poolers of a cluster do not work, or "". It may be nil and must not block.
-	PoolerError func(cluster string) string
-	// PubSub returns the state of a primary's publications and subscriptions. It may be nil and must not block.
-	PubSub func(model.Incarnation) []model.PubSubReport
-	// Repository returns what is verified in the repository of a primary. It may be nil and must not block.
-	Repository func(i model.Incarnation, second bool) model.ArchiveStatus
-	// Volumes returns the use of an instance's volumes. It may be nil and must not block.
-	Volumes func(instance string) []model.VolumeUsage
-	Log     *slog.Logger
+	// AddDetails adds what features know about an instance to its report. It may be nil and must not block.
+	AddDetails func(i model.Instance, isPrimary bool, details *model.InstanceDetails)
+	Log        *slog.Logger
 }
 
 // Node runs the agents of one host and, on the Raft leader, the failover controller. Create it with New,

@@ -67,24 +67,14 @@ func (a *agent) buildReport(v ha.InstanceView, observed Observation, queued stri
 	if op := a.op; op != nil && op.task.Action == ha.Initialize && op.task.Cluster.Status.Data.Origin != nil && observed.Detail == "" {
 		report.Detail = "the restore is running"
 	}
-	report.Assignment = v.Self.Revision
+	report.Details.Assignment = v.Self.Revision
 	if a.op != nil {
-		report.Assignment = a.op.task.View.Self.Revision // the step may yet start PostgreSQL
+		report.Details.Assignment = a.op.task.View.Self.Revision // the step may yet start PostgreSQL
 	}
 	report.ReplayLag = a.lag.Update(&observed, a.node.Clock())
 
-	if a.node.PoolerError != nil {
-		report.PoolerError = a.node.PoolerError(v.Self.Cluster)
-	}
-	if a.node.PubSub != nil && report.Primary {
-		report.PubSub = a.node.PubSub(v.Self.Incarnation)
-	}
-	if a.node.Repository != nil {
-		report.Repository = a.node.Repository(v.Self.Incarnation, false)
-		report.SecondRepository = a.node.Repository(v.Self.Incarnation, true)
-	}
-	if a.node.Volumes != nil {
-		report.Volumes = a.node.Volumes(v.Self.Name)
+	if a.node.AddDetails != nil {
+		a.node.AddDetails(v.Self, report.Primary, &report.Details)
 	}
 	return report
 }

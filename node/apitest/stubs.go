@@ -45,19 +45,19 @@ func (h heartbeats) Instances(cluster string) (all []api.LiveStatus) {
 
 	for i := range state.Instances(cluster) {
 		live := api.LiveStatus{
-			Instance:         i.Name,
-			Host:             i.Host,
-			Incarnation:      i.Incarnation,
-			Role:             api.RoleStandby,
-			State:            api.StateRunning,
-			Open:             true,
-			Timeline:         1,
-			LSN:              0x3000060,
-			LagBytes:         new(int64(len(all) * 512)),
-			Streaming:        true,
-			AppliedRevision:  c.Revision,
-			AppliedPasswords: state.Index(),
-			AgeMs:            100,
+			Instance:        i.Name,
+			Host:            i.Host,
+			Incarnation:     i.Incarnation,
+			Role:            api.RoleStandby,
+			State:           api.StateRunning,
+			Open:            true,
+			Timeline:        1,
+			LSN:             0x3000060,
+			LagBytes:        new(int64(len(all) * 512)),
+			Streaming:       true,
+			AppliedRevision: c.Revision,
+			InstanceDetails: model.InstanceDetails{AppliedPasswords: state.Index()},
+			AgeMs:           100,
 		}
 		if i.Incarnation == l.Rule.Primary {
 			live.Role = api.RolePrimary

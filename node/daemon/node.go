@@ -38,10 +38,7 @@ func (d *daemon) newNode(deps instance.Deps) *node.Node {
 		Clock:          clock.SinceBoot,
 		WallClock:      time.Now,
 		RecordEvent:    d.events.record,
-		PoolerError:    d.poolers.Problem,
-		PubSub:         d.pubSub.Reports,
-		Repository:     d.windows.Status,
-		Volumes:        d.volumes.Usage,
+		AddDetails:     d.addDetails,
 		ReportLiveness: systemdWatchdog(d.log),
 		Log:            d.log,
 	}
@@ -59,6 +56,16 @@ func (d *daemon) newNode(deps instance.Deps) *node.Node {
 		}
 	}
 	return node.New(cfg)
+}
+
+func (d *daemon) addDetails(i model.Instance, isPrimary bool, details *model.InstanceDetails) {
+	details.PoolerError = d.poolers.Problem(i.Cluster)
+	details.Repository = d.windows.Status(i.Incarnation, false)
+	details.SecondRepository = d.windows.Status(i.Incarnation, true)
+	details.Volumes = d.volumes.Usage(i.Name)
+	if isPrimary {
+		details.PubSub = d.pubSub.Reports(i.Incarnation)
+	}
 }
 
 func (d *daemon) instanceDeps() instance.Deps {

@@ -39,25 +39,18 @@ func (r *Report) SameState(o *Report) bool {
 		slices.Equal(r.PendingRestart, o.PendingRestart) &&
 		r.RestartInPlace == o.RestartInPlace &&
 		r.Restarted == o.Restarted &&
-		r.Assignment == o.Assignment &&
 		r.AppliedRevision == o.AppliedRevision &&
 		r.SpecRejected == o.SpecRejected &&
 		r.Settings == o.Settings &&
 		r.LastError == o.LastError &&
-		r.PoolerError == o.PoolerError &&
-		slices.EqualFunc(r.PubSub, o.PubSub, samePubSub) &&
-		slices.Equal(r.Volumes, o.Volumes) &&
 		r.Leased == o.Leased &&
 		r.Guarded == o.Guarded &&
 		r.Armed == o.Armed &&
-		r.Unguarded == o.Unguarded &&
 		r.FailsafePrimary == o.FailsafePrimary &&
-		r.VacuumBlocker == o.VacuumBlocker &&
 		slices.EqualFunc(r.LogicalSlots, o.LogicalSlots, sameSlot) &&
-		r.FormerEnd == o.FormerEnd &&
-		equalPointees(r.DivergedWAL, o.DivergedWAL) &&
 		r.ReplayPaused == o.ReplayPaused &&
 		r.Collations == o.Collations &&
+		r.Details.SameState(&o.Details) &&
 		(r.NewerRule == nil) == (o.NewerRule == nil)
 }
 
@@ -67,12 +60,9 @@ func (r *Report) SameStateAndProgress(o *Report) bool {
 		r.End == o.End &&
 		r.Replayed == o.Replayed &&
 		r.PrimaryEnd == o.PrimaryEnd &&
-		r.Progress == o.Progress && r.Copied == o.Copied && r.ToCopy == o.ToCopy &&
+		r.Progress == o.Progress &&
+		r.Details.SameProgress(&o.Details) &&
 		r.CommitWait == o.CommitWait &&
-		r.Archived == o.Archived &&
-		r.ArchiveError == o.ArchiveError &&
-		r.Repository == o.Repository &&
-		r.SecondRepository == o.SecondRepository &&
 		slices.EqualFunc(r.Senders, o.Senders, func(a, b WALSender) bool { return a.Flushed == b.Flushed })
 }
 
@@ -85,8 +75,3 @@ func sameSender(a, b WALSender) bool {
 }
 
 func sameSlot(a, b model.SlotReport) bool { return a.Name == b.Name && a.State == b.State }
-
-func samePubSub(a, b model.PubSubReport) bool {
-	a.Lag = b.Lag
-	return a == b
-}

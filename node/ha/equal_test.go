@@ -14,10 +14,7 @@ import (
 func TestSameState(t *testing.T) {
 	var r ha.Report
 	ages := []any{&r.HealthCheckAge, &r.StarvedFor, &r.ReplayLag, &r.UnackedFor, &r.Writing, &r.Probe, &r.FailsafeAge}
-	volatile := append([]any{
-		&r.Replayed, &r.PrimaryEnd, &r.Progress, &r.Copied, &r.ToCopy, &r.CommitWait, &r.Archived, &r.ArchiveError,
-		&r.Repository, &r.SecondRepository,
-	}, ages...)
+	volatile := append([]any{&r.Replayed, &r.PrimaryEnd, &r.Progress, &r.CommitWait}, ages...)
 	for i := range reflect.TypeFor[ha.Report]().NumField() {
 		name := reflect.TypeFor[ha.Report]().Field(i).Name
 		field := reflect.ValueOf(&r).Elem().Field(i).Addr().Interface()
@@ -44,6 +41,20 @@ func TestSameState(t *testing.T) {
 	after.End.LSN = 2
 	if !before.SameState(&after) || before.SameStateAndProgress(&after) {
 		t.Error("LSNs must affect SameStateAndProgress only")
+	}
+}
+
+// Every detail must be compared, either as state or as progress.
+func TestDetailsAreCompared(t *testing.T) {
+	for field := range reflect.TypeFor[model.InstanceDetails]().Fields() {
+		var before, after ha.Report
+		setNonZero(t, reflect.ValueOf(&after.Details).Elem().FieldByIndex(field.Index))
+
+		isState := !before.SameState(&after)
+		isProgress := !before.Details.SameProgress(&after.Details)
+		if isState == isProgress || before.SameStateAndProgress(&after) {
+			t.Errorf("%s: compared as state: %t, as progress: %t", field.Name, isState, isProgress)
+		}
 	}
 }
 

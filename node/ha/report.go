@@ -48,21 +48,16 @@ type Observation struct {
 	Failure         string
 	Detail          string
 	Progress        uint64
-	Copied, ToCopy  int64
 	Version         string
 	PendingRestart  []string
 	RestartInPlace  bool
 	AppliedRevision uint64
 	SpecRejected    bool
 	Settings        Settings
-	Archived        model.LSN
-	ArchiveError    string
-	VacuumBlocker   string
 	LogicalSlots    model.SlotReports
-	FormerEnd       model.LSN
-	DivergedWAL     *model.DivergedWAL
 	ReplayPaused    bool
 	Collations      model.CollationReport
+	Details         model.InstanceDetails
 }
 
 // Activity is what an agent knows from running steps, as opposed to observing the instance.
@@ -87,9 +82,11 @@ func NewReport(v InstanceView, obs Observation, activity Activity) Report {
 	r := observedReport(&obs)
 	r.Instance, r.Incarnation, r.Epoch, r.StoreAge = v.Self.Name, v.Self.Incarnation, l.Epoch, v.StoreAge
 	r.IncarnationLost = IncarnationLost(v, obs, activity.IncarnationLost)
-	r.Leased, r.Unguarded = v.LeaseRemaining > LeaseStopMargin, v.Unguarded()
+	r.Leased = v.LeaseRemaining > LeaseStopMargin
+	unguarded := v.Unguarded()
+	r.Details.GuardError = unguarded
 	r.NewerRule = newerRule(&l, &obs)
-	if g := obs.Guard; r.Unguarded != "" && g.Required && g.FailingFor > GuardTimeout && r.Failure == "" {
+	if g := obs.Guard; unguarded != "" && g.Required && g.FailingFor > GuardTimeout && r.Failure == "" {
 		r.Failure = "required guard is unavailable: " + g.Failure
 	}
 	c, written := obs.Confirmed, obs.Local.Rule
@@ -163,8 +160,6 @@ func observedReport(obs *Observation) Report {
 		Parent:          obs.Parent,
 		PrimaryEnd:      obs.PrimaryEnd,
 		Progress:        obs.Progress,
-		Copied:          obs.Copied,
-		ToCopy:          obs.ToCopy,
 		Version:         obs.Version,
 		ReplayPaused:    obs.ReplayPaused,
 		Collations:      obs.Collations,
@@ -180,15 +175,11 @@ func observedReport(obs *Observation) Report {
 		AppliedRevision: obs.AppliedRevision,
 		SpecRejected:    obs.SpecRejected,
 		Settings:        obs.Settings,
-		Archived:        obs.Archived,
-		ArchiveError:    obs.ArchiveError,
-		VacuumBlocker:   obs.VacuumBlocker,
 		LogicalSlots:    obs.LogicalSlots,
-		FormerEnd:       obs.FormerEnd,
-		DivergedWAL:     obs.DivergedWAL,
 		Guarded:         obs.Guard != nil && (obs.Guard.Required || obs.Guard.Failure == ""),
 		Armed:           obs.Guard != nil && obs.Guard.Armed && obs.Guard.Failure == "",
 		FailsafePrimary: obs.Local.FailsafePrimary,
+		Details:         obs.Details,
 	}
 }
 

@@ -186,9 +186,6 @@ type Report struct {
 	StarvedFor time.Duration `json:"starvedFor,omitempty"`
 	// Progress is an opaque value that changes while the instance is cloning, recovering or writing.
 	Progress uint64 `json:"progress"`
-	// Copied and ToCopy are the bytes of a running base backup or restore. They are only shown.
-	Copied int64 `json:"copied,omitempty"`
-	ToCopy int64 `json:"toCopy,omitempty"`
 	// Version is the PostgreSQL version, such as "15.18".
 	Version string `json:"version,omitempty"`
 
@@ -227,8 +224,6 @@ type Report struct {
 	RestartInPlace bool `json:"restartInPlace,omitempty"`
 	// Restarted is the last model.Instance.Restart that was carried out.
 	Restarted uint64 `json:"restarted,omitempty"`
-	// Assignment is the revision of the model.Instance on which the agent acts. It plays no part in failover.
-	Assignment uint64 `json:"assignment,omitempty"`
 	// AppliedRevision is the revision of the spec that PostgreSQL has loaded.
 	AppliedRevision uint64 `json:"appliedRevision,omitempty"`
 	// SpecRejected is true if PostgreSQL rejected the current spec and still runs with an earlier one.
@@ -238,29 +233,8 @@ type Report struct {
 	// LastError is the error of the last step while PostgreSQL is not running. It remains during the next attempt.
 	LastError string `json:"lastError,omitempty"`
 
-	// Archived is the LSN below which the primary has archived all WAL.
-	Archived model.LSN `json:"archived,omitempty"`
-	// ArchiveError, if not empty, is why WAL archiving on the primary is failing or lagging.
-	ArchiveError string `json:"archiveError,omitempty"`
-	// Repository is what the primary's host has verified in the backup repository. It is for display only.
-	Repository model.ArchiveStatus `json:"repository,omitzero"`
-	// SecondRepository is the same for the second one.
-	SecondRepository model.ArchiveStatus `json:"secondRepository,omitzero"`
-	// PoolerError, if not empty, is why connection pooling on the host does not work. It is for display only.
-	PoolerError string `json:"poolerError,omitempty"`
-	// PubSub is the state of the declared publications and subscriptions on a primary.
-	PubSub []model.PubSubReport `json:"pubSub,omitempty"`
-	// Volumes is the use of the instance's volumes. It is for display only.
-	Volumes []model.VolumeUsage `json:"volumes,omitempty"`
-
-	// VacuumBlocker identifies a replication slot on the primary that keeps VACUUM from removing dead rows.
-	VacuumBlocker string `json:"vacuumBlocker,omitempty"`
 	// LogicalSlots breaks ties in elections, and restricts the targets of switchovers.
 	LogicalSlots model.SlotReports `json:"logicalSlots,omitempty"`
-	// FormerEnd is where a primary's WAL was last seen to end, from when it stops until its position is known again.
-	FormerEnd model.LSN `json:"formerEnd,omitempty"`
-	// DivergedWAL is the latest WAL with commits that the instance gave up and that is still on its host, or nil.
-	DivergedWAL *model.DivergedWAL `json:"divergedWAL,omitempty"`
 
 	// Leased is true if more than LeaseStopMargin remains of the instance's lease.
 	Leased bool `json:"leased,omitempty"`
@@ -268,31 +242,23 @@ type Report struct {
 	Guarded bool `json:"guarded,omitempty"`
 	// Armed is true if a responding guard will kill the instance when its lease expires.
 	Armed bool `json:"armed,omitempty"`
-	// Unguarded, if not empty, is why the guard cannot protect a primary that depends on a lease.
-	Unguarded string `json:"unguarded,omitempty"`
 	// FailsafePrimary is Local.FailsafePrimary.
 	FailsafePrimary model.Incarnation `json:"failsafePrimary,omitempty"`
 	// FailsafeAge is the time since the member last approved a failsafe check. Approvals are not durable, so
 	// the start of the agent counts as one.
 	FailsafeAge time.Duration `json:"failsafeAge,omitempty"`
+
+	// Details is passed on to the API. No decision may read it.
+	Details model.InstanceDetails `json:"details,omitzero"`
 }
 
 // Settings describes parameters that are not in effect. It plays no part in failover.
 type Settings struct {
-	// Error, if not empty, is why the spec of Revision or some of its parameters cannot take effect.
-	Error    string `json:"error,omitempty"`
-	Revision uint64 `json:"revision,omitempty"`
 	// RestartHeld is true if no change of the spec has caused Report.PendingRestart. No plan has announced that
 	// restart, so it waits for an operator.
 	RestartHeld bool `json:"restartHeld,omitempty"`
 	// LimitsRaised is true while a standby keeps limits such as max_connections at its primary's higher values.
 	LimitsRaised bool `json:"limitsRaised,omitempty"`
-	// LoginError, if not empty, is a setting that makes the logins of clients fail.
-	LoginError string `json:"loginError,omitempty"`
-	// Passwords is the store index up to which a primary has set the passwords of the managed roles, and
-	// ReplicationPassword the same for a rotated replication password.
-	Passwords           uint64 `json:"passwords,omitempty"`
-	ReplicationPassword uint64 `json:"replicationPassword,omitempty"`
 }
 
 // Promise is an instance's durable guarantee that it will acknowledge no WAL to the primary of an epoch

@@ -93,24 +93,31 @@ func (h *checker) checkSpec() {
 // checkLogins reports the settings that make logins fail. Standbys usually share the primary's, so each is listed once.
 func (h *checker) checkLogins() {
 	defer h.refer(runbookClients, len(h.problems))
-	seen := map[string]bool{"": true}
+	seen := map[string]bool{}
 	for _, i := range h.Instances {
-		if reason := h.live[i.Incarnation].LoginError; !seen[reason] && !h.unreachable(i.Incarnation) {
-			seen[reason] = true
-			hint := "install the library, or reset the parameter as a superuser with " +
+		live := h.live[i.Incarnation]
+		p := api.Problem{
+			Level:         api.LevelDegraded,
+			Message:       "clients cannot log in",
+			Instance:      i.Name,
+			Host:          i.Host,
+			NeedsOperator: true,
+		}
+		switch {
+		case live.LoginError != "":
+			p.Reason = live.LoginError
+			p.Hint = "install the library, or reset the parameter as a superuser with " +
 				"PGOPTIONS='-c session_preload_libraries='"
-			if strings.HasPrefix(reason, api.InvalidDatabase) {
-				hint = "restore the cluster to a time before that, or finish the DROP DATABASE to get an empty database"
-			}
-			h.add(api.Problem{
-				Level:         api.LevelDegraded,
-				Message:       "clients cannot log in",
-				Reason:        reason,
-				Instance:      i.Name,
-				Host:          i.Host,
-				Hint:          hint,
-				NeedsOperator: true,
-			})
+		case live.InvalidDatabases != "":
+			p.Reason = "an unfinished DROP DATABASE has left an invalid database: " + live.InvalidDatabases
+			p.Hint = "restore the cluster to a time before that, or finish the DROP DATABASE to get an empty database"
+		default:
+			continue
+		}
+
+		if !seen[p.Reason] && !h.unreachable(i.Incarnation) {
+			seen[p.Reason] = true
+			h.add(p)
 		}
 	}
 }

@@ -36,15 +36,15 @@ func (d *dataDir) check(obs *node.Observation) bool {
 	verified := d.verified
 	clone := d.clone
 	obs.Detail = cmp.Or(d.restore.Progress, obs.Detail)
-	obs.Copied = d.restore.Done
-	obs.ToCopy = d.restore.Total
+	obs.Details.Copied = d.restore.Done
+	obs.Details.ToCopy = d.restore.Total
 	d.mu.Unlock()
 
 	obs.Progress = clone.done
 	if clone.total > 0 {
 		obs.Detail = clone.describe(d.now())
-		obs.Copied = int64(clone.done)
-		obs.ToCopy = int64(clone.total)
+		obs.Details.Copied = int64(clone.done)
+		obs.Details.ToCopy = int64(clone.total)
 	}
 
 	rewinding := unfinishedRewind(obs.Local) != 0

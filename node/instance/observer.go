@@ -38,7 +38,7 @@ type observer struct {
 	// The remaining fields carry over between observations. Only describe uses them, under stateStore.mu.
 	downSince       time.Duration
 	primaryEnd      model.LSN // the upstream's end of WAL, as last reported to the WAL receiver
-	formerEnd       model.LSN // see ha.Report.FormerEnd
+	formerEnd       model.LSN // see model.InstanceDetails.FormerLSN
 	atEndCount      int       // consecutive observations with replay at the end of local WAL
 	oldestWAL       model.LSN // start of the WAL that a primary retains
 	oldestWALAt     time.Duration
@@ -67,7 +67,7 @@ func (o *observer) describeOrigins(obs *node.Observation, of walIdentity) {
 func (o *observer) observe(ctx context.Context, mayReuse bool) node.Observation {
 	obs := node.Observation{PostgresStatus: ha.PostgresStatus{Directory: ha.NoDirectory, State: ha.Absent}}
 	obs.Local = o.state.snapshot().local
-	obs.DivergedWAL = o.diverged.latest.Load()
+	obs.Details.DivergedWAL = o.diverged.latest.Load()
 	if !o.dataDir.check(&obs) {
 		return obs
 	}
@@ -135,14 +135,14 @@ func (o *observer) describe(ctx context.Context, obs *node.Observation, seen con
 	obs.Senders = memberSenders(seen)
 	switch {
 	case obs.State != ha.Running:
-		obs.FormerEnd = o.formerEnd
+		obs.Details.FormerLSN = o.formerEnd
 		o.describeNotRunning(ctx, obs, st)
 	case seen.InRecovery:
 		o.describeStandby(obs, seen, st)
 		if obs.Position.Known() {
 			o.formerEnd = 0
 		}
-		obs.FormerEnd = o.formerEnd
+		obs.Details.FormerLSN = o.formerEnd
 	default:
 		o.formerEnd = seen.End.LSN
 		o.describePrimary(ctx, obs, seen, st)
@@ -164,7 +164,7 @@ func describeSettings(obs *node.Observation, settings *settingsStatus, inRecover
 
 	obs.AppliedRevision = settings.appliedRevision
 	obs.SpecRejected = settings.rejection != ""
-	obs.Settings = settings.report()
+	settings.report(obs)
 }
 
 // trackDowntime sets how long PostgreSQL has been down, and whether it crashed or was stopped.
@@ -278,8 +278,8 @@ func (o *observer) describePrimary(
 		o.archiver.scanBacklog(o.cluster.spec().ArchivesWAL(), now)
 	}
 	obs.OldestWAL = o.oldestWAL
-	obs.VacuumBlocker = st.settings.vacuumBlocker
-	obs.Archived, obs.ArchiveError = o.archiver.status()
+	obs.Details.VacuumBlocker = st.settings.vacuumBlocker
+	obs.Details.Archived, obs.Details.ArchiveError = o.archiver.status()
 
 	if st.proof.confirmed != nil && st.proof.confirmedPID == seen.PID {
 		obs.Confirmed = st.proof.confirmed

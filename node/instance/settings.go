@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
@@ -26,9 +25,9 @@ type settingsStatus struct {
 	restartHeld         bool     // no change of the spec has caused any of pendingRestart
 	limitsRaised        bool     // a standby has higher limits than declared, to match its primary
 	loginBlocker        string   // setting that makes logins fail
-	invalidDatabases    string   // like loginBlocker, for declared databases
+	invalidDatabases    string   // names of the declared databases that are invalid
 	vacuumBlocker       string   // replication slot that holds back VACUUM
-	passwords           uint64   // see ha.Settings
+	passwords           uint64   // see model.InstanceDetails.AppliedPasswords
 	replicationPassword uint64
 	slots               model.SlotReports
 
@@ -58,15 +57,19 @@ func (s *settingsStatus) recordWrite(revision uint64, rejected, err error) {
 	}
 }
 
-func (s *settingsStatus) report() ha.Settings {
-	r := ha.Settings{RestartHeld: s.restartHeld, LimitsRaised: s.limitsRaised, Error: cmp.Or(s.rejection, s.ignored)}
-	r.LoginError = cmp.Or(s.loginBlocker, s.invalidDatabases)
-	r.Passwords = s.passwords
-	r.ReplicationPassword = s.replicationPassword
-	if r.Error != "" {
-		r.Revision = s.checkedRevision
+func (s *settingsStatus) report(obs *ha.Observation) {
+	obs.Settings = ha.Settings{RestartHeld: s.restartHeld, LimitsRaised: s.limitsRaised}
+
+	details := &obs.Details
+	details.LoginError = s.loginBlocker
+	details.InvalidDatabases = s.invalidDatabases
+	details.AppliedPasswords = s.passwords
+	details.AppliedReplicationPassword = s.replicationPassword
+	details.SpecError = cmp.Or(s.rejection, s.ignored)
+	details.SpecErrorRevision = 0
+	if details.SpecError != "" {
+		details.SpecErrorRevision = s.checkedRevision
 	}
-	return r
 }
 
 // settingsAuditor compares the running PostgreSQL with its configuration files and certificate.
@@ -219,10 +222,7 @@ func (a *settingsAuditor) checkDatabases(ctx context.Context, spec model.Cluster
 
 	a.pass.update(func(s *settingsStatus) {
 		s.vacuumBlocker = slot
-		s.invalidDatabases = ""
-		if len(invalid) > 0 {
-			s.invalidDatabases = shorten(api.InvalidDatabase + strings.Join(invalid, ", "))
-		}
+		s.invalidDatabases = shorten(strings.Join(invalid, ", "))
 	})
 	return nil
 }

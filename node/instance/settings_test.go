@@ -89,14 +89,14 @@ func TestFallbackAfterFailedStart(t *testing.T) {
 
 	// The change is undone as a whole, but not the reload before it. A new daemon remembers the rejection.
 	bad := parameters{"work_mem": "8MB"}
-	if o := b.declare(s, bad); len(o.PendingRestart) != 1 || o.Settings != (ha.Settings{}) {
-		t.Errorf("before the restart: pending %v, %+v", o.PendingRestart, o.Settings)
+	if o := b.declare(s, bad); len(o.PendingRestart) != 1 || deviates(o) {
+		t.Errorf("before the restart: pending %v, %+v", o.PendingRestart, o)
 	}
 	b.restart(s)
 	b.declare(s, bad)
 	s = b.open()
-	if o := b.declare(s, bad); !o.SpecRejected || o.AppliedRevision != 0 || o.Settings.Error == "" {
-		t.Errorf("rejected: %v, applied: %d, %+v", o.SpecRejected, o.AppliedRevision, o.Settings)
+	if o := b.declare(s, bad); !o.SpecRejected || o.AppliedRevision != 0 || o.Details.SpecError == "" {
+		t.Errorf("rejected: %v, applied: %d, %+v", o.SpecRejected, o.AppliedRevision, o)
 	}
 	b.checkRejected(s, "maximum number of prepared transactions", good)
 
@@ -106,7 +106,7 @@ func TestFallbackAfterFailedStart(t *testing.T) {
 	b.declare(s, bad)
 	b.restart(s)
 	if o := b.declare(s, bad); o.SpecRejected || b.show(s, "max_prepared_transactions") != "0" {
-		t.Errorf("still rejected: %+v", o.Settings)
+		t.Errorf("still rejected: %+v", o)
 	}
 
 	// PostgreSQL reloads this value, but does not start with it.
@@ -117,8 +117,8 @@ func TestFallbackAfterFailedStart(t *testing.T) {
 	b.alterSystem(s, "shared_preload_libraries = 'nothing'\n")
 	b.eventually("no restart is pending", func() bool { return b.declare(s, bad).Settings.RestartHeld })
 	b.restart(s)
-	if o := b.declare(s, bad); o.Settings != (ha.Settings{}) {
-		t.Errorf("after a start that failed because of ALTER SYSTEM: %+v", o.Settings)
+	if o := b.declare(s, bad); deviates(o) {
+		t.Errorf("after a start that failed because of ALTER SYSTEM: %+v", o)
 	}
 }
 
@@ -152,12 +152,12 @@ func TestParametersThatAreNotInEffect(t *testing.T) {
 		"lock_timeout": "2s",
 	}) {
 		o := b.declare(s, with(parameters{name: value}))
-		if !strings.HasPrefix(o.Settings.Error, name+" ") || o.Settings.Revision != b.task.Cluster.Revision {
-			t.Errorf("%s = %s: %+v", name, value, o.Settings)
+		if !strings.HasPrefix(o.Details.SpecError, name+" ") || o.Details.SpecErrorRevision != b.task.Cluster.Revision {
+			t.Errorf("%s = %s: %+v", name, value, o)
 		}
 	}
-	if o := b.declare(s, with(parameters{"app.flavor": "mild"})); o.Settings.Error != "" || len(o.PendingRestart) > 0 {
-		t.Errorf("valid parameters: pending %v, %+v", o.PendingRestart, o.Settings)
+	if o := b.declare(s, with(parameters{"app.flavor": "mild"})); o.Details.SpecError != "" || len(o.PendingRestart) > 0 {
+		t.Errorf("valid parameters: pending %v, %+v", o.PendingRestart, o)
 	}
 
 	b.alterSystem(s, "work_mem = '1MB'\nshared_buffers = '20MB'\n")
@@ -170,8 +170,8 @@ func TestParametersThatAreNotInEffect(t *testing.T) {
 		t.Errorf("after ALTER SYSTEM: pending %v, %+v", o.PendingRestart, o.Settings)
 	}
 	o = b.declare(s, with(parameters{"pg_stat_statements.max": "8000"}))
-	if o.Settings != (ha.Settings{}) {
-		t.Errorf("a declared change: pending %v, %+v", o.PendingRestart, o.Settings)
+	if deviates(o) {
+		t.Errorf("a declared change: pending %v, %+v", o.PendingRestart, o)
 	}
 
 	// PostgreSQL keeps pending_restart set for a parameter that was added and removed again.
@@ -245,4 +245,9 @@ func TestUnrelatedFailureKeepsParameters(t *testing.T) {
 	if trial.startFailed(errors.New("could not bind IPv4 address")) {
 		t.Errorf("falls back to %v", trial.fallback)
 	}
+}
+
+// deviates reports whether o has any complaint about the settings.
+func deviates(o ha.Observation) bool {
+	return o.Settings != ha.Settings{} || o.Details.SpecError != "" || o.Details.LoginError != ""
 }

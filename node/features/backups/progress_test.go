@@ -93,7 +93,10 @@ func TestLastWords(t *testing.T) {
 	}
 	reported := model.ArchiveStatus{Archived: model.RecoveryPoint{Time: time.Unix(9, 0), LSN: 5}}
 	for age, want := range map[int64]bool{0: false, 60_000: true} {
-		live := []api.LiveStatus{{Incarnation: "a", State: api.StateRunning, AgeMs: age, Repository: reported}}
+		live := []api.LiveStatus{{
+			Incarnation: "a", State: api.StateRunning, AgeMs: age,
+			InstanceDetails: model.InstanceDetails{Repository: reported},
+		}}
 		if _, news := lastWords(c, "a", live); news != want {
 			t.Errorf("with a heartbeat of %d ms ago: %v", age, news)
 		}

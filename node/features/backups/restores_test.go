@@ -11,6 +11,7 @@ import (
 
 // Each case changes a view in which the restore has succeeded, although the standby is missing.
 func TestTrackRestore(t *testing.T) {
+	copying := model.InstanceDetails{Copied: 10 << 20, ToCopy: 40 << 20}
 	bootstrapping := func(v *operations.View, live api.LiveStatus) {
 		live.Incarnation = "a"
 		v.Leadership.Phase = model.Bootstrapping
@@ -28,7 +29,7 @@ func TestTrackRestore(t *testing.T) {
 		"running: setting the passwords": func(v *operations.View) { v.Live[0].AppliedPasswords = 0 },
 		"running: starting shop-0":       func(v *operations.View) { v.Live[0].Incarnation = "replaced" },
 		"running: copying the data to shop-0 on h1: 10 MiB of 40 MiB": func(v *operations.View) {
-			bootstrapping(v, api.LiveStatus{Copied: 10 << 20, ToCopy: 40 << 20, LastError: "of an earlier attempt"})
+			bootstrapping(v, api.LiveStatus{InstanceDetails: copying, LastError: "of an earlier attempt"})
 		},
 		"running: has failed and is being retried: damaged": func(v *operations.View) {
 			bootstrapping(v, api.LiveStatus{LastError: "damaged"})
@@ -37,7 +38,7 @@ func TestTrackRestore(t *testing.T) {
 			bootstrapping(v, api.LiveStatus{LastError: "restore: " + model.RestoreImpossible + ": too late"})
 		},
 		"running: replaying WAL on h1: 10 MiB of 40 MiB": func(v *operations.View) {
-			bootstrapping(v, api.LiveStatus{Copied: 10 << 20, ToCopy: 40 << 20, Activity: "replaying WAL 25% of 40 MiB"})
+			bootstrapping(v, api.LiveStatus{InstanceDetails: copying, Activity: "replaying WAL 25% of 40 MiB"})
 		},
 		"canceled: cluster shop was deleted": func(v *operations.View) { v.Cluster.Deleted = &model.Deletion{} },
 	} {
@@ -46,7 +47,10 @@ func TestTrackRestore(t *testing.T) {
 			Cluster:    model.Cluster{Name: "shop", Spec: model.ClusterSpec{Instances: 2}},
 			Leadership: model.Leadership{Phase: model.Steady, Serving: true, Primary: "a"},
 			Instances:  []model.Instance{{Name: "shop-0", Host: "h1", Incarnation: "a"}, {Name: "shop-1", Incarnation: "b"}},
-			Live:       []api.LiveStatus{{Incarnation: "a", Open: true, Role: api.RolePrimary, AppliedPasswords: 1}},
+			Live: []api.LiveStatus{{
+				Incarnation: "a", Open: true, Role: api.RolePrimary,
+				InstanceDetails: model.InstanceDetails{AppliedPasswords: 1},
+			}},
 		}
 		change(&v)
 		if op := TrackRestore(v); !strings.HasPrefix(string(op.Phase)+": "+op.Describe(), want) {

@@ -189,7 +189,7 @@ func (w *watcher) step(ctx context.Context, state *raftstore.State) (again time.
 	if stopped {
 		return service.Aligned(maxSampleInterval / 5), w.watchStopped(ctx)
 	}
-	return w.watchRunning(ctx, state, local.Report.ArchiveError != "")
+	return w.watchRunning(ctx, state, local.Report.Details.ArchiveError != "")
 }
 
 // isAtRest reports whether a cluster is stopped with all its WAL archived, and nothing is being done to its data.

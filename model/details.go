@@ -1,0 +1,85 @@
+package model
+
+import "slices"
+
+// InstanceDetails holds the facts about an instance that play no part in failover. Heartbeats carry them unread from
+// the instance's host to the API, where status and features use them.
+type InstanceDetails struct {
+	// Assignment is the revision of the instance on which its agent acts.
+	Assignment uint64 `json:"assignment,omitempty"`
+	// SpecError is why revision SpecErrorRevision of the spec, or some of its parameters, cannot take effect.
+	SpecError         string `json:"specError,omitempty"`
+	SpecErrorRevision uint64 `json:"specErrorRevision,omitempty"`
+	// AppliedPasswords is the store index up to which a primary has set the passwords of the managed roles.
+	AppliedPasswords uint64 `json:"appliedPasswords,omitempty"`
+	// AppliedReplicationPassword is the same for a rotated replication password.
+	AppliedReplicationPassword uint64 `json:"appliedReplicationPassword,omitempty"`
+	// LoginError is a setting that makes the logins of clients fail, but not those of pgctl.
+	LoginError string `json:"loginError,omitempty"`
+	// InvalidDatabases names the declared databases that an unfinished DROP DATABASE has left invalid.
+	InvalidDatabases string `json:"invalidDatabases,omitempty"`
+	// GuardError is why no guard enforces the primary's lease.
+	GuardError string `json:"guardError,omitempty"`
+	// PoolerError is the reason why a pooler on the instance's host does not work, or why the primary cannot serve one.
+	PoolerError string `json:"poolerError,omitempty"`
+	// PubSub is the state of the declared publications and subscriptions on a primary.
+	PubSub []PubSubReport `json:"pubSub,omitempty"`
+	// Volumes has the use of the instance's volumes, to about one percent. It is empty until that is measured.
+	Volumes []VolumeUsage `json:"volumes,omitempty"`
+	// VacuumBlocker is the replication slot on the primary that keeps VACUUM from removing dead rows.
+	VacuumBlocker string `json:"vacuumBlocker,omitempty"`
+	// FormerLSN is where a primary's WAL was last seen to end, from when it stops until its position is known again.
+	FormerLSN LSN `json:"formerLSN,omitempty"`
+	// DivergedWAL is the latest WAL with commits that the instance gave up and that is still on its host, or nil.
+	DivergedWAL *DivergedWAL `json:"divergedWAL,omitempty"`
+
+	// Copied and ToCopy are the bytes of a running base backup or restore. ToCopy is an estimate.
+	Copied int64 `json:"copied,omitempty"`
+	ToCopy int64 `json:"toCopy,omitempty"`
+	// Archived is the LSN below which the primary has archived all WAL.
+	Archived LSN `json:"archived,omitempty"`
+	// ArchiveError is the reason why WAL archiving on the primary fails or lags.
+	ArchiveError string `json:"archiveError,omitempty"`
+	// Repository is what the primary's host has verified in the backup repository.
+	Repository ArchiveStatus `json:"repository,omitzero"`
+	// SecondRepository is the same for the second one.
+	SecondRepository ArchiveStatus `json:"secondRepository,omitzero"`
+}
+
+// SameState compares the facts whose change is worth a heartbeat at once. It runs for every heartbeat, so it avoids
+// reflection.
+func (d *InstanceDetails) SameState(o *InstanceDetails) bool {
+	return d.Assignment == o.Assignment &&
+		d.SpecError == o.SpecError &&
+		d.SpecErrorRevision == o.SpecErrorRevision &&
+		d.AppliedPasswords == o.AppliedPasswords &&
+		d.AppliedReplicationPassword == o.AppliedReplicationPassword &&
+		d.LoginError == o.LoginError &&
+		d.InvalidDatabases == o.InvalidDatabases &&
+		d.GuardError == o.GuardError &&
+		d.PoolerError == o.PoolerError &&
+		slices.EqualFunc(d.PubSub, o.PubSub, sameApartFromLag) &&
+		slices.Equal(d.Volumes, o.Volumes) &&
+		d.VacuumBlocker == o.VacuumBlocker &&
+		d.FormerLSN == o.FormerLSN &&
+		sameDivergence(d.DivergedWAL, o.DivergedWAL)
+}
+
+// SameProgress compares the facts that change continuously, and therefore wait for the next regular heartbeat.
+func (d *InstanceDetails) SameProgress(o *InstanceDetails) bool {
+	return d.Copied == o.Copied &&
+		d.ToCopy == o.ToCopy &&
+		d.Archived == o.Archived &&
+		d.ArchiveError == o.ArchiveError &&
+		d.Repository == o.Repository &&
+		d.SecondRepository == o.SecondRepository
+}
+
+func sameApartFromLag(a, b PubSubReport) bool {
+	a.Lag = b.Lag
+	return a == b
+}
+
+func sameDivergence(a, b *DivergedWAL) bool {
+	return a == b || a != nil && b != nil && *a == *b
+}
