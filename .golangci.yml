@@ -26,7 +26,7 @@ linters:
       - path: ^postgres/(archive|upgrade)/ # runs as the cluster's OS user, except for these files
         path-except: ^postgres/archive/(backlog|gaps|outbox)
         linters: [forbidigo]
-      - path: _test\.go$|^node/ha/sim/|^postgres/facts/
+      - path: _test\.go$|^node/ha/sim/|^postgres/(facts|pgtest)/
         linters: [forbidigo]
       - path: ^(node/(identity|membership|backend)/|node/lease\.go|monitor/history/) # their files are root's
         text: os\.Read|filepath\.Glob

@@ -15,8 +15,8 @@ import (
 	"k8s.io/client-go/dynamic"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/internal/kubetest"
-	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 )
@@ -34,8 +34,8 @@ func TestAPIServer(t *testing.T) {
 	kubernetes, err := connect(s.Kubeconfig("pgctl", adapterName), "test")
 	must(t, err)
 	n := newNamespace(kubernetes, "prod")
-	poll(t, "the RBAC rules", func(ctx context.Context) error {
-		_, err := n.fetch(ctx, services, "shop")
+	eventually.NoError(t, "the RBAC rules", func() error {
+		_, err := n.fetch(t.Context(), services, "shop")
 		return err
 	})
 
@@ -45,7 +45,7 @@ func TestAPIServer(t *testing.T) {
 	testExport(t, s)
 	if crd := s.OperatorCRD(); crd != "" {
 		s.Must(crd, "replace", "-f", "-")
-		poll(t, "the operator's CRD", func(context.Context) error {
+		eventually.NoError(t, "the operator's CRD", func() error {
 			_, err := s.Kubectl(resourceText("", "teamId: acme, volume: {size: 1Gi}, pgctl: {}"), dryRun...)
 			if err == nil || !strings.Contains(err.Error(), `unknown field "spec.pgctl"`) {
 				return fmt.Errorf("spec.pgctl is not refused: %w", err)
@@ -65,11 +65,6 @@ func must(t *testing.T, err error) {
 	if err != nil {
 		t.Fatal(err)
 	}
-}
-
-func poll(t *testing.T, what string, check func(context.Context) error) {
-	t.Helper()
-	must(t, harness.Poll(t.Context(), 2*time.Minute, what, check))
 }
 
 // The generated CRD keeps what the operator's refuses or drops, and refuses misspelled fields.

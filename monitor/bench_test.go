@@ -16,7 +16,9 @@ import (
 
 	"github.com/creack/pty"
 
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 	osprocess "github.com/pgctl/pgctl/system/process"
 )
 
@@ -39,17 +41,17 @@ func runSampler(b *testing.B, options Options) (s *Sampler, stop func()) {
 
 // startLoad starts a server with the given number of pgbench clients and waits until they are connected.
 func startLoad(b *testing.B, clients int, args ...string) *testServer {
-	server := startServer(b, testVersions(b)[0], "max_connections=550")
-	server.run("pgbench", "--initialize", "--scale=10", "--quiet")
+	server := startServer(b, pgtest.Oldest(b), "max_connections=550")
+	server.Run("pgbench", "--initialize", "--scale=10", "--quiet")
 	args = append(args, "--time=3600", "--no-vacuum", fmt.Sprint("--client=", clients))
-	background(b, server.command("pgbench", args...))
+	background(b, server.Command("pgbench", args...))
 	server.awaitBackends(clients)
 	return server
 }
 
 func (s *testServer) awaitBackends(want int) {
-	poll(s.tb, "the clients", func() error {
-		if n := len(osprocess.ChildPIDs(s.postmaster.Process.Pid)); n < want+5 {
+	eventually.NoError(s.tb, "the clients", func() error {
+		if n := len(osprocess.ChildPIDs(s.PID)); n < want+5 {
 			return fmt.Errorf("%d processes", n)
 		}
 		return nil
@@ -68,7 +70,7 @@ func writeScript(b *testing.B, text string) string {
 
 // backendsOf returns the PIDs of the sessions of a role.
 func backendsOf(b *testing.B, observer *testSession, name string) (pids []int) {
-	poll(b, "a session of "+name, func() error {
+	eventually.NoError(b, "a session of "+name, func() error {
 		return observer.conn.QueryRow(b.Context(), `select array_agg(pid) from pg_stat_activity
 			where usename = $1 and backend_type = 'client backend' having count(*) > 0`, name).Scan(&pids)
 	})
@@ -88,7 +90,7 @@ func totalCPU(b *testing.B, pids []int) (total time.Duration) {
 
 // startPGActivity runs pg_activity on a terminal, as a role of its own, and returns its PID.
 func startPGActivity(b *testing.B, server *testServer, role string, args ...string) int {
-	c := server.command("", append(args, "--refresh", "1", "--username", role, "--host", server.pg.SocketDir)...)
+	c := server.Command("", append(args, "--refresh", "1", "--username", role, "--host", server.pg.SocketDir)...)
 	var err error
 	c.Path, err = exec.LookPath("pg_activity")
 	must(b, err)
@@ -118,7 +120,7 @@ func benchmarkCPU(b *testing.B, working int) {
 	const backends, period = 500, 20 * time.Second
 	server := startLoad(b, working, "--rate=50")
 	if idle := backends - working; idle > 0 {
-		background(b, server.command("pgbench", "--time=3600", "--no-vacuum", fmt.Sprint("--client=", idle),
+		background(b, server.Command("pgbench", "--time=3600", "--no-vacuum", fmt.Sprint("--client=", idle),
 			"--file="+writeScript(b, "select 1;\n\\sleep 1000 s\n"))) // pgbench does not sleep for 2148 s or more
 		server.awaitBackends(backends)
 	}
@@ -169,7 +171,7 @@ func BenchmarkIdle(b *testing.B) {
 	var targets []Target
 	for n := range instances {
 		targets = append(targets, Target{Name: fmt.Sprint("idle-", n)})
-		servers[targets[n].Name] = startServer(b, testVersions(b)[0], "shared_buffers=1MB")
+		servers[targets[n].Name] = startServer(b, pgtest.Oldest(b), "shared_buffers=1MB")
 	}
 	measure := func(targets []Target) (cpu time.Duration, written int64) {
 		options := servers["idle-0"].options(b.TempDir())
@@ -229,7 +231,7 @@ func benchmarkHistory(b *testing.B, workload string) {
 		time.Sleep(Interval / 4)
 	}
 	stop()
-	server.kill()
+	server.Kill()
 
 	options := server.options(b.TempDir())
 	r := &recorder{dir: options.HistoryDir, age: day, size: options.HistorySize}

@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/pgctl/pgctl/api/pgview"
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/internal/proptest"
 	"github.com/pgctl/pgctl/monitor/history"
 )
@@ -92,7 +93,7 @@ func TestProcFiles(t *testing.T) {
 	thread, err := fs.Thread(pid, pid)
 	must(t, err)
 	var files procFiles
-	poll(t, "two equal readings", func() error {
+	eventually.NoError(t, "two equal readings", func() error {
 		stat, _ := parseStat(reader.read(pid, &files, statFile, true))
 		got := []int64{
 			stat.user, stat.system, stat.started, parseIO(reader.read(pid, &files, ioFile, true), "\nwrite_bytes: "),

@@ -9,14 +9,16 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api/pgview"
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/monitor/load"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 // nextMinute takes samples until the current minute has been saved, and returns its rows by name.
 func (l *testLoop) nextMinute(by pgview.Dimension) map[string]pgview.Usage {
 	q := load.Query{From: l.now.UnixMilli(), To: l.now.UnixMilli() + 1, By: by, Primary: true}.Widen(false)
 	rows := map[string]pgview.Usage{}
-	poll(l.tb, "the minute to be saved", func() error {
+	eventually.NoError(l.tb, "the minute to be saved", func() error {
 		for range 10 {
 			l.step()
 		}
@@ -93,13 +95,13 @@ func TestMinuteIsBounded(t *testing.T) {
 // counting, reading pg_stat_statements and saving. Both include the sampler's backend.
 func BenchmarkLoadCPU(b *testing.B) {
 	const repeats = 200
-	server := startServer(b, testVersions(b)[0], "shared_preload_libraries=pg_stat_statements")
-	server.run("pgbench", "--initialize", "--scale=10", "--quiet")
+	server := startServer(b, pgtest.Oldest(b), "shared_preload_libraries=pg_stat_statements")
+	server.Run("pgbench", "--initialize", "--scale=10", "--quiet")
 	observer := server.connect(b, "").exec("create extension pg_stat_statements")
 	for n := range 1000 { // an application's worth of other statements
 		observer.exec(fmt.Sprintf("create temp table t%d ()", n), fmt.Sprintf("select from t%d", n))
 	}
-	pgbench := server.command("pgbench", "--time=3600", "--no-vacuum", "--client=50")
+	pgbench := server.Command("pgbench", "--time=3600", "--no-vacuum", "--client=50")
 	background(b, pgbench)
 	server.awaitBackends(50)
 	l := newTestLoop(b, New(server.options(b.TempDir())), time.Now())

@@ -5,11 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"os/exec"
-	"os/user"
 	"path/filepath"
-	"slices"
-	"strconv"
 	"syscall"
 	"testing"
 	"time"
@@ -17,30 +13,20 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/api/pgview"
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 	osprocess "github.com/pgctl/pgctl/system/process"
 )
 
 var testTarget = Target{Name: "shop-1", Cluster: "shop", Team: "acme", Incarnation: "aaaaaaaa"}
 
-// testVersions returns the oldest and the newest PostgreSQL that is available.
-func testVersions(tb testing.TB) []model.PostgresVersion {
-	globs := append(filepath.SplitList(os.Getenv("PGCTL_TEST_POSTGRES")), control.BinDirs...)
-	all := control.Discover(tb.Context(), globs)
-	if len(all) == 0 {
-		tb.Fatal("no PostgreSQL from 15 on is installed")
-	}
-	slices.SortFunc(all, func(a, b model.PostgresVersion) int { return a.Major - b.Major })
-	return slices.Delete(all, 1, max(len(all)-1, 1))
-}
-
 // testServer is a PostgreSQL instance with the superusers pgctl and app. It listens only on a Unix socket.
 type testServer struct {
-	tb         testing.TB
-	pg         *control.Instance
-	credential *syscall.Credential
-	postmaster *exec.Cmd
+	*pgtest.Server
+	tb testing.TB
+	pg *control.Instance
 }
 
 func must(tb testing.TB, err error) {
@@ -51,62 +37,10 @@ func must(tb testing.TB, err error) {
 }
 
 func startServer(tb testing.TB, version model.PostgresVersion, settings ...string) *testServer {
-	dir, err := os.MkdirTemp("", "pgview") // unlike TempDir, short enough for a socket
-	must(tb, err)
-	tb.Cleanup(func() { _ = os.RemoveAll(dir) })
-	s := &testServer{tb: tb}
-	s.pg, err = control.New(control.Options{
-		Data: dir, Name: testTarget.Name, Incarnation: testTarget.Incarnation, Version: version, SocketDir: dir,
-		Port: 5432, Processes: osprocess.Local{}, Log: slog.New(slog.DiscardHandler),
-	})
-	must(tb, err)
-	must(tb, os.MkdirAll(s.pg.Dir(), 0o755))
-	if os.Getuid() == 0 {
-		owner, err := user.Lookup("postgres")
-		must(tb, err)
-		uid, _ := strconv.Atoi(owner.Uid)
-		gid, _ := strconv.Atoi(owner.Gid)
-		s.credential = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
-		must(tb, os.Chown(dir, uid, gid))
-		must(tb, os.Chown(s.pg.Dir(), uid, gid))
-	}
-	s.run("initdb", "-D", s.pg.PGData(), "-U", "pgctl", "-A", "trust", "-E", "UTF8", "--no-locale", "--no-sync")
-	s.postmaster = s.command("postgres", "-D", s.pg.PGData(), "-k", dir, "-p", "5432")
-	for _, setting := range append([]string{"listen_addresses=", "fsync=off", "cluster_name=shop-1"}, settings...) {
-		s.postmaster.Args = append(s.postmaster.Args, "-c", setting)
-	}
-	must(tb, s.postmaster.Start())
-	tb.Cleanup(s.kill)
-	poll(tb, "PostgreSQL to start", func() error {
-		conn, err := s.pg.Connect(tb.Context(), "postgres")
-		if err == nil {
-			defer conn.Close(tb.Context())
-			_, err = conn.Exec(tb.Context(), "set synchronous_commit = local; create role app superuser login")
-		}
-		return err
-	})
-	return s
-}
-
-func (s *testServer) command(program string, args ...string) *exec.Cmd {
-	c := exec.Command(filepath.Join(s.pg.Version.Bin, program), args...)
-	c.Dir = "/"
-	c.SysProcAttr = &syscall.SysProcAttr{Credential: s.credential}
-	c.Env = append(os.Environ(), "PGHOST="+s.pg.SocketDir, "PGPORT=5432", "PGUSER=app", "PGDATABASE=postgres")
-	return c
-}
-
-func (s *testServer) run(program string, args ...string) {
-	s.tb.Helper()
-	if out, err := s.command(program, args...).CombinedOutput(); err != nil {
-		s.tb.Fatalf("%s: %v\n%s", program, err, out)
-	}
-}
-
-// kill sends SIGKILL to all processes of the instance.
-func (s *testServer) kill() {
-	must(s.tb, s.pg.Processes.KillAll(context.Background(), s.pg.PGData()))
-	_ = s.postmaster.Wait() // reports the signal
+	server, pg := pgtest.StartForAgent(tb, pgtest.Options{Version: version, Name: testTarget.Name, Settings: settings})
+	server.SQL("set synchronous_commit = local; create role app superuser login")
+	server.Superuser = "app" // for pgbench, whose sessions must not count as the agent's
+	return &testServer{Server: server, tb: tb, pg: pg}
 }
 
 // options returns the options of a sampler for this instance.
@@ -166,17 +100,6 @@ func (c *testSession) start(sql string) *testSession {
 	return c
 }
 
-func poll(tb testing.TB, what string, check func() error) {
-	tb.Helper()
-	deadline := time.Now().Add(30 * time.Second)
-	for err := check(); err != nil; err = check() {
-		if time.Now().After(deadline) {
-			tb.Fatalf("waiting for %s: %v", what, err)
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
-}
-
 // testLoop takes samples on demand, on a clock that advances by one Interval for each.
 type testLoop struct {
 	*loop
@@ -206,7 +129,7 @@ func (l *testLoop) step() pgview.Sample {
 // until takes samples until one satisfies the condition.
 func (l *testLoop) until(what string, holds func(pgview.Sample) bool) (sample pgview.Sample) {
 	l.tb.Helper()
-	poll(l.tb, what, func() error {
+	eventually.NoError(l.tb, what, func() error {
 		sample = l.step()
 		if !holds(sample) {
 			return fmt.Errorf("last sample: %s", toJSON(sample))

@@ -13,7 +13,9 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api/pgview"
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 	osprocess "github.com/pgctl/pgctl/system/process"
 )
 
@@ -23,7 +25,7 @@ func toJSON(v any) string {
 }
 
 func TestSampler(t *testing.T) {
-	for _, version := range testVersions(t) {
+	for _, version := range pgtest.Versions(t) {
 		t.Run(version.Version, func(t *testing.T) {
 			t.Parallel()
 			server := startServer(t, version, "shared_preload_libraries=pg_stat_statements", "autovacuum=off",
@@ -78,7 +80,7 @@ func testIdle(t *testing.T, server *testServer, l *testLoop) {
 		cpu, _ := osprocess.CPUTime(i.ownPID)
 		return fmt.Sprint(cpu, i.query.started, historySize(t, filepath.Join(l.options.HistoryDir, i.stream)))
 	}
-	poll(t, "30 samples without SQL and without a record", func() error {
+	eventually.NoError(t, "30 samples without SQL and without a record", func() error {
 		before := state()
 		for range 30 {
 			l.step()
@@ -97,7 +99,7 @@ func testIdle(t *testing.T, server *testServer, l *testLoop) {
 			t.Errorf("incomplete process: %s", toJSON(p))
 		}
 	}
-	want := append(osprocess.ChildPIDs(server.postmaster.Process.Pid), server.postmaster.Process.Pid)
+	want := append(osprocess.ChildPIDs(server.PID), server.PID)
 	want = slices.DeleteFunc(want, func(pid int) bool { return pid == i.ownPID })
 	if slices.Sort(want); !slices.Equal(pids, want) {
 		t.Errorf("got processes %v, want %v", pids, want)
@@ -183,7 +185,7 @@ func testSignals(t *testing.T, server *testServer, l *testLoop) {
 	reader := server.connect(t, "").exec("create table written (n int)").start("select pg_sleep(600)")
 	started := l.untilProcess(reader.pid, "the query", waitsFor("PgSleep")).Started
 	send(Signal{PID: reader.pid, Started: started + 1}, model.CodeNotFound, "no session")
-	poll(t, "the query to be old enough", func() error {
+	eventually.NoError(t, "the query to be old enough", func() error {
 		return l.Send(t.Context(), testTarget.Name, Signal{PID: reader.pid, Started: started})
 	})
 	ends(reader, "57014")
@@ -250,9 +252,9 @@ func testHang(t *testing.T, server *testServer, l *testLoop) {
 	must(t, syscall.Kill(own, syscall.SIGCONT))
 	l.until("the recovery", isRunning)
 
-	must(t, server.postmaster.Process.Signal(syscall.SIGSTOP))
+	must(t, syscall.Kill(server.PID, syscall.SIGSTOP))
 	l.until("the suspended postmaster", func(s pgview.Sample) bool { return strings.Contains(s.Problem, "suspended") })
-	must(t, server.postmaster.Process.Signal(syscall.SIGCONT))
+	must(t, syscall.Kill(server.PID, syscall.SIGCONT))
 	l.until("the recovery", isRunning)
 }
 
@@ -264,7 +266,7 @@ func testUnnoticedRun(t *testing.T, server *testServer, l *testLoop) {
 	p := i.processes[client.pid]
 	l.until("the session to rest", func(pgview.Sample) bool { return !i.query.running() && !p.stale && !p.working })
 	client.exec("commit")
-	poll(t, "the commit", func() error {
+	eventually.NoError(t, "the commit", func() error {
 		p.cpu, _ = osprocess.CPUTime(p.pid)
 		p.cpuAtRead = p.cpu
 		if state := processOf(l.step(), p.pid).State; state != "idle" {
@@ -284,7 +286,7 @@ func testCrash(t *testing.T, server *testServer, l *testLoop) {
 		seen := func(s pgview.Sample) bool { return processOf(s, client.pid).Query == query }
 		samples = append(samples, l.until(query, seen))
 	}
-	server.kill()
+	server.Kill()
 	restarted := newTestLoop(t, New(l.options), l.now.Add(time.Minute)) // the first sampler has closed nothing
 	if s := restarted.step(); s.Status != pgview.StatusStopped || len(s.Processes) != 0 || s.Postgres != nil {
 		t.Errorf("after the crash: %s", toJSON(s))

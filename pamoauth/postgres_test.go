@@ -22,9 +22,12 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/pgctl/pgctl/lab/harness"
+	"github.com/pgctl/pgctl/internal/eventually"
+	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/lab/issuer"
 	"github.com/pgctl/pgctl/packaging/pam"
+	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 // services are the module's options in the PAM service that a database of the same name uses.
@@ -37,10 +40,7 @@ var services = map[string]string{
 }
 
 // postgres is a server with the real PAM module. It runs in a mount namespace with an /etc/pam.d of its own.
-type postgres struct {
-	dir, bin string
-	process  *exec.Cmd
-}
+type postgres struct{ *pgtest.Server }
 
 func must(t testing.TB, errs ...error) {
 	t.Helper()
@@ -49,73 +49,58 @@ func must(t testing.TB, errs ...error) {
 	}
 }
 
-// asPostgres returns a command line that does not run as root.
-func asPostgres(args ...string) []string {
-	if os.Getuid() != 0 {
-		return args
+// withPAMServices returns a command line that runs its arguments as PostgreSQL's user, with dir as /etc/pam.d.
+func withPAMServices(t testing.TB, dir string) []string {
+	unshare := []string{"unshare", "--mount"}
+	var setUser []string
+	if os.Getuid() == 0 {
+		setUser = []string{"setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups"}
+	} else {
+		unshare = append(unshare, "--map-current-user", "--keep-caps")
 	}
-	return append([]string{"setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups"}, args...)
-}
-
-func run(t testing.TB, args ...string) {
-	t.Helper()
-	if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %v\n%s", args, err, out)
+	if exec.Command(unshare[0], append(unshare[1:], "true")...).Run() != nil {
+		t.Skip("mount namespaces are not available")
 	}
+	return slices.Concat(unshare, []string{"sh", "-c", `mount --bind "$0" /etc/pam.d && exec "$@"`, dir}, setUser)
 }
 
 func startPostgres(t testing.TB) *postgres {
-	unshare := []string{"--mount"}
-	if os.Getuid() != 0 {
-		unshare = append(unshare, "--map-current-user", "--keep-caps")
-	}
-	if exec.Command("unshare", append(unshare, "true")...).Run() != nil {
-		t.Skip("mount namespaces are not available")
-	}
-	bins, _ := filepath.Glob("/usr/lib/postgresql/*/bin") // conda-forge's builds have no PAM
-	if len(bins) == 0 {
+	testscope.NeedsServer(t)
+	versions := control.Discover(t.Context(), control.BinDirs) // conda-forge's builds have no PAM
+	if len(versions) == 0 {
 		t.Fatal("the distribution's PostgreSQL is not installed")
 	}
-	dir, err := os.MkdirTemp("", "pgctl-pam")
+
+	dir, err := os.MkdirTemp("", "pgctl-pam") // pgtest.TempDir may be mounted noexec
 	must(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	p := &postgres{dir: dir, bin: bins[0]}
-	data := dir + "/run/data"
-	must(t, os.Chmod(dir, 0o755), os.Mkdir(dir+"/pam.d", 0o755), os.Mkdir(dir+"/run", 0o755), os.Chmod(dir+"/run", 0o777),
-		os.WriteFile(dir+"/pam.so", pam.Library(runtime.GOARCH), 0o644))
-	run(t, asPostgres(p.bin+"/initdb", "--no-sync", "--no-locale", "-U", "postgres", "-D", data)...)
+	must(t, os.Chmod(dir, 0o755))
+	must(t, os.WriteFile(dir+"/pam.so", pam.Library(runtime.GOARCH), 0o644))
 	hba := "local all postgres trust\nlocal all app scram-sha-256\n"
 	for name, options := range services {
 		text := strings.ReplaceAll(pam.Service, pam.LibraryPath, dir+"/pam.so "+options)
-		must(t, os.WriteFile(dir+"/pam.d/"+name, []byte(text), 0o644))
+		must(t, os.WriteFile(dir+"/"+name, []byte(text), 0o644))
 		hba += fmt.Sprintf("local %s +team pam pamservice=%[1]s\n", name)
 	}
-	must(t, os.WriteFile(data+"/pg_hba.conf", []byte(hba), 0o600))
+	must(t, os.WriteFile(dir+"/pg_hba.conf", []byte(hba), 0o644))
 
-	log, err := os.Create(dir + "/log")
-	must(t, err)
-	defer log.Close()
-	p.process = exec.Command("unshare", slices.Concat(unshare,
-		[]string{"sh", "-c", `mount --bind "$0" /etc/pam.d && exec "$@"`, dir + "/pam.d"},
-		asPostgres(p.bin+"/postgres", "-D", data, "-k", dir+"/run", "-h", "", "-N", "250", "-F"))...)
-	p.process.Stderr = log
-	must(t, p.process.Start())
+	p := &postgres{pgtest.Start(t, pgtest.Options{
+		Version:  versions[0],
+		Settings: []string{"max_connections=250", "hba_file=" + dir + "/pg_hba.conf"},
+		Wrapper:  withPAMServices(t, dir),
+	})}
 	t.Cleanup(func() {
-		_, _ = p.process.Process.Signal(syscall.SIGQUIT), p.process.Wait()
-		if text, _ := os.ReadFile(log.Name()); t.Failed() || strings.Contains(string(text), someToken) {
-			t.Errorf("PostgreSQL's log:\n%s", text)
+		if strings.Contains(p.Log(), someToken) {
+			t.Error("PostgreSQL's log has a token")
 		}
 	})
-	must(t, harness.Poll(t.Context(), time.Minute, "startup", func(context.Context) error {
-		return p.login("postgres", "postgres", "")
-	}))
 	p.sql(t, "CREATE ROLE team", "CREATE USER bob IN ROLE team", "CREATE USER alice IN ROLE team",
 		"CREATE USER app PASSWORD 'secret'")
 	return p
 }
 
 func (p *postgres) psql(user string, statements ...string) *exec.Cmd {
-	psql := exec.Command(p.bin+"/psql", "-Xw", "-h", p.dir+"/run", "-U", user, "postgres")
+	psql := p.Command("psql", "-Xw", "-U", user)
 	for _, statement := range statements {
 		psql.Args = append(psql.Args, "-c", statement)
 	}
@@ -124,11 +109,11 @@ func (p *postgres) psql(user string, statements ...string) *exec.Cmd {
 
 func (p *postgres) sql(t testing.TB, statements ...string) {
 	t.Helper()
-	run(t, p.psql("postgres", statements...).Args...)
+	pgtest.Output(t, p.psql("postgres", statements...))
 }
 
 func (p *postgres) login(database, user, password string) error {
-	config, err := pgconn.ParseConfig(fmt.Sprintf("host=%s/run dbname=%s user=%s", p.dir, database, user))
+	config, err := pgconn.ParseConfig(fmt.Sprintf("host=%s dbname=%s user=%s", p.Dir, database, user))
 	if err != nil {
 		return err
 	}
@@ -147,11 +132,11 @@ func (p *postgres) mustRefuse(t *testing.T, database, user, password string) {
 	}
 }
 
-func (p *postgres) socket() string { return p.dir + "/run-pam/socket" }
+func (p *postgres) socket() string { return p.Dir + "-pam/socket" }
 
 // serve runs the daemon's side until the test ends.
 func (p *postgres) serve(t testing.TB, c *Checker, osUser string) {
-	s := &Server{Checker: c, SocketDir: p.dir + "/run", OSUser: osUser, Log: slog.New(slog.DiscardHandler)}
+	s := &Server{Checker: c, SocketDir: p.Dir, OSUser: osUser, Log: slog.New(slog.DiscardHandler)}
 	done := make(chan error)
 	go func() { done <- s.Run(t.Context()) }()
 	t.Cleanup(func() { must(t, <-done) })
@@ -159,12 +144,12 @@ func (p *postgres) serve(t testing.TB, c *Checker, osUser string) {
 }
 
 func (p *postgres) awaitSocket(t testing.TB) {
-	must(t, harness.Poll(t.Context(), time.Minute, "the socket", func(context.Context) error {
+	eventually.NoError(t, "the socket", func() error {
 		if info, err := os.Stat(p.socket()); err != nil || info.Mode().Perm() != 0o666 {
 			return errors.New("not ready")
 		}
 		return nil
-	}))
+	})
 }
 
 // impersonate accepts requests in place of the daemon and passes their connections to handle.
@@ -202,7 +187,7 @@ func TestPostgres(t *testing.T) {
 		token := issuer.Login(t, address, issuer.ClientID, "bob", audience).Access
 		p.serve(t, checkerOf(Config{Issuer: address, Audience: audience}), "postgres")
 		psql := p.psql("bob", "SELECT current_user")
-		psql.Env = []string{"PGPASSWORD=" + token}
+		psql.Env = append(psql.Env, "PGPASSWORD="+token)
 		if out, err := psql.CombinedOutput(); err != nil || !strings.Contains(string(out), "bob") {
 			t.Fatalf("%v\n%s", err, out)
 		}
@@ -312,18 +297,18 @@ func (p *postgres) checkHungDaemon(t *testing.T) {
 	}
 	setTimeout := func(value string) {
 		p.sql(t, "ALTER SYSTEM SET authentication_timeout = '"+value+"'", "SELECT pg_reload_conf()")
-		must(t, harness.Poll(t.Context(), time.Minute, "the reload", func(context.Context) error {
+		eventually.NoError(t, "the reload", func() error {
 			if out, _ := p.psql("postgres", "SHOW authentication_timeout").Output(); !strings.Contains(string(out), value) {
 				return errors.New(string(out))
 			}
 			return nil
-		}))
+		})
 	}
 	check("the module's timeout", "hasty", func() {})
 	setTimeout("3s")
 	check("authentication_timeout", "postgres", func() {})
 	setTimeout("1min")
-	check("a fast shutdown", "postgres", func() { must(t, p.process.Process.Signal(syscall.SIGINT), p.process.Wait()) })
+	check("a fast shutdown", "postgres", p.Stop)
 }
 
 // BenchmarkLogin alternates logins with a cached token and with SCRAM, and counts the requests to the provider that

@@ -12,6 +12,7 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -132,7 +133,7 @@ func TestStaleServerAcceptsNewLeader(t *testing.T) {
 	}
 	for _, i := range slices.Delete([]int{0, 1, 2}, stale, stale+1) {
 		m := g.member(i)
-		eventually(t, "the removal of "+m.Name, func() bool {
+		eventually.True(t, "the removal of "+m.Name, func() bool {
 			leader := g.stores[g.leader()]
 			if leader.name == m.Name {
 				_ = leader.TransferLeadership()
@@ -143,5 +144,5 @@ func TestStaleServerAcceptsNewLeader(t *testing.T) {
 	}
 	apply(t, g.stores[g.leader()], PutSetting{Key: "after"})
 	g.start(stale)
-	eventually(t, "replication", func() bool { _, ok := g.stores[stale].State().Setting("after"); return ok })
+	eventually.True(t, "replication", func() bool { _, ok := g.stores[stale].State().Setting("after"); return ok })
 }

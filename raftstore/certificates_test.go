@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -115,7 +116,7 @@ func TestRevokedConnectionIsClosed(t *testing.T) {
 	must(t, err)
 	sum := sha256.Sum256(config.Certificates[0].Certificate[0])
 	apply(t, s, RevokeCertificate{Fingerprint: hex.EncodeToString(sum[:])})
-	eventually(t, "the agent to be disconnected", func() bool { return agent.Age() > 2*time.Second })
+	eventually.True(t, "the agent to be disconnected", func() bool { return agent.Age() > 2*time.Second })
 	last := apply(t, s, PutSetting{Key: "last"})
 	if agent.State().Index() >= last {
 		t.Error("the agent still receives changes")

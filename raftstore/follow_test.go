@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/pgctl/pgctl/internal/eventually"
 )
 
 // An agent switches servers when its stream stalls, as after a power loss.
@@ -35,7 +37,7 @@ func TestAgentLeavesStalledServer(t *testing.T) {
 	})
 	must(t, err)
 	defer agent.Close()
-	eventually(t, "state of another server", func() bool { return agent.State().Index() > 0 })
+	eventually.True(t, "state of another server", func() bool { return agent.State().Index() > 0 })
 	if n := asked.Load(); n != 1 {
 		t.Errorf("the stalled server was tried %d times before another one", n)
 	}
@@ -70,7 +72,7 @@ func TestAgentDetectsReplacedGroup(t *testing.T) {
 	})
 	must(t, err)
 	defer agent.Close()
-	eventually(t, "the state of the first group", func() bool { return agent.State().Index() >= 20 })
+	eventually.True(t, "the state of the first group", func() bool { return agent.State().Index() >= 20 })
 	apply(t, next.stores[next.leader()], PutSetting{Key: "any", Value: "1"})
 	lost.Store(true)
 	g.stop(0)

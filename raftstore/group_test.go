@@ -17,6 +17,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -62,7 +63,7 @@ func TestGroup(t *testing.T) {
 	if <-leader.LeaderChanges(); !leader.IsLeader() {
 		t.Fatal("IsLeader is false after LeaderChanges was signaled")
 	}
-	eventually(t, "recent contact with the leader", func() bool {
+	eventually.True(t, "recent contact with the leader", func() bool {
 		return leader.Age() == 0 && follower.Age() < time.Second && agent.Age() < 2*time.Second
 	})
 	testSecretsOf(t, leader, follower, agent)
@@ -256,7 +257,7 @@ func TestDiskFailureStopsServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantError(t, <-s.Failed(), model.CodeUnavailable, "")
-	eventually(t, "stopped Raft", func() bool { return s.raft.Barrier(0).Error() == raft.ErrRaftShutdown })
+	eventually.True(t, "stopped Raft", func() bool { return s.raft.Barrier(0).Error() == raft.ErrRaftShutdown })
 	g.stop(leader)
 	apply(t, g.stores[g.leader()], PutSetting{Key: "others-go-on"})
 }
@@ -292,9 +293,9 @@ func TestReplicationDoesNotBackOff(t *testing.T) {
 	term := leader.raft.CurrentTerm()
 	g.stop(stopped)
 	index := apply(t, leader, PutSetting{Key: "missed", Value: `"write"`})
-	eventually(t, "heartbeats to back off", func() bool { return log.has(`"backoff time"=160ms`) })
+	eventually.True(t, "heartbeats to back off", func() bool { return log.has(`"backoff time"=160ms`) })
 	g.start(stopped)
-	eventually(t, "the server to catch up", func() bool { return g.stores[stopped].State().Index() >= index })
+	eventually.True(t, "the server to catch up", func() bool { return g.stores[stopped].State().Index() >= index })
 	if log.has("failed to appendEntries to") && leader.raft.CurrentTerm() == term {
 		t.Error("Raft saw a failed AppendEntries")
 	}
@@ -313,7 +314,7 @@ func TestCertificateErrorsAreLogged(t *testing.T) {
 		})
 		must(t, err)
 		for text, log := range map[string]*logBuffer{serverLog: &server, clientLog: &client} {
-			eventually(t, "log of "+text, func() bool { return log.has(text) && log.has("peer=127.0.0.1:") })
+			eventually.True(t, "log of "+text, func() bool { return log.has(text) && log.has("peer=127.0.0.1:") })
 		}
 		if s.State().Index() != 0 {
 			t.Error("the agent was accepted")
@@ -329,9 +330,9 @@ func TestSingleCommitIsAnnounced(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	leader := g.stores[g.leader()]
 	index := apply(t, leader, PutSetting{Key: "lone", Value: `"write"`})
-	eventually(t, "a no-op entry", func() bool { return leader.raft.LastIndex() == index+1 })
+	eventually.True(t, "a no-op entry", func() bool { return leader.raft.LastIndex() == index+1 })
 	for _, s := range g.stores {
-		eventually(t, "the write to reach every server", func() bool { return s.State().Index() >= index })
+		eventually.True(t, "the write to reach every server", func() bool { return s.State().Index() >= index })
 	}
 }
 
@@ -347,10 +348,10 @@ func TestLeaderTimeouts(t *testing.T) {
 		return raftTimeouts{c.HeartbeatTimeout, c.ElectionTimeout} == s.timeouts
 	}
 	old := g.stores[g.leader()]
-	eventually(t, "leader timeouts on the leader", func() bool { return leads(old) })
+	eventually.True(t, "leader timeouts on the leader", func() bool { return leads(old) })
 	must(t, old.raft.LeadershipTransfer().Error())
-	eventually(t, "follower timeouts on the former leader", func() bool { return follows(old) })
-	eventually(t, "leader timeouts on the new leader", func() bool { return leads(g.stores[g.leader()]) })
+	eventually.True(t, "follower timeouts on the former leader", func() bool { return follows(old) })
+	eventually.True(t, "leader timeouts on the new leader", func() bool { return leads(g.stores[g.leader()]) })
 }
 
 // Latency between distant data centers must not trigger elections.
@@ -359,7 +360,7 @@ func TestTimeoutGrowsWithLatency(t *testing.T) {
 	leader := g.leader()
 	for i, s := range g.stores {
 		if i != leader {
-			eventually(t, "a round-trip measurement", func() bool {
+			eventually.True(t, "a round-trip measurement", func() bool {
 				rtt := g.stores[leader].RoundTrip(s.address)
 				return rtt > 0 && rtt < time.Second && s.HeartbeatTimeout() == defaultTimeout
 			})
@@ -373,7 +374,7 @@ func TestTimeoutGrowsWithLatency(t *testing.T) {
 		if i == leader {
 			expected = defaultTimeout
 		}
-		eventually(t, "Raft to use the new timeout", func() bool {
+		eventually.True(t, "Raft to use the new timeout", func() bool {
 			return s.raft.ReloadableConfig().HeartbeatTimeout == expected
 		})
 		// The heartbeat interval is up to a fifth of the timeout. Responses must arrive within the leader

@@ -20,6 +20,7 @@ import (
 	"filippo.io/age"
 	"github.com/hashicorp/raft"
 
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -135,7 +136,7 @@ func (g *group) stop(i int) {
 func (g *group) leader() int {
 	g.t.Helper()
 	found := -1
-	eventually(g.t, "a leader", func() bool {
+	eventually.True(g.t, "a leader", func() bool {
 		for i, s := range g.stores {
 			if s != nil && s.IsLeader() {
 				found = i
@@ -183,15 +184,6 @@ func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(20 * time.Second); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("timed out after 20 s waiting for %s", what)
-		}
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -129,8 +130,8 @@ func TestInvalidMembershipChanges(t *testing.T) {
 	self := g.member(old)
 	wantError(t, leader.RemoveServer(self), model.CodeRefused, "")
 	must(t, leader.TransferLeadership())
-	eventually(t, "another leader", func() bool { return g.leader() != old })
-	eventually(t, "removal by the new leader", func() bool { return g.stores[g.leader()].RemoveServer(self) == nil })
+	eventually.True(t, "another leader", func() bool { return g.leader() != old })
+	eventually.True(t, "removal by the new leader", func() bool { return g.stores[g.leader()].RemoveServer(self) == nil })
 	g.excluded(old)
 }
 
@@ -140,7 +141,7 @@ func TestWipedServerDoesNotVote(t *testing.T) {
 	g := newGroup(t, 3, shortJoinTimeout)
 	behind := g.follower()
 	apply(t, g.stores[g.leader()], PutSetting{Key: "known"})
-	eventually(t, "a state", func() bool { _, known := g.stores[behind].State().Setting("known"); return known })
+	eventually.True(t, "a state", func() bool { _, known := g.stores[behind].State().Setting("known"); return known })
 	g.stop(behind)
 	leader := g.leader()
 	other := g.follower()
@@ -151,7 +152,7 @@ func TestWipedServerDoesNotVote(t *testing.T) {
 	g.start(other)
 	g.start(behind)
 	asked := g.stores[behind]
-	eventually(t, "an election attempt", func() bool { return asked.raft.State().String() == "Candidate" })
+	eventually.True(t, "an election attempt", func() bool { return asked.raft.State().String() == "Candidate" })
 	for end := time.Now().Add(3 * time.Second); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
 		if asked.IsLeader() || g.stores[other].IsLeader() {
 			t.Fatal("a server that lost its log cast a vote")

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/pgctl/pgctl/internal/eventually"
 )
 
 // gate is a listener whose connections can be paused without the peer noticing.
@@ -82,7 +84,7 @@ func TestRestoreWaitsForLocalState(t *testing.T) {
 		}
 	}()
 	before := apply(t, leader, PutSetting{Key: "state", Value: "newer"})
-	eventually(t, "the same state", func() bool { return slow.State().Index() >= before })
+	eventually.True(t, "the same state", func() bool { return slow.State().Index() >= before })
 
 	shut := gates[slow.name]
 	shut.set(false)
@@ -92,7 +94,7 @@ func TestRestoreWaitsForLocalState(t *testing.T) {
 		have, _ := s.State().Setting("state")
 		return have.Value
 	}
-	eventually(t, "the restore on the leader", func() bool { return value(leader) == "saved" })
+	eventually.True(t, "the restore on the leader", func() bool { return value(leader) == "saved" })
 	if got := value(slow); got != "newer" {
 		t.Fatalf("the blocked follower has value %q", got)
 	}

@@ -2,13 +2,11 @@ package changes
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
 	"io/fs"
 	"math"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -19,34 +17,18 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 // server is a PostgreSQL that keeps all its WAL.
 type server struct {
 	*testing.T
-	bin, dir string
-}
-
-func (s server) run(input string, args ...string) string {
-	s.Helper()
-	args[0] = filepath.Join(s.bin, args[0])
-	if os.Getuid() == 0 {
-		args = append([]string{"runuser", "-u", "postgres", "--"}, args...)
-	}
-	cmd := exec.Command(args[0], args[1:]...)
-	cmd.Dir = s.dir
-	cmd.Stdin = strings.NewReader(input)
-	cmd.Env = append(os.Environ(), "PGHOST="+s.dir, "PGUSER=postgres", "PGCLIENTENCODING=UTF8")
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		s.Fatalf("%s: %v\n%s", cmd, err, out)
-	}
-	return strings.TrimSpace(string(out))
+	pg *pgtest.Server
 }
 
 func (s server) sql(script string) string {
 	s.Helper()
-	return s.run(strings.ReplaceAll(script, "$DIR", s.dir), "psql", "-XAtq", "-v", "ON_ERROR_STOP=1")
+	return s.pg.SQL(script)
 }
 
 func (s server) flushed() model.LSN {
@@ -54,32 +36,23 @@ func (s server) flushed() model.LSN {
 	return lsn
 }
 
-func startServer(t *testing.T, bin string) server {
-	dir, err := os.MkdirTemp("", "pgctl-changes-")
-	if err := cmp.Or(err, os.Chmod(dir, 0o777)); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	s := server{t, bin, dir}
-	s.run("", "initdb", "-D", "data", "-U", "postgres", "-E", "UTF8", "--locale=C", "--no-sync", "--wal-segsize=1", "-k")
-	s.run("", "pg_ctl", "-D", "data", "-l", "log", "start", "-o", "-h '' -k "+dir+
-		" -c fsync=off -c wal_keep_size=1GB -c max_prepared_transactions=2 -c allow_in_place_tablespaces=on")
-	t.Cleanup(func() { s.run("", "pg_ctl", "-D", "data", "stop", "-m", "immediate") })
-	return s
+func startServer(t *testing.T, version model.PostgresVersion) server {
+	settings := []string{"wal_keep_size=1GB", "max_prepared_transactions=2", "allow_in_place_tablespaces=on"}
+	return server{t, pgtest.Start(t, pgtest.Options{Version: version, Settings: settings})}
 }
 
 // backUp returns a job that reads from a new base backup on.
 func (s server) backUp(name string) *job {
-	s.run("", "pg_basebackup", "-D", name, "-X", "none", "-c", "fast", "--no-sync", "--no-manifest")
-	label, _ := os.ReadFile(filepath.Join(s.dir, name, "backup_label"))
+	s.pg.Run("pg_basebackup", "-D", name, "-X", "none", "-c", "fast", "--no-sync", "--no-manifest")
+	label, _ := os.ReadFile(filepath.Join(s.pg.Dir, name, "backup_label"))
 	b := model.BaseBackup{ID: name, End: s.flushed()}
 	b.Start, _ = model.ParseLSN(strings.Fields(string(label))[3])
 	history := model.TimelineHistory{{Timeline: 1, End: archive.OpenEnded}}
 	j := &job{Request: Request{Backups: []model.BaseBackup{b}, History: history, CacheDir: s.TempDir()}}
-	store := withLocal{archive.Dir(s.TempDir()), s.dir + "/data/pg_wal"}
-	j.dumper = dumper{archive.WAL{Store: store, History: history, SegmentSize: 1 << 20}, s.bin, s.TempDir()}
+	store := withLocal{archive.Dir(s.TempDir()), s.pg.Data + "/pg_wal"}
+	j.dumper = dumper{archive.WAL{Store: store, History: history, SegmentSize: 1 << 20}, s.pg.Version.Bin, s.TempDir()}
 	j.readBackup = func(_ context.Context, _ string, want func(string) bool) (map[string][]byte, error) {
-		root := os.DirFS(filepath.Join(s.dir, name))
+		root := os.DirFS(filepath.Join(s.pg.Dir, name))
 		files := map[string][]byte{}
 		return files, fs.WalkDir(root, ".", func(path string, e fs.DirEntry, err error) error {
 			if err == nil && !e.IsDir() && want(path) {
@@ -197,17 +170,10 @@ var steps = [][]string{
 }
 
 func TestChangesAreNamed(t *testing.T) {
-	bins := filepath.SplitList(os.Getenv("PGCTL_TEST_POSTGRES"))
-	if bins == nil {
-		bins, _ = filepath.Glob("/usr/lib/postgresql/*/bin")
-	}
-	if len(bins) == 0 {
-		t.Skip("requires PostgreSQL")
-	}
-	for _, bin := range bins {
-		t.Run(filepath.Base(filepath.Dir(bin)), func(t *testing.T) {
+	for _, version := range pgtest.Versions(t) {
+		t.Run(version.Version, func(t *testing.T) {
 			t.Parallel()
-			s := startServer(t, bin)
+			s := startServer(t, version)
 			s.sql(beforeBackup)
 			j := s.backUp("backup")
 			want := []string(nil)

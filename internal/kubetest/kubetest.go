@@ -27,6 +27,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/testport"
+	"github.com/pgctl/pgctl/internal/testscope"
 )
 
 const timeout = 3 * time.Minute // generous, for busy machines
@@ -52,6 +53,7 @@ type Server struct {
 // Prefix returns the directory into which scripts/install-test-deps has installed Kubernetes, or skips the test.
 func Prefix(t testing.TB) string {
 	t.Helper()
+	testscope.NeedsServer(t)
 	cache, _ := os.UserCacheDir() // there is another candidate
 	for _, prefix := range []string{"/var/cache/pgctl-test-kubernetes", cache + "/pgctl/postgres-kubernetes"} {
 		if _, err := os.Stat(prefix + "/.whole"); err == nil {

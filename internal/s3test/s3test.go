@@ -17,6 +17,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/testscope"
 
 	"github.com/pgctl/pgctl/internal/testport"
 )
@@ -90,6 +91,7 @@ func serve(t testing.TB, cmd *exec.Cmd, dir, address string, bucket minio.MakeBu
 
 func findBinary(t testing.TB, service, program string) string {
 	t.Helper()
+	testscope.NeedsServer(t)
 	cache, _ := os.UserCacheDir() // there are other candidates
 	for _, name := range []string{
 		"/var/cache/pgctl-test-" + service + "/bin/" + program, cache + "/pgctl/postgres-" + service + "/bin/" + program,

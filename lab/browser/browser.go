@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/lab/harness"
 )
 
@@ -36,6 +37,7 @@ type Browser struct {
 // violates its content security policy.
 func Start(t testing.TB) *Browser {
 	t.Helper()
+	testscope.NeedsServer(t)
 	path, err := exec.LookPath("chromium")
 	if err != nil {
 		t.Skip("chromium is not installed; make test installs it")

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/gossip"
 )
@@ -77,17 +77,6 @@ func open(t *testing.T, name, bind string, change func(*gossip.Config)) (*gossip
 	return g, reported
 }
 
-// eventually polls until ok returns true, and fails the test after a generous timeout.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !ok(); {
-		if time.Now().After(deadline) {
-			t.Fatal(what)
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
-}
-
 func find(g *gossip.Gossip, name string) gossip.Member {
 	for _, m := range g.Members() {
 		if m.Name == name {
@@ -108,7 +97,7 @@ func TestJoinAndExchangeTags(t *testing.T) {
 	c, _ := open(t, "c", third, joinFirst)
 	a, reported := open(t, "a", first, joinFirst)
 	for _, g := range []*gossip.Gossip{a, b, c} {
-		eventually(t, "three members", func() bool {
+		eventually.True(t, "three members", func() bool {
 			return len(slices.DeleteFunc(g.Members(), func(m gossip.Member) bool { return !m.Alive })) == 3
 		})
 	}
@@ -128,7 +117,7 @@ func TestKeyMismatchIsReported(t *testing.T) {
 		c.Join = []string{first}
 		c.Keys = [][]byte{bytes.Repeat([]byte{8}, gossip.KeySize)}
 	})
-	eventually(t, "both hosts report the key mismatch", func() bool {
+	eventually.True(t, "both hosts report the key mismatch", func() bool {
 		return reported.has("the gossip key of 127.0.0.") &&
 			theirs.has("the gossip key of 127.0.0.1 differs from the local key")
 	})
@@ -142,7 +131,7 @@ func TestDuplicateHostName(t *testing.T) {
 	first := freeAddress(t, "127.0.0.1")
 	_, reported := open(t, "same", first, nil)
 	open(t, "same", freeAddress(t, "127.0.0.2"), func(c *gossip.Config) { c.Join = []string{first} })
-	eventually(t, "conflict", func() bool { return reported.has("duplicate host name same") })
+	eventually.True(t, "conflict", func() bool { return reported.has("duplicate host name same") })
 	if n := reported.count(); n != 1 {
 		t.Errorf("conflict reported %d times, want 1", n)
 	}
@@ -183,7 +172,7 @@ func TestKeyRotation(t *testing.T) {
 	joinFirst := func(c *gossip.Config) { c.Join = []string{first} }
 	a, reported := open(t, "a", first, nil)
 	b, _ := open(t, "b", second, joinFirst)
-	eventually(t, "b joins", func() bool { return find(a, "b").Alive })
+	eventually.True(t, "b joins", func() bool { return find(a, "b").Alive })
 	for _, step := range [][][]byte{{key, fresh}, {fresh, key}, {fresh}} {
 		for _, g := range []*gossip.Gossip{a, b} {
 			if err := g.SetKeys(step); err != nil {
@@ -195,9 +184,9 @@ func TestKeyRotation(t *testing.T) {
 		c.Join = []string{second}
 		c.Keys = [][]byte{fresh}
 	})
-	eventually(t, "a learns of d through b", func() bool { return find(a, "d").Alive })
+	eventually.True(t, "a learns of d through b", func() bool { return find(a, "d").Alive })
 	_, _ = open(t, "c", third, joinFirst)
-	eventually(t, "c is refused", func() bool { return reported.has("differs from the local key") })
+	eventually.True(t, "c is refused", func() bool { return reported.has("differs from the local key") })
 	if find(a, "c").Alive {
 		t.Error("the old key is still accepted")
 	}

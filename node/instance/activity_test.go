@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
 )
@@ -20,7 +21,7 @@ func TestIdleObservationSeesActivity(t *testing.T) {
 	defer conn.Close(b.ctx)
 	// rest advances the clock until an observation is reused. With the clock stopped, only activity ends that.
 	rest := func() (obs node.Observation) {
-		b.eventually("PostgreSQL is queried although nothing happens", func() bool {
+		eventually.True(b.t, "PostgreSQL is left alone", func() bool {
 			at := time.Duration(now.Add(int64(settleTime)))
 			obs = s.ObserveIdle(b.ctx)
 			return obs.Reused && s.observer.activity.queriedAt < at
@@ -33,14 +34,14 @@ func TestIdleObservationSeesActivity(t *testing.T) {
 		before := rest()
 		_, err := conn.Exec(b.ctx, sql)
 		b.must(err)
-		b.eventually(what+" went unnoticed", func() bool { return seen(&before, new(s.ObserveIdle(b.ctx))) })
+		eventually.True(b.t, what+" is noticed", func() bool { return seen(&before, new(s.ObserveIdle(b.ctx))) })
 	}
 	advanced := func(before, after *node.Observation) bool { return after.End.LSN > before.End.LSN && !after.Idle }
 	sees("a commit", "create table public.t ()", advanced)
 	sees("a segment switch", "select pg_switch_wal()", advanced)
 	sees("a commit in the next segment", "drop table public.t", advanced)
 
-	b.eventually("the instance does not become idle", func() bool { return rest().Idle })
+	eventually.True(b.t, "the instance is idle", func() bool { return rest().Idle })
 	sees("a reload", "select pg_reload_conf()", func(_, after *node.Observation) bool { return !after.Idle })
 
 	rest()

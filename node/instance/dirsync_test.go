@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/pgctl/pgctl/internal/eventually"
 )
 
 func TestDirSyncRetries(t *testing.T) {
@@ -36,7 +38,7 @@ func TestDirSyncRetries(t *testing.T) {
 func TestObserveWhileDirSyncFails(t *testing.T) {
 	b := newFixture(t)
 	s := b.start(false)
-	b.eventually("directory was never synced", func() bool { return !s.Observe(b.ctx).Unsynced })
+	eventually.True(b.t, "the directory is synced", func() bool { return !s.Observe(b.ctx).Unsynced })
 	s.observer.dirSync.stop()
 	s.observer.dirSync = startDirSync(slog.New(slog.DiscardHandler), os.DevNull)
 	if seen := s.Observe(b.ctx); !seen.Unsynced || !seen.Primary {

@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
 )
@@ -48,11 +49,11 @@ func TestFullDiskAllowsReads(t *testing.T) {
 		t.Fatal("the disk is not completely full")
 	}
 	p := &prober{env: s.env}
-	b.eventually("a routine check misses the full disk", func() bool {
+	eventually.True(b.t, "a routine check finds the full disk", func() bool {
 		return errors.Is(p.checkLiveness(b.ctx, false), node.ErrDiskFull)
 	})
 	b.do(s, ha.Step{Action: ha.Start, Standby: true, ReadOnly: true})
-	b.eventually("standby does not accept connections", func() bool { return s.Observe(b.ctx).State == ha.Running })
+	eventually.True(b.t, "the standby runs", func() bool { return s.Observe(b.ctx).State == ha.Running })
 	if found := b.count(s); found != rows || !s.Observe(b.ctx).Open {
 		t.Errorf("%d rows can be read, %d were written", found, rows)
 	}
@@ -89,7 +90,7 @@ func (b *fixture) fill(s *testInstance) (rows int) {
 		_, _ = conn.Exec(b.ctx, "select pg_switch_wal()") // failed inserts do not advance the WAL
 	}
 	b.t.Log(rows, err)
-	b.eventually("PostgreSQL keeps running on a full disk", func() bool { return s.Observe(b.ctx).State == ha.Down })
+	eventually.True(b.t, "the full disk stops PostgreSQL", func() bool { return s.Observe(b.ctx).State == ha.Down })
 	return rows
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/provision/config"
@@ -62,7 +63,7 @@ func TestGuardEnforcesLease(t *testing.T) {
 		t.Errorf("before a guard runs: %+v", g)
 	}
 	b.runGuard()
-	b.eventually("no heartbeat from the guard", func() bool { return state().Failure == "" })
+	eventually.True(b.t, "the guard's heartbeat", func() bool { return state().Failure == "" })
 	b.setLease(time.Hour)
 	b.do(s, ha.Step{Action: ha.Open, Epoch: 3})
 	slot := deadlines.Lookup(s.self.Incarnation)
@@ -78,8 +79,8 @@ func TestGuardEnforcesLease(t *testing.T) {
 	b.do(s, ha.Step{Action: ha.Start})
 	b.setLease(300 * time.Millisecond)
 	b.do(s, ha.Step{Action: ha.Open, Epoch: 3})
-	b.eventually("the guard did not kill PostgreSQL", func() bool { return s.Observe(b.ctx).State == ha.Down })
-	b.eventually("the guard did not record the kill", func() bool {
+	eventually.True(b.t, "the guard kills PostgreSQL", func() bool { return s.Observe(b.ctx).State == ha.Down })
+	eventually.True(b.t, "the guard records the kill", func() bool {
 		return deadlines.Lookup(s.self.Incarnation).Killed > 0
 	})
 	b.do(s, ha.Step{Action: ha.Disarm})
@@ -93,7 +94,7 @@ func TestGuardEnforcesLease(t *testing.T) {
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	b.eventually("PostgreSQL is still running", func() bool { return s.Observe(b.ctx).State == ha.Down })
+	eventually.True(b.t, "PostgreSQL is down", func() bool { return s.Observe(b.ctx).State == ha.Down })
 	b.do(s, ha.Step{Action: ha.Start})
 	if g := state(); !g.Armed || !g.Stale {
 		t.Errorf("deadline of the previous postmaster is not stale: %+v", g)
@@ -141,7 +142,7 @@ func TestRequiredWatchdog(t *testing.T) {
 	b := newGuardedFixture(t, config.GuardAuto)
 	b.deps.Guard.watchdogMode = config.GuardRequired
 	b.runGuard()
-	b.eventually("no heartbeat from the guard", func() bool { return b.deps.Guard.deadlines.CheckAlive() == nil })
+	eventually.True(b.t, "the guard's heartbeat", func() bool { return b.deps.Guard.deadlines.CheckAlive() == nil })
 	if g := b.deps.Guard; !g.required() || !strings.Contains(g.failure(true), "without the watchdog") {
 		t.Errorf("required = %v, failure = %q", g.required(), g.failure(true))
 	}

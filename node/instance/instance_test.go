@@ -22,12 +22,13 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/internal/testport"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/postgres/config"
-	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 	"github.com/pgctl/pgctl/raftstore"
 	"github.com/pgctl/pgctl/system/gate"
 )
@@ -44,18 +45,8 @@ type fixture struct {
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	t.Parallel() // these tests mostly wait
-	versions := control.Discover(t.Context(), control.BinDirs)
-	if len(versions) == 0 {
-		t.Skip("no PostgreSQL is installed")
-	}
-	dir, err := os.MkdirTemp("", "pgctl-instance")
-	if err == nil {
-		err = os.Chmod(dir, 0o755)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	versions := pgtest.Versions(t)
+	dir := pgtest.TempDir(t)
 	port := testport.Reserve(t)
 	cert, key := selfSigned(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -149,6 +140,8 @@ func (b *fixture) do(s *testInstance, step ha.Step) {
 func (b *fixture) start(standby bool) *testInstance {
 	b.t.Helper()
 	s := b.open()
+	b.must(s.secrets.write(b.ctx))
+	pgtest.Init(b.t, s.pg, b.task.Cluster.Spec.InitDB)
 	b.do(s, ha.Step{Action: ha.Initialize})
 	b.do(s, ha.Step{Action: ha.Start, Standby: standby})
 	b.t.Cleanup(func() { _, _ = s.pg.Stop(context.WithoutCancel(b.ctx), 3*time.Second) })
@@ -165,16 +158,6 @@ func (b *fixture) show(s *testInstance, setting string) string {
 		b.t.Fatal(err)
 	}
 	return value
-}
-
-// eventually polls done and fails the test with the given message if it does not become true in time.
-func (b *fixture) eventually(what string, done func() bool) {
-	b.t.Helper()
-	for !done() {
-		if clock.Sleep(b.ctx, 5*time.Millisecond) != nil {
-			b.t.Fatal(what)
-		}
-	}
 }
 
 // Files that a reconciler rendered before a step must not be installed after the step's.
@@ -217,7 +200,7 @@ func TestMissedReloadIsRepeated(t *testing.T) {
 	if err := s.config.update(b.ctx, func(rc *runtimeConfig) { rc.Upstream = up }); err != nil {
 		t.Fatal(err)
 	}
-	b.eventually("primary_conninfo was not loaded", func() bool { return b.show(s, "primary_conninfo") != "" })
+	eventually.True(b.t, "primary_conninfo is loaded", func() bool { return b.show(s, "primary_conninfo") != "" })
 	s.state.current.runtime.Upstream = nil
 	files, _, err := s.config.render(b.task.Cluster.Spec)
 	if err == nil {
@@ -237,7 +220,7 @@ func TestMissedReloadIsRepeated(t *testing.T) {
 	if got := b.show(next, "primary_conninfo"); got != "" {
 		t.Fatalf("primary_conninfo = %s after detach", got)
 	}
-	b.eventually("an upstream is still observed after detach", func() bool {
+	eventually.True(b.t, "no upstream is observed", func() bool {
 		o := next.Observe(b.ctx)
 		return o.State == ha.Running && o.Upstream == ""
 	})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/procfs"
 
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/internal/testport"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
@@ -114,7 +115,7 @@ func TestJobsOutliveTheDaemon(t *testing.T) {
 	}
 
 	b.interrupt(clone, context.Canceled)
-	b.eventually("the copy does not run with a low priority", func() bool {
+	eventually.True(b.t, "the copy runs with a low priority", func() bool {
 		nice, _ := niceOf(jobBinary, staging)
 		return nice >= systemd.JobNice
 	})
@@ -147,7 +148,7 @@ func TestJobsOutliveTheDaemon(t *testing.T) {
 	}
 	b.task.View.Leadership = model.Leadership{Epoch: 1, Phase: model.Steady, Primary: "aaaaaaaa"}
 	b.do(s, ha.Step{Action: ha.Start, Standby: true, Upstream: true, Epoch: 1})
-	b.eventually("the rewound instance does not stream on timeline 1", func() bool {
+	eventually.True(b.t, "the rewound instance streams on timeline 1", func() bool {
 		o := s.Observe(b.ctx)
 		return o.State == ha.Running && o.Receiver != "" && o.Timeline == 1
 	})

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 )
@@ -73,7 +74,7 @@ func (b *fixture) recordPosition(s *testInstance, now *time.Duration) {
 		b.t.Fatal(err)
 	}
 	recorder := &positionRecorder{env: s.env}
-	b.eventually("position was not recorded", func() bool {
+	eventually.True(b.t, "the position is recorded", func() bool {
 		*now += positionInterval
 		task := b.task
 		task.View.Postgres = s.Observe(b.ctx).PostgresStatus

@@ -13,6 +13,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/internal/testport"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
@@ -81,16 +82,16 @@ func TestAlterSystemVoidsConfirmation(t *testing.T) {
 	confirm := ha.Step{Action: ha.Confirm, Epoch: 1, Rule: &rule, Joint: &rule}
 	proven := func() bool { o := s.Observe(b.ctx); return o.Confirmed != nil && o.SyncOverriddenFor == 0 }
 	b.do(s, confirm)
-	b.eventually("sync rule was not confirmed", proven)
+	eventually.True(b.t, "the sync rule is confirmed", proven)
 	autoConf := filepath.Join(s.pg.PGData(), "postgresql.auto.conf")
 	b.must(os.WriteFile(autoConf, []byte("synchronous_standby_names = '*'\n"), 0o600))
 	b.do(s, ha.Step{Action: ha.Reload})
-	b.eventually("override was not detected", func() bool {
+	eventually.True(b.t, "the override is detected", func() bool {
 		o := s.Observe(b.ctx)
 		return o.Confirmed == nil && o.SyncOverriddenFor > 0
 	})
 	b.do(s, confirm)
-	b.eventually("override was not repaired", proven)
+	eventually.True(b.t, "the override is repaired", proven)
 }
 
 // A postmaster that is slow to reload still rejects clients. Fencing must count the instance as open at once, and
@@ -99,7 +100,7 @@ func TestOpenCountsOnceLoaded(t *testing.T) {
 	b := newFixture(t)
 	s := b.start(false)
 	observe := func() (r ha.Report) {
-		b.eventually("the primary was not observed", func() bool {
+		eventually.True(b.t, "the primary is observed", func() bool {
 			r = ha.NewReport(ha.InstanceView{}, s.Observe(b.ctx), ha.Activity{})
 			return r.Primary
 		})
@@ -120,7 +121,7 @@ func TestOpenCountsOnceLoaded(t *testing.T) {
 	}
 
 	b.must(syscall.Kill(pid, syscall.SIGCONT))
-	b.eventually("the primary never admits clients", func() bool { r := observe(); return r.AdmitsClients() })
+	eventually.True(b.t, "the primary admits clients", func() bool { r := observe(); return r.AdmitsClients() })
 	// A wrong password shows that pg_hba.conf has let the client through.
 	dsn := "host=127.0.0.1 user=postgres password=wrong sslmode=require port=" + strconv.Itoa(s.pg.Port)
 	_, err := pgconn.Connect(b.ctx, dsn)

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/system/process"
@@ -78,15 +79,6 @@ func (f fakePostmaster) run(script string) (pid int, started uint64) {
 	return pid, started
 }
 
-func (f fakePostmaster) eventually(what string, done func() bool) {
-	f.Helper()
-	for deadline := time.Now().Add(20 * time.Second); !done(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			f.Fatalf("timed out waiting for %s", what)
-		}
-	}
-}
-
 const (
 	writesPIDFile = `printf '%s\n%s\n0\n5432\n/tmp\n\n0\nready\n' $$ "$0" >"$0/postmaster.pid"; `
 	staysUp       = writesPIDFile + `sleep 1000 & wait`
@@ -110,7 +102,7 @@ func testStartParameters(f fakePostmaster) {
 	f.Setenv("SECRET", "of the daemon")
 	for _, line := range []string{"one", "two"} {
 		pid, started := f.run(`echo ` + line + ` "$SAYS" "$SECRET" $HOME $(pwd) $(id -u); echo to the other output >&2`)
-		f.eventually("exit", func() bool { return !f.Alive(pid, started) })
+		eventually.True(f.T, "exit", func() bool { return !f.Alive(pid, started) })
 	}
 	uid := os.Getuid()
 	if f.as != nil {
@@ -127,7 +119,7 @@ func testStartParameters(f fakePostmaster) {
 
 func testIdentity(f fakePostmaster) {
 	pid, started := f.run(staysUp)
-	f.eventually("Find to succeed", func() bool {
+	eventually.True(f.T, "Find to succeed", func() bool {
 		found, at, status, running := f.Find(f.dir)
 		return running && found == pid && at == started && status == "ready"
 	})
@@ -142,7 +134,7 @@ func testIdentity(f fakePostmaster) {
 	if err := f.Signal(pid, started, syscall.SIGSTOP); err != nil {
 		f.Fatal(err)
 	}
-	f.eventually("SIGSTOP to take effect", func() bool { return f.Frozen(f.dir) })
+	eventually.True(f.T, "SIGSTOP to take effect", func() bool { return f.Frozen(f.dir) })
 	ended := make(chan bool, 1)
 	go func() { ended <- f.AwaitExit(f.Context(), pid, started) }()
 	if err := f.Signal(pid, started, syscall.SIGKILL); err != nil {
@@ -157,13 +149,13 @@ func testIdentity(f fakePostmaster) {
 func testKillAll(f fakePostmaster) {
 	for range 5 {
 		pid, started := f.run(writesPIDFile + `setsid sleep 1000 & (cd /; exec sleep 1000) & wait`)
-		f.eventually("child processes", func() bool { return len(childrenOf(pid)) == 2 })
+		eventually.True(f.T, "child processes", func() bool { return len(childrenOf(pid)) == 2 })
 		family := childrenOf(pid)
 		if err := f.KillAll(f.Context(), f.dir); err != nil {
 			f.Fatal(err)
 		}
 		for child, at := range family {
-			f.eventually("children to exit", func() bool { return !f.Alive(child, at) })
+			eventually.True(f.T, "children to exit", func() bool { return !f.Alive(child, at) })
 		}
 		if _, _, _, running := f.Find(f.dir); running || f.Alive(pid, started) {
 			f.Error("postmaster found after KillAll")
@@ -192,7 +184,7 @@ func testStartFailure(f fakePostmaster) {
 	}
 	for range 20 { // the exit may be reported before the start
 		pid, started := f.run(`exit 1`) // like PostgreSQL with an invalid configuration
-		f.eventually("exit", func() bool { return !f.Alive(pid, started) })
+		eventually.True(f.T, "exit", func() bool { return !f.Alive(pid, started) })
 	}
 	f.run(staysUp)
 }
@@ -205,7 +197,7 @@ func testOutlivesDaemon(f fakePostmaster, name string) {
 	if err := daemon.Start(); err != nil {
 		f.Fatal(err)
 	}
-	f.eventually("Find to succeed", func() bool { _, _, _, running := f.Find(f.dir); return running })
+	eventually.True(f.T, "Find to succeed", func() bool { _, _, _, running := f.Find(f.dir); return running })
 	if err := syscall.Kill(-daemon.Process.Pid, syscall.SIGKILL); err != nil {
 		f.Fatal(err)
 	}
@@ -261,7 +253,7 @@ func TestUnit(t *testing.T) {
 	if err := f.KillAll(t.Context(), f.dir); err != nil {
 		t.Fatal(err)
 	}
-	f.eventually("unit removal", func() bool {
+	eventually.True(f.T, "unit removal", func() bool {
 		return systemctl("show", "--value", "-p", "LoadState", unit) == "not-found"
 	})
 	if got := systemctl("start", unit); !strings.Contains(got, "not found") {
@@ -360,7 +352,7 @@ func (f fakePostmaster) giveUpOnStart() {
 // requireNoStart checks that the instance's unit goes away without having run, and that it can be started again.
 func (f fakePostmaster) requireNoStart(instance string) {
 	f.Helper()
-	f.eventually("unit removal", func() bool {
+	eventually.True(f.T, "unit removal", func() bool {
 		out, _ := exec.Command("systemctl", "show", "--value", "-p", "LoadState", systemd.UnitName(instance)).Output()
 		return string(out) == "not-found\n"
 	})

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/postgres/config"
@@ -50,7 +51,7 @@ func TestRestartedStandbyReportsPositionAfterReplay(t *testing.T) {
 	if o := s.Observe(b.ctx); o.Position.Known() {
 		t.Errorf("position %s reported before two observations at the end of WAL", o.Position)
 	}
-	b.eventually("position was never reported", func() bool { return s.Observe(b.ctx).Position.Known() })
+	eventually.True(b.t, "the position is reported", func() bool { return s.Observe(b.ctx).Position.Known() })
 }
 
 func TestManualPromotionBlocksCommits(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
@@ -70,8 +71,8 @@ func TestBlockedBackgroundReconcilerDelaysNothing(t *testing.T) {
 	const size = 64 << 20 // the rotation threshold
 	b.must(os.Truncate(s.pg.ServerLog(), size))
 	b.must(b.reconcileAsPrimary(s))
-	b.eventually("background reconciler was not started", blocked.Load)
-	b.eventually("log was not rotated", func() bool {
+	eventually.True(b.t, "the background reconciler starts", blocked.Load)
+	eventually.True(b.t, "the log is rotated", func() bool {
 		info, err := os.Stat(s.pg.ServerLog())
 		return err == nil && info.Size() < size
 	})

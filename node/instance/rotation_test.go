@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/postgres/config"
@@ -69,7 +70,7 @@ func TestPasswordIsNotRevealed(t *testing.T) {
 	b.must(err)
 	b.must(os.WriteFile(hba, append([]byte("hostssl all all all password\n"), text...), 0o600))
 	b.must(s.pg.Reload(b.ctx))
-	b.eventually("the member has sent its password", func() bool {
+	eventually.True(b.t, "the member refuses to send its password", func() bool {
 		_, err := s.pg.AcceptsPassword(b.ctx, s.pg.Upstream("127.0.0.1", s.pg.Port, "pgctl-probe"), "secret")
 		return err != nil && strings.Contains(err.Error(), "channel binding")
 	})

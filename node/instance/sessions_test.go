@@ -13,8 +13,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 // A client that connected before the close but has not sent its startup packet would still be admitted by the
@@ -77,7 +79,7 @@ func TestFrozenPostmasterFailsHealthCheck(t *testing.T) {
 	if err := syscall.Kill(seen.PID, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	b.eventually("SIGSTOP has no effect", func() bool { return s.pg.Processes.Frozen(s.pg.PGData()) })
+	eventually.True(b.t, "PostgreSQL is frozen", func() bool { return s.pg.Processes.Frozen(s.pg.PGData()) })
 	err = s.CheckHealth(b.ctx, false)
 	if again := syscall.Kill(seen.PID, syscall.SIGCONT); again != nil {
 		t.Fatal(again)
@@ -85,15 +87,12 @@ func TestFrozenPostmasterFailsHealthCheck(t *testing.T) {
 	if !errors.Is(err, node.ErrFrozen) {
 		t.Errorf("health check = %v, want ErrFrozen", err)
 	}
-	b.eventually("health check still fails after SIGCONT", func() bool { return s.CheckHealth(b.ctx, false) == nil })
+	eventually.True(b.t, "the health check passes again", func() bool { return s.CheckHealth(b.ctx, false) == nil })
 }
 
 // A backup tool that uses a member's application_name would acknowledge WAL that the member does not have.
 func TestImpostorSenderIsTerminated(t *testing.T) {
-	tool := filepath.Join("/usr/lib/postgresql", "15", "bin", "pg_receivewal")
-	if _, err := exec.LookPath(tool); err != nil {
-		t.Skipf("%s is not installed", tool)
-	}
+	tool := filepath.Join(pgtest.Oldest(t).Bin, "pg_receivewal")
 	b := newFixture(t)
 	var mu sync.Mutex
 	var reported []string
@@ -112,7 +111,7 @@ func TestImpostorSenderIsTerminated(t *testing.T) {
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- impostor.Wait() }()
-	b.eventually("impostor is still streaming", func() bool {
+	eventually.True(b.t, "the impostor is terminated", func() bool {
 		s.Observe(b.ctx)
 		b.must(s.senders.reportImpostor(b.ctx, b.task))
 		select {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
@@ -34,8 +35,8 @@ func (b *fixture) declare(s *testInstance, p parameters) node.Observation {
 	b.t.Helper()
 	b.task.Cluster.Spec.Parameters = p
 	b.task.Cluster.Revision++
-	b.eventually("PostgreSQL does not run", func() bool { return s.Observe(b.ctx).State == ha.Running })
-	b.eventually("the parameters are not loaded", func() bool {
+	eventually.True(b.t, "PostgreSQL runs", func() bool { return s.Observe(b.ctx).State == ha.Running })
+	eventually.True(b.t, "the parameters are loaded", func() bool {
 		err := s.Reconcile(b.ctx, b.task)
 		status := s.state.snapshot().settings
 		return err == nil && status.appliedRevision == b.task.Cluster.Revision || status.rejection != ""
@@ -115,7 +116,7 @@ func TestFallbackAfterFailedStart(t *testing.T) {
 	b.checkRejected(s, "min_wal_size", parameters{"work_mem": "9MB"})
 
 	b.alterSystem(s, "shared_preload_libraries = 'nothing'\n")
-	b.eventually("no restart is pending", func() bool { return b.declare(s, bad).Settings.RestartHeld })
+	eventually.True(b.t, "a restart is pending", func() bool { return b.declare(s, bad).Settings.RestartHeld })
 	b.restart(s)
 	if o := b.declare(s, bad); deviates(o) {
 		t.Errorf("after a start that failed because of ALTER SYSTEM: %+v", o)
@@ -161,7 +162,7 @@ func TestParametersThatAreNotInEffect(t *testing.T) {
 	}
 
 	b.alterSystem(s, "work_mem = '1MB'\nshared_buffers = '20MB'\n")
-	b.eventually("ALTER SYSTEM has no effect", func() bool { return b.show(s, "work_mem") == "1MB" })
+	eventually.True(b.t, "ALTER SYSTEM takes effect", func() bool { return b.show(s, "work_mem") == "1MB" })
 	o := b.declare(s, with(parameters{"Work_Mem": "48MB"}))
 	if got := b.show(s, "work_mem"); got != "48MB" {
 		t.Errorf("work_mem = %s, want the declared value", got)

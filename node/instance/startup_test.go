@@ -4,6 +4,7 @@ import (
 	"context"
 	"testing"
 
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/node/ha"
 )
 
@@ -26,9 +27,9 @@ func TestStartingStandbyCanBePromoted(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.do(s, ha.Step{Action: ha.Start, Standby: true})
-	b.eventually("wait for WAL was not detected", func() bool { return s.Observe(b.ctx).WALWait > 0 })
+	eventually.True(b.t, "the wait for WAL is detected", func() bool { return s.Observe(b.ctx).WALWait > 0 })
 	b.do(s, ha.Step{Action: ha.ScanWAL})
-	b.eventually("position was never reported", func() bool {
+	eventually.True(b.t, "the position is reported", func() bool {
 		b.task.View.Postgres = s.Observe(b.ctx).PostgresStatus
 		return b.task.View.Postgres.Position.Known()
 	})

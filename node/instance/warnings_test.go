@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -59,7 +60,7 @@ func TestCancelledCommitsAreCounted(t *testing.T) {
 	defer conn.Close(b.ctx)
 	for _, table := range []string{"one", "two"} {
 		commit := conn.PgConn().Exec(b.ctx, "create table public."+table+" ()")
-		b.eventually("no commit waits", func() bool {
+		eventually.True(b.t, "a commit waits", func() bool {
 			seen, err := s.pg.Observe(b.ctx)
 			return err == nil && len(seen.WaitingCommits) > 0
 		})

@@ -13,6 +13,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/pgctl/pgctl/internal/eventually"
 )
 
 var shared = bytes.Repeat([]byte{1}, 32)
@@ -78,12 +80,8 @@ func (l *log) all() []string {
 
 func (l *log) wait(t testing.TB, line string) {
 	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); !slices.Contains(l.all(), line); {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting for %q; received %q", line, l.all())
-		}
-		time.Sleep(time.Millisecond)
-	}
+	received := func() bool { return slices.Contains(l.all(), line) }
+	eventually.TrueOrShow(t, line, received, func() any { return l.all() })
 }
 
 func keyOf(host string) *ecdh.PrivateKey {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -192,6 +193,7 @@ func TestSyncNames(t *testing.T) {
 // catalogs returns the catalogs of the installed versions and of those in PGCTL_TEST_POSTGRES.
 func catalogs(t *testing.T) map[string]Catalog {
 	t.Helper()
+	testscope.NeedsServer(t)
 	dirs, _ := filepath.Glob("/usr/lib/postgresql/*/bin")
 	all := map[string]Catalog{}
 	for _, bin := range append(dirs, filepath.SplitList(os.Getenv("PGCTL_TEST_POSTGRES"))...) {

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 // superuser opens a session in template1 as a user's own superuser, which survives changes to pgctl's roles.
@@ -65,7 +66,7 @@ func TestEnsureAccess(t *testing.T) {
 		{sql: "alter role pgctl nologin; alter role pgctl_rescue nologin", keepSession: true},
 		{sql: "alter role pgctl rename to boss"},
 	}
-	for _, v := range versions(t) {
+	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, v)
@@ -119,7 +120,7 @@ func TestPromoteWithAgentLockedOut(t *testing.T) {
 	for _, locked := range [][]string{{"pgctl"}, {"pgctl", "pgctl_rescue"}} {
 		t.Run(strings.Join(locked, "+"), func(t *testing.T) {
 			t.Parallel()
-			c := newCluster(t, versions(t)[0])
+			c := newCluster(t, pgtest.Oldest(t))
 			a := c.node(1)
 			c.startPrimary(a)
 			b := c.standby(2, a, 1)
@@ -149,7 +150,7 @@ func TestPromoteWithAgentLockedOut(t *testing.T) {
 
 func TestAwaitConfigThatIsReplaced(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, versions(t)[0])
+	c := newCluster(t, pgtest.Oldest(t))
 	n := c.node(1)
 	c.startPrimary(n)
 	n.conf.Parameters = map[string]string{"work_mem": "5MB"}

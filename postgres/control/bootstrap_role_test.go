@@ -1,16 +1,13 @@
 package control_test
 
 import (
-	"context"
 	"fmt"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 	"github.com/pgctl/pgctl/postgres/roles"
 	"github.com/pgctl/pgctl/postgres/upgrade"
 )
@@ -18,15 +15,8 @@ import (
 // tool runs a program in bin as the instance's OS user, and returns its output.
 func (n *node) tool(bin, input, name string, args ...string) string {
 	n.c.t.Helper()
-	cmd := exec.CommandContext(context.WithoutCancel(n.c.ctx), filepath.Join(bin, name), args...)
-	cmd.Dir = "/"
+	cmd := pgtest.Command(n.c.t, filepath.Join(bin, name), args...)
 	cmd.Stdin = strings.NewReader(input)
-	if os.Getuid() == 0 {
-		info, err := os.Stat(n.PGData())
-		n.must(err)
-		owner := info.Sys().(*syscall.Stat_t)
-		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: owner.Uid, Gid: owner.Gid}}
-	}
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
@@ -36,19 +26,10 @@ func (n *node) tool(bin, input, name string, args ...string) string {
 	return string(out)
 }
 
-// startOrdinaryServer starts a server that pgctl does not manage, and returns its superuser's connection string.
-func (n *node) startOrdinaryServer(bin string) string {
-	dir := filepath.Join(filepath.Dir(n.ServerLog()), "ordinary") // the OS user can write there
-	n.tool(bin, "", "initdb", "-D", dir, "-U", "postgres", "--no-sync")
-	n.tool(bin, "", "pg_ctl", "start", "-D", dir, "-l", dir+"/log", "-o", "-h '' -p 5432 -k "+dir)
-	n.c.t.Cleanup(func() { n.tool(bin, "", "pg_ctl", "stop", "-D", dir, "-m", "immediate") })
-	return "user=postgres port=5432 host=" + dir
-}
-
 // From PostgreSQL 16 on, a dump grants memberships in the name of the bootstrap superuser.
 func TestDumpsKeepMemberships(t *testing.T) {
 	t.Parallel()
-	all := versions(t)
+	all := pgtest.Versions(t)
 	oldest := all[0]
 	newest := all[len(all)-1]
 	if newest.Major < 16 {
@@ -68,7 +49,7 @@ func TestDumpsKeepMemberships(t *testing.T) {
 			})
 			psql := func(dsn, sql string) string { return n.tool(newest.Bin, sql, "psql", "-XAtq", "-d", dsn) }
 			ours := fmt.Sprintf("user=postgres password=super host=%s port=%d", n.Sockets(), n.Port)
-			theirs := n.startOrdinaryServer(newest.Bin)
+			theirs := pgtest.Start(t, pgtest.Options{Version: newest}).DSN()
 			psql(theirs, "create role readers; create role report login in role readers")
 
 			in := n.tool(newest.Bin, "", "pg_dumpall", "--roles-only", "-d", theirs)

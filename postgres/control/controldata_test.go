@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 // testControlData compares ControlData with the pg_control_* functions on a detached standby, where all
@@ -45,7 +46,7 @@ func FuzzControlData(f *testing.F) {
 
 // For a newer layout, pg_controldata replaces the parser of the file.
 func TestControlDataOfNewerVersion(t *testing.T) {
-	for _, v := range versions(t) {
+	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, v)

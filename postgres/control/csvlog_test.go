@@ -6,25 +6,22 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/pgctl/pgctl/internal/eventually"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 // With csvlog enabled, all messages, including startup failures, still reach the log that pgctl reads.
 func TestCSVLogKeepsTextLog(t *testing.T) {
-	c := newCluster(t, versions(t)[0])
+	c := newCluster(t, pgtest.Oldest(t))
 	n := c.node(1)
 	n.conf.Parameters["log_destination"] = "csvlog"
-	n.must(n.Init(c.ctx, nil))
 	c.startPrimary(n)
 	n.until("be ready", running)
 	n.must(n.sql(c.ctx, "do $$ begin raise log 'a word'; end $$"))
 	csv := filepath.Join(filepath.Dir(n.ServerLog()), "postgresql.csv")
 	for _, path := range []string{n.ServerLog(), csv} {
-		deadline := time.Now().Add(10 * time.Second)
-		for ; !strings.Contains(read(path), "a word"); time.Sleep(10 * time.Millisecond) {
-			if time.Now().After(deadline) {
-				t.Fatalf("message missing from %s:\n%s", path, read(path))
-			}
-		}
+		eventually.True(t, "the message in "+path, func() bool { return strings.Contains(read(path), "a word") })
 	}
 	if clean, err := n.Stop(c.ctx, time.Minute); err != nil || !clean {
 		t.Fatalf("Stop = %v, %v; want a clean shutdown", clean, err)

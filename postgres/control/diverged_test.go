@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 func (n *node) lineage(t model.Timeline) control.Lineage {
@@ -24,7 +25,7 @@ func (n *node) lineage(t model.Timeline) control.Lineage {
 
 // Two standbys are promoted at the same position, while the old primary goes on to commit.
 func TestDivergedWAL(t *testing.T) {
-	for _, version := range versions(t) {
+	for _, version := range pgtest.Versions(t) {
 		t.Run(fmt.Sprint(version.Major), func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, version)

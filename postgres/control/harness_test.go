@@ -16,30 +16,21 @@ import (
 	"os/user"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/internal/testport"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 	"github.com/pgctl/pgctl/system/process"
 )
 
 const password = `p:a\ss 'word`
-
-// versions returns the installed PostgreSQL versions and those in PGCTL_TEST_POSTGRES.
-func versions(t *testing.T) []model.PostgresVersion {
-	t.Helper()
-	globs := append(filepath.SplitList(os.Getenv("PGCTL_TEST_POSTGRES")), control.BinDirs...)
-	all := control.Discover(t.Context(), globs)
-	if len(all) == 0 {
-		t.Fatal("no PostgreSQL from 15 on is installed")
-	}
-	return all
-}
 
 // cluster creates instances that share a directory and a CA.
 type cluster struct {
@@ -52,27 +43,10 @@ type cluster struct {
 
 func newCluster(t *testing.T, version model.PostgresVersion) *cluster {
 	t.Helper()
-	dir, err := os.MkdirTemp(fastTempDir(), "pgctl")
-	if err == nil {
-		err = os.Chmod(dir, 0o755)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	dir := pgtest.TempDir(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
 	return &cluster{t: t, ctx: ctx, version: version, dir: dir, secrets: certificates(t)}
-}
-
-// fastTempDir returns /dev/shm if it has enough space, to avoid the cost of fsync, and "" otherwise.
-func fastTempDir() string {
-	const memory, room = "/dev/shm", 4 << 30
-	var fs syscall.Statfs_t
-	if err := syscall.Statfs(memory, &fs); err != nil || fs.Bavail*uint64(fs.Bsize) < room {
-		return ""
-	}
-	return memory
 }
 
 func certificates(t *testing.T) control.Secrets {
@@ -180,15 +154,13 @@ func (n *node) apply() {
 func (n *node) until(what string, holds func(control.Observation) bool) control.Observation {
 	n.c.t.Helper()
 	var o control.Observation
-	var err error
-	for range 3000 {
+	eventually.NoError(n.c.t, n.Name+" to "+what, func() (err error) {
 		o, err = n.Observe(n.c.ctx)
-		if err == nil && holds(o) {
-			return o
+		if err == nil && !holds(o) {
+			return fmt.Errorf("%+v", o)
 		}
-		time.Sleep(5 * time.Millisecond)
-	}
-	n.c.t.Fatalf("timed out waiting for %s to %s: %+v, %v", n.Name, what, o, err)
+		return err
+	})
 	return o
 }
 
@@ -207,7 +179,7 @@ func (n *node) start() control.Observation {
 // startPrimary initializes and starts n as a closed, asynchronous primary.
 func (c *cluster) startPrimary(n *node) {
 	c.t.Helper()
-	n.must(n.Init(c.ctx, nil))
+	pgtest.Init(c.t, n.Instance, nil)
 	n.conf.SyncNames = ""
 	n.apply()
 	n.start()

@@ -19,12 +19,13 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 	"github.com/pgctl/pgctl/postgres/roles"
 )
 
 // TestSingleInstance creates, starts, reconfigures, re-adopts and stops one instance.
 func TestSingleInstance(t *testing.T) {
-	for _, v := range versions(t) {
+	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, v)
@@ -328,7 +329,7 @@ func simulatePIDReuse(t *testing.T, n *node) {
 }
 
 func TestForeignDataDirIsRefused(t *testing.T) {
-	c := newCluster(t, versions(t)[0])
+	c := newCluster(t, pgtest.Oldest(t))
 	n := c.node(1)
 	marker := filepath.Join(n.PGData(), "pgctl.incarnation")
 	n.must(os.MkdirAll(filepath.Join(n.PGData(), "global"), 0o700))
@@ -411,7 +412,7 @@ func TestLinksAreNotFollowed(t *testing.T) {
 	if text, err := untrusted.ReadFile(secret); err != nil || string(text) != "s3cret" {
 		t.Errorf("%q, %v", text, err)
 	}
-	n := newCluster(t, versions(t)[0]).node(1)
+	n := newCluster(t, pgtest.Oldest(t)).node(1)
 	history := filepath.Join(n.PGData(), "pg_wal", "00000063.history")
 	for _, path := range []string{history, n.ServerLog()} {
 		n.must(errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.Symlink(secret, path)))
@@ -424,7 +425,7 @@ func TestLinksAreNotFollowed(t *testing.T) {
 
 // With invalid settings, PostgreSQL exits before it logs "starting PostgreSQL".
 func TestStartupFailureQuotesLastStart(t *testing.T) {
-	n := newCluster(t, versions(t)[0]).node(1)
+	n := newCluster(t, pgtest.Oldest(t)).node(1)
 	const log = `2026-12-20 03:00:00.000 UTC [7] LOG:  starting PostgreSQL 15.18
 2026-12-20 04:00:00.000 UTC [7] LOG:  received fast shutdown request
 2026-12-20 04:00:00.100 UTC [7] LOG:  database system is shut down

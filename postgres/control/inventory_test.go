@@ -5,10 +5,11 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 func TestInventory(t *testing.T) {
-	for _, v := range versions(t) {
+	for _, v := range pgtest.Versions(t) {
 		if !slices.Contains(v.Libraries, "auto_explain") || !slices.Contains(v.Extensions, "plpgsql") ||
 			slices.Contains(v.Extensions, "auto_explain") {
 			t.Errorf("%s: libraries %v, extensions %v", v.Bin, v.Libraries, v.Extensions)

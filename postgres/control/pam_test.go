@@ -4,10 +4,12 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 func TestInventoryKnowsAboutPAM(t *testing.T) {
-	for _, v := range versions(t) {
+	for _, v := range pgtest.Versions(t) {
 		options, err := exec.Command(v.Bin+"/pg_config", "--configure").Output()
 		if err == nil && strings.Contains(string(options), "--with-pam") == v.LacksPAM {
 			t.Errorf("PostgreSQL %s: LacksPAM is %v, but it was built with %s", v.Version, v.LacksPAM, options)

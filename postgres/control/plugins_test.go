@@ -4,10 +4,11 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 func TestAcceptsOutputPlugins(t *testing.T) {
-	for _, v := range versions(t) {
+	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, v)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 const (
@@ -34,7 +35,7 @@ end $$`
 // The insert position must be the exact end of the last record: without the header of a page that is still empty,
 // and with the few bytes of a record that continues on it.
 func TestWALPositionsAtBoundary(t *testing.T) {
-	for _, v := range versions(t) {
+	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, v)

@@ -3,11 +3,13 @@ package control_test
 import (
 	"strings"
 	"testing"
+
+	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 // LoginBlocker names a setting exactly if it makes logins fail.
 func TestLoginBlocker(t *testing.T) {
-	c := newCluster(t, versions(t)[0])
+	c := newCluster(t, pgtest.Oldest(t))
 	a := c.node(1)
 	a.conf.Open = true
 	c.startPrimary(a)

@@ -4,11 +4,12 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 // TerminateReceiver works while the startup process ignores reloads, here because replay is paused.
 func TestTerminateReceiverOfBusyStandby(t *testing.T) {
-	for _, v := range versions(t) {
+	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, v)
@@ -32,7 +33,7 @@ func TestTerminateReceiverOfBusyStandby(t *testing.T) {
 
 // FreeSlot needs only the replication role's privileges and leaves other slots alone.
 func TestFreeSlot(t *testing.T) {
-	for _, v := range versions(t) {
+	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, v)

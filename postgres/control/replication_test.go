@@ -15,13 +15,14 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 	"github.com/pgctl/pgctl/postgres/sync"
 )
 
 // TestReplication takes three instances through cloning, sync rule changes, a promotion that skips timelines,
 // and a rewind of the former primary. Each step builds on the previous ones.
 func TestReplication(t *testing.T) {
-	for _, v := range versions(t) {
+	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, v)

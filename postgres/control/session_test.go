@@ -8,11 +8,12 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 // Role and database defaults must not lock the agent or the members out.
 func TestSessionIgnoresUserDefaults(t *testing.T) {
-	for _, v := range versions(t) {
+	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, v)
@@ -59,7 +60,7 @@ func TestSessionIgnoresUserDefaults(t *testing.T) {
 
 // The first base backup reports a corrupt page, and the second copies it.
 func TestBaseBackupWithCorruptPage(t *testing.T) {
-	v := versions(t)[0]
+	v := pgtest.Oldest(t)
 	c := newCluster(t, v)
 	a := c.node(1)
 	b := c.node(2)

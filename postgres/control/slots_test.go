@@ -8,13 +8,15 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
+
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 // A logical consumer with wal_sender_timeout=0 stops reading but stays connected. Its slot is reported as
 // blocking VACUUM, and its WAL sender does not prevent a clean shutdown.
 func TestStalledLogicalConsumer(t *testing.T) {
-	for _, v := range versions(t) {
+	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, v)

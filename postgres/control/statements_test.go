@@ -4,11 +4,13 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 // The default must not leave a restart pending on a server that was started without it.
 func TestStatementsAreLoadedOnlyWithAStart(t *testing.T) {
-	c := newCluster(t, versions(t)[0])
+	c := newCluster(t, pgtest.Oldest(t))
 	if !slices.Contains(c.version.Libraries, "pg_stat_statements") {
 		t.Skip("pg_stat_statements is not installed")
 	}

@@ -8,12 +8,13 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 // PrepareStop switches segments above the threshold. StopNotify calls back once, after the shutdown
 // checkpoint and after all sessions have ended. The standby receives that checkpoint.
 func TestSwitchoverStop(t *testing.T) {
-	for _, v := range versions(t) {
+	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, v)
@@ -57,7 +58,7 @@ func TestSwitchoverStop(t *testing.T) {
 
 // A hung archive_command does not delay Stop and is terminated with the instance.
 func TestStopWithHungArchiver(t *testing.T) {
-	for _, v := range versions(t) {
+	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, v)

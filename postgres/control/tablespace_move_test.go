@@ -8,12 +8,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 // The instances share a file system here, so they compete for a tablespace's location as incarnations on a host do.
 func TestTablespacesFollowTheirInstance(t *testing.T) {
 	t.Parallel()
-	all := versions(t)
+	all := pgtest.Versions(t)
 	c := newCluster(t, all[len(all)-1])
 	old := c.node(0)
 	c.startPrimary(old)

@@ -6,12 +6,13 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 // A job of the role postgres and the launcher of pg_cron run as the same role.
 func TestTerminateSessionsEndsJobsAndSparesTheirLauncher(t *testing.T) {
 	t.Parallel()
-	v := versions(t)[0]
+	v := pgtest.Oldest(t)
 	if _, err := os.Stat(filepath.Join(v.Bin, "..", "lib", "pg_cron.so")); err != nil {
 		t.Skip("requires pg_cron; see scripts/install-test-deps")
 	}

@@ -10,11 +10,12 @@ import (
 	"github.com/pgctl/pgctl/internal/proptest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 // EndOfWAL must agree with PostgreSQL's recovery after random workloads, crashes and clean shutdowns.
 func TestEndOfWAL(t *testing.T) {
-	for _, v := range versions(t) {
+	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, v)
@@ -54,7 +55,7 @@ func TestEndOfWAL(t *testing.T) {
 // If a transaction with more than 64 subtransactions was open at the last checkpoint, a detached standby
 // never accepts connections. EndOfWAL and Promote must still work.
 func TestStalledStartup(t *testing.T) {
-	for _, v := range versions(t) {
+	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, v)

@@ -7,6 +7,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/pgctl/pgctl/internal/eventually"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 // archive is a WAL archive directory.
@@ -19,7 +22,7 @@ func (l *lab) archive() *archive {
 	l.Helper()
 	w := &archive{lab: l, dir: filepath.Join(l.dir, "archive")}
 	l.must(os.Mkdir(w.dir, 0o755))
-	l.must(chownPostgres(w.dir))
+	pgtest.Chown(l.T, w.dir)
 	return w
 }
 
@@ -52,7 +55,7 @@ func (w *archive) recover(name string) *instance {
 	s := w.newInstance(name)
 	s.write("recovery.signal", "")
 	s.must(os.WriteFile(s.data+".asked", nil, 0o644))
-	s.must(chownPostgres(s.data + ".asked"))
+	pgtest.Chown(s.T, s.data+".asked")
 	s.conf["restore_command"] = fmt.Sprintf("'echo %%f >> %s.asked; cp %s/%%f %%p 2>/dev/null'", s.data, w.dir)
 	s.launch()
 	return s
@@ -77,7 +80,7 @@ func archiveWithGap(l *lab) (w *archive, b *instance) {
 	b.promote()
 	b.insert(2, 2)
 	full := b.query("select pg_walfile_name(pg_switch_wal() - 1)")
-	l.eventually("the archive has "+full, func() bool { return w.has(full) && w.has("00000004.history") })
+	eventually.True(l.T, "the archive has "+full, func() bool { return w.has(full) && w.has("00000004.history") })
 	return w, b
 }
 
@@ -98,7 +101,7 @@ func TestArchiveWithGapLosesRows(t *testing.T) {
 		}
 		b.insert(3, 3) // without a record there is no switch, and the archiver sleeps for a minute
 		b.query("select pg_switch_wal()")
-		l.eventually("placeholders are archived", func() bool {
+		eventually.True(l.T, "placeholders are archived", func() bool {
 			return w.has("00000002.history") && w.has("00000003.history")
 		})
 		r = w.recover("q")
@@ -150,13 +153,13 @@ func TestStandbyMarksReceivedSegmentsDone(t *testing.T) {
 		a.insert(1, 1)
 		full := a.query("select pg_walfile_name(pg_switch_wal() - 1)")
 		b.awaitReplay(a.insert(2, 2))
-		l.eventually("b marks it done", func() bool { return b.has("pg_wal/archive_status/" + full + ".done") })
+		eventually.True(l.T, "b marks it done", func() bool { return b.has("pg_wal/archive_status/" + full + ".done") })
 		equal(l, "ready on a", a.has("pg_wal/archive_status/"+full+".ready"), true)
 		a.stop(syscall.SIGQUIT)
 		b.promote()
 		b.insert(3, 3)
 		fresh := b.query("select pg_walfile_name(pg_switch_wal() - 1)")
-		l.eventually("b archives", func() bool { return w.has(fresh) && w.has("00000002.history") })
+		eventually.True(l.T, "b archives", func() bool { return w.has(fresh) && w.has("00000002.history") })
 		l.consistently("the segment is not archived", func() bool { return !w.has(full) })
 	})
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/pgctl/pgctl/internal/eventually"
 )
 
 // refusingSocket returns a directory with a stale socket file, as left by a killed postmaster.
@@ -65,7 +67,7 @@ func TestClientStopsAtRefusedAuthentication(t *testing.T) {
 		starting.write("standby.signal", "")
 		starting.conf["hot_standby"] = "off"
 		starting.launch()
-		l.eventually("SQLSTATE 57P03", func() bool { _, err := starting.dial(""); return sqlState(err) == "57P03" })
+		eventually.True(l.T, "SQLSTATE 57P03", func() bool { _, err := starting.dial(""); return sqlState(err) == "57P03" })
 		// dblink uses the libpq of the version under test.
 		client := func(host, port string) string {
 			answer, err := open.tryQuery(fmt.Sprintf("select pid <> pg_backend_pid() from dblink("+

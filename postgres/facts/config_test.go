@@ -5,6 +5,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/pgctl/pgctl/internal/eventually"
 )
 
 // postgresql.auto.conf overrides postgresql.conf. An unrelated reload can activate an earlier ALTER SYSTEM
@@ -190,7 +192,7 @@ func TestToolsAcrossTimelineGap(t *testing.T) {
 		into := tempDir(t)
 		l.runInBackground(receive, "-D", into, "-d", source, "--no-loop", "--synchronous")
 		b.insert(3, 3) // something to receive
-		l.eventually("pg_receivewal streams", func() bool { return len(glob(l, into, "00000005*.partial")) > 0 })
+		eventually.True(l.T, "pg_receivewal streams", func() bool { return len(glob(l, into, "00000005*.partial")) > 0 })
 		equal(l, "placeholders of pg_receivewal", len(glob(l, into, "0000000[234].history")), 0)
 		a := l.instances[0]
 		a.start()

@@ -1,19 +1,18 @@
 package facts
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 // instance is a PostgreSQL instance created from its version's template.
@@ -39,83 +38,32 @@ var defaults = map[string]string{
 	"wal_retrieve_retry_interval": "100ms", "wal_receiver_status_interval": "1s",
 }
 
-// templateCache lazily creates one template data directory per version.
-type templateCache struct {
-	sync.Mutex
-	dirs map[string]func() (string, error)
-}
+// createTemplate creates a data directory with an empty table t and without the unused template databases.
+func (l *lab) createTemplate(data string) {
+	pgtest.InitDB(l.T, l.bin, data)
 
-var templates templateCache
-
-func (f *templateCache) get(bin string) (string, error) {
-	f.Lock()
-	if f.dirs == nil {
-		f.dirs = map[string]func() (string, error){}
-	}
-	if f.dirs[bin] == nil {
-		f.dirs[bin] = sync.OnceValues(func() (string, error) { return template(bin) })
-	}
-	get := f.dirs[bin]
-	f.Unlock()
-	return get()
-}
-
-func (f *templateCache) remove() {
-	for _, get := range f.dirs {
-		if dir, err := get(); err == nil {
-			_ = os.RemoveAll(filepath.Dir(dir))
-		}
-	}
-}
-
-// template creates a data directory with an empty table t and without the unused template databases.
-func template(bin string) (string, error) {
-	dir, err := os.MkdirTemp(fastTempDir(), "facts")
-	if err != nil {
-		return "", err
-	}
-	if err := chownPostgres(dir); err != nil {
-		return "", err
-	}
-	data := filepath.Join(dir, "data")
-	if _, err := run(context.Background(), filepath.Join(bin, "initdb"), "-D", data, "-U", "postgres", "-A", "trust",
-		"-E", "UTF8", "--locale=C", "--no-sync", "--data-checksums", "--wal-segsize=1"); err != nil {
-		return "", err
-	}
-	c, err := credential()
-	if err != nil {
-		return "", err
-	}
-	args := []string{"--single", "-D", data, "-c", "fsync=off"}
+	args := []string{"--single", "-D", data, "-c", "fsync=off", "-c", "exit_on_error=on"}
 	for _, name := range []string{"max_connections", "max_wal_senders", "wal_log_hints"} { // must match on standbys
 		args = append(args, "-c", name+"="+defaults[name])
 	}
-	single := exec.Command(filepath.Join(bin, "postgres"), append(args, "postgres")...)
-	single.SysProcAttr = &syscall.SysProcAttr{Credential: c}
-	single.Dir = "/"
+	single := pgtest.Command(l.T, filepath.Join(l.bin, "postgres"), append(args, "postgres")...)
 	single.Stdin = strings.NewReader(`
 create table t (x int)
 update pg_database set datistemplate = false
 drop database template0
 drop database template1
 `)
-	out, err := single.CombinedOutput()
-	if err != nil || strings.Contains(string(out), "ERROR") {
-		return "", fmt.Errorf("template: %v\n%s", err, out)
-	}
-	return data, nil
+	pgtest.Output(l.T, single)
 }
 
 // newInstance creates an instance without starting it.
 func (l *lab) newInstance(name string) *instance {
 	l.Helper()
-	from, err := templates.get(l.bin)
-	l.must(err)
 	s := &instance{lab: l, name: name, data: filepath.Join(l.dir, name), conf: maps.Clone(defaults)}
-	l.must(exec.Command("cp", "-a", from, s.data).Run())
+	pgtest.CreateOnce(l.T, l.bin, s.data, func() { l.createTemplate(s.data) })
 	s.conf["unix_socket_directories"] = "'" + s.socket() + "'"
 	l.must(os.Mkdir(s.socket(), 0o755))
-	l.must(chownPostgres(s.socket()))
+	pgtest.Chown(l.T, s.socket())
 	l.instances = append(l.instances, s)
 	return s
 }
@@ -154,11 +102,11 @@ func (s *instance) write(name, text string) {
 	s.Helper()
 	dir := filepath.Dir(s.path(name))
 	if dir != s.data && os.Mkdir(dir, 0o700) == nil {
-		s.must(chownPostgres(dir))
+		pgtest.Chown(s.T, dir)
 	}
 	tmp := s.data + ".new" // write atomically: PostgreSQL may check signal files at any time
 	s.must(os.WriteFile(tmp, []byte(text), 0o600))
-	s.must(chownPostgres(tmp))
+	pgtest.Chown(s.T, tmp)
 	s.must(os.Rename(tmp, s.path(name)))
 }
 
@@ -187,7 +135,7 @@ func (s *instance) log() string {
 // awaitLog waits until the PostgreSQL log contains line.
 func (s *instance) awaitLog(line string) {
 	s.Helper()
-	s.eventually(fmt.Sprintf("%q in the log of %s", line, s.name), func() bool {
+	eventually.True(s.T, fmt.Sprintf("%q in the log of %s", line, s.name), func() bool {
 		return strings.Contains(s.log(), line)
 	})
 }
@@ -195,18 +143,14 @@ func (s *instance) awaitLog(line string) {
 // launch starts the postmaster without waiting for it to accept connections.
 func (s *instance) launch() {
 	s.Helper()
-	c, err := credential()
-	s.must(err)
 	s.configure()
 	out, err := os.OpenFile(s.data+".log", os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	s.must(err)
 	defer out.Close()
-	cmd := exec.Command(filepath.Join(s.bin, "postgres"), "-D", s.data)
-	cmd.Dir = "/"
+	cmd := pgtest.Command(s.T, filepath.Join(s.bin, "postgres"), "-D", s.data)
 	cmd.Stdout = out
 	cmd.Stderr = out
-	// Shut PostgreSQL down if the test binary dies.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: c, Setpgid: true, Pdeathsig: syscall.SIGQUIT}
+	cmd.SysProcAttr.Setpgid = true
 	s.must(cmd.Start())
 	exited := make(chan struct{})
 	s.exited = exited
@@ -227,7 +171,7 @@ func (s *instance) start() {
 // awaitReady waits until the instance accepts connections.
 func (s *instance) awaitReady() {
 	s.Helper()
-	s.eventually(s.name+" accepts sessions", func() bool {
+	eventually.True(s.T, s.name+" accepts sessions", func() bool {
 		if !s.running() {
 			s.Fatalf("%s exited during startup", s.name)
 		}
@@ -313,7 +257,7 @@ func (s *instance) reload() {
 	before := s.queryFresh(loaded)
 	s.configure()
 	s.signal(syscall.SIGHUP)
-	s.eventually("new settings", func() bool { return s.queryFresh(loaded) != before })
+	eventually.True(s.T, "new settings", func() bool { return s.queryFresh(loaded) != before })
 }
 
 // setSyncNames changes synchronous_standby_names and runs a checkpoint, which makes the checkpointer load the

@@ -1,20 +1,13 @@
 package facts
 
 import (
-	"context"
 	"fmt"
 	"os"
-	"os/exec"
-	"os/user"
 	"path/filepath"
-	"strconv"
-	"sync"
-	"syscall"
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 // waitTimeout bounds the wait for an expected event. It is generous, to allow for loaded machines.
@@ -26,16 +19,9 @@ const quietPeriod = 250 * time.Millisecond
 
 func TestMain(m *testing.M) {
 	status := m.Run()
-	templates.remove()
 	results.print(os.Stdout)
 	os.Exit(status)
 }
-
-// installed returns the versions found on this machine and in PGCTL_TEST_POSTGRES, oldest first.
-var installed = sync.OnceValue(func() []model.PostgresVersion {
-	globs := append(filepath.SplitList(os.Getenv("PGCTL_TEST_POSTGRES")), control.BinDirs...)
-	return control.Discover(context.Background(), globs)
-})
 
 // lab is the environment of one test on one PostgreSQL version. Its instances stop when the test ends.
 type lab struct {
@@ -51,12 +37,10 @@ type lab struct {
 // testFact runs experiment on every installed version and records the outcomes in the results table.
 func testFact(t *testing.T, fact string, experiment func(*lab)) {
 	t.Helper()
-	if len(installed()) == 0 {
-		t.Fatal("no PostgreSQL from 15 on is installed")
-	}
-	r := results.rowFor(fact)
+	versions := pgtest.Versions(t)
+	r := results.rowFor(fact, versions)
 	t.Parallel()
-	for _, v := range installed() {
+	for _, v := range versions {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
 			l := &lab{T: t, major: v.Major, version: v.Version, bin: v.Bin, outcome: r, dir: tempDir(t)}
@@ -69,80 +53,18 @@ func testFact(t *testing.T, fact string, experiment func(*lab)) {
 	}
 }
 
+// tempDir returns a directory of PostgreSQL's user.
 func tempDir(t *testing.T) string {
 	t.Helper()
-	dir, err := os.MkdirTemp(fastTempDir(), "facts")
-	if err == nil {
-		err = chownPostgres(dir)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	dir := pgtest.TempDir(t)
+	pgtest.Chown(t, dir)
 	return dir
 }
 
-// fastTempDir returns /dev/shm if it has enough space, to avoid the cost of fsync, and "" otherwise.
-func fastTempDir() string {
-	const memory, room = "/dev/shm", 4 << 30
-	var fs syscall.Statfs_t
-	if err := syscall.Statfs(memory, &fs); err != nil || fs.Bavail*uint64(fs.Bsize) < room {
-		return ""
-	}
-	return memory
-}
-
-// credential returns the user postgres if the tests run as root, which PostgreSQL refuses, and nil otherwise.
-var credential = sync.OnceValues(func() (*syscall.Credential, error) {
-	if os.Getuid() != 0 {
-		return nil, nil
-	}
-	u, err := user.Lookup("postgres")
-	if err != nil {
-		return nil, err
-	}
-	uid, err1 := strconv.ParseUint(u.Uid, 10, 32)
-	gid, err2 := strconv.ParseUint(u.Gid, 10, 32)
-	if err1 != nil || err2 != nil {
-		return nil, fmt.Errorf("user postgres has invalid uid %s or gid %s", u.Uid, u.Gid)
-	}
-	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, nil
-})
-
-// chownPostgres hands path over to the user that runs PostgreSQL.
-func chownPostgres(path string) error {
-	c, err := credential()
-	if err != nil || c == nil {
-		return err
-	}
-	if err := os.Chmod(path, 0o755); err != nil {
-		return err
-	}
-	return os.Chown(path, int(c.Uid), int(c.Gid))
-}
-
-// run runs a binary as the PostgreSQL user and returns its combined output.
-func run(ctx context.Context, binary string, args ...string) (string, error) {
-	c, err := credential()
-	if err != nil {
-		return "", err
-	}
-	cmd := exec.CommandContext(ctx, binary, args...)
-	cmd.Dir = "/"
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: c, Pdeathsig: syscall.SIGKILL}
-	cmd.Env = append(os.Environ(), "LC_ALL=C", "PGCONNECT_TIMEOUT=10")
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		err = fmt.Errorf("%s %v: %w\n%s", binary, args, err, out)
-	}
-	return string(out), err
-}
-
+// run runs a binary as PostgreSQL's user and returns its output.
 func (l *lab) run(binary string, args ...string) string {
 	l.Helper()
-	out, err := run(l.Context(), binary, args...)
-	l.must(err)
-	return out
+	return pgtest.Output(l.T, pgtest.Command(l.T, binary, args...))
 }
 
 // tool returns the path of an optional PostgreSQL binary, or skips the test if it is missing.
@@ -182,18 +104,6 @@ func (l *lab) must(err error) {
 	l.Helper()
 	if err != nil {
 		l.Fatal(err)
-	}
-}
-
-// eventually polls until the condition holds, and fails the test after waitTimeout.
-func (l *lab) eventually(what string, holds func() bool) {
-	l.Helper()
-	pause := 2 * time.Millisecond
-	for begin := time.Now(); !holds(); pause = min(pause*3/2, 25*time.Millisecond) {
-		if time.Since(begin) > waitTimeout {
-			l.Fatalf("timed out waiting for: %s", what)
-		}
-		time.Sleep(pause)
 	}
 }
 

@@ -3,6 +3,7 @@ package facts
 import (
 	"testing"
 
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/postgres/control"
 )
 
@@ -53,6 +54,6 @@ func TestMessageOutsideTransactionIsNotFlushed(t *testing.T) {
 		a.query("select pg_logical_emit_message(false, 'pgctl', '')")
 		equal(l, "flushed", a.flushed(), false)
 		a.thaw(a.child("walwriter"))
-		l.eventually("the WAL writer has flushed it", a.flushed)
+		eventually.True(l.T, "the WAL writer has flushed it", a.flushed)
 	})
 }

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/pgctl/pgctl/internal/eventually"
 )
 
 // children returns the process titles of the postmaster's children by PID.
@@ -57,7 +59,7 @@ func (s *instance) find(kind string) int {
 // child waits for a process of the given kind and returns its PID.
 func (s *instance) child(kind string) (pid int) {
 	s.Helper()
-	s.eventually(s.name+" has a "+kind, func() bool {
+	eventually.True(s.T, s.name+" has a "+kind, func() bool {
 		pid = s.find(kind)
 		return pid != 0
 	})
@@ -67,7 +69,7 @@ func (s *instance) child(kind string) (pid int) {
 // sender waits for the WAL sender that serves an application name.
 func (s *instance) sender(name string) (pid int) {
 	s.Helper()
-	s.eventually(s.name+" has a WAL sender for "+name, func() bool {
+	eventually.True(s.T, s.name+" has a WAL sender for "+name, func() bool {
 		sql := "select max(pid) from pg_stat_replication where application_name = '" + name + "'"
 		pid, _ = strconv.Atoi(s.query(sql))
 		return pid != 0
@@ -80,7 +82,7 @@ func (s *instance) freeze(pid int) {
 	s.Helper()
 	s.frozen = append(s.frozen, pid)
 	s.must(syscall.Kill(pid, syscall.SIGSTOP))
-	s.eventually("the process is stopped", func() bool {
+	eventually.True(s.T, "the process is stopped", func() bool {
 		_, state := status(pid)
 		return state == "T"
 	})

@@ -1,10 +1,10 @@
 package facts
 
 import (
-	"os/exec"
 	"strings"
-	"syscall"
 	"testing"
+
+	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 // P5. The quorum counts connections, not names: b and its own half-open connection satisfy ANY 2 (b,c).
@@ -69,11 +69,7 @@ func TestP5PgReceivewalCounts(t *testing.T) {
 // runInBackground runs a binary until the test ends.
 func (l *lab) runInBackground(binary string, args ...string) {
 	l.Helper()
-	c, err := credential()
-	l.must(err)
-	cmd := exec.Command(binary, args...)
-	cmd.Dir = "/"
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: c, Pdeathsig: syscall.SIGKILL}
+	cmd := pgtest.Command(l.T, binary, args...)
 	l.must(cmd.Start())
 	l.Cleanup(func() {
 		_ = cmd.Process.Kill()

@@ -4,6 +4,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -38,7 +39,7 @@ func TestP6ReceivedPositionOfDelayedStandby(t *testing.T) {
 		b := l.standby("b", a)
 		b.set("recovery_min_apply_delay", "'1h'")
 		end := a.insert(1, 1)
-		b.eventually("b has the row's WAL", func() bool { return b.received() == end })
+		eventually.True(b.T, "b has the row's WAL", func() bool { return b.received() == end })
 		b.stop(syscall.SIGINT)
 		b.start()
 		unknown := func() bool { return b.received() == 0 && b.replayed() < end && b.find("walreceiver") == 0 }

@@ -4,6 +4,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/pgctl/pgctl/internal/eventually"
 )
 
 // conflictedStandby returns a primary, a standby blocked by a snapshot conflict, and the conflicting session.
@@ -23,7 +25,7 @@ func conflictedStandby(l *lab) (a, b *instance, query *session) {
 	a.query("delete from t")
 	a.query("vacuum t")
 	end := a.insert(1, 1)
-	b.eventually("b has the WAL", func() bool { return b.received() >= end })
+	eventually.True(b.T, "b has the WAL", func() bool { return b.received() >= end })
 	b.awaitResult("select wait_event from pg_stat_activity where backend_type = 'startup'", "RecoveryConflictSnapshot")
 	if b.replayed() >= end {
 		l.Fatal("replay is not blocked")
@@ -43,7 +45,7 @@ func checkDetachWhileBlocked(l *lab, a, b *instance, release func()) {
 	}
 	receiver := b.child("walreceiver")
 	l.must(syscall.Kill(receiver, syscall.SIGTERM)) // pg_terminate_backend accepts only backends
-	b.eventually("the receiver is gone", func() bool { return b.find("walreceiver") == 0 })
+	eventually.True(b.T, "the receiver is gone", func() bool { return b.find("walreceiver") == 0 })
 	b.set("primary_conninfo", a.conninfo("b"))
 	w := a.commit(110)
 	w.mustBlock()
@@ -108,7 +110,7 @@ func TestUpstreamChangesAtOnce(t *testing.T) {
 		l.measured("receiver gone after %s, streaming again after %s (with two reloads seen)",
 			gone.Sub(begin).Round(time.Millisecond), time.Since(gone).Round(time.Millisecond))
 		a.query("select pg_terminate_backend(pid) from pg_stat_replication")
-		b.eventually("the receiver is gone", func() bool { return b.find("walreceiver") == 0 })
+		eventually.True(b.T, "the receiver is gone", func() bool { return b.find("walreceiver") == 0 })
 		l.consistently("the receiver stays down", func() bool { return b.find("walreceiver") == 0 })
 		b.set("wal_retrieve_retry_interval", "'100ms'")
 		b.awaitReplay(a.insert(2, 2))

@@ -2,6 +2,8 @@ package facts
 
 import (
 	"testing"
+
+	"github.com/pgctl/pgctl/internal/eventually"
 )
 
 // P11. A logical replication client with a member's name acknowledges commits. It connects to a database and
@@ -22,7 +24,7 @@ func TestP11LogicalDecoderAcknowledges(t *testing.T) {
 		w.mustBlock()
 		r, err := a.stream("user=cdc replication=database application_name=b", "START_REPLICATION SLOT cdc LOGICAL 0/0")
 		l.must(err)
-		r.eventually("the decoder gets the row", func() bool { return r.got.Load() > 0 })
+		eventually.True(r.T, "the decoder gets the row", func() bool { return r.got.Load() > 0 })
 		r.release(w)
 	})
 }

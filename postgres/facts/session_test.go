@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -136,7 +138,7 @@ func (w *call) mustBlock() {
 // awaitEvent waits until pg_stat_activity shows the wait event for the statement.
 func (w *call) awaitEvent(event string) {
 	w.Helper()
-	w.eventually(w.sqlText+" waits on "+event, func() bool {
+	eventually.True(w.T, w.sqlText+" waits on "+event, func() bool {
 		if w.finished() {
 			w.Fatalf("%s did not wait: %q, %v", w.sqlText, w.tag, w.err)
 		}
@@ -211,7 +213,7 @@ func (s *instance) queryFresh(query string) string {
 // awaitResult polls a query until it returns want.
 func (s *instance) awaitResult(query, want string) {
 	s.Helper()
-	s.eventually(fmt.Sprintf("%s at %s gives %q", query, s.name, want), func() bool {
+	eventually.True(s.T, fmt.Sprintf("%s at %s gives %q", query, s.name, want), func() bool {
 		got, err := s.tryQuery(query)
 		return err == nil && got == want
 	})
@@ -263,7 +265,7 @@ func (s *instance) received() model.LSN {
 // awaitReplay waits until a standby has replayed up to lsn.
 func (s *instance) awaitReplay(lsn model.LSN) {
 	s.Helper()
-	s.eventually(fmt.Sprintf("%s replays %s", s.name, lsn), func() bool { return s.replayed() >= lsn })
+	eventually.True(s.T, fmt.Sprintf("%s replays %s", s.name, lsn), func() bool { return s.replayed() >= lsn })
 }
 
 // awaitStreaming waits until b is streaming from s.
@@ -282,7 +284,7 @@ func (s *instance) follow(upstream *instance) {
 func (s *instance) detach() {
 	s.Helper()
 	s.set("primary_conninfo", "''")
-	s.eventually("the receiver of "+s.name+" is gone", func() bool { return s.find("walreceiver") == 0 })
+	eventually.True(s.T, "the receiver of "+s.name+" is gone", func() bool { return s.find("walreceiver") == 0 })
 }
 
 // sqlState returns the SQLSTATE of a PostgreSQL error, or "" for other errors.

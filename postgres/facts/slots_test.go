@@ -7,6 +7,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/pgctl/pgctl/internal/eventually"
 )
 
 // slotSyncSettings returns the settings that a standby needs to synchronize failover slots from upstream.
@@ -48,7 +50,7 @@ func (s *instance) createLogicalSlot(name string, failover bool) {
 // 30 seconds.
 func (s *instance) awaitSyncedSlot(name string, from *instance) {
 	s.Helper()
-	s.eventually("a copy of "+name, func() bool {
+	eventually.True(s.T, "a copy of "+name, func() bool {
 		from.query("select pg_log_standby_snapshot()")
 		from.query("select count(*) from pg_logical_slot_get_changes('" + name + "', null, null)")
 		s.signal(syscall.SIGHUP)

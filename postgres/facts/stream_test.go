@@ -9,6 +9,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -80,7 +82,7 @@ func (r *receiver) read() {
 // awaitReceived waits until the stream has reached lsn.
 func (r *receiver) awaitReceived(lsn model.LSN) {
 	r.Helper()
-	r.eventually("the stream reaches "+lsn.String(), func() bool { return r.got.Load() >= uint64(lsn) })
+	eventually.True(r.T, "the stream reaches "+lsn.String(), func() bool { return r.got.Load() >= uint64(lsn) })
 }
 
 // acknowledge reports a position as written, flushed and applied.
@@ -101,7 +103,7 @@ func (r *receiver) acknowledge(lsn model.LSN) {
 // has caught up.
 func (r *receiver) release(w *call) {
 	r.Helper()
-	r.eventually(w.sqlText+" returns", func() bool {
+	eventually.True(r.T, w.sqlText+" returns", func() bool {
 		r.acknowledge(model.LSN(r.got.Load()))
 		return w.finished()
 	})

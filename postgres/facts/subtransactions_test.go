@@ -4,6 +4,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/pgctl/pgctl/internal/eventually"
 )
 
 // P12. A transaction with more than 64 subtransactions, such as an exception block in a loop, is open at a
@@ -24,7 +26,7 @@ func TestP12SubxactOverflowBlocksHotStandby(t *testing.T) {
 		b.conf["primary_conninfo"] = "''"
 		b.configure()
 		b.launch()
-		l.eventually("b is consistent again", func() bool {
+		eventually.True(l.T, "b is consistent again", func() bool {
 			return strings.Count(b.log(), "consistent recovery state reached") == 2
 		})
 		refuses := func() bool {
@@ -37,7 +39,7 @@ func TestP12SubxactOverflowBlocksHotStandby(t *testing.T) {
 		b.conf["primary_conninfo"] = a.conninfo("b")
 		b.configure()
 		b.signal(syscall.SIGHUP)
-		l.eventually("b accepts connections", func() bool {
+		eventually.True(l.T, "b accepts connections", func() bool {
 			a.query("checkpoint")
 			return !refuses()
 		})

@@ -4,6 +4,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/pgctl/pgctl/internal/eventually"
 )
 
 // In a fast shutdown, WAL senders deliver the shutdown checkpoint before the postmaster exits. A standby with
@@ -24,7 +26,7 @@ func TestShutdownDeliversItsCheckpoint(t *testing.T) {
 		}
 		b.write("promote", "")
 		b.signal(syscall.SIGUSR1)
-		l.eventually("b accepts writes", func() bool {
+		eventually.True(l.T, "b accepts writes", func() bool {
 			_, err := b.tryQuery("insert into t values (0)")
 			return err == nil
 		})

@@ -3,6 +3,8 @@ package facts
 import (
 	"syscall"
 	"testing"
+
+	"github.com/pgctl/pgctl/internal/eventually"
 )
 
 const blockCommits = `'ANY 1 ("pgctl-nobody")'`
@@ -30,7 +32,7 @@ func TestP4SyncNamesChangeIsNotAtomic(t *testing.T) {
 		if l.major < 19 { // from then on, a reload releases commits without waiting for a reply
 			w.mustBlock()
 		}
-		l.eventually("the commit returns", func() bool {
+		eventually.True(l.T, "the commit returns", func() bool {
 			c.acknowledge(before)
 			return w.finished()
 		})
@@ -50,9 +52,9 @@ func TestP4CheckpointerDecidesWhetherToWait(t *testing.T) {
 		a.commit(1).mustSucceed()
 		a.thaw(checkpointer)
 		client := a.connect("")
-		a.eventually("commits wait", func() bool {
+		eventually.True(a.T, "commits wait", func() bool {
 			w := client.execAsync("insert into t values (2)")
-			l.eventually("an outcome", func() bool {
+			eventually.True(l.T, "an outcome", func() bool {
 				return w.finished() ||
 					a.query("select count(*) from pg_stat_activity where wait_event = 'SyncRep'") != "0"
 			})

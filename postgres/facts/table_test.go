@@ -8,12 +8,15 @@ import (
 	"sync"
 	"testing"
 	"unicode/utf8"
+
+	"github.com/pgctl/pgctl/model"
 )
 
 // table collects the outcome of each fact on each version.
 type table struct {
 	sync.Mutex
-	rows []*row
+	rows     []*row
+	versions []model.PostgresVersion // the columns
 }
 
 var results table
@@ -27,9 +30,10 @@ type row struct {
 }
 
 // rowFor returns the row of a fact, adding it if necessary.
-func (t *table) rowFor(fact string) *row {
+func (t *table) rowFor(fact string, versions []model.PostgresVersion) *row {
 	t.Lock()
 	defer t.Unlock()
+	t.versions = versions
 	for _, r := range t.rows {
 		if r.fact == fact { // a test that is run more than once
 			return r
@@ -80,7 +84,7 @@ func (t *table) print(w io.Writer) {
 	}
 	line := func(fact string, cell func(version string) string) {
 		fmt.Fprintf(w, "%-*s", wide, fact)
-		for _, v := range installed() {
+		for _, v := range t.versions {
 			fmt.Fprintf(w, "  %-7s", cell(v.Version))
 		}
 		fmt.Fprintln(w)

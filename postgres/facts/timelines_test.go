@@ -7,6 +7,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/pgctl/pgctl/internal/eventually"
 )
 
 // P2. Two standbys promoted from the same history choose the same timeline ID. A standby of one can then
@@ -45,7 +47,7 @@ func TestP2PromotionsChooseSameTimeline(t *testing.T) {
 		// d's end of WAL falls in the middle of one of c's records.
 		garbage := regexp.MustCompile(
 			`incorrect prev-link|invalid resource manager ID|invalid contrecord length|invalid record length .* got [1-9]`)
-		l.eventually("d finds an invalid record", func() bool { return garbage.MatchString(d.log()) })
+		eventually.True(l.T, "d finds an invalid record", func() bool { return garbage.MatchString(d.log()) })
 		l.consistently("d is stuck", func() bool { return d.replayed() == oldEnd })
 		equal(l, "d has c's row", d.countRows(4000), "0")
 	})
@@ -69,7 +71,7 @@ func TestP2DuplicateTimelinesMix(t *testing.T) {
 			s.freezeBgwriter().promote()
 			s.query("checkpoint")
 		}
-		l.eventually("both flush positions are equal", func() bool {
+		eventually.True(l.T, "both flush positions are equal", func() bool {
 			if b.flushLSN() < c.flushLSN() {
 				b.query("checkpoint")
 			} else if c.flushLSN() < b.flushLSN() {

@@ -5,93 +5,49 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/testport"
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 	"github.com/pgctl/pgctl/postgres/source"
 )
 
 const password = "a secret's \\ word"
 
 // testServer is a PostgreSQL with the superuser postgres.
-type testServer struct {
-	*testing.T
-	bin, dir string
-	port     int
-}
-
-func installed() []string {
-	return filepath.SplitList(cmp.Or(os.Getenv("PGCTL_TEST_POSTGRES"), "/usr/lib/postgresql/15/bin"))
-}
-
-func newest() string { return installed()[len(installed())-1] }
-
-func (s testServer) try(input string, args ...string) (string, error) {
-	args[0] = filepath.Join(s.bin, args[0])
-	if os.Getuid() == 0 {
-		args = append([]string{"runuser", "-u", "postgres", "--"}, args...)
-	}
-	cmd := exec.Command(args[0], args[1:]...)
-	cmd.Dir = s.dir
-	cmd.Stdin = strings.NewReader(input)
-	cmd.Env = append(os.Environ(), "PGHOST="+s.dir, "PGPORT="+strconv.Itoa(s.port), "PGCLIENTENCODING=UTF8")
-	out, err := cmd.CombinedOutput()
-	return strings.TrimSpace(string(out)), err
-}
-
-func (s testServer) run(input string, args ...string) string {
-	s.Helper()
-	out, err := s.try(input, args...)
-	if err != nil {
-		s.Fatalf("%v: %v\n%s", args, err, out)
-	}
-	return out
-}
+type testServer struct{ *pgtest.Server }
 
 // as runs a script as a role, in the database of the same name.
 func (s testServer) as(role, script string) string {
-	s.Helper()
-	return s.run(script, "psql", "-XAtq", "-v", "ON_ERROR_STOP=1", "-U", role)
+	return s.SQL(script, "--username="+role, "--dbname="+role)
 }
 
 func (s testServer) server(role string) Server {
 	return Server{
-		[]model.Address{{Host: "127.0.0.1", Port: s.port}}, source.Login{User: role, Password: password, SSLMode: "disable"},
+		[]model.Address{{Host: "127.0.0.1", Port: s.Port}}, source.Login{User: role, Password: password, SSLMode: "disable"},
 	}
 }
 
-func (s testServer) start() {
-	s.run("", "pg_ctl", "-D", "data", "-l", "log", "start", "-o", "-h 127.0.0.1 -k "+s.dir+" -c fsync=off "+
-		"-c log_statement=ddl "+
-		"-c wal_level=logical -c max_prepared_transactions=1 -c wal_retrieve_retry_interval=100ms -c shared_buffers=16MB")
-}
-
-func startServer(t *testing.T, bin string) testServer {
-	dir, err := os.MkdirTemp("", "pgctl-logical-")
-	if err := cmp.Or(err, os.Chmod(dir, 0o777)); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	s := testServer{t, bin, dir, testport.Reserve(t)}
-	s.run("", "initdb", "-D", "data", "-U", "postgres", "-E", "UTF8", "--locale=C", "--no-sync", "--auth-host=md5")
-	s.start()
+func startServer(t *testing.T, name string, version model.PostgresVersion) testServer {
+	s := pgtest.Start(t, pgtest.Options{
+		Version: version, Name: name, TCP: true, InitDB: []string{"--auth-host=md5"},
+		Settings: []string{
+			"log_statement=ddl", "wal_level=logical", "max_prepared_transactions=1", "wal_retrieve_retry_interval=100ms",
+			"shared_buffers=16MB",
+		},
+	})
 	t.Cleanup(func() {
-		s.run("", "pg_ctl", "-D", "data", "stop", "-m", "immediate")
-		if log, _ := os.ReadFile(dir + "/log"); strings.Contains(string(log), "a secret") {
+		if strings.Contains(s.Log(), "a secret") {
 			t.Error("the log has a password")
-		} else if t.Failed() {
-			t.Logf("%s", log[max(0, len(log)-600):])
 		}
 	})
-	s.as("postgres", "set log_statement = none; alter role postgres password "+literal(password))
-	return s
+	s.SQL("set log_statement = none; alter role postgres password " + literal(password))
+	return testServer{s}
 }
 
 // testLink has the database app, whose owner app can replicate and is no superuser.
@@ -102,9 +58,9 @@ type testLink struct {
 	baseline Baseline
 }
 
-func newLink(t *testing.T, bin, role, schema string) *testLink {
+func newLink(t *testing.T, version model.PostgresVersion, role, schema string) *testLink {
 	t.Parallel()
-	l := &testLink{t: t, from: startServer(t, bin), to: startServer(t, newest())}
+	l := &testLink{t: t, from: startServer(t, "from", version), to: startServer(t, "to", pgtest.Newest(t))}
 	l.from.as("postgres", "set log_statement = none; create role app login replication password "+literal(password)+
 		"; create database app owner app;")
 	l.from.as("app", schema)
@@ -129,7 +85,7 @@ func (l *testLink) tryCopy(dataOnly bool, report func(Progress)) (notes []string
 	options := CopyOptions{Jobs: 2, Dir: l.t.TempDir(), DataOnly: dataOnly}
 	for _, s := range []testServer{l.from, l.to} {
 		major, _ := strconv.Atoi(s.as("postgres", "select current_setting('server_version_num')::int / 10000"))
-		options.Installed = append(options.Installed, model.PostgresVersion{Major: major, Bin: s.bin})
+		options.Installed = append(options.Installed, model.PostgresVersion{Major: major, Bin: s.Version.Bin})
 	}
 	l.baseline, notes, err = l.Copy(l.t.Context(), options, report)
 	return notes, err
@@ -151,14 +107,14 @@ func (l *testLink) follow() {
 
 func (l *testLink) await(ok func(Status) bool) {
 	l.t.Helper()
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
+	eventually.NoError(l.t, "the status of the link", func() error {
 		s, err := l.Check(l.t.Context(), l.baseline)
-		if l.must(err); ok(s) {
-			return
-		} else if time.Now().After(deadline) {
-			l.t.Fatalf("%+v", s)
+		l.must(err)
+		if !ok(s) {
+			return fmt.Errorf("%+v", s)
 		}
-	}
+		return nil
+	})
 }
 
 // cutOver calls late between the preparation and the end.
@@ -218,7 +174,7 @@ func TestThereAndBack(t *testing.T) {
 	cache, _ := os.UserCacheDir()
 	for name, candidates := range map[string][]string{
 		"12":        {"/var/cache/pgctl-test-oldest/bin", cache + "/pgctl/postgres-oldest/bin"},
-		"oldest":    installed()[:1],
+		"oldest":    {pgtest.Oldest(t).Bin},
 		"latest 15": {os.Getenv("PGCTL_TEST_LATEST_15")},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -226,7 +182,8 @@ func TestThereAndBack(t *testing.T) {
 			if at < 0 {
 				t.Skip("this version is not installed; see docs/CONTRIBUTING.md")
 			}
-			l := newLink(t, candidates[at], "app", string(schema)+`alter role app set search_path = public, "a, b";
+			version := model.PostgresVersion{Bin: candidates[at]}
+			l := newLink(t, version, "app", string(schema)+`alter role app set search_path = public, "a, b";
 				alter database app set work_mem = '5MB'; alter database app set datestyle = 'SQL, DMY';
 				alter database app set intervalstyle = sql_standard; alter database app set extra_float_digits = 0;`)
 			l.from.as("postgres", `\c app
@@ -254,7 +211,7 @@ const plainSchema = `create table t (id int primary key, v int); insert into t v
 		create function f() returns int as 'select 1' language sql;`
 
 func TestFingerprint(t *testing.T) {
-	l := newLink(t, installed()[0], "app", plainSchema)
+	l := newLink(t, pgtest.Oldest(t), "app", plainSchema)
 	c, err := l.From.dial(t.Context(), "app", connectForRows(1<<20))
 	l.must(err)
 	defer c.close()
@@ -289,7 +246,7 @@ func TestFingerprint(t *testing.T) {
 }
 
 func TestCutoverRefusals(t *testing.T) {
-	l := newLink(t, installed()[0], "app", plainSchema)
+	l := newLink(t, pgtest.Oldest(t), "app", plainSchema)
 	l.copy(false)
 	refuses := func(o CutoverOptions, side testServer, sql, want string) {
 		t.Helper()
@@ -327,17 +284,17 @@ func TestCutoverRefusals(t *testing.T) {
 	}
 
 	l.copy(false)
-	l.from.run("", "pg_ctl", "-D", "data", "stop")
-	l.must(os.WriteFile(l.from.dir+"/data/standby.signal", nil, 0o644))
-	l.from.start()
-	l.from.run("", "pg_ctl", "-D", "data", "promote")
+	l.from.Stop()
+	l.must(os.WriteFile(l.from.Data+"/standby.signal", nil, 0o644))
+	l.from.Start()
+	l.from.Run("pg_ctl", "promote")
 	l.await(func(s Status) bool { return s.FromTimeline != l.baseline.FromTimeline })
 	l.from.as("postgres", "create database added")
 	l.await(func(s Status) bool { return strings.Contains(s.Broken, "added") })
 }
 
 func TestMirrorHasTheSameRoles(t *testing.T) {
-	l := newLink(t, installed()[0], "postgres",
+	l := newLink(t, pgtest.Oldest(t), "postgres",
 		plainSchema+"alter table t enable row level security, force row level security")
 	survey, _ := Inspect(t.Context(), l.from.server("app"), nil)
 	if !strings.Contains(fmt.Sprint(survey.Obstacles), "public.t") {

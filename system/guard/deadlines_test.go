@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -192,7 +193,7 @@ func TestControlGroup(t *testing.T) {
 		t.Skipf("needs a writable cgroup v2 hierarchy: %v", err)
 	}
 	t.Cleanup(func() {
-		waitFor(t, "the group is removed", func() bool { return os.Remove(root+group) == nil })
+		eventually.True(t, "the group is removed", func() bool { return os.Remove(root+group) == nil })
 		_ = os.Remove(filepath.Dir(root + group))
 	})
 	if _, err := os.Stat(root + group + "/cgroup.kill"); err != nil {
@@ -212,7 +213,7 @@ func TestControlGroup(t *testing.T) {
 	copy(r.Cgroup[:], group)
 	w := newFixture(t)
 	w.guard.killer.killCgroup(&r)
-	waitFor(t, "the postmaster is killed", func() bool { return s.alive() == 3 })
+	eventually.True(t, "the postmaster is killed", func() bool { return s.alive() == 3 })
 }
 
 func itoa(n int) string { return string(appendNumber(nil, uint64(n))) }

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -108,7 +109,7 @@ func startPostmaster(t *testing.T, name string, incarnation model.Incarnation) *
 	})
 	pid := s.command.Process.Pid
 	s.family = []int{pid}
-	waitFor(t, "the children have started", func() bool {
+	eventually.True(t, "the children have started", func() bool {
 		text, _ := os.ReadFile(bin + "/pids")
 		return len(strings.Fields(string(text))) == 3
 	})
@@ -151,19 +152,10 @@ func (s *fakePostmaster) alive() (n int) {
 	return n
 }
 
-func waitFor(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); !ok(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
-}
-
 // awaitKilled polls the guard until all processes of s have exited.
 func (w *fixture) awaitKilled(t *testing.T, s *fakePostmaster) {
 	t.Helper()
-	waitFor(t, s.Name+" is killed", func() bool {
+	eventually.True(t, s.Name+" is killed", func() bool {
 		w.poll(t)
 		return s.alive() == 0
 	})

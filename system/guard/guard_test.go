@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/pgctl/pgctl/internal/eventually"
 )
 
 // All processes of an instance are killed at its deadline and not before. Other instances are unaffected.
@@ -49,7 +51,7 @@ func TestKillsOrphans(t *testing.T) {
 	if err := unix.Kill(s.Postmaster, unix.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "the postmaster is gone", func() bool { return s.alive() < 4 })
+	eventually.True(t, "the postmaster is gone", func() bool { return s.alive() < 4 })
 	other := exec.Command(s.command.Path, "-c", "sleep 1002") // a backend that the postmaster left behind
 	other.Dir = s.Directory
 	if err := other.Start(); err != nil {
@@ -58,7 +60,7 @@ func TestKillsOrphans(t *testing.T) {
 	w.arm(t, s, -time.Millisecond)
 	ended := make(chan error, 1)
 	go func() { ended <- other.Wait() }()
-	waitFor(t, "the backend is killed", func() bool {
+	eventually.True(t, "the backend is killed", func() bool {
 		w.poll(t)
 		select {
 		case <-ended:
@@ -280,13 +282,13 @@ func TestRunStopsOnCancel(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- w.guard.Run(ctx) }()
-	waitFor(t, "a heartbeat arrives", func() bool { return w.daemon.CheckAlive() == nil })
+	eventually.True(t, "a heartbeat arrives", func() bool { return w.daemon.CheckAlive() == nil })
 	cancel()
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
 	w.guard = nil
-	waitFor(t, "the heartbeat times out", func() bool { return w.daemon.CheckAlive() != nil })
+	eventually.True(t, "the heartbeat times out", func() bool { return w.daemon.CheckAlive() != nil })
 }
 
 func TestArmingWakesAnIdleGuard(t *testing.T) {

@@ -11,23 +11,14 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/pgctl/pgctl/internal/eventually"
 )
 
 var (
 	local       Local
 	environment = []string{"PATH=/usr/bin:/bin"}
 )
-
-func waitFor(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for range 2000 {
-		if done() {
-			return
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
-	t.Fatalf("timed out waiting for %s", what)
-}
 
 func TestProcessLifecycle(t *testing.T) {
 	dir := t.TempDir()
@@ -50,8 +41,8 @@ func TestProcessLifecycle(t *testing.T) {
 	if err := local.Signal(pid, started, syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "exit", func() bool { return !local.Alive(pid, started) })
-	waitFor(t, "reaping", func() bool { _, err := readStat(pid); return err != nil })
+	eventually.True(t, "exit", func() bool { return !local.Alive(pid, started) })
+	eventually.True(t, "reaping", func() bool { _, err := readStat(pid); return err != nil })
 }
 
 func TestTimerSlackIsNotInherited(t *testing.T) {
@@ -63,7 +54,7 @@ func TestTimerSlackIsNotInherited(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		waitFor(t, "exit", func() bool { return !local.Alive(pid, started) })
+		eventually.True(t, "exit", func() bool { return !local.Alive(pid, started) })
 		if text, err := os.ReadFile(log); err != nil || string(text) != want {
 			t.Errorf("slack %s: timerslack_ns = %q, %v", slack, text, err)
 		}
@@ -105,12 +96,12 @@ func TestFindAndKillAll(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "postmaster.pid"), pidfile, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "Find to succeed", func() bool {
+	eventually.True(t, "Find to succeed", func() bool {
 		found, at, status, ok := local.Find(dir)
 		return ok && found == pid && at == started && status == "ready"
 	})
 	var victims []stat
-	waitFor(t, "all descendants", func() bool {
+	eventually.True(t, "all descendants", func() bool {
 		victims, err = processTree(resolve(dir), map[int]bool{})
 		return err == nil && len(victims) == 3
 	})
@@ -146,15 +137,15 @@ func TestTerminateConnecting(t *testing.T) {
 	}
 	t.Cleanup(func() {
 		_ = local.KillAll(context.Background(), dir)
-		waitFor(t, "exit", func() bool { return !local.Alive(pid, started) })
+		eventually.True(t, "exit", func() bool { return !local.Alive(pid, started) })
 	})
 	file := fmt.Sprintf("%d\n%s\n0\n5432\n/tmp\n\n0\nready\n", pid, dir)
 	if err := os.WriteFile(filepath.Join(dir, "postmaster.pid"), []byte(file), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "two children", func() bool { return len(children(pid)) == 2 })
+	eventually.True(t, "two children", func() bool { return len(children(pid)) == 2 })
 	ended := local.TerminateConnecting(dir)
-	waitFor(t, "one child", func() bool { return len(children(pid)) == 1 })
+	eventually.True(t, "one child", func() bool { return len(children(pid)) == 1 })
 	if left := children(pid)[0]; len(ended) != 1 || ended[left.pid] != 0 || title(left.pid) != "sleep\x001000" {
 		t.Errorf("terminated %v, remaining %q", ended, title(left.pid))
 	}

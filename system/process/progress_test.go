@@ -5,7 +5,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
-	"time"
+
+	"github.com/pgctl/pgctl/internal/eventually"
 )
 
 // Progress counts the I/O of a process that has the startup process's title and runs in the data directory.
@@ -25,17 +26,12 @@ func TestProgress(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = c.Process.Signal(os.Kill); _ = c.Wait() }()
-	var first uint64
-	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(5 * time.Millisecond) {
-		now := (Local{}).Progress(dir)
-		if first > 0 && now > first {
-			break
-		}
-		first = max(first, now)
-		if time.Now().After(deadline) {
-			t.Fatalf("no progress seen: %d", now)
-		}
-	}
+	var seen uint64
+	eventually.True(t, "progress", func() bool {
+		before := seen
+		seen = max(seen, Local{}.Progress(dir))
+		return before > 0 && seen > before
+	})
 	if other := (Local{}).Progress(t.TempDir()); other != 0 {
 		t.Errorf("another directory shows %d", other)
 	}

@@ -10,11 +10,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/system/volume"
 	"github.com/pgctl/pgctl/system/volume/volumetest"
@@ -365,11 +365,7 @@ func TestFsyncSurvivesPowerLoss(t *testing.T) {
 	}
 	f.must(unix.Unmount(f.path(v, ".."), unix.MNT_DETACH))
 	// The disk is busy until the kernel has released the volume's loop device.
-	for deadline := time.Now().Add(time.Minute); unix.Unmount(f.disk.Dir, 0) != nil; time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("the disk stays busy")
-		}
-	}
+	eventually.NoError(t, "the disk is unmounted", func() error { return unix.Unmount(f.disk.Dir, 0) })
 	if err := f.store.Mount(t.Context(), v); err == nil {
 		t.Fatal("mounted a volume whose disk is missing")
 	}

@@ -19,6 +19,8 @@ import (
 	"filippo.io/age"
 	"github.com/miekg/dns"
 
+	"github.com/pgctl/pgctl/internal/eventually"
+	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/raftstore"
@@ -142,6 +144,7 @@ func freeAddress() string {
 
 // startTool runs named or unbound with a configuration until the test ends.
 func startTool(t *testing.T, dir, name, config string, flags ...string) {
+	testscope.NeedsServer(t)
 	path, err := harness.NetworkTool(name)
 	if err != nil {
 		t.Skip(err)
@@ -176,15 +179,10 @@ func question(name string, recordType uint16) *dns.Msg {
 	return new(dns.Msg).SetQuestion(dns.Fqdn(name), recordType)
 }
 
-func eventually(t *testing.T, what string, condition func() error) {
-	t.Helper()
-	check(t, harness.Poll(t.Context(), time.Minute, what, func(context.Context) error { return condition() }))
-}
-
 // await queries server until the sorted summary of its response is want.
 func await(t *testing.T, network, server, name string, recordType uint16, want string) {
 	t.Helper()
-	eventually(t, name+" to be "+want, func() error {
+	eventually.NoError(t, name+" to be "+want, func() error {
 		reply, _, err := (&dns.Client{Net: network}).Exchange(question(name, recordType), server)
 		if err == nil && summary(reply, true) != want {
 			err = errors.New(summary(reply, true))

@@ -19,6 +19,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/node/service"
@@ -79,7 +80,7 @@ func (in installation) publisher() service.Service {
 
 func (in installation) awaitEvent(t *testing.T, cluster, text string) {
 	t.Helper()
-	eventually(t, "an event with "+text, func() error {
+	eventually.NoError(t, "an event with "+text, func() error {
 		events := in.State().Events(raftstore.EventFilter{Cluster: cluster})
 		for _, e := range events {
 			if strings.Contains(e.Message, text) {

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/discovery/vip"
@@ -105,13 +106,11 @@ func (n *network) run(command ...string) string {
 	return string(out)
 }
 
-func (n *network) eventually(what string, cond func() bool) {
+func (n *network) await(what string, cond func() bool) {
 	n.Helper()
-	for deadline := time.Now().Add(waitTimeout); !cond(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			n.Fatalf("timed out waiting until %s\n%s%+v", what, n.ip("address"), slices.Collect(n.store.State().Clusters()))
-		}
-	}
+	eventually.TrueOrShow(n.T, what, cond, func() any {
+		return []any{n.ip("address"), slices.Collect(n.store.State().Clusters())}
+	})
 }
 
 func (n *network) apply(commands ...raftstore.Command) {
@@ -144,7 +143,7 @@ func (n *network) connect() {
 	n.Cleanup(func() { n.ip("link delete eth0") })
 
 	n.store = apitest.NewStore(n)
-	n.eventually("the link is ready", func() bool {
+	n.await("the link is ready", func() bool {
 		both := n.ip("address show eth0") + n.ipIn(n.rival, "address show eth0")
 		return strings.Count(both, "state UP") == 2 &&
 			(!n.is6() || strings.Count(both, "scope link") == 2 && !strings.Contains(both, "tentative"))
@@ -194,7 +193,7 @@ func (n *network) addCluster(name string, fixed ...string) {
 
 func (n *network) waitForOutcome(name, want string) {
 	n.Helper()
-	n.eventually(name+" has "+want, func() bool {
+	n.await(name+" has "+want, func() bool {
 		c, _ := n.store.State().Cluster(name)
 		return strings.Contains(fmt.Sprint(c.Status.VirtualIPs, c.Status.VirtualIPError), want)
 	})
@@ -262,7 +261,7 @@ func (n *network) checkMoves() {
 	misdirect()
 	stop := startHolder()
 	n.setPrimary("shop", model.Promoting, "here0000")
-	n.eventually("the address is added and announced", func() bool { return held() && announced() })
+	n.await("the address is added and announced", func() bool { return held() && announced() })
 	if route := n.ip("route get " + n.address(12)); !strings.Contains(route, "src "+n.address(1)+" ") {
 		n.Errorf("outgoing connections use the virtual IP: %s", route)
 	}
@@ -272,7 +271,7 @@ func (n *network) checkMoves() {
 
 	misdirect()
 	n.ipIn(n.rival, "address add "+n.cidr(11)+" dev eth0")
-	n.eventually("the address is defended", announced)
+	n.await("the address is defended", announced)
 	if e := <-events; e.Kind != "vip.conflict" || !strings.Contains(e.Message, "02:00:00:00:00:02") {
 		n.Errorf("event = %+v", e)
 	}
@@ -281,7 +280,7 @@ func (n *network) checkMoves() {
 	n.setPrimary("shop", model.Recruiting, "")
 	for _, primary := range []model.Incarnation{"here0000", "there000"} { // shows that the holder has seen the election
 		n.setPrimary("late", model.Promoting, primary)
-		n.eventually("another cluster's address moves", func() bool { return has(n.address(12)) == (primary == "here0000") })
+		n.await("another cluster's address moves", func() bool { return has(n.address(12)) == (primary == "here0000") })
 	}
 	if !held() {
 		n.Error("the address was removed during the election")
@@ -292,7 +291,7 @@ func (n *network) checkMoves() {
 	default:
 	}
 	n.setPrimary("shop", model.Promoting, "there000")
-	n.eventually("the address is removed", func() bool { return !held() })
+	n.await("the address is removed", func() bool { return !held() })
 	if out := <-client; !strings.Contains(out, "reset by peer") {
 		n.Errorf("the waiting client got %q, want a reset", out)
 	}

@@ -6,10 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
-	"os/exec"
-	"os/user"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,18 +17,19 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/pgview"
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/monitor"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/postgres/control"
-	"github.com/pgctl/pgctl/system/process"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 // testServer is a PostgreSQL instance with the database app. It listens only on a Unix socket.
 type testServer struct {
 	*testing.T
-	pg         *control.Instance
-	credential *syscall.Credential
+	pg     *control.Instance
+	server *pgtest.Server
 }
 
 func (s testServer) must(err error) {
@@ -42,73 +39,19 @@ func (s testServer) must(err error) {
 	}
 }
 
+// startServer starts a server whose autovacuum does nothing.
 func startServer(t *testing.T, version model.PostgresVersion) testServer {
-	s := testServer{T: t}
-	dir, err := os.MkdirTemp("", "advice") // unlike TempDir, short enough for a socket
-	s.must(err)
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	s.pg, err = control.New(control.Options{
-		Data: dir, Name: "shop-0", Incarnation: "aaaaaaaa", Version: version, SocketDir: dir, Port: 5432,
-		Processes: process.Local{}, Log: slog.New(slog.DiscardHandler),
-	})
-	s.must(err)
-	s.must(os.MkdirAll(s.pg.Dir(), 0o755))
-	if os.Getuid() == 0 {
-		owner, err := user.Lookup("postgres")
-		s.must(err)
-		uid, _ := strconv.Atoi(owner.Uid)
-		gid, _ := strconv.Atoi(owner.Gid)
-		s.credential = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
-		s.must(os.Chown(dir, uid, gid))
-		s.must(os.Chown(s.pg.Dir(), uid, gid))
-	}
-	s.run("initdb", s.pg.PGData(), "-U", "pgctl", "-A", "trust", "-E", "UTF8", "--no-locale", "--no-sync")
-	s.start(s.pg.PGData(), "5432")
-	s.await("PostgreSQL runs", s.runs)
-	s.session("postgres", "create database app")
-	return s
-}
-
-func (s testServer) command(program, data string, args ...string) *exec.Cmd {
-	c := exec.Command(filepath.Join(s.pg.Version.Bin, program), append([]string{"-D", data}, args...)...)
-	c.Dir = "/"
-	c.SysProcAttr = &syscall.SysProcAttr{Credential: s.credential}
-	return c
-}
-
-func (s testServer) run(program, data string, args ...string) {
-	s.Helper()
-	if out, err := s.command(program, data, args...).CombinedOutput(); err != nil {
-		s.Fatalf("%s: %v\n%s", program, err, out)
-	}
-}
-
-// start runs a postmaster whose autovacuum does nothing.
-func (s testServer) start(data, port string) {
-	postmaster := s.command("postgres", data, "-k", s.pg.SocketDir, "-p", port, "--listen_addresses=", "--fsync=off",
-		"--autovacuum_naptime=1d", "--autovacuum_freeze_max_age=2000000000", "--max_prepared_transactions=1",
-		"--wal_level=logical", "--hot_standby_feedback=on", "--wal_receiver_status_interval=1")
-	s.must(postmaster.Start())
-	ended := make(chan error, 1)
-	go func() { ended <- postmaster.Wait() }()
-	s.Cleanup(func() {
-		s.must(s.pg.Processes.KillAll(context.Background(), data))
-		<-ended
-	})
-}
-
-func (s testServer) runs() bool {
-	_, err := surveyServer(s.Context(), s.pg)
-	return err == nil
+	server, pg := pgtest.StartForAgent(t, pgtest.Options{Version: version, Name: "shop-0", Settings: []string{
+		"autovacuum_naptime=1d", "autovacuum_freeze_max_age=2000000000", "max_prepared_transactions=1",
+		"wal_level=logical", "hot_standby_feedback=on", "wal_receiver_status_interval=1",
+	}})
+	server.SQL("create database app")
+	return testServer{T: t, pg: pg, server: server}
 }
 
 func (s testServer) await(what string, holds func() bool) {
 	s.Helper()
-	for deadline := time.Now().Add(time.Minute); !holds(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			s.Fatalf("waited in vain until %s: %+v", what, s.advise(0))
-		}
-	}
+	eventually.TrueOrShow(s.T, what, holds, func() any { return s.advise(0) })
 }
 
 // session runs statements in a new session, which stays open until the test ends.
@@ -162,14 +105,8 @@ func (s testServer) wantUnchecked(out api.ClusterAdvice, reason string) {
 	}
 }
 
-// TestPostgres runs on the oldest and the newest version.
 func TestPostgres(t *testing.T) {
-	all := control.Discover(t.Context(), append(filepath.SplitList(os.Getenv("PGCTL_TEST_POSTGRES")), control.BinDirs...))
-	if len(all) == 0 {
-		t.Fatal("no PostgreSQL from 15 on is installed")
-	}
-	slices.SortFunc(all, func(a, b model.PostgresVersion) int { return a.Major - b.Major })
-	for _, version := range slices.Delete(all, 1, max(len(all)-1, 1)) {
+	for _, version := range pgtest.Versions(t) {
 		t.Run(version.Version, func(t *testing.T) {
 			t.Parallel()
 			s := startServer(t, version)
@@ -396,20 +333,16 @@ func (s testServer) testVolume(sampler *monitor.Sampler) {
 // testSlotsAndWraparound abandons the slots of a standby and of a logical consumer, and skips 1.2 billion transactions.
 func (s testServer) testSlotsAndWraparound() {
 	conn := s.session("app")
-	standby := filepath.Join(s.pg.SocketDir, "standby")
-	s.run("pg_basebackup", standby, "-h", s.pg.SocketDir, "-p", "5432", "-U", "pgctl", "--checkpoint=fast", "--no-sync",
-		"--no-manifest", "--write-recovery-conf", "--create-slot", "--slot=dr")
-	s.start(standby, "5433")
+	standby := s.server.StartStandby("--create-slot", "--slot=dr")
 	s.await("the standby has sent feedback", func() (has bool) {
 		s.must(conn.QueryRow(s.Context(), "select xmin is not null from pg_replication_slots").Scan(&has))
 		return has
 	})
-	s.must(s.pg.Processes.KillAll(s.Context(), standby))
+	standby.Kill()
 	s.session("app", "create table q (a int)", "select pg_create_logical_replication_slot('cdc', 'pgoutput')")
-	s.run("pg_ctl", s.pg.PGData(), "stop")
-	s.run("pg_resetwal", s.pg.PGData(), "-x", strconv.Itoa(1150<<20)) // the first ID of a file in pg_xact
-	s.start(s.pg.PGData(), "5432")
-	s.await("PostgreSQL runs", s.runs)
+	s.server.Stop()
+	s.server.Run("pg_resetwal", "-D", s.pg.PGData(), "-x", strconv.Itoa(1150<<20)) // the first ID of a file in pg_xact
+	s.server.Start()
 	s.session("app", churn, flush, "vacuum q")
 
 	expect := func(want ...string) {

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/lab/harness"
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/features/logs"
@@ -87,13 +87,13 @@ func TestExportResumes(t *testing.T) {
 	awaitSaved := func() {
 		info, err := os.Stat(log)
 		logs.Must(t, err)
-		logs.Must(t, harness.Poll(t.Context(), time.Minute, "the saved position", func(context.Context) error {
+		eventually.NoError(t, "the saved position", func() error {
 			text, _ := os.ReadFile(filepath.Join(dir, logs.SettingHTTP+".json"))
 			if !strings.Contains(string(text), fmt.Sprintf(`"offset":%d}`, info.Size())) {
 				return fmt.Errorf("saved: %s", text)
 			}
 			return nil
-		}))
+		})
 	}
 
 	logs.AppendTo(t, log, logs.Numbered(0, 1200))

@@ -10,10 +10,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/instance"
@@ -101,18 +101,14 @@ func (f *fixture) cluster(name string) model.Cluster {
 	return c
 }
 
-func (f *fixture) eventually(what string, done func() bool) {
+func (f *fixture) await(what string, done func() bool) {
 	f.Helper()
-	for deadline := time.Now().Add(2 * time.Minute); !done(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			f.Fatalf("timed out waiting for %s; volumes: %+v", what, f.cluster("shop").Status.Volumes)
-		}
-	}
+	eventually.TrueOrShow(f.T, what, done, func() any { return f.cluster("shop").Status.Volumes })
 }
 
 func (f *fixture) awaitSize(name string, size int64) {
 	f.Helper()
-	f.eventually("a volume of "+model.FormatBytes(size), func() bool {
+	f.await("a volume of "+model.FormatBytes(size), func() bool {
 		u := f.Usage(name)
 		return len(u) == 1 && u[0].SizeBytes == size
 	})
@@ -120,7 +116,7 @@ func (f *fixture) awaitSize(name string, size int64) {
 
 func (f *fixture) awaitError(cluster, text string) {
 	f.Helper()
-	f.eventually("the error "+text, func() bool {
+	f.await("the error "+text, func() bool {
 		got := f.cluster(cluster).Status.Volumes.Errors[cluster+"-0"]
 		return strings.Contains(got, text) && (got == "") == (text == "")
 	})
@@ -156,10 +152,10 @@ func TestGrowth(t *testing.T) {
 	f.assign("shop", "aaaaaaaa")
 	f.must(volumetest.Allocate(filepath.Join(f.occupy("shop-0"), "table"), 3*gib/4))
 	f.awaitSize("shop-0", 2*gib)
-	f.eventually("the store to learn of it", func() bool { return f.cluster("shop").Status.Volumes.Grown["data"] == 2*gib })
+	f.await("the store to learn of it", func() bool { return f.cluster("shop").Status.Volumes.Grown["data"] == 2*gib })
 
 	f.assign("shop", "bbbbbbbb") // a reinitialization
-	f.eventually("room for a second copy", func() bool { return f.Usage("shop-0")[0].SizeBytes > 3*gib })
+	f.await("room for a second copy", func() bool { return f.Usage("shop-0")[0].SizeBytes > 3*gib })
 	f.assign("shop", "aaaaaaaa")
 
 	spec.AutoGrow = model.AutoGrow{}
@@ -198,7 +194,7 @@ func TestVolumeOutlivesItsMountAndItsInstance(t *testing.T) {
 		w.check(t.Context(), newSizeCache(f.DirectorySizes))
 	}
 	expectError := func(text string) {
-		f.eventually("the error "+text, func() bool {
+		f.await("the error "+text, func() bool {
 			check()
 			return strings.Contains(f.cluster("shop").Status.Volumes.Errors["shop-0"], text)
 		})
@@ -209,7 +205,7 @@ func TestVolumeOutlivesItsMountAndItsInstance(t *testing.T) {
 	f.must(os.Rename(record+".away", record))
 
 	f.apply(raftstore.DeleteCluster{Name: "shop"}, raftstore.PurgeCluster{Name: "shop"})
-	f.eventually("a check without errors", func() bool { check(); return w.states[model.DataVolume].err == nil })
+	f.await("a check without errors", func() bool { check(); return w.states[model.DataVolume].err == nil })
 	if !exists(pgdata) {
 		t.Fatal("a volume with data was not mounted and kept")
 	}
@@ -220,7 +216,7 @@ func TestVolumeOutlivesItsMountAndItsInstance(t *testing.T) {
 	}
 	f.CaughtUp = func() bool { return true }
 	f.start()
-	f.eventually("the empty volume to be removed", func() bool { return f.hasEvent("volume.removed") })
+	f.await("the empty volume to be removed", func() bool { return f.hasEvent("volume.removed") })
 	if files, err := os.ReadDir(pool); len(files) > 0 || err != nil || exists(record) || exists(f.Disks.Link("shop-0")) {
 		t.Errorf("the pool has %v, or the record or the link remains: %v", files, err)
 	}

@@ -25,6 +25,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/features/webhooks"
@@ -66,11 +67,7 @@ func (f fixture) do(status int, method, path, body string) string {
 
 func (f fixture) await(what string, holds func() bool) {
 	f.t.Helper()
-	for deadline := time.Now().Add(time.Minute); !holds(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			f.t.Fatalf("waited in vain until %s: %s", what, f.do(200, "GET", "/webhooks", ""))
-		}
-	}
+	eventually.TrueOrShow(f.t, what, holds, func() any { return f.do(200, "GET", "/webhooks", "") })
 }
 
 func (f fixture) row(owner model.Owner) raftstore.Webhook {
