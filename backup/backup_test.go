@@ -253,7 +253,7 @@ func TestReachedHistory(t *testing.T) {
 
 func TestRecoveryTargetSyntax(t *testing.T) {
 	wal := archive.WAL{History: model.TimelineHistory{{Timeline: 16, End: archive.OpenEnded}}, SegmentSize: segment}
-	s := new(job).targetSettings(route{wal: wal, stop: archive.Stop{Start: 2*segment - 40, End: 2 * segment}})
+	s := new(restorer).targetSettings(route{wal: wal, stop: archive.Stop{Start: 2*segment - 40, End: 2 * segment}})
 	if s["recovery_target_timeline"] != "16" || s["recovery_target_lsn"] != "0/1FFFD8" ||
 		!strings.Contains(s["restore_command"], "000000100000000000000001") {
 		t.Errorf("settings: %v", s)

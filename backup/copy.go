@@ -12,63 +12,124 @@ import (
 
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/internal/clock"
-	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/control"
 )
 
 // admissionTimeout is how long the source of a clone may take to add this host to its pg_hba.conf.
 const admissionTimeout = time.Minute
 
-// copyLive is like restore, with a base backup of a running primary instead of one from a repository.
-func (j *job) copyLive(ctx context.Context) (Update, error) {
-	result, err := j.copyFiles(ctx)
-	if err != nil {
-		return result, err
-	}
-	if err := checkCreatedTablespaces(j.dir); err != nil {
-		return result, err
-	}
+const stepConnect = "connecting to the source"
 
-	result.Reached, err = j.replay(ctx, j.dir, route{})
-	return result, err
+// Copy is like Restore, with a base backup of a running instance instead of one from a repository.
+type Copy struct {
+	Postgres
+	Layout
+	Handover
+	Conninfo string `json:"conninfo"`          // of a role with REPLICATION
+	DataDir  string `json:"dataDir,omitempty"` // of the source, whose blocks are shared if the file system can
+	Thin     *Thin  `json:"thin,omitempty"`
 }
 
-// copyFiles makes the working directory a base backup of a running instance.
-func (j *job) copyFiles(ctx context.Context) (result Update, err error) {
-	j.report(Update{Progress: "connecting to the source"})
-	source, err := j.connect(ctx, j.Conninfo)
+// Thin makes a copy share the blocks of its source, which is on the same host.
+type Thin struct {
+	Files   string `json:"files"`   // see control.OpenServed
+	Primary string `json:"primary"` // like Copy.Conninfo; the copy gets all that this has committed
+}
+
+func (Copy) name() string { return "copy" }
+
+func (c Copy) run(ctx context.Context, report func(RestoreUpdate)) error {
+	return c.Into(ctx, ".", report)
+}
+
+// Into makes the copy in dir, as a part of another child job. After a failure, the caller must clean dir.
+func (c Copy) Into(ctx context.Context, dir string, report func(RestoreUpdate)) error {
+	j, err := newRestorer(c.Postgres, c.Layout, restoreProgress(report))
 	if err != nil {
-		return result, err
+		return err
+	}
+	j.reflinked = c.Thin != nil
+	j.dir, err = filepath.Abs(dir)
+	if err != nil {
+		return err
+	}
+
+	result, err := c.copyFiles(ctx, j)
+	defer func() { report(result) }()
+	if err != nil {
+		return err
+	}
+	if err := checkCreatedTablespaces(j.dir); err != nil {
+		return err
+	}
+
+	result.Reached, err = j.replay(ctx, route{}, c.Handover)
+	return err
+}
+
+func (c Copy) copyFiles(ctx context.Context, j *restorer) (RestoreUpdate, error) {
+	j.report(Progress{Step: stepConnect})
+	source, err := connectOnceAdmitted(ctx, c.Conninfo)
+	if err != nil {
+		return RestoreUpdate{}, err
 	}
 	defer source.Close()
 
-	m := &meter{report: j.report, step: "copying"}
-	c := &datacopy.Copy{
-		Target:   datacopy.Target{Dir: j.dir, Link: j.link, Seed: j.Seed},
-		Source:   source,
-		Slot:     j.Slot,
-		Progress: m.addOf,
-		Durable:  j.Action == ActionStandby,
-	}
+	files := &datacopy.Copy{Source: source}
 	switch {
-	case j.Thin != nil:
-		c.Open = func(path string) (*os.File, error) { return control.OpenServed(j.Thin.Files, path) }
-		if err := j.catchUp(ctx, source); err != nil {
-			return result, err
+	case c.Thin != nil:
+		files.Open = func(path string) (*os.File, error) { return control.OpenServed(c.Thin.Files, path) }
+		if err := c.catchUp(ctx, source, j.report); err != nil {
+			return RestoreUpdate{}, err
 		}
-	case j.DataDir != "" && sharesBlocks(j.DataDir, j.dir):
-		c.Open = func(path string) (*os.File, error) { return os.Open(filepath.Join(j.DataDir, path)) }
-	case j.Action == ActionCopy: // a standby is tried even if it may not fit, and the daemon watches the disk
-		c.CheckSpace = func(missing int64) error { return checkSpace(j.dir, missing) }
+	case c.DataDir != "" && sharesBlocks(c.DataDir, j.dir):
+		files.Open = func(path string) (*os.File, error) { return os.Open(filepath.Join(c.DataDir, path)) }
+	default:
+		files.CheckSpace = func(missing int64) error { return checkSpace(j.dir, missing) }
 	}
+	return j.transfer(ctx, files)
+}
+
+// CopyStandby is the job that copies a running instance, and replays nothing. It is tried even if the data may not fit,
+// since the daemon watches the disk.
+type CopyStandby struct {
+	Layout
+	Conninfo string `json:"conninfo"` // of a role with REPLICATION
+	Slot     string `json:"slot"`     // see datacopy.Copy
+}
+
+func (CopyStandby) name() string { return "copy-standby" }
+
+func (c CopyStandby) run(ctx context.Context, report func(RestoreUpdate)) error {
+	j, err := newRestorer(Postgres{}, c.Layout, restoreProgress(report))
+	if err != nil {
+		return err
+	}
+
+	j.report(Progress{Step: stepConnect})
+	source, err := datacopy.Connect(ctx, c.Conninfo)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+
+	result, err := j.transfer(ctx, &datacopy.Copy{Source: source, Slot: c.Slot, Durable: true})
+	report(result)
+	return err
+}
+
+// transfer runs c, so that j.dir becomes a base backup of its source.
+func (j *restorer) transfer(ctx context.Context, c *datacopy.Copy) (result RestoreUpdate, err error) {
+	m := &meter{report: j.report, step: "copying"}
+	c.Target = datacopy.Target{Dir: j.dir, Link: j.link, Seed: j.Seed}
+	c.Progress = m.addOf
 
 	result.Fetched, result.Damage, err = c.Run(ctx)
 	if errors.Is(err, datacopy.ErrNoReflink) {
 		err = impossible(err).WithHint("without spec.clone.thin, the clone is a full copy")
 	}
-	result.Size = m.total
-	if c.Open != nil {
-		result.Size = 0 // none was read
+	if c.Open == nil { // otherwise nothing was read
+		result.Size = m.total
 	}
 	return result, err
 }
@@ -88,13 +149,13 @@ func sharesBlocks(pgdata, dir string) bool {
 	return from.Dev == to.Dev && datacopy.CanReflink(dir)
 }
 
-func (j *job) catchUp(ctx context.Context, source *datacopy.Session) error {
-	if j.Thin.Primary == j.Conninfo {
+func (c Copy) catchUp(ctx context.Context, source *datacopy.Session, report func(Progress)) error {
+	if c.Thin.Primary == c.Conninfo {
 		return nil
 	}
 
-	j.report(Update{Progress: "waiting for the standby to replay a checkpoint"})
-	primary, err := j.connect(ctx, j.Thin.Primary)
+	report(Progress{Step: "waiting for the standby to replay a checkpoint"})
+	primary, err := connectOnceAdmitted(ctx, c.Thin.Primary)
 	if err != nil {
 		return err
 	}
@@ -102,13 +163,13 @@ func (j *job) catchUp(ctx context.Context, source *datacopy.Session) error {
 	return source.CatchUp(ctx, primary)
 }
 
-func (j *job) connect(ctx context.Context, conninfo string) (*datacopy.Session, error) {
+func connectOnceAdmitted(ctx context.Context, conninfo string) (*datacopy.Session, error) {
 	const rejected = "28000" // invalid_authorization_specification
 	began := time.Now()
 	for {
 		s, err := datacopy.Connect(ctx, conninfo)
 		pgErr, ok := errors.AsType[*pgconn.PgError](err)
-		awaitsAdmission := ok && pgErr.Code == rejected && j.Action == ActionCopy
+		awaitsAdmission := ok && pgErr.Code == rejected
 		if !awaitsAdmission || time.Since(began) > admissionTimeout {
 			return s, err
 		}
@@ -116,11 +177,4 @@ func (j *job) connect(ctx context.Context, conninfo string) (*datacopy.Session, 
 			return s, err
 		}
 	}
-}
-
-func (j *job) scrub(ctx context.Context) (result Update, err error) {
-	m := &meter{report: j.report, step: "reading"}
-	rate, _ := model.ParseSize(j.Policy.MaxReadRate) // 0 if there is none
-	damage, verified, err := datacopy.Scrub(ctx, j.Bin, j.DataDir, datacopy.NewLimiter(rate), m.addOf)
-	return Update{Damage: damage, NoChecksums: !verified, Size: m.done}, err
 }

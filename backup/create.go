@@ -20,8 +20,49 @@ import (
 // archiveTimeout is how long a finished backup waits for the next of its segments to be archived.
 const archiveTimeout = 10 * time.Minute
 
-// create takes a base backup of the instance in DataDir. If it fails, the next one resumes from what it has stored.
-func (j *job) create(ctx context.Context) (result Update, err error) {
+// Create is the job that takes a base backup. If it fails, the next one resumes from what it has stored.
+type Create struct {
+	Location
+	Instance string `json:"instance"`
+	Conninfo string `json:"conninfo"` // of a role with REPLICATION
+	DataDir  string `json:"dataDir"`
+	Manifest []byte `json:"manifest"`
+
+	Full  bool   `json:"full,omitempty"`  // use no block of a complete backup
+	Keep  bool   `json:"keep,omitempty"`  // see model.BaseBackup
+	After string `json:"after,omitempty"` // the last ID in the other repository, which the new one must follow
+	// AcceptDamage lists the backup even if it has pages with invalid checksums.
+	AcceptDamage bool `json:"acceptDamage,omitempty"`
+
+	MaxReadRate   string    `json:"maxReadRate,omitempty"` // sizes per second, as in model.Backup
+	MaxUploadRate string    `json:"maxUploadRate,omitempty"`
+	KeepWAL       model.LSN `json:"keepWAL,omitempty"` // see Expire
+}
+
+func (Create) name() string { return "create" }
+
+func (c Create) run(ctx context.Context, report func(CatalogUpdate)) error {
+	raiseMemoryLimit()
+	both, err := c.openReachable()
+	if err != nil {
+		return err
+	}
+	both.repository.keepWAL = c.KeepWAL
+
+	j := &creator{Create: c, repositories: both, report: catalogProgress(report)}
+	result, err := j.create(ctx, func() { report(CatalogUpdate{NeedsWAL: true}) })
+	return both.repository.reportCatalog(report, result, err)
+}
+
+// creator carries out a Create.
+type creator struct {
+	Create
+	repositories
+	report func(Progress)
+}
+
+// create calls requestWAL once all that the backup lacks is the primary's current segment.
+func (j *creator) create(ctx context.Context, requestWAL func()) (result Summary, err error) {
 	defer func() {
 		if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) { // WAL needs the room more
 			err = errors.Join(err, j.repository.discardUnfinished())
@@ -31,7 +72,7 @@ func (j *job) create(ctx context.Context) (result Update, err error) {
 	if _, err := j.repository.probe(); err != nil {
 		return result, err
 	}
-	j.report(Update{Progress: "reading the index of the last backup"})
+	j.report(Progress{Step: "reading the index of the last backup"})
 	base, err := j.repository.loadBase(ctx, j.Full)
 	if err != nil {
 		return result, err
@@ -57,7 +98,8 @@ func (j *job) create(ctx context.Context) (result Update, err error) {
 
 	b.Finished = time.Now().UTC()
 	b.Stored = j.repository.written.Load()
-	j.report(Update{Progress: "waiting for WAL to be archived", NeedsWAL: true})
+	j.report(Progress{Step: "waiting for WAL to be archived"})
+	requestWAL()
 	if err := j.awaitWAL(ctx, b); err != nil {
 		return result, err
 	}
@@ -77,14 +119,14 @@ func (r *Repository) nextID(ctx context.Context, latest string) (string, error) 
 }
 
 // readInstance stores the files between the start and the end of a backup, and completes b.
-func (j *job) readInstance(ctx context.Context, b *record, base *base) error {
+func (j *creator) readInstance(ctx context.Context, b *record, base *base) error {
 	session, err := datacopy.Connect(ctx, j.Conninfo)
 	if err != nil {
 		return err
 	}
 	defer session.Close()
 
-	j.report(Update{Progress: "waiting for a checkpoint"})
+	j.report(Progress{Step: "waiting for a checkpoint"})
 	b.Start, err = session.StartBackup(ctx, "pgctl "+b.ID)
 	if err != nil {
 		return err
@@ -104,14 +146,14 @@ func (j *job) readInstance(ctx context.Context, b *record, base *base) error {
 }
 
 // storeFiles stores the blocks that base lacks and the index of all, and describes them in b.
-func (j *job) storeFiles(ctx context.Context, b *record, base *base, verifier *datacopy.Verifier) error {
+func (j *creator) storeFiles(ctx context.Context, b *record, base *base, verifier *datacopy.Verifier) error {
 	files, err := datacopy.List(j.DataDir)
 	if err != nil {
 		return err
 	}
 
-	readRate, _ := model.ParseSize(j.Policy.MaxReadRate) // 0 if there is none
-	uploadRate, _ := model.ParseSize(j.Policy.MaxUploadRate)
+	readRate, _ := model.ParseSize(j.MaxReadRate) // 0 if there is none
+	uploadRate, _ := model.ParseSize(j.MaxUploadRate)
 	s := &storer{
 		repository: j.repository,
 		id:         b.ID,
@@ -136,7 +178,7 @@ func (j *job) storeFiles(ctx context.Context, b *record, base *base, verifier *d
 }
 
 // awaitWAL waits until the WAL that makes a backup consistent is archived on the cluster's current history.
-func (j *job) awaitWAL(ctx context.Context, b record) error {
+func (j *creator) awaitWAL(ctx context.Context, b record) error {
 	var awaited string
 	var since time.Time
 	for delay := 20 * time.Millisecond; ; delay = min(delay+delay/4, 5*time.Second) {

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"context"
 	"encoding/json"
 	"path/filepath"
 
@@ -8,36 +9,36 @@ import (
 	"github.com/pgctl/pgctl/postgres/archive"
 )
 
-// ActionDrain archives the WAL that a stopped or former primary has left.
-const ActionDrain Action = "drain"
-
-// Drain is what ActionDrain needs besides Request.Path.
+// Drain is the job that archives the WAL that a stopped or former primary has left.
 type Drain struct {
+	Location
 	Outbox archive.Outbox `json:"outbox"`
 
-	// The first of these that is set is the destination, and otherwise Request.AccessFile.
+	// The first of these that is set is the destination, and otherwise AccessFile.
 	ArchiveDir string          `json:"archiveDir,omitempty"` // a plain WAL archive
 	Access     json.RawMessage `json:"access,omitempty"`
 
 	Second json.RawMessage `json:"second,omitempty"` // like Access, and in addition to it
 }
 
-func (r Request) drain() (err error) {
+func (Drain) name() string { return "drain" }
+
+func (d Drain) run(context.Context, func(struct{})) (err error) {
 	var store archive.Store
-	switch d := r.Drain; {
+	switch {
 	case d.ArchiveDir != "":
-		store = archive.Dir(filepath.Join(d.ArchiveDir, r.Path))
+		store = archive.Dir(filepath.Join(d.ArchiveDir, d.Path))
 	case d.Access == nil:
-		store, err = OpenArchive(r.AccessFile, r.Path)
+		store, err = OpenArchive(d.AccessFile, d.Path)
 	default:
-		first, firstErr := openJSON(d.Access, r.Path)
-		second, _ := openJSON(d.Second, r.Path) // there may be none
+		first, firstErr := openJSON(d.Access, d.Path)
+		second, _ := openJSON(d.Second, d.Path) // there may be none
 		store, err = pairOf(first, second, firstErr)
 	}
 	if err != nil {
 		return err
 	}
-	return archive.Drain(store, r.Drain.Outbox)
+	return archive.Drain(store, d.Outbox)
 }
 
 func openJSON(text []byte, path string) (*Repository, error) {

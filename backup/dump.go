@@ -2,7 +2,6 @@ package backup
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -31,41 +30,48 @@ type dumpRecord struct {
 
 func dumpRecordName(id string) string { return dumpCatalogDir + "/" + id + ".json" }
 
-// runDump carries out a request to create or delete a logical backup.
-func (j *job) runDump(ctx context.Context) (err error) {
-	var result Update
-	if j.Action == ActionDump {
-		result.Backup, err = j.dump(ctx)
-		if err == nil {
-			err = j.repository.expireDumps(result.Backup, j.KeepSince)
-		}
-	} else {
-		err = j.repository.removeDump(j.Backup)
-	}
-
-	all, listErr := j.repository.dumps()
-	result.Dumps = all
-	j.report(result)
-	return cmp.Or(err, listErr)
+// Dump is the job that takes a logical backup and then expires old ones.
+type Dump struct {
+	Location
+	Instance  string    `json:"instance"`
+	Conninfo  string    `json:"conninfo"`           // of a superuser
+	Bin       string    `json:"bin"`                // directory of PostgreSQL's programs
+	KeepSince time.Time `json:"keepSince,omitzero"` // logical backups that ended earlier expire
 }
 
-// dump stores the output of pg_dumpall. After a failure it removes what it has stored.
-func (j *job) dump(ctx context.Context) (id string, err error) {
-	if _, err := j.repository.probe(); err != nil {
+func (Dump) name() string { return "dump" }
+
+func (d Dump) run(ctx context.Context, report func(CatalogUpdate)) error {
+	both, err := d.openReachable()
+	if err != nil {
+		return err
+	}
+
+	r := both.repository
+	id, err := d.store(ctx, r, catalogProgress(report))
+	if err == nil {
+		err = r.expireDumps(id, d.KeepSince)
+	}
+	return r.reportDumps(report, Summary{Backup: id}, err)
+}
+
+// store saves the output of pg_dumpall. After a failure it removes what it has stored.
+func (d Dump) store(ctx context.Context, r *Repository, report func(Progress)) (id string, err error) {
+	if _, err := r.probe(); err != nil {
 		return "", err
 	}
 
-	record := dumpRecord{Dump: model.Dump{Instance: j.Instance}}
-	record.ID, err = j.repository.unusedID(ctx, dumpPrefix, model.DumpSuffix)
+	record := dumpRecord{Dump: model.Dump{Instance: d.Instance}}
+	record.ID, err = r.unusedID(ctx, dumpPrefix, model.DumpSuffix)
 	if err != nil {
 		return "", err
 	}
 
 	dir := dumpPrefix + record.ID
-	out := &dumpWriter{partWriter: j.repository.newPartWriter(dir + "/" + dumpStream), report: j.report}
+	out := &dumpWriter{partWriter: r.newPartWriter(dir + "/" + dumpStream), report: report}
 	// The limit keeps a forgotten transaction from holding up the cluster's other backups for good.
-	cmd := exec.CommandContext(ctx, filepath.Join(j.Bin, "pg_dumpall"), "--no-password", "--lock-wait-timeout=10min",
-		"--dbname", j.Conninfo)
+	cmd := exec.CommandContext(ctx, filepath.Join(d.Bin, "pg_dumpall"), "--no-password", "--lock-wait-timeout=10min",
+		"--dbname", d.Conninfo)
 	var messages bytes.Buffer
 	cmd.Dir = os.TempDir()
 	cmd.Stdout = out
@@ -78,15 +84,15 @@ func (j *job) dump(ctx context.Context) (id string, err error) {
 		err = fmt.Errorf("pg_dumpall: %w: %.500s", runErr, strings.Join(strings.Fields(messages.String()), " "))
 	}
 	if err != nil {
-		_ = j.repository.removeDir(dir) // or the next logical backup does
+		_ = r.removeDir(dir) // or the next logical backup does
 		return "", err
 	}
 
 	record.Finished = time.Now().UTC()
 	record.Parts = out.parts
 	record.Size = out.size
-	record.Stored = j.repository.written.Load()
-	return record.ID, j.repository.commitDump(record)
+	record.Stored = r.written.Load()
+	return record.ID, r.commitDump(record)
 }
 
 // unusedID returns the ID for the current second, or for a later one if the directory prefix+ID exists.
@@ -105,7 +111,7 @@ func (r *Repository) unusedID(ctx context.Context, prefix, suffix string) (strin
 // dumpWriter is a partWriter that reports its progress.
 type dumpWriter struct {
 	*partWriter
-	report     func(Update)
+	report     func(Progress)
 	size       int64
 	reportedAt time.Time
 }
@@ -114,7 +120,7 @@ func (w *dumpWriter) Write(p []byte) (int, error) {
 	w.size += int64(len(p))
 	if time.Since(w.reportedAt) > time.Second {
 		w.reportedAt = time.Now()
-		w.report(Update{Progress: "dumping", Done: w.size})
+		w.report(Progress{Step: "dumping", Done: w.size})
 	}
 	return w.partWriter.Write(p)
 }
@@ -131,7 +137,7 @@ func (r *Repository) dumps() ([]model.Dump, error) {
 	if err != nil {
 		return nil, err
 	}
-	return append([]model.Dump{}, all...), nil // never nil; see Update.Dumps
+	return append([]model.Dump{}, all...), nil // never nil; see Lists.Dumps
 }
 
 // expireDumps deletes the logical backups that ended before keepSince, and the files of those that have failed. It

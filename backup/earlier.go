@@ -2,6 +2,7 @@ package backup
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -18,10 +19,7 @@ import (
 	"github.com/pgctl/pgctl/postgres/archive"
 )
 
-// ActionExpireEarlier carries out Request.Deletion, and reports the backups and dumps that remain.
-const ActionExpireEarlier Action = "expire-earlier"
-
-// Deletion is the expiry of backups in a series that has ended.
+// Deletion is the job that expires backups in a series that has ended.
 type Deletion struct {
 	Access Access       `json:"access"`
 	Path   string       `json:"path"` // NAME/UID
@@ -32,6 +30,20 @@ type Deletion struct {
 	Later []string `json:"later,omitempty"`
 }
 
+// Remaining is the result of a Deletion.
+type Remaining struct {
+	Lists
+	InUse bool `json:"inUse,omitempty"` // see Deletion.Later
+}
+
+func (Deletion) name() string { return "expire-earlier" }
+
+func (d Deletion) run(_ context.Context, report func(Remaining)) error {
+	left, err := d.apply()
+	report(left)
+	return err
+}
+
 // LastID returns an ID that is not below that of any backup of a series that ended at the given time. It allows for
 // clocks that differ.
 func LastID(ended time.Time) string { return ended.Add(time.Minute).UTC().Format(idLayout) }
@@ -39,9 +51,9 @@ func LastID(ended time.Time) string { return ended.Add(time.Minute).UTC().Format
 // ownDirPattern matches the directories of a series that hold WAL, parts of backups or temporary files.
 var ownDirPattern = regexp.MustCompile(`^([0-9A-F]{8}|(backup|packs)-[0-9]{8}T[0-9]{6}Z|partial|probe)$`)
 
-// run deletes the expired backups. With the last base backup it deletes all WAL, and the directory of the series unless
-// something else is in there. It deletes nothing if anyone else seems to write to the series.
-func (d *Deletion) run() (left Update, err error) {
+// apply deletes the expired backups. With the last base backup it deletes all WAL, and the directory of the series
+// unless something else is in there. It deletes nothing if anyone else seems to write to the series.
+func (d Deletion) apply() (left Remaining, err error) {
 	r, err := Open(d.Access, d.Path)
 	if err != nil {
 		return left, err
@@ -92,7 +104,7 @@ func (d *Deletion) run() (left Update, err error) {
 
 // checkWriter returns an error if a backup began after the end of the series, or its record has another format or path.
 // One that is damaged or whose key was given up can still expire.
-func (d *Deletion) checkWriter(r *Repository, names []string) error {
+func (d Deletion) checkWriter(r *Repository, names []string) error {
 	for _, name := range names {
 		id := strings.TrimSuffix(name, ".json")
 		if id > LastID(d.Ended) {

@@ -32,8 +32,8 @@ func fillSeries(t *testing.T, access Access, path string) *Repository {
 
 func testDeletion(t *testing.T, access Access) {
 	r := fillSeries(t, access, "old/1")
-	run := func(ended int, expiry model.Expiry) (Update, error) {
-		return (&Deletion{Access: access, Path: "old/1", Expiry: expiry, Ended: day(ended)}).run()
+	run := func(ended int, expiry model.Expiry) (Remaining, error) {
+		return (&Deletion{Access: access, Path: "old/1", Expiry: expiry, Ended: day(ended)}).apply()
 	}
 	if _, err := run(2, model.Expiry{Through: idOfDay(2)}); !strings.Contains(fmt.Sprint(err), "another installation") ||
 		len(must(r.records())) != 3 {
@@ -41,7 +41,7 @@ func testDeletion(t *testing.T, access Access) {
 	}
 	all := model.Expiry{Through: idOfDay(3)}
 	renamed := Deletion{Access: access, Path: "old/1", Expiry: all, Ended: day(3), Later: []string{idOfDay(3)}}
-	if !must(renamed.run()).InUse || len(must(r.records())) != 3 {
+	if !must(renamed.apply()).InUse || len(must(r.records())) != 3 {
 		t.Error("a series that is still in use under another address was deleted")
 	}
 	left := must(run(4, model.Expiry{Through: idOfDay(1)}))
@@ -68,14 +68,14 @@ func TestDeletionLeavesNoDirectory(t *testing.T) {
 	d := Deletion{
 		Access: access, Path: "old/1", Ended: day(4), Expiry: model.Expiry{Through: idOfDay(3), Dumps: []string{"1-logical"}},
 	}
-	if must(d.run()); len(must(os.ReadDir(access.URL))) != 0 {
+	if must(d.apply()); len(must(os.ReadDir(access.URL))) != 0 {
 		t.Errorf("the repository has %v", must(filepath.Glob(access.URL+"/*/*/*")))
 	}
-	if _, err := d.run(); !strings.Contains(fmt.Sprint(err), "may not be mounted") {
+	if _, err := d.apply(); !strings.Contains(fmt.Sprint(err), "may not be mounted") {
 		t.Errorf("an empty directory counts as a repository whose series is deleted: %v", err)
 	}
 	fillSeries(t, access, "other/1")
-	must(d.run())
+	must(d.apply())
 }
 
 func TestRecordsAreBoundToFormatAndPath(t *testing.T) {
@@ -89,7 +89,7 @@ func TestRecordsAreBoundToFormatAndPath(t *testing.T) {
 		t.Errorf("the records of another series: %v, %v", err, dumpErr)
 	}
 	check(t, r.write(recordName(idOfDay(4)), []byte(`{"format": 3, "parts": "in another shape"}`)))
-	_, err = (&Deletion{Access: access, Path: "shop/1", Ended: day(5), Expiry: model.Expiry{Through: "9"}}).run()
+	_, err = (&Deletion{Access: access, Path: "shop/1", Ended: day(5), Expiry: model.Expiry{Through: "9"}}).apply()
 	if !strings.Contains(fmt.Sprint(err), "not readable by this build") || len(must(r.List(catalogDir))) != 4 {
 		t.Errorf("deleting a series with a record of a later format: %v", err)
 	}

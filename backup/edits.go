@@ -46,13 +46,13 @@ func ApplyPatches(segment, path string) error {
 
 // relocated returns where a tablespace that the WAL creates is restored. If it was created during the backup, that has
 // files in the same place.
-func (j *job) relocated(t archive.Tablespace) string {
+func (j *restorer) relocated(t archive.Tablespace) string {
 	return j.tablespaceDir(fmt.Sprint(t.OID), t.Location)
 }
 
 // clearRelocated removes what an earlier attempt has left of the tablespaces that the WAL creates. Their directories
 // are private.
-func (j *job) clearRelocated(edits archive.Edits) (err error) {
+func (j *restorer) clearRelocated(edits archive.Edits) (err error) {
 	for _, t := range edits.Tablespaces {
 		err = errors.Join(err, os.RemoveAll(j.relocated(t)))
 	}
@@ -61,7 +61,7 @@ func (j *job) clearRelocated(edits archive.Edits) (err error) {
 
 // prepareEdits leaves the patches for restore_command, and makes the aliases of tablespaces lead to private
 // directories.
-func (j *job) prepareEdits(pgdata string, edits archive.Edits) error {
+func (j *restorer) prepareEdits(pgdata string, edits archive.Edits) error {
 	patches, err := json.Marshal(edits.Patches)
 	err = errors.Join(err, os.MkdirAll(filepath.Join(pgdata, SpoolDir), 0o700),
 		os.WriteFile(filepath.Join(pgdata, patchFile), patches, 0o600))
@@ -81,7 +81,7 @@ func (j *job) prepareEdits(pgdata string, edits archive.Edits) error {
 }
 
 // finishEdits links the relocated tablespaces directly, once PostgreSQL has stopped.
-func (j *job) finishEdits(pgdata string, edits archive.Edits) error {
+func (j *restorer) finishEdits(pgdata string, edits archive.Edits) error {
 	if len(edits.Tablespaces) == 0 {
 		return nil
 	}

@@ -29,8 +29,8 @@ type extractor struct {
 
 // extract makes pgdata equal to a backup, and returns the bytes that it had to fetch for that. Every block, fetched or
 // found, has matched its hash. See datacopy.Target.Finish for durable.
-func (j *job) extract(ctx context.Context, b record, pgdata string, durable bool) (fetched int64, err error) {
-	j.report(Update{Progress: "reading the index"})
+func (j *restorer) extract(ctx context.Context, b record, pgdata string, durable bool) (fetched int64, err error) {
+	j.report(Progress{Step: "reading the index"})
 	files, err := j.repository.files(ctx, b)
 	if err != nil {
 		return 0, fmt.Errorf("read the index of backup %s: %w", b.ID, err)
@@ -39,7 +39,7 @@ func (j *job) extract(ctx context.Context, b record, pgdata string, durable bool
 	e := &extractor{
 		repository: j.repository,
 		sizes:      map[string]int64{},
-		target:     datacopy.Target{Dir: pgdata, Link: j.link, Seed: j.Seed, Scratch: j.Object != nil},
+		target:     datacopy.Target{Dir: pgdata, Link: j.link, Seed: j.Seed, Scratch: j.partial()},
 		meter:      meter{report: j.report, step: "restoring", total: datacopy.TotalSize(files)},
 	}
 	missing, err := e.target.Prepare(files)
@@ -176,7 +176,7 @@ func checkSpace(dir string, need int64) error {
 }
 
 // link implements datacopy.Target.Link.
-func (j *job) link(dir datacopy.Extent) string {
+func (j *restorer) link(dir datacopy.Extent) string {
 	if dir.Location != "" {
 		return j.tablespaceDir(path.Base(dir.Path), dir.Location)
 	}
@@ -187,7 +187,7 @@ func (j *job) link(dir datacopy.Extent) string {
 }
 
 // tablespaceDir returns where a tablespace is restored. The location itself may be in use by the source.
-func (j *job) tablespaceDir(oid, location string) string {
+func (j *restorer) tablespaceDir(oid, location string) string {
 	if j.Incarnation == "" { // the data is not for an instance
 		return filepath.Join(j.dir, "tablespace-"+oid)
 	}

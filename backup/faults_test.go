@@ -124,11 +124,11 @@ func TestTornFilesInBackup(t *testing.T) {
 	for _, name := range append(names, "global/pg_control") {
 		check(t, os.WriteFile(filepath.Join(pgdata, name), []byte("archive_command = 'torn"), 0o600))
 	}
-	_, err := new(job).startRecovery(t.Context(), pgdata, route{})
+	_, err := new(restorer).startRecovery(t.Context(), pgdata, route{})
 	if err == nil || !strings.Contains(err.Error(), "pg_control") {
 		t.Errorf("recovery with a cut pg_control: %v", err)
 	}
-	check(t, configureRecovery(pgdata, new(job).recoverySettings(route{})))
+	check(t, configureRecovery(pgdata, new(restorer).recoverySettings(route{})))
 	for _, name := range names {
 		if text, _ := os.ReadFile(filepath.Join(pgdata, name)); strings.Contains(string(text), "torn") {
 			t.Errorf("recovery would read the backup's %s", name)

@@ -42,7 +42,8 @@ func TestStableFormat(t *testing.T) {
 		facts := slices.Concat(f.Values("kit", kit), f.Values("kit files", kit.Files), f.Values("dumps", must(r.dumps())))
 		for _, b := range must(r.records()) {
 			dir := f.TempDir()
-			must((&job{repository: r, report: func(Update) {}}).extract(f.Context(), b, dir, false))
+			j := &restorer{repositories: repositories{repository: r}, report: func(Progress) {}}
+			must(j.extract(f.Context(), b, dir, false))
 			facts = append(facts, f.Values(b.ID, b)...)
 			for name, hash := range stateOf(dir) {
 				facts = append(facts, fmt.Sprintf("%s restores %s as %x", b.ID, name, hash))

@@ -67,7 +67,7 @@ func BenchmarkHugeCatalog(b *testing.B) {
 	check(os.WriteFile("/proc/self/clear_refs", []byte("5"), 0)) // resets VmHWM
 	s := &storer{
 		repository: r, id: idOfDay(2), base: must(r.loadBase(b.Context(), false)), used: packSet{},
-		reader: datacopy.Reader{Dir: dir}, meter: meter{report: func(Update) {}},
+		reader: datacopy.Reader{Dir: dir}, meter: meter{report: func(Progress) {}},
 	}
 	batches := datacopy.Batches(extents)
 	store := func(ctx context.Context, n int) error { return s.store(ctx, n, batches[n]) }

@@ -78,7 +78,8 @@ func (s *store) open() *Repository {
 
 // begin stores a backup, and returns the function that commits it.
 func (s *store) begin(full bool) (b record, commit func() error, err error) {
-	j := &job{Request: Request{DataDir: s.dir}, repository: s.open(), report: func(Update) {}}
+	j := &creator{Create: Create{DataDir: s.dir}, report: func(Progress) {}}
+	j.repository = s.open()
 	s.day++
 	b = record{BaseBackup: model.BaseBackup{ID: idOfDay(s.day), Timeline: 1, Start: 1}, SegmentSize: segment}
 	check(s.T, j.repository.write(b.dir()+"/manifest.yaml", nil))
@@ -108,7 +109,8 @@ func stateOf(dir string) map[string]datacopy.Hash {
 // restore extracts a backup and checks the result. It returns the bytes of the blocks that were fetched.
 func (s *store) restore(id, dir, seed string) (int64, error) {
 	s.Helper()
-	j := &job{Request: Request{Seed: seed}, repository: s.open(), report: func(Update) {}}
+	j := &restorer{Layout: Layout{Seed: seed}, report: func(Progress) {}}
+	j.repository = s.open()
 	fetched, err := j.extract(s.Context(), must(j.repository.record(id)), dir, false)
 	if err == nil && !maps.Equal(stateOf(dir), s.states[id]) {
 		s.Errorf("backup %s is restored with other files", id)

@@ -67,17 +67,56 @@ func (r *Repository) ReadFiles(ctx context.Context, id string, want func(string)
 // databaseFile captures the database of a file whose absence recovery can bear: any fork of a relation but init.
 var databaseFile = regexp.MustCompile(`^(?:base|pg_tblspc/\d+/PG_[^/]+)/(\d+)/\d+(?:_fsm|_vm)?(?:\.\d+)?$`)
 
-// restoreObject recovers one database in a scratch instance, and copies it or one of its tables to j.Object.Target.
+// RestoreObject is the job that recovers one database in a scratch instance, and copies it or one of its tables into a
+// running cluster. It leaves files for the caller to delete.
+type RestoreObject struct {
+	Goal
+	Postgres
+	Object objectcopy.Request `json:"object"`
+}
+
+// ObjectUpdate is the report of a RestoreObject.
+type ObjectUpdate struct {
+	Progress
+	Result string `json:"result,omitempty"` // describes the database or table that was restored
+}
+
+func (RestoreObject) name() string { return "restore-object" }
+
+func (r RestoreObject) run(ctx context.Context, report func(ObjectUpdate)) error {
+	raiseMemoryLimit()
+	if err := r.Object.Check(ctx); err != nil {
+		return err
+	}
+	j, err := newRestorer(r.Postgres, Layout{}, func(p Progress) { report(ObjectUpdate{Progress: p}) })
+	if err != nil {
+		return err
+	}
+
+	var result string
+	_, err = j.fromEither(ctx, r.Goal, func() (err error) {
+		result, err = j.restoreObject(ctx, r.Object)
+		return err
+	})
+	report(ObjectUpdate{Result: result})
+	return err
+}
+
+// restoreObject restores an object from j.repository, and describes it.
 //
 // The files of the other databases are holes, on which the full-page images in the WAL can still be replayed. Only
 // recovery tells which OID has the name at the target, so a database that was renamed since the backup takes two.
-func (j *job) restoreObject(ctx context.Context, r route) (result Update, err error) {
+func (j *restorer) restoreObject(ctx context.Context, object objectcopy.Request) (result string, err error) {
+	r, err := j.prepare(ctx)
+	if err != nil {
+		return "", err
+	}
+
 	ctx, stop := whileSpaceLasts(ctx, j.dir)
 	defer stop()
 	defer func() { err = cmp.Or(context.Cause(ctx), err) }()
 
-	result.Backup = r.backup.ID
-	wanted, err := j.guessDatabases(ctx, r.backup, j.Object.Database, "template1")
+	wanted, err := j.guessDatabases(ctx, r.backup, object.Database, "template1")
 	if err != nil {
 		return result, err
 	}
@@ -97,13 +136,12 @@ func (j *job) restoreObject(ctx context.Context, r route) (result Update, err er
 			}
 			return slices.Contains(omitted, uint32(oid))
 		}
-		result.Fetched, err = j.extract(ctx, r.backup, pgdata, false)
-		if err != nil {
+		if _, err := j.extract(ctx, r.backup, pgdata, false); err != nil {
 			return result, err
 		}
 
 		var missed uint32
-		result.Result, missed, err = j.recoverAndCopy(ctx, pgdata, r, omitted)
+		result, missed, err = j.recoverAndCopy(ctx, pgdata, r, object, omitted)
 		if missed == 0 {
 			return result, err
 		}
@@ -116,7 +154,7 @@ func (j *job) restoreObject(ctx context.Context, r route) (result Update, err er
 }
 
 // guessDatabases returns the OIDs that precede the names in the backup's pg_database, even in dead rows.
-func (j *job) guessDatabases(ctx context.Context, b record, names ...string) (oids []uint32, err error) {
+func (j *restorer) guessDatabases(ctx context.Context, b record, names ...string) (oids []uint32, err error) {
 	const pgDatabase = "global/1262"
 	files, err := j.repository.ReadFiles(ctx, b.ID, func(path string) bool { return path == pgDatabase })
 	if _, found := files[pgDatabase]; !found && err == nil { // VACUUM FULL has moved it
@@ -138,8 +176,8 @@ func (j *job) guessDatabases(ctx context.Context, b record, names ...string) (oi
 }
 
 // recoverAndCopy describes what it has copied, or returns the OID of the database if that is among the omitted.
-func (j *job) recoverAndCopy(
-	ctx context.Context, pgdata string, r route, omitted []uint32,
+func (j *restorer) recoverAndCopy(
+	ctx context.Context, pgdata string, r route, object objectcopy.Request, omitted []uint32,
 ) (result string, missed uint32, err error) {
 	server, _, err := j.recover(ctx, pgdata, r)
 	if err != nil {
@@ -152,13 +190,13 @@ func (j *job) recoverAndCopy(
 		return "", 0, err
 	}
 	var oid uint32
-	err = conn.QueryRow(ctx, "select oid from pg_database where datname = $1", j.Object.Database).Scan(&oid)
+	err = conn.QueryRow(ctx, "select oid from pg_database where datname = $1", object.Database).Scan(&oid)
 	closeErr := conn.Close(ctx)
 	err = cmp.Or(err, closeErr)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		j.recovered = true
-		return "", 0, fmt.Errorf("database %s did not exist at the target", j.Object.Database)
+		return "", 0, fmt.Errorf("database %s did not exist at the target", object.Database)
 	case err != nil:
 		return "", 0, err
 	case slices.Contains(omitted, oid):
@@ -166,9 +204,9 @@ func (j *job) recoverAndCopy(
 	}
 
 	j.recovered = true
-	j.report(Update{Progress: StepCopyObject})
+	j.report(Progress{Step: StepCopyObject})
 	result, err = objectcopy.Copy{
-		Request:    *j.Object,
+		Request:    object,
 		Source:     server.conninfo(),
 		Connect:    server.session,
 		Bin:        j.Bin,

@@ -67,7 +67,7 @@ type Repository struct {
 	identities []age.Identity
 	lenient    bool         // accepts files that are not encrypted despite identities
 	written    atomic.Int64 // bytes stored
-	keepWAL    model.LSN    // see Request.KeepWAL
+	keepWAL    model.LSN    // see Expire.KeepWAL
 }
 
 // OpenFile is like Open, with the Access that a file holds as JSON. It returns CodeUnavailable if the file cannot be

@@ -15,7 +15,6 @@ import (
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
-	"github.com/pgctl/pgctl/postgres/collation"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
 )
@@ -23,49 +22,157 @@ import (
 // SpoolDir is the directory inside the data directory in which restore_command keeps prefetched WAL.
 const SpoolDir = "pgctl_prefetch"
 
-// restore recovers a backup up to the target. A restore leaves the cleanly stopped data directory of a primary in dir.
-// A drill checks the result with pg_amcheck instead, and leaves files for the caller to delete.
-func (j *job) restore(ctx context.Context) (result Update, err error) {
+// Goal says which backups to recover, and how far.
+type Goal struct {
+	Location
+	Target model.Clone `json:"target,omitzero"`
+	// Archived is how far the repository is known to reach. Unflushed means that the source still has later WAL.
+	Archived  model.RecoveryPoint `json:"archived,omitzero"`
+	Unflushed bool                `json:"unflushed,omitempty"`
+}
+
+// Postgres describes the temporary server that replays WAL.
+type Postgres struct {
+	Bin        string            `json:"bin"`                  // directory of its programs
+	Parameters map[string]string `json:"parameters,omitempty"` // see config.DataParameters
+}
+
+// Layout says where the files of an instance are, besides the job's working directory. With the zero value, all are
+// inside that.
+type Layout struct {
+	Incarnation model.Incarnation `json:"incarnation,omitempty"` // names its directories in tablespaces
+	WALDir      string            `json:"walDir,omitempty"`      // to which pg_wal links, if any
+	Seed        string            `json:"seed,omitempty"`        // older data that spares transfers; see datacopy.Target
+}
+
+// Handover says how recovered data is changed for the cluster that gets it.
+type Handover struct {
+	Port         int    `json:"port,omitempty"`         // 0 if the data will not run
+	CronDatabase string `json:"cronDatabase,omitempty"` // cron.database_name
+	MaskFile     string `json:"maskFile,omitempty"`     // a psql script that runs after recovery
+	MaskDatabase string `json:"maskDatabase,omitempty"` // in which it begins
+}
+
+// Restore is the job that recovers a backup, and leaves the cleanly stopped data directory of a primary.
+type Restore struct {
+	Goal
+	Postgres
+	Layout
+	Handover
+	Standby bool `json:"standby,omitempty"` // replay nothing, and leave the data directory of a standby
+}
+
+// RestoreUpdate is the report of the jobs that create a data directory.
+type RestoreUpdate struct {
+	Progress
+	Summary
+	Fetched int64 `json:"fetched,omitempty"` // bytes of Size that were not there already
+}
+
+func restoreProgress(report func(RestoreUpdate)) func(Progress) {
+	return func(p Progress) { report(RestoreUpdate{Progress: p}) }
+}
+
+// restorer has the steps that the jobs which write a data directory have in common.
+type restorer struct {
+	Goal
+	Postgres
+	Layout
+	repositories
+	binary string // this program, for restore_command
+	dir    string
+	report func(Progress)
+
+	onlyBackup string                 // if not empty, the ID of the one backup that may be chosen
+	fillsGaps  bool                   // missing WAL is copied from the other repository
+	reflinked  bool                   // the files share the blocks of their source
+	omits      func(path string) bool // if not nil, the data is thrown away, and extract leaves holes for these files
+	recovered  bool                   // what can still fail has nothing to do with the repository
+}
+
+// newRestorer returns a restorer for the working directory.
+func newRestorer(postgres Postgres, layout Layout, report func(Progress)) (*restorer, error) {
+	binary, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	dir, err := os.Getwd()
+	if err != nil {
+		return nil, err
+	}
+	return &restorer{Postgres: postgres, Layout: layout, binary: binary, dir: dir, report: report}, nil
+}
+
+// partial reports whether most databases are left out.
+func (j *restorer) partial() bool { return j.omits != nil }
+
+func (Restore) name() string { return "restore" }
+
+func (r Restore) run(ctx context.Context, report func(RestoreUpdate)) error {
+	raiseMemoryLimit()
+	j, err := newRestorer(r.Postgres, r.Layout, restoreProgress(report))
+	if err != nil {
+		return err
+	}
+
+	var result RestoreUpdate
+	note, err := j.fromEither(ctx, r.Goal, func() (err error) {
+		if r.Standby {
+			result, err = j.restoreStandby(ctx)
+		} else {
+			result, err = j.restorePrimary(ctx, r.Handover)
+		}
+		return err
+	})
+	result.Reached += note
+	report(result)
+	return err
+}
+
+func (j *restorer) restoreStandby(ctx context.Context) (result RestoreUpdate, err error) {
+	b, _, err := j.choose(nil)
+	if err != nil {
+		return result, err
+	}
+
+	result.Summary = summarize(b)
+	result.Fetched, err = j.extract(ctx, b, j.dir, true)
+	if err != nil {
+		return result, err
+	}
+	return result, control.WriteDurable(filepath.Join(j.dir, "standby.signal"), nil)
+}
+
+func (j *restorer) restorePrimary(ctx context.Context, h Handover) (result RestoreUpdate, err error) {
+	r, err := j.prepare(ctx)
+	if err != nil {
+		return result, err
+	}
+
+	result.Summary = summarize(r.backup)
+	result.Fetched, err = j.extract(ctx, r.backup, j.dir, false)
+	if err != nil {
+		return result, err
+	}
+	result.Reached, err = j.replay(ctx, r, h)
+	return result, err
+}
+
+func summarize(b record) Summary { return Summary{Backup: b.ID, Size: b.Size, Damage: b.Damage} }
+
+// prepare plans the recovery, and removes what an earlier attempt has left in its way.
+func (j *restorer) prepare(ctx context.Context) (route, error) {
 	r, err := j.plan(ctx)
 	if err != nil {
-		return result, err
+		return r, err
 	}
-	if err := j.clearRelocated(r.stop.Edits); err != nil {
-		return result, err
-	}
-	if j.Object != nil {
-		return j.restoreObject(ctx, r)
-	}
-
-	pgdata := j.dir
-	result.Backup = r.backup.ID
-	if j.Action == ActionVerify {
-		pgdata = filepath.Join(j.dir, "pgdata")
-		manifest, err := j.repository.Get(r.backup.dir() + "/manifest.yaml") // which a recovery by hand applies
-		if err != nil {
-			return result, err
-		}
-		_ = manifest.Close() // Get has verified it
-	}
-
-	result.Size = r.backup.Size
-	result.Damage = r.backup.Damage
-	result.Fetched, err = j.extract(ctx, r.backup, pgdata, j.Standby)
-	if err != nil {
-		return result, err
-	}
-
-	if j.Standby {
-		return result, control.WriteDurable(filepath.Join(pgdata, "standby.signal"), nil)
-	}
-	result.Reached, err = j.replay(ctx, pgdata, r)
-	return result, err
+	return r, j.clearRelocated(r.stop.Edits)
 }
 
 // recover starts PostgreSQL on the base backup in pgdata, and waits until it has followed a route and is promoted. The
 // caller must close the server. For the notes, see reviveDatabases.
-func (j *job) recover(ctx context.Context, pgdata string, r route) (s *server, notes []string, err error) {
-	j.report(Update{Progress: StepReplay})
+func (j *restorer) recover(ctx context.Context, pgdata string, r route) (s *server, notes []string, err error) {
+	j.report(Progress{Step: StepReplay})
 	if err := j.prepareEdits(pgdata, r.stop.Edits); err != nil {
 		return nil, nil, err
 	}
@@ -85,29 +192,27 @@ func (j *job) recover(ctx context.Context, pgdata string, r route) (s *server, n
 	return s, notes, err
 }
 
-// replay recovers the base backup in pgdata along a route, and describes the point that it has reached.
-func (j *job) replay(ctx context.Context, pgdata string, r route) (reached string, err error) {
-	server, notes, err := j.recover(ctx, pgdata, r)
+// replay recovers the base backup in j.dir along a route, hands it over, and describes the point that it has reached.
+func (j *restorer) replay(ctx context.Context, r route, h Handover) (reached string, err error) {
+	server, notes, err := j.recover(ctx, j.dir, r)
 	if err != nil {
 		return "", err
 	}
 	defer server.close()
 
-	if j.Action == ActionVerify {
-		notes, err = j.amcheck(ctx, server, notes)
-		if err != nil {
+	if err := server.detach(ctx, h); err != nil {
+		return "", err
+	}
+	if h.MaskFile != "" {
+		if err := j.mask(ctx, server, h); err != nil {
 			return "", err
-		}
-	} else {
-		if err := server.detach(ctx, j); err != nil {
-			return "", err
-		}
-		if j.MaskFile != "" {
-			if err := j.mask(ctx, server); err != nil {
-				return "", err
-			}
 		}
 	}
+	return j.finish(ctx, server, j.dir, r, notes)
+}
+
+// finish stops a server that has recovered pgdata, and describes the point that it has reached.
+func (j *restorer) finish(ctx context.Context, server *server, pgdata string, r route, notes []string) (string, error) {
 	if err := server.stop(ctx); err != nil {
 		return "", err
 	}
@@ -119,42 +224,18 @@ func (j *job) replay(ctx context.Context, pgdata string, r route) (reached strin
 	return describeEnd(end, r.stop, server.commit, notes)
 }
 
-// amcheck checks the restored data, and adds to the notes what it had to leave out. An index that is out of order for
-// this host's collations says nothing about the backup: a restored primary rebuilds it.
-func (j *job) amcheck(ctx context.Context, s *server, notes []string) ([]string, error) {
-	j.report(Update{Progress: "running pg_amcheck"})
-	args := []string{"--all", "--install-missing", "-h", s.dir, "-U", config.AgentRole}
-	failure := j.runTool(ctx, "pg_amcheck", args...)
-	if failure == nil {
-		return notes, nil
-	}
-
-	conn, err := s.sharedSession(ctx)
-	if err != nil {
-		return nil, errors.Join(failure, err)
-	}
-	libraries, mismatch, err := collation.Compare(ctx, conn)
-	if err = errors.Join(err, conn.Close(ctx)); err != nil || !mismatch {
-		return nil, errors.Join(failure, err)
-	}
-
-	note := "only the tables have passed pg_amcheck; the indexes were built with other collation versions than this " +
-		"host's " + libraries
-	return append(notes, note), j.runTool(ctx, "pg_amcheck", append(args, "--no-dependent-indexes")...)
-}
-
 // mask runs the user's script while only this job can reach the server. A script that has failed is not tried again.
-func (j *job) mask(ctx context.Context, s *server) error {
+func (j *restorer) mask(ctx context.Context, s *server, h Handover) error {
 	const scriptFailed = 3 // psql's exit status
-	j.report(Update{Progress: "running the mask"})
+	j.report(Progress{Step: "running the mask"})
 	// Results and the details of errors have rows that are not masked yet. psql would roll back an open transaction, and
 	// report success.
 	err := j.runTool(ctx, "psql", "--no-psqlrc", "--quiet", "--set=ON_ERROR_STOP=1", "--set=VERBOSITY=terse",
-		"--output", os.DevNull, "--file", j.MaskFile, "--command=commit",
-		"--host", s.dir, "--username", config.AgentRole, j.MaskDatabase)
+		"--output", os.DevNull, "--file", h.MaskFile, "--command=commit",
+		"--host", s.dir, "--username", config.AgentRole, h.MaskDatabase)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == scriptFailed {
 		j.recovered = true
-		_, reason, _ := strings.Cut(err.Error(), j.MaskFile+":")
+		_, reason, _ := strings.Cut(err.Error(), h.MaskFile+":")
 		return impossible(fmt.Errorf("the mask has failed, so the copy stays closed: line %s", reason))
 	}
 	return err
@@ -180,7 +261,7 @@ func describeEnd(fork model.TimelineSwitch, stop archive.Stop, logged string, no
 	return text, nil
 }
 
-func (j *job) checkVersion(b record) error {
+func (j *restorer) checkVersion(b record) error {
 	version, err := exec.Command(filepath.Join(j.Bin, "postgres"), "--version").Output()
 	if err != nil {
 		return err
@@ -196,7 +277,7 @@ func (j *job) checkVersion(b record) error {
 // toolOptions override the defaults of a database in the sessions of PostgreSQL's programs.
 const toolOptions = "-c role=none -c default_transaction_read_only=off -c statement_timeout=0"
 
-func (j *job) runTool(ctx context.Context, name string, args ...string) error {
+func (j *restorer) runTool(ctx context.Context, name string, args ...string) error {
 	cmd := exec.CommandContext(ctx, filepath.Join(j.Bin, name), args...)
 	cmd.Env = append(os.Environ(), "PGOPTIONS="+toolOptions+" -c client_min_messages=error")
 	output, err := cmd.CombinedOutput()
@@ -207,7 +288,7 @@ func (j *job) runTool(ctx context.Context, name string, args ...string) error {
 }
 
 // recoverySettings returns what makes a config.Sandbox recover along a route.
-func (j *job) recoverySettings(r route) map[string]string {
+func (j *restorer) recoverySettings(r route) map[string]string {
 	settings := map[string]string{
 		"hot_standby":     "off",
 		"lc_messages":     "C",
@@ -220,16 +301,16 @@ func (j *job) recoverySettings(r route) map[string]string {
 	}
 	maps.Copy(settings, j.targetSettings(r))
 
-	if j.Object != nil {
+	if j.partial() {
 		settings["fsync"] = "off" // the data is thrown away
-	} else if j.Thin != nil {
+	} else if j.reflinked {
 		settings["recovery_init_sync_method"] = "syncfs" // the files have only new metadata
 	}
 	return settings
 }
 
 // targetSettings returns the settings that make recovery follow a route.
-func (j *job) targetSettings(r route) map[string]string {
+func (j *restorer) targetSettings(r route) map[string]string {
 	if r.stop.End == 0 { // all WAL is in pg_wal
 		return map[string]string{"restore_command": "false", "recovery_target_timeline": "current"}
 	}
@@ -246,7 +327,7 @@ func (j *job) targetSettings(r route) map[string]string {
 }
 
 // finishRecovery corrects the history of the timeline that recovery has created, and returns where it forked.
-func (j *job) finishRecovery(ctx context.Context, pgdata string) (model.TimelineSwitch, error) {
+func (j *restorer) finishRecovery(ctx context.Context, pgdata string) (model.TimelineSwitch, error) {
 	data, err := control.ReadControlData(ctx, j.Bin, pgdata)
 	if err != nil {
 		return model.TimelineSwitch{}, err

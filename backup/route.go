@@ -31,13 +31,13 @@ func impossible(err error) *model.Error {
 	return model.Errorf(model.CodeRefused, "%s: %v", model.RestoreImpossible, err)
 }
 
-// plan chooses the backup and, except for a standby, verifies the WAL after it and finds where recovery must end.
-func (j *job) plan(ctx context.Context) (r route, err error) {
+// plan chooses the backup, verifies the WAL after it and finds where recovery must end.
+func (j *restorer) plan(ctx context.Context) (r route, err error) {
 	var tooLate []string
 	for {
 		var history model.TimelineHistory
 		r.backup, history, err = j.choose(tooLate)
-		if err != nil || j.Standby {
+		if err != nil {
 			return r, err
 		}
 
@@ -56,7 +56,7 @@ func (j *job) plan(ctx context.Context) (r route, err error) {
 	}
 }
 
-func (j *job) resolve(ctx context.Context, r route) (archive.Stop, error) {
+func (j *restorer) resolve(ctx context.Context, r route) (archive.Stop, error) {
 	if b := r.backup.BaseBackup; b.Detached {
 		if j.Target.HasTarget() && j.Target.LSN != b.End {
 			return archive.Stop{}, impossible(fmt.Errorf("the WAL after backup %s has expired", b.ID))
@@ -86,7 +86,7 @@ func (j *job) resolve(ctx context.Context, r route) (archive.Stop, error) {
 		m.add(r.wal.SegmentSize)
 
 		f, err := j.repository.Get(name)
-		if errors.Is(err, fs.ErrNotExist) && j.Action == ActionVerify && j.other != nil {
+		if errors.Is(err, fs.ErrNotExist) && j.fillsGaps && j.other != nil {
 			if err := j.repository.catchUp(j.other, []string{name}); err != nil { // the next survey would
 				return nil, err
 			}
@@ -112,7 +112,7 @@ func (s watchedStore) Get(name string) (io.ReadCloser, error) { return s.get(nam
 // meter reports the progress of a step, at most once a second. It is safe for concurrent use.
 type meter struct {
 	mu          sync.Mutex
-	report      func(Update)
+	report      func(Progress)
 	step        string
 	done, total int64
 	reportedAt  time.Time
@@ -132,12 +132,12 @@ func (m *meter) add(bytes int64) {
 	m.done += bytes
 	if time.Since(m.reportedAt) > time.Second {
 		m.reportedAt = time.Now()
-		m.report(Update{Progress: m.step, Done: min(m.done, m.total), Total: m.total})
+		m.report(Progress{Step: m.step, Done: min(m.done, m.total), Total: m.total})
 	}
 }
 
 // choose returns the newest backup that precedes the target, apart from those with the given IDs.
-func (j *job) choose(except []string) (record, model.TimelineHistory, error) {
+func (j *restorer) choose(except []string) (record, model.TimelineHistory, error) {
 	all, err := j.repository.records()
 	if err != nil {
 		return record{}, nil, err
@@ -150,7 +150,7 @@ func (j *job) choose(except []string) (record, model.TimelineHistory, error) {
 	}
 
 	all = slices.DeleteFunc(all, func(b record) bool {
-		return j.Backup != "" && b.ID != j.Backup || slices.Contains(except, b.ID)
+		return j.onlyBackup != "" && b.ID != j.onlyBackup || slices.Contains(except, b.ID)
 	})
 	history, err := archive.LatestHistory(j.repository)
 	if err != nil && len(all)+len(except) > 0 {
@@ -158,7 +158,7 @@ func (j *job) choose(except []string) (record, model.TimelineHistory, error) {
 	}
 
 	target := j.Target
-	target.Backup = cmp.Or(j.Backup, target.Backup)
+	target.Backup = cmp.Or(j.onlyBackup, target.Backup)
 	i, err := Choose(summaries(all), history, target)
 	if err == nil {
 		if j.Bin == "" { // it is only extracted

@@ -96,7 +96,7 @@ func TestVersionedBucket(t *testing.T) {
 	fillSeries(t, access, "twice/1")
 	fillSeries(t, access, "twice/2")
 	all := model.Expiry{Through: idOfDay(3), Dumps: []string{"1-logical"}}
-	must((&Deletion{Access: access, Path: "twice/1", Ended: day(4), Expiry: all}).run())
+	must((&Deletion{Access: access, Path: "twice/1", Ended: day(4), Expiry: all}).apply())
 	if uids := must(must(Open(access, "twice")).List("")); len(uids) != 2 {
 		t.Fatalf("this MinIO no longer lists a deleted prefix: %v", uids)
 	}

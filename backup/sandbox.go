@@ -19,21 +19,11 @@ import (
 	"github.com/pgctl/pgctl/postgres/logical"
 )
 
-// MajorOf returns the PostgreSQL major version of a data directory. It fails with fs.ErrNotExist if that has no
-// PG_VERSION.
-func MajorOf(pgdata string) (int, error) {
-	text, err := os.ReadFile(filepath.Join(pgdata, "PG_VERSION"))
-	if err != nil {
-		return 0, err
-	}
-	return strconv.Atoi(strings.TrimSpace(string(text)))
-}
-
 // sandboxSettings returns the settings that the base backup in pgdata needs, and those of its source. The settings of
-// extensions are the source's: they may be secret, so a Request, which is on a command line, cannot have them.
-func (j *job) sandboxSettings(ctx context.Context, pgdata string) (settings, source map[string]string, err error) {
+// extensions are the source's: they may be secret, so a Restore, which is on a command line, cannot have them.
+func (j *restorer) sandboxSettings(ctx context.Context, pgdata string) (settings, source map[string]string, err error) {
 	data, controlErr := control.ReadControlData(ctx, j.Bin, pgdata)
-	major, err := MajorOf(pgdata)
+	major, err := control.MajorOf(pgdata)
 	if err := errors.Join(controlErr, err); err != nil {
 		return nil, nil, err
 	}
@@ -48,7 +38,7 @@ func (j *job) sandboxSettings(ctx context.Context, pgdata string) (settings, sou
 }
 
 // detach keeps the promoted data from acting as its source.
-func (s *server) detach(ctx context.Context, j *job) error {
+func (s *server) detach(ctx context.Context, h Handover) error {
 	// A clone must neither consume nor drop the replication slots that its source subscribes with. The catalog is shared,
 	// whereas ALTER SUBSCRIPTION would need a connection to every database.
 	conn, err := s.sharedSession(ctx)
@@ -57,7 +47,7 @@ func (s *server) detach(ctx context.Context, j *job) error {
 	}
 
 	var hasCronDatabase bool
-	database := cmp.Or(j.CronDatabase, s.source["cron.database_name"], "postgres")
+	database := cmp.Or(h.CronDatabase, s.source["cron.database_name"], "postgres")
 	if _, err = conn.Exec(ctx, "update pg_subscription set subenabled = false, subslotname = null"); err == nil {
 		err = conn.QueryRow(ctx, `select exists (select from pg_database
 			where datname = $1 and datallowconn and datconnlimit <> -2)`, database).Scan(&hasCronDatabase) // -2: half dropped
@@ -70,10 +60,10 @@ func (s *server) detach(ctx context.Context, j *job) error {
 	}
 
 	from, _ := strconv.Atoi(s.source["port"]) // 0 if unknown
-	if !hasCronDatabase || j.Port == 0 || j.Port == from {
+	if !hasCronDatabase || h.Port == 0 || h.Port == from {
 		return nil
 	}
-	if err := s.redirectCronJobs(ctx, database, from, j.Port); err != nil {
+	if err := s.redirectCronJobs(ctx, database, from, h.Port); err != nil {
 		return fmt.Errorf("point the jobs of pg_cron at the copy: %w", err)
 	}
 	return nil

@@ -131,42 +131,46 @@ func (r *Repository) catchUp(other *Repository, names []string) error {
 	return nil
 }
 
-// restoreFromEither restores from the job's repository and, if that fails, from the other one. Both are held to the
-// same Request.Archived, so the result is the same.
-func (j *job) restoreFromEither(ctx context.Context) (result Update, err error) {
+// fromEither calls restore for the repository of a goal and, if that fails, for the other one, which note then
+// explains. Both are held to the same Goal.Archived, so the result is the same.
+func (j *restorer) fromEither(ctx context.Context, goal Goal, restore func() error) (note string, err error) {
+	j.Goal = goal
+	j.repositories, err = j.open()
+	if err != nil {
+		return "", err
+	}
 	if j.other == nil {
-		return j.restore(ctx)
+		return "", restore()
 	}
 
-	attempt := func() (Update, error) {
+	attempt := func() error {
 		if err := within(j.repository.checkReachable); err != nil {
-			return Update{}, err
+			return err
 		}
-		return j.restore(ctx)
+		return restore()
 	}
-	result, err = attempt()
+	err = attempt()
 	if err == nil || ctx.Err() != nil || j.recovered {
-		return result, err
+		return "", err
 	}
 
-	j.report(Update{Progress: "turning to the other repository"})
+	j.report(Progress{Step: "turning to the other repository"})
 	j.repository = j.other
 	j.AccessFile = control.OtherAccessFile(j.AccessFile)
 	j.Target.Backup = "" // it was chosen by the plan; a user's choice has no other repository
 	if err := os.RemoveAll(filepath.Join(j.dir, SpoolDir)); err != nil {
-		return result, err
+		return "", err
 	}
-	result, otherErr := attempt()
+	otherErr := attempt()
 
 	final := func(err error) bool { return strings.Contains(err.Error(), model.RestoreImpossible) }
 	switch {
 	case otherErr == nil:
-		result.Reached += fmt.Sprintf(" (from the other repository, because: %.300s)", model.Message(err))
-		return result, nil
+		return fmt.Sprintf(" (from the other repository, because: %.300s)", model.Message(err)), nil
 	case final(otherErr): // a retry can succeed unless both are
-		return result, err
+		return "", err
 	case final(err):
-		return result, otherErr
+		return "", otherErr
 	}
-	return result, fmt.Errorf("%w; from the other repository: %w", err, otherErr)
+	return "", fmt.Errorf("%w; from the other repository: %w", err, otherErr)
 }

@@ -36,13 +36,13 @@ type server struct {
 }
 
 // startRecovery starts PostgreSQL on the base backup in pgdata.
-func (j *job) startRecovery(ctx context.Context, pgdata string, r route) (*server, error) {
+func (j *restorer) startRecovery(ctx context.Context, pgdata string, r route) (*server, error) {
 	settings, source, err := j.sandboxSettings(ctx, pgdata)
 	if err != nil {
 		return nil, err
 	}
 
-	s := &server{source: source, partial: j.Object != nil, promoted: make(chan struct{}), exited: make(chan struct{})}
+	s := &server{source: source, partial: j.partial(), promoted: make(chan struct{}), exited: make(chan struct{})}
 	m := meter{report: j.report, step: StepReplay, total: int64(r.stop.End - r.backup.Start)}
 	s.restored = func() { m.add(r.wal.SegmentSize) }
 	// The working directory is private and is removed with the job, but its real path may be too long for a socket.

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -30,10 +31,7 @@ const (
 	keptSnapshotDays = 30
 )
 
-// ActionSnapshot stores Request.Snapshot and expires old snapshots.
-const ActionSnapshot Action = "snapshot"
-
-// Snapshot is the state of an installation, and where to store it.
+// Snapshot is the job that stores the state of an installation, and expires old snapshots.
 type Snapshot struct {
 	Access       Access `json:"access"`       // must have Identities
 	Installation string `json:"installation"` // tells installations in one repository apart
@@ -43,8 +41,12 @@ type Snapshot struct {
 
 var errNoSnapshotKey = model.Errorf(model.CodeInvalid, "snapshots hold secrets, so they need an encryption key")
 
-func (s *Snapshot) save(now time.Time) error {
-	if s == nil || s.Access.Identities == "" {
+func (Snapshot) name() string { return "snapshot" }
+
+func (s Snapshot) run(context.Context, func(struct{})) error { return s.save(time.Now()) }
+
+func (s Snapshot) save(now time.Time) error {
+	if s.Access.Identities == "" {
 		return errNoSnapshotKey
 	}
 	r, err := Open(s.Access, snapshotDir+"/"+s.Installation)

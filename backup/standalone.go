@@ -36,7 +36,7 @@ type Extracted struct {
 
 // Run writes the data directory, with the tablespaces inside it. PostgreSQL then recovers it and listens only on a
 // socket in that directory; it runs no background worker. Run fails with model.CodeRefused if Dir is not empty.
-func (x Extraction) Run(ctx context.Context, report func(Update)) (out Extracted, err error) {
+func (x Extraction) Run(ctx context.Context, report func(Progress)) (out Extracted, err error) {
 	out.Dir, err = filepath.Abs(x.Dir)
 	if err != nil {
 		return out, err
@@ -49,13 +49,13 @@ func (x Extraction) Run(ctx context.Context, report func(Update)) (out Extracted
 		return out, err
 	}
 
-	j := &job{dir: out.Dir, report: report}
+	j := &restorer{dir: out.Dir, report: report}
 	j.repository, err = openCluster(x.Access, &x.Path, x.Backup, "give "+x.Path+"/UID, with")
 	if err != nil {
 		return out, err
 	}
 	j.Path = x.Path
-	j.Backup = x.Backup
+	j.onlyBackup = x.Backup
 	j.Target.Cluster = x.Path
 
 	b, history, err := j.choose(nil)
@@ -102,7 +102,7 @@ func (x Extraction) Run(ctx context.Context, report func(Update)) (out Extracted
 }
 
 // addWAL writes the segments from the start of a backup up to end, and the history of their timelines, to pg_wal.
-func (j *job) addWAL(ctx context.Context, r route, end model.LSN) error {
+func (j *restorer) addWAL(ctx context.Context, r route, end model.LSN) error {
 	dir := filepath.Join(j.dir, "pg_wal")
 	size := model.LSN(r.wal.SegmentSize)
 	first := r.backup.Start - r.backup.Start%size

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"io/fs"
 	"os"
@@ -22,6 +23,7 @@ const sampleBytes = 16 << 20
 // archive. It lists every file, and reads the records of the backups, the oldest and the newest WAL, whatever was
 // unreadable before, and a sample of the rest. It writes only WAL that the cluster's other repository has.
 type Survey struct {
+	Location
 	Series      model.Series          `json:"series"`      // as last known
 	History     model.TimelineHistory `json:"history"`     // the primary's, in the form of archive.LatestHistory
 	SegmentSize int64                 `json:"segmentSize"` // a full survey takes that of the backups
@@ -34,6 +36,19 @@ type Survey struct {
 	Light bool `json:"light,omitempty"`
 	// Suspects are files of backups that are read in any case; see DamagedFiles.
 	Suspects []string `json:"suspects,omitempty"`
+}
+
+func (Survey) name() string { return "survey" }
+
+func (s Survey) run(_ context.Context, report func(*model.Series)) error {
+	both, err := s.openReachable()
+	if err != nil {
+		return err
+	}
+
+	found, err := both.repository.survey(s, both.other)
+	report(found)
+	return err
 }
 
 var damagedFile = regexp.MustCompile(`((?:` + packPrefix + `|` + backupPrefix + `)\w+/[\w.]+)` + Damaged)

@@ -27,6 +27,7 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/system/process"
 )
 
 const (
@@ -79,7 +80,7 @@ type Request struct {
 }
 
 // Command returns the arguments with which pgctl serves Run as a child job.
-func Command() []string { return []string{"backup", "changes"} }
+func Command() []string { return process.JobCommand("changes") }
 
 type job struct {
 	Request

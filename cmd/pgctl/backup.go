@@ -10,11 +10,8 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
-	"github.com/pgctl/pgctl/backup"
-	"github.com/pgctl/pgctl/backup/changes"
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/system/process"
 )
 
 func backupCommand() *cli.Command {
@@ -59,8 +56,6 @@ func backupCommand() *cli.Command {
 			pruneBackupsCommand(),
 			kitCommand(),
 			recoverBackupsCommand(),
-			childCommand("job", backup.Run),
-			childCommand("changes", changes.Run),
 		},
 	}
 }
@@ -95,19 +90,6 @@ func scrubCommand() *cli.Command {
 		})
 		return cmp.Or(printErr, failed)
 	})
-}
-
-// childCommand returns the hidden command that serves a child job of the daemon.
-func childCommand[Request, Update any](name string, work process.Work[Request, Update]) *cli.Command {
-	return &cli.Command{
-		Name: name, ArgsUsage: "[REQUEST]", Usage: "carry out a request of the daemon", Hidden: true,
-		Action: func(c *cli.Context) error {
-			if !process.ServeChild(c.Context, c.Args().First(), c.App.Reader, c.App.Writer, work) {
-				return exitError(exitFailed)
-			}
-			return nil
-		},
-	}
 }
 
 func (s *session) startBackupWork(ctx context.Context, kind model.OperationKind, name, id string) error {

@@ -76,7 +76,7 @@ func extractBackup(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 
-	out, err := x.Run(ctx, func(u backup.Update) { s.progressf("%s", u.Describe()) })
+	out, err := x.Run(ctx, func(u backup.Progress) { s.progressf("%s", u.Describe()) })
 	if err != nil {
 		return err
 	}

@@ -40,7 +40,8 @@ func commands() []*cli.Command {
 		category("Run by systemd or PostgreSQL",
 			daemonCommand(), guardCommand(), walCommand()),
 		category("Other",
-			devCommand(), debugCommand(), versionCommand(), completionCommand(), helpCommand(), manCommand()),
+			devCommand(), debugCommand(), versionCommand(), completionCommand(), helpCommand(), manCommand(),
+			jobCommand()),
 	)
 }
 

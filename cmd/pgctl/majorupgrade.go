@@ -11,8 +11,6 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/features/migrations"
-	pgupgrade "github.com/pgctl/pgctl/postgres/upgrade"
 )
 
 func majorUpgradeCommand() *cli.Command {
@@ -48,8 +46,6 @@ func majorUpgradeCommand() *cli.Command {
 			control(api.UpgradeDiscard, "delete the data that was kept for a rollback", withExamples(
 				"Also deletes the newer data that a rollback has set aside.", "pgctl major-upgrade discard shop"),
 				confirmFlags()...),
-			childCommand("job", pgupgrade.Run),
-			childCommand("copy-job", migrations.RunCopy),
 		},
 	}
 }

@@ -14,13 +14,9 @@ import (
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/api/client/wait"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/features/gitsync/fetch"
 )
 
 func syncCommand() *cli.Command {
-	fetchCommand := childCommand("fetch", fetch.Read)
-	fetchCommand.Before = func(*cli.Context) error { return fetch.Confine() }
-
 	return &cli.Command{
 		Name: "sync", Usage: "apply the manifests in a git repository continuously",
 		Subcommands: []*cli.Command{
@@ -43,7 +39,6 @@ func syncCommand() *cli.Command {
 			clientCommand(&cli.Command{
 				Name: "remove", ArgsUsage: "NAME", Usage: "stop following a repository; its clusters keep running",
 			}, changeAction((*client.Client).RemoveGitSource)),
-			fetchCommand,
 		},
 	}
 }

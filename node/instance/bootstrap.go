@@ -56,7 +56,7 @@ func (s *bootstrapSteps) restore(ctx context.Context, cluster model.Cluster) err
 		return err
 	}
 
-	var latest backup.Update
+	var latest backup.RestoreUpdate
 	defer s.dataDir.setRestoreProgress("", 0, 0)
 	s.dataDir.setRestoreProgress("waiting for the latest WAL of "+cluster.Status.Data.Origin.Clone.Cluster, 0, 0)
 	prepare := func() (control.Restore, error) { return s.prepareRestore(ctx, cluster, s.pg) }
@@ -96,12 +96,10 @@ func (s *bootstrapSteps) clone(ctx context.Context, task node.Task) error {
 
 	from := s.pg.Upstream(address, source.Port, "pgctl-copy")
 	from.Bulk = true
-	request := backup.Request{
-		Action:      backup.ActionStandby,
-		Conninfo:    config.GoConninfo(from),
-		Slot:        s.self.Incarnation.Slot(),
-		Incarnation: s.self.Incarnation,
-		Seed:        s.pg.Seed(),
+	request := backup.CopyStandby{
+		Layout:   backup.Layout{Incarnation: s.self.Incarnation, Seed: s.pg.Seed()},
+		Conninfo: config.GoConninfo(from),
+		Slot:     s.self.Incarnation.Slot(),
 	}
 	if s.pg.WALRoot != "" {
 		request.WALDir = s.pg.WALDir()
@@ -111,8 +109,8 @@ func (s *bootstrapSteps) clone(ctx context.Context, task node.Task) error {
 		return err
 	}
 
-	var result backup.Update
-	err = s.pg.Copy(ctx, sourceName(from.Host, from.Port), append(backup.Command(), string(argument)),
+	var result backup.RestoreUpdate
+	err = s.pg.Copy(ctx, sourceName(from.Host, from.Port), append(backup.Command(request), string(argument)),
 		s.dataDir.setCloneProgress, func(line []byte) { _ = json.Unmarshal(line, &result) }) // others are errors
 	s.dataDir.endClone()
 	if err != nil {
@@ -125,7 +123,7 @@ func (s *bootstrapSteps) clone(ctx context.Context, task node.Task) error {
 }
 
 // reportCopy records what was notable about a copy or restore.
-func (s *bootstrapSteps) reportCopy(ctx context.Context, result backup.Update, fromStandby bool) {
+func (s *bootstrapSteps) reportCopy(ctx context.Context, result backup.RestoreUpdate, fromStandby bool) {
 	if result.Fetched < result.Size*9/10 {
 		source := ""
 		if fromStandby {

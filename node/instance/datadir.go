@@ -27,7 +27,7 @@ type dataDir struct {
 	mu       sync.Mutex
 	verified bool // the directory was found to belong to this incarnation
 	clone    cloneProgress
-	restore  backup.Update // latest report of a restore from a backup repository
+	restore  backup.Progress // latest report of a restore from a backup repository
 }
 
 // check reports whether the data directory is usable and describes it in obs, whose Local must be set.
@@ -35,7 +35,7 @@ func (d *dataDir) check(obs *node.Observation) bool {
 	d.mu.Lock()
 	verified := d.verified
 	clone := d.clone
-	obs.Detail = cmp.Or(d.restore.Progress, obs.Detail)
+	obs.Detail = cmp.Or(d.restore.Step, obs.Detail)
 	obs.Details.Copied = d.restore.Done
 	obs.Details.ToCopy = d.restore.Total
 	d.mu.Unlock()
@@ -124,7 +124,7 @@ func (d *dataDir) setCloneProgress(done, total int64) {
 func (d *dataDir) setRestoreProgress(text string, done, total int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.restore = backup.Update{Progress: text, Done: done, Total: total}
+	d.restore = backup.Progress{Step: text, Done: done, Total: total}
 }
 
 func (d *dataDir) endClone() {

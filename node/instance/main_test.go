@@ -19,8 +19,10 @@ const jobBinary = "instance-jobs"
 // TestMain lets the test program serve the jobs that pgctl would.
 func TestMain(m *testing.M) {
 	switch args := os.Args[1:]; {
-	case len(args) == 3 && slices.Equal(args[:2], backup.Command()):
-		if !process.ServeChild(context.Background(), args[2], os.Stdin, os.Stdout, backup.Run) {
+	case len(args) == 3 && args[0] == process.JobsCommand:
+		handlers := backup.Handlers()
+		at := slices.IndexFunc(handlers, func(h process.Handler) bool { return h.Name == args[1] })
+		if !handlers[at].Serve(context.Background(), args[2], os.Stdin, os.Stdout) {
 			os.Exit(1)
 		}
 	case filepath.Base(os.Args[0]) == jobBinary:

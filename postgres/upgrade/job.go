@@ -10,16 +10,16 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/system/process"
 )
 
 // Command returns the arguments with which pgctl serves Run.
-func Command() []string { return []string{"major-upgrade", "job"} }
+func Command() []string { return process.JobCommand("upgrade") }
 
 // Action is the kind of a Request.
 type Action string
@@ -68,6 +68,10 @@ type Update struct {
 	Refused bool `json:"refused,omitempty"`
 }
 
+// CopyFunc makes the empty directory dir a promoted and stopped copy of request.Source, which nothing else can reach.
+// It shares the blocks of request.OldData, unless that is empty or the file system cannot.
+type CopyFunc func(ctx context.Context, request Request, dir string, report func(Update)) error
+
 type job struct {
 	Request
 	dir    string // working directory
@@ -76,7 +80,7 @@ type job struct {
 
 // Run carries out a request in the working directory. It returns model.CodeInvalid for an unknown action. After a
 // failure, the caller must clean the directory; a Convert with Link may also have made OldData unable to start.
-func Run(ctx context.Context, request Request, report func(Update)) error {
+func Run(ctx context.Context, request Request, copySource CopyFunc, report func(Update)) error {
 	dir, err := os.Getwd()
 	if err != nil {
 		return err
@@ -85,7 +89,7 @@ func Run(ctx context.Context, request Request, report func(Update)) error {
 	j := &job{Request: request, dir: dir, report: report}
 	switch j.Action {
 	case Rehearse:
-		return j.rehearse(ctx)
+		return j.rehearse(ctx, copySource)
 	case Prepare:
 		return j.prepare(ctx)
 	case Convert:
@@ -95,18 +99,21 @@ func Run(ctx context.Context, request Request, report func(Update)) error {
 }
 
 // rehearse always links, so that it needs room for only one copy.
-func (j *job) rehearse(ctx context.Context) error {
-	sourceData := j.OldData
-	j.OldData = filepath.Join(j.dir, "pgdata")
-	j.Link = true
-	newData := j.OldData + ".new"
+func (j *job) rehearse(ctx context.Context, copySource CopyFunc) error {
+	copied := filepath.Join(j.dir, "pgdata")
+	if err := os.Mkdir(copied, 0o700); err != nil {
+		return err
+	}
 
 	began := clock.SinceBoot()
-	if err := j.copySource(ctx, sourceData); err != nil {
-		return err
+	if err := copySource(ctx, j.Request, copied, j.report); err != nil {
+		return fmt.Errorf("copy the instance: %s", model.Message(err))
 	}
 	result := Update{CopySeconds: (clock.SinceBoot() - began).Seconds()}
 
+	j.OldData = copied
+	j.Link = true
+	newData := copied + ".new"
 	j.report(Update{Progress: "running pg_upgrade on the copy"})
 	err := j.initdb(ctx, newData)
 	began = clock.SinceBoot()
@@ -120,29 +127,6 @@ func (j *job) rehearse(ctx context.Context) error {
 
 	result.Seconds = (clock.SinceBoot() - began).Seconds()
 	j.report(result)
-	return nil
-}
-
-// copySource makes OldData a promoted and stopped copy of the source, which nothing else can reach. It shares the
-// blocks of sourceData, unless that is empty or the file system cannot.
-func (j *job) copySource(ctx context.Context, sourceData string) error {
-	request := backup.Request{
-		Action:     backup.ActionCopy,
-		Bin:        j.OldBin,
-		Parameters: j.OldParameters,
-		Conninfo:   config.GoConninfo(j.Source),
-		DataDir:    sourceData,
-	}
-
-	err := os.Mkdir(j.OldData, 0o700)
-	if err == nil {
-		err = backup.RunIn(ctx, j.OldData, request, func(u backup.Update) {
-			j.report(Update{Progress: u.Progress, Done: u.Done, Total: u.Total})
-		})
-	}
-	if err != nil {
-		return fmt.Errorf("copy the instance: %s", model.Message(err))
-	}
 	return nil
 }
 

@@ -14,8 +14,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/control"
 )
 
 var (
@@ -53,8 +53,8 @@ func (j *job) initdb(ctx context.Context, dir string) error {
 
 // pgUpgrade upgrades OldData into the result of initdb in newData, and returns what is left to do by hand.
 func (j *job) pgUpgrade(ctx context.Context, newData string) (notes []string, err error) {
-	oldMajor, oldErr := backup.MajorOf(j.OldData)
-	newMajor, err := backup.MajorOf(newData)
+	oldMajor, oldErr := control.MajorOf(j.OldData)
+	newMajor, err := control.MajorOf(newData)
 	if err := errors.Join(oldErr, err); err != nil {
 		return nil, err
 	}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/control"
@@ -20,7 +19,7 @@ import (
 // separateTablespaces moves the upgraded tablespaces into the private directories of the new incarnation. pg_upgrade
 // leaves them beside the old ones, which belong to the old incarnation and move or vanish with it.
 func (j *job) separateTablespaces() error {
-	major, err := backup.MajorOf(j.dir)
+	major, err := control.MajorOf(j.dir)
 	links, _ := filepath.Glob(filepath.Join(j.dir, "pg_tblspc", "*")) // at worst, the pattern matches nothing
 	for _, link := range links {
 		err = errors.Join(err, j.separate(link, major))

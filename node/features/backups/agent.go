@@ -19,6 +19,7 @@ import (
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -155,27 +156,33 @@ func (a *Agent) Restore(ctx context.Context, c model.Cluster, pg *control.Instan
 		return a.copyJob(ctx, c, pg)
 	}
 
-	request, job, err := a.prepareRestore(ctx, c, pg)
+	goal, job, err := a.prepareRestore(ctx, c, pg)
 	if err != nil {
 		return job, err
 	}
-	return withRequest(job, &c, pg, request)
+	return withRequest(job, &c, backup.Restore{
+		Goal:     goal,
+		Postgres: replayServer(&c, pg),
+		Layout:   backup.Layout{Incarnation: pg.Incarnation, Seed: pg.Seed()},
+		Handover: handoverTo(&c, pg),
+		Standby:  c.Spec.Standby.Enabled(),
+	})
 }
 
-// prepareRestore returns the request that restores c.Origin, and a job with the access to that.
+// prepareRestore returns the goal of a restore of the origin of c, and a job with the access to that.
 func (a *Agent) prepareRestore(
 	ctx context.Context, c model.Cluster, pg *control.Instance,
-) (request backup.Request, job control.Restore, err error) {
+) (goal backup.Goal, job control.Restore, err error) {
 	origin := c.Status.Data.Origin
 	flushErr := a.awaitFlush(ctx, c)
 	if flushErr != nil && !origin.Clone.HasTarget() { // the job notices by itself if it does not reach a target
-		return request, job, flushErr
+		return goal, job, flushErr
 	}
 
 	known, _ := knownEnd(sourcesOf(a.Store.State(), origin), origin)
 	job.Access, err = ReadAccess(ctx, a.Secrets, origin.Repository, origin.Owner())
 	if err != nil {
-		return request, job, err
+		return goal, job, err
 	}
 	job.Groups = sourceGroups(origin, pg.OSUser)
 
@@ -187,36 +194,46 @@ func (a *Agent) prepareRestore(
 		}
 	}
 
-	return forCluster(&c, backup.Request{
-		Action:      backup.ActionRestore,
-		AccessFile:  pg.OriginFile(),
-		Target:      origin.Clone,
-		Path:        filepath.Join(origin.Clone.Cluster, origin.Clone.UID),
-		Bin:         pg.Version.Bin,
-		Incarnation: pg.Incarnation,
-		Standby:     c.Spec.Standby.Enabled(),
-		Archived:    known,
-		Unflushed:   flushErr != nil,
-		Seed:        pg.Seed(),
-	}), job, nil
+	goal = backup.Goal{
+		Location:  backup.Location{AccessFile: pg.OriginFile(), Path: filepath.Join(origin.Clone.Cluster, origin.Clone.UID)},
+		Target:    origin.Clone,
+		Archived:  known,
+		Unflushed: flushErr != nil,
+	}
+	goal.Target.Mask = "" // see withRequest
+	return goal, job, nil
+}
+
+// replayServer describes the server that replays WAL for c.
+func replayServer(c *model.Cluster, pg *control.Instance) backup.Postgres {
+	return backup.Postgres{Bin: pg.Version.Bin, Parameters: config.DataParameters(c.Spec.Parameters)}
+}
+
+// handoverTo returns what makes recovered data that of c.
+func handoverTo(c *model.Cluster, pg *control.Instance) backup.Handover {
+	h := backup.Handover{Port: c.Status.Port, CronDatabase: config.Value(c.Spec.Parameters, "cron.database_name")}
+	if c.Status.Data.Origin.Clone.Mask == "" {
+		return h
+	}
+
+	h.MaskFile = pg.MaskFile()
+	h.MaskDatabase = "postgres"
+	if declared := slices.Collect(maps.Keys(c.Spec.AllDatabases())); len(declared) == 1 {
+		h.MaskDatabase = declared[0]
+	}
+	return h
 }
 
 // withRequest completes the job that gives c its data. The mask goes into a file, and not on the command line.
 func withRequest(
-	job control.Restore, c *model.Cluster, pg *control.Instance, request backup.Request,
+	job control.Restore, c *model.Cluster, request backup.Job[backup.RestoreUpdate],
 ) (control.Restore, error) {
 	if mask := c.Status.Data.Origin.Clone.Mask; mask != "" {
 		job.Mask = []byte(mask)
-		request.Target.Mask = ""
-		request.MaskFile = pg.MaskFile()
-		request.MaskDatabase = "postgres"
-		if declared := slices.Collect(maps.Keys(c.Spec.AllDatabases())); len(declared) == 1 {
-			request.MaskDatabase = declared[0]
-		}
 	}
 
 	text, err := json.Marshal(request)
-	job.Args = append(backup.Command(), string(text))
+	job.Args = append(backup.Command(request), string(text))
 	return job, err
 }
 

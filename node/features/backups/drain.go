@@ -312,22 +312,22 @@ func (p *drainPass) push(
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, limit)
 	defer cancel()
 
-	request := backup.Request{
-		Action: backup.ActionDrain, Path: model.BaseName(p.cluster.Name) + "/" + o.UID,
-		AccessFile: o.RepositoryFile(false),
-		Drain:      &backup.Drain{Outbox: outbox, ArchiveDir: spec.Archive.Dir},
+	request := backup.Drain{
+		Location:   backup.Location{AccessFile: o.RepositoryFile(false), Path: model.BaseName(p.cluster.Name) + "/" + o.UID},
+		Outbox:     outbox,
+		ArchiveDir: spec.Archive.Dir,
 	}
 	// A host that may no longer read the cluster's secrets uses those that it has.
 	if access, err := ReadAccess(ctx, p.Secrets, spec.Backup.Repository, p.cluster.Owner()); err == nil {
-		request.Drain.Access = access
+		request.Access = access
 	}
 	if second := spec.Backup.Second.Repository; second.URL != "" {
 		if access, err := ReadAccess(ctx, p.Secrets, second, p.cluster.Owner()); err == nil {
-			request.Drain.Second = access
+			request.Second = access
 		}
 	}
 
-	_, err = control.RunChild(ctx, o.Instance, control.DrainDir, backup.Command(), request, func(backup.Update) {})
+	_, err = backup.Run(ctx, o.Instance, control.DrainDir, request, nil)
 	return errors.Is(err, limit), err
 }
 
@@ -417,19 +417,19 @@ func (p *drainPass) surveyUpTo(
 	survey := func(from model.LSN) (model.Series, error) {
 		ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 		defer cancel()
-		request := backup.Request{
-			Action: backup.ActionSurvey, AccessFile: pg.RepositoryFile(series.Second), Path: c.RepositoryPath(l.SystemID),
-			Survey: &backup.Survey{Series: series, History: history, SegmentSize: size, From: from, Through: stop.LSN},
+		request := backup.Survey{
+			Location: backup.Location{AccessFile: pg.RepositoryFile(series.Second), Path: c.RepositoryPath(l.SystemID)},
+			Series:   series, History: history, SegmentSize: size, From: from, Through: stop.LSN,
 		}
 		dir := control.DrainDir.For(series.Second)
-		result, err := control.RunChild(ctx, pg, dir, backup.Command(), request, func(backup.Update) {})
+		found, err := backup.Run(ctx, pg, dir, request, nil)
 		if err != nil {
 			return series, err
 		}
-		if result.Found == nil {
+		if found == nil {
 			return series, errors.New("the survey has reported nothing")
 		}
-		return *result.Found, nil
+		return *found, nil
 	}
 
 	if series.Archived.LSN != 0 && series.Broken() == "" {

@@ -31,15 +31,19 @@ var (
 const maxListedDumps = 1000
 
 // dump takes a logical backup and then expires old ones.
-func (t *attempt) dump(ctx context.Context, pg *control.Instance, request backup.Request) (backup.Update, error) {
+func (t *attempt) dump(ctx context.Context, pg *control.Instance, at backup.Location) (backup.CatalogUpdate, error) {
 	conninfo, stop, err := pg.ServeDumpSessions(ctx)
 	if err != nil {
-		return backup.Update{}, err
+		return backup.CatalogUpdate{}, err
 	}
 	defer stop()
 
 	retention := cmp.Or(t.cluster.Spec.LogicalBackup.Retention, dumpRetention.Get(t.Store.State().SettingValue))
-	request.Conninfo = conninfo
-	request.KeepSince = manifest.RetentionStart(retention, time.Now())
-	return t.runChild(ctx, pg, request)
+	return t.runChild(ctx, pg, backup.Dump{
+		Location:  at,
+		Instance:  t.instance.Name,
+		Conninfo:  conninfo,
+		Bin:       pg.Version.Bin,
+		KeepSince: manifest.RetentionStart(retention, time.Now()),
+	})
 }

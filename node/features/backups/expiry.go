@@ -156,7 +156,7 @@ func (a *Agent) expireSeries(ctx context.Context, state *raftstore.State, e mode
 // cluster's new user, so that one is tried next.
 func (a *Agent) deleteExpired(
 	ctx context.Context, state *raftstore.State, e model.SeriesEntry, later []string,
-) (left backup.Update, err error) {
+) (left backup.Remaining, err error) {
 	ctx, cancel := context.WithTimeout(ctx, expiryTimeout)
 	defer cancel()
 
@@ -175,15 +175,14 @@ func (a *Agent) deleteExpired(
 	}
 	child := process.Child{
 		Name: fmt.Sprintf("%s.expiry-%x", e.Cluster, service.Version(seriesKey(state, e))),
-		Args: backup.Command(), Dir: "/",
+		Dir:  "/",
 	}
-	request := backup.Request{Action: backup.ActionExpireEarlier, Deletion: &deletion}
 
 	var failures error
 	for _, user := range users {
 		child.Credential, err = a.Credential(user)
 		if err == nil {
-			left, err = process.RunChild[backup.Request, backup.Update](ctx, child, request, nil)
+			left, err = backup.RunAs(ctx, child, deletion)
 		}
 		if err == nil {
 			return left, nil

@@ -56,9 +56,12 @@ func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Instan
 	}
 
 	job := control.Restore{Access: []byte(control.PassfileLine("*", passwords[config.ReplicationRole]))}
-	request := forCluster(&c, backup.Request{
-		Action: backup.ActionCopy, Conninfo: conninfo(host.Address), Bin: pg.Version.Bin, Incarnation: pg.Incarnation,
-	})
+	request := backup.Copy{
+		Postgres: replayServer(&c, pg),
+		Layout:   backup.Layout{Incarnation: pg.Incarnation},
+		Handover: handoverTo(&c, pg),
+		Conninfo: conninfo(host.Address),
+	}
 	if c.Status.Data.Origin.Clone.Thin {
 		request.Thin = &backup.Thin{Primary: request.Conninfo}
 		request.Conninfo = conninfo(a.Address)
@@ -67,7 +70,7 @@ func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Instan
 			return job, err
 		}
 	}
-	return withRequest(job, &c, pg, request)
+	return withRequest(job, &c, request)
 }
 
 // serveFiles is control.Instance.ServeFiles for the local instance of a cluster.

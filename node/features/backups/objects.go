@@ -210,10 +210,10 @@ func (a *Agent) runObject(ctx context.Context, pg *control.Instance, c model.Clu
 		return operations.Update(ctx, a.Store, change(stored), commands...)
 	}
 
-	result, failure := a.copyObject(ctx, pg, c, op, func(u backup.Update) {
+	result, failure := a.copyObject(ctx, pg, c, op, func(u backup.ObjectUpdate) {
 		_ = update(func(op model.Operation) model.Operation { // only informs
 			op.Progress = model.Progress{Done: u.Done, Total: u.Total}
-			return op.Run("%s", cmp.Or(u.Progress, op.Step))
+			return op.Run("%s", cmp.Or(u.Step, op.Step))
 		})
 	})
 	if failure != nil {
@@ -239,32 +239,29 @@ func (a *Agent) runObject(ctx context.Context, pg *control.Instance, c model.Clu
 
 // copyObject runs outside the job queue: an owner is waiting, and a backup ahead of it could take hours.
 func (a *Agent) copyObject(
-	ctx context.Context, pg *control.Instance, c model.Cluster, op model.Operation, onUpdate func(backup.Update),
-) (backup.Update, error) {
-	request, access, err := a.prepareRestore(ctx, asClone(c, op), pg)
+	ctx context.Context, pg *control.Instance, c model.Cluster, op model.Operation, onUpdate func(backup.ObjectUpdate),
+) (backup.ObjectUpdate, error) {
+	goal, access, err := a.prepareRestore(ctx, asClone(c, op), pg)
 	if err != nil {
-		return backup.Update{}, err
+		return backup.ObjectUpdate{}, err
 	}
 
 	target, stop, err := pg.ServeDumpSessions(ctx)
 	if err != nil {
-		return backup.Update{}, err
+		return backup.ObjectUpdate{}, err
 	}
 	defer stop()
 
-	request.Object = &objectcopy.Request{
+	request := backup.RestoreObject{Goal: goal, Postgres: replayServer(&c, pg)}
+	request.Object = objectcopy.Request{
 		Database: op.Object.Database, Table: op.Object.Table, Target: target, Staging: stagingName(op),
 	}
-	// The data is for no instance.
-	request.Incarnation = ""
-	request.Seed = ""
-	request.Port = 0
 
 	if err := pg.WriteOriginFiles(access); err != nil {
-		return backup.Update{}, err
+		return backup.ObjectUpdate{}, err
 	}
 	defer func() { _ = pg.WriteOriginFiles(control.Restore{}) }() // the instance has the same secrets in other files
-	return control.RunChild(ctx, pg, control.ObjectDir, backup.Command(), request, onUpdate)
+	return backup.Run(ctx, pg, control.ObjectDir, request, onUpdate)
 }
 
 // asClone returns c as if it were the clone that an operation recovers in its scratch instance.

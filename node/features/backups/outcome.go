@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/internal/backoff"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/operations"
@@ -21,16 +20,15 @@ const (
 	maxAttempts = 10
 )
 
-// actions has the kinds of operations that the [Scheduler] assigns and the [Agent] carries out.
-var actions = map[model.OperationKind]backup.Action{
-	model.OpBackup: backup.ActionCreate, model.OpDrill: backup.ActionVerify, model.OpDump: backup.ActionDump,
-	model.OpDeleteBackup: backup.ActionDelete,
+// isBackupWork reports whether the [Scheduler] assigns the operations of a kind, and the [Agent] carries them out.
+func isBackupWork(kind model.OperationKind) bool {
+	return kind == model.OpBackup || kind == model.OpDrill || kind == model.OpDump || kind == model.OpDeleteBackup
 }
 
 // ownOperations returns the active operations among all that are of those kinds.
 func ownOperations(all []model.Operation) []model.Operation {
 	return slices.DeleteFunc(slices.Clone(all), func(op model.Operation) bool {
-		return actions[op.Kind] == "" || !op.Active()
+		return !isBackupWork(op.Kind) || !op.Active()
 	})
 }
 

@@ -209,19 +209,16 @@ func (w *watcher) survey(ctx context.Context, s backup.Survey) (model.Series, er
 	s.History = w.history
 	s.SegmentSize = int64(w.segmentSize)
 	l, _ := w.Store.State().Leadership(w.cluster.Name)
-	request := backup.Request{
-		Action: backup.ActionSurvey, AccessFile: w.pg.RepositoryFile(w.second), Path: w.cluster.RepositoryPath(l.SystemID),
-		Survey: &s,
-	}
-	result, err := control.RunChild[backup.Request, backup.Update](
-		ctx, w.pg, control.SurveyDir.For(w.second), backup.Command(), request, nil)
+	s.AccessFile = w.pg.RepositoryFile(w.second)
+	s.Path = w.cluster.RepositoryPath(l.SystemID)
+	found, err := backup.Run(ctx, w.pg, control.SurveyDir.For(w.second), s, nil)
 	if err != nil {
 		return model.Series{}, err
 	}
-	if result.Found == nil {
+	if found == nil {
 		return model.Series{}, model.Errorf(model.CodeInternal, "the survey has reported nothing")
 	}
-	return *result.Found, nil
+	return *found, nil
 }
 
 // recordDamage stores the result of a full survey, if it is news.

@@ -51,7 +51,7 @@ func (a *Agent) WorkController() service.Controller {
 // assignedTo returns the operation that an instance is to carry out, or the zero value.
 func assignedTo(instance string, all []model.Operation) model.Operation {
 	for _, op := range all {
-		if actions[op.Kind] != "" && op.Instance == instance && op.Active() && !op.Queued() {
+		if isBackupWork(op.Kind) && op.Instance == instance && op.Active() && !op.Queued() {
 			return op
 		}
 	}
@@ -83,7 +83,7 @@ func (a *Agent) work(ctx context.Context, key service.Key) (time.Duration, error
 	}
 
 	for _, op := range slices.Backward(state.Operations(key.Cluster)) {
-		if actions[op.Kind] != "" && op.Phase == model.OpCanceled && op.Instance == i.Name && op.Attempts > 0 {
+		if isBackupWork(op.Kind) && op.Phase == model.OpCanceled && op.Instance == i.Name && op.Attempts > 0 {
 			t.cluster = *t.cluster.For(op.Second)
 			return 0, t.relist(ctx, op)
 		}
@@ -99,7 +99,7 @@ func (t *attempt) relist(ctx context.Context, canceled model.Operation) error {
 		return nil
 	}
 
-	result, err := t.execute(ctx, backup.ActionList)
+	result, err := t.execute(ctx)
 	if err != nil {
 		return err
 	}
@@ -109,12 +109,12 @@ func (t *attempt) relist(ctx context.Context, canceled model.Operation) error {
 	if result.Catalog == nil {
 		backups.Backups = nil
 	}
-	_, err = t.Store.Apply(ctx, raftstore.SetBackups{Cluster: t.cluster.Name, State: withLists(backups, result)})
+	_, err = t.Store.Apply(ctx, raftstore.SetBackups{Cluster: t.cluster.Name, State: withLists(backups, result.Lists)})
 	return err
 }
 
 // withLists returns the backup state with the lists that a job has reported.
-func withLists(s model.BackupState, result backup.Update) model.BackupState {
+func withLists(s model.BackupState, result backup.Lists) model.BackupState {
 	if all := result.Catalog; all != nil {
 		s.Backups = keepDamage(all[max(0, len(all)-maxListed):], s.Backups)
 	}
@@ -140,7 +140,7 @@ type attempt struct {
 	cluster  model.Cluster
 	path     string
 
-	latest atomic.Pointer[backup.Update]
+	latest atomic.Pointer[backup.CatalogUpdate]
 }
 
 var errOtherData = errors.New("the data or the repository of the cluster is being replaced")
@@ -184,12 +184,12 @@ func (t *attempt) run(ctx context.Context) error {
 		return err
 	}
 
-	var result backup.Update
+	var result backup.CatalogUpdate
 	var err error
 	before := t.observe()
 	working, stop := context.WithCancelCause(ctx)
 	service.Each([]func(){
-		func() { result, err = t.execute(working, actions[t.op.Kind]) },
+		func() { result, err = t.execute(working) },
 		func() { stop(t.publishProgress(working)) },
 	}, func(_ int, do func()) {
 		defer stop(nil)
@@ -269,18 +269,18 @@ func (t *attempt) publishProgress(ctx context.Context) error {
 		if n := len(backups.Dumps); op.Kind == model.OpDump && n > 0 {
 			op.Progress.Total = backups.Dumps[n-1].Size
 		}
-		err := operations.Update(ctx, t.Store, op.Run("%s", cmp.Or(u.Progress, op.Step)), commands...)
+		err := operations.Update(ctx, t.Store, op.Run("%s", cmp.Or(u.Step, op.Step)), commands...)
 		askedForWAL = askedForWAL || u.NeedsWAL && err == nil
 	}
 	return nil
 }
 
 // finish records how the attempt has ended. It insists, since the alternative is to repeat the work.
-func (t *attempt) finish(ctx context.Context, result backup.Update, failure error, interrupted bool) error {
+func (t *attempt) finish(ctx context.Context, result backup.CatalogUpdate, failure error, interrupted bool) error {
 	for err := ctx.Err(); err == nil; err = clock.Sleep(ctx, pollInterval) {
 		op, backups, sameData := t.current()
 		if sameData {
-			backups = withLists(backups, result)
+			backups = withLists(backups, result.Lists)
 		}
 		switch {
 		case !t.isMine(op):
@@ -303,7 +303,7 @@ func (t *attempt) finish(ctx context.Context, result backup.Update, failure erro
 	return nil
 }
 
-func succeed(op model.Operation, result backup.Update) model.Operation {
+func succeed(op model.Operation, result backup.CatalogUpdate) model.Operation {
 	op.Target = cmp.Or(result.Backup, op.Target)
 	took := time.Since(op.Started).Abs().Round(100 * time.Millisecond)
 	switch op.Kind {
@@ -316,49 +316,55 @@ func succeed(op model.Operation, result backup.Update) model.Operation {
 	}
 }
 
-func (t *attempt) execute(ctx context.Context, action backup.Action) (backup.Update, error) {
+// execute runs the job of the operation. Without an operation, it only lists the backups.
+func (t *attempt) execute(ctx context.Context) (backup.CatalogUpdate, error) {
 	second := t.cluster.IsSecond()
 	pg, err := t.writeAccess(ctx, t.instance, second)
 	if err != nil {
-		return backup.Update{}, err
+		return backup.CatalogUpdate{}, err
 	}
 
-	request := backup.Request{
-		Action:     action,
-		Backup:     t.op.Target,
-		AccessFile: pg.RepositoryFile(second),
-		Bin:        pg.Version.Bin,
-		Path:       t.path,
-		Target:     model.Clone{Cluster: t.cluster.Name},
-		Policy:     t.cluster.Spec.Backup,
-		Instance:   t.instance.Name,
-	}
+	at := backup.Location{AccessFile: pg.RepositoryFile(second), Path: t.path}
 	whole, _ := t.Store.State().Cluster(t.cluster.Name)
-	request.Archived = t.cluster.BackupState().Archived
-	request.KeepWAL = neededByOther(&whole, second, time.Now())
+	keepWAL := neededByOther(&whole, second, time.Now())
 
 	switch t.op.Kind {
 	case model.OpBackup:
-		return t.create(ctx, pg, request)
+		return t.create(ctx, pg, at, keepWAL)
 	case model.OpDump:
-		return t.dump(ctx, pg, request)
+		return t.dump(ctx, pg, at)
+	case model.OpDeleteBackup:
+		return t.runChild(ctx, pg, backup.Delete{Location: at, Backup: t.op.Target, KeepWAL: keepWAL})
 	case model.OpDrill:
-		request.Parameters = config.DataParameters(t.cluster.Spec.Parameters)
+		goal := backup.Goal{
+			Location: at, Target: model.Clone{Cluster: t.cluster.Name}, Archived: t.cluster.BackupState().Archived,
+		}
+		return t.runChild(ctx, pg, backup.Drill{Goal: goal, Postgres: replayServer(&t.cluster, pg), Backup: t.op.Target})
+	default:
+		return t.runChild(ctx, pg, backup.List{Location: at})
 	}
-	return t.runChild(ctx, pg, request)
 }
 
 // create takes a backup and then expires old ones, unless a restore may need them.
 func (t *attempt) create(
-	ctx context.Context, pg *control.Instance, request backup.Request,
-) (result backup.Update, err error) {
+	ctx context.Context, pg *control.Instance, at backup.Location, keepWAL model.LSN,
+) (result backup.CatalogUpdate, err error) {
 	self := pg.Upstream(t.Address, t.cluster.Status.Port, "pgctl-backup")
 	self.Bulk = true
-	request.Conninfo = config.GoConninfo(self)
-	request.DataDir = pg.PGData()
-	request.Keep = t.op.Mode == model.ModeKeep // which must not inherit damage that no sample has met yet
-	request.Full = t.op.Mode == model.ModeFull || request.Keep || hasDamagedPacks(t.cluster.BackupState())
-	request.AcceptDamage = t.instance.Damaged() // the scheduler has found no other
+	policy := t.cluster.Spec.Backup
+	keep := t.op.Mode == model.ModeKeep // which must not inherit damage that no sample has met yet
+	request := backup.Create{
+		Location:      at,
+		Instance:      t.instance.Name,
+		Conninfo:      config.GoConninfo(self),
+		DataDir:       pg.PGData(),
+		Full:          t.op.Mode == model.ModeFull || keep || hasDamagedPacks(t.cluster.BackupState()),
+		Keep:          keep,
+		AcceptDamage:  t.instance.Damaged(), // the scheduler has found no other
+		MaxReadRate:   policy.MaxReadRate,
+		MaxUploadRate: policy.MaxUploadRate,
+		KeepWAL:       keepWAL,
+	}
 
 	whole, _ := t.Store.State().Cluster(t.cluster.Name)
 	if others := whole.For(!t.op.Second).BackupState().Backups; len(others) > 0 {
@@ -381,14 +387,14 @@ func (t *attempt) create(
 		return result, err
 	}
 
+	expire := backup.Expire{Location: at, Policy: policy, KeepWAL: keepWAL}
 	_, latest, _ := t.current()
 	for _, b := range latest.Backups {
 		if b.Unusable != "" {
-			request.Unusable = append(request.Unusable, b.ID)
+			expire.Unusable = append(expire.Unusable, b.ID)
 		}
 	}
-	request.Action = backup.ActionExpire
-	expiry, err := t.runChild(ctx, pg, request)
+	expiry, err := t.runChild(ctx, pg, expire)
 	if err != nil && ctx.Err() == nil {
 		t.RecordEvent(model.Event{
 			Severity: model.SeverityWarning, Cluster: t.cluster.Name, Instance: t.instance.Name, Host: t.Host,
@@ -413,7 +419,9 @@ func hasDamagedPacks(s model.BackupState) bool {
 		drill.Finished.After(newest.Finished) && strings.Contains(drill.Error, backup.Damaged)
 }
 
-func (t *attempt) runChild(ctx context.Context, pg *control.Instance, request backup.Request) (backup.Update, error) {
-	publish := func(u backup.Update) { t.latest.Store(&u) }
-	return control.RunChild(ctx, pg, control.ScratchDir, backup.Command(), request, publish)
+func (t *attempt) runChild(
+	ctx context.Context, pg *control.Instance, job backup.Job[backup.CatalogUpdate],
+) (backup.CatalogUpdate, error) {
+	publish := func(u backup.CatalogUpdate) { t.latest.Store(&u) }
+	return backup.Run(ctx, pg, control.ScratchDir, job, publish)
 }

@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/raftstore"
@@ -84,12 +83,4 @@ func withWorkerStep(spec model.ClusterSpec, steps []string) []string {
 		return append(steps, "start no jobs: "+note)
 	}
 	return steps
-}
-
-// forCluster completes a request that replays WAL with the settings of the cluster that gets the data.
-func forCluster(c *model.Cluster, request backup.Request) backup.Request {
-	request.Parameters = config.DataParameters(c.Spec.Parameters)
-	request.Port = c.Status.Port
-	request.CronDatabase = config.Value(c.Spec.Parameters, "cron.database_name")
-	return request
 }

@@ -31,7 +31,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	if !slices.Equal(os.Args[1:], []string{"sync", "fetch"}) {
+	if !slices.Equal(os.Args[1:], fetch.Command()) {
 		os.Exit(m.Run())
 	}
 	if !process.ServeChild(context.Background(), "", os.Stdin, os.Stdout, fetch.Read) {

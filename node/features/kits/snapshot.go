@@ -71,9 +71,8 @@ func (s *Snapshotter) save(ctx context.Context, state *raftstore.State, reposito
 	snapshot.State = raw.Bytes()
 
 	// Unlike a goroutine, a process can be ended if the file system hangs.
-	child := process.Child{Name: "snapshot", Args: backup.Command(), Dir: "/"}
-	request := backup.Request{Action: backup.ActionSnapshot, Snapshot: &snapshot}
-	_, err = process.RunChild[backup.Request, backup.Update](ctx, child, request, nil)
+	child := process.Child{Name: "snapshot", Dir: "/"}
+	_, err = backup.RunAs(ctx, child, snapshot)
 	return err
 }
 

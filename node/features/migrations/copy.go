@@ -16,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/logical"
+	"github.com/pgctl/pgctl/system/process"
 )
 
 const (
@@ -23,8 +24,8 @@ const (
 	maxNotes = 30
 )
 
-// copyCommand is the hidden command that serves [RunCopy].
-var copyCommand = []string{"major-upgrade", "copy-job"}
+// CopyCommand returns the arguments with which pgctl serves [RunCopy].
+func CopyCommand() []string { return process.JobCommand("logical-copy") }
 
 // CopyRequest is the input of [RunCopy].
 type CopyRequest struct {
@@ -174,7 +175,7 @@ func (t *task) runCopy(ctx context.Context, dataOnly bool) (CopyUpdate, error) {
 
 	var step string
 	var reported time.Duration
-	return control.RunChild(ctx, t.pg, control.CopyDir, copyCommand, request, func(u CopyUpdate) {
+	return control.RunChild(ctx, t.pg, control.CopyDir, CopyCommand(), request, func(u CopyUpdate) {
 		p := u.Progress
 		now := clock.SinceBoot()
 		if p.Step != "" && (p.Step != step || now-reported > 2*time.Second) {

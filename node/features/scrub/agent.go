@@ -83,7 +83,7 @@ func (a Agent) work(ctx context.Context, key service.Key) (time.Duration, error)
 	return 0, nil
 }
 
-func outcome(op model.Operation, result backup.Update, failure error) model.Operation {
+func outcome(op model.Operation, result backup.ScrubUpdate, failure error) model.Operation {
 	switch size := model.FormatBytes(result.Size); {
 	case failure != nil:
 		return op.Fail(failure)
@@ -101,17 +101,17 @@ func outcome(op model.Operation, result backup.Update, failure error) model.Oper
 // may be torn. pgctl itself restarts instances, such as a new standby whose parameters have changed.
 func (a Agent) scrub(
 	ctx context.Context, id model.OperationID, i model.Instance, pg *control.Instance,
-) (backup.Update, error) {
+) (backup.ScrubUpdate, error) {
 	for range maxReads {
 		before := a.awaitPostmaster(ctx, i, pg)
 		if before == 0 {
-			return backup.Update{}, model.Errorf(model.CodeUnavailable, "%s is not running", i.Name)
+			return backup.ScrubUpdate{}, model.Errorf(model.CodeUnavailable, "%s is not running", i.Name)
 		}
 		if result, err := a.read(ctx, id, i, pg); a.postmaster(i, pg) == before {
 			return result, err
 		}
 	}
-	return backup.Update{}, model.Errorf(model.CodeUnavailable,
+	return backup.ScrubUpdate{}, model.Errorf(model.CodeUnavailable,
 		"%s was restarted during each of %d attempts to scrub it", i.Name, maxReads)
 }
 
@@ -143,7 +143,7 @@ func (a Agent) awaitPostmaster(ctx context.Context, i model.Instance, pg *contro
 // read runs the job once.
 func (a Agent) read(
 	ctx context.Context, id model.OperationID, i model.Instance, pg *control.Instance,
-) (result backup.Update, err error) {
+) (result backup.ScrubUpdate, err error) {
 	if local, _ := a.Local(i.Name); !local.Role.Primary {
 		// Replay has replaced the bad pages that a rewind or copy has brought, but only a restartpoint writes them.
 		flushing, cancel := context.WithTimeout(ctx, restartpointTimeout)
@@ -151,20 +151,20 @@ func (a Agent) read(
 		cancel()
 	}
 
-	request := backup.Request{Action: backup.ActionScrub, Bin: pg.Version.Bin, DataDir: pg.PGData()}
+	request := backup.Scrub{Bin: pg.Version.Bin, DataDir: pg.PGData()}
 	progressInterval := operations.ProgressInterval
 	if op, _ := a.Store.State().Operation(id); isSlow(op) { // it may run for days, and each report is a commit
-		request.Policy.MaxReadRate = rate.Get(a.Store.State().SettingValue)
+		request.MaxReadRate = rate.Get(a.Store.State().SettingValue)
 		progressInterval = time.Minute
 	}
 
-	var latest atomic.Pointer[backup.Update]
-	latest.Store(&backup.Update{})
+	var latest atomic.Pointer[backup.ScrubUpdate]
+	latest.Store(&backup.ScrubUpdate{})
 	working, stop := context.WithCancel(ctx)
 	service.Each([]func(){
 		func() {
-			result, err = control.RunChild(working, pg, control.ScrubDir, backup.Command(), request,
-				func(u backup.Update) { latest.Store(&u) })
+			result, err = backup.Run(working, pg, control.ScrubDir, request,
+				func(u backup.ScrubUpdate) { latest.Store(&u) })
 		},
 		func() {
 			for done := working.Err(); done == nil; done = clock.Sleep(working, progressInterval) {

@@ -43,13 +43,13 @@ type Snapshot struct {
 	Files  []File // sorted by path
 }
 
-// Fetch runs the current executable with the arguments "sync fetch", which must call [Confine] and serve [Read]. Its
+// Fetch runs the current executable with the arguments "sync fetch", which must call [confine] and serve [Read]. Its
 // errors may be shown to the user who configured the URL.
 func Fetch(ctx context.Context, request Request) (Snapshot, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the fetch took longer than %v", timeout))
 	defer cancel()
 	child := process.Child{
-		Name: "git-" + rand.Text(), Args: []string{"sync", "fetch"}, Env: os.Environ(), Dir: "/",
+		Name: "git-" + rand.Text(), Args: Command(), Env: os.Environ(), Dir: "/",
 		MaxLine: 16 << 20, // all files, in base64
 	}
 	snapshot, err := process.RunChild[Request, Snapshot](ctx, child, request, nil)
@@ -73,9 +73,17 @@ func Read(ctx context.Context, request Request, report func(Snapshot)) error {
 	return nil
 }
 
-// Confine irreversibly limits the memory of this process. It fails if /proc/self/status cannot be read or setrlimit(2)
+// ReadConfined is like [Read], but first limits the memory of this process, and fails if it cannot.
+func ReadConfined(ctx context.Context, request Request, report func(Snapshot)) error {
+	if err := confine(); err != nil {
+		return err
+	}
+	return Read(ctx, request, report)
+}
+
+// confine irreversibly limits the memory of this process. It fails if /proc/self/status cannot be read or setrlimit(2)
 // refuses; the process must then read no repository.
-func Confine() error {
+func confine() error {
 	_ = os.WriteFile("/proc/self/oom_score_adj", []byte("1000"), 0) // may be forbidden in a container
 	self, err := procfs.Self()
 	if err != nil {
@@ -101,3 +109,6 @@ func dropPrivileges() {
 	_ = syscall.Setgid(nobody)
 	_ = syscall.Setuid(nobody)
 }
+
+// Command returns the arguments with which pgctl serves [ReadConfined].
+func Command() []string { return process.JobCommand("git-fetch") }

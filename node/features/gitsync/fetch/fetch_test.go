@@ -36,11 +36,11 @@ import (
 const allocateEnv = "PGCTL_TEST_ALLOCATE"
 
 func TestMain(m *testing.M) {
-	if !slices.Equal(os.Args[1:], []string{"sync", "fetch"}) {
+	if !slices.Equal(os.Args[1:], Command()) {
 		os.Exit(m.Run())
 	}
 	if os.Getenv(allocateEnv) != "" { // other tests run unconfined, because the race detector needs more memory
-		if err := Confine(); err != nil {
+		if err := confine(); err != nil {
 			log.Fatal(err)
 		}
 		runtime.KeepAlive(make([]byte, 2*maxMemory))

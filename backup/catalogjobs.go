@@ -1,0 +1,116 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+// Lists is what a repository has of a series, oldest first. A list that the job has not read is nil.
+type Lists struct {
+	Catalog []model.BaseBackup `json:"catalog,omitempty"`
+	Dumps   []model.Dump       `json:"dumps,omitzero"` // empty, but not nil, after the last one was deleted
+}
+
+// CatalogUpdate is the report of the jobs that create, check, list or delete the backups of a running cluster.
+type CatalogUpdate struct {
+	Progress
+	Lists
+	Summary // of the backup that was created or checked
+
+	NeedsWAL bool `json:"needsWAL,omitempty"` // the job waits for the primary to archive its current segment
+}
+
+// Summary describes the data that a job has read.
+type Summary struct {
+	Backup  string `json:"backup,omitempty"`  // ID; empty for the copy of a running instance
+	Size    int64  `json:"size,omitempty"`    // bytes
+	Damage  string `json:"damage,omitempty"`  // describes the damaged pages
+	Reached string `json:"reached,omitempty"` // describes the point at which recovery ended, if there was one
+}
+
+func catalogProgress(report func(CatalogUpdate)) func(Progress) {
+	return func(p Progress) { report(CatalogUpdate{Progress: p}) }
+}
+
+// reportCatalog ends a job with the list of base backups, which even a failure may have changed. It returns failure,
+// or else the error of the listing.
+func (r *Repository) reportCatalog(report func(CatalogUpdate), result Summary, failure error) error {
+	all, err := r.catalog()
+	report(CatalogUpdate{Summary: result, Lists: Lists{Catalog: summaries(all)}})
+	return cmp.Or(failure, err)
+}
+
+// reportDumps is like reportCatalog for logical backups.
+func (r *Repository) reportDumps(report func(CatalogUpdate), result Summary, failure error) error {
+	all, err := r.dumps()
+	report(CatalogUpdate{Summary: result, Lists: Lists{Dumps: all}})
+	return cmp.Or(failure, err)
+}
+
+// List is the job that reads the lists of base backups and logical backups.
+type List struct {
+	Location
+}
+
+func (List) name() string { return "list" }
+
+func (l List) run(_ context.Context, report func(CatalogUpdate)) error {
+	both, err := l.openReachable()
+	if err != nil {
+		return err
+	}
+
+	err = both.repository.reportDumps(report, Summary{}, nil)
+	return both.repository.reportCatalog(report, Summary{}, err)
+}
+
+// Expire is the job that deletes the base backups and the WAL that a policy no longer retains.
+type Expire struct {
+	Location
+	Policy   model.Backup `json:"policy,omitzero"`
+	Unusable []string     `json:"unusable,omitempty"` // IDs of backups that do not count
+	// KeepWAL, unless 0, is where the WAL begins that stays although no backup needs it.
+	KeepWAL model.LSN `json:"keepWAL,omitempty"`
+}
+
+func (Expire) name() string { return "expire" }
+
+func (e Expire) run(_ context.Context, report func(CatalogUpdate)) error {
+	both, err := e.openReachable()
+	if err != nil {
+		return err
+	}
+
+	r := both.repository
+	r.keepWAL = e.KeepWAL
+	err = r.expire(e.Policy, time.Now(), e.Unusable...)
+	return r.reportCatalog(report, Summary{}, err)
+}
+
+// Delete is the job that deletes a logical backup, or a base backup and the WAL that only it needs.
+type Delete struct {
+	Location
+	Backup  string    `json:"backup"`            // ID
+	KeepWAL model.LSN `json:"keepWAL,omitempty"` // see Expire
+}
+
+func (Delete) name() string { return "delete" }
+
+func (d Delete) run(_ context.Context, report func(CatalogUpdate)) error {
+	both, err := d.openReachable()
+	if err != nil {
+		return err
+	}
+
+	r := both.repository
+	if model.IsDumpID(d.Backup) {
+		err = r.removeDump(d.Backup)
+		return r.reportDumps(report, Summary{}, err)
+	}
+	r.keepWAL = d.KeepWAL
+	err = r.remove(d.Backup)
+	return r.reportCatalog(report, Summary{}, err)
+}

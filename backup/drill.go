@@ -1,0 +1,93 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+
+	"github.com/pgctl/pgctl/postgres/collation"
+	"github.com/pgctl/pgctl/postgres/config"
+)
+
+// Drill is the job that recovers a backup and checks it with pg_amcheck. It leaves files for the caller to delete.
+type Drill struct {
+	Goal
+	Postgres
+	Backup string `json:"backup,omitempty"` // ID; the default is the newest
+}
+
+func (Drill) name() string { return "drill" }
+
+func (d Drill) run(ctx context.Context, report func(CatalogUpdate)) error {
+	raiseMemoryLimit()
+	j, err := newRestorer(d.Postgres, Layout{}, catalogProgress(report))
+	if err != nil {
+		return err
+	}
+
+	j.Goal = d.Goal
+	j.onlyBackup = d.Backup
+	j.fillsGaps = true
+	j.repositories, err = j.openReachable()
+	if err != nil {
+		return err
+	}
+
+	result, err := j.drill(ctx)
+	return j.repository.reportCatalog(report, result, err)
+}
+
+func (j *restorer) drill(ctx context.Context) (result Summary, err error) {
+	r, err := j.prepare(ctx)
+	if err != nil {
+		return result, err
+	}
+	result = summarize(r.backup)
+
+	manifest, err := j.repository.Get(r.backup.dir() + "/manifest.yaml") // which a recovery by hand applies
+	if err != nil {
+		return result, err
+	}
+	_ = manifest.Close() // Get has verified it
+
+	pgdata := filepath.Join(j.dir, "pgdata")
+	if _, err := j.extract(ctx, r.backup, pgdata, false); err != nil {
+		return result, err
+	}
+	server, notes, err := j.recover(ctx, pgdata, r)
+	if err != nil {
+		return result, err
+	}
+	defer server.close()
+
+	notes, err = j.amcheck(ctx, server, notes)
+	if err != nil {
+		return result, err
+	}
+	result.Reached, err = j.finish(ctx, server, pgdata, r, notes)
+	return result, err
+}
+
+// amcheck checks the restored data, and adds to the notes what it had to leave out. An index that is out of order for
+// this host's collations says nothing about the backup: a restored primary rebuilds it.
+func (j *restorer) amcheck(ctx context.Context, s *server, notes []string) ([]string, error) {
+	j.report(Progress{Step: "running pg_amcheck"})
+	args := []string{"--all", "--install-missing", "-h", s.dir, "-U", config.AgentRole}
+	failure := j.runTool(ctx, "pg_amcheck", args...)
+	if failure == nil {
+		return notes, nil
+	}
+
+	conn, err := s.sharedSession(ctx)
+	if err != nil {
+		return nil, errors.Join(failure, err)
+	}
+	libraries, mismatch, err := collation.Compare(ctx, conn)
+	if err = errors.Join(err, conn.Close(ctx)); err != nil || !mismatch {
+		return nil, errors.Join(failure, err)
+	}
+
+	note := "only the tables have passed pg_amcheck; the indexes were built with other collation versions than this " +
+		"host's " + libraries
+	return append(notes, note), j.runTool(ctx, "pg_amcheck", append(args, "--no-dependent-indexes")...)
+}
