@@ -31,7 +31,7 @@ func (s BackupSeries) Describe() string {
 	text := "before " + s.EndedBy.Describe()
 	if s.EndedBy == "" {
 		text = "current"
-		if s.Second {
+		if s.RepositoryName == model.SecondRepository {
 			text += " (second repository)"
 		}
 	}
@@ -55,12 +55,14 @@ func (b Backups) Series() []BackupSeries {
 		return b.Earlier
 	}
 
-	current := model.Series{Version: b.Version, Repository: b.Repository, Backups: b.Backups}
+	current := model.Series{
+		Version: b.Version, Repository: b.Repository, RepositoryName: model.FirstRepository, Backups: b.Backups,
+	}
 	all := []BackupSeries{{Series: current, Windows: b.Windows, Dumps: b.Dumps, Unverified: b.Unverified}}
 	if s := b.SecondRepository; s != nil {
 		current.Repository = s.Repository
 		current.Backups = s.Backups
-		current.Second = true
+		current.RepositoryName = model.SecondRepository
 		all = append(all, BackupSeries{Series: current, Windows: s.Windows, Unverified: s.Unverified})
 	}
 	return append(all, b.Earlier...)

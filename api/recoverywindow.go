@@ -8,32 +8,32 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// RepositoryOf returns what the instance reports about the repository of c; see model.Cluster.For.
-func (l LiveStatus) RepositoryOf(c *model.Cluster) model.ArchiveStatus {
-	if c.IsSecond() {
+// RepositoryOf returns what the instance reports about a repository.
+func (l LiveStatus) RepositoryOf(name model.RepositoryName) model.ArchiveStatus {
+	if name == model.SecondRepository {
 		return l.SecondRepository
 	}
 	return l.Repository
 }
 
-// LatestArchived returns how far the archive of a cluster's current series reaches. The primary's heartbeat usually
+// LatestArchived returns how far the archive of a repository's current series reaches. The primary's heartbeat usually
 // has a later point than the store.
-func LatestArchived(c *model.Cluster, primary model.Incarnation, live []LiveStatus) model.RecoveryPoint {
-	point := c.BackupState().Archived
+func LatestArchived(r model.ClusterRepository, primary model.Incarnation, live []LiveStatus) model.RecoveryPoint {
+	point := r.State.Archived
 	for _, l := range live {
-		if reported := l.RepositoryOf(c).Archived; l.Incarnation == primary && reported.Time.After(point.Time) {
+		if reported := l.RepositoryOf(r.Name).Archived; l.Incarnation == primary && reported.Time.After(point.Time) {
 			point = reported
 		}
 	}
 	return point
 }
 
-// Unverified returns why the primary cannot check the repository of c at present, or "". Its windows are then those of
+// Unverified returns why the primary cannot check a repository at present, or "". Its windows are then those of
 // the last check.
-func Unverified(c *model.Cluster, primary model.Incarnation, live []LiveStatus) string {
+func Unverified(r model.ClusterRepository, primary model.Incarnation, live []LiveStatus) string {
 	for _, l := range live {
 		if l.Incarnation == primary {
-			return l.RepositoryOf(c).Error
+			return l.RepositoryOf(r.Name).Error
 		}
 	}
 	return ""
@@ -42,13 +42,13 @@ func Unverified(c *model.Cluster, primary model.Incarnation, live []LiveStatus) 
 // UnverifiedMark follows windows for which Unverified gives a reason.
 const UnverifiedMark = "cannot be verified now"
 
-// Windows returns the recovery windows of a cluster's current series, up to LatestArchived.
-func Windows(c *model.Cluster, primary model.Incarnation, live []LiveStatus) []model.RecoveryWindow {
-	if !c.Spec.Backup.Enabled() {
+// Windows returns the recovery windows of a repository's current series, up to LatestArchived.
+func Windows(r model.ClusterRepository, primary model.Incarnation, live []LiveStatus) []model.RecoveryWindow {
+	if !r.Spec.Enabled() {
 		return nil
 	}
-	series := c.Series("")
-	series.Archived = LatestArchived(c, primary, live)
+	series := r.Series()
+	series.Archived = LatestArchived(r, primary, live)
 	return series.Windows()
 }
 

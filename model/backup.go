@@ -151,10 +151,9 @@ type BackupOutcome struct {
 	Retry    time.Time `json:"retry,omitzero"`     // when a backup or dump is due again, whatever its schedule says
 }
 
-// BackupState is what the store knows about the backups of a cluster. The repository has the authoritative list.
+// BackupState is what the store knows about a cluster's backups in one repository, which has the authoritative list.
 type BackupState struct {
 	Revision uint64       `json:"revision"`          // store index of the last change, for compare-and-set
-	Second   bool         `json:"second,omitempty"`  // it concerns the second repository
 	Backups  []BaseBackup `json:"backups,omitempty"` // oldest first
 	Dumps    []Dump       `json:"dumps,omitempty"`   // logical backups, oldest first
 
@@ -182,12 +181,4 @@ func (s BackupState) WithLast(kind OperationKind, outcome BackupOutcome) BackupS
 	last[kind] = outcome
 	s.Last = last
 	return s
-}
-
-// BackupState returns a copy of c.Backups, or the zero value if that is nil.
-func (c *Cluster) BackupState() BackupState {
-	if c.Status.Data.Backups == nil {
-		return BackupState{}
-	}
-	return *c.Status.Data.Backups
 }

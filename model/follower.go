@@ -132,10 +132,10 @@ func (c *Cluster) servedUntil() RecoveryPoint {
 	return *c.Status.Data.Demoted
 }
 
-// BackupsAfterCutover returns the backup state of a subscriber that takes over at the given time. While it followed, it
+// BackupsAfterCutover returns the state of r for a subscriber that takes over at the given time. While it followed, it
 // lacked the latest commits, so that period is in no recovery window.
-func (c *Cluster) BackupsAfterCutover(at time.Time) BackupState {
-	state := c.BackupState()
+func (c *Cluster) BackupsAfterCutover(r ClusterRepository, at time.Time) BackupState {
+	state := r.State
 	state.Unused = append(slices.Clone(state.Unused), UnusedPeriod{After: c.servedUntil(), Until: at})
 	return state
 }

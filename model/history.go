@@ -72,20 +72,20 @@ func (r Repository) SameLocation(other Repository) bool {
 	return r.URL == other.URL && r.Endpoint == other.Endpoint
 }
 
-// SeriesEntry returns the series that the cluster is writing to, given its system identifier. It returns false if the
-// cluster has no repository or no data yet, or is a standby cluster.
-func (c *Cluster) SeriesEntry(systemID string) (SeriesEntry, bool) {
+// SeriesEntry returns the series that the cluster is writing to in r, given its system identifier. It returns false if
+// r is not enabled, or if the cluster has no data yet or is a standby cluster.
+func (c *Cluster) SeriesEntry(r ClusterRepository, systemID string) (SeriesEntry, bool) {
 	entry := SeriesEntry{
-		Series:    c.Series(systemID),
+		Series:    c.Series(r, systemID),
 		Cluster:   BaseName(c.Name),
 		ClusterID: c.ID,
 		Team:      c.Team,
 		OSUser:    c.Status.OSUser,
-		Dumps:     c.BackupState().Dumps,
+		Dumps:     r.State.Dumps,
 		Spec:      c.Spec,
 		Tuned:     c.Status.Tuned,
 	}
-	return entry, c.Spec.Backup.Enabled() && systemID != "" && !c.Spec.Standby.Enabled()
+	return entry, r.Spec.Enabled() && systemID != "" && !c.Spec.Standby.Enabled()
 }
 
 // GapAfter returns the gap that ends a window of e, or false if the window extends to the end of the archive.

@@ -213,8 +213,8 @@ type Operation struct {
 	Target  string        `json:"target,omitempty"` // what it acts on, such as a backup, an instance or a role
 	// Mode is a variant of the kind, or empty.
 	Mode OperationMode `json:"mode,omitempty"`
-	// Second means that a backup, drill or deletion of a backup concerns the cluster's second repository.
-	Second bool `json:"second,omitempty"`
+	// Repository is the one that a backup, drill, dump or deletion of a backup concerns.
+	Repository RepositoryName `json:"repository,omitempty"`
 	// Object is what a restore-object brings back.
 	Object *ObjectRestore `json:"object,omitempty"`
 

@@ -52,7 +52,8 @@ type Series struct {
 	UID        string     `json:"uid"`     // see Cluster.UID
 	Version    int        `json:"version"` // PostgreSQL major version
 	Repository Repository `json:"repository"`
-	Second     bool       `json:"second,omitempty"` // that is, or was, the cluster's second repository
+	// RepositoryName is the name that the cluster has, or had, for Repository.
+	RepositoryName RepositoryName `json:"repositoryName,omitempty"`
 
 	Backups  []BaseBackup   `json:"backups,omitempty"` // oldest first
 	Gaps     []ArchiveGap   `json:"gaps,omitempty"`    // oldest first
@@ -60,19 +61,24 @@ type Series struct {
 	Archived RecoveryPoint  `json:"archived,omitzero"` // how far the archive is known to reach
 }
 
-// Series returns the series that the cluster is writing to, given its system identifier.
-func (c *Cluster) Series(systemID string) Series {
-	state := c.BackupState()
+// Series returns the current series of r, without UID and Version.
+func (r ClusterRepository) Series() Series {
 	return Series{
-		UID:        c.UID(systemID),
-		Version:    c.Spec.Version,
-		Repository: c.Spec.Backup.Repository,
-		Second:     state.Second,
-		Backups:    state.Backups,
-		Gaps:       state.Gaps,
-		Unused:     state.Unused,
-		Archived:   state.Archived,
+		Repository:     r.Spec.Repository,
+		RepositoryName: r.Name,
+		Backups:        r.State.Backups,
+		Gaps:           r.State.Gaps,
+		Unused:         r.State.Unused,
+		Archived:       r.State.Archived,
 	}
+}
+
+// Series returns the series that the cluster is writing to in r, given its system identifier.
+func (c *Cluster) Series(r ClusterRepository, systemID string) Series {
+	series := r.Series()
+	series.UID = c.UID(systemID)
+	series.Version = c.Spec.Version
+	return series
 }
 
 // gapAfter returns the index of the first gap that recovery from b would run into, or -1.

@@ -49,8 +49,7 @@ type Data struct {
 
 	// The remaining fields change without a new Revision.
 
-	Backups       *BackupState `json:"backups,omitempty"`
-	SecondBackups *BackupState `json:"secondBackups,omitempty"`
+	Backups BackupStates `json:"backups,omitempty"`
 	// Unarchived is the WAL that stopped and former primaries have left.
 	Unarchived []UnarchivedWAL `json:"unarchived,omitempty"`
 	// LogicalSlots is sorted by name.

@@ -33,7 +33,11 @@ func (c *Cluster) NeedsWAL() bool {
 // LacksLastWAL reports whether the cluster may have commits that its archive needs and lacks. That holds until the
 // primary has been told to stop, and its host has archived all WAL up to the shutdown, in any repository.
 func (c *Cluster) LacksLastWAL(l *Leadership, primary Instance) bool {
-	stopped := max(c.BackupState().Stopped, c.For(true).BackupState().Stopped)
+	var stopped uint64
+	for _, state := range c.Status.Data.Backups {
+		stopped = max(stopped, state.Stopped)
+	}
+
 	archived := primary.Desired == DesiredStopped && stopped == primary.Revision
 	return c.NeedsWAL() && l.Serving && l.Phase != Following && !archived
 }

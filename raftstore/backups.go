@@ -2,14 +2,20 @@ package raftstore
 
 import "github.com/pgctl/pgctl/model"
 
-// SetBackups replaces Cluster.Backups or SecondBackups, provided that State.Revision is current. It keeps the cluster's
+// SetBackups replaces the state of one repository, provided that State.Revision is current. It keeps the cluster's
 // revision and changes only BackupsTopic, so that it does not wake the failover loop.
 type SetBackups struct {
-	Cluster string            `json:"cluster"`
-	State   model.BackupState `json:"state"`
+	Cluster    string               `json:"cluster"`
+	Repository model.RepositoryName `json:"repository"`
+	State      model.BackupState    `json:"state"`
 }
 
-func (c SetBackups) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
+func (c SetBackups) check() error {
+	if err := c.Repository.Check(); err != nil {
+		return err
+	}
+	return checkName("cluster", c.Cluster, maxClusterName)
+}
 
 // allowedFor admits the cluster's hosts, which can write to its repository anyway.
 func (c SetBackups) allowedFor(state *State, host string) bool {
@@ -26,17 +32,27 @@ func (c SetBackups) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
-	current := old.For(c.State.Second).BackupState().Revision
+	current := old.Repository(c.Repository).State.Revision
 	if err := expectRevision("the backup state of "+c.Cluster, &c.State.Revision, current); err != nil {
 		return err
 	}
 
 	next := *old
 	c.State.Revision = t.index
-	next.SetBackupState(c.State)
+	next.SetBackupState(c.Repository, c.State)
 	t.put(clustersTable, &next)
 	t.touch(BackupsTopic)
 	return nil
+}
+
+// requestFlush asks the primary of c to archive its current segment. Reports on the previous states become outdated.
+func (t *tx) requestFlush(c *model.Cluster) {
+	for _, r := range c.Repositories() {
+		r.State.Revision = t.index
+		r.State.FlushWanted = t.index
+		c.SetBackupState(r.Name, r.State)
+	}
+	t.touch(BackupsTopic)
 }
 
 // keepBackups carries over the fields about backups that a spec cannot change. Another repository ends the series.
@@ -45,7 +61,6 @@ func keepBackups(t *tx, old, next *model.Cluster) {
 	next.Status.Restore = old.Status.Restore
 	next.Status.Replaced = old.Status.Replaced
 	next.Status.Data.Cutover = old.Status.Data.Cutover
-	next.Status.Data.SecondBackups = old.Status.Data.SecondBackups
 	next.Status.Created = old.Status.Created
 	next.Status.KeyChanged = old.Status.KeyChanged
 	if old.Revision == 0 {
@@ -54,38 +69,38 @@ func keepBackups(t *tx, old, next *model.Cluster) {
 	}
 	next.Status.Data.Origin = old.Status.Data.Origin
 
-	repositories := func(c *model.Cluster) (model.Repository, model.Repository) {
-		return c.Spec.Backup.Repository, c.Spec.Backup.Second.Repository
-	}
-	first, second := repositories(old)
-	nextFirst, nextSecond := repositories(next)
-	if first.EncryptionSecret != nextFirst.EncryptionSecret || old.Team != next.Team ||
-		second.URL != "" && second.EncryptionSecret != nextSecond.EncryptionSecret {
-		next.Status.KeyChanged = t.at
-	}
+	t.changeRepositories(old, next)
+}
 
-	for _, view := range old.Repositories() {
-		if next.At(view.Spec.Backup.Repository) == nil {
-			t.endSeriesOf(view, model.EndedByRepository)
+// changeRepositories ends the series in the repositories that next leaves, and begins or resumes one in those that it
+// adds. A repository that only gets another name keeps its state.
+func (t *tx) changeRepositories(old, next *model.Cluster) {
+	for _, r := range old.Repositories() {
+		if !next.UsesRepository(r.Spec.Repository) {
+			t.endSeriesIn(old, r, model.EndedByRepository)
 		}
 	}
 	if old.Team != next.Team {
+		next.Status.KeyChanged = t.at
 		t.moveHistory(old.Name, old.Team, next.Team)
 	}
 
-	for _, isSecond := range []bool{false, true} {
-		view := next.For(isSecond)
-		repository := view.Spec.Backup.Repository
-		if repository.SameLocation(old.For(isSecond).Spec.Backup.Repository) {
+	for _, name := range model.RepositoryNames() {
+		from := old.Spec.Backup.Of(name).Repository
+		to := next.Spec.Backup.Of(name).Repository
+		isAddition := from.URL == "" && name != model.FirstRepository // the keys of the first stay as they are
+		if from.EncryptionSecret != to.EncryptionSecret && !isAddition {
+			next.Status.KeyChanged = t.at
+		}
+		if from.SameLocation(to) {
 			continue
 		}
-		if swapped := old.At(repository); swapped != nil {
-			state := swapped.BackupState()
-			state.Second = isSecond
-			state.Revision = t.index
-			next.SetBackupState(state)
+
+		if renamed, ok := old.RepositoryAt(to); ok {
+			renamed.State.Revision = t.index
+			next.SetBackupState(name, renamed.State)
 		} else {
-			next.SetBackupState(t.resumeSeriesOf(view, t.systemID(next.Name), true))
+			next.SetBackupState(name, t.resumeSeriesIn(next, name, t.systemID(next.Name), true))
 		}
 	}
 }

@@ -90,14 +90,15 @@ func TestStoreRestoreLeavesNothingWaiting(t *testing.T) {
 	m := newTestFSM(t)
 	saved.index += 1000 // another Raft group, which was further along
 	saved.must(putCluster("shop"), startOperation("shop", model.OpRestore), startOperation("shop", model.OpBackup),
-		SetBackups{Cluster: "shop", State: model.BackupState{Flushed: 900, FlushWanted: 901}})
+		SetBackups{Cluster: "shop", Repository: model.FirstRepository, State: model.BackupState{Flushed: 900, FlushWanted: 901}})
 	wantOperations(t, saved, "restore:pending backup:queued")
 	var file bytes.Buffer
 	must(t, writeSnapshot(&file, saved.state(), savedTables))
 	m.must(restoreBegin{"R1"}, restoreChunk{chunk{0, file.Bytes(), "R1"}}, restoreCommit{"R1", 1})
 	wantOperations(t, m, "restore:failed backup:pending")
 	c, _ := m.state().Cluster("shop")
-	if b := c.Status.Data.Backups; b.Flushed >= c.Revision || b.FlushWanted > m.index || m.operation(2).Index > m.index {
+	b := c.Status.Data.Backups[model.FirstRepository]
+	if b.Flushed >= c.Revision || b.FlushWanted > m.index || m.operation(2).Index > m.index {
 		t.Errorf("indexes lie beyond %d: %+v, %+v", m.index, b, m.operation(2))
 	}
 }

@@ -116,16 +116,15 @@ func (t *tx) exchange(c, f *model.Cluster) {
 	swap(&c.Status.Data.Origin, &f.Status.Data.Origin)
 	swap(&c.Status.Data.Cutover, &f.Status.Data.Cutover)
 	swap(&c.Status.Data.Backups, &f.Status.Data.Backups)
-	swap(&c.Status.Data.SecondBackups, &f.Status.Data.SecondBackups)
 	swap(&c.Status.Data.Unarchived, &f.Status.Data.Unarchived)
 	swap(&c.Status.Replaced, &f.Status.Replaced)
 	swap(&c.Status.Volumes, &f.Status.Volumes)
 
-	for _, view := range f.Repositories() { // outdates reports on the other data
-		state := view.BackupState()
+	for _, r := range f.Repositories() { // outdates reports on the other data
+		state := r.State
 		state.Revision = t.index
 		state.FlushWanted = t.index
-		f.SetBackupState(state)
+		f.SetBackupState(r.Name, state)
 	}
 
 	// Consumers come to the same address, so their records stay, and keep declared slots from being created empty.

@@ -9,7 +9,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// seriesTable holds the series that have ended. The current one of a cluster is in Cluster.Backups.
+// seriesTable holds the series that have ended. The current one of a cluster is in model.Data.Backups.
 var seriesTable = newTable("series", seriesKey)
 
 func seriesKey(e *model.SeriesEntry) string {
@@ -32,7 +32,7 @@ func (s *State) History(cluster, team string) []model.SeriesEntry {
 		if !a.Mirrors(b) {
 			return b.Ended.Compare(a.Ended)
 		}
-		if a.Second {
+		if a.RepositoryName != model.FirstRepository {
 			return 1
 		}
 		return -1
@@ -57,18 +57,18 @@ func (t *tx) systemID(cluster string) string {
 // endSeries adds the current series of c to its history, unless nothing is known to be in them. It must be called
 // before the cluster's leadership is replaced.
 func (t *tx) endSeries(c *model.Cluster, by model.SeriesEnd) {
-	for _, view := range c.Repositories() {
-		t.endSeriesOf(view, by)
+	for _, r := range c.Repositories() {
+		t.endSeriesIn(c, r, by)
 	}
 }
 
-// endSeriesOf is endSeries for one repository; see model.Cluster.For.
-func (t *tx) endSeriesOf(c *model.Cluster, by model.SeriesEnd) {
-	e, ok := c.SeriesEntry(t.systemID(c.Name))
+// endSeriesIn is endSeries for one repository.
+func (t *tx) endSeriesIn(c *model.Cluster, r model.ClusterRepository, by model.SeriesEnd) {
+	e, ok := c.SeriesEntry(r, t.systemID(c.Name))
 	if ok && (len(e.Backups)+len(e.Dumps) > 0 || e.Archived.LSN != 0) {
 		e.Ended = t.at
 		e.EndedBy = by
-		e.Complete = t.hasLastWAL(c)
+		e.Complete = t.hasLastWAL(c, r)
 		if model.IsFollower(c.Name) {
 			e = c.FormerSeries(e)
 		}
@@ -76,11 +76,11 @@ func (t *tx) endSeriesOf(c *model.Cluster, by model.SeriesEnd) {
 	}
 }
 
-// hasLastWAL reports whether the primary of c has stopped, and its host has archived all WAL up to then.
-func (t *tx) hasLastWAL(c *model.Cluster) bool {
+// hasLastWAL reports whether the primary of c has stopped, and its host has archived all WAL up to then in r.
+func (t *tx) hasLastWAL(c *model.Cluster, r model.ClusterRepository) bool {
 	state := State{txn: t.txn}
 	primary, ok := state.Primary(c.Name)
-	return ok && primary.Desired == model.DesiredStopped && c.BackupState().Stopped == primary.Revision
+	return ok && primary.Desired == model.DesiredStopped && r.State.Stopped == primary.Revision
 }
 
 func (t *tx) putSeries(e model.SeriesEntry) {
@@ -91,16 +91,18 @@ func (t *tx) putSeries(e model.SeriesEntry) {
 
 // resumeSeries sets the backup states of c, which is getting other data.
 func (t *tx) resumeSeries(c *model.Cluster, systemID string) {
-	for _, second := range []bool{false, true} {
-		c.SetBackupState(t.resumeSeriesOf(c.For(second), systemID, false))
+	for _, name := range model.RepositoryNames() {
+		c.SetBackupState(name, t.resumeSeriesIn(c, name, systemID, false))
 	}
 }
 
-// resumeSeriesOf returns the backup state with which c begins to write to its repository. If it has written to the same
+// resumeSeriesIn returns the backup state with which c begins to write to a repository. If it has written to the same
 // directory before, that series becomes the current one again. moved means that c comes from another repository.
-func (t *tx) resumeSeriesOf(c *model.Cluster, systemID string, moved bool) model.BackupState {
-	state := model.BackupState{Revision: t.index, Second: c.IsSecond()}
-	current, _ := c.SeriesEntry(systemID)
+func (t *tx) resumeSeriesIn(
+	c *model.Cluster, name model.RepositoryName, systemID string, moved bool,
+) model.BackupState {
+	state := model.BackupState{Revision: t.index}
+	current, _ := c.SeriesEntry(c.Repository(name), systemID)
 	e := find[model.SeriesEntry](t, seriesTable, seriesKey(&current))
 	if e == nil {
 		return state
@@ -169,13 +171,14 @@ func (c AddSeries) check() error {
 func (c AddSeries) apply(t *tx) error {
 	key := seriesKey(&c.Entry)
 	if cluster := find[model.Cluster](t, clustersTable, c.Entry.Cluster); cluster != nil {
-		if cluster.UID(t.systemID(cluster.Name)) == c.Entry.UID && cluster.At(c.Entry.Repository) != nil {
+		if cluster.UID(t.systemID(cluster.Name)) == c.Entry.UID && cluster.UsesRepository(c.Entry.Repository) {
 			return nil
 		}
 	}
 
 	if find[model.SeriesEntry](t, seriesTable, key) == nil {
 		c.Entry.Added = t.at
+		c.Entry.RepositoryName = cmp.Or(c.Entry.RepositoryName, model.FirstRepository)
 		t.putSeries(c.Entry)
 	}
 	return nil

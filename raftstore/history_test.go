@@ -21,10 +21,10 @@ func TestHistoryOfSeries(t *testing.T) {
 	backUp := func(id string) {
 		t.Helper()
 		c, _ := m.state().Cluster("shop")
-		state := c.BackupState()
+		state := c.Repository(model.FirstRepository).State
 		state.Backups = []model.BaseBackup{{ID: id, Start: 5, End: 10}}
 		state.Archived.LSN = 20
-		m.must(SetBackups{Cluster: "shop", State: state})
+		m.must(SetBackups{Cluster: "shop", Repository: model.FirstRepository, State: state})
 	}
 	expect := func(team string, want ...string) {
 		t.Helper()
@@ -91,17 +91,17 @@ func TestHistoryOfTwoRepositories(t *testing.T) {
 		c.Cluster.Spec.Backup.Repository.URL, c.Cluster.Spec.Backup.Second.Repository.URL = first, second
 		m.must(c)
 	}
-	backUp := func(second bool, id string) {
+	backUp := func(name model.RepositoryName, id string) {
 		c, _ := m.state().Cluster("shop")
-		state := c.For(second).BackupState()
+		state := c.Repository(name).State
 		state.Backups = []model.BaseBackup{{ID: id}}
-		m.must(SetBackups{Cluster: "shop", State: state})
+		m.must(SetBackups{Cluster: "shop", Repository: name, State: state})
 	}
 	expect := func(want string) {
 		t.Helper()
 		var got []string
 		for _, e := range m.state().History("shop", putCluster("shop").Cluster.Team) {
-			text := e.Repository.URL + map[bool]string{true: "+"}[e.Second]
+			text := e.Repository.URL + map[bool]string{true: "+"}[e.RepositoryName == model.SecondRepository]
 			for _, b := range e.Backups {
 				text += " " + b.ID
 			}
@@ -113,8 +113,8 @@ func TestHistoryOfTwoRepositories(t *testing.T) {
 	}
 	put("/z", "/a")
 	initialize(m, "aaaaaaaa", 4)
-	backUp(false, "1")
-	backUp(true, "2")
+	backUp(model.FirstRepository, "1")
+	backUp(model.SecondRepository, "2")
 	expect("/z 1, /a+ 2")
 	m.must(requestRestore(m, &model.Origin{ID: "new"}))
 	expect("/z 1 restore, /a+ 2 restore")
@@ -124,6 +124,6 @@ func TestHistoryOfTwoRepositories(t *testing.T) {
 	put("/a", "/z")
 	expect("/a 2, /z+ 1")
 	put("/a", "")
-	backUp(true, "3") // by work that had yet to notice
+	backUp(model.SecondRepository, "3") // by work that had yet to notice
 	expect("/a 2, /z+ 1 repository")
 }

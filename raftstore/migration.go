@@ -91,8 +91,8 @@ func (t *tx) backUpSubscriber(c *model.Cluster) error {
 		return nil
 	}
 
-	for _, view := range c.Repositories() {
-		backup := model.Operation{Cluster: c.Name, Kind: model.OpBackup, Second: view.IsSecond()}
+	for _, r := range c.Repositories() {
+		backup := model.Operation{Cluster: c.Name, Kind: model.OpBackup, Repository: r.Name}
 		if err := t.startOperation(backup); err != nil {
 			return err
 		}
@@ -208,17 +208,17 @@ func (t *tx) isSteady(cluster string, epoch model.Epoch) bool {
 
 // demote records that the data of c stops taking writes.
 func (t *tx) demote(c *model.Cluster) {
-	c.Status.Data.Demoted = new(c.BackupState().Archived)
+	c.Status.Data.Demoted = new(c.Repository(model.FirstRepository).State.Archived)
 	c.Status.Data.Demoted.Time = t.at
 }
 
 // promote records that the data of c begins to take writes.
 func (t *tx) promote(c *model.Cluster) {
-	for _, view := range c.Repositories() {
-		state := view.BackupsAfterCutover(t.at)
+	for _, r := range c.Repositories() {
+		state := c.BackupsAfterCutover(r, t.at)
 		state.Revision = t.index
 		state.FlushWanted = t.index
-		c.SetBackupState(state)
+		c.SetBackupState(r.Name, state)
 	}
 	c.Status.Data.Demoted = nil
 	t.touch(BackupsTopic)

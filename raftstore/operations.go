@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"reflect"
@@ -71,7 +72,8 @@ func lastOperation(txn *memdb.Txn, cluster string, kind model.OperationKind) (la
 
 // StartOperation creates an operation, as model.OperationKind.During admits it. Commit it together with the change that
 // it records: if another operation excludes it, both fail with model.CodeConflict. The store assigns the ID, team,
-// phase, times and indexes. A request for work that is still queued shares that operation.
+// phase, times and indexes. A request for work that is still queued shares that operation. Work on backups
+// concerns the first repository unless it names another.
 type StartOperation struct {
 	Operation model.Operation `json:"operation"`
 }
@@ -91,6 +93,11 @@ func (t *tx) startOperation(op model.Operation) error {
 		return err
 	}
 
+	switch op.Kind {
+	case model.OpBackup, model.OpDrill, model.OpDump, model.OpDeleteBackup:
+		op.Repository = cmp.Or(op.Repository, model.FirstRepository)
+	}
+
 	op.ID = 1
 	if last, _ := t.txn.Last(operationsTable.name, "id"); last != nil {
 		op.ID += last.(*model.Operation).ID
@@ -102,7 +109,7 @@ func (t *tx) startOperation(op model.Operation) error {
 	}
 	for _, other := range active {
 		sameWork := other.Kind == op.Kind && other.Target == op.Target && other.Mode == op.Mode &&
-			other.Second == op.Second && op.Object == nil
+			other.Repository == op.Repository && op.Object == nil
 		if sameWork && other.Queued() && op.Kind.During(other.Kind) == model.AdmitQueued {
 			return nil
 		}

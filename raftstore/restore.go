@@ -283,12 +283,11 @@ func (t *tx) resetRestoredCluster(c *model.Cluster) {
 	c.Status.Upgrade = afterStoreRestore(c, t.index)
 	c.Status.Migration = migrationAfterStoreRestore(c.Status.Migration, t.index)
 
-	for _, b := range []*model.BackupState{c.Status.Data.Backups, c.Status.Data.SecondBackups} {
-		if b != nil { // the indexes may be those of another Raft group
-			b.Revision = t.index
-			b.Flushed = 0
-			b.FlushWanted = min(b.FlushWanted, t.index)
-		}
+	for name, b := range c.Status.Data.Backups { // the indexes may be those of another Raft group
+		b.Revision = t.index
+		b.Flushed = 0
+		b.FlushWanted = min(b.FlushWanted, t.index)
+		c.SetBackupState(name, b)
 	}
 
 	for i := range c.Status.Replaced {

@@ -146,11 +146,8 @@ func (c SetUpgrade) apply(t *tx) error {
 	u.Step = t.index
 	switch {
 	case !entered:
-	case u.In(model.UpgradePreparing) && next.Status.Data.Backups != nil: // shortens the backlog that the stop must wait for
-		backups := *next.Status.Data.Backups
-		backups.FlushWanted = t.index
-		backups.Revision = t.index
-		next.Status.Data.Backups = &backups
+	case u.In(model.UpgradePreparing):
+		t.requestFlush(&next) // shortens the backlog that the stop must wait for
 	case u.In(model.UpgradeStopping):
 		u.Stopped = t.at
 		for _, i := range t.instancesOf(c.Cluster) {
@@ -220,8 +217,7 @@ func (c SetUpgrade) convert(t *tx, next *model.Cluster, l *model.Leadership) (er
 	next.Revision = t.index
 	next.Status.Data.Origin = nil
 	next.Status.Rollback = nil
-	next.SetBackupState(model.BackupState{Revision: t.index})
-	next.SetBackupState(model.BackupState{Revision: t.index, Second: true})
+	t.resumeSeries(next, "")
 
 	primary := c.Incarnations[u.Instance]
 	incoming.Leadership = model.Leadership{

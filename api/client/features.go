@@ -47,7 +47,7 @@ func (c *Client) AddSeries(ctx context.Context, e model.SeriesEntry) (api.Change
 }
 
 // StartBackupWork starts a backup, dump, drill or deletion of a backup. It reads the cluster, kind, mode and target
-// of op, and Second.
+// of op, and its repository.
 func (c *Client) StartBackupWork(ctx context.Context, op model.Operation) (model.Operation, error) {
 	name := op.Cluster
 	id := op.Target
@@ -55,8 +55,8 @@ func (c *Client) StartBackupWork(ctx context.Context, op model.Operation) (model
 	if op.Mode != "" {
 		r.query.Set("mode", string(op.Mode))
 	}
-	if op.Second {
-		r.query.Set("second", "true")
+	if op.Repository != "" {
+		r.query.Set("repository", string(op.Repository))
 	}
 
 	switch op.Kind {

@@ -111,7 +111,11 @@ func (s *session) startBackupWork(ctx context.Context, kind model.OperationKind,
 		id = out.Backups[len(out.Backups)-1].ID
 	}
 
-	op := model.Operation{Cluster: name, Kind: kind, Target: id, Second: s.Bool("second")}
+	op := model.Operation{Cluster: name, Kind: kind, Target: id}
+	if s.Bool("second") {
+		op.Repository = model.SecondRepository
+	}
+
 	full := s.Bool("full")
 	keep := s.Bool("keep")
 	switch {

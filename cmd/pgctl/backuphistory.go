@@ -117,7 +117,7 @@ func printBackups(w io.Writer, all []api.BackupSeries) {
 			case b.Keep:
 				from += " (kept)"
 			}
-			if e.Second {
+			if e.RepositoryName == model.SecondRepository {
 				from += " (second)"
 			}
 

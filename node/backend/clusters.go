@@ -29,9 +29,11 @@ func (h *handlers) listClusters(w http.ResponseWriter, _ *http.Request, view ser
 			Source:    c.Source,
 		}
 
-		for _, b := range slices.Concat(c.BackupState().Backups, c.For(true).BackupState().Backups) {
-			if b.Finished.After(summary.LastBackup) {
-				summary.LastBackup = b.Finished
+		for _, repository := range c.Repositories() {
+			for _, b := range repository.State.Backups {
+				if b.Finished.After(summary.LastBackup) {
+					summary.LastBackup = b.Finished
+				}
 			}
 		}
 		for _, window := range slices.Concat(status.Windows, status.SecondWindows) {

@@ -87,10 +87,12 @@ func followedBy(state *raftstore.State, c *model.Cluster) *model.Series {
 		return nil
 	}
 
-	if c.Status.Data.Origin != nil && source.At(c.Status.Data.Origin.Repository) != nil {
-		source = *source.At(c.Status.Data.Origin.Repository)
+	if origin := c.Status.Data.Origin; origin != nil {
+		if followed, ok := source.RepositoryAt(origin.Repository); ok {
+			return new(source.Series(followed, l.SystemID))
+		}
 	}
-	return new(source.Series(l.SystemID))
+	return new(source.Series(source.Repository(model.FirstRepository), l.SystemID))
 }
 
 func (h *handlers) getStatus(w http.ResponseWriter, r *http.Request) error {

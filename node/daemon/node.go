@@ -60,8 +60,8 @@ func (d *daemon) newNode(deps instance.Deps) *node.Node {
 
 func (d *daemon) addDetails(i model.Instance, isPrimary bool, details *model.InstanceDetails) {
 	details.PoolerError = d.poolers.Problem(i.Cluster)
-	details.Repository = d.windows.Status(i.Incarnation, false)
-	details.SecondRepository = d.windows.Status(i.Incarnation, true)
+	details.Repository = d.windows.Status(i.Incarnation, model.FirstRepository)
+	details.SecondRepository = d.windows.Status(i.Incarnation, model.SecondRepository)
 	details.Volumes = d.volumes.Usage(i.Name)
 	if isPrimary {
 		details.PubSub = d.pubSub.Reports(i.Incarnation)

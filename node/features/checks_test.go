@@ -71,9 +71,9 @@ func shop(backup string) string {
 
 func (i installation) setBackup(b model.BaseBackup) {
 	c, _ := i.Store.State().Cluster("shop")
-	state := c.BackupState()
+	state := c.Repository(model.FirstRepository).State
 	state.Backups = []model.BaseBackup{b}
-	i.Commit(raftstore.SetBackups{Cluster: "shop", State: state})
+	i.Commit(raftstore.SetBackups{Cluster: "shop", Repository: model.FirstRepository, State: state})
 }
 
 func TestBackupKeysAreKept(t *testing.T) {

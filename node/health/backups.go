@@ -10,10 +10,10 @@ import (
 )
 
 // describeBackups summarizes the recovery windows and the last restore drill. It returns "" without a repository.
-func describeBackups(c *model.Cluster, windows []model.RecoveryWindow, unverified string) string {
-	state := c.BackupState()
+func describeBackups(r model.ClusterRepository, windows []model.RecoveryWindow, unverified string) string {
+	state := r.State
 	switch {
-	case !c.Spec.Backup.Enabled():
+	case !r.Spec.Enabled():
 		return ""
 	case len(state.Backups) == 0:
 		return "none yet"
@@ -34,13 +34,13 @@ func describeBackups(c *model.Cluster, windows []model.RecoveryWindow, unverifie
 }
 
 // checkBackups reports a backup or restore drill that has failed, until one succeeds.
-func (h *checker) checkBackups() {
+func (h *checker) checkBackups(r model.ClusterRepository) {
 	defer h.refer(runbookBackup, len(h.problems))
-	h.checkWindow()
+	h.checkWindow(r)
 
-	state := h.Cluster.BackupState()
+	state := r.State
 	name := h.Cluster.Name
-	if state.Second {
+	if r.Name == model.SecondRepository {
 		name += " --second"
 	}
 

@@ -44,20 +44,21 @@ func Status(v View) api.ClusterStatus {
 	}
 
 	status := api.ClusterStatus{Name: v.Cluster.Name, NoHeartbeats: v.NoHeartbeats}
+	first := v.Cluster.Repository(model.FirstRepository)
+	second := v.Cluster.Repository(model.SecondRepository)
 	var primary model.Incarnation
 	if l := v.Leadership; l != nil {
 		primary = l.Primary
 		status.Epoch = l.Epoch
 		status.Phase = l.Phase
 		status.Primary = h.name(l.Primary)
-		status.Windows = api.Windows(v.Cluster, l.Primary, v.Live)
-		status.SecondWindows = api.Windows(v.Cluster.For(true), l.Primary, v.Live)
+		status.Windows = api.Windows(first, l.Primary, v.Live)
+		status.SecondWindows = api.Windows(second, l.Primary, v.Live)
 	}
 
-	status.Backups = describeBackups(v.Cluster, status.Windows, api.Unverified(v.Cluster, primary, v.Live))
-	second := v.Cluster.For(true)
+	status.Backups = describeBackups(first, status.Windows, api.Unverified(first, primary, v.Live))
 	if text := describeBackups(second, status.SecondWindows, api.Unverified(second, primary, v.Live)); text != "" {
-		status.Backups += "; " + inSecond + text
+		status.Backups += "; " + second.Name.Qualify(text)
 	}
 
 	status.Maintenance = h.plannedWork()
@@ -286,7 +287,7 @@ func (h *checker) checkSteady() {
 		h.checkPrimary(primary)
 		h.concerning(api.ConcernOther, func() {
 			h.checkArchive(primary)
-			h.eachRepository(func() { h.checkRepository(primary) })
+			h.eachRepository(func(r model.ClusterRepository) { h.checkRepository(r, primary) })
 			h.checkVacuum(primary)
 			h.checkSlots()
 			h.checkPubSub()

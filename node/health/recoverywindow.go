@@ -8,32 +8,21 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// inSecond begins a message about the second repository.
-const inSecond = "second repository: "
-
-// eachRepository runs a check for the first repository, and for the second if there is one.
-func (h *checker) eachRepository(check func()) {
-	check()
-
-	c := h.Cluster
-	second := c.For(true)
-	if !second.Spec.Backup.Enabled() {
-		return
-	}
-
-	known := len(h.problems)
-	h.Cluster = second
-	check()
-	h.Cluster = c
-	for n := known; n < len(h.problems); n++ {
-		h.problems[n].Message = inSecond + h.problems[n].Message
+// eachRepository runs a check for each repository, and names that in the problems which it adds.
+func (h *checker) eachRepository(check func(model.ClusterRepository)) {
+	for _, r := range h.Cluster.Repositories() {
+		known := len(h.problems)
+		check(r)
+		for n := known; n < len(h.problems); n++ {
+			h.problems[n].Message = r.Name.Qualify(h.problems[n].Message)
+		}
 	}
 }
 
 // checkWindow reports that new commits cannot be restored, although they may be archived.
-func (h *checker) checkWindow() {
+func (h *checker) checkWindow(r model.ClusterRepository) {
 	defer h.refer(runbookArchive, len(h.problems))
-	if reason := h.Cluster.Series("").Broken(); reason != "" {
+	if reason := r.Series().Broken(); reason != "" {
 		h.add(api.Problem{
 			Level:   api.LevelDegraded,
 			Message: "the newest backup cannot be recovered up to the present",
@@ -44,11 +33,11 @@ func (h *checker) checkWindow() {
 }
 
 // checkRepository reports why the end of the recovery window does not advance.
-func (h *checker) checkRepository(primary *model.Instance) {
+func (h *checker) checkRepository(r model.ClusterRepository, primary *model.Instance) {
 	defer h.refer(runbookArchive, len(h.problems))
 	live := h.live[primary.Incarnation]
-	spec := h.Cluster.Spec.Backup
-	live.Repository = live.RepositoryOf(h.Cluster)
+	spec := r.Spec
+	live.Repository = live.RepositoryOf(r.Name)
 
 	p := api.Problem{Level: api.LevelDegraded, Instance: primary.Name, Host: primary.Host}
 	failure := live.ArchiveError + live.Repository.Error
@@ -62,7 +51,7 @@ func (h *checker) checkRepository(primary *model.Instance) {
 	if live.Repository.Overdue {
 		p.Message = "commits have not reached the repository within maxDataLoss (" + spec.DataLossLimit().String() + ")"
 		p.Reason = "no commit is known to be archived"
-		if t := api.LatestArchived(h.Cluster, primary.Incarnation, h.Live).Time; !t.IsZero() {
+		if t := api.LatestArchived(r, primary.Incarnation, h.Live).Time; !t.IsZero() {
 			p.Reason = "the archive ends at " + t.UTC().Format(time.RFC3339)
 		}
 		if failure == "" {
@@ -75,15 +64,17 @@ func (h *checker) checkRepository(primary *model.Instance) {
 
 // windowNotes names the damage that does not concern new commits.
 func (h *checker) windowNotes() []string {
-	notes := windowNotesOf(h.Cluster)
-	for _, note := range windowNotesOf(h.Cluster.For(true)) {
-		notes = append(notes, inSecond+note)
+	var notes []string
+	for _, r := range h.Cluster.Repositories() {
+		for _, note := range windowNotesOf(h.Cluster, r) {
+			notes = append(notes, r.Name.Qualify(note))
+		}
 	}
 	return notes
 }
 
-func windowNotesOf(c *model.Cluster) (notes []string) {
-	series := c.Series("")
+func windowNotesOf(c *model.Cluster, r model.ClusterRepository) (notes []string) {
+	series := r.Series()
 	if reason := series.Broken(); reason != "" {
 		if c.Deleted != nil || c.Spec.Instances == 0 {
 			return []string{"the newest backup cannot be recovered up to the stop: " + reason}

@@ -17,10 +17,14 @@ func TestRecoveryWindowInStatus(t *testing.T) {
 	}
 	backUp := func(v *health.View, hour int) {
 		b := model.BaseBackup{ID: fmt.Sprint(hour), Start: at(hour).LSN, End: at(hour).LSN, Finished: at(hour).Time}
-		v.Cluster.Status.Data.Backups.Backups = append(v.Cluster.Status.Data.Backups.Backups, b)
+		state := v.Cluster.Repository(model.FirstRepository).State
+		state.Backups = append(state.Backups, b)
+		v.Cluster.SetBackupState(model.FirstRepository, state)
 	}
 	gap := func(v *health.View) {
-		v.Cluster.Status.Data.Backups.Gaps = []model.ArchiveGap{{After: at(2), Until: 4, Reason: "3 is missing"}}
+		state := v.Cluster.Repository(model.FirstRepository).State
+		state.Gaps = []model.ArchiveGap{{After: at(2), Until: 4, Reason: "3 is missing"}}
+		v.Cluster.SetBackupState(model.FirstRepository, state)
 	}
 	for name, c := range map[string]struct {
 		change func(*health.View)
@@ -37,13 +41,16 @@ func TestRecoveryWindowInStatus(t *testing.T) {
 			func(v *health.View) { gap(v); backUp(v, 5) }, api.LevelHealthy, "T02:00:00Z and from 2026-12-25T05:00:01Z",
 		},
 		"unusable": {
-			func(v *health.View) { v.Cluster.Status.Data.Backups.Backups[0].Unusable = "x" }, api.LevelDegraded, "not restorable",
+			func(v *health.View) { v.Cluster.Status.Data.Backups[model.FirstRepository].Backups[0].Unusable = "x" }, api.LevelDegraded, "not restorable",
 		},
 		"overdue":    {func(v *health.View) { v.Live[0].Repository.Overdue = true }, api.LevelDegraded, "Loss (1m0s)"},
 		"unreadable": {func(v *health.View) { v.Live[0].Repository.Error = "denied" }, api.LevelDegraded, "denied"},
 	} {
 		v := healthyView(2)
-		v.Cluster.Spec.Backup.Repository.URL, v.Cluster.Status.Data.Backups = "/backups", &model.BackupState{Archived: at(6)}
+		v.Cluster.Spec.Backup.Repository.URL = "/backups"
+		v.Cluster.Status.Data.Backups = model.BackupStates{
+			model.FirstRepository: {Archived: at(6)},
+		}
 		backUp(&v, 1)
 		c.change(&v)
 		status := health.Status(v)

@@ -20,7 +20,11 @@ func TestUnarchivedWAL(t *testing.T) {
 		v.Cluster.Status.Data.Unarchived = []model.UnarchivedWAL{{Instance: "shop-1", Host: "db1", Files: 5, Dir: "/d", Error: "denied"}}
 	}
 	stoppedAt := func(revision uint64) func(*health.View) {
-		return func(v *health.View) { v.Cluster.Status.Data.Backups = &model.BackupState{Stopped: revision} }
+		return func(v *health.View) {
+			v.Cluster.Status.Data.Backups = model.BackupStates{
+				model.FirstRepository: {Stopped: revision},
+			}
+		}
 	}
 	failing := func(v *health.View) { v.Live[0].ArchiveError = "denied" }
 	silent := func(v *health.View) { stopHeartbeats(v, 1) }

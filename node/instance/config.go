@@ -287,7 +287,7 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 		settings.KeepsWAL = c.pg.OutboxPath(filepath.Base(dir)) != ""
 		location := []string{filepath.Join(spec.Archive.Dir, dir)}
 		if spec.Backup.Enabled() {
-			location = []string{dir, "--repository", c.pg.RepositoryFile(false)}
+			location = []string{dir, "--repository", c.pg.RepositoryFile(model.FirstRepository)}
 			settings.ArchiveTimeout = strconv.Itoa(int(spec.Backup.ArchiveTimeout().Seconds())) + "s"
 		}
 		if err := c.setArchiveCommands(&settings, rc, location); err != nil {

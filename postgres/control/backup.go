@@ -9,14 +9,14 @@ import (
 	"sync"
 
 	"github.com/pgctl/pgctl/internal/untrusted"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/system/process"
 )
 
-// RepositoryFile returns the path of the file with which the instance's OS user opens its first or second backup
-// repository.
-func (i *Instance) RepositoryFile(second bool) string {
+// RepositoryFile returns the path of the file with which the instance's OS user opens a backup repository.
+func (i *Instance) RepositoryFile(name model.RepositoryName) string {
 	file := filepath.Join(i.Dir(), "repository")
-	if second {
+	if name == model.SecondRepository {
 		return OtherAccessFile(file)
 	}
 	return file
@@ -38,11 +38,11 @@ const secondSuffix = "-second"
 
 // WriteRepositoryFile writes RepositoryFile, or removes it if access is nil. It fails with os.ErrNotExist if the
 // instance has no directory yet.
-func (i *Instance) WriteRepositoryFile(second bool, access []byte) error {
+func (i *Instance) WriteRepositoryFile(name model.RepositoryName, access []byte) error {
 	if _, err := os.Stat(i.Passfile()); err != nil {
 		return err
 	}
-	return i.writeAccess(i.RepositoryFile(second), access)
+	return i.writeAccess(i.RepositoryFile(name), access)
 }
 
 func (i *Instance) writeAccess(file string, access []byte) error {
@@ -55,7 +55,9 @@ func (i *Instance) writeAccess(file string, access []byte) error {
 
 // RemoveRepositoryFiles removes both RepositoryFile, which only an incarnation in use needs. A missing file is no
 // error.
-func (i *Instance) RemoveRepositoryFiles() error { return removeAccess(i.RepositoryFile(false)) }
+func (i *Instance) RemoveRepositoryFiles() error {
+	return removeAccess(i.RepositoryFile(model.FirstRepository))
+}
 
 func removeAccess(file string) error { return errors.Join(remove(file), remove(OtherAccessFile(file))) }
 
@@ -165,9 +167,9 @@ const (
 // ChangesCache returns the directory in which jobs in ChangesDir leave what they have read. It goes with the instance.
 func (i *Instance) ChangesCache() string { return filepath.Join(i.Dir(), "changes-cache") }
 
-// For returns d, or its counterpart for a job on the second repository.
-func (d WorkDir) For(second bool) WorkDir {
-	if second {
+// For returns the variant of d for a job on a repository, so that jobs on different ones may overlap.
+func (d WorkDir) For(name model.RepositoryName) WorkDir {
+	if name == model.SecondRepository {
 		return d + secondSuffix
 	}
 	return d

@@ -147,7 +147,7 @@ func TestRecoveryPrefersTheRepositoryThatReachesFurther(t *testing.T) {
 		s.Repository.URL = url
 		s.Archived.LSN = end
 		s.Ended = time.Unix(int64(end), 0)
-		s.Second = url == "second"
+		s.RepositoryName = model.RepositoryName(url)
 		s.Backups = []model.BaseBackup{{ID: "1", End: 10}}
 		return s
 	}

@@ -76,8 +76,8 @@ func (a *Agent) AccessController() service.Controller {
 			keys := service.Keys{}
 			for i := range state.InstancesOf(a.Host) {
 				c, _ := state.Cluster(i.Cluster)
-				for _, view := range c.Repositories() {
-					keys[keyFor(view, i.Name)] = service.Version(i.Incarnation, c.Revision, state.Changed(raftstore.SecretsTopic))
+				for _, r := range c.Repositories() {
+					keys[keyFor(i, r.Name)] = service.Version(i.Incarnation, c.Revision, state.Changed(raftstore.SecretsTopic))
 				}
 			}
 			return keys
@@ -87,30 +87,32 @@ func (a *Agent) AccessController() service.Controller {
 
 func (a *Agent) provideAccess(ctx context.Context, key service.Key) (time.Duration, error) {
 	i, _ := a.Store.State().Instance(key.Instance)
-	if _, err := a.writeAccess(ctx, i, key.Name == secondKey); !errors.Is(err, os.ErrNotExist) {
+	if _, err := a.writeAccess(ctx, i, model.RepositoryName(key.Name)); !errors.Is(err, os.ErrNotExist) {
 		return service.Aligned(time.Minute), err // in case the file is lost
 	}
 	return pollInterval, nil // the instance has no directory yet
 }
 
 // writeAccess writes the file for one repository. It also removes that of a second one which the cluster has given up.
-func (a *Agent) writeAccess(ctx context.Context, i model.Instance, second bool) (*control.Instance, error) {
+func (a *Agent) writeAccess(
+	ctx context.Context, i model.Instance, name model.RepositoryName,
+) (*control.Instance, error) {
 	pg, c, err := a.locate(i)
 	if err != nil {
 		return nil, err
 	}
 
-	if !c.For(true).Spec.Backup.Enabled() {
-		if err := pg.WriteRepositoryFile(true, nil); err != nil || second {
+	if !c.Repository(model.SecondRepository).Spec.Enabled() {
+		if err := pg.WriteRepositoryFile(model.SecondRepository, nil); err != nil || name == model.SecondRepository {
 			return pg, err
 		}
 	}
 
-	access, err := ReadAccess(ctx, a.Secrets, c.For(second).Spec.Backup.Repository, c.Owner())
+	access, err := ReadAccess(ctx, a.Secrets, c.Repository(name).Spec.Repository, c.Owner())
 	if err != nil {
 		return nil, err
 	}
-	return pg, pg.WriteRepositoryFile(second, access)
+	return pg, pg.WriteRepositoryFile(name, access)
 }
 
 // ReadAccess returns the JSON of a backup.Access. It fails if a secret that r names is missing, empty or unreadable.
@@ -133,10 +135,10 @@ func ReadAccess(ctx context.Context, reader *secrets.Reader, r model.Repository,
 	return text, errors.Join(errs, err)
 }
 
-// flushWanted returns the store index before which all commits of a cluster are wanted in its repository.
-func flushWanted(state *raftstore.State, c *model.Cluster) uint64 {
-	wanted := c.BackupState().FlushWanted
-	for _, clone := range restoringFrom(state, c.Name) {
+// flushWanted returns the store index before which all commits of a cluster are wanted in r.
+func flushWanted(state *raftstore.State, cluster string, r model.ClusterRepository) uint64 {
+	wanted := r.State.FlushWanted
+	for _, clone := range restoringFrom(state, cluster) {
 		wanted = max(wanted, clone.Revision)
 	}
 	return wanted

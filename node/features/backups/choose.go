@@ -176,7 +176,7 @@ func (c choice) use(origin *model.Origin) string {
 	if !c.Current() {
 		text += fmt.Sprintf(", PostgreSQL %d in %s, from before %s at %s",
 			c.Version, c.Repository.URL, c.EndedBy.Describe(), formatTime(c.Ended))
-	} else if c.Second {
+	} else if c.RepositoryName == model.SecondRepository {
 		text += ", in " + c.Repository.URL
 	}
 	if c.backup.Detached {

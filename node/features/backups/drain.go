@@ -103,7 +103,9 @@ func lastWALWanted(state *raftstore.State, i model.Instance) uint64 {
 	if l.Phase != model.Steady || l.Primary != i.Incarnation || !l.Serving || !c.NeedsWAL() {
 		return 0
 	}
-	if wanted := flushWanted(state, &c); c.LacksLastWAL(&l, i) || wanted > c.Flushed() {
+
+	wanted := flushWanted(state, c.Name, c.Repository(model.FirstRepository))
+	if c.LacksLastWAL(&l, i) || wanted > c.Flushed() {
 		return max(wanted, i.Revision)
 	}
 	return 0
@@ -313,7 +315,10 @@ func (p *drainPass) push(
 	defer cancel()
 
 	request := backup.Drain{
-		Location:   backup.Location{AccessFile: o.RepositoryFile(false), Path: model.BaseName(p.cluster.Name) + "/" + o.UID},
+		Location: backup.Location{
+			AccessFile: o.RepositoryFile(model.FirstRepository),
+			Path:       model.BaseName(p.cluster.Name) + "/" + o.UID,
+		},
 		Outbox:     outbox,
 		ArchiveDir: spec.Archive.Dir,
 	}
@@ -336,17 +341,17 @@ func (p *drainPass) push(
 func (p *drainPass) endWindows(
 	ctx context.Context, primary model.Instance, l *model.Leadership, stop model.RecoveryPoint,
 ) (commands []raftstore.Command, err error) {
-	views := p.cluster.Repositories()
-	if len(views) == 0 { // a plain archive
-		views = append(views, &p.cluster)
+	repositories := p.cluster.Repositories()
+	if len(repositories) == 0 { // a plain archive
+		repositories = append(repositories, p.cluster.Repository(model.FirstRepository))
 	}
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	states := make([]model.BackupState, len(views))
-	errs := make([]error, len(views))
-	service.Each(views, func(n int, c *model.Cluster) {
-		states[n], errs[n] = p.endWindow(ctx, c, primary, l, stop)
+	states := make([]model.BackupState, len(repositories))
+	errs := make([]error, len(repositories))
+	service.Each(repositories, func(n int, r model.ClusterRepository) {
+		states[n], errs[n] = p.endWindow(ctx, r, primary, l, stop)
 		s := model.Series{Backups: states[n].Backups, Gaps: states[n].Gaps}
 		if errs[n] == nil && len(s.Backups) > 0 && s.Broken() == "" {
 			time.AfterFunc(tolerance, cancel)
@@ -355,7 +360,8 @@ func (p *drainPass) endWindows(
 
 	for n, state := range states {
 		if errs[n] == nil && (len(state.Backups) > 0 || errors.Join(errs...) == nil) {
-			commands = append(commands, raftstore.SetBackups{Cluster: p.cluster.Name, State: state})
+			commands = append(commands,
+				raftstore.SetBackups{Cluster: p.cluster.Name, Repository: repositories[n].Name, State: state})
 		}
 	}
 	if len(commands) == 0 {
@@ -364,14 +370,14 @@ func (p *drainPass) endWindows(
 	return commands, nil
 }
 
-// endWindow returns the backup state with which the recovery window of c reaches the stop, or a gap before it. It fails
+// endWindow returns the backup state with which the recovery window in r reaches the stop, or a gap before it. It fails
 // while another host holds WAL that may close that gap.
 func (p *drainPass) endWindow(
-	ctx context.Context, c *model.Cluster, primary model.Instance, l *model.Leadership, stop model.RecoveryPoint,
+	ctx context.Context, r model.ClusterRepository, primary model.Instance, l *model.Leadership, stop model.RecoveryPoint,
 ) (model.BackupState, error) {
-	next := c.BackupState()
-	if c.Spec.Backup.Enabled() && next.Stopped != primary.Revision {
-		found, err := p.surveyUpTo(ctx, c, primary, l, stop)
+	next := r.State
+	if r.Spec.Enabled() && next.Stopped != primary.Revision {
+		found, err := p.surveyUpTo(ctx, r, primary, l, stop)
 		if err != nil {
 			return next, fmt.Errorf("failed to check the repository: %w", err)
 		}
@@ -395,10 +401,10 @@ func (p *drainPass) endWindow(
 // surveyUpTo returns the current series with the gaps that it has before stop. Unless there are any, it looks only at
 // the WAL that the store does not know to be archived.
 func (p *drainPass) surveyUpTo(
-	ctx context.Context, c *model.Cluster, primary model.Instance, l *model.Leadership, stop model.RecoveryPoint,
+	ctx context.Context, r model.ClusterRepository, primary model.Instance, l *model.Leadership, stop model.RecoveryPoint,
 ) (model.Series, error) {
-	series := c.Series(l.SystemID)
-	pg, err := p.writeAccess(ctx, primary, series.Second)
+	series := p.cluster.Series(r, l.SystemID)
+	pg, err := p.writeAccess(ctx, primary, r.Name)
 	if err != nil {
 		return series, err
 	}
@@ -418,10 +424,13 @@ func (p *drainPass) surveyUpTo(
 		ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 		defer cancel()
 		request := backup.Survey{
-			Location: backup.Location{AccessFile: pg.RepositoryFile(series.Second), Path: c.RepositoryPath(l.SystemID)},
-			Series:   series, History: history, SegmentSize: size, From: from, Through: stop.LSN,
+			Location: backup.Location{
+				AccessFile: pg.RepositoryFile(r.Name),
+				Path:       p.cluster.RepositoryPath(l.SystemID),
+			},
+			Series: series, History: history, SegmentSize: size, From: from, Through: stop.LSN,
 		}
-		dir := control.DrainDir.For(series.Second)
+		dir := control.DrainDir.For(r.Name)
 		found, err := backup.Run(ctx, pg, dir, request, nil)
 		if err != nil {
 			return series, err

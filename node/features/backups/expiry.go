@@ -65,7 +65,7 @@ func (a *Agent) expiryController(
 			for e := range state.EarlierSeries() {
 				if c, _ := state.Cluster(e.Cluster); isMine(state, e) {
 					keys[seriesKey(state, e)] = service.Version(e.Revision, c.Revision,
-						c.For(e.Second).BackupState().Last[model.OpBackup].Finished.UnixNano(),
+						c.Repository(e.RepositoryName).State.Last[model.OpBackup].Finished.UnixNano(),
 						state.Changed(raftstore.SecretsTopic), state.Changed(raftstore.SettingsTopic))
 				}
 			}

@@ -36,12 +36,13 @@ func newHistory(t *testing.T) *raftstore.Store {
 	old := shop
 	old.Spec.Version = 16
 	old.Spec.Parameters = map[string]string{"old_snapshot_threshold": "1"}
-	old.Spec.Backup.Repository, old.Status.Data.Backups = model.Repository{URL: "/old", EncryptionSecret: "old-key"}, new(state(1))
-	e, _ := old.SeriesEntry("6")
+	old.Spec.Backup.Repository = model.Repository{URL: "/old", EncryptionSecret: "old-key"}
+	old.SetBackupState(model.FirstRepository, state(1))
+	e, _ := old.SeriesEntry(old.Repository(model.FirstRepository), "6")
 	e.Ended = e.Archived.Time
 	e.EndedBy = model.EndedByUpgrade
 	commit(t, store, raftstore.PutCluster{Cluster: shop}, initialized("shop"),
-		raftstore.SetBackups{Cluster: "shop", State: state(10)}, raftstore.AddSeries{Entry: e})
+		raftstore.SetBackups{Cluster: "shop", Repository: model.FirstRepository, State: state(10)}, raftstore.AddSeries{Entry: e})
 	for _, team := range []string{"a", "b"} {
 		hash := sha256.Sum256([]byte(team))
 		commit(t, store, raftstore.CreateToken{Token: model.Token{

@@ -205,18 +205,20 @@ func SecretLoss(state *raftstore.State, ref secrets.Ref, old, next secrets.Data)
 	return loss
 }
 
-// clusterLoss is like SecretLoss for a change of a cluster's team or of the secret that a repository names. current is
-// the result of For that selects the series, and wanted is the whole cluster.
-func clusterLoss(state *raftstore.State, read secrets.ReadFunc, current, wanted *model.Cluster) string {
+// clusterLoss is like SecretLoss for a change of a cluster's team or of the secret that a repository names. It looks
+// at the series of one repository.
+func clusterLoss(
+	state *raftstore.State, read secrets.ReadFunc, current, wanted *model.Cluster, name model.RepositoryName,
+) string {
 	l, _ := state.Leadership(current.Name)
 	var dropped, needers []string
 	for _, e := range state.History(current.Name, current.Team) {
 		from := e.Repository.EncryptionSecret
 		to := e.Repository.EncryptionSecret
-		if next := wanted.At(e.Repository); e.UID == current.UID(l.SystemID) && next != nil {
-			to = next.Spec.Backup.Repository.EncryptionSecret // it goes on writing to that series, or returns to it
+		if next, kept := wanted.RepositoryAt(e.Repository); e.UID == current.UID(l.SystemID) && kept {
+			to = next.Spec.Repository.EncryptionSecret // it goes on writing to that series, or returns to it
 		}
-		if from == to && current.Team == wanted.Team || e.Second != current.IsSecond() {
+		if from == to && current.Team == wanted.Team || e.RepositoryName != name {
 			continue
 		}
 
@@ -236,13 +238,13 @@ func clusterLoss(state *raftstore.State, read secrets.ReadFunc, current, wanted 
 }
 
 // unencryptedLoss is like clusterLoss for a cluster that would begin to refuse files that are not encrypted.
-func unencryptedLoss(state *raftstore.State, current, wanted *model.Cluster) string {
+func unencryptedLoss(state *raftstore.State, current, wanted *model.Cluster, name model.RepositoryName) string {
 	strict := func(r model.Repository) bool { return r.EncryptionSecret != "" && !r.AcceptUnencrypted }
 	l, _ := state.Leadership(current.Name)
 	for _, e := range state.History(current.Name, current.Team) {
-		next := wanted.At(e.Repository)
-		if e.UID != current.UID(l.SystemID) || e.Second != current.IsSecond() || next == nil || strict(e.Repository) ||
-			!strict(next.Spec.Backup.Repository) {
+		next, kept := wanted.RepositoryAt(e.Repository)
+		if e.UID != current.UID(l.SystemID) || e.RepositoryName != name || !kept || strict(e.Repository) ||
+			!strict(next.Spec.Repository) {
 			continue
 		}
 
@@ -265,24 +267,31 @@ func CheckKeys(state *raftstore.State, read secrets.ReadFunc, current, wanted *m
 	if current == nil || confirmed {
 		return nil
 	}
-	return cmp.Or(checkKeysFor(state, read, current, wanted), checkKeysFor(state, read, current.For(true), wanted))
+	for _, name := range model.RepositoryNames() {
+		if err := checkKeysFor(state, read, current, wanted, name); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-func checkKeysFor(state *raftstore.State, read secrets.ReadFunc, current, wanted *model.Cluster) error {
-	if loss := unencryptedLoss(state, current, wanted); loss != "" {
-		return model.Errorf(model.CodeRefused, "cluster %s %s", current.Name, loss).At(fieldOf(current, "acceptUnencrypted")).
+func checkKeysFor(
+	state *raftstore.State, read secrets.ReadFunc, current, wanted *model.Cluster, name model.RepositoryName,
+) error {
+	if loss := unencryptedLoss(state, current, wanted, name); loss != "" {
+		return model.Errorf(model.CodeRefused, "cluster %s %s", current.Name, loss).At(fieldOf(name, "acceptUnencrypted")).
 			WithHint("set this to true until they have expired; to accept the loss, use --confirm %s", current.Name)
 	}
 
-	from := current.Spec.Backup.Repository.EncryptionSecret
-	to := wanted.For(current.IsSecond()).Spec.Backup.Repository.EncryptionSecret
+	from := current.Repository(name).Spec.Repository.EncryptionSecret
+	to := wanted.Repository(name).Spec.Repository.EncryptionSecret
 	if _, exists := state.NamedSecret(wanted.Owner(), to); to != "" && !exists {
 		return nil // the plan reports it as missing
 	}
 	from = cmp.Or(from, current.Name)
-	if loss := clusterLoss(state, read, current, wanted); loss != "" && wanted.Annotations[discardKeys] != from {
+	if loss := clusterLoss(state, read, current, wanted, name); loss != "" && wanted.Annotations[discardKeys] != from {
 		return model.Errorf(model.CodeRefused, "cluster %s %s", current.Name, loss).
-			At(fieldOf(current, "encryptionSecret")).
+			At(fieldOf(name, "encryptionSecret")).
 			WithHint("name a secret that has the old keys below the new one; to accept the loss, use --confirm %s, "+
 				"or add the annotation `%s: %s`", current.Name, discardKeys, from)
 	}

@@ -109,7 +109,7 @@ func LastWALWarning(state *raftstore.State, origin *model.Origin, live func(clus
 func flushWarning(state *raftstore.State, target model.Clone, live []api.LiveStatus) string {
 	c, _ := state.Cluster(target.Cluster)
 	l, _ := state.Leadership(c.Name)
-	windows := api.Windows(&c, l.Primary, live)
+	windows := api.Windows(c.Repository(model.FirstRepository), l.Primary, live)
 	covers := func(w model.RecoveryWindow) bool { return target.HasTarget() && w.Covers(target) }
 	c.Status.Data.Unarchived = nil // that of former primaries does not hold up a flush
 	atRisk := api.WALAtRisk(&c, &l, slices.Collect(state.Instances(c.Name)), live)

@@ -22,8 +22,8 @@ func leavesArchive(current, wanted *model.Cluster) bool {
 	if current == nil || !current.NeedsWAL() {
 		return false
 	}
-	continues := func(view *model.Cluster) bool {
-		return len(view.BackupState().Backups) > 0 && wanted.At(view.Spec.Backup.Repository) != nil
+	continues := func(r model.ClusterRepository) bool {
+		return len(r.State.Backups) > 0 && wanted.UsesRepository(r.Spec.Repository)
 	}
 	return current.Spec.Archive != wanted.Spec.Archive ||
 		current.Spec.Backup.Enabled() && !slices.ContainsFunc(current.Repositories(), continues)
@@ -78,26 +78,25 @@ func FlushBeforeLeaving(ctx context.Context, store server.Store, wanted *model.C
 	defer cancel()
 	var flushes sync.WaitGroup // one repository may be down
 	defer flushes.Wait()
-	for _, view := range c.Repositories() {
+	for _, r := range c.Repositories() {
 		// Even if the other one continues: the flush also stores where the window of this one ends.
-		if wanted.At(view.Spec.Backup.Repository) == nil && (!view.IsSecond() || len(view.BackupState().Backups) > 0) {
-			flushes.Go(func() { awaitFlush(ctx, store, *view) })
+		if !wanted.UsesRepository(r.Spec.Repository) && (r.Name == model.FirstRepository || len(r.State.Backups) > 0) {
+			flushes.Go(func() { awaitFlush(ctx, store, c.Name, r) })
 		}
 	}
 }
 
-func awaitFlush(ctx context.Context, store server.Store, c model.Cluster) {
-	name := c.Name
-	second := c.IsSecond()
+func awaitFlush(ctx context.Context, store server.Store, cluster string, r model.ClusterRepository) {
 	index := store.State().Index() + 1
-	for c.BackupState().Flushed < index {
-		if next := c.BackupState(); next.FlushWanted < index {
+	for r.State.Flushed < index {
+		if next := r.State; next.FlushWanted < index {
 			next.FlushWanted = index
-			_, _ = store.Apply(ctx, raftstore.SetBackups{Cluster: name, State: next}) // repeated until it shows
+			request := raftstore.SetBackups{Cluster: cluster, Repository: r.Name, State: next}
+			_, _ = store.Apply(ctx, request) // repeated until it shows
 		}
 		if clock.Sleep(ctx, stopPollInterval) != nil {
 			return
 		}
-		c = clusterFor(store.State(), name, second)
+		r = storedRepository(store.State(), cluster, r.Name)
 	}
 }

@@ -34,7 +34,9 @@ func TestReviewWAL(t *testing.T) {
 		current := model.Cluster{
 			Name: "shop",
 			Status: model.Status{
-				Data: model.Data{Backups: &model.BackupState{Backups: make([]model.BaseBackup, test.backups)}},
+				Data: model.Data{Backups: model.BackupStates{
+					model.FirstRepository: {Backups: make([]model.BaseBackup, test.backups)},
+				}},
 			},
 		}
 		current.Spec.Instances = 1

@@ -68,12 +68,10 @@ func record(ctx context.Context, store server.Store, host string, op model.Opera
 		e.Kind = "backup.created"
 		e.Message = op.Result
 	}
-	if op.Second {
-		e.Message = secondKey + ": " + e.Message
-	}
+	e.Message = op.Repository.Qualify(e.Message)
 
 	return operations.Update(ctx, store, op, raftstore.RecordEvents{Events: []model.Event{e}},
-		raftstore.SetBackups{Cluster: op.Cluster, State: withOutcome(backups, op, time.Now().UTC())})
+		setBackupsOf(op, withOutcome(backups, op, time.Now().UTC())))
 }
 
 // withOutcome returns the backup state once an operation has reached its phase.
@@ -106,8 +104,8 @@ func withOutcome(s model.BackupState, op model.Operation, now time.Time) model.B
 // Cancel is [operations.Kind.Cancel] for backups, drills, dumps and deletions of backups. Their host stops the work
 // once it sees that the operation has ended. It never fails.
 func Cancel(state *raftstore.State, op model.Operation) ([]raftstore.Command, error) {
-	c := clusterFor(state, op.Cluster, op.Second)
+	r := storedRepository(state, op.Cluster, op.Repository)
 	op.Phase = model.OpCanceled
-	next := withOutcome(c.BackupState(), op, time.Now().UTC())
-	return []raftstore.Command{raftstore.SetBackups{Cluster: op.Cluster, State: next}}, nil
+	next := withOutcome(r.State, op, time.Now().UTC())
+	return []raftstore.Command{setBackupsOf(op, next)}, nil
 }

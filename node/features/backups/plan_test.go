@@ -27,7 +27,9 @@ func TestMayStop(t *testing.T) {
 			Revision: 5,
 			Status: model.Status{
 				Restore: &model.PendingRestore{Origin: newOrigin(model.Clone{})},
-				Data:    model.Data{Backups: &model.BackupState{Flushed: c.flushed}},
+				Data: model.Data{Backups: model.BackupStates{
+					model.FirstRepository: {Flushed: c.flushed},
+				}},
 			},
 		}
 		if stop, refusal := mayStop(cluster, c.live, c.waited); stop != c.stop || (refusal != "") != c.refuse {

@@ -2,6 +2,7 @@ package backups
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -39,13 +40,18 @@ func (p *Prober) Check(
 ) (warnings []string, err error) {
 	// The copy inherits both repositories, and may be needed because one of them is gone.
 	spare := current == nil && wanted.Spec.Clone.Cluster != "" && len(wanted.Repositories()) > 1
-	for _, view := range wanted.Repositories() {
-		found, err := p.check(ctx, read, current, view)
+	for _, r := range wanted.Repositories() {
+		unchanged := func(old model.ClusterRepository) bool { return old.Spec.Repository == r.Spec.Repository }
+		if current != nil && slices.ContainsFunc(current.Repositories(), unchanged) {
+			continue
+		}
+
+		found, err := p.check(ctx, read, wanted, r)
 		if err != nil && !confirmed && !spare {
 			return nil, err
 		}
 		if err != nil {
-			found = []string{"the repository " + view.Spec.Backup.Repository.URL + " " + model.AsError(err).Message}
+			found = []string{"the repository " + r.Spec.Repository.URL + " " + model.AsError(err).Message}
 			spare = false
 		}
 		warnings = append(warnings, found...)
@@ -54,11 +60,10 @@ func (p *Prober) Check(
 }
 
 func (p *Prober) check(
-	ctx context.Context, read secrets.ReadFunc, current, wanted *model.Cluster,
+	ctx context.Context, read secrets.ReadFunc, wanted *model.Cluster, repository model.ClusterRepository,
 ) (warnings []string, err error) {
-	r := wanted.Spec.Backup.Repository
-	if !strings.HasPrefix(r.URL, "s3://") ||
-		current != nil && current.At(r) != nil && current.At(r).Spec.Backup.Repository == r {
+	r := repository.Spec.Repository
+	if !strings.HasPrefix(r.URL, "s3://") {
 		return nil, nil
 	}
 
@@ -76,7 +81,7 @@ func (p *Prober) check(
 	switch result := p.probe(ctx, access, wanted.Name); {
 	case result.err != nil:
 		return nil, model.Errorf(model.CodeRefused, "has failed its test: %.600s", model.Message(result.err)).
-			At(fieldOf(wanted, "repository")).
+			At(fieldOf(repository.Name, "repository")).
 			WithHint("if only the cluster's hosts can reach it, add --confirm %s", wanted.Name)
 	case result.weaker:
 		return []string{"the S3 service ignores conditional writes, so pgctl looks for each name before it writes; " +

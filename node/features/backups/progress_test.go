@@ -87,7 +87,9 @@ func TestLastWords(t *testing.T) {
 	c := &model.Cluster{
 		Status: model.Status{
 			Data: model.Data{
-				Backups: &model.BackupState{Archived: model.RecoveryPoint{Time: time.Unix(1, 0), LSN: 5}},
+				Backups: model.BackupStates{
+					model.FirstRepository: {Archived: model.RecoveryPoint{Time: time.Unix(1, 0), LSN: 5}},
+				},
 			},
 		},
 	}
@@ -97,10 +99,10 @@ func TestLastWords(t *testing.T) {
 			Incarnation: "a", State: api.StateRunning, AgeMs: age,
 			InstanceDetails: model.InstanceDetails{Repository: reported},
 		}}
-		if _, news := lastWords(c, "a", live); news != want {
+		if _, news := lastWords(c.Repository(model.FirstRepository), "a", live); news != want {
 			t.Errorf("with a heartbeat of %d ms ago: %v", age, news)
 		}
-		if _, news := lastWords(c, "b", live); news {
+		if _, news := lastWords(c.Repository(model.FirstRepository), "b", live); news {
 			t.Error("the point of a former primary was taken")
 		}
 	}

@@ -43,18 +43,18 @@ type retention struct {
 // retentionOf returns the retention of the history that has e. First and second repositories each have their own.
 func retentionOf(state *raftstore.State, e model.SeriesEntry) retention {
 	r := retention{history: slices.DeleteFunc(state.History(e.Cluster, e.Team), func(other model.SeriesEntry) bool {
-		return other.Second != e.Second
+		return other.RepositoryName != e.RepositoryName
 	})}
-	c := clusterFor(state, e.Cluster, e.Second)
-	if last := r.history[0]; isPurged(state, e) || !c.Spec.Backup.Enabled() {
+	c, _ := state.Cluster(e.Cluster)
+	if last := r.history[0]; isPurged(state, e) || !c.Spec.Backup.Of(e.RepositoryName).Enabled() {
 		c.Spec = last.Spec
 		if last.EndedBy != model.EndedByLoss { // otherwise this may be the only copy, which nobody has given up
 			r.until = clock.Later(last.Ended, last.Added).
-				AddDate(0, 0, max(last.Spec.Backup.KeepDays, purgedBackupDays.Get(state.SettingValue)))
+				AddDate(0, 0, max(last.Spec.Backup.Of(e.RepositoryName).KeepDays, purgedBackupDays.Get(state.SettingValue)))
 		}
 	}
 
-	r.policy = c.Spec.Backup
+	r.policy = c.Spec.Backup.Of(e.RepositoryName)
 	r.dumps = cmp.Or(c.Spec.LogicalBackup.Retention, dumpRetention.Get(state.SettingValue))
 	return r
 }

@@ -21,7 +21,7 @@ func Routes(store server.Store, live func(cluster string) []api.LiveStatus) []se
 			ID: "createBackup", Summary: "Start a base backup", Response: api.OperationResult{},
 			Params: []string{
 				"mode: full shares no block with earlier backups, and keep never expires",
-				"second: true stores it in the second repository",
+				"repository: first, which is the default, or second",
 			},
 		}},
 		{Method: "POST", Path: "/backups/{id}/verify", Role: model.Operator, Handler: verify, Doc: server.Doc{
@@ -51,14 +51,19 @@ type handlers struct {
 	live  func(cluster string) []api.LiveStatus
 }
 
-// windows returns the recovery windows of a cluster's current series, as its status shows them.
-func (h handlers) windows(state *raftstore.State, c *model.Cluster) (_ []model.RecoveryWindow, unverified string) {
+// describe returns the current series in r, with the recovery windows that the cluster's status shows.
+func (h handlers) describe(state *raftstore.State, c *model.Cluster, r model.ClusterRepository) api.RepositoryBackups {
 	var live []api.LiveStatus
 	if h.live != nil {
 		live = h.live(c.Name)
 	}
 	l, _ := state.Leadership(c.Name)
-	return api.Windows(c, l.Primary, live), api.Unverified(c, l.Primary, live)
+	return api.RepositoryBackups{
+		BackupState: r.State,
+		Repository:  r.Spec.Repository,
+		Windows:     api.Windows(r, l.Primary, live),
+		Unverified:  api.Unverified(r, l.Primary, live),
+	}
 }
 
 func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View) error {
@@ -69,14 +74,14 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View)
 
 	out := api.Backups{Meta: view.Meta, Earlier: describeSeries(view.State, s.earlier())}
 	if c := s.cluster; c != nil && c.Spec.Backup.Enabled() {
-		out.BackupState = c.BackupState()
-		out.Windows, out.Unverified = h.windows(view.State, c)
+		first := h.describe(view.State, c, c.Repository(model.FirstRepository))
+		out.BackupState = first.BackupState
+		out.Repository = first.Repository
+		out.Windows = first.Windows
+		out.Unverified = first.Unverified
 		out.Version = c.Spec.Version
-		out.Repository = c.Spec.Backup.Repository
-		if second := c.For(true); second.Spec.Backup.Enabled() {
-			s := &api.RepositoryBackups{BackupState: second.BackupState(), Repository: second.Spec.Backup.Repository}
-			s.Windows, s.Unverified = h.windows(view.State, second)
-			out.SecondRepository = s
+		if second := c.Repository(model.SecondRepository); second.Spec.Enabled() {
+			out.SecondRepository = new(h.describe(view.State, c, second))
 		}
 		out.Operations = ownOperations(view.State.Operations(c.Name))
 	} else if len(out.Earlier) == 0 {
@@ -106,17 +111,23 @@ func (h handlers) submit(kind model.OperationKind) server.HandlerFunc {
 		}
 
 		op := model.Operation{Cluster: c.Name, Kind: kind, Target: r.PathValue("id")}
-		op.Second = r.URL.Query().Get("second") == "true" || concernsSecond(state, &c, op.Target)
 		op.Mode = model.OperationMode(r.URL.Query().Get("mode"))
-		c = *c.For(op.Second)
+		op.Repository = model.RepositoryName(r.URL.Query().Get("repository"))
+		if op.Repository == "" {
+			op.Repository = repositoryWith(state, &c, op.Target)
+		}
+		if err := op.Repository.Check(); err != nil {
+			return err
+		}
+
 		switch {
 		case op.Mode != "" && (kind != model.OpBackup || op.Mode != model.ModeFull && op.Mode != model.ModeKeep):
 			return model.Invalid("mode", "must be full or keep, and applies only to a base backup")
-		case op.Second && kind == model.OpDump:
-			return model.Invalid("second", "logical backups go only to the first repository")
-		case !c.Spec.Backup.Enabled():
-			return model.Errorf(model.CodeRefused, "cluster %s has no second repository", c.Name).
-				WithHint("set spec.pgctl.backup.second.repository in its manifest")
+		case op.Repository != model.FirstRepository && kind == model.OpDump:
+			return model.Invalid("repository", "logical backups go only to the first repository")
+		case !c.Repository(op.Repository).Spec.Enabled():
+			return model.Errorf(model.CodeRefused, "cluster %s has no %s repository", c.Name, op.Repository).
+				WithHint("set %s in its manifest", fieldOf(op.Repository, "repository"))
 		case !isRunning(&c):
 			return model.Errorf(model.CodeRefused, "cluster %s is stopped", c.Name)
 		case c.Spec.Standby.Enabled():
@@ -137,7 +148,7 @@ func (h handlers) submit(kind model.OperationKind) server.HandlerFunc {
 
 // checkListed returns why the backup that op names, if any, cannot be verified or deleted.
 func checkListed(state *raftstore.State, c *model.Cluster, op model.Operation) error {
-	current := c.BackupState()
+	current := c.Repository(op.Repository).State
 	listed := slices.ContainsFunc(current.Backups, func(b model.BaseBackup) bool { return b.ID == op.Target })
 	isDump := slices.ContainsFunc(current.Dumps, func(d model.Dump) bool { return d.ID == op.Target })
 	delisted := op.Attempts > 0 || slices.ContainsFunc(state.Operations(c.Name), func(o model.Operation) bool {

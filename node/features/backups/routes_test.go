@@ -37,7 +37,7 @@ func newStore(t *testing.T, ids ...string) *raftstore.Store {
 		state.Backups = append(state.Backups, model.BaseBackup{ID: id, End: 100})
 	}
 	commit(t, store, raftstore.PutCluster{Cluster: shop}, initialized("shop"),
-		raftstore.SetBackups{Cluster: "shop", State: state})
+		raftstore.SetBackups{Cluster: "shop", Repository: model.FirstRepository, State: state})
 	return store
 }
 

@@ -17,6 +17,8 @@ import (
 const (
 	pollInterval    = 500 * time.Millisecond
 	defaultSchedule = "0 1 * * *"
+	// maxScheduleDelay is the longest time between two decisions, because the wall clock may be set.
+	maxScheduleDelay = time.Minute
 	// abandonAfter is how long an instance may be silent before its work is taken from it.
 	abandonAfter = 30 * time.Second
 	// maxLag is how many bytes a standby may lag and still be backed up.
@@ -39,10 +41,9 @@ func (s Scheduler) Controller() service.Controller {
 		Keys: func(state *raftstore.State) service.Keys {
 			keys := service.Keys{}
 			for c := range state.Clusters() {
-				if c.Spec.Backup.Enabled() {
-					keys[service.Key{Cluster: c.Name}] = max(
-						c.Revision, c.BackupState().Revision, c.For(true).BackupState().Revision,
-						state.Changed(raftstore.SettingsTopic))
+				key := service.Key{Cluster: c.Name}
+				for _, r := range c.Repositories() {
+					keys[key] = max(keys[key], c.Revision, r.State.Revision, state.Changed(raftstore.SettingsTopic))
 				}
 			}
 
@@ -88,9 +89,9 @@ func (s Scheduler) newStep(key service.Key) service.Step {
 			return pollInterval, err
 		}
 
-		op, again := v.decideEither()
+		op, again := v.decide()
 		// A restore or a change of repository may be waiting for such news.
-		flushing := func(c *model.Cluster) bool { return c.BackupState().FlushWanted > c.BackupState().Flushed }
+		flushing := func(r model.ClusterRepository) bool { return r.State.FlushWanted > r.State.Flushed }
 		if len(restoringFrom(state, c.Name)) > 0 || isRunning(&c) && slices.ContainsFunc(c.Repositories(), flushing) {
 			again = min(again, pollInterval)
 		}
@@ -100,7 +101,7 @@ func (s Scheduler) newStep(key service.Key) service.Step {
 		case op.ID == 0:
 			_, err = operations.Start(ctx, s.Store, op)
 		case stored.Instance != "" && (op.Instance == "" || op.Phase == model.OpFailed):
-			err = record(ctx, s.Store, "", op, c.For(op.Second).BackupState())
+			err = record(ctx, s.Store, "", op, c.Repository(op.Repository).State)
 		default:
 			err = operations.Update(ctx, s.Store, op)
 		}
@@ -120,24 +121,6 @@ type view struct {
 	dumpSchedule string          // empty without logical backups
 }
 
-// decideEither is decide for the repository that the active operation concerns, or else for the first that has one due.
-func (v view) decideEither() (op model.Operation, again time.Duration) {
-	second := v
-	second.cluster = v.cluster.For(true)
-	second.dumpSchedule = ""
-	own := ownOperations(v.operations)
-	if len(own) > 0 && own[0].Second {
-		return second.decide()
-	}
-
-	op, again = v.decide()
-	if len(own) > 0 || op.Kind != "" {
-		return op, again
-	}
-	op, sooner := second.decide()
-	return op, min(again, sooner)
-}
-
 // decide returns an operation to start or update, or the zero value, and when to decide again at the latest. It polls
 // while it depends on heartbeats.
 func (v view) decide() (op model.Operation, again time.Duration) {
@@ -147,6 +130,7 @@ func (v view) decide() (op model.Operation, again time.Duration) {
 	}
 
 	op = own[0] // the others wait for it
+	r := v.cluster.Repository(op.Repository)
 	silentFor := func(d time.Duration) bool {
 		return v.observing > d && !slices.ContainsFunc(v.live, func(l api.LiveStatus) bool {
 			return l.Instance == op.Instance && l.AgeMs < d.Milliseconds()
@@ -154,12 +138,12 @@ func (v view) decide() (op model.Operation, again time.Duration) {
 	}
 	switch {
 	case op.Queued():
-	case !v.cluster.Spec.Backup.Enabled():
+	case !r.Spec.Enabled():
 		return op.Cancel("the cluster no longer has a repository"), pollInterval
 	case !isRunning(v.cluster):
 		return op.Cancel("the cluster was stopped"), pollInterval
 	case op.Instance == "":
-		op.Instance = v.chooseInstance(op.Kind)
+		op.Instance = v.chooseInstance(r, op.Kind)
 		if op.Instance == "" {
 			op.Step = cmp.Or(op.Step, "waiting for a primary")
 		}
@@ -172,12 +156,25 @@ func (v view) decide() (op model.Operation, again time.Duration) {
 	return model.Operation{}, pollInterval
 }
 
-// decideStart returns the most important operation that the schedules call for.
+// decideStart returns the operation that is due in the first repository which has one.
 func (v view) decideStart() (op model.Operation, again time.Duration) {
-	again = time.Minute // the wall clock may be set
+	again = maxScheduleDelay
+	for _, r := range v.cluster.Repositories() {
+		due, delay := v.dueIn(r)
+		again = min(again, delay)
+		if due.Kind != "" {
+			return due, again
+		}
+	}
+	return model.Operation{}, again
+}
+
+// dueIn returns the most important operation that the schedules of r call for.
+func (v view) dueIn(r model.ClusterRepository) (op model.Operation, again time.Duration) {
+	again = maxScheduleDelay
 	for _, kind := range []model.OperationKind{model.OpBackup, model.OpDump, model.OpDrill} {
-		due, scheduled := v.nextTime(kind)
-		if !scheduled || !isRunning(v.cluster) || !v.cluster.Spec.Backup.Enabled() {
+		due, scheduled := v.nextTime(r, kind)
+		if !scheduled || !isRunning(v.cluster) {
 			continue
 		}
 		if due.After(v.now) {
@@ -186,8 +183,8 @@ func (v view) decideStart() (op model.Operation, again time.Duration) {
 		}
 
 		mustWait := func(o model.Operation) bool { return o.Active() && kind.During(o.Kind) != model.AdmitAlongside }
-		if on := v.chooseInstance(kind); on != "" && !v.mayNotArchive() && !slices.ContainsFunc(v.operations, mustWait) {
-			op = model.Operation{Cluster: v.cluster.Name, Kind: kind, Instance: on, Second: v.cluster.IsSecond()}
+		if on := v.chooseInstance(r, kind); on != "" && !v.mayNotArchive(r) && !slices.ContainsFunc(v.operations, mustWait) {
+			op = model.Operation{Cluster: v.cluster.Name, Kind: kind, Instance: on, Repository: r.Name}
 		}
 		return op, pollInterval
 	}
@@ -196,8 +193,8 @@ func (v view) decideStart() (op model.Operation, again time.Duration) {
 
 // mayNotArchive reports whether the primary needs a restart to begin archiving, or has yet to find that out. A backup
 // would copy all data, and then fail for lack of its WAL.
-func (v view) mayNotArchive() bool {
-	isFirst := len(v.cluster.BackupState().Last) == 0
+func (v view) mayNotArchive(r model.ClusterRepository) bool {
+	isFirst := len(r.State.Last) == 0
 	return slices.ContainsFunc(v.live, func(l api.LiveStatus) bool {
 		// The revision is 0 while the spec's SQL fails, which must not prevent a backup.
 		applying := l.AppliedRevision > 0 && l.AppliedRevision < v.cluster.Revision && l.SpecError == ""
@@ -211,12 +208,14 @@ func isRunning(c *model.Cluster) bool {
 }
 
 // nextTime returns when a kind of operation is due, or false if it has no schedule. Missed times count as one.
-func (v view) nextTime(kind model.OperationKind) (due time.Time, scheduled bool) {
-	state := v.cluster.BackupState()
-	spec := v.cluster.Spec.Backup
+func (v view) nextTime(r model.ClusterRepository, kind model.OperationKind) (due time.Time, scheduled bool) {
+	state := r.State
+	spec := r.Spec
 	last := state.Last[kind]
 	schedule := cmp.Or(spec.Schedule, defaultSchedule)
 	switch {
+	case kind == model.OpDump && r.Name != model.FirstRepository:
+		return due, false
 	case kind == model.OpDump:
 		schedule = v.dumpSchedule
 	case kind == model.OpDrill && len(state.Backups) == 0:
@@ -232,7 +231,7 @@ func (v view) nextTime(kind model.OperationKind) (due time.Time, scheduled bool)
 		return v.now, schedule != ""
 	}
 
-	if kind == model.OpBackup && last.Retry.IsZero() && v.cluster.Series("").Broken() != "" {
+	if kind == model.OpBackup && last.Retry.IsZero() && r.Series().Broken() != "" {
 		// The pause keeps a repository that loses files from being busy with backups all the time.
 		last.Retry = last.Finished.Add(max(firstRetry, time.Duration(last.Seconds*float64(time.Second))))
 	}
@@ -249,7 +248,7 @@ func (v view) nextTime(kind model.OperationKind) (due time.Time, scheduled bool)
 // The first backup comes from the primary, and so does the one after a failure or a gap: a standby's begins at its last
 // restartpoint, which may precede the archived WAL. So does the dump after a failure, which on a standby is usually a
 // conflict with recovery.
-func (v view) chooseInstance(kind model.OperationKind) string {
+func (v view) chooseInstance(r model.ClusterRepository, kind model.OperationKind) string {
 	var primary, standby string
 	for _, l := range v.live {
 		l = l.Current()
@@ -263,9 +262,9 @@ func (v view) chooseInstance(kind model.OperationKind) string {
 		}
 	}
 
-	state := v.cluster.BackupState()
+	state := r.State
 	needsPrimary := len(state.Backups) == 0 || state.Last[model.OpBackup].Error != "" ||
-		v.cluster.Series("").Broken() != ""
+		r.Series().Broken() != ""
 	dumpFailed := kind == model.OpDump && state.Last[kind].Error != ""
 	if primary == "" || (kind == model.OpBackup && needsPrimary || dumpFailed) && !v.damaged[primary] {
 		return primary

@@ -13,57 +13,64 @@ const repeated = "was interrupted and will be repeated: shop-1 is unreachable"
 
 func TestDecide(t *testing.T) {
 	backedUp := time.Date(2026, 12, 25, 1, 5, 0, 0, time.UTC)
-	end := func(v *view, kind model.OperationKind, phase model.OperationPhase, times int) {
+	var state model.BackupState // of the repository in the current case
+	end := func(kind model.OperationKind, phase model.OperationPhase, times int) {
 		op := model.Operation{Kind: kind, Phase: phase, Error: model.Errorf(model.CodeInternal, "x")}
 		for range times {
-			*v.cluster.Status.Data.Backups = withOutcome(*v.cluster.Status.Data.Backups, op, backedUp)
+			state = withOutcome(state, op, backedUp)
 		}
 	}
-	fail := func(v *view, failures int) { end(v, model.OpBackup, model.OpFailed, failures) }
-	cancel := func(v *view) { end(v, model.OpBackup, model.OpCanceled, 1) }
-	cancelFirst := func(v *view) { v.cluster.Status.Data.Backups = &model.BackupState{}; cancel(v) }
+	fail := func(failures int) { end(model.OpBackup, model.OpFailed, failures) }
+	cancel := func(*view) { end(model.OpBackup, model.OpCanceled, 1) }
+	cancelFirst := func(v *view) { state = model.BackupState{}; cancel(v) }
 	running := func(v *view) {
-		v.operations = []model.Operation{{ID: 1, Kind: model.OpBackup, Phase: model.OpRunning, Instance: "shop-1"}}
+		v.operations = []model.Operation{{
+			ID: 1, Kind: model.OpBackup, Repository: model.FirstRepository, Phase: model.OpRunning, Instance: "shop-1",
+		}}
 	}
 	lost := func(v *view, attempts int) {
 		running(v)
 		v.live = v.live[:1]
 		v.operations[0].Attempts = attempts
 	}
-	requested := func(v *view) { v.operations = []model.Operation{{ID: 1, Kind: model.OpDrill, Phase: model.OpPending}} }
+	requested := func(v *view) {
+		v.operations = []model.Operation{{
+			ID: 1, Kind: model.OpDrill, Repository: model.FirstRepository, Phase: model.OpPending,
+		}}
+	}
 	restoring := func(v *view) {
 		v.operations = []model.Operation{{ID: 1, Kind: model.OpRestore, Phase: model.OpRunning}}
 	}
-	gap := func(v *view) {
-		v.cluster.Status.Data.Backups.Gaps = []model.ArchiveGap{{Until: 1, Reason: "x is missing"}}
+	gap := func(*view) {
+		state.Gaps = []model.ArchiveGap{{Until: 1, Reason: "x is missing"}}
 	}
 	tomorrow := func(v *view) { v.now = backedUp.Add(24 * time.Hour) }
 	enabled := func(v *view, applied uint64) {
-		v.cluster.Status.Data.Backups = nil
+		state = model.BackupState{}
 		v.cluster.Revision = 2
 		v.live[0].AppliedRevision = applied
 	}
 	weekly := func(v *view) { v.cluster.Spec.Backup.VerifySchedule = "0 5 * * 0" }
 	drilled := func(v *view, schedule string) {
 		v.cluster.Spec.Backup.VerifySchedule = schedule
-		end(v, model.OpDrill, model.OpFailed, 1)
+		end(model.OpDrill, model.OpFailed, 1)
 	}
 	dumped := func(v *view, schedule, failure string) {
 		v.dumpSchedule = schedule
-		*v.cluster.Status.Data.Backups = v.cluster.Status.Data.Backups.WithLast(model.OpDump, model.BackupOutcome{Finished: backedUp})
-		end(v, model.OpDump, model.OpFailed, len(failure))
+		state = state.WithLast(model.OpDump, model.BackupOutcome{Finished: backedUp})
+		end(model.OpDump, model.OpFailed, len(failure))
 	}
 	for name, c := range map[string]struct {
 		change func(*view)
 		want   string
 	}{
 		"nothing is due":         {func(*view) {}, ""},
-		"first backup":           {func(v *view) { v.cluster.Status.Data.Backups = nil }, "backup on shop-0"},
+		"first backup":           {func(*view) { state = model.BackupState{} }, "backup on shop-0"},
 		"gap":                    {gap, "backup on shop-0"},
 		"gap right after backup": {func(v *view) { gap(v); v.now = backedUp }, ""},
 		"gap, canceled backup":   {func(v *view) { gap(v); cancel(v) }, ""},
-		"gap before the backup":  {func(v *view) { gap(v); v.cluster.Status.Data.Backups.Backups[0].Start = 1 }, ""},
-		"unusable backup":        {func(v *view) { v.cluster.Status.Data.Backups.Backups[0].Unusable = "x" }, "backup on shop-0"},
+		"gap before the backup":  {func(v *view) { gap(v); state.Backups[0].Start = 1 }, ""},
+		"unusable backup":        {func(*view) { state.Backups[0].Unusable = "x" }, "backup on shop-0"},
 		"spec not applied yet":   {func(v *view) { enabled(v, 1) }, ""},
 		"spec fails":             {func(v *view) { enabled(v, 0) }, "backup on shop-0"},
 		"archive_mode is off":    {func(v *view) { tomorrow(v); v.live[0].PendingRestart = []string{"archive_mode"} }, ""},
@@ -80,8 +87,8 @@ func TestDecide(t *testing.T) {
 		"backup before dump":     {func(v *view) { tomorrow(v); v.dumpSchedule = "30 0 * * *" }, "backup on shop-1"},
 		"lagging standby":        {func(v *view) { tomorrow(v); *v.live[1].LagBytes = maxLag }, "backup on shop-0"},
 		"no primary":             {func(v *view) { tomorrow(v); v.live[0].AgeMs = 5000 }, ""},
-		"retry":                  {func(v *view) { fail(v, 1) }, "backup on shop-0"},
-		"backoff":                {func(v *view) { fail(v, 20) }, ""},
+		"retry":                  {func(*view) { fail(1) }, "backup on shop-0"},
+		"backoff":                {func(*view) { fail(20) }, ""},
 		"running":                {running, ""},
 		"host lost":              {func(v *view) { lost(v, 1) }, repeated},
 		"host lost too often":    {func(v *view) { lost(v, 10) }, "it was interrupted 10 times: shop-1 is unreachable"},
@@ -89,7 +96,7 @@ func TestDecide(t *testing.T) {
 		"during a restore":       {func(v *view) { tomorrow(v); restoring(v) }, ""},
 		"canceled first backup":  {cancelFirst, ""},
 		"an hour later":          {func(v *view) { cancelFirst(v); v.now = v.now.Add(time.Hour) }, "backup on shop-0"},
-		"canceled retry":         {func(v *view) { fail(v, 1); cancel(v) }, ""},
+		"canceled retry":         {func(v *view) { fail(1); cancel(v) }, ""},
 		"canceled daily backup":  {func(v *view) { cancel(v); v.now = v.now.Add(2 * time.Hour) }, ""},
 		"new Raft leader": {func(v *view) {
 			running(v)
@@ -102,14 +109,6 @@ func TestDecide(t *testing.T) {
 		v := view{
 			cluster: &model.Cluster{
 				Spec: model.ClusterSpec{Instances: 2, Backup: model.Backup{Repository: model.Repository{URL: "/backups"}}},
-				Status: model.Status{
-					Data: model.Data{
-						Backups: &model.BackupState{
-							Backups: []model.BaseBackup{{Finished: backedUp}},
-							Last:    map[model.OperationKind]model.BackupOutcome{model.OpBackup: {Finished: backedUp}},
-						},
-					},
-				},
 			},
 			live: []api.LiveStatus{
 				{Instance: "shop-0", Role: api.RolePrimary, Open: true},
@@ -117,7 +116,12 @@ func TestDecide(t *testing.T) {
 			},
 			now: backedUp.Add(10 * time.Minute), observing: time.Hour,
 		}
+		state = model.BackupState{
+			Backups: []model.BaseBackup{{Finished: backedUp}},
+			Last:    map[model.OperationKind]model.BackupOutcome{model.OpBackup: {Finished: backedUp}},
+		}
 		c.change(&v)
+		v.cluster.SetBackupState(model.FirstRepository, state)
 		got := ""
 		if op, _ := v.decide(); op.Instance != "" && op.Error == nil {
 			got = fmt.Sprint(op.Kind, " on ", op.Instance)

@@ -45,8 +45,8 @@ func planStandby(state *raftstore.State, caller model.Caller, wanted *model.Clus
 func followedOrigin(state *raftstore.State, c *model.Cluster) *model.Origin {
 	origin := *c.Status.Data.Origin
 	source, _ := state.Cluster(origin.Clone.Cluster)
-	if first := source.At(origin.Repository); first != nil && !origin.External && source.Team == origin.Team {
-		origin.Fallback = source.For(!first.IsSecond()).Spec.Backup.Repository
+	if followed, ok := source.RepositoryAt(origin.Repository); ok && !origin.External && source.Team == origin.Team {
+		origin.Fallback = source.OtherRepository(followed.Name).Spec.Repository
 	}
 	return &origin
 }
@@ -58,8 +58,9 @@ func (a *Agent) OriginAccess(ctx context.Context, c *model.Cluster) (access, oth
 	state := a.Store.State()
 	origin := followedOrigin(state, c)
 	open := func(r model.Repository) ([]byte, error) {
-		if source, _ := state.Cluster(origin.Clone.Cluster); source.At(r) != nil {
-			r.AcceptUnencrypted = r.AcceptUnencrypted && source.At(r).Spec.Backup.Repository.AcceptUnencrypted
+		source, _ := state.Cluster(origin.Clone.Cluster)
+		if current, ok := source.RepositoryAt(r); ok {
+			r.AcceptUnencrypted = r.AcceptUnencrypted && current.Spec.Repository.AcceptUnencrypted
 		}
 		return ReadAccess(ctx, a.Secrets, r, origin.Owner())
 	}

@@ -53,13 +53,13 @@ type surveyState struct {
 
 // verify advances the end of the archive over the WAL that the primary has archived and a survey has found.
 func (w *watcher) verify(ctx context.Context, failing bool) error {
-	series := w.cluster.Series("")
+	series := w.cluster.Series(w.repository, "")
 	if len(series.Backups) == 0 { // there is no window to verify
 		w.surveyState = surveyState{}
 	}
 
 	var accessChanged int64
-	if info, err := os.Lstat(w.pg.RepositoryFile(w.second)); err == nil {
+	if info, err := os.Lstat(w.pg.RepositoryFile(w.repository.Name)); err == nil {
 		accessChanged = info.ModTime().UnixNano()
 	}
 	w.named = w.namedAsDamaged()
@@ -104,7 +104,7 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 // namedAsDamaged returns the files at which the last drill or a restore has failed. Samples may never get there.
 func (w *watcher) namedAsDamaged() []string {
 	state := w.Store.State()
-	names := backup.DamagedFiles(w.cluster.BackupState().Last[model.OpDrill].Error)
+	names := backup.DamagedFiles(w.repository.State.Last[model.OpDrill].Error)
 	for _, op := range state.ActiveOperations() {
 		if c, _ := state.Cluster(op.Cluster); op.Wait != nil && c.Status.Data.Origin != nil && c.Status.Data.Origin.Clone.Cluster == w.cluster.Name {
 			names = append(names, backup.DamagedFiles(op.Wait.Message)...)
@@ -117,7 +117,7 @@ func (w *watcher) namedAsDamaged() []string {
 func (w *watcher) surveyInterval() time.Duration {
 	w.keeper.mu.Lock()
 	defer w.keeper.mu.Unlock()
-	return max(w.cluster.Spec.Backup.DataLossLimit(), time.Duration(w.keeper.primaries)*surveySpacing)
+	return max(w.repository.Spec.DataLossLimit(), time.Duration(w.keeper.primaries)*surveySpacing)
 }
 
 // surveyAll runs a full survey, records what has changed, and schedules the next one.
@@ -188,8 +188,8 @@ func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through mo
 // survey runs a survey as the cluster's user.
 func (w *watcher) survey(ctx context.Context, s backup.Survey) (model.Series, error) {
 	var access backup.Access
-	text, err := untrusted.ReadFile(w.pg.RepositoryFile(w.second))
-	if wanted := w.cluster.Spec.Backup.Repository; err != nil || json.Unmarshal(text, &access) != nil ||
+	text, err := untrusted.ReadFile(w.pg.RepositoryFile(w.repository.Name))
+	if wanted := w.repository.Spec.Repository; err != nil || json.Unmarshal(text, &access) != nil ||
 		access.URL != wanted.URL || access.Endpoint != wanted.Endpoint {
 		return model.Series{}, model.Errorf(model.CodeUnavailable, "the daemon has not provided access to the repository")
 	}
@@ -209,9 +209,9 @@ func (w *watcher) survey(ctx context.Context, s backup.Survey) (model.Series, er
 	s.History = w.history
 	s.SegmentSize = int64(w.segmentSize)
 	l, _ := w.Store.State().Leadership(w.cluster.Name)
-	s.AccessFile = w.pg.RepositoryFile(w.second)
+	s.AccessFile = w.pg.RepositoryFile(w.repository.Name)
 	s.Path = w.cluster.RepositoryPath(l.SystemID)
-	found, err := backup.Run(ctx, w.pg, control.SurveyDir.For(w.second), s, nil)
+	found, err := backup.Run(ctx, w.pg, control.SurveyDir.For(w.repository.Name), s, nil)
 	if err != nil {
 		return model.Series{}, err
 	}
@@ -224,9 +224,10 @@ func (w *watcher) survey(ctx context.Context, s backup.Survey) (model.Series, er
 // recordDamage stores the result of a full survey, if it is news.
 func (w *watcher) recordDamage(ctx context.Context, found model.Series) error {
 	state := w.Store.State()
-	c := clusterFor(state, w.cluster.Name, w.second)
-	next := c.BackupState()
-	known := c.Series("")
+	c, _ := state.Cluster(w.cluster.Name)
+	r := c.Repository(w.repository.Name)
+	next := r.State
+	known := r.Series()
 	if !slices.Equal(backupIDs(next.Backups), backupIDs(found.Backups)) {
 		return model.Errorf(model.CodeConflict, "the backups of %s have changed during their survey", c.Name)
 	}
@@ -252,10 +253,7 @@ func damageEvents(subject model.Event, known, found model.Series, expiring bool)
 		e := subject
 		e.Severity = severity
 		e.Kind = kind
-		e.Message = fmt.Sprintf(format, args...)
-		if known.Second {
-			e.Message = secondKey + ": " + e.Message
-		}
+		e.Message = known.RepositoryName.Qualify(fmt.Sprintf(format, args...))
 		events = append(events, e)
 	}
 

@@ -63,7 +63,8 @@ func (a *Agent) work(ctx context.Context, key service.Key) (time.Duration, error
 	state := a.Store.State()
 	i, exists := state.Instance(key.Instance)
 	t := &attempt{Agent: a, op: assignedTo(i.Name, state.Operations(key.Cluster)), instance: i}
-	t.cluster, t.path = locateData(state, key.Cluster, t.op.Second)
+	t.cluster, t.path = locateData(state, key.Cluster)
+	t.repository = t.cluster.Repository(t.op.Repository)
 	switch {
 	case !exists:
 		return 0, nil
@@ -71,7 +72,7 @@ func (a *Agent) work(ctx context.Context, key service.Key) (time.Duration, error
 		return pollInterval, t.run(ctx)
 	case t.op.Phase == model.OpRunning:
 		op := interrupt(t.op, "the daemon on "+a.Host+" has lost track of it, usually by a restart")
-		return pollInterval, record(ctx, a.Store, a.Host, op, t.cluster.BackupState())
+		return pollInterval, record(ctx, a.Store, a.Host, op, t.repository.State)
 	}
 
 	pg, _, err := a.locate(i)
@@ -84,7 +85,7 @@ func (a *Agent) work(ctx context.Context, key service.Key) (time.Duration, error
 
 	for _, op := range slices.Backward(state.Operations(key.Cluster)) {
 		if isBackupWork(op.Kind) && op.Phase == model.OpCanceled && op.Instance == i.Name && op.Attempts > 0 {
-			t.cluster = *t.cluster.For(op.Second)
+			t.repository = t.cluster.Repository(op.Repository)
 			return 0, t.relist(ctx, op)
 		}
 	}
@@ -93,8 +94,8 @@ func (a *Agent) work(ctx context.Context, key service.Key) (time.Duration, error
 
 // relist reads the lists of backups again after an operation was canceled. It may have stored or expired some by then.
 func (t *attempt) relist(ctx context.Context, canceled model.Operation) error {
-	backups := t.cluster.BackupState()
-	if backups.Relisted >= canceled.ID || !t.cluster.Spec.Backup.Enabled() || !isRunning(&t.cluster) ||
+	backups := t.repository.State
+	if backups.Relisted >= canceled.ID || !t.repository.Spec.Enabled() || !isRunning(&t.cluster) ||
 		isRestoring(t.Store.State(), &t.cluster) {
 		return nil
 	}
@@ -109,7 +110,7 @@ func (t *attempt) relist(ctx context.Context, canceled model.Operation) error {
 	if result.Catalog == nil {
 		backups.Backups = nil
 	}
-	_, err = t.Store.Apply(ctx, raftstore.SetBackups{Cluster: t.cluster.Name, State: withLists(backups, result.Lists)})
+	_, err = t.Store.Apply(ctx, setBackupsOf(canceled, withLists(backups, result.Lists)))
 	return err
 }
 
@@ -124,9 +125,9 @@ func withLists(s model.BackupState, result backup.Lists) model.BackupState {
 	return s
 }
 
-// locateData is like clusterFor, and also returns the cluster's directory in the repository.
-func locateData(state *raftstore.State, name string, second bool) (c model.Cluster, path string) {
-	c = clusterFor(state, name, second)
+// locateData returns a cluster and its directory in a repository.
+func locateData(state *raftstore.State, name string) (c model.Cluster, path string) {
+	c, _ = state.Cluster(name)
 	l, _ := state.Leadership(name)
 	return c, c.RepositoryPath(l.SystemID)
 }
@@ -135,10 +136,11 @@ func locateData(state *raftstore.State, name string, second bool) (c model.Clust
 type attempt struct {
 	*Agent
 	// As they were when it began:
-	op       model.Operation
-	instance model.Instance
-	cluster  model.Cluster
-	path     string
+	op         model.Operation
+	instance   model.Instance
+	cluster    model.Cluster
+	repository model.ClusterRepository
+	path       string
 
 	latest atomic.Pointer[backup.CatalogUpdate]
 }
@@ -150,12 +152,11 @@ func (t *attempt) current() (op model.Operation, backups model.BackupState, same
 	state := t.Store.State()
 	op, _ = state.Operation(t.op.ID)
 	i, _ := state.Instance(t.instance.Name)
-	c, path := locateData(state, t.op.Cluster, t.op.Second)
-	now := c.Spec.Backup.Repository
-	then := t.cluster.Spec.Backup.Repository
+	c, path := locateData(state, t.op.Cluster)
+	r := c.Repository(t.repository.Name)
 	sameData = i.Incarnation == t.instance.Incarnation && path == t.path && !c.Status.Upgrade.Exclusive() &&
-		now.URL == then.URL && now.Endpoint == then.Endpoint
-	return op, c.BackupState(), sameData
+		r.Spec.Repository.SameLocation(t.repository.Spec.Repository)
+	return op, r.State, sameData
 }
 
 // isMine reports whether op, as stored, is still assigned to the instance.
@@ -212,7 +213,7 @@ func (t *attempt) begin(ctx context.Context) (begun bool, err error) {
 	if !t.isMine(op) {
 		return false, nil
 	}
-	c := clusterFor(t.Store.State(), op.Cluster, op.Second)
+	c, _ := t.Store.State().Cluster(op.Cluster)
 	if err := checkListed(t.Store.State(), &c, op); err != nil {
 		return false, operations.Update(ctx, t.Store, op.Cancel("%s", model.AsError(err).Message))
 	}
@@ -223,7 +224,7 @@ func (t *attempt) begin(ctx context.Context) (begun bool, err error) {
 		isDump := func(d model.Dump) bool { return d.ID == op.Target }
 		backups.Backups = slices.DeleteFunc(slices.Clone(backups.Backups), isBackup)
 		backups.Dumps = slices.DeleteFunc(slices.Clone(backups.Dumps), isDump)
-		commands = append(commands, raftstore.SetBackups{Cluster: op.Cluster, State: backups})
+		commands = append(commands, setBackupsOf(op, backups))
 	}
 	err = operations.Update(ctx, t.Store, op.Run("starting on %s", op.Instance), commands...)
 	return err == nil, err
@@ -262,7 +263,7 @@ func (t *attempt) publishProgress(ctx context.Context) error {
 		var commands []raftstore.Command
 		if u.NeedsWAL && !askedForWAL {
 			backups.FlushWanted = t.Store.State().Index() + 1
-			commands = append(commands, raftstore.SetBackups{Cluster: op.Cluster, State: backups})
+			commands = append(commands, setBackupsOf(op, backups))
 		}
 
 		op.Progress = model.Progress{Done: u.Done, Total: u.Total}
@@ -318,15 +319,14 @@ func succeed(op model.Operation, result backup.CatalogUpdate) model.Operation {
 
 // execute runs the job of the operation. Without an operation, it only lists the backups.
 func (t *attempt) execute(ctx context.Context) (backup.CatalogUpdate, error) {
-	second := t.cluster.IsSecond()
-	pg, err := t.writeAccess(ctx, t.instance, second)
+	pg, err := t.writeAccess(ctx, t.instance, t.repository.Name)
 	if err != nil {
 		return backup.CatalogUpdate{}, err
 	}
 
-	at := backup.Location{AccessFile: pg.RepositoryFile(second), Path: t.path}
-	whole, _ := t.Store.State().Cluster(t.cluster.Name)
-	keepWAL := neededByOther(&whole, second, time.Now())
+	at := backup.Location{AccessFile: pg.RepositoryFile(t.repository.Name), Path: t.path}
+	stored, _ := t.Store.State().Cluster(t.cluster.Name)
+	keepWAL := neededByOther(&stored, t.repository.Name, time.Now())
 
 	switch t.op.Kind {
 	case model.OpBackup:
@@ -337,7 +337,7 @@ func (t *attempt) execute(ctx context.Context) (backup.CatalogUpdate, error) {
 		return t.runChild(ctx, pg, backup.Delete{Location: at, Backup: t.op.Target, KeepWAL: keepWAL})
 	case model.OpDrill:
 		goal := backup.Goal{
-			Location: at, Target: model.Clone{Cluster: t.cluster.Name}, Archived: t.cluster.BackupState().Archived,
+			Location: at, Target: model.Clone{Cluster: t.cluster.Name}, Archived: t.repository.State.Archived,
 		}
 		return t.runChild(ctx, pg, backup.Drill{Goal: goal, Postgres: replayServer(&t.cluster, pg), Backup: t.op.Target})
 	default:
@@ -351,14 +351,14 @@ func (t *attempt) create(
 ) (result backup.CatalogUpdate, err error) {
 	self := pg.Upstream(t.Address, t.cluster.Status.Port, "pgctl-backup")
 	self.Bulk = true
-	policy := t.cluster.Spec.Backup
+	policy := t.repository.Spec
 	keep := t.op.Mode == model.ModeKeep // which must not inherit damage that no sample has met yet
 	request := backup.Create{
 		Location:      at,
 		Instance:      t.instance.Name,
 		Conninfo:      config.GoConninfo(self),
 		DataDir:       pg.PGData(),
-		Full:          t.op.Mode == model.ModeFull || keep || hasDamagedPacks(t.cluster.BackupState()),
+		Full:          t.op.Mode == model.ModeFull || keep || hasDamagedPacks(t.repository.State),
 		Keep:          keep,
 		AcceptDamage:  t.instance.Damaged(), // the scheduler has found no other
 		MaxReadRate:   policy.MaxReadRate,
@@ -366,11 +366,11 @@ func (t *attempt) create(
 		KeepWAL:       keepWAL,
 	}
 
-	whole, _ := t.Store.State().Cluster(t.cluster.Name)
-	if others := whole.For(!t.op.Second).BackupState().Backups; len(others) > 0 {
+	stored, _ := t.Store.State().Cluster(t.cluster.Name)
+	if others := stored.OtherRepository(t.repository.Name).State.Backups; len(others) > 0 {
 		request.After = others[len(others)-1].ID
 	}
-	request.Manifest, err = manifest.Encode(&whole)
+	request.Manifest, err = manifest.Encode(&stored)
 	if err != nil {
 		return result, err
 	}

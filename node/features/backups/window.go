@@ -49,7 +49,7 @@ type WindowKeeper struct {
 
 type reportKey struct {
 	model.Incarnation
-	second bool
+	repository model.RepositoryName
 }
 
 // windowReport is a model.ArchiveStatus whose problems depend on the time, since the watcher may be blocked.
@@ -60,11 +60,11 @@ type windowReport struct {
 	failsAt, overdueAt time.Duration // since boot; 0 for never
 }
 
-// Status returns what an incarnation has verified as a primary, in its first or second repository. It does not block.
-func (k *WindowKeeper) Status(incarnation model.Incarnation, second bool) model.ArchiveStatus {
+// Status returns what an incarnation has verified as a primary, in a repository. It does not block.
+func (k *WindowKeeper) Status(incarnation model.Incarnation, name model.RepositoryName) model.ArchiveStatus {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	r := k.reports[reportKey{incarnation, second}]
+	r := k.reports[reportKey{incarnation, name}]
 	now := clock.SinceBoot()
 	status := model.ArchiveStatus{Archived: r.archived, Overdue: r.overdueAt != 0 && now > r.overdueAt}
 	if now > r.failsAt {
@@ -74,10 +74,10 @@ func (k *WindowKeeper) Status(incarnation model.Incarnation, second bool) model.
 }
 
 // seriesVersion changes when an instance gets other data or another directory in a repository.
-func seriesVersion(state *raftstore.State, i model.Instance, second bool) uint64 {
-	c, path := locateData(state, i.Cluster, second)
-	return service.Version(i.Incarnation, path, c.Spec.Version, c.Spec.Backup.Repository.URL,
-		c.Spec.Backup.Repository.Endpoint)
+func seriesVersion(state *raftstore.State, i model.Instance, name model.RepositoryName) uint64 {
+	c, path := locateData(state, i.Cluster)
+	location := c.Repository(name).Spec.Repository
+	return service.Version(i.Incarnation, path, c.Spec.Version, location.URL, location.Endpoint)
 }
 
 // Controller returns the controller that has a key for each repository of a local primary.
@@ -97,12 +97,12 @@ func (k *WindowKeeper) Controller() service.Controller {
 					return 0, nil
 				}
 
-				second := key.Name == secondKey
-				if series := seriesVersion(state, i, second); series != w.series {
-					w = &watcher{Agent: k.Agent, keeper: k, instance: i, series: series, second: second}
+				name := model.RepositoryName(key.Name)
+				if series := seriesVersion(state, i, name); series != w.series {
+					w = &watcher{Agent: k.Agent, keeper: k, instance: i, series: series}
 				}
 				defer w.publish()
-				return w.step(ctx, state)
+				return w.step(ctx, state, name)
 			}
 		},
 	}
@@ -114,10 +114,10 @@ func (k *WindowKeeper) keys(state *raftstore.State) service.Keys {
 	series := map[reportKey]uint64{}
 	for i := range state.InstancesOf(k.Agent.Host) {
 		c, _ := state.Cluster(i.Cluster)
-		for _, c := range c.Repositories() {
-			series[reportKey{i.Incarnation, c.IsSecond()}] = seriesVersion(state, i, c.IsSecond())
+		for _, r := range c.Repositories() {
+			series[reportKey{i.Incarnation, r.Name}] = seriesVersion(state, i, r.Name)
 			if l, _ := state.Leadership(c.Name); l.Primary == i.Incarnation && !c.Spec.Standby.Enabled() {
-				keys[keyFor(c, i.Name)] = max(flushWanted(state, c), c.BackupState().Revision)
+				keys[keyFor(i, r.Name)] = max(flushWanted(state, c.Name, r), r.State.Revision)
 			}
 		}
 	}
@@ -132,12 +132,12 @@ func (k *WindowKeeper) keys(state *raftstore.State) service.Keys {
 // watcher follows one primary while it writes to one series.
 type watcher struct {
 	*Agent
-	keeper   *WindowKeeper
-	instance model.Instance
-	series   uint64
-	second   bool
-	pg       *control.Instance
-	cluster  model.Cluster // as of this step; see clusterFor
+	keeper     *WindowKeeper
+	instance   model.Instance
+	series     uint64
+	pg         *control.Instance
+	cluster    model.Cluster           // as of this step
+	repository model.ClusterRepository // as of this step
 
 	progress
 	period
@@ -161,14 +161,17 @@ type period struct {
 	surveyState
 }
 
-func (w *watcher) step(ctx context.Context, state *raftstore.State) (again time.Duration, err error) {
-	w.cluster = clusterFor(state, w.instance.Cluster, w.second)
+func (w *watcher) step(
+	ctx context.Context, state *raftstore.State, name model.RepositoryName,
+) (again time.Duration, err error) {
+	w.cluster, _ = state.Cluster(w.instance.Cluster)
+	w.repository = w.cluster.Repository(name)
 	w.instance, _ = state.Instance(w.instance.Name)
 
 	local, ok := w.Node.Local(w.instance.Name)
 	serving := ok && local.ServesWrites()
 	changed := w.history != nil && local.Report.End.Timeline > w.history.Parent().Timeline
-	stopped := !serving && isAtRest(&w.cluster, w.instance)
+	stopped := !serving && isAtRest(&w.cluster, w.repository.State, w.instance)
 	if stopped != w.stopped || !stopped && (!serving || changed) {
 		if w.history != nil && !w.stopped {
 			_ = w.store(ctx, true) // without it, the window merely ends earlier
@@ -193,8 +196,7 @@ func (w *watcher) step(ctx context.Context, state *raftstore.State) (again time.
 }
 
 // isAtRest reports whether a cluster is stopped with all its WAL archived, and nothing is being done to its data.
-func isAtRest(c *model.Cluster, primary model.Instance) bool {
-	state := c.BackupState()
+func isAtRest(c *model.Cluster, state model.BackupState, primary model.Instance) bool {
 	return c.Spec.Instances == 0 && c.Deleted == nil && c.Status.Restore == nil && !c.Status.Upgrade.Exclusive() &&
 		state.Stopped == primary.Revision && state.Archived.LSN != 0
 }
@@ -202,7 +204,7 @@ func isAtRest(c *model.Cluster, primary model.Instance) bool {
 // watchStopped keeps surveying the repository of a stopped cluster.
 func (w *watcher) watchStopped(ctx context.Context) error {
 	if w.history == nil {
-		if err := w.follow(w.cluster.BackupState().Archived.Timeline); err != nil {
+		if err := w.follow(w.repository.State.Archived.Timeline); err != nil {
 			return err
 		}
 	}
@@ -213,11 +215,11 @@ func (w *watcher) watchRunning(
 	ctx context.Context, state *raftstore.State, failing bool,
 ) (again time.Duration, err error) {
 	if w.wanted.asOf != state.Index() {
-		w.wanted.flush = flushWanted(state, &w.cluster)
+		w.wanted.flush = flushWanted(state, w.cluster.Name, w.repository)
 		w.wanted.asOf = state.Index()
 	}
 	var flush uint64
-	if w.wanted.flush > max(w.cluster.BackupState().Flushed, w.flushing()) {
+	if w.wanted.flush > max(w.repository.State.Flushed, w.flushing()) {
 		flush = state.Index()
 		if w.history != nil && w.sampleErr == nil {
 			_ = w.store(ctx, true) // the series may be about to end, even if the flush fails
@@ -262,7 +264,7 @@ const sampleSQL = `select (extract(epoch from statement_timestamp()) * 1000000):
 // parameter is overridden, and if the sample was taken after the segment with the last commit had ended.
 func (w *watcher) sample(ctx context.Context, flush uint64, failing bool) error {
 	now := clock.SinceBoot()
-	policy := w.cluster.Spec.Backup
+	policy := w.repository.Spec
 	w.sampleDue = now + min(policy.DataLossLimit()/6, maxSampleInterval)
 	if w.opened == 0 {
 		w.opened = now
@@ -339,10 +341,10 @@ func (w *watcher) follow(timeline model.Timeline) error {
 	}
 	w.history = append(h, model.TimelineSwitch{Timeline: timeline, End: archive.OpenEnded})
 
-	points := []model.RecoveryPoint{w.archived, w.cluster.BackupState().Archived, w.recall()}
+	points := []model.RecoveryPoint{w.archived, w.repository.State.Archived, w.recall()}
 	for _, l := range w.keeper.LiveStatus(w.cluster.Name) {
-		if l.Incarnation != w.instance.Incarnation && w.cluster.BackupState().Archived.LSN != 0 { // else another series
-			points = append(points, l.RepositoryOf(&w.cluster).Archived)
+		if l.Incarnation != w.instance.Incarnation && w.repository.State.Archived.LSN != 0 { // else another series
+			points = append(points, l.RepositoryOf(w.repository.Name).Archived)
 		}
 	}
 
@@ -358,7 +360,7 @@ func (w *watcher) follow(timeline model.Timeline) error {
 func (w *watcher) publish() {
 	r := windowReport{series: w.series, archived: w.archived}
 	if len(w.pending) > 0 {
-		r.overdueAt = w.pending[0].taken + w.cluster.Spec.Backup.DataLossLimit() + tolerance
+		r.overdueAt = w.pending[0].taken + w.repository.Spec.DataLossLimit() + tolerance
 	}
 	if err := cmp.Or(w.surveyErr, w.sampleErr); err == nil {
 		w.failingFrom = 0
@@ -376,7 +378,7 @@ func (w *watcher) publish() {
 	if w.keeper.reports == nil {
 		w.keeper.reports = map[reportKey]windowReport{}
 	}
-	w.keeper.reports[reportKey{w.instance.Incarnation, w.second}] = r
+	w.keeper.reports[reportKey{w.instance.Incarnation, w.repository.Name}] = r
 }
 
 // memo is the content of a file that carries the end of the archive over a restart of the daemon.
@@ -388,11 +390,8 @@ type memo struct {
 // memoFile returns the path of the memo, and what its Series must be.
 func (w *watcher) memoFile() (path, series string) {
 	l, _ := w.Store.State().Leadership(w.cluster.Name)
-	r := w.cluster.Spec.Backup.Repository
-	path = filepath.Join(w.keeper.RuntimeDir, "archived-"+w.instance.Name+".json")
-	if w.second {
-		path += ".second"
-	}
+	r := w.repository.Spec.Repository
+	path = filepath.Join(w.keeper.RuntimeDir, "archived-"+w.instance.Name+"-"+string(w.repository.Name)+".json")
 	return path, strings.Join([]string{string(w.instance.Incarnation), r.URL, r.Endpoint, w.cluster.UID(l.SystemID)}, " ")
 }
 
@@ -418,8 +417,7 @@ func (w *watcher) recall() model.RecoveryPoint {
 // store copies the end of the archive to the store if that is worth a write: for a flush, after storeInterval unless
 // the cluster is idle, and once it has stalled.
 func (w *watcher) store(ctx context.Context, stalled bool) error {
-	c := clusterFor(w.Store.State(), w.cluster.Name, w.second)
-	next := c.BackupState()
+	next := storedRepository(w.Store.State(), w.cluster.Name, w.repository.Name).State
 	now := clock.SinceBoot()
 	valid := onHistory(next.Archived, w.history)
 	due := stalled || valid.LSN == 0 || w.archived.LSN > valid.LSN && now >= w.storedAt+storeInterval
@@ -445,11 +443,13 @@ func (w *watcher) commit(ctx context.Context, next model.BackupState, events ...
 	state := w.Store.State()
 	i, _ := state.Instance(w.instance.Name)
 	l, _ := state.Leadership(w.cluster.Name)
-	if l.Primary != i.Incarnation || seriesVersion(state, i, w.second) != w.series {
+	if l.Primary != i.Incarnation || seriesVersion(state, i, w.repository.Name) != w.series {
 		return model.Errorf(model.CodeConflict, "%s no longer writes to that repository", w.instance.Name)
 	}
 
-	commands := []raftstore.Command{raftstore.SetBackups{Cluster: w.cluster.Name, State: next}}
+	commands := []raftstore.Command{
+		raftstore.SetBackups{Cluster: w.cluster.Name, Repository: w.repository.Name, State: next},
+	}
 	if len(events) > 0 {
 		commands = append(commands, raftstore.RecordEvents{Events: events})
 	}
@@ -463,23 +463,25 @@ func storeLastWords(
 	ctx context.Context, store *raftstore.Store, c *model.Cluster, live []api.LiveStatus,
 ) (bool, error) {
 	l, _ := store.State().Leadership(c.Name)
-	for _, c := range c.Repositories() {
-		if archived, news := lastWords(c, l.Primary, live); news {
-			next := c.BackupState()
+	for _, r := range c.Repositories() {
+		if archived, news := lastWords(r, l.Primary, live); news {
+			next := r.State
 			next.Archived = archived
-			_, err := store.Apply(ctx, raftstore.SetBackups{Cluster: c.Name, State: next})
+			_, err := store.Apply(ctx, raftstore.SetBackups{Cluster: c.Name, Repository: r.Name, State: next})
 			return true, err
 		}
 	}
 	return false, nil
 }
 
-func lastWords(c *model.Cluster, primary model.Incarnation, live []api.LiveStatus) (model.RecoveryPoint, bool) {
+func lastWords(
+	r model.ClusterRepository, primary model.Incarnation, live []api.LiveStatus,
+) (model.RecoveryPoint, bool) {
 	i := slices.IndexFunc(live, func(l api.LiveStatus) bool { return l.Incarnation == primary })
 	if i < 0 || live[i].Current().State != api.StateUnreachable {
 		return model.RecoveryPoint{}, false
 	}
-	stored := c.BackupState().Archived
-	reported := live[i].RepositoryOf(c).Archived
+	stored := r.State.Archived
+	reported := live[i].RepositoryOf(r.Name).Archived
 	return reported, stored.LSN != 0 && isLater(reported, stored)
 }

@@ -207,29 +207,29 @@ func (f *Finder) runJob(ctx context.Context, request scanRequest) (out api.DataC
 func readBoth(
 	ctx context.Context, pg *control.Instance, c *model.Cluster, job changes.Request,
 ) (out api.DataChanges, err error) {
-	for _, view := range c.Repositories() {
-		for _, b := range view.BackupState().Backups {
+	for _, r := range c.Repositories() {
+		for _, b := range r.State.Backups {
 			job.Retained = append(job.Retained, b.ID)
 		}
 	}
 
 	var failure error // of the last job that failed
-	var unread *model.Cluster
+	var unread model.ClusterRepository
 	var hasRead bool
 	out.Changes = []api.DataChange{}
-	for _, view := range c.Repositories() {
-		job.AccessFile = pg.RepositoryFile(view.IsSecond())
-		job.Backups = slices.DeleteFunc(slices.Clone(view.BackupState().Backups), func(b model.BaseBackup) bool {
+	for _, r := range c.Repositories() {
+		job.AccessFile = pg.RepositoryFile(r.Name)
+		job.Backups = slices.DeleteFunc(slices.Clone(r.State.Backups), func(b model.BaseBackup) bool {
 			return b.Unusable != "" || b.Detached || hasRead && b.End >= job.Until
 		})
 		if len(job.Backups) == 0 {
-			unread = view
+			unread = r
 			continue
 		}
 
 		part, err := control.RunChild(ctx, pg, control.ChangesDir, changes.Command(), job, func(api.DataChanges) {})
 		if err != nil {
-			unread = view
+			unread = r
 			failure = model.Errorf(model.CodeUnavailable, "failed to read the WAL of %s: %v", c.Name, err)
 			continue
 		}
@@ -251,17 +251,13 @@ func readBoth(
 	}
 
 	earlier := func(b model.BaseBackup) bool { return !b.Detached && b.End < job.Until }
-	if unread != nil && slices.ContainsFunc(unread.BackupState().Backups, earlier) {
-		which := "first"
-		if unread.IsSecond() {
-			which = "second"
-		}
+	if slices.ContainsFunc(unread.State.Backups, earlier) {
 		reason := "its backups of that time are unusable"
 		if failure != nil {
 			reason = model.Message(failure)
 		}
 		out.Problems = append(out.Problems, fmt.Sprintf("only the %s repository reaches back before %s: %s",
-			which, out.Begins.UTC().Format(time.RFC3339), reason))
+			unread.Name, out.Begins.UTC().Format(time.RFC3339), reason))
 	}
 	return out, nil
 }

@@ -115,7 +115,7 @@ func tuningProblem(c cluster) (message, fix string) {
 }
 
 func (v *view) backupProblem(c cluster) (message, fix string) {
-	switch state := c.BackupState(); {
+	switch state := c.Repository(model.FirstRepository).State; {
 	case c.Spec.Standby.Enabled() || c.IsSubscriber(): // its source has the data
 		return "", ""
 	case !c.Spec.Backup.Enabled() && (model.Backup{Repository: v.repository}).Enabled():

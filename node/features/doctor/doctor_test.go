@@ -29,7 +29,9 @@ func ready() *view {
 				Name: "shop",
 				Spec: spec,
 				Status: model.Status{
-					Data: model.Data{Backups: &model.BackupState{Verified: &model.BackupOutcome{Finished: now}}},
+					Data: model.Data{Backups: model.BackupStates{
+						model.FirstRepository: {Verified: &model.BackupOutcome{Finished: now}},
+					}},
 				},
 			},
 			api.ClusterStatus{Health: api.LevelHealthy, Primary: "shop-0", Windows: []model.RecoveryWindow{{}}},
@@ -95,7 +97,7 @@ func TestReview(t *testing.T) {
 		{func(_ *view, c *cluster) { c.Spec.Backup.VerifySchedule = "" }, "cluster-backups"},
 		{func(_ *view, c *cluster) { c.Status.Data.Backups = nil }, "cluster-backups"},
 		{func(_ *view, c *cluster) {
-			*c.Status.Data.Backups = c.Status.Data.Backups.WithLast(model.OpDrill, failed)
+			c.Status.Data.Backups[model.FirstRepository] = c.Status.Data.Backups[model.FirstRepository].WithLast(model.OpDrill, failed)
 		}, "cluster-backups"},
 		{func(v *view, _ *cluster) { v.now = v.now.Add(maxDrillAge + time.Hour) }, "cluster-backups"},
 		{func(_ *view, c *cluster) {

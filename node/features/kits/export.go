@@ -35,9 +35,9 @@ func versionOf(state *raftstore.State) string {
 		l, _ := state.Leadership(c.Name)
 		fmt.Fprintln(sum, c.Revision, c.UID(l.SystemID))
 		isEmpty = false
-		for _, view := range c.Repositories() {
-			archived = clock.Later(archived, view.BackupState().Archived.Time)
-			fmt.Fprintln(sum, len(view.BackupState().Backups) > 0)
+		for _, r := range c.Repositories() {
+			archived = clock.Later(archived, r.State.Archived.Time)
+			fmt.Fprintln(sum, len(r.State.Backups) > 0)
 		}
 		for password := range state.Secrets(c.Name) {
 			fmt.Fprintln(sum, password.Revision)

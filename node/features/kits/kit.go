@@ -110,8 +110,8 @@ func (k Kits) content(state *raftstore.State) (out kitContent, err error) {
 	}
 	var all []owned
 	for c := range state.Clusters() {
-		for _, c := range c.Repositories() {
-			all = append(all, owned{c.Spec.Backup.Repository, c.Owner()})
+		for _, r := range c.Repositories() {
+			all = append(all, owned{r.Spec.Repository, c.Owner()})
 		}
 	}
 	for e := range state.EarlierSeries() {

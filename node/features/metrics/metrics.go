@@ -155,8 +155,8 @@ func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 		}
 
 		addRisks(b, state, &cluster, risks, l)
-		addBackups(b, &cluster, status.Windows, l)
-		if second := cluster.For(true); second.Spec.Backup.Enabled() {
+		addBackups(b, cluster.Repository(model.FirstRepository), status.Windows, l)
+		if second := cluster.Repository(model.SecondRepository); second.Spec.Enabled() {
 			addBackups(b, second, status.SecondWindows, l.with("repository", "second"))
 		}
 		addScrubs(b, state, &cluster, l)
@@ -303,15 +303,15 @@ func addMaintenance(b *batch, m *api.MaintenanceStatus, l labels) {
 	}
 }
 
-func addBackups(b *batch, cluster *model.Cluster, windows []model.RecoveryWindow, l labels) {
-	state := cluster.BackupState()
+func addBackups(b *batch, r model.ClusterRepository, windows []model.RecoveryWindow, l labels) {
+	state := r.State
 	usable := slices.DeleteFunc(slices.Clone(state.Backups), func(b model.BaseBackup) bool { return b.Unusable != "" })
 	b.gauge("cluster_backups", "Usable base backups; 0 also without a repository.", float64(len(usable)), l)
-	if cluster.Spec.Backup.Enabled() {
+	if r.Spec.Enabled() {
 		b.gauge("cluster_recovery_windows", "Periods to which the cluster can be restored; several mean gaps.",
 			float64(len(windows)), l)
 		b.gauge("cluster_max_data_loss_seconds", "Time within which commits must reach the repository.",
-			cluster.Spec.Backup.DataLossLimit().Seconds(), l)
+			r.Spec.DataLossLimit().Seconds(), l)
 	}
 	if n := len(windows); n > 0 {
 		b.gauge("cluster_recovery_window_start_timestamp_seconds", "Earliest time to which the cluster can be restored.",

@@ -92,7 +92,7 @@ const nameInput = (name, onchange) =>
 function headerButtons({ cluster: c, leadership, instances, status }, open) {
   if (c.deleted) return h("button", { onclick: () => open(undelete) }, "Undelete…");
   const item = (label, action) => ({ label: label + "…", run: () => open(action), danger: action === remove });
-  const last = c.replaced?.at(-1);
+  const last = c.status.replaced?.at(-1);
   const wasRestored = last && (last.version ?? c.spec.version) === c.spec.version; // as opposed to upgraded
   const isRunning = leadership && c.spec.instances > 0;
   return [
@@ -103,11 +103,12 @@ function headerButtons({ cluster: c, leadership, instances, status }, open) {
       isRunning && item(leadership.paused ? "Resume automatic failover" : "Pause automatic failover", pause),
       status.maintenance?.wait && item("Start pending maintenance", startMaintenance),
       isRunning && item(instances.some((i) => i.moveTo) ? "Cancel the move" : "Move an instance", move),
-      c.migration?.phase === "following" && item(c.migration.reversed ? "Roll the cutover back" : "Cut over", cutOver),
+      c.status.migration?.phase === "following" &&
+        item(c.status.migration.reversed ? "Roll the cutover back" : "Cut over", cutOver),
       isRunning && hasBackups(c) && item("Back up now", backUp),
       { label: "Clone…", run: () => (location.hash = path`/clusters/${c.name}/clone`) },
       hasBackups(c) && item("Restore to a time", restore),
-      (c.restore || wasRestored) && item("Undo the restore", undoRestore),
+      (c.status.restore || wasRestored) && item("Undo the restore", undoRestore),
       item("Delete", remove),
     ]),
   ];
@@ -138,7 +139,7 @@ function switchover({ cluster, instances, status }, values, set) {
   };
 }
 
-function cutOver({ cluster: { name, migration: m } }, { plan, reverse, checksums }, set) {
+function cutOver({ cluster: { name, status: { migration: m } } }, { plan, reverse, checksums }, set) {
   const body = { action: m?.reversed ? "rollback" : "cutover", reverse, checksums, dryRun: !plan, revision: plan?.revision };
   return {
     title: `Cut over ${name}`, label: plan ? "Cut over" : "Show the plan",

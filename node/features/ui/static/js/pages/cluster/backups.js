@@ -36,7 +36,8 @@ export function backupsTab(page, resource, actions) {
     return operations.filter((op) => op.kind in KINDS);
   });
   function view() {
-    const { name, spec, deleted, backups: state = {}, secondBackups = {} } = resource.value.cluster;
+    const { name, spec, deleted, status } = resource.value.cluster;
+    const { first: state = {}, second: secondState = {} } = status.data?.backups ?? {};
     if (!hasBackups(resource.value.cluster)) {
       return notice("warn", "This cluster has no backups",
         h("a", { href: path`#/clusters/${name}/edit` }, "Set a repository"));
@@ -56,7 +57,7 @@ export function backupsTab(page, resource, actions) {
         policy(spec.backup)),
       (spec.logicalBackup?.enabled || dumps.length > 0) && list("Logical backups", null, COLUMNS, dumps),
       ...(second ? [h("h2", "Second repository"),
-        ...repository(muted(second), columns, `${name} --second`, secondBackups, secondRecoveryWindows)] : []),
+        ...repository(muted(second), columns, `${name} --second`, secondState, secondRecoveryWindows)] : []),
       card("Page checks", mayAct && actions.scrubButton(),
         plainTable(SCRUB_COLUMNS, resource.value.instances)),
     ];

@@ -20,7 +20,7 @@ export function overviewTab(page, cluster) {
     glance(cluster.value, loads.error ? undefined : loads.value?.[page.params.name]),
     !cluster.value.cluster.deleted && connect(),
     facts(cluster.value),
-    migrationCard(cluster.value.cluster) ?? upgradeCard(cluster.value.cluster.upgrade),
+    migrationCard(cluster.value.cluster) ?? upgradeCard(cluster.value.cluster.status.upgrade),
     topology(cluster.value),
     slotsCard(cluster.value.status.slots),
     pubSubCard(cluster.value.status.pubSub),
@@ -37,7 +37,7 @@ function glance({ cluster, instances, status: s }, load) {
   const live = instances.map((i) => i.live).filter(isCurrent);
   const data = instances.find((i) => i.name === s.primary)?.live?.volumes?.find((v) => v.kind !== "wal");
   const until = s.recoveryWindows?.at(-1)?.end.time;
-  const verified = cluster.backups?.verified;
+  const verified = cluster.status.data?.backups?.first?.verified;
   return h("div.card.figures.glance",
     figure("Health", status(sentence(s.health), HEALTH_TONES[s.health]),
       `${live.filter((l) => l.state === "running").length} of ${count(cluster.spec.instances, "instance")} running`),
@@ -66,7 +66,7 @@ function windowFigure(m) {
 
 // The spec has the declared version, which the data gets in these phases; see model.Cluster.UpgradePending.
 const CONVERTED = ["converting", "analyzing", "finishing", "completed"];
-const runningVersion = ({ spec, upgrade }) =>
+const runningVersion = ({ spec, status: { upgrade } }) =>
   upgrade && !CONVERTED.includes(upgrade.phase) ? upgrade.from : spec.version;
 
 function upgradeCard(upgrade) {
@@ -81,7 +81,7 @@ function upgradeCard(upgrade) {
       figure("Downtime", seconds(downtime))));
 }
 
-function migrationCard({ name, spec, upgrade, migration: m }) {
+function migrationCard({ name, spec, status: { upgrade, migration: m } }) {
   if (!m) return null;
   const { step, done, total, streaming, lagBytes, retainedBytes, problem } = m.status ?? {};
   const sides = m.kind === "import" ? [spec.import.hosts, name] : [upgrade?.from, upgrade?.to].map((v) => `PostgreSQL ${v}`);
@@ -95,7 +95,7 @@ function migrationCard({ name, spec, upgrade, migration: m }) {
       figure("Lag", streaming ? bytes(lagBytes ?? 0) : MISSING, streaming && `retains ${bytes(retainedBytes ?? 0)} of WAL`)));
 }
 
-const isSubscriber = ({ name, migration: m }) =>
+const isSubscriber = ({ name, status: { migration: m } }) =>
   name.endsWith(".follower") || (m?.kind === "import" && !m.reversed && m.phase !== "ending");
 
 function volumeUsage({ kind, sizeBytes, usedBytes }) {
@@ -112,7 +112,7 @@ function facts({ cluster, leadership, status }) {
       leadership && `${leadership.phase}, epoch ${leadership.epoch}`),
     figure("Mode", sentence(leadership?.mode ?? cluster.spec.durability.mode), rule && commits),
     figure("Automatic failover", leadership ? (leadership.paused ? "Paused" : "On") : MISSING),
-    figure("PostgreSQL", runningVersion(cluster), `port ${cluster.port}`),
+    figure("PostgreSQL", runningVersion(cluster), `port ${cluster.status.port}`),
     windowFigure(status.maintenance),
     figure("Team", cluster.team ?? MISSING, cluster.namespace && `namespace ${cluster.namespace}`));
 }

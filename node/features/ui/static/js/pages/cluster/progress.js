@@ -21,7 +21,9 @@ function stepsOf({ cluster, leadership, instances, status }) {
     { label: "Store the definition", done: true },
     { label: "Choose hosts", done: instances.length > 0, note: instances.map((i) => i.host).join(", ") },
     {
-      label: cluster.origin ? `Restore the data of ${cluster.origin.clone.cluster}` : "Initialize the primary",
+      label: cluster.status.data?.origin
+        ? `Restore the data of ${cluster.status.data.origin.clone.cluster}`
+        : "Initialize the primary",
       done: leadership && leadership.phase !== "bootstrapping", note: primary?.live?.activity || primary?.name,
     },
     standbys > 0 && {

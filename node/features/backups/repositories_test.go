@@ -19,12 +19,13 @@ func TestWALIsKeptForTheOtherRepository(t *testing.T) {
 		"the other is long gone":      {model.BackupState{Backups: backups, Archived: verified}, 7, 0},
 		"the other has no use for it": {model.BackupState{Archived: verified}, 5, 0},
 	} {
-		cluster := model.Cluster{Status: model.Status{Data: model.Data{Backups: &c.other}}}
+		var cluster model.Cluster
+		cluster.SetBackupState(model.FirstRepository, c.other)
 		cluster.Spec.Backup.Repository.URL, cluster.Spec.Backup.Second.Repository.URL = "/near", "/far"
-		if got := neededByOther(&cluster, true, onDay(c.day)); got != c.want {
+		if got := neededByOther(&cluster, model.SecondRepository, onDay(c.day)); got != c.want {
 			t.Errorf("%s: the second keeps WAL from %d, want %d", name, got, c.want)
 		}
-		if got := neededByOther(&cluster, false, onDay(c.day)); got != 0 {
+		if got := neededByOther(&cluster, model.FirstRepository, onDay(c.day)); got != 0 {
 			t.Errorf("%s: the first keeps WAL from %d for a second that has no backup", name, got)
 		}
 	}
