@@ -183,7 +183,8 @@ func (g *Gossip) SetKeys(keys [][]byte) error {
 		return err
 	}
 
-	for _, old := range g.keys.GetKeys() {
+	installed := slices.Clone(g.keys.GetKeys()) // RemoveKey changes the keyring's slice
+	for _, old := range installed {
 		if !slices.ContainsFunc(keys, func(key []byte) bool { return bytes.Equal(key, old) }) {
 			if err := g.keys.RemoveKey(old); err != nil {
 				return err
