@@ -316,7 +316,7 @@ func (c *Client) send(ctx context.Context, base string, r request) (*http.Respon
 
 	if response.StatusCode < 300 {
 		if redirected := response.Request.Response != nil; redirected && r.method != http.MethodGet {
-			c.catchUp(ctx, base)
+			c.catchUp(ctx, base, r.token)
 		}
 		return response, nil
 	}
@@ -326,10 +326,10 @@ func (c *Client) send(ctx context.Context, base string, r request) (*http.Respon
 
 // catchUp lets an agent that has redirected a change to a server receive it, so that later reads there include it. The
 // change stands even if this fails.
-func (c *Client) catchUp(ctx context.Context, base string) {
+func (c *Client) catchUp(ctx context.Context, base, token string) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	read := request{method: http.MethodGet, path: "/settings", query: ReadOptions{Consistent: true}.query()}
+	read := request{method: http.MethodGet, path: "/settings", query: ReadOptions{Consistent: true}.query(), token: token}
 	if response, err := c.send(ctx, base, read); err == nil {
 		_, _ = io.Copy(io.Discard, response.Body)
 		_ = response.Body.Close()
