@@ -55,7 +55,7 @@ func hostCommand() *cli.Command {
 				Flags: append(fleetFlags(), nowFlag(), &cli.BoolFlag{
 					Name: "force", Usage: "reboot even if a cluster accepts no writes meanwhile; see pgctl whatif",
 				}),
-				Action: rebootHosts,
+				Action: offlineAction(rebootHosts),
 			},
 			clientCommand(&cli.Command{
 				Name: "authority", Usage: "enable automatic renewal of host certificates",
@@ -92,22 +92,18 @@ func enableRenewal(ctx context.Context, s *session, _ []string) error {
 	return nil
 }
 
-func rebootHosts(c *cli.Context) error {
-	s, err := offlineSession(c)
-	if err != nil {
-		return err
-	}
+func rebootHosts(ctx context.Context, s *session, hosts []string) error {
 	inventory, err := s.readInventory()
 	if err != nil {
 		return err
 	}
 
-	return fleet.Reboot(c.Context, fleet.RebootOptions{
+	return fleet.Reboot(ctx, fleet.RebootOptions{
 		Options:   s.sshOptions(),
 		Inventory: inventory,
-		Hosts:     c.Args().Slice(),
-		Now:       c.Bool("now"),
-		Force:     c.Bool("force"),
+		Hosts:     hosts,
+		Now:       s.Bool("now"),
+		Force:     s.Bool("force"),
 		ShowPlan: func(plan fleet.RebootPlan) error {
 			return s.print(plan.Primaries, func(w io.Writer) {
 				fmt.Fprintln(w, "HOST\tSWITCHOVERS")

@@ -28,6 +28,9 @@ func switchoverCommand() *cli.Command {
 			},
 		}, scheduleFlags(), waitFlags(defaultWaitTimeout)),
 	}, func(ctx context.Context, s *session, args []string) error {
+		if s.String("at") != "" && (s.Bool("allow-slot-loss") || s.Bool("allow-collation-change")) {
+			return usageError("--allow-slot-loss and --allow-collation-change cannot be used with --at")
+		}
 		if s.Bool("cancel") || s.String("at") != "" {
 			return s.schedule(ctx, args[0], api.MaintenanceRequest{Action: api.MaintenanceSwitchover, Instance: s.String("to")})
 		}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"strings"
@@ -27,34 +28,30 @@ func upgradeCommand() *cli.Command {
 			nowFlag(),
 			&cli.BoolFlag{Name: "ignore-slots", Usage: "upgrade even if logical replication slots would stop working"},
 		}, fleetFlags()...),
-		Action: upgrade,
+		Action: offlineAction(upgrade),
 	}
 }
 
-func upgrade(c *cli.Context) error {
-	if c.Bool("rollback") && (c.Bool("postgres") || c.IsSet("binary")) {
+func upgrade(ctx context.Context, s *session, _ []string) error {
+	if s.Bool("rollback") && (s.Bool("postgres") || s.IsSet("binary")) {
 		return usageError("--rollback cannot be used with --postgres or --binary").At("rollback")
 	}
-	if !c.Bool("postgres") && (c.Bool("now") || c.Bool("ignore-slots")) {
+	if !s.Bool("postgres") && (s.Bool("now") || s.Bool("ignore-slots")) {
 		return usageError("--now and --ignore-slots apply only with --postgres")
 	}
 
-	s, err := offlineSession(c)
-	if err != nil {
-		return err
-	}
 	inventory, err := s.readInventory()
 	if err != nil {
 		return err
 	}
 
-	return fleet.Upgrade(c.Context, fleet.UpgradeOptions{
+	return fleet.Upgrade(ctx, fleet.UpgradeOptions{
 		Options:     s.sshOptions(),
 		Inventory:   inventory,
-		Postgres:    c.Bool("postgres"),
-		Rollback:    c.Bool("rollback"),
-		Now:         c.Bool("now"),
-		IgnoreSlots: c.Bool("ignore-slots"),
+		Postgres:    s.Bool("postgres"),
+		Rollback:    s.Bool("rollback"),
+		Now:         s.Bool("now"),
+		IgnoreSlots: s.Bool("ignore-slots"),
 		ShowPlan: func(plan []fleet.HostUpgrade) error {
 			return s.print(plan, func(w io.Writer) { printUpgradePlan(w, plan) })
 		},
