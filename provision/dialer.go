@@ -78,7 +78,8 @@ const maxHops = 8
 var defaultKeys = []string{"~/.ssh/id_ed25519", "~/.ssh/id_ecdsa", "~/.ssh/id_rsa"}
 
 // resolve applies the SSH configuration to r and returns the jump hosts followed by the target.
-func (d *Dialer) resolve(r Route) ([]hop, error) {
+// depth counts the hosts that are reached through this one.
+func (d *Dialer) resolve(r Route, depth int) ([]hop, error) {
 	if d.ConfigFile != "" {
 		d.settings.ConfigFinder(func() string { return d.ConfigFile })
 	}
@@ -118,13 +119,17 @@ func (d *Dialer) resolve(r Route) ([]hop, error) {
 		name = r.Address
 	}
 	target.address = net.JoinHostPort(strings.ReplaceAll(name, "%h", r.Address), strconv.Itoa(r.Port))
-	return d.resolveJumps(r.Jump, target)
+	return d.resolveJumps(r.Jump, target, depth)
 }
 
 // resolveJumps returns the hosts of a ProxyJump value followed by target.
-func (d *Dialer) resolveJumps(jumps string, target hop) ([]hop, error) {
+func (d *Dialer) resolveJumps(jumps string, target hop, depth int) ([]hop, error) {
 	if jumps == "" || jumps == "none" {
 		return []hop{target}, nil
+	}
+	if depth >= maxHops {
+		return nil, model.Errorf(model.CodeInvalid, "the SSH jump hosts of %s form a loop", target.address).At("jump").
+			WithHint("set ProxyJump none for the first jump host")
 	}
 
 	var path []hop
@@ -146,7 +151,7 @@ func (d *Dialer) resolveJumps(jumps string, target hop) ([]hop, error) {
 		if len(path) > 0 {
 			r.Jump = "none" // only the first jump host may have its own ProxyJump
 		}
-		hops, err := d.resolve(r)
+		hops, err := d.resolve(r, depth+1)
 		if err != nil {
 			return nil, err
 		}

@@ -58,7 +58,7 @@ func (r *Remote) DialContext(ctx context.Context, network, address string) (net.
 // It returns CodeInvalid for an unusable SSH configuration, CodeUnavailable if a host is unreachable or the handshake
 // fails, CodeRefused for an unknown or changed host key, and CodeUnauthorized if the login is rejected.
 func (d *Dialer) Dial(ctx context.Context, r Route) (*Remote, error) {
-	path, err := d.resolve(r)
+	path, err := d.resolve(r, 0)
 	if err != nil {
 		return nil, err
 	}

@@ -156,6 +156,18 @@ func TestJump(t *testing.T) {
 }
 
 // An upload is atomic and is skipped if the binary is cached.
+func TestJumpLoop(t *testing.T) {
+	config := filepath.Join(t.TempDir(), "config")
+	if err := os.WriteFile(config, []byte("Host *\n  ProxyJump 127.0.0.2\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	err := echo(t, &provision.Dialer{ConfigFile: config}, provision.Route{Address: "127.0.0.1"})
+	if model.CodeOf(err) != model.CodeInvalid || !strings.Contains(err.Error(), "form a loop") {
+		t.Errorf("got %v, want an error about the loop", err)
+	}
+}
+
 func TestUpload(t *testing.T) {
 	dir, key := newSSHDir(t, "")
 	s := startSSHD(t, dir, key)
