@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/redact"
 	"github.com/pgctl/pgctl/postgres/config"
 )
 
@@ -115,7 +116,7 @@ func (s *server) readLog(log io.Reader) {
 			s.restored()
 		}
 		if m := failurePattern.FindStringSubmatch(line); m != nil && len(s.failures) < 3 {
-			s.failures = append(s.failures, m[1])
+			s.failures = append(s.failures, redact.Text(m[1]))
 		}
 		if promoted != nil && strings.HasSuffix(line, "LOG:  database system is ready to accept connections") {
 			close(promoted)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pgctl/pgctl/internal/redact"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 )
@@ -226,8 +227,8 @@ func diffHBA(d *differ, old, new *model.Cluster) {
 
 	d.changes = append(d.changes, Change{
 		Path:   "spec.patroni.pg_hba",
-		Old:    redactOptions(strings.Join(removed, "\n")),
-		New:    redactOptions(strings.Join(added, "\n")),
+		Old:    redact.HBA(strings.Join(removed, "\n")),
+		New:    redact.HBA(strings.Join(added, "\n")),
 		Effect: EffectReload,
 	})
 }

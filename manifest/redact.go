@@ -2,62 +2,87 @@ package manifest
 
 import (
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/pgctl/pgctl/internal/redact"
 	"github.com/pgctl/pgctl/model"
 )
 
-var (
-	secretName   = regexp.MustCompile(`(?i)passw|passphrase|secret|token|credential|conninfo|(api|access|private)_?key`)
-	secretOption = regexp.MustCompile(`(?i)(\w*(?:passw|secret)\w*=)("[^"]*"|\S+)`)
-)
-
-// Redact returns a shallow copy of c with likely secrets in parameters, pg_hba lines and the mask of a clone
-// replaced by "(hidden)".
+// Redact returns a shallow copy of c with likely secrets in parameters, pg_hba lines and the mask of a clone replaced
+// by redact.Hidden, both in the spec and wherever the status keeps a part of an earlier or later spec.
 func Redact(c *model.Cluster) *model.Cluster {
 	redacted := *c
-	redacted.Spec.Parameters = maps.Clone(c.Spec.Parameters)
-	for name, value := range redacted.Spec.Parameters {
-		redacted.Spec.Parameters[name] = redactValue(".parameters."+name, value)
+	redacted.Spec = redactSpec(c.Spec)
+	status := &redacted.Status
+	status.Data.Origin = redactOrigin(status.Data.Origin)
+
+	if status.Upgrade != nil {
+		status.Upgrade = new(*status.Upgrade)
+		status.Upgrade.Parameters = redactParameters(status.Upgrade.Parameters)
+	}
+	if status.Restore != nil {
+		status.Restore = new(*status.Restore)
+		status.Restore.Origin = redactOrigin(status.Restore.Origin)
 	}
 
-	redacted.Spec.HBA = slices.Clone(c.Spec.HBA)
-	for i, line := range redacted.Spec.HBA {
-		redacted.Spec.HBA[i] = redactOptions(line)
-	}
-
-	if c.Spec.Clone.Mask != "" {
-		redacted.Spec.Clone.Mask = redactedValue
-	}
-	if c.Status.Data.Origin != nil && c.Status.Data.Origin.Clone.Mask != "" {
-		redacted.Status.Data.Origin = new(*c.Status.Data.Origin)
-		redacted.Status.Data.Origin.Clone.Mask = redactedValue
+	status.Replaced = slices.Clone(status.Replaced)
+	for i := range status.Replaced {
+		generation := &status.Replaced[i]
+		generation.Origin = redactOrigin(generation.Origin)
+		generation.Parameters = redactParameters(generation.Parameters)
 	}
 	return &redacted
 }
 
-// IsRedacted reports whether Redact has hidden anything in c.
+func redactSpec(spec model.ClusterSpec) model.ClusterSpec {
+	spec.Parameters = redactParameters(spec.Parameters)
+	spec.Clone = redactClone(spec.Clone)
+
+	spec.HBA = slices.Clone(spec.HBA)
+	for i, line := range spec.HBA {
+		spec.HBA[i] = redact.HBA(line)
+	}
+	return spec
+}
+
+func redactParameters(parameters map[string]string) map[string]string {
+	redacted := maps.Clone(parameters)
+	for name, value := range parameters {
+		redacted[name] = redact.Parameter(name, value)
+	}
+	return redacted
+}
+
+func redactOrigin(origin *model.Origin) *model.Origin {
+	if origin == nil {
+		return nil
+	}
+	redacted := *origin
+	redacted.Clone = redactClone(origin.Clone)
+	return &redacted
+}
+
+func redactClone(clone model.Clone) model.Clone {
+	if clone.Mask != "" {
+		clone.Mask = redact.Hidden
+	}
+	return clone
+}
+
+// IsRedacted reports whether Redact has hidden anything in the spec of c.
 func IsRedacted(c *model.Cluster) bool {
-	hidden := func(s string) bool { return strings.Contains(s, redactedValue) }
-	return slices.ContainsFunc(c.Spec.HBA, hidden) || c.Spec.Clone.Mask == redactedValue ||
+	hidden := func(s string) bool { return strings.Contains(s, redact.Hidden) }
+	return slices.ContainsFunc(c.Spec.HBA, hidden) || c.Spec.Clone.Mask == redact.Hidden ||
 		slices.ContainsFunc(slices.Collect(maps.Values(c.Spec.Parameters)), hidden)
 }
 
-const redactedValue = "(hidden)"
-
-// redactValue hides the value of a parameter whose name suggests a secret, to keep it out of plans, logs and
+// redactValue hides the value at a path of a manifest if it is a secret parameter, to keep it out of plans, logs and
 // events.
 func redactValue(path, value string) string {
-	_, name, _ := strings.Cut(path, ".parameters.")
-	if value != "" && secretName.MatchString(name) {
-		return redactedValue
+	_, name, isParameter := strings.Cut(path, ".parameters.")
+	if !isParameter {
+		return value
 	}
-	return value
-}
-
-// redactOptions hides the values of pg_hba options such as ldapbindpasswd and radiussecrets.
-func redactOptions(lines string) string {
-	return secretOption.ReplaceAllString(lines, "${1}"+redactedValue)
+	return redact.Parameter(name, value)
 }

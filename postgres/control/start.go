@@ -1,6 +1,7 @@
 package control
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/redact"
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
@@ -155,7 +157,7 @@ func (i *Instance) lastMessages() string {
 	return messagesSinceStart(text)
 }
 
-// logTail returns the last 2000 bytes of the PostgreSQL log.
+// logTail returns the whole lines in the last 2000 bytes of the PostgreSQL log.
 func (i *Instance) logTail() (string, error) {
 	f, err := untrusted.Open(i.ServerLog())
 	if err != nil {
@@ -169,6 +171,9 @@ func (i *Instance) logTail() (string, error) {
 	}
 	text := make([]byte, min(end, 2000))
 	_, err = f.ReadAt(text, end-int64(len(text)))
+	if end > int64(len(text)) { // the rest of a line could be a secret without the name that marks it
+		_, text, _ = bytes.Cut(text, []byte("\n"))
+	}
 	return string(text), err
 }
 
@@ -195,7 +200,7 @@ func messagesSinceStart(text string) string {
 	for line := range strings.Lines(linePrefix.ReplaceAllString(text, "")) {
 		line = strings.TrimSpace(line)
 		if line != "" && !strings.HasPrefix(line, started) && !strings.HasSuffix(line+"\n", ended) {
-			messages = append(messages, line)
+			messages = append(messages, redact.Text(line))
 		}
 	}
 	return strings.Join(messages[max(0, len(messages)-6):], "; ")

@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/redact"
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/system/systemd"
 )
@@ -151,5 +152,10 @@ func summarizeOutput(text string) string {
 	if len(tagged) > 0 {
 		lines = tagged
 	}
-	return strings.Join(lines[max(0, len(lines)-limit):], "; ")
+
+	lines = lines[max(0, len(lines)-limit):]
+	for n, line := range lines {
+		lines[n] = redact.Text(line)
+	}
+	return strings.Join(lines, "; ")
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"github.com/pgctl/pgctl/internal/redact"
 	"maps"
 	"os"
 	"os/exec"
@@ -188,7 +189,7 @@ func explainFailure(output string, readFile func(string) ([]byte, error)) string
 func errorLines(log string) string {
 	var messages []string
 	for _, m := range errorPattern.FindAllStringSubmatch(log, 3) {
-		messages = append(messages, m[1])
+		messages = append(messages, redact.Text(m[1]))
 	}
 	return strings.Join(slices.Compact(messages), "; ")
 }

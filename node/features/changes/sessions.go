@@ -110,4 +110,4 @@ func fromLog(c api.DataChange, pattern *regexp.Regexp, entries []api.LogEntry) (
 	return found
 }
 
-func shorten(statement string) string { return fmt.Sprintf("%.1000s", redact.Password(statement)) }
+func shorten(statement string) string { return fmt.Sprintf("%.1000s", redact.Text(statement)) }

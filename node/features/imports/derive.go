@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/manifest"
+	"github.com/pgctl/pgctl/internal/redact"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/source"
@@ -54,13 +54,12 @@ var localParameters = regexp.MustCompile(
 func (f *findings) parameters(settings map[string]string) map[string]string {
 	kept := map[string]string{}
 	var omitted []string
-	redacted := manifest.Redact(&model.Cluster{Spec: model.ClusterSpec{Parameters: settings}}).Spec.Parameters
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		value := settings[name]
 		own, _ := strconv.Atoi(config.Value(nil, name))
 		number, _ := strconv.Atoi(value)
 		switch {
-		case redacted[name] != value:
+		case redact.Parameter(name, value) != value:
 			f.warn("parameter %s may hold a secret and is not copied; add it to the manifest if it is needed", name)
 		case config.Forbidden(name, value) || localParameters.MatchString(name):
 			omitted = append(omitted, name)

@@ -154,9 +154,9 @@ func (s *scanner) scan() (api.LogEntry, bool) {
 		}
 	}
 
-	// Passwords are removed before any filter runs, or a pattern could guess them character by character.
-	e.Message = redact.Password(strings.ToValidUTF8(message.String(), "?"))
-	e.Details = redact.Password(strings.ToValidUTF8(strings.TrimPrefix(details.String(), "\n"), "?"))
+	// Secrets are removed before any filter runs, or a pattern could guess them character by character.
+	e.Message = redact.Text(strings.ToValidUTF8(message.String(), "?"))
+	e.Details = redact.Text(strings.ToValidUTF8(strings.TrimPrefix(details.String(), "\n"), "?"))
 	return e, true
 }
 
