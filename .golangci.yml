@@ -31,12 +31,25 @@ linters:
       - path: ^(node/(identity|membership|backend)/|node/lease\.go|monitor/history/) # their files are root's
         text: os\.Read|filepath\.Glob
         linters: [forbidigo]
+      # No cluster's OS user can replace a component of the paths that these files use.
+      - path: ^(node/(identity|membership|backend|daemon|features/gitsync)/|node/lease\.go|monitor/(history|load)|pamoauth/)
+        text: use package userfs
+        linters: [forbidigo]
+      - path: ^(node/instance/(disks|volumes)|postgres/control/(durable|diskprobe)|system/process/(postgres|stall)|monitor/procfiles)\.go
+        text: use package userfs
+        linters: [forbidigo]
   settings:
     forbidigo:
       analyze-types: true
       forbid:
         - pattern: ^(io\.ReadAll|os\.Read(File|Dir)|filepath\.(Glob|Walk(Dir)?)|fs\.WalkDir|exec\.Cmd\.CombinedOutput|(pgx|pgconn)\.Connect(Config)?)$
-          msg: has no limit; use package untrusted
+          msg: has no limit; use package untrusted or userfs
+        - pattern: ^os\.(Open\w*|Create\w*|WriteFile|L?[sS]tat|Readlink|Remove\w*|Rename|Mkdir\w*|L?[cC]h(own|mod|times)|(L|Syml)ink|Truncate|\w+FS)$
+          msg: follows a tenant's links as root; use package userfs
+        - pattern: ^(unix|syscall)\.(Open|Creat|L?[sS]tat(fs|x)?|Fstatat|Readlink|Unlink|Rmdir|Rename|Mkdir|L?[cC]h(own|mod)|Fch(own|mod)at|(L|Syml)ink|Truncate)(at2?)?$
+          msg: follows a tenant's links as root; use package userfs
+        - pattern: ^(filepath\.EvalSymlinks|durable\.(SyncDirs|(Options\.)?Write\w+))$
+          msg: follows a tenant's links as root; use package userfs
         - pattern: ^netutil\.LimitListener$
           msg: lets idle clients lock others out; use package connlimit
     funlen: {lines: -1, statements: 50}

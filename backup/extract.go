@@ -11,11 +11,10 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // extractor writes the files of a backup. It is safe for concurrent use.
@@ -161,16 +160,15 @@ func (r *Repository) fetch(ctx context.Context, packs []pack, needed [][]place, 
 // checkSpace refuses to write need bytes if that would leave the other instances on the disk without room for their
 // WAL.
 func checkSpace(dir string, need int64) error {
-	var disk unix.Statfs_t
-	if err := unix.Statfs(dir, &disk); err != nil {
+	space, err := userfs.Own.Space(dir)
+	if err != nil {
 		return err
 	}
 
-	free := int64(disk.Bavail) * disk.Bsize
 	reserve := need/5 + min(need, 1<<30)
-	if free < need+reserve {
+	if space.Free < need+reserve {
 		return model.Errorf(model.CodeUnavailable, "not enough disk space to restore %s: %s free in %s",
-			model.FormatBytes(need), model.FormatBytes(free), dir)
+			model.FormatBytes(need), model.FormatBytes(space.Free), dir)
 	}
 	return nil
 }

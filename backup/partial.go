@@ -16,12 +16,12 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/backup/objectcopy"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // ReadFiles returns the content of those files of a backup for which want returns true, by their paths. want is called
@@ -223,16 +223,15 @@ func whileSpaceLasts(ctx context.Context, dir string) (_ context.Context, stop f
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
 		for clock.Sleep(ctx, 100*time.Millisecond) == nil {
-			var disk unix.Statfs_t
-			if unix.Statfs(dir, &disk) != nil {
+			space, err := userfs.Own.Space(dir)
+			if err != nil {
 				continue // the work itself fails
 			}
 
-			free := int64(disk.Bavail) * disk.Bsize
-			reserve := min(int64(disk.Blocks)*disk.Bsize/10, 1<<30)
-			if free < reserve {
+			reserve := min(space.Total/10, 1<<30)
+			if space.Free < reserve {
 				cancel(fmt.Errorf("not enough disk space: only %s were left for the primary; restore a copy with --as instead",
-					model.FormatBytes(free)))
+					model.FormatBytes(space.Free)))
 			}
 		}
 	}()

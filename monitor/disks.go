@@ -1,10 +1,7 @@
 package monitor
 
 import (
-	"context"
-	"io/fs"
 	"math"
-	"os"
 	"path/filepath"
 	"syscall"
 	"time"
@@ -13,12 +10,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/api/pgview"
-	"github.com/pgctl/pgctl/internal/clock"
-	"github.com/pgctl/pgctl/internal/untrusted"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 const (
-	sectorSize = 512 // the unit of /proc/diskstats and of st_blocks, whatever the device uses
+	sectorSize = 512 // the unit of /proc/diskstats, whatever the device uses
 
 	// The rate at which a file system fills is an exponentially weighted mean.
 	fillTimeConstant = 10 * time.Minute
@@ -31,64 +27,26 @@ type directory struct {
 	Path   string `json:"path,omitempty"` // empty if the directory does not exist
 	Device uint64 `json:"device,omitempty"`
 	Size   int64  `json:"size,omitempty"` // 0 until it is measured
+
+	files userfs.Files // of the instance's OS user
 }
 
-func statDirectory(path string) directory {
-	var stat syscall.Stat_t
-	if syscall.Stat(path, &stat) != nil {
+func statDirectory(files userfs.Files, path string) directory {
+	info, err := files.Stat(path)
+	if err != nil {
 		return directory{}
 	}
-	if target, err := os.Readlink(path); err == nil && filepath.IsAbs(target) {
+	if target, err := files.Readlink(path); err == nil && filepath.IsAbs(target) {
 		path = target
 	}
-	return directory{Path: path, Device: stat.Dev}
-}
-
-// directorySize returns the space allocated below dir, without pg_wal and without following symbolic links. It pauses
-// regularly, so that a million files do not monopolize a core or the disk. It returns 0 if it cannot read dir.
-func directorySize(ctx context.Context, dir string) (size int64) {
-	const (
-		filesPerPause = 500
-		pause         = 20 * time.Millisecond
-	)
-
-	root, err := os.OpenRoot(dir)
-	if err != nil {
-		return 0
-	}
-	defer root.Close()
-
-	files := 0
-	err = untrusted.Walk(root, ".", func(path string, entry fs.DirEntry, err error) error {
-		switch {
-		case err != nil && path == ".":
-			return err
-		case err != nil: // removed meanwhile
-			return nil
-		case path == "pg_wal" && entry.IsDir():
-			return fs.SkipDir
-		}
-
-		if info, err := entry.Info(); err == nil {
-			size += info.Sys().(*syscall.Stat_t).Blocks * sectorSize
-		}
-		files++
-		if files%filesPerPause == 0 {
-			return clock.Sleep(ctx, pause)
-		}
-		return nil
-	})
-	if err != nil {
-		return 0
-	}
-	return size
+	return directory{Path: path, Device: info.Sys().(*syscall.Stat_t).Dev, files: files}
 }
 
 // fileSystem samples the space and I/O of one file system, however many instances it holds.
 type fileSystem struct {
-	path  string // any directory on it
-	used  bool   // by an instance, in this sample
-	space task[*syscall.Statfs_t]
+	dir   directory // any directory on it
+	used  bool      // by an instance, in this sample
+	space task[userfs.Space]
 	io    *blockdevice.IOStats
 
 	free       int64
@@ -98,13 +56,10 @@ type fileSystem struct {
 }
 
 func (f *fileSystem) startStatfs(now time.Time) {
-	if path := f.path; !f.space.running() {
-		f.space.start(now, func() *syscall.Statfs_t {
-			var stat syscall.Statfs_t
-			if syscall.Statfs(path, &stat) != nil || stat.Blocks == 0 {
-				return nil
-			}
-			return &stat
+	if dir := f.dir; !f.space.running() {
+		f.space.start(now, func() userfs.Space {
+			space, _ := dir.files.Space(dir.Path) // the size is then unknown
+			return space
 		})
 	}
 }
@@ -157,7 +112,7 @@ func (all fileSystems) use(d directory) {
 	if all[d.Device] == nil {
 		all[d.Device] = &fileSystem{}
 	}
-	all[d.Device].path = d.Path
+	all[d.Device].dir = d
 	all[d.Device].used = true
 }
 
@@ -191,8 +146,8 @@ func (all fileSystems) sample(
 			f.io = nil
 		}
 
-		if stat, _ := f.space.finish(expired); stat != nil {
-			f.addSpace(&out, int64(stat.Blocks)*stat.Frsize, int64(stat.Bavail)*stat.Frsize, now)
+		if space, _ := f.space.finish(expired); space.Total > 0 {
+			f.addSpace(&out, space.Total, space.Free, now)
 		}
 		samples[device] = out
 	}

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api/pgview"
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/monitor/load"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 const (
@@ -207,7 +207,7 @@ func (r *loadRecorder) save(minutes []*minute, now time.Time) (err error) {
 
 // sweep expires the histories of all instances, including those that have left the host.
 func (r *loadRecorder) sweep(now time.Time) error {
-	entries, err := untrusted.ReadDir(r.dir)
+	entries, err := userfs.Own.ReadDir(r.dir)
 	for _, entry := range entries {
 		if !entry.IsDir() {
 			continue
@@ -247,7 +247,7 @@ func (l *loop) recordLoad(now time.Time) {
 // Load answers q from each history that this host has of the cluster with the given team and ID. That includes the
 // instances that have left it. q must have passed Check.
 func (s *Sampler) Load(cluster Target, q load.Query) (parts []load.Part) {
-	entries, _ := untrusted.ReadDir(s.options.LoadDir) // there is none until the first minute has ended
+	entries, _ := userfs.Own.ReadDir(s.options.LoadDir) // there is none until the first minute has ended
 	cluster.Name = ""
 	for _, entry := range entries {
 		if strings.HasSuffix(entry.Name(), streamName(cluster)) {

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api/pgview"
-	"github.com/pgctl/pgctl/internal/untrusted"
 	osprocess "github.com/pgctl/pgctl/system/process"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // The processes of an idle instance wake up for timers and for pgctl's health checks. They count as working only if
@@ -132,7 +132,7 @@ func (p *process) read(proc *procReader, interval time.Duration) bool {
 // processType returns the type in the title of a process, or "" for a backend that is still connecting. It is for
 // processes that SQL does not describe. Reading the title blocks while the process holds its memory map locked.
 func processType(pid int, instance string) string {
-	title, _ := untrusted.ReadFilePrefix("/proc/"+strconv.Itoa(pid)+"/cmdline", 4<<10) // empty if the process has exited
+	title, _ := userfs.Own.ReadFilePrefix("/proc/"+strconv.Itoa(pid)+"/cmdline", 4<<10) // empty if the process has exited
 	text := strings.TrimPrefix(strings.TrimPrefix(string(title), "postgres: "), instance+": ")
 	for _, name := range []string{
 		"archiver", "autovacuum launcher", "autovacuum worker", "background writer", "checkpointer", "io worker",

@@ -5,10 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"syscall"
 	"time"
 
 	"github.com/pgctl/pgctl/monitor/history"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // The history has one stream for the host, with a record for every sample, and one per instance, with a record for
@@ -120,8 +120,7 @@ func (r *recorder) appendInstance(i instanceMoment, at int64) error {
 }
 
 func checkFreeSpace(dir string) error {
-	var disk syscall.Statfs_t
-	if syscall.Statfs(dir, &disk) == nil && disk.Blocks > 0 && int64(disk.Bavail)*disk.Frsize < minFreeSpace {
+	if space, err := userfs.Own.Space(dir); err == nil && space.Total > 0 && space.Free < minFreeSpace {
 		return fmt.Errorf("less than %d MB are free in %s", minFreeSpace>>20, dir)
 	}
 	return nil

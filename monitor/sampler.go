@@ -281,7 +281,7 @@ func (l *loop) measureSizes(ctx context.Context, now time.Time) {
 	l.sizing.start(now, func() func() {
 		for n, d := range directories {
 			if d.Path != "" {
-				directories[n].Size = directorySize(ctx, d.Path)
+				directories[n].Size, _ = d.files.Usage(ctx, d.Path, "pg_wal") // 0 stands for unknown
 			}
 		}
 		return func() {

@@ -91,7 +91,8 @@ func (s *session) run(ctx context.Context, request queryRequest) queryResult {
 }
 
 func (s *session) directories() [2]directory {
-	return [2]directory{statDirectory(s.pg.PGData()), statDirectory(filepath.Join(s.pg.PGData(), "pg_wal"))}
+	files := s.pg.Files()
+	return [2]directory{statDirectory(files, s.pg.PGData()), statDirectory(files, filepath.Join(s.pg.PGData(), "pg_wal"))}
 }
 
 func (s *session) query(ctx context.Context, request queryRequest, result *queryResult) (err error) {

@@ -17,6 +17,8 @@ const (
 	maxMessage  = 2 << 20
 	maxResponse = 16 << 20 // to one request
 	maxStatuses = 1 << 20  // of all ParameterStatus messages, which pgconn keeps
+
+	entryOverhead = 72 // of each one that is kept
 )
 
 // Connect is like pgx.ConnectConfig for a server that a tenant controls. The connection fails on a message of more than

@@ -6,43 +6,9 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
-	"path/filepath"
-	"slices"
 	"strings"
-	"syscall"
 	"testing"
 )
-
-func TestReadFile(t *testing.T) {
-	dir := t.TempDir()
-	at := func(name string) string { return filepath.Join(dir, name) }
-	err := errors.Join(os.WriteFile(at("full"), nil, 0o600), os.Truncate(at("full"), MaxFile),
-		os.WriteFile(at("sparse"), nil, 0o600), os.Truncate(at("sparse"), 400<<20),
-		os.Symlink("full", at("link")), syscall.Mkfifo(at("pipe"), 0o600))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if data, err := ReadFile(at("full")); err != nil || len(data) != MaxFile {
-		t.Errorf("a file at the limit: %d bytes, %v", len(data), err)
-	}
-	if _, err := ReadFile(at("sparse")); !errors.Is(err, ErrTooLarge) {
-		t.Errorf("a file beyond the limit: %v", err)
-	}
-	if data, err := ReadFilePrefix(at("sparse"), 10); err != nil || len(data) != 10 {
-		t.Errorf("its prefix: %d bytes, %v", len(data), err)
-	}
-	for _, name := range []string{"link", "pipe", "."} {
-		if _, err := ReadFile(at(name)); err == nil {
-			t.Errorf("%s was read", name)
-		}
-	}
-	if _, err := ReadDir(at("pipe")); err == nil {
-		t.Error("a pipe was listed")
-	}
-	if found, err := Glob(at("*l*")); err != nil || !slices.Equal(found, []string{at("full"), at("link")}) {
-		t.Errorf("Glob: %q, %v", found, err)
-	}
-}
 
 func TestReadAll(t *testing.T) {
 	if data, err := ReadAll(strings.NewReader("abc"), 3); err != nil || string(data) != "abc" {

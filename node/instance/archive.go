@@ -63,8 +63,8 @@ func (a *archiver) scanBacklog(archives bool, now time.Duration) {
 		a.state = archiveState{}
 		return
 	}
-	lastError, _ := untrusted.ReadFilePrefix(archiveErrorFile(a.pg), maxErrorText) // exists only after a failure
-	a.state.health.update(now, archive.ReadBacklog(a.pg.PGData()), untrusted.Line(string(lastError)))
+	lastError, _ := a.pg.Files().ReadFilePrefix(archiveErrorFile(a.pg), maxErrorText) // exists only after a failure
+	a.state.health.update(now, archive.ReadBacklog(a.pg.Files(), a.pg.PGData()), untrusted.Line(string(lastError)))
 }
 
 // status returns the position up to which WAL is archived, and a description of any failure.
@@ -114,7 +114,7 @@ func (a *archiver) prepareForPromotion(task node.Task) {
 	history, err := a.pg.History(end.Timeline)
 	if err == nil {
 		history = append(history, model.TimelineSwitch{Timeline: end.Timeline, End: end.LSN})
-		err = archive.Requeue(a.pg.PGData(), history, archived)
+		err = archive.Requeue(a.pg.Files(), a.pg.PGData(), history, archived)
 	}
 	if err != nil {
 		next.gap = fmt.Sprintf("WAL starting at %s: %v", archived, err)

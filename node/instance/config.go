@@ -327,6 +327,6 @@ func (c *configurator) setArchiveCommands(settings *config.Settings, rc runtimeC
 }
 
 func hasStandbySignal(pg *control.Instance) bool {
-	_, err := os.Stat(filepath.Join(pg.PGData(), "standby.signal"))
+	_, err := pg.Files().Stat(filepath.Join(pg.PGData(), "standby.signal"))
 	return err == nil
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"math"
-	"os"
 	"path/filepath"
 	"sync"
 	"syscall"
@@ -17,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // dataDir tracks whether the incarnation has a usable data directory, and the base backup that creates it.
@@ -50,7 +50,7 @@ func (d *dataDir) check(obs *node.Observation) bool {
 	rewinding := unfinishedRewind(obs.Local) != 0
 	obs.HasJob = (rewinding || !verified) && d.pg.HasJob()
 	walErr := d.pg.CheckWALRoot()
-	if _, err := os.Stat(d.pg.PGData()); err == nil && walErr == nil && (verified || rewinding && obs.HasJob) {
+	if _, err := userfs.Own.Stat(d.pg.PGData()); err == nil && walErr == nil && (verified || rewinding && obs.HasJob) {
 		obs.Directory = ha.ReadyDirectory // a directory cannot be verified while pg_rewind replaces its marker
 		return true
 	}
@@ -62,7 +62,7 @@ func (d *dataDir) check(obs *node.Observation) bool {
 		if parent == d.defaultRoot { // unlike a pool, it may be a mount point, which exists without the disk
 			parent = filepath.Join(parent, "instances")
 		}
-		_, err = os.Stat(parent)
+		_, err = userfs.Own.Stat(parent)
 		if verified && parent == d.pg.Data && errors.Is(err, fs.ErrNotExist) {
 			d.killDetached()
 		}

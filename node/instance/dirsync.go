@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
-	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // dirSync fsyncs an incarnation's directories, because the previous daemon may have been killed between a rename and
@@ -28,7 +28,7 @@ func startDirSync(log *slog.Logger, dirs ...string) *dirSync {
 	s := &dirSync{cancel: cancel}
 	s.wg.Go(func() {
 		for first := true; len(dirs) > 0; {
-			err := durable.SyncDirs(dirs[0])
+			err := userfs.Own.SyncDirs(dirs[0])
 			if err == nil || errors.Is(err, fs.ErrNotExist) {
 				dirs = dirs[1:]
 				continue

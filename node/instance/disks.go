@@ -16,12 +16,12 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/durable"
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/provision/host"
+	"github.com/pgctl/pgctl/system/userfs"
 	"github.com/pgctl/pgctl/system/volume"
 )
 
@@ -124,7 +124,7 @@ func (d Disks) find(pattern string) (paths []string, err error) {
 			roots = append(roots, pool.Path)
 		}
 	}
-	links, err := untrusted.Glob(d.Link("*"))
+	links, err := userfs.Own.Glob(d.Link("*"))
 	for _, link := range links {
 		if dir, err := os.Readlink(link); err == nil {
 			roots = append(roots, dir)
@@ -133,7 +133,7 @@ func (d Disks) find(pattern string) (paths []string, err error) {
 
 	slices.Sort(roots)
 	for _, dir := range slices.Compact(roots) {
-		found, globErr := untrusted.Glob(filepath.Join(dir, "instances", pattern))
+		found, globErr := userfs.Own.Glob(filepath.Join(dir, "instances", pattern))
 		paths = append(paths, found...)
 		err = errors.Join(err, globErr)
 	}
@@ -148,7 +148,7 @@ func (d Disks) removeIfEmpty(dir string) {
 
 	instance := filepath.Base(dir)
 	if root, _ := d.linkedRoot(instance, model.WALVolume); root != "" {
-		files, _ := untrusted.Glob(filepath.Join(root, "wal", instance, "*"))
+		files, _ := userfs.Own.Glob(filepath.Join(root, "wal", instance, "*"))
 		for _, file := range files {
 			if isProbeFile(file) {
 				_ = os.Remove(file)
@@ -170,7 +170,7 @@ const mountTimeout = time.Minute
 // AwaitDisk fails with model.CodeUnavailable after a minute.
 func AwaitDisk(ctx context.Context, c config.Daemon, log *slog.Logger) error {
 	record := c.Path + ".disk"
-	text, err := untrusted.ReadFile(record)
+	text, err := userfs.Own.ReadFile(record)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -5,11 +5,11 @@ import (
 	"path/filepath"
 	"sync/atomic"
 
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // divergedWAL keeps and reports the WAL that an instance gives up to follow the primary. A failure never holds up the
@@ -38,7 +38,7 @@ func (w *divergedWAL) keep(ctx context.Context, source *ha.Source) {
 
 // noteRetired reports the WAL of earlier incarnations that a base backup of source will not contain.
 func (w *divergedWAL) noteRetired(ctx context.Context, source *ha.Source) {
-	dirs, _ := untrusted.Glob(filepath.Join(filepath.Dir(w.pg.Dir()), "*"+retiredInfix+"*")) // the pattern is valid
+	dirs, _ := userfs.Own.Glob(filepath.Join(filepath.Dir(w.pg.Dir()), "*"+retiredInfix+"*")) // the pattern is valid
 	for _, dir := range dirs {
 		d, err := w.pg.NoteDivergedWAL(ctx, filepath.Base(dir), lineageOf(source))
 		if err != nil { // often the reason why it was retired

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
@@ -107,7 +106,7 @@ func (s *followingSteps) route(ctx context.Context, task *node.Task) (route, err
 	}
 
 	r.login.SSLMode = "verify-ca"
-	r.login.CA, err = untrusted.ReadFile(r.caFile)
+	r.login.CA, err = s.pg.Files().ReadFile(r.caFile)
 	return r, err
 }
 

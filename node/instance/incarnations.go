@@ -8,11 +8,11 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/system/process"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 const retiredInfix = ".diverged-"
@@ -21,7 +21,7 @@ const retiredInfix = ".diverged-"
 // INCARNATION.diverged-EPOCH, which pgctl never starts. Those that a restore has replaced get model.ReplacedSuffix.
 func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(string) (model.Leadership, bool)) error {
 	parent := filepath.Dir(e.pg.Dir())
-	entries, err := untrusted.ReadDir(parent)
+	entries, err := userfs.Own.ReadDir(parent)
 	if os.IsNotExist(err) {
 		return nil
 	}
@@ -64,8 +64,8 @@ func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(stri
 		if err := errors.Join(other.AbortJob(), other.RemoveRepositoryFiles()); err != nil {
 			return err
 		}
-		if _, err := os.Lstat(other.PGData()); os.IsNotExist(err) && known && local.SystemID == "" {
-			if err := os.RemoveAll(other.Dir()); err != nil { // of a restore that never succeeded
+		if _, err := userfs.Own.Lstat(other.PGData()); os.IsNotExist(err) && known && local.SystemID == "" {
+			if err := userfs.Own.RemoveAll(other.Dir()); err != nil { // of a restore that never succeeded
 				return err
 			}
 			continue
@@ -79,7 +79,7 @@ func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(stri
 		if replaced {
 			retired = other.Dir() + model.ReplacedSuffix
 		}
-		if err := os.Rename(filepath.Join(parent, entry.Name()), retired); err != nil {
+		if err := userfs.Own.Rename(filepath.Join(parent, entry.Name()), retired); err != nil {
 			return err
 		}
 
@@ -87,7 +87,7 @@ func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(stri
 		if len(tablespaces) > 0 {
 			retired += ", with its tablespaces in " + strings.Join(tablespaces, ", ")
 		}
-		if wal, err := os.Readlink(filepath.Join(kept, "pgdata", "pg_wal")); err == nil {
+		if wal, err := other.Files().Readlink(filepath.Join(kept, "pgdata", "pg_wal")); err == nil {
 			retired += "; its WAL is in " + wal
 		}
 		e.eventf(model.SeverityWarning, "instance.kept",
@@ -98,10 +98,10 @@ func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(stri
 
 // reinstate brings back the directory of an incarnation that is assigned again because a restore or upgrade was undone.
 func reinstate(pg *control.Instance) error {
-	if _, err := os.Lstat(pg.Dir() + model.ReplacedSuffix); os.IsNotExist(err) {
+	if _, err := userfs.Own.Lstat(pg.Dir() + model.ReplacedSuffix); os.IsNotExist(err) {
 		return nil
 	}
-	if err := os.Rename(pg.Dir()+model.ReplacedSuffix, pg.Dir()); err != nil {
+	if err := userfs.Own.Rename(pg.Dir()+model.ReplacedSuffix, pg.Dir()); err != nil {
 		return err
 	}
 
@@ -114,7 +114,7 @@ func reinstate(pg *control.Instance) error {
 // createdByPgctl reports whether an incarnation's directory has a file that pgctl writes before or after the data.
 func createdByPgctl(pg *control.Instance) bool {
 	for _, path := range []string{filepath.Join(pg.Dir(), localFile), pg.Passfile()} {
-		if _, err := os.Stat(path); err == nil {
+		if _, err := userfs.Own.Stat(path); err == nil {
 			return true
 		}
 	}

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/system/process"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // outbox keeps the WAL that a primary has not archived when it stops, for the host to archive.
@@ -83,6 +83,6 @@ func (d Deps) Outboxes(instance string) (found []control.Outbox, err error) {
 
 // hasOutbox reports whether the incarnation in dir has WAL that waits to be archived.
 func hasOutbox(dir string) bool {
-	files, _ := untrusted.Glob(filepath.Join(dir, control.OutboxPrefix+"*", "*")) // the pattern is valid
+	files, _ := userfs.Own.Glob(filepath.Join(dir, control.OutboxPrefix+"*", "*")) // the pattern is valid
 	return len(files) > 0
 }

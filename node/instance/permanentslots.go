@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/durable"
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // permanentSlotsFile lists the slots that the instance has maintained, one per line. No other slot is ever dropped.
@@ -44,7 +44,7 @@ func (r *permanentSlots) Reconcile(ctx context.Context, task node.Task) error {
 	}
 
 	path := filepath.Join(r.pg.Dir(), permanentSlotsFile)
-	text, err := untrusted.ReadFile(path)
+	text, err := userfs.Own.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -57,7 +57,7 @@ func (r *permanentSlots) Reconcile(ctx context.Context, task node.Task) error {
 		}
 		kept, err := r.apply(ctx, slots, task, known)
 		if !slices.Equal(kept, known) {
-			err = errors.Join(err, durable.WriteFile(path, []byte(strings.Join(kept, "\n"))))
+			err = errors.Join(err, userfs.Own.WriteFile(path, []byte(strings.Join(kept, "\n")), durable.Options{}))
 		}
 		if err := errors.Join(err, slots.Close()); err != nil || len(kept) < len(declared) {
 			return err

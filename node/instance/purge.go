@@ -18,6 +18,7 @@ import (
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/raftstore"
 	"github.com/pgctl/pgctl/system/process"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // Janitor cleans up after instances that no longer have an agent on this host.
@@ -69,7 +70,7 @@ func (j *Janitor) removePurged(ctx context.Context, _ service.Key) (time.Duratio
 // purgeable reports whether dir holds an incarnation of a purged cluster. Both the state file and the marker
 // inside the data directory, if that still exists, must have the cluster's name and system identifier.
 func purgeable(state *raftstore.State, dir string) (local ha.Local, ok bool) {
-	info, err := os.Lstat(dir)
+	info, err := userfs.Own.Lstat(dir)
 	if err != nil || !info.IsDir() {
 		return local, false
 	}
@@ -93,9 +94,10 @@ func purgeable(state *raftstore.State, dir string) (local ha.Local, ok bool) {
 		return local, false
 	}
 
-	marker, err := untrusted.ReadFile(filepath.Join(dir, "pgdata", "pgctl.incarnation"))
+	pgdata := filepath.Join(dir, "pgdata")
+	marker, err := userfs.OwnerOf(pgdata).ReadFile(filepath.Join(pgdata, "pgctl.incarnation"))
 	if errors.Is(err, os.ErrNotExist) {
-		_, err = os.Lstat(filepath.Join(dir, "pgdata"))
+		_, err = userfs.Own.Lstat(pgdata)
 		return local, errors.Is(err, os.ErrNotExist) // an interrupted removal has already renamed pgdata
 	}
 	var data struct{ Cluster, SystemID string }
@@ -133,14 +135,14 @@ func (j *Janitor) removeDir(ctx context.Context, dir string, local ha.Local) err
 	if err := errors.Join(pg.AbortJob(), pg.RemoveTablespaces(ctx, data)); err != nil {
 		return err
 	}
-	if err := os.Rename(data, trash); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := userfs.Own.Rename(data, trash); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	if err := pg.RemoveWAL(); err != nil {
 		return err
 	}
 
-	entries, err := untrusted.ReadDir(dir)
+	entries, err := userfs.Own.ReadDir(dir)
 	if err != nil {
 		return err
 	}
@@ -151,7 +153,7 @@ func (j *Janitor) removeDir(ctx context.Context, dir string, local ha.Local) err
 			}
 		}
 	}
-	if err := os.RemoveAll(dir); err != nil {
+	if err := userfs.Own.RemoveAll(dir); err != nil {
 		return err
 	}
 	j.Deps.Disks.removeIfEmpty(filepath.Dir(dir))
@@ -160,14 +162,18 @@ func (j *Janitor) removeDir(ctx context.Context, dir string, local ha.Local) err
 
 // removeAll is a cancellable os.RemoveAll, so that stopping the daemon does not wait for a large deletion.
 func removeAll(ctx context.Context, path string) error {
+	if info, err := userfs.Own.Lstat(path); err != nil || !info.IsDir() {
+		return userfs.Own.RemoveAll(path)
+	}
+
 	// The postgres user can replace a subdirectory with a symbolic link; os.Root keeps the removal inside.
-	root, err := os.OpenRoot(filepath.Dir(path))
+	root, err := os.OpenRoot(path) //nolint:forbidigo // as that user, a chmod could prevent the removal
 	if err != nil {
 		return err
 	}
 	defer root.Close()
 
-	err = untrusted.Walk(root, filepath.Base(path), func(name string, e fs.DirEntry, err error) error {
+	err = untrusted.Walk(root, ".", func(name string, e fs.DirEntry, err error) error {
 		if err = errors.Join(err, ctx.Err()); err != nil || e.IsDir() {
 			return err
 		}
@@ -176,5 +182,5 @@ func removeAll(ctx context.Context, path string) error {
 	if err != nil && ctx.Err() != nil {
 		return err
 	}
-	return os.RemoveAll(path) // the directories, and anything that the walk failed on
+	return userfs.Own.RemoveAll(path) // the directories, and anything that the walk failed on
 }

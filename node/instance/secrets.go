@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"os"
 	"slices"
 	"strconv"
 	"sync"
@@ -15,6 +14,7 @@ import (
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 const (
@@ -49,7 +49,7 @@ func (w *secretWriter) write(ctx context.Context) (err error) {
 	if err = w.fetch(ctx); err == nil {
 		files, err = w.certificates()
 	}
-	if _, statErr := os.Stat(w.pg.Passfile()); err != nil && statErr == nil {
+	if _, statErr := userfs.Own.Stat(w.pg.Passfile()); err != nil && statErr == nil {
 		w.log.Info("cannot fetch credentials; using the existing files", "error", err)
 		return nil
 	}

@@ -160,7 +160,7 @@ func (w *sourceWatcher) sweepSlot(ctx context.Context, login source.Login, a mod
 }
 
 func (w *sourceWatcher) watchRepository(ctx context.Context) error {
-	failure, _ := untrusted.ReadFilePrefix(restoreErrorFile(w.pg), maxErrorText) // exists only after a failure
+	failure, _ := w.pg.Files().ReadFilePrefix(restoreErrorFile(w.pg), maxErrorText) // exists only after a failure
 	at, err := w.pg.LastReplayedCommit(ctx)
 
 	w.mu.Lock()

@@ -6,11 +6,11 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // The state files of an incarnation. Their names and JSON keys are a stable format, which the files in testdata pin:
@@ -33,7 +33,7 @@ func (d stateDir) path(name string) string { return filepath.Join(string(d), nam
 
 // load decodes a state file into record. A missing file leaves record unchanged.
 func (d stateDir) load(name string, record any) error {
-	text, err := untrusted.ReadFile(d.path(name))
+	text, err := userfs.Own.ReadFile(d.path(name))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
@@ -77,7 +77,7 @@ func (d stateDir) loadRuntime() (runtimeConfig, error) {
 // saveRejection removes the file if r is nil.
 func (d stateDir) saveRejection(r *rejection) error {
 	if r == nil {
-		return os.RemoveAll(d.path(rejectedSpecFile))
+		return userfs.Own.RemoveAll(d.path(rejectedSpecFile))
 	}
 	return d.save(rejectedSpecFile, r)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/postgres/upgrade"
 	"github.com/pgctl/pgctl/raftstore"
 	"github.com/pgctl/pgctl/system/process"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // upgrade creates the data directory of a major upgrade's primary from that of the instance's previous incarnation.
@@ -74,7 +75,8 @@ func isDiscarded(state *raftstore.State, dir string, local ha.Local) bool {
 		return strings.HasSuffix(dir, model.ReplacedSuffix) && c.WasDiscarded(local.Incarnation)
 	}
 
-	_, missing := os.Lstat(filepath.Join(dir, "pgdata/global/pg_control"))
-	_, err := os.Lstat(filepath.Join(dir, "pgdata/global/pg_control.old"))
+	files := userfs.OwnerOf(filepath.Join(dir, "pgdata"))
+	_, missing := files.Lstat(filepath.Join(dir, "pgdata/global/pg_control"))
+	_, err := files.Lstat(filepath.Join(dir, "pgdata/global/pg_control.old"))
 	return err == nil && os.IsNotExist(missing) && len(c.Status.Replaced) > 0 && l.Phase == model.Steady
 }

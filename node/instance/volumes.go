@@ -10,10 +10,10 @@ import (
 	"syscall"
 
 	"github.com/pgctl/pgctl/internal/durable"
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/system/userfs"
 	"github.com/pgctl/pgctl/system/volume"
 )
 
@@ -81,7 +81,7 @@ func (d Disks) volumeDir(instance string, kind model.VolumeKind) string {
 // SetAside returns the directories on an instance's volume that belong to its earlier incarnations.
 func (d Disks) SetAside(i model.Instance, kind model.VolumeKind) (dirs []string) {
 	parent := d.volumeDir(i.Name, kind)
-	entries, _ := untrusted.ReadDir(parent) // missing until the first incarnation is created
+	entries, _ := userfs.Own.ReadDir(parent) // missing until the first incarnation is created
 	for _, e := range entries {
 		if e.IsDir() && !strings.HasPrefix(e.Name(), string(i.Incarnation)) {
 			dirs = append(dirs, filepath.Join(parent, e.Name()))
@@ -105,11 +105,11 @@ func (d Disks) Vacate(instance string, kind model.VolumeKind) (bool, error) {
 	name := VolumeName(instance, kind)
 	parent := d.volumeDir(instance, kind)
 	root := volume.Root(d.defaultRoot, name)
-	if entries, err := untrusted.ReadDir(filepath.Dir(root)); err != nil || len(entries) > 1 {
+	if entries, err := userfs.Own.ReadDir(filepath.Dir(root)); err != nil || len(entries) > 1 {
 		return false, err
 	}
 
-	entries, _ := untrusted.ReadDir(parent) // on an error, rmdir decides
+	entries, _ := userfs.Own.ReadDir(parent) // on an error, rmdir decides
 	for _, e := range entries {
 		if path := filepath.Join(parent, e.Name()); isLeftover(path, kind) {
 			if err := os.RemoveAll(path); err != nil {
@@ -139,7 +139,7 @@ func (d Disks) Vacate(instance string, kind model.VolumeKind) (bool, error) {
 // credentials and an empty WAL directory.
 func isLeftover(path string, kind model.VolumeKind) bool {
 	if kind == model.WALVolume {
-		entries, err := untrusted.ReadDir(path)
+		entries, err := userfs.Own.ReadDir(path)
 		return isProbeFile(path) || err == nil && len(entries) == 0
 	}
 	missing := func(name string) bool {
@@ -215,10 +215,8 @@ func (d Disks) measureWALSpace(instance, data, wal string) (s walSpace) {
 		kind = model.WALVolume
 	}
 
-	var disk syscall.Statfs_t
-	if syscall.Statfs(root, &disk) == nil {
-		s.total = int64(disk.Blocks) * disk.Frsize
-	}
+	space, _ := userfs.Own.Space(root) // the size is then unknown
+	s.total = space.Total
 	if d.isVolume(root, VolumeName(instance, kind)) {
 		s.kind = kind
 	}

@@ -15,6 +15,7 @@ import (
 	"testing/iotest"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 const size = 1 << 20 // WAL segment size
@@ -213,11 +214,11 @@ func TestRequeue(t *testing.T) {
 	w.write("00000002.history", nil)
 	mark("00000002.history", doneSuffix)
 	mark(name(1, 1), doneSuffix) // already recycled
-	if b := ReadBacklog(w.data); b.From != 6*size || b.Files != 0 || b.Free == 0 {
+	if b := ReadBacklog(userfs.Own, w.data); b.From != 6*size || b.Files != 0 || b.Free == 0 {
 		t.Errorf("backlog = %+v, want none", b)
 	}
 	h := model.TimelineHistory{{Timeline: 1, End: 4*size + 100}, {Timeline: 2, End: 6*size + 100}}
-	w.must(Requeue(w.data, h, 3*size))
+	w.must(Requeue(userfs.Own, w.data, h, 3*size))
 	statuses, _ := filepath.Glob(filepath.Join(w.data, "pg_wal/archive_status/*"+readySuffix))
 	var got []string
 	for _, m := range statuses {
@@ -226,10 +227,10 @@ func TestRequeue(t *testing.T) {
 	if want := []string{name(1, 3), "00000002.history", name(2, 4), name(2, 5)}; !slices.Equal(got, want) {
 		t.Errorf("ready files = %v, want %s", got, want)
 	}
-	if b := ReadBacklog(w.data); b.From != 3*size || b.Files != 4 || b.Bytes != 4*size {
+	if b := ReadBacklog(userfs.Own, w.data); b.From != 3*size || b.Files != 4 || b.Bytes != 4*size {
 		t.Errorf("backlog after Requeue = %+v", b)
 	}
-	if b := ReadBacklog(t.TempDir()); b != (Backlog{}) {
+	if b := ReadBacklog(userfs.Own, t.TempDir()); b != (Backlog{}) {
 		t.Errorf("backlog of an empty directory = %+v", b)
 	}
 }

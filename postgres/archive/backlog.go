@@ -3,14 +3,11 @@ package archive
 import (
 	"errors"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 
-	"github.com/pgctl/pgctl/internal/durable"
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // Suffixes of the files in pg_wal/archive_status. NAME.ready awaits archiving; NAME.done was archived, or was
@@ -29,10 +26,10 @@ type Backlog struct {
 }
 
 // ReadBacklog returns the archive backlog of a data directory. Fields that cannot be determined are zero.
-func ReadBacklog(data string) (b Backlog) {
+func ReadBacklog(files userfs.Files, data string) (b Backlog) {
 	wal := filepath.Join(data, "pg_wal")
 	// Read the statuses first, so that a segment archived concurrently still counts as waiting.
-	statuses, err := untrusted.ReadDir(filepath.Join(wal, "archive_status"))
+	statuses, err := files.ReadDir(filepath.Join(wal, "archive_status"))
 	if err != nil {
 		return b
 	}
@@ -46,7 +43,7 @@ func ReadBacklog(data string) (b Backlog) {
 		}
 	}
 
-	entries, _ := untrusted.ReadDir(wal) // on error, From stays unknown
+	entries, _ := files.ReadDir(wal) // on error, From stays unknown
 	size := int64(0)
 	for _, e := range entries {
 		f, err := parseName(e.Name())
@@ -64,10 +61,8 @@ func ReadBacklog(data string) (b Backlog) {
 	}
 	b.Bytes = int64(b.Files) * size
 
-	var disk syscall.Statfs_t
-	if syscall.Statfs(wal, &disk) == nil {
-		b.Free = int64(disk.Bavail) * disk.Bsize
-	}
+	space, _ := files.Space(wal) // on error, Free stays unknown
+	b.Free = space.Free
 	return b
 }
 
@@ -75,9 +70,9 @@ func ReadBacklog(data string) (b Backlog) {
 // marks received segments as done even if the primary never archived them. h is the standby's history,
 // including its current timeline up to its end of WAL. Segments that end at or before from are already
 // archived and are skipped. After a file system error only some files may be marked; it can be repeated.
-func Requeue(data string, h model.TimelineHistory, from model.LSN) error {
+func Requeue(files userfs.Files, data string, h model.TimelineHistory, from model.LSN) error {
 	status := filepath.Join(data, "pg_wal", "archive_status")
-	statuses, err := untrusted.ReadDir(status)
+	statuses, err := files.ReadDir(status)
 	if err != nil {
 		return err
 	}
@@ -88,7 +83,7 @@ func Requeue(data string, h model.TimelineHistory, from model.LSN) error {
 			continue
 		}
 
-		info, err := os.Stat(filepath.Join(data, "pg_wal", name))
+		info, err := files.Stat(filepath.Join(data, "pg_wal", name))
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
@@ -99,11 +94,11 @@ func Requeue(data string, h model.TimelineHistory, from model.LSN) error {
 		_, known := h.EndOf(f.timeline)
 		unarchived := f.inHistory(h, info.Size()) && f.start(info.Size())+model.LSN(info.Size()) > from
 		if f.history && known || unarchived {
-			if err := os.Rename(filepath.Join(status, m.Name()), filepath.Join(status, name+readySuffix)); err != nil {
+			if err := files.Rename(filepath.Join(status, m.Name()), filepath.Join(status, name+readySuffix)); err != nil {
 				return err
 			}
 		}
 	}
 
-	return durable.SyncDirs(status)
+	return files.SyncDirs(status)
 }

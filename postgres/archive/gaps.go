@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // Gaps returns the runs of segments, from the one with an LSN up to a later segment boundary, for which flaw returns a
@@ -70,8 +70,8 @@ func (w WAL) CheckSegment(at model.LSN) error {
 // ArchivedThrough returns the LSN before which a primary has no segment left to archive. written is the end of its last
 // complete segment, and must have been determined before. It fails if archive_status cannot be read, and the LSN then
 // proves nothing.
-func ArchivedThrough(data string, written model.LSN, segmentSize int64) (model.LSN, error) {
-	statuses, err := untrusted.ReadDir(filepath.Join(data, "pg_wal", "archive_status"))
+func ArchivedThrough(files userfs.Files, data string, written model.LSN, segmentSize int64) (model.LSN, error) {
+	statuses, err := files.ReadDir(filepath.Join(data, "pg_wal", "archive_status"))
 	for _, status := range statuses {
 		if name, ready := strings.CutSuffix(status.Name(), readySuffix); ready {
 			if f, err := parseName(name); err == nil && f.segment {

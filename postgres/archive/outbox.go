@@ -10,9 +10,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/pgctl/pgctl/internal/durable"
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // An outbox is a directory with hard links to the WAL that a primary had not archived when it stopped. PostgreSQL never
@@ -21,8 +20,8 @@ import (
 // Waiting returns the files in the directory wal, a pg_wal, that belong in an outbox: the segments that are ready for
 // archiving and, if there are any, the timeline histories. It ignores the timelines after newest. It fails if wal or
 // its archive_status cannot be read.
-func Waiting(wal string, newest model.Timeline) (names []string, err error) {
-	statuses, err := untrusted.ReadDir(filepath.Join(wal, "archive_status"))
+func Waiting(files userfs.Files, wal string, newest model.Timeline) (names []string, err error) {
+	statuses, err := files.ReadDir(filepath.Join(wal, "archive_status"))
 	for _, status := range statuses {
 		name, ready := strings.CutSuffix(status.Name(), readySuffix)
 		if f, err := parseName(name); ready && err == nil && f.segment && f.timeline <= newest {
@@ -33,7 +32,7 @@ func Waiting(wal string, newest model.Timeline) (names []string, err error) {
 		return nil, err
 	}
 
-	entries, err := untrusted.ReadDir(wal)
+	entries, err := files.ReadDir(wal)
 	for _, e := range entries {
 		if f, err := parseName(e.Name()); err == nil && f.history && f.timeline <= newest {
 			names = append(names, f.name)
@@ -52,8 +51,8 @@ type Outbox struct {
 }
 
 // Segments returns the names of the segments in o, sorted. It returns fs.ErrNotExist if o.Dir is missing.
-func (o Outbox) Segments() (names []string, err error) {
-	entries, err := untrusted.ReadDir(o.Dir)
+func (o Outbox) Segments(files userfs.Files) (names []string, err error) {
+	entries, err := files.ReadDir(o.Dir)
 	for _, e := range entries {
 		if f, err := parseName(e.Name()); err == nil && f.segment {
 			names = append(names, f.name)
@@ -64,13 +63,14 @@ func (o Outbox) Segments() (names []string, err error) {
 
 // Drain archives the segments of o that belong to the history of o.Timeline, and empties o. It stops at the first
 // failure, and can be repeated. Only the primary supplies that history, so others fail until it has been archived.
+// It runs in a job of the cluster's OS user.
 func Drain(s Store, o Outbox) error {
-	names, err := o.Segments()
+	names, err := o.Segments(userfs.Own)
 	if err != nil {
 		return err
 	}
 
-	histories, _ := untrusted.Glob(filepath.Join(o.Dir, "*.history")) // the pattern is valid
+	histories, _ := userfs.Own.Glob(filepath.Join(o.Dir, "*.history")) // the pattern is valid
 	if len(names) > 0 {
 		if err := o.pushSegments(s, names, histories); err != nil {
 			return err
@@ -78,9 +78,9 @@ func Drain(s Store, o Outbox) error {
 	}
 
 	for _, path := range histories {
-		err = errors.Join(err, os.Remove(path))
+		err = errors.Join(err, userfs.Own.Remove(path))
 	}
-	return errors.Join(err, durable.SyncDirs(o.Dir))
+	return errors.Join(err, userfs.Own.SyncDirs(o.Dir))
 }
 
 func (o Outbox) pushSegments(s Store, names, histories []string) error {
@@ -108,7 +108,7 @@ func (o Outbox) pushSegments(s Store, names, histories []string) error {
 		}
 	}
 
-	first, err := os.Stat(filepath.Join(o.Dir, names[0]))
+	first, err := userfs.Own.Stat(filepath.Join(o.Dir, names[0]))
 	if err != nil {
 		return err
 	}
@@ -135,7 +135,7 @@ func (o Outbox) pushSegments(s Store, names, histories []string) error {
 func (o Outbox) pushSegment(s Store, h model.TimelineHistory, name string) error {
 	file, _ := parseName(name) // see Segments
 	path := filepath.Join(o.Dir, name)
-	f, err := os.Open(path)
+	f, err := userfs.Own.Open(path)
 	if err != nil {
 		return err
 	}
@@ -153,8 +153,8 @@ func (o Outbox) pushSegment(s Store, h model.TimelineHistory, name string) error
 	}
 
 	status := filepath.Join(o.WAL, "archive_status", name)
-	_ = os.Rename(status+readySuffix, status+doneSuffix) // or it is pushed again
-	return os.Remove(path)
+	_ = userfs.Own.Rename(status+readySuffix, status+doneSuffix) // or it is pushed again
+	return userfs.Own.Remove(path)
 }
 
 // recycled reports whether r has been reused for a later segment than f.

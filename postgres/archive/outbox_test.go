@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // outboxWith marks segments of a timeline as ready, and links all waiting files into a new outbox.
@@ -17,7 +18,7 @@ func (w *fixture) outboxWith(timeline int, numbers ...int) Outbox {
 		w.write("archive_status/"+name(timeline, n)+readySuffix, nil)
 	}
 	w.write("archive_status/"+name(9, 9)+readySuffix, nil) // of a promotion outside pgctl
-	names, err := Waiting(o.WAL, model.Timeline(timeline))
+	names, err := Waiting(userfs.Own, o.WAL, model.Timeline(timeline))
 	w.must(err)
 	for _, file := range names {
 		w.must(os.Link(filepath.Join(o.WAL, file), filepath.Join(o.Dir, file)))
@@ -30,7 +31,7 @@ func (w *fixture) wantDrained(o Outbox, dir string, want ...string) {
 	w.must(Drain(w.archive, o))
 	archived, _ := w.archive.List(dir)
 	left, _ := os.ReadDir(o.Dir)
-	waiting, _ := Waiting(o.WAL, 8)
+	waiting, _ := Waiting(userfs.Own, o.WAL, 8)
 	if !slices.Equal(archived, want) || len(left) > 0 || len(waiting) > 0 {
 		w.Errorf("archived %v, want %v; left %v; waiting %v", archived, want, left, waiting)
 	}
@@ -64,7 +65,7 @@ func TestDrainKeepsWhatItCannotArchive(t *testing.T) {
 	if err := Drain(Dir(filepath.Join(t.TempDir(), "unmounted", "shop", "7512")), o); err == nil {
 		t.Error("archived to a missing directory")
 	}
-	if left, _ := o.Segments(); len(left) != 2 {
+	if left, _ := o.Segments(userfs.Own); len(left) != 2 {
 		t.Errorf("left %v", left)
 	}
 	w.write(name(1, 1), segment(7, 2)) // PostgreSQL has archived and recycled it

@@ -100,7 +100,7 @@ func needsRescue(err error) bool {
 // UnlockAgent restores config.AgentRole on a stopped primary in single-user mode, which needs no role. It returns
 // model.CodeConflict for a standby.
 func (i *Instance) UnlockAgent(ctx context.Context) error {
-	if exists(i.file(standbySignal)) {
+	if i.Files().Exists(i.file(standbySignal)) {
 		return model.Errorf(model.CodeConflict, "%s is a standby, whose roles cannot be changed", i.Name)
 	}
 	return i.ensureAgentRole(ctx, i.PGData())

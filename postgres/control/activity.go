@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/pgctl/pgctl/system/process"
@@ -15,10 +14,10 @@ import (
 type ActivityMark struct {
 	postmasterCPU time.Duration
 	segment       string // the one that receives the next WAL
-	modified      syscall.Timespec
+	modified      int64  // its modification time, in Unix nanoseconds
 }
 
-// ActivityMark returns the current mark of an instance that was last observed as o. It takes two system calls and
+// ActivityMark returns the current mark of an instance that was last observed as o. It reads no file and
 // does not involve PostgreSQL. It returns false unless o is Running and its postmaster still exists.
 func (i *Instance) ActivityMark(o *Observation) (ActivityMark, bool) {
 	if o.State != Running || o.segmentSize == 0 {
@@ -27,9 +26,8 @@ func (i *Instance) ActivityMark(o *Observation) (ActivityMark, bool) {
 
 	end := uint64(o.End.LSN)
 	m := ActivityMark{segment: fmt.Sprintf("%08X%08X%08X", uint32(o.End.Timeline), end>>32, end&0xFFFFFFFF/o.segmentSize)}
-	var stat syscall.Stat_t
-	if syscall.Stat(filepath.Join(i.PGData(), "pg_wal", m.segment), &stat) == nil { // it may not exist yet
-		m.modified = stat.Mtim
+	if info, err := i.Files().Stat(filepath.Join(i.PGData(), "pg_wal", m.segment)); err == nil { // it may not exist yet
+		m.modified = info.ModTime().UnixNano()
 	}
 
 	var exists bool

@@ -3,14 +3,14 @@ package control
 import (
 	"context"
 	"errors"
+	"github.com/pgctl/pgctl/model"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
 
-	"github.com/pgctl/pgctl/internal/untrusted"
-	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/system/process"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // RepositoryFile returns the path of the file with which the instance's OS user opens a backup repository.
@@ -39,7 +39,7 @@ const secondSuffix = "-second"
 // WriteRepositoryFile writes RepositoryFile, or removes it if access is nil. It fails with os.ErrNotExist if the
 // instance has no directory yet.
 func (i *Instance) WriteRepositoryFile(name model.RepositoryName, access []byte) error {
-	if _, err := os.Stat(i.Passfile()); err != nil {
+	if _, err := userfs.Own.Stat(i.Passfile()); err != nil {
 		return err
 	}
 	return i.writeAccess(i.RepositoryFile(name), access)
@@ -47,10 +47,9 @@ func (i *Instance) WriteRepositoryFile(name model.RepositoryName, access []byte)
 
 func (i *Instance) writeAccess(file string, access []byte) error {
 	if access == nil {
-		return remove(file)
+		return remove(userfs.Own, file)
 	}
-	_, err := i.write(file, access)
-	return err
+	return i.provide(file, access)
 }
 
 // RemoveRepositoryFiles removes both RepositoryFile, which only an incarnation in use needs. A missing file is no
@@ -59,7 +58,9 @@ func (i *Instance) RemoveRepositoryFiles() error {
 	return removeAccess(i.RepositoryFile(model.FirstRepository))
 }
 
-func removeAccess(file string) error { return errors.Join(remove(file), remove(OtherAccessFile(file))) }
+func removeAccess(file string) error {
+	return errors.Join(remove(userfs.Own, file), remove(userfs.Own, OtherAccessFile(file)))
+}
 
 // MaskFile is like OriginFile for the script that masks a clone.
 func (i *Instance) MaskFile() string { return filepath.Join(i.Dir(), "mask") }
@@ -77,15 +78,16 @@ const ConvertingFile = "pgctl_converting"
 // removeRestoredTablespaces deletes the private directories that an incomplete restore has linked to, and the
 // tablespaces that its recovery or pg_upgrade has created. Both need an unused place, so they would block a retry.
 func (i *Instance) removeRestoredTablespaces(ctx context.Context) (err error) {
-	links, _ := untrusted.Glob(filepath.Join(i.stagingDir(), "pg_tblspc", "*"))        // well formed
-	aliases, _ := untrusted.Glob(filepath.Join(i.stagingDir(), "pg_tblspc", "_", "*")) // see archive.AliasDir
+	links, _ := i.Files().Glob(filepath.Join(i.stagingDir(), "pg_tblspc", "*"))        // well formed
+	aliases, _ := i.Files().Glob(filepath.Join(i.stagingDir(), "pg_tblspc", "_", "*")) // see archive.AliasDir
 	for _, link := range append(links, aliases...) {
-		if target, _ := os.Readlink(link); filepath.IsAbs(target) && target == i.privateDir(filepath.Dir(target)) {
+		if target, _ := i.Files().Readlink(link); filepath.IsAbs(target) && target == i.privateDir(filepath.Dir(target)) {
 			err = errors.Join(err, i.runAsOwner(context.WithoutCancel(ctx), []string{"rm", "-rf", target}))
 		}
 	}
 
-	if exists(filepath.Join(i.stagingDir(), "recovery.signal")) || exists(filepath.Join(i.stagingDir(), ConvertingFile)) {
+	has := func(name string) bool { return i.Files().Exists(filepath.Join(i.stagingDir(), name)) }
+	if has("recovery.signal") || has(ConvertingFile) {
 		err = errors.Join(err, i.RemoveTablespaces(context.WithoutCancel(ctx), i.stagingDir()))
 	}
 	return err
@@ -229,14 +231,22 @@ func (i *Instance) prepareWorkDir(ctx context.Context, dir WorkDir) error {
 // if a process outlasts jobKillTimeout, but removes the files even then.
 func (i *Instance) RemoveWorkDir(ctx context.Context, name WorkDir) (err error) {
 	dir := filepath.Join(i.Dir(), string(name))
-	if !exists(dir) {
+	if !userfs.Own.Exists(dir) {
 		return nil
 	}
 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), jobKillTimeout)
 	defer cancel()
-	for _, sub := range []string{"", "pgdata", "pgdata.new"} {
-		err = errors.Join(err, i.Processes.KillAll(ctx, filepath.Join(dir, sub)))
+
+	// KillAll follows links. Once the directory is the daemon's, nobody can plant one to another cluster's data.
+	if err := reclaim(dir); err != nil {
+		return err
 	}
-	return errors.Join(err, os.RemoveAll(dir))
+	for _, sub := range []string{"", "pgdata", "pgdata.new"} {
+		path := filepath.Join(dir, sub)
+		if target, _ := userfs.Own.Readlink(path); target == "" {
+			err = errors.Join(err, i.Processes.KillAll(ctx, path))
+		}
+	}
+	return errors.Join(err, userfs.Own.RemoveAll(dir))
 }

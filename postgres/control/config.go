@@ -17,10 +17,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 const (
@@ -62,16 +62,6 @@ func (i *Instance) WriteFiles(ctx context.Context, f config.Files) (bool, error)
 // ClosedLibraries returns the directory for config.Settings.ClosedLibraries.
 func (i *Instance) ClosedLibraries() string { return filepath.Join(i.Dir(), "closed") }
 
-func (i *Instance) ensureClosedLibraries() error {
-	stub := filepath.Join(i.ClosedLibraries(), "libpqwalreceiver.so")
-	if exists(stub) {
-		return nil
-	}
-	const mode = 0o755 // whatever the umask
-	return errors.Join(os.MkdirAll(i.ClosedLibraries(), mode), os.Chmod(i.ClosedLibraries(), mode),
-		durable.Options{Mode: 0o644}.WriteFile(stub, nil))
-}
-
 func (i *Instance) file(name string) string { return filepath.Join(i.PGData(), name) }
 
 func (i *Instance) errIfAbsent(present bool) error {
@@ -83,7 +73,7 @@ func (i *Instance) errIfAbsent(present bool) error {
 
 func (i *Instance) hasFiles(f config.Files) bool {
 	for name, want := range map[string]string{confName: f.Conf, hbaName: f.HBA, identName: f.Ident} {
-		if text, err := untrusted.ReadFile(i.file(name)); err != nil || string(text) != want {
+		if text, err := i.Files().ReadFile(i.file(name)); err != nil || string(text) != want {
 			return false
 		}
 	}
@@ -177,9 +167,9 @@ func (i *Instance) writeHBA(ctx context.Context, f config.Files) error {
 	old := map[string][]byte{}
 	changed := false
 	for name, text := range map[string]string{hbaName: f.HBA, identName: f.Ident} {
-		before, err := untrusted.ReadFile(i.file(name))
-		replaceable := errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ELOOP) ||
-			errors.Is(err, untrusted.ErrNotRegular) || errors.Is(err, untrusted.ErrTooLarge)
+		before, err := i.Files().ReadFile(i.file(name))
+		replaceable := errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ELOOP) || errors.Is(err, fs.ErrPermission) ||
+			errors.Is(err, userfs.ErrNotRegular) || errors.Is(err, untrusted.ErrTooLarge)
 		if err != nil && !replaceable {
 			return err
 		}
@@ -224,7 +214,7 @@ func (i *Instance) ResetAlterSystem(names []string) (bool, error) { return i.str
 
 // stripAuto applies stripGuarded to postgresql.auto.conf and reports whether the file changed.
 func (i *Instance) stripAuto(also ...string) (bool, error) {
-	text, err := untrusted.ReadFile(i.file(autoName))
+	text, err := i.Files().ReadFile(i.file(autoName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
@@ -272,7 +262,7 @@ func (i *Instance) reportEdits(f config.Files) {
 	var text [3]string
 	var changed []string
 	for n, file := range []struct{ name, want string }{{confName, f.Conf}, {hbaName, f.HBA}, {identName, f.Ident}} {
-		found, _ := untrusted.ReadFile(i.file(file.name)) // a missing file counts as modified
+		found, _ := i.Files().ReadFile(i.file(file.name)) // a missing file counts as modified
 		text[n] = string(found)
 		if text[n] != file.want {
 			changed = append(changed, file.name)
@@ -285,7 +275,7 @@ func (i *Instance) reportEdits(f config.Files) {
 	if rendered && present.Intact() || !rendered && !running {
 		return // unmodified, or a new data directory that has no generated files yet
 	}
-	if _, err := os.Lstat(i.file("backup_label")); err == nil && !running {
+	if _, err := i.Files().Lstat(i.file("backup_label")); err == nil && !running {
 		return // a new copy, whose source may have changed its files between two of them
 	}
 
@@ -309,14 +299,11 @@ func (i *Instance) CheckParameters(ctx context.Context, params map[string]string
 		return nil
 	}
 
-	dir, err := os.MkdirTemp("", "pgctl-parameters-") // use a file: command-line arguments are visible to all users
+	dir, err := i.makeTempDir() // use a file: command-line arguments are visible to all users
 	if err != nil {
 		return []error{err}
 	}
-	defer os.RemoveAll(dir)
-	if err := i.mkdirOwned(dir); err != nil {
-		return []error{err}
-	}
+	defer func() { _ = i.Files().RemoveAll(dir) }() // the result is valid in any case
 
 	var errs []error
 	var bisect func(names []string)
@@ -349,14 +336,11 @@ func (i *Instance) CheckParameters(ctx context.Context, params map[string]string
 // CheckNumbers returns an error unless the postgres binary accepts each NAME=VALUE. A name may be repeated, whereas in
 // a file only its last value is checked. The values are visible to all users, so they must not be secret.
 func (i *Instance) CheckNumbers(ctx context.Context, numbers []string) error {
-	dir, err := os.MkdirTemp("", "pgctl-parameters-")
+	dir, err := i.makeTempDir()
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
-	if err := i.mkdirOwned(dir); err != nil {
-		return err
-	}
+	defer func() { _ = i.Files().RemoveAll(dir) }() // the result is valid in any case
 
 	var options []string
 	for _, number := range numbers {
@@ -394,7 +378,7 @@ func (i *Instance) ReloadAndWait(ctx context.Context) error {
 func (i *Instance) AwaitConfigLoaded(ctx context.Context) error {
 	err := i.wait(ctx, func() (bool, error) {
 		// The file is read each time, because one that has been replaced meanwhile may never be loaded.
-		conf, err := untrusted.ReadFile(i.file(confName))
+		conf, err := i.Files().ReadFile(i.file(confName))
 		if err != nil {
 			return false, err
 		}
@@ -420,7 +404,7 @@ func (i *Instance) AwaitConfigLoaded(ctx context.Context) error {
 
 // ConfigLoaded reports whether PostgreSQL has loaded postgresql.conf since it was last modified.
 func (i *Instance) ConfigLoaded(ctx context.Context) (bool, error) {
-	info, err := os.Stat(i.file(confName))
+	info, err := i.Files().Stat(i.file(confName))
 	if err != nil {
 		return false, err
 	}
@@ -470,7 +454,7 @@ func (i *Instance) MayLoadStatements() bool {
 	if !slices.Contains(i.Version.Libraries, "pg_stat_statements") {
 		return false
 	}
-	if text, _ := untrusted.ReadFile(i.file(confName)); bytes.Contains(text, []byte("\nshared_preload_libraries = ")) {
+	if text, _ := i.Files().ReadFile(i.file(confName)); bytes.Contains(text, []byte("\nshared_preload_libraries = ")) {
 		return true
 	}
 	_, _, _, running := i.Processes.Find(i.PGData())

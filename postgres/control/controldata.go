@@ -13,15 +13,15 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // ControlData reads pg_control. The file lags behind the data while PostgreSQL runs and after a crash. It returns
 // fs.ErrNotExist without a data directory, and fails if neither ParseControlData nor, for a newer layout,
 // pg_controldata can read the file.
 func (i *Instance) ControlData(ctx context.Context) (ControlData, error) {
-	return readControlData(ctx, i.PGData(), func(ctx context.Context) (string, error) {
+	return readControlData(ctx, i.Files(), i.PGData(), func(ctx context.Context) (string, error) {
 		return i.runTool(ctx, "/", nil, "pg_controldata", "-D", i.PGData())
 	})
 }
@@ -29,7 +29,7 @@ func (i *Instance) ControlData(ctx context.Context) (ControlData, error) {
 // ReadControlData is like [Instance.ControlData] for a data directory of the calling user that belongs to no instance.
 // bin has the programs of its major version; without it, a newer layout is an error.
 func ReadControlData(ctx context.Context, bin, pgdata string) (ControlData, error) {
-	return readControlData(ctx, pgdata, func(ctx context.Context) (string, error) {
+	return readControlData(ctx, userfs.Own, pgdata, func(ctx context.Context) (string, error) {
 		if bin == "" { // one in PATH may be of another version, and would print wrong values
 			return "", errors.New("upgrade pgctl")
 		}
@@ -42,9 +42,9 @@ func ReadControlData(ctx context.Context, bin, pgdata string) (ControlData, erro
 
 // readControlData runs pg_controldata, which is much slower than reading the file, only for a newer layout.
 func readControlData(
-	ctx context.Context, pgdata string, run func(context.Context) (string, error),
+	ctx context.Context, files userfs.Files, pgdata string, run func(context.Context) (string, error),
 ) (ControlData, error) {
-	data, err := untrusted.ReadFile(filepath.Join(pgdata, "global", "pg_control"))
+	data, err := files.ReadFile(filepath.Join(pgdata, "global", "pg_control"))
 	if err != nil {
 		return ControlData{}, err
 	}

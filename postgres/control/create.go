@@ -15,10 +15,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/system/process"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // initOptions are the options of initdb that a manifest may set.
@@ -172,9 +172,9 @@ func (i *Instance) HasRoomFor(size int64) bool {
 // Seed returns the most recent data directory of the instance's other incarnations on this host, or "".
 func (i *Instance) Seed() (pgdata string) {
 	var latest time.Time
-	all, _ := untrusted.Glob(filepath.Join(filepath.Dir(i.Dir()), "*", "pgdata")) // well formed
+	all, _ := userfs.Own.Glob(filepath.Join(filepath.Dir(i.Dir()), "*", "pgdata")) // well formed
 	for _, dir := range all {
-		if info, err := os.Lstat(filepath.Join(dir, "global")); err == nil && info.ModTime().After(latest) {
+		if info, err := i.Files().Lstat(filepath.Join(dir, "global")); err == nil && info.ModTime().After(latest) {
 			pgdata = dir
 			latest = info.ModTime()
 		}
@@ -302,7 +302,7 @@ func (i *Instance) createDataDir(
 	if err := i.ensureDirs(); err != nil {
 		return i.withHint(fmt.Errorf("create directories of %s: %w", i.Name, err))
 	}
-	if exists(i.stagingDir()) && !exists(i.stagingOwnerFile()) {
+	if userfs.Own.Exists(i.stagingDir()) && !userfs.Own.Exists(i.stagingOwnerFile()) {
 		return model.Errorf(model.CodeRefused, "%s was not created by pgctl", i.stagingDir()).WithHint("move it away")
 	}
 
@@ -331,16 +331,17 @@ func (i *Instance) createDataDir(
 	if err := i.writeMarker(i.stagingDir()); err != nil {
 		return err
 	}
-	if err := os.Rename(i.stagingDir(), i.PGData()); err != nil {
+	if err := userfs.Own.Rename(i.stagingDir(), i.PGData()); err != nil {
 		return err
 	}
 	// These also sync the rename.
-	return errors.Join(remove(i.stagedTablespacesFile()), remove(i.stagingOwnerFile()), remove(i.jobFile()))
+	return errors.Join(remove(userfs.Own, i.stagedTablespacesFile()), remove(userfs.Own, i.stagingOwnerFile()),
+		remove(userfs.Own, i.jobFile()))
 }
 
 // canResumeCreation reports whether the job is filling the staging directory or has completed it.
 func (i *Instance) canResumeCreation(s jobStatus) bool {
-	return s.key != rewindKey && (s.running || s.succeeded) && exists(i.stagingDir())
+	return s.key != rewindKey && (s.running || s.succeeded) && userfs.Own.Exists(i.stagingDir())
 }
 
 // startCreation starts j in the staging directory, which is empty unless j can resume.
@@ -360,7 +361,7 @@ func (i *Instance) startCreation(ctx context.Context, j job, prepare func() ([]s
 	j.args = slices.Concat(j.args, more, wal)
 
 	return i.startJob(ctx, j, func() error {
-		if _, err := i.write(i.stagingOwnerFile(), []byte(i.Incarnation)); err != nil {
+		if err := i.provide(i.stagingOwnerFile(), []byte(i.Incarnation)); err != nil {
 			return err
 		}
 		return i.mkdirOwned(i.stagingDir())
@@ -373,14 +374,14 @@ func (i *Instance) stagingOwnerFile() string { return i.stagingDir() + ".ours" }
 // removeStaging deletes the staging directory if pgctl created it. With keepData, it deletes only the WAL, and the
 // tablespaces if a recovery may have created some.
 func (i *Instance) removeStaging(ctx context.Context, keepData bool) error {
-	if !exists(i.stagingOwnerFile()) {
+	if !userfs.Own.Exists(i.stagingOwnerFile()) {
 		return nil
 	}
 
 	if err := i.Processes.KillAll(ctx, i.stagingDir()); err != nil { // pg_basebackup's child may outlive it
 		return err
 	}
-	if !keepData || exists(filepath.Join(i.stagingDir(), "recovery.signal")) {
+	if !keepData || i.Files().Exists(filepath.Join(i.stagingDir(), "recovery.signal")) {
 		if err := i.removeRestoredTablespaces(ctx); err != nil {
 			return err
 		}
@@ -389,10 +390,10 @@ func (i *Instance) removeStaging(ctx context.Context, keepData bool) error {
 	if keepData {
 		return i.removeStagedWAL()
 	}
-	if err := errors.Join(os.RemoveAll(i.stagingDir()), i.removeStagedWAL()); err != nil {
+	if err := errors.Join(userfs.Own.RemoveAll(i.stagingDir()), i.removeStagedWAL()); err != nil {
 		return err
 	}
-	return remove(i.stagingOwnerFile())
+	return remove(userfs.Own, i.stagingOwnerFile())
 }
 
 var progressPattern = regexp.MustCompile(`([0-9]+)/([0-9]+) kB`)

@@ -33,7 +33,7 @@ func (i *Instance) WritePassfile(p Passwords) error {
 	}
 	text += PassfileLine("*", p.Current)
 
-	if _, err := i.write(i.Passfile(), []byte(text)); err != nil {
+	if err := i.provide(i.Passfile(), []byte(text)); err != nil {
 		return i.withHint(fmt.Errorf("write credentials of %s: %w", i.Name, err))
 	}
 	return nil

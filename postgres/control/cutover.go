@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 )
@@ -50,7 +49,7 @@ func (i *Instance) listenPort() int {
 	return i.Port
 }
 
-func (i *Instance) lockedPort() int { return readLockFile(i.file("postmaster.pid")).port }
+func (i *Instance) lockedPort() int { return i.readLockFile(i.file("postmaster.pid")).port }
 
 // lockFile is the beginning of postmaster.pid, or of the lock file of a socket. See PostgreSQL's utils/pidfile.h.
 type lockFile struct {
@@ -59,8 +58,8 @@ type lockFile struct {
 }
 
 // readLockFile returns the zero value if the file is missing or incomplete.
-func readLockFile(path string) (f lockFile) {
-	text, _ := untrusted.ReadFile(path)
+func (i *Instance) readLockFile(path string) (f lockFile) {
+	text, _ := i.Files().ReadFile(path)
 	if lines := strings.Split(string(text), "\n"); len(lines) > 3 {
 		f.pid, _ = strconv.Atoi(lines[0])
 		f.port, _ = strconv.Atoi(lines[3])
@@ -82,7 +81,7 @@ func (i *Instance) awaitPort(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, portTimeout)
 	defer cancel()
 	_ = i.wait(ctx, func() (bool, error) { // otherwise the start fails with PostgreSQL's message
-		holder := readLockFile(i.socketPath() + ".lock")
+		holder := i.readLockFile(i.socketPath() + ".lock")
 		return holder.pid == 0 || !i.isPostmaster(holder), nil
 	})
 }

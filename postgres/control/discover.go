@@ -10,9 +10,9 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // BinDirs lists glob patterns for the directories where distributions install PostgreSQL binaries.
@@ -26,7 +26,7 @@ func Discover(ctx context.Context, globs []string) []model.PostgresVersion {
 	newest := map[int]model.PostgresVersion{}
 	minors := map[int]int{}
 	for _, glob := range globs {
-		found, err := untrusted.Glob(filepath.Join(glob, "postgres"))
+		found, err := userfs.Own.Glob(filepath.Join(glob, "postgres"))
 		if err != nil {
 			continue
 		}

@@ -4,6 +4,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 func TestDiskProbesShareOnlyRecentSuccess(t *testing.T) {
@@ -16,7 +18,7 @@ func TestDiskProbesShareOnlyRecentSuccess(t *testing.T) {
 		if err := probes.write(dir); err != nil {
 			t.Fatal(err)
 		}
-		return exists(filepath.Join(dir, "probe"))
+		return userfs.Own.Exists(filepath.Join(dir, "probe"))
 	}
 	if !wrote(first) || wrote(second) {
 		t.Error("two directories on one file system do not share a write")

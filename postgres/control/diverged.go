@@ -13,8 +13,8 @@ import (
 	"slices"
 
 	"github.com/pgctl/pgctl/internal/durable"
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 const (
@@ -86,7 +86,7 @@ func (i *Instance) findDivergence(ctx context.Context, source Lineage) (*model.D
 		return nil, nil, nil
 	}
 
-	w := &walReader{dir: filepath.Join(i.PGData(), "pg_wal"), newest: own.Timeline, history: own.History}
+	w := &walReader{files: i.Files(), dir: i.file("pg_wal"), newest: own.Timeline, history: own.History}
 	err = w.countCommits(ctx, d.From, d)
 	if err == nil && d.To == 0 && control.Redo > d.From { // the beginning has been recycled
 		d.Partial = true
@@ -140,11 +140,12 @@ func (i *Instance) KeepDivergedWAL(ctx context.Context, source Lineage) (*model.
 		return nil, nil
 	}
 
+	//nolint:forbidigo // dir is the daemon's
 	if err := errors.Join(i.pruneDivergedSets(), os.MkdirAll(dir, 0o700)); err != nil {
 		return d, err
 	}
 	if err := w.fillDivergedSet(ctx, d, dir); err != nil {
-		return d, errors.Join(err, os.RemoveAll(dir))
+		return d, errors.Join(err, userfs.Own.RemoveAll(dir))
 	}
 	d.Dir = dir
 	return d, nil
@@ -179,6 +180,7 @@ func (w *walReader) copySegments(ctx context.Context, d *model.DivergedWAL, dir 
 		}
 
 		limit -= w.size
+		//nolint:forbidigo // dir is the daemon's
 		_, err := durable.WriteFunc(filepath.Join(dir, filepath.Base(w.file.Name())), func(to io.Writer) (int64, error) {
 			return io.CopyN(to, w.file, int64(w.size))
 		})
@@ -191,7 +193,7 @@ func (w *walReader) copySegments(ctx context.Context, d *model.DivergedWAL, dir 
 
 // pruneDivergedSets makes room for one more copy. It removes those without commits first, then the oldest.
 func (i *Instance) pruneDivergedSets() (err error) {
-	dirs, _ := untrusted.Glob(filepath.Join(i.Dir(), divergedDir, "*")) // sorted by timeline; the pattern is valid
+	dirs, _ := userfs.Own.Glob(filepath.Join(i.Dir(), divergedDir, "*")) // sorted by timeline; the pattern is valid
 	worth := func(dir string) int {
 		d, _ := readDivergedSet(dir) // an interrupted copy has no summary
 		return min(d.Commits, 1)
@@ -199,7 +201,7 @@ func (i *Instance) pruneDivergedSets() (err error) {
 	slices.SortStableFunc(dirs, func(a, b string) int { return cmp.Compare(worth(a), worth(b)) })
 
 	for _, dir := range dirs[:max(0, len(dirs)-maxDivergedSets+1)] {
-		err = errors.Join(err, os.RemoveAll(dir))
+		err = errors.Join(err, userfs.Own.RemoveAll(dir))
 	}
 	return err
 }
@@ -211,8 +213,12 @@ func (i *Instance) pruneDivergedSets() (err error) {
 func (i *Instance) NoteDivergedWAL(ctx context.Context, name string, source Lineage) (*model.DivergedWAL, error) {
 	retired := &Instance{Options: i.Options}
 	retired.Incarnation = model.Incarnation(name)
+	if err := retired.setUser(); err != nil {
+		return nil, err
+	}
+
 	dir := filepath.Join(retired.Dir(), divergedDir, inPlaceSet)
-	if exists(dir) || exists(retired.rewindingFile()) || !exists(retired.PGData()) {
+	if userfs.Own.Exists(dir) || userfs.Own.Exists(retired.rewindingFile()) || !userfs.Own.Exists(retired.PGData()) {
 		return nil, nil
 	}
 
@@ -225,6 +231,7 @@ func (i *Instance) NoteDivergedWAL(ctx context.Context, name string, source Line
 	}
 
 	// Even an empty directory records that the incarnation has been examined.
+	//nolint:forbidigo // dir is the daemon's
 	if err := os.MkdirAll(dir, 0o700); err != nil || d == nil {
 		return nil, err
 	}
@@ -241,10 +248,10 @@ const inPlaceSet = "retired"
 // LatestDivergedWAL returns the latest diverged WAL with commits that any incarnation of the instance has kept on this
 // host, or nil.
 func (i *Instance) LatestDivergedWAL() (latest *model.DivergedWAL) {
-	dirs, _ := untrusted.Glob(filepath.Join(filepath.Dir(i.Dir()), "*", divergedDir, "*")) // the pattern is valid
+	dirs, _ := userfs.Own.Glob(filepath.Join(filepath.Dir(i.Dir()), "*", divergedDir, "*")) // the pattern is valid
 	for _, dir := range dirs {
 		d, err := readDivergedSet(dir)
-		if err == nil && d.Commits > 0 && exists(d.Dir) && (latest == nil || d.From > latest.From) {
+		if err == nil && d.Commits > 0 && userfs.Own.Exists(d.Dir) && (latest == nil || d.From > latest.From) {
 			latest = &d
 		}
 	}
@@ -257,11 +264,11 @@ func writeDivergedSet(dir string, d model.DivergedWAL) error {
 	if err == nil {
 		err = WriteDurable(filepath.Join(dir, divergedSummary), append(text, '\n'))
 	}
-	return errors.Join(err, durable.SyncDirs(filepath.Dir(dir), filepath.Dir(filepath.Dir(dir))))
+	return errors.Join(err, userfs.Own.SyncDirs(filepath.Dir(dir), filepath.Dir(filepath.Dir(dir))))
 }
 
 func readDivergedSet(dir string) (d model.DivergedWAL, err error) {
-	text, err := untrusted.ReadFile(filepath.Join(dir, divergedSummary))
+	text, err := userfs.Own.ReadFile(filepath.Join(dir, divergedSummary))
 	if err == nil {
 		err = json.Unmarshal(text, &d)
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 func TestDivergedWALIsBounded(t *testing.T) {
@@ -21,8 +22,8 @@ func TestDivergedWALIsBounded(t *testing.T) {
 		}
 	}
 	err := i.pruneDivergedSets()
-	if left := slices.DeleteFunc(slices.Clone(dirs), func(dir string) bool { return !exists(dir) }); err != nil ||
-		!slices.Equal(left, []string{dirs[1], dirs[3]}) {
+	left := slices.DeleteFunc(slices.Clone(dirs), func(dir string) bool { return !userfs.Own.Exists(dir) })
+	if err != nil || !slices.Equal(left, []string{dirs[1], dirs[3]}) {
 		t.Errorf("want the latest two with commits, got %v, %v", left, err)
 	}
 

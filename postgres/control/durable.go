@@ -2,6 +2,7 @@ package control
 
 import (
 	"bytes"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -10,7 +11,7 @@ import (
 	"syscall"
 
 	"github.com/pgctl/pgctl/internal/durable"
-	"github.com/pgctl/pgctl/internal/untrusted"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // WriteDurable atomically replaces a file, with mode 0600, and syncs both the file and its directory. After a
@@ -24,33 +25,41 @@ func writeDurable(path string, data []byte, uid, gid int) error {
 	return options.WriteFile(path, data)
 }
 
-// write durably writes a file owned by the instance's OS user, and reports whether its contents changed.
+// write durably writes a file in a directory of the instance's OS user, and reports whether its contents changed.
 func (i *Instance) write(path string, data []byte) (bool, error) {
-	if old, err := untrusted.ReadFile(path); err == nil && bytes.Equal(old, data) {
+	if i.hasContents(path, data) {
 		return false, nil
 	}
-	return true, writeDurable(path, data, i.uid, i.gid)
+	return true, i.Files().WriteFile(path, data, durable.Options{TempSuffix: ".tmp"})
+}
+
+// provide durably writes a file for the instance's OS user directly in Dir, where that user can create none.
+func (i *Instance) provide(path string, data []byte) error {
+	if i.hasContents(path, data) {
+		return nil
+	}
+	return writeDurable(path, data, i.uid, i.gid)
+}
+
+func (i *Instance) hasContents(path string, data []byte) bool {
+	old, err := i.Files().ReadFile(path)
+	return err == nil && bytes.Equal(old, data)
 }
 
 // remove durably removes a file if it exists.
-func remove(path string) error {
-	err := os.Remove(path)
+func remove(files userfs.Files, path string) error {
+	err := files.Remove(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return errors.Join(err, durable.SyncDirs(filepath.Dir(path)))
-}
-
-func exists(path string) bool {
-	_, err := os.Lstat(path)
-	return err == nil
+	return errors.Join(err, files.SyncDirs(filepath.Dir(path)))
 }
 
 // ensureDirs creates the instance's directories. Their parents are world-searchable because PostgreSQL runs
 // as a different user than the daemon.
 func (i *Instance) ensureDirs() error {
 	own := []string{filepath.Join(i.Dir(), "log"), filepath.Join(i.Dir(), "tls")}
-	if i.User == 0 && !exists(i.SocketDir) {
+	if i.User == 0 && !userfs.Own.Exists(i.SocketDir) {
 		own = append(own, i.SocketDir)
 	}
 
@@ -110,7 +119,7 @@ func (i *Instance) ProtectState() error {
 		}
 	}
 
-	entries, err := untrusted.ReadDir(i.Dir())
+	entries, err := userfs.Own.ReadDir(i.Dir())
 	for _, entry := range entries {
 		path := filepath.Join(i.Dir(), entry.Name())
 		info, statErr := entry.Info() // fails if the file was just removed
@@ -133,6 +142,30 @@ func (i *Instance) mkdirOwned(dir string) error {
 		return err
 	}
 	return os.Lchown(dir, i.uid, i.gid)
+}
+
+// reclaim undoes mkdirOwned, so that only the daemon's user can change the entries of dir.
+func reclaim(dir string) error {
+	if err := os.Lchown(dir, os.Getuid(), os.Getgid()); err != nil {
+		return err
+	}
+	return os.Chmod(dir, 0o700)
+}
+
+func (i *Instance) ensureClosedLibraries() error {
+	stub := filepath.Join(i.ClosedLibraries(), "libpqwalreceiver.so")
+	if userfs.Own.Exists(stub) {
+		return nil
+	}
+	const mode = 0o755 // whatever the umask
+	return errors.Join(os.MkdirAll(i.ClosedLibraries(), mode), os.Chmod(i.ClosedLibraries(), mode),
+		durable.Options{Mode: 0o644}.WriteFile(stub, nil))
+}
+
+// makeTempDir creates a temporary directory for the instance's OS user, who can rename or replace it.
+func (i *Instance) makeTempDir() (string, error) {
+	dir := filepath.Join(os.TempDir(), "pgctl-parameters-"+rand.Text())
+	return dir, i.Files().Mkdir(dir)
 }
 
 // Secrets holds an instance's credentials. Cert, Key and CA are PEM-encoded.

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -30,7 +29,7 @@ func (i *Instance) removeEmptyTimelines(above model.Timeline) error {
 			return err
 		}
 		for _, path := range left {
-			if err := remove(path); err != nil {
+			if err := remove(i.Files(), path); err != nil {
 				return err
 			}
 		}
@@ -40,7 +39,7 @@ func (i *Instance) removeEmptyTimelines(above model.Timeline) error {
 
 // timelineSegments returns the paths of the segments of timeline t.
 func (i *Instance) timelineSegments(t model.Timeline) ([]string, error) {
-	return untrusted.Glob(filepath.Join(i.PGData(), "pg_wal", fmt.Sprintf("%08X????????????????", uint32(t))))
+	return i.Files().Glob(filepath.Join(i.PGData(), "pg_wal", fmt.Sprintf("%08X????????????????", uint32(t))))
 }
 
 // hasRecords reports whether timeline t has WAL at the point where it branched from its parent.
@@ -57,7 +56,7 @@ func (i *Instance) hasRecords(t model.Timeline) (bool, error) {
 	if err != nil || len(segments) == 0 {
 		return false, err
 	}
-	info, err := os.Stat(segments[0])
+	info, err := i.Files().Stat(segments[0])
 	if err != nil || info.Size() == 0 {
 		return true, err // unknown: keep the timeline
 	}
@@ -65,7 +64,7 @@ func (i *Instance) hasRecords(t model.Timeline) (bool, error) {
 	end := int64(h.Parent().End)
 	size := info.Size()
 	name := fmt.Sprintf("%08X%08X%08X", uint32(t), end>>32, end&0xFFFFFFFF/size)
-	file, err := untrusted.Open(filepath.Join(i.PGData(), "pg_wal", name))
+	file, err := i.Files().Open(filepath.Join(i.PGData(), "pg_wal", name))
 	if errors.Is(err, os.ErrNotExist) {
 		return true, nil // its first segment has already been recycled
 	}

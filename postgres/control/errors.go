@@ -4,13 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // withHint appends a suggested fix to an error caused by the host. Other errors and nil are returned
@@ -65,7 +65,7 @@ func (i *Instance) owner() string {
 // binaryPath returns the path of a PostgreSQL binary, or model.CodeUnavailable if it is missing.
 func (i *Instance) binaryPath(name string) (string, error) {
 	path := filepath.Join(i.Version.Bin, name)
-	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+	if _, err := userfs.Own.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return "", model.Errorf(model.CodeUnavailable, "binary %s not found", path).
 			WithHint("reinstall PostgreSQL %d, or add its directory to postgres_paths", i.Version.Major)
 	}

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // ServeFiles lets the OS user of another instance open the files in this one's data directory for reading, until stop
@@ -56,34 +58,34 @@ func (i *Instance) serveFile(client *net.UnixConn) {
 		return
 	}
 
-	fd, err := i.openOwn(string(path[:n]))
+	file, err := i.openOwn(string(path[:n]))
 	if err != nil {
 		errno, _ := errors.AsType[syscall.Errno](err)
 		_, _ = client.Write([]byte{byte(cmp.Or(errno, unix.EIO))})
 		return
 	}
-	_, _, _ = client.WriteMsgUnix([]byte{0}, unix.UnixRights(fd), nil)
-	_ = unix.Close(fd)
+	_, _, _ = client.WriteMsgUnix([]byte{0}, unix.UnixRights(int(file.Fd())), nil)
+	_ = file.Close()
 }
 
-// openOwn opens a regular file of the instance's user. It follows links, as tablespaces need, but looks at what they
-// lead to before it opens that: the user controls them, and opening a device can have effects.
-func (i *Instance) openOwn(path string) (fd int, err error) {
+// openOwn opens a regular file of the instance's user. It follows links to directories, as tablespaces need.
+func (i *Instance) openOwn(path string) (*os.File, error) {
 	if !filepath.IsLocal(path) {
-		return 0, unix.EPERM
+		return nil, unix.EPERM
 	}
 
-	handle, err := unix.Open(filepath.Join(i.PGData(), path), unix.O_PATH|unix.O_CLOEXEC, 0)
+	file, err := i.Files().Open(filepath.Join(i.PGData(), path))
+	if errors.Is(err, unix.ELOOP) || errors.Is(err, userfs.ErrNotRegular) {
+		return nil, unix.EPERM
+	}
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	defer func() { _ = unix.Close(handle) }()
 
-	var stat unix.Stat_t
-	if err := unix.Fstat(handle, &stat); err != nil || stat.Mode&unix.S_IFMT != unix.S_IFREG || int(stat.Uid) != i.uid {
-		return 0, unix.EPERM
+	if info, err := file.Stat(); err != nil || ownerOf(info).UID != i.uid {
+		return nil, errors.Join(unix.EPERM, file.Close())
 	}
-	return unix.Open(fmt.Sprint("/proc/self/fd/", handle), unix.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+	return file, nil
 }
 
 // OpenServed opens a path, relative to the data directory, through the address that ServeFiles has returned. It returns

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // SourceAccessFile returns the path of the file with which an instance of a standby cluster gets at its source: a libpq
@@ -27,7 +28,7 @@ func SourcePassfile(user, password string) []byte {
 // WriteSourceFiles writes SourceAccessFile and SourceCAFile. They are read for every connection. It attempts both and
 // joins the errors.
 func (i *Instance) WriteSourceFiles(access, ca []byte) error {
-	_, accessErr := i.write(i.SourceAccessFile(), access)
+	accessErr := i.provide(i.SourceAccessFile(), access)
 	_, caErr := i.write(i.SourceCAFile(), ca)
 	return errors.Join(accessErr, caErr)
 }
@@ -50,10 +51,10 @@ func (i *Instance) WriteSourceCA(ca []byte) (string, error) {
 
 // RemoveSourceFiles removes what WriteSourceFiles or WriteSourceRepositories has written, if anything.
 func (i *Instance) RemoveSourceFiles() error {
-	if !exists(i.SourceAccessFile()) {
+	if !userfs.Own.Exists(i.SourceAccessFile()) {
 		return nil
 	}
-	return errors.Join(remove(i.SourceCAFile()), removeAccess(i.SourceAccessFile()))
+	return errors.Join(remove(i.Files(), i.SourceCAFile()), removeAccess(i.SourceAccessFile()))
 }
 
 // ClearAlterSystem empties postgresql.auto.conf. That of a foreign server may hold credentials, or settings with which
@@ -84,7 +85,7 @@ func (i *Instance) ShutdownCheckpoint(end model.Position) (model.LSN, error) {
 		maxSize                = 256                  // the record has 114 bytes, and may span a page header
 	)
 
-	w := &walReader{dir: filepath.Join(i.PGData(), "pg_wal"), newest: end.Timeline}
+	w := &walReader{files: i.Files(), dir: i.file("pg_wal"), newest: end.Timeline}
 	defer w.close()
 	for back := model.LSN(8); back <= maxSize; back += 8 {
 		start, next, err := w.next(end.LSN-back, 0)

@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/system/process"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // Checkpoint runs CHECKPOINT with no timeout other than ctx.
@@ -213,7 +214,7 @@ func dialUpstream(ctx context.Context, u config.Upstream, replication string) (*
 }
 
 func upstreamConfig(u config.Upstream, replication string) (*pgx.ConnConfig, error) {
-	cfg, err := pgx.ParseConfig(config.Conninfo(u) + " sslcert='' sslkey=''") // not those in ~/.postgresql
+	cfg, err := parseUpstream(u)
 	if err != nil {
 		return nil, fmt.Errorf("configure connection to %s: %w", u.Host, err)
 	}
@@ -273,9 +274,9 @@ func (i *Instance) FreeSpace() (uint64, error) { return freeSpace(i.Dir()) }
 // freeSpace returns the bytes available to unprivileged users on the file system of dir, or math.MaxUint64 if
 // it reports no size, as some network file systems do.
 func freeSpace(dir string) (uint64, error) {
-	var disk syscall.Statfs_t
-	if err := syscall.Statfs(dir, &disk); err != nil || disk.Blocks == 0 {
+	space, err := userfs.Own.Space(dir)
+	if err != nil || space.Total == 0 {
 		return math.MaxUint64, err
 	}
-	return disk.Bavail * uint64(disk.Bsize), nil
+	return uint64(space.Free), nil
 }

@@ -8,7 +8,6 @@ import (
 	"regexp"
 	"strconv"
 
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -24,7 +23,7 @@ func (i *Instance) History(t model.Timeline) (model.TimelineHistory, error) {
 		return nil, nil
 	}
 
-	text, err := untrusted.ReadFile(i.historyFile(t))
+	text, err := i.Files().ReadFile(i.historyFile(t))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, model.Errorf(model.CodeNotFound, "%s has no history file for timeline %d", i.Name, t)
 	}
@@ -41,13 +40,13 @@ func (i *Instance) historyFile(t model.Timeline) string {
 // writePlaceholders creates empty history files for the timelines strictly between from and to. Promotion
 // picks the first timeline without a history file (fact P3), which is then to.
 func (i *Instance) writePlaceholders(from, to model.Timeline) error {
-	if exists(i.historyFile(to)) {
+	if i.Files().Exists(i.historyFile(to)) {
 		return model.Errorf(model.CodeConflict, "%s already has a history file for timeline %d", i.Name, to).
 			WithHint("promote to a higher timeline")
 	}
 
 	for t := from + 1; t < to; t++ {
-		if exists(i.historyFile(t)) {
+		if i.Files().Exists(i.historyFile(t)) {
 			continue
 		}
 		if _, err := i.write(i.historyFile(t), nil); err != nil {
@@ -60,7 +59,7 @@ func (i *Instance) writePlaceholders(from, to model.Timeline) error {
 // removeHistoriesAbove removes the history files of timelines above t. A standby started with them hangs
 // silently.
 func (i *Instance) removeHistoriesAbove(t model.Timeline) error {
-	entries, err := untrusted.ReadDir(filepath.Join(i.PGData(), "pg_wal"))
+	entries, err := i.Files().ReadDir(filepath.Join(i.PGData(), "pg_wal"))
 	if err != nil {
 		return err
 	}
@@ -68,7 +67,7 @@ func (i *Instance) removeHistoriesAbove(t model.Timeline) error {
 	for _, e := range entries {
 		m := historyPattern.FindStringSubmatch(e.Name())
 		if m != nil && parseHex(m[1]) > uint64(t) {
-			if err := remove(filepath.Join(i.PGData(), "pg_wal", e.Name())); err != nil {
+			if err := remove(i.Files(), filepath.Join(i.PGData(), "pg_wal", e.Name())); err != nil {
 				return err
 			}
 			i.Log.Info("removed history file of a future timeline", "instance", i.Name, "file", e.Name())
@@ -80,7 +79,7 @@ func (i *Instance) removeHistoriesAbove(t model.Timeline) error {
 // highestTimeline returns the highest timeline among the segments in pg_wal whose number satisfies covers, or
 // 0 if there are none.
 func (i *Instance) highestTimeline(covers func(high, low uint64) bool) (model.Timeline, error) {
-	entries, err := untrusted.ReadDir(filepath.Join(i.PGData(), "pg_wal"))
+	entries, err := i.Files().ReadDir(filepath.Join(i.PGData(), "pg_wal"))
 	if err != nil {
 		return 0, err
 	}
@@ -96,7 +95,7 @@ func (i *Instance) highestTimeline(covers func(high, low uint64) bool) (model.Ti
 
 // WALRange returns outer bounds of the WAL in pg_wal, including preallocated segments, or zeros if unknown.
 func (i *Instance) WALRange() (from, to model.LSN) {
-	entries, err := untrusted.ReadDir(filepath.Join(i.PGData(), "pg_wal"))
+	entries, err := i.Files().ReadDir(filepath.Join(i.PGData(), "pg_wal"))
 	if err != nil {
 		return 0, 0
 	}

@@ -12,7 +12,6 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
-	"strconv"
 	"sync/atomic"
 	"syscall"
 
@@ -20,6 +19,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // Processes manages operating system processes, either directly (process.Local) or through systemd. A process
@@ -192,24 +192,18 @@ func (i *Instance) setUser() error {
 	}
 
 	i.User = 0
-	groups, err := u.GroupIds()
+	i.credential, err = userfs.CredentialOf(u)
 	if err != nil {
-		return fmt.Errorf("look up groups of OS user %s: %w", i.OSUser, err)
+		return err
 	}
-	ids := make([]uint32, len(groups)+2)
-	for n, text := range append([]string{u.Uid, u.Gid}, groups...) {
-		id, err := strconv.ParseUint(text, 10, 32)
-		if err != nil {
-			return fmt.Errorf("parse IDs of OS user %s: %w", i.OSUser, err)
-		}
-		ids[n] = uint32(id)
-	}
-
-	i.uid = int(ids[0])
-	i.gid = int(ids[1])
-	i.credential = &syscall.Credential{Uid: ids[0], Gid: ids[1], Groups: ids[2:]}
+	i.uid = int(i.credential.Uid)
+	i.gid = int(i.credential.Gid)
 	return nil
 }
+
+// Files returns the file system as the instance's OS user may access it. All access below the directories of that user
+// goes through it. The entries of Dir itself are the daemon's, for userfs.Own.
+func (i *Instance) Files() userfs.Files { return userfs.As(i.credential) }
 
 // Dir returns the directory of this incarnation, which holds the data directory, logs and state files.
 // PostgreSQL can write only to its subdirectories; see ProtectState.

@@ -15,12 +15,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/pgtest"
 	"github.com/pgctl/pgctl/postgres/roles"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // TestSingleInstance creates, starts, reconfigures, re-adopts and stops one instance.
@@ -406,10 +406,10 @@ func TestLinksAreNotFollowed(t *testing.T) {
 	if err := errors.Join(os.WriteFile(secret, []byte("s3cret"), 0o600), os.Symlink(secret, link)); err != nil {
 		t.Fatal(err)
 	}
-	if text, err := untrusted.ReadFile(link); err == nil || len(text) > 0 {
+	if text, err := userfs.Own.ReadFile(link); err == nil || len(text) > 0 {
 		t.Errorf("%q, %v", text, err)
 	}
-	if text, err := untrusted.ReadFile(secret); err != nil || string(text) != "s3cret" {
+	if text, err := userfs.Own.ReadFile(secret); err != nil || string(text) != "s3cret" {
 		t.Errorf("%q, %v", text, err)
 	}
 	n := newCluster(t, pgtest.Oldest(t)).node(1)

@@ -3,15 +3,14 @@ package control
 import (
 	"context"
 	"debug/elf"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // Locales returns the C library's locales on this host, normalized by model.NormalizeLocale and sorted. It returns
@@ -70,7 +69,7 @@ func extensionDir(v model.PostgresVersion) string {
 
 func dirWith(file string, candidates ...string) string {
 	for _, dir := range candidates {
-		if _, err := os.Stat(dir + "/" + file); err == nil { // not cleaned: the bin directory may be a symlink
+		if _, err := userfs.Own.Stat(dir + "/" + file); err == nil { // not cleaned: the bin directory may be a symlink
 			return dir
 		}
 	}
@@ -79,7 +78,7 @@ func dirWith(file string, candidates ...string) string {
 
 // baseNames returns the names of the files in dir that end in suffix, without it.
 func baseNames(dir, suffix string) (names []string) {
-	entries, _ := untrusted.ReadDir(dir) // nil stands for unknown
+	entries, _ := userfs.Own.ReadDir(dir) // nil stands for unknown
 	for _, entry := range entries {
 		if filepath.Ext(entry.Name()) == suffix && !strings.Contains(entry.Name(), "--") { // NAME--VERSION.control
 			names = append(names, strings.TrimSuffix(entry.Name(), suffix))

@@ -8,13 +8,14 @@ import (
 	"path/filepath"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // UserOf returns the cluster's own OS user for which the incarnation in dir was created. It returns 0 if that was
 // another user, and fallback if the incarnation has no files yet. The user cannot change the answer, because it cannot
 // write to dir.
 func UserOf(dir string, fallback model.OSUser) model.OSUser {
-	info, err := os.Lstat(filepath.Join(dir, passfileName))
+	info, err := userfs.Own.Lstat(filepath.Join(dir, passfileName))
 	if err != nil || ownerOf(info).UID == 0 {
 		return fallback
 	}
@@ -37,10 +38,11 @@ func (i *Instance) Sockets() string {
 // the daemon.
 func (i *Instance) ensurePrivateSockets() error {
 	parent := filepath.Dir(i.Sockets())
+	//nolint:forbidigo // its owner is checked below
 	if err := os.Mkdir(parent, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	if info, err := os.Lstat(parent); err != nil || !info.IsDir() || ownerOf(info).UID != 0 {
+	if info, err := userfs.Own.Lstat(parent); err != nil || !info.IsDir() || ownerOf(info).UID != 0 {
 		return errors.Join(err, fmt.Errorf("%s is not a directory of root", parent))
 	}
 
@@ -57,19 +59,9 @@ func (i *Instance) ensurePrivateSockets() error {
 }
 
 func ensureLink(target, path string) error {
-	if current, _ := os.Readlink(path); current == target {
+	if current, _ := userfs.Own.Readlink(path); current == target {
 		return nil
 	}
-	_ = os.Remove(path) // if it remains, Symlink fails
-	return os.Symlink(target, path)
-}
-
-// checkWALOwner refuses a pg_wal that links to another user's directory. The daemon removes files there, and a
-// superuser could otherwise direct that at another cluster.
-func (i *Instance) checkWALOwner() error {
-	path := i.file("pg_wal")
-	if info, err := os.Stat(path); err == nil && i.User != 0 && ownerOf(info).UID != i.uid {
-		return model.Errorf(model.CodeRefused, "%s does not belong to user %s", path, i.owner())
-	}
-	return nil
+	_ = userfs.Own.Remove(path) // if it remains, Symlink fails
+	return userfs.Own.Symlink(target, path)
 }

@@ -19,9 +19,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/internal/clock"
-	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/system/process"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // A job is a run of initdb, pg_basebackup, pg_rewind or pgctl. It has a low priority and outlives the daemon, so
@@ -85,7 +85,7 @@ func (i *Instance) jobFile() string { return filepath.Join(i.Dir(), "job.log") }
 
 // jobStatus reads the state of the job. It returns the zero value if there is no job file.
 func (i *Instance) jobStatus() (s jobStatus, err error) {
-	f, err := untrusted.Open(i.jobFile())
+	f, err := userfs.Own.Open(i.jobFile())
 	if errors.Is(err, os.ErrNotExist) {
 		return s, nil
 	}
@@ -132,11 +132,11 @@ func (i *Instance) startJob(ctx context.Context, j job, prepare func() error) er
 	if binary == "" {
 		binary, err = i.binaryPath(j.tool)
 	}
-	if err := errors.Join(err, ctx.Err(), remove(i.jobFile())); err != nil {
+	if err := errors.Join(err, ctx.Err(), remove(userfs.Own, i.jobFile())); err != nil {
 		return err
 	}
 
-	f, err := os.OpenFile(i.jobFile(), os.O_WRONLY|os.O_APPEND|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := userfs.Own.OpenFile(i.jobFile(), os.O_WRONLY|os.O_APPEND|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
@@ -147,7 +147,7 @@ func (i *Instance) startJob(ctx context.Context, j job, prepare func() error) er
 
 	_ = unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, jobFileReserve) // not all file systems can
 	_, err = fmt.Fprintln(f, clock.BootID(), j.key)
-	if err := errors.Join(err, f.Sync(), durable.SyncDirs(i.Dir())); err != nil {
+	if err := errors.Join(err, f.Sync(), userfs.Own.SyncDirs(i.Dir())); err != nil {
 		return err
 	}
 
@@ -176,7 +176,7 @@ func (i *Instance) credentialWith(groups func() []uint32) *syscall.Credential {
 // awaitJob waits for the job to end, and meanwhile copies all its output to progress in whole lines. If ctx is done
 // first, the job keeps running. One that stalls is aborted.
 func (i *Instance) awaitJob(ctx context.Context, progress io.Writer) (jobStatus, error) {
-	f, err := untrusted.Open(i.jobFile())
+	f, err := userfs.Own.Open(i.jobFile())
 	if err != nil {
 		return jobStatus{}, err
 	}
@@ -263,7 +263,7 @@ func (i *Instance) endJob(keepData bool) error {
 		return fmt.Errorf("kill the job of %s: %w", i.Name, err)
 	}
 
-	if err := errors.Join(remove(i.jobFile()), i.WriteOriginFiles(Restore{})); err != nil {
+	if err := errors.Join(remove(userfs.Own, i.jobFile()), i.WriteOriginFiles(Restore{})); err != nil {
 		return err
 	}
 	if err := i.removeStaging(ctx, keepData); err != nil {

@@ -8,16 +8,13 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io/fs"
-	"os"
-	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/pgctl/pgctl/internal/durable"
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 )
@@ -141,9 +138,9 @@ func (f SlotFile) Name() string {
 // HasLogicalSlotFiles reports, without a connection, whether the instance has a persistent logical slot.
 func (i *Instance) HasLogicalSlotFiles() bool {
 	dir := filepath.Join(i.PGData(), "pg_replslot")
-	entries, _ := untrusted.ReadDir(dir) // callers ask again
+	entries, _ := i.Files().ReadDir(dir) // callers ask again
 	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
-		f, _ := untrusted.ReadFilePrefix(filepath.Join(dir, e.Name(), "state"), 4096)
+		f, _ := i.Files().ReadFilePrefix(filepath.Join(dir, e.Name(), "state"), 4096)
 		return SlotFile(f).Name() != "" && binary.NativeEndian.Uint32(f[slotDatabaseOffset:]) != 0
 	})
 }
@@ -157,48 +154,40 @@ func (i *Instance) HasWALFor(f SlotFile) bool {
 // InstallSlot gives a stopped instance a slot, unless it has one of that name or lacks the WAL for it. A failure may
 // leave a directory NAME.tmp, which PostgreSQL removes.
 func (i *Instance) InstallSlot(f SlotFile) error {
-	return i.inSlotDir(func(root *os.Root) error {
-		if _, err := root.Lstat(f.Name()); !errors.Is(err, fs.ErrNotExist) || !i.HasWALFor(f) {
-			return nil //nolint:nilerr // the next look at the slots shows what is there
-		}
+	dir, err := i.slotDir(f.Name())
+	if err != nil {
+		return err
+	}
+	files := i.Files()
+	if _, err := files.Lstat(dir); !errors.Is(err, fs.ErrNotExist) || !i.HasWALFor(f) {
+		return nil //nolint:nilerr // the next look at the slots shows what is there
+	}
 
-		dir := f.Name() + ".tmp" // which PostgreSQL removes
-		if err := errors.Join(root.RemoveAll(dir), root.Mkdir(dir, 0o700)); err != nil {
-			return err
-		}
-
-		file, err := root.OpenFile(path.Join(dir, "state"), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-		if err != nil {
-			return err
-		}
-		_, err = file.Write(f)
-		err = errors.Join(err, file.Chown(i.uid, i.gid), file.Sync(), file.Close(), root.Lchown(dir, i.uid, i.gid),
-			durable.SyncDirs(filepath.Join(root.Name(), dir)))
-		if err != nil {
-			return err
-		}
-
-		return root.Rename(dir, f.Name())
-	})
+	staging := dir + ".tmp" // which PostgreSQL removes
+	if err := errors.Join(files.RemoveAll(staging), files.Mkdir(staging)); err != nil {
+		return err
+	}
+	if _, err := i.write(filepath.Join(staging, "state"), f); err != nil {
+		return err
+	}
+	return files.Rename(staging, dir)
 }
 
 // RemoveSlot removes a slot of a stopped instance, if it exists.
 func (i *Instance) RemoveSlot(name string) error {
-	return i.inSlotDir(func(root *os.Root) error { return root.RemoveAll(name) })
+	dir, err := i.slotDir(name)
+	if err != nil {
+		return err
+	}
+	return i.Files().RemoveAll(dir)
 }
 
-func (i *Instance) inSlotDir(change func(*os.Root) error) error {
-	pgdata, err := os.OpenRoot(i.PGData())
-	if err != nil {
-		return err
+// slotDir returns the directory of a slot. The name may come from a file that a superuser has written.
+func (i *Instance) slotDir(name string) (string, error) {
+	if name == "" || strings.ContainsAny(name, "./") {
+		return "", model.Errorf(model.CodeInvalid, "invalid slot name %q", name)
 	}
-	defer pgdata.Close()
-
-	root, err := pgdata.OpenRoot("pg_replslot")
-	if err != nil {
-		return err
-	}
-	return errors.Join(change(root), root.Close())
+	return filepath.Join(i.file("pg_replslot"), name), nil
 }
 
 // AdvanceSlotCopy advances a standby's logical slot, at most to the replay position. It reports whether the slot is

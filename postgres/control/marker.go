@@ -7,12 +7,11 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strconv"
 
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // marker is the JSON content of the file that ties a data directory to an incarnation.
@@ -34,19 +33,19 @@ const (
 // directory is present but unusable: its marker is missing or does not match, its system identifier differs
 // from a non-empty systemID, or a rewind was interrupted.
 func (i *Instance) Exists(systemID string) (bool, error) {
-	_, err := os.Lstat(i.PGData())
+	_, err := userfs.Own.Lstat(i.PGData())
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
 	if err != nil {
 		return false, err // an I/O error does not prove that the data is lost
 	}
-	if exists(i.rewindingFile()) {
+	if userfs.Own.Exists(i.rewindingFile()) {
 		return false, i.foreignDataError("pg_rewind was interrupted").
 			WithHint("reinitialize the instance")
 	}
 
-	found, err := systemIdentifier(i.PGData())
+	found, err := i.systemIdentifier(i.PGData())
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return false, i.foreignDataError("%v", err)
 	}
@@ -57,7 +56,7 @@ func (i *Instance) Exists(systemID string) (bool, error) {
 		return false, i.foreignDataError("its system identifier is %s, the cluster's is %s", found, systemID)
 	}
 
-	text, err := untrusted.ReadFile(filepath.Join(i.PGData(), markerName))
+	text, err := i.Files().ReadFile(filepath.Join(i.PGData(), markerName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, i.foreignDataError("the pgctl marker file is missing")
 	}
@@ -93,7 +92,7 @@ func (i *Instance) marker(systemID string) marker {
 }
 
 func (i *Instance) writeMarker(dir string) error {
-	id, err := systemIdentifier(dir)
+	id, err := i.systemIdentifier(dir)
 	if err != nil {
 		return err
 	}
@@ -107,8 +106,8 @@ func (i *Instance) writeMarker(dir string) error {
 }
 
 // systemIdentifier reads the system identifier, the first field of pg_control in all versions.
-func systemIdentifier(dir string) (string, error) {
-	f, err := untrusted.Open(filepath.Join(dir, "global", "pg_control"))
+func (i *Instance) systemIdentifier(dir string) (string, error) {
+	f, err := i.Files().Open(filepath.Join(dir, "global", "pg_control"))
 	if err != nil {
 		return "", err
 	}
@@ -130,7 +129,7 @@ func (i *Instance) SetStandby(standby bool) error {
 
 	path := filepath.Join(i.PGData(), standbySignal)
 	if !standby {
-		return remove(path)
+		return remove(i.Files(), path)
 	}
 	_, err := i.write(path, nil)
 	return err

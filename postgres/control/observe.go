@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // Member returns the incarnation and epoch in the sender's application_name, and reports whether the name,
@@ -118,7 +119,7 @@ const observeSQL = `with a as materialized (select * from ` + activitySQL + `),
 // not that the instance is down; the process fields of the result are valid even then.
 func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 	o := Observation{State: Absent}
-	if !exists(i.PGData()) {
+	if !userfs.Own.Exists(i.PGData()) {
 		return o, nil
 	}
 	pid, started, status, running := i.Processes.Find(i.PGData())

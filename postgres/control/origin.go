@@ -2,7 +2,6 @@ package control
 
 import (
 	"encoding/binary"
-	"path/filepath"
 
 	"github.com/pgctl/pgctl/model"
 )
@@ -21,7 +20,7 @@ const (
 // first record is no longer in pg_wal or cannot be read.
 func (i *Instance) Origins(t model.Timeline, history model.TimelineHistory) (origins []model.TimelineOrigin) {
 	for n := len(history) - 1; n >= max(0, len(history)-maxOrigins); n-- {
-		w := &walReader{dir: filepath.Join(i.PGData(), "pg_wal"), newest: t, reached: t}
+		w := &walReader{files: i.Files(), dir: i.file("pg_wal"), newest: t, reached: t}
 		_, end, err := w.next(history[n].End, 0)
 		w.close()
 

@@ -3,13 +3,11 @@ package control
 import (
 	"errors"
 	"io/fs"
-	"os"
 	"path/filepath"
 
-	"github.com/pgctl/pgctl/internal/durable"
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // OutboxPrefix and the UID of a cluster name the outbox in an incarnation's directory; see archive.Outbox. With a
@@ -25,7 +23,7 @@ type Outbox struct {
 
 // OutboxPath returns the directory that holds the WAL which the instance has left for a UID, or "" if there is none.
 func (i *Instance) OutboxPath(uid string) string {
-	path, _ := filepath.EvalSymlinks(filepath.Join(i.Dir(), OutboxPrefix+uid))
+	path, _ := filepath.EvalSymlinks(filepath.Join(i.Dir(), OutboxPrefix+uid)) //nolint:forbidigo // the daemon's link
 	return path
 }
 
@@ -35,10 +33,10 @@ func (i *Instance) OutboxPath(uid string) string {
 //
 // PostgreSQL must not recycle segments while the outbox exists; see config.Settings.KeepsWAL.
 func (i *Instance) SetWALAside(uid string, newest model.Timeline) (bool, error) {
-	if exists(i.file("standby.signal")) {
+	if i.Files().Exists(i.file("standby.signal")) {
 		return false, nil
 	}
-	names, err := archive.Waiting(i.file("pg_wal"), newest)
+	names, err := archive.Waiting(i.Files(), i.file("pg_wal"), newest)
 	if len(names) == 0 {
 		return false, err
 	}
@@ -47,7 +45,7 @@ func (i *Instance) SetWALAside(uid string, newest model.Timeline) (bool, error) 
 	dir := link
 	if i.WALRoot != "" {
 		dir = i.WALDir() + "." + OutboxPrefix + uid
-		if err := os.Symlink(dir, link); err != nil && !errors.Is(err, fs.ErrExist) {
+		if err := userfs.Own.Symlink(dir, link); err != nil && !errors.Is(err, fs.ErrExist) {
 			return false, err
 		}
 	}
@@ -55,20 +53,20 @@ func (i *Instance) SetWALAside(uid string, newest model.Timeline) (bool, error) 
 	for _, name := range names {
 		from := filepath.Join(i.file("pg_wal"), name)
 		to := filepath.Join(dir, name)
-		failed := os.Link(from, to)
+		failed := i.Files().Link(from, to)
 		if errors.Is(failed, fs.ErrNotExist) { // an empty outbox may be removed at any time
-			failed = errors.Join(i.mkdirOwned(dir), os.Link(from, to))
+			failed = errors.Join(i.mkdirOwned(dir), i.Files().Link(from, to))
 		}
-		if !errors.Is(failed, fs.ErrExist) && exists(from) && err == nil {
+		if !errors.Is(failed, fs.ErrExist) && i.Files().Exists(from) && err == nil {
 			err = failed
 		}
 	}
-	return true, errors.Join(err, durable.SyncDirs(dir, filepath.Dir(dir), i.Dir()))
+	return true, errors.Join(err, userfs.Own.SyncDirs(dir, filepath.Dir(dir), i.Dir()))
 }
 
 // SegmentSize returns the size in bytes of the WAL segments in dir, such as pg_wal or an outbox, or 0 if it has none.
-func SegmentSize(dir string) int64 {
-	entries, _ := untrusted.ReadDir(dir) // then it has none
+func (i *Instance) SegmentSize(dir string) int64 {
+	entries, _ := i.Files().ReadDir(dir) // then it has none
 	for _, e := range entries {
 		if m := segmentPattern.FindStringSubmatch(e.Name()); m != nil && m[4] == "" {
 			if info, err := e.Info(); err == nil {

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // AcceptsOutputPlugins reports whether the configuration files may set config.OutputPlugins. Both the installed binary
@@ -27,7 +28,7 @@ var scannedBinaries sync.Map
 // knowsOutputPlugins looks for the name of the parameter in a postgres binary. Unlike a query, that works while the
 // server is starting or hung, and unlike running the binary, it works after a package upgrade has deleted it.
 func knowsOutputPlugins(binary string) bool {
-	info, err := os.Stat(binary)
+	info, err := userfs.Own.Stat(binary)
 	if err != nil {
 		return false
 	}

@@ -13,8 +13,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // positionRecord is the content of position.json, next to the data directory. It states that the instance
@@ -52,19 +52,19 @@ func (i *Instance) RecordPosition(p model.Position) error {
 		return err
 	}
 	text = append(text, '\n')
-	if old, err := untrusted.ReadFile(i.positionFile()); err == nil && bytes.Equal(old, text) {
+	if old, err := userfs.Own.ReadFile(i.positionFile()); err == nil && bytes.Equal(old, text) {
 		return nil
 	}
 	return WriteDurable(i.positionFile(), text)
 }
 
 // ClearPosition removes the recorded position. Call it before discarding WAL on purpose, as a rewind does.
-func (i *Instance) ClearPosition() error { return remove(i.positionFile()) }
+func (i *Instance) ClearPosition() error { return remove(userfs.Own, i.positionFile()) }
 
 // VerifyPosition returns model.CodeRefused if the stopped instance lacks WAL that RecordPosition recorded,
 // which means that its data was replaced with an older copy or snapshot.
 func (i *Instance) VerifyPosition() error {
-	text, err := untrusted.ReadFile(i.positionFile())
+	text, err := userfs.Own.ReadFile(i.positionFile())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -113,7 +113,7 @@ func (i *Instance) pageSums(p model.Position) (map[model.Timeline]string, error)
 	}
 
 	dir := filepath.Join(i.PGData(), "pg_wal")
-	entries, err := untrusted.ReadDir(dir)
+	entries, err := i.Files().ReadDir(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +138,7 @@ func (i *Instance) pageSums(p model.Position) (map[model.Timeline]string, error)
 			continue
 		}
 
-		sum, err := pageSum(filepath.Join(dir, e.Name()), last%size)
+		sum, err := i.pageSum(filepath.Join(dir, e.Name()), last%size)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
@@ -150,8 +150,8 @@ func (i *Instance) pageSums(p model.Position) (map[model.Timeline]string, error)
 }
 
 // pageSum hashes a WAL page from checksumOffset through the byte at file offset last.
-func pageSum(path string, last uint64) (string, error) {
-	f, err := untrusted.Open(path)
+func (i *Instance) pageSum(path string, last uint64) (string, error) {
+	f, err := i.Files().Open(path)
 	if err != nil {
 		return "", err
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 
@@ -60,7 +59,7 @@ func (i *Instance) lacksLibrary(name, searchPath string) bool {
 	}
 
 	missing := func(path string) bool {
-		_, err := os.Stat(path)
+		_, err := i.Files().Stat(path)
 		return errors.Is(err, fs.ErrNotExist)
 	}
 	return filepath.IsAbs(name) && missing(name) && missing(name+".so")

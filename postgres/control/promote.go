@@ -67,7 +67,7 @@ func (i *Instance) Promote(ctx context.Context, to model.Timeline) error {
 
 // signalPromote requests promotion as pg_promote does, but without needing a session.
 func (i *Instance) signalPromote() error {
-	file, err := os.OpenFile(i.file("promote"), os.O_CREATE|os.O_EXCL, 0o600)
+	file, err := i.Files().OpenFile(i.file("promote"), os.O_CREATE|os.O_EXCL, 0o600)
 	if err == nil {
 		err = file.Close()
 	}

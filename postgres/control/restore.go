@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // RestorePermitFile returns the path of the JSON file with the timeline history that the standby may restore
@@ -15,13 +16,12 @@ func (i *Instance) RestorePermitFile() string { return filepath.Join(i.Dir(), "r
 // PermitRestore writes h to RestorePermitFile, or removes the file if h is nil.
 func (i *Instance) PermitRestore(h model.TimelineHistory) error {
 	if h == nil {
-		return remove(i.RestorePermitFile())
+		return remove(userfs.Own, i.RestorePermitFile())
 	}
 
 	text, err := json.Marshal(h)
 	if err != nil {
 		return err
 	}
-	_, err = i.write(i.RestorePermitFile(), text)
-	return err
+	return i.provide(i.RestorePermitFile(), text)
 }

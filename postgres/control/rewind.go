@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -13,10 +12,9 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
-	"github.com/pgctl/pgctl/internal/durable"
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // ErrReinitRequired is wrapped by Rewind when the instance can rejoin only with a new base backup.
@@ -40,7 +38,7 @@ func (i *Instance) rewindingFile() string { return filepath.Join(i.Dir(), "rewin
 func (i *Instance) rewoundFile() string { return filepath.Join(i.Dir(), "rewound") }
 
 // ClearRewound removes the mark of a completed rewind. Until then, Rewind does nothing.
-func (i *Instance) ClearRewound() error { return remove(i.rewoundFile()) }
+func (i *Instance) ClearRewound() error { return remove(userfs.Own, i.rewoundFile()) }
 
 // Rewind runs pg_rewind on the stopped instance and prepares it to start as a standby of source with the
 // configuration f. After an unclean shutdown it runs crash recovery first. onStart is called just before
@@ -55,7 +53,7 @@ func (i *Instance) Rewind(ctx context.Context, source config.Upstream, f config.
 		return model.Errorf(model.CodeConflict, "%s is running", i.Name).WithHint("stop it first")
 	}
 
-	if exists(i.rewindingFile()) {
+	if userfs.Own.Exists(i.rewindingFile()) {
 		s, err := i.jobStatus()
 		if err != nil {
 			return err
@@ -69,7 +67,7 @@ func (i *Instance) Rewind(ctx context.Context, source config.Upstream, f config.
 	if ok, err := i.Exists(""); err != nil || !ok {
 		return errors.Join(err, i.errIfAbsent(ok))
 	}
-	if exists(i.rewoundFile()) {
+	if userfs.Own.Exists(i.rewoundFile()) {
 		return nil
 	}
 
@@ -99,8 +97,7 @@ func (i *Instance) Rewind(ctx context.Context, source config.Upstream, f config.
 		return err
 	}
 	err := i.startJob(ctx, job{key: rewindKey, dir: i.PGData(), tool: "pg_rewind", args: args}, func() error {
-		_, err := i.write(i.rewindingFile(), []byte(source.Host))
-		return err
+		return i.provide(i.rewindingFile(), []byte(source.Host))
 	})
 	if err != nil {
 		return err // the next call finds out whether pg_rewind has started
@@ -110,7 +107,7 @@ func (i *Instance) Rewind(ctx context.Context, source config.Upstream, f config.
 
 // canResumeRewind reports whether the job is an unfinished rewind whose outcome can still be determined.
 func (i *Instance) canResumeRewind(s jobStatus) bool {
-	return s.key == rewindKey && (s.thisBoot || s.succeeded) && exists(i.rewindingFile())
+	return s.key == rewindKey && (s.thisBoot || s.succeeded) && userfs.Own.Exists(i.rewindingFile())
 }
 
 // awaitRewind waits for pg_rewind, which this or an earlier daemon has started, and acts on its outcome.
@@ -124,7 +121,7 @@ func (i *Instance) awaitRewind(ctx context.Context, f config.Files) error {
 	failure := s.failure("pg_rewind")
 	// A missing line alone proves nothing, since a write may have failed.
 	if failure != nil && (!s.hasOutput || !plan.matched && connectionErrorPattern.MatchString(s.tail)) {
-		if err := remove(i.rewindingFile()); err != nil {
+		if err := remove(userfs.Own, i.rewindingFile()); err != nil {
 			return err
 		}
 		return fmt.Errorf("%w; %w",
@@ -135,7 +132,7 @@ func (i *Instance) awaitRewind(ctx context.Context, f config.Files) error {
 		failure = fmt.Errorf("%s needs WAL segment %s, which its source has removed", i.Name, missing)
 	}
 	if failure != nil {
-		return errors.Join(fmt.Errorf("%w: %w", ErrReinitRequired, failure), remove(i.jobFile()))
+		return errors.Join(fmt.Errorf("%w: %w", ErrReinitRequired, failure), remove(userfs.Own, i.jobFile()))
 	}
 	return i.finishRewind(ctx, f)
 }
@@ -144,7 +141,7 @@ func (i *Instance) awaitRewind(ctx context.Context, f config.Files) error {
 // the segments that the source no longer has, while recovery starts at the redo point of the last common
 // checkpoint, which may be far before the checkpoint record.
 func (i *Instance) missingSegment() string {
-	label, err := untrusted.ReadFile(i.file("backup_label"))
+	label, err := i.Files().ReadFile(i.file("backup_label"))
 	if err != nil {
 		return ""
 	}
@@ -160,13 +157,13 @@ func (i *Instance) missingSegment() string {
 		}
 	}
 
-	w := &walReader{dir: filepath.Join(i.PGData(), "pg_wal")}
+	w := &walReader{files: i.Files(), dir: i.file("pg_wal")}
 	if begin == 0 || w.detectSegmentSize() != nil {
 		return ""
 	}
 	for at := begin - begin%w.size; at <= checkpoint; at += w.size {
 		name := w.segmentName(at)
-		if found, err := untrusted.Glob(filepath.Join(w.dir, "????????"+name)); err == nil && len(found) == 0 {
+		if found, err := i.Files().Glob(filepath.Join(w.dir, "????????"+name)); err == nil && len(found) == 0 {
 			return name
 		}
 	}
@@ -273,7 +270,7 @@ func (i *Instance) ensureTimelineCheckpoint(ctx context.Context) error {
 	if err != nil || data.MinRecovery.Timeline <= data.Timeline {
 		return err
 	}
-	if err := remove(i.file(standbySignal)); err != nil {
+	if err := remove(i.Files(), i.file(standbySignal)); err != nil {
 		return err
 	}
 	return i.runSingleUser(ctx, i.PGData(), "")
@@ -316,11 +313,11 @@ func (i *Instance) finishRewind(ctx context.Context, f config.Files) error {
 		}
 	}
 
-	if err := os.Rename(i.rewindingFile(), i.rewoundFile()); err != nil {
+	if err := userfs.Own.Rename(i.rewindingFile(), i.rewoundFile()); err != nil {
 		return err
 	}
-	if err := durable.SyncDirs(i.Dir()); err != nil {
+	if err := userfs.Own.SyncDirs(i.Dir()); err != nil {
 		return err
 	}
-	return errors.Join(remove(i.jobFile()), ctx.Err())
+	return errors.Join(remove(userfs.Own, i.jobFile()), ctx.Err())
 }

@@ -86,6 +86,7 @@ func (i *Instance) open(ctx context.Context, name, database string, extra map[st
 	var dir string
 	err = conn.QueryRow(ctx, "show data_directory").Scan(&dir)
 	if err == nil && dir != i.PGData() {
+		//nolint:forbidigo // the daemon's path
 		if resolved, linkErr := filepath.EvalSymlinks(i.PGData()); linkErr != nil || resolved != dir {
 			err = model.Errorf(model.CodeConflict, "PostgreSQL at %s uses data directory %s, expected %s",
 				i.socketPath(), dir, i.PGData())

@@ -14,7 +14,6 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/redact"
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 )
@@ -96,7 +95,7 @@ func (i *Instance) prepareStart(ctx context.Context) error {
 	if ok, err := i.Exists(""); err != nil || !ok {
 		return errors.Join(err, i.errIfAbsent(ok))
 	}
-	conf, err := untrusted.ReadFile(i.file(confName))
+	conf, err := i.Files().ReadFile(i.file(confName))
 	if err != nil {
 		return err
 	}
@@ -116,15 +115,12 @@ func (i *Instance) prepareStart(ctx context.Context) error {
 	if err := i.Processes.KillAll(ctx, i.PGData()); err != nil {
 		return err
 	}
-	if err := i.checkWALOwner(); err != nil {
-		return err
-	}
-	if err := remove(i.file("postmaster.pid")); err != nil {
+	if err := remove(i.Files(), i.file("postmaster.pid")); err != nil {
 		return err
 	}
 	lock := i.socketPath() + ".lock"
-	if text, err := untrusted.ReadFile(lock); err == nil && strings.Contains(string(text), "\n"+i.PGData()+"\n") {
-		if err := remove(lock); err != nil {
+	if text, err := i.Files().ReadFile(lock); err == nil && strings.Contains(string(text), "\n"+i.PGData()+"\n") {
+		if err := remove(i.Files(), lock); err != nil {
 			return err
 		}
 	}
@@ -159,7 +155,7 @@ func (i *Instance) lastMessages() string {
 
 // logTail returns the whole lines in the last 2000 bytes of the PostgreSQL log.
 func (i *Instance) logTail() (string, error) {
-	f, err := untrusted.Open(i.ServerLog())
+	f, err := i.Files().Open(i.ServerLog())
 	if err != nil {
 		return "", err
 	}
@@ -303,7 +299,7 @@ func (i *Instance) StopNotify(ctx context.Context, timeout time.Duration, ended 
 	if err := i.KillAll(ctx); err != nil {
 		return false, err
 	}
-	if !exists(i.file("global/pg_control")) { // there is no data, or pg_upgrade has taken it
+	if !i.Files().Exists(i.file("global/pg_control")) { // there is no data, or pg_upgrade has taken it
 		return false, nil
 	}
 	control, err := i.ControlData(ctx)

@@ -33,7 +33,7 @@ type StartupMonitor struct {
 // stopped then, it would not have read its WAL to the end.
 func (s *StartupMonitor) StalledFor(i *Instance, now time.Duration) time.Duration {
 	pid, _, status, running := i.Processes.Find(i.PGData())
-	if !running || status != "starting" || !exists(i.file(standbySignal)) {
+	if !running || status != "starting" || !i.Files().Exists(i.file(standbySignal)) {
 		*s = StartupMonitor{}
 		return 0
 	}

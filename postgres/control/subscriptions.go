@@ -2,12 +2,11 @@ package control
 
 import (
 	"errors"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
-	"github.com/pgctl/pgctl/internal/untrusted"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 const subscriptionPrefix = "subscription-"
@@ -22,20 +21,20 @@ func SubscriptionFiles(slot string) (passfile, ca string) {
 func (i *Instance) WriteSubscriptionFiles(slot, password string, ca []byte) error {
 	passfile, caFile := SubscriptionFiles(slot)
 	line := "*:*:*:*:" + strings.NewReplacer(`\`, `\\`, `:`, `\:`).Replace(password) + "\n"
-	_, err := i.write(filepath.Join(i.PGData(), passfile), []byte(line))
+	err := i.provide(filepath.Join(i.PGData(), passfile), []byte(line))
 	if err == nil && len(ca) > 0 {
-		_, err = i.write(filepath.Join(i.PGData(), caFile), ca)
+		err = i.provide(filepath.Join(i.PGData(), caFile), ca)
 	}
 	return err
 }
 
 // PruneSubscriptionFiles removes the files of all but the given slots.
 func (i *Instance) PruneSubscriptionFiles(slots []string) error {
-	entries, err := untrusted.ReadDir(i.Dir())
+	entries, err := userfs.Own.ReadDir(i.Dir())
 	for _, entry := range entries {
 		rest, own := strings.CutPrefix(entry.Name(), subscriptionPrefix)
 		if slot, _, _ := strings.Cut(rest, "."); own && !slices.Contains(slots, slot) {
-			err = errors.Join(err, os.Remove(filepath.Join(i.Dir(), entry.Name())))
+			err = errors.Join(err, userfs.Own.Remove(filepath.Join(i.Dir(), entry.Name())))
 		}
 	}
 	return err

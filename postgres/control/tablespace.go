@@ -28,7 +28,7 @@ func (i *Instance) CreateTablespaceDir(ctx context.Context) (string, error) {
 		return "", nil
 	}
 	dir := filepath.Clean(found[len(found)-1][1])
-	if exists(dir) {
+	if i.Files().Exists(dir) {
 		return "", nil
 	}
 
@@ -36,11 +36,14 @@ func (i *Instance) CreateTablespaceDir(ctx context.Context) (string, error) {
 		return model.Errorf(model.CodeRefused, "%s cannot replay CREATE TABLESPACE: %s", i.Name, reason).
 			WithHint("create directory %s on the instance's host, owned by user %s", dir, i.owner())
 	}
-	parent, err := filepath.EvalSymlinks(filepath.Dir(dir))
+	if _, err := i.Files().Stat(filepath.Dir(dir)); err != nil {
+		return "", refused(err.Error())
+	}
+	parent, err := filepath.EvalSymlinks(filepath.Dir(dir)) //nolint:forbidigo // only the user acts on the result
 	if err != nil {
 		return "", refused(err.Error())
 	}
-	sockets, _ := filepath.EvalSymlinks(i.Sockets())
+	sockets, _ := filepath.EvalSymlinks(i.Sockets())                      //nolint:forbidigo // the daemon's path
 	if parent == sockets || strings.Contains(parent+"/", "/instances/") { // in any storage pool
 		return "", refused("the location is inside a directory managed by pgctl")
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // PostgreSQL keeps a tablespace in LOCATION/PG_MAJOR_CATALOG, and links to LOCATION from pg_tblspc. Only one data
@@ -45,17 +46,18 @@ func DeclaredLocation(target string) string {
 
 // tablespace is a link in pg_tblspc.
 type tablespace struct {
+	access               userfs.Files
 	pgdata, link, target string
 	prefix               string // of the name of the directory with the files
 }
 
 // tablespacesOf returns the tablespaces outside a data directory.
-func tablespacesOf(pgdata string) ([]tablespace, error) {
-	entries, err := untrusted.ReadDir(filepath.Join(pgdata, "pg_tblspc"))
+func (i *Instance) tablespacesOf(pgdata string) ([]tablespace, error) {
+	entries, err := i.Files().ReadDir(filepath.Join(pgdata, "pg_tblspc"))
 	if errors.Is(err, fs.ErrNotExist) || err == nil && len(entries) == 0 {
 		return nil, nil
 	}
-	major, versionErr := untrusted.ReadFile(filepath.Join(pgdata, "PG_VERSION"))
+	major, versionErr := i.Files().ReadFile(filepath.Join(pgdata, "PG_VERSION"))
 	if err := errors.Join(err, versionErr); err != nil {
 		return nil, err
 	}
@@ -63,8 +65,8 @@ func tablespacesOf(pgdata string) ([]tablespace, error) {
 	var all []tablespace
 	for _, entry := range entries {
 		link := filepath.Join(pgdata, "pg_tblspc", entry.Name())
-		if target, err := os.Readlink(link); err == nil && filepath.IsAbs(target) {
-			all = append(all, tablespace{pgdata, link, filepath.Clean(target), filesPrefix(major)})
+		if target, err := i.Files().Readlink(link); err == nil && filepath.IsAbs(target) {
+			all = append(all, tablespace{i.Files(), pgdata, link, filepath.Clean(target), filesPrefix(major)})
 		}
 	}
 	return all, nil
@@ -75,7 +77,7 @@ func filesPrefix(major []byte) string { return "PG_" + strings.TrimSpace(string(
 
 // filesIn returns the directory in location that has the name of t's, or "".
 func (t tablespace) filesIn(location string) string {
-	entries, _ := untrusted.ReadDir(location) // it may be missing
+	entries, _ := t.access.ReadDir(location) // it may be missing
 	for _, entry := range entries {
 		if strings.HasPrefix(entry.Name(), t.prefix) {
 			return filepath.Join(location, entry.Name())
@@ -86,21 +88,23 @@ func (t tablespace) filesIn(location string) string {
 
 // isShared reports whether another data directory in this storage root, or any running PostgreSQL, links to the files
 // of t. That happens if a standby replays CREATE TABLESPACE for a location in use, as in a playground.
+//
+// The other may belong to any user, so this looks with the permissions of the daemon. It only compares.
 func (i *Instance) isShared(t tablespace) bool {
 	files := t.filesIn(t.target)
-	stopped, _ := untrusted.Glob(filepath.Join(i.Data, "instances/*/*/pgdata/pg_tblspc/*")) // well formed
-	running, _ := untrusted.Glob("/proc/[0-9]*/cwd/pg_tblspc/*")
+	stopped, _ := userfs.Own.Glob(filepath.Join(i.Data, "instances/*/*/pgdata/pg_tblspc/*")) // well formed
+	running, _ := userfs.Own.Glob("/proc/[0-9]*/cwd/pg_tblspc/*")
 	return slices.ContainsFunc(append(stopped, running...), func(link string) bool {
 		other := filepath.Dir(filepath.Dir(link))
-		major, err := untrusted.ReadFile(filepath.Join(other, "PG_VERSION"))
+		major, err := userfs.Own.ReadFile(filepath.Join(other, "PG_VERSION"))
 		return (err != nil || filesPrefix(major) == t.prefix) && // pg_upgrade puts two versions into one location
 			sameFile(filepath.Join(link, filepath.Base(files)), files) && !sameFile(other, t.pgdata)
 	})
 }
 
 func sameFile(a, b string) bool {
-	x, errA := os.Stat(a)
-	y, errB := os.Stat(b)
+	x, errA := userfs.Own.Stat(a)
+	y, errB := userfs.Own.Stat(b)
 	return errA == nil && errB == nil && os.SameFile(x, y)
 }
 
@@ -144,7 +148,7 @@ func (i *Instance) move(ctx context.Context, t tablespace, to string) (moved boo
 // its successor. The data directory remains usable. It returns where the tablespaces are afterwards. It attempts all of
 // them and joins the errors; a later call completes a move that was interrupted.
 func (i *Instance) SetTablespacesAside(ctx context.Context) (locations []string, err error) {
-	all, err := tablespacesOf(i.PGData())
+	all, err := i.tablespacesOf(i.PGData())
 	for _, t := range all {
 		if private := i.privateDir(DeclaredLocation(t.target)); t.target != private && !i.isShared(t) {
 			moved, moveErr := i.move(ctx, t, private)
@@ -160,7 +164,7 @@ func (i *Instance) SetTablespacesAside(ctx context.Context) (locations []string,
 
 // placeTablespaces moves tablespaces from the private directories to their declared locations where those are free.
 func (i *Instance) placeTablespaces(ctx context.Context) error {
-	all, err := tablespacesOf(i.PGData())
+	all, err := i.tablespacesOf(i.PGData())
 	if err != nil {
 		return err
 	}
@@ -185,7 +189,7 @@ func (i *Instance) placeTablespaces(ctx context.Context) error {
 // RemoveTablespaces deletes the tablespaces of the stopped data directory pgdata, except those that another one
 // shares. It leaves their locations and everything else in them. It attempts all of them and joins the errors.
 func (i *Instance) RemoveTablespaces(ctx context.Context, pgdata string) error {
-	all, err := tablespacesOf(pgdata)
+	all, err := i.tablespacesOf(pgdata)
 	for _, t := range all {
 		if files := t.filesIn(t.target); files != "" && !i.isShared(t) {
 			err = errors.Join(err, i.runAsOwner(ctx, []string{"rm", "-rf", files}))
@@ -248,7 +252,7 @@ func sourceTablespaces(ctx context.Context, from config.Upstream) ([]string, err
 
 // removeStagedTablespaces deletes the private directories of a base backup that did not complete.
 func (i *Instance) removeStagedTablespaces(ctx context.Context) error {
-	list, err := untrusted.ReadFile(i.stagedTablespacesFile())
+	list, err := userfs.Own.ReadFile(i.stagedTablespacesFile())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -256,7 +260,7 @@ func (i *Instance) removeStagedTablespaces(ctx context.Context) error {
 		return err
 	}
 
-	if _, err := os.Lstat(i.PGData()); errors.Is(err, fs.ErrNotExist) {
+	if _, err := userfs.Own.Lstat(i.PGData()); errors.Is(err, fs.ErrNotExist) {
 		dirs := strings.FieldsFunc(string(list), func(r rune) bool { return r == 0 })
 		dirs = slices.DeleteFunc(dirs, func(dir string) bool { return dir != i.privateDir(filepath.Dir(dir)) })
 		err = i.runAsOwner(context.WithoutCancel(ctx), append([]string{"rm", "-rf"}, dirs...)) // may take minutes
@@ -264,5 +268,5 @@ func (i *Instance) removeStagedTablespaces(ctx context.Context) error {
 			return err
 		}
 	}
-	return remove(i.stagedTablespacesFile())
+	return remove(userfs.Own, i.stagedTablespacesFile())
 }

@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // Any client can write to the log by raising an error. A directory named postmaster.pid would prevent every
@@ -33,7 +35,7 @@ func TestCreateTablespaceDirRejectsForgedLog(t *testing.T) {
 		if err := os.WriteFile(i.ServerLog(), []byte(log+c.then), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := i.CreateTablespaceDir(t.Context()); exists(c.dir) != c.made {
+		if _, err := i.CreateTablespaceDir(t.Context()); userfs.Own.Exists(c.dir) != c.made {
 			t.Errorf("%s exists = %t (%v)", c.dir, !c.made, err)
 		}
 	}
@@ -54,8 +56,8 @@ func TestFailedRestoreRemovesReplayedTablespace(t *testing.T) {
 		i.removeRestoredTablespaces(t.Context())); err != nil {
 		t.Fatal(err)
 	}
-	if exists(own+"/PG_15_1") || !exists(own) || !exists(shared+"/PG_15_1") {
+	if userfs.Own.Exists(own+"/PG_15_1") || !userfs.Own.Exists(own) || !userfs.Own.Exists(shared+"/PG_15_1") {
 		t.Errorf("the replayed tablespace exists = %t, its location = %t, the shared one = %t",
-			exists(own+"/PG_15_1"), exists(own), exists(shared+"/PG_15_1"))
+			userfs.Own.Exists(own+"/PG_15_1"), userfs.Own.Exists(own), userfs.Own.Exists(shared+"/PG_15_1"))
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"io"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -55,7 +54,7 @@ type CanceledWaitCounter struct {
 // result is a lower bound. It fails if the log cannot be read; the next call then covers that part too.
 func (c *CanceledWaitCounter) Count(i *Instance) (int, error) {
 	const limit = 8 << 20
-	log, err := untrusted.Open(i.ServerLog())
+	log, err := i.Files().Open(i.ServerLog())
 	if err != nil {
 		return 0, err
 	}

@@ -11,8 +11,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // EndOfWAL finds the end of WAL of an instance that accepts no connections, by reading the records from the
@@ -28,7 +28,7 @@ func (i *Instance) EndOfWAL(ctx context.Context) (model.Position, error) {
 	current := max(control.Timeline, control.MinRecovery.Timeline)
 	newest := current
 	// Find the latest timeline as recovery does. Placeholders have no ancestors and are skipped.
-	for t := current + 1; exists(i.historyFile(t)); t++ {
+	for t := current + 1; i.Files().Exists(i.historyFile(t)); t++ {
 		h, err := i.History(t)
 		if err != nil {
 			return model.Position{}, err
@@ -42,7 +42,7 @@ func (i *Instance) EndOfWAL(ctx context.Context) (model.Position, error) {
 		return model.Position{}, err
 	}
 
-	w := &walReader{dir: filepath.Join(i.PGData(), "pg_wal"), newest: newest, history: history}
+	w := &walReader{files: i.Files(), dir: i.file("pg_wal"), newest: newest, history: history}
 	defer w.close()
 	last, end, err := w.scan(ctx, control.Redo)
 	if err != nil {
@@ -82,6 +82,7 @@ var crcTable = crc32.MakeTable(crc32.Castagnoli)
 
 // walReader reads the WAL of a timeline and its ancestors.
 type walReader struct {
+	files   userfs.Files
 	dir     string
 	newest  model.Timeline
 	history model.TimelineHistory
@@ -244,7 +245,7 @@ func (w *walReader) open(at model.LSN) error {
 		}
 
 		name := fmt.Sprintf("%08X", uint32(t)) + w.segmentName(at)
-		file, err := untrusted.Open(filepath.Join(w.dir, name))
+		file, err := w.files.Open(filepath.Join(w.dir, name))
 		if err == nil {
 			w.file = file
 			w.reached = t
@@ -267,7 +268,7 @@ func (w *walReader) segmentName(at model.LSN) string {
 
 // detectSegmentSize sets w.size from an existing segment.
 func (w *walReader) detectSegmentSize() error {
-	entries, err := untrusted.ReadDir(w.dir)
+	entries, err := w.files.ReadDir(w.dir)
 	if err != nil {
 		return err
 	}

@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/internal/untrusted"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // WALDir returns the directory to which pg_wal links if the instance has a WALRoot.
@@ -26,7 +26,7 @@ func (i *Instance) CheckWALRoot() error {
 	if i.WALRoot == "" {
 		return nil
 	}
-	_, err := os.Stat(i.WALRoot)
+	_, err := userfs.Own.Stat(i.WALRoot)
 	return err
 }
 
@@ -34,15 +34,16 @@ func (i *Instance) CheckWALRoot() error {
 func (i *Instance) makeWALDir() error {
 	parent := filepath.Dir(i.WALDir())
 	for _, dir := range []string{filepath.Dir(parent), parent} { // never WALRoot: its disk may be unmounted
+		//nolint:forbidigo // the daemon's directories
 		if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
 		}
 	}
 
-	if err := os.RemoveAll(i.WALDir()); err != nil {
+	if err := userfs.Own.RemoveAll(i.WALDir()); err != nil {
 		return err
 	}
-	return errors.Join(i.mkdirOwned(i.WALDir()), durable.SyncDirs(i.WALRoot, filepath.Dir(parent), parent))
+	return errors.Join(i.mkdirOwned(i.WALDir()), userfs.Own.SyncDirs(i.WALRoot, filepath.Dir(parent), parent))
 }
 
 // prepareWALDir creates an empty WALDir for j, and returns the arguments that make j write its WAL there, if it can.
@@ -52,8 +53,8 @@ func (i *Instance) prepareWALDir(j job) (args []string, err error) {
 		return nil, nil
 	}
 
-	if err := os.Remove(i.WALDir()); errors.Is(err, unix.ENOTEMPTY) {
-		if err := os.Rename(i.WALDir(), i.WALDir()+".kept-"+rand.Text()[:8]); err != nil {
+	if err := userfs.Own.Remove(i.WALDir()); errors.Is(err, unix.ENOTEMPTY) {
+		if err := userfs.Own.Rename(i.WALDir(), i.WALDir()+".kept-"+rand.Text()[:8]); err != nil {
 			return nil, err
 		}
 	}
@@ -66,10 +67,10 @@ func (i *Instance) prepareWALDir(j job) (args []string, err error) {
 
 // removeStagedWAL deletes the WAL of a staging directory, unless that has become the data directory.
 func (i *Instance) removeStagedWAL() error {
-	if _, err := os.Lstat(i.PGData()); i.WALRoot == "" || !errors.Is(err, fs.ErrNotExist) {
+	if _, err := userfs.Own.Lstat(i.PGData()); i.WALRoot == "" || !errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return errors.Join(i.CheckWALRoot(), os.RemoveAll(i.WALDir()))
+	return errors.Join(i.CheckWALRoot(), userfs.Own.RemoveAll(i.WALDir()))
 }
 
 // placeWAL moves the WAL of the new, stopped data directory dir to WALDir, whose previous content is discarded. It does
@@ -79,83 +80,72 @@ func (i *Instance) placeWAL(ctx context.Context, dir string) error {
 		return nil
 	}
 
-	// PostgreSQL's user owns both directories; os.Root keeps its links from leading the daemon elsewhere.
-	data, err := os.OpenRoot(dir)
-	if err != nil {
-		return err
-	}
-	defer data.Close()
-
-	const (
-		wal   = "pg_wal"
-		moved = "pg_wal.moved"
-	)
-	if info, err := data.Lstat(wal); err == nil && info.IsDir() {
-		if err := i.copyWAL(ctx, data); err != nil {
+	files := i.Files()
+	inside := filepath.Join(dir, "pg_wal")
+	moved := inside + ".moved"
+	if info, err := files.Lstat(inside); err == nil && info.IsDir() {
+		if err := i.makeWALDir(); err != nil {
+			return err
+		}
+		if err := copyDir(ctx, files, inside, i.WALDir(), maxWALDepth); err != nil {
 			return fmt.Errorf("move the WAL to %s: %w", i.WALDir(), err)
 		}
-		if err := data.Rename(wal, moved); err != nil {
+		if err := files.Rename(inside, moved); err != nil {
 			return err
 		}
 	}
-	if _, err := data.Lstat(moved); errors.Is(err, fs.ErrNotExist) {
+	if _, err := files.Lstat(moved); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 
-	if err := data.Symlink(i.WALDir(), wal); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := files.Symlink(i.WALDir(), inside); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	if err := errors.Join(data.Lchown(wal, i.uid, i.gid), durable.SyncDirs(dir)); err != nil {
+	if err := files.SyncDirs(dir); err != nil {
 		return err
 	}
-	return errors.Join(data.RemoveAll(moved), durable.SyncDirs(dir))
+	return errors.Join(files.RemoveAll(moved), files.SyncDirs(dir))
 }
 
-// copyWAL durably copies the files and directories in the pg_wal of data to a new WALDir.
-func (i *Instance) copyWAL(ctx context.Context, data *os.Root) error {
-	if err := i.makeWALDir(); err != nil {
-		return err
-	}
+// maxWALDepth limits the levels of directories in pg_wal, whose listings copyDir holds at once. PostgreSQL uses two.
+const maxWALDepth = 4
 
-	from, err := data.OpenRoot("pg_wal")
+// copyDir durably copies the files and directories in from to the directory to, which it creates if that is missing.
+func copyDir(ctx context.Context, files userfs.Files, from, to string, depth int) error {
+	if depth == 0 {
+		return fmt.Errorf("the depth of %s is %w", from, untrusted.ErrTooLarge)
+	}
+	entries, err := files.ReadDir(from)
 	if err != nil {
 		return err
 	}
-	defer from.Close()
-	to, err := os.OpenRoot(i.WALDir())
-	if err != nil {
+	if err := files.Mkdir(to); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	defer to.Close()
 
-	var dirs []string
-	err = untrusted.Walk(from, ".", func(name string, entry fs.DirEntry, err error) error {
+	for _, entry := range entries {
+		source := filepath.Join(from, entry.Name())
+		target := filepath.Join(to, entry.Name())
+		if entry.IsDir() {
+			err = copyDir(ctx, files, source, target, depth-1)
+		} else {
+			err = copyFile(files, source, target)
+		}
 		if err := errors.Join(err, ctx.Err()); err != nil {
 			return err
 		}
-
-		if entry.IsDir() {
-			dirs = append(dirs, filepath.Join(i.WALDir(), name))
-			err = to.MkdirAll(name, 0o700)
-		} else {
-			err = copyBetween(from, to, name)
-		}
-		return errors.Join(err, to.Lchown(name, i.uid, i.gid))
-	})
-	return errors.Join(err, durable.SyncDirs(dirs...))
+	}
+	return files.SyncDirs(to)
 }
 
-func copyBetween(from, to *os.Root, name string) error {
-	in, err := from.OpenFile(name, os.O_RDONLY|unix.O_NONBLOCK, 0) // a FIFO must not block
+func copyFile(files userfs.Files, from, to string) error {
+	in, err := files.Open(from)
 	if err != nil {
 		return err
 	}
 	defer in.Close()
-	if info, err := in.Stat(); err != nil || !info.Mode().IsRegular() {
-		return errors.Join(err, fmt.Errorf("%s is not a regular file", name))
-	}
 
-	out, err := to.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	out, err := files.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
@@ -170,9 +160,9 @@ func (i *Instance) RemoveWAL() error {
 		return err
 	}
 
-	dirs, err := untrusted.Glob(i.WALDir() + "*")
+	dirs, err := userfs.Own.Glob(i.WALDir() + "*")
 	for _, dir := range dirs {
-		err = errors.Join(err, os.RemoveAll(dir))
+		err = errors.Join(err, userfs.Own.RemoveAll(dir))
 	}
 	return err
 }
@@ -180,7 +170,7 @@ func (i *Instance) RemoveWAL() error {
 // probeWALDisk is the part of checkDisk that concerns WALRoot.
 func (i *Instance) probeWALDisk(shared *DiskProbes, wasFull bool) error {
 	dir := filepath.Dir(i.WALDir())
-	if err := i.CheckWALRoot(); err != nil || i.WALRoot == "" || !exists(dir) {
+	if err := i.CheckWALRoot(); err != nil || i.WALRoot == "" || !userfs.Own.Exists(dir) {
 		return err
 	}
 	return errors.Join(shared.write(dir), checkFreeSpace(i.WALRoot, wasFull))

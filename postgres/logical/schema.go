@@ -39,6 +39,7 @@ func (s schemaCopy) run(ctx context.Context, c *session, tool string, args ...st
 		var caFile string
 		if ca := c.server.Login.CA; len(ca) > 0 {
 			caFile = s.path("ca.crt")
+			//nolint:forbidigo // in a job of the cluster's OS user
 			if err := os.WriteFile(caFile, ca, 0o600); err != nil {
 				return nil, err
 			}
@@ -207,6 +208,8 @@ func portable(line string) string {
 }
 
 // editLines copies a file, and replaces each line including its newline.
+//
+//nolint:forbidigo // in a job of the cluster's OS user
 func editLines(from, to string, edit func(string) string) error {
 	in, err := os.Open(from)
 	if err != nil {

@@ -15,10 +15,11 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
-	"github.com/pgctl/pgctl/internal/untrusted"
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/system/process"
 	"github.com/pgctl/pgctl/system/systemd"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 const (
@@ -65,7 +66,7 @@ type Host struct {
 
 // Ports returns the ports of the processes that have a directory, whether or not they are running.
 func (h Host) Ports() []int {
-	entries, _ := untrusted.ReadDir(h.RunDir) // an unreadable directory has no usable poolers
+	entries, _ := userfs.Own.ReadDir(h.RunDir) // an unreadable directory has no usable poolers
 	var ports []int
 	for _, e := range entries {
 		if port, err := strconv.Atoi(e.Name()); err == nil && e.IsDir() {
@@ -77,7 +78,7 @@ func (h Host) Ports() []int {
 
 // Process is the PgBouncer on one port. It outlives the daemon, and is found again by its Unix socket.
 //
-// The directory belongs to the unprivileged user. The daemon follows no link in it and trusts no content.
+// The directory belongs to the unprivileged user. The daemon accesses it as that user and trusts no content.
 //
 // Commands on the admin console return ErrNotRunning if nothing listens, and time out after three seconds. Each file is
 // replaced atomically, but a method that writes several may fail after only some of them.
@@ -131,16 +132,7 @@ func (p Process) WriteFile(name string, text []byte) error {
 
 // ReadFile returns a file in the process's directory, or nil if it cannot be read.
 func (p Process) ReadFile(name string) []byte {
-	file, err := os.OpenFile(filepath.Join(p.dir(), name), os.O_RDONLY|syscall.O_NONBLOCK|syscall.O_NOFOLLOW, 0)
-	if err != nil {
-		return nil
-	}
-	defer file.Close()
-
-	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() {
-		return nil
-	}
-	text, err := untrusted.ReadPrefix(file, maxFileSize)
+	text, err := userfs.OwnerOf(p.dir()).ReadFilePrefix(filepath.Join(p.dir(), name), maxFileSize)
 	if err != nil {
 		return nil
 	}
@@ -162,11 +154,14 @@ func (p Process) write(files map[string][]byte) (changed bool, err error) {
 
 // isForeign reports whether a file was written for the user of another cluster, which had the port before.
 func (p Process) isForeign(name string) bool {
-	var stat syscall.Stat_t
-	if !p.Units || syscall.Lstat(filepath.Join(p.dir(), name), &stat) != nil {
+	if !p.Units {
 		return false
 	}
-	owner := model.OSUser(stat.Uid)
+	info, err := userfs.OwnerOf(p.dir()).Lstat(filepath.Join(p.dir(), name))
+	if err != nil {
+		return false
+	}
+	owner := model.OSUser(info.Sys().(*syscall.Stat_t).Uid)
 	return owner != p.User && (owner.Valid() || p.User != 0)
 }
 
@@ -175,28 +170,23 @@ func (p Process) replace(name string, text []byte) error {
 	if err != nil {
 		return err
 	}
-
-	err = errors.Join(os.MkdirAll(p.dir(), 0o700), os.Chmod(p.RunDir, 0o755))
-	if err == nil && owner != nil {
-		err = os.Lchown(p.dir(), int(owner.Uid), int(owner.Gid))
-	}
-	if err != nil {
+	if err := p.makeDir(owner); err != nil {
 		return err
 	}
 
-	path := filepath.Join(p.dir(), name)
-	_ = os.Remove(path + ".new") // left by a daemon that was killed
-	file, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
+	options := durable.Options{TempSuffix: ".new", SkipFileSync: true, SkipDirSync: true}
+	return userfs.As(owner).WriteFile(filepath.Join(p.dir(), name), text, options)
+}
+
+// makeDir creates the process's directory, or takes it over from the cluster that had the port before.
+//
+//nolint:forbidigo // RunDir is the daemon's
+func (p Process) makeDir(owner *syscall.Credential) error {
+	err := errors.Join(os.MkdirAll(p.dir(), 0o700), os.Chmod(p.RunDir, 0o755))
+	if err != nil || owner == nil {
 		return err
 	}
-	if _, err = file.Write(text); err == nil && owner != nil {
-		err = file.Chown(int(owner.Uid), int(owner.Gid))
-	}
-	if err := errors.Join(err, file.Close()); err != nil {
-		return err
-	}
-	return os.Rename(path+".new", path)
+	return errors.Join(os.Lchown(p.dir(), int(owner.Uid), int(owner.Gid)), os.Chmod(p.dir(), 0o700))
 }
 
 // Start starts PgBouncer and waits until its admin console answers. name identifies its systemd unit. It returns
@@ -268,5 +258,5 @@ func (p Process) Remove(ctx context.Context) error {
 	if err := p.Stop(ctx); err != nil {
 		return err
 	}
-	return os.RemoveAll(p.dir())
+	return userfs.Own.RemoveAll(p.dir())
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // Connect opens a superuser's session on a primary.
@@ -53,10 +54,12 @@ const lossesSQL = `
 
 // Inspect returns the part of the report that needs no rehearsal. It fails with model.CodeRefused if the upgrade would.
 // plugins are the output plugins that the new version permits; nil means all.
-func Inspect(ctx context.Context, connect Connect, plugins []string) (r model.UpgradeReport, err error) {
+func Inspect(
+	ctx context.Context, connect Connect, files userfs.Files, plugins []string,
+) (r model.UpgradeReport, err error) {
 	err = withSession(ctx, connect, "postgres", func(conn *pgx.Conn) error {
 		obstacles, err := queryStrings(ctx, conn, obstaclesSQL, plugins)
-		crowded, sizeErr := crowdedTablespaces(ctx, conn)
+		crowded, sizeErr := crowdedTablespaces(ctx, conn, files)
 		obstacles = append(obstacles, crowded...)
 		err = cmp.Or(err, sizeErr)
 		if len(obstacles) > 0 {

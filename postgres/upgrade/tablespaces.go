@@ -7,13 +7,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"syscall"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // separateTablespaces moves the upgraded tablespaces into the private directories of the new incarnation. pg_upgrade
@@ -56,22 +56,22 @@ func (j *job) separate(link string, major int) error {
 
 // crowdedTablespaces describes those whose file system on this host has no room for a second copy. An upgrade keeps the
 // old files of the standbys, and of a primary without one.
-func crowdedTablespaces(ctx context.Context, conn *pgx.Conn) (obstacles []string, err error) {
+func crowdedTablespaces(ctx context.Context, conn *pgx.Conn, files userfs.Files) (obstacles []string, err error) {
 	var name, location string
 	var size int64
-	needed := map[syscall.Fsid]int64{}
+	needed := map[[2]int32]int64{}
 	rows, _ := conn.Query(ctx, `select spcname::text, pg_tablespace_location(oid), pg_tablespace_size(oid)
 		from pg_tablespace where oid >= 16384`)
 	_, err = pgx.ForEachRow(rows, []any{&name, &location, &size}, func() error {
-		var disk syscall.Statfs_t
-		if syscall.Statfs(location, &disk) != nil || disk.Blocks == 0 {
+		space, err := files.Space(location)
+		if err != nil || space.Total == 0 {
 			return nil //nolint:nilerr // the daemon may lack access, and some network file systems report no size
 		}
 
-		needed[disk.Fsid] += size + size/10
-		if free := int64(disk.Bavail) * disk.Bsize; free < needed[disk.Fsid] {
+		needed[space.ID] += size + size/10
+		if space.Free < needed[space.ID] {
 			obstacles = append(obstacles, fmt.Sprintf("the disk of tablespace %q has %s free, and a second copy needs %s",
-				name, model.FormatBytes(free), model.FormatBytes(needed[disk.Fsid])))
+				name, model.FormatBytes(space.Free), model.FormatBytes(needed[space.ID])))
 		}
 		return nil
 	})

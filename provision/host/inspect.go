@@ -14,11 +14,10 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/pooler"
+	"github.com/pgctl/pgctl/system/userfs"
 	"github.com/pgctl/pgctl/system/volume"
 )
 
@@ -117,9 +116,8 @@ func freeBytes(dir string) (uint64, error) {
 	for !exists(dir) && filepath.Dir(dir) != dir {
 		dir = filepath.Dir(dir)
 	}
-	var stat unix.Statfs_t
-	err := unix.Statfs(dir, &stat)
-	return stat.Bavail * uint64(stat.Bsize), err
+	space, err := userfs.Own.Space(dir)
+	return uint64(space.Free), err
 }
 
 // parseUnits parses the output of `systemctl show`: key=value lines, with a blank line between units.

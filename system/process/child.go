@@ -164,6 +164,7 @@ func serve[Request, Update any](
 	ctx context.Context, argument string, input io.Reader, output io.Writer, work Work[Request, Update],
 ) error {
 	if strings.HasPrefix(argument, "/") {
+		//nolint:forbidigo // in the child
 		file, err := os.Open(argument) // until the process exits
 		if err != nil {
 			return err

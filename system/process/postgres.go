@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
-	"github.com/pgctl/pgctl/internal/untrusted"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // parsePIDFile returns the PID and the status (starting, ready, standby or stopping) in a postmaster.pid. The
@@ -60,7 +60,8 @@ func isPostmaster(pid int, dir string) bool {
 }
 
 // readStart returns the first 4 kB of a file. PostgreSQL's OS user can replace postmaster.pid with a pipe or a link to
-// a device, which must not block the daemon.
+// a device, which must not block the daemon. It does not act as that user, who could then hide a running postmaster
+// with chmod.
 func readStart(path string) ([]byte, error) {
 	fd, err := syscall.Open(path, syscall.O_RDONLY|syscall.O_NONBLOCK|syscall.O_NOFOLLOW|syscall.O_CLOEXEC, 0)
 	if err != nil {
@@ -86,7 +87,7 @@ func readFile(path string) ([]byte, error) {
 
 // Environment returns the initial environment of a process as name=value pairs, or nil if it cannot be read.
 func (Local) Environment(pid int) []string {
-	text, err := untrusted.ReadFilePrefix("/proc/"+strconv.Itoa(pid)+"/environ", 128<<10)
+	text, err := userfs.Own.ReadFilePrefix("/proc/"+strconv.Itoa(pid)+"/environ", 128<<10)
 	if err != nil || len(text) == 0 {
 		return nil
 	}
@@ -210,7 +211,7 @@ func processTree(dir string, sessions map[int]bool) ([]stat, error) {
 }
 
 func listProcesses() ([]stat, error) {
-	names, err := untrusted.Glob("/proc/[1-9]*")
+	names, err := userfs.Own.Glob("/proc/[1-9]*")
 	if err != nil {
 		return nil, fmt.Errorf("list processes: %w", err)
 	}
@@ -359,7 +360,7 @@ func children(parent int) (found []stat) {
 // CONFIG_PROC_CHILDREN, it falls back to a much slower scan of all processes.
 func ChildPIDs(parent int) (pids []int) {
 	pid := strconv.Itoa(parent)
-	text, err := untrusted.ReadFile("/proc/" + pid + "/task/" + pid + "/children")
+	text, err := userfs.Own.ReadFile("/proc/" + pid + "/task/" + pid + "/children")
 	if err != nil {
 		all, _ := listProcesses() // empty without /proc
 		for _, s := range all {
@@ -379,7 +380,7 @@ func ChildPIDs(parent int) (pids []int) {
 
 // title returns the current command line of a process, or "" if it has exited.
 func title(pid int) string {
-	text, err := untrusted.ReadFilePrefix("/proc/"+strconv.Itoa(pid)+"/cmdline", 4<<10)
+	text, err := userfs.Own.ReadFilePrefix("/proc/"+strconv.Itoa(pid)+"/cmdline", 4<<10)
 	if err != nil {
 		return ""
 	}
@@ -408,7 +409,7 @@ func (l Local) Progress(dir string) (bytes uint64) {
 
 // ioBytes returns the sum of rchar and wchar in /proc/PID/io, or 0 if the process has exited.
 func ioBytes(pid int) (bytes uint64) {
-	counters, err := untrusted.ReadFile("/proc/" + strconv.Itoa(pid) + "/io")
+	counters, err := userfs.Own.ReadFile("/proc/" + strconv.Itoa(pid) + "/io")
 	if err != nil {
 		return 0
 	}

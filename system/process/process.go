@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // Local manages processes on this host. A process is identified by its PID and its start time in clock ticks
@@ -56,17 +58,18 @@ func (l Local) Start(
 	return s.pid, s.started, cmd.Process.Release()
 }
 
-// OpenLog opens or creates a log file for appending, without following a symbolic link. If credential is not
-// nil, its user becomes the owner. It fails with syscall.ELOOP for a link.
+// OpenLog opens or creates a log file for appending, as the user of credential. A file that this user cannot write,
+// such as one that root has put in its place, is renamed to NAME.unwritable. It fails like userfs.Files.OpenFile.
 func OpenLog(path string, credential *syscall.Credential) (*os.File, error) {
-	out, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE|syscall.O_NOFOLLOW, 0o640)
+	const flags = os.O_WRONLY | os.O_APPEND | os.O_CREATE
+	files := userfs.As(credential)
+
+	out, err := files.OpenFile(path, flags, 0o640)
+	if errors.Is(err, os.ErrPermission) && files.Rename(path, path+".unwritable") == nil {
+		out, err = files.OpenFile(path, flags, 0o640)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("open log file: %w", err)
-	}
-	if credential != nil {
-		if err := out.Chown(int(credential.Uid), int(credential.Gid)); err != nil {
-			return nil, errors.Join(fmt.Errorf("change owner of log file: %w", err), out.Close())
-		}
 	}
 	return out, nil
 }

@@ -18,6 +18,7 @@ func DialSocket(ctx context.Context, path string) (net.Conn, error) {
 		return nil, &net.OpError{Op: "dial", Net: "unix", Addr: address, Err: os.NewSyscallError(call, err)}
 	}
 
+	//nolint:forbidigo // the user can replace only the last component
 	fd, err := unix.Open(path, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return fail("open", err)

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // LoopReserve is the number of bytes that volumes leave free in a Loop pool, whose file system may also hold the Raft
@@ -45,12 +46,12 @@ func (l loopFile) allocate(_ context.Context, size int64, create bool) (_ int64,
 	defer func() { err = errors.Join(err, f.Close()) }()
 
 	var stat unix.Stat_t
-	free, err := freeSpace(l.dir)
+	space, err := userfs.Own.Space(l.dir)
 	if err := errors.Join(err, unix.Fstat(int(f.Fd()), &stat)); err != nil {
 		return 0, err
 	}
 	size = max(size, stat.Size)
-	free = max(free-LoopReserve, 0)
+	free := max(space.Free-LoopReserve, 0)
 	if needed := size - stat.Blocks*512; needed > free {
 		return 0, shortage{needed, free}
 	}
@@ -134,7 +135,7 @@ func (l loopFile) inspect(number uint64) (int64, error) {
 // fill allocates the holes in the file if the pool has room. The volume is usable without that, so a failure only
 // leaves it to the next call.
 func (l loopFile) fill(size, holes int64) {
-	if free, err := freeSpace(l.dir); err != nil || free-LoopReserve < holes {
+	if space, err := userfs.Own.Space(l.dir); err != nil || space.Free-LoopReserve < holes {
 		return
 	}
 	if f, err := os.OpenFile(l.path(), os.O_RDWR, 0); err == nil {

@@ -24,6 +24,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 const (
@@ -261,8 +262,8 @@ func (s *Store) Grow(ctx context.Context, v *Volume, size int64) error {
 // Used returns the bytes of a mounted volume that are not available for files. It returns fs.ErrNotExist if the volume
 // is not mounted.
 func (s *Store) Used(v *Volume) (int64, error) {
-	free, err := freeSpace(Root(s.DataDir, v.Name))
-	return max(v.Size-free, 0), err
+	space, err := userfs.Own.Space(Root(s.DataDir, v.Name))
+	return max(v.Size-space.Free, 0), err
 }
 
 // Remove unmounts and deletes a volume. A Formatted one must be mounted and have no files, not even its Root;
@@ -302,15 +303,6 @@ func (s *Store) Remove(ctx context.Context, v *Volume) error {
 		return err
 	}
 	return errors.Join(os.Remove(s.Record(v.Name)), durable.SyncDirs(filepath.Dir(dir)))
-}
-
-// freeSpace returns the bytes available to unprivileged users on the file system of dir.
-func freeSpace(dir string) (int64, error) {
-	var disk unix.Statfs_t
-	if err := unix.Statfs(dir, &disk); err != nil {
-		return 0, &fs.PathError{Op: "statfs", Path: dir, Err: err}
-	}
-	return int64(disk.Bavail) * disk.Frsize, nil
 }
 
 // sysfs returns the path of a file in the directory of a block device.

@@ -248,7 +248,7 @@ func (s testServer) testUnused() {
 		create unique index on big (u) with (fillfactor = 10); create index on child (idle) with (fillfactor = 10);
 		create index clustered on big (c) with (fillfactor = 10); alter table big cluster on clustered;
 		create index small on big (e)`, "select from only big where used = 1", flush)
-	if birthTime(s.pg.PGData()).IsZero() {
+	if s.pg.Files().BirthTime(s.pg.PGData()).IsZero() {
 		s.wantUnchecked(s.advise(15*day), "does not tell when")
 		return
 	}

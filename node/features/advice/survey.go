@@ -11,7 +11,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/internal/share"
@@ -202,7 +201,7 @@ func (db *database) examine(ctx context.Context, pg *control.Instance, standby b
 	}
 	defer conn.Close(ctx)
 
-	db.fail(db.readIndexes(ctx, conn, pg.PGData(), room), partIndexes)
+	db.fail(db.readIndexes(ctx, conn, pg, room), partIndexes)
 	if !standby {
 		db.Tables, err = query[table](ctx, conn, tablesSQL)
 		if err == nil && !db.Counting {
@@ -213,7 +212,7 @@ func (db *database) examine(ctx context.Context, pg *control.Instance, standby b
 	}
 }
 
-func (db *database) readIndexes(ctx context.Context, conn *pgx.Conn, dataDir string, room int) error {
+func (db *database) readIndexes(ctx context.Context, conn *pgx.Conn, pg *control.Instance, room int) error {
 	all, err := query[index](ctx, conn, indexesSQL, room+1)
 	if err != nil {
 		return err
@@ -245,7 +244,8 @@ func (db *database) readIndexes(ctx context.Context, conn *pgx.Conn, dataDir str
 	for _, i := range all[:min(len(all), room)] {
 		i.Abandoned = slices.Contains(invalid, row{i.OID}) && !slices.Contains(busy, row{i.OID})
 		if i.Idle && filepath.IsLocal(i.Path) {
-			i.Created = birthTime(filepath.Join(dataDir, i.Path))
+			// PostgreSQL does not record when an index was created. A rebuild makes a new file.
+			i.Created = pg.Files().BirthTime(filepath.Join(pg.PGData(), i.Path))
 		}
 		db.Indexes = append(db.Indexes, i)
 	}
@@ -253,16 +253,6 @@ func (db *database) readIndexes(ctx context.Context, conn *pgx.Conn, dataDir str
 		return fmt.Errorf("only %d suspicious indexes of an instance are examined", maxIndexes)
 	}
 	return nil
-}
-
-// birthTime stands in for the creation time of an index, which PostgreSQL does not record. A rebuild makes a new file.
-func birthTime(path string) time.Time {
-	var stat unix.Statx_t
-	err := unix.Statx(unix.AT_FDCWD, path, unix.AT_SYMLINK_NOFOLLOW, unix.STATX_BTIME, &stat)
-	if err != nil || stat.Mask&unix.STATX_BTIME == 0 || stat.Btime.Sec == 0 {
-		return time.Time{}
-	}
-	return time.Unix(stat.Btime.Sec, int64(stat.Btime.Nsec))
 }
 
 func (db *database) readSequences(ctx context.Context, conn *pgx.Conn) error {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -20,6 +19,7 @@ import (
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 const (
@@ -270,7 +270,7 @@ func (p *drainPass) drain(ctx context.Context, o control.Outbox) error {
 		return nil
 	}
 	if !spec.ArchivesWAL() { // the plan that removed the archive has said so
-		return os.RemoveAll(o.Path)
+		return userfs.Own.RemoveAll(o.Path)
 	}
 
 	outbox := archive.Outbox{
@@ -278,7 +278,7 @@ func (p *drainPass) drain(ctx context.Context, o control.Outbox) error {
 		Primary: l.Primary != "" && strings.HasPrefix(string(o.Incarnation), string(l.Primary)),
 	}
 	needed := p.cluster.NeedsWAL() || p.cluster.WasReplaced(l.Primary)
-	before, _ := outbox.Segments() // the job reports an error
+	before, _ := outbox.Segments(o.Files()) // the job reports an error
 	w := p.entry(o.UID, nil)
 	w.Files = len(before)
 	w.Dir = o.Path
@@ -287,12 +287,12 @@ func (p *drainPass) drain(ctx context.Context, o control.Outbox) error {
 	}
 
 	timedOut, err := p.push(ctx, o, spec, outbox)
-	after, listErr := outbox.Segments()
+	after, listErr := outbox.Segments(o.Files())
 	if timedOut && len(after) < len(before) {
 		err = nil
 	}
 	if len(after) == 0 && listErr == nil {
-		_ = os.Remove(o.Path) // fails if the instance is filling it again
+		_ = userfs.Own.Remove(o.Path) // fails if the instance is filling it again
 		return err
 	}
 
@@ -310,7 +310,7 @@ func (p *drainPass) push(
 	ctx context.Context, o control.Outbox, spec model.ClusterSpec, outbox archive.Outbox,
 ) (timedOut bool, err error) {
 	limit := errors.New("timed out waiting for the archive")
-	timeout := drainTimeout + time.Duration(control.SegmentSize(o.Path)/slowestRate)*time.Second
+	timeout := drainTimeout + time.Duration(o.SegmentSize(o.Path)/slowestRate)*time.Second
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, limit)
 	defer cancel()
 
@@ -413,7 +413,7 @@ func (p *drainPass) surveyUpTo(
 	if err != nil {
 		return series, err
 	}
-	size := control.SegmentSize(filepath.Join(pg.PGData(), "pg_wal"))
+	size := pg.SegmentSize(filepath.Join(pg.PGData(), "pg_wal"))
 	if size == 0 {
 		return series, errors.New("pg_wal has no segment")
 	}

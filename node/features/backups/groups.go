@@ -16,6 +16,7 @@ import (
 // third cluster.
 func sourceGroups(origin *model.Origin, postgres string) []uint32 {
 	var stat syscall.Stat_t
+	//nolint:forbidigo // takes only the group, and does not follow a link at dir
 	switch dir := filepath.Join(origin.Repository.URL, origin.Clone.Cluster); {
 	case !filepath.IsAbs(origin.Repository.URL) && !filepath.IsAbs(origin.Fallback.URL):
 	case origin.External && syscall.Lstat(dir, &stat) == nil && stat.Gid != 0:

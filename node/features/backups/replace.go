@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // The peer RPCs that [Agent.ServeStopped] and [Agent.ServeDeleted] answer.
@@ -248,7 +248,7 @@ func (a *Agent) ServeDeleted(_ context.Context, _ string, i model.Instance) (boo
 	if err != nil {
 		return false, err
 	}
-	_, before := os.Lstat(pg.Dir()) // in this order, because it may be renamed meanwhile
-	_, after := os.Lstat(pg.Dir() + model.ReplacedSuffix)
+	_, before := userfs.Own.Lstat(pg.Dir()) // in this order, because it may be renamed meanwhile
+	_, after := userfs.Own.Lstat(pg.Dir() + model.ReplacedSuffix)
 	return errors.Is(before, fs.ErrNotExist) && errors.Is(after, fs.ErrNotExist), nil
 }

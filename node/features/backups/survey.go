@@ -5,14 +5,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/internal/backoff"
 	"github.com/pgctl/pgctl/internal/clock"
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/archive"
@@ -59,7 +57,7 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 	}
 
 	var accessChanged int64
-	if info, err := os.Lstat(w.pg.RepositoryFile(w.repository.Name)); err == nil {
+	if info, err := w.pg.Files().Lstat(w.pg.RepositoryFile(w.repository.Name)); err == nil {
 		accessChanged = info.ModTime().UnixNano()
 	}
 	w.named = w.namedAsDamaged()
@@ -70,7 +68,7 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 		return nil
 	}
 
-	through, err := archive.ArchivedThrough(w.pg.PGData(), w.written, int64(w.segmentSize))
+	through, err := archive.ArchivedThrough(w.pg.Files(), w.pg.PGData(), w.written, int64(w.segmentSize))
 	if err != nil {
 		return err
 	}
@@ -188,7 +186,7 @@ func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through mo
 // survey runs a survey as the cluster's user.
 func (w *watcher) survey(ctx context.Context, s backup.Survey) (model.Series, error) {
 	var access backup.Access
-	text, err := untrusted.ReadFile(w.pg.RepositoryFile(w.repository.Name))
+	text, err := w.pg.Files().ReadFile(w.pg.RepositoryFile(w.repository.Name))
 	if wanted := w.repository.Spec.Repository; err != nil || json.Unmarshal(text, &access) != nil ||
 		access.URL != wanted.URL || access.Endpoint != wanted.Endpoint {
 		return model.Series{}, model.Errorf(model.CodeUnavailable, "the daemon has not provided access to the repository")

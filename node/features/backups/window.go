@@ -14,13 +14,13 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/clock"
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 const (
@@ -400,6 +400,7 @@ func (w *watcher) remember() {
 	if w.archived != w.remembered {
 		path, series := w.memoFile()
 		text, _ := json.Marshal(memo{series, w.archived})
+		//nolint:forbidigo // RuntimeDir is the daemon's
 		_ = os.WriteFile(path, text, 0o600)
 		w.remembered = w.archived
 	}
@@ -408,7 +409,7 @@ func (w *watcher) remember() {
 func (w *watcher) recall() model.RecoveryPoint {
 	var m memo
 	path, series := w.memoFile()
-	if text, err := untrusted.ReadFile(path); err != nil || json.Unmarshal(text, &m) != nil || m.Series != series {
+	if text, err := userfs.Own.ReadFile(path); err != nil || json.Unmarshal(text, &m) != nil || m.Series != series {
 		return model.RecoveryPoint{}
 	}
 	return m.Archived

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // measureInterval is a little less than the minute after which the host's record is reviewed.
@@ -73,13 +74,9 @@ func isClose(old, space model.PoolSpace) bool {
 
 func distance(a, b int64) int64 { return max(a-b, b-a) }
 
-// DirectorySpace returns the size of the file system that holds dir, without the blocks that are reserved for root. Its
-// error is the bare errno of statfs(2).
+// DirectorySpace returns the size of the file system that holds dir, without the blocks that are reserved for root. It
+// fails like userfs.Files.Space.
 func DirectorySpace(dir string) (model.PoolSpace, error) {
-	var stat unix.Statfs_t
-	if err := unix.Statfs(dir, &stat); err != nil {
-		return model.PoolSpace{}, err
-	}
-	used := stat.Blocks - stat.Bfree
-	return model.PoolSpace{Total: int64(used+stat.Bavail) * stat.Frsize, Free: int64(stat.Bavail) * stat.Frsize}, nil
+	space, err := userfs.Own.Space(dir)
+	return model.PoolSpace{Total: space.Used + space.Free, Free: space.Free}, err
 }

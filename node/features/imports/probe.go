@@ -5,10 +5,10 @@ import (
 	"os"
 	"os/exec"
 	"strings"
-	"syscall"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/source"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // MethodProbe is the peer RPC that Prober.Probe serves.
@@ -56,13 +56,12 @@ func (p Prober) Probe(ctx context.Context, _ string, request ProbeRequest) (out 
 	version, _ := exec.CommandContext(ctx, "getconf", "GNU_LIBC_VERSION").Output() // other C libraries have none
 	out.CLibrary = strings.TrimPrefix(strings.TrimSpace(string(version)), "glibc ")
 	for _, location := range request.Tablespaces {
-		if _, err := os.Stat(location); os.IsNotExist(err) {
+		if _, err := userfs.Own.Stat(location); os.IsNotExist(err) {
 			out.MissingTablespaces = append(out.MissingTablespaces, location)
 		}
 	}
 
-	var disk syscall.Statfs_t
-	err = syscall.Statfs(p.DataDir, &disk)
-	out.FreeBytes = int64(disk.Bavail) * disk.Bsize
+	space, err := userfs.Own.Space(p.DataDir)
+	out.FreeBytes = space.Free
 	return out, err
 }

@@ -14,10 +14,10 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/durable"
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // Settings that enable the export. Their values are JSON strings with a URL; "off" disables the export.
@@ -109,7 +109,7 @@ type export struct {
 // open continues the export to a destination from the saved positions.
 func (e *Exporter) open(key service.Key) service.Step {
 	x := &export{Exporter: e, key: key.Name}
-	if text, err := untrusted.ReadFile(x.positionFile()); err == nil && json.Unmarshal(text, &x.positions) != nil {
+	if text, err := userfs.Own.ReadFile(x.positionFile()); err == nil && json.Unmarshal(text, &x.positions) != nil {
 		x.positions = nil
 		x.warnf("logs.export.repeated", "%s is damaged; the logs are sent again", x.positionFile())
 	}
@@ -232,7 +232,7 @@ func (e *export) save() error {
 	if err != nil {
 		return fmt.Errorf("save the position: %w", err)
 	}
-	if err := durable.WriteFile(e.positionFile(), text); err != nil {
+	if err := userfs.Own.WriteFile(e.positionFile(), text, durable.Options{}); err != nil {
 		return fmt.Errorf("save the position: %w", err)
 	}
 	e.saved = e.positions

@@ -7,9 +7,10 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 
 	"github.com/pgctl/pgctl/internal/untrusted"
-	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 const headSize = 1024
@@ -29,7 +30,7 @@ type segment struct {
 }
 
 func openSegment(path string) (segment, error) {
-	file, err := control.OpenLog(path)
+	file, err := userfs.OwnerOf(filepath.Dir(path)).Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return segment{}, nil
 	}

@@ -12,7 +12,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,6 +21,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/config"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // exportedEntry is an entry with its origin. It is the format of the HTTP export.
@@ -55,7 +55,7 @@ func sendHTTP(ctx context.Context, to *url.URL, authFile string, entries []expor
 		return err
 	}
 	request.Header.Set("Content-Type", "application/x-ndjson")
-	if _, err := os.Stat(authFile); err == nil {
+	if _, err := userfs.Own.Stat(authFile); err == nil {
 		value, err := config.ReadKeyFile(authFile, SettingHTTP)
 		if err != nil {
 			return err

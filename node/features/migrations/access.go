@@ -9,7 +9,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/logical"
@@ -127,7 +126,7 @@ func (t *task) server(ctx context.Context, s side, passwords map[string]string) 
 	if s.cluster != nil {
 		at.Addresses = []model.Address{t.address(s, s.primary())}
 		at.Login = source.Login{User: config.MigrationRole, Password: passwords[config.MigrationRole], SSLMode: "verify-ca"}
-		at.Login.CA, err = untrusted.ReadFile(t.pg.TLS().CA)
+		at.Login.CA, err = t.pg.Files().ReadFile(t.pg.TLS().CA)
 	} else if t.migration.Kind == model.MigrationImport { // otherwise it is a follower that has been purged
 		at.Addresses, _ = t.cluster.Spec.Import.Source().Addresses() // the manifest was valid
 		at.Login, err = t.SourceLogin(ctx, t.cluster)

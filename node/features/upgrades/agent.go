@@ -139,7 +139,7 @@ func (a *Agent) work(
 ) (report model.UpgradeReport, err error) {
 	switch u := c.Status.Upgrade; {
 	case u.In(model.UpgradeChecking):
-		return upgrade.Inspect(ctx, pg.Connect, a.permittedPlugins(u))
+		return upgrade.Inspect(ctx, pg.Connect, pg.Files(), a.permittedPlugins(u))
 	case u.In(model.UpgradeRehearsing):
 		return a.rehearse(ctx, pg, c)
 	case u.In(model.UpgradePreparing):
@@ -149,7 +149,7 @@ func (a *Agent) work(
 		if err != nil {
 			return report, err
 		}
-		return upgrade.Inspect(ctx, pg.Connect, a.permittedPlugins(u))
+		return upgrade.Inspect(ctx, pg.Connect, pg.Files(), a.permittedPlugins(u))
 	case u.In(model.UpgradeAnalyzing):
 		return report, upgrade.Analyze(ctx, pg.Connect, u.To)
 	}

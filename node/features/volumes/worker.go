@@ -267,6 +267,7 @@ func (w *worker) grow(ctx context.Context, s *volumeState, caughtUp bool) error 
 // fileBytes returns the total size of the files below dirs that can be read.
 func fileBytes(ctx context.Context, dirs []string) (total int64) {
 	for _, dir := range dirs {
+		//nolint:forbidigo // dir is the daemon's, and no link leads out of a root
 		root, err := os.OpenRoot(dir)
 		if err != nil {
 			continue

@@ -1,0 +1,148 @@
+package userfs
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/untrusted"
+)
+
+// Stat describes the file to which path leads.
+func (f Files) Stat(path string) (fs.FileInfo, error) { return f.stat(path, 0, os.Stat) }
+
+// Lstat is like Stat, but describes a link at path itself.
+func (f Files) Lstat(path string) (fs.FileInfo, error) {
+	return f.stat(path, unix.O_NOFOLLOW, os.Lstat)
+}
+
+// Exists reports whether Lstat succeeds.
+func (f Files) Exists(path string) bool {
+	_, err := f.Lstat(path)
+	return err == nil
+}
+
+func (f Files) stat(path string, flags int, byName func(string) (fs.FileInfo, error)) (info fs.FileInfo, err error) {
+	if f == Own {
+		return byName(path)
+	}
+
+	err = f.do("stat", path, func() error {
+		fd, err := f.open(path, unix.O_PATH|flags, 0)
+		if errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE) {
+			// A file such as standby.signal must not seem to vanish. At worst, a magic link reveals another's metadata.
+			info, err = byName(path)
+			return err
+		}
+		if err != nil {
+			return err
+		}
+
+		file := os.NewFile(uintptr(fd), path)
+		defer file.Close()
+		info, err = file.Stat()
+		return err
+	})
+	return info, err
+}
+
+// Readlink returns the target of a symbolic link.
+func (f Files) Readlink(path string) (target string, err error) {
+	err = f.onEntry("readlink", path, func(path string) error {
+		target, err = os.Readlink(path)
+		return err
+	})
+	return target, err
+}
+
+// BirthTime returns when a file was created, or the zero time if that cannot be determined.
+func (f Files) BirthTime(path string) time.Time {
+	var stat unix.Statx_t
+	err := f.onEntry("statx", path, func(path string) error {
+		return unix.Statx(unix.AT_FDCWD, path, unix.AT_SYMLINK_NOFOLLOW, unix.STATX_BTIME, &stat)
+	})
+	if err != nil || stat.Mask&unix.STATX_BTIME == 0 || stat.Btime.Sec == 0 {
+		return time.Time{}
+	}
+	return time.Unix(stat.Btime.Sec, int64(stat.Btime.Nsec))
+}
+
+// Space describes a file system, in bytes. Some network file systems report no size; Total is then 0.
+type Space struct {
+	ID    [2]int32 // f_fsid of statfs(2)
+	Total int64    // includes the blocks that are reserved for root
+	Used  int64
+	Free  int64 // for users other than root
+}
+
+// Space returns the size and the free space of the file system that holds dir. After an error, they are 0.
+func (f Files) Space(dir string) (Space, error) {
+	var stat unix.Statfs_t
+	err := f.do("statfs", dir, func() error {
+		return f.pinDir(dir, func(dir string) error { return unix.Statfs(dir, &stat) })
+	})
+	return Space{
+		ID:    stat.Fsid.Val,
+		Total: int64(stat.Blocks) * stat.Frsize,
+		Used:  int64(stat.Blocks-stat.Bfree) * stat.Frsize,
+		Free:  int64(stat.Bavail) * stat.Frsize,
+	}, err
+}
+
+// Usage returns the bytes allocated below dir, without its subdirectory skip and without following symbolic links. It
+// pauses regularly, so that a million files do not monopolize a core or the disk. It leaves out what it cannot read,
+// and fails if that is dir itself or ctx is done.
+func (f Files) Usage(ctx context.Context, dir, skip string) (size int64, err error) {
+	err = f.do("measure", dir, func() error {
+		return f.pinDir(dir, func(dir string) error {
+			size, err = usage(ctx, dir, skip)
+			return err
+		})
+	})
+	return size, err
+}
+
+func usage(ctx context.Context, dir, skip string) (size int64, err error) {
+	const (
+		blockSize     = 512 // the unit of st_blocks, whatever the device uses
+		filesPerPause = 500
+		pause         = 20 * time.Millisecond
+	)
+
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return 0, err
+	}
+	defer root.Close()
+
+	files := 0
+	err = untrusted.Walk(root, ".", func(path string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil && path == ".":
+			return err
+		case err != nil: // removed meanwhile
+			return nil
+		case path == skip && entry.IsDir():
+			return fs.SkipDir
+		}
+
+		if info, err := entry.Info(); err == nil {
+			size += info.Sys().(*syscall.Stat_t).Blocks * blockSize
+		}
+		files++
+		if files%filesPerPause == 0 {
+			return clock.Sleep(ctx, pause)
+		}
+		return nil
+	})
+	if err != nil {
+		return 0, err
+	}
+	return size, nil
+}
