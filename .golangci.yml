@@ -148,6 +148,14 @@ linters:
             - github.com/pgctl/pgctl/node/peer
             - github.com/pgctl/pgctl/node/rollout
             - github.com/pgctl/pgctl/node/standby
+        daemon-core: # knows features only as a feature.Feature
+          files:
+            - "${base-path}/node/**"
+            - "!${base-path}/node/{features,apitest}/**"
+            - "!${base-path}/node/daemon/features.go"
+            - "!$test"
+          deny:
+            - {pkg: github.com/pgctl/pgctl/node/features, desc: add what the core needs to feature.Feature}
         outside-cmd:
           files: ["!${base-path}/cmd/**", "!$test"]
           deny:

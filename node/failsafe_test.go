@@ -52,7 +52,7 @@ func (c *leaseCluster) Call(ctx context.Context, address, method string, in, out
 	if away || err != nil || method != "failsafe" {
 		return model.Errorf(model.CodeUnavailable, "%s is unreachable: %v", address, err)
 	}
-	answer, err := c.agents[address].node.Methods()[method](ctx, "one", data)
+	answer, err := c.agents[address].node.Methods()[method].Serve(ctx, "one", data)
 	if err == nil {
 		*out.(*ha.FailsafeResponse) = answer.(ha.FailsafeResponse)
 	}

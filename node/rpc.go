@@ -13,24 +13,24 @@ import (
 // Methods returns the RPC methods that the node serves to other daemons, by name.
 func (n *Node) Methods() map[string]peer.Method {
 	return map[string]peer.Method{
-		"witness": peer.Handle(n.serveWitness),
+		"witness": peer.Handle(peer.ServersOnly, n.serveWitness),
 
 		// Served by the host of an instance.
-		"source":        peer.Handle(n.serveSource),
-		"probe":         peer.Handle(n.serveProbe),
-		"failsafe":      peer.Handle(n.serveFailsafe),
-		"reconcile":     peer.Handle(n.serveReconcile),
+		"source":        peer.Handle(peer.AnyHost, n.serveSource),
+		"probe":         peer.Handle(peer.AnyHost, n.serveProbe),
+		"failsafe":      peer.Handle(peer.AnyHost, n.serveFailsafe),
+		"reconcile":     peer.Handle(peer.ServersOnly, n.serveReconcile),
 		"checkpoint":    n.actionMethod(ha.Checkpoint),
 		"reload":        n.actionMethod(ha.Reload),
 		"resume-replay": n.actionMethod(ha.ResumeReplay),
 
-		standby.MethodInspect: peer.Handle(n.serveInspect),
+		standby.MethodInspect: peer.Handle(peer.ServersOnly, n.serveInspect),
 
 		// Served by the Raft leader.
-		"maintenance":  peer.Handle(n.serveMaintenance),
-		"request":      peer.Handle(n.serveLeaderChange),
-		"view":         peer.Handle(n.serveView),
-		"voter-change": peer.Handle(n.serveVoterChange),
+		"maintenance":  peer.Handle(peer.ServersOnly, n.serveMaintenance),
+		"request":      peer.Handle(peer.ServersOnly, n.serveLeaderChange),
+		"view":         peer.Handle(peer.AnyHost, n.serveView),
+		"voter-change": peer.Handle(peer.AnyHost, n.serveVoterChange),
 	}
 }
 
@@ -82,7 +82,7 @@ func (n *Node) serveFailsafe(ctx context.Context, from string, req ha.FailsafeRe
 // actionMethod returns a method that runs action on the named instance. It bypasses ha.Act, so the action must be
 // safe in any state.
 func (n *Node) actionMethod(action ha.Action) peer.Method {
-	return peer.Handle(func(ctx context.Context, _, instance string) (struct{}, error) {
+	return peer.Handle(peer.ServersOnly, func(ctx context.Context, _, instance string) (struct{}, error) {
 		a, err := n.agentOf(instance)
 		if err != nil {
 			return struct{}{}, err

@@ -70,7 +70,7 @@ func TestCommands(t *testing.T) {
 
 // track keeps the operations up to date, as the Raft leader does, until stop is called.
 func track(w *apitest.Backend) (stop func()) {
-	c := operations.Tracker{Store: w.Store, LiveStatus: w.LiveStatus, Kinds: features.Operations()}.Controller()
+	c := operations.Tracker{Store: w.Store, LiveStatus: w.LiveStatus, Kinds: features.Declared().Operations}.Controller()
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() {

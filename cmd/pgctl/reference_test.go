@@ -15,6 +15,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	manifests "github.com/pgctl/pgctl/manifest"
+	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/features"
 )
 
@@ -180,7 +181,7 @@ func writeSettings(p *page) {
 		"see [how to change them](../secrets.md#change-settings). Those of one daemon are in\n" +
 		"[pgctl.toml](../../packaging/pgctl.toml).\n")
 	p.table("Setting", "Default", "Meaning")
-	all := features.Settings()
+	all := settings.NewRegistry(features.Declared().Settings...)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		declared := reflect.ValueOf(all[name]) // a Key of any type, or a Raw
 		doc := declared.FieldByName("Doc").String()

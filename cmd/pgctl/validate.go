@@ -9,6 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/features"
 	"github.com/pgctl/pgctl/node/features/gitsync"
 	"github.com/pgctl/pgctl/node/features/gitsync/fetch"
@@ -33,7 +34,7 @@ func validate(_ context.Context, s *session, _ []string) error {
 		return err
 	}
 
-	results, err := gitsync.Validate(files, features.Settings())
+	results, err := gitsync.Validate(files, settings.NewRegistry(features.Declared().Settings...))
 	if err != nil {
 		return usageError("%v", err).At("file")
 	}

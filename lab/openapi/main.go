@@ -41,7 +41,7 @@ func main() {
 
 // routes returns what a daemon serves. Package server adds the last one by itself.
 func routes() []server.Route {
-	return slices.Concat(backend.Routes(backend.Deps{}), features.Routes(features.Deps{}), []server.Route{{
+	return slices.Concat(backend.Routes(backend.Deps{Features: features.Declared()}), []server.Route{{
 		Method: "GET", Path: "/openapi.yaml", Role: server.Anonymous,
 		Doc: server.Doc{ID: "getOpenAPI", Summary: "Get this document", Response: server.Media{"application/yaml": ""}},
 	}})

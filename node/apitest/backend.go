@@ -17,17 +17,18 @@ import (
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/backend"
+	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/features"
-	"github.com/pgctl/pgctl/node/features/kits"
-	"github.com/pgctl/pgctl/node/features/logs"
-	"github.com/pgctl/pgctl/node/features/whatif"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/membership"
 	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
 	pgconfig "github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/raftstore/storetest"
 )
 
 // FixedTime is the timestamp of the events that this package records.
@@ -49,7 +50,7 @@ func On(tb testing.TB, store *raftstore.Store) *Backend { return &Backend{Store:
 // role app has the password "s3cret".
 func New(tb testing.TB) *Backend {
 	tb.Helper()
-	b := On(tb, NewStore(tb))
+	b := On(tb, storetest.New(tb))
 
 	dataCenters := []string{"a", "b", "c"}
 	var commands []raftstore.Command
@@ -156,12 +157,44 @@ func (b *Backend) SetLeadership(cluster string, change func(*model.Leadership), 
 
 // Options returns the options of a server with all routes. Every verified certificate belongs to an admin.
 func (b *Backend) Options() server.Options {
+	options := backend.Options(b.deps())
+	options.IdentifyCertificate = func(c *x509.Certificate) (model.Caller, bool) {
+		return model.Caller{Name: cmp.Or(c.Subject.CommonName, "me"), Role: model.Admin}, true
+	}
+	return options
+}
+
+// Features returns all features of this daemon, joined. None of their controllers runs.
+func (b *Backend) Features() feature.Feature { return b.deps().Features }
+
+func (b *Backend) deps() backend.Deps {
 	log := slog.New(slog.DiscardHandler)
 	daemon := config.Daemon{Name: "db1"}
 	daemon.Cluster.Server = true
 	peers := peer.NewClient(func(string) *tls.Config { return nil }, nil)
+	parameters := &backend.ParameterValidator{
+		Config: daemon, Store: b.Store, Peers: peers, Log: log, Versions: func() []model.PostgresVersion { return nil },
+	}
 
-	options := backend.Options(backend.Deps{
+	env := feature.Env{
+		Config:     daemon,
+		Log:        log,
+		Store:      b.Store,
+		Secrets:    &secrets.Reader{IsServer: true, Store: b.Store},
+		Peers:      peers,
+		HostStatus: heartbeats{b}.Hosts,
+		LiveStatus: b.LiveStatus,
+		Postgres:   feature.Postgres{Locate: locateNothing},
+	}
+	all := features.All(env, features.Daemon{
+		Installation: "test",
+		Offline:      true,
+		SecretKeys:   &identity.SecretKeys{Config: daemon, Store: b.Store, Peers: peers},
+		Parameters:   parameters,
+		FailoverView: heartbeats{b}.view,
+	})
+
+	return backend.Deps{
 		Config:     daemon,
 		Version:    "1.0",
 		Log:        log,
@@ -172,30 +205,11 @@ func (b *Backend) Options() server.Options {
 		Peers:      peers,
 		Group:      &membership.Group{Config: daemon, Store: b.Store, Peers: peers, Log: log},
 		Secrets:    &identity.Secrets{IsServer: true, Store: b.Store},
-		Settings:   features.Settings(),
-		SecretUses: features.SecretChecks(),
-		Planners:   features.Planners(),
-		Parameters: &backend.ParameterValidator{
-			Config: daemon, Store: b.Store, Peers: peers, Log: log, Versions: func() []model.PostgresVersion { return nil },
-		},
-	})
-
-	options.Routes = append(options.Routes, features.Routes(features.Deps{
-		Host:       "db1",
-		Store:      b.Store,
-		Peers:      peers,
-		HostStatus: heartbeats{b}.Hosts,
-		LiveStatus: b.LiveStatus,
-		WhatIf: whatif.Deps{
-			HostStatus: heartbeats{b}.Hosts, Servers: b.Store.Servers, View: heartbeats{b}.view,
-		},
-		Logs:       &logs.Reader{Store: b.Store, Peers: peers},
-		Kits:       kits.Kits{Store: b.Store, Installation: "test", SecretKeys: b.Store.SecretKeys},
-		SecretKeys: &identity.SecretKeys{Config: daemon, Store: b.Store, Peers: peers},
-	})...)
-
-	options.IdentifyCertificate = func(c *x509.Certificate) (model.Caller, bool) {
-		return model.Caller{Name: cmp.Or(c.Subject.CommonName, "me"), Role: model.Admin}, true
+		Features:   all,
+		Parameters: parameters,
 	}
-	return options
+}
+
+func locateNothing(i model.Instance, _ model.Cluster) (*control.Instance, error) {
+	return nil, model.Errorf(model.CodeUnavailable, "instance %s has no data directory", i.Name)
 }

@@ -1,12 +1,10 @@
 package apitest
 
 import (
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"io"
 	"log"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
@@ -14,44 +12,10 @@ import (
 	"testing"
 	"time"
 
-	"filippo.io/age"
-
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/provision/pki"
-	"github.com/pgctl/pgctl/raftstore"
 )
-
-// NewStore starts a real one-server Raft store and waits until it accepts writes. It is closed when the test ends.
-func NewStore(tb testing.TB) *raftstore.Store {
-	tb.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	check(tb, err)
-	key, err := age.GenerateX25519Identity()
-	check(tb, err)
-
-	const timeout = 50 * time.Millisecond
-	store, err := raftstore.Open(raftstore.Config{
-		Dir:       tb.TempDir(),
-		Name:      "db1",
-		Listener:  listener,
-		SecretKey: key.String(),
-		Servers:   []raftstore.Peer{{Name: "db1", Address: listener.Addr().String()}},
-		Heartbeat: timeout,
-		Election:  timeout,
-		Lease:     timeout,
-	})
-	check(tb, err)
-	tb.Cleanup(func() { check(tb, store.Close()) })
-
-	ctx, cancel := context.WithTimeout(tb.Context(), time.Minute)
-	defer cancel()
-	for store.Linearize(ctx) != nil {
-		check(tb, ctx.Err())
-		time.Sleep(10 * time.Millisecond)
-	}
-	return store
-}
 
 func check(tb testing.TB, err error) {
 	tb.Helper()

@@ -10,7 +10,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/features/teams"
+	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
@@ -223,10 +223,8 @@ func (h *handlers) storeCluster(
 		return 0, err
 	}
 
-	for _, planner := range h.Planners {
-		if planner.Before != nil {
-			planner.Before(ctx, h.Store, &cluster)
-		}
+	for _, before := range h.Features.Planner.BeforeStore {
+		before(ctx, h.Store, &cluster)
 	}
 
 	generated, err := h.Secrets.GenerateMissing(cluster)
@@ -265,7 +263,7 @@ func changeEvent(plan api.ClusterPlan) []raftstore.Command {
 
 // proposeOSUser returns the OS user to ask for in case the cluster is new, or 0.
 func (h *handlers) proposeOSUser(cluster string) model.OSUser {
-	if !h.Units || !teams.Isolation.Get(h.Store.State().SettingValue) {
+	if !h.Units || !settings.IsolateClusters.Get(h.Store.State().SettingValue) {
 		return 0
 	}
 	return model.PreferredOSUser(cluster)

@@ -1,19 +1,21 @@
 // Package backend implements the core routes of the REST API, on the Raft store and the failover controller.
 //
-// New API resources do not belong here. They have a package of their own that returns its routes.
+// New API resources do not belong here. They are features, which this package knows only as a [feature.Feature].
 package backend
 
 import (
 	"context"
 	"log/slog"
+	"net/http"
+	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/model/settings"
+	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/forward"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/membership"
 	"github.com/pgctl/pgctl/node/peer"
-	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/provision/pki"
@@ -38,14 +40,26 @@ type Deps struct {
 	Identity   *pki.Identity
 	Verifier   *identity.Verifier
 	Secrets    *identity.Secrets
-	Settings   settings.Registry
-	SecretUses secrets.Checks
-	Planners   []Planner
+	Features   feature.Feature // all of them, joined
 	Live       Heartbeats
 	Parameters *ParameterValidator
 }
 
-// Options returns the options for a REST server that has the core routes.
+// Routes returns the core routes and those of d.Features. It uses nothing else in d until a request is served.
+func Routes(d Deps) []server.Route {
+	return slices.Concat(coreRoutes(d), d.Features.Routes, d.instanceForwarder().Routes(d.Features.InstanceRoutes))
+}
+
+// RelayHandler serves the requests about local instances that other daemons relay to [forward.Path].
+func RelayHandler(d Deps) http.Handler {
+	return d.instanceForwarder().Handler(d.Features.InstanceRoutes, d.Verifier.HostOf)
+}
+
+func (d Deps) instanceForwarder() forward.Forwarder {
+	return forward.Forwarder{Host: d.Config.Name, Store: d.Store, Peers: d.Peers}
+}
+
+// Options returns the options for a REST server that has all routes.
 func Options(d Deps) server.Options {
 	var forwarder *server.Forwarder
 	if !d.Config.Cluster.Server {
@@ -76,11 +90,11 @@ const (
 // Methods returns the peer RPCs that the backends of other daemons call.
 func Methods(live *Live, parameters *ParameterValidator) map[string]peer.Method {
 	return map[string]peer.Method{
-		methodLive:       peer.Handle(live.serve),
-		methodParameters: peer.Handle(parameters.serve),
-		methodPreview:    peer.Handle(parameters.servePreview),
-		methodInitDB:     peer.Handle(parameters.serveInitDB),
-		methodIndex: peer.Handle(func(context.Context, string, struct{}) (uint64, error) {
+		methodLive:       peer.Handle(peer.AnyHost, live.serve),
+		methodParameters: peer.Handle(peer.ServersOnly, parameters.serve),
+		methodPreview:    peer.Handle(peer.ServersOnly, parameters.servePreview),
+		methodInitDB:     peer.Handle(peer.ServersOnly, parameters.serveInitDB),
+		methodIndex: peer.Handle(peer.AnyHost, func(context.Context, string, struct{}) (uint64, error) {
 			return live.Store.State().Index(), nil
 		}),
 	}

@@ -12,43 +12,12 @@ import (
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
+	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/postgres/tuning"
 	"github.com/pgctl/pgctl/raftstore"
 )
-
-// A Plan is the comparison of a cluster's spec with the stored one, while planners work on it.
-type Plan struct {
-	State   *raftstore.State // the same for all planners and all documents of a manifest; not filtered by team
-	Caller  model.Caller
-	Current *model.Cluster // nil for a new cluster
-	Wanted  *model.Cluster
-	// Baseline has the parameters from which tuning starts. It is Current unless a planner prepares another.
-	Baseline *model.Cluster
-	Earlier  []model.Cluster // that the same request stores first
-
-	Context    context.Context  // of the request
-	Secrets    secrets.ReadFunc // of State
-	Confirmed  bool             // the request names the cluster in api.ConfirmParam
-	WALAtRisk  string           // see api.WALAtRisk
-	LiveStatus func(cluster string) []api.LiveStatus
-
-	Changes  []manifest.Change
-	Warnings []string
-}
-
-// A Planner is a feature's part in planning. Any function may be nil.
-type Planner struct {
-	// Complete adds to Wanted what counts towards the limits of its team and the room on the hosts.
-	Complete func(*Plan) error
-	// Prepare validates and completes Wanted before it is compared. The changes that it adds follow the differences.
-	Prepare func(*Plan) error
-	// Review corrects the changes. One with manifest.EffectRefused fails the plan.
-	Review func(*Plan)
-	// Before is called just before a cluster is stored, and may take a few seconds.
-	Before func(ctx context.Context, store server.Store, wanted *model.Cluster)
-}
 
 // plan compares desired with the stored cluster, and fills in its source and the stored port and revision. earlier
 // has the clusters that the same request stores first.
@@ -81,7 +50,7 @@ func (h *handlers) plan(
 		desired.Revision = current.Revision
 	}
 
-	p := &Plan{
+	p := &feature.Plan{
 		State:      view.State,
 		Caller:     server.CallerFrom(ctx),
 		Current:    current,
@@ -123,7 +92,7 @@ func (h *handlers) plan(
 		out.Action = api.ActionNone
 	}
 	if exists {
-		status := clusterStatus(view.State, h.Live, current)
+		status := h.reporter().clusterStatus(view.State, current)
 		out.Drift = drift(status)
 		out.Wait = plannedWait(view.State, desired, status, out.Changes)
 	}
@@ -131,7 +100,7 @@ func (h *handlers) plan(
 }
 
 // prepare checks that the caller may have the wanted cluster, and completes it.
-func (h *handlers) prepare(p *Plan) error {
+func (h *handlers) prepare(p *feature.Plan) error {
 	if !server.MayAccess(p.Caller, p.Wanted.Team) {
 		return server.Forbidden("permission denied: %s is restricted to the clusters of team %s, but %s has team %q",
 			p.Caller.Name, p.Caller.Team, p.Wanted.Name, p.Wanted.Team)
@@ -141,13 +110,8 @@ func (h *handlers) prepare(p *Plan) error {
 			At("metadata.name").WithHint("all teams share the names of clusters; choose another")
 	}
 
-	for _, planner := range h.Planners {
-		if planner.Complete == nil {
-			continue
-		}
-		if err := planner.Complete(p); err != nil {
-			return err
-		}
+	if err := p.Run(h.Features.Planner.Complete); err != nil {
+		return err
 	}
 
 	if err := h.checkLimits(p.State, p.Wanted, p.Earlier); err != nil {
@@ -162,20 +126,18 @@ func (h *handlers) prepare(p *Plan) error {
 		return err
 	}
 
-	for _, planner := range h.Planners {
-		if planner.Prepare == nil {
-			continue
-		}
-		if err := planner.Prepare(p); err != nil {
-			return err
-		}
+	if err := p.Run(h.Features.Planner.Prepare); err != nil {
+		return err
+	}
+	if err := p.Run(h.Features.Planner.Verify); err != nil {
+		return err
 	}
 	return tuning.Apply(p.Baseline, p.Wanted)
 }
 
 // compare adds the changes and warnings to out. It validates the wanted cluster against the available hosts,
 // PostgreSQL versions and parameters.
-func (h *handlers) compare(ctx context.Context, p *Plan, out *api.ClusterPlan) error {
+func (h *handlers) compare(ctx context.Context, p *feature.Plan, out *api.ClusterPlan) error {
 	state := p.State
 	current := p.Current
 	wanted := p.Wanted
@@ -187,10 +149,8 @@ func (h *handlers) compare(ctx context.Context, p *Plan, out *api.ClusterPlan) e
 		changes = manifest.WithDefaults(changes, wanted)
 	}
 	p.Changes = append(changes, p.Changes...)
-	for _, planner := range h.Planners {
-		if planner.Review != nil {
-			planner.Review(p)
-		}
+	for _, review := range h.Features.Planner.Review {
+		p.Warnings = append(p.Warnings, review(p)...)
 	}
 
 	var refused []*model.Error
@@ -249,7 +209,7 @@ func (h *handlers) compare(ctx context.Context, p *Plan, out *api.ClusterPlan) e
 }
 
 // planSecrets checks the secrets that a manifest refers to, and those that hold the passwords of its new roles.
-func (h *handlers) planSecrets(p *Plan, plan *api.ClusterPlan) error {
+func (h *handlers) planSecrets(p *feature.Plan, plan *api.ClusterPlan) error {
 	state := p.State
 	current := p.Current
 	wanted := p.Wanted
@@ -262,7 +222,7 @@ func (h *handlers) planSecrets(p *Plan, plan *api.ClusterPlan) error {
 	}
 
 	plan.Warnings = append(plan.Warnings, secrets.Misplaced(state, wanted, generated)...)
-	plan.MissingSecrets, err = h.SecretUses.Clusters.CheckCluster(h.Store, state, current, wanted)
+	plan.MissingSecrets, err = h.Features.Secrets.Clusters.CheckCluster(h.Store, state, current, wanted)
 	return err
 }
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/placement"
-	"github.com/pgctl/pgctl/node/features/capacity"
+	"github.com/pgctl/pgctl/node/placer"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -28,7 +28,7 @@ func reserve(state *raftstore.State, live Heartbeats, wanted *model.Cluster, ear
 		return nil
 	}
 
-	hosts, err := placement.Reserve(capacity.Request(state, live.Hosts(), wanted, earlier...))
+	hosts, err := placement.Reserve(placer.Request(state, live.Hosts(), wanted, earlier...))
 	wanted.Status.Reserved = hosts
 	if exists && wanted.Spec.Instances <= old.Spec.Instances && wanted.Spec.Resources == old.Spec.Resources &&
 		wanted.Spec.VolumeSize == old.Spec.VolumeSize && wanted.Spec.WALVolume.Size == old.Spec.WALVolume.Size {

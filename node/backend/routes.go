@@ -7,18 +7,24 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/rebalance"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/server"
 )
 
-// Routes returns the routes of clusters, hosts, settings and the Raft group. None of d is used until a request is
+// coreRoutes returns the routes of clusters, hosts, settings and the Raft group. None of d is used until a request is
 // served.
-func Routes(d Deps) []server.Route {
-	h := &handlers{Deps: d}
+func coreRoutes(d Deps) []server.Route {
+	h := &handlers{
+		Deps:     d,
+		settings: settings.NewRegistry(d.Features.Settings...),
+	}
 	return slices.Concat(h.clusterRoutes(), h.crossClusterRoutes(), h.hostRoutes(), h.installationRoutes())
 }
 
 type handlers struct {
 	Deps
+	settings settings.Registry
+
 	endpointCache sync.Map // cluster name → *cachedEndpoints
 }
 

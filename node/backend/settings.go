@@ -49,7 +49,7 @@ func (h *handlers) putSetting(w http.ResponseWriter, r *http.Request) error {
 	}
 
 	key := r.PathValue("key")
-	value, err := h.Settings.Normalize(key, body)
+	value, err := h.settings.Normalize(key, body)
 	if err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func (h *handlers) putSetting(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	changed := map[string]string{key: string(value)}
-	if err := h.SecretUses.CheckSettings(r.Context(), h.Store, view.State, changed); err != nil {
+	if err := h.Features.Secrets.CheckSettings(r.Context(), h.Store, view.State, changed); err != nil {
 		return err
 	}
 

@@ -10,23 +10,34 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/rebalance"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/features/healing"
-	"github.com/pgctl/pgctl/node/features/kits"
+	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
+// A Reporter works out the status of clusters. All fields are required.
+type Reporter struct {
+	HostStatus func() map[string]ha.HostStatus
+	LiveStatus func(cluster string) []api.LiveStatus
+	Features   *feature.Feature // all of them, joined
+}
+
+func (h *handlers) reporter() Reporter {
+	return Reporter{HostStatus: h.Live.Hosts, LiveStatus: h.Live.Instances, Features: &h.Features}
+}
+
 // Statuses returns the health of the clusters in view, by name.
-func Statuses(view server.View, live Heartbeats) []api.ClusterStatus {
+func (r Reporter) Statuses(view server.View) []api.ClusterStatus {
 	all := []api.ClusterStatus{}
 	for c := range view.Clusters() {
-		all = append(all, clusterStatus(view.State, live, c))
+		all = append(all, r.clusterStatus(view.State, c))
 	}
 	return all
 }
 
-func clusterStatus(state *raftstore.State, live Heartbeats, c *model.Cluster) api.ClusterStatus {
+func (r Reporter) clusterStatus(state *raftstore.State, c *model.Cluster) api.ClusterStatus {
 	instances := pointers(state.Instances(c.Name))
 	var drained []string
 	var used []*model.Host
@@ -43,9 +54,9 @@ func clusterStatus(state *raftstore.State, live Heartbeats, c *model.Cluster) ap
 		base = &b
 	}
 
-	hosts := live.Hosts()
+	hosts := r.HostStatus()
 	return health.Status(health.View{
-		Outlook:      healing.View{State: state, Hosts: hosts, Live: live.Instances, Now: time.Now()}.Outlook(c),
+		Outlook:      r.Features.Hooks.Outlook(state, hosts, c),
 		Bugs:         model.BugWarnings(used, c.Spec.Version),
 		Drained:      drained,
 		Followed:     followedBy(state, c),
@@ -54,7 +65,7 @@ func clusterStatus(state *raftstore.State, live Heartbeats, c *model.Cluster) ap
 		Cluster:      c,
 		Leadership:   leadershipOf(state, c.Name),
 		Instances:    instances,
-		Live:         live.Instances(c.Name),
+		Live:         r.LiveStatus(c.Name),
 		NoHeartbeats: len(hosts) == 0,
 		Maintenance:  state.Maintenance(),
 		Now:          time.Now(),
@@ -101,14 +112,14 @@ func (h *handlers) getStatus(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	m := view.Meta
-	return server.WriteJSON(w, m, api.Status{Meta: m, ClusterStatus: clusterStatus(view.State, h.Live, c)})
+	return server.WriteJSON(w, m, api.Status{Meta: m, ClusterStatus: h.reporter().clusterStatus(view.State, c)})
 }
 
 // listStatuses sends the health of all clusters, worst first.
 func (h *handlers) listStatuses(w http.ResponseWriter, r *http.Request, view server.View) error {
-	out := api.Statuses{Meta: view.Meta, Clusters: Statuses(view, h.Live)}
+	out := api.Statuses{Meta: view.Meta, Clusters: h.reporter().Statuses(view)}
 	if server.CallerFrom(r.Context()).Team == "" {
-		out.Installation = new(kits.InstallationStatus(view.State, time.Now()))
+		out.Installation = new(h.Features.Hooks.InstallationStatus(view.State, time.Now()))
 	}
 
 	slices.SortStableFunc(out.Clusters, func(a, b api.ClusterStatus) int {
@@ -136,7 +147,7 @@ func (h *handlers) planRebalance(w http.ResponseWriter, r *http.Request) error {
 
 	var clusters []rebalance.Cluster
 	for c := range view.Clusters() {
-		clusters = append(clusters, rebalanceInput(view.State, h.Live, c, now))
+		clusters = append(clusters, h.reporter().rebalanceInput(view.State, c, now))
 	}
 	plan := rebalance.New(clusters)
 	plan.Meta = view.Meta
@@ -144,17 +155,17 @@ func (h *handlers) planRebalance(w http.ResponseWriter, r *http.Request) error {
 }
 
 // RebalanceInput returns the input of rebalance.New for all clusters.
-func RebalanceInput(state *raftstore.State, live Heartbeats) (all []rebalance.Cluster) {
+func (r Reporter) RebalanceInput(state *raftstore.State) (all []rebalance.Cluster) {
 	for c := range state.Clusters() {
-		all = append(all, rebalanceInput(state, live, &c, false))
+		all = append(all, r.rebalanceInput(state, &c, false))
 	}
 	return all
 }
 
-func rebalanceInput(state *raftstore.State, live Heartbeats, c *model.Cluster, now bool) rebalance.Cluster {
+func (r Reporter) rebalanceInput(state *raftstore.State, c *model.Cluster, now bool) rebalance.Cluster {
 	detail := api.ClusterDetail{Cluster: *c, Leadership: leadershipOf(state, c.Name)}
 	detail.Instances = instanceDetails(state, c.Name, nil)
-	return rebalance.Cluster{ClusterDetail: detail, Status: clusterStatus(state, live, c), Now: now}
+	return rebalance.Cluster{ClusterDetail: detail, Status: r.clusterStatus(state, c), Now: now}
 }
 
 func (h *handlers) version(w http.ResponseWriter, _ *http.Request) error {

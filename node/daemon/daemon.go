@@ -1,6 +1,6 @@
 // Package daemon assembles and runs the pgctl daemon. It opens the store and the network listeners, connects the
-// components to each other, and shuts them down in order. Background services and peer RPCs are listed in
-// services.go, and API routes in package features.
+// components to each other, and shuts them down in order. The services and peer RPCs of the core are listed in
+// services.go. Everything else comes from package features.
 //
 // A daemon is either a Raft server or an agent. To change roles it stops all components and starts again within the
 // same process. PostgreSQL keeps running, as it does across any daemon restart.
@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"os"
 	"slices"
 	"sync"
@@ -22,15 +23,7 @@ import (
 	"github.com/pgctl/pgctl/monitor"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/backend"
-	"github.com/pgctl/pgctl/node/features/backups"
-	"github.com/pgctl/pgctl/node/features/changes"
-	"github.com/pgctl/pgctl/node/features/gitsync"
-	"github.com/pgctl/pgctl/node/features/kits"
-	"github.com/pgctl/pgctl/node/features/logs"
-	"github.com/pgctl/pgctl/node/features/poolers"
-	"github.com/pgctl/pgctl/node/features/subscriptions"
-	"github.com/pgctl/pgctl/node/features/upgrades"
-	"github.com/pgctl/pgctl/node/features/volumes"
+	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/gossip"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/instance"
@@ -38,7 +31,6 @@ import (
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/service"
-	"github.com/pgctl/pgctl/pamoauth"
 	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/provision/pki"
 	"github.com/pgctl/pgctl/raftstore"
@@ -112,8 +104,6 @@ type daemon struct {
 	store      *raftstore.Store
 	catchUp    *catchUp
 	events     eventRecorder
-	logs       *logs.Reader
-	changes    *changes.Finder
 
 	controllers *service.Runtime
 
@@ -125,7 +115,8 @@ type daemon struct {
 	hostKeys   *identity.HostKeys
 	secretKeys *identity.SecretKeys
 
-	instanceTLS *identity.InstanceTLS
+	namedSecrets *secrets.Reader
+	instanceTLS  *identity.InstanceTLS
 
 	// PostgreSQL instances and failover.
 	versions *inventory
@@ -135,18 +126,10 @@ type daemon struct {
 	live     *backend.Live
 	janitor  *instance.Janitor
 	sampler  *monitor.Sampler
-	volumes  *volumes.Manager
-	poolers  *poolers.Manager
-	pubSub   *subscriptions.Agent
 
-	namedSecrets *secrets.Reader
-	tokenChecker *pamoauth.Checker
-	gitSync      *gitsync.Syncer
-	backups      *backups.Agent
-	drainer      *backups.Drainer
-	windows      *backups.WindowKeeper
-	snapshots    *kits.Snapshotter
-	upgrades     *upgrades.Agent
+	parameters *backend.ParameterValidator
+	features   feature.Feature // all of them, joined
+	api        http.Handler    // the REST API; set before anything is served or started
 }
 
 func (d *daemon) run(ctx context.Context) (err error) {
@@ -191,7 +174,7 @@ func (d *daemon) serve(ctx context.Context) error {
 		}
 	}
 
-	services := slices.Concat(d.services(), d.networkServices(), d.discoveryServices())
+	services := slices.Concat(d.services(), d.featureServices())
 	wg.Go(func() { cancel(service.Run(ctx, d.log, services...)) })
 	d.log.Info("ready", "version", d.version, "api", d.config.Listen.API, "server", d.config.Cluster.Server)
 	notifySystemd(d.log, systemd.SdNotifyReady)

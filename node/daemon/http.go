@@ -14,15 +14,10 @@ import (
 	"github.com/pgctl/pgctl/internal/connlimit"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/backend"
-	"github.com/pgctl/pgctl/node/features"
-	"github.com/pgctl/pgctl/node/features/drop"
-	"github.com/pgctl/pgctl/node/features/gitsync"
-	"github.com/pgctl/pgctl/node/features/metrics"
-	"github.com/pgctl/pgctl/node/features/people"
-	"github.com/pgctl/pgctl/node/features/ui"
 	"github.com/pgctl/pgctl/node/forward"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/system/systemd"
 )
 
 const (
@@ -37,12 +32,11 @@ const (
 
 // httpServers returns the HTTPS server for the REST API and peer RPC and, if configured, the discovery server.
 func (d *daemon) httpServers() []*http.Server {
-	instances := d.instanceDeps()
 	deps := backend.Deps{
 		Config:     d.config,
 		Version:    d.version,
 		Log:        d.log,
-		Units:      instances.Units,
+		Units:      systemd.IsService(),
 		Store:      d.store,
 		Started:    d.started,
 		CaughtUp:   d.catchUp.isDone,
@@ -54,49 +48,20 @@ func (d *daemon) httpServers() []*http.Server {
 		Identity:   d.identity,
 		Verifier:   d.verifier,
 		Secrets:    d.secrets,
-		Settings:   features.Settings(),
-		SecretUses: features.SecretChecks(),
-		Planners:   append(features.Planners(), features.RepositoryCheck()),
-		Parameters: &backend.ParameterValidator{
-			Config:   d.config,
-			Store:    d.store,
-			Peers:    d.peers,
-			Versions: d.versions.list,
-			Log:      d.log,
-			Preview:  instances.Preview,
-		},
+		Features:   d.features,
+		Parameters: d.parameters,
 	}
 	options := backend.Options(deps)
-
-	d.gitSync = &gitsync.Syncer{Store: d.store, Prepare: deps.Parameters.Prepare}
-	featureDeps := features.Deps{
-		Host:       d.config.Name,
-		Store:      d.store,
-		Peers:      d.peers,
-		Logs:       d.logs,
-		Sampler:    d.sampler,
-		Metrics:    d.metricSources(),
-		Checker:    d.tokenChecker,
-		GitSync:    d.gitSync,
-		HostStatus: d.live.Hosts,
-		LiveStatus: d.live.Instances,
-		Kits:       d.kits(),
-		SecretKeys: d.secretKeys,
-		WhatIf:     d.whatIf(),
-		Changes:    d.changes,
-		Drop:       drop.Deps{Store: d.store, RoleOrigin: d.teamsDeps().Origin, Locate: instances.Locate},
-	}
-	options.People = people.Logins{Store: d.store, Checker: d.tokenChecker}
-	options.Routes = append(options.Routes, features.Routes(featureDeps)...)
+	options.People = d.features.Hooks.People
+	d.api = server.New(options)
 
 	mux := http.NewServeMux()
-	mux.Handle(peer.Path, peer.Handler(d.peerMethods(deps), d.verifier.HostOf))
-	mux.Handle(forward.Path, features.RelayHandler(featureDeps, d.verifier.HostOf))
-	apiHandler := server.New(options)
-	d.gitSync.API = apiHandler
-	mux.Handle("/", apiHandler)
-	mux.Handle("/metrics", metrics.AtRoot(apiHandler))
-	ui.Mount(mux)
+	mux.Handle("/", d.api)
+	mux.Handle(peer.Path, peer.Handler(d.peerMethods(), d.verifier.HostOf, d.store.IsServer))
+	mux.Handle(forward.Path, backend.RelayHandler(deps))
+	for pattern, page := range d.features.Pages {
+		mux.Handle(pattern, page)
+	}
 
 	errorLog := slog.NewLogLogger(d.log.Handler(), slog.LevelDebug)
 	servers := []*http.Server{{

@@ -3,15 +3,9 @@ package daemon
 import (
 	"time"
 
-	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/monitor"
-	"github.com/pgctl/pgctl/node/backend"
-	"github.com/pgctl/pgctl/node/features/metrics"
-	"github.com/pgctl/pgctl/node/features/pgviews"
-	"github.com/pgctl/pgctl/node/features/whatif"
 	"github.com/pgctl/pgctl/node/instance"
-	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -56,38 +50,6 @@ func (d *daemon) newSampler(deps instance.Deps) *monitor.Sampler {
 			return name
 		},
 	})
-}
-
-func (d *daemon) loads() pgviews.Loads {
-	return pgviews.Loads{
-		Host:       d.config.Name,
-		Store:      d.store,
-		Peers:      d.peers,
-		Sampler:    d.sampler,
-		LiveStatus: d.live.Instances,
-	}
-}
-
-func (d *daemon) whatIf() whatif.Deps {
-	return whatif.Deps{HostStatus: d.node.Observer.Hosts, View: d.node.CurrentView, Servers: d.store.Servers}
-}
-
-func (d *daemon) metricSources() metrics.Sources {
-	return metrics.Sources{
-		Host:             d.config.Name,
-		Version:          d.version,
-		IsServer:         d.config.Cluster.Server,
-		Store:            d.store,
-		Sampler:          d.sampler,
-		Identity:         d.identity,
-		Jobs:             d.node.Jobs,
-		HostStatus:       d.node.Observer.Hosts,
-		Risks:            d.whatIf().Risks,
-		SnapshotFailures: d.snapshots.Failures,
-		Volumes:          d.volumes.Usage,
-		Controllers:      d.controllers.Stats,
-		Statuses:         func(view server.View) []api.ClusterStatus { return backend.Statuses(view, d.live) },
-	}
 }
 
 func sampledInstances(state *raftstore.State, host string) (targets []monitor.Target) {

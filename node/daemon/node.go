@@ -10,21 +10,15 @@ import (
 	"github.com/pgctl/pgctl/internal/jobqueue"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
-	"github.com/pgctl/pgctl/node/features/backups"
-	"github.com/pgctl/pgctl/node/features/logs"
-	"github.com/pgctl/pgctl/node/features/migrations"
-	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/instance"
-	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/raftstore"
 	"github.com/pgctl/pgctl/system/systemd"
 )
 
 // newNode creates the agent loop and, on a server, the failover controller.
-func (d *daemon) newNode(deps instance.Deps) *node.Node {
+func (d *daemon) newNode(opener *instanceOpener) *node.Node {
 	store := nodeStore{d.store, d.config.Name}
-	opener := &instanceOpener{deps: deps, lastError: map[string]string{}}
 	cfg := node.Config{
 		Host:           d.config.Name,
 		Store:          store,
@@ -59,26 +53,14 @@ func (d *daemon) newNode(deps instance.Deps) *node.Node {
 }
 
 func (d *daemon) addDetails(i model.Instance, isPrimary bool, details *model.InstanceDetails) {
-	details.PoolerError = d.poolers.Problem(i.Cluster)
-	details.Repository = d.windows.Status(i.Incarnation, model.FirstRepository)
-	details.SecondRepository = d.windows.Status(i.Incarnation, model.SecondRepository)
-	details.Volumes = d.volumes.Usage(i.Name)
-	if isPrimary {
-		details.PubSub = d.pubSub.Reports(i.Incarnation)
+	for _, add := range d.features.Details {
+		add(i, isPrimary, details)
 	}
 }
 
+// instanceDeps returns what the core gives to instances; see withFeatures for the rest.
 func (d *daemon) instanceDeps() instance.Deps {
 	store := nodeStore{d.store, d.config.Name}
-	postgresTLS := &identity.PostgresTLS{Config: d.config, Identity: d.identity, Servers: d.servers, Log: d.log}
-	d.instanceTLS = &identity.InstanceTLS{
-		Host:        postgresTLS,
-		Store:       d.store,
-		Secrets:     d.namedSecrets,
-		RecordEvent: d.events.record,
-	}
-	clones := &backups.LiveClones{Store: d.store}
-
 	return instance.Deps{
 		Host:         d.config.Name,
 		Address:      d.config.Address,
@@ -93,7 +75,6 @@ func (d *daemon) instanceDeps() instance.Deps {
 		TLS:          d.instanceTLS.Credentials,
 		ClientCA:     d.instanceTLS.ClientCA,
 		Versions:     d.versions.list,
-		TokenRole:    d.tokenRole,
 		Guard:        d.guard,
 		Gate:         d.gate,
 		LiveStatus:   d.live.Instances,
@@ -102,20 +83,11 @@ func (d *daemon) instanceDeps() instance.Deps {
 			_, err := d.store.Apply(ctx, c)
 			return err
 		},
-		Changed: store.clusterIndex,
-		InputsChanged: func(cluster string) uint64 {
-			return max(store.inputIndex(cluster), clones.Changed(cluster), d.pubSub.Changed(cluster))
-		},
-		Leadership:  store.leadership,
-		RecordEvent: d.events.record,
-		Log:         d.log,
-
-		Source:         d.sourceDeps(),
-		PrepareRestore: d.backups.Restore,
-		CloneAddresses: clones.Addresses,
-		Migration:      func(i model.Instance) config.Migration { return migrations.Requirements(d.store.State(), i) },
-		Subscribers:    d.pubSub.Addresses,
-		Background:     append(d.teamsDeps().Reconcilers(), logs.TableReconciler(), d.pubSub.Reconciler()),
+		Changed:       store.clusterIndex,
+		InputsChanged: store.inputIndex,
+		Leadership:    store.leadership,
+		RecordEvent:   d.events.record,
+		Log:           d.log,
 	}
 }
 

@@ -12,11 +12,6 @@ import (
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/backend"
-	"github.com/pgctl/pgctl/node/features"
-	"github.com/pgctl/pgctl/node/features/backups"
-	"github.com/pgctl/pgctl/node/features/logs"
-	"github.com/pgctl/pgctl/node/features/pgviews"
-	"github.com/pgctl/pgctl/node/features/subscriptions"
 	"github.com/pgctl/pgctl/node/gossip"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/instance"
@@ -55,7 +50,7 @@ func (d *daemon) prepareHost(ctx context.Context) error {
 		return err
 	}
 
-	d.versions = &inventory{network: ownsNetwork(cfg.Address), globs: cfg.PostgresPaths, changed: make(chan struct{}, 1)}
+	d.versions = &inventory{network: cfg.OwnsNetwork(), globs: cfg.PostgresPaths, changed: make(chan struct{}, 1)}
 	d.versions.scan(ctx)
 	if systemd.IsService() { // otherwise other daemons may share the network namespace
 		d.gate = gate.Open(d.log)
@@ -102,7 +97,6 @@ func (d *daemon) open() error {
 	d.catchUp = newCatchUp(d.store)
 	d.events = eventRecorder{host: cfg.Name, store: d.store, log: d.log}
 	d.controllers = &service.Runtime{Host: cfg.Name, Store: d.store, RecordEvent: d.events.record, Log: d.log}
-	d.logs = &logs.Reader{Host: cfg.Name, Store: d.store, Peers: d.peers, Path: instance.NewDisks(cfg).ServerLog}
 	d.servers = &membership.Client{Store: d.store, Gossip: d.gossip, Peers: d.peers}
 	d.group = &membership.Group{Config: cfg, Store: d.store, Peers: d.peers, Log: d.log, Restart: d.requestRestart}
 	d.secrets = &identity.Secrets{IsServer: cfg.Cluster.Server, Store: d.store, Servers: d.servers}
@@ -110,10 +104,15 @@ func (d *daemon) open() error {
 	d.namedSecrets = &secrets.Reader{
 		IsServer:   cfg.Cluster.Server,
 		Store:      d.store,
-		Uses:       features.SecretUses,
 		CallServer: d.servers.CallAny,
 	}
-	d.tokenChecker = d.newTokenChecker()
+	postgresTLS := &identity.PostgresTLS{Config: d.config, Identity: d.identity, Servers: d.servers, Log: d.log}
+	d.instanceTLS = &identity.InstanceTLS{
+		Host:        postgresTLS,
+		Store:       d.store,
+		Secrets:     d.namedSecrets,
+		RecordEvent: d.events.record,
+	}
 
 	d.openNode()
 	return d.openHeartbeats(keys)
@@ -127,30 +126,26 @@ func (d *daemon) openNode() {
 		d.onClose(d.guard.Close)
 	}
 	d.live = &backend.Live{IsServer: cfg.Cluster.Server, Store: d.store, Peers: d.peers}
-	d.backups = &backups.Agent{} // instances refer to it, and it to the node
-	d.windows = &backups.WindowKeeper{Agent: d.backups, LiveStatus: d.live.Instances, RuntimeDir: cfg.RuntimeDir()}
-	d.pubSub = &subscriptions.Agent{
-		Store:       d.store,
-		Secrets:     d.namedSecrets,
-		Passwords:   d.secrets.Passwords,
-		RecordEvent: d.events.record,
+	deps := d.instanceDeps()
+	d.sampler = d.newSampler(deps)
+	d.parameters = &backend.ParameterValidator{
+		Config:   cfg,
+		Store:    d.store,
+		Peers:    d.peers,
+		Versions: d.versions.list,
+		Log:      d.log,
+		Preview:  deps.Preview,
 	}
 
-	deps := d.instanceDeps()
-	d.drainer = backups.NewDrainer(d.backups, deps.Outboxes)
-	deps.OnUnarchived = d.drainer.Wake
-	d.poolers = d.newPoolers(deps)
-	deps.Background = append(deps.Background, d.poolers.LookupReconciler(), pgviews.StatementsReconciler())
-	d.janitor = &instance.Janitor{Deps: deps, Store: d.store, CaughtUp: d.catchUp.isDone}
-	d.sampler = d.newSampler(deps)
-	d.volumes = d.newVolumes(deps)
+	opener := &instanceOpener{lastError: map[string]string{}}
+	d.node = d.newNode(opener)
+	d.live.Observer = d.node.Observer
 
-	d.node = d.newNode(deps)
-	*d.backups = d.newBackupAgent(deps)
-	d.snapshots = d.newSnapshotter()
-	d.upgrades = d.newUpgradeAgent()
-	d.changes = d.newChangeFinder()
-	d.live.Observer = d.node.Observer // set last, because the node's instances in turn use d.live
+	// The features use the node, whose instances in turn use the features. Nothing runs before both are complete.
+	d.features = d.newFeatures(deps)
+	d.namedSecrets.Uses = d.features.Secrets.Clusters
+	opener.deps = withFeatures(deps, d.features)
+	d.janitor = &instance.Janitor{Deps: opener.deps, Store: d.store, CaughtUp: d.catchUp.isDone}
 }
 
 func (d *daemon) openHeartbeats(keys identity.KeySet) (err error) {

@@ -148,7 +148,7 @@ func (f Forwarder) Handler(routes []Route, hostOf func(*x509.Certificate) string
 		mux.Handle(route.Method+" "+Path+"{name}"+route.Path, peer.RelayHandler(serve, hostOf))
 	}
 
-	mux.Handle("/", peer.Handler(nil, hostOf)) // reports an unknown method
+	mux.Handle("/", peer.Handler(nil, hostOf, nil)) // reports an unknown method
 	return mux
 }
 

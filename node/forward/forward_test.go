@@ -19,6 +19,7 @@ import (
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/raftstore/storetest"
 )
 
 // routesOf returns routes whose responses name the host that served them.
@@ -47,7 +48,7 @@ func routesOf(host string) []forward.Route {
 // newAPI returns the API of db1. Instance shop-N of team acme is on dbN, and db3 is down. The tokens "acme" and "ecom"
 // belong to operators of those teams.
 func newAPI(t *testing.T) http.Handler {
-	store := apitest.NewStore(t)
+	store := storetest.New(t)
 	dir := t.TempDir()
 	ca := apitest.NewCA(t, dir)
 	hostOf := func(c *x509.Certificate) string { return c.Subject.CommonName }
@@ -113,7 +114,7 @@ func TestRequestsReachTheHostOfTheInstance(t *testing.T) {
 
 // "Not found" would be final, and the client would not ask another daemon.
 func TestStartingDaemonDoesNotDenyAnInstance(t *testing.T) {
-	options := apitest.On(t, apitest.NewStore(t)).Options()
+	options := apitest.On(t, storetest.New(t)).Options()
 	options.CaughtUp = func() bool { return false }
 	options.Routes = forward.Forwarder{Host: "db1", Store: options.Store}.Routes(routesOf("db1"))
 	if w := apitest.Do(server.New(options), "GET", "/v1/instances/shop-1/echo", ""); w.Code != 503 {
@@ -138,7 +139,7 @@ func TestStreamsAreNotBuffered(t *testing.T) {
 
 // A host that is not a server may relay only what its own certificate permits.
 func TestAgentRelaysOnlyReads(t *testing.T) {
-	store := apitest.NewStore(t)
+	store := storetest.New(t)
 	instance := model.Instance{Name: "shop-1", Cluster: "shop", Host: "db1", Incarnation: "aaaaaaaa"}
 	_, err := server.Commit(t.Context(), store, raftstore.PutCluster{Cluster: model.Cluster{Name: "shop"}},
 		raftstore.PutHost{Host: model.Host{Name: "db1"}}, raftstore.PutHost{Host: model.Host{Name: "agent"}},

@@ -26,9 +26,9 @@ type Issuer struct {
 // and returns a PEM chain. The subject is always taken from the caller's certificate.
 func (i Issuer) Methods() map[string]peer.Method {
 	return map[string]peer.Method{
-		methodRenew:               peer.Handle(i.serveRenewal),
-		methodPostgresCertificate: peer.Handle(i.servePostgresCertificate),
-		methodInstanceCertificate: peer.Handle(i.serveInstanceCertificate),
+		methodRenew:               peer.Handle(peer.AnyHost, i.serveRenewal),
+		methodPostgresCertificate: peer.Handle(peer.AnyHost, i.servePostgresCertificate),
+		methodInstanceCertificate: peer.Handle(peer.AnyHost, i.serveInstanceCertificate),
 	}
 }
 

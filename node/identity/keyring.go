@@ -80,7 +80,7 @@ type Keyring struct {
 // Methods returns the peer RPC with which agents fetch the keys from a server.
 func (k *Keyring) Methods() map[string]peer.Method {
 	return map[string]peer.Method{
-		methodKeyring: peer.Handle(func(ctx context.Context, _ string, _ struct{}) (KeySet, error) {
+		methodKeyring: peer.Handle(peer.AnyHost, func(ctx context.Context, _ string, _ struct{}) (KeySet, error) {
 			return k.fetch(ctx)
 		}),
 	}

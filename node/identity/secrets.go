@@ -25,7 +25,7 @@ type Secrets struct {
 
 // Methods returns the peer RPCs that a server offers to agents.
 func (s *Secrets) Methods() map[string]peer.Method {
-	return map[string]peer.Method{methodPasswords: peer.Handle(s.servePasswords)}
+	return map[string]peer.Method{methodPasswords: peer.Handle(peer.AnyHost, s.servePasswords)}
 }
 
 func (s *Secrets) servePasswords(_ context.Context, from, cluster string) (map[string]string, error) {

@@ -9,7 +9,7 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// NewStore is apitest.NewStore. That package imports this one, so only the external test package can name it.
+// NewStore is storetest.New. That package imports this one, so only the external test package can name it.
 var NewStore func(testing.TB) *raftstore.Store
 
 func TestHostOfLiveCloneGetsOnlyReplicationPassword(t *testing.T) {

@@ -5,7 +5,6 @@ package membership
 
 import (
 	"context"
-	"encoding/json"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
@@ -92,14 +91,4 @@ func (c *Client) Reachable(ctx context.Context) (string, error) {
 			WithHint("run pgctl hosts to see which hosts are servers")
 	}
 	return best.API, nil
-}
-
-// ServersOnly restricts a peer RPC to callers that are Raft servers. Others get CodeUnauthorized.
-func (c *Client) ServersOnly(method peer.Method) peer.Method {
-	return func(ctx context.Context, from string, body json.RawMessage) (any, error) {
-		if !c.Store.IsServer(from) {
-			return nil, model.Errorf(model.CodeUnauthorized, "%s is not a Raft server and may not call this method", from)
-		}
-		return method(ctx, from, body)
-	}
 }

@@ -34,8 +34,8 @@ type Group struct {
 // Methods returns the peer RPCs that every daemon serves for membership changes and recovery.
 func (g *Group) Methods() map[string]peer.Method {
 	return map[string]peer.Method{
-		methodInvite:      peer.Handle(g.serveInvitation),
-		methodLastContact: peer.Handle(g.serveLastContact),
+		methodInvite:      peer.Handle(peer.AnyHost, g.serveInvitation),
+		methodLastContact: peer.Handle(peer.AnyHost, g.serveLastContact),
 	}
 }
 

@@ -27,27 +27,59 @@ const (
 	idleTimeout = time.Minute
 )
 
-// Method handles an RPC from another daemon; from is the host name in the caller's certificate. Errors other
-// than *model.Error reach the caller as model.CodeInternal. Use Handle to create one.
-type Method func(ctx context.Context, from string, body json.RawMessage) (any, error)
+// Callers says which hosts may call a [Method]. The zero value admits none.
+type Callers int
+
+const (
+	// AnyHost admits every host of the installation. The method may still refuse a caller by its name.
+	AnyHost Callers = iota + 1
+	// ServersOnly admits Raft servers. It suits a method that acts for a user, or returns more than a viewer may see.
+	ServersOnly
+)
+
+// A Method is an RPC that other daemons can call. Use [Handle] to create one.
+type Method struct {
+	Callers Callers
+	// Serve handles a call; from is the host name in the caller's certificate. Errors other than *model.Error reach the
+	// caller as model.CodeInternal.
+	Serve func(ctx context.Context, from string, body json.RawMessage) (any, error)
+}
+
+func (m Method) authorize(from string, isServer func(host string) bool) error {
+	switch m.Callers {
+	case AnyHost:
+		return nil
+	case ServersOnly:
+		if isServer(from) {
+			return nil
+		}
+		return model.Errorf(model.CodeUnauthorized, "%s is not a Raft server and may not call this method", from)
+	default:
+		return model.Errorf(model.CodeUnauthorized, "this method does not declare who may call it")
+	}
+}
 
 // Handle returns a Method that decodes the JSON request into an In and passes it to handler. A request that cannot be
 // decoded fails with model.CodeInvalid. Use struct{} for a method without a request.
-func Handle[In, Out any](handler func(ctx context.Context, from string, request In) (Out, error)) Method {
-	return func(ctx context.Context, from string, body json.RawMessage) (any, error) {
+func Handle[In, Out any](callers Callers, handler func(ctx context.Context, from string, in In) (Out, error)) Method {
+	decode := func(ctx context.Context, from string, body json.RawMessage) (any, error) {
 		var request In
 		if err := json.Unmarshal(body, &request); err != nil {
 			return nil, model.Errorf(model.CodeInvalid, "malformed request: %v", err)
 		}
 		return handler(ctx, from, request)
 	}
+	return Method{Callers: callers, Serve: decode}
 }
 
 // Handler serves methods under Path. hostOf returns the host name in a verified certificate, or "" if it is
-// not a host certificate. Requests without a host certificate are rejected.
-func Handler(methods map[string]Method, hostOf func(*x509.Certificate) string) http.Handler {
+// not a host certificate. Requests without a host certificate are rejected, as are those of a host that is not
+// among the method's [Callers].
+func Handler(
+	methods map[string]Method, hostOf func(*x509.Certificate) string, isServer func(host string) bool,
+) http.Handler {
 	return RelayHandler(func(w http.ResponseWriter, r *http.Request, from string) error {
-		answer, err := serve(r, from, methods)
+		answer, err := serve(r, from, methods, isServer)
 		if err != nil {
 			return err
 		}
@@ -85,12 +117,15 @@ func callingHost(r *http.Request, hostOf func(*x509.Certificate) string) (string
 	return from, nil
 }
 
-func serve(r *http.Request, from string, methods map[string]Method) (any, error) {
+func serve(r *http.Request, from string, methods map[string]Method, isServer func(string) bool) (any, error) {
 	name, found := strings.CutPrefix(r.URL.Path, Path)
 	method := methods[name]
-	if !found || method == nil || r.Method != http.MethodPost {
+	if !found || method.Serve == nil || r.Method != http.MethodPost {
 		return nil, model.Errorf(model.CodeNotFound, "unknown RPC method %s %s", r.Method, r.URL.Path).
 			WithHint("check whether the two hosts run different versions of pgctl")
+	}
+	if err := method.authorize(from, isServer); err != nil {
+		return nil, err
 	}
 
 	body, err := untrusted.ReadAll(r.Body, BodyLimit)
@@ -100,7 +135,7 @@ func serve(r *http.Request, from string, methods map[string]Method) (any, error)
 	if !json.Valid(body) {
 		return nil, model.Errorf(model.CodeInvalid, "request is not valid JSON")
 	}
-	return method(context.WithValue(r.Context(), certificateKey{}, r.TLS.VerifiedChains[0][0]), from, body)
+	return method.Serve(context.WithValue(r.Context(), certificateKey{}, r.TLS.VerifiedChains[0][0]), from, body)
 }
 
 // certificateKey is the context key of the caller's certificate.

@@ -14,6 +14,7 @@ import (
 	"log"
 	"math/big"
 	"net"
+	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -84,22 +85,24 @@ func TestCalls(t *testing.T) {
 	t.Parallel()
 	a := newCA(t)
 	methods := map[string]peer.Method{
-		"echo": func(_ context.Context, from string, body json.RawMessage) (any, error) {
+		"echo": peer.Handle(peer.AnyHost, func(_ context.Context, from string, body json.RawMessage) (any, error) {
 			return map[string]any{"from": from, "body": body}, nil
-		},
-		"refuse": func(context.Context, string, json.RawMessage) (any, error) {
+		}),
+		"refuse": peer.Handle(peer.AnyHost, func(context.Context, string, json.RawMessage) (any, error) {
 			return nil, model.Errorf(model.CodeConflict, "epoch 3 is over").At("epoch").WithHint("look again")
-		},
-		"break": func(context.Context, string, json.RawMessage) (any, error) { return nil, errors.New("boom") },
-		"hang": func(ctx context.Context, _ string, _ json.RawMessage) (any, error) {
+		}),
+		"break": peer.Handle(peer.AnyHost, func(context.Context, string, json.RawMessage) (any, error) {
+			return nil, errors.New("boom")
+		}),
+		"hang": peer.Handle(peer.AnyHost, func(ctx context.Context, _ string, _ json.RawMessage) (any, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
-		},
-		"long": func(context.Context, string, json.RawMessage) (any, error) {
+		}),
+		"long": peer.Handle(peer.AnyHost, func(context.Context, string, json.RawMessage) (any, error) {
 			return strings.Repeat("x", peer.BodyLimit), nil
-		},
+		}),
 	}
-	server := httptest.NewUnstartedServer(peer.Handler(methods, hostOf))
+	server := httptest.NewUnstartedServer(peer.Handler(methods, hostOf, nil))
 	server.Config.ErrorLog = log.New(io.Discard, "", 0) // refused handshakes are part of the test
 	server.TLS = a.config("db-1")
 	server.StartTLS()
@@ -153,7 +156,7 @@ func TestCalls(t *testing.T) {
 	}
 	request := httptest.NewRequest("GET", "https://x"+peer.Path+"echo", nil)
 	answer := httptest.NewRecorder()
-	peer.Handler(methods, hostOf).ServeHTTP(answer, request)
+	peer.Handler(methods, hostOf, nil).ServeHTTP(answer, request)
 	if answer.Code != 403 {
 		t.Error(answer.Code)
 	}
@@ -165,18 +168,47 @@ func staticTLS(config *tls.Config) func(string) *tls.Config {
 }
 
 func TestHandle(t *testing.T) {
-	repeat := peer.Handle(func(_ context.Context, from string, count int) (string, error) {
+	repeat := peer.Handle(peer.AnyHost, func(_ context.Context, from string, count int) (string, error) {
 		return strings.Repeat(from, count), nil
 	})
-	if got, err := repeat(t.Context(), "a", json.RawMessage(`3`)); err != nil || got != "aaa" {
+	if got, err := repeat.Serve(t.Context(), "a", json.RawMessage(`3`)); err != nil || got != "aaa" {
 		t.Errorf("got %v, %v; want aaa", got, err)
 	}
-	if _, err := repeat(t.Context(), "a", json.RawMessage(`"three"`)); model.CodeOf(err) != model.CodeInvalid {
+	if _, err := repeat.Serve(t.Context(), "a", json.RawMessage(`"three"`)); model.CodeOf(err) != model.CodeInvalid {
 		t.Errorf("malformed request: got %v, want CodeInvalid", err)
 	}
 	// Client.Call sends null for a nil request.
-	ping := peer.Handle(func(context.Context, string, struct{}) (bool, error) { return true, nil })
-	if _, err := ping(t.Context(), "a", json.RawMessage(`null`)); err != nil {
+	ping := peer.Handle(peer.AnyHost, func(context.Context, string, struct{}) (bool, error) { return true, nil })
+	if _, err := ping.Serve(t.Context(), "a", json.RawMessage(`null`)); err != nil {
 		t.Errorf("empty request: %v", err)
+	}
+}
+
+func TestOnlyDeclaredCallersReachAMethod(t *testing.T) {
+	isServer := func(host string) bool { return host == "server" }
+	for _, c := range []struct {
+		callers  peer.Callers
+		from     string
+		admitted bool
+	}{
+		{peer.AnyHost, "agent", true},
+		{peer.ServersOnly, "server", true},
+		{peer.ServersOnly, "agent", false},
+		{0, "server", false},
+	} {
+		called := false
+		method := peer.Handle(c.callers, func(context.Context, string, struct{}) (bool, error) {
+			called = true
+			return true, nil
+		})
+		certificate := &x509.Certificate{Subject: pkix.Name{Organization: []string{c.from}}}
+		request := httptest.NewRequest("POST", "https://x"+peer.Path+"ping", strings.NewReader("null"))
+		request.TLS.VerifiedChains = [][]*x509.Certificate{{certificate}}
+
+		answer := httptest.NewRecorder()
+		peer.Handler(map[string]peer.Method{"ping": method}, hostOf, isServer).ServeHTTP(answer, request)
+		if called != c.admitted || (answer.Code == http.StatusForbidden) == c.admitted {
+			t.Errorf("%+v: called: %t, status %d", c, called, answer.Code)
+		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // Checks knows everything that uses secrets, and judges changes of secrets and settings by that. Its methods work only
-// on servers. Its functions must not do I/O, and are all required.
+// on servers. Its functions must not do I/O. Its methods require all of them; see [JoinChecks].
 type Checks struct {
 	Clusters Uses
 	// Installation returns the uses by settings, whose values it takes from get, and by anything else that is no cluster.
@@ -182,4 +182,54 @@ func missingForSetting(state *raftstore.State, u Use) error {
 		}
 	}
 	return e
+}
+
+// JoinChecks returns the uses of all parts, and the first loss that one of them finds. Functions of a part may be nil.
+func JoinChecks(parts ...Checks) Checks {
+	all := joined(parts)
+	return Checks{Clusters: all.clusters, Installation: all.installation, Loss: all.loss, SettingLoss: all.settingLoss}
+}
+
+type joined []Checks
+
+func (j joined) clusters(state *raftstore.State, cluster *model.Cluster) (uses []Use) {
+	for _, c := range j {
+		if c.Clusters != nil {
+			uses = append(uses, c.Clusters(state, cluster)...)
+		}
+	}
+	return uses
+}
+
+func (j joined) installation(state *raftstore.State, get settings.Lookup) (uses []Use) {
+	for _, c := range j {
+		if c.Installation != nil {
+			uses = append(uses, c.Installation(state, get)...)
+		}
+	}
+	return uses
+}
+
+func (j joined) loss(state *raftstore.State, ref Ref, old, next Data) string {
+	for _, c := range j {
+		if c.Loss == nil {
+			continue
+		}
+		if loss := c.Loss(state, ref, old, next); loss != "" {
+			return loss
+		}
+	}
+	return ""
+}
+
+func (j joined) settingLoss(state *raftstore.State, read ReadFunc, setting string, next settings.Lookup) string {
+	for _, c := range j {
+		if c.SettingLoss == nil {
+			continue
+		}
+		if loss := c.SettingLoss(state, read, setting, next); loss != "" {
+			return loss
+		}
+	}
+	return ""
 }

@@ -92,7 +92,7 @@ func missingKey(ref Ref, key string, keys []string) *model.Error {
 
 // Methods returns the peer RPCs that a server offers to agents.
 func (r *Reader) Methods() map[string]peer.Method {
-	return map[string]peer.Method{methodRead: peer.Handle(r.serve)}
+	return map[string]peer.Method{methodRead: peer.Handle(peer.AnyHost, r.serve)}
 }
 
 func (r *Reader) serve(ctx context.Context, from string, request readRequest) (Data, error) {

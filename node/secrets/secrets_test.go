@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/raftstore/storetest"
 )
 
 const appSecret = "app-user.shop.credentials.postgresql.acid.zalan.do"
@@ -29,7 +30,7 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T, spec model.ClusterSpec) fixture {
-	f := fixture{T: t, store: apitest.NewStore(t)}
+	f := fixture{T: t, store: storetest.New(t)}
 	f.api = server.New(apitest.On(t, f.store).Options())
 	put := raftstore.PutCluster{Cluster: model.Cluster{Name: "shop", Team: "acme", Spec: spec}}
 	for role := range spec.Users {
@@ -210,7 +211,7 @@ func TestAgentReadsOnlyWhatItsClustersUse(t *testing.T) {
 				return model.Errorf(model.CodeUnavailable, "no server")
 			}
 			request, _ := json.Marshal(in)
-			answer, err := methods[method](ctx, host, request)
+			answer, err := methods[method].Serve(ctx, host, request)
 			if err != nil {
 				return err
 			}

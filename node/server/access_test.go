@@ -26,7 +26,7 @@ import (
 
 // allRoutes returns the routes that a daemon serves, including those of features.
 func allRoutes() []server.Route {
-	routes := append(backend.Routes(backend.Deps{}), features.Routes(features.Deps{})...)
+	routes := backend.Routes(backend.Deps{Features: features.Declared()})
 	return server.AllRoutes(server.Options{Routes: routes})
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/raftstore/storetest"
 )
 
 func TestFeatureRouteScopeAndLimits(t *testing.T) {
@@ -52,7 +53,7 @@ func TestRouteWithoutRolePanics(t *testing.T) {
 
 // A handler that reads the store of a starting daemon would answer "not found", which clients take as final.
 func TestStartingDaemonPlansNoChange(t *testing.T) {
-	options := apitest.On(t, apitest.NewStore(t)).Options()
+	options := apitest.On(t, storetest.New(t)).Options()
 	options.CaughtUp = func() bool { return false }
 	options.Routes = []server.Route{{
 		Method: "POST", Path: "/clusters/{name}/example", Role: model.Operator, Scope: server.ScopeCluster,

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -419,4 +420,11 @@ func splitAddress(address string) (host, port string, err error) {
 		return "", "", fmt.Errorf("%q is not a port between 1 and 65535", port)
 	}
 	return host, port, nil
+}
+
+// OwnsNetwork reports whether the daemon may change the machine's interfaces. The hosts of a playground have loopback
+// addresses and share the machine.
+func (c Daemon) OwnsNetwork() bool {
+	addr, err := netip.ParseAddr(c.Address)
+	return err != nil || !addr.IsLoopback()
 }

@@ -44,7 +44,7 @@ type verdict struct {
 // Methods returns the peer RPC that the Confirmers of all hosts call.
 func (c *Confirmer) Methods() map[string]peer.Method {
 	return map[string]peer.Method{
-		methodServesWrites: peer.Handle(func(_ context.Context, _, instance string) (bool, error) {
+		methodServesWrites: peer.Handle(peer.AnyHost, func(_ context.Context, _, instance string) (bool, error) {
 			local, known := c.Local(instance)
 			if !known {
 				return false, model.Errorf(model.CodeNotFound, "this daemon has not observed instance %s", instance)

@@ -44,7 +44,7 @@ type installation struct {
 	t testing.TB
 }
 
-// newStore is apitest.NewStore, which imports this package.
+// newStore is storetest.New, which imports this package.
 func newStore(t testing.TB) *raftstore.Store {
 	listener, err1 := net.Listen("tcp", "127.0.0.1:0")
 	key, err2 := age.GenerateX25519Identity()

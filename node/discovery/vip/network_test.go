@@ -21,11 +21,11 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/discovery/vip"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/raftstore/storetest"
 )
 
 const (
@@ -142,7 +142,7 @@ func (n *network) connect() {
 	}
 	n.Cleanup(func() { n.ip("link delete eth0") })
 
-	n.store = apitest.NewStore(n)
+	n.store = storetest.New(n)
 	n.await("the link is ready", func() bool {
 		both := n.ip("address show eth0") + n.ipIn(n.rival, "address show eth0")
 		return strings.Count(both, "state UP") == 2 &&

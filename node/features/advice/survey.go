@@ -46,7 +46,7 @@ type Surveyor struct {
 // Method returns the RPC that surveys the instance with a given name.
 func (s Surveyor) Method() peer.Method {
 	slots := share.New(maxSurveys, 1)
-	return peer.Handle(func(ctx context.Context, _, name string) (out survey, err error) {
+	return peer.Handle(peer.ServersOnly, func(ctx context.Context, _, name string) (out survey, err error) {
 		i, ok := s.Store.State().Instance(name)
 		if !ok || i.Host != s.Host {
 			return out, model.Errorf(model.CodeUnavailable, "instance %s is not on host %s", name, s.Host)

@@ -40,9 +40,8 @@ type Agent struct {
 	Node        *node.Node
 	Secrets     *secrets.Reader
 	Passwords   func(ctx context.Context, cluster string) (map[string]string, error)
-	Locate      func(model.Instance, model.Cluster) (*control.Instance, error)
-	Versions    func() []model.PostgresVersion
-	Credential  func(model.OSUser) (*syscall.Credential, error) // of a cluster's processes on this host
+	Locate      func(model.Instance, model.Cluster) (*control.Instance, error) // with the programs of its version
+	Credential  func(model.OSUser) (*syscall.Credential, error)                // of a cluster's processes on this host
 	RecordEvent func(model.Event)
 	Log         *slog.Logger
 }
@@ -51,20 +50,7 @@ type Agent struct {
 func (a *Agent) locate(i model.Instance) (*control.Instance, model.Cluster, error) {
 	c, _ := a.Store.State().Cluster(i.Cluster)
 	pg, err := a.Locate(i, c)
-	if err != nil {
-		return nil, c, err
-	}
-	if v, ok := (&model.Host{Postgres: a.Versions()}).Installation(c.Spec.Version); ok {
-		pg.Version = v
-	}
-	return pg, c, nil
-}
-
-// Handle returns the handle of a local instance, with the programs of its PostgreSQL version. It fails only if Locate
-// does, with the same error.
-func (a *Agent) Handle(i model.Instance) (*control.Instance, error) {
-	pg, _, err := a.locate(i)
-	return pg, err
+	return pg, c, err
 }
 
 // AccessController returns the controller that writes the file with which archive_command opens the repository.

@@ -12,6 +12,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/raftstore/storetest"
 )
 
 const (
@@ -23,7 +24,7 @@ const (
 // after their teams.
 func newHistory(t *testing.T) *raftstore.Store {
 	t.Helper()
-	store := apitest.NewStore(t)
+	store := storetest.New(t)
 	state := func(day int) model.BackupState {
 		start := time.Date(2025, 12, day, 0, 0, 0, 0, time.UTC)
 		b := model.BaseBackup{ID: start.Format("20060102T150405Z"), End: 100, Finished: start}

@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
+	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -261,18 +262,18 @@ func unencryptedLoss(state *raftstore.State, current, wanted *model.Cluster, nam
 	return ""
 }
 
-// CheckKeys refuses a change of a cluster that takes a key away from its backups, unless it is confirmed. It does not
-// judge a secret that does not exist yet, since the caller may be about to create it. current may be nil.
-func CheckKeys(state *raftstore.State, read secrets.ReadFunc, current, wanted *model.Cluster, confirmed bool) error {
-	if current == nil || confirmed {
-		return nil
+// checkKeys refuses a change of a cluster that takes a key away from its backups, unless it is confirmed. It does not
+// judge a secret that does not exist yet, since the caller may be about to create it.
+func checkKeys(p *feature.Plan) (warnings []string, err error) {
+	if p.Current == nil || p.Confirmed {
+		return nil, nil
 	}
 	for _, name := range model.RepositoryNames() {
-		if err := checkKeysFor(state, read, current, wanted, name); err != nil {
-			return err
+		if err := checkKeysFor(p.State, p.Secrets, p.Current, p.Wanted, name); err != nil {
+			return nil, err
 		}
 	}
-	return nil
+	return nil, nil
 }
 
 func checkKeysFor(

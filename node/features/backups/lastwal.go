@@ -7,6 +7,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -118,4 +119,15 @@ func flushWarning(state *raftstore.State, target model.Clone, live []api.LiveSta
 	}
 	return "the archive lacks " + atRisk + ", which the restore needs; without it, " + c.Name + " is " +
 		api.DescribeWindows(windows)
+}
+
+// reviewLastWAL warns if a new cluster may not get the last WAL of its source.
+func reviewLastWAL(p *feature.Plan) (warnings []string) {
+	if p.Current != nil {
+		return nil
+	}
+	if warning := LastWALWarning(p.State, p.Wanted.Status.Data.Origin, p.LiveStatus); warning != "" {
+		return []string{warning}
+	}
+	return nil
 }

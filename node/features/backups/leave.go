@@ -10,6 +10,7 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -29,27 +30,27 @@ func leavesArchive(current, wanted *model.Cluster) bool {
 		current.Spec.Backup.Enabled() && !slices.ContainsFunc(current.Repositories(), continues)
 }
 
-// ReviewWAL returns the changes of a plan with their effect on the recovery window, and warnings about WAL that they
-// leave unarchived. atRisk is the result of api.WALAtRisk.
-func ReviewWAL(
-	current, wanted *model.Cluster, atRisk string, changes []manifest.Change,
-) (_ []manifest.Change, warnings []string) {
-	stops := slices.ContainsFunc(changes, func(c manifest.Change) bool {
+// reviewWAL marks the changes of a plan that affect the recovery window, and warns about WAL that they leave
+// unarchived.
+func reviewWAL(p *feature.Plan) (warnings []string) {
+	current := p.Current
+	wanted := p.Wanted
+
+	stops := slices.ContainsFunc(p.Changes, func(c manifest.Change) bool {
 		return c.Effect == manifest.EffectStop || c.Effect == manifest.EffectUpgrade
 	})
 	if !leavesArchive(current, wanted) {
-		if stops && atRisk != "" {
-			warnings = append(warnings, "the archive lacks "+atRisk+"; a restore cannot have those commits until it is archived")
+		if stops && p.WALAtRisk != "" {
+			return []string{"the archive lacks " + p.WALAtRisk + "; a restore cannot have those commits until it is archived"}
 		}
-		return changes, warnings
+		return nil
 	}
 
-	changes = slices.Clone(changes)
-	for n, c := range changes {
+	for n, c := range p.Changes {
 		isLocation := slices.ContainsFunc([]string{".repository", ".endpoint", ".archive.directory"},
 			func(field string) bool { return strings.HasSuffix(c.Path, field) })
 		if isLocation && c.Effect != manifest.EffectRestart { // which is confirmed anyway
-			changes[n].Effect = manifest.EffectArchive
+			p.Changes[n].Effect = manifest.EffectArchive
 		}
 	}
 
@@ -58,17 +59,17 @@ func ReviewWAL(
 		warning = "no moment after this change can be restored"
 	}
 	switch {
-	case atRisk != "":
-		warning += "; the old archive ends earlier, because it will never get " + atRisk
+	case p.WALAtRisk != "":
+		warning += "; the old archive ends earlier, because it will never get " + p.WALAtRisk
 	case current.Spec.Backup.Enabled() && isRunning(current):
 		warning += "; the old repository first gets the latest WAL, unless that takes more than " + leaveTimeout.String()
 	}
-	return changes, []string{warning}
+	return []string{warning}
 }
 
-// FlushBeforeLeaving gives a cluster whose repository is about to change some time to archive its latest WAL there.
-// [ReviewWAL] has announced what a failure means.
-func FlushBeforeLeaving(ctx context.Context, store server.Store, wanted *model.Cluster) {
+// flushBeforeLeaving gives a cluster whose repository is about to change some time to archive its latest WAL there.
+// reviewWAL has announced what a failure means.
+func flushBeforeLeaving(ctx context.Context, store server.Store, wanted *model.Cluster) {
 	c, exists := store.State().Cluster(wanted.Name)
 	if !exists || !c.NeedsWAL() || !c.Spec.Backup.Enabled() || !isRunning(&c) {
 		return

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/feature"
 )
 
 func TestReviewWAL(t *testing.T) {
@@ -43,7 +44,8 @@ func TestReviewWAL(t *testing.T) {
 		current.Spec.Backup.Repository.URL = "/old"
 		wanted := current
 		test.change(&wanted.Spec)
-		changes, warnings := ReviewWAL(&current, &wanted, test.atRisk, manifest.Diff(&current, &wanted, nil))
+		changes := manifest.Diff(&current, &wanted, nil)
+		warnings := reviewWAL(&feature.Plan{Current: &current, Wanted: &wanted, WALAtRisk: test.atRisk, Changes: changes})
 		text := strings.Join(warnings, "\n")
 		if changes[0].Effect != test.effect || !strings.Contains(text, test.warning) || (text == "") != (test.warning == "") {
 			t.Errorf("%s: %+v, %q", name, changes, warnings)

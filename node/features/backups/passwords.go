@@ -6,6 +6,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
+	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -43,26 +44,29 @@ func streamsFrom(state *raftstore.State, s model.Standby, source *model.Cluster)
 	return !slices.ContainsFunc(addresses, func(a model.Address) bool { return !slices.Contains(known, a.Host) })
 }
 
-// PasswordWarnings names the roles that get another password when a standby cluster is promoted, in the plans of its
-// creation and its promotion. current is nil for a new cluster. It must follow Prepare.
-func PasswordWarnings(state *raftstore.State, current, wanted *model.Cluster) []string {
+// warnOfPasswords names the roles that get another password when a standby cluster is promoted, in the plans of its
+// creation and its promotion. It must follow Prepare.
+func warnOfPasswords(p *feature.Plan) (warnings []string, err error) {
+	current := p.Current
+	wanted := p.Wanted
+
 	roles := wanted.Spec.RolesWithPasswords()
 	switch {
 	case current == nil && wanted.Spec.Standby.Enabled():
-		shared := state.SharedPasswords(wanted)
+		shared := p.State.SharedPasswords(wanted)
 		roles = slices.DeleteFunc(roles, func(role string) bool {
-			_, provided := state.NamedSecret(wanted.Owner(), secrets.PasswordName(state.SettingValue, wanted, role))
+			_, provided := p.State.NamedSecret(wanted.Owner(), secrets.PasswordName(p.State.SettingValue, wanted, role))
 			return !provided && slices.ContainsFunc(shared, func(s model.Secret) bool { return s.User == role })
 		})
 	case current != nil && current.Spec.Standby.Enabled() && !wanted.Spec.Standby.Enabled():
-		roles = slices.DeleteFunc(roles, func(role string) bool { return state.HasSourcePassword(current, role) })
+		roles = slices.DeleteFunc(roles, func(role string) bool { return p.State.HasSourcePassword(current, role) })
 	default:
-		return nil
+		return nil, nil
 	}
 
 	if len(roles) == 0 {
-		return nil
+		return nil, nil
 	}
 	return []string{"at the promotion, these roles get the passwords in their secrets, which may differ from those " +
-		"in the source: " + strings.Join(roles, ", ")}
+		"in the source: " + strings.Join(roles, ", ")}, nil
 }

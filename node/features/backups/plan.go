@@ -12,6 +12,7 @@ import (
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
+	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -126,9 +127,9 @@ func Prepare(state *raftstore.State, caller model.Caller, current, wanted *model
 	return resolveSource(state, caller, wanted)
 }
 
-// EncryptionWarnings warns if wanted gets a repository without a key although the default one has a key. A manifest
+// encryptionWarnings warns if wanted gets a repository without a key although the default one has a key. A manifest
 // that repeats only the URL of the default does that.
-func EncryptionWarnings(state *raftstore.State, current, wanted *model.Cluster) []string {
+func encryptionWarnings(state *raftstore.State, current, wanted *model.Cluster) []string {
 	key := DefaultRepository(state).EncryptionSecret
 	r := wanted.Spec.Backup.Repository
 	if key == "" || !wanted.Spec.Backup.Enabled() || r.EncryptionSecret != "" ||
@@ -230,4 +231,16 @@ func restoringFrom(state *raftstore.State, source string) (clones []model.Cluste
 		}
 	}
 	return clones
+}
+
+// planData shows from where a new cluster gets its data, and warns if its backups will not be encrypted.
+func planData(p *feature.Plan) (warnings []string, err error) {
+	restore, err := Prepare(p.State, p.Caller, p.Current, p.Wanted)
+	if err != nil {
+		return nil, err
+	}
+	if restore != "" {
+		p.Changes = append(p.Changes, manifest.Change{Path: "data", New: restore, Effect: manifest.EffectCreate})
+	}
+	return encryptionWarnings(p.State, p.Current, p.Wanted), nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/secrets"
 )
 
@@ -35,9 +36,10 @@ type probeResult struct {
 
 // Check tests the repositories of wanted that differ from current's, which is nil for a new cluster. A failure is an
 // error, or only a warning if the request is confirmed. Missing secrets are left to the rest of the plan.
-func (p *Prober) Check(
-	ctx context.Context, read secrets.ReadFunc, current, wanted *model.Cluster, confirmed bool,
-) (warnings []string, err error) {
+func (p *Prober) Check(plan *feature.Plan) (warnings []string, err error) {
+	current := plan.Current
+	wanted := plan.Wanted
+
 	// The copy inherits both repositories, and may be needed because one of them is gone.
 	spare := current == nil && wanted.Spec.Clone.Cluster != "" && len(wanted.Repositories()) > 1
 	for _, r := range wanted.Repositories() {
@@ -46,8 +48,8 @@ func (p *Prober) Check(
 			continue
 		}
 
-		found, err := p.check(ctx, read, wanted, r)
-		if err != nil && !confirmed && !spare {
+		found, err := p.check(plan.Context, plan.Secrets, wanted, r)
+		if err != nil && !plan.Confirmed && !spare {
 			return nil, err
 		}
 		if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/raftstore/storetest"
 )
 
 func commit(t *testing.T, store *raftstore.Store, commands ...raftstore.Command) {
@@ -29,7 +30,7 @@ func initialized(name string) raftstore.Command {
 // newStore returns a store with the cluster shop of team a, which has the given backups.
 func newStore(t *testing.T, ids ...string) *raftstore.Store {
 	t.Helper()
-	store := apitest.NewStore(t)
+	store := storetest.New(t)
 	shop := model.Cluster{Name: "shop", Team: "a", Spec: model.ClusterSpec{Instances: 1}}
 	var state model.BackupState
 	for _, id := range ids {

@@ -4,9 +4,9 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/raftstore/storetest"
 )
 
 // The standby cluster was created when its source had the repositories /a and /b.
@@ -25,7 +25,7 @@ func TestStandbyClusterFollowsChangesOfRepositories(t *testing.T) {
 		"its own is now the second": {"x", "c", "a", "ca"},
 		"another team has the name": {"y", "a", "c", "ba"},
 	} {
-		store := apitest.NewStore(t)
+		store := storetest.New(t)
 		source := model.Cluster{Name: "shop", Team: test.team}
 		source.Spec.Backup.Repository, source.Spec.Backup.Second.Repository = at(test.first), at(test.second)
 		follower := model.Cluster{

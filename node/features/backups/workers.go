@@ -6,18 +6,21 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/postgres/config"
-	"github.com/pgctl/pgctl/raftstore"
 )
 
-// PrepareWorkers decides whether the extensions of wanted run their background workers, and returns what its owner must
-// know about that. current is nil for a new cluster. It must follow Prepare, which finds the source of a clone. It
-// returns CodeInvalid if the manifest says neither running nor stopped, or stops the workers of a standby cluster.
-func PrepareWorkers(state *raftstore.State, current, wanted *model.Cluster) (warnings []string, err error) {
+// prepareWorkers decides whether the extensions of wanted run their background workers, and returns what its owner must
+// know about that. It must follow Prepare, which finds the source of a clone. It returns CodeInvalid if the manifest
+// says neither running nor stopped, or stops the workers of a standby cluster.
+func prepareWorkers(p *feature.Plan) (warnings []string, err error) {
+	current := p.Current
+	wanted := p.Wanted
+
 	var source *model.ClusterSpec
 	if current == nil && wanted.Spec.Clone.Cluster != "" {
 		source = &model.ClusterSpec{}
-		c, known := state.Cluster(wanted.Spec.Clone.Cluster)
+		c, known := p.State.Cluster(wanted.Spec.Clone.Cluster)
 		if o := wanted.Status.Data.Origin; known && !o.External && (o.Live || o.Team == c.Team) { // the name may have changed hands
 			source = &c.Spec
 		}
@@ -25,7 +28,7 @@ func PrepareWorkers(state *raftstore.State, current, wanted *model.Cluster) (war
 	return decideWorkers(source, current, &wanted.Spec)
 }
 
-// decideWorkers implements PrepareWorkers. source is nil unless spec is a new clone's, and empty if it is unknown.
+// decideWorkers implements prepareWorkers. source is nil unless spec is a new clone's, and empty if it is unknown.
 func decideWorkers(source *model.ClusterSpec, current *model.Cluster, spec *model.ClusterSpec) ([]string, error) {
 	libraries := spec.WorkerLibraries()
 	switch declared := spec.ExtensionWorkers; {

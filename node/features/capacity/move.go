@@ -12,6 +12,7 @@ import (
 	"github.com/pgctl/pgctl/model/placement"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/operations"
+	"github.com/pgctl/pgctl/node/placer"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -55,7 +56,7 @@ func (d Deps) startMove(w http.ResponseWriter, r *http.Request, request api.Move
 		if err := checkMovable(state, &c); err != nil {
 			return err
 		}
-		a, err := placement.Move(Request(state, d.HostStatus(), &c), old, request.To)
+		a, err := placement.Move(placer.Request(state, d.HostStatus(), &c), old, request.To)
 		if err != nil {
 			return err
 		}

@@ -14,11 +14,12 @@ import (
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/raftstore/storetest"
 )
 
 // newAPI serves the routes for shop-0, the primary, on db1 and shop-1 on db2. db3 and db4 are empty, and db4 is small.
 func newAPI(t *testing.T) (http.Handler, *raftstore.Store) {
-	store := apitest.NewStore(t)
+	store := storetest.New(t)
 	var commands []raftstore.Command
 	for n, memory := range []int64{8, 8, 8, 1} {
 		commands = append(commands, raftstore.PutHost{Host: model.Host{

@@ -69,7 +69,10 @@ func Routes(f *Finder) []server.Route {
 
 // Methods returns the RPCs that the route calls on other hosts.
 func (f *Finder) Methods() map[string]peer.Method {
-	return map[string]peer.Method{methodScan: peer.Handle(f.scan), methodSessions: peer.Handle(f.findSessions)}
+	return map[string]peer.Method{
+		methodScan:     peer.Handle(peer.AnyHost, f.scan),
+		methodSessions: peer.Handle(peer.AnyHost, f.findSessions),
+	}
 }
 
 // call runs a method on the host of an instance.

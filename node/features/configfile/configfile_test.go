@@ -7,6 +7,7 @@ import (
 
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/raftstore/storetest"
 )
 
 const configuration = `apiVersion: acid.zalan.do/v1
@@ -31,7 +32,7 @@ data: {enable_password_rotation: "true", password_rotation_interval: "30", db_ho
 const threeErrors = "password_rotation_interval: 1\nenable_password_rotation: maybe\ndb_hosted_zon: x\nservers.count: 4"
 
 func TestApply(t *testing.T) {
-	store := apitest.NewStore(t)
+	store := storetest.New(t)
 	h := server.New(apitest.On(t, store).Options())
 	for _, c := range []struct {
 		query, file string
@@ -76,7 +77,7 @@ func TestApply(t *testing.T) {
 func FuzzApply(f *testing.F) {
 	f.Add(configuration)
 	f.Add(configMap)
-	store := apitest.NewStore(f)
+	store := storetest.New(f)
 	f.Fuzz(func(t *testing.T, file string) {
 		h := server.New(apitest.On(t, store).Options())
 		if w := apitest.Do(h, "POST", "/v1/settings?dryRun=true", file); w.Code >= 500 {

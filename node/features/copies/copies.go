@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
@@ -24,28 +25,32 @@ const (
 	spaceInterval = 200 * time.Millisecond
 )
 
-// Prepare checks the expiry of the wanted cluster of a plan, and chooses the host of a new thin clone. It must follow
-// backups.Prepare. current is nil for a new cluster, and live may be nil. It returns CodeInvalid for fields that cannot
-// be combined or changed, and CodeRefused if no instance of the source can share its files.
-func Prepare(state *raftstore.State, live func(cluster string) []api.LiveStatus, current, wanted *model.Cluster) error {
+// prepare checks the expiry of the wanted cluster of a plan, and chooses the host of a new thin clone. It must follow
+// the planner of backups. It returns CodeInvalid for fields that cannot be combined or changed, and CodeRefused if no
+// instance of the source can share its files.
+func prepare(p *feature.Plan) (warnings []string, err error) {
+	state := p.State
+	current := p.Current
+	wanted := p.Wanted
+
 	const protection = "spec.pgctl.deletionProtection"
 	switch clone := wanted.Spec.Clone; {
 	case clone.Thin && (clone.HasTarget() || clone.Backup != ""):
-		return model.Invalid("spec.clone.thin", "copies the present, so it excludes a target and a backup")
+		return nil, model.Invalid("spec.clone.thin", "copies the present, so it excludes a target and a backup")
 	case wanted.Spec.Standby.Enabled() && (clone.Thin || clone.Mask != ""):
-		return model.Invalid("spec.standby", "cannot be combined with spec.clone.thin or spec.clone.mask")
+		return nil, model.Invalid("spec.standby", "cannot be combined with spec.clone.thin or spec.clone.mask")
 	case wanted.Spec.DeletionProtection && (clone.Expires != 0 || clone.Thin && current == nil):
-		return model.Invalid(protection, "cannot be combined with spec.clone.expires or spec.clone.thin")
+		return nil, model.Invalid(protection, "cannot be combined with spec.clone.expires or spec.clone.thin")
 	case current != nil && current.Spec.Clone.Expires == 0 && wanted.Spec.Clone.Expires != 0:
-		return model.Invalid("spec.clone.expires", "cannot be added to a cluster that exists").
+		return nil, model.Invalid("spec.clone.expires", "cannot be added to a cluster that exists").
 			WithHint("use pgctl delete when it is no longer needed")
 	case current != nil && wanted.Spec.DeletionProtection && current.IsThin(slices.Collect(state.Instances(current.Name))):
-		return model.Invalid(protection, "cannot protect a thin clone").
+		return nil, model.Invalid(protection, "cannot protect a thin clone").
 			WithHint("first move it to another host, or give it a standby")
 	case current != nil || !wanted.Spec.Clone.Thin:
-		return nil
+		return nil, nil
 	case wanted.Spec.Instances != 1:
-		return model.Invalid("spec.numberOfInstances", "must be 1 for a new thin clone")
+		return nil, model.Invalid("spec.numberOfInstances", "must be 1 for a new thin clone")
 	}
 
 	source, _ := state.Cluster(wanted.Spec.Clone.Cluster)
@@ -56,19 +61,16 @@ func Prepare(state *raftstore.State, live func(cluster string) []api.LiveStatus,
 		if h, _ := state.Host(i.Host); h.Capacity != nil {
 			c.space = h.Capacity.Pools[wanted.Spec.Pool]
 		}
-		if live != nil {
-			for _, l := range live(source.Name) {
-				if l.Incarnation == i.Incarnation {
-					c.live = l.Current()
-				}
+		for _, l := range p.LiveStatus(source.Name) {
+			if l.Incarnation == i.Incarnation {
+				c.live = l.Current()
 			}
 		}
 		candidates = append(candidates, c)
 	}
 
-	var err error
 	wanted.Status.Data.Origin.Host, err = chooseHost(candidates)
-	return err
+	return nil, err
 }
 
 // candidate is an instance of the source of a thin clone.

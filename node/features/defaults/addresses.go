@@ -9,7 +9,7 @@ import (
 )
 
 // whyNoVirtualIP returns why a virtual IP for the primary would get a new cluster refused or degraded, or "".
-func (r Request) whyNoVirtualIP(c *model.Cluster) string {
+func (r request) whyNoVirtualIP(c *model.Cluster) string {
 	next := *c
 	takeVirtualIP(&next.Spec, &model.ClusterSpec{})
 	if r.State.CheckLimits(&next, r.Earlier...) != nil {

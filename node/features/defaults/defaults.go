@@ -14,8 +14,9 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/postgres/tuning"
-	"github.com/pgctl/pgctl/raftstore"
 )
 
 const (
@@ -105,17 +106,18 @@ func with[K comparable, V any](m map[K]V, key K, value V) map[K]V {
 	return all
 }
 
-// Request is the input of [Apply].
-type Request struct {
-	State      *raftstore.State
+// request is the plan of a cluster that may get defaults.
+type request struct {
+	*feature.Plan
 	Repository model.Repository // the installation's default
-	Current    *model.Cluster   // nil for a new cluster
-	Earlier    []model.Cluster  // that the same request stores first
 }
 
-// Apply completes wanted and sets its annotation. The warnings name the defaults that a new cluster cannot have. It
-// fails with model.CodeInvalid if the annotation is malformed.
-func Apply(r Request, wanted *model.Cluster) (warnings []string, err error) {
+// complete adds the defaults to the wanted cluster and sets its annotation. The warnings name the defaults that a new
+// cluster cannot have. It fails with model.CodeInvalid if the annotation is malformed.
+func complete(p *feature.Plan) (warnings []string, err error) {
+	wanted := p.Wanted
+
+	r := request{Plan: p, Repository: backups.DefaultRepository(p.State)}
 	var taken []string
 	listed, isComplete := wanted.Annotations[Annotation]
 	switch {
@@ -153,7 +155,7 @@ func Apply(r Request, wanted *model.Cluster) (warnings []string, err error) {
 
 // followRanges notes in taken that a manifest overrides the default source ranges, and returns to the default when it
 // no longer does. Otherwise, reverting a commit that has admitted more clients would leave them admitted.
-func (r Request) followRanges(wanted *model.Cluster, taken []string) {
+func (r request) followRanges(wanted *model.Cluster, taken []string) {
 	at := slices.IndexFunc(taken, func(name string) bool { return name == defaultRanges || name == ownRanges })
 	switch ranges := wanted.Spec.AllowedSources; {
 	case at < 0:
@@ -206,7 +208,7 @@ func fill(wanted *model.Cluster, from *model.ClusterSpec, named []string) (taken
 }
 
 // offer returns the defaults that suit a new cluster.
-func (r Request) offer(c *model.Cluster) (offer model.ClusterSpec, warnings []string) {
+func (r request) offer(c *model.Cluster) (offer model.ClusterSpec, warnings []string) {
 	offer = Offered(r.State.SettingValue)
 	offer.Backup.Repository = r.Repository
 	if len(c.Spec.HBA) > 0 { // its owner has decided who may connect
@@ -228,4 +230,14 @@ func (r Request) offer(c *model.Cluster) (offer model.ClusterSpec, warnings []st
 		}
 	}
 	return offer, warnings
+}
+
+// explain gives the reason for a change of the annotation.
+func explain(p *feature.Plan) (warnings []string) {
+	for i, c := range p.Changes {
+		if c.Path == "metadata.annotations."+Annotation {
+			p.Changes[i].Reason = "from the installation's defaults; a later manifest that omits these leaves them as they are"
+		}
+	}
+	return nil
 }

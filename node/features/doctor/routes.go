@@ -11,7 +11,6 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/model/voters"
-	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/defaults"
 	"github.com/pgctl/pgctl/node/features/kits"
@@ -24,7 +23,7 @@ import (
 // Deps holds what the route needs. All fields are required.
 type Deps struct {
 	HostStatus func() map[string]ha.HostStatus // by host
-	LiveStatus func(cluster string) []api.LiveStatus
+	Statuses   func(server.View) []api.ClusterStatus
 	Servers    func() ([]raftstore.ServerInfo, error)
 }
 
@@ -38,13 +37,6 @@ func Routes(d Deps) []server.Route {
 		},
 	}}
 }
-
-// heartbeats implements backend.Heartbeats.
-type heartbeats struct{ Deps }
-
-func (h heartbeats) Instances(cluster string) []api.LiveStatus { return h.LiveStatus(cluster) }
-
-func (h heartbeats) Hosts() map[string]ha.HostStatus { return h.HostStatus() }
 
 func (d Deps) serve(w http.ResponseWriter, _ *http.Request, from server.View) error {
 	members, err := d.Servers()
@@ -82,7 +74,7 @@ func (d Deps) serve(w http.ResponseWriter, _ *http.Request, from server.View) er
 			v.servers = append(v.servers, voters.Host{Name: m.Name, DataCenter: host.DataCenter})
 		}
 	}
-	for _, status := range backend.Statuses(from, heartbeats{d}) {
+	for _, status := range d.Statuses(from) {
 		c, _ := state.Cluster(status.Name)
 		v.clusters = append(v.clusters, cluster{&c, status, slices.Collect(state.Instances(c.Name))})
 	}

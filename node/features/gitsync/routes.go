@@ -12,6 +12,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/features/gitsync/fetch"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
@@ -228,7 +229,7 @@ func normalize(c *model.GitConfig, caller model.Caller) (keys []string, err erro
 }
 
 // SecretUses returns the secrets of all git sources.
-func SecretUses(state *raftstore.State) (uses []secrets.Use) {
+func SecretUses(state *raftstore.State, _ settings.Lookup) (uses []secrets.Use) {
 	for s := range state.GitSyncs() {
 		c := s.Config
 		if c.Secret == "" {

@@ -27,6 +27,7 @@ import (
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/raftstore/storetest"
 	"github.com/pgctl/pgctl/system/process"
 )
 
@@ -48,7 +49,7 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	t.Parallel()
-	store := apitest.NewStore(t)
+	store := storetest.New(t)
 	syncer := &gitsync.Syncer{Store: store, API: server.New(apitest.On(t, store).Options())}
 	return &fixture{t, syncer, syncer.Checker("infra")}
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/api/rebalance"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/backend"
@@ -293,7 +292,8 @@ func TestRebalance(t *testing.T) {
 		f.Commit(apitest.Cluster(t, "bank")...)
 		f.set("rebalance_primaries", "always")
 		c.prepare(f)
-		move, _ := f.view().NextMove(func(s *raftstore.State) []rebalance.Cluster { return backend.RebalanceInput(s, f) })
+		reporter := backend.Reporter{HostStatus: f.Hosts, LiveStatus: f.LiveStatus, Features: new(f.Features())}
+		move, _ := f.view().NextMove(reporter.RebalanceInput)
 		if move.Cluster != c.want || c.want != "" && !slices.Contains([]string{"db2", "db3"}, move.To.Host) {
 			t.Errorf("%s: %+v", name, move)
 		}

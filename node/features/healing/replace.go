@@ -20,6 +20,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/capacity"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/operations"
+	"github.com/pgctl/pgctl/node/placer"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
@@ -84,7 +85,7 @@ func (v View) replacement(c *model.Cluster, old model.Instance) (a placement.Ass
 	if wait != "" {
 		return a, wait
 	}
-	a, err := placement.Replace(capacity.Request(v.State, v.Hosts, c), old)
+	a, err := placement.Replace(placer.Request(v.State, v.Hosts, c), old)
 	if err != nil {
 		return a, "it cannot be rebuilt: " + model.Message(err)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/share"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/migrations"
 	"github.com/pgctl/pgctl/node/peer"
@@ -97,19 +98,22 @@ func SecretUses(state *raftstore.State, c *model.Cluster) []secrets.Use {
 	}}
 }
 
-// CheckSpec validates spec.standby in a plan, and returns warnings. current is nil for a new cluster. It returns
-// CodeInvalid for fields that are malformed or exclude each other. It returns CodeRefused for a promotion before the
-// copy is complete or by a takeover, and for a change of team while a repository is being followed.
-func CheckSpec(state *raftstore.State, current, wanted *model.Cluster) (warnings []string, err error) {
+// CheckSpec validates spec.standby in a plan, and returns warnings. It returns CodeInvalid for fields that are
+// malformed or exclude each other. It returns CodeRefused for a promotion before the copy is complete or by a takeover,
+// and for a change of team while a repository is being followed.
+func CheckSpec(p *feature.Plan) (warnings []string, err error) {
+	current := p.Current
+	wanted := p.Wanted
+
 	s := wanted.Spec.Standby
 	if err := s.Check(); err != nil {
 		return nil, err
 	}
-	if err := checkTeams(state, current, wanted); err != nil {
+	if err := checkTeams(p.State, current, wanted); err != nil {
 		return nil, err
 	}
 
-	l, _ := state.Leadership(wanted.Name)
+	l, _ := p.State.Leadership(wanted.Name)
 	_, reserved := wanted.Spec.Roles()[model.StandbyRole]
 	promotes := current != nil && current.Spec.Standby.Enabled() && !s.Enabled()
 	switch {

@@ -4,16 +4,17 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/apitest"
+	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/features/imports"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/raftstore/storetest"
 )
 
 // stateWith returns a state with clusters of team a, which all have data with the system identifier 7.
 func stateWith(t *testing.T, sources map[string]model.Standby) *raftstore.State {
 	t.Helper()
-	store := apitest.NewStore(t)
+	store := storetest.New(t)
 	for name, source := range sources {
 		c := model.Cluster{Name: name, Team: "a", Spec: model.ClusterSpec{Instances: 1, Standby: source}}
 		l := model.Leadership{
@@ -39,7 +40,8 @@ func TestTeamChangeKeepsStandbyWithItsRepository(t *testing.T) {
 		current, _ := state.Cluster(name)
 		wanted := current
 		wanted.Team = "b"
-		if _, err := imports.CheckSpec(state, &current, &wanted); (err != nil) != refused {
+		plan := &feature.Plan{State: state, Current: &current, Wanted: &wanted}
+		if _, err := imports.CheckSpec(plan); (err != nil) != refused {
 			t.Errorf("moving %s to another team: %v", name, err)
 		}
 	}
@@ -57,7 +59,8 @@ func TestTakeOverDoesNotPromote(t *testing.T) {
 		current.Source = test.from
 		wanted.Source = test.to
 		wanted.Spec.Standby = model.Standby{}
-		if _, err := imports.CheckSpec(state, &current, &wanted); (err != nil) != test.refused {
+		plan := &feature.Plan{State: state, Current: &current, Wanted: &wanted}
+		if _, err := imports.CheckSpec(plan); (err != nil) != test.refused {
 			t.Errorf("%+v: %v", test, err)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/placement"
-	"github.com/pgctl/pgctl/node/features/capacity"
+	"github.com/pgctl/pgctl/node/placer"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/source"
@@ -137,7 +137,7 @@ func surveySource(ctx context.Context, request *api.ImportRequest) (model.Addres
 // chooseHosts returns the hosts that the cluster would probably get. It leaves what they lack to checkHost, which can
 // name it.
 func chooseHosts(state *raftstore.State, c *model.Cluster) (hosts []model.Host, err error) {
-	request := capacity.Request(state, nil, c)
+	request := placer.Request(state, nil, c)
 	request.Cluster.Spec.InitDB = nil
 	request.Cluster.Spec.Parameters = nil
 	plan, err := placement.Place(request)

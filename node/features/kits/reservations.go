@@ -10,10 +10,10 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// ReservationRoutes returns the route through which a recovery keeps the addresses of clusters for them.
-func ReservationRoutes(store server.Store) []server.Route {
+// reservationRoutes returns the route through which a recovery keeps the addresses of clusters for them.
+func (k Kits) reservationRoutes() []server.Route {
 	return []server.Route{{
-		Method: "POST", Path: "/reservations", Role: model.Admin, Handler: server.WithBody(Kits{Store: store}.reserve),
+		Method: "POST", Path: "/reservations", Role: model.Admin, Handler: server.WithBody(k.reserve),
 		Doc: server.Doc{
 			ID: "reserveAddresses", Summary: "Reserve the ports and virtual IPs of a lost installation's clusters",
 			Request: api.ReservationRequest{}, Response: api.ChangeResult{},

@@ -25,11 +25,12 @@ import (
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/raftstore/storetest"
 )
 
 // newReader returns the reader of host db1, which runs shop-1.
 func newReader(t *testing.T) (reader *logs.Reader, store *raftstore.Store, log string) {
-	store = apitest.NewStore(t)
+	store = storetest.New(t)
 	log = filepath.Join(t.TempDir(), "postgresql.log")
 	_, err := store.Apply(t.Context(),
 		raftstore.PutHost{Host: model.Host{Name: "db1"}},

@@ -67,7 +67,7 @@ func Routes(r *Reader) []server.Route {
 // Methods returns the RPC with which other daemons read the logs of this host.
 func (r *Reader) Methods() map[string]peer.Method {
 	return map[string]peer.Method{
-		methodRead: peer.Handle(func(ctx context.Context, _ string, q query) (page, error) {
+		methodRead: peer.Handle(peer.AnyHost, func(ctx context.Context, _ string, q query) (page, error) {
 			ctx, cancel := context.WithTimeout(ctx, tailTimeout)
 			defer cancel()
 			return r.readLocal(ctx, q)

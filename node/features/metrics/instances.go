@@ -10,7 +10,7 @@ import (
 )
 
 // addInstances adds the local instances that caller may see.
-func (s Sources) addInstances(b *batch, caller model.Caller) {
+func (s exporter) addInstances(b *batch, caller model.Caller) {
 	for n, o := range s.Sampler.Overviews() {
 		if n == 0 {
 			b.gauge("history_saving", "Whether pgview saves its samples.", flag(o.HistoryProblem == ""), nil)

@@ -17,26 +17,19 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/internal/jobqueue"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/monitor"
+	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/features/whatif"
-	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/pki"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// Sources are the components of a daemon that have metrics.
+// Sources are the components with metrics that a feature.Env lacks.
 type Sources struct {
-	Host, Version string
-	IsServer      bool
-	Store         *raftstore.Store // if nil, only the Go runtime and the process are reported
-	Sampler       *monitor.Sampler
-	Identity      *pki.Identity
-	Jobs          *jobqueue.Queue
-	HostStatus    func() map[string]ha.HostStatus // by host
+	Version  string        // of pgctl
+	Identity *pki.Identity // if nil, only the Go runtime and the process are reported
 
 	Controllers      func() map[string]service.Stats // by name
 	Statuses         func(server.View) []api.ClusterStatus
@@ -45,8 +38,14 @@ type Sources struct {
 	Volumes          func(instance string) []model.VolumeUsage
 }
 
+// exporter serves the metrics of a daemon.
+type exporter struct {
+	feature.Env
+	Sources
+}
+
 // Routes returns the route GET /metrics. A caller that is restricted to a team sees only its clusters.
-func Routes(s Sources) []server.Route {
+func Routes(s exporter) []server.Route {
 	return []server.Route{{Method: "GET", Path: "/metrics", Role: model.Viewer, Handler: s.serve, Doc: server.Doc{
 		ID: "getMetrics", Summary: "Get the Prometheus metrics of this daemon and its instances",
 		Response:    server.Media{"text/plain": "Prometheus text format"},
@@ -54,8 +53,8 @@ func Routes(s Sources) []server.Route {
 	}}}
 }
 
-// AtRoot serves the route at Prometheus's default path, /metrics, by passing the request on to the API.
-func AtRoot(apiHandler http.Handler) http.Handler {
+// atRoot serves the route at Prometheus's default path, /metrics, by passing the request on to the API.
+func atRoot(apiHandler http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r = r.Clone(r.Context())
 		r.URL.Path = api.Prefix + "/metrics"
@@ -63,13 +62,13 @@ func AtRoot(apiHandler http.Handler) http.Handler {
 	})
 }
 
-func (s Sources) serve(w http.ResponseWriter, r *http.Request) error {
+func (s exporter) serve(w http.ResponseWriter, r *http.Request) error {
 	b := &batch{}
-	if s.Store != nil {
+	if s.Identity != nil {
 		s.addDaemon(b)
 		s.addInstances(b, server.CallerFrom(r.Context()))
 	}
-	if s.Store != nil && s.Store.IsLeader() {
+	if s.Identity != nil && s.Store.IsLeader() {
 		view, err := server.CurrentView(r.Context(), false)
 		if err != nil {
 			return err
@@ -86,13 +85,13 @@ func (s Sources) serve(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-func (s Sources) addDaemon(b *batch) {
+func (s exporter) addDaemon(b *batch) {
 	state := s.Store.State()
-	b.gauge("build_info", "Always 1.", 1, labels{"host": s.Host, "version": s.Version})
+	b.gauge("build_info", "Always 1.", 1, labels{"host": s.Config.Name, "version": s.Version})
 	b.gauge("raft_applied_index", "Index of the local copy of the state.", float64(state.Index()), nil)
 	b.gauge("raft_state_age_seconds", "Time since the local state was known to be current.", s.Store.Age().Seconds(), nil)
 	b.gauge("raft_is_leader", "Whether this daemon is the Raft leader.", flag(s.Store.IsLeader()), nil)
-	if leader, _ := s.Store.Leader(); s.IsServer {
+	if leader, _ := s.Store.Leader(); s.Config.Cluster.Server {
 		b.gauge("raft_has_leader", "Whether this Raft server knows a leader.", flag(leader != ""), nil)
 	}
 
@@ -126,7 +125,7 @@ func (s Sources) addDaemon(b *batch) {
 	}
 }
 
-func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
+func (s exporter) addInstallation(b *batch, statuses []api.ClusterStatus) {
 	state := s.Store.State()
 	for host, status := range s.HostStatus() {
 		b.gauge("host_heartbeat_age_seconds", "Time since a host's last heartbeat.", status.Age.Seconds(),

@@ -4,14 +4,17 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// Prepare checks a manifest against the cluster's migration, and returns warnings. It also lets the tags of a manifest
-// apply to instances that a cutover has renumbered. current is nil for a new cluster. It fails like
-// [model.Cluster.CheckMigration], and with CodeInvalid if a role would need the secret that holds the source's
-// credentials.
-func Prepare(state *raftstore.State, current, wanted *model.Cluster) (warnings []string, err error) {
+// prepare checks a manifest against the cluster's migration, and returns warnings. It also lets the tags of a manifest
+// apply to instances that a cutover has renumbered. It fails like [model.Cluster.CheckMigration], and with CodeInvalid
+// if a role would need the secret that holds the source's credentials.
+func prepare(p *feature.Plan) (warnings []string, err error) {
+	current := p.Current
+	wanted := p.Wanted
+
 	if current == nil {
 		current = &model.Cluster{Name: wanted.Name}
 	}
@@ -21,7 +24,7 @@ func Prepare(state *raftstore.State, current, wanted *model.Cluster) (warnings [
 	if err := current.CheckMigration(wanted); err != nil {
 		return nil, err
 	}
-	if _, taken := wanted.Spec.Roles()[model.StandbyRole]; taken && NeedsSource(state, wanted) {
+	if _, taken := wanted.Spec.Roles()[model.StandbyRole]; taken && NeedsSource(p.State, wanted) {
 		return nil, model.Invalid("spec.users."+model.StandbyRole,
 			"its secret holds the credentials for %s", model.ImportField)
 	}

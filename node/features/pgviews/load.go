@@ -66,7 +66,10 @@ func (l Loads) Routes() []server.Route {
 
 // Methods returns the RPCs that the routes call on other hosts. They return nothing that a viewer may not see.
 func (l Loads) Methods() map[string]peer.Method {
-	return map[string]peer.Method{methodLoad: peer.Handle(l.read), methodCurrentLoad: peer.Handle(l.current)}
+	return map[string]peer.Method{
+		methodLoad:        peer.Handle(peer.AnyHost, l.read),
+		methodCurrentLoad: peer.Handle(peer.AnyHost, l.current),
+	}
 }
 
 type loadRequest struct {

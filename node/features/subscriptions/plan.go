@@ -6,6 +6,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/postgres/source"
 	"github.com/pgctl/pgctl/raftstore"
@@ -83,11 +84,14 @@ func circulates(state *raftstore.State, c *model.Cluster, first model.Subscripti
 	return false
 }
 
-// CheckSpec validates the links between wanted and other clusters in a plan. current is nil for a new cluster. A
-// missing publisher is only a warning, because the same manifest may declare it. It returns CodeInvalid for a
-// subscription of a standby cluster, one to the cluster itself or in a loop, and for a change of team or the removal of
-// a publication that would break a subscription.
-func CheckSpec(state *raftstore.State, current, wanted *model.Cluster) (warnings []string, err error) {
+// CheckSpec validates the links between wanted and other clusters in a plan. A missing publisher is only a warning,
+// because the same manifest may declare it. It returns CodeInvalid for a subscription of a standby cluster, one to the
+// cluster itself or in a loop, and for a change of team or the removal of a publication that would break a
+// subscription.
+func CheckSpec(p *feature.Plan) (warnings []string, err error) {
+	current := p.Current
+	wanted := p.Wanted
+
 	if len(wanted.Spec.Subscriptions) > 0 && wanted.Spec.Standby.Enabled() {
 		return nil, model.Invalid(model.SubscriptionsField, "a standby cluster is read-only, so it cannot subscribe")
 	}
@@ -102,7 +106,7 @@ func CheckSpec(state *raftstore.State, current, wanted *model.Cluster) (warnings
 		if s.Cluster == "" {
 			continue
 		}
-		if _, err := publisherOf(state, wanted, s); model.CodeOf(err) == model.CodeNotFound {
+		if _, err := publisherOf(p.State, wanted, s); model.CodeOf(err) == model.CodeNotFound {
 			warnings = append(warnings, fmt.Sprintf("%s: the subscription waits as long as %v", field, err))
 		} else if err != nil {
 			return nil, model.AsError(err).At(field)
@@ -112,7 +116,7 @@ func CheckSpec(state *raftstore.State, current, wanted *model.Cluster) (warnings
 	if current == nil || len(current.Spec.Publications)+len(current.Spec.Subscriptions) == 0 {
 		return warnings, nil
 	}
-	for other := range state.Clusters() {
+	for other := range p.State.Clusters() {
 		if current.Team != wanted.Team && (other.SubscribesTo(current) || current.SubscribesTo(&other)) {
 			return nil, model.Invalid("spec.teamId", "cannot change while a subscription links %s and %s",
 				current.Name, other.Name).WithHint("remove the subscription first")

@@ -7,8 +7,10 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
+	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/features/subscriptions"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/raftstore/storetest"
 )
 
 // cluster publishes a table, and subscribes to the same table of others.
@@ -23,7 +25,7 @@ func cluster(name, team string, publishers ...string) *model.Cluster {
 }
 
 func TestLinksBetweenClusters(t *testing.T) {
-	b := apitest.On(t, apitest.NewStore(t))
+	b := apitest.On(t, storetest.New(t))
 	for n, c := range []*model.Cluster{cluster("a", "acme"), cluster("b", "acme", "a"), cluster("spy", "rival", "a")} {
 		b.Commit(raftstore.PutHost{Host: model.Host{Name: c.Name, Address: fmt.Sprint("10.0.0.", n), Level: raftstore.Level}})
 		b.Commit(raftstore.PutCluster{Cluster: *c}, raftstore.SetInstances{
@@ -43,7 +45,8 @@ func TestLinksBetweenClusters(t *testing.T) {
 		"while cluster b subscribes":       {Name: "a", Team: "acme"},
 	} {
 		current, _ := b.Store.State().Cluster(wanted.Name)
-		if got := fmt.Sprint(subscriptions.CheckSpec(b.Store.State(), &current, wanted)); !strings.Contains(got, want) {
+		plan := &feature.Plan{State: b.Store.State(), Current: &current, Wanted: wanted}
+		if got := fmt.Sprint(subscriptions.CheckSpec(plan)); !strings.Contains(got, want) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}

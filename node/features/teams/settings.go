@@ -24,12 +24,6 @@ var PAMRole = settings.Key[string]{
 	Doc: "Group of all team members",
 }
 
-// Isolation tells whether new clusters get an OS user of their own.
-var Isolation = settings.Key[bool]{
-	Name: "isolate_clusters", Default: true,
-	Doc: "Give new clusters an OS user and sandbox of their own",
-}
-
 // limits is enforced by the store.
 var limits = settings.Key[map[string]model.TeamLimits]{
 	Name: raftstore.SettingTeamLimits, ParseText: parseLimits, Check: checkLimits,
@@ -117,7 +111,7 @@ func Settings() []settings.Declaration {
 	return []settings.Declaration{
 		PAMRole, apiEnabled, apiURL, tokenSecret, interval, superuserTeams, allSuperusers, postgresTeamsEnabled,
 		postgresTeamsSuperusers, adminRole, adminForUsers, protectedRoles, ownerRoles, memberSettings,
-		legacySecret, roleSecrets, roleDetails, Isolation, limits,
+		legacySecret, roleSecrets, roleDetails, limits,
 	}
 }
 

@@ -279,7 +279,7 @@ func TestBadSettings(t *testing.T) {
 	}
 }
 
-// NewStore is apitest.NewStore. That package imports this one, so only the external test package can name it.
+// NewStore is storetest.New. That package imports this one, so only the external test package can name it.
 var NewStore func(testing.TB) *raftstore.Store
 
 func newFixture(t *testing.T) fixture {

@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/raftstore/storetest"
 )
 
 func TestTokenIsValidUntilRevoked(t *testing.T) {
@@ -38,7 +39,7 @@ func TestTokenIsValidUntilRevoked(t *testing.T) {
 
 func TestCreate(t *testing.T) {
 	const valid = `{"name":"ci","role":"viewer"}`
-	store := apitest.NewStore(t)
+	store := storetest.New(t)
 	h := server.New(apitest.On(t, store).Options())
 	var created string // only the success has an index
 	for _, c := range []struct {

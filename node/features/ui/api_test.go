@@ -14,6 +14,7 @@ import (
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/features/ui"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/raftstore/storetest"
 )
 
 // exampleManifests returns the normalized clusters of the manifest parser's valid examples, as YAML by name.
@@ -48,7 +49,7 @@ func checkSameCluster(t *testing.T, name, got, want string) {
 }
 
 func TestConvert(t *testing.T) {
-	store := apitest.NewStore(t)
+	store := storetest.New(t)
 	h := server.New(apitest.On(t, store).Options())
 	for name, text := range exampleManifests(t) {
 		var out api.Converted

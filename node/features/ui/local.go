@@ -80,7 +80,9 @@ func (l *Local) LaunchURL() string {
 // port is closed in either case.
 func (l *Local) Serve(ctx context.Context) error {
 	mux := http.NewServeMux()
-	Mount(mux)
+	for pattern, page := range pages() {
+		mux.Handle(pattern, page)
+	}
 	mux.HandleFunc("GET /launch/{code}", l.launch)
 	mux.HandleFunc(api.Prefix+"/", l.relay)
 

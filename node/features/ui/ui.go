@@ -35,10 +35,12 @@ func fileHandler() http.Handler {
 	})
 }
 
-// Mount adds the console to mux, with a redirect from the root.
-func Mount(mux *http.ServeMux) {
-	mux.Handle("GET "+Path, fileHandler())
-	mux.Handle("GET /{$}", http.RedirectHandler(Path, http.StatusFound))
+// pages returns the console, with a redirect from the root.
+func pages() map[string]http.Handler {
+	return map[string]http.Handler{
+		"GET " + Path: fileHandler(),
+		"GET /{$}":    http.RedirectHandler(Path, http.StatusFound),
+	}
 }
 
 func setSecurityHeaders(h http.Header) {

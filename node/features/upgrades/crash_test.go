@@ -5,18 +5,16 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"net"
 	"slices"
 	"testing"
 	"time"
-
-	"filippo.io/age"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/proptest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/raftstore/storetest"
 )
 
 var seeds = flag.Int("seeds", 200, "number of random upgrades in TestRandomCrashes")
@@ -55,7 +53,7 @@ func TestRandomCrashes(t *testing.T) {
 	var store *raftstore.Store
 	for seed := range *seeds {
 		if seed%500 == 0 { // the ports of one installation are limited
-			store = openStore(t)
+			store = storetest.New(t)
 		}
 		random := rand.New(rand.NewPCG(uint64(seed), proptest.Seed()-1))
 		w := &world{T: t, Rand: random, store: store, name: fmt.Sprint("seed", seed)}
@@ -83,29 +81,6 @@ func TestRandomCrashes(t *testing.T) {
 			t.Errorf("no upgrade has ended as %q: %v", want, outcomes)
 		}
 	}
-}
-
-// openStore is like apitest.NewStore, whose package imports this one.
-func openStore(t *testing.T) *raftstore.Store {
-	listener, listenErr := net.Listen("tcp", "127.0.0.1:0")
-	key, keyErr := age.GenerateX25519Identity()
-	if listenErr != nil || keyErr != nil {
-		t.Fatal(listenErr, keyErr)
-	}
-	const timeout = 50 * time.Millisecond
-	store, err := raftstore.Open(raftstore.Config{
-		Dir: t.TempDir(), Name: "h0", Listener: listener, SecretKey: key.String(),
-		Servers:   []raftstore.Peer{{Name: "h0", Address: listener.Addr().String()}},
-		Heartbeat: timeout, Election: timeout, Lease: timeout,
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = store.Close() })
-	for store.Linearize(t.Context()) != nil {
-		time.Sleep(10 * time.Millisecond)
-	}
-	return store
 }
 
 func (w *world) apply(commands ...raftstore.Command) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -18,23 +19,23 @@ const (
 	versionPath  = postgresPath + "version"
 )
 
-// Baseline returns the cluster whose parameters those of wanted replace: current, which may be nil, or what it is being
-// upgraded to.
-func Baseline(current, wanted *model.Cluster) *model.Cluster {
-	if current != nil && wanted.Spec.Version > current.Spec.Version {
-		return current.Declared()
+// chooseBaseline has the parameters of a higher version replace those to which the cluster is being upgraded.
+func chooseBaseline(p *feature.Plan) (warnings []string, err error) {
+	if p.Current != nil && p.Wanted.Spec.Version > p.Current.Spec.Version {
+		p.Baseline = p.Current.Declared()
 	}
-	return current
+	return nil, nil
 }
 
-// Plan corrects the changes from current, which may be nil, to wanted for what an upgrade does with the version and the
-// parameters. It sets wanted.Upgrade if the store is to begin or keep one, and returns what the user must know.
-func Plan(
-	state *raftstore.State, current, wanted *model.Cluster, changes []manifest.Change,
-) (_ []manifest.Change, warnings []string) {
+// reviewPlan corrects the changes of a plan for what an upgrade does with the version and the parameters. It sets
+// wanted.Upgrade if the store is to begin or keep one, and returns what the user must know.
+func reviewPlan(p *feature.Plan) (warnings []string) {
+	current := p.Current
+	wanted := p.Wanted
+
 	wanted.Status.Upgrade = nil
 	if current == nil {
-		return changes, nil
+		return nil
 	}
 
 	from := current.Spec.Version
@@ -45,22 +46,25 @@ func Plan(
 		if to == from && current.UpgradePending() {
 			version.Effect = manifest.EffectNone
 			version.Reason = "withdraws the upgrade; the data still has this version"
-			changes = append(changes, version)
+			p.Changes = append(p.Changes, version)
 		}
-		return changes, nil
+		return nil
 	}
 
-	changes = slices.DeleteFunc(changes, func(c manifest.Change) bool { return strings.HasPrefix(c.Path, postgresPath) })
-	version.Reason = refusal(state, current, wanted)
+	p.Changes = slices.DeleteFunc(p.Changes, func(c manifest.Change) bool {
+		return strings.HasPrefix(c.Path, postgresPath)
+	})
+	version.Reason = refusal(p.State, current, wanted)
 	if version.Reason != "" {
 		version.Old = strconv.Itoa(from)
 		version.Effect = manifest.EffectRefused
-		return append(changes, version), nil
+		p.Changes = append(p.Changes, version)
+		return nil
 	}
 
 	if to != declared.Spec.Version {
 		version.Effect = manifest.EffectUpgrade
-		changes = append(changes, version)
+		p.Changes = append(p.Changes, version)
 		warnings = append(describe(wanted), lockWarnings(from, &wanted.Spec)...)
 	} else if current.Spec.OnlineUpgrade != wanted.Spec.OnlineUpgrade {
 		warnings = append(describe(wanted), fmt.Sprintf("changing the method starts the upgrade to PostgreSQL %d again", to))
@@ -79,13 +83,13 @@ func Plan(
 				c.Effect = manifest.EffectRestart
 				c.Reason = "applies to both versions"
 			}
-			changes = append(changes, c)
+			p.Changes = append(p.Changes, c)
 		}
 	}
 
-	slices.SortStableFunc(changes, func(a, b manifest.Change) int { return strings.Compare(a.Path, b.Path) })
+	slices.SortStableFunc(p.Changes, func(a, b manifest.Change) int { return strings.Compare(a.Path, b.Path) })
 	wanted.Status.Upgrade = &model.Upgrade{From: from, To: to}
-	return changes, warnings
+	return warnings
 }
 
 // refusal returns why current cannot be upgraded to the version of wanted, or "".

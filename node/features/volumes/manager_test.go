@@ -15,11 +15,11 @@ import (
 
 	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/raftstore/storetest"
 	"github.com/pgctl/pgctl/system/volume"
 	"github.com/pgctl/pgctl/system/volume/volumetest"
 )
@@ -40,7 +40,7 @@ func newFixture(t *testing.T, pools map[string]volume.Pool) *fixture {
 	f := &fixture{T: t, dataDir: volumetest.DataDir(t)}
 	f.Manager = &Manager{
 		Host: "db1", Pools: pools, Disks: instance.NewDisks(config.Daemon{DataDir: f.dataDir, Pools: pools}),
-		Volumes: &volume.Store{DataDir: f.dataDir, Run: volume.RunDirectly}, Store: apitest.NewStore(t),
+		Volumes: &volume.Store{DataDir: f.dataDir, Run: volume.RunDirectly}, Store: storetest.New(t),
 		CaughtUp: func() bool { return true }, Log: slog.New(slog.DiscardHandler),
 		DirectorySizes: func() map[string]map[model.VolumeKind]int64 { return nil },
 		RecordEvent: func(e model.Event) {

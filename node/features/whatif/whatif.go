@@ -10,8 +10,8 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/placement"
-	"github.com/pgctl/pgctl/node/features/capacity"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/placer"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -212,7 +212,7 @@ func (f *fleet) predict(loss *api.Loss) {
 // findRoom places a replacement for each lost instance, whether package healing or a drain would create it.
 func (f *fleet) findRoom(loss *api.Loss) {
 	if f.hosts == nil {
-		f.hosts = capacity.Request(f.state, f.status, &model.Cluster{}).Hosts
+		f.hosts = placer.Request(f.state, f.status, &model.Cluster{}).Hosts
 	}
 	lost := f.lostIn(loss)
 	hosts := slices.Clone(f.hosts)

@@ -1,0 +1,31 @@
+package patroni
+
+import (
+	"github.com/pgctl/pgctl/model/settings"
+	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/service"
+)
+
+// New returns the feature that answers load balancers like Patroni's read-only API.
+func New(env feature.Env) feature.Feature {
+	listeners := &Service{
+		Host:    env.Config.Name,
+		Address: env.Config.Address,
+		Store:   env.Store,
+		Local:   env.Node.Local,
+		Live:    env.LiveStatus,
+		Log:     env.Log,
+	}
+	check := func(_, value string) error { return CheckPortOffset(value) }
+
+	return feature.Feature{
+		EarlyControllers: []service.Controller{listeners.Controller()},
+		Hooks:            feature.Hooks{DaemonPortOf: Port},
+		Settings: []settings.Declaration{
+			settings.Raw{
+				Name: SettingPortOffset, Default: "2576", Check: check,
+				Doc: "Added to the port of a cluster for Patroni's read-only API; 0 turns that off",
+			},
+		},
+	}
+}

@@ -1,0 +1,23 @@
+package vip
+
+import (
+	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/service"
+)
+
+// New returns the feature that allocates virtual IPs and moves them with the roles of instances.
+func New(env feature.Env) feature.Feature {
+	allocator := &Allocator{Store: env.Store, Peers: env.Peers, HostStatus: env.HostStatus, LiveStatus: env.LiveStatus}
+	f := feature.Feature{
+		Routes:            Routes(env.Store),
+		Methods:           map[string]peer.Method{MethodProbe: peer.Handle(peer.ServersOnly, Probe)},
+		LeaderControllers: []service.Controller{allocator.Allocation(), allocator.Assignment()},
+	}
+
+	if env.Config.OwnsNetwork() {
+		holder := &Holder{Host: env.Config.Name, Store: env.Store, RecordEvent: env.RecordEvent, Log: env.Log}
+		f.HostControllers = []service.Controller{holder.Controller()}
+	}
+	return f
+}

@@ -1,0 +1,64 @@
+package feature
+
+import (
+	"fmt"
+	"net/http"
+	"reflect"
+
+	"github.com/pgctl/pgctl/node/operations"
+	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/secrets"
+)
+
+// Join returns the feature that does what all of features do, in their order. It panics if two of them claim the same
+// page, peer method, kind of operation or hook.
+func Join(features ...Feature) Feature {
+	all := Feature{Pages: map[string]http.Handler{}, Methods: map[string]peer.Method{}, Operations: operations.Kinds{}}
+	var checks []secrets.Checks
+	for _, f := range features {
+		all.Routes = append(all.Routes, f.Routes...)
+		all.InstanceRoutes = append(all.InstanceRoutes, f.InstanceRoutes...)
+		all.HostControllers = append(all.HostControllers, f.HostControllers...)
+		all.EarlyControllers = append(all.EarlyControllers, f.EarlyControllers...)
+		all.LeaderControllers = append(all.LeaderControllers, f.LeaderControllers...)
+		all.Services = append(all.Services, f.Services...)
+		all.Reconcilers = append(all.Reconcilers, f.Reconcilers...)
+		all.Details = append(all.Details, f.Details...)
+		all.ConfigInputs = append(all.ConfigInputs, f.ConfigInputs...)
+		all.Settings = append(all.Settings, f.Settings...)
+		checks = append(checks, f.Secrets)
+
+		claim(all.Pages, f.Pages)
+		claim(all.Methods, f.Methods)
+		claim(all.Operations, f.Operations)
+		all.Hooks.claim(f.Hooks)
+		all.Planner = all.Planner.then(f.Planner)
+	}
+
+	all.Secrets = secrets.JoinChecks(checks...)
+	return all
+}
+
+func claim[K ~string, V any](all, added map[K]V) {
+	for key, value := range added {
+		if _, taken := all[key]; taken {
+			panic(fmt.Sprintf("two features claim %q", key))
+		}
+		all[key] = value
+	}
+}
+
+// claim copies the hooks that are set in added.
+func (h *Hooks) claim(added Hooks) {
+	to := reflect.ValueOf(h).Elem()
+	from := reflect.ValueOf(added)
+	for i := range from.NumField() {
+		if from.Field(i).IsNil() {
+			continue
+		}
+		if !to.Field(i).IsNil() {
+			panic("two features claim the hook " + from.Type().Field(i).Name)
+		}
+		to.Field(i).Set(from.Field(i))
+	}
+}

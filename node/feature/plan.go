@@ -1,0 +1,78 @@
+package feature
+
+import (
+	"context"
+	"slices"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/manifest"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// A Plan is the comparison of a cluster's spec with the stored one, while planners work on it.
+type Plan struct {
+	State   *raftstore.State // the same for all planners and all documents of a manifest; not filtered by team
+	Caller  model.Caller
+	Current *model.Cluster // nil for a new cluster
+	Wanted  *model.Cluster
+	// Baseline has the parameters from which tuning starts. It is Current unless a planner prepares another.
+	Baseline *model.Cluster
+	Earlier  []model.Cluster // that the same request stores first
+
+	Context    context.Context  // of the request
+	Secrets    secrets.ReadFunc // of State
+	Confirmed  bool             // the request names the cluster in api.ConfirmParam
+	WALAtRisk  string           // see api.WALAtRisk
+	LiveStatus func(cluster string) []api.LiveStatus
+
+	Changes  []manifest.Change
+	Warnings []string
+}
+
+// A Step works on a plan, and returns what the user must know. Its error fails the plan.
+type Step func(*Plan) (warnings []string, err error)
+
+// A Planner is a feature's part in planning. Its fields are phases: each ends for all features before the next begins.
+type Planner struct {
+	// Complete adds to Wanted what counts towards the limits of its team and the room on the hosts.
+	Complete []Step
+	// Prepare validates and completes Wanted before it is compared. The changes that it adds follow the differences.
+	Prepare []Step
+	// Verify judges the prepared Wanted without changing it. It alone may use the network.
+	Verify []Step
+	// Review corrects the changes. One with manifest.EffectRefused fails the plan.
+	Review []ReviewFunc
+	// BeforeStore is called just before a cluster is stored, and may take a few seconds.
+	BeforeStore []StoreFunc
+}
+
+// A ReviewFunc corrects Plan.Changes, and returns what the user must know.
+type ReviewFunc func(*Plan) (warnings []string)
+
+// A StoreFunc gets ready for wanted to be stored. It cannot prevent that.
+type StoreFunc func(ctx context.Context, store server.Store, wanted *model.Cluster)
+
+func (p Planner) then(next Planner) Planner {
+	return Planner{
+		Complete:    slices.Concat(p.Complete, next.Complete),
+		Prepare:     slices.Concat(p.Prepare, next.Prepare),
+		Verify:      slices.Concat(p.Verify, next.Verify),
+		Review:      slices.Concat(p.Review, next.Review),
+		BeforeStore: slices.Concat(p.BeforeStore, next.BeforeStore),
+	}
+}
+
+// Run takes the steps in order and collects their warnings. It stops at the first error, and returns it.
+func (p *Plan) Run(steps []Step) error {
+	for _, step := range steps {
+		warnings, err := step(p)
+		if err != nil {
+			return err
+		}
+		p.Warnings = append(p.Warnings, warnings...)
+	}
+	return nil
+}

@@ -1,0 +1,24 @@
+package advice
+
+import (
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/peer"
+)
+
+// New returns the feature that gives advice on indexes, queries and vacuum. volumes returns the use of the volumes of a
+// local instance.
+func New(env feature.Env, volumes func(instance string) []model.VolumeUsage) feature.Feature {
+	surveyor := Surveyor{
+		Host:     env.Config.Name,
+		Store:    env.Store,
+		Handle:   env.Handle,
+		SampleAt: env.Sampler.At,
+		Volumes:  volumes,
+	}
+	return feature.Feature{
+		Routes:   Routes(env.Peers),
+		Methods:  map[string]peer.Method{MethodSurvey: surveyor.Method()},
+		Settings: Settings(),
+	}
+}

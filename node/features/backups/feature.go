@@ -1,0 +1,94 @@
+package backups
+
+import (
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/operations"
+	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/node/service"
+)
+
+// New returns the feature that archives, backs up and restores clusters. If offline is true, plans do not test new S3
+// repositories.
+func New(env feature.Env, offline bool) feature.Feature {
+	agent := &Agent{
+		Host:        env.Config.Name,
+		Address:     env.Config.Address,
+		Store:       env.Store,
+		Node:        env.Node,
+		Secrets:     env.Secrets,
+		Passwords:   env.Postgres.Passwords,
+		Locate:      env.Postgres.LocateWithPrograms,
+		Credential:  env.Postgres.Credential,
+		RecordEvent: env.RecordEvent,
+		Log:         env.Log,
+	}
+	drainer := NewDrainer(agent, env.Postgres.Outboxes)
+	windows := &WindowKeeper{Agent: agent, LiveStatus: env.LiveStatus, RuntimeDir: env.Config.RuntimeDir()}
+	scheduler := Scheduler{Store: env.Store, LiveStatus: env.LiveStatus}
+	replacer := &Replacer{Store: env.Store, Peers: env.Peers, LiveStatus: env.LiveStatus}
+	clones := &LiveClones{Store: env.Store}
+
+	return feature.Feature{
+		Routes: Routes(env.Store, env.LiveStatus),
+		Methods: map[string]peer.Method{
+			MethodStopped: peer.Handle(peer.ServersOnly, agent.ServeStopped),
+			MethodDeleted: peer.Handle(peer.ServersOnly, agent.ServeDeleted),
+		},
+		HostControllers: []service.Controller{
+			agent.WorkController(),
+			agent.ObjectController(),
+			agent.AccessController(),
+			agent.ExpiryController(),
+			drainer.Controller(),
+			windows.Controller(),
+		},
+		LeaderControllers: []service.Controller{
+			scheduler.Controller(),
+			agent.PurgedExpiryController(),
+			replacer.Controller(),
+		},
+		Details:      []feature.DetailsFunc{windows.addDetails},
+		ConfigInputs: []feature.ChangedFunc{clones.Changed},
+		Planner:      planner(offline),
+		Operations: operations.Kinds{
+			model.OpBackup:        {Cancel: Cancel},
+			model.OpDrill:         {Cancel: Cancel},
+			model.OpDump:          {Cancel: Cancel},
+			model.OpDeleteBackup:  {Cancel: Cancel},
+			model.OpRestore:       {Track: TrackRestore, Cancel: CancelRestore},
+			model.OpClone:         {Track: TrackClone, Cancel: CancelClone},
+			model.OpRestoreObject: {Track: TrackObject, Cancel: operations.Withdraw},
+		},
+		Settings: Settings(),
+		Secrets:  secrets.Checks{Clusters: SecretUses, Installation: SettingUses, Loss: SecretLoss},
+		Hooks: feature.Hooks{
+			PrepareRestore:   agent.Restore,
+			OnUnarchived:     drainer.Wake,
+			CloneAddresses:   clones.Addresses,
+			SourceRepository: agent.OriginAccess,
+			SourceGroups: func(c *model.Cluster) []uint32 {
+				return OriginGroups(env.Store.State(), c, env.Config.PostgresUser)
+			},
+		},
+	}
+}
+
+func planner(offline bool) feature.Planner {
+	p := feature.Planner{
+		Prepare:     []feature.Step{planData, prepareWorkers, warnOfPasswords},
+		Verify:      []feature.Step{checkKeys},
+		Review:      []feature.ReviewFunc{reviewWAL, reviewLastWAL},
+		BeforeStore: []feature.StoreFunc{flushBeforeLeaving},
+	}
+	if !offline {
+		p.Verify = append(p.Verify, new(Prober).Check)
+	}
+	return p
+}
+
+func (k *WindowKeeper) addDetails(i model.Instance, _ bool, details *model.InstanceDetails) {
+	details.Repository = k.Status(i.Incarnation, model.FirstRepository)
+	details.SecondRepository = k.Status(i.Incarnation, model.SecondRepository)
+}

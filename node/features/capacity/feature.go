@@ -1,0 +1,27 @@
+package capacity
+
+import (
+	"cmp"
+
+	"github.com/pgctl/pgctl/backup/datacopy"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/operations"
+)
+
+// New returns the feature that measures the room on hosts and moves instances between them. space is as in [Meter].
+func New(env feature.Env, space func(pool string) (model.PoolSpace, error)) feature.Feature {
+	meter := &Meter{
+		Space: space,
+		CanReflink: func(pool string) bool {
+			return datacopy.CanReflink(cmp.Or(env.Config.Pools[pool].Path, env.Config.DataDir))
+		},
+	}
+
+	return feature.Feature{
+		Routes:     Routes(Deps{Store: env.Store, HostStatus: env.HostStatus, LiveStatus: env.LiveStatus}),
+		Operations: operations.Kinds{model.OpMove: {Track: TrackMove, Cancel: CancelMove}},
+		Settings:   Settings(),
+		Hooks:      feature.Hooks{Capacity: meter.Measure},
+	}
+}

@@ -1,0 +1,98 @@
+package features
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/settings"
+	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/operations"
+	"github.com/pgctl/pgctl/node/operations/core"
+	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// builtIn declares the settings, secrets and operations of the packages that lie below package feature.
+func builtIn(env feature.Env) feature.Feature {
+	rotator := &secrets.Rotator{Store: env.Store}
+	return feature.Feature{
+		LeaderControllers: []service.Controller{rotator.Controller()},
+		Operations:        core.Kinds(),
+		Settings:          slices.Concat(coreSettings(), maintenanceSettings(), secrets.Settings()),
+		Secrets:           secrets.Checks{Clusters: secrets.TLSUses},
+	}
+}
+
+// secretsOf serves the named secrets, and checks their changes against the uses in all.
+func secretsOf(env feature.Env, all feature.Feature) feature.Feature {
+	return feature.Feature{Routes: secrets.Routes(env.Store, all.Secrets)}
+}
+
+// operationsOf serves and tracks the operations of the kinds in all.
+func operationsOf(env feature.Env, all feature.Feature) feature.Feature {
+	tracker := operations.Tracker{Store: env.Store, LiveStatus: env.LiveStatus, Kinds: all.Operations}
+	return feature.Feature{
+		Routes:            operations.Routes(env.Store, all.Operations),
+		LeaderControllers: []service.Controller{tracker.Controller()},
+	}
+}
+
+func coreSettings() []settings.Declaration {
+	return []settings.Declaration{
+		settings.AllowUntestedMajors,
+		settings.IsolateClusters,
+		node.HostTimeout,
+		node.MaxReplicaLag,
+		settings.Raw{
+			Name: raftstore.SettingServersTimeout, Default: "5m", Check: raftstore.CheckSetting,
+			Doc: "Silence after which a Raft server is replaced",
+		},
+		settings.Raw{
+			Name: raftstore.SettingServersCount, Default: "3", Check: raftstore.CheckSetting,
+			Doc: "Number of Raft servers: 3, 5 or 7. The default is 5 with five data centers",
+		},
+		settings.Raw{
+			Name: raftstore.SettingPortFirst, Default: "5432", Check: raftstore.CheckSetting,
+			Doc: "Lowest port for clusters and poolers",
+		},
+		settings.Raw{
+			Name: raftstore.SettingPortLast, Default: "5999", Check: raftstore.CheckSetting,
+			Doc: "Highest port for clusters and poolers. The default moves with postgres.port.first",
+		},
+	}
+}
+
+// maintenanceSettings returns the settings that raftstore.State.Maintenance reads.
+func maintenanceSettings() []settings.Declaration {
+	return []settings.Declaration{
+		settings.Key[[]string]{
+			Name: raftstore.SettingWindows,
+			Doc:  "Maintenance windows of clusters that have none, such as Sat:22:00-04:00",
+			Check: func(windows []string) error {
+				for _, text := range windows {
+					if _, err := model.ParseWindow(text); err != nil {
+						return err
+					}
+				}
+				return nil
+			},
+		},
+		settings.Key[bool]{
+			Name: raftstore.SettingEnableWindows, Default: true,
+			Doc: "false ignores all maintenance windows, also those in manifests",
+		},
+		settings.Key[int]{
+			Name: raftstore.SettingWorkers, Default: raftstore.DefaultWorkers,
+			Doc: "Clusters that restart for a change or are upgraded at a time",
+			Check: func(n int) error {
+				if n < 1 {
+					return errors.New("must be at least 1")
+				}
+				return nil
+			},
+		},
+	}
+}

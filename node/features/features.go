@@ -1,0 +1,129 @@
+// Package features is the list of pgctl's features. The daemon runs it, package apitest serves it, and openapi.yaml
+// and the reference of the settings are generated from it.
+package features
+
+import (
+	"net/http"
+
+	"github.com/pgctl/pgctl/node/backend"
+	"github.com/pgctl/pgctl/node/discovery/dns"
+	"github.com/pgctl/pgctl/node/discovery/patroni"
+	"github.com/pgctl/pgctl/node/discovery/vip"
+	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/features/advice"
+	"github.com/pgctl/pgctl/node/features/backups"
+	"github.com/pgctl/pgctl/node/features/capacity"
+	"github.com/pgctl/pgctl/node/features/changes"
+	"github.com/pgctl/pgctl/node/features/configfile"
+	"github.com/pgctl/pgctl/node/features/copies"
+	"github.com/pgctl/pgctl/node/features/defaults"
+	"github.com/pgctl/pgctl/node/features/doctor"
+	"github.com/pgctl/pgctl/node/features/drop"
+	"github.com/pgctl/pgctl/node/features/gitsync"
+	"github.com/pgctl/pgctl/node/features/healing"
+	"github.com/pgctl/pgctl/node/features/imports"
+	"github.com/pgctl/pgctl/node/features/keys"
+	"github.com/pgctl/pgctl/node/features/kits"
+	"github.com/pgctl/pgctl/node/features/logs"
+	"github.com/pgctl/pgctl/node/features/metrics"
+	"github.com/pgctl/pgctl/node/features/migrations"
+	"github.com/pgctl/pgctl/node/features/people"
+	"github.com/pgctl/pgctl/node/features/pgviews"
+	"github.com/pgctl/pgctl/node/features/poolers"
+	"github.com/pgctl/pgctl/node/features/scrub"
+	"github.com/pgctl/pgctl/node/features/slots"
+	"github.com/pgctl/pgctl/node/features/subscriptions"
+	"github.com/pgctl/pgctl/node/features/teams"
+	"github.com/pgctl/pgctl/node/features/tokens"
+	"github.com/pgctl/pgctl/node/features/ui"
+	"github.com/pgctl/pgctl/node/features/upgrades"
+	"github.com/pgctl/pgctl/node/features/volumes"
+	"github.com/pgctl/pgctl/node/features/webhooks"
+	"github.com/pgctl/pgctl/node/features/whatif"
+	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/identity"
+	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/provision/pki"
+)
+
+// Daemon holds the parts of a daemon that only one or two features may use. [All] hands each of them its own.
+type Daemon struct {
+	Version      string // of pgctl
+	Installation string // a name that no other installation has
+	Offline      bool   // plans contact nothing outside the installation
+
+	API         http.Handler // the REST API, with the routes of all features
+	Identity    *pki.Identity
+	SecretKeys  *identity.SecretKeys
+	Controllers *service.Runtime
+	Parameters  *backend.ParameterValidator
+
+	FailoverView     func(cluster string) (ha.View, bool) // see node.Node.CurrentView
+	PgBouncerVersion func() string
+}
+
+// All returns all features, joined.
+func All(env feature.Env, d Daemon) feature.Feature {
+	var all feature.Feature
+
+	// What several features share.
+	reporter := backend.Reporter{HostStatus: env.HostStatus, LiveStatus: env.LiveStatus, Features: &all}
+	disks := volumes.NewManager(env)
+	logReader := logs.NewReader(env)
+	snapshots := &kits.Snapshotter{Store: env.Store, Installation: d.Installation, RecordEvent: env.RecordEvent}
+	predictor := whatif.Deps{HostStatus: env.HostStatus, View: d.FailoverView, Servers: env.Store.Servers}
+	measured := metrics.Sources{
+		Version:          d.Version,
+		Identity:         d.Identity,
+		Controllers:      d.Controllers.Stats,
+		Statuses:         reporter.Statuses,
+		Risks:            predictor.Risks,
+		SnapshotFailures: snapshots.Failures,
+		Volumes:          disks.Usage,
+	}
+
+	all = feature.Join(
+		// These take part in plans, in this order.
+		defaults.New(),
+		teams.New(env), // refuses what a team may not name, before another planner looks at it
+		imports.New(env),
+		migrations.New(env, imports.SourceLogin(env)),
+		subscriptions.New(env),
+		upgrades.New(env),
+		backups.New(env, d.Offline),      // reviews the changes as upgrades has corrected them
+		copies.New(env, disks.PoolSpace), // needs the origin that backups has found
+
+		advice.New(env, disks.Usage),
+		capacity.New(env, disks.PoolSpace),
+		changes.New(env, logReader),
+		dns.New(env),
+		doctor.New(env, reporter.Statuses),
+		drop.New(env),
+		gitsync.New(env, d.API, d.Parameters.Prepare),
+		healing.New(env, reporter.RebalanceInput),
+		keys.New(env, d.SecretKeys),
+		kits.New(env, snapshots),
+		logs.New(env, logReader),
+		metrics.New(env, measured, d.API),
+		patroni.New(env),
+		people.New(env),
+		pgviews.New(env),
+		poolers.New(env, d.Controllers, d.PgBouncerVersion),
+		scrub.New(env),
+		slots.New(env),
+		tokens.New(env),
+		ui.New(),
+		vip.New(env),
+		volumes.New(disks),
+		webhooks.New(env),
+		whatif.New(predictor),
+		builtIn(env),
+	)
+
+	// These serve what the others have declared.
+	return feature.Join(all, secretsOf(env, all), operationsOf(env, all), configfile.New(env, all))
+}
+
+// Declared returns all features without a daemon. Their routes, settings and kinds of operations can be read, but no
+// handler, controller or hook may run.
+func Declared() feature.Feature { return All(feature.Env{}, Daemon{}) }

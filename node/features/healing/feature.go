@@ -1,0 +1,28 @@
+package healing
+
+import (
+	"time"
+
+	"github.com/pgctl/pgctl/api/rebalance"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// New returns the feature that replaces lost instances and spreads primaries. clusters is as in [Balancer].
+func New(env feature.Env, clusters func(*raftstore.State) []rebalance.Cluster) feature.Feature {
+	healer := Healer{Store: env.Store, HostStatus: env.HostStatus, LiveStatus: env.LiveStatus}
+	balancer := Balancer{Healer: healer, Clusters: clusters, ChangePrimary: env.Node.RequestLeaderChange}
+
+	return feature.Feature{
+		LeaderControllers: []service.Controller{healer.Replacer(), healer.Retirer(), balancer.Controller()},
+		Settings:          Settings(),
+		Hooks:             feature.Hooks{Outlook: healer.outlook},
+	}
+}
+
+func (h Healer) outlook(state *raftstore.State, hosts map[string]ha.HostStatus, c *model.Cluster) map[string]string {
+	return View{State: state, Hosts: hosts, Live: h.LiveStatus, Now: time.Now()}.Outlook(c)
+}

@@ -1,0 +1,15 @@
+package metrics
+
+import (
+	"net/http"
+
+	"github.com/pgctl/pgctl/node/feature"
+)
+
+// New returns the feature that serves Prometheus metrics. apiHandler is the REST API of the daemon.
+func New(env feature.Env, sources Sources, apiHandler http.Handler) feature.Feature {
+	return feature.Feature{
+		Routes: Routes(exporter{env, sources}),
+		Pages:  map[string]http.Handler{"/metrics": atRoot(apiHandler)},
+	}
+}

@@ -1,0 +1,10 @@
+package ui
+
+import (
+	"github.com/pgctl/pgctl/node/feature"
+)
+
+// New returns the feature that serves the console.
+func New() feature.Feature {
+	return feature.Feature{Routes: Routes(), Pages: pages(), Settings: Settings()}
+}

@@ -1,0 +1,15 @@
+package webhooks
+
+import (
+	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/service"
+)
+
+// New returns the feature that posts events to webhooks.
+func New(env feature.Env) feature.Feature {
+	return feature.Feature{
+		Routes:            Routes(env.Store),
+		LeaderControllers: []service.Controller{Controller(env.Store)},
+		Settings:          Settings(),
+	}
+}
