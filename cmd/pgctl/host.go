@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -17,7 +16,6 @@ import (
 	"github.com/pgctl/pgctl/model/voters"
 	"github.com/pgctl/pgctl/provision/fleet"
 	"github.com/pgctl/pgctl/provision/host"
-	"github.com/pgctl/pgctl/provision/pki"
 )
 
 func hostCommand() *cli.Command {
@@ -57,39 +55,12 @@ func hostCommand() *cli.Command {
 				}),
 				Action: offlineAction(rebootHosts),
 			},
-			clientCommand(&cli.Command{
-				Name: "authority", Usage: "enable automatic renewal of host certificates",
-				Description: "Gives the Raft servers an intermediate CA for host certificates only. The root key\n" +
-					"stays on this machine. Needed only for hosts that were not set up by pgctl up.",
-				Flags: []cli.Flag{
-					&cli.StringFlag{Name: "ca-from", Usage: "`DIR` with the installation's ca.pem and ca-key.pem"},
-				},
-			}, enableRenewal),
 			{
 				Name: "serve", Hidden: true, Usage: "serve requests from pgctl up on standard input",
 				Action: func(c *cli.Context) error { return host.Serve(c.Context, c.App.Reader, c.App.Writer) },
 			},
 		},
 	}
-}
-
-func enableRenewal(ctx context.Context, s *session, _ []string) error {
-	dir := s.String("ca-from")
-	if dir == "" {
-		return usageError("no CA specified").At("ca-from").
-			WithHint("use --ca-from with the directory that contains ca.pem and ca-key.pem")
-	}
-
-	root, err := pki.LoadCA(filepath.Join(dir, "ca.pem"), filepath.Join(dir, "ca-key.pem"))
-	if err != nil {
-		return err
-	}
-	if err := fleet.EnableCertificateRenewal(ctx, s.api, root); err != nil {
-		return err
-	}
-
-	s.progressf("the Raft servers now renew host certificates")
-	return nil
 }
 
 func rebootHosts(ctx context.Context, s *session, hosts []string) error {
