@@ -3,7 +3,6 @@ package backup
 import (
 	"context"
 	"encoding/json"
-	"path/filepath"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
@@ -14,10 +13,7 @@ type Drain struct {
 	Location
 	Outbox archive.Outbox `json:"outbox"`
 
-	// The first of these that is set is the destination, and otherwise AccessFile.
-	ArchiveDir string          `json:"archiveDir,omitempty"` // a plain WAL archive
-	Access     json.RawMessage `json:"access,omitempty"`
-
+	Access json.RawMessage `json:"access,omitempty"` // if set, it replaces AccessFile
 	Second json.RawMessage `json:"second,omitempty"` // like Access, and in addition to it
 }
 
@@ -25,12 +21,9 @@ func (Drain) name() string { return "drain" }
 
 func (d Drain) run(context.Context, func(struct{})) (err error) {
 	var store archive.Store
-	switch {
-	case d.ArchiveDir != "":
-		store = archive.Dir(filepath.Join(d.ArchiveDir, d.Path))
-	case d.Access == nil:
+	if d.Access == nil {
 		store, err = OpenArchive(d.AccessFile, d.Path)
-	default:
+	} else {
 		first, firstErr := openJSON(d.Access, d.Path)
 		second, _ := openJSON(d.Second, d.Path) // there may be none
 		store, err = pairOf(first, second, firstErr)

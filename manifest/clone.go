@@ -236,7 +236,6 @@ func Shrink(c *model.Cluster) *model.Cluster {
 	s.VirtualIPs = nil
 	s.Pooler = model.Pooler{}
 	s.Slots = nil
-	s.Archive = model.Archive{}
 	s.Backup = model.Backup{Repository: model.Repository{URL: model.NoRepository}}
 	s.LogicalBackup = model.LogicalBackup{}
 	return c

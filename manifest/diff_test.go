@@ -74,7 +74,6 @@ func clusters() *rapid.Generator[model.Cluster] {
 			s.Placement.DataCenters = []string{"b", "a"}
 			s.Placement.HostLabels = map[string]string{"ssd": lines.Draw(t, "label")}
 		}
-		s.Archive.Dir = rapid.SampledFrom([]string{"", "/mnt/archive"}).Draw(t, "archive")
 		return c
 	})
 }
@@ -193,8 +192,8 @@ func TestDiff(t *testing.T) {
 		{"volume grows", func(c *model.Cluster) { c.Spec.VolumeSize = "0.1Ti" }, []string{
 			`spec.volume.size: "10Gi" -> "0.1Ti" none (volumes grow online; a plain directory is only watched)`,
 		}},
-		{"archive", func(c *model.Cluster) { c.Spec.Archive.Dir = "/mnt/archive" }, []string{
-			`spec.pgctl.archive.directory: "" -> "/mnt/archive" restart (changing archive_mode requires a restart)`,
+		{"archive", func(c *model.Cluster) { c.Spec.Backup.Repository.URL = "/mnt/archive" }, []string{
+			`spec.pgctl.backup.repository: "" -> "/mnt/archive" restart (changing archive_mode requires a restart)`,
 		}},
 		{"durability", func(c *model.Cluster) {
 			c.Spec.Durability = model.Durability{Mode: model.Lease, SyncNodes: 1, Strict: true, MaximumLag: 7}

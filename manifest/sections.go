@@ -38,7 +38,6 @@ var sections = []section{
 	durabilitySection,
 	tagsSection,
 	volumeExtensionSection,
-	archiveSection,
 	backupSection,
 	cloneSection,
 	standbySection,

@@ -62,8 +62,7 @@ func fullCluster() *model.Cluster {
 			DefaultUsers: true, Extensions: map[string]string{"pgcrypto": "public"},
 			Schemas: map[string]model.PreparedSchema{"data": {DefaultRoles: true, DefaultUsers: true}},
 		}},
-		Slots:   map[string]model.Slot{"feed": {Database: "shop", Plugin: "pgoutput"}},
-		Archive: model.Archive{Dir: "/mnt/archive"},
+		Slots: map[string]model.Slot{"feed": {Database: "shop", Plugin: "pgoutput"}},
 		Backup: model.Backup{
 			Repository: model.Repository{
 				URL: "s3://backups/pg", Endpoint: "https://s3.example.com", Region: "eu-1", CA: testCA,

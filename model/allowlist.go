@@ -48,9 +48,6 @@ func (s *ClusterSpec) References() []Reference {
 		all = append(all, r)
 	}
 
-	if s.Archive.Dir != "" {
-		all = append(all, Reference{DirectoryReference, s.Archive.Dir, "spec.pgctl.archive.directory"})
-	}
 	for _, name := range s.SubscriptionNames() {
 		addresses, _ := s.Subscriptions[name].Addresses() // none for a cluster
 		for _, a := range addresses {

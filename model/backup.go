@@ -51,8 +51,8 @@ func (b Backup) ArchiveTimeout() time.Duration {
 // Enabled reports whether the cluster has a repository.
 func (b Backup) Enabled() bool { return b.Repository.URL != "" && b.Repository.URL != NoRepository }
 
-// ArchivesWAL reports whether the primary archives WAL, to a backup repository or to a plain directory.
-func (s ClusterSpec) ArchivesWAL() bool { return s.Backup.Enabled() || s.Archive.Dir != "" }
+// ArchivesWAL reports whether the primary archives WAL, which takes a backup repository.
+func (s ClusterSpec) ArchivesWAL() bool { return s.Backup.Enabled() }
 
 // Clone asks for a new cluster to be restored from the backups of another. Only Expires affects an existing cluster.
 type Clone struct {

@@ -63,7 +63,6 @@ type ClusterSpec struct {
 	Durability     Durability          `json:"durability"`
 	Placement      Placement           `json:"placement"`
 	Tags           map[string]Tags     `json:"tags,omitempty"` // keyed by instance name
-	Archive        Archive             `json:"archive"`
 	Backup         Backup              `json:"backup,omitzero"`
 	LogicalBackup  LogicalBackup       `json:"logicalBackup,omitzero"`
 	Clone          Clone               `json:"clone,omitzero"`
@@ -104,11 +103,6 @@ type Resources struct {
 	MemoryLimit int64 `json:"memoryLimit,omitempty"` // bytes
 
 	MemoryRequest int64 `json:"memoryRequest,omitempty"` // bytes; affects only placement and tuning
-}
-
-// Archive configures WAL archiving. The zero value disables it.
-type Archive struct {
-	Dir string `json:"directory,omitempty"` // absolute path on a file system shared by all hosts
 }
 
 // Durability configures synchronous replication and the data loss that automatic failover may accept.

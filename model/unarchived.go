@@ -25,11 +25,6 @@ func (w UnarchivedWAL) String() string {
 	return fmt.Sprintf("%s of %s on %s", what, w.Instance, w.Host)
 }
 
-// NeedsWAL reports whether the cluster's WAL is of use in its archive. Without a base backup it is not.
-func (c *Cluster) NeedsWAL() bool {
-	return c.Spec.Archive.Dir != "" || c.HasBackups()
-}
-
 // LacksLastWAL reports whether the cluster may have commits that its archive needs and lacks. That holds until the
 // primary has been told to stop, and its host has archived all WAL up to the shutdown, in any repository.
 func (c *Cluster) LacksLastWAL(l *Leadership, primary Instance) bool {
@@ -39,7 +34,7 @@ func (c *Cluster) LacksLastWAL(l *Leadership, primary Instance) bool {
 	}
 
 	archived := primary.Desired == DesiredStopped && stopped == primary.Revision
-	return c.NeedsWAL() && l.Serving && l.Phase != Following && !archived
+	return c.HasBackups() && l.Serving && l.Phase != Following && !archived
 }
 
 // HasWALOn reports whether a host has yet to archive WAL of the cluster.

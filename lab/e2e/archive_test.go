@@ -11,23 +11,19 @@ import (
 	"github.com/pgctl/pgctl/api"
 )
 
-// The primary's host fails during an archive outage. The archive must have no gap afterwards: recovery from a
-// standby's base backup crosses the timeline switch and finds every acknowledged row.
+// The primary's host fails during an archive outage. The archive must have no gap afterwards: recovery from an
+// earlier base backup crosses the timeline switch and finds every acknowledged row.
 func TestArchiveRecoveryAcrossFailover(t *testing.T) {
 	mainPath(t, "backup", 20)
 
 	archive := archiveDir(t)
-	apply(t, manifest("shelf", 2, "pgctl: {archive: {directory: "+archive+"}}"))
-	waitHealthy(t, "shelf", 1)
+	s := newBackupStory(t, "shelf", "15", "repository: "+archive)
+	first := s.waitIdle(s.name, 1).Backups[0].ID
 	w := startWriter(t, "shelf")
 	waitForWrites(t, w)
 	primary, host := primaryOf(t, "shelf")
 	standby := map[string]string{"shelf-0": "shelf-1", "shelf-1": "shelf-0"}[primary]
-	dir := archiveDir(t)
-	backup := filepath.Join(dir, "backup")
-	restored := filepath.Join(dir, "restored")
-	sockets, port := socketOf(t, "shelf", standby)
-	runDocumented(t, "backups.md", "pg_basebackup ", "/run/pgctl", sockets, "5432", port, "/backup/shop", backup)
+
 	if err := os.Rename(archive, archive+".away"); err != nil {
 		t.Fatal(err)
 	}
@@ -47,28 +43,18 @@ func TestArchiveRecoveryAcrossFailover(t *testing.T) {
 	}
 	waitForWrites(t, w)
 	report := w.Stop()
-	last := switchSegment(t, "shelf", standby)
-	eventually(t, "the last segment is archived", func() (bool, string) {
-		return countFiles(t, filepath.Join(archive, "shelf/*", last[:8], last)) == 1, last + " is not there"
-	})
-	runDocumented(t, "backups.md", "cp -a ", "/backup/shop", backup, "/restore", restored,
-		"/mnt/archive/pgctl/shop", archive+"/shelf", "'pgctl", "'"+testbed.binary)
-	t.Cleanup(func() {
-		text, _ := os.ReadFile(filepath.Join(restored, "postmaster.pid"))
-		pid, _, _ := strings.Cut(string(text), "\n")
-		_ = exec.Command("kill", "-QUIT", pid).Run() // fails if PostgreSQL never started
-	})
-	eventually(t, "every acknowledged row is recovered", func() (bool, string) {
-		missing, err := w.MissingAt(t.Context(), "host="+restored+" port=5999 user=pgctl dbname=app")
-		text, _ := os.ReadFile(filepath.Join(restored, "log"))
-		return err == nil && len(missing) == 0,
-			fmt.Sprintf("%d are missing, %v\n%s", len(missing), err, lastLines(string(text), 30))
-	})
+
+	restored := s.restore("unshelved", "") // while the former primary, with its WAL, is still away
+	if missing, err := w.MissingAt(t.Context(), restored); err != nil || len(missing) > 0 {
+		t.Errorf("%d acknowledged rows are missing: %v", len(missing), err)
+	}
+	wantOutput(t, mustRun(t, "events", "unshelved"), "restored backup "+first)
 	if countOf(eventKinds(t, "shelf", standby), "archive.gap") > 0 {
 		t.Error("unexpected archive.gap event")
 	}
 	t.Logf("%d rows acknowledged, all recovered", report.Acknowledged)
 	mustRun(t, "dev", "start", host)
+	purgeCluster(t, "unshelved")
 	purgeCluster(t, "shelf")
 }
 
@@ -116,9 +102,6 @@ func runDocumented(t *testing.T, page, command string, values ...string) {
 	for _, block := range shellBlock.FindAllStringSubmatch(string(text), -1) {
 		if !strings.HasPrefix(block[1], command) {
 			continue
-		}
-		if os.Getuid() != 0 { // PostgreSQL runs as the daemon's user
-			values = append(values, `chown -R "$owner"`, "true", `runuser -u "$owner" --`, "")
 		}
 		script := strings.NewReplacer(values...).Replace(block[1])
 		c := exec.Command("sh", "-ec", script)

@@ -40,7 +40,7 @@ func TestStaleStandbyIsReinitialized(t *testing.T) {
 func TestStandbyCatchesUpFromArchive(t *testing.T) {
 	mainPath(t, "ha", 20)
 
-	w, offline := createStaleStandby(t, "archived", "pgctl: {archive: {directory: "+archiveDir(t)+"}}")
+	w, offline := createStaleStandby(t, "archived", "pgctl: {backup: {repository: "+archiveDir(t)+"}}")
 	waitHealthy(t, "archived", 1)
 	for _, i := range getJSON[api.ClusterDetail](t, "show", "archived").Instances {
 		if i.Name == offline.Name && i.Incarnation != offline.Incarnation {

@@ -8,22 +8,17 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
 )
 
 const (
 	backupDir = hosts.SharedMount + "/restored"
-	// recoveryScript starts archive recovery from the base backup, as described in docs/backups.md. $0 is
-	// the cluster name and $1 its OS user.
-	recoveryScript = `cd ` + backupDir + `
-rm -f standby.signal
-touch recovery.signal
-echo "local all all trust" > pg_hba.conf
-echo "port = 5999
-unix_socket_directories = '$PWD'
-hot_standby = off
-restore_command = 'pgctl wal get --from ` + hosts.SharedMount + `/$0/* %f %p'" > postgresql.conf
+	// recoveryScript starts the recovery of a backup with all later WAL, as described in docs/backups.md. $0 is the
+	// cluster name, $1 its OS user and $2 the ID of the backup.
+	recoveryScript = `pgctl backup extract ` + hosts.SharedMount + ` $0 ` + backupDir + ` --backup $2 --all-wal
+cd ` + backupDir + `
 chown -R $1 .
 runuser -u $1 -- ` + pgBinDir + `pg_ctl -D $PWD -l log start`
 )
@@ -33,12 +28,10 @@ runuser -u $1 -- ` + pgBinDir + `pg_ctl -D $PWD -l log start`
 func archiveOutage(ctx context.Context, r *run) error {
 	shared := r.Lab.SharedDir()
 	host := r.before.standbys()[0].host
-	port := fmt.Sprint(r.before.detail.Cluster.Status.Port)
 	if err := os.RemoveAll(filepath.Join(shared, "restored")); err != nil { // left by an earlier run
 		return err
 	}
-	err := r.exec(ctx, host, pgBinDir+"pg_basebackup", "-h", "/run/pgctl", "-p", port, "-U", "pgctl",
-		"-D", backupDir, "--checkpoint=fast")
+	backup, err := r.awaitBackup(ctx)
 	if err != nil {
 		return err
 	}
@@ -72,7 +65,7 @@ func archiveOutage(ctx context.Context, r *run) error {
 		return err
 	}
 	err = r.poll(ctx, last+" to be archived", func(context.Context) error {
-		found, err := filepath.Glob(filepath.Join(shared, r.cluster, "*", "*", last))
+		found, err := filepath.Glob(filepath.Join(shared, r.cluster, "*", "*", last+"*"))
 		if err == nil && len(found) == 0 {
 			err = errors.New("segment not found")
 		}
@@ -82,17 +75,33 @@ func archiveOutage(ctx context.Context, r *run) error {
 		return err
 	}
 
-	return r.verifyRecovery(ctx, host)
+	return r.verifyRecovery(ctx, host, backup)
+}
+
+// awaitBackup returns the ID of the cluster's first base backup.
+func (r *run) awaitBackup(ctx context.Context) (id string, err error) {
+	err = r.poll(ctx, "the first backup", func(ctx context.Context) error {
+		out, err := r.api.Backups(ctx, r.cluster, client.ReadOptions{})
+		if err != nil {
+			return err
+		}
+		if len(out.Backups) == 0 {
+			return errors.New("there is none")
+		}
+		id = out.Backups[0].ID
+		return nil
+	})
+	return id, err
 }
 
 // verifyRecovery checks that the base backup and the archive together contain every acknowledged row.
-func (r *run) verifyRecovery(ctx context.Context, host hosts.Host) error {
-	if err := r.exec(ctx, host, "sh", "-ec", recoveryScript, r.cluster, r.osUser()); err != nil {
+func (r *run) verifyRecovery(ctx context.Context, host hosts.Host, backup string) error {
+	if err := r.exec(ctx, host, "sh", "-ec", recoveryScript, r.cluster, r.osUser(), backup); err != nil {
 		return err
 	}
 
 	err := r.poll(ctx, "recovery of all acknowledged rows", func(ctx context.Context) error {
-		dsn := "host=" + r.Lab.SharedDir() + "/restored port=5999 user=pgctl dbname=" + database
+		dsn := "host=" + r.Lab.SharedDir() + "/restored port=5432 user=pgctl dbname=" + database
 		missing, err := r.client.MissingAt(ctx, dsn)
 		if err == nil && len(missing) > 0 {
 			err = fmt.Errorf("%d rows are missing", len(missing))

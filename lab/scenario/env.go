@@ -44,7 +44,7 @@ type clusterSpec struct {
 	size       int    // number of instances
 	settings   string // PostgreSQL parameters in YAML flow style, such as {max_connections: 500}
 	durability string // spec.pgctl.durability in YAML flow style
-	archived   bool   // archive WAL to the directory shared by all hosts
+	archived   bool   // keep backups and WAL in the directory shared by all hosts
 	extra      string // further lines of the spec, indented by two spaces
 }
 
@@ -235,7 +235,7 @@ func (env *Env) manifest() string {
 		text += "    durability: " + env.durability + "\n"
 	}
 	if env.archived {
-		text += "    archive: {directory: " + hosts.SharedMount + "}\n"
+		text += "    backup: {repository: " + hosts.SharedMount + "}\n"
 	}
 	return text
 }

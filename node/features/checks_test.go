@@ -209,7 +209,6 @@ func TestAllowLists(t *testing.T) {
 	}
 	requests := [][3]string{
 		{"POST", "/apply?dryRun=true", with("pgctl: {backup: {repository: /backups/acme}}")},
-		{"POST", "/apply?dryRun=true", with("pgctl: {archive: {directory: /backups/acme/wal}}")},
 		{"POST", "/apply?dryRun=true", with(`pgctl: {backup: {repository: "s3://bucket", endpoint: "http://127.0.0.1:1"}}`)},
 		{"POST", "/apply?dryRun=true", with("enableMasterLoadBalancer: true, pgctl: {virtualIPs: {primary: [10.0.0.99]}}")},
 		{"POST", "/apply?dryRun=true", with(`standby: {standby_host: 127.0.0.1, standby_port: "1"}`)},

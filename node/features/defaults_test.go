@@ -77,8 +77,8 @@ func TestNewClustersGetDefaults(t *testing.T) {
 		},
 		{
 			"resources: {limits: {memory: 8Gi}}, patroni: {pg_hba: [hostssl all all all md5]}, " +
-				"pgctl: {archive: {directory: /a}}",
-			"|||true|2GB|virtual-ip, tuning",
+				"pgctl: {backup: {repository: none}}",
+			"none|||true|2GB|virtual-ip, tuning",
 		},
 		{
 			"postgresql: {parameters: {shared_buffers: 3GB}}, allowedSourceRanges: [10.9.0.0/16]",

@@ -396,7 +396,6 @@ func (h *checker) checkArchive(primary *model.Instance) {
 	defer h.refer(runbookArchive, len(h.problems))
 	if reason := h.live[primary.Incarnation].ArchiveError; reason != "" {
 		to := h.Cluster.Spec.Backup.Repository
-		to.URL = cmp.Or(h.Cluster.Spec.Archive.Dir, to.URL)
 		h.add(api.Problem{
 			Level:    api.LevelDegraded,
 			Instance: primary.Name,

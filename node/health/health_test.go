@@ -119,7 +119,7 @@ func TestHealth(t *testing.T) {
 			"cannot elect one", "shop-1 may still accept writes", "start db1",
 		}, "shop-1 on host db1"},
 		{"not archived", 3, func(v *health.View) {
-			v.Cluster.Spec.Archive.Dir = "/mnt/archive"
+			v.Cluster.Spec.Backup.Repository.URL = "/mnt/archive"
 			v.Live[0].ArchiveError = "nothing was archived for 2m0s"
 		}, api.LevelDegraded, []string{
 			"WAL of shop is not being archived", "for 2m0s", "/mnt/archive exists on host db1",

@@ -1,7 +1,6 @@
 package health
 
 import (
-	"cmp"
 	"fmt"
 
 	"github.com/pgctl/pgctl/api"
@@ -27,7 +26,7 @@ func (h *checker) checkUnarchived() {
 		}
 		if w.Dir != "" {
 			p.Hint = fmt.Sprintf("pgctl keeps retrying from %s; check that %s is writable on host %s",
-				w.Dir, cmp.Or(h.Cluster.Spec.Archive.Dir, h.Cluster.Spec.Backup.Repository.URL), w.Host)
+				w.Dir, h.Cluster.Spec.Backup.Repository.URL, w.Host)
 		}
 		h.add(h.holdingPurge(p))
 	}

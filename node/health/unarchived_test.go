@@ -22,13 +22,13 @@ func TestUnarchivedWAL(t *testing.T) {
 	stoppedAt := func(revision uint64) func(*health.View) {
 		return func(v *health.View) {
 			v.Cluster.Status.Data.Backups = model.BackupStates{
-				model.FirstRepository: {Stopped: revision},
+				model.FirstRepository: {Stopped: revision, Backups: []model.BaseBackup{{Finished: v.Now}}},
 			}
 		}
 	}
 	failing := func(v *health.View) { v.Live[0].ArchiveError = "denied" }
 	silent := func(v *health.View) { stopHeartbeats(v, 1) }
-	noArchive := func(v *health.View) { v.Cluster.Spec.Archive.Dir = "" }
+	noArchive := func(v *health.View) { v.Cluster.Spec.Backup.Repository.URL = "" }
 	type edits = []func(*health.View)
 	for name, test := range map[string]struct {
 		edits           edits
@@ -47,7 +47,8 @@ func TestUnarchivedWAL(t *testing.T) {
 		"in an election":  {edits{halt, recruit}, "not known to be archived", "has no primary", false},
 	} {
 		v := healthyView(1)
-		v.Cluster.Spec.Archive.Dir = "/archive"
+		v.Cluster.Spec.Backup.Repository.URL = "/archive"
+		stoppedAt(0)(&v)
 		for _, edit := range test.edits {
 			edit(&v)
 		}

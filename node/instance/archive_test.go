@@ -59,7 +59,7 @@ func TestArchiveGapIsReported(t *testing.T) {
 			reported++
 		}
 	}
-	b.task.Cluster.Spec.Archive.Dir = "/mnt/archive"
+	b.task.Cluster.Spec.Backup.Repository.URL = "/mnt/archive"
 	s := b.start(true)
 	oldest, _ := s.pg.WALRange()
 	b.task.View.Postgres.Timeline = 1

@@ -285,11 +285,8 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 	if spec.ArchivesWAL() && st.local.SystemID != "" {
 		dir := c.cluster.get().RepositoryPath(st.local.SystemID)
 		settings.KeepsWAL = c.pg.OutboxPath(filepath.Base(dir)) != ""
-		location := []string{filepath.Join(spec.Archive.Dir, dir)}
-		if spec.Backup.Enabled() {
-			location = []string{dir, "--repository", c.pg.RepositoryFile(model.FirstRepository)}
-			settings.ArchiveTimeout = strconv.Itoa(int(spec.Backup.ArchiveTimeout().Seconds())) + "s"
-		}
+		settings.ArchiveTimeout = strconv.Itoa(int(spec.Backup.ArchiveTimeout().Seconds())) + "s"
+		location := []string{dir, "--repository", c.pg.RepositoryFile(model.FirstRepository)}
 		if err := c.setArchiveCommands(&settings, rc, location); err != nil {
 			return settings, err
 		}

@@ -69,7 +69,6 @@ func goldenStateFiles() stateFiles {
 			NoFailover: true, Priority: 2, NoSync: true, NoLoadBalance: true, CloneFrom: true,
 			From: "shop-1", Delay: time.Hour,
 		}},
-		Archive: model.Archive{Dir: "/mnt/archive"},
 	}
 	return stateFiles{
 		local: ha.Local{

@@ -17,7 +17,6 @@ spec:
     durability:
       mode: quorum
       strict: false
-    archive: {directory: /mnt/archive}
 ---
 apiVersion: acid.zalan.do/v1
 kind: postgresql

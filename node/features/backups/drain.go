@@ -100,7 +100,7 @@ func lastWALWanted(state *raftstore.State, i model.Instance) uint64 {
 	}
 	c, _ := state.Cluster(i.Cluster)
 	l, _ := state.Leadership(i.Cluster)
-	if l.Phase != model.Steady || l.Primary != i.Incarnation || !l.Serving || !c.NeedsWAL() {
+	if l.Phase != model.Steady || l.Primary != i.Incarnation || !l.Serving || !c.HasBackups() {
 		return 0
 	}
 
@@ -255,7 +255,6 @@ func (p *drainPass) destination(uid string) (l model.Leadership, spec model.Clus
 	history := p.state.History(model.BaseName(p.cluster.Name), p.cluster.Team)
 	if n := slices.IndexFunc(history, func(e model.SeriesEntry) bool { return e.UID == uid }); n >= 0 {
 		spec.Backup = model.Backup{Repository: history[n].Repository}
-		spec.Archive = model.Archive{}
 		if both := withMirror(history, history[n]); len(both) > 1 {
 			spec.Backup.Second.Repository = both[1].Repository
 		}
@@ -277,7 +276,7 @@ func (p *drainPass) drain(ctx context.Context, o control.Outbox) error {
 		Dir: o.Path, WAL: filepath.Join(o.PGData(), "pg_wal"), Timeline: steadyTimeline(&l),
 		Primary: l.Primary != "" && strings.HasPrefix(string(o.Incarnation), string(l.Primary)),
 	}
-	needed := p.cluster.NeedsWAL() || p.cluster.WasReplaced(l.Primary)
+	needed := p.cluster.HasBackups() || p.cluster.WasReplaced(l.Primary)
 	before, _ := outbox.Segments(o.Files()) // the job reports an error
 	w := p.entry(o.UID, nil)
 	w.Files = len(before)
@@ -319,8 +318,7 @@ func (p *drainPass) push(
 			AccessFile: o.RepositoryFile(model.FirstRepository),
 			Path:       model.BaseName(p.cluster.Name) + "/" + o.UID,
 		},
-		Outbox:     outbox,
-		ArchiveDir: spec.Archive.Dir,
+		Outbox: outbox,
 	}
 	// A host that may no longer read the cluster's secrets uses those that it has.
 	if access, err := ReadAccess(ctx, p.Secrets, spec.Backup.Repository, p.cluster.Owner()); err == nil {
@@ -342,10 +340,6 @@ func (p *drainPass) endWindows(
 	ctx context.Context, primary model.Instance, l *model.Leadership, stop model.RecoveryPoint,
 ) (commands []raftstore.Command, err error) {
 	repositories := p.cluster.Repositories()
-	if len(repositories) == 0 { // a plain archive
-		repositories = append(repositories, p.cluster.Repository(model.FirstRepository))
-	}
-
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	states := make([]model.BackupState, len(repositories))

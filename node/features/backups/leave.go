@@ -20,14 +20,13 @@ const leaveTimeout = 8 * time.Second
 
 // leavesArchive reports whether wanted no longer archives to any place where current has a recovery window.
 func leavesArchive(current, wanted *model.Cluster) bool {
-	if current == nil || !current.NeedsWAL() {
+	if current == nil || !current.HasBackups() {
 		return false
 	}
 	continues := func(r model.ClusterRepository) bool {
 		return len(r.State.Backups) > 0 && wanted.UsesRepository(r.Spec.Repository)
 	}
-	return current.Spec.Archive != wanted.Spec.Archive ||
-		current.Spec.Backup.Enabled() && !slices.ContainsFunc(current.Repositories(), continues)
+	return current.Spec.Backup.Enabled() && !slices.ContainsFunc(current.Repositories(), continues)
 }
 
 // reviewWAL marks the changes of a plan that affect the recovery window, and warns about WAL that they leave
@@ -47,8 +46,7 @@ func reviewWAL(p *feature.Plan) (warnings []string) {
 	}
 
 	for n, c := range p.Changes {
-		isLocation := slices.ContainsFunc([]string{".repository", ".endpoint", ".archive.directory"},
-			func(field string) bool { return strings.HasSuffix(c.Path, field) })
+		isLocation := strings.HasSuffix(c.Path, ".repository") || strings.HasSuffix(c.Path, ".endpoint")
 		if isLocation && c.Effect != manifest.EffectRestart { // which is confirmed anyway
 			p.Changes[n].Effect = manifest.EffectArchive
 		}
@@ -71,7 +69,7 @@ func reviewWAL(p *feature.Plan) (warnings []string) {
 // reviewWAL has announced what a failure means.
 func flushBeforeLeaving(ctx context.Context, store server.Store, wanted *model.Cluster) {
 	c, exists := store.State().Cluster(wanted.Name)
-	if !exists || !c.NeedsWAL() || !c.Spec.Backup.Enabled() || !isRunning(&c) {
+	if !exists || !c.HasBackups() || !c.Spec.Backup.Enabled() || !isRunning(&c) {
 		return
 	}
 

@@ -94,7 +94,7 @@ func isRestoring(state *raftstore.State, c *model.Cluster) bool {
 // wanted may be partly completed by then.
 func Prepare(state *raftstore.State, caller model.Caller, current, wanted *model.Cluster) (string, error) {
 	spec := &wanted.Spec
-	if spec.Backup.Repository == (model.Repository{}) && spec.Archive.Dir == "" {
+	if spec.Backup.Repository == (model.Repository{}) {
 		spec.Backup.Repository = omittedRepository(state, current, spec)
 	}
 	if err := checkSecond(spec.Backup); err != nil {
@@ -103,8 +103,6 @@ func Prepare(state *raftstore.State, caller model.Caller, current, wanted *model
 
 	wanted.Status.Data.Origin = nil
 	switch {
-	case spec.Backup.Enabled() && spec.Archive.Dir != "":
-		return "", model.Invalid("spec.pgctl.archive.directory", "WAL is archived to the backup repository; remove this")
 	case spec.Backup.Repository.URL == "" && spec.Backup != (model.Backup{}):
 		return "", model.Invalid("spec.pgctl.backup.repository", "is required, because the installation has no default")
 	case spec.LogicalBackup.Enabled && !spec.Backup.Enabled():

@@ -42,7 +42,7 @@ var items = []item{
 		name: "repository",
 		has:  func(s *model.ClusterSpec) bool { return s.Backup.Enabled() },
 		omitted: func(c *model.Cluster) bool {
-			return c.Spec.Backup.Repository == (model.Repository{}) && c.Spec.Archive.Dir == ""
+			return c.Spec.Backup.Repository == (model.Repository{})
 		},
 		take: func(to, from *model.ClusterSpec) { to.Backup.Repository = from.Backup.Repository },
 	},
