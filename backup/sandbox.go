@@ -9,14 +9,12 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
-	"github.com/pgctl/pgctl/postgres/logical"
+	"github.com/pgctl/pgctl/postgres/detach"
 )
 
 // sandboxSettings returns the settings that the base backup in pgdata needs, and those of its source. The settings of
@@ -38,75 +36,25 @@ func (j *restorer) sandboxSettings(ctx context.Context, pgdata string) (settings
 }
 
 // detach keeps the promoted data from acting as its source.
-func (s *server) detach(ctx context.Context, h Handover) error {
-	// A clone must neither consume nor drop the replication slots that its source subscribes with. The catalog is shared,
-	// whereas ALTER SUBSCRIPTION would need a connection to every database.
+func (s *server) detach(ctx context.Context, h Handover) (err error) {
 	conn, err := s.sharedSession(ctx)
 	if err != nil {
 		return err
 	}
+	defer func() { err = errors.Join(err, conn.Close(ctx)) }()
 
-	var hasCronDatabase bool
-	database := cmp.Or(h.CronDatabase, s.source["cron.database_name"], "postgres")
-	if _, err = conn.Exec(ctx, "update pg_subscription set subenabled = false, subslotname = null"); err == nil {
-		err = conn.QueryRow(ctx, `select exists (select from pg_database
-			where datname = $1 and datallowconn and datconnlimit <> -2)`, database).Scan(&hasCronDatabase) // -2: half dropped
-	}
-	if err == nil && !s.partial {
-		err = s.dropLinks(ctx, conn)
-	}
-	if err := errors.Join(err, conn.Close(ctx)); err != nil {
+	if _, err := detach.DisableSubscriptions(ctx, conn); err != nil {
 		return err
 	}
 
-	from, _ := strconv.Atoi(s.source["port"]) // 0 if unknown
-	if !hasCronDatabase || h.Port == 0 || h.Port == from {
-		return nil
-	}
-	if err := s.redirectCronJobs(ctx, database, from, h.Port); err != nil {
-		return fmt.Errorf("point the jobs of pg_cron at the copy: %w", err)
-	}
-	return nil
-}
-
-// dropLinks drops what a migration had created at the time. Nothing would maintain its publications in the copy, where
-// they can make an UPDATE fail. A database that cannot be opened is no reason to fail the restore.
-func (s *server) dropLinks(ctx context.Context, shared *pgx.Conn) error {
-	column := func(conn *pgx.Conn, query string) ([]string, error) {
-		rows, _ := conn.Query(ctx, query) // CollectRows returns the error
-		return pgx.CollectRows(rows, pgx.RowTo[string])
-	}
-
-	databases, err := column(shared, "select datname::text from pg_database where datallowconn")
-	for _, database := range databases {
-		if conn, closed := s.session(ctx, database); closed == nil {
-			statements, failure := column(conn, logical.ReleaseSQL(model.LinkPrefix, ""))
-			if len(statements) > 0 {
-				_, failure = conn.Exec(ctx, strings.Join(statements, ";"))
-			}
-			err = errors.Join(err, failure, conn.Close(ctx))
-		}
-	}
-	return err
-}
-
-// redirectCronJobs changes the port of the jobs that ran on their own server. pg_cron connects to the port that it
-// stored with a job, so a copy on the source's host would run the job in the source.
-func (s *server) redirectCronJobs(ctx context.Context, database string, from, to int) error {
-	conn, err := s.session(ctx, database)
-	if err != nil {
-		return err
-	}
-
-	// Only a superuser can create the extension, whereas any owner of a database can create a table of this name.
-	var installed bool
-	err = conn.QueryRow(ctx, "select exists (select from pg_extension where extname = 'pg_cron')").Scan(&installed)
-	if err == nil && installed {
-		_, err = conn.Exec(ctx, `update cron.job set nodeport = $2 where nodeport = $1
-			and (nodename in ('', 'localhost', '127.0.0.1', '::1', $3) or nodename like '/%')`,
-			from, to, s.source["cron.host"])
-	}
-	return errors.Join(err, conn.Close(ctx))
+	sourcePort, _ := strconv.Atoi(s.source["port"]) // 0 if unknown
+	return detach.Copy{
+		Connect:      s.session,
+		SourcePort:   sourcePort,
+		Port:         h.Port,
+		CronDatabase: cmp.Or(h.CronDatabase, s.source["cron.database_name"]),
+		CronHost:     s.source["cron.host"],
+	}.Adopt(ctx, conn)
 }
 
 // sharedSession is like session, for work on the shared catalogs.

@@ -87,7 +87,8 @@ type Origin struct {
 	// Fallback is the other repository of the source, which is tried if Repository fails or lacks WAL.
 	Fallback Repository `json:"fallback,omitzero"`
 
-	Passwords string `json:"passwords,omitempty"` // the cluster whose passwords a standby cluster shares
+	Passwords  string `json:"passwords,omitempty"`  // the cluster whose passwords a standby cluster shares
+	SourcePort int    `json:"sourcePort,omitempty"` // of the source of a standby cluster; 0 if unknown
 
 	// Archived is how far the source's archive was known to reach. A repository that ends earlier fails the restore.
 	Archived RecoveryPoint `json:"archived,omitzero"`

@@ -205,6 +205,8 @@ func TestImport(t *testing.T) {
 	checkImportRefusals(t, name, old)
 	old.exec("alter system set work_mem = '7MB'", "alter system set max_connections = 120",
 		"alter system set recovery_target_lsn = '0/1'") // as pg_createsubscriber leaves it; a standby would not start
+	old.exec("create subscription feed connection 'host=/nonexistent' publication p with (connect = off)",
+		"alter subscription feed enable")
 	old.stop("fast")
 	old.start()
 
@@ -231,6 +233,7 @@ func TestImport(t *testing.T) {
 		t.Errorf("%d rows from the time of the copy are lost: %v", len(missing), err)
 	}
 	waitForResult(t, superuserAt(addresses...), "select current_setting('max_connections')", "120") // the old password
+	waitForResult(t, superuserAt(addresses...), "select subslotname from pg_subscription where subenabled", "feed")
 	if c := storedCluster(t, name); c.Spec.Standby.Enabled() {
 		t.Errorf("the spec still has %+v", c.Spec.Standby)
 	}

@@ -88,6 +88,10 @@ func syncStandbyNames(step ha.Step) (members []string, value string) {
 // open admits clients and, if the step has one, applies a new primary's first sync rule. If commits need no
 // acknowledgement, it first confirms the epoch with the store, because nothing else would stop a deposed primary.
 func (s *primarySteps) open(ctx context.Context, task node.Task) error {
+	if err := s.detachFromSource(ctx, &task); err != nil {
+		return err
+	}
+
 	if task.VerifyEpoch {
 		if err := s.confirmEpoch(ctx, s.self.Cluster, s.self.Incarnation, task.Epoch); err != nil {
 			return err
@@ -138,6 +142,9 @@ func (s *primarySteps) open(ctx context.Context, task node.Task) error {
 // before and after, so that none from its time as a standby can write.
 func (s *primarySteps) promote(ctx context.Context, task node.Task) error {
 	if err := s.closeForPromotion(ctx); err != nil {
+		return err
+	}
+	if err := s.holdInheritedWorkers(ctx, &task.View.Leadership); err != nil {
 		return err
 	}
 

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/detach"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -46,6 +47,7 @@ const lossesSQL = `
 		'and create it again)', subname) from pg_subscription, server where before17
 	union
 	select format('replication origin %I', roname) from pg_replication_origin where roname !~ '^pg_'
+		and not starts_with(roname, '` + detach.MarkPrefix + `')
 	union
 	select format('%s, set by ALTER SYSTEM', name) from pg_file_settings where sourcefile like '%/postgresql.auto.conf'
 	union

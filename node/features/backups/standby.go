@@ -16,6 +16,9 @@ func planStandby(state *raftstore.State, caller model.Caller, wanted *model.Clus
 	wanted.Status.Data.Origin = newOrigin(model.Clone{Cluster: source.Cluster, UID: source.UID})
 	defer func() { wanted.Status.Data.Origin.Passwords = passwordSource(state, wanted) }() // once the origin is complete
 	if source.Streams() {
+		if addresses, _ := source.Addresses(); len(addresses) > 0 { // another planner reports an error
+			wanted.Status.Data.Origin.SourcePort = addresses[0].Port
+		}
 		return "a read-only copy of " + source.String(), nil
 	}
 
@@ -37,6 +40,8 @@ func planStandby(state *raftstore.State, caller model.Caller, wanted *model.Clus
 		return "", model.Errorf(model.CodeRefused, "cluster %s has no backup", source.Cluster).At("spec.standby.cluster").
 			WithHint("set its spec.pgctl.backup and wait for the first one, or use standby_host")
 	}
+
+	wanted.Status.Data.Origin.SourcePort = owner.Status.Port
 	return text + ", read-only", nil
 }
 

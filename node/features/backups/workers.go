@@ -54,21 +54,11 @@ func decideWorkers(source *model.ClusterSpec, current *model.Cluster, spec *mode
 	case source != nil:
 		warnings = append(warnings, "the background workers of "+names+" start at once, and do in the copy what they "+
 			"do in its source; to prevent that, remove "+model.ExtensionWorkersField)
-	case current != nil && current.Spec.Standby.Enabled() && !spec.Standby.Enabled():
-		warnings = append(warnings, describePromotedWorkers(libraries))
 	}
 	if source != nil && tracksCommits(source) && !tracksCommits(spec) {
 		warnings = append(warnings, "the copy loses the commit timestamps; to keep them, set track_commit_timestamp")
 	}
 	return warnings, nil
-}
-
-func describePromotedWorkers(libraries []string) string {
-	text := "the background workers of " + strings.Join(libraries, ", ") + " start, and do what they do in the source"
-	if slices.Contains(libraries, "pg_cron") {
-		text += "; cron.job.nodeport is still the source's port, so update it"
-	}
-	return text
 }
 
 func tracksCommits(spec *model.ClusterSpec) bool {

@@ -35,7 +35,6 @@ func TestDecideWorkers(t *testing.T) {
 		"running clone":     {cron, nil, spec("pg_cron", running), "", "start at once"},
 		"field omitted":     {nil, stored(spec("pg_cron", stopped)), spec("pg_cron", ""), stopped, ""},
 		"started":           {nil, stored(spec("pg_cron", stopped)), spec("pg_cron", running), "", ""},
-		"promotion":         {nil, stored(standby(spec("pg_cron", ""))), spec("pg_cron", ""), "", "nodeport"},
 		"stopped standby":   {nil, nil, standby(spec("pg_cron", stopped)), stopped, "cannot be stopped"},
 		"timestamps":        {stamped, nil, spec("", ""), "", "loses the commit timestamps"},
 	} {

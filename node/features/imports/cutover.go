@@ -125,7 +125,8 @@ func (h handlers) prove(
 	cutover.Holders = append(cutover.Holders, leader.Incarnation)
 	return proof{
 		command: raftstore.CutOver{Name: c.Name, Expect: c.Revision, Cutover: cutover},
-		message: fmt.Sprintf("the source has shut down, and %s has all its WAL, up to the shutdown checkpoint at %s",
+		message: fmt.Sprintf("the source has shut down, and %s has all its WAL, up to the shutdown checkpoint at %s; "+
+			"the cluster takes over any subscriptions and jobs",
 			leader.Name, e.Checkpoint),
 	}, nil
 }
