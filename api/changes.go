@@ -98,8 +98,3 @@ func (c DataChange) UndoCommand(cluster string) string {
 	}
 	return strings.Join(words, " ")
 }
-
-// DescribeExpiry says when a copy is going to be deleted, and how to keep it.
-func DescribeExpiry(at time.Time) string {
-	return "this copy will be deleted at " + at.UTC().Format(time.RFC3339) + "; to keep it, remove spec.clone.expires"
-}

@@ -1,9 +1,5 @@
 package api
 
-import (
-	"github.com/pgctl/pgctl/model"
-)
-
 // MigrationAction is what an operator can do about a logical import or an online upgrade.
 type MigrationAction string
 
@@ -24,17 +20,4 @@ type MigrationRequest struct {
 	AllowSlotLoss bool   `json:"allowSlotLoss,omitempty"` // agree that an upgrade loses the slots of consumers
 	DryRun        bool   `json:"dryRun,omitempty"`
 	Revision      uint64 `json:"revision,omitempty"` // if set, the cluster must still have this one
-}
-
-// MigrationHint names the commands that repair or give up the migration of c.
-func MigrationHint(c *model.Cluster) string {
-	retry := "pgctl import " + c.Name + " --retry"
-	end := "pgctl import " + c.Name + " --abort"
-	if c.Status.Migration.Kind == model.MigrationUpgrade {
-		retry = "pgctl major-upgrade retry " + c.Name
-		end = "pgctl major-upgrade discard " + c.Name
-	} else if c.Status.Migration.Reversed {
-		end = "pgctl import " + c.Name + " --finish"
-	}
-	return "remove the cause; " + retry + " copies the data again, and " + end + " gives the copy up"
 }

@@ -30,14 +30,6 @@ type RestorePlan struct {
 	Operation model.OperationID `json:"operation,omitempty"` // that carries it out; 0 in a dry run
 }
 
-// AbandonRestoreCommand returns the command that gives up the restore of a cluster that has no data yet.
-func AbandonRestoreCommand(c *model.Cluster) string {
-	if len(c.Status.Replaced) > 0 {
-		return "pgctl restore " + c.Name + " --undo"
-	}
-	return "pgctl delete " + c.Name + " --keep 0"
-}
-
 // RecoveryTarget is where a restore ends. At most one of Time, LSN and Before may be set; without any, all archived WAL
 // is replayed.
 type RecoveryTarget struct {

@@ -71,6 +71,8 @@ type ClusterStatus struct {
 
 // Problem is one reason why a cluster is not healthy.
 type Problem struct {
+	Code model.ProblemCode `json:"code"`
+
 	Level      Level         `json:"level"` // resulting health of the cluster
 	Message    string        `json:"message"`
 	Reason     string        `json:"reason,omitempty"`

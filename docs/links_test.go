@@ -36,7 +36,7 @@ func TestPagesNamedInCodeExist(t *testing.T) {
 			if problem := checkLink(root, "", to); problem != "" {
 				t.Errorf("%s: %s: %s", name, to, problem)
 			}
-			if strings.HasPrefix(name, "api/") && strings.Contains(to, "runbooks.md#") {
+			if strings.HasPrefix(name, "node/health/") && strings.Contains(to, "runbooks.md#") {
 				runbooks++
 			}
 		}

@@ -28,7 +28,13 @@ type Event struct {
 	Epoch    Epoch  `json:"epoch,omitempty"`
 	Kind     string `json:"kind"` // stable identifier for filters, such as "primary.failed"
 	Message  string `json:"message"`
+
+	Code ProblemCode `json:"code,omitempty"` // of the problem that has begun or ended
 }
+
+// ProblemCode identifies a kind of health problem, such as "primary-disk-full". Unlike messages, codes do not change
+// between releases. docs/reference/problems.md lists them.
+type ProblemCode string
 
 // EventSpecChanged is the Kind of an event whose Message lists the fields that a manifest has changed.
 const EventSpecChanged = "spec.changed"

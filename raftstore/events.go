@@ -67,6 +67,9 @@ func (c RecordEvents) check() error {
 			return model.Errorf(model.CodeInvalid, "an event needs a kind of 1 to %d bytes and a message of at most %d",
 				maxHostName, maxEventText).At("events")
 		}
+		if len(e.Code) > maxHostName {
+			return model.Errorf(model.CodeInvalid, "the code of an event has at most %d bytes", maxHostName).At("events")
+		}
 	}
 	return nil
 }

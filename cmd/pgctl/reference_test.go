@@ -17,13 +17,14 @@ import (
 	manifests "github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/features"
+	"github.com/pgctl/pgctl/node/health"
 )
 
 // TestReference checks that docs/reference is what the code declares, or writes it with -update. The generator is a
 // test because nothing else can import the commands, and the binary has no use for it.
 func TestReference(t *testing.T) {
 	for name, write := range map[string]func(*page){
-		"cli": writeCLI, "manifest": writeManifest, "settings": writeSettings, "rest": writeREST,
+		"cli": writeCLI, "manifest": writeManifest, "settings": writeSettings, "rest": writeREST, "problems": writeProblems,
 	} {
 		p := &page{t: t}
 		path := "../../docs/reference/" + name + ".md"
@@ -174,6 +175,24 @@ func typeOf(s *manifests.JSONSchema) string {
 		return "map"
 	}
 	return s.Type[0] // the others are conveniences, such as a number for a string
+}
+
+func writeProblems(p *page) {
+	p.printf("# Problem codes\n\nEach problem in `pgctl status -o json`, the REST API and the console has a code. " +
+		"Those of clusters are also in\n[metrics](../monitoring.md#prometheus) and " +
+		"[notifications](../notifications.md#follow-the-problems-of-a-cluster).\n" +
+		"Match on codes: a release can add some and reword any message, but renames none.\n")
+
+	p.table("Code and runbook", "Owner", "Meaning")
+	list := func(owner string, problems health.Catalog) {
+		for _, k := range problems {
+			p.row(fmt.Sprintf("[`%s`](../%s)", k.Code, strings.TrimPrefix(k.Runbook, "docs/")), owner, k.Meaning)
+		}
+	}
+	list("core", health.CoreProblems())
+	for _, rules := range features.Declared().Health {
+		list(rules.Owner, rules.Problems)
+	}
 }
 
 func writeSettings(p *page) {

@@ -226,7 +226,7 @@ func TestGuardRestart(t *testing.T) {
 	signal(t, processesOf(t, host).Guard, syscall.SIGTERM)
 	eventually(t, "status reports the missing guard", func() (bool, string) {
 		status := getJSON[api.Status](t, "status", "calm")
-		return strings.Contains(fmt.Sprint(status.Problems), "no guard is watching primary"), fmt.Sprintf("%+v", status)
+		return hasProblem(status.ClusterStatus, "primary-unguarded"), fmt.Sprintf("%+v", status)
 	})
 	mustRun(t, "dev", "start", host)
 	waitGuardArmed(t, "calm")

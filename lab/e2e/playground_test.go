@@ -26,6 +26,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/lab/harness"
+	"github.com/pgctl/pgctl/model"
 )
 
 // playground is a set of hosts on this machine.
@@ -325,4 +326,8 @@ func checkNoDataLoss(t testing.TB, w *writer.Writer) {
 	}
 	t.Logf("%d rows acknowledged, none lost; the longest gap was %s",
 		report.Acknowledged, report.LongestGap.Round(time.Millisecond))
+}
+
+func hasProblem(status api.ClusterStatus, code model.ProblemCode) bool {
+	return slices.ContainsFunc(status.Problems, func(p api.Problem) bool { return p.Code == code })
 }

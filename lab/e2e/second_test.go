@@ -64,7 +64,7 @@ func TestSecondRepositoryTakesOver(t *testing.T) {
 	status := s.awaitStatus("only the second repository reaches the commit", func(status api.ClusterStatus) bool {
 		return status.Health == api.LevelDegraded && reaches(status.SecondWindows, during)
 	})
-	if !latestRestorable(status).Before(during) || strings.Contains(fmt.Sprint(status.Problems), "not being archived") {
+	if !latestRestorable(status).Before(during) || hasProblem(status, "archive-failing") {
 		t.Errorf("while the first repository hangs: %s", toJSON(status))
 	}
 	s.commitUpTo(40)

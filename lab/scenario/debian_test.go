@@ -191,7 +191,7 @@ func TestFailoverToDebian13AndBack(t *testing.T) {
 	}
 	s := w.awaitStatus("shop", "to name the index", func(s api.Status) bool {
 		return s.Primary != original && strings.HasPrefix(primary(s).Indexes, "app.public.by_word") &&
-			slices.ContainsFunc(s.Problems, func(p api.Problem) bool { return strings.Contains(p.Message, "on primary") })
+			slices.ContainsFunc(s.Problems, func(p api.Problem) bool { return p.Code == "collations-repairing" })
 	})
 	t.Log(w.run("status", "shop"))
 	w.wantMetric(fmt.Sprintf(`pgctl_cluster_collation_indexes_to_rebuild{cluster="shop",pg_instance=%q,role="primary"`,

@@ -14,7 +14,7 @@ import (
 func (h *handlers) listClusters(w http.ResponseWriter, _ *http.Request, view server.View) error {
 	out := api.Clusters{Meta: view.Meta, Clusters: []api.ClusterSummary{}}
 	for c := range view.Clusters() {
-		status := h.reporter().clusterStatus(view.State, c)
+		status := h.reporter().ClusterStatus(view.State, c)
 		summary := api.ClusterSummary{
 			Name:      c.Name,
 			Team:      c.Team,

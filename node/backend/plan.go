@@ -92,7 +92,7 @@ func (h *handlers) plan(
 		out.Action = api.ActionNone
 	}
 	if exists {
-		status := h.reporter().clusterStatus(view.State, current)
+		status := h.reporter().ClusterStatus(view.State, current)
 		out.Drift = drift(status)
 		out.Wait = plannedWait(view.State, desired, status, out.Changes)
 	}

@@ -32,12 +32,13 @@ func (h *handlers) reporter() Reporter {
 func (r Reporter) Statuses(view server.View) []api.ClusterStatus {
 	all := []api.ClusterStatus{}
 	for c := range view.Clusters() {
-		all = append(all, r.clusterStatus(view.State, c))
+		all = append(all, r.ClusterStatus(view.State, c))
 	}
 	return all
 }
 
-func (r Reporter) clusterStatus(state *raftstore.State, c *model.Cluster) api.ClusterStatus {
+// ClusterStatus returns the health of one cluster.
+func (r Reporter) ClusterStatus(state *raftstore.State, c *model.Cluster) api.ClusterStatus {
 	instances := pointers(state.Instances(c.Name))
 	var drained []string
 	var used []*model.Host
@@ -56,6 +57,7 @@ func (r Reporter) clusterStatus(state *raftstore.State, c *model.Cluster) api.Cl
 
 	hosts := r.HostStatus()
 	return health.Status(health.View{
+		Features:     r.Features.Health,
 		Outlook:      r.Features.Hooks.Outlook(state, hosts, c),
 		Bugs:         model.BugWarnings(used, c.Spec.Version),
 		Drained:      drained,
@@ -112,7 +114,7 @@ func (h *handlers) getStatus(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	m := view.Meta
-	return server.WriteJSON(w, m, api.Status{Meta: m, ClusterStatus: h.reporter().clusterStatus(view.State, c)})
+	return server.WriteJSON(w, m, api.Status{Meta: m, ClusterStatus: h.reporter().ClusterStatus(view.State, c)})
 }
 
 // listStatuses sends the health of all clusters, worst first.
@@ -165,7 +167,7 @@ func (r Reporter) RebalanceInput(state *raftstore.State) (all []rebalance.Cluste
 func (r Reporter) rebalanceInput(state *raftstore.State, c *model.Cluster, now bool) rebalance.Cluster {
 	detail := api.ClusterDetail{Cluster: *c, Leadership: leadershipOf(state, c.Name)}
 	detail.Instances = instanceDetails(state, c.Name, nil)
-	return rebalance.Cluster{ClusterDetail: detail, Status: r.clusterStatus(state, c), Now: now}
+	return rebalance.Cluster{ClusterDetail: detail, Status: r.ClusterStatus(state, c), Now: now}
 }
 
 func (h *handlers) version(w http.ResponseWriter, _ *http.Request) error {

@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/forward"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/peer"
@@ -48,6 +49,7 @@ type Feature struct {
 	ConfigInputs []ChangedFunc
 
 	Planner    Planner
+	Health     []health.Rules // its problems, and its part of a cluster's status
 	Operations operations.Kinds
 	Settings   []settings.Declaration // the API refuses a setting that no feature declares
 	Secrets    secrets.Checks         // an agent can read only the secrets that its clusters use

@@ -25,6 +25,7 @@ func Join(features ...Feature) Feature {
 		all.Reconcilers = append(all.Reconcilers, f.Reconcilers...)
 		all.Details = append(all.Details, f.Details...)
 		all.ConfigInputs = append(all.ConfigInputs, f.ConfigInputs...)
+		all.Health = append(all.Health, f.Health...)
 		all.Settings = append(all.Settings, f.Settings...)
 		checks = append(checks, f.Secrets)
 

@@ -41,6 +41,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/webhooks"
 	"github.com/pgctl/pgctl/node/features/whatif"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/pki"
@@ -89,7 +90,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		imports.New(env),
 		migrations.New(env, imports.SourceLogin(env)),
 		subscriptions.New(env),
-		upgrades.New(env),
+		upgrades.New(env, func() []health.Rules { return all.Health }),
 		backups.New(env, d.Offline),      // reviews the changes as upgrades has corrected them
 		copies.New(env, disks.PoolSpace), // needs the origin that backups has found
 

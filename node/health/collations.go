@@ -8,7 +8,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func (h *checker) describeCollations() (all []api.CollationStatus) {
+func (h *Check) describeCollations() (all []api.CollationStatus) {
 	for _, i := range h.Instances {
 		if r := h.live[i.Incarnation].Collations; r.Mismatch && i.Desired == model.DesiredRunning {
 			all = append(all, api.CollationStatus{Instance: i.Name, CollationReport: r})
@@ -18,13 +18,12 @@ func (h *checker) describeCollations() (all []api.CollationStatus) {
 }
 
 // checkCollations reports an instance unless its indexes are known to be right for its host's libraries.
-func (h *checker) checkCollations(i *model.Instance) {
-	defer h.refer(runbookCollations, len(h.problems))
+func (h *Check) checkCollations(i *model.Instance) {
 	live := h.live[i.Incarnation]
 	l := h.Leadership
 	r := live.Collations
 	primary := h.live[l.Primary].Collations
-	if l.Phase != model.Steady || i.Desired != model.DesiredRunning || h.unreachable(i.Incarnation) {
+	if l.Phase != model.Steady || i.Desired != model.DesiredRunning || h.Unreachable(i.Incarnation) {
 		return
 	}
 
@@ -36,35 +35,40 @@ func (h *checker) checkCollations(i *model.Instance) {
 
 	switch {
 	case i.Incarnation == l.Primary && r.Unknown && live.State == api.StateRunning:
+		p.Code = codeCollationsUnknown
 		p.Message = "the collation versions of primary " + i.Name + " are not known yet"
 		p.Reason = ""
 	case !r.Mismatch:
 		return
 	case i.Incarnation == l.Primary:
+		p.Code = codeCollationsRepairing
 		p.Message = "queries on primary " + i.Name + " can miss rows until its indexes are checked and rebuilt"
 		p.Hint = cmp.Or(r.Error, "wait; it does so without blocking writes")
 		p.NeedsOperator = r.Error != ""
 	case primary.Mismatch && !r.DiffersFrom(&primary): // the primary's work repairs it too
 		return
 	case r.Constraints > 0:
+		p.Code = codeCollationsBreakConstraints
 		p.Message = "queries on " + i.Name + " can miss rows, and as primary it could admit duplicates"
 		p.Hint = fmt.Sprintf("replace its host; or stop the writes to the tables with these constraints, "+
 			"and run pgctl switchover %s --to %s --allow-collation-change", h.Cluster.Name, i.Name)
 		p.NeedsOperator = true
 	case !r.Checked:
+		p.Code = codeCollationsChecking
 		p.Message = i.Name + " is checking its indexes"
 		p.Hint = cmp.Or(r.Error, "wait; a switchover to it needs the result")
 	case r.Rebuild > 0:
+		p.Code = codeCollationsBreakIndexes
 		p.Message = "queries on " + i.Name + " can miss rows"
 		p.Hint = "give all hosts the same operating system; an instance rebuilds these indexes when it becomes primary"
 	default:
 		return
 	}
 
-	h.add(p)
+	h.Add(p)
 }
 
-func (h *checker) collationNotes() (notes []string) {
+func (h *Check) collationNotes() (notes []string) {
 	for _, s := range h.describeCollations() {
 		text := s.Instance + " has other collation versions (" + s.Libraries + ") than the indexes were built with; "
 		if h.Leadership != nil && h.Leadership.Phase == model.Following {

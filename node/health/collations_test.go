@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/health"
+	"github.com/pgctl/pgctl/node/health/healthtest"
 )
 
 func TestHealthOfCollations(t *testing.T) {
@@ -33,9 +33,9 @@ func TestHealthOfCollations(t *testing.T) {
 		"clean as a standby": {clean, clean, 1, "queries on primary shop-1 can miss rows"},
 		"after a failover":   {unique, unique, 1, "to rebuild: app.public.by_name"},
 	} {
-		v := healthyView(2)
+		v := healthtest.Healthy(2)
 		v.Live[0].Collations, v.Live[1].Collations = c.primary, c.standby
-		s := health.Status(v)
+		s := healthtest.Status(t, v)
 		if text := fmt.Sprint(s.Problems, s.Notes); len(s.Problems) != c.problems || !strings.Contains(text, c.has) {
 			t.Errorf("%s: want %d problems and %q, got %s", name, c.problems, c.has, text)
 		}

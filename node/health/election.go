@@ -12,11 +12,16 @@ import (
 )
 
 // checkRecruiting reports an election in progress, and the instances it is waiting for.
-func (h *checker) checkRecruiting() {
-	defer h.refer(runbookNoPrimary, len(h.problems))
+func (h *Check) checkRecruiting() {
 	l := h.Leadership
-	p := api.Problem{Level: api.LevelDown, Message: "the cluster has no primary", Reason: "an election is in progress"}
-	if l.Switchover != nil && !h.unreachable(l.Switchover.To) {
+	p := api.Problem{
+		Code:    codeElectionRunning,
+		Level:   api.LevelDown,
+		Message: "the cluster has no primary",
+		Reason:  "an election is in progress",
+	}
+	if l.Switchover != nil && !h.Unreachable(l.Switchover.To) {
+		p.Code = codeSwitchoverRunning
 		p.Message = "a switchover to " + h.name(l.Switchover.To) + " is in progress"
 		p.WaitingFor = h.refs(l.Switchover.To)
 	}
@@ -25,31 +30,36 @@ func (h *checker) checkRecruiting() {
 		p.WaitingFor = h.refs(c.Incarnation, c.From)
 	}
 	if h.NoHeartbeats {
-		h.add(p)
+		h.Add(p)
 		return
 	}
 
 	if reason, waitingFor := h.electionBlocker(h.available("")); reason != "" {
+		p.Code = codeElectionBlocked
 		p.Message = "the cluster has no primary and cannot elect one"
 		p.Reason = reason
 		p.WaitingFor = waitingFor
 		p.Hint = h.recoveryHint(waitingFor)
 	}
-	h.add(p)
+	h.Add(p)
 }
 
 // checkPromoting reports the progress of the elected instance, which stays closed until enough standbys
 // follow it.
-func (h *checker) checkPromoting() {
-	defer h.refer(runbookNoPrimary, len(h.problems))
-	i, ok := h.instance(h.Leadership.Primary)
+func (h *Check) checkPromoting() {
+	i, ok := h.Instance(h.Leadership.Primary)
 	if !ok {
-		h.add(api.Problem{Level: api.LevelDown, Message: "the elected primary has no instance"})
+		h.Add(api.Problem{
+			Code:    codePrimaryUnassigned,
+			Level:   api.LevelDown,
+			Message: "the elected primary has no instance",
+		})
 		return
 	}
 
 	rule := h.Leadership.Rule
 	p := api.Problem{
+		Code:       codePromotionRunning,
 		Level:      api.LevelDown,
 		Message:    i.Name + " is being promoted",
 		Instance:   i.Name,
@@ -67,18 +77,19 @@ func (h *checker) checkPromoting() {
 
 	history := h.Leadership.History
 	if n := len(history); n > 1 && history[n-2].State == model.TimelineFailed && history[n-2].Primary == i.Incarnation {
+		p.Code = codePromotionFailed
 		p.Message = i.Name + " could not be promoted; retrying"
 		p.Hint = fmt.Sprintf("check the PostgreSQL log on host %s; no other instance is known to have every "+
 			"acknowledged commit; if it cannot be repaired, run "+
 			"pgctl failover %s --to INSTANCE --allow-data-loss", i.Host, h.Cluster.Name)
 	}
-	h.add(p)
+	h.Add(p)
 }
 
 // checkUnknown reports a leadership that may be outdated because the store was restored or recovered.
-func (h *checker) checkUnknown() {
-	defer h.refer(runbookUnknownPrimary, len(h.problems))
+func (h *Check) checkUnknown() {
 	p := api.Problem{
+		Code:       codePrimaryUnknown,
 		Level:      api.LevelDown,
 		Message:    "the primary is unknown",
 		WaitingFor: h.refsExcept(""),
@@ -90,6 +101,7 @@ func (h *checker) checkUnknown() {
 			p.Level = api.LevelDegraded
 			p.Instance = h.name(incarnation)
 			p.Host = live.Host
+			p.Code = codePrimaryUnconfirmed
 			p.Message = p.Instance + " is running as primary, but its leadership is not confirmed"
 			p.Hint = fmt.Sprintf("it is confirmed automatically once its standbys respond, "+
 				"unless it has seen changes that the restored state lacks; "+
@@ -101,11 +113,10 @@ func (h *checker) checkUnknown() {
 		p.Hint = fmt.Sprintf("compare the WAL positions in pgctl show %s, then run pgctl failover %[1]s --to %s",
 			h.Cluster.Name, h.mostAdvanced())
 	}
-	h.add(p)
+	h.Add(p)
 }
 
-func (h *checker) checkStandby(i *model.Instance) {
-	defer h.refer(runbookStandby, len(h.problems))
+func (h *Check) checkStandby(i *model.Instance) {
 	if h.NoHeartbeats {
 		return
 	}
@@ -121,45 +132,48 @@ func (h *checker) checkStandby(i *model.Instance) {
 	text, failed := h.failure(i)
 	switch {
 	case failed:
+		p.Code = codeStandbyFailed
 		p.Message = i.Name + " is unavailable"
 		p.Reason = text
 		p.Hint = "see pgctl events " + h.Cluster.Name
-		if h.unreachable(i.Incarnation) {
+		if h.Unreachable(i.Incarnation) {
+			p.Code = codeStandbyUnreachable
 			p.Hint = "start host " + i.Host + " or its pgctl daemon"
 			p.SilentHost = reported
-			p.Runbook = runbookHost
 			p.Reason = strings.TrimSuffix(p.Reason+"; "+h.Outlook[i.Name], "; ")
 		}
 	case live.DiskFull:
+		p.Code = codeStandbyDiskFull
 		p.Message = "the disk of " + i.Name + " is full"
-		p.Runbook = runbookDisk
 		p.Reason = "it cannot be a synchronous standby or be promoted"
 		p.Hint = "free disk space on host " + i.Host
 	case live.State == api.StateCreating || live.State == api.StateStarting:
+		p.Code = codeStandbyStarting
 		p.Message = i.Name + " is not ready yet"
 		p.Reason = live.Activity
 		if live.LastError != "" {
 			p.Reason = strings.TrimPrefix(p.Reason+"; the last attempt failed: "+live.LastError, "; ")
 		}
-	case h.Leadership.Phase == model.Steady && !live.Streaming && !h.unreachable(h.Leadership.Primary):
+	case h.Leadership.Phase == model.Steady && !live.Streaming && !h.Unreachable(h.Leadership.Primary):
+		p.Code = codeStandbyNotStreaming
 		p.Message = i.Name + " is not streaming from the primary"
 		p.Reason = live.Activity
 	default:
 		return
 	}
 
-	h.add(p)
+	h.Add(p)
 }
 
 // checkReplay reports a standby whose readers see stale data.
-func (h *checker) checkReplay(i *model.Instance) {
-	defer h.refer(runbookStandby, len(h.problems))
+func (h *Check) checkReplay(i *model.Instance) {
 	live := h.live[i.Incarnation]
-	if !live.Lagging || !live.Streaming && !live.ReplayPaused || h.unreachable(i.Incarnation) {
+	if !live.Lagging || !live.Streaming && !live.ReplayPaused || h.Unreachable(i.Incarnation) {
 		return
 	}
 
 	p := api.Problem{
+		Code:     codeStandbyLagging,
 		Level:    api.LevelDegraded,
 		Instance: i.Name,
 		Host:     i.Host,
@@ -169,6 +183,7 @@ func (h *checker) checkReplay(i *model.Instance) {
 		Hint:     "look for a long query on it that conflicts with recovery, or for a slow disk on host " + i.Host,
 	}
 	if live.ReplayPaused {
+		p.Code = codeStandbyReplayPaused
 		p.Message = "WAL replay is paused on " + i.Name
 		p.Reason = "it is not among the replica endpoints"
 		p.Hint = "run SELECT pg_wal_replay_resume() on " + i.Name
@@ -177,18 +192,18 @@ func (h *checker) checkReplay(i *model.Instance) {
 	if live.LagBytes != nil && *live.LagBytes > 0 {
 		p.Reason += "; " + model.FormatBytes(*live.LagBytes) + " are not replayed"
 	}
-	h.add(p)
+	h.Add(p)
 }
 
 // failure returns the reason why i is not working, if one is known.
-func (h *checker) failure(i *model.Instance) (string, bool) {
+func (h *Check) failure(i *model.Instance) (string, bool) {
 	live, ok := h.live[i.Incarnation]
 	switch {
 	case h.NoHeartbeats:
 		return "", false
 	case !ok:
 		return "no status received yet from host " + i.Host, true
-	case h.unreachable(i.Incarnation):
+	case h.Unreachable(i.Incarnation):
 		return fmt.Sprintf("host %s sent its last heartbeat %s ago", i.Host,
 			(time.Duration(live.AgeMs) * time.Millisecond).Truncate(time.Second)), true
 	case live.Problem != "":
@@ -199,19 +214,20 @@ func (h *checker) failure(i *model.Instance) (string, bool) {
 	return "", false
 }
 
-// unreachable reports whether the incarnation's heartbeat is missing or overdue. It is false if the daemon
+// Unreachable reports whether the incarnation's heartbeat is missing or overdue. It is false if the daemon
 // has no heartbeat data at all.
-func (h *checker) unreachable(incarnation model.Incarnation) bool {
+func (h *Check) Unreachable(incarnation model.Incarnation) bool {
 	live, ok := h.live[incarnation]
 	return !h.NoHeartbeats && (!ok || time.Duration(live.AgeMs)*time.Millisecond > api.HeartbeatTimeout)
 }
 
 // available returns the incarnations other than except that are reachable and have usable data.
-func (h *checker) available(except model.Incarnation) []model.Incarnation {
+func (h *Check) available(except model.Incarnation) []model.Incarnation {
 	var out []model.Incarnation
 	for _, i := range h.Instances {
 		state := h.live[i.Incarnation].State
-		if i.Incarnation != except && !h.unreachable(i.Incarnation) && state != api.StateCreating && state != api.StateFailed {
+		hasData := state != api.StateCreating && state != api.StateFailed
+		if i.Incarnation != except && !h.Unreachable(i.Incarnation) && hasData {
 			out = append(out, i.Incarnation)
 		}
 	}
@@ -219,16 +235,16 @@ func (h *checker) available(except model.Incarnation) []model.Incarnation {
 }
 
 // streaming returns the reachable standbys of rule that are streaming WAL.
-func (h *checker) streaming(rule model.SyncRule) []model.Incarnation {
+func (h *Check) streaming(rule model.SyncRule) []model.Incarnation {
 	return slices.DeleteFunc(slices.Clone(rule.Standbys), func(incarnation model.Incarnation) bool {
-		return h.unreachable(incarnation) || !h.live[incarnation].Streaming
+		return h.Unreachable(incarnation) || !h.live[incarnation].Streaming
 	})
 }
 
 // electionBlocker returns why the reachable incarnations cannot elect a primary and which instances are
 // needed, or "" if they can. It mirrors ha.HasQuorum: an election needs the sync rule's primary, or so many
 // of its standbys that the rest cannot have acknowledged a commit alone.
-func (h *checker) electionBlocker(reachable []model.Incarnation) (string, []api.InstanceRef) {
+func (h *Check) electionBlocker(reachable []model.Incarnation) (string, []api.InstanceRef) {
 	rule := h.Leadership.Rule
 	if h.Leadership.Joint != nil {
 		rule = *h.Leadership.Joint
@@ -265,7 +281,7 @@ func (h *checker) electionBlocker(reachable []model.Incarnation) (string, []api.
 }
 
 // failoverAdvice returns the instances that can resolve a failure of the primary, and a hint.
-func (h *checker) failoverAdvice(primary *model.Instance) ([]api.InstanceRef, string) {
+func (h *Check) failoverAdvice(primary *model.Instance) ([]api.InstanceRef, string) {
 	if reason, waitingFor := h.electionBlocker(h.available(primary.Incarnation)); reason != "" {
 		refs := h.refs(primary.Incarnation)
 		return append(refs, without(waitingFor, refs)...), "no standby can be promoted: " + reason +
@@ -279,7 +295,7 @@ func (h *checker) failoverAdvice(primary *model.Instance) ([]api.InstanceRef, st
 }
 
 // recoveryHint suggests starting the hosts of refs, or else accepting data loss.
-func (h *checker) recoveryHint(refs []api.InstanceRef) string {
+func (h *Check) recoveryHint(refs []api.InstanceRef) string {
 	var hosts []string
 	for _, p := range refs {
 		if !slices.Contains(hosts, p.Host) {
@@ -301,7 +317,7 @@ func (h *checker) recoveryHint(refs []api.InstanceRef) string {
 
 // mostAdvanced returns the name of the available instance with the highest WAL position, or the placeholder
 // "INSTANCE".
-func (h *checker) mostAdvanced() string {
+func (h *Check) mostAdvanced() string {
 	name := "INSTANCE"
 	best := model.Position{}
 	for _, incarnation := range h.available("") {
@@ -314,7 +330,8 @@ func (h *checker) mostAdvanced() string {
 	return name
 }
 
-func (h *checker) instance(incarnation model.Incarnation) (*model.Instance, bool) {
+// Instance returns the instance that has an incarnation, or false if there is none.
+func (h *Check) Instance(incarnation model.Incarnation) (*model.Instance, bool) {
 	for _, i := range h.Instances {
 		if i.Incarnation == incarnation && incarnation != "" {
 			return i, true
@@ -324,17 +341,17 @@ func (h *checker) instance(incarnation model.Incarnation) (*model.Instance, bool
 }
 
 // name returns the name of the instance with the incarnation, or "".
-func (h *checker) name(incarnation model.Incarnation) string {
-	if i, ok := h.instance(incarnation); ok {
+func (h *Check) name(incarnation model.Incarnation) string {
+	if i, ok := h.Instance(incarnation); ok {
 		return i.Name
 	}
 	return ""
 }
 
-func (h *checker) refs(incarnations ...model.Incarnation) []api.InstanceRef {
+func (h *Check) refs(incarnations ...model.Incarnation) []api.InstanceRef {
 	var out []api.InstanceRef
 	for _, incarnation := range incarnations {
-		if i, ok := h.instance(incarnation); ok {
+		if i, ok := h.Instance(incarnation); ok {
 			out = append(out, api.InstanceRef{Instance: i.Name, Host: i.Host})
 		}
 	}
@@ -342,7 +359,7 @@ func (h *checker) refs(incarnations ...model.Incarnation) []api.InstanceRef {
 }
 
 // refsExcept returns all instances that should be running, except the given ones.
-func (h *checker) refsExcept(incarnation model.Incarnation, more ...model.Incarnation) []api.InstanceRef {
+func (h *Check) refsExcept(incarnation model.Incarnation, more ...model.Incarnation) []api.InstanceRef {
 	return h.refs(without(h.desiredRunning(), append(more, incarnation))...)
 }
 

@@ -10,15 +10,15 @@ import (
 )
 
 // checkFollowing checks a standby cluster, which is down only if it serves no reads.
-func (h *checker) checkFollowing() {
-	defer h.refer(runbookMigration, len(h.problems))
+func (h *Check) checkFollowing() {
 	if h.NoHeartbeats {
 		return
 	}
 
 	source := h.Cluster.Spec.Standby
 	if !source.Enabled() {
-		h.add(api.Problem{
+		h.Add(api.Problem{
+			Code:       codeStandbyClusterPromoting,
 			Level:      api.LevelDown,
 			Message:    "the standby cluster is being promoted",
 			WaitingFor: h.refs(h.Leadership.Primary),
@@ -37,7 +37,8 @@ func (h *checker) checkFollowing() {
 	}
 
 	if h.followsEndedSeries() {
-		h.add(api.Problem{
+		h.Add(api.Problem{
+			Code:    codeStandbyClusterAbandoned,
 			Level:   level,
 			Message: "the cluster no longer receives the changes of " + source.Cluster,
 			Reason:  source.Cluster + " has been upgraded, restored or created again, or has changed its repository",
@@ -50,19 +51,19 @@ func (h *checker) checkFollowing() {
 			if (i.Incarnation == h.Leadership.Primary) != isLeader || i.Desired != model.DesiredRunning {
 				continue
 			}
-			if p := h.followingProblem(i, isLeader); p.Message != "" {
+			if p := h.followingProblem(i, isLeader); p.Code != "" {
 				p.Level = level
 				p.Instance = i.Name
 				p.Host = i.Host
 				p.WaitingFor = h.refs(i.Incarnation)
-				h.add(p)
+				h.Add(p)
 			}
 		}
 	}
 }
 
 // followsEndedSeries reports whether the source of a standby cluster is known to write to another series by now.
-func (h *checker) followsEndedSeries() bool {
+func (h *Check) followsEndedSeries() bool {
 	current := h.Followed
 	origin := h.Cluster.Status.Data.Origin
 	if current == nil || origin == nil || origin.External {
@@ -74,7 +75,7 @@ func (h *checker) followsEndedSeries() bool {
 }
 
 // followingProblem returns the problem of one instance of a standby cluster, or the zero value.
-func (h *checker) followingProblem(i *model.Instance, isLeader bool) api.Problem {
+func (h *Check) followingProblem(i *model.Instance, isLeader bool) api.Problem {
 	live := h.live[i.Incarnation]
 	source := h.Cluster.Spec.Standby
 	upstream := source.String()
@@ -85,25 +86,54 @@ func (h *checker) followingProblem(i *model.Instance, isLeader bool) api.Problem
 
 	text, failed := h.failure(i)
 	switch {
-	case h.unreachable(i.Incarnation):
-		return api.Problem{Message: i.Name + " is unavailable", Reason: text, Hint: "start host " + i.Host + " or its daemon"}
+	case h.Unreachable(i.Incarnation):
+		return api.Problem{
+			Code:    codeStandbyUnreachable,
+			Message: i.Name + " is unavailable",
+			Reason:  text,
+			Hint:    "start host " + i.Host + " or its daemon",
+		}
 	case live.LastError != "" && live.State != api.StateCreating:
-		return api.Problem{Message: i.Name + " cannot follow " + upstream + ": " + live.LastError, Hint: "pgctl keeps retrying"}
+		return api.Problem{
+			Code:    codeStandbyClusterNotFollowing,
+			Message: i.Name + " cannot follow " + upstream + ": " + live.LastError,
+			Hint:    "pgctl keeps retrying",
+		}
 	case live.State == api.StateCreating:
-		return api.Problem{Message: i.Name + " is copying " + upstream + ": " + live.Activity}
+		return api.Problem{
+			Code:    codeStandbyClusterCopying,
+			Message: i.Name + " is copying " + upstream + ": " + live.Activity,
+		}
 	case live.Problem != "":
-		return api.Problem{Message: i.Name + " is not following " + upstream, Reason: live.Problem, Hint: hint}
+		return api.Problem{
+			Code:    codeStandbyClusterNotFollowing,
+			Message: i.Name + " is not following " + upstream,
+			Reason:  live.Problem,
+			Hint:    hint,
+		}
 	case failed || live.State == api.StateStarting || !live.Open:
-		return api.Problem{Message: i.Name + " is not ready yet", Reason: live.Activity}
+		return api.Problem{
+			Code:    codeStandbyStarting,
+			Message: i.Name + " is not ready yet",
+			Reason:  live.Activity,
+		}
 	case live.DiskFull:
-		return api.Problem{Message: "the disk of " + i.Name + " is full", Hint: "free disk space on host " + i.Host}
+		return api.Problem{
+			Code:    codeStandbyDiskFull,
+			Message: "the disk of " + i.Name + " is full",
+			Hint:    "free disk space on host " + i.Host,
+		}
 	case source.Streams() && !live.Streaming:
-		return api.Problem{Message: i.Name + " is not streaming from " + upstream, Hint: hint}
+		return api.Problem{
+			Code:    codeStandbyClusterNotFollowing,
+			Message: i.Name + " is not streaming from " + upstream,
+			Hint:    hint,
+		}
 	}
 	return api.Problem{}
 }
 
-func (h *checker) followingSummary() string {
+func (h *Check) followingSummary() string {
 	leader := h.live[h.Leadership.Primary]
 	lag := cmp.Or(leader.Activity, "lag unknown")
 	if leader.LagBytes != nil {

@@ -1,4 +1,6 @@
 // Package health judges clusters by their stored state and their heartbeats. It does no I/O.
+//
+// It has the rules about availability, redundancy and the spec. Features add theirs as [Rules].
 package health
 
 import (
@@ -14,6 +16,8 @@ import (
 
 // View is the input of [Status].
 type View struct {
+	Features []Rules
+
 	Cluster      *model.Cluster
 	Leadership   *model.Leadership // nil until the first primary has been chosen
 	Instances    []*model.Instance
@@ -38,32 +42,20 @@ type View struct {
 
 // Status returns the health of a cluster, with its problems and suggested fixes. It is a pure function of v.
 func Status(v View) api.ClusterStatus {
-	h := &checker{View: v, live: map[model.Incarnation]api.LiveStatus{}}
+	h := &Check{View: v, catalog: problems, live: map[model.Incarnation]api.LiveStatus{}}
 	for _, l := range v.Live {
 		h.live[l.Incarnation] = l
 	}
 
 	status := api.ClusterStatus{Name: v.Cluster.Name, NoHeartbeats: v.NoHeartbeats}
-	first := v.Cluster.Repository(model.FirstRepository)
-	second := v.Cluster.Repository(model.SecondRepository)
-	var primary model.Incarnation
 	if l := v.Leadership; l != nil {
-		primary = l.Primary
 		status.Epoch = l.Epoch
 		status.Phase = l.Phase
 		status.Primary = h.name(l.Primary)
-		status.Windows = api.Windows(first, l.Primary, v.Live)
-		status.SecondWindows = api.Windows(second, l.Primary, v.Live)
-	}
-
-	status.Backups = describeBackups(first, status.Windows, api.Unverified(first, primary, v.Live))
-	if text := describeBackups(second, status.SecondWindows, api.Unverified(second, primary, v.Live)); text != "" {
-		status.Backups += "; " + second.Name.Qualify(text)
 	}
 
 	status.Maintenance = h.plannedWork()
 	status.Operations = v.Operations
-	status.UpgradeCanceled = v.Cluster.Status.Upgrade.In(model.UpgradeCanceled)
 
 	switch {
 	case v.Cluster.Deleted != nil:
@@ -73,101 +65,81 @@ func Status(v View) api.ClusterStatus {
 		status.Summary = "deleted; the data is kept for " + left + " more; pgctl undelete " + v.Cluster.Name +
 			" restores it"
 		h.checkStopped()
-		h.checkLastWAL()
+		h.runStage(StageStopped)
 	case v.Cluster.Spec.Instances == 0:
 		status.Health = api.LevelStopped
 		status.Summary = "stopped: numberOfInstances is 0; the data is kept"
 		h.checkStopped()
-		h.checkLastWAL()
+		h.runStage(StageStopped)
 	default:
 		h.checkAll()
 		status.Health = api.LevelHealthy
 		status.Summary = h.healthySummary()
 	}
-	h.checkUnarchived()
-	h.refer(runbookGeneral, 0)
+	h.runStage(StageAlways)
 
-	slices.SortStableFunc(h.problems, func(a, b api.Problem) int {
+	slices.SortStableFunc(h.Problems, func(a, b api.Problem) int {
 		return cmp.Compare(slices.Index(api.Levels, a.Level), slices.Index(api.Levels, b.Level))
 	})
 
-	status.Volumes = h.describeVolumes()
-	status.Slots = h.describeSlots()
-	status.PubSub = h.describePubSub()
 	status.Collations = h.describeCollations()
-	status.Problems = append([]api.Problem{}, h.problems...)
-	status.Notes = h.notes()
-	if len(h.problems) > 0 {
-		status.Health = h.problems[0].Level
-		status.Summary = h.problems[0].Message
+	status.Problems = append([]api.Problem{}, h.Problems...)
+
+	status.Notes = h.divergenceNotes()
+	for _, rules := range v.Features {
+		if rules.Describe != nil {
+			rules.Describe(h, &status)
+		}
+	}
+	status.Notes = slices.Concat(status.Notes, h.collationNotes(), h.Bugs)
+
+	if len(h.Problems) > 0 {
+		status.Health = h.Problems[0].Level
+		status.Summary = h.Problems[0].Message
 	}
 	return status
 }
 
-// checker collects the problems of one cluster.
-type checker struct {
-	View
-	live     map[model.Incarnation]api.LiveStatus
-	problems []api.Problem
-
-	// Planned work that has not been admitted yet is not a problem, since it may wait for days.
-	restartWaits, switchoverWaits bool
-}
-
-func (h *checker) add(p api.Problem) { h.problems = append(h.problems, p) }
-
-// concerning runs check, and gives the problems that it finds a Concern.
-func (h *checker) concerning(c api.Concern, check func()) {
-	known := len(h.problems)
-	check()
-	for n := known; n < len(h.problems); n++ {
-		h.problems[n].Concern = c
-	}
-}
-
-func (h *checker) notes() (notes []string) {
+func (h *Check) divergenceNotes() (notes []string) {
 	for _, i := range h.Instances {
 		if d := h.live[i.Incarnation].DivergedWAL; d != nil {
 			notes = append(notes, fmt.Sprintf("%s had WAL that the primary lacks: %s on %s; "+
 				"delete that directory when it is no longer needed", i.Name, d, i.Host))
 		}
 	}
-	return slices.Concat(notes, h.volumeNotes(), h.windowNotes(), h.upgradeNotes(), h.workerNotes(), h.copyNotes(),
-		h.migrationNotes(), h.collationNotes(), h.Bugs)
+	return notes
 }
 
 // checkAll checks availability first, then redundancy and conformance to the spec.
-func (h *checker) checkAll() {
+func (h *Check) checkAll() {
 	l := h.Leadership
-	if h.checkPendingRestore() || h.checkUpgrade() {
+	h.runStage(StageReplacement)
+	if h.skipRest {
 		return
 	}
 	if len(h.Instances) == 0 {
-		h.add(api.Problem{
+		h.Add(api.Problem{
+			Code:    codeClusterUnplaced,
 			Level:   h.notWritable(h.Unplaced != ""),
 			Message: "no instance has been placed on a host yet",
 			Reason:  h.Unplaced,
 			Hint:    h.placementHint(),
-			Runbook: runbookCreation,
 		})
 		return
 	}
 	if l == nil {
-		h.add(api.Problem{
+		h.Add(api.Problem{
+			Code:    codeClusterCreating,
 			Level:   h.notWritable(false),
 			Message: "the cluster is being created",
 			Reason:  "no instance has been chosen to run initdb yet",
 		})
 		return
 	}
-	if h.checkRestore() {
-		return
-	}
 
-	h.checkVolumes()
+	h.runStage(StageStorage)
 	h.checkRollback()
-	h.checkMigration()
-	h.concerning(api.ConcernOther, func() { h.eachRepository(h.checkBackups) })
+	h.runStage(StageCopies)
 
 	switch l.Phase {
 	case model.Bootstrapping:
@@ -186,26 +158,27 @@ func (h *checker) checkAll() {
 
 	for _, i := range h.Instances {
 		if i.Incarnation != l.Primary && i.Desired == model.DesiredRunning && l.Phase != model.Following {
-			h.concerning(api.ConcernRedundancy, func() { h.checkStandby(i) })
+			h.Concerning(api.ConcernRedundancy, func() { h.checkStandby(i) })
 		}
 		h.checkReplay(i)
-		h.checkDamage(i)
 		h.checkCollations(i)
 	}
+	h.runStage(StageInstances)
 
 	if running := len(h.desiredRunning()); running < h.Cluster.Spec.Instances {
-		h.add(api.Problem{
+		h.Add(api.Problem{
+			Code:    codeInstancesUnplaced,
 			Level:   api.LevelDegraded,
 			Message: fmt.Sprintf("%d of %d instances are placed", running, h.Cluster.Spec.Instances),
 			Reason:  h.Unplaced,
 			Hint:    h.placementHint(),
 			Concern: api.ConcernRedundancy,
-			Runbook: runbookCreation,
 		})
 	}
 	h.checkSpec()
 	if l.Paused {
-		h.add(api.Problem{
+		h.Add(api.Problem{
+			Code:    codeFailoverPaused,
 			Level:   api.LevelDegraded,
 			Message: "automatic failover is paused",
 			Concern: api.ConcernOther,
@@ -214,7 +187,7 @@ func (h *checker) checkAll() {
 	}
 }
 
-func (h *checker) placementHint() string {
+func (h *Check) placementHint() string {
 	if h.Unplaced == "" {
 		return "wait, or check pgctl events " + h.Cluster.Name + " for why hosts were rejected"
 	}
@@ -222,7 +195,7 @@ func (h *checker) placementHint() string {
 }
 
 // desiredRunning returns the incarnations of the instances that should be running.
-func (h *checker) desiredRunning() (all []model.Incarnation) {
+func (h *Check) desiredRunning() (all []model.Incarnation) {
 	for _, i := range h.Instances {
 		if i.Desired == model.DesiredRunning {
 			all = append(all, i.Incarnation)
@@ -231,14 +204,17 @@ func (h *checker) desiredRunning() (all []model.Incarnation) {
 	return all
 }
 
-func (h *checker) checkBootstrapping() {
-	defer h.refer(runbookCreation, len(h.problems))
-	p := api.Problem{Message: "the cluster is being created", WaitingFor: h.refs(h.Leadership.Primary)}
+func (h *Check) checkBootstrapping() {
+	p := api.Problem{
+		Code:       codeClusterCreating,
+		Message:    "the cluster is being created",
+		WaitingFor: h.refs(h.Leadership.Primary),
+	}
 	if h.Cluster.Status.Data.Origin != nil {
 		p.Message = "the cluster is being restored"
 	}
 
-	if i, ok := h.instance(h.Leadership.Primary); ok {
+	if i, ok := h.Instance(h.Leadership.Primary); ok {
 		p.Instance = i.Name
 		p.Host = i.Host
 		p.Reason = "the first instance is not ready"
@@ -249,19 +225,19 @@ func (h *checker) checkBootstrapping() {
 			p.Reason = text
 			p.Hint = "check host " + i.Host + "; another host is chosen if it stays down"
 		}
-		if live := h.live[i.Incarnation]; live.LastError != "" && !h.unreachable(i.Incarnation) {
+		if live := h.live[i.Incarnation]; live.LastError != "" && !h.Unreachable(i.Incarnation) {
 			p.Reason = live.LastError
 			p.Hint = "correct the manifest, or fix the cause on host " + i.Host
 		}
 	}
 
 	p.Level = h.notWritable(p.Hint != "")
-	h.add(p)
+	h.Add(p)
 }
 
 // notWritable returns the level of a cluster that is being set up. One whose data is being replaced has had clients, so
 // it is down.
-func (h *checker) notWritable(failed bool) api.Level {
+func (h *Check) notWritable(failed bool) api.Level {
 	c := h.Cluster
 	restoresItself := c.Status.Data.Origin != nil && c.Status.Data.Origin.Clone.Cluster == c.Name
 	if failed || len(c.Status.Replaced) > 0 || c.Status.Upgrade != nil || restoresItself {
@@ -270,11 +246,12 @@ func (h *checker) notWritable(failed bool) api.Level {
 	return api.LevelCreating
 }
 
-func (h *checker) checkSteady() {
+func (h *Check) checkSteady() {
 	l := h.Leadership
-	primary, ok := h.instance(l.Primary)
+	primary, ok := h.Instance(l.Primary)
 	if !ok {
-		h.add(api.Problem{
+		h.Add(api.Problem{
+			Code:    codePrimaryUnassigned,
 			Level:   api.LevelDown,
 			Message: "the primary has no instance",
 			Reason:  "incarnation " + string(l.Primary) + " is not assigned to a host",
@@ -285,77 +262,82 @@ func (h *checker) checkSteady() {
 
 	if !h.NoHeartbeats {
 		h.checkPrimary(primary)
-		h.concerning(api.ConcernOther, func() {
-			h.checkArchive(primary)
-			h.eachRepository(func(r model.ClusterRepository) { h.checkRepository(r, primary) })
-			h.checkVacuum(primary)
-			h.checkSlots()
-			h.checkPubSub()
-		})
+		h.runStage(StagePrimary)
+		h.Concerning(api.ConcernOther, func() { h.checkVacuum(primary) })
+		h.runStage(StageConsumers)
 	}
-	h.concerning(api.ConcernRedundancy, func() { h.checkRedundancy(primary) })
+	h.Concerning(api.ConcernRedundancy, func() { h.checkRedundancy(primary) })
 }
 
 // checkPrimary checks that a steady primary accepts connections and can commit.
-func (h *checker) checkPrimary(primary *model.Instance) {
-	defer h.refer(runbookNoPrimary, len(h.problems))
+func (h *Check) checkPrimary(primary *model.Instance) {
 	live := h.live[primary.Incarnation]
 	text, failed := h.failure(primary)
-	p := api.Problem{Level: api.LevelDown, Instance: primary.Name, Host: primary.Host, WaitingFor: h.refs(primary.Incarnation)}
+	p := api.Problem{
+		Level:      api.LevelDown,
+		Instance:   primary.Name,
+		Host:       primary.Host,
+		WaitingFor: h.refs(primary.Incarnation),
+	}
 	rule := h.Leadership.EffectiveRule()
 	streaming := h.streaming(rule)
 
 	switch {
-	case failed && h.unreachable(primary.Incarnation) && len(streaming) > 0 && len(streaming) >= rule.Acks:
+	case failed && h.Unreachable(primary.Incarnation) && len(streaming) > 0 && len(streaming) >= rule.Acks:
 		// Standbys are still streaming, so only the daemon is down.
 		p.Level = api.LevelDegraded
+		p.Code = codePrimaryDaemonUnreachable
 		p.Message = "the primary's daemon is unreachable, but PostgreSQL is still running"
 		p.Reason = text
 		p.Hint = "start pgctl on host " + primary.Host
-		p.Runbook = runbookHost
-	case live.DiskFull && !h.unreachable(primary.Incarnation):
+	case live.DiskFull && !h.Unreachable(primary.Incarnation):
+		p.Code = codePrimaryDiskFull
 		p.Message = "the disk of primary " + primary.Name + " is full"
-		p.Runbook = runbookDisk
 		p.Reason = "writes that need disk space fail until another instance can take over"
 		p.Hint = "free disk space on host " + primary.Host + "; writes then resume automatically"
 	case failed:
+		p.Code = codePrimaryUnavailable
 		p.Message = "primary " + primary.Name + " is unavailable"
 		p.Reason = text
 		p.WaitingFor, p.Hint = h.failoverAdvice(primary)
 	case !live.Open && !h.Leadership.Serving:
 		h.explainFirstOpening(&p, primary)
 	case !live.Open:
+		p.Code = codePrimaryClosed
 		p.Message = "primary " + primary.Name + " is not accepting connections"
 		p.Reason = "connections are allowed once the standbys in the sync rule confirm that they follow it"
 		p.WaitingFor = h.refs(rule.Standbys...)
 	case live.State != api.StateRunning && primary.Restart != live.Restarted:
+		p.Code = codePrimaryRestarting
 		p.Message = "primary " + primary.Name + " is restarting"
 	case live.State != api.StateRunning:
 		p.Level = api.LevelDegraded
+		p.Code = codePrimaryUnresponsive
 		p.Message = "primary " + primary.Name + " is not responding"
 		p.Reason = live.Activity
 	case rule.Acks > len(streaming):
 		h.explainBlockedCommits(&p, primary, streaming)
 	case live.GuardError != "":
 		p.Level = api.LevelDegraded
+		p.Code = codePrimaryUnguarded
 		p.Message = "no guard is watching primary " + primary.Name
 		p.Reason = live.GuardError + "; if the daemon hangs, PostgreSQL is not stopped when its lease expires"
 		p.Hint = "start pgctl-guard on host " + primary.Host
 		p.Concern = api.ConcernOther
-		p.Runbook = runbookGuard
 	default:
 		return
 	}
 
-	h.add(p)
+	h.Add(p)
 }
 
 // explainFirstOpening completes p for a primary that has never accepted connections.
-func (h *checker) explainFirstOpening(p *api.Problem, primary *model.Instance) {
+func (h *Check) explainFirstOpening(p *api.Problem, primary *model.Instance) {
 	hasFailed := func(i *model.Instance) bool {
 		live, reported := h.live[i.Incarnation]
-		return reported && (h.unreachable(i.Incarnation) || live.LastError != "" || live.Problem != "")
+		return reported && (h.Unreachable(i.Incarnation) || live.LastError != "" || live.Problem != "")
 	}
+	p.Code = codeClusterOpening
 	p.Level = h.notWritable(h.Unplaced != "" || slices.ContainsFunc(h.Instances, hasFailed))
 	p.WaitingFor = h.refsExcept(primary.Incarnation)
 
@@ -368,10 +350,10 @@ func (h *checker) explainFirstOpening(p *api.Problem, primary *model.Instance) {
 }
 
 // explainBlockedCommits completes p for a primary with fewer streaming standbys than its sync rule needs.
-func (h *checker) explainBlockedCommits(p *api.Problem, primary *model.Instance, streaming []model.Incarnation) {
+func (h *Check) explainBlockedCommits(p *api.Problem, primary *model.Instance, streaming []model.Incarnation) {
 	rule := h.Leadership.EffectiveRule()
+	p.Code = codeCommitsBlocked
 	p.Message = "commits are blocked"
-	p.Runbook = runbookStandby
 	p.Reason = fmt.Sprintf("%s must acknowledge, and %d of %s are streaming",
 		countStandbys(rule.Acks), len(streaming), h.names(rule.Standbys))
 	p.WaitingFor = h.refs(without(rule.Standbys, streaming)...)
@@ -385,37 +367,22 @@ func (h *checker) explainBlockedCommits(p *api.Problem, primary *model.Instance,
 }
 
 // allWork reports whether no failure of the incarnations is known.
-func (h *checker) allWork(incarnations []model.Incarnation) bool {
+func (h *Check) allWork(incarnations []model.Incarnation) bool {
 	return !slices.ContainsFunc(h.Instances, func(i *model.Instance) bool {
 		_, failed := h.failure(i)
 		return failed && slices.Contains(incarnations, i.Incarnation)
 	})
 }
 
-func (h *checker) checkArchive(primary *model.Instance) {
-	defer h.refer(runbookArchive, len(h.problems))
-	if reason := h.live[primary.Incarnation].ArchiveError; reason != "" {
-		to := h.Cluster.Spec.Backup.Repository
-		h.add(api.Problem{
-			Level:    api.LevelDegraded,
-			Instance: primary.Name,
-			Host:     primary.Host,
-			Message:  "WAL of " + h.Cluster.Name + " is not being archived",
-			Reason:   reason,
-			Hint:     repositoryHint(reason, to, h.Cluster.Owner(), "on host "+primary.Host, "the PostgreSQL user"),
-		})
-	}
-}
-
 // checkVacuum reports a replication slot that holds back the xmin horizon.
-func (h *checker) checkVacuum(primary *model.Instance) {
-	defer h.refer(runbookVacuum, len(h.problems))
+func (h *Check) checkVacuum(primary *model.Instance) {
 	slot := h.live[primary.Incarnation].VacuumBlocker
 	if slot == "" {
 		return
 	}
 
 	p := api.Problem{
+		Code:     codeVacuumHeldBack,
 		Level:    api.LevelDegraded,
 		Instance: primary.Name,
 		Host:     primary.Host,
@@ -429,12 +396,11 @@ func (h *checker) checkVacuum(primary *model.Instance) {
 			p.Hint = "start the standby, or cancel the query"
 		}
 	}
-	h.add(p)
+	h.Add(p)
 }
 
 // checkRedundancy compares the number of synchronous standbys with the spec.
-func (h *checker) checkRedundancy(primary *model.Instance) {
-	defer h.refer(runbookStandby, len(h.problems))
+func (h *Check) checkRedundancy(primary *model.Instance) {
 	l := h.Leadership
 	desired := h.Cluster.Spec.Acks()
 	if h.Cluster.Spec.Durability.AcrossDataCenters {
@@ -445,6 +411,7 @@ func (h *checker) checkRedundancy(primary *model.Instance) {
 	}
 
 	p := api.Problem{
+		Code:       codeSyncCountDiffers,
 		Level:      api.LevelDegraded,
 		Instance:   primary.Name,
 		Host:       primary.Host,
@@ -456,13 +423,14 @@ func (h *checker) checkRedundancy(primary *model.Instance) {
 	case l.Rule.Acks > desired:
 		p.Reason = "the sync rule is changing one step at a time"
 	case l.Rule.Acks == 0:
+		p.Code = codeSyncStandbyMissing
 		p.Message = "there is no synchronous standby"
 		p.Reason = "only " + primary.Name + " is sure to have all commits; losing its disk loses data"
 	}
-	h.add(p)
+	h.Add(p)
 }
 
-func (h *checker) healthySummary() string {
+func (h *Check) healthySummary() string {
 	if h.Leadership == nil {
 		return ""
 	}
@@ -504,7 +472,7 @@ func plural(n int) string {
 }
 
 // names returns the comma-separated instance names of incarnations.
-func (h *checker) names(incarnations []model.Incarnation) string {
+func (h *Check) names(incarnations []model.Incarnation) string {
 	var names []string
 	for _, incarnation := range incarnations {
 		if name := h.name(incarnation); name != "" {

@@ -12,73 +12,15 @@ import (
 	"github.com/pgctl/pgctl/internal/proptest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/health"
+	"github.com/pgctl/pgctl/node/health/healthtest"
 )
-
-// healthyView returns a healthy cluster of n instances, with the first as primary.
-func healthyView(n int) health.View {
-	v := health.View{
-		Cluster: &model.Cluster{Name: "shop", Spec: model.ClusterSpec{
-			Version: 15, Instances: n, Durability: model.Durability{Mode: model.Quorum},
-		}},
-		Leadership: &model.Leadership{
-			Cluster: "shop", Mode: model.Quorum, Epoch: 4, SteadyEpoch: 4, Phase: model.Steady, Primary: incarnation(1),
-			Serving: true,
-			Rule:    model.SyncRule{Primary: incarnation(1), Acks: model.Durability{}.Acks(n), Version: 3},
-		},
-	}
-	for i := 1; i <= n; i++ {
-		if i > 1 {
-			v.Leadership.Rule.Standbys = append(v.Leadership.Rule.Standbys, incarnation(i))
-		}
-		v.Instances = append(v.Instances, &model.Instance{
-			Name: fmt.Sprintf("shop-%d", i), Cluster: "shop", Ordinal: i, Host: fmt.Sprintf("db%d", i),
-			Incarnation: incarnation(i),
-			Desired:     model.DesiredRunning,
-		})
-		role := api.RoleStandby
-		if i == 1 {
-			role = api.RolePrimary
-		}
-		v.Live = append(v.Live, api.LiveStatus{
-			Instance: fmt.Sprintf("shop-%d", i), Host: fmt.Sprintf("db%d", i), Incarnation: incarnation(i), Role: role,
-			State: api.StateRunning, Open: true, Timeline: 2, LSN: model.LSN(1000 - i), Streaming: i > 1, AgeMs: 150,
-		})
-	}
-	return v
-}
-
-func incarnation(n int) model.Incarnation { return model.Incarnation(fmt.Sprintf("inca000%d", n)) }
-
-// stopHeartbeats makes the last heartbeats of the hosts nine seconds old.
-func stopHeartbeats(v *health.View, hosts ...int) {
-	for _, n := range hosts {
-		v.Live[n-1].AgeMs = 9000
-	}
-}
-
-// stop stops all instances.
-func stop(v *health.View) {
-	for i := range v.Live {
-		v.Live[i].State = api.StateStopped
-	}
-}
-
-// recruit starts an election.
-func recruit(v *health.View) {
-	v.Leadership.Phase = model.Recruiting
-	v.Leadership.Primary = ""
-	v.Leadership.Epoch = 5
-	for i := range v.Live {
-		v.Live[i].Streaming = false
-	}
-}
 
 // useLeaseMode switches to asynchronous replication.
 func useLeaseMode(v *health.View) {
 	v.Leadership.Mode, v.Cluster.Spec.Durability.Mode = model.Lease, model.Lease
 	v.Leadership.Rule.Acks = 0
 	v.Leadership.Rule.Standbys = nil
-	v.Live[1].FailsafePrimary = incarnation(1)
+	v.Live[1].FailsafePrimary = healthtest.Incarnation(1)
 }
 
 func TestHealth(t *testing.T) {
@@ -107,38 +49,32 @@ func TestHealth(t *testing.T) {
 		}, "shop-1 on host db1"},
 		{"asynchronous, the primary is lost", 2, func(v *health.View) {
 			useLeaseMode(v)
-			recruit(v)
-			stopHeartbeats(v, 1)
+			healthtest.Recruit(v)
+			healthtest.StopHeartbeats(v, 1)
 		}, api.LevelDown, []string{"an election is in progress"}, ""},
 		{"asynchronous, lost before the first failsafe check", 2, func(v *health.View) {
 			useLeaseMode(v)
-			recruit(v)
-			stopHeartbeats(v, 1)
+			healthtest.Recruit(v)
+			healthtest.StopHeartbeats(v, 1)
 			v.Live[1].FailsafePrimary = ""
 		}, api.LevelDown, []string{
 			"cannot elect one", "shop-1 may still accept writes", "start db1",
 		}, "shop-1 on host db1"},
-		{"not archived", 3, func(v *health.View) {
-			v.Cluster.Spec.Backup.Repository.URL = "/mnt/archive"
-			v.Live[0].ArchiveError = "nothing was archived for 2m0s"
-		}, api.LevelDegraded, []string{
-			"WAL of shop is not being archived", "for 2m0s", "/mnt/archive exists on host db1",
-		}, ""},
 		{"deleted", 3, func(v *health.View) {
 			v.Cluster.Deleted = &model.Deletion{
 				At: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), Keep: 24 * time.Hour,
 			}
-			stop(v)
+			healthtest.Stop(v)
 		}, api.LevelStopped, []string{"kept for", "pgctl undelete shop"}, ""},
 		{"being deleted", 3, func(v *health.View) {
 			v.Cluster.Deleted = &model.Deletion{}
-			stopHeartbeats(v, 1)
+			healthtest.StopHeartbeats(v, 1)
 			v.Live[2].State = api.StateStopped
 		}, api.LevelDegraded, []string{
 			"shop-2 is being stopped", "shop-1 is not known to have stopped",
 		}, "shop-2 on host db2"},
 		{
-			"stopped", 3, func(v *health.View) { v.Cluster.Spec.Instances = 0; stop(v) }, api.LevelStopped,
+			"stopped", 3, func(v *health.View) { v.Cluster.Spec.Instances = 0; healthtest.Stop(v) }, api.LevelStopped,
 			[]string{"numberOfInstances is 0"},
 			"",
 		},
@@ -166,7 +102,7 @@ func TestHealth(t *testing.T) {
 		}, api.LevelCreating, []string{"the cluster is being created", "initdb"}, "shop-1 on host db1"},
 		{"bootstrapping on a dead host", 3, func(v *health.View) {
 			v.Leadership.Phase = model.Bootstrapping
-			stopHeartbeats(v, 1)
+			healthtest.StopHeartbeats(v, 1)
 		}, api.LevelDown, []string{"host db1 sent its last heartbeat 9s ago"}, "shop-1 on host db1"},
 		{
 			"gathers members", 3, func(v *health.View) {
@@ -189,18 +125,19 @@ func TestHealth(t *testing.T) {
 			"shop-1 on host db1",
 		},
 		{
-			"commits are blocked by dead standbys", 3, func(v *health.View) { stopHeartbeats(v, 2, 3) }, api.LevelDown,
+			"commits are blocked by dead standbys", 3,
+			func(v *health.View) { healthtest.StopHeartbeats(v, 2, 3) }, api.LevelDown,
 			[]string{"commits are blocked", "1 standby must acknowledge, and 0 of shop-2, shop-3 are streaming"},
 			"shop-2 on host db2; shop-3 on host db3",
 		},
 		{
-			"daemon of the primary dead", 3, func(v *health.View) { stopHeartbeats(v, 1) }, api.LevelDegraded,
+			"daemon of the primary dead", 3, func(v *health.View) { healthtest.StopHeartbeats(v, 1) }, api.LevelDegraded,
 			[]string{"but PostgreSQL is still running", "start pgctl on host db1"},
 			"shop-1 on host db1",
 		},
 		{
 			"primary dead", 3, func(v *health.View) {
-				stopHeartbeats(v, 1)
+				healthtest.StopHeartbeats(v, 1)
 				v.Live[1].Streaming, v.Live[2].Streaming = false, false
 			}, api.LevelDown,
 			[]string{"primary shop-1 is unavailable", "wait for automatic failover"},
@@ -216,7 +153,10 @@ func TestHealth(t *testing.T) {
 		},
 		{
 			"primary and a standby dead", 3,
-			func(v *health.View) { stopHeartbeats(v, 1, 2); v.Live[2].Streaming = false }, api.LevelDown,
+			func(v *health.View) {
+				healthtest.StopHeartbeats(v, 1, 2)
+				v.Live[2].Streaming = false
+			}, api.LevelDown,
 			[]string{"no standby can be promoted: acknowledged commits may be on unreachable instances: " +
 				"the election needs shop-1, or 1 " +
 				"more of shop-2", "start db1 or db2", "--to shop-3 --allow-data-loss"},
@@ -240,7 +180,7 @@ func TestHealth(t *testing.T) {
 			"",
 		},
 		{
-			"standby silent", 3, func(v *health.View) { stopHeartbeats(v, 3) }, api.LevelDegraded,
+			"standby silent", 3, func(v *health.View) { healthtest.StopHeartbeats(v, 3) }, api.LevelDegraded,
 			[]string{"shop-3 is unavailable", "host db3 sent its last heartbeat 9s ago", "start host db3"},
 			"shop-3 on host db3",
 		},
@@ -262,34 +202,40 @@ func TestHealth(t *testing.T) {
 		{"alone", 2, func(v *health.View) {
 			v.Leadership.Rule.Acks = 0
 			v.Leadership.Rule.Standbys = nil
-			stopHeartbeats(v, 2)
+			healthtest.StopHeartbeats(v, 2)
 		}, api.LevelDegraded, []string{
 			"there is no synchronous standby", "only shop-1 is sure to have all commits",
 		}, "shop-2 on host db2"},
 		{
 			"fewer than wanted", 5, func(v *health.View) {
 				v.Leadership.Rule.Acks = 1
-				v.Leadership.Rule.Standbys = []model.Incarnation{incarnation(2)}
+				v.Leadership.Rule.Standbys = []model.Incarnation{healthtest.Incarnation(2)}
 			}, api.LevelDegraded,
 			[]string{"commits wait for 1 standby instead of 2"},
 			"shop-3 on host db3; shop-4 on host db4; shop-5 on host db5",
 		},
 		{
-			"recruiting", 3, func(v *health.View) { recruit(v); stopHeartbeats(v, 1) }, api.LevelDown,
+			"recruiting", 3, func(v *health.View) {
+				healthtest.Recruit(v)
+				healthtest.StopHeartbeats(v, 1)
+			}, api.LevelDown,
 			[]string{"the cluster has no primary", "an election is in progress"},
 			"",
 		},
 		{
 			"recruiting, candidate catches up", 3, func(v *health.View) {
-				recruit(v)
-				stopHeartbeats(v, 1)
-				v.Leadership.CatchUp = &model.CatchUp{Incarnation: incarnation(3), From: incarnation(2)}
+				healthtest.Recruit(v)
+				healthtest.StopHeartbeats(v, 1)
+				v.Leadership.CatchUp = &model.CatchUp{Incarnation: healthtest.Incarnation(3), From: healthtest.Incarnation(2)}
 			}, api.LevelDown,
 			[]string{"the cluster has no primary", "shop-3 is fetching WAL from shop-2 before promotion"},
 			"shop-3 on host db3; shop-2 on host db2",
 		},
 		{
-			"recruiting, too few", 3, func(v *health.View) { recruit(v); stopHeartbeats(v, 1, 3) }, api.LevelDown,
+			"recruiting, too few", 3, func(v *health.View) {
+				healthtest.Recruit(v)
+				healthtest.StopHeartbeats(v, 1, 3)
+			}, api.LevelDown,
 			[]string{
 				"cannot elect one", "the election needs shop-1, or 1 more of shop-3", "start db1 or db3",
 				"pgctl failover shop --to shop-2 --allow-data-loss",
@@ -298,7 +244,10 @@ func TestHealth(t *testing.T) {
 		},
 		{
 			"recruiting, the primary alone is enough", 3,
-			func(v *health.View) { recruit(v); stopHeartbeats(v, 2, 3) }, api.LevelDown,
+			func(v *health.View) {
+				healthtest.Recruit(v)
+				healthtest.StopHeartbeats(v, 2, 3)
+			}, api.LevelDown,
 			[]string{"an election is in progress"},
 			"",
 		},
@@ -306,65 +255,65 @@ func TestHealth(t *testing.T) {
 			"primary without sync standby died", 2, func(v *health.View) {
 				v.Leadership.Rule.Acks = 0
 				v.Leadership.Rule.Standbys = nil
-				recruit(v)
-				stopHeartbeats(v, 1)
+				healthtest.Recruit(v)
+				healthtest.StopHeartbeats(v, 1)
 			}, api.LevelDown,
 			[]string{"only shop-1 has every acknowledged commit", "start db1", "--to shop-2 --allow-data-loss"},
 			"shop-1 on host db1",
 		},
 		{
 			"a lost incarnation counts", 3, func(v *health.View) {
-				recruit(v)
-				stopHeartbeats(v, 1)
-				v.Leadership.Rule.Standbys = []model.Incarnation{incarnation(2)}
-				v.Leadership.Rule.Lost = []model.Incarnation{incarnation(3)}
+				healthtest.Recruit(v)
+				healthtest.StopHeartbeats(v, 1)
+				v.Leadership.Rule.Standbys = []model.Incarnation{healthtest.Incarnation(2)}
+				v.Leadership.Rule.Lost = []model.Incarnation{healthtest.Incarnation(3)}
 			}, api.LevelDown,
 			[]string{"too many instances that may hold acknowledged commits are lost", "only shop-1"},
 			"shop-1 on host db1",
 		},
 		{"the joint rule counts", 3, func(v *health.View) {
-			recruit(v)
-			stopHeartbeats(v, 1, 3)
+			healthtest.Recruit(v)
+			healthtest.StopHeartbeats(v, 1, 3)
 			joint := v.Leadership.Rule
-			v.Leadership.Rule.Standbys = []model.Incarnation{incarnation(2)}
+			v.Leadership.Rule.Standbys = []model.Incarnation{healthtest.Incarnation(2)}
 			v.Leadership.Joint = &joint
 		}, api.LevelDown, []string{"cannot elect one"}, "shop-1 on host db1; shop-3 on host db3"},
 		{"a cloning standby cannot vote", 3, func(v *health.View) {
-			recruit(v)
-			stopHeartbeats(v, 1)
+			healthtest.Recruit(v)
+			healthtest.StopHeartbeats(v, 1)
 			v.Live[2].State = api.StateCreating
 		}, api.LevelDown, []string{"cannot elect one"}, "shop-1 on host db1; shop-3 on host db3"},
 		{"switchover", 3, func(v *health.View) {
-			recruit(v)
-			v.Leadership.Switchover = &model.Switchover{From: incarnation(1), To: incarnation(2)}
+			healthtest.Recruit(v)
+			v.Leadership.Switchover = &model.Switchover{From: healthtest.Incarnation(1), To: healthtest.Incarnation(2)}
 		}, api.LevelDown, []string{"a switchover to shop-2 is in progress"}, "shop-2 on host db2"},
 		{
 			"promoting", 3, func(v *health.View) {
-				recruit(v)
+				healthtest.Recruit(v)
 				v.Leadership.Phase = model.Promoting
-				v.Leadership.Primary = incarnation(2)
+				v.Leadership.Primary = healthtest.Incarnation(2)
 			}, api.LevelDown,
 			[]string{"shop-2 is being promoted", "1 standby has caught up with it"},
 			"shop-2 on host db2; shop-1 on host db1; shop-3 on host db3",
 		},
 		{
 			"promoting, and it dies", 3, func(v *health.View) {
-				recruit(v)
+				healthtest.Recruit(v)
 				v.Leadership.Phase = model.Promoting
-				v.Leadership.Primary = incarnation(2)
-				stopHeartbeats(v, 2)
+				v.Leadership.Primary = healthtest.Incarnation(2)
+				healthtest.StopHeartbeats(v, 2)
 			}, api.LevelDown,
 			[]string{"another instance is elected within seconds"},
 			"shop-2 on host db2; shop-1 on host db1; shop-3 on host db3",
 		},
 		{
 			"promoting, for the second time", 3, func(v *health.View) {
-				recruit(v)
+				healthtest.Recruit(v)
 				v.Leadership.Phase = model.Promoting
-				v.Leadership.Primary = incarnation(2)
+				v.Leadership.Primary = healthtest.Incarnation(2)
 				v.Leadership.History = []model.TimelineRecord{
-					{Timeline: 3, Primary: incarnation(2), State: model.TimelineFailed},
-					{Timeline: 4, Primary: incarnation(2), State: model.TimelineAllocated},
+					{Timeline: 3, Primary: healthtest.Incarnation(2), State: model.TimelineFailed},
+					{Timeline: 4, Primary: healthtest.Incarnation(2), State: model.TimelineAllocated},
 				}
 			}, api.LevelDown,
 			[]string{
@@ -380,7 +329,7 @@ func TestHealth(t *testing.T) {
 		},
 		{
 			"restored, no primary", 3, func(v *health.View) {
-				recruit(v)
+				healthtest.Recruit(v)
 				v.Leadership.Phase = model.Unknown
 				v.Live[0].Role = api.RoleStandby
 				v.Live[1].LSN = 5000
@@ -403,7 +352,7 @@ func TestHealth(t *testing.T) {
 		},
 		{
 			"no heartbeats, recruiting", 3, func(v *health.View) {
-				recruit(v)
+				healthtest.Recruit(v)
 				v.NoHeartbeats = true
 				v.Live = nil
 			},
@@ -413,9 +362,9 @@ func TestHealth(t *testing.T) {
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			v := healthyView(c.n)
+			v := healthtest.Healthy(c.n)
 			c.change(&v)
-			got := health.Status(v)
+			got := healthtest.Status(t, v)
 			text := got.Summary + "\n" + describe(got.Problems)
 			if got.Health != c.health {
 				t.Errorf("%s, want %s\n%s", got.Health, c.health, text)
@@ -454,10 +403,10 @@ func TestHealthInvariants(t *testing.T) {
 	states := []api.RunState{api.StateRunning, api.StateStarting, api.StateStopped, api.StateCreating, api.StateFailed}
 	proptest.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 5).Draw(t, "instances")
-		v := healthyView(n)
+		v := healthtest.Healthy(n)
 		l := v.Leadership
 		l.Phase = rapid.SampledFrom(phases).Draw(t, "phase")
-		l.Primary = incarnation(rapid.IntRange(0, n).Draw(t, "primary"))
+		l.Primary = healthtest.Incarnation(rapid.IntRange(0, n).Draw(t, "primary"))
 		l.Serving = rapid.Bool().Draw(t, "s")
 		l.Paused = rapid.Bool().Draw(t, "p")
 		v.NoHeartbeats = rapid.Bool().Draw(t, "b")
@@ -468,8 +417,8 @@ func TestHealthInvariants(t *testing.T) {
 			v.Live[i].Streaming, v.Live[i].Open = rapid.Bool().Draw(t, "streams"), rapid.Bool().Draw(t, "open")
 		}
 		v.Live = v.Live[:rapid.IntRange(0, n).Draw(t, "heard")]
-		got := health.Status(v)
-		again := health.Status(v)
+		got := healthtest.Status(t, v)
+		again := healthtest.Status(t, v)
 		if describe(got.Problems) != describe(again.Problems) {
 			t.Fatalf("Health is not deterministic")
 		}

@@ -11,7 +11,7 @@ import (
 )
 
 // plannedWork returns the cluster's windows and planned work, or nil if it has neither.
-func (h *checker) plannedWork() *api.MaintenanceStatus {
+func (h *Check) plannedWork() *api.MaintenanceStatus {
 	c := h.Cluster
 	m := h.Maintenance
 	if c.Deleted != nil || c.Spec.Instances == 0 {
@@ -69,17 +69,17 @@ func (h *checker) plannedWork() *api.MaintenanceStatus {
 }
 
 // restartIsScheduled reports whether changed parameters wait for pgctl restart --pending --at.
-func (h *checker) restartIsScheduled() bool {
+func (h *Check) restartIsScheduled() bool {
 	l := h.Leadership
 	return l != nil && l.Scheduled != nil && l.Scheduled.Task == model.TaskRestart && l.Scheduled.Pending
 }
 
 // leavingPrimary returns the primary if it must leave its host and its replacement has been placed.
-func (h *checker) leavingPrimary() (*model.Instance, bool) {
+func (h *Check) leavingPrimary() (*model.Instance, bool) {
 	if h.Leadership == nil || len(h.desiredRunning()) <= h.Cluster.Spec.Instances {
 		return nil, false
 	}
-	primary, ok := h.instance(h.Leadership.Primary)
+	primary, ok := h.Instance(h.Leadership.Primary)
 	return primary, ok && (primary.MoveTo != "" || slices.Contains(h.Drained, primary.Host))
 }
 

@@ -11,8 +11,7 @@ import (
 
 // checkSpec reports where a serving cluster does not match its spec yet. It skips pending changes of
 // instances that already have a problem.
-func (h *checker) checkSpec() {
-	defer h.refer(runbookChange, len(h.problems))
+func (h *Check) checkSpec() {
 	l := h.Leadership
 	if !l.Phase.Stable() || !l.Serving {
 		return
@@ -20,7 +19,8 @@ func (h *checker) checkSpec() {
 
 	for _, i := range h.Instances {
 		if i.Desired == model.DesiredRemoved {
-			h.add(api.Problem{
+			h.Add(api.Problem{
+				Code:       codeInstanceLeaving,
 				Level:      api.LevelDegraded,
 				Message:    i.Name + " is being removed",
 				Instance:   i.Name,
@@ -32,7 +32,7 @@ func (h *checker) checkSpec() {
 			continue
 		}
 		known := func(p api.Problem) bool { return p.Instance == i.Name && p.Concern != api.ConcernOther }
-		if slices.ContainsFunc(h.problems, known) {
+		if slices.ContainsFunc(h.Problems, known) {
 			continue
 		}
 
@@ -43,7 +43,7 @@ func (h *checker) checkSpec() {
 			p.Instance = i.Name
 			p.Host = i.Host
 			p.WaitingFor = h.refs(i.Incarnation)
-			h.add(p)
+			h.Add(p)
 		}
 		if hasChange && (!hasWork || change.Concern == api.ConcernSpec) {
 			add(change)
@@ -57,13 +57,14 @@ func (h *checker) checkSpec() {
 		return
 	}
 	h.checkLogins()
-	h.checkPoolers()
-	h.checkVirtualIPs()
+	h.runStage(StageClients)
 
+	unsettled := func(p api.Problem) bool { return p.Concern != api.ConcernOther }
 	desired := h.Cluster.Spec.Durability
 	switch running := len(h.desiredRunning()); {
 	case l.Mode != desired.Mode && desired.Mode != "":
-		h.add(api.Problem{
+		h.Add(api.Problem{
+			Code:    codeModeChanging,
 			Level:   api.LevelDegraded,
 			Message: fmt.Sprintf("the cluster is in %s mode instead of %s mode", l.Mode, desired.Mode),
 		})
@@ -73,14 +74,16 @@ func (h *checker) checkSpec() {
 			reason = h.Instances[at].Name + " is lost, and is removed once its replacement on " + h.Instances[at].MoveTo +
 				" has joined"
 		}
-		h.add(api.Problem{
+		h.Add(api.Problem{
+			Code:    codeInstancesSurplus,
 			Level:   api.LevelDegraded,
 			Message: fmt.Sprintf("the cluster has %d instances instead of %d", running, h.Cluster.Spec.Instances),
 			Reason:  reason,
 			Concern: api.ConcernRedundancy,
 		})
-	case l.NextRule != nil && !slices.ContainsFunc(h.problems, func(p api.Problem) bool { return p.Concern != api.ConcernOther }):
-		h.add(api.Problem{
+	case l.NextRule != nil && !slices.ContainsFunc(h.Problems, unsettled):
+		h.Add(api.Problem{
+			Code:       codeSyncRuleChanging,
 			Level:      api.LevelDegraded,
 			Message:    "the sync rule is changing",
 			WaitingFor: h.refs(l.Primary),
@@ -91,8 +94,7 @@ func (h *checker) checkSpec() {
 }
 
 // checkLogins reports the settings that make logins fail. Standbys usually share the primary's, so each is listed once.
-func (h *checker) checkLogins() {
-	defer h.refer(runbookClients, len(h.problems))
+func (h *Check) checkLogins() {
 	seen := map[string]bool{}
 	for _, i := range h.Instances {
 		live := h.live[i.Incarnation]
@@ -105,97 +107,30 @@ func (h *checker) checkLogins() {
 		}
 		switch {
 		case live.LoginError != "":
+			p.Code = codeLoginsFailing
 			p.Reason = live.LoginError
 			p.Hint = "install the library, or reset the parameter as a superuser with " +
 				"PGOPTIONS='-c session_preload_libraries='"
 		case live.InvalidDatabases != "":
+			p.Code = codeDatabaseInvalid
 			p.Reason = "an unfinished DROP DATABASE has left an invalid database: " + live.InvalidDatabases
 			p.Hint = "restore the cluster to a time before that, or finish the DROP DATABASE to get an empty database"
 		default:
 			continue
 		}
 
-		if !seen[p.Reason] && !h.unreachable(i.Incarnation) {
+		if !seen[p.Reason] && !h.Unreachable(i.Incarnation) {
 			seen[p.Reason] = true
-			h.add(p)
-		}
-	}
-}
-
-// checkDamage reports invalid pages, and what their repair depends on.
-func (h *checker) checkDamage(i *model.Instance) {
-	defer h.refer(runbookDamage, len(h.problems))
-	if !i.Damaged() {
-		return
-	}
-
-	p := api.Problem{
-		Level:    api.LevelDegraded,
-		Message:  i.Name + " is damaged",
-		Reason:   i.LastScrub().Damage,
-		Instance: i.Name,
-		Host:     i.Host,
-		Hint:     "check the disk of " + i.Host + "; it is repaired once the others run and a scrub finds one intact",
-		Concern:  api.ConcernOther,
-	}
-	switch {
-	case !slices.ContainsFunc(h.Instances, func(other *model.Instance) bool { return !other.Damaged() }):
-		p.Hint = "no instance is intact; restore a backup, or drop the relation and scrub again"
-		p.NeedsOperator = true
-	case i.LastScrub().RepairObstacle() != "":
-		p.Hint = "it is not repaired: " + i.LastScrub().RepairObstacle()
-		p.NeedsOperator = true
-	case h.Leadership.Paused || h.Leadership.Phase == model.Following:
-		p.Hint = "a paused or standby cluster is not repaired by itself; see pgctl reinit"
-		p.NeedsOperator = true
-	}
-	h.add(p)
-}
-
-func (h *checker) checkPoolers() {
-	defer h.refer(runbookClients, len(h.problems))
-	for _, i := range h.Instances {
-		if reason := h.live[i.Incarnation].PoolerError; reason != "" && !h.unreachable(i.Incarnation) {
-			h.add(api.Problem{
-				Level:   api.LevelDegraded,
-				Message: "connection pooling on " + i.Host + " is not ready",
-				Reason:  reason,
-				Host:    i.Host,
-			})
-		}
-	}
-}
-
-// checkVirtualIPs reports the virtual IPs that the spec asks for and that are missing or have no holder.
-func (h *checker) checkVirtualIPs() {
-	defer h.refer(runbookClients, len(h.problems))
-	c := h.Cluster
-	if c.Status.VirtualIPError != "" {
-		h.add(api.Problem{
-			Level:   api.LevelDegraded,
-			Message: "a virtual IP is missing",
-			Reason:  c.Status.VirtualIPError,
-			Hint:    "see pgctl vip pool list; allocation is retried automatically",
-		})
-		return
-	}
-
-	for _, service := range model.Services {
-		_, wanted := c.Spec.VirtualIPs[service]
-		held := func(v model.VirtualIP) bool {
-			return v.Service == service && (v.Host != "" || service == model.ServicePrimary)
-		}
-		if wanted && !slices.ContainsFunc(c.Status.VirtualIPs, held) {
-			h.add(api.Problem{Level: api.LevelDegraded, Message: fmt.Sprintf("no host has a virtual IP of the %s yet", service)})
+			h.Add(p)
 		}
 	}
 }
 
 // checkRollback reports a change of parameters that was undone.
-func (h *checker) checkRollback() {
-	defer h.refer(runbookChange, len(h.problems))
+func (h *Check) checkRollback() {
 	if r := h.Cluster.Status.Rollback; r != nil {
-		h.add(api.Problem{
+		h.Add(api.Problem{
+			Code:          codeSpecRolledBack,
 			Level:         api.LevelDegraded,
 			Message:       r.Summary(),
 			Reason:        r.Reason,
@@ -206,22 +141,25 @@ func (h *checker) checkRollback() {
 }
 
 // pendingWork returns the first request that i has yet to carry out and that does not stem from the spec, if any.
-func (h *checker) pendingWork(i *model.Instance) (api.Problem, bool) {
+func (h *Check) pendingWork(i *model.Instance) (api.Problem, bool) {
 	switch waits := h.switchoverWaits && i.Incarnation == h.Leadership.Primary; {
 	case i.Reinit && !i.Damaged():
 		return api.Problem{
+			Code:    codeInstanceReinitPending,
 			Message: i.Name + " will be reinitialized",
 			Concern: api.ConcernRedundancy,
 			Reason:  "requested by an operator; it must leave the sync rule first",
 		}, true
 	case i.Lost && i.MoveTo != "":
 		return api.Problem{
+			Code:    codeInstanceRebuilding,
 			Message: i.Name + " is being rebuilt on " + i.MoveTo,
 			Concern: api.ConcernOther,
 			Reason:  "host " + i.Host + " is lost; if it returns first, the copy is canceled",
 		}, true
 	case i.MoveTo != "" && !waits:
 		return api.Problem{
+			Code:    codeInstanceMoving,
 			Message: i.Name + " is moving to " + i.MoveTo,
 			Reason:  "its replacement there must join first",
 			Hint:    "to keep it on " + i.Host + ", run pgctl move " + i.Name + " --cancel",
@@ -229,6 +167,7 @@ func (h *checker) pendingWork(i *model.Instance) (api.Problem, bool) {
 		}, true
 	case slices.Contains(h.Drained, i.Host) && !waits:
 		return api.Problem{
+			Code:    codeInstanceOnDrainedHost,
 			Message: i.Name + " will move off " + i.Host + ", which is drained",
 			Concern: api.ConcernOther,
 			Reason:  "its replacement on another host must join first, and a primary needs a successor",
@@ -236,6 +175,7 @@ func (h *checker) pendingWork(i *model.Instance) (api.Problem, bool) {
 		}, true
 	case i.PendingRestart != "" && !h.restartWaits:
 		return api.Problem{
+			Code:    codeRestartRequested,
 			Message: i.Name + " will be restarted",
 			Reason:  "requested by an operator",
 			Concern: api.ConcernOther,
@@ -246,18 +186,23 @@ func (h *checker) pendingWork(i *model.Instance) (api.Problem, bool) {
 }
 
 // pendingChange returns the first change that i has yet to complete, if any.
-func (h *checker) pendingChange(i *model.Instance) (api.Problem, bool) {
+func (h *Check) pendingChange(i *model.Instance) (api.Problem, bool) {
 	live := h.live[i.Incarnation]
-	reachable := !h.NoHeartbeats && !h.unreachable(i.Incarnation) && live.State == api.StateRunning
+	reachable := !h.NoHeartbeats && !h.Unreachable(i.Incarnation) && live.State == api.StateRunning
 	spec := &h.Cluster.Spec
 	shouldBeSynchronous := i.Desired == model.DesiredRunning && spec.Acks() > 0 && !spec.Tags[i.Name].AsyncOnly() &&
 		!spec.Durability.AcrossDataCenters && !live.Lagging
 
 	switch l := h.Leadership; {
 	case reachable && i.Restart != live.Restarted:
-		return api.Problem{Message: i.Name + " is restarting", Reason: "a restart was requested"}, true
+		return api.Problem{
+			Code:    codeInstanceRestarting,
+			Message: i.Name + " is restarting",
+			Reason:  "a restart was requested",
+		}, true
 	case reachable && len(live.PendingRestart) > 0 && !live.RestartHeld && !h.restartWaits:
 		p := api.Problem{
+			Code:    codeRestartPending,
 			Message: i.Name + " has a pending restart",
 			Drift:   true,
 			Reason:  "changed parameters: " + strings.Join(live.PendingRestart, ", "),
@@ -270,6 +215,7 @@ func (h *checker) pendingChange(i *model.Instance) (api.Problem, bool) {
 		return p, true
 	case reachable && live.SpecError != "" && live.SpecErrorRevision >= h.Cluster.Revision:
 		return api.Problem{
+			Code:          codeSpecRejected,
 			Message:       i.Name + " does not run with the declared settings",
 			Reason:        live.SpecError,
 			Hint:          "correct the manifest, or remove the cause",
@@ -278,17 +224,20 @@ func (h *checker) pendingChange(i *model.Instance) (api.Problem, bool) {
 		}, true
 	case reachable && live.AppliedRevision < h.Cluster.Revision:
 		return api.Problem{
+			Code:    codeSpecPending,
 			Message: i.Name + " has not applied the current spec yet",
 			Hint:    "if this persists, see pgctl events " + h.Cluster.Name,
 		}, true
 	case reachable && live.LimitsRaised && !h.restartWaits:
 		return api.Problem{
+			Code:    codeLimitsRaised,
 			Message: i.Name + " has higher limits than declared",
 			Drift:   true,
 			Reason:  "a standby can lower max_connections and the like only once it has replayed the primary's change",
 		}, true
 	case reachable && len(live.PendingRestart) > 0 && !h.restartWaits:
 		return api.Problem{
+			Code:          codeRestartUnplanned,
 			Message:       i.Name + " has a pending restart that no plan announced",
 			Drift:         true,
 			NeedsOperator: true,
@@ -299,12 +248,14 @@ func (h *checker) pendingChange(i *model.Instance) (api.Problem, bool) {
 	case l.Phase == model.Following:
 	case reachable && l.Mode == model.Lease && i.Incarnation != l.Primary && live.FailsafePrimary != l.Primary:
 		return api.Problem{
+			Code:    codeStandbyNotCandidate,
 			Message: i.Name + " is not a failover candidate yet",
 			Reason:  "the primary has not included it in its failsafe check yet",
 			Concern: api.ConcernRedundancy,
 		}, true
 	case l.Mode == model.Quorum && i.Incarnation != l.Primary && shouldBeSynchronous && !l.Rule.HasStandby(i.Incarnation):
 		return api.Problem{
+			Code:    codeStandbyNotSynchronous,
 			Message: i.Name + " is not a synchronous standby yet",
 			Reason:  "it has not been streaming long enough",
 			Concern: api.ConcernRedundancy,
@@ -314,16 +265,16 @@ func (h *checker) pendingChange(i *model.Instance) (api.Problem, bool) {
 }
 
 // checkStopped reports instances of a stopped or deleted cluster that may still be running.
-func (h *checker) checkStopped() {
-	defer h.refer(runbookHost, len(h.problems))
+func (h *Check) checkStopped() {
 	for _, i := range h.Instances {
 		live, reachable := h.live[i.Incarnation]
 		if reachable && (live.State == api.StateStopped || live.State == api.StateFailed) || h.NoHeartbeats {
 			continue // trust the last report, however old
 		}
 
-		if h.unreachable(i.Incarnation) {
-			h.add(api.Problem{
+		if h.Unreachable(i.Incarnation) {
+			h.Add(api.Problem{
+				Code:       codeInstanceStopUnconfirmed,
 				Level:      api.LevelStopped,
 				Message:    i.Name + " is not known to have stopped",
 				Reason:     "no heartbeat from its host",
@@ -332,7 +283,8 @@ func (h *checker) checkStopped() {
 				WaitingFor: h.refs(i.Incarnation),
 			})
 		} else {
-			h.add(api.Problem{
+			h.Add(api.Problem{
+				Code:       codeInstanceStopping,
 				Level:      api.LevelDegraded,
 				Message:    i.Name + " is being stopped",
 				Instance:   i.Name,

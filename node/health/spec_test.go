@@ -7,6 +7,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/health"
+	"github.com/pgctl/pgctl/node/health/healthtest"
 )
 
 // A cluster that does not match its spec yet is degraded.
@@ -29,7 +30,7 @@ func TestHealthPendingChanges(t *testing.T) {
 		}, "commits wait for 2 standbys instead of 1; reason: the sync rule is changing"},
 		"a rule under way": {func(v *health.View) {
 			v.Leadership.NextRule = &model.SyncRule{
-				Primary: incarnation(1), Standbys: v.Leadership.Rule.Standbys, Acks: 1, Version: 9,
+				Primary: healthtest.Incarnation(1), Standbys: v.Leadership.Rule.Standbys, Acks: 1, Version: 9,
 			}
 		}, "the sync rule is changing"},
 		"another mode": {
@@ -38,7 +39,7 @@ func TestHealthPendingChanges(t *testing.T) {
 		},
 		"a standby by lease": {func(v *health.View) {
 			useLeaseMode(v)
-			v.Live[2].FailsafePrimary = incarnation(2)
+			v.Live[2].FailsafePrimary = healthtest.Incarnation(2)
 		}, "shop-3 is not a failover candidate yet"},
 		"one too many": {
 			func(v *health.View) { v.Cluster.Spec.Instances = 2 }, "the cluster has 3 instances instead of 2",
@@ -85,9 +86,9 @@ func TestHealthPendingChanges(t *testing.T) {
 		}, "shop-3 has not applied the current spec yet"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			v := healthyView(3)
+			v := healthtest.Healthy(3)
 			c.change(&v)
-			got := health.Status(v)
+			got := healthtest.Status(t, v)
 			if text := describe(got.Problems); got.Health != api.LevelDegraded || !strings.Contains(text, c.has) {
 				t.Errorf("%s, wanted degraded with %s\n%s", got.Health, c.has, text)
 			}
@@ -97,19 +98,19 @@ func TestHealthPendingChanges(t *testing.T) {
 
 // A primary counts as open until its shutdown has ended.
 func TestRestartingPrimaryIsDown(t *testing.T) {
-	v := healthyView(3)
+	v := healthtest.Healthy(3)
 	v.Instances[0].Restart = 1
 	v.Live[0].State = api.StateStarting
-	if got := health.Status(v); got.Health != api.LevelDown {
+	if got := healthtest.Status(t, v); got.Health != api.LevelDown {
 		t.Errorf("%s: %s", got.Health, describe(got.Problems))
 	}
 }
 
 func TestNoSyncStandbyIsHealthy(t *testing.T) {
-	v := healthyView(3)
+	v := healthtest.Healthy(3)
 	v.Leadership.Rule.Standbys = v.Leadership.Rule.Standbys[:1]
 	v.Cluster.Spec.Tags = map[string]model.Tags{"shop-3": {NoSync: true}}
-	if got := health.Status(v); got.Health != api.LevelHealthy {
+	if got := healthtest.Status(t, v); got.Health != api.LevelHealthy {
 		t.Errorf("%s: %s", got.Health, describe(got.Problems))
 	}
 }

@@ -5,17 +5,17 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/node/health"
+	"github.com/pgctl/pgctl/node/health/healthtest"
 )
 
 // A member's slot is reported by instance name, any other slot by its own name.
 func TestHealthNamesVacuumBlocker(t *testing.T) {
-	v := healthyView(3)
+	v := healthtest.Healthy(3)
 	for slot, want := range map[string]string{
 		"cdc": "replication slot cdc", v.Live[1].Incarnation.Slot(): "kept for shop-2",
 	} {
 		v.Live[0].VacuumBlocker = slot
-		got := health.Status(v)
+		got := healthtest.Status(t, v)
 		text := describe(got.Problems)
 		if got.Health != api.LevelDegraded || !strings.Contains(text, "VACUUM cannot remove dead rows") ||
 			!strings.Contains(text, want) {

@@ -2,6 +2,7 @@ package vip
 
 import (
 	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/service"
 )
@@ -13,6 +14,7 @@ func New(env feature.Env) feature.Feature {
 		Routes:            Routes(env.Store),
 		Methods:           map[string]peer.Method{MethodProbe: peer.Handle(peer.ServersOnly, Probe)},
 		LeaderControllers: []service.Controller{allocator.Allocation(), allocator.Assignment()},
+		Health:            []health.Rules{healthRules()},
 	}
 
 	if env.Config.OwnsNetwork() {

@@ -3,6 +3,7 @@ package backups
 import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/secrets"
@@ -72,6 +73,7 @@ func New(env feature.Env, offline bool) feature.Feature {
 				return OriginGroups(env.Store.State(), c, env.Config.PostgresUser)
 			},
 		},
+		Health: []health.Rules{healthRules()},
 	}
 }
 

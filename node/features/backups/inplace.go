@@ -90,7 +90,7 @@ func planRestore(
 			WithHint("set spec.pgctl.backup.repository, or restore any earlier backups as a new cluster with --as")
 	case isRestoring(state, c):
 		err = model.Errorf(model.CodeConflict, "cluster %s is still being restored", c.Name).
-			WithHint("wait for it, or give up with %s", api.AbandonRestoreCommand(c))
+			WithHint("wait for it, or give up with %s", abandonRestoreCommand(c))
 	default:
 		pending.Origin = newOrigin(target)
 		plan, err = planReplacement(state, c, pending.Origin)

@@ -66,10 +66,10 @@ func TrackClone(v operations.View) model.Operation {
 	case l.Phase == model.Bootstrapping && strings.Contains(live.LastError, model.RestoreImpossible):
 		_, why, _ := strings.Cut(live.LastError, model.RestoreImpossible)
 		return op.Fail(model.Errorf(model.CodeRefused, "%s%.900s", model.RestoreImpossible, why).
-			WithHint("run %s", api.AbandonRestoreCommand(c)))
+			WithHint("run %s", abandonRestoreCommand(c)))
 	case l.Phase == model.Bootstrapping && live.LastError != "" && live.Copied == 0:
 		return op.Await(model.WaitOperator, "has failed and is being retried: %.900s; fix the cause, or run %s",
-			live.LastError, api.AbandonRestoreCommand(c))
+			live.LastError, abandonRestoreCommand(c))
 	case l.Phase == model.Steady && !l.Serving: // the primary opens once it has synchronous standbys
 		for _, i := range v.Instances {
 			if v.Status(i).State == api.StateCreating {

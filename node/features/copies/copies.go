@@ -157,7 +157,7 @@ func Expirer(store server.Store) service.Controller {
 				case left > 0 && warned.Equal(at):
 					return min(left, time.Minute), nil
 				case left > 0:
-					warning := raftstore.Eventf(c.Name, model.SeverityWarning, "clone.expiring", "%s", api.DescribeExpiry(at))
+					warning := raftstore.Eventf(c.Name, model.SeverityWarning, "clone.expiring", "%s", describeExpiry(at))
 					if _, err = server.Commit(ctx, store, warning); err == nil {
 						warned = at
 					}

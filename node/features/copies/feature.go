@@ -3,6 +3,7 @@ package copies
 import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/service"
 )
 
@@ -13,5 +14,6 @@ func New(env feature.Env, space func(pool string) (model.PoolSpace, error)) feat
 		HostControllers:   []service.Controller{SpaceGuard(env.Config.Name, env.Store, space)},
 		LeaderControllers: []service.Controller{Expirer(env.Store)},
 		Planner:           feature.Planner{Prepare: []feature.Step{prepare}},
+		Health:            []health.Rules{healthRules()},
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/voters"
-	"github.com/pgctl/pgctl/node/health"
+	"github.com/pgctl/pgctl/node/features/kits"
 )
 
 // ready returns an installation that lacks nothing.
@@ -81,7 +81,7 @@ func TestReview(t *testing.T) {
 		{func(v *view, _ *cluster) {
 			v.kit.Lacks = []string{"x"}
 			v.kit.Unusable = true
-			v.installation.Problems = health.Installation(health.InstallationView{Kit: v.kit}).Problems
+			v.installation.Problems = []api.Problem{{Code: kits.CodeKitUnusable}}
 		}, "recovery-kit"},
 		{func(v *view, _ *cluster) { v.repository.EncryptionSecret = "other" }, "cluster-backups"},
 		{func(_ *view, c *cluster) { c.Spec.Instances = 1 }, "cluster-health"},

@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/model/voters"
+	"github.com/pgctl/pgctl/node/features/kits"
 )
 
 // view is the input of the checks, which do no I/O.
@@ -176,10 +177,8 @@ func (v *view) checkSnapshots() api.Check {
 		return fail("the installation's clusters, passwords and keys are saved nowhere", viaUp("backups.repository"))
 	}
 
-	problems := v.installation.Problems
-	if v.kit.Unusable { // the last one is that of checkKit
-		problems = problems[:len(problems)-1]
-	}
+	aboutKit := func(p api.Problem) bool { return p.Code == kits.CodeKitUnusable } // see checkKit
+	problems := slices.DeleteFunc(slices.Clone(v.installation.Problems), aboutKit)
 	switch {
 	case len(problems) > 0:
 		return fail(problems[0].Message+": "+problems[0].Reason, problems[0].Hint)

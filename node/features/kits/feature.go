@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/service"
 )
@@ -17,5 +18,6 @@ func New(env feature.Env, snapshots *Snapshotter) feature.Feature {
 		Settings:          Settings(),
 		Secrets:           secrets.Checks{Installation: SettingUses, Loss: SecretLoss, SettingLoss: SettingLoss},
 		Hooks:             feature.Hooks{InstallationStatus: InstallationStatus},
+		Health:            []health.Rules{healthRules()},
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/features/backups"
-	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
@@ -50,14 +49,14 @@ func (s *Snapshotter) Failures() int {
 
 // InstallationStatus returns the health of the snapshots and the recovery kit. It works on any daemon.
 func InstallationStatus(state *raftstore.State, now time.Time) api.InstallationStatus {
-	v := health.InstallationView{
+	v := installationView{
 		Repository: snapshotRepository.Get(state.SettingValue), Snapshots: state.Snapshots(), Kit: state.Kit(), Now: now,
 	}
 	for range state.Clusters() {
 		v.HasClusters = true
 		break
 	}
-	return health.Installation(v)
+	return installationHealth(v)
 }
 
 // currentSnapshots returns what is known about the repository that the setting names.

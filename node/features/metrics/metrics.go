@@ -153,6 +153,7 @@ func (s exporter) addInstallation(b *batch, statuses []api.ClusterStatus) {
 				flag(status.Health == level), l.with("health", string(level)))
 		}
 
+		addProblems(b, status.Problems, l)
 		addRisks(b, state, &cluster, risks, l)
 		addBackups(b, cluster.Repository(model.FirstRepository), status.Windows, l)
 		if second := cluster.Repository(model.SecondRepository); second.Spec.Enabled() {
@@ -184,6 +185,18 @@ func (s exporter) addInstallation(b *batch, statuses []api.ClusterStatus) {
 			b.gauge("cluster_last_promotion_duration_seconds", "Duration of the last failover or switchover.",
 				last.Durations.Total().Seconds(), l)
 		}
+	}
+}
+
+func addProblems(b *batch, problems []api.Problem, l labels) {
+	counts := map[model.ProblemCode]int{}
+	for _, p := range problems {
+		counts[p.Code]++
+	}
+
+	for code, n := range counts {
+		b.gauge("cluster_problems", "Problems that pgctl status reports; a code without any has no series.",
+			float64(n), l.with("code", string(code)))
 	}
 }
 

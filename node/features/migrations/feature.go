@@ -5,6 +5,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/config"
@@ -34,5 +35,6 @@ func New(env feature.Env, login func(context.Context, *model.Cluster) (source.Lo
 		Hooks: feature.Hooks{
 			Migration: func(i model.Instance) config.Migration { return Requirements(env.Store.State(), i) },
 		},
+		Health: []health.Rules{healthRules()},
 	}
 }

@@ -116,7 +116,7 @@ func (v *view) checkCutover(r api.MigrationRequest) error {
 		return model.Errorf(model.CodeRefused, "writes go to %s already", v.describe(v.publisher))
 	case m.In(model.MigrationFailed):
 		return model.Errorf(model.CodeRefused, "%s lacks changes: %s", v.subscriber.name, m.Error).
-			WithHint("%s", api.MigrationHint(c))
+			WithHint("%s", migrationHint(c))
 	case v.notReady() != "":
 		return model.Errorf(model.CodeRefused, "%s", v.notReady()).
 			WithHint("nothing was changed; see pgctl status %s", c.Name)

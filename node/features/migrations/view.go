@@ -74,7 +74,7 @@ func TrackCopy(o operations.View) model.Operation {
 	m := &v.migration
 	switch waiting := v.notReady(); {
 	case m.In(model.MigrationFailed):
-		return o.Operation.Fail(model.Errorf(model.CodeRefused, "%s", m.Error).WithHint("%s", api.MigrationHint(v.cluster)))
+		return o.Operation.Fail(model.Errorf(model.CodeRefused, "%s", m.Error).WithHint("%s", migrationHint(v.cluster)))
 	case m.Status.Problem != "":
 		return o.Operation.Await(model.WaitCluster, "waits: %s", m.Status.Problem)
 	case m.Status.Step != "":

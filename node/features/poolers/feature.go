@@ -5,6 +5,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/service"
@@ -34,6 +35,7 @@ func New(env feature.Env, runtime *service.Runtime, version func() string) featu
 		Services:    []service.Service{m.Service(runtime)},
 		Reconcilers: []instance.BackgroundReconciler{m.LookupReconciler()},
 		Details:     []feature.DetailsFunc{m.addDetails},
+		Health:      []health.Rules{healthRules()},
 	}
 }
 

@@ -3,6 +3,7 @@ package scrub
 import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/service"
 )
@@ -18,5 +19,6 @@ func New(env feature.Env) feature.Feature {
 		LeaderControllers: []service.Controller{scheduler.Controller()},
 		Operations:        operations.Kinds{model.OpScrub: {Track: Track, Cancel: operations.Withdraw}},
 		Settings:          Settings(),
+		Health:            []health.Rules{healthRules()},
 	}
 }

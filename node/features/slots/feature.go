@@ -2,9 +2,10 @@ package slots
 
 import (
 	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/health"
 )
 
 // New returns the feature that manages replication slots.
 func New(env feature.Env) feature.Feature {
-	return feature.Feature{Routes: Routes(env.Store)}
+	return feature.Feature{Routes: Routes(env.Store), Health: []health.Rules{healthRules()}}
 }

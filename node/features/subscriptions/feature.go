@@ -3,6 +3,7 @@ package subscriptions
 import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/secrets"
 )
@@ -23,6 +24,7 @@ func New(env feature.Env) feature.Feature {
 		Planner:      feature.Planner{Prepare: []feature.Step{CheckSpec}},
 		Secrets:      secrets.Checks{Clusters: SecretUses},
 		Hooks:        feature.Hooks{Subscribers: agent.Addresses},
+		Health:       []health.Rules{healthRules()},
 	}
 }
 

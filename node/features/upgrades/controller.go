@@ -27,10 +27,11 @@ const (
 
 // Controller is the leader controller that advances upgrades. All fields are required.
 type Controller struct {
-	Store      *raftstore.Store
-	Node       *node.Node
-	Peers      *peer.Client
-	LiveStatus func(cluster string) []api.LiveStatus
+	Store       *raftstore.Store
+	Node        *node.Node
+	Peers       *peer.Client
+	LiveStatus  func(cluster string) []api.LiveStatus
+	HealthRules func() []health.Rules // of all features
 }
 
 // Controller returns the controller, which has a key for each cluster whose upgrade may advance.
@@ -116,7 +117,14 @@ func (c *Controller) view(state *raftstore.State, cluster model.Cluster, stepAge
 	live := c.LiveStatus(cluster.Name)
 	plain := cluster
 	plain.Status.Upgrade = nil
-	view := health.View{Cluster: &plain, Leadership: &v.leadership, Live: live, Maintenance: maintenance, Now: now}
+	view := health.View{
+		Features:    c.HealthRules(),
+		Cluster:     &plain,
+		Leadership:  &v.leadership,
+		Live:        live,
+		Maintenance: maintenance,
+		Now:         now,
+	}
 	for i := range state.Instances(cluster.Name) {
 		m := member{Instance: i, status: ha.HostStatus{Age: stepAge}}
 		m.host, _ = state.Host(i.Host)

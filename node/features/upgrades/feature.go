@@ -4,13 +4,15 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/features/migrations"
+	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/service"
 )
 
 // New returns the feature that upgrades clusters to another major version.
-func New(env feature.Env) feature.Feature {
+// allRules returns the health rules of all features, because an upgrade waits for a healthy cluster.
+func New(env feature.Env, allRules func() []health.Rules) feature.Feature {
 	agent := &Agent{
 		Host:     env.Config.Name,
 		Address:  env.Config.Address,
@@ -20,7 +22,13 @@ func New(env feature.Env) feature.Feature {
 		Versions: env.Postgres.Versions,
 		Log:      env.Log,
 	}
-	upgrader := &Controller{Store: env.Store, Node: env.Node, Peers: env.Peers, LiveStatus: env.LiveStatus}
+	upgrader := &Controller{
+		Store:       env.Store,
+		Node:        env.Node,
+		Peers:       env.Peers,
+		LiveStatus:  env.LiveStatus,
+		HealthRules: allRules,
+	}
 	online := migrations.Handlers{Store: env.Store, LiveStatus: env.LiveStatus}
 
 	return feature.Feature{
@@ -30,5 +38,6 @@ func New(env feature.Env) feature.Feature {
 		LeaderControllers: []service.Controller{upgrader.Controller()},
 		Planner:           feature.Planner{Prepare: []feature.Step{chooseBaseline}, Review: []feature.ReviewFunc{reviewPlan}},
 		Operations:        operations.Kinds{model.OpUpgrade: {Cancel: operations.Withdraw}},
+		Health:            []health.Rules{healthRules()},
 	}
 }

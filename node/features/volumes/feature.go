@@ -7,6 +7,7 @@ import (
 	"github.com/pgctl/pgctl/monitor"
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/features/capacity"
+	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/system/volume"
@@ -18,6 +19,7 @@ func New(m *Manager) feature.Feature {
 		EarlyControllers: []service.Controller{m.Controller()},
 		Details:          []feature.DetailsFunc{m.addDetails},
 		Hooks:            feature.Hooks{ReadyPools: m.ReadyPools},
+		Health:           []health.Rules{healthRules()},
 	}
 }
 

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/backoff"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/untrusted"
@@ -321,7 +320,7 @@ func (w *worker) publishUsage(sizes sizeCache) {
 		}
 
 		if u.NearlyFull() && !s.warned {
-			w.eventf(model.SeverityWarning, "volume.filling", "%s", api.VolumeWarning(w.name, u))
+			w.eventf(model.SeverityWarning, "volume.filling", "%s", volumeWarning(w.name, u))
 		}
 		s.warned = u.NearlyFull() || s.warned && u.Percent() >= calmBelow
 		all = append(all, inSteps(u))

@@ -78,7 +78,8 @@ export function clustersPage(page) {
     h("div.title-bar", h("h1", "Clusters"),
       may("operator") && h("a.button.primary", { href: "#/create" }, "Create cluster")),
     h("div.stack", installation.value?.problems.map((p) =>
-      notice("warn", sentence(p.message), ...[p.reason, p.hint].map((text) => text && sentence(text) + ".")))),
+      notice("warn", sentence(p.message), ...[p.reason, p.hint].map((text) => text && sentence(text) + "."),
+        ["Code: ", h("code", p.code)]))),
     loaded(clusters, list),
   ];
   return { title: "Clusters", view, keys: { n: () => (location.hash = "/create") } };

@@ -50,7 +50,7 @@ function glance({ cluster, instances, status: s }, load) {
 
 const problemNotice = (p) =>
   notice(HEALTH_TONES[p.level], p.message, ...[p.reason, p.hint].map((text) => text && sentence(text) + "."),
-    p.runbook && ["Runbook: ", h("code", p.runbook)]);
+    ["Code: ", h("code", p.code), ". Runbook: ", h("code", p.runbook)]);
 
 const otherNotices = ({ status: { notes = [], maintenance: m } }) => [
   notes.map((note) => notice("info", note)),

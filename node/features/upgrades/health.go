@@ -1,4 +1,4 @@
-package health
+package upgrades
 
 import (
 	"fmt"
@@ -6,20 +6,54 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/health"
 )
 
-// checkUpgrade reports an upgrade that is under way or needs an operator. It returns true if the cluster is down for
-// it, which is then its only problem.
-func (h *checker) checkUpgrade() bool {
-	defer h.refer(runbookMigration, len(h.problems))
+const runbookMigration = "docs/runbooks.md#an-upgrade-or-import-is-stuck"
+
+var problems health.Catalog
+
+var (
+	codeUpgradeRunning = problems.Declare("upgrade-running", runbookMigration,
+		"A major version upgrade is in progress.")
+	codeUpgradeRollingBack = problems.Declare("upgrade-rolling-back", runbookMigration,
+		"A major version upgrade is being rolled back.")
+	codeUpgradeHeld = problems.Declare("upgrade-held", runbookMigration,
+		"An upgrade would lose something, and waits for consent.")
+	codeUpgradeFailed = problems.Declare("upgrade-failed", runbookMigration,
+		"An upgrade was given up.")
+)
+
+func healthRules() health.Rules {
+	return health.Rules{
+		Owner:    "upgrades",
+		Problems: problems,
+		Checks:   health.Checks{health.StageReplacement: checkUpgrade},
+		Describe: describeStatus,
+	}
+}
+
+func describeStatus(h *health.Check, status *api.ClusterStatus) {
+	status.UpgradeCanceled = h.Cluster.Status.Upgrade.In(model.UpgradeCanceled)
+	status.Notes = append(status.Notes, upgradeNotes(h)...)
+}
+
+// checkUpgrade reports an upgrade that is under way or needs an operator. If the cluster is down for it, that is
+// its only problem.
+func checkUpgrade(h *health.Check) {
 	name := h.Cluster.Name
 	u := h.Cluster.Status.Upgrade
 	if u == nil || u.In(model.UpgradeWaiting, model.UpgradeCompleted, model.UpgradeCanceled, model.UpgradeReplicating) {
-		return false
+		return
 	}
 
 	subject := fmt.Sprintf("the upgrade to PostgreSQL %d ", u.To)
-	p := api.Problem{Level: api.LevelDegraded, Message: subject + "is " + string(u.Phase), Hint: "see pgctl operations " + name}
+	p := api.Problem{
+		Code:    codeUpgradeRunning,
+		Level:   api.LevelDegraded,
+		Message: subject + "is " + string(u.Phase),
+		Hint:    "see pgctl operations " + name,
+	}
 	withdraw := fmt.Sprintf("; or set the version back to %d", u.From)
 	switch u.Phase {
 	case model.UpgradeStopping:
@@ -37,13 +71,16 @@ func (h *checker) checkUpgrade() bool {
 		p.Reason = "it ends when ANALYZE has run, the cluster is healthy, and any first backup is made"
 		p.Hint = ""
 	case model.UpgradeRollingBack:
+		p.Code = codeUpgradeRollingBack
 		p.Reason = u.Error
 	case model.UpgradeHeld:
+		p.Code = codeUpgradeHeld
 		p.Message = subject + "would lose something"
 		p.Reason = strings.Join(u.Report.Losses, "; ")
 		p.Hint = "run pgctl major-upgrade retry " + name + " --accept-losses" + withdraw
 		p.NeedsOperator = true
 	case model.UpgradeFailed:
+		p.Code = codeUpgradeFailed
 		p.Message = fmt.Sprintf("%swas given up; the cluster has version %d", subject, u.From)
 		p.Reason = u.Error
 		p.Hint = "remove the cause and run pgctl major-upgrade retry " + name + withdraw
@@ -51,11 +88,13 @@ func (h *checker) checkUpgrade() bool {
 	default:
 	}
 
-	h.add(p)
-	return u.Exclusive()
+	h.Add(p)
+	if u.Exclusive() {
+		h.SkipRest()
+	}
 }
 
-func (h *checker) upgradeNotes() (notes []string) {
+func upgradeNotes(h *health.Check) (notes []string) {
 	c := h.Cluster
 	if u := c.Status.Upgrade; u.In(model.UpgradeWaiting) {
 		notes = append(notes, fmt.Sprintf("the upgrade to PostgreSQL %d has been rehearsed and will pause writes for "+

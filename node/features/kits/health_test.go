@@ -1,4 +1,4 @@
-package health_test
+package kits
 
 import (
 	"fmt"
@@ -8,13 +8,12 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/health"
 )
 
 func TestInstallationHealth(t *testing.T) {
 	now := time.Now()
 	s3 := model.Repository{URL: "s3://b", CredentialsSecret: "s3", EncryptionSecret: "key"}
-	type view = health.InstallationView
+	type view = installationView
 	for _, c := range []struct {
 		change   func(*view)
 		degraded bool
@@ -49,7 +48,7 @@ func TestInstallationHealth(t *testing.T) {
 			Kit: model.KitState{Written: now}, HasClusters: true, Now: now,
 		}
 		c.change(&v)
-		got := health.Installation(v)
+		got := installationHealth(v)
 		if text := fmt.Sprint(got); (got.Health == api.LevelDegraded) != c.degraded || !strings.Contains(text, c.want) {
 			t.Errorf("got %s, want %q and degraded %t", text, c.want, c.degraded)
 		}

@@ -1,4 +1,4 @@
-package health
+package slots
 
 import (
 	"fmt"
@@ -6,15 +6,44 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/health"
 )
 
-func (h *checker) describeSlots() (all []api.SlotStatus) {
+const runbookSlots = "docs/runbooks.md#a-slot-or-subscription-is-in-trouble"
+
+var problems health.Catalog
+
+var (
+	codeSlotLost = problems.Declare("slot-lost", runbookSlots,
+		"The primary lacks a logical slot.")
+	codeSlotGap = problems.Declare("slot-gap", runbookSlots,
+		"The consumer of a logical slot may have missed changes.")
+	codeSlotInvalidated = problems.Declare("slot-invalidated", runbookSlots,
+		"WAL that a logical slot needs has been removed.")
+	codeSlotUnprotected = problems.Declare("slot-unprotected", runbookSlots,
+		"No standby has a usable copy of a logical slot.")
+)
+
+func healthRules() health.Rules {
+	return health.Rules{
+		Owner:    "slots",
+		Problems: problems,
+		Checks:   health.Checks{health.StageConsumers: checkSlots},
+		Describe: describeStatus,
+	}
+}
+
+func describeStatus(h *health.Check, status *api.ClusterStatus) {
+	status.Slots = describeSlots(h)
+}
+
+func describeSlots(h *health.Check) (all []api.SlotStatus) {
 	for _, slot := range h.Cluster.Status.Data.LogicalSlots {
 		s := api.SlotStatus{LogicalSlot: slot}
 		for _, i := range h.Instances {
 			var report model.SlotReport
-			if !h.unreachable(i.Incarnation) {
-				report = h.live[i.Incarnation].LogicalSlots.Find(slot.Name)
+			if !h.Unreachable(i.Incarnation) {
+				report = h.LiveOf(i.Incarnation).LogicalSlots.Find(slot.Name)
 			}
 
 			switch {
@@ -36,13 +65,13 @@ func (h *checker) describeSlots() (all []api.SlotStatus) {
 }
 
 // checkSlots reports the logical slots whose consumers have missed changes, or would in a failover.
-func (h *checker) checkSlots() {
-	defer h.refer(runbookSlots, len(h.problems))
-	for _, s := range h.describeSlots() {
+func checkSlots(h *health.Check) {
+	for _, s := range describeSlots(h) {
 		p := api.Problem{Level: api.LevelDegraded, Concern: api.ConcernOther, NeedsOperator: true}
 		forget := fmt.Sprintf("resynchronize the consumer and run pgctl slots %s --forget %s", h.Cluster.Name, s.Name)
 		switch {
 		case s.State == model.SlotMissing:
+			p.Code = codeSlotLost
 			p.Message = "logical slot " + s.Name + " is lost"
 			p.Reason = "the primary does not have it"
 			p.Hint = forget
@@ -51,14 +80,17 @@ func (h *checker) checkSlots() {
 					h.Cluster.Name, s.ProtectedOn[0], forget)
 			}
 		case s.Gap != "":
+			p.Code = codeSlotGap
 			p.Message = "the consumer of logical slot " + s.Name + " may have missed changes"
 			p.Reason = s.Gap
 			p.Hint = forget
 		case s.State == model.SlotInvalidated:
+			p.Code = codeSlotInvalidated
 			p.Message = "logical slot " + s.Name + " is invalidated"
 			p.Reason = "WAL that its consumer needs has been removed"
 			p.Hint = "drop the slot, and resynchronize the consumer"
 		case s.State == model.SlotUsable && len(s.ProtectedOn) == 0 && len(s.Unprotected) > 0:
+			p.Code = codeSlotUnprotected
 			p.Message = "logical slot " + s.Name + " is unprotected"
 			p.Reason = strings.Join(s.Unprotected, "; ")
 			p.Hint = "a failover would lose it; see docs/cdc.md"
@@ -70,6 +102,6 @@ func (h *checker) checkSlots() {
 			continue
 		}
 
-		h.add(p)
+		h.Add(p)
 	}
 }

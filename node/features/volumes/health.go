@@ -1,4 +1,4 @@
-package health
+package volumes
 
 import (
 	"fmt"
@@ -6,40 +6,68 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/health"
 )
 
+const runbookDisk = "docs/runbooks.md#a-disk-is-full"
+
+var problems health.Catalog
+
+var (
+	codeVolumeFailed = problems.Declare("volume-failed", runbookDisk,
+		"A host cannot create, mount or grow a volume.")
+	codeVolumeGrowing = problems.Declare("volume-growing", runbookDisk,
+		"A volume is still smaller than declared.")
+)
+
+func healthRules() health.Rules {
+	return health.Rules{
+		Owner:    "volumes",
+		Problems: problems,
+		Checks:   health.Checks{health.StageStorage: checkVolumes},
+		Describe: describeStatus,
+	}
+}
+
+func describeStatus(h *health.Check, status *api.ClusterStatus) {
+	status.Volumes = describeVolumes(h)
+	status.Notes = append(status.Notes, volumeNotes(h)...)
+}
+
 // checkVolumes reports volumes that a host fails to provide, and those that are still smaller than the spec says.
-func (h *checker) checkVolumes() {
-	defer h.refer(runbookDisk, len(h.problems))
+func checkVolumes(h *health.Check) {
 	for _, i := range h.Instances {
 		p := api.Problem{Level: api.LevelDegraded, Instance: i.Name, Host: i.Host}
-		live, reported := h.live[i.Incarnation]
+		live := h.LiveOf(i.Incarnation)
+		reported := live.Incarnation != ""
 		p.Reason = h.Cluster.Status.Volumes.Errors[i.Name]
 		if p.Reason != "" {
 			if !reported && !h.NoHeartbeats && i.Incarnation == h.Leadership.Primary {
 				p.Level = api.LevelDown
 			}
+			p.Code = codeVolumeFailed
 			p.Message = "a volume of " + i.Name + " on " + i.Host + " is not as declared"
 			p.NeedsOperator = true
 			p.Hint = "remove the cause; the host keeps trying"
-			h.add(p)
+			h.Add(p)
 			continue
 		}
 
 		for _, u := range live.Volumes {
 			if size := h.Cluster.Spec.Volume(u.Kind).Size; u.Enforced && u.SizeBytes < model.SizeBytes(size) {
+				p.Code = codeVolumeGrowing
 				p.Message = fmt.Sprintf("the %s volume of %s is growing to %s", u.Kind, i.Name, size)
-				h.add(p)
+				h.Add(p)
 			}
 		}
 	}
 }
 
-func (h *checker) volumeNotes() (notes []string) {
+func volumeNotes(h *health.Check) (notes []string) {
 	for _, i := range h.Instances {
-		for _, u := range h.live[i.Incarnation].Volumes {
+		for _, u := range h.LiveOf(i.Incarnation).Volumes {
 			if u.NearlyFull() {
-				notes = append(notes, api.VolumeWarning(i.Name, u))
+				notes = append(notes, volumeWarning(i.Name, u))
 			}
 		}
 	}
@@ -47,13 +75,13 @@ func (h *checker) volumeNotes() (notes []string) {
 }
 
 // describeVolumes returns the use of the fullest enforced volume of each kind, or "" if there is none.
-func (h *checker) describeVolumes() string {
+func describeVolumes(h *health.Check) string {
 	var parts []string
 	for _, kind := range model.VolumeKinds {
 		text := ""
 		highest := -1
 		for _, i := range h.Instances {
-			for _, u := range h.live[i.Incarnation].Volumes {
+			for _, u := range h.LiveOf(i.Incarnation).Volumes {
 				if u.Kind == kind && u.Enforced && u.Percent() > highest {
 					highest = u.Percent()
 					text = fmt.Sprintf("%s %d%% of %s on %s", kind, highest, model.FormatBytes(u.SizeBytes), i.Name)
@@ -70,4 +98,14 @@ func (h *checker) describeVolumes() string {
 		parts = append(parts, text)
 	}
 	return strings.Join(parts, ", ")
+}
+
+// volumeWarning returns the text that warns of an instance's nearly full volume.
+func volumeWarning(instance string, u model.VolumeUsage) string {
+	consequence := "writes fail when it is full"
+	if !u.Enforced {
+		consequence = "the size is not enforced, so it can fill a disk that others use"
+	}
+	return fmt.Sprintf("%s uses %d%% of its %s volume of %s; %s; raise %s.size",
+		instance, u.Percent(), u.Kind, model.FormatBytes(u.SizeBytes), consequence, u.Kind.Field())
 }

@@ -1,0 +1,155 @@
+package backups
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/health"
+)
+
+const (
+	runbookBackup   = "docs/runbooks.md#a-backup-or-drill-fails"
+	runbookArchive  = "docs/runbooks.md#wal-is-not-archived"
+	runbookCreation = "docs/runbooks.md#a-creation-or-restore-is-stuck"
+)
+
+var problems health.Catalog
+
+var (
+	codeBackupFailed = problems.Declare("backup-failed", runbookBackup,
+		"The last base backup has failed.")
+	codeLogicalBackupFailed = problems.Declare("logical-backup-failed", runbookBackup,
+		"The last logical backup has failed.")
+	codeDrillFailed = problems.Declare("drill-failed", runbookBackup,
+		"The last restore drill has failed.")
+
+	codeArchiveFailing = problems.Declare("archive-failing", runbookArchive,
+		"The primary cannot archive its WAL.")
+	codeArchiveOverdue = problems.Declare("archive-overdue", runbookArchive,
+		"Commits have not reached a repository within maxDataLoss.")
+	codeArchiveIncomplete = problems.Declare("archive-incomplete", runbookArchive,
+		"A stopped or former primary has failed to archive its WAL.")
+	codeLastWALPending = problems.Declare("last-wal-pending", runbookArchive,
+		"The last WAL of a stopped cluster is being archived.")
+	codeLastWALUnconfirmed = problems.Declare("last-wal-unconfirmed", runbookArchive,
+		"The last WAL of a stopped cluster is not known to be archived.")
+	codeRecoveryWindowBroken = problems.Declare("recovery-window-broken", runbookArchive,
+		"The newest backup cannot be recovered up to the present.")
+	codeRecoveryWindowUnverified = problems.Declare("recovery-window-unverified", runbookArchive,
+		"The primary cannot check a repository.")
+
+	codeRestorePending = problems.Declare("restore-pending", runbookCreation,
+		"A restore in place, or its undo, is about to stop the cluster.")
+	codeRestoreStopping = problems.Declare("restore-stopping", runbookCreation,
+		"The instances are stopping for a restore in place.")
+	codeRestoreBlocked = problems.Declare("restore-blocked", runbookCreation,
+		"A restore waits for an instance on an unreachable host to stop.")
+	codeRestoreFailed = problems.Declare("restore-failed", runbookCreation,
+		"The last attempt to restore the data has failed.")
+)
+
+func healthRules() health.Rules {
+	return health.Rules{
+		Owner:    "backups",
+		Problems: problems,
+		Checks: health.Checks{
+			health.StageReplacement: checkRestores,
+			health.StageCopies:      checkStoredBackups,
+			health.StagePrimary:     checkArchiving,
+			health.StageStopped:     checkStoppedPrimary,
+			health.StageAlways:      checkUnarchived,
+		},
+		Describe: describeStatus,
+	}
+}
+
+func describeStatus(h *health.Check, status *api.ClusterStatus) {
+	first := h.Cluster.Repository(model.FirstRepository)
+	second := h.Cluster.Repository(model.SecondRepository)
+	var primary model.Incarnation
+	if h.Leadership != nil {
+		primary = h.Leadership.Primary
+		status.Windows = api.Windows(first, primary, h.Live)
+		status.SecondWindows = api.Windows(second, primary, h.Live)
+	}
+
+	status.Backups = describeBackups(first, status.Windows, api.Unverified(first, primary, h.Live))
+	if text := describeBackups(second, status.SecondWindows, api.Unverified(second, primary, h.Live)); text != "" {
+		status.Backups += "; " + second.Name.Qualify(text)
+	}
+	status.Notes = slices.Concat(status.Notes, windowNotes(h), workerNotes(h))
+}
+
+// describeBackups summarizes the recovery windows and the last restore drill. It returns "" without a repository.
+func describeBackups(r model.ClusterRepository, windows []model.RecoveryWindow, unverified string) string {
+	state := r.State
+	switch {
+	case !r.Spec.Enabled():
+		return ""
+	case len(state.Backups) == 0:
+		return "none yet"
+	}
+
+	text := api.DescribeWindows(windows)
+	if unverified != "" {
+		text += " (" + api.UnverifiedMark + ")"
+	}
+	text += ", last backup " + state.Backups[len(state.Backups)-1].ID + ", "
+	if n := len(state.Dumps); n > 0 {
+		text += "last logical backup " + state.Dumps[n-1].ID + ", "
+	}
+	if v := state.Verified; v != nil {
+		return text + fmt.Sprintf("last verified %s in %.0f s", v.Finished.Format(time.RFC3339), v.Seconds)
+	}
+	return text + "never verified"
+}
+
+func checkStoredBackups(h *health.Check) {
+	h.Concerning(api.ConcernOther, func() { eachRepository(h, checkBackups) })
+}
+
+// checkBackups reports a backup or restore drill that has failed, until one succeeds.
+func checkBackups(h *health.Check, r model.ClusterRepository) {
+	checkWindow(h, r)
+
+	state := r.State
+	name := h.Cluster.Name
+	if r.Name == model.SecondRepository {
+		name += " --second"
+	}
+
+	if t := state.Last[model.OpBackup]; t.Error != "" {
+		h.Add(api.Problem{
+			Code:     codeBackupFailed,
+			Level:    api.LevelDegraded,
+			Message:  "the last backup has failed",
+			Reason:   t.Error,
+			Instance: t.Instance,
+			Hint:     "pgctl retries by itself; to retry now, run pgctl backup create " + name + " --wait",
+		})
+	}
+	if t := state.Last[model.OpDump]; t.Error != "" && h.Cluster.Spec.LogicalBackup.Enabled {
+		h.Add(api.Problem{
+			Code:     codeLogicalBackupFailed,
+			Level:    api.LevelDegraded,
+			Message:  "the last logical backup has failed",
+			Reason:   t.Error,
+			Instance: t.Instance,
+			Hint:     "pgctl retries by itself; to retry now, run pgctl backup create " + name + " --logical --wait",
+		})
+	}
+	if t := state.Last[model.OpDrill]; t.Error != "" {
+		h.Add(api.Problem{
+			Code:          codeDrillFailed,
+			Level:         api.LevelDegraded,
+			Message:       "the last restore drill has failed",
+			Reason:        t.Error,
+			Instance:      t.Instance,
+			Hint:          "pgctl backup create " + name + " --wait, then pgctl backup verify " + name + " --wait",
+			NeedsOperator: true,
+		})
+	}
+}

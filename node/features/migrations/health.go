@@ -1,0 +1,129 @@
+package migrations
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/health"
+)
+
+const runbookMigration = "docs/runbooks.md#an-upgrade-or-import-is-stuck"
+
+var problems health.Catalog
+
+var (
+	codeMigrationCopying = problems.Declare("migration-copying", runbookMigration,
+		"A logical import or an online upgrade is copying the data.")
+	codeMigrationUnconfirmed = problems.Declare("migration-unconfirmed", runbookMigration,
+		"The subscriber has not been seen to apply changes yet.")
+	codeMigrationStalled = problems.Declare("migration-stalled", runbookMigration,
+		"The subscriber does not apply changes.")
+	codeMigrationFailed = problems.Declare("migration-failed", runbookMigration,
+		"The subscriber no longer follows, and must be copied again.")
+	codeMigrationCuttingOver = problems.Declare("migration-cutting-over", runbookMigration,
+		"The writes are moving to the other side.")
+	codeMigrationEnding = problems.Declare("migration-ending", runbookMigration,
+		"The slots and roles of a migration are being dropped.")
+)
+
+func healthRules() health.Rules {
+	return health.Rules{
+		Owner:    "migrations",
+		Problems: problems,
+		Checks:   health.Checks{health.StageCopies: checkMigration},
+		Describe: describeStatus,
+	}
+}
+
+func describeStatus(h *health.Check, status *api.ClusterStatus) {
+	status.Notes = append(status.Notes, migrationNotes(h)...)
+}
+
+// checkMigration reports a subscriber that is not known to follow.
+func checkMigration(h *health.Check) {
+	c := h.Cluster
+	if h.Base != nil && h.Base.Status.Migration.In(model.MigrationFailed) { // its data is outdated
+		c = h.Base
+	}
+	m := c.Status.Migration
+	if m == nil {
+		return
+	}
+
+	from, to := c.MigrationSides()
+	p := api.Problem{Level: api.LevelDegraded, Reason: m.Status.Problem, Concern: api.ConcernOther}
+	switch {
+	case m.In(model.MigrationCopying):
+		p.Code = codeMigrationCopying
+		p.Message = "the data of " + from + " is being copied to " + to
+		p.Reason = cmp.Or(m.Status.Problem, m.Error, m.Status.Step)
+	case m.In(model.MigrationFailed):
+		p.Code = codeMigrationFailed
+		p.Message = to + " does not follow " + from
+		p.Reason = m.Error
+		p.Hint = migrationHint(c)
+		p.NeedsOperator = true
+		if !m.Reversed {
+			p.Concern = api.ConcernSpec
+		}
+	case m.CutsOver():
+		p.Code = codeMigrationCuttingOver
+		p.Message = "a cutover to " + to + " is in progress"
+		p.Hint = "see pgctl operations " + c.Name
+	case m.In(model.MigrationEnding):
+		p.Code = codeMigrationEnding
+		p.Message = "the slots and roles of the " + string(m.Kind) + " are being dropped"
+	case m.Status.Problem != "":
+		p.Code = codeMigrationStalled
+		p.Message = to + " does not apply the changes of " + from
+		p.Hint = migrationHint(c)
+	case !m.Status.Streaming:
+		p.Code = codeMigrationUnconfirmed
+		p.Message = to + " has not been seen to apply the changes of " + from + " yet"
+		p.Hint = "wait a few seconds"
+	default:
+		return
+	}
+
+	h.Add(p)
+}
+
+func migrationNotes(h *health.Check) []string {
+	c := h.Cluster
+	m := h.Cluster.Status.Migration
+	if model.IsFollower(c.Name) {
+		return []string{"this is the other version in the online upgrade of " + model.BaseName(c.Name)}
+	}
+	if !m.In(model.MigrationFollowing) || !m.Status.Streaming {
+		return nil
+	}
+
+	from, to := c.MigrationSides()
+	next := "pgctl cutover " + c.Name + " moves the writes there"
+	if m.Reversed && m.Kind == model.MigrationUpgrade {
+		next = fmt.Sprintf("pgctl major-upgrade rollback %s returns to it, and discard deletes it", c.Name)
+	} else if m.Reversed {
+		next = fmt.Sprintf("pgctl cutover %s --back returns to it, and pgctl import %[1]s --finish lets it go", c.Name)
+	}
+
+	lag := "less than 1 MiB"
+	if m.Status.Lag > 0 {
+		lag = model.FormatBytes(m.Status.Lag)
+	}
+	return append([]string{fmt.Sprintf("%s follows %s, %s behind; %s", to, from, lag, next)}, m.Notes...)
+}
+
+// migrationHint names the commands that repair or give up the migration of c.
+func migrationHint(c *model.Cluster) string {
+	retry := "pgctl import " + c.Name + " --retry"
+	end := "pgctl import " + c.Name + " --abort"
+	if c.Status.Migration.Kind == model.MigrationUpgrade {
+		retry = "pgctl major-upgrade retry " + c.Name
+		end = "pgctl major-upgrade discard " + c.Name
+	} else if c.Status.Migration.Reversed {
+		end = "pgctl import " + c.Name + " --finish"
+	}
+	return "remove the cause; " + retry + " copies the data again, and " + end + " gives the copy up"
+}

@@ -1,0 +1,38 @@
+package health
+
+import (
+	"strings"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+// RepositoryHint suggests a fix for a failure to write to r, whose secrets belong to owner. Only the error's text
+// survives the way from archive_command, so it matches on that. where and user complete the advice for a directory.
+func RepositoryHint(failure string, r model.Repository, owner model.Owner, where, user string) string {
+	mentions := func(phrases ...string) bool {
+		for _, p := range phrases {
+			if strings.Contains(strings.ToLower(failure), p) {
+				return true
+			}
+		}
+		return false
+	}
+	team := owner.Flag()
+	isS3 := strings.HasPrefix(r.URL, "s3://")
+	denied := isS3 && mentions("access key", "access denied", "accessdenied", "signature", "forbidden", "credential")
+
+	switch {
+	case r.EncryptionSecret != "" && mentions("age identity", "another key", "age_secret_key"):
+		return "store the right age key with pgctl secret set " + r.EncryptionSecret + team +
+			" --from-file AGE_SECRET_KEY=FILE"
+	case mentions("has not provided access", "secret ") && !denied && r.EncryptionSecret+r.CredentialsSecret != "":
+		return "check the secrets of the repository with pgctl secret list" + team + ", and see pgctl events"
+	case denied && r.CredentialsSecret == "":
+		return "name a secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY as the repository's credentialsSecret"
+	case denied:
+		return "store credentials that may write to " + r.URL + " with pgctl secret set " + r.CredentialsSecret + team
+	case isS3:
+		return "check that " + r.URL + " exists, has free space, and can be reached " + where
+	}
+	return "check that " + r.URL + " exists " + where + ", has free space, and is writable by " + user
+}
