@@ -91,6 +91,7 @@ func TestWebhooks(t *testing.T) {
 	apply(t, manifest("hooked", 3))
 	waitHealthy(t, "hooked", 2)
 	wantOutput(t, mustRun(t, "webhook", "test", "--team", "acme"), "has accepted the test")
+	followProblem(t, "hooked")
 	before, _ := activeAlerts()
 	if !strings.Contains(toJSON(before), `"alertname":"webhook.test"`) {
 		t.Fatalf("alerts: %v", before)
@@ -190,4 +191,26 @@ func TestWebhooksInConsole(t *testing.T) {
 
 	open("--token", createToken(t, "eve", "--role", "viewer"))
 	c.Await(`find(".caller", "eve") && find("td", "All clusters and hosts") && !$("main button")`)
+}
+
+// followProblem causes a problem in a cluster of team acme, and finds its code in the status, the metrics and an alert.
+func followProblem(t *testing.T, cluster string) {
+	const code = "failover-paused"
+	mustRun(t, "pause", cluster)
+	eventually(t, "Alertmanager has the code of the problem", func() (bool, string) {
+		alerts, _ := activeAlerts()
+		for _, a := range alerts {
+			if a.Labels["alertname"] == "problem.began" && a.Labels["cluster"] == cluster && a.Labels["code"] == code {
+				return true, ""
+			}
+		}
+		return false, toJSON(alerts)
+	})
+
+	status, _ := runCLI("", "status", cluster, "-o", "json") // its exit status tells the health
+	wantOutput(t, status, `"code": "`+code+`"`)
+	metrics := requestWithToken(t, raftLeader(t), createToken(t, "scraper", "--team", "acme"), "GET", "/metrics")
+	wantOutput(t, metrics, fmt.Sprintf(`pgctl_cluster_problems{cluster=%q,code=%q,team="acme"} 1`, cluster, code))
+
+	mustRun(t, "resume", cluster)
 }

@@ -116,7 +116,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		ui.New(),
 		vip.New(env),
 		volumes.New(disks),
-		webhooks.New(env),
+		webhooks.New(env, reporter.ClusterStatus),
 		whatif.New(predictor),
 		builtIn(env),
 	)

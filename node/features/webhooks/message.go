@@ -112,6 +112,7 @@ func alerts(events []model.Event) (all []alert) {
 		labels := map[string]string{
 			"alertname": e.Kind, "severity": string(e.Severity), "job": "pgctl", "event": eventID(e),
 			"team": string(e.Owner), "cluster": e.Cluster, "pg_instance": e.Instance, "host": e.Host,
+			"code": string(e.Code),
 		}
 		if e.Severity == model.SeverityError {
 			labels["severity"] = "critical"
