@@ -63,13 +63,6 @@ func (c PutCluster) apply(t *tx) error {
 	return c.put(t)
 }
 
-func (c PutCluster) minLevel() int {
-	if s := &c.Cluster.Spec; s.Import.Enabled() || s.OnlineUpgrade || len(s.Publications)+len(s.Subscriptions) > 0 {
-		return 2
-	}
-	return 0
-}
-
 func (c PutCluster) put(t *tx) error {
 	next := c.Cluster
 	old := cmp.Or(find[model.Cluster](t, clustersTable, next.Name), &model.Cluster{Source: next.Source})

@@ -21,13 +21,6 @@ type UpdateSlot struct {
 	Checked model.Position `json:"checked,omitzero"`
 }
 
-func (c UpdateSlot) minLevel() int {
-	if c.Slot.Unchecked != 0 || c.Checked.LSN != 0 {
-		return 2
-	}
-	return 0
-}
-
 var slotName = regexp.MustCompile(`^[a-z0-9_]{1,63}$`)
 
 func (c UpdateSlot) check() error {

@@ -51,8 +51,6 @@ type UpdateWebhook struct {
 	Error string `json:"error,omitempty"`
 }
 
-func (UpdateWebhook) minLevel() int { return 3 }
-
 func (c UpdateWebhook) check() error {
 	if c.Owner == model.NoTeam || len(c.Error) > maxEventText {
 		return model.Invalid("team", "a webhook needs an owner, and its error can have at most %d bytes", maxEventText)

@@ -59,6 +59,7 @@ func (g *consumerGuard) afterPromotion(ctx context.Context, task *node.Task) {
 		}
 		if slices.Contains(exposed, s) {
 			update.Resumed = resumed
+			update.Unchecked = resumed.LSN
 			if err != nil {
 				update.Gap = fmt.Sprintf("it may be ahead of the new primary %s: %.300s", g.self.Name, err)
 			}
@@ -68,11 +69,6 @@ func (g *consumerGuard) afterPromotion(ctx context.Context, task *node.Task) {
 		}
 	}
 
-	for _, s := range updates { // separately, since the store refuses this field while a host runs an older pgctl
-		if s.Resumed.LSN != 0 {
-			updates = append(updates, model.LogicalSlot{Name: s.Name, Unchecked: s.Resumed.LSN})
-		}
-	}
 	go g.record(ctx, updates)
 }
 
