@@ -286,7 +286,7 @@ func (r *changeBuffer) after(index uint64) ([]*delta, bool) {
 
 	for i, d := range r.entries {
 		if d.index > index {
-			return r.entries[i:len(r.entries):len(r.entries)], true
+			return slices.Clone(r.entries[i:]), true // add clears the elements that it evicts
 		}
 	}
 	return nil, true

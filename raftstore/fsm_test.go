@@ -408,3 +408,18 @@ func FuzzApply(f *testing.F) {
 		}
 	})
 }
+
+// A stream sends its deltas without the lock, while later entries evict them.
+func TestDeltasOutliveTheirEviction(t *testing.T) {
+	var buffer changeBuffer
+	buffer.entries = make([]*delta, 0, maxRecentEntries+1)
+	buffer.add(1, nil)
+	sending, _ := buffer.after(0)
+
+	for n := range uint64(maxRecentEntries) {
+		buffer.add(n+2, nil)
+	}
+	if len(sending) != 1 || sending[0] == nil {
+		t.Errorf("the stream is left with %v", sending)
+	}
+}
