@@ -55,23 +55,6 @@ func (t *tx) requestFlush(c *model.Cluster) {
 	t.touch(BackupsTopic)
 }
 
-// keepBackups carries over the fields about backups that a spec cannot change. Another repository ends the series.
-func keepBackups(t *tx, old, next *model.Cluster) {
-	next.Status.Data.Backups = old.Status.Data.Backups
-	next.Status.Restore = old.Status.Restore
-	next.Status.Replaced = old.Status.Replaced
-	next.Status.Data.Cutover = old.Status.Data.Cutover
-	next.Status.Created = old.Status.Created
-	next.Status.KeyChanged = old.Status.KeyChanged
-	if old.Revision == 0 {
-		next.Status.Created = t.at
-		return
-	}
-	next.Status.Data.Origin = old.Status.Data.Origin
-
-	t.changeRepositories(old, next)
-}
-
 // changeRepositories ends the series in the repositories that next leaves, and begins or resumes one in those that it
 // adds. A repository that only gets another name keeps its state.
 func (t *tx) changeRepositories(old, next *model.Cluster) {

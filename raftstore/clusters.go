@@ -26,9 +26,10 @@ const (
 var clustersTable = newTable("clusters", func(c *model.Cluster) string { return c.Name }, reservingIndex)
 
 // PutCluster creates a cluster or updates its spec. A new cluster is assigned the lowest free port.
-// The fields of Cluster that the store or the Raft leader assigns are ignored, except that a new cluster gets an OS
-// user of its own only if it proposes one. It fails with CodeRefused if the hosts of its instances, or those in
-// Cluster.Reserved, lack the room for what it adds.
+// It fails with CodeRefused if the hosts of its instances, or those in Status.Reserved, lack the room for what it adds.
+//
+// The cluster keeps its stored Status. Of Cluster.Status, only the results of planning are read: Tuned, Reserved,
+// whether there is an Upgrade, and for a new cluster Data.Origin and the OSUser from which a free one is looked for.
 type PutCluster struct {
 	Cluster model.Cluster  `json:"cluster"`
 	Expect  *uint64        `json:"expect,omitempty"`  // revision; 0: must not exist; nil: any
@@ -72,12 +73,18 @@ func (c PutCluster) put(t *tx) error {
 
 	next.Revision = t.index
 	next.Deleted = nil
-	next.Status.Rollback = nil
 	next.ID = old.ID
+	next.Status = old.Status
 	if old.Revision == 0 {
 		next.ID = t.newClusterID(next.Name)
+		next.Status = t.initialStatus(&c.Cluster)
 		t.forgetOperations(next.Name)
 	}
+
+	planned := c.Cluster.Status
+	next.Status.Tuned = planned.Tuned
+	next.Status.Reserved = planned.Reserved
+	next.Status.Rollback = nil
 
 	if err := old.CheckSource(next.Source, c.TakeOver); err != nil {
 		return err
@@ -87,7 +94,7 @@ func (c PutCluster) put(t *tx) error {
 			WithHint("undelete it first, or choose another name")
 	}
 
-	next.Status.Volumes = keptVolumes(t, old, &next)
+	next.Status.Volumes = volumesAfterChange(t, old, &next)
 	if err := checkLimits(t.txn, &next); err != nil {
 		return err
 	}
@@ -105,18 +112,16 @@ func (c PutCluster) put(t *tx) error {
 		return err
 	}
 
-	if err := keepMigration(t, old, &next); err != nil {
+	if err := old.CheckMigration(&next); err != nil {
 		return err
 	}
-	if err := keepUpgrade(t, old, &next); err != nil {
-		return err
+	if old.Revision != 0 {
+		if err := t.declareVersion(old, &next, planned.Upgrade != nil); err != nil {
+			return err
+		}
+		t.changeRepositories(old, &next)
+		next.Status.Data.SubscriptionGaps = subscriptionGaps(&next, "")
 	}
-	keepBackups(t, old, &next)
-	next.Status.VirtualIPs = old.Status.VirtualIPs
-	next.Status.VirtualIPError = old.Status.VirtualIPError
-	next.Status.Data.Unarchived = old.Status.Data.Unarchived
-	keepSlots(old, &next)
-	keepSubscriptionGaps(old, &next, "")
 
 	t.putCluster(&next)
 	t.useReservation(&next)
@@ -127,6 +132,23 @@ func (c PutCluster) put(t *tx) error {
 		return err
 	}
 	return PutSecrets{Secrets: c.Secrets}.apply(t)
+}
+
+// initialStatus returns the status of a new cluster, before it has ports.
+func (t *tx) initialStatus(planned *model.Cluster) model.Status {
+	status := model.Status{
+		Created: t.at,
+		OSUser:  planned.Status.OSUser,
+		Data:    model.Data{Origin: planned.Status.Data.Origin, LogicalSlots: initialSlots(planned)},
+	}
+	if model.IsFollower(planned.Name) { // which only the store creates
+		status.OtherPort = planned.Status.OtherPort
+		status.Data.FirstOrdinal = planned.Status.Data.FirstOrdinal
+	}
+	if planned.Spec.Import.Enabled() {
+		status.Migration = &model.Migration{Kind: model.MigrationImport, Phase: model.MigrationCopying, Revision: t.index}
+	}
+	return status
 }
 
 // newClusterID returns the same ID on every server, and by the proposer's time another one in every installation.

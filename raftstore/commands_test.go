@@ -3,6 +3,7 @@ package raftstore
 import (
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -266,3 +267,30 @@ func TestDrainedHostStaysDrained(t *testing.T) {
 }
 
 // A host that registers again, for example after an upgrade, keeps its detection timeout.
+
+func TestPutClusterCannotSetStatus(t *testing.T) {
+	forged := putCluster("shop")
+	forged.Cluster.Status = model.Status{
+		Port:      1,
+		OtherPort: 2,
+		Restore:   &model.PendingRestore{Stopping: true},
+		Migration: &model.Migration{},
+		Replaced:  []model.Generation{{}},
+		Data:      model.Data{FirstOrdinal: 50, Backups: model.BackupStates{model.FirstRepository: {Flushed: 9}}},
+	}
+
+	m := newTestFSM(t)
+	m.must(forged)
+	created := m.cluster("shop").Status
+	if !reflect.DeepEqual(created, model.Status{Created: created.Created, Port: defaultPortFirst}) {
+		t.Errorf("a new cluster has %+v", created)
+	}
+
+	m.must(SetBackups{Cluster: "shop", Repository: model.FirstRepository, State: model.BackupState{Flushed: 1}})
+	want := m.cluster("shop").Status
+	forged.Cluster.Status.Data.Origin = &model.Origin{ID: "other"}
+	m.must(forged)
+	if got := m.cluster("shop").Status; !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}

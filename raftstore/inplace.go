@@ -123,7 +123,7 @@ func (c ReplaceData) apply(t *tx) error {
 		next.Status.Data.LogicalSlots[i].Gap = gap
 	}
 	if !old.Status.Upgrade.In(model.UpgradeRollingBack) { // otherwise the new version has never opened
-		keepSubscriptionGaps(old, &next, gap)
+		next.Status.Data.SubscriptionGaps = subscriptionGaps(old, gap)
 	}
 
 	t.resumeSeries(&next, incoming.Leadership.SystemID)

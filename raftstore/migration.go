@@ -123,28 +123,6 @@ func (t *tx) endMigration(c *model.Cluster) error {
 	return nil
 }
 
-// keepMigration carries over the migration of a cluster whose spec changes, and begins that of a new import. It must
-// precede keepUpgrade.
-func keepMigration(t *tx, old, next *model.Cluster) error {
-	if old.Revision != 0 || !model.IsFollower(next.Name) {
-		next.Status.Data.FirstOrdinal = old.Status.Data.FirstOrdinal
-		next.Status.OtherPort = old.Status.OtherPort
-		next.Status.Data.Demoted = old.Status.Data.Demoted
-	}
-	next.Status.Migration = old.Status.Migration
-	if old.Revision == 0 && next.Spec.Import.Enabled() {
-		next.Status.Migration = &model.Migration{Kind: model.MigrationImport, Phase: model.MigrationCopying, Revision: t.index}
-	}
-
-	if err := old.CheckMigration(next); err != nil {
-		return err
-	}
-	if old.Status.Upgrade.In(model.UpgradeReplicating) && next.Status.Upgrade == nil { // the manifest has withdrawn it
-		return t.endMigration(next)
-	}
-	return nil
-}
-
 // CompleteCutover lets the subscriber of a fenced migration take over. The proposer must have proven that it has all
 // changes. It fails with model.CodeConflict unless Migration.Revision is current and both sides are steady in the
 // epochs of that proof.

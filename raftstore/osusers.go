@@ -2,16 +2,12 @@ package raftstore
 
 import "github.com/pgctl/pgctl/model"
 
-// assignOSUser gives next the OS user of old. A new cluster that asks for one gets the first free user from there on.
+// assignOSUser gives a new cluster that asks for an OS user the first free one from there on.
 //
 // The files of a purged cluster may remain in a repository or on a host that is down, so its user goes only to a
 // cluster of the same name and team.
 func assignOSUser(t *tx, old, next *model.Cluster) error {
-	if old.Revision != 0 {
-		next.Status.OSUser = old.Status.OSUser
-		return nil
-	}
-	if next.Status.OSUser == 0 {
+	if old.Revision != 0 || next.Status.OSUser == 0 {
 		return nil
 	}
 

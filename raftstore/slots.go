@@ -81,16 +81,16 @@ func (c UpdateSlot) apply(t *tx) error {
 		"the consumer of logical slot %s may miss changes: %s", slot.Name, slot.Gap).apply(t)
 }
 
-// keepSlots gives next the records of old. A new cluster that is restored under its own name, as after a total loss,
+// initialSlots returns the records of a new cluster. One that is restored under its own name, as after a total loss,
 // has consumers that are ahead of it, so its declared logical slots begin as lost.
-func keepSlots(old, next *model.Cluster) {
-	next.Status.Data.LogicalSlots = old.Status.Data.LogicalSlots
-	if old.Revision != 0 || next.Spec.Clone.Cluster != next.Name {
-		return
+func initialSlots(c *model.Cluster) (records []model.LogicalSlot) {
+	if c.Spec.Clone.Cluster != c.Name {
+		return nil
 	}
-	for _, name := range slices.Sorted(maps.Keys(next.Spec.Slots)) {
-		if s := next.Spec.Slots[name]; s.Logical() && len(next.Status.Data.LogicalSlots) < model.MaxLogicalSlots {
-			next.Status.Data.LogicalSlots = append(next.Status.Data.LogicalSlots, model.LogicalSlot{Name: name, Slot: s, Gap: model.GapLost})
+	for _, name := range slices.Sorted(maps.Keys(c.Spec.Slots)) {
+		if s := c.Spec.Slots[name]; s.Logical() && len(records) < model.MaxLogicalSlots {
+			records = append(records, model.LogicalSlot{Name: name, Slot: s, Gap: model.GapLost})
 		}
 	}
+	return records
 }

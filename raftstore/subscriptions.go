@@ -7,18 +7,19 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// keepSubscriptionGaps gives next the gaps in old of the subscriptions that it still declares, and gives the others
-// reason, if there is one. A publisher skips what was confirmed without an error, so only the store can know.
-func keepSubscriptionGaps(old, next *model.Cluster, reason string) {
-	next.Status.Data.SubscriptionGaps = nil
-	for name := range next.Spec.Subscriptions {
-		if gap := cmp.Or(old.Status.Data.SubscriptionGaps[name], reason); gap != "" {
-			if next.Status.Data.SubscriptionGaps == nil {
-				next.Status.Data.SubscriptionGaps = map[string]string{}
-			}
-			next.Status.Data.SubscriptionGaps[name] = gap
+// subscriptionGaps returns the gaps of the subscriptions that c declares. Those without one get reason, unless that is
+// empty. A publisher skips what was confirmed without an error, so only the store can know.
+func subscriptionGaps(c *model.Cluster, reason string) map[string]string {
+	gaps := map[string]string{}
+	for name := range c.Spec.Subscriptions {
+		if gap := cmp.Or(c.Status.Data.SubscriptionGaps[name], reason); gap != "" {
+			gaps[name] = gap
 		}
 	}
+	if len(gaps) == 0 {
+		return nil
+	}
+	return gaps
 }
 
 // recordLossyFailover marks the subscriptions of c if next elects a primary that may lack acknowledged commits.
@@ -34,7 +35,7 @@ func (t *tx) recordLossyFailover(c *model.Cluster, old, next *model.Leadership) 
 
 	if old.Mode == model.Lease || strings.HasPrefix(r.Reason, model.ReasonDataLossAccepted) {
 		marked := *c
-		keepSubscriptionGaps(c, &marked, "a failover may have discarded commits")
+		marked.Status.Data.SubscriptionGaps = subscriptionGaps(c, "a failover may have discarded commits")
 		t.putCluster(&marked)
 	}
 }

@@ -8,12 +8,16 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// keepUpgrade carries over the upgrade of a cluster whose spec changes. If next proposes one, its version and
-// parameters move there, and the spec keeps those of the data. If it does not, a pending upgrade is withdrawn.
-func keepUpgrade(t *tx, old, next *model.Cluster) error {
-	proposed := next.Status.Upgrade != nil && old.Revision != 0
+// declareVersion begins, changes or withdraws the upgrade of a cluster whose spec changes. If one is proposed, the
+// version and parameters of next move there, and the spec keeps those of the data.
+func (t *tx) declareVersion(old, next *model.Cluster, proposed bool) error {
 	u := old.Status.Upgrade
-	next.Status.Upgrade = u
+	if !proposed && u.In(model.UpgradeReplicating) {
+		if err := t.endMigration(next); err != nil {
+			return err
+		}
+	}
+
 	switch {
 	case u.Exclusive(), proposed && u.In(model.UpgradeAnalyzing, model.UpgradeFinishing):
 		return errUpgrading(old)

@@ -70,9 +70,10 @@ func (c ReportVolumes) apply(t *tx) error {
 	return nil
 }
 
-// keptVolumes returns old.Volumes, with the size of each enforced volume that next no longer declares. Such a volume
-// keeps its space, so it must go on counting towards the team's limit, and must not be declared again as a smaller one.
-func keptVolumes(t *tx, old, next *model.Cluster) model.VolumeStatus {
+// volumesAfterChange returns the volumes of old, with the size of each enforced one that next no longer declares. Such
+// a volume keeps its space, so it must go on counting towards the team's limit, and must not be declared again as a
+// smaller one.
+func volumesAfterChange(t *tx, old, next *model.Cluster) model.VolumeStatus {
 	kept := old.Status.Volumes
 	for _, kind := range model.VolumeKinds {
 		if next.Spec.Volume(kind).Size == "" && old.VolumeBytes(kind) > kept.Grown[kind] && isEnforced(t, old, kind) {
