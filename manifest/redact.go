@@ -29,7 +29,7 @@ func Redact(c *model.Cluster) *model.Cluster {
 	status.Replaced = slices.Clone(status.Replaced)
 	for i := range status.Replaced {
 		generation := &status.Replaced[i]
-		generation.Origin = redactOrigin(generation.Origin)
+		generation.Data.Origin = redactOrigin(generation.Data.Origin)
 		generation.Parameters = redactParameters(generation.Parameters)
 	}
 	return &redacted

@@ -100,9 +100,11 @@ type Origin struct {
 
 // UID returns what tells the cluster from others of the same name, given its system identifier. That alone would not
 // do for clones, which inherit it.
-func (c *Cluster) UID(systemID string) string {
-	if c.Status.Data.Origin != nil {
-		return systemID + "-" + c.Status.Data.Origin.ID
+func (c *Cluster) UID(systemID string) string { return c.Status.Data.uid(systemID) }
+
+func (d *Data) uid(systemID string) string {
+	if d.Origin != nil {
+		return systemID + "-" + d.Origin.ID
 	}
 	return systemID
 }

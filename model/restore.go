@@ -35,8 +35,8 @@ func (r *PendingRestore) WaitsFor(l *Leadership, incarnation Incarnation) bool {
 // Generation is the data that a cluster has had between two restores in place or upgrades: its directories on the
 // hosts. Its backups are in the cluster's history; see SeriesEntry.
 type Generation struct {
-	Until      time.Time  `json:"until"` // when it was replaced
-	Origin     *Origin    `json:"origin,omitempty"`
+	Until      time.Time  `json:"until"`         // when it was replaced
+	Data       Data       `json:"data,omitzero"` // without Backups and Unarchived once it is replaced
 	Leadership Leadership `json:"leadership"`
 	Instances  []Instance `json:"instances"`
 
@@ -48,16 +48,16 @@ type Generation struct {
 }
 
 // UID is like Cluster.UID.
-func (g Generation) UID() string {
-	return (&Cluster{
-		Status: Status{Data: Data{Origin: g.Origin}},
-	}).UID(g.Leadership.SystemID)
-}
+func (g Generation) UID() string { return g.Data.uid(g.Leadership.SystemID) }
 
 // Generation describes the current data of a cluster, given its leadership and instances.
 func (c *Cluster) Generation(l Leadership, instances []Instance) Generation {
-	return Generation{Origin: c.Status.Data.Origin, Leadership: l, Instances: instances}
+	return Generation{Data: c.Status.Data, Leadership: l, Instances: instances}
 }
+
+// MayHaveServed reports whether a primary may have accepted a client. After a restore of the store, Serving can be
+// outdated.
+func (l *Leadership) MayHaveServed() bool { return l.Serving || l.Phase == Unknown }
 
 // WasReplaced reports whether an incarnation belongs to one of c.Replaced.
 func (c *Cluster) WasReplaced(incarnation Incarnation) bool {

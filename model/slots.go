@@ -19,13 +19,29 @@ type LogicalSlot struct {
 	Gap string `json:"gap,omitempty"`
 }
 
-// GapLost is the Gap of a slot that a primary has lacked. Unlike others, it ends if a primary has the original again.
-const GapLost = "the slot was lost"
+// The values of LogicalSlot.Gap that pgctl acts on.
+const (
+	// GapLost marks a slot that a primary has lacked. Unlike others, it ends if a primary has the original again.
+	GapLost = "the slot was lost"
+	// GapDataReplaced marks a slot whose consumer has a position in the WAL of other data. PostgreSQL would skip all
+	// changes up to there, so instances remove the slot before they start.
+	GapDataReplaced = "the slot was lost when the data was replaced"
+	// GapRecreated follows either of them once there is a new slot of the same name.
+	GapRecreated = "the slot was lost and created again"
+)
+
+// SlotLossSteps returns a step for each logical slot, for the plan of an operation that returns to earlier data.
+func (d *Data) SlotLossSteps() (steps []string) {
+	for _, s := range d.LogicalSlots {
+		steps = append(steps, "logical slot "+s.Name+" may be lost; its consumer then fails until it starts over")
+	}
+	return steps
+}
 
 // LogicalSlot returns the record of a slot.
-func (c *Cluster) LogicalSlot(name string) (LogicalSlot, bool) {
-	if at := slices.IndexFunc(c.Status.Data.LogicalSlots, func(s LogicalSlot) bool { return s.Name == name }); at >= 0 {
-		return c.Status.Data.LogicalSlots[at], true
+func (d *Data) LogicalSlot(name string) (LogicalSlot, bool) {
+	if at := slices.IndexFunc(d.LogicalSlots, func(s LogicalSlot) bool { return s.Name == name }); at >= 0 {
+		return d.LogicalSlots[at], true
 	}
 	return LogicalSlot{}, false
 }

@@ -86,65 +86,17 @@ func (t *tx) updateFollower(cluster string) error {
 	return nil
 }
 
-func swap[T any](a, b *T) { *a, *b = *b, *a }
-
-// exchange swaps the data of c and its follower f, with all that describes it. The caller must store c. To the failover
+// exchange swaps the data of c and its follower f, with all that describes it. It stores both. To the failover
 // protocol, each set of instances keeps its Leadership and is asked to restart, which moves it to its new port.
 func (t *tx) exchange(c, f *model.Cluster) {
 	t.demote(c)
 	t.promote(f)
 
-	u := *c.Status.Upgrade
-	u.Phase = model.UpgradeCompleted
-	u.Revision = t.index
-	if !c.Status.Migration.Reversed {
-		u.Phase = model.UpgradeReplicating
-		u.Parameters = c.Spec.Parameters
-		u.Tuned = c.Status.Tuned
-	}
-	c.Status.Upgrade = &u
-	c.Status.Rollback = nil
-	f.Status.Rollback = nil
-	f.Revision = t.index
-
-	swap(&c.Spec.Version, &f.Spec.Version)
-	swap(&c.Spec.Parameters, &f.Spec.Parameters)
-	swap(&c.Spec.Tags, &f.Spec.Tags)
-	swap(&c.Status.Tuned, &f.Status.Tuned)
-	swap(&c.Status.Data.FirstOrdinal, &f.Status.Data.FirstOrdinal)
-	swap(&c.Status.Data.Demoted, &f.Status.Data.Demoted)
-	swap(&c.Status.Data.Origin, &f.Status.Data.Origin)
-	swap(&c.Status.Data.Cutover, &f.Status.Data.Cutover)
-	swap(&c.Status.Data.Backups, &f.Status.Data.Backups)
-	swap(&c.Status.Data.Unarchived, &f.Status.Data.Unarchived)
-	swap(&c.Status.Replaced, &f.Status.Replaced)
-	swap(&c.Status.Volumes, &f.Status.Volumes)
-
-	for _, r := range f.Repositories() { // outdates reports on the other data
-		state := r.State
-		state.Revision = t.index
-		state.FlushWanted = t.index
-		f.SetBackupState(r.Name, state)
-	}
-
-	// Consumers come to the same address, so their records stay, and keep declared slots from being created empty.
-	consumers := c.ConsumerSlots()
-	records := c.Status.Data.LogicalSlots
-	c.Status.Data.LogicalSlots = nil
-	f.Status.Data.LogicalSlots = nil
-	for _, s := range records {
-		s.Gap = "a cutover has replaced the data"
-		if slices.Contains(consumers, s.Name) {
-			c.Status.Data.LogicalSlots = append(c.Status.Data.LogicalSlots, s)
-		}
-	}
-
-	outgoing := t.generationOf(c.Name)
-	incoming := t.generationOf(f.Name)
-	t.swapGeneration(outgoing, renamed(incoming, outgoing))
-	t.swapGeneration(incoming, renamed(outgoing, incoming))
-	t.putCluster(f)
-	t.touch(HistoryTopic)
+	forCluster := t.handOver(f, c)
+	forFollower := t.handOver(c, f)
+	c.Spec.Tags, f.Spec.Tags = f.Spec.Tags, c.Spec.Tags // they go by the names of the instances
+	t.replaceData(c, forCluster, byCutover)
+	t.replaceData(f, forFollower, byCutover)
 
 	for _, op := range slices.Concat(t.activeOperations(c.Name), t.activeOperations(f.Name)) {
 		if op.Kind != model.OpCutover && op.Kind != model.OpRotation {
@@ -153,9 +105,30 @@ func (t *tx) exchange(c, f *model.Cluster) {
 	}
 }
 
-func (t *tx) generationOf(cluster string) model.Generation {
-	l := find[model.Leadership](t, leadershipsTable, cluster)
-	return model.Generation{Leadership: *l, Instances: t.instancesOf(cluster)}
+// handOver returns the data of one side of an online upgrade as the other side gets it.
+func (t *tx) handOver(from, to *model.Cluster) incomingData {
+	g := renamed(t.generationOf(from), t.generationOf(to))
+	g.Version = from.Spec.Version
+	g.Parameters = from.Spec.Parameters
+	g.Tuned = from.Status.Tuned
+	return incomingData{Generation: g, volumes: from.Status.Volumes, replaced: from.Status.Replaced}
+}
+
+// upgradeCutOver completes an online upgrade, or makes it pending again if the cutover returns to the old version.
+func upgradeCutOver(r *replacement, _ string) {
+	if model.IsFollower(r.old.Name) {
+		return
+	}
+
+	u := *r.old.Status.Upgrade
+	u.Phase = model.UpgradeCompleted
+	u.Revision = r.tx.index
+	if !r.old.Status.Migration.Reversed {
+		u.Phase = model.UpgradeReplicating
+		u.Parameters = r.old.Spec.Parameters
+		u.Tuned = r.old.Status.Tuned
+	}
+	r.next.Status.Upgrade = &u
 }
 
 // renamed returns g in the place of another generation, with a restart of each instance. The sum of the cluster's

@@ -6,9 +6,6 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// maxReplaced is how many generations of its data a cluster remembers. Earlier ones remain on disk.
-const maxReplaced = 5
-
 // SetRestore requests, advances or cancels a restore in place.
 type SetRestore struct {
 	Cluster string                `json:"cluster"`
@@ -77,70 +74,42 @@ func (c ReplaceData) apply(t *tx) error {
 		return err
 	}
 
-	var leadership model.Leadership
-	if l := find[model.Leadership](t, leadershipsTable, c.Cluster); l != nil {
-		leadership = *l
-	}
-	if c.Expect != old.Revision || c.Leadership != ExpectLeadership(leadership) || !old.Status.Restore.Stops() {
+	current := t.generationOf(old)
+	if c.Expect != old.Revision || c.Leadership != ExpectLeadership(current.Leadership) || !old.Status.Restore.Stops() {
 		return model.Errorf(model.CodeConflict, "cluster %s was modified concurrently", c.Cluster)
 	}
 
-	current := old.Generation(leadership, t.instancesOf(c.Cluster))
-	current.Until = t.at
-	next := *old
-	incoming := model.Generation{Origin: old.Status.Restore.Origin}
-	if incoming.Origin == nil { // an undo
-		last := len(old.Status.Replaced) - 1
-		next.Status.Replaced = old.Status.Replaced[:last]
-		incoming = old.Status.Replaced[last]
-	} else {
-		incoming.Instances, err = c.renew(current.Instances)
-		if err != nil {
-			return err
-		}
+	origin := old.Status.Restore.Origin
+	if origin == nil {
+		t.returnToReplaced(new(*old))
+		return nil
 	}
 
-	rolledBack := rollBackUpgrade(t, &next, &current, incoming)
-	if leadership.SystemID != "" || rolledBack { // otherwise a restore has failed, and there is nothing to keep
-		next.Status.Replaced = appendGeneration(next.Status.Replaced, current)
+	instances, err := renewInstances(current.Instances, c.Incarnations)
+	if err != nil {
+		return err
 	}
-	next.Revision = t.index
-	next.Status.Restore = nil
-	next.Status.Data.Origin = incoming.Origin
-
-	switch {
-	case rolledBack:
-		t.endSeries(old, model.EndedByRollback)
-	case old.Status.Restore.Origin == nil:
-		t.endSeries(old, model.EndedByUndo)
-	default:
-		t.endSeries(old, model.EndedByRestore)
-	}
-
-	const gap = "the cluster has returned to earlier data"
-	next.Status.Data.LogicalSlots = slices.Clone(next.Status.Data.LogicalSlots)
-	for i := range next.Status.Data.LogicalSlots {
-		next.Status.Data.LogicalSlots[i].Gap = gap
-	}
-	if !old.Status.Upgrade.In(model.UpgradeRollingBack) { // otherwise the new version has never opened
-		next.Status.Data.SubscriptionGaps = subscriptionGaps(old, gap)
-	}
-
-	t.resumeSeries(&next, incoming.Leadership.SystemID)
-	t.putCluster(&next) // notifies the hosts of the outgoing instances
-	t.swapGeneration(current, incoming)
-	t.touchCluster(c.Cluster)
+	restored := model.Generation{Data: model.Data{Origin: origin}, Instances: instances}
+	t.replaceData(new(*old), incomingData{Generation: restored}, byRestore)
 	return nil
 }
 
-func appendGeneration(replaced []model.Generation, g model.Generation) []model.Generation {
-	return append(slices.Clone(replaced[max(0, len(replaced)-maxReplaced+1):]), g)
+// returnToReplaced gives c the data that its last restore or upgrade has set aside, and stores it.
+func (t *tx) returnToReplaced(c *model.Cluster) {
+	last := c.Status.Replaced[len(c.Status.Replaced)-1]
+	why := byUndo
+	if c.VersionOf(last) != c.Spec.Version {
+		why = byRollback
+	}
+	t.replaceData(c, incomingData{Generation: last}, why)
 }
 
-// renew returns instances with the same names and hosts, and without data.
-func (c ReplaceData) renew(instances []model.Instance) (renewed []model.Instance, err error) {
+// renewInstances returns instances with the same names and hosts, and without data.
+func renewInstances(
+	instances []model.Instance, incarnations map[string]model.Incarnation,
+) (renewed []model.Instance, err error) {
 	for _, i := range instances {
-		incarnation := c.Incarnations[i.Name]
+		incarnation := incarnations[i.Name]
 		if !incarnation.Valid() || incarnation == i.Incarnation {
 			return nil, model.Errorf(model.CodeConflict, "%s has no new incarnation", i.Name)
 		}
@@ -155,23 +124,4 @@ func (c ReplaceData) renew(instances []model.Instance) (renewed []model.Instance
 		})
 	}
 	return renewed, nil
-}
-
-// swapGeneration replaces the leadership and instance rows of a cluster.
-func (t *tx) swapGeneration(outgoing, incoming model.Generation) {
-	if l := find[model.Leadership](t, leadershipsTable, outgoing.Leadership.Cluster); l != nil {
-		t.drop(leadershipsTable, l)
-	}
-	for _, i := range outgoing.Instances {
-		t.drop(instancesTable, find[model.Instance](t, instancesTable, instanceKey(i.Cluster, i.Name)))
-	}
-
-	if l := incoming.Leadership; l.Cluster != "" {
-		l.Revision = t.index
-		t.put(leadershipsTable, &l)
-	}
-	for _, i := range incoming.Instances {
-		i.Revision = t.index
-		t.put(instancesTable, &i)
-	}
 }

@@ -167,6 +167,7 @@ func (c CompleteCutover) apply(t *tx) error {
 	switch {
 	case m.Kind == model.MigrationUpgrade:
 		t.exchange(next, new(*t.followerOf(c.Cluster)))
+		return nil
 	case !m.Reversed:
 		t.demote(next)
 	case !m.Cutover.Reverse:
@@ -193,29 +194,26 @@ func (t *tx) demote(c *model.Cluster) {
 // promote records that the data of c begins to take writes.
 func (t *tx) promote(c *model.Cluster) {
 	for _, r := range c.Repositories() {
-		state := c.BackupsAfterCutover(r, t.at)
-		state.Revision = t.index
-		state.FlushWanted = t.index
-		c.SetBackupState(r.Name, state)
+		c.SetBackupState(r.Name, c.BackupsAfterCutover(r, t.at))
 	}
 	c.Status.Data.Demoted = nil
-	t.touch(BackupsTopic)
+	t.requestFlush(c)
 }
 
-// migrationAfterStoreRestore returns the migration that a cluster gets when the store is restored. A cutover may have
-// taken place since, so the subscriber must not be copied again unasked.
-func migrationAfterStoreRestore(old *model.Migration, index uint64) *model.Migration {
-	if old == nil {
-		return nil
+// migrationInDoubt fails a migration. A cutover may have taken place since the snapshot, so the subscriber must not be
+// copied again unasked.
+func migrationInDoubt(r *replacement, _ string) {
+	if r.old.Status.Migration == nil {
+		return
 	}
 
-	m := *old
-	m.Revision = index
+	m := *r.old.Status.Migration
+	m.Revision = r.tx.index
 	m.Status = model.MigrationStatus{}
 	m.SourceReadOnly = false
 	if !m.In(model.MigrationEnding) {
 		m.Phase = model.MigrationFailed
 		m.Error = "the store was restored from a snapshot; if there was a cutover since, the subscriber has the latest data"
 	}
-	return &m
+	r.next.Status.Migration = &m
 }

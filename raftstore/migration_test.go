@@ -123,7 +123,7 @@ func TestCutoverExchangesTheData(t *testing.T) {
 	m.must(m.migrate(model.MigrationFenced))
 	expect("shop", 18, "3MB", "shop-50")
 	expect(follower, 16, "1MB", "shop-0")
-	if slot, _ := m.cluster("shop").LogicalSlot("feed"); slot.Gap == "" {
+	if slot, _ := m.cluster("shop").Status.Data.LogicalSlot("feed"); slot.Gap == "" {
 		t.Error("the loss of a consumer's slot is not recorded")
 	}
 	m.fails(model.CodeRefused, "", DeleteCluster{Name: follower})
@@ -164,7 +164,9 @@ func TestFollowerGetsNoDeclaredSubscription(t *testing.T) {
 }
 
 func TestRestoredStoreCopiesNothingAgain(t *testing.T) {
-	if m := migrationAfterStoreRestore(&model.Migration{Phase: model.MigrationCopying}, 1); !m.In(model.MigrationFailed) {
+	m := newOnlineUpgrade(t)
+	m.restoreStore(t)
+	if !m.cluster("shop").Status.Migration.In(model.MigrationFailed) {
 		t.Error("a copy could overwrite the side that has taken the writes since the snapshot")
 	}
 }

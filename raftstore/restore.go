@@ -274,25 +274,9 @@ func (t *tx) resetRestoredOperation(op *model.Operation) {
 
 // resetRestoredCluster gives a saved cluster new revisions, and drops what may have changed since it was saved.
 func (t *tx) resetRestoredCluster(c *model.Cluster) {
-	c.Revision = t.index
 	if c.Deleted != nil { // restart retention: the cluster may have been undeleted since the snapshot
 		c.Deleted.At = t.at
 		c.Deleted.Kept = 0
 	}
-	c.Status.Restore = nil // it has since been carried out or canceled
-	c.Status.Upgrade = afterStoreRestore(c, t.index)
-	c.Status.Migration = migrationAfterStoreRestore(c.Status.Migration, t.index)
-
-	for name, b := range c.Status.Data.Backups { // the indexes may be those of another Raft group
-		b.Revision = t.index
-		b.Flushed = 0
-		b.FlushWanted = min(b.FlushWanted, t.index)
-		c.SetBackupState(name, b)
-	}
-
-	for i := range c.Status.Replaced {
-		l := &c.Status.Replaced[i].Leadership
-		l.Phase = model.Unknown
-		l.CatchUp = nil
-	}
+	t.replaceData(c, incomingData{}, byStoreRestore)
 }

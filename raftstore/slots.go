@@ -44,18 +44,14 @@ func (c UpdateSlot) apply(t *tx) error {
 	}
 
 	slot := c.Slot
-	known, exists := old.LogicalSlot(slot.Name)
+	known, exists := old.Status.Data.LogicalSlot(slot.Name)
 	slot.Slot = cmp.Or(slot.Slot, known.Slot)
 	slot.Resumed = cmp.Or(slot.Resumed, known.Resumed)
 	slot.Unchecked = cmp.Or(known.Unchecked, slot.Unchecked)
 	if c.Checked == slot.Resumed {
 		slot.Unchecked = 0
 	}
-	if known.Gap != model.GapLost {
-		slot.Gap = cmp.Or(known.Gap, slot.Gap)
-	} else if !c.Found {
-		slot.Gap = cmp.Or(slot.Gap, known.Gap)
-	}
+	slot.Gap = c.gapAfter(known.Gap)
 
 	next := *old
 	next.Status.Data.LogicalSlots = slices.DeleteFunc(slices.Clone(old.Status.Data.LogicalSlots), func(s model.LogicalSlot) bool {
@@ -79,6 +75,17 @@ func (c UpdateSlot) apply(t *tx) error {
 	}
 	return Eventf(c.Cluster, model.SeverityError, "slot.gap",
 		"the consumer of logical slot %s may miss changes: %s", slot.Name, slot.Gap).apply(t)
+}
+
+// gapAfter returns the gap that a record has after c. The first reason stays, unless it only tells of a missing slot.
+func (c UpdateSlot) gapAfter(known string) string {
+	switch {
+	case known == model.GapLost && (c.Found || c.Slot.Gap != ""):
+		return c.Slot.Gap
+	case known == model.GapDataReplaced && c.Slot.Gap == model.GapRecreated:
+		return c.Slot.Gap
+	}
+	return cmp.Or(known, c.Slot.Gap)
 }
 
 // initialSlots returns the records of a new cluster. One that is restored under its own name, as after a total loss,

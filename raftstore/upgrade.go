@@ -167,9 +167,8 @@ func (c SetUpgrade) apply(t *tx) error {
 		u.Downtime = max(t.at.Sub(u.Stopped).Seconds(), 0)
 		next.Revision = t.index // outdates the plan of a rollback that would have lost nothing
 	case u.In(model.UpgradeRollingBack):
-		next.Status.Restore = &model.PendingRestore{Stopping: true}
-		t.put(clustersTable, &next)
-		return ReplaceData{Cluster: c.Cluster, Expect: next.Revision, Leadership: ExpectLeadership(*l)}.apply(t)
+		t.returnToReplaced(&next)
+		return nil
 	}
 
 	t.putCluster(&next)
@@ -194,7 +193,7 @@ func (c SetUpgrade) follows(old *model.Cluster, l *model.Leadership) bool {
 	case to == model.UpgradeConverting:
 		return from == model.UpgradeStopping && current
 	case to == model.UpgradeRollingBack:
-		return from == model.UpgradeConverting && !l.Serving && l.Phase != model.Unknown
+		return from == model.UpgradeConverting && !l.MayHaveServed()
 	case from == model.UpgradeConverting:
 		return to == model.UpgradeAnalyzing && l.Serving
 	}
@@ -204,10 +203,8 @@ func (c SetUpgrade) follows(old *model.Cluster, l *model.Leadership) bool {
 // convert sets the current data aside, and makes the primary's next incarnation create its data from it.
 func (c SetUpgrade) convert(t *tx, next *model.Cluster, l *model.Leadership) (err error) {
 	u := next.Status.Upgrade
-	current := next.Generation(l.AfterCleanStop(c.Complete), t.instancesOf(c.Cluster))
-	current.Until = t.at
 	incoming := model.Generation{Version: u.To, Parameters: u.Parameters, Tuned: u.Tuned}
-	incoming.Instances, err = (ReplaceData{Incarnations: c.Incarnations}).renew(current.Instances)
+	incoming.Instances, err = renewInstances(t.instancesOf(c.Cluster), c.Incarnations)
 	if err != nil {
 		return err
 	}
@@ -215,19 +212,11 @@ func (c SetUpgrade) convert(t *tx, next *model.Cluster, l *model.Leadership) (er
 		return model.Errorf(model.CodeRefused, "linking would leave %s without an untouched instance", c.Cluster)
 	}
 
-	t.endSeries(next, model.EndedByUpgrade)
-	switchVersion(next, &current, incoming)
-	next.Status.Replaced = appendGeneration(next.Status.Replaced, current)
-	next.Revision = t.index
-	next.Status.Data.Origin = nil
-	next.Status.Rollback = nil
-	t.resumeSeries(next, "")
-
 	primary := c.Incarnations[u.Instance]
 	incoming.Leadership = model.Leadership{
 		Cluster:   c.Cluster,
 		Mode:      l.Mode,
-		Epoch:     next.FirstEpoch(),
+		Epoch:     max(next.FirstEpoch(), l.Epoch+1),
 		Phase:     model.Bootstrapping,
 		Primary:   primary,
 		Rule:      model.SyncRule{Primary: primary, Version: 1},
@@ -237,54 +226,35 @@ func (c SetUpgrade) convert(t *tx, next *model.Cluster, l *model.Leadership) (er
 		incoming.Instances[n].Desired = model.DesiredRunning
 	}
 
-	t.putCluster(next)
-	t.swapGeneration(current, incoming)
-	t.touchCluster(c.Cluster)
+	t.put(leadershipsTable, new(l.AfterCleanStop(c.Complete))) // what a rollback returns to
+	t.replaceData(next, incomingData{Generation: incoming}, byUpgrade)
 	return nil
 }
 
-// switchVersion gives c the version and parameters of the incoming data. The outgoing data, and all that was replaced
-// earlier, then record theirs.
-func switchVersion(c *model.Cluster, outgoing *model.Generation, incoming model.Generation) {
-	outgoing.Version = c.Spec.Version
-	outgoing.Parameters = c.Spec.Parameters
-	outgoing.Tuned = c.Status.Tuned
-	c.Status.Replaced = slices.Clone(c.Status.Replaced)
-	for n, g := range c.Status.Replaced {
-		c.Status.Replaced[n].Version = c.VersionOf(g)
-	}
-	c.Spec.Version = incoming.Version
-	c.Spec.Parameters = incoming.Parameters
-	c.Status.Tuned = incoming.Tuned
-}
-
-// rollBackUpgrade is the part of an undo that returns to data of another version, and reports whether incoming is such.
-// The declared version remains, so that applying the same manifest does not start the upgrade again.
-func rollBackUpgrade(t *tx, c *model.Cluster, outgoing *model.Generation, incoming model.Generation) bool {
-	if c.VersionOf(incoming) == c.Spec.Version {
-		return false
-	}
-
+// upgradeRolledBack keeps the declared version, so that applying the same manifest does not start the upgrade again.
+func upgradeRolledBack(r *replacement, _ string) {
+	c := r.old
 	declared := c.Declared()
 	u := model.Upgrade{
-		From:       incoming.Version,
+		From:       r.incoming.Version,
 		To:         declared.Spec.Version,
 		Parameters: declared.Spec.Parameters,
 		Tuned:      declared.Status.Tuned,
 		Phase:      model.UpgradeRollingBack,
-		Revision:   t.index,
-		Step:       t.index,
+		Revision:   r.tx.index,
+		Step:       r.tx.index,
 		Error:      "an operator rolled it back",
 	}
-	if !outgoing.Leadership.Serving && c.Status.Upgrade != nil {
+	if !r.outgoing.Leadership.Serving && c.Status.Upgrade != nil {
 		u.Error = cmp.Or(c.Status.Upgrade.Error, u.Error)
 		u.Report = c.Status.Upgrade.Report
 	}
 
-	c.Status.Upgrade = &u
-	c.Status.Rollback = nil
-	switchVersion(c, outgoing, incoming)
-	return true
+	r.next.Status.Upgrade = &u
+}
+
+func upgradeInDoubt(r *replacement, _ string) {
+	r.next.Status.Upgrade = afterStoreRestore(r.old, r.tx.index)
 }
 
 // afterStoreRestore returns the upgrade that a cluster gets when the store is restored. The real one may have gone

@@ -343,6 +343,59 @@ func TestSlotStaysLostAfterRestore(t *testing.T) {
 	p.awaitStatus("degraded", "may have missed changes", "while the WAL ended")
 }
 
+// The old version's data still has the slot, and its WAL ends before the position that the subscriber has reached.
+func TestRollbackFailsTheSubscriber(t *testing.T) {
+	rareCase(t, "logical", 60)
+
+	newBin := binOf(t, 18)
+	p := newPublisher(t, 17, 1)
+	installVersions(t, p.bin, newBin)
+	p.awaitHealthy(0)
+	p.subscribe(1, "synchronous_commit = on")
+	p.awaitCopies(1, 0)
+
+	apply(t, strings.Replace(p.manifest, `"17"`, `"18"`, 1))
+	awaitUpgrade(t, p.name, model.UpgradeCompleted)
+	p.write()
+	p.awaitSubscriber()
+
+	wantOutput(t, mustRun(t, "major-upgrade", "rollback", p.name, "--dry-run"), "logical slot sub may be lost")
+	mustRun(t, "major-upgrade", "rollback", p.name, "--confirm", p.name, "--wait")
+	p.write()
+	p.awaitSubscriberError()
+	p.awaitStatus("degraded", "sub is lost", "--forget sub")
+
+	// A new slot of that name works, even before the loss is acknowledged.
+	for _, sql := range []string{
+		"alter subscription sub disable", "alter subscription sub set (slot_name = none)", "drop subscription sub",
+	} {
+		p.exec(p.superuser("sink"), sql)
+	}
+	p.exec(dsn(t, "sink"), "drop table numbers, junk")
+	p.subscribe(1, "synchronous_commit = on")
+	p.awaitStatus("created again")
+	mustRun(t, "restart", p.name, "--wait")
+	p.write()
+	waitForResult(t, dsn(t, "sink"), countNumbers, "200 up to 300")
+}
+
+// A subscriber has read nothing from restored data that lacks its slot, so an undo lets it continue.
+func TestUndoReturnsTheSlot(t *testing.T) {
+	rareCase(t, "logical", 40)
+
+	p := newPublisher(t, 15, 1, "pgctl: {backup: {repository: "+archiveDir(t)+"}}")
+	p.subscribe(1, "synchronous_commit = on")
+	p.awaitCopies(1, 0)
+	mustRun(t, "backup", "create", p.name, "--wait")
+	p.write()
+	mustRun(t, "restore", p.name, "--confirm", p.name, "--wait")
+	p.awaitSubscriberError()
+
+	mustRun(t, "restore", p.name, "--undo", "--confirm", p.name, "--wait")
+	p.write()
+	p.awaitSubscriber()
+}
+
 // The worker of a subscription waits for a standby when its primary is closed. The next one must not confirm that row.
 func TestClosedSubscriberConfirmsNothing(t *testing.T) {
 	rareCase(t, "logical", 60)

@@ -64,6 +64,14 @@ func (r *logicalSlots) Reconcile(ctx context.Context, task node.Task) error {
 		return nil
 	}
 
+	if isPrimary {
+		owned, err := r.dropReplaced(ctx, &task.Cluster, before.runtime)
+		if err != nil {
+			return r.unlessStopped(before, err)
+		}
+		before.runtime.LogicalSlots = owned
+	}
+
 	local, err := r.pg.LogicalSlots(ctx)
 	if err != nil || local.Standby == isPrimary {
 		return r.unlessStopped(before, err)
@@ -82,6 +90,24 @@ func (r *logicalSlots) Reconcile(ctx context.Context, task node.Task) error {
 		}
 	})
 	return r.unlessStopped(before, err)
+}
+
+// dropReplaced drops the slots that a primary has owned since before model.GapDataReplaced, and returns rc.LogicalSlots
+// without them, so that they keep their records. They still exist if it has not restarted yet, as after a cutover.
+func (r *logicalSlots) dropReplaced(
+	ctx context.Context, c *model.Cluster, rc runtimeConfig,
+) (map[string]model.Epoch, error) {
+	owned := maps.Clone(rc.LogicalSlots)
+	for _, s := range c.Status.Data.LogicalSlots {
+		if _, had := owned[s.Name]; !had || s.Gap != model.GapDataReplaced {
+			continue
+		}
+		if err := r.pg.DropLogicalSlot(ctx, s.Name); err != nil {
+			return nil, err
+		}
+		delete(owned, s.Name)
+	}
+	return owned, nil
 }
 
 // mayHaveSlots spares the many clusters without wal_level logical a connection every second.
@@ -117,7 +143,7 @@ func (r *logicalSlots) record(
 	var doomed []string
 	for _, name := range slices.Sorted(maps.Keys(local.ByName)) {
 		s := local.ByName[name]
-		known, isKnown := cluster.LogicalSlot(name)
+		known, isKnown := cluster.Status.Data.LogicalSlot(name)
 		if !isKnown && s.Synced && s.Invalidated { // it was dropped, but as a standby this instance could not follow suit
 			doomed = append(doomed, name)
 			continue
@@ -134,7 +160,9 @@ func (r *logicalSlots) record(
 			continue
 		}
 
-		owned[name] = epoch
+		if known.Gap != model.GapDataReplaced { // else dropReplaced could act on a task that predates the update
+			owned[name] = epoch
+		}
 		report := model.SlotReport{Name: name, State: model.SlotInvalidated}
 		if !s.Invalidated {
 			report.State = model.SlotUsable
@@ -182,8 +210,8 @@ func slotUpdate(
 	u.Slot = model.LogicalSlot{Name: name, Slot: s.Slot}
 	if last, had := owned[name]; known.Gap == model.GapLost && (had && last == hadCopy || s.Synced) {
 		u.Found = true
-	} else if known.Gap == model.GapLost && !had { // or its copies would pass for the original after a switchover
-		u.Slot.Gap = "the slot was lost and created again"
+	} else if !had && (known.Gap == model.GapLost || known.Gap == model.GapDataReplaced) {
+		u.Slot.Gap = model.GapRecreated // or it would be taken for the original after a switchover or restart
 	}
 
 	gap, certain := checkConsumer(known, s, local.End)
@@ -332,7 +360,8 @@ func (r *logicalSlots) stage(
 }
 
 // prepareStart installs the staged slots of a stopped standby. With a wal_level that PostgreSQL would refuse beside
-// logical slots, it removes the copies instead. A failure only leaves a slot unprotected.
+// logical slots, it removes the copies instead. Any instance loses the slots with model.GapDataReplaced. A failure
+// only leaves a slot unprotected, or to dropReplaced.
 func (r *logicalSlots) prepareStart(task *node.Task) {
 	var staged stagedSlots
 	r.state.locked(func(st *protocolState) {
@@ -341,6 +370,12 @@ func (r *logicalSlots) prepareStart(task *node.Task) {
 	})
 
 	var err error
+	for _, s := range task.Cluster.Status.Data.LogicalSlots {
+		if s.Gap == model.GapDataReplaced {
+			err = errors.Join(err, r.pg.RemoveSlot(s.Name))
+		}
+	}
+
 	switch l := &task.View.Leadership; {
 	case !task.Standby || l.Phase != model.Steady || l.Primary == r.self.Incarnation:
 	case !config.PermitsLogicalSlots(r.pg.Version.Major, task.Cluster.Spec.Parameters):

@@ -95,7 +95,7 @@ func (r *permanentSlots) apply(
 	names := slices.Sorted(maps.Keys(declared))
 	for _, name := range names {
 		// An empty slot in place of a lost one would let its consumer go on as if nothing were missing.
-		_, recorded := task.Cluster.LogicalSlot(name)
+		_, recorded := task.Cluster.Status.Data.LogicalSlot(name)
 		if _, exists := slots.Existing[name]; declared[name].Logical() && (!observed.Primary || recorded && !exists) {
 			kept = append(kept, name)
 			continue

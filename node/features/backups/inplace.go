@@ -33,9 +33,7 @@ func (h handlers) restore(w http.ResponseWriter, r *http.Request, request api.Re
 		if warning := LastWALWarning(state, pending.Origin, h.live); warning != "" {
 			plan.Summary += "; " + warning
 		}
-		for _, s := range c.Status.Data.LogicalSlots {
-			plan.Steps = append(plan.Steps, "logical slot "+s.Name+" may be lost; its consumer then fails until it starts over")
-		}
+		plan.Steps = append(plan.Steps, c.Status.Data.SlotLossSteps()...)
 	}
 	plan.Index = state.Index()
 	plan.Revision = c.Revision

@@ -19,7 +19,7 @@ func Routes(store server.Store) []server.Route {
 		},
 		Handler: func(w http.ResponseWriter, r *http.Request) error {
 			c, _ := store.State().Cluster(r.PathValue("name"))
-			slot, known := c.LogicalSlot(r.PathValue("slot"))
+			slot, known := c.Status.Data.LogicalSlot(r.PathValue("slot"))
 			if !known {
 				return model.Errorf(model.CodeNotFound, "cluster %.80s has no logical slot %.80s",
 					r.PathValue("name"), r.PathValue("slot"))

@@ -167,14 +167,14 @@ func planRollback(
 	return raftstore.SetRestore{Cluster: c.Name, Expect: c.Revision, Restore: pending}, api.UpgradePlan{
 		Summary: fmt.Sprintf("return to PostgreSQL %d and LOSE EVERY COMMIT since the upgrade at %s",
 			last.Version, last.Until.Format(time.RFC3339)),
-		Steps: []string{
+		Steps: append([]string{
 			"stop all instances",
 			fmt.Sprintf("keep the data of PostgreSQL %d in %s", c.Spec.Version,
 				model.ReplacedDirs(slices.Collect(state.Instances(c.Name)))),
 			"start from " + model.ReplacedDirs(kept(c, last)) + ", with the parameters and backups of that time",
 			"if the old primary's files were linked, promote a standby: unlogged tables are then empty, and slots that " +
 				"were not synchronized are gone; as after a failover, one standby is missing until it has been copied",
-		},
+		}, c.Status.Data.SlotLossSteps()...),
 	}, nil
 }
 
