@@ -41,7 +41,8 @@ func (c *Cluster) ExpiresAt() time.Time {
 // IsThin reports whether c is a thin clone whose only data may still share blocks with its source. That ends when it is
 // moved, restored in place or given a standby.
 func (c *Cluster) IsThin(instances []Instance) bool {
-	return c.Status.Data.Origin != nil && c.Status.Data.Origin.Clone.Thin && len(c.Status.Replaced) == 0 && len(instances) > 0 &&
+	origin := c.Status.Data.Origin
+	return origin != nil && origin.Clone.Thin && len(c.Status.Replaced) == 0 && len(instances) > 0 &&
 		!slices.ContainsFunc(instances, func(i Instance) bool { return i.Host != c.Status.Data.Origin.Host })
 }
 

@@ -13,7 +13,7 @@ import (
 // repository directories of both go by the base name, and the instances are told apart by their ordinals.
 const (
 	followerSuffix = ".follower" // no manifest can declare a name with a dot
-	// OrdinalRange is the size of each of the two ranges of ordinals; see Cluster.FirstOrdinal.
+	// OrdinalRange is the size of each of the two ranges of ordinals; see Data.FirstOrdinal.
 	OrdinalRange = 50
 )
 

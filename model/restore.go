@@ -17,7 +17,7 @@ const RestoreImpossible = "no retry can succeed"
 // PendingRestore is a request to replace the data of an existing cluster. It ends when all instances have stopped and
 // have been given other incarnations. The cluster is then initialized like a clone, or resumes if this is an undo.
 type PendingRestore struct {
-	// Origin is where the new data comes from. If it is nil, the last of Cluster.Replaced is reinstated.
+	// Origin is where the new data comes from. If it is nil, the last of Status.Replaced is reinstated.
 	Origin           *Origin `json:"origin,omitempty"`
 	OldPrimaryIsDead bool    `json:"oldPrimaryIsDead,omitempty"` // do not wait for unreachable hosts
 	Stopping         bool    `json:"stopping,omitempty"`         // false until the restore is known to be possible

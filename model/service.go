@@ -54,7 +54,8 @@ func (p Pooler) Enabled() bool { return p.Primary || p.Replica }
 // running. The choice does not depend on roles, so poolers stay where they are when the primary moves. They also stay,
 // and hold their clients, while a major upgrade has stopped instances.
 func (c *Cluster) PoolerNeighbors(instances []Instance) []Instance {
-	upgrading := c.Status.Upgrade.In(UpgradeStopping, UpgradeConverting, UpgradeAnalyzing, UpgradeFinishing, UpgradeRollingBack)
+	u := c.Status.Upgrade
+	upgrading := u.In(UpgradeStopping, UpgradeConverting, UpgradeAnalyzing, UpgradeFinishing, UpgradeRollingBack)
 	running := slices.DeleteFunc(slices.Clone(instances), func(i Instance) bool {
 		return i.Desired != DesiredRunning && (!upgrading || i.Desired != DesiredStopped)
 	})

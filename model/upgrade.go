@@ -37,7 +37,7 @@ type Upgrade struct {
 	From       int               `json:"from"`
 	To         int               `json:"to"`
 	Parameters map[string]string `json:"parameters,omitempty"` // for version To
-	Tuned      map[string]string `json:"tuned,omitempty"`      // see Cluster.Tuned
+	Tuned      map[string]string `json:"tuned,omitempty"`      // see Status.Tuned
 	Phase      UpgradePhase      `json:"phase"`
 	Revision   uint64            `json:"revision"` // store index of the last change, for compare-and-set
 
@@ -85,7 +85,8 @@ func (u *Upgrade) Exclusive() bool { return u.In(UpgradeStopping, UpgradeConvert
 
 // UpgradePending reports whether the declared version is higher than that of the data, Upgrade.From.
 func (c *Cluster) UpgradePending() bool {
-	return c.Status.Upgrade != nil && !c.Status.Upgrade.In(UpgradeConverting, UpgradeAnalyzing, UpgradeFinishing, UpgradeCompleted)
+	u := c.Status.Upgrade
+	return u != nil && !u.In(UpgradeConverting, UpgradeAnalyzing, UpgradeFinishing, UpgradeCompleted)
 }
 
 // Declared returns c with the version and parameters of its manifest.
@@ -117,7 +118,9 @@ func (c *Cluster) VersionOf(g Generation) int { return cmp.Or(g.Version, c.Spec.
 
 // WasDiscarded reports whether the directory of a replaced incarnation may be deleted.
 func (c *Cluster) WasDiscarded(incarnation Incarnation) bool {
-	return slices.ContainsFunc(c.Status.Replaced, func(g Generation) bool { return slices.Contains(g.Discarded, incarnation) })
+	return slices.ContainsFunc(c.Status.Replaced, func(g Generation) bool {
+		return slices.Contains(g.Discarded, incarnation)
+	})
 }
 
 // KeptByUpgrades returns the replaced instances that hold data of another major version and have not been discarded.

@@ -152,7 +152,8 @@ func (c *controller) waitsForWindow(state State, cluster *model.Cluster) bool {
 
 // startPending waives the window for one kind of work or, if only is empty, for all that is pending.
 func (n *Node) startPending(ctx context.Context, name string, only model.Work) error {
-	if c, _ := n.Store.State().Cluster(name); only != model.WorkRestart && c.UpgradePending() && c.Status.Upgrade.Active() {
+	c, _ := n.Store.State().Cluster(name)
+	if only != model.WorkRestart && c.UpgradePending() && c.Status.Upgrade.Active() {
 		if err := n.waiveWindow(ctx, name, model.WorkUpgrade); err != nil {
 			return err
 		}

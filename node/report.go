@@ -64,7 +64,8 @@ func (a *agent) buildReport(v ha.InstanceView, observed Observation, queued stri
 	}
 
 	report := ha.NewReport(v, observed, activity)
-	if op := a.op; op != nil && op.task.Action == ha.Initialize && op.task.Cluster.Status.Data.Origin != nil && observed.Detail == "" {
+	op := a.op
+	if op != nil && op.task.Action == ha.Initialize && op.task.Cluster.Status.Data.Origin != nil && observed.Detail == "" {
 		report.Detail = "the restore is running"
 	}
 	report.Details.Assignment = v.Self.Revision

@@ -90,7 +90,10 @@ func TestStoreRestoreLeavesNothingWaiting(t *testing.T) {
 	m := newTestFSM(t)
 	saved.index += 1000 // another Raft group, which was further along
 	saved.must(putCluster("shop"), startOperation("shop", model.OpRestore), startOperation("shop", model.OpBackup),
-		SetBackups{Cluster: "shop", Repository: model.FirstRepository, State: model.BackupState{Flushed: 900, FlushWanted: 901}})
+		SetBackups{Cluster: "shop", Repository: model.FirstRepository, State: model.BackupState{
+			Flushed:     900,
+			FlushWanted: 901,
+		}})
 	wantOperations(t, saved, "restore:pending backup:queued")
 	var file bytes.Buffer
 	must(t, writeSnapshot(&file, saved.state(), savedTables))

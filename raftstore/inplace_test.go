@@ -40,7 +40,8 @@ func TestReplaceDataAndUndo(t *testing.T) {
 		l, _ := m.state().Leadership("shop")
 		i, _ := m.state().Instance("shop-0")
 		if i.Incarnation != incarnation || i.Host != "h1" || l.Epoch != epoch || c.FirstEpoch() != firstEpoch ||
-			len(c.Status.Replaced) != replaced || c.Status.Restore != nil || c.Status.Port != 5433 || c.WasReplaced(incarnation) {
+			len(c.Status.Replaced) != replaced || c.Status.Restore != nil || c.Status.Port != 5433 ||
+			c.WasReplaced(incarnation) {
 			t.Fatalf("cluster %+v\nleadership %+v\ninstance %+v", c, l, i)
 		}
 	}

@@ -39,7 +39,9 @@ func (m *testFSM) migrate(phase model.MigrationPhase) CompleteCutover {
 	next.Phase = phase
 	next.Cutover.Epoch = m.epoch("shop")
 	m.must(SetMigration{Cluster: "shop", Migration: next})
-	return CompleteCutover{Cluster: "shop", Migration: *m.cluster("shop").Status.Migration, FollowerEpoch: m.epoch(follower)}
+	return CompleteCutover{
+		Cluster: "shop", Migration: *m.cluster("shop").Status.Migration, FollowerEpoch: m.epoch(follower),
+	}
 }
 
 func newOnlineUpgrade(t *testing.T) *testFSM { return newOnlineUpgradeOf(t, declare(16, "1MB")) }

@@ -75,7 +75,9 @@ func (s *State) IsPurged(cluster, systemID string, incarnation model.Incarnation
 
 	c, _ := s.Cluster(cluster)
 	l, _ := s.Leadership(cluster)
-	kept := slices.ContainsFunc(c.Status.Replaced, func(g model.Generation) bool { return g.Leadership.SystemID == systemID })
+	kept := slices.ContainsFunc(c.Status.Replaced, func(g model.Generation) bool {
+		return g.Leadership.SystemID == systemID
+	})
 	return marked(Purged{Incarnation: incarnation, Cluster: cluster}) ||
 		marked(Purged{SystemID: systemID, Cluster: cluster}) && l.SystemID != systemID && !kept
 }

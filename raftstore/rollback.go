@@ -3,7 +3,7 @@ package raftstore
 import "github.com/pgctl/pgctl/model"
 
 // RollBackParameters replaces a cluster's parameters after an instance has failed to start with them, and records why
-// in Cluster.Rollback. The next PutCluster clears that record.
+// in Status.Rollback. The next PutCluster clears that record.
 type RollBackParameters struct {
 	Cluster    string            `json:"cluster"`
 	Expect     uint64            `json:"expect"`     // revision

@@ -49,7 +49,8 @@ func (s *State) HasSourcePassword(c *model.Cluster, role string) bool {
 
 // sharesPasswords compares the system identifiers, which differ once the source has been upgraded or created again.
 func sharesPasswords(c, source *model.Cluster, own, other *model.Leadership) bool {
-	return c.Spec.Standby.Enabled() && c.Status.Data.Origin != nil && c.Status.Data.Origin.Passwords == source.Name && c.Team == source.Team &&
+	origin := c.Status.Data.Origin
+	return c.Spec.Standby.Enabled() && origin != nil && origin.Passwords == source.Name && c.Team == source.Team &&
 		(own == nil || own.SystemID == "" || other != nil && own.SystemID == other.SystemID)
 }
 

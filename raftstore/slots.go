@@ -10,7 +10,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// UpdateSlot adds to Cluster.LogicalSlots or removes from it, and keeps the cluster's revision. The empty fields of
+// UpdateSlot adds to Data.LogicalSlots or removes from it, and keeps the cluster's revision. The empty fields of
 // Slot leave those of an existing record as they are.
 type UpdateSlot struct {
 	Cluster string            `json:"cluster"`
@@ -54,7 +54,8 @@ func (c UpdateSlot) apply(t *tx) error {
 	slot.Gap = c.gapAfter(known.Gap)
 
 	next := *old
-	next.Status.Data.LogicalSlots = slices.DeleteFunc(slices.Clone(old.Status.Data.LogicalSlots), func(s model.LogicalSlot) bool {
+	records := slices.Clone(old.Status.Data.LogicalSlots)
+	next.Status.Data.LogicalSlots = slices.DeleteFunc(records, func(s model.LogicalSlot) bool {
 		return s.Name == slot.Name
 	})
 	switch {
@@ -64,7 +65,9 @@ func (c UpdateSlot) apply(t *tx) error {
 		return model.Errorf(model.CodeRefused, "pgctl protects at most %d logical slots", model.MaxLogicalSlots)
 	case !c.Forget:
 		next.Status.Data.LogicalSlots = append(next.Status.Data.LogicalSlots, slot)
-		slices.SortFunc(next.Status.Data.LogicalSlots, func(a, b model.LogicalSlot) int { return strings.Compare(a.Name, b.Name) })
+		slices.SortFunc(next.Status.Data.LogicalSlots, func(a, b model.LogicalSlot) int {
+			return strings.Compare(a.Name, b.Name)
+		})
 	case len(next.Status.Data.LogicalSlots) == 0:
 		next.Status.Data.LogicalSlots = nil
 	}

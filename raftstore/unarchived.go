@@ -9,7 +9,7 @@ import (
 // maxUnarchivedPerHost bounds what one host can add to a cluster's row.
 const maxUnarchivedPerHost = 16
 
-// SetUnarchived replaces the entries of Cluster.Unarchived for one instance name on one host. Like [SetBackups], it
+// SetUnarchived replaces the entries of Data.Unarchived for one instance name on one host. Like [SetBackups], it
 // keeps the cluster's revision.
 type SetUnarchived struct {
 	Cluster  string                `json:"cluster"`
@@ -43,7 +43,8 @@ func (c SetUnarchived) apply(t *tx) error {
 	}
 
 	next := *old
-	next.Status.Data.Unarchived = slices.DeleteFunc(slices.Clone(old.Status.Data.Unarchived), func(w model.UnarchivedWAL) bool {
+	entries := slices.Clone(old.Status.Data.Unarchived)
+	next.Status.Data.Unarchived = slices.DeleteFunc(entries, func(w model.UnarchivedWAL) bool {
 		return w.Host == c.Host && w.Instance == c.Instance
 	})
 
@@ -72,7 +73,8 @@ func (t *tx) forgetUnarchived(host string, discard bool) error {
 			continue
 		}
 		if !discard {
-			return model.Errorf(model.CodeRefused, "this would discard WAL that is not archived: %s", c.Status.Data.Unarchived[at]).
+			return model.Errorf(model.CodeRefused, "this would discard WAL that is not archived: %s",
+				c.Status.Data.Unarchived[at]).
 				WithHint("run the daemon on %s until pgctl status %s no longer shows it, or use --discard-wal", host, c.Name)
 		}
 

@@ -82,7 +82,7 @@ func (c RemoveVirtualIPPool) apply(t *tx) error {
 	return nil
 }
 
-// SetVirtualIPs replaces Cluster.VirtualIPs and Cluster.VirtualIPError. It does not change the cluster's revision,
+// SetVirtualIPs replaces Status.VirtualIPs and Status.VirtualIPError. It does not change the cluster's revision,
 // which belongs to the spec.
 type SetVirtualIPs struct {
 	Cluster string            `json:"cluster"`

@@ -10,7 +10,7 @@ import (
 // maxVolumeError is the length in bytes to which ReportVolumes.Error is limited.
 const maxVolumeError = 2000
 
-// ReportVolumes updates Cluster.Volumes with what a host has observed of one instance. It does not change the
+// ReportVolumes updates Status.Volumes with what a host has observed of one instance. It does not change the
 // cluster's revision.
 type ReportVolumes struct {
 	Instance string `json:"instance"`

@@ -172,7 +172,8 @@ func cutOver(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 
-	isLogical := detail.Cluster.Status.Migration != nil || slices.ContainsFunc([]string{"reverse", "back", "checksums"}, s.IsSet)
+	isLogical := detail.Cluster.Status.Migration != nil ||
+		slices.ContainsFunc([]string{"reverse", "back", "checksums"}, s.IsSet)
 	switch {
 	case !isLogical:
 		return s.promoteStandby(ctx, args[0])

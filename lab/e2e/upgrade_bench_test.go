@@ -66,7 +66,8 @@ func BenchmarkMajorUpgrade(b *testing.B) {
 
 func primarySocket(b *testing.B, cluster string) (dir, port string) {
 	_, host := primaryOf(b, cluster)
-	return testbed.dir + "/" + host + "/run", strconv.Itoa(getJSON[api.ClusterDetail](b, "show", cluster).Cluster.Status.Port)
+	detail := getJSON[api.ClusterDetail](b, "show", cluster)
+	return testbed.dir + "/" + host + "/run", strconv.Itoa(detail.Cluster.Status.Port)
 }
 
 // timeBareUpgrade copies the primary of a cluster and starts the copy. It returns how long an administrator's upgrade

@@ -14,7 +14,7 @@ import (
 
 // source holds what reflection does not see. Types are named as in model.Cluster.
 type source struct {
-	comments  map[string]string   // by type, and by type and field as in model.Cluster.Port
+	comments  map[string]string   // by type, and by type and field as in model.Status.Port
 	constants map[string][]string // the string constants of each type
 }
 

@@ -209,7 +209,9 @@ func (l tenants) restorePoint(name string) string {
 
 // psql runs statements as a superuser, the way docs/operations.md describes for root.
 func (l tenants) psql(name string, statements ...string) (string, error) {
-	args := []string{"psql", "-XqAt", "-v", "ON_ERROR_STOP=1", "-h", "/run/pgctl", "-p", fmt.Sprint(l.cluster(name).Status.Port)}
+	args := []string{
+		"psql", "-XqAt", "-v", "ON_ERROR_STOP=1", "-h", "/run/pgctl", "-p", fmt.Sprint(l.cluster(name).Status.Port),
+	}
 	for _, s := range statements {
 		args = append(args, "-c", s)
 	}

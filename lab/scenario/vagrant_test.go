@@ -252,7 +252,8 @@ func (m machines) checkNFS() {
 
 	// With a target, a clone cannot be a copy of the running primary.
 	end := strings.TrimSpace(m.shell(m.primary("shop"), fmt.Sprintf(
-		"psql -XqAt -h /run/pgctl -p %d -U pgctl postgres -c 'select pg_current_wal_lsn()'", m.detail("shop").Cluster.Status.Port)))
+		"psql -XqAt -h /run/pgctl -p %d -U pgctl postgres -c 'select pg_current_wal_lsn()'",
+		m.detail("shop").Cluster.Status.Port)))
 	m.apply(strings.Replace(manifest("copy"), "numberOfInstances: 3",
 		"numberOfInstances: 1\n  clone: {cluster: shop, lsn: "+end+"}", 1))
 	if missing, err := l.MissingAt(m.Context(), m.dsn("copy")); err != nil || len(missing) > 0 {

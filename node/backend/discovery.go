@@ -142,7 +142,9 @@ func (h *handlers) findEndpoints(state *raftstore.State, c *model.Cluster, targe
 			continue
 		}
 
-		e := api.Endpoint{Instance: i.Name, Host: i.Host, DataCenter: host.DataCenter, Address: host.Address, Port: c.Status.Port}
+		e := api.Endpoint{
+			Instance: i.Name, Host: i.Host, DataCenter: host.DataCenter, Address: host.Address, Port: c.Status.Port,
+		}
 		status, reported := live[i.Incarnation]
 		if i.Incarnation != leadership.Primary || leadership.Phase == model.Following {
 			e.LagBytes = status.LagBytes

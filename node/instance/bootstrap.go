@@ -70,7 +70,8 @@ func (s *bootstrapSteps) restore(ctx context.Context, cluster model.Cluster) err
 	}
 
 	if latest.Reached != "" && cluster.Status.Data.Origin.Live {
-		s.eventf(model.SeverityInfo, "backup.restored", "copied %s up to %s", cluster.Status.Data.Origin.Clone.Cluster, latest.Reached)
+		s.eventf(model.SeverityInfo, "backup.restored", "copied %s up to %s",
+			cluster.Status.Data.Origin.Clone.Cluster, latest.Reached)
 	} else if latest.Reached != "" {
 		s.eventf(model.SeverityInfo, "backup.restored", "restored backup %s of %s up to %s",
 			latest.Backup, cluster.Status.Data.Origin.Clone.Cluster, latest.Reached)

@@ -58,8 +58,9 @@ func (r *logicalSlots) Reconcile(ctx context.Context, task node.Task) error {
 	observed := &task.View.Postgres
 	before := r.state.snapshot()
 	isPrimary := l.Primary == r.self.Incarnation
-	concerned := len(task.Cluster.Status.Data.LogicalSlots)+len(before.runtime.LogicalSlots) > 0 || before.runtime.SyncSlots ||
-		before.settings.slots != nil || isPrimary && r.mayHaveSlots(task.Cluster.Spec.Parameters)
+	concerned := len(task.Cluster.Status.Data.LogicalSlots)+len(before.runtime.LogicalSlots) > 0 ||
+		before.runtime.SyncSlots || before.settings.slots != nil ||
+		isPrimary && r.mayHaveSlots(task.Cluster.Spec.Parameters)
 	if !concerned || l.Phase != model.Steady || observed.Primary != isPrimary || isPrimary && !observed.Open {
 		return nil
 	}

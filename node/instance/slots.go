@@ -62,7 +62,8 @@ func (m *slotManager) releaseUpstreamSlot(ctx context.Context, task node.Task) e
 	}
 
 	// An error is expected here: usually the upstream is simply down.
-	if freed, _ := m.pg.FreeSlot(ctx, m.pg.Upstream(observed.UpstreamAddress, task.Cluster.Status.Port, "pgctl-probe")); freed {
+	probe := m.pg.Upstream(observed.UpstreamAddress, task.Cluster.Status.Port, "pgctl-probe")
+	if freed, _ := m.pg.FreeSlot(ctx, probe); freed {
 		m.log.Info("terminated a stale WAL sender that held this standby's slot", "upstream", observed.UpstreamAddress)
 	}
 	return nil

@@ -229,7 +229,9 @@ func changedPorts(old model.Reservation, c *model.Cluster) (changes []string) {
 func changedVirtualIPs(old []model.VirtualIP, c *model.Cluster) (changes []string, pending bool) {
 	for _, ip := range old {
 		has := func(same func(model.VirtualIP) bool) int {
-			return slices.IndexFunc(c.Status.VirtualIPs, func(v model.VirtualIP) bool { return v.Service == ip.Service && same(v) })
+			return slices.IndexFunc(c.Status.VirtualIPs, func(v model.VirtualIP) bool {
+				return v.Service == ip.Service && same(v)
+			})
 		}
 		if has(func(v model.VirtualIP) bool { return v.Address == ip.Address }) >= 0 {
 			continue

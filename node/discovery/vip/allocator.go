@@ -84,7 +84,8 @@ func (a *Allocator) Assignment() service.Controller {
 		Keys: func(state *raftstore.State) service.Keys {
 			keys := service.Keys{}
 			for c := range state.Clusters() {
-				if slices.ContainsFunc(c.Status.VirtualIPs, func(ip model.VirtualIP) bool { return ip.Service != model.ServicePrimary }) {
+				isSecondary := func(ip model.VirtualIP) bool { return ip.Service != model.ServicePrimary }
+				if slices.ContainsFunc(c.Status.VirtualIPs, isSecondary) {
 					keys[service.Key{Cluster: c.Name}] = 0 // heartbeats decide, so it polls
 				}
 			}

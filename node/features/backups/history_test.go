@@ -43,7 +43,8 @@ func newHistory(t *testing.T) *raftstore.Store {
 	e.Ended = e.Archived.Time
 	e.EndedBy = model.EndedByUpgrade
 	commit(t, store, raftstore.PutCluster{Cluster: shop}, initialized("shop"),
-		raftstore.SetBackups{Cluster: "shop", Repository: model.FirstRepository, State: state(10)}, raftstore.AddSeries{Entry: e})
+		raftstore.SetBackups{Cluster: "shop", Repository: model.FirstRepository, State: state(10)},
+		raftstore.AddSeries{Entry: e})
 	for _, team := range []string{"a", "b"} {
 		hash := sha256.Sum256([]byte(team))
 		commit(t, store, raftstore.CreateToken{Token: model.Token{
@@ -117,7 +118,8 @@ func TestHistoryOfPurgedClusterStaysInItsTeam(t *testing.T) {
 	wanted := cloneOf(model.Clone{Cluster: "shop"})
 	wanted.Team = "a"
 	wanted.Spec.Version = 17
-	if _, err := backups.Prepare(store.State(), model.Caller{}, nil, wanted); err != nil || wanted.Status.Data.Origin.Team != "a" {
+	_, err := backups.Prepare(store.State(), model.Caller{}, nil, wanted)
+	if err != nil || wanted.Status.Data.Origin.Team != "a" {
 		t.Errorf("a clone in team a by a caller without a team: %+v, %v", wanted.Status.Data.Origin, err)
 	}
 	askAs(t, store, "a", "POST", "/clusters/shop/prune-backups", `{"dryRun":true}`, oldBackup)

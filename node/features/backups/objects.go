@@ -64,7 +64,8 @@ func planObject(
 		err = model.Invalid("table", "must be the name of a table, as in SQL")
 	case request.Table == "" && (request.Database == "template0" || request.Database == "template1"):
 		err = model.Invalid("database", "%s is built in", request.Database)
-	case !isRunning(c) || c.Spec.Standby.Enabled() || c.IsSubscriber() || c.Status.Upgrade.Exclusive() || isRestoring(state, c):
+	case !isRunning(c) || c.Spec.Standby.Enabled() || c.IsSubscriber() || c.Status.Upgrade.Exclusive() ||
+		isRestoring(state, c):
 		err = model.Errorf(model.CodeRefused, "cluster %s does not accept writes", c.Name).
 			WithHint("see pgctl status %s, or restore a copy with --as", c.Name)
 	}

@@ -218,7 +218,8 @@ func noRepositoryError(cluster string) *model.Error {
 func restoringFrom(state *raftstore.State, source string) (clones []model.Cluster) {
 	for c := range state.Clusters() {
 		pending := c.Name == source && c.Status.Restore != nil && c.Status.Restore.Origin != nil
-		if pending || c.Status.Data.Origin != nil && !c.Status.Data.Origin.Live && c.Status.Data.Origin.Clone.Cluster == source && isRestoring(state, &c) {
+		origin := c.Status.Data.Origin
+		if pending || origin != nil && !origin.Live && origin.Clone.Cluster == source && isRestoring(state, &c) {
 			clones = append(clones, c)
 		}
 	}

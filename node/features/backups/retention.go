@@ -150,7 +150,8 @@ func laterBackups(history []model.SeriesEntry, e model.SeriesEntry) (ids []strin
 // checkUnused returns an error if something that is running may need the files of the earlier series e.
 func checkUnused(state *raftstore.State, e model.SeriesEntry) error {
 	for c := range state.Clusters() {
-		follows := c.Spec.Standby.Cluster == e.Cluster && c.Status.Data.Origin != nil && cmp.Or(c.Status.Data.Origin.Clone.UID, e.UID) == e.UID
+		origin := c.Status.Data.Origin
+		follows := c.Spec.Standby.Cluster == e.Cluster && origin != nil && cmp.Or(origin.Clone.UID, e.UID) == e.UID
 		switch {
 		case follows:
 			return model.Errorf(model.CodeRefused, "the standby cluster %s follows earlier backups of %s", c.Name, e.Cluster).

@@ -61,7 +61,8 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 		accessChanged = info.ModTime().UnixNano()
 	}
 	w.named = w.namedAsDamaged()
-	inputs := service.Version(backupIDs(series.Backups), accessChanged, failing, len(w.cluster.Status.Data.Unarchived), w.named)
+	inputs := service.Version(backupIDs(series.Backups), accessChanged, failing,
+		len(w.cluster.Status.Data.Unarchived), w.named)
 	full := len(series.Backups) > 0 && (inputs != w.inputs || clock.SinceBoot() >= w.fullDue)
 	due := len(series.Backups) > 0 && clock.SinceBoot() >= w.shortDue
 	if !full && !due && !w.awaits(w.written) {
@@ -104,7 +105,9 @@ func (w *watcher) namedAsDamaged() []string {
 	state := w.Store.State()
 	names := backup.DamagedFiles(w.repository.State.Last[model.OpDrill].Error)
 	for _, op := range state.ActiveOperations() {
-		if c, _ := state.Cluster(op.Cluster); op.Wait != nil && c.Status.Data.Origin != nil && c.Status.Data.Origin.Clone.Cluster == w.cluster.Name {
+		c, _ := state.Cluster(op.Cluster)
+		origin := c.Status.Data.Origin
+		if op.Wait != nil && origin != nil && origin.Clone.Cluster == w.cluster.Name {
 			names = append(names, backup.DamagedFiles(op.Wait.Message)...)
 		}
 	}

@@ -21,7 +21,8 @@ func prepareWorkers(p *feature.Plan) (warnings []string, err error) {
 	if current == nil && wanted.Spec.Clone.Cluster != "" {
 		source = &model.ClusterSpec{}
 		c, known := p.State.Cluster(wanted.Spec.Clone.Cluster)
-		if o := wanted.Status.Data.Origin; known && !o.External && (o.Live || o.Team == c.Team) { // the name may have changed hands
+		o := wanted.Status.Data.Origin
+		if known && !o.External && (o.Live || o.Team == c.Team) { // the name may have changed hands
 			source = &c.Spec
 		}
 	}

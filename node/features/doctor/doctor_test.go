@@ -97,7 +97,8 @@ func TestReview(t *testing.T) {
 		{func(_ *view, c *cluster) { c.Spec.Backup.VerifySchedule = "" }, "cluster-backups"},
 		{func(_ *view, c *cluster) { c.Status.Data.Backups = nil }, "cluster-backups"},
 		{func(_ *view, c *cluster) {
-			c.Status.Data.Backups[model.FirstRepository] = c.Status.Data.Backups[model.FirstRepository].WithLast(model.OpDrill, failed)
+			states := c.Status.Data.Backups
+			states[model.FirstRepository] = states[model.FirstRepository].WithLast(model.OpDrill, failed)
 		}, "cluster-backups"},
 		{func(v *view, _ *cluster) { v.now = v.now.Add(maxDrillAge + time.Hour) }, "cluster-backups"},
 		{func(_ *view, c *cluster) {

@@ -330,7 +330,8 @@ func (t *task) commit(ctx context.Context, m model.Migration, more ...raftstore.
 // report stores a status unless the store has it.
 func (t *task) report(ctx context.Context, status model.MigrationStatus) error {
 	c, _ := t.Store.State().Cluster(t.cluster.Name)
-	if c.Status.Migration == nil || c.Status.Migration.Revision != t.migration.Revision || c.Status.Migration.Status == status {
+	stored := c.Status.Migration
+	if stored == nil || stored.Revision != t.migration.Revision || stored.Status == status {
 		return nil
 	}
 	m := model.Migration{Revision: t.migration.Revision, Status: status}

@@ -121,7 +121,8 @@ func (a *Agent) run(ctx context.Context, key service.Key) (again time.Duration, 
 func (a *Agent) report(ctx context.Context, c *model.Cluster, u upgrade.Update) {
 	state := a.Store.State()
 	op := state.LastOperation(c.Name, model.OpUpgrade)
-	if now, _ := state.Cluster(c.Name); !now.Status.Upgrade.In(model.UpgradeRehearsing) || now.Status.Upgrade.Step != c.Status.Upgrade.Step {
+	now, _ := state.Cluster(c.Name)
+	if !now.Status.Upgrade.In(model.UpgradeRehearsing) || now.Status.Upgrade.Step != c.Status.Upgrade.Step {
 		return
 	}
 
@@ -244,7 +245,8 @@ func (a *Agent) ServeProbe(ctx context.Context, _ string, r ProbeRequest) (p Pro
 	c, _ := state.Cluster(i.Cluster)
 	// A standby's position does not depend on what its host knows.
 	stopping := c.Status.Upgrade.In(model.UpgradePreparing, model.UpgradeStopping) && c.Status.Upgrade.Instance != i.Name
-	if i.Host != a.Host || i.Incarnation != r.Incarnation || c.Status.Upgrade == nil || c.Status.Upgrade.Step != r.Step && !stopping {
+	if i.Host != a.Host || i.Incarnation != r.Incarnation || c.Status.Upgrade == nil ||
+		c.Status.Upgrade.Step != r.Step && !stopping {
 		return p, model.Errorf(model.CodeUnavailable, "%s does not know of this step of the upgrade", a.Host)
 	}
 

@@ -149,7 +149,8 @@ func (w *world) step() {
 		w.failover()
 	case 4:
 		v := w.view()
-		if m := decide(v); m.next.Phase != v.cluster.Status.Upgrade.Phase || m.next.Instance != v.cluster.Status.Upgrade.Instance ||
+		m := decide(v)
+		if m.next.Phase != v.cluster.Status.Upgrade.Phase || m.next.Instance != v.cluster.Status.Upgrade.Instance ||
 			m.next.Epoch != v.cluster.Status.Upgrade.Epoch {
 			w.pending = append(w.pending, commands(v, m, w.newIncarnation))
 		}

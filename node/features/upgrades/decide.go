@@ -94,7 +94,8 @@ func decide(v *view) move {
 	if m.release {
 		return m
 	}
-	if v.cluster.Deleted != nil || v.cluster.Status.Restore != nil || v.leadership.Phase == model.Unknown && !m.next.Exclusive() {
+	if v.cluster.Deleted != nil || v.cluster.Status.Restore != nil ||
+		v.leadership.Phase == model.Unknown && !m.next.Exclusive() {
 		return m
 	}
 
@@ -396,7 +397,8 @@ func (v *view) canTakeOver(i member) bool {
 
 // reaches reports whether the host of any of the incarnations that were last replaced is alive.
 func (v *view) reaches(incarnations []model.Incarnation) bool {
-	return slices.ContainsFunc(v.cluster.Status.Replaced[len(v.cluster.Status.Replaced)-1].Instances, func(old model.Instance) bool {
+	replaced := v.cluster.Status.Replaced
+	return slices.ContainsFunc(replaced[len(replaced)-1].Instances, func(old model.Instance) bool {
 		i := v.member(old.Name)
 		return slices.Contains(incarnations, old.Incarnation) && i != nil && i.status.Age <= lostAfter
 	})

@@ -142,7 +142,8 @@ func planRetry(c *model.Cluster, acceptLosses bool) (raftstore.Command, api.Upgr
 func planRollback(
 	state *raftstore.State, c *model.Cluster, oldPrimaryIsDead bool,
 ) (raftstore.Command, api.UpgradePlan, error) {
-	if l, _ := state.Leadership(c.Name); c.Status.Upgrade.Exclusive() && !l.Serving || c.Status.Upgrade.In(model.UpgradeStopping) {
+	l, _ := state.Leadership(c.Name)
+	if c.Status.Upgrade.Exclusive() && !l.Serving || c.Status.Upgrade.In(model.UpgradeStopping) {
 		u := *c.Status.Upgrade
 		u.Phase = model.UpgradeRollingBack
 		u.Error = "an operator rolled it back"
