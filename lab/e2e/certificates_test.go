@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/writer"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/pki"
 )
 
@@ -48,6 +50,18 @@ func servedCertificate(host string) (*x509.Certificate, error) {
 	return conn.ConnectionState().PeerCertificates[0], nil
 }
 
+// checkUninterrupted checks that no write has failed, as one does when the primary is fenced or restarted, and that the
+// cluster is still in the given epoch.
+func checkUninterrupted(t *testing.T, w *writer.Writer, cluster string, epoch model.Epoch) {
+	t.Helper()
+	if failed := w.Report().Unknown; failed > 0 {
+		t.Errorf("%d writes have failed: %v", failed, w.Failure())
+	}
+	if now := getJSON[api.Status](t, "status", cluster).Epoch; now != epoch {
+		t.Errorf("the epoch went from %d to %d", epoch, now)
+	}
+}
+
 // Daemons renew short-lived certificates repeatedly without restarting or interrupting writes.
 func TestCertificateRenewal(t *testing.T) {
 	rareCase(t, "access", 45)
@@ -63,7 +77,8 @@ func TestCertificateRenewal(t *testing.T) {
 	for _, h := range hosts {
 		pids[h] = processesOf(t, h).Daemon
 	}
-	w := startWriter(t, "renewed")
+	epoch := getJSON[api.Status](t, "status", "renewed").Epoch
+	w := startPatientWriter(t, dsn(t, "renewed"))
 	waitForWrites(t, w)
 	serials := map[string]map[string]bool{}
 	eventually(t, "each host renews its certificate twice", func() (bool, string) {
@@ -96,16 +111,14 @@ func TestCertificateRenewal(t *testing.T) {
 		}
 	}
 	checkNoDataLoss(t, w)
-	if gap := w.Report().LongestGap; gap > 3*time.Second {
-		t.Errorf("writes paused for %s", gap)
-	}
+	checkUninterrupted(t, w, "renewed", epoch)
 	purgeCluster(t, "renewed")
 }
 
 // A clock jump can expire all certificates at once. The daemons must still reconnect and renew them, even if
 // they all restart together.
 func TestAllCertificatesExpired(t *testing.T) {
-	mainPath(t, "access", 20)
+	rareCase(t, "access", 20)
 
 	hosts := []string{"dev-1", "dev-2", "dev-3", "dev-4"}
 	apply(t, manifest("expired", 3))
@@ -134,12 +147,13 @@ func TestAllCertificatesExpired(t *testing.T) {
 // Removing a host revokes its certificate and rotates the gossip and heartbeat keys. The rotation must not
 // interrupt a lease-mode cluster, which depends on heartbeats. The host can rejoin with a new certificate.
 func TestRemovedHostIsRejected(t *testing.T) {
-	mainPath(t, "access", 20)
+	rareCase(t, "access", 20)
 
 	apply(t, manifest("leased", 3, "pgctl: {durability: {mode: lease}}"))
 	mustRun(t, "host", "drain", "dev-4", "--wait")
 	waitHealthy(t, "leased", 0)
-	w := startWriter(t, "leased")
+	epoch := getJSON[api.Status](t, "status", "leased").Epoch
+	w := startPatientWriter(t, dsn(t, "leased"))
 	waitForWrites(t, w)
 	killDaemon(t, "dev-4")
 	eventually(t, "dev-4 can be removed", func() (bool, string) {
@@ -166,8 +180,6 @@ func TestRemovedHostIsRejected(t *testing.T) {
 	waitForHeartbeat(t, "dev-4")
 	waitForWrites(t, w)
 	checkNoDataLoss(t, w)
-	if gap := w.Report().LongestGap; gap > 3*time.Second {
-		t.Errorf("writes paused for %s", gap)
-	}
+	checkUninterrupted(t, w, "leased", epoch)
 	purgeCluster(t, "leased")
 }

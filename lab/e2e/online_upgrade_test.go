@@ -143,13 +143,7 @@ func TestOnlineUpgrade(t *testing.T) {
 
 	u := newOnlineUpgrade(t, 15, 2, ", backup: {repository: "+archiveDir(t)+", schedule: "+distantSchedule+"}")
 	checkNoDataLoss(t, u.w)
-	var err error // this writer waits however long a loaded machine pauses
-	u.w, err = writer.Start(t.Context(), writer.Config{
-		DSN: pooledDSN(t, u.name, "pgx"), Connections: 4, Interval: 10 * time.Millisecond, WriteTimeout: waitTimeout,
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	u.w = startPatientWriter(t, pooledDSN(t, u.name, "pgx"))
 	u.begin()
 	awaitReady(t, u.name)
 	wantOutput(t, mustRun(t, "psql", u.follower, "--", "-Atc", countNumbers, "-c", majorVersion), "100 up to 100\n18")

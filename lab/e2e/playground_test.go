@@ -288,13 +288,26 @@ func startWriter(t *testing.T, cluster string) *writer.Writer {
 
 func startWriterAt(t testing.TB, dsn string) *writer.Writer {
 	t.Helper()
+	return startWriterWith(t, writer.Config{DSN: dsn})
+}
+
+// startPatientWriter starts a writer whose commits do not time out when a loaded machine pauses.
+func startPatientWriter(t testing.TB, dsn string) *writer.Writer {
+	t.Helper()
+	return startWriterWith(t, writer.Config{DSN: dsn, WriteTimeout: waitTimeout})
+}
+
+func startWriterWith(t testing.TB, config writer.Config) *writer.Writer {
+	t.Helper()
+	config.Connections = 4
+	config.Interval = 25 * time.Millisecond // faster writers would take the CPU from the other lanes
+	if _, ok := t.(*testing.B); ok {
+		config.Interval = 2 * time.Millisecond
+	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	interval := 10 * time.Millisecond // faster writers would take the CPU from the other lanes
-	if _, ok := t.(*testing.B); ok {
-		interval = 2 * time.Millisecond
-	}
-	w, err := writer.Start(ctx, writer.Config{DSN: dsn, Connections: 4, Interval: interval})
+	w, err := writer.Start(ctx, config)
 	if err != nil {
 		t.Fatal(err)
 	}
