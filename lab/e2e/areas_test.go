@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/pgctl/pgctl/internal/testscope"
 )
 
 const (
@@ -36,9 +38,7 @@ type testOption int
 const ownPlayground testOption = iota
 
 func setUp(t *testing.T, options []testOption) {
-	if testing.Short() {
-		t.Skip("starts servers")
-	}
+	testscope.NeedsServer(t)
 	if !slices.Contains(options, ownPlayground) {
 		mustStartPlayground(t)
 	}

@@ -202,7 +202,7 @@ func (s *backupStory) checkAbandonedDrills(repository string) {
 
 // While the backup work of one cluster hangs, another one on that host is backed up and a third fails over.
 func TestHangingBackupAffectsNoOtherCluster(t *testing.T) {
-	mainPath(t, "backup", 20)
+	rareCase(t, "backup", 20)
 
 	checkOthersAreUnaffected(t, func(stuck *backupStory, repository string) {
 		block(t, filepath.Join(repository, "stuck/*/catalog/*"))
@@ -213,7 +213,7 @@ func TestHangingBackupAffectsNoOtherCluster(t *testing.T) {
 
 // The same holds if it panics. The panic is compiled in with an overlay, so that the daemon needs no hook.
 func TestPanickingBackupAffectsNoOtherCluster(t *testing.T) {
-	rareCase(t, "backup", 60)
+	mainPath(t, "backup", 60)
 
 	const reconcile = "func (a *Agent) work(ctx context.Context, key service.Key) (time.Duration, error) {"
 	const mutation = `if a.Store.State().LastOperation(key.Cluster, model.OpDrill).Active() { panic("injected") }`
@@ -229,7 +229,8 @@ func TestPanickingBackupAffectsNoOtherCluster(t *testing.T) {
 	); err != nil {
 		t.Fatal(err)
 	}
-	build := exec.Command("go", "build", "-overlay", dir+"/overlay", "-o", dir+"/pgctl", "../../cmd/pgctl")
+	build := exec.Command("go", "build", "-ldflags=-s -w", "-overlay", dir+"/overlay", "-o", dir+"/pgctl",
+		"../../cmd/pgctl")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}

@@ -21,10 +21,20 @@ import (
 func TestPointInTimeRestore(t *testing.T) {
 	mainPath(t, "backup", 70)
 
+	s := newBackupStory(t, "pitr", "15", "repository: "+archiveDir(t))
+	s.writeThroughFailovers()
+	s.checkRestores()
+	mustRun(t, "backup", "verify", s.name, "--wait")
+	purgeCluster(t, s.name)
+}
+
+// A target outside the recovery window is refused, and a drill finds a gap in the archive.
+func TestRestoreRefusalsAndFailedDrill(t *testing.T) {
+	rareCase(t, "backup", 50)
+
 	repository := archiveDir(t)
 	s := newBackupStory(t, "pitr", "15", "repository: "+repository)
 	s.writeThroughFailovers()
-	s.checkRestores()
 	s.checkRefusals()
 	s.checkDrillFindsDamage(repository)
 	purgeCluster(t, s.name)
@@ -344,7 +354,7 @@ func requireAgeAndZstd(t *testing.T) {
 
 // The documented recipe must restore an encrypted repository across a timeline switch with tar, zstd and age alone.
 func TestRestoreWithoutPgctl(t *testing.T) {
-	mainPath(t, "backup", 20)
+	rareCase(t, "backup", 20)
 
 	requireAgeAndZstd(t)
 	dir := archiveDir(t)

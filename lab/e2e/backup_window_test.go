@@ -69,7 +69,7 @@ func setMode(t *testing.T, dir string, mode os.FileMode) {
 
 // WAL that waits for the archive is lost, as it is with a primary's host. Nobody may call that period restorable.
 func TestBackupFollowsGap(t *testing.T) {
-	mainPath(t, "backup", 20)
+	rareCase(t, "backup", 20)
 
 	s, repository := newWindowStory(t, "ledger", 1)
 	before := s.commitUpTo(10)

@@ -16,7 +16,7 @@ import (
 // A standby whose required WAL has been removed is reinitialized automatically. Its old data is kept, and an
 // event gives the reason.
 func TestStaleStandbyIsReinitialized(t *testing.T) {
-	mainPath(t, "ha", 20)
+	rareCase(t, "ha", 20)
 
 	w, offline := createStaleStandby(t, "belated")
 	waitForEvent(t, "belated", offline.Name,
@@ -38,7 +38,7 @@ func TestStaleStandbyIsReinitialized(t *testing.T) {
 
 // With an archive, a stale standby restores the missing WAL and keeps its data directory.
 func TestStandbyCatchesUpFromArchive(t *testing.T) {
-	mainPath(t, "ha", 20)
+	rareCase(t, "ha", 20)
 
 	w, offline := createStaleStandby(t, "archived", "pgctl: {backup: {repository: "+archiveDir(t)+"}}")
 	waitHealthy(t, "archived", 1)

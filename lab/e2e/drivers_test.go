@@ -35,7 +35,7 @@ func TestDrivers(t *testing.T) {
 	for _, driver := range api.Drivers {
 		t.Run(string(driver), func(sub *testing.T) {
 			if !programs.Installed(driver) {
-				sub.Skip("not installed; see scripts/install-drivers")
+				sub.Skip("not installed; see scripts/install-test-deps")
 			}
 			out, err := testbed.command("dsn", "drivers", "--driver", string(driver), "--sslrootcert", ca).Output()
 			if err != nil {

@@ -37,7 +37,7 @@ func (s *backupStory) restoreAs(name string, args ...string) (string, error) {
 
 // No commit follows either target: one precedes DROP DATABASE, and the other the stop of the cluster.
 func TestRestoreToQuietTime(t *testing.T) {
-	mainPath(t, "backup", 20)
+	rareCase(t, "backup", 20)
 
 	s := newQuietStory(t, "quiet", "15", archiveDir(t))
 	s.addDatabase("books")

@@ -33,7 +33,7 @@ func TestDemo(t *testing.T) {
 
 // A postmaster crash causes a failover. A second crash within ten minutes causes a restart in place.
 func TestPostmasterCrash(t *testing.T) {
-	mainPath(t, "ha", 20)
+	rareCase(t, "ha", 20)
 
 	apply(t, manifest("crash", 3))
 	waitHealthy(t, "crash", 2)
@@ -129,7 +129,7 @@ func TestStaleStandbyIsNotPromoted(t *testing.T) {
 
 // An asynchronous cluster fails over after the primary's lease expires.
 func TestLeaseModeFailover(t *testing.T) {
-	mainPath(t, "ha", 20)
+	rareCase(t, "ha", 20)
 
 	apply(t, manifest("async", 2, "pgctl: {durability: {mode: lease}}"))
 	waitHealthy(t, "async", 0)

@@ -104,7 +104,7 @@ func TestRestoreInPlace(t *testing.T) {
 
 // A cluster without a repository is cloned from its primary, on a host that it does not otherwise admit.
 func TestRestoreFromLiveCluster(t *testing.T) {
-	mainPath(t, "backup", 20)
+	rareCase(t, "backup", 20)
 
 	s := &backupStory{t: t, name: "living"}
 	const in = "pgctl: {placement: {dataCenters: [%s]}, backup: {repository: %s}}"

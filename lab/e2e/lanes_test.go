@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	ossignal "os/signal"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,7 +25,7 @@ import (
 )
 
 const (
-	// lanesEnv overrides the number of tests that run at once.
+	// lanesEnv overrides how many tests run at once at most.
 	lanesEnv = "PGCTL_E2E_LANES"
 	// raceEnv, if not empty, builds pgctl with the race detector.
 	raceEnv = "PGCTL_E2E_RACE"
@@ -38,8 +39,10 @@ const (
 	dirEnv    = "PGCTL_E2E_DIR" // holds the test's playground and other files
 )
 
-// defaultLanes exceeds the number of CPUs of a small machine, because the tests mostly wait.
-const defaultLanes = 3
+// The tests mostly wait, so minLanes of them always run at once. More start while the CPUs have time to spare.
+const minLanes = 3
+
+var defaultLanes = min(3*runtime.GOMAXPROCS(0), 8)
 
 var withRace = os.Getenv(raceEnv) != ""
 
@@ -160,6 +163,7 @@ func runLanes(ctx context.Context, tests []declaration, lanes int, binary string
 	occupied := make(chan struct{}, lanes)
 	for _, test := range tests {
 		occupied <- struct{}{}
+		awaitIdleCPU(func() bool { return len(occupied) > minLanes && ctx.Err() == nil })
 		wg.Go(func() {
 			var buffer bytes.Buffer
 			output := io.Writer(&buffer)
@@ -180,6 +184,25 @@ func runLanes(ctx context.Context, tests []declaration, lanes int, binary string
 
 	wg.Wait()
 	return errors.Join(failures...)
+}
+
+// awaitIdleCPU waits, as long as needed holds, for two seconds in which half a CPU was idle.
+func awaitIdleCPU(needed func() bool) {
+	for needed() {
+		before := idleSeconds()
+		time.Sleep(2 * time.Second)
+		if idleSeconds()-before >= 1 {
+			return
+		}
+	}
+}
+
+// idleSeconds returns the idle time of all CPUs since the boot, or 0 if it is unknown. See proc_uptime(5).
+func idleSeconds() float64 {
+	var uptime, idle float64
+	text, _ := os.ReadFile("/proc/uptime")
+	_, _ = fmt.Sscan(string(text), &uptime, &idle)
+	return idle
 }
 
 func runTest(ctx context.Context, name, binary string, output io.Writer) error {

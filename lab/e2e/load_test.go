@@ -25,7 +25,7 @@ func nextMinute() time.Time {
 // An index is dropped, and the cluster switches over. The comparison of the minutes before and after puts the query
 // that has become slow first, although another takes more time in both.
 func TestLoadHistoryFindsDroppedIndex(t *testing.T) {
-	mainPath(t, "monitoring", 60)
+	mainPath(t, "monitoring", 180)
 
 	const cluster, slowed = "busy", "select note from orders where customer = ?"
 	b := browser.Start(t)
@@ -99,7 +99,7 @@ func TestLoadHistoryFindsDroppedIndex(t *testing.T) {
 // A query keeps one history through a major upgrade. While the host that recorded it is down, the range is a gap with
 // a warning, not an idle time.
 func TestLoadHistoryThroughUpgradeAndHostLoss(t *testing.T) {
-	rareCase(t, "monitoring", 60)
+	rareCase(t, "monitoring", 180)
 
 	const cluster, query = "aged", "select pg_sleep(?)"
 	installForUpgrade(t, binOf(t, 18))

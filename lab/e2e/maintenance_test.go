@@ -169,7 +169,7 @@ func checkHistory(t *testing.T) {
 
 // A running cluster switches to lease mode and back without losing rows.
 func TestModeChanges(t *testing.T) {
-	mainPath(t, "clusters", 20)
+	rareCase(t, "clusters", 20)
 
 	apply(t, manifest("modal", 2))
 	waitHealthy(t, "modal", 1)

@@ -35,18 +35,27 @@ func TestPooler(t *testing.T) {
 	apply(t, pooledManifest("transaction"))
 	waitHealthy(t, pooled, 2)
 	checkPoolerLogins(t)
-	t.Run("postgres.js", checkPooledPostgresJS)
-	checkReloadsFailNoClient(t)
-	checkPauseOutlivesDaemon(t)
 	checkPoolersHideRestarts(t)
-	checkFailoverDuringPause(t)
-	checkPauseDeadline(t)
 
 	apply(t, manifest(pooled, 3))
 	eventually(t, "the poolers are removed", func() (bool, string) {
 		return countFiles(t, poolerDir("*")+"/*") == 0, "some remain"
 	})
 	purgeCluster(t, pooled)
+}
+
+// Clients of the poolers outlast reloads, and faults during a switchover.
+func TestPoolerUnderFaults(t *testing.T) {
+	rareCase(t, "clients", 50)
+
+	apply(t, pooledManifest("transaction"))
+	waitHealthy(t, pooled, 2)
+	checkPoolerLogins(t)
+	t.Run("postgres.js", checkPooledPostgresJS)
+	checkReloadsFailNoClient(t)
+	checkPauseOutlivesDaemon(t)
+	checkFailoverDuringPause(t)
+	checkPauseDeadline(t)
 }
 
 func poolerDir(host string) string {
@@ -145,7 +154,7 @@ func checkPooledPostgresJS(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !programs.Installed(api.DriverPostgresJS) {
-		t.Skip("not installed; see scripts/install-drivers")
+		t.Skip("not installed; see scripts/install-test-deps")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()

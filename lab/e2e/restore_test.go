@@ -104,7 +104,7 @@ func promoteManually(t *testing.T, cluster, instance string) {
 // A primary on an agent host survives the loss of a server: first one without an instance, which may be the
 // Raft leader, then the one with its standby.
 func TestAgentHost(t *testing.T) {
-	mainPath(t, "hosts", 20)
+	rareCase(t, "hosts", 20)
 
 	apply(t, manifest("edge", 2, "pgctl: {placement: {dataCenters: [a]}}")) // dev-1 and dev-4
 	waitHealthy(t, "edge", 1)

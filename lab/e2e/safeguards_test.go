@@ -31,7 +31,7 @@ func awaitInstallation(t *testing.T, health api.Level, want string) {
 
 // Failing snapshots and a kit that is out of date show in the status, whichever server is the Raft leader.
 func TestBackupKitAndSnapshotStatus(t *testing.T) {
-	mainPath(t, "backup", 20)
+	rareCase(t, "backup", 20)
 
 	dir := t.TempDir()
 	repository := filepath.Join(dir, "repository")

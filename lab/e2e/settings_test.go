@@ -156,7 +156,7 @@ func checkRollback(t *testing.T) {
 
 // The plan cannot foresee every failure of a first start. The status must then always give the cause.
 func TestStatusNamesCauseOfFailedCreation(t *testing.T) {
-	mainPath(t, "clusters", 10)
+	rareCase(t, "clusters", 10)
 
 	text := withPostgres(t, manifest("silo", 1), "parameters: {shared_preload_libraries: /opt/grain_meter}")
 	if out, err := runCLI(text, "apply", "-f", "-"); err != nil {

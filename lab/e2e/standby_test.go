@@ -183,7 +183,7 @@ func startPatroni(t *testing.T) (members []*patroniMember, addresses []string) {
 	bin := os.Getenv(patroniEnv)
 	etcd := testport.Reserve(t)
 	if bin == "" {
-		t.Skip("requires Patroni in " + patroniEnv + "; make soak NAME=import installs it")
+		t.Skip("requires Patroni in " + patroniEnv + "; make test AREA=import installs it")
 	}
 	clients := fmt.Sprint("http://127.0.0.1:", etcd)
 	peers := fmt.Sprint("http://127.0.0.1:", testport.Reserve(t))

@@ -12,7 +12,7 @@ import (
 
 // The playground's hosts share a file system, so each copy must keep its tablespace apart from the primary's.
 func TestTablespaceIsCopiedAndPurged(t *testing.T) {
-	mainPath(t, "clusters", 20)
+	rareCase(t, "clusters", 20)
 
 	location := testbed.dir + "/quick"
 	if err := os.Mkdir(location, 0o777); err != nil {

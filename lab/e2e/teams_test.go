@@ -132,7 +132,7 @@ func checkDrop(t *testing.T) {
 }
 
 func TestTeamLimits(t *testing.T) {
-	mainPath(t, "access", 5)
+	rareCase(t, "access", 5)
 
 	mustRun(t, "settings", "set", "team_limits", `{"frugal": {"hosts": ["dev-3"], "instances": 2, "storage": "2Gi"}}`)
 	defer mustRun(t, "settings", "set", "team_limits", "null")

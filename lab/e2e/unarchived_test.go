@@ -74,7 +74,7 @@ func (s walStory) waitDrained() {
 
 // The shutdown ends the archiver in the middle of a backlog.
 func TestStopArchivesLastWAL(t *testing.T) {
-	mainPath(t, "backup", 20)
+	rareCase(t, "backup", 20)
 
 	s := newWALStory(t, "halted", 1)
 	s.insert(1)

@@ -81,8 +81,12 @@ func (b breakpoints) await(point string) {
 func TestMajorUpgradeFaults(t *testing.T) {
 	rareCase(t, "upgrade", 60)
 
-	const name, rehearsal, prepare, linked = "shaken", "pg_upgrade.rehearsal.before", "initdb.real.before",
-		"pg_upgrade.real.after"
+	const (
+		name      = "shaken"
+		rehearsal = "pg_upgrade.rehearsal.before"
+		prepare   = "initdb.real.before"
+		linked    = "pg_upgrade.real.after"
+	)
 	b := installBreakpoints(t)
 	text := manifest(name, 3)
 	apply(t, atVersion(text, 16))

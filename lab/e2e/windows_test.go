@@ -202,7 +202,7 @@ func TestRolloutStopsAtFirstFailure(t *testing.T) {
 
 // Turning backups on or off needs a restart. While that waits, no backup is attempted and no WAL piles up.
 func TestArchivingChangesOutsideWindow(t *testing.T) {
-	mainPath(t, "clusters", 20)
+	rareCase(t, "clusters", 20)
 
 	const name = "twilight"
 	window := "maintenanceWindows: ['" + windowIn(6*time.Hour) + "']"

@@ -29,7 +29,7 @@ const (
 // and that no two instances accept writes concurrently.
 type Scenario struct {
 	Name       string
-	Short      bool // runs with PGCTL_LAB=short, as part of make test
+	Short      bool // runs with PGCTL_LAB=short, as part of make test AREA=hosts
 	NoFailover bool // the fault must not cause a failover
 	// MaxGap is the longest allowed pause in writes. It is generous to tolerate busy machines;
 	// docs/benchmarks.md has the targets.

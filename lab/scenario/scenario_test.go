@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
 	"github.com/pgctl/pgctl/lab/scenario"
@@ -186,6 +187,7 @@ func skipIfTimeIsUp(t *testing.T) {
 
 func requireLab(t *testing.T) {
 	t.Helper()
+	testscope.NeedsServer(t)
 	skipIfTimeIsUp(t)
 	if missing := hosts.MissingPrerequisites(); len(missing) > 0 {
 		t.Skipf("missing lab prerequisites: %s", strings.Join(missing, "; "))
