@@ -6,8 +6,9 @@ VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unkn
 FUZZTIME ?= 10s
 SEEDS   ?= 2000
 FROM    ?= 1
-# Only the command line sets NAME; some systems export the host name under it.
+# Only the command line sets these; some systems export the host name as NAME.
 NAME    :=
+AREA    :=
 TOOL    := CGO_ENABLED=0 $(GO) tool -modfile=scripts/tools/go.mod
 
 export GO
@@ -29,18 +30,15 @@ demo: ## start three hosts on this machine, kill the primary, drop a table, and 
 	bin/pgctl dev demo
 
 .PHONY: check
-check: ## run the static checks and the tests that need no server
-	@scripts/test lint pure serial unit
+check: ## run the linters, and the tests that need no server, with the race detector
+	@scripts/check
 
 .PHONY: test
-test: ## install the test dependencies, then run check and the tests with real servers
-	@[ "$$(id -u)" != 0 ] || scripts/install-lab
-	@scripts/install-drivers
-	@bins=$$(scripts/install-test-deps) && PGCTL_TEST_POSTGRES="$$bins" \
-		scripts/test lint pure mutations serial unit facts heavy integration e2e hosts
+test: ## run the main path of every feature on real servers; AREA=backup runs all of an area, AREA=help lists them
+	@scripts/test $(AREA)
 
 .PHONY: soak
-soak: ## run what test leaves out, with new seeds (hours): NAME=e2e selects, LIMIT=30m limits and repeats
+soak: ## run randomized and long tests with new seeds (hours): NAME=e2e selects, LIMIT=30m limits and repeats
 	@scripts/soak $(NAME)
 
 .PHONY: test-fresh
@@ -53,7 +51,7 @@ test-arm64: ## run the demo, the PAM module and the unit tests for arm64 under q
 
 .PHONY: facts
 facts: ## test the PostgreSQL behavior that the protocol relies on; prints a table
-	@deps="$${PGCTL_TEST_POSTGRES:-$$(scripts/install-test-deps)}" && PGCTL_TEST_POSTGRES="$$deps" scripts/facts
+	@deps="$${PGCTL_TEST_POSTGRES:-$$(scripts/install-test-deps versions)}" && PGCTL_TEST_POSTGRES="$$deps" scripts/facts
 
 .PHONY: lint
 lint: ## run the static checks

@@ -34,15 +34,25 @@ as_postgres() {
 	fi
 }
 
-# apt_install installs Debian packages with progress lines and no questions. APT_SOURCES replaces sources.list.d.
+# apt_get runs apt-get as root, with progress lines and no questions. APT_SOURCES replaces sources.list.d.
+apt_get() {
+	as_root env DEBIAN_FRONTEND=noninteractive apt-get -q ${APT_SOURCES:+-o "Dir::Etc::SourceParts=$APT_SOURCES"} "$@" >&2
+}
+
+# apt_update updates the package lists, unless this script or one that started it has done so.
+apt_update() {
+	if [ -z "${APT_UPDATED:-}" ] && command -v apt-get >/dev/null; then apt_get update; fi
+	export APT_UPDATED=1
+}
+
+# apt_install installs Debian packages.
 apt_install() {
-	local apt=(env DEBIAN_FRONTEND=noninteractive apt-get -q ${APT_SOURCES:+-o "Dir::Etc::SourceParts=$APT_SOURCES"})
 	command -v apt-get >/dev/null ||
 		fail "apt-get not found; cannot install: $*" \
 			"Install the equivalent packages with your package manager, then retry."
 	say "installing $* (apt-get, as root)"
-	as_root "${apt[@]}" update >&2
-	as_root "${apt[@]}" install -y --no-install-recommends -o Dpkg::Use-Pty=0 "$@" >&2
+	apt_update
+	apt_get install -y --no-install-recommends -o Dpkg::Use-Pty=0 "$@"
 }
 
 # without_default_cluster runs a command during which PostgreSQL's packages create no cluster.
@@ -94,7 +104,7 @@ unpack_packages() (
 		rm -rf "$dir.new"
 		mkdir -p "$dir.new"
 		cd "$dir.new"
-		as_root apt-get -q update >&2
+		apt_update
 		apt-get -q download "${@:2}" >&2 || exit
 		for package in *.deb; do dpkg -x "$package" . && rm "$package" || exit; done
 		mv "$dir.new" "$dir"
@@ -116,6 +126,20 @@ install_test_deps() {
 	# Exporting it again would make bash keep a value that the caller has assigned for one command only.
 	[ -z "${PGCTL_TEST_POSTGRES:-}" ] || return 0
 	PGCTL_TEST_POSTGRES=$(scripts/install-test-deps) && export PGCTL_TEST_POSTGRES
+}
+
+# install_latest_15 provides Debian's newest release of 15, which may be newer than the installed one.
+install_latest_15() {
+	[ -z "${PGCTL_TEST_LATEST_15:-}" ] && grep -qx VERSION_CODENAME=bookworm /etc/os-release || return 0
+	PGCTL_TEST_LATEST_15=$(unpack_packages latest-15 postgresql-15 postgresql-client-15)/usr/lib/postgresql/15/bin &&
+		export PGCTL_TEST_LATEST_15
+}
+
+install_patroni() { PGCTL_TEST_PATRONI=$(scripts/install-patroni) && export PGCTL_TEST_PATRONI; }
+
+# install_c_compiler installs what the race detector needs.
+install_c_compiler() {
+	if ! command -v gcc >/dev/null || [ ! -e /usr/include/stdlib.h ]; then apt_install gcc libc6-dev; fi
 }
 
 # test_environment prepares the shell for running tests.

@@ -8,7 +8,7 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// StartVersionedMinIO is like Start for MinIO, with a bucket that keeps old versions. make soak installs it.
+// StartVersionedMinIO is like Start for MinIO, with a bucket that keeps old versions.
 func StartVersionedMinIO(t testing.TB) (endpoint string) {
 	t.Helper()
 	address := fmt.Sprint("127.0.0.1:", freePorts(t, 1)[0])
@@ -18,7 +18,7 @@ func StartVersionedMinIO(t testing.TB) (endpoint string) {
 	return serve(t, cmd, t.TempDir(), address, minio.MakeBucketOptions{ObjectLocking: true})
 }
 
-// StartRclone is like Start for rclone serve s3. make soak installs it.
+// StartRclone is like Start for rclone serve s3.
 func StartRclone(t testing.TB) (endpoint string) {
 	t.Helper()
 	address := fmt.Sprint("127.0.0.1:", freePorts(t, 1)[0])

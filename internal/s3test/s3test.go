@@ -101,7 +101,7 @@ func findBinary(t testing.TB, service, program string) string {
 			return path
 		}
 	}
-	t.Skipf("requires %s; make test or make soak installs it if micromamba is available", service)
+	t.Skipf("requires %s; make test AREA=backup installs it if micromamba is available", service)
 	return ""
 }
 

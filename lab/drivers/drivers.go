@@ -1,5 +1,5 @@
 // Package drivers runs small applications that write through the real PostgreSQL drivers, configured as
-// docs/connecting.md recommends. scripts/install-drivers installs the drivers.
+// docs/connecting.md recommends. scripts/install-test-deps installs the drivers.
 //
 // Each program in clients/ connects to $DSN with $PGPASSWORD and executes $STATEMENT in a loop, reconnecting after
 // errors. It prints the returned ID of every acknowledged row to stdout, and errors to stderr.
@@ -35,7 +35,7 @@ const jdbcJar = "/usr/share/java/postgresql.jar"
 //go:embed clients
 var sources embed.FS
 
-// CacheDir returns the directory in which scripts/install-drivers puts what Debian does not package.
+// CacheDir returns the directory in which scripts/install-test-deps puts what Debian does not package.
 func CacheDir() string {
 	if os.Getuid() == 0 {
 		return "/var/cache/pgctl-drivers"

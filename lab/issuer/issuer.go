@@ -1,4 +1,4 @@
-// Package issuer runs a real OpenID Connect provider, the npm package oidc-provider, for tests. scripts/install-drivers
+// Package issuer runs a real OpenID Connect provider, the npm package oidc-provider, for tests. scripts/install-test-deps
 // installs it. Its login page accepts any name, which becomes the claim sub.
 package issuer
 
@@ -36,7 +36,7 @@ var program string
 func Start(t testing.TB) string {
 	t.Helper()
 	if _, err := os.Stat(filepath.Join(drivers.CacheDir(), "node_modules/oidc-provider")); err != nil {
-		t.Skip("oidc-provider is not installed; run scripts/install-drivers")
+		t.Skip("oidc-provider is not installed; run scripts/install-test-deps node")
 	}
 
 	var stderr bytes.Buffer
