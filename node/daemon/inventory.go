@@ -10,9 +10,9 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/discovery/vip"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/pooler"
+	"github.com/pgctl/pgctl/system/netif"
 )
 
 // inventory tracks the PostgreSQL versions, libraries, extensions, locales and PgBouncer installed on the host, and
@@ -80,7 +80,7 @@ func (p *inventory) scan(ctx context.Context) {
 
 	locales := control.Locales(ctx)
 	pgBouncer := pooler.Version(ctx)
-	subnets, subnetsErr := vip.Subnets()
+	subnets, subnetsErr := netif.Subnets()
 
 	p.mu.Lock()
 	defer p.mu.Unlock()

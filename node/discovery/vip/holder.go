@@ -24,6 +24,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/system/netif"
 )
 
 const (
@@ -130,7 +131,7 @@ func (h *Holder) hold() (again time.Duration, err error) {
 
 // apply adds and announces the claimed addresses, and removes pgctl's others. A failure affects only its address.
 func (h *Holder) apply(claims []claim) error {
-	present, err := listAddresses()
+	present, err := netif.Addresses()
 	if err != nil {
 		return err
 	}
@@ -141,9 +142,9 @@ func (h *Holder) apply(claims []claim) error {
 		if c.keepOnly || holds(present, c.addr) {
 			continue
 		}
-		link, failure := interfaceIn(present, c.Subnet)
+		link, failure := netif.InterfaceIn(present, c.Subnet)
 		if failure == nil {
-			failure = addAddress(link.Index, c.addr)
+			failure = netif.AddAddress(link.Index, c.addr)
 		}
 		if failure != nil {
 			failures[c.addr] = failure
@@ -153,7 +154,7 @@ func (h *Holder) apply(claims []claim) error {
 		h.Log.Info("added virtual IP", "cluster", c.cluster, "service", c.Service, "address", c.addr)
 		added = append(added, c)
 	}
-	err = errors.Join(err, forEachLink(present, added, announce))
+	err = errors.Join(err, forEachLink(present, added, netif.Announce))
 
 	h.mu.Lock()
 	h.failures = failures
@@ -163,41 +164,41 @@ func (h *Holder) apply(claims []claim) error {
 	h.mu.Unlock()
 
 	for _, a := range present {
-		if a.ours && !slices.ContainsFunc(claims, func(c claim) bool { return c.addr == a.prefix.Addr() }) {
+		if a.Ours && !slices.ContainsFunc(claims, func(c claim) bool { return c.addr == a.Prefix.Addr() }) {
 			err = errors.Join(err, h.release(a))
 		}
 	}
 	return err
 }
 
-func holds(present []address, addr netip.Addr) bool {
-	return slices.ContainsFunc(present, func(a address) bool { return a.ours && a.prefix.Addr() == addr })
+func holds(present []netif.Address, addr netip.Addr) bool {
+	return slices.ContainsFunc(present, func(a netif.Address) bool { return a.Ours && a.Prefix.Addr() == addr })
 }
 
 // release resets the connections to an address and then removes it. In the other order the resets could not be sent,
 // and a client that awaits a result would wait for its own keepalive timer, which is two hours in libpq.
-func (h *Holder) release(a address) error {
-	addr := a.prefix.Addr()
-	if err := resetConnections(addr); err != nil {
+func (h *Holder) release(a netif.Address) error {
+	addr := a.Prefix.Addr()
+	if err := netif.ResetConnections(addr); err != nil {
 		h.Log.Warn("failed to reset the connections of a virtual IP before removing it", "address", addr, "error", err)
 	}
-	if err := removeAddress(a.link, addr); err != nil {
+	if err := netif.RemoveAddress(a.Link, addr); err != nil {
 		return fmt.Errorf("remove %s: %w", addr, err)
 	}
-	_ = resetConnections(addr) // frees the backends of connections that arrived in between
+	_ = netif.ResetConnections(addr) // frees the backends of connections that arrived in between
 	h.Log.Info("removed virtual IP", "address", addr)
 	return nil
 }
 
 // forEachLink groups claims by subnet and calls do with each group's interface and addresses.
-func forEachLink(present []address, claims []claim, do func(*net.Interface, []netip.Addr) error) (err error) {
+func forEachLink(present []netif.Address, claims []claim, do func(*net.Interface, []netip.Addr) error) (err error) {
 	groups := map[string][]netip.Addr{}
 	for _, c := range claims {
 		groups[c.Subnet] = append(groups[c.Subnet], c.addr)
 	}
 
 	for subnet, addresses := range groups {
-		link, failure := interfaceIn(present, subnet)
+		link, failure := netif.InterfaceIn(present, subnet)
 		if failure == nil {
 			failure = do(link, addresses)
 		}
@@ -243,7 +244,7 @@ func (h *Holder) report(c claim, severity model.Severity, kind, problem string) 
 
 // reannounce announces the held addresses that are new or have another owner, and returns those owners.
 func (h *Holder) reannounce(claims []claim) (rivals map[netip.Addr]net.HardwareAddr, err error) {
-	present, err := listAddresses()
+	present, err := netif.Addresses()
 	if err != nil {
 		return nil, err
 	}
@@ -252,7 +253,7 @@ func (h *Holder) reannounce(claims []claim) (rivals map[netip.Addr]net.HardwareA
 	rivals = map[netip.Addr]net.HardwareAddr{}
 	err = forEachLink(present, slices.DeleteFunc(slices.Clone(claims), idle),
 		func(link *net.Interface, addresses []netip.Addr) error {
-			owners, err := probe(link, addresses, probeWait)
+			owners, err := netif.Probe(link, addresses, probeWait)
 			maps.Copy(rivals, owners)
 			return err
 		})
@@ -271,7 +272,7 @@ func (h *Holder) reannounce(claims []claim) (rivals map[netip.Addr]net.HardwareA
 	}
 	h.mu.Unlock()
 
-	return rivals, errors.Join(err, forEachLink(present, due, announce))
+	return rivals, errors.Join(err, forEachLink(present, due, netif.Announce))
 }
 
 // MethodProbe is the RPC that Probe serves.
@@ -293,18 +294,18 @@ func Probe(_ context.Context, _ string, request ProbeRequest) (map[netip.Addr]st
 		return nil, model.Invalid("addresses", "must be 1 to %d addresses in the subnet", probeBatch)
 	}
 
-	present, err := listAddresses()
+	present, err := netif.Addresses()
 	if err != nil {
 		return nil, err
 	}
-	link, err := interfaceIn(present, request.Subnet)
+	link, err := netif.InterfaceIn(present, request.Subnet)
 	if err != nil {
 		return nil, err
 	}
 
 	used := map[netip.Addr]string{}
 	for range probeAttempts {
-		owners, err := probe(link, request.Addresses, probeWait)
+		owners, err := netif.Probe(link, request.Addresses, probeWait)
 		if err != nil {
 			return nil, err
 		}
@@ -314,8 +315,8 @@ func Probe(_ context.Context, _ string, request ProbeRequest) (map[netip.Addr]st
 	}
 
 	for _, a := range present {
-		if slices.Contains(request.Addresses, a.prefix.Addr()) {
-			used[a.prefix.Addr()] = "the probing host itself"
+		if slices.Contains(request.Addresses, a.Prefix.Addr()) {
+			used[a.Prefix.Addr()] = "the probing host itself"
 		}
 	}
 	return used, nil

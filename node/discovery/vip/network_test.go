@@ -26,6 +26,7 @@ import (
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
 	"github.com/pgctl/pgctl/raftstore/storetest"
+	"github.com/pgctl/pgctl/system/netif"
 )
 
 const (
@@ -148,7 +149,7 @@ func (n *network) connect() {
 		return strings.Count(both, "state UP") == 2 &&
 			(!n.is6() || strings.Count(both, "scope link") == 2 && !strings.Contains(both, "tentative"))
 	})
-	subnets, err := vip.Subnets()
+	subnets, err := netif.Subnets()
 	if err != nil || !slices.Equal(subnets, []string{n.subnet}) {
 		n.Fatalf("Subnets() = %v, %v", subnets, err)
 	}

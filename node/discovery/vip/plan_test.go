@@ -2,8 +2,6 @@ package vip
 
 import (
 	"fmt"
-	"net"
-	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -134,16 +132,9 @@ func TestNewPool(t *testing.T) {
 	}
 }
 
-func FuzzParsers(f *testing.F) {
+func FuzzAddressRange(f *testing.F) {
 	f.Add([]byte("10.0.1.100-10.0.1.150"))
-	f.Add(append(arpHeader[:8:8], make([]byte, 20)...))
-	f.Add(append([]byte{136}, append(make([]byte, 23), 2, 1, 0, 0, 0, 0, 0, 0)...))
 	f.Fuzz(func(t *testing.T, input []byte) {
-		for _, parse := range []func([]byte) (netip.Addr, net.HardwareAddr){parseARP, parseAdvertisement} {
-			if _, owner := parse(input); len(owner) != 0 && len(owner) != macSize {
-				t.Errorf("owner = %s", owner)
-			}
-		}
 		first, last, ok := model.ParseAddressRange(string(input))
 		if ok && (last.Less(first) || first.BitLen() != last.BitLen()) {
 			t.Errorf("range = %s-%s", first, last)

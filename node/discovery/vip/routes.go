@@ -12,6 +12,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/system/netif"
 )
 
 // Routes returns the routes that manage the pools in store.
@@ -105,7 +106,7 @@ func newPool(request api.VirtualIPPoolRequest, hosts []model.Host) (model.Virtua
 		slices.Sort(known)
 		known = slices.Compact(known)
 		return model.VirtualIPPool{}, model.Invalid("range", "no host has an interface in a subnet that contains it").
-			WithHint("the hosts' subnets: %s", cmp.Or(strings.Join(known[:min(len(known), maxSubnets)], ", "),
+			WithHint("the hosts' subnets: %s", cmp.Or(strings.Join(known[:min(len(known), netif.MaxSubnets)], ", "),
 				"none; virtual IPs need an Ethernet interface, so pgctl dev has none"))
 	}
 

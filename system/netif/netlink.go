@@ -1,4 +1,6 @@
-package vip
+// Package netif adds IP addresses to the network interfaces of this host, removes them, and tells the neighbors.
+// Changes need CAP_NET_ADMIN, and ARP and NDP need CAP_NET_RAW. Errors wrap the errno of the kernel.
+package netif
 
 import (
 	"encoding/binary"
@@ -16,14 +18,14 @@ import (
 // tells a restarted daemon which addresses are its own without a file. `ip address` shows it.
 const marker = 7432
 
-// maxSubnets bounds the size of a host's record.
-const maxSubnets = 32
+// MaxSubnets bounds the size of a host's record.
+const MaxSubnets = 32
 
-// address is an IP address of this host.
-type address struct {
-	prefix netip.Prefix // the address and its prefix length
-	link   int          // interface index
-	ours   bool         // added by pgctl
+// Address is an IP address of this host.
+type Address struct {
+	Prefix netip.Prefix // the address and its prefix length
+	Link   int          // interface index
+	Ours   bool         // added by pgctl
 }
 
 // execute sends one netlink request and returns the replies.
@@ -36,14 +38,14 @@ func execute(family int, kind netlink.HeaderType, flags netlink.HeaderFlags, dat
 	return conn.Execute(netlink.Message{Header: netlink.Header{Type: kind, Flags: netlink.Request | flags}, Data: data})
 }
 
-// listAddresses returns the global unicast addresses of this host; see rtnetlink(7).
-func listAddresses() ([]address, error) {
+// Addresses returns the global unicast addresses of this host; see rtnetlink(7).
+func Addresses() ([]Address, error) {
 	replies, err := execute(unix.NETLINK_ROUTE, unix.RTM_GETADDR, netlink.Dump, make([]byte, unix.SizeofIfAddrmsg))
 	if err != nil {
 		return nil, fmt.Errorf("list IP addresses: %w", err)
 	}
 
-	var all []address
+	var all []Address
 	for _, m := range replies {
 		if len(m.Data) < unix.SizeofIfAddrmsg {
 			continue
@@ -53,20 +55,20 @@ func listAddresses() ([]address, error) {
 			return nil, fmt.Errorf("list IP addresses: %w", err)
 		}
 
-		a := address{link: int(binary.NativeEndian.Uint32(m.Data[4:]))}
+		a := Address{Link: int(binary.NativeEndian.Uint32(m.Data[4:]))}
 		addr := netip.Addr{}
 		for attributes.Next() {
 			switch kind := attributes.Type(); {
 			case kind == unix.IFA_LOCAL, kind == unix.IFA_ADDRESS && !addr.IsValid(): // the latter may be a peer's
 				addr, _ = netip.AddrFromSlice(attributes.Bytes())
 			case kind == unix.IFA_RT_PRIORITY:
-				a.ours = attributes.Uint32() == marker
+				a.Ours = attributes.Uint32() == marker
 			}
 		}
 
-		a.prefix = netip.PrefixFrom(addr, int(m.Data[1]))
+		a.Prefix = netip.PrefixFrom(addr, int(m.Data[1]))
 		if addr.IsGlobalUnicast() {
-			a.ours = a.ours && a.prefix.IsSingleIP()
+			a.Ours = a.Ours && a.Prefix.IsSingleIP()
 			all = append(all, a)
 		}
 	}
@@ -74,34 +76,34 @@ func listAddresses() ([]address, error) {
 }
 
 // ethernet returns the interface of a if a gives it a subnet in which neighbors are found by ARP or NDP.
-func (a address) ethernet() (*net.Interface, bool) {
-	if a.prefix.IsSingleIP() {
+func (a Address) ethernet() (*net.Interface, bool) {
+	if a.Prefix.IsSingleIP() {
 		return nil, false
 	}
-	link, err := net.InterfaceByIndex(a.link)
+	link, err := net.InterfaceByIndex(a.Link)
 	return link, err == nil && len(link.HardwareAddr) == macSize && link.Flags&net.FlagBroadcast != 0
 }
 
 // Subnets returns the subnets in which this host can hold virtual IPs, as sorted CIDR blocks. It fails, and returns
 // none, if the kernel does not list the addresses over netlink.
 func Subnets() ([]string, error) {
-	addresses, err := listAddresses()
+	addresses, err := Addresses()
 	var subnets []string
 	for _, a := range addresses {
 		if _, ok := a.ethernet(); ok {
-			subnets = append(subnets, a.prefix.Masked().String())
+			subnets = append(subnets, a.Prefix.Masked().String())
 		}
 	}
 
 	slices.Sort(subnets)
 	subnets = slices.Compact(subnets)
-	return subnets[:min(len(subnets), maxSubnets)], err
+	return subnets[:min(len(subnets), MaxSubnets)], err
 }
 
-// interfaceIn returns the interface that connects this host to subnet.
-func interfaceIn(addresses []address, subnet string) (*net.Interface, error) {
+// InterfaceIn returns the interface that connects this host to subnet, a CIDR block. It fails if there is none.
+func InterfaceIn(addresses []Address, subnet string) (*net.Interface, error) {
 	for _, a := range addresses {
-		if a.prefix.Masked().String() != subnet {
+		if a.Prefix.Masked().String() != subnet {
 			continue
 		}
 		if link, ok := a.ethernet(); ok {
@@ -118,10 +120,10 @@ func familyOf(addr netip.Addr) byte {
 	return unix.AF_INET6
 }
 
-// addAddress adds addr to an interface until it is removed or the host reboots. It has no prefix, and an IPv6 address
+// AddAddress adds addr to an interface until it is removed or the host reboots. It has no prefix, and an IPv6 address
 // is deprecated, so that outgoing connections never use it. Duplicate address detection is off, because it takes
 // seconds and fails while the former holder still answers.
-func addAddress(link int, addr netip.Addr) error {
+func AddAddress(link int, addr netip.Addr) error {
 	attributes := netlink.NewAttributeEncoder()
 	attributes.Uint32(unix.IFA_RT_PRIORITY, marker)
 	attributes.Uint32(unix.IFA_FLAGS, unix.IFA_F_NODAD|unix.IFA_F_NOPREFIXROUTE)
@@ -133,7 +135,8 @@ func addAddress(link int, addr netip.Addr) error {
 	return changeAddress(unix.RTM_NEWADDR, netlink.Create|netlink.Excl, link, addr, attributes)
 }
 
-func removeAddress(link int, addr netip.Addr) error {
+// RemoveAddress removes an address that AddAddress has added.
+func RemoveAddress(link int, addr netip.Addr) error {
 	return changeAddress(unix.RTM_DELADDR, 0, link, addr, netlink.NewAttributeEncoder())
 }
 
@@ -162,9 +165,9 @@ const (
 	connectedStates = ^uint32(1<<unix.BPF_TCP_LISTEN | 1<<unix.BPF_TCP_TIME_WAIT)
 )
 
-// resetConnections aborts the TCP connections whose local address is addr, which sends each client a reset. It needs
+// ResetConnections aborts the TCP connections whose local address is addr, which sends each client a reset. It needs
 // a kernel with CONFIG_INET_DIAG_DESTROY.
-func resetConnections(addr netip.Addr) error {
+func ResetConnections(addr netip.Addr) error {
 	request := make([]byte, requestIDStart+socketIDSize)
 	request[0] = familyOf(addr)
 	request[1] = unix.IPPROTO_TCP

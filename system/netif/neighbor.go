@@ -1,4 +1,4 @@
-package vip
+package netif
 
 import (
 	"bytes"
@@ -36,8 +36,8 @@ func openNeighbors(link *net.Interface, like netip.Addr) (neighbors, error) {
 	return openNDP(link)
 }
 
-// announce announces addresses of one family on link.
-func announce(link *net.Interface, addresses []netip.Addr) error {
+// Announce announces addresses of one family on link.
+func Announce(link *net.Interface, addresses []netip.Addr) error {
 	n, err := openNeighbors(link, addresses[0])
 	if err != nil {
 		return err
@@ -48,8 +48,8 @@ func announce(link *net.Interface, addresses []netip.Addr) error {
 	return errors.Join(err, n.Close())
 }
 
-// probe asks for addresses of one family on link, and returns those that another machine claims within wait.
-func probe(link *net.Interface, addresses []netip.Addr, wait time.Duration) (map[netip.Addr]net.HardwareAddr, error) {
+// Probe asks for addresses of one family on link, and returns those that another machine claims within wait.
+func Probe(link *net.Interface, addresses []netip.Addr, wait time.Duration) (map[netip.Addr]net.HardwareAddr, error) {
 	n, err := openNeighbors(link, addresses[0])
 	if err != nil {
 		return nil, err
