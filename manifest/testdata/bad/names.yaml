@@ -22,7 +22,7 @@ spec:
     my db: fine
     nobodys: ""
   pgctl:
-    archive: {directory: /mnt/../etc}
+    archive: {directory: /mnt/archive}
 ---
 apiVersion: acid.zalan.do/v1
 kind: postgresql
