@@ -76,7 +76,7 @@ func (d *dataDir) check(obs *node.Observation) bool {
 		obs.Directory = ha.ReadyDirectory
 		obs.State = ha.Starting
 		obs.Detail = err.Error()
-		if errors.Is(err, syscall.EIO) || errors.Is(err, fs.ErrNotExist) {
+		if errors.Is(err, syscall.EIO) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
 			// No data is known to be lost, but the instance cannot be the primary.
 			obs.Failure = "the data disk is unavailable: " + err.Error()
 		}

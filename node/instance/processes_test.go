@@ -50,7 +50,7 @@ func newFakePostmaster(t *testing.T, p control.Processes) fakePostmaster {
 	bin := t.TempDir()
 	dir := t.TempDir()
 	f := fakePostmaster{
-		T: t, Processes: p, binary: filepath.Join(bin, "postgres"), dir: dir, log: filepath.Join(bin, "log"),
+		T: t, Processes: p, binary: filepath.Join(bin, "postgres"), dir: dir, log: filepath.Join(dir, "log"),
 	}
 	if out, err := exec.Command("cp", "-L", "/bin/sh", f.binary).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)

@@ -1,5 +1,5 @@
 // Package netif adds IP addresses to the network interfaces of this host, removes them, and tells the neighbors.
-// Changes need CAP_NET_ADMIN, and ARP and NDP need CAP_NET_RAW. Errors wrap the errno of the kernel.
+// Changes need CAP_NET_ADMIN, and ARP and NDP need CAP_NET_RAW. Every function fails with the kernel's errno.
 package netif
 
 import (
