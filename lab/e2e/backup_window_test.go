@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
 )
 
 func newWindowStory(t *testing.T, name string, instances int) (s *backupStory, repository string) {
@@ -53,10 +54,10 @@ func (s *backupStory) awaitRestorable(moment time.Time, windows int) api.Cluster
 	})
 }
 
-func (s *backupStory) awaitProblem(text string) api.ClusterStatus {
+func (s *backupStory) awaitProblem(code model.ProblemCode) api.ClusterStatus {
 	s.t.Helper()
-	return s.awaitStatus("the status says "+text, func(status api.ClusterStatus) bool {
-		return status.Health == api.LevelDegraded && strings.Contains(fmt.Sprint(status.Problems), text)
+	return s.awaitStatus("the status has the problem "+string(code), func(status api.ClusterStatus) bool {
+		return status.Health == api.LevelDegraded && hasProblem(status, code)
 	})
 }
 
@@ -123,7 +124,7 @@ func TestBackupWindowUnderFaults(t *testing.T) {
 
 	setMode(t, repository, 0)
 	unarchived := s.commitUpTo(40)
-	if status := s.awaitProblem("within maxDataLoss"); !latestRestorable(status).Before(unarchived) {
+	if status := s.awaitProblem("archive-overdue"); !latestRestorable(status).Before(unarchived) {
 		t.Errorf("a commit that is not archived is called restorable: %s", status.Backups)
 	}
 	setMode(t, repository, 0o777|os.ModeSticky)

@@ -193,7 +193,9 @@ func TestSecondRepositoryLifecycle(t *testing.T) {
 
 	setMode(t, dir, 0)
 	missed := s.commitUpTo(10)
-	s.awaitProblem("second repository: ")
+	s.awaitStatus("a problem names the second repository", func(status api.ClusterStatus) bool {
+		return status.Health == api.LevelDegraded && strings.Contains(fmt.Sprint(status.Problems), "second repository: ")
+	})
 	s.awaitStatus("the first goes on", func(c api.ClusterStatus) bool { return latestRestorable(c).After(missed) })
 	mustRun(t, "backup", "create", s.name, "--wait")
 	setMode(t, dir, 0o777|os.ModeSticky)
