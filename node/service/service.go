@@ -1,7 +1,7 @@
 // Package service supervises the daemon's background tasks.
 //
-// A feature that works in the background describes a [Controller], which is added to the list of services in package
-// daemon. Only servers and samplers, which have no keys to reconcile, are a plain [Service]. [WhileLeader] restricts
+// A feature that works in the background describes a [Controller], and returns it as a part of its
+// value. Only servers and samplers, which have no keys to reconcile, are a plain [Service]. [WhileLeader] restricts
 // either to the Raft leader.
 package service
 

@@ -105,7 +105,9 @@ func export(cipher secrets.Cipher, state *raftstore.State) (out recovery.Install
 		}
 		out.Clusters = append(out.Clusters, saved)
 	}
-	slices.SortFunc(out.Clusters, func(a, b recovery.SavedCluster) int { return cmp.Compare(a.Addresses.Port, b.Addresses.Port) })
+	slices.SortFunc(out.Clusters, func(a, b recovery.SavedCluster) int {
+		return cmp.Compare(a.Addresses.Port, b.Addresses.Port)
+	})
 	return out, nil
 }
 

@@ -1,0 +1,40 @@
+package daemon
+
+import (
+	"maps"
+	"slices"
+	"testing"
+
+	"github.com/pgctl/pgctl/node/apitest"
+	"github.com/pgctl/pgctl/node/peer"
+)
+
+// A method that any host may call is open to whoever has broken into one host, so each change here deserves a review.
+func TestWhoMayCallPeerMethods(t *testing.T) {
+	want := map[peer.Callers][]string{
+		peer.AnyHost: {
+			"changes.scan", "changes.sessions", "failsafe", "index", "instance-certificate", "invite", "keyring",
+			"last-contact", "live", "load.current", "load.read", "logs.read", "named-secret", "passwords",
+			"pause-poolers", "postgres-certificate", "probe", "renew", "serves-writes", "source", "view",
+			"voter-change",
+		},
+		peer.ServersOnly: {
+			"advice.survey", "checkpoint", "initdb-options", "inspect-source", "instance-deleted",
+			"instance-stopped", "maintenance", "parameters", "preview-parameters", "probe-address", "probe-source",
+			"profile", "reconcile", "reload", "request", "resume-replay", "secret-keys", "upgrade-probe", "witness",
+		},
+	}
+
+	d := &daemon{features: apitest.On(t, nil).Features()}
+	d.config.Cluster.Server = true
+	methods := d.peerMethods()
+
+	got := map[peer.Callers][]string{}
+	for _, name := range slices.Sorted(maps.Keys(methods)) {
+		callers := methods[name].Callers
+		got[callers] = append(got[callers], name)
+	}
+	if !maps.EqualFunc(got, want, slices.Equal) {
+		t.Errorf("the methods by their callers are\n%v, want\n%v", got, want)
+	}
+}
