@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -361,4 +362,21 @@ func (c *Client) Logs(ctx context.Context, cluster string, q LogQuery) (api.Logs
 	}
 
 	return get[api.Logs](ctx, c, "/clusters/"+url.PathEscape(cluster)+"/logs", query)
+}
+
+// SaveProfile writes a pprof profile of the daemon on host, and returns its size in bytes. kind is cpu, heap, allocs or
+// goroutine. seconds is the duration of a cpu profile, or 0 for the default. It returns CodeConflict while that daemon
+// records another profile. After any error, the caller must discard what was written.
+func (c *Client) SaveProfile(ctx context.Context, to io.Writer, host, kind string, seconds int) (int64, error) {
+	r := request{method: http.MethodGet, path: "/hosts/" + url.PathEscape(host) + "/profiles/" + url.PathEscape(kind)}
+	if seconds != 0 {
+		r.query = url.Values{"seconds": {strconv.Itoa(seconds)}}
+	}
+
+	response, err := c.do(ctx, r)
+	if err != nil {
+		return 0, err
+	}
+	defer response.Body.Close()
+	return io.Copy(to, response.Body)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/cmd/pgctl/internal/bundle"
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/backend"
 )
@@ -39,6 +40,7 @@ func debugCommand() *cli.Command {
 			clientCommand(&cli.Command{
 				Name: "bundle", ArgsUsage: "[FILE]", Usage: "save redacted state and events for a bug report",
 			}, saveBundle),
+			profileCommand(),
 		},
 	}
 }
@@ -78,5 +80,34 @@ func saveBundle(ctx context.Context, s *session, _ []string) error {
 		return err
 	}
 	s.progressf("%s: %d parts, %s", path, parts, model.FormatBytes(size))
+	return nil
+}
+
+func profileCommand() *cli.Command {
+	return clientCommand(&cli.Command{
+		Name: "profile", ArgsUsage: "HOST KIND [FILE]", Usage: "save a pprof profile of a host's daemon",
+		Description: withExamples(
+			"KIND is cpu, heap, allocs or goroutine. FILE is HOST-KIND.pprof by default; read it with go tool pprof.\n"+
+				"Requires an admin who is not limited to a team.",
+			"pgctl debug profile db1 heap",
+			"pgctl debug profile db1 cpu busy.pprof --seconds 30"),
+		Flags: []cli.Flag{
+			&cli.IntFlag{Name: "seconds", Usage: "record a cpu profile for `N` seconds, at most 60", DefaultText: "10"},
+		},
+	}, saveProfile)
+}
+
+func saveProfile(ctx context.Context, s *session, args []string) error {
+	host := args[0]
+	kind := args[1]
+	path := cmp.Or(s.Args().Get(2), host+"-"+kind+".pprof")
+
+	size, err := durable.WriteFunc(path, func(w io.Writer) (int64, error) {
+		return s.api.SaveProfile(ctx, w, host, kind, s.Int("seconds"))
+	})
+	if err != nil {
+		return err
+	}
+	s.progressf("%s: %s", path, model.FormatBytes(size))
 	return nil
 }

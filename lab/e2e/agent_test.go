@@ -1,12 +1,15 @@
 package e2e
 
 import (
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/google/pprof/profile"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -52,6 +55,8 @@ func TestChangesThroughAgent(t *testing.T) {
 		return done.MatchString(audit) && denied.MatchString(audit), audit
 	})
 
+	checkProfileOfAgent(t, agent)
+
 	cert := filepath.Join(testbed.dir, agent.Name, "host.pem")
 	key := filepath.Join(testbed.dir, agent.Name, "host-key.pem")
 	out = mustFail(t, "", "reload", "any", "--cert", cert, "--key", key, "--address", server.API)
@@ -66,7 +71,7 @@ func TestChangesThroughAgent(t *testing.T) {
 	defer peers.Close()
 	for _, method := range []string{
 		"request", "maintenance", "checkpoint", "reload", "reconcile", "resume-replay",
-		"parameters", "preview-parameters", "initdb-options",
+		"parameters", "preview-parameters", "initdb-options", "profile",
 	} {
 		if err := peers.Call(t.Context(), server.API, method, nil, nil); model.CodeOf(err) != model.CodeUnauthorized {
 			t.Errorf("an agent calls %s: %v", method, err)
@@ -74,4 +79,23 @@ func TestChangesThroughAgent(t *testing.T) {
 	}
 	mustRun(t, through("token", "revoke", "via-viewer")...)
 	mustRun(t, through("token", "revoke", "via-admin")...)
+}
+
+// checkProfileOfAgent takes the longest way: the agent passes the request to a server, which asks the agent.
+func checkProfileOfAgent(t *testing.T, agent api.HostDetail) {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "goroutine.pprof")
+	mustRun(t, "debug", "profile", agent.Name, "goroutine", path, "--address", agent.API)
+
+	content, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	parsed, err := profile.ParseData(content)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if stacks := parsed.String(); !strings.Contains(stacks, "daemon.Run") || strings.Contains(stacks, "raft.(*Raft)") {
+		t.Errorf("these are not the goroutines of an agent:\n%s", stacks)
+	}
 }

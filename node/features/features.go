@@ -30,6 +30,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/people"
 	"github.com/pgctl/pgctl/node/features/pgviews"
 	"github.com/pgctl/pgctl/node/features/poolers"
+	"github.com/pgctl/pgctl/node/features/profiles"
 	"github.com/pgctl/pgctl/node/features/scrub"
 	"github.com/pgctl/pgctl/node/features/slots"
 	"github.com/pgctl/pgctl/node/features/subscriptions"
@@ -110,6 +111,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		people.New(env),
 		pgviews.New(env),
 		poolers.New(env, d.Controllers, d.PgBouncerVersion),
+		profiles.New(env),
 		scrub.New(env),
 		slots.New(env),
 		tokens.New(env),
