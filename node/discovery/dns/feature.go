@@ -17,7 +17,7 @@ func New(env feature.Env) feature.Feature {
 	publisher := &Publisher{Store: env.Store, Live: env.LiveStatus, RecordEvent: env.RecordEvent, Log: env.Log}
 
 	f := feature.Feature{
-		Routes:            Routes(env.Store),
+		Routes:            routes(env.Store),
 		Methods:           confirmer.Methods(),
 		LeaderControllers: []service.Controller{publisher.Controller()},
 		Settings:          declaredSettings(),

@@ -23,8 +23,8 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// Routes returns the routes that list DNS names and configure dynamic updates.
-func Routes(store server.Store) []server.Route {
+// routes returns the routes that list DNS names and configure dynamic updates.
+func routes(store server.Store) []server.Route {
 	h := handlers{store}
 	return []server.Route{
 		{

@@ -11,7 +11,7 @@ import (
 func New(env feature.Env) feature.Feature {
 	allocator := &Allocator{Store: env.Store, Peers: env.Peers, HostStatus: env.HostStatus, LiveStatus: env.LiveStatus}
 	f := feature.Feature{
-		Routes:            Routes(env.Store),
+		Routes:            routes(env.Store),
 		Methods:           map[string]peer.Method{MethodProbe: peer.Handle(peer.ServersOnly, Probe)},
 		LeaderControllers: []service.Controller{allocator.Allocation(), allocator.Assignment()},
 		Health:            []health.Rules{healthRules()},

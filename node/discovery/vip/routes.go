@@ -15,8 +15,8 @@ import (
 	"github.com/pgctl/pgctl/system/netif"
 )
 
-// Routes returns the routes that manage the pools in store.
-func Routes(store server.Store) []server.Route {
+// routes returns the routes that manage the pools in store.
+func routes(store server.Store) []server.Route {
 	h := handlers{store}
 	return []server.Route{
 		{Method: "GET", Path: "/vip-pools", Role: model.Admin, Handler: server.WithView(h.list), Doc: server.Doc{

@@ -17,8 +17,8 @@ func New(env feature.Env, volumes func(instance string) []model.VolumeUsage) fea
 		Volumes:  volumes,
 	}
 	return feature.Feature{
-		Routes:   Routes(env.Peers),
+		Routes:   routes(env.Peers),
 		Methods:  map[string]peer.Method{MethodSurvey: surveyor.Method()},
-		Settings: Settings(),
+		Settings: declaredSettings(),
 	}
 }

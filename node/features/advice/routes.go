@@ -25,11 +25,11 @@ var unusedAfter = settings.Key[settings.Duration]{
 	Doc: "Time without a scan on any instance after which pgctl advise calls an index unused, or off",
 }
 
-// Settings returns the installation settings of advice.
-func Settings() []settings.Declaration { return []settings.Declaration{unusedAfter} }
+// declaredSettings returns the installation settings of advice.
+func declaredSettings() []settings.Declaration { return []settings.Declaration{unusedAfter} }
 
-// Routes returns the route of advice. Like pgview, it shows a viewer the names of objects and sessions.
-func Routes(peers *peer.Client) []server.Route {
+// routes returns the route of advice. Like pgview, it shows a viewer the names of objects and sessions.
+func routes(peers *peer.Client) []server.Route {
 	return []server.Route{{
 		Method: "GET", Path: "/clusters/{name}/advice", Role: model.Viewer, Scope: server.ScopeCluster, OnServer: true,
 		Doc: server.Doc{

@@ -32,7 +32,7 @@ func New(env feature.Env, offline bool) feature.Feature {
 	clones := &LiveClones{Store: env.Store}
 
 	return feature.Feature{
-		Routes: Routes(env.Store, env.LiveStatus),
+		Routes: routes(env.Store, env.LiveStatus),
 		Methods: map[string]peer.Method{
 			MethodStopped: peer.Handle(peer.ServersOnly, agent.ServeStopped),
 			MethodDeleted: peer.Handle(peer.ServersOnly, agent.ServeDeleted),
@@ -62,7 +62,7 @@ func New(env feature.Env, offline bool) feature.Feature {
 			model.OpClone:         {Track: TrackClone, Cancel: CancelClone},
 			model.OpRestoreObject: {Track: TrackObject, Cancel: operations.Withdraw},
 		},
-		Settings: Settings(),
+		Settings: declaredSettings(),
 		Secrets:  secrets.Checks{Clusters: SecretUses, Installation: SettingUses, Loss: SecretLoss},
 		Hooks: feature.Hooks{
 			PrepareRestore:   agent.Restore,

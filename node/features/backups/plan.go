@@ -32,8 +32,8 @@ func DefaultRepository(state *raftstore.State) model.Repository {
 	return defaultRepository.Get(state.SettingValue)
 }
 
-// Settings returns the installation settings of this package.
-func Settings() []settings.Declaration {
+// declaredSettings returns the installation settings of this package.
+func declaredSettings() []settings.Declaration {
 	return []settings.Declaration{
 		defaultRepository, dumpSchedule, dumpRetention, purgedBackupDays,
 	}

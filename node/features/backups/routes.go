@@ -11,8 +11,8 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// Routes returns the routes that list backups, start operations on them and restore in place. live may be nil.
-func Routes(store server.Store, live func(cluster string) []api.LiveStatus) []server.Route {
+// routes returns the routes that list backups, start operations on them and restore in place. live may be nil.
+func routes(store server.Store, live func(cluster string) []api.LiveStatus) []server.Route {
 	h := handlers{store: store, live: live}
 	verify := h.submit(model.OpDrill)
 	remove := h.submit(model.OpDeleteBackup)

@@ -18,8 +18,8 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// Settings returns the overcommit factors.
-func Settings() (all []settings.Declaration) {
+// declaredSettings returns the overcommit factors.
+func declaredSettings() (all []settings.Declaration) {
 	for _, r := range []placement.Resource{placement.CPU, placement.Memory, placement.Storage("")} {
 		all = append(all, settings.Key[float64]{
 			Name: raftstore.SettingOvercommit + r.Kind, Default: raftstore.DefaultOvercommit,

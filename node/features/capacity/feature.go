@@ -21,7 +21,7 @@ func New(env feature.Env, space func(pool string) (model.PoolSpace, error)) feat
 	return feature.Feature{
 		Routes:     Routes(Deps{Store: env.Store, HostStatus: env.HostStatus, LiveStatus: env.LiveStatus}),
 		Operations: operations.Kinds{model.OpMove: {Track: TrackMove, Cancel: CancelMove}},
-		Settings:   Settings(),
+		Settings:   declaredSettings(),
 		Hooks:      feature.Hooks{Capacity: meter.Measure},
 	}
 }

@@ -54,8 +54,8 @@ type Finder struct {
 	running singleflight.Group
 }
 
-// Routes returns the route that lists changes. It does not use f until a request is served. Its role is that for logs.
-func Routes(f *Finder) []server.Route {
+// routes returns the route that lists changes. It does not use f until a request is served. Its role is that for logs.
+func routes(f *Finder) []server.Route {
 	return []server.Route{{
 		Method: "GET", Path: "/clusters/{name}/changes", Role: model.Viewer, Scope: server.ScopeCluster,
 		Handler: f.serve, Doc: server.Doc{

@@ -15,5 +15,5 @@ func New(env feature.Env, reader *logs.Reader) feature.Feature {
 		SearchLog: reader.Search,
 		SampleAt:  env.Sampler.At,
 	}
-	return feature.Feature{Routes: Routes(finder), Methods: finder.Methods()}
+	return feature.Feature{Routes: routes(finder), Methods: finder.Methods()}
 }

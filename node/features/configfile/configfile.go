@@ -35,8 +35,8 @@ const (
 // object is a JSON object whose values are not decoded yet.
 type object = map[string]json.RawMessage
 
-// Routes returns the route that applies a file. Settings that the file does not mention are left alone.
-func Routes(store server.Store, declared settings.Registry, checks secrets.Checks) []server.Route {
+// routes returns the route that applies a file. Settings that the file does not mention are left alone.
+func routes(store server.Store, declared settings.Registry, checks secrets.Checks) []server.Route {
 	apply := func(w http.ResponseWriter, r *http.Request) error {
 		text := r.URL.Query().Get("dryRun")
 		dryRun, err := strconv.ParseBool(text)

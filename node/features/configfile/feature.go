@@ -7,5 +7,5 @@ import (
 
 // New returns the feature that applies a file of settings. It accepts those that all declares.
 func New(env feature.Env, all feature.Feature) feature.Feature {
-	return feature.Feature{Routes: Routes(env.Store, settings.NewRegistry(all.Settings...), all.Secrets)}
+	return feature.Feature{Routes: routes(env.Store, settings.NewRegistry(all.Settings...), all.Secrets)}
 }

@@ -8,6 +8,6 @@ import (
 func New() feature.Feature {
 	return feature.Feature{
 		Planner:  feature.Planner{Complete: []feature.Step{complete}, Review: []feature.ReviewFunc{explain}},
-		Settings: Settings(),
+		Settings: declaredSettings(),
 	}
 }

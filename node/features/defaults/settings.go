@@ -48,8 +48,8 @@ var (
 	}
 )
 
-// Settings returns the installation settings of this package.
-func Settings() []settings.Declaration {
+// declaredSettings returns the installation settings of this package.
+func declaredSettings() []settings.Declaration {
 	return []settings.Declaration{sourceRanges, virtualIP, memory, profile, verifySchedule}
 }
 

@@ -27,8 +27,8 @@ type Deps struct {
 	Servers    func() ([]raftstore.ServerInfo, error)
 }
 
-// Routes returns GET /v1/doctor.
-func Routes(d Deps) []server.Route {
+// routes returns GET /v1/doctor.
+func routes(d Deps) []server.Route {
 	return []server.Route{{
 		Method: "GET", Path: "/doctor", Role: model.Operator, OnServer: true, Handler: server.WithView(d.serve),
 		Doc: server.Doc{

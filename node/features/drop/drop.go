@@ -33,8 +33,8 @@ type Deps struct {
 	RoleOrigin func(ctx context.Context, cluster *model.Cluster, role string) string
 }
 
-// Routes returns the routes, which must be sent to a cluster's primary.
-func Routes(d Deps) []forward.Route {
+// routes returns the routes, which must be sent to a cluster's primary.
+func routes(d Deps) []forward.Route {
 	route := func(id, kind string) forward.Route {
 		return forward.Route{
 			Method: http.MethodDelete, Path: "/" + kind + "s/{" + kind + "}", Role: model.Operator, Timeout: time.Minute,

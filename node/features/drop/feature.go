@@ -8,5 +8,5 @@ import (
 // New returns the feature that drops roles and databases.
 func New(env feature.Env) feature.Feature {
 	deps := Deps{Store: env.Store, Locate: env.Postgres.Locate, RoleOrigin: teams.NewDeps(env).Origin}
-	return feature.Feature{InstanceRoutes: Routes(deps)}
+	return feature.Feature{InstanceRoutes: routes(deps)}
 }

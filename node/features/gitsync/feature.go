@@ -15,7 +15,7 @@ func New(
 ) feature.Feature {
 	syncer := &Syncer{Store: env.Store, API: apiHandler, Prepare: prepare}
 	return feature.Feature{
-		Routes:            Routes(env.Store, syncer),
+		Routes:            routes(env.Store, syncer),
 		LeaderControllers: []service.Controller{syncer.Controller()},
 		Secrets:           secrets.Checks{Installation: SecretUses},
 	}

@@ -24,9 +24,9 @@ const (
 	minInterval     = 5 * time.Second
 )
 
-// Routes returns the routes of /v1/git-sources. An operator manages the sources of teams. A source without a team
+// routes returns the routes of /v1/git-sources. An operator manages the sources of teams. A source without a team
 // needs an admin, and so does adding one with a local path.
-func Routes(store server.Store, syncer *Syncer) []server.Route {
+func routes(store server.Store, syncer *Syncer) []server.Route {
 	h := handlers{store: store, syncer: syncer, planning: make(chan struct{}, 1)}
 	routes := []server.Route{
 		{Method: "GET", Path: "/git-sources", Role: model.Viewer, Handler: server.WithView(h.list), Doc: server.Doc{

@@ -18,7 +18,7 @@ func New(env feature.Env, clusters func(*raftstore.State) []rebalance.Cluster) f
 
 	return feature.Feature{
 		LeaderControllers: []service.Controller{healer.Replacer(), healer.Retirer(), balancer.Controller()},
-		Settings:          Settings(),
+		Settings:          declaredSettings(),
 		Hooks:             feature.Hooks{Outlook: healer.outlook},
 	}
 }

@@ -37,8 +37,10 @@ var replaceAfter = settings.Key[settings.Duration]{
 	},
 }
 
-// Settings returns the settings of this package.
-func Settings() []settings.Declaration { return []settings.Declaration{replaceAfter, rebalanceWhen} }
+// declaredSettings returns the settings of this package.
+func declaredSettings() []settings.Declaration {
+	return []settings.Declaration{replaceAfter, rebalanceWhen}
+}
 
 const (
 	pollInterval = 2 * time.Second

@@ -16,7 +16,7 @@ import (
 func New(env feature.Env) feature.Feature {
 	prober := Prober{DataDir: env.Config.DataDir}
 	return feature.Feature{
-		Routes:     Routes(env.Store, env.Peers),
+		Routes:     routes(env.Store, env.Peers),
 		Methods:    map[string]peer.Method{MethodProbe: peer.Handle(peer.ServersOnly, prober.Probe)},
 		Planner:    feature.Planner{Prepare: []feature.Step{CheckSpec}},
 		Operations: operations.Kinds{model.OpCutover: {Track: TrackCutover, Cancel: migrations.CancelCutover}},

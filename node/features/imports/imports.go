@@ -26,8 +26,8 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// Routes returns the routes that plan, abort and complete an import.
-func Routes(store server.Store, peers *peer.Client) []server.Route {
+// routes returns the routes that plan, abort and complete an import.
+func routes(store server.Store, peers *peer.Client) []server.Route {
 	h := handlers{store, peers, share.New(4, 1)}
 	const abort = "/clusters/{name}/import"
 	const cutover = "/clusters/{name}/cutover"

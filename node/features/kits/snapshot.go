@@ -81,7 +81,7 @@ func SnapshotRepository(state *raftstore.State) model.Repository {
 	return snapshotRepository.Get(state.SettingValue)
 }
 
-// Settings returns the installation settings of this package.
-func Settings() []settings.Declaration {
+// declaredSettings returns the installation settings of this package.
+func declaredSettings() []settings.Declaration {
 	return []settings.Declaration{snapshotRepository, recovery.RecoveredFrom}
 }

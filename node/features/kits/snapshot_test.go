@@ -26,7 +26,7 @@ func TestSnapshotsNeedTheirOwnKey(t *testing.T) {
 			t.Errorf("team %q has key %q: %v", c.team, c.key, err)
 		}
 	}
-	declared := settings.NewRegistry(Settings()...)
+	declared := settings.NewRegistry(declaredSettings()...)
 	for value, ok := range map[string]bool{
 		`{"url": "/mnt/a", "encryptionSecret": "key"}`: true, `null`: true, `"/mnt/a"`: false, `{"url": "/mnt/a"}`: false,
 	} {

@@ -9,7 +9,7 @@ import (
 // New returns the feature that serves Prometheus metrics. apiHandler is the REST API of the daemon.
 func New(env feature.Env, sources Sources, apiHandler http.Handler) feature.Feature {
 	return feature.Feature{
-		Routes: Routes(exporter{env, sources}),
+		Routes: routes(exporter{env, sources}),
 		Pages:  map[string]http.Handler{"/metrics": atRoot(apiHandler)},
 	}
 }

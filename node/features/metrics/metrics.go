@@ -44,8 +44,8 @@ type exporter struct {
 	Sources
 }
 
-// Routes returns the route GET /metrics. A caller that is restricted to a team sees only its clusters.
-func Routes(s exporter) []server.Route {
+// routes returns the route GET /metrics. A caller that is restricted to a team sees only its clusters.
+func routes(s exporter) []server.Route {
 	return []server.Route{{Method: "GET", Path: "/metrics", Role: model.Viewer, Handler: s.serve, Doc: server.Doc{
 		ID: "getMetrics", Summary: "Get the Prometheus metrics of this daemon and its instances",
 		Response:    server.Media{"text/plain": "Prometheus text format"},

@@ -39,7 +39,7 @@ func New(env feature.Env) feature.Feature {
 	return feature.Feature{
 		Routes:   logins.Routes(),
 		Services: []service.Service{{Name: "token-logins", Run: servePAM}},
-		Settings: slices.Concat(pamoauth.Settings(), Settings()),
+		Settings: slices.Concat(pamoauth.Settings(), declaredSettings()),
 		Secrets:  secrets.Checks{Clusters: secretUses, Installation: settingUses},
 		Hooks:    feature.Hooks{People: logins, TokenRole: logins.tokenRole},
 	}

@@ -32,8 +32,10 @@ var (
 	}
 )
 
-// Settings returns the installation settings of this package.
-func Settings() []settings.Declaration { return []settings.Declaration{memberRole, superuserRole} }
+// declaredSettings returns the installation settings of this package.
+func declaredSettings() []settings.Declaration {
+	return []settings.Declaration{memberRole, superuserRole}
+}
 
 func checkRole(role string) error {
 	if !model.Role(role).Includes(model.Viewer) {

@@ -16,7 +16,7 @@ func New(env feature.Env) feature.Feature {
 	}
 	return feature.Feature{
 		Routes:         loads.Routes(),
-		InstanceRoutes: Routes(env.Sampler),
+		InstanceRoutes: routes(env.Sampler),
 		Methods:        loads.Methods(),
 		Reconcilers:    []instance.BackgroundReconciler{StatementsReconciler()},
 	}

@@ -29,8 +29,8 @@ var seriesSlots = make(chan struct{}, 2)
 
 type handlers struct{ *monitor.Sampler }
 
-// Routes returns the routes of pgview.
-func Routes(sampler *monitor.Sampler) []forward.Route {
+// routes returns the routes of pgview.
+func routes(sampler *monitor.Sampler) []forward.Route {
 	s := handlers{sampler}
 	return []forward.Route{
 		{Method: "GET", Path: "/pgview", Role: model.Viewer, Handler: s.getSample, Doc: server.Doc{

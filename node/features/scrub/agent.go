@@ -180,8 +180,8 @@ func (a Agent) read(
 	return result, err
 }
 
-// Routes returns the route that scrubs a cluster on demand.
-func Routes(store server.Store) []server.Route {
+// routes returns the route that scrubs a cluster on demand.
+func routes(store server.Store) []server.Route {
 	return []server.Route{{
 		Method: "POST", Path: "/clusters/{name}/scrubs", Role: model.Operator, Scope: server.ScopeCluster,
 		Doc: server.Doc{ID: "scrubCluster", Summary: "Start a scrub of each instance", Response: api.Operations{}},

@@ -14,11 +14,11 @@ func New(env feature.Env) feature.Feature {
 	scheduler := Scheduler{Store: env.Store, LiveStatus: env.LiveStatus, ChangePrimary: env.Node.RequestLeaderChange}
 
 	return feature.Feature{
-		Routes:            Routes(env.Store),
+		Routes:            routes(env.Store),
 		HostControllers:   []service.Controller{agent.Controller()},
 		LeaderControllers: []service.Controller{scheduler.Controller()},
 		Operations:        operations.Kinds{model.OpScrub: {Track: Track, Cancel: operations.Withdraw}},
-		Settings:          Settings(),
+		Settings:          declaredSettings(),
 		Health:            []health.Rules{healthRules()},
 	}
 }

@@ -41,8 +41,8 @@ var (
 	}
 )
 
-// Settings returns the settings of this package.
-func Settings() []settings.Declaration { return []settings.Declaration{interval, rate} }
+// declaredSettings returns the settings of this package.
+func declaredSettings() []settings.Declaration { return []settings.Declaration{interval, rate} }
 
 const (
 	// How long a scrub or switchover that has failed or was canceled is not repeated by the schedule, and by a repair.

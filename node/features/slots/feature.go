@@ -7,5 +7,5 @@ import (
 
 // New returns the feature that manages replication slots.
 func New(env feature.Env) feature.Feature {
-	return feature.Feature{Routes: Routes(env.Store), Health: []health.Rules{healthRules()}}
+	return feature.Feature{Routes: routes(env.Store), Health: []health.Rules{healthRules()}}
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// Routes returns the route that acknowledges the loss of a slot or of its changes. The status lists the slots.
-func Routes(store server.Store) []server.Route {
+// routes returns the route that acknowledges the loss of a slot or of its changes. The status lists the slots.
+func routes(store server.Store) []server.Route {
 	return []server.Route{{
 		Method: "POST", Path: "/clusters/{name}/slots/{slot}/forget", Role: model.Operator, Scope: server.ScopeCluster,
 		Doc: server.Doc{

@@ -11,11 +11,11 @@ import (
 func New(env feature.Env) feature.Feature {
 	deps := NewDeps(env)
 	return feature.Feature{
-		Routes:            Routes(env.Store),
+		Routes:            routes(env.Store),
 		LeaderControllers: []service.Controller{deps.Poller()},
 		Reconcilers:       deps.Reconcilers(),
 		Planner:           feature.Planner{Prepare: []feature.Step{checkAllowed}},
-		Settings:          Settings(),
+		Settings:          declaredSettings(),
 		Secrets:           secrets.Checks{Clusters: SecretUses, Installation: SettingUses},
 	}
 }

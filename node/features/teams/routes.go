@@ -15,8 +15,8 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// Routes returns the routes that list teams and manage PostgresTeam resources.
-func Routes(store server.Store) []server.Route {
+// routes returns the routes that list teams and manage PostgresTeam resources.
+func routes(store server.Store) []server.Route {
 	h := handlers{store}
 	return []server.Route{
 		{

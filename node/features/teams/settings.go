@@ -106,8 +106,8 @@ var (
 	}
 )
 
-// Settings returns the installation settings of this package.
-func Settings() []settings.Declaration {
+// declaredSettings returns the installation settings of this package.
+func declaredSettings() []settings.Declaration {
 	return []settings.Declaration{
 		PAMRole, apiEnabled, apiURL, tokenSecret, interval, superuserTeams, allSuperusers, postgresTeamsEnabled,
 		postgresTeamsSuperusers, adminRole, adminForUsers, protectedRoles, ownerRoles, memberSettings,

@@ -50,7 +50,7 @@ func (f fixture) commit(commands ...raftstore.Command) {
 func (f fixture) set(pairs ...string) {
 	f.t.Helper()
 	for ; len(pairs) > 0; pairs = pairs[2:] {
-		value, err := settings.NewRegistry(Settings()...).Normalize(pairs[0], []byte(pairs[1]))
+		value, err := settings.NewRegistry(declaredSettings()...).Normalize(pairs[0], []byte(pairs[1]))
 		must(f.t, err)
 		f.commit(raftstore.PutSetting{Key: pairs[0], Value: string(value)})
 	}
@@ -272,7 +272,7 @@ func TestBadSettings(t *testing.T) {
 		{"infrastructure_roles", `{"a": {"user_flags": ["root"]}}`},
 		{"infrastructure_roles", `{"a": "in_role: []"}`},
 	} {
-		_, err := settings.NewRegistry(Settings()...).Normalize(pair[0], []byte(pair[1]))
+		_, err := settings.NewRegistry(declaredSettings()...).Normalize(pair[0], []byte(pair[1]))
 		if model.CodeOf(err) != model.CodeInvalid || strings.Contains(err.Error(), "hush") {
 			t.Errorf("%s = %s: %v", pair[0], pair[1], err)
 		}

@@ -6,5 +6,5 @@ import (
 
 // New returns the feature that issues and revokes API tokens.
 func New(env feature.Env) feature.Feature {
-	return feature.Feature{Routes: Routes(env.Store)}
+	return feature.Feature{Routes: routes(env.Store)}
 }

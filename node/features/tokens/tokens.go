@@ -21,8 +21,8 @@ const (
 	maxValidity     = 10 * 365 * 24 * time.Hour
 )
 
-// Routes returns the routes that manage the tokens in store.
-func Routes(store server.Store) []server.Route {
+// routes returns the routes that manage the tokens in store.
+func routes(store server.Store) []server.Route {
 	h := handlers{store}
 	return []server.Route{
 		{Method: "GET", Path: "/tokens", Role: model.Admin, Handler: server.WithView(h.list), Doc: server.Doc{

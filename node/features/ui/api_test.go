@@ -73,7 +73,7 @@ func TestConvert(t *testing.T) {
 }
 
 func TestPresetsAreChecked(t *testing.T) {
-	registry := settings.NewRegistry(ui.Settings()...)
+	registry := settings.NewRegistry(ui.New().Settings...)
 	for _, c := range []struct{ key, value, problem string }{
 		{"sizes", `[{"name":"S","cpu":"500m","memory":"1Gi","volume":"5Gi"},{"name":"M","cpu":"2","memory":"4Gi"}]`, ""},
 		{"sizes", `[{"name":"S","cpu":"many","memory":"1Gi"}]`, "not a valid CPU quantity"},

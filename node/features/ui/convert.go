@@ -11,8 +11,8 @@ import (
 	"github.com/pgctl/pgctl/node/server"
 )
 
-// Routes returns the route that converts manifests to JSON, which spares the console a YAML parser.
-func Routes() []server.Route {
+// routes returns the route that converts manifests to JSON, which spares the console a YAML parser.
+func routes() []server.Route {
 	return []server.Route{
 		{Method: "POST", Path: "/convert", Role: model.Viewer, Handler: convert, ReadOnly: true, Doc: server.Doc{
 			ID: "convert", Summary: "Normalize the manifest of one cluster and return it as JSON; nothing is stored",

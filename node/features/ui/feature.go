@@ -6,5 +6,5 @@ import (
 
 // New returns the feature that serves the console.
 func New() feature.Feature {
-	return feature.Feature{Routes: Routes(), Pages: pages(), Settings: Settings()}
+	return feature.Feature{Routes: routes(), Pages: pages(), Settings: declaredSettings()}
 }

@@ -24,8 +24,8 @@ type rangePreset struct {
 	Default bool     `json:"default,omitempty"` // selected for a new cluster
 }
 
-// Settings returns the presets of the console's form. They only fill in fields, and restrict nothing.
-func Settings() []settings.Declaration {
+// declaredSettings returns the presets of the console's form. They only fill in fields, and restrict nothing.
+func declaredSettings() []settings.Declaration {
 	return []settings.Declaration{
 		settings.Key[[]sizePreset]{
 			Name: "console.sizes", Check: checkPresets[sizePreset],

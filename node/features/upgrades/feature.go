@@ -32,7 +32,7 @@ func New(env feature.Env, allRules func() []health.Rules) feature.Feature {
 	online := migrations.Handlers{Store: env.Store, LiveStatus: env.LiveStatus}
 
 	return feature.Feature{
-		Routes:            Routes(env.Store, online.Control),
+		Routes:            routes(env.Store, online.Control),
 		Methods:           map[string]peer.Method{MethodProbe: peer.Handle(peer.ServersOnly, agent.ServeProbe)},
 		HostControllers:   []service.Controller{agent.Controller()},
 		LeaderControllers: []service.Controller{upgrader.Controller()},

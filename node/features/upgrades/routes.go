@@ -13,9 +13,9 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// Routes returns the route with which an operator retries or rolls back an upgrade, or discards what it has kept.
+// routes returns the route with which an operator retries or rolls back an upgrade, or discards what it has kept.
 // It passes the requests about an online upgrade on.
-func Routes(store server.Store, online MigrationHandler) []server.Route {
+func routes(store server.Store, online MigrationHandler) []server.Route {
 	return []server.Route{{
 		Method: "POST", Path: "/clusters/{name}/upgrade", Role: model.Operator, Scope: server.ScopeCluster,
 		Handler: server.WithBody(handlers{store, online}.control),

@@ -8,8 +8,8 @@ import (
 // New returns the feature that posts events to webhooks.
 func New(env feature.Env, status StatusFunc) feature.Feature {
 	return feature.Feature{
-		Routes:            Routes(env.Store),
+		Routes:            routes(env.Store),
 		LeaderControllers: []service.Controller{Controller(env.Store), problemController(env.Store, status)},
-		Settings:          Settings(),
+		Settings:          declaredSettings(),
 	}
 }

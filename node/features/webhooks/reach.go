@@ -24,8 +24,8 @@ func checkAllowed(entries []string) error {
 	return nil
 }
 
-// Settings returns the installation settings of webhooks.
-func Settings() []settings.Declaration { return []settings.Declaration{allowed} }
+// declaredSettings returns the installation settings of webhooks.
+func declaredSettings() []settings.Declaration { return []settings.Declaration{allowed} }
 
 // notPublic has what netip takes for global and not private, but leads to a provider's services or embeds an IPv4
 // address; see IANA's registries of special-purpose addresses. 168.63.129.16 is Azure's host agent.

@@ -16,9 +16,9 @@ import (
 // testTimeout allows for a request that is under way, the pause after it, and the next.
 const testTimeout = 2 * (requestTimeout + minInterval)
 
-// Routes returns the routes of /v1/webhooks. An operator manages the webhook of a team, and an admin that of the
+// routes returns the routes of /v1/webhooks. An operator manages the webhook of a team, and an admin that of the
 // installation.
-func Routes(store server.Store) []server.Route {
+func routes(store server.Store) []server.Route {
 	h := handlers{store}
 	team := []string{"team: a team, or _installation"}
 	change := func(method, rest string, handler server.HandlerFunc, doc server.Doc) server.Route {
