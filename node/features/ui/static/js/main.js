@@ -33,12 +33,14 @@ function navigate(rejection) {
     session.signIn(key, true);
     setQuery({});
   }
+
   const { route, params } = match(path);
   const context = { params, query, signal: controller.signal, update, setQuery };
   current?.controller.abort();
   const page = session.token() ? route.page(context) : loginPage(context, rejection, () => navigate());
   const loadCaller = async () => (session.caller = await get(context, "/login/caller"));
   if (session.token()) poll(context, () => (session.caller ? 60_000 : 0), loadCaller);
+
   current = { path: route.path, page, controller };
   document.title = `${page.title} · pgctl`;
   scrollTo(0, 0);
@@ -48,10 +50,10 @@ function navigate(rejection) {
 function update() {
   frame ??= new Promise(requestAnimationFrame).then(() => {
     frame = undefined;
-    const focused = document.activeElement;
+    const focused = /** @type {HTMLElement} */ (document.activeElement);
     const { page, path } = current;
     render(document.getElementById("app"), [
-      page.standalone ? page.view() : shell({ routes, path, page, update, signOut, toggleShortcuts }),
+      page.standalone ? page.view() : shell({ routes, path, page, signOut, toggleShortcuts }),
       showShortcuts && shortcutsDialog(toggleShortcuts),
     ]);
     // An element loses the focus when it moves, as table rows do.
@@ -71,12 +73,19 @@ function toggleShortcuts() {
 }
 
 function moveInTable(step) {
-  const links = [...document.querySelectorAll("main .row-link")];
-  links[Math.max(0, links.indexOf(document.activeElement) + step)]?.focus();
+  const links = /** @type {HTMLElement[]} */ ([...document.querySelectorAll("main .row-link")]);
+  const focused = links.findIndex((link) => link === document.activeElement);
+  links[Math.max(0, focused + step)]?.focus();
+}
+
+function focusSearch() {
+  /** @type {HTMLInputElement} */
+  const input = document.querySelector("main input[type=search]");
+  input?.select();
 }
 
 const globalKeys = {
-  "/": () => document.querySelector("main input[type=search]")?.select(),
+  "/": focusSearch,
   "?": toggleShortcuts,
   j: () => moveInTable(1),
   k: () => moveInTable(-1),
@@ -87,13 +96,15 @@ const globalKeys = {
 };
 
 addEventListener("keydown", (event) => {
-  const typing = event.target.matches("input:not([type=range], [type=checkbox]), select, textarea");
-  const pressing = event.key === " " && event.target.matches("button, summary, [type=checkbox]");
-  if (typing && event.key === "Escape" && !event.target.closest("dialog")) {
+  const target = /** @type {HTMLElement} */ (event.target);
+  const typing = target.matches("input:not([type=range], [type=checkbox]), select, textarea");
+  const pressing = event.key === " " && target.matches("button, summary, [type=checkbox]");
+  if (typing && event.key === "Escape" && !target.closest("dialog")) {
     event.preventDefault(); // would clear a search box without telling the page
-    event.target.blur();
+    target.blur();
   }
   if (typing || pressing || event.ctrlKey || event.metaKey || event.altKey) return;
+
   const handler = current.page.keys?.[event.key] ?? globalKeys[event.key];
   if (!handler || document.querySelector("dialog[open]")) return;
   event.preventDefault();

@@ -9,7 +9,7 @@ const HEIGHT = 100;
  * `at`, which is marked unless live is set. Missing values and periods without samples are left blank, and
  * periods in which PostgreSQL was stopped or unresponsive are shaded.
  */
-export function chart({ title, series, lines, format, stacked, max, binary, at, live, onseek }) {
+export function chart({ title, series, lines, format, stacked = false, max = null, binary = false, at, live, onseek }) {
   const { start: from, end: to } = series;
   const x = (time) => ((time - from) / (to - from)) * WIDTH;
   const times = series.points.map((point) => Date.parse(point.time));

@@ -2,6 +2,7 @@ import { h } from "../lib/dom.js";
 
 /** Opens the page's menu, if it has one, and moves the focus to the first item. */
 export function openMenu() {
+  /** @type {HTMLDetailsElement} */
   const details = document.querySelector(".menu");
   if (!details) return;
   details.open = true;

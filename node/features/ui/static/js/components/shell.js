@@ -34,6 +34,7 @@ export function shell({ routes, path, page, signOut, toggleShortcuts }) {
   ];
 }
 
+/** @type {[keys: string[], text: string][]} */
 const SHORTCUTS = [
   [["/"], "Search"],
   [["j", "k"], "Next or previous row; Enter opens it"],

@@ -13,7 +13,9 @@ export class Table {
 
   /** The options are key(row), rowClass(row), the text for an empty table, and the label of the column to sortBy. */
   constructor(page, columns, options) {
-    Object.assign(this, { page, columns, options });
+    this.page = page;
+    this.columns = columns;
+    this.options = options;
     this.sortColumn = columns.find((c) => c.label === options.sortBy);
     this.descending = Boolean(this.sortColumn?.numeric);
   }
@@ -23,8 +25,9 @@ export class Table {
     const value = this.sortColumn?.value;
     if (!value) return rows;
     return rows.toSorted((rowA, rowB) => {
-      const [a, b] = [value(rowA), value(rowB)];
-      if (a == null || b == null) return (a == null) - (b == null);
+      const a = value(rowA);
+      const b = value(rowB);
+      if (a == null || b == null) return Number(a == null) - Number(b == null);
       return (typeof a === "string" ? collator.compare(a, b) : a - b) * (this.descending ? -1 : 1);
     });
   }

@@ -5,9 +5,13 @@ const REFRESH = "pgctl.refresh";
 
 /** An error response of the API; see docs/rest.md. problems lists its parts, each as {field, message, hint}. */
 export class APIError extends Error {
+  /** @param {{code: string, message: string, field?: string, hint?: string, details?: object[]}} response */
   constructor({ code, message, field, hint, details }) {
     super(field ? `${field}: ${message}` : message);
-    Object.assign(this, { code, field, hint, problems: details ?? [{ field, message, hint }] });
+    this.code = code;
+    this.field = field;
+    this.hint = hint;
+    this.problems = details ?? [{ field, message, hint }];
   }
 }
 
@@ -34,7 +38,7 @@ export const session = {
     localStorage.removeItem(TOKEN);
   },
   /** Called with the error when the API no longer accepts the session's token. */
-  onRejected() {},
+  onRejected(_error) {},
 };
 
 const ROLES = ["viewer", "operator", "admin"];
@@ -70,7 +74,9 @@ async function renew(rejected) {
 export async function request(method, path, options = {}) {
   const { query, body, signal, token, renewed, timeoutMs = 30_000 } = options;
   const bearer = token ?? session.token();
-  let response, result;
+
+  let response;
+  let result;
   try {
     response = await fetch("../v1" + path + queryString(query), {
       method,
@@ -88,6 +94,7 @@ export async function request(method, path, options = {}) {
     });
   }
   if (response.ok) return result;
+
   const error = new APIError(result);
   if (response.status === 401 && !token) {
     if (!renewed && (await renew(bearer))) return request(method, path, { ...options, renewed: true });

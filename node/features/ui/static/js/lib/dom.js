@@ -21,7 +21,9 @@ export function h(selector, ...children) {
 
 class Description {
   constructor(tag, props, children) {
-    Object.assign(this, { tag, props, children });
+    this.tag = tag;
+    this.props = props;
+    this.children = children;
   }
 }
 

@@ -15,11 +15,14 @@ export function poll(page, intervalMs, load, value) {
   let requested = false;
   const resource = {
     value,
+    error: undefined,
+    loadedAt: undefined,
     refresh() {
       requested = true;
       wake();
     },
   };
+
   page.signal.addEventListener("abort", () => wake());
   queueMicrotask(async () => {
     for (let failures = 0; !page.signal.aborted; ) {
@@ -27,16 +30,20 @@ export function poll(page, intervalMs, load, value) {
       requested = false;
       try {
         resource.value = await load();
-        [resource.error, resource.loadedAt, failures] = [undefined, Date.now(), 0];
+        resource.error = undefined;
+        resource.loadedAt = Date.now();
+        failures = 0;
       } catch (error) {
-        [resource.error, failures] = [error, failures + 1];
+        resource.error = error;
+        failures++;
       }
       await page.update();
+
       const interval = typeof intervalMs === "function" ? intervalMs() : intervalMs;
       const delay = Math.max(interval - (performance.now() - started), Math.min(failures * 1000, MAX_BACKOFF_MS));
       if (requested || page.signal.aborted) continue;
       await new Promise((resolve) => {
-        wake = resolve;
+        wake = () => resolve(undefined);
         if (delay !== Infinity) setTimeout(resolve, delay);
       });
     }

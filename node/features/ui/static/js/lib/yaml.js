@@ -36,18 +36,30 @@ export const linesOf = (text) => text.trimEnd().split("\n");
 
 /** Returns the lines of both texts as {sign, text}, with the sign "-", "+" or " ", by longest common subsequence. */
 export function diffLines(before, after) {
-  const [a, b] = [linesOf(before), linesOf(after)];
+  const a = linesOf(before);
+  const b = linesOf(after);
   const common = Array.from({ length: a.length + 1 }, () => new Uint32Array(b.length + 1));
   for (let i = a.length - 1; i >= 0; i--) {
     for (let j = b.length - 1; j >= 0; j--) {
       common[i][j] = a[i] === b[j] ? common[i + 1][j + 1] + 1 : Math.max(common[i + 1][j], common[i][j + 1]);
     }
   }
+
   const lines = [];
-  for (let i = 0, j = 0; i < a.length || j < b.length; ) {
-    if (a[i] === b[j]) lines.push({ sign: " ", text: (i++, b[j++]) });
-    else if (j === b.length || common[i + 1]?.[j] >= common[i][j + 1]) lines.push({ sign: "-", text: a[i++] });
-    else lines.push({ sign: "+", text: b[j++] });
+  let i = 0;
+  let j = 0;
+  while (i < a.length || j < b.length) {
+    if (a[i] === b[j]) {
+      lines.push({ sign: " ", text: a[i] });
+      i++;
+      j++;
+    } else if (j === b.length || common[i + 1]?.[j] >= common[i][j + 1]) {
+      lines.push({ sign: "-", text: a[i] });
+      i++;
+    } else {
+      lines.push({ sign: "+", text: b[j] });
+      j++;
+    }
   }
   return lines;
 }

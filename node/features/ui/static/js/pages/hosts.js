@@ -26,7 +26,8 @@ function left(label, pick, format) {
   const sum = (host, field) => (pick(host.room) ?? []).reduce((total, amounts) => total + (amounts?.[field] ?? 0), 0);
   const cell = (host) => {
     if (!host.room) return null;
-    const [reserved, total] = [sum(host, "reserved"), sum(host, "reserved") + sum(host, "left")];
+    const reserved = sum(host, "reserved");
+    const total = reserved + sum(host, "left");
     if (pick(host.room).some((amounts) => amounts.left === undefined)) return muted("Not checked");
     return h("span", { title: `${format(reserved)} of ${format(total)} reserved` },
       meter(Math.min(reserved / total, 1), reserved / total >= 0.9 ? "warn" : "info"), format(sum(host, "left")));

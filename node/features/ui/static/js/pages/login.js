@@ -5,7 +5,8 @@ import { h } from "../lib/dom.js";
 
 /** Asks for a token, or offers the identity provider. error is why the previous one was rejected, if it was. */
 export function loginPage(page, error, onSignedIn) {
-  let oidc = false, device;
+  let oidc = false;
+  let device;
   request("GET", "/login", { token: "none" }).then((methods) => {
     oidc = methods.oidc;
     page.update();
@@ -17,8 +18,9 @@ export function loginPage(page, error, onSignedIn) {
       device = await request("POST", "/login/device", { token: "none" });
       page.update();
       const body = { deviceCode: device.deviceCode };
-      let grant = {}, seconds = device.intervalSeconds;
-      while (!grant.token) {
+      let grant;
+      let seconds = device.intervalSeconds;
+      while (!grant?.token) {
         await new Promise((resolve) => setTimeout(resolve, seconds * 1000));
         if (session.token()) return; // signed in with a token meanwhile
         grant = await request("POST", "/login/token", { body, token: "none" });
@@ -28,7 +30,8 @@ export function loginPage(page, error, onSignedIn) {
       session.useGrant(grant);
       onSignedIn();
     } catch (rejection) {
-      [error, device] = [rejection, undefined];
+      error = rejection;
+      device = undefined;
       page.update();
     }
   }

@@ -28,7 +28,7 @@ const took = ({ started, finished }) =>
 
 /** Returns a view of the operations of a cluster, or of all if cluster is undefined. Active ones come first. */
 export function operationList(page, cluster) {
-  const order = (a, b) => isActive(b) - isActive(a) || b.id - a.id;
+  const order = (a, b) => Number(isActive(b)) - Number(isActive(a)) || b.id - a.id;
   const operations = poll(page, 2000, async () => (await get(page, "/operations", { cluster })).operations.sort(order));
   let asking; // {op, error}
   const ask = (op) => {
@@ -38,7 +38,12 @@ export function operationList(page, cluster) {
 
   async function cancel(event, state) {
     const element = event.target.closest("dialog");
-    await request("POST", `/operations/${state.op.id}/cancel`).then(() => element.close(), (e) => (state.error = e));
+    try {
+      await request("POST", `/operations/${state.op.id}/cancel`);
+      element.close();
+    } catch (error) {
+      state.error = error;
+    }
     operations.refresh();
     page.update();
   }

@@ -47,23 +47,28 @@ export function webhooksPage(page) {
   }
 
   /** A dialog whose button calls run, which returns the result to show. */
-  function form(values, { title, label, danger, run }, ...body) {
+  function form(values, { title, label, danger = false, run }, ...body) {
     async function onsubmit(event) {
       event.preventDefault();
       if (values.busy) return;
       const element = event.target.closest("dialog");
-      Object.assign(values, { busy: true, error: undefined });
+      values.busy = true;
+      values.error = undefined;
       page.update();
       try {
         result = await run();
         element.close();
       } catch (error) {
-        Object.assign(values, { busy: false, error });
+        values.busy = false;
+        values.error = error;
       }
       webhooks.refresh();
       page.update();
     }
-    return dialog({ title, onclose: change(() => values === current && (current = undefined)) },
+    const onclose = change(() => {
+      if (values === current) current = undefined;
+    });
+    return dialog({ title, onclose },
       h("form.stack", { onsubmit },
         h("div.stack", body),
         errorNotice(values.error),

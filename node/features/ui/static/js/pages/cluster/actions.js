@@ -39,9 +39,12 @@ export function clusterActions(page, cluster) {
     event.preventDefault();
     if (state.busy) return;
     const element = event.target.closest("dialog");
-    Object.assign(state, { busy: true, error: undefined });
+    state.busy = true;
+    state.error = undefined;
     page.update();
-    const message = await run(send).catch((error) => void (state.error = error));
+    const message = await run(send).catch((error) => {
+      state.error = error;
+    });
     state.busy = Boolean(message); // until the dialog has closed
     if (message || (state.error && state !== current)) result = { message, error: state.error };
     if (message) element.close();
@@ -53,7 +56,10 @@ export function clusterActions(page, cluster) {
     const set = (name) => change((value) => (state.values[name] = value));
     const { title, body, label, danger, confirmName, disabled, run } = state.action(cluster.value, state.values, set);
     const isBlocked = state.busy || disabled || (confirmName && state.values.name !== page.params.name);
-    return dialog({ title, onclose: change(() => state === current && (current = undefined)) },
+    const onclose = change(() => {
+      if (state === current) current = undefined;
+    });
+    return dialog({ title, onclose },
       h("form.stack", { onsubmit: (event) => submit(event, state, run) },
         h("div.stack", body),
         confirmName && nameInput(page.params.name, set("name")),
@@ -217,7 +223,9 @@ function move({ cluster, instances }, values, set) {
         notice("warn", "Every host is down, is drained or has an instance of this cluster"),
       errorNotice(values.error),
     ],
-    run: async (send) => void (values.plan = await send("POST", "/move", { body })),
+    async run(send) {
+      values.plan = await send("POST", "/move", { body });
+    },
   };
 }
 
@@ -256,7 +264,8 @@ function restore(detail, values, set) {
   const { name } = detail.cluster;
   if (values.plan) return confirmRestore(name, values);
   values.time ??= LOCAL_TIME.format(Date.now());
-  const [time, oldest] = [LOCAL_TIME.parse(values.time), detail.status.recoveryWindows?.[0]];
+  const time = LOCAL_TIME.parse(values.time);
+  const oldest = detail.status.recoveryWindows?.[0];
   const option = (inPlace, label, note) => h("label.option",
     h("input", {
       type: "radio", name: "target", checked: Boolean(values.inPlace) === inPlace,
@@ -291,7 +300,9 @@ const undoRestore = ({ cluster }, values) => values.plan ? confirmRestore(cluste
 };
 
 async function planRestore(send, values, body) {
-  Object.assign(values, { body, name: "", plan: await send("POST", "/restore", { body: { ...body, dryRun: true } }) });
+  values.plan = await send("POST", "/restore", { body: { ...body, dryRun: true } });
+  values.body = body;
+  values.name = "";
 }
 
 const confirmRestore = (name, { plan, body }) => ({
@@ -304,7 +315,8 @@ const confirmRestore = (name, { plan, body }) => ({
 const RETENTIONS = [["7d", "7 days"], ["1d", "1 day"], ["30d", "30 days"], ["0s", "Remove it at once"]];
 
 function remove({ cluster, walAtRisk }, values, set) {
-  const [title, keep] = [`Delete ${cluster.name}`, values.keep ?? RETENTIONS[0][0]];
+  const title = `Delete ${cluster.name}`;
+  const keep = values.keep ?? RETENTIONS[0][0];
   if (cluster.spec.deletionProtection) {
     return { title, body: h("p", "This cluster has deletion protection. First remove that from its manifest.") };
   }

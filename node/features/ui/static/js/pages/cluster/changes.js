@@ -66,7 +66,8 @@ export function changesTab(page, resource, actions) {
 
 // The recovery windows as bars, and the changes as marks, from a time or the oldest window until now.
 function timeline(windows, changes, since) {
-  const [from, to] = [Math.max(since, windows[0] ? Date.parse(windows[0].start.time) : since), Date.now()];
+  const from = Math.max(since, windows[0] ? Date.parse(windows[0].start.time) : since);
+  const to = Date.now();
   const share = (time) => Math.min(Math.max((Date.parse(time) - from) / (to - from), 0), 1) * 100;
   return h("div.timeline",
     h("div.track", { role: "img", "aria-label": "The recovery window and the changes in it" },

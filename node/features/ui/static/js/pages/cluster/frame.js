@@ -39,7 +39,8 @@ export function clusterPage(page, tabs, selected) {
     return tab.view();
   }
   function view() {
-    const [status, source] = [cluster.value?.status, cluster.value?.cluster.source];
+    const status = cluster.value?.status;
+    const source = cluster.value?.cluster.source;
     return [
       h("div.page-header",
         h("h1", name),

@@ -18,7 +18,9 @@ const COMPARISONS = [
 ];
 const MARK_TONES = { manifest: "violet", primary: "red", backup: "gray" };
 const COLORS = ["blue", "good", "amber", "violet", "teal", "red", "pink"];
-const [WIDTH, HEIGHT, MINUTE] = [1000, 100, 60_000];
+const WIDTH = 1000;
+const HEIGHT = 100;
+const MINUTE = 60_000;
 const UNITS = { m: MINUTE, h: 60 * MINUTE, d: 1440 * MINUTE };
 
 const minute = (time) => dateTime(time).slice(0, -3);
@@ -43,7 +45,11 @@ export function loadTab(page) {
     page.setQuery(query);
     history.refresh();
   }
-  const state = {}; // {drag: [time, time], hover: time, shown: name}
+  const state = {
+    drag: undefined, // [time, time]
+    hover: undefined, // a time
+    shown: undefined, // the name of a query
+  };
   function set(changes) {
     Object.assign(state, changes);
     page.update();
@@ -72,7 +78,8 @@ export function loadTab(page) {
 
 // Each step is a bar, so that a step without samples shows as a gap.
 function loadChart(load, { drag, hover }, set, zoom) {
-  const [from, to] = [Date.parse(load.from), Date.parse(load.to)];
+  const from = Date.parse(load.from);
+  const to = Date.parse(load.to);
   const points = load.points.map((p) => ({ ...p, time: Date.parse(p.time), total: sum(p.sessions) }));
   const cores = Math.max(...points.map((p) => p.cores), 0);
   const peak = Math.max(...points.map((p) => p.total), 0.1);

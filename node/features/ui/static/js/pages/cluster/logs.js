@@ -58,7 +58,9 @@ export function logsTab(page, cluster) {
     h("div.log", {
       role: "log", tabindex: 0, "aria-label": "Log entries", "aria-live": "off",
       onscroll: ({ target: e }) => (atBottom = e.scrollHeight - e.scrollTop - e.clientHeight < 40),
-      rendered: (e) => atBottom && !page.query.since && (e.scrollTop = e.scrollHeight),
+      rendered(e) {
+        if (atBottom && !page.query.since) e.scrollTop = e.scrollHeight;
+      },
     },
       feed.entries,
       feed.entries.length === 0 && !logs.error &&

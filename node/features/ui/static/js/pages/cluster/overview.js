@@ -203,6 +203,7 @@ function slotsCard(slots) {
 
 function history({ leadership, instances }) {
   const names = new Map(instances.map((i) => [i.incarnation, i.name]));
+  /** @returns {[name: string, ms: number][]} */
   const stages = (r) => (r.durations.opening ? Object.entries(r.durations).map(([name, ns]) => [name, ns / 1e6]) : []);
   const total = (r) => stages(r).length === 0 ? null :
     h("span", { title: stages(r).map(([name, ms]) => `${name} ${duration(ms)}`).join(", ") },

@@ -83,7 +83,9 @@ export class Draft {
   }
 
   discard() {
-    [this.state, this.restored, this.#failure] = [this.initial, false, undefined];
+    this.state = this.initial;
+    this.restored = false;
+    this.#failure = undefined;
     unsaved.delete(this.key);
     this.planner.refresh();
     this.page.update();
@@ -111,6 +113,7 @@ export class Draft {
 
   /** Stores the manifest unless the cluster has changed or, if new, exists. It returns the plan that was applied. */
   async apply() {
+    /** @type {{name: string, changes?: object[]}} */
     let plan;
     await this.#attempt(async (body) => {
       [plan] = (await request("POST", "/apply", { body, query: { revision: this.state.revision } })).clusters;

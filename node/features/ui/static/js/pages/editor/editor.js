@@ -54,7 +54,9 @@ class Editor {
   #showAll = false;
 
   constructor(page, installation, initial) {
-    Object.assign(this, { page, installation, draft: new Draft(page, initial) });
+    this.page = page;
+    this.installation = installation;
+    this.draft = new Draft(page, initial);
     this.form = clusterForm(this.draft, installation);
     this.sourceNotice = initial.source && sourceNotice(page, initial.source);
   }
@@ -146,10 +148,13 @@ class Editor {
   #summary() {
     const { draft } = this;
     const { plan, error, isCurrent } = draft.outcome;
-    const rebase = async () => (this.#overlaps = await draft.rebase());
+    const rebase = async () => {
+      this.#overlaps = await draft.rebase();
+      this.page.update();
+    };
     if (error?.field === "revision") {
       return [status("This cluster has changed since you opened it", "warn"),
-        h("button", { type: "button", onclick: () => rebase().then(this.page.update) }, "Merge my changes")];
+        h("button", { type: "button", onclick: rebase }, "Merge my changes")];
     }
     if (draft.problems.length > 0) {
       return h("button.link", { type: "button", onclick: () => focusField(draft.problems[0].field) },
@@ -174,8 +179,11 @@ class Editor {
   }
 
   #submit() {
+    /** @type {HTMLFormElement} */
+    const form = document.querySelector(".editor");
     // Only the browser knows of a time that is half entered; the manifest has none.
-    if (!this.#canSubmit() || !document.querySelector(".editor").reportValidity()) return;
+    if (!this.#canSubmit() || !form.reportValidity()) return;
+
     const { draft } = this;
     if (!draft.isNew && draft.outcome.plan.changes.some(isDisruptive)) {
       this.#confirming = draft.outcome.plan;
@@ -187,7 +195,8 @@ class Editor {
 
   async #apply() {
     if (this.#busy) return;
-    [this.#busy, this.#confirming] = [true, undefined];
+    this.#busy = true;
+    this.#confirming = undefined;
     this.page.update();
     const plan = await this.draft.apply();
     if (this.page.signal.aborted) return;

@@ -10,9 +10,13 @@ const isWithin = (field = "", path) => field === path || [".", "["].some((mark) 
 
 /** Moves the focus to the control for a manifest field, if the form has one. */
 export function focusField(field) {
-  const wrapper = [...document.querySelectorAll("[data-path]")].find((e) => isWithin(field, e.dataset.path));
+  const wrappers = /** @type {HTMLElement[]} */ ([...document.querySelectorAll("[data-path]")]);
+  const wrapper = wrappers.find((e) => isWithin(field, e.dataset.path));
   wrapper?.scrollIntoView({ block: "center" });
-  wrapper?.querySelector("input, select, button")?.focus({ preventScroll: true });
+
+  /** @type {HTMLElement} */
+  const control = wrapper?.querySelector("input, select, button");
+  control?.focus({ preventScroll: true });
 }
 
 export const problemText = ({ message, hint }) => [message, hint].filter(Boolean).map(sentence).join(". ") + ".";
@@ -41,7 +45,7 @@ export class Fields {
   }
 
   /** Wraps content with a label, a line of help and the problems at path. content receives the ARIA attributes. */
-  wrap({ path, label, help, wide, group }, content) {
+  wrap({ path, label = null, help = null, wide = false, group = false }, content) {
     const problems = this.draft.problems.filter((p) => isWithin(p.field, path));
     const aria = { "aria-invalid": problems.length > 0, "aria-describedby": path + "-help" };
     return h("div.field", { key: path, class: wide && "wide", "data-path": path },
@@ -52,32 +56,32 @@ export class Fields {
         problems.length > 0 ? problems.map((p) => h("p.problem", problemText(p))) : help));
   }
 
-  text({ codec = STRING, props, ...options }) {
-    const { path } = options;
-    const [value, typed] = [this.draft.get(path), this.#typed.get(path) ?? ""];
+  text({ path, codec = STRING, props, ...options }) {
+    const value = this.draft.get(path);
+    const typed = this.#typed.get(path) ?? "";
     const oninput = ({ target }) => {
       this.#typed.set(path, target.value);
       this.draft.set(path, codec.parse(target.value.trim()));
     };
-    return this.wrap(options, (aria) => h("input", {
+    return this.wrap({ path, ...options }, (aria) => h("input", {
       name: path, value: equal(codec.parse(typed.trim()), value) ? typed : codec.format(value), oninput,
       spellcheck: "false", autocomplete: "off", autocapitalize: "off", ...aria, ...props,
     }));
   }
 
   /** choices are [value, label] pairs. The value "" removes the field. */
-  select({ choices, fallback = "", ...options }) {
-    const { path, label } = options;
+  select({ path, choices, fallback = "", ...options }) {
+    const { label } = options;
     const value = String(this.draft.get(path) ?? fallback);
     const onchange = (event) => this.draft.set(path, event.target.value || undefined);
-    return this.wrap(options, (aria) => h("select", { name: path, "aria-label": label, value, onchange, ...aria },
+    return this.wrap({ path, ...options }, (aria) => h("select",
+      { name: path, "aria-label": label, value, onchange, ...aria },
       including(choices, value).map(([value, text]) => h("option", { key: value, value }, text))));
   }
 
   /** A switch for a Boolean field, or for whatever checked and onchange make of it. */
-  toggle({ label, checked, onchange, ...options }) {
-    const { path } = options;
-    return this.wrap({ ...options, group: true }, () => toggle(label, checked ?? this.draft.get(path) === true,
+  toggle({ path, label, checked, onchange, ...options }) {
+    return this.wrap({ path, ...options, group: true }, () => toggle(label, checked ?? this.draft.get(path) === true,
       onchange ?? ((on) => this.draft.set(path, on || undefined))));
   }
 
@@ -101,8 +105,7 @@ export class Fields {
    * returns the controls of a row, in which replace(n, value) changes its nth element. blank is a new row. Rows without
    * a key are left out of the manifest.
    */
-  rows({ cells, blank, noun, isList, ...options }) {
-    const { path } = options;
+  rows({ path, cells, blank, noun, isList, ...options }) {
     const value = this.draft.get(path);
     if (!this.#rows.has(path) || !equal(this.#rows.get(path).value, value)) {
       this.#rows.set(path, { value, rows: isList ? (value ?? []).map((item) => [item]) : Object.entries(value ?? {}) });
@@ -128,7 +131,7 @@ export class Fields {
       event.currentTarget.closest(".rows").nextSibling.focus();
       write(current().toSpliced(i, 1));
     };
-    return this.wrap({ ...options, wide: true, group: true }, () => [
+    return this.wrap({ path, ...options, wide: true, group: true }, () => [
       h("div.rows", current().map((row, i) => h("div",
         cells(row, (n, next) => write(current().with(i, current()[i].with(n, next))), current()),
         iconButton("close", `Remove this ${noun}`, remove(i))))),

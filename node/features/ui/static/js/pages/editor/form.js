@@ -55,7 +55,8 @@ function origin(f, draft) {
 }
 
 function standby(f, draft) {
-  const [path, stored] = ["spec.standby", draft.state.base?.spec.standby];
+  const path = "spec.standby";
+  const stored = draft.state.base?.spec.standby;
   return stored && section("Standby cluster", null,
     f.toggle({
       path, wide: true, label: `Follow ${stored.standby_host ?? "the backups of " + stored.cluster}`,
@@ -66,7 +67,8 @@ function standby(f, draft) {
 
 function availability(f, draft, { dataCenters }) {
   const instances = draft.get("spec.numberOfInstances");
-  const [mode, places] = ["spec.pgctl.durability.mode", "spec.pgctl.placement.dataCenters"];
+  const mode = "spec.pgctl.durability.mode";
+  const places = "spec.pgctl.placement.dataCenters";
   const isLease = draft.get(mode) === "lease";
   const choices = [...new Set([...dataCenters, ...(draft.get(places) ?? [])])].sort();
   return section("Availability", null,
@@ -164,7 +166,8 @@ function network(f, draft, installation) {
   const { ranges } = installation;
   const defaults = defaultsFor(draft, installation);
   const primaryIP = "spec.enableMasterLoadBalancer";
-  const [allowed, pooler] = ["spec.allowedSourceRanges", "spec.enableConnectionPooler"];
+  const allowed = "spec.allowedSourceRanges";
+  const pooler = "spec.enableConnectionPooler";
   const hasSettings = draft.get("spec.connectionPooler") !== undefined; // they alone would enable the pooler
   const pooled = (path, label, address, addressLabel, off) => [
     f.toggle({

@@ -7,7 +7,8 @@ import { bytes, count, dateTime, duration, MISSING, number, percent, rate } from
 
 const HOUR_MS = 3600_000;
 
-export function hostCard({ name, cores, load, memory = {}, pressure = {} }) {
+export function hostCard(host) {
+  const { name, cores, load, memory = {}, pressure = {} } = host;
   const summary =
     [cores && count(cores, "core"), `load ${load?.map((value) => value.toFixed(2)).join(" ") ?? MISSING}`];
   const stalls =

@@ -17,12 +17,19 @@ export class Player {
 
   /** Starts paused at the time `at`, or live if that is NaN. While follows is set, followPrimary changes instance. */
   constructor(page, instance, at, follows) {
-    Object.assign(this, { page, instance, follows });
+    this.page = page;
+    this.instance = instance;
+    this.follows = follows;
+
     this.sample = poll(page, () => (this.mode === "paused" ? Infinity : TICK_MS), () => this.#loadSample());
     const seriesInterval = () => (this.mode === "live" ? Math.min(this.rangeMs / 300, 30_000) : Infinity);
     this.series = poll(page, seriesInterval, () => this.#loadSeries());
+
     this.at = Number.isNaN(at) ? Date.now() : at;
-    if (!Number.isNaN(at)) [this.mode, this.#end] = ["paused", Math.min(this.#now(), at + this.rangeMs / 2)];
+    if (!Number.isNaN(at)) {
+      this.mode = "paused";
+      this.#end = Math.min(this.#now(), at + this.rangeMs / 2);
+    }
   }
 
   #now = () => Date.now() + this.#clockOffset;
@@ -108,7 +115,8 @@ export class Player {
   }
 
   setInstance(instance, follows) {
-    Object.assign(this, { instance, follows });
+    this.instance = instance;
+    this.follows = follows;
     this.page.setQuery(this.#query());
     for (const resource of [this.sample, this.series]) {
       resource.value = undefined;

@@ -22,8 +22,11 @@ const blockers = (p) => (p.blockedBy ?? []).map((pid) => pid || "prepared xact")
 
 /** A numeric column that highlights large values and dims zeros. */
 function usage(label, title, field, format, heavy) {
-  const cell = ({ [field]: value }) =>
-    value == null ? null : h("span", { class: value >= heavy ? "heavy" : value === 0 && "zero" }, format(value));
+  function cell(process) {
+    const value = process[field];
+    if (value == null) return null;
+    return h("span", { class: value >= heavy ? "heavy" : value === 0 && "zero" }, format(value));
+  }
   return { label, title, numeric: true, class: field, value: (p) => p[field], cell };
 }
 
