@@ -49,14 +49,14 @@ type runner struct {
 	histories   map[mutation.ID]history
 
 	caught                 map[string]int // by detector name
-	missed, stale, skipped int
+	missed, skipped int
 }
 
 func main() {
 	log.SetFlags(0)
 	r := runner{caught: map[string]int{}}
 	flag.Uint64Var(&r.seeds, "seeds", 8000, "maximum number of walks per mutation")
-	flag.BoolVar(&r.quick, "quick", false, "only replay saved histories and run walks that take seconds")
+	flag.BoolVar(&r.quick, "quick", false, "only replay saved histories, and fail if one is stale")
 	flag.BoolVar(&r.keep, "keep", false, "replace missing and stale histories in "+historyFile)
 	only := flag.String("only", "", "select the mutations whose description contains `text`")
 	trace := flag.Uint64("trace", 0, "print the walk with this `seed` for the first selected mutation and exit")
@@ -96,8 +96,8 @@ func (r *runner) run(bugs []mutation.ID) (err error) {
 			}
 		}
 	}
-	fmt.Printf("\n%d mutations, %d not caught, %d stale, %d skipped, %s\n",
-		len(bugs), r.missed, r.stale, r.skipped, time.Since(start).Round(time.Second))
+	fmt.Printf("\n%d mutations, %d not caught, %d skipped, %s\n",
+		len(bugs), r.missed, r.skipped, time.Since(start).Round(time.Second))
 	for _, d := range r.detectors() {
 		fmt.Printf("%4d caught by %s\n", r.caught[d.name], d.name)
 	}
@@ -116,7 +116,7 @@ func (r *runner) detectors() []detector {
 	replay, tests := detector{byReplay, r.replay}, detector{byUnitTests, unitTests}
 	switch {
 	case r.quick:
-		return []detector{replay, simulate}
+		return []detector{replay}
 	case r.keep:
 		return []detector{replay, simulate, modelCheck, tests}
 	}
@@ -125,11 +125,11 @@ func (r *runner) detectors() []detector {
 
 // check returns an error if bug should have been caught in this run but was not.
 func (r *runner) check(bug mutation.ID) error {
-	if r.quick && !slices.Contains(quickMutations, bug) {
+	if r.quick {
 		return r.replayOnly(bug)
 	}
 	t, mirrored := productionTests[bug]
-	if mirrored && !r.quick && !r.keep {
+	if mirrored && !r.keep {
 		if err := t.verify(bug); err != nil {
 			return err
 		}
@@ -138,8 +138,8 @@ func (r *runner) check(bug mutation.ID) error {
 	return r.try(bug, r.detectors()...)
 }
 
-// replayOnly replays the saved history of bug, if any. A stale history is not an error: unrelated changes can
-// disturb its timing, and finding another takes minutes.
+// replayOnly replays the saved history of bug, if any. It fails if the history is stale: either a change has
+// disturbed its timing, or the simulator no longer detects the bug.
 func (r *runner) replayOnly(bug mutation.ID) error {
 	if _, saved := r.histories[bug]; !saved {
 		r.skipped++
@@ -147,9 +147,7 @@ func (r *runner) replayOnly(bug mutation.ID) error {
 	}
 	err := r.try(bug, detector{byReplay, r.replay})
 	if errors.Is(err, errNotCaught) {
-		r.stale++
-		fmt.Printf("%s: saved history is stale; run make mutations MUTATIONFLAGS=-keep\n", bug)
-		return nil
+		return errors.New("its saved history is stale; run make mutations MUTATIONFLAGS=-keep")
 	}
 	return err
 }
