@@ -19,6 +19,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/lab/drivers"
 )
 
@@ -35,6 +36,7 @@ var program string
 // Start runs the provider on a loopback port until the test ends, and returns its URL.
 func Start(t testing.TB) string {
 	t.Helper()
+	testscope.NeedsServer(t)
 	if _, err := os.Stat(filepath.Join(drivers.CacheDir(), "node_modules/oidc-provider")); err != nil {
 		t.Skip("oidc-provider is not installed; run scripts/install-test-deps node")
 	}

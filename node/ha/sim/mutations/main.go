@@ -48,7 +48,7 @@ type runner struct {
 	quick, keep bool
 	histories   map[mutation.ID]history
 
-	caught                 map[string]int // by detector name
+	caught          map[string]int // by detector name
 	missed, skipped int
 }
 
