@@ -21,6 +21,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/pgctl/pgctl/backup/datacopy"
+	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -170,6 +171,7 @@ func testIncrements(t *testing.T, access Access) {
 
 // Files change, grow, shrink, come and go. Every retained backup stays exact, and the repository stays small.
 func TestBackupsOfRandomChanges(t *testing.T) {
+	testscope.RareCase(t)
 	const files, kept = 6, 3
 	s := newStore(t, Access{URL: t.TempDir()}, 9<<20, 1<<20)
 	var ids []string
@@ -222,6 +224,7 @@ func (s *store) failAfter(bytes int64) {
 }
 
 func TestInterruptedCopiesResume(t *testing.T) {
+	testscope.RareCase(t)
 	const size = 192 << 20
 	s := newStore(t, Access{URL: t.TempDir()}, size)
 	s.failAfter(size * 9 / 10)

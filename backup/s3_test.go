@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/internal/s3test"
+	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -69,6 +70,7 @@ func testProxies(t *testing.T, access Access) {
 
 // Garage has no conditional writes.
 func TestGarage(t *testing.T) {
+	testscope.RareCase(t)
 	t.Parallel()
 	access := Access{URL: "s3://" + s3test.Bucket + "/pg"}
 	access.Endpoint, access.AccessID, access.AccessKey = s3test.StartGarage(t)
@@ -86,6 +88,7 @@ func TestGarage(t *testing.T) {
 
 // In a versioned bucket, MinIO goes on listing a prefix whose keys are all deleted.
 func TestVersionedBucket(t *testing.T) {
+	testscope.RareCase(t)
 	t.Parallel()
 	access := Access{
 		URL: "s3://" + s3test.Bucket + "/pg", Endpoint: s3test.StartVersionedMinIO(t),
@@ -108,6 +111,7 @@ func TestVersionedBucket(t *testing.T) {
 
 // rclone writes in place. It also refuses an empty file that minio-go sends with its default options, as radosgw does.
 func TestRcloneIsRefused(t *testing.T) {
+	testscope.RareCase(t)
 	t.Parallel()
 	access := Access{
 		URL: "s3://" + s3test.Bucket + "/pg", Endpoint: s3test.StartRclone(t),

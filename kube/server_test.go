@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/internal/kubetest"
+	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 )
@@ -24,6 +25,7 @@ import (
 // TestAPIServer shares one API server among its parts, which run under the printed RBAC rules. TestKubernetes in
 // lab/e2e runs the whole adapter.
 func TestAPIServer(t *testing.T) {
+	testscope.RareCase(t)
 	s := kubetest.Start(t)
 	var text strings.Builder
 	d := Deployment{Config: testConfig, Image: "pgctl", Addresses: []string{"10.0.0.11:7432"}, CA: "a\nb\n", CRD: true}

@@ -15,11 +15,14 @@ func NeedsServer(t testing.TB) {
 	}
 }
 
-// RareCase skips a slow test of a rare case, unless PGCTL_TEST_AREA is set. It is not for a test that guards
+// Thorough reports whether PGCTL_TEST_AREA is set, as it is in the largest runs.
+func Thorough() bool { return os.Getenv("PGCTL_TEST_AREA") != "" }
+
+// RareCase skips a slow test of a rare case, unless the run is Thorough. It is not for a test that guards
 // acknowledged commits or fencing.
 func RareCase(t testing.TB) {
 	t.Helper()
-	if os.Getenv("PGCTL_TEST_AREA") == "" {
+	if !Thorough() {
 		t.Skip("rare case; runs with make test AREA=NAME, or if PGCTL_TEST_AREA is set")
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/internal/eventually"
+	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
 )
@@ -15,6 +16,7 @@ import (
 // PostgreSQL exits when it cannot create a WAL segment, and then cannot finish recovery as a primary. It can
 // serve reads as a standby, and resumes without data loss once there is space.
 func TestFullDiskAllowsReads(t *testing.T) {
+	testscope.RareCase(t)
 	if os.Getuid() != 0 {
 		t.Skip("needs root, to mount a small file system")
 	}

@@ -45,7 +45,7 @@ type fixture struct {
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	t.Parallel() // these tests mostly wait
-	versions := pgtest.Versions(t)
+	versions := pgtest.Installed(t)
 	dir := pgtest.TempDir(t)
 	port := testport.Reserve(t)
 	cert, key := selfSigned(t)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 )
@@ -88,6 +89,7 @@ func TestWALSendersAreReservedForMembers(t *testing.T) {
 
 // PostgreSQL's default WAL size limits are too small for large segments.
 func TestLargeWALSegments(t *testing.T) {
+	testscope.RareCase(t)
 	b := newFixture(t)
 	b.task.Cluster.Spec.InitDB = map[string]string{"wal-segsize": "64"}
 	if size := b.show(b.start(false), "max_wal_size"); size != "4GB" {

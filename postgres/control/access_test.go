@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/pgtest"
 )
@@ -32,6 +33,7 @@ func (n *node) superuser() *pgx.Conn {
 
 // Whatever SQL does to pgctl's roles or to database postgres, the agent gets in and members can connect again.
 func TestEnsureAccess(t *testing.T) {
+	testscope.RareCase(t)
 	cases := []struct {
 		sql         string
 		keepSession bool // the repair needs the agent's established session

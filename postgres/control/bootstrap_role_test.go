@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/pgtest"
 	"github.com/pgctl/pgctl/postgres/roles"
@@ -28,8 +29,9 @@ func (n *node) tool(bin, input, name string, args ...string) string {
 
 // From PostgreSQL 16 on, a dump grants memberships in the name of the bootstrap superuser.
 func TestDumpsKeepMemberships(t *testing.T) {
+	testscope.RareCase(t)
 	t.Parallel()
-	all := pgtest.Versions(t)
+	all := pgtest.Installed(t)
 	oldest := all[0]
 	newest := all[len(all)-1]
 	if newest.Major < 16 {

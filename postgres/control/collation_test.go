@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/postgres/collation"
 	"github.com/pgctl/pgctl/postgres/pgtest"
 )
@@ -17,6 +18,8 @@ import (
 // One machine has one C library, so this test gives a collation another locale behind the back of its indexes. The
 // lab's TestReplaceDebian12With13 uses two real libraries.
 func TestCollationChange(t *testing.T) {
+	testscope.RareCase(t)
+	t.Parallel()
 	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()

@@ -46,6 +46,7 @@ func FuzzControlData(f *testing.F) {
 
 // For a newer layout, pg_controldata replaces the parser of the file.
 func TestControlDataOfNewerVersion(t *testing.T) {
+	t.Parallel()
 	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()

@@ -25,6 +25,7 @@ func (n *node) lineage(t model.Timeline) control.Lineage {
 
 // Two standbys are promoted at the same position, while the old primary goes on to commit.
 func TestDivergedWAL(t *testing.T) {
+	t.Parallel()
 	for _, version := range pgtest.Versions(t) {
 		t.Run(fmt.Sprint(version.Major), func(t *testing.T) {
 			t.Parallel()

@@ -24,6 +24,7 @@ import (
 
 // TestSingleInstance creates, starts, reconfigures, re-adopts and stops one instance.
 func TestSingleInstance(t *testing.T) {
+	t.Parallel()
 	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()

@@ -8,6 +8,7 @@ import (
 )
 
 func TestAcceptsOutputPlugins(t *testing.T) {
+	t.Parallel()
 	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()

@@ -35,6 +35,7 @@ end $$`
 // The insert position must be the exact end of the last record: without the header of a page that is still empty,
 // and with the few bytes of a record that continues on it.
 func TestWALPositionsAtBoundary(t *testing.T) {
+	t.Parallel()
 	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()

@@ -9,6 +9,7 @@ import (
 
 // TerminateReceiver works while the startup process ignores reloads, here because replay is paused.
 func TestTerminateReceiverOfBusyStandby(t *testing.T) {
+	t.Parallel()
 	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
@@ -33,6 +34,7 @@ func TestTerminateReceiverOfBusyStandby(t *testing.T) {
 
 // FreeSlot needs only the replication role's privileges and leaves other slots alone.
 func TestFreeSlot(t *testing.T) {
+	t.Parallel()
 	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()

@@ -22,6 +22,7 @@ import (
 // TestReplication takes three instances through cloning, sync rule changes, a promotion that skips timelines,
 // and a rewind of the former primary. Each step builds on the previous ones.
 func TestReplication(t *testing.T) {
+	t.Parallel()
 	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()

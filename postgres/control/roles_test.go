@@ -16,6 +16,7 @@ import (
 )
 
 func TestDeclaredRoles(t *testing.T) {
+	t.Parallel()
 	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
@@ -224,6 +225,7 @@ func testUnchangedRolesWriteNoWAL(t *testing.T, n *node) {
 
 // A standby's copy of a permanent slot follows the primary's.
 func TestPermanentSlots(t *testing.T) {
+	t.Parallel()
 	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()

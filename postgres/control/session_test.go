@@ -13,6 +13,7 @@ import (
 
 // Role and database defaults must not lock the agent or the members out.
 func TestSessionIgnoresUserDefaults(t *testing.T) {
+	t.Parallel()
 	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()

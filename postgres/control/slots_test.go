@@ -16,6 +16,7 @@ import (
 // A logical consumer with wal_sender_timeout=0 stops reading but stays connected. Its slot is reported as
 // blocking VACUUM, and its WAL sender does not prevent a clean shutdown.
 func TestStalledLogicalConsumer(t *testing.T) {
+	t.Parallel()
 	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()

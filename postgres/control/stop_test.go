@@ -14,6 +14,7 @@ import (
 // PrepareStop switches segments above the threshold. StopNotify calls back once, after the shutdown
 // checkpoint and after all sessions have ended. The standby receives that checkpoint.
 func TestSwitchoverStop(t *testing.T) {
+	t.Parallel()
 	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
@@ -58,6 +59,7 @@ func TestSwitchoverStop(t *testing.T) {
 
 // A hung archive_command does not delay Stop and is terminated with the instance.
 func TestStopWithHungArchiver(t *testing.T) {
+	t.Parallel()
 	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()

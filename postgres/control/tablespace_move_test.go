@@ -9,13 +9,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 // The instances share a file system here, so they compete for a tablespace's location as incarnations on a host do.
 func TestTablespacesFollowTheirInstance(t *testing.T) {
+	testscope.RareCase(t)
 	t.Parallel()
-	all := pgtest.Versions(t)
+	all := pgtest.Installed(t)
 	c := newCluster(t, all[len(all)-1])
 	old := c.node(0)
 	c.startPrimary(old)

@@ -15,6 +15,7 @@ import (
 
 // EndOfWAL must agree with PostgreSQL's recovery after random workloads, crashes and clean shutdowns.
 func TestEndOfWAL(t *testing.T) {
+	t.Parallel()
 	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
@@ -55,6 +56,7 @@ func TestEndOfWAL(t *testing.T) {
 // If a transaction with more than 64 subtransactions was open at the last checkpoint, a detached standby
 // never accepts connections. EndOfWAL and Promote must still work.
 func TestStalledStartup(t *testing.T) {
+	t.Parallel()
 	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/eventually"
+	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/pgtest"
 	"github.com/pgctl/pgctl/postgres/source"
@@ -167,6 +168,7 @@ const (
 
 // An awkward schema goes to the newest version and back, with only the rights of a managed service on the way there.
 func TestThereAndBack(t *testing.T) {
+	testscope.RareCase(t)
 	schema, err := os.ReadFile("testdata/awkward.sql")
 	if err != nil {
 		t.Fatal(err)
@@ -294,6 +296,7 @@ func TestCutoverRefusals(t *testing.T) {
 }
 
 func TestMirrorHasTheSameRoles(t *testing.T) {
+	testscope.RareCase(t)
 	l := newLink(t, pgtest.Oldest(t), "postgres",
 		plainSchema+"alter table t enable row level security, force row level security")
 	survey, _ := Inspect(t.Context(), l.from.server("app"), nil)

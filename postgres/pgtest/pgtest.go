@@ -24,32 +24,42 @@ import (
 	"github.com/pgctl/pgctl/postgres/control"
 )
 
-var installed = sync.OnceValue(func() []model.PostgresVersion {
+var discover = sync.OnceValue(func() []model.PostgresVersion {
 	globs := append(filepath.SplitList(os.Getenv("PGCTL_TEST_POSTGRES")), control.BinDirs...)
 	return control.Discover(context.Background(), globs)
 })
 
-// Versions returns the distribution's versions and those whose bin directories PGCTL_TEST_POSTGRES lists, one for each
+// Installed returns the distribution's versions and those whose bin directories PGCTL_TEST_POSTGRES lists, one for each
 // major version and the oldest first. It skips the test under -short, and fails it if there is none.
-func Versions(t testing.TB) []model.PostgresVersion {
+func Installed(t testing.TB) []model.PostgresVersion {
 	t.Helper()
 	testscope.NeedsServer(t)
-	if len(installed()) == 0 {
+	if len(discover()) == 0 {
 		t.Fatal("no supported PostgreSQL is installed; run scripts/install-postgres, or use go test -short")
 	}
-	return slices.Clone(installed())
+	return slices.Clone(discover())
 }
 
-// Oldest returns the first of Versions.
+// Versions returns the versions on which to repeat a test: Installed in a thorough run, and else only the newest.
+// The tests that need a single version cover the oldest.
+func Versions(t testing.TB) []model.PostgresVersion {
+	t.Helper()
+	if testscope.Thorough() {
+		return Installed(t)
+	}
+	return []model.PostgresVersion{Newest(t)}
+}
+
+// Oldest returns the first of Installed.
 func Oldest(t testing.TB) model.PostgresVersion {
 	t.Helper()
-	return Versions(t)[0]
+	return Installed(t)[0]
 }
 
-// Newest returns the last of Versions.
+// Newest returns the last of Installed.
 func Newest(t testing.TB) model.PostgresVersion {
 	t.Helper()
-	all := Versions(t)
+	all := Installed(t)
 	return all[len(all)-1]
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/lab/browser"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
@@ -105,6 +106,7 @@ func addClusters(t *testing.T, backend *apitest.Backend) {
 }
 
 func TestClusterListSortsBySizeAndLag(t *testing.T) {
+	testscope.RareCase(t)
 	backend := apitest.New(t)
 	for _, name := range []string{"average", "large", "late"} {
 		backend.Commit(apitest.Cluster(t, name)...)
