@@ -19,6 +19,7 @@ import (
 	"github.com/pgctl/pgctl/internal/s3test"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 func must[T any](value T, err error) T {
@@ -201,7 +202,7 @@ func TestCommitAndExpire(t *testing.T) {
 	r := must(Open(Access{URL: t.TempDir()}, "shop/1"))
 	put := func(timeline model.Timeline, numbers ...model.LSN) {
 		for _, n := range numbers {
-			name := archive.SegmentName(timeline, n*segment, segment)
+			name := wal.SegmentName(timeline, n*segment, segment)
 			check(t, r.write(name[:8]+"/"+name, nil))
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 const (
@@ -332,7 +333,7 @@ func (r *Repository) collectGarbage(deleted ...string) error {
 	newest := all[len(all)-1]
 	used := packSet{}
 	needed := newest.Start
-	spared := map[string]bool{} // the names of segments, without the timeline
+	spared := map[model.LSN]bool{} // the starts of segments, on any timeline
 	for _, b := range all {
 		used.addAll(b.Packs)
 		if !b.Detached {
@@ -340,7 +341,7 @@ func (r *Repository) collectGarbage(deleted ...string) error {
 			continue
 		}
 		for at := range b.ownWAL {
-			spared[archive.SegmentName(0, at, b.SegmentSize)[8:]] = true
+			spared[at] = true
 		}
 	}
 
@@ -368,7 +369,8 @@ func (r *Repository) collectGarbage(deleted ...string) error {
 	if err != nil {
 		return err
 	}
-	return r.Delete(slices.DeleteFunc(segments, func(name string) bool { return spared[path.Base(name)[8:]] })...)
+	isSpared := func(key string) bool { return spared[wal.ParseName(path.Base(key)).Start(newest.SegmentSize)] }
+	return r.Delete(slices.DeleteFunc(segments, isSpared)...)
 }
 
 // discardUnfinished deletes what has been stored since the newest complete backup.

@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // archiveTimeout is how long a finished backup waits for the next of its segments to be archived.
@@ -210,8 +211,8 @@ func (j *creator) awaitWAL(ctx context.Context, b record) error {
 // segmentsFrom returns the names in the store of a segment of the backup's WAL and the later ones, on its timeline.
 func (r record) segmentsFrom(first string) (names []string) {
 	for at := range r.ownWAL {
-		if name := first[:8] + archive.SegmentName(0, at, r.SegmentSize)[8:]; name >= first {
-			names = append(names, name[:8]+"/"+name)
+		if name := wal.SegmentName(wal.ParseName(first).Timeline, at, r.SegmentSize); name >= first {
+			names = append(names, archive.Key(name))
 		}
 	}
 	return names
@@ -223,7 +224,7 @@ func (r *Repository) missingWAL(b record) (name string, later bool, err error) {
 	switch {
 	case model.CodeOf(err) == model.CodeNotFound || errors.Is(err, fs.ErrNotExist),
 		err == nil && h.Parent().Timeline < b.Timeline:
-		return archive.SegmentName(b.Timeline, b.Start, b.SegmentSize), false, nil
+		return wal.SegmentName(b.Timeline, b.Start, b.SegmentSize), false, nil
 	case err != nil:
 		return "", false, err
 	case !inHistory(b.BaseBackup, h):

@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // Deletion is the job that expires backups in a series that has ended.
@@ -48,8 +49,8 @@ func (d Deletion) run(_ context.Context, report func(Remaining)) error {
 // clocks that differ.
 func LastID(ended time.Time) string { return ended.Add(time.Minute).UTC().Format(idLayout) }
 
-// ownDirPattern matches the directories of a series that hold WAL, parts of backups or temporary files.
-var ownDirPattern = regexp.MustCompile(`^([0-9A-F]{8}|(backup|packs)-[0-9]{8}T[0-9]{6}Z|partial|probe)$`)
+// ownDirPattern matches the directories of a series that hold parts of backups or temporary files.
+var ownDirPattern = regexp.MustCompile(`^((backup|packs)-[0-9]{8}T[0-9]{6}Z|partial|probe)$`)
 
 // apply deletes the expired backups. With the last base backup it deletes all WAL, and the directory of the series
 // unless something else is in there. It deletes nothing if anyone else seems to write to the series.
@@ -139,7 +140,8 @@ func (r *Repository) removeSeries(kept []model.Dump) error {
 		id, isDump := strings.CutPrefix(dir, dumpPrefix)
 		isKept := slices.ContainsFunc(kept, func(d model.Dump) bool { return d.ID == id })
 		isExpiredDump := isDump && model.IsDumpID(id) && !isKept
-		if isExpiredDump || ownDirPattern.MatchString(dir) {
+		_, isTimeline := wal.ParseTimeline(dir)
+		if isExpiredDump || isTimeline || ownDirPattern.MatchString(dir) {
 			if err := r.removeDir(dir); err != nil {
 				return err
 			}

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 func idOfDay(n int) string { return day(n).Format(idLayout) }
@@ -21,7 +21,7 @@ func fillSeries(t *testing.T, access Access, path string) *Repository {
 	r := must(Open(access, path))
 	for n := 1; n <= 3; n++ {
 		b := model.BaseBackup{ID: idOfDay(n), Timeline: 1, Start: model.LSN(n) * segment}
-		check(t, r.write("00000001/"+archive.SegmentName(1, b.Start, segment), nil))
+		check(t, r.write("00000001/"+wal.SegmentName(1, b.Start, segment), nil))
 		check(t, r.write(backupPrefix+b.ID+"/manifest.yaml", nil))
 		check(t, commitNext(r, record{BaseBackup: b, SegmentSize: segment}))
 	}

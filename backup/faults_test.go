@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // fill stores catalog, with one segment of timeline 1 per backup.
@@ -17,7 +18,7 @@ func fill(t *testing.T, r *Repository) {
 	t.Helper()
 	for _, b := range catalog {
 		b.Timeline = 1
-		check(t, r.write("00000001/"+archive.SegmentName(1, b.Start, segment), nil))
+		check(t, r.write("00000001/"+wal.SegmentName(1, b.Start, segment), nil))
 		check(t, r.write(backupPrefix+b.ID+"/manifest.yaml", nil))
 		check(t, commitNext(r, record{BaseBackup: b, SegmentSize: segment}))
 	}
@@ -27,7 +28,7 @@ func fill(t *testing.T, r *Repository) {
 func checkComplete(t *testing.T, r *Repository) (ids []string) {
 	t.Helper()
 	for _, b := range must(r.records()) {
-		for _, name := range []string{b.dir() + "/manifest.yaml", "00000001/" + archive.SegmentName(1, b.Start, segment)} {
+		for _, name := range []string{b.dir() + "/manifest.yaml", "00000001/" + wal.SegmentName(1, b.Start, segment)} {
 			if _, err := read(r, name); err != nil {
 				t.Errorf("backup %s is listed: %v", b.ID, err)
 			}

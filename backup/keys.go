@@ -8,6 +8,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 const (
@@ -57,8 +58,8 @@ func (r *Repository) soleKey(b record) string {
 		if _, err := archive.HistoryOf(first, b.Timeline); err != nil {
 			return ""
 		}
-		name := archive.SegmentName(b.Timeline, b.Start, b.SegmentSize)
-		if f, err := first.Get(name[:8] + "/" + name); err != nil || f.Close() != nil {
+		name := wal.SegmentName(b.Timeline, b.Start, b.SegmentSize)
+		if f, err := first.Get(archive.Key(name)); err != nil || f.Close() != nil {
 			return ""
 		}
 	}

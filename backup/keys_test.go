@@ -7,7 +7,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 func TestSoleKey(t *testing.T) {
@@ -41,7 +41,7 @@ func TestCatalogWithLostKey(t *testing.T) {
 		return must(Open(Access{URL: dir, Identities: must(age.GenerateX25519Identity()).String()}, "shop/1"))
 	}
 	add := func(r *Repository, id string, n model.LSN) {
-		name := archive.SegmentName(1, n*segment, segment)
+		name := wal.SegmentName(1, n*segment, segment)
 		check(t, r.write(name[:8]+"/"+name, nil))
 		check(t, r.write(backupPrefix+id+"/manifest.yaml", nil))
 		b := model.BaseBackup{ID: id, Timeline: 1, Start: n * segment, End: n*segment + 1}

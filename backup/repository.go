@@ -38,6 +38,7 @@ import (
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // Access is the location of a repository together with the secrets that open it.
@@ -170,7 +171,8 @@ func (r *Repository) Put(name string, content io.Reader) (err error) {
 
 	r.written.Add(int64(stored.Len()))
 	err = r.objects.Put(name, bytes.NewReader(stored.Bytes()))
-	if errors.Is(err, fs.ErrExist) && strings.HasSuffix(name, ".history") && r.isUnencryptedCopy(name, stored.Bytes()) {
+	isHistory := wal.ParseName(path.Base(name)).Kind == wal.History
+	if errors.Is(err, fs.ErrExist) && isHistory && r.isUnencryptedCopy(name, stored.Bytes()) {
 		// Each later backup needs the history, so it would never expire. If this is interrupted, the next segment brings it.
 		if err := r.Delete(name); err != nil {
 			return err

@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // SpoolDir is the directory inside the data directory in which restore_command keeps prefetched WAL.
@@ -333,7 +334,7 @@ func (j *restorer) finishRecovery(ctx context.Context, pgdata string) (model.Tim
 		return model.TimelineSwitch{}, err
 	}
 
-	path := filepath.Join(pgdata, "pg_wal", fmt.Sprintf("%08X.history", uint32(data.Timeline)))
+	path := filepath.Join(pgdata, "pg_wal", wal.HistoryName(data.Timeline))
 	text, err := os.ReadFile(path)
 	h, parseErr := model.ParseHistory(string(text))
 	if err := errors.Join(err, parseErr, os.RemoveAll(filepath.Join(pgdata, SpoolDir))); err != nil {

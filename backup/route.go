@@ -69,8 +69,8 @@ func (j *restorer) resolve(ctx context.Context, r route) (archive.Stop, error) {
 		return archive.Stop{}, err
 	}
 	// A directory that was away for a moment has looked empty.
-	next := r.wal.Segment(max(listed, r.backup.End))
-	if f, err := j.repository.Get(next[:8] + "/" + next); err == nil {
+	next := r.wal.Key(max(listed, r.backup.End))
+	if f, err := j.repository.Get(next); err == nil {
 		again, err := r.wal.End()
 		if err := errors.Join(err, f.Close()); err != nil {
 			return archive.Stop{}, err

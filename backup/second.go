@@ -19,6 +19,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // A cluster's two repositories have backups of their own, and the same WAL. Nothing that works on one may wait long for
@@ -110,7 +111,8 @@ func (r *Repository) catchUp(other *Repository, names []string) error {
 				continue
 			}
 
-			if err := transfer(dir + "/" + dir + ".history"); err != nil {
+			timeline := wal.ParseName(path.Base(present[0])).Timeline
+			if err := transfer(archive.Key(wal.HistoryName(timeline))); err != nil {
 				return err
 			}
 			each := func(_ context.Context, i int) error { return transfer(present[i]) }

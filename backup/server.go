@@ -100,7 +100,7 @@ func (s *server) start(ctx context.Context, bin, pgdata string) error {
 
 var (
 	commitPattern  = regexp.MustCompile(`LOG:  last completed transaction was at log time (.*)`)
-	segmentPattern = regexp.MustCompile(`LOG:  restored log file "[0-9A-F]{24}" from archive`)
+	segmentPattern = regexp.MustCompile(`LOG:  restored log file "\w+" from archive`) // other files have a suffix
 	failurePattern = regexp.MustCompile(`(?:FATAL:  |PANIC:  |^pgctl: |^error: )(.*)`)
 )
 

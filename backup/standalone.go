@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // Extraction asks for a backup as a plain data directory, which needs neither pgctl nor the repository to start.
@@ -129,7 +130,7 @@ func (j *restorer) addWAL(ctx context.Context, r route, end model.LSN) error {
 	var text []byte
 	for _, s := range r.wal.History {
 		if len(text) > 0 {
-			name := fmt.Sprintf("%08X.history", uint32(s.Timeline))
+			name := wal.HistoryName(s.Timeline)
 			if err := durable.WriteFile(filepath.Join(dir, name), text); err != nil {
 				return err
 			}

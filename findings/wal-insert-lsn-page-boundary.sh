@@ -4,7 +4,7 @@
 # Behaviour: when the last WAL record ends exactly at a page boundary, pg_current_wal_insert_lsn() stays ahead of
 # pg_current_wal_flush_lsn() although all WAL is flushed. It returns the start of the next record, which follows the
 # page header: 24 bytes, or 40 on the first page of a segment. Waiting for "flush >= insert" therefore hangs until
-# more WAL is written. pgctl corrects for this in control.LastRecordEnd.
+# more WAL is written. pgctl corrects for this in wal.LastRecordEnd.
 #
 # Output seen:
 #   page: flush - record end = 0, insert - flush = 24

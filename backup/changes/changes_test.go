@@ -18,6 +18,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/pgtest"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // server is a PostgreSQL that keeps all its WAL.
@@ -50,7 +51,7 @@ func (s server) backUp(name string) *job {
 	history := model.TimelineHistory{{Timeline: 1, End: archive.OpenEnded}}
 	j := &job{Request: Request{Backups: []model.BaseBackup{b}, History: history, CacheDir: s.TempDir()}}
 	store := withLocal{archive.Dir(s.TempDir()), s.pg.Data + "/pg_wal"}
-	j.dumper = dumper{archive.WAL{Store: store, History: history, SegmentSize: 1 << 20}, s.pg.Version.Bin, s.TempDir()}
+	j.wal = archive.WAL{Store: store, History: history, SegmentSize: 1 << 20}
 	j.readBackup = func(_ context.Context, _ string, want func(string) bool) (map[string][]byte, error) {
 		root := os.DirFS(filepath.Join(s.pg.Dir, name))
 		files := map[string][]byte{}
@@ -223,24 +224,18 @@ func TestQuery(t *testing.T) {
 }
 
 // A cluster's superusers control its WAL and its pages.
-func FuzzCatalogsAndLines(f *testing.F) {
-	f.Add([]byte("rmgr: Transaction len (rec/tot): 34/34, tx: 0, lsn: 0/1, prev 0/0, desc: COMMIT_PREPARED 7: "+
-		"2026-12-25 14:30:00.123456 UTC; rels: base/5/1259; subxacts: 8"), byte(heapUpdate))
-	f.Add(bytes.Repeat([]byte{40, 0x80, 0x40, 1}, 64), byte(heapInsert))
-	f.Fuzz(func(_ *testing.T, data []byte, info byte) {
+func FuzzCatalogs(f *testing.F) {
+	f.Add(bytes.Repeat([]byte{1, 0}, 64), uint16(wal.HeapUpdate))
+	f.Add(bytes.Repeat([]byte{40, 0x80, 0x40, 1}, 64), uint16(wal.HeapInsert))
+	f.Fuzz(func(_ *testing.T, data []byte, kind uint16) {
 		s := newState()
 		s.Names.PersistenceAt = 118
 		s.Names.loadFile("global/pg_filenode.map", data)
 		s.Names.loadFile("base/5/1259", append(bytes.Clone(data), make([]byte, pageSize)...))
-		s.redo(&catalogRecord{xid: 7, rmgr: rmgrHeap, info: info, data: data, blocks: []catalogBlock{
+		s.redo(&catalogRecord{xid: 7, kind: wal.Kind(kind), data: data, blocks: []catalogBlock{
 			{file: fileID{5, pgClass}, data: data},
 		}})
-		if l, ok := parseLine(data); ok {
-			s.open(7).Deleted[l.file()] = api.ManyRows
-			l.movesRow()
-			e, _, _ := l.ending()
-			s.end(e)
-		}
-		s.end(ending{committed: true, xids: []uint32{7}})
+		s.open(7).Deleted[fileID{5, firstUserOID}] = api.ManyRows
+		s.end(wal.Outcome{XID: 7, Committed: true})
 	})
 }

@@ -8,12 +8,17 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // state is what the WAL up to some point has left behind.
 type state struct {
 	Names catalogs
 	Open  map[uint32]*transaction // by transaction ID, including those of subtransactions
+
+	// Memory for reuse.
+	spare  []*transaction
+	blocks []wal.Block
 }
 
 func newState() *state {
@@ -36,27 +41,57 @@ func newTransaction() *transaction {
 }
 
 func (s *state) open(xid uint32) *transaction {
-	if s.Open[xid] == nil {
-		s.Open[xid] = newTransaction()
+	t := s.Open[xid]
+	if t != nil {
+		return t
 	}
-	return s.Open[xid]
+
+	if last := len(s.spare) - 1; last >= 0 {
+		t = s.spare[last]
+		s.spare = s.spare[:last]
+	} else {
+		t = newTransaction()
+	}
+	s.Open[xid] = t
+	return t
 }
 
-// ending is a commit or abort.
-type ending struct {
-	committed bool
-	xids      []uint32 // of the transaction and its subtransactions
-	unlinked  []fileID
+// endHarmless ends a transaction that has only changed a few rows, and reports whether it is one. Nearly all are, so
+// this allocates nothing.
+func (s *state) endHarmless(e wal.Outcome) bool {
+	if len(e.Subtransactions)+len(e.Unlinked) > 0 {
+		return false
+	}
+	t := s.Open[e.XID]
+	if t == nil {
+		return true
+	}
+	if len(t.Added)+len(t.Removed) > 0 || totalRows(t.Deleted)+totalRows(t.Updated) >= api.ManyRows {
+		return false
+	}
+
+	delete(s.Open, e.XID)
+	clear(t.Deleted)
+	clear(t.Updated)
+	s.spare = append(s.spare, t)
+	return true
+}
+
+func totalRows(counts map[fileID]int64) (total int64) {
+	for _, n := range counts {
+		total += n
+	}
+	return total
 }
 
 // end returns the destructive changes of a transaction that has ended, without their ID and time.
-func (s *state) end(e ending) (changes []api.DataChange) {
+func (s *state) end(e wal.Outcome) (changes []api.DataChange) {
 	whole := newTransaction()
 	var touched []uint32
-	for _, xid := range e.xids {
+	for _, xid := range append([]uint32{e.XID}, e.Subtransactions...) {
 		t := s.Open[xid]
 		delete(s.Open, xid)
-		if t == nil || !e.committed {
+		if t == nil || !e.Committed {
 			continue
 		}
 
@@ -86,8 +121,8 @@ func (s *state) end(e ending) (changes []api.DataChange) {
 	for _, xid := range touched { // only now, so that the names are those from before
 		s.Names.Committed[xid] = true
 	}
-	for _, file := range e.unlinked {
-		delete(s.Names.Files, file)
+	for _, relation := range e.Unlinked {
+		delete(s.Names.Files, fileOf(relation))
 	}
 
 	order := func(b, a api.DataChange) int { // backwards, since lists begin with the newest
@@ -156,11 +191,7 @@ func (s *state) judgeRows(
 	maps.DeleteFunc(counts, func(file fileID, _ int64) bool {
 		return file.Node < firstUserOID || s.Names.Catalogs[file.Node] != 0
 	})
-	var total int64
-	for _, n := range counts {
-		total += n
-	}
-	if total < api.ManyRows {
+	if totalRows(counts) < api.ManyRows {
 		return nil
 	}
 

@@ -1,9 +1,9 @@
 // Package changes finds the destructive commits in a cluster's WAL: dropped databases, schemas and tables, truncations,
 // and transactions that delete or update many rows.
 //
-// pg_waldump tells which transactions have committed, and which rows they have changed. It knows no names, and those of
-// dropped objects are in no running instance. So the package reads pg_database, pg_namespace, pg_class and pg_inherits
-// from a base backup, and replays the records of these catalogs on them.
+// The WAL tells which transactions have committed, and which files they have changed. The names of dropped objects are
+// in no running instance. So the package reads pg_database, pg_namespace, pg_class and pg_inherits from a base backup,
+// and replays the records of these catalogs on them.
 package changes
 
 import (
@@ -66,7 +66,6 @@ type Request struct {
 	AccessFile string             `json:"accessFile"` // see backup.OpenFile
 	Path       string             `json:"path"`       // the cluster's directory in the repository
 	Backups    []model.BaseBackup `json:"backups"`    // the usable ones, oldest first
-	Bin        string             `json:"bin"`
 	CacheDir   string             `json:"cacheDir"`
 
 	// A cluster with two repositories takes a job for each.
@@ -85,13 +84,13 @@ func Command() []string { return process.JobCommand("changes") }
 type job struct {
 	Request
 	readBackup func(ctx context.Context, id string, want func(string) bool) (map[string][]byte, error)
-	dumper     dumper
+	wal        archive.WAL
 	deadline   time.Duration // since boot
 	hasRead    bool          // at least one batch, however late
 }
 
 // Run reports the changes that match a query, as far as it gets within a few seconds. The next run continues from
-// there. It keeps copies of WAL in the working directory.
+// there.
 //
 // WAL or a backup that cannot be read is not an error but one of the reported Problems. Run fails without a report if
 // it cannot open the repository, and after the report if ctx has ended or it cannot clean the cache.
@@ -142,21 +141,20 @@ func (j *job) open() error {
 		return err
 	}
 
-	j.dumper = dumper{bin: j.Bin, dir: "."}
 	j.readBackup = repository.ReadFiles
-	j.dumper.wal, err = repository.WAL()
+	j.wal, err = repository.WAL()
 	if err != nil {
 		return err
 	}
 
 	if j.History == nil {
-		j.Flushed, err = j.dumper.wal.End()
+		j.Flushed, err = j.wal.End()
 		return err
 	}
 
 	archived, err := backup.OpenArchive(j.AccessFile, j.Path)
-	j.dumper.wal.Store = withLocal{archived, j.WALDir}
-	j.dumper.wal.History = j.History
+	j.wal.Store = withLocal{archived, j.WALDir}
+	j.wal.History = j.History
 	return err
 }
 
@@ -191,7 +189,7 @@ type period struct {
 
 // advance loads p from the cache, and reads on up to an LSN until the deadline.
 func (j *job) advance(ctx context.Context, p *period, until model.LSN) error {
-	wal := j.dumper.wal
+	wal := j.wal
 	s := newState()
 	cached := p.load(fmt.Sprint(cacheFormat, " ", j.Path), wal, until, s)
 	if p.Reached >= until || j.hasRead && clock.SinceBoot() > j.deadline {
@@ -212,11 +210,7 @@ func (j *job) advance(ctx context.Context, p *period, until model.LSN) error {
 	var readErr error
 	for {
 		var b batch
-		b, readErr = s.readBatch(wal, p.Reached, until)
-		changes, err := s.apply(ctx, j.dumper, b, p.backup.End)
-		if err != nil {
-			return err
-		}
+		b, readErr = s.readBatch(wal, p.Reached, until, p.backup.End)
 
 		// The primary may have flushed only a part of its last record.
 		nearFlushed := j.History != nil && until == j.Flushed && until-b.end < model.LSN(wal.SegmentSize)
@@ -228,8 +222,8 @@ func (j *job) advance(ctx context.Context, p *period, until model.LSN) error {
 		p.atEnd = p.atEnd || b.end == until || b.end == p.Reached
 		p.Reached = b.end
 		p.Timeline = wal.TimelineAt(b.end)
-		p.add(changes)
-		if readErr != nil || p.atEnd || clock.SinceBoot() >= j.deadline {
+		p.add(b.changes)
+		if readErr != nil || p.atEnd || ctx.Err() != nil || clock.SinceBoot() >= j.deadline {
 			break
 		}
 	}

@@ -1,44 +1,28 @@
 package changes
 
 import (
-	"bytes"
 	"maps"
 	"slices"
 
-	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
-// Kinds of records and their flags, from PostgreSQL's access/rmgrlist.h, access/heapam_xlog.h and
-// commands/dbcommands_xlog.h.
+// The flags of xl_heap_delete and xl_heap_update, from PostgreSQL's access/heapam_xlog.h.
 const (
-	rmgrXLOG        = 0
-	rmgrTransaction = 1
-	rmgrDatabase    = 4
-	rmgrHeap2       = 9
-	rmgrHeap        = 10
+	flagsOffset = 7
 
-	kindMask = 0x70
-	initPage = 0x80
-
-	heapInsert = 0x00
-	heapDelete = 0x10
-	heapUpdate = 0x20
-	heapHOT    = 0x40
-
-	prefixFromOld = 0x20
-	suffixFromOld = 0x40
-
-	databaseByCopy = 0x00
+	isPartitionMove = 0x10 // the delete belongs to an UPDATE that moves the row to another partition
+	prefixFromOld   = 0x20
+	suffixFromOld   = 0x40
 )
 
-// catalogRecord is a WAL record that changes a followed catalog. pg_waldump prints no tuples, so it cannot supply them.
+// catalogRecord is a WAL record that changes a followed catalog.
 type catalogRecord struct {
-	lsn        model.LSN
-	xid        uint32
-	rmgr, info byte
-	data       []byte
-	blocks     []catalogBlock
+	xid       uint32
+	kind      wal.Kind
+	initsPage bool
+	data      []byte
+	blocks    []catalogBlock
 }
 
 type catalogBlock struct {
@@ -47,9 +31,8 @@ type catalogBlock struct {
 	image, data []byte
 }
 
-// extract returns a copy of r, whose parts are given, if it concerns a followed catalog.
-func (c *catalogs) extract(r archive.Record, blocks []archive.Block, data []byte) (*catalogRecord, error) {
-	rmgr, info := r.Kind()
+// extract returns what r, whose parts are given, does to the followed catalogs, or nil.
+func (c *catalogs) extract(r wal.Record, blocks []wal.Block, data []byte) (*catalogRecord, error) {
 	var kept []catalogBlock
 	for i := range blocks {
 		b := &blocks[i]
@@ -65,39 +48,33 @@ func (c *catalogs) extract(r archive.Record, blocks []archive.Block, data []byte
 			c.noteRewrites(image)
 			c.noteRewrites(b.Data)
 		}
-		kept = append(kept, catalogBlock{fileID{b.Database, b.FileNode}, b.Number, image, bytes.Clone(b.Data)})
+		kept = append(kept, catalogBlock{fileOf(b.Relation), b.Number, image, b.Data})
 	}
 
-	if kept == nil && (rmgr != rmgrDatabase || info != databaseByCopy) {
+	if kept == nil {
 		return nil, nil
 	}
-	return &catalogRecord{lsn: r.Start, xid: r.XID(), rmgr: rmgr, info: info, data: bytes.Clone(data), blocks: kept}, nil
+	return &catalogRecord{xid: r.XID(), kind: r.Kind(), initsPage: r.InitsPage(), data: data, blocks: kept}, nil
 }
 
 // redo applies a record to the catalogs, and notes the rows that its transaction adds and removes.
 func (s *state) redo(r *catalogRecord) {
-	if r.rmgr == rmgrDatabase && len(r.data) >= 16 { // xl_dbase_create_file_copy_rec
-		s.Names.copyDatabase(u32(r.data, 8), u32(r.data, 0))
-	}
 	for _, b := range r.blocks {
 		if b.image != nil {
 			s.Names.putPage(b.file, b.number, b.image)
 		}
 	}
 
-	if r.rmgr != rmgrHeap {
-		return
-	}
 	first := r.blocks[0]
 	last := r.blocks[len(r.blocks)-1] // an update names the old page last
-	switch kind := r.info & kindMask; {
-	case kind == heapInsert && len(r.data) >= 2:
+	switch {
+	case r.kind == wal.HeapInsert && len(r.data) >= 2:
 		s.add(r, first, u16(r.data, 0), 0, nil)
-	case kind == heapDelete && len(r.data) >= 6:
+	case r.kind == wal.HeapDelete && len(r.data) >= 6:
 		s.remove(r.xid, place{first.file, first.number, u16(r.data, 4)})
-	case (kind == heapUpdate || kind == heapHOT) && len(r.data) >= 14:
+	case (r.kind == wal.HeapUpdate || r.kind == wal.HeapHotUpdate) && len(r.data) >= 14:
 		old := s.remove(r.xid, place{last.file, last.number, u16(r.data, 4)})
-		s.add(r, first, u16(r.data, 12), r.data[7], old)
+		s.add(r, first, u16(r.data, 12), r.data[flagsOffset], old)
 	}
 }
 
@@ -114,7 +91,7 @@ func (s *state) remove(xid uint32, at place) row {
 func (s *state) add(r *catalogRecord, b catalogBlock, offset int, flags byte, old row) {
 	at := place{b.file, b.number, offset}
 	if b.image == nil {
-		if r.info&initPage != 0 {
+		if r.initsPage {
 			clear(s.Names.page(b.file, b.number))
 		}
 		delete(s.Names.page(b.file, b.number), offset)

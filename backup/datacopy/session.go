@@ -2,11 +2,9 @@ package datacopy
 
 import (
 	"context"
-	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"maps"
 	"net"
 	"regexp"
@@ -18,6 +16,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // Session is a connection to the source of a copy. It runs SQL in a WAL sender, so that clients cannot use up its
@@ -215,7 +214,7 @@ func (s *Session) StopBackup(ctx context.Context) (e Ending, end model.Position,
 func (s *Session) readControl(ctx context.Context) ([]byte, error) {
 	for range 20 {
 		data, err := s.readFile(ctx, ControlFile, 0, pageSize)
-		if err != nil || hasValidCRC(data) {
+		if err != nil || wal.IsControlIntact(data) {
 			return data, err
 		}
 		if err := clock.Sleep(ctx, 50*time.Millisecond); err != nil {
@@ -223,16 +222,4 @@ func (s *Session) readControl(ctx context.Context) ([]byte, error) {
 		}
 	}
 	return nil, errors.New("pg_control has an invalid checksum")
-}
-
-// hasValidCRC reports whether pg_control has a word that is the CRC-32C of all before it. Its place depends on the
-// version, but is within the first sector.
-func hasValidCRC(control []byte) bool {
-	table := crc32.MakeTable(crc32.Castagnoli)
-	for at := 256; at+4 <= min(len(control), 512); at += 4 {
-		if crc32.Checksum(control[:at], table) == binary.NativeEndian.Uint32(control[at:]) {
-			return true
-		}
-	}
-	return false
 }

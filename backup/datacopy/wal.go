@@ -17,7 +17,7 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // walStream receives the WAL of a copy while that runs, so that the source need not keep it for hours. See "Streaming
@@ -83,7 +83,7 @@ func (s *walStream) receiveWhile(
 ) error {
 	s.dir = dir
 	if s.history != nil {
-		name := fmt.Sprintf("%08X.history", uint32(s.timeline))
+		name := wal.HistoryName(s.timeline)
 		if err := errors.Join(durable.WriteFile(filepath.Join(dir, name), s.history), s.markDone(name)); err != nil {
 			return err
 		}
@@ -174,7 +174,7 @@ func (s *walStream) write(at uint64, data []byte) (err error) {
 	}
 
 	for len(data) > 0 {
-		name := archive.SegmentName(s.timeline, model.LSN(at), s.segmentSize)
+		name := wal.SegmentName(s.timeline, model.LSN(at), s.segmentSize)
 		offset := int64(at) % s.segmentSize
 		if s.segment == nil {
 			s.segment, err = os.OpenFile(filepath.Join(s.dir, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)

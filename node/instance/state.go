@@ -8,7 +8,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/postgres/config"
-	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // runtimeConfig is the part of the configuration that the failover protocol controls, as opposed to the spec. It is
@@ -57,9 +57,9 @@ type protocolState struct {
 	opening     bool          // an update that began while closed has yet to reload and lift the gate
 	proof       syncProof
 	settings    settingsStatus
-	stopped     *ha.Shutdown        // the last clean shutdown for an epoch
-	controlData control.ControlData // pg_control as last read
-	sourceEnd   model.LSN           // the upstream's end of WAL when the instance began to follow it
+	stopped     *ha.Shutdown    // the last clean shutdown for an epoch
+	controlData wal.ControlData // pg_control as last read
+	sourceEnd   model.LSN       // the upstream's end of WAL when the instance began to follow it
 	staged      stagedSlots
 }
 

@@ -6,7 +6,6 @@ package archive
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // Store holds archived files. Names have the form DIRECTORY/FILE.
@@ -50,9 +50,12 @@ func Push(s Store, path string) error {
 }
 
 func push(s Store, path string) error {
-	file, err := parseName(filepath.Base(path))
-	if err != nil || !file.segment && !file.history {
-		return err
+	file := wal.ParseName(filepath.Base(path))
+	if file.Kind == wal.OtherFile {
+		return model.Errorf(model.CodeInvalid, "%q is not a WAL file name", file.Name)
+	}
+	if file.Kind != wal.Segment && file.Kind != wal.History {
+		return nil
 	}
 
 	f, err := os.Open(path)
@@ -65,14 +68,14 @@ func push(s Store, path string) error {
 		return err
 	}
 
-	content := io.MultiReader(f, checkAtEOF(func() error { return file.verify(f) }))
-	err = s.Put(file.key(), sizedReader{content, info.Size()})
+	content := io.MultiReader(f, checkAtEOF(func() error { return verify(file, f) }))
+	err = s.Put(Key(file.Name), sizedReader{content, info.Size()})
 	if !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 
 	// The name is taken, which is harmless if it holds the same WAL.
-	stored, err := s.Get(file.key())
+	stored, err := s.Get(Key(file.Name))
 	if err != nil {
 		return err
 	}
@@ -85,7 +88,7 @@ func push(s Store, path string) error {
 	if err != nil {
 		return err
 	}
-	if !same && file.segment {
+	if !same && file.Kind == wal.Segment {
 		same, err = sameRecords(s, file, path)
 		if err != nil {
 			return err
@@ -98,8 +101,8 @@ func push(s Store, path string) error {
 }
 
 // sameRecords compares the file at path with its archived copy, as far as recovery would read them.
-func sameRecords(s Store, file walFile, path string) (bool, error) {
-	stored, err := s.Get(file.key())
+func sameRecords(s Store, file wal.File, path string) (bool, error) {
+	stored, err := s.Get(Key(file.Name))
 	if err != nil {
 		return false, err
 	}
@@ -116,9 +119,11 @@ func LatestHistory(s Store) (model.TimelineHistory, error) {
 		return nil, err
 	}
 
-	dirs = slices.DeleteFunc(dirs, func(name string) bool { return !timelineDirPattern.MatchString(name) })
 	for _, dir := range slices.Backward(dirs) {
-		timeline := model.Timeline(parseHex(dir))
+		timeline, ok := wal.ParseTimeline(dir)
+		if !ok {
+			continue
+		}
 		if h, err := HistoryOf(s, timeline); !errors.Is(err, fs.ErrNotExist) {
 			return h, err
 		}
@@ -140,7 +145,7 @@ func LatestHistory(s Store) (model.TimelineHistory, error) {
 func HistoryOf(s Store, timeline model.Timeline) (model.TimelineHistory, error) {
 	var text []byte
 	if timeline > 1 {
-		f, err := s.Get(fmt.Sprintf("%08X/%08[1]X.history", uint32(timeline)))
+		f, err := s.Get(Key(wal.HistoryName(timeline)))
 		if err != nil {
 			return nil, err
 		}
@@ -158,16 +163,16 @@ func HistoryOf(s Store, timeline model.Timeline) (model.TimelineHistory, error) 
 // not part of h or lies past the end of the archived WAL; the caller must then discard the output. Any other
 // error must abort recovery, because treating it as the end of WAL would lose data.
 func Get(s Store, h model.TimelineHistory, name string, to io.Writer) error {
-	wanted, err := parseName(name)
-	if err != nil {
+	wanted := wal.ParseName(name)
+	if wanted.Kind == wal.OtherFile {
 		return fs.ErrNotExist
 	}
 
-	f, err := s.Get(wanted.key())
+	f, err := s.Get(Key(wanted.Name))
 	switch {
-	case errors.Is(err, fs.ErrNotExist) && wanted.history && wanted.timeline < h.Parent().Timeline:
+	case errors.Is(err, fs.ErrNotExist) && wanted.Kind == wal.History && wanted.Timeline < h.Parent().Timeline:
 		return nil // unused timeline: an empty file makes recovery go on to higher ones
-	case errors.Is(err, fs.ErrNotExist) && !wanted.history:
+	case errors.Is(err, fs.ErrNotExist) && wanted.Kind != wal.History:
 		return missingSegmentError(s, h, wanted)
 	case err != nil:
 		return err
@@ -178,7 +183,7 @@ func Get(s Store, h model.TimelineHistory, name string, to io.Writer) error {
 		return err
 	}
 
-	if !wanted.history && !wanted.inHistory(h, size) {
+	if wanted.Kind != wal.History && !inHistory(wanted, h, size) {
 		return fs.ErrNotExist
 	}
 	return nil
@@ -186,17 +191,17 @@ func Get(s Store, h model.TimelineHistory, name string, to io.Writer) error {
 
 // missingSegmentError returns model.CodeNotFound if the absent segment is a gap in h, and fs.ErrNotExist
 // otherwise.
-func missingSegmentError(s Store, h model.TimelineHistory, wanted walFile) error {
+func missingSegmentError(s Store, h model.TimelineHistory, wanted wal.File) error {
 	size := int64(0)
-	later := wanted.timeline != h.Parent().Timeline
+	later := wanted.Timeline != h.Parent().Timeline
 	for _, t := range h {
-		names, err := s.List(fmt.Sprintf("%08X", uint32(t.Timeline)))
+		names, err := s.List(wal.TimelineName(t.Timeline))
 		if err != nil {
 			return err
 		}
 		for _, name := range names {
-			f, err := parseName(name)
-			if err != nil || !f.segment {
+			f := wal.ParseName(name)
+			if f.Kind != wal.Segment {
 				continue
 			}
 
@@ -206,14 +211,14 @@ func missingSegmentError(s Store, h model.TimelineHistory, wanted walFile) error
 					return err
 				}
 			}
-			later = later || f.timeline == wanted.timeline && name > wanted.name
+			later = later || f.Timeline == wanted.Timeline && f.After(wanted)
 		}
 	}
 
-	if size == 0 || !later || !wanted.inHistory(h, size) {
+	if size == 0 || !later || !inHistory(wanted, h, size) {
 		return fs.ErrNotExist
 	}
-	return model.Errorf(model.CodeNotFound, "gap in the WAL archive: %s is missing but later WAL exists", wanted.name)
+	return model.Errorf(model.CodeNotFound, "gap in the WAL archive: %s is missing but later WAL exists", wanted.Name)
 }
 
 // sizedReader tells a Store how much it will read.

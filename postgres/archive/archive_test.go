@@ -15,6 +15,7 @@ import (
 	"testing/iotest"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -236,22 +237,22 @@ func TestRequeue(t *testing.T) {
 }
 
 func FuzzNames(f *testing.F) {
-	f.Add("00000001000000A0000000FF", segment(1, 'a')[:headerSize], int64(size))
+	f.Add("00000001000000A0000000FF", segment(1, 'a')[:wal.SegmentHeaderSize], int64(size))
 	f.Add("0000000A.history", []byte{}, int64(0))
 	f.Add("00000001000000000000000F.00000028.backup", []byte{1}, int64(-1))
 	f.Fuzz(func(t *testing.T, name string, page []byte, size int64) {
-		file, err := parseName(name)
-		if err != nil {
+		file := wal.ParseName(name)
+		if file.Kind == wal.OtherFile {
 			return
 		}
-		if strings.Count(file.key(), "/") != 1 || filepath.Base(file.key()) != name ||
-			!timelineDirPattern.MatchString(filepath.Dir(file.key())) {
-			t.Errorf("%q is stored as %q", name, file.key())
+		if strings.Count(Key(file.Name), "/") != 1 || filepath.Base(Key(file.Name)) != name ||
+			filepath.Dir(Key(file.Name)) != name[:8] {
+			t.Errorf("%q is stored as %q", name, Key(file.Name))
 		}
-		if file.inHistory(model.TimelineHistory{{Timeline: file.timeline, End: file.start(size)}}, size) {
+		if inHistory(file, model.TimelineHistory{{Timeline: file.Timeline, End: file.Start(size)}}, size) {
 			t.Errorf("%q is in a history that ends at its start", name)
 		}
-		if err := file.verify(bytes.NewReader(page)); err == nil && file.segment {
+		if err := verify(file, bytes.NewReader(page)); err == nil && file.Kind == wal.Segment {
 			t.Errorf("%q passed verification with only %d bytes", name, len(page))
 		}
 	})

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -27,9 +28,9 @@ type Backlog struct {
 
 // ReadBacklog returns the archive backlog of a data directory. Fields that cannot be determined are zero.
 func ReadBacklog(files userfs.Files, data string) (b Backlog) {
-	wal := filepath.Join(data, "pg_wal")
+	dir := filepath.Join(data, "pg_wal")
 	// Read the statuses first, so that a segment archived concurrently still counts as waiting.
-	statuses, err := files.ReadDir(filepath.Join(wal, "archive_status"))
+	statuses, err := files.ReadDir(filepath.Join(dir, "archive_status"))
 	if err != nil {
 		return b
 	}
@@ -43,11 +44,11 @@ func ReadBacklog(files userfs.Files, data string) (b Backlog) {
 		}
 	}
 
-	entries, _ := files.ReadDir(wal) // on error, From stays unknown
+	entries, _ := files.ReadDir(dir) // on error, From stays unknown
 	size := int64(0)
 	for _, e := range entries {
-		f, err := parseName(e.Name())
-		if err != nil || !f.segment || archived[f.name] {
+		f := wal.ParseName(e.Name())
+		if f.Kind != wal.Segment || archived[f.Name] {
 			continue
 		}
 		info, err := e.Info()
@@ -55,13 +56,13 @@ func ReadBacklog(files userfs.Files, data string) (b Backlog) {
 			continue
 		}
 		size = info.Size()
-		if at := f.start(size); b.From == 0 || at < b.From {
+		if at := f.Start(size); b.From == 0 || at < b.From {
 			b.From = at
 		}
 	}
 	b.Bytes = int64(b.Files) * size
 
-	space, _ := files.Space(wal) // on error, Free stays unknown
+	space, _ := files.Space(dir) // on error, Free stays unknown
 	b.Free = space.Free
 	return b
 }
@@ -78,8 +79,8 @@ func Requeue(files userfs.Files, data string, h model.TimelineHistory, from mode
 	}
 	for _, m := range statuses {
 		name, ok := strings.CutSuffix(m.Name(), doneSuffix)
-		f, err := parseName(name)
-		if !ok || err != nil {
+		f := wal.ParseName(name)
+		if !ok || f.Kind == wal.OtherFile {
 			continue
 		}
 
@@ -91,9 +92,9 @@ func Requeue(files userfs.Files, data string, h model.TimelineHistory, from mode
 			return err
 		}
 
-		_, known := h.EndOf(f.timeline)
-		unarchived := f.inHistory(h, info.Size()) && f.start(info.Size())+model.LSN(info.Size()) > from
-		if f.history && known || unarchived {
+		_, known := h.EndOf(f.Timeline)
+		unarchived := inHistory(f, h, info.Size()) && f.End(info.Size()) > from
+		if f.Kind == wal.History && known || unarchived {
 			if err := files.Rename(filepath.Join(status, m.Name()), filepath.Join(status, name+readySuffix)); err != nil {
 				return err
 			}

@@ -8,10 +8,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // Limits of the work that one archive_command or restore_command does ahead of PostgreSQL.
@@ -41,13 +41,13 @@ func inParallel(n int, size int64, do func(i int)) {
 // returns the error of Push for that history or for path. A later segment that fails just stays waiting.
 func PushBacklog(s Store, path string) error {
 	dir := filepath.Dir(path)
-	first, err := parseName(filepath.Base(path))
-	info, statErr := os.Stat(path)
-	if err != nil || statErr != nil || !first.segment || info.Size() == 0 {
+	first := wal.ParseName(filepath.Base(path))
+	info, err := os.Stat(path)
+	if err != nil || first.Kind != wal.Segment || info.Size() == 0 {
 		return Push(s, path)
 	}
 
-	history := filepath.Join(dir, first.name[:8]+".history")
+	history := filepath.Join(dir, wal.HistoryName(first.Timeline))
 	if _, err := os.Stat(history); err == nil {
 		if err := Push(s, history); err != nil {
 			return err
@@ -55,9 +55,9 @@ func PushBacklog(s Store, path string) error {
 	}
 
 	status := func(name string) string { return filepath.Join(dir, "archive_status", name) }
-	names := []string{first.name}
+	names := []string{first.Name}
 	for i := range batchBytes/info.Size() - 1 {
-		next := SegmentName(first.timeline, first.start(info.Size())+model.LSN((i+1)*info.Size()), info.Size())
+		next := wal.SegmentName(first.Timeline, first.Start(info.Size())+model.LSN((i+1)*info.Size()), info.Size())
 		if _, err := os.Stat(status(next + readySuffix)); err != nil {
 			break
 		}
@@ -95,17 +95,17 @@ type Prefetcher struct {
 
 // Get implements Store.
 func (p Prefetcher) Get(name string) (io.ReadCloser, error) {
-	file, err := parseName(filepath.Base(name))
-	if err != nil || !file.segment || file.name != p.Wanted {
+	file := wal.ParseName(filepath.Base(name))
+	if file.Kind != wal.Segment || file.Name != p.Wanted {
 		return p.Store.Get(name)
 	}
 
-	path := filepath.Join(p.Spool, file.name)
+	path := filepath.Join(p.Spool, file.Name)
 	if _, err := os.Stat(path); err != nil {
-		if err := p.fetch(file.name); err != nil {
+		if err := p.fetch(file.Name); err != nil {
 			return nil, err
 		}
-		if info, err := os.Stat(path); err == nil && info.Size() >= 1<<20 {
+		if info, err := os.Stat(path); err == nil && wal.IsSegmentSize(info.Size()) {
 			p.fetchAfter(file, info.Size())
 		}
 	}
@@ -117,10 +117,10 @@ func (p Prefetcher) Get(name string) (io.ReadCloser, error) {
 	return f, nil
 }
 
-func (p Prefetcher) fetchAfter(file walFile, size int64) {
+func (p Prefetcher) fetchAfter(file wal.File, size int64) {
 	inParallel(int(batchBytes/size), size, func(i int) {
 		// A failure is repeated, and then reported, if recovery gets that far.
-		_ = p.fetch(SegmentName(file.timeline, file.start(size)+model.LSN(int64(i+1)*size), size))
+		_ = p.fetch(wal.SegmentName(file.Timeline, file.Start(size)+model.LSN(int64(i+1)*size), size))
 	})
 }
 
@@ -129,7 +129,7 @@ func (p Prefetcher) fetch(segment string) error {
 		return nil
 	}
 
-	from, err := p.Store.Get(segment[:8] + "/" + segment)
+	from, err := p.Store.Get(Key(segment))
 	if err != nil {
 		return err
 	}
@@ -154,11 +154,6 @@ func (p Prefetcher) spool(segment string, from io.Reader) error {
 	return os.Rename(to.Name(), filepath.Join(p.Spool, segment))
 }
 
-// SegmentName returns the name of the segment of the given size in bytes that contains lsn.
-func SegmentName(t model.Timeline, lsn model.LSN, size int64) string {
-	return fmt.Sprintf("%08X%08X%08X", uint32(t), uint32(lsn>>32), uint64(uint32(lsn))/uint64(size))
-}
-
 // FirstMissing returns the name of the first segment of history h between two LSNs that s lacks, or "". later reports
 // whether s has a subsequent segment of the same timeline. It returns the errors of s.List, except that a missing
 // directory counts as empty.
@@ -171,14 +166,14 @@ func FirstMissing(
 			continue
 		}
 
-		names, err := s.List(fmt.Sprintf("%08X", uint32(t.Timeline)))
+		names, err := s.List(wal.TimelineName(t.Timeline))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return "", false, err
 		}
-		names = slices.DeleteFunc(names, func(name string) bool { return strings.Contains(name, ".") })
+		names = slices.DeleteFunc(names, func(name string) bool { return wal.ParseName(name).Kind != wal.Segment })
 
 		for ; at < to && at+model.LSN(size) <= t.End; at += model.LSN(size) {
-			name := SegmentName(t.Timeline, at, size)
+			name := wal.SegmentName(t.Timeline, at, size)
 			if i, found := slices.BinarySearch(names, name); !found {
 				return name, i < len(names), nil
 			}
@@ -195,15 +190,17 @@ func SegmentsBefore(s Store, lsn model.LSN, size int64) (keys []string, err erro
 		return nil, err
 	}
 
-	dirs = slices.DeleteFunc(dirs, func(name string) bool { return !timelineDirPattern.MatchString(name) })
 	for _, dir := range dirs {
+		if _, ok := wal.ParseTimeline(dir); !ok {
+			continue
+		}
 		names, err := s.List(dir)
 		if err != nil {
 			return nil, err
 		}
 		for _, name := range names {
-			if f, err := parseName(name); err == nil && f.segment && f.start(size)+model.LSN(size) <= lsn {
-				keys = append(keys, f.key())
+			if f := wal.ParseName(name); f.Kind == wal.Segment && f.End(size) <= lsn {
+				keys = append(keys, Key(f.Name))
 			}
 		}
 	}

@@ -8,23 +8,10 @@ import (
 	"strconv"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
-// More kinds of records, from PostgreSQL's commands/dbcommands_xlog.h, commands/tablespace.h and access/heapam_xlog.h.
-const (
-	infoNoop           = 0x20
-	infoDropTablespace = 0x10
-
-	rmgrDatabase     = 4
-	infoCopyDatabase = 0x00
-	infoDropDatabase = 0x20
-
-	rmgrHeap    = 10
-	infoInplace = 0x70
-
-	globalTablespace = 1664 // GLOBALTABLESPACE_OID
-	oidSize          = 4
-)
+const globalTablespace = 1664 // GLOBALTABLESPACE_OID
 
 // AliasDir is the relative directory in which edited WAL locates tablespaces. Its name is short, because an edit cannot
 // make a record longer.
@@ -61,35 +48,29 @@ type editor struct {
 	wal       WAL
 	backupEnd model.LSN
 
-	creations, drops []Record
+	creations, drops []wal.Record
 	overwritten      map[string]model.LSN // the end of the first record for each row
 	templates        []uint32
 }
 
 // endsMove reports whether r removes the old files of a database after ALTER DATABASE SET TABLESPACE has committed.
-func (r Record) endsMove() bool { return r.is(rmgrDatabase, infoDropDatabase) && r.XID() == 0 }
+func endsMove(r wal.Record) bool { return r.Kind() == wal.DropDatabase && r.XID() == 0 }
 
-func (r Record) clone() Record {
-	r.bytes = slices.Clone(r.bytes)
-	r.pieces = slices.Clone(r.pieces)
-	return r
-}
-
-func (e *editor) note(r Record) {
+func (e *editor) note(r wal.Record) {
 	switch {
-	case r.is(rmgrTablespace, infoCreateTblspc):
-		e.creations = append(e.creations, r.clone())
-	case r.is(rmgrDatabase, infoCopyDatabase):
-		if _, data := r.Parse(nil); len(data) >= 16 && !bytes.Equal(data[:oidSize], data[8:8+oidSize]) { // else it moves
-			e.templates = append(e.templates, binary.NativeEndian.Uint32(data[8:]))
+	case r.Kind() == wal.CreateTablespace:
+		e.creations = append(e.creations, r.Clone())
+	case r.Kind() == wal.CopyDatabase:
+		if from, to := r.CopiedDatabase(); from != to {
+			e.templates = append(e.templates, from)
 		}
 	case r.Start < e.backupEnd: // the backup may lack the files already
-	case r.endsMove():
-	case r.is(rmgrDatabase, infoDropDatabase), r.is(rmgrTablespace, infoDropTablespace):
-		e.drops = append(e.drops, r.clone())
-	case r.is(rmgrTransaction, infoCommit), r.is(rmgrTransaction, infoAbort):
-		e.drops = slices.DeleteFunc(e.drops, func(drop Record) bool { return drop.XID() == r.XID() })
-	case r.is(rmgrHeap, infoInplace):
+	case endsMove(r):
+	case r.Kind() == wal.DropDatabase, r.Kind() == wal.DropTablespace:
+		e.drops = append(e.drops, r.Clone())
+	case r.Kind() == wal.Commit, r.Kind() == wal.Abort:
+		e.drops = slices.DeleteFunc(e.drops, func(drop wal.Record) bool { return drop.XID() == r.XID() })
+	case r.Kind() == wal.HeapInplace:
 		blocks, data := r.Parse(nil)
 		if len(blocks) == 0 || len(data) < 2 || blocks[0].Tablespace != globalTablespace {
 			return
@@ -107,15 +88,14 @@ func (e *editor) upTo(end model.LSN) (edits Edits, err error) {
 	edits.Templates = e.templates
 
 	for _, r := range e.creations {
-		_, data := r.Parse(nil) // xl_tblspc_create_rec
-		path := data[min(oidSize, len(data)):]
+		oid, path := r.CreatedTablespace()
 		if r.End > end || !bytes.HasPrefix(path, []byte("/")) { // or it is inside the data directory
 			continue
 		}
 
 		t := Tablespace{
-			OID:      binary.NativeEndian.Uint32(data),
-			Location: string(bytes.TrimRight(path, "\x00")),
+			OID:      oid,
+			Location: string(path),
 			Alias:    AliasDir + "/" + strconv.FormatInt(int64(len(edits.Tablespaces)), 36),
 		}
 		if len(t.Alias) > len(t.Location) {
@@ -130,8 +110,7 @@ func (e *editor) upTo(end model.LSN) (edits Edits, err error) {
 
 	for _, r := range e.drops {
 		if r.End <= end {
-			r.bytes[infoOffset] = infoNoop
-			r.bytes[rmgrOffset] = rmgrXLOG
+			r.Disable()
 			e.patch(r, edits.Patches)
 		}
 	}
@@ -146,11 +125,9 @@ func (e *editor) upTo(end model.LSN) (edits Edits, err error) {
 }
 
 // patch adds the patches that put a modified record in the place of the original.
-func (e *editor) patch(r Record, patches map[string][]Patch) {
-	binary.NativeEndian.PutUint32(r.bytes[crcOffset:], checksum(r.bytes))
-	for _, p := range r.pieces {
-		name := e.wal.Segment(p.at)
-		patches[name] = append(patches[name], Patch{Offset: int64(p.at - e.wal.floor(p.at)), Bytes: r.bytes[:p.length]})
-		r.bytes = r.bytes[p.length:]
+func (e *editor) patch(r wal.Record, patches map[string][]Patch) {
+	for _, p := range r.Encode(e.wal.SegmentSize) {
+		name := e.wal.Segment(p.At)
+		patches[name] = append(patches[name], Patch{Offset: int64(p.At - e.wal.floor(p.At)), Bytes: p.Bytes})
 	}
 }

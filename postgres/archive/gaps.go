@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -42,10 +43,7 @@ func (w WAL) Gaps(from, to model.LSN, flaw func(at model.LSN, suspect bool) stri
 }
 
 // Key returns the name in the store of the segment that holds lsn.
-func (w WAL) Key(lsn model.LSN) string {
-	name := w.Segment(lsn)
-	return name[:8] + "/" + name
-}
+func (w WAL) Key(lsn model.LSN) string { return Key(w.Segment(lsn)) }
 
 // CheckSegment reads the segment that begins at an LSN. It returns model.CodeRefused if the file holds something else,
 // and otherwise the errors of the store.
@@ -56,12 +54,12 @@ func (w WAL) CheckSegment(at model.LSN) error {
 	}
 	defer func() { _ = f.Close() }() // read-only
 
-	address, size, invalid := readHeader(f)
+	address, size, invalid := wal.ReadSegmentHeader(f)
 	rest, err := io.Copy(io.Discard, f)
 	if err != nil {
 		return err
 	}
-	if invalid != nil || address != at || size != w.SegmentSize || headerSize+rest != size {
+	if invalid != nil || address != at || size != w.SegmentSize || wal.SegmentHeaderSize+rest != size {
 		return model.Errorf(model.CodeRefused, "%s is damaged: it does not hold the WAL at %s", w.Key(at), at)
 	}
 	return nil
@@ -74,8 +72,8 @@ func ArchivedThrough(files userfs.Files, data string, written model.LSN, segment
 	statuses, err := files.ReadDir(filepath.Join(data, "pg_wal", "archive_status"))
 	for _, status := range statuses {
 		if name, ready := strings.CutSuffix(status.Name(), readySuffix); ready {
-			if f, err := parseName(name); err == nil && f.segment {
-				written = min(written, f.start(segmentSize))
+			if f := wal.ParseName(name); f.Kind == wal.Segment {
+				written = min(written, f.Start(segmentSize))
 			}
 		}
 	}

@@ -2,7 +2,6 @@ package archive
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -11,20 +10,21 @@ import (
 	"sync"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // An outbox is a directory with hard links to the WAL that a primary had not archived when it stopped. PostgreSQL never
 // archives that WAL once it is a standby, and both a restartpoint and pg_rewind remove it from pg_wal.
 
-// Waiting returns the files in the directory wal, a pg_wal, that belong in an outbox: the segments that are ready for
-// archiving and, if there are any, the timeline histories. It ignores the timelines after newest. It fails if wal or
+// Waiting returns the files in dir, a pg_wal, that belong in an outbox: the segments that are ready for
+// archiving and, if there are any, the timeline histories. It ignores the timelines after newest. It fails if dir or
 // its archive_status cannot be read.
-func Waiting(files userfs.Files, wal string, newest model.Timeline) (names []string, err error) {
-	statuses, err := files.ReadDir(filepath.Join(wal, "archive_status"))
+func Waiting(files userfs.Files, dir string, newest model.Timeline) (names []string, err error) {
+	statuses, err := files.ReadDir(filepath.Join(dir, "archive_status"))
 	for _, status := range statuses {
 		name, ready := strings.CutSuffix(status.Name(), readySuffix)
-		if f, err := parseName(name); ready && err == nil && f.segment && f.timeline <= newest {
+		if f := wal.ParseName(name); ready && f.Kind == wal.Segment && f.Timeline <= newest {
 			names = append(names, name)
 		}
 	}
@@ -32,10 +32,10 @@ func Waiting(files userfs.Files, wal string, newest model.Timeline) (names []str
 		return nil, err
 	}
 
-	entries, err := files.ReadDir(wal)
+	entries, err := files.ReadDir(dir)
 	for _, e := range entries {
-		if f, err := parseName(e.Name()); err == nil && f.history && f.timeline <= newest {
-			names = append(names, f.name)
+		if f := wal.ParseName(e.Name()); f.Kind == wal.History && f.Timeline <= newest {
+			names = append(names, f.Name)
 		}
 	}
 	return names, err
@@ -54,8 +54,8 @@ type Outbox struct {
 func (o Outbox) Segments(files userfs.Files) (names []string, err error) {
 	entries, err := files.ReadDir(o.Dir)
 	for _, e := range entries {
-		if f, err := parseName(e.Name()); err == nil && f.segment {
-			names = append(names, f.name)
+		if f := wal.ParseName(e.Name()); f.Kind == wal.Segment {
+			names = append(names, f.Name)
 		}
 	}
 	return names, err
@@ -70,7 +70,10 @@ func Drain(s Store, o Outbox) error {
 		return err
 	}
 
-	histories, _ := userfs.Own.Glob(filepath.Join(o.Dir, "*.history")) // the pattern is valid
+	histories, _ := userfs.Own.Glob(filepath.Join(o.Dir, "*")) // the pattern is valid
+	histories = slices.DeleteFunc(histories, func(path string) bool {
+		return wal.ParseName(filepath.Base(path)).Kind != wal.History
+	})
 	if len(names) > 0 {
 		if err := o.pushSegments(s, names, histories); err != nil {
 			return err
@@ -84,7 +87,7 @@ func Drain(s Store, o Outbox) error {
 }
 
 func (o Outbox) pushSegments(s Store, names, histories []string) error {
-	own := filepath.Join(o.Dir, fmt.Sprintf("%08X.history", uint32(o.Timeline)))
+	own := filepath.Join(o.Dir, wal.HistoryName(o.Timeline))
 	if o.Primary && slices.Contains(histories, own) {
 		if err := Push(s, own); err != nil {
 			return err
@@ -100,7 +103,7 @@ func (o Outbox) pushSegments(s Store, names, histories []string) error {
 	}
 
 	for _, t := range h[:len(h)-1] { // their primaries may have archived nothing at all
-		path := filepath.Join(o.Dir, fmt.Sprintf("%08X.history", uint32(t.Timeline)))
+		path := filepath.Join(o.Dir, wal.HistoryName(t.Timeline))
 		if slices.Contains(histories, path) {
 			if err := Push(s, path); err != nil {
 				return err
@@ -133,7 +136,7 @@ func (o Outbox) pushSegments(s Store, names, histories []string) error {
 
 // pushSegment removes a segment from o, after archiving it unless a failover has abandoned it.
 func (o Outbox) pushSegment(s Store, h model.TimelineHistory, name string) error {
-	file, _ := parseName(name) // see Segments
+	file := wal.ParseName(name)
 	path := filepath.Join(o.Dir, name)
 	f, err := userfs.Own.Open(path)
 	if err != nil {
@@ -145,9 +148,9 @@ func (o Outbox) pushSegment(s Store, h model.TimelineHistory, name string) error
 		return err
 	}
 
-	if file.inHistory(h, info.Size()) {
+	if inHistory(file, h, info.Size()) {
 		// PostgreSQL recycles only what it has archived itself.
-		if err := Push(s, path); err != nil && !file.recycled(f) {
+		if err := Push(s, path); err != nil && !recycled(file, f) {
 			return err
 		}
 	}
@@ -158,7 +161,7 @@ func (o Outbox) pushSegment(s Store, h model.TimelineHistory, name string) error
 }
 
 // recycled reports whether r has been reused for a later segment than f.
-func (f walFile) recycled(r *os.File) bool {
-	address, size, err := readHeader(r)
-	return err == nil && address > f.start(size)
+func recycled(f wal.File, r *os.File) bool {
+	address, size, err := wal.ReadSegmentHeader(r)
+	return err == nil && address > f.Start(size)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // Errors of Resolve that no change to the archive, other than more WAL, can fix.
@@ -72,7 +73,7 @@ func (w WAL) Resolve(g Goal) (stop Stop, err error) {
 		if commit {
 			stop.LastCommit = t
 		}
-		if r.End >= g.Backup.End && (commit || r.endsMove() || stop.End == 0) {
+		if r.End >= g.Backup.End && (commit || endsMove(r) || stop.End == 0) {
 			stop.Start = r.Start
 			stop.End = r.End
 			stop.Timeline = w.TimelineAt(r.End)
@@ -112,7 +113,7 @@ func describeEnd(lsn model.LSN, t time.Time) string {
 }
 
 // beforeRecords reports whether lsn precedes all records of its segment, which is then not needed to reach it.
-func (w WAL) beforeRecords(lsn model.LSN) bool { return lsn-w.floor(lsn) <= headerSize }
+func (w WAL) beforeRecords(lsn model.LSN) bool { return lsn-w.floor(lsn) <= wal.SegmentHeaderSize }
 
 // vouched returns what a point that the archive once reached says about its current history.
 func (w WAL) vouched(p model.RecoveryPoint) (model.RecoveryPoint, error) {

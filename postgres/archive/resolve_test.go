@@ -4,14 +4,29 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"io/fs"
+	"path"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/wal"
+)
+
+// The layout of WAL, stated apart from the decoder.
+const (
+	testPage         = 8 << 10
+	testSegment      = 1 << 20
+	pageHeaderSize   = 24
+	recordHeaderSize = 24
+	pageContinues    = 0x1
+	pageOverwrites   = 0x8
+
+	backupEnd wal.Kind = 0x50
 )
 
 // testWAL lays out records as PostgreSQL does, from the second segment on, and is a Store of the result.
@@ -25,7 +40,7 @@ type testWAL struct {
 func (w *testWAL) end() model.LSN { return model.LSN(testSegment + len(w.data)) }
 
 func (w *testWAL) pageHeader(flags uint16, rest int) {
-	header := make([]byte, headerSize)
+	header := make([]byte, wal.SegmentHeaderSize)
 	binary.NativeEndian.PutUint16(header[2:], flags)
 	binary.NativeEndian.PutUint64(header[8:], uint64(w.end()))
 	binary.NativeEndian.PutUint32(header[16:], uint32(rest))
@@ -38,14 +53,19 @@ func (w *testWAL) pageHeader(flags uint16, rest int) {
 }
 
 // add appends a record and returns its end.
-func (w *testWAL) add(rmgr, info byte, xid uint32, body string) model.LSN {
+func (w *testWAL) add(kind wal.Kind, xid uint32, body string) model.LSN {
 	if len(w.data)%testPage == 0 {
 		w.pageHeader(0, 0)
 	}
-	record := recordWith(rmgr, info, body)
+
+	record := append(make([]byte, recordHeaderSize), body...)
+	binary.NativeEndian.PutUint32(record, uint32(len(record)))
 	binary.NativeEndian.PutUint32(record[4:], xid)
 	binary.NativeEndian.PutUint64(record[8:], uint64(w.previous))
-	binary.NativeEndian.PutUint32(record[crcOffset:], checksum(record))
+	binary.LittleEndian.PutUint16(record[16:], uint16(kind))
+	sum := crc32.Checksum(append([]byte(body), record[:20]...), crc32.MakeTable(crc32.Castagnoli))
+	binary.NativeEndian.PutUint32(record[20:], sum)
+
 	for w.previous = w.end(); len(record) > 0; {
 		n := min(len(record), testPage-len(w.data)%testPage)
 		w.data = append(w.data, record[:n]...)
@@ -62,28 +82,28 @@ func mainData(data string) string { return string([]byte{255, byte(len(data))}) 
 
 func second(n int) time.Time { return time.Date(2026, 12, 25, 0, 0, n, 0, time.UTC) }
 
-func (w *testWAL) finish(info byte, xid uint32, at int) model.LSN {
+func (w *testWAL) finish(kind wal.Kind, xid uint32, at int) model.LSN {
 	stamp := binary.NativeEndian.AppendUint64(nil, uint64(second(at).UnixMicro()-946_684_800_000_000))
-	return w.add(rmgrTransaction, info, xid, mainData(string(stamp)))
+	return w.add(kind, xid, mainData(string(stamp)))
 }
 
-func (w *testWAL) commit(at int) model.LSN { return w.finish(infoCommit, 1, at) }
+func (w *testWAL) commit(at int) model.LSN { return w.finish(wal.Commit, 1, at) }
 
 // fill appends a record that leaves the given number of bytes in the segment.
 func (w *testWAL) fill(left int) {
-	w.add(rmgrHeap, 0, 0, "") // so that the page has its header
+	w.add(wal.HeapInsert, 0, "") // so that the page has its header
 	room := testSegment - len(w.data)%testSegment
-	w.add(rmgrHeap, 0, 0, strings.Repeat("x", room-room/testPage*pageHeaderSize-left-recordHeaderSize))
+	w.add(wal.HeapInsert, 0, strings.Repeat("x", room-room/testPage*pageHeaderSize-left-recordHeaderSize))
 }
 
 func (w *testWAL) switchSegment() model.LSN {
-	w.add(rmgrXLOG, infoSwitch, 0, "")
+	w.add(wal.Switch, 0, "")
 	w.data = append(w.data, make([]byte, -len(w.data)&(testSegment-1))...)
 	return w.end()
 }
 
 func (w *testWAL) segment(name string) []byte {
-	at := int(parseHex(name[len(name)-8:])-1) * testSegment
+	at := int(wal.ParseName(path.Base(name)).Start(testSegment)) - testSegment
 	if at+testSegment > len(w.data) || w.missing != "" && strings.HasSuffix(name, w.missing) {
 		return nil
 	}
@@ -104,15 +124,16 @@ func (w *testWAL) wal() WAL {
 func TestResolve(t *testing.T) {
 	w := &testWAL{}
 	w.commit(10)
-	backup := model.BaseBackup{Timeline: 1, Start: testSegment + headerSize, End: w.add(rmgrXLOG, 0x50, 0, "")}
+	backup := model.BaseBackup{Timeline: 1, Start: testSegment + wal.SegmentHeaderSize, End: w.add(backupEnd, 0, "")}
 	w.switchSegment()
 	first := w.commit(20)
-	dropped := w.add(rmgrDatabase, infoDropDatabase, 7, "")
-	drop := w.finish(infoCommit, 7, 30)
-	w.finish(infoAbort, 8, 35)
+	dropped := w.add(wal.DropDatabase, 7, "")
+	drop := w.finish(wal.Commit, 7, 30)
+	w.finish(wal.Abort, 8, 35)
 	third := w.switchSegment()
 	last := w.commit(40)
 	end := w.switchSegment()
+	afterHeader := end + wal.SegmentHeaderSize
 	known := func(lsn model.LSN, at int) model.RecoveryPoint {
 		return model.RecoveryPoint{Time: second(at), Timeline: 1, LSN: lsn}
 	}
@@ -129,11 +150,11 @@ func TestResolve(t *testing.T) {
 		"before a drop":             {goal: Goal{Target: at(29)}, want: first},
 		"LSN before a drop commits": {goal: Goal{Target: model.Clone{LSN: dropped}}, want: first},
 		"LSN of a commit":           {goal: Goal{Target: model.Clone{LSN: drop}}, want: drop},
-		"LSN at the end":            {goal: Goal{Target: model.Clone{LSN: end + headerSize}}, want: last},
+		"LSN at the end":            {goal: Goal{Target: model.Clone{LSN: afterHeader}}, want: last},
 		"LSN beyond":                {goal: Goal{Target: model.Clone{LSN: end + 48}}, err: "beyond"},
 		"at the last commit":        {goal: Goal{Target: at(40)}, want: last},
 		"idle, unknown":             {goal: Goal{Target: at(45)}, err: "beyond"},
-		"idle, known":               {goal: Goal{Target: at(45), Known: known(end+headerSize, 50)}, want: last},
+		"idle, known":               {goal: Goal{Target: at(45), Known: known(afterHeader, 50)}, want: last},
 		"after the known":           {goal: Goal{Target: at(55), Known: known(end, 50)}, err: "beyond"},
 		"inside the backup":         {goal: Goal{Target: at(5)}, err: "from after the target"},
 
@@ -163,9 +184,9 @@ func TestResolve(t *testing.T) {
 // ALTER DATABASE SET TABLESPACE removes the old files after its commit. Left behind, they would prevent a move back.
 func TestResolveCompletesMove(t *testing.T) {
 	w := &testWAL{}
-	backup := model.BaseBackup{Timeline: 1, Start: testSegment + headerSize, End: w.commit(10)}
+	backup := model.BaseBackup{Timeline: 1, Start: testSegment + wal.SegmentHeaderSize, End: w.commit(10)}
 	w.commit(20)
-	moved := w.add(rmgrDatabase, infoDropDatabase, 0, "")
+	moved := w.add(wal.DropDatabase, 0, "")
 	w.commit(30)
 	stop, err := w.wal().Resolve(Goal{Backup: backup, Target: model.Clone{Time: second(25)}, Listed: w.switchSegment()})
 	if err != nil || stop.End != moved || len(stop.Edits.Patches) > 0 {
@@ -174,19 +195,19 @@ func TestResolveCompletesMove(t *testing.T) {
 }
 
 func TestKnownPointAfterFailover(t *testing.T) {
-	wal := WAL{SegmentSize: testSegment}
-	wal.History = model.TimelineHistory{{Timeline: 1, End: 3*testSegment + 800}, {Timeline: 3, End: OpenEnded}}
+	w := WAL{SegmentSize: testSegment}
+	w.History = model.TimelineHistory{{Timeline: 1, End: 3*testSegment + 800}, {Timeline: 3, End: OpenEnded}}
 	kept := model.RecoveryPoint{Time: second(1), Timeline: 1, LSN: 3 * testSegment}
 	for known, want := range map[model.RecoveryPoint]model.RecoveryPoint{
 		kept: kept,
 		{Time: second(1), Timeline: 1, LSN: 4 * testSegment}: {LSN: 3 * testSegment},
 		{Time: second(1), Timeline: 2, LSN: 4 * testSegment}: {},
 	} {
-		if got, err := wal.vouched(known); got != want || err != nil {
+		if got, err := w.vouched(known); got != want || err != nil {
 			t.Errorf("vouched(%v) = %v, %v", known, got, err)
 		}
 	}
-	if name := wal.Segment(3 * testSegment); name != "000000030000000000000003" {
+	if name := w.Segment(3 * testSegment); name != "000000030000000000000003" {
 		t.Errorf("the segment with the switch point is %s", name)
 	}
 }
@@ -198,10 +219,10 @@ func TestRecordsAcrossSegments(t *testing.T) {
 		w.fill(left)
 		commit := w.commit(1)
 		w.fill(left)
-		w.add(rmgrTablespace, infoCreateTblspc, 1, mainData("\x01\x01\x01\x01/srv/tablespace1\x00"))
+		w.add(wal.CreateTablespace, 1, mainData("\x01\x01\x01\x01/srv/tablespace1\x00"))
 		w.fill(left)
 		w.switchSegment()
-		w.add(rmgrHeap, 0, 0, "")
+		w.add(wal.HeapInsert, 0, "")
 		end := w.switchSegment()
 		if got, err := w.wal().LastCommit(testSegment, end); err != nil || got.LSN != commit || !got.Time.Equal(second(1)) {
 			t.Errorf("with %d bytes left, the last commit is %v, %v", left, got, err)
@@ -235,15 +256,15 @@ func TestCommitDuringDropDatabase(t *testing.T) {
 		for _, n := range []uint32{globalTablespace, 0, 1262, 3} {
 			block = binary.NativeEndian.AppendUint32(block, n)
 		}
-		w.add(rmgrHeap, infoInplace, 0, string(block)+mainData(string(binary.NativeEndian.AppendUint16(nil, item))))
+		w.add(wal.HeapInplace, 0, string(block)+mainData(string(binary.NativeEndian.AppendUint16(nil, item))))
 	}
 	invalidate(4)
 	goal := Goal{Backup: model.BaseBackup{Start: testSegment, End: w.commit(1)}, Target: model.Clone{Time: second(2)}}
 	invalidate(5)
-	w.add(rmgrDatabase, infoDropDatabase, 7, "")
+	w.add(wal.DropDatabase, 7, "")
 	w.commit(2)
 	invalidate(6)
-	w.finish(infoCommit, 7, 3)
+	w.finish(wal.Commit, 7, 3)
 	goal.Listed = w.switchSegment()
 	stop, err := w.wal().Resolve(goal)
 	if err != nil || !slices.Equal(stop.Edits.Overwritten, []string{"1262(3,5)"}) {
@@ -251,7 +272,7 @@ func TestCommitDuringDropDatabase(t *testing.T) {
 	}
 	w.apply(stop.Edits)
 	for r, err := range w.wal().Records(testSegment, goal.Listed) {
-		if err != nil || r.is(rmgrDatabase, infoDropDatabase) {
+		if err != nil || r.Kind() == wal.DropDatabase {
 			t.Errorf("the edited WAL removes the database, or is invalid: %v", err)
 		}
 	}
@@ -266,13 +287,13 @@ func TestDamagedWAL(t *testing.T) {
 		"no record":         func(w *testWAL) { w.data = append(w.data, make([]byte, 8)...) },
 		"<nil>": func(w *testWAL) { // a crash has cut off the long record
 			w.data = w.data[:testPage]
-			w.previous = testSegment + headerSize
+			w.previous = testSegment + wal.SegmentHeaderSize
 			w.pageHeader(pageOverwrites, 0)
 		},
 	} {
 		w := &testWAL{}
 		backup := model.BaseBackup{Start: testSegment, End: w.commit(1)}
-		w.add(rmgrHeap, 0, 0, strings.Repeat("x", testPage))
+		w.add(wal.HeapInsert, 0, strings.Repeat("x", testPage))
 		damage(w)
 		w.commit(2)
 		_, err := w.wal().Resolve(Goal{Backup: backup, Listed: w.switchSegment()})
@@ -283,12 +304,12 @@ func TestDamagedWAL(t *testing.T) {
 }
 
 func FuzzResolve(f *testing.F) {
-	f.Add([]byte(nil), byte(rmgrTablespace), byte(infoCreateTblspc), mainData("oid./srv\x00"))
-	f.Add([]byte{1, 0}, byte(rmgrHeap), byte(infoInplace), strings.Repeat("\x00\x11", 20))
-	f.Fuzz(func(_ *testing.T, noise []byte, rmgr, info byte, body string) {
+	f.Add([]byte(nil), uint16(wal.CreateTablespace), mainData("oid./srv\x00"))
+	f.Add([]byte{1, 0}, uint16(wal.HeapInplace), strings.Repeat("\x00\x11", 20))
+	f.Fuzz(func(t *testing.T, noise []byte, kind uint16, body string) {
 		w := &testWAL{}
 		backup := model.BaseBackup{Start: testSegment, End: w.commit(1)}
-		w.add(rmgr, info, 1, body) // random bytes would never get past the checksum
+		w.add(wal.Kind(kind), 1, body) // random bytes would never get past the checksum
 		w.commit(2)
 		end := w.switchSegment()
 		for i, b := range noise[:min(len(noise), testSegment)] {
@@ -296,19 +317,8 @@ func FuzzResolve(f *testing.F) {
 		}
 		_, _ = w.wal().Resolve(Goal{Backup: backup, Listed: end})
 		_, _ = w.wal().LastCommit(testSegment, end)
-	})
-}
-
-func TestTimeOfCheckpoint(t *testing.T) {
-	for _, c := range []struct {
-		size, offset int
-		want         time.Time
-	}{{88, 64, second(7)}, {96, 72, second(7)}, {104, 80, time.Time{}}} {
-		data := bytes.Repeat([]byte{1}, c.size)
-		binary.NativeEndian.PutUint64(data[c.offset:], uint64(second(7).Unix()))
-		r := Record{bytes: recordWith(rmgrXLOG, infoOnlineCheckpoint, mainData(string(data)))}
-		if got, commit := r.Stamp(); !got.Equal(c.want) || commit {
-			t.Errorf("%d bytes: got %v, %v", c.size, got, commit)
+		if sameUpToSwitch(w.data, nil) {
+			t.Error("a segment equals an empty file")
 		}
-	}
+	})
 }

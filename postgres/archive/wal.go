@@ -2,11 +2,12 @@ package archive
 
 import (
 	"errors"
-	"fmt"
+	"io"
 	"io/fs"
 	"iter"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // WAL reads the records that an archive holds along one history.
@@ -18,7 +19,7 @@ type WAL struct {
 
 // Segment returns the name of the segment that holds lsn. One with a switch point belongs to the later timeline.
 func (w WAL) Segment(lsn model.LSN) string {
-	return SegmentName(w.SegmentTimeline(lsn), lsn, w.SegmentSize)
+	return wal.SegmentName(w.SegmentTimeline(lsn), lsn, w.SegmentSize)
 }
 
 // SegmentTimeline returns the timeline in the name of the segment that holds lsn.
@@ -42,13 +43,13 @@ func (w WAL) floor(lsn model.LSN) model.LSN { return lsn - lsn%model.LSN(w.Segme
 // errors are those of Store.List.
 func (w WAL) End() (end model.LSN, err error) {
 	for _, t := range w.History {
-		names, err := w.Store.List(fmt.Sprintf("%08X", uint32(t.Timeline)))
+		names, err := w.Store.List(wal.TimelineName(t.Timeline))
 		if err != nil {
 			return 0, err
 		}
 		for _, name := range names {
-			if f, err := parseName(name); err == nil && f.segment && w.Segment(f.start(w.SegmentSize)) == name {
-				end = max(end, f.start(w.SegmentSize)+model.LSN(w.SegmentSize))
+			if f := wal.ParseName(name); f.Kind == wal.Segment && w.Segment(f.Start(w.SegmentSize)) == name {
+				end = max(end, f.End(w.SegmentSize))
 			}
 		}
 	}
@@ -57,35 +58,44 @@ func (w WAL) End() (end model.LSN, err error) {
 
 // Records yields the records that lie wholly in the segments with the WAL from one LSN up to another. It ends with an
 // error at a segment that is missing (model.CodeNotFound), unreadable or damaged.
-func (w WAL) Records(from, to model.LSN) iter.Seq2[Record, error] {
-	return func(yield func(Record, error) bool) {
-		var d decoder
-		for at, more := w.floor(from), true; more && at < to; at += model.LSN(w.SegmentSize) {
-			var err error
-			more, err = w.read(&d, at, func(r Record) bool { return yield(r, nil) })
-			if err != nil {
-				yield(Record{Start: at, End: at}, err)
+// The record that comes with an error has only a Start and End, both the start of that segment.
+func (w WAL) Records(from, to model.LSN) iter.Seq2[wal.Record, error] {
+	return func(yield func(wal.Record, error) bool) {
+		var segment model.LSN
+		var openErr error
+		open := func(start model.LSN) (f io.ReadCloser, err error) {
+			segment = start
+			if start >= to {
+				return nil, io.EOF
 			}
+			f, openErr = w.open(start)
+			return f, openErr
 		}
+		reader := wal.Reader{Open: open, SegmentSize: w.SegmentSize}
+		defer reader.Close()
+
+		reader.StartInPage(w.floor(from))
+		record, err := reader.Next()
+		for err == nil && yield(record, nil) {
+			record, err = reader.Next()
+		}
+		if err == nil || segment >= to {
+			return
+		}
+
+		if openErr == nil {
+			err = model.Errorf(model.CodeRefused, "%s is damaged: %v", w.Segment(segment), err)
+		}
+		yield(wal.Record{Start: segment, End: segment}, err)
 	}
 }
 
-func (w WAL) read(d *decoder, address model.LSN, yield func(Record) bool) (more bool, err error) {
-	name := w.Segment(address)
-	f, err := w.Store.Get(name[:8] + "/" + name)
+func (w WAL) open(segment model.LSN) (io.ReadCloser, error) {
+	f, err := w.Store.Get(w.Key(segment))
 	if errors.Is(err, fs.ErrNotExist) {
-		return false, model.Errorf(model.CodeNotFound, "gap in the WAL archive: %s is missing", name)
+		return nil, model.Errorf(model.CodeNotFound, "gap in the WAL archive: %s is missing", w.Segment(segment))
 	}
-	if err != nil {
-		return false, err
-	}
-	defer func() { _ = f.Close() }() // read-only
-
-	more, err = d.decode(f, address, model.LSN(w.SegmentSize), yield)
-	if err != nil {
-		return false, model.Errorf(model.CodeRefused, "%s is damaged: %v", name, err)
-	}
-	return more, nil
+	return f, err
 }
 
 // LastCommit returns the time and the end of the last commit in the segments with the WAL from one LSN up to another,

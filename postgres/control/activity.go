@@ -1,11 +1,11 @@
 package control
 
 import (
-	"fmt"
 	"path/filepath"
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/process"
 )
 
@@ -24,8 +24,7 @@ func (i *Instance) ActivityMark(o *Observation) (ActivityMark, bool) {
 		return ActivityMark{}, false
 	}
 
-	end := uint64(o.End.LSN)
-	m := ActivityMark{segment: fmt.Sprintf("%08X%08X%08X", uint32(o.End.Timeline), end>>32, end&0xFFFFFFFF/o.segmentSize)}
+	m := ActivityMark{segment: wal.SegmentName(o.End.Timeline, o.End.LSN, int64(o.segmentSize))}
 	if info, err := i.Files().Stat(filepath.Join(i.PGData(), "pg_wal", m.segment)); err == nil { // it may not exist yet
 		m.modified = info.ModTime().UnixNano()
 	}

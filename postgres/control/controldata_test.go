@@ -39,11 +39,6 @@ func testControlData(t *testing.T, n *node) {
 	}
 }
 
-func FuzzControlData(f *testing.F) {
-	f.Add(make([]byte, 8192))
-	f.Fuzz(func(_ *testing.T, data []byte) { _, _ = control.ParseControlData(data) })
-}
-
 // For a newer layout, pg_controldata replaces the parser of the file.
 func TestControlDataOfNewerVersion(t *testing.T) {
 	t.Parallel()

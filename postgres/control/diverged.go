@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"math"
 	"os"
 	"path/filepath"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -25,12 +27,6 @@ const (
 
 	maxDivergedBytes = 256 << 20 // per rewind
 	maxDivergedSets  = 3         // per incarnation
-
-	// From PostgreSQL's access/rmgrlist.h and access/xact.h.
-	rmXact             = 1
-	xactOpMask         = 0x70
-	xactCommit         = 0x00
-	xactCommitPrepared = 0x30
 
 	endless = model.LSN(math.MaxUint64)
 )
@@ -67,26 +63,29 @@ func forkPoint(a, b Lineage) model.LSN {
 }
 
 // findDivergence reads the WAL of the stopped instance that source lacks. The result is nil if there is none. The
-// reader can open the segments of that WAL, and must be closed unless it is nil.
-func (i *Instance) findDivergence(ctx context.Context, source Lineage) (*model.DivergedWAL, *walReader, error) {
+// second result has the segments of that WAL.
+func (i *Instance) findDivergence(ctx context.Context, source Lineage) (*model.DivergedWAL, localWAL, error) {
 	control, err := i.ControlData(ctx)
 	if err != nil || control.SystemID != source.SystemID {
-		return nil, nil, err
+		return nil, localWAL{}, err
 	}
 
 	own := Lineage{Timeline: max(control.Timeline, control.MinRecovery.Timeline)}
 	own.History, err = i.History(own.Timeline)
 	if err != nil {
-		return nil, nil, err
+		return nil, localWAL{}, err
 	}
 	own.Origins = i.Origins(own.Timeline, own.History)
 
 	d := &model.DivergedWAL{Timeline: own.Timeline, From: forkPoint(own, source)}
 	if d.From == endless {
-		return nil, nil, nil
+		return nil, localWAL{}, nil
 	}
 
-	w := &walReader{files: i.Files(), dir: i.file("pg_wal"), newest: own.Timeline, history: own.History}
+	w, err := i.localWAL(own.Timeline, own.History)
+	if err != nil {
+		return nil, localWAL{}, err
+	}
 	err = w.countCommits(ctx, d.From, d)
 	if err == nil && d.To == 0 && control.Redo > d.From { // the beginning has been recycled
 		d.Partial = true
@@ -99,26 +98,18 @@ func (i *Instance) findDivergence(ctx context.Context, source Lineage) (*model.D
 }
 
 // countCommits reads all records from the given position and updates d.To and d.Commits.
-func (w *walReader) countCommits(ctx context.Context, at model.LSN, d *model.DivergedWAL) error {
-	for last := model.LSN(0); ctx.Err() == nil; {
-		start, end, err := w.next(at, last)
-		if err != nil || end == 0 {
-			return err
-		}
-
-		if op := w.record[16] & xactOpMask; w.record[17] == rmXact && (op == xactCommit || op == xactCommitPrepared) {
+func (w localWAL) countCommits(ctx context.Context, at model.LSN, d *model.DivergedWAL) error {
+	return w.scan(ctx, at, func(r wal.Record) {
+		if r.Kind() == wal.Commit || r.Kind() == wal.CommitPrepared {
 			d.Commits++
 		}
-		last = start
-		at = end
-		d.To = end
-	}
-	return ctx.Err()
+		d.To = r.End
+	})
 }
 
 // divergedSet returns the directory for d.
 func (i *Instance) divergedSet(d *model.DivergedWAL) string {
-	return filepath.Join(i.Dir(), divergedDir, fmt.Sprintf("%08X-%016X", uint32(d.Timeline), uint64(d.From)))
+	return filepath.Join(i.Dir(), divergedDir, fmt.Sprintf("%s-%016X", wal.TimelineName(d.Timeline), uint64(d.From)))
 }
 
 // KeepDivergedWAL copies the WAL that source lacks out of the stopped instance, before a rewind deletes it. It copies
@@ -128,9 +119,6 @@ func (i *Instance) divergedSet(d *model.DivergedWAL) string {
 // and comes with the error.
 func (i *Instance) KeepDivergedWAL(ctx context.Context, source Lineage) (*model.DivergedWAL, error) {
 	d, w, err := i.findDivergence(ctx, source)
-	if w != nil {
-		defer w.close()
-	}
 	if d == nil {
 		return nil, err
 	}
@@ -152,7 +140,7 @@ func (i *Instance) KeepDivergedWAL(ctx context.Context, source Lineage) (*model.
 }
 
 // fillDivergedSet copies as much of d as may be kept to dir, and then writes the summary.
-func (w *walReader) fillDivergedSet(ctx context.Context, d *model.DivergedWAL, dir string) error {
+func (w localWAL) fillDivergedSet(ctx context.Context, d *model.DivergedWAL, dir string) error {
 	free, err := freeSpace(dir)
 	if err != nil {
 		return err
@@ -164,31 +152,37 @@ func (w *walReader) fillDivergedSet(ctx context.Context, d *model.DivergedWAL, d
 }
 
 // copySegments copies the segments of d to dir, up to limit bytes, and sets d.Partial if any is left out.
-func (w *walReader) copySegments(ctx context.Context, d *model.DivergedWAL, dir string, limit model.LSN) error {
-	if limit < w.size {
-		return fmt.Errorf("too little space for a WAL segment of %s", model.FormatBytes(int64(w.size)))
+func (w localWAL) copySegments(ctx context.Context, d *model.DivergedWAL, dir string, limit model.LSN) error {
+	size := model.LSN(w.segmentSize)
+	if limit < size {
+		return fmt.Errorf("too little space for a WAL segment of %s", model.FormatBytes(w.segmentSize))
 	}
 
-	w.reached = 0
-	for at := d.From - d.From%w.size; at < d.To; at += w.size {
-		if err := errors.Join(w.open(at), ctx.Err()); err != nil {
-			return err
+	open := w.segmentOpener()
+	for at := d.From - d.From%size; at < d.To && ctx.Err() == nil; at += size {
+		if limit < size {
+			d.Partial = true
+			break
 		}
-		if w.file == nil || limit < w.size {
+		file, err := open(at)
+		if errors.Is(err, fs.ErrNotExist) {
 			d.Partial = true
 			continue
 		}
-
-		limit -= w.size
-		//nolint:forbidigo // dir is the daemon's
-		_, err := durable.WriteFunc(filepath.Join(dir, filepath.Base(w.file.Name())), func(to io.Writer) (int64, error) {
-			return io.CopyN(to, w.file, int64(w.size))
-		})
 		if err != nil {
 			return err
 		}
+
+		limit -= size
+		//nolint:forbidigo // dir is the daemon's
+		_, err = durable.WriteFunc(filepath.Join(dir, filepath.Base(file.Name())), func(to io.Writer) (int64, error) {
+			return io.CopyN(to, file, w.segmentSize)
+		})
+		if err := errors.Join(err, file.Close()); err != nil {
+			return err
+		}
 	}
-	return nil
+	return ctx.Err()
 }
 
 // pruneDivergedSets makes room for one more copy. It removes those without commits first, then the oldest.
@@ -222,10 +216,7 @@ func (i *Instance) NoteDivergedWAL(ctx context.Context, name string, source Line
 		return nil, nil
 	}
 
-	d, w, err := retired.findDivergence(ctx, source)
-	if w != nil {
-		w.close()
-	}
+	d, _, err := retired.findDivergence(ctx, source)
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -28,11 +29,10 @@ func TestDivergedWALIsBounded(t *testing.T) {
 	}
 
 	const size = 1 << 20
-	w := &walReader{dir: t.TempDir(), newest: 1, size: size}
+	w := localWAL{dir: t.TempDir(), newest: 1, segmentSize: size}
 	to := t.TempDir()
-	defer w.close()
 	for n := range model.LSN(4) {
-		path := filepath.Join(w.dir, "00000001"+w.segmentName(n*size))
+		path := filepath.Join(w.dir, wal.SegmentName(1, n*size, size))
 		if err := os.WriteFile(path, make([]byte, size), 0o600); err != nil {
 			t.Fatal(err)
 		}

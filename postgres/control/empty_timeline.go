@@ -2,12 +2,13 @@ package control
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // removeEmptyTimelines removes the segments left by a promotion that was interrupted before its first record,
@@ -15,7 +16,7 @@ import (
 // and request WAL that never existed. above is the timeline in pg_control.
 func (i *Instance) removeEmptyTimelines(above model.Timeline) error {
 	for {
-		t, err := i.highestTimeline(func(_, _ uint64) bool { return true })
+		t, err := i.highestTimeline(wal.File.HasRecords)
 		if err != nil || t <= above {
 			return err
 		}
@@ -39,7 +40,9 @@ func (i *Instance) removeEmptyTimelines(above model.Timeline) error {
 
 // timelineSegments returns the paths of the segments of timeline t.
 func (i *Instance) timelineSegments(t model.Timeline) ([]string, error) {
-	return i.Files().Glob(filepath.Join(i.PGData(), "pg_wal", fmt.Sprintf("%08X????????????????", uint32(t))))
+	paths, err := i.Files().Glob(filepath.Join(i.PGData(), "pg_wal", wal.TimelineName(t)+"*"))
+	isOther := func(path string) bool { return wal.ParseName(filepath.Base(path)).Kind != wal.Segment }
+	return slices.DeleteFunc(paths, isOther), err
 }
 
 // hasRecords reports whether timeline t has WAL at the point where it branched from its parent.
@@ -61,9 +64,9 @@ func (i *Instance) hasRecords(t model.Timeline) (bool, error) {
 		return true, err // unknown: keep the timeline
 	}
 
-	end := int64(h.Parent().End)
+	end := h.Parent().End
 	size := info.Size()
-	name := fmt.Sprintf("%08X%08X%08X", uint32(t), end>>32, end&0xFFFFFFFF/size)
+	name := wal.SegmentName(t, end, size)
 	file, err := i.Files().Open(filepath.Join(i.PGData(), "pg_wal", name))
 	if errors.Is(err, os.ErrNotExist) {
 		return true, nil // its first segment has already been recycled
@@ -74,7 +77,7 @@ func (i *Instance) hasRecords(t model.Timeline) (bool, error) {
 	defer file.Close()
 
 	var first [8]byte // a record starts with its length and a page with its magic number; neither is zero
-	if _, err := file.ReadAt(first[:], end%size); err != nil && !errors.Is(err, io.EOF) {
+	if _, err := file.ReadAt(first[:], int64(end)%size); err != nil && !errors.Is(err, io.EOF) {
 		return false, err
 	}
 	return first != [8]byte{}, nil

@@ -2,13 +2,13 @@ package control
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"path/filepath"
 	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -79,22 +79,19 @@ func (i *Instance) LastReplayedCommit(ctx context.Context) (time.Time, error) {
 // zero. Records cannot be read backwards, so it tries each position at which one of that size may start. Missing or
 // invalid WAL gives zero; it fails if pg_wal cannot be read.
 func (i *Instance) ShutdownCheckpoint(end model.Position) (model.LSN, error) {
-	const (
-		xlogCheckpointShutdown = 0x00                 // XLOG_CHECKPOINT_SHUTDOWN
-		redoOffset             = recordHeaderSize + 2 // CheckPoint.redo follows a short data header
-		maxSize                = 256                  // the record has 114 bytes, and may span a page header
-	)
+	const maxSize = 256 // the record has 114 bytes, and may span a page header
 
-	w := &walReader{files: i.Files(), dir: i.file("pg_wal"), newest: end.Timeline}
-	defer w.close()
+	w, err := i.localWAL(end.Timeline, nil)
+	if err != nil {
+		return 0, err
+	}
 	for back := model.LSN(8); back <= maxSize; back += 8 {
-		start, next, err := w.next(end.LSN-back, 0)
+		r, found, err := w.recordAt(end.LSN - back)
 		if err != nil {
 			return 0, err
 		}
-		isShutdown := next == end.LSN && len(w.record) >= redoOffset+8 && w.isXLOG(xlogCheckpointShutdown)
-		if isShutdown && model.LSN(binary.NativeEndian.Uint64(w.record[redoOffset:])) == start {
-			return start, nil
+		if found && r.End == end.LSN && r.Kind() == wal.ShutdownCheckpoint && r.Redo() == r.Start {
+			return r.Start, nil
 		}
 	}
 	return 0, nil

@@ -5,15 +5,9 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"regexp"
-	"strconv"
 
 	"github.com/pgctl/pgctl/model"
-)
-
-var (
-	historyPattern = regexp.MustCompile(`^([0-9A-F]{8})\.history$`)
-	segmentPattern = regexp.MustCompile(`^([0-9A-F]{8})([0-9A-F]{8})([0-9A-F]{8})(\.partial)?$`)
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // History parses the history file of timeline t. The result is empty for timeline 1 and for a placeholder
@@ -34,7 +28,7 @@ func (i *Instance) History(t model.Timeline) (model.TimelineHistory, error) {
 }
 
 func (i *Instance) historyFile(t model.Timeline) string {
-	return filepath.Join(i.PGData(), "pg_wal", fmt.Sprintf("%08X.history", uint32(t)))
+	return filepath.Join(i.PGData(), "pg_wal", wal.HistoryName(t))
 }
 
 // writePlaceholders creates empty history files for the timelines strictly between from and to. Promotion
@@ -65,8 +59,7 @@ func (i *Instance) removeHistoriesAbove(t model.Timeline) error {
 	}
 
 	for _, e := range entries {
-		m := historyPattern.FindStringSubmatch(e.Name())
-		if m != nil && parseHex(m[1]) > uint64(t) {
+		if f := wal.ParseName(e.Name()); f.Kind == wal.History && f.Timeline > t {
 			if err := remove(i.Files(), filepath.Join(i.PGData(), "pg_wal", e.Name())); err != nil {
 				return err
 			}
@@ -76,9 +69,8 @@ func (i *Instance) removeHistoriesAbove(t model.Timeline) error {
 	return nil
 }
 
-// highestTimeline returns the highest timeline among the segments in pg_wal whose number satisfies covers, or
-// 0 if there are none.
-func (i *Instance) highestTimeline(covers func(high, low uint64) bool) (model.Timeline, error) {
+// highestTimeline returns the highest timeline among the files in pg_wal that match, or 0 if there are none.
+func (i *Instance) highestTimeline(match func(wal.File) bool) (model.Timeline, error) {
 	entries, err := i.Files().ReadDir(filepath.Join(i.PGData(), "pg_wal"))
 	if err != nil {
 		return 0, err
@@ -86,8 +78,8 @@ func (i *Instance) highestTimeline(covers func(high, low uint64) bool) (model.Ti
 
 	var highest model.Timeline
 	for _, e := range entries {
-		if m := segmentPattern.FindStringSubmatch(e.Name()); m != nil && covers(parseHex(m[2]), parseHex(m[3])) {
-			highest = max(highest, model.Timeline(parseHex(m[1])))
+		if f := wal.ParseName(e.Name()); match(f) {
+			highest = max(highest, f.Timeline)
 		}
 	}
 	return highest, nil
@@ -101,14 +93,14 @@ func (i *Instance) WALRange() (from, to model.LSN) {
 	}
 
 	for _, e := range entries {
-		m := segmentPattern.FindStringSubmatch(e.Name())
+		f := wal.ParseName(e.Name())
 		info, err := e.Info()
-		if m == nil || m[4] != "" || err != nil { // not a complete segment, or recycled concurrently
+		if f.Kind != wal.Segment || err != nil { // not a complete segment, or recycled concurrently
 			continue
 		}
 
-		at := model.LSN(parseHex(m[2])<<32 + parseHex(m[3])*uint64(info.Size()))
-		to = max(to, at+model.LSN(info.Size()))
+		at := f.Start(info.Size())
+		to = max(to, f.End(info.Size()))
 		if from == 0 || at < from {
 			from = at
 		}
@@ -122,14 +114,5 @@ func (i *Instance) receivedTimeline(end model.LSN, segment uint64) (model.Timeli
 	if segment == 0 || end == 0 {
 		return 0, nil
 	}
-	last := uint64(end) - 1
-	return i.highestTimeline(func(high, low uint64) bool {
-		return high == last>>32 && low == last&0xFFFFFFFF/segment
-	})
-}
-
-// parseHex parses up to eight already validated hexadecimal digits.
-func parseHex(s string) uint64 {
-	n, _ := strconv.ParseUint(s, 16, 32) // the patterns match only eight digits
-	return n
+	return i.highestTimeline(func(f wal.File) bool { return f.Holds(end-1, int64(segment)) })
 }

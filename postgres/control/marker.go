@@ -1,16 +1,15 @@
 package control
 
 import (
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"path/filepath"
-	"strconv"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -105,7 +104,7 @@ func (i *Instance) writeMarker(dir string) error {
 	return err
 }
 
-// systemIdentifier reads the system identifier, the first field of pg_control in all versions.
+// systemIdentifier reads the system identifier of a data directory of any version.
 func (i *Instance) systemIdentifier(dir string) (string, error) {
 	f, err := i.Files().Open(filepath.Join(dir, "global", "pg_control"))
 	if err != nil {
@@ -113,11 +112,11 @@ func (i *Instance) systemIdentifier(dir string) (string, error) {
 	}
 	defer func() { _ = f.Close() }() // read-only
 
-	var id uint64
-	if err := binary.Read(f, binary.NativeEndian, &id); err != nil {
+	id, err := wal.ReadSystemID(f)
+	if err != nil {
 		return "", fmt.Errorf("read %s: %w", f.Name(), err)
 	}
-	return strconv.FormatUint(id, 10), nil
+	return id, nil
 }
 
 // SetStandby creates or removes standby.signal, which determines the role at the next start. It returns

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -33,26 +34,26 @@ func (s Sender) Impostor() bool {
 
 // observeResult is the JSON result of observeSQL.
 type observeResult struct {
-	Recovery bool          `json:"recovery"`
-	Timeline string        `json:"timeline"` // of a primary, hexadecimal
-	Flushed  model.LSN     `json:"flushed"`  // by a primary
-	Receive  model.LSN     `json:"receive"`
-	Replay   model.LSN     `json:"replay"`
-	AtEnd    bool          `json:"at_end"`
-	Paused   bool          `json:"paused"`
-	Detached bool          `json:"detached"`
-	Segment  uint64        `json:"segment"`
-	Receiver *Receiver     `json:"receiver"`
-	Upstream string        `json:"upstream"`
-	Slots    []string      `json:"slots"`
-	Senders  []Sender      `json:"senders"`
-	Waiting  []string      `json:"waiting"`
-	Oldest   time.Duration `json:"oldest"`
-	Sessions int           `json:"sessions"`
-	Names    string        `json:"names"`
-	Open     bool          `json:"open"`
-	Config   string        `json:"config"`
-	Loaded   string        `json:"loaded"`
+	Recovery bool           `json:"recovery"`
+	Timeline model.Timeline `json:"timeline"`
+	Flushed  model.LSN      `json:"flushed"` // by a primary
+	Receive  model.LSN      `json:"receive"`
+	Replay   model.LSN      `json:"replay"`
+	AtEnd    bool           `json:"at_end"`
+	Paused   bool           `json:"paused"`
+	Detached bool           `json:"detached"`
+	Segment  uint64         `json:"segment"`
+	Receiver *Receiver      `json:"receiver"`
+	Upstream string         `json:"upstream"`
+	Slots    []string       `json:"slots"`
+	Senders  []Sender       `json:"senders"`
+	Waiting  []string       `json:"waiting"`
+	Oldest   time.Duration  `json:"oldest"`
+	Sessions int            `json:"sessions"`
+	Names    string         `json:"names"`
+	Open     bool           `json:"open"`
+	Config   string         `json:"config"`
+	Loaded   string         `json:"loaded"`
 }
 
 // The observation queries use functions instead of views or catalogs. Their plans take no locks, so a session
@@ -92,7 +93,7 @@ const observeSQL = `with a as materialized (select * from ` + activitySQL + `),
 		received_tli timeline, latest_end_lsn latest_end from pg_stat_get_wal_receiver() where pid is not null) x),
 	'recovery', pg_is_in_recovery(),
 	'timeline', case when not pg_is_in_recovery()
-		then left(pg_walfile_name(pg_current_wal_flush_lsn()), 8) else '' end,
+		then ` + wal.TimelineSQL + ` else 0 end,
 	'flushed', case when not pg_is_in_recovery() then pg_current_wal_flush_lsn() end,
 	'receive', case when pg_is_in_recovery() then pg_last_wal_receive_lsn() end,
 	'replay', case when pg_is_in_recovery() then pg_last_wal_replay_lsn() end,
@@ -157,10 +158,9 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 			_, tli, lsn, err = identify(ctx, c)
 			return err
 		}
-		number, err := strconv.ParseUint(s.Timeline, 16, 32)
-		tli = model.Timeline(number)
+		tli = s.Timeline
 		lsn = s.Flushed
-		return err
+		return nil
 	})
 	if err != nil {
 		if pgErr, ok := asPgError(err); ok && pgErr.Code == "57P03" { // starting up, or shutting down

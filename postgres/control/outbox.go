@@ -7,6 +7,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -68,7 +69,7 @@ func (i *Instance) SetWALAside(uid string, newest model.Timeline) (bool, error) 
 func (i *Instance) SegmentSize(dir string) int64 {
 	entries, _ := i.Files().ReadDir(dir) // then it has none
 	for _, e := range entries {
-		if m := segmentPattern.FindStringSubmatch(e.Name()); m != nil && m[4] == "" {
+		if wal.ParseName(e.Name()).Kind == wal.Segment {
 			if info, err := e.Info(); err == nil {
 				return info.Size()
 			}

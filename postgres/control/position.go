@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -28,8 +29,7 @@ type positionRecord struct {
 
 const (
 	positionVersion = 1
-	walPageSize     = 8192
-	checksumOffset  = 40 // page checksums start after the longest possible page header
+	checksumOffset  = wal.SegmentHeaderSize // page checksums start after the longest possible page header
 )
 
 func (i *Instance) positionFile() string { return filepath.Join(i.Dir(), "position.json") }
@@ -100,8 +100,8 @@ func (i *Instance) VerifyPosition() error {
 
 // checksumEnd rounds lsn down to the page boundary if its page has no bytes to checksum before it.
 func checksumEnd(lsn model.LSN) model.LSN {
-	if lsn%walPageSize <= checksumOffset {
-		return lsn - lsn%walPageSize
+	if lsn%wal.PageSize <= checksumOffset {
+		return lsn - lsn%wal.PageSize
 	}
 	return lsn
 }
@@ -121,8 +121,8 @@ func (i *Instance) pageSums(p model.Position) (map[model.Timeline]string, error)
 	last := uint64(p.LSN) - 1
 	sums := map[model.Timeline]string{}
 	for _, e := range entries {
-		m := segmentPattern.FindStringSubmatch(e.Name())
-		if m == nil || parseHex(m[2]) != last>>32 {
+		f := wal.ParseName(e.Name())
+		if !f.HasRecords() {
 			continue
 		}
 
@@ -134,7 +134,7 @@ func (i *Instance) pageSums(p model.Position) (map[model.Timeline]string, error)
 			return nil, err
 		}
 		size := uint64(info.Size())
-		if size < walPageSize || parseHex(m[3]) != last&0xFFFFFFFF/size {
+		if size < wal.PageSize || !f.Holds(p.LSN-1, info.Size()) {
 			continue
 		}
 
@@ -143,7 +143,7 @@ func (i *Instance) pageSums(p model.Position) (map[model.Timeline]string, error)
 			return nil, err
 		}
 		if err == nil {
-			sums[model.Timeline(parseHex(m[1]))] = sum
+			sums[f.Timeline] = sum
 		}
 	}
 	return sums, nil
@@ -157,7 +157,7 @@ func (i *Instance) pageSum(path string, last uint64) (string, error) {
 	}
 	defer func() { _ = f.Close() }() // read-only
 
-	begin := last - last%walPageSize + checksumOffset
+	begin := last - last%wal.PageSize + checksumOffset
 	if last < begin {
 		return "", fs.ErrNotExist
 	}
@@ -181,18 +181,5 @@ func (i *Instance) WALPositions(ctx context.Context) (inserted, flushed model.LS
 	if err != nil {
 		return 0, 0, err
 	}
-	return LastRecordEnd(model.LSN(next), segmentSize), model.LSN(flush), nil
-}
-
-// LastRecordEnd converts the result of pg_current_wal_insert_lsn(), which is the start of the next record, to the
-// end of the previous one. segmentSize is wal_segment_size in bytes.
-//
-// The two differ when a record ends exactly at a page boundary: the next one starts after the page header, which is
-// not flushed until that record exists. Only the end is comparable with a flush or replay position. See
-// XLogBytePosToEndRecPtr in PostgreSQL's xlog.c, and findings/wal-insert-lsn-page-boundary.sh.
-func LastRecordEnd(next model.LSN, segmentSize uint64) model.LSN {
-	if next%walPageSize == shortHeaderSize || uint64(next)%segmentSize == longHeaderSize {
-		return next - next%walPageSize
-	}
-	return next
+	return wal.LastRecordEnd(model.LSN(next), int64(segmentSize)), model.LSN(flush), nil
 }

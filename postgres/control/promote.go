@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // Promote promotes a standby to exactly the given timeline and waits for recovery to end. It does nothing if
@@ -19,7 +20,7 @@ import (
 func (i *Instance) Promote(ctx context.Context, to model.Timeline) error {
 	recovering, at, err := i.recoveryState(ctx)
 	if isStartingUp(err) { // it may never accept connections without more WAL; see StartupMonitor
-		var control ControlData
+		var control wal.ControlData
 		control, err = i.ControlData(ctx)
 		recovering = true
 		at = max(control.Timeline, control.MinRecovery.Timeline) // existing history files are kept

@@ -14,6 +14,7 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -157,13 +158,14 @@ func (i *Instance) missingSegment() string {
 		}
 	}
 
-	w := &walReader{files: i.Files(), dir: i.file("pg_wal")}
-	if begin == 0 || w.detectSegmentSize() != nil {
+	w, err := i.localWAL(0, nil)
+	if begin == 0 || err != nil {
 		return ""
 	}
-	for at := begin - begin%w.size; at <= checkpoint; at += w.size {
-		name := w.segmentName(at)
-		if found, err := i.Files().Glob(filepath.Join(w.dir, "????????"+name)); err == nil && len(found) == 0 {
+	size := model.LSN(w.segmentSize)
+	for at := begin - begin%size; at <= checkpoint; at += size {
+		name := wal.SegmentSuffix(at, w.segmentSize)
+		if found, err := i.Files().Glob(filepath.Join(w.dir, "*"+name)); err == nil && len(found) == 0 {
 			return name
 		}
 	}
@@ -218,7 +220,7 @@ func (i *Instance) checkRewindSource(ctx context.Context, source config.Upstream
 
 	var ready bool
 	err = conn.QueryRow(ctx, `select case when pg_is_in_recovery() then false else
-		lpad(upper(to_hex(timeline_id)), 8, '0') = substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8) end
+		timeline_id = `+wal.TimelineSQL+` end
 		from pg_control_checkpoint()`).Scan(&ready)
 	if err := errors.Join(err, closeConn(conn)); err != nil {
 		return model.Errorf(model.CodeUnavailable, "%s cannot query its rewind source: %v", i.Name, err)

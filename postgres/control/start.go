@@ -16,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/internal/redact"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 const (
@@ -137,7 +138,7 @@ func (i *Instance) prepareStart(ctx context.Context) error {
 	if err := i.removeEmptyTimelines(data); err != nil {
 		return err
 	}
-	segments, err := i.highestTimeline(func(_, _ uint64) bool { return true })
+	segments, err := i.highestTimeline(wal.File.HasRecords)
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/pgtest"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // PrepareStop switches segments above the threshold. StopNotify calls back once, after the shutdown
@@ -35,7 +36,7 @@ func TestSwitchoverStop(t *testing.T) {
 			reader, err := a.Connect(c.ctx, "postgres")
 			a.must(err)
 			notified := 0
-			var data control.ControlData
+			var data wal.ControlData
 			clean, err := a.StopNotify(c.ctx, time.Minute, func() {
 				notified++
 				var err error

@@ -94,16 +94,3 @@ type Health struct {
 	Starved    bool     // Unanswered, and a process of PostgreSQL is waiting for a CPU
 	Errors     []string // one message per probe that returned an error
 }
-
-// ControlData holds the fields of pg_control that pgctl uses. Timeline, Checkpoint and Redo describe the last
-// checkpoint.
-type ControlData struct {
-	SystemID    string
-	State       string // "in production", "shut down", "shut down in recovery" …
-	Timeline    model.Timeline
-	Checkpoint  model.LSN
-	Redo        model.LSN
-	MinRecovery model.Position // minimum recovery point; zero if there is none
-	// PrimaryLimits holds the primary's config.HotStandbyLimits as of the last replayed WAL.
-	PrimaryLimits map[string]int
-}

@@ -2,16 +2,16 @@ package control
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -42,9 +42,11 @@ func (i *Instance) EndOfWAL(ctx context.Context) (model.Position, error) {
 		return model.Position{}, err
 	}
 
-	w := &walReader{files: i.Files(), dir: i.file("pg_wal"), newest: newest, history: history}
-	defer w.close()
-	last, end, err := w.scan(ctx, control.Redo)
+	w, err := i.localWAL(newest, history)
+	if err != nil {
+		return model.Position{}, err
+	}
+	last, end, err := w.lastRecord(ctx, control.Redo)
 	if err != nil {
 		return model.Position{}, err
 	}
@@ -64,47 +66,37 @@ func (i *Instance) EndOfWAL(ctx context.Context) (model.Position, error) {
 	return model.Position{Timeline: w.timelineAt(last), LSN: end}, nil
 }
 
-// From PostgreSQL's access/xlog_internal.h and access/xlogrecord.h; identical in versions 15 to 19.
-const (
-	shortHeaderSize  = 24 // SizeOfXLogShortPHD
-	longHeaderSize   = 40 // SizeOfXLogLongPHD, on the first page of a segment
-	recordHeaderSize = 24 // SizeOfXLogRecord
-
-	pageContinues  = 1 // XLP_FIRST_IS_CONTRECORD
-	pageIsFirst    = 2 // XLP_LONG_HEADER
-	pageOverwrites = 8 // XLP_FIRST_IS_OVERWRITE_CONTRECORD: the previous record was never completed
-
-	rmXLOG     = 0    // RM_XLOG_ID
-	xlogSwitch = 0x40 // XLOG_SWITCH: the rest of the segment is unused
-)
-
-var crcTable = crc32.MakeTable(crc32.Castagnoli)
-
-// walReader reads the WAL of a timeline and its ancestors.
-type walReader struct {
-	files   userfs.Files
-	dir     string
-	newest  model.Timeline
-	history model.TimelineHistory
-
-	size    model.LSN      // segment size; 0 until detected
-	file    *os.File       // open segment, or nil
-	number  model.LSN      // its segment number
-	reached model.Timeline // highest timeline opened; the reader never returns to a lower one
-	buf     [walPageSize]byte
-	bufLSN  model.LSN // start of the page in buf; 0 if none
-	record  []byte
+// localWAL is the WAL of a timeline and its ancestors in pg_wal.
+type localWAL struct {
+	files       userfs.Files
+	dir         string
+	newest      model.Timeline
+	history     model.TimelineHistory
+	segmentSize int64
 }
 
-func (w *walReader) close() {
-	if w.file != nil {
-		_ = w.file.Close() // read-only
-		w.file = nil
+// localWAL takes the size of segments from an existing one, and fails if there is none.
+func (i *Instance) localWAL(newest model.Timeline, history model.TimelineHistory) (localWAL, error) {
+	w := localWAL{files: i.Files(), dir: i.file("pg_wal"), newest: newest, history: history}
+	entries, err := w.files.ReadDir(w.dir)
+	if err != nil {
+		return w, err
 	}
+
+	for _, e := range entries {
+		if wal.ParseName(e.Name()).Kind != wal.Segment {
+			continue
+		}
+		if info, err := e.Info(); err == nil && wal.IsSegmentSize(info.Size()) {
+			w.segmentSize = info.Size()
+			return w, nil
+		}
+	}
+	return w, fmt.Errorf("no WAL segments in %s", w.dir)
 }
 
 // timelineAt returns the timeline of the record at lsn.
-func (w *walReader) timelineAt(lsn model.LSN) model.Timeline {
+func (w localWAL) timelineAt(lsn model.LSN) model.Timeline {
 	for _, s := range w.history {
 		if lsn < s.End {
 			return s.Timeline
@@ -113,184 +105,84 @@ func (w *walReader) timelineAt(lsn model.LSN) model.Timeline {
 	return w.newest
 }
 
-// scan reads from the given position and returns the start and end of the last valid record.
-func (w *walReader) scan(ctx context.Context, at model.LSN) (last, end model.LSN, err error) {
-	for begin := at; ctx.Err() == nil; {
-		start, next, err := w.next(begin, last)
+// lastRecord reads from the given position and returns the start and end of the last valid record.
+func (w localWAL) lastRecord(ctx context.Context, from model.LSN) (start, end model.LSN, err error) {
+	err = w.scan(ctx, from, func(r wal.Record) {
+		start = r.Start
+		end = r.End
+	})
+	if err == nil && end == 0 {
+		err = fmt.Errorf("no valid WAL record at %s in %s", from, w.dir)
+	}
+	return start, end, err
+}
+
+// scan visits the records from the given position to the end of WAL.
+func (w localWAL) scan(ctx context.Context, from model.LSN, visit func(wal.Record)) error {
+	reader := w.reader(from)
+	defer reader.Close()
+
+	for ctx.Err() == nil {
+		record, err := reader.Next()
 		if err != nil {
-			return 0, 0, err
+			return ignoreEndOfWAL(err)
 		}
-		if next == 0 && last == 0 {
-			return 0, 0, fmt.Errorf("no valid WAL record at %s in %s", at, w.dir)
-		}
-		if next == 0 {
-			return last, end, nil
-		}
-
-		last = start
-		end = next
-		begin = next
+		visit(record)
 	}
-	return 0, 0, ctx.Err()
+	return ctx.Err()
 }
 
-// next reads the record at the given position and returns its start, after any page header, and its aligned
-// end. It returns zeros unless the record is valid and links back to before.
-func (w *walReader) next(at, before model.LSN) (start, end model.LSN, err error) {
-	page, info, err := w.page(at - at%walPageSize)
-	if page == nil || err != nil {
-		return 0, 0, err
-	}
-	if at%walPageSize == 0 {
-		if info&pageContinues != 0 {
-			return 0, 0, nil
-		}
-		at += pageHeaderSize(info)
-	}
+// recordAt returns the record at the given position, if there is a valid one.
+func (w localWAL) recordAt(at model.LSN) (record wal.Record, found bool, err error) {
+	reader := w.reader(at)
+	defer reader.Close()
 
-	rest := page[at%walPageSize:]
-	total := int(binary.NativeEndian.Uint32(rest))
-	if total < recordHeaderSize {
-		return 0, 0, nil
-	}
-	w.record = append(w.record[:0], rest[:min(len(rest), total)]...)
-	end = at + maxAlign(total)
-
-	for from := at - at%walPageSize; len(w.record) < total; {
-		from += walPageSize
-		page, info, err = w.page(from)
-		if page == nil || err != nil {
-			return 0, 0, err
-		}
-		if info&pageOverwrites != 0 {
-			return w.next(from, before)
-		}
-
-		left := total - len(w.record)
-		if info&pageContinues == 0 || int(binary.NativeEndian.Uint32(page[16:])) != left {
-			return 0, 0, nil
-		}
-		rest = page[pageHeaderSize(info):]
-		w.record = append(w.record, rest[:min(len(rest), left)]...)
-		end = from + pageHeaderSize(info) + maxAlign(left)
-	}
-
-	if !w.validRecord(before) {
-		return 0, 0, nil
-	}
-	if w.isXLOG(xlogSwitch) && end%w.size != 0 {
-		end += w.size - end%w.size
-	}
-	return at, end, nil
+	record, err = reader.Next()
+	return record, err == nil, ignoreEndOfWAL(err)
 }
 
-// isXLOG reports whether w.record belongs to resource manager XLOG (xl_rmid) and is of the given kind (xl_info).
-func (w *walReader) isXLOG(kind byte) bool {
-	return w.record[17] == rmXLOG && w.record[16]&0xF0 == kind
+// ignoreEndOfWAL drops the errors at which recovery ends too. A failure to read proves nothing, and stays an error.
+func ignoreEndOfWAL(err error) error {
+	if errors.Is(err, wal.ErrInvalid) || errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
 }
 
-// validRecord reports whether w.record has a correct CRC and, unless before is 0, links back to before.
-func (w *walReader) validRecord(before model.LSN) bool {
-	sum := crc32.Update(crc32.Checksum(w.record[recordHeaderSize:], crcTable), crcTable, w.record[:20])
-	previous := model.LSN(binary.NativeEndian.Uint64(w.record[8:]))
-	return sum == binary.NativeEndian.Uint32(w.record[20:]) && (before == 0 || previous == before)
-}
-
-// page returns the page starting at the given position and its xlp_info flags. The page is nil if it is
-// missing or is old content of a recycled segment.
-func (w *walReader) page(at model.LSN) ([]byte, uint16, error) {
-	if w.file == nil || at/w.size != w.number {
-		if err := w.open(at); err != nil || w.file == nil {
-			return nil, 0, err
+func (w localWAL) reader(from model.LSN) *wal.Reader {
+	openSegment := w.segmentOpener()
+	open := func(page model.LSN) (io.ReadCloser, error) {
+		file, err := openSegment(page)
+		if err != nil {
+			return nil, err
 		}
-	}
-
-	if w.bufLSN != at || at == 0 {
-		w.bufLSN = 0
-		if _, err := w.file.ReadAt(w.buf[:], int64(at%w.size)); err != nil {
-			if errors.Is(err, io.EOF) {
-				err = nil
-			}
-			return nil, 0, err
+		if _, err := file.Seek(int64(page%model.LSN(w.segmentSize)), io.SeekStart); err != nil {
+			return nil, errors.Join(err, file.Close())
 		}
-		w.bufLSN = at
+		return file, nil
 	}
 
-	if model.LSN(binary.NativeEndian.Uint64(w.buf[8:])) != at {
-		return nil, 0, nil
-	}
-	return w.buf[:], binary.NativeEndian.Uint16(w.buf[2:]), nil
+	reader := &wal.Reader{Open: open, SegmentSize: w.segmentSize, SkipLongData: true}
+	reader.StartAt(from)
+	return reader
 }
 
-// open opens the segment containing the given position, on the newest timeline that has it. w.file is nil if
-// none does.
-func (w *walReader) open(at model.LSN) error {
-	w.close()
-	w.bufLSN = 0
-
+// segmentOpener returns a function that opens the segment with a position on the newest timeline that has it, or
+// returns fs.ErrNotExist. Like recovery, it never goes back to a lower timeline than one that it has opened.
+func (w localWAL) segmentOpener() func(at model.LSN) (*os.File, error) {
 	timelines := []model.Timeline{w.newest}
-	for n := len(w.history) - 1; n >= 0; n-- {
-		timelines = append(timelines, w.history[n].Timeline)
+	for _, ancestor := range slices.Backward(w.history) {
+		timelines = append(timelines, ancestor.Timeline)
 	}
 
-	if w.size == 0 {
-		if err := w.detectSegmentSize(); err != nil {
-			return err
+	return func(at model.LSN) (*os.File, error) {
+		for n, t := range timelines {
+			file, err := w.files.Open(filepath.Join(w.dir, wal.SegmentName(t, at, w.segmentSize)))
+			if !errors.Is(err, fs.ErrNotExist) {
+				timelines = timelines[:n+1]
+				return file, err
+			}
 		}
+		return nil, fs.ErrNotExist
 	}
-	w.number = at / w.size
-	for _, t := range timelines {
-		if t < w.reached {
-			break
-		}
-
-		name := fmt.Sprintf("%08X", uint32(t)) + w.segmentName(at)
-		file, err := w.files.Open(filepath.Join(w.dir, name))
-		if err == nil {
-			w.file = file
-			w.reached = t
-			return nil
-		}
-		if !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-	}
-	return nil
 }
-
-// segmentName returns the file name of the segment containing the given position, without the timeline
-// prefix.
-func (w *walReader) segmentName(at model.LSN) string {
-	number := at / w.size
-	perID := (model.LSN(1) << 32) / w.size
-	return fmt.Sprintf("%08X%08X", uint64(number/perID), uint64(number%perID))
-}
-
-// detectSegmentSize sets w.size from an existing segment.
-func (w *walReader) detectSegmentSize() error {
-	entries, err := w.files.ReadDir(w.dir)
-	if err != nil {
-		return err
-	}
-
-	for _, e := range entries {
-		if m := segmentPattern.FindStringSubmatch(e.Name()); m == nil || m[4] != "" {
-			continue
-		}
-		if info, err := e.Info(); err == nil && info.Size() >= 1<<20 && info.Size()&(info.Size()-1) == 0 {
-			w.size = model.LSN(info.Size())
-			return nil
-		}
-	}
-	return fmt.Errorf("no WAL segments in %s", w.dir)
-}
-
-func pageHeaderSize(info uint16) model.LSN {
-	if info&pageIsFirst != 0 {
-		return longHeaderSize
-	}
-	return shortHeaderSize
-}
-
-// maxAlign rounds n up to a multiple of 8, like PostgreSQL's MAXALIGN.
-func maxAlign(n int) model.LSN { return model.LSN((n + 7) &^ 7) }

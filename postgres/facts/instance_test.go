@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/eventually"
-	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/pgtest"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // instance is a PostgreSQL instance created from its version's template.
@@ -277,11 +277,11 @@ func (s *instance) promote() {
 }
 
 // control reads pg_control.
-func (s *instance) control() control.ControlData {
+func (s *instance) control() wal.ControlData {
 	s.Helper()
 	data, err := os.ReadFile(s.path("global/pg_control"))
 	s.must(err)
-	c, err := control.ParseControlData(data)
+	c, err := wal.ParseControlData(data)
 	s.must(err)
 	return c
 }

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/internal/eventually"
-	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // primaryWithoutWALWriter starts a primary with a suspended WAL writer, so that only sessions flush WAL.
@@ -18,7 +18,7 @@ func primaryWithoutWALWriter(l *lab) *instance {
 func (s *instance) flushed() bool {
 	s.Helper()
 	const segmentSize = 1 << 20
-	return control.LastRecordEnd(s.position("select pg_current_wal_insert_lsn()"), segmentSize) <= s.flushLSN()
+	return wal.LastRecordEnd(s.position("select pg_current_wal_insert_lsn()"), segmentSize) <= s.flushLSN()
 }
 
 // A transaction that only takes an XID writes a commit record, but neither flushes it nor waits for standbys.

@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/source"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // OldestMajor is the oldest version of a publisher.
@@ -211,7 +212,7 @@ func (c *session) execAll(ctx context.Context, query string, args ...any) error 
 }
 
 func (c *session) timeline(ctx context.Context) (model.Timeline, error) {
-	return scalar[model.Timeline](ctx, c, "select ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int")
+	return scalar[model.Timeline](ctx, c, "select "+wal.TimelineSQL)
 }
 
 func quote(name string) string { return pgx.Identifier{name}.Sanitize() }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"github.com/pgctl/pgctl/internal/redact"
 	"maps"
 	"os"
 	"os/exec"
@@ -15,32 +14,26 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/pgctl/pgctl/internal/redact"
+
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
-)
-
-var (
-	checksumPattern = regexp.MustCompile(`(?m)^Data page checksum version: +(\d+)$`)
-	segmentPattern  = regexp.MustCompile(`(?m)^Bytes per WAL segment: +(\d+)$`)
 )
 
 // initdb creates a data directory with the checksums and WAL segment size of the old one, whatever the defaults of the
 // new version. pg_upgrade carries over the locales and encodings.
 func (j *job) initdb(ctx context.Context, dir string) error {
-	control, err := j.run(ctx, j.OldBin, "pg_controldata", "-D", j.OldData)
-	checksums := checksumPattern.FindStringSubmatch(control)
-	segment := segmentPattern.FindStringSubmatch(control)
-	if err != nil || checksums == nil || segment == nil {
-		return errors.Join(fmt.Errorf("read the control file of %s: %.300s", j.OldData, control), err)
+	old, err := control.ReadControlData(ctx, j.OldBin, j.OldData)
+	if err != nil {
+		return fmt.Errorf("read the control file of %s: %w", j.OldData, err)
 	}
 
-	size, _ := strconv.Atoi(segment[1]) // digits
 	args := []string{
 		"-D", dir, "--username=" + j.Superuser, "--auth-local=trust", "--auth-host=reject", "--no-instructions",
-		"--encoding=UTF8", "--locale=C", "--wal-segsize=" + strconv.Itoa(size>>20),
+		"--encoding=UTF8", "--locale=C", "--wal-segsize=" + fmt.Sprint(old.SegmentSize>>20),
 	}
 	help, _ := j.run(ctx, j.NewBin, "initdb", "--help") // a missing program is reported below
-	if checksums[1] != "0" {
+	if old.ChecksumVersion != 0 {
 		args = append(args, "--data-checksums")
 	} else if strings.Contains(help, "--no-data-checksums") {
 		args = append(args, "--no-data-checksums")

@@ -83,17 +83,6 @@ func onHistory(p model.RecoveryPoint, h model.TimelineHistory) model.RecoveryPoi
 	return p
 }
 
-// recordEnd returns the end of the last record, given pg_current_wal_insert_lsn(). At the start of a page, that points
-// past the page's header.
-func recordEnd(insert, segmentSize, pageSize model.LSN) model.LSN {
-	const shortHeader = 24
-	const longHeader = 40
-	if insert%segmentSize == longHeader || insert%pageSize == shortHeader {
-		return insert - insert%pageSize
-	}
-	return insert
-}
-
 // newDamage returns the gaps and the unusable backups in found that known does not have.
 func newDamage(known, found model.Series) (gaps []model.ArchiveGap, backups []model.BaseBackup) {
 	for _, gap := range found.Gaps {

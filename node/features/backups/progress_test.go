@@ -50,18 +50,6 @@ func TestProgress(t *testing.T) {
 	expect("a long outage", 400, 8, 340, maxPending)
 }
 
-func TestRecordEnd(t *testing.T) {
-	const segment, page = 1 << 20, 8192
-	for insert, want := range map[model.LSN]model.LSN{
-		segment + 40: segment, segment + 48: segment + 48, segment + page + 24: segment + page,
-		segment + page + 40: segment + page + 40,
-	} {
-		if got := recordEnd(insert, segment, page); got != want {
-			t.Errorf("recordEnd(%s) = %s, want %s", insert, got, want)
-		}
-	}
-}
-
 func TestOnHistory(t *testing.T) {
 	h := model.TimelineHistory{{Timeline: 1, End: 100}, {Timeline: 3, End: 1 << 60}}
 	for p, kept := range map[model.RecoveryPoint]bool{

@@ -19,6 +19,7 @@ import (
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/raftstore"
 	"github.com/pgctl/pgctl/system/userfs"
 )
@@ -253,8 +254,8 @@ func (w *watcher) watchRunning(
 // sampleSQL takes its time before its snapshot, and that before its positions. The time does not depend on DateStyle.
 const sampleSQL = `select (extract(epoch from statement_timestamp()) * 1000000)::bigint, pg_current_snapshot()::text,
 	(pg_current_wal_insert_lsn() - '0/0')::bigint, (pg_current_wal_flush_lsn() - '0/0')::bigint,
-	('x' || left(pg_walfile_name(pg_current_wal_flush_lsn()), 8))::bit(32)::bigint,
-	pg_size_bytes(current_setting('wal_segment_size')), current_setting('wal_block_size')::bigint,
+	` + wal.TimelineSQL + `,
+	pg_size_bytes(current_setting('wal_segment_size')),
 	current_setting('archive_mode') <> 'off'`
 
 // sample adds a sample of the primary. For a flush it first commits a transaction, because recovery to a time stops at
@@ -280,10 +281,10 @@ func (w *watcher) sample(ctx context.Context, flush uint64, failing bool) error 
 	defer func() { _ = conn.Close(ctx) }() // nothing is pending
 
 	s := sample{taken: now, flush: flush}
-	var micros, insert, flushed, timeline, size, page int64
+	var micros, insert, flushed, timeline, size int64
 	var archives bool
 	read := func(t *int64) error {
-		return conn.QueryRow(ctx, sampleSQL).Scan(t, &s.snapshot, &insert, &flushed, &timeline, &size, &page, &archives)
+		return conn.QueryRow(ctx, sampleSQL).Scan(t, &s.snapshot, &insert, &flushed, &timeline, &size, &archives)
 	}
 	if err := read(&micros); err != nil || !archives { // the status asks for the restart
 		return err
@@ -300,7 +301,7 @@ func (w *watcher) sample(ctx context.Context, flush uint64, failing bool) error 
 	w.segmentSize = model.LSN(size)
 	s.Time = time.UnixMicro(micros).UTC()
 	s.Timeline = model.Timeline(timeline)
-	s.LSN = recordEnd(model.LSN(insert), w.segmentSize, model.LSN(page))
+	s.LSN = wal.LastRecordEnd(model.LSN(insert), size)
 	if err := w.follow(s.Timeline); err != nil {
 		return err
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -196,7 +197,6 @@ func (f *Finder) runJob(ctx context.Context, request scanRequest) (out api.DataC
 	}
 	l, _ := state.Leadership(c.Name)
 	job := changes.Request{Query: request.Query, Path: c.RepositoryPath(l.SystemID)}
-	job.Bin = pg.Version.Bin
 	job.CacheDir = pg.ChangesCache()
 	if c.Spec.Instances > 0 && c.Deleted == nil {
 		if err := readEnd(ctx, pg, &job); err != nil {
@@ -288,7 +288,7 @@ func readEnd(ctx context.Context, pg *control.Instance, job *changes.Request) er
 	defer conn.Close(ctx)
 
 	var flushed, timeline int64
-	if err := conn.QueryRow(ctx, `select (lsn - '0/0')::bigint, ('x' || left(pg_walfile_name(lsn), 8))::bit(32)::bigint
+	if err := conn.QueryRow(ctx, `select (lsn - '0/0')::bigint, `+wal.TimelineSQL+`
 		from pg_current_wal_flush_lsn() lsn`).Scan(&flushed, &timeline); err != nil {
 		return err
 	}

@@ -10,12 +10,12 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 const (
@@ -65,9 +65,10 @@ func Get(ctx context.Context, store archive.Store, name, path string, allowGap b
 // fetches ahead. The WAL ends with the segment named last, so the absence of an earlier one aborts recovery. That, like
 // any failure other than ErrEndOfWAL, is a CodeUnavailable error.
 func GetForRestore(ctx context.Context, store archive.Store, timeline model.Timeline, last, name, path string) error {
-	const timelineDigits = 8
-	isSegment := len(name) == len(last) && len(name) > timelineDigits
-	if isSegment && name[timelineDigits:] > last[timelineDigits:] {
+	wanted := wal.ParseName(name)
+	final := wal.ParseName(last)
+	isSegment := wanted.Kind == wal.Segment && final.Kind == wal.Segment
+	if isSegment && wanted.After(final) {
 		return ErrEndOfWAL
 	}
 
@@ -122,7 +123,7 @@ func (u unavailable) List(string) ([]string, error)     { return nil, u.err }
 func GetForStandby(ctx context.Context, store archive.Store, permit, name, path string) error {
 	var history model.TimelineHistory
 	text, err := os.ReadFile(permit)
-	if err != nil || json.Unmarshal(text, &history) != nil || strings.HasSuffix(name, ".history") {
+	if err != nil || json.Unmarshal(text, &history) != nil || wal.ParseName(name).Kind == wal.History {
 		return ErrEndOfWAL
 	}
 

@@ -1,4 +1,4 @@
-package archive
+package wal_test
 
 import (
 	"encoding/binary"
@@ -9,11 +9,21 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// Flags in xlp_info, from PostgreSQL's access/xlog_internal.h.
-const (
-	pageContinues  = 0x1 // XLP_FIRST_IS_CONTRECORD
-	pageOverwrites = 0x8 // XLP_FIRST_IS_OVERWRITE_CONTRECORD: a crash has cut off the record that it should continue
-)
+// Record is a WAL record whose checksum is right. It is valid only until the next one is read.
+type Record struct {
+	Start, End model.LSN // End is where recovery forks if it stops after the record
+
+	bytes  []byte
+	pieces []piece // where they lie, between the headers of pages
+}
+
+type piece struct {
+	at     model.LSN
+	length int
+}
+
+// missing returns how many bytes a record that is being assembled still lacks.
+func (r Record) missing() int { return int(binary.NativeEndian.Uint32(r.bytes)) - len(r.bytes) }
 
 const crcOffset = 20 // of xl_crc in XLogRecord
 
@@ -35,7 +45,7 @@ type decoder struct {
 // decode yields the records that end in a segment, which must begin at address. It reports whether yield wants more.
 // In the first segment, it skips the rest of a record that began earlier.
 func (d *decoder) decode(segment io.Reader, address, size model.LSN, yield func(Record) bool) (bool, error) {
-	var header [headerSize]byte
+	var header [longHeaderSize]byte
 	if _, err := io.ReadFull(segment, header[:]); err != nil {
 		return false, err
 	}
@@ -44,12 +54,12 @@ func (d *decoder) decode(segment io.Reader, address, size model.LSN, yield func(
 		return false, fmt.Errorf("invalid segment header at %s", address)
 	}
 
-	d.page = append(append(d.page[:0], header[:]...), make([]byte, pageSize-headerSize)...)
-	for at, read := address, headerSize; at < address+size; at, read = at+pageSize, 0 {
+	d.page = append(append(d.page[:0], header[:]...), make([]byte, pageSize-longHeaderSize)...)
+	for at, read := address, longHeaderSize; at < address+size; at, read = at+pageSize, 0 {
 		if _, err := io.ReadFull(segment, d.page[read:]); err != nil {
 			return false, err
 		}
-		offset, err := d.beginPage(at, max(read, pageHeaderSize))
+		offset, err := d.beginPage(at, max(read, shortHeaderSize))
 		if err != nil {
 			return false, err
 		}
@@ -88,7 +98,7 @@ func (d *decoder) decode(segment io.Reader, address, size model.LSN, yield func(
 func (d *decoder) beginPage(address model.LSN, header int) (offset int, err error) {
 	flags := binary.NativeEndian.Uint16(d.page[2:])
 	rest := int(binary.NativeEndian.Uint32(d.page[16:]))
-	if flags&pageOverwrites != 0 {
+	if flags&overwriteFlag(d.page) != 0 {
 		d.record.bytes = d.record.bytes[:0]
 		d.record.pieces = d.record.pieces[:0]
 	}
@@ -108,7 +118,7 @@ func (d *decoder) beginPage(address model.LSN, header int) (offset int, err erro
 
 // endsSwitch reports whether what beginPage has skipped, up to offset in a first page, was part of a switch record.
 func (d *decoder) endsSwitch(offset int) bool {
-	return headerSize < offset && offset < headerSize+recordHeaderSize && binary.NativeEndian.Uint32(d.page[offset:]) == 0
+	return longHeaderSize < offset && offset < longHeaderSize+recordHeaderSize && binary.NativeEndian.Uint32(d.page[offset:]) == 0
 }
 
 // take adds the bytes at offset, in the page at address, to the current record. It returns the offset after them.

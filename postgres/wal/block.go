@@ -1,4 +1,4 @@
-package archive
+package wal
 
 import (
 	"encoding/binary"
@@ -34,10 +34,28 @@ const (
 	idToplevelXID = 252 // XLR_BLOCK_ID_TOPLEVEL_XID
 )
 
+// Relation identifies the files of a table or index, like PostgreSQL's RelFileLocator.
+type Relation struct {
+	Tablespace uint32
+	Database   uint32 // 0 for a shared catalog
+	FileNode   uint32
+}
+
+const relationSize = 12
+
+func parseRelation(data []byte) Relation {
+	return Relation{
+		Tablespace: binary.NativeEndian.Uint32(data),
+		Database:   binary.NativeEndian.Uint32(data[4:]),
+		FileNode:   binary.NativeEndian.Uint32(data[8:]),
+	}
+}
+
 // Block is the reference of a Record to a page of a relation. It is valid as long as the record.
 type Block struct {
-	Tablespace, Database, FileNode, Number uint32
-	Fork                                   byte // 0 is the main one
+	Relation
+	Fork   byte   // 0 is the main one
+	Number uint32 // of the page in its fork
 
 	Data []byte // whose layout depends on the kind of record
 
@@ -97,7 +115,6 @@ func (b *Block) readHeader(text []byte) (size int) {
 	var header [27]byte // the longest
 	copy(header[:], text)
 	short := func(at int) int { return int(binary.NativeEndian.Uint16(header[at:])) }
-	long := func(at int) uint32 { return binary.NativeEndian.Uint32(header[at:]) }
 
 	b.Fork = header[1] & forkMask
 	b.dataSize = short(2)
@@ -120,13 +137,11 @@ func (b *Block) readHeader(text []byte) (size int) {
 	}
 
 	if header[1]&sameRelation == 0 {
-		b.Tablespace = long(size)
-		b.Database = long(size + 4)
-		b.FileNode = long(size + 8)
-		size += 12
+		b.Relation = parseRelation(header[size:])
+		size += relationSize
 	}
 
-	b.Number = long(size)
+	b.Number = binary.NativeEndian.Uint32(header[size:])
 	size += 4
 	if size > len(text) {
 		return 0
