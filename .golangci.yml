@@ -59,7 +59,7 @@ linters:
     revive:
       rules:
         - name: exported
-          arguments: [disable-stuttering-check] # control.ControlData follows pg_controldata
+          arguments: [disable-stuttering-check]
         - name: package-comments
         - name: file-length-limit
           arguments: [{max: 600, skipBlankLines: true, skipComments: true}]

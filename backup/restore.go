@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/session"
 	"github.com/pgctl/pgctl/postgres/wal"
 )
 
@@ -275,12 +276,9 @@ func (j *restorer) checkVersion(b record) error {
 	return nil
 }
 
-// toolOptions override the defaults of a database in the sessions of PostgreSQL's programs.
-const toolOptions = "-c role=none -c default_transaction_read_only=off -c statement_timeout=0"
-
 func (j *restorer) runTool(ctx context.Context, name string, args ...string) error {
 	cmd := exec.CommandContext(ctx, filepath.Join(j.Bin, name), args...)
-	cmd.Env = append(os.Environ(), "PGOPTIONS="+toolOptions+" -c client_min_messages=error")
+	cmd.Env = append(os.Environ(), "PGOPTIONS="+session.ToolOptions+" -c client_min_messages=error")
 	output, err := cmd.CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("%s: %w: %.500s", name, err, strings.Join(strings.Fields(string(output)), " "))

@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/detach"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // sandboxSettings returns the settings that the base backup in pgdata needs, and those of its source. The settings of
@@ -69,8 +70,7 @@ func (s *server) sharedSession(ctx context.Context) (*pgx.Conn, error) {
 
 // conninfo returns a libpq connection string without a database.
 func (s *server) conninfo() string {
-	return fmt.Sprintf("host=%s port=5432 user=%s options='%s -c session_preload_libraries= -c local_preload_libraries='",
-		s.dir, config.AgentRole, toolOptions)
+	return fmt.Sprintf("host=%s port=5432 user=%s options='%s'", s.dir, config.AgentRole, session.DumpOptions)
 }
 
 // session connects as a superuser, without the defaults of the database and without firing triggers.
@@ -81,15 +81,5 @@ func (s *server) session(ctx context.Context, database string) (*pgx.Conn, error
 	}
 
 	settings.Database = database
-	maps.Copy(settings.RuntimeParams, map[string]string{
-		"role":                          "none",
-		"default_transaction_read_only": "off",
-		"search_path":                   "pg_catalog",
-		"statement_timeout":             "0",
-		"session_replication_role":      "replica",
-		"session_preload_libraries":     "",
-		"local_preload_libraries":       "",
-		"client_encoding":               "UTF8",
-	})
-	return pgx.ConnectConfig(ctx, settings)
+	return session.Open(ctx, settings, session.Sandbox())
 }

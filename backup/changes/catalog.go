@@ -5,7 +5,8 @@ import (
 	"encoding/binary"
 	"regexp"
 	"strconv"
-	"strings"
+
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // The catalogs that hold the names and the partitions, and the first OID that is not PostgreSQL's own.
@@ -274,9 +275,10 @@ func (c *catalogs) table(file fileID) row {
 
 var plainIdentifier = regexp.MustCompile(`^[a-z_][a-z0-9_]*$`)
 
-func quote(name string) string {
+// display quotes a name unless it is plain.
+func display(name string) string {
 	if plainIdentifier.MatchString(name) {
 		return name
 	}
-	return `"` + strings.ReplaceAll(name, `"`, `""`) + `"`
+	return session.Quote(name)
 }

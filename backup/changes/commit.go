@@ -166,7 +166,8 @@ func (s *state) judgeCatalogs(t *transaction, found effects) (changes []api.Data
 			changes = append(changes, api.DataChange{Kind: api.DropDatabase, Database: old.name()})
 			gone = append(gone, o.oid)
 		case !strings.HasPrefix(old.name(), "pg_"): // which only temporary schemas may be called
-			changes = append(changes, s.inDatabase(api.DataChange{Kind: api.DropSchema, Object: quote(old.name())}, o.database))
+			dropped := api.DataChange{Kind: api.DropSchema, Object: display(old.name())}
+			changes = append(changes, s.inDatabase(dropped, o.database))
 		}
 	}
 
@@ -217,7 +218,7 @@ func (s *state) judgeRows(
 func (s *state) ofTable(kind api.ChangeKind, database uint32, r row) api.DataChange {
 	change := api.DataChange{Kind: kind, Object: s.qualify(database, r)}
 	if change.Object == "" {
-		change.Unnamed = fmt.Sprintf("table %s in schema %d", quote(r.name()), r.namespace())
+		change.Unnamed = fmt.Sprintf("table %s in schema %d", display(r.name()), r.namespace())
 	}
 	return s.inDatabase(change, database)
 }
@@ -228,7 +229,7 @@ func (s *state) qualify(database uint32, r row) string {
 		return ""
 	}
 	if schema := s.Names.name(pgNamespace, database, r.namespace()); schema != "" {
-		return quote(schema) + "." + quote(r.name())
+		return display(schema) + "." + display(r.name())
 	}
 	return ""
 }

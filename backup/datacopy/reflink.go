@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // ErrNoReflink means that two files cannot share their blocks.
@@ -86,7 +87,8 @@ func (s *Session) CatchUp(ctx context.Context, primary *Session) error {
 	}
 
 	for {
-		row, err := s.row(ctx, "select not pg_is_in_recovery() or pg_last_wal_replay_lsn() >= "+literal(end.LSN.String()))
+		sql := "select not pg_is_in_recovery() or pg_last_wal_replay_lsn() >= " + session.Literal(end.LSN.String())
+		row, err := s.row(ctx, sql)
 		if err != nil || row[0] == "t" {
 			return err
 		}

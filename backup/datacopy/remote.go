@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 const (
@@ -129,7 +130,7 @@ func (s *Session) list(ctx context.Context) ([]Extent, error) {
 		}
 		rows, err := query(ctx, s.conn, fmt.Sprintf(`select name, isdir, size, %s
 			from pg_ls_dir(%s, %t, false) name, pg_stat_file(%[2]s || '/' || name, true) where size is not null`,
-			location, literal(dir), dir != "."))
+			location, session.Literal(dir), dir != "."))
 
 		for _, row := range rows {
 			e := Extent{Path: path.Join(dir, row[0]), Dir: row[1] == "t"}
@@ -161,7 +162,7 @@ func (c *Copy) fetchAll(ctx context.Context, batches [][]Extent) (fetched int64,
 			f.copy = c
 			f.conn = c.Source.conn
 			if i > 0 {
-				f.conn, _ = connect(ctx, c.Source.conninfo, "database")
+				f.conn, _ = connect(ctx, c.Source.conninfo, session.FileCopy())
 				if f.conn == nil { // the others do its work
 					return nil
 				}
@@ -206,7 +207,7 @@ func (f *fetcher) fetch(ctx context.Context, batch []Extent) error {
 
 		for at := e.Offset; !e.Dir && at < e.readLimit(); at += chunkSize {
 			chunk := Extent{Path: e.Path, Offset: at, Size: min(e.End()-at, chunkSize)}
-			fmt.Fprintf(&f.values, `,(%d,%s,%d,'\x`, len(f.chunks), literal(e.Path), at)
+			fmt.Fprintf(&f.values, `,(%d,%s,%d,'\x`, len(f.chunks), session.Literal(e.Path), at)
 			for range min(chunkSize/BlockSize, len(hashes)) {
 				fmt.Fprintf(&f.values, "%x", hashes[0][:])
 				hashes = hashes[1:]

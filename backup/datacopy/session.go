@@ -5,17 +5,18 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"regexp"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/session"
 	"github.com/pgctl/pgctl/postgres/wal"
 )
 
@@ -31,43 +32,24 @@ type Session struct {
 	Verifier    *Verifier // nil if the pages cannot be verified
 }
 
-// connect overrides what the owner of the database may have set.
-func connect(ctx context.Context, conninfo, replication string) (*pgconn.PgConn, error) {
-	config, err := pgconn.ParseConfig(conninfo)
+func connect(ctx context.Context, conninfo string, profile session.Profile) (*pgconn.PgConn, error) {
+	config, err := pgx.ParseConfig(conninfo)
 	if err != nil {
 		return nil, err
 	}
-	maps.Copy(config.RuntimeParams, map[string]string{
-		"replication":                   replication,
-		"search_path":                   "pg_catalog",
-		"standard_conforming_strings":   "on",
-		"client_encoding":               "SQL_ASCII",
-		"bytea_output":                  "hex",
-		"jit":                           "off",
-		"enable_memoize":                "off",
-		"default_transaction_isolation": "read committed",
-		"lock_timeout":                  "0",
-	})
 	config.DialFunc = (&net.Dialer{KeepAlive: 5 * time.Second}).DialContext
 
-	conn, err := pgconn.ConnectConfig(ctx, config)
-	if err != nil || replication != "database" {
-		return conn, err
-	}
-
-	const since17 = `select set_config('transaction_timeout', '0', false)
-		where current_setting('transaction_timeout', true) <> '0'`
-	if _, err := query(ctx, conn, since17); err != nil {
-		closeConn(conn)
+	conn, err := session.Open(ctx, config, profile)
+	if err != nil {
 		return nil, err
 	}
-	return conn, nil
+	return conn.PgConn(), nil
 }
 
 // Connect opens a session. conninfo is in the syntax of pgx. If the server refuses the session, the error wraps a
 // *pgconn.PgError. It does not retry.
 func Connect(ctx context.Context, conninfo string) (*Session, error) {
-	conn, err := connect(ctx, conninfo, "database")
+	conn, err := connect(ctx, conninfo, session.FileCopy())
 	if err != nil {
 		return nil, err
 	}
@@ -104,8 +86,6 @@ func closeConn(conn *pgconn.PgConn) {
 	_ = conn.Close(ctx) // nothing is pending
 }
 
-func literal(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }
-
 // query returns the rows of one statement as text. A null is empty.
 func query(ctx context.Context, conn *pgconn.PgConn, sql string) (rows [][]string, err error) {
 	results, err := conn.Exec(ctx, sql).ReadAll()
@@ -136,7 +116,8 @@ func (s *Session) row(ctx context.Context, sql string) ([]string, error) {
 
 // readFile returns up to size bytes of a file in the data directory, or none if it does not exist.
 func (s *Session) readFile(ctx context.Context, path string, offset, size int64) ([]byte, error) {
-	row, err := s.row(ctx, fmt.Sprintf("select pg_read_binary_file(%s, %d, %d, true)", literal(path), offset, size))
+	sql := fmt.Sprintf("select pg_read_binary_file(%s, %d, %d, true)", session.Literal(path), offset, size)
+	row, err := s.row(ctx, sql)
 	if err != nil {
 		return nil, err
 	}
@@ -146,7 +127,7 @@ func (s *Session) readFile(ctx context.Context, path string, offset, size int64)
 // StartBackup begins a backup with a fast checkpoint, and returns the position from which it needs WAL. PostgreSQL
 // refuses it with a *pgconn.PgError if the session has a backup in progress or the role lacks the privilege.
 func (s *Session) StartBackup(ctx context.Context, label string) (model.LSN, error) {
-	row, err := s.row(ctx, "select pg_backup_start("+literal(label)+", true)")
+	row, err := s.row(ctx, "select pg_backup_start("+session.Literal(label)+", true)")
 	if err != nil {
 		return 0, err
 	}

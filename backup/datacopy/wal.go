@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/session"
 	"github.com/pgctl/pgctl/postgres/wal"
 )
 
@@ -35,7 +36,7 @@ type walStream struct {
 }
 
 func openStream(ctx context.Context, source *Session, slot string) (*walStream, error) {
-	conn, err := connect(ctx, source.conninfo, "true")
+	conn, err := connect(ctx, source.conninfo, session.WALCopy())
 	if err != nil {
 		return nil, err
 	}

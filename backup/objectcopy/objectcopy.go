@@ -19,6 +19,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // Request says what to copy, and where.
@@ -69,7 +70,7 @@ func withDatabase(conninfo, database string) string {
 }
 
 func (r Request) connectTarget(ctx context.Context, database string) (*pgx.Conn, error) {
-	config, err := pgx.ParseConfig(withDatabase(r.Target, database) + " sslmode=disable search_path=pg_catalog")
+	config, err := pgx.ParseConfig(withDatabase(r.Target, database) + " sslmode=disable")
 	if err != nil {
 		return nil, err
 	}
@@ -79,9 +80,7 @@ func (r Request) connectTarget(ctx context.Context, database string) (*pgx.Conn,
 	config.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", fmt.Sprintf("%s/.s.PGSQL.%d", config.Host, config.Port))
 	}
-	config.RuntimeParams["client_encoding"] = "UTF8"
-	config.RuntimeParams["standard_conforming_strings"] = "on"
-	return pgx.ConnectConfig(ctx, config)
+	return session.Open(ctx, config, session.Job())
 }
 
 // transfer pipes pg_dump into pg_restore, which fails on an archive that is cut short.
@@ -141,7 +140,8 @@ func (c Copy) copyDatabase(ctx context.Context) (string, error) {
 		return "", err
 	}
 
-	if _, err := scratch.Exec(ctx, "alter database "+quote(c.Database)+" rename to "+quote(c.Staging)); err != nil {
+	rename := "alter database " + session.Quote(c.Database) + " rename to " + session.Quote(c.Staging)
+	if _, err := scratch.Exec(ctx, rename); err != nil {
 		return "", err
 	}
 	if err := c.transfer(ctx, c.Staging, "postgres", []string{"--create"}, []string{"--create"}); err != nil {
@@ -189,7 +189,7 @@ func (c Copy) publishDatabase(ctx context.Context) (name string, err error) {
 	if err != nil {
 		return name, err
 	}
-	_, err = live.Exec(ctx, "alter database "+quote(c.Staging)+" rename to "+quote(name))
+	_, err = live.Exec(ctx, "alter database "+session.Quote(c.Staging)+" rename to "+session.Quote(name))
 	return name, err
 }
 
@@ -220,8 +220,6 @@ func nameBeside(name string, taken []string) string {
 		suffix = fmt.Sprint("_restored_", n)
 	}
 }
-
-func quote(parts ...string) string { return pgx.Identifier(parts).Sanitize() }
 
 func column(ctx context.Context, conn *pgx.Conn, sql string, args ...any) ([]string, error) {
 	rows, _ := conn.Query(ctx, sql, args...) // CollectRows returns the error

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // tableCopy is the copy of a table with its partitions or children.
@@ -153,8 +155,8 @@ func (t *tableCopy) renameTaken(ctx context.Context) bool {
 	inEither := map[string][]string{}
 	for _, r := range relations {
 		if inEither[r.Schema] == nil {
-			live, liveErr := column(ctx, t.live, namesSQL, quote(r.Schema))
-			own, ownErr := column(ctx, t.scratch, namesSQL, quote(r.Schema))
+			live, liveErr := column(ctx, t.live, namesSQL, session.Quote(r.Schema))
+			own, ownErr := column(ctx, t.scratch, namesSQL, session.Quote(r.Schema))
 			inCluster[r.Schema] = live
 			inEither[r.Schema] = slices.Concat(live, own)
 			err = errors.Join(err, liveErr, ownErr)
@@ -162,7 +164,7 @@ func (t *tableCopy) renameTaken(ctx context.Context) bool {
 		if slices.Contains(inCluster[r.Schema], r.Name) {
 			next := nameBeside(r.Name, inEither[r.Schema])
 			inEither[r.Schema] = append(inEither[r.Schema], next)
-			t.execute(ctx, []string{"alter table " + quote(r.Schema, r.Name) + " rename to " + quote(next)})
+			t.execute(ctx, []string{"alter table " + session.Quote(r.Schema, r.Name) + " rename to " + session.Quote(next)})
 		}
 	}
 
@@ -182,19 +184,20 @@ func (t *tableCopy) load(ctx context.Context) (err error) {
 
 	args := []string{"--strict-names"}
 	for _, table := range tables {
-		args = append(args, "--table", quote(table.Schema, table.Name))
+		args = append(args, "--table", session.Quote(table.Schema, table.Name))
 		if slices.Contains(schemas, table.Schema) {
 			continue
 		}
 
-		if _, err := t.live.Exec(ctx, "create schema "+quote(table.Schema)+" authorization "+quote(table.Owner)); err != nil {
+		create := "create schema " + session.Quote(table.Schema) + " authorization " + session.Quote(table.Owner)
+		if _, err := t.live.Exec(ctx, create); err != nil {
 			return err
 		}
 		schemas = append(schemas, table.Schema)
 		t.leftOut = append(t.leftOut, "the grants on schema "+table.Schema)
 		defer func() {
 			if err != nil { // fails unless it is empty
-				_, _ = t.live.Exec(ctx, "drop schema "+quote(table.Schema))
+				_, _ = t.live.Exec(ctx, "drop schema "+session.Quote(table.Schema))
 			}
 		}()
 	}

@@ -6,6 +6,7 @@ import (
 	"go/types"
 	"regexp"
 	"slices"
+	"strings"
 )
 
 // instanceControl is the code that decides about instances or acts on them.
@@ -63,6 +64,45 @@ var rules = []rule{
 		bad:    []string{"var _ = n.WallClock()"},
 	},
 	{
+		name: "WAL file names",
+		except: []string{
+			"postgres/wal/",
+			"lab/", "internal/writer/", // clients that judge a cluster from outside
+		},
+		violates: spellsWALName,
+		advice:   "parse and format the names of WAL files with postgres/wal",
+		good:     []string{"var _ = wal.HistoryName(t)", `var _ = "monitor.history_hours"`, "var _ = sum[:8]"},
+		bad: []string{
+			`var _ = fmt.Sprintf("%08X", t)`, `var _ = dir + ".history"`, "var _ = `^[0-9A-F]{24}$`", "var _ = name[:8]",
+			`var _ = "select pg_walfile_name(lsn)"`,
+		},
+	},
+	{
+		name:  "WAL headers",
+		paths: []string{"postgres/", "backup/", "node/features/", "node/instance/", "monitor/", "cmd/"},
+		except: []string{
+			"postgres/wal/",
+			"postgres/control/logical_slots.go", // the state of a slot
+			// Pages of relations, and their rows.
+			"backup/changes/catalog.go", "backup/datacopy/page.go", "backup/partial.go", "postgres/archive/edits.go",
+		},
+		violates: func(n ast.Node) bool { return mentions(n, "NativeEndian") },
+		advice:   "decode WAL and pg_control with postgres/wal; list the reader of another format in this rule",
+		good:     []string{"var _ = binary.BigEndian.Uint64(message)"},
+		bad:      []string{"var _ = binary.NativeEndian.Uint64(page[8:])"},
+	},
+	{
+		name:     "sessions",
+		except:   []string{"postgres/session/"},
+		violates: opensSession,
+		advice:   "use session.Open with a profile",
+		good:     []string{"var _, _ = session.Open(ctx, config, session.Job())"},
+		bad: []string{
+			`func f() { config.RuntimeParams["role"] = "none" }`, "var _ = pgconn.Config{RuntimeParams: m}",
+			"var _, _ = untrusted.Connect(ctx, config)",
+		},
+	},
+	{
 		name:     "packed assignments",
 		except:   []string{"node/ha/"}, // its mutations match its text
 		tests:    true,
@@ -112,6 +152,31 @@ func selectsTime(n ast.Node, names ...string) bool {
 	}
 	pkg, ok := selector.X.(*ast.Ident)
 	return ok && pkg.Name == "time" && slices.Contains(names, selector.Sel.Name)
+}
+
+func mentions(n ast.Node, name string) bool {
+	identifier, ok := n.(*ast.Ident)
+	return ok && identifier.Name == name
+}
+
+var (
+	walNameText  = regexp.MustCompile(`%08(\[\d\])?X|A-F\]\{(8|16|24)\}|\.(history|partial)\b|pg_walfile_name\(`)
+	walNameSlice = regexp.MustCompile(`(?i)(name|segment)\[(:8|8:)\]$`)
+)
+
+func spellsWALName(n ast.Node) bool {
+	switch n := n.(type) {
+	case *ast.BasicLit:
+		return walNameText.MatchString(n.Value)
+	case *ast.SliceExpr:
+		return walNameSlice.MatchString(types.ExprString(n))
+	}
+	return false
+}
+
+func opensSession(n ast.Node) bool {
+	selector, ok := n.(*ast.SelectorExpr)
+	return mentions(n, "RuntimeParams") || ok && strings.HasPrefix(types.ExprString(selector), "untrusted.Connect")
 }
 
 func packsAssignments(n ast.Node) bool {

@@ -10,6 +10,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/roles"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // maxRepairRounds bounds EnsureAccess. One round creates a missing role or database and the next grants privileges.
@@ -61,7 +62,7 @@ func (i *Instance) repair(ctx context.Context, repairs []roles.Repair) (done []s
 		return failed
 	}
 
-	conn, err := i.open(ctx, "pgctl-agent", "postgres", map[string]string{
+	conn, err := i.open(ctx, "pgctl-agent", "postgres", session.Settings{
 		"statement_timeout":        "0",
 		"session_replication_role": "replica", // disables event triggers
 	})

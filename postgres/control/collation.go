@@ -6,6 +6,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/postgres/collation"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // CompareCollations runs collation.Compare in the agent's session.
@@ -20,7 +21,7 @@ func (i *Instance) CompareCollations(ctx context.Context) (libraries string, mis
 // ConnectForIndexes opens a session like Connect for long statements. PostgreSQL ends them soon after the session is
 // closed, so that none can hold up replay. They fire no event triggers.
 func (i *Instance) ConnectForIndexes(ctx context.Context, database string) (*pgx.Conn, error) {
-	return i.open(ctx, "pgctl-collations", database, map[string]string{
+	return i.open(ctx, "pgctl-collations", database, session.Settings{
 		"synchronous_commit":               "on",
 		"statement_timeout":                "0",
 		"lock_timeout":                     "0",

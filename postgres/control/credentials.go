@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 const codeWrongPassword = "28P01" // invalid_password
@@ -72,13 +72,13 @@ func (i *Instance) AcceptsPassword(ctx context.Context, member config.Upstream, 
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 
-	cfg, err := upstreamConfig(member, "")
+	cfg, err := upstreamConfig(member)
 	if err != nil {
 		return false, err
 	}
 	cfg.Password = password
 
-	conn, err := untrusted.Connect(ctx, cfg)
+	conn, err := session.Open(ctx, cfg, session.Member())
 	if pgErr, ok := asPgError(err); ok && pgErr.Code == codeWrongPassword {
 		return false, nil
 	}

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/session"
 	"github.com/pgctl/pgctl/system/process"
 )
 
@@ -44,12 +45,11 @@ func (i *Instance) ServeDumpSessions(ctx context.Context) (conninfo string, stop
 		}
 	})
 
-	// The options override the defaults of databases, which their owners control.
-	conninfo = fmt.Sprintf("host=%s port=%d user=%s application_name=%s options='-c role=none "+
-		"-c session_preload_libraries= -c local_preload_libraries= -c idle_session_timeout=0 -c statement_timeout=0 "+
-		"-c synchronous_commit=on -c default_transaction_read_only=off "+ // for the restore of a database or table
-		"-c client_connection_check_interval=1s'", // or a session that waits for a lock would outlast the dump
-		host, i.Port, config.AgentRole, dumpApplication)
+	const options = session.DumpOptions +
+		" -c synchronous_commit=on" + // for the restore of a database or table
+		" -c client_connection_check_interval=1s" // or a session that waits for a lock would outlast the dump
+	conninfo = fmt.Sprintf("host=%s port=%d user=%s application_name=%s options='%s'",
+		host, i.Port, config.AgentRole, dumpApplication, options)
 	stop = func() {
 		cancel()
 		wg.Wait()

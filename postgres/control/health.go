@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"net"
 	"sync"
@@ -13,16 +12,16 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/session"
 	"github.com/pgctl/pgctl/system/process"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // Checkpoint runs CHECKPOINT with no timeout other than ctx.
 func (i *Instance) Checkpoint(ctx context.Context) error {
-	return i.newSession(ctx, map[string]string{"statement_timeout": "0"}, func(ctx context.Context, c *pgx.Conn) error {
+	return i.newSession(ctx, session.Settings{"statement_timeout": "0"}, func(ctx context.Context, c *pgx.Conn) error {
 		_, err := c.Exec(ctx, "checkpoint")
 		return err
 	})
@@ -157,7 +156,7 @@ func responded(err error) bool {
 
 // probeReplication runs IDENTIFY_SYSTEM on a new replication connection, which needs no database.
 func (i *Instance) probeReplication(ctx context.Context) error {
-	conn, err := i.dial(ctx, "", map[string]string{"replication": "true", "application_name": "pgctl-probe"})
+	conn, err := i.dial(ctx, "", session.Physical("pgctl-probe"))
 	if err != nil {
 		return err
 	}
@@ -172,7 +171,7 @@ var localConfig = sync.OnceValues(func() (*pgx.ConnConfig, error) {
 
 // dial connects to the local socket as the agent. If SQL has locked config.AgentRole out, it uses config.RescueRole:
 // the change reaches every standby, and none could be promoted without a session.
-func (i *Instance) dial(ctx context.Context, database string, settings map[string]string) (*pgx.Conn, error) {
+func (i *Instance) dial(ctx context.Context, database string, profile session.Profile) (*pgx.Conn, error) {
 	cfg, err := localConfig()
 	if err != nil {
 		return nil, fmt.Errorf("configure connection to %s: %w", i.Name, err)
@@ -188,44 +187,33 @@ func (i *Instance) dial(ctx context.Context, database string, settings map[strin
 	cfg.User = config.AgentRole
 	cfg.Password = ""
 	cfg.Fallbacks = nil
-	cfg.RuntimeParams = settings
 	cfg.DefaultQueryExecMode = pgx.QueryExecModeSimpleProtocol // WAL senders support only this protocol
 
-	conn, err := untrusted.Connect(ctx, cfg)
+	conn, err := session.Open(ctx, cfg, profile)
 	if !needsRescue(err) {
 		return conn, err
 	}
 
 	cfg.User = config.RescueRole
-	if conn, rescueErr := untrusted.Connect(ctx, cfg); !needsRescue(rescueErr) {
+	if conn, rescueErr := session.Open(ctx, cfg, profile); !needsRescue(rescueErr) {
 		return conn, rescueErr
 	}
 	return nil, err
 }
 
-// dialUpstream connects to database postgres on another instance as the replication role. If replication is
-// "database", the session is served by a WAL sender.
-func dialUpstream(ctx context.Context, u config.Upstream, replication string) (*pgx.Conn, error) {
-	cfg, err := upstreamConfig(u, replication)
+// dialUpstream connects to database postgres on another instance as the replication role.
+func dialUpstream(ctx context.Context, u config.Upstream, profile session.Profile) (*pgx.Conn, error) {
+	cfg, err := upstreamConfig(u)
 	if err != nil {
 		return nil, err
 	}
-	return untrusted.Connect(ctx, cfg)
+	return session.Open(ctx, cfg, profile)
 }
 
-func upstreamConfig(u config.Upstream, replication string) (*pgx.ConnConfig, error) {
+func upstreamConfig(u config.Upstream) (*pgx.ConnConfig, error) {
 	cfg, err := parseUpstream(u)
 	if err != nil {
 		return nil, fmt.Errorf("configure connection to %s: %w", u.Host, err)
-	}
-
-	maps.DeleteFunc(cfg.RuntimeParams, func(name, _ string) bool { // drop libpq options unknown to pgx
-		return name != "application_name" && name != "options"
-	})
-	maps.Copy(cfg.RuntimeParams, userSettings)
-	if replication != "" {
-		cfg.RuntimeParams["replication"] = replication
-		cfg.DefaultQueryExecMode = pgx.QueryExecModeSimpleProtocol
 	}
 	return cfg, nil
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // LogicalSlot is a row of pg_replication_slots.
@@ -82,7 +83,7 @@ func (i *Instance) LogicalSlotsNow(ctx context.Context) (slots LogicalSlots, err
 func UpstreamLogicalSlots(
 	ctx context.Context, of config.Upstream, names []string,
 ) (slots LogicalSlots, files map[string]SlotFile, err error) {
-	conn, err := dialUpstream(ctx, of, "")
+	conn, err := dialUpstream(ctx, of, session.Member())
 	if err != nil {
 		return slots, nil, err
 	}

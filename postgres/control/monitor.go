@@ -5,6 +5,8 @@ import (
 	"errors"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // ConnectMonitor opens a superuser session for reading statistics, with short timeouts. The caller must close it.
@@ -12,7 +14,7 @@ import (
 // The statistics views mix text from databases with different encodings, so the session neither converts nor validates
 // text: results may be invalid UTF-8. pgx then refuses its simple protocol, so queries must select another mode.
 func (i *Instance) ConnectMonitor(ctx context.Context) (*pgx.Conn, error) {
-	conn, err := i.open(ctx, "pgctl-monitor", "postgres", map[string]string{
+	conn, err := i.open(ctx, "pgctl-monitor", "postgres", session.Settings{
 		"plan_cache_mode": "force_generic_plan",
 		// A statement per second would flood a log that is meant for the application's.
 		"log_statement":              "none",
@@ -35,7 +37,7 @@ const adviceApplication = "pgctl-advice"
 // ConnectAdvice opens a read-only superuser session for reading the catalog of a database. A statement may take three
 // seconds and wait half a second for a lock, and UnblockReplay terminates it. The caller must close it.
 func (i *Instance) ConnectAdvice(ctx context.Context, database string) (*pgx.Conn, error) {
-	return i.open(ctx, adviceApplication, database, map[string]string{
+	return i.open(ctx, adviceApplication, database, session.Settings{
 		"statement_timeout":               "3s",
 		"default_transaction_read_only":   "on",
 		"max_parallel_workers_per_gather": "0",

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // PrimaryProbe is the result of a member's connection attempt to the primary. Open and Closed are both false
@@ -28,9 +29,9 @@ const openSQL = "SELECT current_setting('synchronous_standby_names'), " +
 
 // ProbePrimary connects to the primary as the replication role and makes it write and flush one WAL record.
 func (i *Instance) ProbePrimary(ctx context.Context, primary config.Upstream) PrimaryProbe {
-	conn, err := dialUpstream(ctx, primary, "")
+	conn, err := dialUpstream(ctx, primary, session.Member())
 	if pgErr, ok := asPgError(err); ok && pgErr.Code == codeTooManyConnections { // WAL senders have their own limit
-		conn, err = dialUpstream(ctx, primary, "database")
+		conn, err = dialUpstream(ctx, primary, session.Member().InWALSender())
 	}
 	if err != nil {
 		_, answered := errors.AsType[*pgconn.PgError](err)
@@ -82,7 +83,7 @@ func writeAndFlush(ctx context.Context, conn *pgx.Conn) model.LSN {
 func (i *Instance) FreeSlot(ctx context.Context, upstream config.Upstream) (freed bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	conn, err := dialUpstream(ctx, upstream, "")
+	conn, err := dialUpstream(ctx, upstream, session.Member())
 	if err != nil {
 		return false, err
 	}

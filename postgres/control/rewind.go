@@ -14,6 +14,7 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/session"
 	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/userfs"
 )
@@ -213,7 +214,7 @@ func (a *matchWriter) Write(p []byte) (int, error) {
 func (i *Instance) checkRewindSource(ctx context.Context, source config.Upstream) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*queryTimeout)
 	defer cancel()
-	conn, err := dialUpstream(ctx, source, "")
+	conn, err := dialUpstream(ctx, source, session.Member())
 	if err != nil {
 		return model.Errorf(model.CodeUnavailable, "%s cannot connect to its rewind source: %v", i.Name, err)
 	}

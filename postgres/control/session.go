@@ -3,7 +3,6 @@ package control
 import (
 	"context"
 	"errors"
-	"maps"
 	"path/filepath"
 	"time"
 
@@ -11,73 +10,20 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // queryTimeout bounds each exchange with PostgreSQL, so that a hung instance cannot block the agent.
 const queryTimeout = time.Second
 
-// userSettings shields pgctl's sessions from the defaults of roles, databases and the manifest. Any role may set these.
-//
-// lock_timeout is below queryTimeout, which closes the session: it could not be reopened while a catalog is
-// locked.
-var userSettings = map[string]string{
-	"synchronous_commit":                  "local",
-	"statement_timeout":                   "5s",
-	"lock_timeout":                        "500ms",
-	"idle_in_transaction_session_timeout": "0",
-	"idle_session_timeout":                "0",
-	"default_transaction_read_only":       "off",
-	"default_transaction_isolation":       "read committed",
-	"search_path":                         "pg_catalog", // keeps the database owner from shadowing functions
-	"client_encoding":                     "UTF8",
-	"datestyle":                           "ISO",
-	"jit":                                 "off",
-	"standard_conforming_strings":         "on",
-	"exit_on_error":                       "off",
-	"quote_all_identifiers":               "off",
-	"array_nulls":                         "on",
-	"role":                                "none", // a database may default to a less privileged role
-}
-
-// unlogged keeps the text of pgctl's statements, which can have password verifiers, out of the log and the statistics.
-var unlogged = map[string]string{
-	"log_statement":                    "none",
-	"log_min_error_statement":          "panic",
-	"log_error_verbosity":              "terse",
-	"log_min_duration_statement":       "-1",
-	"log_min_duration_sample":          "-1",
-	"log_transaction_sample_rate":      "0",
-	"debug_print_parse":                "off",
-	"debug_print_rewritten":            "off",
-	"debug_print_plan":                 "off",
-	"log_min_messages":                 "warning",
-	"pgaudit.log":                      "none",
-	"pg_stat_statements.track_utility": "off",
-}
-
-// sessionSettings returns userSettings together with those that only the agent can set.
-func (i *Instance) sessionSettings(name string) map[string]string {
-	s := maps.Clone(userSettings)
-	s["application_name"] = name
-	s["session_preload_libraries"] = "" // a library may be missing on this host
-	s["local_preload_libraries"] = ""
-	maps.Copy(s, unlogged)
-	if i.Version.Major >= 17 {
-		s["event_triggers"] = "off"
-		s["transaction_timeout"] = "0"
-	}
-	return s
-}
-
 // open connects as the agent over the Unix socket and verifies that it reached this instance's data
 // directory.
-func (i *Instance) open(ctx context.Context, name, database string, extra map[string]string) (*pgx.Conn, error) {
-	settings := i.sessionSettings(name)
-	maps.Copy(settings, extra)
-	conn, err := i.dial(ctx, database, settings)
+func (i *Instance) open(ctx context.Context, name, database string, extra session.Settings) (*pgx.Conn, error) {
+	profile := session.Agent(name, i.Version.Major).With(extra)
+	conn, err := i.dial(ctx, database, profile)
 	pgErr, ok := asPgError(err)
 	if ok && database == "postgres" && (pgErr.Code == codeNoDatabase || pgErr.Code == codeConnectionsDisabled) {
-		conn, err = i.dial(ctx, "template1", settings) // failover must work without database postgres
+		conn, err = i.dial(ctx, "template1", profile) // failover must work without database postgres
 	}
 	if err != nil {
 		return nil, err
@@ -101,7 +47,7 @@ func (i *Instance) open(ctx context.Context, name, database string, extra map[st
 // Connect opens a superuser session for changes that users requested. It has synchronous_commit on,
 // regardless of database defaults, and no timeouts. The caller must close it.
 func (i *Instance) Connect(ctx context.Context, database string) (*pgx.Conn, error) {
-	return i.open(ctx, "pgctl-agent", database, map[string]string{
+	return i.open(ctx, "pgctl-agent", database, session.Settings{
 		"synchronous_commit": "on", "statement_timeout": "0", "lock_timeout": "0",
 	})
 }
@@ -206,7 +152,7 @@ const (
 // client's if necessary.
 func (i *Instance) openSender(ctx context.Context) (conn *pgx.Conn, err error) {
 	for range 10 {
-		conn, err = i.open(ctx, "pgctl-agent", "postgres", map[string]string{"replication": "database"})
+		conn, err = i.open(ctx, "pgctl-agent", "postgres", session.Settings{"replication": "database"})
 		if pgErr, ok := asPgError(err); !ok || pgErr.Code != codeTooManyConnections {
 			return conn, err
 		}
@@ -219,7 +165,7 @@ func (i *Instance) openSender(ctx context.Context) (conn *pgx.Conn, err error) {
 
 // newSession runs f on a temporary session. Unlike session, it adds no deadline to ctx.
 func (i *Instance) newSession(
-	ctx context.Context, extra map[string]string, f func(context.Context, *pgx.Conn) error,
+	ctx context.Context, extra session.Settings, f func(context.Context, *pgx.Conn) error,
 ) error {
 	conn, err := i.open(ctx, "pgctl-probe", "postgres", extra)
 	if err != nil {

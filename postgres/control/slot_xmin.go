@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // ClearSlotXmins clears xmin and catalog_xmin of the given members' inactive slots, which go on retaining
@@ -39,9 +40,7 @@ func (i *Instance) clearSlotXmin(ctx context.Context, slot string) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 
-	settings := i.sessionSettings("pgctl-agent")
-	settings["replication"] = "database"
-	conn, err := i.dial(ctx, "postgres", settings)
+	conn, err := i.dial(ctx, "postgres", session.Agent("pgctl-agent", i.Version.Major).InWALSender())
 	if err != nil {
 		return err
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/session"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -239,7 +240,7 @@ func (i *Instance) stageTablespaces(ctx context.Context, from config.Upstream) (
 func sourceTablespaces(ctx context.Context, from config.Upstream) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*queryTimeout)
 	defer cancel()
-	conn, err := dialUpstream(ctx, from, "database") // like the backup, it needs no regular connection
+	conn, err := dialUpstream(ctx, from, session.Member().InWALSender()) // like the backup, it needs no regular connection
 	if err != nil {
 		return nil, err
 	}

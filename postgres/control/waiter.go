@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // writeSQL writes a transactional WAL record. A transaction that only takes an XID would neither flush its
@@ -44,7 +45,7 @@ type Waiter struct {
 // StartWaiter starts a commit with synchronous_commit on in a new session. The caller must close the Waiter. It fails
 // only if it cannot connect; Returned has the error of the commit.
 func (i *Instance) StartWaiter(ctx context.Context) (*Waiter, error) {
-	conn, err := i.open(ctx, "pgctl-probe", "postgres", map[string]string{
+	conn, err := i.open(ctx, "pgctl-probe", "postgres", session.Settings{
 		"synchronous_commit": "on", "statement_timeout": "0",
 	})
 	if err != nil {

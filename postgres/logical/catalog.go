@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // replication is which changes of a table are published. Publishing updates or deletes of a table without a replica
@@ -69,7 +70,7 @@ const tablesSQL = `select c.oid::regclass::text, coalesce(a.columns, ''),
 const inExtensionSQL = `exists (select from pg_depend
 	where classid = 'pg_class'::regclass and objid = c.oid and deptype = 'e')`
 
-func (c *session) tables(ctx context.Context) ([]table, error) {
+func (c *client) tables(ctx context.Context) ([]table, error) {
 	return structs[table](ctx, c, tablesSQL)
 }
 
@@ -144,7 +145,7 @@ const membersSQL = "pg_publication_rel m join pg_publication p on p.oid = prpubi
 const hereSQL = "subdbid = (select oid from pg_database where datname = current_database())"
 
 // fingerprint returns hashes of the schema and of what the link publishes, as A/B. They depend on the OIDs.
-func (c *session) fingerprint(ctx context.Context, link string) (string, error) {
+func (c *client) fingerprint(ctx context.Context, link string) (string, error) {
 	var parts []string
 	for n, d := range definitions {
 		parts = append(parts, fmt.Sprintf("select hashtextextended(row(%s)::text collate \"C\", %d) from %s", d[0], n, d[1]))
@@ -158,7 +159,7 @@ func (c *session) fingerprint(ctx context.Context, link string) (string, error) 
 }
 
 // verifySchema returns why the schema differs from a fingerprint, or "".
-func (c *session) verifySchema(ctx context.Context, link, want string) (string, error) {
+func (c *client) verifySchema(ctx context.Context, link, want string) (string, error) {
 	if got, err := c.fingerprint(ctx, link); err != nil || got == want {
 		return "", err
 	}
@@ -175,7 +176,7 @@ const copyableSQL = "(datallowconn and not datistemplate)"
 // sequences maps the names of sequences to the further arguments of setval.
 type sequences map[string]string
 
-func (c *session) sequences(ctx context.Context) (sequences, error) {
+func (c *client) sequences(ctx context.Context) (sequences, error) {
 	type sequence struct{ Name, State string }
 	all, err := structs[sequence](ctx, c, `select c.oid::regclass::text,
 		coalesce(pg_sequence_last_value(c.oid) || ', true', '') from pg_class c where `+sequenceSQL+` and `+readableSQL)
@@ -185,7 +186,7 @@ func (c *session) sequences(ctx context.Context) (sequences, error) {
 	for _, s := range all {
 		states[s.Name] = s.State
 		if s.State == "" {
-			unused = append(unused, "select "+literal(s.Name)+", last_value || ', ' || is_called from "+s.Name)
+			unused = append(unused, "select "+session.Literal(s.Name)+", last_value || ', ' || is_called from "+s.Name)
 		}
 	}
 
@@ -207,11 +208,11 @@ const (
 )
 
 // setSequences sets those that differ from known. A missing one belongs to an extension that was left out.
-func (c *session) setSequences(ctx context.Context, wanted, known sequences) error {
+func (c *client) setSequences(ctx context.Context, wanted, known sequences) error {
 	var calls []string
 	for name, state := range wanted {
 		if known[name] != state {
-			calls = append(calls, "setval(to_regclass("+literal(name)+"), "+state+")")
+			calls = append(calls, "setval(to_regclass("+session.Literal(name)+"), "+state+")")
 		}
 	}
 

@@ -11,13 +11,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/pgctl/pgctl/internal/clock"
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // CopyOptions configures [Link.Copy].
@@ -86,7 +85,7 @@ func (l Link) Copy(ctx context.Context, o CopyOptions, report func(Progress)) (b
 	tables := map[string][]table{}
 	b.Schemas = map[string]string{}
 	for _, database := range l.Databases {
-		err = c.servers.from.in(ctx, database, func(from *session) (err error) {
+		err = c.servers.from.in(ctx, database, func(from *client) (err error) {
 			tables[database], b.Schemas[database], err = l.publish(ctx, from)
 			return err
 		})
@@ -141,20 +140,8 @@ func (c *copier) watch(ctx context.Context, b Baseline) error {
 	return nil
 }
 
-func connectForReplication(ctx context.Context, cfg *pgx.ConnConfig) (*pgx.Conn, error) {
-	cfg.RuntimeParams["replication"] = "database"
-	return untrusted.Connect(ctx, cfg)
-}
-
-// connectForRows returns the dialer of a session that reads tables with rows of at most limit bytes.
-func connectForRows(limit int) dialer {
-	return func(ctx context.Context, cfg *pgx.ConnConfig) (*pgx.Conn, error) {
-		return untrusted.ConnectForCopy(ctx, cfg, limit)
-	}
-}
-
 func (c *copier) copyDatabase(ctx context.Context, database string, tables []table, fingerprint string) error {
-	p, err := c.servers.open(ctx, database, connectForReplication)
+	p, err := c.servers.open(ctx, database, migration().InWALSender())
 	if err != nil {
 		return err
 	}
@@ -223,13 +210,13 @@ func (c *copier) copyTables(ctx context.Context, database string, tables []table
 
 // copyQueued copies tables in sessions of its own until queue is empty.
 func (c *copier) copyQueued(ctx context.Context, database string, queue <-chan table, snapshot, schema string) error {
-	p, err := c.servers.open(ctx, database, connectForRows(1<<30))
+	p, err := c.servers.open(ctx, database, migration().ForRows(1<<30))
 	if err != nil {
 		return err
 	}
 	defer p.close()
 
-	begin := "begin isolation level repeatable read read only; set transaction snapshot " + literal(snapshot)
+	begin := "begin isolation level repeatable read read only; set transaction snapshot " + session.Literal(snapshot)
 	if err := p.from.exec(ctx, begin); err != nil {
 		return err
 	}

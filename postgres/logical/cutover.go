@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/pgctl/pgctl/internal/clock"
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 const (
@@ -114,7 +114,7 @@ func (c *Cutover) Close() {
 
 func (c *Cutover) prepare(ctx context.Context, database, schema string) (err error) {
 	d := &databaseCutover{schema: schema}
-	d.pair, err = c.servers.open(ctx, database, untrusted.Connect)
+	d.pair, err = c.servers.open(ctx, database, migration())
 	if err != nil {
 		return err
 	}
@@ -286,7 +286,7 @@ func (c *Cutover) complete(ctx context.Context) (notes []string, err error) {
 }
 
 // digest returns the number of rows and, if asked, a checksum that does not depend on their order.
-func (c *session) digest(ctx context.Context, t table, checksum bool) (string, error) {
+func (c *client) digest(ctx context.Context, t table, checksum bool) (string, error) {
 	sql := "select count(*) || ' rows'"
 	if checksum {
 		sql += " || concat(' with checksum ', sum(('x' || left(md5(row(" + t.Columns + ")::text), 16))::bit(64)::bigint))"
@@ -317,7 +317,7 @@ func (d *databaseCutover) reconcile(ctx context.Context, t table, o CutoverOptio
 		return refused("table %s of database %s has %s, but its copy has %s", t.Name, d.from.database, want, have)
 	}
 
-	from, err := d.from.server.dial(ctx, d.from.database, connectForRows(maxCutoverRow))
+	from, err := d.from.server.dial(ctx, d.from.database, migration().ForRows(maxCutoverRow))
 	if err != nil {
 		return err
 	}
@@ -444,7 +444,7 @@ func SetReadOnly(ctx context.Context, s Server, databases []string, on bool) err
 	return c.setReadOnly(ctx, databases, on)
 }
 
-func (c *session) setReadOnly(ctx context.Context, databases []string, on bool) error {
+func (c *client) setReadOnly(ctx context.Context, databases []string, on bool) error {
 	const mayEnd = `(current_setting('is_superuser')::bool
 		or not rolsuper and (pg_has_role(usesysid, 'usage') or pg_has_role('pg_signal_backend', 'usage')))`
 	// The spelling tells this setting from one that the database has had before, which is left alone.
@@ -475,7 +475,7 @@ func (c *session) setReadOnly(ctx context.Context, databases []string, on bool) 
 	}
 
 	for _, database := range altered { // one failure must not leave the others read-only
-		failure := c.exec(ctx, "alter database "+quote(database)+action)
+		failure := c.exec(ctx, "alter database "+session.Quote(database)+action)
 		err = cmp.Or(err, failure)
 	}
 	if err != nil {

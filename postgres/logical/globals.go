@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // global is one fact about a role or a database, with the statements that establish and remove it.
@@ -66,7 +67,7 @@ const parameterPrivilegesSQL = ` union all select rolname, format('%s of %s on %
 	from pg_parameter_acl, aclexplode(paracl) join roles on roles.oid = grantee where not rolsuper`
 
 // globals reads those of one side, as far as both sides can express them.
-func (l Link) globals(ctx context.Context, p pair, c *session) ([]global, error) {
+func (l Link) globals(ctx context.Context, p pair, c *client) ([]global, error) {
 	own := []string{config.AgentRole, config.RescueRole, config.ReplicationRole, config.MigrationRole, config.FeedRole}
 	if !l.Mirror {
 		own = append(own, config.DefaultSuperuser)
@@ -173,7 +174,8 @@ func (l Link) createDatabases(ctx context.Context, p pair) (notes []string, err 
 
 	strategy := config.DatabaseStrategy(p.to.PgConn().ParameterStatus("server_version"))
 	for _, d := range databases {
-		create := "create database " + quote(d.Name) + strategy + " template template0 encoding " + literal(d.Encoding) + " "
+		create := "create database " + session.Quote(d.Name) + strategy +
+			" template template0 encoding " + session.Literal(d.Encoding) + " "
 		err = p.to.exec(ctx, create+d.Locale)
 		if e, ok := errors.AsType[*pgconn.PgError](err); ok && !l.Mirror && slices.Contains(localeErrors, e.Code) {
 			locale := "C"
@@ -181,7 +183,7 @@ func (l Link) createDatabases(ctx context.Context, p pair) (notes []string, err 
 				locale = config.InitLocale
 			}
 			notes = append(notes, fmt.Sprintf("database %s sorts text by the locale %s: %s", d.Name, locale, e.Message))
-			err = p.to.exec(ctx, create+"locale_provider libc locale "+literal(locale))
+			err = p.to.exec(ctx, create+"locale_provider libc locale "+session.Literal(locale))
 		}
 		if err != nil {
 			return nil, p.to.wrap(err)

@@ -50,7 +50,7 @@ func Inspect(ctx context.Context, server Server, databases []string) (s Survey, 
 	}
 
 	for _, name := range databases {
-		err := c.in(ctx, name, func(c *session) error { return s.addDatabase(ctx, c, all) })
+		err := c.in(ctx, name, func(c *client) error { return s.addDatabase(ctx, c, all) })
 		if isDenied(err) {
 			s.Obstacles = append(s.Obstacles, fmt.Sprintf("cannot connect to database %s: %v; see --database", name, err))
 		} else if err != nil {
@@ -65,7 +65,7 @@ func Inspect(ctx context.Context, server Server, databases []string) (s Survey, 
 }
 
 // note adds a message to a list if a query returns any names.
-func note(ctx context.Context, c *session, list *[]string, format, query string, args ...any) error {
+func note(ctx context.Context, c *client, list *[]string, format, query string, args ...any) error {
 	names, err := column(ctx, c, query, args...)
 	if len(names) > 0 {
 		*list = append(*list, fmt.Sprintf(format, some(names)))
@@ -79,11 +79,11 @@ type finding struct {
 	format, query string
 }
 
-func (s *Survey) addServer(ctx context.Context, c *session) (err error) {
+func (s *Survey) addServer(ctx context.Context, c *client) (err error) {
 	if len(s.Databases)+len(s.Obstacles) == 0 {
 		s.Obstacles = append(s.Obstacles, "it has no database with tables")
 	} else if len(s.Databases) > 0 {
-		if r, err := c.server.dial(ctx, s.Databases[0], connectForReplication); err != nil {
+		if r, err := c.server.dial(ctx, s.Databases[0], migration().InWALSender()); err != nil {
 			s.Obstacles = append(s.Obstacles, fmt.Sprintf("the role cannot replicate; it needs REPLICATION: %v", err))
 		} else {
 			r.close()
@@ -130,7 +130,7 @@ func (s *Survey) addServer(ctx context.Context, c *session) (err error) {
 			'max_prepared_transactions', 'shared_preload_libraries')`).Scan(&s.Settings)
 }
 
-func (s *Survey) addDatabase(ctx context.Context, c *session, optional bool) error {
+func (s *Survey) addDatabase(ctx context.Context, c *client, optional bool) error {
 	var owner bool
 	var size int64
 	var extensions []string

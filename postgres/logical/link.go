@@ -16,6 +16,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // Link is logical replication from one server to another. Each database has three publications, a slot and a
@@ -63,7 +64,7 @@ func (l Link) slot(database string) string {
 func (l Link) publication(r replication) string { return l.Name + "_" + string(r) }
 
 // pair is a session on each side.
-type pair struct{ from, to *session }
+type pair struct{ from, to *client }
 
 func (p pair) close() {
 	p.from.close()
@@ -82,8 +83,8 @@ func (l Link) connect(ctx context.Context) (p pair, err error) {
 	return p, err
 }
 
-func (p pair) open(ctx context.Context, database string, connect dialer) (next pair, err error) {
-	next.from, err = p.from.server.dial(ctx, database, connect)
+func (p pair) open(ctx context.Context, database string, profile session.Profile) (next pair, err error) {
+	next.from, err = p.from.server.dial(ctx, database, profile)
 	if err != nil {
 		return next, err
 	}
@@ -105,7 +106,7 @@ func (p pair) timelines(ctx context.Context) (from, to model.Timeline, err error
 
 // publish creates the publications of a database, and returns its tables and fingerprint. The locks that this takes do
 // not conflict with writes.
-func (l Link) publish(ctx context.Context, c *session) (tables []table, fingerprint string, err error) {
+func (l Link) publish(ctx context.Context, c *client) (tables []table, fingerprint string, err error) {
 	before, err := c.fingerprint(ctx, "")
 	if err != nil {
 		return nil, "", err
@@ -124,7 +125,7 @@ func (l Link) publish(ctx context.Context, c *session) (tables []table, fingerpr
 		}
 	}
 	if role := l.Feed.Login.User; role != l.From.Login.User {
-		statements = append(statements, "grant connect on database "+quote(c.database)+" to "+quote(role))
+		statements = append(statements, "grant connect on database "+session.Quote(c.database)+" to "+session.Quote(role))
 	}
 
 	for _, sql := range statements {
@@ -189,16 +190,17 @@ func (l Link) Subscribe(ctx context.Context) error {
 	defer c.close()
 
 	for _, database := range l.Databases {
-		failure := c.in(ctx, database, func(c *session) error { return l.subscribe(ctx, c, true) })
+		failure := c.in(ctx, database, func(c *client) error { return l.subscribe(ctx, c, true) })
 		err = cmp.Or(err, failure)
 	}
 	return err
 }
 
-func (l Link) subscribe(ctx context.Context, c *session, enable bool) error {
+func (l Link) subscribe(ctx context.Context, c *client, enable bool) error {
 	more := map[string]string{"password": l.Feed.Login.Password}
-	for _, name := range slices.Sorted(maps.Keys(formatSettings)) {
-		more["options"] += " -c " + name + "=" + formatSettings[name]
+	formats := session.ExactText()
+	for _, name := range slices.Sorted(maps.Keys(formats)) {
+		more["options"] += " -c " + name + "=" + formats[name]
 	}
 	if l.FeedBindsChannel && c.major() >= 13 {
 		more["channel_binding"] = "require"
@@ -208,7 +210,7 @@ func (l Link) subscribe(ctx context.Context, c *session, enable bool) error {
 	}
 
 	name := l.slot(c.database)
-	conninfo := literal(l.Feed.conninfo(c.database, l.FeedCA, more))
+	conninfo := session.Literal(l.Feed.conninfo(c.database, l.FeedCA, more))
 	// Only a superuser can read the connection string back, so the comment has a digest of it.
 	mac := hmac.New(sha256.New, []byte(l.To.Login.Password))
 	mac.Write([]byte(name + conninfo)) // the comment of a dropped subscription remains
@@ -246,7 +248,7 @@ func (l Link) subscribe(ctx context.Context, c *session, enable bool) error {
 		}
 	}
 	if !exists || !current {
-		if err := c.exec(ctx, sql+"; comment on subscription "+name+" is "+literal(digest)); err != nil {
+		if err := c.exec(ctx, sql+"; comment on subscription "+name+" is "+session.Literal(digest)); err != nil {
 			return c.wrap(err)
 		}
 	}
@@ -298,7 +300,7 @@ func (l Link) checkSubscriber(ctx context.Context, s *Status) error {
 	return err
 }
 
-func (l Link) checkPublisher(ctx context.Context, c *session, b Baseline) (s Status, err error) {
+func (l Link) checkPublisher(ctx context.Context, c *client, b Baseline) (s Status, err error) {
 	s.FromTimeline, err = c.timeline(ctx)
 	if err != nil {
 		return s, err
@@ -328,9 +330,9 @@ func (l Link) checkPublisher(ctx context.Context, c *session, b Baseline) (s Sta
 	return s, err
 }
 
-func (l Link) verifySchemas(ctx context.Context, c *session, schemas map[string]string) (reason string, err error) {
+func (l Link) verifySchemas(ctx context.Context, c *client, schemas map[string]string) (reason string, err error) {
 	for database, want := range schemas {
-		err = c.in(ctx, database, func(c *session) (err error) {
+		err = c.in(ctx, database, func(c *client) (err error) {
 			reason, err = c.verifySchema(ctx, l.Name, want)
 			return err
 		})
@@ -342,7 +344,7 @@ func (l Link) verifySchemas(ctx context.Context, c *session, schemas map[string]
 }
 
 // verifyDatabases returns why the link does not cover the databases of From, or "".
-func (l Link) verifyDatabases(ctx context.Context, c *session) (string, error) {
+func (l Link) verifyDatabases(ctx context.Context, c *client) (string, error) {
 	added, err := column(ctx, c,
 		databasesSQL+" and ($2 or "+copyableSQL+") and datname <> all ($1::text[] || '{postgres}')",
 		l.Databases, l.Mirror)
@@ -365,7 +367,7 @@ func Release(ctx context.Context, s Server, prefix, except string) error {
 
 	databases, err := column(ctx, c, databasesSQL+" and "+copyableSQL)
 	for _, database := range databases {
-		failure := c.in(ctx, database, func(c *session) error { return c.execAll(ctx, ReleaseSQL(prefix, except)) })
+		failure := c.in(ctx, database, func(c *client) error { return c.execAll(ctx, ReleaseSQL(prefix, except)) })
 		if !isDenied(failure) {
 			err = cmp.Or(err, failure)
 		}
@@ -394,10 +396,10 @@ func ReleaseSQL(prefix, except string) string {
 
 func selected(column, prefix, except string) string {
 	return fmt.Sprintf("starts_with(%[1]s, %s) and not starts_with(%[1]s, %[3]s)",
-		column, literal(prefix), literal(except+"_"))
+		column, session.Literal(prefix), session.Literal(except+"_"))
 }
 
-func (c *session) dropSlots(ctx context.Context, condition string) error {
+func (c *client) dropSlots(ctx context.Context, condition string) error {
 	for range 50 {
 		left, err := scalar[int](ctx, c, `select count(case when active then pg_terminate_backend(active_pid)::text
 			else pg_drop_replication_slot(slot_name)::text end) from pg_replication_slots where `+condition)

@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/pgtest"
+	"github.com/pgctl/pgctl/postgres/session"
 	"github.com/pgctl/pgctl/postgres/source"
 )
 
@@ -47,7 +48,7 @@ func startServer(t *testing.T, name string, version model.PostgresVersion) testS
 			t.Error("the log has a password")
 		}
 	})
-	s.SQL("set log_statement = none; alter role postgres password " + literal(password))
+	s.SQL("set log_statement = none; alter role postgres password " + session.Literal(password))
 	return testServer{s}
 }
 
@@ -62,7 +63,8 @@ type testLink struct {
 func newLink(t *testing.T, version model.PostgresVersion, role, schema string) *testLink {
 	t.Parallel()
 	l := &testLink{t: t, from: startServer(t, "from", version), to: startServer(t, "to", pgtest.Newest(t))}
-	l.from.as("postgres", "set log_statement = none; create role app login replication password "+literal(password)+
+	l.from.as("postgres", "set log_statement = none; create role app login replication password "+
+		session.Literal(password)+
 		"; create database app owner app;")
 	l.from.as("app", schema)
 	l.Link = Link{
@@ -214,7 +216,7 @@ const plainSchema = `create table t (id int primary key, v int); insert into t v
 
 func TestFingerprint(t *testing.T) {
 	l := newLink(t, pgtest.Oldest(t), "app", plainSchema)
-	c, err := l.From.dial(t.Context(), "app", connectForRows(1<<20))
+	c, err := l.From.dial(t.Context(), "app", migration().ForRows(1<<20))
 	l.must(err)
 	defer c.close()
 	changes := func(sql string) bool {

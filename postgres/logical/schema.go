@@ -27,7 +27,7 @@ type schemaCopy struct {
 func (s schemaCopy) path(name string) string { return filepath.Join(s.Dir, name) }
 
 // run runs a tool, which connects like c unless that is nil. It returns the errors after which that has continued.
-func (s schemaCopy) run(ctx context.Context, c *session, tool string, args ...string) ([]string, error) {
+func (s schemaCopy) run(ctx context.Context, c *client, tool string, args ...string) ([]string, error) {
 	major := max(s.from.major(), s.to.major())
 	installed, ok := (&model.Host{Postgres: s.Installed}).Installation(major)
 	if !ok {

@@ -11,8 +11,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // CheckLogin logs in to a database as spec.User, through the TCP port and with TLS, and calls the function of
@@ -30,10 +30,9 @@ func (p Process) CheckLogin(ctx context.Context, address string, spec model.Pool
 	config.User = spec.User
 	config.Password = p.password(spec.User)
 	config.Database = database
-	config.RuntimeParams = nil
 	config.DialFunc = (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(address)}}).DialContext
 
-	conn, err := untrusted.Connect(ctx, config)
+	conn, err := session.Open(ctx, config, session.Pooler())
 	if pgErr, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return commandError(pgErr.Message)
 	}
@@ -41,16 +40,16 @@ func (p Process) CheckLogin(ctx context.Context, address string, spec model.Pool
 		return err
 	}
 
-	session, err := conn.PgConn().Hijack()
+	raw, err := conn.PgConn().Hijack()
 	if err != nil {
 		_ = conn.Close(ctx) // err says more
 		return err
 	}
-	defer session.Conn.Close()
-	defer context.AfterFunc(ctx, func() { _ = session.Conn.Close() })() // interrupts a read
+	defer raw.Conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = raw.Conn.Close() })() // interrupts a read
 
-	_, err = console{session.Conn, session.Frontend}.exchange(&pgproto3.Query{
-		String: fmt.Sprintf("BEGIN; SELECT FROM %s.user_lookup('')", quote(spec.Schema)),
+	_, err = console{raw.Conn, raw.Frontend}.exchange(&pgproto3.Query{
+		String: fmt.Sprintf("BEGIN; SELECT FROM %s.user_lookup('')", session.Quote(spec.Schema)),
 	})
 	if err != nil && ctx.Err() != nil {
 		return fmt.Errorf("PgBouncer gets no answer from PostgreSQL: %w", ctx.Err())

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // lookupSQL creates the function that auth_query calls, with the same name and result as the Zalando operator's.
@@ -55,8 +56,8 @@ func InstallLookup(ctx context.Context, conn *pgx.Conn, spec model.Pooler) error
 		return err
 	}
 
-	schema := pgx.Identifier{spec.Schema}.Sanitize()
-	role := pgx.Identifier{spec.User}.Sanitize()
+	schema := session.Quote(spec.Schema)
+	role := session.Quote(spec.User)
 	return pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{AccessMode: pgx.ReadWrite}, func(tx pgx.Tx) error {
 		_, err := tx.Exec(ctx, fmt.Sprintf(lookupSQL, schema, role))
 		return err

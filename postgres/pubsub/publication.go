@@ -16,6 +16,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 const (
@@ -58,10 +59,10 @@ func planPublication(name string, p model.Publication, tables []table) (statemen
 	}
 
 	complete := problems == nil
-	alter := "alter publication " + quote(name)
+	alter := "alter publication " + session.Quote(name)
 	for _, t := range tables {
 		plain := t.Schema + "." + t.Name
-		quoted := quote(t.Schema, t.Name)
+		quoted := session.Quote(t.Schema, t.Name)
 		switch {
 		case !slices.Contains(p.Tables, plain):
 			if complete { // otherwise it may be a missing table, renamed for a moment
@@ -79,8 +80,8 @@ func planPublication(name string, p model.Publication, tables []table) (statemen
 		}
 
 		if !t.Readable {
-			statements = append(statements, "grant connect on database "+quote(p.Database)+" to "+reader,
-				"grant usage on schema "+quote(t.Schema)+" to "+reader, "grant select on "+quoted+" to "+reader)
+			statements = append(statements, "grant connect on database "+session.Quote(p.Database)+" to "+reader,
+				"grant usage on schema "+session.Quote(t.Schema)+" to "+reader, "grant select on "+quoted+" to "+reader)
 		}
 	}
 	return statements, problems
@@ -104,9 +105,9 @@ func Publish(ctx context.Context, conn *pgx.Conn, name string, p model.Publicati
 	}
 	statements, problems := planPublication(name, p, tables)
 	if len(own) == 0 { // the grant fails until the role exists, by which PublishingDatabases goes
-		statements = slices.Insert(statements, 0, "grant connect on database "+quote(p.Database)+" to "+reader,
-			"create publication "+quote(name)+" with (publish_via_partition_root = true)",
-			"comment on publication "+quote(name)+" is "+marker)
+		statements = slices.Insert(statements, 0, "grant connect on database "+session.Quote(p.Database)+" to "+reader,
+			"create publication "+session.Quote(name)+" with (publish_via_partition_root = true)",
+			"comment on publication "+session.Quote(name)+" is "+marker)
 	}
 
 	done, err := run(ctx, conn, statements...)
@@ -140,7 +141,7 @@ func Unpublish(ctx context.Context, conn *pgx.Conn, keep []string) ([]string, er
 // DropSlot disconnects the consumer of a slot and drops it, if it exists. It fails if the consumer has not exited
 // within two seconds, or has reconnected.
 func DropSlot(ctx context.Context, conn *pgx.Conn, slot string) error {
-	from := " from pg_replication_slots where slot_name = " + literal(slot)
+	from := " from pg_replication_slots where slot_name = " + session.Literal(slot)
 	_, err := run(ctx, conn, "select pg_terminate_backend(active_pid, 2000)"+from,
 		"select pg_drop_replication_slot(slot_name)"+from)
 	return err
@@ -165,7 +166,3 @@ func records[T any](ctx context.Context, conn *pgx.Conn, sql string, args ...any
 	rows, _ := conn.Query(ctx, sql, args...) // rows has the error
 	return pgx.CollectRows(rows, pgx.RowToStructByPos[T])
 }
-
-func quote(parts ...string) string { return pgx.Identifier(parts).Sanitize() }
-
-func literal(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/roles"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // Resynchronize is the remedy for a subscription that cannot continue.
@@ -41,8 +42,8 @@ func List(ctx context.Context, conn *pgx.Conn) ([]Existing, error) {
 
 // Drop drops the subscription, and with withSlot its slots on the publisher. If that fails, it stays disabled.
 func (e Existing) Drop(ctx context.Context, conn *pgx.Conn, withSlot bool) ([]string, error) {
-	alter := "alter subscription " + quote(e.Name)
-	drop := "drop subscription " + quote(e.Name)
+	alter := "alter subscription " + session.Quote(e.Name)
+	drop := "drop subscription " + session.Quote(e.Name)
 
 	if !withSlot {
 		// With a table that is being copied, PostgreSQL would connect even for a subscription without a slot.
@@ -54,7 +55,7 @@ func (e Existing) Drop(ctx context.Context, conn *pgx.Conn, withSlot bool) ([]st
 	}
 
 	if e.Enabled || !e.Attached {
-		if _, err := run(ctx, conn, alter+" disable", alter+" set (slot_name = "+literal(e.Slot)+")"); err != nil {
+		if _, err := run(ctx, conn, alter+" disable", alter+" set (slot_name = "+session.Literal(e.Slot)+")"); err != nil {
 			return nil, err
 		}
 	}
@@ -168,7 +169,7 @@ func (s Subscription) Apply(ctx context.Context, conn *pgx.Conn) (sample Sample,
 	case s.Existing == nil:
 		changes, err = s.create(ctx, conn, remote, up.Major)
 	case change:
-		changes, err = run(ctx, conn, "alter subscription "+quote(s.Name)+" refresh publication")
+		changes, err = run(ctx, conn, "alter subscription "+session.Quote(s.Name)+" refresh publication")
 	}
 	if err != nil {
 		return sample, changes, err
@@ -176,7 +177,8 @@ func (s Subscription) Apply(ctx context.Context, conn *pgx.Conn) (sample Sample,
 
 	if !maps.Equal(copied, up.Tables) {
 		text, _ := json.Marshal(up.Tables) // strings and integers
-		if _, err := run(ctx, conn, "comment on subscription "+quote(s.Name)+" is "+literal(string(text))); err != nil {
+		comment := "comment on subscription " + session.Quote(s.Name) + " is " + session.Literal(string(text))
+		if _, err := run(ctx, conn, comment); err != nil {
 			return sample, changes, err
 		}
 	}
@@ -212,8 +214,9 @@ func (s Subscription) configure(ctx context.Context, conn *pgx.Conn) error {
 	if _, err := roles.Apply(ctx, conn, s.owner(nil)); err != nil {
 		return err
 	}
-	alter := "alter subscription " + quote(s.Name)
-	_, err := run(ctx, conn, alter+" connection "+literal(s.From.conninfo()), alter+" set (synchronous_commit = on)")
+	alter := "alter subscription " + session.Quote(s.Name)
+	redirect := alter + " connection " + session.Literal(s.From.conninfo())
+	_, err := run(ctx, conn, redirect, alter+" set (synchronous_commit = on)")
 	return err
 }
 
@@ -231,8 +234,8 @@ func (s Subscription) owner(targets []target) roles.Spec {
 
 // create makes the slot separately, because only then can the subscription get its owner in the same transaction.
 func (s Subscription) create(ctx context.Context, conn, remote *pgx.Conn, publisherMajor int) ([]string, error) {
-	slot := literal(s.From.Slot)
-	create := "create subscription " + quote(s.Name)
+	slot := session.Literal(s.From.Slot)
+	create := "create subscription " + session.Quote(s.Name)
 	options := "create_slot = false, synchronous_commit = on, slot_name = " + slot
 	arguments := slot + ", 'pgoutput'"
 	if publisherMajor >= config.FailoverSlotsMajor {
@@ -243,7 +246,8 @@ func (s Subscription) create(ctx context.Context, conn, remote *pgx.Conn, publis
 	}
 
 	sql := fmt.Sprintf("%s connection %s publication %s with (%s); alter subscription %s owner to %s",
-		create, literal(s.From.conninfo()), quote(s.From.Publication), options, quote(s.Name), config.ApplyRole)
+		create, session.Literal(s.From.conninfo()), session.Quote(s.From.Publication), options,
+		session.Quote(s.Name), config.ApplyRole)
 	if s.Major < switchesUserMajor { // only a superuser can become the owner
 		sql = fmt.Sprintf("alter role %s superuser; %s; alter role %[1]s nosuperuser", config.ApplyRole, sql)
 	}

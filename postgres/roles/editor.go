@@ -8,6 +8,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 const (
@@ -36,7 +38,7 @@ type membership struct {
 func readRoles(ctx context.Context, conn *pgx.Conn) (map[string]*role, error) {
 	var flags []string
 	for flag, column := range flagColumns {
-		flags = append(flags, literal(flag), column)
+		flags = append(flags, session.Literal(flag), column)
 	}
 
 	rows, err := conn.Query(ctx, `select rolname, coalesce(rolpassword, ''),

@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // Repair restores one thing that agents or members need in order to connect.
@@ -81,7 +82,7 @@ func CheckInternal(ctx context.Context, conn *pgx.Conn, password string, tolerat
 	}
 
 	verifiers, err := queryMap(ctx, conn,
-		"select rolname, coalesce(rolpassword, '') from pg_authid where rolname = "+literal(config.ReplicationRole))
+		"select rolname, coalesce(rolpassword, '') from pg_authid where rolname = "+session.Literal(config.ReplicationRole))
 	current, found := verifiers[config.ReplicationRole]
 	isCurrent := func(password string) bool { return matches(current, password) }
 	if err != nil || !found || isCurrent(password) || slices.ContainsFunc(tolerated, isCurrent) {

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // personComment marks the roles that ApplyPeople manages. It is stored in clusters and dumps, so it must not change.
@@ -51,12 +53,12 @@ func ApplyPeople(ctx context.Context, conn *pgx.Conn, p People) (applied []strin
 func (e *editor) claim(ctx context.Context, name string, p People) bool {
 	r := e.roles[name]
 	subject := "member " + name
-	mark := "comment on role " + quote(name) + " is " + literal(personComment)
+	mark := "comment on role " + session.Quote(name) + " is " + session.Literal(personComment)
 	inLoginGroup := func(m membership) bool { return m.Group == p.LoginGroup }
 
 	switch {
 	case r == nil:
-		if !e.exec(ctx, subject, "create role "+quote(name)+"; "+mark) {
+		if !e.exec(ctx, subject, "create role "+session.Quote(name)+"; "+mark) {
 			return false
 		}
 		e.roles[name] = &role{person: true, created: true, flags: map[string]bool{"INHERIT": true}}
@@ -92,7 +94,7 @@ func (e *editor) admit(ctx context.Context, name string, p People) {
 
 // removePassword keeps a person from bypassing the identity provider.
 func (e *editor) removePassword(ctx context.Context, name string) {
-	if e.roles[name].verifier != "" && e.exec(ctx, "role "+name, "alter role "+quote(name)+" password null") {
+	if e.roles[name].verifier != "" && e.exec(ctx, "role "+name, "alter role "+session.Quote(name)+" password null") {
 		e.roles[name].verifier = ""
 		e.roleChanged(name, "password removed")
 	}
@@ -123,11 +125,12 @@ func (e *editor) release(ctx context.Context, name string) {
 	e.revoke(ctx, name, groups...)
 
 	e.terminate(ctx, name)
-	if e.exec(ctx, "role "+name, "comment on role "+quote(name)+" is null") {
+	if e.exec(ctx, "role "+name, "comment on role "+session.Quote(name)+" is null") {
 		e.roleChanged(name, "no longer a person's")
 	}
 }
 
 func (e *editor) terminate(ctx context.Context, name string) {
-	e.exec(ctx, "role "+name, "select pg_terminate_backend(pid) from pg_stat_activity where usename = "+literal(name))
+	terminate := "select pg_terminate_backend(pid) from pg_stat_activity where usename = " + session.Literal(name)
+	e.exec(ctx, "role "+name, terminate)
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // Declared returns the roles, memberships and databases that a cluster's spec declares, without passwords.
@@ -59,13 +60,13 @@ type privilege struct {
 
 func (p privilege) sql() string {
 	if p.Creator == "" {
-		return fmt.Sprintf("grant %s on schema %s to %s", p.Type, quote(p.Schema), quote(p.Grantee))
+		return fmt.Sprintf("grant %s on schema %s to %s", p.Type, session.Quote(p.Schema), session.Quote(p.Grantee))
 	}
-	scope := "for role " + quote(p.Creator)
+	scope := "for role " + session.Quote(p.Creator)
 	if p.Schema != "" {
-		scope += " in schema " + quote(p.Schema)
+		scope += " in schema " + session.Quote(p.Schema)
 	}
-	return fmt.Sprintf("alter default privileges %s grant %s on %s to %s", scope, p.Type, p.Kind, quote(p.Grantee))
+	return fmt.Sprintf("alter default privileges %s grant %s on %s to %s", scope, p.Type, p.Kind, session.Quote(p.Grantee))
 }
 
 const privilegesSQL = `select pg_get_userbyid(defaclrole)::text, coalesce(nspname::text, ''),
@@ -156,7 +157,7 @@ func Prepare(ctx context.Context, conn *pgx.Conn, name string, database model.Pr
 			change = "%s: schema %s created, owner %s"
 		}
 		owner := owners[schema]
-		if schemas[schema] != owner && e.exec(ctx, subject, fmt.Sprintf(sql, quote(schema), quote(owner))) {
+		if schemas[schema] != owner && e.exec(ctx, subject, fmt.Sprintf(sql, session.Quote(schema), session.Quote(owner))) {
 			e.changed(change, subject, schema, owner)
 		}
 	}
@@ -214,7 +215,7 @@ func (e *editor) applyExtensions(ctx context.Context, subject string, wanted map
 			if current[name] == "" {
 				done = e.createExtension(ctx, about, name, schema)
 			} else {
-				done = e.exec(ctx, about, "alter extension "+quote(name)+" set schema "+quote(schema))
+				done = e.exec(ctx, about, "alter extension "+session.Quote(name)+" set schema "+session.Quote(schema))
 			}
 			if done {
 				e.changed("%s: extension %s is in schema %s", subject, name, pending[name])
@@ -242,7 +243,7 @@ const foreignCodeSQL = `select pg_describe_object(class, o.oid, 0) || ' belongs 
 // createExtension installs an extension unless foreignCodeSQL finds something. A lock keeps new code out meanwhile. It
 // also holds up the DDL of applications, so it is taken only if the check has passed without it.
 func (e *editor) createExtension(ctx context.Context, subject, name, schema string) bool {
-	create := "create extension " + quote(name) + " schema " + quote(schema)
+	create := "create extension " + session.Quote(name) + " schema " + session.Quote(schema)
 	var risky bool
 	err := e.conn.QueryRow(ctx, `select exists(select from pg_available_extensions a join pg_available_extension_versions v
 		on (v.name, v.version) = (a.name, a.default_version) where a.name = $1 and not v.trusted)`, name).Scan(&risky)

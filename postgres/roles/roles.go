@@ -5,7 +5,6 @@ package roles
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // Spec lists the desired roles and databases. Memberships and settings that it does not mention are left alone.
@@ -149,11 +149,11 @@ func (e *editor) setAttributes(ctx context.Context, name string, words []string,
 			e.fail("role "+name, err)
 			return
 		}
-		options = append(options, "PASSWORD "+literal(v))
+		options = append(options, "PASSWORD "+session.Literal(v))
 		changes = append(changes, "password set")
 	}
 
-	if len(options) == 0 || !e.exec(ctx, "role "+name, verb+" role "+quote(name)+" "+strings.Join(options, " ")) {
+	if len(options) == 0 || !e.exec(ctx, "role "+name, verb+" role "+session.Quote(name)+" "+strings.Join(options, " ")) {
 		return
 	}
 
@@ -176,12 +176,12 @@ func (e *editor) grant(ctx context.Context, name string, admin bool, groups ...s
 			continue
 		}
 
-		sql := "grant " + quote(group) + " to " + quote(name)
+		sql := "grant " + session.Quote(group) + " to " + session.Quote(name)
 		if admin {
 			sql += " with admin option"
 		}
 		// PostgreSQL 15 would record pgctl's role as the grantor, and later versions reject that in a dump.
-		if e.exec(ctx, "role "+name, sql+" granted by "+quote(e.bootstrap)) {
+		if e.exec(ctx, "role "+name, sql+" granted by "+session.Quote(e.bootstrap)) {
 			r.memberships = append(r.memberships, membership{Group: group, Admin: admin})
 			e.roleChanged(name, "member of "+group)
 		}
@@ -200,9 +200,9 @@ func (e *editor) revoke(ctx context.Context, name string, groups ...string) {
 			return false
 		}
 
-		sql := "revoke " + quote(m.Group) + " from " + quote(name)
+		sql := "revoke " + session.Quote(m.Group) + " from " + session.Quote(name)
 		if m.Grantor != "" {
-			sql += " granted by " + quote(m.Grantor)
+			sql += " granted by " + session.Quote(m.Grantor)
 		}
 		if !e.exec(ctx, "role "+name, sql+" cascade") {
 			return false
@@ -228,7 +228,7 @@ func (e *editor) setParameters(ctx context.Context, name string, parameters map[
 		if current, ok := r.settings[key]; ok && parameterValue(key, current) == wanted {
 			continue
 		}
-		if e.exec(ctx, "role "+name, "alter role "+quote(name)+" set "+quote(key)+" to "+wanted) {
+		if e.exec(ctx, "role "+name, "alter role "+session.Quote(name)+" set "+session.Quote(key)+" to "+wanted) {
 			e.roleChanged(name, key+" set")
 		}
 	}
@@ -237,11 +237,11 @@ func (e *editor) setParameters(ctx context.Context, name string, parameters map[
 // parameterValue returns value as an argument of SET.
 func parameterValue(parameter, value string) string {
 	if !slices.Contains(listParameters, parameter) {
-		return literal(value)
+		return session.Literal(value)
 	}
 	items := strings.Split(value, ",")
 	for i, item := range items {
-		items[i] = literal(strings.Trim(item, `" `))
+		items[i] = session.Literal(strings.Trim(item, `" `))
 	}
 	return strings.Join(items, ", ")
 }
@@ -253,12 +253,12 @@ func (e *editor) applyDatabase(ctx context.Context, name, owner string) {
 		Scan(&current)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
-		if e.exec(ctx, subject, "create database "+quote(name)+" owner "+quote(owner)+strategy(e.conn)) {
+		if e.exec(ctx, subject, "create database "+session.Quote(name)+" owner "+session.Quote(owner)+strategy(e.conn)) {
 			e.changed("%s created, owner %s", subject, owner)
 		}
 	case err != nil:
 		e.fail(subject, err)
-	case current != owner && e.exec(ctx, subject, "alter database "+quote(name)+" owner to "+quote(owner)):
+	case current != owner && e.exec(ctx, subject, "alter database "+session.Quote(name)+" owner to "+session.Quote(owner)):
 		e.changed("%s: owner %s instead of %s", subject, owner, current)
 	}
 }
@@ -266,10 +266,5 @@ func (e *editor) applyDatabase(ctx context.Context, name, owner string) {
 func strategy(conn *pgx.Conn) string {
 	return config.DatabaseStrategy(conn.PgConn().ParameterStatus("server_version"))
 }
-
-func quote(name string) string { return pgx.Identifier{name}.Sanitize() }
-
-// literal requires standard_conforming_strings, which pgctl's sessions have.
-func literal(text string) string { return fmt.Sprintf("'%s'", strings.ReplaceAll(text, "'", "''")) }
 
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

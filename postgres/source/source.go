@@ -9,7 +9,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"slices"
 	"strings"
@@ -22,9 +21,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // connectTimeout bounds a connection attempt to one address.
@@ -68,6 +67,8 @@ func ParseLogin[V string | []byte](data map[string]V) (Login, error) {
 
 func (l Login) verifies() bool { return strings.HasPrefix(l.SSLMode, "verify-") }
 
+const application = "pgctl-standby"
+
 // config returns the settings for a connection to one address.
 func (l Login) config(a model.Address, database string) (*pgx.ConnConfig, error) {
 	mode := l.SSLMode
@@ -84,7 +85,6 @@ func (l Login) config(a model.Address, database string) (*pgx.ConnConfig, error)
 	cfg.Password = l.Password
 	cfg.Database = database
 	cfg.ConnectTimeout = connectTimeout
-	cfg.RuntimeParams = map[string]string{"application_name": "pgctl-standby"}
 	if l.ChannelBinding {
 		cfg.ChannelBinding = "require"
 		cfg.RequireAuth = "scram-sha-256"
@@ -113,28 +113,19 @@ func (l Login) verify(state tls.ConnectionState, host string) error {
 // Connect opens an SQL session that no defaults of the role or database can break. A failure to connect is a
 // *ConnectError.
 func (l Login) Connect(ctx context.Context, a model.Address, database string) (*pgx.Conn, error) {
-	return l.ConnectWith(a, database, func(cfg *pgx.ConnConfig) (*pgx.Conn, error) { return untrusted.Connect(ctx, cfg) })
+	return l.ConnectWith(ctx, a, database, session.Outside(application))
 }
 
-// ConnectWith is like Connect, but leaves the connection to a function that may change its settings. Its error becomes
-// a *ConnectError.
+// ConnectWith is like Connect with another profile, and fails in the same way.
 func (l Login) ConnectWith(
-	a model.Address, database string, connect func(*pgx.ConnConfig) (*pgx.Conn, error),
+	ctx context.Context, a model.Address, database string, profile session.Profile,
 ) (*pgx.Conn, error) {
 	cfg, err := l.config(a, database)
 	if err != nil {
 		return nil, err
 	}
-	maps.Copy(cfg.RuntimeParams, map[string]string{
-		"search_path":                   "pg_catalog",
-		"default_transaction_read_only": "off",
-		"statement_timeout":             "60s",
-		"standard_conforming_strings":   "on",
-		"client_encoding":               "UTF8",
-		"role":                          "none",
-	})
 
-	conn, err := connect(cfg)
+	conn, err := session.Open(ctx, cfg, profile)
 	if err != nil {
 		return nil, &ConnectError{Address: a, cause: err}
 	}
@@ -174,7 +165,6 @@ func (l Login) Open(ctx context.Context, a model.Address) (*Link, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg.RuntimeParams["replication"] = "true"
 
 	var refused, other atomic.Bool
 	cfg.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -187,7 +177,7 @@ func (l Login) Open(ctx context.Context, a model.Address) (*Link, error) {
 		return conn, err
 	}
 
-	conn, err := untrusted.Connect(ctx, cfg)
+	conn, err := session.Open(ctx, cfg, session.Physical(application))
 	if err != nil {
 		return nil, &ConnectError{Address: a, Refused: refused.Load() && !other.Load(), cause: err}
 	}

@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/internal/redact"
+	"github.com/pgctl/pgctl/postgres/session"
 
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
@@ -126,7 +127,7 @@ var updatePattern = regexp.MustCompile(`(?m)^ALTER EXTENSION .* UPDATE;$`)
 func (j *job) run(ctx context.Context, bin, name string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, filepath.Join(bin, name), args...)
 	// The defaults of roles and databases would apply to pg_upgrade's sessions.
-	cmd.Env = append(os.Environ(), "PGOPTIONS=-c role=none -c default_transaction_read_only=off -c statement_timeout=0")
+	cmd.Env = append(os.Environ(), "PGOPTIONS="+session.ToolOptions)
 	output, err := cmd.CombinedOutput()
 	return string(output), err
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 const (
@@ -86,9 +87,10 @@ func (r *report) describe(h holder) (fact, action, sql string) {
 			fmt.Sprintf("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid = %s AND xact_start = '%s';",
 				h.Name, h.Since.UTC().Format(time.RFC3339Nano))
 	case h.Kind == heldByPrepared:
-		return fmt.Sprintf("transaction %s of user %s was prepared %s ago, and %s", literal(h.Name), h.User, open, holds),
+		name := session.Literal(h.Name)
+		return fmt.Sprintf("transaction %s of user %s was prepared %s ago, and %s", name, h.User, open, holds),
 			"Have its coordinator finish it. Roll it back only if no other participant has committed.",
-			"ROLLBACK PREPARED " + literal(h.Name) + ";"
+			"ROLLBACK PREPARED " + name + ";"
 	case standby != "" || h.Kind == heldByStandby:
 		standby = cmp.Or(standby, h.Name)
 		return "standby " + standby + " " + holds,
@@ -101,16 +103,7 @@ func (r *report) describe(h holder) (fact, action, sql string) {
 	}
 	return "replication slot " + h.Name + " " + holds,
 		"Let its consumer catch up. Drop the slot only if that is gone for good.",
-		"SELECT pg_drop_replication_slot(" + literal(h.Name) + ");"
-}
-
-// literal quotes text for SQL, whatever standard_conforming_strings is.
-func literal(text string) string {
-	quoted := "'" + strings.ReplaceAll(text, "'", "''") + "'"
-	if strings.Contains(text, `\`) {
-		return "E" + strings.ReplaceAll(quoted, `\`, `\\`)
-	}
-	return quoted
+		"SELECT pg_drop_replication_slot(" + session.Literal(h.Name) + ");"
 }
 
 // checkVacuum reports a table only with a cause. Without one, autovacuum is merely due, as after any large DELETE.

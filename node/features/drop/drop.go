@@ -18,6 +18,7 @@ import (
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/session"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -72,7 +73,7 @@ func (d Deps) drop(ctx context.Context, instance model.Instance, kind, name stri
 		return err
 	}
 	_, err = pg.Alter(ctx, "postgres", func(conn *pgx.Conn) ([]string, error) {
-		_, err := conn.Exec(ctx, "drop "+kind+" "+pgx.Identifier{name}.Sanitize())
+		_, err := conn.Exec(ctx, "drop "+kind+" "+session.Quote(name))
 		return nil, err
 	})
 	err = explain(err)
