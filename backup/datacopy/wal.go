@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strconv"
 	"sync/atomic"
 	"time"
 
+	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
@@ -57,22 +57,15 @@ func openStream(ctx context.Context, source *Session, slot string) (*walStream, 
 }
 
 func (s *walStream) identify(ctx context.Context) error {
-	rows, err := query(ctx, s.conn, "IDENTIFY_SYSTEM")
-	if err != nil {
-		return err
-	}
-	timeline, err := strconv.ParseUint(rows[0][1], 10, 32)
-	s.timeline = model.Timeline(timeline)
-	if timeline <= 1 {
+	system, err := pglogrepl.IdentifySystem(ctx, s.conn)
+	s.timeline = model.Timeline(system.Timeline)
+	if err != nil || s.timeline <= 1 {
 		return err
 	}
 
-	rows, err = query(ctx, s.conn, fmt.Sprint("TIMELINE_HISTORY ", timeline))
-	if err != nil {
-		return err
-	}
-	s.history = []byte(rows[0][1])
-	return nil
+	history, err := pglogrepl.TimelineHistory(ctx, s.conn, system.Timeline)
+	s.history = history.Content
+	return err
 }
 
 var errTimelineChanged = errors.New("the source has changed its timeline during the copy")
@@ -120,15 +113,13 @@ func (s *walStream) receiveWhile(
 
 // receive ends only with an error.
 func (s *walStream) receive(ctx context.Context, from model.LSN) error {
-	const (
-		dataHeader    = 25
-		keepaliveSize = 18
-	)
-
 	s.received.Store(uint64(from))
-	err := s.send(&pgproto3.Query{
-		String: fmt.Sprintf(`START_REPLICATION SLOT "%s" PHYSICAL %s TIMELINE %d`, s.slot, from, s.timeline),
-	})
+	options := pglogrepl.StartReplicationOptions{Mode: pglogrepl.PhysicalReplication, Timeline: int32(s.timeline)}
+	err := pglogrepl.StartReplication(ctx, s.conn, session.Quote(s.slot), pglogrepl.LSN(from), options)
+	if _, _, ended := pglogrepl.IsErrEndTimeline(err); ended {
+		return errTimelineChanged
+	}
+
 	for err == nil {
 		var message pgproto3.BackendMessage
 		message, err = s.conn.ReceiveMessage(ctx)
@@ -138,19 +129,33 @@ func (s *walStream) receive(ctx context.Context, from model.LSN) error {
 		case *pgproto3.CopyDone, *pgproto3.CommandComplete:
 			err = errTimelineChanged
 		case *pgproto3.CopyData:
-			if len(m.Data) >= dataHeader && m.Data[0] == 'w' {
-				err = s.write(binary.BigEndian.Uint64(m.Data[1:]), m.Data[dataHeader:])
-			} else if len(m.Data) == keepaliveSize && m.Data[keepaliveSize-1] != 0 { // it asks for a reply
-				err = s.reply()
-			}
+			err = s.handle(m.Data)
 		}
 	}
 	return err
 }
 
-func (s *walStream) send(message pgproto3.FrontendMessage) error {
-	s.conn.Frontend().Send(message)
-	return s.conn.Frontend().Flush()
+// handle processes one message of the stream.
+func (s *walStream) handle(message []byte) error {
+	if len(message) == 0 {
+		return nil
+	}
+
+	switch message[0] {
+	case pglogrepl.XLogDataByteID:
+		data, err := pglogrepl.ParseXLogData(message[1:])
+		if err != nil {
+			return err
+		}
+		return s.write(uint64(data.WALStart), data.WALData)
+	case pglogrepl.PrimaryKeepaliveMessageByteID:
+		keepalive, err := pglogrepl.ParsePrimaryKeepaliveMessage(message[1:])
+		if err != nil || !keepalive.ReplyRequested {
+			return err
+		}
+		return s.reply()
+	}
+	return nil
 }
 
 // reply confirms all that was received. That advances the slot, and a source that shuts down waits for it.
@@ -161,12 +166,14 @@ func (s *walStream) reply() error {
 		}
 	}
 
+	// pglogrepl.SendStandbyStatusUpdate always reports a replay position, by which the copy would pass for a standby.
 	received := s.received.Load()
-	status := []byte{'r'}
+	status := []byte{pglogrepl.StandbyStatusUpdateByteID}
 	status = binary.BigEndian.AppendUint64(status, received) // written
 	status = binary.BigEndian.AppendUint64(status, received) // flushed
 	status = append(status, make([]byte, 8+8+1)...)          // no replay, clock or request
-	return s.send(&pgproto3.CopyData{Data: status})
+	s.conn.Frontend().Send(&pgproto3.CopyData{Data: status})
+	return s.conn.Frontend().Flush()
 }
 
 func (s *walStream) write(at uint64, data []byte) (err error) {
