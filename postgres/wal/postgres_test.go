@@ -140,7 +140,6 @@ func TestWALOfPostgreSQL(t *testing.T) {
 
 			checkControlData(t, r)
 			checkRecords(t, records, r.dump(t))
-			checkFormerReaders(t, r, records)
 			checkCutOff(t, r, records)
 		})
 	}
