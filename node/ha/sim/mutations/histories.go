@@ -23,6 +23,7 @@ const (
 	// faults changes the timing that a seed produces.
 	replayTimings   = 20
 	minimizeTimings = 4
+	renewTimings    = 2000 // for a rare race, known faults succeed far sooner than random ones
 )
 
 // history is a sequence of events that exposes a mutation.
@@ -82,11 +83,17 @@ func (r *runner) replay(bug mutation.ID) (string, error) {
 		}
 		o.Script = append(o.Script, injection)
 	}
-	_, w := findTiming(bug, o, replayTimings)
+
+	timings := replayTimings
+	if r.keep {
+		timings = renewTimings
+	}
+	o, w := findTiming(bug, o, timings)
 	if w == nil {
 		return "", errNotCaught
 	}
 	if r.keep {
+		h.lines[0] = fmt.Sprintf(walkHeader, optionsSeed, o.Seed)
 		r.histories[bug] = history{h.lines, w.Violation()}
 	}
 	return fmt.Sprintf("%d faults, %d steps: %.90s", len(w.Injected), w.Tally.Events, w.Violation()), nil
