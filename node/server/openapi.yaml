@@ -321,7 +321,7 @@ paths:
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
         - {name: mode, in: query, description: 'full shares no block with earlier backups, and keep never expires', schema: {type: string}}
-        - {name: second, in: query, description: true stores it in the second repository, schema: {type: string}}
+        - {name: repository, in: query, description: 'first, which is the default, or second', schema: {type: string}}
       responses:
         "200":
           description: OK
@@ -861,7 +861,7 @@ paths:
           description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Status'}}
+            application/json: {schema: {$ref: '#/components/schemas/ApiStatus'}}
         "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
@@ -1361,6 +1361,29 @@ paths:
         "404": {$ref: '#/components/responses/NotFound'}
         "409": {$ref: '#/components/responses/Conflict'}
         "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+  /hosts/{name}/profiles/{kind}:
+    get:
+      operationId: getProfile
+      summary: Get a pprof profile of a host's daemon
+      description: A daemon records one profile at a time. The request is recorded in the audit log.
+      security: [{certificate: [admin]}, {token: [admin]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: kind, in: path, required: true, description: what to record, schema: {type: string, enum: [cpu, heap, allocs, goroutine]}}
+        - {name: seconds, in: query, description: 'the duration of a cpu profile, at most 60', schema: {type: integer}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/octet-stream: {schema: {description: The input of go tool pprof}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
@@ -2605,6 +2628,33 @@ components:
         total: {type: integer}
         reserved: {type: integer}
         left: {type: integer, description: '`left` is what can still be reserved with the overcommit factor. It is negative on an overcommitted host, and absent if the check is turned off.'}
+    ApiStatus:
+      type: object
+      description: Status is the response to GET /v1/clusters/{name}/status.
+      required: [index, ageMs, name, health, summary, problems]
+      properties:
+        index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
+        ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
+        name: {type: string}
+        health: {type: string, enum: [healthy, degraded, creating, down, stopped]}
+        summary: {type: string, description: one sentence}
+        primary: {type: string}
+        epoch: {type: integer}
+        phase: {type: string, enum: [bootstrapping, steady, recruiting, promoting, following, unknown]}
+        problems: {type: array, items: {$ref: '#/components/schemas/Problem'}, description: worst first}
+        backups: {type: string, description: 'summary of the windows, backups and drills'}
+        volumes: {type: string, description: use of the fullest enforced volume of each kind}
+        noHeartbeats: {type: boolean, description: based on the replicated state only}
+        deleted: {type: boolean}
+        notes: {type: array, items: {type: string}, description: facts that deserve attention but do not affect `health`}
+        recoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`recoveryWindows` are the periods of the current series of backups to which the cluster can be restored, oldest first. The end of the last one is the latest restorable time.'}
+        secondRecoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`secondRecoveryWindows` are the same for its second repository.'}
+        slots: {type: array, items: {$ref: '#/components/schemas/SlotStatus'}, description: 'the logical ones, by name'}
+        pubSub: {type: array, items: {$ref: '#/components/schemas/PubSubReport'}, description: the declared publications and subscriptions}
+        collations: {type: array, items: {$ref: '#/components/schemas/CollationStatus'}, description: the instances with other collation versions}
+        maintenance: {$ref: '#/components/schemas/MaintenanceStatus', description: absent without a window and without planned work}
+        operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'that have not ended, oldest first'}
+        upgradeCanceled: {type: boolean, description: the data keeps a lower version than the manifest declares}
     ApplyResult:
       type: object
       description: ApplyResult is the response to POST /v1/apply.
@@ -2614,11 +2664,6 @@ components:
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         dryRun: {type: boolean}
         clusters: {type: array, items: {$ref: '#/components/schemas/ClusterPlan'}, description: in the order of the manifest}
-    Archive:
-      type: object
-      description: Archive configures WAL archiving. The zero value disables it.
-      properties:
-        directory: {type: string, description: absolute path on a file system shared by all hosts}
     ArchiveGap:
       type: object
       description: ArchiveGap is WAL that a repository lacks or cannot return, although later WAL was archived.
@@ -2700,7 +2745,7 @@ components:
         uid: {type: string, description: see Cluster.UID}
         version: {type: integer, description: PostgreSQL major version}
         repository: {$ref: '#/components/schemas/Repository'}
-        second: {type: boolean, description: 'that is, or was, the cluster''s second repository'}
+        repositoryName: {type: string, enum: [first, second], description: '`repositoryName` is the name that the cluster has, or had, for `repository`.'}
         backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}, description: oldest first}
         gaps: {type: array, items: {$ref: '#/components/schemas/ArchiveGap'}, description: oldest first}
         unused: {type: array, items: {$ref: '#/components/schemas/UnusedPeriod'}, description: oldest first}
@@ -2724,11 +2769,10 @@ components:
         series: {type: array, items: {$ref: '#/components/schemas/BackupSeries'}}
     BackupState:
       type: object
-      description: BackupState is what the store knows about the backups of a cluster. The repository has the authoritative list.
+      description: BackupState is what the store knows about a cluster's backups in one repository, which has the authoritative list.
       required: [revision]
       properties:
         revision: {type: integer, description: 'store index of the last change, for compare-and-set'}
-        second: {type: boolean, description: it concerns the second repository}
         backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}, description: oldest first}
         dumps: {type: array, items: {$ref: '#/components/schemas/Dump'}, description: 'logical backups, oldest first'}
         gaps: {type: array, items: {$ref: '#/components/schemas/ArchiveGap'}, description: oldest first}
@@ -2748,7 +2792,6 @@ components:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         revision: {type: integer, description: 'store index of the last change, for compare-and-set'}
-        second: {type: boolean, description: it concerns the second repository}
         backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}, description: oldest first}
         dumps: {type: array, items: {$ref: '#/components/schemas/Dump'}, description: 'logical backups, oldest first'}
         gaps: {type: array, items: {$ref: '#/components/schemas/ArchiveGap'}, description: oldest first}
@@ -2924,8 +2967,8 @@ components:
         mask: {type: string}
     Cluster:
       type: object
-      description: Cluster is a user's cluster definition together with the fields that the store assigns.
-      required: [name, spec, port, revision]
+      description: Cluster is what a user has declared, in `spec`, and what pgctl has assigned and recorded, in `status`.
+      required: [name, spec, revision]
       properties:
         name: {type: string, description: unique in the installation}
         namespace: {type: string}
@@ -2935,34 +2978,9 @@ components:
         spec: {$ref: '#/components/schemas/ClusterSpec'}
         source: {type: string, description: '`source` is git:NAME or kubernetes:CLUSTER/NAMESPACE/NAME, or empty if the cluster was applied by hand.', readOnly: true}
         id: {type: string, description: assigned by the store, readOnly: true}
-        port: {type: integer, description: PostgreSQL port on every host; allocated by the store}
         revision: {type: integer, description: 'store index of the last change, for compare-and-set'}
         deleted: {$ref: '#/components/schemas/Deletion', description: present while the cluster is stopped and waits to be purged}
-        osUser: {type: integer, description: allocated by the store when the cluster is created}
-        poolerPort: {type: integer, description: 'The ports of the enabled poolers, allocated by the store from the same range as `port`.'}
-        replicaPoolerPort: {type: integer}
-        virtualIPs: {type: array, items: {$ref: '#/components/schemas/VirtualIP'}, description: '`virtualIPs` are allocated by the Raft leader. `virtualIPError` explains why any that the spec asks for is missing.'}
-        virtualIPError: {type: string}
-        volumes: {$ref: '#/components/schemas/VolumeStatus', description: changes without a new `revision`}
-        rollback: {$ref: '#/components/schemas/Rollback', description: present from a rollback of Spec.Parameters to the next change}
-        tuned: {type: object, additionalProperties: {type: string}, description: '`tuned` holds the parameters that were derived from Spec.TuningProfile. They are in Spec.Parameters too.'}
-        reserved: {type: array, items: {type: string}, description: '`reserved` lists the hosts that keep room for instances that are not placed yet. It shrinks without a new `revision`.', readOnly: true}
-        origin: {$ref: '#/components/schemas/Origin', description: 'present if the data stems from a clone, a restore or a standby'}
-        cutover: {$ref: '#/components/schemas/Cutover', description: present after pgctl cutover}
-        backups: {$ref: '#/components/schemas/BackupState', description: changes without a new `revision`}
-        secondBackups: {$ref: '#/components/schemas/BackupState', description: the same for its second repository, readOnly: true}
-        created: {type: string, format: date-time, readOnly: true}
-        keyChanged: {type: string, format: date-time, description: when its backups got another encryptionSecret, readOnly: true}
-        unarchived: {type: array, items: {$ref: '#/components/schemas/UnarchivedWAL'}, description: '`unarchived` is the WAL that stopped and former primaries have left. It changes without a new `revision`.', readOnly: true}
-        logicalSlots: {type: array, items: {$ref: '#/components/schemas/LogicalSlot'}, description: '`logicalSlots` is sorted by name, and changes without a new `revision`.', readOnly: true}
-        subscriptionGaps: {type: object, additionalProperties: {type: string}, description: '`subscriptionGaps` has, for declared subscriptions, why the cluster may lack changes that they have confirmed. It changes without a new `revision`.', readOnly: true}
-        restore: {$ref: '#/components/schemas/PendingRestore', description: present while a restore in place is being prepared}
-        replaced: {type: array, items: {$ref: '#/components/schemas/Generation'}, description: 'the data that restores in place have set aside, oldest first'}
-        upgrade: {$ref: '#/components/schemas/Upgrade', description: changes without a new `revision` until it replaces the data}
-        migration: {$ref: '#/components/schemas/Migration', description: changes without a new `revision` until a cutover, readOnly: true}
-        demoted: {$ref: '#/components/schemas/RecoveryPoint', description: '`demoted` is set while the data is a subscriber after it has taken writes. Its time is that of the cutover.', readOnly: true}
-        firstOrdinal: {type: integer, description: '`firstOrdinal` is the lowest that an instance can have. Each cutover of an online upgrade alternates it: 0 or 50.', readOnly: true}
-        otherPort: {type: integer, description: '`otherPort` is that of the other side of the last online upgrade, on which an instance runs until it has restarted.', readOnly: true}
+        status: {$ref: '#/components/schemas/Status', readOnly: true}
     ClusterAdvice:
       type: object
       description: ClusterAdvice is the response to GET /v1/clusters/{name}/advice.
@@ -3017,7 +3035,7 @@ components:
     ClusterSpec:
       type: object
       description: ClusterSpec is the desired configuration of a cluster, as read from the spec of its manifest. Its JSON form is also stored beside each data directory, so the keys must remain stable.
-      required: [version, instances, durability, placement, archive]
+      required: [version, instances, durability, placement]
       properties:
         version: {type: integer, description: PostgreSQL major version}
         instances: {type: integer, description: 0 stops the cluster and keeps its data}
@@ -3035,7 +3053,6 @@ components:
         durability: {$ref: '#/components/schemas/Durability'}
         placement: {$ref: '#/components/schemas/Placement'}
         tags: {type: object, additionalProperties: {$ref: '#/components/schemas/Tags'}, description: keyed by instance name}
-        archive: {$ref: '#/components/schemas/Archive'}
         backup: {$ref: '#/components/schemas/Backup'}
         logicalBackup: {$ref: '#/components/schemas/LogicalBackup'}
         clone: {$ref: '#/components/schemas/Clone'}
@@ -3056,7 +3073,7 @@ components:
         virtualIPs: {type: object, additionalProperties: {type: [array, "null"], items: {type: string}}, description: '`virtualIPs` has a key for each service that gets one virtual IP per subnet. The value lists fixed addresses, which are used instead of a pool''s in their subnets.'}
     ClusterStatus:
       type: object
-      description: ClusterStatus is the health of a cluster, as computed by `health`.
+      description: ClusterStatus is the health of a cluster.
       required: [name, health, summary, problems]
       properties:
         name: {type: string}
@@ -3242,6 +3259,18 @@ components:
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         status: {type: string, description: '"ok"'}
         host: {type: string}
+    Data:
+      type: object
+      description: Data is the part of a Status that describes one set of data directories. A restore in place, a major upgrade and their reversals give the cluster another set.
+      properties:
+        origin: {$ref: '#/components/schemas/Origin', description: 'present if the data stems from a clone, a restore or a standby'}
+        cutover: {$ref: '#/components/schemas/Cutover', description: present after pgctl cutover}
+        demoted: {$ref: '#/components/schemas/RecoveryPoint', description: '`demoted` is set while the data is a subscriber after it has taken writes. Its time is that of the cutover.'}
+        firstOrdinal: {type: integer, description: '`firstOrdinal` is the lowest that an instance can have. Each cutover of an online upgrade alternates it: 0 or 50.'}
+        backups: {type: object, additionalProperties: {$ref: '#/components/schemas/BackupState'}}
+        unarchived: {type: array, items: {$ref: '#/components/schemas/UnarchivedWAL'}, description: '`unarchived` is the WAL that stopped and former primaries have left.'}
+        logicalSlots: {type: array, items: {$ref: '#/components/schemas/LogicalSlot'}, description: '`logicalSlots` is sorted by name.'}
+        subscriptionGaps: {type: object, additionalProperties: {type: string}, description: '`subscriptionGaps` has, for declared subscriptions, why the cluster may lack changes that they have confirmed.'}
     DataChange:
       type: object
       description: DataChange is the effect of a destructive commit on one object. Names are those from before the transaction.
@@ -3377,6 +3406,7 @@ components:
         epoch: {type: integer}
         kind: {type: string, description: 'stable identifier for filters, such as "primary.failed"'}
         message: {type: string}
+        code: {type: string, description: of the problem that has begun or ended}
     Events:
       type: object
       description: Events is the response to GET /v1/events. With ?follow=true the response is one Event per line instead.
@@ -3412,7 +3442,7 @@ components:
       required: [until, leadership, instances]
       properties:
         until: {type: string, format: date-time, description: when it was replaced}
-        origin: {$ref: '#/components/schemas/Origin'}
+        data: {$ref: '#/components/schemas/Data', description: without Backups and Unarchived once it is replaced}
         leadership: {$ref: '#/components/schemas/Leadership'}
         instances: {type: array, items: {$ref: '#/components/schemas/Instance'}}
         version: {type: integer, description: These are set once an upgrade or its rollback has changed the cluster's version; see Cluster.VersionOf.}
@@ -3826,34 +3856,35 @@ components:
         restarted: {type: integer, description: last Instance.Restart carried out}
         appliedRevision: {type: integer, description: spec revision in effect}
         guardArmed: {type: boolean, description: the guard stops it when its lease expires}
-        guardError: {type: string, description: why no guard enforces the primary's lease}
         failsafePrimary: {type: string, description: primary whose failsafe check includes it}
-        archived: {type: string, examples: [16/B374D848], description: end of the primary's archived WAL}
         replayPaused: {type: boolean, description: '`replayPaused` is true after pg_wal_replay_pause.'}
         lagging: {type: boolean, description: '`lagging` is true if replay is paused or exceeds max_replica_lag. The replica endpoints omit such a standby.'}
-        copied: {type: integer, description: '`copied` and `toCopy` are the bytes of a running base backup or restore. `toCopy` is an estimate.'}
-        toCopy: {type: integer}
         restartHeld: {type: boolean, description: '`restartHeld` is true if no change of the spec has caused `pendingRestart`, so that it waits for an operator.'}
         limitsRaised: {type: boolean, description: '`limitsRaised` is true while a standby keeps limits such as max_connections at its primary''s higher values.'}
+        lastError: {type: string, description: '`lastError` is why the last attempt to create or start PostgreSQL failed.'}
+        collations: {$ref: '#/components/schemas/CollationReport', description: '`collations` compares the host''s C library and ICU with those that the indexes were built with.'}
+        logicalSlots: {type: array, items: {$ref: '#/components/schemas/SlotReport'}, description: '`logicalSlots` is the state of the cluster''s logical slots on this instance.'}
+        ageMs: {type: integer, description: age of the heartbeat}
+        assignment: {type: integer, description: '`assignment` is the revision of the instance on which its agent acts.'}
         specError: {type: string, description: '`specError` is why revision `specErrorRevision` of the spec, or some of its parameters, cannot take effect.'}
         specErrorRevision: {type: integer}
         appliedPasswords: {type: integer, description: '`appliedPasswords` is the store index up to which a primary has set the passwords of the managed roles.'}
         appliedReplicationPassword: {type: integer, description: '`appliedReplicationPassword` is the same for a rotated replication password.'}
-        assignment: {type: integer, description: '`assignment` is the revision of the instance on which its agent acts.'}
         loginError: {type: string, description: '`loginError` is a setting that makes the logins of clients fail, but not those of pgctl.'}
-        lastError: {type: string, description: '`lastError` is why the last attempt to create or start PostgreSQL failed.'}
-        archiveError: {type: string, description: '`archiveError` is the reason why WAL archiving on the primary fails or lags.'}
-        repository: {$ref: '#/components/schemas/ArchiveStatus', description: '`repository` is what the primary''s host has verified in the backup repository.'}
-        secondRepository: {$ref: '#/components/schemas/ArchiveStatus', description: '`secondRepository` is the same for the second one.'}
+        invalidDatabases: {type: string, description: '`invalidDatabases` names the declared databases that an unfinished DROP DATABASE has left invalid.'}
+        guardError: {type: string, description: '`guardError` is why no guard enforces the primary''s lease.'}
         poolerError: {type: string, description: '`poolerError` is the reason why a pooler on the instance''s host does not work, or why the primary cannot serve one.'}
         pubSub: {type: array, items: {$ref: '#/components/schemas/PubSubReport'}, description: '`pubSub` is the state of the declared publications and subscriptions on a primary.'}
         volumes: {type: array, items: {$ref: '#/components/schemas/VolumeUsage'}, description: '`volumes` has the use of the instance''s volumes, to about one percent. It is empty until that is measured.'}
-        collations: {$ref: '#/components/schemas/CollationReport', description: '`collations` compares the host''s C library and ICU with those that the indexes were built with.'}
         vacuumBlocker: {type: string, description: '`vacuumBlocker` is the replication slot on the primary that keeps VACUUM from removing dead rows.'}
-        logicalSlots: {type: array, items: {$ref: '#/components/schemas/SlotReport'}, description: '`logicalSlots` is the state of the cluster''s logical slots on this instance.'}
-        formerLSN: {type: string, examples: [16/B374D848], description: '`formerLSN` is the last LSN of a primary that has stopped.'}
+        formerLSN: {type: string, examples: [16/B374D848], description: '`formerLSN` is where a primary''s WAL was last seen to end, from when it stops until its position is known again.'}
         divergedWAL: {$ref: '#/components/schemas/DivergedWAL', description: '`divergedWAL` is the latest WAL with commits that the instance gave up and that is still on its host, or absent.'}
-        ageMs: {type: integer, description: age of the heartbeat}
+        copied: {type: integer, description: '`copied` and `toCopy` are the bytes of a running base backup or restore. `toCopy` is an estimate.'}
+        toCopy: {type: integer}
+        archived: {type: string, examples: [16/B374D848], description: '`archived` is the LSN below which the primary has archived all WAL.'}
+        archiveError: {type: string, description: '`archiveError` is the reason why WAL archiving on the primary fails or lags.'}
+        repository: {$ref: '#/components/schemas/ArchiveStatus', description: '`repository` is what the primary''s host has verified in the backup repository.'}
+        secondRepository: {$ref: '#/components/schemas/ArchiveStatus', description: '`secondRepository` is the same for the second one.'}
     Load:
       type: object
       description: Load is the response to GET /v1/clusters/{name}/load. Its unit is the mean number of active sessions.
@@ -4114,7 +4145,7 @@ components:
         kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete, scrub, restore-object, copy]}
         target: {type: string, description: 'what it acts on, such as a backup, an instance or a role'}
         mode: {type: string, enum: [full, keep, slow, logical], description: '`mode` is a variant of the kind, or empty.'}
-        second: {type: boolean, description: '`second` means that a backup, drill or deletion of a backup concerns the cluster''s second repository.'}
+        repository: {type: string, enum: [first, second], description: '`repository` is the one that a backup, drill, dump or deletion of a backup concerns.'}
         object: {$ref: '#/components/schemas/ObjectRestore', description: '`object` is what a restore-object brings back.'}
         phase: {type: string, enum: [pending, running, succeeded, failed, canceled]}
         instance: {type: string, description: 'whose host does the work, and may report on it'}
@@ -4158,6 +4189,7 @@ components:
         host: {type: string, description: on which a thin clone is made}
         fallback: {$ref: '#/components/schemas/Repository', description: '`fallback` is the other repository of the source, which is tried if `repository` fails or lacks WAL.'}
         passwords: {type: string, description: the cluster whose passwords a standby cluster shares}
+        sourcePort: {type: integer, description: of the source of a standby cluster; 0 if unknown}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: '`archived` is how far the source''s archive was known to reach. A repository that ends earlier fails the restore.'}
         sourceUser: {type: integer, description: These tell whose files the restore may read in a repository that is a directory. that of a source in this installation}
         external: {type: boolean, description: the source is unknown; only callers without a team can ask for it}
@@ -4192,7 +4224,7 @@ components:
       type: object
       description: PendingRestore is a request to replace the data of an existing cluster. It ends when all instances have stopped and have been given other incarnations. The cluster is then initialized like a clone, or resumes if this is an undo.
       properties:
-        origin: {$ref: '#/components/schemas/Origin', description: '`origin` is where the new data comes from. If it is absent, the last of Cluster.Replaced is reinstated.'}
+        origin: {$ref: '#/components/schemas/Origin', description: '`origin` is where the new data comes from. If it is absent, the last of Status.Replaced is reinstated.'}
         oldPrimaryIsDead: {type: boolean, description: do not wait for unreachable hosts}
         stopping: {type: boolean, description: false until the restore is known to be possible}
     Placement:
@@ -4340,8 +4372,9 @@ components:
     Problem:
       type: object
       description: Problem is one reason why a cluster is not healthy.
-      required: [level, message]
+      required: [code, level, message]
       properties:
+        code: {type: string}
         level: {type: string, enum: [healthy, degraded, creating, down, stopped], description: resulting health of the cluster}
         message: {type: string}
         reason: {type: string}
@@ -4497,7 +4530,6 @@ components:
       required: [revision, repository]
       properties:
         revision: {type: integer, description: 'store index of the last change, for compare-and-set'}
-        second: {type: boolean, description: it concerns the second repository}
         backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}, description: oldest first}
         dumps: {type: array, items: {$ref: '#/components/schemas/Dump'}, description: 'logical backups, oldest first'}
         gaps: {type: array, items: {$ref: '#/components/schemas/ArchiveGap'}, description: oldest first}
@@ -4714,7 +4746,7 @@ components:
         uid: {type: string, description: see Cluster.UID}
         version: {type: integer, description: PostgreSQL major version}
         repository: {$ref: '#/components/schemas/Repository'}
-        second: {type: boolean, description: 'that is, or was, the cluster''s second repository'}
+        repositoryName: {type: string, enum: [first, second], description: '`repositoryName` is the name that the cluster has, or had, for `repository`.'}
         backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}, description: oldest first}
         gaps: {type: array, items: {$ref: '#/components/schemas/ArchiveGap'}, description: oldest first}
         unused: {type: array, items: {$ref: '#/components/schemas/UnusedPeriod'}, description: oldest first}
@@ -4879,31 +4911,27 @@ components:
         statements: {type: array, items: {$ref: '#/components/schemas/Statement'}, description: '`statements` took the most time in the last minute. They need pg_stat_statements in database postgres.'}
     Status:
       type: object
-      description: Status is the response to GET /v1/clusters/{name}/status.
-      required: [index, ageMs, name, health, summary, problems]
+      description: Status is what pgctl has assigned to a cluster and recorded about it. An apply keeps it, and no request can set it.
+      required: [port]
       properties:
-        index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
-        ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
-        name: {type: string}
-        health: {type: string, enum: [healthy, degraded, creating, down, stopped]}
-        summary: {type: string, description: one sentence}
-        primary: {type: string}
-        epoch: {type: integer}
-        phase: {type: string, enum: [bootstrapping, steady, recruiting, promoting, following, unknown]}
-        problems: {type: array, items: {$ref: '#/components/schemas/Problem'}, description: worst first}
-        backups: {type: string, description: 'summary of the windows, backups and drills'}
-        volumes: {type: string, description: use of the fullest enforced volume of each kind}
-        noHeartbeats: {type: boolean, description: based on the replicated state only}
-        deleted: {type: boolean}
-        notes: {type: array, items: {type: string}, description: facts that deserve attention but do not affect `health`}
-        recoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`recoveryWindows` are the periods of the current series of backups to which the cluster can be restored, oldest first. The end of the last one is the latest restorable time.'}
-        secondRecoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`secondRecoveryWindows` are the same for its second repository.'}
-        slots: {type: array, items: {$ref: '#/components/schemas/SlotStatus'}, description: 'the logical ones, by name'}
-        pubSub: {type: array, items: {$ref: '#/components/schemas/PubSubReport'}, description: the declared publications and subscriptions}
-        collations: {type: array, items: {$ref: '#/components/schemas/CollationStatus'}, description: the instances with other collation versions}
-        maintenance: {$ref: '#/components/schemas/MaintenanceStatus', description: absent without a window and without planned work}
-        operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'that have not ended, oldest first'}
-        upgradeCanceled: {type: boolean, description: the data keeps a lower version than the manifest declares}
+        created: {type: string, format: date-time}
+        keyChanged: {type: string, format: date-time, description: when its backups got another encryptionSecret}
+        osUser: {type: integer, description: allocated by the store when the cluster is created}
+        port: {type: integer, description: PostgreSQL port on every host; allocated by the store}
+        poolerPort: {type: integer, description: 'The ports of the enabled poolers, allocated by the store from the same range as `port`.'}
+        replicaPoolerPort: {type: integer}
+        otherPort: {type: integer, description: '`otherPort` is that of the other side of the last online upgrade, on which an instance runs until it has restarted.'}
+        virtualIPs: {type: array, items: {$ref: '#/components/schemas/VirtualIP'}, description: '`virtualIPs` are allocated by the Raft leader. `virtualIPError` explains why any that the spec asks for is missing.'}
+        virtualIPError: {type: string}
+        reserved: {type: array, items: {type: string}, description: '`reserved` lists the hosts that keep room for instances that are not placed yet. It shrinks without a new Revision.'}
+        volumes: {$ref: '#/components/schemas/VolumeStatus', description: changes without a new Revision}
+        tuned: {type: object, additionalProperties: {type: string}, description: '`tuned` holds the parameters that were derived from Spec.TuningProfile. They are in Spec.Parameters too.'}
+        rollback: {$ref: '#/components/schemas/Rollback', description: present from a rollback of Spec.Parameters to the next change}
+        restore: {$ref: '#/components/schemas/PendingRestore', description: present while a restore in place is being prepared}
+        upgrade: {$ref: '#/components/schemas/Upgrade', description: changes without a new Revision until it replaces the data}
+        migration: {$ref: '#/components/schemas/Migration', description: changes without a new Revision until a cutover}
+        data: {$ref: '#/components/schemas/Data'}
+        replaced: {type: array, items: {$ref: '#/components/schemas/Generation'}, description: 'the data that restores and upgrades have set aside, oldest first'}
     Statuses:
       type: object
       description: Statuses is the response to GET /v1/status.
@@ -5060,7 +5088,7 @@ components:
         from: {type: integer}
         to: {type: integer}
         parameters: {type: object, additionalProperties: {type: string}, description: for version `to`}
-        tuned: {type: object, additionalProperties: {type: string}, description: see Cluster.Tuned}
+        tuned: {type: object, additionalProperties: {type: string}, description: see Status.Tuned}
         phase: {type: string, enum: [checking, rehearsing, held, waiting, preparing, stopping, converting, analyzing, finishing, completed, rolling back, failed, canceled, replicating]}
         revision: {type: integer, description: 'store index of the last change, for compare-and-set'}
         instance: {type: string, description: '`instance` does the work of the phase, which was assigned to it in `epoch`. `step`, the store index at which one of the three last changed, identifies that work.'}
