@@ -38,7 +38,7 @@ func TestProfilesParseAndAreAudited(t *testing.T) {
 		}
 
 		entries := slices.Collect(b.Store.State().AuditEntriesAfter(before))
-		if len(entries) != 1 || entries[0].Request != "GET "+prefix+path {
+		if len(entries) != 1 || entries[0].Request != "GET /hosts/db1/profiles/"+path {
 			t.Errorf("%s: the audit log has %+v", path, entries)
 		}
 	}
