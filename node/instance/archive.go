@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
@@ -28,9 +27,8 @@ const (
 // archiver monitors WAL archiving and keeps the archive complete across a promotion.
 type archiver struct {
 	env
-	liveStatus func(cluster string) []api.LiveStatus
-	reported   model.Severity // severity of the ongoing failure, if any; used only by Reconcile
-	wokenAt    time.Duration  // likewise
+	reported model.Severity // severity of the ongoing failure, if any; used only by Reconcile
+	wokenAt  time.Duration  // likewise
 
 	mu    sync.Mutex
 	state archiveState
@@ -39,10 +37,7 @@ type archiver struct {
 // archiveState is reset by a promotion.
 type archiveState struct {
 	// On a primary:
-	health          archiveHealth
-	gap             string            // WAL that the archive may lack, until it is reported
-	previousPrimary model.Incarnation // set until its archive position has been compared with oldestWAL
-	oldestWAL       model.LSN         // start of local WAL at the promotion
+	health archiveHealth
 
 	// On a standby:
 	primaryArchived model.LSN // archive position in the primary's last heartbeat; 0 if unknown
@@ -95,7 +90,7 @@ func (a *archiver) trackReplay(replayed model.LSN, streaming bool) bool {
 }
 
 // prepareForPromotion queues the WAL that the previous primary may not have archived. A failure does not prevent the
-// promotion and is reported later as a gap.
+// promotion; the survey of the repository finds any gap.
 func (a *archiver) prepareForPromotion(task node.Task) {
 	if !task.Cluster.Spec.ArchivesWAL() {
 		return
@@ -109,42 +104,25 @@ func (a *archiver) prepareForPromotion(task node.Task) {
 	archived := a.state.primaryArchived
 	a.mu.Unlock()
 
-	next := archiveState{previousPrimary: task.View.Leadership.Rule.Primary}
-	next.oldestWAL, _ = a.pg.WALRange()
 	history, err := a.pg.History(end.Timeline)
 	if err == nil {
 		history = append(history, model.TimelineSwitch{Timeline: end.Timeline, End: end.LSN})
 		err = archive.Requeue(a.pg.Files(), a.pg.PGData(), history, archived)
 	}
 	if err != nil {
-		next.gap = fmt.Sprintf("WAL starting at %s: %v", archived, err)
+		a.log.Warn("failed to queue the WAL of the previous primary for archiving", "from", archived, "error", err)
 	}
 
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.state = next
+	a.state = archiveState{}
 }
 
-// Reconcile records events when the archive may have a gap, when archiving fails and when it recovers, and has a
-// failing archiver retry.
-func (a *archiver) Reconcile(_ context.Context, task node.Task) error {
+// Reconcile records events when archiving fails and when it recovers, and has a failing archiver retry.
+func (a *archiver) Reconcile(context.Context, node.Task) error {
 	a.mu.Lock()
 	s := a.state
-	a.state.gap = ""
-	a.state.previousPrimary = ""
 	a.mu.Unlock()
-
-	if s.previousPrimary != "" {
-		for _, live := range a.liveStatus(a.self.Cluster) {
-			if live.Incarnation == s.previousPrimary && live.Archived > 0 && live.Archived < s.oldestWAL {
-				s.gap = fmt.Sprintf("WAL from %s to %s: %s had not archived it and %s does not have it",
-					live.Archived, s.oldestWAL, live.Instance, a.self.Name)
-			}
-		}
-	}
-	if s.gap != "" && !task.Cluster.Spec.Backup.Enabled() { // a repository is surveyed, which needs no guess
-		a.eventf(model.SeverityError, "archive.gap", "the archive may be missing %s; take a new base backup", s.gap)
-	}
 
 	if now := a.now(); s.health.retryDue(now, a.wokenAt) {
 		a.wokenAt = now

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
 )
@@ -44,36 +43,6 @@ func TestArchiveHealth(t *testing.T) {
 			if !strings.Contains(a.failure, part) {
 				t.Errorf("after %s: %q does not contain %q", c.at, a.failure, part)
 			}
-		}
-	}
-}
-
-// A new primary reports WAL that it does not have and that its predecessor had not archived.
-func TestArchiveGapIsReported(t *testing.T) {
-	b := newFixture(t)
-	former := api.LiveStatus{Instance: "shop-1", Incarnation: "bbbbbbbb"}
-	reported := 0
-	b.deps.LiveStatus = func(string) []api.LiveStatus { return []api.LiveStatus{former} }
-	b.deps.RecordEvent = func(e model.Event) {
-		if e.Kind == "archive.gap" {
-			reported++
-		}
-	}
-	b.task.Cluster.Spec.Backup.Repository.URL = "/mnt/archive"
-	s := b.start(true)
-	oldest, _ := s.pg.WALRange()
-	b.task.View.Postgres.Timeline = 1
-	b.task.View.Postgres.Replayed = oldest + 1
-	b.task.View.Leadership.Rule.Primary = former.Incarnation
-	for until, gaps := range map[model.LSN]int{0: 0, oldest: 0, oldest - 1: 1} {
-		former.Archived = until
-		reported = 0
-		s.archiver.prepareForPromotion(b.task)
-		for range 2 {
-			b.must(s.archiver.Reconcile(b.ctx, b.task))
-		}
-		if reported != gaps {
-			t.Errorf("archived up to %s, local WAL from %s: got %d events", until, oldest, reported)
 		}
 	}
 }

@@ -143,7 +143,7 @@ func (c *components) connect(deps Deps) {
 	c.dataDir = &dataDir{env: c.env, defaultRoot: deps.Disks.defaultRoot}
 	c.startup = &startupTracker{env: c.env}
 	c.guard = &leaseGuard{env: c.env, host: deps.Guard}
-	c.archiver = &archiver{env: c.env, liveStatus: deps.LiveStatus}
+	c.archiver = &archiver{env: c.env}
 	c.slots = &slotManager{env: c.env, liveStatus: deps.LiveStatus, archiver: c.archiver}
 	c.senders = &senderMonitor{env: c.env}
 	c.logical = &logicalSlots{
