@@ -7,8 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/pgctl/pgctl/api"
 )
 
 // The primary's host fails during an archive outage. The archive must have no gap afterwards: recovery from an
@@ -32,7 +30,7 @@ func TestArchiveRecoveryAcrossFailover(t *testing.T) {
 		switchSegment(t, "shelf", primary)
 	}
 	eventually(t, "status reports the archiving failure", func() (bool, string) {
-		text := fmt.Sprintf("%+v", getJSON[api.Status](t, "status", "shelf"))
+		text := fmt.Sprintf("%+v", readStatus(t, "shelf"))
 		want := []string{"is not being archived", "files", "pending", "no such file or directory"}
 		return containsAll(text, want), text
 	})
@@ -74,7 +72,7 @@ func archiveDir(t *testing.T) string {
 // socketOf returns the Unix socket directory and port of an instance.
 func socketOf(t *testing.T, cluster, instance string) (sockets, port string) {
 	t.Helper()
-	detail := getJSON[api.ClusterDetail](t, "show", cluster)
+	detail := readDetail(t, cluster)
 	return filepath.Join(testbed.dir, hostOf(t, cluster, instance), "run"), fmt.Sprint(detail.Cluster.Status.Port)
 }
 

@@ -106,7 +106,7 @@ func TestBackupAndRestoreUnderFaults(t *testing.T) {
 }
 
 func (s *backupStory) backups() api.Backups {
-	return getJSON[api.Backups](s.t, "backup", "list", s.name)
+	return readBackups(s.t, s.name)
 }
 
 // backUpUntil starts a backup and returns its host once a request of it is being held.

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-
-	"github.com/pgctl/pgctl/api"
 )
 
 // markAndDrop returns a time at which the table had n rows, and then drops it.
@@ -50,7 +48,7 @@ func TestRestoreAcrossRepositoriesAndPurge(t *testing.T) {
 	s.backup = "repository: " + second
 	apply(t, s.manifest(s.name, 1))
 	eventually(t, "the second repository has a backup", func() (bool, string) {
-		out := getJSON[api.Backups](t, "backup", "list", s.name)
+		out := readBackups(t, s.name)
 		return len(out.Earlier) == 1 && len(out.Backups) == 1 && out.Operations == nil, fmt.Sprintf("%+v", out)
 	})
 	if out := mustRun(t, "backup", "list", s.name); !containsAll(out, []string{first, second, "change of repository"}) {

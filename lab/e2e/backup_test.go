@@ -97,7 +97,7 @@ func (s *backupStory) manifest(name string, instances int, extra ...string) stri
 func (s *backupStory) waitIdle(name string, backups int) (out api.Backups) {
 	s.t.Helper()
 	eventually(s.t, fmt.Sprint(name, " has ", backups, " backups"), func() (bool, string) {
-		out = getJSON[api.Backups](s.t, "backup", "list", name)
+		out = readBackups(s.t, name)
 		return len(out.Backups) == backups && out.Operations == nil, fmt.Sprintf("%+v", out)
 	})
 	return out

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -32,9 +31,8 @@ func (s *backupStory) commitUpTo(n int) time.Time {
 func (s *backupStory) awaitStatus(what string, ok func(api.ClusterStatus) bool) (status api.ClusterStatus) {
 	s.t.Helper()
 	eventually(s.t, what, func() (bool, string) {
-		status = api.ClusterStatus{}
-		out, _ := runCLI("", "status", s.name, "-o", "json")
-		return json.NewDecoder(strings.NewReader(out)).Decode(&status) == nil && ok(status), out
+		status = readStatus(s.t, s.name).ClusterStatus
+		return ok(status), toJSON(status)
 	})
 	return status
 }

@@ -135,7 +135,7 @@ func TestTuningAndMove(t *testing.T) {
 	})
 	mustRun(t, "operations", "cancel", fmt.Sprint(running))
 	eventually(t, "the canceled copy is gone", func() (bool, string) {
-		instances := getJSON[api.ClusterDetail](t, "show", name).Instances
+		instances := readDetail(t, name).Instances
 		return len(instances) == 2 && countEvents(t, name, "data.removed") == 1, fmt.Sprint(instances)
 	})
 	move := getJSON[api.InstanceMove](t, "move", old, "--to", free[0], "--dry-run")

@@ -74,7 +74,7 @@ func TestCommandsReportTheirOwnWork(t *testing.T) {
 	mustRun(t, "resume", name)
 	_, _ = runCLI("", "backup", "create", name, "--wait", "--timeout", "2s")
 	eventually(t, "the cluster is degraded", func() (bool, string) {
-		status := getJSON[api.Status](t, "status", name)
+		status := readStatus(t, name)
 		return status.Health == api.LevelDegraded, status.Summary
 	})
 	mustRun(t, "restart", name, "--wait")

@@ -292,7 +292,7 @@ func editAccessInConsole(c console) {
 func operateInConsole(t *testing.T, c console, name string) {
 	backups := func(n int) {
 		eventually(t, fmt.Sprint(n, " backups"), func() (bool, string) {
-			state := getJSON[api.Backups](t, "backup", "list", name)
+			state := readBackups(t, name)
 			return len(state.Backups) >= n && state.Operations == nil, fmt.Sprintf("%+v", state)
 		})
 	}
@@ -345,7 +345,7 @@ func moveInConsole(t *testing.T, c console, name, standby string) {
 	c.Await(`find("dialog li", %q)`, "Remove "+standby+" from "+from)
 	c.confirm("Move", "")
 	eventually(t, standby+" has left "+from, func() (bool, string) {
-		instances := getJSON[api.ClusterDetail](t, "show", name).Instances
+		instances := readDetail(t, name).Instances
 		return !slices.ContainsFunc(instances, func(i api.InstanceDetail) bool { return i.Host == from }), ""
 	})
 	waitHealthy(t, name, 1)
@@ -361,7 +361,7 @@ func cancelMoveInConsole(t *testing.T, c console, name, primary string) {
 	c.confirm("Move", "")
 	c.act("Cancel the move", "Cancel the move", "")
 	eventually(t, "the copy of "+primary+" is removed", func() (bool, string) {
-		instances := getJSON[api.ClusterDetail](t, "show", name).Instances
+		instances := readDetail(t, name).Instances
 		return len(instances) == 2, fmt.Sprint(len(instances), " instances")
 	})
 	waitHealthy(t, name, 1)
@@ -424,7 +424,7 @@ func restoreInConsole(t *testing.T, c console, name, clone, target string) {
 	c.press("dialog", "Continue")
 	c.confirm("Replace the data", name)
 	eventually(t, "the data is replaced", func() (bool, string) {
-		cluster := getJSON[api.ClusterDetail](t, "show", name).Cluster
+		cluster := readDetail(t, name).Cluster
 		return len(cluster.Status.Replaced) == 1, fmt.Sprintf("%+v", cluster.Status.Restore)
 	})
 }

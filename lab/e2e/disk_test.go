@@ -98,14 +98,14 @@ func TestPrimaryDiskFull(t *testing.T) {
 		t.Fatal("cannot shrink the filler file:", err)
 	}
 	eventually(t, "status reports the full disk", func() (bool, string) {
-		status := fmt.Sprint(getJSON[api.Status](t, "status", "cramped"))
+		status := fmt.Sprint(readStatus(t, "cramped"))
 		want := []string{"the disk of primary cramped-0 is full", "free disk space on host dev-3"}
 		return containsAll(status, want), status
 	})
 	killPostmaster(t, "cramped", "cramped-0")
 	reads := strings.ReplaceAll(dsn(t, "cramped"), "attrs=primary", "attrs=any")
 	eventually(t, "the instance serves all acknowledged rows as a standby", func() (bool, string) {
-		live := getJSON[api.ClusterDetail](t, "show", "cramped").Instances[0].Live
+		live := readDetail(t, "cramped").Instances[0].Live
 		if live == nil || live.Role != api.RoleStandby {
 			return false, fmt.Sprintf("%+v", live)
 		}

@@ -105,7 +105,7 @@ func TestStaleStandbyIsNotPromoted(t *testing.T) {
 	killHost(t, primaryHost)
 	mustRun(t, "dev", "start", standbyHost)
 	eventually(t, "the cluster is down and status names the old primary", func() (bool, string) {
-		status := getJSON[api.Status](t, "status", "pair")
+		status := readStatus(t, "pair")
 		return status.Health == api.LevelDown && strings.Contains(fmt.Sprint(status.Problems), primary),
 			fmt.Sprintf("%+v", status)
 	})

@@ -23,7 +23,7 @@ func waitForCommit(t *testing.T, source, commit string, want model.GitState) {
 
 func storedCluster(t *testing.T, name string) model.Cluster {
 	t.Helper()
-	return getJSON[api.ClusterDetail](t, "show", name).Cluster
+	return readDetail(t, name).Cluster
 }
 
 func wantOutput(t *testing.T, out string, parts ...string) {

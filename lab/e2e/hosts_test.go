@@ -56,7 +56,7 @@ func TestUnassignedInstanceStops(t *testing.T) {
 		t.Fatalf("apply: %v\n%s", err, out)
 	}
 	eventually(t, standby.Name+" is removed", func() (bool, string) {
-		n := len(getJSON[api.ClusterDetail](t, "show", "gone").Instances)
+		n := len(readDetail(t, "gone").Instances)
 		return n == 1, fmt.Sprint(n, " instances")
 	})
 	dir := filepath.Join(testbed.dir, standby.Host, "data/instances", standby.Name, string(standby.Incarnation))

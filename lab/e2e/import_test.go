@@ -168,7 +168,7 @@ func mustImport(t testing.TB, name string, instances int, addresses ...string) s
 // addressesOf returns the addresses of a cluster's instances.
 func addressesOf(t testing.TB, cluster string) (addresses []string) {
 	t.Helper()
-	detail := getJSON[api.ClusterDetail](t, "show", cluster)
+	detail := readDetail(t, cluster)
 	for _, i := range detail.Instances {
 		addresses = append(addresses, fmt.Sprintf("%s:%d", addressOf(i.Host), detail.Cluster.Status.Port))
 	}
@@ -275,7 +275,7 @@ const sourceTraces = `select (select count(*) from pg_roles where rolname like '
 func waitFollowing(t testing.TB, cluster string) (instance, host string) {
 	t.Helper()
 	eventually(t, cluster+" follows its source", func() (bool, string) {
-		status := getJSON[api.Status](t, "status", cluster)
+		status := readStatus(t, cluster)
 		return status.Health == api.LevelHealthy && status.Phase == model.Following, status.Summary
 	})
 	return primaryOf(t, cluster)

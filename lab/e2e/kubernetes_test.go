@@ -338,7 +338,7 @@ func measureSlice(b *testing.B, s *sightings, fault string) time.Duration {
 	})
 	var instance, host string
 	eventually(b, "the new primary is open", func() (bool, string) {
-		for _, i := range getJSON[api.ClusterDetail](b, "show", cluster).Instances {
+		for _, i := range readDetail(b, cluster).Instances {
 			if i.Name != old && i.Live != nil && i.Live.Role == api.RolePrimary && i.Live.Open {
 				instance = i.Name
 				host = i.Host

@@ -164,7 +164,7 @@ func leaseManifest(name string, instances int, extra ...string) string {
 func waitGuardArmed(t *testing.T, cluster string) {
 	t.Helper()
 	eventually(t, "the primary's guard is armed", func() (bool, string) {
-		detail := getJSON[api.ClusterDetail](t, "show", cluster)
+		detail := readDetail(t, cluster)
 		for _, i := range detail.Instances {
 			if detail.Leadership != nil && i.Incarnation == detail.Leadership.Primary && i.Live != nil {
 				return i.Live.GuardArmed && i.Live.Open, i.Live.GuardError
@@ -225,7 +225,7 @@ func TestGuardRestart(t *testing.T) {
 	old, host := primaryOf(t, "calm")
 	signal(t, processesOf(t, host).Guard, syscall.SIGTERM)
 	eventually(t, "status reports the missing guard", func() (bool, string) {
-		status := getJSON[api.Status](t, "status", "calm")
+		status := readStatus(t, "calm")
 		return hasProblem(status.ClusterStatus, "primary-unguarded"), fmt.Sprintf("%+v", status)
 	})
 	mustRun(t, "dev", "start", host)

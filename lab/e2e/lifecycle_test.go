@@ -83,7 +83,7 @@ func waitStopped(t *testing.T, cluster string) {
 	t.Helper()
 	eventually(t, cluster+" is stopped", func() (bool, string) {
 		running := countFiles(t, testbed.dir+"/*/data/instances/"+cluster+"-*/????????/pgdata/postmaster.pid")
-		status := getJSON[api.Status](t, "status", cluster)
+		status := readStatus(t, cluster)
 		return running == 0 && status.Health == api.LevelStopped, fmt.Sprint(running, " run: ", status.Summary)
 	})
 	if countFiles(t, testbed.dir+"/*/data/instances/"+cluster+"-*/????????/pgdata/PG_VERSION") == 0 {

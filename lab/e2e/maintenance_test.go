@@ -125,7 +125,7 @@ func checkPause(t *testing.T) {
 	killPostmaster(t, "ops", primary)
 	waitForResult(t, target, "pg_postmaster_start_time() <> '"+started+"'", "true") // earlier reports are stale
 	eventually(t, primary+" serves again", func() (bool, string) {
-		for _, i := range getJSON[api.ClusterDetail](t, "show", "ops").Instances {
+		for _, i := range readDetail(t, "ops").Instances {
 			if i.Name == primary && i.Live != nil {
 				return i.Live.Open && i.Live.Role == api.RolePrimary, string(i.Live.State)
 			}
@@ -178,7 +178,7 @@ func TestModeChanges(t *testing.T) {
 	mode := func(want model.Mode, standbys int) {
 		t.Helper()
 		eventually(t, "the cluster is in "+string(want)+" mode", func() (bool, string) {
-			l := getJSON[api.ClusterDetail](t, "show", "modal").Leadership
+			l := readDetail(t, "modal").Leadership
 			return l.Mode == want && l.NextMode == "", string(l.Mode) + " " + string(l.NextMode)
 		})
 		waitHealthy(t, "modal", standbys)

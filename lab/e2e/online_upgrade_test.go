@@ -60,7 +60,7 @@ func (u *onlineUpgrade) begin() {
 
 func migrationOf(t testing.TB, cluster string) *model.Migration {
 	t.Helper()
-	return getJSON[api.ClusterDetail](t, "show", cluster).Cluster.Status.Migration
+	return readDetail(t, cluster).Cluster.Status.Migration
 }
 
 func awaitMigration(t testing.TB, cluster, what string, ok func(*model.Migration) bool) {
@@ -119,7 +119,7 @@ func (u *onlineUpgrade) discard() {
 	waitForResult(u.t, u.superuser(u.name), countLeftovers, "0")
 	// The primary samples its slots once a second. Until then, a switchover is refused for fear of losing them.
 	eventually(u.t, "the primary reports no slots", func() (bool, string) {
-		detail := getJSON[api.ClusterDetail](u.t, "show", u.name)
+		detail := readDetail(u.t, u.name)
 		for _, i := range detail.Instances {
 			if i.Name == detail.OpenPrimary() {
 				return len(i.Live.LogicalSlots) == 0, fmt.Sprint(i.Live.LogicalSlots)

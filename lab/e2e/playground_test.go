@@ -231,8 +231,8 @@ func indent(lines []string) string {
 func waitHealthy(t testing.TB, cluster string, standbys int) {
 	t.Helper()
 	eventually(t, cluster+" is healthy", func() (bool, string) {
-		detail := getJSON[api.ClusterDetail](t, "show", cluster)
-		status := getJSON[api.Status](t, "status", cluster)
+		detail := readDetail(t, cluster)
+		status := readStatus(t, cluster)
 		if detail.Leadership == nil {
 			return false, "no leadership record"
 		}
@@ -252,13 +252,13 @@ func killHost(t *testing.T, host string) {
 // primaryOf returns the names of the primary and its host, or empty strings if there is none.
 func primaryOf(t testing.TB, cluster string) (instance, host string) {
 	t.Helper()
-	return harness.Primary(getJSON[api.ClusterDetail](t, "show", cluster))
+	return harness.Primary(readDetail(t, cluster))
 }
 
 // hostOf returns the host of an instance.
 func hostOf(t testing.TB, cluster, instance string) string {
 	t.Helper()
-	for _, i := range getJSON[api.ClusterDetail](t, "show", cluster).Instances {
+	for _, i := range readDetail(t, cluster).Instances {
 		if i.Name == instance {
 			return i.Host
 		}

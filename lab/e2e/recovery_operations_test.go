@@ -431,7 +431,7 @@ func (r *recoveryRound) awaitBackups(n int) (id string) {
 	r.start()
 	var list api.Backups
 	eventually(r.t, fmt.Sprint(r.name, " has ", n, " backups"), func() (bool, string) {
-		list = getJSON[api.Backups](r.t, "backup", "list", r.name)
+		list = readBackups(r.t, r.name)
 		return len(list.Backups) >= n, toJSON(list)
 	})
 	return list.Backups[0].ID

@@ -346,7 +346,7 @@ func (r *recoveryRound) checkTidy() {
 		r.t.Error(err)
 	}
 	eventually(r.t, "nothing is stuck or left over", func() (bool, string) {
-		status := getJSON[api.Status](r.t, "status", r.name)
+		status := readStatus(r.t, r.name)
 		left := scratchProcesses()
 		for _, name := range []string{"scratch", "object", "rehearsal", "pgdata.new"} {
 			left = append(left, r.glob("/????????/"+name)...)

@@ -92,7 +92,7 @@ func stopPostgres(t *testing.T, dir string) {
 func promoteManually(t *testing.T, cluster, instance string) {
 	t.Helper()
 	eventually(t, cluster+" has unknown leadership", func() (bool, string) {
-		phase := getJSON[api.ClusterDetail](t, "show", cluster).Leadership.Phase // the daemon may lag briefly
+		phase := readDetail(t, cluster).Leadership.Phase // the daemon may lag briefly
 		return phase == model.Unknown, string(phase)
 	})
 	mustRun(t, "failover", cluster, "--to", instance, "--wait", "--timeout", waitTimeout.String())

@@ -131,7 +131,7 @@ func checkRollback(t *testing.T) {
 	execOnPrimary(t, "tuned", prepare...)
 	mustRun(t, "resume", "tuned")
 	eventually(t, "only the rollback is left", func() (bool, string) {
-		status := getJSON[api.Status](t, "status", "tuned")
+		status := readStatus(t, "tuned")
 		return len(status.Problems) == 1 && status.Summary == "the change of max_prepared_transactions was rolled back" &&
 			strings.Contains(status.Problems[0].Reason, "maximum number of prepared transactions"), status.Summary
 	})

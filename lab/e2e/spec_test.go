@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/model"
 )
@@ -221,10 +222,9 @@ func epochOf(t *testing.T, cluster string) model.Epoch {
 // events returns the events of a cluster, or all events if cluster is empty.
 func events(t *testing.T, cluster string) []model.Event {
 	t.Helper()
-	if cluster == "" {
-		return getJSON[[]model.Event](t, "events")
-	}
-	return getJSON[[]model.Event](t, "events", cluster)
+	return readAPI(t, func(ctx context.Context, c *client.Client) (api.Events, error) {
+		return c.Events(ctx, cluster, 0)
+	}).Events
 }
 
 // eventKinds returns the kinds of an instance's events in order.

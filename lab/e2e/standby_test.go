@@ -342,7 +342,7 @@ func TestStandbyOfRepository(t *testing.T) {
 		conn := connectAsAgent(t, name, leader)
 		err := conn.QueryRow(t.Context(), "select to_regclass('last') is not null").Scan(&arrived)
 		_ = conn.Close(t.Context())
-		status := getJSON[api.Status](t, "status", name)
+		status := readStatus(t, name)
 		return arrived && strings.Contains(status.Summary, "has the commits up to"), fmt.Sprint(err, status.Summary)
 	})
 	wantOutput(t, mustFail(t, "", "cutover", name), "remove spec.standby")

@@ -24,7 +24,7 @@ func TestTags(t *testing.T) {
 	waitStreaming := func() {
 		t.Helper()
 		eventually(t, "all standbys stream and only eligible ones are synchronous", func() (bool, string) {
-			detail := getJSON[api.ClusterDetail](t, "show", "tags")
+			detail := readDetail(t, "tags")
 			for _, i := range detail.Instances {
 				special := i.Name == "tags-2" || i.Name == "tags-3"
 				switch primary := i.Incarnation == detail.Leadership.Primary; {

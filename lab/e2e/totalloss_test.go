@@ -239,7 +239,7 @@ func checkLogicalBackups(t *testing.T, repository, teamKey string) {
 	s := &backupStory{t: t}
 	var first api.Backups
 	eventually(t, "the first logical backup is taken", func() (bool, string) {
-		first = getJSON[api.Backups](t, "backup", "list", "ledger")
+		first = readBackups(t, "ledger")
 		return len(first.Dumps) == 1 && first.Operations == nil, toJSON(first)
 	})
 	s.exec(dsn(t, "ledger"), "create table if not exists numbers (n int primary key); "+

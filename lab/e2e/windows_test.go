@@ -116,7 +116,7 @@ func TestRestartWaitsForWindow(t *testing.T) {
 // standby until it has restarted too, which must not wait for the window.
 func checkStandbyFollowsRaisedLimit(t *testing.T, raised string) {
 	eventually(t, "the previous restart has ended", func() (bool, string) {
-		m := getJSON[api.Status](t, "status", "dusk").Maintenance
+		m := readStatus(t, "dusk").Maintenance
 		return !m.Running, m.Summary
 	})
 	applyOutsideWindow(t, raised)
@@ -222,8 +222,8 @@ func TestArchivingChangesOutsideWindow(t *testing.T) {
 	}
 	mustRun(t, "rollout", "start", name)
 	eventually(t, "the first backup follows the restart", func() (bool, string) {
-		state := getJSON[api.Backups](t, "backup", "list", name)
-		m := getJSON[api.Status](t, "status", name).Maintenance
+		state := readBackups(t, name)
+		m := readStatus(t, name).Maintenance
 		return len(state.Backups) > 0 && state.Operations == nil && !m.Running, fmt.Sprintf("%+v; %s", state, m.Summary)
 	})
 
