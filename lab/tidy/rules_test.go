@@ -43,6 +43,7 @@ var rules = []rule{
 	{
 		name:     "system clock",
 		paths:    instanceControl,
+		except:   []string{"system/netif/neighbor.go"}, // the deadline of a socket
 		violates: func(n ast.Node) bool { return selectsTime(n, "Now", "Since", "Until") },
 		advice:   "use the injected clock, which cannot be set and includes suspended time",
 		good:     []string{"var _ = time.NewTimer(d)"},

@@ -29,9 +29,14 @@ type Files struct {
 // component: those of its own state, and of the top directories that it gives to a cluster's user.
 var Own Files
 
-// As returns the Files of a user. A nil credential stands for Own, as it does for a child process. Any other needs
-// root.
-func As(user *syscall.Credential) Files { return Files{user: user} }
+// As returns the Files of a user. A nil credential stands for Own, as it does for a child process, and so does that of
+// root. Only root can use any other.
+func As(user *syscall.Credential) Files {
+	if user == nil || user.Uid == 0 {
+		return Own
+	}
+	return Files{user: user}
+}
 
 // OwnerOf returns the Files of the owner of dir, who must be unable to replace dir itself. If dir cannot be examined,
 // every call fails with that error. Without root, it returns Own.

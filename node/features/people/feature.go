@@ -2,7 +2,6 @@ package people
 
 import (
 	"context"
-	"os"
 	"slices"
 
 	"github.com/pgctl/pgctl/model"
@@ -14,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/packaging/pam"
 	"github.com/pgctl/pgctl/pamoauth"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // New returns the feature that lets people log in to the API and to PostgreSQL with the tokens of their identity
@@ -52,7 +52,7 @@ func (l Logins) tokenRole() string {
 	if !pamoauth.ConfigFrom(lookup).Enabled() {
 		return ""
 	}
-	if _, err := os.Stat(pam.ServicePath); err != nil {
+	if _, err := userfs.Own.Stat(pam.ServicePath); err != nil {
 		return ""
 	}
 	return teams.PAMRole.Get(lookup)
