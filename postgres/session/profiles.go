@@ -91,7 +91,7 @@ func Member() Profile {
 // synchronous_commit.
 func Job() Profile {
 	p := managed()
-	p.setup = newerTimeoutsSQL
+	p.setup = []string{newerTimeoutsSQL}
 	p.inherits = true
 	p.unbounded = true
 	return p
@@ -124,7 +124,7 @@ func Pooler() Profile { return Profile{} }
 // minute, and the server decides on synchronous_commit.
 func Outside(application string) Profile {
 	p := safe().With(Settings{"application_name": application, "statement_timeout": "60s"})
-	p.setup = newerTimeoutsSQL
+	p.setup = []string{newerTimeoutsSQL}
 	return p
 }
 
@@ -143,7 +143,7 @@ func Migration(application string) Profile {
 	privileged := unlogged()
 	privileged["session_replication_role"] = "replica"
 	privileged["pg_stat_statements.track"] = "none"
-	p.setup += "; " + setIfPermittedSQL(privileged)
+	p.setup = append(p.setup, setIfPermittedSQL(privileged))
 	return p
 }
 

@@ -22,7 +22,9 @@ type Settings map[string]string
 // Profile says how to open a kind of session. Its methods return changed copies.
 type Profile struct {
 	settings Settings // for the startup message, which fails if the server or the role does not accept one
-	setup    string   // SQL for the settings that depend on the version or the role
+	// setup has statements for the settings that depend on the version or the role. They are sent one by one, since the
+	// WAL sender of PostgreSQL 12.3 rejects a query with several.
+	setup []string
 
 	inherits  bool // application_name and options of the connection string apply
 	unbounded bool // for a job, which runs as the cluster's OS user and within its memory
@@ -59,11 +61,13 @@ func Open(ctx context.Context, config *pgx.ConnConfig, p Profile) (*pgx.Conn, er
 	}
 
 	conn, err := p.connect(ctx, config)
-	if err != nil || p.setup == "" {
-		return conn, err
+	if err != nil {
+		return nil, err
 	}
-	if err := conn.PgConn().Exec(ctx, p.setup).Close(); err != nil {
-		return nil, errors.Join(err, conn.Close(ctx))
+	for _, sql := range p.setup {
+		if err := conn.PgConn().Exec(ctx, sql).Close(); err != nil {
+			return nil, errors.Join(err, conn.Close(ctx))
+		}
 	}
 	return conn, nil
 }
