@@ -9,7 +9,7 @@ import (
 // Claim states on behalf of which source a request changes, deletes or undeletes clusters. The zero value is a manual
 // request, which fails with model.CodeConflict for a cluster of any other source.
 type Claim struct {
-	Source   model.Source
+	Source   model.ManifestSource
 	TakeOver bool // a cluster of another source passes to Source
 	// KeepSource changes a cluster of any source and leaves it with that source, which sees the change as drift.
 	KeepSource bool

@@ -36,7 +36,7 @@ type ClusterSummary struct {
 	SizeBytes *int64 `json:"sizeBytes,omitempty"`
 	LagBytes  *int64 `json:"lagBytes,omitempty"`
 
-	Source model.Source `json:"source,omitempty"`
+	Source model.ManifestSource `json:"source,omitempty"`
 }
 
 // ClusterDetail is the response to GET and PUT /v1/clusters/{name}.

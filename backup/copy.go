@@ -20,8 +20,8 @@ const admissionTimeout = time.Minute
 
 const stepConnect = "connecting to the source"
 
-// Copy is like Restore, with a base backup of a running instance instead of one from a repository.
-type Copy struct {
+// LiveClone is like Restore, with a base backup of a running instance instead of one from a repository.
+type LiveClone struct {
 	Postgres
 	Layout
 	Handover
@@ -33,17 +33,17 @@ type Copy struct {
 // Thin makes a copy share the blocks of its source, which is on the same host.
 type Thin struct {
 	Files   string `json:"files"`   // see control.OpenServed
-	Primary string `json:"primary"` // like Copy.Conninfo; the copy gets all that this has committed
+	Primary string `json:"primary"` // like LiveClone.Conninfo; the copy gets all that this has committed
 }
 
-func (Copy) name() string { return "copy" }
+func (LiveClone) name() string { return "copy" }
 
-func (c Copy) run(ctx context.Context, report func(RestoreUpdate)) error {
+func (c LiveClone) run(ctx context.Context, report func(RestoreUpdate)) error {
 	return c.Into(ctx, ".", report)
 }
 
 // Into makes the copy in dir, as a part of another child job. After a failure, the caller must clean dir.
-func (c Copy) Into(ctx context.Context, dir string, report func(RestoreUpdate)) error {
+func (c LiveClone) Into(ctx context.Context, dir string, report func(RestoreUpdate)) error {
 	j, err := newRestorer(c.Postgres, c.Layout, restoreProgress(report))
 	if err != nil {
 		return err
@@ -67,7 +67,7 @@ func (c Copy) Into(ctx context.Context, dir string, report func(RestoreUpdate)) 
 	return err
 }
 
-func (c Copy) copyFiles(ctx context.Context, j *restorer) (RestoreUpdate, error) {
+func (c LiveClone) copyFiles(ctx context.Context, j *restorer) (RestoreUpdate, error) {
 	j.report(Progress{Step: stepConnect})
 	source, err := connectOnceAdmitted(ctx, c.Conninfo)
 	if err != nil {
@@ -75,7 +75,7 @@ func (c Copy) copyFiles(ctx context.Context, j *restorer) (RestoreUpdate, error)
 	}
 	defer source.Close()
 
-	files := &datacopy.Copy{Source: source}
+	files := &datacopy.Transfer{Source: source}
 	switch {
 	case c.Thin != nil:
 		files.Open = func(path string) (*os.File, error) { return control.OpenServed(c.Thin.Files, path) }
@@ -95,7 +95,7 @@ func (c Copy) copyFiles(ctx context.Context, j *restorer) (RestoreUpdate, error)
 type CopyStandby struct {
 	Layout
 	Conninfo string `json:"conninfo"` // of a role with REPLICATION
-	Slot     string `json:"slot"`     // see datacopy.Copy
+	Slot     string `json:"slot"`     // see datacopy.Transfer
 }
 
 func (CopyStandby) name() string { return "copy-standby" }
@@ -113,13 +113,13 @@ func (c CopyStandby) run(ctx context.Context, report func(RestoreUpdate)) error 
 	}
 	defer source.Close()
 
-	result, err := j.transfer(ctx, &datacopy.Copy{Source: source, Slot: c.Slot, Durable: true})
+	result, err := j.transfer(ctx, &datacopy.Transfer{Source: source, Slot: c.Slot, Durable: true})
 	report(result)
 	return err
 }
 
 // transfer runs c, so that j.dir becomes a base backup of its source.
-func (j *restorer) transfer(ctx context.Context, c *datacopy.Copy) (result RestoreUpdate, err error) {
+func (j *restorer) transfer(ctx context.Context, c *datacopy.Transfer) (result RestoreUpdate, err error) {
 	m := &meter{report: j.report, step: "copying"}
 	c.Target = datacopy.Target{Dir: j.dir, Link: j.link, Seed: j.Seed}
 	c.Progress = m.addOf
@@ -149,7 +149,7 @@ func sharesBlocks(pgdata, dir string) bool {
 	return from.Dev == to.Dev && datacopy.CanReflink(dir)
 }
 
-func (c Copy) catchUp(ctx context.Context, source *datacopy.Session, report func(Progress)) error {
+func (c LiveClone) catchUp(ctx context.Context, source *datacopy.Session, report func(Progress)) error {
 	if c.Thin.Primary == c.Conninfo {
 		return nil
 	}

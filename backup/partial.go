@@ -205,7 +205,7 @@ func (j *restorer) recoverAndCopy(
 
 	j.recovered = true
 	j.report(Progress{Step: StepCopyObject})
-	result, err = objectcopy.Copy{
+	result, err = objectcopy.DumpRestore{
 		Request:    object,
 		Source:     server.conninfo(),
 		Connect:    server.session,

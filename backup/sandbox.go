@@ -49,7 +49,7 @@ func (s *server) detach(ctx context.Context, h Handover) (err error) {
 	}
 
 	sourcePort, _ := strconv.Atoi(s.source["port"]) // 0 if unknown
-	return detach.Copy{
+	return detach.Promoted{
 		Connect:      s.session,
 		SourcePort:   sourcePort,
 		Port:         h.Port,

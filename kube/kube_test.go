@@ -49,7 +49,7 @@ func TestDeclare(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := d.cluster
-	got := fmt.Sprintln(c.Name, c.Team, c.Spec.Tags["shop-prod-2"].From, c.Spec.Clone.Cluster, c.Spec.AllowedSources)
+	got := fmt.Sprintln(c.Name, c.Team, c.Spec.Tags["shop-prod-2"].From, c.Spec.Clone.Cluster, c.Spec.SourceRanges)
 	if want := "shop-prod acme shop-prod-1 old-prod [10.244.0.0/16]\n"; got != want {
 		t.Errorf("got %swant %s", got, want)
 	}
@@ -76,7 +76,7 @@ func TestPodsAreAdmittedBesideOtherRanges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := fmt.Sprint(d.cluster.Spec.AllowedSources); got != "[192.0.2.0/24 10.244.0.0/16]" {
+	if got := fmt.Sprint(d.cluster.Spec.SourceRanges); got != "[192.0.2.0/24 10.244.0.0/16]" {
 		t.Errorf("allowed sources: %s", got)
 	}
 	if warnings := (Config{}).admitPods(&d.cluster.Spec); len(warnings) != 1 {

@@ -35,7 +35,7 @@ type pass struct {
 	term     context.Context // outlives the pass
 	resource *object
 	memory   *memory
-	source   model.Source
+	source   model.ManifestSource
 
 	// These are zero if the namespace has no team.
 	team      string
@@ -243,7 +243,7 @@ func (p *pass) checkName(ctx context.Context, current *api.ClusterDetail, name s
 		return model.Errorf(model.CodeConflict, "the name %s is taken by a cluster outside team %s", name, p.team).
 			WithHint("choose another with the annotation %s", clusterAnnotation)
 	}
-	if e, ok := errors.AsType[*model.Error](current.Cluster.CheckSource(claim.Source, claim.TakeOver)); ok {
+	if e, ok := errors.AsType[*model.Error](current.Cluster.CheckManifestSource(claim.Source, claim.TakeOver)); ok {
 		return e.WithHint(`add the annotation %s: "true", or choose another name with %s`,
 			takeOverAnnotation, clusterAnnotation)
 	}

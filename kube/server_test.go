@@ -91,7 +91,7 @@ func testExport(t *testing.T, s *kubetest.Server) {
 	must(t, err)
 	parsed, err := manifest.Parse("export.yaml", text, manifest.Options{})
 	must(t, err)
-	for source, name := range map[model.Source]string{
+	for source, name := range map[model.ManifestSource]string{
 		model.Manual: "shop", model.KubernetesSource("test", "prod", "store"): "store",
 	} {
 		want := parsed[0].Cluster

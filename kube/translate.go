@@ -210,8 +210,8 @@ func checkMetadata(c *model.Cluster) error {
 // returns a warning if pods may still be unable to connect.
 func (c Config) admitPods(spec *model.ClusterSpec) []string {
 	for _, block := range c.SourceRanges {
-		if !slices.Contains(spec.AllowedSources, block) {
-			spec.AllowedSources = append(spec.AllowedSources, block)
+		if !slices.Contains(spec.SourceRanges, block) {
+			spec.SourceRanges = append(spec.SourceRanges, block)
 		}
 	}
 	if len(c.SourceRanges) == 0 && len(spec.HBA) == 0 {

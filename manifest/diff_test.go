@@ -55,7 +55,7 @@ func clusters() *rapid.Generator[model.Cluster] {
 		if rapid.Bool().Draw(t, "users") {
 			s.Users = map[string][]string{"owner": {"LOGIN", "SUPERUSER"}, "other": nil}
 			s.Databases = map[string]string{word.Draw(t, "database"): "owner"}
-			s.AllowedSources = []string{"10.0.0.0/8", "fd00::/8"}
+			s.SourceRanges = []string{"10.0.0.0/8", "fd00::/8"}
 		}
 		s.VolumeSize = rapid.SampledFrom([]string{"", "1Gi", "1.5T", "1000"}).Draw(t, "volume")
 		if rapid.Bool().Draw(t, "resources") {
@@ -165,7 +165,7 @@ func TestDiff(t *testing.T) {
 		}},
 		{"hba", func(c *model.Cluster) {
 			c.Spec.HBA = []string{"local all all peer", `host all all all ldap ldapbindpasswd="hush 4"`}
-			c.Spec.AllowedSources = []string{"10.0.0.0/8"}
+			c.Spec.SourceRanges = []string{"10.0.0.0/8"}
 		}, []string{
 			`spec.allowedSourceRanges: "" -> "10.0.0.0/8" reload`,
 			`spec.patroni.pg_hba: "host all all all ldap ldapbindpasswd=(hidden) ldapserver=x" -> ` +

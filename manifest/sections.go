@@ -31,7 +31,7 @@ var sections = []section{
 	preparedSection,
 	slotsSection,
 	secretsSection,
-	sourcesSection,
+	sourceRangesSection,
 	placementSection,
 	windowsSection,
 	tuningSection,

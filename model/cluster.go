@@ -17,7 +17,7 @@ type Cluster struct {
 	Declined Declined `json:"-"` // only in a parsed manifest; it is not stored
 
 	// Source is git:NAME or kubernetes:CLUSTER/NAMESPACE/NAME, or empty if the cluster was applied by hand.
-	Source Source `json:"source,omitempty" readOnly:"true"`
+	Source ManifestSource `json:"source,omitempty" readOnly:"true"`
 
 	ID       ClusterID `json:"id,omitempty" readOnly:"true"` // assigned by the store
 	Revision uint64    `json:"revision"`                     // store index of the last change, for compare-and-set
@@ -47,27 +47,27 @@ type Deletion struct {
 // ClusterSpec is the desired configuration of a cluster, as read from the spec of its manifest. Its JSON form
 // is also stored beside each data directory, so the keys must remain stable.
 type ClusterSpec struct {
-	Version        int                 `json:"version"`   // PostgreSQL major version
-	Instances      int                 `json:"instances"` // 0 stops the cluster and keeps its data
-	Parameters     map[string]string   `json:"parameters,omitempty"`
-	InitDB         map[string]string   `json:"initdb,omitempty"`         // initdb options, without leading dashes
-	HBA            []string            `json:"hba,omitempty"`            // replaces the default pg_hba.conf client rules
-	AllowedSources []string            `json:"allowedSources,omitempty"` // CIDRs; empty allows loopback and pgctl hosts
-	Users          map[string][]string `json:"users,omitempty"`          // role → flags (SUPERUSER, NOLOGIN …)
-	Databases      map[string]string   `json:"databases,omitempty"`      // database → owner
-	VolumeSize     string              `json:"volumeSize,omitempty"`
-	Pool           string              `json:"pool,omitempty"`    // storage pool of new instances; empty: data_dir
-	AutoGrow       AutoGrow            `json:"autoGrow,omitzero"` // of the data volume
-	WALVolume      Volume              `json:"walVolume,omitzero"`
-	Resources      Resources           `json:"resources,omitzero"`
-	Durability     Durability          `json:"durability"`
-	Placement      Placement           `json:"placement"`
-	Tags           map[string]Tags     `json:"tags,omitempty"` // keyed by instance name
-	Backup         Backup              `json:"backup,omitzero"`
-	LogicalBackup  LogicalBackup       `json:"logicalBackup,omitzero"`
-	Clone          Clone               `json:"clone,omitzero"`
-	Standby        Standby             `json:"standby,omitzero"`
-	Import         Import              `json:"import,omitzero"`
+	Version       int                 `json:"version"`   // PostgreSQL major version
+	Instances     int                 `json:"instances"` // 0 stops the cluster and keeps its data
+	Parameters    map[string]string   `json:"parameters,omitempty"`
+	InitDB        map[string]string   `json:"initdb,omitempty"`         // initdb options, without leading dashes
+	HBA           []string            `json:"hba,omitempty"`            // replaces the default pg_hba.conf client rules
+	SourceRanges  []string            `json:"allowedSources,omitempty"` // CIDRs; empty allows loopback and pgctl hosts
+	Users         map[string][]string `json:"users,omitempty"`          // role → flags (SUPERUSER, NOLOGIN …)
+	Databases     map[string]string   `json:"databases,omitempty"`      // database → owner
+	VolumeSize    string              `json:"volumeSize,omitempty"`
+	Pool          string              `json:"pool,omitempty"`    // storage pool of new instances; empty: data_dir
+	AutoGrow      AutoGrow            `json:"autoGrow,omitzero"` // of the data volume
+	WALVolume     Volume              `json:"walVolume,omitzero"`
+	Resources     Resources           `json:"resources,omitzero"`
+	Durability    Durability          `json:"durability"`
+	Placement     Placement           `json:"placement"`
+	Tags          map[string]Tags     `json:"tags,omitempty"` // keyed by instance name
+	Backup        Backup              `json:"backup,omitzero"`
+	LogicalBackup LogicalBackup       `json:"logicalBackup,omitzero"`
+	Clone         Clone               `json:"clone,omitzero"`
+	Standby       Standby             `json:"standby,omitzero"`
+	Import        Import              `json:"import,omitzero"`
 
 	OnlineUpgrade bool `json:"onlineUpgrade,omitempty"` // major upgrades use logical replication instead of pg_upgrade
 

@@ -63,11 +63,11 @@ type agent struct {
 	replies         ha.ReplyTracker
 	lag             ha.LagTracker
 	replyAge        time.Duration // upper bound on the time since enough standbys replied
-	source          ha.SourceCache
+	upstreamCache   ha.SourceCache
 	cascade         ha.CascadeTracker
 	cascadeBypassed bool // following the primary because the replicateFrom upstream is unusable
 	inconsistent    bool // rewound but not yet consistent; the primary may remove required WAL
-	fetch           sourceFetch
+	fetch           upstreamFetch
 
 	mu          sync.Mutex // guards the fields below
 	report      ha.Report
@@ -383,7 +383,7 @@ func (a *agent) view(state State, l model.Leadership, observed Observation) (ha.
 	v.UnackedFor, a.replyAge = a.replies.Update(&v, &observed, a.node.Clock())
 	a.inconsistent = observed.RewoundEnd > 0
 
-	a.fetchSource(&v, hosts)
+	a.fetchUpstream(&v, hosts)
 	cluster, _ := state.Cluster(a.self.Cluster)
 	a.applyTags(&v, cluster.Spec.Tags, hosts, a.node.Clock())
 	return v, hosts

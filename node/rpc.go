@@ -16,7 +16,7 @@ func (n *Node) Methods() map[string]peer.Method {
 		"witness": peer.Handle(peer.ServersOnly, n.serveWitness),
 
 		// Served by the host of an instance.
-		"source":        peer.Handle(peer.AnyHost, n.serveSource),
+		"source":        peer.Handle(peer.AnyHost, n.serveUpstream),
 		"probe":         peer.Handle(peer.AnyHost, n.serveProbe),
 		"failsafe":      peer.Handle(peer.AnyHost, n.serveFailsafe),
 		"reconcile":     peer.Handle(peer.ServersOnly, n.serveReconcile),
@@ -44,12 +44,12 @@ func (n *Node) agentOf(instance string) (*agent, error) {
 	return nil, model.Errorf(model.CodeNotFound, "instance %s is not on this host", instance)
 }
 
-func (n *Node) serveSource(ctx context.Context, _ string, req sourceRequest) (ha.Source, error) {
+func (n *Node) serveUpstream(ctx context.Context, _ string, req upstreamRequest) (ha.Source, error) {
 	a, err := n.agentOf(req.Instance)
 	if err != nil {
 		return ha.Source{}, err
 	}
-	return a.describeSource(ctx, req)
+	return a.describeUpstream(ctx, req)
 }
 
 // serveProbe makes a local standby probe its primary. The probe runs independently of the standby's own health check,

@@ -86,7 +86,7 @@ func (c PutCluster) put(t *tx) error {
 	next.Status.Reserved = planned.Reserved
 	next.Status.Rollback = nil
 
-	if err := old.CheckSource(next.Source, c.TakeOver); err != nil {
+	if err := old.CheckManifestSource(next.Source, c.TakeOver); err != nil {
 		return err
 	}
 	if old.Deleted != nil {
@@ -218,8 +218,8 @@ type DeleteCluster struct {
 
 	DiscardWAL bool `json:"discardWAL,omitempty"` // see model.Deletion
 
-	Source   model.Source `json:"source,omitempty"`   // must be the cluster's, unless TakeOver
-	TakeOver bool         `json:"takeOver,omitempty"` // the cluster passes to Source
+	Source   model.ManifestSource `json:"source,omitempty"`   // must be the cluster's, unless TakeOver
+	TakeOver bool                 `json:"takeOver,omitempty"` // the cluster passes to Source
 }
 
 func (c DeleteCluster) check() error {
@@ -235,7 +235,7 @@ func (c DeleteCluster) apply(t *tx) error {
 		return err
 	}
 
-	if err := cmp.Or(old.CheckSource(c.Source, c.TakeOver), old.CheckUnprotected("delete")); err != nil {
+	if err := cmp.Or(old.CheckManifestSource(c.Source, c.TakeOver), old.CheckUnprotected("delete")); err != nil {
 		return err
 	}
 	if err := old.CheckNotFollower("delete"); err != nil && !c.Again {
@@ -356,10 +356,10 @@ func (t *tx) putCluster(c *model.Cluster) {
 // UndeleteCluster reverts the deletion of a cluster that has not been purged, and passes it to Source. A manual
 // undelete always takes the cluster over, because the source that deleted it would delete it again.
 type UndeleteCluster struct {
-	Name     string       `json:"name"`
-	Source   model.Source `json:"source,omitempty"`
-	TakeOver bool         `json:"takeOver,omitempty"`
-	Briefly  bool         `json:"briefly,omitempty"` // a DeleteCluster follows, so an ongoing deletion continues
+	Name     string               `json:"name"`
+	Source   model.ManifestSource `json:"source,omitempty"`
+	TakeOver bool                 `json:"takeOver,omitempty"`
+	Briefly  bool                 `json:"briefly,omitempty"` // a DeleteCluster follows, so an ongoing deletion continues
 }
 
 func (c UndeleteCluster) check() error {
@@ -377,7 +377,7 @@ func (c UndeleteCluster) apply(t *tx) error {
 	if err := old.CheckNotFollower("undelete"); err != nil && !c.Briefly {
 		return err
 	}
-	if err := old.CheckSource(c.Source, c.TakeOver || c.Source == model.Manual); err != nil {
+	if err := old.CheckManifestSource(c.Source, c.TakeOver || c.Source == model.Manual); err != nil {
 		return err
 	}
 

@@ -130,9 +130,9 @@ func FuzzRows(f *testing.F) {
 	f.Add([]byte("PGCOPY\n\xff\r\n\x00\x00\x00\x00\x00\x00\x00\x00\x00\xff\xff"))
 	f.Add([]byte("\x00\x04\x00\x00\x00\x04\x00\x00\x00\x00\x00\x00\x00\x04\x00\x00\x00\x01" +
 		"\x00\x00\x00\x04\x00\x00\x00\x00\x00\x00\x00\x01x"))
-	c := &Copy{Target: Target{Dir: f.TempDir(), ends: map[string]int64{}}, Source: &Session{Verifier: &Verifier{}}}
+	c := &Transfer{Target: Target{Dir: f.TempDir(), ends: map[string]int64{}}, Source: &Session{Verifier: &Verifier{}}}
 	f.Fuzz(func(t *testing.T, row []byte) {
-		to := &fetcher{copy: c, writer: c.NewWriter(), chunks: []Extent{{Path: "a", Size: 1}}}
+		to := &fetcher{transfer: c, writer: c.NewWriter(), chunks: []Extent{{Path: "a", Size: 1}}}
 		_, _ = to.Write(row)
 		if err := to.writer.Close(); err != nil {
 			t.Error(err)

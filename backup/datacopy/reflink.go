@@ -33,7 +33,7 @@ func CanReflink(dir string) bool {
 }
 
 // reflinkAll makes the files share the blocks of those that c.Open returns. It reads none of them.
-func (c *Copy) reflinkAll(ctx context.Context, files []Extent) error {
+func (c *Transfer) reflinkAll(ctx context.Context, files []Extent) error {
 	return Each(ctx, len(files), func(_ context.Context, i int) error {
 		e := files[i]
 		if e.Dir {

@@ -29,8 +29,9 @@ const (
 	chunksPerStatement = 64
 )
 
-// Copy is the copy of a running instance over the network. The source compares the blocks, and sends those that differ.
-type Copy struct {
+// Transfer is the copy of a running instance over the network. The source compares the blocks, and sends those that
+// differ.
+type Transfer struct {
 	Target
 	Source *Session
 	// Slot is a physical replication slot of the source. If it is empty, a temporary one is used.
@@ -49,7 +50,7 @@ type Copy struct {
 
 // Run makes the target a base backup with all the WAL that it needs. It returns the number of bytes fetched, and
 // describes the damaged pages among them, or returns "". After a failure, the target keeps what it has.
-func (c *Copy) Run(ctx context.Context) (fetched int64, damage string, err error) {
+func (c *Transfer) Run(ctx context.Context) (fetched int64, damage string, err error) {
 	stream, err := openStream(ctx, c.Source, c.Slot)
 	if err != nil {
 		return 0, "", err
@@ -104,7 +105,7 @@ func (c *Copy) Run(ctx context.Context) (fetched int64, damage string, err error
 
 // refetchInvalid replaces the pages that were torn, and describes those that are damaged. Recovery would repair a torn
 // page only in memory at first, where a scrub does not look.
-func (c *Copy) refetchInvalid(ctx context.Context) (string, error) {
+func (c *Transfer) refetchInvalid(ctx context.Context) (string, error) {
 	w := c.NewWriter()
 	damage, err := c.Source.Verifier.Confirm(ctx, func(path string, offset int64) ([]byte, error) {
 		page, err := c.Source.readFile(ctx, path, offset, pageSize)
@@ -146,7 +147,7 @@ func (s *Session) list(ctx context.Context) ([]Extent, error) {
 }
 
 // fetchAll shares the batches among the source's session and as many more as the source admits.
-func (c *Copy) fetchAll(ctx context.Context, batches [][]Extent) (fetched int64, err error) {
+func (c *Transfer) fetchAll(ctx context.Context, batches [][]Extent) (fetched int64, err error) {
 	queue := make(chan []Extent, len(batches))
 	for _, batch := range batches {
 		queue <- batch
@@ -159,7 +160,7 @@ func (c *Copy) fetchAll(ctx context.Context, batches [][]Extent) (fetched int64,
 	for i := range fetchers {
 		group.Go(func() (err error) {
 			f := &fetchers[i]
-			f.copy = c
+			f.transfer = c
 			f.conn = c.Source.conn
 			if i > 0 {
 				f.conn, _ = connect(ctx, c.Source.conninfo, session.FileCopy())
@@ -186,12 +187,12 @@ func (c *Copy) fetchAll(ctx context.Context, batches [][]Extent) (fetched int64,
 	return fetched, err
 }
 
-// fetcher is one worker of a Copy.
+// fetcher is one worker of a Transfer.
 type fetcher struct {
-	copy    *Copy
-	conn    *pgconn.PgConn
-	writer  *Writer
-	fetched int64
+	transfer *Transfer
+	conn     *pgconn.PgConn
+	writer   *Writer
+	fetched  int64
 
 	// The next statement:
 	chunks []Extent // with the listed size
@@ -200,7 +201,7 @@ type fetcher struct {
 
 func (f *fetcher) fetch(ctx context.Context, batch []Extent) error {
 	for _, e := range batch {
-		hashes, err := f.copy.Hashes(ctx, e) // all at once, so that the kernel reads ahead
+		hashes, err := f.transfer.Hashes(ctx, e) // all at once, so that the kernel reads ahead
 		if err != nil {
 			return err
 		}
@@ -241,7 +242,7 @@ func (f *fetcher) flush(ctx context.Context) error {
 		return nil
 	}
 	_, err := f.conn.CopyTo(ctx, f, fmt.Sprintf(compareSQL, f.values.String()[1:]))
-	f.copy.Progress(TotalSize(f.chunks), f.copy.total)
+	f.transfer.Progress(TotalSize(f.chunks), f.transfer.total)
 	f.chunks = f.chunks[:0]
 	f.values.Reset()
 	return err
@@ -267,15 +268,15 @@ func (f *fetcher) Write(message []byte) (int, error) {
 	chunk := f.chunks[n]
 	switch {
 	case length < 0:
-		f.copy.setEnd(chunk.Path, -1)
+		f.transfer.setEnd(chunk.Path, -1)
 	case length != chunk.Size:
-		f.copy.setEnd(chunk.Path, chunk.Offset+length)
+		f.transfer.setEnd(chunk.Path, chunk.Offset+length)
 	}
 
 	if len(fields[2]) == 4 {
 		block := fields[3]
 		offset := chunk.Offset + int64(binary.BigEndian.Uint32(fields[2]))
-		f.copy.Source.Verifier.Check(chunk.Path, offset, block)
+		f.transfer.Source.Verifier.Check(chunk.Path, offset, block)
 		f.fetched += int64(len(block))
 		err = f.writer.WriteAt(chunk.Path, offset, block)
 	}

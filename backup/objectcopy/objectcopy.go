@@ -32,8 +32,8 @@ type Request struct {
 	Staging string `json:"staging"`
 }
 
-// Copy is one run. It changes the scratch instance.
-type Copy struct {
+// DumpRestore is one run. It changes the scratch instance.
+type DumpRestore struct {
 	Request
 	// Source is the libpq connection string of the scratch instance, without a database. Connect connects to the same.
 	Source  string
@@ -46,7 +46,7 @@ type Copy struct {
 // Run describes what it has copied, under which name, and what it has left out. It fails before it changes the cluster
 // if the object is missing or CheckSpace refuses. A later failure may leave the database Staging; a table is loaded in
 // one transaction.
-func (c Copy) Run(ctx context.Context) (string, error) {
+func (c DumpRestore) Run(ctx context.Context) (string, error) {
 	if c.Table != "" {
 		return c.copyTable(ctx)
 	}
@@ -84,7 +84,7 @@ func (r Request) connectTarget(ctx context.Context, database string) (*pgx.Conn,
 }
 
 // transfer pipes pg_dump into pg_restore, which fails on an archive that is cut short.
-func (c Copy) transfer(ctx context.Context, from, to string, dumpArgs, restoreArgs []string) error {
+func (c DumpRestore) transfer(ctx context.Context, from, to string, dumpArgs, restoreArgs []string) error {
 	command := func(tool string, args ...string) (*exec.Cmd, *bytes.Buffer) {
 		cmd := exec.CommandContext(ctx, filepath.Join(c.Bin, tool), args...)
 		messages := &bytes.Buffer{}
@@ -123,7 +123,7 @@ func firstError(messages *bytes.Buffer, err error) string {
 	return ""
 }
 
-func (c Copy) copyDatabase(ctx context.Context) (string, error) {
+func (c DumpRestore) copyDatabase(ctx context.Context) (string, error) {
 	scratch, err := c.Connect(ctx, "template1")
 	if err != nil {
 		return "", err
@@ -160,7 +160,7 @@ func (c Copy) copyDatabase(ctx context.Context) (string, error) {
 }
 
 // publishDatabase analyzes the staging database, and gives it the final name.
-func (c Copy) publishDatabase(ctx context.Context) (name string, err error) {
+func (c DumpRestore) publishDatabase(ctx context.Context) (name string, err error) {
 	if staged, err := c.connectTarget(ctx, c.Staging); err == nil {
 		err = dropCopiedMaps(ctx, staged)
 		_, _ = staged.Exec(ctx, "analyze") // or autovacuum does later

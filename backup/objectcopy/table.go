@@ -15,15 +15,15 @@ import (
 
 // tableCopy is the copy of a table with its partitions or children.
 type tableCopy struct {
-	Copy
+	DumpRestore
 	scratch, live *pgx.Conn
 	family        []uint32 // the OIDs of those tables; the first is the one that was asked for
 	err           error    // the first of the statements in the scratch instance, after which the others do nothing
 	leftOut       []string
 }
 
-func (c Copy) copyTable(ctx context.Context) (_ string, err error) {
-	t := &tableCopy{Copy: c}
+func (c DumpRestore) copyTable(ctx context.Context) (_ string, err error) {
+	t := &tableCopy{DumpRestore: c}
 	t.scratch, err = c.Connect(ctx, c.Database)
 	if err != nil {
 		return "", err

@@ -59,7 +59,7 @@ func deleteCluster(ctx context.Context, s *session, args []string) error {
 	}
 
 	claim := api.Claim{TakeOver: s.Bool("take-over")}
-	if err := detail.Cluster.CheckSource(claim.Source, claim.TakeOver); err != nil {
+	if err := detail.Cluster.CheckManifestSource(claim.Source, claim.TakeOver); err != nil {
 		return err
 	}
 

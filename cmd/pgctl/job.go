@@ -17,7 +17,7 @@ func jobHandlers() []process.Handler {
 	return append(backup.Handlers(),
 		process.Handle(changes.Command(), changes.Run),
 		process.Handle(pgupgrade.Command(), upgrades.RunJob),
-		process.Handle(migrations.CopyCommand(), migrations.RunCopy),
+		process.Handle(migrations.InitialSyncCommand(), migrations.RunInitialSync),
 		process.Handle(fetch.Command(), fetch.ReadConfined),
 	)
 }

@@ -204,7 +204,7 @@ func createInConsole(t *testing.T, c console, name string) (dsn string) {
 		t.Errorf("the plan named the hosts %q, but the cluster has %q", planned, hosts)
 	}
 	spec := detail.Cluster.Spec
-	if spec.Resources.MemoryLimit != 256<<20 || fmt.Sprint(spec.AllowedSources) != "[10.2.0.0/16 127.0.0.0/8]" {
+	if spec.Resources.MemoryLimit != 256<<20 || fmt.Sprint(spec.SourceRanges) != "[10.2.0.0/16 127.0.0.0/8]" {
 		t.Errorf("the presets were not applied:\n%s", detail.Manifest)
 	}
 	return dsn

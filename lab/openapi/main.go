@@ -49,11 +49,11 @@ func routes() []server.Route {
 
 // generate returns the document of routes. root is the directory of go.mod. It fails if a route is not described.
 func generate(root string, routes []server.Route) ([]byte, error) {
-	source, err := readSource(root, "api", "model")
+	declarations, err := readDeclarations(root, "api", "model")
 	if err != nil {
 		return nil, err
 	}
-	s := newSchemas(source)
+	s := newSchemas(declarations)
 	s.ofValue(model.Error{}) // frame refers to it
 
 	var problems []error

@@ -19,14 +19,14 @@ import (
 
 // schemas describes what encoding/json makes of Go types.
 type schemas struct {
-	source   source
-	names    map[reflect.Type]string
-	named    map[string]*yaml.Node // the schemas of structs
-	problems []error
+	declarations declarations
+	names        map[reflect.Type]string
+	named        map[string]*yaml.Node // the schemas of structs
+	problems     []error
 }
 
-func newSchemas(source source) *schemas {
-	return &schemas{source: source, names: map[reflect.Type]string{}, named: map[string]*yaml.Node{}}
+func newSchemas(declarations declarations) *schemas {
+	return &schemas{declarations: declarations, names: map[reflect.Type]string{}, named: map[string]*yaml.Node{}}
 }
 
 func (s *schemas) ofValue(v any) *yaml.Node { return s.of(reflect.TypeOf(v), "") }
@@ -71,7 +71,7 @@ func (s *schemas) shape(t reflect.Type) *yaml.Node {
 		}
 		return line("type", "object", "additionalProperties", values)
 	case t.Kind() == reflect.String:
-		if values := s.source.constants[t.String()]; len(values) > 1 { // a single constant is a special value
+		if values := s.declarations.constants[t.String()]; len(values) > 1 { // a single constant is a special value
 			return line("type", "string", "enum", values)
 		}
 		return line("type", "string")
@@ -114,13 +114,13 @@ func (s *schemas) object(t reflect.Type, schema *yaml.Node) *yaml.Node {
 	fields := fieldsOf(t)
 	properties := block()
 	for _, f := range fields {
-		description := inJSONTerms(s.source.comments[f.owner.String()+"."+f.Name], fields, "")
+		description := inJSONTerms(s.declarations.comments[f.owner.String()+"."+f.Name], fields, "")
 		property := s.of(f.Type, description)
 		if f.required && f.Type.Kind() == reflect.Pointer {
 			property = line("oneOf", []*yaml.Node{s.of(f.Type, ""), line("type", "null")}, "description", description)
 		}
 		if more, ok := f.Tag.Lookup("enum"); ok { // values for which the type has no constants
-			values := slices.Concat(s.source.constants[f.Type.String()], strings.Split(more, ","))
+			values := slices.Concat(s.declarations.constants[f.Type.String()], strings.Split(more, ","))
 			property = line("type", "string", "enum", values, "description", description)
 		}
 
@@ -130,7 +130,7 @@ func (s *schemas) object(t reflect.Type, schema *yaml.Node) *yaml.Node {
 		}
 	}
 
-	description := inJSONTerms(s.source.comments[t.String()], fields, t.Name())
+	description := inJSONTerms(s.declarations.comments[t.String()], fields, t.Name())
 	return add(schema, "type", "object", "description", description, "required", required, "properties", properties)
 }
 

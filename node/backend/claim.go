@@ -19,7 +19,7 @@ func withClaim(params ...string) []string {
 // readClaim parses the query parameters source, takeOver and keepSource, and notes them in the audit entry.
 func readClaim(r *http.Request) (claim api.Claim, err error) {
 	query := r.URL.Query()
-	claim.Source = model.Source(query.Get("source"))
+	claim.Source = model.ManifestSource(query.Get("source"))
 	if err := claim.Source.Check(); err != nil {
 		return claim, err
 	}
@@ -41,9 +41,9 @@ func readClaim(r *http.Request) (claim api.Claim, err error) {
 
 	if claim != (api.Claim{}) {
 		server.SetAuditDetail(r.Context(), struct {
-			Source     model.Source `json:"source,omitempty"`
-			TakeOver   bool         `json:"takeOver,omitempty"`
-			KeepSource bool         `json:"keepSource,omitempty"`
+			Source     model.ManifestSource `json:"source,omitempty"`
+			TakeOver   bool                 `json:"takeOver,omitempty"`
+			KeepSource bool                 `json:"keepSource,omitempty"`
 		}(claim))
 	}
 	return claim, nil

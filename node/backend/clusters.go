@@ -152,7 +152,7 @@ func (h *handlers) deleteCluster(w http.ResponseWriter, r *http.Request) error {
 		message := "cluster " + c.Name + " is already deleted; its data is kept for " + api.FormatDuration(c.Deleted.Keep)
 		return writeStarted(w, c.Revision, message, h.Store.State().LastOperation(c.Name, model.OpDelete).ID)
 	}
-	if err := c.CheckSource(claim.Source, claim.TakeOver); err != nil {
+	if err := c.CheckManifestSource(claim.Source, claim.TakeOver); err != nil {
 		return err
 	}
 

@@ -40,7 +40,7 @@ func (h *handlers) plan(
 			return out, model.Errorf(model.CodeConflict, "cluster %s is deleted", desired.Name).
 				WithHint("run pgctl undelete %s, then apply again", desired.Name)
 		}
-		if err := current.CheckSource(desired.Source, claim.TakeOver); err != nil {
+		if err := current.CheckManifestSource(desired.Source, claim.TakeOver); err != nil {
 			return out, err
 		}
 

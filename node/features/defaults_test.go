@@ -49,7 +49,7 @@ func (i installation) expectSpec(name, want string) {
 	s := c.Spec
 	_, vip := s.VirtualIPs[model.ServicePrimary]
 	got := fmt.Sprintf("%s|%s|%s|%t|%s|%s", s.Backup.Repository.URL, s.Backup.VerifySchedule,
-		strings.Join(s.AllowedSources, ","), vip, s.Parameters["shared_buffers"], c.Annotations["pgctl/defaults"])
+		strings.Join(s.SourceRanges, ","), vip, s.Parameters["shared_buffers"], c.Annotations["pgctl/defaults"])
 	if got != want {
 		i.Errorf("%s has\n%s, want\n%s", name, got, want)
 	}

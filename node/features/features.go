@@ -14,8 +14,8 @@ import (
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/capacity"
 	"github.com/pgctl/pgctl/node/features/changes"
+	"github.com/pgctl/pgctl/node/features/clones"
 	"github.com/pgctl/pgctl/node/features/configfile"
-	"github.com/pgctl/pgctl/node/features/copies"
 	"github.com/pgctl/pgctl/node/features/defaults"
 	"github.com/pgctl/pgctl/node/features/doctor"
 	"github.com/pgctl/pgctl/node/features/drop"
@@ -74,7 +74,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 	logReader := logs.NewReader(env)
 	snapshots := &kits.Snapshotter{Store: env.Store, Installation: d.Installation, RecordEvent: env.RecordEvent}
 	predictor := whatif.Deps{HostStatus: env.HostStatus, View: d.FailoverView, Servers: env.Store.Servers}
-	measured := metrics.Sources{
+	measured := metrics.Components{
 		Version:          d.Version,
 		Identity:         d.Identity,
 		Controllers:      d.Controllers.Stats,
@@ -93,7 +93,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		subscriptions.New(env),
 		upgrades.New(env, func() []health.Rules { return all.Health }),
 		backups.New(env, d.Offline),      // reviews the changes as upgrades has corrected them
-		copies.New(env, disks.PoolSpace), // needs the origin that backups has found
+		clones.New(env, disks.PoolSpace), // needs the origin that backups has found
 
 		advice.New(env, disks.Usage),
 		capacity.New(env, disks.PoolSpace),

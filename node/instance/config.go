@@ -238,7 +238,7 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 		ClosedLibraries: c.pg.ClosedLibraries(),
 		Members:         members,
 		HBA:             spec.HBA,
-		AllowedSources:  spec.AllowedSources,
+		SourceRanges:    spec.SourceRanges,
 		DaemonUser:      c.daemonUser,
 	}
 	settings.Statements = c.pg.MayLoadStatements()

@@ -89,7 +89,7 @@ func (s *primarySteps) adopt(ctx context.Context, c *model.Cluster) error {
 	ctx, cancel := context.WithTimeout(ctx, adoptTimeout)
 	defer cancel()
 
-	promoted := detach.Copy{
+	promoted := detach.Promoted{
 		Connect:      s.connectWhileClosed,
 		Port:         c.Status.Port,
 		CronDatabase: config.Value(c.Spec.Parameters, "cron.database_name"),
@@ -107,7 +107,7 @@ func (s *primarySteps) adopt(ctx context.Context, c *model.Cluster) error {
 	return errors.Join(err, conn.Close(ctx))
 }
 
-// connectWhileClosed implements detach.Copy.Connect. No standby can acknowledge a commit yet.
+// connectWhileClosed implements detach.Promoted.Connect. No standby can acknowledge a commit yet.
 func (s *primarySteps) connectWhileClosed(ctx context.Context, database string) (*pgx.Conn, error) {
 	conn, err := s.pg.Connect(ctx, database)
 	if err != nil {

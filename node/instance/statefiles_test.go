@@ -54,13 +54,13 @@ func (f stateFiles) checkLoadedFrom(t *testing.T, d stateDir) {
 func goldenStateFiles() stateFiles {
 	spec := model.ClusterSpec{
 		Version: 17, Instances: 3, VolumeSize: "10Gi", Pool: "nvme",
-		Parameters:     map[string]string{"work_mem": "8MB"},
-		InitDB:         map[string]string{"wal-segsize": "64"},
-		HBA:            []string{"hostssl all all 10.0.0.0/8 scram-sha-256"},
-		AllowedSources: []string{"10.0.0.0/8"},
-		Users:          map[string][]string{"app": {"CREATEDB"}},
-		Databases:      map[string]string{"orders": "app"},
-		Resources:      model.Resources{CPURequest: 500, CPULimit: 1500, MemoryLimit: 1 << 30},
+		Parameters:   map[string]string{"work_mem": "8MB"},
+		InitDB:       map[string]string{"wal-segsize": "64"},
+		HBA:          []string{"hostssl all all 10.0.0.0/8 scram-sha-256"},
+		SourceRanges: []string{"10.0.0.0/8"},
+		Users:        map[string][]string{"app": {"CREATEDB"}},
+		Databases:    map[string]string{"orders": "app"},
+		Resources:    model.Resources{CPURequest: 500, CPULimit: 1500, MemoryLimit: 1 << 30},
 		Durability: model.Durability{
 			Mode: model.Lease, SyncNodes: 1, Strict: true, MaximumLag: 1024, AcrossDataCenters: true, ReadFencing: true,
 		},

@@ -53,7 +53,7 @@ func TestRender(t *testing.T) {
 	s := settings()
 	s.Major = 18
 	s.Open = true
-	s.AllowedSources = []string{"192.168.0.9/16", "10.1.0.7/32"}
+	s.SourceRanges = []string{"192.168.0.9/16", "10.1.0.7/32"}
 	s.SyncNames = SyncNames(1, []string{
 		model.Incarnation("abcdefgh").MemberName(3), model.Incarnation("ijklmnop").MemberName(3),
 	})
@@ -129,7 +129,7 @@ func TestRenderInvalid(t *testing.T) {
 		"parameters.work_mem":        func(s *Settings) { s.Parameters["work_mem"] = "1\x00" },
 		"parameters.include":         func(s *Settings) { s.Parameters["include"] = "/etc/passwd" },
 		"members[0]":                 func(s *Settings) { s.Members = []string{"db1"} },
-		"allowedSources[1]":          func(s *Settings) { s.AllowedSources = []string{"10.0.0.0/8", "10.0.0.0/99"} },
+		"allowedSources[1]":          func(s *Settings) { s.SourceRanges = []string{"10.0.0.0/8", "10.0.0.0/99"} },
 		"hba[0]":                     func(s *Settings) { s.HBA = []string{"host all all all"} },
 	} {
 		s := settings()

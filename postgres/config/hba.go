@@ -114,7 +114,7 @@ func (s Settings) userLines(members []string) ([]string, error) {
 		return lines, nil
 	}
 
-	sources, err := networks("allowedSources", s.AllowedSources)
+	sources, err := networks("allowedSources", s.SourceRanges)
 	if err != nil {
 		return nil, err
 	}

@@ -78,12 +78,12 @@ type Settings struct {
 	PollInterval    time.Duration // of RestoreCommand if that is the only source of WAL; otherwise 0
 	SlotWALKeep     string        // default of max_slot_wal_keep_size; 4GB if empty
 
-	Open           bool     // admit clients; a closed instance admits only the agent and members
-	Members        []string // addresses of the hosts that run, or may run, the cluster's instances
-	CloneHosts     []string // addresses of other hosts that may take a base backup
-	FollowerRole   string   // in a standby cluster, the role as which members stream
-	HBA            []string // user pg_hba.conf lines, replacing the default client lines
-	AllowedSources []string // client CIDR blocks, in addition to Members and loopback
+	Open         bool     // admit clients; a closed instance admits only the agent and members
+	Members      []string // addresses of the hosts that run, or may run, the cluster's instances
+	CloneHosts   []string // addresses of other hosts that may take a base backup
+	FollowerRole string   // in a standby cluster, the role as which members stream
+	HBA          []string // user pg_hba.conf lines, replacing the default client lines
+	SourceRanges []string // client CIDR blocks, in addition to Members and loopback
 
 	Subscribers map[string][]string // by database: the addresses from which SubscriberRole may connect
 

@@ -3,7 +3,7 @@
 //
 // These are all the ways in which a copy becomes writable:
 //
-//	                            subscriptions  Copy.Adopt  workers of extensions
+//	                            subscriptions  Adopt       workers of extensions
 //	clone, thin clone, recovery disabled       yes         stopped, unless the manifest says running
 //	restore in place            disabled       yes         as before, since the source is gone
 //	promoted standby cluster    disabled       yes         refused, unless the manifest says running
@@ -51,8 +51,8 @@ func DisableSubscriptions(ctx context.Context, conn *pgx.Conn) ([]Subscription, 
 	return pgx.CollectRows(rows, pgx.RowToStructByPos[Subscription]) // with the error of Query
 }
 
-// Copy is a writable copy that no client has reached yet.
-type Copy struct {
+// Promoted is a writable copy that no client has reached yet.
+type Promoted struct {
 	// Connect opens a superuser's session in which no trigger fires.
 	Connect func(ctx context.Context, database string) (*pgx.Conn, error)
 
@@ -64,7 +64,7 @@ type Copy struct {
 
 // Adopt points the local jobs of pg_cron at the copy, and drops what a migration of the source had created. shared is
 // a session in any database. After an error, part of the work may be done, and Adopt can be repeated.
-func (c Copy) Adopt(ctx context.Context, shared *pgx.Conn) error {
+func (p Promoted) Adopt(ctx context.Context, shared *pgx.Conn) error {
 	const halfDropped = "-2"
 	databases, err := column(ctx, shared,
 		"select datname::text from pg_database where datallowconn and datconnlimit <> "+halfDropped)
@@ -72,23 +72,23 @@ func (c Copy) Adopt(ctx context.Context, shared *pgx.Conn) error {
 		return err
 	}
 
-	cronDatabase := cmp.Or(c.CronDatabase, "postgres")
-	if c.Port != 0 && c.Port != c.SourcePort && slices.Contains(databases, cronDatabase) {
-		if err := c.redirectCronJobs(ctx, cronDatabase); err != nil {
+	cronDatabase := cmp.Or(p.CronDatabase, "postgres")
+	if p.Port != 0 && p.Port != p.SourcePort && slices.Contains(databases, cronDatabase) {
+		if err := p.redirectCronJobs(ctx, cronDatabase); err != nil {
 			return fmt.Errorf("point the jobs of pg_cron at the copy: %w", err)
 		}
 	}
 
 	for _, database := range databases {
-		err = errors.Join(err, c.dropLinks(ctx, database))
+		err = errors.Join(err, p.dropLinks(ctx, database))
 	}
 	return err
 }
 
 // dropLinks drops the publications and subscriptions of a migration. Nothing would maintain them in the copy, where a
 // publication can make an UPDATE fail.
-func (c Copy) dropLinks(ctx context.Context, database string) error {
-	conn, err := c.Connect(ctx, database)
+func (p Promoted) dropLinks(ctx context.Context, database string) error {
+	conn, err := p.Connect(ctx, database)
 	if err != nil {
 		return ctx.Err() // a database that cannot be opened is no reason to withhold the others
 	}
@@ -102,8 +102,8 @@ func (c Copy) dropLinks(ctx context.Context, database string) error {
 
 // redirectCronJobs changes the port of the jobs that ran on their own server. pg_cron connects to the port that it
 // stored with a job, so a copy on the source's host would run the job in the source.
-func (c Copy) redirectCronJobs(ctx context.Context, database string) error {
-	conn, err := c.Connect(ctx, database)
+func (p Promoted) redirectCronJobs(ctx context.Context, database string) error {
+	conn, err := p.Connect(ctx, database)
 	if err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (c Copy) redirectCronJobs(ctx context.Context, database string) error {
 	if err == nil && installed {
 		_, err = conn.Exec(ctx, `update cron.job set nodeport = $2 where nodeport = $1
 			and (nodename in ('', 'localhost', '127.0.0.1', '::1', $3) or nodename like '/%')`,
-			c.SourcePort, c.Port, c.CronHost)
+			p.SourcePort, p.Port, p.CronHost)
 	}
 	return errors.Join(err, conn.Close(ctx))
 }

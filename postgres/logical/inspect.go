@@ -8,8 +8,8 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// Survey describes a server that is about to be copied.
-type Survey struct {
+// Inspection describes a server that is about to be copied.
+type Inspection struct {
 	Address               model.Address // of its primary
 	Version               int           // server_version_num
 	Bytes                 int64         // of Databases
@@ -23,7 +23,7 @@ type Survey struct {
 
 // Inspect examines the given databases of a server, or all if there are none. It changes nothing. It returns
 // model.CodeUnavailable if it reaches no primary. What rules the copy out is no error, but one of the Obstacles.
-func Inspect(ctx context.Context, server Server, databases []string) (s Survey, err error) {
+func Inspect(ctx context.Context, server Server, databases []string) (s Inspection, err error) {
 	c, err := server.primary(ctx)
 	if err != nil {
 		return s, err
@@ -79,7 +79,7 @@ type finding struct {
 	format, query string
 }
 
-func (s *Survey) addServer(ctx context.Context, c *client) (err error) {
+func (s *Inspection) addServer(ctx context.Context, c *client) (err error) {
 	if len(s.Databases)+len(s.Obstacles) == 0 {
 		s.Obstacles = append(s.Obstacles, "it has no database with tables")
 	} else if len(s.Databases) > 0 {
@@ -130,7 +130,7 @@ func (s *Survey) addServer(ctx context.Context, c *client) (err error) {
 			'max_prepared_transactions', 'shared_preload_libraries')`).Scan(&s.Settings)
 }
 
-func (s *Survey) addDatabase(ctx context.Context, c *client, optional bool) error {
+func (s *Inspection) addDatabase(ctx context.Context, c *client, optional bool) error {
 	var owner bool
 	var size int64
 	var extensions []string
@@ -149,7 +149,7 @@ func (s *Survey) addDatabase(ctx context.Context, c *client, optional bool) erro
 	s.Bytes += size
 	s.Extensions = append(s.Extensions, extensions...)
 
-	var d Survey
+	var d Inspection
 	if !owner {
 		d.Obstacles = []string{"the role must be a member of its owner"}
 	}

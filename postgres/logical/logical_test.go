@@ -85,12 +85,12 @@ func (l *testLink) tryCopy(dataOnly bool, report func(Progress)) (notes []string
 	for _, s := range []Server{l.To, l.From} {
 		l.must(Release(l.t.Context(), s, model.LinkPrefix, ""))
 	}
-	options := CopyOptions{Jobs: 2, Dir: l.t.TempDir(), DataOnly: dataOnly}
+	options := InitialSyncOptions{Jobs: 2, Dir: l.t.TempDir(), DataOnly: dataOnly}
 	for _, s := range []testServer{l.from, l.to} {
 		major, _ := strconv.Atoi(s.as("postgres", "select current_setting('server_version_num')::int / 10000"))
 		options.Installed = append(options.Installed, model.PostgresVersion{Major: major, Bin: s.Version.Bin})
 	}
-	l.baseline, notes, err = l.Copy(l.t.Context(), options, report)
+	l.baseline, notes, err = l.InitialSync(l.t.Context(), options, report)
 	return notes, err
 }
 
@@ -192,9 +192,9 @@ func TestThereAndBack(t *testing.T) {
 				alter database app set intervalstyle = sql_standard; alter database app set extra_float_digits = 0;`)
 			l.from.as("postgres", `\c app
 				create extension pg_stat_statements; grant all on all functions in schema public to app`) // their arguments change
-			survey, err := Inspect(t.Context(), l.From, nil)
-			if l.must(err); len(survey.Obstacles) > 0 || !slices.Equal(survey.Databases, l.Databases) {
-				t.Fatalf("%+v", survey)
+			inspection, err := Inspect(t.Context(), l.From, nil)
+			if l.must(err); len(inspection.Obstacles) > 0 || !slices.Equal(inspection.Databases, l.Databases) {
+				t.Fatalf("%+v", inspection)
 			}
 			l.copy(false)
 			l.from.as("app", updateAll)
@@ -301,9 +301,9 @@ func TestMirrorHasTheSameRoles(t *testing.T) {
 	testscope.RareCase(t)
 	l := newLink(t, pgtest.Oldest(t), "postgres",
 		plainSchema+"alter table t enable row level security, force row level security")
-	survey, _ := Inspect(t.Context(), l.from.server("app"), nil)
-	if !strings.Contains(fmt.Sprint(survey.Obstacles), "public.t") {
-		t.Errorf("row security would hide rows: %+v", survey)
+	inspection, _ := Inspect(t.Context(), l.from.server("app"), nil)
+	if !strings.Contains(fmt.Sprint(inspection.Obstacles), "public.t") {
+		t.Errorf("row security would hide rows: %+v", inspection)
 	}
 	l.Mirror = true
 	l.Databases = []string{"app", "postgres"}

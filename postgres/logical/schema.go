@@ -20,7 +20,7 @@ import (
 
 // schemaCopy copies the schema of one database with PostgreSQL's tools. Those of the newer side can read both.
 type schemaCopy struct {
-	CopyOptions
+	InitialSyncOptions
 	pair
 }
 

@@ -35,9 +35,9 @@ type Config struct {
 	// ServerHost and ServerPort locate the PostgreSQL instance to which all databases are routed.
 	ServerHost string
 	ServerPort int
-	// Sources are the addresses and CIDR blocks of the permitted clients, besides loopback. PostgreSQL sees only the
+	// SourceRanges are the addresses and CIDR blocks of the permitted clients, besides loopback. PostgreSQL sees only the
 	// pooler's address, so the pooler has to enforce them.
-	Sources []string
+	SourceRanges []string
 }
 
 // ini renders pgbouncer.ini for a process that keeps its files in dir.
@@ -100,7 +100,7 @@ func (c Config) ini(dir string, port int) string {
 // pg_hba.conf. The Unix socket is trusted, because only the OS user that can read the password file can open it.
 func (c Config) hba() string {
 	networks := []string{"127.0.0.0/8", "::1/128"}
-	for _, source := range c.Sources {
+	for _, source := range c.SourceRanges {
 		if prefix, err := netip.ParsePrefix(source); err == nil {
 			networks = append(networks, prefix.Masked().String())
 		} else if addr, err := netip.ParseAddr(source); err == nil {

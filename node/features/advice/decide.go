@@ -40,7 +40,7 @@ type member struct {
 	name        string
 	incarnation model.Incarnation
 	primary     bool // or standby leader, according to the store
-	survey
+	facts
 }
 
 // report collects the output of decide.

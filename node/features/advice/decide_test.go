@@ -78,8 +78,8 @@ func TestUnusedNeedsEveryInstance(t *testing.T) {
 		{"unused", func(*cluster, *member, *member) {}, "shop-1 has counted no scan in 20 days"},
 		{"used on the standby", func(_ *cluster, _, s *member) { s.Databases[0].Indexes = nil }, ""},
 		{"turned off", func(c *cluster, _, _ *member) { c.unusedAfter = 0 }, ""},
-		{"silent standby", func(_ *cluster, _, s *member) { s.survey = survey{Error: "down"} }, "unchecked: shop-1: down"},
-		{"silent primary", func(_ *cluster, p, _ *member) { p.survey = survey{Error: "down"} }, "unchecked: shop-0: down"},
+		{"silent standby", func(_ *cluster, _, s *member) { s.facts = facts{Error: "down"} }, "unchecked: shop-1: down"},
+		{"silent primary", func(_ *cluster, p, _ *member) { p.facts = facts{Error: "down"} }, "unchecked: shop-0: down"},
 		{"timeout", func(_ *cluster, _, s *member) {
 			s.Databases[0].Indexes, s.Databases[0].Problems = nil, map[string]string{partIndexes: "late"}
 		}, "unchecked: shop-1: late"},
@@ -179,7 +179,7 @@ func TestEnds(t *testing.T) {
 }
 
 func TestVolumesSkipGapsInHistory(t *testing.T) {
-	s := Surveyor{
+	s := Collector{
 		Volumes: func(string) []model.VolumeUsage { return []model.VolumeUsage{{Kind: model.DataVolume, Enforced: true}} },
 		SampleAt: func(_ string, at time.Time) (pgview.Sample, error) {
 			ago := now.Sub(at)

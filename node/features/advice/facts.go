@@ -6,9 +6,9 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// A survey is what a host knows about one instance. Its times are by that host's clock. The names of relations and
+// facts are what a host knows about one instance. The times are by that host's clock. The names of relations and
 // columns are quoted for SQL.
-type survey struct {
+type facts struct {
 	Error string `json:"error,omitempty"` // why there are no instanceFacts
 	instanceFacts
 	Databases []database `json:"databases,omitempty"`
@@ -72,7 +72,7 @@ type database struct {
 	Sequences []sequence        `json:"sequences,omitempty"` // likewise
 }
 
-// The parts of a database's survey. A standby has only the first.
+// The parts of a database's facts. A standby has only the first.
 const (
 	partIndexes   = "indexes"
 	partTables    = "vacuum"

@@ -9,7 +9,7 @@ import (
 // New returns the feature that gives advice on indexes, queries and vacuum. volumes returns the use of the volumes of a
 // local instance.
 func New(env feature.Env, volumes func(instance string) []model.VolumeUsage) feature.Feature {
-	surveyor := Surveyor{
+	collector := Collector{
 		Host:     env.Config.Name,
 		Store:    env.Store,
 		Handle:   env.Handle,
@@ -18,7 +18,7 @@ func New(env feature.Env, volumes func(instance string) []model.VolumeUsage) fea
 	}
 	return feature.Feature{
 		Routes:   routes(env.Peers),
-		Methods:  map[string]peer.Method{MethodSurvey: surveyor.Method()},
+		Methods:  map[string]peer.Method{MethodFacts: collector.Method()},
 		Settings: declaredSettings(),
 	}
 }

@@ -76,12 +76,12 @@ func (s testServer) advise(after time.Duration) api.ClusterAdvice {
 
 func (s testServer) adviseAt(moment time.Time) api.ClusterAdvice {
 	s.Helper()
-	found, err := surveyPostgres(s.Context(), s.pg)
+	found, err := collectPostgres(s.Context(), s.pg)
 	s.must(err)
 	found.Now = moment
 	found.Volumes = []volume{grown(100, 0, 0, 0, 0, 0)}
 	return decide(cluster{
-		unusedAfter: 14 * day, logged: 30 * day, members: []member{{name: "shop-0", primary: true, survey: found}},
+		unusedAfter: 14 * day, logged: 30 * day, members: []member{{name: "shop-0", primary: true, facts: found}},
 	})
 }
 
@@ -154,9 +154,9 @@ func (s testServer) testDuplicates() {
 func (s testServer) testForgedCatalog() {
 	s.session("app", `create index forged on d (a); create function pg_catalog.format(text, name, name) returns text
 		language sql as $$select repeat(repeat($3, 1000), case $3 when 'forged' then 300 else 0 end)$$`)
-	found, err := surveyPostgres(s.Context(), s.pg)
+	found, err := collectPostgres(s.Context(), s.pg)
 	if text, _ := json.Marshal(found); err != nil || len(text) > peer.BodyLimit {
-		s.Fatalf("the survey has %d bytes (%v)", len(text), err)
+		s.Fatalf("the facts have %d bytes (%v)", len(text), err)
 	}
 	s.wantUnchecked(s.advise(0), "too many findings")
 	s.session("app", "drop index forged; drop function pg_catalog.format(text, name, name)")
@@ -271,11 +271,11 @@ func (s testServer) testUnused() {
 	s.wantUnchecked(at(moment), "were reset")
 
 	moment = almost()
-	before, err := surveyServer(s.Context(), s.pg)
+	before, err := collectServer(s.Context(), s.pg)
 	s.must(err)
 	s.must(syscall.Kill(int(conn.PgConn().PID()), syscall.SIGKILL)) // the postmaster survives, but no statistics
 	s.await("the crash shows", func() bool {
-		after, err := surveyServer(s.Context(), s.pg)
+		after, err := collectServer(s.Context(), s.pg)
 		return err == nil && after.CountingSince.After(before.CountingSince)
 	})
 	s.wantUnchecked(at(moment), "crashed")
@@ -303,7 +303,7 @@ func (s testServer) testVolume(sampler *monitor.Sampler) {
 		return len(latest.Partitions) == 2 && latest.Partitions[0].Free != nil && latest.Status == pgview.StatusRunning
 	})
 	advise := func(earlier pgview.Status) api.ClusterAdvice {
-		surveyor := Surveyor{
+		collector := Collector{
 			Volumes: func(string) []model.VolumeUsage { return nil },
 			SampleAt: func(_ string, at time.Time) (pgview.Sample, error) {
 				sample := latest
@@ -320,7 +320,7 @@ func (s testServer) testVolume(sampler *monitor.Sampler) {
 			},
 		}
 		c := quiet()
-		c.members[0].Volumes = surveyor.volumes("shop-0", latest.Time)
+		c.members[0].Volumes = collector.volumes("shop-0", latest.Time)
 		return decide(c)
 	}
 	out := advise(pgview.StatusRunning).Advice // data and WAL share a file system

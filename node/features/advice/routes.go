@@ -1,6 +1,6 @@
 // Package advice finds problems with the indexes, vacuum, sequences and disk space of a cluster, and changes nothing.
 //
-// On request, the host of each instance makes a survey, and the pure function decide turns the surveys into advice.
+// On request, the host of each instance collects facts, and the pure function decide turns the facts into advice.
 // Where evidence is missing, it says so instead of guessing. Nothing is stored, and nothing runs in the background.
 package advice
 
@@ -51,7 +51,7 @@ func routes(peers *peer.Client) []server.Route {
 	}}
 }
 
-// gather asks the hosts of all instances for their surveys.
+// gather asks the hosts of all instances for their facts.
 func gather(ctx context.Context, peers *peer.Client, state *raftstore.State, c *model.Cluster) cluster {
 	out := cluster{spec: c.Spec, unusedAfter: time.Duration(unusedAfter.Get(state.SettingValue))}
 	l, _ := state.Leadership(c.Name)
@@ -73,15 +73,15 @@ func gather(ctx context.Context, peers *peer.Client, state *raftstore.State, c *
 		}
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, surveyTimeout+5*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, collectTimeout+5*time.Second)
 	defer cancel()
 	instances := slices.Collect(state.Instances(c.Name))
 	out.members = make([]member, len(instances))
 	service.Each(instances, func(n int, i model.Instance) {
 		m := member{name: i.Name, incarnation: i.Incarnation, primary: i.Incarnation == l.Primary}
 		host, _ := state.Host(i.Host)
-		if err := peers.Call(ctx, host.API, MethodSurvey, i.Name, &m.survey); err != nil {
-			m.survey = survey{Error: model.AsError(err).Message}
+		if err := peers.Call(ctx, host.API, MethodFacts, i.Name, &m.facts); err != nil {
+			m.facts = facts{Error: model.AsError(err).Message}
 		}
 		out.members[n] = m
 	})

@@ -47,18 +47,18 @@ func (h handlers) historyRoutes() []server.Route {
 	}}
 }
 
-// source is a cluster name as one caller sees it.
-type source struct {
+// lineage is the cluster and the history that a name stands for, as one caller sees them.
+type lineage struct {
 	cluster *model.Cluster // nil if it is purged
 	history []model.SeriesEntry
 }
 
-// findSource returns the history that a name has in the given team, or else the cluster of that name with its history,
+// findLineage returns the history that a name has in the given team, or else the cluster of that name with its history,
 // or else the history that ended last. It returns false if the caller has access to none.
-func findSource(state *raftstore.State, caller model.Caller, name, team string) (source, bool) {
+func findLineage(state *raftstore.State, caller model.Caller, name, team string) (lineage, bool) {
 	c, exists := state.Cluster(name)
 	if exists && server.MayAccess(caller, c.Team) && (team == "" || team == c.Team || state.History(name, team) == nil) {
-		return source{&c, state.History(name, c.Team)}, true
+		return lineage{&c, state.History(name, c.Team)}, true
 	}
 
 	var last *model.SeriesEntry
@@ -71,22 +71,22 @@ func findSource(state *raftstore.State, caller model.Caller, name, team string) 
 		}
 	}
 	if last == nil {
-		return source{}, false
+		return lineage{}, false
 	}
-	return source{history: state.History(name, last.Team)}, true
+	return lineage{history: state.History(name, last.Team)}, true
 }
 
-// readSource is findSource for the name in the path of a request.
-func readSource(r *http.Request, view server.View) (source, error) {
-	s, found := findSource(view.State, server.CallerFrom(r.Context()), r.PathValue("name"), "")
+// readLineage is findLineage for the name in the path of a request.
+func readLineage(r *http.Request, view server.View) (lineage, error) {
+	l, found := findLineage(view.State, server.CallerFrom(r.Context()), r.PathValue("name"), "")
 	if !found {
-		return s, view.NotFound(r.PathValue("name"))
+		return l, view.NotFound(r.PathValue("name"))
 	}
-	return s, nil
+	return l, nil
 }
 
-func (s source) earlier() []model.SeriesEntry {
-	return slices.DeleteFunc(slices.Clone(s.history), model.SeriesEntry.Current)
+func (l lineage) earlier() []model.SeriesEntry {
+	return slices.DeleteFunc(slices.Clone(l.history), model.SeriesEntry.Current)
 }
 
 // describeSeries returns earlier series without their spec, which viewers may not see whole.
@@ -128,7 +128,7 @@ func (h handlers) cloneManifest(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	s, err := readSource(r, view)
+	l, err := readLineage(r, view)
 	if err != nil {
 		return err
 	}
@@ -150,7 +150,7 @@ func (h handlers) cloneManifest(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 
-	clone := s.cloneAt(request.Name, target)
+	clone := l.cloneAt(request.Name, target)
 	if !request.SameSpec {
 		manifest.Shrink(clone)
 	}
@@ -163,10 +163,10 @@ func (h handlers) cloneManifest(w http.ResponseWriter, r *http.Request) error {
 
 // cloneAt returns a cluster that restores s up to target. It has the spec of s, but the version and parameters of the
 // data at that time.
-func (s source) cloneAt(name string, target model.Clone) *model.Cluster {
-	chosen, err := choose(s.history, target)
-	if s.cluster == nil {
-		e := s.history[0]
+func (l lineage) cloneAt(name string, target model.Clone) *model.Cluster {
+	chosen, err := choose(l.history, target)
+	if l.cluster == nil {
+		e := l.history[0]
 		if err == nil {
 			e = chosen.SeriesEntry
 		}
@@ -178,7 +178,7 @@ func (s source) cloneAt(name string, target model.Clone) *model.Cluster {
 		}, name, target)
 	}
 
-	clone := manifest.CloneOf(*s.cluster, name, target)
+	clone := manifest.CloneOf(*l.cluster, name, target)
 	clone.Status.Upgrade = nil
 	if err == nil && chosen.Version != clone.Spec.Version && (target.HasTarget() || target.Backup != "") {
 		clone.Spec.Version = chosen.Version
@@ -195,7 +195,7 @@ func (h handlers) prune(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	s, err := readSource(r, view)
+	l, err := readLineage(r, view)
 	if err != nil {
 		return err
 	}
@@ -205,11 +205,11 @@ func (h handlers) prune(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	server.SetAuditDetail(r.Context(), request)
-	if s.cluster != nil && s.cluster.Spec.DeletionProtection {
-		return s.cluster.CheckUnprotected("prune the backups of")
+	if l.cluster != nil && l.cluster.Spec.DeletionProtection {
+		return l.cluster.CheckUnprotected("prune the backups of")
 	}
 
-	selected := slices.DeleteFunc(s.earlier(), func(e model.SeriesEntry) bool {
+	selected := slices.DeleteFunc(l.earlier(), func(e model.SeriesEntry) bool {
 		return !request.Before.IsZero() && e.Ended.After(request.Before) || e.Revision == 0 // a follower writes to it
 	})
 	var commands []raftstore.Command
@@ -242,27 +242,28 @@ func (h handlers) prune(w http.ResponseWriter, r *http.Request) error {
 func resolveSource(state *raftstore.State, caller model.Caller, wanted *model.Cluster) (string, error) {
 	origin := wanted.Status.Data.Origin
 	version := wanted.Spec.Version
-	s, _ := findSource(state, caller, origin.Clone.Cluster, wanted.Team)
-	if s.cluster != nil {
+	l, _ := findLineage(state, caller, origin.Clone.Cluster, wanted.Team)
+	if l.cluster != nil {
 		if err := checkChange(state, &origin.Clone); err != nil {
 			return "", err
 		}
 	}
 
 	target := origin.Clone
-	l, _ := state.Leadership(target.Cluster)
-	namesCurrent := s.cluster != nil && cmp.Or(target.UID, s.cluster.UID(l.SystemID)) == s.cluster.UID(l.SystemID)
-	known := namesCurrent || slices.ContainsFunc(s.history, func(e model.SeriesEntry) bool {
+	leadership, _ := state.Leadership(target.Cluster)
+	namesCurrent := l.cluster != nil &&
+		cmp.Or(target.UID, l.cluster.UID(leadership.SystemID)) == l.cluster.UID(leadership.SystemID)
+	known := namesCurrent || slices.ContainsFunc(l.history, func(e model.SeriesEntry) bool {
 		return cmp.Or(target.UID, e.UID) == e.UID && len(e.Backups) > 0
 	})
 	switch {
 	case target.Thin && !namesCurrent:
 		return "", model.Errorf(model.CodeNotFound, "cluster %s does not exist", target.Cluster).At("spec.clone.cluster")
-	case target.Thin && s.cluster.Spec.Version != version:
-		return "", model.Invalid("spec.postgresql.version", "must be %d, like that of %s", s.cluster.Spec.Version,
+	case target.Thin && l.cluster.Spec.Version != version:
+		return "", model.Invalid("spec.postgresql.version", "must be %d, like that of %s", l.cluster.Spec.Version,
 			target.Cluster)
 	case target.Thin:
-		return planCopy(s.cluster, s.cluster.Generation(l, nil), wanted)
+		return planCopy(l.cluster, l.cluster.Generation(leadership, nil), wanted)
 	case !known && (caller.Team != "" || !wanted.Spec.Backup.Enabled()):
 		return "", model.Errorf(model.CodeNotFound, "cluster %s does not exist", target.Cluster).At("spec.clone.cluster").
 			WithHint("to restore it from a repository, set spec.pgctl.backup and use credentials without a team")
@@ -272,16 +273,16 @@ func resolveSource(state *raftstore.State, caller model.Caller, wanted *model.Cl
 		origin.External = true
 		return fmt.Sprintf("a backup of %s from %s%s", target.Cluster, origin.Repository.URL, target.DescribeWAL()), nil
 	case !namesCurrent:
-	case s.cluster.Spec.Version != version && len(ofVersion(s.history, version)) == 0 && !target.HasTarget():
+	case l.cluster.Spec.Version != version && len(ofVersion(l.history, version)) == 0 && !target.HasTarget():
 		return "", model.Invalid("spec.postgresql.version", "must be %d, like that of %s",
-			s.cluster.Spec.Version, target.Cluster)
-	case s.cluster.Spec.Version == version && !target.HasTarget() && target.Backup == "" && !s.cluster.HasBackups():
-		return planCopy(s.cluster, s.cluster.Generation(l, nil), wanted)
-	case len(s.history) == 0 && !s.cluster.Spec.Backup.Enabled():
+			l.cluster.Spec.Version, target.Cluster)
+	case l.cluster.Spec.Version == version && !target.HasTarget() && target.Backup == "" && !l.cluster.HasBackups():
+		return planCopy(l.cluster, l.cluster.Generation(leadership, nil), wanted)
+	case len(l.history) == 0 && !l.cluster.Spec.Backup.Enabled():
 		return "", noRepositoryError(target.Cluster).At("spec.clone.cluster")
 	}
 
-	chosen, err := chooseFor(s.history, target, version)
+	chosen, err := chooseFor(l.history, target, version)
 	if err != nil {
 		return "", err
 	}

@@ -56,7 +56,7 @@ func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Instan
 	}
 
 	job := control.Restore{Access: []byte(control.PassfileLine("*", passwords[config.ReplicationRole]))}
-	request := backup.Copy{
+	request := backup.LiveClone{
 		Postgres: replayServer(&c, pg),
 		Layout:   backup.Layout{Incarnation: pg.Incarnation},
 		Handover: handoverTo(&c, pg),

@@ -67,7 +67,7 @@ func (h handlers) describe(state *raftstore.State, c *model.Cluster, r model.Clu
 }
 
 func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View) error {
-	s, err := readSource(r, view)
+	s, err := readLineage(r, view)
 	if err != nil {
 		return err
 	}

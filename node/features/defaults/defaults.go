@@ -54,13 +54,13 @@ var items = []item{
 	},
 	{
 		name:    defaultRanges,
-		has:     func(s *model.ClusterSpec) bool { return len(s.AllowedSources) > 0 },
-		omitted: func(c *model.Cluster) bool { return len(c.Spec.AllowedSources) == 0 && !c.Declined.SourceRanges },
-		take:    func(to, from *model.ClusterSpec) { to.AllowedSources = from.AllowedSources },
+		has:     func(s *model.ClusterSpec) bool { return len(s.SourceRanges) > 0 },
+		omitted: func(c *model.Cluster) bool { return len(c.Spec.SourceRanges) == 0 && !c.Declined.SourceRanges },
+		take:    func(to, from *model.ClusterSpec) { to.SourceRanges = from.SourceRanges },
 	},
 	{
 		name:    ownRanges,
-		has:     func(s *model.ClusterSpec) bool { return len(s.AllowedSources) > 0 },
+		has:     func(s *model.ClusterSpec) bool { return len(s.SourceRanges) > 0 },
 		omitted: func(*model.Cluster) bool { return false }, // see followRanges
 	},
 	{
@@ -157,9 +157,9 @@ func complete(p *feature.Plan) (warnings []string, err error) {
 // no longer does. Otherwise, reverting a commit that has admitted more clients would leave them admitted.
 func (r request) followRanges(wanted *model.Cluster, taken []string) {
 	at := slices.IndexFunc(taken, func(name string) bool { return name == defaultRanges || name == ownRanges })
-	switch ranges := wanted.Spec.AllowedSources; {
+	switch ranges := wanted.Spec.SourceRanges; {
 	case at < 0:
-	case len(ranges) > 0 && !slices.Equal(ranges, r.Current.Spec.AllowedSources):
+	case len(ranges) > 0 && !slices.Equal(ranges, r.Current.Spec.SourceRanges):
 		taken[at] = ownRanges
 	case taken[at] == ownRanges && len(wanted.Spec.HBA) == 0:
 		if offer := Offered(r.State.SettingValue); len(fill(wanted, &offer, []string{defaultRanges})) > 0 {
@@ -212,7 +212,7 @@ func (r request) offer(c *model.Cluster) (offer model.ClusterSpec, warnings []st
 	offer = Offered(r.State.SettingValue)
 	offer.Backup.Repository = r.Repository
 	if len(c.Spec.HBA) > 0 { // its owner has decided who may connect
-		offer.AllowedSources = nil
+		offer.SourceRanges = nil
 	}
 
 	tuned := c.Spec

@@ -55,7 +55,7 @@ func declaredSettings() []settings.Declaration {
 
 // Offered returns a spec that has only the defaults of the installation, except for the backup repository.
 func Offered(get settings.Lookup) model.ClusterSpec {
-	spec := model.ClusterSpec{AllowedSources: sourceRanges.Get(get), TuningProfile: profile.Get(get)}
+	spec := model.ClusterSpec{SourceRanges: sourceRanges.Get(get), TuningProfile: profile.Get(get)}
 	spec.Backup.VerifySchedule = verifySchedule.Get(get)
 	spec.Resources.MemoryRequest = model.SizeBytes(memory.Get(get))
 	if virtualIP.Get(get) {

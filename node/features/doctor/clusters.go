@@ -87,10 +87,10 @@ func (c cluster) canTakeOver(i model.Instance) bool {
 
 func accessProblem(c cluster) (message, fix string) {
 	switch {
-	case len(c.Spec.HBA) == 0 && len(c.Spec.AllowedSources) == 0:
+	case len(c.Spec.HBA) == 0 && len(c.Spec.SourceRanges) == 0:
 		return "only the cluster's own hosts may connect", "set spec.allowedSourceRanges"
 	case len(c.Spec.HBA) > 0 && !slices.ContainsFunc(c.Spec.HBA, admitsRemote) &&
-		(!c.Spec.Pooler.Enabled() || len(c.Spec.AllowedSources) == 0):
+		(!c.Spec.Pooler.Enabled() || len(c.Spec.SourceRanges) == 0):
 		return "no line of pg_hba admits clients from other machines", "add one to spec.patroni.pg_hba"
 	}
 	return "", ""

@@ -16,7 +16,7 @@ func ready() *view {
 	now := time.Now()
 	repository := model.Repository{URL: "/backups"}
 	spec := model.ClusterSpec{
-		Instances: 3, AllowedSources: []string{"10.8.0.0/16"}, TuningProfile: "mixed",
+		Instances: 3, SourceRanges: []string{"10.8.0.0/16"}, TuningProfile: "mixed",
 		Backup:     model.Backup{Repository: repository, VerifySchedule: "0 5 * * 0"},
 		VirtualIPs: map[model.Service][]string{model.ServicePrimary: nil},
 	}
@@ -65,7 +65,7 @@ func TestReview(t *testing.T) {
 		{func(v *view, _ *cluster) { v.hosts[1].Version = "2" }, "hosts"},
 		{func(v *view, _ *cluster) { v.repository.URL = model.NoRepository }, "default-backups"},
 		{func(v *view, _ *cluster) { v.defaults.Backup.VerifySchedule = "" }, "default-backups"},
-		{func(v *view, _ *cluster) { v.defaults.AllowedSources = nil }, "default-networks"},
+		{func(v *view, _ *cluster) { v.defaults.SourceRanges = nil }, "default-networks"},
 		{func(v *view, _ *cluster) { v.defaults.VirtualIPs = nil }, "default-address"},
 		{func(v *view, _ *cluster) {
 			v.defaults.VirtualIPs = nil
@@ -86,7 +86,7 @@ func TestReview(t *testing.T) {
 		{func(v *view, _ *cluster) { v.repository.EncryptionSecret = "other" }, "cluster-backups"},
 		{func(_ *view, c *cluster) { c.Spec.Instances = 1 }, "cluster-health"},
 		{func(_ *view, c *cluster) { c.status.Health = api.LevelDegraded }, "cluster-health"},
-		{func(_ *view, c *cluster) { c.Spec.AllowedSources = nil }, "cluster-access"},
+		{func(_ *view, c *cluster) { c.Spec.SourceRanges = nil }, "cluster-access"},
 		{func(_ *view, c *cluster) { c.Spec.Tags = map[string]model.Tags{"shop-1": {NoFailover: true}} }, "cluster-health"},
 		{func(_ *view, c *cluster) { c.Spec.Tags = map[string]model.Tags{"shop-1": {Delay: time.Hour}} }, "cluster-health"},
 		{func(_ *view, c *cluster) { c.Spec.HBA = closed }, "cluster-access"},

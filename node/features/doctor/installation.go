@@ -128,10 +128,10 @@ func (v *view) checkRepository() api.Check {
 }
 
 func (v *view) checkNetworks() api.Check {
-	if len(v.defaults.AllowedSources) == 0 {
+	if len(v.defaults.SourceRanges) == 0 {
 		return fail("new clusters admit no clients from other machines", viaUp("clientNetworks"))
 	}
-	return pass("new clusters admit clients from %s", strings.Join(v.defaults.AllowedSources, ", "))
+	return pass("new clusters admit clients from %s", strings.Join(v.defaults.SourceRanges, ", "))
 }
 
 func (v *view) checkAddress() api.Check {

@@ -32,7 +32,7 @@ func (f *findings) err() error {
 		WithHint("nothing was changed")
 }
 
-func (f *findings) checkSource(s *source.Survey) {
+func (f *findings) checkSource(s *source.Description) {
 	if major := s.Version / 10000; major < config.OldestMajor {
 		f.refuse("it runs PostgreSQL %d, and pgctl needs %d or later; use --logical",
 			major, config.OldestMajor)
@@ -69,7 +69,7 @@ func (f *findings) checkSource(s *source.Survey) {
 }
 
 // checkMembers warns about standbys of the source that a cutover would not see.
-func (f *findings) checkMembers(s *source.Survey, listed model.Standby) {
+func (f *findings) checkMembers(s *source.Description, listed model.Standby) {
 	if addresses, _ := listed.Addresses(); len(s.Standbys) >= len(addresses) { // validated by checkRequest
 		f.warn("the source has standbys (%s), and not all are listed as its hosts; the import cannot follow a failover "+
 			"to one of those, and a cutover does not notice if it takes writes", strings.Join(s.Standbys, ", "))
@@ -77,7 +77,7 @@ func (f *findings) checkMembers(s *source.Survey, listed model.Standby) {
 }
 
 // checkHost compares the source with one host. probe is nil if that is down; the cluster is then placed elsewhere.
-func (f *findings) checkHost(h *model.Host, probe *HostProbe, s *source.Survey, user string) {
+func (f *findings) checkHost(h *model.Host, probe *HostProbe, s *source.Description, user string) {
 	postgres, _ := h.Installation(s.Version / 10000)
 	var minor int
 	if _, err := fmt.Sscanf(postgres.Version, "%d.%d", new(int), &minor); err == nil && minor < s.Version%10000 {
@@ -134,7 +134,7 @@ func localesOf(d *source.Database) []string {
 }
 
 // checkCollations refuses another version of the C library, which may sort text differently and so corrupt indexes.
-func (f *findings) checkCollations(host, library string, s *source.Survey) {
+func (f *findings) checkCollations(host, library string, s *source.Description) {
 	for _, d := range s.Databases {
 		for _, c := range d.Collations {
 			const differs = "database %s sorts text with version %s of the C library, but %s has %q"

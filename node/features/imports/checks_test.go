@@ -12,8 +12,8 @@ import (
 	"github.com/pgctl/pgctl/postgres/source"
 )
 
-func goodSurvey() source.Survey {
-	return source.Survey{
+func goodDescription() source.Description {
+	return source.Description{
 		Version: 160004, Superuser: true, Bytes: 1 << 30, SegmentBytes: 16 << 20, FreeSlots: 9, FreeSenders: 9,
 		Settings: map[string]string{},
 		Databases: []source.Database{{
@@ -24,23 +24,23 @@ func goodSurvey() source.Survey {
 }
 
 func TestChecks(t *testing.T) {
-	for want, change := range map[string]func(*source.Survey, *HostProbe){
-		"":                            func(*source.Survey, *HostProbe) {},
-		"PostgreSQL 14":               func(s *source.Survey, _ *HostProbe) { s.Version = 140010 },
-		"not a superuser, which":      func(s *source.Survey, _ *HostProbe) { s.Superuser = false },
-		"has a role pgctl":            func(s *source.Survey, _ *HostProbe) { s.HasRole = true },
-		"max_wal_senders":             func(s *source.Survey, _ *HostProbe) { s.FreeSenders = 1 },
-		"full_page_writes":            func(s *source.Survey, _ *HostProbe) { s.Settings["full_page_writes"] = "off" },
-		"extension postgis":           func(s *source.Survey, _ *HostProbe) { s.Databases[0].Extensions[0] = "postgis" },
-		"locale de_DE.UTF-8":          func(s *source.Survey, _ *HostProbe) { s.Databases[0].CType = "de_DE.UTF-8" },
-		"--allow-collation-change":    func(_ *source.Survey, p *HostProbe) { p.CLibrary = "2.17" },
-		"free disk space":             func(_ *source.Survey, p *HostProbe) { p.FreeBytes = 1 << 30 },
-		"tablespace directory /ssd":   func(_ *source.Survey, p *HostProbe) { p.MissingTablespaces = []string{"/ssd"} },
-		"replication dba 10.0.0.1/32": func(_ *source.Survey, p *HostProbe) { p.Failure = "no entry" },
+	for want, change := range map[string]func(*source.Description, *HostProbe){
+		"":                            func(*source.Description, *HostProbe) {},
+		"PostgreSQL 14":               func(s *source.Description, _ *HostProbe) { s.Version = 140010 },
+		"not a superuser, which":      func(s *source.Description, _ *HostProbe) { s.Superuser = false },
+		"has a role pgctl":            func(s *source.Description, _ *HostProbe) { s.HasRole = true },
+		"max_wal_senders":             func(s *source.Description, _ *HostProbe) { s.FreeSenders = 1 },
+		"full_page_writes":            func(s *source.Description, _ *HostProbe) { s.Settings["full_page_writes"] = "off" },
+		"extension postgis":           func(s *source.Description, _ *HostProbe) { s.Databases[0].Extensions[0] = "postgis" },
+		"locale de_DE.UTF-8":          func(s *source.Description, _ *HostProbe) { s.Databases[0].CType = "de_DE.UTF-8" },
+		"--allow-collation-change":    func(_ *source.Description, p *HostProbe) { p.CLibrary = "2.17" },
+		"free disk space":             func(_ *source.Description, p *HostProbe) { p.FreeBytes = 1 << 30 },
+		"tablespace directory /ssd":   func(_ *source.Description, p *HostProbe) { p.MissingTablespaces = []string{"/ssd"} },
+		"replication dba 10.0.0.1/32": func(_ *source.Description, p *HostProbe) { p.Failure = "no entry" },
 	} {
 		host := model.Host{Name: "db1", Address: "10.0.0.1", Locales: []string{"en_US.utf8"}}
 		host.Postgres = []model.PostgresVersion{{Major: 16, Version: "16.4", Extensions: []string{"plpgsql"}}}
-		s := goodSurvey()
+		s := goodDescription()
 		probe := HostProbe{CLibrary: "2.36", FreeBytes: 1 << 40}
 		change(&s, &probe)
 		var f findings
@@ -53,7 +53,7 @@ func TestChecks(t *testing.T) {
 }
 
 func TestDerivedManifest(t *testing.T) {
-	s := goodSurvey()
+	s := goodDescription()
 	s.Settings = map[string]string{
 		"work_mem": "8MB", "max_wal_senders": "10", "data_directory": "/old", "primary_conninfo": "password=hunter2",
 		"app.api_password": "hunter2",

@@ -18,7 +18,7 @@ import (
 
 // deriveCluster returns a standby cluster that is configured like the source. It declares no roles or databases, so
 // that pgctl leaves them and their passwords alone.
-func (f *findings) deriveCluster(request *api.ImportRequest, s *source.Survey) *model.Cluster {
+func (f *findings) deriveCluster(request *api.ImportRequest, s *source.Description) *model.Cluster {
 	slot := source.SlotPrefix + strings.ReplaceAll(request.Name, "-", "_")
 	slot = slot[:min(len(slot), 63)]
 	c := &model.Cluster{Name: request.Name, Team: request.Team, Spec: model.ClusterSpec{
@@ -35,7 +35,7 @@ func (f *findings) deriveCluster(request *api.ImportRequest, s *source.Survey) *
 }
 
 // initDBOptions records what placement and the WAL settings must know. initdb itself never runs.
-func initDBOptions(s *source.Survey) map[string]string {
+func initDBOptions(s *source.Description) map[string]string {
 	options := map[string]string{"wal-segsize": strconv.FormatInt(s.SegmentBytes>>20, 10)}
 	for _, d := range s.Databases {
 		if d.Collate != "C" && d.Collate != "POSIX" && options["locale"] == "" {

@@ -67,7 +67,7 @@ type handlers struct {
 	store server.Store
 	peers *peer.Client
 
-	surveys *share.Slots // apart from other plans, since they wait for a remote server
+	planSlots *share.Slots // apart from other plans, since they wait for a remote server
 }
 
 // SecretOf returns the secret with the credentials for a cluster's spec.standby.standby_host or spec.pgctl.import.

@@ -51,7 +51,7 @@ func TestTakeOverDoesNotPromote(t *testing.T) {
 	state := stateWith(t, map[string]model.Standby{"shop": {Hosts: "old"}})
 	git := model.GitSource("infra")
 	for _, test := range []struct {
-		from, to model.Source
+		from, to model.ManifestSource
 		refused  bool
 	}{{model.Manual, git, true}, {git, git, false}, {git, model.Manual, false}} {
 		current, _ := state.Cluster("shop")

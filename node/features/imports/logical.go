@@ -25,15 +25,15 @@ func planLogical(ctx context.Context, state *raftstore.State, request *api.Impor
 		return api.ImportPlan{}, model.Invalid("credentials", "%v", err)
 	}
 	addresses, _ := request.Standby.Addresses() // validated by checkRequest
-	survey, err := logical.Inspect(ctx, logical.Server{Addresses: addresses, Login: login}, request.Databases)
+	inspection, err := logical.Inspect(ctx, logical.Server{Addresses: addresses, Login: login}, request.Databases)
 	if err != nil {
 		return api.ImportPlan{}, model.Errorf(model.CodeRefused, "cannot examine the source: %v", err).
 			WithHint("it must admit %s from pgctl's hosts", login.User)
 	}
 
-	f := findings{obstacles: survey.Obstacles, warnings: slices.Concat(survey.Losses, survey.Warnings)}
-	c := f.deriveSubscriber(request, &survey, cmp.Or(request.Version, newestVersion(state, request.Instances)))
-	if major := survey.Version / 10000; major > c.Spec.Version {
+	f := findings{obstacles: inspection.Obstacles, warnings: slices.Concat(inspection.Losses, inspection.Warnings)}
+	c := f.deriveSubscriber(request, &inspection, cmp.Or(request.Version, newestVersion(state, request.Instances)))
+	if major := inspection.Version / 10000; major > c.Spec.Version {
 		f.refuse("it runs PostgreSQL %d, which is newer than the cluster's %d", major, c.Spec.Version)
 	}
 
@@ -42,7 +42,7 @@ func planLogical(ctx context.Context, state *raftstore.State, request *api.Impor
 		return api.ImportPlan{}, err
 	}
 	for _, h := range hosts {
-		for _, name := range h.MissingExtensions(c.Spec.Version, survey.Extensions) {
+		for _, name := range h.MissingExtensions(c.Spec.Version, inspection.Extensions) {
 			if slices.Contains(request.SkipExtensions, name) {
 				f.warn("extension %s is left out", name)
 			} else {
@@ -59,14 +59,14 @@ func planLogical(ctx context.Context, state *raftstore.State, request *api.Impor
 	text, err := manifest.Encode(c)
 	return api.ImportPlan{
 		Meta:     api.Meta{Index: state.Index()},
-		Source:   survey.Address.String(),
-		Version:  formatVersion(survey.Version),
-		Bytes:    survey.Bytes,
+		Source:   inspection.Address.String(),
+		Version:  formatVersion(inspection.Version),
+		Bytes:    inspection.Bytes,
 		Warnings: f.warnings,
 		Secret:   SecretOf(state, c).Name,
 		Manifest: string(text),
 		Creates: []string{"publications and a replication slot named " + model.LinkPrefix + "* in each of the databases " +
-			strings.Join(survey.Databases, ", ") + "; the slots retain WAL until the cluster has applied it"},
+			strings.Join(inspection.Databases, ", ") + "; the slots retain WAL until the cluster has applied it"},
 	}, err
 }
 
@@ -86,7 +86,7 @@ func newestVersion(state *raftstore.State, instances int) int {
 	return config.OldestMajor
 }
 
-func (f *findings) deriveSubscriber(request *api.ImportRequest, s *logical.Survey, version int) *model.Cluster {
+func (f *findings) deriveSubscriber(request *api.ImportRequest, s *logical.Inspection, version int) *model.Cluster {
 	parameters := f.parameters(s.Settings)
 	if libraries := parameters["shared_preload_libraries"]; libraries != "" { // those of a managed service are its own
 		delete(parameters, "shared_preload_libraries")

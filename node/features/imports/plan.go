@@ -30,7 +30,7 @@ func (h handlers) plan(w http.ResponseWriter, r *http.Request, request api.Impor
 		return err
 	}
 
-	release, err := h.surveys.Acquire(ctx, server.CallerFrom(ctx).Share())
+	release, err := h.planSlots.Acquire(ctx, server.CallerFrom(ctx).Share())
 	if err != nil {
 		return err
 	}
@@ -44,32 +44,32 @@ func (h handlers) plan(w http.ResponseWriter, r *http.Request, request api.Impor
 		return server.WriteJSON(w, plan.Meta, plan)
 	}
 
-	primary, survey, err := surveySource(ctx, &request)
+	primary, description, err := describeSource(ctx, &request)
 	if err != nil {
 		return err
 	}
 	f := findings{allowCollationChange: request.AllowCollationChange}
-	f.checkSource(&survey)
+	f.checkSource(&description)
 	if len(f.obstacles) > 0 {
 		return f.err()
 	}
 
 	var locations []model.Reference
-	for _, path := range survey.Tablespaces {
+	for _, path := range description.Tablespaces {
 		locations = append(locations, model.Reference{Kind: model.DirectoryReference, Value: path, Field: "tablespaces"})
 	}
 	if err := state.CheckAllowed(server.CallerFrom(ctx), request.Team, locations); err != nil {
 		return err
 	}
 
-	f.checkMembers(&survey, request.Standby)
-	c := f.deriveCluster(&request, &survey)
+	f.checkMembers(&description, request.Standby)
+	c := f.deriveCluster(&request, &description)
 	hosts, err := chooseHosts(state, c)
 	if err != nil {
 		return err
 	}
-	for i, probe := range h.probe(ctx, hosts, ProbeRequest{c.Spec.Standby, request.Credentials, survey.Tablespaces}) {
-		f.checkHost(&hosts[i], probe, &survey, request.Credentials[api.SourceUsernameKey])
+	for i, probe := range h.probe(ctx, hosts, ProbeRequest{c.Spec.Standby, request.Credentials, description.Tablespaces}) {
+		f.checkHost(&hosts[i], probe, &description, request.Credentials[api.SourceUsernameKey])
 	}
 	if len(f.obstacles) > 0 {
 		return f.err()
@@ -83,9 +83,9 @@ func (h handlers) plan(w http.ResponseWriter, r *http.Request, request api.Impor
 	return server.WriteJSON(w, meta, api.ImportPlan{
 		Meta:     meta,
 		Source:   primary.String(),
-		Version:  formatVersion(survey.Version),
-		Bytes:    survey.Bytes,
-		Creates:  creations(c.Spec.Standby, !survey.HasRole),
+		Version:  formatVersion(description.Version),
+		Bytes:    description.Bytes,
+		Creates:  creations(c.Spec.Standby, !description.HasRole),
 		Warnings: f.warnings,
 		Secret:   SecretOf(state, c).Name,
 		Manifest: string(text),
@@ -110,27 +110,27 @@ func checkRequest(caller model.Caller, state *raftstore.State, request *api.Impo
 	return cmp.Or(request.Standby.Check(), state.CheckAllowed(caller, request.Team, request.Standby.References()))
 }
 
-// surveySource examines the first host of the source that is a primary.
-func surveySource(ctx context.Context, request *api.ImportRequest) (model.Address, source.Survey, error) {
+// describeSource examines the first host of the source that is a primary.
+func describeSource(ctx context.Context, request *api.ImportRequest) (model.Address, source.Description, error) {
 	login, err := source.ParseLogin(request.Credentials)
 	if err != nil {
-		return model.Address{}, source.Survey{}, model.Invalid("credentials", "%v", err)
+		return model.Address{}, source.Description{}, model.Invalid("credentials", "%v", err)
 	}
 
 	addresses, _ := request.Standby.Addresses() // validated by checkRequest
 	var reasons []string
 	for _, a := range addresses {
-		survey, err := login.Survey(ctx, a)
+		description, err := login.Describe(ctx, a)
 		switch {
 		case err != nil:
 			reasons = append(reasons, err.Error())
-		case survey.InRecovery:
+		case description.InRecovery:
 			reasons = append(reasons, a.String()+" is a standby")
 		default:
-			return a, survey, nil
+			return a, description, nil
 		}
 	}
-	return model.Address{}, source.Survey{}, model.Errorf(model.CodeRefused, "cannot reach the source's primary: %s",
+	return model.Address{}, source.Description{}, model.Errorf(model.CodeRefused, "cannot reach the source's primary: %s",
 		strings.Join(reasons, "; ")).WithHint("its pg_hba.conf must admit %s from pgctl's hosts to all databases", login.User)
 }
 

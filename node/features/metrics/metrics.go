@@ -26,8 +26,8 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// Sources are the components with metrics that a feature.Env lacks.
-type Sources struct {
+// Components are the components with metrics that a feature.Env lacks.
+type Components struct {
 	Version  string        // of pgctl
 	Identity *pki.Identity // if nil, only the Go runtime and the process are reported
 
@@ -41,7 +41,7 @@ type Sources struct {
 // exporter serves the metrics of a daemon.
 type exporter struct {
 	feature.Env
-	Sources
+	Components
 }
 
 // routes returns the route GET /metrics. A caller that is restricted to a team sees only its clusters.

@@ -147,7 +147,7 @@ func (t *task) advance(ctx context.Context) (time.Duration, error) {
 		return 0, err
 	}
 	if t.migration.In(model.MigrationCopying) && !t.migration.MustOpenSource() {
-		return checkInterval, t.copy(ctx)
+		return checkInterval, t.initialSync(ctx)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)

@@ -57,8 +57,8 @@ func (l Logins) Enabled() bool {
 
 // Identify checks a token and returns its owner's current rights. The role is empty for a person without a team. It
 // returns CodeUnauthorized for a token that is refused, and CodeUnavailable if the check could not be completed.
-func (l Logins) Identify(ctx context.Context, source, token string) (model.Caller, error) {
-	person, err := l.Checker.Identify(ctx, source, token)
+func (l Logins) Identify(ctx context.Context, address, token string) (model.Caller, error) {
+	person, err := l.Checker.Identify(ctx, address, token)
 	if err != nil {
 		return model.Caller{}, err
 	}
@@ -100,7 +100,7 @@ func (l Logins) methods(w http.ResponseWriter, _ *http.Request) error {
 }
 
 func (l Logins) start(w http.ResponseWriter, r *http.Request) error {
-	device, err := l.Checker.StartLogin(r.Context(), source(r))
+	device, err := l.Checker.StartLogin(r.Context(), clientAddress(r))
 	if err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (l Logins) grant(w http.ResponseWriter, r *http.Request) error {
 	if err := server.ReadJSON(r, &request); err != nil {
 		return err
 	}
-	grant, err := l.Checker.Grant(r.Context(), source(r), request)
+	grant, err := l.Checker.Grant(r.Context(), clientAddress(r), request)
 	if err != nil {
 		return err
 	}
@@ -126,7 +126,7 @@ func caller(w http.ResponseWriter, r *http.Request) error {
 	return server.WriteJSON(w, api.Meta{}, server.CallerFrom(r.Context()))
 }
 
-func source(r *http.Request) string {
+func clientAddress(r *http.Request) string {
 	host, _, _ := net.SplitHostPort(r.RemoteAddr)
 	return host
 }

@@ -161,17 +161,17 @@ func (w *worker) reconcile(ctx context.Context) (again time.Duration, err error)
 func (w *worker) config(v *view, target model.Instance) pooler.Config {
 	_, hasVirtualIPs := v.cluster.Spec.VirtualIPs[w.id.service]
 	c := pooler.Config{
-		Spec:       v.cluster.Spec.Pooler,
-		Version:    w.Version(),
-		Listen:     model.ListenAddress(w.Address, hasVirtualIPs),
-		Address:    w.Address,
-		ServerHost: v.hosts[target.Host].Address,
-		ServerPort: v.cluster.Status.Port,
-		Sources:    slices.Clone(v.cluster.Spec.AllowedSources),
+		Spec:         v.cluster.Spec.Pooler,
+		Version:      w.Version(),
+		Listen:       model.ListenAddress(w.Address, hasVirtualIPs),
+		Address:      w.Address,
+		ServerHost:   v.hosts[target.Host].Address,
+		ServerPort:   v.cluster.Status.Port,
+		SourceRanges: slices.Clone(v.cluster.Spec.SourceRanges),
 	}
 	c.Spec.Instances = len(v.cluster.PoolerNeighbors(v.instances))
 	for _, h := range v.hosts {
-		c.Sources = append(c.Sources, h.Address)
+		c.SourceRanges = append(c.SourceRanges, h.Address)
 	}
 	return c
 }

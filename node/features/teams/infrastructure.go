@@ -113,8 +113,8 @@ func checkDetails(all map[string]details) error {
 	return nil
 }
 
-// roleSources returns the secrets that describe infrastructure roles.
-func roleSources(get settings.Lookup) (all []roleSecret) {
+// allRoleSecrets returns the secrets that describe infrastructure roles.
+func allRoleSecrets(get settings.Lookup) (all []roleSecret) {
 	if name := legacySecret.Get(get); name != "" {
 		all = append(all, roleSecret{
 			SecretName: name, UserKey: "user", PasswordKey: "password", RoleKey: "inrole", Template: true,
@@ -130,7 +130,7 @@ func roleSources(get settings.Lookup) (all []roleSecret) {
 
 // SecretUses returns the secrets with infrastructure roles, which the hosts of every cluster need.
 func SecretUses(state *raftstore.State, _ *model.Cluster) (uses []secrets.Use) {
-	for _, s := range roleSources(state.SettingValue) {
+	for _, s := range allRoleSecrets(state.SettingValue) {
 		uses = append(uses, secrets.Use{Ref: secretRef(s.SecretName), Field: s.setting})
 	}
 	return uses
@@ -138,7 +138,7 @@ func SecretUses(state *raftstore.State, _ *model.Cluster) (uses []secrets.Use) {
 
 // SettingUses returns the secrets that the settings of this package name.
 func SettingUses(state *raftstore.State, get settings.Lookup) (uses []secrets.Use) {
-	for _, s := range roleSources(get) {
+	for _, s := range allRoleSecrets(get) {
 		ref := secretRef(s.SecretName)
 		check := func(read secrets.ReadFunc) error {
 			data, err := read(ref)
@@ -182,7 +182,7 @@ func (d Deps) infrastructureRoles(ctx context.Context, get settings.Lookup) (map
 	}
 
 	var errs []error
-	for _, source := range roleSources(get) {
+	for _, source := range allRoleSecrets(get) {
 		data, err := d.Secrets.Read(ctx, secretRef(source.SecretName))
 		if err == nil {
 			err = source.read(data, add)

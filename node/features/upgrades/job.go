@@ -15,7 +15,7 @@ func RunJob(ctx context.Context, request upgrade.Request, report func(upgrade.Up
 
 // copyForRehearsal is an upgrade.CopyFunc.
 func copyForRehearsal(ctx context.Context, request upgrade.Request, dir string, report func(upgrade.Update)) error {
-	job := backup.Copy{
+	job := backup.LiveClone{
 		Postgres: backup.Postgres{Bin: request.OldBin, Parameters: request.OldParameters},
 		Conninfo: config.GoConninfo(request.Source),
 		DataDir:  request.OldData,

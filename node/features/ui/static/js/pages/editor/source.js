@@ -1,4 +1,4 @@
-// Clusters whose manifests are kept in git or Kubernetes. The console does not change those; see model.Source.
+// Clusters whose manifests are kept in git or Kubernetes. The console does not change those; see model.ManifestSource.
 
 import { notice } from "../../components/widgets.js";
 import { path } from "../../lib/api.js";

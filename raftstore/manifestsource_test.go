@@ -10,10 +10,10 @@ func TestSourceOfCluster(t *testing.T) {
 	m := newTestFSM(t)
 	git := model.GitSource("infra")
 	kube := model.KubernetesSource("prod", "default", "shop")
-	put := func(source model.Source, takeOver bool) PutCluster {
+	put := func(source model.ManifestSource, takeOver bool) PutCluster {
 		return PutCluster{Cluster: model.Cluster{Name: "shop", Source: source}, TakeOver: takeOver}
 	}
-	wantSource := func(want model.Source) {
+	wantSource := func(want model.ManifestSource) {
 		t.Helper()
 		if c, _ := m.state().Cluster("shop"); c.Source != want {
 			t.Fatalf("the source is %q, want %q", c.Source, want)
@@ -21,7 +21,7 @@ func TestSourceOfCluster(t *testing.T) {
 	}
 	m.must(put(git, false))
 	m.must(put(git, false))
-	for _, other := range []model.Source{model.Manual, kube, model.GitSource("other")} {
+	for _, other := range []model.ManifestSource{model.Manual, kube, model.GitSource("other")} {
 		m.fails(model.CodeConflict, "source", put(other, false))
 		m.fails(model.CodeConflict, "source", DeleteCluster{Name: "shop", Source: other})
 	}
@@ -36,7 +36,7 @@ func TestSourceOfCluster(t *testing.T) {
 	wantSource(model.Manual)
 	m.fails(model.CodeConflict, "source", put(git, false))
 
-	for _, malformed := range []model.Source{"git", "git:", "kubernetes:shop", "git:a\nb", "svn:a"} {
+	for _, malformed := range []model.ManifestSource{"git", "git:", "kubernetes:shop", "git:a\nb", "svn:a"} {
 		wantError(t, put(malformed, true).check(), model.CodeInvalid, "source")
 	}
 }

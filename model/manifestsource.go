@@ -6,27 +6,27 @@ import (
 	"strings"
 )
 
-// Source identifies where the manifest of a cluster is maintained: "" (by hand), "git:NAME" or
+// ManifestSource identifies where the manifest of a cluster is maintained: "" (by hand), "git:NAME" or
 // "kubernetes:CLUSTER/NAMESPACE/NAME". It keeps two sources from overwriting each other. It is not an access control.
-type Source string
+type ManifestSource string
 
 // Manual is the source of a cluster that is maintained with pgctl apply or plain API requests.
-const Manual Source = ""
+const Manual ManifestSource = ""
 
 // GitSource returns the source of the clusters that are synchronized from the named git source.
-func GitSource(name string) Source { return Source("git:" + name) }
+func GitSource(name string) ManifestSource { return ManifestSource("git:" + name) }
 
 // KubernetesSource returns the source of the cluster that a postgresql resource declares. Two Kubernetes
 // clusters can have resources of the same namespace and name, so cluster tells them apart.
-func KubernetesSource(cluster, namespace, name string) Source {
-	return Source("kubernetes:" + cluster + "/" + namespace + "/" + name)
+func KubernetesSource(cluster, namespace, name string) ManifestSource {
+	return ManifestSource("kubernetes:" + cluster + "/" + namespace + "/" + name)
 }
 
 // Git returns the name of the git source, or false if s is of another kind.
-func (s Source) Git() (name string, ok bool) { return strings.CutPrefix(string(s), "git:") }
+func (s ManifestSource) Git() (name string, ok bool) { return strings.CutPrefix(string(s), "git:") }
 
 // Kubernetes returns the namespace and name of the resource, or false if s is of another kind.
-func (s Source) Kubernetes() (namespace, name string, ok bool) {
+func (s ManifestSource) Kubernetes() (namespace, name string, ok bool) {
 	resource, ok := strings.CutPrefix(string(s), "kubernetes:")
 	if !ok {
 		return "", "", false
@@ -36,24 +36,24 @@ func (s Source) Kubernetes() (namespace, name string, ok bool) {
 }
 
 // Label returns s for display, with "manual" for [Manual].
-func (s Source) Label() string { return cmp.Or(string(s), "manual") }
+func (s ManifestSource) Label() string { return cmp.Or(string(s), "manual") }
 
-var sourcePattern = regexp.MustCompile(`^(|git:[\w.-]+|kubernetes:[\w-]+/[\w-]+/[\w.-]+)$`)
+var manifestSourcePattern = regexp.MustCompile(`^(|git:[\w.-]+|kubernetes:[\w-]+/[\w-]+/[\w.-]+)$`)
 
-// maxSource fits the longest names of a Kubernetes cluster (63 bytes), a namespace (63) and a resource (253).
-const maxSource = 400
+// maxManifestSource fits the longest names of a Kubernetes cluster (63 bytes), a namespace (63) and a resource (253).
+const maxManifestSource = 400
 
 // Check returns a CodeInvalid error if s is malformed.
-func (s Source) Check() error {
-	if len(s) > maxSource || !sourcePattern.MatchString(string(s)) {
+func (s ManifestSource) Check() error {
+	if len(s) > maxManifestSource || !manifestSourcePattern.MatchString(string(s)) {
 		return Invalid("source", "%.80q is neither git:NAME nor kubernetes:CLUSTER/NAMESPACE/NAME", string(s))
 	}
 	return nil
 }
 
-// CheckSource returns a CodeConflict error at the field "source" if c belongs to a source other than from, unless
-// takeOver is set.
-func (c *Cluster) CheckSource(from Source, takeOver bool) error {
+// CheckManifestSource returns a CodeConflict error at the field "source" if c belongs to a source other than from,
+// unless takeOver is set.
+func (c *Cluster) CheckManifestSource(from ManifestSource, takeOver bool) error {
 	if c.Source == from || takeOver {
 		return nil
 	}

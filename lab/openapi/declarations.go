@@ -12,15 +12,15 @@ import (
 	"strings"
 )
 
-// source holds what reflection does not see. Types are named as in model.Cluster.
-type source struct {
+// declarations holds what reflection does not see. Types are named as in model.Cluster.
+type declarations struct {
 	comments  map[string]string   // by type, and by type and field as in model.Status.Port
 	constants map[string][]string // the string constants of each type
 }
 
-// readSource parses the packages in the given directories of root and below them.
-func readSource(root string, dirs ...string) (source, error) {
-	s := source{map[string]string{}, map[string][]string{}}
+// readDeclarations parses the packages in the given directories of root and below them.
+func readDeclarations(root string, dirs ...string) (declarations, error) {
+	decls := declarations{map[string]string{}, map[string][]string{}}
 	read := func(name string, _ fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
 			return err
@@ -32,7 +32,7 @@ func readSource(root string, dirs ...string) (source, error) {
 		}
 		for _, decl := range file.Decls {
 			if decl, ok := decl.(*ast.GenDecl); ok {
-				s.add(file.Name.Name+".", decl)
+				decls.add(file.Name.Name+".", decl)
 			}
 		}
 		return nil
@@ -40,22 +40,22 @@ func readSource(root string, dirs ...string) (source, error) {
 
 	for _, dir := range dirs {
 		if err := filepath.WalkDir(filepath.Join(root, dir), read); err != nil {
-			return s, err
+			return decls, err
 		}
 	}
-	return s, nil
+	return decls, nil
 }
 
-func (s source) add(prefix string, decl *ast.GenDecl) {
+func (decls declarations) add(prefix string, decl *ast.GenDecl) {
 	for _, spec := range decl.Specs {
 		switch spec := spec.(type) {
 		case *ast.TypeSpec:
 			name := prefix + spec.Name.Name
-			s.comments[name] = oneLine(cmp.Or(spec.Doc, decl.Doc))
+			decls.comments[name] = oneLine(cmp.Or(spec.Doc, decl.Doc))
 			if t, ok := spec.Type.(*ast.StructType); ok {
 				for _, f := range t.Fields.List {
 					for _, field := range f.Names {
-						s.comments[name+"."+field.Name] = oneLine(f.Doc, f.Comment)
+						decls.comments[name+"."+field.Name] = oneLine(f.Doc, f.Comment)
 					}
 				}
 			}
@@ -67,8 +67,8 @@ func (s source) add(prefix string, decl *ast.GenDecl) {
 			for _, value := range spec.Values {
 				if literal, ok := value.(*ast.BasicLit); ok && literal.Kind == token.STRING {
 					text, _ := strconv.Unquote(literal.Value) // the parser has checked it
-					if name := prefix + t.Name; !slices.Contains(s.constants[name], text) {
-						s.constants[name] = append(s.constants[name], text)
+					if name := prefix + t.Name; !slices.Contains(decls.constants[name], text) {
+						decls.constants[name] = append(decls.constants[name], text)
 					}
 				}
 			}

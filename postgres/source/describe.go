@@ -12,9 +12,9 @@ import (
 	"github.com/pgctl/pgctl/postgres/config"
 )
 
-// Survey describes a server that is about to be imported. Only Version and Superuser are set unless the role is a
-// superuser and the major version is supported.
-type Survey struct {
+// Description holds the facts about a server that is about to be imported. Only Version and Superuser are set unless
+// the role is a superuser and the major version is supported.
+type Description struct {
 	Version   int // server_version_num
 	Superuser bool
 
@@ -62,9 +62,9 @@ type Collation struct {
 	Version  string
 }
 
-// Survey examines the server at a. It changes nothing. A failure to connect is a *ConnectError. A database that cannot
-// be examined is no failure; see Database.Error.
-func (l Login) Survey(ctx context.Context, a model.Address) (s Survey, err error) {
+// Describe examines the server at a. It changes nothing. A failure to connect is a *ConnectError. A database that
+// cannot be examined is no failure; see Database.Error.
+func (l Login) Describe(ctx context.Context, a model.Address) (s Description, err error) {
 	conn, err := l.Connect(ctx, a, "postgres")
 	if err != nil {
 		return s, err
@@ -89,7 +89,7 @@ func (l Login) Survey(ctx context.Context, a model.Address) (s Survey, err error
 	return s, ctx.Err()
 }
 
-func (s *Survey) readServer(ctx context.Context, conn *pgx.Conn) error {
+func (s *Description) readServer(ctx context.Context, conn *pgx.Conn) error {
 	err := conn.QueryRow(ctx, `select pg_is_in_recovery(), (select sum(pg_database_size(oid))::bigint from pg_database),
 		pg_size_bytes(current_setting('wal_segment_size')),
 		current_setting('max_replication_slots')::int - (select count(*) from pg_replication_slots),

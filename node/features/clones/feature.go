@@ -1,4 +1,4 @@
-package copies
+package clones
 
 import (
 	"github.com/pgctl/pgctl/model"

@@ -8,16 +8,16 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// sourcesSection covers the networks that clients may connect from.
-var sourcesSection = section{
+// sourceRangesSection covers the networks that clients may connect from.
+var sourceRangesSection = section{
 	fields: []field{
-		bind("spec.allowedSourceRanges", func(s *spec) *[]string { return &s.AllowedSources },
-			(*reader).allowedSources, listOf(text(""), "Networks from which clients may connect, in CIDR notation")).
+		bind("spec.allowedSourceRanges", func(s *spec) *[]string { return &s.SourceRanges },
+			(*reader).sourceRanges, listOf(text(""), "Networks from which clients may connect, in CIDR notation")).
 			causes(EffectReload, ""),
 	},
-	check: (*reader).checkSources,
+	check: (*reader).checkSourceRanges,
 	encode: func(e *encoder, c *model.Cluster) {
-		if c.Declined.SourceRanges && len(c.Spec.AllowedSources) == 0 {
+		if c.Declined.SourceRanges && len(c.Spec.SourceRanges) == 0 {
 			e.set("spec.allowedSourceRanges", []string{})
 		}
 	},
@@ -40,7 +40,7 @@ func CheckNetworks(networks []string) error {
 	return nil
 }
 
-func (r *reader) allowedSources(p *element, sources *[]string) {
+func (r *reader) sourceRanges(p *element, sources *[]string) {
 	for _, c := range r.list(p) {
 		s, ok := r.text(c)
 		if !ok {
@@ -69,8 +69,8 @@ func (r *reader) allowedSources(p *element, sources *[]string) {
 	r.cluster.Declined.SourceRanges = len(*sources) == 0
 }
 
-func (r *reader) checkSources() {
-	if spec := &r.cluster.Spec; len(spec.HBA) > 0 && len(spec.AllowedSources) > 0 && !spec.Pooler.Enabled() {
+func (r *reader) checkSourceRanges() {
+	if spec := &r.cluster.Spec; len(spec.HBA) > 0 && len(spec.SourceRanges) > 0 && !spec.Pooler.Enabled() {
 		r.warn(r.at("spec.allowedSourceRanges"), "has no effect when spec.patroni.pg_hba is set")
 	}
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/pgctl/pgctl/postgres/session"
 )
 
-// CopyOptions configures [Link.Copy].
-type CopyOptions struct {
+// InitialSyncOptions configures [Link.InitialSync].
+type InitialSyncOptions struct {
 	Installed      []model.PostgresVersion // must include the newer of the two major versions
 	Jobs           int                     // tables that are copied, or indexes that are built, at once
 	Dir            string                  // for the dump of a schema
@@ -37,10 +37,10 @@ type Progress struct {
 // watchInterval is the time between two checks of the schemas during a copy.
 const watchInterval = 5 * time.Second
 
-// copier is the state of [Link.Copy].
+// copier is the state of [Link.InitialSync].
 type copier struct {
 	Link
-	CopyOptions
+	InitialSyncOptions
 	servers pair
 	notes   []string
 	done    atomic.Int64
@@ -50,13 +50,16 @@ type copier struct {
 	report   func(Progress)
 }
 
-// Copy creates the publications and slots, which must not exist, and replaces all databases of To by the state of From
-// at the beginning of the slots. It returns what differs. It holds whole rows in memory, so it belongs in a child job.
+// InitialSync creates the publications and slots, which must not exist, and replaces all databases of To by the state
+// of From at the beginning of the slots. It returns what differs. It holds whole rows in memory, so it belongs in a
+// child job.
 //
 // It fails if a schema changes meanwhile. A failure leaves To partly replaced, and publications and slots on From,
 // which [Release] must drop before another attempt.
-func (l Link) Copy(ctx context.Context, o CopyOptions, report func(Progress)) (b Baseline, notes []string, err error) {
-	c := &copier{Link: l, CopyOptions: o, report: report}
+func (l Link) InitialSync(
+	ctx context.Context, o InitialSyncOptions, report func(Progress),
+) (b Baseline, notes []string, err error) {
+	c := &copier{Link: l, InitialSyncOptions: o, report: report}
 	c.servers, err = l.connect(ctx)
 	if err != nil {
 		return b, nil, err
@@ -159,7 +162,7 @@ func (c *copier) copyDatabase(ctx context.Context, database string, tables []tab
 		return p.from.wrap(err)
 	}
 
-	schema := schemaCopy{c.CopyOptions, p}
+	schema := schemaCopy{c.InitialSyncOptions, p}
 	if !c.DataOnly {
 		c.step("copying the schema of database "+database, 0)
 		notes, err := schema.beforeData(ctx, snapshot)

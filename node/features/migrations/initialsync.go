@@ -24,34 +24,36 @@ const (
 	maxNotes = 30
 )
 
-// CopyCommand returns the arguments with which pgctl serves [RunCopy].
-func CopyCommand() []string { return process.JobCommand("logical-copy") }
+// InitialSyncCommand returns the arguments with which pgctl serves [RunInitialSync].
+func InitialSyncCommand() []string { return process.JobCommand("logical-copy") }
 
-// CopyRequest is the input of [RunCopy].
-type CopyRequest struct {
+// InitialSyncRequest is the input of [RunInitialSync].
+type InitialSyncRequest struct {
 	Link    logical.Link
-	Options logical.CopyOptions
+	Options logical.InitialSyncOptions
 }
 
-// CopyUpdate is the progress of a copy and, at its end, the result.
-type CopyUpdate struct {
+// InitialSyncUpdate is the progress of a copy and, at its end, the result.
+type InitialSyncUpdate struct {
 	Progress logical.Progress
 	Baseline logical.Baseline
 	Notes    []string
 	Refused  bool // no retry can succeed
 }
 
-// RunCopy is the child job that copies the publisher, in its working directory. It fails like [logical.Link.Copy].
-// After CodeRefused, which the last update reports as Refused, no retry can succeed.
-func RunCopy(ctx context.Context, r CopyRequest, report func(CopyUpdate)) error {
+// RunInitialSync is the child job that copies the publisher, in its working directory. It fails like
+// [logical.Link.InitialSync]. After CodeRefused, which the last update reports as Refused, no retry can succeed.
+func RunInitialSync(ctx context.Context, r InitialSyncRequest, report func(InitialSyncUpdate)) error {
 	r.Options.Dir = "."
-	baseline, notes, err := r.Link.Copy(ctx, r.Options, func(p logical.Progress) { report(CopyUpdate{Progress: p}) })
-	report(CopyUpdate{Baseline: baseline, Notes: notes, Refused: model.CodeOf(err) == model.CodeRefused})
+	baseline, notes, err := r.Link.InitialSync(ctx, r.Options, func(p logical.Progress) {
+		report(InitialSyncUpdate{Progress: p})
+	})
+	report(InitialSyncUpdate{Baseline: baseline, Notes: notes, Refused: model.CodeOf(err) == model.CodeRefused})
 	return err
 }
 
-// copy replaces the subscriber's data. An error means that it has not begun.
-func (t *task) copy(ctx context.Context) error {
+// initialSync replaces the subscriber's data. An error means that it has not begun.
+func (t *task) initialSync(ctx context.Context) error {
 	if err := t.tidy(ctx, ""); err != nil {
 		return err
 	}
@@ -61,18 +63,18 @@ func (t *task) copy(ctx context.Context) error {
 		}
 	}
 
-	survey, err := logical.Inspect(ctx, t.link.From, t.selected())
+	inspection, err := logical.Inspect(ctx, t.link.From, t.selected())
 	if err != nil {
 		return err
 	}
-	if obstacles := t.obstacles(&survey); len(obstacles) > 0 {
+	if obstacles := t.obstacles(&inspection); len(obstacles) > 0 {
 		return t.giveUpLink(ctx, strings.Join(obstacles, "; "), true)
 	}
 
 	m := t.migration
 	m.Link = m.Revision
-	m.Databases = survey.Databases
-	m.Bytes = survey.Bytes
+	m.Databases = inspection.Databases
+	m.Bytes = inspection.Bytes
 	m.Copies++
 	err = t.commit(ctx, m, t.event(model.SeverityInfo, "migration.copying", "copying %s from %s to %s, with slots and "+
 		"publications named %s_*", model.FormatBytes(m.Bytes), t.publisher.name, t.subscriber.name, t.linkName(m.Link)))
@@ -83,10 +85,10 @@ func (t *task) copy(ctx context.Context) error {
 	t.link.Databases = m.Databases
 
 	// The original keeps its schema, since that of a newer version may not load. Only an import's can be altered by hand.
-	result, err := t.runCopy(ctx, m.Reversed)
+	result, err := t.runInitialSync(ctx, m.Reversed)
 	if m.Reversed && m.Kind == model.MigrationUpgrade && (err != nil || !result.Baseline.SameSchemas(t.baseline())) {
 		if err = logical.Release(ctx, t.link.From, t.link.Name+"_", ""); err == nil {
-			result, err = t.runCopy(ctx, false)
+			result, err = t.runInitialSync(ctx, false)
 		}
 	}
 	if ctx.Err() != nil {
@@ -100,7 +102,7 @@ func (t *task) copy(ctx context.Context) error {
 	m.Phase = model.MigrationFollowing
 	m.Error = ""
 	m.Notes = nil
-	for _, note := range slices.Concat(survey.Losses, result.Notes, survey.Warnings) {
+	for _, note := range slices.Concat(inspection.Losses, result.Notes, inspection.Warnings) {
 		if len(m.Notes) < maxNotes {
 			m.Notes = append(m.Notes, clip(note))
 		}
@@ -126,7 +128,7 @@ func (s side) unsettled() string {
 }
 
 // obstacles returns what rules out the copy. The plan of an import has named its losses; an upgrade accepts none.
-func (t *task) obstacles(s *logical.Survey) []string {
+func (t *task) obstacles(s *logical.Inspection) []string {
 	all := s.Obstacles
 	to := t.subscriber
 	if t.migration.Kind == model.MigrationUpgrade {
@@ -166,16 +168,16 @@ func (t *task) skippedExtensions() []string {
 	return t.cluster.Spec.Import.SkipExtensions
 }
 
-// runCopy does not wait for the host's job queue, where a copy of days would keep a standby from being rebuilt.
-func (t *task) runCopy(ctx context.Context, dataOnly bool) (CopyUpdate, error) {
-	request := CopyRequest{t.link, logical.CopyOptions{
+// runInitialSync does not wait for the host's job queue, where a copy of days would keep a standby from being rebuilt.
+func (t *task) runInitialSync(ctx context.Context, dataOnly bool) (InitialSyncUpdate, error) {
+	request := InitialSyncRequest{t.link, logical.InitialSyncOptions{
 		Installed: t.Versions(), Jobs: min(max(runtime.NumCPU(), 2), maxJobs), DataOnly: dataOnly,
 		SkipExtensions: t.skippedExtensions(),
 	}}
 
 	var step string
 	var reported time.Duration
-	return control.RunChild(ctx, t.pg, control.CopyDir, CopyCommand(), request, func(u CopyUpdate) {
+	return control.RunChild(ctx, t.pg, control.CopyDir, InitialSyncCommand(), request, func(u InitialSyncUpdate) {
 		p := u.Progress
 		now := clock.SinceBoot()
 		if p.Step != "" && (p.Step != step || now-reported > 2*time.Second) {

@@ -20,22 +20,22 @@ import (
 	"github.com/pgctl/pgctl/postgres/control"
 )
 
-// MethodSurvey is the name of the RPC of [Surveyor.Method].
-const MethodSurvey = "advice.survey"
+// MethodFacts is the name of the RPC of [Collector.Method].
+const MethodFacts = "advice.survey"
 
-// Limits of a survey.
+// Limits of collecting facts.
 const (
-	surveyTimeout = 15 * time.Second
-	maxSurveys    = 4 // at once on a host; each instance has one at a time
-	maxDatabases  = 100
-	maxIndexes    = 500 // that may deserve advice, in all databases
-	maxSequences  = 20  // likewise, in each
+	collectTimeout = 15 * time.Second
+	maxCollections = 4 // at once on a host; each instance has one at a time
+	maxDatabases   = 100
+	maxIndexes     = 500 // that may deserve advice, in all databases
+	maxSequences   = 20  // likewise, in each
 	// maxDetails bounds the JSON of all databases. A superuser can forge the catalog, and so make names of any length.
 	maxDetails = peer.BodyLimit * 3 / 4
 )
 
-// Surveyor examines the instances of this host.
-type Surveyor struct {
+// Collector examines the instances of this host.
+type Collector struct {
 	Host     string // name of this host
 	Store    server.Store
 	Handle   func(model.Instance) (*control.Instance, error)
@@ -43,16 +43,16 @@ type Surveyor struct {
 	Volumes  func(instance string) []model.VolumeUsage
 }
 
-// Method returns the RPC that surveys the instance with a given name.
-func (s Surveyor) Method() peer.Method {
-	slots := share.New(maxSurveys, 1)
-	return peer.Handle(peer.ServersOnly, func(ctx context.Context, _, name string) (out survey, err error) {
-		i, ok := s.Store.State().Instance(name)
-		if !ok || i.Host != s.Host {
-			return out, model.Errorf(model.CodeUnavailable, "instance %s is not on host %s", name, s.Host)
+// Method returns the RPC that collects the facts of the instance with a given name.
+func (c Collector) Method() peer.Method {
+	slots := share.New(maxCollections, 1)
+	return peer.Handle(peer.ServersOnly, func(ctx context.Context, _, name string) (out facts, err error) {
+		i, ok := c.Store.State().Instance(name)
+		if !ok || i.Host != c.Host {
+			return out, model.Errorf(model.CodeUnavailable, "instance %s is not on host %s", name, c.Host)
 		}
 
-		ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+		ctx, cancel := context.WithTimeout(ctx, collectTimeout)
 		defer cancel()
 		release, err := slots.Acquire(ctx, name)
 		if err != nil {
@@ -60,25 +60,25 @@ func (s Surveyor) Method() peer.Method {
 		}
 		defer release()
 
-		pg, err := s.Handle(i)
+		pg, err := c.Handle(i)
 		if err == nil {
-			out, err = surveyPostgres(ctx, pg)
+			out, err = collectPostgres(ctx, pg)
 		}
 		if err != nil {
-			out = survey{Error: brief(err)}
+			out = facts{Error: brief(err)}
 		}
-		out.Volumes = s.volumes(name, time.Now())
+		out.Volumes = c.volumes(name, time.Now())
 		return out, nil
 	})
 }
 
 // volumes reads the space of an instance's file systems from pgview's history, which has a day by default.
-func (s Surveyor) volumes(instance string, now time.Time) (all []volume) {
+func (c Collector) volumes(instance string, now time.Time) (all []volume) {
 	const points = 13
 	const step = 2*time.Hour - time.Minute
 
 	for n := range points {
-		sample, err := s.SampleAt(instance, now.Add(-time.Duration(n)*step))
+		sample, err := c.SampleAt(instance, now.Add(-time.Duration(n)*step))
 		if err != nil && n == 0 {
 			return nil
 		}
@@ -96,7 +96,7 @@ func (s Surveyor) volumes(instance string, now time.Time) (all []volume) {
 			withData := at > 0 && data.Total != nil && *data.Total == *p.Total && data.Device == p.Device
 			if n == 0 && !withData {
 				enforced := func(u model.VolumeUsage) bool { return u.Kind == kind && u.Enforced }
-				all = append(all, volume{Kind: kind, Enforced: slices.ContainsFunc(s.Volumes(instance), enforced)})
+				all = append(all, volume{Kind: kind, Enforced: slices.ContainsFunc(c.Volumes(instance), enforced)})
 			}
 			if v := slices.IndexFunc(all, func(v volume) bool { return v.Kind == kind }); v >= 0 {
 				all[v].Space = slices.Insert(all[v].Space, 0, space{sample.Time, *p.Total, *p.Free})
@@ -117,7 +117,7 @@ func brief(err error) string {
 		return fmt.Sprintf("%.200s", e.Message)
 	}
 	if pgconn.Timeout(err) || errors.Is(err, context.DeadlineExceeded) {
-		return "the time limit of " + span(surveyTimeout) + " was reached"
+		return "the time limit of " + span(collectTimeout) + " was reached"
 	}
 	if _, ok := errors.AsType[*pgconn.ConnectError](err); ok {
 		return "PostgreSQL accepts no connection"
@@ -125,9 +125,10 @@ func brief(err error) string {
 	return fmt.Sprintf("%.200s", err)
 }
 
-// surveyPostgres has one session at a time. An error in one database, or in one part of it, does not affect the others.
-func surveyPostgres(ctx context.Context, pg *control.Instance) (survey, error) {
-	out, err := surveyServer(ctx, pg)
+// collectPostgres has one session at a time. An error in one database, or in one part of it, does not affect the
+// others.
+func collectPostgres(ctx context.Context, pg *control.Instance) (facts, error) {
+	out, err := collectServer(ctx, pg)
 
 	room := maxIndexes
 	bytes := maxDetails
@@ -148,7 +149,7 @@ func surveyPostgres(ctx context.Context, pg *control.Instance) (survey, error) {
 	return out, err
 }
 
-func surveyServer(ctx context.Context, pg *control.Instance) (out survey, err error) {
+func collectServer(ctx context.Context, pg *control.Instance) (out facts, err error) {
 	conn, err := pg.ConnectAdvice(ctx, "postgres")
 	if err != nil {
 		return out, err

@@ -1,6 +1,6 @@
-// Package copies looks after the clones that are meant to go: it places thin clones, and deletes a clone when it
+// Package clones looks after the clones that are meant to go: it places thin clones, and deletes a clone when it
 // expires or when a thin one endangers its source.
-package copies
+package clones
 
 import (
 	"cmp"
@@ -129,7 +129,7 @@ func chooseHost(candidates []candidate) (string, error) {
 	return best.Host, nil
 }
 
-// Expirer returns the leader controller that deletes copies when they expire. It warns an hour before, or after three
+// Expirer returns the leader controller that deletes clones when they expire. It warns an hour before, or after three
 // quarters of a shorter life.
 func Expirer(store server.Store) service.Controller {
 	return service.Controller{

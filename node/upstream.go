@@ -8,8 +8,8 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 )
 
-// sourceFetch is the state of an agent's source RPC to its upstream.
-type sourceFetch struct {
+// upstreamFetch is the state of an agent's source RPC to its upstream.
+type upstreamFetch struct {
 	result    chan *ha.Source // non-nil while a call is in flight; receives nil on failure
 	notBefore time.Duration   // node clock time of the earliest next call
 }
@@ -23,22 +23,22 @@ const (
 	sourcePollInterval = 2 * time.Millisecond
 )
 
-// sourceRequest asks an instance for the WAL history that a standby needs to follow it in Epoch.
-type sourceRequest struct {
+// upstreamRequest asks an instance for the WAL history that a standby needs to follow it in Epoch.
+type upstreamRequest struct {
 	Instance string         `json:"instance"`
 	Epoch    model.Epoch    `json:"epoch"`
 	End      model.Position `json:"end"` // the caller's end of WAL; zero until it is stable
 }
 
-// fetchSource sets v.Source and, when needed, refreshes it in the background. The source is the primary of
+// fetchUpstream sets v.Source and, when needed, refreshes it in the background. The upstream is the primary of
 // the current epoch or the standby to catch up from.
-func (a *agent) fetchSource(v *ha.InstanceView, hosts map[string]model.Host) {
-	needed, stale := a.source.Lookup(v)
+func (a *agent) fetchUpstream(v *ha.InstanceView, hosts map[string]model.Host) {
+	needed, stale := a.upstreamCache.Lookup(v)
 	if stale {
-		a.fetch = sourceFetch{}
+		a.fetch = upstreamFetch{}
 	}
 	if next := v.EarlySource(); next != nil {
-		a.useEarlySource(next, v, hosts)
+		a.useEarlyUpstream(next, v, hosts)
 		return
 	}
 
@@ -46,21 +46,21 @@ func (a *agent) fetchSource(v *ha.InstanceView, hosts map[string]model.Host) {
 	case !needed && !a.cascadeBypassed && !a.inconsistent:
 	case a.fetch.result != nil:
 		select {
-		case source := <-a.fetch.result:
-			a.fetch = sourceFetch{notBefore: a.node.Clock() + sourceRetryDelay}
-			if source != nil && source.CheckpointTimeline == source.Timeline {
+		case upstream := <-a.fetch.result:
+			a.fetch = upstreamFetch{notBefore: a.node.Clock() + sourceRetryDelay}
+			if upstream != nil && upstream.CheckpointTimeline == upstream.Timeline {
 				a.fetch.notBefore += sourceRefreshDelay
 			}
-			a.source.Store(v, source)
+			a.upstreamCache.Store(v, upstream)
 		default:
 		}
 	case a.node.Clock() >= a.fetch.notBefore:
-		a.requestSource(v, hosts)
+		a.requestUpstream(v, hosts)
 	}
 }
 
-// useEarlySource points v at the target of a switchover. Before its promotion only its address is known.
-func (a *agent) useEarlySource(next *ha.Source, v *ha.InstanceView, hosts map[string]model.Host) {
+// useEarlyUpstream points v at the target of a switchover. Before its promotion only its address is known.
+func (a *agent) useEarlyUpstream(next *ha.Source, v *ha.InstanceView, hosts map[string]model.Host) {
 	cluster, _ := a.node.Store.State().Cluster(a.self.Cluster)
 	for _, m := range v.Members {
 		if host, known := hosts[m.Host]; known && m.Incarnation == next.Incarnation {
@@ -71,7 +71,7 @@ func (a *agent) useEarlySource(next *ha.Source, v *ha.InstanceView, hosts map[st
 	}
 }
 
-func (a *agent) requestSource(v *ha.InstanceView, hosts map[string]model.Host) {
+func (a *agent) requestUpstream(v *ha.InstanceView, hosts map[string]model.Host) {
 	upstream, _ := ha.Upstream(&v.Leadership, v.Self.Incarnation)
 	for _, m := range v.Members {
 		host, known := hosts[m.Host]
@@ -81,25 +81,25 @@ func (a *agent) requestSource(v *ha.InstanceView, hosts map[string]model.Host) {
 
 		result := make(chan *ha.Source, 1)
 		a.fetch.result = result
-		req := sourceRequest{Instance: m.Name, Epoch: v.Leadership.Epoch, End: v.Postgres.Position}
+		req := upstreamRequest{Instance: m.Name, Epoch: v.Leadership.Epoch, End: v.Postgres.Position}
 		a.background.Go(func() {
 			ctx, cancel := context.WithTimeout(a.ctx, sourceTimeout)
 			defer cancel()
-			var source ha.Source
-			if err := a.node.Peers.Call(ctx, host.API, "source", req, &source); err != nil {
+			var upstream ha.Source
+			if err := a.node.Peers.Call(ctx, host.API, "source", req, &upstream); err != nil {
 				a.log.Debug("failed to fetch the upstream's WAL position", "upstream", m.Name, "error", err)
 				result <- nil
 				return
 			}
-			result <- &source
+			result <- &upstream
 			notify(a.wake)
 		})
 	}
 }
 
-// describeSource returns this instance's timeline history and WAL range if it can be followed in the
+// describeUpstream returns this instance's timeline history and WAL range if it can be followed in the
 // requested epoch.
-func (a *agent) describeSource(ctx context.Context, req sourceRequest) (ha.Source, error) {
+func (a *agent) describeUpstream(ctx context.Context, req upstreamRequest) (ha.Source, error) {
 	epoch := req.Epoch
 	var o Observation
 	for deadline := a.node.Clock() + sourceGracePeriod; ; {

@@ -1,4 +1,4 @@
-package copies
+package clones
 
 import (
 	"time"
@@ -16,10 +16,10 @@ func healthRules() health.Rules {
 }
 
 func describeStatus(h *health.Check, status *api.ClusterStatus) {
-	status.Notes = append(status.Notes, copyNotes(h)...)
+	status.Notes = append(status.Notes, cloneNotes(h)...)
 }
 
-func copyNotes(h *health.Check) (notes []string) {
+func cloneNotes(h *health.Check) (notes []string) {
 	if at := h.Cluster.ExpiresAt(); !at.IsZero() {
 		notes = append(notes, describeExpiry(at))
 	}
