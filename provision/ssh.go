@@ -1,5 +1,5 @@
 // Package provision reads the host inventory, connects to hosts over SSH and starts pgctl on them. Package
-// host implements the operations that run there.
+// host implements the operations that run there, and package fleet those that span hosts.
 package provision
 
 import (
