@@ -213,7 +213,7 @@ func TestHangingBackupAffectsNoOtherCluster(t *testing.T) {
 
 // The same holds if it panics. The panic is compiled in with an overlay, so that the daemon needs no hook.
 func TestPanickingBackupAffectsNoOtherCluster(t *testing.T) {
-	mainPath(t, "backup", 60)
+	mainPath(t, "backup", 65)
 
 	const reconcile = "func (a *Agent) work(ctx context.Context, key service.Key) (time.Duration, error) {"
 	const mutation = `if a.Store.State().LastOperation(key.Cluster, model.OpDrill).Active() { panic("injected") }`

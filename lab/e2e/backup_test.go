@@ -19,7 +19,7 @@ import (
 // Numbered rows are written through two failovers, and the table is dropped. Restores to three points in time must
 // find exactly the rows of those times.
 func TestPointInTimeRestore(t *testing.T) {
-	mainPath(t, "backup", 70)
+	mainPath(t, "backup", 65)
 
 	s := newBackupStory(t, "pitr", "15", "repository: "+archiveDir(t))
 	s.writeThroughFailovers()

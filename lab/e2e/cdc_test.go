@@ -187,7 +187,7 @@ func (p *publisher) getAhead(kB int, unreported bool) (host string) {
 const strictlySynchronous = "patroni: {synchronous_mode: true, synchronous_mode_strict: true}"
 
 func TestSlotsSurvive(t *testing.T) {
-	mainPath(t, "logical", 60)
+	mainPath(t, "logical", 50)
 
 	testSlotsSurvive(t, 15)
 }

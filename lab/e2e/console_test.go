@@ -17,7 +17,7 @@ import (
 
 // TestConsole checks the web console in Chromium, and the logs, on one cluster.
 func TestConsole(t *testing.T) {
-	mainPath(t, "console", 50)
+	mainPath(t, "console", 65)
 
 	b := browser.Start(t)
 	const cluster = "watched"

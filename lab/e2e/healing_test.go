@@ -30,7 +30,7 @@ func TestPausedReplayIsUnhealthy(t *testing.T) {
 
 // The instance of a lost host is rebuilt under writes, and the host keeps the old data when it returns.
 func TestLostInstanceIsReplaced(t *testing.T) {
-	mainPath(t, "ha", 60)
+	mainPath(t, "ha", 25)
 
 	const name = "healed"
 	mustRun(t, "settings", "set", "replace_instances_after", "10s")

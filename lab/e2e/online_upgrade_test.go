@@ -139,7 +139,7 @@ const countLeftovers = `select count(*) from (select slot_name from pg_replicati
 
 // 15 goes to 18 and back. No client of the pooler sees an error, and each period stays restorable.
 func TestOnlineUpgrade(t *testing.T) {
-	mainPath(t, "upgrade", 100)
+	mainPath(t, "upgrade", 80)
 
 	u := newOnlineUpgrade(t, 15, 2, ", backup: {repository: "+archiveDir(t)+", schedule: "+distantSchedule+"}")
 	checkNoDataLoss(t, u.w)

@@ -30,7 +30,7 @@ func pooledManifest(mode string) string {
 
 // One cluster with a PgBouncer of each kind on every host goes through planned and unplanned changes of primary.
 func TestPooler(t *testing.T) {
-	mainPath(t, "clients", 60)
+	mainPath(t, "clients", 25)
 
 	apply(t, pooledManifest("transaction"))
 	waitHealthy(t, pooled, 2)

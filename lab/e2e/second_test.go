@@ -50,7 +50,7 @@ func reaches(windows []model.RecoveryWindow, moment time.Time) bool {
 
 // The first repository hangs through a failover. The second goes on, serves a restore, and then fills the first's gap.
 func TestSecondRepositoryTakesOver(t *testing.T) {
-	mainPath(t, "backup", 70)
+	mainPath(t, "backup", 90)
 
 	s, s3, _ := newPairStory(t, "pair")
 	s.awaitBoth(s.commitUpTo(10))

@@ -186,7 +186,7 @@ func testSubscriptionThroughUpgrade(t *testing.T, from, to int) {
 }
 
 func TestSubscriptionToOutsideServer(t *testing.T) {
-	mainPath(t, "logical", 60)
+	mainPath(t, "logical", 35)
 
 	const password = `tr:i\c'ky-canary`
 	source := startDebianServer(t)

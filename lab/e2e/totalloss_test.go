@@ -21,7 +21,7 @@ import (
 // passwords, ports, earlier backups, secrets and settings back from the repository and the kit. On the way, a logical
 // backup is loaded.
 func TestTotalLoss(t *testing.T) {
-	mainPath(t, "backup", 65, ownPlayground)
+	mainPath(t, "backup", 55, ownPlayground)
 
 	requireAgeAndZstd(t)
 	lost := usePlayground(t, "lost")

@@ -137,7 +137,7 @@ func (s *undoStory) undoInConsole() {
 }
 
 func TestUndoByName(t *testing.T) {
-	mainPath(t, "undo", 60)
+	mainPath(t, "undo", 70)
 
 	newUndoStory(t, "15").undoByCommand()
 }
@@ -227,7 +227,7 @@ func mountXFS(t testing.TB, host string, size int64) (dir string) {
 }
 
 func TestThinCloneIsMaskedAndExpires(t *testing.T) {
-	mainPath(t, "undo", 60)
+	mainPath(t, "undo", 85)
 
 	disk := mountXFS(t, "dev-2", 1<<30)
 	s := &backupStory{t: t, name: "source"}

@@ -90,7 +90,7 @@ const majorVersion = "select (current_setting('server_version_num')::int / 10000
 
 // A cluster is upgraded under a writer that uses its pooler, and rolled back.
 func TestMajorUpgrade(t *testing.T) {
-	mainPath(t, "upgrade", 60)
+	mainPath(t, "upgrade", 65)
 
 	installForUpgrade(t, binOf(t, 18))
 	s := &backupStory{t: t, name: "raised"}

@@ -61,7 +61,7 @@ func activeAlerts() (map[string]activeAlert, error) {
 // A team's events reach a real Alertmanager, although it is down during a failover, the installation's webhook hangs,
 // and the Raft leader is lost with the events pending.
 func TestWebhooks(t *testing.T) {
-	mainPath(t, "monitoring", 60)
+	mainPath(t, "monitoring", 70)
 
 	program, err := harness.Alertmanager()
 	if err != nil || !netnsAvailable() {
