@@ -57,8 +57,6 @@ var skippedCommands = map[string]string{
 	"pgctl slots shop --forget ":   "shop has no logical slot; covered by TestSlotStaysLostAfterRestore",
 	"pgctl restore ":               "shop has no repository; covered by TestPointInTimeRestore",
 	"for part in /mnt/":            "covered by TestTotalLoss",
-	"pg_basebackup ":               "covered by TestArchiveRecoveryAcrossFailover",
-	"cp -a /backup/shop ":          "covered by TestArchiveRecoveryAcrossFailover",
 
 	"pgctl keys rotate ca --ca-from DIR": "needs the key of the root CA",
 }
@@ -145,7 +143,7 @@ func (r *docRunner) runPage(page string) {
 		r.t.Fatal(err)
 	}
 	for _, block := range shellBlock.FindAllStringSubmatch(string(text), -1) {
-		if strings.Contains(block[1], "while ") || strings.Contains(block[1], "recovery.signal") {
+		if strings.Contains(block[1], "while ") {
 			r.run(filepath.Base(page), block[1])
 			continue
 		}
