@@ -312,7 +312,7 @@ func watchJobMemory() (stop func() float64) {
 			all, _ := procfs.AllProcs()
 			for _, p := range all {
 				args, _ := p.CmdLine()
-				if len(args) > 2 && args[0] == testbed.binary && (args[1] == "wal" || args[2] == "job") {
+				if len(args) > 2 && args[0] == testbed.binary && (args[1] == "wal" || args[1] == "job") {
 					status, _ := p.NewStatus() // zero if it has exited
 					peak = max(peak, status.VmHWM)
 				}

@@ -43,7 +43,7 @@ type Snapshot struct {
 	Files  []File // sorted by path
 }
 
-// Fetch runs the current executable with the arguments "sync fetch", which must call [confine] and serve [Read]. Its
+// Fetch runs the current executable with the arguments of [Command], for which it must serve [ReadConfined]. Its
 // errors may be shown to the user who configured the URL.
 func Fetch(ctx context.Context, request Request) (Snapshot, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the fetch took longer than %v", timeout))
