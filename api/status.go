@@ -30,8 +30,8 @@ type Statuses struct {
 	Installation *InstallationStatus `json:"installation,omitempty"` // absent for a caller that is restricted to a team
 }
 
-// Status is the response to GET /v1/clusters/{name}/status.
-type Status struct {
+// StatusResponse is the response to GET /v1/clusters/{name}/status.
+type StatusResponse struct {
 	Meta
 	ClusterStatus
 }

@@ -122,8 +122,8 @@ func (c *Client) Statuses(ctx context.Context, options ReadOptions) (api.Statuse
 }
 
 // Status returns the health of a cluster.
-func (c *Client) Status(ctx context.Context, name string, options ReadOptions) (api.Status, error) {
-	return get[api.Status](ctx, c, clusterPath(name, "/status"), options.query())
+func (c *Client) Status(ctx context.Context, name string, options ReadOptions) (api.StatusResponse, error) {
+	return get[api.StatusResponse](ctx, c, clusterPath(name, "/status"), options.query())
 }
 
 // Switchover requests a switchover to an instance, or to the best standby if promotion.To is empty. It does not wait

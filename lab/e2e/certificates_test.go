@@ -57,7 +57,7 @@ func checkUninterrupted(t *testing.T, w *writer.Writer, cluster string, epoch mo
 	if failed := w.Report().Unknown; failed > 0 {
 		t.Errorf("%d writes have failed: %v", failed, w.Failure())
 	}
-	if now := getJSON[api.Status](t, "status", cluster).Epoch; now != epoch {
+	if now := getJSON[api.StatusResponse](t, "status", cluster).Epoch; now != epoch {
 		t.Errorf("the epoch went from %d to %d", epoch, now)
 	}
 }
@@ -77,7 +77,7 @@ func TestCertificateRenewal(t *testing.T) {
 	for _, h := range hosts {
 		pids[h] = processesOf(t, h).Daemon
 	}
-	epoch := getJSON[api.Status](t, "status", "renewed").Epoch
+	epoch := getJSON[api.StatusResponse](t, "status", "renewed").Epoch
 	w := startPatientWriter(t, dsn(t, "renewed"))
 	waitForWrites(t, w)
 	serials := map[string]map[string]bool{}
@@ -152,7 +152,7 @@ func TestRemovedHostIsRejected(t *testing.T) {
 	apply(t, manifest("leased", 3, "pgctl: {durability: {mode: lease}}"))
 	mustRun(t, "host", "drain", "dev-4", "--wait")
 	waitHealthy(t, "leased", 0)
-	epoch := getJSON[api.Status](t, "status", "leased").Epoch
+	epoch := getJSON[api.StatusResponse](t, "status", "leased").Epoch
 	w := startPatientWriter(t, dsn(t, "leased"))
 	waitForWrites(t, w)
 	killDaemon(t, "dev-4")

@@ -98,7 +98,7 @@ func TestRestoredCopyRunsNoJobs(t *testing.T) {
 	apply(t, strings.Replace(plain, "pgctl: {", "pgctl: {extensionWorkers: running, ", 1))
 	waitHealthy(t, name, 1)
 	waitForResult(t, s.superuser(name), "select count(*) > "+before+" from beat", "true")
-	if notes := getJSON[api.Status](t, "status", name).Notes; len(notes) > 0 {
+	if notes := getJSON[api.StatusResponse](t, "status", name).Notes; len(notes) > 0 {
 		t.Errorf("notes after the workers have started: %q", notes)
 	}
 

@@ -88,7 +88,7 @@ func TestKeyRotation(t *testing.T) {
 	waitForResult(t, viaPooler, "1", "1")
 	postgres, stopPostgres := startProber(t, direct)
 	pooler, stopPooler := startProber(t, viaPooler)
-	epoch := getJSON[api.Status](t, "status", name).Epoch
+	epoch := getJSON[api.StatusResponse](t, "status", name).Epoch
 
 	rotateAllKeys(t, postgres, pooler)
 	servers := slices.DeleteFunc([]string{"dev-1", "dev-2", "dev-3"}, func(h string) bool { return h == primaryHost })
@@ -111,7 +111,7 @@ func TestKeyRotation(t *testing.T) {
 			t.Errorf("the certificate lasts %s", validity)
 		}
 	}
-	if now := getJSON[api.Status](t, "status", name).Epoch; now != epoch {
+	if now := getJSON[api.StatusResponse](t, "status", name).Epoch; now != epoch {
 		t.Errorf("the epoch went from %d to %d", epoch, now)
 	}
 

@@ -113,7 +113,7 @@ func checkPause(t *testing.T) {
 	if out := mustFail(t, "", "pause", "ops"); !strings.Contains(out, "already") {
 		t.Errorf("paused twice: %s", out)
 	}
-	status := getJSON[api.Status](t, "status", "ops")
+	status := getJSON[api.StatusResponse](t, "status", "ops")
 	if !strings.Contains(status.Summary, "paused") {
 		t.Errorf("summary = %q, want it to mention the pause", status.Summary)
 	}

@@ -46,9 +46,9 @@ func readDetail(t testing.TB, cluster string) api.ClusterDetail {
 	})
 }
 
-func readStatus(t testing.TB, cluster string) api.Status {
+func readStatus(t testing.TB, cluster string) api.StatusResponse {
 	t.Helper()
-	return readAPI(t, func(ctx context.Context, c *client.Client) (api.Status, error) {
+	return readAPI(t, func(ctx context.Context, c *client.Client) (api.StatusResponse, error) {
 		return c.Status(ctx, cluster, client.ReadOptions{})
 	})
 }

@@ -281,8 +281,8 @@ func (r *recoveryRound) windows() (all []oracle.Period, err error) {
 		all = append(all, oracle.Period{From: w.Start.Time, To: w.End.Time})
 	}
 	if err == nil && all == nil {
-		var status api.Status
-		status, err = tryJSON[api.Status]("status", r.name)
+		var status api.StatusResponse
+		status, err = tryJSON[api.StatusResponse]("status", r.name)
 		if m := openEnded.FindStringSubmatch(status.Backups); m != nil {
 			if from, _ := time.Parse(time.RFC3339, m[1]); from.Before(now) {
 				all = []oracle.Period{{From: from, To: now}}

@@ -44,7 +44,7 @@ func BenchmarkSlotFailover(b *testing.B) {
 func failoverGap(b *testing.B, name string, hasSlot bool) time.Duration {
 	waitForHosts(b)
 	eventually(b, "both standbys can take over", func() (bool, string) {
-		s := getJSON[api.Status](b, "status", name)
+		s := getJSON[api.StatusResponse](b, "status", name)
 		return s.Operations == nil && (!hasSlot || len(s.Slots) == 1 && len(s.Slots[0].ProtectedOn) == 2), toJSON(s)
 	})
 	eventually(b, "the consumer has been seen since the last failover", func() (bool, string) {

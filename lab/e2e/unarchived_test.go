@@ -83,7 +83,7 @@ func TestStopArchivesLastWAL(t *testing.T) {
 		"insert into item values (2)")
 	quiet := time.Now()
 	apply(t, s.manifest(s.name, 0))
-	status := getJSON[api.Status](t, "status", s.name)
+	status := getJSON[api.StatusResponse](t, "status", s.name)
 	if n := len(status.Windows); status.Health != api.LevelStopped || len(status.Problems) > 0 || n != 1 ||
 		status.Windows[0].End.Time.Before(quiet) {
 		t.Errorf("want a stopped cluster that can be restored to %s: %+v", quiet, status)

@@ -179,7 +179,7 @@ func TestRolloutStopsAtFirstFailure(t *testing.T) {
 
 	// The held cluster comes first, so that it is corrected before the failure is.
 	slices.SortFunc(names, func(a, b string) int { return int(restartsOf(t, a)) - int(restartsOf(t, b)) })
-	since := getJSON[api.Status](t, "status", names[0]).Index
+	since := getJSON[api.StatusResponse](t, "status", names[0]).Index
 	apply(t, all("shared_buffers: 20MB, max_connections: 30"))
 	var order string
 	eventually(t, "all rollouts have finished", func() (bool, string) {

@@ -105,7 +105,7 @@ func TestReplaceDebian12With13(t *testing.T) {
 	for cluster, rebuilt := range map[string]string{
 		"bank": "app.public.by_word", "shop": "app.public.by_word, app.public.by_lower, app.public.by_range",
 	} {
-		w.awaitStatus(cluster, "to be healthy", func(s api.Status) bool {
+		w.awaitStatus(cluster, "to be healthy", func(s api.StatusResponse) bool {
 			return s.Health == api.LevelHealthy && len(s.Collations) == 0
 		})
 		events := w.output("events", cluster, "-o", "json")
@@ -138,7 +138,7 @@ func TestReplaceDebian12With13(t *testing.T) {
 // with a unique index that is out of order, and then insists.
 func (w *workstation) overrideForUniqueIndex(cluster, host string) {
 	w.Helper()
-	s := w.awaitStatus(cluster, "to have three checked standbys", func(s api.Status) bool {
+	s := w.awaitStatus(cluster, "to have three checked standbys", func(s api.StatusResponse) bool {
 		return len(s.Collations) == 3 && !slices.ContainsFunc(s.Collations, func(c api.CollationStatus) bool {
 			return !c.Checked || c.Constraints != 1
 		})
@@ -181,7 +181,7 @@ func TestFailoverToDebian13AndBack(t *testing.T) {
 	if err := w.Power(w.Context(), false, "h1"); err != nil {
 		t.Fatal(err)
 	}
-	primary := func(s api.Status) (c api.CollationStatus) {
+	primary := func(s api.StatusResponse) (c api.CollationStatus) {
 		for _, other := range s.Collations {
 			if other.Instance == s.Primary {
 				c = other
@@ -189,7 +189,7 @@ func TestFailoverToDebian13AndBack(t *testing.T) {
 		}
 		return c
 	}
-	s := w.awaitStatus("shop", "to name the index", func(s api.Status) bool {
+	s := w.awaitStatus("shop", "to name the index", func(s api.StatusResponse) bool {
 		return s.Primary != original && strings.HasPrefix(primary(s).Indexes, "app.public.by_word") &&
 			slices.ContainsFunc(s.Problems, func(p api.Problem) bool { return p.Code == "collations-repairing" })
 	})
@@ -200,7 +200,7 @@ func TestFailoverToDebian13AndBack(t *testing.T) {
 		begin insert into word values (x, -1); return; exception when unique_violation then end; end loop; end $$`)
 	w.wantSQL("shop", "select count(*) from word where n = -1", "1")
 	w.mustSQL("shop", "commit prepared 'held'")
-	w.awaitStatus("shop", "to report the duplicate", func(s api.Status) bool {
+	w.awaitStatus("shop", "to report the duplicate", func(s api.StatusResponse) bool {
 		return primary(s).Indexes == "app.public.by_word" && strings.Contains(primary(s).Error, "has duplicates")
 	})
 
@@ -208,18 +208,18 @@ func TestFailoverToDebian13AndBack(t *testing.T) {
 	if err := w.Power(w.Context(), true, "h1"); err != nil {
 		t.Fatal(err)
 	}
-	w.awaitStatus("shop", "to show that the way back needs a rebuild", func(s api.Status) bool {
+	w.awaitStatus("shop", "to show that the way back needs a rebuild", func(s api.StatusResponse) bool {
 		return slices.ContainsFunc(s.Collations, func(c api.CollationStatus) bool {
 			return c.Instance == original && c.Checked && strings.Contains(c.Indexes, "app.public.by_other")
 		})
 	})
 	w.mustSQL("shop", "delete from word where n = -1")
-	w.awaitStatus("shop", "to leave only the old host behind", func(s api.Status) bool {
+	w.awaitStatus("shop", "to leave only the old host behind", func(s api.StatusResponse) bool {
 		return len(s.Collations) == 1 && s.Collations[0].Instance == original && s.Health == api.LevelDegraded
 	})
 	w.wantSQL("shop", unfound, "0")
 	w.mustRun("switchover", "shop", "--to", original, "--allow-collation-change", "--wait")
-	w.awaitStatus("shop", "to be repaired on Debian 12", func(s api.Status) bool {
+	w.awaitStatus("shop", "to be repaired on Debian 12", func(s api.StatusResponse) bool {
 		return len(s.Collations) == 2 && s.Primary == original && !primary(s).Mismatch
 	})
 	w.wantSQL("shop", unfound, "0")
@@ -263,11 +263,11 @@ func (w *workstation) primaryOf(cluster string) (instance, host string) {
 	return harness.Primary(detail)
 }
 
-func (w *workstation) awaitStatus(cluster, what string, ok func(api.Status) bool) (s api.Status) {
+func (w *workstation) awaitStatus(cluster, what string, ok func(api.StatusResponse) bool) (s api.StatusResponse) {
 	w.Helper()
 	w.poll(slowly, cluster+" "+what, func() error {
 		out, _ := w.command("status", cluster, "-o", "json").Output() // it fails unless the cluster is healthy
-		s = (api.Status{})
+		s = (api.StatusResponse{})
 		if json.Unmarshal(out, &s) != nil || !ok(s) {
 			_ = harness.Sleep(w.Context(), time.Second)
 			return fmt.Errorf("%s", out)

@@ -62,7 +62,7 @@ func (h *handlers) clusterRoutes() []server.Route {
 		}},
 		{Method: "GET", Path: "/status", Role: model.Viewer, Handler: h.getStatus, Doc: server.Doc{
 			ID: "getClusterStatus", Summary: "Get a cluster's health, problems and fixes", Blocking: true,
-			Response: api.Status{},
+			Response: api.StatusResponse{},
 		}},
 		{Method: "POST", Path: "/switchover", Role: model.Operator, Handler: h.switchover, Doc: server.Doc{
 			ID: "switchover", Summary: "Request a switchover", Request: api.PromotionRequest{}, Response: api.ChangeResult{},

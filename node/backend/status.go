@@ -114,7 +114,7 @@ func (h *handlers) getStatus(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	m := view.Meta
-	return server.WriteJSON(w, m, api.Status{Meta: m, ClusterStatus: h.reporter().ClusterStatus(view.State, c)})
+	return server.WriteJSON(w, m, api.StatusResponse{Meta: m, ClusterStatus: h.reporter().ClusterStatus(view.State, c)})
 }
 
 // listStatuses sends the health of all clusters, worst first.

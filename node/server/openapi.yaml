@@ -861,7 +861,7 @@ paths:
           description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/ApiStatus'}}
+            application/json: {schema: {$ref: '#/components/schemas/StatusResponse'}}
         "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
@@ -2628,33 +2628,6 @@ components:
         total: {type: integer}
         reserved: {type: integer}
         left: {type: integer, description: '`left` is what can still be reserved with the overcommit factor. It is negative on an overcommitted host, and absent if the check is turned off.'}
-    ApiStatus:
-      type: object
-      description: Status is the response to GET /v1/clusters/{name}/status.
-      required: [index, ageMs, name, health, summary, problems]
-      properties:
-        index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
-        ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
-        name: {type: string}
-        health: {type: string, enum: [healthy, degraded, creating, down, stopped]}
-        summary: {type: string, description: one sentence}
-        primary: {type: string}
-        epoch: {type: integer}
-        phase: {type: string, enum: [bootstrapping, steady, recruiting, promoting, following, unknown]}
-        problems: {type: array, items: {$ref: '#/components/schemas/Problem'}, description: worst first}
-        backups: {type: string, description: 'summary of the windows, backups and drills'}
-        volumes: {type: string, description: use of the fullest enforced volume of each kind}
-        noHeartbeats: {type: boolean, description: based on the replicated state only}
-        deleted: {type: boolean}
-        notes: {type: array, items: {type: string}, description: facts that deserve attention but do not affect `health`}
-        recoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`recoveryWindows` are the periods of the current series of backups to which the cluster can be restored, oldest first. The end of the last one is the latest restorable time.'}
-        secondRecoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`secondRecoveryWindows` are the same for its second repository.'}
-        slots: {type: array, items: {$ref: '#/components/schemas/SlotStatus'}, description: 'the logical ones, by name'}
-        pubSub: {type: array, items: {$ref: '#/components/schemas/PubSubReport'}, description: the declared publications and subscriptions}
-        collations: {type: array, items: {$ref: '#/components/schemas/CollationStatus'}, description: the instances with other collation versions}
-        maintenance: {$ref: '#/components/schemas/MaintenanceStatus', description: absent without a window and without planned work}
-        operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'that have not ended, oldest first'}
-        upgradeCanceled: {type: boolean, description: the data keeps a lower version than the manifest declares}
     ApplyResult:
       type: object
       description: ApplyResult is the response to POST /v1/apply.
@@ -4932,6 +4905,33 @@ components:
         migration: {$ref: '#/components/schemas/Migration', description: changes without a new Revision until a cutover}
         data: {$ref: '#/components/schemas/Data'}
         replaced: {type: array, items: {$ref: '#/components/schemas/Generation'}, description: 'the data that restores and upgrades have set aside, oldest first'}
+    StatusResponse:
+      type: object
+      description: StatusResponse is the response to GET /v1/clusters/{name}/status.
+      required: [index, ageMs, name, health, summary, problems]
+      properties:
+        index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
+        ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
+        name: {type: string}
+        health: {type: string, enum: [healthy, degraded, creating, down, stopped]}
+        summary: {type: string, description: one sentence}
+        primary: {type: string}
+        epoch: {type: integer}
+        phase: {type: string, enum: [bootstrapping, steady, recruiting, promoting, following, unknown]}
+        problems: {type: array, items: {$ref: '#/components/schemas/Problem'}, description: worst first}
+        backups: {type: string, description: 'summary of the windows, backups and drills'}
+        volumes: {type: string, description: use of the fullest enforced volume of each kind}
+        noHeartbeats: {type: boolean, description: based on the replicated state only}
+        deleted: {type: boolean}
+        notes: {type: array, items: {type: string}, description: facts that deserve attention but do not affect `health`}
+        recoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`recoveryWindows` are the periods of the current series of backups to which the cluster can be restored, oldest first. The end of the last one is the latest restorable time.'}
+        secondRecoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`secondRecoveryWindows` are the same for its second repository.'}
+        slots: {type: array, items: {$ref: '#/components/schemas/SlotStatus'}, description: 'the logical ones, by name'}
+        pubSub: {type: array, items: {$ref: '#/components/schemas/PubSubReport'}, description: the declared publications and subscriptions}
+        collations: {type: array, items: {$ref: '#/components/schemas/CollationStatus'}, description: the instances with other collation versions}
+        maintenance: {$ref: '#/components/schemas/MaintenanceStatus', description: absent without a window and without planned work}
+        operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'that have not ended, oldest first'}
+        upgradeCanceled: {type: boolean, description: the data keeps a lower version than the manifest declares}
     Statuses:
       type: object
       description: Statuses is the response to GET /v1/status.

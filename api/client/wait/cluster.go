@@ -90,7 +90,7 @@ func (w Waiter) statuses(ctx context.Context, name string) (api.Statuses, error)
 
 // Failover waits until the instance to is an open primary in an epoch after that of before. It fails with
 // CodeConflict if another one is.
-func (w Waiter) Failover(ctx context.Context, before api.Status, to string) error {
+func (w Waiter) Failover(ctx context.Context, before api.StatusResponse, to string) error {
 	w.hide = func(e model.Event) bool { return e.Epoch != 0 && e.Epoch <= before.Epoch } // they can be recorded late
 	return w.Until(ctx, before.Name, before.Index, func(ctx context.Context) (bool, string, error) {
 		detail, err := w.Client.Cluster(ctx, before.Name, client.ReadOptions{})

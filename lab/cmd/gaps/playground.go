@@ -137,7 +137,7 @@ func (p *playground) ensureHealthy(ctx context.Context, fresh bool) error {
 	}
 
 	return harness.Poll(ctx, waitTimeout, "the cluster to become healthy", func(context.Context) error {
-		var status api.Status
+		var status api.StatusResponse
 		var detail api.ClusterDetail
 		err := errors.Join(p.getJSON(ctx, &status, "status", p.cluster), p.getJSON(ctx, &detail, "show", p.cluster))
 		if err != nil {

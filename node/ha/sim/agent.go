@@ -238,7 +238,7 @@ func (w *World) publish(h int, v ha.InstanceView, observed ha.Observation) {
 	}
 }
 
-// resolveSource sets v.Source, querying the upstream's agent when necessary. It mirrors node/source.go.
+// resolveSource sets v.Source, querying the upstream's agent when necessary. It mirrors node/upstream.go.
 func (w *World) resolveSource(h int, v *ha.InstanceView) {
 	a := &w.hosts[h].agent
 	needed, invalidated := a.sourceCache.Lookup(v)
