@@ -51,11 +51,13 @@ func ReadBacklog(files userfs.Files, data string) (b Backlog) {
 		if f.Kind != wal.Segment || archived[f.Name] {
 			continue
 		}
-		info, err := e.Info()
-		if err != nil { // recycled concurrently
-			continue
+		if !wal.IsSegmentSize(size) { // all whole segments have the same
+			info, err := e.Info()
+			if err != nil { // recycled concurrently
+				continue
+			}
+			size = info.Size()
 		}
-		size = info.Size()
 		if at := f.Start(size); b.From == 0 || at < b.From {
 			b.From = at
 		}

@@ -92,15 +92,22 @@ func (i *Instance) WALRange() (from, to model.LSN) {
 		return 0, 0
 	}
 
+	size := int64(0)
 	for _, e := range entries {
 		f := wal.ParseName(e.Name())
-		info, err := e.Info()
-		if f.Kind != wal.Segment || err != nil { // not a complete segment, or recycled concurrently
+		if f.Kind != wal.Segment {
 			continue
 		}
+		if !wal.IsSegmentSize(size) { // all whole segments have the same
+			info, err := e.Info()
+			if err != nil { // recycled concurrently
+				continue
+			}
+			size = info.Size()
+		}
 
-		at := f.Start(info.Size())
-		to = max(to, f.End(info.Size()))
+		at := f.Start(size)
+		to = max(to, f.End(size))
 		if from == 0 || at < from {
 			from = at
 		}

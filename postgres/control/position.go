@@ -122,7 +122,7 @@ func (i *Instance) pageSums(p model.Position) (map[model.Timeline]string, error)
 	sums := map[model.Timeline]string{}
 	for _, e := range entries {
 		f := wal.ParseName(e.Name())
-		if !f.HasRecords() {
+		if !f.HasRecords() || !f.MayHold(p.LSN-1) {
 			continue
 		}
 

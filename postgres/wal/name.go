@@ -89,6 +89,16 @@ func (f File) Holds(lsn model.LSN, size int64) bool {
 	return f.HasRecords() && f.Start(size) <= lsn && lsn < f.End(size)
 }
 
+// MayHold reports whether Holds is true for any of the segment sizes that PostgreSQL allows.
+func (f File) MayHold(lsn model.LSN) bool {
+	for size := int64(minSegmentSize); size <= maxSegmentSize; size *= 2 {
+		if f.Holds(lsn, size) {
+			return true
+		}
+	}
+	return false
+}
+
 // After reports whether a segment has higher LSNs than another, whatever their timelines.
 func (f File) After(other File) bool {
 	return f.high > other.high || f.high == other.high && f.low > other.low
