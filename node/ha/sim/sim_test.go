@@ -18,6 +18,10 @@ var seeds = flag.Uint64("seeds", 2000, "number of random walks in TestWalks")
 
 // To debug a failing seed, run: go run ./node/ha/sim/cmd -trace -from SEED
 func TestWalks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long search; make check runs it")
+	}
+
 	total := sim.NewTally()
 	var mu sync.Mutex
 	t.Run("seeds", func(t *testing.T) {

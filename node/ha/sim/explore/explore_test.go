@@ -7,6 +7,10 @@ import (
 )
 
 func TestSmallConfigs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long search; make check runs it")
+	}
+
 	for _, c := range SmallConfigs() {
 		r := Search(c)
 		t.Log(r)

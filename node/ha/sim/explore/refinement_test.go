@@ -14,6 +14,10 @@ import (
 // TestSimulatorRefinesModel checks that every Leadership change that ha.Decide makes in a random simulation
 // is also a transition of the model. Otherwise the model checker would verify a different protocol.
 func TestSimulatorRefinesModel(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long search; make check runs it")
+	}
+
 	const walks = 1000
 	matched := map[stepKind]int{}
 	skipped := map[string]int{}
