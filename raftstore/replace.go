@@ -307,6 +307,14 @@ func slotsLost(r *replacement, _ string) {
 		}
 		records = append(records, record)
 	}
+
+	// A slot that was dropped or forgotten meanwhile would return too, and its consumer may have moved on before that.
+	for _, s := range r.incoming.Data.LogicalSlots {
+		if _, recorded := r.old.Status.Data.LogicalSlot(s.Name); !recorded {
+			records = append(records, model.LogicalSlot{Name: s.Name, Slot: s.Slot, Gap: model.GapDataReplaced})
+		}
+	}
+	slices.SortFunc(records, func(a, b model.LogicalSlot) int { return cmp.Compare(a.Name, b.Name) })
 	r.next.Status.Data.LogicalSlots = records
 }
 

@@ -79,6 +79,9 @@ func TestReplacedDataAndLogicalReplication(t *testing.T) {
 	goBack := func(m *testFSM) { m.must(requestRestore(m, nil)) }
 	recreate := func(m *testFSM) { m.must(recordFeed("shop", model.GapRecreated)) }
 	failOver := func(m *testFSM) { m.must(recordFeed("shop", model.GapLost)) }
+	forget := func(m *testFSM) {
+		m.must(UpdateSlot{Cluster: "shop", Slot: model.LogicalSlot{Name: "feed"}, Forget: true})
+	}
 
 	type steps []func(*testFSM)
 	for name, c := range map[string]struct {
@@ -86,15 +89,16 @@ func TestReplacedDataAndLogicalReplication(t *testing.T) {
 		slotGap       string
 		missesChanges bool
 	}{
-		"restore":              {steps{restore}, model.GapDataReplaced, true},
-		"failover after it":    {steps{restore, start, open, failOver}, model.GapDataReplaced, true},
-		"new slot after it":    {steps{restore, start, open, recreate}, model.GapRecreated, true},
-		"failed restore":       {steps{restore, goBack}, "", false},
-		"undo":                 {steps{restore, start, open, goBack}, gapEarlierData, true},
-		"undo with a new slot": {steps{restore, start, open, recreate, goBack}, model.GapDataReplaced, true},
-		"upgrade":              {steps{upgrade, open, analyze}, "", false},
-		"failed upgrade":       {steps{upgrade, giveUp}, "", false},
-		"rollback":             {steps{upgrade, open, analyze, goBack}, model.GapDataReplaced, true},
+		"restore":               {steps{restore}, model.GapDataReplaced, true},
+		"failover after it":     {steps{restore, start, open, failOver}, model.GapDataReplaced, true},
+		"new slot after it":     {steps{restore, start, open, recreate}, model.GapRecreated, true},
+		"failed restore":        {steps{restore, goBack}, "", false},
+		"undo":                  {steps{restore, start, open, goBack}, gapEarlierData, true},
+		"undo with a new slot":  {steps{restore, start, open, recreate, goBack}, model.GapDataReplaced, true},
+		"upgrade":               {steps{upgrade, open, analyze}, "", false},
+		"failed upgrade":        {steps{upgrade, giveUp}, "", false},
+		"rollback after a drop": {steps{upgrade, open, analyze, forget, goBack}, model.GapDataReplaced, true},
+		"rollback":              {steps{upgrade, open, analyze, goBack}, model.GapDataReplaced, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := newTestFSM(t)
