@@ -1,5 +1,5 @@
-// Package issuer runs a real OpenID Connect provider, the npm package oidc-provider, for tests. scripts/install-test-deps
-// installs it. Its login page accepts any name, which becomes the claim sub.
+// Package issuer runs a real OpenID Connect provider, the npm package oidc-provider, for tests.
+// scripts/install-test-deps installs it. Its login page accepts any name, which becomes the claim sub.
 package issuer
 
 import (

@@ -3,12 +3,12 @@ package control
 import (
 	"context"
 	"errors"
-	"github.com/pgctl/pgctl/model"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/system/process"
 	"github.com/pgctl/pgctl/system/userfs"
 )

@@ -110,7 +110,8 @@ func (p *profiler) get(w http.ResponseWriter, r *http.Request) error {
 	}
 
 	server.SetHeaders(w, server.CurrentMeta(p.store), "application/octet-stream")
-	_, _ = w.Write(profile) // fails if the client has gone, or for an audit entry, which package server reports
+	// This fails if the client has gone, or for an audit entry, which package server reports.
+	_, _ = w.Write(profile) //nolint:gosec // browsers do not render this content type
 	return nil
 }
 

@@ -115,11 +115,7 @@ func (w *World) applyFault(f Fault, h int) bool {
 	case IsolatePair:
 		return w.isolatePair(h, w.intN(len(w.hosts)))
 	case FreezeAll:
-		until := w.now + w.shortDuration()
-		w.oracle.frozenUntil = until
-		for o := range w.hosts {
-			w.hosts[o].frozenUntil = max(w.hosts[o].frozenUntil, until)
-		}
+		w.freezeAll()
 	case ReplayBlock:
 		if !x.up || x.pg.primary || x.pg.state != ha.Running {
 			return false
@@ -159,6 +155,15 @@ func (w *World) applyFault(f Fault, h int) bool {
 		return w.injectExtended(f, h)
 	}
 	return true
+}
+
+// freezeAll freezes every host for the same short time.
+func (w *World) freezeAll() {
+	until := w.now + w.shortDuration()
+	w.oracle.frozenUntil = until
+	for h := range w.hosts {
+		w.hosts[h].frozenUntil = max(w.hosts[h].frozenUntil, until)
+	}
 }
 
 // cancelCommit cancels the oldest waiting commit on h, if it is a client's.
