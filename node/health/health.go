@@ -42,7 +42,7 @@ type View struct {
 
 // Status returns the health of a cluster, with its problems and suggested fixes. It is a pure function of v.
 func Status(v View) api.ClusterStatus {
-	h := &Check{View: v, catalog: problems, live: map[model.Incarnation]api.LiveStatus{}}
+	h := &Check{View: v, catalog: CoreProblems(), live: map[model.Incarnation]api.LiveStatus{}}
 	for _, l := range v.Live {
 		h.live[l.Incarnation] = l
 	}

@@ -55,8 +55,7 @@ func (f *fleet) lose(host string) {
 	f.hosts[host] = ha.HostStatus{State: model.HostUnreachable, Age: time.Hour}
 }
 
-func (f *fleet) Hosts() map[string]ha.HostStatus           { return f.hosts }
-func (f *fleet) Instances(cluster string) []api.LiveStatus { return f.LiveStatus(cluster) }
+func (f *fleet) Hosts() map[string]ha.HostStatus { return f.hosts }
 
 func (f *fleet) healer() healing.Healer {
 	return healing.Healer{Store: f.Store, HostStatus: f.Hosts, LiveStatus: f.LiveStatus}
