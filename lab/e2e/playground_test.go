@@ -84,8 +84,8 @@ func waitForHosts(t testing.TB) {
 	})
 }
 
-// remove stops and deletes the playground, and returns the end of each daemon's log. A report of the race detector in
-// a log is an error.
+// remove stops and deletes the playground, and returns the end of each daemon's and instance's log. A report of the
+// race detector in a daemon's log is an error.
 func (p *playground) remove() (logs string, err error) {
 	var hosts []processes
 	out, _ := p.command("dev", "status", "-o", "json").Output() // if it fails, dev down stops the daemons
@@ -104,13 +104,27 @@ func (p *playground) remove() (logs string, err error) {
 		}
 		logs += file + ":\n" + lastLines(string(raftNoise.ReplaceAll(text, nil)), 40)
 	}
+	logs += p.postgresLogs()
+
 	if out, downErr := p.command("dev", "down", "--purge").CombinedOutput(); downErr != nil {
 		err = errors.Join(err, fmt.Errorf("failed to remove the playground: %w\n%s", downErr, out))
 	}
 	return logs, err
 }
 
+// postgresLogs returns the end of the log of each instance in the default location.
+func (p *playground) postgresLogs() string {
+	var logs strings.Builder
+	files, _ := filepath.Glob(p.dir + "/*/data/instances/*/*/log/postgresql.log") // well formed
+	for _, file := range files {
+		text, _ := os.ReadFile(file) // a test may have broken the disk
+		fmt.Fprintf(&logs, "%s:\n%s", file, lastLines(string(retryNoise.ReplaceAll(text, nil)), 20))
+	}
+	return logs.String()
+}
+
 var (
+	retryNoise = regexp.MustCompile(`(?m)^.*(waiting for WAL to become available|pg_hba.conf rejects).*\n`)
 	raceReport = regexp.MustCompile(`(?s)WARNING: DATA RACE.*?(\n=====|$)`)
 	raftNoise  = regexp.MustCompile(`(?m)^.*raft: .*\n`) // about servers that tests have killed
 )

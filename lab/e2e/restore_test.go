@@ -95,7 +95,12 @@ func promoteManually(t *testing.T, cluster, instance string) {
 		phase := readDetail(t, cluster).Leadership.Phase // the daemon may lag briefly
 		return phase == model.Unknown, string(phase)
 	})
-	mustRun(t, "failover", cluster, "--to", instance, "--wait", "--timeout", waitTimeout.String())
+
+	out, err := runCLI("", "failover", cluster, "--to", instance, "--wait", "--timeout", waitTimeout.String())
+	if err != nil {
+		detail, _ := runCLI("", "show", cluster, "-o", "json")
+		t.Fatalf("failover to %s: %v\n%s\n%s", instance, err, out, detail)
+	}
 	if current, _ := primaryOf(t, cluster); current != instance {
 		t.Errorf("primary = %s, want %s", current, instance)
 	}
