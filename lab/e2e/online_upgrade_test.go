@@ -74,6 +74,9 @@ func awaitMigration(t testing.TB, cluster, what string, ok func(*model.Migration
 // awaitReady waits until a cutover with these flags would be accepted.
 func awaitReady(t testing.TB, cluster string, flags ...string) {
 	t.Helper()
+	awaitMigration(t, cluster, "the copy begins", func(m *model.Migration) bool {
+		return !m.In(model.MigrationCopying) || m.Copies > 0
+	})
 	awaitMigration(t, cluster, "the copy ends", func(m *model.Migration) bool { return !m.In(model.MigrationCopying) })
 	eventually(t, "a cutover would be accepted", func() (bool, string) {
 		out, err := runCLI("", append([]string{"cutover", cluster, "--dry-run"}, flags...)...)
