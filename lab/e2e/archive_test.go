@@ -12,7 +12,7 @@ import (
 // The primary's host fails during an archive outage. The archive must have no gap afterwards: recovery from an
 // earlier base backup crosses the timeline switch and finds every acknowledged row.
 func TestArchiveRecoveryAcrossFailover(t *testing.T) {
-	rareCase(t, "backup", 20)
+	rareCase(t, "backup", 30)
 
 	archive := archiveDir(t)
 	s := newBackupStory(t, "shelf", "15", "repository: "+archive)

@@ -19,7 +19,7 @@ import (
 // Backups, dumps and drills are canceled, and interrupted by restarts and crashes. None of that is a failure or leaves
 // anything behind. No step is a subtest, since each needs the last.
 func TestAbandonedBackupWork(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup", 35)
 
 	repository := archiveDir(t)
 	s := &backupStory{t: t, name: "hoist", version: "15", backup: "repository: " + repository}
@@ -202,7 +202,7 @@ func (s *backupStory) checkAbandonedDrills(repository string) {
 
 // While the backup work of one cluster hangs, another one on that host is backed up and a third fails over.
 func TestHangingBackupAffectsNoOtherCluster(t *testing.T) {
-	rareCase(t, "backup", 20)
+	rareCase(t, "backup", 25)
 
 	checkOthersAreUnaffected(t, func(stuck *backupStory, repository string) {
 		block(t, filepath.Join(repository, "stuck/*/catalog/*"))

@@ -30,7 +30,7 @@ func TestPointInTimeRestore(t *testing.T) {
 
 // A target outside the recovery window is refused, and a drill finds a gap in the archive.
 func TestRestoreRefusalsAndFailedDrill(t *testing.T) {
-	rareCase(t, "backup", 50)
+	rareCase(t, "backup", 40)
 
 	repository := archiveDir(t)
 	s := newBackupStory(t, "pitr", "15", "repository: "+repository)
@@ -42,7 +42,7 @@ func TestRestoreRefusalsAndFailedDrill(t *testing.T) {
 
 // TestPointInTimeRestoreMatrix repeats the story with the other repositories and versions, and adds a total loss.
 func TestPointInTimeRestoreMatrix(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup", 290)
 
 	newest := installNewest(t)
 	key, err := age.GenerateX25519Identity()
@@ -286,7 +286,7 @@ func (s *backupStory) checkTotalLoss() {
 
 // A restore must bring a tablespace back without touching the source's files, which are on the same machine.
 func TestRestoreTablespace(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup", 25)
 
 	s := &backupStory{t: t, name: "spaced", version: "15", backup: "repository: " + archiveDir(t)}
 	apply(t, s.manifest(s.name, 1))

@@ -101,7 +101,7 @@ func TestBackupFollowsGap(t *testing.T) {
 // The window follows an idle cluster, a failover, a repository that fails, a file that is deleted and put back, a
 // repository that is emptied, and a stop.
 func TestBackupWindowUnderFaults(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup", 85)
 
 	s, repository := newWindowStory(t, "pane", 2)
 	waitHealthy(t, s.name, 1)
@@ -171,7 +171,7 @@ func TestBackupWindowUnderFaults(t *testing.T) {
 
 // The window that the status shows holds after the only instance is lost, although the store learns of it late.
 func TestRestoreAfterLossOfOnlyInstance(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup", 25)
 
 	s, _ := newWindowStory(t, "single", 1)
 	target := s.commitUpTo(10)
@@ -188,7 +188,7 @@ func TestRestoreAfterLossOfOnlyInstance(t *testing.T) {
 
 // The repository gets a second address. Deleting what was under the first must not touch the series that goes on.
 func TestBackupRepositoryIsRenamed(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup", 15)
 
 	s, repository := newWindowStory(t, "renamed", 1)
 	target := s.commitUpTo(10)
@@ -207,7 +207,7 @@ func TestBackupRepositoryIsRenamed(t *testing.T) {
 
 // The window that the status has shown also holds if the repository changes while the primary's daemon is down.
 func TestRepositoryChangesWithoutDaemon(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup", 25)
 
 	s, _ := newWindowStory(t, "unflushed", 1)
 	s.awaitRestorable(s.commitUpTo(10), 1)

@@ -105,7 +105,7 @@ func TestDamagedPageIsRepaired(t *testing.T) {
 
 // These operations change pages without giving them a new LSN. After each, a backup must have the source's files.
 func TestBackupsMatchTheirSource(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup", 265)
 
 	for _, version := range []string{"15", installNewest(t)} {
 		repository := archiveDir(t)
@@ -165,7 +165,7 @@ func compareRelations(a, b string) (err error) {
 // A daemon is killed when its backup has stored 90%. A restore in place, and the copy of its standby, then find
 // most of their blocks in the old data.
 func TestCopiesKeepWhatTheyHave(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup", 330)
 
 	const megabytes = 300
 	s3 := startFaultyS3(t)
@@ -214,7 +214,7 @@ func TestCopiesKeepWhatTheyHave(t *testing.T) {
 }
 
 func TestKeptBackupOutlivesItsWindow(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup", 45)
 
 	repository := archiveDir(t)
 	s := newBackupStory(t, "kept", "15", "repository: "+repository)
@@ -246,7 +246,7 @@ func TestKeptBackupOutlivesItsWindow(t *testing.T) {
 
 // A query meets a damaged page before any scrub does. The instance is repaired from the other standby, not the primary.
 func TestDamageFoundByQueryIsRepaired(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup", 40)
 
 	s := &backupStory{t: t, name: "worn"}
 	apply(t, manifest(s.name, 3))
@@ -295,7 +295,7 @@ func TestDamageThatADrillFindsEndsTheWindow(t *testing.T) {
 
 // The index is out of order as it would be after a change of the C library, which only the second drill can assume.
 func TestDrillWithOtherCollationVersions(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup", 40)
 
 	s := newBackupStory(t, "collated", "15", "repository: "+archiveDir(t))
 	const define = "create or replace function rank(n int) returns int immutable language plpgsql as "
@@ -322,7 +322,7 @@ func TestDrillWithOtherCollationVersions(t *testing.T) {
 
 // pg_rewind copies a bad page, as it may copy a torn one. Replay replaces it only in memory, which is no damage.
 func TestScrubAfterRewind(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup", 35)
 
 	s, _ := newWindowStory(t, "rewound", 2)
 	waitHealthy(t, s.name, 1)
@@ -346,7 +346,7 @@ func TestScrubAfterRewind(t *testing.T) {
 
 // An instance restarts while a slow scrub reads it. The same operation reads it again.
 func TestScrubOutlastsRestart(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup", 45)
 
 	const name = "restarted"
 	apply(t, manifest(name, 1))

@@ -85,7 +85,7 @@ func TestCapacity(t *testing.T) {
 }
 
 func TestTuningAndMove(t *testing.T) {
-	rareCase(t, "hosts", 60)
+	rareCase(t, "hosts", 25)
 
 	const name = "sized"
 	closed := windowIn(6 * time.Hour)

@@ -193,19 +193,19 @@ func TestSlotsSurvive(t *testing.T) {
 }
 
 func TestSlotsSurviveOn16(t *testing.T) {
-	rareCase(t, "logical", 60)
+	rareCase(t, "logical", 90)
 
 	testSlotsSurvive(t, 16)
 }
 
 func TestSlotsSurviveOn17(t *testing.T) {
-	rareCase(t, "logical", 60)
+	rareCase(t, "logical", 90)
 
 	testSlotsSurvive(t, 17)
 }
 
 func TestSlotsSurviveOn18(t *testing.T) {
-	rareCase(t, "logical", 60)
+	rareCase(t, "logical", 90)
 
 	testSlotsSurvive(t, 18)
 }
@@ -267,7 +267,7 @@ func testSlotsSurvive(t *testing.T, major int) {
 
 // In lease mode a failover can discard acknowledged rows, but consumers miss none of those that remain or follow.
 func TestSlotsInLeaseMode(t *testing.T) {
-	rareCase(t, "logical", 60)
+	rareCase(t, "logical", 55)
 
 	p := newPublisher(t, 15, 2, "pgctl: {durability: {mode: lease}, placement: {dataCenters: [a, b]}}")
 	awaitReceiver := p.receive("recv")
@@ -345,7 +345,7 @@ func TestSlotStaysLostAfterRestore(t *testing.T) {
 
 // The old version's data still has the slot, and its WAL ends before the position that the subscriber has reached.
 func TestRollbackFailsTheSubscriber(t *testing.T) {
-	rareCase(t, "logical", 60)
+	rareCase(t, "logical", 80)
 
 	newBin := binOf(t, 18)
 	p := newPublisher(t, 17, 1)
@@ -381,7 +381,7 @@ func TestRollbackFailsTheSubscriber(t *testing.T) {
 
 // A subscriber has read nothing from restored data that lacks its slot, so an undo lets it continue.
 func TestUndoReturnsTheSlot(t *testing.T) {
-	rareCase(t, "logical", 40)
+	rareCase(t, "logical", 25)
 
 	p := newPublisher(t, 15, 1, "pgctl: {backup: {repository: "+archiveDir(t)+"}}")
 	p.subscribe(1, "synchronous_commit = on")
@@ -398,7 +398,7 @@ func TestUndoReturnsTheSlot(t *testing.T) {
 
 // The worker of a subscription waits for a standby when its primary is closed. The next one must not confirm that row.
 func TestClosedSubscriberConfirmsNothing(t *testing.T) {
-	rareCase(t, "logical", 60)
+	rareCase(t, "logical", 40)
 
 	source := startDebianServer(t)
 	s := &backupStory{t: t, name: "sink"}
@@ -441,7 +441,7 @@ func TestClosedSubscriberConfirmsNothing(t *testing.T) {
 // The old primary has written more after its last heartbeat than the new one skips. One consumer returns at once,
 // one when the WAL has passed its position, and one never, so that only the old primary can tell.
 func TestSlotGapIsReported(t *testing.T) {
-	rareCase(t, "logical", 60)
+	rareCase(t, "logical", 70)
 
 	p := newPublisher(t, 15, 3, strictlySynchronous)
 	p.subscribe(1, "enabled", "pgctl: {placement: {dataCenters: [c]}}")
@@ -477,7 +477,7 @@ func TestSlotGapIsReported(t *testing.T) {
 
 // The recovered cluster has the address and passwords of the lost one, so consumers would find an empty slot.
 func TestSlotStaysLostAfterTotalLoss(t *testing.T) {
-	rareCase(t, "logical", 60, ownPlayground)
+	rareCase(t, "logical", 40, ownPlayground)
 
 	requireAgeAndZstd(t)
 	lost := usePlayground(t, "lost")

@@ -102,7 +102,7 @@ func commit(t testing.TB, dsn, sql string) {
 
 // TestConsoleManagesClusters takes a cluster from its creation to its deletion in Chromium.
 func TestConsoleManagesClusters(t *testing.T) {
-	rareCase(t, "console", 90)
+	rareCase(t, "console", 70)
 
 	c := console{browser.Start(t), t}
 	const name, clone = "ordered", "ordered-clone"

@@ -43,7 +43,7 @@ func TestConsole(t *testing.T) {
 
 // TestConsoleOnNewestVersion repeats the checks that depend on the version of PostgreSQL.
 func TestConsoleOnNewestVersion(t *testing.T) {
-	rareCase(t, "console", 60)
+	rareCase(t, "console", 55)
 
 	const cluster = "watchednew"
 	version := installNewest(t)

@@ -18,7 +18,7 @@ import (
 // A server whose Raft disk is full logs the reason and exits. The group stays available, and the server
 // catches up once space is freed.
 func TestRaftDiskFull(t *testing.T) {
-	rareCase(t, "hosts", 20)
+	rareCase(t, "hosts", 10)
 
 	const host = "dev-3"
 	dir, _ := mountTmpfs(t, host, "data/raft", 24)
@@ -49,7 +49,7 @@ func TestRaftDiskFull(t *testing.T) {
 // A lack of space for a new instance is reported once. Creation resumes automatically when space is
 // available.
 func TestDiskFullDuringCreation(t *testing.T) {
-	rareCase(t, "hosts", 20)
+	rareCase(t, "hosts", 15)
 
 	dir, used := mountTmpfs(t, "dev-4", "data/instances", 12)
 	mustRun(t, "dev", "start", "dev-4")
@@ -82,7 +82,7 @@ func TestDiskFullDuringCreation(t *testing.T) {
 // When the only instance's disk is full, status names the host. After a crash the instance comes back
 // read-only, and writes resume automatically once space is freed.
 func TestPrimaryDiskFull(t *testing.T) {
-	rareCase(t, "hosts", 20)
+	rareCase(t, "hosts", 10)
 
 	dir, _ := mountTmpfs(t, "dev-3", "data/instances", 400)
 	mustRun(t, "dev", "start", "dev-3")
@@ -185,7 +185,7 @@ func alive(pid int) bool {
 // An unwritable data directory prevents the daemon from starting; one that PostgreSQL cannot access causes an
 // event. Both come with a hint, and the instance is created once access is restored.
 func TestInaccessibleDirectories(t *testing.T) {
-	rareCase(t, "hosts", 20)
+	rareCase(t, "hosts", 15)
 
 	text, err := os.ReadFile(filepath.Join(testbed.dir, "dev-4/pgctl.toml"))
 	if err != nil {

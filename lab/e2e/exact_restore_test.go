@@ -98,7 +98,7 @@ func TestRestoreLosesItsRepository(t *testing.T) {
 
 // A commit at the target lies within DROP DATABASE, and another database was invalid before the backup.
 func TestRestoreDuringDropDatabase(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup", 55)
 
 	s := newQuietStory(t, "dropping", installNewest(t), archiveDir(t))
 	target := s.superuser(s.name)

@@ -33,7 +33,7 @@ func TestDemo(t *testing.T) {
 
 // A postmaster crash causes a failover. A second crash within ten minutes causes a restart in place.
 func TestPostmasterCrash(t *testing.T) {
-	rareCase(t, "ha", 20)
+	rareCase(t, "ha", 15)
 
 	apply(t, manifest("crash", 3))
 	waitHealthy(t, "crash", 2)

@@ -9,7 +9,7 @@ import (
 
 // A standby whose replay is paused gets no readers, and status names the cause.
 func TestPausedReplayIsUnhealthy(t *testing.T) {
-	rareCase(t, "ha", 10)
+	rareCase(t, "ha", 5)
 
 	const name = "ramp"
 	apply(t, manifest(name, 2))

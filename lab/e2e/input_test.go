@@ -70,7 +70,7 @@ func TestBadManifests(t *testing.T) {
 
 // Manual edits of managed configuration are reverted and reported in an event.
 func TestManualConfigEditsAreReverted(t *testing.T) {
-	rareCase(t, "clusters", 20)
+	rareCase(t, "clusters", 15)
 
 	apply(t, manifest("hands", 1))
 	waitHealthy(t, "hands", 0)
@@ -209,7 +209,7 @@ func decode[T any](t *testing.T, text string) (value T) {
 // A directory that pgctl did not create is reported and left untouched, even if it is named like an
 // incarnation.
 func TestForeignDirectory(t *testing.T) {
-	rareCase(t, "clusters", 10)
+	rareCase(t, "clusters", 5)
 
 	var kept []string
 	for n := range 4 {

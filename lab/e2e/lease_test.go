@@ -215,7 +215,7 @@ func TestGuardFencesWhenDaemonHangs(t *testing.T) {
 
 // Restarting the guard does not affect the primary. Status reports the missing guard in the meantime.
 func TestGuardRestart(t *testing.T) {
-	rareCase(t, "ha", 20)
+	rareCase(t, "ha", 10)
 
 	apply(t, leaseManifest("calm", 2))
 	waitHealthy(t, "calm", 0)
@@ -242,7 +242,7 @@ func TestGuardRestart(t *testing.T) {
 // Without a Raft quorum, a lease-mode primary keeps running while all members pass the failsafe check. It
 // stops within its lease once a member is unreachable.
 func TestFailsafe(t *testing.T) {
-	rareCase(t, "ha", 20)
+	rareCase(t, "ha", 30)
 
 	apply(t, leaseManifest("safe", 2, "placement: {dataCenters: [a]}")) // server dev-1 and agent dev-4
 	waitHealthy(t, "safe", 0)

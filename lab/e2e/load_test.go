@@ -99,7 +99,7 @@ func TestLoadHistoryFindsDroppedIndex(t *testing.T) {
 // A query keeps one history through a major upgrade. While the host that recorded it is down, the range is a gap with
 // a warning, not an idle time.
 func TestLoadHistoryThroughUpgradeAndHostLoss(t *testing.T) {
-	rareCase(t, "monitoring", 180)
+	rareCase(t, "monitoring", 225)
 
 	const cluster, query = "aged", "select pg_sleep(?)"
 	installForUpgrade(t, binOf(t, 18))

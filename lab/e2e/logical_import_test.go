@@ -68,7 +68,7 @@ func TestLogicalImport(t *testing.T) {
 }
 
 func TestLogicalImportAndReturn(t *testing.T) {
-	rareCase(t, "import", 60)
+	rareCase(t, "import", 115)
 
 	testLogicalImportAndReturn(t, 18)
 }

@@ -174,7 +174,7 @@ func TestOnlineUpgrade(t *testing.T) {
 
 // The same on the other versions and in lease mode, with switchovers on both sides, and ending on the new version.
 func TestOnlineUpgradeFrom16InLeaseMode(t *testing.T) {
-	rareCase(t, "upgrade", 60)
+	rareCase(t, "upgrade", 170)
 
 	testOnlineUpgradeToTheEnd(newOnlineUpgrade(t, 16, 2, ", durability: {mode: lease}"))
 }
@@ -265,7 +265,7 @@ func (u *onlineUpgrade) stickCutover() (blocker *pgx.Conn, result <-chan string)
 
 // A host is lost in each phase, the schema changes, and the way back meets a conflict.
 func TestOnlineUpgradeFaults(t *testing.T) {
-	rareCase(t, "upgrade", 60)
+	rareCase(t, "upgrade", 530)
 
 	u := newOnlineUpgrade(t, 16, 3, "")
 	u.fillTable(u.direct, 50)
@@ -334,7 +334,7 @@ func TestOnlineUpgradeFaults(t *testing.T) {
 
 // The host of the new primary is lost just after the store has exchanged the versions.
 func TestOnlineUpgradeLosesHostInExchange(t *testing.T) {
-	rareCase(t, "upgrade", 60)
+	rareCase(t, "upgrade", 125)
 
 	u := newOnlineUpgrade(t, 17, 3, "")
 	u.begin()

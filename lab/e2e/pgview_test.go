@@ -74,7 +74,7 @@ func TestPgview(t *testing.T) {
 }
 
 func TestPgviewOnNewestVersion(t *testing.T) {
-	rareCase(t, "monitoring", 60)
+	rareCase(t, "monitoring", 40)
 
 	load := startIncident(t, "samplednew", 1, installNewest(t))
 	load.checkJSON()

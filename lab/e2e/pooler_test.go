@@ -46,7 +46,7 @@ func TestPooler(t *testing.T) {
 
 // Clients of the poolers outlast reloads, and faults during a switchover.
 func TestPoolerUnderFaults(t *testing.T) {
-	rareCase(t, "clients", 50)
+	rareCase(t, "clients", 45)
 
 	apply(t, pooledManifest("transaction"))
 	waitHealthy(t, pooled, 2)

@@ -34,7 +34,7 @@ const faultLimit = 12 * time.Second
 // The randomized recovery test is described in docs/verification.md. This seed is short, and finds two losses that
 // pgctl once had: from a repository that vanishes during a restore, and from a target just before DROP DATABASE.
 func TestRecoveryFixedSeed(t *testing.T) {
-	rareCase(t, "backup", 45)
+	rareCase(t, "backup", 50)
 
 	playRounds(t, newDirectorySite(t), 12787, 1)
 }

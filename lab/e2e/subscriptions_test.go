@@ -36,25 +36,25 @@ func newSink(t *testing.T, major, instances int) *publisher {
 }
 
 func TestSubscriptionSurvivesOn15(t *testing.T) {
-	rareCase(t, "logical", 60)
+	rareCase(t, "logical", 85)
 
 	testSubscriptionSurvives(t, 15)
 }
 
 func TestSubscriptionSurvivesOn16(t *testing.T) {
-	rareCase(t, "logical", 60)
+	rareCase(t, "logical", 85)
 
 	testSubscriptionSurvives(t, 16)
 }
 
 func TestSubscriptionSurvivesOn17(t *testing.T) {
-	rareCase(t, "logical", 60)
+	rareCase(t, "logical", 75)
 
 	testSubscriptionSurvives(t, 17)
 }
 
 func TestSubscriptionSurvivesOn18(t *testing.T) {
-	rareCase(t, "logical", 60)
+	rareCase(t, "logical", 75)
 
 	testSubscriptionSurvives(t, 18)
 }
@@ -89,13 +89,13 @@ func testSubscriptionSurvives(t *testing.T, major int) {
 }
 
 func TestSubscriptionFollowsTablesOn15(t *testing.T) {
-	rareCase(t, "logical", 60)
+	rareCase(t, "logical", 45)
 
 	testSubscriptionFollowsTables(t, 15)
 }
 
 func TestSubscriptionFollowsTablesOn18(t *testing.T) {
-	rareCase(t, "logical", 60)
+	rareCase(t, "logical", 45)
 
 	testSubscriptionFollowsTables(t, 18)
 }
@@ -139,13 +139,13 @@ func testSubscriptionFollowsTables(t *testing.T, major int) {
 }
 
 func TestSubscriptionThroughUpgradeFrom15(t *testing.T) {
-	rareCase(t, "logical", 60)
+	rareCase(t, "logical", 55)
 
 	testSubscriptionThroughUpgrade(t, 15, 17)
 }
 
 func TestSubscriptionThroughUpgradeFrom17(t *testing.T) {
-	rareCase(t, "logical", 60)
+	rareCase(t, "logical", 55)
 
 	testSubscriptionThroughUpgrade(t, 17, 18)
 }

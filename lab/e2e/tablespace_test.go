@@ -12,7 +12,7 @@ import (
 
 // The playground's hosts share a file system, so each copy must keep its tablespace apart from the primary's.
 func TestTablespaceIsCopiedAndPurged(t *testing.T) {
-	rareCase(t, "clusters", 20)
+	rareCase(t, "clusters", 10)
 
 	location := testbed.dir + "/quick"
 	if err := os.Mkdir(location, 0o777); err != nil {
@@ -44,7 +44,7 @@ func TestTablespaceIsCopiedAndPurged(t *testing.T) {
 
 // A tablespace goes through an upgrade that fails late, one that succeeds, and its rollback.
 func TestMajorUpgradeOfTablespace(t *testing.T) {
-	rareCase(t, "upgrade", 60)
+	rareCase(t, "upgrade", 100)
 
 	b := installBreakpoints(t)
 	location := archiveDir(t) + "/space"

@@ -79,7 +79,7 @@ func waitStreamingFrom(t *testing.T, instance, address string) {
 // The primary fails while only a noFailover standby has the latest commits. The other standby catches up from
 // it and is promoted.
 func TestCatchUpFromNoFailoverStandby(t *testing.T) {
-	rareCase(t, "ha", 20)
+	rareCase(t, "ha", 15)
 
 	apply(t, manifest("tail", 3))
 	waitHealthy(t, "tail", 2)

@@ -22,7 +22,7 @@ import (
 
 // A host with a certificate from another CA is rejected, and both sides report why. Clusters are unaffected.
 func TestForeignCA(t *testing.T) {
-	rareCase(t, "access", 20)
+	rareCase(t, "access", 10)
 
 	apply(t, manifest("trust", 3, "pgctl: {placement: {dataCenters: [b, c, a]}}"))
 	waitHealthy(t, "trust", 2)

@@ -143,26 +143,26 @@ func TestUndoByName(t *testing.T) {
 }
 
 func TestUndoInConsoleOnNewestVersion(t *testing.T) {
-	rareCase(t, "undo", 60)
+	rareCase(t, "undo", 100)
 
 	newUndoStory(t, installNewest(t)).undoInConsole()
 }
 
 func TestUndoByNameOnNewestVersion(t *testing.T) {
-	rareCase(t, "undo", 60)
+	rareCase(t, "undo", 90)
 
 	newUndoStory(t, installNewest(t)).undoByCommand()
 }
 
 func TestUndoInConsole(t *testing.T) {
-	rareCase(t, "undo", 60)
+	rareCase(t, "undo", 85)
 
 	newUndoStory(t, "15").undoInConsole()
 }
 
 // What cannot be undone says why, and leaves the cluster as it is.
 func TestUndoUnderFaults(t *testing.T) {
-	rareCase(t, "undo", 60)
+	rareCase(t, "undo", 120)
 
 	s := newUndoStory(t, "15")
 	dropped := findChange(t, s.name, api.DropTable, "public.orders")

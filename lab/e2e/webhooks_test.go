@@ -140,7 +140,7 @@ func TestWebhooks(t *testing.T) {
 }
 
 func TestWebhooksInConsole(t *testing.T) {
-	rareCase(t, "monitoring", 60)
+	rareCase(t, "monitoring", 45)
 
 	received := make(chan string, 100)
 	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {

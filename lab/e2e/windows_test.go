@@ -42,7 +42,7 @@ func applyOutsideWindow(t *testing.T, text string) string {
 
 // A restart waits for its window, while failovers and repairs do not.
 func TestRestartWaitsForWindow(t *testing.T) {
-	rareCase(t, "clusters", 55)
+	rareCase(t, "clusters", 50)
 
 	closed := windowIn(6 * time.Hour)
 	open := windowIn(-2 * time.Hour)
@@ -202,7 +202,7 @@ func TestRolloutStopsAtFirstFailure(t *testing.T) {
 
 // Turning backups on or off needs a restart. While that waits, no backup is attempted and no WAL piles up.
 func TestArchivingChangesOutsideWindow(t *testing.T) {
-	rareCase(t, "clusters", 20)
+	rareCase(t, "clusters", 10)
 
 	const name = "twilight"
 	window := "maintenanceWindows: ['" + windowIn(6*time.Hour) + "']"
