@@ -15,7 +15,7 @@ const (
 	LevelHealthy  Level = "healthy"
 	LevelDegraded Level = "degraded" // writable, but with reduced redundancy or not matching its spec
 	LevelCreating Level = "creating" // new and not writable yet, with no sign of a failure
-	LevelDown     Level = "down"     // not writable
+	LevelDown     Level = "down"     // a new client cannot log in and commit
 	LevelStopped  Level = "stopped"  // deleted or scaled to zero
 )
 
@@ -51,6 +51,10 @@ type ClusterStatus struct {
 	Deleted      bool        `json:"deleted,omitempty"`
 	Notes        []string    `json:"notes,omitempty"` // facts that deserve attention but do not affect Health
 
+	// Activity lists the passing effects of planned work, such as a switchover. They do not affect Health, and move to
+	// Problems if the work takes too long.
+	Activity []Problem `json:"activity,omitempty"`
+
 	// Windows are the periods of the current series of backups to which the cluster can be restored, oldest first. The
 	// end of the last one is the latest restorable time.
 	Windows []model.RecoveryWindow `json:"recoveryWindows,omitempty"`
@@ -69,6 +73,9 @@ type ClusterStatus struct {
 	UpgradeCanceled bool `json:"upgradeCanceled,omitempty"` // the data keeps a lower version than the manifest declares
 }
 
+// Settled reports whether the cluster is healthy and has no Activity.
+func (c ClusterStatus) Settled() bool { return c.Health == LevelHealthy && len(c.Activity) == 0 }
+
 // Problem is one reason why a cluster is not healthy.
 type Problem struct {
 	Code model.ProblemCode `json:"code"`
@@ -82,6 +89,12 @@ type Problem struct {
 	Hint       string        `json:"hint,omitempty"`       // suggested action
 	Runbook    string        `json:"runbook,omitempty"`    // section of the documentation, as path#anchor
 	Concern    Concern       `json:"concern,omitempty"`
+
+	// Command is a line for a POSIX shell that carries out Hint. It has no placeholders, asks no questions, and works
+	// wherever pgctl does for an admin.
+	Command string `json:"command,omitempty"`
+	// RootCause is true for a fault, such as a stalled disk, of which other problems may be mere symptoms.
+	RootCause bool `json:"rootCause,omitempty"`
 
 	Drift         bool `json:"drift,omitempty"`         // an instance's settings differ from the spec
 	NeedsOperator bool `json:"needsOperator,omitempty"` // waiting does not resolve it
@@ -107,7 +120,7 @@ func (c ClusterStatus) Outstanding(reloadOnly bool) (string, error) {
 		return "", model.Errorf(model.CodeConflict, "cluster %s is deleted", c.Name)
 	}
 
-	problems := slices.DeleteFunc(slices.Clone(c.Problems), func(p Problem) bool {
+	problems := slices.DeleteFunc(slices.Concat(c.Problems, c.Activity), func(p Problem) bool {
 		return p.Concern == ConcernOther || p.Concern == ConcernRedundancy && reloadOnly
 	})
 	if at := slices.IndexFunc(problems, func(p Problem) bool { return !p.NeedsOperator }); at >= 0 {

@@ -30,11 +30,17 @@ type Event struct {
 	Message  string `json:"message"`
 
 	Code ProblemCode `json:"code,omitempty"` // of the problem that has begun or ended
+
+	// OutageMs is how long new clients could not log in and commit. Only an EventOutageEnded has it.
+	OutageMs int64 `json:"outageMs,omitempty"`
 }
 
 // ProblemCode identifies a kind of health problem, such as "primary-disk-full". Unlike messages, codes do not change
 // between releases. docs/reference/problems.md lists them.
 type ProblemCode string
+
+// EventOutageEnded is the Kind of the event that is recorded when new clients can commit again.
+const EventOutageEnded = "outage.ended"
 
 // EventSpecChanged is the Kind of an event whose Message lists the fields that a manifest has changed.
 const EventSpecChanged = "spec.changed"

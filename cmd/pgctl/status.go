@@ -202,6 +202,9 @@ func printDiagnosis(w io.Writer, p api.Problem) {
 	if p.Hint != "" {
 		fmt.Fprintf(w, "    fix          %s\n", p.Hint)
 	}
+	if p.Command != "" {
+		fmt.Fprintf(w, "    run          %s\n", untrusted.Line(p.Command))
+	}
 	if p.Runbook != "" {
 		fmt.Fprintf(w, "    runbook      %s\n", p.Runbook)
 	}

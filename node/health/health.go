@@ -4,7 +4,6 @@
 package health
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -78,9 +77,7 @@ func Status(v View) api.ClusterStatus {
 	}
 	h.runStage(StageAlways)
 
-	slices.SortStableFunc(h.Problems, func(a, b api.Problem) int {
-		return cmp.Compare(slices.Index(api.Levels, a.Level), slices.Index(api.Levels, b.Level))
-	})
+	h.rank()
 
 	status.Collations = h.describeCollations()
 	status.Problems = append([]api.Problem{}, h.Problems...)
