@@ -72,6 +72,8 @@ type InstanceDetail struct {
 	model.Instance
 	DataCenter string      `json:"dataCenter,omitempty"`
 	Live       *LiveStatus `json:"live,omitempty"` // nil if no heartbeat was received
+	// DiskFaults lists the disks that have stalled or failed, as the host last reported.
+	DiskFaults model.DiskFaults `json:"diskFaults,omitempty"`
 }
 
 // ChangeResult is the response to a write that returns no resource. Its Index is that of the change.
@@ -232,6 +234,8 @@ type Server struct {
 	LastContactMs *int64 `json:"lastContactMs,omitempty"`
 	// RoundTripUs is the round-trip time from the responding server, in microseconds.
 	RoundTripUs int64 `json:"roundTripUs,omitempty"`
+	// DiskFault is set while the disk of its Raft log has stalled or failed, so that it cannot vote.
+	DiskFault model.DiskFault `json:"diskFault,omitzero"`
 }
 
 // RecoverRequest is the body of POST /v1/servers/{name}/recover.
