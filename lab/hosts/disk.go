@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
+	"io"
 	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
 
 	"golang.org/x/sys/unix"
 )
@@ -20,11 +23,29 @@ const (
 	noLogFlush = 2
 )
 
-func (h Host) disk() string   { return h.file("disk") }
-func (h Host) filler() string { return h.disk() + "/.filler" }
+// FileSystem is the type of the data disks. Empty means Ext4.
+type FileSystem string
 
-// makeDisk creates the ext4 image of the host's data disk.
-func (h Host) makeDisk(ctx context.Context) error {
+// The supported file systems.
+const (
+	Ext4 FileSystem = "ext4"
+	XFS  FileSystem = "xfs"
+)
+
+func (h Host) disk() string        { return h.file("disk") }
+func (h Host) filler() string      { return h.disk() + "/.filler" }
+func (h Host) inodeFiller() string { return h.disk() + "/.inodes" }
+
+// failureMarker exists while the data disk has failed in a way that only a new mount ends.
+func (h Host) failureMarker() string { return h.file("disk-failed") }
+
+func (h Host) diskFailed() bool {
+	_, err := os.Stat(h.failureMarker())
+	return err == nil
+}
+
+// makeDisk creates the image of the host's data disk.
+func (l *Lab) makeDisk(ctx context.Context, h Host) error {
 	image := h.file("disk.img")
 	file, err := os.Create(image)
 	if err != nil {
@@ -34,23 +55,78 @@ func (h Host) makeDisk(ctx context.Context) error {
 		return err
 	}
 
-	_, err = run(ctx, "mkfs.ext4", "-q", "-m", "0", "-E", "lazy_itable_init=1,lazy_journal_init=1,nodiscard", image)
+	switch l.FileSystem {
+	case XFS: // with about 42,000 inodes instead of four million, so that ExhaustInodes takes seconds
+		_, err = run(ctx, "mkfs.xfs", "-q", "-K", "-i", "maxpct=1,size=2048", image)
+	case Ext4, "":
+		_, err = run(ctx, "mkfs.ext4", "-q", "-m", "0", "-E", "lazy_itable_init=1,lazy_journal_init=1,nodiscard", image)
+	default:
+		err = fmt.Errorf("unknown file system %q: use %s or %s", l.FileSystem, Ext4, XFS)
+	}
 	return err
 }
 
-// FillDisk allocates all free space on the host's data disk. If an allocation fails other than for lack of space, what
-// it has taken stays allocated until FreeDisk.
-func (l *Lab) FillDisk(h Host) error {
+// mountDataDisk mounts the image without barriers, like a disk with a battery-backed cache. An append with fsync then
+// takes 0.2 to 0.3 ms, as on the machine itself. With barriers it takes 1.1 ms, and each host waits for the syncs of
+// all others.
+func (l *Lab) mountDataDisk(ctx context.Context, h Host) error {
+	options := "loop,noatime"
+	if l.FileSystem != XFS {
+		// noinit_itable: the image already reads as zeros, and clearing inode tables would delay commits.
+		options += ",noinit_itable,nobarrier,errors=remount-ro"
+	}
+	if _, err := run(ctx, "mount", "-o", options, h.file("disk.img"), h.disk()); err != nil {
+		return err
+	}
+	return errors.Join(l.setWriteCache(ctx, h, "write through"), os.RemoveAll(h.failureMarker()))
+}
+
+// setWriteCache tells the kernel whether the loop device under XFS, which has no option nobarrier, needs flushes. The
+// setting would outlast the mount, so it must return to "write back" before that ends.
+func (l *Lab) setWriteCache(ctx context.Context, h Host, mode string) error {
+	if l.FileSystem != XFS || !mounted(h.disk()) {
+		return nil
+	}
+	device, err := h.loopDevice(ctx)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile("/sys/block/"+device+"/queue/write_cache", []byte(mode), 0o644)
+}
+
+// loopDevice returns the name of the data disk's device, such as loop3, or "" if the image is not in use.
+func (h Host) loopDevice(ctx context.Context) (string, error) {
+	out, err := run(ctx, "losetup", "--noheadings", "--output=NAME", "--associated", h.file("disk.img"))
+	return strings.TrimPrefix(strings.TrimSpace(out), "/dev/"), err
+}
+
+// requireDisk keeps a fault from hitting the machine's own file system.
+func (h Host) requireDisk() error {
+	if !mounted(h.disk()) {
+		return fmt.Errorf("%s is not mounted; refusing to act on the parent file system: %w", h.disk(), unix.EINVAL)
+	}
+	return nil
+}
+
+// FillDisk allocates the free space of the host's data disk except for left bytes. A further call can take more. If an
+// allocation fails other than for lack of space, what it has taken stays allocated until FreeDisk.
+func (l *Lab) FillDisk(h Host, left int64) error {
+	if err := h.requireDisk(); err != nil {
+		return err
+	}
 	file, err := os.OpenFile(h.filler(), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
+	size, err := file.Seek(0, io.SeekEnd)
+	if err != nil {
+		return err
+	}
 
-	var size int64
 	// Shrink the allocation size until the last block is taken.
 	for piece := int64(64 << 20); piece >= 4<<10; {
-		switch err := unix.Fallocate(int(file.Fd()), 0, size, piece); {
+		switch err := allocate(file, size, piece, left); {
 		case err == nil:
 			size += piece
 		case errors.Is(err, unix.ENOSPC):
@@ -62,12 +138,68 @@ func (l *Lab) FillDisk(h Host) error {
 	return nil
 }
 
-// FreeDisk releases the space allocated by FillDisk. It fails only if the filler file exists and cannot be removed.
-func (l *Lab) FreeDisk(h Host) error {
-	if err := os.Remove(h.filler()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+// allocate is fallocate(2), but also fails with ENOSPC if fewer than left bytes would remain.
+func allocate(file *os.File, offset, length, left int64) error {
+	var stat unix.Statfs_t
+	if err := unix.Fstatfs(int(file.Fd()), &stat); err != nil {
 		return err
 	}
-	return nil
+	if left > 0 && int64(stat.Bavail)*stat.Bsize-length < left {
+		return unix.ENOSPC
+	}
+	return unix.Fallocate(int(file.Fd()), 0, offset, length)
+}
+
+// ExhaustInodes creates empty files on the host's data disk until it has no inode left. They stay until FreeDisk, also
+// after a failure.
+func (l *Lab) ExhaustInodes(h Host) error {
+	if err := h.requireDisk(); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(h.inodeFiller(), 0o700); err != nil {
+		return err
+	}
+
+	for n := 0; ; n++ {
+		err := unix.Mknod(filepath.Join(h.inodeFiller(), strconv.Itoa(n)), unix.S_IFREG|0o600, 0)
+		if errors.Is(err, unix.ENOSPC) {
+			return nil
+		}
+		if err != nil && !errors.Is(err, unix.EEXIST) {
+			return fmt.Errorf("use up the inodes of %s: %w", h.disk(), err)
+		}
+	}
+}
+
+// FreeDisk undoes FillDisk and ExhaustInodes. It fails only if their files exist and cannot be removed.
+func (l *Lab) FreeDisk(h Host) error {
+	return errors.Join(os.RemoveAll(h.filler()), os.RemoveAll(h.inodeFiller()))
+}
+
+// KillDisk shuts down the file system of the host's data disk, so that its I/O fails with EIO until the host has been
+// powered off. It fails with EINVAL if the disk is not mounted.
+func (l *Lab) KillDisk(h Host) error {
+	if err := h.ioctl(fsShutdown, noLogFlush); err != nil {
+		return err
+	}
+	return os.WriteFile(h.failureMarker(), nil, 0o644)
+}
+
+// MakeDiskReadOnly reports an error to the file system of the host's data disk, so that writes fail with EROFS until
+// the host has been powered off. It fails for XFS, which reacts to errors as in KillDisk.
+func (l *Lab) MakeDiskReadOnly(ctx context.Context, h Host) error {
+	if l.FileSystem == XFS {
+		return errors.New("only ext4 becomes read-only while it is in use")
+	}
+	device, err := h.loopDevice(ctx)
+	if err != nil {
+		return err
+	}
+
+	if err := os.WriteFile("/sys/fs/ext4/"+device+"/trigger_fs_error", []byte("lab"), 0o200); err != nil {
+		return err
+	}
+	return os.WriteFile(h.failureMarker(), nil, 0o644)
 }
 
 // StallDisk blocks all writes to the host's data disk until ResumeDisk is called. It fails with EINVAL if the disk is
@@ -79,6 +211,9 @@ func (l *Lab) ResumeDisk(h Host) error { return h.ioctl(fiThaw, 0) }
 
 // unstall is like ResumeDisk but succeeds if the disk is not stalled.
 func (l *Lab) unstall(h Host) error {
+	if h.diskFailed() {
+		return nil
+	}
 	if err := h.ioctl(fiThaw, 0); err != nil && !errors.Is(err, unix.EINVAL) {
 		return err
 	}
@@ -87,7 +222,12 @@ func (l *Lab) unstall(h Host) error {
 
 // dropCache discards the unsynced writes of a halted host and remounts its data disk.
 func (l *Lab) dropCache(ctx context.Context, h Host) error {
-	if err := h.ioctl(fsShutdown, noLogFlush); err != nil {
+	if !h.diskFailed() {
+		if err := l.KillDisk(h); err != nil {
+			return err
+		}
+	}
+	if err := l.setWriteCache(ctx, h, "write back"); err != nil {
 		return err
 	}
 
@@ -97,8 +237,8 @@ func (l *Lab) dropCache(ctx context.Context, h Host) error {
 		return err
 	}
 	err = await(ctx, killTimeout, "the disk of "+h.Name+" is still in use", func() bool {
-		devices, err := run(ctx, "losetup", "--associated", h.file("disk.img"))
-		return err == nil && devices == ""
+		device, err := h.loopDevice(ctx)
+		return err == nil && device == ""
 	})
 	if err != nil {
 		return err
@@ -108,18 +248,14 @@ func (l *Lab) dropCache(ctx context.Context, h Host) error {
 }
 
 func (h Host) ioctl(request uint, flags int) error {
+	if err := h.requireDisk(); err != nil {
+		return err
+	}
 	dir, err := os.Open(h.disk())
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
-
-	var own, parent unix.Stat_t
-	err = errors.Join(unix.Fstat(int(dir.Fd()), &own), unix.Stat(h.dir, &parent))
-	if err != nil || own.Dev == parent.Dev {
-		return fmt.Errorf("%s is not mounted; refusing to act on the parent file system: %w",
-			h.disk(), errors.Join(err, unix.EINVAL))
-	}
 
 	if err := unix.IoctlSetPointerInt(int(dir.Fd()), request, flags); err != nil {
 		return fmt.Errorf("%s: %w", h.disk(), err)

@@ -68,6 +68,12 @@ func (l *Lab) Cut(ctx context.Context, a Host, others []Host, direction Directio
 	return l.nft(ctx, commands...)
 }
 
+// DropNewConnections drops attempts to connect to a TCP port on any address of h, as a firewall does. Established
+// connections, and those from h itself, go on. If nft fails, nothing has changed.
+func (l *Lab) DropNewConnections(ctx context.Context, h Host, port int) error {
+	return l.nft(ctx, element("add", "firewalled", fmt.Sprintf("%s . %d", h.Name, port)))
+}
+
 // Client returns a pseudo-host that represents the clients in calls to Cut.
 func (l *Lab) Client() Host { return l.client() }
 
@@ -89,30 +95,46 @@ func (l *Lab) SetPacketLoss(ctx context.Context, percent float64) error {
 	return l.callRouter(ctx, request{Action: "lose", Percent: percent})
 }
 
-// Heal clears all network and disk faults and thaws all hosts. It does not start hosts that are powered off. It stops
-// at the first fault that it fails to clear, and may be repeated.
+// Heal clears all faults of networks, disks and the share, and thaws all hosts. It reboots a host whose disk is dead or
+// read-only, but starts no other. It stops at the first fault that it fails to clear, and may be repeated.
 func (l *Lab) Heal(ctx context.Context) error {
 	if err := l.healNetwork(ctx); err != nil {
 		return err
 	}
 
 	for _, h := range l.Hosts() {
-		if err := l.unstall(h); err != nil {
-			return err
-		}
-		if err := l.FreeDisk(h); err != nil {
-			return err
-		}
-		if err := l.Thaw(ctx, h); err != nil {
+		if err := l.healHost(ctx, h); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
+func (l *Lab) healHost(ctx context.Context, h Host) error {
+	if h.diskFailed() {
+		if err := l.Kill(ctx, h); err != nil {
+			return err
+		}
+		if err := l.Start(ctx, h); err != nil {
+			return err
+		}
+	}
+
+	if err := l.unstall(h); err != nil {
+		return err
+	}
+	if err := l.FreeDisk(h); err != nil {
+		return err
+	}
+	if err := l.Thaw(ctx, h); err != nil || !l.Running(h) {
+		return err
+	}
+	return l.MountShare(ctx, h)
+}
+
 func (l *Lab) healNetwork(ctx context.Context) error {
 	var commands []string
-	for _, set := range strings.Fields("mute deaf frozen cut service") {
+	for _, set := range strings.Fields("mute deaf frozen cut service firewalled") {
 		commands = append(commands, "flush set bridge lab "+set)
 	}
 	if err := l.nft(ctx, commands...); err != nil {

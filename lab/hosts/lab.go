@@ -40,7 +40,8 @@ type Config struct {
 	Packages []string
 	Bare     bool // set up SSH access only, without pgctl
 	// Suites gives the Debian release of h1, h2 and so on. The last one also applies to all further hosts.
-	Suites []Suite
+	Suites     []Suite
+	FileSystem FileSystem // of the data disks
 }
 
 // Lab is a set of hosts. All its state is in its directory and in the kernel, so it outlives the process that
@@ -51,6 +52,8 @@ type Lab struct {
 	Layout int    `json:"pgctlLab"`
 	Sites  []int  `json:"sites"`
 	Bare   bool   `json:"bare,omitempty"`
+
+	FileSystem FileSystem `json:"fileSystem,omitempty"`
 }
 
 // Host is a container in a Lab.
@@ -113,6 +116,7 @@ func create(config Config) (*Lab, error) {
 	l.Layout = layoutVersion
 	l.Sites = config.Sites
 	l.Bare = config.Bare
+	l.FileSystem = config.FileSystem
 
 	if entries, err := os.ReadDir(l.Dir); err == nil && len(entries) > 0 {
 		return nil, fmt.Errorf("%s is not empty and does not contain a lab", l.Dir)
@@ -212,6 +216,7 @@ func MissingPrerequisites() []string {
 		"ip":             "iproute2",
 		"nsenter":        "util-linux",
 		"mkfs.ext4":      "e2fsprogs",
+		"mkfs.xfs":       "xfsprogs",
 		"ssh-keygen":     "openssh-client",
 	}
 	for binary, from := range packages {

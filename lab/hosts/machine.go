@@ -110,7 +110,7 @@ func (l *Lab) spawn(h Host) error {
 // discards unsynced writes to its data disk. It fails if a process survives, or the disk stays in use, for 20 seconds.
 func (l *Lab) Kill(ctx context.Context, h Host) error {
 	ran := l.Running(h)
-	if err := l.halt(ctx, h); err != nil || !ran {
+	if err := l.halt(ctx, h); err != nil || !ran && !h.diskFailed() {
 		return err
 	}
 	return l.dropCache(ctx, h)
@@ -154,24 +154,24 @@ func (l *Lab) mountDisk(ctx context.Context, h Host) error {
 	if mounted(h.disk()) {
 		return nil
 	}
-	// noinit_itable: the image already reads as zeros, and clearing inode tables in the background would
-	// delay commits.
-	//
-	// nobarrier: behave like a disk with a battery-backed cache. An append with fsync then takes 0.2 to 0.3
-	// ms, as on the machine itself. With barriers it takes 1.1 ms, and each host waits for the syncs of all
-	// others.
-	_, err := run(ctx, "mount", "-o", "loop,noatime,noinit_itable,nobarrier", h.file("disk.img"), h.disk())
-	return err
+	return l.mountDataDisk(ctx, h)
 }
 
 // mounted reports whether dir is on a different device than its parent.
 func mounted(dir string) bool {
 	var here, parent unix.Stat_t
-	return unix.Stat(dir, &here) == nil && unix.Stat(filepath.Dir(dir), &parent) == nil && here.Dev != parent.Dev
+	if err := unix.Stat(dir, &here); err != nil {
+		return errors.Is(err, unix.EIO) // XFS after a shutdown
+	}
+	return unix.Stat(filepath.Dir(dir), &parent) == nil && here.Dev != parent.Dev
 }
 
 // unmount undoes mountDisk.
-func (l *Lab) unmount(h Host) error {
+func (l *Lab) unmount(ctx context.Context, h Host) error {
+	if err := l.setWriteCache(ctx, h, "write back"); err != nil {
+		return err
+	}
+
 	for _, dir := range []string{h.disk(), h.Root()} {
 		for mounted(dir) {
 			if err := unix.Unmount(dir, 0); err != nil {

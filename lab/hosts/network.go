@@ -16,8 +16,8 @@ import (
 const netnsDir = "/run/netns/"
 
 // filter is the nftables ruleset of the bridges. It drops packets from interfaces in mute, to interfaces in
-// deaf, and between the address pairs in cut and service. Frozen hosts are blocked in both directions,
-// because the kernel would otherwise keep sending TCP acknowledgements for them.
+// deaf, between the address pairs in cut and service, and new connections to the ports in firewalled. Frozen hosts are
+// blocked in both directions, because the kernel would otherwise keep sending TCP acknowledgements for them.
 const filter = `table bridge lab {
 	set mute { type ifname; }
 	set deaf { type ifname; }
@@ -25,6 +25,7 @@ const filter = `table bridge lab {
 	set suspended { type ifname; }
 	set cut { type ipv4_addr . ipv4_addr; }
 	set service { type ipv4_addr . ipv4_addr . inet_service; flags interval; }
+	set firewalled { type ifname . inet_service; }
 	chain forward {
 		type filter hook forward priority 0; policy accept;
 		iifname @mute drop
@@ -34,6 +35,7 @@ const filter = `table bridge lab {
 		iifname @suspended oifname != "tap-*" drop
 		oifname @suspended iifname != "tap-*" drop
 		ip saddr . ip daddr @cut drop
+		tcp flags & (syn | ack) == syn oifname . tcp dport @firewalled drop
 		meta l4proto { tcp, udp } ip saddr . ip daddr . th dport @service drop
 		meta l4proto { tcp, udp } ip saddr . ip daddr . th sport @service drop
 	}

@@ -114,7 +114,7 @@ func (l *Lab) populate(ctx context.Context, config Config, logf func(string, ...
 				return err
 			}
 		}
-		if err := errors.Join(os.Symlink(root, h.file("base")), h.makeDisk(ctx)); err != nil {
+		if err := errors.Join(os.Symlink(root, h.file("base")), l.makeDisk(ctx, h)); err != nil {
 			return err
 		}
 		if err := errors.Join(l.mountDisk(ctx, h), l.configureLogin(h)); err != nil {
@@ -187,7 +187,7 @@ func (l *Lab) stopRouter(ctx context.Context) error {
 func (l *Lab) Down(ctx context.Context, purge bool) error {
 	var failures []error
 	for _, h := range l.Hosts() {
-		failures = append(failures, l.halt(ctx, h), l.unmount(h), l.removeCgroups(h))
+		failures = append(failures, l.halt(ctx, h), l.unmount(ctx, h), l.removeCgroups(h))
 	}
 	failures = append(failures, l.stopRouter(ctx), l.unplug(ctx, l.client()), removeNetwork(ctx, l.Name))
 	if err := errors.Join(failures...); err != nil || !purge {

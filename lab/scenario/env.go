@@ -44,8 +44,8 @@ type clusterSpec struct {
 	size       int    // number of instances
 	settings   string // PostgreSQL parameters in YAML flow style, such as {max_connections: 500}
 	durability string // spec.pgctl.durability in YAML flow style
-	archived   bool   // keep backups and WAL in the directory shared by all hosts
 	extra      string // further lines of the spec, indented by two spaces
+	extraPgctl string // further lines of spec.pgctl, indented by four spaces
 }
 
 // placement selects the hosts that run the instances.
@@ -234,10 +234,7 @@ func (env *Env) manifest() string {
 	if env.durability != "" {
 		text += "    durability: " + env.durability + "\n"
 	}
-	if env.archived {
-		text += "    backup: {repository: " + hosts.SharedMount + "}\n"
-	}
-	return text
+	return text + env.extraPgctl
 }
 
 // deleteCluster deletes the cluster under test, if any.

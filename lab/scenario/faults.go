@@ -35,6 +35,14 @@ func (r *run) powerOn(ctx context.Context, all ...hosts.Host) error {
 	return inParallel(all, func(h hosts.Host) error { return r.Lab.Start(ctx, h) })
 }
 
+// fillDisks fills the data disks of the hosts until each has the given number of megabytes left.
+func (r *run) fillDisks(megabytesLeft int64, all ...hosts.Host) error {
+	return inParallel(all, func(h hosts.Host) error { return r.Lab.FillDisk(h, megabytesLeft<<20) })
+}
+
+// port returns the cluster's PostgreSQL port.
+func (r *run) port() int { return r.before.detail.Cluster.Status.Port }
+
 func (r *run) primaryHost() hosts.Host { return r.before.primary.host }
 
 func (r *run) standbyHosts() []hosts.Host {

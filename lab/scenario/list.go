@@ -15,7 +15,11 @@ const (
 )
 
 // All returns the scenarios in execution order. Scenarios that can share a cluster are adjacent.
-func All() []Scenario { return slices.Clone(scenarios) }
+func All() []Scenario {
+	return slices.Concat(
+		scenarios,
+	)
+}
 
 var scenarios = []Scenario{
 	{Name: "postmaster SIGKILL", fresh: true, MaxGap: failoverGap, fault: killPostmaster},
@@ -134,7 +138,7 @@ var scenarios = []Scenario{
 		fault: loseStandbysStrict,
 	},
 	{
-		Name: "archive unavailable for 2 minutes, primary lost, recovery", archived: true, MaxGap: failoverGap,
+		Name: "archive unavailable for 2 minutes, primary lost, recovery", MaxGap: failoverGap,
 		fault: archiveOutage,
 	},
 	{Name: "switchovers, DNS name", MaxGap: failoverGap, proxy: viaDNS, fault: switchovers(3)},

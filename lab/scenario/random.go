@@ -14,7 +14,7 @@ import (
 func RandomSequence(seed uint64, duration time.Duration) Scenario {
 	candidates := slices.DeleteFunc(All(), func(s Scenario) bool {
 		return s.placement != onDataHosts || s.size != 0 || s.settings != "" || s.durability != "" ||
-			s.archived || s.fresh || s.proxy != nil
+			s.extraPgctl != "" || s.fresh || s.proxy != nil
 	})
 	// A second crash within ten minutes is restarted in place, so this covers both paths.
 	candidates = append(candidates, Scenario{Name: "postmaster SIGKILL, possibly repeated", fault: killPostmaster})

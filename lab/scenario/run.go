@@ -11,10 +11,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
+	"github.com/pgctl/pgctl/model"
 )
 
 // Writer settings. The timeouts are short so that the write gap measures the cluster, not the client.
@@ -25,29 +28,44 @@ const (
 	writeTimeout   = time.Second
 )
 
-// Scenario is a fault and its expected outcome. Every scenario also requires that no acknowledged row is lost
-// and that no two instances accept writes concurrently.
+// Scenario is a fault and its expected outcome. Every scenario also requires that no acknowledged row is lost, that no
+// two instances accept writes concurrently, and that pgctl keeps the promises of package promise.
 type Scenario struct {
 	Name       string
 	Short      bool // runs with PGCTL_LAB=short, as part of make test AREA=hosts
 	NoFailover bool // the fault must not cause a failover
 	// MaxGap is the longest allowed pause in writes. It is generous to tolerate busy machines;
 	// docs/benchmarks.md has the targets.
-	MaxGap           time.Duration
-	placement        placement
-	size             int    // number of instances; 0 means 3
-	settings         string // see clusterSpec
-	durability       string // see clusterSpec
-	archived         bool   // see clusterSpec
-	fresh            bool   // needs a newly created cluster
-	longWriteTimeout bool   // the writer waits for slow commits instead of reconnecting
-	extra            string // see clusterSpec
-	// route, if set, selects the writer's connection string instead of the list of hosts.
+	MaxGap time.Duration
+
+	// causes lists the codes that name the fault. If there is none, new clients must never fail for ten seconds.
+	causes    codes
+	victim    role // selects run.victim, and where the primary is when the fault begins
+	faultless bool // fault does only ordinary work, which must cause no problem and no error event
+	noQuorum  bool // the fault leaves Raft without a quorum, so no events and webhooks are due
+
+	placement  placement
+	fileSystem hosts.FileSystem // if the fault needs a certain one
+	size       int              // number of instances; 0 means 3
+	settings   string           // see clusterSpec
+	durability string           // see clusterSpec
+	extra      string           // see clusterSpec
+	extraPgctl string           // see clusterSpec
+	fresh      bool             // needs a newly created cluster
+	spoils     bool             // no other scenario can use the cluster afterwards
+
+	longWriteTimeout bool // the writer waits for slow commits instead of reconnecting
+	// route, if set, selects the writer's connection string instead of what pgctl dsn prints.
 	route api.DSNRequest
 	// proxy, if not nil, starts a proxy between the writer and the cluster, which runs until end is called.
 	proxy func(context.Context, *run) (dsn string, end func(), err error)
-	fault func(context.Context, *run) error
+	// prepare, if not nil, runs before the clients start and before anything is judged. The cluster must accept writes
+	// afterwards. Problems that it leaves count as part of the fault.
+	prepare fault
+	fault   fault
 }
+
+type codes = []model.ProblemCode
 
 // Result is the outcome of one run of a scenario.
 type Result struct {
@@ -69,11 +87,14 @@ type run struct {
 	*Env
 	dir    string
 	before state  // at the start of the fault, or of its current stage
+	victim member // the instance that had the role Scenario.victim at the start of the fault
 	since  uint64 // store index at the start of the fault
 	client *writer.Writer
 	paused atomic.Bool                                              // pauses the writer
 	lookup func(ctx context.Context, host string) ([]string, error) // the writer's resolver; may be nil
 	route  api.DSNRequest                                           // of the scenario
+
+	application *pgx.ConnConfig // known before the fault, which may take the API away
 }
 
 func dialWithTimeout(lab *hosts.Lab) func(context.Context, string, string) (net.Conn, error) {
@@ -159,7 +180,7 @@ func (r *run) prepareCluster(ctx context.Context, s Scenario) error {
 		size:       s.size,
 		settings:   s.settings,
 		durability: s.durability,
-		archived:   s.archived,
+		extraPgctl: s.extraPgctl,
 		extra:      s.extra,
 	}
 	if wanted.size == 0 {

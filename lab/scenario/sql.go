@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 )
 
 const pgBinDir = "/usr/lib/postgresql/15/bin/" // on lab hosts
@@ -33,6 +36,39 @@ func (r *run) sql(ctx context.Context, m member, statements ...string) (string, 
 		return "", fmt.Errorf("%s: %w: %s", m.name, err, out)
 	}
 	return strings.TrimSpace(out), nil
+}
+
+// connect opens a session as the application does: as an ordinary user, and through the virtual IP if there is one.
+func (r *run) connect(ctx context.Context) (*pgx.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
+	return pgx.ConnectConfig(ctx, r.application)
+}
+
+// app runs each statement in its own transaction, in a new session of the application. It returns the first value of
+// the last statement's result as text, or "". An error from PostgreSQL is a *pgconn.PgError.
+func (r *run) app(ctx context.Context, statements ...string) (value string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
+	defer cancel()
+	conn, err := r.connect(ctx)
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = conn.Close(ctx) }()
+
+	var results []*pgconn.Result
+	for _, statement := range statements {
+		results, err = conn.PgConn().Exec(ctx, statement).ReadAll()
+		if err != nil {
+			return "", err
+		}
+	}
+	for _, result := range results {
+		if len(result.Rows) > 0 && len(result.Rows[0]) > 0 {
+			value = string(result.Rows[0][0])
+		}
+	}
+	return value, nil
 }
 
 // holdTransaction runs statements on m in a background session and leaves the transaction open.

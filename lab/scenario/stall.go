@@ -101,7 +101,7 @@ func stopDaemons(ctx context.Context, r *run) error {
 
 // fillPrimaryDisk fills the primary's data disk. Writes may continue for a while in preallocated space.
 func fillPrimaryDisk(ctx context.Context, r *run) error {
-	if err := r.Lab.FillDisk(r.primaryHost()); err != nil {
+	if err := r.Lab.FillDisk(r.primaryHost(), 0); err != nil {
 		return err
 	}
 	if err := harness.Sleep(ctx, 5*time.Second); err != nil {
@@ -117,7 +117,7 @@ func fillDisks(selectHosts hostSelector) fault {
 		if err != nil {
 			return err
 		}
-		if err := inParallel(all, r.Lab.FillDisk); err != nil {
+		if err := r.fillDisks(0, all...); err != nil {
 			return err
 		}
 		if err := harness.Sleep(ctx, 20*time.Second); err != nil {

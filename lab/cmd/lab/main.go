@@ -36,7 +36,7 @@ const usage = `Usage: lab [-name NAME] COMMAND
   cut A B [-one-way] [-ports 7432-7436]  partition hosts, data centers or "client"; -one-way: only from A to B
   delay DC1 DC2 TIME [JITTER]            add latency in each direction: lab delay a b 5ms 2ms
   lose PERCENT                           set packet loss between data centers and to and from clients
-  fill-disk|stall-disk HOST              fill /var/lib/pgctl, or block writes to it
+  fill-disk|stall-disk|kill-disk HOST    fill /var/lib/pgctl, block writes to it, or make its I/O fail
   clock HOST DURATION                    advance a host's monotonic clocks from its next start
   heal                                   clear network and disk faults and thaw all hosts
 `
@@ -103,8 +103,9 @@ func run(ctx context.Context, args []string) error {
 		"freeze":     c.onHost(c.lab.Freeze),
 		"suspend":    c.onHost(c.lab.Suspend),
 		"thaw":       c.onHost(c.lab.Thaw),
-		"fill-disk":  c.onHost(func(_ context.Context, h hosts.Host) error { return c.lab.FillDisk(h) }),
+		"fill-disk":  c.onHost(func(_ context.Context, h hosts.Host) error { return c.lab.FillDisk(h, 0) }),
 		"stall-disk": c.onHost(func(_ context.Context, h hosts.Host) error { return c.lab.StallDisk(h) }),
+		"kill-disk":  c.onHost(func(_ context.Context, h hosts.Host) error { return c.lab.KillDisk(h) }),
 		"isolate":    c.isolate,
 		"cut":        c.cut,
 		"delay":      c.delay,
