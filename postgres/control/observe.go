@@ -183,7 +183,7 @@ func (i *Instance) queryObservation(ctx context.Context, c *pgx.Conn) (s observe
 		if err != nil {
 			return s, err
 		}
-		if _, err := c.Exec(ctx, "prepare pgctl_observe as "+observeSQL); err != nil {
+		if err := prepareObservation(ctx, c); err != nil {
 			return s, err
 		}
 		i.prepared = c
@@ -195,6 +195,16 @@ func (i *Instance) queryObservation(ctx context.Context, c *pgx.Conn) (s observe
 	}
 	err = json.Unmarshal([]byte(text), &s)
 	return s, err
+}
+
+// prepareObservation prepares observeSQL in c, unless an earlier attempt has. PREPARE is not transactional, so it can
+// take effect and still fail, if it is canceled or times out on the server.
+func prepareObservation(ctx context.Context, c *pgx.Conn) error {
+	_, err := c.Exec(ctx, "prepare pgctl_observe as "+observeSQL)
+	if pgErr, ok := asPgError(err); ok && pgErr.Code == codeAlreadyPrepared {
+		return nil
+	}
+	return err
 }
 
 // fill completes o from the query results. On a standby, tli and lsn cover only the timeline being replayed;

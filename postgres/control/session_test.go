@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -57,6 +58,19 @@ func TestSessionIgnoresUserDefaults(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestObserveAfterCanceledPrepare(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, pgtest.Oldest(t))
+	n := c.node(1)
+	c.startPrimary(n)
+
+	n.until("cancel the statement", func(control.Observation) bool {
+		err := n.CancelAfterPrepare(c.ctx)
+		return err != nil && strings.Contains(err.Error(), "SQLSTATE 57014")
+	})
+	n.until("answer in the same session", running)
 }
 
 // The first base backup reports a corrupt page, and the second copies it.
