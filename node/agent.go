@@ -72,6 +72,7 @@ type agent struct {
 	mu          sync.Mutex // guards the fields below
 	report      ha.Report
 	observed    Observation
+	port        portState
 	announcedAt time.Duration // when the report last triggered an immediate heartbeat
 	healthyAt   time.Duration // last successful health check
 	starvedFor  time.Duration // see ha.Report.StarvedFor

@@ -42,6 +42,10 @@ func (c *controller) evaluateStandby(
 	}
 
 	d := standby.Decide(view)
+	if c.awaitsPortProbe(ctx, v, d) {
+		view.Request = nil
+		d = standby.Decide(view)
+	}
 	if d.Next == nil {
 		c.node.completeRequest(cluster.Name, d)
 	}

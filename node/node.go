@@ -243,6 +243,7 @@ func (n *Node) Run(ctx context.Context, sender HeartbeatSender) {
 	running.Go(func() { n.manageAgents(ctx) })
 	running.Go(func() { n.runHeartbeats(ctx) })
 	running.Go(func() { n.runKeepalives(ctx) })
+	running.Go(func() { n.runPortProbes(ctx) })
 	running.Go(func() { n.watchLiveness(ctx) })
 
 	if n.Quorum != nil {

@@ -37,6 +37,8 @@ func newPauseFixture(t *testing.T) (i *fixture, poolers busyPoolers, round func(
 	i.store.state.cluster.Spec.Pooler = model.Pooler{Primary: true, Instances: 1, Mode: model.PoolTransaction}
 	i.reportStreaming()
 	i.c.requestSwitchover("shop", "test")
+	i.round() // probes the port of the target
+	i.reportStreaming()
 	t.Cleanup(i.c.background.Wait)
 	return i, poolers, func() model.Leadership {
 		i.node.Observer.tick(i.node.Observer.tracker.LastTick() + ha.TickInterval)

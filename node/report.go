@@ -41,6 +41,7 @@ func (a *agent) publish(v ha.InstanceView, observed Observation, queued string) 
 	}
 	a.report = report
 	a.observed = observed
+	a.port.observe(&observed, a.op, now)
 	a.ackedAt = now - a.replyAge
 	a.mu.Unlock()
 
@@ -97,6 +98,7 @@ func (a *agent) currentReport(now, storeAge time.Duration) ha.Report {
 	r.FailsafeAge = now - a.failsafe.approvedAt
 	r.StarvedFor = a.starvedFor + ha.CheckDelay(a.checkedAt, now)
 	r.StoreAge = storeAge
+	r.PortError = a.port.failure
 	if r.Primary {
 		r.UnackedFor = now - a.ackedAt
 		r.Writing = r.Open && now-a.progressAt <= ha.ContactTimeout

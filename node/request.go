@@ -16,6 +16,8 @@ type pendingRequest struct {
 	request   ha.Request
 	result    chan error
 	scheduled bool // no caller reads result, so a rejection is recorded as an event
+
+	probed []model.Incarnation // whose ports were probed for this request; owned by the controller
 }
 
 // LeaderChange is an operator request for an immediate switchover or failover.

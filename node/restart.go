@@ -44,14 +44,15 @@ func newRestartPlan(cluster *model.Cluster, instances []model.Instance, v ha.Vie
 		// Pending settings are known only once the spec is applied. If PostgreSQL rejected the spec, an operator can
 		// still request a restart.
 		current := (r.AppliedRevision == cluster.Revision || r.SpecRejected && requested) && examined
-		serving := m.Incarnation == l.Primary && r.AdmitsClients() || r.Upstream == m.Incarnation.MemberName(l.Epoch)
+		connectable := r.AdmitsClients() && r.PortError == "" // or a restarted standby could not stream again
+		serving := m.Incarnation == l.Primary && connectable || r.Upstream == m.Incarnation.MemberName(l.Epoch)
 		following := l.Phase == model.Following // no switchover would spare a writer anything
 
 		plan.causes.Add(instances[i].PendingRestart, parameters)
 		plan.members = append(plan.members, rollout.Member{
 			Instance:       m.Instance,
 			Primary:        m.Incarnation == l.Primary,
-			Promotable:     !m.Tags.NoFailover && m.Tags.Delay == 0 && !m.Damaged && fit,
+			Promotable:     !m.Tags.NoFailover && m.Tags.Delay == 0 && !m.Damaged && r.PortError == "" && fit,
 			PendingRestart: len(parameters) > 0 || requested,
 			InPlace:        r.RestartInPlace || instances[i].PendingRestart == model.RestartInPlace || following,
 			Healthy:        m.Age <= ha.ContactTimeout && r.State == ha.Running && current && (serving || following),
@@ -175,7 +176,8 @@ func joiningRule(v ha.View, m ha.Member) bool {
 		return p.Incarnation == l.Primary && p.DataCenter == m.DataCenter
 	})
 	return m.Incarnation != l.Primary && !l.Rule.HasStandby(m.Incarnation) && !m.Leaving && !m.Tags.AsyncOnly() &&
-		!m.Report.DiskFull && !m.Report.ReplayPaused && (!v.Spec.CrossDataCenter || !besidePrimary)
+		!m.Report.DiskFull && !m.Report.ReplayPaused && m.Report.PortError == "" &&
+		(!v.Spec.CrossDataCenter || !besidePrimary)
 }
 
 // checkpointKey returns the runAsync key of a cluster's checkpoint. It differs from the cluster's own key so

@@ -13,13 +13,15 @@ import (
 // Methods returns the RPC methods that the node serves to other daemons, by name.
 func (n *Node) Methods() map[string]peer.Method {
 	return map[string]peer.Method{
-		"witness": peer.Handle(peer.ServersOnly, n.serveWitness),
+		"witness":       peer.Handle(peer.ServersOnly, n.serveWitness),
+		"witness-ports": peer.Handle(peer.AnyHost, n.serveWitnessPorts),
 
 		// Served by the host of an instance.
 		"source":        peer.Handle(peer.AnyHost, n.serveUpstream),
 		"probe":         peer.Handle(peer.AnyHost, n.serveProbe),
 		"failsafe":      peer.Handle(peer.AnyHost, n.serveFailsafe),
 		"reconcile":     peer.Handle(peer.ServersOnly, n.serveReconcile),
+		"probe-port":    peer.Handle(peer.ServersOnly, n.serveProbePort),
 		"checkpoint":    n.actionMethod(ha.Checkpoint),
 		"reload":        n.actionMethod(ha.Reload),
 		"resume-replay": n.actionMethod(ha.ResumeReplay),

@@ -16,12 +16,13 @@ func TestWhoMayCallPeerMethods(t *testing.T) {
 			"changes.scan", "changes.sessions", "failsafe", "index", "instance-certificate", "invite", "keyring",
 			"last-contact", "live", "load.current", "load.read", "logs.read", "named-secret", "passwords",
 			"pause-poolers", "postgres-certificate", "probe", "renew", "serves-writes", "source", "view",
-			"voter-change",
+			"voter-change", "witness-ports",
 		},
 		peer.ServersOnly: {
 			"advice.survey", "checkpoint", "initdb-options", "inspect-source", "instance-deleted",
-			"instance-stopped", "maintenance", "parameters", "preview-parameters", "probe-address", "probe-source",
-			"profile", "reconcile", "reload", "request", "resume-replay", "secret-keys", "upgrade-probe", "witness",
+			"instance-stopped", "maintenance", "parameters", "preview-parameters", "probe-address", "probe-port",
+			"probe-source", "profile", "reconcile", "reload", "request", "resume-replay", "secret-keys",
+			"upgrade-probe", "witness",
 		},
 	}
 

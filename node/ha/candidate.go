@@ -115,6 +115,7 @@ func (e *election) compare(a, b *Member) int {
 		trueFirst(a.Incarnation == e.requested, b.Incarnation == e.requested),
 		trueFirst(a.Incarnation != lastFailedCandidate(&e.leadership),
 			b.Incarnation != lastFailedCandidate(&e.leadership)),
+		trueFirst(!a.portBlocked(), !b.portBlocked()),
 		trueFirst(!a.Leaving, !b.Leaving),
 		trueFirst(a.Incarnation != e.failed, b.Incarnation != e.failed),
 		trueFirst(!a.Damaged, !b.Damaged),

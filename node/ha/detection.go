@@ -58,6 +58,8 @@ func reportedFailure(v *View, primary *Member) string {
 	case selfFenced(primary) && hasCandidate(v, primary):
 		return fmt.Sprintf("%s closed to clients: its host has received nothing from the Raft servers for %s",
 			name, r.StoreAge.Round(time.Second))
+	case cutOffByFirewall(v, primary):
+		return name + " has lost its standbys, and " + r.PortError
 	case hung(v, primary) && !r.wasUp():
 		return fmt.Sprintf("startup of %s has made no progress for %s", name, primary.IdleFor.Round(time.Second))
 	case hung(v, primary):

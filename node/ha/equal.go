@@ -18,6 +18,7 @@ func (r *Report) SameState(o *Report) bool {
 		r.Failure == o.Failure &&
 		r.NeedsWAL == o.NeedsWAL &&
 		r.DiskFull == o.DiskFull &&
+		r.PortError == o.PortError &&
 		r.Unresponsive == o.Unresponsive &&
 		r.Frozen == o.Frozen &&
 		(r.StoreAge > FenceAfter) == (o.StoreAge > FenceAfter) &&

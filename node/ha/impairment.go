@@ -20,6 +20,8 @@ func (m *Member) impairment(version string) string {
 	switch r := &m.Report; {
 	case m.Damaged:
 		return "its data is damaged"
+	case m.portBlocked():
+		return r.PortError
 	case r.Collations.Mismatch:
 		return "collation versions on its host differ from those the indexes were built with"
 	case m.backlog() != "" && m.Tags.Delay == 0:
@@ -42,14 +44,18 @@ func warnImpairments(d *Decision, v *View, primary *Member) {
 	}
 }
 
-// withoutPaused drops standbys whose replay is paused, because they could not follow a new primary. It keeps
-// them if the others are too few: they still flush what they acknowledge, and promotion ends the pause.
-func withoutPaused(v *View, primary *Member, incarnations []model.Incarnation) []model.Incarnation {
-	paused := func(incarnation model.Incarnation) bool { return v.member(incarnation).Report.ReplayPaused }
-	if !slices.ContainsFunc(incarnations, paused) {
+// withoutImpaired drops the standbys on which a failover should not depend. One whose replay is paused could not follow
+// a new primary, and one whose port is blocked could not pass on the commits that only it has. They are kept if the
+// others are too few: they still flush what they acknowledge.
+func withoutImpaired(v *View, primary *Member, incarnations []model.Incarnation) []model.Incarnation {
+	impaired := func(incarnation model.Incarnation) bool {
+		m := v.member(incarnation)
+		return m.Report.ReplayPaused || m.portBlocked()
+	}
+	if !slices.ContainsFunc(incarnations, impaired) {
 		return incarnations
 	}
-	others := slices.DeleteFunc(slices.Clone(incarnations), paused)
+	others := slices.DeleteFunc(slices.Clone(incarnations), impaired)
 	if len(others) < v.Spec.Acks || v.Spec.CrossDataCenter && len(v.remote(primary, others)) < v.Spec.Acks {
 		return incarnations
 	}

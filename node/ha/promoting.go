@@ -19,12 +19,7 @@ func (m *Member) position() model.Position {
 // promoteWithBackoff promotes m, backing off after repeated failures unless an operator asked for m. Every
 // attempt grows the timeline history, which must fit into one Raft log entry.
 func promoteWithBackoff(v View, m *Member, reason string) Decision {
-	failed := 0
-	for _, r := range v.Leadership.History {
-		if r.State == model.TimelineFailed && r.Epoch > v.Leadership.SteadyEpoch && r.Primary == m.Incarnation {
-			failed++
-		}
-	}
+	failed := failedPromotions(&v.Leadership, m.Incarnation)
 	wait, p := min(time.Duration(failed-3)*time.Second, MaxPromotionBackoff), v.Leadership.Switchover
 	if failed > SlowRetryThreshold {
 		wait = SlowRetryInterval
@@ -34,6 +29,16 @@ func promoteWithBackoff(v View, m *Member, reason string) Decision {
 			"pgctl failover %s --to %s to retry now", m.Instance, failed, wait, v.Leadership.Cluster, m.Instance)}
 	}
 	return promote(v, m, reason)
+}
+
+// failedPromotions counts the failed promotions of an incarnation since the last steady epoch.
+func failedPromotions(l *model.Leadership, incarnation model.Incarnation) (failed int) {
+	for _, r := range l.History {
+		if r.State == model.TimelineFailed && r.Epoch > l.SteadyEpoch && r.Primary == incarnation {
+			failed++
+		}
+	}
+	return failed
 }
 
 // promote elects best and allocates it a timeline ID above all that were ever allocated or observed.
@@ -139,6 +144,8 @@ func promotionFailure(v View, primary *Member) string {
 		return ""
 	case primary.Report.Failure != "" || primary.Report.IncarnationLost != "":
 		return primary.Instance + ": " + primary.Report.Failure + primary.Report.IncarnationLost
+	case abandonForPort(&v, primary):
+		return primary.Report.PortError
 	case stuck(v, primary) && primary.Report.State != Running: // even if it was promoted before going down
 		return fmt.Sprintf("startup of %s has made no progress for %s", primary.Instance, ProgressTimeout)
 	}
@@ -242,7 +249,7 @@ func initialSyncStandbys(
 	v View, primary *Member, p *Promotion, leaving bool,
 ) (proven []model.Incarnation, waiting string) {
 	proven, waiting, remotePending := followers(v, primary, p, leaving)
-	proven = withoutPaused(&v, primary, proven)
+	proven = withoutImpaired(&v, primary, proven)
 	remote := v.remote(primary, proven)
 	if v.Spec.CrossDataCenter && (len(remote) > 0 || remotePending || v.Spec.Strict) {
 		proven = remote // local standbys qualify only if no remote one can be expected

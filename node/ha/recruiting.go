@@ -153,6 +153,9 @@ func resumable(v View, old *Member) bool {
 	if old == nil || !old.inContact() || diskFullFailoverPending(&v, old) {
 		return false
 	}
+	if v.PhaseAge < ProgressTimeout && blockedAndReplaceable(&v, old) { // its standbys could not connect again
+		return false
+	}
 	if old.Report.StoreAge+old.Age >= v.PhaseAge { // it would not learn that it has resumed
 		return false
 	}
@@ -225,10 +228,10 @@ func recruitsOf(v View) ([]*Member, IncarnationSet) {
 	return all, incarnations
 }
 
-// cannotShareWAL reports whether other recruits may be unable to obtain m's WAL: its disk is full, it is
-// neither promotable nor accepting connections, or a catch-up from it was abandoned.
+// cannotShareWAL reports whether other recruits may be unable to obtain m's WAL: its disk is full, its port is blocked,
+// it is neither promotable nor accepting connections, or a catch-up from it was abandoned.
 func cannotShareWAL(l *model.Leadership, m *Member) bool {
-	return m.Report.DiskFull || m.Report.NeedsWAL && m.promotionBlocker() != "" ||
+	return m.Report.DiskFull || m.portBlocked() || m.Report.NeedsWAL && m.promotionBlocker() != "" ||
 		l.CatchUp != nil && l.CatchUp.Abandoned && l.CatchUp.From == m.Incarnation
 }
 
@@ -279,7 +282,7 @@ func decideRequest(v View, primary *Member) Decision {
 			}
 			return Decision{Rejection: model.Errorf(model.CodeRefused,
 				"primary %s is not known to have failed%s", v.nameOf(l.Primary), reason).
-				WithHint("use pgctl switchover")}
+				WithHint("%s", replacementHint(v, primary))}
 		}
 		switch missing, enough := canRecruit(v); {
 		case r.To != "" && v.member(r.To) == nil:
@@ -314,17 +317,54 @@ func decideRequest(v View, primary *Member) Decision {
 		if candidate := switchoverCandidate(v, primary); candidate != nil {
 			return startSwitchover(v, primary, candidate)
 		}
-		return Decision{Rejection: model.Errorf(model.CodeConflict, "no standby can take over now").
-			WithHint("see pgctl status %s", l.Cluster)}
+		return Decision{Rejection: model.Errorf(model.CodeConflict,
+			"no standby can take over now%s", listBlockers(v, primary)).
+			WithHint("%s", replacementHint(v, primary))}
 	case to == nil:
 		return Decision{Rejection: model.Errorf(model.CodeNotFound, "no such instance").At("to")}
 	default:
 		if reason := switchoverBlocker(v, primary, to); reason != "" {
-			return Decision{Rejection: model.Errorf(model.CodeConflict,
-				"%s cannot take over now: %s", to.Instance, reason)}
+			return Decision{Rejection: refuseTarget(v, primary, to, reason)}
 		}
 		return startSwitchover(v, primary, to)
 	}
+}
+
+// replacementHint tells an operator how to replace a primary that has not failed. It names a switchover only if one
+// has a target.
+func replacementHint(v View, primary *Member) string {
+	switch {
+	case !primary.inContact():
+		return "start pgctl on host " + primary.Host + ", or stop PostgreSQL there"
+	case switchoverCandidate(v, primary) != nil:
+		return "use pgctl switchover"
+	case primary.portBlocked():
+		return primary.Report.PortError + "; open it, since a standby needs all WAL of " + primary.Instance + " to take over"
+	}
+	return "no standby is ready; see pgctl status " + v.Leadership.Cluster
+}
+
+// listBlockers returns "; INSTANCE: REASON" for each standby. None may be a possible target of a switchover.
+func listBlockers(v View, primary *Member) string {
+	var list strings.Builder
+	for i := range v.Members {
+		if m := &v.Members[i]; m != primary {
+			list.WriteString("; " + m.Instance + ": " + switchoverBlocker(v, primary, m))
+		}
+	}
+	return list.String()
+}
+
+// refuseTarget returns the error for a switchover to a member that has a switchoverBlocker.
+func refuseTarget(v View, primary, to *Member, reason string) *model.Error {
+	err := model.Errorf(model.CodeConflict, "%s cannot take over now: %s", to.Instance, reason)
+	switch {
+	case to.portBlocked():
+		return err.WithHint("check the firewall of host %s, or choose another standby", to.Host)
+	case primary.portBlocked() && switchoverCandidate(v, primary) == nil:
+		return err.WithHint("%s", replacementHint(v, primary))
+	}
+	return err
 }
 
 // startSwitchover accepts the request unless it would endanger indexes or lose logical slots without the operator's
@@ -373,6 +413,9 @@ func switchoverBlocker(v View, primary, m *Member) string {
 		return reason
 	} else if m.Damaged {
 		return "its data is damaged"
+	}
+	if m.portBlocked() {
+		return m.Report.PortError
 	}
 	s, ok := v.sender(primary, m.Incarnation)
 	if !ok {

@@ -95,6 +95,7 @@ func memberSettings(m *ha.Member, primary model.Incarnation, epoch model.Epoch) 
 		"removals":    count(&m.Removals),
 		"leaving":     boolean(&m.Leaving),
 		"dc":          text(&m.DataCenter),
+		"port":        text(&r.PortError),
 		"damaged":     boolean(&m.Damaged),
 		"slots": func(v string) {
 			r.LogicalSlots = nil

@@ -271,7 +271,7 @@ func syncCandidates(v View, primary *Member) (wanted []model.Incarnation, waitin
 		}
 	}
 	slices.Sort(wanted)
-	return withoutPaused(&v, primary, wanted), waiting
+	return withoutImpaired(&v, primary, wanted), waiting
 }
 
 // removalCanWait reports whether the silent standby m may stay in the sync rule a little longer. Rule changes would add

@@ -40,6 +40,10 @@ func decideSwitchover(v View, from *Member) Decision {
 		next.Switchover = nil
 		return elect(model.SeverityWarning, "switchover.failed", p.To,
 			"switchover target %s is no longer available", v.nameOf(p.To))
+	case !p.Prepared && to.portBlocked():
+		next.Switchover = nil
+		return elect(model.SeverityWarning, "switchover.failed", p.To,
+			"switchover to %s abandoned: %s", to.Instance, to.Report.PortError)
 	case v.PhaseAge >= p.Timeout:
 		p.Released = true
 		return elect(model.SeverityWarning, "primary.slow", p.From,

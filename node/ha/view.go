@@ -83,6 +83,9 @@ type Request struct {
 // isMaintenance reports whether r is a maintenance request, as opposed to a change of primary.
 func (r *Request) isMaintenance() bool { return r.Pause != nil || r.Schedule != nil }
 
+// IsSwitchover reports whether r asks for a switchover now.
+func (r *Request) IsSwitchover() bool { return !r.Failover && !r.isMaintenance() }
+
 // Member is the controller's knowledge of one assigned instance. Its durations are measured in observer time
 // (see [HeartbeatTracker]).
 type Member struct {
@@ -152,6 +155,9 @@ type Report struct {
 	NeedsWAL bool `json:"needsWAL,omitempty"`
 	// DiskFull is true if the file system of the data directory is full.
 	DiskFull bool `json:"diskFull,omitempty"`
+	// PortError, if not empty, says which hosts cannot connect to the instance's port. No host that tried could. It
+	// remains while PostgreSQL is down.
+	PortError string `json:"portError,omitempty"`
 	// Unresponsive is true if PostgreSQL used to accept connections and no longer answers.
 	Unresponsive bool `json:"unresponsive,omitempty"`
 	// Frozen is true if the postmaster was suspended by a signal such as SIGSTOP.

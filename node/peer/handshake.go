@@ -22,6 +22,25 @@ func Handshake(address string, timeout time.Duration) error {
 	if err != nil {
 		return err
 	}
+	return connect(target, timeout, func(int) error { return nil })
+}
+
+// HalfOpen is like Handshake, but answers the SYN-ACK with a reset. The listening process never sees the connection,
+// so PostgreSQL neither forks nor logs. If the caller gets no CPU for 200 ms, the kernel completes the handshake.
+func HalfOpen(target netip.AddrPort, timeout time.Duration) error {
+	err := connect(target, timeout, func(fd int) error {
+		return errors.Join(
+			unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_DEFER_ACCEPT, 1), // on a client, it delays the last ACK
+			unix.SetsockoptLinger(fd, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1}),
+		)
+	})
+	if errors.Is(err, unix.EACCES) { // "administratively prohibited" in ICMPv6
+		return ErrNoAnswer
+	}
+	return err
+}
+
+func connect(target netip.AddrPort, timeout time.Duration, setOptions func(fd int) error) error {
 	ip := target.Addr().Unmap()
 	port := int(target.Port())
 	family := unix.AF_INET6
@@ -35,8 +54,11 @@ func Handshake(address string, timeout time.Duration) error {
 	if err != nil {
 		return err
 	}
-	socket := os.NewFile(uintptr(fd), address)
+	socket := os.NewFile(uintptr(fd), target.String())
 	defer func() { _ = socket.Close() }() // nothing was written
+	if err := setOptions(fd); err != nil {
+		return err
+	}
 
 	err = unix.Connect(fd, to)
 	ended := func(uintptr) bool { // repeating connect(2) returns the state of the attempt

@@ -134,12 +134,22 @@ func (v *View) successor(leader *ha.Member) (best *ha.Member) {
 		if m == leader || !v.canLead(m) || !promotable(m) {
 			continue
 		}
-		if best == nil ||
-			cmp.Or(m.Report.End.Compare(best.Report.End), cmp.Compare(m.Tags.Priority, best.Tags.Priority)) > 0 {
+		if best == nil || v.leadsBetter(m, best) {
 			best = m
 		}
 	}
 	return best
+}
+
+// leadsBetter reports whether a is preferred to b as the standby leader. WAL ranks below an open port only in a
+// switchover, in which no instance loses any.
+func (v *View) leadsBetter(a, b *ha.Member) bool {
+	byWAL := a.Report.End.Compare(b.Report.End)
+	open := a.Report.PortError == ""
+	if open != (b.Report.PortError == "") && (byWAL == 0 || v.Source.Enabled() && v.Request != nil) {
+		return open
+	}
+	return cmp.Or(byWAL, cmp.Compare(a.Tags.Priority, b.Tags.Priority)) > 0
 }
 
 // empty returns a reachable member other than leader that has no data yet, or nil.
@@ -208,6 +218,9 @@ func (v *View) decideRequest(leader *ha.Member) ha.Decision {
 	case to == nil || !v.canLead(to):
 		return ha.Decision{Rejection: model.Errorf(model.CodeConflict, "no such standby can take over now").
 			WithHint("see pgctl status %s", name)}
+	case to.Report.PortError != "":
+		return ha.Decision{Rejection: model.Errorf(model.CodeConflict,
+			"%s cannot take over now: %s", to.Instance, to.Report.PortError)}
 	}
 
 	d := v.lead(to, model.SeverityInfo, cmp.Or(v.Request.Reason, "operator requested a switchover"))
