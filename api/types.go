@@ -306,6 +306,8 @@ type LiveStatus struct {
 	AppliedRevision uint64            `json:"appliedRevision,omitempty"` // spec revision in effect
 	GuardArmed      bool              `json:"guardArmed,omitempty"`      // the guard stops it when its lease expires
 	FailsafePrimary model.Incarnation `json:"failsafePrimary,omitempty"` // primary whose failsafe check includes it
+	// PortError says which hosts cannot open a connection to the instance's port, if none that tried could.
+	PortError string `json:"portError,omitempty"`
 	// ReplayPaused is true after pg_wal_replay_pause.
 	ReplayPaused bool `json:"replayPaused,omitempty"`
 	// Lagging is true if replay is paused or exceeds max_replica_lag. The replica endpoints omit such a standby.

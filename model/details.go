@@ -18,6 +18,8 @@ type InstanceDetails struct {
 	LoginError string `json:"loginError,omitempty"`
 	// InvalidDatabases names the declared databases that an unfinished DROP DATABASE has left invalid.
 	InvalidDatabases string `json:"invalidDatabases,omitempty"`
+	// UpstreamError is why a standby that does not stream cannot connect to its upstream.
+	UpstreamError string `json:"upstreamError,omitempty"`
 	// GuardError is why no guard enforces the primary's lease.
 	GuardError string `json:"guardError,omitempty"`
 	// PoolerError is the reason why a pooler on the instance's host does not work, or why the primary cannot serve one.
@@ -56,6 +58,7 @@ func (d *InstanceDetails) SameState(o *InstanceDetails) bool {
 		d.AppliedReplicationPassword == o.AppliedReplicationPassword &&
 		d.LoginError == o.LoginError &&
 		d.InvalidDatabases == o.InvalidDatabases &&
+		d.UpstreamError == o.UpstreamError &&
 		d.GuardError == o.GuardError &&
 		d.PoolerError == o.PoolerError &&
 		slices.EqualFunc(d.PubSub, o.PubSub, sameApartFromLag) &&

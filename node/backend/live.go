@@ -189,6 +189,7 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 		RestartHeld:     r.Settings.RestartHeld,
 		LimitsRaised:    r.Settings.LimitsRaised,
 		LastError:       r.LastError,
+		PortError:       r.PortError,
 		GuardArmed:      r.Armed,
 		FailsafePrimary: r.FailsafePrimary,
 		DiskFull:        r.DiskFull,

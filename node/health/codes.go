@@ -14,6 +14,7 @@ const (
 	runbookGeneral        = "docs/runbooks.md#find-the-cause"
 	runbookChange         = "docs/runbooks.md#a-change-is-not-in-effect"
 	runbookClients        = "docs/runbooks.md#clients-cannot-connect"
+	runbookPort           = "docs/runbooks.md#a-port-is-unreachable"
 	runbookVacuum         = "docs/runbooks.md#vacuum-is-held-back"
 	runbookCollations     = "docs/runbooks.md#indexes-are-out-of-order"
 	runbookMigration      = "docs/runbooks.md#an-upgrade-or-import-is-stuck"
@@ -42,6 +43,8 @@ var (
 		"The primary is restarting on request.")
 	codePrimaryUnresponsive = problems.Declare("primary-unresponsive", runbookNoPrimary,
 		"PostgreSQL on the primary does not answer.")
+	codePrimaryPortUnreachable = problems.Declare("primary-port-unreachable", runbookPort,
+		"No other host can open a connection to the primary.")
 	codePrimaryUnguarded = problems.Declare("primary-unguarded", runbookGuard,
 		"No guard enforces the primary's lease.")
 	codePrimaryUnknown = problems.Declare("primary-unknown", runbookUnknownPrimary,
@@ -76,6 +79,8 @@ var (
 		"The host of a standby sends no heartbeats.")
 	codeStandbyDiskFull = problems.Declare("standby-disk-full", runbookDisk,
 		"The disk of a standby is full.")
+	codeStandbyPortUnreachable = problems.Declare("standby-port-unreachable", runbookPort,
+		"No other host of the cluster can open a connection to a standby.")
 	codeStandbyStarting = problems.Declare("standby-starting", runbookStandby,
 		"A standby is being copied, rewound or started.")
 	codeStandbyNotStreaming = problems.Declare("standby-not-streaming", runbookStandby,

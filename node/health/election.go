@@ -157,7 +157,7 @@ func (h *Check) checkStandby(i *model.Instance) {
 	case h.Leadership.Phase == model.Steady && !live.Streaming && !h.Unreachable(h.Leadership.Primary):
 		p.Code = codeStandbyNotStreaming
 		p.Message = i.Name + " is not streaming from the primary"
-		p.Reason = live.Activity
+		p.Reason = cmp.Or(live.UpstreamError, live.Activity)
 	default:
 		return
 	}

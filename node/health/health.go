@@ -157,6 +157,7 @@ func (h *Check) checkAll() {
 		if i.Incarnation != l.Primary && i.Desired == model.DesiredRunning && l.Phase != model.Following {
 			h.Concerning(api.ConcernRedundancy, func() { h.checkStandby(i) })
 		}
+		h.checkPort(i)
 		h.checkReplay(i)
 		h.checkCollations(i)
 	}

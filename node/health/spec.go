@@ -253,6 +253,7 @@ func (h *Check) pendingChange(i *model.Instance) (api.Problem, bool) {
 			Reason:  "the primary has not included it in its failsafe check yet",
 			Concern: api.ConcernRedundancy,
 		}, true
+	case live.PortError != "": // which keeps it out of the sync rule; see checkPort
 	case l.Mode == model.Quorum && i.Incarnation != l.Primary && shouldBeSynchronous && !l.Rule.HasStandby(i.Incarnation):
 		return api.Problem{
 			Code:    codeStandbyNotSynchronous,

@@ -50,7 +50,8 @@ func (t *activityTracker) status(ctx context.Context, mayReuse bool) (_ control.
 	defer t.mu.Unlock()
 	unfinished := seen.State != control.Running || seen.Paused || len(seen.WaitingCommits) > 0 ||
 		seen.InRecovery && seen.Replay < seen.End.LSN
-	changed := seen.PID != last.PID || seen.End != last.End || seen.ConfigLoadTime != last.ConfigLoadTime
+	changed := seen.PID != last.PID || seen.End != last.End || seen.ConfigLoadTime != last.ConfigLoadTime ||
+		(seen.Receiver == nil) != (last.Receiver == nil)
 	if unfinished || changed {
 		t.changedAt = now
 	}

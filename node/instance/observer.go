@@ -219,6 +219,11 @@ func (o *observer) describeStandby(obs *node.Observation, seen control.Observati
 		obs.Upstream = "none before a restart"
 	}
 
+	if obs.Receiver == "" && obs.Upstream != "" {
+		obs.Details.UpstreamError = st.settings.upstreamError
+		obs.Detail = cmp.Or(obs.Detail, st.settings.upstreamError)
+	}
+
 	advancing := o.archiver.trackReplay(seen.Replay, seen.Receiver != nil)
 	obs.PrimaryEnd = o.primaryEnd
 	obs.CanRestore = advancing && spec.ArchivesWAL()

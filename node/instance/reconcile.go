@@ -70,7 +70,7 @@ func orderedReconcilers(deps Deps, c *components) Reconciler {
 			ReconcilerFunc(pass.markApplied),
 			&restoreReconciler{state: state, config: c.config},
 			&replayReconciler{env: e, state: state}, // skips the rest while replay is blocked
-			ReconcilerFunc(c.slots.releaseUpstreamSlot),
+			ReconcilerFunc(c.slots.checkUpstream),
 			ReconcilerFunc(c.slots.advanceOnStandby),
 		),
 		when(isSteadyPrimary,

@@ -26,6 +26,7 @@ type settingsStatus struct {
 	limitsRaised        bool     // a standby has higher limits than declared, to match its primary
 	loginBlocker        string   // setting that makes logins fail
 	invalidDatabases    string   // names of the declared databases that are invalid
+	upstreamError       string   // see model.InstanceDetails.UpstreamError
 	vacuumBlocker       string   // replication slot that holds back VACUUM
 	passwords           uint64   // see model.InstanceDetails.AppliedPasswords
 	replicationPassword uint64

@@ -3,13 +3,17 @@ package instance
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/postgres/control"
 )
 
 // slotInterval is the time between rounds of replication slot maintenance.
@@ -21,6 +25,7 @@ type slotManager struct {
 	env
 	liveStatus func(cluster string) []api.LiveStatus
 	archiver   *archiver
+	state      *stateStore
 
 	// Only the ordered reconcilers use the remaining fields.
 	advancedAt   time.Duration
@@ -50,23 +55,37 @@ func (m *slotManager) ensure(ctx context.Context, task node.Task) error {
 	return m.pg.EnsureSlots(ctx, desired)
 }
 
-// releaseUpstreamSlot handles a standby that has been unable to stream for two passes. The WAL sender of a half-open
-// connection may still hold its slot on the upstream.
-func (m *slotManager) releaseUpstreamSlot(ctx context.Context, task node.Task) error {
+// checkUpstream handles a standby that has been unable to stream for two passes. It records why it cannot connect. The
+// WAL sender of a half-open connection may also still hold its slot on the upstream.
+func (m *slotManager) checkUpstream(ctx context.Context, task node.Task) error {
 	observed := &task.View.Postgres
 	wasDisconnected := m.disconnected
 	m.disconnected = task.View.Leadership.Phase == model.Steady && observed.UpstreamAddress != "" &&
 		observed.Receiver == ""
 	if !wasDisconnected || !m.disconnected {
+		m.recordUpstreamError(nil)
 		return nil
 	}
 
-	// An error is expected here: usually the upstream is simply down.
 	probe := m.pg.Upstream(observed.UpstreamAddress, task.Cluster.Status.Port, "pgctl-probe")
+	err := control.CheckUpstream(ctx, probe)
+	m.recordUpstreamError(err)
+	if errors.Is(err, syscall.ETIMEDOUT) {
+		return nil
+	}
+
 	if freed, _ := m.pg.FreeSlot(ctx, probe); freed {
 		m.log.Info("terminated a stale WAL sender that held this standby's slot", "upstream", observed.UpstreamAddress)
 	}
 	return nil
+}
+
+func (m *slotManager) recordUpstreamError(err error) {
+	text := ""
+	if err != nil {
+		text = fmt.Sprintf("%.200s", untrusted.Line(err.Error()))
+	}
+	m.state.locked(func(st *protocolState) { st.settings.upstreamError = text })
 }
 
 // beginRound reports whether slotInterval has elapsed, and restarts the interval if so.

@@ -144,7 +144,7 @@ func (c *components) connect(deps Deps) {
 	c.startup = &startupTracker{env: c.env}
 	c.guard = &leaseGuard{env: c.env, host: deps.Guard}
 	c.archiver = &archiver{env: c.env}
-	c.slots = &slotManager{env: c.env, liveStatus: deps.LiveStatus, archiver: c.archiver}
+	c.slots = &slotManager{env: c.env, state: c.state, liveStatus: deps.LiveStatus, archiver: c.archiver}
 	c.senders = &senderMonitor{env: c.env}
 	c.logical = &logicalSlots{
 		env:      c.env,

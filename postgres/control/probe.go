@@ -3,6 +3,7 @@ package control
 import (
 	"context"
 	"errors"
+	"fmt"
 	"syscall"
 
 	"github.com/jackc/pgx/v5"
@@ -75,6 +76,28 @@ func writeAndFlush(ctx context.Context, conn *pgx.Conn) model.LSN {
 	}
 	written, _ := model.ParseLSN(end) // 0 means unknown
 	return written
+}
+
+// CheckUpstream opens and closes a replication connection as the WAL receiver would, whose own errors reach only the
+// log. It returns the error of that attempt, after at most a second.
+func CheckUpstream(ctx context.Context, upstream config.Upstream) error {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+
+	conn, err := dialUpstream(ctx, upstream, session.Physical("pgctl-probe"))
+	if err == nil {
+		_ = closeConn(conn) // the login has succeeded
+		return nil
+	}
+
+	if pgErr, ok := asPgError(err); ok {
+		err = pgErr
+	} else if errno, ok := errors.AsType[syscall.Errno](err); ok {
+		err = errno
+	} else if errors.Is(err, context.DeadlineExceeded) || pgconn.Timeout(err) {
+		err = syscall.ETIMEDOUT
+	}
+	return fmt.Errorf("cannot connect to %s port %d: %w", upstream.Host, upstream.Port, err)
 }
 
 // FreeSlot terminates the upstream's WAL sender that holds this standby's slot, if it is more than a second

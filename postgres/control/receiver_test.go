@@ -1,8 +1,11 @@
 package control_test
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
+	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/pgtest"
 )
@@ -59,4 +62,22 @@ func TestFreeSlot(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestCheckUpstream(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, pgtest.Oldest(t))
+	n := c.node(1)
+	c.startPrimary(n)
+	expect := func(port int, want string) {
+		n.until("report "+want, func(control.Observation) bool {
+			err := control.CheckUpstream(c.ctx, n.Upstream("127.0.0.1", port, "pgctl-probe"))
+			return strings.Contains(fmt.Sprint(err), want)
+		})
+	}
+
+	expect(n.Port, "<nil>")
+	expect(1, "cannot connect to 127.0.0.1 port 1: connection refused")
+	n.must(n.sql(c.ctx, "alter role "+config.ReplicationRole+" noreplication"))
+	expect(n.Port, "SQLSTATE 42501")
 }

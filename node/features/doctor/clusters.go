@@ -8,6 +8,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/health"
 )
 
 // productionAnnotation exempts a cluster from the checks if it is "false".
@@ -69,6 +70,8 @@ func (v *view) reviewClusters() (checks []api.Check, exempt []string) {
 
 func healthProblem(c cluster) (message, fix string) {
 	switch {
+	case slices.ContainsFunc(c.status.Problems, health.IsPortProblem):
+		return "other hosts cannot connect to the port of an instance", "open the port that pgctl status NAME shows"
 	case c.Spec.Instances < 2:
 		return "no standby can take over", `set spec.numberOfInstances to 3, or add the annotation ` +
 			productionAnnotation + `: "false"`

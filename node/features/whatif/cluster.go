@@ -166,6 +166,8 @@ func (r *replay) blocker(raftQuorum bool) string {
 		return "no instance is left"
 	case !works(primary) || !l.Phase.Stable():
 		return r.explain()
+	case primary.Report.PortError != "":
+		return primary.Instance + " would be the primary, but " + primary.Report.PortError
 	case !raftQuorum && l.UsesLease() && slices.ContainsFunc(r.Members, func(m ha.Member) bool { return m.Age > 0 }):
 		return "without a Raft quorum, its primary keeps its lease only while all instances are reachable"
 	}

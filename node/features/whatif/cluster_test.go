@@ -44,6 +44,7 @@ func TestPredict(t *testing.T) {
 		v.Leadership.Rule.Standbys = nil
 	}
 	strict := func(v *ha.View) { v.Spec.Strict = true }
+	firewall := func(v *ha.View) { v.Members[1].Report.PortError = "its port is closed" }
 	lagging := func(v *ha.View) { v.Members[1].Report.End.LSN, v.Members[0].Report.Senders[0].Flushed = 1<<20, 1<<20 }
 	for _, c := range []struct {
 		name, hosts, lost string
@@ -66,6 +67,8 @@ func TestPredict(t *testing.T) {
 		{"no quorum", "abc", "a", nil, true, "stops: no failover is possible without a Raft quorum"},
 		{"standby without quorum", "abc", "b", nil, true, "continues"},
 		{"only standby without quorum", "ab", "b", nil, true, "stops: commits wait for a lost standby"},
+		{"firewall", "abc", "a", firewall, false, "failsOver c"},
+		{"only into a firewall", "ab", "a", firewall, false, "stops: shop-b would be the primary, but its port is closed"},
 		{"lagging standby", "abc", "a", lagging, false, "failsOver c"},
 		{"a few bytes behind", "abc", "a", func(v *ha.View) { v.Members[1].Report.End.LSN-- }, false, "failsOver b c"},
 		{"busy host", "abc", "a", func(v *ha.View) { v.Members[1].Primaries = 9 }, false, "failsOver c b"},

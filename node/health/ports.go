@@ -1,0 +1,54 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+)
+
+// checkPort reports a running instance to which other hosts cannot connect.
+func (h *Check) checkPort(i *model.Instance) {
+	live := h.live[i.Incarnation]
+	if live.PortError == "" || live.State != api.StateRunning || h.Unreachable(i.Incarnation) {
+		return
+	}
+
+	p := api.Problem{
+		Code:     codeStandbyPortUnreachable,
+		Level:    api.LevelDegraded,
+		Message:  "the port of " + i.Name + " is unreachable, so it cannot take over",
+		Reason:   live.PortError,
+		Instance: i.Name,
+		Host:     i.Host,
+		Hint:     fmt.Sprintf("open TCP port %d in the firewall of host %s", h.Cluster.Status.Port, i.Host),
+		Concern:  api.ConcernRedundancy,
+	}
+	if i.Incarnation == h.Leadership.Primary || h.Leadership.Primary == "" && live.Role == api.RolePrimary {
+		p.Code = codePrimaryPortUnreachable
+		p.Level = api.LevelDown
+		p.Message = "the port of primary " + i.Name + " is unreachable"
+		p.Concern = ""
+		p.RootCause = true
+		if h.Leadership.Phase.Stable() && slices.ContainsFunc(h.Instances, h.isReachableSuccessor) {
+			p.Hint += ", or switch over while a standby still streams"
+			p.Command = "pgctl switchover " + h.Cluster.Name + " --wait"
+		}
+	}
+	h.Add(p)
+}
+
+// isReachableSuccessor reports whether i streams from the primary, may be promoted, and could then be connected to.
+func (h *Check) isReachableSuccessor(i *model.Instance) bool {
+	live := h.live[i.Incarnation]
+	tags := h.Cluster.Spec.Tags[i.Name]
+	eligible := i.Desired == model.DesiredRunning && !i.Damaged() && !tags.NoFailover && tags.Delay == 0 && tags.From == ""
+	current := live.Streaming && !live.Lagging && !live.DiskFull && !h.Unreachable(i.Incarnation)
+	return eligible && current && live.PortError == ""
+}
+
+// IsPortProblem reports whether p is about a port that other hosts cannot connect to.
+func IsPortProblem(p api.Problem) bool {
+	return p.Code == codePrimaryPortUnreachable || p.Code == codeStandbyPortUnreachable
+}
