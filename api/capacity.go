@@ -14,6 +14,16 @@ type HostRoom struct {
 	CPU    Allotment  `json:"cpu"`    // millicores
 	Memory Allotment  `json:"memory"` // bytes
 	Pools  []PoolRoom `json:"pools"`  // sorted by name
+
+	// Disks has the real use of its file systems, fullest first. A team sees only those of the pools.
+	Disks []model.DiskUsage `json:"disks,omitempty"`
+}
+
+// InstanceDisk is a disk that holds data, WAL or a tablespace of an instance. Other clusters on it are not named.
+type InstanceDisk struct {
+	Instance string          `json:"instance"`
+	Host     string          `json:"host"`
+	Usage    model.DiskUsage `json:"usage"`
 }
 
 // Allotment is the use of one resource of a host.

@@ -61,7 +61,8 @@ type ClusterStatus struct {
 	// SecondWindows are the same for its second repository.
 	SecondWindows []model.RecoveryWindow `json:"secondRecoveryWindows,omitempty"`
 
-	Slots []SlotStatus `json:"slots,omitempty"` // the logical ones, by name
+	Disks []InstanceDisk `json:"disks,omitempty"` // fullest first
+	Slots []SlotStatus   `json:"slots,omitempty"` // the logical ones, by name
 
 	PubSub []model.PubSubReport `json:"pubSub,omitempty"` // the declared publications and subscriptions
 
@@ -73,8 +74,20 @@ type ClusterStatus struct {
 	UpgradeCanceled bool `json:"upgradeCanceled,omitempty"` // the data keeps a lower version than the manifest declares
 }
 
-// Settled reports whether the cluster is healthy and has no Activity.
-func (c ClusterStatus) Settled() bool { return c.Health == LevelHealthy && len(c.Activity) == 0 }
+// Settled reports whether the cluster has no Activity, and is healthy apart from warnings.
+func (c ClusterStatus) Settled() bool {
+	return c.WithoutWarnings().Health == LevelHealthy && len(c.Activity) == 0
+}
+
+// WithoutWarnings returns c with the Problems and the Health that decide whether planned work may go on.
+func (c ClusterStatus) WithoutWarnings() ClusterStatus {
+	hadProblems := len(c.Problems) > 0
+	c.Problems = slices.DeleteFunc(slices.Clone(c.Problems), Problem.IsWarning)
+	if hadProblems && len(c.Problems) == 0 {
+		c.Health = LevelHealthy
+	}
+	return c
+}
 
 // Problem is one reason why a cluster is not healthy.
 type Problem struct {
@@ -101,6 +114,9 @@ type Problem struct {
 	SilentHost    bool `json:"silentHost,omitempty"`    // Instance is not the primary, and Host has stopped reporting it
 }
 
+// IsWarning reports whether nothing has failed yet. Such a problem holds up no work, since that may be the remedy.
+func (p Problem) IsWarning() bool { return p.Concern == ConcernHeadroom }
+
 // Concern tells whether a Problem keeps a manifest from being in effect.
 type Concern string
 
@@ -109,6 +125,7 @@ const (
 	ConcernSpec       Concern = ""           // it does
 	ConcernRedundancy Concern = "redundancy" // it does as far as standbys and durability go
 	ConcernOther      Concern = "other"      // it does not, like a failed backup
+	ConcernHeadroom   Concern = "headroom"   // it does not, and only warns that something will run out
 )
 
 // Outstanding returns what keeps the cluster's manifest from being in effect in PostgreSQL, or "". It fails if waiting
@@ -121,7 +138,7 @@ func (c ClusterStatus) Outstanding(reloadOnly bool) (string, error) {
 	}
 
 	problems := slices.DeleteFunc(slices.Concat(c.Problems, c.Activity), func(p Problem) bool {
-		return p.Concern == ConcernOther || p.Concern == ConcernRedundancy && reloadOnly
+		return p.Concern == ConcernOther || p.IsWarning() || p.Concern == ConcernRedundancy && reloadOnly
 	})
 	if at := slices.IndexFunc(problems, func(p Problem) bool { return !p.NeedsOperator }); at >= 0 {
 		return strings.TrimSuffix(problems[at].Message+": "+problems[at].Reason, ": "), nil

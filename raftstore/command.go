@@ -63,6 +63,7 @@ var kinds = map[string]Command{
 	"unarchived.set":       SetUnarchived{},
 	"host.put":             PutHost{},
 	"host.drain":           DrainHost{},
+	"host.disks":           ReportDisks{},
 	"host.reboot":          PlanReboot{},
 	"host.remove":          RemoveHost{},
 	"leadership.set":       SetLeadership{},

@@ -117,6 +117,10 @@ func (c RemoveHost) apply(t *tx) error {
 		return err
 	}
 
+	disks := find[ReportDisks](t, disksTable, c.Name)
+	if disks != nil {
+		t.drop(disksTable, disks)
+	}
 	t.drop(hostsTable, old)
 	t.revokeHostCertificates(c.Name, t.index+1)
 	t.touch(HostsTopic)

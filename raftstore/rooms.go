@@ -29,7 +29,9 @@ func (s *State) Rooms(pending ...model.Cluster) map[string]placement.Room {
 	l := newLedger(s.txn, s.byHost, pending)
 	rooms := map[string]placement.Room{}
 	for h := range rows[model.Host](s.txn, hostsTable, "id_prefix", "") {
-		rooms[h.Name] = l.room(h)
+		room := l.room(h)
+		room.Disks = s.Disks(h.Name)
+		rooms[h.Name] = room
 	}
 	return rooms
 }

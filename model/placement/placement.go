@@ -169,6 +169,7 @@ func additions(r Request, current []model.Instance, missing int, overcommit bool
 		best := slices.MinFunc(candidates, func(a, b Host) int {
 			return cmp.Or(cmp.Compare(shortages[a.Name], shortages[b.Name]),
 				cmp.Compare(centers[a.DataCenter], centers[b.DataCenter]),
+				cmp.Compare(len(a.lowDisks(&r.Cluster.Spec)), len(b.lowDisks(&r.Cluster.Spec))),
 				cmp.Compare(a.Instances, b.Instances), strings.Compare(a.Name, b.Name))
 		})
 		ordinal = r.freeOrdinal(ordinal)
@@ -295,6 +296,9 @@ func rejectionReason(spec model.ClusterSpec, h Host, taken string, pooled bool) 
 	}
 	if wal := spec.WALVolume.Pool; wal != "" && !slices.Contains(h.Pools, wal) {
 		list = append(list, "has no storage pool "+wal)
+	}
+	if slices.ContainsFunc(h.lowDisks(&spec), isFull) {
+		list = append(list, "has a full disk")
 	}
 
 	if _, ok := h.Installation(spec.Version); !ok {

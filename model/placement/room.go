@@ -131,6 +131,7 @@ type Room struct {
 	Capacity   *model.Capacity // nil if the host does not report it
 	Overcommit Overcommit
 	Reserved   Amounts
+	Disks      []model.DiskUsage // what is really in use, whatever is reserved
 }
 
 // With returns a copy of r in which more is reserved too.

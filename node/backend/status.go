@@ -42,9 +42,11 @@ func (r Reporter) ClusterStatus(state *raftstore.State, c *model.Cluster) api.Cl
 	instances := pointers(state.Instances(c.Name))
 	var drained []string
 	var used []*model.Host
+	disks := map[string][]model.DiskUsage{}
 	for _, i := range instances {
 		host, _ := state.Host(i.Host)
 		used = append(used, &host)
+		disks[i.Host] = state.Disks(i.Host)
 		if host.Drained {
 			drained = append(drained, host.Name)
 		}
@@ -60,6 +62,7 @@ func (r Reporter) ClusterStatus(state *raftstore.State, c *model.Cluster) api.Cl
 		Features:     r.Features.Health,
 		Outlook:      r.Features.Hooks.Outlook(state, hosts, c),
 		Bugs:         model.BugWarnings(used, c.Spec.Version),
+		Disks:        disks,
 		Drained:      drained,
 		Followed:     followedBy(state, c),
 		Base:         base,

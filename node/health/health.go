@@ -26,6 +26,9 @@ type View struct {
 	Unplaced     string   // why further instances fit on no host, if known
 	NoHeartbeats bool     // the daemon has no heartbeat data; only the replicated state is checked
 
+	// Disks has what the hosts of Instances have last reported, by host. It includes the names of other teams.
+	Disks map[string][]model.DiskUsage
+
 	// Outlook tells, by instance name, what will become of an instance whose host is lost.
 	Outlook map[string]string
 

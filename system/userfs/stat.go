@@ -79,6 +79,8 @@ type Space struct {
 	Total int64    // includes the blocks that are reserved for root
 	Used  int64
 	Free  int64 // for users other than root
+
+	Inodes, FreeInodes int64 // 0 if the file system has no limit
 }
 
 // Space returns the size and the free space of the file system that holds dir. After an error, they are 0.
@@ -92,6 +94,9 @@ func (f Files) Space(dir string) (Space, error) {
 		Total: int64(stat.Blocks) * stat.Frsize,
 		Used:  int64(stat.Blocks-stat.Bfree) * stat.Frsize,
 		Free:  int64(stat.Bavail) * stat.Frsize,
+
+		Inodes:     int64(stat.Files),
+		FreeInodes: int64(stat.Ffree),
 	}, err
 }
 
