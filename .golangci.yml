@@ -132,7 +132,7 @@ linters:
           files: ["${base-path}/internal/**", "!$test"]
           deny: [{pkg: github.com/pgctl/pgctl/model}]
         pure:
-          files: ["${base-path}/{api,model,model/placement,model/voters,node/ha,node/rollout}/*.go", "!$test"]
+          files: ["${base-path}/{api,model,model/disk,model/placement,model/voters,node/ha,node/rollout}/*.go", "!$test"]
           allow: [$gostd, github.com/pgctl/pgctl/model]
         pure-health:
           files: ["${base-path}/node/health/*.go", "!$test"]

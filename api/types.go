@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/disk"
 )
 
 // Clusters is the response to GET /v1/clusters.
@@ -300,7 +301,7 @@ type LiveStatus struct {
 	Streaming       bool              `json:"streaming"`                 // the WAL receiver is streaming
 	Activity        string            `json:"activity,omitempty"`        // long-running operation and its progress
 	Problem         string            `json:"problem,omitempty"`         // failure that needs an operator
-	DiskFull        bool              `json:"diskFull,omitempty"`        // on the data directory's file system
+	DiskFull        bool              `json:"diskFull,omitempty"`        // even the reserve is used up
 	PendingRestart  []string          `json:"pendingRestart,omitempty"`  // parameters that need a restart
 	Restarted       uint64            `json:"restarted,omitempty"`       // last model.Instance.Restart carried out
 	AppliedRevision uint64            `json:"appliedRevision,omitempty"` // spec revision in effect
@@ -325,6 +326,10 @@ type LiveStatus struct {
 	AgeMs        int64             `json:"ageMs"` // age of the heartbeat
 
 	model.InstanceDetails
+
+	// DiskLevel is how short of space the fuller of the data disk and the WAL disk is: 0 ample, 1 short, 2 scarce or
+	// 3 full. At 3, a primary refuses writes.
+	DiskLevel disk.Level `json:"diskLevel,omitempty"`
 }
 
 // HeartbeatTimeout is the heartbeat age at which an instance is reported as unreachable. By then several

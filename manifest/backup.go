@@ -51,6 +51,10 @@ var backupSection = section{
 			scalar("Bytes per second that a base backup may read, such as 100Mi; at least 1M")).causes(EffectNone, ""),
 		bind(backupPath+".maxUploadRate", func(s *spec) *string { return &s.Backup.MaxUploadRate },
 			(*reader).rate, scalar("Bytes per second that a base backup may store")).causes(EffectNone, ""),
+		bind(backupPath+".keepWriting", func(s *spec) *bool { return &s.Backup.KeepWriting },
+			func(r *reader, p *element, into *bool) { *into, _ = r.boolean(p) },
+			boolean("Give up WAL that cannot be archived before it fills a disk")).
+			causes(EffectNone, "while it is true, a long outage of the repository leaves a gap in the recovery window"),
 		{path: secondPath, treatment: object},
 		bind(secondPath+".repository", func(s *spec) *string { return &s.Backup.Second.Repository.URL },
 			checked(checkRepositoryURL), text("A second repository, which gets all WAL and backups of its own")).

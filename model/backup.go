@@ -35,6 +35,8 @@ type Backup struct {
 	// The bytes per second that a base backup may read and store, in the syntax of ParseSize; empty means no limit.
 	MaxReadRate   string `json:"maxReadRate,omitempty"`
 	MaxUploadRate string `json:"maxUploadRate,omitempty"`
+	// KeepWriting lets a primary give up WAL that it cannot archive, instead of refusing writes when a disk is full.
+	KeepWriting bool `json:"keepWriting,omitempty"`
 
 	Second SecondBackup `json:"second,omitzero"`
 }

@@ -7,10 +7,6 @@ import (
 	"time"
 )
 
-// ThinReserve returns how many bytes the thin clones on a disk of the given size must leave free: 5%, but of a small
-// disk up to a quarter. Creating one takes twice as much.
-func ThinReserve(size int64) int64 { return max(size/20, min(size/4, 2<<30)) }
-
 // ParseChangeID returns the target that precedes a commit, given its ID as in Position.String. Errors have CodeInvalid.
 func ParseChangeID(id string) (Clone, error) {
 	timeline, at, _ := strings.Cut(id, "@")

@@ -28,6 +28,8 @@ type InstanceDetails struct {
 	PubSub []PubSubReport `json:"pubSub,omitempty"`
 	// Volumes has the use of the instance's volumes, to about one percent. It is empty until that is measured.
 	Volumes []VolumeUsage `json:"volumes,omitempty"`
+	// DiskShortage says what a full disk lacks, such as "the WAL disk is out of inodes".
+	DiskShortage string `json:"diskShortage,omitempty"`
 	// VacuumBlocker is the replication slot on the primary that keeps VACUUM from removing dead rows.
 	VacuumBlocker string `json:"vacuumBlocker,omitempty"`
 	// FormerLSN is where a primary's WAL was last seen to end, from when it stops until its position is known again.
@@ -63,6 +65,7 @@ func (d *InstanceDetails) SameState(o *InstanceDetails) bool {
 		d.PoolerError == o.PoolerError &&
 		slices.EqualFunc(d.PubSub, o.PubSub, sameApartFromLag) &&
 		slices.Equal(d.Volumes, o.Volumes) &&
+		d.DiskShortage == o.DiskShortage &&
 		d.VacuumBlocker == o.VacuumBlocker &&
 		d.FormerLSN == o.FormerLSN &&
 		sameDivergence(d.DivergedWAL, o.DivergedWAL)

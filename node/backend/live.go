@@ -193,6 +193,7 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 		GuardArmed:      r.Armed,
 		FailsafePrimary: r.FailsafePrimary,
 		DiskFull:        r.DiskFull,
+		DiskLevel:       r.DiskLevel,
 		Collations:      r.Collations,
 		LogicalSlots:    r.LogicalSlots,
 		InstanceDetails: r.Details,

@@ -19,6 +19,8 @@ func (r *Report) SameState(o *Report) bool {
 		r.NeedsWAL == o.NeedsWAL &&
 		r.DiskFull == o.DiskFull &&
 		r.PortError == o.PortError &&
+		r.DiskLevel == o.DiskLevel &&
+		r.ArchiveBacklog == o.ArchiveBacklog &&
 		r.Unresponsive == o.Unresponsive &&
 		r.Frozen == o.Frozen &&
 		(r.StoreAge > FenceAfter) == (o.StoreAge > FenceAfter) &&

@@ -161,7 +161,7 @@ type PostgresStatus struct {
 	UpSincePromotion bool `json:"upSincePromotion,omitempty"`
 	// Guard is nil if the guard is disabled on this host.
 	Guard *GuardState `json:"guard,omitempty"`
-	// DiskFull is true if the file system of the data directory is full.
+	// DiskFull is Report.DiskFull.
 	DiskFull bool `json:"diskFull,omitempty"`
 
 	// SyncOverriddenFor is how long a primary's synchronous_standby_names has differed from the value that

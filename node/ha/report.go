@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/disk"
 )
 
 // Observation is the result of polling an instance: the status that [Act] needs, and further details for
@@ -41,6 +42,8 @@ type Observation struct {
 	// These fields are documented in Report.
 	Unresponsive    bool
 	Frozen          bool
+	DiskLevel       disk.Level
+	ArchiveBacklog  bool
 	End             model.Position
 	Parent          model.TimelineSwitch
 	PrimaryEnd      model.LSN
@@ -150,6 +153,8 @@ func observedReport(obs *Observation) Report {
 		Failure:         obs.Failure,
 		NeedsWAL:        obs.NeedsWAL,
 		DiskFull:        obs.DiskFull,
+		DiskLevel:       obs.DiskLevel,
+		ArchiveBacklog:  obs.ArchiveBacklog,
 		Unresponsive:    obs.Unresponsive,
 		Frozen:          obs.Frozen,
 		Primary:         obs.Primary,

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/disk"
 )
 
 // View is the input of [Decide]: everything that the controller knows about one cluster. It round-trips
@@ -21,6 +22,8 @@ type View struct {
 	PhaseAge time.Duration `json:"phaseAge"`
 	// Crashes counts the primary crashes within CrashWindow, including the current one.
 	Crashes int `json:"crashes"`
+	// MovedForSpace is true if a primary with a full disk began a switchover within CrashWindow.
+	MovedForSpace bool `json:"movedForSpace,omitempty"`
 	// CommitWaitWarned is true if EventCommitsWait was emitted and commits have been waiting ever since.
 	CommitWaitWarned bool `json:"commitWaitWarned,omitempty"`
 	// CommitsBlockedFor is how long the primary has been out of contact, and no probes have shown that it can commit
@@ -116,6 +119,8 @@ type Member struct {
 	StalledFor time.Duration `json:"stalledFor,omitempty"`
 	// IdleFor is the time since Report.Progress or Report.State last changed, not counting crash loops.
 	IdleFor time.Duration `json:"idleFor,omitempty"`
+	// FullFor is how long the member has reported a full disk without interruption.
+	FullFor time.Duration `json:"fullFor,omitempty"`
 	// Removals counts the member's removals from the sync rule within RemovalWindow.
 	Removals int `json:"removals,omitempty"`
 	// ImpairmentWarned suppresses repeats of the standby.impaired event.
@@ -153,11 +158,15 @@ type Report struct {
 	// NeedsWAL is true for a standby that accepts no connections until it receives more WAL. It can be
 	// recruited, but no other instance can stream from it.
 	NeedsWAL bool `json:"needsWAL,omitempty"`
-	// DiskFull is true if the file system of the data directory is full.
+	// DiskFull is true if the data disk or the WAL disk has no room for WAL, not even from its reserve.
 	DiskFull bool `json:"diskFull,omitempty"`
 	// PortError, if not empty, says which hosts cannot connect to the instance's port. No host that tried could. It
 	// remains while PostgreSQL is down.
 	PortError string `json:"portError,omitempty"`
+	// DiskLevel is that of the fuller one. At disk.Full, a primary refuses writes but is otherwise healthy.
+	DiskLevel disk.Level `json:"diskLevel,omitempty"`
+	// ArchiveBacklog is true if a primary is short of space while it keeps much WAL that it cannot archive.
+	ArchiveBacklog bool `json:"archiveBacklog,omitempty"`
 	// Unresponsive is true if PostgreSQL used to accept connections and no longer answers.
 	Unresponsive bool `json:"unresponsive,omitempty"`
 	// Frozen is true if the postmaster was suspended by a signal such as SIGSTOP.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
@@ -91,7 +92,7 @@ func (c candidate) obstacle() string {
 		return "has a volume of its own"
 	case !c.space.Reflink:
 		return "is on a file system without reflinks, which XFS and Btrfs have"
-	case c.space.Free < 2*model.ThinReserve(c.space.Total):
+	case c.space.Free < 2*disk.CloneMargin(c.space.Total):
 		return "is on a disk that is nearly full"
 	case c.Damaged():
 		return "is damaged"
@@ -197,10 +198,10 @@ func SpaceGuard(host string, store server.Store, space func(pool string) (model.
 				return time.Minute, nil
 			}
 
-			disk, err := space(c.Spec.Pool)
-			if err == nil && disk.Free < model.ThinReserve(disk.Total) {
+			pool, err := space(c.Spec.Pool)
+			if err == nil && pool.Free < disk.CloneMargin(pool.Total) {
 				_, err = store.Apply(ctx, raftstore.DiscardThinClone{Name: c.Name, Reason: fmt.Sprintf(
-					"only %s were free on %s", model.FormatBytes(disk.Free), host)})
+					"only %s were free on %s", model.FormatBytes(pool.Free), host)})
 			}
 			return spaceInterval, err
 		},
