@@ -53,7 +53,7 @@ func reportedFailure(v *View, primary *Member) string {
 		return name + " lost its data: " + r.IncarnationLost
 	case r.Failure != "":
 		return name + ": " + r.Failure
-	case r.DiskFull && hasCandidate(v, primary):
+	case r.DiskFull && moveWouldHelp(v, primary):
 		return "the disk of " + name + " is full"
 	case selfFenced(primary) && hasCandidate(v, primary):
 		return fmt.Sprintf("%s closed to clients: its host has received nothing from the Raft servers for %s",

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/disk"
 )
 
 const (
@@ -22,6 +23,8 @@ func (m *Member) impairment(version string) string {
 		return "its data is damaged"
 	case m.portBlocked():
 		return r.PortError
+	case r.DiskLevel == disk.Full:
+		return "its disk is full"
 	case r.Collations.Mismatch:
 		return "collation versions on its host differ from those the indexes were built with"
 	case m.backlog() != "" && m.Tags.Delay == 0:

@@ -417,6 +417,9 @@ func switchoverBlocker(v View, primary, m *Member) string {
 	if m.portBlocked() {
 		return m.Report.PortError
 	}
+	if m.Report.outOfSpace() && !primary.Report.outOfSpace() {
+		return "its disk is full"
+	}
 	s, ok := v.sender(primary, m.Incarnation)
 	if !ok {
 		return "it is not streaming from the primary: " + m.status()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/node/ha"
 )
 
@@ -128,6 +129,9 @@ func memberSettings(m *ha.Member, primary model.Incarnation, epoch model.Epoch) 
 		"frozen":            boolean(&r.Frozen),
 		"unresponsive":      boolean(&r.Unresponsive),
 		"full":              boolean(&r.DiskFull),
+		"fullfor":           wait(&m.FullFor),
+		"disklevel":         func(v string) { r.DiskLevel = disk.Level(number(v)) },
+		"unarchived":        boolean(&r.ArchiveBacklog),
 		"needswal":          boolean(&r.NeedsWAL),
 		"store":             wait(&r.StoreAge),
 		"nofailover":        boolean(&m.Tags.NoFailover),

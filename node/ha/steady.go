@@ -39,6 +39,9 @@ func decideSteady(v View) Decision {
 	if reserved, due := reserveTimeline(v); due && d.Next == nil {
 		d = reserved
 	}
+	if moved, due := moveForSpace(v, primary); due && d.Next == nil {
+		d = moved
+	}
 	d.Replace = append(d.Replace, incarnationsToReplace(v)...)
 	d.Probers = append(d.Probers, probers(v, primary)...)
 	warnCommitWait(&d, v, primary)
@@ -91,6 +94,9 @@ func startFailover(v View, primary *Member, reason string) Decision {
 	if primary != nil && primary.inContact() && primary.crashed() && v.Crashes > 1 &&
 		primary.IdleFor <= ProgressTimeout {
 		return Decision{Waiting: reason + "; second crash within ten minutes, restarting in place"}
+	}
+	if crashedWithNowhereToGo(&v, primary) {
+		return Decision{Waiting: reason + "; its disk is full and no standby has room, restarting in place"}
 	}
 	missing, enough := canRecruit(v)
 	if runningDiskFull(primary) && (l.Rule.Acks == 0 || !enough && ruleChangeStuck(&l, primary)) {

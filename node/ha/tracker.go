@@ -22,6 +22,7 @@ type ClusterTracker struct {
 	crashEpoch       model.Epoch   // last epoch counted in crashes
 	commitWaitWarned bool          // see View.CommitWaitWarned
 	unblockedAt      time.Duration // see View.CommitsBlockedFor
+	movedUntil       time.Duration // see View.MovedForSpace
 }
 
 // memberTracker is the per-member state of a ClusterTracker.
@@ -36,6 +37,7 @@ type memberTracker struct {
 	exits          int           // of PostgreSQL or a base backup, since the last stable run
 	maxProgress    [2]uint64     // since the last stable run: while starting, and while running
 	progressAt     time.Duration // when the member last made progress
+	fullSince      time.Duration // zero while its disk has room
 	removals       []time.Duration
 	highWater      model.Position // see Member.HighWater
 	quietUntil     time.Duration  // impairment warnings are suppressed until then
@@ -72,6 +74,7 @@ func (t *ClusterTracker) Observe(v *View, now time.Duration) {
 	v.CommitWaitWarned = t.commitWaitWarned
 	t.crashes = recent(t.crashes, now, CrashWindow)
 	v.Crashes = len(t.crashes)
+	v.MovedForSpace = now < t.movedUntil
 	catchUp := model.CatchUp{}
 	if l.CatchUp != nil {
 		catchUp = *l.CatchUp
@@ -121,6 +124,7 @@ func (p *memberTracker) inheritHighWater(members []Member) {
 
 func (p *memberTracker) observe(member, primary *Member, epoch model.Epoch, now time.Duration) {
 	p.observeProgress(member.Report, now)
+	member.FullFor = p.fullFor(&member.Report, now)
 	if primary == nil || primary == member || p.epoch != epoch {
 		p.epoch, p.streamingSince, p.flushedAt = epoch, 0, now
 	}
@@ -148,6 +152,18 @@ func (p *memberTracker) observe(member, primary *Member, epoch model.Epoch, now 
 	case p.streamingSince == 0:
 		p.streamingSince = now
 	}
+}
+
+// fullFor maintains and returns Member.FullFor.
+func (p *memberTracker) fullFor(r *Report, now time.Duration) time.Duration {
+	if !r.outOfSpace() {
+		p.fullSince = 0
+		return 0
+	}
+	if p.fullSince == 0 {
+		p.fullSince = now
+	}
+	return now - p.fullSince
 }
 
 // updateHighWater maintains and returns Member.HighWater. The controller has to track it because a host
@@ -194,7 +210,7 @@ func (p *memberTracker) observeProgress(r Report, now time.Duration) {
 	p.progress, p.state, *furthest = r.Progress, r.State, max(*furthest, r.Progress)
 }
 
-// RecordDecision records the warnings and sync rule removals in d, on which later decisions depend.
+// RecordDecision records the warnings, moves and sync rule removals in d, on which later decisions depend.
 func (t *ClusterTracker) RecordDecision(v View, d Decision) {
 	for _, e := range d.Events {
 		t.commitWaitWarned = t.commitWaitWarned || e.Kind == EventCommitsWait
@@ -204,6 +220,10 @@ func (t *ClusterTracker) RecordDecision(v View, d Decision) {
 				p.quietUntil = t.now + impairmentQuietPeriod
 			}
 		}
+	}
+	switchesOver := d.Next != nil && d.Next.Switchover != nil && v.Leadership.Phase == model.Steady
+	if primary := v.member(v.Leadership.Primary); switchesOver && primary != nil && primary.Report.outOfSpace() {
+		t.movedUntil = t.now + CrashWindow
 	}
 	if d.Next == nil || d.Next.Phase != model.Steady || v.Leadership.Phase != model.Steady {
 		return

@@ -103,6 +103,7 @@ func (w *World) onObserve(h int, id uint64) {
 	}
 	observed := w.observe(h)
 	observed.DiskFull = a.diskFull
+	observed.DiskLevel = w.hosts[h].diskLevel
 	v := ha.InstanceView{
 		Self: now.instances[h], Leadership: l, Members: now.instances, Local: observed.Local,
 		Postgres: observed.PostgresStatus,

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	budget "github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 )
@@ -23,6 +24,7 @@ type host struct {
 	stuttersUntil time.Duration // end of the daemon's repeated suspensions
 	stalledUntil  time.Duration // end of the disk stall
 	fullUntil     time.Duration // end of the disk-full condition
+	diskLevel     budget.Level  // apart from that condition; nothing fails while the reserve lasts
 	machine       *machine
 	generation    uint64 // incremented when the daemon starts or exits
 
