@@ -73,8 +73,6 @@ type InstanceDetail struct {
 	model.Instance
 	DataCenter string      `json:"dataCenter,omitempty"`
 	Live       *LiveStatus `json:"live,omitempty"` // nil if no heartbeat was received
-	// DiskFaults lists the disks that have stalled or failed, as the host last reported.
-	DiskFaults model.DiskFaults `json:"diskFaults,omitempty"`
 }
 
 // ChangeResult is the response to a write that returns no resource. Its Index is that of the change.
@@ -212,6 +210,8 @@ type HostDetail struct {
 	Instances      []string        `json:"instances,omitempty"`      // sorted
 	State          model.HostState `json:"state,omitempty"`          // absent if no heartbeat was received
 	HeartbeatAgeMs *int64          `json:"heartbeatAgeMs,omitempty"` // nil if no heartbeat was received
+	// DiskFaults lists the disks that have stalled or failed, as the host last reported.
+	DiskFaults model.DiskFaults `json:"diskFaults,omitempty"`
 }
 
 // Servers is the response to GET /v1/servers.
