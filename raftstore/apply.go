@@ -128,7 +128,7 @@ func (s *Store) candidates(hint string) []string {
 		return []string{hint}
 	case s.raft == nil:
 		return s.clients.preferred(s.addresses())
-	case s.raft.State() == raft.Leader:
+	case s.leads():
 		return []string{""}
 	}
 	if _, leader := s.Leader(); leader != "" && leader != s.address {

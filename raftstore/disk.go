@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,21 +22,23 @@ import (
 
 const (
 	databaseFile = "raft.db"
+	snapshotDir  = "snapshots" // as in raft.FileSnapshotStore
 
-	// stallTimeout is how long a log append may take before the disk is considered failed. A leader that cannot
-	// write still sends heartbeats, so its followers would never replace it.
-	stallTimeout = 20 * time.Second
+	// fullRetryDelay is the time between attempts to write to a full disk.
+	fullRetryDelay = 500 * time.Millisecond
 
 	// reserveBytes is the disk space kept allocated beyond the end of the database file.
-	reserveBytes = 4 << 20
+	reserveBytes = 16 << 20
 )
 
 // disk is Raft's log store and stable store. It wraps raft-boltdb to keep the log contiguous and to stop the server
-// at the first failed write, after which the contents of the file are unknown.
+// at the first failed write, after which the contents of the file are unknown. Only a lack of space is waited out.
 type disk struct {
 	*raftboltdb.BoltStore
 	file         *os.File // second handle of the database, for reserveSpace
 	lock         *os.File
+	writes       *writeTimer
+	closing      <-chan struct{}          // ends the wait for space
 	fail         func(error)              // stops the server
 	running      atomic.Bool              // set once callers are Raft's own goroutines
 	lastSnapshot atomic.Pointer[position] // last entry included in the newest snapshot
@@ -56,7 +59,7 @@ func openDisk(dir string, fail func(error), generation uint64) (*disk, identity,
 		return nil, self, err
 	}
 
-	d := &disk{lock: lock, fail: fail}
+	d := &disk{lock: lock, fail: fail, writes: newWriteTimer()}
 	if err := d.openDatabase(filepath.Join(dir, databaseFile)); err != nil {
 		err = model.Errorf(model.CodeUnavailable, "cannot open the Raft log in %s: %v", dir, err).
 			WithHint("if the file is corrupt, replace this server; the other servers hold the same state")
@@ -96,15 +99,22 @@ func (d *disk) openDatabase(path string) (err error) {
 }
 
 // reserveSpace allocates the database file, which bbolt grows sparsely, and reserveBytes beyond it. A server whose
-// disk fills up can then still vote, restart and commit a failover. Errors are ignored: the disk may be full
-// already, and not every file system supports fallocate(2).
+// disk fills up can then still vote, restart and commit a failover. On a disk that is full already, the next write
+// tries again. Other errors are ignored, since not every file system supports fallocate(2).
 func (d *disk) reserveSpace() {
 	info, err := d.file.Stat()
 	if err != nil || info.Size() == d.reservedFor {
 		return
 	}
-	d.reservedFor = info.Size()
-	_ = unix.Fallocate(int(d.file.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, info.Size()+reserveBytes)
+	if !isNoSpace(unix.Fallocate(int(d.file.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, info.Size()+reserveBytes)) {
+		d.reservedFor = info.Size()
+	}
+}
+
+// isNoSpace reports whether err is due to a full disk or quota. bbolt and Raft keep only the text of some errors.
+func isNoSpace(err error) bool {
+	return err != nil &&
+		(strings.Contains(err.Error(), unix.ENOSPC.Error()) || strings.Contains(err.Error(), unix.EDQUOT.Error()))
 }
 
 // Close closes the database and unlocks the directory.
@@ -115,10 +125,46 @@ func (d *disk) write(what string, update func() error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.writeErr == nil {
-		d.writeErr = update()
-		d.reserveSpace()
+		d.writeErr = d.writes.measure(func() error { return d.updateWithSpace(update) })
 	}
 	return d.checkWrite(what, d.writeErr)
+}
+
+// updateWithSpace repeats update while the disk is full, which to the server is a stall. bbolt rolls such a transaction
+// back, and the next attempt writes all of its pages again.
+func (d *disk) updateWithSpace(update func() error) error {
+	for {
+		err := update()
+		if !isNoSpace(err) || !d.running.Load() {
+			d.reserveSpace()
+			return err
+		}
+
+		select {
+		case <-d.closing:
+			return err
+		case <-time.After(fullRetryDelay):
+		}
+	}
+}
+
+// checkSnapshotWrite is like checkWrite, but a full disk does not stop the server. Raft keeps its log and tries again.
+func (d *disk) checkSnapshotWrite(err error) error {
+	if isNoSpace(err) {
+		return err
+	}
+	return d.checkWrite("a snapshot", err)
+}
+
+// checkSnapshotSpace returns ENOSPC if a snapshot could not even begin. Raft would leave a directory behind each time.
+func (d *disk) checkSnapshotSpace() error {
+	const needed = 16 // blocks, and inodes
+	var fs unix.Statfs_t
+	known := unix.Fstatfs(int(d.file.Fd()), &fs) == nil
+	if known && (fs.Blocks > 0 && fs.Bavail < needed || fs.Files > 0 && fs.Ffree < needed) {
+		return unix.ENOSPC
+	}
+	return nil
 }
 
 // checkWrite stops the server if err is not nil, and returns err with context.
@@ -127,7 +173,7 @@ func (d *disk) checkWrite(what string, err error) error {
 		return nil
 	}
 	err = model.Errorf(model.CodeUnavailable, "%s cannot be written to disk: %v", what, err).
-		WithHint("this server stops so that the others can continue; free space or replace the disk, then start it")
+		WithHint("this server stops so that the others can continue; repair or replace the disk")
 	d.fail(err)
 	return err
 }
@@ -144,11 +190,6 @@ func (d *disk) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
 	}
-
-	stall := time.AfterFunc(stallTimeout, func() {
-		_ = d.checkWrite("the Raft log", fmt.Errorf("write timed out after %v", stallTimeout))
-	})
-	defer stall.Stop()
 
 	return d.write("the Raft log", func() error {
 		if err := d.prepareAppend(logs[0].Index); err != nil {
@@ -236,8 +277,11 @@ type snapshotStore struct {
 func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration,
 	configurationIndex uint64, t raft.Transport,
 ) (raft.SnapshotSink, error) {
+	if err := s.disk.checkSnapshotSpace(); err != nil {
+		return nil, err
+	}
 	sink, err := s.SnapshotStore.Create(version, index, term, c, configurationIndex, t)
-	return &snapshotSink{sink, s.disk, position{index, term}}, s.disk.checkWrite("a snapshot", err)
+	return &snapshotSink{sink, s.disk, position{index, term}}, s.disk.checkSnapshotWrite(err)
 }
 
 // loadPosition initializes disk.lastSnapshot from the existing snapshots.
@@ -258,12 +302,18 @@ type snapshotSink struct {
 // Write implements raft.SnapshotSink.
 func (s *snapshotSink) Write(p []byte) (int, error) {
 	n, err := s.SnapshotSink.Write(p)
-	return n, s.disk.checkWrite("a snapshot", err)
+	return n, s.disk.checkSnapshotWrite(err)
+}
+
+// Cancel implements raft.SnapshotSink. On a full disk, Raft's own sink leaves the partial file behind.
+func (s *snapshotSink) Cancel() error {
+	_ = s.SnapshotSink.Cancel()
+	return os.RemoveAll(filepath.Join(filepath.Dir(s.disk.file.Name()), snapshotDir, s.ID()+".tmp"))
 }
 
 // Close makes the snapshot durable and records it as the newest.
 func (s *snapshotSink) Close() error {
-	if err := s.disk.checkWrite("a snapshot", s.SnapshotSink.Close()); err != nil {
+	if err := s.disk.checkSnapshotWrite(s.SnapshotSink.Close()); err != nil {
 		return err
 	}
 	s.disk.lastSnapshot.Store(&s.last)

@@ -54,15 +54,15 @@ func Follow(c FollowConfig) (*Store, error) {
 	s.addresses = c.Addresses
 	s.dialer.verify = c.VerifyPeer
 	s.dialer.limiter.explain = c.ExplainError
-	s.start(s.followServers)
+	s.start(func() { s.followServers(s.ctx) })
 	return s, nil
 }
 
 // followServers streams from one server at a time, in random order to spread the load. The server that failed
 // last is tried last, because connecting to a powered-off host takes the full timeout.
-func (s *Store) followServers() {
+func (s *Store) followServers(ctx context.Context) {
 	lost := ""
-	for s.ctx.Err() == nil {
+	for ctx.Err() == nil {
 		all := slices.Compact(slices.Sorted(slices.Values(s.addresses())))
 		rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 		if i := slices.Index(all, lost); i >= 0 {
@@ -70,28 +70,32 @@ func (s *Store) followServers() {
 		}
 
 		for _, address := range all {
-			if s.ctx.Err() != nil {
+			if ctx.Err() != nil {
 				return
 			}
-			if err := s.followServer(address); err != nil && s.ctx.Err() == nil {
+			if err := s.followServer(ctx, address); err != nil && ctx.Err() == nil {
 				s.log.Debug("state stream ended", "peer", address, "err", err)
 			}
 			lost = address
 		}
-		_ = clock.Sleep(s.ctx, 200*time.Millisecond+rand.N(300*time.Millisecond)) // the loop ends with s.ctx
+		_ = clock.Sleep(ctx, 200*time.Millisecond+rand.N(300*time.Millisecond)) // the loop ends with ctx
 	}
 }
 
-func (s *Store) followServer(address string) error {
-	conn, err := s.dialer.dial(s.ctx, address, streamProtocol)
+func (s *Store) followServer(ctx context.Context, address string) error {
+	conn, err := s.dialer.dial(ctx, address, streamProtocol)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	defer context.AfterFunc(s.ctx, func() { _ = conn.Close() })()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 
+	resume := byte(frameResume)
+	if s.raft != nil {
+		resume = frameResumeServer
+	}
 	w := &streamWriter{conn, bufio.NewWriter(conn)}
-	_ = w.frame(frameResume, binary.AppendUvarint(nil, s.State().index)) // Flush reports the error
+	_ = w.frame(resume, binary.AppendUvarint(nil, s.streamed.current.Load().index)) // Flush reports the error
 	if err := w.out.Flush(); err != nil {
 		return err
 	}
@@ -113,7 +117,7 @@ func (s *Store) followServer(address string) error {
 		case frameSnapshot:
 			err = s.loadStream(&snapshotReader{conn: conn, frames: r, part: payload})
 		case frameChange:
-			err = s.fsm.applyDelta(payload)
+			err = s.streamed.applyDelta(payload)
 		case frameAge:
 			err = s.recordAge(received, payload)
 		default:
@@ -178,17 +182,17 @@ func (s *Store) loadStream(r *snapshotReader) error {
 		return err
 	}
 
-	if current := s.State(); index < current.index {
+	if current := s.streamed.current.Load(); index < current.index {
 		if current.hasClusters() && !(&State{txn: db.Txn(false)}).hasClusters() {
 			s.awaitingRestore.Store(true)
 			return errAwaitingRestore
 		}
-		s.fail(ErrGroupReplaced)
+		s.Abort(ErrGroupReplaced)
 		return ErrGroupReplaced
 	}
 
 	s.awaitingRestore.Store(false)
-	s.fsm.replace(db, d, index)
+	s.streamed.replace(db, d, index)
 	return nil
 }
 

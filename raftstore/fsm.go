@@ -30,8 +30,6 @@ type fsm struct {
 	recent       changeBuffer
 	stop         func(error) // stops this server
 	haltErr      error       // set by an entry from a newer version; nothing more is applied
-
-	discard func(snapshot string) error // removes a partially written snapshot
 }
 
 func newFSM(log *slog.Logger) *fsm {
@@ -182,7 +180,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 		return nil, f.haltErr
 	}
 	f.logBytes.Store(0)
-	return snapshot{f.current.Load(), f.discard}, nil
+	return snapshot{f.current.Load()}, nil
 }
 
 // Restore implements raft.FSM.
@@ -216,15 +214,13 @@ func loadSnapshot(r io.Reader, unmarshal unmarshalFunc) (*memdb.MemDB, *derived,
 
 // snapshot implements raft.FSMSnapshot.
 type snapshot struct {
-	state   *State
-	discard func(snapshot string) error
+	state *State
 }
 
 // Persist writes the state to sink.
 func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	if err := writeSnapshot(sink, s.state, tables); err != nil {
-		_ = sink.Cancel() // leaves a partial file behind if the disk is full
-		return errors.Join(err, s.discard(sink.ID()))
+		return errors.Join(err, sink.Cancel())
 	}
 	return sink.Close()
 }

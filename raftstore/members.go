@@ -34,6 +34,8 @@ type ServerStatus struct {
 	LastTerm    uint64       `json:"lastTerm"`  // term of the last log entry
 	LastIndex   uint64       `json:"lastIndex"`
 	Members     []ServerInfo `json:"members"` // its latest Raft configuration
+	// WriteTime is the duration of its slowest write to disk of the last few seconds, which may be in progress.
+	WriteTime time.Duration `json:"writeTime,omitempty"`
 }
 
 // Status returns this server's Raft status. It fails with CodeUnavailable on an agent.
@@ -44,7 +46,7 @@ func (s *Store) Status() (ServerStatus, error) {
 	}
 
 	members, err := s.Servers()
-	_, leader := s.raft.LeaderWithID()
+	_, leader := s.leaderWithID()
 	term, _ := strconv.ParseUint(s.raft.Stats()["last_log_term"], 10, 64) // always numeric
 	self := s.dialer.group.self
 	return ServerStatus{
@@ -57,6 +59,7 @@ func (s *Store) Status() (ServerStatus, error) {
 		LastTerm:    term,
 		LastIndex:   s.raft.LastIndex(),
 		Members:     members,
+		WriteTime:   s.disk.writes.recent(),
 	}, err
 }
 

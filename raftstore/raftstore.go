@@ -122,6 +122,8 @@ func Open(c Config) (*Store, error) {
 	s.dialer.limiter.explain = c.ExplainError
 	s.dialer.group.authority = s.newPeerAuthority(&c)
 	s.checkCluster = c.CheckCluster
+	s.streamed = newFSM(s.log)
+	s.addresses = s.otherVoters
 
 	keys, err := ParseSecretKeys(c.SecretKey)
 	if err != nil {
@@ -136,16 +138,17 @@ func Open(c Config) (*Store, error) {
 
 	s.transport.start()
 	s.start(s.trackLeadership, s.expediteElections, s.proposeBatches, s.deliverResults, s.announceCommits,
-		s.confirmReads, s.snapshotBySize, s.enforceRevocations,
+		s.confirmReads, s.snapshotBySize, s.enforceRevocations, s.watchDisk,
 		func() { s.bootstrap(&c) }, func() { s.watchMembership(&c) })
 	return s, nil
 }
 
 func (s *Store) openServer(c *Config) error {
-	disk, self, err := openDisk(c.Dir, s.fail, s.dialer.group.latest.get())
+	disk, self, err := openDisk(c.Dir, s.Abort, s.dialer.group.latest.get())
 	if err != nil {
 		return err
 	}
+	disk.closing = s.ctx.Done()
 	s.disk = disk
 	s.dialer.group.self = &self
 
@@ -179,11 +182,10 @@ func (s *Store) startRaft(c *Config) (err error) {
 	rc := c.raftConfig(*self, s.log)
 	s.timeouts = raftTimeouts{rc.HeartbeatTimeout, rc.ElectionTimeout}
 	s.net = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: s.transport, MaxPool: 4, Timeout: 2 * time.Second, Logger: rc.Logger,
+		Stream: stallAwareLayer{s.transport, s}, MaxPool: 4, Timeout: 2 * time.Second, Logger: rc.Logger,
 	})
 
-	dir := filepath.Join(c.Dir, "snapshots")
-	s.fsm.discard = func(snapshot string) error { return os.RemoveAll(filepath.Join(dir, snapshot+".tmp")) }
+	dir := filepath.Join(c.Dir, snapshotDir)
 	unfinished, err := filepath.Glob(filepath.Join(dir, "*.tmp")) // left by a killed daemon
 	for _, snapshot := range unfinished {
 		err = errors.Join(err, os.RemoveAll(snapshot))
@@ -216,7 +218,7 @@ func (s *Store) startRaft(c *Config) (err error) {
 			err = model.Errorf(model.CodeUnavailable, "cannot start Raft: %v", p)
 		}
 	}()
-	retrying := &retryingTransport{NetworkTransport: s.net, ctx: s.ctx}
+	retrying := &retryingTransport{NetworkTransport: s.net, ctx: s.ctx, writes: s.disk.writes}
 	s.raft, err = raft.NewRaft(rc, s.fsm, cache, s.disk, wrapped, retrying)
 	if err != nil {
 		return model.Errorf(model.CodeUnavailable, "cannot start Raft: %v", err)

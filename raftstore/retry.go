@@ -20,8 +20,9 @@ const appendRetryDelay = 250 * time.Millisecond
 // findings/raft-replication-backoff.sh.
 type retryingTransport struct {
 	*raft.NetworkTransport
-	ctx  context.Context
-	raft atomic.Pointer[raft.Raft]
+	ctx    context.Context
+	writes *writeTimer
+	raft   atomic.Pointer[raft.Raft]
 }
 
 // AppendEntries implements raft.Transport. Except for a heartbeat, it fails only if the request is no longer needed.

@@ -97,7 +97,7 @@ func (s *Store) respond(f *framer, id, index uint64, err error) {
 
 // enqueue queues a write or linearizable read. It returns errNotLeader unless this server is the Raft leader.
 func (s *Store) enqueue(ctx context.Context, op byte, payload []byte, done func(uint64, error)) error {
-	if s.raft.State() != raft.Leader {
+	if !s.leads() {
 		return errNotLeader
 	}
 
@@ -135,8 +135,10 @@ func (s *Store) callLeader(ctx context.Context, leader string, op byte, payload 
 	}
 	results := make(chan result, 1)
 
+	var resigned <-chan struct{}
 	var err error
 	if leader == "" {
+		resigned = s.resignations.next()
 		err = s.enqueue(ctx, op, payload, func(index uint64, err error) { results <- result{index, err} })
 	} else {
 		err = s.clients.send(ctx, leader, op, payload, func(response []byte, err error) {
@@ -154,6 +156,8 @@ func (s *Store) callLeader(ctx context.Context, leader string, op byte, payload 
 	select {
 	case r := <-results:
 		return r.index, r.err
+	case <-resigned:
+		return 0, outcomeUnknown(errStalled)
 	case <-ctx.Done():
 		return 0, outcomeUnknown("timed out waiting for the Raft leader")
 	case <-s.ctx.Done():

@@ -29,6 +29,7 @@ type Store struct {
 	cancel        context.CancelFunc
 	loops         sync.WaitGroup
 	closeOnce     func() error
+	abortOnce     sync.Once
 	failed        chan error
 	excluded      chan error
 	dead          chan struct{} // closed when Raft was stopped by a failure
@@ -52,7 +53,14 @@ type Store struct {
 	reads        chan *pendingRead
 	membershipMu sync.Mutex // held during a membership change
 
-	// Agents only.
+	// Servers whose disk has stalled; see stall.go.
+	resigned       atomic.Bool
+	resignations   broadcast
+	streaming      atomic.Bool                // the state comes from the other servers
+	reportedLeader atomic.Pointer[ServerInfo] // by them; not nil once resigned or streaming
+
+	// Agents, and servers that are streaming.
+	streamed        *fsm // on an agent, the same as fsm
 	addresses       func() []string
 	currentAt       atomic.Int64 // when the state was last known to be current, in ns since started; 0: never
 	started         time.Time
@@ -77,7 +85,8 @@ func newStore(name string, t *tls.Config, log *slog.Logger, generations *generat
 		reads:     make(chan *pendingRead, 1024),
 		started:   time.Now(),
 	}
-	s.fsm.stop = s.fail
+	s.fsm.stop = s.Abort
+	s.streamed = s.fsm
 	s.closeOnce = sync.OnceValue(s.shutdown)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 
@@ -123,20 +132,20 @@ func (s *Store) shutdown() error {
 // store.
 func (s *Store) Failed() <-chan error { return s.failed }
 
-func (s *Store) fail(err error) {
-	select {
-	case s.failed <- err:
+// Abort stops Raft without waiting for it, and sends err on Failed. Only the first call has an effect. The store must
+// still be closed.
+func (s *Store) Abort(err error) {
+	s.abortOnce.Do(func() {
 		s.log.Error("stopping the store after a fatal error", "err", err)
 		if s.disk != nil && s.disk.running.Load() {
 			s.raft.Shutdown() // do not wait: the caller may be one of Raft's goroutines
 			close(s.dead)
 		}
-	default:
-	}
+		s.failed <- err
+	})
 }
 
-// awaitFuture waits for f. After a fatal error Raft may never resolve it; the goroutine is then leaked, in a
-// process that is about to exit.
+// awaitFuture waits for f. After a fatal error Raft may never resolve it; the goroutine is then leaked.
 func (s *Store) awaitFuture(f raft.Future) error {
 	done := make(chan error, 1)
 	go func() { done <- f.Error() }()
@@ -159,21 +168,31 @@ func (s *Store) awaitBarrier(barrier raft.Future) error {
 }
 
 // State returns the latest local state, which may lag behind the Raft leader; see Linearize.
-func (s *Store) State() *State { return s.fsm.current.Load() }
+func (s *Store) State() *State {
+	streamed := s.streamed.current.Load() // first, because it is dropped once the other has caught up
+	return newer(s.fsm.current.Load(), streamed)
+}
+
+func newer(own, streamed *State) *State {
+	if streamed.index > own.index {
+		return streamed
+	}
+	return own
+}
 
 // Age returns the time since the local state was last known to be current. It is 0 on the Raft leader, and
 // the maximum duration before the first contact with one.
 func (s *Store) Age() time.Duration {
-	if s.raft == nil {
+	if s.IsLeader() {
+		return 0
+	}
+
+	if s.raft == nil || s.streaming.Load() {
 		at := s.currentAt.Load()
 		if at == 0 {
 			return time.Since(time.Time{})
 		}
 		return max(time.Since(s.started)-time.Duration(at), 0)
-	}
-
-	if s.IsLeader() {
-		return 0
 	}
 	return time.Since(s.raft.LastContact())
 }
@@ -185,7 +204,7 @@ func (s *Store) LeaderChanges() <-chan struct{} { return s.changes }
 // IsLeader reports whether this server considers itself the Raft leader and has applied all entries of
 // earlier terms. Use VerifyLeader to confirm it with a quorum.
 func (s *Store) IsLeader() bool {
-	return s.leaderTerm.Load() != 0 && s.raft.State() == raft.Leader
+	return s.leaderTerm.Load() != 0 && s.leads()
 }
 
 // Leader returns the name and address of the Raft leader. Both are empty if it is unknown, and always on
@@ -194,7 +213,7 @@ func (s *Store) Leader() (name, address string) {
 	if s.raft == nil {
 		return "", ""
 	}
-	a, id := s.raft.LeaderWithID()
+	a, id := s.leaderWithID()
 	name, _, _ = strings.Cut(string(id), "/")
 	return name, hostPort(a)
 }
@@ -307,7 +326,7 @@ func (s *Store) Servers() ([]ServerInfo, error) {
 		return nil, model.Errorf(model.CodeUnavailable, "cannot read the Raft configuration: %v", err)
 	}
 
-	_, leader := s.raft.LeaderWithID()
+	_, leader := s.leaderWithID()
 	var all []ServerInfo
 	for _, m := range future.Configuration().Servers {
 		member := newServerInfo(m)

@@ -23,6 +23,8 @@ const (
 	frameEnd      = 'E' // the snapshot is complete
 	frameChange   = 'C' // the changes of one entry
 	frameAge      = 'K' // the agent has caught up; payload: the server's Age in nanoseconds
+	// frameResumeServer is frameResume from a server whose disk has stalled. It also gets serverOnlyTables.
+	frameResumeServer = 'M'
 
 	maxStreamFrame     = 64 << 20
 	ageInterval        = 500 * time.Millisecond
@@ -68,7 +70,8 @@ func (s *Store) serveStream(conn net.Conn) {
 	r := bufio.NewReader(conn)
 	kind, payload, err := readStreamFrame(r)
 	have, n := binary.Uvarint(payload)
-	if err != nil || kind != frameResume || n <= 0 {
+	toServer := kind == frameResumeServer
+	if err != nil || kind != frameResume && !toServer || n <= 0 {
 		return
 	}
 
@@ -91,10 +94,10 @@ func (s *Store) serveStream(conn net.Conn) {
 	w := &streamWriter{conn, bufio.NewWriterSize(conn, 64<<10)}
 	ticker := time.NewTicker(ageInterval)
 	defer ticker.Stop()
-	for sendAge := true; ; {
-		state := s.State()
+	for sendAge := true; s.mayStream(conn, toServer); {
+		state := s.fsm.current.Load()
 		age := s.Age()
-		have, err = s.sendSince(w, state, have)
+		have, err = s.sendSince(w, state, have, toServer)
 		if err != nil {
 			return
 		}
@@ -118,6 +121,17 @@ func (s *Store) serveStream(conn net.Conn) {
 	}
 }
 
+// mayStream reports whether the stream on conn can go on. It cannot if this server's own state is not advancing, or if
+// a peer that gets secrets is no member of the Raft group.
+func (s *Store) mayStream(conn net.Conn, toServer bool) bool {
+	if toServer {
+		if _, outside := s.dialer.group.authority.outsider(conn); outside {
+			return false
+		}
+	}
+	return s.leads() || !s.streaming.Load()
+}
+
 // resumeIndex handles an agent whose index is ahead of this server's. If it is still ahead after Linearize,
 // its state comes from a previous Raft group, and resumeIndex returns 0 to force a snapshot.
 func (s *Store) resumeIndex(have uint64) (uint64, error) {
@@ -138,21 +152,28 @@ func (s *Store) resumeIndex(have uint64) (uint64, error) {
 
 // sendSince sends the changes after index have and returns the agent's new index. It sends nothing if the
 // agent is ahead, so that an agent's state never moves backward.
-func (s *Store) sendSince(w *streamWriter, state *State, have uint64) (uint64, error) {
+func (s *Store) sendSince(w *streamWriter, state *State, have uint64, toServer bool) (uint64, error) {
 	if state.index <= have {
 		return have, nil
 	}
 
+	include := agentTables
+	encode := (*delta).encoded
+	if toServer {
+		include = tables
+		encode = func(d *delta) []byte { return d.encodeWithout(nil) }
+	}
+
 	deltas, complete := s.fsm.recent.after(have)
 	if !complete || have == 0 {
-		if err := writeSnapshot(w, state, agentTables); err != nil {
+		if err := writeSnapshot(w, state, include); err != nil {
 			return state.index, err
 		}
 		return state.index, w.frame(frameEnd, nil)
 	}
 
 	for _, d := range deltas {
-		if err := w.frame(frameChange, d.encoded()); err != nil {
+		if err := w.frame(frameChange, encode(d)); err != nil {
 			return have, err
 		}
 		have = d.index
@@ -160,26 +181,31 @@ func (s *Store) sendSince(w *streamWriter, state *State, have uint64) (uint64, e
 	return have, nil
 }
 
-// encoded returns the payload of a frameChange: the index, then for each row its table tag, 1 (put) or 0
-// (delete), and its JSON.
+// encoded returns the payload of a frameChange for agents.
 func (d *delta) encoded() []byte {
-	d.encode.Do(func() {
-		d.bytes = binary.AppendUvarint(nil, d.index)
-		for _, c := range d.changes {
-			row := c.after
-			isPut := byte(1)
-			if row == nil {
-				row = c.before
-				isPut = 0
-			}
-			if slices.Contains(serverOnlyTables, c.table) {
-				continue
-			}
-			data, _ := json.Marshal(row) // writeSnapshot reports rows that cannot be encoded
-			d.bytes = appendBytes(append(d.bytes, tagOf(c.table), isPut), data)
-		}
-	})
+	d.encode.Do(func() { d.bytes = d.encodeWithout(serverOnlyTables) })
 	return d.bytes
+}
+
+// encodeWithout returns the payload of a frameChange: the index, then for each row its table tag, 1 (put) or 0
+// (delete), and its JSON.
+func (d *delta) encodeWithout(omitted []*table) []byte {
+	payload := binary.AppendUvarint(nil, d.index)
+	for _, c := range d.changes {
+		if slices.Contains(omitted, c.table) {
+			continue
+		}
+
+		row := c.after
+		isPut := byte(1)
+		if row == nil {
+			row = c.before
+			isPut = 0
+		}
+		data, _ := json.Marshal(row) // writeSnapshot reports rows that cannot be encoded
+		payload = appendBytes(append(payload, tagOf(c.table), isPut), data)
+	}
+	return payload
 }
 
 // applyDelta applies the payload of a frameChange. A malformed payload changes nothing.

@@ -205,12 +205,17 @@ func (t *transport) Close() error { return nil }
 func (t *transport) stop() {
 	t.cancel()
 	_ = t.Listener.Close()
+	t.closeAccepted()
+	t.wg.Wait()
+}
+
+// closeAccepted closes the incoming connections of all protocols.
+func (t *transport) closeAccepted() {
 	t.mu.Lock()
+	defer t.mu.Unlock()
 	for c := range t.conns {
 		_ = c.Close()
 	}
-	t.mu.Unlock()
-	t.wg.Wait()
 }
 
 // start accepts connections until stop.

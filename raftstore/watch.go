@@ -90,15 +90,22 @@ func (s *State) watch(topic Topic, set memdb.WatchSet) {
 // it returns the latest state and the context's error.
 func (s *Store) Wait(ctx context.Context, index uint64, topics ...Topic) (*State, error) {
 	for {
-		state := s.State()
+		streamed := s.streamed.current.Load()
+		own := s.fsm.current.Load()
+		state := newer(own, streamed)
+
 		set := memdb.NewWatchSet()
 		for _, t := range topics {
 			if state.Changed(t) > index {
 				return state, nil
 			}
-			state.watch(t, set)
+			own.watch(t, set)
+			if streamed != own && streamed.index > 0 {
+				streamed.watch(t, set)
+			}
 		}
 
+		set.Add(streamed.replaced)
 		set.Add(s.ctx.Done())
 		if err := set.WatchCtx(ctx); err != nil {
 			return s.State(), err
