@@ -36,6 +36,7 @@ type agent struct {
 	manager     InstanceManager
 	log         *slog.Logger
 	wake        chan struct{}
+	wakeFence   chan struct{} // see fenceWithoutDisk
 	stop        context.CancelCauseFunc
 	done        chan struct{}
 	ctx         context.Context // canceled when the agent stops
@@ -84,6 +85,9 @@ type agent struct {
 	probe       *ha.Probe
 	probedAt    time.Duration
 	failsafe    failsafeState
+
+	diskFault    model.DiskFault // found by the last health check
+	ranAsPrimary bool            // when PostgreSQL last answered, unless it has exited since
 }
 
 // manageAgents runs one agent for each incarnation assigned to this host.
@@ -184,6 +188,7 @@ func (n *Node) ensureAgent(ctx context.Context, i model.Instance, state State) {
 		manager:     manager,
 		log:         log,
 		wake:        make(chan struct{}, 1),
+		wakeFence:   make(chan struct{}, 1),
 		stop:        stop,
 		done:        make(chan struct{}),
 		ctx:         running,
@@ -211,6 +216,7 @@ func (a *agent) run(ctx context.Context) {
 	wg.Go(func() { a.watchPostmaster(ctx) })
 	wg.Go(func() { a.runHealthChecks(ctx) })
 	wg.Go(func() { a.runFailsafe(ctx) })
+	wg.Go(func() { a.fenceWithoutDisk(ctx) })
 
 	for {
 		a.liveness.checkIn()
@@ -240,6 +246,7 @@ func (a *agent) watchStore(ctx context.Context) {
 		if a.node.Store.Wait(ctx, a.self.Cluster, index) == nil {
 			index = a.node.Store.State().Index()
 			notify(a.wake)
+			notify(a.wakeFence)
 		}
 	}
 }

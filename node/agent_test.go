@@ -58,6 +58,7 @@ func (f *fakeManager) ProbePrimary(context.Context, string, int) ha.Probe { retu
 func (f *fakeManager) ApplyFence(context.Context) error                   { return nil }
 
 func (f *fakeManager) RecordFailsafePrimary(context.Context, model.Incarnation) error { return nil }
+func (f *fakeManager) Kill(context.Context)                                           {}
 func (f *fakeManager) AwaitExit(context.Context) bool                                 { return false }
 func (f *fakeManager) Close() error                                                   { return nil }
 func (f *fakeManager) count(action ha.Action) int {

@@ -24,7 +24,7 @@ var (
 const thoroughCheckInterval = 20 * time.Second
 
 // runHealthChecks checks the instance periodically. No check is required during startup and recovery, where
-// progress is monitored instead. After a crash, and until a full disk has room again, it checks only for the disk.
+// progress is monitored instead. After a crash, and until a full or faulty disk works, it checks only for the disk.
 func (a *agent) runHealthChecks(ctx context.Context) {
 	due := a.node.Clock() + rand.N(thoroughCheckInterval) // spreads the instances of a host
 	for sleep(ctx, a.node.untilNext(ha.CheckInterval), nil) {
@@ -36,7 +36,8 @@ func (a *agent) runHealthChecks(ctx context.Context) {
 		a.checkedAt = 0
 		thorough := needsThoroughCheck(a.self.Incarnation, &a.observed, &l, a.node.Clock() >= due)
 		required := a.observed.State == ha.Running || a.observed.Unresponsive
-		diskOnly := a.observed.State == ha.Down && a.observed.Crashed || a.diskFull
+		diskOnly := a.observed.State == ha.Down && a.observed.Crashed || a.diskFull ||
+			a.observed.Failure != "" || a.diskFault.State != ""
 		a.mu.Unlock()
 
 		if !required && !diskOnly {
@@ -68,11 +69,17 @@ func needsThoroughCheck(self model.Incarnation, o *Observation, l *model.Leaders
 func (a *agent) recordHealth(err error, required bool, since time.Duration) {
 	full := errors.Is(err, ErrDiskFull)
 	frozen := errors.Is(err, ErrFrozen)
+	disk, _ := errors.AsType[DiskError](err)
 
 	a.mu.Lock()
 	changed := full != a.diskFull || frozen != a.frozen
 	a.diskFull = full
 	a.frozen = frozen
+	if disk.Fault != a.diskFault {
+		a.diskFault = disk.Fault
+		notify(a.wakeFence)
+		notify(a.node.wakeDiskReport)
+	}
 	a.checkedAt = a.node.Clock()
 	if required && (err == nil || full) { // PostgreSQL is still alive when its disk is full
 		a.healthyAt = a.node.Clock()

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 )
 
@@ -49,6 +50,9 @@ func (n *Node) stuckLoop() string {
 	defer n.mu.Unlock()
 
 	for name, a := range n.agents {
+		if n.diskFault.State == model.DiskStalled || a.currentDiskFault().State == model.DiskStalled {
+			continue // the daemon could not even exit, and nobody would be left to report the disk
+		}
 		if a.liveness.exceeds(ha.StarvedTimeout) { // it may be waiting for a disk, and should be able to report that
 			return name
 		}

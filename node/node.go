@@ -102,7 +102,7 @@ type Executor interface {
 // Prober checks PostgreSQL independently of Observe and of any running step.
 type Prober interface {
 	// CheckHealth checks the local instance. If thorough is set, PostgreSQL must answer a new connection. The error may
-	// wrap ErrDiskFull, ErrFrozen or ErrStarved. Calls must not overlap.
+	// wrap ErrDiskFull, ErrFrozen, ErrStarved or a DiskError. Calls must not overlap.
 	CheckHealth(ctx context.Context, thorough bool) error
 	// ProbePrimary checks the primary at host and port from this standby.
 	ProbePrimary(ctx context.Context, host string, port int) ha.Probe
@@ -117,6 +117,8 @@ type InstanceManager interface {
 	RecordFailsafePrimary(ctx context.Context, primary model.Incarnation) error
 	// ApplyFence puts the store's current model.Fence into effect, and ends the sessions that it excludes.
 	ApplyFence(ctx context.Context) error
+	// Kill ends PostgreSQL and turns its clients away, without writing to its disk.
+	Kill(ctx context.Context)
 	// AwaitExit blocks until the postmaster exits. It returns false if there is none to watch or ctx is done.
 	AwaitExit(ctx context.Context) bool
 	// Close releases the manager's connections. PostgreSQL keeps running.
@@ -184,6 +186,7 @@ type Node struct {
 	wakeHeartbeat     chan struct{}  // a report changed
 	wakeController    chan struct{}  // the controller may have work
 	wakeKeepalive     chan struct{}  // the last heartbeat reported writes on a local primary
+	wakeDiskReport    chan struct{}  // a disk fault began or ended
 	stateChanged      atomic.Bool    // the store changed since the controller last listed clusters
 	presence          presence       // owned by runController
 	changingVoters    atomic.Bool    // a voter change is in progress
@@ -205,7 +208,8 @@ type Node struct {
 	rejections  map[string]error // rejected scheduled requests awaiting an event, by cluster
 	decisions   map[string]DecisionRecord
 	joinBackoff joinBackoff
-	voterChange voters.Change // current or awaited change; Raft leader only
+	voterChange voters.Change   // current or awaited change; Raft leader only
+	diskFault   model.DiskFault // of the daemon's own directory
 	startedAt   time.Duration
 	awakeSince  time.Duration // start of the daemon or end of the host's last pause
 }
@@ -224,6 +228,7 @@ func New(c Config) *Node {
 		wakeHeartbeat:  make(chan struct{}, 1),
 		wakeController: make(chan struct{}, 1),
 		wakeKeepalive:  make(chan struct{}, 1),
+		wakeDiskReport: make(chan struct{}, 1),
 		decoders:       map[string]*reportDecoder{},
 		agents:         map[string]*agent{},
 		joinBackoff:    joinBackoff{},
@@ -245,6 +250,7 @@ func (n *Node) Run(ctx context.Context, sender HeartbeatSender) {
 	running.Go(func() { n.runKeepalives(ctx) })
 	running.Go(func() { n.runPortProbes(ctx) })
 	running.Go(func() { n.watchLiveness(ctx) })
+	running.Go(func() { n.reportDiskFaults(ctx) })
 
 	if n.Quorum != nil {
 		running.Go(func() { n.runController(ctx) })

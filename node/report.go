@@ -41,6 +41,9 @@ func (a *agent) publish(v ha.InstanceView, observed Observation, queued string) 
 	}
 	a.report = report
 	a.observed = observed
+	if observed.State != ha.Starting {
+		a.ranAsPrimary = observed.Primary
+	}
 	a.port.observe(&observed, a.op, now)
 	a.ackedAt = now - a.replyAge
 	a.mu.Unlock()

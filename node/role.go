@@ -88,6 +88,12 @@ func (n *Node) Local(instance string) (LocalInstance, bool) {
 	if !observed || err != nil {
 		return LocalInstance{}, false
 	}
+
+	if a.currentDiskFault().State != "" { // the agent may be waiting for the disk, with a role that has ended
+		l, _ := n.Store.State().Leadership(role.Cluster)
+		role.Primary = role.Primary && l.Primary == a.self.Incarnation
+		role.Open = role.Open && role.Primary
+	}
 	return LocalInstance{Role: role, Report: a.currentReport(n.Clock(), n.storeAge())}, true
 }
 

@@ -13,8 +13,9 @@ import (
 // Methods returns the RPC methods that the node serves to other daemons, by name.
 func (n *Node) Methods() map[string]peer.Method {
 	return map[string]peer.Method{
-		"witness":       peer.Handle(peer.ServersOnly, n.serveWitness),
-		"witness-ports": peer.Handle(peer.AnyHost, n.serveWitnessPorts),
+		"witness":        peer.Handle(peer.ServersOnly, n.serveWitness),
+		methodDiskFaults: peer.Handle(peer.AnyHost, n.serveDiskFaults),
+		"witness-ports":  peer.Handle(peer.AnyHost, n.serveWitnessPorts),
 
 		// Served by the host of an instance.
 		"source":        peer.Handle(peer.AnyHost, n.serveUpstream),

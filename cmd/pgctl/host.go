@@ -102,7 +102,7 @@ func listHosts(ctx context.Context, s *session, _ []string) error {
 		for _, h := range hosts {
 			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
 				h.Name, orDash(h.DataCenter), h.Address, yesOrDash(h.Server), orDash(h.Version),
-				orDash(postgresVersions(h)), orDash(string(h.State)), formatLastSeen(h.HeartbeatAgeMs), h.left(),
+				orDash(postgresVersions(h)), orDash(hostState(h)), formatLastSeen(h.HeartbeatAgeMs), h.left(),
 				orDash(strings.Join(h.Instances, ",")))
 		}
 	})
@@ -139,7 +139,7 @@ func showHost(ctx context.Context, s *session, args []string) error {
 				{"pgctl", h.Version},
 				{"postgresql", postgresVersions(h)},
 				{"pools", strings.Join(h.Pools, " ")},
-				{"state", string(h.State)},
+				{"state", hostState(h)},
 				{"rebooting", yesOrDash(h.Rebooting)},
 				{"last seen", formatLastSeen(h.HeartbeatAgeMs)},
 				{"instances", strings.Join(h.Instances, " ")},
@@ -151,6 +151,14 @@ func showHost(ctx context.Context, s *session, args []string) error {
 	}
 
 	return model.Errorf(model.CodeNotFound, "host %s not found", args[0]).Suggest(args[0], names)
+}
+
+// hostState returns the state of a host, or what has become of its disk.
+func hostState(h hostWithRoom) string {
+	if len(h.DiskFaults) > 0 {
+		return "disk-" + string(h.DiskFaults[0].State)
+	}
+	return string(h.State)
 }
 
 func postgresVersions(h hostWithRoom) string {

@@ -42,7 +42,13 @@ func (s *session) showServers(out api.Servers) error {
 	if out.DetectionTimeoutMs > 0 {
 		timeout = fmt.Sprintf("Raft election timeout: %s", time.Duration(out.DetectionTimeoutMs)*time.Millisecond)
 	}
-	for _, more := range []string{timeout, out.Change, out.Advice} {
+	notes := []string{timeout, out.Change, out.Advice}
+	for _, v := range out.Servers {
+		if fault := v.DiskFault; fault.State != "" {
+			notes = append(notes, fault.Describe(v.Name)+": "+fault.Reason()+"\nfix: "+fault.Fix(v.Name))
+		}
+	}
+	for _, more := range notes {
 		if more != "" && s.format == "table" {
 			fmt.Fprintf(s.App.Writer, "\n%s\n", more)
 		}

@@ -164,6 +164,10 @@ func (l *Live) observed(cluster string) []api.LiveStatus {
 		} else if live.Lagging {
 			live.Activity = "WAL replay is " + r.Report.ReplayLag.Round(time.Second).String() + " behind"
 		}
+		if fault := l.Observer.Host(r.Host).DiskFaults.Of(live.Instance); fault.State != "" {
+			live.Activity = "its disk has " + string(fault.State)
+			live.Open = live.Open && live.Incarnation == leadership.Primary // as in Node.Local
+		}
 		all = append(all, live)
 	}
 	return all

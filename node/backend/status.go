@@ -58,11 +58,17 @@ func (r Reporter) ClusterStatus(state *raftstore.State, c *model.Cluster) api.Cl
 	}
 
 	hosts := r.HostStatus()
+	diskFaults := map[string]model.DiskFaults{}
+	for _, i := range instances {
+		diskFaults[i.Host] = hosts[i.Host].DiskFaults
+	}
+
 	return health.Status(health.View{
 		Features:     r.Features.Health,
 		Outlook:      r.Features.Hooks.Outlook(state, hosts, c),
 		Bugs:         model.BugWarnings(used, c.Spec.Version),
 		Disks:        disks,
+		DiskFaults:   diskFaults,
 		Drained:      drained,
 		Followed:     followedBy(state, c),
 		Base:         base,

@@ -266,6 +266,8 @@ func (*simulated) ApplyFence(context.Context) error { return nil }
 func (*simulated) RecordFailsafePrimary(context.Context, model.Incarnation) error { return nil }
 func (*simulated) Close() error                                                   { return nil }
 
+func (*simulated) Kill(context.Context) {}
+
 func (*simulated) AwaitExit(ctx context.Context) bool {
 	<-ctx.Done()
 	return false

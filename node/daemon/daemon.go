@@ -19,6 +19,7 @@ import (
 
 	systemd "github.com/coreos/go-systemd/v22/daemon"
 
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/monitor"
 	"github.com/pgctl/pgctl/node"
@@ -31,6 +32,7 @@ import (
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/provision/pki"
 	"github.com/pgctl/pgctl/raftstore"
@@ -49,9 +51,10 @@ func Run(ctx context.Context, cfg config.Daemon, version string) error {
 
 	log := newLogger(cfg.Log)
 	retiredRaftDir := ""
+	disk := newStartupTest(cfg, log)
 	for ctx.Err() == nil {
 		// The role is recorded in the data directory, so its file system must be mounted first.
-		err := instance.AwaitDisk(ctx, cfg, log)
+		err := awaitDisk(ctx, cfg, disk, log)
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -65,6 +68,7 @@ func Run(ctx context.Context, cfg config.Daemon, version string) error {
 			log:            log.With("host", cfg.Name),
 			started:        time.Now(),
 			retiredRaftDir: retiredRaftDir,
+			diskProbes:     &control.DiskProbes{Clock: clock.SinceBoot},
 			restart:        make(chan struct{}, 1),
 		}
 		d.config.Cluster.Server = membership.IsServer(cfg)
@@ -76,6 +80,8 @@ func Run(ctx context.Context, cfg config.Daemon, version string) error {
 			}
 		case errors.Is(err, errRestart):
 			retiredRaftDir = ""
+		case errors.Is(err, errDiskFailed), err != nil && disk.fault(ctx).State != "":
+			log.Error("the daemon has stopped because of its disk", "error", err)
 		default:
 			return err
 		}
@@ -126,6 +132,8 @@ type daemon struct {
 	live     *backend.Live
 	janitor  *instance.Janitor
 	sampler  *monitor.Sampler
+
+	diskProbes *control.DiskProbes
 
 	parameters *backend.ParameterValidator
 	features   feature.Feature // all of them, joined

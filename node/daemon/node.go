@@ -11,7 +11,6 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/instance"
-	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/raftstore"
 	"github.com/pgctl/pgctl/system/systemd"
 )
@@ -70,7 +69,7 @@ func (d *daemon) instanceDeps() instance.Deps {
 		DaemonUser:   instance.DaemonUser(),
 		Units:        systemd.IsService(),
 		Clock:        clock.SinceBoot,
-		DiskProbes:   &control.DiskProbes{Clock: clock.SinceBoot},
+		DiskProbes:   d.diskProbes,
 		Passwords:    d.secrets.Passwords,
 		TLS:          d.instanceTLS.Credentials,
 		ClientCA:     d.instanceTLS.ClientCA,

@@ -14,6 +14,8 @@ func primaryFailed(v *View, primary *Member) (reason string, failed bool) {
 	switch {
 	case primary == nil:
 		return "the primary instance no longer exists", true
+	case cannotWrite(v, primary):
+		return primary.Instance + " cannot write: " + primary.diskFault().Describe(primary.Host), true
 	case primary.inContact():
 		reason = reportedFailure(v, primary)
 		return reason, reason != ""

@@ -27,6 +27,8 @@ type HostStatus struct {
 	Witnesses []string `json:"witnesses,omitempty"`
 	// FailingOver is true for ProgressTimeout after an election has begun for one of the host's primaries.
 	FailingOver bool `json:"failingOver,omitempty"`
+	// DiskFaults lists the disks that the host has last reported as stalled or failed.
+	DiskFaults model.DiskFaults `json:"diskFaults,omitempty"`
 }
 
 // Heard reports whether the host has ever sent a heartbeat.
@@ -77,6 +79,7 @@ type hostEvidence struct {
 	witnesses  []string      // see HostStatus.Witnesses
 	askAt      map[string]time.Duration
 	electionAt time.Duration
+	disks      diskEvidence
 }
 
 func (e *hostEvidence) recordLife(now, next time.Duration, answer Answer) {
@@ -113,7 +116,7 @@ func (h *HeartbeatTracker) Host(name string) HostStatus {
 	e := h.evidenceOf(name)
 	s := HostStatus{
 		Age: h.now - e.heardAt, Silence: max(h.now-e.due, 0), Witnesses: e.witnesses,
-		FailingOver: h.now-e.electionAt < ProgressTimeout, Unheard: h.hosts[name] == nil,
+		FailingOver: h.now-e.electionAt < ProgressTimeout, Unheard: h.hosts[name] == nil, DiskFaults: e.diskFaults(),
 	}
 	if !s.Unheard && s.Age <= StandbyTimeout {
 		s.UpFor = h.now - e.heardSince

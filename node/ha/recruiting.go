@@ -409,6 +409,9 @@ func switchoverBlocker(v View, primary, m *Member) string {
 	if !m.inContact() {
 		return "it is unreachable"
 	}
+	if fault := m.diskFault(); fault.State != "" {
+		return fault.Describe(m.Host)
+	}
 	if reason := m.promotionBlocker(); reason != "" { // report lasting obstacles before transient ones
 		return reason
 	} else if m.Damaged {

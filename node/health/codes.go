@@ -8,6 +8,7 @@ const (
 	runbookNoPrimary      = "docs/runbooks.md#no-primary"
 	runbookHost           = "docs/runbooks.md#a-host-is-down"
 	runbookDisk           = "docs/runbooks.md#a-disk-is-full"
+	runbookDiskFault      = "docs/runbooks.md#a-disk-has-stalled-or-failed"
 	runbookGuard          = "docs/runbooks.md#no-guard-is-watching"
 	runbookUnknownPrimary = "docs/runbooks.md#the-primary-is-unknown"
 	runbookStandby        = "docs/runbooks.md#a-standby-is-missing-or-lags"
@@ -53,6 +54,11 @@ var (
 		"A primary runs, but the restored store has not confirmed it.")
 	codeCommitsBlocked = problems.Declare("commits-blocked", runbookStandby,
 		"Fewer standbys stream than a commit waits for.")
+
+	codeDiskStalled = problems.Declare("disk-stalled", runbookDiskFault,
+		"A write to the disk of an instance or its daemon does not return.")
+	codeDiskFailed = problems.Declare("disk-failed", runbookDiskFault,
+		"The disk of an instance or its daemon returns errors, is read-only or is not mounted.")
 
 	codeElectionRunning = problems.Declare("election-running", runbookNoPrimary,
 		"A new primary is being elected.")

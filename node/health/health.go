@@ -31,6 +31,8 @@ type View struct {
 
 	// Outlook tells, by instance name, what will become of an instance whose host is lost.
 	Outlook map[string]string
+	// DiskFaults has the stalled and failed disks, by host.
+	DiskFaults map[string]model.DiskFaults
 
 	// Followed is the current series of the cluster that spec.standby.cluster names, if that is in the same team.
 	Followed *model.Series
@@ -164,6 +166,7 @@ func (h *Check) checkAll() {
 		h.checkReplay(i)
 		h.checkCollations(i)
 	}
+	h.checkDisks()
 	h.runStage(StageInstances)
 
 	if running := len(h.desiredRunning()); running < h.Cluster.Spec.Instances {

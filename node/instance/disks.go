@@ -14,13 +14,13 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/provision/host"
+	"github.com/pgctl/pgctl/system/process"
 	"github.com/pgctl/pgctl/system/userfs"
 	"github.com/pgctl/pgctl/system/volume"
 )
@@ -162,13 +162,24 @@ func (d Disks) removeIfEmpty(dir string) {
 	}
 }
 
-// mountTimeout is how long the daemon waits for its data disk before it exits and systemd restarts it.
-const mountTimeout = time.Minute
+// KillInDataDir kills the processes of an instance, unless it is in a pool. It needs no access to the disk.
+func (d Disks) KillInDataDir(ctx context.Context, i model.Instance, log *slog.Logger) {
+	pg := &control.Instance{Options: control.Options{Data: d.defaultRoot, Name: i.Name, Incarnation: i.Incarnation}}
+	kill(ctx, pg.PGData(), log)
+}
 
-// AwaitDisk waits until the disk that previously held data_dir is mounted. Without it the directory would be
+// kill sends SIGKILL to the processes of a data directory. It does not wait for those that wait for the disk.
+func kill(ctx context.Context, dir string, log *slog.Logger) {
+	ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+	defer cancel()
+	if err := (process.Local{}).KillAll(ctx, dir); err != nil {
+		log.Warn("PostgreSQL has not exited yet", "error", err)
+	}
+}
+
+// CheckMounted fails unless the disk that previously held data_dir is mounted. Without it the directory would be
 // empty and all data would be considered lost. The mount point is recorded next to the configuration file.
-// AwaitDisk fails with model.CodeUnavailable after a minute.
-func AwaitDisk(ctx context.Context, c config.Daemon, log *slog.Logger) error {
+func CheckMounted(c config.Daemon, log *slog.Logger) error {
 	record := c.Path + ".disk"
 	text, err := userfs.Own.ReadFile(record)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -176,14 +187,8 @@ func AwaitDisk(ctx context.Context, c config.Daemon, log *slog.Logger) error {
 	}
 
 	dir, disk, _ := strings.Cut(strings.TrimSpace(string(text)), "\n")
-	for start := clock.SinceBoot(); dir == c.DataDir && disk != "/" && !host.IsMountPoint(disk); {
-		if clock.SinceBoot()-start > mountTimeout {
-			return model.Errorf(model.CodeUnavailable, "no disk is mounted at %s, which held %s", disk, dir).
-				At("data_dir").WithHint("mount it; if data_dir no longer has its own disk, remove %s", record)
-		}
-		if err := clock.Sleep(ctx, time.Second); err != nil {
-			return err
-		}
+	if dir == c.DataDir && disk != "/" && !host.IsMountPoint(disk) {
+		return fmt.Errorf("no disk is mounted at %s (if data_dir no longer has its own, remove %s)", disk, record)
 	}
 
 	current := host.MountPoint(c.DataDir)

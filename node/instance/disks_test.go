@@ -1,15 +1,12 @@
 package instance
 
 import (
-	"context"
-	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/config"
@@ -91,15 +88,11 @@ func TestMountPointIsRejectedAsPool(t *testing.T) {
 }
 
 // An empty mount point must not be mistaken for lost data.
-func TestAwaitDisk(t *testing.T) {
+func TestCheckMounted(t *testing.T) {
 	dir := t.TempDir()
 	c := config.Daemon{DataDir: filepath.Join(dir, "srv", "pgctl"), Path: filepath.Join(dir, "pgctl.toml")}
-	wait := func() error {
-		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-		defer cancel()
-		return AwaitDisk(ctx, c, slog.New(slog.DiscardHandler))
-	}
-	if err := wait(); err != nil {
+	check := func() error { return CheckMounted(c, slog.New(slog.DiscardHandler)) }
+	if err := check(); err != nil {
 		t.Errorf("the first time: %v", err)
 	}
 	record := func(dataDir, disk string) {
@@ -109,15 +102,15 @@ func TestAwaitDisk(t *testing.T) {
 		}
 	}
 	record(c.DataDir, filepath.Join(dir, "srv"))
-	if err := wait(); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("did not wait for the disk: %v", err)
+	if err := check(); err == nil {
+		t.Error("an empty mount point was accepted")
 	}
 	record("/elsewhere", filepath.Join(dir, "srv"))
-	if err := wait(); err != nil {
+	if err := check(); err != nil {
 		t.Errorf("after data_dir changed: %v", err)
 	}
 	c.DataDir = "/proc/pgctl" // any file system of its own
-	if err := wait(); err != nil {
+	if err := check(); err != nil {
 		t.Error(err)
 	}
 	if text, err := os.ReadFile(c.Path + ".disk"); string(text) != "/proc/pgctl\n/proc\n" {

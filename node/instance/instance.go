@@ -144,6 +144,13 @@ func (m *manager) ApplyFence(ctx context.Context) error {
 	return m.pg.EnforceFence(ctx, m.config.migration(m.config.self).Fence)
 }
 
+// Kill ends PostgreSQL without writing to its disk. It also blocks the port, on which a postmaster that waits for the
+// disk keeps listening.
+func (m *manager) Kill(ctx context.Context) {
+	kill(ctx, m.pg.PGData(), m.prober.log)
+	m.gate.block()
+}
+
 // AwaitExit waits for the postmaster to exit. It returns false if it cannot wait or ctx is done.
 func (m *manager) AwaitExit(ctx context.Context) bool { return m.pg.AwaitExit(ctx) }
 

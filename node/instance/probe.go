@@ -2,6 +2,7 @@ package instance
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -20,6 +21,7 @@ type prober struct {
 
 	failing    bool // the last liveness check has failed
 	unanswered bool // the last login got no response in time
+	diskWaits  int  // checks in a row that have waited in vain for the same test write
 }
 
 // checkLiveness checks PostgreSQL and its disk independently of the observer's connection. Any response from
@@ -33,12 +35,32 @@ func (p *prober) checkLiveness(ctx context.Context, thorough bool) error {
 
 	h := check(ctx)
 	err := evaluate(h)
+	if fault := p.diskFault(h.DiskErr); fault.State != "" {
+		err = errors.Join(err, node.DiskError{Fault: fault})
+	}
 	if err != nil && !p.failing {
 		p.log.Warn("failed to verify that PostgreSQL is alive", "error", err)
 	}
 	p.failing = err != nil
 	p.unanswered = h.Unanswered
 	return err
+}
+
+// diskFault judges the result of a test write. A check that waits for a second takes the turn of the next one, so the
+// second such check ends after ha.DiskStallTimeout.
+func (p *prober) diskFault(err error) model.DiskFault {
+	p.diskWaits++
+	if !errors.Is(err, context.DeadlineExceeded) {
+		p.diskWaits = 0
+	}
+
+	if failure := control.DiskFailure(err); failure != nil {
+		return model.DiskFault{State: model.DiskFailed, Path: p.pg.Dir(), Instance: p.self.Name, Error: failure.Error()}
+	}
+	if p.diskWaits > 1 {
+		return model.DiskFault{State: model.DiskStalled, Path: p.pg.Dir(), Instance: p.self.Name}
+	}
+	return model.DiskFault{}
 }
 
 // evaluate returns the error for node.Prober.CheckHealth. A lack of CPU time is no excuse while the disk fails too.

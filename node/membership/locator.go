@@ -20,8 +20,22 @@ import (
 )
 
 // LoadSeeds merges the addresses that [Locator.SaveSeeds] and pgctl up have saved. It skips unreadable files.
-func LoadSeeds(cfg config.Daemon, log *slog.Logger) (all config.Seeds) {
-	for _, path := range cfg.SeedFiles() {
+func LoadSeeds(cfg config.Daemon, log *slog.Logger) config.Seeds {
+	return loadSeeds(cfg.SeedFiles(), log)
+}
+
+// AddressesWithoutDisk returns the Raft addresses that are known without gossip and without reading data_dir.
+func AddressesWithoutDisk(cfg config.Daemon, log *slog.Logger) []string {
+	addresses := loadSeeds(cfg.SeedFiles()[1:], log).Raft
+	configured, _ := cfg.Voters() // validated by config.Load
+	for _, v := range configured {
+		addresses = append(addresses, v.Address)
+	}
+	return addresses
+}
+
+func loadSeeds(files []string, log *slog.Logger) (all config.Seeds) {
+	for _, path := range files {
 		var seeds config.Seeds
 		data, err := os.ReadFile(path)
 		if err == nil {

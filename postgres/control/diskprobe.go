@@ -1,6 +1,7 @@
 package control
 
 import (
+	"errors"
 	"path/filepath"
 	"sync"
 	"syscall"
@@ -26,9 +27,9 @@ type fileSystemProbe struct {
 	validUntil time.Duration
 }
 
-// write tests that a file can be written and synced in dir. It blocks while the disk hangs. A nil receiver shares
+// Write tests that a file can be written and synced in dir. It blocks while the disk hangs. A nil receiver shares
 // nothing.
-func (p *DiskProbes) write(dir string) error {
+func (p *DiskProbes) Write(dir string) error {
 	path := filepath.Join(dir, "probe")
 	var stat syscall.Stat_t
 	if p == nil || syscall.Stat(dir, &stat) != nil {
@@ -54,4 +55,18 @@ func (p *DiskProbes) write(dir string) error {
 func writeProbeFile(path string) error {
 	const page = 8192
 	return durable.Options{TempSuffix: ".new", SkipDirSync: true}.WriteFile(path, make([]byte, page))
+}
+
+// DiskFailure returns the error number in err if it shows that a device or file system has failed, and otherwise nil.
+// XFS and ext4 report corruption as EUCLEAN, and a wrong checksum as EBADMSG.
+func DiskFailure(err error) error {
+	for _, errno := range []syscall.Errno{
+		syscall.EIO, syscall.EROFS, syscall.ENXIO, syscall.ENODEV, syscall.EUCLEAN, syscall.EBADMSG, syscall.ESTALE,
+		syscall.ENOTCONN,
+	} {
+		if errors.Is(err, errno) {
+			return errno
+		}
+	}
+	return nil
 }

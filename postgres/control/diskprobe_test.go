@@ -15,7 +15,7 @@ func TestDiskProbesShareOnlyRecentSuccess(t *testing.T) {
 	second := t.TempDir()
 	wrote := func(dir string) bool {
 		t.Helper()
-		if err := probes.write(dir); err != nil {
+		if err := probes.Write(dir); err != nil {
 			t.Fatal(err)
 		}
 		return userfs.Own.Exists(filepath.Join(dir, "probe"))
@@ -24,7 +24,7 @@ func TestDiskProbesShareOnlyRecentSuccess(t *testing.T) {
 		t.Error("two directories on one file system do not share a write")
 	}
 	now += sharedProbeAge
-	if probes.write(filepath.Join(first, "probe")) == nil { // not a directory
+	if probes.Write(filepath.Join(first, "probe")) == nil { // not a directory
 		t.Error("a failed write passed")
 	}
 	if !wrote(second) {

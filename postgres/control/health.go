@@ -222,13 +222,17 @@ func upstreamConfig(u config.Upstream) (*pgx.ConnConfig, error) {
 func (i *Instance) checkDisk(ctx context.Context, shared *DiskProbes) Health {
 	i.diskProbe.start(func(context.Context) error {
 		wasFull := i.diskFull.Load()
-		err := errors.Join(shared.write(i.Dir()), checkFreeSpace(i.Dir(), wasFull), i.probeWALDisk(shared, wasFull))
+		err := errors.Join(shared.Write(i.Dir()), checkFreeSpace(i.Dir(), wasFull), i.probeWALDisk(shared, wasFull))
 		i.diskFull.Store(errors.Is(err, syscall.ENOSPC))
 		return err
 	})
 
 	if err := i.diskProbe.await(ctx); err != nil {
-		return Health{DiskFull: isDiskFull(err), Errors: []string{fmt.Sprintf("write and fsync in %s: %v", i.Dir(), err)}}
+		return Health{
+			DiskErr:  err,
+			DiskFull: isDiskFull(err),
+			Errors:   []string{fmt.Sprintf("write and fsync in %s: %v", i.Dir(), err)},
+		}
 	}
 	return Health{Disk: true}
 }

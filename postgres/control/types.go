@@ -89,6 +89,7 @@ type Sender struct {
 type Health struct {
 	Unanswered bool     // a login has had no response yet, not even an error, and no catalog lock explains that
 	Disk       bool     // the test write succeeded and enough space is free
+	DiskErr    error    // why not; context.DeadlineExceeded while the write is in progress
 	DiskFull   bool     // the disk or quota is full, or nearly so
 	Frozen     bool     // the postmaster is suspended, as by SIGSTOP
 	Starved    bool     // Unanswered, and a process of PostgreSQL is waiting for a CPU

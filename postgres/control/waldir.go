@@ -173,5 +173,5 @@ func (i *Instance) probeWALDisk(shared *DiskProbes, wasFull bool) error {
 	if err := i.CheckWALRoot(); err != nil || i.WALRoot == "" || !userfs.Own.Exists(dir) {
 		return err
 	}
-	return errors.Join(shared.write(dir), checkFreeSpace(i.WALRoot, wasFull))
+	return errors.Join(shared.Write(dir), checkFreeSpace(i.WALRoot, wasFull))
 }

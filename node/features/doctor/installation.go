@@ -22,6 +22,8 @@ type view struct {
 	servers    []voters.Host   // that vote
 	hasLeader  bool            // of Raft
 	clusters   []cluster
+	// diskFaults has the stalled and failed disks, by host.
+	diskFaults map[string]model.DiskFaults
 	// failingWebhooks has the last error of each webhook that keeps failing, by owner.
 	failingWebhooks map[model.Owner]string
 
@@ -81,6 +83,10 @@ func pass(format string, args ...any) api.Check {
 
 func fail(message, fix string) api.Check { return api.Check{Message: message, Fix: fix} }
 
+func failDisk(host string, fault model.DiskFault) api.Check {
+	return fail(fault.Describe(host)+": "+fault.Reason(), fault.Fix(host))
+}
+
 // viaUp returns the fix for something that hosts.yaml can name.
 func viaUp(field string) string { return "add " + field + " to hosts.yaml, and run pgctl up" }
 
@@ -94,6 +100,9 @@ func (v *view) checkServers() api.Check {
 	}
 
 	for _, s := range v.servers {
+		if fault := v.diskFaults[s.Name].Of(""); fault.State != "" {
+			return failDisk(s.Name, fault)
+		}
 		if !v.responsive[s.Name] {
 			return fail("Raft server "+s.Name+" does not respond", "start its daemon; see pgctl servers")
 		}
@@ -107,6 +116,8 @@ func (v *view) checkServers() api.Check {
 func (v *view) checkHosts() api.Check {
 	for _, h := range v.hosts {
 		switch {
+		case len(v.diskFaults[h.Name]) > 0:
+			return failDisk(h.Name, v.diskFaults[h.Name][0])
 		case !v.responsive[h.Name]:
 			return fail("host "+h.Name+" does not respond", "start its daemon, or run pgctl host remove "+h.Name)
 		case h.Version != v.hosts[0].Version:

@@ -50,6 +50,7 @@ func (d Deps) serve(w http.ResponseWriter, _ *http.Request, from server.View) er
 		now:             now,
 		hosts:           slices.Collect(state.Hosts()),
 		responsive:      map[string]bool{},
+		diskFaults:      map[string]model.DiskFaults{},
 		repository:      backups.DefaultRepository(state),
 		defaults:        defaults.Offered(state.SettingValue),
 		freeAddresses:   defaults.FreeAddresses(state),
@@ -67,6 +68,7 @@ func (d Deps) serve(w http.ResponseWriter, _ *http.Request, from server.View) er
 	}
 	for name, status := range d.HostStatus() {
 		v.responsive[name] = status.Responsive()
+		v.diskFaults[name] = status.DiskFaults
 	}
 	for _, m := range members {
 		v.hasLeader = v.hasLeader || m.Leader

@@ -132,6 +132,8 @@ func (s exporter) addInstallation(b *batch, statuses []api.ClusterStatus) {
 			labels{"host": host})
 		b.gauge("host_state", "1 for the state that pgctl hosts reports.", 1,
 			labels{"host": host, "state": string(status.State)})
+		b.gauge("host_disk_fault", "1 if a disk of the host has stalled or failed.", flag(len(status.DiskFaults) > 0),
+			labels{"host": host})
 	}
 
 	b.gauge("snapshot_failures", "Attempts in a row that failed to save the state to snapshot_repository.",

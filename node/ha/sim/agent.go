@@ -324,6 +324,7 @@ func (w *World) onHealthCheck(h int) {
 	x := &w.hosts[h]
 	a := &x.agent
 	w.after(ha.CheckInterval, evHealthCheck, h, 0, x.generation)
+	w.checkDisk(h)
 	a.diskFull = (a.observed.State == ha.Running || a.observed.Crashed) && x.fullUntil > w.now
 	if a.loginEnds == 0 && x.pg.primary && w.now < x.machine.starvedUntil {
 		a.loginEnds = w.now + w.login(h)

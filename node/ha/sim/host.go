@@ -23,6 +23,7 @@ type host struct {
 	hungUntil     time.Duration // end of the daemon's suspension
 	stuttersUntil time.Duration // end of the daemon's repeated suspensions
 	stalledUntil  time.Duration // end of the disk stall
+	testWriteAt   time.Duration // when a health check first waited for it, or 0
 	fullUntil     time.Duration // end of the disk-full condition
 	diskLevel     budget.Level  // apart from that condition; nothing fails while the reserve lasts
 	machine       *machine

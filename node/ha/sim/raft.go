@@ -65,13 +65,14 @@ func (w *World) running(h int) bool {
 func (w *World) onRaft() {
 	r := &w.raft
 	w.after(100*time.Millisecond, evRaft, 0, 0, 0)
+	w.resignIfStalled()
 	switch {
 	case r.leader >= 0 && w.hasQuorum(r.leader):
 		r.quorumAt = w.now
 	case w.now-r.quorumAt > time.Duration(500+w.intN(700))*time.Millisecond:
 		candidates := make([]int, 0, servers)
 		for s := range servers {
-			if w.hasQuorum(s) {
+			if w.canAppend(s) {
 				candidates = append(candidates, s)
 			}
 		}
@@ -210,7 +211,7 @@ type proposal struct {
 func (w *World) onCommit(s int) {
 	c := &w.hosts[s].controller
 	p := c.proposal
-	if !w.running(s) || w.raft.leader != s || !w.hasQuorum(s) {
+	if !w.running(s) || w.raft.leader != s || !w.canAppend(s) {
 		w.after(time.Duration(500+w.intN(4500))*time.Millisecond, evTick, s, 1, c.term)
 		return
 	}

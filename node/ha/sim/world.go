@@ -31,6 +31,7 @@ type Options struct {
 	SpecChanges      bool                       // Acks, Strict, Lease and ReadFencing may change
 	Archive          bool                       // standbys may restore WAL from an archive
 	LongTransactions bool                       // standbys may need more WAL to accept connections (P12)
+	RaftOnDataDisk   bool                       // a stalled disk also stalls Raft, and the daemon reports it
 	LastingPauses    bool                       // no operator resumes paused replay
 	Permanent        PermanentFault             // applied when the other faults end
 	NoFailover       int                        // 1-based number of the instance tagged noFailover, or 0

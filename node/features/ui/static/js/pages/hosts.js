@@ -14,6 +14,7 @@ export const isUp = (host) => host.state === "up" || host.state === "busy";
 const labels = (host) => Object.entries(host.labels ?? {}).map(([key, value]) => `${key}=${value}`);
 
 function hostStatus(host) {
+  if (host.diskFaults) return status(`Disk ${host.diskFaults[0].state}`, "bad");
   if (host.state === "busy") return status("Busy", "warn");
   if (isUp(host)) return host.drained ? status("Drained", "neutral") : status("Up", "good");
   if (host.heartbeatAgeMs == null) return status("No heartbeat", "warn");
