@@ -96,7 +96,12 @@ func promoteManually(t *testing.T, cluster, instance string) {
 		return phase == model.Unknown, string(phase)
 	})
 
-	out, err := runCLI("", "failover", cluster, "--to", instance, "--wait", "--timeout", waitTimeout.String())
+	var out string
+	var err error
+	eventually(t, "the instances of "+cluster+" have found the end of their WAL", func() (bool, string) {
+		out, err = runCLI("", "failover", cluster, "--to", instance, "--wait", "--timeout", waitTimeout.String())
+		return err == nil || !strings.Contains(out, "WAL position of"), out
+	})
 	if err != nil {
 		detail, _ := runCLI("", "show", cluster, "-o", "json")
 		t.Fatalf("failover to %s: %v\n%s\n%s", instance, err, out, detail)
