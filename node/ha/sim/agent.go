@@ -44,7 +44,8 @@ type agent struct {
 	starvedFor    time.Duration
 	checkedAt     time.Duration
 	loginEnds     time.Duration // of the health check's pending login, or 0
-	diskFull      bool          // result of the last health check
+	port          portProbes
+	diskFull      bool // result of the last health check
 	progressAt    time.Duration
 	probe         *ha.Probe
 	probedAt      time.Duration
@@ -325,6 +326,7 @@ func (w *World) onHealthCheck(h int) {
 	a := &x.agent
 	w.after(ha.CheckInterval, evHealthCheck, h, 0, x.generation)
 	w.checkDisk(h)
+	w.probePort(h)
 	a.diskFull = (a.observed.State == ha.Running || a.observed.Crashed) && x.fullUntil > w.now
 	if a.loginEnds == 0 && x.pg.primary && w.now < x.machine.starvedUntil {
 		a.loginEnds = w.now + w.login(h)
@@ -351,7 +353,7 @@ func (w *World) onProbe(h int) {
 	p := w.newProbe(h, to)
 	x.agent.probeDeadline = w.now + ha.CheckInterval
 	switch peer := &w.hosts[to]; {
-	case !w.reaches(h, to) || !w.reaches(to, h) || peer.frozenUntil > w.now,
+	case !w.reaches(h, to) || !w.reaches(to, h) || peer.frozenUntil > w.now || w.firewalled(to),
 		peer.pg.state != ha.Down && w.login(to) > ha.CheckInterval:
 		w.after(ha.CheckInterval, evProbeTimeout, h, int32(x.pg.flushed), x.generation)
 		return

@@ -31,6 +31,7 @@ var Corners = map[string]func(*Options){
 		o.add(ReplayPause, 3)
 		o.LastingPauses, o.Strict = true, o.Strict || o.Seed%2 == 1 && o.Tags == Options{}.Tags // see drawExtended
 	},
+	"firewall": func(o *Options) { o.add(Firewall, 2) },
 	"restored": func(o *Options) { o.add(StoreRestored, 4) },
 }
 

@@ -203,6 +203,9 @@ func (w *World) onWrite() {
 		if !x.up || x.frozenUntil > w.now || p.stopping || !p.primary || !p.conf.open && !p.sessions || p.pid == 0 {
 			continue
 		}
+		if w.firewalled(h) && !p.sessions {
+			continue
+		}
 		p.sessions = true
 		w.recordRecovered(h)
 		if w.outOfSpace(h) {

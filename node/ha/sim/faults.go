@@ -45,6 +45,7 @@ const (
 	DataCenterLoss                   // all hosts of a data center lose power
 	Starvation                       // the processes of one host or all wait for a CPU
 	Stutter                          // a daemon is stopped for part of every second
+	Firewall                         // a host drops new connections to PostgreSQL
 	numFaults
 )
 
@@ -59,7 +60,7 @@ var faultNames = [...]string{
 	"restart ordered", "pause", "connection lost", "older data put back", "all stand still", "secession",
 	"store restored", "redeclared", "disk full", "deaf server elected", "server with an empty disk",
 	"all daemons gone", "slot lost", "clock step", "WAL does not pass", "replay paused", "data center lost",
-	"starvation", "stutter",
+	"starvation", "stutter", "firewall",
 }
 
 // String returns the name of f in scripts and coverage reports.

@@ -65,6 +65,7 @@ func (w *World) onHeartbeat(h int, again bool) {
 		m.report = &report
 		m.report.HealthCheckAge, m.report.FailsafeAge = w.now-x.agent.healthyAt, w.clock(h)-x.agent.failsafe.grantedAt
 		m.report.StarvedFor = x.agent.starvedFor + ha.CheckDelay(x.agent.checkedAt, w.now)
+		m.report.PortError = x.agent.port.failure
 		m.report.StoreAge = w.now - x.contactAt
 		m.report.UnackedFor = w.now - x.agent.ackedAt
 		m.report.Writing = report.Primary && report.Open && w.now-x.agent.progressAt <= ha.ContactTimeout

@@ -24,6 +24,7 @@ type host struct {
 	stuttersUntil time.Duration // end of the daemon's repeated suspensions
 	stalledUntil  time.Duration // end of the disk stall
 	testWriteAt   time.Duration // when a health check first waited for it, or 0
+	firewallUntil time.Duration // until then, PostgreSQL gets no new connections
 	fullUntil     time.Duration // end of the disk-full condition
 	diskLevel     budget.Level  // apart from that condition; nothing fails while the reserve lasts
 	machine       *machine

@@ -31,6 +31,8 @@ func (w *World) injectExtended(f Fault, h int) bool {
 		w.failDataCenter(w.dataCenter(h))
 	case Starvation:
 		w.injectStarvation(h)
+	case Firewall:
+		w.raiseFirewall(h, 2*w.longDuration(), w.intN(3) == 0)
 	case Stutter:
 		w.stutter(h, w.now+w.longDuration())
 	}

@@ -215,7 +215,7 @@ func (w *World) clone(h int, o *operation) stageResult {
 // canConnect reports whether h can connect to PostgreSQL on host to.
 func (w *World) canConnect(h, to int) bool {
 	peer := &w.hosts[to]
-	return w.reaches(h, to) && w.reaches(to, h) && peer.frozenUntil <= w.now &&
+	return w.reaches(h, to) && w.reaches(to, h) && peer.frozenUntil <= w.now && !w.firewalled(to) &&
 		peer.pg.state == ha.Running && !peer.pg.stopping
 }
 

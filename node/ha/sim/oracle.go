@@ -146,7 +146,7 @@ func (w *World) checkPromotion(v *ha.View, next *model.Leadership) {
 		!w.spansDataCenters(w.raft.latest(), next.Rule) && v.PhaseAge < ha.ProgressTimeout:
 		w.violate("I1: primary %s ignores %d healthy standbys in other data centers", next.Primary, healthy)
 	case next.Phase == model.Recruiting && rewound && primary != nil && primary.Failure == "" &&
-		primary.Promoted != nil &&
+		primary.PortError == "" && primary.Promoted != nil &&
 		primary.Promoted.Epoch == v.Leadership.Epoch &&
 		primary.Promoted.Timeline == v.Leadership.History[len(v.Leadership.History)-1].Timeline:
 		w.violate("I3: epoch %d deposed %s while a standby was being rewound", next.Epoch, v.Leadership.Primary)

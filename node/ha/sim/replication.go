@@ -46,7 +46,7 @@ func (w *World) connect(h int) {
 	to := down.upstream
 	up := &w.hosts[to.host].pg
 	if !w.reaches(h, int(to.host)) || !w.reaches(int(to.host), h) || w.hosts[to.host].frozenUntil > w.now ||
-		up.state != ha.Running || up.stopping || int(to.host) == h ||
+		up.state != ha.Running || up.stopping || int(to.host) == h || w.firewalled(int(to.host)) ||
 		w.Permanent == NoWALSenders && w.broken == int(to.host)+1 {
 		return
 	}

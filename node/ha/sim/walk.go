@@ -107,13 +107,16 @@ func (o *Options) drawExtended() {
 		o.add(PartitionedElection, 10)
 	}
 	o.LongTransactions = r.IntN(8) == 0
-	for f := RaftDataLoss; f < numFaults; f++ {
+	for f := RaftDataLoss; f <= Stutter; f++ {
 		if r.IntN(8) == 0 {
 			o.add(f, 15)
 		}
 	}
 	if o.DataCenters = 2 + r.IntN(2); r.IntN(8) == 0 {
 		o.CrossDataCenter = true
+	}
+	if r.IntN(8) == 0 {
+		o.add(Firewall, 6)
 	}
 }
 

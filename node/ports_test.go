@@ -1,0 +1,134 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/ha"
+)
+
+// witnessPort returns the answer of a witness about the cluster's port on host one, which it sets to address.
+func witnessPort(f *fixture, address string) ha.Answer {
+	port := int(netip.MustParseAddrPort(address).Port())
+	f.store.state.hosts[0].Address = "127.0.0.1"
+	f.store.state.cluster.Status.Port = port
+
+	const unrelated = 22
+	answers, err := f.node.serveWitnessPorts(f.t.Context(), "one", []int{port, unrelated})
+	if err != nil || len(answers) != 1 {
+		f.t.Fatalf("answers = %v, %v", answers, err)
+	}
+	return answers[port]
+}
+
+func TestWitnessOfPorts(t *testing.T) {
+	f := newFixture(t)
+	if got := witnessPort(f, silent(t)); got != ha.NoAnswer {
+		t.Errorf("a port that drops: %q", got)
+	}
+	if got := witnessPort(f, listening(t, -1)); got != ha.Refused {
+		t.Errorf("a port that rejects: %q", got)
+	}
+
+	open := listening(t, 10)
+	for n := range 50 { // complete connections would fill the backlog
+		if got := witnessPort(f, open); got != ha.Accepted {
+			t.Fatalf("probe %d of an open port: %q", n, got)
+		}
+	}
+}
+
+func TestPortFailsOnlyForAllWitnesses(t *testing.T) {
+	for _, c := range []struct {
+		two, three ha.Answer
+		want       string
+	}{
+		{ha.NoAnswer, ha.NoAnswer, "port 5432 on one does not answer new connections from two, three"},
+		{ha.Abstained, ha.Refused, "port 5432 on one refuses new connections from three"},
+		{ha.NoAnswer, ha.Accepted, ""},
+		{ha.Abstained, ha.Abstained, ""},
+	} {
+		p := &portProbe{port: 5432, witnesses: []string{"two", "three"}}
+		answers := map[string]map[int]ha.Answer{"two": {5432: c.two}, "three": {5432: c.three}}
+		got := ""
+		if p.keepsFailing(0, answers) && p.keepsFailing(1, answers) {
+			got = p.describeFailure("one")
+		}
+		if got != c.want {
+			t.Errorf("%q and %q: got %q, want %q", c.two, c.three, got, c.want)
+		}
+	}
+}
+
+// The gate of a closed instance refuses the hosts of other clusters.
+func TestPortWitnesses(t *testing.T) {
+	state := newFixture(t).store.State()
+	hosts := []string{"x", "two", "y", "z"}
+	for expected, want := range map[audience]string{membersOnly: "[two]", allHosts: "[two x y]"} {
+		if got := fmt.Sprint(portWitnesses(state, "shop", expected, hosts)); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+func TestRestartVoidsPortProbe(t *testing.T) {
+	a := &agent{node: newFixture(t).node}
+	for at, state := range []ha.State{ha.Running, ha.Down, ha.Running} {
+		a.port.observe(&Observation{PostgresStatus: ha.PostgresStatus{State: state}}, nil, time.Duration(at))
+	}
+
+	a.recordPort("refused", 0)
+	if a.port.failure != "" {
+		t.Error("a probe during a restart counts")
+	}
+	a.recordPort("refused", 3)
+	if a.port.failure == "" {
+		t.Error("a probe after a restart does not count")
+	}
+}
+
+// changedFirewall is a Peers on which a new probe of shop-1 has the given result.
+type changedFirewall struct {
+	*fixture
+	failure string
+}
+
+func (p changedFirewall) Call(_ context.Context, _, method string, in, out any) error {
+	if method == "probe-port" && in == "shop-1" {
+		*out.(*string) = p.failure
+		p.heartbeat(1, ha.Report{PortError: p.failure})
+	}
+	return nil
+}
+
+func TestSwitchoverProbesItsTargetAnew(t *testing.T) {
+	for _, c := range []struct {
+		to                model.Incarnation
+		before, now, want string
+	}{
+		{"bbbbbbbb", "", "closed", "shop-1 cannot take over now: closed"},
+		{"", "", "closed", "cccccccc"},
+		{"bbbbbbbb", "closed", "", "bbbbbbbb"},
+	} {
+		f := newFixture(t)
+		f.node.Peers = changedFirewall{f, c.now}
+		f.store.state.cluster.Spec.Durability.SyncNodes = 2 // so that no standby leaves the rule
+		f.store.state.leadership.Rule.Acks = 2
+		f.reportStreaming()
+		f.heartbeat(1, ha.Report{PortError: c.before})
+
+		r := &pendingRequest{request: ha.Request{To: c.to}, result: make(chan error, 1)}
+		f.node.enqueue("shop", r)
+		for len(r.result) == 0 {
+			f.round()
+		}
+		if got := fmt.Sprint(<-r.result, f.store.state.leadership.Switchover); !strings.Contains(got, c.want) {
+			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+}
