@@ -18,6 +18,7 @@ const (
 func All() []Scenario {
 	return slices.Concat(
 		scenarios,
+		firewallScenarios(),
 	)
 }
 
