@@ -15,10 +15,10 @@ const FullDiskTimeout = 5 * time.Second
 // outOfSpace reports whether the instance would refuse or fail the writes of clients.
 func (r *Report) outOfSpace() bool { return r.DiskFull || r.DiskLevel == disk.Full }
 
-// withRoom returns v without the standbys that are short of space themselves.
+// withRoom returns v without the standbys that are short of space themselves, or that no client could reach.
 func withRoom(v View, primary *Member) View {
 	v.Members = slices.DeleteFunc(slices.Clone(v.Members), func(m Member) bool {
-		return m.Incarnation != primary.Incarnation && m.Report.DiskLevel != disk.Ample
+		return m.Incarnation != primary.Incarnation && (m.Report.DiskLevel != disk.Ample || m.portBlocked())
 	})
 	return v
 }

@@ -27,6 +27,7 @@ func Handshake(address string, timeout time.Duration) error {
 
 // HalfOpen is like Handshake, but answers the SYN-ACK with a reset. The listening process never sees the connection,
 // so PostgreSQL neither forks nor logs. If the caller gets no CPU for 200 ms, the kernel completes the handshake.
+// The errors are those of Handshake.
 func HalfOpen(target netip.AddrPort, timeout time.Duration) error {
 	err := connect(target, timeout, func(fd int) error {
 		return errors.Join(
