@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"runtime"
 	"strconv"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -30,6 +31,7 @@ func (l *Lab) Exec(ctx context.Context, h Host, args ...string) (string, error) 
 	if err != nil {
 		return "", err
 	}
+	c.WaitDelay = 5 * time.Second // a canceled command's child may hang on a stalled disk
 	out, err := c.CombinedOutput()
 	return string(out), err
 }

@@ -3,6 +3,7 @@ package hosts
 import (
 	"context"
 	"fmt"
+	"math"
 	"strings"
 	"time"
 )
@@ -95,6 +96,12 @@ func (l *Lab) SetPacketLoss(ctx context.Context, percent float64) error {
 	return l.callRouter(ctx, request{Action: "lose", Percent: percent})
 }
 
+// DropLocalPackets drops the given percentage of IP packets between the hosts of each data center. If nft fails,
+// nothing has changed.
+func (l *Lab) DropLocalPackets(ctx context.Context, percent int) error {
+	return l.nft(ctx, fmt.Sprintf("add rule bridge lab loss meta random < %d drop", int64(percent)*math.MaxUint32/100))
+}
+
 // Heal clears all faults of networks, disks and the share, and thaws all hosts. It reboots a host whose disk is dead or
 // read-only, but starts no other. It stops at the first fault that it fails to clear, and may be repeated.
 func (l *Lab) Heal(ctx context.Context) error {
@@ -133,7 +140,7 @@ func (l *Lab) healHost(ctx context.Context, h Host) error {
 }
 
 func (l *Lab) healNetwork(ctx context.Context) error {
-	var commands []string
+	commands := []string{"flush chain bridge lab loss"}
 	for _, set := range strings.Fields("mute deaf frozen cut service firewalled") {
 		commands = append(commands, "flush set bridge lab "+set)
 	}

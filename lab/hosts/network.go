@@ -26,6 +26,8 @@ const filter = `table bridge lab {
 	set cut { type ipv4_addr . ipv4_addr; }
 	set service { type ipv4_addr . ipv4_addr . inet_service; flags interval; }
 	set firewalled { type ifname . inet_service; }
+	chain loss {
+	}
 	chain forward {
 		type filter hook forward priority 0; policy accept;
 		iifname @mute drop
@@ -35,6 +37,7 @@ const filter = `table bridge lab {
 		iifname @suspended oifname != "tap-*" drop
 		oifname @suspended iifname != "tap-*" drop
 		ip saddr . ip daddr @cut drop
+		iifname "h*" oifname "h*" meta protocol ip jump loss
 		tcp flags & (syn | ack) == syn oifname . tcp dport @firewalled drop
 		meta l4proto { tcp, udp } ip saddr . ip daddr . th dport @service drop
 		meta l4proto { tcp, udp } ip saddr . ip daddr . th sport @service drop

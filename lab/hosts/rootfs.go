@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -58,6 +59,9 @@ const (
 		`>"$1/etc/apt/sources.list.d/bookworm.list"`
 )
 
+// rootBuilds keeps labs that start together from building the same root file system.
+var rootBuilds sync.Mutex
+
 // EnsureRootFS returns the directory of the root file system that all hosts of a suite share, and builds it if it
 // is not cached. Building needs a Debian mirror and takes about a minute. Each list of extraPackages is cached
 // separately. It fails for an unknown suite, and with the output of mmdebstrap if that fails or takes over 15 minutes.
@@ -78,6 +82,9 @@ func EnsureRootFS(ctx context.Context, suite Suite, extraPackages []string, logf
 		return "", fmt.Errorf("unknown suite %q: use %s or %s", suite, Bookworm, Trixie)
 	}
 	args = append(args, string(suite))
+
+	rootBuilds.Lock()
+	defer rootBuilds.Unlock()
 
 	// Key the cache by the arguments: the lower layer of an existing host's overlay must never change.
 	sum := sha256.Sum256([]byte(strings.Join(args, "\n")))

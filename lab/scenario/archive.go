@@ -14,10 +14,12 @@ import (
 )
 
 const (
-	backupDir = hosts.SharedMount + "/restored"
+	backupDir     = hosts.SharedMount + "/restored"
+	backupKeyFile = "/root/backup.key"
 	// recoveryScript starts the recovery of a backup with all later WAL, as described in docs/backups.md. $0 is the
 	// cluster name, $1 its OS user and $2 the ID of the backup.
-	recoveryScript = `pgctl backup extract ` + hosts.SharedMount + ` $0 ` + backupDir + ` --backup $2 --all-wal
+	recoveryScript = `pgctl backup extract ` + hosts.Repository + ` $0 ` + backupDir + ` \
+	--key ` + backupKeyFile + ` --backup $2 --all-wal
 cd ` + backupDir + `
 chown -R $1 .
 runuser -u $1 -- ` + pgBinDir + `pg_ctl -D $PWD -l log start`
@@ -65,7 +67,7 @@ func archiveOutage(ctx context.Context, r *run) error {
 		return err
 	}
 	err = r.poll(ctx, last+" to be archived", func(context.Context) error {
-		found, err := filepath.Glob(filepath.Join(shared, r.cluster, "*", "*", last+"*"))
+		found, err := filepath.Glob(filepath.Join(shared, filepath.Base(hosts.Repository), r.cluster, "*", "*", last+"*"))
 		if err == nil && len(found) == 0 {
 			err = errors.New("segment not found")
 		}
@@ -96,11 +98,18 @@ func (r *run) awaitBackup(ctx context.Context) (id string, err error) {
 
 // verifyRecovery checks that the base backup and the archive together contain every acknowledged row.
 func (r *run) verifyRecovery(ctx context.Context, host hosts.Host, backup string) error {
+	key, err := r.pgctl(ctx, "secret", "get", "backup-key", "AGE_SECRET_KEY", "--team", "acme")
+	if err != nil {
+		return err
+	}
+	if err := os.WriteFile(filepath.Join(host.Root(), backupKeyFile), []byte(key), 0o600); err != nil {
+		return err
+	}
 	if err := r.exec(ctx, host, "sh", "-ec", recoveryScript, r.cluster, r.osUser(), backup); err != nil {
 		return err
 	}
 
-	err := r.poll(ctx, "recovery of all acknowledged rows", func(ctx context.Context) error {
+	err = r.poll(ctx, "recovery of all acknowledged rows", func(ctx context.Context) error {
 		dsn := "host=" + r.Lab.SharedDir() + "/restored port=5432 user=pgctl dbname=" + database
 		missing, err := r.client.MissingAt(ctx, dsn)
 		if err == nil && len(missing) > 0 {

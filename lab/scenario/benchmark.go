@@ -13,7 +13,7 @@ import (
 // This file exposes the cluster under test to lab/compare, which injects its own faults.
 
 // ResetCluster replaces the cluster under test with a new one of three instances on hosts that are not Raft
-// servers, and waits until it is healthy. It fails if a step does not succeed within 90 seconds; the next call deletes
+// servers, and waits until it is healthy. It fails if a step does not succeed within a minute; the next call deletes
 // a cluster that was left unhealthy.
 func (env *Env) ResetCluster(ctx context.Context) error {
 	return env.createCluster(ctx, clusterSpec{placement: onDataHosts, size: 3})
@@ -58,7 +58,7 @@ type FailoverStats struct {
 }
 
 // FailoverStats returns the statistics of the cluster under test. It fails if the API does not return the cluster
-// within 90 seconds.
+// within a minute.
 func (env *Env) FailoverStats(ctx context.Context) (a FailoverStats, err error) {
 	err = env.poll(ctx, "failover statistics", func(ctx context.Context) error {
 		s, err := env.observe(ctx)

@@ -30,11 +30,11 @@ func exhaustConnections(ctx context.Context, r *run) error {
 	return harness.Sleep(ctx, 15*time.Second)
 }
 
-// lockCatalog locks a system catalog for ten seconds, which blocks new connections.
+// lockCatalog locks a system catalog for 15 seconds, which blocks new connections.
 func lockCatalog(name string) fault {
 	return func(ctx context.Context, r *run) error {
 		_, err := r.sql(ctx, r.before.primary,
-			"begin; lock table "+name+" in access exclusive mode; select pg_sleep(10); commit")
+			"begin; lock table "+name+" in access exclusive mode; select pg_sleep(15); commit")
 		if err != nil {
 			return err
 		}

@@ -27,7 +27,7 @@ func loseStandbysStrict(ctx context.Context, r *run) error {
 	}
 
 	before := r.client.Report().Acknowledged
-	if err := harness.Sleep(ctx, 8*time.Second); err != nil {
+	if err := hold(ctx); err != nil {
 		return err
 	}
 	if n := r.client.Report().Acknowledged - before; n > 0 {

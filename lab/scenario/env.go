@@ -1,26 +1,31 @@
 // Package scenario injects faults into lab hosts (see lab/hosts) while an external client records every
-// acknowledged row. It measures how long writes pause and detects lost rows and split brain. TestScenarios
-// runs the scenarios.
+// acknowledged row. It measures how long writes pause and detects lost rows and split brain. It also records
+// what pgctl says meanwhile, for package promise to judge. TestScenarios runs the scenarios.
 package scenario
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"net/http"
 	"net/url"
 	"slices"
-	"strings"
+	"sync"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/contexts"
 )
 
 const (
-	waitTimeout    = 90 * time.Second // generous; most waits take seconds
+	waitTimeout    = 60 * time.Second // generous; most waits take seconds
 	attemptTimeout = 10 * time.Second // limits one attempt of poll
 	user           = "app"
 	database       = "app"
@@ -35,7 +40,13 @@ type Env struct {
 	logf    func(string, ...any)
 	created int    // clusters created so far
 	cluster string // name of the cluster under test, if any
+	spoiled bool   // the next scenario needs another cluster
 	clusterSpec
+
+	serverAPIs map[string]*client.Client // by host name; each asks only that server
+	recorder   recorder
+	receiver   *http.Server // of the webhook; nil before the first scenario
+	receiving  sync.WaitGroup
 }
 
 // clusterSpec holds the parts of the manifest that vary between scenarios.
@@ -52,29 +63,82 @@ type clusterSpec struct {
 type placement int
 
 const (
-	onDataHosts placement = iota // hosts that are not Raft servers; the default
-	onServers                    // Raft servers, as in a three-host installation
-	anywhere
-	inOneSubnet // the hosts of data center a
+	asInProduction placement = iota // three hosts in one subnet, which are also the Raft servers
+	onDataHosts                     // of six hosts in three data centers, those that are not Raft servers
+	anywhere                        // any of those six
 )
 
 // New returns an Env for a running lab. Progress is reported to logf. It fails if the operator's credentials cannot be
-// loaded, as in a bare lab.
+// loaded, as in a bare lab before Install.
 func New(lab *hosts.Lab, logf func(string, ...any)) (*Env, error) {
-	o := lab.Operator()
-	api, err := client.New(client.Config{
-		Addresses: o.Addresses,
-		CA:        o.CA,
-		Cert:      o.Cert,
-		Key:       o.Key,
-		UserAgent: "pgctl-lab",
-		Dial:      dialWithTimeout(lab),
-	})
-	return &Env{Lab: lab, Load: Idle, api: api, logf: logf}, err
+	credentials, err := contexts.Load(workstation{lab}.config(), "", true)
+	if err != nil {
+		return nil, err
+	}
+	connect := func(addresses ...string) (*client.Client, error) {
+		return client.New(client.Config{
+			Addresses: addresses,
+			CA:        credentials.CA,
+			Cert:      credentials.Cert,
+			Key:       credentials.Key,
+			UserAgent: "pgctl-lab",
+			Dial:      dialAPI(lab),
+		})
+	}
+
+	env := &Env{Lab: lab, Load: Idle, logf: logf, serverAPIs: map[string]*client.Client{}}
+	addresses := lab.Operator().Addresses
+	for i, h := range env.servers() {
+		env.serverAPIs[h.Name], err = connect(addresses[i])
+		if err != nil {
+			return nil, err
+		}
+	}
+	env.api, err = connect(addresses...)
+	return env, err
 }
 
-// Close closes the API connections. The lab keeps running.
-func (env *Env) Close() { env.api.Close() }
+type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
+
+func dialWithin(lab *hosts.Lab, timeout time.Duration) dialFunc {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		return lab.Dial(ctx, network, address)
+	}
+}
+
+// dialAPI opens connections that break soon after their host has vanished, so that the client tries the next server.
+func dialAPI(lab *hosts.Lab) dialFunc {
+	const unacknowledgedMs = 1500
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := dialWithin(lab, time.Second)(ctx, network, address)
+		tcp, ok := conn.(*net.TCPConn)
+		if !ok {
+			return conn, err
+		}
+
+		if raw, err := tcp.SyscallConn(); err == nil { // without the option, requests only take longer to fail
+			_ = raw.Control(func(fd uintptr) {
+				_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, unacknowledgedMs)
+			})
+		}
+		return conn, nil
+	}
+}
+
+// Close closes the API connections and the webhook's receiver. The lab keeps running.
+func (env *Env) Close() {
+	env.api.Close()
+	for _, c := range env.serverAPIs {
+		c.Close()
+	}
+
+	if env.receiver != nil {
+		_ = env.receiver.Close()
+		env.receiving.Wait()
+	}
+}
 
 // member is an instance and its host.
 type member struct {
@@ -121,7 +185,7 @@ func (env *Env) observe(ctx context.Context) (state, error) {
 	return s, nil
 }
 
-// RaftLeader waits for a Raft leader and returns its host. It fails if there is none after 90 seconds.
+// RaftLeader waits for a Raft leader and returns its host. It fails if there is none after a minute.
 func (env *Env) RaftLeader(ctx context.Context) (hosts.Host, error) {
 	var found hosts.Host
 	err := env.poll(ctx, "a Raft leader", func(ctx context.Context) error {
@@ -177,11 +241,6 @@ func (env *Env) createCluster(ctx context.Context, s clusterSpec) error {
 	if err := errors.Join(env.deleteCluster(ctx), env.waitForHosts(ctx)); err != nil {
 		return err
 	}
-	if s.placement == inOneSubnet {
-		if err := env.ensureVirtualIPPool(ctx); err != nil {
-			return err
-		}
-	}
 
 	env.created++
 	env.cluster = fmt.Sprintf("lab%d-%d", time.Now().Unix()%100000, env.created)
@@ -194,9 +253,28 @@ func (env *Env) createCluster(ctx context.Context, s clusterSpec) error {
 		return err
 	}
 
-	return env.WaitHealthy(ctx)
+	if err := env.WaitHealthy(ctx); err != nil {
+		return err
+	}
+	return env.waitForFirstDrill(ctx)
 }
 
+// waitForFirstDrill waits for the work that follows the creation of a cluster with the default backups.
+func (env *Env) waitForFirstDrill(ctx context.Context) error {
+	return env.poll(ctx, "the first backup and drill", func(ctx context.Context) error {
+		s, err := env.observe(ctx)
+		if err != nil || s.detail.Cluster.Spec.Backup.VerifySchedule == "" {
+			return err
+		}
+		backups, err := env.api.Backups(ctx, env.cluster, client.ReadOptions{})
+		if err == nil && backups.Verified == nil {
+			err = fmt.Errorf("the last outcomes are %+v", backups.Last)
+		}
+		return err
+	})
+}
+
+// manifestTemplate has the fields of the manifest in docs/production.md.
 const manifestTemplate = `apiVersion: acid.zalan.do/v1
 kind: postgresql
 metadata:
@@ -204,37 +282,30 @@ metadata:
 spec:
   teamId: acme
   numberOfInstances: %d
-  volume: {size: 1Gi}
-  allowedSourceRanges: [10.77.0.0/16]
   users: {%s: []}
   databases: {%s: %s}
-  postgresql:
-    version: "15"
 `
 
 func (env *Env) manifest() string {
-	text := fmt.Sprintf(manifestTemplate, env.cluster, env.size, user, database, user)
+	text := fmt.Sprintf(manifestTemplate, env.cluster, env.size, user, database, user) + env.extra
 	if env.settings != "" {
-		text += "    parameters: " + env.settings + "\n"
+		text += "  postgresql:\n    parameters: " + env.settings + "\n"
+	}
+	if env.placement != asInProduction { // such a lab has no defaults
+		text += "  volume: {size: 1Gi}\n  allowedSourceRanges: [10.77.0.0/16]\n"
 	}
 
-	labels := ""
-	switch env.placement {
-	case onDataHosts:
-		labels = "role: data"
-	case onServers:
-		labels = "role: server"
+	section := env.extraPgctl
+	if env.placement == onDataHosts {
+		section += "    placement: {hostLabels: {role: data}}\n"
 	}
-	rules := "hostLabels: {" + labels + "}"
-	if env.placement == inOneSubnet {
-		rules = "dataCenters: [a]"
-	}
-	text += env.extra + "  pgctl:\n    placement: {" + rules + "}\n"
-
 	if env.durability != "" {
-		text += "    durability: " + env.durability + "\n"
+		section += "    durability: " + env.durability + "\n"
 	}
-	return text + env.extraPgctl
+	if section != "" {
+		text += "  pgctl:\n" + section
+	}
+	return text
 }
 
 // deleteCluster deletes the cluster under test, if any.
@@ -256,7 +327,7 @@ func (env *Env) deleteCluster(ctx context.Context) error {
 	return nil
 }
 
-// WaitHealthy waits until the cluster is healthy and its sync rule includes all eligible standbys. After 90 seconds it
+// WaitHealthy waits until the cluster is healthy and its sync rule includes all eligible standbys. After a minute it
 // fails with the cluster's last status.
 func (env *Env) WaitHealthy(ctx context.Context) error {
 	return env.poll(ctx, env.cluster+" to become healthy", func(ctx context.Context) error {
@@ -273,7 +344,7 @@ func (env *Env) WaitHealthy(ctx context.Context) error {
 		// With acrossDataCenters, the rule omits the standbys in the primary's data center.
 		settled := l != nil && l.NextRule == nil &&
 			(len(l.Rule.Standbys) == env.size-1 || env.durability == acrossDataCenters)
-		if !settled || status.Health != api.LevelHealthy {
+		if !settled || !status.Settled() {
 			return fmt.Errorf("%s: %s", status.Health, status.Summary)
 		}
 		return nil
@@ -300,20 +371,27 @@ func (env *Env) DSN(ctx context.Context) (string, error) {
 	return u.String(), nil
 }
 
-// heal ends all network and disk faults and starts all hosts and daemons.
+// heal ends all faults and powers on all hosts. It starts no daemon: they must return by themselves.
 func (env *Env) heal(ctx context.Context) error {
-	failures := []error{env.Lab.Heal(ctx)}
-	for _, h := range env.Lab.Hosts() {
-		failures = append(failures, env.Lab.Start(ctx, h))
-		// systemd considers a daemon stopped by SIGSTOP to be running.
-		_, _ = env.Lab.Exec(ctx, h, "pkill", "-CONT", "-x", "pgctl")
-		if out, err := env.Lab.Exec(ctx, h, "systemctl", "start", "pgctl"); err != nil {
-			failures = append(failures, fmt.Errorf("%s: %w: %s", h.Name, err, strings.TrimSpace(out)))
-		}
-	}
-	if err := errors.Join(failures...); err != nil {
+	if err := env.Lab.Heal(ctx); err != nil {
 		return err
 	}
+	env.api.Close() // a host that was rebooted has forgotten the connections
+	return inParallel(env.Lab.Hosts(), func(h hosts.Host) error { return env.Lab.Start(ctx, h) })
+}
 
-	return env.waitForHosts(ctx)
+// waitForAgreement waits until every server, including one that has just returned, calls the cluster healthy.
+func (env *Env) waitForAgreement(ctx context.Context) error {
+	return env.poll(ctx, "all servers to call "+env.cluster+" healthy", func(ctx context.Context) error {
+		for name, server := range env.serverAPIs {
+			status, err := server.Status(ctx, env.cluster, client.ReadOptions{Consistent: true})
+			if err != nil {
+				return err
+			}
+			if !status.Settled() {
+				return fmt.Errorf("%s says %s: %s", name, status.Health, status.Summary)
+			}
+		}
+		return nil
+	})
 }

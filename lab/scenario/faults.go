@@ -70,24 +70,13 @@ func losePrimary(ctx context.Context, r *run) error {
 	return r.waitForWrites(ctx)
 }
 
-// losePrimaryAndRaftLeader powers off both at once. If the instances run on Raft servers, it first moves the
-// primary to the Raft leader's host.
+// losePrimaryAndRaftLeader powers off both hosts at once.
 func losePrimaryAndRaftLeader(ctx context.Context, r *run) error {
-	raft, err := r.RaftLeader(ctx)
+	leader, err := r.RaftLeader(ctx)
 	if err != nil {
 		return err
 	}
-	if r.placement == onServers && raft.Name != r.primaryHost().Name {
-		if err := r.switchoverToHost(ctx, raft); err != nil {
-			return err
-		}
-	}
-
-	all := []hosts.Host{raft}
-	if raft.Name != r.primaryHost().Name {
-		all = append(all, r.primaryHost())
-	}
-	if err := r.powerOff(ctx, all...); err != nil {
+	if err := r.powerOff(ctx, leader, r.primaryHost()); err != nil {
 		return err
 	}
 	return r.waitForWrites(ctx)
@@ -152,17 +141,30 @@ func loseServers(ctx context.Context, r *run) error {
 	return r.powerOn(ctx, r.servers()...)
 }
 
-// loseStandbys powers off count standbys.
-func loseStandbys(count int) fault {
+// loseHosts powers off the selected hosts. Writes must go on without them.
+func loseHosts(selectHosts hostSelector) fault {
 	return func(ctx context.Context, r *run) error {
-		if err := r.powerOff(ctx, r.standbyHosts()[:count]...); err != nil {
+		all, err := selectHosts(ctx, r)
+		if err != nil {
 			return err
 		}
+		if err := r.powerOff(ctx, all...); err != nil {
+			return err
+		}
+
 		if err := r.waitForWrites(ctx); err != nil {
 			return err
 		}
 		return harness.Sleep(ctx, 8*time.Second)
 	}
+}
+
+// loseQuorum powers off both standbys of three hosts. Nobody can then release the primary from waiting for them.
+func loseQuorum(ctx context.Context, r *run) error {
+	if err := r.powerOff(ctx, r.standbyHosts()...); err != nil {
+		return err
+	}
+	return hold(ctx)
 }
 
 // loseDataCenter powers off the primary's data center.

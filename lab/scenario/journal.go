@@ -18,6 +18,8 @@ type Record struct {
 	Load       Load
 	Ended      time.Time
 	Gap        time.Duration // longest time without an acknowledged row
+	Outage     time.Duration // longest time in which no new client could commit
+	Reported   time.Duration // longest outage according to the events
 	Moved      bool          // an instance was promoted
 	Lost       int           // acknowledged rows that are missing
 	SplitBrain int           // pairs of instances that accepted writes concurrently
@@ -31,6 +33,8 @@ func AppendResult(journal string, load Load, r Result) error {
 		Load:       load,
 		Ended:      time.Now(),
 		Gap:        r.Gap,
+		Outage:     r.Outage,
+		Reported:   r.Reported,
 		Moved:      r.Moved,
 		Lost:       r.Lost,
 		SplitBrain: len(r.SplitBrain),
@@ -85,7 +89,8 @@ func Records[T any](path string) ([]T, error) {
 }
 
 // Table formats records as a Markdown table, for docs/benchmarks.md: for each scenario, the write gaps in
-// seconds under each load and how often the primary moved. Failures are listed below the table.
+// seconds under each load, how often the primary moved, and the outage of new clients beside that in the events.
+// Failures are listed below the table.
 func Table(all []Record) string {
 	var faults []string
 	for _, s := range All() {
@@ -98,11 +103,13 @@ func Table(all []Record) string {
 	}
 
 	var text, failures strings.Builder
-	text.WriteString("| | idle | with pgbench | without writes | primary |\n|---|---|---|---|---|\n")
+	text.WriteString("| | idle | with pgbench | without writes | primary | new clients (reported) |\n" +
+		"|---|---|---|---|---|---|\n")
 	lost := 0
 	splitBrain := 0
 	for _, fault := range faults {
 		gaps := map[Load][]string{}
+		var outages []string
 		runs := 0
 		moved := 0
 		for _, r := range all {
@@ -123,11 +130,12 @@ func Table(all []Record) string {
 				fmt.Fprintf(&failures, "- %s, %s: %s\n", fault, r.Load, strings.ReplaceAll(r.Failure, "\n", "; "))
 			}
 			gaps[r.Load] = append(gaps[r.Load], gap)
+			outages = append(outages, fmt.Sprintf("%.1f (%.1f)", r.Outage.Seconds(), r.Reported.Seconds()))
 		}
 
 		if runs > 0 {
-			fmt.Fprintf(&text, "| %s | %s | %s | %s | moved %d of %d |\n", fault, strings.Join(gaps[Idle], "; "),
-				strings.Join(gaps[Pgbench], "; "), strings.Join(gaps[NoWrites], "; "), moved, runs)
+			fmt.Fprintf(&text, "| %s | %s | %s | %s | moved %d of %d | %s |\n", fault, strings.Join(gaps[Idle], "; "),
+				strings.Join(gaps[Pgbench], "; "), strings.Join(gaps[NoWrites], "; "), moved, runs, strings.Join(outages, "; "))
 		}
 	}
 

@@ -19,7 +19,9 @@ func TestTableIncludesAllRecords(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	note(scenario.Idle, scenario.Result{Gap: 1640 * time.Millisecond, Moved: true})
+	note(scenario.Idle, scenario.Result{
+		Gap: 1640 * time.Millisecond, Outage: 1500 * time.Millisecond, Reported: time.Second, Moved: true,
+	})
 	note(scenario.Idle, scenario.Result{Gap: 70 * time.Millisecond})
 	note(scenario.Pgbench, scenario.Result{
 		Gap: 2 * time.Second, Moved: true, Lost: 3, Failure: errors.New("3 acknowledged rows are lost"),
@@ -30,7 +32,7 @@ func TestTableIncludesAllRecords(t *testing.T) {
 	}
 	got := scenario.Table(all)
 	for _, want := range []string{
-		"| isolation of the primary | 1.6; 0.07 | 2.0 (!) |  | moved 2 of 3 |\n",
+		"| isolation of the primary | 1.6; 0.07 | 2.0 (!) |  | moved 2 of 3 | 1.5 (1.0); 0.0 (0.0); 0.0 (0.0) |\n",
 		"3 runs, 3 acknowledged rows lost, 0 split brains.\n",
 		"- isolation of the primary, pgbench: 3 acknowledged rows are lost\n",
 	} {

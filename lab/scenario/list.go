@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/lab/hosts"
 )
 
@@ -14,64 +13,106 @@ const (
 	failoverGap = 20 * time.Second
 )
 
-// All returns the scenarios in execution order. Scenarios that can share a cluster are adjacent.
+// Causes that several scenarios share.
+var (
+	primaryLost  = codes{"primary-unavailable", "primary-unresponsive"}
+	standbysLost = codes{"commits-blocked"}
+	// allLost includes the steps of a start, since the hosts return as part of the fault.
+	allLost = codes{
+		"quorum-lost", "primary-unavailable", "commits-blocked", "election-running", "election-blocked",
+		"promotion-running", "primary-closed", "primary-unresponsive",
+	}
+)
+
+// All returns all scenarios.
 func All() []Scenario {
 	return slices.Concat(
+		ordinaryScenarios(),
+		matrixScenarios(),
+		sixHostScenarios,
 		scenarios,
 		firewallScenarios(),
 	)
 }
 
+func (s Scenario) withoutFault() Scenario {
+	s.faultless = true
+	return s
+}
+
 var scenarios = []Scenario{
-	{Name: "postmaster SIGKILL", fresh: true, MaxGap: failoverGap, fault: killPostmaster},
-	{Name: "power loss of the primary", Short: true, MaxGap: failoverGap, fault: losePrimary},
-	{Name: "power loss of the primary and the Raft leader", MaxGap: failoverGap, fault: losePrimaryAndRaftLeader},
-	{Name: "isolation of the primary", MaxGap: failoverGap, fault: isolatePrimary(hosts.BothWays)},
-	{Name: "repeated isolation of the same host", MaxGap: 8 * time.Second, fault: isolateTwice},
-	{Name: "isolation of the primary, inbound only", MaxGap: failoverGap, fault: isolatePrimary(hosts.Incoming)},
-	{Name: "isolation of the primary, outbound only", MaxGap: failoverGap, fault: isolatePrimary(hosts.Outgoing)},
-	{Name: "primary partitioned from the servers", NoFailover: true, MaxGap: steadyGap, fault: cutFromServers},
-	{Name: "primary partitioned from its standbys", MaxGap: failoverGap, fault: cutFromStandbys},
-	{Name: "replication port blocked", MaxGap: failoverGap, fault: blockReplication},
-	{Name: "freeze of the primary, 60 s", MaxGap: failoverGap, fault: freezePrimary},
+	{Name: "postmaster SIGKILL", fresh: true, MaxGap: failoverGap, causes: primaryLost, fault: killPostmaster},
+	{Name: "power loss of the primary", Short: true, MaxGap: failoverGap, causes: primaryLost, fault: losePrimary},
+	{
+		Name: "power loss of the primary, on the Raft leader", victim: leadingPrimaryRole, MaxGap: failoverGap,
+		causes: primaryLost, fault: losePrimary,
+	},
+	{
+		Name: "isolation of the primary", MaxGap: failoverGap, causes: primaryLost,
+		fault: isolatePrimary(hosts.BothWays),
+	},
+	{
+		Name: "isolation of the primary, on the Raft leader", victim: leadingPrimaryRole, MaxGap: failoverGap,
+		causes: primaryLost, fault: isolatePrimary(hosts.BothWays),
+	},
+	{Name: "repeated isolation of the same host", MaxGap: 8 * time.Second, causes: primaryLost, fault: isolateTwice},
+	{
+		Name: "isolation of the primary, inbound only", MaxGap: failoverGap, causes: primaryLost,
+		fault: isolatePrimary(hosts.Incoming),
+	},
+	{
+		Name: "isolation of the primary, outbound only", MaxGap: failoverGap, causes: primaryLost,
+		fault: isolatePrimary(hosts.Outgoing),
+	},
+	{
+		Name: "replication port blocked", MaxGap: failoverGap, causes: codes{"primary-port-unreachable"},
+		fault: blockReplication,
+	},
+	{Name: "daemon ports of the primary blocked", NoFailover: true, MaxGap: steadyGap, fault: cutDaemon},
+	{Name: "primary partitioned from all hosts", MaxGap: failoverGap, causes: primaryLost, fault: cutFromPeers},
+	{Name: "freeze of the primary, 60 s", MaxGap: failoverGap, causes: primaryLost, fault: freezePrimary},
 	{
 		Name: "freezes of the primary, 1 s", NoFailover: true, MaxGap: steadyGap, longWriteTimeout: true,
 		fault: freezeRepeatedly(selectPrimary, time.Second, 3),
 	},
 	{
-		Name: "freezes of the primary, 2 s", MaxGap: failoverGap,
+		Name: "freezes of the primary, 2 s", MaxGap: failoverGap, causes: primaryLost,
 		fault: freezeRepeatedly(selectPrimary, 2*time.Second, 3),
 	},
 	{
-		Name: "freezes of the primary, 5 s", MaxGap: failoverGap,
+		Name: "freezes of the primary, 5 s", MaxGap: failoverGap, causes: primaryLost,
 		fault: freezeRepeatedly(selectPrimary, 5*time.Second, 2),
 	},
 	{
-		Name: "freezes of the Raft leader, 1 s", NoFailover: true, MaxGap: steadyGap,
-		fault: freezeRepeatedly(selectRaftLeader, time.Second, 5),
+		Name: "freezes of the Raft leader, 1 s", NoFailover: true, MaxGap: steadyGap, victim: leadingStandbyRole,
+		fault: freezeRepeatedly(selectLeadingStandby, time.Second, 5),
 	},
 	{
-		Name: "freezes of the Raft leader, 2 s", NoFailover: true, MaxGap: steadyGap,
-		fault: freezeRepeatedly(selectRaftLeader, 2*time.Second, 5),
+		Name: "freezes of the Raft leader, 2 s", NoFailover: true, MaxGap: steadyGap, victim: leadingStandbyRole,
+		fault: freezeRepeatedly(selectLeadingStandby, 2*time.Second, 5),
 	},
 	{
-		Name: "freezes of the Raft leader, 5 s", NoFailover: true, MaxGap: steadyGap,
-		fault: freezeRepeatedly(selectRaftLeader, 5*time.Second, 5),
+		Name: "freezes of the Raft leader, 5 s", NoFailover: true, MaxGap: steadyGap, victim: leadingStandbyRole,
+		fault: freezeRepeatedly(selectLeadingStandby, 5*time.Second, 5),
 	},
 	{
-		Name: "freezes of all hosts, 1 s", NoFailover: true, MaxGap: time.Second + steadyGap,
+		Name: "freezes of all hosts, 1 s", NoFailover: true, MaxGap: time.Second + steadyGap, noQuorum: true,
 		fault: freezeRepeatedly(selectAll, time.Second, 5),
 	},
 	{
-		Name: "freezes of all hosts, 2 s", NoFailover: true, MaxGap: 2*time.Second + steadyGap,
+		Name: "freezes of all hosts, 2 s", NoFailover: true, MaxGap: 2*time.Second + steadyGap, noQuorum: true,
 		fault: freezeRepeatedly(selectAll, 2*time.Second, 5),
 	},
 	{
-		Name: "freezes of all hosts, 5 s", NoFailover: true, MaxGap: 5*time.Second + steadyGap,
+		Name: "freezes of all hosts, 5 s", NoFailover: true, MaxGap: 5*time.Second + steadyGap, noQuorum: true,
 		fault: freezeRepeatedly(selectAll, 5*time.Second, 5),
 	},
 	{
 		Name: "daemon SIGKILL", NoFailover: true, MaxGap: steadyGap,
+		fault: disruptDaemon(8*time.Second, "pkill", "-KILL", "-x", "pgctl"),
+	},
+	{
+		Name: "daemon SIGKILL, on the Raft leader", victim: leadingPrimaryRole, NoFailover: true, MaxGap: steadyGap,
 		fault: disruptDaemon(8*time.Second, "pkill", "-KILL", "-x", "pgctl"),
 	},
 	{
@@ -82,24 +123,35 @@ var scenarios = []Scenario{
 		Name: "daemon restart", NoFailover: true, MaxGap: steadyGap,
 		fault: disruptDaemon(8*time.Second, "systemctl", "restart", "pgctl"),
 	},
-	{Name: "all daemons stopped, 60 s", NoFailover: true, MaxGap: steadyGap, fault: stopDaemons},
-	{Name: "power loss of all servers, 20 s", NoFailover: true, MaxGap: steadyGap, fault: loseServers},
-	{Name: "power loss of one standby", NoFailover: true, MaxGap: failoverGap, fault: loseStandbys(1)},
-	{Name: "power loss of both standbys", NoFailover: true, MaxGap: failoverGap, fault: loseStandbys(2)},
-	{Name: "power loss of two primaries in a row", MaxGap: failoverGap, fault: loseTwoPrimaries},
-	{Name: "data disk of the primary full", MaxGap: failoverGap, fault: fillPrimaryDisk},
-	{Name: "data disk of a standby full, 20 s", NoFailover: true, MaxGap: failoverGap, fault: fillDisks(selectStandby)},
-	{Name: "disks of all servers full, 20 s", NoFailover: true, MaxGap: steadyGap, fault: fillDisks(selectServers)},
-	{Name: "data disk of the primary stalled", MaxGap: failoverGap, fault: stallDisk},
-	{Name: "data disk of the primary slow, 20 s", NoFailover: true, MaxGap: steadyGap, fault: slowDisk},
-	{Name: "connections exhausted, 15 s", NoFailover: true, MaxGap: steadyGap, fault: exhaustConnections},
+	{Name: "all daemons stopped, 60 s", NoFailover: true, MaxGap: steadyGap, noQuorum: true, fault: stopDaemons},
 	{
-		Name: "pg_authid locked, 10 s", NoFailover: true, MaxGap: 10*time.Second + steadyGap,
-		fault: lockCatalog("pg_authid"),
+		Name: "power loss of one standby", NoFailover: true, MaxGap: failoverGap, victim: standbyRole,
+		fault: loseHosts(selectVictim),
 	},
 	{
-		Name: "pg_class locked, 10 s", NoFailover: true, MaxGap: 10*time.Second + steadyGap,
-		fault: lockCatalog("pg_class"),
+		Name: "power loss of one standby, on the Raft leader", victim: leadingStandbyRole, NoFailover: true,
+		MaxGap: failoverGap, fault: loseHosts(selectVictim),
+	},
+	{
+		Name: "power loss of both standbys and the quorum", NoFailover: true, MaxGap: 60 * time.Second,
+		causes: codes{"quorum-lost", "commits-blocked"}, noQuorum: true, fault: loseQuorum,
+	},
+	{Name: "data disk of the primary slow, 20 s", NoFailover: true, MaxGap: steadyGap, fault: slowDisk},
+	{
+		Name: "data disk of the primary slow, 20 s, on the Raft leader", victim: leadingPrimaryRole,
+		NoFailover: true, MaxGap: steadyGap, fault: slowDisk,
+	},
+	{
+		Name: "connections exhausted, 15 s", NoFailover: true, MaxGap: steadyGap,
+		causes: codes{"connections-exhausted"}, fault: exhaustConnections,
+	},
+	{
+		Name: "pg_authid locked, 15 s", NoFailover: true, MaxGap: 15*time.Second + steadyGap,
+		causes: codes{"catalog-locked"}, fault: lockCatalog("pg_authid"),
+	},
+	{
+		Name: "pg_class locked, 15 s", NoFailover: true, MaxGap: 15*time.Second + steadyGap,
+		causes: codes{"catalog-locked"}, fault: lockCatalog("pg_class"),
 	},
 	{
 		Name: "synchronous_standby_names cleared by ALTER SYSTEM", NoFailover: true, MaxGap: steadyGap,
@@ -107,81 +159,130 @@ var scenarios = []Scenario{
 	},
 	{
 		Name: "tablespace directory missing on the standbys", NoFailover: true, MaxGap: failoverGap,
-		fault: createTablespace,
+		causes: standbysLost, fault: createTablespace,
 	},
-	{Name: "standby with a tablespace reinitialized", NoFailover: true, MaxGap: failoverGap, fault: reinitWithTablespace},
-	{Name: "replay paused manually, primary lost", MaxGap: 8 * time.Second, fault: pauseReplay},
+	{
+		Name: "standby with a tablespace reinitialized", NoFailover: true, MaxGap: failoverGap,
+		fault: reinitWithTablespace,
+	},
+	{Name: "replay paused manually, primary lost", MaxGap: 8 * time.Second, causes: primaryLost, fault: pauseReplay},
 	{Name: "invalid maintenance requests", NoFailover: true, MaxGap: steadyGap, fault: sendInvalidRequests},
 	{Name: "standby promoted with pg_ctl", NoFailover: true, MaxGap: failoverGap, fault: promoteManually},
-	{Name: "synchronous commit waits cancelled, primary lost", MaxGap: failoverGap, fault: cancelCommits},
-	{Name: "slot invalidated while its standby is down", NoFailover: true, MaxGap: failoverGap, fault: invalidateSlot},
+	{
+		Name: "synchronous commit waits cancelled, primary lost", MaxGap: failoverGap, causes: primaryLost,
+		route: viaHostList, fault: cancelCommits,
+	},
+	{
+		Name: "slot invalidated while its standby is down", NoFailover: true, MaxGap: failoverGap, heavy: true,
+		victim: standbyRole, fault: invalidateSlot,
+	},
 	{Name: "packet loss, 5 %", MaxGap: failoverGap, fault: dropPackets(5)},
-	{Name: "packet loss, 30 %", MaxGap: 60 * time.Second, fault: dropPackets(30)},
-	{Name: "30 switchovers under load", MaxGap: failoverGap, fault: switchovers(30)},
-	{Name: "power loss of all hosts", MaxGap: 60 * time.Second, fault: powerCycleAll},
+	{Name: "packet loss, 30 %", MaxGap: 60 * time.Second, causes: allLost, noQuorum: true, fault: dropPackets(30)},
+	{Name: "power loss of all hosts", MaxGap: 60 * time.Second, causes: allLost, noQuorum: true, fault: powerCycleAll},
 	{
 		Name: "power loss of all hosts in a long transaction, primary stays down", MaxGap: 60 * time.Second,
-		fault: loseAllInTransaction,
+		causes: allLost, noQuorum: true, fault: loseAllInTransaction,
 	},
-	{Name: "power loss of the primary, data centers 20 ms apart", MaxGap: failoverGap, fault: losePrimaryWithLatency},
-	{Name: "clocks days apart, primary lost", MaxGap: 60 * time.Second, fault: skewClocks},
-	{Name: "backend SIGKILL, repeated after the failover", fresh: true, MaxGap: failoverGap, fault: killBackendTwice},
+	{
+		Name: "clocks days apart, primary lost", MaxGap: 60 * time.Second, causes: allLost, noQuorum: true,
+		fault: skewClocks,
+	},
+	{
+		Name: "backend SIGKILL, repeated after the failover", fresh: true, MaxGap: failoverGap, causes: primaryLost,
+		fault: killBackendTwice,
+	},
 	{
 		Name: "replay blocked by queries, primary lost", settings: unlimitedReplayDelay, MaxGap: failoverGap,
-		fault: blockReplay(0),
+		causes: primaryLost, fault: blockReplay(0),
 	},
 	{
 		Name: "replay backlog, primary lost", settings: unlimitedReplayDelay, MaxGap: 60 * time.Second,
-		fault: blockReplay(2048),
+		causes: codes{"promotion-running"}, heavy: true, fault: blockReplay(2048),
 	},
 	{
-		Name: "power loss of both standbys, strict", durability: strict, NoFailover: true, MaxGap: 60 * time.Second,
-		fault: loseStandbysStrict,
-	},
-	{
-		Name: "archive unavailable for 2 minutes, primary lost, recovery", MaxGap: failoverGap,
+		Name: "archive unavailable for 2 minutes, primary lost, recovery", MaxGap: failoverGap, causes: primaryLost,
 		fault: archiveOutage,
 	},
-	{Name: "switchovers, DNS name", MaxGap: failoverGap, proxy: viaDNS, fault: switchovers(3)},
-	{Name: "power loss of the primary, DNS name", MaxGap: failoverGap, proxy: viaDNS, fault: losePrimary},
-	{Name: "primary partitioned from all hosts, DNS name", MaxGap: failoverGap, proxy: viaDNS, fault: cutFromAllHosts},
-	{Name: "loss of a data center, DNS name", MaxGap: failoverGap, proxy: viaDNS, fault: loseDataCenter},
-	{Name: "switchovers, HAProxy", MaxGap: failoverGap, proxy: viaHAProxy, fault: switchovers(3)},
-	{Name: "power loss of the primary, HAProxy", MaxGap: failoverGap, proxy: viaHAProxy, fault: losePrimary},
-	throughPooler("pooler: switchover under pgbench", underPgbench(switchovers(1))),
+	{Name: "switchovers, DNS name", MaxGap: failoverGap, proxy: viaDNS, faultless: true, fault: switchovers(3)},
+	{
+		Name: "power loss of the primary, DNS name", MaxGap: failoverGap, proxy: viaDNS, causes: primaryLost,
+		fault: losePrimary,
+	},
+	{
+		Name: "primary partitioned from all hosts, DNS name", MaxGap: failoverGap, proxy: viaDNS,
+		causes: primaryLost, fault: cutFromAllHosts,
+	},
+	{Name: "switchovers, HAProxy", MaxGap: failoverGap, proxy: viaHAProxy, faultless: true, fault: switchovers(3)},
+	{
+		Name: "power loss of the primary, HAProxy", MaxGap: failoverGap, proxy: viaHAProxy, causes: primaryLost,
+		fault: losePrimary,
+	},
+	throughPooler("pooler: switchover under pgbench", underPgbench(switchovers(1))).withoutFault(),
 	throughPooler("pooler: restart under pgbench", underPgbench(restartInPlace)),
 	throughPooler("pooler: daemons killed during the pause", underPgbench(killDaemonsInPause)),
 	throughPooler("pooler: power loss of the primary", losePrimaryBehindPooler),
-	throughVIP("virtual IP: switchover", viaVIP, measureMove(switchovers(1))),
+	throughVIP("virtual IP: switchover", viaVIP, measureMove(switchovers(1))).withoutFault(),
 	throughVIP("virtual IP: power loss of the primary", viaVIP, measureMove(losePrimary)),
 	throughVIP("virtual IP: power loss under six drivers", viaVIP, underDrivers(losePrimary)),
 	throughVIP("virtual IP: daemon restarts", viaVIP, restartDaemonsUnderSessions),
 	throughVIP("virtual IP: allowedSourceRanges", viaVIP, narrowSourceRanges),
 	throughVIP("virtual IP: pooler stays put in a switchover", viaPoolerVIP, keepsPoolerVIP(underPgbench(switchovers(1)))),
 	throughVIP("virtual IP: power loss of the pooler", viaPoolerVIP, losePoolerVIPHolder),
-	throughVIP("virtual IP: disabled and enabled again", api.DSNRequest{}, reenableVirtualIPs),
+	throughVIP("virtual IP: disabled and enabled again", viaHostList, reenableVirtualIPs),
 	{
 		Name: "1,000 clients reconnect at once", settings: "{max_connections: 1100}", MaxGap: 60 * time.Second,
-		fault: reconnectStorm(1000),
+		causes: primaryLost, heavy: true, fault: reconnectStorm(1000),
+	},
+}
+
+// sixHostScenarios need several data centers, or Raft servers that fail apart from the instances.
+var sixHostScenarios = []Scenario{
+	{
+		Name: "six hosts: power loss of the primary and the Raft leader", MaxGap: failoverGap, causes: primaryLost,
+		placement: onDataHosts, fault: losePrimaryAndRaftLeader,
 	},
 	{
-		Name:      "power loss of the primary, on the Raft leader's host",
-		placement: onServers, fresh: true, MaxGap: failoverGap, fault: losePrimaryAndRaftLeader,
+		Name: "six hosts: primary partitioned from the servers", NoFailover: true, MaxGap: steadyGap,
+		placement: onDataHosts, fault: cutFromServers,
 	},
 	{
-		Name: "isolation of the primary, on a server", placement: onServers, MaxGap: failoverGap,
-		fault: isolatePrimary(hosts.BothWays),
+		Name: "six hosts: primary partitioned from its standbys", MaxGap: failoverGap, causes: standbysLost,
+		placement: onDataHosts, fault: cutFromStandbys,
 	},
 	{
-		Name: "power loss of all hosts, instances on servers", placement: onServers, MaxGap: 60 * time.Second,
-		fault: powerCycleAll,
+		Name: "six hosts: power loss of all servers, 20 s", NoFailover: true, MaxGap: steadyGap, noQuorum: true,
+		placement: onDataHosts, fault: loseServers,
 	},
 	{
-		Name: "loss of a data center, 5 instances", placement: anywhere, size: 5, MaxGap: failoverGap,
-		fault: loseDataCenter,
+		Name: "six hosts: power loss of both standbys", NoFailover: true, MaxGap: failoverGap, causes: standbysLost,
+		placement: onDataHosts, fault: loseHosts(selectStandbys),
 	},
 	{
-		Name:      "loss of a data center, acrossDataCenters",
-		placement: anywhere, size: 5, durability: acrossDataCenters, MaxGap: failoverGap, fault: loseDataCenter,
+		Name: "six hosts: power loss of two primaries in a row", MaxGap: failoverGap, causes: primaryLost,
+		placement: onDataHosts, fault: loseTwoPrimaries,
+	},
+	{
+		Name: "six hosts: disks of all servers full, 20 s", NoFailover: true, MaxGap: steadyGap, noQuorum: true,
+		placement: onDataHosts, fault: fillServerDisks,
+	},
+	{
+		Name: "six hosts: power loss of the primary, data centers 20 ms apart", MaxGap: failoverGap,
+		causes: primaryLost, placement: onDataHosts, fault: losePrimaryWithLatency,
+	},
+	{
+		Name: "six hosts: power loss of both standbys, strict", durability: strict, NoFailover: true,
+		MaxGap: 60 * time.Second, causes: standbysLost, placement: onDataHosts, fault: loseStandbysStrict,
+	},
+	{
+		Name: "six hosts: loss of a data center, DNS name", MaxGap: failoverGap, proxy: viaDNS, causes: primaryLost,
+		placement: onDataHosts, fault: loseDataCenter,
+	},
+	{
+		Name: "six hosts: loss of a data center, 5 instances", placement: anywhere, size: 5, MaxGap: failoverGap,
+		causes: primaryLost, fault: loseDataCenter,
+	},
+	{
+		Name: "six hosts: loss of a data center, acrossDataCenters", placement: anywhere, size: 5,
+		durability: acrossDataCenters, MaxGap: failoverGap, causes: primaryLost, fault: loseDataCenter,
 	},
 }

@@ -1,6 +1,7 @@
 package scenario
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -35,12 +36,10 @@ func (r *run) startWorkload(ctx context.Context, s Scenario) (dsn string, end fu
 		return "", nil, err
 	}
 
-	if s.route != (api.DSNRequest{}) {
-		dsn, err = r.routedDSN(ctx, s.route, api.DriverPgx)
-		if err != nil {
-			stopLoad()
-			return "", nil, err
-		}
+	dsn, err = r.routedDSN(ctx, cmp.Or(s.route, r.applicationRoute()), api.DriverPgx)
+	if err != nil {
+		stopLoad()
+		return "", nil, err
 	}
 	if s.proxy == nil {
 		return dsn, stopLoad, nil

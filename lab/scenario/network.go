@@ -57,6 +57,22 @@ func cutFromServers(ctx context.Context, r *run) error {
 	return harness.Sleep(ctx, 20*time.Second)
 }
 
+// cutDaemon blocks the ports of pgctl, but not those of PostgreSQL, between the primary's host and the others.
+func cutDaemon(ctx context.Context, r *run) error {
+	if err := r.Lab.Cut(ctx, r.primaryHost(), r.Lab.Hosts(), hosts.BothWays, hosts.DaemonPorts); err != nil {
+		return err
+	}
+	return harness.Sleep(ctx, 20*time.Second)
+}
+
+// cutFromPeers partitions the primary's host from all others, but not from the clients. It must give up the virtual IP.
+func cutFromPeers(ctx context.Context, r *run) error {
+	if err := r.Lab.Cut(ctx, r.primaryHost(), r.Lab.Hosts(), hosts.BothWays, hosts.Ports{}); err != nil {
+		return err
+	}
+	return errors.Join(hold(ctx), r.waitForWrites(ctx), r.verifyVirtualIP(ctx))
+}
+
 // cutFromStandbys partitions the primary from its standbys. Raft servers and clients can still reach it.
 func cutFromStandbys(ctx context.Context, r *run) error {
 	if err := r.Lab.Cut(ctx, r.primaryHost(), r.standbyHosts(), hosts.BothWays, hosts.Ports{}); err != nil {
@@ -81,10 +97,10 @@ func blockReplication(ctx context.Context, r *run) error {
 	return harness.Sleep(ctx, 10*time.Second)
 }
 
-// dropPackets drops a percentage of all packets for 30 seconds.
-func dropPackets(percent float64) fault {
+// dropPackets drops a percentage of the packets between hosts for 30 seconds.
+func dropPackets(percent int) fault {
 	return func(ctx context.Context, r *run) error {
-		if err := r.Lab.SetPacketLoss(ctx, percent); err != nil {
+		if err := r.Lab.DropLocalPackets(ctx, percent); err != nil {
 			return err
 		}
 		return harness.Sleep(ctx, 30*time.Second)

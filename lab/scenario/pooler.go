@@ -23,6 +23,7 @@ func throughPooler(name string, f fault) Scenario {
 		Name:             name,
 		MaxGap:           failoverGap,
 		longWriteTimeout: true,
+		causes:           primaryLost,
 		fault:            f,
 		extra:            "  enableConnectionPooler: true\n",
 		route:            api.DSNRequest{Pooler: true, Via: api.ViaHosts},
@@ -119,7 +120,7 @@ func (r *run) pgbench(ctx context.Context, name string, args []string) error {
 }
 
 func (r *run) waitForLongTransaction(ctx context.Context) error {
-	conn, err := r.connectVia(ctx, api.DSNRequest{Via: api.ViaHosts})
+	conn, err := r.connectVia(ctx, viaHostList)
 	if err != nil {
 		return err
 	}

@@ -7,23 +7,31 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/pgctl/pgctl/api"
 )
 
 // RandomSequence returns a scenario that injects randomly chosen faults into one cluster for the given
 // duration. A single writer runs throughout, and crash counts carry over between faults.
 func RandomSequence(seed uint64, duration time.Duration) Scenario {
 	candidates := slices.DeleteFunc(All(), func(s Scenario) bool {
-		return s.placement != onDataHosts || s.size != 0 || s.settings != "" || s.durability != "" ||
-			s.extraPgctl != "" || s.fresh || s.proxy != nil
+		return s.setup() != (Scenario{}).setup() || s.fresh || s.spoils || s.noQuorum ||
+			s.prepare != nil || s.proxy != nil || s.route != (api.DSNRequest{})
 	})
 	// A second crash within ten minutes is restarted in place, so this covers both paths.
 	candidates = append(candidates, Scenario{Name: "postmaster SIGKILL, possibly repeated", fault: killPostmaster})
 
+	var causes codes
+	for _, s := range candidates {
+		causes = append(causes, s.causes...)
+	}
+	slices.Sort(causes)
+
 	return Scenario{
-		Name:      fmt.Sprintf("random faults for %s, seed %d", duration, seed),
-		MaxGap:    waitTimeout,
-		placement: onDataHosts,
-		fresh:     true,
+		Name:   fmt.Sprintf("random faults for %s, seed %d", duration, seed),
+		MaxGap: 90 * time.Second,
+		causes: slices.Compact(causes),
+		fresh:  true,
 		fault: func(ctx context.Context, r *run) error {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			for end := time.Now().Add(duration); time.Now().Before(end); {
@@ -40,6 +48,9 @@ func RandomSequence(seed uint64, duration time.Duration) Scenario {
 
 // injectAndHeal runs the fault of s and waits until the cluster is healthy again.
 func (r *run) injectAndHeal(ctx context.Context, s Scenario) error {
+	if err := r.castVictim(ctx, s.victim); err != nil {
+		return err
+	}
 	if err := s.fault(ctx, r); err != nil {
 		return err
 	}
@@ -57,7 +68,5 @@ func (r *run) injectAndHeal(ctx context.Context, s Scenario) error {
 	if moved && s.NoFailover {
 		return errors.New("unexpected failover")
 	}
-
-	r.before, err = r.observe(ctx)
-	return err
+	return nil
 }

@@ -56,7 +56,7 @@ func blockReplay(megabytes int) fault {
 // invalidateSlot keeps a standby powered off until the primary has removed WAL that it needs. The standby
 // must be reinitialized.
 func invalidateSlot(ctx context.Context, r *run) error {
-	standby := r.before.standbys()[0]
+	standby := r.victim
 	if err := r.powerOff(ctx, standby.host); err != nil {
 		return err
 	}
@@ -95,8 +95,7 @@ func invalidateSlot(ctx context.Context, r *run) error {
 // durability.
 func cancelCommits(ctx context.Context, r *run) error {
 	const enough = 20
-	others := append(r.standbyHosts(), r.servers()...)
-	if err := r.Lab.Cut(ctx, r.primaryHost(), others, hosts.BothWays, hosts.Ports{}); err != nil {
+	if err := r.Lab.Cut(ctx, r.primaryHost(), r.Lab.Hosts(), hosts.BothWays, hosts.Ports{}); err != nil {
 		return err
 	}
 

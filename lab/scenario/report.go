@@ -28,8 +28,10 @@ func Summary(r Result) string {
 		verdict = "FAILED"
 	}
 
-	return fmt.Sprintf("%s, gap %.2f s, %d rows, lost %d, unknown %d, split brain %s, primary %s, took %.0f s, %s",
-		r.Name, r.Gap.Seconds(), r.Acknowledged, r.Lost, r.Unknown, splitBrain, moved, r.Duration.Seconds(), verdict)
+	return fmt.Sprintf("%-6s %s: gap %.2f s, new clients %.1f s, reported %.1f s, %d rows, lost %d, unknown %d, "+
+		"split brain %s, primary %s, took %.0f s",
+		verdict, r.Name, r.Gap.Seconds(), r.Outage.Seconds(), r.Reported.Seconds(), r.Acknowledged, r.Lost, r.Unknown,
+		splitBrain, moved, r.Duration.Seconds())
 }
 
 // collectDiagnostics saves events, cluster state, and the daemon and PostgreSQL logs of every host in dir.
@@ -65,8 +67,9 @@ func (env *Env) collectDiagnostics(ctx context.Context, dir string) error {
 		}
 		timeoutCtx, cancel := context.WithTimeout(ctx, 20*time.Second)
 		output, err := env.Lab.Exec(timeoutCtx, h, "sh", "-c",
-			"journalctl -u pgctl -o short-precise --no-pager -n 3000 | grep -v 'raft: '; "+
-				"tail -n 300 /var/lib/pgctl/instances/"+env.cluster+"-*/*/log/*.log; ps axf")
+			"journalctl -u pgctl -u pgctl-guard -o short-precise --no-pager -n 3000 | grep -v 'raft: '; "+
+				"tail -n 300 /var/lib/pgctl/instances/"+env.cluster+"-*/*/log/*.log; "+
+				"ps axf; ip -4 address; df -m /var/lib/pgctl; df -i /var/lib/pgctl")
 		cancel()
 		keep(h.Name+".log", []byte(output), err)
 	}

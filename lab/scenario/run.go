@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"sync/atomic"
 	"time"
 
@@ -17,15 +17,21 @@ import (
 	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
+	"github.com/pgctl/pgctl/lab/promise"
 	"github.com/pgctl/pgctl/model"
 )
 
 // Writer settings. The timeouts are short so that the write gap measures the cluster, not the client.
 const (
 	connections    = 4
-	writeInterval  = 20 * time.Millisecond // leaves CPU time for the hosts, which share the machine
+	writeInterval  = 50 * time.Millisecond // leaves CPU time for the hosts, which share the machine
 	connectTimeout = 250 * time.Millisecond
 	writeTimeout   = time.Second
+)
+
+const (
+	quietTime       = 1500 * time.Millisecond // before the fault, for H3
+	recoveryTimeout = 30 * time.Second        // after healing, until the remedy is run; the guarantee of docs/failover.md
 )
 
 // Scenario is a fault and its expected outcome. Every scenario also requires that no acknowledged row is lost, that no
@@ -53,6 +59,7 @@ type Scenario struct {
 	extraPgctl string           // see clusterSpec
 	fresh      bool             // needs a newly created cluster
 	spoils     bool             // no other scenario can use the cluster afterwards
+	heavy      bool             // takes so much CPU time that no other lab may run a scenario meanwhile
 
 	longWriteTimeout bool // the writer waits for slow commits instead of reconnecting
 	// route, if set, selects the writer's connection string instead of what pgctl dsn prints.
@@ -78,8 +85,10 @@ type Result struct {
 	SplitBrain   []string // describes instances that accepted writes concurrently
 	Moved        bool     // an instance was promoted
 	Duration     time.Duration
-	Promotions   []string // messages of primary.serving events, which give the duration of each phase
-	Failure      error    // nil if the run passed
+	Outage       time.Duration // longest time in which no new client could commit
+	Reported     time.Duration // longest outage according to the events
+	Recovered    bool          // the lab is fit for another scenario
+	Failure      error         // nil if the run passed
 }
 
 // run is the state of a scenario in progress.
@@ -88,7 +97,7 @@ type run struct {
 	dir    string
 	before state  // at the start of the fault, or of its current stage
 	victim member // the instance that had the role Scenario.victim at the start of the fault
-	since  uint64 // store index at the start of the fault
+	since  uint64 // store index at the start of the recording
 	client *writer.Writer
 	paused atomic.Bool                                              // pauses the writer
 	lookup func(ctx context.Context, host string) ([]string, error) // the writer's resolver; may be nil
@@ -97,18 +106,11 @@ type run struct {
 	application *pgx.ConnConfig // known before the fault, which may take the API away
 }
 
-func dialWithTimeout(lab *hosts.Lab) func(context.Context, string, string) (net.Conn, error) {
-	return func(ctx context.Context, network, address string) (net.Conn, error) {
-		timeoutCtx, cancel := context.WithTimeout(ctx, time.Second)
-		defer cancel()
-		return lab.Dial(timeoutCtx, network, address)
-	}
-}
-
-// Run runs a scenario and heals the lab afterwards. It logs every acknowledged row in dir and, on failure,
-// saves diagnostics there.
+// Run runs a scenario in a lab of its Layout, and heals the lab afterwards. It saves the timeline and every
+// acknowledged row in dir and, on failure, diagnostics.
 func (env *Env) Run(ctx context.Context, s Scenario, dir string) Result {
 	start := time.Now()
+	env.recorder.record(func(t *promise.Timeline, _ time.Time) { *t = promise.Timeline{} })
 	result := Result{Scenario: s}
 	r := &run{Env: env, dir: dir, route: s.route}
 	result.Failure = r.execute(ctx, s, &result)
@@ -122,14 +124,8 @@ func (env *Env) Run(ctx context.Context, s Scenario, dir string) Result {
 	return result
 }
 
-// Reset heals the lab and deletes the cluster under test, so that the next scenario creates a new one. It tries to
-// delete the cluster even if healing fails, and returns both errors.
-func (env *Env) Reset(ctx context.Context) error {
-	return errors.Join(env.heal(ctx), env.deleteCluster(ctx))
-}
-
 func (r *run) execute(ctx context.Context, s Scenario, result *Result) error {
-	if err := r.prepareCluster(ctx, s); err != nil {
+	if err := r.setUp(ctx, s); err != nil {
 		return fmt.Errorf("before the fault: %w", err)
 	}
 
@@ -148,49 +144,139 @@ func (r *run) execute(ctx context.Context, s Scenario, result *Result) error {
 	}
 
 	r.paused.Store(r.Load == NoWrites)
-	failure := s.fault(ctx, r)
-	if failure == nil {
-		result.Moved, failure = r.moved(ctx)
-	}
-	if failure != nil { // collect while the fault is still in effect
+	stopRecording := r.startRecording(ctx)
+	defer stopRecording()
+	failure := r.injectFault(ctx, s)
+	r.spoiled = s.spoils || failure != nil // it may not have cleaned up
+	if failure != nil {                    // collect while the fault is still in effect
 		failure = errors.Join(failure, r.collectDiagnostics(ctx, filepath.Join(r.dir, "fault")))
 	}
 
-	failure = errors.Join(failure, r.endFault(ctx))
-	if failure == nil {
-		result.Moved, failure = r.moved(ctx) // healing can also trigger a failover
+	err = r.endFault(ctx)
+	if err == nil {
+		result.Moved, err = r.moved(ctx)
 	}
+	result.Recovered = err == nil
+	return errors.Join(failure, err, r.judgeRows(ctx, result), r.judgePromises(ctx, result))
+}
+
+// setUp provides a healthy cluster for s, reusing the current one if possible.
+func (r *run) setUp(ctx context.Context, s Scenario) error {
+	if err := r.ensureWebhook(ctx); err != nil {
+		return err
+	}
+	wanted := s.setup().cluster
+	if s.fresh || r.spoiled || r.clusterSpec != wanted {
+		if err := r.createCluster(ctx, wanted); err != nil {
+			return err
+		}
+	}
+
+	if err := r.castVictim(ctx, s.victim); err != nil {
+		return err
+	}
+	if err := r.setUpApplication(ctx); err != nil {
+		return err
+	}
+	if err := r.waitForAgreement(ctx); err != nil || s.prepare == nil {
+		return err
+	}
+
+	r.markInjection()
+	return r.survive(ctx, s.prepare)
+}
+
+// applicationRoute is the virtual IP, unless the hosts are in several subnets or the scenario asks for their list.
+func (r *run) applicationRoute() api.DSNRequest {
+	if r.placement != asInProduction || r.route == viaHostList {
+		return viaHostList
+	}
+	return viaVIP
+}
+
+func (r *run) setUpApplication(ctx context.Context) error {
+	return r.poll(ctx, "a session of the application", func(ctx context.Context) error {
+		dsn, err := r.routedDSN(ctx, r.applicationRoute(), api.DriverPgx)
+		if err != nil {
+			return err
+		}
+		r.application, err = pgx.ParseConfig(dsn)
+		if err != nil {
+			return err
+		}
+		r.application.DialFunc = r.Lab.Dial
+
+		_, err = r.app(ctx, "create table if not exists new_clients (at timestamptz default now())")
+		return err
+	})
+}
+
+func (r *run) markInjection() {
+	r.recorder.record(func(t *promise.Timeline, now time.Time) { t.Injected = now })
+}
+
+// injectFault runs the fault of s, and requires a primary while it is in effect.
+func (r *run) injectFault(ctx context.Context, s Scenario) error {
+	if err := harness.Sleep(ctx, quietTime); err != nil {
+		return err
+	}
+	leader, err := r.RaftLeader(ctx)
+	if err != nil {
+		return err
+	}
+	r.logf("the victim is %s on %s, the primary is on %s, and %s leads Raft",
+		r.victim.name, r.victim.host.Name, r.primaryHost().Name, leader.Name)
+	if s.victim.leadsRaft() && leader.Name != r.victim.host.Name {
+		return errors.New("the Raft leader has changed before the fault")
+	}
+
+	if !s.faultless && s.prepare == nil {
+		r.markInjection()
+	}
+	if err := r.survive(ctx, s.fault); err != nil || s.noQuorum {
+		return err
+	}
+	_, err = r.moved(ctx)
+	return err
+}
+
+// survive turns a panic of f into an error, since it would end the other labs' scenarios and leave their hosts running.
+func (r *run) survive(ctx context.Context, f fault) (err error) {
+	defer func() {
+		reason := recover()
+		if reason != nil {
+			err = fmt.Errorf("panic: %v\n%s", reason, debug.Stack())
+		}
+	}()
+	return f(ctx, r)
+}
+
+// judgeRows stops the writer, and enters and verifies its measurements.
+func (r *run) judgeRows(ctx context.Context, result *Result) error {
+	running := r.client.Report() // includes a gap that has not ended
+	result.Gap = running.LongestGap
+	result.GapBegan = running.GapBegan
 
 	report := r.client.Stop()
 	result.Acknowledged = report.Acknowledged
 	result.Unknown = report.Unknown
-	result.Gap = report.LongestGap
-	result.GapBegan = report.GapBegan
 	result.SplitBrain = report.SplitBrain
+
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
+	defer cancel()
 	missing, err := r.client.Missing(ctx)
 	result.Lost = len(missing)
-	result.Promotions = r.promotions(ctx)
-	return errors.Join(failure, err, result.verify())
+	return errors.Join(err, result.verify())
 }
 
-// prepareCluster provides a healthy cluster for s, reusing the current one if possible.
-func (r *run) prepareCluster(ctx context.Context, s Scenario) error {
-	wanted := clusterSpec{
-		placement:  s.placement,
-		size:       s.size,
-		settings:   s.settings,
-		durability: s.durability,
-		extraPgctl: s.extraPgctl,
-		extra:      s.extra,
-	}
-	if wanted.size == 0 {
-		wanted.size = 3
-	}
-
-	if s.fresh || r.cluster == "" || r.clusterSpec != wanted {
-		return r.createCluster(ctx, wanted)
-	}
-	return r.WaitHealthy(ctx)
+// judgePromises saves and checks the timeline.
+func (r *run) judgePromises(ctx context.Context, result *Result) error {
+	timeline, err := r.finishTimeline(ctx)
+	result.Outage = timeline.LongestOutage()
+	result.Reported = timeline.LongestReported()
+	return errors.Join(err,
+		os.WriteFile(filepath.Join(r.dir, "timeline"), []byte(timeline.String()), 0o644),
+		promise.Check(timeline, promise.Fault{Causes: result.causes, NoQuorum: result.noQuorum}))
 }
 
 // startWriter starts the writer, waits for its first rows and records the state before the fault.
@@ -212,7 +298,7 @@ func (r *run) startWriter(ctx context.Context, dsn string, journal io.Writer, lo
 		WriteTimeout:   timeout,
 		Journal:        journal,
 		Paused:         r.paused.Load,
-		Pooled:         r.route.Pooler,
+		Pooled:         true, // neither the virtual IP nor a proxy identifies an instance
 	})
 	if err != nil {
 		return err
@@ -229,32 +315,30 @@ func (r *run) startWriter(ctx context.Context, dsn string, journal io.Writer, lo
 	return err
 }
 
-// promotions returns the messages of the primary.serving events since the fault began. They are
-// informational, so errors are ignored.
-func (r *run) promotions(ctx context.Context) []string {
-	events, err := r.api.Events(ctx, r.cluster, r.since)
-	if err != nil {
-		return nil
-	}
-
-	var output []string
-	for _, e := range events.Events {
-		if e.Kind == "primary.serving" {
-			output = append(output, e.Message)
-		}
-	}
-	return output
-}
-
-// endFault heals the lab and waits until the cluster is healthy and accepts writes.
+// endFault heals the lab and waits until the cluster accepts writes and is healthy. If new clients still fail after
+// recoveryTimeout, it runs the remedy.
 func (r *run) endFault(ctx context.Context) error {
+	r.recorder.record(func(t *promise.Timeline, now time.Time) { t.Healed = now })
 	if err := r.heal(ctx); err != nil {
 		return err
 	}
-	if err := r.WaitHealthy(ctx); err != nil {
-		return err
-	}
+
 	r.paused.Store(false)
+	if err := harness.Poll(ctx, recoveryTimeout, "service to return", r.commitAsNewClient); err != nil {
+		r.logf("%v", err)
+		if err := r.runRemedy(ctx); err != nil {
+			return err
+		}
+		if err := harness.Poll(ctx, recoveryTimeout, "the remedy to work", r.commitAsNewClient); err != nil {
+			return fmt.Errorf("H2: %w", err)
+		}
+	}
+
+	for _, wait := range []func(context.Context) error{r.waitForHosts, r.WaitHealthy, r.waitForAgreement} {
+		if err := wait(ctx); err != nil {
+			return fmt.Errorf("after healing: %w", err)
+		}
+	}
 	return r.waitForWrites(ctx)
 }
 

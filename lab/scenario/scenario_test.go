@@ -3,14 +3,18 @@ package scenario_test
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -20,7 +24,7 @@ import (
 	"github.com/pgctl/pgctl/lab/scenario"
 )
 
-// TestScenarios runs the scenarios on six hosts in three data centers and prints a table of results. It is configured
+// TestScenarios runs the scenarios and prints each result as it ends, and then a table. It is configured
 // by environment variables:
 //
 //	PGCTL_LAB          short (one failover), all, or a regular expression for scenario names
@@ -30,6 +34,9 @@ import (
 //	PGCTL_LAB_BINARY   pgctl binary to test instead of building one
 //	PGCTL_LAB_RESULTS  file that collects the results of several runs for the table
 //	PGCTL_LAB_NAME     lab name; labs with different names can run concurrently
+//	PGCTL_LAB_PARALLEL number of labs that share the scenarios; default 1
+//	PGCTL_LAB_FS       file system of the data disks: xfs (default) or ext4
+//	PGCTL_LAB_OUTPUT   directory for timelines and diagnostics; by default they are kept only after a failure
 //	PGCTL_LAB_SUITES   Debian release of the hosts: bookworm (default), trixie, or a list as in hosts.Config
 func TestScenarios(t *testing.T) {
 	if os.Getenv("PGCTL_LAB") == "" {
@@ -38,17 +45,7 @@ func TestScenarios(t *testing.T) {
 	requireLab(t)
 	journal := cmp.Or(os.Getenv("PGCTL_LAB_RESULTS"), filepath.Join(t.TempDir(), "results"))
 	if list, load, limit := selectScenarios(t); len(list) > 0 {
-		lab, _ := startLab(t, hosts.Config{Name: labName("pgctl-test"), Sites: []int{2, 2, 2}})
-		env, err := scenario.New(lab, t.Logf)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer env.Close()
-		env.Load = load
-		out := diagnosticsDir(t)
-		for _, s := range list {
-			t.Run(s.Name, func(t *testing.T) { runScenario(t, env, s, limit, out, journal) })
-		}
+		runScenarios(t, list, worker{load: load, limit: limit, journal: journal})
 	}
 	all, err := scenario.Records[scenario.Record](journal)
 	if err != nil {
@@ -57,32 +54,124 @@ func TestScenarios(t *testing.T) {
 	fmt.Printf("\n%s\n", scenario.Table(all))
 }
 
-// runScenario runs s and keeps its diagnostics in a subdirectory of out.
-func runScenario(t *testing.T, env *scenario.Env, s scenario.Scenario, limit time.Duration, out, journal string) {
+// runScenarios spreads list over copies of a worker.
+func runScenarios(t *testing.T, list []scenario.Scenario, template worker) {
+	labs, err := strconv.Atoi(cmp.Or(os.Getenv("PGCTL_LAB_PARALLEL"), "1"))
+	if err != nil || labs < 1 {
+		t.Fatal("PGCTL_LAB_PARALLEL must be a positive number")
+	}
+	template.programs = buildLabPrograms(t)
+	template.out = os.Getenv("PGCTL_LAB_OUTPUT")
+	if template.out == "" {
+		template.out = diagnosticsDir(t)
+	}
+
+	ctx, stop := signal.NotifyContext(t.Context(), syscall.SIGINT, syscall.SIGTERM) // the hosts would outlive the test
+	defer stop()
+	queue := scenario.NewQueue(list)
+	var workers sync.WaitGroup
+	for n := range labs {
+		w := template
+		w.name = labName("pgctl-test")
+		if n > 0 {
+			w.name += fmt.Sprint("-", n)
+		}
+		workers.Go(func() { w.work(ctx, t, queue) })
+	}
+	workers.Wait()
+}
+
+// worker runs scenarios in one lab at a time.
+type worker struct {
+	name     string // of the lab
+	programs labPrograms
+	load     scenario.Load
+	limit    time.Duration // per scenario
+	out      string        // has a directory for each scenario
+	journal  string
+
+	current *testing.T
+	env     *scenario.Env // nil unless the lab is fit for a scenario
+	layout  scenario.Layout
+}
+
+func (w *worker) work(ctx context.Context, t *testing.T, queue *scenario.Queue) {
+	for s := range queue.Share() {
+		if ctx.Err() != nil {
+			t.Error("interrupted")
+			break
+		}
+		t.Run(s.Name, func(t *testing.T) { w.run(ctx, t, s) })
+	}
+
+	w.abandonLab()
+	if err := removeLab(ctx, w.name); err != nil {
+		t.Error(err)
+	}
+}
+
+func (w *worker) run(ctx context.Context, t *testing.T, s scenario.Scenario) {
 	skipIfTimeIsUp(t)
-	ctx, cancel := context.WithTimeout(t.Context(), limit)
-	defer cancel()
-	dir := filepath.Join(out, regexp.MustCompile(`[^a-zA-Z0-9]+`).ReplaceAllString(s.Name, "-"))
+	w.current = t
+	dir := filepath.Join(w.out, regexp.MustCompile(`[^a-zA-Z0-9]+`).ReplaceAllString(s.Name, "-"))
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	r := env.Run(ctx, s, dir)
-	t.Log(scenario.Summary(r))
-	if err := scenario.AppendResult(journal, env.Load, r); err != nil {
+
+	r := scenario.Result{Scenario: s, Failure: w.ensureLab(ctx, s.Layout())}
+	if r.Failure == nil {
+		ctx, cancel := context.WithTimeout(ctx, w.limit)
+		defer cancel()
+		r = w.env.Run(ctx, s, dir)
+	}
+	if !r.Recovered {
+		w.abandonLab()
+	}
+
+	fmt.Printf("%s, %s\n", scenario.Summary(r), dir)
+	if r.Failure != nil {
+		t.Error(r.Failure)
+	}
+	if err := scenario.AppendResult(w.journal, w.load, r); err != nil {
 		t.Error(err)
 	}
-	for _, output := range r.Promotions {
-		t.Log(output)
+}
+
+func (w *worker) logf(format string, args ...any) { w.current.Logf(format, args...) }
+
+// ensureLab replaces the lab unless it is fit and has the layout.
+func (w *worker) ensureLab(ctx context.Context, layout scenario.Layout) error {
+	if w.env != nil && w.layout == layout {
+		return nil
 	}
-	if r.Failure == nil {
-		return
+	w.abandonLab()
+
+	start := time.Now()
+	lab, err := w.programs.boot(ctx, layout.Config(w.name, hosts.FileSystem(os.Getenv("PGCTL_LAB_FS"))), w.logf)
+	if err != nil {
+		return err
 	}
-	t.Error(r.Failure)
-	ctx, cancel = context.WithTimeout(context.WithoutCancel(t.Context()), 5*time.Minute)
+	ctx, cancel := context.WithTimeout(ctx, w.limit)
 	defer cancel()
-	t.Logf("diagnostics are in %s", dir)
-	if err := env.Reset(ctx); err != nil {
-		t.Fatal(err)
+	if err := scenario.Install(ctx, lab, w.programs.pgctl); err != nil {
+		return err
+	}
+	env, err := scenario.New(lab, w.logf)
+	if err != nil {
+		return err
+	}
+	w.logf("lab %s is up after %.0f s", w.name, time.Since(start).Seconds())
+
+	env.Load = w.load
+	w.env = env
+	w.layout = layout
+	return nil
+}
+
+func (w *worker) abandonLab() {
+	if w.env != nil {
+		w.env.Close()
+		w.env = nil
 	}
 }
 
@@ -91,7 +180,7 @@ func runScenario(t *testing.T, env *scenario.Env, s scenario.Scenario, limit tim
 func selectScenarios(t *testing.T) (list []scenario.Scenario, load scenario.Load, limit time.Duration) {
 	t.Helper()
 	load = scenario.Load(cmp.Or(os.Getenv("PGCTL_LAB_LOAD"), string(scenario.Idle)))
-	limit = 10 * time.Minute
+	limit = 6 * time.Minute
 	if !slices.Contains([]scenario.Load{scenario.Idle, scenario.Pgbench, scenario.NoWrites}, load) {
 		t.Fatalf("PGCTL_LAB_LOAD: unknown load %q", load)
 	}
@@ -125,31 +214,55 @@ func selectScenarios(t *testing.T) (list []scenario.Scenario, load scenario.Load
 // startLab boots a lab that is removed when the test ends.
 func startLab(t *testing.T, config hosts.Config) (lab *hosts.Lab, pgctl string) {
 	t.Helper()
-	router := build(t, "lab/cmd/lab")
-	pgctl = os.Getenv("PGCTL_LAB_BINARY")
-	if pgctl == "" {
-		pgctl = build(t, "cmd/pgctl")
-	}
-	if config.Suites == nil {
-		config.Suites = hosts.ParseSuites(os.Getenv("PGCTL_LAB_SUITES"))
-	}
-	ctx := context.WithoutCancel(t.Context())
-	if old, err := hosts.Open(config.Name); err == nil { // left by a killed run
-		if err := old.Down(ctx, true); err != nil {
-			t.Fatal(err)
-		}
-	}
-	binaries := hosts.Binaries{Pgctl: pgctl, Router: []string{router, "-name", config.Name, "route"}}
-	lab, err := hosts.Up(ctx, config, binaries, t.Logf)
-	if err != nil {
-		t.Fatal(err)
-	}
+	programs := buildLabPrograms(t)
 	t.Cleanup(func() {
-		if err := lab.Down(ctx, true); err != nil {
+		if err := removeLab(t.Context(), config.Name); err != nil {
 			t.Error(err)
 		}
 	})
-	return lab, pgctl
+
+	lab, err := programs.boot(t.Context(), config, t.Logf)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return lab, programs.pgctl
+}
+
+// labPrograms holds the paths of the binaries that a lab needs.
+type labPrograms struct{ router, pgctl string }
+
+func buildLabPrograms(t *testing.T) labPrograms {
+	t.Helper()
+	programs := labPrograms{router: build(t, "lab/cmd/lab"), pgctl: os.Getenv("PGCTL_LAB_BINARY")}
+	if programs.pgctl == "" {
+		programs.pgctl = build(t, "cmd/pgctl")
+	}
+	return programs
+}
+
+// boot starts a new lab in place of any with that name.
+func (p labPrograms) boot(ctx context.Context, config hosts.Config, logf func(string, ...any)) (*hosts.Lab, error) {
+	if config.Suites == nil {
+		config.Suites = hosts.ParseSuites(os.Getenv("PGCTL_LAB_SUITES"))
+	}
+	if err := removeLab(ctx, config.Name); err != nil {
+		return nil, err
+	}
+
+	binaries := hosts.Binaries{Pgctl: p.pgctl, Router: []string{p.router, "-name", config.Name, "route"}}
+	return hosts.Up(context.WithoutCancel(ctx), config, binaries, logf)
+}
+
+// removeLab removes the named lab if it exists, even after ctx has ended.
+func removeLab(ctx context.Context, name string) error {
+	lab, err := hosts.Open(name)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return lab.Down(context.WithoutCancel(ctx), true)
 }
 
 // labName returns PGCTL_LAB_NAME, or fallback if it is not set.

@@ -35,14 +35,28 @@ func selectPrimary(ctx context.Context, r *run) ([]hosts.Host, error) {
 	return []hosts.Host{now.primary.host}, err
 }
 
-func selectRaftLeader(ctx context.Context, r *run) ([]hosts.Host, error) {
-	h, err := r.RaftLeader(ctx)
-	return []hosts.Host{h}, err
+// selectLeadingStandby selects the Raft leader. If the last election has made that the primary's host, it restarts the
+// daemon there until another one leads.
+func selectLeadingStandby(ctx context.Context, r *run) ([]hosts.Host, error) {
+	for {
+		leader, err := r.RaftLeader(ctx)
+		if err != nil || leader.Name != r.primaryHost().Name {
+			return []hosts.Host{leader}, err
+		}
+		if err := r.exec(ctx, leader, "systemctl", "restart", "pgctl"); err != nil {
+			return nil, err
+		}
+		if err := r.waitForAgreement(ctx); err != nil {
+			return nil, err
+		}
+	}
 }
 
-func selectStandby(_ context.Context, r *run) ([]hosts.Host, error) { return r.standbyHosts()[:1], nil }
+func selectVictim(_ context.Context, r *run) ([]hosts.Host, error) {
+	return []hosts.Host{r.victim.host}, nil
+}
 
-func selectServers(_ context.Context, r *run) ([]hosts.Host, error) { return r.servers(), nil }
+func selectStandbys(_ context.Context, r *run) ([]hosts.Host, error) { return r.standbyHosts(), nil }
 
 func selectAll(_ context.Context, r *run) ([]hosts.Host, error) { return r.Lab.Hosts(), nil }
 
@@ -99,42 +113,12 @@ func stopDaemons(ctx context.Context, r *run) error {
 	return inParallel(r.Lab.Hosts(), func(h hosts.Host) error { return r.exec(ctx, h, "systemctl", "start", "pgctl") })
 }
 
-// fillPrimaryDisk fills the primary's data disk. Writes may continue for a while in preallocated space.
-func fillPrimaryDisk(ctx context.Context, r *run) error {
-	if err := r.Lab.FillDisk(r.primaryHost(), 0); err != nil {
+// fillServerDisks fills the data disks of the Raft servers for 20 seconds.
+func fillServerDisks(ctx context.Context, r *run) error {
+	if err := r.fillDisks(0, r.servers()...); err != nil {
 		return err
 	}
-	if err := harness.Sleep(ctx, 5*time.Second); err != nil {
-		return err
-	}
-	return r.waitForWrites(ctx)
-}
-
-// fillDisks fills the data disks of the selected hosts for 20 seconds.
-func fillDisks(selectHosts hostSelector) fault {
-	return func(ctx context.Context, r *run) error {
-		all, err := selectHosts(ctx, r)
-		if err != nil {
-			return err
-		}
-		if err := r.fillDisks(0, all...); err != nil {
-			return err
-		}
-		if err := harness.Sleep(ctx, 20*time.Second); err != nil {
-			return err
-		}
-		return inParallel(all, r.Lab.FreeDisk)
-	}
-}
-
-func stallDisk(ctx context.Context, r *run) error {
-	if err := r.Lab.StallDisk(r.primaryHost()); err != nil {
-		return err
-	}
-	if err := r.waitForWrites(ctx); err != nil {
-		return err
-	}
-	return r.Lab.ResumeDisk(r.primaryHost())
+	return harness.Sleep(ctx, 20*time.Second)
 }
 
 // slowDisk stalls the primary's disk for 100 ms out of every 120 ms.

@@ -3,6 +3,7 @@ package scenario
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -16,15 +17,15 @@ func (env *Env) status(ctx context.Context) (api.ClusterStatus, error) {
 	return out.ClusterStatus, err
 }
 
-// waitForProblem waits until the status has a problem with the given code, in any position.
-func (env *Env) waitForProblem(ctx context.Context, code model.ProblemCode) (found api.Problem, err error) {
-	err = env.poll(ctx, "the problem "+string(code), func(ctx context.Context) error {
+// waitForProblem waits until the status has a problem with one of the codes, in any position.
+func (env *Env) waitForProblem(ctx context.Context, wanted ...model.ProblemCode) (found api.Problem, err error) {
+	err = env.poll(ctx, fmt.Sprint("the problem ", wanted), func(ctx context.Context) error {
 		status, err := env.status(ctx)
 		if err != nil {
 			return err
 		}
 		for _, p := range status.Problems {
-			if p.Code == code {
+			if slices.Contains(wanted, p.Code) {
 				found = p
 				return nil
 			}

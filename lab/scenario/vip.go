@@ -28,19 +28,20 @@ const loadBalancers = `  enableMasterLoadBalancer: true
 `
 
 var (
+	viaHostList   = api.DSNRequest{Via: api.ViaHosts}
 	viaVIP        = api.DSNRequest{Via: api.ViaVIP}
 	viaReplicaVIP = api.DSNRequest{Via: api.ViaVIP, Target: api.Target{Replica: true}}
 	viaPoolerVIP  = api.DSNRequest{Via: api.ViaVIP, Pooler: true}
 )
 
-// throughVIP returns a scenario for two instances in one subnet, whose writer knows only the given route.
+// throughVIP returns a scenario for two instances with all virtual IPs, whose writer knows only the given route.
 func throughVIP(name string, route api.DSNRequest, f fault) Scenario {
 	return Scenario{
 		Name:             name,
 		MaxGap:           failoverGap,
 		longWriteTimeout: route.Pooler,
 		fault:            f,
-		placement:        inOneSubnet,
+		causes:           primaryLost,
 		size:             2,
 		extra:            loadBalancers,
 		route:            route,
@@ -50,7 +51,7 @@ func throughVIP(name string, route api.DSNRequest, f fault) Scenario {
 // ensureVirtualIPPool adds a pool in data center a.
 func (env *Env) ensureVirtualIPPool(ctx context.Context) error {
 	return env.poll(ctx, "a pool of virtual IPs", func(ctx context.Context) error {
-		_, err := env.api.AddVirtualIPPool(ctx, api.VirtualIPPoolRequest{Name: "a", Range: "10.77.1.100-10.77.1.150"})
+		_, err := env.api.AddVirtualIPPool(ctx, api.VirtualIPPoolRequest{Name: "a", Range: virtualIPs})
 		if model.CodeOf(err) == model.CodeConflict {
 			return nil
 		}
@@ -189,7 +190,7 @@ func narrowSourceRanges(ctx context.Context, r *run) error {
 		_ = conn.Close(ctx)
 	}
 
-	err := r.applyEdited(ctx, "10.77.0.0/16", "192.0.2.0/24")
+	err := r.applyEdited(ctx, loadBalancers, loadBalancers+"  allowedSourceRanges: [192.0.2.0/24]\n")
 	for _, route := range routes {
 		err = errors.Join(err, r.poll(ctx, "the client to be refused", func(ctx context.Context) error {
 			conn, err := r.connectVia(ctx, route)
@@ -230,7 +231,7 @@ func losePoolerVIPHolder(ctx context.Context, r *run) error {
 
 // reenableVirtualIPs checks that the hosts give up released addresses, and that a running cluster can get new ones.
 func reenableVirtualIPs(ctx context.Context, r *run) error {
-	err := r.applyEdited(ctx, loadBalancers, "")
+	err := r.applyEdited(ctx, loadBalancers, strings.ReplaceAll(loadBalancers, "true", "false"))
 	for _, m := range r.before.members {
 		err = errors.Join(err, r.poll(ctx, "the addresses and the pooler to be removed", func(ctx context.Context) error {
 			return r.exec(ctx, m.host, "sh", "-c", `! ip address | grep '/32 ' && ! pgrep -x pgbouncer`)

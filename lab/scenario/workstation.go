@@ -31,6 +31,10 @@ func (w workstation) config() string {
 // runs pgctl up as in docs/production.md, and fails with its output.
 func Install(ctx context.Context, lab *hosts.Lab, binary string) error {
 	w := workstation{lab}
+	binary, err := filepath.Abs(binary)
+	if err != nil {
+		return err
+	}
 	ssh, err := exec.LookPath("ssh")
 	if err != nil {
 		return err
