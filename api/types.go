@@ -309,6 +309,10 @@ type LiveStatus struct {
 	FailsafePrimary model.Incarnation `json:"failsafePrimary,omitempty"` // primary whose failsafe check includes it
 	// PortError says which hosts cannot open a connection to the instance's port, if none that tried could.
 	PortError string `json:"portError,omitempty"`
+	// CommitWaitMs is the age of the oldest commit that waits for synchronous standbys.
+	CommitWaitMs int64 `json:"commitWaitMs,omitempty"`
+	// StalledMs is the longest time for which a commit, a login or a health check has been waiting for a primary.
+	StalledMs int64 `json:"stalledMs,omitempty"`
 	// ReplayPaused is true after pg_wal_replay_pause.
 	ReplayPaused bool `json:"replayPaused,omitempty"`
 	// Lagging is true if replay is paused or exceeds max_replica_lag. The replica endpoints omit such a standby.

@@ -57,7 +57,7 @@ type outcome struct {
 func (o outcome) err() error { return errors.Join(o.invalid, o.refused, o.failed) }
 
 func settled(h api.ClusterStatus) bool {
-	return h.Health == api.LevelHealthy || h.Health == api.LevelStopped
+	return h.Settled() || h.Health == api.LevelStopped
 }
 
 // status maps an outcome to a status. progress is phaseCreating or phaseUpdating if a change is being carried out.

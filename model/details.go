@@ -14,6 +14,8 @@ type InstanceDetails struct {
 	AppliedPasswords uint64 `json:"appliedPasswords,omitempty"`
 	// AppliedReplicationPassword is the same for a rotated replication password.
 	AppliedReplicationPassword uint64 `json:"appliedReplicationPassword,omitempty"`
+	// Access is what keeps the clients of a primary out.
+	Access Access `json:"access,omitzero"`
 	// LoginError is a setting that makes the logins of clients fail, but not those of pgctl.
 	LoginError string `json:"loginError,omitempty"`
 	// InvalidDatabases names the declared databases that an unfinished DROP DATABASE has left invalid.
@@ -58,6 +60,7 @@ func (d *InstanceDetails) SameState(o *InstanceDetails) bool {
 		d.SpecErrorRevision == o.SpecErrorRevision &&
 		d.AppliedPasswords == o.AppliedPasswords &&
 		d.AppliedReplicationPassword == o.AppliedReplicationPassword &&
+		d.Access == o.Access &&
 		d.LoginError == o.LoginError &&
 		d.InvalidDatabases == o.InvalidDatabases &&
 		d.UpstreamError == o.UpstreamError &&

@@ -39,6 +39,9 @@ type Event struct {
 // between releases. docs/reference/problems.md lists them.
 type ProblemCode string
 
+// EventOutageBegan is the Kind of the event that is recorded once new clients have been unable to commit for 5 s.
+const EventOutageBegan = "outage.began"
+
 // EventOutageEnded is the Kind of the event that is recorded when new clients can commit again.
 const EventOutageEnded = "outage.ended"
 

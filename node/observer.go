@@ -18,6 +18,7 @@ type Observer struct {
 	changed    map[string]bool          // instances whose report needs the controller's attention
 	grantedAt  map[string]time.Duration // observer time of the last lease grant, by cluster
 	writableAt map[string]time.Duration // node clock time of the last report that showed a writable primary, by instance
+	stalledAt  time.Duration            // observer time of the last report that showed a stalled one
 
 	leasedIndex uint64   // state index at which leased was computed
 	leased      []string // clusters that use leases
@@ -80,11 +81,45 @@ func (o *Observer) record(host string, number uint64, reports []ha.Report) bool 
 	from := o.tracker.Hosts()[host]
 	for instance, at := range from.ReportedAt {
 		r := from.Reports[instance]
-		if at == from.At && r.State == ha.Running && r.Primary && r.Open && r.CommitWait < ha.ContactTimeout {
-			o.writableAt[instance] = o.tracker.LastTick()
+		switch {
+		case at != from.At:
+		case StalledFor(&r) >= ha.ContactTimeout:
+			o.stalledAt = at
+		case r.State == ha.Running && r.Primary && r.Open:
+			o.writableAt[instance] = o.tracker.LastTick() - StalledFor(&r)
 		}
 	}
 	return newHost || len(changed) > 0
+}
+
+// StalledFor returns the longest time for which a commit, a login or a health check has been waiting for a primary. It
+// is 0 for a standby that responds.
+func StalledFor(r *ha.Report) time.Duration {
+	if !r.Primary && !r.Unresponsive {
+		return 0
+	}
+
+	login := time.Duration(r.Details.Access.Lock.WaitedMs) * time.Millisecond
+	check := r.HealthCheckAge - r.StarvedFor - ha.CheckInterval
+	if r.Writing && !r.Frozen { // as right after a start, before the first check
+		check = 0
+	}
+	return max(r.CommitWait, login, check)
+}
+
+// CalmFor reports whether, for the last d, no instance has changed its state, no primary has stalled and no host has
+// fallen silent. It is much cheaper than the status of all clusters.
+func (o *Observer) CalmFor(d time.Duration) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	now := o.tracker.Now()
+	for _, h := range o.tracker.Hosts() {
+		silence := now - h.At
+		if now-h.ChangedAt < d || silence > ha.ContactTimeout && silence < ha.HangTimeout+d {
+			return false
+		}
+	}
+	return now-o.stalledAt >= d
 }
 
 // outage returns the time since one of instances last reported that it accepts writes, or 0 if none ever did. Unlike

@@ -109,7 +109,7 @@ func (c *Cluster) obstacle() string {
 		return "it is pinned"
 	case c.Status.NoHeartbeats:
 		return "its health is unknown"
-	case c.Status.Health != api.LevelHealthy:
+	case !c.Status.Settled():
 		return string(c.Status.Health) + ": " + c.Status.Summary
 	case c.Leadership.Scheduled != nil:
 		return "it has scheduled maintenance"

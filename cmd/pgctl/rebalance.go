@@ -60,7 +60,7 @@ func (s *session) movePrimary(ctx context.Context, m rebalance.Move) error {
 	if err != nil {
 		return err
 	}
-	if before.Health != api.LevelHealthy || before.Primary != m.From.Instance {
+	if !before.Settled() || before.Primary != m.From.Instance {
 		return model.Errorf(model.CodeConflict, "%s has changed since the plan was made: %s", m.Cluster, before.Summary).
 			WithHint("run pgctl rebalance again")
 	}

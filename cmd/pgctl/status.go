@@ -146,6 +146,9 @@ func printStatus(w io.Writer, list []api.ClusterStatus) {
 				printDiagnosis(w, p)
 			}
 		}
+		for _, p := range c.Activity {
+			fmt.Fprintf(w, "  in progress: %s\n", p.Message)
+		}
 
 		if c.Backups != "" || c.Health != api.LevelStopped {
 			fmt.Fprintf(w, "  backups: %s\n", cmp.Or(c.Backups, noBackups))

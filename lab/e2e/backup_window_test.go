@@ -48,7 +48,7 @@ func latestRestorable(status api.ClusterStatus) time.Time {
 func (s *backupStory) awaitRestorable(moment time.Time, windows int) api.ClusterStatus {
 	s.t.Helper()
 	return s.awaitStatus(fmt.Sprint(windows, " windows reach ", moment), func(status api.ClusterStatus) bool {
-		return status.Health == api.LevelHealthy && len(status.Windows) == windows && latestRestorable(status).After(moment)
+		return status.Settled() && len(status.Windows) == windows && latestRestorable(status).After(moment)
 	})
 }
 
@@ -152,7 +152,7 @@ func TestBackupWindowUnderFaults(t *testing.T) {
 	emptied := time.Now()
 	waitForEvent(t, s.name, "is unusable")
 	s.awaitStatus("the window starts again", func(status api.ClusterStatus) bool {
-		return status.Health == api.LevelHealthy && len(status.Windows) == 1 && status.Windows[0].Start.Time.After(emptied)
+		return status.Settled() && len(status.Windows) == 1 && status.Windows[0].Start.Time.After(emptied)
 	})
 
 	last := s.commitUpTo(50)

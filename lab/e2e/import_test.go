@@ -14,7 +14,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/testport"
 	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/model"
@@ -276,7 +275,7 @@ func waitFollowing(t testing.TB, cluster string) (instance, host string) {
 	t.Helper()
 	eventually(t, cluster+" follows its source", func() (bool, string) {
 		status := readStatus(t, cluster)
-		return status.Health == api.LevelHealthy && status.Phase == model.Following, status.Summary
+		return status.Settled() && status.Phase == model.Following, status.Summary
 	})
 	return primaryOf(t, cluster)
 }

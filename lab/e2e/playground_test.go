@@ -251,7 +251,7 @@ func waitHealthy(t testing.TB, cluster string, standbys int) {
 			return false, "no leadership record"
 		}
 		rule := detail.Leadership.Rule
-		return status.Health == api.LevelHealthy && len(rule.Standbys) == standbys && detail.Leadership.NextRule == nil,
+		return status.Settled() && len(rule.Standbys) == standbys && detail.Leadership.NextRule == nil,
 			fmt.Sprintf("%s: %s; standbys in the rule: %d of %d",
 				status.Health, status.Summary, len(rule.Standbys), standbys)
 	})

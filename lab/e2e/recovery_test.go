@@ -249,7 +249,8 @@ func (r *recoveryRound) calm() {
 	eventually(r.t, "nothing is stuck", func() (bool, string) {
 		for _, c := range getJSON[api.Statuses](r.t, "status").Clusters {
 			unsettled := slices.ContainsFunc(c.Problems, func(p api.Problem) bool { return p.Concern != api.ConcernOther })
-			if strings.HasPrefix(c.Name, r.name) && (c.Operations != nil || unsettled && c.Health != api.LevelStopped) {
+			busy := c.Operations != nil || c.Activity != nil
+			if strings.HasPrefix(c.Name, r.name) && (busy || unsettled && c.Health != api.LevelStopped) {
 				return false, toJSON(c)
 			}
 		}
@@ -352,7 +353,7 @@ func (r *recoveryRound) checkTidy() {
 			left = append(left, r.glob("/????????/"+name)...)
 		}
 		slots, err := queryText(r.t, r.ledger.target(), "select count(*) from pg_replication_slots where slot_name <> 'feed'")
-		return status.Health == api.LevelHealthy && status.Operations == nil && left == nil &&
+		return status.Settled() && status.Operations == nil && left == nil &&
 			slots == strconv.Itoa(r.Instances-1), fmt.Sprintf("%s; left: %q; slots: %s %v", toJSON(status), left, slots, err)
 	})
 	r.checkPromises()

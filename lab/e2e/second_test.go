@@ -39,7 +39,7 @@ func newPairStory(t *testing.T, name string) (s *backupStory, s3 *faultyS3, dir 
 func (s *backupStory) awaitBoth(moment time.Time) {
 	s.t.Helper()
 	s.awaitStatus("both repositories reach the commit", func(status api.ClusterStatus) bool {
-		return status.Health == api.LevelHealthy && len(status.Windows) == 1 && latestRestorable(status).After(moment) &&
+		return status.Settled() && len(status.Windows) == 1 && latestRestorable(status).After(moment) &&
 			reaches(status.SecondWindows, moment)
 	})
 }

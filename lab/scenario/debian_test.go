@@ -106,7 +106,7 @@ func TestReplaceDebian12With13(t *testing.T) {
 		"bank": "app.public.by_word", "shop": "app.public.by_word, app.public.by_lower, app.public.by_range",
 	} {
 		w.awaitStatus(cluster, "to be healthy", func(s api.StatusResponse) bool {
-			return s.Health == api.LevelHealthy && len(s.Collations) == 0
+			return s.Settled() && len(s.Collations) == 0
 		})
 		events := w.output("events", cluster, "-o", "json")
 		checked := strings.Index(events, "collation.checked")

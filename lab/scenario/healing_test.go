@@ -45,7 +45,7 @@ func TestSelfHealing(t *testing.T) {
 	o.must(o.lab.Kill(o.Context(), victim))
 	began := time.Now()
 	o.await("the loss to show", func(c api.ClusterStatus) bool {
-		return c.Name != loss.Clusters[0].Name || c.Health != api.LevelHealthy
+		return c.Name != loss.Clusters[0].Name || !c.Settled()
 	})
 	after := o.awaitHealthy()
 	t.Logf("%d clusters were healthy again after %s", len(loss.Clusters), time.Since(began).Round(time.Second))

@@ -201,7 +201,7 @@ func (o *overload) await(what string, ok func(api.ClusterStatus) bool) map[strin
 
 func (o *overload) awaitHealthy() map[string]api.ClusterStatus {
 	o.Helper()
-	return o.await("all clusters to be healthy", func(c api.ClusterStatus) bool { return c.Health == api.LevelHealthy })
+	return o.await("all clusters to be healthy", func(c api.ClusterStatus) bool { return c.Settled() })
 }
 
 // stage runs act while the named clusters take writes. Afterwards all clusters must become healthy without lost rows,

@@ -185,6 +185,8 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 		Timeline:        r.End.Timeline,
 		LSN:             r.End.LSN,
 		Streaming:       r.Upstream != "",
+		CommitWaitMs:    r.CommitWait.Milliseconds(),
+		StalledMs:       node.StalledFor(&r).Milliseconds(),
 		ReplayPaused:    r.ReplayPaused,
 		Problem:         cmp.Or(r.IncarnationLost, r.Failure),
 		PendingRestart:  r.PendingRestart,

@@ -302,7 +302,7 @@ func mutableBeforeInitdb(state *raftstore.State, cluster, path string) bool {
 
 // drift describes the problems of a cluster that are differences between its instances and its spec.
 func drift(status api.ClusterStatus) (all []string) {
-	for _, p := range status.Problems {
+	for _, p := range slices.Concat(status.Problems, status.Activity) {
 		if p.Drift {
 			all = append(all, p.Message+": "+p.Reason)
 		}

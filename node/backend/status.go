@@ -64,24 +64,54 @@ func (r Reporter) ClusterStatus(state *raftstore.State, c *model.Cluster) api.Cl
 	}
 
 	return health.Status(health.View{
-		Features:     r.Features.Health,
-		Outlook:      r.Features.Hooks.Outlook(state, hosts, c),
-		Bugs:         model.BugWarnings(used, c.Spec.Version),
-		Disks:        disks,
-		DiskFaults:   diskFaults,
-		Drained:      drained,
-		Followed:     followedBy(state, c),
-		Base:         base,
-		Unplaced:     unplacedReason(state, c),
-		Cluster:      c,
-		Leadership:   leadershipOf(state, c.Name),
-		Instances:    instances,
-		Live:         r.LiveStatus(c.Name),
-		NoHeartbeats: len(hosts) == 0,
-		Maintenance:  state.Maintenance(),
-		Now:          time.Now(),
-		Operations:   slices.DeleteFunc(state.Operations(c.Name), func(op model.Operation) bool { return !op.Active() }),
+		Features:       r.Features.Health,
+		Outlook:        r.Features.Hooks.Outlook(state, hosts, c),
+		Bugs:           model.BugWarnings(used, c.Spec.Version),
+		Disks:          disks,
+		DiskFaults:     diskFaults,
+		Drained:        drained,
+		Followed:       followedBy(state, c),
+		Base:           base,
+		Unplaced:       unplacedReason(state, c),
+		Cluster:        c,
+		Leadership:     leadershipOf(state, c.Name),
+		Instances:      instances,
+		Live:           r.LiveStatus(c.Name),
+		SilentMajority: SilentMajority(state, hosts),
+		NoHeartbeats:   len(hosts) == 0,
+		Maintenance:    state.Maintenance(),
+		Now:            time.Now(),
+		Operations:     slices.DeleteFunc(state.Operations(c.Name), func(op model.Operation) bool { return !op.Active() }),
 	})
+}
+
+// SilentMajority returns the servers whose heartbeats are overdue, if the others are no majority. Otherwise it returns
+// nil.
+func SilentMajority(state *raftstore.State, hosts map[string]ha.HostStatus) (silent []string) {
+	for name, status := range hosts {
+		if status.Age <= api.HeartbeatTimeout {
+			continue
+		}
+		host, _ := state.Host(name)
+		if host.Server {
+			silent = append(silent, name)
+		}
+	}
+	if len(silent) == 0 {
+		return nil
+	}
+
+	servers := 0
+	for host := range state.Hosts() {
+		if host.Server {
+			servers++
+		}
+	}
+	if 2*len(silent) < servers {
+		return nil
+	}
+	slices.Sort(silent)
+	return silent
 }
 
 // unplacedReason returns health.View.Unplaced.

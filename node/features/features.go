@@ -27,6 +27,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/logs"
 	"github.com/pgctl/pgctl/node/features/metrics"
 	"github.com/pgctl/pgctl/node/features/migrations"
+	"github.com/pgctl/pgctl/node/features/outages"
 	"github.com/pgctl/pgctl/node/features/people"
 	"github.com/pgctl/pgctl/node/features/pgviews"
 	"github.com/pgctl/pgctl/node/features/poolers"
@@ -107,6 +108,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		kits.New(env, snapshots),
 		logs.New(env, logReader),
 		metrics.New(env, measured, d.API),
+		outages.New(env, reporter),
 		patroni.New(env),
 		people.New(env),
 		pgviews.New(env),

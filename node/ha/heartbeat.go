@@ -25,6 +25,8 @@ type HeartbeatTracker struct {
 type HostHeartbeat struct {
 	// At is when the last heartbeat arrived.
 	At time.Duration
+	// ChangedAt is when the state in one of the reports last changed.
+	ChangedAt time.Duration
 	// Sequence is the number of that heartbeat. It restarts at 1 with the daemon.
 	Sequence uint64
 	// Reports holds the latest report of each instance, by name.
@@ -114,7 +116,11 @@ func (h *HeartbeatTracker) Record(host string, sequence uint64, reports []Report
 	}
 	for _, r := range reports {
 		old, known := from.Reports[r.Instance]
-		if !known || !old.SameState(&r) || len(r.Senders) > 0 && (r.Promoted != nil || !r.Primary) || r.Probe != nil {
+		differs := !known || !old.SameState(&r)
+		if differs {
+			from.ChangedAt = h.now
+		}
+		if differs || len(r.Senders) > 0 && (r.Promoted != nil || !r.Primary) || r.Probe != nil {
 			changed = append(changed, r.Instance)
 		}
 		from.Reports[r.Instance], from.ReportedAt[r.Instance] = r, h.now

@@ -1,5 +1,7 @@
 package health
 
+import "github.com/pgctl/pgctl/api"
+
 // CoreProblems returns the problems that this package reports.
 func CoreProblems() Catalog { return problems }
 
@@ -53,7 +55,7 @@ var (
 	codePrimaryUnconfirmed = problems.Declare("primary-unconfirmed", runbookUnknownPrimary,
 		"A primary runs, but the restored store has not confirmed it.")
 	codeCommitsBlocked = problems.Declare("commits-blocked", runbookStandby,
-		"Fewer standbys stream than a commit waits for.")
+		"Too few standbys acknowledge commits.")
 
 	codeDiskStalled = problems.Declare("disk-stalled", runbookDiskFault,
 		"A write to the disk of an instance or its daemon does not return.")
@@ -64,6 +66,8 @@ var (
 		"A new primary is being elected.")
 	codeElectionBlocked = problems.Declare("election-blocked", runbookNoPrimary,
 		"No election is safe without instances that are unreachable.")
+	codeQuorumLost = problems.Declare("quorum-lost", api.RunbookQuorum,
+		"The cluster is down, and no majority of the servers is reachable.")
 	codeSwitchoverRunning = problems.Declare("switchover-running", runbookNoPrimary,
 		"A switchover is in progress.")
 	codePromotionRunning = problems.Declare("promotion-running", runbookNoPrimary,
@@ -139,7 +143,11 @@ var (
 		"The cluster is not in the declared durability mode yet.")
 
 	codeLoginsFailing = problems.Declare("logins-failing", runbookClients,
-		"A setting makes the logins of clients fail.")
+		"PostgreSQL refuses the logins of clients.")
+	codeCatalogLocked = problems.Declare("catalog-locked", runbookClients,
+		"New sessions wait for a lock on a system catalog.")
+	codePrimaryReadOnly = problems.Declare("primary-read-only", runbookClients,
+		"A setting that was made by hand makes all transactions read-only.")
 	codeDatabaseInvalid = problems.Declare("database-invalid", runbookClients,
 		"An unfinished DROP DATABASE has left a declared database invalid.")
 	codeVacuumHeldBack = problems.Declare("vacuum-held-back", runbookVacuum,

@@ -29,6 +29,9 @@ type View struct {
 	// Disks has what the hosts of Instances have last reported, by host. It includes the names of other teams.
 	Disks map[string][]model.DiskUsage
 
+	// SilentMajority names the Raft servers without heartbeats, if the others are no majority.
+	SilentMajority []string
+
 	// Outlook tells, by instance name, what will become of an instance whose host is lost.
 	Outlook map[string]string
 	// DiskFaults has the stalled and failed disks, by host.
@@ -83,6 +86,7 @@ func Status(v View) api.ClusterStatus {
 	h.runStage(StageAlways)
 
 	h.rank()
+	status.Activity = h.takeActivity()
 
 	status.Collations = h.describeCollations()
 	status.Problems = append([]api.Problem{}, h.Problems...)
@@ -98,6 +102,8 @@ func Status(v View) api.ClusterStatus {
 	if len(h.Problems) > 0 {
 		status.Health = h.Problems[0].Level
 		status.Summary = h.Problems[0].Message
+	} else if len(status.Activity) > 0 {
+		status.Summary = "planned work: " + status.Activity[0].Message
 	}
 	return status
 }
@@ -180,6 +186,8 @@ func (h *Check) checkAll() {
 		})
 	}
 	h.checkSpec()
+	h.checkRefusal()
+	h.checkQuorum()
 	if l.Paused {
 		h.Add(api.Problem{
 			Code:    codeFailoverPaused,
@@ -265,6 +273,7 @@ func (h *Check) checkSteady() {
 	}
 
 	if !h.NoHeartbeats {
+		h.checkAccess(primary)
 		h.checkPrimary(primary)
 		h.runStage(StagePrimary)
 		h.Concerning(api.ConcernOther, func() { h.checkVacuum(primary) })
@@ -314,12 +323,9 @@ func (h *Check) checkPrimary(primary *model.Instance) {
 	case live.State != api.StateRunning && primary.Restart != live.Restarted:
 		p.Code = codePrimaryRestarting
 		p.Message = "primary " + primary.Name + " is restarting"
-	case live.State != api.StateRunning:
-		p.Level = api.LevelDegraded
-		p.Code = codePrimaryUnresponsive
-		p.Message = "primary " + primary.Name + " is not responding"
-		p.Reason = live.Activity
-	case rule.Acks > len(streaming):
+	case live.State != api.StateRunning || live.Access.Unanswered:
+		h.explainUnresponsive(&p, primary)
+	case rule.Acks > len(streaming) || live.CommitWaitMs >= model.BlockedAfter.Milliseconds():
 		h.explainBlockedCommits(&p, primary, streaming)
 	case live.GuardError != "":
 		p.Level = api.LevelDegraded
@@ -333,6 +339,21 @@ func (h *Check) checkPrimary(primary *model.Instance) {
 	}
 
 	h.Add(p)
+}
+
+// explainUnresponsive completes p for an open primary that fails to answer the agent.
+func (h *Check) explainUnresponsive(p *api.Problem, primary *model.Instance) {
+	live := h.live[primary.Incarnation]
+	p.Code = codePrimaryUnresponsive
+	p.Message = "primary " + primary.Name + " is not responding"
+	if !live.Access.Unanswered { // it may merely be busy
+		p.Level = api.LevelDegraded
+		p.Reason = live.Activity
+		return
+	}
+
+	p.Reason = "new connections get no answer"
+	p.Hint = "look for stopped or hung processes of PostgreSQL on host " + primary.Host
 }
 
 // explainFirstOpening completes p for a primary that has never accepted connections.
@@ -363,7 +384,12 @@ func (h *Check) explainBlockedCommits(p *api.Problem, primary *model.Instance, s
 	p.WaitingFor = h.refs(without(rule.Standbys, streaming)...)
 	p.Hint = "failed standbys leave the sync rule within seconds, unless synchronous mode is strict"
 
-	if len(streaming) == 0 && h.allWork(rule.Standbys) {
+	if len(streaming) >= rule.Acks {
+		waited := time.Duration(h.live[primary.Incarnation].CommitWaitMs) * time.Millisecond
+		p.Reason = fmt.Sprintf("a commit has waited %s for an acknowledgement", waited.Truncate(time.Second))
+		p.WaitingFor = h.refs(rule.Standbys...)
+		p.Hint = "check the disks and the network of the standbys; " + p.Hint
+	} else if len(streaming) == 0 && h.allWork(rule.Standbys) {
 		p.Reason += ", although they are running"
 		p.WaitingFor = h.refs(primary.Incarnation)
 		p.Hint = "check host " + primary.Host + " and its network; a failed primary is replaced within seconds"

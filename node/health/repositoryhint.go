@@ -22,6 +22,8 @@ func RepositoryHint(failure string, r model.Repository, owner model.Owner, where
 	denied := isS3 && mentions("access key", "access denied", "accessdenied", "signature", "forbidden", "credential")
 
 	switch {
+	case mentions("(sqlstate ", "failed to connect to `user="):
+		return "this is an error of PostgreSQL, not of the repository; see the other problems, and pgctl logs"
 	case r.EncryptionSecret != "" && mentions("age identity", "another key", "age_secret_key"):
 		return "store the right age key with pgctl secret set " + r.EncryptionSecret + team +
 			" --from-file AGE_SECRET_KEY=FILE"

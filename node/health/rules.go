@@ -38,6 +38,8 @@ type Rules struct {
 	Owner    string  // the name of the feature
 	Problems Catalog // all that the feature can report
 	Checks   Checks
+	// Passing lists the Problems that a switchover or rolling restart causes. They then count as activity.
+	Passing []model.ProblemCode
 	// Describe fills the feature's fields of the status, and appends its notes. Leadership may be nil.
 	Describe func(*Check, *api.ClusterStatus)
 }

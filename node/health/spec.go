@@ -113,12 +113,16 @@ func (h *Check) checkLogins() {
 				"PGOPTIONS='-c session_preload_libraries='"
 		case live.InvalidDatabases != "":
 			p.Code = codeDatabaseInvalid
+			p.Level = api.LevelDown
 			p.Reason = "an unfinished DROP DATABASE has left an invalid database: " + live.InvalidDatabases
 			p.Hint = "restore the cluster to a time before that, or finish the DROP DATABASE to get an empty database"
 		default:
 			continue
 		}
 
+		if live.LoginError != "" && live.LoginError == h.live[h.Leadership.Primary].LoginError {
+			p.Level = api.LevelDown
+		}
 		if !seen[p.Reason] && !h.Unreachable(i.Incarnation) {
 			seen[p.Reason] = true
 			h.Add(p)

@@ -76,6 +76,13 @@ func (t *activityTracker) updateMark(mark control.ActivityMark, ok bool, now tim
 	return t.queriedAt-t.markedAt >= settleTime && now-t.queriedAt < ha.HangTimeout
 }
 
+// currentMark returns the mark of the last observation.
+func (t *activityTracker) currentMark() control.ActivityMark {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.mark
+}
+
 // idle reports whether the instance has neither written WAL nor reloaded its configuration for idleAfter.
 func (t *activityTracker) idle() bool {
 	t.mu.Lock()

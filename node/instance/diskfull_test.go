@@ -50,7 +50,7 @@ func TestFullDiskAllowsReads(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(disk, "others"), make([]byte, 150<<20), 0o600); err == nil {
 		t.Fatal("the disk is not completely full")
 	}
-	p := &prober{env: s.env}
+	p := &prober{env: s.env, admission: s.observer.admission}
 	eventually.True(b.t, "a routine check finds the full disk", func() bool {
 		return errors.Is(p.checkLiveness(b.ctx, false), node.ErrDiskFull)
 	})

@@ -158,6 +158,7 @@ func (m *manager) AwaitExit(ctx context.Context) bool { return m.pg.AwaitExit(ct
 func (m *manager) Close() error {
 	m.gate.release(m.cluster.get().Status.Port)
 	m.observer.dirSync.stop()
+	m.observer.admission.stop()
 	m.background.stop()
 	return m.pg.Close()
 }

@@ -17,7 +17,8 @@ import (
 // prober runs the active checks of failure detection.
 type prober struct {
 	env
-	state *stateStore
+	state     *stateStore
+	admission *admissionMonitor
 
 	failing    bool // the last liveness check has failed
 	unanswered bool // the last login got no response in time
@@ -42,6 +43,7 @@ func (p *prober) checkLiveness(ctx context.Context, thorough bool) error {
 		p.log.Warn("failed to verify that PostgreSQL is alive", "error", err)
 	}
 	p.failing = err != nil
+	p.admission.unanswered.Store(p.unanswered && h.Unanswered && !h.Starved)
 	p.unanswered = h.Unanswered
 	return err
 }

@@ -24,8 +24,6 @@ type settingsStatus struct {
 	restartInPlace      bool     // a pending setting is lowered, which a switchover cannot apply
 	restartHeld         bool     // no change of the spec has caused any of pendingRestart
 	limitsRaised        bool     // a standby has higher limits than declared, to match its primary
-	loginBlocker        string   // setting that makes logins fail
-	invalidDatabases    string   // names of the declared databases that are invalid
 	upstreamError       string   // see model.InstanceDetails.UpstreamError
 	vacuumBlocker       string   // replication slot that holds back VACUUM
 	passwords           uint64   // see model.InstanceDetails.AppliedPasswords
@@ -62,8 +60,6 @@ func (s *settingsStatus) report(obs *ha.Observation) {
 	obs.Settings = ha.Settings{RestartHeld: s.restartHeld, LimitsRaised: s.limitsRaised}
 
 	details := &obs.Details
-	details.LoginError = s.loginBlocker
-	details.InvalidDatabases = s.invalidDatabases
 	details.AppliedPasswords = s.passwords
 	details.AppliedReplicationPassword = s.replicationPassword
 	details.SpecError = cmp.Or(s.rejection, s.ignored)
@@ -90,7 +86,7 @@ type settingsAuditor struct {
 }
 
 // Reconcile verifies in an audit pass that PostgreSQL has loaded the spec, and reloads it if not.
-func (a *settingsAuditor) Reconcile(ctx context.Context, task node.Task) error {
+func (a *settingsAuditor) Reconcile(ctx context.Context, _ node.Task) error {
 	if err := a.trial.save(); err != nil { // a full disk must not end the pass
 		a.log.Warn("failed to record the spec that PostgreSQL started with; will retry", "error", err)
 	}
@@ -111,7 +107,7 @@ func (a *settingsAuditor) Reconcile(ctx context.Context, task node.Task) error {
 		err = a.checkSettings(ctx, written, loaded)
 	}
 	if err == nil {
-		err = a.checkDatabases(ctx, task.Cluster.Spec)
+		err = a.checkVacuum(ctx)
 	}
 	a.pass.specLoaded = a.pass.specLoaded && loaded
 	if err == nil && !loaded { // the reload is in progress or was never requested
@@ -154,10 +150,6 @@ func (a *settingsAuditor) checkParameters(ctx context.Context, written *renderin
 	if err != nil {
 		return err
 	}
-	blocker, err := a.pg.LoginBlocker(ctx)
-	if err != nil {
-		return err
-	}
 
 	var lowered bool
 	var unannounced []string
@@ -186,7 +178,6 @@ func (a *settingsAuditor) checkParameters(ctx context.Context, written *renderin
 		s.restartHeld = len(pending) > 0 && !announced
 		s.limitsRaised = written.limitsRaised
 		s.ignored = shorten(strings.Join(ignored, "; "))
-		s.loginBlocker = shorten(blocker)
 	})
 
 	if announced || !a.pass.specLoaded {
@@ -209,21 +200,15 @@ func (a *settingsAuditor) reportDeviations(ctx context.Context) error {
 	return nil
 }
 
-// checkDatabases refreshes the rest of the settingsStatus.
-func (a *settingsAuditor) checkDatabases(ctx context.Context, spec model.ClusterSpec) error {
+// checkVacuum refreshes the rest of the settingsStatus.
+func (a *settingsAuditor) checkVacuum(ctx context.Context) error {
 	slot, err := a.pg.SlotBlockingVacuum(ctx, maxSlotXminAge)
 	if err != nil {
 		return err
 	}
-	invalid, err := a.pg.InvalidDatabases(ctx)
-	if err != nil {
-		return err
-	}
-	invalid = slices.DeleteFunc(invalid, func(name string) bool { return spec.AllDatabases()[name] == "" })
 
 	a.pass.update(func(s *settingsStatus) {
 		s.vacuumBlocker = slot
-		s.invalidDatabases = shorten(strings.Join(invalid, ", "))
 	})
 	return nil
 }

@@ -171,6 +171,7 @@ func (c *components) connect(deps Deps) {
 		dirSync:    startDirSync(c.log, c.pg.Dir(), c.pg.PGData()),
 		collations: newCollationKeeper(c.env, deps.LiveStatus),
 	}
+	c.observer.admission = &admissionMonitor{env: c.env, cluster: c.cluster, activity: c.observer.activity}
 
 	bootstrap := &bootstrapSteps{
 		env:            c.env,
@@ -247,7 +248,7 @@ func newManager(deps Deps, c *components) *manager {
 		observer:   c.observer,
 		executor:   c.executor,
 		config:     c.config,
-		prober:     &prober{env: c.env, state: c.state},
+		prober:     &prober{env: c.env, state: c.state, admission: c.observer.admission},
 		ordered:    orderedReconcilers(deps, c),
 		background: newBackgroundRunner(c.env, backgroundReconcilers(deps, c)),
 	}

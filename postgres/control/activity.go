@@ -34,6 +34,11 @@ func (i *Instance) ActivityMark(o *Observation) (ActivityMark, bool) {
 	return m, exists
 }
 
+// PostmasterRanSince reports whether the postmaster may have accepted a connection between two marks.
+func (m ActivityMark) PostmasterRanSince(earlier ActivityMark) bool {
+	return m.postmasterCPU == 0 || m.postmasterCPU != earlier.postmasterCPU
+}
+
 // Settled reports whether the instance has nothing in progress that could change o without changing its ActivityMark:
 // all its WAL has been replayed, and acknowledged by everything that streams from it.
 func (o *Observation) Settled() bool {

@@ -141,11 +141,9 @@ func (i *Instance) DiskHealth(ctx context.Context) Health {
 
 // catalogLocked reports whether any process waits for a lock on a system catalog, as every new session does
 // while pg_authid is locked. It uses the agent's established session, which is not blocked.
-func (i *Instance) catalogLocked(ctx context.Context) (locked bool) {
-	const firstNormalOID = 16384 // FirstNormalObjectId; system catalogs have lower OIDs
-	const sql = "select exists (select from pg_locks where not granted and relation < $1)"
-	err := i.queryValue(ctx, &locked, sql, firstNormalOID)
-	return err == nil && locked
+func (i *Instance) catalogLocked(ctx context.Context) bool {
+	lock, _ := i.CatalogLock(ctx) // a failure explains nothing
+	return lock.Catalog != ""
 }
 
 // responded reports whether err is nil or came from PostgreSQL itself.

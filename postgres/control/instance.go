@@ -113,8 +113,9 @@ type Instance struct {
 	connLock chan struct{} // holds one token; receive it to use conn
 	conn     *pgx.Conn     // the agent's persistent session
 
-	prepared *pgx.Conn // session in which observeSQL is prepared; guarded by connLock
-	systemID string    // system identifier reported by that session
+	prepared      *pgx.Conn // session in which observeSQL is prepared; guarded by connLock
+	preparedWaits *pgx.Conn // the same for catalogWaitsSQL
+	systemID      string    // system identifier reported by that session
 
 	validConf atomic.Pointer[string] // last validated postgresql.conf, without generatedSettings
 

@@ -91,7 +91,8 @@ func healthRegression(before, now []api.ClusterStatus) string {
 		if i < 0 {
 			continue
 		}
-		if c.NoHeartbeats || rank[c.Health] > rank[before[i].Health] || len(c.Problems) > len(before[i].Problems) {
+		more := len(c.Problems)+len(c.Activity) > len(before[i].Problems)+len(before[i].Activity)
+		if c.NoHeartbeats || rank[c.Health] > rank[before[i].Health] || more {
 			return c.Name + ": " + c.Summary
 		}
 	}

@@ -145,7 +145,7 @@ func (p *playground) ensureHealthy(ctx context.Context, fresh bool) error {
 		}
 
 		l := detail.Leadership
-		if l == nil || status.Health != api.LevelHealthy || len(l.Rule.Standbys) != 2 || l.NextRule != nil {
+		if l == nil || !status.Settled() || len(l.Rule.Standbys) != 2 || l.NextRule != nil {
 			return fmt.Errorf("%s: %s", status.Health, status.Summary)
 		}
 		return nil

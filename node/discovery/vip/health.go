@@ -24,6 +24,7 @@ func healthRules() health.Rules {
 	return health.Rules{
 		Owner:    "vip",
 		Problems: problems,
+		Passing:  []model.ProblemCode{codeVIPUnassigned},
 		Checks:   health.Checks{health.StageClients: checkVirtualIPs},
 	}
 }

@@ -2,6 +2,7 @@ package poolers
 
 import (
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/health"
 )
 
@@ -16,6 +17,7 @@ func healthRules() health.Rules {
 	return health.Rules{
 		Owner:    "poolers",
 		Problems: problems,
+		Passing:  []model.ProblemCode{codePoolerNotReady},
 		Checks:   health.Checks{health.StageClients: checkPoolers},
 	}
 }

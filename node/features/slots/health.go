@@ -28,6 +28,7 @@ func healthRules() health.Rules {
 	return health.Rules{
 		Owner:    "slots",
 		Problems: problems,
+		Passing:  []model.ProblemCode{codeSlotUnprotected},
 		Checks:   health.Checks{health.StageConsumers: checkSlots},
 		Describe: describeStatus,
 	}

@@ -138,7 +138,7 @@ func (c *Controller) view(state *raftstore.State, cluster model.Cluster, stepAge
 		view.Instances = append(view.Instances, &i)
 	}
 
-	if status := health.Status(view); status.Health != api.LevelHealthy && status.Health != api.LevelStopped {
+	if status := health.Status(view); !status.Settled() && status.Health != api.LevelStopped {
 		v.unhealthy = status.Summary
 	}
 	return v

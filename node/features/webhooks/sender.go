@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/backoff"
@@ -15,6 +16,7 @@ import (
 
 const (
 	minInterval    = 10 * time.Second // from the end of one request to a webhook to the next
+	urgentDivisor  = 5                // shortens that interval for the beginning of an outage
 	maxBackoff     = 5 * time.Minute
 	requestTimeout = 10 * time.Second
 )
@@ -73,11 +75,9 @@ func (s *sender) step(ctx context.Context) (time.Duration, error) {
 		return 0, s.save(ctx)
 	}
 
-	// A request in the future was dated by another clock, and must not stop deliveries.
-	since := time.Since(row.Attempted)
-	pause := max(row.Backoff, s.interval)
-	if since > -s.interval && since < pause {
-		return pause - since, nil
+	wait := s.remaining(row, max(row.Backoff, s.interval/urgentDivisor))
+	if wait > 0 {
+		return wait, nil
 	}
 
 	if s.revision != secret.Revision {
@@ -95,6 +95,11 @@ func (s *sender) step(ctx context.Context) (time.Duration, error) {
 		return 0, nil
 	}
 
+	wait = s.remaining(row, s.interval)
+	if wait > 0 && !slices.ContainsFunc(events, isUrgent) {
+		return wait, nil
+	}
+
 	// A new Raft leader may not have applied the last delivery yet, and a deposed one could not record the next.
 	if err := s.store.Linearize(ctx); err != nil {
 		return 0, err
@@ -108,6 +113,17 @@ func (s *sender) step(ctx context.Context) (time.Duration, error) {
 	s.unsaved = s.outcome(row, state.Index(), events, deliverErr)
 	return s.interval, s.save(ctx)
 }
+
+// remaining returns what is left of a pause after the last request.
+func (s *sender) remaining(row raftstore.Webhook, pause time.Duration) time.Duration {
+	since := time.Since(row.Attempted)
+	if since <= -s.interval { // it was dated by another clock, and must not stop deliveries
+		return 0
+	}
+	return max(pause-since, 0)
+}
+
+func isUrgent(e model.Event) bool { return e.Kind == model.EventOutageBegan }
 
 func (s *sender) save(ctx context.Context) error {
 	if s.unsaved == nil {

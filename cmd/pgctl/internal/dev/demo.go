@@ -103,7 +103,7 @@ func (d *demo) run(ctx context.Context) error {
 	defer stopEvents()
 	if err := d.await(ctx, "the cluster is healthy", func(ctx context.Context) (bool, string, error) {
 		s, err := d.api.Status(ctx, demoCluster, client.ReadOptions{})
-		return s.Index >= after && s.Health == api.LevelHealthy, s.Summary, err
+		return s.Index >= after && s.Settled(), s.Summary, err
 	}); err != nil {
 		return err
 	}

@@ -50,9 +50,11 @@ function glance({ cluster, instances, status: s }, load) {
 
 const problemNotice = (p) =>
   notice(HEALTH_TONES[p.level], p.message, ...[p.reason, p.hint].map((text) => text && sentence(text) + "."),
+    p.command && ["Run: ", h("code", p.command)],
     ["Code: ", h("code", p.code), ". Runbook: ", h("code", p.runbook)]);
 
-const otherNotices = ({ status: { notes = [], maintenance: m } }) => [
+const otherNotices = ({ status: { notes = [], activity = [], maintenance: m } }) => [
+  activity.map((p) => notice("info", `In progress: ${p.message}`)),
   notes.map((note) => notice("info", note)),
   (m?.pending || m?.running || m?.failure) &&
     notice(m.failure ? "warn" : "info", `Maintenance: ${m.summary}`, m.pending && sentence(m.pending.join("; ")) + "."),

@@ -1,0 +1,55 @@
+package outages
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+)
+
+// A script has one letter for each sample:
+//
+//	.  clients are served
+//	?  the cluster is not down, but the primary has shown no life since the last "." or "D"
+//	D  the cluster is down
+//	N  clients are served by a new primary
+func TestMeter(t *testing.T) {
+	for name, test := range map[string]struct {
+		script string
+		want   []string
+	}{
+		"a lasting outage":           {"..DDDDDDDDDDDD...", []string{"outage.began 0", "outage.ended 6000"}},
+		"noticed late":               {"..????DD...", []string{"outage.ended 3000"}},
+		"a failover between samples": {"..?????N..", []string{"outage.ended 2500"}},
+		"blocked after the opening":  {"..DD????DD...", []string{"outage.ended 4000"}},
+		"two outages":                {"..DDDD..DDDDD..", []string{"outage.ended 2000", "outage.ended 2500"}},
+		"a switchover":               {"..DN...", nil},
+		"a daemon restarts":          {"..????????????D...", nil},
+		"the beginning is unknown":   {"DDDDDDDDDDDD...", nil},
+	} {
+		var m meter
+		var got []string
+		s := sample{at: time.Hour, cause: api.Problem{Code: "x"}}
+		for _, letter := range test.script {
+			s.at += busyInterval
+			s.down = letter == 'D'
+			s.doubt += busyInterval
+			if letter != '?' {
+				s.doubt = 0
+			}
+			if letter == 'N' {
+				s.epoch++
+			}
+
+			due := m.add(s)
+			if due != nil {
+				got = append(got, fmt.Sprint(due.event.Kind, " ", due.event.OutageMs))
+			}
+		}
+		if !slices.Equal(got, test.want) {
+			t.Errorf("%s: got %q, want %q", name, got, test.want)
+		}
+	}
+}

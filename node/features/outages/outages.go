@@ -1,0 +1,219 @@
+// Package outages records when the new clients of a cluster cannot commit, and for how long.
+//
+// Every server measures, because an outage often begins with the loss of the Raft leader. Whichever leads records the
+// events.
+package outages
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/backend"
+	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	busyInterval = 500 * time.Millisecond // between samples while anything changes
+	calmInterval = time.Second            // between checks that nothing does
+	// blindAfter is the pause of this daemon, or the age of its state, from which it cannot tell what clients have seen.
+	blindAfter = 10 * time.Second
+	// noticeLifetime is how long a server keeps an event, in case it becomes the Raft leader.
+	noticeLifetime = 10 * time.Second
+)
+
+// New returns the feature that records outages.
+func New(env feature.Env, reporter backend.Reporter) feature.Feature {
+	if !env.Config.Cluster.Server {
+		return feature.Feature{}
+	}
+
+	w := &watcher{env: env, reporter: reporter, batches: make(chan []notice)}
+	return feature.Feature{Services: []service.Service{
+		{Name: "outages", Run: w.watch},
+		{Name: "outage-events", Run: w.record},
+	}}
+}
+
+type watcher struct {
+	env      feature.Env
+	reporter backend.Reporter
+	batches  chan []notice // to record, since Raft may block while watch must not
+
+	// Only watch uses the rest.
+	clusters map[model.ClusterID]*watched
+	index    uint64        // of the store at the last samples
+	ongoing  bool          // they have found an outage
+	calmAt   time.Duration // when samples were last unnecessary
+	due      []notice
+}
+
+// watched is what a server remembers about one cluster.
+type watched struct {
+	meter
+	received   model.LSN     // the furthest WAL that any instance has reported
+	receivedAt time.Duration // when that last changed
+}
+
+func (w *watcher) watch(ctx context.Context) error {
+	interval := calmInterval
+	last := clock.SinceBoot()
+	for clock.Sleep(ctx, service.Aligned(interval)) == nil {
+		now := clock.SinceBoot()
+		state := w.env.Store.State()
+		if now-last > blindAfter {
+			w.clusters = nil
+		}
+		last = now
+
+		changed := w.clusters == nil || w.ongoing || state.Index() != w.index
+		if changed || !w.env.Node.Observer.CalmFor(calmInterval+busyInterval) {
+			w.sampleAll(state, now)
+			interval = busyInterval
+		} else {
+			w.calmAt = now
+			interval = calmInterval
+		}
+		w.offer(now)
+	}
+	return nil
+}
+
+func (w *watcher) sampleAll(state *raftstore.State, now time.Duration) {
+	previous := w.clusters
+	w.clusters = nil
+	hosts := w.env.HostStatus()
+	if !w.env.IsCaughtUp() || w.env.Store.Age() > blindAfter || len(backend.SilentMajority(state, hosts)) > 0 {
+		return
+	}
+
+	w.clusters = map[model.ClusterID]*watched{}
+	w.index = state.Index()
+	w.ongoing = false
+	for c := range state.Clusters() {
+		l, _ := state.Leadership(c.Name)
+		if !l.Serving || l.Phase == model.Following || c.Deleted != nil || c.Spec.Instances == 0 {
+			continue
+		}
+
+		cluster := previous[c.ID]
+		if cluster == nil {
+			cluster = &watched{}
+		}
+		w.clusters[c.ID] = cluster
+		cluster.stillServed(w.calmAt - ha.HeartbeatInterval)
+
+		live := w.env.LiveStatus(c.Name)
+		s := sampleOf(w.reporter.ClusterStatus(state, &c), &l, live)
+		s.at = now
+		s.index = state.Index()
+		s.doubt = cluster.doubt(live, l.Rule.Primary, hosts, now)
+		due := cluster.add(s)
+		if due != nil {
+			due.event.Cluster = c.Name
+			w.due = append(w.due, *due)
+		}
+		w.ongoing = w.ongoing || cluster.outage != nil
+	}
+}
+
+// sampleOf returns the parts of a sample that follow from the status.
+func sampleOf(status api.ClusterStatus, l *model.Leadership, live []api.LiveStatus) sample {
+	s := sample{epoch: l.SteadyEpoch, down: status.Health == api.LevelDown}
+	if s.down {
+		s.cause = status.Problems[0]
+		s.planned = !s.cause.RootCause && slices.ContainsFunc(status.Operations, stopsPrimary)
+		return s
+	}
+
+	isOpenPrimary := func(i api.LiveStatus) bool { return i.Role == api.RolePrimary && i.Open }
+	preparing := l.Phase == model.Recruiting && slices.ContainsFunc(live, isOpenPrimary)
+	if !preparing && len(status.Activity) > 0 && status.Activity[0].Level == api.LevelDown {
+		s.down = true
+		s.cause = status.Activity[0]
+		s.planned = true
+	}
+	return s
+}
+
+func stopsPrimary(op model.Operation) bool {
+	kinds := []model.OperationKind{model.OpRestart, model.OpUpgrade, model.OpRestore}
+	return op.Phase == model.OpRunning && slices.Contains(kinds, op.Kind)
+}
+
+// doubt returns sample.doubt.
+func (w *watched) doubt(
+	all []api.LiveStatus, primary model.Incarnation, hosts map[string]ha.HostStatus, now time.Duration,
+) time.Duration {
+	var live api.LiveStatus
+	var received model.LSN
+	for _, l := range all {
+		received = max(received, l.LSN)
+		if l.Incarnation == primary {
+			live = l
+		}
+	}
+	if received != w.received && w.received != 0 {
+		w.receivedAt = now
+	}
+	w.received = received
+
+	// A new Raft leader resets the ages of reports, but not those of hosts. WAL that still reaches the standbys shows
+	// that only the daemon is silent.
+	silence := max(time.Duration(live.AgeMs)*time.Millisecond, hosts[live.Host].Age)
+	if silence > api.HeartbeatTimeout {
+		return min(silence, now-w.receivedAt)
+	}
+	return silence + time.Duration(live.StalledMs)*time.Millisecond
+}
+
+// offer hands the events that are due to record, unless that is busy.
+func (w *watcher) offer(now time.Duration) {
+	w.due = slices.DeleteFunc(w.due, func(n notice) bool { return now-n.at > noticeLifetime })
+	if len(w.due) == 0 || !w.env.Store.IsLeader() {
+		return
+	}
+
+	select {
+	case w.batches <- slices.Clone(w.due):
+	default:
+	}
+}
+
+// record commits each batch as one entry, so that the loss of a host does not flood Raft while failovers need it.
+func (w *watcher) record(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case batch := <-w.batches:
+			events := unrecorded(w.env.Store.State(), batch)
+			if len(events) == 0 {
+				continue
+			}
+			if _, err := server.Commit(ctx, w.env.Store, raftstore.RecordEvents{Events: events}); err != nil {
+				w.env.Log.Warn("failed to record an outage; will retry", "error", err)
+			}
+		}
+	}
+}
+
+// unrecorded returns the events that neither this nor an earlier Raft leader has recorded.
+func unrecorded(state *raftstore.State, batch []notice) (events []model.Event) {
+	for _, n := range batch {
+		// An agent can record only events that name it, and must not silence an outage.
+		same := func(e model.Event) bool { return e.Kind == n.event.Kind && e.Host == "" }
+		log := state.Events(raftstore.EventFilter{Cluster: n.event.Cluster, AfterIndex: n.index})
+		if !slices.ContainsFunc(log, same) {
+			events = append(events, n.event)
+		}
+	}
+	return events
+}

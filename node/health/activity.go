@@ -1,0 +1,113 @@
+package health
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+)
+
+// Planned work that takes longer than this is a problem.
+const (
+	handoverLimit = 7 * time.Second  // until the target of a switchover commits
+	rejoinLimit   = 30 * time.Second // from its promotion until all standbys are synchronous again
+	restartLimit  = time.Minute      // for each instance of a rolling restart
+)
+
+// handoverEffects are the problems that every switchover causes for a moment.
+var handoverEffects = []model.ProblemCode{
+	codeSwitchoverRunning,
+	codePromotionRunning,
+	codePrimaryClosed,
+	codeCommitsBlocked,
+}
+
+// rejoinEffects are the problems that instances have while they restart or change their roles.
+var rejoinEffects = []model.ProblemCode{
+	codeStandbyFailed,
+	codeStandbyStarting,
+	codeStandbyNotStreaming,
+	codeStandbyNotCandidate,
+	codeStandbyNotSynchronous,
+	codeSyncStandbyMissing,
+	codeSyncCountDiffers,
+	codeSyncRuleChanging,
+	codeSpecPending,
+	codeLimitsRaised,
+	codeCollationsUnknown,
+	codeInstanceRestarting,
+	codeRestartRequested,
+	codeRestartPending,
+}
+
+// takeActivity removes and returns the problems that planned work explains.
+func (h *Check) takeActivity() (activity []api.Problem) {
+	if len(h.Problems) == 0 || h.Leadership == nil || h.showsFault() {
+		return nil
+	}
+
+	expected := h.expectedEffects()
+	var rest []api.Problem
+	for _, p := range h.Problems {
+		if slices.Contains(expected, p.Code) && !p.NeedsOperator {
+			activity = append(activity, p)
+		} else {
+			rest = append(rest, p)
+		}
+	}
+	h.Problems = rest
+	return activity
+}
+
+// showsFault reports whether anything is wrong that planned work does not cause.
+func (h *Check) showsFault() bool {
+	for _, i := range h.Instances {
+		live := h.live[i.Incarnation]
+		if h.Unreachable(i.Incarnation) || live.Problem != "" || live.LastError != "" || i.Reinit {
+			return true
+		}
+	}
+	return slices.ContainsFunc(h.Problems, func(p api.Problem) bool { return p.RootCause })
+}
+
+// expectedEffects returns the codes of the problems that the planned work in progress may cause.
+func (h *Check) expectedEffects() (codes []model.ProblemCode) {
+	age, switched := h.switchoverAge()
+	if switched && age < handoverLimit {
+		codes = append(codes, handoverEffects...)
+	}
+	if switched && age < rejoinLimit || h.isRestarting() {
+		codes = append(codes, rejoinEffects...)
+		for _, rules := range h.Features {
+			codes = append(codes, rules.Passing...)
+		}
+	}
+	return codes
+}
+
+// switchoverAge returns the time since the switchover of the current epoch began, or false if there is none. It is 0
+// until the old primary has stopped: if that takes too long, the switchover becomes an election.
+func (h *Check) switchoverAge() (time.Duration, bool) {
+	l := h.Leadership
+	if l.Phase == model.Recruiting {
+		return 0, l.Switchover != nil && l.Switchover.Timeout > 0 && !l.Switchover.Released
+	}
+
+	for _, r := range slices.Backward(l.History) {
+		if r.Epoch == l.Epoch && strings.HasSuffix(r.Reason, model.ReasonCleanShutdown) {
+			return r.Durations.Election + h.Now.Sub(r.At).Abs(), true // another host's clock may be ahead
+		}
+	}
+	return 0, false
+}
+
+// isRestarting reports whether a rolling restart is running, and on time.
+func (h *Check) isRestarting() bool {
+	limit := time.Duration(len(h.Instances)) * restartLimit
+	return slices.ContainsFunc(h.Maintenance.Rollouts, func(r model.Rollout) bool {
+		running := r.Cluster == h.Cluster.Name && r.Work == model.WorkRestart && r.Running
+		return running && r.Failure == "" && h.Now.Sub(r.Started).Abs() < limit
+	})
+}
