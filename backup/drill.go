@@ -14,6 +14,8 @@ type Drill struct {
 	Goal
 	Postgres
 	Backup string `json:"backup,omitempty"` // ID; the default is the newest
+	// BesideClones makes the drill yield before the thin clones on its disk would be deleted.
+	BesideClones bool `json:"besideClones,omitempty"`
 }
 
 func (Drill) name() string { return "drill" }
@@ -33,7 +35,12 @@ func (d Drill) run(ctx context.Context, report func(CatalogUpdate)) error {
 		return err
 	}
 
+	ctx, stop := whileSpaceLasts(ctx, j.dir, d.BesideClones, "a drill needs room for a copy")
+	defer stop()
 	result, err := j.drill(ctx)
+	if err != nil && ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
 	return j.repository.reportCatalog(report, result, err)
 }
 

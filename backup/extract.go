@@ -165,8 +165,7 @@ func checkSpace(dir string, need int64) error {
 		return err
 	}
 
-	reserve := need/5 + min(need, 1<<30)
-	if space.Free < need+reserve {
+	if !space.Budget().Fits(need) {
 		return model.Errorf(model.CodeUnavailable, "not enough disk space to restore %s: %s free in %s",
 			model.FormatBytes(need), model.FormatBytes(space.Free), dir)
 	}

@@ -112,7 +112,7 @@ func (j *restorer) restoreObject(ctx context.Context, object objectcopy.Request)
 		return "", err
 	}
 
-	ctx, stop := whileSpaceLasts(ctx, j.dir)
+	ctx, stop := whileSpaceLasts(ctx, j.dir, false, "restore a copy with --as instead")
 	defer stop()
 	defer func() { err = cmp.Or(context.Cause(ctx), err) }()
 
@@ -218,8 +218,9 @@ func (j *restorer) recoverAndCopy(
 	return result, 0, err
 }
 
-// whileSpaceLasts returns a context that ends before the disk of dir is full, since the primary is on it too.
-func whileSpaceLasts(ctx context.Context, dir string) (_ context.Context, stop func()) {
+// whileSpaceLasts returns a context that ends when the disk of dir has no more room for jobs, with a cause that ends in
+// remedy. See disk.Budget for clones.
+func whileSpaceLasts(ctx context.Context, dir string, clones bool, remedy string) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
 		for clock.Sleep(ctx, 100*time.Millisecond) == nil {
@@ -228,10 +229,11 @@ func whileSpaceLasts(ctx context.Context, dir string) (_ context.Context, stop f
 				continue // the work itself fails
 			}
 
-			reserve := min(space.Total/10, 1<<30)
-			if space.Free < reserve {
-				cancel(fmt.Errorf("not enough disk space: only %s were left for the primary; restore a copy with --as instead",
-					model.FormatBytes(space.Free)))
+			budget := space.Budget()
+			budget.Clones = clones
+			if budget.JobRoom() == 0 {
+				cancel(fmt.Errorf("not enough disk space: only %s were left for PostgreSQL; %s",
+					model.FormatBytes(space.Free), remedy))
 			}
 		}
 	}()

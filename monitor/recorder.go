@@ -21,9 +21,6 @@ const (
 	// maxRecordAge and maxSampleAge limit how long the record of an instance and of the host remain valid.
 	maxRecordAge = idleRecordInterval + time.Minute
 	maxSampleAge = 5 * Interval
-
-	// minFreeSpace is left to PostgreSQL and Raft, which usually share the file system.
-	minFreeSpace = 128 << 20
 )
 
 func streamName(t Target) string {
@@ -120,8 +117,8 @@ func (r *recorder) appendInstance(i instanceMoment, at int64) error {
 }
 
 func checkFreeSpace(dir string) error {
-	if space, err := userfs.Own.Space(dir); err == nil && space.Total > 0 && space.Free < minFreeSpace {
-		return fmt.Errorf("less than %d MB are free in %s", minFreeSpace>>20, dir)
+	if space, err := userfs.Own.Space(dir); err == nil && space.Budget().JobRoom() == 0 {
+		return fmt.Errorf("the %d MB that are free in %s are left to PostgreSQL", space.Free>>20, dir)
 	}
 	return nil
 }

@@ -65,6 +65,13 @@ func (b Budget) LevelAfter(previous Level) Level {
 	return max(b.Level(), min(previous, cautious.Level()))
 }
 
+// Overdrawn reports whether a full disk has also lost the quarter of its floor in which running transactions may end.
+func (b Budget) Overdrawn() bool {
+	b.Free += b.Floor() / 4
+	b.FreeInodes += b.inodeFloor() / 4
+	return b.Level() == Full
+}
+
 // LacksInodes reports whether inodes are shorter than bytes.
 func (b Budget) LacksInodes() bool { return b.inodeLevel() > b.byteLevel() }
 

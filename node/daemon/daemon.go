@@ -62,6 +62,7 @@ func Run(ctx context.Context, cfg config.Daemon, version string) error {
 			return err
 		}
 
+		instance.NewDisks(cfg).MakeRoomForDaemon()
 		d := &daemon{
 			config:         cfg,
 			version:        version,

@@ -12,6 +12,7 @@ import (
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/system/reserve"
 	"github.com/pgctl/pgctl/system/systemd"
 )
 
@@ -70,6 +71,7 @@ func (d *daemon) instanceDeps() instance.Deps {
 		Units:        systemd.IsService(),
 		Clock:        clock.SinceBoot,
 		DiskProbes:   d.diskProbes,
+		Reserves:     &reserve.Disks{},
 		Passwords:    d.secrets.Passwords,
 		TLS:          d.instanceTLS.Credentials,
 		ClientCA:     d.instanceTLS.ClientCA,

@@ -131,6 +131,8 @@ func (h *Check) checkStandby(i *model.Instance) {
 	live, reported := h.live[i.Incarnation]
 	text, failed := h.failure(i)
 	switch {
+	case h.isFull(i):
+		h.explainFullStandby(&p, i)
 	case failed:
 		p.Code = codeStandbyFailed
 		p.Message = i.Name + " is unavailable"
@@ -142,11 +144,6 @@ func (h *Check) checkStandby(i *model.Instance) {
 			p.SilentHost = reported
 			p.Reason = strings.TrimSuffix(p.Reason+"; "+h.Outlook[i.Name], "; ")
 		}
-	case live.DiskFull:
-		p.Code = codeStandbyDiskFull
-		p.Message = "the disk of " + i.Name + " is full"
-		p.Reason = "it cannot be a synchronous standby or be promoted"
-		p.Hint = "free disk space on host " + i.Host
 	case live.State == api.StateCreating || live.State == api.StateStarting:
 		p.Code = codeStandbyStarting
 		p.Message = i.Name + " is not ready yet"

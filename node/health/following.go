@@ -117,12 +117,10 @@ func (h *Check) followingProblem(i *model.Instance, isLeader bool) api.Problem {
 			Message: i.Name + " is not ready yet",
 			Reason:  live.Activity,
 		}
-	case live.DiskFull:
-		return api.Problem{
-			Code:    codeStandbyDiskFull,
-			Message: "the disk of " + i.Name + " is full",
-			Hint:    "free disk space on host " + i.Host,
-		}
+	case h.isFull(i):
+		var p api.Problem
+		h.explainFullStandby(&p, i)
+		return p
 	case source.Streams() && !live.Streaming:
 		return api.Problem{
 			Code:    codeStandbyClusterNotFollowing,

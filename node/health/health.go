@@ -303,11 +303,8 @@ func (h *Check) checkPrimary(primary *model.Instance) {
 		p.Message = "the primary's daemon is unreachable, but PostgreSQL is still running"
 		p.Reason = text
 		p.Hint = "start pgctl on host " + primary.Host
-	case live.DiskFull && !h.Unreachable(primary.Incarnation):
-		p.Code = codePrimaryDiskFull
-		p.Message = "the disk of primary " + primary.Name + " is full"
-		p.Reason = "writes that need disk space fail until another instance can take over"
-		p.Hint = "free disk space on host " + primary.Host + "; writes then resume automatically"
+	case h.isFull(primary):
+		h.explainFullPrimary(&p, primary)
 	case failed:
 		p.Code = codePrimaryUnavailable
 		p.Message = "primary " + primary.Name + " is unavailable"

@@ -83,6 +83,13 @@ func (t *activityTracker) currentMark() control.ActivityMark {
 	return t.mark
 }
 
+// latest returns the result of the last query, or the zero value if that has failed.
+func (t *activityTracker) latest() control.Observation {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.last
+}
+
 // idle reports whether the instance has neither written WAL nor reloaded its configuration for idleAfter.
 func (t *activityTracker) idle() bool {
 	t.mu.Lock()

@@ -69,6 +69,39 @@ func (a *archiver) status() (archived model.LSN, failure string) {
 	return a.state.health.backlog.From, a.state.health.failure
 }
 
+// hasBacklog reports whether WAL is piling up: more than much bytes of it, or several files while archiving fails.
+func (a *archiver) hasBacklog(much int64) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	h := &a.state.health
+	return h.isStuck() || h.backlog.Bytes > much
+}
+
+// abandon gives up the backlog if archiving fails. The survey of the repository later records the gap, which causes a
+// new backup.
+func (a *archiver) abandon() error {
+	a.mu.Lock()
+	h := &a.state.health
+	if !h.isStuck() {
+		a.mu.Unlock()
+		return nil
+	}
+
+	names, err := archive.Abandon(a.pg.Files(), a.pg.PGData())
+	h.backlog = archive.ReadBacklog(a.pg.Files(), a.pg.PGData()) // or it would count as progress
+	isNews := len(names) > 0 && h.abandonedAt <= h.emptyAt
+	if isNews {
+		h.abandonedAt = a.now()
+	}
+	a.mu.Unlock()
+
+	if isNews {
+		a.eventf(model.SeverityError, "archive.abandoned", "%s gives up unarchived WAL from %s on, to keep writing; "+
+			"no restore will reach the time from there to the next backup", a.self.Name, names[0])
+	}
+	return err
+}
+
 func (a *archiver) setPrimaryArchived(lsn model.LSN) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -156,7 +189,11 @@ type archiveHealth struct {
 	emptyAt    time.Duration // when the backlog was last empty
 	failure    string        // empty while archiving keeps up
 	critical   bool          // the backlog will fill the disk within diskFullCritical
+
+	abandonedAt time.Duration // when WAL was first given up in the latest outage
 }
+
+func (h *archiveHealth) isStuck() bool { return h.failure != "" && h.backlog.Files > 2 }
 
 // retryDue reports whether a failing archiver should try again. The pause is a quarter of the outage so far, so a short
 // one does not hold up the archive for the minute that PostgreSQL would wait, and a long one does not flood its log.

@@ -22,6 +22,7 @@ type configurator struct {
 	cluster *clusterCache
 	trial   *specTrial
 	gate    *clientGate
+	space   *spaceKeeper
 
 	listen, socketDir, daemonUser string
 	walSpace                      walSpace
@@ -240,6 +241,7 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 		HBA:             spec.HBA,
 		SourceRanges:    spec.SourceRanges,
 		DaemonUser:      c.daemonUser,
+		Shortage:        c.space.state().wanted,
 	}
 	settings.Statements = c.pg.MayLoadStatements()
 	settings.SlotWALKeep, settings.MaxWAL = c.walSpace.limits(c.cluster)

@@ -2,109 +2,187 @@ package instance
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
+	"sync"
 	"syscall"
 	"testing"
+	"time"
 
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/internal/testscope"
-	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/postgres/pgtest"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
-// PostgreSQL exits when it cannot create a WAL segment, and then cannot finish recovery as a primary. It can
-// serve reads as a standby, and resumes without data loss once there is space.
-func TestFullDiskAllowsReads(t *testing.T) {
+// newSmallDisk returns a fixture on a file system of 400 MiB and 3,000 inodes, with an open primary that has a table t.
+// It makes the periodic calls of an agent.
+func newSmallDisk(t *testing.T) (*fixture, *testInstance) {
 	testscope.RareCase(t)
 	if os.Getuid() != 0 {
 		t.Skip("needs root, to mount a small file system")
 	}
 	b := newFixture(t)
-	disk := b.deps.Disks.defaultRoot
-	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=150m,mode=755"); err != nil {
+	root := b.deps.Disks.defaultRoot
+	if err := syscall.Mount("tmpfs", root, "tmpfs", 0, "size=400m,nr_inodes=3000,mode=755"); err != nil {
 		t.Skipf("needs permission to mount: %v", err)
 	}
-	t.Cleanup(func() { _ = syscall.Unmount(disk, syscall.MNT_DETACH) })
-	sockets, err := os.MkdirTemp("", "pgctl-run") // sockets are not on the data disk in production
-	if err == nil {
-		err = os.Chmod(sockets, 0o755)
+	t.Cleanup(func() { _ = syscall.Unmount(root, syscall.MNT_DETACH) })
+	b.deps.SocketDir = filepath.Join(pgtest.TempDir(t), "run") // sockets are not on the data disk in production
+	b.deps.Leadership = func(string) (model.Leadership, bool) {
+		return model.Leadership{Phase: model.Steady, Primary: b.self.Incarnation}, true
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(sockets) })
-	b.deps.SocketDir = filepath.Join(sockets, "run")
+
 	s := b.start(false)
-	rows := b.fill(s)
-	if o := s.Observe(b.ctx); o.State != ha.Down || !o.Crashed {
-		t.Fatalf("state = %s, want crashed", o.State)
-	}
-	start := b.task
-	start.Step = ha.Step{Action: ha.Start}
-	if err := s.Do(b.ctx, start); err == nil {
-		t.Error("primary started on a full disk")
-	} else {
-		t.Log(err)
-	}
-	if err := os.WriteFile(filepath.Join(disk, "others"), make([]byte, 150<<20), 0o600); err == nil {
-		t.Fatal("the disk is not completely full")
-	}
-	p := &prober{env: s.env, admission: s.observer.admission}
-	eventually.True(b.t, "a routine check finds the full disk", func() bool {
-		return errors.Is(p.checkLiveness(b.ctx, false), node.ErrDiskFull)
-	})
-	b.do(s, ha.Step{Action: ha.Start, Standby: true, ReadOnly: true})
-	eventually.True(b.t, "the standby runs", func() bool { return s.Observe(b.ctx).State == ha.Running })
-	if found := b.count(s); found != rows || !s.Observe(b.ctx).Open {
-		t.Errorf("%d rows can be read, %d were written", found, rows)
-	}
-	if err := syscall.Mount("tmpfs", disk, "tmpfs", syscall.MS_REMOUNT, "size=400m"); err != nil {
-		t.Fatal(err)
-	}
-	b.do(s, ha.Step{Action: ha.Stop, Timeout: ha.FailoverStopTimeout})
-	b.do(s, ha.Step{Action: ha.Start})
-	if found := b.count(s); found != rows {
-		t.Errorf("%d rows are left, %d were written", found, rows)
-	}
-	if _, err := s.pg.FlushedProbe(b.ctx); err != nil {
-		t.Errorf("write after growing the disk: %v", err)
-	}
-}
-
-// fill inserts rows until PostgreSQL exits and returns how many were committed.
-func (b *fixture) fill(s *testInstance) (rows int) {
-	b.t.Helper()
+	b.do(s, ha.Step{Action: ha.Open, Epoch: 1, Rule: &model.SyncRule{}})
 	conn, err := s.pg.Connect(b.ctx, "postgres")
-	if err == nil {
-		_, err = conn.Exec(b.ctx, "set synchronous_commit = local; create table public.t (n int)") // no standbys
-	}
-	if err != nil {
-		b.t.Fatal(err)
-	}
-	defer func() { _ = conn.Close(b.ctx) }()
-	for !conn.IsClosed() {
-		const many = 20000
-		if _, err = conn.Exec(b.ctx, "insert into public.t select generate_series(1, $1)", many); err == nil {
-			rows += many
-			continue
+	b.must(err)
+	_, err = conn.Exec(b.ctx, `set synchronous_commit = local; create role app login password 'app';
+		create table public.t as select 'first' as text; alter table public.t owner to app`)
+	b.must(errors.Join(err, conn.Close(b.ctx)))
+
+	var wg sync.WaitGroup
+	t.Cleanup(wg.Wait) // b.ctx ends first
+	wg.Go(func() {
+		for clock.Sleep(b.ctx, 100*time.Millisecond) == nil {
+			s.Observe(b.ctx)
+			wakeUp(s.space.wakeGuard)
 		}
-		_, _ = conn.Exec(b.ctx, "select pg_switch_wal()") // failed inserts do not advance the WAL
-	}
-	b.t.Log(rows, err)
-	eventually.True(b.t, "the full disk stops PostgreSQL", func() bool { return s.Observe(b.ctx).State == ha.Down })
-	return rows
+	})
+	eventually.True(t, "the reserve is complete", func() bool { return s.space.disks[0].Measure().Owed == 0 })
+	return b, s
 }
 
-func (b *fixture) count(s *testInstance) (rows int) {
-	b.t.Helper()
-	conn, err := s.pg.Connect(b.ctx, "postgres")
+// asApp runs statements in a new session of an ordinary user.
+func (b *fixture) asApp(statements ...string) error {
+	conn, err := pgx.Connect(b.ctx,
+		fmt.Sprintf("postgres://app:app@127.0.0.1:%d/postgres?target_session_attrs=primary", b.task.Cluster.Status.Port))
 	if err != nil {
-		b.t.Fatal(err)
+		return err
 	}
 	defer func() { _ = conn.Close(b.ctx) }()
-	if err := conn.QueryRow(b.ctx, "select count(*) from public.t").Scan(&rows); err != nil {
-		b.t.Fatal(err)
+	for _, sql := range statements {
+		if _, err := conn.Exec(b.ctx, sql); err != nil {
+			return err
+		}
 	}
-	return rows
+	return nil
+}
+
+func (b *fixture) awaitWrites(accepted bool) {
+	b.t.Helper()
+	eventually.True(b.t, fmt.Sprint("writes are accepted: ", accepted), func() bool {
+		err := b.asApp("insert into t values ('')")
+		return accepted && err == nil || !accepted && strings.Contains(fmt.Sprint(err), "read-only transaction")
+	})
+}
+
+// occupy takes all but left bytes of the disk at once, or all inodes if left is negative.
+func (b *fixture) occupy(left int64) (free func()) {
+	dir, err := os.MkdirTemp(b.deps.Disks.defaultRoot, "filler")
+	b.must(err)
+	f, err := os.CreateTemp(dir, "")
+	b.must(err)
+	defer f.Close()
+
+	if left < 0 {
+		for err == nil {
+			_, err = os.MkdirTemp(dir, "")
+		}
+	} else {
+		eventually.True(b.t, "the disk is filled", func() bool {
+			space, err := userfs.Own.Space(dir)
+			return err == nil && syscall.Fallocate(int(f.Fd()), 0, 0, space.Free-left) == nil
+		})
+	}
+	return func() { b.must(os.RemoveAll(dir)) }
+}
+
+const overrideRefusal = "set default_transaction_read_only = off"
+
+// Something else takes the last byte or inode. Reads go on, also after a restart, and the owner can remove data.
+func TestReserveOutlastsFullDisk(t *testing.T) {
+	for name, left := range map[string]int64{"bytes": 0, "inodes": -1} {
+		t.Run(name, func(t *testing.T) {
+			b, s := newSmallDisk(t)
+			free := b.occupy(left)
+			b.awaitWrites(false)
+			b.must(b.asApp("select from t"))
+			b.must(s.CheckHealth(b.ctx, true))
+			_, err := s.pg.FlushedProbe(b.ctx)
+			b.must(err)
+
+			b.do(s, ha.Step{Action: ha.Stop, Timeout: ha.PlannedStopTimeout})
+			freeMore := b.occupy(left)
+			b.do(s, ha.Step{Action: ha.Start})
+			b.do(s, ha.Step{Action: ha.Open, Epoch: 1, Rule: &model.SyncRule{}})
+			b.awaitWrites(false)
+			b.must(b.asApp(overrideRefusal, "truncate t"))
+
+			free()
+			freeMore()
+			b.awaitWrites(true)
+			eventually.True(t, "the reserve is complete again", func() bool { return s.space.disks[0].Measure().Owed == 0 })
+		})
+	}
+}
+
+func TestWriterThatIgnoresRefusalIsTerminated(t *testing.T) {
+	b, s := newSmallDisk(t)
+	b.occupy(120 << 20)
+
+	err := b.asApp(overrideRefusal,
+		"insert into t select repeat('x', 1000) from generate_series(1, 1000) a, generate_series(1, 1000) b")
+	if !strings.Contains(fmt.Sprint(err), "terminating connection due to administrator command") {
+		t.Fatalf("the insert ended with %v", err)
+	}
+
+	b.must(b.asApp("select from t", overrideRefusal, "truncate t"))
+	b.awaitWrites(true)
+	if o := s.Observe(b.ctx); o.State != ha.Running {
+		t.Errorf("state = %s", o.State)
+	}
+}
+
+// More WAL than fits is written, and less than max_wal_size. What is left suffices for crash recovery.
+func TestSpareWALIsRemoved(t *testing.T) {
+	b, s := newSmallDisk(t)
+	b.occupy(100 << 20)
+	conn, err := s.pg.Connect(b.ctx, "postgres")
+	b.must(err)
+	defer func() { _ = conn.Close(b.ctx) }()
+
+	for range 10 {
+		_, err := conn.Exec(b.ctx, "insert into public.t values ('kept'); select pg_switch_wal()")
+		b.must(err)
+		eventually.True(t, "WAL is removed", func() bool { return s.space.disks[0].Measure().Free > 60<<20 })
+	}
+
+	b.must(syscall.Kill(s.observer.activity.latest().PID, syscall.SIGQUIT))
+	eventually.True(t, "PostgreSQL is down", func() bool { return s.Observe(b.ctx).State == ha.Down })
+	b.do(s, ha.Step{Action: ha.Start})
+	b.do(s, ha.Step{Action: ha.Open, Epoch: 1, Rule: &model.SyncRule{}})
+	b.awaitWrites(true)
+	b.must(b.asApp("do $$ begin assert (select count(*) from t where text = 'kept') = 10; end $$"))
+}
+
+func TestPrimaryThatCannotCloseIsStopped(t *testing.T) {
+	b, s := newSmallDisk(t)
+	s.space.stop() // it would release the reserve
+	b.occupy(0)
+
+	task := b.task
+	task.Step = ha.Step{Action: ha.Close}
+	task.View.Postgres.Primary = true
+	t.Log(s.Do(b.ctx, task))
+	if o := s.Observe(b.ctx); o.State != ha.Down {
+		t.Errorf("state = %s, want down", o.State)
+	}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/provision/host"
 	"github.com/pgctl/pgctl/system/process"
+	"github.com/pgctl/pgctl/system/reserve"
 	"github.com/pgctl/pgctl/system/userfs"
 	"github.com/pgctl/pgctl/system/volume"
 )
@@ -146,6 +147,8 @@ func (d Disks) removeIfEmpty(dir string) {
 		return
 	}
 
+	reserve.RemoveUnused(filepath.Dir(dir))
+
 	instance := filepath.Base(dir)
 	if root, _ := d.linkedRoot(instance, model.WALVolume); root != "" {
 		files, _ := userfs.Own.Glob(filepath.Join(root, "wal", instance, "*"))
@@ -155,6 +158,7 @@ func (d Disks) removeIfEmpty(dir string) {
 			}
 		}
 		_ = os.Remove(filepath.Join(root, "wal", instance))
+		reserve.RemoveUnused(filepath.Join(root, "wal"))
 	}
 
 	for _, kind := range model.VolumeKinds {

@@ -24,9 +24,11 @@ type executor struct {
 	guard     *leaseGuard
 	access    *accessKeeper
 	following *followingSteps
+	space     *spaceKeeper
 }
 
 func (e *executor) execute(ctx context.Context, task node.Task) error {
+	e.makeRoom(task)
 	if task.View.Leadership.Phase == model.Following {
 		if done, err := e.following.execute(ctx, task); done {
 			return e.endJob(ctx, err)
@@ -61,7 +63,7 @@ func (e *executor) execute(ctx context.Context, task node.Task) error {
 	case ha.Open:
 		return e.primary.open(ctx, task)
 	case ha.Close:
-		return e.stopper.closeToClients(ctx)
+		return e.stopper.closeOrStop(ctx, task)
 	case ha.Restart:
 		return e.stopper.restart(ctx, task)
 	case ha.Reload:
@@ -77,6 +79,16 @@ func (e *executor) execute(ctx context.Context, task node.Task) error {
 		return e.guard.disarm()
 	}
 	return model.Errorf(model.CodeInternal, "unknown step %q", task.Action)
+}
+
+// makeRoom releases reserved disk space for the steps that need it. A stop that fences must not touch a disk first.
+func (e *executor) makeRoom(task node.Task) {
+	switch {
+	case task.Action == ha.Start:
+		e.space.makeRoom(!task.Standby || task.ReadOnly)
+	case task.Action == ha.Promote, task.Action == ha.Stop && task.Epoch != 0:
+		e.space.makeRoom(true)
+	}
 }
 
 // endJob kills the job of a step that was superseded, and passes on the step's error. If the daemon is stopping

@@ -12,6 +12,7 @@ import (
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/system/reserve"
 )
 
 // Deps holds the host settings and daemon services that instances use.
@@ -48,6 +49,7 @@ type Deps struct {
 	Units      bool   // start PostgreSQL in transient systemd units
 	Gate       portGate
 	DiskProbes *control.DiskProbes            // may be nil
+	Reserves   *reserve.Disks                 // may be nil
 	Versions   func() []model.PostgresVersion // PostgreSQL versions installed on this host
 	// TokenRole returns the role whose members log in with a token by default, or "". It may be nil.
 	TokenRole func() string
@@ -77,6 +79,7 @@ type manager struct {
 	observer   *observer
 	prober     *prober
 	executor   *executor
+	space      *spaceKeeper
 	ordered    Reconciler
 	background *backgroundRunner
 }
@@ -107,6 +110,7 @@ func (m *manager) ObserveIdle(ctx context.Context) node.Observation {
 // Do executes one step. Every step is safe to repeat after a crash at any point.
 func (m *manager) Do(ctx context.Context, task node.Task) error {
 	m.cluster.update(task)
+	m.space.notice(task)
 	m.observer.collations.interrupt()
 	return m.executor.execute(ctx, task)
 }
@@ -114,6 +118,7 @@ func (m *manager) Do(ctx context.Context, task node.Task) error {
 // Reconcile starts the background reconcilers that are due and runs the ordered ones. Calls must not overlap.
 func (m *manager) Reconcile(ctx context.Context, task node.Task) error {
 	m.cluster.update(task)
+	m.space.notice(task)
 	if task.View.Postgres.NeedsWAL { // PostgreSQL does not accept connections yet
 		return nil
 	}
@@ -160,5 +165,6 @@ func (m *manager) Close() error {
 	m.observer.dirSync.stop()
 	m.observer.admission.stop()
 	m.background.stop()
+	m.space.stop()
 	return m.pg.Close()
 }

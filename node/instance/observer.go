@@ -34,6 +34,7 @@ type observer struct {
 	diverged   *divergedWAL
 	activity   *activityTracker
 	source     *sourceWatcher
+	space      *spaceKeeper
 	admission  *admissionMonitor
 
 	// The remaining fields carry over between observations. Only describe uses them, under stateStore.mu.
@@ -89,6 +90,7 @@ func (o *observer) observe(ctx context.Context, mayReuse bool) node.Observation 
 	o.senders.terminateImpostors(ctx, seen.Senders)
 	obs.Guard = o.guard.observe(seen, reused)
 	o.state.locked(func(st *protocolState) { o.describe(ctx, &obs, seen, st) })
+	o.space.describe(&obs)
 	o.admission.observe(ctx, &obs, seen)
 	return obs
 }

@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/control"
@@ -35,10 +34,6 @@ func (o *outbox) fill() {
 	uid := c.UID(local.SystemID)
 	newest := max(local.MaxTimeline, 1)
 	filled, err := o.pg.SetWALAside(uid, newest)
-	if errors.Is(err, syscall.ENOSPC) && o.pg.ReleaseSpace() == nil { // a failing archive fills the disk
-		filled, err = o.pg.SetWALAside(uid, newest)
-	}
-
 	if filled && o.filled != nil {
 		o.filled()
 	}

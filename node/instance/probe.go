@@ -17,11 +17,13 @@ import (
 // prober runs the active checks of failure detection.
 type prober struct {
 	env
+	space     *spaceKeeper
 	state     *stateStore
 	admission *admissionMonitor
 
 	failing    bool // the last liveness check has failed
 	unanswered bool // the last login got no response in time
+	noSpace    bool // the last test write has failed for lack of space
 	diskWaits  int  // checks in a row that have waited in vain for the same test write
 }
 
@@ -34,7 +36,8 @@ func (p *prober) checkLiveness(ctx context.Context, thorough bool) error {
 		check = p.pg.HealthProbe
 	}
 
-	h := check(ctx)
+	wakeUp(p.space.wakeGuard)
+	h := p.withReserve(check(ctx))
 	err := evaluate(h)
 	if fault := p.diskFault(h.DiskErr); fault.State != "" {
 		err = errors.Join(err, node.DiskError{Fault: fault})
@@ -63,6 +66,21 @@ func (p *prober) diskFault(err error) model.DiskFault {
 		return model.DiskFault{State: model.DiskStalled, Path: p.pg.Dir(), Instance: p.self.Name}
 	}
 	return model.DiskFault{}
+}
+
+// withReserve corrects h for the reserve, which a full disk gets one check's time to release. A test write alone would
+// not do: it is small, and root may use blocks that PostgreSQL cannot.
+func (p *prober) withReserve(h control.Health) control.Health {
+	repeated := h.DiskFull && p.noSpace
+	p.noSpace = h.DiskFull
+
+	h.Disk = h.Disk || h.DiskFull
+	h.DiskFull = repeated || h.Disk && p.space.state().worst.Exhausted
+	if h.DiskFull && h.Unanswered { // a full disk must not hide a hang
+		_, _, _, running := p.pg.Processes.Find(p.pg.PGData())
+		h.DiskFull = !running
+	}
+	return h
 }
 
 // evaluate returns the error for node.Prober.CheckHealth. A lack of CPU time is no excuse while the disk fails too.

@@ -95,15 +95,8 @@ func (s *startSteps) configureAndStart(ctx context.Context, task node.Task) erro
 		return err
 	}
 
-	adjustReserve := s.pg.ReserveSpace
-	if task.ReadOnly {
-		adjustReserve = s.pg.ReleaseSpace
-	}
-	if err := adjustReserve(); err != nil {
-		s.log.Warn("failed to allocate or release the reserved disk space", "error", err)
-	}
-
-	if task.Standby { // it may have been the primary, and have crashed
+	// A standby may have been the primary, and have crashed. A primary may not get far enough to archive.
+	if task.Standby || task.View.Postgres.DiskFull {
 		s.outbox.fill()
 	}
 	if err := s.pg.SetStandby(task.Standby); err != nil { // first, because rendering depends on standby.signal

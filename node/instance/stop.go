@@ -154,6 +154,18 @@ func (s *stopSteps) restart(ctx context.Context, task node.Task) error {
 	return s.stop(ctx, task)
 }
 
+// closeOrStop stops a primary that cannot be closed. Closing needs new configuration files, and a stop only a signal.
+func (s *stopSteps) closeOrStop(ctx context.Context, task node.Task) error {
+	err := s.closeToClients(ctx)
+	if err == nil || ctx.Err() != nil || !task.View.Postgres.Primary {
+		return err
+	}
+
+	s.log.Warn("failed to close the primary to clients; stopping it", "error", err)
+	task.Step = ha.Step{Action: ha.Stop, Timeout: ha.FailoverStopTimeout}
+	return s.stop(ctx, task)
+}
+
 // closeToClients admits only the agent and cluster members, and terminates all other sessions.
 func (s *stopSteps) closeToClients(ctx context.Context) error {
 	s.state.locked(func(st *protocolState) { st.proof.confirmed = nil }) // reopening needs a new confirmation

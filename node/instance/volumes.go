@@ -13,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/system/reserve"
 	"github.com/pgctl/pgctl/system/userfs"
 	"github.com/pgctl/pgctl/system/volume"
 )
@@ -119,6 +120,7 @@ func (d Disks) Vacate(instance string, kind model.VolumeKind) (bool, error) {
 	}
 
 	for _, dir := range []string{parent, filepath.Dir(parent), root} {
+		reserve.RemoveUnused(dir)
 		err := syscall.Rmdir(dir)
 		if errors.Is(err, syscall.ENOTEMPTY) {
 			return false, nil

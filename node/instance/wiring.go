@@ -39,6 +39,7 @@ type components struct {
 	diverged *divergedWAL
 	observer *observer
 	executor *executor
+	space    *spaceKeeper
 }
 
 // openComponents loads the incarnation's state files, retires other incarnations and connects the components.
@@ -108,6 +109,7 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 		return nil, err
 	}
 	c.connect(deps)
+	c.connectSpace(deps)
 	return c, nil
 }
 
@@ -239,7 +241,23 @@ func (c *components) connect(deps Deps) {
 	}
 }
 
+func (c *components) connectSpace(deps Deps) {
+	trimmer := &walTrimmer{
+		env:        c.env,
+		state:      c.state,
+		activity:   c.observer.activity,
+		archiver:   c.archiver,
+		slots:      c.slots,
+		leadership: deps.Leadership,
+	}
+	c.space = &spaceKeeper{env: c.env, config: c.config, activity: c.observer.activity, trimmer: trimmer}
+	c.config.space = c.space
+	c.observer.space = c.space
+	c.executor.space = c.space
+}
+
 func newManager(deps Deps, c *components) *manager {
+	c.space.start(deps.Reserves, c.cluster.get().IsThin([]model.Instance{c.self}))
 	return &manager{
 		pg:         c.pg,
 		cluster:    c.cluster,
@@ -248,7 +266,8 @@ func newManager(deps Deps, c *components) *manager {
 		observer:   c.observer,
 		executor:   c.executor,
 		config:     c.config,
-		prober:     &prober{env: c.env, state: c.state, admission: c.observer.admission},
+		prober:     &prober{env: c.env, space: c.space, state: c.state, admission: c.observer.admission},
+		space:      c.space,
 		ordered:    orderedReconcilers(deps, c),
 		background: newBackgroundRunner(c.env, backgroundReconcilers(deps, c)),
 	}

@@ -79,7 +79,7 @@ func (s Settings) hba() (string, error) {
 
 	lines = append(lines, migration...)
 	if s.Open && !s.fenced() {
-		lines = slices.Concat(lines, subscribers, user)
+		lines = slices.Concat(lines, subscribers, s.Shortage.hbaLines(), user)
 	}
 	lines = append(lines, "local all,replication all reject", "host all,replication all all reject")
 	return strings.Join(lines, "\n") + "\n", nil

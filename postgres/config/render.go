@@ -82,6 +82,9 @@ func Render(s Settings) (Files, error) {
 func (s Settings) parameters() (map[string]string, error) {
 	values := maps.Clone(defaults)
 	values["max_slot_wal_keep_size"] = cmp.Or(s.SlotWALKeep, "4GB")
+	if s.Shortage.KeepUnarchived {
+		values["max_slot_wal_keep_size"] = "-1"
+	}
 	if s.Statements && !slices.Contains(model.ChangedParameters(nil, s.Parameters), "shared_preload_libraries") {
 		// Utility statements are kept with their constants, such as passwords.
 		values["shared_preload_libraries"] = "pg_stat_statements"
@@ -113,6 +116,7 @@ func (s Settings) parameters() (map[string]string, error) {
 	defaultOrigins(s.Major, values)
 
 	maps.Copy(values, s.managedSettings())
+	maps.Copy(values, s.Shortage.settings())
 	maps.Copy(values, logSettings(values["log_destination"]))
 	if !s.Open {
 		// pg_rewind reads a former primary's WAL from the last common checkpoint, but a shutdown or

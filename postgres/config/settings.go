@@ -91,6 +91,7 @@ type Settings struct {
 	DaemonUser string // OS user that, like root, may connect as AgentRole
 
 	Migration Migration
+	Shortage  Shortage
 }
 
 // Files holds the contents of the generated configuration files.

@@ -86,7 +86,7 @@ var generatedSettings = regexp.MustCompile(`(?m)^(synchronous_standby_names|prim
 	`restore_command|archive_command|sync_replication_slots|synchronized_standby_slots|max_standby_\w+_delay|` +
 	`wal_init_zero|wal_keep_size|wal_retrieve_retry_interval|wal_receiver_(timeout|status_interval)|` +
 	`dynamic_library_path|pgctl\.\w+) .*\n|^hot_standby_feedback = 'on'\n|^wal_recycle = 'off'\n|` +
-	`^default_transaction_read_only = 'on'\n`)
+	`^default_transaction_read_only = 'on'\n|^archive_timeout = '\d{1,4}s?'\n`)
 
 func (i *Instance) checkOnce(ctx context.Context, conf string) error {
 	rest := generatedSettings.ReplaceAllString(conf, "")

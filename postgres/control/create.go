@@ -165,8 +165,8 @@ func (i *Instance) CopySource() string {
 
 // HasRoomFor reports whether the disk can take another size bytes, and still has room for WAL and growth.
 func (i *Instance) HasRoomFor(size int64) bool {
-	free, err := freeSpace(i.Dir())
-	return err == nil && free >= uint64(size+size/5+min(size, 1<<30))
+	space, err := userfs.Own.Space(i.Dir())
+	return err == nil && space.Budget().Fits(size)
 }
 
 // Seed returns the most recent data directory of the instance's other incarnations on this host, or "".
@@ -182,8 +182,13 @@ func (i *Instance) Seed() (pgdata string) {
 	return pgdata
 }
 
-// checkSpace spares the source a pointless checkpoint if the last base backup did not fit and no space was freed.
+// checkSpace spares the source a pointless checkpoint if the disk has no room for jobs, or if the last base backup did
+// not fit and no space was freed.
 func (i *Instance) checkSpace() error {
+	if space, err := userfs.Own.Space(i.Dir()); err == nil && space.Budget().JobRoom() == 0 {
+		return i.noSpaceError(uint64(space.Free))
+	}
+
 	free, err := freeSpace(i.Dir())
 	failure := i.noSpace.Load()
 	if failure != nil && err == nil && free <= failure.free+failure.free/10 && failure.skipped < maxSkippedBackups {
@@ -201,7 +206,7 @@ func (i *Instance) finishBaseBackup(
 ) error {
 	before := i.freeAtStart.Load()
 	if before == 0 { // started by the previous daemon
-		before, _ = freeSpace(i.Dir()) // watchSpace has a lower bound
+		before, _ = freeSpace(i.Dir()) // it only delays the next attempt
 	}
 
 	ctx, stop := context.WithCancelCause(ctx)
@@ -266,10 +271,10 @@ func (i *Instance) watchSpace(
 ) progressWriter {
 	last := int64(0)
 	return func(done, total int64) {
-		next := 3 * uint64(max(done-last, 0)) // margin for the second until the next report
+		next := 3 * max(done-last, 0) // margin for the second until the next report
 		last = done
-		free, err := freeSpace(i.Dir())
-		if err == nil && free < max(before/20, 1<<30, next) && free < uint64(max(total-done, 0)) {
+		space, err := userfs.Own.Space(i.Dir())
+		if room := space.Budget().JobRoom(); err == nil && room <= next && room < total-done {
 			i.noSpace.Store(&spaceFailure{free: before})
 			stop(i.noSpaceError(before))
 		}

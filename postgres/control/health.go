@@ -7,7 +7,6 @@ import (
 	"math"
 	"net"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -216,13 +215,10 @@ func upstreamConfig(u config.Upstream) (*pgx.ConnConfig, error) {
 	return cfg, nil
 }
 
-// checkDisk writes and syncs a small file and checks free space. shared may be nil.
+// checkDisk writes and syncs a small file. shared may be nil.
 func (i *Instance) checkDisk(ctx context.Context, shared *DiskProbes) Health {
 	i.diskProbe.start(func(context.Context) error {
-		wasFull := i.diskFull.Load()
-		err := errors.Join(shared.Write(i.Dir()), checkFreeSpace(i.Dir(), wasFull), i.probeWALDisk(shared, wasFull))
-		i.diskFull.Store(errors.Is(err, syscall.ENOSPC))
-		return err
+		return errors.Join(shared.Write(i.Dir()), i.probeWALDisk(shared))
 	})
 
 	if err := i.diskProbe.await(ctx); err != nil {
@@ -233,28 +229,6 @@ func (i *Instance) checkDisk(ctx context.Context, shared *DiskProbes) Health {
 		}
 	}
 	return Health{Disk: true}
-}
-
-// PostgreSQL panics if it cannot create a WAL segment, so a disk counts as full below lowSpace bytes. To
-// avoid flapping, it stays full until recoveredSpace bytes are free.
-const (
-	lowSpace       = 16 << 20
-	recoveredSpace = 4 * lowSpace
-)
-
-// checkFreeSpace returns syscall.ENOSPC if the file system of dir counts as full. A test write is not enough:
-// the daemon may run as root and use reserved blocks that PostgreSQL cannot.
-func checkFreeSpace(dir string, wasFull bool) error {
-	minimum := uint64(lowSpace)
-	if wasFull {
-		minimum = recoveredSpace
-	}
-
-	free, err := freeSpace(dir)
-	if err == nil && free < minimum {
-		err = fmt.Errorf("only %d MB free: %w", free>>20, syscall.ENOSPC)
-	}
-	return err
 }
 
 // FreeSpace returns the bytes available to PostgreSQL on its disk, or math.MaxUint64 if unknown. It returns

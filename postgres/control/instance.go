@@ -131,7 +131,6 @@ type Instance struct {
 
 	diskProbe, loginProbe attempt
 	query                 atomic.Pointer[attempt] // the latest of patientSession
-	diskFull              atomic.Bool             // the last disk probe found the disk full
 }
 
 // maxSocketPath is the size of sun_path without the terminating NUL.

@@ -14,8 +14,7 @@ import (
 	"github.com/pgctl/pgctl/postgres/control"
 )
 
-// testBaseBackupDiskFull clones to a disk that is too small. The second attempt must fail without starting a
-// backup.
+// testBaseBackupDiskFull clones to a disk that is too small. That must fail without starting a backup.
 func testBaseBackupDiskFull(t *testing.T, a *node) {
 	t.Helper()
 	if os.Getuid() != 0 {
@@ -29,14 +28,9 @@ func testBaseBackupDiskFull(t *testing.T, a *node) {
 	a.must(err)
 	from := n.Upstream("127.0.0.1", a.Port, "")
 	const foreseen = "not enough disk space"
-	// pg_basebackup reports its progress once a second. If it does before the disk is full, pgctl ends it.
-	first := fmt.Sprint(n.BaseBackup(a.c.ctx, from, "", nil))
-	if !strings.Contains(first, "No space left on device") && !strings.Contains(first, foreseen) {
-		t.Errorf("BaseBackup to a full disk = %s", first)
-	}
-	err = n.BaseBackup(a.c.ctx, from, "", func(int64, int64) { t.Error("the second attempt has started a backup") })
+	err = n.BaseBackup(a.c.ctx, from, "", func(int64, int64) { t.Error("a backup has started") })
 	if err == nil || !strings.Contains(err.Error(), foreseen) {
-		t.Errorf("second BaseBackup to a full disk = %v", err)
+		t.Errorf("BaseBackup to a full disk = %v", err)
 	}
 }
 

@@ -88,9 +88,9 @@ type Sender struct {
 // Health is the result of HealthProbe or DiskHealth.
 type Health struct {
 	Unanswered bool     // a login has had no response yet, not even an error, and no catalog lock explains that
-	Disk       bool     // the test write succeeded and enough space is free
+	Disk       bool     // the test write succeeded
 	DiskErr    error    // why not; context.DeadlineExceeded while the write is in progress
-	DiskFull   bool     // the disk or quota is full, or nearly so
+	DiskFull   bool     // it failed because the disk or quota is full
 	Frozen     bool     // the postmaster is suspended, as by SIGSTOP
 	Starved    bool     // Unanswered, and a process of PostgreSQL is waiting for a CPU
 	Errors     []string // one message per probe that returned an error

@@ -168,10 +168,10 @@ func (i *Instance) RemoveWAL() error {
 }
 
 // probeWALDisk is the part of checkDisk that concerns WALRoot.
-func (i *Instance) probeWALDisk(shared *DiskProbes, wasFull bool) error {
+func (i *Instance) probeWALDisk(shared *DiskProbes) error {
 	dir := filepath.Dir(i.WALDir())
 	if err := i.CheckWALRoot(); err != nil || i.WALRoot == "" || !userfs.Own.Exists(dir) {
 		return err
 	}
-	return errors.Join(shared.Write(dir), checkFreeSpace(i.WALRoot, wasFull))
+	return shared.Write(dir)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/untrusted"
+	"github.com/pgctl/pgctl/model/disk"
 )
 
 // Stat describes the file to which path leads.
@@ -81,6 +82,12 @@ type Space struct {
 	Free  int64 // for users other than root
 
 	Inodes, FreeInodes int64 // 0 if the file system has no limit
+	InMemory           bool  // it is a tmpfs
+}
+
+// Budget returns the budget of the file system, as if its reserve were complete.
+func (s Space) Budget() disk.Budget {
+	return disk.Budget{Size: s.Total, Free: s.Free, Inodes: s.Inodes, FreeInodes: s.FreeInodes, InMemory: s.InMemory}
 }
 
 // Space returns the size and the free space of the file system that holds dir. After an error, they are 0.
@@ -97,6 +104,7 @@ func (f Files) Space(dir string) (Space, error) {
 
 		Inodes:     int64(stat.Files),
 		FreeInodes: int64(stat.Ffree),
+		InMemory:   stat.Type == unix.TMPFS_MAGIC,
 	}, err
 }
 

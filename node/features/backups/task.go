@@ -339,10 +339,24 @@ func (t *attempt) execute(ctx context.Context) (backup.CatalogUpdate, error) {
 		goal := backup.Goal{
 			Location: at, Target: model.Clone{Cluster: t.cluster.Name}, Archived: t.repository.State.Archived,
 		}
-		return t.runChild(ctx, pg, backup.Drill{Goal: goal, Postgres: replayServer(&t.cluster, pg), Backup: t.op.Target})
+		return t.runChild(ctx, pg, backup.Drill{
+			Goal: goal, Postgres: replayServer(&t.cluster, pg), Backup: t.op.Target, BesideClones: t.besideThinClones(),
+		})
 	default:
 		return t.runChild(ctx, pg, backup.List{Location: at})
 	}
+}
+
+// besideThinClones reports whether the instance shares its storage pool with a thin clone.
+func (t *attempt) besideThinClones() bool {
+	state := t.Store.State()
+	for i := range state.InstancesOf(t.instance.Host) {
+		c, _ := state.Cluster(i.Cluster)
+		if c.Spec.Pool == t.cluster.Spec.Pool && c.IsThin(slices.Collect(state.Instances(c.Name))) {
+			return true
+		}
+	}
+	return false
 }
 
 // create takes a backup and then expires old ones, unless a restore may need them.

@@ -61,6 +61,11 @@ func (w *World) onOp(h int, id uint64) {
 	if o.step.Action == ha.Stop || !w.outOfSpace(h) {
 		r = w.execute(h, o)
 	}
+	if r.failed != "" && o.step.Action == ha.Close && w.hosts[h].pg.primary { // see closeOrStop in node/instance
+		o.step = ha.Step{Action: ha.Stop, Timeout: ha.FailoverStopTimeout}
+		o.stage, o.substage = 0, 0
+		r = repeatAfter(0)
+	}
 	after := max(r.delay, w.localDelay()/2)
 	switch {
 	case r.lost != "":

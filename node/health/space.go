@@ -1,0 +1,60 @@
+package health
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/disk"
+)
+
+// isFull reports whether a disk of i is known to be full.
+func (h *Check) isFull(i *model.Instance) bool {
+	live := h.live[i.Incarnation]
+	return (live.DiskFull || live.DiskLevel == disk.Full) && !h.Unreachable(i.Incarnation)
+}
+
+// explainFullPrimary completes p for a primary whose disk is full.
+func (h *Check) explainFullPrimary(p *api.Problem, primary *model.Instance) {
+	live := h.live[primary.Incarnation]
+	p.Code = codePrimaryDiskFull
+	p.RootCause = true
+	p.Message = "the disk of primary " + primary.Name + " is full"
+	p.Hint = h.spaceRemedy(primary) + "; writes then resume automatically"
+	if live.DiskFull || live.State != api.StateRunning {
+		p.Reason = h.shortage(primary) + ", so writes fail"
+		return
+	}
+
+	p.Reason = h.shortage(primary) + ", so writes are refused; reads go on"
+	p.Hint += ". To DROP or TRUNCATE a table, first run SET default_transaction_read_only = off"
+}
+
+// explainFullStandby completes p for a standby whose disk is full.
+func (h *Check) explainFullStandby(p *api.Problem, i *model.Instance) {
+	p.Code = codeStandbyDiskFull
+	p.RootCause = true
+	p.Message = "the disk of " + i.Name + " is full"
+	p.Hint = h.spaceRemedy(i)
+	p.Reason = h.shortage(i) + "; it replicates only while its reserve lasts"
+	if h.live[i.Incarnation].DiskFull {
+		p.Reason = h.shortage(i) + "; it cannot be a synchronous standby or be promoted"
+	}
+}
+
+func (h *Check) shortage(i *model.Instance) string {
+	return cmp.Or(h.live[i.Incarnation].DiskShortage, "no space is left")
+}
+
+func (h *Check) spaceRemedy(i *model.Instance) string {
+	remedy := "free disk space on host " + i.Host
+	if slices.ContainsFunc(h.live[i.Incarnation].Volumes, func(v model.VolumeUsage) bool { return v.Enforced }) {
+		remedy = "raise the size of the volume in the manifest"
+	}
+
+	if h.live[h.Leadership.Primary].ArchiveError != "" || len(h.Cluster.Status.Data.Unarchived) > 0 {
+		return "make the backup repository work again, for which WAL is waiting, or " + remedy
+	}
+	return remedy
+}
