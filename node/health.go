@@ -77,6 +77,7 @@ func (a *agent) recordHealth(err error, required bool, since time.Duration) {
 	a.frozen = frozen
 	if disk.Fault != a.diskFault {
 		a.diskFault = disk.Fault
+		a.probe = nil // one that has failed may have done so because of this disk
 		notify(a.wakeFence)
 		notify(a.node.wakeDiskReport)
 	}

@@ -52,6 +52,9 @@ func (w *World) resignIfStalled() {
 func (w *World) checkDisk(h int) {
 	x := &w.hosts[h]
 	if !w.raftStalled(h) {
+		if x.testWriteAt != 0 && w.now-x.testWriteAt > ha.DiskStallTimeout {
+			x.agent.probe = nil
+		}
 		x.testWriteAt = 0
 	} else if x.testWriteAt == 0 {
 		x.testWriteAt = w.now
