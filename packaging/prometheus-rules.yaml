@@ -89,6 +89,14 @@ groups:
           summary: "The background work {{ $labels.controller }} keeps failing on {{ $labels.instance }}"
           description: "Look for controller.failing in: pgctl events"
           runbook: docs/runbooks.md#background-work-fails
+      - alert: PgctlDiskFault
+        expr: max by (host) (pgctl_host_disk_fault) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A disk of {{ $labels.host }} has stalled or failed"
+          description: "Run: pgctl doctor"
+          runbook: docs/runbooks.md#a-disk-has-stalled-or-failed
       - alert: PgctlSnapshotsFailing
         expr: max(pgctl_snapshot_failures) > 0
         for: 30m
