@@ -222,6 +222,50 @@ func (l *Lab) unstall(h Host) error {
 
 // dropCache discards the unsynced writes of a halted host and remounts its data disk.
 func (l *Lab) dropCache(ctx context.Context, h Host) error {
+	if err := l.detachDisk(ctx, h); err != nil {
+		return err
+	}
+	return l.mountDisk(ctx, h)
+}
+
+// RemountDisk unmounts the data disk of a running host and mounts it again, without its unsynced writes. Like umount,
+// it fails if a process has a file open there.
+func (l *Lab) RemountDisk(ctx context.Context, h Host) error {
+	return l.whileUnmounted(ctx, h, func() error { return nil })
+}
+
+// ReplaceDisk is like RemountDisk, but mounts an empty file system.
+func (l *Lab) ReplaceDisk(ctx context.Context, h Host) error {
+	return l.whileUnmounted(ctx, h, func() error { return l.makeDisk(ctx, h) })
+}
+
+func (l *Lab) whileUnmounted(ctx context.Context, h Host, repair func() error) error {
+	if out, err := l.Exec(ctx, h, "umount", dataMount); err != nil {
+		return fmt.Errorf("unmount the disk of %s: %w: %s", h.Name, err, out)
+	}
+	if err := l.detachDisk(ctx, h); err != nil {
+		return err
+	}
+	if err := repair(); err != nil {
+		return err
+	}
+	if err := l.mountDisk(ctx, h); err != nil {
+		return err
+	}
+
+	device, err := h.loopDevice(ctx)
+	if err != nil {
+		return err
+	}
+	const script = `rm -f /dev/data; mknod /dev/data b $(tr : ' ' </sys/block/$0/dev); mount -o noatime /dev/data $1`
+	if out, err := l.Exec(ctx, h, "sh", "-ec", script, device, dataMount); err != nil {
+		return fmt.Errorf("mount the disk of %s: %w: %s", h.Name, err, out)
+	}
+	return nil
+}
+
+// detachDisk discards the unsynced writes to the data disk, and waits until its image is no longer in use.
+func (l *Lab) detachDisk(ctx context.Context, h Host) error {
 	if !h.diskFailed() {
 		if err := l.KillDisk(h); err != nil {
 			return err
@@ -236,15 +280,10 @@ func (l *Lab) dropCache(ctx context.Context, h Host) error {
 	if err != nil {
 		return err
 	}
-	err = await(ctx, killTimeout, "the disk of "+h.Name+" is still in use", func() bool {
+	return await(ctx, killTimeout, "the disk of "+h.Name+" is still in use", func() bool {
 		device, err := h.loopDevice(ctx)
 		return err == nil && device == ""
 	})
-	if err != nil {
-		return err
-	}
-
-	return l.mountDisk(ctx, h)
 }
 
 func (h Host) ioctl(request uint, flags int) error {

@@ -29,6 +29,7 @@ func All() []Scenario {
 	return slices.Concat(
 		ordinaryScenarios(),
 		matrixScenarios(),
+		diskFaultScenarios(),
 		sixHostScenarios,
 		scenarios,
 		firewallScenarios(),

@@ -30,6 +30,9 @@ func matrixScenarios() []Scenario {
 		return r.Lab.MakeDiskReadOnly(ctx, r.victim.host)
 	})
 	readOnly.fileSystem = hosts.Ext4
+	stalled.MaxGap = diskFaultGap
+	dead.MaxGap = diskFaultGap
+	readOnly.MaxGap = diskFaultGap
 
 	unreachable := codes{"primary-port-unreachable", "standby-port-unreachable"}
 	firewalled := sickHost("new connections dropped", unreachable, func(ctx context.Context, r *run) error {
