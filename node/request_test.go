@@ -47,6 +47,7 @@ func TestConcurrentSwitchovers(t *testing.T) {
 		if err := <-answers; model.CodeOf(err) != model.CodeConflict {
 			t.Errorf("the second: %v", err)
 		}
+		i.round() // probes the port of the target
 		if l, err := i.round(), <-answers; err != nil || l.Switchover == nil {
 			t.Errorf("the first: %v, %+v", err, l)
 		}

@@ -25,7 +25,7 @@ func TestPrimaryRestartPrefersSwitchover(t *testing.T) {
 			i.heartbeat(1, ha.Report{Upstream: model.Incarnation("bbbbbbbb").MemberName(1), Collations: collations})
 			i.heartbeat(2, ha.Report{Upstream: model.Incarnation("cccccccc").MemberName(1), Collations: collations})
 		}
-		for range 2 { // the rollout is recorded first
+		for range 3 { // the rollout is recorded first, and the port of the target probed
 			reportAll()
 			i.round()
 		}
