@@ -65,6 +65,8 @@ func setNonZero(t *testing.T, f reflect.Value) {
 		f.SetString("x")
 	case reflect.Bool:
 		f.SetBool(true)
+	case reflect.Int:
+		f.SetInt(1)
 	case reflect.Int64:
 		f.SetInt(int64(time.Hour))
 	case reflect.Uint64, reflect.Uint32:
