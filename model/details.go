@@ -26,6 +26,8 @@ type InstanceDetails struct {
 	GuardError string `json:"guardError,omitempty"`
 	// PoolerError is the reason why a pooler on the instance's host does not work, or why the primary cannot serve one.
 	PoolerError string `json:"poolerError,omitempty"`
+	// VirtualIPs is what is wrong with those of the cluster's virtual IPs that belong on the instance's host.
+	VirtualIPs VirtualIPFaults `json:"virtualIPs,omitzero"`
 	// PubSub is the state of the declared publications and subscriptions on a primary.
 	PubSub []PubSubReport `json:"pubSub,omitempty"`
 	// Volumes has the use of the instance's volumes, to about one percent. It is empty until that is measured.
@@ -66,6 +68,7 @@ func (d *InstanceDetails) SameState(o *InstanceDetails) bool {
 		d.UpstreamError == o.UpstreamError &&
 		d.GuardError == o.GuardError &&
 		d.PoolerError == o.PoolerError &&
+		d.VirtualIPs == o.VirtualIPs &&
 		slices.EqualFunc(d.PubSub, o.PubSub, sameApartFromLag) &&
 		slices.Equal(d.Volumes, o.Volumes) &&
 		d.DiskShortage == o.DiskShortage &&

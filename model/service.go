@@ -73,6 +73,13 @@ type VirtualIP struct {
 	Host string `json:"host,omitempty"`
 }
 
+// VirtualIPFaults is what a host has found wrong with the virtual IPs of one cluster.
+type VirtualIPFaults struct {
+	Conflict string  `json:"conflict,omitempty"` // names another machine that answers for one
+	Missing  Service `json:"missing,omitempty"`  // whose address the host cannot add
+	Error    string  `json:"error,omitempty"`    // why it cannot
+}
+
 // VirtualIPPool is a range of addresses in one subnet from which virtual IPs are allocated.
 type VirtualIPPool struct {
 	Name   string `json:"name"`

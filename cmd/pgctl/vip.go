@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/system/vipguard"
 )
 
 func vipCommand() *cli.Command {
@@ -34,6 +36,9 @@ func vipCommand() *cli.Command {
 					Name: "remove", ArgsUsage: "NAME", Usage: "remove a pool that no cluster uses",
 				}, changeAction((*client.Client).RemoveVirtualIPPool)),
 			},
+		}, {
+			Name: "guard", Hidden: true, ArgsUsage: "FILE", Usage: "remove this host's dead or outdated virtual IPs",
+			Action: func(c *cli.Context) error { return vipguard.Run(c.Context, c.Args().First(), slog.Default()) },
 		}},
 	}
 }

@@ -19,7 +19,7 @@ var rules = []rule{
 			"model/*.go", "node/ha/*.go", "model/placement/*.go", "node/rollout/*.go", "model/voters/*.go",
 			"model/disk/*.go",
 			"api/rebalance/*.go", "node/discovery/vip/plan.go", "node/features/poolers/route.go",
-			"postgres/tuning/*.go", "node/standby/*.go",
+			"postgres/tuning/*.go", "node/standby/*.go", "system/vipguard/decide.go",
 			// The Raft state machine must give the same result on every server.
 			"raftstore/audit.go", "raftstore/certificates.go", "raftstore/clusters.go", "raftstore/command.go",
 			"raftstore/events.go", "raftstore/fsm.go", "raftstore/hosts.go", "raftstore/instances.go",
@@ -44,7 +44,7 @@ var rules = []rule{
 	{
 		name:     "system clock",
 		paths:    instanceControl,
-		except:   []string{"system/netif/neighbor.go"}, // the deadline of a socket
+		except:   []string{"system/netif/neighbor.go", "system/vipguard/guard.go"}, // the deadline of a socket
 		violates: func(n ast.Node) bool { return selectsTime(n, "Now", "Since", "Until") },
 		advice:   "use the injected clock, which cannot be set and includes suspended time",
 		good:     []string{"var _ = time.NewTimer(d)"},

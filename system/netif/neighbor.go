@@ -2,7 +2,6 @@ package netif
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
@@ -96,10 +95,7 @@ func openARP(link *net.Interface) (neighbors, error) {
 		return nil, fmt.Errorf("open an ARP socket: %w", err)
 	}
 
-	everyone := &unix.SockaddrLinklayer{
-		Protocol: binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, unix.ETH_P_ARP)),
-		Ifindex:  link.Index, Halen: macSize, Addr: [8]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff},
-	}
+	everyone := everyoneOn(link.Index, unix.ETH_P_ARP)
 	if err := unix.Bind(fd, everyone); err != nil {
 		return nil, errors.Join(fmt.Errorf("open an ARP socket on %s: %w", link.Name, err), unix.Close(fd))
 	}
@@ -114,13 +110,7 @@ func (a arp) ask(addr netip.Addr) error { return a.request(netip.IPv4Unspecified
 
 func (a arp) request(sender, target netip.Addr) error {
 	packet := slices.Concat(arpHeader, a.link.HardwareAddr, sender.AsSlice(), make([]byte, macSize), target.AsSlice())
-	raw, err := a.SyscallConn()
-	if err != nil {
-		return err
-	}
-	var sendErr error
-	err = raw.Control(func(fd uintptr) { sendErr = unix.Sendto(int(fd), packet, 0, a.broadcast) })
-	return errors.Join(err, sendErr)
+	return sendTo(a.File, packet, a.broadcast)
 }
 
 func (a arp) receive(deadline time.Time) (netip.Addr, net.HardwareAddr, error) {

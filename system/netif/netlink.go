@@ -75,6 +75,16 @@ func Addresses() ([]Address, error) {
 	return all, nil
 }
 
+// FindOurs returns the one of addresses that pgctl has added as addr.
+func FindOurs(addresses []Address, addr netip.Addr) (Address, bool) {
+	for _, a := range addresses {
+		if a.Ours && a.Prefix.Addr() == addr {
+			return a, true
+		}
+	}
+	return Address{}, false
+}
+
 // ethernet returns the interface of a if a gives it a subnet in which neighbors are found by ARP or NDP.
 func (a Address) ethernet() (*net.Interface, bool) {
 	if a.Prefix.IsSingleIP() {
@@ -135,9 +145,13 @@ func AddAddress(link int, addr netip.Addr) error {
 	return changeAddress(unix.RTM_NEWADDR, netlink.Create|netlink.Excl, link, addr, attributes)
 }
 
-// RemoveAddress removes an address that AddAddress has added.
+// RemoveAddress removes an address that AddAddress has added. It is no error if that is already gone.
 func RemoveAddress(link int, addr netip.Addr) error {
-	return changeAddress(unix.RTM_DELADDR, 0, link, addr, netlink.NewAttributeEncoder())
+	err := changeAddress(unix.RTM_DELADDR, 0, link, addr, netlink.NewAttributeEncoder())
+	if errors.Is(err, unix.EADDRNOTAVAIL) {
+		return nil
+	}
+	return err
 }
 
 func changeAddress(
@@ -165,13 +179,39 @@ const (
 	connectedStates = ^uint32(1<<unix.BPF_TCP_LISTEN | 1<<unix.BPF_TCP_TIME_WAIT)
 )
 
+// socketRequest selects the TCP sockets of a family whose states are in a bit set.
+func socketRequest(family byte, states uint32) []byte {
+	request := make([]byte, requestIDStart+socketIDSize)
+	request[0] = family
+	request[1] = unix.IPPROTO_TCP
+	binary.NativeEndian.PutUint32(request[4:], states)
+	return request
+}
+
+// ListeningPorts returns the TCP ports on which a process listens, on any address. It does not connect to them. It
+// needs a kernel with CONFIG_INET_DIAG.
+func ListeningPorts() (map[int]bool, error) {
+	ports := map[int]bool{}
+	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
+		request := socketRequest(family, 1<<unix.BPF_TCP_LISTEN)
+		sockets, err := execute(unix.NETLINK_SOCK_DIAG, unix.SOCK_DIAG_BY_FAMILY, netlink.Dump, request)
+		if err != nil {
+			return nil, fmt.Errorf("list the listening ports: %w", err)
+		}
+
+		for _, m := range sockets {
+			if len(m.Data) >= replyIDStart+socketIDSize {
+				ports[int(binary.BigEndian.Uint16(m.Data[replyIDStart:]))] = true
+			}
+		}
+	}
+	return ports, nil
+}
+
 // ResetConnections aborts the TCP connections whose local address is addr, which sends each client a reset. It needs
 // a kernel with CONFIG_INET_DIAG_DESTROY.
 func ResetConnections(addr netip.Addr) error {
-	request := make([]byte, requestIDStart+socketIDSize)
-	request[0] = familyOf(addr)
-	request[1] = unix.IPPROTO_TCP
-	binary.NativeEndian.PutUint32(request[4:], connectedStates)
+	request := socketRequest(familyOf(addr), connectedStates)
 	sockets, err := execute(unix.NETLINK_SOCK_DIAG, unix.SOCK_DIAG_BY_FAMILY, netlink.Dump, request)
 	if err != nil {
 		return err

@@ -1,6 +1,8 @@
 package vip
 
 import (
+	"path/filepath"
+
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/peer"
@@ -18,8 +20,15 @@ func New(env feature.Env) feature.Feature {
 	}
 
 	if env.Config.OwnsNetwork() {
-		holder := &Holder{Host: env.Config.Name, Store: env.Store, RecordEvent: env.RecordEvent, Log: env.Log}
-		f.HostControllers = []service.Controller{holder.Controller()}
+		holder := &Holder{
+			Host:        env.Config.Name,
+			Store:       env.Store,
+			ClaimsFile:  filepath.Join(env.Config.RuntimeDir(), "virtual-ips.json"),
+			RecordEvent: env.RecordEvent,
+			Log:         env.Log,
+		}
+		f.HostControllers = []service.Controller{holder.Controller(), guardController(holder.Host, holder.ClaimsFile)}
+		f.Details = []feature.DetailsFunc{holder.AddDetails}
 	}
 	return f
 }

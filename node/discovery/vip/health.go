@@ -18,6 +18,8 @@ var (
 		"A virtual IP could not be allocated.")
 	codeVIPUnassigned = problems.Declare("vip-unassigned", runbookClients,
 		"No host holds a declared virtual IP.")
+	codeVIPConflict = problems.Declare("vip-conflict", "docs/runbooks.md#two-machines-have-a-virtual-ip",
+		"Another machine also answers for a virtual IP.")
 )
 
 func healthRules() health.Rules {
@@ -29,8 +31,14 @@ func healthRules() health.Rules {
 	}
 }
 
-// checkVirtualIPs reports the virtual IPs that the spec asks for and that are missing or have no holder.
+// checkVirtualIPs reports the virtual IPs that the spec asks for and that are missing, have no holder or two.
 func checkVirtualIPs(h *health.Check) {
+	for _, i := range h.Instances {
+		if !h.Unreachable(i.Incarnation) {
+			checkHolder(h, i.Host, h.LiveOf(i.Incarnation).VirtualIPs)
+		}
+	}
+
 	c := h.Cluster
 	if c.Status.VirtualIPError != "" {
 		h.Add(api.Problem{
@@ -55,5 +63,35 @@ func checkVirtualIPs(h *health.Check) {
 				Message: fmt.Sprintf("no host has a virtual IP of the %s yet", service),
 			})
 		}
+	}
+}
+
+func checkHolder(h *health.Check, host string, faults model.VirtualIPFaults) {
+	if faults.Missing != "" {
+		p := api.Problem{
+			Code:      codeVIPUnassigned,
+			Level:     api.LevelDegraded,
+			RootCause: true,
+			Host:      host,
+			Message:   fmt.Sprintf("host %s cannot add the virtual IP of the %s", host, faults.Missing),
+			Reason:    faults.Error,
+			Hint:      "check its interfaces with ip address; pgctl keeps trying",
+		}
+		if faults.Missing == model.ServicePrimary {
+			p.Level = api.LevelDown
+		}
+		h.Add(p)
+	}
+
+	if faults.Conflict != "" {
+		h.Add(api.Problem{
+			Code:    codeVIPConflict,
+			Level:   api.LevelDegraded,
+			Concern: api.ConcernOther,
+			Host:    host,
+			Message: "clients of a virtual IP on host " + host + " may reach another machine",
+			Reason:  faults.Conflict,
+			Hint:    "remove the address from that machine with ip address delete, or power it off",
+		})
 	}
 }

@@ -2,7 +2,8 @@
 //
 // The Allocator runs on the Raft leader. It takes addresses from the pools and chooses the holders of replica and
 // pooler addresses. The Holder runs on every host and makes its interfaces match the store. The primary's address
-// follows the Leadership record directly, so it arrives before the new primary opens.
+// follows the Leadership record directly, so it arrives before the new primary opens. Package vipguard removes the
+// addresses that the Holder cannot.
 //
 // Data safety never depends on a virtual IP. A client that reaches the wrong host finds a standby, or a former
 // primary that cannot acknowledge commits.
@@ -18,13 +19,14 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
 	"github.com/pgctl/pgctl/system/netif"
+	"github.com/pgctl/pgctl/system/vipguard"
 )
 
 const (
@@ -38,29 +40,41 @@ const (
 	// maxStoreAge is the age of the local state from which a host stops defending its addresses. It may be the
 	// stale holder.
 	maxStoreAge = 3 * time.Second
-	// conflictEventInterval is the minimum time between events about the same address.
-	conflictEventInterval = time.Hour
 )
 
 // Store is the part of *raftstore.Store that a Holder uses.
 type Store interface {
 	State() *raftstore.State
 	Age() time.Duration
+	Linearize(context.Context) error
 }
 
-// Holder adds and removes the virtual IPs of one host. They stay in place while the daemon is not running.
+// Holder adds and removes the virtual IPs of one host. Stopping it removes none.
 type Holder struct {
 	Host        string
 	Store       Store
+	ClaimsFile  string            // see vipguard.WriteClaims
 	RecordEvent func(model.Event) // may block
 	Log         *slog.Logger
 
-	clean    bool                     // no address is held; used only by hold
-	reported map[string]time.Duration // time of the last event by kind and address; used only by defend
+	faults atomic.Pointer[map[string]model.VirtualIPFaults] // by cluster
 
-	mu         sync.Mutex
-	unrepeated map[netip.Addr]int // announcements that remain to be repeated
-	failures   map[netip.Addr]error
+	mu        sync.Mutex // is held while addresses change, but not during a probe
+	clean     bool       // no address is held
+	tenures   map[netip.Addr]*tenure
+	published []vipguard.Claim         // in ClaimsFile; nil before the first write
+	reported  map[string]time.Duration // time of the last event by kind and address
+	frames    netif.Frames             // stays open, since closing it would make each failover wait for the kernel
+}
+
+// tenure is what the Holder remembers about an address while that belongs on its host.
+type tenure struct {
+	vipguard.Claim
+	epoch      model.Epoch // in which hold has last added or found it
+	failure    error       // of the last attempt to add it
+	unrepeated int         // announcements that remain to be repeated
+	contested  int         // checks in a row in which another machine has answered for it
+	yielded    bool        // see vipguard.Loss.Contested
 }
 
 // claim is a virtual IP that belongs on this host.
@@ -68,6 +82,8 @@ type claim struct {
 	model.VirtualIP
 	cluster string
 	addr    netip.Addr
+	port    int
+	epoch   model.Epoch
 	// keepOnly is set during an election, in which the address stays wherever it is. Its clients are then refused
 	// instead of timing out.
 	keepOnly bool
@@ -86,11 +102,13 @@ func (h *Holder) claims(state *raftstore.State) (all []claim) {
 				continue
 			}
 
+			own := claim{VirtualIP: v, cluster: c.Name, addr: addr, port: c.PortOf(v.Service), epoch: l.Epoch}
 			switch {
 			case primary && (l.Primary == "" || l.Phase == model.Unknown):
-				all = append(all, claim{VirtualIP: v, cluster: c.Name, addr: addr, keepOnly: true})
+				own.keepOnly = true
+				all = append(all, own)
 			case primary && l.Primary == i.Incarnation, v.Host == h.Host:
-				all = append(all, claim{VirtualIP: v, cluster: c.Name, addr: addr})
+				all = append(all, own)
 			}
 		}
 	}
@@ -100,7 +118,7 @@ func (h *Holder) claims(state *raftstore.State) (all []claim) {
 // Controller returns the host controller that keeps the addresses in line with the store, which must have caught up.
 // Their defense is slow, so it has a key of its own.
 func (h *Holder) Controller() service.Controller {
-	h.unrepeated = map[netip.Addr]int{}
+	h.tenures = map[netip.Addr]*tenure{}
 	h.reported = map[string]time.Duration{}
 
 	defense := service.Key{Name: "defense"}
@@ -110,84 +128,157 @@ func (h *Holder) Controller() service.Controller {
 		Topics:     []raftstore.Topic{topic},
 		MaxBackoff: checkInterval,
 		Keys:       func(state *raftstore.State) service.Keys { return service.Keys{{}: state.Changed(topic), defense: 0} },
-		Reconcile: func(_ context.Context, key service.Key) (time.Duration, error) {
+		Reconcile: func(ctx context.Context, key service.Key) (time.Duration, error) {
 			if key == defense {
-				return checkInterval, h.defend()
+				return h.defend(ctx)
 			}
-			return h.hold()
+			return 0, h.hold()
 		},
 	}
 }
 
-func (h *Holder) hold() (again time.Duration, err error) {
-	claims := h.claims(h.Store.State())
+// hold adds the addresses that have come to this host, and removes those that have left. A failure affects only its
+// address. One that vanishes later is left to defend, because the guard may know better than the local state.
+func (h *Holder) hold() error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	state := h.Store.State()
+	claims := h.claims(state)
 	if len(claims) == 0 && h.clean {
-		return 0, nil
+		return nil
 	}
-	err = h.apply(claims)
+
+	var arrived []claim
+	for _, c := range claims {
+		t, known := h.tenures[c.addr]
+		if !known {
+			t = &tenure{Claim: vipguard.Claim{Address: c.addr}}
+			h.tenures[c.addr] = t
+		}
+		t.Port = c.port
+		t.Index = state.Index()
+		if !c.keepOnly && (!known || t.epoch != c.epoch) {
+			t.epoch = c.epoch
+			arrived = append(arrived, c)
+		}
+	}
+
+	publishErr := h.publish() // first, so that no address is ever unguarded
+	addErr := h.add(arrived)
+	err := errors.Join(publishErr, addErr, h.releaseOthers(claims))
 	h.clean = len(claims) == 0 && err == nil
-	return checkInterval, err
+	return err
 }
 
-// apply adds and announces the claimed addresses, and removes pgctl's others. A failure affects only its address.
-func (h *Holder) apply(claims []claim) error {
+// publish gives the claims to the guard, if they have changed. The caller holds mu.
+func (h *Holder) publish() error {
+	claims := []vipguard.Claim{}
+	for _, addr := range slices.SortedFunc(maps.Keys(h.tenures), netip.Addr.Compare) {
+		claims = append(claims, h.tenures[addr].Claim)
+	}
+	if h.published != nil && slices.Equal(claims, h.published) {
+		return nil
+	}
+
+	if err := vipguard.WriteClaims(h.ClaimsFile, claims); err != nil {
+		return err
+	}
+	h.published = claims
+	return nil
+}
+
+// add adds and announces those of the addresses that the host lacks. The caller holds mu.
+func (h *Holder) add(claims []claim) error {
+	if len(claims) == 0 {
+		return nil
+	}
 	present, err := netif.Addresses()
 	if err != nil {
 		return err
 	}
 
 	var added []claim
-	failures := map[netip.Addr]error{}
 	for _, c := range claims {
-		if c.keepOnly || holds(present, c.addr) {
+		t := h.tenures[c.addr]
+		t.failure = nil
+		if holds(present, c.addr) {
 			continue
 		}
-		link, failure := netif.InterfaceIn(present, c.Subnet)
-		if failure == nil {
-			failure = netif.AddAddress(link.Index, c.addr)
-		}
-		if failure != nil {
-			failures[c.addr] = failure
-			err = errors.Join(err, fmt.Errorf("add %s: %w", c.addr, failure))
+
+		t.failure = addAddress(present, c)
+		if t.failure != nil {
+			err = errors.Join(err, fmt.Errorf("add %s: %w", c.addr, t.failure))
 			continue
 		}
 		h.Log.Info("added virtual IP", "cluster", c.cluster, "service", c.Service, "address", c.addr)
+		t.unrepeated = repeats
 		added = append(added, c)
 	}
-	err = errors.Join(err, forEachLink(present, added, netif.Announce))
+	return errors.Join(err, h.announce(added))
+}
 
-	h.mu.Lock()
-	h.failures = failures
-	for _, c := range added {
-		h.unrepeated[c.addr] = repeats
+func addAddress(present []netif.Address, c claim) error {
+	link, err := netif.InterfaceIn(present, c.Subnet)
+	if err != nil {
+		return err
 	}
-	h.mu.Unlock()
+	return netif.AddAddress(link.Index, c.addr)
+}
 
-	for _, a := range present {
-		if a.Ours && !slices.ContainsFunc(claims, func(c claim) bool { return c.addr == a.Prefix.Addr() }) {
-			err = errors.Join(err, h.release(a))
+// announce tells the clients where the addresses are, and the guards of former holders. The caller holds mu.
+func (h *Holder) announce(claims []claim) error {
+	if len(claims) == 0 {
+		return nil
+	}
+	present, err := netif.Addresses()
+	if err != nil {
+		return err
+	}
+
+	claims = slices.DeleteFunc(claims, func(c claim) bool { return !holds(present, c.addr) }) // the guard was faster
+	err = forEachLink(present, claims, netif.Announce)
+	return errors.Join(err, h.notify(present, claims))
+}
+
+func (h *Holder) notify(present []netif.Address, claims []claim) (err error) {
+	if h.frames.File == nil {
+		h.frames, err = netif.OpenFrames()
+		if err != nil {
+			return err
 		}
 	}
-	return err
+
+	var notice []vipguard.Claim
+	for _, c := range claims {
+		notice = append(notice, h.tenures[c.addr].Claim)
+	}
+	return vipguard.Notify(h.frames, present, notice)
+}
+
+// releaseOthers removes and forgets pgctl's addresses that are not among claims. The caller holds mu.
+func (h *Holder) releaseOthers(claims []claim) error {
+	present, err := netif.Addresses()
+	for _, a := range present {
+		if a.Ours && !includes(claims, a.Prefix.Addr()) {
+			err = errors.Join(err, vipguard.Release(a, "it no longer belongs on this host", h.Log))
+		}
+	}
+	if err != nil {
+		return err
+	}
+
+	maps.DeleteFunc(h.tenures, func(addr netip.Addr, _ *tenure) bool { return !includes(claims, addr) })
+	return h.publish()
+}
+
+func includes(claims []claim, addr netip.Addr) bool {
+	return slices.ContainsFunc(claims, func(c claim) bool { return c.addr == addr })
 }
 
 func holds(present []netif.Address, addr netip.Addr) bool {
-	return slices.ContainsFunc(present, func(a netif.Address) bool { return a.Ours && a.Prefix.Addr() == addr })
-}
-
-// release resets the connections to an address and then removes it. In the other order the resets could not be sent,
-// and a client that awaits a result would wait for its own keepalive timer, which is two hours in libpq.
-func (h *Holder) release(a netif.Address) error {
-	addr := a.Prefix.Addr()
-	if err := netif.ResetConnections(addr); err != nil {
-		h.Log.Warn("failed to reset the connections of a virtual IP before removing it", "address", addr, "error", err)
-	}
-	if err := netif.RemoveAddress(a.Link, addr); err != nil {
-		return fmt.Errorf("remove %s: %w", addr, err)
-	}
-	_ = netif.ResetConnections(addr) // frees the backends of connections that arrived in between
-	h.Log.Info("removed virtual IP", "address", addr)
-	return nil
+	_, ok := netif.FindOurs(present, addr)
+	return ok
 }
 
 // forEachLink groups claims by subnet and calls do with each group's interface and addresses.
@@ -205,74 +296,6 @@ func forEachLink(present []netif.Address, claims []claim, do func(*net.Interface
 		err = errors.Join(err, failure)
 	}
 	return err
-}
-
-// defend announces an address again whenever another machine answers for it, typically a former holder that is cut
-// off from the Raft servers or whose daemon is down. It also records the events, which can block.
-func (h *Holder) defend() error {
-	claims := h.claims(h.Store.State())
-	if len(claims) == 0 || h.Store.Age() > maxStoreAge {
-		return nil
-	}
-
-	rivals, err := h.reannounce(claims)
-	h.mu.Lock()
-	failures := h.failures
-	h.mu.Unlock()
-
-	for _, c := range claims {
-		if owner, found := rivals[c.addr]; found {
-			h.report(c, model.SeverityWarning, "vip.conflict",
-				fmt.Sprintf("the machine with MAC address %s also answers for it; announced it again", owner))
-		}
-		if failure := failures[c.addr]; failure != nil {
-			h.report(c, model.SeverityError, "vip.failed", "cannot add the address: "+failure.Error())
-		}
-	}
-	return err
-}
-
-func (h *Holder) report(c claim, severity model.Severity, kind, problem string) {
-	if at, ok := h.reported[kind+c.Address]; !ok || clock.SinceBoot()-at > conflictEventInterval {
-		h.reported[kind+c.Address] = clock.SinceBoot()
-		h.RecordEvent(model.Event{
-			Severity: severity, Cluster: c.cluster, Host: h.Host, Kind: kind,
-			Message: fmt.Sprintf("virtual IP %s on %s: %s", c.Address, h.Host, problem),
-		})
-	}
-}
-
-// reannounce announces the held addresses that are new or have another owner, and returns those owners.
-func (h *Holder) reannounce(claims []claim) (rivals map[netip.Addr]net.HardwareAddr, err error) {
-	present, err := netif.Addresses()
-	if err != nil {
-		return nil, err
-	}
-
-	idle := func(c claim) bool { return c.keepOnly || !holds(present, c.addr) }
-	rivals = map[netip.Addr]net.HardwareAddr{}
-	err = forEachLink(present, slices.DeleteFunc(slices.Clone(claims), idle),
-		func(link *net.Interface, addresses []netip.Addr) error {
-			owners, err := netif.Probe(link, addresses, probeWait)
-			maps.Copy(rivals, owners)
-			return err
-		})
-
-	var due []claim
-	claims = slices.DeleteFunc(h.claims(h.Store.State()), idle) // it may have moved during the probe
-	h.mu.Lock()
-	for _, c := range claims {
-		if _, contested := rivals[c.addr]; contested || h.unrepeated[c.addr] > 0 {
-			due = append(due, c)
-		}
-		h.unrepeated[c.addr]--
-		if h.unrepeated[c.addr] <= 0 {
-			delete(h.unrepeated, c.addr)
-		}
-	}
-	h.mu.Unlock()
-
-	return rivals, errors.Join(err, forEachLink(present, due, netif.Announce))
 }
 
 // MethodProbe is the RPC that Probe serves.

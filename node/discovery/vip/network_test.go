@@ -41,12 +41,19 @@ type network struct {
 	store         *raftstore.Store
 	client, rival string // PIDs of processes in those namespaces
 
+	claimsFile string
+	events     chan model.Event
+
 	subnet  string
 	address func(n int) string
 }
 
 // TestNetwork runs itself again in a new network namespace.
 func TestNetwork(t *testing.T) {
+	if os.Getenv(rivalEnv) != "" {
+		runRival(t)
+		return
+	}
 	if os.Getenv(isolatedEnv) == "" {
 		unshare := []string{"--net"}
 		if os.Getuid() != 0 {
@@ -57,6 +64,7 @@ func TestNetwork(t *testing.T) {
 			t.Skipf("cannot create a network namespace with a veth pair: %v: %s", err, out)
 		}
 		c := exec.Command("unshare", append(unshare, os.Args[0], "-test.run=^TestNetwork$", "-test.v")...)
+		c.Args = append(c.Args, fmt.Sprint("-test.short=", testing.Short()))
 		c.Env = append(os.Environ(), isolatedEnv+"=1")
 		if out, err := c.CombinedOutput(); err != nil {
 			t.Fatalf("%v\n%s", err, out)
@@ -69,9 +77,14 @@ func TestNetwork(t *testing.T) {
 	} {
 		t.Run(family, func(t *testing.T) {
 			n.T = t
+			n.claimsFile = t.TempDir() + "/claims"
+			n.events = make(chan model.Event, 10)
 			n.connect()
 			n.checkAllocation()
 			n.checkMoves()
+			if !testing.Short() {
+				n.checkGuard()
+			}
 		})
 	}
 }
@@ -246,42 +259,65 @@ func (n *network) setPrimary(cluster string, phase model.Phase, primary model.In
 	n.apply(raftstore.SetLeadership{Next: next, Expect: raftstore.ExpectLeadership(l)})
 }
 
+func (n *network) has(address string) bool {
+	return strings.Contains(n.ip("address show eth0"), address+"/")
+}
+
+// misdirect points the client's neighbor cache at the wrong host, which only an announcement corrects.
+func (n *network) misdirect(address string) {
+	n.ipIn(n.client, "neighbor replace "+address+" lladdr 02:00:00:00:00:99 dev eth0 nud stale")
+}
+
+func (n *network) leadsHere(address string) bool {
+	return strings.Contains(n.ipIn(n.client, "neighbor show "+address), "02:00:00:00:00:01")
+}
+
+func (n *network) startHolder() (holder *vip.Holder, stop func()) {
+	record := func(e model.Event) { n.events <- e }
+	holder = &vip.Holder{Host: "here", Store: n.store, ClaimsFile: n.claimsFile, RecordEvent: record, Log: slog.Default()}
+	return holder, n.start(holder.Controller())
+}
+
+// conflictOf returns what the heartbeats would say about the cluster shop.
+func conflictOf(holder *vip.Holder) string {
+	var details model.InstanceDetails
+	holder.AddDetails(model.Instance{Cluster: "shop"}, true, &details)
+	return details.VirtualIPs.Conflict
+}
+
 func (n *network) checkMoves() {
 	address := n.address(11)
-	has := func(address string) bool { return strings.Contains(n.ip("address show eth0"), address+"/") }
-	held := func() bool { return has(address) }
-	// misdirect points the client's neighbor cache at the wrong host, which only an announcement corrects.
-	misdirect := func() { n.ipIn(n.client, "neighbor replace "+address+" lladdr 02:00:00:00:00:99 dev eth0 nud stale") }
-	announced := func() bool { return strings.Contains(n.ipIn(n.client, "neighbor show "+address), "02:00:00:00:00:01") }
-	events := make(chan model.Event, 10)
-	startHolder := func() func() {
-		record := func(e model.Event) { events <- e }
-		return n.start((&vip.Holder{Host: "here", Store: n.store, RecordEvent: record, Log: slog.Default()}).Controller())
-	}
+	held := func() bool { return n.has(address) }
+	announced := func() bool { return n.leadsHere(address) }
 
-	misdirect()
-	stop := startHolder()
+	n.misdirect(address)
+	_, stop := n.startHolder()
 	n.setPrimary("shop", model.Promoting, "here0000")
 	n.await("the address is added and announced", func() bool { return held() && announced() })
 	if route := n.ip("route get " + n.address(12)); !strings.Contains(route, "src "+n.address(1)+" ") {
 		n.Errorf("outgoing connections use the virtual IP: %s", route)
 	}
 	stop()
-	startHolder() // it has no new address, so it announces only in defense
+	holder, stop := n.startHolder() // it has no new address, so it announces only in defense
+	defer stop()
 	client := n.startQuery(address)
 
-	misdirect()
+	n.misdirect(address)
 	n.ipIn(n.rival, "address add "+n.cidr(11)+" dev eth0")
 	n.await("the address is defended", announced)
-	if e := <-events; e.Kind != "vip.conflict" || !strings.Contains(e.Message, "02:00:00:00:00:02") {
+	if e := <-n.events; e.Kind != "vip.conflict" || !strings.Contains(e.Message, "02:00:00:00:00:02") {
 		n.Errorf("event = %+v", e)
 	}
+	if conflict := conflictOf(holder); !strings.Contains(conflict, "02:00:00:00:00:02") {
+		n.Errorf("the conflict is %q", conflict)
+	}
 	n.ipIn(n.rival, "address delete "+n.cidr(11)+" dev eth0")
+	n.await("the conflict ends", func() bool { return conflictOf(holder) == "" })
 
 	n.setPrimary("shop", model.Recruiting, "")
 	for _, primary := range []model.Incarnation{"here0000", "there000"} { // shows that the holder has seen the election
 		n.setPrimary("late", model.Promoting, primary)
-		n.await("another cluster's address moves", func() bool { return has(n.address(12)) == (primary == "here0000") })
+		n.await("another cluster's address moves", func() bool { return n.has(n.address(12)) == (primary == "here0000") })
 	}
 	if !held() {
 		n.Error("the address was removed during the election")
@@ -296,7 +332,7 @@ func (n *network) checkMoves() {
 	if out := <-client; !strings.Contains(out, "reset by peer") {
 		n.Errorf("the waiting client got %q, want a reset", out)
 	}
-	if !has(n.address(1)) {
+	if !n.has(n.address(1)) {
 		n.Error("the host's own address was removed")
 	}
 }
