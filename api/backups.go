@@ -30,3 +30,9 @@ type RepositoryBackups struct {
 	Unverified string                 `json:"unverified,omitempty"`
 	Repository model.Repository       `json:"repository"`
 }
+
+// AcceptRepositoryRequest is the body of POST /v1/repositories/accept.
+type AcceptRepositoryRequest struct {
+	Location model.RepositoryLocation `json:"location"`
+	Host     string                   `json:"host,omitempty"` // that has the replacement; by default, the server that handles the request
+}

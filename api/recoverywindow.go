@@ -16,6 +16,14 @@ func (l LiveStatus) RepositoryOf(name model.RepositoryName) model.ArchiveStatus 
 	return l.Repository
 }
 
+// RepositoryFaultOf returns what the instance's host finds instead of a repository, or "".
+func (l LiveStatus) RepositoryFaultOf(name model.RepositoryName) model.RepositoryFault {
+	if name == model.SecondRepository {
+		return l.SecondRepositoryFault
+	}
+	return l.RepositoryFault
+}
+
 // LatestArchived returns how far the archive of a repository's current series reaches. The primary's heartbeat usually
 // has a later point than the store.
 func LatestArchived(r model.ClusterRepository, primary model.Incarnation, live []LiveStatus) model.RecoveryPoint {

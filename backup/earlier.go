@@ -59,6 +59,9 @@ func (d Deletion) apply() (left Remaining, err error) {
 	if err != nil {
 		return left, err
 	}
+	if err := r.marker.check(); err != nil {
+		return left, err
+	}
 	if _, err := r.List(""); errors.Is(err, fs.ErrNotExist) {
 		if others, _ := os.ReadDir(d.Access.URL); len(others) == 0 {
 			return left, fmt.Errorf("%s is missing or empty on this host; it may not be mounted", d.Access.URL)

@@ -27,7 +27,7 @@ func Handlers() []process.Handler {
 	return []process.Handler{
 		handler[Create](), handler[Expire](), handler[Delete](), handler[List](), handler[Dump](), handler[Drill](),
 		handler[Restore](), handler[RestoreObject](), handler[LiveClone](), handler[CopyStandby](),
-		handler[Survey](), handler[Scrub](), handler[Drain](), handler[Deletion](), handler[Snapshot](),
+		handler[Survey](), handler[Scrub](), handler[Drain](), handler[Deletion](), handler[Snapshot](), handler[Mark](),
 	}
 }
 
@@ -109,11 +109,15 @@ func (l *Location) open() (repositories, error) {
 	return repositories{repository: repository, other: openOther(l.AccessFile, l.Path)}, nil
 }
 
-// openReachable is like open, but gives up on a repository that hangs if work on the other one may be waiting.
+// openReachable is like open, but fails without the marker. It gives up on a repository that hangs if work on the other
+// one may be waiting.
 func (l *Location) openReachable() (repositories, error) {
 	both, err := l.open()
-	if err != nil || both.other == nil {
+	if err != nil {
 		return both, err
+	}
+	if both.other == nil {
+		return both, both.repository.marker.check()
 	}
 	return both, within(both.repository.checkReachable)
 }

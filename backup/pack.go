@@ -142,7 +142,7 @@ func (r *Repository) putPack(p *pack, frames []byte) error {
 
 	p.Size = int64(len(frames))
 	r.written.Add(p.Size)
-	return r.objects.Put(p.name(), bytes.NewReader(frames))
+	return r.putStored(p.name(), frames)
 }
 
 // blockDecoder refuses a frame that exceeds the capacity of its destination.

@@ -52,6 +52,8 @@ type Access struct {
 	// Identities is an age identity file. The first identity encrypts, and any of them decrypts.
 	Identities        string `json:"identities,omitempty"`
 	AcceptUnencrypted bool   `json:"acceptUnencrypted,omitempty"` // see model.Repository
+	// ID is that of the repository's identity. If it is empty, whatever is at URL counts as the repository.
+	ID string `json:"id,omitempty"`
 }
 
 // objects is a store from which files can be deleted.
@@ -61,9 +63,11 @@ type objects interface {
 }
 
 // Repository is one cluster's directory in a repository. It implements archive.Store on the plain contents of files,
-// and is safe for concurrent use.
+// and is safe for concurrent use. Without the marker of Access.ID, it changes nothing and reports nothing as missing:
+// it returns CodeUnavailable instead.
 type Repository struct {
 	objects
+	marker     marker
 	path       string // NAME/UID
 	identities []age.Identity
 	lenient    bool         // accepts files that are not encrypted despite identities
@@ -102,6 +106,7 @@ func Open(access Access, path string) (r *Repository, err error) {
 			return nil, err
 		}
 	}
+	r.marker = markerOf(access, r.objects)
 
 	if access.Identities == "" {
 		return r, nil
@@ -170,16 +175,35 @@ func (r *Repository) Put(name string, content io.Reader) (err error) {
 	}
 
 	r.written.Add(int64(stored.Len()))
-	err = r.objects.Put(name, bytes.NewReader(stored.Bytes()))
+	err = r.putStored(name, stored.Bytes())
 	isHistory := wal.ParseName(path.Base(name)).Kind == wal.History
 	if errors.Is(err, fs.ErrExist) && isHistory && r.isUnencryptedCopy(name, stored.Bytes()) {
 		// Each later backup needs the history, so it would never expire. If this is interrupted, the next segment brings it.
 		if err := r.Delete(name); err != nil {
 			return err
 		}
-		return r.objects.Put(name, bytes.NewReader(stored.Bytes()))
+		return r.putStored(name, stored.Bytes())
 	}
 	return err
+}
+
+// putStored writes a file that is already in its stored form.
+func (r *Repository) putStored(name string, stored []byte) error {
+	return r.marker.guard(func() error { return r.objects.Put(name, bytes.NewReader(stored)) })
+}
+
+// Delete removes files. Missing ones are no error.
+func (r *Repository) Delete(names ...string) error {
+	return r.marker.guard(func() error { return r.objects.Delete(names...) })
+}
+
+// List implements archive.Store.
+func (r *Repository) List(dir string) ([]string, error) {
+	names, err := r.objects.List(dir)
+	if errors.Is(err, fs.ErrNotExist) || err == nil && len(names) == 0 {
+		return names, r.marker.explainAbsence(err)
+	}
+	return names, err
 }
 
 // seal returns a writer that encrypts the file name into stored, if the repository has a key.
@@ -200,7 +224,8 @@ func (r *Repository) keysFor(name string) (keys []age.Identity) {
 
 // strict returns the repository as it can be read with nothing but the key that it encrypts with.
 func (r *Repository) strict() *Repository {
-	return &Repository{objects: r.objects, path: r.path, identities: r.identities[:min(len(r.identities), 1)]}
+	first := r.identities[:min(len(r.identities), 1)]
+	return &Repository{objects: r.objects, marker: r.marker, path: r.path, identities: first}
 }
 
 // isUnencryptedCopy reports whether the file name stems from before the key, and has the content of encrypted.
@@ -232,6 +257,9 @@ func (r *Repository) write(name string, plain []byte) error {
 // Get implements archive.Store. It verifies the whole file before it returns.
 func (r *Repository) Get(name string) (io.ReadCloser, error) {
 	stored, err := r.objects.Get(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, r.marker.explainAbsence(err)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -30,6 +30,7 @@ const requestTimeout = 5 * time.Minute // including retries
 type bucket struct {
 	client       minio.Core
 	name, prefix string
+	top          string          // the prefix of the whole repository; empty, or ends with a slash
 	ctx          context.Context // of all requests
 }
 
@@ -64,6 +65,7 @@ func openBucket(access Access, dir string) (*bucket, error) {
 		client: minio.Core{Client: client},
 		name:   name,
 		prefix: path.Join(prefix, dir) + "/",
+		top:    strings.TrimPrefix(path.Join(prefix)+"/", "/"),
 		ctx:    context.Background(),
 	}, nil
 }

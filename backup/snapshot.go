@@ -53,6 +53,9 @@ func (s Snapshot) save(now time.Time) error {
 	if err != nil {
 		return err
 	}
+	if err := r.marker.check(); err != nil {
+		return err
+	}
 	if filepath.IsAbs(s.Access.URL) {
 		if err := claimDir(filepath.Join(s.Access.URL, snapshotDir)); err != nil {
 			return err

@@ -106,6 +106,10 @@ func (r *Repository) survey(request Survey, other *Repository) (*model.Series, e
 
 // checkReachable returns an error unless the absence of a file from the repository proves that it is gone.
 func (r *Repository) checkReachable() error {
+	if err := r.marker.check(); err != nil {
+		return err
+	}
+
 	_, err := r.List("")
 	if dir, ok := r.objects.(archive.Dir); ok && errors.Is(err, fs.ErrNotExist) {
 		_, err = os.Stat(filepath.Dir(filepath.Dir(string(dir)))) // the repository, which may have been emptied

@@ -28,6 +28,10 @@ type InstanceDetails struct {
 	PoolerError string `json:"poolerError,omitempty"`
 	// VirtualIPs is what is wrong with those of the cluster's virtual IPs that belong on the instance's host.
 	VirtualIPs VirtualIPFaults `json:"virtualIPs,omitzero"`
+	// RepositoryFault is set while the instance's host does not find the backup repository at its location.
+	RepositoryFault RepositoryFault `json:"repositoryFault,omitempty"`
+	// SecondRepositoryFault is the same for the second one.
+	SecondRepositoryFault RepositoryFault `json:"secondRepositoryFault,omitempty"`
 	// PubSub is the state of the declared publications and subscriptions on a primary.
 	PubSub []PubSubReport `json:"pubSub,omitempty"`
 	// Volumes has the use of the instance's volumes, to about one percent. It is empty until that is measured.
@@ -68,6 +72,8 @@ func (d *InstanceDetails) SameState(o *InstanceDetails) bool {
 		d.UpstreamError == o.UpstreamError &&
 		d.GuardError == o.GuardError &&
 		d.PoolerError == o.PoolerError &&
+		d.RepositoryFault == o.RepositoryFault &&
+		d.SecondRepositoryFault == o.SecondRepositoryFault &&
 		d.VirtualIPs == o.VirtualIPs &&
 		slices.EqualFunc(d.PubSub, o.PubSub, sameApartFromLag) &&
 		slices.Equal(d.Volumes, o.Volumes) &&

@@ -69,7 +69,7 @@ func (e SeriesEntry) Path() string { return e.Cluster + "/" + e.UID }
 
 // SameLocation reports whether two repositories are in the same place, whichever secrets open them.
 func (r Repository) SameLocation(other Repository) bool {
-	return r.URL == other.URL && r.Endpoint == other.Endpoint
+	return r.Location() == other.Location()
 }
 
 // SeriesEntry returns the series that the cluster is writing to in r, given its system identifier. It returns false if

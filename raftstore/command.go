@@ -58,6 +58,7 @@ var kinds = map[string]Command{
 	"migration.set":        SetMigration{},
 	"migration.cutover":    CompleteCutover{},
 	"backups.set":          SetBackups{},
+	"repository.identity":  SetRepositoryIdentity{},
 	"series.add":           AddSeries{},
 	"series.update":        UpdateSeries{},
 	"unarchived.set":       SetUnarchived{},

@@ -70,7 +70,7 @@ var tables = []*table{
 	topicsTable, restoresTable, purgedTable, tokensTable, auditEntriesTable,
 	caTable, certificatesTable, keyringTable, sealedKeysTable, virtualIPPoolsTable, reservationsTable, namedSecretsTable,
 	teamsTable, postgresTeamsTable, gitSyncsTable, rolloutsTable, operationsTable, seriesTable,
-	safeguardsTable, revokedTokensTable, secretKeyTable, webhooksTable, disksTable,
+	safeguardsTable, revokedTokensTable, secretKeyTable, webhooksTable, disksTable, repositoriesTable,
 }
 
 func newDB() *memdb.MemDB {

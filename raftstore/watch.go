@@ -28,6 +28,7 @@ const (
 	CertificatesTopic Topic = "certificates" // a certificate was revoked
 	BackupsTopic      Topic = "backups"      // SetBackups was applied
 	HistoryTopic      Topic = "history"      // an earlier series of a cluster was added, changed or removed
+	RepositoriesTopic Topic = "repositories" // the identity of a repository changed
 	VirtualIPsTopic   Topic = "vips"         // a pool or the virtual IPs of a cluster changed
 
 	// OperationsTopic changes when an operation is created, or gets another phase, instance or wait. Steps and progress

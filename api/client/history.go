@@ -39,3 +39,8 @@ func (c *Client) Changes(ctx context.Context, name, since, table string, left fu
 		}
 	}
 }
+
+// AcceptRepository makes what a host has at the location of a repository that repository.
+func (c *Client) AcceptRepository(ctx context.Context, accept api.AcceptRepositoryRequest) (api.ChangeResult, error) {
+	return c.change(ctx, request{method: http.MethodPost, path: "/repositories/accept", value: accept})
+}

@@ -54,10 +54,31 @@ func backupCommand() *cli.Command {
 			scrubCommand(),
 			extractCommand(),
 			pruneBackupsCommand(),
+			acceptRepositoryCommand(),
 			kitCommand(),
 			recoverBackupsCommand(),
 		},
 	}
+}
+
+func acceptRepositoryCommand() *cli.Command {
+	return clientCommand(&cli.Command{
+		Name: "accept", ArgsUsage: "URL", Usage: "accept the replacement of a lost repository",
+		Description: withExamples(
+			"pgctl writes only to the repository that it has marked. This marks what is now at its location,\n"+
+				"for all clusters. If a share is merely not mounted, mount it instead: WAL that goes\n"+
+				"elsewhere leaves a gap.",
+			"pgctl backup accept /mnt/backups/pgctl --host db-1"),
+		Flags: []cli.Flag{
+			&cli.StringFlag{Name: "host", Usage: "`HOST` that has the replacement", DefaultText: "a Raft server"},
+			&cli.StringFlag{Name: "endpoint", Usage: "`URL` of an S3 service other than AWS"},
+		},
+	}, func(ctx context.Context, s *session, args []string) error {
+		return s.printChanged(s.api.AcceptRepository(ctx, api.AcceptRepositoryRequest{
+			Location: model.RepositoryLocation{URL: args[0], Endpoint: s.String("endpoint")},
+			Host:     s.String("host"),
+		}))
+	})
 }
 
 func scrubCommand() *cli.Command {

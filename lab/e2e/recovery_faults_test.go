@@ -44,6 +44,7 @@ var hostFaults = []recoveryFault{
 // backupSite has the repositories of the recovery test.
 type backupSite struct {
 	repository func(n int) string // fields of spec.pgctl.backup; n is less than siteRepositories
+	mount      string             // the directory that holds the repositories, unless they are in S3
 	second     string             // a directory
 	faults     []recoveryFault
 }
@@ -74,6 +75,7 @@ func newDirectorySite(t *testing.T) *backupSite {
 		}
 	}
 	return &backupSite{
+		mount:      mount,
 		repository: func(n int) string { return fmt.Sprint("repository: ", mount, "/", n) },
 		faults: append([]recoveryFault{
 			{"the repository is missing", 6, func(*recoveryRound, string) func() {
@@ -84,6 +86,29 @@ func newDirectorySite(t *testing.T) *backupSite {
 			{"the repository takes no more files", 2, chmod("/*/*/*/partial", 0o550, 0o750)},
 		}, hostFaults...),
 	}
+}
+
+// unmount returns the fault that leaves empty directories in place of the repositories that are in use.
+func (s *backupSite) unmount(t *testing.T) recoveryFault {
+	must := func(err error) {
+		if err != nil {
+			t.Error(err)
+		}
+	}
+	return recoveryFault{"the repository is not mounted", 4, func(r *recoveryRound, _ string) func() {
+		catalogs, _ := filepath.Glob(s.mount + "/*/" + r.name + "/*/catalog") // the first use of the others is trusted
+		must(os.Rename(s.mount, s.mount+"-away"))
+		for _, catalog := range catalogs {
+			dir := filepath.Join(catalog, "../../..")
+			must(os.MkdirAll(dir, 0o755))
+			must(os.Chmod(dir, 0o777|os.ModeSticky))
+		}
+
+		return func() {
+			must(os.RemoveAll(s.mount))
+			must(os.Rename(s.mount+"-away", s.mount))
+		}
+	}}
 }
 
 func newS3Site(t *testing.T) *backupSite {

@@ -42,7 +42,9 @@ func TestRecoveryFixedSeed(t *testing.T) {
 func TestRecoveryOnDirectory(t *testing.T) {
 	soakOnly(t, "backup", 400)
 
-	playRounds(t, newDirectorySite(t), proptest.Seed(), roundsOr(t, 10))
+	site := newDirectorySite(t)
+	site.faults = append(site.faults, site.unmount(t)) // in every site, it would change the schedule of the fixed seed
+	playRounds(t, site, proptest.Seed(), roundsOr(t, 10))
 }
 
 func TestRecoveryOnS3(t *testing.T) {

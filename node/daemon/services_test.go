@@ -21,7 +21,8 @@ func TestWhoMayCallPeerMethods(t *testing.T) {
 		},
 		peer.ServersOnly: {
 			"advice.survey", "checkpoint", "initdb-options", "inspect-source", "instance-deleted",
-			"instance-stopped", "maintenance", "parameters", "preview-parameters", "probe-address", "probe-port",
+			"instance-stopped", "maintenance", "mark-repository",
+			"parameters", "preview-parameters", "probe-address", "probe-port",
 			"probe-source", "profile", "reconcile", "reload", "request", "resume-replay", "secret-keys",
 			"upgrade-probe", "witness",
 		},

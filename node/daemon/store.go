@@ -94,7 +94,7 @@ func (s nodeStore) inputIndex(cluster string) uint64 {
 
 	for _, topic := range []raftstore.Topic{
 		raftstore.ClustersTopic, raftstore.HostsTopic, raftstore.SettingsTopic, raftstore.SecretsTopic,
-		raftstore.TeamsTopic, raftstore.CertificatesTopic, raftstore.VirtualIPsTopic,
+		raftstore.TeamsTopic, raftstore.CertificatesTopic, raftstore.VirtualIPsTopic, raftstore.RepositoriesTopic,
 	} {
 		index = max(index, state.Changed(topic))
 	}

@@ -32,6 +32,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/pgviews"
 	"github.com/pgctl/pgctl/node/features/poolers"
 	"github.com/pgctl/pgctl/node/features/profiles"
+	"github.com/pgctl/pgctl/node/features/repositories"
 	"github.com/pgctl/pgctl/node/features/scrub"
 	"github.com/pgctl/pgctl/node/features/slots"
 	"github.com/pgctl/pgctl/node/features/subscriptions"
@@ -86,6 +87,8 @@ func All(env feature.Env, d Daemon) feature.Feature {
 	}
 
 	all = feature.Join(
+		repositories.New(env), // its problem is the cause of those of backups
+
 		// These take part in plans, in this order.
 		defaults.New(),
 		teams.New(env), // refuses what a team may not name, before another planner looks at it

@@ -72,10 +72,12 @@ func (h *Check) undoCommand(r model.Restriction) string {
 func (h *Check) SQLCommand(statements ...string) string {
 	words := []string{"pgctl psql", h.Cluster.Name, "-U postgres -d postgres --"}
 	for _, sql := range statements {
-		words = append(words, "-c", "'"+strings.ReplaceAll(sql, "'", `'\''`)+"'")
+		words = append(words, "-c", shellQuote(sql))
 	}
 	return strings.Join(words, " ")
 }
+
+func shellQuote(word string) string { return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'" }
 
 // checkRefusal reports that logins fail for a reason that no other check has recognized.
 func (h *Check) checkRefusal() {

@@ -22,6 +22,8 @@ func RepositoryHint(failure string, r model.Repository, owner model.Owner, where
 	denied := isS3 && mentions("access key", "access denied", "accessdenied", "signature", "forbidden", "credential")
 
 	switch {
+	case mentions(model.NotTheRepository):
+		return MismatchHint(r, where, AcceptCommand(r))
 	case mentions("(sqlstate ", "failed to connect to `user="):
 		return "this is an error of PostgreSQL, not of the repository; see the other problems, and pgctl logs"
 	case r.EncryptionSecret != "" && mentions("age identity", "another key", "age_secret_key"):
@@ -37,4 +39,22 @@ func RepositoryHint(failure string, r model.Repository, owner model.Owner, where
 		return "check that " + r.URL + " exists, has free space, and can be reached " + where
 	}
 	return "check that " + r.URL + " exists " + where + ", has free space, and is writable by " + user
+}
+
+// MismatchHint suggests a fix for a location that lacks the marker of r. accept is from AcceptCommand.
+func MismatchHint(r model.Repository, where, accept string) string {
+	fix := "mount the repository " + where
+	if strings.HasPrefix(r.URL, "s3://") {
+		fix = "check which service and bucket are reached " + where
+	}
+	return fix + "; only if the repository is lost and this replaces it, run " + accept
+}
+
+// AcceptCommand returns the shell command that accepts a replacement of r.
+func AcceptCommand(r model.Repository) string {
+	command := "pgctl backup accept " + shellQuote(r.URL)
+	if r.Endpoint != "" {
+		command += " --endpoint " + shellQuote(r.Endpoint)
+	}
+	return command
 }

@@ -57,13 +57,14 @@ func (a *Agent) locate(i model.Instance) (*control.Instance, model.Cluster, erro
 func (a *Agent) AccessController() service.Controller {
 	return service.Controller{
 		Name: "repository-access", Reconcile: a.provideAccess, MaxBackoff: maxErrorDelay,
-		Topics: []raftstore.Topic{raftstore.HostTopic(a.Host), raftstore.SecretsTopic},
+		Topics: []raftstore.Topic{raftstore.HostTopic(a.Host), raftstore.SecretsTopic, raftstore.RepositoriesTopic},
 		Keys: func(state *raftstore.State) service.Keys {
 			keys := service.Keys{}
 			for i := range state.InstancesOf(a.Host) {
 				c, _ := state.Cluster(i.Cluster)
 				for _, r := range c.Repositories() {
-					keys[keyFor(i, r.Name)] = service.Version(i.Incarnation, c.Revision, state.Changed(raftstore.SecretsTopic))
+					keys[keyFor(i, r.Name)] = service.Version(i.Incarnation, c.Revision, state.Changed(raftstore.SecretsTopic),
+						state.RepositoryIdentity(r.Spec.Repository.Location()).ID)
 				}
 			}
 			return keys
@@ -117,7 +118,9 @@ func ReadAccess(ctx context.Context, reader *secrets.Reader, r model.Repository,
 		return text
 	}
 
-	text, err := json.Marshal(backup.AccessTo(r, value)) //nolint:gosec // the file exists to carry the secrets
+	access := backup.AccessTo(r, value)
+	access.ID = reader.Store.State().RepositoryIdentity(r.Location()).ID
+	text, err := json.Marshal(access) //nolint:gosec // the file exists to carry the secrets
 	return text, errors.Join(errs, err)
 }
 

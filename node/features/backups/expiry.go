@@ -58,7 +58,7 @@ func (a *Agent) expiryController(
 		Name: name, Workers: 2, MaxBackoff: expiryInterval, Pause: pollInterval,
 		Topics: []raftstore.Topic{
 			raftstore.HistoryTopic, raftstore.BackupsTopic, raftstore.ClustersTopic, raftstore.SecretsTopic,
-			raftstore.SettingsTopic, raftstore.HostTopic(a.Host),
+			raftstore.SettingsTopic, raftstore.RepositoriesTopic, raftstore.HostTopic(a.Host),
 		},
 		Keys: func(state *raftstore.State) service.Keys {
 			keys := service.Keys{}
@@ -66,7 +66,8 @@ func (a *Agent) expiryController(
 				if c, _ := state.Cluster(e.Cluster); isMine(state, e) {
 					keys[seriesKey(state, e)] = service.Version(e.Revision, c.Revision,
 						c.Repository(e.RepositoryName).State.Last[model.OpBackup].Finished.UnixNano(),
-						state.Changed(raftstore.SecretsTopic), state.Changed(raftstore.SettingsTopic))
+						state.Changed(raftstore.SecretsTopic), state.Changed(raftstore.SettingsTopic),
+						state.Changed(raftstore.RepositoriesTopic))
 				}
 			}
 			return keys

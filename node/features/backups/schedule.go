@@ -256,6 +256,7 @@ func (v view) chooseInstance(r model.ClusterRepository, kind model.OperationKind
 		case !l.Open, v.cluster.Status.Upgrade.Exclusive():
 		case l.Role == api.RolePrimary:
 			primary = l.Instance
+		case l.RepositoryFaultOf(r.Name) != "":
 		case v.damaged[l.Instance]:
 		case l.Streaming && l.LagBytes != nil && *l.LagBytes < maxLag && v.cluster.Spec.Tags[l.Instance].Delay == 0:
 			standby = max(standby, l.Instance)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/features/repositories"
 	"github.com/pgctl/pgctl/node/health"
 )
 
@@ -118,6 +119,12 @@ func tuningProblem(c cluster) (message, fix string) {
 }
 
 func (v *view) backupProblem(c cluster) (message, fix string) {
+	for _, p := range c.status.Problems {
+		if p.Code == repositories.CodeMismatch {
+			return p.Message, p.Hint
+		}
+	}
+
 	switch state := c.Repository(model.FirstRepository).State; {
 	case c.Spec.Standby.Enabled() || c.IsSubscriber(): // its source has the data
 		return "", ""

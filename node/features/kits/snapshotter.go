@@ -76,7 +76,7 @@ func currentSnapshots(state *raftstore.State) model.SnapshotState {
 func (s *Snapshotter) Controller() service.Controller {
 	return service.Controller{
 		Name: "snapshots", Interrupt: true,
-		Topics: []raftstore.Topic{raftstore.SettingsTopic, raftstore.SecretsTopic},
+		Topics: []raftstore.Topic{raftstore.SettingsTopic, raftstore.SecretsTopic, raftstore.RepositoriesTopic},
 		Keys: func(state *raftstore.State) service.Keys {
 			url := snapshotRepository.Get(state.SettingValue).URL
 			if url == "" {
@@ -91,13 +91,15 @@ func (s *Snapshotter) Controller() service.Controller {
 	}
 }
 
-// accessVersion returns the store index at which the setting snapshot_repository or its secrets last changed.
+// accessVersion returns the store index at which the setting snapshot_repository or its secrets last changed, or a
+// replacement of the repository was accepted.
 func accessVersion(state *raftstore.State) uint64 {
 	setting, _ := state.Setting(snapshotRepository.Name)
 	repository := snapshotRepository.Get(state.SettingValue)
 	key, _ := state.NamedSecret(model.Installation, repository.EncryptionSecret)
 	credentials, _ := state.NamedSecret(model.Installation, repository.CredentialsSecret)
-	return max(setting.Revision, key.Revision, credentials.Revision)
+	identity := state.RepositoryIdentity(repository.Location())
+	return max(setting.Revision, key.Revision, credentials.Revision, identity.Accepted)
 }
 
 // snapshotLoop is what one Raft leader remembers about one repository.

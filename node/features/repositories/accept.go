@@ -1,0 +1,81 @@
+package repositories
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// methodMark is the RPC that serveMark serves.
+const methodMark = "mark-repository"
+
+func (k *keeper) routes() []server.Route {
+	return []server.Route{{
+		Method: "POST", Path: "/repositories/accept", Role: model.Admin, Handler: server.WithBody(k.accept),
+		Doc: server.Doc{
+			ID: "acceptRepository", Summary: "Accept what is at the location of a lost repository as its replacement",
+			Request: api.AcceptRepositoryRequest{}, Response: api.ChangeResult{},
+		},
+	}}
+}
+
+// accept gives the replacement a new identity, so that a host which still has the former repository is noticed.
+func (k *keeper) accept(w http.ResponseWriter, r *http.Request, request api.AcceptRepositoryRequest) error {
+	server.SetAuditDetail(r.Context(), request)
+	state := k.Store.State()
+	location := request.Location
+	name := cmp.Or(request.Host, k.Config.Name)
+	// An agent can read only the secrets of its own clusters, so those come first.
+	all := slices.Concat(hostUses(state, name, false)[location.String()], allUses(state)[location.String()])
+	if len(all) == 0 {
+		return model.Errorf(model.CodeNotFound, "nothing uses a repository %.300q", location).
+			WithHint("spell its URL and endpoint as in the manifest or the setting")
+	}
+	host, ok := state.Host(name)
+	if !ok {
+		return model.Errorf(model.CodeNotFound, "host %.80s does not exist", name)
+	}
+
+	ctx, cancel := context.WithTimeout(r.Context(), timeout)
+	defer cancel()
+	change := raftstore.SetRepositoryIdentity{Location: location, Previous: state.RepositoryIdentity(location).ID}
+	if err := k.Peers.Call(ctx, host.API, methodMark, all[0], &change.ID); err != nil {
+		return err
+	}
+	if change.ID == change.Previous {
+		return server.WriteChanged(w, state.Index(), fmt.Sprintf("%s on host %s is already the repository", location, name))
+	}
+
+	message := fmt.Sprintf("%s on host %s is now the repository; clusters whose backups it lacks take new ones",
+		location, name)
+	event := model.Event{Severity: model.SeverityWarning, Host: name, Kind: "repository.accepted", Message: message}
+	return server.CommitChange(w, r, k.Store, message, change, raftstore.RecordEvents{Events: []model.Event{event}})
+}
+
+// serveMark returns the ID of what this host has at the location of a repository. It marks that first, unless it is the
+// known repository.
+func (k *keeper) serveMark(ctx context.Context, _ string, u use) (string, error) {
+	if err := k.Store.Linearize(ctx); err != nil {
+		return "", err
+	}
+
+	id := k.Store.State().RepositoryIdentity(u.Repository.Location()).ID
+	fault, err := new(finder).find(ctx, k, u)
+	if err == nil && (id == "" || fault != "") {
+		id = rand.Text()
+		err = k.mark(ctx, u, id)
+	}
+	if err != nil {
+		return "", model.Errorf(model.CodeRefused, "host %s cannot mark the repository: %.600s",
+			k.Config.Name, model.Message(err))
+	}
+	return id, nil
+}

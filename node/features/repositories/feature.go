@@ -1,0 +1,26 @@
+// Package repositories keeps the identities of backup repositories. It marks each repository when it is first used,
+// reports the hosts that find something else in its place, and lets an admin accept a replacement.
+//
+// Package backup enforces an identity, which it gets with the access to the repository.
+package repositories
+
+import (
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/health"
+	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/service"
+)
+
+// New returns the feature.
+func New(env feature.Env) feature.Feature {
+	k := &keeper{Env: env, faults: map[string]model.RepositoryFault{}}
+	return feature.Feature{
+		Routes:            k.routes(),
+		Methods:           map[string]peer.Method{methodMark: peer.Handle(peer.ServersOnly, k.serveMark)},
+		HostControllers:   []service.Controller{k.hostController()},
+		LeaderControllers: []service.Controller{k.leaderController()},
+		Details:           []feature.DetailsFunc{k.addDetails},
+		Health:            []health.Rules{healthRules()},
+	}
+}
