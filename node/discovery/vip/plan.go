@@ -147,6 +147,10 @@ func (v *view) keeps(ip model.VirtualIP) bool {
 // alive reports whether a host's heartbeats arrive.
 func (v *view) alive(host string) bool { return v.status[host].Responsive() }
 
+// lacksDisk reports whether the disk of a host's daemon has stalled or failed. Its services may still accept
+// connections, but would not follow a failover.
+func (v *view) lacksDisk(host string) bool { return v.status[host].DiskFaults.Of("").State != "" }
+
 // serves reports whether i was last seen accepting clients in the given role.
 func (v *view) serves(i model.Instance, role api.Role) bool {
 	return v.alive(i.Host) && slices.ContainsFunc(v.live, func(l api.LiveStatus) bool {
@@ -181,6 +185,12 @@ func (v *view) candidates(ip model.VirtualIP) []string {
 // restarting while the service runs on.
 func (v *view) holder(ip model.VirtualIP) (host string, confirm bool) {
 	candidates := v.candidates(ip)
+	if sound := slices.DeleteFunc(slices.Clone(candidates), v.lacksDisk); len(sound) > 0 {
+		if v.lacksDisk(ip.Host) {
+			return sound[0], false
+		}
+		candidates = sound
+	}
 	if slices.Contains(candidates, ip.Host) {
 		return ip.Host, false
 	}

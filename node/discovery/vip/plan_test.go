@@ -100,6 +100,9 @@ func TestHolder(t *testing.T) {
 		{"no reports yet", replica, func(v *view) { v.live = nil }, "b", "", true},
 		{"new pooler", pooler, func(*view) {}, "", "b", false},
 		{"pooler beside the primary", pooler, func(*view) {}, "a", "a", false},
+		{"pooler on a failed disk", pooler, func(v *view) {
+			v.status["b"] = ha.HostStatus{DiskFaults: model.DiskFaults{{State: model.DiskFailed}}}
+		}, "b", "a", false},
 		{"silent pooler", pooler, func(v *view) { delete(v.status, "b") }, "b", "a", true},
 	} {
 		v := healthyView()
