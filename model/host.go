@@ -37,6 +37,9 @@ type Host struct {
 	Rebooting bool   `json:"rebooting,omitempty"`
 
 	EnforcingPools []string `json:"enforcingPools,omitempty"` // those of Pools that enforce the sizes of volumes
+
+	// ClosedPAM lists the files and directories of the PAM module whose modes keep PostgreSQL out.
+	ClosedPAM []string `json:"closedPam,omitempty"`
 }
 
 // PostgresVersion is a PostgreSQL installation on a host.

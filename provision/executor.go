@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"sync"
 
@@ -67,11 +68,15 @@ func compress(binary []byte) ([]byte, error) {
 
 // Upload copies the binary to the host's cache unless it is already there. The checksum is verified before
 // the file gets its final name, so an interrupted upload is never executed. A failed transfer is CodeUnavailable, and
-// may be repeated.
+// may be repeated. A cache from which no program can run is CodeRefused.
 func (r *Remote) Upload(ctx context.Context, b *Binary) error {
 	path := fmt.Sprintf(cachePathFormat, b.Sum)
 	if _, err := r.Run(ctx, "test -x "+path, nil); err == nil {
 		return nil
+	}
+
+	if err := r.checkCacheMount(ctx); err != nil {
+		return err
 	}
 
 	compressed, err := b.compressed()
@@ -86,6 +91,22 @@ func (r *Remote) Upload(ctx context.Context, b *Binary) error {
 			WithHint("check the free space in the SSH user's home directory")
 	}
 	return nil
+}
+
+// checkCacheMount refuses a cache on a file system that is mounted with noexec.
+func (r *Remote) checkCacheMount(ctx context.Context) error {
+	// If this fails, the upload or the start reports what is wrong. Of stacked mounts, the last is in effect.
+	out, _ := r.Run(ctx, "umask 077 && mkdir -p .cache/pgctl && findmnt -nr -o OPTIONS,TARGET -T .cache/pgctl | tail -n 1",
+		nil)
+	options, mount, _ := strings.Cut(strings.TrimSpace(out), " ")
+	if !slices.Contains(strings.Split(options, ","), "noexec") {
+		return nil
+	}
+
+	return model.Errorf(model.CodeRefused, "%s is mounted with noexec, so pgctl cannot run from ~%s/.cache/pgctl",
+		mount, r.User).
+		WithHint("on that host, run `sudo mount -o remount,bind,exec %s` for the time of this command, or replace that "+
+			"directory with a link to one of user %s on a file system without noexec", mount, r.User)
 }
 
 // StartExecutor runs `pgctl host serve` as root on r, using sudo if needed. The binary must have been

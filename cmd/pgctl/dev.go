@@ -13,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/cmd/pgctl/internal/dev"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/host"
 )
 
 // afterDemo is formatted with the name by which pgctl was called.
@@ -93,6 +94,10 @@ func devCommand() *cli.Command {
 
 	return &cli.Command{
 		Name: "dev", Usage: "run a multi-host playground on this machine", Subcommands: commands,
+		Before: func(*cli.Context) error {
+			host.ResetUmask()
+			return nil
+		},
 		Description: withExamples("Each host is a daemon on its own loopback address.",
 			"pgctl dev up", "pgctl dev kill dev-1", "pgctl dev down --purge"),
 	}

@@ -30,6 +30,7 @@ func TestTwoFilesAndTwoCommands(t *testing.T) {
 	w := newWorkstation(t, containerTestbed{lab}, binary)
 	w.listHosts(1, 2, 3) // for their SSH keys
 	list, orders := documentedFiles(t, lab)
+	w.hardenHosts(list)
 
 	w.shellAt(lossAddress(1), "install -d -m 1777 /srv/own")
 	w.shellAt(lossAddress(2), "install -d -m 1777 /srv/own")
@@ -44,6 +45,7 @@ func TestTwoFilesAndTwoCommands(t *testing.T) {
 	w.checkVirtualIP()
 	w.awaitFindings()
 	t.Log(w.mustRun("doctor"))
+	w.checkModes(list)
 	w.mustRun("restore", "orders", "--as", "copy", "--wait")
 	if got := w.query("copy", "select count(*) from numbers"); got != "1" {
 		t.Errorf("the restored copy has %s rows, want 1", got)
@@ -55,6 +57,30 @@ func TestTwoFilesAndTwoCommands(t *testing.T) {
 
 	w = newWorkstation(t, containerTestbed{lab}, binary)
 	w.checkLateDefaults(lab, orders)
+}
+
+// hardenHosts gives sudo a strict umask and closes the data directories. It also follows the advice for a noexec mount.
+func (w *workstation) hardenHosts(list string) {
+	for n := 1; n <= 3; n++ {
+		w.shellAt(lossAddress(n), "echo 'Defaults umask=0077' >/etc/sudoers.d/strict && install -d -m 700 /var/lib/pgctl")
+	}
+
+	w.shellAt(lossAddress(2), "mount --bind /home /home && mount -o remount,bind,noexec /home")
+	const remedy = "mount -o remount,bind,exec /home"
+	w.expectRefusal(remedy, "up", "-f", w.write("hosts.yaml", list))
+	w.shellAt(lossAddress(2), remedy)
+}
+
+// checkModes checks that PostgreSQL can read the PAM module, and that the loss of that is noticed and repaired.
+func (w *workstation) checkModes(list string) {
+	const read = "runuser -u postgres -- cat /usr/lib/pgctl/pam_pgctl.so /etc/pam.d/pgctl >/dev/null"
+	w.shellAt(lossAddress(1), read)
+
+	w.shellAt(lossAddress(1), "chmod -R go= /usr/lib/pgctl")
+	w.awaitFindings("hosts")
+	w.mustRunSSH("up", "-f", w.write("hosts.yaml", list))
+	w.shellAt(lossAddress(1), read)
+	w.awaitFindings()
 }
 
 // documentedFiles returns the two files of docs/production.md, with the lab's addresses.

@@ -34,6 +34,7 @@ import (
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/provision/config"
+	"github.com/pgctl/pgctl/provision/host"
 	"github.com/pgctl/pgctl/provision/pki"
 	"github.com/pgctl/pgctl/raftstore"
 	"github.com/pgctl/pgctl/system/gate"
@@ -45,6 +46,7 @@ var errRestart = errors.New("daemon restart requested")
 
 // Run runs the daemon until ctx is canceled, in which case it returns nil, or until a fatal error occurs.
 func Run(ctx context.Context, cfg config.Daemon, version string) error {
+	host.ResetUmask()
 	if err := clearPostgresEnvironment(); err != nil {
 		return err
 	}

@@ -6,12 +6,14 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/pooler"
+	"github.com/pgctl/pgctl/provision/host"
 	"github.com/pgctl/pgctl/system/netif"
 )
 
@@ -27,6 +29,7 @@ type inventory struct {
 	locales   []string
 	pgBouncer string // version
 	subnets   []string
+	closedPAM []string // see model.Host
 }
 
 // run rescans until ctx is canceled: every minute, and within seconds of an installation, because the user is about
@@ -34,11 +37,11 @@ type inventory struct {
 func (p *inventory) run(ctx context.Context) {
 	const interval = 3 * time.Second
 	paths := p.watchedPaths()
-	scanned := modificationTimes(paths)
+	scanned := changeTimes(paths)
 	age := time.Duration(0)
 
 	for clock.Sleep(ctx, interval) == nil {
-		current := modificationTimes(paths)
+		current := changeTimes(paths)
 		age += interval
 		if age >= time.Minute || !slices.Equal(current, scanned) {
 			p.scan(ctx)
@@ -50,15 +53,15 @@ func (p *inventory) run(ctx context.Context) {
 }
 
 func (p *inventory) watchedPaths() []string {
-	return append(control.InventoryPaths(p.list()), pooler.DebianPath)
+	return slices.Concat(control.InventoryPaths(p.list()), []string{pooler.DebianPath}, host.PAMPaths)
 }
 
-// modificationTimes returns Unix nanoseconds, or 0 for a missing path.
-func modificationTimes(paths []string) []int64 {
+// changeTimes returns Unix nanoseconds, or 0 for a missing path. A new mode counts as a change.
+func changeTimes(paths []string) []int64 {
 	times := make([]int64, len(paths))
 	for n, path := range paths {
 		if info, err := os.Stat(path); err == nil {
-			times[n] = info.ModTime().UnixNano()
+			times[n] = info.Sys().(*syscall.Stat_t).Ctim.Nano()
 		}
 	}
 	return times
@@ -80,6 +83,7 @@ func (p *inventory) scan(ctx context.Context) {
 
 	locales := control.Locales(ctx)
 	pgBouncer := pooler.Version(ctx)
+	closedPAM := host.ClosedPaths(host.PAMPaths...)
 	subnets, subnetsErr := netif.Subnets()
 
 	p.mu.Lock()
@@ -91,6 +95,7 @@ func (p *inventory) scan(ctx context.Context) {
 		p.subnets = subnets
 	}
 	p.versions = found
+	p.closedPAM = closedPAM
 	if locales != nil {
 		p.locales = locales
 	}
@@ -127,4 +132,5 @@ func (p *inventory) describe(host *model.Host) {
 	host.Locales = p.locales
 	host.PgBouncer = p.pgBouncer
 	host.Subnets = p.subnets
+	host.ClosedPAM = p.closedPAM
 }

@@ -42,6 +42,7 @@ func (d *daemon) prepareHost(ctx context.Context) error {
 	}
 	d.onClose(lock.Close)
 	membership.RemoveStaleSecretKey(cfg, d.log)
+	d.repairModes()
 
 	if err := chownSocketDir(cfg.SocketDir, cfg.PostgresUser); err != nil {
 		return err

@@ -163,7 +163,7 @@ func upgradePlan(targets []*target, servers []api.Server, postgres, rollback boo
 		case rollback && f.PreviousSum != "":
 			c.Steps = append([]host.Step{{Kind: host.RestoreBinary}}, restart...)
 		case !rollback && f.InstalledSum != f.RunningSum:
-			c.Steps = append([]host.Step{{Kind: host.InstallBinary}}, restart...)
+			c.Steps = slices.Concat(f.ModeRepairs(), []host.Step{{Kind: host.InstallBinary}}, restart)
 		case f.Units[host.GuardUnit].Stale || f.Units[host.DaemonUnit].Stale:
 			c.Steps = restart
 			c.Reason = "resuming an interrupted upgrade"

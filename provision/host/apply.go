@@ -25,13 +25,16 @@ const BackupSuffix = ".before-pgctl"
 const staleDir = "/run/pgctl-setup"
 
 // Apply executes a step on the local host. An interrupted step can be repeated. If a command fails, the error has the
-// last lines of its output. An unknown step or a relative path is CodeInvalid.
+// last lines of its output. An unknown step or a relative path is CodeInvalid. It calls ResetUmask.
 func Apply(ctx context.Context, s Step) error {
+	ResetUmask()
 	if err := markStale(s.affectedUnits()); err != nil {
 		return err
 	}
 
 	switch s.Kind {
+	case RepairMode:
+		return OpenPath(s.Path)
 	case AddPGDG:
 		return addPGDG(ctx)
 	case InstallPostgres:

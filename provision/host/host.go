@@ -135,6 +135,7 @@ type Facts struct {
 	LacksPgBouncer bool `json:"lacksPgBouncer,omitempty"`
 
 	LacksExtensions []string `json:"lacksExtensions,omitempty"` // those of Query.Extensions that are not installed
+	Closed          []string `json:"closed,omitempty"`          // paths that other users need; see ClosedPaths
 }
 
 // PackageManager identifies a host's package manager. It is empty on unsupported distributions.
@@ -166,6 +167,7 @@ type Kind string
 
 // Steps that Plan returns, in execution order.
 const (
+	RepairMode        Kind = "repair-mode"       // see OpenPath
 	AddPGDG           Kind = "add-pgdg"          // the PostgreSQL project's repository
 	InstallPostgres   Kind = "install-postgres"  // without creating the distribution's default cluster
 	InstallLocale     Kind = "install-locale"    // model.DefaultLocale
@@ -190,6 +192,7 @@ type Step struct {
 	Kind Kind   `json:"kind"`
 	File *File  `json:"file,omitempty"`
 	Unit string `json:"unit,omitempty"`
+	Path string `json:"path,omitempty"` // for RepairMode
 	// Packages lists package files on the host that InstallPostgres installs instead of the distribution's, or
 	// the names of the packages for InstallExtensions.
 	Packages []string `json:"packages,omitempty"`
@@ -199,6 +202,8 @@ type Step struct {
 // String describes the step in one line. It omits file contents, which may be secret.
 func (s Step) String() string {
 	switch s.Kind {
+	case RepairMode:
+		return "make " + s.Path + " readable for all users"
 	case AddPGDG:
 		return "add the repository " + pgdgHost
 	case InstallPostgres:
@@ -230,7 +235,7 @@ func (s Step) String() string {
 // Plan returns the steps that bring a host with the given facts to the desired state. Units are restarted if
 // their binary or files change; this does not affect running PostgreSQL instances.
 func (d *DesiredState) Plan(facts *Facts) []Step {
-	var steps []Step
+	steps := facts.ModeRepairs()
 	if d.PGDG && !facts.PGDG && len(d.Packages) == 0 {
 		steps = append(steps, Step{Kind: AddPGDG})
 	}

@@ -106,6 +106,7 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 
 	f.PortErrors = l.open(ctx, q.Ports)
 	f.PoolErrors = checkPools(ctx, q)
+	f.Closed = ClosedPaths(slices.Concat(publicPaths, []string{q.DataDir}, q.Pools)...)
 	f.LacksXFS = !volume.HasXFS()
 	return f, nil
 }

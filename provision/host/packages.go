@@ -94,14 +94,15 @@ func addPGDG(ctx context.Context) error {
 	return run(ctx, "/usr/share/postgresql-common/pgdg/apt.postgresql.org.sh", "-y", "-h", pgdgHost)
 }
 
+const createClusterDir = "/etc/postgresql-common/createcluster.d"
+
 // installWithApt installs PostgreSQL without creating Debian's default cluster "main". Existing clusters are
 // not affected.
 func installWithApt(ctx context.Context, packages []string) error {
-	const dir = "/etc/postgresql-common/createcluster.d"
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	if err := os.MkdirAll(createClusterDir, 0o755); err != nil {
 		return err
 	}
-	override := filepath.Join(dir, "pgctl-install.conf")
+	override := filepath.Join(createClusterDir, "pgctl-install.conf")
 	if err := os.WriteFile(override, []byte("create_main_cluster = false\n"), 0o644); err != nil {
 		return err
 	}

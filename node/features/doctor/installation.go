@@ -120,6 +120,9 @@ func (v *view) checkHosts() api.Check {
 			return failDisk(h.Name, v.diskFaults[h.Name][0])
 		case !v.responsive[h.Name]:
 			return fail("host "+h.Name+" does not respond", "start its daemon, or run pgctl host remove "+h.Name)
+		case len(h.ClosedPAM) > 0:
+			return fail("PostgreSQL cannot read the PAM module on host "+h.Name+", so logins with a token fail there",
+				"run pgctl up, or on that host: chmod go+rX "+strings.Join(h.ClosedPAM, " "))
 		case h.Version != v.hosts[0].Version:
 			return fail("the hosts run different versions of pgctl", "run pgctl upgrade")
 		}
