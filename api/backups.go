@@ -34,5 +34,5 @@ type RepositoryBackups struct {
 // AcceptRepositoryRequest is the body of POST /v1/repositories/accept.
 type AcceptRepositoryRequest struct {
 	Location model.RepositoryLocation `json:"location"`
-	Host     string                   `json:"host,omitempty"` // that has the replacement; by default, the server that handles the request
+	Host     string                   `json:"host,omitempty"` // that has the replacement; by default, a Raft server
 }

@@ -11,7 +11,7 @@ import (
 
 // An empty directory takes the place of the repository twice: for a while, and then for good.
 func TestRepositoryIdentity(t *testing.T) {
-	rareCase(t, "backup", 45)
+	rareCase(t, "backup", 60)
 
 	s, repository := newWindowStory(t, "share", 1)
 	s.awaitRestorable(s.commitUpTo(10), 1)
@@ -33,6 +33,13 @@ func TestRepositoryIdentity(t *testing.T) {
 	}
 	wantOutput(t, mustFail(t, "", "doctor"), "is not the repository")
 
+	late := &backupStory{t: t, name: "late", version: s.version, backup: s.backup}
+	if out, err := runCLI(late.manifest(late.name, 1), "apply", "-f", "-", "--yes"); err != nil {
+		t.Fatalf("apply: %v\n%s", err, out)
+	}
+	late.awaitProblem("backup-failed")
+	late.awaitProblem("repository-mismatch")
+
 	// The removal fails if anything was written.
 	if err := errors.Join(os.Remove(repository), os.Rename(repository+"-away", repository)); err != nil {
 		t.Fatal(err)
@@ -41,6 +48,9 @@ func TestRepositoryIdentity(t *testing.T) {
 	if countEvents(t, s.name, "archive.gap")+countEvents(t, s.name, "backup.unusable") != 0 {
 		t.Errorf("there were false alarms:\n%s", mustRun(t, "events", s.name))
 	}
+
+	late.waitIdle(late.name, 1)
+	purgeCluster(t, late.name)
 
 	lost := s.backups().Backups[0].ID
 	replace()

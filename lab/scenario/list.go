@@ -33,6 +33,7 @@ func All() []Scenario {
 		sixHostScenarios,
 		scenarios,
 		firewallScenarios(),
+		impostorScenarios(),
 	)
 }
 
