@@ -25,7 +25,7 @@ type configurator struct {
 	space   *spaceKeeper
 
 	listen, socketDir, daemonUser string
-	walSpace                      walSpace
+	diskSizes                     diskSizes
 	tokenRole                     func() string                         // nil if token logins are not possible
 	cloneAddresses                func(cluster string) []string         // may be nil
 	migration                     func(model.Instance) config.Migration // may be nil
@@ -244,7 +244,8 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 		Shortage:        c.space.state().wanted,
 	}
 	settings.Statements = c.pg.MayLoadStatements()
-	settings.SlotWALKeep, settings.MaxWAL = c.walSpace.limits(c.cluster)
+	settings.SlotWALKeep = c.diskSizes.slotLimit(c.cluster.get())
+	settings.Disks = c.diskSizes.limits(c.cluster.get())
 	if rest, declared := config.WithoutOutputPlugins(settings.Parameters); declared && !c.pg.AcceptsOutputPlugins() {
 		settings.Parameters = rest
 	}

@@ -92,7 +92,7 @@ func TestLargeWALSegments(t *testing.T) {
 	testscope.RareCase(t)
 	b := newFixture(t)
 	b.task.Cluster.Spec.InitDB = map[string]string{"wal-segsize": "64"}
-	if size := b.show(b.start(false), "max_wal_size"); size != "4GB" {
-		t.Errorf("max_wal_size is %s", size)
+	if size := b.show(b.start(false), "min_wal_size"); size != "320MB" {
+		t.Errorf("min_wal_size is %s", size)
 	}
 }

@@ -90,8 +90,9 @@ func TestOpenWaitsForVolume(t *testing.T) {
 	expectPending()
 	b.must(os.MkdirAll(root, 0o755))
 	s := b.open()
-	if _, limit := (walSpace{kind: model.DataVolume}).limits(s.cluster); s.pg.Data != root || limit != "256MB" {
-		t.Errorf("the instance is in %s, with a max_wal_size of %q", s.pg.Data, limit)
+	limit := diskSizes{wal: diskSize{volume: model.DataVolume}}.limits(s.cluster.get()).WAL
+	if s.pg.Data != root || limit != 256<<20 {
+		t.Errorf("the instance is in %s, with a max_wal_size of %d", s.pg.Data, limit)
 	}
 
 	b.must(os.Remove(root))

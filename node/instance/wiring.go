@@ -127,7 +127,7 @@ func (c *components) connect(deps Deps) {
 		migration:      deps.Migration,
 		subscribers:    deps.Subscribers,
 		cloneAddresses: deps.CloneAddresses,
-		walSpace:       deps.Disks.measureWALSpace(c.self.Name, c.pg.Data, c.pg.WALRoot),
+		diskSizes:      deps.Disks.measureSizes(c.self.Name, c.pg.Data, c.pg.WALRoot),
 	}
 	if !c.pg.Version.LacksPAM {
 		c.config.tokenRole = deps.TokenRole

@@ -90,9 +90,6 @@ func (s Settings) parameters() (map[string]string, error) {
 		values["shared_preload_libraries"] = "pg_stat_statements"
 		values["pg_stat_statements.track_utility"] = "off"
 	}
-	if s.MaxWAL != "" {
-		values["max_wal_size"] = s.MaxWAL
-	}
 	if s.Archive {
 		values["archive_timeout"] = cmp.Or(s.ArchiveTimeout, "5min")
 	}
@@ -114,6 +111,7 @@ func (s Settings) parameters() (map[string]string, error) {
 		values[name] = value
 	}
 	defaultOrigins(s.Major, values)
+	s.fitDisks(values)
 
 	maps.Copy(values, s.managedSettings())
 	maps.Copy(values, s.Shortage.settings())

@@ -74,7 +74,7 @@ type Settings struct {
 	ReplayDelay     time.Duration // recovery_min_apply_delay; 0 for a promotable instance
 	SyncSlots       bool          // synchronize the primary's failover slots while the standby is open
 	SlotCopies      bool          // it has logical slots that must stay usable while it is a standby
-	MaxWAL          string        // default of max_wal_size; PostgreSQL's if empty
+	Disks           DiskLimits
 	PollInterval    time.Duration // of RestoreCommand if that is the only source of WAL; otherwise 0
 	SlotWALKeep     string        // default of max_slot_wal_keep_size; 4GB if empty
 

@@ -46,8 +46,8 @@ func (s schemaCopy) run(ctx context.Context, c *client, tool string, args ...str
 		}
 
 		options := "-c role=none -c default_transaction_read_only=off -c synchronous_commit=off"
-		if c.superuser { // event triggers must not fire, and user mappings hold passwords
-			options += " -c session_replication_role=replica" +
+		if c.superuser { // event triggers must not fire, indexes may be large, and user mappings hold passwords
+			options += " -c session_replication_role=replica -c temp_file_limit=-1" +
 				" -c log_statement=none -c log_min_error_statement=panic -c log_min_duration_statement=-1"
 		}
 		conninfo := c.server.conninfo(c.database, caFile, map[string]string{"options": options})

@@ -70,10 +70,15 @@ func unlogged() Settings {
 	}
 }
 
+// unlimited lets pgctl rebuild and restore indexes of any size. It needs a superuser. The daemon still stops a
+// statement that is about to fill the disk.
+func unlimited() Settings { return Settings{"temp_file_limit": "-1"} }
+
 // Agent is for a superuser on a local instance of the given major version. Statements time out after five seconds, and
 // commits wait for no standby.
 func Agent(application string, major int) Profile {
 	p := impatient().With(unlogged()).With(Settings{"application_name": application, "session_preload_libraries": ""})
+	p = p.With(unlimited())
 	if major >= 17 {
 		return p.With(Settings{"event_triggers": "off", "transaction_timeout": "0"})
 	}
@@ -141,6 +146,7 @@ func Migration(application string) Profile {
 	})
 
 	privileged := unlogged()
+	maps.Copy(privileged, unlimited())
 	privileged["session_replication_role"] = "replica"
 	privileged["pg_stat_statements.track"] = "none"
 	p.setup = append(p.setup, setIfPermittedSQL(privileged))
@@ -166,8 +172,9 @@ func setIfPermittedSQL(settings Settings) string {
 // Values for PGOPTIONS, or for options in a connection string. PostgreSQL's programs choose their own search path and
 // formats.
 const (
-	// ToolOptions override the defaults of a database that would make such a program fail.
-	ToolOptions = "-c role=none -c default_transaction_read_only=off -c statement_timeout=0 -c idle_session_timeout=0"
+	// ToolOptions override the defaults of a database that would make such a program fail. They need a superuser.
+	ToolOptions = "-c role=none -c default_transaction_read_only=off -c statement_timeout=0 -c idle_session_timeout=0" +
+		" -c temp_file_limit=-1"
 	// DumpOptions also keep a superuser's session from loading libraries.
 	DumpOptions = ToolOptions + " -c session_preload_libraries= -c local_preload_libraries="
 )
