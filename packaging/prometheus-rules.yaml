@@ -155,12 +155,12 @@ groups:
           description: End old transactions, drop stale slots and run VACUUM.
           runbook: docs/runbooks.md#vacuum-is-held-back
       - alert: PgctlDiskAlmostFull
-        expr: pgctl_instance_filesystem_free_bytes / pgctl_instance_filesystem_size_bytes < 0.1
+        expr: max by (host, mount) (pgctl_disk_low) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The {{ $labels.partition }} disk of {{ $labels.pg_instance }} has {{ $value | humanizePercentage }} free"
-          description: "Run: pgctl top {{ $labels.pg_instance }}"
+          summary: "Disk {{ $labels.mount }} on {{ $labels.host }} has used 90% of its bytes or inodes"
+          description: "Run: pgctl host show {{ $labels.host }}"
           runbook: docs/runbooks.md#a-disk-is-full
       - alert: PgctlDiskFillingUp
         expr: predict_linear(pgctl_instance_filesystem_free_bytes[30m], 3 * 3600) < 0

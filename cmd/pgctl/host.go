@@ -98,12 +98,12 @@ func listHosts(ctx context.Context, s *session, _ []string) error {
 
 	return s.print(hosts, func(w io.Writer) {
 		fmt.Fprintln(w, "NAME\tDATA CENTER\tADDRESS\tSERVER\tVERSION\tPOSTGRESQL\tSTATE\tLAST SEEN\t"+
-			"CPUS LEFT\tMEMORY LEFT\tSTORAGE LEFT\tINSTANCES")
+			"CPUS LEFT\tMEMORY LEFT\tSTORAGE LEFT\tDISK USED\tINSTANCES")
 		for _, h := range hosts {
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
 				h.Name, orDash(h.DataCenter), h.Address, yesOrDash(h.Server), orDash(h.Version),
 				orDash(postgresVersions(h)), orDash(hostState(h)), formatLastSeen(h.HeartbeatAgeMs), h.left(),
-				orDash(strings.Join(h.Instances, ",")))
+				h.fullestDisk(), orDash(strings.Join(h.Instances, ",")))
 		}
 	})
 }

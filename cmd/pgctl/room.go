@@ -37,30 +37,51 @@ func (s *session) hostsWithRoom(ctx context.Context) ([]hostWithRoom, error) {
 	return hosts, nil
 }
 
-// left returns three cells with the CPUs, memory and storage that can still be reserved. For a resource that is not
-// checked, that is what would be left without overcommitting.
+// left returns three cells with the CPUs, memory and storage that are neither reserved nor, for storage, in use.
 func (h hostWithRoom) left() string {
 	if h.Room == nil {
 		return "-\t-\t-"
 	}
 
-	format := func(of placement.Resource, a api.Allotment) string {
-		if a.Left == nil {
-			return of.Format(a.Total - a.Reserved)
-		}
-		return of.Format(*a.Left)
-	}
 	var pools []string
 	for _, p := range h.Room.Pools {
-		text := format(placement.Storage(p.Name), p.Allotment)
+		left := unreserved(p.Allotment)
+		for _, d := range h.Room.Disks {
+			if slices.Contains(d.Pools, p.Name) {
+				left = min(left, d.FreeBytes)
+			}
+		}
+
+		text := placement.Storage(p.Name).Format(left)
 		if p.Name != "" {
 			text = p.Name + ": " + text
 		}
 		pools = append(pools, text)
 	}
 
-	return format(placement.CPU, h.Room.CPU) + "\t" + format(placement.Memory, h.Room.Memory) + "\t" +
-		orDash(strings.Join(pools, ", "))
+	return placement.CPU.Format(unreserved(h.Room.CPU)) + "\t" + placement.Memory.Format(unreserved(h.Room.Memory)) +
+		"\t" + orDash(strings.Join(pools, ", "))
+}
+
+// unreserved returns what can still be reserved. For a resource that is not checked, that is what would be left without
+// overcommitting.
+func unreserved(a api.Allotment) int64 {
+	if a.Left == nil {
+		return a.Total - a.Reserved
+	}
+	return *a.Left
+}
+
+// fullestDisk returns a cell with the share that is in use of the host's fullest disk.
+func (h hostWithRoom) fullestDisk() string {
+	if h.Room == nil || len(h.Room.Disks) == 0 {
+		return "-"
+	}
+	d := h.Room.Disks[0]
+	if d.LacksInodes() {
+		return fmt.Sprintf("%d%% of inodes", d.InodePercent())
+	}
+	return fmt.Sprintf("%d%%", d.BytePercent())
 }
 
 // roomLines returns a label and a description for each resource of the host.
@@ -83,6 +104,9 @@ func (h hostWithRoom) roomLines() [][2]string {
 	for _, p := range h.Room.Pools {
 		of := placement.Storage(p.Name)
 		lines = append(lines, [2]string{of.String(), describe(of, p.Allotment) + "; about " + of.Format(p.Free) + " free"})
+	}
+	for _, d := range h.Room.Disks {
+		lines = append(lines, [2]string{"disk " + d.Mount, d.Describe() + ": " + d.DescribeUses(len(d.Uses))})
 	}
 	return lines
 }

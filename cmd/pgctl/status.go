@@ -159,6 +159,7 @@ func printStatus(w io.Writer, list []api.ClusterStatus) {
 		for _, r := range c.PubSub {
 			fmt.Fprintf(w, "  %s\n", r.Describe())
 		}
+		printFullestDisk(w, c.Disks)
 		if c.Volumes != "" {
 			fmt.Fprintf(w, "  volumes: %s\n", c.Volumes)
 		}
@@ -171,6 +172,13 @@ func printStatus(w io.Writer, list []api.ClusterStatus) {
 
 	if several {
 		printTotals(w, list)
+	}
+}
+
+func printFullestDisk(w io.Writer, disks []api.InstanceDisk) {
+	if len(disks) > 0 {
+		d := disks[0]
+		fmt.Fprintf(w, "  fullest disk: %s on %s, %s\n", untrusted.Line(d.Usage.Mount), d.Host, d.Usage.Describe())
 	}
 }
 

@@ -30,6 +30,7 @@ func All() []Scenario {
 		ordinaryScenarios(),
 		matrixScenarios(),
 		diskFaultScenarios(),
+		diskUsageScenarios(),
 		sixHostScenarios,
 		scenarios,
 		firewallScenarios(),

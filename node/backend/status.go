@@ -156,11 +156,24 @@ func (h *handlers) getStatus(w http.ResponseWriter, r *http.Request) error {
 	return server.WriteJSON(w, m, api.StatusResponse{Meta: m, ClusterStatus: h.reporter().ClusterStatus(view.State, c)})
 }
 
+func (h *handlers) installationStatus(state *raftstore.State) *api.InstallationStatus {
+	status := h.Features.Hooks.InstallationStatus(state, time.Now())
+	for _, find := range h.Features.InstallationProblems {
+		status.Problems = append(status.Problems, find(state)...)
+	}
+	for _, p := range status.Problems {
+		if p.Level.Worse(status.Health) {
+			status.Health = p.Level
+		}
+	}
+	return &status
+}
+
 // listStatuses sends the health of all clusters, worst first.
 func (h *handlers) listStatuses(w http.ResponseWriter, r *http.Request, view server.View) error {
 	out := api.Statuses{Meta: view.Meta, Clusters: h.reporter().Statuses(view)}
 	if server.CallerFrom(r.Context()).Team == "" {
-		out.Installation = new(h.Features.Hooks.InstallationStatus(view.State, time.Now()))
+		out.Installation = h.installationStatus(view.State)
 	}
 
 	slices.SortStableFunc(out.Clusters, func(a, b api.ClusterStatus) int {

@@ -48,6 +48,9 @@ type Feature struct {
 	// ConfigInputs tell when the hooks that shape the configuration of instances have a new answer.
 	ConfigInputs []ChangedFunc
 
+	// InstallationProblems find those that belong to no cluster. They must be quick.
+	InstallationProblems []func(*raftstore.State) []api.Problem
+
 	Planner    Planner
 	Health     []health.Rules // its problems, and its part of a cluster's status
 	Operations operations.Kinds

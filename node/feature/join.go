@@ -26,6 +26,7 @@ func Join(features ...Feature) Feature {
 		all.Details = append(all.Details, f.Details...)
 		all.ConfigInputs = append(all.ConfigInputs, f.ConfigInputs...)
 		all.Health = append(all.Health, f.Health...)
+		all.InstallationProblems = append(all.InstallationProblems, f.InstallationProblems...)
 		all.Settings = append(all.Settings, f.Settings...)
 		checks = append(checks, f.Secrets)
 

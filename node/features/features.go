@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/clones"
 	"github.com/pgctl/pgctl/node/features/configfile"
 	"github.com/pgctl/pgctl/node/features/defaults"
+	"github.com/pgctl/pgctl/node/features/disks"
 	"github.com/pgctl/pgctl/node/features/doctor"
 	"github.com/pgctl/pgctl/node/features/drop"
 	"github.com/pgctl/pgctl/node/features/gitsync"
@@ -72,7 +73,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 
 	// What several features share.
 	reporter := backend.Reporter{HostStatus: env.HostStatus, LiveStatus: env.LiveStatus, Features: &all}
-	disks := volumes.NewManager(env)
+	storage := volumes.NewManager(env)
 	logReader := logs.NewReader(env)
 	snapshots := &kits.Snapshotter{Store: env.Store, Installation: d.Installation, RecordEvent: env.RecordEvent}
 	predictor := whatif.Deps{HostStatus: env.HostStatus, View: d.FailoverView, Servers: env.Store.Servers}
@@ -83,7 +84,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		Statuses:         reporter.Statuses,
 		Risks:            predictor.Risks,
 		SnapshotFailures: snapshots.Failures,
-		Volumes:          disks.Usage,
+		Volumes:          storage.Usage,
 	}
 
 	all = feature.Join(
@@ -96,12 +97,13 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		migrations.New(env, imports.SourceLogin(env)),
 		subscriptions.New(env),
 		upgrades.New(env, func() []health.Rules { return all.Health }),
-		backups.New(env, d.Offline),      // reviews the changes as upgrades has corrected them
-		clones.New(env, disks.PoolSpace), // needs the origin that backups has found
+		backups.New(env, d.Offline),        // reviews the changes as upgrades has corrected them
+		clones.New(env, storage.PoolSpace), // needs the origin that backups has found
 
-		advice.New(env, disks.Usage),
-		capacity.New(env, disks.PoolSpace),
+		advice.New(env, storage.Usage),
+		capacity.New(env, storage.PoolSpace),
 		changes.New(env, logReader),
+		disks.New(env, logReader),
 		dns.New(env),
 		doctor.New(env, reporter.Statuses),
 		drop.New(env),
@@ -122,7 +124,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		tokens.New(env),
 		ui.New(),
 		vip.New(env),
-		volumes.New(disks),
+		volumes.New(storage),
 		webhooks.New(env, reporter.ClusterStatus),
 		whatif.New(predictor),
 		builtIn(env),

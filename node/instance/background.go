@@ -41,7 +41,6 @@ func backgroundReconcilers(deps Deps, c *components) []BackgroundReconciler {
 	}
 	credentials := &credentialKeeper{env: c.env, secrets: c.secrets, changeIndex: deps.Changed}
 	return append([]BackgroundReconciler{
-		{Name: "log-rotation", Interval: 5 * time.Second, Timeout: time.Minute, New: newLogRotator},
 		builtIn("diverged-wal", 10*time.Second, time.Minute, c.diverged),
 		builtIn("source", time.Second, sourceTimeout, c.observer.source),
 		builtIn("parameter-rollback", 0, 10*time.Second, rollbackReconciler(deps, c)),
@@ -50,11 +49,6 @@ func backgroundReconcilers(deps Deps, c *components) []BackgroundReconciler {
 		builtIn("permanent-slots", time.Second, time.Minute, &permanentSlots{env: c.env}),
 		builtIn("collations", 0, collationTimeout, c.observer.collations),
 	}, deps.Background...)
-}
-
-// newLogRotator returns a reconciler that keeps PostgreSQL's log files from filling the disk.
-func newLogRotator(_ model.Instance, pg *control.Instance) Reconciler {
-	return ReconcilerFunc(func(context.Context, node.Task) error { return pg.RotateLogs() })
 }
 
 // backgroundRunner runs the background reconcilers of one instance.

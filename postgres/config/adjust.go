@@ -48,7 +48,7 @@ var ignorable = []string{
 	"full_page_writes", "lc_messages", "archive_mode", "wal_keep_size",
 	"sync_replication_slots", "allow_alter_system", "listen_addresses", "port", "unix_socket_directories",
 	"cluster_name", "external_pid_file", "logging_collector", "log_directory", "log_filename", "log_rotation_age",
-	"log_rotation_size", "log_truncate_on_rotation",
+	"log_truncate_on_rotation",
 }
 
 // removed maps parameters that older manifests still set to the PostgreSQL version that removed them.

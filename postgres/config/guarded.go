@@ -59,7 +59,6 @@ var Guarded = map[string]string{
 	"log_directory":                 "the agent reads the PostgreSQL log from a fixed path",
 	"log_filename":                  "the agent reads the PostgreSQL log from a fixed path",
 	"log_rotation_age":              "the agent rotates the PostgreSQL log",
-	"log_rotation_size":             "the agent rotates the PostgreSQL log",
 	"log_truncate_on_rotation":      "the agent rotates the PostgreSQL log",
 	"lc_messages":                   "the agent parses English log messages",
 }

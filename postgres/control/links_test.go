@@ -65,7 +65,7 @@ func TestPlantedLinks(t *testing.T) {
 			"AcceptsPassword": errorOf(n.AcceptsPassword(c.ctx, self, password)),
 			"Requeue":         archive.Requeue(n.Files(), n.PGData(), history, 0),
 			"RemoveSlot":      n.RemoveSlot("feed"),
-			"RotateLogs":      n.RotateLogs(),
+			"RotateLogs":      n.RotateLogs(64 << 20),
 			"Start":           n.Start(c.ctx),
 		} {
 			if !errors.Is(err, fs.ErrPermission) && !errors.Is(err, syscall.ELOOP) {

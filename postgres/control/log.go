@@ -12,20 +12,26 @@ import (
 )
 
 const (
-	maxLogSize = 64 << 20 // bytes at which a log is rotated
-	logBlock   = 64 << 10 // multiple of any file system block size, as FALLOC_FL_COLLAPSE_RANGE requires
+	logBlock    = 64 << 10 // multiple of any file system block size, as FALLOC_FL_COLLAPSE_RANGE requires
+	floodFactor = 2        // a log that has outgrown its limit by this factor is not kept whole
 )
 
-// RotateLogs moves the contents of each PostgreSQL log (text, CSV, JSON) of 64 MB or more to NAME.1,
-// replacing that file. It attempts all three and joins the errors. A missing log is no error.
-func (i *Instance) RotateLogs() error {
+// RotateLogs moves the contents of each PostgreSQL log (text, CSV, JSON) of limit bytes or more to NAME.1, replacing
+// that file. Of a log of twice that size it keeps less or nothing. It attempts all three and joins the errors. A
+// missing log is no error.
+func (i *Instance) RotateLogs(limit int64) error {
 	base := strings.TrimSuffix(i.ServerLog(), ".log")
-	return errors.Join(i.rotateTextLog(i.ServerLog()), i.renameLog(base+".csv"), i.renameLog(base+".json"))
+	return errors.Join(
+		i.rotateTextLog(i.ServerLog(), limit),
+		i.renameLog(base+".csv", limit),
+		i.renameLog(base+".json", limit),
+	)
 }
 
 // renameLog rotates a log of the logging collector between two records, so that both files remain parsable.
-func (i *Instance) renameLog(path string) error {
-	if info, err := i.Files().Lstat(path); err != nil || info.Size() < maxLogSize {
+func (i *Instance) renameLog(path string, limit int64) error {
+	info, err := i.Files().Lstat(path)
+	if err != nil || info.Size() < limit {
 		return nil
 	}
 	if err := i.Files().Rename(path, path+".1"); err != nil {
@@ -43,17 +49,20 @@ func (i *Instance) renameLog(path string) error {
 	if err != nil { // the collector would go on writing to the rotated file
 		return errors.Join(fmt.Errorf("rotate log of %s: %w", i.Name, err), i.Files().Rename(path+".1", path))
 	}
+	if info.Size() > floodFactor*limit { // it cannot be cut between two records without parsing it
+		return i.Files().Remove(path + ".1")
+	}
 	return nil
 }
 
 // rotateTextLog copies the log and then shortens it in place, because PostgreSQL cannot reopen its stderr. If the file
 // system cannot collapse a range, the log is truncated, which loses a message that is written at that instant.
-func (i *Instance) rotateTextLog(path string) error {
+func (i *Instance) rotateTextLog(path string, limit int64) error {
 	info, err := i.Files().Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err != nil || info.Size() < maxLogSize {
+	if err != nil || info.Size() < limit {
 		return err
 	}
 
@@ -68,18 +77,32 @@ func (i *Instance) rotateTextLog(path string) error {
 	}
 	defer from.Close()
 	to, err := i.Files().OpenFile(rotated, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o640)
+	if err == nil {
+		err = errors.Join(moveLog(to, from, info.Size(), limit), to.Close())
+	}
+	if err != nil && isDiskFull(err) { // the database matters more than its log
+		return errors.Join(from.Truncate(0), i.Files().RemoveAll(rotated))
+	}
 	if err != nil {
+		return fmt.Errorf("rotate log of %s: %w", i.Name, err)
+	}
+	return nil
+}
+
+// moveLog moves the first size bytes of a log to another file, or only the last limit bytes of a flood.
+func moveLog(to, from *os.File, size, limit int64) error {
+	if size > floodFactor*limit {
+		_, err := io.Copy(to, io.NewSectionReader(from, size-limit, limit))
+		return errors.Join(err, from.Truncate(0))
+	}
+
+	whole := (size - 1) / logBlock * logBlock
+	if _, err := io.CopyN(to, from, whole); err != nil {
 		return err
 	}
-
-	size := (info.Size() - 1) / logBlock * logBlock
-	if _, err := io.CopyN(to, from, size); err != nil {
-		return errors.Join(fmt.Errorf("rotate log of %s: %w", i.Name, err), to.Close(), i.Files().Remove(rotated))
+	if unix.Fallocate(int(from.Fd()), unix.FALLOC_FL_COLLAPSE_RANGE, 0, whole) == nil {
+		return nil
 	}
-
-	if unix.Fallocate(int(from.Fd()), unix.FALLOC_FL_COLLAPSE_RANGE, 0, size) == nil {
-		return to.Close()
-	}
-	_, err = io.Copy(to, io.LimitReader(from, maxLogSize))
-	return errors.Join(err, from.Truncate(0), to.Close())
+	_, err := io.Copy(to, io.LimitReader(from, limit))
+	return errors.Join(err, from.Truncate(0))
 }

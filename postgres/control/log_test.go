@@ -10,6 +10,7 @@ import (
 // Rotation bounds the log size, and the writer's descriptor stays valid. On tmpfs the log is truncated; on a
 // disk only the copied part is removed.
 func TestRotateLogs(t *testing.T) {
+	const maxLogSize = 1 << 20
 	i := &Instance{
 		Options: Options{Data: t.TempDir(), Name: "shop-0", Incarnation: "abcdefgh"},
 		uid:     os.Getuid(), gid: os.Getgid(),
@@ -30,13 +31,13 @@ func TestRotateLogs(t *testing.T) {
 	}
 	for round := range 3 {
 		write("first")
-		if err := i.RotateLogs(); err != nil || round == 0 && len(logFiles(t, i)) != 1 {
+		if err := i.RotateLogs(maxLogSize); err != nil || round == 0 && len(logFiles(t, i)) != 1 {
 			t.Fatalf("a short log: %v, %v", err, logFiles(t, i))
 		}
 		if err := log.Truncate(maxLogSize + 5); err != nil {
 			t.Fatal(err)
 		}
-		if err := i.RotateLogs(); err != nil {
+		if err := i.RotateLogs(maxLogSize); err != nil {
 			t.Fatal(err)
 		}
 		write("last")
@@ -47,6 +48,15 @@ func TestRotateLogs(t *testing.T) {
 	}
 	if found := logFiles(t, i); len(found) != 2 {
 		t.Errorf("log files = %v, want 2", found)
+	}
+
+	write(strings.Repeat("flood\n", maxLogSize) + "end")
+	if err := i.RotateLogs(maxLogSize); err != nil {
+		t.Fatal(err)
+	}
+	kept, err := os.ReadFile(i.ServerLog() + ".1")
+	if err != nil || len(kept) != maxLogSize || !strings.HasSuffix(string(kept), "end\n") {
+		t.Errorf("%d bytes of a flood are kept: %v", len(kept), err)
 	}
 }
 

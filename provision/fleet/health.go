@@ -91,8 +91,11 @@ func healthRegression(before, now []api.ClusterStatus) string {
 		if i < 0 {
 			continue
 		}
-		more := len(c.Problems)+len(c.Activity) > len(before[i].Problems)+len(before[i].Activity)
-		if c.NoHeartbeats || rank[c.Health] > rank[before[i].Health] || more {
+
+		c = c.WithoutWarnings()
+		old := before[i].WithoutWarnings()
+		more := len(c.Problems)+len(c.Activity) > len(old.Problems)+len(old.Activity)
+		if c.NoHeartbeats || rank[c.Health] > rank[old.Health] || more {
 			return c.Name + ": " + c.Summary
 		}
 	}

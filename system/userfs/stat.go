@@ -112,50 +112,74 @@ func (f Files) Space(dir string) (Space, error) {
 // pauses regularly, so that a million files do not monopolize a core or the disk. It leaves out what it cannot read,
 // and fails if that is dir itself or ctx is done.
 func (f Files) Usage(ctx context.Context, dir, skip string) (size int64, err error) {
-	err = f.do("measure", dir, func() error {
-		return f.pinDir(dir, func(dir string) error {
-			size, err = usage(ctx, dir, skip)
-			return err
-		})
-	})
-	return size, err
-}
-
-func usage(ctx context.Context, dir, skip string) (size int64, err error) {
-	const (
-		blockSize     = 512 // the unit of st_blocks, whatever the device uses
-		filesPerPause = 500
-		pause         = 20 * time.Millisecond
-	)
-
-	root, err := os.OpenRoot(dir)
-	if err != nil {
-		return 0, err
-	}
-	defer root.Close()
-
-	files := 0
-	err = untrusted.Walk(root, ".", func(path string, entry fs.DirEntry, err error) error {
-		switch {
-		case err != nil && path == ".":
-			return err
-		case err != nil: // removed meanwhile
-			return nil
-		case path == skip && entry.IsDir():
+	err = f.Walk(dir, Paced(ctx, func(path string, info fs.FileInfo) error {
+		if path == skip && info.IsDir() {
 			return fs.SkipDir
 		}
-
-		if info, err := entry.Info(); err == nil {
-			size += info.Sys().(*syscall.Stat_t).Blocks * blockSize
-		}
-		files++
-		if files%filesPerPause == 0 {
-			return clock.Sleep(ctx, pause)
-		}
+		size += Allocated(info)
 		return nil
-	})
+	}))
 	if err != nil {
 		return 0, err
 	}
 	return size, nil
+}
+
+// Allocated returns the bytes that a file takes on its disk.
+func Allocated(info fs.FileInfo) int64 {
+	const blockSize = 512 // the unit of st_blocks, whatever the device uses
+	return info.Sys().(*syscall.Stat_t).Blocks * blockSize
+}
+
+// A Visitor gets a path that is relative to the directory of a Walk, beginning with ".". It returns fs.SkipDir to leave
+// out what is below path. It must not use Files.
+type Visitor func(path string, info fs.FileInfo) error
+
+// Walk visits everything below dir in no order, without following symbolic links. It leaves out what it cannot read,
+// and fails if that is dir itself, or with an error that wraps that of visit.
+func (f Files) Walk(dir string, visit Visitor) error {
+	return f.do("walk", dir, func() error {
+		return f.pinDir(dir, func(dir string) error { return walk(dir, visit) })
+	})
+}
+
+func walk(dir string, visit Visitor) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+
+	return untrusted.Walk(root, ".", func(path string, entry fs.DirEntry, err error) error {
+		var info fs.FileInfo
+		if err == nil {
+			info, err = entry.Info()
+		}
+		switch {
+		case err == nil:
+			return visit(path, info)
+		case path == ".":
+			return err
+		}
+		return nil // removed meanwhile
+	})
+}
+
+// Paced returns a Visitor that calls visit, pauses regularly, and fails once ctx is done.
+func Paced(ctx context.Context, visit Visitor) Visitor {
+	const (
+		filesPerPause = 500
+		pause         = 20 * time.Millisecond
+	)
+
+	files := 0
+	return func(path string, info fs.FileInfo) error {
+		files++
+		if files%filesPerPause == 0 {
+			if err := clock.Sleep(ctx, pause); err != nil {
+				return err
+			}
+		}
+		return visit(path, info)
+	}
 }

@@ -30,6 +30,7 @@ type cluster struct {
 	unavailable string // why there are no members
 	members     []member
 	unusedAfter time.Duration
+	lowDisks    []api.Problem // known even if there are no members
 
 	removed      string // the last instance that has left the cluster, if any
 	sinceRemoval time.Duration
@@ -58,6 +59,7 @@ var kinds = []api.AdviceKind{
 
 func decide(c cluster) api.ClusterAdvice {
 	r := &report{cluster: c, unchecked: []api.Unchecked{}}
+	r.checkLowDisks()
 	if c.unavailable != "" {
 		r.skip("everything", "%s", c.unavailable)
 	} else {
@@ -196,6 +198,17 @@ func (v volume) growth() (float64, bool) {
 	// What grows all day and is deleted at night has a positive median.
 	net := float64((last.Total-last.Free)-(first.Total-first.Free)) * float64(day) / float64(last.At.Sub(first.At))
 	return min(rates[(len(rates)-1)/2], net), true
+}
+
+func (r *report) checkLowDisks() {
+	for _, p := range r.lowDisks {
+		r.advice = append(r.advice, api.Advice{
+			Kind:     api.AdviceVolume,
+			Summary:  p.Message,
+			Evidence: []string{"it holds " + p.Instance, "the most is taken by: " + p.Reason},
+			Action:   "To make room, " + p.Hint + ".",
+		})
+	}
 }
 
 func (r *report) checkVolumes() {

@@ -13,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
+	"github.com/pgctl/pgctl/node/features/disks"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
@@ -54,6 +55,14 @@ func routes(peers *peer.Client) []server.Route {
 // gather asks the hosts of all instances for their facts.
 func gather(ctx context.Context, peers *peer.Client, state *raftstore.State, c *model.Cluster) cluster {
 	out := cluster{spec: c.Spec, unusedAfter: time.Duration(unusedAfter.Get(state.SettingValue))}
+	for i := range state.Instances(c.Name) {
+		for _, d := range disks.Of(&i, state.Disks(i.Host)) {
+			if d.Usage.Low {
+				out.lowDisks = append(out.lowDisks, disks.Problem(c.Name, d))
+			}
+		}
+	}
+
 	l, _ := state.Leadership(c.Name)
 	switch {
 	case c.Deleted != nil || c.Spec.Instances == 0:

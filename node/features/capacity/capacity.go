@@ -68,8 +68,24 @@ func Routes(d Deps) []server.Route {
 	}
 }
 
-func (d Deps) listRooms(w http.ResponseWriter, _ *http.Request, view server.View) error {
-	return server.WriteJSON(w, view.Meta, api.Rooms{Meta: view.Meta, Hosts: Rooms(view.State)})
+func (d Deps) listRooms(w http.ResponseWriter, r *http.Request, view server.View) error {
+	hosts := Rooms(view.State)
+	for n, h := range hosts {
+		hosts[n].Disks = Disks(view.State, h.Name, server.CallerFrom(r.Context()))
+	}
+	return server.WriteJSON(w, view.Meta, api.Rooms{Meta: view.Meta, Hosts: hosts})
+}
+
+// Disks returns the real use of a host's disks, fullest first and without the names of clusters. A team gets only the
+// disks of pools, because the path of a volume or a tablespace may name another team's cluster.
+func Disks(state *raftstore.State, host string, caller model.Caller) (all []model.DiskUsage) {
+	for _, d := range state.Disks(host) {
+		if caller.Team == "" || len(d.Pools) > 0 {
+			all = append(all, d.Totals())
+		}
+	}
+	slices.SortStableFunc(all, func(a, b model.DiskUsage) int { return b.Percent() - a.Percent() })
+	return all
 }
 
 // Rooms returns the room of the hosts that report their capacity, sorted by name.

@@ -22,6 +22,7 @@ type view struct {
 	servers    []voters.Host   // that vote
 	hasLeader  bool            // of Raft
 	clusters   []cluster
+	lowDisks   []api.Problem
 	// diskFaults has the stalled and failed disks, by host.
 	diskFaults map[string]model.DiskFaults
 	// failingWebhooks has the last error of each webhook that keeps failing, by owner.
@@ -63,6 +64,9 @@ func (v *view) review() api.Checkup {
 		out.Checks = append(out.Checks, result)
 	}
 
+	for _, p := range v.lowDisks {
+		out.Checks = append(out.Checks, api.Check{Name: "disk-space", Message: p.Message + ": " + p.Reason, Fix: p.Hint})
+	}
 	for _, owner := range slices.Sorted(maps.Keys(v.failingWebhooks)) {
 		out.Checks = append(out.Checks, api.Check{
 			Name: "webhooks", Message: "the webhook of " + owner.Describe() + " keeps failing: " + v.failingWebhooks[owner],

@@ -13,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/model/voters"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/defaults"
+	"github.com/pgctl/pgctl/node/features/disks"
 	"github.com/pgctl/pgctl/node/features/kits"
 	"github.com/pgctl/pgctl/node/features/webhooks"
 	"github.com/pgctl/pgctl/node/ha"
@@ -51,6 +52,7 @@ func (d Deps) serve(w http.ResponseWriter, _ *http.Request, from server.View) er
 		hosts:           slices.Collect(state.Hosts()),
 		responsive:      map[string]bool{},
 		diskFaults:      map[string]model.DiskFaults{},
+		lowDisks:        disks.HostProblems(state),
 		repository:      backups.DefaultRepository(state),
 		defaults:        defaults.Offered(state.SettingValue),
 		freeAddresses:   defaults.FreeAddresses(state),

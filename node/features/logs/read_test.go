@@ -149,7 +149,7 @@ func TestPositionSurvivesRotation(t *testing.T) {
 		appendTo(t, path, "LOG:  filler")
 		must(t, os.Truncate(path, 64<<20))
 		appendTo(t, path, "\n"+numbered(n, n+1))
-		must(t, pg.RotateLogs())
+		must(t, pg.RotateLogs(64<<20))
 		appendTo(t, path, numbered(n+1, n+2))
 	}
 	appendTo(t, path, numbered(0, 100))

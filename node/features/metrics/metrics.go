@@ -74,6 +74,7 @@ func (s exporter) serve(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 		s.addInstallation(b, s.Statuses(view))
+		addDisks(b, view.State, server.CallerFrom(r.Context()))
 		addWebhooks(b, view.State, server.CallerFrom(r.Context()))
 	}
 

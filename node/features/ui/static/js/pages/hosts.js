@@ -1,3 +1,4 @@
+import { bytePercent, diskMeter, diskUses, inodePercent } from "../components/disk.js";
 import { Table } from "../components/table.js";
 import {
   badge, card, figure, loaded, matcher, meter, muted, notice, searchBox, status,
@@ -36,6 +37,8 @@ function left(label, pick, format) {
   return { label, value: (host) => sum(host, "left"), cell };
 }
 
+const fullestDisk = (host) => host.room?.disks?.[0];
+
 const COLUMNS = [
   {
     label: "Name", value: (host) => host.name,
@@ -51,10 +54,23 @@ const COLUMNS = [
   { label: "Instances", numeric: true, value: (host) => host.instances?.length ?? 0 },
   left("CPUs left", (room) => [room?.cpu], (millicores) => number(millicores / 1000, 1)),
   left("Memory left", (room) => [room?.memory], bytes),
-  left("Storage left", (room) => room?.pools, bytes),
+  {
+    label: "Disk used", value: (host) => fullestDisk(host) && bytePercent(fullestDisk(host)),
+    cell: (host) => fullestDisk(host) && diskMeter(fullestDisk(host)),
+  },
+  left("Unreserved storage", (room) => room?.pools, bytes),
   { label: "PostgreSQL", cell: (host) => host.postgres?.map((v) => v.version).join(", ") },
   { label: "pgctl", value: (host) => host.version },
   { label: "Labels", class: "fill", cell: (host) => labels(host).map((label) => badge(label)) },
+];
+
+const DISK_COLUMNS = [
+  { label: "Host", value: (disk) => disk.host },
+  { label: "Mount point", value: (disk) => disk.mount },
+  { label: "Used", value: bytePercent, cell: (disk) => diskMeter(disk) },
+  { label: "Free", numeric: true, value: (disk) => disk.freeBytes, cell: (disk) => bytes(disk.freeBytes) },
+  { label: "Inodes used", numeric: true, value: inodePercent, cell: (disk) => `${inodePercent(disk)}%` },
+  { label: "What takes it", class: "fill", cell: (disk) => diskUses(disk).slice(0, 4).map((use) => badge(use)) },
 ];
 
 /** A column with the clusters of a loss that match. Each links to its page; explain gives the tooltip. */
@@ -88,6 +104,9 @@ export function hostsPage(page) {
   const raft = poll(page, 3000, () => get(page, "/servers")); // separate: it can fail while there is no quorum
   const capacity = poll(page, 10_000, async () => (await get(page, "/capacity")).hosts);
   const table = new Table(page, COLUMNS, { key: (host) => host.name, sortBy: "Status", empty: "No host matches." });
+  const diskTable = new Table(page, DISK_COLUMNS, {
+    key: (disk) => disk.host + disk.mount, sortBy: "Free", empty: "No disk has been measured.",
+  });
   const losses = poll(page, 10_000, async () => (await get(page, "/whatif")).losses);
   const lossTable = new Table(page, LOSS_COLUMNS, { key: lossName, sortBy: "Loss of", empty: "There are no hosts." });
 
@@ -99,6 +118,7 @@ export function hostsPage(page) {
     const rows = all
       .filter((host) => matches(host.name, host.dataCenter, host.address, labels(host), host.instances))
       .map((host) => ({ ...host, raftRole: roles.get(host.name), room: rooms.get(host.name) }));
+    const disks = rows.flatMap((host) => (host.room?.disks ?? []).map((disk) => ({ ...disk, host: host.name })));
     const leader = servers?.find((server) => server.role === "leader");
     return [
       [change, advice].map((text) => text && notice("info", sentence(text))),
@@ -111,6 +131,7 @@ export function hostsPage(page) {
       card(["Hosts ", muted(number(rows.length))],
         searchBox("Search hosts or instances", page.query.search, (search) => page.setQuery({ search })),
         table.view(table.sorted(rows))),
+      card("Disks", null, diskTable.view(diskTable.sorted(disks))),
       card("What if one is lost?", null, loaded(losses, (all) => lossTable.view(lossTable.sorted(all)))),
     ];
   }

@@ -1,3 +1,4 @@
+import { diskMeter, lacksInodes } from "../../components/disk.js";
 import { plainTable } from "../../components/table.js";
 import { badge, card, empty, figure, HEALTH_TONES, meter, muted, notice, status } from "../../components/widgets.js";
 import { path, queryString } from "../../lib/api.js";
@@ -100,10 +101,20 @@ function migrationCard({ name, spec, status: { upgrade, migration: m } }) {
 const isSubscriber = ({ name, status: { migration: m } }) =>
   name.endsWith(".follower") || (m?.kind === "import" && !m.reversed && m.phase !== "ending");
 
-function volumeUsage({ kind, sizeBytes, usedBytes }) {
+/** A bar for each disk of an instance. The bytes of a volume are in declaredUsage. */
+function diskUsage(disks, instance) {
+  const own = (disks ?? []).filter((disk) => disk.instance === instance.name).map((disk) => disk.usage);
+  const label = (disk) => (own.length > 1 && !disk.volume ? disk.mount : "Disk");
+  return own.filter((disk) => !disk.volume || lacksInodes(disk))
+    .map((disk) => h("div.usage", diskMeter(disk, `${label(disk)}: `)));
+}
+
+/** A bar for a volume or directory with a declared size. */
+function declaredUsage({ kind, sizeBytes, usedBytes }) {
+  if (!sizeBytes) return null;
   const fraction = usedBytes / sizeBytes;
   return h("div.usage", meter(Math.min(fraction, 1), fraction >= 0.9 ? "bad" : "info"),
-    muted(`${kind === "wal" ? "WAL" : "Data"}: ${bytes(usedBytes)}`, sizeBytes > 0 && ` of ${bytes(sizeBytes)}`));
+    `${kind === "wal" ? "WAL" : "Data"}: ${bytes(usedBytes)} of ${bytes(sizeBytes)}`);
 }
 
 function facts({ cluster, leadership, status }) {
@@ -141,7 +152,7 @@ function instanceStatus({ live }, cluster) {
   return live.streaming ? status("Streaming", "good") : status("Not streaming", "warn");
 }
 
-function instanceCard({ cluster, leadership }, instance) {
+function instanceCard({ cluster, leadership, status: health }, instance) {
   const live = isCurrent(instance.live) ? instance.live : {};
   const isPrimary = live.role === "primary";
   // Without an instance, pgview follows the primary through failovers.
@@ -164,7 +175,8 @@ function instanceCard({ cluster, leadership }, instance) {
       figure("Lag", bytes(live.lagBytes)),
       figure("Timeline", live.timeline || MISSING),
       figure("WAL position", live.timeline ? live.lsn : MISSING)),
-    live.volumes?.map(volumeUsage),
+    diskUsage(health.disks, instance),
+    live.volumes?.map(declaredUsage),
     note && h("p.muted", sentence(note)),
     h("footer", h("a", { href: link("pgview") }, "Processes"), h("a", { href: link("logs") }, "Logs")));
 }

@@ -1,0 +1,69 @@
+package control
+
+import (
+	"context"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+// TemporaryDirName is PG_TEMP_FILES_DIR, the directory for temporary files in base and in each of TablespaceDirs.
+const TemporaryDirName = "pgsql_tmp"
+
+// maxTablespaces bounds the work that a cluster can cause with links.
+const maxTablespaces = 64
+
+// TablespaceDirs returns the directories with the instance's files in its first 64 tablespaces. It leaves out those
+// that it cannot read, and those inside the data directory.
+func (i *Instance) TablespaceDirs() (dirs []string) {
+	links, _ := i.Files().ReadDir(i.file("pg_tblspc")) // missing until there is data
+	for _, link := range links[:min(len(links), maxTablespaces)] {
+		location, err := i.Files().Readlink(filepath.Join(i.file("pg_tblspc"), link.Name()))
+		if err != nil || !filepath.IsAbs(location) {
+			continue
+		}
+
+		t := tablespace{access: i.Files(), prefix: filesPrefix([]byte(strconv.Itoa(i.Version.Major)))}
+		dir := t.filesIn(location)
+		if dir != "" {
+			dirs = append(dirs, dir)
+		}
+	}
+	return dirs
+}
+
+// UseOf returns why a file exists. path is relative to Dir.
+func UseOf(path string) model.UseKind {
+	top, rest, _ := strings.Cut(path, "/")
+	switch {
+	case top == "pgdata" && strings.HasPrefix(rest, "pg_wal/"):
+		return model.UseWAL
+	case top == "pgdata" && strings.HasPrefix(rest, "base/"+TemporaryDirName+"/"):
+		return model.UseTemporary
+	case top == "pgdata", top == "pgdata.new", top == "tls", rest == "":
+		return model.UseData
+	case top == "log":
+		return model.UseLogs
+	case strings.HasPrefix(top, OutboxPrefix):
+		return model.UseUnarchivedWAL
+	case top == divergedDir, strings.HasPrefix(top, "pgdata."):
+		return model.UseSetAside
+	}
+	return model.UseJobs
+}
+
+// OldestSlot returns the replication slot that retains the most WAL, and the bytes since its position. It returns
+// pgx.ErrNoRows if no slot retains any.
+func (i *Instance) OldestSlot(ctx context.Context) (name string, retained int64, err error) {
+	const sql = `select slot_name::text, (case when pg_is_in_recovery() then pg_last_wal_replay_lsn()
+			else pg_current_wal_lsn() end - restart_lsn)::bigint
+		from pg_replication_slots where restart_lsn is not null order by restart_lsn limit 1`
+	err = i.newSession(ctx, nil, func(ctx context.Context, c *pgx.Conn) error {
+		return c.QueryRow(ctx, sql).Scan(&name, &retained)
+	})
+	return name, retained, err
+}
