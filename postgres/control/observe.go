@@ -183,7 +183,7 @@ func (i *Instance) queryObservation(ctx context.Context, c *pgx.Conn) (s observe
 		if err != nil {
 			return s, err
 		}
-		if err := prepareObservation(ctx, c); err != nil {
+		if err := prepare(ctx, c, "pgctl_observe", observeSQL); err != nil {
 			return s, err
 		}
 		i.prepared = c
@@ -197,10 +197,10 @@ func (i *Instance) queryObservation(ctx context.Context, c *pgx.Conn) (s observe
 	return s, err
 }
 
-// prepareObservation prepares observeSQL in c, unless an earlier attempt has. PREPARE is not transactional, so it can
+// prepare prepares a statement in c, unless an earlier attempt has. PREPARE is not transactional, so it can
 // take effect and still fail, if it is canceled or times out on the server.
-func prepareObservation(ctx context.Context, c *pgx.Conn) error {
-	_, err := c.Exec(ctx, "prepare pgctl_observe as "+observeSQL)
+func prepare(ctx context.Context, c *pgx.Conn, name, sql string) error {
+	_, err := c.Exec(ctx, "prepare "+name+" as "+sql)
 	if pgErr, ok := asPgError(err); ok && pgErr.Code == codeAlreadyPrepared {
 		return nil
 	}

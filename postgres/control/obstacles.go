@@ -51,7 +51,7 @@ func (i *Instance) CatalogLock(ctx context.Context) (model.CatalogLock, error) {
 	var waits []wait
 	err := i.patientSession(ctx, func(ctx context.Context, c *pgx.Conn) (err error) {
 		if i.preparedWaits != c {
-			if _, err := c.Exec(ctx, "prepare pgctl_catalog_waits as "+catalogWaitsSQL); err != nil {
+			if err := prepare(ctx, c, "pgctl_catalog_waits", catalogWaitsSQL); err != nil {
 				return err
 			}
 			i.preparedWaits = c
