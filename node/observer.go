@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/node/ha"
 )
 
@@ -85,7 +86,7 @@ func (o *Observer) record(host string, number uint64, reports []ha.Report) bool 
 		case at != from.At:
 		case StalledFor(&r) >= ha.ContactTimeout:
 			o.stalledAt = at
-		case r.State == ha.Running && r.Primary && r.Open:
+		case r.State == ha.Running && r.Primary && r.Open && r.DiskLevel != disk.Full && r.PortError == "":
 			o.writableAt[instance] = o.tracker.LastTick() - StalledFor(&r)
 		}
 	}

@@ -86,6 +86,6 @@ func recordOpening(v View, primary *Member) (Decision, bool) {
 		}
 	}
 	return commit(v, next, model.SeverityInfo, "primary.serving", primary.Incarnation,
-		"%s is accepting writes after %s: %s", primary.Instance,
+		"%s has taken over in %s: %s", primary.Instance,
 		durations.Total().Round(10*time.Millisecond), strings.Join(parts, ", ")), true
 }
