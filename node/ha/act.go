@@ -238,7 +238,7 @@ func actPrimary(v InstanceView) []Step {
 	rule := l.EffectiveRule()
 	switch {
 	case s.State == Down:
-		if s.Crashed && s.DownFor < CrashRestartDelay && l.Rule.Acks > 0 {
+		if s.Crashed && !restartsInPlace(&v) && s.DownFor < CrashRestartDelay && l.Rule.Acks > 0 {
 			return nil // a failover is faster than crash recovery
 		}
 		if readOnlyFallback(&v) {
@@ -293,6 +293,12 @@ func actPrimary(v InstanceView) []Step {
 		})
 	}
 	return steps
+}
+
+// restartsInPlace reports whether a crash of the primary is no reason for a failover, because its clients would exhaust
+// the memory of the next one too. It is still replaced if the restart fails or hangs.
+func restartsInPlace(v *InstanceView) bool {
+	return v.Postgres.OutOfMemory && v.Leadership.Phase == model.Steady && v.Leadership.Primary == v.Self.Incarnation
 }
 
 // canOpenWithFirstRule reports whether a new primary may apply its sync rule and open in one step, without

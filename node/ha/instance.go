@@ -106,6 +106,8 @@ type PostgresStatus struct {
 	State State  `json:"state"`
 	// Crashed is true if PostgreSQL exited without the agent stopping it.
 	Crashed bool `json:"crashed,omitempty"`
+	// OutOfMemory is true if it crashed because the OOM killer ended a child of the postmaster while it was open.
+	OutOfMemory bool `json:"outOfMemory,omitempty"`
 	// DownFor is how long PostgreSQL has been down.
 	DownFor time.Duration `json:"downFor,omitempty"`
 	// SwitchoverEpoch is the epoch of the switchover for which PostgreSQL shut down cleanly, or zero.

@@ -135,7 +135,7 @@ func NewReport(v InstanceView, obs Observation, activity Activity) Report {
 	if r.State != Running {
 		r.LastError = activity.LastError
 	}
-	if obs.State == Down && obs.Crashed && !restarting(v, activity) && r.Failure == "" {
+	if obs.State == Down && obs.Crashed && !restarting(v, activity) && !restartsInPlace(&v) && r.Failure == "" {
 		r.Failure = "PostgreSQL exited unexpectedly"
 	}
 	return r

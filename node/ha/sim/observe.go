@@ -36,6 +36,7 @@ func (w *World) observe(h int) ha.Observation {
 			a.downSince = w.now
 		}
 		o.Crashed, o.DownFor = d.runtimeConfig.started, w.now-a.downSince
+		o.OutOfMemory = o.Crashed && p.oomKilled && d.runtimeConfig.open
 	} else {
 		a.downSince = 0
 	}

@@ -76,6 +76,7 @@ type postgres struct {
 	paused        bool     // replay is paused; the startup process ignores reloads and starts no receiver
 	promote       bool     // promotion was requested
 	stopping      bool
+	oomKilled     bool          // the OOM killer has caused the last exit
 	sessionsUntil time.Duration // during shutdown, sessions can read until this time
 	scheduled     bool          // an evStartup is pending
 	sessions      bool          // clients are connected
@@ -145,6 +146,7 @@ func (w *World) launch(h int, detached bool) {
 		return
 	}
 	w.pids++
+	p.oomKilled = false
 	p.pid, p.state, p.primary = w.pids, ha.Starting, false
 	p.conf, p.detached = p.files, detached
 	p.streamed, p.blocked, p.promote, p.stopping, p.sessions = false, false, false, false, false
