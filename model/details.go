@@ -40,6 +40,12 @@ type InstanceDetails struct {
 	DiskShortage string `json:"diskShortage,omitempty"`
 	// VacuumBlocker is the replication slot on the primary that keeps VACUUM from removing dead rows.
 	VacuumBlocker string `json:"vacuumBlocker,omitempty"`
+	// Shortages is what the instance is running out of, other than disk space.
+	Shortages Shortages `json:"shortages,omitzero"`
+	// PoolerConnections is the limit that the pooler on the instance's host has nearly or fully reached.
+	PoolerConnections ConnectionUse `json:"poolerConnections,omitzero"`
+	// ReplicaPoolerConnections is the same for the replica pooler.
+	ReplicaPoolerConnections ConnectionUse `json:"replicaPoolerConnections,omitzero"`
 	// FormerLSN is where a primary's WAL was last seen to end, from when it stops until its position is known again.
 	FormerLSN LSN `json:"formerLSN,omitempty"`
 	// DivergedWAL is the latest WAL with commits that the instance gave up and that is still on its host, or nil.
@@ -79,6 +85,9 @@ func (d *InstanceDetails) SameState(o *InstanceDetails) bool {
 		slices.Equal(d.Volumes, o.Volumes) &&
 		d.DiskShortage == o.DiskShortage &&
 		d.VacuumBlocker == o.VacuumBlocker &&
+		d.Shortages == o.Shortages &&
+		d.PoolerConnections == o.PoolerConnections &&
+		d.ReplicaPoolerConnections == o.ReplicaPoolerConnections &&
 		d.FormerLSN == o.FormerLSN &&
 		sameDivergence(d.DivergedWAL, o.DivergedWAL)
 }

@@ -135,6 +135,9 @@ func (s Settings) parameters() (map[string]string, error) {
 		values[FenceSetting] = string(s.Migration.Fence)
 		values["default_transaction_read_only"] = "on"
 	}
+	if s.HurryVacuum { // no ID is freed before the last database is done, and only autovacuum gets into template0
+		values["autovacuum_naptime"] = "2s"
+	}
 	if s.SlotCopies {
 		values["hot_standby_feedback"] = "on" // keeps the catalog rows that they need
 	}

@@ -73,6 +73,7 @@ type Settings struct {
 	ReplayNow       bool          // cancel conflicting queries at once (max_standby_*_delay = 0), for elections
 	ReplayDelay     time.Duration // recovery_min_apply_delay; 0 for a promotable instance
 	SyncSlots       bool          // synchronize the primary's failover slots while the standby is open
+	HurryVacuum     bool          // wraparound is near, and nothing holds back VACUUM
 	SlotCopies      bool          // it has logical slots that must stay usable while it is a standby
 	Disks           DiskLimits
 	PollInterval    time.Duration // of RestoreCommand if that is the only source of WAL; otherwise 0

@@ -95,7 +95,7 @@ func IsLockedOut(err error) bool {
 // that apply once it has lost SUPERUSER.
 func needsRescue(err error) bool {
 	pgErr, ok := asPgError(err)
-	return ok && (pgErr.Code == codeNoLogin || pgErr.Code == codeNoPrivilege || pgErr.Code == codeTooManyConnections)
+	return ok && (pgErr.Code == codeNoLogin || pgErr.Code == codeNoPrivilege || session.IsTooManyConnections(err))
 }
 
 // UnlockAgent restores config.AgentRole on a stopped primary in single-user mode, which needs no role. It returns

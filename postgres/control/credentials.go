@@ -79,6 +79,9 @@ func (i *Instance) AcceptsPassword(ctx context.Context, member config.Upstream, 
 	cfg.Password = password
 
 	conn, err := session.Open(ctx, cfg, session.Member())
+	if session.IsTooManyConnections(err) {
+		conn, err = session.Open(ctx, cfg, session.Member().InWALSender())
+	}
 	if pgErr, ok := asPgError(err); ok && pgErr.Code == codeWrongPassword {
 		return false, nil
 	}

@@ -34,7 +34,7 @@ const walSwitchThreshold = 512 << 10
 // current segment again after a promotion, and runs a checkpoint. It then waits up to 500 ms for the
 // streaming standbys to flush the old segment. It is no error if they take longer.
 func (i *Instance) PrepareStop(ctx context.Context) error {
-	if err := i.exec(ctx, writeSQL); err != nil { // pg_switch_wal does nothing without new WAL
+	if err := i.exec(ctx, messageSQL); err != nil { // pg_switch_wal does nothing without new WAL
 		return err
 	}
 
@@ -205,6 +205,15 @@ func dialUpstream(ctx context.Context, u config.Upstream, profile session.Profil
 		return nil, err
 	}
 	return session.Open(ctx, cfg, profile)
+}
+
+// dialMember is like dialUpstream, but gets in even if clients have used up max_connections.
+func dialMember(ctx context.Context, u config.Upstream) (*pgx.Conn, error) {
+	conn, err := dialUpstream(ctx, u, session.Member())
+	if session.IsTooManyConnections(err) {
+		return dialUpstream(ctx, u, session.Member().InWALSender())
+	}
+	return conn, err
 }
 
 func upstreamConfig(u config.Upstream) (*pgx.ConnConfig, error) {

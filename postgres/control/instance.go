@@ -57,6 +57,8 @@ type Processes interface {
 	TerminateConnecting(dir string) map[int]uint64
 	// TerminateReceiver signals the WAL receiver to exit and returns its start time by PID.
 	TerminateReceiver(dir string) map[int]uint64
+	// TerminateOneSender does the same to one WAL sender of a role other than those spared.
+	TerminateOneSender(dir string, spared []string) map[int]uint64
 	// RecoveryActivity returns the segment that the startup process last read or waits for, its CPU time in clock
 	// ticks, and whether a WAL receiver exists that is not streaming yet. segment is empty while WAL is
 	// streaming.

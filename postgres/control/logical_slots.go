@@ -17,7 +17,6 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
-	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // LogicalSlot is a row of pg_replication_slots.
@@ -83,7 +82,7 @@ func (i *Instance) LogicalSlotsNow(ctx context.Context) (slots LogicalSlots, err
 func UpstreamLogicalSlots(
 	ctx context.Context, of config.Upstream, names []string,
 ) (slots LogicalSlots, files map[string]SlotFile, err error) {
-	conn, err := dialUpstream(ctx, of, session.Member())
+	conn, err := dialMember(ctx, of)
 	if err != nil {
 		return slots, nil, err
 	}

@@ -14,13 +14,14 @@ import (
 // The statistics views mix text from databases with different encodings, so the session neither converts nor validates
 // text: results may be invalid UTF-8. pgx then refuses its simple protocol, so queries must select another mode.
 func (i *Instance) ConnectMonitor(ctx context.Context) (*pgx.Conn, error) {
-	conn, err := i.open(ctx, "pgctl-monitor", "postgres", session.Settings{
+	profile := session.Agent("pgctl-monitor", i.Version.Major).With(session.Settings{
 		"plan_cache_mode": "force_generic_plan",
 		// A statement per second would flood a log that is meant for the application's.
 		"log_statement":              "none",
 		"log_duration":               "off",
 		"log_min_duration_statement": "-1",
 	})
+	conn, err := i.openProfile(ctx, "postgres", profile) // a WAL sender has only the simple protocol
 	if err != nil {
 		return nil, err
 	}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
-	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // SlotStatus describes a replication slot that is not a member's.
@@ -132,7 +131,7 @@ func (p *PermanentSlots) Ensure(ctx context.Context, name string, slot model.Slo
 // their consumers need after a promotion, and no more. It stops at the first slot that fails, and names it in the
 // error.
 func (p *PermanentSlots) Follow(ctx context.Context, upstream config.Upstream, names []string) error {
-	conn, err := dialUpstream(ctx, upstream, session.Member())
+	conn, err := dialMember(ctx, upstream)
 	if err != nil {
 		return err
 	}

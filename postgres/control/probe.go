@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"syscall"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgctl/pgctl/model"
@@ -30,10 +29,7 @@ const openSQL = "SELECT current_setting('synchronous_standby_names'), " +
 
 // ProbePrimary connects to the primary as the replication role and makes it write and flush one WAL record.
 func (i *Instance) ProbePrimary(ctx context.Context, primary config.Upstream) PrimaryProbe {
-	conn, err := dialUpstream(ctx, primary, session.Member())
-	if pgErr, ok := asPgError(err); ok && pgErr.Code == codeTooManyConnections { // WAL senders have their own limit
-		conn, err = dialUpstream(ctx, primary, session.Member().InWALSender())
-	}
+	conn, err := dialMember(ctx, primary)
 	if err != nil {
 		_, answered := errors.AsType[*pgconn.PgError](err)
 		refused := errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET)
@@ -49,33 +45,10 @@ func (i *Instance) ProbePrimary(ctx context.Context, primary config.Upstream) Pr
 		found.Closed = !found.Open
 	}
 
-	found.Written = writeAndFlush(ctx, conn)
+	found.Written, _ = i.writeAndFlush(ctx, func(ctx context.Context, into any, sql string, args ...any) error {
+		return conn.QueryRow(ctx, sql, args...).Scan(into)
+	})
 	return found
-}
-
-// writeAndFlush commits one WAL record locally and returns the flush position after it, or 0 if any step fails.
-func writeAndFlush(ctx context.Context, conn *pgx.Conn) model.LSN {
-	tx, err := conn.Begin(ctx)
-	if err != nil {
-		return 0
-	}
-	if _, err := tx.Exec(ctx, "SET LOCAL synchronous_commit = local"); err != nil {
-		return 0
-	}
-	_, err = tx.Exec(ctx, writeSQL)
-	if err != nil {
-		return 0
-	}
-	if err := tx.Commit(ctx); err != nil {
-		return 0
-	}
-
-	var end string
-	if err := conn.QueryRow(ctx, "SELECT pg_current_wal_flush_lsn()::text").Scan(&end); err != nil {
-		return 0
-	}
-	written, _ := model.ParseLSN(end) // 0 means unknown
-	return written
 }
 
 // CheckUpstream opens and closes a replication connection as the WAL receiver would, whose own errors reach only the
@@ -106,7 +79,7 @@ func CheckUpstream(ctx context.Context, upstream config.Upstream) error {
 func (i *Instance) FreeSlot(ctx context.Context, upstream config.Upstream) (freed bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	conn, err := dialUpstream(ctx, upstream, session.Member())
+	conn, err := dialMember(ctx, upstream)
 	if err != nil {
 		return false, err
 	}

@@ -16,10 +16,19 @@ import (
 // queryTimeout bounds each exchange with PostgreSQL, so that a hung instance cannot block the agent.
 const queryTimeout = time.Second
 
-// open connects as the agent over the Unix socket and verifies that it reached this instance's data
-// directory.
+// open connects as the agent. If superusers have taken even the reserved connections, a WAL sender serves the session
+// (fact P14).
 func (i *Instance) open(ctx context.Context, name, database string, extra session.Settings) (*pgx.Conn, error) {
 	profile := session.Agent(name, i.Version.Major).With(extra)
+	conn, err := i.openProfile(ctx, database, profile)
+	if session.IsTooManyConnections(err) {
+		return i.openProfile(ctx, database, profile.InWALSender())
+	}
+	return conn, err
+}
+
+// openProfile connects over the Unix socket and verifies that it reached this instance's data directory.
+func (i *Instance) openProfile(ctx context.Context, database string, profile session.Profile) (*pgx.Conn, error) {
 	conn, err := i.dial(ctx, database, profile)
 	pgErr, ok := asPgError(err)
 	if ok && database == "postgres" && (pgErr.Code == codeNoDatabase || pgErr.Code == codeConnectionsDisabled) {
@@ -141,7 +150,7 @@ func (i *Instance) useSession(ctx context.Context, f func(context.Context, *pgx.
 
 // SQLSTATE codes.
 const (
-	codeTooManyConnections  = "53300" // too_many_connections
+	codeLimitExceeded       = "54000" // program_limit_exceeded
 	codeNoLogin             = "28000" // invalid_authorization_specification: the role is missing or NOLOGIN
 	codeNoPrivilege         = "42501" // insufficient_privilege
 	codeAlreadyPrepared     = "42P05" // duplicate_prepared_statement
@@ -153,8 +162,8 @@ const (
 // client's if necessary.
 func (i *Instance) openSender(ctx context.Context) (conn *pgx.Conn, err error) {
 	for range 10 {
-		conn, err = i.open(ctx, "pgctl-agent", "postgres", session.Settings{"replication": "database"})
-		if pgErr, ok := asPgError(err); !ok || pgErr.Code != codeTooManyConnections {
+		conn, err = i.openProfile(ctx, "postgres", session.Agent("pgctl-agent", i.Version.Major).InWALSender())
+		if !session.IsTooManyConnections(err) {
 			return conn, err
 		}
 		if _, failed := i.EnsureSenderCapacity(ctx, 1); failed != nil {

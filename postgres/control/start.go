@@ -27,6 +27,9 @@ const (
 
 const pollInterval = 2 * time.Millisecond
 
+// startupLogTail is how many bytes of the log are searched for the reason of a failed start.
+const startupLogTail = 2000
+
 // Start starts the postmaster, unless it is running, and waits until it has locked the data directory. Call
 // WriteFiles first, and use Observe to learn when connections are accepted.
 //
@@ -147,15 +150,15 @@ func (i *Instance) prepareStart(ctx context.Context) error {
 
 // lastMessages returns the last log messages of the most recent start.
 func (i *Instance) lastMessages() string {
-	text, err := i.logTail()
+	text, err := i.logTail(startupLogTail)
 	if err != nil {
 		return err.Error()
 	}
 	return messagesSinceStart(text)
 }
 
-// logTail returns the whole lines in the last 2000 bytes of the PostgreSQL log.
-func (i *Instance) logTail() (string, error) {
+// logTail returns the whole lines in the last size bytes of the PostgreSQL log.
+func (i *Instance) logTail(size int64) (string, error) {
 	f, err := i.Files().Open(i.ServerLog())
 	if err != nil {
 		return "", err
@@ -166,7 +169,7 @@ func (i *Instance) logTail() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	text := make([]byte, min(end, 2000))
+	text := make([]byte, min(end, size))
 	_, err = f.ReadAt(text, end-int64(len(text)))
 	if end > int64(len(text)) { // the rest of a line could be a secret without the name that marks it
 		_, text, _ = bytes.Cut(text, []byte("\n"))

@@ -22,7 +22,7 @@ var missingTablespace = regexp.MustCompile(`FATAL: .*directory "(/.*)" does not 
 // reason it creates a single directory, as the PostgreSQL OS user and outside pgctl's directories, and
 // otherwise returns model.CodeRefused.
 func (i *Instance) CreateTablespaceDir(ctx context.Context) (string, error) {
-	tail, _ := i.logTail() // no log exists before the first start
+	tail, _ := i.logTail(startupLogTail) // no log exists before the first start
 	found := missingTablespace.FindAllStringSubmatch(tail, -1)
 	if found == nil {
 		return "", nil

@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // terminateTimeout bounds the wait for terminated processes to exit.
@@ -116,6 +117,15 @@ func (i *Instance) EnsureSenderCapacity(ctx context.Context, free int) (ended in
 				limit greatest($1 + (select count(*) from senders) - current_setting('max_wal_senders')::int, 0)
 			) newest`, free).Scan(&ended)
 	})
+	if session.IsTooManyConnections(err) { // no session of either kind is left; the next call has one
+		own := []string{config.AgentRole, config.RescueRole, config.ReplicationRole}
+		signaled := i.Processes.TerminateOneSender(i.PGData(), own)
+		ended = len(signaled)
+
+		bounded, cancel := context.WithTimeout(ctx, terminateTimeout)
+		defer cancel()
+		err = i.wait(bounded, func() (bool, error) { return i.countAlive(signaled) == 0, nil })
+	}
 	if ended > 0 {
 		i.Log.Warn("terminated client WAL senders to free capacity for members", "instance", i.Name, "count", ended)
 	}

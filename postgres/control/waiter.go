@@ -12,24 +12,53 @@ import (
 
 // writeSQL writes a transactional WAL record. A transaction that only takes an XID would neither flush its
 // commit nor wait for standbys.
-const writeSQL = `select pg_logical_emit_message(true, 'pgctl', '')`
+const writeSQL = `select pg_logical_emit_message(true, 'pgctl', '')::text`
 
-// FlushedProbe commits a WAL record without waiting for standbys, and returns a local flush position at or
-// past its end.
-func (i *Instance) FlushedProbe(ctx context.Context) (lsn model.LSN, err error) {
-	err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
-		if _, err := c.Exec(ctx, writeSQL); err != nil {
-			return err
-		}
+// messageSQL writes a WAL record without a transaction ID, and returns its end. The WAL writer flushes it later.
+const messageSQL = `select pg_logical_emit_message(false, 'pgctl', '')::text`
 
+// IsOutOfXIDs reports whether PostgreSQL has refused to assign a transaction ID, to prevent wraparound (fact P13).
+func IsOutOfXIDs(err error) bool {
+	pgErr, ok := asPgError(err)
+	return ok && pgErr.Code == codeLimitExceeded && pgErr.Routine == "GetNewTransactionId"
+}
+
+// FlushedProbe writes a WAL record without waiting for standbys, and returns a local flush position at or
+// past its end. It works even if no transaction ID is left, but then waits for the WAL writer.
+func (i *Instance) FlushedProbe(ctx context.Context) (model.LSN, error) {
+	return i.writeAndFlush(ctx, i.queryValue)
+}
+
+// valueQuery runs a query for a single value.
+type valueQuery func(ctx context.Context, into any, sql string, args ...any) error
+
+// writeAndFlush is FlushedProbe in any session with synchronous_commit=local. It returns 0 with an error.
+func (i *Instance) writeAndFlush(ctx context.Context, query valueQuery) (model.LSN, error) {
+	position := func(sql string) (model.LSN, error) {
 		var text string
-		if err := c.QueryRow(ctx, "select pg_current_wal_flush_lsn()::text").Scan(&text); err != nil {
-			return err
+		if err := query(ctx, &text, sql); err != nil {
+			return 0, err
 		}
-		lsn, err = model.ParseLSN(text)
-		return err
+		return model.ParseLSN(text)
+	}
+
+	end, err := position(writeSQL)
+	if IsOutOfXIDs(err) {
+		end, err = position(messageSQL)
+	}
+	if err != nil {
+		return 0, err
+	}
+
+	var flushed model.LSN
+	err = i.wait(ctx, func() (_ bool, err error) {
+		flushed, err = position("select pg_current_wal_flush_lsn()::text")
+		return flushed >= end, err
 	})
-	return lsn, err
+	if err != nil {
+		return 0, err
+	}
+	return flushed, nil
 }
 
 // Waiter is a background commit that tests whether commits wait for synchronous standbys.

@@ -70,9 +70,9 @@ func (c Config) ini(dir string, port int) string {
 	set("server_tls_sslmode", "verify-ca")
 	set("server_tls_ca_file", filepath.Join(dir, caFile))
 
-	size := max(c.Spec.MaxDBConnections/max(c.Spec.Instances, 1), 1)
+	size := c.PoolSize()
 	set("pool_mode", c.Spec.Mode)
-	set("max_client_conn", 10000)
+	set("max_client_conn", MaxClients)
 	set("max_db_connections", size)
 	set("default_pool_size", size)
 

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgctl/pgctl/internal/untrusted"
 )
@@ -70,6 +71,12 @@ func Open(ctx context.Context, config *pgx.ConnConfig, p Profile) (*pgx.Conn, er
 		}
 	}
 	return conn, nil
+}
+
+// IsTooManyConnections reports whether a session was refused because a limit on connections is reached.
+func IsTooManyConnections(err error) bool {
+	pgErr, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && pgErr.Code == "53300"
 }
 
 // startupParameters drops the rest of what pgx has parsed: that comes from the environment, or is an option of libpq

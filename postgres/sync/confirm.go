@@ -25,6 +25,7 @@ type Primary interface {
 	Observe(ctx context.Context) (control.Observation, error)
 	TerminateSender(ctx context.Context, s control.Sender) (bool, error)
 	StartWaiter(ctx context.Context) (*control.Waiter, error)
+	Checkpoint(ctx context.Context) error
 }
 
 // Change describes a new value of synchronous_standby_names.
@@ -149,12 +150,34 @@ func unconfirmedError(blockers []control.Sender, missing int, probe model.LSN) e
 }
 
 // apply sets c.Names and waits until new sessions see it. A change from or to asynchronous replication must
-// also reach the checkpointer, which can only be verified by watching a commit block or be released.
-func (c Change) apply(ctx context.Context, primary Primary) (err error) {
+// also reach the checkpointer, whose settings nothing shows.
+func (c Change) apply(ctx context.Context, primary Primary) error {
 	if !c.FromAsync && !c.ToAsync {
 		return c.setAndVerify(ctx, primary, c.Names)
 	}
 
+	err := c.applyWithCommit(ctx, primary)
+	if control.IsOutOfXIDs(err) {
+		return c.applyWithCheckpoints(ctx, primary)
+	}
+	return err
+}
+
+// applyWithCheckpoints needs no transaction ID, but takes long after many writes. Once a new session shows the value,
+// the postmaster has signaled the checkpointer. That may have been about to begin the first checkpoint, but handles
+// the signal before it begins the second (fact P13).
+func (c Change) applyWithCheckpoints(ctx context.Context, primary Primary) error {
+	if err := c.setAndVerify(ctx, primary, c.Names); err != nil {
+		return err
+	}
+	if err := primary.Checkpoint(ctx); err != nil {
+		return err
+	}
+	return primary.Checkpoint(ctx)
+}
+
+// applyWithCommit watches a commit block or be released.
+func (c Change) applyWithCommit(ctx context.Context, primary Primary) (err error) {
 	if err := c.setAndVerify(ctx, primary, config.BlockCommits); err != nil {
 		return err
 	}

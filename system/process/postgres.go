@@ -273,6 +273,20 @@ func (l Local) TerminateReceiver(dir string) map[int]uint64 {
 	})
 }
 
+// TerminateOneSender sends SIGTERM to one WAL sender of a role other than those spared, if there is any, and returns
+// its start time by PID.
+func (l Local) TerminateOneSender(dir string, spared []string) map[int]uint64 {
+	found := false
+	return l.signalChildren(dir, syscall.SIGTERM, func(pid int, _ string) bool {
+		if found {
+			return false
+		}
+		words := strings.Fields(backendTitle(pid))
+		found = len(words) > 1 && words[0] == "walsender" && !slices.Contains(spared, words[1])
+		return found
+	})
+}
+
 // RecoveryActivity returns the WAL segment that the startup process last read or is waiting for, its CPU time
 // in clock ticks, and whether there is a WAL receiver that is not streaming yet. The segment is empty while
 // the process is blocked on disk or doing other work. All results are zero while a WAL receiver is streaming.

@@ -1,0 +1,46 @@
+package pooler
+
+import (
+	"context"
+	"strconv"
+	"time"
+)
+
+// MaxClients is PgBouncer's max_client_conn. The admin console is exempt.
+const MaxClients = 10000
+
+// PoolSize returns how many connections one PgBouncer may open to a database.
+func (c Config) PoolSize() int { return max(c.Spec.MaxDBConnections/max(c.Spec.Instances, 1), 1) }
+
+// Pool is a row of SHOW POOLS.
+type Pool struct {
+	Database string
+	User     string
+	Clients  int
+	Busy     int           // connections to PostgreSQL that serve a client
+	MaxWait  time.Duration // of the clients that wait for one, in whole seconds
+}
+
+// Pools returns all pools but that of the admin console. It fails like Ping.
+func (p Process) Pools(ctx context.Context) ([]Pool, error) {
+	rows, err := p.query(ctx, "SHOW POOLS")
+	var pools []Pool
+	for _, row := range rows {
+		if row["database"] == "pgbouncer" {
+			continue
+		}
+
+		number := func(column string) int {
+			n, _ := strconv.Atoi(row[column]) // 0 if this version lacks the column
+			return n
+		}
+		pools = append(pools, Pool{
+			Database: row["database"],
+			User:     row["user"],
+			Clients:  number("cl_active") + number("cl_waiting"),
+			Busy:     number("sv_active"),
+			MaxWait:  time.Duration(number("maxwait")) * time.Second,
+		})
+	}
+	return pools, err
+}
