@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api/pgview"
+	"github.com/pgctl/pgctl/model"
+	osprocess "github.com/pgctl/pgctl/system/process"
 )
 
 // statistics is the result of statisticsSQL.
@@ -15,6 +17,8 @@ type statistics struct {
 	MaxConnections int    `json:"maxConnections"`
 	TotalCommits   int64  `json:"totalCommits"`
 	TotalRollbacks int64  `json:"totalRollbacks"`
+	XIDAge         int64  `json:"xidAge"`
+	MultiXactAge   int64  `json:"multiXactAge"`
 	Position       *int64 `json:"position"` // end of the WAL that was written or replayed
 
 	at     time.Time         // has a monotonic reading, unlike Time
@@ -33,7 +37,7 @@ select json_build_object(
 	'replayLagBytes', case when pg_is_in_recovery() and pg_last_wal_receive_lsn() is not null
 		then greatest(pg_last_wal_receive_lsn() - lsn, 0) end,
 	'totalCommits', d.commits, 'totalRollbacks', d.rollbacks,
-	'xidsLeft', 2147483647 - d.xid_age, 'multiXactsLeft', 2147483647 - d.mxid_age,
+	'xidAge', d.xid_age, 'multiXactAge', d.mxid_age,
 	'replication', (select json_agg(json_build_object(
 			'name', a.application_name, 'state', w.state, 'syncState', w.sync_state,
 			'lagBytes', case when w.replay_lsn is not null then greatest(lsn - w.replay_lsn, 0) end,
@@ -65,6 +69,12 @@ func (s *session) queryStatistics(ctx context.Context, request queryRequest) (*s
 	current.StartTime = current.StartTime.UTC()
 	for i, standby := range current.Replication {
 		current.Replication[i].Name = s.memberName(standby.Name)
+	}
+
+	current.XIDsLeft = model.IDsLeft(current.XIDAge)
+	current.MultiXactsLeft = model.IDsLeft(current.MultiXactAge)
+	if memory := osprocess.Memory(int(s.conn.PgConn().PID())); memory.TotalBytes > 0 {
+		current.MemoryLeft = &memory.LeftBytes
 	}
 
 	if previous := s.previous; previous != nil {

@@ -152,9 +152,11 @@ type Statistics struct {
 	WAL       *int64   `json:"wal,omitempty"`       // written per second, or replayed on a standby
 	// ReplayLagBytes is the WAL that a standby has received but not replayed.
 	ReplayLagBytes *int64 `json:"replayLagBytes,omitempty"`
-	// XIDsLeft and MultiXactsLeft are the distances of the oldest database from wraparound.
+	// XIDsLeft and MultiXactsLeft count the IDs until PostgreSQL refuses writes to prevent wraparound.
 	XIDsLeft       int64 `json:"xidsLeft"`
 	MultiXactsLeft int64 `json:"multiXactsLeft"`
+	// MemoryLeft is what the instance can still get, within its memory limit and on its host.
+	MemoryLeft *int64 `json:"memoryLeft,omitempty"`
 
 	Replication []ReplicationLag  `json:"replication,omitempty"`
 	Slots       []ReplicationSlot `json:"slots,omitempty"`

@@ -154,7 +154,7 @@ func TestEnds(t *testing.T) {
 	}
 	run(t, func(*cluster) {}, []scenario{
 		{"old IDs", func(_ *cluster, p, _ *member) { p.Databases[0].XIDAge = 9e8 }, ""},
-		{"multixacts", func(_ *cluster, p, _ *member) { p.Databases[0].MultiXactAge = 2e9 }, "147 million multixact IDs"},
+		{"multixacts", func(_ *cluster, p, _ *member) { p.Databases[0].MultiXactAge = 2e9 }, "144 million multixact IDs"},
 		{"held IDs", func(_ *cluster, p, _ *member) {
 			p.Databases[0].XIDAge = 2e9
 			p.Holders = []holder{{Kind: heldByCatalog, Name: "cdc", Age: 2e9}}

@@ -357,7 +357,7 @@ func (s testServer) testSlotsAndWraparound() {
 			s.Fatalf("got %q, want %q", got, want)
 		}
 	}
-	const few = "941 million transaction IDs are left until PostgreSQL refuses writes: "
+	const few = "938 million transaction IDs are left until PostgreSQL refuses writes: "
 	const physical, logical = "SELECT pg_drop_replication_slot('dr');", "SELECT pg_drop_replication_slot('cdc');"
 	expect(few+physical+"\nVACUUM;", "vacuum cannot remove dead rows: "+physical)
 	s.session("app", physical, "VACUUM")

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/session"
 )
 
@@ -18,8 +19,7 @@ const (
 
 	scheduledWithin = 2 * day // a table without autovacuum that was vacuumed since then has a schedule
 
-	idRange = 1<<31 - 1     // the age at which transaction and multixact IDs wrap around
-	fewIDs  = 1_000_000_000 // left; five times the age at which autovacuum freezes by default has then passed
+	fewIDs = 1_000_000_000 // left; five times the age at which autovacuum freezes by default has then passed
 
 	maxCostLimit = 10_000 // of autovacuum_vacuum_cost_limit
 )
@@ -31,7 +31,8 @@ func (r *report) checkWraparound(db database) {
 		age = db.MultiXactAge
 		what = "multixact"
 	}
-	if idRange-age >= fewIDs {
+	left := model.IDsLeft(age)
+	if left >= fewIDs {
 		return
 	}
 
@@ -40,8 +41,13 @@ func (r *report) checkWraparound(db database) {
 		Database: db.Name,
 		Action:   "Vacuum the database as a superuser.",
 		SQL:      "VACUUM;",
-		Summary:  fmt.Sprintf("%d million %s IDs are left until PostgreSQL refuses writes", (idRange-age)/1e6, what),
+		Summary:  fmt.Sprintf("%d million %s IDs are left until PostgreSQL refuses writes", left/1e6, what),
 		Evidence: []string{fmt.Sprintf("its oldest unfrozen %s ID has the age %d", what, age)},
+	}
+	if left == 0 {
+		a.Summary = "no " + what + " IDs are left, so PostgreSQL refuses writes"
+	} else if left < 1e6 {
+		a.Summary = fmt.Sprintf("%d %s IDs are left until PostgreSQL refuses writes", left, what)
 	}
 	if !db.Examine {
 		a.Action = "Vacuum the database as a superuser, or let autovacuum finish if it accepts no connections."

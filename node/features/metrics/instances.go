@@ -71,8 +71,9 @@ func addStatistics(b *batch, o monitor.Overview, l labels) {
 	}
 	b.optional("instance_wal_bytes_total", "WAL position: written on a primary, replayed on a standby.", o.WAL, l)
 	b.optional("instance_replay_lag_bytes", "WAL that a standby has received but not replayed.", p.ReplayLagBytes, l)
-	b.gauge("instance_xids_left", "Transaction IDs until wraparound.", float64(p.XIDsLeft), l)
-	b.gauge("instance_multixacts_left", "Multixact IDs until wraparound.", float64(p.MultiXactsLeft), l)
+	b.gauge("instance_xids_left", "Transaction IDs until writes are refused.", float64(p.XIDsLeft), l)
+	b.gauge("instance_multixacts_left", "Multixact IDs until writes are refused.", float64(p.MultiXactsLeft), l)
+	b.optional("instance_memory_left_bytes", "Memory available within its limit and on its host.", p.MemoryLeft, l)
 	b.gauge("instance_vacuums", "Running vacuums.", float64(len(p.Vacuums)), l)
 
 	for _, standby := range p.Replication {
