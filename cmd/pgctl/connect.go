@@ -39,7 +39,8 @@ func psqlCommand() *cli.Command {
 	return clusterCommand(&cli.Command{
 		Name: "psql", ArgsUsage: "NAME [-- PSQL-ARGUMENTS]", Usage: "run psql on a cluster's primary or a standby",
 		Description: withExamples("Looks up the addresses and the password, then runs the local psql.\n"+
-			"After pgctl login --oidc it connects as you, with your token, unless --user names another role.",
+			"After pgctl login --oidc it connects as you, with your token, unless --user names another role.\n"+
+			"If no connection is left, it gets in as postgres over a replication connection.",
 			"pgctl psql shop",
 			"pgctl psql shop --replica -- -c 'SELECT count(*) FROM orders'"),
 		Flags: targetFlags(),
@@ -84,7 +85,10 @@ func execPsql(ctx context.Context, s *session, args []string) error {
 		}
 	}
 
-	arguments := []string{"psql", "--dbname=" + conn.DSN}
+	request.Database = conn.Database
+	login := s.bypassConnectionLimits(ctx, &detail, request, psqlLogin{dsn: conn.DSN, user: conn.User, password: password})
+
+	arguments := []string{"psql", "--dbname=" + login.dsn}
 	if rest := args[1:]; len(rest) > 0 && rest[0] == "--" {
 		// psql would let it replace the whole connection string, and reach the local server.
 		if slices.ContainsFunc(rest, func(a string) bool { return a == "-d" || strings.HasPrefix(a, "--dbname") }) {
@@ -96,7 +100,7 @@ func execPsql(ctx context.Context, s *session, args []string) error {
 	}
 
 	s.slowNotice.Stop()
-	return syscall.Exec(path, arguments, append(os.Environ(), "PGPASSWORD="+password)) //nolint:gosec // the user's own
+	return syscall.Exec(path, arguments, login.environment()) //nolint:gosec // the user's own
 }
 
 // connectAsPerson adapts request to the person who is logged in, and returns the person's token. It returns "" for
