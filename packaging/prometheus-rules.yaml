@@ -115,7 +115,15 @@ groups:
         annotations:
           summary: "{{ $labels.pg_instance }} uses {{ $value | humanizePercentage }} of max_connections"
           description: "Run: pgctl top {{ $labels.pg_instance }} --all"
-          runbook: docs/runbooks.md#sessions-pile-up
+          runbook: docs/runbooks.md#connections-run-out
+      - alert: PgctlMemoryLow
+        expr: pgctl_instance_memory_left_bytes < 64 * 1024 ^ 2
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.pg_instance }} has {{ $value | humanize1024 }}B of memory left"
+          description: "Run: pgctl top {{ $labels.pg_instance }}"
+          runbook: docs/runbooks.md#memory-runs-out
       - alert: PgctlSessionsBlocked
         expr: pgctl_instance_blocked_sessions > 0 and pgctl_instance_oldest_transaction_seconds > 1
         for: 5m
@@ -153,7 +161,7 @@ groups:
         annotations:
           summary: "{{ $labels.pg_instance }} has {{ $value | humanize }} IDs left until wraparound"
           description: End old transactions, drop stale slots and run VACUUM.
-          runbook: docs/runbooks.md#vacuum-is-held-back
+          runbook: docs/runbooks.md#transaction-ids-run-out
       - alert: PgctlDiskAlmostFull
         expr: max by (host, mount) (pgctl_disk_low) == 1
         for: 5m

@@ -249,6 +249,20 @@ func (c *Client) Drop(ctx context.Context, instance, kind, name string) (api.Cha
 	return c.change(ctx, request{method: http.MethodDelete, path: path})
 }
 
+// TerminateSessions ends the client sessions of an instance that match filter, which must not be empty.
+func (c *Client) TerminateSessions(
+	ctx context.Context, instance string, filter model.SessionFilter,
+) (api.ChangeResult, error) {
+	path := "/instances/" + escapeSegment(instance) + "/sessions/terminate"
+	return c.change(ctx, request{method: http.MethodPost, path: path, value: filter})
+}
+
+// DisconnectPoolerClients disconnects the clients of a database from the poolers on the host of an instance.
+func (c *Client) DisconnectPoolerClients(ctx context.Context, instance, database string) (api.ChangeResult, error) {
+	path := "/instances/" + escapeSegment(instance) + "/pooler-clients/" + escapeSegment(database)
+	return c.change(ctx, request{method: http.MethodDelete, path: path})
+}
+
 // StartLogin begins a login at the identity provider. It needs no credentials.
 func (c *Client) StartLogin(ctx context.Context) (login.DeviceLogin, error) {
 	return call[login.DeviceLogin](ctx, c, request{method: http.MethodPost, path: "/login/device", idempotent: true})

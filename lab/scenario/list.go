@@ -35,6 +35,7 @@ func All() []Scenario {
 		scenarios,
 		firewallScenarios(),
 		impostorScenarios(),
+		headroomScenarios(),
 	)
 }
 

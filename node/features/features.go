@@ -21,6 +21,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/doctor"
 	"github.com/pgctl/pgctl/node/features/drop"
 	"github.com/pgctl/pgctl/node/features/gitsync"
+	"github.com/pgctl/pgctl/node/features/headroom"
 	"github.com/pgctl/pgctl/node/features/healing"
 	"github.com/pgctl/pgctl/node/features/imports"
 	"github.com/pgctl/pgctl/node/features/keys"
@@ -108,6 +109,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		doctor.New(env, reporter.Statuses),
 		drop.New(env),
 		gitsync.New(env, d.API, d.Parameters.Prepare),
+		headroom.New(env),
 		healing.New(env, reporter.RebalanceInput),
 		keys.New(env, d.SecretKeys),
 		kits.New(env, snapshots),

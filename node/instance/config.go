@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
@@ -31,6 +32,8 @@ type configurator struct {
 	migration                     func(model.Instance) config.Migration // may be nil
 
 	subscribers func(cluster string) map[string][]string // may be nil
+
+	hurryVacuum atomic.Bool // see config.Settings
 
 	// mu is held from reading the runtime configuration until the files reflect it. Otherwise a reconciler could
 	// overwrite the files of a step with older ones.
@@ -235,6 +238,7 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 		FastPromotion:   rc.Candidate,
 		ReplayDelay:     rc.applyDelay(spec.Tags[c.self.Name]),
 		SyncSlots:       rc.SyncSlots,
+		HurryVacuum:     c.hurryVacuum.Load(),
 		SlotCopies:      len(rc.LogicalSlots) > 0,
 		ClosedLibraries: c.pg.ClosedLibraries(),
 		Members:         members,

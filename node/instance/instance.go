@@ -164,6 +164,7 @@ func (m *manager) Close() error {
 	m.gate.release(m.cluster.get().Status.Port)
 	m.observer.dirSync.stop()
 	m.observer.admission.stop()
+	m.observer.headroom.stop()
 	m.background.stop()
 	m.space.stop()
 	return m.pg.Close()

@@ -36,6 +36,7 @@ type observer struct {
 	source     *sourceWatcher
 	space      *spaceKeeper
 	admission  *admissionMonitor
+	headroom   *headroomMonitor
 
 	// The remaining fields carry over between observations. Only describe uses them, under stateStore.mu.
 	downSince       time.Duration
@@ -92,6 +93,7 @@ func (o *observer) observe(ctx context.Context, mayReuse bool) node.Observation 
 	o.state.locked(func(st *protocolState) { o.describe(ctx, &obs, seen, st) })
 	o.space.describe(&obs)
 	o.admission.observe(ctx, &obs, seen)
+	o.headroom.observe(&obs, &seen, o.state.snapshot().runtime.Open)
 	return obs
 }
 

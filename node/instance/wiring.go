@@ -170,6 +170,7 @@ func (c *components) connect(deps Deps) {
 		senders:    c.senders,
 		diverged:   c.diverged,
 		activity:   &activityTracker{env: c.env},
+		headroom:   newHeadroomMonitor(c),
 		dirSync:    startDirSync(c.log, c.pg.Dir(), c.pg.PGData()),
 		collations: newCollationKeeper(c.env, deps.LiveStatus),
 	}

@@ -5,6 +5,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/forward"
 	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/peer"
@@ -31,14 +32,17 @@ func New(env feature.Env, runtime *service.Runtime, version func() string) featu
 	}
 
 	return feature.Feature{
-		Methods:     map[string]peer.Method{node.MethodPausePoolers: peer.Handle(peer.AnyHost, m.Pause)},
-		Services:    []service.Service{m.Service(runtime)},
-		Reconcilers: []instance.BackgroundReconciler{m.LookupReconciler()},
-		Details:     []feature.DetailsFunc{m.addDetails},
-		Health:      []health.Rules{healthRules()},
+		InstanceRoutes: []forward.Route{m.disconnectRoute()},
+		Methods:        map[string]peer.Method{node.MethodPausePoolers: peer.Handle(peer.AnyHost, m.Pause)},
+		Services:       []service.Service{m.Service(runtime)},
+		Reconcilers:    []instance.BackgroundReconciler{m.LookupReconciler()},
+		Details:        []feature.DetailsFunc{m.addDetails},
+		Health:         []health.Rules{healthRules()},
 	}
 }
 
 func (m *Manager) addDetails(i model.Instance, _ bool, details *model.InstanceDetails) {
 	details.PoolerError = m.Problem(i.Cluster)
+	details.PoolerConnections = m.shortage(shortageOf{cluster: i.Cluster})
+	details.ReplicaPoolerConnections = m.shortage(shortageOf{cluster: i.Cluster, replica: true})
 }

@@ -52,6 +52,8 @@ type Manager struct {
 	// outcomes holds the result of the last attempt, "" for success, by identity for poolers, by loginOf for their
 	// logins, and by incarnation for the primary's lookup function.
 	outcomes sync.Map
+	// shortages holds a shortage by shortageOf.
+	shortages sync.Map
 }
 
 // identity names a pooler on this host. It has only a port if no pooler should run there.

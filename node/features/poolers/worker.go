@@ -65,6 +65,7 @@ type worker struct {
 	epoch     model.Epoch      // in which PgBouncer was last reloaded
 	resources *model.Resources // as last applied
 	mayBeHeld bool             // PgBouncer may be paused
+	watch     poolWatch
 }
 
 // newWorker returns the worker for id, which takes over the port from previous unless that is nil.
@@ -200,7 +201,8 @@ func (w *worker) apply(ctx context.Context, v *view, target model.Instance) erro
 		return err
 	}
 
-	err = w.process.Ping(ctx)
+	pools, err := w.process.Pools(ctx)
+	w.recordPools(pools, c.PoolSize())
 	if errors.Is(err, pooler.ErrNotRunning) {
 		w.resources = &c.Spec.Resources
 		w.mayBeHeld = false

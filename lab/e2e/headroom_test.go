@@ -1,0 +1,245 @@
+package e2e
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"os/exec"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/lab/harness"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/pgtest"
+)
+
+// Status says who holds the connections, an admin gets in, and the printed command frees them.
+func TestNoConnectionLeft(t *testing.T) {
+	mainPath(t, "monitoring", 15)
+
+	const name = "crowded"
+	apply(t, withPostgres(t, manifest(name, 1), "parameters: {max_connections: 20}"))
+	for _, user := range []string{"app", "postgres"} {
+		stop := crowd(t, dsnAs(t, name, user), 22, false)
+		p := awaitOutage(t, name, "connections-exhausted", "role "+user+" holds")
+		expectPsqlRole(t, "app", name)
+		expectPsqlRole(t, "postgres", name, "-U", "postgres")
+
+		stop()
+		runRemedy(t, p)
+		waitHealthy(t, name, 0)
+	}
+	if events := mustRun(t, "events", name); !strings.Contains(events, "refuses new clients") {
+		t.Errorf("no event:\n%s", events)
+	}
+
+	mustRun(t, "psql", name, "-U", "postgres", "--", "-c", "alter database app connection limit 0")
+	runRemedy(t, awaitOutage(t, name, "connections-exhausted", "CONNECTION LIMIT of database app"))
+	waitHealthy(t, name, 0)
+}
+
+// Superusers take every connection of every instance, and take it again at once.
+func TestFailoverWithoutConnections(t *testing.T) {
+	rareCase(t, "ha", 30)
+
+	const name = "besieged"
+	apply(t, withPostgres(t, manifest(name, 3), "parameters: {max_connections: 20}"))
+	former, host := primaryOf(t, name)
+	config, err := pgx.ParseConfig(dsnAs(t, name, "postgres"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	addresses := map[string]bool{config.Host: true}
+	for _, fallback := range config.Fallbacks {
+		addresses[fallback.Host] = true
+	}
+	for address := range addresses {
+		crowd(t, fmt.Sprintf("host=%s port=%d user=postgres password='%s'", address, config.Port, config.Password), 22, true)
+	}
+	eventually(t, "all instances are full", func() (bool, string) {
+		for _, i := range readDetail(t, name).Instances {
+			if i.Live == nil || i.Live.Shortages.Connections.Used < 20 {
+				return false, i.Name
+			}
+		}
+		return true, ""
+	})
+	expectPsqlRole(t, "app", name, "--replica")
+
+	killHost(t, host)
+	eventually(t, "another primary is open", func() (bool, string) {
+		open := readDetail(t, name).OpenPrimary()
+		return open != "" && open != former, open
+	})
+	awaitOutage(t, name, "connections-exhausted", "role postgres holds")
+	mustRun(t, "psql", name, "--", "-c", "create table written ()")
+}
+
+func TestFullPool(t *testing.T) {
+	rareCase(t, "clients", 20)
+
+	const name = "queued"
+	apply(t, manifest(name, 1, "enableConnectionPooler: true",
+		"connectionPooler: {numberOfInstances: 1, mode: session, maxDBConnections: 4}"))
+	stop := crowd(t, dsnAs(t, name, "app", "--pooler"), 6, false)
+	p := awaitOutage(t, name, "connections-exhausted", "the pooler may open to database app")
+
+	stop()
+	runRemedy(t, p)
+	eventually(t, "the pooler serves a client", func() (bool, string) {
+		_, err := queryText(t, dsnAs(t, name, "app", "--pooler"), "1")
+		return err == nil, fmt.Sprint(err)
+	})
+	waitHealthy(t, name, 0)
+}
+
+// A forgotten slot has used up the transaction IDs. Every way to a new postmaster ends with an open primary.
+func TestWraparound(t *testing.T) {
+	rareCase(t, "ha", 60)
+
+	const name = "old"
+	scale := func(instances int) {
+		text := manifest(name, instances, "pgctl: {backup: {repository: none}}")
+		apply(t, withPostgres(t, text, "parameters: {wal_level: logical, autovacuum_naptime: 5s}"))
+	}
+	sql := func(statement string) (string, error) {
+		return runCLI("", "psql", name, "-U", "postgres", "--", "-XAtc", statement)
+	}
+	awaitReadsOnly := func() api.Problem {
+		eventually(t, "the primary is open and refuses writes", func() (bool, string) {
+			out, _ := sql(pgtest.UseUpXIDsSQL)
+			reported := hasProblem(readStatus(t, name).ClusterStatus, "wraparound-reached")
+			return reported && strings.Contains(out, "not accepting commands"), out
+		})
+		return awaitOutage(t, name, "wraparound-reached", "replication slot forgotten")
+	}
+
+	scale(1)
+	mustRun(t, "psql", name, "-U", "postgres", "--",
+		"-c", "select pg_create_logical_replication_slot('forgotten', 'pgoutput')")
+	scale(0)
+	waitStopped(t, name)
+	pgtest.SkipXIDs(t, debianBin, dataDirOf(t, name, name+"-0"))
+	scale(1)
+	eventually(t, "autovacuum has done what it can", func() (bool, string) {
+		out, _ := sql(pgtest.FrozenToSlotSQL)
+		return out == "t\n", out
+	})
+	eventually(t, "a warning", func() (bool, string) {
+		return hasProblem(readStatus(t, name).ClusterStatus, "wraparound-near"), ""
+	})
+	awaitReadsOnly()
+
+	mustRun(t, "restart", name, name+"-0", "--wait")
+	awaitReadsOnly()
+	scale(3)
+	mustRun(t, "restart", name, name+"-0", "--wait")
+	awaitReadsOnly()
+	eventually(t, "a switchover", func() (bool, string) {
+		out, err := runCLI("", "switchover", name, "--wait")
+		return err == nil, out
+	})
+
+	runRemedy(t, awaitReadsOnly())
+	waitHealthy(t, name, 2)
+	if out, err := sql("create table written ()"); err != nil {
+		t.Errorf("%v: %s", err, out)
+	}
+}
+
+func TestRepeatedOOMKill(t *testing.T) {
+	rareCase(t, "ha", 25)
+
+	const name = "greedy"
+	apply(t, manifest(name, 3))
+	waitHealthy(t, name, 2)
+	epoch := readStatus(t, name).Epoch
+	w := startWriter(t, name)
+	for range 3 {
+		waitForWrites(t, w)
+		conn, err := pgx.Connect(t.Context(), dsn(t, name))
+		if err == nil {
+			err = harness.ExhaustMemory(t.Context(), conn)
+		}
+		if errors.Is(err, harness.ErrNoMemoryLimit) {
+			w.Stop()
+			t.Skip(err)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	waitForWrites(t, w)
+	checkNoDataLoss(t, w)
+
+	if status := readStatus(t, name).ClusterStatus; status.Epoch != epoch || !hasProblem(status, "memory-exhausted") {
+		t.Errorf("epoch %d after %d, with %+v", status.Epoch, epoch, status.Problems)
+	}
+	events := mustRun(t, "events", name)
+	if !strings.Contains(events, harness.GreedyQuery) || strings.Contains(events, "private") {
+		t.Errorf("want the query without its constants:\n%s", events)
+	}
+}
+
+func dsnAs(t *testing.T, cluster, user string, flags ...string) string {
+	t.Helper()
+	args := append([]string{"dsn", cluster, "--driver", "pgx", "--via", "hosts"}, flags...)
+	u := parseURL(t, getJSON[api.DSN](t, args...).DSN)
+	u.User = url.UserPassword(user, strings.TrimSpace(mustRun(t, "password", cluster, user)))
+	return u.String()
+}
+
+// crowd starts clients that each try to get a session until stop is called. They leave it idle until the test ends.
+func crowd(t *testing.T, dsn string, clients int, reconnect bool) (stop func()) {
+	trying, stop := context.WithCancel(t.Context())
+	var all sync.WaitGroup
+	t.Cleanup(all.Wait)
+	for range clients {
+		all.Go(func() {
+			for harness.Sleep(trying, 100*time.Millisecond) == nil {
+				conn, err := pgx.Connect(trying, dsn)
+				if err != nil {
+					continue
+				}
+				_, _ = conn.Exec(trying, "select 1")
+				_, _ = conn.WaitForNotification(t.Context()) // returns when the session ends
+				_ = conn.Close(t.Context())
+				if !reconnect {
+					return
+				}
+			}
+		})
+	}
+	return stop
+}
+
+// awaitOutage waits until the cluster is down, and its first problem has the code and mentions reason.
+func awaitOutage(t *testing.T, cluster string, code model.ProblemCode, reason string) (first api.Problem) {
+	t.Helper()
+	eventually(t, string(code), func() (bool, string) {
+		status := readStatus(t, cluster)
+		if status.Health != api.LevelDown {
+			return false, status.Summary
+		}
+		first = status.Problems[0]
+		return first.Code == code && strings.Contains(first.Reason, reason), first.Reason
+	})
+	return first
+}
+
+func expectPsqlRole(t *testing.T, role string, args ...string) {
+	t.Helper()
+	args = append([]string{"psql"}, args...)
+	args = append(args, "--", "-XAtc", "select 'I am ' || current_user")
+	psql := exec.CommandContext(t.Context(), testbed.binary, args...)
+	psql.Env = append([]string{"PGPASSWORD=left-over"}, testbed.env...)
+	if out, err := psql.CombinedOutput(); err != nil || !strings.Contains(string(out), "I am "+role) {
+		t.Errorf("want role %s:\n%s", role, out)
+	}
+}

@@ -1,0 +1,70 @@
+// Package headroom reports that connections, transaction IDs or memory run out, and ends the sessions that hold them.
+// The agents and poolers do the measuring; see [model.Shortages].
+package headroom
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/forward"
+	"github.com/pgctl/pgctl/node/health"
+	"github.com/pgctl/pgctl/node/server"
+)
+
+// New returns the feature.
+func New(env feature.Env) feature.Feature {
+	return feature.Feature{
+		Health: []health.Rules{healthRules()},
+		InstanceRoutes: []forward.Route{{
+			Method: http.MethodPost, Path: "/sessions/terminate", Role: model.Operator, Handler: handlers{env}.terminate,
+			Doc: server.Doc{
+				ID: "terminateSessions", Summary: "Terminate the client sessions that match a filter",
+				Description: "Needs no free connection. At least one field must be set.",
+				Request:     model.SessionFilter{}, Response: api.ChangeResult{},
+			},
+		}},
+	}
+}
+
+type handlers struct{ feature.Env }
+
+func (h handlers) terminate(w http.ResponseWriter, r *http.Request, instance model.Instance) error {
+	var filter model.SessionFilter
+	if err := server.ReadJSON(r, &filter); err != nil {
+		return err
+	}
+	if filter.XminAge < 0 {
+		return model.Invalid("xminAge", "must not be negative")
+	}
+	if filter == (model.SessionFilter{}) {
+		return model.Errorf(model.CodeInvalid, "no sessions are selected").WithHint("name a user, a database or a PID")
+	}
+
+	pg, err := h.Handle(instance)
+	if err != nil {
+		return err
+	}
+	count, err := pg.TerminateClients(r.Context(), filter)
+	if err != nil {
+		return model.Errorf(model.CodeUnavailable, "cannot terminate sessions of %s: %v", instance.Name, err)
+	}
+
+	message := fmt.Sprintf("sessions terminated on %s: %d", instance.Name, count)
+	selection, err := json.Marshal(filter) // the audit log has only the path
+	if err != nil {
+		return err
+	}
+	h.RecordEvent(model.Event{
+		Severity: model.SeverityInfo,
+		Cluster:  instance.Cluster,
+		Instance: instance.Name,
+		Host:     instance.Host,
+		Kind:     "sessions.terminated",
+		Message:  fmt.Sprintf("%s, selected by %.300s", message, selection),
+	})
+	return server.WriteChanged(w, h.Store.State().Index(), message)
+}

@@ -1,0 +1,186 @@
+package headroom
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/health"
+)
+
+const (
+	runbookConnections = "docs/runbooks.md#connections-run-out"
+	runbookWraparound  = "docs/runbooks.md#transaction-ids-run-out"
+	runbookMemory      = "docs/runbooks.md#memory-runs-out"
+)
+
+var problems health.Catalog
+
+var (
+	codeConnectionsLow = problems.Declare("connections-low", runbookConnections,
+		"At most a tenth is left of the connections of an instance, a database, a role or a pooler.")
+	codeConnectionsExhausted = problems.Declare("connections-exhausted", runbookConnections,
+		"New clients get no connection, because a limit is reached.")
+	codeWraparoundNear = problems.Declare("wraparound-near", runbookWraparound,
+		"At most 500 million transaction or multixact IDs are left.")
+	codeWraparoundReached = problems.Declare("wraparound-reached", runbookWraparound,
+		"The primary refuses writes, because no transaction or multixact IDs are left.")
+	codeMemoryLow = problems.Declare("memory-low", runbookMemory,
+		"Little is left of an instance's memory limit, or of its host's memory.")
+	codeMemoryExhausted = problems.Declare("memory-exhausted", runbookMemory,
+		"The kernel has just killed a process of PostgreSQL for lack of memory.")
+)
+
+func healthRules() health.Rules {
+	return health.Rules{
+		Owner:    "headroom",
+		Problems: problems,
+		Checks:   health.Checks{health.StageInstances: checkInstances, health.StageClients: checkPoolers},
+	}
+}
+
+func checkInstances(h *health.Check) {
+	for _, i := range h.Instances {
+		if h.Unreachable(i.Incarnation) {
+			continue
+		}
+
+		live := h.LiveOf(i.Incarnation)
+		short := &live.Shortages
+		if short.OOMKill != "" {
+			reportOOMKill(h, i, &live)
+		} else if short.Memory.Low() {
+			reportMemory(h, i, short.Memory)
+		}
+
+		// They do not explain why an instance is closed or does not answer.
+		if !live.Open || live.State != api.StateRunning {
+			continue
+		}
+		if short.Connections.Low() {
+			reportConnections(h, i, short.Connections)
+		}
+		if short.IDs.Low() && i.Incarnation == h.Leadership.Primary {
+			reportIDs(h, i, short.IDs)
+		}
+	}
+}
+
+func warning(code model.ProblemCode, i *model.Instance) api.Problem {
+	return api.Problem{Code: code, Level: api.LevelDegraded, Instance: i.Name, Host: i.Host, Concern: api.ConcernHeadroom}
+}
+
+func reportConnections(h *health.Check, i *model.Instance, use model.ConnectionUse) {
+	p := warning(codeConnectionsLow, i)
+	p.Message = i.Name + " has few connections left"
+	p.Reason = use.String()
+	p.Hint, p.Command = connectionRemedy(i, use)
+
+	if use.Exhausted() {
+		p.Code = codeConnectionsExhausted
+		p.Concern = api.ConcernOther
+		p.Message = i.Name + " refuses new clients: no connection is left"
+	}
+	if use.Exhausted() && i.Incarnation == h.Leadership.Primary && stopsApplication(&h.Cluster.Spec, use) {
+		p.Level = api.LevelDown
+		p.RootCause = !commitsBlocked(h)
+	}
+	h.Add(p)
+}
+
+// commitsBlocked reports whether too few standbys stream. Sessions then pile up as a mere symptom.
+func commitsBlocked(h *health.Check) bool {
+	rule := h.Leadership.EffectiveRule()
+	streaming := 0
+	for _, standby := range rule.Standbys {
+		if h.LiveOf(standby).Streaming && !h.Unreachable(standby) {
+			streaming++
+		}
+	}
+	return streaming < rule.Acks
+}
+
+// stopsApplication reports whether a limit keeps out the owner of a database. That of another role is more likely there
+// to protect the application.
+func stopsApplication(spec *model.ClusterSpec, use model.ConnectionUse) bool {
+	owners := slices.Collect(maps.Values(spec.AllDatabases()))
+	return use.Scope != model.ScopeRole || len(owners) == 0 || slices.Contains(owners, use.Name)
+}
+
+// checkPoolers reports no root cause, since a pool also fills up whenever the primary is stuck.
+func checkPoolers(h *health.Check) {
+	for _, i := range h.Instances {
+		live := h.LiveOf(i.Incarnation)
+		if !h.Unreachable(i.Incarnation) {
+			checkPooler(h, i, "pooler", live.PoolerConnections, api.LevelDown)
+			checkPooler(h, i, "replica pooler", live.ReplicaPoolerConnections, api.LevelDegraded)
+		}
+	}
+}
+
+func checkPooler(h *health.Check, i *model.Instance, name string, use model.ConnectionUse, ifExhausted api.Level) {
+	if !use.Low() {
+		return
+	}
+
+	p := warning(codeConnectionsLow, i)
+	p.Message = "the " + name + " on " + i.Host + " has few connections left"
+	p.Reason = use.String()
+	p.Hint, p.Command = poolerRemedy(i, use)
+	if use.Exhausted() {
+		p.Code = codeConnectionsExhausted
+		p.Concern = api.ConcernOther
+		p.Level = ifExhausted
+		p.Message = "the " + name + " on " + i.Host + " has no connection left for new clients"
+	}
+	h.Add(p)
+}
+
+func reportIDs(h *health.Check, i *model.Instance, use model.IDUse) {
+	p := warning(codeWraparoundNear, i)
+	p.Message = "wraparound is near, and will make primary " + i.Name + " refuse writes"
+	p.Hint, p.Command = wraparoundRemedy(i.Cluster, use.Holder)
+
+	for _, standby := range h.Instances {
+		if use.Holder.Kind == model.HeldBySlot && use.Holder.Name == standby.Incarnation.Slot() {
+			p.Hint, p.Command = feedbackRemedy(standby, use.Holder)
+			use.Holder = model.HorizonHolder{Kind: model.HeldByStandby, Name: standby.Name}
+		}
+	}
+	p.Reason = use.String()
+
+	if use.Exhausted() {
+		p.Code = codeWraparoundReached
+		p.Concern = api.ConcernOther
+		p.Level = api.LevelDown
+		p.RootCause = true
+		p.Message = "primary " + i.Name + " refuses writes to prevent wraparound"
+	}
+	h.Add(p)
+}
+
+func reportMemory(h *health.Check, i *model.Instance, use model.MemoryUse) {
+	p := warning(codeMemoryLow, i)
+	p.Message = i.Name + " is short of memory"
+	p.Reason = use.String()
+	p.Hint = "end the largest sessions in pgctl top " + i.Name + ", or free memory on host " + i.Host
+	if use.Limited {
+		p.Hint = "end the largest sessions in pgctl top " + i.Name + ", or raise spec.resources.limits.memory"
+	}
+	h.Add(p)
+}
+
+func reportOOMKill(h *health.Check, i *model.Instance, live *api.LiveStatus) {
+	p := warning(codeMemoryExhausted, i)
+	p.Message = i.Name + " ran out of memory and was restarted"
+	p.Reason = live.Shortages.OOMKill
+	p.Hint = "keep the client from repeating the query, lower work_mem, or give the instance more memory"
+
+	if !live.Open || live.State != api.StateRunning {
+		p.Message = i.Name + " ran out of memory and is restarting"
+		p.Concern = api.ConcernOther
+		p.RootCause = true
+	}
+	h.Add(p)
+}
