@@ -379,3 +379,24 @@ func certificateOfOwnCA(t *testing.T) tls.Certificate {
 	}
 	return certificate
 }
+
+func TestOutageShortensThePause(t *testing.T) {
+	const interval = 5 * time.Second
+	f := newFixture(t)
+	r := f.receive("acme", http.StatusOK)
+	step := webhooks.NewController(f.Store, interval, time.Minute).New(service.Key{Name: "acme"})
+	deliver := func(index uint64) {
+		f.await("the event is delivered", func() bool {
+			again, err := step(t.Context())
+			delivered := f.row("acme").Cursor >= index
+			if err != nil || !delivered && again > interval/2 {
+				t.Fatalf("step = %s, %v", again, err)
+			}
+			return delivered
+		})
+	}
+
+	deliver(f.warn("acme", "first"))
+	deliver(f.Commit(raftstore.Eventf("shop", model.SeverityError, model.EventOutageBegan, "down")))
+	r.want(t, "first", "down")
+}
