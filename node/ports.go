@@ -53,6 +53,9 @@ func (p *portState) observe(observed *Observation, op *operation, now time.Durat
 		current = allHosts
 	}
 
+	if p.audience == nobody && observed.Primary && current != nobody {
+		p.failure = "" // its standbys have yet to reconnect, so an outdated result would depose it
+	}
 	if current != p.audience {
 		p.audience = current
 		p.since = now

@@ -90,6 +90,12 @@ func TestRestartVoidsPortProbe(t *testing.T) {
 	if a.port.failure == "" {
 		t.Error("a probe after a restart does not count")
 	}
+
+	a.port.observe(&Observation{}, nil, 4)
+	a.port.observe(&Observation{PostgresStatus: ha.PostgresStatus{State: ha.Running, Primary: true}}, nil, 5)
+	if a.port.failure != "" {
+		t.Error("a restarted primary keeps the failure of the last postmaster")
+	}
 }
 
 // changedFirewall is a Peers on which a new probe of shop-1 has the given result.

@@ -104,6 +104,9 @@ func (w *World) onObserve(h int, id uint64) {
 	}
 	observed := w.observe(h)
 	observed.DiskFull = a.diskFull
+	if a.observed.State != ha.Running && observed.Primary {
+		a.port.failure = ""
+	}
 	observed.DiskLevel = w.hosts[h].diskLevel
 	v := ha.InstanceView{
 		Self: now.instances[h], Leadership: l, Members: now.instances, Local: observed.Local,
