@@ -51,6 +51,7 @@ func (l psqlLogin) findsNoConnection(ctx context.Context) bool {
 		return false
 	}
 	config.Password = l.password
+	config.ConnectTimeout = time.Second // per host; psql waits for a dead one again
 	conn, err := pgsession.Open(ctx, config, pgsession.Outside("pgctl-psql"))
 	if err == nil {
 		_ = conn.Close(ctx) // nothing is pending
