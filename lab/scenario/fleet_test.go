@@ -122,7 +122,7 @@ func (o *overload) plainClusters() func(names []string) {
 func (o *overload) measureIdle() {
 	read := func() (sums [5]int64) {
 		for _, h := range o.lab.Hosts() {
-			for n, units := range []string{"pgctl", "pgctl-guard", "*-postgres*"} {
+			for n, units := range []string{"pgctl", "pgctl*-guard", "*-postgres*"} {
 				cpu, err := o.lab.CPUTime(h, units)
 				o.must(err)
 				sums[n] += cpu.Milliseconds()

@@ -47,11 +47,13 @@ func loseDiskAndDaemon(ctx context.Context, r *run) error {
 }
 
 // deposeWithoutDaemon brings back a former primary that nothing on its host knows to be replaced.
-func deposeWithoutDaemon(ctx context.Context, r *run) error {
+func deposeWithoutDaemon(ctx context.Context, r *run) (err error) {
 	h := r.primaryHost()
 	if err := r.exec(ctx, h, "systemctl", "stop", "pgctl"); err != nil {
 		return err
 	}
+	defer func() { err = errors.Join(err, r.exec(ctx, h, "systemctl", "start", "pgctl")) }()
+
 	if err := r.Lab.Isolate(ctx, h, hosts.BothWays); err != nil {
 		return err
 	}
