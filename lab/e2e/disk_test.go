@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/system/reserve"
 )
 
 // A server whose Raft disk is full logs the reason and exits. The group stays available, and the server
@@ -79,8 +80,8 @@ func TestDiskFullDuringCreation(t *testing.T) {
 	waitStopped(t, "roomy")
 }
 
-// When the only instance's disk is full, status names the host. After a crash the instance comes back
-// read-only, and writes resume automatically once space is freed.
+// When the only instance's disk is full, status names the host. Without its reserve, the instance comes back from a
+// crash as a standby, and writes resume automatically once space is freed.
 func TestPrimaryDiskFull(t *testing.T) {
 	rareCase(t, "hosts", 10)
 
@@ -92,6 +93,7 @@ func TestPrimaryDiskFull(t *testing.T) {
 	w := startWriter(t, "cramped")
 	waitForWrites(t, w)
 	filler := filepath.Join(dir, "filler")
+	spendReserve(t, dir)
 	fillDisk(t, filler)
 	// Leave less than one WAL segment free, as when PostgreSQL runs out of space.
 	if size, err := os.Stat(filler); err != nil || os.Truncate(filler, size.Size()-8<<20) != nil {
@@ -120,6 +122,15 @@ func TestPrimaryDiskFull(t *testing.T) {
 	checkNoDataLoss(t, w)
 	mustRun(t, "delete", "cramped", "--confirm", "cramped")
 	waitStopped(t, "cramped")
+}
+
+// spendReserve takes the reserve in dir away for good, by putting a file in its place.
+func spendReserve(t *testing.T, dir string) {
+	t.Helper()
+	path := filepath.Join(dir, reserve.Name)
+	if err := errors.Join(os.RemoveAll(path), os.WriteFile(path, nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // mountTmpfs kills a host's daemon and moves one of its directories to a tmpfs with freeMB of free space. It

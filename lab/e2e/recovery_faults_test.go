@@ -111,6 +111,39 @@ func (s *backupSite) unmount(t *testing.T) recoveryFault {
 	}}
 }
 
+// newCrampedSite is like newDirectorySite, and gives each host a small disk that faults can fill.
+func newCrampedSite(t *testing.T) *backupSite {
+	fillers := map[string]string{}
+	for _, host := range playgroundHosts {
+		dir, _ := mountTmpfs(t, host, "data/instances", 1000)
+		fillers[host] = filepath.Join(dir, "filler")
+		mustRun(t, "dev", "start", host)
+	}
+	waitForHosts(t)
+
+	fill := func(left int64, hosts ...string) (undo func()) {
+		for _, host := range hosts {
+			if err := occupy(fillers[host], left); err != nil {
+				t.Error(err)
+			}
+		}
+		return func() {
+			for _, host := range hosts {
+				_ = os.Remove(fillers[host]) // its absence has been reported
+			}
+		}
+	}
+
+	site := newDirectorySite(t)
+	site.faults = append(site.faults,
+		recoveryFault{"the disk is full", 6, func(_ *recoveryRound, host string) func() { return fill(0, host) }},
+		recoveryFault{"all disks are nearly full", 6, func(*recoveryRound, string) func() {
+			return fill(60<<20, playgroundHosts...)
+		}},
+	)
+	return site
+}
+
 func newS3Site(t *testing.T) *backupSite {
 	s3 := startFaultyS3(t)
 	mustRun(t, "secret", "set", "s3", "--team", "acme",

@@ -53,6 +53,13 @@ func TestRecoveryOnS3(t *testing.T) {
 	playRounds(t, newS3Site(t), proptest.Seed(), roundsOr(t, 10))
 }
 
+// Instances remove WAL themselves when a disk is short of space, which must cost no moment that was promised.
+func TestRecoveryOnFullDisks(t *testing.T) {
+	soakOnly(t, "backup", 400)
+
+	playRounds(t, newCrampedSite(t), proptest.Seed(), roundsOr(t, 10))
+}
+
 func roundsOr(t testing.TB, usual int) int {
 	n, err := strconv.Atoi(cmp.Or(os.Getenv(roundsEnv), strconv.Itoa(usual)))
 	if err != nil {

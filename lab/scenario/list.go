@@ -29,6 +29,7 @@ func All() []Scenario {
 	return slices.Concat(
 		ordinaryScenarios(),
 		matrixScenarios(),
+		budgetScenarios(),
 		diskFaultScenarios(),
 		diskUsageScenarios(),
 		sixHostScenarios,

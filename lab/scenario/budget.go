@@ -1,0 +1,103 @@
+package scenario
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/lab/harness"
+	"github.com/pgctl/pgctl/lab/hosts"
+)
+
+// budgetScenarios fill all disks together, so that no failover would help.
+func budgetScenarios() []Scenario {
+	outage := Scenario{
+		Name: "repository outage that fills all disks", NoFailover: true, MaxGap: time.Minute, spoils: true,
+		causes: codes{"primary-disk-full"}, fault: fillDisksWithWAL,
+	}
+	onExt4 := outage
+	onExt4.Name += ", on ext4"
+	onExt4.fileSystem = hosts.Ext4
+
+	return []Scenario{outage, onExt4, {
+		Name: "table that fills all disks", NoFailover: true, MaxGap: time.Minute, spoils: true,
+		causes: codes{"primary-disk-full"}, fault: fillDisksWithTable,
+	}}
+}
+
+const insertEightMegabytes = "insert into queue select repeat('x', 1000) from generate_series(1, 8000)"
+
+// fillDisksWithWAL requires writes to resume when the repository returns, although nobody frees any space.
+func fillDisksWithWAL(ctx context.Context, r *run) error {
+	err := inParallel(r.Lab.Hosts(), func(h hosts.Host) error { return r.Lab.UnmountShare(ctx, h, false) })
+	if err != nil {
+		return err
+	}
+	if err := r.writeUntilRefused(ctx, insertEightMegabytes, "truncate queue"); err != nil {
+		return err
+	}
+
+	if err := inParallel(r.Lab.Hosts(), func(h hosts.Host) error { return r.Lab.MountShare(ctx, h) }); err != nil {
+		return err
+	}
+	return r.waitForRoom(ctx)
+}
+
+// fillDisksWithTable lets the owner of the table do what the status advises.
+func fillDisksWithTable(ctx context.Context, r *run) error {
+	if err := r.writeUntilRefused(ctx, insertEightMegabytes); err != nil {
+		return err
+	}
+	if _, err := r.app(ctx, "set default_transaction_read_only = off", "drop table queue"); err != nil {
+		return err
+	}
+	return r.waitForRoom(ctx)
+}
+
+// writeUntilRefused leaves 250 MB on each disk, and repeats statements until they have been refused for so long that H1
+// applies. Every read in between must succeed.
+func (r *run) writeUntilRefused(ctx context.Context, statements ...string) error {
+	if err := r.fillDisks(250, r.Lab.Hosts()...); err != nil {
+		return err
+	}
+	if _, err := r.app(ctx, "create table queue (t text)"); err != nil {
+		return err
+	}
+
+	const pause, wantedRefusals = 500 * time.Millisecond, 28
+	refusals := 0
+	for range 150 {
+		_, err := r.app(ctx, statements...)
+		refusals++
+		if !strings.Contains(fmt.Sprint(err), "read-only transaction") {
+			refusals = 0
+		}
+
+		if _, err := r.app(ctx, "select count(*) from (select from queue limit 1) first"); err != nil {
+			return fmt.Errorf("a read has failed: %w", err)
+		}
+		if err := harness.Sleep(ctx, pause); err != nil || refusals == wantedRefusals {
+			return err
+		}
+	}
+	return errors.New("writes are not refused")
+}
+
+// waitForRoom waits until rows are acknowledged, and no instance reports a full disk or unarchived WAL.
+func (r *run) waitForRoom(ctx context.Context) error {
+	if err := r.waitForWrites(ctx); err != nil {
+		return err
+	}
+	return r.poll(ctx, "room on all disks", func(ctx context.Context) error {
+		status, err := r.status(ctx)
+		for _, p := range status.Problems {
+			if slices.Contains(codes{"primary-disk-full", "standby-disk-full", "archive-failing"}, p.Code) {
+				return errors.New(p.Message)
+			}
+		}
+		return err
+	})
+}
