@@ -50,6 +50,8 @@ func (c connection) selection(key, replica string) []parameter {
 		return nil
 	case c.Replica:
 		return []parameter{{key, replica}}
+	case c.Via == api.ViaVIP && c.Driver == api.DriverJDBC: // it would reject a primary that refuses writes
+		return nil
 	}
 	return []parameter{{key, "primary"}}
 }
