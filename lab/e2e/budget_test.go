@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -30,7 +31,8 @@ func newOutageStory(t *testing.T, keepWriting bool) *outageStory {
 		"pgctl: {placement: {dataCenters: [c]}, backup: {repository: %s, keepWriting: %v, maxDataLoss: 15s}}",
 		s.repository, keepWriting)))
 	s.waitIdle(s.name, 1)
-	s.exec(dsn(t, s.name), "create table segments (n int)")
+	s.exec(dsn(t, s.name), `create table segments (n int);
+		create function add_row() returns int language sql as 'insert into segments values (1) returning n'`)
 
 	if err := os.Rename(s.repository, s.repository+".away"); err != nil {
 		t.Fatal(err)
@@ -40,7 +42,8 @@ func newOutageStory(t *testing.T, keepWriting bool) *outageStory {
 
 // writeSegment commits a row, and spends a WAL segment on it.
 func (s *outageStory) writeSegment() error {
-	_, err := queryText(s.t, dsn(s.t, s.name), "insert into segments values (1) returning 'done'")
+	time.Sleep(200 * time.Millisecond) // nothing stops pg_switch_wal, which fills a disk faster than any transaction
+	_, err := queryText(s.t, dsn(s.t, s.name), "add_row()")
 	if err == nil {
 		s.rows++
 		switchSegment(s.t, s.name, s.name+"-0")
@@ -71,8 +74,11 @@ func TestRepositoryOutageFillsDisk(t *testing.T) {
 		text := fmt.Sprint(s.writeSegment())
 		return strings.Contains(text, "read-only transaction"), text
 	})
-	s.awaitProblem("primary-disk-full")
-	const count = "select count(*)::text from segments"
+	s.awaitStatus("the status names the disk and the repository", func(status api.ClusterStatus) bool {
+		return status.Health == api.LevelDown && status.Problems[0].Code == "primary-disk-full" &&
+			strings.Contains(status.Problems[0].Hint, "repository")
+	})
+	const count = "select count(*) from segments"
 	waitForResult(t, dsn(t, s.name), count, strconv.Itoa(s.rows))
 
 	spendReserve(t, s.dir)

@@ -244,8 +244,8 @@ func (l pooledLab) checkNeighbour() {
 	host := l.on("hog")
 	w := l.startWriter("neighbour", writer.Config{Interval: 50 * time.Millisecond, WriteTimeout: time.Minute})
 	host.sql("hog", "create unlogged table ballast (line text)")
-	if out, err := host.psql("hog", insertSQL(120)); !strings.Contains(out, "No space left on device") {
-		l.Fatalf("the inserts did not fill the volume: %v: %s", err, out)
+	if out, err := host.psql("hog", insertSQL(120)); !strings.Contains(out, "terminating connection") {
+		l.Fatalf("the inserts were not stopped on a full volume: %v: %s", err, out)
 	}
 	l.poll("status to warn", func(ctx context.Context) error {
 		status, err := l.api.Status(ctx, "hog", client.ReadOptions{})

@@ -17,13 +17,13 @@ import (
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/system/reserve"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
 const (
 	restFactor  = 20       // a disk is left alone for this many times as long as its last count took
 	usualWALLag = 64 << 20 // bytes that a slot or the archiver may retain without being the reason for them
-	reserveName = ".reserve"
 )
 
 // stateDirs are the daemon's directories in data_dir that can grow.
@@ -128,7 +128,7 @@ func (p place) countFiles(ctx context.Context, all []place) (uses []model.DiskUs
 
 	_ = p.files.Walk(p.path, userfs.Paced(ctx, visit)) // what cannot be read counts as foreign
 	if p.volume != "" {                                // no pool is counted on a volume
-		size, _ := p.files.Usage(ctx, filepath.Join(filepath.Dir(p.path), reserveName), "")
+		size, _ := p.files.Usage(ctx, filepath.Join(filepath.Dir(p.path), reserve.Name), "")
 		uses = append(uses, model.DiskUse{Kind: model.UseReserve, Bytes: size, Files: size / disk.Piece})
 	}
 	return uses
@@ -172,7 +172,7 @@ func (p place) useInPool(top, rest string) model.UseKind {
 	switch {
 	case p.kind == volumesPlace:
 		return model.UseVolumes
-	case holdsInstances && strings.HasPrefix(rest, reserveName):
+	case holdsInstances && strings.HasPrefix(rest, reserve.Name):
 		return model.UseReserve
 	case holdsInstances: // those that the host still has are places of their own
 		return model.UseSetAside
