@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/monitor/load"
 	"github.com/pgctl/pgctl/node"
@@ -19,6 +20,8 @@ import (
 const (
 	// headroomInterval is the least time between two measurements. They begin only with an observation.
 	headroomInterval = 800 * time.Millisecond
+	// headroomRetryDelay is added after one that has failed.
+	headroomRetryDelay = 2 * time.Second
 	// oomKillShown is how long an instance still reports an OOM kill once it is open again.
 	oomKillShown = 30 * time.Second
 	// shortageEventInterval is the least time between two events of one kind.
@@ -122,7 +125,11 @@ func (m *headroomMonitor) observeOpen(seen *control.Observation) {
 	current := usage{postmaster: seen.PID, primary: !seen.InRecovery, sessions: seen.Sessions, end: seen.End}
 	m.due = m.due || current != m.usage || m.now()-m.measuredAt >= idleAuditInterval
 	m.usage = current
-	if m.due {
+
+	// The steps of an election, and the first moments of a new primary, need the agent's session.
+	busy := seen.InRecovery && seen.Upstream == "" && !m.cluster.spec().Standby.Enabled() ||
+		m.now()-m.closedAt < settleTime
+	if m.due && !busy {
 		m.runner.startDue(node.Task{})
 	}
 }
@@ -163,7 +170,7 @@ func (m *headroomMonitor) Reconcile(ctx context.Context, _ node.Task) error {
 	headroom, err := m.pg.Headroom(ctx)
 	if err != nil {
 		m.log.Debug("failed to measure the use of connections and IDs", "error", err)
-		return nil
+		return clock.Sleep(ctx, headroomRetryDelay) // each failure adds to PostgreSQL's log
 	}
 	spec := m.cluster.spec()
 	measured := findShortages(&spec, headroom, process.Memory(usage.postmaster), usage.primary)
