@@ -111,7 +111,7 @@ func (d *disk) reserveSpace() {
 	}
 }
 
-// isNoSpace reports whether err is due to a full disk or quota. bbolt and Raft keep only the text of some errors.
+// isNoSpace reports whether err is due to a full disk or quota. Raft keeps only the text of some errors.
 func isNoSpace(err error) bool {
 	return err != nil &&
 		(strings.Contains(err.Error(), unix.ENOSPC.Error()) || strings.Contains(err.Error(), unix.EDQUOT.Error()))
@@ -131,11 +131,14 @@ func (d *disk) write(what string, update func() error) error {
 }
 
 // updateWithSpace repeats update while the disk is full, which to the server is a stall. bbolt rolls such a transaction
-// back, and the next attempt writes all of its pages again.
+// back, and the next attempt writes all of its pages again. A failed sync is final, because the transaction may be
+// visible without being durable.
 func (d *disk) updateWithSpace(update func() error) error {
 	for {
 		err := update()
-		if !isNoSpace(err) || !d.running.Load() {
+		failed, ok := errors.AsType[*os.PathError](err)
+		repeatable := ok && failed.Op == "write" && isNoSpace(err)
+		if !repeatable || !d.running.Load() {
 			d.reserveSpace()
 			return err
 		}
