@@ -161,6 +161,15 @@ func (h *handlers) installationStatus(state *raftstore.State) *api.InstallationS
 	for _, find := range h.Features.InstallationProblems {
 		status.Problems = append(status.Problems, find(state)...)
 	}
+
+	hosts := h.Live.Hosts()
+	for host := range state.Hosts() {
+		fault := hosts[host.Name].DiskFaults.Of("")
+		if fault.State != "" && len(slices.Collect(state.InstancesOf(host.Name))) == 0 { // or its clusters say so
+			status.Problems = append(status.Problems, health.DiskProblem(host.Name, fault))
+		}
+	}
+
 	for _, p := range status.Problems {
 		if p.Level.Worse(status.Health) {
 			status.Health = p.Level

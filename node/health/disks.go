@@ -8,6 +8,24 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
+// DiskProblem returns the problem for a fault of a host's disk.
+func DiskProblem(host string, fault model.DiskFault) api.Problem {
+	code := codeDiskFailed
+	if fault.State == model.DiskStalled {
+		code = codeDiskStalled
+	}
+	return api.Problem{
+		Code:      code,
+		Level:     api.LevelDegraded,
+		RootCause: true,
+		Host:      host,
+		Message:   fault.Describe(host),
+		Reason:    fault.Reason(),
+		Hint:      fault.Fix(host),
+		Runbook:   runbookDiskFault,
+	}
+}
+
 // checkDisks reports the stalled and failed disks of the instances and of their daemons.
 func (h *Check) checkDisks() {
 	for _, i := range h.Instances {
@@ -16,21 +34,10 @@ func (h *Check) checkDisks() {
 			continue
 		}
 
-		p := api.Problem{
-			Code:       codeDiskFailed,
-			Level:      api.LevelDegraded,
-			RootCause:  true,
-			Instance:   i.Name,
-			Host:       i.Host,
-			WaitingFor: h.refs(i.Incarnation),
-			Message:    fault.Describe(i.Host),
-			Reason:     fault.Reason(),
-			Hint:       fault.Fix(i.Host),
-			Concern:    api.ConcernRedundancy,
-		}
-		if fault.State == model.DiskStalled {
-			p.Code = codeDiskStalled
-		}
+		p := DiskProblem(i.Host, fault)
+		p.Instance = i.Name
+		p.WaitingFor = h.refs(i.Incarnation)
+		p.Concern = api.ConcernRedundancy
 		if outlook := h.Outlook[i.Name]; outlook != "" {
 			p.Reason += "; " + outlook
 		}
