@@ -110,7 +110,7 @@ func (t *temporaryFiles) inspect(pg *control.Instance, dirs []string) (map[devic
 			continue
 		}
 
-		budget := disk.Budget{Size: space.Total, Free: space.Free, Inodes: space.Inodes, FreeInodes: space.FreeInodes}
+		budget := space.Budget()
 		budget.Clones = t.meter.hasThinClones(id)
 		budgets[id] = budget
 		if budget.JobRoom() < nearBytes || lacksInodes(budget) {
@@ -221,7 +221,7 @@ func (s *stopper) stop(ctx context.Context, holders, victims []holder) (err erro
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	if s.conn == nil {
-		s.conn, err = s.pg.ConnectMonitor(ctx)
+		s.conn, err = s.pg.Connect(ctx, "postgres")
 		if err != nil {
 			return err
 		}
@@ -268,7 +268,7 @@ const stopSQL = `with chosen as (
 	where usename is not null and datname is not null and (overdue or state not like 'idle%')`
 
 func stopSessions(ctx context.Context, conn *pgx.Conn, fresh, overdue []int) ([]query, error) {
-	rows, err := conn.Query(ctx, stopSQL, pgx.QueryExecModeExec, fresh, overdue)
+	rows, err := conn.Query(ctx, stopSQL, pgx.QueryExecModeSimpleProtocol, fresh, overdue)
 	if err != nil {
 		return nil, err
 	}
