@@ -82,7 +82,7 @@ lab: build ## boot several real hosts on this machine (root; see lab/DESIGN.md)
 	@scripts/install-lab && bin/lab up && bin/lab status
 
 .PHONY: lab-test
-lab-test: ## run all fault scenarios on lab hosts (about an hour); PGCTL_LAB selects some
+lab-test: ## run all fault scenarios on lab hosts (over an hour); PGCTL_LAB selects some
 	@scripts/install-lab clients && deps="$${PGCTL_TEST_POSTGRES:-$$(scripts/install-test-deps)}" && \
 		PGCTL_TEST_POSTGRES="$$deps" PGCTL_LAB="$${PGCTL_LAB:-all}" $(GO) test ./lab/scenario -count=1 -v -timeout 3h
 
