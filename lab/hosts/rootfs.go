@@ -111,3 +111,28 @@ func EnsureRootFS(ctx context.Context, suite Suite, extraPackages []string, logf
 	}
 	return root, os.Rename(made, root) // publish atomically
 }
+
+// InstallLocale gives a running host en_US.UTF-8 in place of its locales. The result is cached beside the root file
+// system, because compiling it takes most of the time of pgctl up. It fails if h is not running.
+func (l *Lab) InstallLocale(ctx context.Context, h Host) error {
+	root, err := os.Readlink(h.file("base"))
+	if err != nil {
+		return err
+	}
+	cached := filepath.Join(rootCache, "locale-of-"+filepath.Base(root))
+	archive := filepath.Join(h.Root(), "usr/lib/locale/locale-archive")
+
+	rootBuilds.Lock()
+	defer rootBuilds.Unlock()
+	if _, err := os.Stat(cached); err == nil {
+		return copyFile(cached, archive)
+	}
+
+	if err := l.shell(ctx, h, "localedef -i en_US -f UTF-8 en_US.UTF-8"); err != nil {
+		return err
+	}
+	if err := copyFile(archive, cached+"."+l.Name); err != nil {
+		return err
+	}
+	return os.Rename(cached+"."+l.Name, cached)
+}

@@ -22,6 +22,8 @@ import (
 const (
 	// deadline is the length of an outage from which pgctl must report it.
 	deadline = 10 * time.Second
+	// notable is the length of an outage from which an event must give it.
+	notable = 5 * time.Second
 	// eventDelay is how long after the end of an outage its event may be recorded.
 	eventDelay = 5 * time.Second
 
@@ -40,12 +42,15 @@ type Fault struct {
 func Check(t Timeline, f Fault) error {
 	failures := []error{t.checkRecovery(), t.checkQuiet()}
 	for _, o := range t.outages() {
+		if o.length() >= notable && !f.NoQuorum {
+			failures = append(failures, t.checkReported(o))
+		}
 		if o.length() < deadline {
 			continue
 		}
 		failures = append(failures, t.checkStatus(o, f))
 		if !f.NoQuorum {
-			failures = append(failures, t.checkWebhook(o, f), t.checkReported(o))
+			failures = append(failures, t.checkWebhook(o, f))
 		}
 	}
 
@@ -135,6 +140,7 @@ func (r report) mayDescribe(o outage) bool {
 	return r.At.After(o.began) && r.At.Before(o.ended.Add(r.delay))
 }
 
+// acceptingWrites finds a claim in the message of any other event, as builds without EventOutageEnded made it.
 var acceptingWrites = regexp.MustCompile(`accepting writes after ([0-9][0-9.hms]*s)`)
 
 func (t Timeline) reports() (all []report) {
@@ -163,12 +169,13 @@ func (t Timeline) LongestReported() (longest time.Duration) {
 	return longest
 }
 
-// checkLength compares r with the longest outage that it may describe.
+// checkLength compares r with the closest in length of the outages that it may describe.
 func (t Timeline) checkLength(r report) error {
 	var seen time.Duration
 	for _, o := range t.outages() {
-		if r.mayDescribe(o) {
-			seen = max(seen, o.length())
+		closer := seen == 0 || (o.length()-r.length).Abs() < (seen-r.length).Abs()
+		if r.mayDescribe(o) && closer {
+			seen = o.length()
 		}
 	}
 

@@ -80,7 +80,7 @@ func TestCheck(t *testing.T) {
 			i.Deliveries[0].Event.Code = "backup-failed"
 		}},
 		{"silence about a short outage", "", func(i *incident) {
-			i.failBetween(10, 19)
+			i.failBetween(10, 14)
 			i.Deliveries = nil
 			i.Events = nil
 		}},
@@ -108,7 +108,10 @@ func TestCheck(t *testing.T) {
 		{"understated", "H4", func(i *incident) { i.Events[1].OutageMs = 27_900 }},
 		{"overstated", "H4", func(i *incident) { i.Events[1].OutageMs = 32_100 }},
 		{"invented", "H4", func(i *incident) { i.failBetween(0, 0) }},
-		{"unreported", "H4", func(i *incident) { i.Events = nil }},
+		{"unreported", "H4", func(i *incident) {
+			i.failBetween(10, 15)
+			i.Events = nil
+		}},
 		{"understated in a message", "H4", func(i *incident) {
 			i.Events[0] = model.Event{At: second(40), Message: "a-1 is accepting writes after 19.6s: detection 19s"}
 		}},

@@ -40,11 +40,15 @@ type Sample struct {
 	Error    string // empty if there was an answer
 	Health   api.Level
 	Problems []api.Problem
+	Activity []api.Problem
 }
 
 func (s Sample) String() string {
 	if s.Error != "" {
 		return "no answer: " + s.Error
+	}
+	if len(s.Problems) == 0 && len(s.Activity) > 0 {
+		return fmt.Sprintf("%s, while %s", s.Health, s.Activity[0].Message)
 	}
 	if len(s.Problems) == 0 {
 		return string(s.Health)
@@ -143,7 +147,7 @@ func (t Timeline) changes() (lines []Note) {
 
 	states := map[string]string{}
 	for _, s := range t.Samples {
-		state := fmt.Sprint(s.Health, s.codes())
+		state := fmt.Sprint(s.Health, s.codes(), len(s.Activity) > 0)
 		if state != states[s.Server] {
 			lines = append(lines, Note{s.At, fmt.Sprintf("status   %s: %s", s.Server, s)})
 		}

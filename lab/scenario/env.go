@@ -388,7 +388,7 @@ func (env *Env) waitForAgreement(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			if !status.Settled() {
+			if !status.Settled() || len(status.Problems) > 0 {
 				return fmt.Errorf("%s says %s: %s", name, status.Health, status.Summary)
 			}
 		}

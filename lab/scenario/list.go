@@ -74,7 +74,10 @@ var scenarios = []Scenario{
 		fault: blockReplication,
 	},
 	{Name: "daemon ports of the primary blocked", NoFailover: true, MaxGap: steadyGap, fault: cutDaemon},
-	{Name: "primary partitioned from all hosts", MaxGap: failoverGap, causes: primaryLost, fault: cutFromPeers},
+	{
+		Name: "primary partitioned from all hosts", MaxGap: failoverGap,
+		causes: codes{"primary-unavailable", "quorum-lost"}, fault: cutFromPeers,
+	},
 	{Name: "freeze of the primary, 60 s", MaxGap: failoverGap, causes: primaryLost, fault: freezePrimary},
 	{
 		Name: "freezes of the primary, 1 s", NoFailover: true, MaxGap: steadyGap, longWriteTimeout: true,

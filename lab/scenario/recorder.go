@@ -131,7 +131,8 @@ func (r *run) recordStatus(ctx context.Context, server string) {
 	status, err := r.serverAPIs[server].Status(ctx, r.cluster, client.ReadOptions{})
 	r.recorder.record(func(t *promise.Timeline, now time.Time) {
 		t.Samples = append(t.Samples, promise.Sample{
-			At: now, Server: server, Error: errorText(err), Health: status.Health, Problems: status.Problems,
+			At: now, Server: server, Error: errorText(err),
+			Health: status.Health, Problems: status.Problems, Activity: status.Activity,
 		})
 	})
 }

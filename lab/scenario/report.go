@@ -67,7 +67,7 @@ func (env *Env) collectDiagnostics(ctx context.Context, dir string) error {
 		}
 		timeoutCtx, cancel := context.WithTimeout(ctx, 20*time.Second)
 		output, err := env.Lab.Exec(timeoutCtx, h, "sh", "-c",
-			"journalctl -u pgctl -u pgctl-guard -o short-precise --no-pager -n 3000 | grep -v 'raft: '; "+
+			"journalctl -u pgctl -u 'pgctl-*guard' -o short-precise --no-pager -n 3000 | grep -v 'raft: '; "+
 				"tail -n 300 /var/lib/pgctl/instances/"+env.cluster+"-*/*/log/*.log; "+
 				"ps axf; ip -4 address; df -m /var/lib/pgctl; df -i /var/lib/pgctl")
 		cancel()

@@ -3,6 +3,7 @@ package scenario
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
@@ -51,7 +52,24 @@ func Install(ctx context.Context, lab *hosts.Lab, binary string) error {
 	if err != nil || !lab.Bare {
 		return err
 	}
+	if err := w.cacheBinary(binary); err != nil {
+		return err
+	}
 	return w.up(ctx)
+}
+
+// cacheBinary spares pgctl up the upload, which is slow through the lab's router.
+func (w workstation) cacheBinary(binary string) error {
+	content, err := os.ReadFile(binary)
+	if err != nil {
+		return err
+	}
+
+	name := fmt.Sprintf("pgctl-%x", sha256.Sum256(content))
+	return inParallel(w.lab.Hosts(), func(h hosts.Host) error {
+		dir := filepath.Join(h.Root(), "root/.cache/pgctl")
+		return errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(filepath.Join(dir, name), content, 0o700))
+	})
 }
 
 func (w workstation) sshConfig() string {
@@ -81,6 +99,9 @@ func (w workstation) up(ctx context.Context) error {
 	list := fmt.Appendf(nil, hostListTemplate, w.lab.Client().Address)
 	for _, h := range w.lab.Hosts() {
 		list = fmt.Appendf(list, "  - {name: %s, address: %s}\n", h.Name, h.Address)
+		if err := w.lab.InstallLocale(ctx, h); err != nil {
+			return err
+		}
 		// The login also records the host's key.
 		if _, err := w.run(ctx, "ssh", h.Name, "install -d -m 1777 "+hosts.Repository); err != nil {
 			return err
