@@ -88,7 +88,7 @@ func (t Timeline) outages() (all []outage) {
 			continue
 		}
 		o := outage{began: last.Add(AttemptInterval), ended: a.At}
-		if o.length() > AttemptInterval/2 {
+		if o.length() > AttemptInterval {
 			all = append(all, o)
 		}
 		last = a.At

@@ -71,6 +71,8 @@ func sickHost(name string, causes codes, inject fault) Scenario {
 		}
 
 		misplaced := r.verifyVirtualIP(ctx)
+		ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+		defer cancel()
 		_, err := r.waitForProblem(ctx, causes...)
 		return errors.Join(misplaced, err)
 	}}

@@ -151,7 +151,9 @@ func (r *run) commitAsNewClient(ctx context.Context) error {
 
 	var unreplicated error
 	config := r.application.Copy()
-	config.DialFunc = dialWithin(r.Lab, connectTimeout)
+	if r.applicationRoute() == viaHostList { // a dead host must not delay the next
+		config.DialFunc = dialWithin(r.Lab, connectTimeout)
+	}
 	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) {
 		if strings.Contains(n.Message, "wait for synchronous replication") {
 			unreplicated = errors.New(n.Message)

@@ -66,7 +66,9 @@ func runScenarios(t *testing.T, list []scenario.Scenario, template worker) {
 		template.out = diagnosticsDir(t)
 	}
 
-	ctx, stop := signal.NotifyContext(t.Context(), syscall.SIGINT, syscall.SIGTERM) // the hosts would outlive the test
+	// The hosts would outlive the test. SIGPIPE follows when go test has exited first.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+	ctx, stop := signal.NotifyContext(t.Context(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	queue := scenario.NewQueue(list)
 	var workers sync.WaitGroup
