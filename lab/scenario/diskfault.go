@@ -65,6 +65,40 @@ func stallForLong(ctx context.Context, r *run) error {
 	return r.verifyDiskNamed(ctx, model.DiskStalled)
 }
 
+// failDisksOfRaftLeaders stalls the disk of a Raft leader without instances, and then kills that of its successor.
+func failDisksOfRaftLeaders(ctx context.Context, r *run) error {
+	if err := r.failDiskOfRaftLeader(ctx, r.Lab.StallDisk, model.DiskStalled); err != nil {
+		return err
+	}
+	if err := r.Lab.ResumeDisk(r.victim.host); err != nil {
+		return err
+	}
+	return r.failDiskOfRaftLeader(ctx, r.Lab.KillDisk, model.DiskFailed)
+}
+
+func (r *run) failDiskOfRaftLeader(ctx context.Context, inject func(hosts.Host) error, state model.DiskState) error {
+	leader, err := r.RaftLeader(ctx)
+	if err != nil {
+		return err
+	}
+	r.victim = member{host: leader}
+	if err := inject(leader); err != nil {
+		return err
+	}
+	if err := hold(ctx); err != nil {
+		return err
+	}
+
+	next, err := r.RaftLeader(ctx)
+	if err != nil {
+		return err
+	}
+	if next.Name == leader.Name {
+		return fmt.Errorf("%s still leads Raft", leader.Name)
+	}
+	return r.verifyDiskNamed(ctx, state)
+}
+
 func stallAllDisks(ctx context.Context, r *run) (err error) {
 	for _, h := range r.Lab.Hosts() {
 		err = errors.Join(err, r.Lab.StallDisk(h))

@@ -246,6 +246,10 @@ var scenarios = []Scenario{
 // sixHostScenarios need several data centers, or Raft servers that fail apart from the instances.
 var sixHostScenarios = []Scenario{
 	{
+		Name: "six hosts: disks of two Raft leaders stall and die", NoFailover: true, MaxGap: steadyGap,
+		placement: onDataHosts, fault: failDisksOfRaftLeaders,
+	},
+	{
 		Name: "six hosts: power loss of the primary and the Raft leader", MaxGap: failoverGap, causes: primaryLost,
 		placement: onDataHosts, fault: losePrimaryAndRaftLeader,
 	},
