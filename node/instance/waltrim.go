@@ -31,6 +31,7 @@ type walTrimmer struct {
 	leadership func(cluster string) (model.Leadership, bool)
 
 	keepsUnarchived atomic.Bool // see config.Shortage.KeepUnarchived
+	hurriedAt       time.Duration
 	trimmedAt       time.Duration
 }
 
@@ -57,6 +58,7 @@ func (t *walTrimmer) trim(ctx context.Context, task *node.Task, space spaceState
 	t.trimmedAt = t.now()
 	r := t.newRound(*task, l, space)
 	t.protectUnarchived(r)
+	t.hurryArchiver(r)
 
 	switch {
 	case r.shortest == disk.Ample || t.state.snapshot().local.RewindEpoch != 0:
@@ -101,6 +103,16 @@ func (t *walTrimmer) protectUnarchived(r *trimRound) {
 		t.keepsUnarchived.Store(true)
 	case r.primary.Archived != 0 && r.primary.LSN < r.primary.Archived+model.LSN(r.wal.Budget.Floor()):
 		t.keepsUnarchived.Store(false)
+	}
+}
+
+// hurryArchiver has a failing archiver retry while writes may be waiting for it. The instance is then idle, and would
+// notice the return of the repository only after up to a minute.
+func (t *walTrimmer) hurryArchiver(r *trimRound) {
+	_, failure := t.archiver.status()
+	if failure != "" && r.worst.Level == disk.Full && t.now()-t.hurriedAt >= archiveErrorTimeout {
+		t.hurriedAt = t.now()
+		t.pg.Processes.WakeArchiver(t.pg.PGData())
 	}
 }
 
