@@ -70,14 +70,12 @@ func (h *Check) undoCommand(r model.Restriction) string {
 // SQLCommand returns an api.Problem.Command that runs statements on the primary as a superuser, each in a transaction
 // of its own.
 func (h *Check) SQLCommand(statements ...string) string {
-	words := []string{"pgctl psql", h.Cluster.Name, "-U postgres -d postgres --"}
+	args := []string{"psql", h.Cluster.Name, "-U", "postgres", "-d", "postgres", "--"}
 	for _, sql := range statements {
-		words = append(words, "-c", shellQuote(sql))
+		args = append(args, "-c", sql)
 	}
-	return strings.Join(words, " ")
+	return Command(args...)
 }
-
-func shellQuote(word string) string { return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'" }
 
 // checkRefusal reports that logins fail for a reason that no other check has recognized.
 func (h *Check) checkRefusal() {

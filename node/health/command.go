@@ -17,7 +17,7 @@ func Command(args ...string) string {
 		case !strings.ContainsAny(arg, "\"$`\\!"): // keeps the constants of SQL readable
 			words = append(words, `"`+arg+`"`)
 		default:
-			words = append(words, shellQuote(arg))
+			words = append(words, "'"+strings.ReplaceAll(arg, "'", `'\''`)+"'")
 		}
 	}
 	return strings.Join(words, " ")

@@ -52,9 +52,8 @@ func MismatchHint(r model.Repository, where, accept string) string {
 
 // AcceptCommand returns the shell command that accepts a replacement of r.
 func AcceptCommand(r model.Repository) string {
-	command := "pgctl backup accept " + shellQuote(r.URL)
 	if r.Endpoint != "" {
-		command += " --endpoint " + shellQuote(r.Endpoint)
+		return Command("backup", "accept", r.URL, "--endpoint", r.Endpoint)
 	}
-	return command
+	return Command("backup", "accept", r.URL)
 }
