@@ -122,11 +122,12 @@ func (s Settings) parameters() (map[string]string, error) {
 		// Open instances keep less, because pg_rewind copies all WAL of its source.
 		values["wal_keep_size"] = cmp.Or(values["max_wal_size"], "1GB")
 	}
-	if !s.Open && s.PrimaryConninfo == "" && s.ClosedLibraries != "" {
+	holdsWorkers := !s.Open || s.Shortage.RefuseWrites && !s.Standby // they ignore default_transaction_read_only
+	if holdsWorkers && s.PrimaryConninfo == "" && s.ClosedLibraries != "" {
 		// A subscription's worker that starts confirms the local commits to its publisher, even if no standby has them.
 		// No setting stops the workers without a restart, so they are denied the library with which they connect.
 		values["dynamic_library_path"] = s.ClosedLibraries + ":" + cmp.Or(values["dynamic_library_path"], "$libdir")
-		if !s.Standby {
+		if !s.Standby && !s.Open {
 			values["wal_retrieve_retry_interval"] = "1s" // also that of their attempts, each of which logs an error
 		}
 	}

@@ -12,7 +12,8 @@ import (
 )
 
 // freesSpace matches a query text that consists only of statements that an owner needs in order to drop data.
-const freesSpace = `^(\s*(begin|start|set|drop|truncate|commit|end)\M[^;]*(;|$))+\s*$`
+// Tools put comments before them.
+const freesSpace = `^((\s|/\*[^*]*\*/|--[^\n]*\n)*(begin|start|set|drop|truncate|commit|end)\M[^;]*(;|$))+\s*$`
 
 // TerminateWriters terminates the clients' transactions that have written something, unless they only drop or truncate,
 // or have committed and wait for standbys. It returns the role of each, or "" for a superuser, and does not wait for
