@@ -32,6 +32,7 @@ type walTrimmer struct {
 
 	keepsUnarchived atomic.Bool // see config.Shortage.KeepUnarchived
 	hurriedAt       time.Duration
+	shortest        disk.Level // of the last round
 	trimmedAt       time.Duration
 }
 
@@ -49,7 +50,8 @@ type trimRound struct {
 
 // trim takes the measures that the levels call for. It does nothing during an election, and without a task.
 func (t *walTrimmer) trim(ctx context.Context, task *node.Task, space spaceState) error {
-	resting := t.activity.idle() && space.worst.Level < disk.Full && t.now()-t.trimmedAt < slotInterval
+	ample := max(space.worst.Level, t.shortest) == disk.Ample
+	resting := (ample || t.activity.idle() && space.worst.Level < disk.Full) && t.now()-t.trimmedAt < slotInterval
 	l, _ := t.leadership(t.self.Cluster)
 	if task == nil || resting || l.Phase != model.Steady && l.Phase != model.Following {
 		return nil
@@ -57,6 +59,7 @@ func (t *walTrimmer) trim(ctx context.Context, task *node.Task, space spaceState
 
 	t.trimmedAt = t.now()
 	r := t.newRound(*task, l, space)
+	t.shortest = r.shortest
 	t.protectUnarchived(r)
 	t.hurryArchiver(r)
 
