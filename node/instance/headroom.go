@@ -35,13 +35,14 @@ type headroomMonitor struct {
 	cluster *clusterCache
 	config  *configurator
 	runner  *backgroundRunner // calls Reconcile
+	first   sync.Once         // observation
 
 	// Used only by Reconcile.
-	previous    model.Shortages          // as measured
 	announced   map[string]bool          // by kind of event: its condition has lasted since it was recorded
 	announcedAt map[string]time.Duration // by kind of event
 
 	mu         sync.Mutex
+	previous   model.Shortages // as measured
 	shortages  model.Shortages // as reported
 	usage      usage           // at the last observation of a running PostgreSQL
 	due        bool
@@ -62,6 +63,10 @@ type usage struct {
 	primary    bool
 	sessions   int
 	end        model.Position
+}
+
+func usageOf(seen *control.Observation) usage {
+	return usage{postmaster: seen.PID, primary: !seen.InRecovery, sessions: seen.Sessions, end: seen.End}
 }
 
 func newHeadroomMonitor(c *components) *headroomMonitor {
@@ -90,7 +95,15 @@ func (m *headroomMonitor) stop() {
 
 // observe completes obs, and starts a measurement if one is due. wasOpen tells whether the instance was open when
 // PostgreSQL last ran.
-func (m *headroomMonitor) observe(obs *node.Observation, seen *control.Observation, wasOpen bool) {
+func (m *headroomMonitor) observe(ctx context.Context, obs *node.Observation, seen *control.Observation, wasOpen bool) {
+	open := seen.State == control.Running && seen.Open
+	m.first.Do(func() {
+		if open { // the first report of a restarted daemon must not call an exhausted instance healthy
+			m.usage = usageOf(seen)
+			_, _ = m.measure(ctx) // it is repeated in the background
+		}
+	})
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -101,7 +114,7 @@ func (m *headroomMonitor) observe(obs *node.Observation, seen *control.Observati
 	obs.OutOfMemory = obs.Crashed && m.oomExit && wasOpen // otherwise clients are not the cause
 
 	switch {
-	case seen.State == control.Running && seen.Open:
+	case open:
 		m.observeOpen(seen)
 	case obs.State == ha.Down:
 		m.shortages = model.Shortages{IDs: m.shortages.IDs, OOMKill: m.shortages.OOMKill}
@@ -122,7 +135,7 @@ func (m *headroomMonitor) observeOpen(seen *control.Observation) {
 		m.due = m.due || process.Memory(seen.PID).Low()
 	}
 
-	current := usage{postmaster: seen.PID, primary: !seen.InRecovery, sessions: seen.Sessions, end: seen.End}
+	current := usageOf(seen)
 	m.due = m.due || current != m.usage || m.now()-m.measuredAt >= idleAuditInterval
 	m.usage = current
 
@@ -162,6 +175,23 @@ func (m *headroomMonitor) examineExit() bool {
 
 // Reconcile measures once. If PostgreSQL does not answer, which others report, the last result stands.
 func (m *headroomMonitor) Reconcile(ctx context.Context, _ node.Task) error {
+	found, err := m.measure(ctx)
+	if err != nil {
+		m.log.Debug("failed to measure the use of connections and IDs", "error", err)
+		return clock.Sleep(ctx, headroomRetryDelay) // each failure adds to PostgreSQL's log
+	}
+	m.announce(found)
+
+	hurry := found.IDs.Low() && found.IDs.Holder.Kind == ""
+	if m.config.hurryVacuum.Swap(hurry) == hurry {
+		return nil
+	}
+	_, err = m.config.apply(ctx) // after a failure, the next reconciliation does it
+	return err
+}
+
+// measure updates and returns the shortages.
+func (m *headroomMonitor) measure(ctx context.Context) (model.Shortages, error) {
 	kills := process.OOMKills()
 	m.mu.Lock()
 	usage := m.usage
@@ -169,29 +199,22 @@ func (m *headroomMonitor) Reconcile(ctx context.Context, _ node.Task) error {
 
 	headroom, err := m.pg.Headroom(ctx)
 	if err != nil {
-		m.log.Debug("failed to measure the use of connections and IDs", "error", err)
-		return clock.Sleep(ctx, headroomRetryDelay) // each failure adds to PostgreSQL's log
+		return model.Shortages{}, err
 	}
 	spec := m.cluster.spec()
 	measured := findShortages(&spec, headroom, process.Memory(usage.postmaster), usage.primary)
-	reported := smooth(m.previous, measured)
-	m.previous = measured
 
 	m.mu.Lock()
+	defer m.mu.Unlock()
+	reported := smooth(m.previous, measured)
 	reported.OOMKill = m.shortages.OOMKill
 	m.shortages = reported
+	m.previous = measured
+
 	m.oomKills = [2]int64{m.oomKills[1], kills}
 	m.due = usage != m.usage || measured != model.Shortages{}
 	m.measuredAt = m.now()
-	m.mu.Unlock()
-
-	m.announce(reported)
-	hurry := measured.IDs.Low() && measured.IDs.Holder.Kind == ""
-	if m.config.hurryVacuum.Swap(hurry) == hurry {
-		return nil
-	}
-	_, err = m.config.apply(ctx) // after a failure, the next reconciliation does it
-	return err
+	return reported, nil
 }
 
 // findShortages returns the measurements that are low. The limits of roles and databases count only if those are

@@ -93,7 +93,7 @@ func (o *observer) observe(ctx context.Context, mayReuse bool) node.Observation 
 	o.state.locked(func(st *protocolState) { o.describe(ctx, &obs, seen, st) })
 	o.space.describe(&obs)
 	o.admission.observe(ctx, &obs, seen)
-	o.headroom.observe(&obs, &seen, o.state.snapshot().runtime.Open)
+	o.headroom.observe(ctx, &obs, &seen, o.state.snapshot().runtime.Open)
 	return obs
 }
 
