@@ -1569,6 +1569,28 @@ paths:
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
+  /instances/{name}/pooler-clients/{database}:
+    delete:
+      operationId: disconnectPoolerClients
+      summary: Disconnect a database's clients from the poolers beside an instance
+      security: [{certificate: [operator]}, {token: [operator]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: database, in: path, required: true, schema: {type: string}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
   /instances/{name}/processes/{pid}/cancel:
     post:
       operationId: cancelProcess
@@ -1644,6 +1666,33 @@ paths:
         "403": {$ref: '#/components/responses/Forbidden'}
         "404": {$ref: '#/components/responses/NotFound'}
         "409": {$ref: '#/components/responses/Conflict'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+  /instances/{name}/sessions/terminate:
+    post:
+      operationId: terminateSessions
+      summary: Terminate the client sessions that match a filter
+      description: Needs no free connection. At least one field must be set.
+      security: [{certificate: [operator]}, {token: [operator]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      requestBody:
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/SessionFilter'}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
         "422": {$ref: '#/components/responses/Refused'}
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
@@ -1966,6 +2015,30 @@ paths:
         "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+  /repositories/accept:
+    post:
+      operationId: acceptRepository
+      summary: Accept what is at the location of a lost repository as its replacement
+      security: [{certificate: [admin]}, {token: [admin]}]
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/AcceptRepositoryRequest'}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "422": {$ref: '#/components/responses/Refused'}
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
@@ -2608,6 +2681,22 @@ components:
       description: Temporarily unavailable, for example without a Raft quorum; retry (unavailable)
       content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
   schemas:
+    AcceptRepositoryRequest:
+      type: object
+      description: AcceptRepositoryRequest is the body of POST /v1/repositories/accept.
+      required: [location]
+      properties:
+        location: {$ref: '#/components/schemas/RepositoryLocation'}
+        host: {type: string, description: 'that has the replacement; by default, a Raft server'}
+    Access:
+      type: object
+      description: Access tells what keeps new clients of a running primary from logging in and committing. The zero value means that nothing is known to.
+      properties:
+        lock: {$ref: '#/components/schemas/CatalogLock'}
+        readOnly: {$ref: '#/components/schemas/Restriction', description: '`readOnly` is the default of default_transaction_read_only, if it was turned on by hand for all clients.'}
+        closed: {$ref: '#/components/schemas/Restriction', description: '`closed` is set if none of the declared databases allows connections.'}
+        probeError: {type: string, description: '`probeError` is the error with which PostgreSQL has refused the agent''s last two logins.'}
+        unanswered: {type: boolean, description: '`unanswered` is true if the last two health checks got no response to a login, although PostgreSQL had a CPU.'}
     Advice:
       type: object
       description: Advice is a problem and its remedy, which pgctl never applies. Its texts quote names that database users chose.
@@ -2698,6 +2787,7 @@ components:
         maxDataLoss: {type: integer, description: in nanoseconds; `maxDataLoss` is the time within which a commit must reach the repository; 0 means one minute.}
         maxReadRate: {type: string, description: 'The bytes per second that a base backup may read and store, in the syntax of ParseSize; empty means no limit.'}
         maxUploadRate: {type: string}
+        keepWriting: {type: boolean, description: '`keepWriting` lets a primary give up WAL that it cannot archive, instead of refusing writes when a disk is full.'}
         second: {$ref: '#/components/schemas/SecondBackup'}
     BackupOutcome:
       type: object
@@ -2845,6 +2935,15 @@ components:
         cpu: {type: integer, description: millicores}
         memory: {type: integer, description: bytes}
         pools: {type: object, additionalProperties: {$ref: '#/components/schemas/PoolSpace'}, description: by pool name; "" is the data directory}
+    CatalogLock:
+      type: object
+      description: CatalogLock is an exclusive lock on a system catalog that new sessions wait for.
+      required: [catalog, pid, waitedMs]
+      properties:
+        catalog: {type: string}
+        pid: {type: integer, description: of the holder; 0 for a prepared transaction}
+        waitedMs: {type: integer, description: '`waitedMs` is the longest wait, in steps of 500 ms up to BlockedAfter.'}
+        onlyPostgres: {type: boolean, description: '`onlyPostgres` is true if the lock affects only the database postgres.'}
     CatchUp:
       type: object
       description: CatchUp makes the recruit `incarnation` stream missing WAL from the recruit `from`, which is ahead but is not eligible for promotion.
@@ -3061,8 +3160,10 @@ components:
         noHeartbeats: {type: boolean, description: based on the replicated state only}
         deleted: {type: boolean}
         notes: {type: array, items: {type: string}, description: facts that deserve attention but do not affect `health`}
+        activity: {type: array, items: {$ref: '#/components/schemas/Problem'}, description: '`activity` lists the passing effects of planned work, such as a switchover. They do not affect `health`, and move to `problems` if the work takes too long.'}
         recoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`recoveryWindows` are the periods of the current series of backups to which the cluster can be restored, oldest first. The end of the last one is the latest restorable time.'}
         secondRecoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`secondRecoveryWindows` are the same for its second repository.'}
+        disks: {type: array, items: {$ref: '#/components/schemas/InstanceDisk'}, description: fullest first}
         slots: {type: array, items: {$ref: '#/components/schemas/SlotStatus'}, description: 'the logical ones, by name'}
         pubSub: {type: array, items: {$ref: '#/components/schemas/PubSubReport'}, description: the declared publications and subscriptions}
         collations: {type: array, items: {$ref: '#/components/schemas/CollationStatus'}, description: the instances with other collation versions}
@@ -3131,6 +3232,26 @@ components:
         uri: {type: string, description: libpq and pgx}
         keywords: {type: string, description: libpq and pgx}
         jdbc: {type: string}
+    ConnectionHolder:
+      type: object
+      description: ConnectionHolder is the role that has the most connections.
+      required: [role, count]
+      properties:
+        role: {type: string}
+        count: {type: integer}
+        idle: {type: integer, description: 'of `count`, outside a transaction'}
+        application: {type: string, description: its most common application_name}
+        client: {type: string, description: its most common IP address}
+    ConnectionUse:
+      type: object
+      description: ConnectionUse is the use of one limit on connections.
+      required: [scope, used, limit]
+      properties:
+        scope: {type: string, enum: [instance, database, role, pooler, pool]}
+        name: {type: string, description: 'of the database or role; for a pooler, the busiest database'}
+        used: {type: integer}
+        limit: {type: integer}
+        holder: {$ref: '#/components/schemas/ConnectionHolder'}
     Connections:
       type: object
       description: Connections counts client backends, including pgctl's.
@@ -3289,6 +3410,40 @@ components:
         userCode: {type: string, description: for the person to enter or compare there}
         deviceCode: {type: string, description: secret}
         intervalSeconds: {type: integer, description: time between polls}
+    DiskFault:
+      type: object
+      description: DiskFault describes a directory whose disk does not work. The zero value means that it does.
+      required: [state, path]
+      properties:
+        state: {type: string, enum: [stalled, failed]}
+        path: {type: string}
+        instance: {type: string, description: whose directory it is; absent for the daemon's own}
+        error: {type: string, description: why it counts as failed}
+    DiskUsage:
+      type: object
+      description: DiskUsage is the measured use of a file system, to about one percent.
+      required: [mount, sizeBytes, freeBytes, inodes, freeInodes]
+      properties:
+        mount: {type: string, description: the mount point}
+        sizeBytes: {type: integer, description: without the blocks that are reserved for root}
+        freeBytes: {type: integer, description: for users other than root}
+        inodes: {type: integer, description: 0 if the file system has no limit}
+        freeInodes: {type: integer, description: each file takes one}
+        low: {type: boolean, description: 90% of the bytes or inodes are in use}
+        pools: {type: array, items: {type: string}, description: the storage pools on it; "" is the data directory}
+        volume: {type: string, enum: [data, wal], description: set if it is a volume of one instance}
+        instances: {type: array, items: {type: string}, description: 'those that have data, WAL or a tablespace on it'}
+        uses: {type: array, items: {$ref: '#/components/schemas/DiskUse'}, description: largest first; empty until the files have been counted}
+    DiskUse:
+      type: object
+      description: DiskUse is what the files of one kind take of a disk.
+      required: [kind, bytes, files]
+      properties:
+        kind: {type: string, enum: [data, wal, unarchived-wal, standby-wal, slot-wal, temporary, logs, set-aside, jobs, clones, reserve, state, volumes, other-clusters, foreign]}
+        instance: {type: string, description: to which the files belong}
+        name: {type: string, description: 'of the slot, or of the directory that was set aside'}
+        bytes: {type: integer}
+        files: {type: integer}
     DivergedWAL:
       type: object
       description: DivergedWAL describes WAL that an instance had but the primary did not, and where it was kept when the instance was rewound or reinitialized.
@@ -3380,6 +3535,7 @@ components:
         kind: {type: string, description: 'stable identifier for filters, such as "primary.failed"'}
         message: {type: string}
         code: {type: string, description: of the problem that has begun or ended}
+        outageMs: {type: integer, description: '`outageMs` is how long new clients could not log in and commit. Only an EventOutageEnded has it.'}
     Events:
       type: object
       description: Events is the response to GET /v1/events. With ?follow=true the response is one Event per line instead.
@@ -3539,6 +3695,15 @@ components:
       properties:
         deviceCode: {type: string}
         refreshToken: {type: string}
+    HorizonHolder:
+      type: object
+      description: HorizonHolder is what keeps VACUUM from freezing old rows.
+      required: [kind, name]
+      properties:
+        kind: {type: string, enum: [prepared, slot, session, standby]}
+        name: {type: string}
+        database: {type: string, description: of a prepared transaction}
+        pid: {type: integer, description: of the session or WAL sender; 0 for an inactive slot}
     HostAddress:
       type: object
       description: HostAddress is the name and IP address of a host.
@@ -3577,9 +3742,11 @@ components:
         boot: {type: string, description: '`boot` is the kernel''s boot ID. `rebooting` is set for a planned reboot, and ends when `boot` changes.'}
         rebooting: {type: boolean}
         enforcingPools: {type: array, items: {type: string}, description: those of `pools` that enforce the sizes of volumes}
+        closedPam: {type: array, items: {type: string}, description: '`closedPam` lists the files and directories of the PAM module whose modes keep PostgreSQL out.'}
         instances: {type: array, items: {type: string}, description: sorted}
         state: {type: string, enum: [up, busy, stopped, unknown, unreachable], description: absent if no heartbeat was received}
         heartbeatAgeMs: {type: integer, description: absent if no heartbeat was received}
+        diskFaults: {type: array, items: {$ref: '#/components/schemas/DiskFault'}, description: '`diskFaults` lists the disks that have stalled or failed, as the host last reported.'}
     HostLoad:
       type: object
       description: HostLoad is the number of primaries on a host before and after the moves.
@@ -3597,6 +3764,7 @@ components:
         cpu: {$ref: '#/components/schemas/Allotment', description: millicores}
         memory: {$ref: '#/components/schemas/Allotment', description: bytes}
         pools: {type: array, items: {$ref: '#/components/schemas/PoolRoom'}, description: sorted by name}
+        disks: {type: array, items: {$ref: '#/components/schemas/DiskUsage'}, description: '`disks` has the real use of its file systems, fullest first. A team sees only those of the pools.'}
     HostUsage:
       type: object
       description: HostUsage is the resource usage of a whole host.
@@ -3618,6 +3786,15 @@ components:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         hosts: {type: array, items: {$ref: '#/components/schemas/HostDetail'}, description: sorted by name}
+    IDUse:
+      type: object
+      description: IDUse is the use of transaction IDs, or of multixact IDs if fewer of those are left.
+      required: [database, leftMillions]
+      properties:
+        database: {type: string, description: that has the oldest unfrozen ID}
+        multixact: {type: boolean}
+        leftMillions: {type: integer, description: 'until PostgreSQL refuses writes, rounded up'}
+        holder: {$ref: '#/components/schemas/HorizonHolder'}
     Import:
       type: object
       description: Import makes a new cluster copy and follow an outside server by logical replication. It has no effect once the cluster's Migration has ended.
@@ -3707,6 +3884,14 @@ components:
         scrub: {$ref: '#/components/schemas/Scrub', description: it may concern an earlier incarnation; see LastScrub}
         dataCenter: {type: string}
         live: {$ref: '#/components/schemas/LiveStatus', description: absent if no heartbeat was received}
+    InstanceDisk:
+      type: object
+      description: InstanceDisk is a disk that holds data, WAL or a tablespace of an instance. Other clusters on it are not named.
+      required: [instance, host, usage]
+      properties:
+        instance: {type: string}
+        host: {type: string}
+        usage: {$ref: '#/components/schemas/DiskUsage'}
     InstanceMove:
       type: object
       description: InstanceMove is the response to POST /v1/clusters/{name}/move.
@@ -3824,12 +4009,15 @@ components:
         streaming: {type: boolean, description: the WAL receiver is streaming}
         activity: {type: string, description: long-running operation and its progress}
         problem: {type: string, description: failure that needs an operator}
-        diskFull: {type: boolean, description: on the data directory's file system}
+        diskFull: {type: boolean, description: even the reserve is used up}
         pendingRestart: {type: array, items: {type: string}, description: parameters that need a restart}
         restarted: {type: integer, description: last Instance.Restart carried out}
         appliedRevision: {type: integer, description: spec revision in effect}
         guardArmed: {type: boolean, description: the guard stops it when its lease expires}
         failsafePrimary: {type: string, description: primary whose failsafe check includes it}
+        portError: {type: string, description: '`portError` says which hosts cannot open a connection to the instance''s port, if none that tried could.'}
+        commitWaitMs: {type: integer, description: '`commitWaitMs` is the age of the oldest commit that waits for synchronous standbys.'}
+        stalledMs: {type: integer, description: '`stalledMs` is the longest time for which a commit, a login or a health check has been waiting for a primary.'}
         replayPaused: {type: boolean, description: '`replayPaused` is true after pg_wal_replay_pause.'}
         lagging: {type: boolean, description: '`lagging` is true if replay is paused or exceeds max_replica_lag. The replica endpoints omit such a standby.'}
         restartHeld: {type: boolean, description: '`restartHeld` is true if no change of the spec has caused `pendingRestart`, so that it waits for an operator.'}
@@ -3843,13 +4031,22 @@ components:
         specErrorRevision: {type: integer}
         appliedPasswords: {type: integer, description: '`appliedPasswords` is the store index up to which a primary has set the passwords of the managed roles.'}
         appliedReplicationPassword: {type: integer, description: '`appliedReplicationPassword` is the same for a rotated replication password.'}
+        access: {$ref: '#/components/schemas/Access', description: '`access` is what keeps the clients of a primary out.'}
         loginError: {type: string, description: '`loginError` is a setting that makes the logins of clients fail, but not those of pgctl.'}
         invalidDatabases: {type: string, description: '`invalidDatabases` names the declared databases that an unfinished DROP DATABASE has left invalid.'}
+        upstreamError: {type: string, description: '`upstreamError` is why a standby that does not stream cannot connect to its upstream.'}
         guardError: {type: string, description: '`guardError` is why no guard enforces the primary''s lease.'}
         poolerError: {type: string, description: '`poolerError` is the reason why a pooler on the instance''s host does not work, or why the primary cannot serve one.'}
+        virtualIPs: {$ref: '#/components/schemas/VirtualIPFaults', description: '`virtualIPs` is what is wrong with those of the cluster''s virtual IPs that belong on the instance''s host.'}
+        repositoryFault: {type: string, enum: [absent, unmarked], description: '`repositoryFault` is set while the instance''s host does not find the backup repository at its location.'}
+        secondRepositoryFault: {type: string, enum: [absent, unmarked], description: '`secondRepositoryFault` is the same for the second one.'}
         pubSub: {type: array, items: {$ref: '#/components/schemas/PubSubReport'}, description: '`pubSub` is the state of the declared publications and subscriptions on a primary.'}
         volumes: {type: array, items: {$ref: '#/components/schemas/VolumeUsage'}, description: '`volumes` has the use of the instance''s volumes, to about one percent. It is empty until that is measured.'}
+        diskShortage: {type: string, description: '`diskShortage` says what a full disk lacks, such as "the WAL disk is out of inodes".'}
         vacuumBlocker: {type: string, description: '`vacuumBlocker` is the replication slot on the primary that keeps VACUUM from removing dead rows.'}
+        shortages: {$ref: '#/components/schemas/Shortages', description: '`shortages` is what the instance is running out of, other than disk space.'}
+        poolerConnections: {$ref: '#/components/schemas/ConnectionUse', description: '`poolerConnections` is the limit that the pooler on the instance''s host has nearly or fully reached.'}
+        replicaPoolerConnections: {$ref: '#/components/schemas/ConnectionUse', description: '`replicaPoolerConnections` is the same for the replica pooler.'}
         formerLSN: {type: string, examples: [16/B374D848], description: '`formerLSN` is where a primary''s WAL was last seen to end, from when it stops until its position is known again.'}
         divergedWAL: {$ref: '#/components/schemas/DivergedWAL', description: '`divergedWAL` is the latest WAL with commits that the instance gave up and that is still on its host, or absent.'}
         copied: {type: integer, description: '`copied` and `toCopy` are the bytes of a running base backup or restore. `toCopy` is an estimate.'}
@@ -3858,6 +4055,7 @@ components:
         archiveError: {type: string, description: '`archiveError` is the reason why WAL archiving on the primary fails or lags.'}
         repository: {$ref: '#/components/schemas/ArchiveStatus', description: '`repository` is what the primary''s host has verified in the backup repository.'}
         secondRepository: {$ref: '#/components/schemas/ArchiveStatus', description: '`secondRepository` is the same for the second one.'}
+        diskLevel: {type: integer, description: '`diskLevel` is how short of space the fuller of the data disk and the WAL disk is: 0 ample, 1 short, 2 scarce or 3 full. At 3, a primary refuses writes.'}
     Load:
       type: object
       description: Load is the response to GET /v1/clusters/{name}/load. Its unit is the mean number of active sessions.
@@ -4009,6 +4207,14 @@ components:
         dirty: {type: integer}
         commitLimit: {type: integer}
         committed: {type: integer}
+    MemoryUse:
+      type: object
+      description: MemoryUse is the use of an instance's memory limit, or of its host's memory if less of that is left.
+      required: [totalBytes, leftBytes]
+      properties:
+        totalBytes: {type: integer}
+        leftBytes: {type: integer, description: including caches that the kernel can give up}
+        limited: {type: boolean, description: '`totalBytes` is the limit of a cgroup'}
     Migration:
       type: object
       description: Migration is logical replication between a cluster and another server, of which only the publisher takes writes. A cutover exchanges their parts.
@@ -4356,7 +4562,9 @@ components:
         waitingFor: {type: array, items: {$ref: '#/components/schemas/InstanceRef'}, description: instances whose return or progress would resolve it}
         hint: {type: string, description: suggested action}
         runbook: {type: string, description: 'section of the documentation, as path#anchor'}
-        concern: {type: string, enum: ["", redundancy, other]}
+        concern: {type: string, enum: ["", redundancy, other, headroom]}
+        command: {type: string, description: '`command` is a line for a POSIX shell that carries out `hint`. It has no placeholders, asks no questions, and works wherever pgctl does for an admin.'}
+        rootCause: {type: boolean, description: '`rootCause` is true for a fault, such as a stalled disk, of which other problems may be mere symptoms.'}
         drift: {type: boolean, description: an instance's settings differ from the spec}
         needsOperator: {type: boolean, description: waiting does not resolve it}
         silentHost: {type: boolean, description: '`instance` is not the primary, and `host` has stopped reporting it'}
@@ -4517,6 +4725,13 @@ components:
         windows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}}
         unverified: {type: string}
         repository: {$ref: '#/components/schemas/Repository'}
+    RepositoryLocation:
+      type: object
+      description: RepositoryLocation is the address of a repository, without the means to open it.
+      required: [url]
+      properties:
+        url: {type: string}
+        endpoint: {type: string, description: URL of an S3 service other than AWS}
     Reservation:
       type: object
       description: Reservation holds the ports and virtual IPs of a cluster of a lost installation until a cluster with the same name and team takes them.
@@ -4568,6 +4783,13 @@ components:
         oldPrimaryIsDead: {type: boolean, description: '`oldPrimaryIsDead` asserts that no instance on an unreachable host is running.'}
         dryRun: {type: boolean}
         revision: {type: integer, description: 'if set, the cluster must still have this one'}
+    Restriction:
+      type: object
+      description: Restriction is a setting that was made with SQL.
+      required: [origin, undo]
+      properties:
+        origin: {type: string, description: such as "ALTER SYSTEM"}
+        undo: {type: string, description: one SQL statement}
     Rollback:
       type: object
       description: Rollback records that a change of parameters was undone because an instance failed to start with it.
@@ -4749,6 +4971,7 @@ components:
         index: {type: integer, description: last index it is known to have}
         lastContactMs: {type: integer}
         roundTripUs: {type: integer, description: '`roundTripUs` is the round-trip time from the responding server, in microseconds.'}
+        diskFault: {$ref: '#/components/schemas/DiskFault', description: '`diskFault` is set while the disk of its Raft log has stalled or failed, so that it cannot vote.'}
     Servers:
       type: object
       description: Servers is the response to GET /v1/servers.
@@ -4760,6 +4983,15 @@ components:
         change: {type: string, description: membership change that is pending or in progress}
         advice: {type: string, description: how to improve fault tolerance}
         detectionTimeoutMs: {type: integer, description: '`detectionTimeoutMs` is how long the responding server waits for the Raft leader before it starts an election. It grows with the longest round-trip time.'}
+    SessionFilter:
+      type: object
+      description: SessionFilter selects the client sessions that match all of its fields that are set.
+      properties:
+        user: {type: string}
+        database: {type: string}
+        pid: {type: integer}
+        idle: {type: boolean, description: outside a transaction}
+        xminAge: {type: integer, description: holds back VACUUM by at least this many transactions}
     Setting:
       type: object
       description: Setting is the response to GET and PUT /v1/settings/{key}.
@@ -4795,6 +5027,14 @@ components:
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         changes: {type: array, items: {$ref: '#/components/schemas/Change'}, description: the values are JSON; From is empty for a setting that was not set}
         warnings: {type: array, items: {type: string}}
+    Shortages:
+      type: object
+      description: Shortages describes what an instance is running out of, other than disk space. Each field is zero while there is enough.
+      properties:
+        connections: {$ref: '#/components/schemas/ConnectionUse'}
+        ids: {$ref: '#/components/schemas/IDUse', description: only on a primary}
+        memory: {$ref: '#/components/schemas/MemoryUse'}
+        oomKill: {type: string, description: '`oomKill` describes the process that the kernel has just killed for lack of memory.'}
     SignalRequest:
       type: object
       description: SignalRequest is the optional body of POST /v1/instances/{name}/processes/{pid}/cancel and .../terminate.
@@ -4876,8 +5116,9 @@ components:
         rollbacks: {type: number, description: per second}
         wal: {type: integer, description: 'written per second, or replayed on a standby'}
         replayLagBytes: {type: integer, description: '`replayLagBytes` is the WAL that a standby has received but not replayed.'}
-        xidsLeft: {type: integer, description: '`xidsLeft` and `multiXactsLeft` are the distances of the oldest database from wraparound.'}
+        xidsLeft: {type: integer, description: '`xidsLeft` and `multiXactsLeft` count the IDs until PostgreSQL refuses writes to prevent wraparound.'}
         multiXactsLeft: {type: integer}
+        memoryLeft: {type: integer, description: '`memoryLeft` is what the instance can still get, within its memory limit and on its host.'}
         replication: {type: array, items: {$ref: '#/components/schemas/ReplicationLag'}}
         slots: {type: array, items: {$ref: '#/components/schemas/ReplicationSlot'}}
         vacuums: {type: array, items: {$ref: '#/components/schemas/Vacuum'}}
@@ -4924,8 +5165,10 @@ components:
         noHeartbeats: {type: boolean, description: based on the replicated state only}
         deleted: {type: boolean}
         notes: {type: array, items: {type: string}, description: facts that deserve attention but do not affect `health`}
+        activity: {type: array, items: {$ref: '#/components/schemas/Problem'}, description: '`activity` lists the passing effects of planned work, such as a switchover. They do not affect `health`, and move to `problems` if the work takes too long.'}
         recoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`recoveryWindows` are the periods of the current series of backups to which the cluster can be restored, oldest first. The end of the last one is the latest restorable time.'}
         secondRecoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`secondRecoveryWindows` are the same for its second repository.'}
+        disks: {type: array, items: {$ref: '#/components/schemas/InstanceDisk'}, description: fullest first}
         slots: {type: array, items: {$ref: '#/components/schemas/SlotStatus'}, description: 'the logical ones, by name'}
         pubSub: {type: array, items: {$ref: '#/components/schemas/PubSubReport'}, description: the declared publications and subscriptions}
         collations: {type: array, items: {$ref: '#/components/schemas/CollationStatus'}, description: the instances with other collation versions}
@@ -5180,6 +5423,13 @@ components:
         address: {type: string}
         subnet: {type: string, description: 'CIDR, as in Host.Subnets'}
         host: {type: string, description: '`host` is the holder that the Raft leader has chosen, if any. It is always empty for ServicePrimary, whose address follows the Leadership record without a further write.'}
+    VirtualIPFaults:
+      type: object
+      description: VirtualIPFaults is what a host has found wrong with the virtual IPs of one cluster.
+      properties:
+        conflict: {type: string, description: names another machine that answers for one}
+        missing: {type: string, enum: [primary, replica, pooler, replicaPooler], description: whose address the host cannot add}
+        error: {type: string, description: why it cannot}
     VirtualIPPoolDetail:
       type: object
       description: VirtualIPPoolDetail is a pool with its current use.
