@@ -188,11 +188,18 @@ func socketRequest(family byte, states uint32) []byte {
 	return request
 }
 
-// ListeningPorts returns the TCP ports on which a process listens, on any address. It does not connect to them. It
-// needs a kernel with CONFIG_INET_DIAG.
-func ListeningPorts() (map[int]bool, error) {
-	ports := map[int]bool{}
+// ClosedPorts returns those of the TCP ports on which no process listens, on any address. It does not connect to them.
+// It needs a kernel with CONFIG_INET_DIAG.
+func ClosedPorts(ports []int) (map[int]bool, error) {
+	closed := map[int]bool{}
+	for _, port := range ports {
+		closed[port] = true
+	}
+
 	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
+		if len(closed) == 0 {
+			break
+		}
 		request := socketRequest(family, 1<<unix.BPF_TCP_LISTEN)
 		sockets, err := execute(unix.NETLINK_SOCK_DIAG, unix.SOCK_DIAG_BY_FAMILY, netlink.Dump, request)
 		if err != nil {
@@ -201,11 +208,11 @@ func ListeningPorts() (map[int]bool, error) {
 
 		for _, m := range sockets {
 			if len(m.Data) >= replyIDStart+socketIDSize {
-				ports[int(binary.BigEndian.Uint16(m.Data[replyIDStart:]))] = true
+				delete(closed, int(binary.BigEndian.Uint16(m.Data[replyIDStart:])))
 			}
 		}
 	}
-	return ports, nil
+	return closed, nil
 }
 
 // ResetConnections aborts the TCP connections whose local address is addr, which sends each client a reset. It needs

@@ -137,18 +137,23 @@ func (g *guard) check(rivals map[netip.Addr]uint64) (err error) {
 		g.closedAt = nil
 		return err
 	}
+
+	now := clock.SinceBoot()
+	g.report(g.watchPorts(now))
+	noticeDue := now-g.notifiedAt >= NoticeInterval
+	if len(rivals) == 0 && len(g.closedAt) == 0 && !noticeDue {
+		return nil
+	}
 	present, err := netif.Addresses()
 	if err != nil {
 		return err
 	}
 
-	now := clock.SinceBoot()
-	err = g.watchPorts(present, now)
-	noticeDue := now-g.notifiedAt >= NoticeInterval
 	defended := map[int][]netip.Addr{}
 	for _, c := range g.claims {
 		a, ok := netif.FindOurs(present, c.Address)
 		if !ok {
+			delete(g.closedAt, c.Address) // if it returns, its service gets the full time again
 			continue
 		}
 
@@ -177,16 +182,21 @@ func (g *guard) check(rivals map[netip.Addr]uint64) (err error) {
 }
 
 // watchPorts updates closedAt. If the kernel does not list the ports, none counts as closed.
-func (g *guard) watchPorts(present []netif.Address, now time.Duration) error {
+func (g *guard) watchPorts(now time.Duration) error {
+	var ports []int
+	for _, c := range g.claims {
+		ports = append(ports, c.Port)
+	}
+
 	before := g.closedAt
 	g.closedAt = map[netip.Addr]time.Duration{}
-	listening, err := netif.ListeningPorts()
+	closed, err := netif.ClosedPorts(ports)
 	if err != nil {
 		return err
 	}
 
 	for _, c := range g.claims {
-		if _, ok := netif.FindOurs(present, c.Address); !ok || listening[c.Port] {
+		if !closed[c.Port] {
 			continue
 		}
 		g.closedAt[c.Address] = now

@@ -65,15 +65,15 @@ func (h *Holder) firmClaims() []claim {
 // withoutAbandoned leaves out the claims that have neither their address nor anything that listens behind it.
 func withoutAbandoned(present []netif.Address, claims []claim) []claim {
 	isLost := func(c claim) bool { return !holds(present, c.addr) }
-	if !slices.ContainsFunc(claims, isLost) {
-		return claims
+	var ports []int
+	for _, c := range claims {
+		if isLost(c) {
+			ports = append(ports, c.port)
+		}
 	}
 
-	listening, err := netif.ListeningPorts()
-	if err != nil {
-		return claims // the guard abandons nothing either
-	}
-	return slices.DeleteFunc(slices.Clone(claims), func(c claim) bool { return isLost(c) && !listening[c.port] })
+	closed, _ := netif.ClosedPorts(ports) // after an error, the guard abandons nothing either
+	return slices.DeleteFunc(slices.Clone(claims), func(c claim) bool { return isLost(c) && closed[c.port] })
 }
 
 func findRivals(present []netif.Address, claims []claim) (rivals, error) {
