@@ -73,14 +73,41 @@ func (k *spaceKeeper) start(all *reserve.Disks, thinClone bool) {
 	k.wakeGuard = make(chan struct{}, 1)
 	k.wakeTrimmer = make(chan struct{}, 1)
 	k.strikes = map[string]int{}
+	recordEvents := k.queueEvents(ctx)
 
 	go func() {
 		defer close(k.stopped)
 		var wg sync.WaitGroup
+		wg.Go(recordEvents)
 		wg.Go(func() { k.runTrimmer(ctx) })
 		k.runGuard(ctx)
 		wg.Wait()
 	}()
+}
+
+// queueEvents keeps k from waiting for the store, whose disks may be full too. The result records k's events until ctx
+// is done.
+func (k *spaceKeeper) queueEvents(ctx context.Context) (run func()) {
+	queue := make(chan model.Event, 8)
+	record := k.recordEvent
+	k.recordEvent = func(e model.Event) {
+		select {
+		case queue <- e:
+		default:
+			k.log.Warn("failed to record event", "kind", e.Kind, "message", e.Message)
+		}
+	}
+
+	return func() {
+		for {
+			select {
+			case e := <-queue:
+				record(e)
+			case <-ctx.Done():
+				return
+			}
+		}
+	}
 }
 
 // stop waits for the goroutines, unless a disk blocks them.
