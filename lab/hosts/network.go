@@ -64,6 +64,14 @@ func (l *Lab) nft(ctx context.Context, commands ...string) error {
 	return err
 }
 
+// ChangeFirewall applies nftables commands in the network of h, which has no nft of its own. Heal does not undo them.
+// If nft fails, nothing has changed.
+func (h Host) ChangeFirewall(ctx context.Context, commands string) error {
+	c := inNet(h.namespace, "nft", commands)
+	_, err := run(ctx, c[0], c[1:]...)
+	return err
+}
+
 func bridge(site string) string { return "br-" + site }
 func tap(site string) string    { return "tap-" + site }
 

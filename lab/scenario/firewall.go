@@ -51,12 +51,12 @@ func behindFirewall(rule string, then fault) fault {
 	return func(ctx context.Context, r *run) error {
 		script := fmt.Sprintf("add table inet fw; add chain inet fw in { type filter hook input priority 0; }; "+
 			"add rule inet fw in tcp dport %d %s", r.port(), rule)
-		if err := r.exec(ctx, r.victim.host, "nft", script); err != nil {
+		if err := r.victim.host.ChangeFirewall(ctx, script); err != nil {
 			return err
 		}
 
 		err := then(ctx, r)
-		return errors.Join(err, r.exec(context.WithoutCancel(ctx), r.victim.host, "nft", "delete table inet fw"))
+		return errors.Join(err, r.victim.host.ChangeFirewall(context.WithoutCancel(ctx), "delete table inet fw"))
 	}
 }
 
