@@ -115,4 +115,18 @@ func (h *Check) checkQuorum() {
 	})
 }
 
+// checkEvidence keeps a daemon that has no heartbeat data from calling a cluster healthy.
+func (h *Check) checkEvidence() {
+	if h.NoHeartbeats && len(h.Problems) == 0 {
+		h.Add(api.Problem{
+			Code:    codeHealthUnknown,
+			Level:   api.LevelDegraded,
+			Message: "the health is unknown: this daemon has no heartbeat data",
+			Reason:  "it has just started, or reaches no server",
+			Hint:    "try again, or connect to a daemon that pgctl servers lists",
+			Concern: api.ConcernOther,
+		})
+	}
+}
+
 func isOutage(p api.Problem) bool { return p.Level == api.LevelDown }

@@ -74,6 +74,8 @@ var (
 		"The elected instance is being promoted.")
 	codePromotionFailed = problems.Declare("promotion-failed", runbookNoPrimary,
 		"The elected instance could not be promoted, and tries again.")
+	codeHealthUnknown = problems.Declare("health-unknown", api.RunbookQuorum,
+		"The daemon that was asked has no heartbeat data.")
 	codeFailoverPaused = problems.Declare("failover-paused", runbookGeneral,
 		"An operator has paused automatic failover.")
 

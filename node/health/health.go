@@ -87,6 +87,9 @@ func Status(v View) api.ClusterStatus {
 
 	h.rank()
 	status.Activity = h.takeActivity()
+	if status.Health == api.LevelHealthy {
+		h.checkEvidence()
+	}
 
 	status.Collations = h.describeCollations()
 	status.Problems = append([]api.Problem{}, h.Problems...)
@@ -475,9 +478,6 @@ func (h *Check) healthySummary() string {
 		text += fmt.Sprintf("; commits wait for %d of %d standby%s", rule.Acks, n, plural(n))
 	case h.Leadership.Mode == model.Lease && len(h.desiredRunning()) > 1:
 		text += "; replication is asynchronous"
-	}
-	if h.NoHeartbeats {
-		text += "; unverified: this daemon has no heartbeat data"
 	}
 	return text
 }

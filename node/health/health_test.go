@@ -346,7 +346,7 @@ func TestHealth(t *testing.T) {
 			"no heartbeats", 3, func(v *health.View) {
 				v.NoHeartbeats = true
 				v.Live = nil
-			}, api.LevelHealthy,
+			}, api.LevelDegraded,
 			[]string{"no heartbeat data"},
 			"",
 		},
