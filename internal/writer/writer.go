@@ -126,7 +126,7 @@ func (w *Writer) prepare(ctx context.Context) error {
 	}
 }
 
-// connect opens a connection that sets *warned on any WARNING. PostgreSQL raises one when a commit's wait for
+// connect opens a connection that sets *warned on a WARNING. PostgreSQL raises one when a commit's wait for
 // synchronous replication is canceled.
 func (w *Writer) connect(ctx context.Context, warned *bool) (*pgx.Conn, error) {
 	config, err := pgx.ParseConfig(w.config.DSN)
@@ -142,7 +142,8 @@ func (w *Writer) connect(ctx context.Context, warned *bool) (*pgx.Conn, error) {
 		config.LookupFunc = w.config.Lookup
 	}
 	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) {
-		if n.SeverityUnlocalized == "WARNING" {
+		nearWraparound := n.Routine == "GetNewTransactionId" // says nothing about the commit
+		if n.SeverityUnlocalized == "WARNING" && !nearWraparound {
 			*warned = true
 		}
 	}
