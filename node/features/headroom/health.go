@@ -36,7 +36,11 @@ func healthRules() health.Rules {
 	return health.Rules{
 		Owner:    "headroom",
 		Problems: problems,
-		Checks:   health.Checks{health.StageInstances: checkInstances, health.StageClients: checkPoolers},
+		Checks: health.Checks{
+			health.StagePrimary:   checkIDs,
+			health.StageInstances: checkInstances,
+			health.StageClients:   checkPoolers,
+		},
 	}
 }
 
@@ -54,18 +58,14 @@ func checkInstances(h *health.Check) {
 			reportMemory(h, i, short.Memory)
 		}
 
-		// They do not explain why an instance is closed or does not answer.
-		if !live.Open || live.State != api.StateRunning {
-			continue
-		}
-		if short.Connections.Low() {
+		if short.Connections.Low() && serves(&live) {
 			reportConnections(h, i, short.Connections)
-		}
-		if short.IDs.Low() && i.Incarnation == h.Leadership.Primary {
-			reportIDs(h, i, short.IDs)
 		}
 	}
 }
+
+// serves reports whether an instance is open and answers. If not, a lack of connections or IDs is not the reason.
+func serves(live *api.LiveStatus) bool { return live.Open && live.State == api.StateRunning }
 
 func warning(code model.ProblemCode, i *model.Instance) api.Problem {
 	return api.Problem{Code: code, Level: api.LevelDegraded, Instance: i.Name, Host: i.Host, Concern: api.ConcernHeadroom}
@@ -137,7 +137,14 @@ func checkPooler(h *health.Check, i *model.Instance, name string, use model.Conn
 	h.Add(p)
 }
 
-func reportIDs(h *health.Check, i *model.Instance, use model.IDUse) {
+func checkIDs(h *health.Check) {
+	i, ok := h.Instance(h.Leadership.Primary)
+	live := h.LiveOf(h.Leadership.Primary)
+	use := live.Shortages.IDs
+	if !ok || h.Unreachable(i.Incarnation) || !serves(&live) || !use.Low() {
+		return
+	}
+
 	p := warning(codeWraparoundNear, i)
 	p.Message = "wraparound is near, and will make primary " + i.Name + " refuse writes"
 	p.Hint, p.Command = wraparoundRemedy(i.Cluster, use.Holder)
@@ -177,7 +184,7 @@ func reportOOMKill(h *health.Check, i *model.Instance, live *api.LiveStatus) {
 	p.Reason = live.Shortages.OOMKill
 	p.Hint = "keep the client from repeating the query, lower work_mem, or give the instance more memory"
 
-	if !live.Open || live.State != api.StateRunning {
+	if !serves(live) {
 		p.Message = i.Name + " ran out of memory and is restarting"
 		p.Concern = api.ConcernOther
 		p.RootCause = true
