@@ -8,11 +8,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
 )
 
-// budgetScenarios fill all disks together, so that no failover would help.
+// budgetScenarios fill disks in ways for which no failover would help.
 func budgetScenarios() []Scenario {
 	outage := Scenario{
 		Name: "repository outage that fills all disks", NoFailover: true, MaxGap: time.Minute, spoils: true,
@@ -25,6 +26,9 @@ func budgetScenarios() []Scenario {
 	return []Scenario{outage, onExt4, {
 		Name: "table that fills all disks", NoFailover: true, MaxGap: time.Minute, spoils: true,
 		causes: codes{"primary-disk-full"}, fault: fillDisksWithTable,
+	}, {
+		Name: "repository outage that stops the standbys", NoFailover: true, MaxGap: failoverGap, spoils: true,
+		causes: codes{"standby-disk-full"}, fault: fillStandbysWithWAL,
 	}}
 }
 
@@ -37,6 +41,28 @@ func fillDisksWithWAL(ctx context.Context, r *run) error {
 		return err
 	}
 	if err := r.writeUntilRefused(ctx, insertEightMegabytes, "truncate queue"); err != nil {
+		return err
+	}
+
+	if err := inParallel(r.Lab.Hosts(), func(h hosts.Host) error { return r.Lab.MountShare(ctx, h) }); err != nil {
+		return err
+	}
+	return r.waitForRoom(ctx)
+}
+
+// fillStandbysWithWAL writes more WAL than fits on the standbys, even with their reserves. They must get going again
+// when the repository returns.
+func fillStandbysWithWAL(ctx context.Context, r *run) error {
+	err := inParallel(r.Lab.Hosts(), func(h hosts.Host) error { return r.Lab.UnmountShare(ctx, h, false) })
+	if err := errors.Join(err, r.fillDisks(250, r.standbyHosts()...)); err != nil {
+		return err
+	}
+	for range 55 {
+		if _, err := r.app(ctx, "create table queue (t text)", insertEightMegabytes, "drop table queue"); err != nil {
+			return err
+		}
+	}
+	if _, err := r.waitForProblem(ctx, "sync-standby-missing"); err != nil {
 		return err
 	}
 
@@ -86,7 +112,7 @@ func (r *run) writeUntilRefused(ctx context.Context, statements ...string) error
 	return errors.New("writes are not refused")
 }
 
-// waitForRoom waits until rows are acknowledged, and no instance reports a full disk or unarchived WAL.
+// waitForRoom waits until rows are acknowledged, no disk is full, all WAL is archived and the standbys follow.
 func (r *run) waitForRoom(ctx context.Context) error {
 	if err := r.waitForWrites(ctx); err != nil {
 		return err
@@ -94,7 +120,8 @@ func (r *run) waitForRoom(ctx context.Context) error {
 	return r.poll(ctx, "room on all disks", func(ctx context.Context) error {
 		status, err := r.status(ctx)
 		for _, p := range status.Problems {
-			if slices.Contains(codes{"primary-disk-full", "standby-disk-full", "archive-failing"}, p.Code) {
+			if slices.Contains(codes{"primary-disk-full", "standby-disk-full", "archive-failing"}, p.Code) ||
+				p.Concern == api.ConcernRedundancy {
 				return errors.New(p.Message)
 			}
 		}

@@ -32,7 +32,6 @@ type walTrimmer struct {
 
 	keepsUnarchived atomic.Bool // see config.Shortage.KeepUnarchived
 	hurriedAt       time.Duration
-	shortest        disk.Level // of the last round
 	trimmedAt       time.Duration
 }
 
@@ -50,16 +49,15 @@ type trimRound struct {
 
 // trim takes the measures that the levels call for. It does nothing during an election, and without a task.
 func (t *walTrimmer) trim(ctx context.Context, task *node.Task, space spaceState) error {
-	ample := max(space.worst.Level, t.shortest) == disk.Ample
-	resting := (ample || t.activity.idle() && space.worst.Level < disk.Full) && t.now()-t.trimmedAt < slotInterval
 	l, _ := t.leadership(t.self.Cluster)
+	unconcerned := space.worst.Level == disk.Ample && l.Primary != t.self.Incarnation
+	resting := (unconcerned || t.activity.idle() && space.worst.Level < disk.Full) && t.now()-t.trimmedAt < slotInterval
 	if task == nil || resting || l.Phase != model.Steady && l.Phase != model.Following {
 		return nil
 	}
 
 	t.trimmedAt = t.now()
 	r := t.newRound(*task, l, space)
-	t.shortest = r.shortest
 	t.protectUnarchived(r)
 	t.hurryArchiver(r)
 
