@@ -31,17 +31,21 @@ func (m *meter) reportController() service.Controller {
 // report only logs failures: an event could not be stored either.
 func (m *meter) report(ctx context.Context, _ service.Key) (time.Duration, error) {
 	host := m.env.Config.Name
-	stored := m.env.Store.State().Disks(host)
-	if slices.EqualFunc(stored, m.usages(), isSimilar) {
+	if slices.EqualFunc(m.env.Store.State().Disks(host), m.usages(), isSimilar) {
 		return 0, nil
 	}
 	if err := clock.Sleep(ctx, reportDelay); err != nil {
 		return 0, err
 	}
 
+	stored := m.env.Store.State().Disks(host) // by now, it has the previous report
+	current := m.usages()
+	if slices.EqualFunc(stored, current, isSimilar) {
+		return 0, nil
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
-	current := m.usages()
 	if _, err := m.env.Store.Apply(ctx, raftstore.ReportDisks{Host: host, Disks: current}); err != nil {
 		m.env.Log.Debug("failed to report the use of the disks; will retry", "error", err)
 		return measureInterval, nil
