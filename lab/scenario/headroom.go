@@ -57,17 +57,18 @@ func leakConnections(role string) fault {
 				leaked = append(leaked, conn)
 				continue
 			}
+
 			refusals++
+			if role != user && refusals == 1 { // so the verdict is that of a daemon that found no connection left
+				if err := r.exec(ctx, r.primaryHost(), "systemctl", "restart", "pgctl"); err != nil {
+					return err
+				}
+			}
 			if err := harness.Sleep(ctx, 200*time.Millisecond); err != nil {
 				return err
 			}
 		}
 
-		if role != user {
-			if err := r.exec(ctx, r.primaryHost(), "systemctl", "restart", "pgctl"); err != nil {
-				return err
-			}
-		}
 		return r.remedyAndWrite(ctx)
 	}
 }
