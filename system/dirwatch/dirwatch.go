@@ -95,7 +95,7 @@ func signal(c chan<- struct{}) {
 // watch left.
 func (w *Watcher) Once(dir string, change Change, c chan<- struct{}) error {
 	// The lookup of dir may hang, and must not hold up the others.
-	pinned, err := unix.Open(dir, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0) //nolint:forbidigo // reads nothing
+	pinned, err := unix.Open(dir, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return &fs.PathError{Op: "watch", Path: dir, Err: err}
 	}
