@@ -29,7 +29,8 @@ func headroomScenarios() []Scenario {
 		},
 		{
 			Name: "transaction IDs used up behind a slot", NoFailover: true, MaxGap: 2 * time.Minute,
-			causes: codes{"wraparound-reached"}, size: 1, settings: "{wal_level: logical}", fresh: true, spoils: true,
+			causes: codes{"wraparound-reached"}, size: 1, fresh: true, spoils: true,
+			settings:   "{wal_level: logical, autovacuum_naptime: 5s, log_min_messages: error}",
 			extraPgctl: "    backup: {repository: none}\n", prepare: skipTransactionIDs, fault: useUpTransactionIDs,
 		},
 	}
@@ -132,8 +133,19 @@ func skipTransactionIDs(ctx context.Context, r *run) error {
 	if err := r.applyEdited(ctx, "", ""); err != nil { // as it was
 		return err
 	}
-	_, err = r.waitForProblem(ctx, "wraparound-near")
-	return err
+	if _, err := r.waitForProblem(ctx, "wraparound-near"); err != nil {
+		return err
+	}
+
+	// Otherwise each database that autovacuum visits frees a few IDs, which interrupts the outage.
+	return r.poll(ctx, "autovacuum to freeze all that the slot allows", func(ctx context.Context) error {
+		done, err := r.sql(ctx, primary,
+			"select bool_and(datfrozenxid = catalog_xmin) from pg_database, pg_replication_slots")
+		if err == nil && done != "t" {
+			return errors.New("a database is older than the slot")
+		}
+		return err
+	})
 }
 
 func useUpTransactionIDs(ctx context.Context, r *run) error {
