@@ -160,7 +160,7 @@ func (j Mark) run(ctx context.Context, _ func(struct{})) error {
 		return fmt.Errorf("%s does not have mode 1777", m.url)
 	}
 
-	f, err := dir.OpenFile(m.name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
+	f, err := dir.OpenFile(m.name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err == nil {
 		err = errors.Join(f.Sync(), f.Close())
 	}
