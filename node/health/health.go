@@ -86,8 +86,8 @@ func Status(v View) api.ClusterStatus {
 	h.runStage(StageAlways)
 
 	h.rank()
-	status.Activity = h.takeActivity()
-	if status.Health == api.LevelHealthy {
+	if status.Health != api.LevelStopped {
+		status.Activity = h.takeActivity()
 		h.checkEvidence()
 	}
 

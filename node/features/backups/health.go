@@ -55,6 +55,8 @@ func healthRules() health.Rules {
 	return health.Rules{
 		Owner:    "backups",
 		Problems: problems,
+		// The WAL of a former primary waits until its successor has archived the new timeline history.
+		Passing: []model.ProblemCode{codeArchiveIncomplete},
 		Checks: health.Checks{
 			health.StageReplacement: checkRestores,
 			health.StageCopies:      checkStoredBackups,
