@@ -15,6 +15,7 @@ var symptoms = []model.ProblemCode{
 	codePrimaryDaemonUnreachable,
 	codePrimaryClosed,
 	codeCommitsBlocked,
+	codeSwitchoverRunning,
 	codeElectionRunning,
 	codeElectionBlocked,
 	codePromotionRunning,
@@ -65,7 +66,7 @@ func (h *Check) dependsOn(symptom *api.Problem, host string) bool {
 	switch symptom.Code {
 	case codePrimaryUnavailable:
 		return symptom.Host == host
-	case codeElectionRunning:
+	case codeElectionRunning, codeSwitchoverRunning:
 		former, ok := h.Instance(h.Leadership.Rule.Primary)
 		return ok && former.Host == host
 	}
