@@ -116,8 +116,7 @@ const readOnlySQL = `select coalesce(origin, ''), coalesce(origin || ' RESET def
 	where datname = any ($1::text[]) order by datname`
 
 // closedSQL is like readOnlySQL for databases that allow no connections.
-const closedSQL = `select case when datallowconn and datconnlimit <> 0 then '' else origin end,
-		origin || case when datallowconn then ' CONNECTION LIMIT -1' else ' ALLOW_CONNECTIONS true' end
+const closedSQL = `select case when datallowconn then '' else origin end, origin || ' ALLOW_CONNECTIONS true'
 	from pg_database, format('ALTER DATABASE %I', datname) origin
 	where datname = any ($1::text[]) order by datname`
 

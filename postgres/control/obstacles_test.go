@@ -62,7 +62,6 @@ func TestRestrictionsAreFoundAndUndone(t *testing.T) {
 		"alter role all" + readOnly + "true":            a.ReadOnlyDefault,
 		`alter database "it's"` + readOnly + "1":        a.ReadOnlyDefault,
 		`alter database "it's" allow_connections false`: a.ClosedDatabases,
-		`alter database "it's" connection limit 0`:      a.ClosedDatabases,
 	} {
 		before, err := a.LoginSettingsVersion(c.ctx)
 		a.must(err)
