@@ -234,7 +234,7 @@ func (l *Lab) RemountDisk(ctx context.Context, h Host) error {
 	return l.whileUnmounted(ctx, h, func() error { return nil })
 }
 
-// ReplaceDisk is like RemountDisk, but mounts an empty file system.
+// ReplaceDisk is like RemountDisk, but mounts an empty file system. It fails in the same way, or if mkfs does.
 func (l *Lab) ReplaceDisk(ctx context.Context, h Host) error {
 	return l.whileUnmounted(ctx, h, func() error { return l.makeDisk(ctx, h) })
 }

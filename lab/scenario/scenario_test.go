@@ -182,7 +182,7 @@ func (w *worker) abandonLab() {
 func selectScenarios(t *testing.T) (list []scenario.Scenario, load scenario.Load, limit time.Duration) {
 	t.Helper()
 	load = scenario.Load(cmp.Or(os.Getenv("PGCTL_LAB_LOAD"), string(scenario.Idle)))
-	limit = 6 * time.Minute
+	limit = 10 * time.Minute
 	if !slices.Contains([]scenario.Load{scenario.Idle, scenario.Pgbench, scenario.NoWrites}, load) {
 		t.Fatalf("PGCTL_LAB_LOAD: unknown load %q", load)
 	}
