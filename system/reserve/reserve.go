@@ -6,6 +6,7 @@
 package reserve
 
 import (
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -112,7 +113,10 @@ func (d *Disk) Maintain(now time.Duration) (Status, error) {
 	if now < d.validUntil {
 		return d.status, nil
 	}
-	if now >= d.recountAt {
+	// RemoveUnused cannot know of an instance that has joined and has no directory yet.
+	removed := d.held.Load() > 0 && !userfs.Own.Exists(filepath.Join(d.dir, Name))
+	if removed || now >= d.recountAt {
+		d.growAt = 0
 		d.recountAt = now + recountInterval
 		d.pieces()
 	}
