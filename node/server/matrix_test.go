@@ -35,6 +35,7 @@ var bodies = map[string]string{
 
 	"POST /instances/{name}/processes/{pid}/cancel":    `{}`,
 	"POST /instances/{name}/processes/{pid}/terminate": `{}`,
+	"POST /instances/{name}/sessions/terminate":        `{"user": "app"}`,
 }
 
 // accessFixture has an object of each kind that belongs to team acme, with "shop" in its name, and a token for each
