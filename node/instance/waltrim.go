@@ -13,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 const (
@@ -32,6 +33,8 @@ type walTrimmer struct {
 
 	keepsUnarchived atomic.Bool // see config.Shortage.KeepUnarchived
 	hurriedAt       time.Duration
+	hadRoomAt       time.Duration // just before the disk became full; what fills it may go on for a while
+	wasFull         bool
 	trimmedAt       time.Duration
 }
 
@@ -57,6 +60,11 @@ func (t *walTrimmer) trim(ctx context.Context, task *node.Task, space spaceState
 	}
 
 	t.trimmedAt = t.now()
+	if !t.wasFull {
+		t.hadRoomAt = t.trimmedAt
+	}
+	t.wasFull = space.worst.Level == disk.Full
+
 	r := t.newRound(*task, l, space)
 	t.protectUnarchived(r)
 	t.hurryArchiver(r)
@@ -135,7 +143,7 @@ func (t *walTrimmer) checkpoint(ctx context.Context, r *trimRound) error {
 
 	distance := max(r.wal.Budget.Floor()/2, spareWAL)
 	switch {
-	case r.worst.Level == disk.Full && r.worst.Budget.LacksInodes():
+	case r.worst.Level == disk.Full && r.worst.Budget.LacksInodes() && t.now()-t.hadRoomAt > slotInterval:
 		distance = 1 << 10 // more than a checkpoint writes; only the next one removes the files of a dropped table
 	case r.wal.Level == disk.Full:
 		distance = spareWAL + data.SegmentSize
@@ -143,10 +151,19 @@ func (t *walTrimmer) checkpoint(ctx context.Context, r *trimRound) error {
 		distance *= 2
 	}
 
-	if r.seen.End.LSN < data.Redo+model.LSN(distance) {
+	if r.seen.End.LSN < data.Redo+model.LSN(distance) || !t.canCheckpoint() {
 		return nil
 	}
 	return t.pg.Checkpoint(ctx)
+}
+
+// canCheckpoint reports whether there is room for the small files of a checkpoint. PostgreSQL stops if there is
+// not, as before the reserve has been released.
+func (t *walTrimmer) canCheckpoint() bool {
+	const files = 8
+	space, err := userfs.Own.Space(t.pg.Dir())
+	lacks := space.Total > 0 && space.Free < disk.Piece || space.Inodes > 0 && space.FreeInodes < files
+	return err == nil && !lacks
 }
 
 // trimOpen removes the WAL that only wal_keep_size, or the wait for the next checkpoint, would keep.
