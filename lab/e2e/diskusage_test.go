@@ -32,6 +32,9 @@ func TestDiskUsage(t *testing.T) {
 		return containsAll(out, []string{`role "pgctl" in database "app"`, "temp_file_limit", "select ? || g"}), out
 	})
 
+	execAt(t, dsn, "do $$ begin for n in 1..7000 loop raise log '%', repeat('x', 10000); end loop; end $$")
+	waitForResult(t, dsn, "select size < 64 << 20 from pg_stat_file('../log/postgresql.log')", "true")
+
 	eventually(t, "the status has the disk", func() (bool, string) {
 		disks := getJSON[api.StatusResponse](t, "status", name).Disks
 		isForeign := func(u model.DiskUse) bool { return u.Kind == model.UseForeign }

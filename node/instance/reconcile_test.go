@@ -2,7 +2,6 @@ package instance
 
 import (
 	"context"
-	"os"
 	"sync/atomic"
 	"testing"
 
@@ -58,23 +57,24 @@ func TestReconcileEarlyReturns(t *testing.T) {
 	check("accepted spec", true, 3)
 }
 
-// While a feature's reconciler is blocked, the ordered reconcilers, log rotation and steps still run.
+// While a feature's reconciler is blocked, the ordered reconcilers, other background ones and steps still run.
 func TestBlockedBackgroundReconcilerDelaysNothing(t *testing.T) {
 	b := newFixture(t)
-	var blocked atomic.Bool
-	b.deps.Background = []BackgroundReconciler{backgroundFunc(func(context.Context, node.Task) error {
-		blocked.Store(true)
-		<-t.Context().Done()
-		return nil
-	})}
+	var blocked, otherRan atomic.Bool
+	b.deps.Background = []BackgroundReconciler{
+		backgroundFunc(func(context.Context, node.Task) error {
+			blocked.Store(true)
+			<-t.Context().Done()
+			return nil
+		}),
+		backgroundFunc(func(context.Context, node.Task) error {
+			otherRan.Store(true)
+			return nil
+		}),
+	}
 	s := b.start(false)
-	const size = 64 << 20 // the rotation threshold
-	b.must(os.Truncate(s.pg.ServerLog(), size))
 	b.must(b.reconcileAsPrimary(s))
 	eventually.True(b.t, "the background reconciler starts", blocked.Load)
-	eventually.True(b.t, "the log is rotated", func() bool {
-		info, err := os.Stat(s.pg.ServerLog())
-		return err == nil && info.Size() < size
-	})
+	eventually.True(b.t, "the next one runs", otherRan.Load)
 	b.do(s, ha.Step{Action: ha.Stop, Timeout: ha.FailoverStopTimeout})
 }
