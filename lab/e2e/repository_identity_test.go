@@ -54,7 +54,8 @@ func TestRepositoryIdentity(t *testing.T) {
 
 	lost := s.backups().Backups[0].ID
 	replace()
-	runRemedy(t, s.awaitProblem("repository-mismatch").Problems[0])
+	_, accept, _ := strings.Cut(s.awaitProblem("repository-mismatch").Problems[0].Hint, ", run ")
+	runRemedy(t, api.Problem{Command: accept})
 	s.awaitStatus("a new backup", func(status api.ClusterStatus) bool {
 		return status.Health == api.LevelHealthy && !strings.Contains(status.Backups, lost)
 	})

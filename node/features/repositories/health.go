@@ -56,12 +56,10 @@ func checkRepository(h *health.Check, r model.ClusterRepository) {
 	}
 
 	if unmarked := hosts[model.RepositoryUnmarked]; len(unmarked) > 0 {
+		// This is not p.Command: only a person can tell a lost repository from one that no host has mounted.
 		accept := health.AcceptCommand(r.Spec.Repository) + " --host " + slices.Min(unmarked)
 		p.Reason = "it lacks pgctl's marker, so nothing is written to it or deleted from it"
 		p.Hint = health.MismatchHint(r.Spec.Repository, "there", accept)
-		if len(hosts[""]) == 0 { // otherwise the repository is evidently not lost
-			p.Command = accept
-		}
 		report(unmarked)
 	}
 }
