@@ -19,8 +19,8 @@ func TestWatchSpace(t *testing.T) {
 	}{
 		{"waiting for checkpoint\n", plenty, false},
 		{"       0/90000000000000 kB (0%), 0/1 tablespace\n", 0, false},
-		{"       0/90000000000000 kB (0%), 0/1 tablespace\n", plenty, true}, // nearly full compared with the start
-		{"9000000000000000/1 kB (100%), 0/1 tablespace\n", plenty, false},   // larger than estimated
+		{"9000000000000/90000000000000 kB (10%), 0/1 tablespace\n", plenty, true}, // full by the next report
+		{"9000000000000000/1 kB (100%), 0/1 tablespace\n", plenty, false},         // larger than estimated
 	} {
 		i := &Instance{Options: Options{Data: t.TempDir()}}
 		ctx, stop := context.WithCancelCause(t.Context())
