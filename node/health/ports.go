@@ -8,10 +8,13 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// checkPort reports a running instance to which other hosts cannot connect.
+// checkPort reports a running instance to which other hosts cannot connect. A primary remains the cause of the
+// outage until its successor is steady.
 func (h *Check) checkPort(i *model.Instance) {
 	live := h.live[i.Incarnation]
-	if live.PortError == "" || live.State != api.StateRunning || h.Unreachable(i.Incarnation) {
+	l := h.Leadership
+	deposed := (l.Phase == model.Recruiting || l.Phase == model.Promoting) && i.Incarnation == l.Rule.Primary
+	if live.PortError == "" || live.State != api.StateRunning && !deposed || h.Unreachable(i.Incarnation) {
 		return
 	}
 
@@ -25,13 +28,13 @@ func (h *Check) checkPort(i *model.Instance) {
 		Hint:     fmt.Sprintf("open TCP port %d in the firewall of host %s", h.Cluster.Status.Port, i.Host),
 		Concern:  api.ConcernRedundancy,
 	}
-	if i.Incarnation == h.Leadership.Primary || h.Leadership.Primary == "" && live.Role == api.RolePrimary {
+	if i.Incarnation == l.Primary || deposed {
 		p.Code = codePrimaryPortUnreachable
 		p.Level = api.LevelDown
 		p.Message = "the port of primary " + i.Name + " is unreachable"
 		p.Concern = ""
 		p.RootCause = true
-		if h.Leadership.Phase.Stable() && slices.ContainsFunc(h.Instances, h.isReachableSuccessor) {
+		if l.Phase.Stable() && slices.ContainsFunc(h.Instances, h.isReachableSuccessor) {
 			p.Hint += ", or switch over while a standby still streams"
 			p.Command = "pgctl switchover " + h.Cluster.Name + " --wait"
 		}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/health/healthtest"
 )
 
@@ -37,4 +38,9 @@ func TestUnreachablePortOfPrimary(t *testing.T) {
 	v.Live[1].Activity = "WAL replay is 57s behind"
 	v.Live[1].UpstreamError = "connection timed out"
 	check("", "connection timed out")
+
+	v.Leadership.Phase = model.Promoting
+	v.Leadership.Primary = v.Live[1].Incarnation
+	v.Live[0].State = api.StateStopped
+	check("", "firewall of host db1")
 }
