@@ -17,7 +17,7 @@ const (
 
 // probeDelays has the usual age at which a problem shows that only a periodic probe can find.
 var probeDelays = map[model.ProblemCode]time.Duration{
-	"primary-port-unreachable": 2500 * time.Millisecond,
+	"primary-port-unreachable": 3 * time.Second,
 	"logins-failing":           2 * time.Second,
 }
 
