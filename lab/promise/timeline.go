@@ -17,7 +17,7 @@ const AttemptInterval = 500 * time.Millisecond
 type Timeline struct {
 	Began    time.Time // new clients could commit then
 	Injected time.Time // when the fault began; zero if there was none
-	Healed   time.Time // when the lab or a remedy began to remove it
+	Healed   time.Time // when the lab began to remove it
 	Ended    time.Time
 
 	Attempts   []Attempt

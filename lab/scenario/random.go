@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/lab/promise"
 )
 
 // RandomSequence returns a scenario that injects randomly chosen faults into one cluster for the given
@@ -52,7 +51,6 @@ func (r *run) injectAndHeal(ctx context.Context, s Scenario) error {
 	if err := r.castVictim(ctx, s.victim); err != nil {
 		return err
 	}
-	r.recorder.record(func(t *promise.Timeline, _ time.Time) { t.Healed = time.Time{} })
 	if err := s.fault(ctx, r); err != nil {
 		return err
 	}

@@ -215,15 +215,6 @@ func (r *run) markInjection() {
 	r.recorder.record(func(t *promise.Timeline, now time.Time) { t.Injected = now })
 }
 
-// markHealing records when the removal of the cause began, unless a remedy has come first.
-func (r *run) markHealing(at time.Time) {
-	r.recorder.record(func(t *promise.Timeline, _ time.Time) {
-		if t.Healed.IsZero() {
-			t.Healed = at
-		}
-	})
-}
-
 // injectFault runs the fault of s, and requires a primary while it is in effect.
 func (r *run) injectFault(ctx context.Context, s Scenario) error {
 	if err := harness.Sleep(ctx, quietTime); err != nil {
@@ -327,7 +318,7 @@ func (r *run) startWriter(ctx context.Context, dsn string, journal io.Writer, lo
 // endFault heals the lab and waits until the cluster accepts writes and is healthy. If new clients still fail after
 // recoveryTimeout, it runs the remedy.
 func (r *run) endFault(ctx context.Context) error {
-	r.markHealing(time.Now())
+	r.recorder.record(func(t *promise.Timeline, now time.Time) { t.Healed = now })
 	if err := r.heal(ctx); err != nil {
 		return err
 	}

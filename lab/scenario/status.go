@@ -52,10 +52,8 @@ func (r *run) runRemedy(ctx context.Context) error {
 
 	command := status.Problems[0].Command
 	r.logf("running the remedy: %s", command)
-	began := time.Now()
 	if _, err := (workstation{r.Lab}).run(ctx, "sh", "-ec", command); err != nil {
 		return fmt.Errorf("H2: the remedy has failed: %w", err)
 	}
-	r.markHealing(began)
 	return nil
 }
