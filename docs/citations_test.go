@@ -21,7 +21,7 @@ var (
 type testIndex struct {
 	tests     map[string]bool
 	scripts   map[string]string // concatenated comments, by file name
-	scenarios string            // Go source of the scenario list
+	scenarios string            // Go source of the scenarios
 }
 
 // missing returns the citations in page that are not in the index.
@@ -72,11 +72,16 @@ func TestCitedTestsExist(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	list, err := os.ReadFile(filepath.Join(root, "lab/scenario/list.go"))
-	if err != nil {
-		t.Fatal(err)
+
+	sources, _ := filepath.Glob(filepath.Join(root, "lab/scenario/*.go")) // well formed
+	for _, path := range sources {
+		source, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		index.scenarios += string(source)
 	}
-	index.scenarios = string(list)
+
 	cited := 0
 	for name, text := range pages(t) {
 		for _, missing := range index.missing(text) {
