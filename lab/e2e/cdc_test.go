@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -107,14 +109,32 @@ type receiver struct {
 	stop func()
 }
 
+// startReceiver runs pg_recvlogical until stop is called or the test ends. The program repeats every connection but its
+// first, which can time out on a busy machine, so it is started again if it exits.
 func startReceiver(t testing.TB, bin, dsn, slot string) *receiver {
 	r := &receiver{file: filepath.Join(t.TempDir(), "changes")}
-	cmd := exec.Command(filepath.Join(bin, "pg_recvlogical"), "--dbname", dsn,
-		"--slot", slot, "--start", "--fsync-interval=1", "--status-interval=1", "--file", r.file)
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
+	ctx, cancel := context.WithCancel(t.Context())
+
+	var running sync.WaitGroup
+	running.Go(func() {
+		for {
+			cmd := exec.CommandContext(ctx, filepath.Join(bin, "pg_recvlogical"), "--dbname", dsn,
+				"--slot", slot, "--start", "--fsync-interval=1", "--status-interval=1", "--file", r.file)
+			output, err := cmd.CombinedOutput()
+
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(time.Second):
+				t.Logf("pg_recvlogical has exited: %v\n%s", err, output)
+			}
+		}
+	})
+
+	r.stop = func() {
+		cancel()
+		running.Wait()
 	}
-	r.stop = func() { _, _ = cmd.Process.Kill(), cmd.Wait() } // it may have been stopped before
 	t.Cleanup(r.stop)
 	return r
 }
