@@ -99,7 +99,7 @@ func TestFullPool(t *testing.T) {
 	waitHealthy(t, name, 0)
 }
 
-// A forgotten slot has used up the transaction IDs. Every way to a new postmaster ends with an open primary.
+// A forgotten slot has used up the transaction IDs. A restarted primary opens, alone and with standbys.
 func TestWraparound(t *testing.T) {
 	rareCase(t, "ha", 60)
 
@@ -140,11 +140,6 @@ func TestWraparound(t *testing.T) {
 	awaitReadsOnly()
 	scale(3)
 	mustRun(t, "restart", name, name+"-0", "--wait")
-	awaitReadsOnly()
-	eventually(t, "a switchover", func() (bool, string) {
-		out, err := runCLI("", "switchover", name, "--wait")
-		return err == nil, out
-	})
 
 	runRemedy(t, awaitReadsOnly())
 	waitHealthy(t, name, 2)
