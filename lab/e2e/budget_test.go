@@ -27,7 +27,7 @@ func newOutageStory(t *testing.T, keepWriting bool) *outageStory {
 	s.dir, _ = mountTmpfs(t, "dev-3", "data/instances", 350)
 	mustRun(t, "dev", "start", "dev-3")
 	waitForHosts(t)
-	apply(t, manifest(s.name, 1, fmt.Sprintf(
+	apply(t, manifest(s.name, 1, "patroni: {initdb: {wal-segsize: '16'}}", fmt.Sprintf(
 		"pgctl: {placement: {dataCenters: [c]}, backup: {repository: %s, keepWriting: %v, maxDataLoss: 15s}}",
 		s.repository, keepWriting)))
 	s.waitIdle(s.name, 1)
@@ -85,11 +85,8 @@ func TestRepositoryOutageFillsDisk(t *testing.T) {
 	if err := occupy(filepath.Join(s.dir, "filler"), 4<<20); err != nil {
 		t.Fatal(err)
 	}
+	waitExhausted(t, s.name)
 	killPostmaster(t, s.name, s.name+"-0")
-	eventually(t, "the instance has no room to be a primary", func() (bool, string) {
-		live := readDetail(t, s.name).Instances[0].Live
-		return live != nil && live.DiskFull, fmt.Sprintf("%+v", live)
-	})
 
 	s.endOutage()
 	s.awaitWrite()

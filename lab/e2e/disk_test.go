@@ -104,6 +104,7 @@ func TestPrimaryDiskFull(t *testing.T) {
 		want := []string{"the disk of primary cramped-0 is full", "free disk space on host dev-3"}
 		return containsAll(status, want), status
 	})
+	waitExhausted(t, "cramped")
 	killPostmaster(t, "cramped", "cramped-0")
 	reads := strings.ReplaceAll(dsn(t, "cramped"), "attrs=primary", "attrs=any")
 	eventually(t, "the instance serves all acknowledged rows as a standby", func() (bool, string) {
@@ -122,6 +123,15 @@ func TestPrimaryDiskFull(t *testing.T) {
 	checkNoDataLoss(t, w)
 	mustRun(t, "delete", "cramped", "--confirm", "cramped")
 	waitStopped(t, "cramped")
+}
+
+// waitExhausted waits until the only instance of a cluster reports that it has no room for WAL.
+func waitExhausted(t *testing.T, cluster string) {
+	t.Helper()
+	eventually(t, "the instance has no room to be a primary", func() (bool, string) {
+		live := readDetail(t, cluster).Instances[0].Live
+		return live != nil && live.DiskFull, fmt.Sprintf("%+v", live)
+	})
 }
 
 // spendReserve takes the reserve in dir away for good, by putting a file in its place.
