@@ -99,7 +99,7 @@ func TestFullPool(t *testing.T) {
 	waitHealthy(t, name, 0)
 }
 
-// A forgotten slot has used up the transaction IDs. A restarted primary opens, alone and with standbys.
+// A forgotten slot has used up the transaction IDs. A restarted or promoted primary opens all the same.
 func TestWraparound(t *testing.T) {
 	rareCase(t, "ha", 60)
 
@@ -140,8 +140,18 @@ func TestWraparound(t *testing.T) {
 	awaitReadsOnly()
 	scale(3)
 	mustRun(t, "restart", name, name+"-0", "--wait")
+	awaitReadsOnly()
 
-	runRemedy(t, awaitReadsOnly())
+	// The standbys are younger than the slot, so they have no copy. The former primary keeps it until it is forgotten.
+	eventually(t, "a switchover", func() (bool, string) {
+		out, err := runCLI("", "switchover", name, "--to", name+"-1", "--allow-slot-loss", "--wait")
+		return err == nil, out
+	})
+	expectPsqlRole(t, "app", name)
+	eventually(t, "the lost slot is forgotten", func() (bool, string) {
+		out, err := runCLI("", "slots", name, "--forget", "forgotten")
+		return err == nil, out
+	})
 	waitHealthy(t, name, 2)
 	if out, err := sql("create table written ()"); err != nil {
 		t.Errorf("%v: %s", err, out)
