@@ -88,6 +88,8 @@ func TestStalledFollowerStaysCurrent(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	leader := g.stores[g.leader()]
 	s := g.stores[g.follower()]
+	eventually.True(t, "the follower knows the group", func() bool { return len(s.otherVoters()) == 2 })
+
 	thaw := stall(t, s)
 	wantCurrent(t, s, leader, "first")
 	wantCurrent(t, s, leader, "second")
