@@ -113,6 +113,7 @@ func TestReserveOutlastsFullDisk(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b, s := newSmallDisk(t)
 			free := b.occupy(left)
+			eventually.True(t, "the reserve is released", func() bool { return s.space.disks[0].Measure().Owed > 0 })
 			b.awaitWrites(false)
 			b.must(b.asApp("select from t"))
 			b.must(s.CheckHealth(b.ctx, true))
