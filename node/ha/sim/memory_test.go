@@ -44,7 +44,10 @@ func TestPrimaryThatStaysDownAfterOOMKillIsReplaced(t *testing.T) {
 		"dead daemon":  func(w *World) { w.killDaemon(0) },
 		"stalled disk": func(w *World) { w.hosts[0].stalledUntil = w.now + time.Hour },
 		"isolation": func(w *World) {
-			w.cut[1][0], w.cut[2][0], w.cut[0][1], w.cut[0][2] = true, true, true, true
+			w.cut[1][0] = true
+			w.cut[2][0] = true
+			w.cut[0][1] = true
+			w.cut[0][2] = true
 		},
 		"killed at each start": func(w *World) { w.killForMemory(0) },
 	} {
