@@ -330,6 +330,25 @@ func decideRequest(v View, primary *Member) Decision {
 	}
 }
 
+// awaitsLateMember reports whether the request is for a switchover that a late member keeps from starting.
+func awaitsLateMember(v View, primary *Member) bool {
+	if !v.Request.IsSwitchover() || primary == nil {
+		return false
+	}
+	if _, failed := primaryFailed(&v, primary); failed {
+		return false
+	}
+
+	switch to := v.member(v.Request.To); {
+	case primary.late():
+		return true
+	case v.Request.To != "":
+		return to != nil && to.late()
+	}
+	isLate := func(m Member) bool { return m.late() }
+	return slices.ContainsFunc(v.Members, isLate) && switchoverCandidate(v, primary) == nil
+}
+
 // replacementHint tells an operator how to replace a primary that has not failed. It names a switchover only if one
 // has a target.
 func replacementHint(v View, primary *Member) string {

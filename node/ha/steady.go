@@ -14,9 +14,11 @@ import (
 func decideSteady(v View) Decision {
 	l := v.Leadership
 	primary := v.member(l.Primary)
-	if v.Request != nil {
+	if v.Request != nil && !awaitsLateMember(v, primary) {
 		return decideRequest(v, primary)
 	}
+	v.Request = nil // it stays pending, and delays nothing
+
 	reason, failed := primaryFailed(&v, primary)
 	switch {
 	case failed:

@@ -36,6 +36,8 @@ func decideSwitchover(v View, from *Member) Decision {
 		return elect(model.SeverityWarning, "primary.stopped", p.From,
 			"%s shut down at %s, which %s has not reached; starting an election",
 			from.Instance, p.StoppedAt, v.nameOf(p.To))
+	case !ready && v.PhaseAge < p.Timeout && slowTarget(&v, to):
+		return Decision{Waiting: to.Instance + " is slow to report"}
 	case !ready:
 		next.Switchover = nil
 		return elect(model.SeverityWarning, "switchover.failed", p.To,
@@ -56,6 +58,15 @@ func decideSwitchover(v View, from *Member) Decision {
 		return Decision{Waiting: to.Instance + " is preparing to take over"}
 	}
 	return Decision{Waiting: from.Instance + " is shutting down for the switchover"}
+}
+
+// slowTarget reports whether a heartbeat of the target, or an answer of its PostgreSQL, is only briefly overdue. Waiting
+// for it costs nothing until the old primary has stopped.
+func slowTarget(v *View, to *Member) bool {
+	if to == nil || v.lost(to) {
+		return false
+	}
+	return to.late() || to.inContact() && to.Report.Unresponsive && to.IdleFor <= StandbyTimeout
 }
 
 // replayedShutdown reports whether to has replayed the old primary's shutdown checkpoint, which begins at

@@ -391,6 +391,13 @@ func (m *Member) inContact() bool {
 		m.HostStatus.State != model.HostUnreachable && m.HostStatus.State != model.HostStopped
 }
 
+// late reports whether m is out of contact only briefly, and with no sign that its host or daemon is gone. A busy host
+// is often late, so planned work waits for it.
+func (m *Member) late() bool {
+	return m.hasReport() && m.Age > ContactTimeout && m.Age <= StandbyTimeout &&
+		m.HostStatus.State != model.HostUnreachable && m.HostStatus.State != model.HostStopped
+}
+
 // failed reports whether m's agent has been silent for too long to wait for it.
 func (m *Member) failed() bool { return m.HostStatus.failed(m.Age) }
 
