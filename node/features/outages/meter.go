@@ -17,7 +17,7 @@ const (
 
 // probeDelays has the usual age at which a problem shows that only a periodic probe can find.
 var probeDelays = map[model.ProblemCode]time.Duration{
-	"primary-port-unreachable": 3 * time.Second,
+	"primary-port-unreachable": 2 * time.Second,
 	"logins-failing":           2 * time.Second,
 }
 
@@ -123,8 +123,8 @@ func (o *outage) announce(s sample) *notice {
 }
 
 func (o *outage) conclude(s sample) *notice {
-	// On average, the samples on either side are half an interval away from the outage.
-	length := (o.ended - o.began - busyInterval).Round(100 * time.Millisecond)
+	// On average, the sample that ends it is half an interval late. The beginning is not early, since doubt dates it.
+	length := (o.ended - o.began - busyInterval/2).Round(100 * time.Millisecond)
 	if !o.certain || length < shortestOutage {
 		return nil
 	}

@@ -20,11 +20,11 @@ func TestMeter(t *testing.T) {
 		script string
 		want   []string
 	}{
-		"a lasting outage":           {"..DDDDDDDDDDDD...", []string{"outage.began 0", "outage.ended 6000"}},
-		"noticed late":               {"..????DD...", []string{"outage.ended 3000"}},
-		"a failover between samples": {"..?????N..", []string{"outage.ended 2500"}},
-		"blocked after the opening":  {"..DD????DD...", []string{"outage.ended 4000"}},
-		"two outages":                {"..DDDD..DDDDD..", []string{"outage.ended 2000", "outage.ended 2500"}},
+		"a lasting outage":           {"..DDDDDDDDDDDD...", []string{"outage.began 0", "outage.ended 6300"}},
+		"noticed late":               {"..????DD...", []string{"outage.ended 3300"}},
+		"a failover between samples": {"..?????N..", []string{"outage.ended 2800"}},
+		"blocked after the opening":  {"..DD????DD...", []string{"outage.ended 4300"}},
+		"two outages":                {"..DDDD..DDDDD..", []string{"outage.ended 2300", "outage.ended 2800"}},
 		"a switchover":               {"..DN...", nil},
 		"a daemon restarts":          {"..????????????D...", nil},
 		"the beginning is unknown":   {"DDDDDDDDDDDD...", nil},
