@@ -232,7 +232,7 @@ func (h *archiveHealth) update(now time.Duration, b archive.Backlog, lastError s
 	h.failure += fmt.Sprintf("; %d files (%s) pending; %.300s",
 		b.Files, model.FormatBytes(b.Bytes), cmp.Or(lastError, "see the PostgreSQL log"))
 	if fullIn < diskFullHorizon {
-		h.failure += "; at this rate the disk will be full in " + fullIn.Truncate(time.Minute).String()
+		h.failure += "; at this rate the disk will be full in " + formatForecast(fullIn)
 	}
 }
 

@@ -31,8 +31,8 @@ func TestArchiveHealth(t *testing.T) {
 			[]string{"for 7s", "2 files (32 MiB)", "no such file"},
 		},
 		{9 * time.Second, backlog(2, 2, 32), "", false, nil},
-		{102 * time.Second, backlog(2, 2, 20), "", false, []string{"for 1m40s", "PostgreSQL log", "full in 1h15m"}},
-		{102 * time.Second, backlog(3, 9, 100), "", true, []string{"more slowly than it is written", "full in 15m"}},
+		{102 * time.Second, backlog(2, 2, 20), "", false, []string{"for 1m40s", "PostgreSQL log", "full in 75 minutes"}},
+		{102 * time.Second, backlog(3, 9, 100), "", true, []string{"more slowly than it is written", "full in 15 minutes"}},
 		{103 * time.Second, backlog(9, 0, 0), "", false, nil},
 	} {
 		a.update(c.at, c.backlog, c.lastError)

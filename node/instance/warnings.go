@@ -2,6 +2,7 @@ package instance
 
 import (
 	"context"
+	"fmt"
 	"math"
 	"strings"
 	"time"
@@ -49,7 +50,7 @@ func (m *riskMonitor) check(ctx context.Context, synchronous bool, now time.Dura
 			m.eventf(model.SeverityWarning, "disk.filling",
 				"the disk of %s has %s free and will be full in %s at the current rate; "+
 					"%s, but never delete WAL files manually",
-				m.self.Name, model.FormatBytes(int64(free)), fullIn.Round(time.Minute), remedy)
+				m.self.Name, model.FormatBytes(int64(free)), formatForecast(fullIn), remedy)
 		}
 	}
 
@@ -144,4 +145,12 @@ func (m *checksumMonitor) Reconcile(ctx context.Context, task node.Task) error {
 		m.reported = last
 	}
 	return nil
+}
+
+// formatForecast formats the time until a disk is full. It is too uncertain for seconds.
+func formatForecast(d time.Duration) string {
+	if d < 2*time.Minute {
+		return "a minute or two"
+	}
+	return fmt.Sprintf("%d minutes", d/time.Minute)
 }
