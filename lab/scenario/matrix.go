@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
 	"github.com/pgctl/pgctl/model"
 )
@@ -14,9 +15,7 @@ import (
 // matrixScenarios returns each fault of a host that stays up, for each role.
 func matrixScenarios() []Scenario {
 	diskFull := codes{"primary-disk-full", "standby-disk-full"}
-	full := sickHost("disk full", diskFull, func(_ context.Context, r *run) error {
-		return r.Lab.FillDisk(r.victim.host, 0)
-	})
+	full := sickHost("disk full", diskFull, fillDiskForGood)
 	noInodes := sickHost("inodes exhausted", diskFull, func(_ context.Context, r *run) error {
 		return r.Lab.ExhaustInodes(r.victim.host)
 	})
@@ -76,6 +75,19 @@ func sickHost(name string, causes codes, inject fault) Scenario {
 		_, err := r.waitForProblem(ctx, causes...)
 		return errors.Join(misplaced, err)
 	}}
+}
+
+// fillDiskForGood fills the victim's disk, and then takes what pgctl can spare, such as the WAL of earlier scenarios. It
+// leaves the half of the reserve that pgctl releases.
+func fillDiskForGood(ctx context.Context, r *run) error {
+	const released = 64 << 20
+	if err := r.Lab.FillDisk(r.victim.host, 0); err != nil {
+		return err
+	}
+	if err := harness.Sleep(ctx, 3*time.Second); err != nil {
+		return err
+	}
+	return r.Lab.FillDisk(r.victim.host, released)
 }
 
 // loseShare unmounts the victim's share, and gives the archiver something to do.
