@@ -15,10 +15,14 @@ const (
 	shortestOutage = 2 * time.Second
 )
 
-// probeDelays has the usual age at which a problem shows that only a periodic probe can find.
-var probeDelays = map[model.ProblemCode]time.Duration{
-	"primary-port-unreachable": 2 * time.Second,
-	"logins-failing":           2 * time.Second,
+// probeDelay is how long a periodic probe usually takes to notice that a problem has begun or ended.
+type probeDelay struct{ begin, end time.Duration }
+
+// probeDelays lists the problems that only such a probe can find.
+var probeDelays = map[model.ProblemCode]probeDelay{
+	"primary-port-unreachable": {begin: 2 * time.Second},
+	"logins-failing":           {begin: 2 * time.Second},
+	"connections-exhausted":    {begin: time.Second, end: time.Second},
 }
 
 // sample is what one server knows about a cluster at one moment. Times are since its boot.
@@ -86,7 +90,7 @@ func (m *meter) add(s sample) *notice {
 func (m *meter) extend(s sample, newPrimary bool) {
 	certain := m.outage != nil || newPrimary
 	if m.outage == nil {
-		m.outage = &outage{began: min(m.servedAt, s.at-probeDelays[s.cause.Code]), index: s.index}
+		m.outage = &outage{began: min(m.servedAt, s.at-probeDelays[s.cause.Code].begin), index: s.index}
 	}
 
 	o := m.outage
@@ -124,7 +128,8 @@ func (o *outage) announce(s sample) *notice {
 
 func (o *outage) conclude(s sample) *notice {
 	// On average, the sample that ends it is half an interval late. The beginning is not early, since doubt dates it.
-	length := (o.ended - o.began - busyInterval/2).Round(100 * time.Millisecond)
+	ended := o.ended - busyInterval/2 - probeDelays[o.cause.Code].end
+	length := (ended - o.began).Round(100 * time.Millisecond)
 	if !o.certain || length < shortestOutage {
 		return nil
 	}
