@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/lab/harness"
 )
 
@@ -83,34 +86,25 @@ func (c *clientPool) holdSession(ctx context.Context, config *pgx.ConnConfig) {
 	}
 }
 
-func (c *clientPool) waitConnected(ctx context.Context, r *run, clients int) error {
-	return r.poll(ctx, "all clients to connect", func(context.Context) error {
-		if n := c.connected.Load(); int(n) < clients {
-			return fmt.Errorf("%d of %d", n, clients)
-		}
-		return nil
-	})
-}
-
-// reconnectStorm powers off the primary, so that all clients reconnect to its successor at once.
+// reconnectStorm powers off the primary, and then has all clients connect to its successor at once. They are threads of
+// pgbench: as goroutines of this process, they would starve the client that judges the outage.
 func reconnectStorm(clients int) fault {
 	return func(ctx context.Context, r *run) error {
-		c, err := r.startClients(ctx, clients)
+		dsn, err := r.routedDSN(ctx, r.applicationRoute(), api.DriverLibpq)
 		if err != nil {
 			return err
 		}
-		defer c.stop()
-		if err := c.waitConnected(ctx, r, clients); err != nil {
-			return err
-		}
-
 		if err := losePrimary(ctx, r); err != nil {
 			return err
 		}
 
 		start := time.Now()
-		if err := c.waitConnected(ctx, r, clients); err != nil {
-			return err
+		count := strconv.Itoa(clients)
+		storm := r.Lab.ClientCommand(ctx, "pgbench", "--no-vacuum", "--file=-", "--transactions=1",
+			"--client="+count, "--jobs="+count, dsn+"&connect_timeout=60")
+		storm.Stdin = strings.NewReader("select 1")
+		if out, err := storm.CombinedOutput(); err != nil {
+			return fmt.Errorf("pgbench: %w: %.500s", err, out)
 		}
 		r.logf("%d clients reconnected %.1f s after writes resumed", clients, time.Since(start).Seconds())
 		return r.waitForWrites(ctx)
