@@ -182,7 +182,7 @@ var scenarios = []Scenario{
 	},
 	{
 		Name: "slot invalidated while its standby is down", NoFailover: true, MaxGap: failoverGap, heavy: true,
-		victim: standbyRole, fault: invalidateSlot,
+		victim: standbyRole, fault: invalidateSlot(expectCatchUpFromArchive),
 	},
 	{Name: "packet loss, 5 %", MaxGap: failoverGap, fault: dropPackets(5)},
 	{Name: "packet loss, 30 %", MaxGap: 60 * time.Second, causes: allLost, noQuorum: true, fault: dropPackets(30)},
@@ -272,6 +272,10 @@ var sixHostScenarios = []Scenario{
 	{
 		Name: "six hosts: power loss of two primaries in a row", MaxGap: failoverGap, causes: primaryLost,
 		placement: onDataHosts, fault: loseTwoPrimaries,
+	},
+	{
+		Name: "six hosts: slot invalidated, and no archive", NoFailover: true, MaxGap: failoverGap, heavy: true,
+		placement: onDataHosts, victim: standbyRole, fault: invalidateSlot(expectReinitialization),
 	},
 	{
 		Name: "six hosts: disks of all servers full, 20 s", NoFailover: true, MaxGap: steadyGap, noQuorum: true,

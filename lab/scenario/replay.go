@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/pgctl/pgctl/lab/hosts"
 )
@@ -53,42 +54,55 @@ func blockReplay(megabytes int) fault {
 	}
 }
 
-// invalidateSlot keeps a standby powered off until the primary has removed WAL that it needs. The standby
-// must be reinitialized.
-func invalidateSlot(ctx context.Context, r *run) error {
-	standby := r.victim
-	if err := r.powerOff(ctx, standby.host); err != nil {
-		return err
-	}
-	if err := r.waitForWrites(ctx); err != nil {
-		return err
-	}
-
-	for range 288 { // 4 MB segments; exceeds max_slot_wal_keep_size, 1/8 of the disk
-		const emit = "select pg_logical_emit_message(true, 'lab', '')"
-		if _, err := r.sql(ctx, r.before.primary, emit, "select pg_switch_wal()"); err != nil {
+// invalidateSlot keeps a standby powered off until the primary has removed WAL that it needs, and runs then once
+// the cluster is healthy again.
+func invalidateSlot(then fault) fault {
+	return func(ctx context.Context, r *run) error {
+		if err := r.powerOff(ctx, r.victim.host); err != nil {
 			return err
 		}
-	}
-	if _, err := r.sql(ctx, r.before.primary, "checkpoint"); err != nil { // removes the segments
-		return err
-	}
+		if err := r.waitForWrites(ctx); err != nil {
+			return err
+		}
 
-	if err := errors.Join(r.powerOn(ctx, standby.host), r.WaitHealthy(ctx)); err != nil {
-		return err
+		for range 288 { // 4 MB segments; exceeds max_slot_wal_keep_size, 1/8 of the disk
+			const emit = "select pg_logical_emit_message(true, 'lab', '')"
+			if _, err := r.sql(ctx, r.before.primary, emit, "select pg_switch_wal()"); err != nil {
+				return err
+			}
+		}
+		if _, err := r.sql(ctx, r.before.primary, "checkpoint"); err != nil { // removes the segments
+			return err
+		}
+
+		if err := errors.Join(r.powerOn(ctx, r.victim.host), r.WaitHealthy(ctx)); err != nil {
+			return err
+		}
+		return then(ctx, r)
 	}
+}
+
+func expectCatchUpFromArchive(ctx context.Context, r *run) error {
+	now, err := r.observe(ctx)
+	if err == nil && !slices.ContainsFunc(now.members, r.isVictim) {
+		return fmt.Errorf("%s was reinitialized, although the archive has its WAL", r.victim.name)
+	}
+	return err
+}
+
+func expectReinitialization(ctx context.Context, r *run) error {
 	now, err := r.observe(ctx)
 	if err != nil {
 		return err
 	}
-	for _, m := range now.members {
-		if m.incarnation == standby.incarnation {
-			return fmt.Errorf("%s was not reinitialized", m.name)
-		}
+	if slices.ContainsFunc(now.members, r.isVictim) {
+		return fmt.Errorf("%s was not reinitialized", r.victim.name)
 	}
 	return r.waitForEvent(ctx, "data.refused",
-		standby.name+" cannot use the data directory of incarnation "+string(standby.incarnation))
+		r.victim.name+" cannot use the data directory of incarnation "+string(r.victim.incarnation))
 }
+
+func (r *run) isVictim(m member) bool { return m.incarnation == r.victim.incarnation }
 
 // cancelCommits cancels the synchronous replication wait of commits on a partitioned primary, then powers it
 // off. Such commits succeed with a warning and are lost in the failover, which is the documented exception to
