@@ -47,6 +47,19 @@ func connect(ctx context.Context) (*manager, error) {
 	return m, nil
 }
 
+// withManager connects to systemd and calls use. Both together may take callTimeout.
+func withManager(ctx context.Context, use func(context.Context, *manager) error) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+
+	m, err := connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer m.close()
+	return use(ctx, m)
+}
+
 // ping retries until systemd responds. systemd does not process a message that arrives together with the end
 // of the handshake until more data follows, and disconnects if that message carries file descriptors.
 func (m *manager) ping(ctx context.Context) error {

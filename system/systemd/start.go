@@ -200,21 +200,14 @@ func SetLimits(ctx context.Context, instance string, r model.Resources) error {
 }
 
 func setLimits(ctx context.Context, unit string, r model.Resources) error {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-
-	m, err := connect(ctx)
-	if err != nil {
-		return err
-	}
-	defer m.close()
-
-	err = m.call(ctx, "SetUnitProperties", unit, true, limits(r)).Err
-	switch {
-	case isDBusError(err, "NoSuchUnit"):
-		return model.Errorf(model.CodeNotFound, "there is no systemd unit %s", unit)
-	case err != nil:
-		return fmt.Errorf("set resource limits of %s: %w", unit, err)
-	}
-	return nil
+	return withManager(ctx, func(ctx context.Context, m *manager) error {
+		err := m.call(ctx, "SetUnitProperties", unit, true, limits(r)).Err
+		switch {
+		case isDBusError(err, "NoSuchUnit"):
+			return model.Errorf(model.CodeNotFound, "there is no systemd unit %s", unit)
+		case err != nil:
+			return fmt.Errorf("set resource limits of %s: %w", unit, err)
+		}
+		return nil
+	})
 }

@@ -107,17 +107,10 @@ func closeAll(pipes []*os.File) {
 
 // stop asks systemd to stop a unit, if it exists, and does not wait for that.
 func stop(ctx context.Context, name string) error {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-
-	m, err := connect(ctx)
-	if err != nil {
-		return err
-	}
-	defer m.close()
-
-	if err := m.call(ctx, "StopUnit", name, "replace").Err; err != nil && !isDBusError(err, "NoSuchUnit") {
-		return fmt.Errorf("stop %s: %w", name, err)
-	}
-	return nil
+	return withManager(ctx, func(ctx context.Context, m *manager) error {
+		if err := m.call(ctx, "StopUnit", name, "replace").Err; err != nil && !isDBusError(err, "NoSuchUnit") {
+			return fmt.Errorf("stop %s: %w", name, err)
+		}
+		return nil
+	})
 }

@@ -17,24 +17,18 @@ const (
 // outlives the daemon and ends with a reboot. With restart, an existing unit is restarted, so that it runs the current
 // binary. It fails like Start.
 func EnsureVIPGuard(ctx context.Context, p Command, restart bool) error {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	m, err := connect(ctx)
-	if err != nil {
-		return err
-	}
-	defer m.close()
-
-	err = m.call(ctx, "GetUnit", vipGuardUnit).Err
-	if isDBusError(err, "NoSuchUnit") {
-		_, err = m.startUnit(ctx, vipGuardUnit, vipGuardProperties(p))
-	} else if err == nil && restart {
-		err = m.call(ctx, "RestartUnit", vipGuardUnit, "fail").Err
-	}
-	if err != nil {
-		return fmt.Errorf("start %s: %w", vipGuardUnit, err)
-	}
-	return nil
+	return withManager(ctx, func(ctx context.Context, m *manager) error {
+		err := m.call(ctx, "GetUnit", vipGuardUnit).Err
+		if isDBusError(err, "NoSuchUnit") {
+			_, err = m.startUnit(ctx, vipGuardUnit, vipGuardProperties(p))
+		} else if err == nil && restart {
+			err = m.call(ctx, "RestartUnit", vipGuardUnit, "fail").Err
+		}
+		if err != nil {
+			return fmt.Errorf("start %s: %w", vipGuardUnit, err)
+		}
+		return nil
+	})
 }
 
 // vipGuardProperties has nothing that needs a mount namespace, which could touch or pin a failed disk.
