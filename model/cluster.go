@@ -163,6 +163,9 @@ type Instance struct {
 	Lost   bool    `json:"lost,omitempty"`   // it is being replaced because its host is lost
 	Pool   *string `json:"pool,omitempty"`   // ClusterSpec.Pool when it was placed; nil if that has not changed since
 
+	// Added is when the store added this incarnation to a cluster that was already serving, or zero.
+	Added time.Time `json:"added,omitzero"`
+
 	Scrub *Scrub `json:"scrub,omitempty"` // it may concern an earlier incarnation; see LastScrub
 }
 

@@ -5,6 +5,7 @@ import "time"
 // Status is what pgctl has assigned to a cluster and recorded about it. An apply keeps it, and no request can set it.
 type Status struct {
 	Created    time.Time `json:"created,omitzero"`
+	Changed    time.Time `json:"changed,omitzero"`    // when a manifest was last applied to the existing cluster
 	KeyChanged time.Time `json:"keyChanged,omitzero"` // when its backups got another encryptionSecret
 
 	OSUser OSUser `json:"osUser,omitempty"` // allocated by the store when the cluster is created

@@ -75,6 +75,7 @@ func (c PutCluster) put(t *tx) error {
 	next.Deleted = nil
 	next.ID = old.ID
 	next.Status = old.Status
+	next.Status.Changed = t.at
 	if old.Revision == 0 {
 		next.ID = t.newClusterID(next.Name)
 		next.Status = t.initialStatus(&c.Cluster)

@@ -144,6 +144,30 @@ func TestInstances(t *testing.T) {
 	}
 }
 
+func TestOnlyAnInstanceThatJoinsAServingClusterIsAdded(t *testing.T) {
+	m := newTestFSM(t)
+	put := func(name string, incarnation model.Incarnation, wantAdded bool) {
+		t.Helper()
+		old, _ := m.state().Instance(name)
+		i := model.Instance{Name: name, Cluster: "shop", Host: name, Incarnation: incarnation, Revision: old.Revision}
+		m.must(SetInstances{Cluster: "shop", Put: []model.Instance{i}})
+		if got, _ := m.state().Instance(name); got.Added.IsZero() == wantAdded {
+			t.Errorf("%s as %s was added at %s", name, incarnation, got.Added)
+		}
+	}
+
+	m.must(putCluster("shop"))
+	put("shop-0", "aaaaaaaa", false)
+
+	l := steady()
+	l.Serving = true
+	m.must(SetLeadership{Next: l})
+	put("shop-0", "aaaaaaaa", false)
+	put("shop-1", "dddddddd", true)
+	put("shop-1", "dddddddd", true)
+	put("shop-1", "eeeeeeee", false) // a reinitialization
+}
+
 func TestSecrets(t *testing.T) {
 	m := newTestFSM(t)
 	secret := func(text string) []model.Secret {
@@ -290,7 +314,9 @@ func TestPutClusterCannotSetStatus(t *testing.T) {
 	want := m.cluster("shop").Status
 	forged.Cluster.Status.Data.Origin = &model.Origin{ID: "other"}
 	m.must(forged)
-	if got := m.cluster("shop").Status; !reflect.DeepEqual(got, want) {
+	got := m.cluster("shop").Status
+	want.Changed = got.Changed
+	if got.Changed.IsZero() || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }

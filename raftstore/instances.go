@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"cmp"
+	"time"
 
 	"github.com/pgctl/pgctl/model"
 )
@@ -74,7 +75,8 @@ func (c SetInstances) apply(t *tx) error {
 
 		revision := uint64(0)
 		host := ""
-		if old := find[model.Instance](t, instancesTable, instanceKey(c.Cluster, next.Name)); old != nil {
+		old := find[model.Instance](t, instancesTable, instanceKey(c.Cluster, next.Name))
+		if old != nil {
 			if err := t.recordRequests(*old, next); err != nil {
 				return err
 			}
@@ -91,6 +93,7 @@ func (c SetInstances) apply(t *tx) error {
 			}
 		}
 
+		next.Added = t.addedAt(old, &next)
 		next.Revision = t.index
 		t.put(instancesTable, &next)
 	}
@@ -98,6 +101,18 @@ func (c SetInstances) apply(t *tx) error {
 	releaseReserved(t, cluster)
 	t.touchCluster(c.Cluster)
 	return nil
+}
+
+// addedAt returns Instance.Added for next. old is nil for a new instance.
+func (t *tx) addedAt(old, next *model.Instance) time.Time {
+	state := State{txn: t.txn}
+	switch l, _ := state.Leadership(next.Cluster); {
+	case old == nil && l.Serving:
+		return t.at
+	case old != nil && old.Incarnation == next.Incarnation:
+		return old.Added
+	}
+	return time.Time{}
 }
 
 // RecordScrub stores the result of reading an instance, with an event if the damage is news. It does nothing if the

@@ -39,6 +39,7 @@ var statusRules = []struct {
 }{
 	// Clients and hosts know the cluster by these, whichever data it has.
 	{"Created", always(stays)},
+	{"Changed", always(stays)},
 	{"KeyChanged", always(stays)},
 	{"OSUser", always(stays)},
 	{"Port", always(stays)},

@@ -14,6 +14,7 @@ const (
 	handoverLimit = 7 * time.Second  // until the target of a switchover commits
 	rejoinLimit   = 30 * time.Second // from its promotion until all standbys are synchronous again
 	restartLimit  = time.Minute      // for each instance of a rolling restart
+	changeLimit   = 30 * time.Second // until a change is in effect, or its restart or copy has begun
 )
 
 // handoverEffects are the problems that every switchover causes for a moment.
@@ -42,6 +43,17 @@ var rejoinEffects = []model.ProblemCode{
 	codeRestartPending,
 }
 
+// changeEffects are the problems that say only that a changed manifest is not in effect yet.
+var changeEffects = []model.ProblemCode{
+	codeSpecPending,
+	codeRestartPending,
+	codeModeChanging,
+	codeSyncCountDiffers,
+	codeSyncRuleChanging,
+	codeInstancesSurplus,
+	codeInstanceLeaving,
+}
+
 // takeActivity removes and returns the problems that planned work explains.
 func (h *Check) takeActivity() (activity []api.Problem) {
 	if len(h.Problems) == 0 || h.Leadership == nil || h.showsFault() {
@@ -51,7 +63,7 @@ func (h *Check) takeActivity() (activity []api.Problem) {
 	expected := h.expectedEffects()
 	var rest []api.Problem
 	for _, p := range h.Problems {
-		if slices.Contains(expected, p.Code) && !p.NeedsOperator {
+		if (slices.Contains(expected, p.Code) || h.concernsNewcomer(p)) && !p.NeedsOperator {
 			activity = append(activity, p)
 		} else {
 			rest = append(rest, p)
@@ -64,8 +76,9 @@ func (h *Check) takeActivity() (activity []api.Problem) {
 // showsFault reports whether anything is wrong that planned work does not cause.
 func (h *Check) showsFault() bool {
 	for _, i := range h.Instances {
-		live := h.live[i.Incarnation]
-		if h.Unreachable(i.Incarnation) || live.Problem != "" || live.LastError != "" || i.Reinit {
+		live, reported := h.live[i.Incarnation]
+		comesOrGoes := !reported && (h.isJoining(i) || i.Desired == model.DesiredRemoved)
+		if h.Unreachable(i.Incarnation) && !comesOrGoes || live.Problem != "" || live.LastError != "" || i.Reinit {
 			return true
 		}
 	}
@@ -84,7 +97,56 @@ func (h *Check) expectedEffects() (codes []model.ProblemCode) {
 			codes = append(codes, rules.Passing...)
 		}
 	}
+
+	if h.isRecent(h.Cluster.Status.Changed) {
+		codes = append(codes, changeEffects...)
+		if h.Unplaced == "" {
+			codes = append(codes, codeInstancesUnplaced)
+		}
+	}
+	if slices.ContainsFunc(h.Operations, func(op model.Operation) bool {
+		return op.Kind == model.OpRestart && h.isRecent(op.Created)
+	}) {
+		codes = append(codes, codeRestartRequested)
+	}
+	if h.isGrowing() {
+		codes = append(codes, codeSyncStandbyMissing, codeSyncCountDiffers, codeSyncRuleChanging)
+	}
 	return codes
+}
+
+func (h *Check) isRecent(t time.Time) bool {
+	return !t.IsZero() && h.Now.Sub(t).Abs() < changeLimit // another host's clock may be ahead
+}
+
+// isJoining reports whether i was added to a serving cluster, and is on time. Its copy needs no limit, because one that
+// stalls ends with an error.
+func (h *Check) isJoining(i *model.Instance) bool {
+	return h.isRecent(i.Added) || !i.Added.IsZero() && h.live[i.Incarnation].State == api.StateCreating
+}
+
+// concernsNewcomer reports whether p says only that an added standby has not joined yet.
+func (h *Check) concernsNewcomer(p api.Problem) bool {
+	if !slices.Contains(rejoinEffects, p.Code) && p.Code != codeStandbyUnreachable { // until its first report
+		return false
+	}
+	return slices.ContainsFunc(h.Instances, func(i *model.Instance) bool {
+		return i.Name == p.Instance && i.Incarnation != h.Leadership.Primary && h.isJoining(i)
+	})
+}
+
+// isGrowing reports whether instances are being added, and the sync rule suffices for those that were there before.
+func (h *Check) isGrowing() bool {
+	before := 0
+	adding := h.isRecent(h.Cluster.Status.Changed) && len(h.Instances) < h.Cluster.Spec.Instances && h.Unplaced == ""
+	for _, i := range h.Instances {
+		if h.isJoining(i) {
+			adding = true
+		} else {
+			before++
+		}
+	}
+	return adding && h.Leadership.Rule.Acks >= h.Cluster.Spec.Durability.Acks(before)
 }
 
 // switchoverAge returns the time since the switchover of the current epoch began, or false if there is none. It is 0

@@ -3862,6 +3862,7 @@ components:
         moveTo: {type: string, description: host of the instance that replaces it}
         lost: {type: boolean, description: it is being replaced because its host is lost}
         pool: {type: string, description: ClusterSpec.Pool when it was placed; absent if that has not changed since}
+        added: {type: string, format: date-time, description: '`added` is when the store added this incarnation to a cluster that was already serving, or zero.'}
         scrub: {$ref: '#/components/schemas/Scrub', description: it may concern an earlier incarnation; see LastScrub}
     InstanceDetail:
       type: object
@@ -3881,6 +3882,7 @@ components:
         moveTo: {type: string, description: host of the instance that replaces it}
         lost: {type: boolean, description: it is being replaced because its host is lost}
         pool: {type: string, description: ClusterSpec.Pool when it was placed; absent if that has not changed since}
+        added: {type: string, format: date-time, description: '`added` is when the store added this incarnation to a cluster that was already serving, or zero.'}
         scrub: {$ref: '#/components/schemas/Scrub', description: it may concern an earlier incarnation; see LastScrub}
         dataCenter: {type: string}
         live: {$ref: '#/components/schemas/LiveStatus', description: absent if no heartbeat was received}
@@ -5129,6 +5131,7 @@ components:
       required: [port]
       properties:
         created: {type: string, format: date-time}
+        changed: {type: string, format: date-time, description: when a manifest was last applied to the existing cluster}
         keyChanged: {type: string, format: date-time, description: when its backups got another encryptionSecret}
         osUser: {type: integer, description: allocated by the store when the cluster is created}
         port: {type: integer, description: PostgreSQL port on every host; allocated by the store}
