@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/pgctl/pgctl/model"
@@ -16,7 +17,8 @@ import (
 
 // Limits of the work that one archive_command or restore_command does ahead of PostgreSQL.
 const (
-	batchBytes = 128 << 20
+	batchBytes     = 128 << 20
+	batchHistories = 32
 	// parallelBytes limits the total size of the segments that are transferred at once. Two are always allowed.
 	parallelBytes = 48 << 20
 	maxParallel   = 4
@@ -36,15 +38,18 @@ func inParallel(n int, size int64, do func(i int)) {
 	wg.Wait()
 }
 
-// PushBacklog is like Push, but also archives the next segments that are waiting, in parallel, and marks them as done.
-// It first archives the history of the segment's timeline, which is missing if archiving began after a promotion. It
-// returns the error of Push for that history or for path. A later segment that fails just stays waiting.
+// PushBacklog is like Push, but also archives the next files of the same kind that are waiting, in parallel, and marks
+// them as done. Before a segment, it archives the history of its timeline, which is missing if archiving began after a
+// promotion. It returns the error of Push for that history or for path. A later file that fails just stays waiting.
 func PushBacklog(s Store, path string) error {
 	dir := filepath.Dir(path)
 	first := wal.ParseName(filepath.Base(path))
 	info, err := os.Stat(path)
-	if err != nil || first.Kind != wal.Segment || info.Size() == 0 {
+	if err != nil || first.Kind != wal.Segment && first.Kind != wal.History || info.Size() == 0 {
 		return Push(s, path)
+	}
+	if first.Kind == wal.History {
+		return pushAhead(s, dir, append([]string{first.Name}, otherHistories(dir, first)...), info.Size())
 	}
 
 	history := filepath.Join(dir, wal.HistoryName(first.Timeline))
@@ -54,19 +59,36 @@ func PushBacklog(s Store, path string) error {
 		}
 	}
 
-	status := func(name string) string { return filepath.Join(dir, "archive_status", name) }
 	names := []string{first.Name}
 	for i := range batchBytes/info.Size() - 1 {
 		next := wal.SegmentName(first.Timeline, first.Start(info.Size())+model.LSN((i+1)*info.Size()), info.Size())
-		if _, err := os.Stat(status(next + readySuffix)); err != nil {
+		if _, err := os.Stat(filepath.Join(dir, "archive_status", next+readySuffix)); err != nil {
 			break
 		}
 		names = append(names, next)
 	}
+	return pushAhead(s, dir, names, info.Size())
+}
 
+// otherHistories returns the history files besides first that are waiting in dir. A promotion queues those of all
+// timelines, and PostgreSQL would run a command for each before any segment. The newest comes first, since Drain waits
+// for it.
+func otherHistories(dir string, first wal.File) (names []string) {
+	statuses, _ := os.ReadDir(filepath.Join(dir, "archive_status")) // or PostgreSQL asks for them itself
+	for _, status := range slices.Backward(statuses) {
+		name, ready := strings.CutSuffix(status.Name(), readySuffix)
+		if ready && name != first.Name && wal.ParseName(name).Kind == wal.History {
+			names = append(names, name)
+		}
+	}
+	return names[:min(len(names), batchHistories)]
+}
+
+// pushAhead archives files of about the given size, and marks all but the first as done. It returns the first's error.
+func pushAhead(s Store, dir string, names []string, size int64) error {
 	errs := make([]error, len(names))
 	var mu sync.Mutex
-	inParallel(len(names), info.Size(), func(i int) {
+	inParallel(len(names), size, func(i int) {
 		mu.Lock()
 		err := errors.Join(errs...) // after a failure, further segments would only widen a gap
 		mu.Unlock()
@@ -81,7 +103,8 @@ func PushBacklog(s Store, path string) error {
 	})
 
 	for i := 1; i < len(names) && errs[0] == nil && errs[i] == nil; i++ {
-		_ = os.Rename(status(names[i]+readySuffix), status(names[i]+doneSuffix)) // or it is pushed again
+		status := filepath.Join(dir, "archive_status", names[i])
+		_ = os.Rename(status+readySuffix, status+doneSuffix) // or it is pushed again
 	}
 	return errs[0]
 }
