@@ -236,6 +236,25 @@ func TestRequeue(t *testing.T) {
 	}
 }
 
+// A standby has no status for the segments that came with its copy.
+func TestRequeueMarksCopiedSegments(t *testing.T) {
+	w := newFixture(t)
+	for number := 1; number <= 4; number++ {
+		w.write(name(1, number), segment(number, 'a'))
+	}
+
+	h := model.TimelineHistory{{Timeline: 1, End: 3*size + 100}}
+	w.must(Requeue(userfs.Own, w.data, h, 2*size))
+	got, _ := filepath.Glob(statusFile(w.data, "*"))
+	want := []string{statusFile(w.data, name(1, 1)+doneSuffix), statusFile(w.data, name(1, 2)+readySuffix)}
+	if !slices.Equal(got, want) {
+		t.Errorf("statuses = %v, want %v", got, want)
+	}
+	if b := ReadBacklog(userfs.Own, w.data); b.From != 2*size {
+		t.Errorf("backlog = %+v, want it to begin with segment 2", b)
+	}
+}
+
 func FuzzNames(f *testing.F) {
 	f.Add("00000001000000A0000000FF", segment(1, 'a')[:wal.SegmentHeaderSize], int64(size))
 	f.Add("0000000A.history", []byte{}, int64(0))

@@ -3,6 +3,7 @@ package archive
 import (
 	"errors"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"strings"
 
@@ -103,5 +104,39 @@ func Requeue(files userfs.Files, data string, h model.TimelineHistory, from mode
 		}
 	}
 
-	return files.SyncDirs(status)
+	return errors.Join(markCopied(files, data, h, from), files.SyncDirs(status))
+}
+
+// markCopied gives a status to the complete segments that have none, because they came with the copy of the data
+// directory. PostgreSQL does so only when it would recycle them. Until then they would not be archived, and would keep
+// Backlog.From from advancing.
+func markCopied(files userfs.Files, data string, h model.TimelineHistory, from model.LSN) error {
+	entries, err := files.ReadDir(filepath.Join(data, "pg_wal"))
+	if err != nil {
+		return err
+	}
+
+	for _, e := range entries {
+		f := wal.ParseName(e.Name())
+		ready := statusFile(data, f.Name+readySuffix)
+		done := statusFile(data, f.Name+doneSuffix)
+		if f.Kind != wal.Segment || files.Exists(done) || files.Exists(ready) {
+			continue
+		}
+		info, err := e.Info()
+		if err != nil || !wal.IsSegmentSize(info.Size()) || !inHistory(f, h, info.Size()) { // or recycled concurrently
+			continue
+		}
+
+		status := done
+		if f.End(info.Size()) > from {
+			status = ready
+		}
+		file, err := files.OpenFile(status, os.O_WRONLY|os.O_CREATE, 0o600)
+		if err != nil {
+			return err
+		}
+		_ = file.Close() // nothing was written
+	}
+	return nil
 }
