@@ -239,10 +239,16 @@ func requestRule(v View, target model.SyncRule) Decision {
 
 func warnRemovals(d *Decision, v View, before, after model.SyncRule) {
 	for _, incarnation := range before.Standbys {
-		if !after.HasStandby(incarnation) {
-			d.Events = append(d.Events, event(v, model.SeverityWarning, "standby.removed", incarnation,
-				"%s is no longer a synchronous standby", v.nameOf(incarnation)))
+		if after.HasStandby(incarnation) {
+			continue
 		}
+
+		severity := model.SeverityWarning
+		if m := v.member(incarnation); m != nil && m.Leaving {
+			severity = model.SeverityInfo
+		}
+		d.Events = append(d.Events, event(v, severity, "standby.removed", incarnation,
+			"%s is no longer a synchronous standby", v.nameOf(incarnation)))
 	}
 }
 
