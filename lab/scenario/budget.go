@@ -27,6 +27,9 @@ func budgetScenarios() []Scenario {
 		Name: "table that fills all disks", NoFailover: true, MaxGap: time.Minute, spoils: true,
 		causes: codes{"primary-disk-full"}, fault: fillDisksWithTable,
 	}, {
+		Name: "read-only primary without its daemon", NoFailover: true, MaxGap: time.Minute, spoils: true,
+		causes: codes{"primary-disk-full"}, fault: stopDaemonWhileReadOnly,
+	}, {
 		Name: "repository outage that stops the standbys", NoFailover: true, MaxGap: failoverGap, spoils: true,
 		causes: codes{"standby-disk-full"}, fault: fillStandbysWithWAL,
 	}}
@@ -77,10 +80,38 @@ func fillDisksWithTable(ctx context.Context, r *run) error {
 	if err := r.writeUntilRefused(ctx, insertEightMegabytes); err != nil {
 		return err
 	}
+	return r.dropQueue(ctx)
+}
+
+func (r *run) dropQueue(ctx context.Context) error {
 	if _, err := r.app(ctx, "set default_transaction_read_only = off", "drop table queue"); err != nil {
 		return err
 	}
 	return r.waitForRoom(ctx)
+}
+
+// stopDaemonWhileReadOnly requires reads through the virtual IP to go on, although nothing is written any more that
+// would show the primary to be alive.
+func stopDaemonWhileReadOnly(ctx context.Context, r *run) error {
+	if err := r.writeUntilRefused(ctx, insertEightMegabytes); err != nil {
+		return err
+	}
+	if err := r.exec(ctx, r.primaryHost(), "systemctl", "stop", "pgctl"); err != nil {
+		return err
+	}
+	for range 15 {
+		if _, err := r.app(ctx, "select 1"); err != nil {
+			return fmt.Errorf("a read has failed: %w", err)
+		}
+		if err := harness.Sleep(ctx, time.Second); err != nil {
+			return err
+		}
+	}
+
+	if err := r.exec(ctx, r.primaryHost(), "systemctl", "start", "pgctl"); err != nil {
+		return err
+	}
+	return r.dropQueue(ctx)
 }
 
 // writeUntilRefused leaves 250 MB on each disk, and repeats statements until they have been refused for so long that H1

@@ -2,6 +2,7 @@ package scenario
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/pgctl/pgctl/lab/harness"
@@ -14,6 +15,7 @@ func ordinaryScenarios() []Scenario {
 		{Name: "no fault: DDL", faultless: true, NoFailover: true, MaxGap: steadyGap, fault: changeSchema},
 		{Name: "no fault: backup and drill", faultless: true, NoFailover: true, MaxGap: steadyGap, fault: backUpAndVerify},
 		{Name: "no fault: 30 switchovers", faultless: true, MaxGap: failoverGap, fault: switchovers(30)},
+		{Name: "no fault: rolling restart and scaling", faultless: true, MaxGap: failoverGap, fault: changeManifest},
 	}
 }
 
@@ -43,6 +45,28 @@ func changeSchema(ctx context.Context, r *run) error {
 		}
 	}
 	return nil
+}
+
+// changeManifest changes a parameter that needs a restart, removes a standby, and returns to the first manifest.
+func changeManifest(ctx context.Context, r *run) error {
+	const three = "  numberOfInstances: 3\n"
+	const parameter = "  postgresql: {parameters: {max_locks_per_transaction: 128}}\n"
+	for _, edited := range []string{three + parameter, "  numberOfInstances: 2\n" + parameter, three + parameter, three} {
+		if err := errors.Join(r.applyEdited(ctx, three, edited), r.waitUntilSettled(ctx)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *run) waitUntilSettled(ctx context.Context) error {
+	return r.poll(ctx, "the change to be in effect", func(ctx context.Context) error {
+		status, err := r.status(ctx)
+		if err == nil && !status.Settled() {
+			return errors.New(status.Summary)
+		}
+		return err
+	})
 }
 
 func backUpAndVerify(ctx context.Context, r *run) error {
