@@ -40,7 +40,7 @@ func psqlCommand() *cli.Command {
 		Name: "psql", ArgsUsage: "NAME [-- PSQL-ARGUMENTS]", Usage: "run psql on a cluster's primary or a standby",
 		Description: withExamples("Looks up the addresses and the password, then runs the local psql.\n"+
 			"After pgctl login --oidc it connects as you, with your token, unless --user names another role.\n"+
-			"If no connection is left, it gets in as postgres over a replication connection.",
+			"With --user postgres it gets in even if no connection is left.",
 			"pgctl psql shop",
 			"pgctl psql shop --replica -- -c 'SELECT count(*) FROM orders'"),
 		Flags: targetFlags(),

@@ -21,24 +21,14 @@ type psqlLogin struct {
 	dsn      string // a URI with parameters
 	user     string
 	password string
-	role     string // to take after the login; may be empty
 }
 
-// environment returns that of this process with the login's variables. They must replace the inherited ones, because
-// getenv returns the first of two.
+// environment returns that of this process with the login's password. It must replace an inherited one, because getenv
+// returns the first of two.
 func (l psqlLogin) environment() []string {
-	own := map[string]string{"PGPASSWORD": l.password}
-	if l.role != "" {
-		escaped := strings.NewReplacer(`\`, `\\`, " ", `\ `).Replace(l.role)
-		own["PGOPTIONS"] = os.Getenv("PGOPTIONS") + " -c role=" + escaped
-	}
-
-	all := os.Environ()
-	for name, value := range own {
-		all = slices.DeleteFunc(all, func(variable string) bool { return strings.HasPrefix(variable, name+"=") })
-		all = append(all, name+"="+value)
-	}
-	return all
+	const prefix = "PGPASSWORD="
+	all := slices.DeleteFunc(os.Environ(), func(variable string) bool { return strings.HasPrefix(variable, prefix) })
+	return append(all, prefix+l.password)
 }
 
 // findsNoConnection tries the login. It leaves all other failures for psql to report.
@@ -74,37 +64,29 @@ func isCrowded(detail *api.ClusterDetail, request api.DSNRequest, user string) b
 	})
 }
 
-// bypassConnectionLimits returns a login that no client competes for if the usual one would be refused: that of the
-// superuser to a WAL sender, which has a limit of its own. A role that was asked for by name is never replaced, since
-// a session could return from it to the superuser.
+// bypassConnectionLimits sends the superuser to a WAL sender if its login would be refused. That has a limit of its
+// own, so no client competes for it.
+//
+// Any other role only learns of that way in. It is never replaced by the superuser, not even with SET ROLE: an
+// application can use up the connections, and its triggers could then reset the role.
 func (s *session) bypassConnectionLimits(
-	ctx context.Context, detail *api.ClusterDetail, request api.DSNRequest, usual psqlLogin,
+	ctx context.Context, detail *api.ClusterDetail, request api.DSNRequest, login psqlLogin,
 ) psqlLogin {
 	const superuser = pgconfig.DefaultSuperuser
-	if s.String("user") != "" && usual.user != superuser {
-		return usual
-	}
-	if !isCrowded(detail, request, usual.user) && !usual.findsNoConnection(ctx) {
-		return usual
+	if !isCrowded(detail, request, login.user) && !login.findsNoConnection(ctx) {
+		return login
 	}
 
-	request.User = superuser
-	conn, err := s.api.DSN(ctx, detail.Cluster.Name, request)
-	if err != nil {
-		return usual
+	if login.user == superuser {
+		fmt.Fprintln(s.App.ErrWriter, "warning: connections are used up; logging in over a replication connection")
+		login.dsn += "&replication=database"
+		return login
 	}
-	login := psqlLogin{dsn: conn.DSN + "&replication=database", user: superuser, password: usual.password}
-	notice := "warning: connections are used up; logging in as " + superuser + " over a replication connection"
 
-	if usual.user != superuser {
-		stored, err := s.api.Password(ctx, detail.Cluster.Name, superuser)
-		if err != nil { // the caller is no admin of the cluster
-			return usual
-		}
-		login.password = stored.Password
-		login.role = usual.user
-		notice += ", with SET ROLE " + usual.user
+	command := "pgctl psql " + detail.Cluster.Name + " -U " + superuser
+	if s.Bool("replica") {
+		command += " --replica"
 	}
-	fmt.Fprintln(s.App.ErrWriter, notice)
+	fmt.Fprintf(s.App.ErrWriter, "warning: connections are used up; an admin still gets in with: %s\n", command)
 	return login
 }

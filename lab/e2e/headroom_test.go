@@ -28,7 +28,13 @@ func TestNoConnectionLeft(t *testing.T) {
 	for _, user := range []string{"app", "postgres"} {
 		stop := crowd(t, dsnAs(t, name, user), 22, false)
 		p := awaitOutage(t, name, "connections-exhausted", "role "+user+" holds")
-		expectPsqlRole(t, "app", name)
+		eventually(t, "the owner is refused, and told the way in", func() (bool, string) { // a connection can become free
+			out, err := runCLI("", "psql", name, "--", "-XAtc", "select 'I am ' || session_user")
+			if strings.Contains(out, "I am postgres") {
+				t.Fatalf("the session can become the superuser:\n%s", out)
+			}
+			return err != nil && strings.Contains(out, "gets in with: pgctl psql "+name+" -U postgres\n"), out
+		})
 		expectPsqlRole(t, "postgres", name, "-U", "postgres")
 
 		stop()
@@ -70,7 +76,7 @@ func TestFailoverWithoutConnections(t *testing.T) {
 		}
 		return true, ""
 	})
-	expectPsqlRole(t, "app", name, "--replica")
+	expectPsqlRole(t, "postgres", name, "-U", "postgres", "--replica")
 
 	killHost(t, host)
 	eventually(t, "another primary is open", func() (bool, string) {
@@ -78,7 +84,7 @@ func TestFailoverWithoutConnections(t *testing.T) {
 		return open != "" && open != former, open
 	})
 	awaitOutage(t, name, "connections-exhausted", "role postgres holds")
-	mustRun(t, "psql", name, "--", "-c", "create table written ()")
+	mustRun(t, "psql", name, "-U", "postgres", "--", "-c", "create table written ()")
 }
 
 func TestFullPool(t *testing.T) {
