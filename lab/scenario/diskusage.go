@@ -67,7 +67,7 @@ func sortTooMuch(ctx context.Context, r *run) error {
 		for n := range errs {
 			all.Go(func() {
 				_, err := r.app(ctx, largeSort)
-				errs[n] = expectCanceled(err)
+				errs[n] = expectTerminated(err)
 			})
 		}
 		all.Wait()
@@ -78,7 +78,7 @@ func sortTooMuch(ctx context.Context, r *run) error {
 
 	for _, m := range r.before.members {
 		_, err := r.sql(ctx, m, largeSort)
-		if err := errors.Join(expectCanceled(err), r.waitForEvent(ctx, "query.stopped", m.name)); err != nil {
+		if err := errors.Join(expectTerminated(err), r.waitForEvent(ctx, "query.stopped", m.name)); err != nil {
 			return err
 		}
 	}
@@ -89,12 +89,12 @@ func sortTooMuch(ctx context.Context, r *run) error {
 	)
 }
 
-func expectCanceled(err error) error {
+func expectTerminated(err error) error {
 	switch {
 	case err == nil:
 		return errors.New("a sort has succeeded that cannot fit")
-	case !strings.Contains(err.Error(), "canceling statement due to user request"):
-		return fmt.Errorf("a sort was not canceled in time: %w", err)
+	case !strings.Contains(err.Error(), "terminating connection due to administrator command"):
+		return fmt.Errorf("a sort was not stopped in time: %w", err)
 	}
 	return nil
 }

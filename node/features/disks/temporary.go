@@ -15,7 +15,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/features/logs"
@@ -31,9 +30,8 @@ const (
 	toleratedBytes = 16 << 20
 	toleratedFiles = 100
 
-	regainedBytes = 256 << 20       // smaller queries are spared once those that are stopped hold this much
-	nearBytes     = 1 << 30         // with less room, the files are counted and a session is kept ready
-	cancelTimeout = 2 * time.Second // after which a session that still has its files is terminated
+	regainedBytes = 256 << 20 // smaller queries are spared once those that are stopped hold this much
+	nearBytes     = 1 << 30   // with less room, the files are counted and a session is kept ready
 )
 
 // holder is a process that has temporary files on a disk.
@@ -41,7 +39,6 @@ type holder struct {
 	instance     string
 	device       device
 	pid          int
-	first        string // the lowest name among its files; the next query has others
 	bytes, files int64
 }
 
@@ -147,9 +144,7 @@ func listHolders(files userfs.Files, dir string, template holder) []holder {
 		if !known {
 			h = template
 			h.pid = pid
-			h.first = path
 		}
-		h.first = min(h.first, path)
 		h.bytes += userfs.Allocated(info)
 		h.files++
 		byPID[pid] = h
@@ -198,7 +193,6 @@ type stopper struct {
 	pg     *control.Instance
 	events *queryEvents
 	conn   *pgx.Conn
-	asked  map[string]time.Duration // when each victim was last told to stop, by holder.first
 }
 
 func (s *stopper) disconnect() {
@@ -210,11 +204,10 @@ func (s *stopper) disconnect() {
 	}
 }
 
-// stop ends the queries of victims. It connects as soon as there are holders, because that is slow on a busy host.
+// stop ends the sessions of victims. It connects as soon as there are holders, because that is slow on a busy host.
 func (s *stopper) stop(ctx context.Context, holders, victims []holder) (err error) {
 	if len(holders) == 0 {
 		s.disconnect()
-		s.asked = nil
 		return nil
 	}
 
@@ -227,48 +220,32 @@ func (s *stopper) stop(ctx context.Context, holders, victims []holder) (err erro
 		}
 	}
 
-	now := clock.SinceBoot()
-	asked := map[string]time.Duration{}
-	var fresh, overdue []int
-	for _, h := range victims {
-		at, known := s.asked[h.first]
-		asked[h.first] = now
-		switch {
-		case !known:
-			fresh = append(fresh, h.pid)
-		case now-at >= cancelTimeout:
-			overdue = append(overdue, h.pid)
-		default:
-			asked[h.first] = at
-		}
-	}
-	s.asked = asked
-	if len(fresh)+len(overdue) == 0 {
+	if len(victims) == 0 {
 		return nil
 	}
-
-	stopped, err := stopSessions(ctx, s.conn, fresh, overdue)
+	stopped, err := stopSessions(ctx, s.conn, victims)
 	for _, q := range stopped {
 		s.events.record(q, "was stopped, because its temporary files were about to fill the disk")
 	}
 	return err
 }
 
-// stopSQL cancels the statements of the processes $1, and terminates the sessions of the processes $2. For a parallel
-// worker, it signals the leader.
+// stopSQL terminates the sessions of the processes $1. For a parallel worker, it signals the leader.
 //
-// A transaction that has written is always terminated. If it were just committing, a cancellation would end its wait
-// for the standbys, and the client would take the commit for safe.
-const stopSQL = `with chosen as (
-		select coalesce(leader_pid, pid) as pid, bool_or(pid = any($2::int[])) as overdue
-		from pg_stat_activity where pid = any($1::int[]) or pid = any($2::int[]) group by 1)
-	select usename::text, datname::text, query, case
-		when overdue or backend_xid is not null then pg_terminate_backend(pid) else pg_cancel_backend(pid) end
-	from chosen join pg_stat_activity using (pid)
-	where usename is not null and datname is not null and (overdue or state not like 'idle%')`
+// It never cancels. Whatever a session is seen to do, it may be in a later commit when the signal arrives. A cancel
+// would end the wait for the standbys, and the client would take that commit for safe (fact P9).
+const stopSQL = `select usename::text, datname::text, query, pg_terminate_backend(pid)
+	from pg_stat_activity
+	where pid in (select coalesce(leader_pid, pid) from pg_stat_activity where pid = any($1::int[]))
+		and usename is not null and datname is not null`
 
-func stopSessions(ctx context.Context, conn *pgx.Conn, fresh, overdue []int) ([]query, error) {
-	rows, err := conn.Query(ctx, stopSQL, pgx.QueryExecModeSimpleProtocol, fresh, overdue)
+func stopSessions(ctx context.Context, conn *pgx.Conn, victims []holder) ([]query, error) {
+	var pids []int
+	for _, h := range victims {
+		pids = append(pids, h.pid)
+	}
+
+	rows, err := conn.Query(ctx, stopSQL, pgx.QueryExecModeSimpleProtocol, pids)
 	if err != nil {
 		return nil, err
 	}

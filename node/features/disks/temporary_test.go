@@ -47,11 +47,11 @@ func TestChooseVictims(t *testing.T) {
 	}
 }
 
+// Not even a query that only reads is canceled, since the signal could reach the next commit of its session.
 func TestStopSessions(t *testing.T) {
 	const (
 		sorted     = "select pg_sleep(600), 'hunter2' from (select n from numbers order by -n offset 0) s"
 		parallel   = "set parallel_setup_cost = 0; set parallel_tuple_cost = 0; set parallel_leader_participation = off;"
-		canceled   = "SQLSTATE 57014"
 		terminated = "SQLSTATE 57P01"
 	)
 	for _, version := range pgtest.Versions(t) {
@@ -60,23 +60,19 @@ func TestStopSessions(t *testing.T) {
 			s := pgtest.Start(t, pgtest.Options{Version: version, Settings: settings})
 			s.SQL("create table numbers as select generate_series(1, 50000) n; analyze numbers")
 
-			for sql, want := range map[string]string{
-				sorted:            canceled,
-				parallel + sorted: canceled,
-				"insert into numbers values (0);" + sorted: terminated,
-			} {
+			for _, sql := range []string{sorted, parallel + sorted, "insert into numbers values (0);" + sorted} {
 				client := connect(t, s)
 				result := make(chan error)
 				go func() { result <- client.PgConn().Exec(t.Context(), sql).Close() }()
-				stopHolders(t, s, false)
-				if err := <-result; err == nil || !strings.Contains(err.Error(), want) {
-					t.Errorf("%s: %v, want %s", sql, err, want)
+				stopHolders(t, s)
+				if err := <-result; err == nil || !strings.Contains(err.Error(), terminated) {
+					t.Errorf("%s: %v, want %s", sql, err, terminated)
 				}
 			}
 
 			_, err := connect(t, s).Exec(t.Context(), "declare c cursor with hold for select 'hunter2' from numbers")
 			must(t, err)
-			stopHolders(t, s, true)
+			stopHolders(t, s)
 
 			_, err = connect(t, s).Exec(t.Context(), "set temp_file_limit = 0;"+sorted)
 			if !regexp.MustCompile(temporaryError).MatchString(strings.TrimPrefix(err.Error(), "ERROR: ")) {
@@ -95,22 +91,16 @@ func connect(t *testing.T, s *pgtest.Server) *pgx.Conn {
 }
 
 // stopHolders waits for temporary files, stops the one session that has them, and waits until they are gone.
-func stopHolders(t *testing.T, s *pgtest.Server, overdue bool) {
+func stopHolders(t *testing.T, s *pgtest.Server) {
 	t.Helper()
 	dir := filepath.Join(s.SQL("show data_directory"), "base/pgsql_tmp")
-	var pids []int
-	for len(pids) == 0 {
+	var holders []holder
+	for len(holders) == 0 {
 		time.Sleep(minPause)
-		for _, h := range listHolders(userfs.Own, dir, holder{}) {
-			pids = append(pids, h.pid)
-		}
+		holders = listHolders(userfs.Own, dir, holder{})
 	}
 
-	admin := connect(t, s)
-	stopped, err := stopSessions(t.Context(), admin, pids, nil)
-	if overdue && err == nil && len(stopped) == 0 {
-		stopped, err = stopSessions(t.Context(), admin, nil, pids)
-	}
+	stopped, err := stopSessions(t.Context(), connect(t, s), holders)
 	if err != nil || len(stopped) != 1 {
 		t.Fatalf("stopped %v: %v", stopped, err)
 	}
