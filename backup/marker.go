@@ -2,14 +2,13 @@ package backup
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
-
-	"github.com/minio/minio-go/v7"
 
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
@@ -81,12 +80,9 @@ func (m marker) find() (model.RepositoryFault, error) {
 // findInBucket uses GET, because the answer to HEAD does not tell a missing bucket from a missing key.
 func (m marker) findInBucket() (model.RepositoryFault, error) {
 	f, err := m.bucket.Get(m.name)
-	answer, _ := errors.AsType[minio.ErrorResponse](err)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return model.RepositoryUnmarked, nil
-	case answer.Code == "AccessDenied": // credentials may be limited to the directories of a team's clusters
-		return "", nil
 	case err != nil:
 		return "", err
 	}
@@ -127,6 +123,19 @@ func (m marker) explainAbsence(result error) error {
 		return m.mismatch()
 	}
 	return result
+}
+
+// probeMarkers verifies that the credentials of b reach markers, which lie outside the directories of clusters.
+func probeMarkers(access Access, b *bucket) error {
+	access.ID = "probe-" + rand.Text()
+	m := markerOf(access, b)
+	if err := m.bucket.Put(m.name, strings.NewReader("")); err != nil {
+		return fmt.Errorf("the credentials must be able to read and write %s* at the top of the repository: %w",
+			markerPrefix, err)
+	}
+
+	_ = m.bucket.Delete(m.name) // they need not be able to, and nothing looks for this ID
+	return nil
 }
 
 // Mark is the job that gives a repository the marker for Access.ID. It can be repeated. It creates no directory.

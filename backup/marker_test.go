@@ -3,6 +3,10 @@ package backup
 import (
 	"errors"
 	"io/fs"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"slices"
 	"strings"
@@ -35,6 +39,33 @@ func TestMarkerInBucket(t *testing.T) {
 	for _, prefix := range []string{"", "/marked/prod"} {
 		access.URL = "s3://" + s3test.Bucket + prefix
 		checkMarker(t, access)
+	}
+	checkDeniedMarker(t, access)
+}
+
+// checkDeniedMarker uses a marked repository under a policy that admits only the directories of clusters.
+func checkDeniedMarker(t *testing.T, access Access) {
+	service := httputil.NewSingleHostReverseProxy(must(url.Parse(access.Endpoint)))
+	policy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.Contains(r.URL.Path, markerPrefix) {
+			w.WriteHeader(http.StatusForbidden)
+			return
+		}
+		service.ServeHTTP(w, r)
+	}))
+	defer policy.Close()
+	access.Endpoint = policy.URL
+
+	if _, err := Probe(t.Context(), access, "marked"); err == nil || !strings.Contains(err.Error(), markerPrefix+"*") {
+		t.Errorf("Probe: %v", err)
+	}
+
+	access.ID = "FIRST"
+	r := must(Open(access, "marked/1"))
+	for _, err := range []error{r.write("a/unchecked", nil), r.Delete("a/kept")} {
+		if err == nil || !strings.Contains(err.Error(), markerPrefix+access.ID) {
+			t.Errorf("a change without the check: %v", err)
+		}
 	}
 }
 

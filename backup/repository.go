@@ -339,19 +339,26 @@ func (p *pooledReader) Close() error {
 	return nil
 }
 
-// Probe verifies that a repository can be written, read and listed, with a file below NAME that it then deletes. weaker
-// is true if the repository ignores conditional writes, so that two writers of one name can both succeed. It returns
-// CodeRefused if such a service also loses a file that it fails to replace. See IsWrongAccess for the errors that every
-// host would get.
+// Probe verifies that a repository can be written, read and listed, with a file below NAME that it then deletes, and
+// that a bucket can be marked. weaker is true if the repository ignores conditional writes, so that two writers of one
+// name can both succeed. It returns CodeRefused if such a service also loses a file that it fails to replace. See
+// IsWrongAccess for the errors that every host would get.
 func Probe(ctx context.Context, access Access, cluster string) (weaker bool, err error) {
 	r, err := Open(access, cluster+"/_probe")
 	if err != nil {
 		return false, err
 	}
-	if b, ok := r.objects.(*bucket); ok {
-		b.ctx = ctx
+	b, ok := r.objects.(*bucket)
+	if !ok {
+		return r.probe()
 	}
-	return r.probe()
+
+	b.ctx = ctx
+	weaker, err = r.probe()
+	if err != nil {
+		return false, err
+	}
+	return weaker, probeMarkers(access, b)
 }
 
 func (r *Repository) probe() (weaker bool, err error) {
