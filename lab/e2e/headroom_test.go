@@ -105,48 +105,64 @@ func TestFullPool(t *testing.T) {
 	waitHealthy(t, name, 0)
 }
 
-// A forgotten slot has used up the transaction IDs. A restarted or promoted primary opens all the same.
-func TestWraparound(t *testing.T) {
-	rareCase(t, "ha", 60)
+// agedCluster is a cluster whose transaction IDs a forgotten slot uses up.
+type agedCluster struct {
+	t          *testing.T
+	name       string
+	repository string
+}
 
-	const name = "old"
-	scale := func(instances int) {
-		text := manifest(name, instances, "pgctl: {backup: {repository: none}}")
-		apply(t, withPostgres(t, text, "parameters: {wal_level: logical, autovacuum_naptime: 5s}"))
-	}
-	sql := func(statement string) (string, error) {
-		return runCLI("", "psql", name, "-U", "postgres", "--", "-XAtc", statement)
-	}
-	awaitReadsOnly := func() api.Problem {
-		eventually(t, "the primary is open and refuses writes", func() (bool, string) {
-			out, _ := sql(pgtest.UseUpXIDsSQL)
-			reported := hasProblem(readStatus(t, name).ClusterStatus, "wraparound-reached")
-			return reported && strings.Contains(out, "not accepting commands"), out
-		})
-		return awaitOutage(t, name, "wraparound-reached", "replication slot forgotten")
-	}
-
-	scale(1)
+// newAgedCluster returns once its only instance refuses writes.
+func newAgedCluster(t *testing.T, name string) *agedCluster {
+	c := &agedCluster{t: t, name: name, repository: "none"}
+	c.scale(1)
 	mustRun(t, "psql", name, "-U", "postgres", "--",
 		"-c", "select pg_create_logical_replication_slot('forgotten', 'pgoutput')")
-	scale(0)
+	c.scale(0)
 	waitStopped(t, name)
 	pgtest.SkipXIDs(t, debianBin, dataDirOf(t, name, name+"-0"))
-	scale(1)
+
+	c.scale(1)
 	eventually(t, "autovacuum has done what it can", func() (bool, string) {
-		out, _ := sql(pgtest.FrozenToSlotSQL)
+		out, _ := c.sql(pgtest.FrozenToSlotSQL)
 		return out == "t\n", out
 	})
 	eventually(t, "a warning", func() (bool, string) {
 		return hasProblem(readStatus(t, name).ClusterStatus, "wraparound-near"), ""
 	})
-	awaitReadsOnly()
+	c.awaitReadsOnly()
+	return c
+}
 
+func (c *agedCluster) scale(instances int) {
+	text := manifest(c.name, instances, "pgctl: {backup: {repository: "+c.repository+"}}")
+	apply(c.t, withPostgres(c.t, text, "parameters: {wal_level: logical, autovacuum_naptime: 5s}"))
+}
+
+func (c *agedCluster) sql(statement string) (string, error) {
+	return runCLI("", "psql", c.name, "-U", "postgres", "--", "-XAtc", statement)
+}
+
+func (c *agedCluster) awaitReadsOnly() {
+	eventually(c.t, "the primary is open and refuses writes", func() (bool, string) {
+		out, _ := c.sql(pgtest.UseUpXIDsSQL)
+		reported := hasProblem(readStatus(c.t, c.name).ClusterStatus, "wraparound-reached")
+		return reported && strings.Contains(out, "not accepting commands"), out
+	})
+	awaitOutage(c.t, c.name, "wraparound-reached", "replication slot forgotten")
+}
+
+// A forgotten slot has used up the transaction IDs. A restarted or promoted primary opens all the same.
+func TestWraparound(t *testing.T) {
+	rareCase(t, "ha", 60)
+
+	const name = "old"
+	c := newAgedCluster(t, name)
 	mustRun(t, "restart", name, name+"-0", "--wait")
-	awaitReadsOnly()
-	scale(3)
+	c.awaitReadsOnly()
+	c.scale(3)
 	mustRun(t, "restart", name, name+"-0", "--wait")
-	awaitReadsOnly()
+	c.awaitReadsOnly()
 
 	// The standbys are younger than the slot, so they have no copy. The former primary keeps it until it is forgotten.
 	eventually(t, "a switchover", func() (bool, string) {
@@ -159,9 +175,31 @@ func TestWraparound(t *testing.T) {
 		return err == nil, out
 	})
 	waitHealthy(t, name, 2)
-	if out, err := sql("create table written ()"); err != nil {
+	if out, err := c.sql("create table written ()"); err != nil {
 		t.Errorf("%v: %s", err, out)
 	}
+}
+
+// The primary archives its latest WAL on request, although it cannot commit.
+func TestFlushAtWraparound(t *testing.T) {
+	rareCase(t, "backup", 40)
+
+	const name = "ancient"
+	c := newAgedCluster(t, name)
+	c.repository = archiveDir(t)
+	c.scale(1)
+	(&backupStory{t: t}).waitIdle(name, 1)
+	c.awaitReadsOnly()
+
+	asked := readBackups(t, name).FlushWanted
+	eventually(t, "a backup asks for a flush", func() (bool, string) { // it need not if the archiver is quicker
+		out := mustRun(t, "backup", "create", name, "--wait")
+		return readBackups(t, name).FlushWanted > asked, out
+	})
+	eventually(t, "the flush is done", func() (bool, string) {
+		b := readBackups(t, name)
+		return b.Flushed >= b.FlushWanted && b.Unverified == "", toJSON(b)
+	})
 }
 
 func TestRepeatedOOMKill(t *testing.T) {

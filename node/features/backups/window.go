@@ -12,6 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
@@ -290,7 +292,7 @@ func (w *watcher) sample(ctx context.Context, flush uint64, failing bool) error 
 		return err
 	}
 	if flush != 0 {
-		if _, err := conn.Exec(ctx, "set synchronous_commit = local; select pg_current_xact_id()"); err != nil {
+		if err := markFlush(ctx, conn); err != nil {
 			return err
 		}
 		if err := read(new(int64)); err != nil {
@@ -323,6 +325,16 @@ func (w *watcher) sample(ctx context.Context, flush uint64, failing bool) error 
 
 	w.add(s, w.segmentSize, failing || w.blocked)
 	return nil
+}
+
+// markFlush commits a transaction. If no ID is left for one, it writes a record that needs none (fact P13). The sample
+// then vouches for its time, like that of an idle primary.
+func markFlush(ctx context.Context, conn *pgx.Conn) error {
+	_, err := conn.Exec(ctx, "set synchronous_commit = local; select pg_current_xact_id()")
+	if control.IsOutOfXIDs(err) {
+		_, err = conn.Exec(ctx, "select pg_logical_emit_message(false, 'pgctl', '')")
+	}
+	return err
 }
 
 func (w *watcher) floor(lsn model.LSN) model.LSN { return lsn - lsn%w.segmentSize }
