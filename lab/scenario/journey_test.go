@@ -175,8 +175,12 @@ func (w *workstation) rotateKeys() {
 func (w *workstation) waitHealthy() {
 	w.Helper()
 	w.poll(3*time.Minute, "all clusters to become healthy", func() error {
-		if out, err := w.run("status"); err != nil {
+		out, err := w.run("status")
+		if err != nil {
 			return fmt.Errorf("%w\n%s", err, out)
+		}
+		if strings.Contains(out, "in progress:") {
+			return fmt.Errorf("planned work has not ended:\n%s", out)
 		}
 		return nil
 	})
