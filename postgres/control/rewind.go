@@ -98,9 +98,9 @@ func (i *Instance) Rewind(ctx context.Context, source config.Upstream, f config.
 	if err := onStart(); err != nil {
 		return err
 	}
-	err := i.startJob(ctx, job{key: rewindKey, dir: i.PGData(), tool: "pg_rewind", args: args}, func() error {
-		return i.provide(i.rewindingFile(), []byte(source.Host))
-	})
+	rewind := job{key: rewindKey, dir: i.PGData(), tool: "pg_rewind", args: args}
+	rewind.urgent = func() bool { return true } // commits may be waiting for this standby, or come to at any time
+	err := i.startJob(ctx, rewind, func() error { return i.provide(i.rewindingFile(), []byte(source.Host)) })
 	if err != nil {
 		return err // the next call finds out whether pg_rewind has started
 	}
