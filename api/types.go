@@ -235,7 +235,7 @@ type Server struct {
 	LastContactMs *int64 `json:"lastContactMs,omitempty"`
 	// RoundTripUs is the round-trip time from the responding server, in microseconds.
 	RoundTripUs int64 `json:"roundTripUs,omitempty"`
-	// DiskFault is set while the disk of its Raft log has stalled or failed, so that it cannot vote.
+	// DiskFault is set while the disk of its Raft log or of its data_dir has stalled or failed.
 	DiskFault model.DiskFault `json:"diskFault,omitzero"`
 }
 

@@ -41,12 +41,18 @@ func SendDiskFaults(ctx context.Context, peers Peers, state State, faults model.
 	return len(answered) > 0
 }
 
-// SetDiskFault records the fault of the daemon's own directory, or its end for the zero value.
+// SetDiskFault records the fault of data_dir, or with Raft set that of the Raft log's own disk. One without a State
+// ends the previous one.
 func (n *Node) SetDiskFault(fault model.DiskFault) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if fault != n.diskFault {
-		n.diskFault = fault
+	current := &n.diskFault
+	if fault.Raft {
+		current = &n.raftFault
+	}
+
+	if fault != *current {
+		*current = fault
 		notify(n.wakeDiskReport)
 	}
 }
@@ -54,12 +60,12 @@ func (n *Node) SetDiskFault(fault model.DiskFault) {
 func (n *Node) diskFaults() (all model.DiskFaults) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	all = append(all, n.diskFault)
+	all = append(all, n.diskFault, n.raftFault)
 	for _, a := range n.agents {
 		all = append(all, a.currentDiskFault())
 	}
 
-	slices.SortFunc(all, func(a, b model.DiskFault) int { return cmp.Compare(a.Instance, b.Instance) })
+	slices.SortStableFunc(all, func(a, b model.DiskFault) int { return cmp.Compare(a.Instance, b.Instance) })
 	return slices.DeleteFunc(all, func(f model.DiskFault) bool { return f.State == "" })
 }
 

@@ -49,8 +49,9 @@ func (n *Node) stuckLoop() string {
 	}
 	defer n.mu.Unlock()
 
+	stalled := n.diskFault.State == model.DiskStalled || n.raftFault.State == model.DiskStalled
 	for name, a := range n.agents {
-		if n.diskFault.State == model.DiskStalled || a.currentDiskFault().State == model.DiskStalled {
+		if stalled || a.currentDiskFault().State == model.DiskStalled {
 			continue // the daemon could not even exit, and nobody would be left to report the disk
 		}
 		if a.liveness.exceeds(ha.StarvedTimeout) { // it may be waiting for a disk, and should be able to report that

@@ -209,7 +209,8 @@ type Node struct {
 	decisions   map[string]DecisionRecord
 	joinBackoff joinBackoff
 	voterChange voters.Change   // current or awaited change; Raft leader only
-	diskFault   model.DiskFault // of the daemon's own directory
+	diskFault   model.DiskFault // of data_dir
+	raftFault   model.DiskFault // of the Raft log, if that has a disk of its own
 	startedAt   time.Duration
 	awakeSince  time.Duration // start of the daemon or end of the host's last pause
 }

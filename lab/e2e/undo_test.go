@@ -210,14 +210,7 @@ func TestUndoUnderFaults(t *testing.T) {
 // mountXFS is like mountTmpfs for a file system with reflinks, in a sparse file of the given size.
 func mountXFS(t testing.TB, host string, size int64) (dir string) {
 	t.Helper()
-	image := filepath.Join(t.TempDir(), "xfs")
-	if err := os.WriteFile(image, nil, 0o600); err != nil || os.Truncate(image, size) != nil {
-		t.Fatal("cannot create the image: ", err)
-	}
-	if out, err := exec.Command("mkfs.xfs", "-q", image).CombinedOutput(); err != nil {
-		t.Skipf("requires mkfs.xfs: %v %s", err, out)
-	}
-	dir = mountOver(t, host, "data", "-o", "loop", image)
+	dir = mountOver(t, host, "data", "-o", "loop", newXFSImage(t, size))
 	mustRun(t, "dev", "start", host)
 	eventually(t, host+" reports reflinks", func() (bool, string) {
 		out := mustRun(t, "hosts", "-o", "json")

@@ -37,7 +37,7 @@ func (h *handlers) listServers(w http.ResponseWriter, r *http.Request) error {
 			Role:        "follower",
 			Index:       indexes[n],
 			RoundTripUs: h.Store.RoundTrip(m.Address).Microseconds(),
-			DiskFault:   hosts[m.Name].DiskFaults.Of(""),
+			DiskFault:   hosts[m.Name].DiskFaults.OfDaemon(),
 		}
 		switch {
 		case m.Leader:

@@ -164,9 +164,11 @@ func (h *handlers) installationStatus(state *raftstore.State) *api.InstallationS
 
 	hosts := h.Live.Hosts()
 	for host := range state.Hosts() {
-		fault := hosts[host.Name].DiskFaults.Of("")
-		if fault.State != "" && len(slices.Collect(state.InstancesOf(host.Name))) == 0 { // or its clusters say so
-			status.Problems = append(status.Problems, health.DiskProblem(host.Name, fault))
+		for _, fault := range hosts[host.Name].DiskFaults {
+			unused := fault.Instance == "" && len(slices.Collect(state.InstancesOf(host.Name))) == 0
+			if fault.Raft || unused { // otherwise its clusters say so
+				status.Problems = append(status.Problems, health.DiskProblem(host.Name, fault))
+			}
 		}
 	}
 

@@ -185,7 +185,7 @@ func (d *daemon) serve(ctx context.Context) error {
 		}
 	}
 
-	services := slices.Concat(d.services(), d.featureServices())
+	services := slices.Concat(d.diskServices(), d.services(), d.featureServices())
 	wg.Go(func() { cancel(service.Run(ctx, d.log, services...)) })
 	d.log.Info("ready", "version", d.version, "api", d.config.Listen.API, "server", d.config.Cluster.Server)
 	notifySystemd(d.log, systemd.SdNotifyReady)

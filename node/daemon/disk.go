@@ -13,8 +13,10 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/instance"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/provision/config"
+	"github.com/pgctl/pgctl/provision/host"
 )
 
 // agentDiskInterval is the time between two test writes of a daemon that has no Raft log.
@@ -27,6 +29,7 @@ var errDiskFailed = errors.New("the disk of the daemon has failed")
 // write to a stalled disk cannot be interrupted.
 type diskTest struct {
 	dir  string
+	raft bool         // see model.DiskFault.Raft
 	test func() error // fails if the disk has failed
 
 	result chan error // of the test in progress, or nil
@@ -46,19 +49,19 @@ func (t *diskTest) fault(ctx context.Context) model.DiskFault {
 	for {
 		select {
 		case <-ctx.Done():
-			return model.DiskFault{}
+			return model.DiskFault{Raft: t.raft}
 		case err := <-t.result:
 			t.result = nil
 			if err == nil {
-				return model.DiskFault{}
+				return model.DiskFault{Raft: t.raft}
 			}
-			return model.DiskFault{State: model.DiskFailed, Path: t.dir, Error: err.Error()}
+			return model.DiskFault{State: model.DiskFailed, Path: t.dir, Raft: t.raft, Error: err.Error()}
 		case <-time.After(ha.CheckInterval):
 		}
 
 		t.waits++
 		if time.Duration(t.waits)*ha.CheckInterval >= ha.DiskStallTimeout {
-			return model.DiskFault{State: model.DiskStalled, Path: t.dir}
+			return model.DiskFault{State: model.DiskStalled, Path: t.dir, Raft: t.raft}
 		}
 	}
 }
@@ -80,28 +83,64 @@ func testWrite(probes *control.DiskProbes, dirs ...string) error {
 	return nil
 }
 
-// newStartupTest returns the test that the disk must pass before the daemon uses it.
-func newStartupTest(cfg config.Daemon, log *slog.Logger) *diskTest {
-	return &diskTest{dir: cfg.DataDir, test: func() error {
-		if err := testWrite(nil, cfg.DataDir, cfg.RaftDir()); err != nil {
-			return err
+// startupTest is what the disks must pass before the daemon uses them.
+type startupTest struct{ data, raft diskTest }
+
+func newStartupTest(cfg config.Daemon, log *slog.Logger) *startupTest {
+	test := func(dir string, checkMounted func(config.Daemon, *slog.Logger) error) func() error {
+		return func() error {
+			if err := testWrite(nil, dir); err != nil {
+				return err
+			}
+			return checkMounted(cfg, log)
 		}
-		return instance.CheckMounted(cfg, log)
-	}}
+	}
+	return &startupTest{
+		data: diskTest{dir: cfg.DataDir, test: test(cfg.DataDir, instance.CheckMounted)},
+		raft: diskTest{dir: cfg.RaftDir(), raft: true, test: test(cfg.RaftDir(), instance.CheckRaftMounted)},
+	}
 }
 
-// watchDisk tests the daemon's disk until ctx is done, or until it fails with errDiskFailed. The tests coincide with
-// the health checks of the instances, so that they share one write.
-func (d *daemon) watchDisk(ctx context.Context) error {
-	interval := agentDiskInterval
-	dirs := []string{d.config.DataDir}
-	if d.config.Cluster.Server {
-		interval = ha.CheckInterval
-		dirs = append(dirs, d.config.RaftDir()) // it may have a disk of its own
+// fault is like diskTest.fault. A dead mount point cannot be recognized as one, so the Raft log counts as having a disk
+// of its own if it fails the test that data_dir has passed.
+func (t *startupTest) fault(ctx context.Context) model.DiskFault {
+	if fault := t.data.fault(ctx); fault.State != "" {
+		return fault
 	}
-	write := func() error { return testWrite(d.diskProbes, dirs...) }
-	disk := diskTest{dir: d.config.DataDir, test: func() error { return d.store.TimeWrite(write) }}
+	return t.raft.fault(ctx)
+}
 
+// diskServices returns a service for each disk of the daemon, so that none waits for another. Only writes to the disk
+// of the Raft log are timed by the store, which otherwise would resign although it works.
+func (d *daemon) diskServices() []service.Service {
+	data := d.config.DataDir
+	raft := d.config.RaftDir()
+	write := func(dirs ...string) func() error {
+		return func() error { return testWrite(d.diskProbes, dirs...) }
+	}
+	timedWrite := func(dirs ...string) func() error {
+		return func() error { return d.store.TimeWrite(write(dirs...)) }
+	}
+	watch := func(name string, interval time.Duration, disk diskTest) service.Service {
+		run := func(ctx context.Context) error { return d.watchDisk(ctx, &disk, interval) }
+		return service.Service{Name: name, Critical: true, Run: run}
+	}
+
+	switch {
+	case !d.config.Cluster.Server:
+		return []service.Service{watch("disk", agentDiskInterval, diskTest{dir: data, test: write(data)})}
+	case !host.IsMountPoint(raft):
+		return []service.Service{watch("disk", ha.CheckInterval, diskTest{dir: data, test: timedWrite(data, raft)})}
+	}
+	return []service.Service{
+		watch("disk", ha.CheckInterval, diskTest{dir: data, test: write(data)}),
+		watch("raft-disk", ha.CheckInterval, diskTest{dir: raft, raft: true, test: timedWrite(raft)}),
+	}
+}
+
+// watchDisk tests a disk until ctx is done, or until it fails with errDiskFailed. The tests coincide with the health
+// checks of the instances, so that they share one write.
+func (d *daemon) watchDisk(ctx context.Context, disk *diskTest, interval time.Duration) error {
 	for clock.Sleep(ctx, interval-clock.SinceBoot()%interval) == nil {
 		fault := disk.fault(ctx)
 		if fault.State == model.DiskStalled {
@@ -123,11 +162,11 @@ func (d *daemon) watchDisk(ctx context.Context) error {
 }
 
 // diskEvent returns the event disk.stalled or disk.failed.
-func diskEvent(host string, fault model.DiskFault) model.Event {
+func diskEvent(name string, fault model.DiskFault) model.Event {
 	return model.Event{
 		Severity: model.SeverityWarning,
-		Host:     host,
+		Host:     name,
 		Kind:     "disk." + string(fault.State),
-		Message:  fault.Describe(host) + ": " + fault.Reason(),
+		Message:  fault.Describe(name) + ": " + fault.Reason(),
 	}
 }

@@ -24,9 +24,10 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// diskless is what runs in place of the daemon while data_dir is unusable. It needs only the configuration and the host
-// certificate. It tells the servers of the fault and fences the instances. To all else the daemon has stopped, so that
-// clients ask another one, and its instances and its vote are replaced in due course.
+// diskless is what runs in place of the daemon while data_dir or the Raft log is unusable. It needs only the
+// configuration and the host certificate. It tells the servers of the fault and fences the instances on that disk. To
+// all else the daemon has stopped, so that clients ask another one, and its instances and its vote are replaced in due
+// course.
 type diskless struct {
 	config   config.Daemon
 	log      *slog.Logger
@@ -37,7 +38,7 @@ type diskless struct {
 }
 
 // awaitDisk returns once the disk passes its test or ctx is done. It fails if the host certificate cannot be loaded.
-func awaitDisk(ctx context.Context, cfg config.Daemon, disk *diskTest, log *slog.Logger) error {
+func awaitDisk(ctx context.Context, cfg config.Daemon, disk *startupTest, log *slog.Logger) error {
 	fault := disk.fault(ctx)
 	if fault.State == "" {
 		return nil
@@ -162,12 +163,18 @@ func (d *diskless) fence(ctx context.Context) {
 	began := clock.SinceBoot()
 	killed := map[model.Incarnation]bool{}
 	for clock.Sleep(ctx, ha.HeartbeatInterval) == nil {
+		fault := d.fault.Load()
+		if fault.Raft { // the instances have their disk
+			began = clock.SinceBoot()
+			continue
+		}
+
 		state := d.store.State()
 		// The role of an instance cannot be observed. A short stall is not worth the crash of a standby.
 		mayBePrimary := clock.SinceBoot()-began > ha.HangTimeout
 		for i := range state.InstancesOf(d.config.Name) {
 			l, _ := state.Leadership(i.Cluster)
-			if !killed[i.Incarnation] && ha.MustKill(&l, i.Incarnation, d.fault.Load().State, mayBePrimary) {
+			if !killed[i.Incarnation] && ha.MustKill(&l, i.Incarnation, fault.State, mayBePrimary) {
 				instance.NewDisks(d.config).KillInDataDir(ctx, i, d.log)
 				killed[i.Incarnation] = true
 			}

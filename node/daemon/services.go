@@ -39,7 +39,6 @@ func (d *daemon) services() []service.Service {
 		{Name: "connection-gate", Critical: true, Run: service.Loop(d.gate.Run)},
 		{Name: "stop-unassigned", Critical: true, Run: service.Loop(d.janitor.StopUnassigned)},
 		{Name: "catch-up", Critical: true, Run: service.Loop(d.catchUp.run)},
-		{Name: "disk", Critical: true, Run: d.watchDisk},
 
 		// Host controllers. The first starts before the local state has caught up.
 		d.controllers.Service(d.registrar().Controller()),

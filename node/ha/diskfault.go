@@ -31,8 +31,8 @@ func (e *hostEvidence) diskFaults() model.DiskFaults {
 	return e.disks.faults
 }
 
-// diskFault returns the fault of m's disk. A daemon whose own disk has failed reports on no instance, so that fault
-// stands in for those of the silent ones.
+// diskFault returns the fault of m's disk. A daemon whose data_dir has failed reports on no instance, so that fault
+// stands in for those of the silent ones. That of a separate Raft disk says nothing about them.
 func (m *Member) diskFault() model.DiskFault {
 	if m.inContact() {
 		return m.HostStatus.DiskFaults.Of(m.Instance)

@@ -58,8 +58,12 @@ var explainedByDisk = []model.ProblemCode{
 	codePrimaryDaemonUnreachable, codeStandbyUnreachable, codeStandbyFailed, codeStandbyStarting, codeStandbyNotStreaming,
 }
 
-// diskFault returns the fault of an instance's disk, or else that of its daemon's.
+// diskFault returns the fault of an instance's disk, or else that of data_dir. A separate Raft disk counts only as the
+// reason why the daemon is silent.
 func (h *Check) diskFault(i *model.Instance) model.DiskFault {
 	faults := h.DiskFaults[i.Host]
+	if h.Unreachable(i.Incarnation) {
+		return cmp.Or(faults.Of(i.Name), faults.OfDaemon())
+	}
 	return cmp.Or(faults.Of(i.Name), faults.Of(""))
 }

@@ -43,3 +43,17 @@ func TestDiskFaultIsTheFirstProblem(t *testing.T) {
 		}
 	}
 }
+
+func TestRaftDiskConcernsOnlyTheInstancesOfASilentDaemon(t *testing.T) {
+	v := healthtest.Healthy(3)
+	v.DiskFaults = map[string]model.DiskFaults{"db2": {{State: model.DiskStalled, Raft: true}}}
+	if status := healthtest.Status(t, v); len(status.Problems) > 0 {
+		t.Errorf("stalled: %+v", status.Problems)
+	}
+
+	v.DiskFaults["db2"][0].State = model.DiskFailed
+	healthtest.StopHeartbeats(&v, 2)
+	if p := healthtest.Status(t, v).Problems; len(p) == 0 || p[0].Message != "the Raft disk of host db2 has failed" {
+		t.Errorf("failed: %+v", p)
+	}
+}

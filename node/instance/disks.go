@@ -184,23 +184,36 @@ func kill(ctx context.Context, dir string, log *slog.Logger) {
 // CheckMounted fails unless the disk that previously held data_dir is mounted. Without it the directory would be
 // empty and all data would be considered lost. The mount point is recorded next to the configuration file.
 func CheckMounted(c config.Daemon, log *slog.Logger) error {
-	record := c.Path + ".disk"
+	return checkMounted(c.DataDir, host.MountPoint(c.DataDir), c.Path+".disk", log)
+}
+
+// CheckRaftMounted is like CheckMounted, for a disk that was mounted on the Raft directory. Without it, a new Raft log
+// would be begun on the disk below, and the mount would later hide that.
+func CheckRaftMounted(c config.Daemon, log *slog.Logger) error {
+	current := "/" // CheckMounted covers the disk of data_dir
+	if host.IsMountPoint(c.RaftDir()) {
+		current = c.RaftDir()
+	}
+	return checkMounted(c.RaftDir(), current, c.Path+".raft-disk", log)
+}
+
+// checkMounted fails if record names a mount point for dir that is none now. Otherwise it records current.
+func checkMounted(dir, current, record string, log *slog.Logger) error {
 	text, err := userfs.Own.ReadFile(record)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 
-	dir, disk, _ := strings.Cut(strings.TrimSpace(string(text)), "\n")
-	if dir == c.DataDir && disk != "/" && !host.IsMountPoint(disk) {
-		return fmt.Errorf("no disk is mounted at %s (if data_dir no longer has its own, remove %s)", disk, record)
+	recorded, disk, _ := strings.Cut(strings.TrimSpace(string(text)), "\n")
+	if recorded == dir && disk != "/" && !host.IsMountPoint(disk) {
+		return fmt.Errorf("no disk is mounted at %s (if %s no longer has its own, remove %s)", disk, dir, record)
 	}
 
-	current := host.MountPoint(c.DataDir)
-	if dir == c.DataDir && disk == current || len(text) == 0 && current == "/" {
+	if recorded == dir && disk == current || len(text) == 0 && current == "/" {
 		return nil
 	}
-	if err := durable.WriteFile(record, []byte(c.DataDir+"\n"+current+"\n")); err != nil {
-		log.Warn("failed to record the data disk; the next start will not wait for it", "disk", current, "error", err)
+	if err := durable.WriteFile(record, []byte(dir+"\n"+current+"\n")); err != nil {
+		log.Warn("failed to record the disk; the next start will not wait for it", "disk", current, "error", err)
 	}
 	return nil
 }

@@ -3418,6 +3418,7 @@ components:
         state: {type: string, enum: [stalled, failed]}
         path: {type: string}
         instance: {type: string, description: whose directory it is; absent for the daemon's own}
+        raft: {type: boolean, description: 'the disk holds the `raft` log, but not data_dir'}
         error: {type: string, description: why it counts as failed}
     DiskUsage:
       type: object
@@ -4973,7 +4974,7 @@ components:
         index: {type: integer, description: last index it is known to have}
         lastContactMs: {type: integer}
         roundTripUs: {type: integer, description: '`roundTripUs` is the round-trip time from the responding server, in microseconds.'}
-        diskFault: {$ref: '#/components/schemas/DiskFault', description: '`diskFault` is set while the disk of its Raft log has stalled or failed, so that it cannot vote.'}
+        diskFault: {$ref: '#/components/schemas/DiskFault', description: '`diskFault` is set while the disk of its Raft log or of its data_dir has stalled or failed.'}
     Servers:
       type: object
       description: Servers is the response to GET /v1/servers.

@@ -104,7 +104,7 @@ func (v *view) checkServers() api.Check {
 	}
 
 	for _, s := range v.servers {
-		if fault := v.diskFaults[s.Name].Of(""); fault.State != "" {
+		if fault := v.diskFaults[s.Name].OfDaemon(); fault.State != "" {
 			return failDisk(s.Name, fault)
 		}
 		if !v.responsive[s.Name] {

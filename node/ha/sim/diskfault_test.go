@@ -56,6 +56,22 @@ func TestDeadDiskUnderThePrimary(t *testing.T) {
 	}
 }
 
+// The daemon has stopped for its Raft disk, which must not turn a pause of the primary's disk into a failover.
+func TestDeadRaftDiskBesideThePrimary(t *testing.T) {
+	for seed := range uint64(20) {
+		f := newFleet(t, seed, 1, ha.DefaultHostTimeout)
+		w := f.movePrimaryOffLeader(t)
+		w.hosts[0].stalledUntil = w.now + 4*time.Second
+		w.killDaemon(0)
+		w.sendDiskFaults(0, model.DiskFaults{{State: model.DiskFailed, Raft: true}})
+
+		f.run(t, 30*time.Second)
+		if f.elections() > 0 {
+			t.Errorf("seed %d: the primary was replaced", seed)
+		}
+	}
+}
+
 func TestOtherStalledDisksCauseNoFailover(t *testing.T) {
 	for name, c := range map[string]struct {
 		hosts         []int
