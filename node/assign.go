@@ -324,6 +324,7 @@ func (c *controller) candidates(state State, cluster string) []placement.Host {
 		hosts = append(hosts, placement.Host{
 			Host:      h,
 			Alive:     status[h.Name].Alive(),
+			Faults:    status[h.Name].DiskFaults,
 			Instances: loads[h.Name],
 			Primaries: c.primariesOn(state, h.Name, cluster),
 			Room:      rooms[h.Name],

@@ -25,6 +25,7 @@ type Request struct {
 type Host struct {
 	model.Host
 	Alive     bool
+	Faults    model.DiskFaults
 	Room      Room
 	Instances int // across all clusters
 	Primaries int // of other clusters
@@ -299,6 +300,9 @@ func rejectionReason(spec model.ClusterSpec, h Host, taken string, pooled bool) 
 	}
 	if slices.ContainsFunc(h.lowDisks(&spec), isFull) {
 		list = append(list, "has a full disk")
+	}
+	if state := h.faultyDisk(&spec); state != "" {
+		list = append(list, "has a "+string(state)+" disk")
 	}
 
 	if _, ok := h.Installation(spec.Version); !ok {

@@ -29,7 +29,7 @@ func Request(
 	for h := range state.Hosts() {
 		host := placement.Host{
 			Host: h, Room: rooms[h.Name], Instances: pending[h.Name],
-			Alive: len(hosts) == 0 || hosts[h.Name].Alive(),
+			Alive: len(hosts) == 0 || hosts[h.Name].Alive(), Faults: hosts[h.Name].DiskFaults,
 		}
 		for range state.InstancesOf(h.Name) {
 			host.Instances++
