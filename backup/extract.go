@@ -14,7 +14,7 @@ import (
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/control"
-	"github.com/pgctl/pgctl/system/userfs"
+	"github.com/pgctl/pgctl/system/reserve"
 )
 
 // extractor writes the files of a backup. It is safe for concurrent use.
@@ -160,14 +160,14 @@ func (r *Repository) fetch(ctx context.Context, packs []pack, needed [][]place, 
 // checkSpace refuses to write need bytes if that would leave the other instances on the disk without room for their
 // WAL.
 func checkSpace(dir string, need int64) error {
-	space, err := userfs.Own.Space(dir)
+	budget, err := reserve.JobBudget(dir)
 	if err != nil {
 		return err
 	}
 
-	if !space.Budget().Fits(need) {
+	if !budget.Fits(need) {
 		return model.Errorf(model.CodeUnavailable, "not enough disk space to restore %s: %s free in %s",
-			model.FormatBytes(need), model.FormatBytes(space.Free), dir)
+			model.FormatBytes(need), model.FormatBytes(max(budget.Available(), 0)), dir)
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ import (
 	"github.com/pgctl/pgctl/backup/objectcopy"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/system/userfs"
+	"github.com/pgctl/pgctl/system/reserve"
 )
 
 // ReadFiles returns the content of those files of a backup for which want returns true, by their paths. want is called
@@ -224,16 +224,15 @@ func whileSpaceLasts(ctx context.Context, dir string, clones bool, remedy string
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
 		for clock.Sleep(ctx, 100*time.Millisecond) == nil {
-			space, err := userfs.Own.Space(dir)
+			budget, err := reserve.JobBudget(dir)
 			if err != nil {
 				continue // the work itself fails
 			}
 
-			budget := space.Budget()
 			budget.Clones = clones
 			if budget.JobRoom() == 0 {
 				cancel(fmt.Errorf("not enough disk space: only %s were left for PostgreSQL; %s",
-					model.FormatBytes(space.Free), remedy))
+					model.FormatBytes(max(budget.Available(), 0)), remedy))
 			}
 		}
 	}()

@@ -18,6 +18,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/system/process"
+	"github.com/pgctl/pgctl/system/reserve"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -165,8 +166,8 @@ func (i *Instance) CopySource() string {
 
 // HasRoomFor reports whether the disk can take another size bytes, and still has room for WAL and growth.
 func (i *Instance) HasRoomFor(size int64) bool {
-	space, err := userfs.Own.Space(i.Dir())
-	return err == nil && space.Budget().Fits(size)
+	budget, err := reserve.JobBudget(i.Dir())
+	return err == nil && budget.Fits(size)
 }
 
 // Seed returns the most recent data directory of the instance's other incarnations on this host, or "".
@@ -185,8 +186,8 @@ func (i *Instance) Seed() (pgdata string) {
 // checkSpace spares the source a pointless checkpoint if the disk has no room for jobs, or if the last base backup did
 // not fit and no space was freed.
 func (i *Instance) checkSpace() error {
-	if space, err := userfs.Own.Space(i.Dir()); err == nil && space.Budget().JobRoom() == 0 {
-		return i.noSpaceError(uint64(space.Free))
+	if budget, err := reserve.JobBudget(i.Dir()); err == nil && budget.JobRoom() == 0 {
+		return i.noSpaceError(uint64(max(budget.Available(), 0)))
 	}
 
 	free, err := freeSpace(i.Dir())
@@ -273,8 +274,8 @@ func (i *Instance) watchSpace(
 	return func(done, total int64) {
 		next := 3 * max(done-last, 0) // margin for the second until the next report
 		last = done
-		space, err := userfs.Own.Space(i.Dir())
-		if room := space.Budget().JobRoom(); err == nil && room <= next && room < total-done {
+		budget, err := reserve.JobBudget(i.Dir())
+		if room := budget.JobRoom(); err == nil && room <= next && room < total-done {
 			i.noSpace.Store(&spaceFailure{free: before})
 			stop(i.noSpaceError(before))
 		}

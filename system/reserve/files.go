@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -38,11 +39,17 @@ func (d *Disk) shrink(keep int64) {
 
 // grow adds n pieces, and stops at the first failure. It never creates d.dir, whose absence means a missing disk.
 func (d *Disk) grow(n int64) error {
-	if err := userfs.Own.Mkdir(filepath.Join(d.dir, Name)); err != nil && !errors.Is(err, fs.ErrExist) {
+	dir := filepath.Join(d.dir, Name)
+	if err := userfs.Own.Mkdir(dir); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
+	// Jobs count the pieces as the user of their cluster, who must not reach them: a link would keep one allocated.
+	if err := unix.Chmod(dir, 0o744); err != nil {
+		return err
+	}
+
 	for range n {
-		if err := createPiece(filepath.Join(d.dir, Name, rand.Text())); err != nil {
+		if err := createPiece(filepath.Join(dir, rand.Text())); err != nil {
 			return err
 		}
 		d.held.Add(1)
@@ -74,4 +81,24 @@ func RemoveUnused(dir string) {
 	if entries, _ := userfs.Own.ReadDir(dir); len(entries) == 1 {
 		_ = userfs.Own.RemoveAll(filepath.Join(dir, Name))
 	}
+}
+
+// JobBudget returns the budget for a job that writes in dir, in any process. Below the directory "instances" of a
+// storage root, what has been released of the reserve there is not available. It fails if dir cannot be measured.
+func JobBudget(dir string) (disk.Budget, error) {
+	space, err := userfs.Own.Space(dir)
+	b := space.Budget()
+
+	const parent = "/instances/"
+	at := strings.LastIndex(dir, parent)
+	if err != nil || at < 0 {
+		return b, err
+	}
+
+	home := dir[:at+len(parent)]
+	if pieces, err := userfs.Own.ReadDir(filepath.Join(home, Name)); err == nil { // otherwise there is no reserve
+		entries, _ := userfs.Own.ReadDir(home) // without them, the least reserve is assumed
+		b.Owed = max(b.Reserve(len(entries)-1)-int64(len(pieces)), 0)
+	}
+	return b, nil
 }
