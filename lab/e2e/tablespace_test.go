@@ -5,7 +5,10 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/model"
 )
@@ -92,4 +95,79 @@ func TestMajorUpgradeOfTablespace(t *testing.T) {
 	expectBox("16")
 	purgeCluster(t, s.name)
 	expectCopies(0, 0)
+}
+
+// A standby cannot replay into a full tablespace, and a primary fails the statement. Neither needs a command.
+func TestFullTablespace(t *testing.T) {
+	rareCase(t, "hosts", 40)
+
+	location := mountDisk(t, filepath.Join(testbed.dir, "quick")) + "/space"
+	yard := func(instances int) string {
+		return strings.Replace(manifest("yard", instances), "{app: []}", "{app: [SUPERUSER]}", 1)
+	}
+	apply(t, yard(1))
+	execOnPrimary(t, "yard", "COPY (SELECT LIMIT 0) TO PROGRAM 'mkdir "+location+"'",
+		"CREATE TABLESPACE quick LOCATION '"+location+"'", "CREATE TABLE box (n int) TABLESPACE quick")
+	apply(t, yard(2))
+	waitHealthy(t, "yard", 1)
+
+	host := hostOf(t, "yard", "yard-1")
+	primary := dsn(t, "yard")
+	standby := instanceDSN(t, "yard", host)
+	own, _ := filepath.Glob(location + "/pgctl-*")
+	if len(own) != 1 {
+		t.Fatalf("the standby's tablespace is in %v", own)
+	}
+	name, _ := filepath.Rel(filepath.Join(testbed.dir, host), own[0])
+	dir, _ := mountTmpfs(t, host, name, 8)
+	killPostmaster(t, "yard", "yard-1") // it has the former files open
+	startAndCatchUp(t, host)
+	waitForResult(t, standby, "SELECT count(*)::text FROM box", "0")
+	waitHealthy(t, "yard", 1)
+	epoch := readStatus(t, "yard").Epoch
+
+	fillDisk(t, dir+"/filler")
+	const insert = "INSERT INTO box SELECT generate_series(1, 1000)"
+	execOnPrimary(t, "yard", "SET synchronous_commit = local", insert)
+	eventually(t, "status names the standby's disk", func() (bool, string) {
+		problems := readStatus(t, "yard").Problems
+		named := len(problems) > 0 && problems[0].Code == "standby-disk-full" && strings.Contains(problems[0].Hint, dir)
+		return named, toJSON(problems)
+	})
+	if err := os.Remove(dir + "/filler"); err != nil {
+		t.Fatal(err)
+	}
+	waitForResult(t, standby, "SELECT count(*)::text FROM box", "1000")
+
+	fillDisk(t, location+"/filler")
+	conn, err := pgx.Connect(t.Context(), primary)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = conn.Close(t.Context()) }()
+	if _, err := conn.Exec(t.Context(), insert); !strings.Contains(fmt.Sprint(err), "No space left on device") {
+		t.Errorf("on the primary's full disk, the insert ended with %v", err)
+	}
+	execOnPrimary(t, "yard", "SELECT FROM box", "CHECKPOINT")
+	waitForOutput(t, []string{"status", "yard"}, "disk "+filepath.Dir(location)+" on", "100% full")
+	if err := os.Remove(location + "/filler"); err != nil {
+		t.Fatal(err)
+	}
+	execOnPrimary(t, "yard", insert)
+	if now := readStatus(t, "yard").Epoch; now != epoch {
+		t.Errorf("the epoch went from %d to %d", epoch, now)
+	}
+}
+
+// mountDisk mounts a small file system that every user can write to on the new directory dir, and returns dir.
+func mountDisk(t *testing.T, dir string) string {
+	t.Helper()
+	if err := os.Mkdir(dir, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=16m,mode=777"); err != nil {
+		t.Skipf("needs permission to mount: %v", err)
+	}
+	t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
+	return dir
 }

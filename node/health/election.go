@@ -159,6 +159,7 @@ func (h *Check) checkStandby(i *model.Instance) {
 		return
 	}
 
+	h.explainFullTablespace(&p, i)
 	h.Add(p)
 }
 

@@ -43,6 +43,25 @@ func (h *Check) explainFullStandby(p *api.Problem, i *model.Instance) {
 	}
 }
 
+// explainFullTablespace names the cause of p, a standby that does not replicate, if it uses a full disk that has no
+// budget. Replay ends PostgreSQL when it cannot extend a file, and is retried with each start.
+func (h *Check) explainFullTablespace(p *api.Problem, i *model.Instance) {
+	at := slices.IndexFunc(h.Disks[i.Host], func(d model.DiskUsage) bool {
+		const precision = 200 // reports of a low disk are better than one part in this many
+		full := d.FreeBytes <= d.SizeBytes/precision || d.Inodes > 0 && d.FreeInodes <= d.Inodes/precision
+		return d.Low && full && slices.Contains(d.Instances, i.Name)
+	})
+	if at < 0 || h.isFull(i) || h.Unreachable(i.Incarnation) {
+		return
+	}
+
+	mount := h.Disks[i.Host][at].Mount
+	p.Code = codeStandbyDiskFull
+	p.RootCause = true
+	p.Message = "disk " + mount + " of " + i.Name + " is full"
+	p.Hint = "free space in " + mount + " on host " + i.Host + ", or enlarge that disk; replay then resumes automatically"
+}
+
 func (h *Check) shortage(i *model.Instance) string {
 	return cmp.Or(h.live[i.Incarnation].DiskShortage, "no space is left")
 }
