@@ -244,7 +244,10 @@ func (l pooledLab) checkNeighbour() {
 	host := l.on("hog")
 	w := l.startWriter("neighbour", writer.Config{Interval: 50 * time.Millisecond, WriteTimeout: time.Minute})
 	host.sql("hog", "create unlogged table ballast (line text)")
-	if out, err := host.psql("hog", insertSQL(120)); !strings.Contains(out, "terminating connection") {
+
+	// Unlogged inserts can use up the rest of the volume between two of pgctl's measurements.
+	out, err := host.psql("hog", insertSQL(120))
+	if !strings.Contains(out, "terminating connection") && !strings.Contains(out, "could not extend file") {
 		l.Fatalf("the inserts were not stopped on a full volume: %v: %s", err, out)
 	}
 	l.poll("status to warn", func(ctx context.Context) error {
