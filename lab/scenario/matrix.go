@@ -77,8 +77,8 @@ func sickHost(name string, causes codes, inject fault) Scenario {
 	}}
 }
 
-// fillDiskForGood fills the victim's disk, and then takes what pgctl can spare, such as the WAL of earlier scenarios. It
-// leaves the half of the reserve that pgctl releases.
+// fillDiskForGood fills the victim's disk, and then takes what pgctl can spare, such as the WAL of earlier scenarios.
+// It leaves the half of the reserve that pgctl releases.
 func fillDiskForGood(ctx context.Context, r *run) error {
 	const released = 64 << 20
 	if err := r.Lab.FillDisk(r.victim.host, 0); err != nil {

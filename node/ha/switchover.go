@@ -60,8 +60,8 @@ func decideSwitchover(v View, from *Member) Decision {
 	return Decision{Waiting: from.Instance + " is shutting down for the switchover"}
 }
 
-// slowTarget reports whether a heartbeat of the target, or an answer of its PostgreSQL, is only briefly overdue. Waiting
-// for it costs nothing until the old primary has stopped.
+// slowTarget reports whether a heartbeat of the target, or an answer of its PostgreSQL, is only briefly overdue.
+// Waiting for it costs nothing until the old primary has stopped.
 func slowTarget(v *View, to *Member) bool {
 	if to == nil || v.lost(to) {
 		return false
