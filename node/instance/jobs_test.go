@@ -33,6 +33,14 @@ func (h hookedJobs) StartJob(
 	return h.Local.StartJob(ctx, path, args, env, dir, output, as)
 }
 
+func (h hookedJobs) StartUrgentJob(
+	ctx context.Context, path string, args, env []string, dir string, output *os.File, as *syscall.Credential,
+) error {
+	h.before()
+	defer h.after()
+	return h.Local.StartUrgentJob(ctx, path, args, env, dir, output, as)
+}
+
 // jobFixture is a second instance whose jobs use a running primary as their source.
 type jobFixture struct {
 	fixture
