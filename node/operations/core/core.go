@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/raftstore"
@@ -111,6 +112,9 @@ func trackSwitchover(v operations.View) model.Operation {
 		return op.Run("%s does not accept connections yet", primary.Name)
 	case l.Phase == model.Following:
 		return op.Succeed("%s is the standby leader", primary.Name)
+	case v.Status(primary).DiskLevel == disk.Full:
+		return op.Succeed("%s is primary in epoch %d, but refuses writes because its disk is full",
+			primary.Name, l.Epoch)
 	}
 	return op.Succeed("%s is primary in epoch %d and accepts connections", primary.Name, v.Leadership.Epoch)
 }
