@@ -103,7 +103,7 @@ func (h hostWithRoom) roomLines() [][2]string {
 	}
 	for _, p := range h.Room.Pools {
 		of := placement.Storage(p.Name)
-		lines = append(lines, [2]string{of.String(), describe(of, p.Allotment) + "; about " + of.Format(p.Free) + " free"})
+		lines = append(lines, [2]string{of.String(), describe(of, p.Allotment)})
 	}
 	for _, d := range h.Room.Disks {
 		lines = append(lines, [2]string{"disk " + d.Mount, d.Describe() + ": " + d.DescribeUses(len(d.Uses))})
