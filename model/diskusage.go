@@ -120,6 +120,12 @@ func (d DiskUsage) DescribeUses(limit int) string {
 	return strings.Join(parts, ", ")
 }
 
+// IsWorthFreeing reports whether a use takes a twentieth of the disk, or else at least a hundredth and as much as is
+// free. It is false if the disk lacks inodes.
+func (d DiskUsage) IsWorthFreeing(u DiskUse) bool {
+	return !d.LacksInodes() && u.Bytes >= min(d.SizeBytes/20, max(d.SizeBytes/100, d.FreeBytes))
+}
+
 // SortUses puts the uses first that take the most bytes, or the most inodes if the disk lacks those.
 func (d DiskUsage) SortUses() {
 	slices.SortStableFunc(d.Uses, func(a, b DiskUse) int {

@@ -22,6 +22,10 @@ func (h *Check) explainFullPrimary(p *api.Problem, primary *model.Instance) {
 	p.RootCause = true
 	p.Message = "the disk of primary " + primary.Name + " is full"
 	p.Hint = h.spaceRemedy(primary) + "; writes then resume automatically"
+	if live.State == api.StateRunning && !h.waitsForRepository() && slices.ContainsFunc(h.Instances, h.isRoomySuccessor) {
+		p.Hint += ". A standby has room; pgctl itself switches over at most once in ten minutes"
+		p.Command = "pgctl switchover " + h.Cluster.Name + " --wait"
+	}
 	if live.DiskFull || live.State != api.StateRunning {
 		p.Reason = h.shortage(primary) + ", so writes fail"
 		return
@@ -29,6 +33,11 @@ func (h *Check) explainFullPrimary(p *api.Problem, primary *model.Instance) {
 
 	p.Reason = h.shortage(primary) + ", so writes are refused; reads go on"
 	p.Hint += ". To DROP or TRUNCATE a table, first run SET default_transaction_read_only = off"
+}
+
+// isRoomySuccessor reports whether a switchover to i would let writes go on.
+func (h *Check) isRoomySuccessor(i *model.Instance) bool {
+	return h.isReachableSuccessor(i) && h.live[i.Incarnation].DiskLevel == disk.Ample
 }
 
 // explainFullStandby completes p for a standby whose disk is full.
@@ -72,8 +81,27 @@ func (h *Check) spaceRemedy(i *model.Instance) string {
 		remedy = "raise the size of the volume in the manifest"
 	}
 
-	if h.live[h.Leadership.Primary].ArchiveError != "" || len(h.Cluster.Status.Data.Unarchived) > 0 {
+	if h.waitsForRepository() {
 		return "make the backup repository work again, for which WAL is waiting, or " + remedy
 	}
+	if slot := h.slotThatFills(i); slot != "" {
+		return "drop replication slot " + slot + " or let its consumer catch up, or " + remedy
+	}
 	return remedy
+}
+
+func (h *Check) waitsForRepository() bool {
+	return h.live[h.Leadership.Primary].ArchiveError != "" || len(h.Cluster.Status.Data.Unarchived) > 0
+}
+
+// slotThatFills returns a slot of i whose WAL is worth removing from a low disk, or "".
+func (h *Check) slotThatFills(i *model.Instance) string {
+	for _, d := range h.Disks[i.Host] {
+		for _, use := range d.Uses {
+			if d.Low && use.Kind == model.UseSlotWAL && use.Instance == i.Name && d.IsWorthFreeing(use) {
+				return use.Name
+			}
+		}
+	}
+	return ""
 }

@@ -120,11 +120,10 @@ var avoidable = []model.UseKind{
 	model.UseJobs,
 }
 
-// culprit returns the use to do something about: an avoidable one that takes a twentieth of the disk, or else the
-// largest.
+// culprit returns the use to do something about: an avoidable one that is worth it, or else the largest.
 func culprit(d model.DiskUsage) model.DiskUse {
 	for _, u := range d.Uses {
-		if !d.LacksInodes() && slices.Contains(avoidable, u.Kind) && u.Bytes >= d.SizeBytes/20 {
+		if slices.Contains(avoidable, u.Kind) && d.IsWorthFreeing(u) {
 			return u
 		}
 	}
