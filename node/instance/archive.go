@@ -24,11 +24,12 @@ const (
 	restoreStallTimeout = 20 * time.Second   // how long a standby waits for WAL from the archive
 )
 
+const unknownArchiveError = "see the PostgreSQL log"
+
 // archiver monitors WAL archiving and keeps the archive complete across a promotion.
 type archiver struct {
 	env
-	reported model.Severity // severity of the ongoing failure, if any; used only by Reconcile
-	wokenAt  time.Duration  // likewise
+	wokenAt time.Duration // used only by Reconcile
 
 	mu    sync.Mutex
 	state archiveState
@@ -37,7 +38,8 @@ type archiver struct {
 // archiveState is reset by a promotion.
 type archiveState struct {
 	// On a primary:
-	health archiveHealth
+	health   archiveHealth
+	reported model.Severity // of the ongoing failure, if any
 
 	// On a standby:
 	primaryArchived model.LSN // archive position in the primary's last heartbeat; 0 if unknown
@@ -58,8 +60,13 @@ func (a *archiver) scanBacklog(archives bool, now time.Duration) {
 		a.state = archiveState{}
 		return
 	}
-	lastError, _ := a.pg.Files().ReadFilePrefix(archiveErrorFile(a.pg), maxErrorText) // exists only after a failure
-	a.state.health.update(now, archive.ReadBacklog(a.pg.Files(), a.pg.PGData()), untrusted.Line(string(lastError)))
+
+	// The file exists only after a failure. It is empty while it is being written, and on a full disk.
+	var lastError string
+	if text, err := a.pg.Files().ReadFilePrefix(archiveErrorFile(a.pg), maxErrorText); err == nil {
+		lastError = cmp.Or(untrusted.Line(string(text)), unknownArchiveError)
+	}
+	a.state.health.update(now, archive.ReadBacklog(a.pg.Files(), a.pg.PGData()), lastError)
 }
 
 // status returns the position up to which WAL is archived, and a description of any failure.
@@ -154,6 +161,7 @@ func (a *archiver) prepareForPromotion(task node.Task) {
 // Reconcile records events when archiving fails and when it recovers, and has a failing archiver retry.
 func (a *archiver) Reconcile(context.Context, node.Task) error {
 	a.mu.Lock()
+	isNews := a.state.updateReported()
 	s := a.state
 	a.mu.Unlock()
 
@@ -162,24 +170,33 @@ func (a *archiver) Reconcile(context.Context, node.Task) error {
 		a.pg.Processes.WakeArchiver(a.pg.PGData())
 	}
 
+	switch {
+	case !isNews:
+	case s.reported == "":
+		a.eventf(model.SeverityInfo, "archive.recovered", "WAL archiving on %s has recovered", a.self.Name)
+	default:
+		a.eventf(s.reported, "archive.failing", "WAL archiving on %s is failing: %s", a.self.Name, s.health.failure)
+	}
+	return nil
+}
+
+// updateReported brings s.reported up to date, and reports whether that has changed it.
+func (s *archiveState) updateReported() bool {
 	var severity model.Severity
 	switch {
 	case s.health.critical:
 		severity = model.SeverityError
 	case s.health.failure != "":
 		severity = model.SeverityWarning
+	case s.health.lastFailed: // the backlog has shrunk, but not because it was archived
+		return false
 	}
-	if severity == a.reported || severity != "" && a.reported == model.SeverityError {
-		return nil
+	if severity == s.reported || severity != "" && s.reported == model.SeverityError {
+		return false
 	}
 
-	a.reported = severity
-	if severity == "" {
-		a.eventf(model.SeverityInfo, "archive.recovered", "WAL archiving on %s has recovered", a.self.Name)
-	} else {
-		a.eventf(severity, "archive.failing", "WAL archiving on %s is failing: %s", a.self.Name, s.health.failure)
-	}
-	return nil
+	s.reported = severity
+	return true
 }
 
 // archiveHealth derives the health of archiving from successive samples of the backlog.
@@ -189,6 +206,7 @@ type archiveHealth struct {
 	emptyAt    time.Duration // when the backlog was last empty
 	failure    string        // empty while archiving keeps up
 	critical   bool          // the backlog will fill the disk within diskFullCritical
+	lastFailed bool          // archive_command has not succeeded since its last failure
 
 	abandonedAt time.Duration // when WAL was first given up in the latest outage
 }
@@ -218,6 +236,7 @@ func (h *archiveHealth) update(now time.Duration, b archive.Backlog, lastError s
 	}
 
 	h.backlog = b
+	h.lastFailed = lastError != ""
 	h.failure = ""
 	h.critical = fullIn < diskFullCritical
 	switch {
@@ -230,7 +249,7 @@ func (h *archiveHealth) update(now time.Duration, b archive.Backlog, lastError s
 	}
 
 	h.failure += fmt.Sprintf("; %d files (%s) pending; %.300s",
-		b.Files, model.FormatBytes(b.Bytes), cmp.Or(lastError, "see the PostgreSQL log"))
+		b.Files, model.FormatBytes(b.Bytes), cmp.Or(lastError, unknownArchiveError))
 	if fullIn < diskFullHorizon {
 		h.failure += "; at this rate the disk will be full in " + formatForecast(fullIn)
 	}

@@ -1,11 +1,13 @@
 package instance
 
 import (
+	"log/slog"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/postgres/archive"
 )
 
@@ -45,4 +47,38 @@ func TestArchiveHealth(t *testing.T) {
 			}
 		}
 	}
+}
+
+// Neither a promotion nor a backlog that was given up counts as a recovery.
+func TestArchivingRecoversOnlyByArchiving(t *testing.T) {
+	var events []string
+	var now time.Duration
+	pg := newFixture(t).open().pg
+	a := &archiver{env: env{
+		pg:          pg,
+		log:         slog.New(slog.DiscardHandler),
+		now:         func() time.Duration { return now },
+		recordEvent: func(e model.Event) { events = append(events, e.Kind) },
+	}}
+	sample := func(files int, lastError, want string) {
+		t.Helper()
+		events = nil
+		now += archiveErrorTimeout
+		a.state.health.update(now, archive.Backlog{From: 1, Files: files, Free: 1 << 40}, lastError)
+		if err := a.Reconcile(t.Context(), node.Task{}); err != nil || strings.Join(events, " ") != want {
+			t.Errorf("after %s: events = %v, error = %v; want %q", now, events, err, want)
+		}
+	}
+
+	sample(5, "away", "")
+	sample(5, "away", "archive.failing")
+
+	var task node.Task
+	task.Cluster.Spec.Backup.Repository.URL = "file:///away"
+	a.prepareForPromotion(task)
+	sample(5, "", "")
+	sample(5, "away", "archive.failing")
+
+	sample(0, "away", "")
+	sample(0, "", "archive.recovered")
 }
