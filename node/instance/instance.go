@@ -165,6 +165,7 @@ func (m *manager) Close() error {
 	m.observer.dirSync.stop()
 	m.observer.admission.stop()
 	m.observer.headroom.stop()
+	m.observer.crashes.events.Wait()
 	m.background.stop()
 	m.space.stop()
 	return m.pg.Close()

@@ -27,6 +27,7 @@ type observer struct {
 	trial      *specTrial
 	dataDir    *dataDir
 	startup    *startupTracker
+	crashes    *crashReporter
 	guard      *leaseGuard
 	archiver   *archiver
 	senders    *senderMonitor
@@ -136,6 +137,7 @@ func (o *observer) describe(ctx context.Context, obs *node.Observation, seen con
 	if obs.State == ha.Running {
 		o.startup.starting.Store(false)
 		o.trial.markRunning(seen.PID)
+		o.crashes.markRunning(!seen.InRecovery)
 	}
 
 	obs.Senders = memberSenders(seen)

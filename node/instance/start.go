@@ -26,6 +26,7 @@ type startSteps struct {
 	access    *accessKeeper
 	dataDir   *dataDir
 	startup   *startupTracker
+	crashes   *crashReporter
 	bootstrap *bootstrapSteps
 	outbox    *outbox
 	slots     *logicalSlots
@@ -34,6 +35,7 @@ type startSteps struct {
 // start starts PostgreSQL with a synchronous_standby_names that no standby matches, so that it cannot acknowledge a
 // commit. Unless the task asks otherwise, the instance is closed and has no upstream.
 func (s *startSteps) start(ctx context.Context, task node.Task) error {
+	s.crashes.beforeStart(&task)
 	if observed := &task.View.Postgres; observed.Crashed && observed.StandbySignal {
 		s.createMissingTablespace(ctx)
 	}

@@ -31,6 +31,7 @@ type components struct {
 	access   *accessKeeper
 	dataDir  *dataDir
 	startup  *startupTracker
+	crashes  *crashReporter
 	guard    *leaseGuard
 	archiver *archiver
 	slots    *slotManager
@@ -143,6 +144,7 @@ func (c *components) connect(deps Deps) {
 	c.access = &accessKeeper{env: c.env, secrets: c.secrets, repairs: c.repairs}
 
 	c.dataDir = &dataDir{env: c.env, defaultRoot: deps.Disks.defaultRoot}
+	c.crashes = &crashReporter{env: c.env}
 	c.startup = &startupTracker{env: c.env}
 	c.guard = &leaseGuard{env: c.env, host: deps.Guard}
 	c.archiver = &archiver{env: c.env}
@@ -170,6 +172,7 @@ func (c *components) connect(deps Deps) {
 		senders:    c.senders,
 		diverged:   c.diverged,
 		activity:   &activityTracker{env: c.env},
+		crashes:    c.crashes,
 		headroom:   newHeadroomMonitor(c),
 		dirSync:    startDirSync(c.log, c.pg.Dir(), c.pg.PGData()),
 		collations: newCollationKeeper(c.env, deps.LiveStatus),
@@ -208,6 +211,7 @@ func (c *components) connect(deps Deps) {
 		access:    c.access,
 		starter: &startSteps{
 			env:       c.env,
+			crashes:   c.crashes,
 			state:     c.state,
 			config:    c.config,
 			trial:     c.trial,

@@ -1,0 +1,21 @@
+package control
+
+import "testing"
+
+func TestParseExitReason(t *testing.T) {
+	const (
+		prefix = "2026-01-01 00:00:00.000 UTC [7] "
+		ready  = prefix + "LOG:  database system is ready to accept connections\n"
+		full   = prefix + "PANIC:  could not write to file\n"
+		died   = "WAL writer process (PID 8) was terminated by signal 6: Aborted"
+	)
+	for log, want := range map[string]string{
+		ready + full + prefix + "LOG:  " + died:                                  "PANIC: could not write to file",
+		full + ready + prefix + "LOG:  " + died:                                  died,
+		ready + prefix + "STATEMENT:  select 'PANIC:  secret\n\tPANIC:  secret'": "",
+	} {
+		if got, requested := parseExitReason(log); got != want || requested {
+			t.Errorf("%q: got %q, %v; want %q", log, got, requested, want)
+		}
+	}
+}
