@@ -2,6 +2,7 @@ package backups
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -92,6 +93,25 @@ func TestLastWords(t *testing.T) {
 		}
 		if _, news := lastWords(c.Repository(model.FirstRepository), "b", live); news {
 			t.Error("the point of a former primary was taken")
+		}
+	}
+}
+
+// The event about a gap names the end of the recovery window, which an earlier gap may have set.
+func TestGapEventNamesEndOfWindow(t *testing.T) {
+	point := func(n int64) model.RecoveryPoint {
+		return model.RecoveryPoint{Time: time.Unix(n, 0), Timeline: 1, LSN: model.LSN(n)}
+	}
+	first := model.ArchiveGap{After: point(10), From: 11, Until: 20}
+	second := model.ArchiveGap{After: point(30), From: 31, Until: 40}
+	known := model.Series{Backups: []model.BaseBackup{{Timeline: 1, Start: 1, End: 2, Finished: time.Unix(2, 0)}}}
+
+	for want, gaps := range map[string][]model.ArchiveGap{"00:00:30Z": {second}, "00:00:10Z": {first, second}} {
+		found := known
+		found.Gaps = gaps
+		events := damageEvents(model.Event{}, known, found, false)
+		if len(events) != 1 || !strings.HasSuffix(events[0].Message, want) {
+			t.Errorf("events = %+v; want one that ends with %s", events, want)
 		}
 	}
 }

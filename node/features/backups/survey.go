@@ -262,8 +262,8 @@ func damageEvents(subject model.Event, known, found model.Series, expiring bool)
 	if n := len(gaps); n > 0 {
 		gap := gaps[n-1]
 		text := fmt.Sprintf("the WAL archive has a gap from %s to %s: %s", gap.From, gap.Until, shorten(gap.Reason))
-		if !gap.After.Time.IsZero() {
-			text += "; earlier backups can be restored up to " + gap.After.Time.UTC().Format(time.RFC3339)
+		if end := restorableBefore(found, gap); !end.IsZero() {
+			text += "; earlier backups can be restored up to " + end.UTC().Format(time.RFC3339)
 		}
 		add(model.SeverityError, "archive.gap", "%s", text)
 	}
@@ -275,6 +275,16 @@ func damageEvents(subject model.Event, known, found model.Series, expiring bool)
 		add(model.SeverityInfo, "archive.repaired", "the newest backup can be recovered up to the present again")
 	}
 	return events
+}
+
+// restorableBefore returns the end of the last recovery window before a gap, or zero. An earlier gap may have ended it.
+func restorableBefore(s model.Series, gap model.ArchiveGap) (end time.Time) {
+	for _, w := range s.Windows() {
+		if w.End.Time.After(end) && !w.End.Time.After(gap.After.Time) {
+			end = w.End.Time
+		}
+	}
+	return end
 }
 
 func shorten(text string) string { return fmt.Sprintf("%.300s", text) }
