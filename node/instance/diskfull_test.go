@@ -190,3 +190,16 @@ func TestPrimaryThatCannotCloseIsStopped(t *testing.T) {
 		t.Errorf("state = %s, want down", o.State)
 	}
 }
+
+// Confirming a sync rule writes WAL, also after something else has taken the released half of the reserve.
+func TestConfirmationGetsRoomForWAL(t *testing.T) {
+	b, s := newSmallDisk(t)
+	b.occupy(0)
+	b.awaitWrites(false)
+	b.occupy(1 << 20)
+
+	b.do(s, ha.Step{Action: ha.Confirm, Epoch: 1, Rule: &model.SyncRule{Version: 1}, Joint: &model.SyncRule{}})
+	if budget := s.space.disks[0].Measure(); !budget.HasRoomForSegments(1) {
+		t.Errorf("no room for a WAL segment: %+v", budget)
+	}
+}

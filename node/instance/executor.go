@@ -88,6 +88,8 @@ func (e *executor) makeRoom(task node.Task) {
 		e.space.makeRoom(!task.Standby || task.ReadOnly)
 	case task.Action == ha.Promote, task.Action == ha.Stop && task.Epoch != 0:
 		e.space.makeRoom(true)
+	case task.Action == ha.Confirm: // its probe record may begin a segment; part of the reserve remains for a start
+		e.space.makeRoom(false)
 	}
 }
 

@@ -308,8 +308,8 @@ func (k *spaceKeeper) announce(s spaceState, primary bool) {
 	}
 }
 
-// makeRoom releases what a start, a promotion or a clean shutdown needs of the reserves. It waits for nothing unless a
-// disk is full.
+// makeRoom releases what a start, a promotion, a change of the sync rule or a clean shutdown needs of the reserves. It
+// waits for nothing unless a disk is full.
 func (k *spaceKeeper) makeRoom(primary bool) {
 	if !k.isFullNow() {
 		return
