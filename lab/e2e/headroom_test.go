@@ -120,7 +120,12 @@ func newAgedCluster(t *testing.T, name string) *agedCluster {
 		"-c", "select pg_create_logical_replication_slot('forgotten', 'pgoutput')")
 	c.scale(0)
 	waitStopped(t, name)
-	pgtest.SkipXIDs(t, debianBin, dataDirOf(t, name, name+"-0"))
+
+	data := dataDirOf(t, name, name+"-0")
+	host := getJSON[api.ClusterDetail](t, "show", name).Instances[0].Host
+	killDaemon(t, host) // it would stop the single-user server
+	pgtest.SkipXIDs(t, debianBin, data)
+	mustRun(t, "dev", "start", host)
 
 	c.scale(1)
 	eventually(t, "autovacuum has done what it can", func() (bool, string) {
