@@ -1,6 +1,9 @@
 package control
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestParseExitReason(t *testing.T) {
 	const (
@@ -18,4 +21,14 @@ func TestParseExitReason(t *testing.T) {
 			t.Errorf("%q: got %q, %v; want %q", log, got, requested, want)
 		}
 	}
+}
+
+func FuzzParseExitReason(f *testing.F) {
+	f.Add("[7] PANIC:  could not write to file\n[7] LOG:  received fast shutdown request")
+	f.Fuzz(func(t *testing.T, log string) {
+		reason, requested := parseExitReason(log)
+		if strings.Contains(reason, "\n") || requested && reason != "" {
+			t.Errorf("got %q, %v", reason, requested)
+		}
+	})
 }
