@@ -40,6 +40,7 @@ type disk struct {
 	writes       *writeTimer
 	closing      <-chan struct{}          // ends the wait for space
 	fail         func(error)              // stops the server
+	onFull       func(error)              // called when a write begins to wait for space
 	running      atomic.Bool              // set once callers are Raft's own goroutines
 	lastSnapshot atomic.Pointer[position] // last entry included in the newest snapshot
 
@@ -59,7 +60,7 @@ func openDisk(dir string, fail func(error), generation uint64) (*disk, identity,
 		return nil, self, err
 	}
 
-	d := &disk{lock: lock, fail: fail, writes: newWriteTimer()}
+	d := &disk{lock: lock, fail: fail, onFull: func(error) {}, writes: newWriteTimer()}
 	if err := d.openDatabase(filepath.Join(dir, databaseFile)); err != nil {
 		err = model.Errorf(model.CodeUnavailable, "cannot open the Raft log in %s: %v", dir, err).
 			WithHint("if the file is corrupt, replace this server; the other servers hold the same state")
@@ -134,7 +135,7 @@ func (d *disk) write(what string, update func() error) error {
 // back, and the next attempt writes all of its pages again. A failed sync is final, because the transaction may be
 // visible without being durable.
 func (d *disk) updateWithSpace(update func() error) error {
-	for {
+	for attempt := 0; ; attempt++ {
 		err := update()
 		failed, ok := errors.AsType[*os.PathError](err)
 		repeatable := ok && failed.Op == "write" && isNoSpace(err)
@@ -143,6 +144,9 @@ func (d *disk) updateWithSpace(update func() error) error {
 			return err
 		}
 
+		if attempt == 0 {
+			d.onFull(err)
+		}
 		select {
 		case <-d.closing:
 			return err

@@ -149,6 +149,9 @@ func (s *Store) openServer(c *Config) error {
 		return err
 	}
 	disk.closing = s.ctx.Done()
+	disk.onFull = func(err error) {
+		s.log.Error("the disk of the Raft log is full; this server cannot vote until space is freed", "error", err)
+	}
 	s.disk = disk
 	s.dialer.group.self = &self
 

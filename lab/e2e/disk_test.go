@@ -16,10 +16,9 @@ import (
 	"github.com/pgctl/pgctl/system/reserve"
 )
 
-// A server whose Raft disk is full logs the reason and exits. The group stays available, and the server
-// catches up once space is freed.
+// The group stays available while a server's Raft disk is full. Once space is freed, that server votes again by itself.
 func TestRaftDiskFull(t *testing.T) {
-	rareCase(t, "hosts", 10)
+	rareCase(t, "hosts", 40)
 
 	const host = "dev-3"
 	dir, _ := mountTmpfs(t, host, "data/raft", 24)
@@ -28,23 +27,20 @@ func TestRaftDiskFull(t *testing.T) {
 	mustRun(t, "settings", "set", "custom.disk", "roomy")
 	filler := filepath.Join(dir, "filler")
 	fillDisk(t, filler)
-	// The server has reserved a few megabytes. How long it takes to use them up depends on the machine.
+
+	// The server has reserved 16 MB.
 	large := strings.Repeat("x", 60<<10)
-	for n, pid := 0, processesOf(t, host).Daemon; alive(pid); n++ {
-		if out, err := runCLI("", "settings", "set", "custom.disk", large); n == 500 {
-			t.Fatalf("the server is still running after %d large writes; the last one: %v %.200s", n, err, out)
-		}
+	for range 400 {
+		setEventually(t, large)
 	}
-	waitForLog(t, host, "cannot be written to disk", "no space left on device", "free space")
-	mustRun(t, "settings", "set", "custom.disk", "still writable")
+	waitForLog(t, host, "the disk of the Raft log is full", "no space left on device")
+	setEventually(t, "committed without "+host)
+
 	if err := os.Remove(filler); err != nil {
 		t.Fatal(err)
 	}
-	mustRun(t, "dev", "start", host)
-	eventually(t, host+" has caught up", func() (bool, string) {
-		out, err := runCLI("", "settings", "get", "custom.disk", "--address", addressOf(host)+":7432")
-		return err == nil && strings.Contains(out, "still writable"), out
-	})
+	killHost(t, "dev-1")
+	setEventually(t, "committed by "+host)
 }
 
 // A lack of space for a new instance is reported once. Creation resumes automatically when space is
