@@ -15,6 +15,7 @@ const (
 	rejoinLimit   = 30 * time.Second // from its promotion until all standbys are synchronous again
 	restartLimit  = time.Minute      // for each instance of a rolling restart
 	changeLimit   = 30 * time.Second // until a change is in effect, or its restart or copy has begun
+	admitLimit    = 5 * time.Second  // until the primary lets an added standby connect
 )
 
 // handoverEffects are the problems that every switchover causes for a moment.
@@ -76,6 +77,10 @@ func (h *Check) takeActivity() (activity []api.Problem) {
 // showsFault reports whether anything is wrong that planned work does not cause.
 func (h *Check) showsFault() bool {
 	for _, i := range h.Instances {
+		if !i.Added.IsZero() && h.Now.Sub(i.Added).Abs() < admitLimit && h.live[i.Incarnation].LastError != "" {
+			continue
+		}
+
 		live, reported := h.live[i.Incarnation]
 		comesOrGoes := !reported && (h.isJoining(i) || i.Desired == model.DesiredRemoved)
 		if h.Unreachable(i.Incarnation) && !comesOrGoes || live.Problem != "" || live.LastError != "" || i.Reinit {

@@ -52,8 +52,8 @@ func TestChangeIsActivityUntilItIsStuck(t *testing.T) {
 		"copy": {grow, healthy, healthy},
 		"failed copy": {func(v *health.View) {
 			grow(v)
-			v.Live[1].LastError = "the copy has stalled"
-		}, degraded, degraded},
+			v.Live[1].LastError = "no pg_hba.conf entry"
+		}, healthy, degraded},
 		"copy on a lost host": {func(v *health.View) {
 			grow(v)
 			healthtest.StopHeartbeats(v, 2)
