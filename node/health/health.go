@@ -11,6 +11,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/disk"
 )
 
 // View is the input of [Status].
@@ -297,10 +298,12 @@ func (h *Check) checkPrimary(primary *model.Instance) {
 	}
 	rule := h.Leadership.EffectiveRule()
 	streaming := h.streaming(rule)
+	onlyDaemonIsDown := failed && h.Unreachable(primary.Incarnation) && len(streaming) > 0 && len(streaming) >= rule.Acks
 
 	switch {
-	case failed && h.Unreachable(primary.Incarnation) && len(streaming) > 0 && len(streaming) >= rule.Acks:
-		// Standbys are still streaming, so only the daemon is down.
+	case onlyDaemonIsDown && live.DiskLevel == disk.Full:
+		h.explainUnattendedRefusal(&p, primary)
+	case onlyDaemonIsDown:
 		p.Level = api.LevelDegraded
 		p.Code = codePrimaryDaemonUnreachable
 		p.Message = "the primary's daemon is unreachable, but PostgreSQL is still running"

@@ -35,6 +35,15 @@ func (h *Check) explainFullPrimary(p *api.Problem, primary *model.Instance) {
 	p.Hint += ". To DROP or TRUNCATE a table, first run SET default_transaction_read_only = off"
 }
 
+// explainUnattendedRefusal completes p for a primary that refused writes when its daemon was last heard.
+func (h *Check) explainUnattendedRefusal(p *api.Problem, primary *model.Instance) {
+	p.Code = codePrimaryDiskFull
+	p.RootCause = true
+	p.Message = "the disk of primary " + primary.Name + " was full, and its daemon is unreachable"
+	p.Reason = "writes are refused until the daemon finds room; reads go on"
+	p.Hint = "start pgctl on host " + primary.Host + ", and " + h.spaceRemedy(primary)
+}
+
 // isRoomySuccessor reports whether a switchover to i would let writes go on.
 func (h *Check) isRoomySuccessor(i *model.Instance) bool {
 	return h.isReachableSuccessor(i) && h.live[i.Incarnation].DiskLevel == disk.Ample

@@ -20,6 +20,7 @@ func TestFullPrimaryGetsTheRemedyThatWorks(t *testing.T) {
 		"a standby has room": {func(*health.View) {}, "A standby has room", "pgctl switchover shop --wait"},
 		"none has":           {fillStandby, "free disk space on host db1", ""},
 		"unarchived WAL":     {func(v *health.View) { v.Live[0].ArchiveError = "not mounted" }, "repository work", ""},
+		"no daemon":          {func(v *health.View) { healthtest.StopHeartbeats(v, 1) }, "start pgctl on host db1", ""},
 		"a forgotten slot": {func(v *health.View) {
 			fillStandby(v)
 			v.Disks = map[string][]model.DiskUsage{"db1": {{
