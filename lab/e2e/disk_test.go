@@ -21,7 +21,7 @@ func TestRaftDiskFull(t *testing.T) {
 	rareCase(t, "hosts", 40)
 
 	const host = "dev-3"
-	dir, _ := mountTmpfs(t, host, "data/raft", 24)
+	dir, _ := mountTmpfs(t, host, "data/raft", 128)
 	mustRun(t, "dev", "start", host)
 	waitForHosts(t)
 	mustRun(t, "settings", "set", "custom.disk", "roomy")
