@@ -50,7 +50,7 @@ func changeSchema(ctx context.Context, r *run) error {
 // changeManifest changes a parameter that needs a restart, removes a standby, and returns to the first manifest.
 func changeManifest(ctx context.Context, r *run) error {
 	const three = "  numberOfInstances: 3\n"
-	const parameter = "  postgresql: {parameters: {max_locks_per_transaction: 128}}\n"
+	const parameter = "  postgresql: {parameters: {max_files_per_process: 900}}\n"
 	for _, edited := range []string{three + parameter, "  numberOfInstances: 2\n" + parameter, three + parameter, three} {
 		if err := errors.Join(r.applyEdited(ctx, three, edited), r.waitUntilSettled(ctx)); err != nil {
 			return err
