@@ -77,7 +77,9 @@ func main() {
 		must(err)
 		nodes, stores = append(nodes, node), append(stores, store)
 	}
-	leader, b, c := nodes[0], nodes[1], nodes[2]
+	leader := nodes[0]
+	b := nodes[1]
+	c := nodes[2]
 	must(leader.BootstrapCluster(members).Error())
 	<-leader.LeaderCh()
 	must(leader.Barrier(0).Error())
