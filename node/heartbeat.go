@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
@@ -142,9 +143,10 @@ func (n *Node) heartbeatTargets() []netip.AddrPort {
 // payload is an encoded ha.Report; malformed ones are ignored. A datagram without payloads is a
 // keepalive. Calls must not overlap.
 func (n *Node) HandleHeartbeat(host string, number uint64, payloads [][]byte) []byte {
-	var reports []ha.Report
+	var reports []ha.Report // nil for a keepalive
 	if len(payloads) > 0 {
-		reports = make([]ha.Report, 0, len(payloads))
+		n.decoded = slices.Grow(n.decoded, len(payloads))
+		reports = n.decoded
 	}
 	if n.decoders[host] == nil {
 		n.decoders[host] = newReportDecoder()

@@ -197,6 +197,7 @@ type Node struct {
 	roles             roleTable
 	resendReports     atomic.Bool               // a server has asked for the content of all reports
 	decoders          map[string]*reportDecoder // by host; owned by HandleHeartbeat
+	decoded           []ha.Report               // its buffer, of length 0
 
 	heartbeatLiveness, controllerLiveness liveness
 

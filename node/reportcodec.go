@@ -66,12 +66,12 @@ func (e *reportEncoder) encode(r ha.Report, complete bool) ([]byte, error) {
 
 // reportDecoder decodes the payloads of one host. It keeps the latest version of each instance's report.
 type reportDecoder struct {
-	reports  map[uint64]ha.Report // by version
-	versions map[string]uint64    // by instance
+	reports  map[uint64]*ha.Report // by version
+	versions map[string]uint64     // by instance
 }
 
 func newReportDecoder() *reportDecoder {
-	return &reportDecoder{reports: map[uint64]ha.Report{}, versions: map[string]uint64{}}
+	return &reportDecoder{reports: map[uint64]*ha.Report{}, versions: map[string]uint64{}}
 }
 
 // decode returns the report in payload. Its Instance is empty if the payload is malformed, or if its content is
@@ -94,18 +94,19 @@ func (d *reportDecoder) decode(payload []byte) (r ha.Report, missing bool) {
 		rest = rest[size:]
 	}
 
-	r, known := d.reports[version]
-	if !known {
-		if len(rest) == 0 || json.Unmarshal(rest, &r) != nil {
+	known := d.reports[version]
+	if known == nil {
+		known = &ha.Report{}
+		if len(rest) == 0 || json.Unmarshal(rest, known) != nil {
 			return ha.Report{}, len(rest) == 0
 		}
-		delete(d.reports, d.versions[r.Instance])
-		d.reports[version] = r
-		d.versions[r.Instance] = version
+		delete(d.reports, d.versions[known.Instance])
+		d.reports[version] = known
+		d.versions[known.Instance] = version
 	}
 
-	for i, age := range agesOf(&r) {
+	for i, age := range agesOf(known) {
 		*age = time.Duration(ages[i])
 	}
-	return r, false
+	return *known, false
 }

@@ -68,9 +68,10 @@ func readStart(path string) ([]byte, error) {
 		return nil, &os.PathError{Op: "open", Path: path, Err: err}
 	}
 	defer func() { _ = syscall.Close(fd) }() // read-only
-	text := make([]byte, 4096)
-	n, err := syscall.Read(fd, text)
-	return text[:max(n, 0)], err
+
+	var text [4096]byte
+	n, err := syscall.Read(fd, text[:])
+	return slices.Clone(text[:max(n, 0)]), err
 }
 
 // readFile is readStart, but retries while file descriptors are exhausted. A failure would make a running
