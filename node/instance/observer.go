@@ -41,6 +41,7 @@ type observer struct {
 
 	// The remaining fields carry over between observations. Only describe uses them, under stateStore.mu.
 	downSince       time.Duration
+	standbySignal   bool
 	primaryEnd      model.LSN // the upstream's end of WAL, as last reported to the WAL receiver
 	formerEnd       model.LSN // see model.InstanceDetails.FormerLSN
 	atEndCount      int       // consecutive observations with replay at the end of local WAL
@@ -118,7 +119,10 @@ func (o *observer) describe(ctx context.Context, obs *node.Observation, seen con
 		obs.Upstream = up.Name
 		obs.UpstreamAddress = up.Host
 	}
-	obs.StandbySignal = hasStandbySignal(o.pg)
+	if !obs.Reused {
+		o.standbySignal = hasStandbySignal(o.pg)
+	}
+	obs.StandbySignal = o.standbySignal
 
 	o.senders.count.Store(int64(len(seen.Senders)))
 	obs.SyncOverriddenFor = st.proof.checkOverride(seen, o.now())

@@ -18,9 +18,11 @@ import (
 )
 
 const (
-	// refetchInterval is the time between fetches of the replication password while the cluster does not change.
-	// They catch an answer from a server that was behind.
-	refetchInterval = 30 * time.Second
+	// maxServerLag is how long after a rotation an answer with the previous password is put down to a server's lag.
+	maxServerLag = 30 * time.Second
+	// refetchInterval is the time between fetches of the replication password while the cluster does not change. Each
+	// makes a server decrypt all of the cluster's passwords.
+	refetchInterval = 5 * time.Minute
 	fetchTimeout    = 2 * time.Second // for work that can go on with the existing files
 	// rotationDelay is how long a primary waits before it applies a rotation. Members fetch one in their next pass.
 	rotationDelay     = 5 * time.Second
@@ -140,7 +142,7 @@ func (w *secretWriter) fetch(ctx context.Context) error {
 	// Servers lag and fetches overlap, so an answer can be older than the last one. If it persists, the store has been
 	// restored from a snapshot.
 	next := passwords[config.ReplicationRole]
-	if stale := next == w.previous && w.now() < w.changedAt+refetchInterval; !stale && next != w.current {
+	if stale := next == w.previous && w.now() < w.changedAt+maxServerLag; !stale && next != w.current {
 		w.current = next
 		w.previous = passwords[config.PreviousPassword]
 		w.changedAt = w.now()
@@ -203,7 +205,7 @@ func (w *secretWriter) probe(ctx context.Context, address string, port int) erro
 func (w *secretWriter) prepareLogin(ctx context.Context, address string, port int) {
 	w.mu.Lock()
 	accepted, answered := w.accepts[address]
-	uncertain := w.previous != "" && !accepted && (answered || w.now() < w.changedAt+refetchInterval)
+	uncertain := w.previous != "" && !accepted && (answered || w.now() < w.changedAt+maxServerLag)
 	w.mu.Unlock()
 	if !uncertain {
 		return
