@@ -39,6 +39,8 @@ type PostgresTLS struct {
 	mu          sync.Mutex
 	lastAttempt time.Duration // time since boot of the last signing request; 0 if none
 	lastError   error         // of that request
+
+	verified chainCache
 }
 
 // Credentials returns the PEM-encoded certificate chain, key and CA for PostgreSQL. It requests a new certificate if
@@ -139,6 +141,10 @@ func (p *PostgresTLS) improves(next, current *x509.Certificate) bool {
 
 // validLeaf returns the first certificate of a PEM chain, or nil if it is untrusted or not for this host's address.
 func (p *PostgresTLS) validLeaf(chain []byte) *x509.Certificate {
+	if leaf := p.verified.leafOf(chain, time.Now()); leaf != nil {
+		return leaf
+	}
+
 	block, _ := pem.Decode(chain)
 	if block == nil || p.Identity.VerifyPEM(chain) != nil {
 		return nil
@@ -147,6 +153,8 @@ func (p *PostgresTLS) validLeaf(chain []byte) *x509.Certificate {
 	if err != nil || leaf.VerifyHostname(p.Config.Address) != nil {
 		return nil
 	}
+
+	p.verified.add(chain, leaf)
 	return leaf
 }
 
