@@ -10,6 +10,7 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
@@ -35,9 +36,18 @@ func pauseFor(room int64) time.Duration {
 
 // locate returns the handle of a local instance once it has a directory. Until then, its disk may change.
 func locate(env feature.Env, name string) (pg *control.Instance, exists bool) {
+	if local, observed := env.Node.Local(name); observed && hasNoData(&local.Report) {
+		return nil, false // it may be one of a hundred that wait for their turn, and a handle is dear
+	}
+
 	i, _ := env.Store.State().Instance(name)
 	pg, err := env.Handle(i)
 	return pg, err == nil && pg.Files().Exists(pg.Dir())
+}
+
+// hasNoData reports whether an instance has no data directory, and no copy or restore has begun to write one.
+func hasNoData(r *ha.Report) bool {
+	return r.State == ha.Absent && r.Details.Copied == 0 && r.Progress == 0
 }
 
 // watcher runs work for each instance when its files change. Polling would be too slow for a query that fills a disk
