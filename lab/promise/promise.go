@@ -28,6 +28,8 @@ const (
 	eventDelay = 5 * time.Second
 
 	tolerance = 2 * time.Second // of H4
+	// respite is the longest time between two outages that an event may report as one.
+	respite = time.Second
 	// clientDelay is how much later than pgctl the client may notice the end of an outage.
 	clientDelay = 2 * AttemptInterval
 )
@@ -172,7 +174,7 @@ func (t Timeline) LongestReported() (longest time.Duration) {
 // checkLength compares r with the closest in length of the outages that it may describe.
 func (t Timeline) checkLength(r report) error {
 	var seen time.Duration
-	for _, o := range t.outages() {
+	for _, o := range withJoined(t.outages()) {
 		closer := seen == 0 || (o.length()-r.length).Abs() < (seen-r.length).Abs()
 		if r.mayDescribe(o) && closer {
 			seen = o.length()
@@ -184,6 +186,21 @@ func (t Timeline) checkLength(r report) error {
 			clock(r.At), r.Kind, r.length.Seconds(), seen.Seconds())
 	}
 	return nil
+}
+
+// withJoined adds to the outages those that result if a respite does not count as the end of one.
+func withJoined(outages []outage) []outage {
+	all := slices.Clone(outages)
+	for first, joined := range outages {
+		for _, next := range outages[first+1:] {
+			if next.began.Sub(joined.ended) > respite {
+				break
+			}
+			joined.ended = next.ended
+			all = append(all, joined)
+		}
+	}
+	return all
 }
 
 // checkReported keeps silence from satisfying H4.

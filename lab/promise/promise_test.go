@@ -51,6 +51,14 @@ func (i *incident) failBetween(from, until int) {
 	}
 }
 
+func (i *incident) succeedBetween(from, until int) {
+	for n, a := range i.Attempts {
+		if !a.At.Before(second(from)) && a.At.Before(second(until)) {
+			i.Attempts[n].Error = ""
+		}
+	}
+}
+
 func (i *incident) silenceServers(from int) {
 	for n := from; n < len(i.Samples); n++ {
 		i.Samples[n] = Sample{At: second(n), Error: "timeout"}
@@ -107,6 +115,15 @@ func TestCheck(t *testing.T) {
 		}},
 		{"understated", "H4", func(i *incident) { i.Events[1].OutageMs = 27_900 }},
 		{"overstated", "H4", func(i *incident) { i.Events[1].OutageMs = 32_100 }},
+		{"two outages with a respite", "", func(i *incident) {
+			i.succeedBetween(38, 39)
+			i.Events[1].OutageMs = 31_500
+		}},
+		{"two outages as one", "H4", func(i *incident) {
+			i.failBetween(10, 42)
+			i.succeedBetween(38, 41)
+			i.Events[1].OutageMs = 31_500
+		}},
 		{"invented", "H4", func(i *incident) { i.failBetween(0, 0) }},
 		{"unreported", "H4", func(i *incident) {
 			i.failBetween(10, 15)
