@@ -54,6 +54,7 @@ type agent struct {
 	queued          queuedStep    // the waiting or running step, if it is heavy
 	failedAt        time.Duration // time of the last step failure; 0 after a success
 	lastError       string        // message of that failure
+	failedAfter     time.Duration // how long that step had run
 	failures        failureStreak
 	lossReported    bool         // the loss of the incarnation was recorded as an event
 	reconciled      reconcileKey // inputs of the last reconciliation
@@ -316,7 +317,7 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 		task.Step = steps[0]
 		a.liveness.suspend()
 		if err := a.manager.Do(ctx, task); err != nil {
-			a.handleStepError(task, err)
+			a.handleStepError(task, 0, err)
 		} else {
 			a.recordSuccess(task.Action)
 		}

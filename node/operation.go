@@ -76,13 +76,14 @@ func (a *agent) collectOperation(v *ha.InstanceView) {
 		a.op.cancel(nil)
 		a.dequeueStep()
 		task := a.op.task
-		a.log.Info("step finished", "action", task.Action, "duration", a.node.Clock()-a.op.startedAt)
+		took := a.node.Clock() - a.op.startedAt
+		a.log.Info("step finished", "action", task.Action, "duration", took)
 		a.op = nil
 		v.Postgres.Busy = "looking again" // v predates the end of the step, so it must not be acted on
 		notify(a.wake)
 
 		if err != nil {
-			a.handleStepError(task, err)
+			a.handleStepError(task, took, err)
 			return
 		}
 		a.failedAt = 0
@@ -94,12 +95,23 @@ func (a *agent) collectOperation(v *ha.InstanceView) {
 	}
 }
 
-func (a *agent) handleStepError(task Task, err error) {
+func (a *agent) handleStepError(task Task, took time.Duration, err error) {
 	a.failedAt = a.node.Clock()
+	a.failedAfter = took
 	a.lastError = err.Error()
 	if _, ok := errors.AsType[ReinitRequiredError](err); ok {
 		a.reinitCause = err
 	}
 	a.log.Warn("step failed", "action", task.Action, "error", err)
 	a.recordFailure(task.Action, err)
+}
+
+// currentError returns the error of the last step, unless a copy has since got much further than that step did. The
+// first attempt of a new standby often fails before the primary admits it, and the second can take hours.
+func (a *agent) currentError(now time.Duration) string {
+	copying := a.op != nil && a.op.task.Action == ha.Clone
+	if copying && now-a.op.startedAt > 2*a.failedAfter+time.Second {
+		return ""
+	}
+	return a.lastError
 }

@@ -55,7 +55,7 @@ func (a *agent) publish(v ha.InstanceView, observed Observation, queued string) 
 }
 
 func (a *agent) buildReport(v ha.InstanceView, observed Observation, queued string) ha.Report {
-	activity := ha.Activity{Queued: queued, LastError: a.lastError, Restarted: a.report.Restarted}
+	activity := ha.Activity{Queued: queued, LastError: a.currentError(a.node.Clock()), Restarted: a.report.Restarted}
 	if a.op != nil {
 		activity.Step = &a.op.task.Step
 	}
