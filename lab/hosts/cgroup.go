@@ -124,10 +124,11 @@ func (l *Lab) Freeze(ctx context.Context, h Host) error {
 	if err := l.nft(ctx, element("add", "frozen", h.Name)); err != nil {
 		return err
 	}
-	return l.stopProcesses(ctx, h)
+	return l.FreezeProcesses(ctx, h)
 }
 
-func (l *Lab) stopProcesses(ctx context.Context, h Host) error {
+// FreezeProcesses is like Freeze, but the kernel of h still answers.
+func (l *Lab) FreezeProcesses(ctx context.Context, h Host) error {
 	if err := l.writeCgroupFile(h, "cgroup.freeze", "1"); err != nil {
 		return err
 	}

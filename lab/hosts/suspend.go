@@ -17,7 +17,7 @@ func (l *Lab) Suspend(ctx context.Context, h Host) error {
 	if err := l.callRouter(ctx, request{Action: "hold", Host: h.Address}); err != nil {
 		return err
 	}
-	return l.stopProcesses(ctx, h)
+	return l.FreezeProcesses(ctx, h)
 }
 
 // maxHeldPackets is the queue limit per host. It equals the default queue length of a TAP device.

@@ -34,6 +34,7 @@ func All() []Scenario {
 		diskUsageScenarios(),
 		sixHostScenarios,
 		scenarios,
+		hangScenarios(),
 		firewallScenarios(),
 		impostorScenarios(),
 		headroomScenarios(),

@@ -1,0 +1,73 @@
+package scenario
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/pgctl/pgctl/lab/hosts"
+)
+
+// hangScenarios returns the scenarios in which processes stop working on hosts whose kernels still answer.
+func hangScenarios() []Scenario {
+	return []Scenario{
+		{
+			Name: "PostgreSQL hangs on the primary", MaxGap: failoverGap, causes: primaryLost,
+			fault: hangPostgres(selectPrimary),
+		},
+		{
+			Name: "PostgreSQL hangs on both standbys", NoFailover: true, MaxGap: failoverGap, causes: standbysLost,
+			fault: hangPostgres(selectStandbys),
+		},
+		{
+			Name: "PostgreSQL crashes on both standbys", NoFailover: true, MaxGap: failoverGap, causes: standbysLost,
+			fault: crashStandbys,
+		},
+		{
+			Name: "all processes of the primary's host frozen", MaxGap: 30 * time.Second, causes: primaryLost,
+			fault: freezeProcesses,
+		},
+	}
+}
+
+// hangPostgres suspends all processes of the cluster on the selected hosts until writes have resumed.
+func hangPostgres(selectHosts hostSelector) fault {
+	return func(ctx context.Context, r *run) error {
+		all, err := selectHosts(ctx, r)
+		if err != nil {
+			return err
+		}
+
+		if err := r.signalPostgres(ctx, "STOP", all); err != nil {
+			return err
+		}
+		if err := r.waitForWrites(ctx); err != nil {
+			return err
+		}
+		return r.signalPostgres(ctx, "CONT", all)
+	}
+}
+
+func crashStandbys(ctx context.Context, r *run) error {
+	if err := r.signalPostgres(ctx, "KILL", r.standbyHosts()); err != nil {
+		return err
+	}
+	return r.waitForWrites(ctx)
+}
+
+// signalPostgres sends a signal to the cluster's PostgreSQL processes, if a host has any.
+func (r *run) signalPostgres(ctx context.Context, signal string, all []hosts.Host) error {
+	script := fmt.Sprintf("pkill -%s -x -u %s postgres || [ $? = 1 ]", signal, r.osUser())
+	return inParallel(all, func(h hosts.Host) error { return r.exec(ctx, h, "sh", "-c", script) })
+}
+
+// freezeProcesses freezes PostgreSQL, the daemon and its guards on the primary's host until writes have resumed.
+func freezeProcesses(ctx context.Context, r *run) error {
+	if err := r.Lab.FreezeProcesses(ctx, r.primaryHost()); err != nil {
+		return err
+	}
+	if err := r.waitForWrites(ctx); err != nil {
+		return err
+	}
+	return r.Lab.Thaw(ctx, r.primaryHost())
+}
