@@ -93,6 +93,10 @@ func (r *run) dropQueue(ctx context.Context) error {
 // stopDaemonWhileReadOnly requires reads through the virtual IP to go on, although nothing is written any more that
 // would show the primary to be alive.
 func stopDaemonWhileReadOnly(ctx context.Context, r *run) error {
+	// A vacuum would log every page, which is more than the disk has left while nothing releases the reserve.
+	if _, err := r.app(ctx, "create table queue (t text) with (autovacuum_enabled = off)"); err != nil {
+		return err
+	}
 	if err := r.writeUntilRefused(ctx, insertEightMegabytes); err != nil {
 		return err
 	}
@@ -120,7 +124,7 @@ func (r *run) writeUntilRefused(ctx context.Context, statements ...string) error
 	if err := r.fillDisks(250, r.Lab.Hosts()...); err != nil {
 		return err
 	}
-	if _, err := r.app(ctx, "create table queue (t text)"); err != nil {
+	if _, err := r.app(ctx, "create table if not exists queue (t text)"); err != nil {
 		return err
 	}
 
