@@ -14,6 +14,8 @@ type Access struct {
 	ProbeError string `json:"probeError,omitempty"`
 	// Unanswered is true if the last two health checks got no response to a login, although PostgreSQL had a CPU.
 	Unanswered bool `json:"unanswered,omitempty"`
+	// Queued is true if the agent's last two connections to the port have each waited BlockedAfter for a backend.
+	Queued bool `json:"queued,omitempty"`
 }
 
 // BlockedAfter is the time from which a login or commit that waits counts as blocked.

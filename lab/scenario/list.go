@@ -240,7 +240,7 @@ var scenarios = []Scenario{
 	throughVIP("virtual IP: disabled and enabled again", viaHostList, reenableVirtualIPs),
 	{
 		Name: "1,000 clients reconnect at once", settings: "{max_connections: 1100}", MaxGap: 60 * time.Second,
-		causes: primaryLost, heavy: true, fault: reconnectStorm(1000),
+		causes: codes{"primary-unavailable", "logins-slow"}, heavy: true, fault: reconnectStorm(1000),
 	},
 }
 

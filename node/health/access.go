@@ -97,6 +97,26 @@ func (h *Check) checkRefusal() {
 	})
 }
 
+// checkConnectionQueue reports that logins are slow, unless another problem explains that.
+func (h *Check) checkConnectionQueue() {
+	primary, ok := h.Instance(h.Leadership.Primary)
+	queued := h.live[h.Leadership.Primary].Access.Queued
+	if !ok || !queued || h.Unreachable(primary.Incarnation) || slices.ContainsFunc(h.Problems, isOutage) {
+		return
+	}
+
+	h.Add(api.Problem{
+		Code:     codeLoginsSlow,
+		Level:    api.LevelDown,
+		Message:  "new clients wait to log in",
+		Reason:   fmt.Sprintf("PostgreSQL has not answered a new connection within %s", model.BlockedAfter),
+		Instance: primary.Name,
+		Host:     primary.Host,
+		Hint:     "let clients keep their connections and back off after a failure, or add a pooler",
+		Concern:  api.ConcernOther,
+	})
+}
+
 // checkQuorum reports that an outage cannot end because the Raft servers can decide nothing.
 func (h *Check) checkQuorum() {
 	needsDecision := func(p api.Problem) bool { return isOutage(p) && slices.Contains(symptoms, p.Code) }

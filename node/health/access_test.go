@@ -19,6 +19,7 @@ func TestCauseOfAnOutageComesFirst(t *testing.T) {
 		},
 		"primary-read-only":    func(v *health.View) { v.Live[0].Access.ReadOnly.Origin = "ALTER SYSTEM" },
 		"logins-failing":       func(v *health.View) { v.Live[0].Access.ProbeError = "could not open file" },
+		"logins-slow":          func(v *health.View) { v.Live[0].Access.Queued = true },
 		"primary-unresponsive": func(v *health.View) { v.Live[0].Access.Unanswered = true },
 		"commits-blocked":      func(v *health.View) { v.Live[0].CommitWaitMs = 2500 },
 		"quorum-lost": func(v *health.View) {

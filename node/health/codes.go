@@ -146,6 +146,8 @@ var (
 
 	codeLoginsFailing = problems.Declare("logins-failing", runbookClients,
 		"PostgreSQL refuses the logins of clients.")
+	codeLoginsSlow = problems.Declare("logins-slow", runbookClients,
+		"New connections wait for seconds, because too many arrive at once.")
 	codeCatalogLocked = problems.Declare("catalog-locked", runbookClients,
 		"New sessions wait for a lock on a system catalog.")
 	codePrimaryReadOnly = problems.Declare("primary-read-only", runbookClients,

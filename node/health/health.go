@@ -191,6 +191,7 @@ func (h *Check) checkAll() {
 	}
 	h.checkSpec()
 	h.checkRefusal()
+	h.checkConnectionQueue()
 	h.checkQuorum()
 	if l.Paused {
 		h.Add(api.Problem{

@@ -44,6 +44,7 @@ type admissionMonitor struct {
 	arrivals  int
 	arrivedAt time.Duration
 	refused   bool // the last login
+	queued    bool // the last connection to the port
 	inputs    settingsInputs
 	changedAt time.Duration // of inputs
 	version   string        // see control.Instance.LoginSettingsVersion
@@ -125,7 +126,14 @@ func (m *admissionMonitor) check(ctx context.Context, seen *control.Observation,
 		return m.checkSettings(ctx, seen, found)
 	}
 
-	if m.countArrival() || found.access.Lock.Catalog != "" {
+	arrived := m.countArrival()
+	if m.queued || m.arrivals >= arrivalsPerLogin { // first, because the queries below may then time out
+		queued := m.pg.ConnectionsQueue(ctx)
+		found.access.Queued = m.queued && queued
+		m.queued = queued
+	}
+
+	if arrived || found.access.Lock.Catalog != "" {
 		lock, err := m.pg.CatalogLock(ctx)
 		if err != nil {
 			return err

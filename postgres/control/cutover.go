@@ -55,15 +55,20 @@ func (i *Instance) lockedPort() int { return i.readLockFile(i.file("postmaster.p
 type lockFile struct {
 	pid, port int
 	dataDir   string
+	listen    string // the first of listen_addresses; empty until the postmaster listens on TCP
 }
 
 // readLockFile returns the zero value if the file is missing or incomplete.
 func (i *Instance) readLockFile(path string) (f lockFile) {
 	text, _ := i.Files().ReadFile(path)
-	if lines := strings.Split(string(text), "\n"); len(lines) > 3 {
+	lines := strings.Split(string(text), "\n")
+	if len(lines) > 3 {
 		f.pid, _ = strconv.Atoi(lines[0])
 		f.port, _ = strconv.Atoi(lines[3])
 		f.dataDir = lines[1]
+	}
+	if len(lines) > 5 {
+		f.listen = lines[5]
 	}
 	return f
 }

@@ -3,8 +3,13 @@ package control
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"net"
+	"net/netip"
+	"os"
 	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -163,4 +168,28 @@ func (i *Instance) LoginRefusal(ctx context.Context) string {
 		return ""
 	}
 	return pgErr.Message
+}
+
+// ConnectionsQueue reports whether a new TCP connection has to wait model.BlockedAfter for a backend, as it does behind
+// hundreds of others. The socket of the agent has a queue of its own, so its logins do not show that. It returns false
+// if it cannot connect. PostgreSQL logs nothing about a client that sends nothing.
+func (i *Instance) ConnectionsQueue(ctx context.Context) bool {
+	address, err := netip.ParseAddr(i.readLockFile(i.file("postmaster.pid")).listen)
+	if err != nil { // "*"
+		address = netip.AddrFrom4([4]byte{127, 0, 0, 1})
+	}
+
+	dialer := net.Dialer{Timeout: queryTimeout}
+	conn, err := dialer.DialTCP(ctx, "tcp", netip.AddrPort{}, netip.AddrPortFrom(address, uint16(i.Port)))
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+
+	if conn.CloseWrite() != nil || conn.SetReadDeadline(time.Now().Add(model.BlockedAfter)) != nil {
+		return false
+	}
+	_, err = conn.Read(make([]byte, 1)) // the backend finds the end of the stream, and exits
+	return errors.Is(err, os.ErrDeadlineExceeded)
 }

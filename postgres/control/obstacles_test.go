@@ -52,6 +52,21 @@ func TestCatalogLockNamesTheHolder(t *testing.T) {
 	}
 }
 
+func TestConnectionsQueueWhileNoneIsAccepted(t *testing.T) {
+	c, a := openPrimary(t)
+	answered := func() bool { return !a.ConnectionsQueue(c.ctx) }
+	eventually.True(t, "an answer", answered)
+
+	postmaster, _, _, _ := a.Processes.Find(a.PGData())
+	a.must(syscall.Kill(postmaster, syscall.SIGSTOP))
+	queued := a.ConnectionsQueue(c.ctx)
+	a.must(syscall.Kill(postmaster, syscall.SIGCONT))
+	if !queued {
+		t.Error("the connection has not waited")
+	}
+	eventually.True(t, "an answer again", answered)
+}
+
 func TestRestrictionsAreFoundAndUndone(t *testing.T) {
 	c, a := openPrimary(t)
 	a.must(a.sql(c.ctx, `create database "it's"`))
