@@ -106,7 +106,8 @@ var ErrPageChecksum = errors.New("the source has pages with invalid checksums")
 // counts as a synchronous standby. progress, if not nil, receives byte counts.
 //
 // A backup that will not fit is aborted with model.CodeUnavailable before it fills a disk that other
-// instances share. If ctx is done, the backup keeps running; see HasJob and AbortJob.
+// instances share. If ctx is done, the backup keeps running; see HasJob and AbortJob. One that fails
+// wal.CopyCheck is discarded.
 func (i *Instance) BaseBackup(
 	ctx context.Context, from config.Upstream, slot string, progress func(done, total int64),
 ) error {
@@ -135,7 +136,12 @@ func (i *Instance) BaseBackup(
 		}
 		return i.stageTablespaces(ctx, from)
 	}
-	return i.createDataDir(ctx, j, prepare, func() error { return i.finishBaseBackup(ctx, j, progress, nil) })
+	return i.createDataDir(ctx, j, prepare, func() error {
+		if err := i.finishBaseBackup(ctx, j, progress, nil); err != nil {
+			return err
+		}
+		return i.checkRepairable(ctx, j.dir, 0)
+	})
 }
 
 // Copy is like BaseBackup, but runs this program with args, and resumes an earlier attempt. source identifies the

@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
@@ -133,6 +132,12 @@ func (i *Instance) awaitRewind(ctx context.Context, f config.Files) error {
 	if missing := i.missingSegment(); failure == nil && missing != "" {
 		failure = fmt.Errorf("%s needs WAL segment %s, which its source has removed", i.Name, missing)
 	}
+	if failure == nil {
+		failure = i.checkRewound(ctx)
+		if failure != nil && ctx.Err() != nil {
+			return failure // the next call looks again
+		}
+	}
 	if failure != nil {
 		return errors.Join(fmt.Errorf("%w: %w", ErrReinitRequired, failure), remove(userfs.Own, i.jobFile()))
 	}
@@ -143,22 +148,7 @@ func (i *Instance) awaitRewind(ctx context.Context, f config.Files) error {
 // the segments that the source no longer has, while recovery starts at the redo point of the last common
 // checkpoint, which may be far before the checkpoint record.
 func (i *Instance) missingSegment() string {
-	label, err := i.Files().ReadFile(i.file("backup_label"))
-	if err != nil {
-		return ""
-	}
-
-	var begin, checkpoint model.LSN
-	for line := range strings.Lines(string(label)) {
-		if text, found := strings.CutPrefix(line, "START WAL LOCATION: "); found {
-			text, _, _ = strings.Cut(text, " ")
-			begin, _ = model.ParseLSN(text)
-		}
-		if text, found := strings.CutPrefix(line, "CHECKPOINT LOCATION: "); found {
-			checkpoint, _ = model.ParseLSN(strings.TrimSpace(text))
-		}
-	}
-
+	begin, checkpoint := i.readLabel(i.PGData())
 	w, err := i.localWAL(0, nil)
 	if begin == 0 || err != nil {
 		return ""

@@ -17,6 +17,9 @@ var ErrInvalid = errors.New("invalid WAL")
 // errOverwritten means that a crash has cut off a record, and that the WAL goes on at the start of the current page.
 var errOverwritten = errors.New("the rest of the record was overwritten")
 
+// longRecord exceeds the size of a record with the images of 33 pages, the most that it can refer to.
+const longRecord = 512 << 10
+
 func invalid(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrInvalid, fmt.Sprintf(format, args...))
 }
@@ -29,8 +32,8 @@ type Reader struct {
 	Open func(page model.LSN) (io.ReadCloser, error)
 	// SegmentSize is wal_segment_size in bytes.
 	SegmentSize int64
-	// SkipLongData bounds the memory, since a record can have a gigabyte. One that is longer than a page is still
-	// verified, but is returned without its blocks and data.
+	// SkipLongData bounds the memory, since a record can have a gigabyte. One that is longer than any with only
+	// page images is still verified, but is returned without its blocks and data.
 	SkipLongData bool
 
 	next      model.LSN // of the next byte to decode
@@ -157,7 +160,7 @@ func (r *Reader) readRecord() (Record, error) {
 // assemble collects the record of the given length at r.next in r.record, and returns the CRC of its body.
 func (r *Reader) assemble(length int) (bodySum uint32, err error) {
 	keep := length
-	if r.SkipLongData && length > PageSize {
+	if r.SkipLongData && length > longRecord {
 		keep = recordHeaderSize
 	}
 
