@@ -9,7 +9,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -70,15 +69,9 @@ func withDatabase(conninfo, database string) string {
 }
 
 func (r Request) connectTarget(ctx context.Context, database string) (*pgx.Conn, error) {
-	config, err := pgx.ParseConfig(withDatabase(r.Target, database) + " sslmode=disable")
+	config, err := pgx.ParseConfig(withDatabase(r.Target, database))
 	if err != nil {
 		return nil, err
-	}
-
-	// pgx takes an abstract socket for the name of a host.
-	config.LookupFunc = func(_ context.Context, host string) ([]string, error) { return []string{host}, nil }
-	config.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", fmt.Sprintf("%s/.s.PGSQL.%d", config.Host, config.Port))
 	}
 	return session.Open(ctx, config, session.Job())
 }

@@ -107,6 +107,12 @@ func Sandbox() Profile {
 	return Job().With(Settings{"session_replication_role": "replica", "session_preload_libraries": ""})
 }
 
+// Inspection is for a job's superuser that reads the catalog of any database, whose names may have any encoding. It
+// does not wait long for a lock.
+func Inspection() Profile {
+	return Sandbox().With(Settings{"client_encoding": "SQL_ASCII", "lock_timeout": "10s"})
+}
+
 // FileCopy is for a job that reads a data directory through SQL. File names may have any encoding.
 func FileCopy() Profile {
 	return Job().InWALSender().With(Settings{"client_encoding": "SQL_ASCII", "enable_memoize": "off"})

@@ -8,7 +8,9 @@ package session
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
+	"net"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -60,6 +62,9 @@ func Open(ctx context.Context, config *pgx.ConnConfig, p Profile) (*pgx.Conn, er
 	if p.settings["replication"] != "" {
 		config.DefaultQueryExecMode = pgx.QueryExecModeSimpleProtocol
 	}
+	if strings.HasPrefix(config.Host, "@") {
+		useAbstractSocket(config)
+	}
 
 	conn, err := p.connect(ctx, config)
 	if err != nil {
@@ -71,6 +76,16 @@ func Open(ctx context.Context, config *pgx.ConnConfig, p Profile) (*pgx.Conn, er
 		}
 	}
 	return conn, nil
+}
+
+// useAbstractSocket does what libpq does with such a host. pgx would take it for a name.
+func useAbstractSocket(config *pgx.ConnConfig) {
+	config.TLSConfig = nil
+	config.Fallbacks = nil
+	config.LookupFunc = func(_ context.Context, host string) ([]string, error) { return []string{host}, nil }
+	config.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "unix", fmt.Sprintf("%s/.s.PGSQL.%d", config.Host, config.Port))
+	}
 }
 
 // IsTooManyConnections reports whether a session was refused because a limit on connections is reached.
