@@ -13,10 +13,14 @@ import (
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // admissionTimeout is how long the source of a clone may take to add this host to its pg_hba.conf.
 const admissionTimeout = time.Minute
+
+// maxCopies is how often a job reads an instance whose WAL cannot repair the copy. Each keeps the blocks of the last.
+const maxCopies = 3
 
 const stepConnect = "connecting to the source"
 
@@ -120,11 +124,21 @@ func (c CopyStandby) run(ctx context.Context, report func(RestoreUpdate)) error 
 
 // transfer runs c, so that j.dir becomes a base backup of its source.
 func (j *restorer) transfer(ctx context.Context, c *datacopy.Transfer) (result RestoreUpdate, err error) {
-	m := &meter{report: j.report, step: "copying"}
 	c.Target = datacopy.Target{Dir: j.dir, Link: j.link, Seed: j.Seed}
-	c.Progress = m.addOf
 
-	result.Fetched, result.Damage, err = c.Run(ctx)
+	var m *meter
+	for range maxCopies {
+		m = &meter{report: j.report, step: "copying"}
+		c.Progress = m.addOf
+		var fetched int64
+		fetched, result.Damage, err = c.Run(ctx)
+		result.Fetched += fetched
+		if !errors.Is(err, wal.ErrUnrepairable) {
+			break
+		}
+	}
+	j.knownDamage = result.Damage
+
 	if errors.Is(err, datacopy.ErrNoReflink) {
 		err = impossible(err).WithHint("without spec.clone.thin, the clone is a full copy")
 	}

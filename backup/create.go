@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,12 +29,14 @@ type Create struct {
 	Conninfo string `json:"conninfo"` // of a role with REPLICATION
 	DataDir  string `json:"dataDir"`
 	Manifest []byte `json:"manifest"`
+	// Superuser is the result of control.Instance.ServeDumpSessions, for comparing the files with the catalog.
+	Superuser string `json:"superuser"`
 
 	Full  bool   `json:"full,omitempty"`  // use no block of a complete backup
 	Keep  bool   `json:"keep,omitempty"`  // see model.BaseBackup
 	After string `json:"after,omitempty"` // the last ID in the other repository, which the new one must follow
-	// AcceptDamage lists the backup even if it has pages with invalid checksums.
-	AcceptDamage bool `json:"acceptDamage,omitempty"`
+	// KnownDamage is what a scrub has found in the instance. Only with that is a backup listed although it is damaged.
+	KnownDamage string `json:"knownDamage,omitempty"`
 
 	MaxReadRate   string    `json:"maxReadRate,omitempty"` // sizes per second, as in model.Backup
 	MaxUploadRate string    `json:"maxUploadRate,omitempty"`
@@ -60,6 +63,8 @@ type creator struct {
 	Create
 	repositories
 	report func(Progress)
+
+	databasesChanged bool // see datacopy.Session
 }
 
 // create calls requestWAL once all that the backup lacks is the primary's current segment.
@@ -93,8 +98,8 @@ func (j *creator) create(ctx context.Context, requestWAL func()) (result Summary
 	}
 	result.Size = b.Size
 	result.Damage = b.Damage
-	if b.Damage != "" && !j.AcceptDamage {
-		return result, model.Errorf(model.CodeRefused, "%s has an %s", j.Instance, b.Damage)
+	if b.Damage != "" && j.KnownDamage == "" {
+		return result, model.Errorf(model.CodeRefused, "found damage in %s: %s", j.Instance, b.Damage)
 	}
 
 	b.Finished = time.Now().UTC()
@@ -104,7 +109,11 @@ func (j *creator) create(ctx context.Context, requestWAL func()) (result Summary
 	if err := j.awaitWAL(ctx, b); err != nil {
 		return result, err
 	}
-	if err := ctx.Err(); err != nil {
+	if j.databasesChanged {
+		err = j.repository.checkRepairable(ctx, b)
+		result.Repeat = errors.Is(err, wal.ErrUnrepairable)
+	}
+	if err := cmp.Or(err, ctx.Err()); err != nil {
 		return result, err
 	}
 
@@ -121,6 +130,15 @@ func (r *Repository) nextID(ctx context.Context, latest string) (string, error) 
 
 // readInstance stores the files between the start and the end of a backup, and completes b.
 func (j *creator) readInstance(ctx context.Context, b *record, base *base) error {
+	j.report(Progress{Step: "comparing the files with the catalog"})
+	missing, _ := datacopy.CheckCatalog(ctx, j.Superuser) // a database that is locked must not cost the backup
+	if missing != "" && j.KnownDamage == "" {
+		files, err := datacopy.List(j.DataDir)
+		b.Size = datacopy.TotalSize(files)
+		b.Damage = missing
+		return err
+	}
+
 	session, err := datacopy.Connect(ctx, j.Conninfo)
 	if err != nil {
 		return err
@@ -143,6 +161,8 @@ func (j *creator) readInstance(ctx context.Context, b *record, base *base) error
 	b.End = end.LSN
 	b.Version = session.Version
 	b.SegmentSize = session.SegmentSize
+	b.Damage = cmp.Or(b.Damage, j.KnownDamage)
+	j.databasesChanged = session.DatabasesChanged
 	return err
 }
 

@@ -5,17 +5,21 @@ import (
 	"errors"
 	"path/filepath"
 
+	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/postgres/collation"
 	"github.com/pgctl/pgctl/postgres/config"
 )
 
-// Drill is the job that recovers a backup and checks it with pg_amcheck. It leaves files for the caller to delete.
+// Drill is the job that recovers a backup, compares it with an instance, and checks it with pg_amcheck. It leaves files
+// for the caller to delete.
 type Drill struct {
 	Goal
 	Postgres
 	Backup string `json:"backup,omitempty"` // ID; the default is the newest
 	// BesideClones makes the drill yield before the thin clones on its disk would be deleted.
 	BesideClones bool `json:"besideClones,omitempty"`
+	// Peers are the instances with one of which it is compared, in the order of preference.
+	Peers []datacopy.Peer `json:"peers,omitempty"`
 }
 
 func (Drill) name() string { return "drill" }
@@ -37,14 +41,14 @@ func (d Drill) run(ctx context.Context, report func(CatalogUpdate)) error {
 
 	ctx, stop := whileSpaceLasts(ctx, j.dir, d.BesideClones, "a drill needs room for a copy")
 	defer stop()
-	result, err := j.drill(ctx)
+	result, err := j.drill(ctx, d.Peers)
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
 	return j.repository.reportCatalog(report, result, err)
 }
 
-func (j *restorer) drill(ctx context.Context) (result Summary, err error) {
+func (j *restorer) drill(ctx context.Context, peers []datacopy.Peer) (result Summary, err error) {
 	r, err := j.prepare(ctx)
 	if err != nil {
 		return result, err
@@ -67,6 +71,10 @@ func (j *restorer) drill(ctx context.Context) (result Summary, err error) {
 	}
 	defer server.close()
 
+	notes, err = j.compare(ctx, server, pgdata, r, peers, notes)
+	if err != nil {
+		return result, err
+	}
 	notes, err = j.amcheck(ctx, server, notes)
 	if err != nil {
 		return result, err

@@ -90,6 +90,8 @@ type restorer struct {
 	reflinked  bool                   // the files share the blocks of their source
 	omits      func(path string) bool // if not nil, the data is thrown away, and extract leaves holes for these files
 	recovered  bool                   // what can still fail has nothing to do with the repository
+
+	knownDamage string // describes what was wrong with the data when it was read from its instance
 }
 
 // newRestorer returns a restorer for the working directory.
@@ -152,6 +154,7 @@ func (j *restorer) restorePrimary(ctx context.Context, h Handover) (result Resto
 	}
 
 	result.Summary = summarize(r.backup)
+	j.knownDamage = r.backup.Damage
 	result.Fetched, err = j.extract(ctx, r.backup, j.dir, false)
 	if err != nil {
 		return result, err
@@ -202,6 +205,10 @@ func (j *restorer) replay(ctx context.Context, r route, h Handover) (reached str
 	}
 	defer server.close()
 
+	notes, err = j.checkDatabases(ctx, server, r, notes)
+	if err != nil {
+		return "", err
+	}
 	if err := server.detach(ctx, h); err != nil {
 		return "", err
 	}

@@ -5,21 +5,31 @@ import (
 
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/control"
 )
 
-// Scrub is the job that reads the files of a running instance, and verifies their page checksums.
+// Scrub is the job that looks for damage in a running instance; see datacopy.Scrub.
 type Scrub struct {
-	Bin         string `json:"bin"` // directory of PostgreSQL's programs
-	DataDir     string `json:"dataDir"`
-	MaxReadRate string `json:"maxReadRate,omitempty"` // a size per second, as in model.Backup
+	Bin         string          `json:"bin"` // directory of PostgreSQL's programs
+	DataDir     string          `json:"dataDir"`
+	Superuser   string          `json:"superuser"` // see control.Instance.ServeDumpSessions
+	Peers       []datacopy.Peer `json:"peers,omitempty"`
+	MaxReadRate string          `json:"maxReadRate,omitempty"` // a size per second, as in model.Backup
+}
+
+// PeerOf returns another instance of the cluster of pg, as the jobs of pg connect to it.
+func PeerOf(pg *control.Instance, name, address string, port int) datacopy.Peer {
+	upstream := pg.Upstream(address, port, "pgctl-scrub")
+	upstream.Bulk = true
+	return datacopy.Peer{Name: name, Conninfo: config.GoConninfo(upstream)}
 }
 
 // ScrubUpdate is the report of a Scrub.
 type ScrubUpdate struct {
 	Progress
-	Size        int64  `json:"size,omitempty"`        // bytes that were read
-	Damage      string `json:"damage,omitempty"`      // describes the damaged pages
-	NoChecksums bool   `json:"noChecksums,omitempty"` // only read errors could be found
+	datacopy.Findings
+	Size int64 `json:"size,omitempty"` // bytes that were read
 }
 
 func (Scrub) name() string { return "scrub" }
@@ -27,7 +37,14 @@ func (Scrub) name() string { return "scrub" }
 func (s Scrub) run(ctx context.Context, report func(ScrubUpdate)) error {
 	m := &meter{report: func(p Progress) { report(ScrubUpdate{Progress: p}) }, step: "reading"}
 	rate, _ := model.ParseSize(s.MaxReadRate) // 0 if there is none
-	damage, verified, err := datacopy.Scrub(ctx, s.Bin, s.DataDir, datacopy.NewLimiter(rate), m.addOf)
-	report(ScrubUpdate{Size: m.done, Damage: damage, NoChecksums: !verified})
+	findings, err := datacopy.Scrub{
+		Bin:      s.Bin,
+		Dir:      s.DataDir,
+		Conninfo: s.Superuser,
+		Peers:    s.Peers,
+		Limiter:  datacopy.NewLimiter(rate),
+		Progress: m.addOf,
+	}.Run(ctx)
+	report(ScrubUpdate{Size: m.done, Findings: findings})
 	return err
 }

@@ -11,6 +11,8 @@ type Scrub struct {
 	Finished    time.Time   `json:"finished"`
 	Index       uint64      `json:"index"`            // of the store, when the reading began or damage was recorded
 	Damage      string      `json:"damage,omitempty"` // such as "invalid checksum in page 7 of base/5/16384"
+	// Dispute describes a difference from another instance for which either may be to blame. It suspends repairs.
+	Dispute string `json:"dispute,omitempty"`
 	// NoRoom is true if the disk could not hold a second copy, which a repair needs.
 	NoRoom bool `json:"noRoom,omitempty"`
 	// Repairs counts the instance's earlier incarnations that were damaged, since Repaired.

@@ -121,12 +121,13 @@ type RecordScrub struct {
 	Instance    string            `json:"instance"`
 	Incarnation model.Incarnation `json:"incarnation"`
 	Damage      string            `json:"damage,omitempty"`
+	Dispute     string            `json:"dispute,omitempty"`
 	NoRoom      bool              `json:"noRoom,omitempty"`
 	Began       uint64            `json:"began,omitempty"` // store index; needed unless there is damage
 }
 
 func (c RecordScrub) check() error {
-	if len(c.Damage) > 2000 {
+	if len(c.Damage)+len(c.Dispute) > 2000 {
 		return model.Invalid("damage", "is too long")
 	}
 	return checkName("instance", c.Instance, maxHostName)
@@ -145,6 +146,8 @@ func (c RecordScrub) apply(t *tx) error {
 	result := model.Scrub{Incarnation: c.Incarnation, Finished: t.at, Index: c.Began, Damage: c.Damage, NoRoom: c.NoRoom}
 	if c.Damage != "" {
 		result.Index = t.index
+	} else {
+		result.Dispute = c.Dispute
 	}
 	result = result.Following(*cmp.Or(old.Scrub, &model.Scrub{}))
 

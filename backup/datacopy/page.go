@@ -79,6 +79,7 @@ func (v *Verifier) Confirm(ctx context.Context, read func(path string, offset in
 		}
 		return Sum(page) != s.hash
 	})
+	v.suspects = slices.Clip(damaged) // another reading may follow
 	if err != nil || len(damaged) == 0 {
 		return "", err
 	}

@@ -109,14 +109,19 @@ func (r *Reader) Damage(ctx context.Context) (string, error) {
 	defer chunks.Put(buffer)
 
 	return r.Verifier.Confirm(ctx, func(name string, offset int64) ([]byte, error) {
-		f, err := r.open(name)
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil, nil
-		}
-		if err != nil {
-			return nil, err
-		}
-		n, err := readAt(f, buffer[:pageSize], offset)
-		return buffer[:n], errors.Join(err, f.Close())
+		return r.readPage(name, offset, buffer)
 	})
+}
+
+// readPage returns a page in buffer, or less if it does not exist.
+func (r *Reader) readPage(name string, offset int64, buffer *[chunkSize]byte) ([]byte, error) {
+	f, err := r.open(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	n, err := readAt(f, buffer[:pageSize], offset)
+	return buffer[:n], errors.Join(err, f.Close())
 }

@@ -49,7 +49,8 @@ type Transfer struct {
 }
 
 // Run makes the target a base backup with all the WAL that it needs. It returns the number of bytes fetched, and
-// describes the damaged pages among them, or returns "". After a failure, the target keeps what it has.
+// describes the damaged pages among them, or returns "". After a failure, the target keeps what it has. After
+// wal.ErrUnrepairable, Run can be called again with the same session.
 func (c *Transfer) Run(ctx context.Context) (fetched int64, damage string, err error) {
 	stream, err := openStream(ctx, c.Source, c.Slot)
 	if err != nil {
@@ -90,7 +91,8 @@ func (c *Transfer) Run(ctx context.Context) (fetched int64, damage string, err e
 	}
 
 	var ending Ending
-	copyAndStop := func(ctx context.Context) (end model.Position, err error) {
+	var end model.Position
+	copyAndStop := func(ctx context.Context) (_ model.Position, err error) {
 		if err := copyFiles(ctx); err != nil {
 			return end, err
 		}
@@ -99,6 +101,12 @@ func (c *Transfer) Run(ctx context.Context) (fetched int64, damage string, err e
 	}
 	if err := stream.receiveWhile(ctx, filepath.Join(c.Dir, "pg_wal"), start, copyAndStop); err != nil {
 		return fetched, "", err
+	}
+
+	if c.Source.DatabasesChanged {
+		if err := stream.checkRepairable(ctx, start, end.LSN); err != nil {
+			return fetched, "", err
+		}
 	}
 	return fetched, damage, c.Finish(ctx, ending, c.Durable)
 }

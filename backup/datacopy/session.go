@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -27,9 +28,14 @@ type Session struct {
 	conninfo string
 	spare    int64 // WAL senders that were free
 
+	databases []database // before the last backup began
+
 	Version     string    // server_version
 	SegmentSize int64     // of the WAL, in bytes
 	Verifier    *Verifier // nil if the pages cannot be verified
+	// DatabasesChanged is set by StopBackup if a database was created, altered or dropped during the backup. Only then
+	// can its WAL fail wal.CopyCheck: the commands that copy files make a checkpoint before they commit.
+	DatabasesChanged bool
 }
 
 func connect(ctx context.Context, conninfo string, profile session.Profile) (*pgconn.PgConn, error) {
@@ -126,7 +132,12 @@ func (s *Session) readFile(ctx context.Context, path string, offset, size int64)
 
 // StartBackup begins a backup with a fast checkpoint, and returns the position from which it needs WAL. PostgreSQL
 // refuses it with a *pgconn.PgError if the session has a backup in progress or the role lacks the privilege.
-func (s *Session) StartBackup(ctx context.Context, label string) (model.LSN, error) {
+func (s *Session) StartBackup(ctx context.Context, label string) (_ model.LSN, err error) {
+	s.databases, err = listDatabases(ctx, s.conn)
+	if err != nil {
+		return 0, err
+	}
+
 	row, err := s.row(ctx, "select pg_backup_start("+session.Literal(label)+", true)")
 	if err != nil {
 		return 0, err
@@ -185,6 +196,12 @@ func (s *Session) StopBackup(ctx context.Context) (e Ending, end model.Position,
 			return e, end, fmt.Errorf("read the end of the standby's backup: %w", err)
 		}
 	}
+
+	databases, err := listDatabases(ctx, s.conn)
+	if err != nil {
+		return e, end, err
+	}
+	s.DatabasesChanged = !slices.Equal(databases, s.databases)
 
 	timeline, timelineErr := strconv.ParseUint(row[1], 10, 32)
 	lsn, err := model.ParseLSN(row[0])

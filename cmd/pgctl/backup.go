@@ -85,8 +85,9 @@ func scrubCommand() *cli.Command {
 	return clientCommand(&cli.Command{
 		Name: "scrub", ArgsUsage: "NAME", Usage: "check all pages of a cluster's instances for damage",
 		Description: withExamples(
-			"Reads each instance from its disk and verifies the checksums. A damaged instance is then\n"+
-				"repaired from an intact one. With --wait, the command fails if it finds damage.",
+			"Reads each instance from its disk, verifies the checksums, and compares it with its catalog\n"+
+				"and with another instance. A damaged instance is then repaired from an intact one.\n"+
+				"With --wait, the command fails if it finds damage.",
 			"pgctl backup scrub shop --wait"),
 		Flags: waitFlags(longWaitTimeout),
 	}, func(ctx context.Context, s *session, args []string) error {

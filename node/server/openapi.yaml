@@ -4851,6 +4851,7 @@ components:
         finished: {type: string, format: date-time}
         index: {type: integer, description: 'of the store, when the reading began or damage was recorded'}
         damage: {type: string, description: such as "invalid checksum in page 7 of base/5/16384"}
+        dispute: {type: string, description: '`dispute` describes a difference from another instance for which either may be to blame. It suspends repairs.'}
         noRoom: {type: boolean, description: '`noRoom` is true if the disk could not hold a second copy, which a repair needs.'}
         repairs: {type: integer, description: '`repairs` counts the instance''s earlier incarnations that were damaged, since `repaired`.'}
         repaired: {type: string, format: date-time}

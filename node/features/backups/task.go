@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/jobqueue"
 	"github.com/pgctl/pgctl/manifest"
@@ -198,7 +199,7 @@ func (t *attempt) run(ctx context.Context) error {
 	})
 	ticket.Done()
 
-	interrupted := errors.Is(err, process.ErrInterrupted)
+	interrupted := errors.Is(err, process.ErrInterrupted) || err != nil && result.Repeat
 	readsInstance := t.op.Kind == model.OpBackup || t.op.Kind == model.OpDump
 	if err != nil && readsInstance {
 		_ = clock.Sleep(ctx, settleTime) // finish notices the end of ctx
@@ -341,10 +342,35 @@ func (t *attempt) execute(ctx context.Context) (backup.CatalogUpdate, error) {
 		}
 		return t.runChild(ctx, pg, backup.Drill{
 			Goal: goal, Postgres: replayServer(&t.cluster, pg), Backup: t.op.Target, BesideClones: t.besideThinClones(),
+			Peers: t.drillPeers(pg),
 		})
 	default:
 		return t.runChild(ctx, pg, backup.List{Location: at})
 	}
+}
+
+// drillPeers returns the instances with which a drill can compare its result. The primary comes first. A
+// standby cluster has no role with which to read them.
+func (t *attempt) drillPeers(pg *control.Instance) (peers []datacopy.Peer) {
+	state := t.Store.State()
+	l, _ := state.Leadership(t.cluster.Name)
+	if l.Phase == model.Following {
+		return nil
+	}
+
+	for i := range state.Instances(t.cluster.Name) {
+		host, known := state.Host(i.Host)
+		if !known || i.Desired != model.DesiredRunning || t.cluster.Spec.Tags[i.Name].Delay > 0 {
+			continue
+		}
+
+		at := len(peers)
+		if i.Incarnation == l.Primary {
+			at = 0
+		}
+		peers = slices.Insert(peers, at, backup.PeerOf(pg, i.Name, host.Address, t.cluster.Status.Port))
+	}
+	return peers
 }
 
 // besideThinClones reports whether the instance shares its storage pool with a thin clone.
@@ -363,6 +389,12 @@ func (t *attempt) besideThinClones() bool {
 func (t *attempt) create(
 	ctx context.Context, pg *control.Instance, at backup.Location, keepWAL model.LSN,
 ) (result backup.CatalogUpdate, err error) {
+	superuser, stop, err := pg.ServeDumpSessions(ctx)
+	if err != nil {
+		return result, err
+	}
+	defer stop()
+
 	self := pg.Upstream(t.Address, t.cluster.Status.Port, "pgctl-backup")
 	self.Bulk = true
 	policy := t.repository.Spec
@@ -371,10 +403,11 @@ func (t *attempt) create(
 		Location:      at,
 		Instance:      t.instance.Name,
 		Conninfo:      config.GoConninfo(self),
+		Superuser:     superuser,
 		DataDir:       pg.PGData(),
 		Full:          t.op.Mode == model.ModeFull || keep || hasDamagedPacks(t.repository.State),
 		Keep:          keep,
-		AcceptDamage:  t.instance.Damaged(), // the scheduler has found no other
+		KnownDamage:   t.instance.LastScrub().Damage, // the scheduler has found no other
 		MaxReadRate:   policy.MaxReadRate,
 		MaxUploadRate: policy.MaxUploadRate,
 		KeepWAL:       keepWAL,
@@ -390,7 +423,7 @@ func (t *attempt) create(
 	}
 
 	result, err = t.runChild(ctx, pg, request)
-	if result.Damage != "" && !request.AcceptDamage {
+	if result.Damage != "" && request.KnownDamage == "" {
 		_, recordErr := t.Store.Apply(ctx, raftstore.RecordScrub{
 			Instance: t.instance.Name, Incarnation: t.instance.Incarnation, Damage: fmt.Sprintf("%.300s", result.Damage),
 			NoRoom: !pg.HasRoomFor(result.Size),

@@ -4,11 +4,14 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
@@ -33,6 +36,8 @@ type Agent struct {
 	Store  server.Store
 	Local  func(instance string) (node.LocalInstance, bool)
 	Locate func(model.Instance) (*control.Instance, error)
+
+	LiveStatus func(cluster string) []api.LiveStatus
 }
 
 // Controller returns the host controller. It takes no place in the job queue, which a slow scrub would hold for days,
@@ -65,10 +70,14 @@ func (a Agent) work(ctx context.Context, key service.Key) (time.Duration, error)
 	began := a.Store.State().Index()
 	result, failure := a.scrub(ctx, key.Operation, i, pg)
 	result.Damage = fmt.Sprintf("%.300s", result.Damage)
+	result.Dispute = fmt.Sprintf("%.300s", result.Dispute)
+	if result.Damage != "" {
+		result.Dispute = ""
+	}
 	var record []raftstore.Command
 	if failure == nil {
 		record = append(record, raftstore.RecordScrub{
-			Instance: i.Name, Incarnation: i.Incarnation, Damage: result.Damage, Began: began,
+			Instance: i.Name, Incarnation: i.Incarnation, Damage: result.Damage, Dispute: result.Dispute, Began: began,
 			NoRoom: result.Damage != "" && !pg.HasRoomFor(result.Size),
 		})
 	}
@@ -84,16 +93,27 @@ func (a Agent) work(ctx context.Context, key service.Key) (time.Duration, error)
 }
 
 func outcome(op model.Operation, result backup.ScrubUpdate, failure error) model.Operation {
+	var scope string
+	if len(result.Compared) > 0 {
+		scope = "; compared it with " + strings.Join(result.Compared, " and ")
+	}
+	if result.Unchecked != "" {
+		scope += "; " + result.Unchecked
+	}
+
 	switch size := model.FormatBytes(result.Size); {
 	case failure != nil:
 		return op.Fail(failure)
 	case result.Damage != "":
 		return op.Fail(model.Errorf(model.CodeRefused, "%s is damaged: %s", op.Target, result.Damage).
 			WithHint("see pgctl status %s for its repair", op.Cluster))
+	case result.Dispute != "":
+		return op.Fail(model.Errorf(model.CodeConflict, "%s differs from another instance, and either may be wrong: %s",
+			op.Target, result.Dispute).WithHint("see pgctl status %s", op.Cluster))
 	case result.NoChecksums:
-		return op.Succeed("read %s without an error, but the cluster has no page checksums", size)
+		return op.Succeed("read %s without an error, but the cluster has no page checksums%s", size, scope)
 	default:
-		return op.Succeed("read %s, and found no damage", size)
+		return op.Succeed("read %s, and found no damage%s", size, scope)
 	}
 }
 
@@ -151,7 +171,13 @@ func (a Agent) read(
 		cancel()
 	}
 
-	request := backup.Scrub{Bin: pg.Version.Bin, DataDir: pg.PGData()}
+	superuser, stopServing, err := pg.ServeDumpSessions(ctx)
+	if err != nil {
+		return result, err
+	}
+	defer stopServing()
+
+	request := backup.Scrub{Bin: pg.Version.Bin, DataDir: pg.PGData(), Superuser: superuser, Peers: a.peers(i, pg)}
 	progressInterval := operations.ProgressInterval
 	if op, _ := a.Store.State().Operation(id); isSlow(op) { // it may run for days, and each report is a commit
 		request.MaxReadRate = rate.Get(a.Store.State().SettingValue)
@@ -178,6 +204,35 @@ func (a Agent) read(
 		do()
 	})
 	return result, err
+}
+
+// peers returns the running instances with which i is compared.
+func (a Agent) peers(i model.Instance, pg *control.Instance) (peers []datacopy.Peer) {
+	state := a.Store.State()
+	c, _ := state.Cluster(i.Cluster)
+	l, _ := state.Leadership(i.Cluster)
+	live := a.LiveStatus(i.Cluster)
+
+	for _, other := range counterparts(i, slices.Collect(state.Instances(i.Cluster)), l) {
+		running := slices.ContainsFunc(live, func(s api.LiveStatus) bool {
+			return s.Incarnation == other.Incarnation && s.Current().State == api.StateRunning
+		})
+		if host, known := state.Host(other.Host); known && running {
+			peers = append(peers, backup.PeerOf(pg, other.Name, host.Address, c.Status.Port))
+		}
+	}
+	return peers
+}
+
+// counterparts returns the instances that may have what i lacks. Each comparison reads both sides, so two standbys meet
+// only if a repair depends on it. A damaged instance counts, since it is about to be overwritten. A standby cluster has
+// no role with which its instances could read each other.
+func counterparts(i model.Instance, all []model.Instance, l model.Leadership) []model.Instance {
+	primary := l.PrimaryAmong(all)
+	return slices.DeleteFunc(slices.Clone(all), func(other model.Instance) bool {
+		matters := primary.Name == i.Name || primary.Name == other.Name || primary.Damaged() || other.Damaged()
+		return other.Name == i.Name || !matters || l.Phase == model.Following
+	})
 }
 
 // routes returns the route that scrubs a cluster on demand.

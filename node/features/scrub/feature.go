@@ -10,7 +10,9 @@ import (
 
 // New returns the feature that finds and repairs damaged pages.
 func New(env feature.Env) feature.Feature {
-	agent := Agent{Host: env.Config.Name, Store: env.Store, Local: env.Node.Local, Locate: env.Handle}
+	agent := Agent{
+		Host: env.Config.Name, Store: env.Store, Local: env.Node.Local, Locate: env.Handle, LiveStatus: env.LiveStatus,
+	}
 	scheduler := Scheduler{Store: env.Store, LiveStatus: env.LiveStatus, ChangePrimary: env.Node.RequestLeaderChange}
 
 	return feature.Feature{

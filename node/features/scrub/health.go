@@ -26,6 +26,7 @@ func healthRules() health.Rules {
 func checkInstances(h *health.Check) {
 	for _, i := range h.Instances {
 		checkDamage(h, i)
+		checkDispute(h, i)
 	}
 }
 
@@ -57,4 +58,27 @@ func checkDamage(h *health.Check, i *model.Instance) {
 		p.NeedsOperator = true
 	}
 	h.Add(p)
+}
+
+var codeInstancesDiffer = problems.Declare("instances-differ", "docs/runbooks.md#instances-differ",
+	"Two instances have different data, and a scrub cannot tell which is right.")
+
+// checkDispute reports a difference between instances that only an operator can settle.
+func checkDispute(h *health.Check, i *model.Instance) {
+	if !isDisputed(*i) {
+		return
+	}
+
+	h.Add(api.Problem{
+		Code:     codeInstancesDiffer,
+		Level:    api.LevelDegraded,
+		Message:  i.Name + " differs from another instance, so none is repaired",
+		Reason:   i.LastScrub().Dispute,
+		Instance: i.Name,
+		Host:     i.Host,
+		Hint: "query the table on both, run pgctl reinit for the one that is wrong, and then pgctl backup scrub " +
+			i.Cluster,
+		Concern:       api.ConcernOther,
+		NeedsOperator: true,
+	})
 }

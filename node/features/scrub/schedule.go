@@ -118,6 +118,10 @@ func (v view) mayRepair(kind model.OperationKind, i model.Instance) bool {
 }
 
 func (v view) repair() action {
+	if slices.ContainsFunc(v.instances, isDisputed) { // the one that would be overwritten may be right
+		return action{}
+	}
+
 	at := slices.IndexFunc(v.instances, func(i model.Instance) bool { return i.Incarnation == v.leadership.Primary })
 	moving := func(op model.Operation) bool {
 		return op.Active() && !op.Scheduled() && (op.Kind == model.OpReinit || op.Kind == model.OpSwitchover)
@@ -174,6 +178,8 @@ func (v view) verify(i model.Instance) action {
 	}
 	return action{kind: model.OpScrub, instance: i}
 }
+
+func isDisputed(i model.Instance) bool { return i.LastScrub().Dispute != "" }
 
 func isSlow(op model.Operation) bool { return op.Kind == model.OpScrub && op.Mode == model.ModeSlow }
 

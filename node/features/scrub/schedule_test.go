@@ -45,6 +45,7 @@ func TestDecide(t *testing.T) {
 			first := model.Scrub{Incarnation: "1", Finished: now, Damage: "!"}
 			*last = last.Following(model.Scrub{Incarnation: "2", Finished: now, Damage: "!"}.Following(first))
 		}, ""},
+		"not during a dispute":      {[]string{"b!", "a", "c"}, func(v *view) { v.instances[0].Scrub.Dispute = "?" }, ""},
 		"a standby is a source too": {[]string{"b!", "a"}, nil, "scrub c "},
 		"unless it is delayed": {[]string{"b!", "a"}, func(v *view) {
 			v.cluster.Spec.Tags = map[string]model.Tags{"c": {Delay: time.Hour}}
