@@ -19,6 +19,8 @@ type Backups struct {
 	SecondRepository *RepositoryBackups `json:"secondRepository,omitempty"`
 	// Earlier are the other series in the history of the cluster, beginning with the last to end.
 	Earlier []BackupSeries `json:"earlier,omitempty"`
+	// Verdicts has the verdict on each base backup of all these series, by its ID. That of an unproven one is empty.
+	Verdicts map[string]model.Verdict `json:"verdicts,omitempty"`
 
 	Operations []model.Operation `json:"operations,omitempty"` // backups, drills, dumps and deletions that have not ended
 }

@@ -24,6 +24,7 @@ type BackupSeries struct {
 	// KeptUntil is when the last base backup expires, if the cluster is purged or has no repository.
 	KeptUntil time.Time     `json:"keptUntil,omitzero"`
 	Expiry    *model.Expiry `json:"expiry,omitempty"` // non-nil while expired files remain to be deleted
+	Holds     []model.Hold  `json:"holds,omitempty"`  // the backups that stay beyond the retention
 }
 
 // Describe says what has ended the series, and what will become of it.
@@ -58,12 +59,12 @@ func (b Backups) Series() []BackupSeries {
 	current := model.Series{
 		Version: b.Version, Repository: b.Repository, RepositoryName: model.FirstRepository, Backups: b.Backups,
 	}
-	all := []BackupSeries{{Series: current, Windows: b.Windows, Dumps: b.Dumps, Unverified: b.Unverified}}
+	all := []BackupSeries{{Series: current, Windows: b.Windows, Dumps: b.Dumps, Unverified: b.Unverified, Holds: b.Holds}}
 	if s := b.SecondRepository; s != nil {
 		current.Repository = s.Repository
 		current.Backups = s.Backups
 		current.RepositoryName = model.SecondRepository
-		all = append(all, BackupSeries{Series: current, Windows: s.Windows, Unverified: s.Unverified})
+		all = append(all, BackupSeries{Series: current, Windows: s.Windows, Unverified: s.Unverified, Holds: s.Holds})
 	}
 	return append(all, b.Earlier...)
 }

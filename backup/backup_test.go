@@ -167,23 +167,11 @@ var (
 	}
 )
 
-func TestChoose(t *testing.T) {
-	for target, want := range map[model.Clone]string{
-		{}: "4", {Time: day(4)}: "4", {Time: day(4).Add(-1)}: "2", {Time: day(1).Add(-1)}: "",
-		{LSN: 4*segment + 8}: "2", {LSN: 4 * segment}: "1", {LSN: segment + 8}: "",
-	} {
-		if i, err := Choose(catalog, history, target); (err != nil) != (want == "") || err == nil && catalog[i].ID != want {
-			t.Errorf("Choose(%+v) = %s, %v; want %q", target, catalog[i].ID, err, want)
-		}
-	}
-}
-
-func TestDamagedBackupIsTheLastResort(t *testing.T) {
+func TestDamagedBackupDisplacesNoIntactOne(t *testing.T) {
 	all := slices.Clone(catalog)
 	all[3].Damage = "invalid checksum"
-	if all[must(Choose(all, history, model.Clone{}))].ID != "2" || must(Choose(all[3:], history, model.Clone{})) != 0 ||
-		all[firstKept(all, history, model.Backup{Keep: 1}, day(5))].ID != "2" {
-		t.Error("the intact backup is not preferred or not kept")
+	if all[firstKept(all, history, model.Backup{Keep: 1}, day(5))].ID != "2" {
+		t.Error("the intact backup is not kept")
 	}
 }
 

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/internal/untrusted"
@@ -26,8 +25,6 @@ const (
 	detachedMark = "detached"
 
 	idLayout = "20060102T150405Z"
-	// defaultKeep is the number of backups to keep if the policy has neither a count nor an age.
-	defaultKeep = 7
 	// maxRecordSize also applies to the parts of an index.
 	maxRecordSize = 16 << 20
 )
@@ -87,18 +84,20 @@ func (r *Repository) catalog() (all []record, err error) {
 	if !slices.ContainsFunc(all, func(b record) bool { return b.Unusable == "" }) {
 		return nil, refusal
 	}
-	return all, nil
+	return all, r.addVerdicts(all)
 }
 
 func (r *Repository) record(id string) (record, error) {
 	b, err := readRecord(r, recordName(id), func(b record) bool { return b.ID == id && b.SegmentSize > 0 })
-	if err != nil || !b.Keep {
-		return b, err
+	if err == nil && b.Keep {
+		b.Detached, err = r.isDetached(b)
 	}
-
-	names, err := r.List(b.dir())
-	b.Detached = slices.Contains(names, detachedMark)
 	return b, err
+}
+
+func (r *Repository) isDetached(b record) (bool, error) {
+	names, err := r.List(b.dir())
+	return slices.Contains(names, detachedMark), err
 }
 
 // ownWAL yields the start of each segment that the backup needs to become consistent.
@@ -182,100 +181,6 @@ func inHistory(b model.BaseBackup, h model.TimelineHistory) bool {
 	return h == nil || known && b.End <= end
 }
 
-// Choose returns the index of the newest of backups, which are sorted by age, from which recovery along history h can
-// reach target, or of the one that target names. h may be nil if it is unknown.
-//
-// The backup must have ended before the target: given an earlier time, PostgreSQL may return later data without a word.
-// One with damaged pages is the last resort. It returns CodeRefused if no backup is usable, or all end after the
-// target.
-func Choose(backups []model.BaseBackup, h model.TimelineHistory, target model.Clone) (int, error) {
-	var oldest *model.BaseBackup
-	damaged := -1
-	for i, b := range slices.Backward(backups) {
-		if !inHistory(b, h) || cmp.Or(target.Backup, b.ID) != b.ID || b.Detached && target.Backup == "" {
-			continue
-		}
-		endsBeforeTime := target.Time.IsZero() || !b.Finished.After(target.Time)
-		endsBeforeLSN := target.LSN == 0 || b.End <= target.LSN
-		if endsBeforeTime && endsBeforeLSN {
-			damaged = max(damaged, i)
-			if b.Damage == "" {
-				return i, nil
-			}
-		}
-		oldest = &b
-	}
-
-	if damaged >= 0 {
-		return damaged, nil
-	}
-	if oldest == nil {
-		return 0, model.Errorf(model.CodeRefused, "cluster %s has no usable backup", target.Cluster).
-			WithHint("after a restore or upgrade, its first one takes a moment; see pgctl operations %s", target.Cluster)
-	}
-	return 0, model.Errorf(model.CodeRefused,
-		"the target precedes the recovery window of %s, which begins at %s (LSN %s)",
-		target.Cluster, oldest.WindowStart().Format(time.RFC3339), oldest.End)
-}
-
-// LeastKept returns the number of backups that a policy keeps regardless of their age.
-func LeastKept(policy model.Backup) int {
-	if policy.Keep == 0 && policy.KeepDays == 0 {
-		return defaultKeep
-	}
-	return policy.Keep
-}
-
-// firstKept returns the index of the oldest backup that the policy retains. That is the newest one from which both
-// policy.Keep backups and a window of policy.KeepDays remain. Backups that are damaged or unusable, such as those that
-// h has abandoned, do not count.
-func firstKept(backups []model.BaseBackup, h model.TimelineHistory, policy model.Backup, now time.Time) int {
-	keep := LeastKept(policy)
-	for i, b := range slices.Backward(backups) {
-		if b.Unusable != "" || b.Damage != "" || b.Detached || !inHistory(b, h) {
-			continue
-		}
-		keep--
-		if keep <= 0 && (policy.KeepDays == 0 || b.Finished.Before(now.AddDate(0, 0, -policy.KeepDays))) {
-			return i
-		}
-	}
-	return 0
-}
-
-// expire applies a retention policy. unusable has the IDs of the backups that a survey has found to be so.
-func (r *Repository) expire(policy model.Backup, now time.Time, unusable ...string) error {
-	all, err := r.catalog()
-	if err != nil {
-		return err
-	}
-	for i, b := range all {
-		if slices.Contains(unusable, b.ID) {
-			all[i].Unusable = "surveyed"
-		}
-	}
-
-	h, err := archive.LatestHistory(r)
-	if err != nil {
-		return err
-	}
-
-	for _, b := range all[:firstKept(summaries(all), h, policy, now)] {
-		switch {
-		case b.Detached, b.Start == 0 && r.mayBeKept(b): // its record is unreadable, and its key may return
-		case b.Keep:
-			err = r.write(b.dir()+"/"+detachedMark, nil)
-		default:
-			err = r.Delete(recordName(b.ID))
-		}
-		if err != nil && !errors.Is(err, fs.ErrExist) {
-			return err
-		}
-	}
-
-	return r.collectGarbage()
-}
-
 // mayBeKept reports whether b has, or may have, the mark of a backup that never expires.
 func (r *Repository) mayBeKept(b record) bool {
 	names, err := r.List(b.dir())
@@ -351,6 +256,8 @@ func (r *Repository) collectGarbage(deleted ...string) error {
 		switch {
 		case strings.HasPrefix(dir, backupPrefix) && !listed && dir < newest.dir():
 			err = r.removeDir(dir)
+		case dir == verdictDir:
+			err = r.removeVerdicts(all, deleted)
 		case hasPacks && needed != 0 && (id <= newest.ID || slices.Contains(deleted, id)):
 			err = r.removeExcept(dir, func(name string) bool {
 				n, err := strconv.Atoi(name)

@@ -20,7 +20,8 @@ type CatalogUpdate struct {
 	Lists
 	Summary // of the backup that was created or checked
 
-	NeedsWAL bool `json:"needsWAL,omitempty"` // the job waits for the primary to archive its current segment
+	NeedsWAL bool      `json:"needsWAL,omitempty"` // the job waits for the primary to archive its current segment
+	Proven   time.Time `json:"proven,omitzero"`    // when the backup passed the drill
 }
 
 // Summary describes the data that a job has read.
@@ -74,6 +75,10 @@ type Expire struct {
 	Location
 	Policy   model.Backup `json:"policy,omitzero"`
 	Unusable []string     `json:"unusable,omitempty"` // IDs of backups that do not count
+	// Checked has the verdicts that the store knows, by the ID of the backup. The repository may lack some.
+	Checked map[string]model.Verdict `json:"checked,omitempty"`
+	// Restores has the backups that running restores need.
+	Restores []model.Hold `json:"restores,omitempty"`
 	// KeepWAL, unless 0, is where the WAL begins that stays although no backup needs it.
 	KeepWAL model.LSN `json:"keepWAL,omitempty"`
 }
@@ -88,7 +93,11 @@ func (e Expire) run(_ context.Context, report func(CatalogUpdate)) error {
 
 	r := both.repository
 	r.keepWAL = e.KeepWAL
-	err = r.expire(e.Policy, time.Now(), e.Unusable...)
+	r.restores = e.Restores
+	err = r.storeVerdicts(e.Checked)
+	if err == nil {
+		err = r.expire(e.Policy, time.Now(), e.Unusable...)
+	}
 	return r.reportCatalog(report, Summary{}, err)
 }
 

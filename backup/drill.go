@@ -3,15 +3,20 @@ package backup
 import (
 	"context"
 	"errors"
+	"os/exec"
 	"path/filepath"
 
 	"github.com/pgctl/pgctl/backup/datacopy"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/collation"
 	"github.com/pgctl/pgctl/postgres/config"
 )
 
-// Drill is the job that recovers a backup, compares it with an instance, and checks it with pg_amcheck. It leaves files
-// for the caller to delete.
+// foundCorruption is the exit status of pg_amcheck if a relation has failed its check.
+const foundCorruption = 2
+
+// Drill is the job that recovers a backup, compares it with an instance, checks it with pg_amcheck, and stores its
+// verdict. It leaves files for the caller to delete.
 type Drill struct {
 	Goal
 	Postgres
@@ -45,7 +50,16 @@ func (d Drill) run(ctx context.Context, report func(CatalogUpdate)) error {
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
-	return j.repository.reportCatalog(report, result, err)
+
+	if f, isBad := j.blame(ctx, err); isBad {
+		j.findings = append(j.findings, f)
+	}
+	if err == nil {
+		proof := nextVerdict(j.chosen, "")
+		_ = j.repository.storeVerdicts(map[string]model.Verdict{result.Backup: proof}) // a survey catches up
+		report(CatalogUpdate{Proven: proof.At})
+	}
+	return j.repository.reportCatalog(report, result, j.withFindings(err))
 }
 
 func (j *restorer) drill(ctx context.Context, peers []datacopy.Peer) (result Summary, err error) {
@@ -76,6 +90,10 @@ func (j *restorer) drill(ctx context.Context, peers []datacopy.Peer) (result Sum
 		return result, err
 	}
 	notes, err = j.amcheck(ctx, server, notes)
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == foundCorruption &&
+		!r.backup.Checked.Proven() { // otherwise the fault has come with later WAL, as it has to the source
+		err = wrongDataError{err}
+	}
 	if err != nil {
 		return result, err
 	}

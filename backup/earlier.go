@@ -50,7 +50,7 @@ func (d Deletion) run(_ context.Context, report func(Remaining)) error {
 func LastID(ended time.Time) string { return ended.Add(time.Minute).UTC().Format(idLayout) }
 
 // ownDirPattern matches the directories of a series that hold parts of backups or temporary files.
-var ownDirPattern = regexp.MustCompile(`^((backup|packs)-[0-9]{8}T[0-9]{6}Z|partial|probe)$`)
+var ownDirPattern = regexp.MustCompile(`^((backup|packs)-[0-9]{8}T[0-9]{6}Z|verdicts|partial|probe)$`)
 
 // apply deletes the expired backups. With the last base backup it deletes all WAL, and the directory of the series
 // unless something else is in there. It deletes nothing if anyone else seems to write to the series.
@@ -78,7 +78,7 @@ func (d Deletion) apply() (left Remaining, err error) {
 		return left, err
 	}
 
-	if err := r.deleteRecords(func(id string) bool { return id <= d.Expiry.Through }); err != nil {
+	if err := d.expireBackups(r, names); err != nil {
 		return left, err
 	}
 	for _, id := range d.Expiry.Dumps {
@@ -104,6 +104,19 @@ func (d Deletion) apply() (left Remaining, err error) {
 		return left, r.collectGarbage()
 	}
 	return left, r.removeSeries(left.Dumps)
+}
+
+// expireBackups deletes the records of the expired base backups, and detaches those that are spared. names lists the
+// catalog.
+func (d Deletion) expireBackups(r *Repository, names []string) error {
+	for _, id := range d.Expiry.Spared {
+		if slices.Contains(names, id+".json") {
+			if err := r.detach(record{BaseBackup: model.BaseBackup{ID: id}}); err != nil {
+				return err
+			}
+		}
+	}
+	return r.deleteRecords(func(id string) bool { return id <= d.Expiry.Through && !slices.Contains(d.Expiry.Spared, id) })
 }
 
 // checkWriter returns an error if a backup began after the end of the series, or its record has another format or path.

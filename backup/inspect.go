@@ -56,6 +56,7 @@ func Inspect(access Access, known model.SeriesEntry) (found model.SeriesEntry, s
 	for _, b := range known.Backups { // a survey reads only a sample, and what was unreadable before
 		if i := slices.IndexFunc(all, func(r record) bool { return r.ID == b.ID }); i >= 0 {
 			found.Backups[i].BadFile = b.BadFile
+			found.Backups[i].Checked = all[i].Checked.Or(b.Checked)
 		}
 	}
 	survey := Survey{Series: found.Series, History: wal.History, SegmentSize: wal.SegmentSize, Through: end}

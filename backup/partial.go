@@ -94,11 +94,11 @@ func (r RestoreObject) run(ctx context.Context, report func(ObjectUpdate)) error
 	}
 
 	var result string
-	_, err = j.fromEither(ctx, r.Goal, func() (err error) {
+	note, err := j.fromEither(ctx, r.Goal, func() (err error) {
 		result, err = j.restoreObject(ctx, r.Object)
 		return err
 	})
-	report(ObjectUpdate{Result: result})
+	report(ObjectUpdate{Result: result + note})
 	return err
 }
 

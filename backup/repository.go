@@ -8,6 +8,7 @@
 //	backup-ID/index.000000 ...            all its files, and where their blocks are; see indexPart
 //	backup-ID/manifest.yaml               the cluster's manifest
 //	catalog/ID.json                       written last and deleted first; without it, a backup does not exist
+//	verdicts/ID.TIME.json                 what a drill or a failed restore has found in the backup's data
 //	dump-ID/dump.sql.000000 ...           consecutive parts of the output of pg_dumpall
 //	dumps/ID.json                         like catalog, for those logical backups
 //
@@ -73,6 +74,7 @@ type Repository struct {
 	lenient    bool         // accepts files that are not encrypted despite identities
 	written    atomic.Int64 // bytes stored
 	keepWAL    model.LSN    // see Expire.KeepWAL
+	restores   []model.Hold // see Expire.Restores
 }
 
 // OpenFile is like Open, with the Access that a file holds as JSON. It returns CodeUnavailable if the file cannot be

@@ -31,6 +31,15 @@ type Goal struct {
 	// Archived is how far the repository is known to reach. Unflushed means that the source still has later WAL.
 	Archived  model.RecoveryPoint `json:"archived,omitzero"`
 	Unflushed bool                `json:"unflushed,omitempty"`
+	// Settled means that Archived covers all that must be restored. Otherwise the WAL of both repositories is read.
+	Settled bool `json:"settled,omitempty"`
+	// OtherForWAL rules out the backups of the other repository.
+	OtherForWAL bool `json:"otherForWAL,omitempty"`
+
+	// These are IDs of backups, as the store knows them: the one to try first in each repository, and those whose data
+	// has failed a check.
+	Planned []string `json:"planned,omitempty"`
+	Bad     []string `json:"bad,omitempty"`
 }
 
 // Postgres describes the temporary server that replays WAL.
@@ -90,8 +99,14 @@ type restorer struct {
 	reflinked  bool                   // the files share the blocks of their source
 	omits      func(path string) bool // if not nil, the data is thrown away, and extract leaves holes for these files
 	recovered  bool                   // what can still fail has nothing to do with the repository
+	ownWALOnly bool                   // recovery ends with the backup
 
 	knownDamage string // describes what was wrong with the data when it was read from its instance
+
+	chosen   record             // by the last call of choose
+	findings []Finding          // on the backups that it has tried
+	gaps     []model.ArchiveGap // that it has run into
+	both     *bothArchives      // if not nil, the WAL is read from there
 }
 
 // newRestorer returns a restorer for the working directory.
@@ -321,9 +336,14 @@ func (j *restorer) targetSettings(r route) map[string]string {
 		return map[string]string{"restore_command": "false", "recovery_target_timeline": "current"}
 	}
 	timeline := fmt.Sprint(r.wal.History.Parent().Timeline) // in decimal: a leading zero would mean octal
+	from := []string{"--repository", j.AccessFile}
+	if j.both != nil {
+		from = []string{"--repository", j.both.accessFile, "--both"}
+	}
+	command := slices.Concat([]string{j.binary, "wal", "get"}, from,
+		[]string{"--from", j.Path, "--timeline", timeline, "--last", r.wal.Segment(r.stop.End - 1)})
 	return map[string]string{
-		"restore_command": config.ShellCommand(j.binary, "wal", "get", "--repository", j.AccessFile, "--from", j.Path,
-			"--timeline", timeline, "--last", r.wal.Segment(r.stop.End-1)) + " %f %p",
+		"restore_command":          config.ShellCommand(command...) + " %f %p",
 		"recovery_target_timeline": timeline,
 		"recovery_target_action":   "promote",
 		// An exclusive target would need the next record, which may not be archived.

@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -41,7 +42,7 @@ func (j *restorer) plan(ctx context.Context) (r route, err error) {
 			return r, err
 		}
 
-		r.wal = archive.WAL{Store: j.repository, History: history, SegmentSize: r.backup.SegmentSize}
+		r.wal = archive.WAL{Store: j.archive(), History: history, SegmentSize: r.backup.SegmentSize}
 		r.stop, err = j.resolve(ctx, r)
 		switch {
 		case errors.Is(err, archive.ErrLaterBackup): // the clock of the host that took it was behind
@@ -50,14 +51,38 @@ func (j *restorer) plan(ctx context.Context) (r route, err error) {
 			return r, impossible(err)
 		case errors.Is(err, archive.ErrBeyond) && !j.Unflushed:
 			return r, impossible(err).WithHint("restore without a target to get everything that was archived")
-		default:
+		case model.CodeOf(err) != model.CodeNotFound && model.CodeOf(err) != model.CodeRefused:
 			return r, err
+		case !j.passGap(r.backup, tooLate):
+			return r, explainGap(err, r)
 		}
 	}
 }
 
+// passGap notes that the WAL after b is broken, and reports whether a later backup can be tried.
+func (j *restorer) passGap(b record, except []string) bool {
+	j.gaps = append(j.gaps, model.ArchiveGap{Until: b.Start + 1})
+	next, _, err := j.choose(except)
+	return err == nil && next.Start > b.Start
+}
+
+// explainGap adds to an error about missing or damaged WAL how far the route gets.
+func explainGap(err error, r route) error {
+	last := r.stop.LastCommit.UTC().Format(time.RFC3339Nano)
+	e := *model.AsError(err)
+	switch {
+	case r.stop.End == 0, e.Code != model.CodeNotFound && !strings.Contains(e.Message, Damaged):
+		return err
+	case r.stop.LastCommit.Before(r.backup.Finished):
+		e.Message += "; no commit lies between the end of backup " + r.backup.ID + " and that file"
+		return e.WithHint("to get the data up to there, use --to-lsn %s", r.stop.End)
+	}
+	e.Message += "; the last commit before that file is at " + last
+	return e.WithHint("to get the data up to there, use --to-time %s", last)
+}
+
 func (j *restorer) resolve(ctx context.Context, r route) (archive.Stop, error) {
-	if b := r.backup.BaseBackup; b.Detached {
+	if b := r.backup.BaseBackup; b.Detached || j.ownWALOnly {
 		if j.Target.HasTarget() && j.Target.LSN != b.End {
 			return archive.Stop{}, impossible(fmt.Errorf("the WAL after backup %s has expired", b.ID))
 		}
@@ -70,7 +95,8 @@ func (j *restorer) resolve(ctx context.Context, r route) (archive.Stop, error) {
 	}
 	// A directory that was away for a moment has looked empty.
 	next := r.wal.Key(max(listed, r.backup.End))
-	if f, err := j.repository.Get(next); err == nil {
+	store := j.archive()
+	if f, err := store.Get(next); err == nil {
 		again, err := r.wal.End()
 		if err := errors.Join(err, f.Close()); err != nil {
 			return archive.Stop{}, err
@@ -79,21 +105,21 @@ func (j *restorer) resolve(ctx context.Context, r route) (archive.Stop, error) {
 	}
 
 	m := meter{report: j.report, step: StepVerifyWAL, total: int64(max(listed, r.backup.End) - r.backup.Start)}
-	r.wal.Store = watchedStore{Store: j.repository, get: func(name string) (io.ReadCloser, error) {
+	r.wal.Store = watchedStore{Store: store, get: func(name string) (io.ReadCloser, error) {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
 		m.add(r.wal.SegmentSize)
 
-		f, err := j.repository.Get(name)
+		f, err := store.Get(name)
 		if errors.Is(err, fs.ErrNotExist) && j.fillsGaps && j.other != nil {
 			if err := j.repository.catchUp(j.other, []string{name}); err != nil { // the next survey would
 				return nil, err
 			}
-			f, err = j.repository.Get(name)
+			f, err = store.Get(name)
 		}
 		if errors.Is(err, fs.ErrNotExist) && clock.Sleep(ctx, gapDelay) == nil {
-			return j.repository.Get(name)
+			return store.Get(name)
 		}
 		return f, err
 	}}
@@ -136,7 +162,8 @@ func (m *meter) add(bytes int64) {
 	}
 }
 
-// choose returns the newest backup that precedes the target, apart from those with the given IDs.
+// choose returns the backup that was planned for the target or else, like model.Series.Choose, the best one. It leaves
+// out those with the given IDs, and those that the job has found bad.
 func (j *restorer) choose(except []string) (record, model.TimelineHistory, error) {
 	all, err := j.repository.records()
 	if err != nil {
@@ -149,28 +176,50 @@ func (j *restorer) choose(except []string) (record, model.TimelineHistory, error
 		return record{}, nil, model.Errorf(model.CodeNotFound, "the repository has no backup in %s", j.Path)
 	}
 
+	history, err := archive.LatestHistory(j.archive())
+	if err != nil {
+		return record{}, nil, err
+	}
 	all = slices.DeleteFunc(all, func(b record) bool {
-		return j.onlyBackup != "" && b.ID != j.onlyBackup || slices.Contains(except, b.ID)
+		return !inHistory(b.BaseBackup, history) || slices.Contains(except, b.ID)
 	})
-	history, err := archive.LatestHistory(j.repository)
-	if err != nil && len(all)+len(except) > 0 {
+
+	series := j.seriesOf(all)
+	target := j.Target
+	target.Backup = cmp.Or(j.onlyBackup, target.Backup)
+	i, err := series.Choose(target)
+	if err != nil {
+		if _, none := series.Choose(model.Clone{Backup: j.onlyBackup}); none == nil {
+			err = impossible(err)
+		} else if len(except) > 0 {
+			err = impossible(archive.ErrLaterBackup)
+		}
 		return record{}, nil, err
 	}
 
-	target := j.Target
-	target.Backup = cmp.Or(j.onlyBackup, target.Backup)
-	i, err := Choose(summaries(all), history, target)
-	if err == nil {
-		if j.Bin == "" { // it is only extracted
-			return all[i], history, nil
+	for n, b := range series.Backups {
+		if target.Backup == "" && slices.Contains(j.Planned, b.ID) && series.Leads(b, target) {
+			i = n
 		}
-		return all[i], history, j.checkVersion(all[i])
 	}
+	j.chosen = all[i]
+	if j.Bin == "" { // it is only extracted
+		return all[i], history, nil
+	}
+	return all[i], history, j.checkVersion(all[i])
+}
 
-	if _, none := Choose(summaries(all), history, model.Clone{}); none == nil {
-		err = impossible(err)
-	} else if len(except) > 0 {
-		err = impossible(archive.ErrLaterBackup)
+// seriesOf returns the backups with what the store and this job know about them.
+func (j *restorer) seriesOf(all []record) model.Series {
+	series := model.Series{Backups: summaries(all), Gaps: j.gaps}
+	for i := range series.Backups {
+		b := &series.Backups[i]
+		if slices.Contains(j.Bad, b.ID) && !b.Checked.Bad() {
+			b.Checked = model.Verdict{At: b.Finished, Reason: "it has failed a drill or restore"}
+		}
+		for _, f := range j.findings {
+			*b, _ = f.Apply(*b)
+		}
 	}
-	return record{}, nil, err
+	return series
 }

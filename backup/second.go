@@ -133,46 +133,104 @@ func (r *Repository) catchUp(other *Repository, names []string) error {
 	return nil
 }
 
-// fromEither calls restore for the repository of a goal and, if that fails, for the other one, which note then
-// explains. Both are held to the same Goal.Archived, so the result is the same.
+// bothArchives is the WAL that either of two repositories has. Unlike archive.Pair, it lists them however long that
+// takes: the end of the listing is that of the restore.
+type bothArchives struct {
+	*archive.Pair
+	accessFile string // of the first
+}
+
+func (b *bothArchives) List(dir string) ([]string, error) {
+	first, firstErr := b.Stores[0].List(dir)
+	second, secondErr := b.Stores[1].List(dir)
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(first, second)))), cmp.Or(firstErr, secondErr)
+}
+
+// archive returns the store from which WAL is restored.
+func (j *restorer) archive() archive.Store {
+	if j.both != nil {
+		return j.both
+	}
+	return j.repository
+}
+
+// consultOther makes the restore read the WAL of both repositories, since either may have got some after the store
+// last heard of them. If the other cannot be read, it returns a note that says so.
+func (j *restorer) consultOther() (note string) {
+	other := j.other
+	err := within(func() error {
+		if err := other.checkReachable(); err != nil {
+			return err
+		}
+		_, err := archive.LatestHistory(other)
+		return err
+	})
+
+	switch {
+	case err == nil:
+		j.both = &bothArchives{&archive.Pair{Stores: [2]archive.Store{j.repository, other}, Grace: pairGrace}, j.AccessFile}
+	case model.CodeOf(err) != model.CodeNotFound && !errors.Is(err, fs.ErrNotExist): // which means that it has no WAL
+		return fmt.Sprintf(" (the other repository may have later commits, but cannot be read: %.300s)", model.Message(err))
+	}
+	return ""
+}
+
+// fromEither calls restore for the repository of a goal and, if that fails, for the other one. Both are held to the
+// same Goal.Archived, so the result is the same. note explains what was passed over.
 func (j *restorer) fromEither(ctx context.Context, goal Goal, restore func() error) (note string, err error) {
 	j.Goal = goal
 	j.repositories, err = j.open()
 	if err != nil {
 		return "", err
 	}
-	if j.other == nil {
-		return "", restore()
-	}
 
-	attempt := func() error {
-		if err := within(j.repository.checkReachable); err != nil {
-			return err
+	if j.other != nil {
+		err = within(j.repository.checkReachable)
+		if err == nil && !j.Settled {
+			note = j.consultOther()
 		}
-		return restore()
 	}
-	err = attempt()
-	if err == nil || ctx.Err() != nil || j.recovered {
-		return "", err
+	if err == nil {
+		err = j.withFallback(ctx, restore)
+	}
+	if err != nil && ctx.Err() == nil && !j.recovered && j.other != nil && !j.OtherForWAL {
+		note, err = j.fromOther(ctx, err, restore)
 	}
 
+	if err != nil {
+		return "", j.withFindings(err)
+	}
+	if len(j.findings) > 0 {
+		note = " (" + j.describeFindings() + ")" + note
+	}
+	return note, nil
+}
+
+// fromOther calls restore for the other repository, after a failure with the first.
+func (j *restorer) fromOther(ctx context.Context, failure error, restore func() error) (note string, err error) {
 	j.report(Progress{Step: "turning to the other repository"})
 	j.repository = j.other
 	j.AccessFile = control.OtherAccessFile(j.AccessFile)
-	j.Target.Backup = "" // it was chosen by the plan; a user's choice has no other repository
+	j.gaps = nil
 	if err := os.RemoveAll(filepath.Join(j.dir, SpoolDir)); err != nil {
 		return "", err
 	}
-	otherErr := attempt()
+
+	err = within(j.repository.checkReachable)
+	if err == nil {
+		err = j.withFallback(ctx, restore)
+	}
 
 	final := func(err error) bool { return strings.Contains(err.Error(), model.RestoreImpossible) }
 	switch {
-	case otherErr == nil:
-		return fmt.Sprintf(" (from the other repository, because: %.300s)", model.Message(err)), nil
-	case final(otherErr): // a retry can succeed unless both are
+	case err == nil:
+		return fmt.Sprintf(" (from the other repository, because: %.300s)", model.Message(failure)), nil
+	case j.recovered: // it has nothing to do with a repository
 		return "", err
-	case final(err):
-		return "", otherErr
+	case final(err): // a retry can succeed unless both are
+		return "", failure
+	case final(failure):
+		return "", err
 	}
-	return "", fmt.Errorf("%w; from the other repository: %w", err, otherErr)
+	return "", fmt.Errorf("%w; from the other repository: %w", failure, err)
 }

@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +9,8 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"strings"
+	"time"
 
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/internal/durable"
@@ -22,17 +23,20 @@ import (
 type Extraction struct {
 	Access Access
 	Path   string // NAME, or NAME/UID if the repository has several clusters of that name
-	Backup string // an ID; the default is the newest
 	Dir    string // must be empty or not exist
-	// AllWAL adds the WAL up to the end of the archive, instead of only what makes the backup consistent.
-	AllWAL bool
+	// Target has the time or LSN at which recovery ends, and the ID of the backup. By default, that is the one that a
+	// restore would choose, and recovery ends with it.
+	Target model.Clone
+	AllWAL bool // recovery ends with the last commit in the archive instead
 }
 
 // Extracted is the result of an Extraction.
 type Extracted struct {
-	Backup model.BaseBackup `json:"backup"`
-	Dir    string           `json:"dir"`
-	End    model.LSN        `json:"end"` // recovery reaches at least this
+	Backup     model.BaseBackup `json:"backup"`
+	Dir        string           `json:"dir"`
+	End        model.LSN        `json:"end"`                 // at which recovery ends
+	LastCommit time.Time        `json:"lastCommit,omitzero"` // omitted if there was none since the backup began
+	Warnings   []string         `json:"warnings,omitempty"`
 }
 
 // Run writes the data directory, with the tablespaces inside it. PostgreSQL then recovers it and listens only on a
@@ -50,60 +54,98 @@ func (x Extraction) Run(ctx context.Context, report func(Progress)) (out Extract
 		return out, err
 	}
 
-	j := &restorer{dir: out.Dir, report: report}
-	j.repository, err = openCluster(x.Access, &x.Path, x.Backup, "give "+x.Path+"/UID, with")
+	j := &restorer{dir: out.Dir, report: report, ownWALOnly: !x.AllWAL && !x.Target.HasTarget()}
+	j.repository, err = openCluster(x.Access, &x.Path, x.Target.Backup, "give "+x.Path+"/UID, with")
 	if err != nil {
 		return out, err
 	}
 	j.Path = x.Path
-	j.onlyBackup = x.Backup
+	j.Target = x.Target
 	j.Target.Cluster = x.Path
 
-	b, history, err := j.choose(nil)
+	var r route
+	err = j.withFallback(ctx, func() (err error) {
+		if r, err = j.prepare(ctx); err == nil {
+			_, err = j.extract(ctx, r.backup, out.Dir, true)
+		}
+		return err
+	})
 	if err != nil {
+		return out, explainExtraction(j.withFindings(err))
+	}
+
+	out.Backup = r.backup.BaseBackup
+	out.End = r.stop.End
+	out.LastCommit = r.stop.LastCommit
+	out.Warnings = j.warnings()
+	if err := j.addWAL(ctx, r); err != nil {
 		return out, err
 	}
-	r := route{backup: b, wal: archive.WAL{Store: j.repository, History: history, SegmentSize: b.SegmentSize}}
-	if x.AllWAL {
-		r.stop, err = j.resolve(ctx, r)
-		if err != nil {
-			return out, err
+	return out, j.leaveToRecover(ctx, r)
+}
+
+// explainExtraction rewords the errors that speak of restores and their retries.
+func explainExtraction(err error) error {
+	e := *model.AsError(err)
+	text, isFinal := strings.CutPrefix(e.Message, model.RestoreImpossible+": ")
+	if !isFinal {
+		return err
+	}
+
+	e.Message = text
+	if strings.Contains(text, archive.ErrBeyond.Error()) {
+		e.Hint = "use --all-wal to get everything that was archived"
+	}
+	return &e
+}
+
+// warnings returns what is wrong with the backup that was chosen, and with those that were passed over for it.
+func (j *restorer) warnings() (all []string) {
+	if damage := j.chosen.Damage; damage != "" {
+		all = append(all, "the backup has an "+damage)
+	}
+	for _, f := range j.findings {
+		all = append(all, "backup "+f.Backup+" is bad: "+f.Reason)
+	}
+
+	records, _ := j.repository.records() // only informs
+	for _, b := range records {
+		if b.Checked.Bad() && b.ID >= j.chosen.ID {
+			all = append(all, "backup "+b.ID+" is "+b.Checked.String())
 		}
 	}
+	return all
+}
 
-	out.Backup = b.BaseBackup
-	out.End = max(b.End, r.stop.End)
-	if _, err := j.extract(ctx, b, out.Dir, true); err != nil {
-		return out, err
-	}
-	if err := j.addWAL(ctx, r, out.End); err != nil {
-		return out, err
-	}
-
-	settings, _, err := j.sandboxSettings(ctx, out.Dir)
+// leaveToRecover configures j.dir so that PostgreSQL follows a route with the WAL in pg_wal.
+func (j *restorer) leaveToRecover(ctx context.Context, r route) error {
+	settings, _, err := j.sandboxSettings(ctx, j.dir)
 	if err != nil {
-		return out, err
+		return err
 	}
+	maps.Copy(settings, j.targetSettings(r))
 	maps.Copy(settings, map[string]string{
-		"unix_socket_directories":  out.Dir,
+		"unix_socket_directories":  j.dir,
 		"hot_standby":              "off",
 		"restore_command":          "false",
 		"fsync":                    "on",
-		"recovery_target_timeline": fmt.Sprint(r.wal.SegmentTimeline(out.End - 1)),
+		"recovery_target_timeline": fmt.Sprint(r.wal.SegmentTimeline(r.stop.End - 1)),
 		"min_wal_size":             "2GB",
 		"max_wal_size":             "2GB",
 	})
-	return out, errors.Join(
-		configureRecovery(out.Dir, settings),
-		checkCreatedTablespaces(out.Dir),
-		os.RemoveAll(filepath.Join(out.Dir, SpoolDir)),
-		os.Chmod(out.Dir, 0o700),
-		durable.SyncDirs(out.Dir),
+
+	return errors.Join(
+		j.prepareEdits(j.dir, r.stop.Edits),
+		configureRecovery(j.dir, settings),
+		os.RemoveAll(filepath.Join(j.dir, SpoolDir)),
+		os.Chmod(j.dir, 0o700),
+		durable.SyncDirs(j.dir),
 	)
 }
 
-// addWAL writes the segments from the start of a backup up to end, and the history of their timelines, to pg_wal.
-func (j *restorer) addWAL(ctx context.Context, r route, end model.LSN) error {
+// addWAL writes the segments of a route with their edits, and the history of their timelines, to pg_wal.
+func (j *restorer) addWAL(ctx context.Context, r route) error {
+	end := r.stop.End
 	dir := filepath.Join(j.dir, "pg_wal")
 	size := model.LSN(r.wal.SegmentSize)
 	first := r.backup.Start - r.backup.Start%size
@@ -116,12 +158,16 @@ func (j *restorer) addWAL(ctx context.Context, r route, end model.LSN) error {
 		if err != nil {
 			return err
 		}
-		_, err = durable.WriteFunc(filepath.Join(dir, r.wal.Segment(at)), func(w io.Writer) (int64, error) {
-			return io.Copy(w, f)
-		})
+		segment, err := io.ReadAll(f)
+		if err := errors.Join(err, f.Close()); err != nil {
+			return err
+		}
+
+		for _, p := range r.stop.Edits.Patches[r.wal.Segment(at)] {
+			copy(segment[min(p.Offset, int64(len(segment))):], p.Bytes)
+		}
 		m.add(r.wal.SegmentSize)
-		closeErr := f.Close()
-		return cmp.Or(err, closeErr)
+		return durable.WriteFile(filepath.Join(dir, r.wal.Segment(at)), segment)
 	})
 	if err != nil {
 		return err

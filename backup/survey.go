@@ -21,7 +21,7 @@ const sampleBytes = 16 << 20
 
 // Survey asks whether a repository has the backups of a series, and all WAL that the primary no longer means to
 // archive. It lists every file, and reads the records of the backups, the oldest and the newest WAL, whatever was
-// unreadable before, and a sample of the rest. It writes only WAL that the cluster's other repository has.
+// unreadable before, and a sample of the rest. It writes only verdicts, and WAL that the other repository has.
 type Survey struct {
 	Location
 	Series      model.Series          `json:"series"`      // as last known
@@ -47,6 +47,9 @@ func (s Survey) run(_ context.Context, report func(*model.Series)) error {
 	}
 
 	found, err := both.repository.survey(s, both.other)
+	if err == nil && s.From == 0 {
+		_ = both.repository.storeVerdicts(Checked(found.Backups)) // the next survey tries again
+	}
 	report(found)
 	return err
 }
@@ -302,7 +305,7 @@ func (s *surveyor) checkBackup(b *model.BaseBackup) (stored record) {
 		b.Unusable = s.look(indexName(b.ID, n), nil)
 	}
 	b.Unusable = cmp.Or(b.Unusable, s.missingPack(stored.Packs))
-	if stored.Detached {
+	if stored.Detached || b.Detached {
 		for at := range stored.ownWAL {
 			b.Unusable = cmp.Or(b.Unusable, s.look(s.wal.Key(at), nil))
 		}

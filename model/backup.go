@@ -88,6 +88,9 @@ type Origin struct {
 
 	// Fallback is the other repository of the source, which is tried if Repository fails or lacks WAL.
 	Fallback Repository `json:"fallback,omitzero"`
+	// These are the IDs of the backups that the plan chose in the two. Without the second, Fallback only provides WAL.
+	Backup         string `json:"backup,omitempty"`
+	FallbackBackup string `json:"fallbackBackup,omitempty"`
 
 	Passwords  string `json:"passwords,omitempty"`  // the cluster whose passwords a standby cluster shares
 	SourcePort int    `json:"sourcePort,omitempty"` // of the source of a standby cluster; 0 if unknown
@@ -138,9 +141,37 @@ type BaseBackup struct {
 	// Unusable is why the last check of the repository found that the backup cannot be restored.
 	Unusable string `json:"unusable,omitempty"`
 	BadFile  string `json:"badFile,omitempty"` // the file that could not be read, if that is the reason
+	// RestoreFailed is when a restore or drill last found a file of the backup missing or damaged.
+	RestoreFailed time.Time `json:"restoreFailed,omitzero"`
+	// Checked is what the last drill or failed restore found in the restored data. Unusable takes precedence.
+	Checked Verdict `json:"checked,omitzero"`
 
 	// Key is the public age key that was found to suffice for the backup, its first WAL and its timeline's history.
 	Key string `json:"key,omitempty"`
+}
+
+// Verdict returns what all checks have found out about the backup. A bad one counts for no recovery window and no
+// retention, and is restored only by its ID. A verdict on its files has no time, and ends with their repair.
+func (b BaseBackup) Verdict() Verdict {
+	if b.Unusable != "" {
+		return Verdict{Reason: b.Unusable}
+	}
+	return b.Checked
+}
+
+// Hold is a backup that stays although the retention has passed it.
+type Hold struct {
+	Backup string `json:"backup"`        // ID
+	WAL    bool   `json:"wal,omitempty"` // all later WAL stays too
+	Reason string `json:"reason"`        // such as "shop-test is being restored from it"
+}
+
+// String says what is kept, and why.
+func (h Hold) String() string {
+	if h.WAL {
+		return "backup " + h.Backup + " and the later WAL are held beyond the retention: " + h.Reason
+	}
+	return "backup " + h.Backup + " is held beyond the retention: " + h.Reason
 }
 
 // WindowStart returns the first whole second to which the backup can be restored.
@@ -161,6 +192,7 @@ type BackupState struct {
 	Revision uint64       `json:"revision"`          // store index of the last change, for compare-and-set
 	Backups  []BaseBackup `json:"backups,omitempty"` // oldest first
 	Dumps    []Dump       `json:"dumps,omitempty"`   // logical backups, oldest first
+	Holds    []Hold       `json:"holds,omitempty"`   // oldest first
 
 	Gaps     []ArchiveGap   `json:"gaps,omitempty"`    // oldest first
 	Unused   []UnusedPeriod `json:"unused,omitempty"`  // oldest first

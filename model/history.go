@@ -57,6 +57,7 @@ type SeriesEntry struct {
 // Expiry names the files of an earlier series that are no longer listed, and must be deleted from its repository.
 type Expiry struct {
 	Through string   `json:"through,omitempty"` // the ID of the newest base backup that has expired
+	Spared  []string `json:"spared,omitempty"`  // IDs of base backups up to Through that stay, without the later WAL
 	Dumps   []string `json:"dumps,omitempty"`   // IDs of logical backups
 	Error   string   `json:"error,omitempty"`   // why the last attempt has failed
 }

@@ -97,7 +97,7 @@ func (s Series) Windows() (windows []RecoveryWindow) {
 		}
 
 		switch {
-		case b.Unusable != "" || b.Detached || seen[gap]:
+		case b.Verdict().Bad() || b.Detached || seen[gap]:
 			continue
 		case w.End.LSN >= w.Start.LSN && !w.End.Time.Before(w.Start.Time):
 		case gap >= 0 || b.Timeline < w.End.Timeline:
@@ -138,8 +138,8 @@ func (s Series) Broken() string {
 	}
 
 	newest := s.Backups[len(s.Backups)-1]
-	if newest.Unusable != "" {
-		return "backup " + newest.ID + " is unusable: " + newest.Unusable
+	if v := newest.Verdict(); v.Bad() {
+		return "backup " + newest.ID + " is unusable: " + v.Reason
 	}
 	if gap := s.gapAfter(newest); gap >= 0 {
 		return "gap in the WAL archive: " + s.Gaps[gap].Reason

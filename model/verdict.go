@@ -15,6 +15,25 @@ func (v Verdict) Bad() bool { return v.Reason != "" }
 // Proven reports whether the copy has passed its last check.
 func (v Verdict) Proven() bool { return !v.Bad() && !v.At.IsZero() }
 
+// Or returns the later of two verdicts, or v if they have the same time.
+func (v Verdict) Or(other Verdict) Verdict {
+	if other.At.After(v.At) {
+		return other
+	}
+	return v
+}
+
+// State returns "unproven", "proven" or "bad".
+func (v Verdict) State() string {
+	switch {
+	case v.Bad():
+		return "bad"
+	case v.Proven():
+		return "proven"
+	}
+	return "unproven"
+}
+
 // String returns "unproven", "proven at" with a time in UTC, or "bad:" with the reason.
 func (v Verdict) String() string {
 	switch {

@@ -39,7 +39,8 @@ func backupCommand() *cli.Command {
 
 	verify := task("verify", model.OpDrill, "NAME [ID]", "prove that a backup can be restored", withExamples(
 		"Restores the backup, by default the newest, into a scratch instance, replays all WAL\n"+
-			"and runs pg_amcheck.", "pgctl backup verify shop --wait"))
+			"and runs pg_amcheck. The backup is then listed as proven, or as bad if the fault is its own.",
+		"pgctl backup verify shop --wait"))
 	verify.Flags = append(verify.Flags, &cli.BoolFlag{Name: "second", Usage: "take the newest of the second repository"})
 
 	return &cli.Command{
@@ -188,6 +189,7 @@ func listBackups(ctx context.Context, s *session, args []string) error {
 		printPeriods(w, out.Series())
 		fmt.Fprintln(w)
 		printBackups(w, out.Series())
+		printHolds(w, out.Series())
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	manifests "github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 )
@@ -103,13 +104,15 @@ func printPeriods(w io.Writer, all []api.BackupSeries) {
 
 // printBackups prints a table of the base and logical backups of the given series, oldest first.
 func printBackups(w io.Writer, all []api.BackupSeries) {
-	fmt.Fprintln(w, "ID\tRESTORABLE FROM\tLSN\tTIMELINE\tVERSION\tSIZE\tSTORED\tINSTANCE")
+	fmt.Fprintln(w, "ID\tRESTORABLE FROM\tLSN\tTIMELINE\tVERSION\tSIZE\tSTORED\tINSTANCE\tVERDICT")
 	for _, e := range slices.Backward(all) {
 		for _, b := range e.Backups {
 			from := b.WindowStart().Local().Format(time.RFC3339)
 			switch {
-			case b.Unusable != "":
+			case b.Verdict().Bad():
 				from = "unusable"
+			case b.Detached && !b.Keep:
+				from = "only by its ID (held)"
 			case b.Damage != "":
 				from += " (has damaged pages)"
 			case b.Detached:
@@ -121,13 +124,24 @@ func printBackups(w io.Writer, all []api.BackupSeries) {
 				from += " (second)"
 			}
 
-			fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\n", b.ID, from, b.End,
-				b.Timeline, e.Version, model.FormatBytes(b.Size), model.FormatBytes(b.Stored), b.Instance)
+			fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\t%s\n", b.ID, from, b.End, b.Timeline, e.Version,
+				model.FormatBytes(b.Size), model.FormatBytes(b.Stored), b.Instance, untrusted.Line(b.Verdict().String()))
 		}
 
 		for _, d := range e.Dumps {
-			fmt.Fprintf(w, "%s\t-\t-\t-\t%d\t%s\t%s\t%s\n",
+			fmt.Fprintf(w, "%s\t-\t-\t-\t%d\t%s\t%s\t%s\t-\n",
 				d.ID, e.Version, model.FormatBytes(d.Size), model.FormatBytes(d.Stored), d.Instance)
+		}
+	}
+}
+
+// printHolds says which backups of the given series stay beyond the retention, and why.
+func printHolds(w io.Writer, all []api.BackupSeries) {
+	separator := "\n"
+	for _, e := range all {
+		for _, hold := range e.Holds {
+			fmt.Fprintf(w, "%s%s\n", separator, hold)
+			separator = ""
 		}
 	}
 }

@@ -6,10 +6,13 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/internal/untrusted"
+	manifests "github.com/pgctl/pgctl/manifest"
 )
 
 func s3Flags() []cli.Flag {
@@ -43,10 +46,13 @@ func extractCommand() *cli.Command {
 		Description: withExamples(
 			"Needs only the repository: no daemon, installation or PostgreSQL. DIR must be empty or new.\n"+
 				"For S3, set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.",
-			"pgctl backup extract /mnt/backups/pgctl shop /restore --key backup.key --all-wal"),
+			"pgctl backup extract /mnt/backups/pgctl shop /restore --key backup.key --all-wal",
+			"pgctl backup extract /mnt/backups/pgctl shop /restore --to-time 2026-12-25T14:30:00+01:00"),
 		Flags: append([]cli.Flag{
-			&cli.StringFlag{Name: "backup", Usage: "`ID` of the backup, instead of the newest"},
+			&cli.StringFlag{Name: "backup", Usage: "`ID` of the backup, instead of the newest that is not bad"},
 			&cli.BoolFlag{Name: "all-wal", Usage: "add all later WAL, instead of stopping at the end of the backup"},
+			&cli.StringFlag{Name: "to-time", Usage: "keep the commits up to this `TIME`, with its zone"},
+			&cli.StringFlag{Name: "to-lsn", Usage: "keep the WAL before this `LSN`"},
 			&cli.StringFlag{Name: "key", Usage: "`FILE` with the age key of the backups"},
 			outputFlag(),
 		}, s3Flags()...),
@@ -60,10 +66,19 @@ func extractBackup(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 
+	target, err := manifests.ParseTarget(s.String("to-time"), s.String("to-lsn"))
+	if err != nil {
+		return err
+	}
+	if target.HasTarget() && s.Bool("all-wal") {
+		return usageError("--all-wal cannot be combined with --to-time or --to-lsn")
+	}
+	target.Backup = s.String("backup")
+
 	x := backup.Extraction{
 		Path:   args[1],
 		Dir:    args[2],
-		Backup: s.String("backup"),
+		Target: target,
 		AllWAL: s.Bool("all-wal"),
 		Access: backup.Access{
 			URL:        args[0],
@@ -83,6 +98,12 @@ func extractBackup(ctx context.Context, s *session, args []string) error {
 
 	return s.print(out, func(w io.Writer) {
 		fmt.Fprintf(w, "extracted backup %s, with WAL up to %s, to %s\n", out.Backup.ID, out.End, out.Dir)
+		if !out.LastCommit.IsZero() {
+			fmt.Fprintf(w, "its last commit is at %s\n", out.LastCommit.UTC().Format(time.RFC3339Nano))
+		}
+		for _, warning := range out.Warnings {
+			fmt.Fprintf(w, "warning: %s\n", untrusted.Line(warning))
+		}
 		fmt.Fprintf(w, "give it to the user postgres, start PostgreSQL %s on it, and run psql -h %s -U pgctl postgres\n",
 			out.Backup.Version, out.Dir)
 	})

@@ -43,6 +43,7 @@ func walCommand() *cli.Command {
 					repositoryFlag(),
 					&cli.UintFlag{Name: "timeline", Usage: "the target `TIMELINE` of pgctl's own restore", Hidden: true},
 					&cli.StringFlag{Name: "follow", Usage: "a standby cluster's error `FILE`", Hidden: true},
+					&cli.BoolFlag{Name: "both", Usage: "also read the cluster's other repository", Hidden: true},
 					&cli.StringFlag{Name: "last", Usage: "the last `SEGMENT` that pgctl's own restore needs", Hidden: true},
 				},
 				Action: getWAL,
@@ -58,7 +59,7 @@ func repositoryFlag() cli.Flag {
 // openArchive returns the archive in dir, which is relative to the repository if there is one.
 func openArchive(c *cli.Context, dir string) archive.Store {
 	if file := c.String("repository"); file != "" {
-		return wal.OpenRepository(file, dir, c.Command.Name == "push" || c.IsSet("permit"))
+		return wal.OpenRepository(file, dir, c.Command.Name == "push" || c.IsSet("permit") || c.Bool("both"))
 	}
 	return archive.Dir(dir)
 }

@@ -228,11 +228,6 @@ func (s *backupStory) checkRefusals() {
 			t.Errorf("pgctl %v does not say %q:\n%s", args, want, out)
 		}
 	}
-	// The failed restore holds on to all backups until its cluster is deleted.
-	oldest := s.waitIdle(s.name, 2).Backups[0].ID
-	if out := mustFail(t, "", "backup", "delete", s.name, oldest); !strings.Contains(out, "late is being restored") {
-		t.Errorf("deleting a backup during a restore:\n%s", out)
-	}
 	purgeCluster(t, "late")
 }
 
@@ -376,16 +371,5 @@ func TestRestoreWithoutPgctl(t *testing.T) {
 	wantOutput(t, mustFail(t, "", extract...), "encrypted with another key")
 	mustRun(t, append(extract, "--key", dir+"/key")...)
 	wantOutput(t, mustFail(t, "", append(extract, "--key", dir+"/key")...), "is not empty")
-	pgCtl := func(action string) error {
-		script := `[ "$(id -u)" != 0 ] || { chown -R postgres data && as="runuser -u postgres --"; }
-			$as /usr/lib/postgresql/15/bin/pg_ctl -D data -l data/log ` + action
-		cmd := exec.Command("sh", "-c", script)
-		cmd.Dir = dir
-		return cmd.Run()
-	}
-	if err := pgCtl("start"); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = pgCtl("stop -m immediate") })
-	waitForResult(t, "host="+dir+"/data port=5432 user=pgctl dbname=app", countNumbers, "100 up to 100")
+	waitForResult(t, startExtracted(t, dir, "data"), countNumbers, "100 up to 100")
 }

@@ -31,7 +31,7 @@ func (h *handlers) listClusters(w http.ResponseWriter, _ *http.Request, view ser
 
 		for _, repository := range c.Repositories() {
 			for _, b := range repository.State.Backups {
-				if b.Finished.After(summary.LastBackup) {
+				if b.Finished.After(summary.LastBackup) && !b.Verdict().Bad() {
 					summary.LastBackup = b.Finished
 				}
 			}

@@ -2822,6 +2822,7 @@ components:
         endedBy: {type: string, enum: [restore, undo, upgrade, rollback, cutover, repository, purge, loss]}
         keptUntil: {type: string, format: date-time, description: '`keptUntil` is when the last base backup expires, if the cluster is purged or has no repository.'}
         expiry: {$ref: '#/components/schemas/Expiry', description: present while expired files remain to be deleted}
+        holds: {type: array, items: {$ref: '#/components/schemas/Hold'}, description: the backups that stay beyond the retention}
     BackupSeriesList:
       type: object
       description: BackupSeriesList is the response of GET /v1/backup-series, and to a PruneRequest.
@@ -2838,6 +2839,7 @@ components:
         revision: {type: integer, description: 'store index of the last change, for compare-and-set'}
         backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}, description: oldest first}
         dumps: {type: array, items: {$ref: '#/components/schemas/Dump'}, description: 'logical backups, oldest first'}
+        holds: {type: array, items: {$ref: '#/components/schemas/Hold'}, description: oldest first}
         gaps: {type: array, items: {$ref: '#/components/schemas/ArchiveGap'}, description: oldest first}
         unused: {type: array, items: {$ref: '#/components/schemas/UnusedPeriod'}, description: oldest first}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: how far the archive is known to reach}
@@ -2857,6 +2859,7 @@ components:
         revision: {type: integer, description: 'store index of the last change, for compare-and-set'}
         backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}, description: oldest first}
         dumps: {type: array, items: {$ref: '#/components/schemas/Dump'}, description: 'logical backups, oldest first'}
+        holds: {type: array, items: {$ref: '#/components/schemas/Hold'}, description: oldest first}
         gaps: {type: array, items: {$ref: '#/components/schemas/ArchiveGap'}, description: oldest first}
         unused: {type: array, items: {$ref: '#/components/schemas/UnusedPeriod'}, description: oldest first}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: how far the archive is known to reach}
@@ -2872,6 +2875,7 @@ components:
         repository: {$ref: '#/components/schemas/Repository'}
         secondRepository: {$ref: '#/components/schemas/RepositoryBackups', description: '`secondRepository` is omitted unless the cluster has one.'}
         earlier: {type: array, items: {$ref: '#/components/schemas/BackupSeries'}, description: '`earlier` are the other series in the history of the cluster, beginning with the last to end.'}
+        verdicts: {type: object, additionalProperties: {$ref: '#/components/schemas/Verdict'}, description: '`verdicts` has the verdict on each base backup of all these series, by its ID. That of an unproven one is empty.'}
         operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'backups, drills, dumps and deletions that have not ended'}
     BaseBackup:
       type: object
@@ -2892,6 +2896,8 @@ components:
         detached: {type: boolean}
         unusable: {type: string, description: '`unusable` is why the last check of the repository found that the backup cannot be restored.'}
         badFile: {type: string, description: 'the file that could not be read, if that is the reason'}
+        restoreFailed: {type: string, format: date-time, description: '`restoreFailed` is when a restore or drill last found a file of the backup missing or damaged.'}
+        checked: {$ref: '#/components/schemas/Verdict', description: '`checked` is what the last drill or failed restore found in the restored data. `unusable` takes precedence.'}
         key: {type: string, description: '`key` is the public age key that was found to suffice for the backup, its first WAL and its timeline''s history.'}
     CA:
       type: object
@@ -3550,6 +3556,7 @@ components:
       description: Expiry names the files of an earlier series that are no longer listed, and must be deleted from its repository.
       properties:
         through: {type: string, description: the ID of the newest base backup that has expired}
+        spared: {type: array, items: {type: string}, description: 'IDs of base backups up to `through` that stay, without the later WAL'}
         dumps: {type: array, items: {type: string}, description: IDs of logical backups}
         error: {type: string, description: why the last attempt has failed}
     FailoverDurations:
@@ -3696,6 +3703,14 @@ components:
       properties:
         deviceCode: {type: string}
         refreshToken: {type: string}
+    Hold:
+      type: object
+      description: Hold is a backup that stays although the retention has passed it.
+      required: [backup, reason]
+      properties:
+        backup: {type: string, description: ID}
+        wal: {type: boolean, description: all later WAL stays too}
+        reason: {type: string, description: such as "shop-test is being restored from it"}
     HorizonHolder:
       type: object
       description: HorizonHolder is what keeps VACUUM from freezing old rows.
@@ -4370,6 +4385,8 @@ components:
         live: {type: boolean, description: the running source is copied instead}
         host: {type: string, description: on which a thin clone is made}
         fallback: {$ref: '#/components/schemas/Repository', description: '`fallback` is the other repository of the source, which is tried if `repository` fails or lacks WAL.'}
+        backup: {type: string, description: 'These are the IDs of the backups that the plan chose in the two. Without the second, `fallback` only provides WAL.'}
+        fallbackBackup: {type: string}
         passwords: {type: string, description: the cluster whose passwords a standby cluster shares}
         sourcePort: {type: integer, description: of the source of a standby cluster; 0 if unknown}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: '`archived` is how far the source''s archive was known to reach. A repository that ends earlier fails the restore.'}
@@ -4716,6 +4733,7 @@ components:
         revision: {type: integer, description: 'store index of the last change, for compare-and-set'}
         backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}, description: oldest first}
         dumps: {type: array, items: {$ref: '#/components/schemas/Dump'}, description: 'logical backups, oldest first'}
+        holds: {type: array, items: {$ref: '#/components/schemas/Hold'}, description: oldest first}
         gaps: {type: array, items: {$ref: '#/components/schemas/ArchiveGap'}, description: oldest first}
         unused: {type: array, items: {$ref: '#/components/schemas/UnusedPeriod'}, description: oldest first}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: how far the archive is known to reach}
@@ -5409,6 +5427,12 @@ components:
         phase: {type: string}
         blocksTotal: {type: integer}
         blocksScanned: {type: integer}
+    Verdict:
+      type: object
+      description: 'Verdict is what the checks have found out about a copy of data: a backup, a pack or an instance. The zero value means that the copy is unproven: no step of making it has failed, but nothing has looked at the result.'
+      properties:
+        at: {type: string, format: date-time, description: when the check ended}
+        reason: {type: string, description: why the copy is bad; empty if it has passed}
     Version:
       type: object
       description: Version is the response to GET /v1/version.

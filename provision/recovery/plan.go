@@ -98,7 +98,11 @@ func chooseLatest(history []lostSeries, origin model.Clone) (lostSeries, model.C
 	}
 	target := model.Clone{Cluster: s.Cluster, UID: s.UID}
 	if i > 0 && history[0].UID == s.UID { // in another repository, which has no backup yet
-		target.Backup = s.Backups[len(s.Backups)-1].ID
+		n, err := s.Choose(target)
+		if err != nil {
+			return s, model.Clone{}, err
+		}
+		target.Backup = s.Backups[n].ID
 	}
 	return s, target, nil
 }

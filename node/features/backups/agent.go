@@ -170,7 +170,9 @@ func (a *Agent) prepareRestore(
 		return goal, job, flushErr
 	}
 
-	known, _ := knownEnd(sourcesOf(a.Store.State(), origin), origin)
+	state := a.Store.State()
+	sources := sourcesOf(state, origin)
+	known, covered := knownEnd(sources, origin)
 	job.Access, err = ReadAccess(ctx, a.Secrets, origin.Repository, origin.Owner())
 	if err != nil {
 		return goal, job, err
@@ -190,6 +192,15 @@ func (a *Agent) prepareRestore(
 		Target:    origin.Clone,
 		Archived:  known,
 		Unflushed: flushErr != nil,
+
+		Settled:     covered || flushErr == nil && lastWALOf(state, origin).running,
+		OtherForWAL: origin.FallbackBackup == "",
+	}
+	for _, e := range sources {
+		goal.Bad = append(goal.Bad, failedChecks(e.Backups)...)
+		if id := neededBackup(e.Series, origin); id != "" {
+			goal.Planned = append(goal.Planned, id)
+		}
 	}
 	goal.Target.Mask = "" // see withRequest
 	return goal, job, nil

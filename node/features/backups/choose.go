@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -14,14 +13,16 @@ import (
 type choice struct {
 	model.SeriesEntry
 	backup   model.BaseBackup
-	unproven bool             // the archive is not known to reach the target
-	fallback model.Repository // of a mirror that may reach it too
+	unproven bool // the archive is not known to reach the target
+
+	fallback       model.Repository // of its mirror, if it has one
+	fallbackBackup string           // ID; empty if the mirror is not known to reach the target
 }
 
 // choose returns the first series of a history, ordered as by raftstore.State.History, that can be restored to target.
 // Without a time or an LSN, only the first and its mirror count: any other would silently lack later commits.
-func choose(history []model.SeriesEntry, target model.Clone) (choice, error) {
-	history = selectSeries(history, target)
+func choose(all []model.SeriesEntry, target model.Clone) (choice, error) {
+	history := selectSeries(all, target)
 	if len(history) == 0 && target.Backup != "" {
 		return choice{}, model.Errorf(model.CodeNotFound, "cluster %s has no backup %.40s", target.Cluster, target.Backup).
 			WithHint("see pgctl backup list %s", target.Cluster)
@@ -33,14 +34,14 @@ func choose(history []model.SeriesEntry, target model.Clone) (choice, error) {
 			break
 		}
 
-		reached, proven := reaches(e, target)
+		trusted := trusting(e, target.Backup)
+		reached, proven := reaches(trusted, target)
 		if target.Backup != "" && e.Backups[0].Detached {
-			reached = !target.HasTarget() || target.LSN == e.Backups[0].End
+			reached = !trusted.Backups[0].Verdict().Bad() && (!target.HasTarget() || target.LSN == e.Backups[0].End)
 			proven = true
 		}
-		usable := slices.DeleteFunc(slices.Clone(e.Backups), func(b model.BaseBackup) bool { return b.Unusable != "" })
-		if i, err := backup.Choose(usable, nil, target); reached && err == nil {
-			found = append(found, choice{SeriesEntry: e, backup: usable[i], unproven: !proven})
+		if i, err := e.Choose(target); reached && err == nil {
+			found = append(found, choice{SeriesEntry: e, backup: e.Backups[i], unproven: !proven})
 		}
 	}
 	if len(found) == 0 {
@@ -48,10 +49,29 @@ func choose(history []model.SeriesEntry, target model.Clone) (choice, error) {
 	}
 
 	chosen := found[max(0, slices.IndexFunc(found, func(c choice) bool { return !c.unproven }))]
+	if at := slices.IndexFunc(all, chosen.Mirrors); at >= 0 {
+		chosen.fallback = all[at].Repository
+	}
 	if at := slices.IndexFunc(found, func(c choice) bool { return c.Mirrors(chosen.SeriesEntry) }); at >= 0 {
-		chosen.fallback = found[at].Repository
+		chosen.fallbackBackup = found[at].backup.ID
 	}
 	return chosen, nil
+}
+
+// trusting returns e without what drills and restores have found in the backup that a user has named. A flawed file
+// still counts in the current series, where a survey would notice its return.
+func trusting(e model.SeriesEntry, id string) model.SeriesEntry {
+	i := slices.IndexFunc(e.Backups, func(b model.BaseBackup) bool { return b.ID == id })
+	if i < 0 || id == "" {
+		return e
+	}
+
+	e.Backups = slices.Clone(e.Backups)
+	e.Backups[i].Checked = model.Verdict{}
+	if !e.Current() && !e.Backups[i].RestoreFailed.IsZero() {
+		e.Backups[i].Unusable = ""
+	}
+	return e
 }
 
 // selectSeries returns the series that have the UID and the backup that target names, if any, with only that backup.
@@ -111,7 +131,10 @@ func precedes(target model.Clone, p model.RecoveryPoint) bool {
 func unreachable(history []model.SeriesEntry, target model.Clone) error {
 	var before, after *model.RecoveryWindow
 	var reason string
-	for _, e := range history {
+	for i, e := range history {
+		if err := e.CheckNotBad(target); err != nil && (i == 0 || target.HasTarget() && target.Time.Before(e.Ended)) {
+			return err
+		}
 		for _, w := range e.Windows() {
 			if precedes(target, w.Start) {
 				if after == nil || w.Start.Time.Before(after.Start.Time) {
@@ -168,9 +191,8 @@ func (c choice) use(origin *model.Origin) string {
 	origin.Clone.UID = c.UID
 	origin.Archived = c.Archived
 	origin.Fallback = c.fallback
-	if i, err := backup.Choose(c.Backups, nil, origin.Clone); err == nil && c.Backups[i].Unusable != "" {
-		origin.Clone.Backup = c.backup.ID // the repository's catalog does not know that the newer one is unusable
-	}
+	origin.Backup = c.backup.ID
+	origin.FallbackBackup = c.fallbackBackup
 
 	text := fmt.Sprintf("backup %s of %s (%s", c.backup.ID, c.Cluster, model.FormatBytes(c.backup.Size))
 	if !c.Current() {
@@ -178,6 +200,11 @@ func (c choice) use(origin *model.Origin) string {
 			c.Version, c.Repository.URL, c.EndedBy.Describe(), formatTime(c.Ended))
 	} else if c.RepositoryName == model.SecondRepository {
 		text += ", in " + c.Repository.URL
+	}
+	if v := c.backup.Verdict(); v.Bad() {
+		text += ", which is " + v.String()
+	} else if c.backup.Damage != "" {
+		text += ", which has an " + c.backup.Damage
 	}
 	if c.backup.Detached {
 		return text + ") as of its end at " + formatTime(c.backup.Finished) + ", since the later WAL has expired"
@@ -187,7 +214,7 @@ func (c choice) use(origin *model.Origin) string {
 	if c.unproven {
 		text += ", which is not known to be complete"
 	}
-	if c.fallback.URL != "" {
+	if c.fallbackBackup != "" {
 		text += ", or else the same from " + c.fallback.URL
 	}
 	return text

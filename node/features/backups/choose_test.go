@@ -49,6 +49,10 @@ func TestChooseAmongAllSeries(t *testing.T) {
 	broken := history{withGap(seriesOfDays("a", "", 9, 2), 4)}
 	damaged := history{seriesOfDays("a", "", 9, 2, 4)}
 	damaged[0].Backups[1].Unusable = "a part is missing"
+	drilled := history{seriesOfDays("a", "", 9, 2)}
+	drilled[0].Backups[0].Checked = model.Verdict{At: onDay(3), Reason: "a table is missing"}
+	scarred := history{withGap(seriesOfDays("a", "", 9, 2, 6), 4)}
+	scarred[0].Backups[1].Damage = "invalid checksum"
 	for name, c := range map[string]struct {
 		history history
 		target  model.Clone
@@ -76,6 +80,9 @@ func TestChooseAmongAllSeries(t *testing.T) {
 		"latest after gap":  {broken, model.Clone{}, "no backup of shop reaches its latest data"},
 		"now, after a gap":  {broken, at(10), "lies outside"},
 		"unusable backup":   {damaged, at(5), "backup a02 "},
+		"failed drill":      {drilled, at(5), "a table is missing (to try it all the same, add --backup a02)"},
+		"bad but named":     {drilled, model.Clone{Backup: "a02"}, "which is bad: a table is missing"},
+		"damage after gap":  {scarred, model.Clone{}, "backup a06 of shop (0 B, which has an invalid checksum)"},
 		"no backup yet":     {append(history{seriesOfDays("d", "", 25)}, all[2]), model.Clone{}, "reaches its latest data"},
 		"nothing":           {nil, at(5), "no usable backup"},
 	} {
@@ -89,7 +96,7 @@ func TestChooseAmongAllSeries(t *testing.T) {
 		if !strings.Contains(got, c.want) || origin.Archived != chosen.Archived {
 			t.Errorf("%s: %s, want %q", name, got, c.want)
 		}
-		if name == "unusable backup" && origin.Clone.Backup != "a02" {
+		if name == "unusable backup" && origin.Backup != "a02" {
 			t.Error("the job would choose the unusable backup")
 		}
 	}
@@ -138,6 +145,39 @@ func TestRetentionOfEarlierSeries(t *testing.T) {
 		if got := strings.Join(left, " "); got != c.want || expired != (gone > 0) ||
 			expired && next.Expiry.Through != e.Backups[gone-1].ID {
 			t.Errorf("%s: %q remain with %+v (%t), want %q", name, got, next.Expiry, expired, c.want)
+		}
+	}
+}
+
+// One backup that must stay in an earlier series does not keep the others.
+func TestHoldsInEarlierSeries(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(old, current *model.BaseBackup)
+		want   string
+	}{
+		"kept":            {func(old, _ *model.BaseBackup) { old.Keep = true }, "a08 detached"},
+		"proven lately":   {func(old, _ *model.BaseBackup) { old.Checked.At = onDay(28) }, "a08 a14"},
+		"proven long ago": {func(old, _ *model.BaseBackup) { old.Checked.At = onDay(9) }, "a08 detached"},
+		"a later is proven": {
+			func(old, current *model.BaseBackup) { old.Checked.At = onDay(28); current.Checked.At = onDay(21) }, "",
+		},
+	} {
+		current := seriesOfDays("b", "", 29, 20)
+		old := seriesOfDays("a", model.EndedByUpgrade, 18, 2, 8, 14)
+		c.change(&old.Backups[1], &current.Backups[0])
+		r := retention{history: []model.SeriesEntry{current, old}, policy: model.Backup{Keep: 1}}
+		next, _ := r.expire(old, onDay(30))
+
+		var left []string
+		for _, b := range next.Backups {
+			left = append(left, b.ID)
+			if b.Detached && slices.Contains(next.Expiry.Spared, b.ID) {
+				left = append(left, "detached")
+			}
+		}
+		r.history[1] = next
+		if _, again := r.expire(next, onDay(30)); strings.Join(left, " ") != c.want || again && c.want != "" {
+			t.Errorf("%s: %v remain, and more expire: %t; want %q", name, left, again, c.want)
 		}
 	}
 }

@@ -47,6 +47,7 @@ func New(env feature.Env, offline bool) feature.Feature {
 		},
 		LeaderControllers: []service.Controller{
 			scheduler.Controller(),
+			verdictController(env.Store),
 			agent.PurgedExpiryController(),
 			replacer.Controller(),
 		},

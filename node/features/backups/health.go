@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/health"
 )
@@ -99,7 +100,12 @@ func describeBackups(r model.ClusterRepository, windows []model.RecoveryWindow, 
 	if unverified != "" {
 		text += " (" + api.UnverifiedMark + ")"
 	}
-	text += ", last backup " + state.Backups[len(state.Backups)-1].ID + ", "
+	newest := state.Backups[len(state.Backups)-1]
+	text += ", last backup " + newest.ID
+	if newest.Verdict().Bad() {
+		text += " (bad)"
+	}
+	text += ", "
 	if n := len(state.Dumps); n > 0 {
 		text += "last logical backup " + state.Dumps[n-1].ID + ", "
 	}
@@ -144,13 +150,18 @@ func checkBackups(h *health.Check, r model.ClusterRepository) {
 		})
 	}
 	if t := state.Last[model.OpDrill]; t.Error != "" {
+		hint := "remove the cause, then run pgctl backup verify " + name + " --wait"
+		if len(backup.Findings(t.Error)) > 0 {
+			hint = "the backup no longer counts; once pgctl backup list " + h.Cluster.Name + " shows a later one, run " +
+				"pgctl backup verify " + name + " --wait"
+		}
 		h.Add(api.Problem{
 			Code:          codeDrillFailed,
 			Level:         api.LevelDegraded,
 			Message:       "the last restore drill has failed",
 			Reason:        t.Error,
 			Instance:      t.Instance,
-			Hint:          "pgctl backup create " + name + " --wait, then pgctl backup verify " + name + " --wait",
+			Hint:          hint,
 			NeedsOperator: true,
 		})
 	}

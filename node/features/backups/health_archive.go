@@ -89,12 +89,15 @@ func checkRepository(h *health.Check, r model.ClusterRepository) {
 	}
 }
 
-// windowNotes names the damage that does not concern new commits.
+// windowNotes names the damage that does not concern new commits, and the backups that are held.
 func windowNotes(h *health.Check) []string {
 	var notes []string
 	for _, r := range h.Cluster.Repositories() {
 		for _, note := range windowNotesOf(h.Cluster, r) {
 			notes = append(notes, r.Name.Qualify(note))
+		}
+		for _, hold := range r.State.Holds {
+			notes = append(notes, r.Name.Qualify(hold.String()))
 		}
 	}
 	return notes
@@ -115,13 +118,13 @@ func windowNotesOf(c *model.Cluster, r model.ClusterRepository) (notes []string)
 
 	var unusable []model.BaseBackup
 	for _, b := range series.Backups {
-		if b.Unusable != "" {
+		if b.Verdict().Bad() {
 			unusable = append(unusable, b)
 		}
 	}
 	if n := len(unusable); n > 0 {
 		notes = append(notes, fmt.Sprintf("%d of %d backups are unusable, such as %s: %s",
-			n, len(series.Backups), unusable[n-1].ID, unusable[n-1].Unusable))
+			n, len(series.Backups), unusable[n-1].ID, unusable[n-1].Verdict().Reason))
 	}
 	return notes
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/backup"
@@ -93,10 +94,15 @@ func (l lineage) earlier() []model.SeriesEntry {
 func describeSeries(state *raftstore.State, earlier []model.SeriesEntry) []api.BackupSeries {
 	all := []api.BackupSeries{}
 	for _, e := range earlier {
+		retention := retentionOf(state, e)
+		passed, holds := retention.passed(e, time.Now())
+		if err := checkUnused(state, e); passed > 0 && err != nil {
+			holds = append(holds, model.Hold{Backup: e.Backups[0].ID, WAL: true, Reason: model.AsError(err).Message})
+		}
 		all = append(all, api.BackupSeries{
 			Series: e.Series, Cluster: e.Cluster, Team: e.Team, Purged: isPurged(state, e), Windows: e.Windows(),
 			Dumps: e.Dumps, Ended: e.Ended, EndedBy: e.EndedBy, Expiry: e.Expiry,
-			KeptUntil: retentionOf(state, e).until,
+			KeptUntil: retention.until, Holds: holds,
 		})
 	}
 	return all
@@ -222,7 +228,7 @@ func (h handlers) prune(w http.ResponseWriter, r *http.Request) error {
 		for _, d := range e.Dumps {
 			dumps = append(dumps, d.ID)
 		}
-		e = withExpiry(e, len(e.Backups), dumps)
+		e = withExpiry(e, len(e.Backups), nil, dumps)
 		e.Expiry.Through = max(e.Expiry.Through, backup.LastID(e.Ended))
 		e.Expiry.Error = ""
 		commands = append(commands, raftstore.UpdateSeries{Entry: e, Forget: request.Forget})

@@ -214,12 +214,14 @@ func noRepositoryError(cluster string) *model.Error {
 		WithHint("set spec.pgctl.backup.repository in its manifest")
 }
 
-// restoringFrom returns the clusters that are being restored from the backups of source, which may be among them.
+// restoringFrom returns the clusters that are being restored from the backups of source, which may be among them. A
+// restore that has failed for good does not count.
 func restoringFrom(state *raftstore.State, source string) (clones []model.Cluster) {
 	for c := range state.Clusters() {
 		pending := c.Name == source && c.Status.Restore != nil && c.Status.Restore.Origin != nil
 		origin := c.Status.Data.Origin
-		if pending || origin != nil && !origin.Live && origin.Clone.Cluster == source && isRestoring(state, &c) {
+		fromBackups := origin != nil && !origin.Live && origin.Clone.Cluster == source
+		if pending || fromBackups && isRestoring(state, &c) && finalFailure(state, c.Name) == nil {
 			clones = append(clones, c)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -100,7 +101,7 @@ func newDamage(known, found model.Series) (gaps []model.ArchiveGap, backups []mo
 	return gaps, backups
 }
 
-// keepDamage returns a list of backups from the repository, with what surveys have found out about them. A backup whose
+// keepDamage returns a list of backups from the repository, with what checks have found out about them. A backup whose
 // record cannot be read keeps its known description, and is left out without one.
 func keepDamage(listed, known []model.BaseBackup) (all []model.BaseBackup) {
 	byID := map[string]model.BaseBackup{}
@@ -109,15 +110,22 @@ func keepDamage(listed, known []model.BaseBackup) (all []model.BaseBackup) {
 	}
 
 	for _, b := range listed {
-		switch k, isKnown := byID[b.ID]; {
+		k, isKnown := byID[b.ID]
+		next := k
+		switch {
 		case k.Unusable != "":
-			all = append(all, k)
 		case b.Unusable == "":
-			all = append(all, b)
+			next = b
 		case isKnown:
-			k.Unusable = b.Unusable
-			all = append(all, k)
+			next.Unusable = b.Unusable
+		default:
+			continue
 		}
+
+		next.Detached = k.Detached || b.Detached
+		next.Checked = k.Checked.Or(b.Checked)
+		next.RestoreFailed = clock.Later(k.RestoreFailed, b.RestoreFailed)
+		all = append(all, next)
 	}
 	return all
 }

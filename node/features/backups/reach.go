@@ -17,7 +17,7 @@ func sourcesOf(state *raftstore.State, origin *model.Origin) []model.SeriesEntry
 	history := state.History(origin.Clone.Cluster, origin.Team)
 	for _, e := range history {
 		if e.UID == origin.Clone.UID && e.Repository.SameLocation(origin.Repository) {
-			return withMirror(history, e)
+			return withMirror(history, trusting(e, origin.Clone.Backup))
 		}
 	}
 	return []model.SeriesEntry{{}}

@@ -131,7 +131,7 @@ func mayReach(state *raftstore.State, c *model.Cluster, waited time.Duration) (s
 	sources := sourcesOf(state, c.Status.Restore.Origin)
 	target := c.Status.Restore.Origin.Clone
 	refusal = whyUnreachable(sources[0].Series, target)
-	if c.Status.Restore.Origin.Fallback.URL != "" && whyUnreachable(sources[len(sources)-1].Series, target) == "" {
+	if c.Status.Restore.Origin.FallbackBackup != "" && whyUnreachable(sources[len(sources)-1].Series, target) == "" {
 		refusal = ""
 	}
 	if err := checkLastWAL(state, c.Status.Restore.Origin); err != nil {

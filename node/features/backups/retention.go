@@ -68,9 +68,15 @@ func (r retention) expire(e model.SeriesEntry, now time.Time) (model.SeriesEntry
 	}
 
 	isOver := !r.until.IsZero() && now.After(r.until)
-	n := 0
-	for n < len(e.Backups) && !e.Backups[n].Keep && (isOver || !r.keeps(e, n, now)) {
-		n++
+	n, holds := r.passed(e, now)
+	var spared []string
+	expired := false
+	for _, b := range e.Backups[:n] {
+		stays := b.Keep || slices.ContainsFunc(holds, func(h model.Hold) bool { return h.Backup == b.ID })
+		if stays {
+			spared = append(spared, b.ID)
+		}
+		expired = expired || !stays || !b.Detached
 	}
 
 	var dumps []string
@@ -81,7 +87,32 @@ func (r retention) expire(e model.SeriesEntry, now time.Time) (model.SeriesEntry
 	}
 
 	onlyWAL := len(e.Backups) == 0 && (e.Archived.LSN != 0 || len(e.Dumps) == 0)
-	return withExpiry(e, n, dumps), n > 0 || len(dumps) > 0 || onlyWAL
+	return withExpiry(e, n, spared, dumps), expired || len(dumps) > 0 || onlyWAL
+}
+
+// passed returns how many of the oldest backups of e the retention has passed, and the hold of the history's last
+// proven backup if it has passed that. While the hold includes WAL, the count ends before it.
+func (r retention) passed(e model.SeriesEntry, now time.Time) (n int, holds []model.Hold) {
+	if !r.until.IsZero() && now.After(r.until) {
+		return len(e.Backups), nil
+	}
+
+	var proven model.BaseBackup
+	for _, other := range r.history {
+		if b, ok := other.LastProven(); ok && b.Finished.After(proven.Finished) {
+			proven = b
+		}
+	}
+
+	for ; n < len(e.Backups) && !r.keeps(e, n, now); n++ {
+		if b := e.Backups[n]; b.ID == proven.ID && b.Verdict().Proven() {
+			holds = []model.Hold{backup.HoldProven(b, r.policy, now)}
+			if holds[0].WAL {
+				break
+			}
+		}
+	}
+	return n, holds
 }
 
 // keeps reports whether the policy needs backup i of e: for its count, or for a moment in its days. The newest usable
@@ -92,7 +123,7 @@ func (r retention) keeps(e model.SeriesEntry, i int, now time.Time) bool {
 		windows := other.Windows()
 		for _, b := range other.Backups {
 			usable := func(w model.RecoveryWindow) bool { return w.Covers(model.Clone{Time: b.Finished}) }
-			if b.Unusable == "" && b.Finished.After(e.Backups[i].Finished) && slices.ContainsFunc(windows, usable) {
+			if !b.Verdict().Bad() && b.Finished.After(e.Backups[i].Finished) && slices.ContainsFunc(windows, usable) {
 				newer[[2]string{other.UID, b.ID}] = true
 			}
 		}
@@ -112,20 +143,29 @@ func (r retention) hasDumpAfter(t time.Time) bool {
 	})
 }
 
-// withExpiry moves the oldest n base backups of e and the given logical ones from its lists to its Expiry. The WAL goes
-// with the last base backup.
-func withExpiry(e model.SeriesEntry, n int, dumps []string) model.SeriesEntry {
+// withExpiry moves the oldest n base backups of e and the given logical ones from its lists to its Expiry. The spared
+// ones among those are only detached. The WAL goes with the last base backup.
+func withExpiry(e model.SeriesEntry, n int, spared, dumps []string) model.SeriesEntry {
 	var expiry model.Expiry
 	if e.Expiry != nil {
 		expiry = *e.Expiry
 	}
 	if n > 0 {
-		expiry.Through = e.Backups[n-1].ID
+		expiry.Through = max(expiry.Through, e.Backups[n-1].ID)
+		expiry.Spared = spared
 	}
 	expiry.Dumps = slices.Concat(expiry.Dumps, dumps)
 
+	var detached []model.BaseBackup
+	for _, b := range e.Backups[:n] {
+		if slices.Contains(spared, b.ID) {
+			b.Detached = true
+			detached = append(detached, b)
+		}
+	}
+
 	e.Expiry = &expiry
-	e.Backups = e.Backups[n:]
+	e.Backups = append(detached, e.Backups[n:]...)
 	e.Dumps = slices.DeleteFunc(slices.Clone(e.Dumps), func(d model.Dump) bool { return slices.Contains(dumps, d.ID) })
 	return e
 }
@@ -160,5 +200,10 @@ func checkUnused(state *raftstore.State, e model.SeriesEntry) error {
 			return model.Errorf(model.CodeRefused, "the data of %s is being replaced", c.Name).WithHint("wait for it")
 		}
 	}
-	return checkNoRestore(state, e.Cluster)
+
+	if holds := restoreHolds(state, e.Cluster, e.Series); len(holds) > 0 {
+		return model.Errorf(model.CodeRefused, "the series of backup %s is in use: %s", holds[0].Backup, holds[0].Reason).
+			WithHint("wait for it, or delete it")
+	}
+	return nil
 }

@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 
@@ -73,6 +74,7 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View)
 	}
 
 	out := api.Backups{Meta: view.Meta, Earlier: describeSeries(view.State, s.earlier())}
+	out.Verdicts = verdictsOf(s.history)
 	if c := s.cluster; c != nil && c.Spec.Backup.Enabled() {
 		first := h.describe(view.State, c, c.Repository(model.FirstRepository))
 		out.BackupState = first.BackupState
@@ -172,7 +174,24 @@ func checkListed(state *raftstore.State, c *model.Cluster, op model.Operation) e
 		return model.Errorf(model.CodeRefused, "%s is the only backup of %s", op.Target, c.Name).
 			WithHint("create another one first")
 	}
-	return checkNoRestore(state, c.Name)
+	return cmp.Or(checkNotLast(model.Series{Backups: current.Backups}, c.Name, op.Target), checkNoRestore(state, c.Name))
+}
+
+// checkNotLast returns an error if id is the last backup of s that is proven or usable. One that was created to be kept
+// has no other way to go.
+func checkNotLast(s model.Series, cluster, id string) error {
+	if usable := s.Usable(); len(usable) == 1 && usable[0].ID == id {
+		return model.Errorf(model.CodeRefused, "%s is the only usable backup of %s", id, cluster).
+			WithHint("create another one first")
+	}
+
+	others := model.Series{Backups: slices.DeleteFunc(s.Usable(), func(b model.BaseBackup) bool { return b.ID == id })}
+	_, another := others.LastProven()
+	if b, ok := s.LastProven(); ok && !another && !b.Keep {
+		return model.Errorf(model.CodeRefused, "%s is the only backup of %s that has passed a drill", id, cluster).
+			WithHint("prove another one first, with pgctl backup verify %s --wait", cluster)
+	}
+	return nil
 }
 
 // checkNoRestore returns an error if a restore may need any of a cluster's backups.

@@ -85,6 +85,9 @@ func (s Scheduler) newStep(key service.Key) service.Step {
 		}
 
 		news, err := storeLastWords(ctx, s.Store, &c, v.live)
+		if !news {
+			news, err = storeHolds(ctx, s.Store, state, &c)
+		}
 		if news {
 			return pollInterval, err
 		}
@@ -247,8 +250,13 @@ func (v view) nextTime(r model.ClusterRepository, kind model.OperationKind) (due
 //
 // The first backup comes from the primary, and so does the one after a failure or a gap: a standby's begins at its last
 // restartpoint, which may precede the archived WAL. So does the dump after a failure, which on a standby is usually a
-// conflict with recovery.
+// conflict with recovery. An instance whose last backup has failed its drill is backed up only if no other can be.
 func (v view) chooseInstance(r model.ClusterRepository, kind model.OperationKind) string {
+	var bad map[string]time.Time
+	if kind == model.OpBackup {
+		bad = badSources(v.cluster)
+	}
+
 	var primary, standby string
 	for _, l := range v.live {
 		l = l.Current()
@@ -259,7 +267,9 @@ func (v view) chooseInstance(r model.ClusterRepository, kind model.OperationKind
 		case l.RepositoryFaultOf(r.Name) != "":
 		case v.damaged[l.Instance]:
 		case l.Streaming && l.LagBytes != nil && *l.LagBytes < maxLag && v.cluster.Spec.Tags[l.Instance].Delay == 0:
-			standby = max(standby, l.Instance)
+			if standby == "" || cmp.Or(bad[standby].Compare(bad[l.Instance]), cmp.Compare(l.Instance, standby)) > 0 {
+				standby = l.Instance
+			}
 		}
 	}
 
@@ -267,8 +277,13 @@ func (v view) chooseInstance(r model.ClusterRepository, kind model.OperationKind
 	needsPrimary := len(state.Backups) == 0 || state.Last[model.OpBackup].Error != "" ||
 		r.Series().Broken() != ""
 	dumpFailed := kind == model.OpDump && state.Last[kind].Error != ""
-	if primary == "" || (kind == model.OpBackup && needsPrimary || dumpFailed) && !v.damaged[primary] {
+	switch order := bad[primary].Compare(bad[standby]); {
+	case primary == "" || standby == "":
+		return primary
+	case v.damaged[primary] || order > 0:
+		return standby
+	case order < 0 || kind == model.OpBackup && needsPrimary || dumpFailed:
 		return primary
 	}
-	return cmp.Or(standby, primary)
+	return standby
 }

@@ -44,6 +44,16 @@ func TestDecide(t *testing.T) {
 	gap := func(*view) {
 		state.Gaps = []model.ArchiveGap{{Until: 1, Reason: "x is missing"}}
 	}
+	failDrill := func(instance string) {
+		bad := model.BaseBackup{Instance: instance, Finished: backedUp}
+		bad.Checked = model.Verdict{At: backedUp.Add(time.Duration(len(state.Backups))), Reason: "x"}
+		state.Backups = append(state.Backups, bad)
+	}
+	replaced := func(v *view) {
+		failDrill("shop-1")
+		state.Backups = append(state.Backups, model.BaseBackup{Instance: "shop-0", Finished: backedUp})
+		v.now = backedUp.Add(24 * time.Hour)
+	}
 	tomorrow := func(v *view) { v.now = backedUp.Add(24 * time.Hour) }
 	enabled := func(v *view, applied uint64) {
 		state = model.BackupState{}
@@ -71,6 +81,10 @@ func TestDecide(t *testing.T) {
 		"gap, canceled backup":   {func(v *view) { gap(v); cancel(v) }, ""},
 		"gap before the backup":  {func(v *view) { gap(v); state.Backups[0].Start = 1 }, ""},
 		"unusable backup":        {func(*view) { state.Backups[0].Unusable = "x" }, "backup on shop-0"},
+		"bad from the standby":   {func(*view) { failDrill("shop-1") }, "backup on shop-0"},
+		"bad from the primary":   {func(*view) { failDrill("shop-0") }, "backup on shop-1"},
+		"bad from both":          {func(*view) { failDrill("shop-1"); failDrill("shop-0") }, "backup on shop-1"},
+		"day after a bad one":    {replaced, "backup on shop-0"},
 		"spec not applied yet":   {func(v *view) { enabled(v, 1) }, ""},
 		"spec fails":             {func(v *view) { enabled(v, 0) }, "backup on shop-0"},
 		"archive_mode is off":    {func(v *view) { tomorrow(v); v.live[0].PendingRestart = []string{"archive_mode"} }, ""},

@@ -62,7 +62,7 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 	}
 	w.named = w.namedAsDamaged()
 	inputs := service.Version(backupIDs(series.Backups), accessChanged, failing,
-		len(w.cluster.Status.Data.Unarchived), w.named)
+		len(w.cluster.Status.Data.Unarchived), w.named, checkTimes(series.Backups))
 	full := len(series.Backups) > 0 && (inputs != w.inputs || clock.SinceBoot() >= w.fullDue)
 	due := len(series.Backups) > 0 && clock.SinceBoot() >= w.shortDue
 	if !full && !due && !w.awaits(w.written) {
@@ -229,7 +229,8 @@ func (w *watcher) recordDamage(ctx context.Context, found model.Series) error {
 	r := c.Repository(w.repository.Name)
 	next := r.State
 	known := r.Series()
-	if !slices.Equal(backupIDs(next.Backups), backupIDs(found.Backups)) {
+	if !slices.Equal(backupIDs(next.Backups), backupIDs(found.Backups)) ||
+		!slices.Equal(checkTimes(next.Backups), checkTimes(found.Backups)) {
 		return model.Errorf(model.CodeConflict, "the backups of %s have changed during their survey", c.Name)
 	}
 

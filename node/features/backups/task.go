@@ -282,7 +282,7 @@ func (t *attempt) finish(ctx context.Context, result backup.CatalogUpdate, failu
 	for err := ctx.Err(); err == nil; err = clock.Sleep(ctx, pollInterval) {
 		op, backups, sameData := t.current()
 		if sameData {
-			backups = withLists(backups, result.Lists)
+			backups = t.withResult(backups, result, failure)
 		}
 		switch {
 		case !t.isMine(op):
@@ -303,6 +303,17 @@ func (t *attempt) finish(ctx context.Context, result backup.CatalogUpdate, failu
 		t.Log.Warn("failed to record the end of "+op.String()+"; will retry", "cluster", op.Cluster, "error", err)
 	}
 	return nil
+}
+
+// withResult returns the backup state with what the job has listed and found.
+func (t *attempt) withResult(s model.BackupState, result backup.CatalogUpdate, failure error) model.BackupState {
+	r := t.repository
+	r.State = withLists(s, result.Lists)
+	if t.op.Kind == model.OpDrill {
+		r.State.Backups, _ = withFindings(r.State.Backups, drillFindings(result, failure))
+	}
+	r.State.Holds = holdsOf(t.Store.State(), &t.cluster, r)
+	return r.State
 }
 
 func succeed(op model.Operation, result backup.CatalogUpdate) model.Operation {
@@ -341,8 +352,8 @@ func (t *attempt) execute(ctx context.Context) (backup.CatalogUpdate, error) {
 			Location: at, Target: model.Clone{Cluster: t.cluster.Name}, Archived: t.repository.State.Archived,
 		}
 		return t.runChild(ctx, pg, backup.Drill{
-			Goal: goal, Postgres: replayServer(&t.cluster, pg), Backup: t.op.Target, BesideClones: t.besideThinClones(),
-			Peers: t.drillPeers(pg),
+			Goal: goal, Postgres: replayServer(&t.cluster, pg), BesideClones: t.besideThinClones(), Peers: t.drillPeers(pg),
+			Backup: cmp.Or(t.op.Target, drillTarget(stored.Repository(t.repository.Name).Series())),
 		})
 	default:
 		return t.runChild(ctx, pg, backup.List{Location: at})
@@ -385,7 +396,7 @@ func (t *attempt) besideThinClones() bool {
 	return false
 }
 
-// create takes a backup and then expires old ones, unless a restore may need them.
+// create takes a backup and then expires old ones.
 func (t *attempt) create(
 	ctx context.Context, pg *control.Instance, at backup.Location, keepWAL model.LSN,
 ) (result backup.CatalogUpdate, err error) {
@@ -414,6 +425,9 @@ func (t *attempt) create(
 	}
 
 	stored, _ := t.Store.State().Cluster(t.cluster.Name)
+	if all := t.repository.State.Backups; len(all) > 0 && all[len(all)-1].Checked.Bad() {
+		request.Full = true
+	}
 	if others := stored.OtherRepository(t.repository.Name).State.Backups; len(others) > 0 {
 		request.After = others[len(others)-1].ID
 	}
@@ -430,12 +444,17 @@ func (t *attempt) create(
 		})
 		return result, cmp.Or(recordErr, fmt.Errorf("%w: %s is damaged", process.ErrInterrupted, t.instance.Name))
 	}
-	if err != nil || checkNoRestore(t.Store.State(), t.cluster.Name) != nil {
+	if err != nil {
 		return result, err
 	}
 
-	expire := backup.Expire{Location: at, Policy: policy, KeepWAL: keepWAL}
-	_, latest, _ := t.current()
+	state := t.Store.State()
+	stored, _ = state.Cluster(t.cluster.Name)
+	latest := currentSeries(state, &stored, stored.Repository(t.repository.Name))
+	expire := backup.Expire{
+		Location: at, Policy: policy, KeepWAL: keepWAL,
+		Checked: backup.Checked(latest.Backups), Restores: restoreHolds(state, stored.Name, latest),
+	}
 	for _, b := range latest.Backups {
 		if b.Unusable != "" {
 			expire.Unusable = append(expire.Unusable, b.ID)

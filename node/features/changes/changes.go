@@ -223,7 +223,7 @@ func readBoth(
 	for _, r := range c.Repositories() {
 		job.AccessFile = pg.RepositoryFile(r.Name)
 		job.Backups = slices.DeleteFunc(slices.Clone(r.State.Backups), func(b model.BaseBackup) bool {
-			return b.Unusable != "" || b.Detached || hasRead && b.End >= job.Until
+			return b.Verdict().Bad() || b.Detached || hasRead && b.End >= job.Until
 		})
 		if len(job.Backups) == 0 {
 			unread = r

@@ -37,7 +37,7 @@ func versionOf(state *raftstore.State) string {
 		isEmpty = false
 		for _, r := range c.Repositories() {
 			archived = clock.Later(archived, r.State.Archived.Time)
-			fmt.Fprintln(sum, len(r.State.Backups) > 0)
+			fmt.Fprintln(sum, len(r.State.Backups) > 0, len(r.State.Backups)-len(r.Series().Usable()))
 		}
 		for password := range state.Secrets(c.Name) {
 			fmt.Fprintln(sum, password.Revision)

@@ -9,7 +9,6 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"net/http"
-	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -320,13 +319,24 @@ func addMaintenance(b *batch, m *api.MaintenanceStatus, l labels) {
 
 func addBackups(b *batch, r model.ClusterRepository, windows []model.RecoveryWindow, l labels) {
 	state := r.State
-	usable := slices.DeleteFunc(slices.Clone(state.Backups), func(b model.BaseBackup) bool { return b.Unusable != "" })
+	usable := r.Series().Usable()
 	b.gauge("cluster_backups", "Usable base backups; 0 also without a repository.", float64(len(usable)), l)
 	if r.Spec.Enabled() {
 		b.gauge("cluster_recovery_windows", "Periods to which the cluster can be restored; several mean gaps.",
 			float64(len(windows)), l)
 		b.gauge("cluster_max_data_loss_seconds", "Time within which commits must reach the repository.",
 			r.Spec.DataLossLimit().Seconds(), l)
+		b.gauge("cluster_backup_holds", "Reasons for which base backups stay beyond the retention.",
+			float64(len(state.Holds)), l)
+
+		counts := map[string]float64{}
+		for _, backup := range state.Backups {
+			counts[backup.Verdict().State()]++
+		}
+		for _, verdict := range []string{"unproven", "proven", "bad"} {
+			b.gauge("cluster_backup_verdicts", "Base backups that are unproven, proven or bad.", counts[verdict],
+				l.with("verdict", verdict))
+		}
 	}
 	if n := len(windows); n > 0 {
 		b.gauge("cluster_recovery_window_start_timestamp_seconds", "Earliest time to which the cluster can be restored.",

@@ -147,7 +147,7 @@ func (v *view) notReady() string {
 		return to.name + " lacks standbys, so durability would be lower"
 	case m.Reversed || !to.cluster.Spec.Backup.Enabled():
 		return ""
-	case to.runs(model.OpBackup) || len(to.cluster.Repository(model.FirstRepository).State.Backups) == 0:
+	case to.runs(model.OpBackup) || len(to.cluster.Repository(model.FirstRepository).Series().Usable()) == 0:
 		return "the backup of " + to.name + " is not complete"
 	}
 	return ""

@@ -1,5 +1,5 @@
 import { plainTable } from "../../components/table.js";
-import { card, empty, figure, muted, notice } from "../../components/widgets.js";
+import { badge, card, empty, figure, muted, notice } from "../../components/widgets.js";
 import { may, path } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import { bytes, count, dateTime, duration, sentence } from "../../lib/format.js";
@@ -18,6 +18,17 @@ const COLUMNS = [
   { label: "Stored", numeric: true, cell: (b) => bytes(b.stored) },
   { label: "Instance", class: "fill", cell: (b) => b.instance },
 ];
+
+// As model.BaseBackup.Verdict.
+const verdict = (b) => (b.unusable ? { reason: b.unusable } : b.checked ?? {});
+
+function verdictBadge(b) {
+  const { at, reason } = verdict(b);
+  if (reason) return badge("Bad", "bad");
+  return at ? badge(`Proven ${dateTime(at)}`, "good") : badge("Unproven");
+}
+
+const BASE_COLUMNS = [...COLUMNS, { label: "Verdict", cell: verdictBadge }];
 
 // As model.Instance.LastScrub.
 const lastScrub = (i) => (i.scrub?.incarnation === i.incarnation ? i.scrub : {});
@@ -46,7 +57,7 @@ export function backupsTab(page, resource, actions) {
     const { dumps = [] } = state;
     const mayAct = may("operator") && !deleted;
     const buttons = mayAct && actions.backupButtons();
-    const columns = mayAct ? [...COLUMNS, { label: "Restore drill", cell: actions.drillButton }] : COLUMNS;
+    const columns = mayAct ? [...BASE_COLUMNS, { label: "Restore drill", cell: actions.drillButton }] : BASE_COLUMNS;
     const second = spec.backup.second?.repository.url;
     return [
       h("div.stack",
@@ -78,13 +89,15 @@ function policy({ schedule, verifySchedule, keep, keepDays, maxDataLoss }) {
 }
 
 // The problems, figures and base backups of one repository. target names it in a command.
-function repository(tools, columns, target, { backups = [], last = {}, verified }, windows = []) {
+function repository(tools, columns, target, { backups = [], holds = [], last = {}, verified }, windows = []) {
   return [
     h("div.stack",
       Object.entries(last).filter(([, outcome]) => outcome.error)
         .map(([kind, { error }]) => notice("bad", `The last ${KINDS[kind]} has failed`, sentence(error))),
-      backups.filter((b) => b.unusable).slice(-3)
-        .map((b) => notice("bad", `Backup ${b.id} is unusable`, b.unusable)),
+      backups.filter((b) => verdict(b).reason).slice(-3)
+        .map((b) => notice("bad", `Backup ${b.id} is unusable`, verdict(b).reason)),
+      holds.map(({ backup, wal, reason }) =>
+        notice("info", `Backup ${backup} is held beyond the retention${wal ? ", with the later WAL" : ""}`, reason)),
       windows.slice(1).map((next, i) => notice("warn", "The recovery window has a gap",
         `No time between ${dateTime(windows[i].end.time)} and ${dateTime(windowStart(next))} can be restored`))),
     h("div.card.figures",

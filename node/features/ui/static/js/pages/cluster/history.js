@@ -9,9 +9,10 @@ const ENDS = {
   repository: "Change of repository", purge: "Purge", loss: "Loss of the installation",
 };
 
-function fate({ expiry, keptUntil }) {
+function fate({ expiry, keptUntil, holds = [] }) {
   if (expiry?.error) return sentence("deleting expired files has failed: " + expiry.error);
   if (expiry) return "Deleting expired files";
+  if (holds.length) return `Backup ${holds[0].backup} is held: ${holds[0].reason}`;
   return keptUntil ? "Kept until " + dateTime(keptUntil) : "";
 }
 

@@ -1,0 +1,75 @@
+package backups
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// neededBackup returns the ID of the backup of s from which origin is restored, or "". That of the plan remains so
+// while it leads to the target: a later one would have to be held as well.
+func neededBackup(s model.Series, origin *model.Origin) string {
+	for _, b := range s.Backups {
+		if (b.ID == origin.Backup || b.ID == origin.FallbackBackup) && s.Leads(b, origin.Clone) {
+			return b.ID
+		}
+	}
+
+	i, err := s.Choose(origin.Clone)
+	if err != nil {
+		return ""
+	}
+	return s.Backups[i].ID
+}
+
+// restoreHolds returns what the running restores need of a series of a cluster.
+func restoreHolds(state *raftstore.State, cluster string, s model.Series) (holds []model.Hold) {
+	for _, clone := range restoringFrom(state, cluster) {
+		origin := clone.Status.Data.Origin
+		if pending := clone.Status.Restore; pending != nil && pending.Origin != nil && clone.Name == cluster {
+			origin = pending.Origin
+		}
+
+		reads := s.Repository.SameLocation(origin.Repository) ||
+			origin.FallbackBackup != "" && s.Repository.SameLocation(origin.Fallback)
+		if !reads || origin.Clone.UID != "" && origin.Clone.UID != s.UID {
+			continue
+		}
+		if id := neededBackup(s, origin); id != "" {
+			holds = append(holds, model.Hold{Backup: id, WAL: true, Reason: clone.Name + " is being restored from it"})
+		}
+	}
+	return holds
+}
+
+// currentSeries returns the series that c is writing to in r.
+func currentSeries(state *raftstore.State, c *model.Cluster, r model.ClusterRepository) model.Series {
+	l, _ := state.Leadership(c.Name)
+	return c.Series(r, l.SystemID)
+}
+
+// holdsOf returns the holds of the current series in r. An expiry makes the same decision by itself.
+func holdsOf(state *raftstore.State, c *model.Cluster, r model.ClusterRepository) []model.Hold {
+	restores := restoreHolds(state, c.Name, currentSeries(state, c, r))
+	_, holds := backup.Retention{Policy: r.Spec, Restores: restores, Now: time.Now()}.Apply(r.State.Backups)
+	return holds
+}
+
+// storeHolds brings up to date what the status says about held backups, and reports whether that has changed.
+func storeHolds(ctx context.Context, store *raftstore.Store, state *raftstore.State, c *model.Cluster) (bool, error) {
+	for _, r := range c.Repositories() {
+		if holds := holdsOf(state, c, r); !slices.Equal(holds, r.State.Holds) {
+			r.State.Holds = holds
+			_, err := store.Apply(ctx, raftstore.SetBackups{Cluster: c.Name, Repository: r.Name, State: r.State})
+			if model.CodeOf(err) == model.CodeConflict {
+				return true, nil
+			}
+			return true, err
+		}
+	}
+	return false, nil
+}

@@ -1,0 +1,172 @@
+package backups
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// verdictController returns the leader controller that stores what restores have found wrong with backups. Their hosts
+// cannot: they need not have an instance of the source.
+func verdictController(store *raftstore.Store) service.Controller {
+	return service.Controller{
+		Name: "backup-verdicts", Topics: []raftstore.Topic{raftstore.OperationsTopic}, Pause: pollInterval / 2,
+		MaxBackoff: maxErrorDelay,
+		Keys: func(state *raftstore.State) service.Keys {
+			keys := service.Keys{}
+			for _, op := range state.Operations("") {
+				if len(findingsOf(op)) > 0 {
+					keys[service.Key{Cluster: op.Cluster, Operation: op.ID}] = op.Revision
+				}
+			}
+			return keys
+		},
+		Reconcile: func(ctx context.Context, key service.Key) (time.Duration, error) {
+			state := store.State()
+			op, _ := state.Operation(key.Operation)
+			commands := recordFindings(state, op)
+			if len(commands) == 0 {
+				return 0, nil
+			}
+
+			_, err := server.Commit(ctx, store, commands...)
+			return 0, err
+		},
+	}
+}
+
+// findingsOf returns the bad backups that a restore has reported.
+func findingsOf(op model.Operation) []backup.Finding {
+	switch {
+	case op.Kind != model.OpClone && op.Kind != model.OpRestore && op.Kind != model.OpRestoreObject:
+		return nil
+	case op.Error != nil:
+		return backup.Findings(op.Error.Message)
+	case op.Wait != nil:
+		return backup.Findings(op.Wait.Message)
+	}
+	return backup.Findings(op.Result)
+}
+
+// recordFindings returns the commands that store those findings of a restore which are news.
+func recordFindings(state *raftstore.State, op model.Operation) (commands []raftstore.Command) {
+	c, _ := state.Cluster(op.Cluster)
+	name, team := c.Name, c.Team
+	if origin := c.Status.Data.Origin; op.Kind == model.OpClone && origin != nil {
+		name, team = origin.Clone.Cluster, origin.Team
+	}
+
+	for _, e := range state.History(name, team) {
+		backups, news := withFindings(e.Backups, findingsOf(op))
+		switch {
+		case len(news) == 0:
+			continue
+		case e.Current():
+			next := storedRepository(state, name, e.RepositoryName).State
+			next.Backups = backups
+			commands = append(commands, raftstore.SetBackups{Cluster: name, Repository: e.RepositoryName, State: next})
+		case e.Revision == 0: // a follower writes to it
+			continue
+		default:
+			e.Backups = backups
+			commands = append(commands, raftstore.UpdateSeries{Entry: e})
+		}
+
+		for _, f := range news {
+			if !isPurged(state, e) { // otherwise the name may have passed to another team
+				text := fmt.Sprintf("the restore of %s has found backup %s bad: %s", op.Cluster, f.Backup, f.Reason)
+				commands = append(commands,
+					raftstore.Eventf(name, model.SeverityError, "backup.unusable", "%s", e.RepositoryName.Qualify(text)))
+			}
+		}
+	}
+	return commands
+}
+
+// withFindings returns a copy of backups with the findings, and those that were news.
+func withFindings(backups []model.BaseBackup, all []backup.Finding) (_ []model.BaseBackup, news []backup.Finding) {
+	backups = slices.Clone(backups)
+	for _, f := range all {
+		for i, b := range backups {
+			if next, isNew := f.Apply(b); isNew {
+				backups[i] = next
+				news = append(news, f)
+			}
+		}
+	}
+	return backups, news
+}
+
+// drillFindings returns what a drill has found out.
+func drillFindings(result backup.CatalogUpdate, failure error) []backup.Finding {
+	if failure != nil {
+		return backup.Findings(failure.Error())
+	}
+	return []backup.Finding{{Backup: result.Backup, Verdict: model.Verdict{At: result.Proven}}}
+}
+
+// drillTarget returns the ID of the backup that a scheduled drill takes, or "" if the job must choose.
+func drillTarget(s model.Series) string {
+	for _, b := range slices.Backward(s.Backups) {
+		if b.Damage == "" && s.Leads(b, model.Clone{}) {
+			return b.ID
+		}
+	}
+	return ""
+}
+
+// failedChecks returns the IDs of the backups whose data has failed a drill or restore.
+func failedChecks(backups []model.BaseBackup) (ids []string) {
+	for _, b := range backups {
+		if b.Checked.Bad() {
+			ids = append(ids, b.ID)
+		}
+	}
+	return ids
+}
+
+// checkTimes returns when drills and restores last judged each backup.
+func checkTimes(backups []model.BaseBackup) (times []int64) {
+	for _, b := range backups {
+		times = append(times, b.Checked.At.UnixMicro(), b.RestoreFailed.UnixMicro())
+	}
+	return times
+}
+
+// badSources returns the instances whose last backup to be checked was bad, each with the time of that check.
+func badSources(c *model.Cluster) map[string]time.Time {
+	last := map[string]model.BaseBackup{}
+	for _, r := range c.Repositories() {
+		for _, b := range r.State.Backups {
+			if !b.Checked.At.IsZero() && b.ID >= last[b.Instance].ID {
+				last[b.Instance] = b
+			}
+		}
+	}
+
+	bad := map[string]time.Time{}
+	for instance, b := range last {
+		if b.Checked.Bad() {
+			bad[instance] = b.Checked.At
+		}
+	}
+	return bad
+}
+
+// verdictsOf returns the verdicts of the backups in a history, by their IDs.
+func verdictsOf(history []model.SeriesEntry) map[string]model.Verdict {
+	verdicts := map[string]model.Verdict{}
+	for _, e := range slices.Backward(history) {
+		for _, b := range e.Backups {
+			verdicts[b.ID] = b.Verdict()
+		}
+	}
+	return verdicts
+}
