@@ -175,13 +175,16 @@ func flushAll(ctx context.Context, sides []*side) {
 	var standbys []*side
 	for _, s := range sides {
 		var at position
-		if at, s.err = s.session.position(ctx); s.err != nil {
-			continue
-		}
-		if at.standby {
+		at, s.err = s.session.position(ctx)
+		switch {
+		case s.err != nil:
+		case at.standby:
 			standbys = append(standbys, s)
-		} else if s.flushed, s.err = s.session.checkpoint(ctx); s.err == nil {
-			primary, s.err = s.session.position(ctx)
+		default:
+			s.flushed, s.err = s.session.checkpoint(ctx)
+			if s.err == nil {
+				primary, s.err = s.session.position(ctx)
+			}
 		}
 	}
 
