@@ -188,6 +188,10 @@ func TestRestoreReadsWALOfBothRepositories(t *testing.T) {
 	s.archiveRows(second, 20)
 	killHost(t, host)
 	setMode(t, first, 0o777|os.ModeSticky)
+	eventually(t, "a deletion would give up the last WAL", func() (bool, string) {
+		out, _ := runCLI("", "delete", s.name, "--keep", "0s") // without a confirmation, it only warns
+		return strings.Contains(out, "host "+host+" is unreachable"), out
+	})
 	eventually(t, "the cluster is deleted", func() (bool, string) {
 		out, err := runCLI("", "delete", s.name, "--confirm", s.name, "--keep", "0s")
 		return err == nil, out
