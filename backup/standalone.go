@@ -65,7 +65,8 @@ func (x Extraction) Run(ctx context.Context, report func(Progress)) (out Extract
 
 	var r route
 	err = j.withFallback(ctx, func() (err error) {
-		if r, err = j.prepare(ctx); err == nil {
+		r, err = j.prepare(ctx)
+		if err == nil {
 			_, err = j.extract(ctx, r.backup, out.Dir, true)
 		}
 		return err

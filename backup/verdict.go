@@ -76,7 +76,8 @@ func (r *Repository) addVerdicts(all []record) error {
 		}
 
 		if !b.Keep { // it may have been held as the last proven one
-			if b.Detached, err = r.isDetached(*b); err != nil {
+			b.Detached, err = r.isDetached(*b)
+			if err != nil {
 				return err
 			}
 		}
