@@ -66,6 +66,24 @@ func TestUncovered(t *testing.T) {
 	}
 }
 
+func TestSince(t *testing.T) {
+	got := Since([]Period{between(1, 9), between(5, 15), between(20, 30)}, second(10))
+	if want := []Period{between(10, 15), between(20, 30)}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestDrawFromSelection(t *testing.T) {
+	operations := []Choice{{Name: "excluded"}, {Name: "selected", Weight: 1, Points: []string{"p"}}}
+	for n := range 50 {
+		for _, s := range Draw(1, n, operations, nil).Steps {
+			if s.Operation != "selected" || s.Fault != "" {
+				t.Fatalf("round %d has the step %s", n, s)
+			}
+		}
+	}
+}
+
 func TestMoment(t *testing.T) {
 	windows := []Period{between(10, 20), between(30, 40)}
 	steps := []Period{between(12, 22), between(28, 50)}

@@ -31,6 +31,16 @@ func (p Period) nearest(t time.Time) time.Time {
 	return t
 }
 
+// Since returns the parts of periods from t on.
+func Since(periods []Period, t time.Time) (rest []Period) {
+	for _, p := range periods {
+		if !p.To.Before(t) {
+			rest = append(rest, Period{p.nearest(t), p.To})
+		}
+	}
+	return rest
+}
+
 // Uncovered returns the periods of promised that windows do not cover completely.
 func Uncovered(promised, windows []Period) (lost []Period) {
 	windows = slices.SortedFunc(slices.Values(windows), func(a, b Period) int { return a.From.Compare(b.From) })

@@ -13,7 +13,7 @@ import (
 // Choice is an operation or a fault that can be drawn.
 type Choice struct {
 	Name   string
-	Weight float64 // relative to the other choices
+	Weight float64 // relative to the other choices; with 0, an operation can only close a round
 
 	// These apply to operations.
 	Points []string // of its progress, at which a fault can strike
@@ -118,7 +118,8 @@ func (d dice) pick(choices []Choice) (best int) {
 	return best
 }
 
-// Draw returns a round of a seed. It has two to four operations, followed by those that close it.
+// Draw returns a round of a seed. It has two to four operations, followed by those that close it. There
+// need not be any faults.
 func Draw(seed uint64, round int, operations, faults []Choice) Round {
 	d := dice(fmt.Sprint(seed)).of(round)
 	r := Round{
@@ -158,9 +159,11 @@ func Draw(seed uint64, round int, operations, faults []Choice) Round {
 			s.Target.Step = at.of("lure").pick(lures)
 		}
 
-		if lastsFrom <= i && i < lastsTo {
+		switch {
+		case len(faults) == 0:
+		case lastsFrom <= i && i < lastsTo:
 			s.Fault = faults[d.of("fault").pick(faults)].Name
-		} else if len(op.Points) > 0 && at.roll("inside") < 0.45 {
+		case len(op.Points) > 0 && at.roll("inside") < 0.45:
 			s.Fault = faults[at.of("fault").pick(faults)].Name
 			s.Point = op.Points[at.below("point", len(op.Points))]
 		}
