@@ -57,9 +57,7 @@ func (r *recoveryRound) checkFeed() {
 	if !r.Consumer || r.stopped || r.deleted {
 		return
 	}
-	if err := r.ledger.insist(waitTimeout); err != nil {
-		r.t.Fatal(err)
-	}
+	r.mustWrite()
 	var owed []int
 	var s api.SlotStatus
 	r.ledger.with(func(*oracle.History) { owed = slices.Clone(r.ledger.acked) })

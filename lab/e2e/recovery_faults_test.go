@@ -47,6 +47,9 @@ type backupSite struct {
 	mount      string             // the directory that holds the repositories, unless they are in S3
 	second     string             // a directory
 	faults     []recoveryFault
+	files      fileTree
+	// fill leaves some bytes free on the disks of hosts. It is nil unless those are small.
+	fill func(left int64, hosts ...string) (undo func())
 }
 
 const siteRepositories = 3
@@ -76,6 +79,7 @@ func newDirectorySite(t *testing.T) *backupSite {
 	}
 	return &backupSite{
 		mount:      mount,
+		files:      directoryFiles(mount),
 		repository: func(n int) string { return fmt.Sprint("repository: ", mount, "/", n) },
 		faults: append([]recoveryFault{
 			{"the repository is missing", 6, func(*recoveryRound, string) func() {
@@ -135,6 +139,7 @@ func newCrampedSite(t *testing.T) *backupSite {
 	}
 
 	site := newDirectorySite(t)
+	site.fill = fill
 	site.faults = append(site.faults,
 		recoveryFault{"the disk is full", 6, func(_ *recoveryRound, host string) func() { return fill(0, host) }},
 		recoveryFault{"all disks are nearly full", 6, func(*recoveryRound, string) func() {
@@ -155,6 +160,7 @@ func newS3Site(t *testing.T) *backupSite {
 		}
 	}
 	return &backupSite{
+		files: newBucketFiles(t, s3.url),
 		repository: func(n int) string {
 			return fmt.Sprintf("repository: 's3://%s/%d', endpoint: '%s', region: us-east-1, credentialsSecret: s3",
 				s3test.Bucket, n, s3.url)

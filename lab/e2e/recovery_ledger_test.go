@@ -25,6 +25,7 @@ type ledger struct {
 	conn    *pgx.Conn
 	rows    int
 	acked   []int // the rows that the consumer must get
+	noSpace error // of the last write that has met a full disk
 }
 
 func (l *ledger) with(f func(*oracle.History)) {
@@ -88,6 +89,8 @@ func (l *ledger) write() error {
 	if err == nil {
 		c.Acked = time.Now()
 		l.acked = append(l.acked, l.rows)
+	} else if strings.Contains(err.Error(), "No space left on device") {
+		l.noSpace = err
 	}
 	l.history.Record(c)
 	return err
@@ -110,6 +113,13 @@ func (l *ledger) keepWriting() (stop func()) {
 		}
 	})
 	return func() { cancel(); wg.Wait() }
+}
+
+func (r *recoveryRound) mustWrite() {
+	r.t.Helper()
+	if err := r.ledger.insist(waitTimeout); err != nil {
+		r.t.Fatal(err)
+	}
 }
 
 // sql repeats a statement until it has taken effect, and records what it does to a fact, if it names one.
@@ -143,16 +153,22 @@ func (r *recoveryRound) observe(cluster string) (facts []string) {
 	dsn := fmt.Sprintf("host=%s port=%d user=pgctl target_session_attrs=read-write dbname=",
 		strings.Join(sockets, ","), getJSON[api.ClusterDetail](r.t, "show", cluster).Cluster.Status.Port)
 	err := harness.Poll(r.t.Context(), waitTimeout/2, "its data", func(ctx context.Context) (err error) {
-		facts, err = readFacts(ctx, dsn, nil)
-		if err != nil && strings.Contains(err.Error(), "invalid database") {
-			facts, err = readFacts(ctx, dsn, r.reportedInvalid())
-		}
+		facts, err = r.factsAt(ctx, dsn)
 		return err
 	})
 	if err != nil {
 		r.t.Fatalf("UNUSABLE DATA in %s: %v", cluster, err)
 	}
 	return facts
+}
+
+// factsAt returns the facts in an instance. dsn ends where the name of a database follows.
+func (r *recoveryRound) factsAt(ctx context.Context, dsn string) ([]string, error) {
+	facts, err := readFacts(ctx, dsn, nil)
+	if err != nil && strings.Contains(err.Error(), "invalid database") {
+		return readFacts(ctx, dsn, r.reportedInvalid())
+	}
+	return facts, err
 }
 
 // reportedInvalid returns the databases that a restore of this round has reported as invalid, because their backup
@@ -165,6 +181,16 @@ func (r *recoveryRound) reportedInvalid() (names []string) {
 				r.logf("a restore has reported that %s", m[0])
 				names = append(names, m[1])
 			}
+		}
+	}
+	return names
+}
+
+// namesIn returns the rest of the facts that begin with prefix.
+func namesIn(facts []string, prefix string) (names []string) {
+	for _, fact := range facts {
+		if name, ok := strings.CutPrefix(fact, prefix); ok {
+			names = append(names, name)
 		}
 	}
 	return names
@@ -195,6 +221,8 @@ func readFacts(ctx context.Context, dsn string, excused []string) (facts []strin
 	for _, table := range read("app", "select tablename::text from pg_tables where schemaname = 'public'") {
 		if table == "entry" {
 			facts = append(facts, read("app", "select 'row ' || n from entry")...)
+		} else if strings.HasPrefix(table, summedPrefix) {
+			facts = append(facts, read("app", "select 'table "+table+" sums to ' || coalesce(sum(n), 0) from "+table)...)
 		} else if table != "filler" && table != "bulk" {
 			facts = append(facts, read("app", "select fact from "+table)...)
 		}

@@ -23,6 +23,7 @@ type recoveryOperation struct {
 	run                  func(*recoveryRound)
 	points               []string // keys of progressPoints
 	shrinks              bool     // giving up a part of the recovery window is its purpose
+	cramped              bool     // it needs small disks
 }
 
 const upgradeOperation = "upgrade"
@@ -37,7 +38,9 @@ var (
 	ofInPlace = []string{whenRunning, whenStopping, whenCopying, whenReplaying}
 )
 
-var recoveryOperations = []recoveryOperation{
+var recoveryOperations = slices.Concat(routineOperations, diskOperations, ddlOperations(), damageOperations())
+
+var routineOperations = []recoveryOperation{
 	{name: "idle", weight: 1, lure: 2, run: func(*rr) { time.Sleep(6 * time.Second) }},
 	{name: "create a database", weight: 1, lure: 3, needs: (*rr).start, run: (*rr).createDatabase},
 	{name: "drop a database", weight: 5, lure: 10, needs: (*rr).haveDatabase, run: (*rr).dropDatabase},
@@ -63,6 +66,10 @@ var recoveryOperations = []recoveryOperation{
 		run: (*rr).upgradeOnlineAndBack, points: ofWork,
 	},
 	{
+		name: upgradeOperation + " online", weight: 1, lure: 3, kind: model.OpCopy, needs: (*rr).start,
+		run: (*rr).upgradeOnline, points: ofWork,
+	},
+	{
 		name: "switch over", weight: 2, lure: 1, kind: model.OpSwitchover, needs: (*rr).haveStandby, points: ofStop,
 		run: pgctlStep("switchover NAME --wait"),
 	},
@@ -86,6 +93,10 @@ var recoveryOperations = []recoveryOperation{
 	{
 		name: "back up for good", weight: 0.5, kind: model.OpBackup, needs: (*rr).start, points: ofWork,
 		run: pgctlStep("backup create NAME --keep --wait"),
+	},
+	{
+		name: "let backups expire", weight: 4, lure: 1, kind: model.OpBackup, points: ofWork,
+		needs: (*rr).limitRetention, run: (*rr).expire,
 	},
 	{name: "damage a page", weight: 1.5, lure: 2, needs: (*rr).haveStandby, run: (*rr).damage, points: ofCopy},
 	{name: "scrub", weight: 1, kind: model.OpScrub, needs: (*rr).start, run: pgctlStep("backup scrub NAME --wait")},
@@ -166,7 +177,12 @@ func (r *recoveryRound) applyManifest(text string) {
 // apply makes the cluster what r describes.
 func (r *recoveryRound) apply() {
 	r.t.Helper()
-	backup := r.site.repository(r.repository) + ", keep: 99, schedule: " + distantSchedule
+	r.applyManifest(r.ownManifest())
+}
+
+func (r *recoveryRound) ownManifest() string {
+	keep := map[bool]int{false: 99, true: fewBackups}[r.expiring]
+	backup := fmt.Sprintf("%s, keep: %d, schedule: %s", r.site.repository(r.repository), keep, distantSchedule)
 	instances := r.Instances
 	if r.Encrypted {
 		backup += ", encryptionSecret: " + r.name
@@ -182,7 +198,7 @@ func (r *recoveryRound) apply() {
 		instances = 0
 	}
 	upgrade := map[bool]string{true: ", upgrade: {method: logical}"}[r.online]
-	r.applyManifest(r.manifest(r.name, instances, "pgctl: {backup: {"+backup+"}"+upgrade+"}"))
+	return r.manifest(r.name, instances, "pgctl: {backup: {"+backup+"}"+upgrade+"}")
 }
 
 func (r *recoveryRound) create() {
@@ -283,6 +299,7 @@ func (r *recoveryRound) damage() {
 	s := &backupStory{t: r.t, name: r.name}
 	s.fillTable(r.ledger.target(), 1)
 	primary, _ := primaryOf(r.t, r.name)
+	r.harmed = append(r.harmed, primary)
 	s.damagePage(primary)
 	eventually(r.t, "the page is repaired", func() (bool, string) {
 		out, err := runCLI("", "backup", "scrub", r.name, "--wait")
@@ -314,9 +331,7 @@ func (r *recoveryRound) upgradeAndRollBack() {
 		return
 	}
 	upgrade := oracle.Period{From: begun, To: time.Now()}
-	if err := r.ledger.insist(waitTimeout); err != nil {
-		r.t.Fatal(err)
-	}
+	r.mustWrite()
 	r.version = 15
 	r.upgraded = time.Now()
 	r.kind = model.OpRestore
@@ -334,23 +349,40 @@ func (r *recoveryRound) upgradeOnlineAndBack() {
 		r.logf("skipped: the cluster cannot be upgraded")
 		return
 	}
+	r.cutOver("--checksums", "--back")
+	r.version = 15
+	r.apply()
+	r.leaveOnlineUpgrade()
+}
+
+func (r *recoveryRound) upgradeOnline() {
+	if !r.mayUpgrade() {
+		r.logf("skipped: the cluster cannot be upgraded")
+		return
+	}
+	r.cutOver("--checksums")
+	pgctlStep("major-upgrade discard NAME --confirm NAME")(r)
+	r.leaveOnlineUpgrade()
+}
+
+// cutOver begins an online upgrade, and runs a cutover with each of the flags.
+func (r *recoveryRound) cutOver(flags ...string) {
 	r.dropTablespace() // the new version would lack it
 	r.version = 18
 	r.online = true
+	r.undoable = false
 	r.apply()
 	r.calm()
 	r.kind = model.OpCutover
-	for _, flag := range []string{"--checksums", "--back"} {
+	for _, flag := range flags {
 		awaitReady(r.t, r.name, flag)
 		r.upgraded = time.Now()
 		r.do("", "cutover", r.name, flag)
-		if err := r.ledger.insist(waitTimeout); err != nil {
-			r.t.Fatal(err)
-		}
+		r.mustWrite()
 	}
-	r.version = 15
-	r.undoable = false
-	r.apply()
+}
+
+func (r *recoveryRound) leaveOnlineUpgrade() {
 	eventually(r.t, "the follower is purged", func() (bool, string) {
 		out, err := runCLI("", "show", model.FollowerOf(r.name))
 		return err != nil && migrationOf(r.t, r.name) == nil, out
@@ -420,6 +452,7 @@ func (r *recoveryRound) haveTablespace() {
 
 func (r *recoveryRound) dropTablespace() {
 	for _, name := range r.tablespaces {
+		r.moveDatabases("pg_default")
 		r.sql(oracle.Change{Fact: "table " + name, Removes: true}, "drop table if exists %s", name)
 		r.sql(oracle.Change{Fact: "tablespace " + name, Removes: true}, "drop tablespace if exists %s", name)
 	}
@@ -447,6 +480,9 @@ func (r *recoveryRound) haveBackup() {
 func (r *recoveryRound) haveTwoBackups() {
 	r.awaitBackups(1)
 	pgctlStep("backup create NAME --wait")(r)
+	if r.hasDrilled() { // the only proven backup cannot be deleted
+		pgctlStep("backup verify NAME --wait")(r)
+	}
 }
 
 func formatTarget(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
@@ -458,13 +494,17 @@ func (r *recoveryRound) replace(f fork, args ...string) {
 	r.replaceWith(f, append([]string{"restore"}, args...)...)
 }
 
-// replaceWith runs a command that replaces the data, and starts the cluster. The client keeps writing until its
-// connection breaks.
-func (r *recoveryRound) replaceWith(fork fork, command ...string) {
+func (r *recoveryRound) replaceWith(f fork, command ...string) {
+	r.replaceBy(f, func() { r.do("", append(command, r.name, "--confirm", r.name, "--wait")...) })
+}
+
+// replaceBy calls work, which replaces the data, and starts the cluster. The client keeps writing until its connection
+// breaks.
+func (r *recoveryRound) replaceBy(fork fork, work func()) {
 	begun := time.Now()
 	dsn := r.ledger.target()
 	r.ledger.connectTo("", false)
-	r.do("", append(command, r.name, "--confirm", r.name, "--wait")...)
+	work()
 	r.start()
 	facts := r.observe(r.name)
 	r.ledger.with(func(h *oracle.History) {
@@ -472,19 +512,24 @@ func (r *recoveryRound) replaceWith(fork fork, command ...string) {
 			r.t.Errorf("WRONG DATA in %s: %v", r.name, err)
 		}
 	})
-	r.databases = nil
-	r.tablespaces = nil
+	r.databases = namesIn(facts, "database ")
+	r.tablespaces = namesIn(facts, "tablespace ")
 	r.undoable = true
 	r.feed.replaced = true
 	r.ledger.connectTo(dsn, true)
 }
 
-func (r *recoveryRound) restoreMoment() {
-	at := r.moment(r.upgraded)
-	r.replace(func(h *oracle.History, took oracle.Period, facts []string) error {
+// forkAt expects the data of a moment.
+func forkAt(at time.Time) fork {
+	return func(h *oracle.History, took oracle.Period, facts []string) error {
 		defer h.Fork(took, facts)
 		return h.Check(oracle.At(at), facts)
-	}, "--to-time", formatTarget(at))
+	}
+}
+
+func (r *recoveryRound) restoreMoment() {
+	at := r.moment(r.upgraded)
+	r.replace(forkAt(at), "--to-time", formatTarget(at))
 }
 
 func (r *recoveryRound) restoreLatest() {

@@ -25,6 +25,12 @@ import (
 // roundsEnv overrides the number of rounds that make soak runs on each kind of repository, or those of a benchmark.
 const roundsEnv = "ROUNDS"
 
+// selection holds regular expressions for the names of the operations and faults that may be drawn. An empty one allows
+// all. The operations that close a round always run.
+type selection struct{ operations, faults string }
+
+func selectedByEnv() selection { return selection{os.Getenv("OPERATIONS"), os.Getenv("FAULTS")} }
+
 // operationTimeout is the flag that limits the wait for an operation.
 var operationTimeout = "--timeout=" + (waitTimeout * 5 / 3).String()
 
@@ -36,7 +42,7 @@ const faultLimit = 12 * time.Second
 func TestRecoveryFixedSeed(t *testing.T) {
 	rareCase(t, "backup", 50)
 
-	playRounds(t, newDirectorySite(t), 12787, 1)
+	playRounds(t, newDirectorySite(t), selection{operations: "^(dump|drop a database)$"}, 12787, 1)
 }
 
 func TestRecoveryOnDirectory(t *testing.T) {
@@ -44,20 +50,20 @@ func TestRecoveryOnDirectory(t *testing.T) {
 
 	site := newDirectorySite(t)
 	site.faults = append(site.faults, site.unmount(t)) // in every site, it would change the schedule of the fixed seed
-	playRounds(t, site, proptest.Seed(), roundsOr(t, 10))
+	playRounds(t, site, selectedByEnv(), proptest.Seed(), roundsOr(t, 10))
 }
 
 func TestRecoveryOnS3(t *testing.T) {
 	soakOnly(t, "backup", 400)
 
-	playRounds(t, newS3Site(t), proptest.Seed(), roundsOr(t, 10))
+	playRounds(t, newS3Site(t), selectedByEnv(), proptest.Seed(), roundsOr(t, 10))
 }
 
 // Instances remove WAL themselves when a disk is short of space, which must cost no moment that was promised.
 func TestRecoveryOnFullDisks(t *testing.T) {
 	soakOnly(t, "backup", 400)
 
-	playRounds(t, newCrampedSite(t), proptest.Seed(), roundsOr(t, 10))
+	playRounds(t, newCrampedSite(t), selectedByEnv(), proptest.Seed(), roundsOr(t, 10))
 }
 
 func roundsOr(t testing.TB, usual int) int {
@@ -68,16 +74,37 @@ func roundsOr(t testing.TB, usual int) int {
 	return n
 }
 
-func drawRound(seed uint64, n int, faults []recoveryFault) oracle.Round {
-	var operationChoices, faultChoices []oracle.Choice
+// choices returns what can be drawn on a site.
+func (s selection) choices(t *testing.T, site *backupSite) (operations, faults []oracle.Choice) {
+	matches := func(pattern, name string) bool {
+		ok, err := regexp.MatchString(pattern, name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return ok
+	}
+
 	for _, op := range recoveryOperations {
-		operationChoices = append(operationChoices,
-			oracle.Choice{Name: op.name, Weight: op.weight, Points: op.points, Lure: op.lure, Closes: op.closes})
+		choice := oracle.Choice{Name: op.name, Points: op.points, Lure: op.lure, Closes: op.closes}
+		if matches(s.operations, op.name) && (!op.cramped || site.fill != nil) {
+			choice.Weight = op.weight
+		}
+		operations = append(operations, choice)
 	}
-	for _, f := range faults {
-		faultChoices = append(faultChoices, oracle.Choice{Name: f.name, Weight: f.weight})
+	if !slices.ContainsFunc(operations, func(c oracle.Choice) bool { return c.Weight > 0 }) {
+		t.Skipf("no operation of this test matches %q", s.operations)
 	}
-	round := oracle.Draw(seed, n, operationChoices, faultChoices)
+
+	for _, f := range site.faults {
+		if matches(s.faults, f.name) {
+			faults = append(faults, oracle.Choice{Name: f.name, Weight: f.weight})
+		}
+	}
+	return operations, faults
+}
+
+func drawRound(seed uint64, n int, operations, faults []oracle.Choice) oracle.Round {
+	round := oracle.Draw(seed, n, operations, faults)
 	round.Consumer = round.Consumer && !slices.ContainsFunc(round.Steps, isUpgrade) // which its slot would hold
 	return round
 }
@@ -85,16 +112,18 @@ func drawRound(seed uint64, n int, faults []recoveryFault) oracle.Round {
 func isUpgrade(s oracle.Step) bool { return strings.HasPrefix(s.Operation, upgradeOperation) }
 
 // playRounds runs a subtest for each round, named by its number. Each has a cluster of its own, so it can run alone.
-func playRounds(t *testing.T, site *backupSite, seed uint64, rounds int) {
+func playRounds(t *testing.T, site *backupSite, only selection, seed uint64, rounds int) {
 	for _, kind := range model.OperationKinds() {
 		if !slices.ContainsFunc(recoveryOperations, func(op recoveryOperation) bool { return op.kind == kind }) {
 			t.Errorf("recoveryOperations has no operation of the kind %s", kind)
 		}
 	}
+	operations, faults := only.choices(t, site)
 	site.second = archiveDir(t)
 	for n := 1; n <= rounds && !harness.TimeIsUp(); n++ {
 		t.Run(strconv.Itoa(n), func(t *testing.T) {
-			r := &recoveryRound{t: t, site: site, name: fmt.Sprintf("r%d-db", n), Round: drawRound(seed, n, site.faults)}
+			r := &recoveryRound{t: t, site: site, name: fmt.Sprintf("r%d-db", n)}
+			r.Round = drawRound(seed, n, operations, faults)
 			t.Logf("seed %d, round %d: %s", seed, n, r.Round)
 			r.play()
 		})
@@ -115,12 +144,15 @@ type recoveryRound struct {
 	keys                []string // newest first
 	stopped, deleted    bool
 	online              bool // the method of upgrades is logical
+	expiring            bool // it keeps only fewBackups
 
 	databases, tablespaces []string  // that the current data has, and that may be dropped
-	damages                int       // pages that it has damaged
+	damages                int       // files of instances that it has damaged
 	undoable               bool      // the current data comes from a restore in place or its undoing
 	upgraded               time.Time // when; earlier moments cannot be restored in place
 	names                  int       // counts those that were given out
+
+	harmed []string // the instances and the IDs of the backups that the test has damaged
 
 	steps    []oracle.Period // when those ran that have ended
 	promised []oracle.Period // all that pgctl has called restorable
@@ -165,6 +197,8 @@ func (r *recoveryRound) play() {
 	now := oracle.At(time.Now())
 	facts := r.observe(r.name)
 	r.check(r.name, oracle.Period{From: now.From, To: time.Now()}, facts)
+	r.checkStandbys()
+	r.checkVerdicts()
 }
 
 func (r *recoveryRound) step(s oracle.Step) {
@@ -206,6 +240,7 @@ func (r *recoveryRound) step(s oracle.Step) {
 		_, _ = r.windows() // what is promised during a fault counts too
 	} else {
 		r.checkPromises()
+		r.checkVerdicts()
 		r.checkFeed()
 	}
 }
@@ -281,6 +316,9 @@ var openEnded = regexp.MustCompile(`restorable from (\S+) on,`)
 func (r *recoveryRound) windows() (all []oracle.Period, err error) {
 	now := time.Now()
 	list, err := tryJSON[api.Backups]("backup", "list", r.name)
+	if r.expiring {
+		r.promised = oracle.Since(r.promised, retainedFrom(list))
+	}
 	if list.SecondRepository != nil {
 		list.Windows = append(list.SecondRepository.Windows, list.Windows...)
 	}
@@ -330,6 +368,11 @@ func (r *recoveryRound) lastPromised() (last time.Time) {
 
 // moment returns the target of the step among the restorable moments, from earliest on.
 func (r *recoveryRound) moment(earliest time.Time) time.Time {
+	if r.expiring && !r.stopped && !r.deleted { // a backup that is due would expire the target
+		r.awaitBackups(1)
+		r.idleBackups()
+	}
+
 	var windows []oracle.Period
 	eventually(r.t, "something is restorable", func() (bool, string) {
 		all, err := r.windows()
@@ -348,6 +391,25 @@ func (r *recoveryRound) check(cluster string, p oracle.Period, facts []string) {
 			r.t.Errorf("WRONG DATA in %s: %v", cluster, err)
 		}
 	})
+}
+
+// checkStandbys checks that each standby gets all that has been acknowledged, and that it can be read.
+func (r *recoveryRound) checkStandbys() {
+	r.t.Helper()
+	begun := time.Now()
+	for _, standby := range standbysOf(r.t, r.name) {
+		sockets, port := socketOf(r.t, r.name, standby.Name)
+		err := harness.Poll(r.t.Context(), waitTimeout/2, "its data", func(ctx context.Context) error {
+			facts, err := r.factsAt(ctx, "host="+sockets+" port="+port+" user=pgctl dbname=")
+			if err == nil {
+				r.ledger.with(func(h *oracle.History) { err = h.Check(oracle.Period{From: begun, To: time.Now()}, facts) })
+			}
+			return err
+		})
+		if err != nil {
+			r.t.Fatalf("WRONG DATA in the standby %s: %v", standby.Name, err)
+		}
+	}
 }
 
 // checkTidy checks that the running cluster becomes healthy, and that no work has left anything behind.
