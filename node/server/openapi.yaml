@@ -2697,6 +2697,7 @@ components:
         closed: {$ref: '#/components/schemas/Restriction', description: '`closed` is set if none of the declared databases allows connections.'}
         probeError: {type: string, description: '`probeError` is the error with which PostgreSQL has refused the agent''s last two logins.'}
         unanswered: {type: boolean, description: '`unanswered` is true if the last two health checks got no response to a login, although PostgreSQL had a CPU.'}
+        queued: {type: boolean, description: '`queued` is true if the agent''s last two connections to the port have each waited BlockedAfter for a backend.'}
     Advice:
       type: object
       description: Advice is a problem and its remedy, which pgctl never applies. Its texts quote names that database users chose.
