@@ -232,6 +232,16 @@ func (s *backupStory) checkInterruptedRestore(s3 *faultyS3) {
 	s.waitIdle(s.name, 1)
 }
 
+// awaitUsableBackup waits for the backup that follows one which a restore has found bad.
+func (s *backupStory) awaitUsableBackup() {
+	s.t.Helper()
+	waitHealthy(s.t, s.name, 1)
+	eventually(s.t, "a usable backup", func() (bool, string) {
+		out, err := s.restoreInPlace("--dry-run")
+		return err == nil, out
+	})
+}
+
 // A failed restore in place is undone without the repository, and a failed clone leaves nothing behind.
 func (s *backupStory) checkDamagedBackup(s3 *faultyS3) {
 	t := s.t
@@ -245,10 +255,14 @@ func (s *backupStory) checkDamagedBackup(s3 *faultyS3) {
 	}
 	cancelActive(t, "broken", model.OpClone)
 	waitRemoved(t, "broken")
+
+	s.awaitUsableBackup()
 	if out, err := s.restoreInPlace(); err == nil || !containsAll(out, []string{"is damaged", "faulty --undo"}) {
 		t.Errorf("restoring a damaged backup: %v\n%s", err, out)
 	}
 	s.mustRestoreInPlace("--undo")
+
+	s.awaitUsableBackup()
 	if out, err := s.restoreInPlace(); err == nil {
 		t.Errorf("restoring a damaged backup again:\n%s", out)
 	}
