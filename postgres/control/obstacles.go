@@ -7,9 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
 	"slices"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -185,11 +183,14 @@ func (i *Instance) ConnectionsQueue(ctx context.Context) bool {
 		return false
 	}
 	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-
-	if conn.CloseWrite() != nil || conn.SetReadDeadline(time.Now().Add(model.BlockedAfter)) != nil {
+	if conn.CloseWrite() != nil {
 		return false
 	}
+
+	waiting, cancel := context.WithTimeout(ctx, model.BlockedAfter)
+	defer cancel()
+	context.AfterFunc(waiting, func() { _ = conn.Close() })
+
 	_, err = conn.Read(make([]byte, 1)) // the backend finds the end of the stream, and exits
-	return errors.Is(err, os.ErrDeadlineExceeded)
+	return errors.Is(err, net.ErrClosed) && ctx.Err() == nil
 }
