@@ -83,7 +83,7 @@ func (d ddl) interrupt(r *recoveryRound, start func()) {
 }
 
 var (
-	copyCommand = regexp.MustCompile("\x00job\x00(create|copy-standby)\x00")
+	copyCommand = regexp.MustCompile("^[^\x00]*\x00job\x00(create|copy-standby)\x00") // not its shell
 	bytesRead   = regexp.MustCompile(`rchar: (\d+)`)
 )
 
