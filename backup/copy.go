@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
-	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/wal"
+	"github.com/pgctl/pgctl/system/reserve"
 )
 
 // admissionTimeout is how long the source of a clone may take to add this host to its pg_hba.conf.
@@ -47,7 +47,7 @@ func (c LiveClone) run(ctx context.Context, report func(RestoreUpdate)) error {
 }
 
 // Into makes the copy in dir, as a part of another child job. After a failure, the caller must clean dir.
-func (c LiveClone) Into(ctx context.Context, dir string, report func(RestoreUpdate)) error {
+func (c LiveClone) Into(ctx context.Context, dir string, report func(RestoreUpdate)) (err error) {
 	j, err := newRestorer(c.Postgres, c.Layout, restoreProgress(report))
 	if err != nil {
 		return err
@@ -57,6 +57,9 @@ func (c LiveClone) Into(ctx context.Context, dir string, report func(RestoreUpda
 	if err != nil {
 		return err
 	}
+
+	ctx, end := j.watch(ctx)
+	defer func() { err = end(err) }()
 
 	result, err := c.copyFiles(ctx, j)
 	defer func() { report(result) }()
@@ -88,14 +91,11 @@ func (c LiveClone) copyFiles(ctx context.Context, j *restorer) (RestoreUpdate, e
 		}
 	case c.DataDir != "" && sharesBlocks(c.DataDir, j.dir):
 		files.Open = func(path string) (*os.File, error) { return os.Open(filepath.Join(c.DataDir, path)) }
-	default:
-		files.CheckSpace = func(missing int64) error { return checkSpace(j.dir, missing) }
 	}
 	return j.transfer(ctx, files)
 }
 
-// CopyStandby is the job that copies a running instance, and replays nothing. It is tried even if the data may not fit,
-// since the daemon watches the disk.
+// CopyStandby is the job that copies a running instance, and replays nothing.
 type CopyStandby struct {
 	Layout
 	Conninfo string `json:"conninfo"` // of a role with REPLICATION
@@ -117,14 +117,22 @@ func (c CopyStandby) run(ctx context.Context, report func(RestoreUpdate)) error 
 	}
 	defer source.Close()
 
+	ctx, end := j.watch(ctx)
 	result, err := j.transfer(ctx, &datacopy.Transfer{Source: source, Slot: c.Slot, Durable: true})
 	report(result)
-	return err
+	return end(err)
 }
 
 // transfer runs c, so that j.dir becomes a base backup of its source.
 func (j *restorer) transfer(ctx context.Context, c *datacopy.Transfer) (result RestoreUpdate, err error) {
 	c.Target = datacopy.Target{Dir: j.dir, Link: j.link, Seed: j.Seed}
+	j.keptWAL = 2 * c.Source.SegmentSize // even if the source is idle
+	c.CheckSpace = func(missing reserve.Need) error {
+		if c.Open != nil { // all blocks are shared
+			clear(missing)
+		}
+		return j.checkSpace(j.dir, missing)
+	}
 
 	var m *meter
 	for range maxCopies {
@@ -152,15 +160,7 @@ func (j *restorer) transfer(ctx context.Context, c *datacopy.Transfer) (result R
 // on other file systems.
 func sharesBlocks(pgdata, dir string) bool {
 	tablespaces, err := os.ReadDir(filepath.Join(pgdata, "pg_tblspc"))
-	if err != nil || len(tablespaces) > 0 {
-		return false
-	}
-
-	var from, to unix.Stat_t
-	if unix.Stat(pgdata, &from) != nil || unix.Stat(dir, &to) != nil {
-		return false
-	}
-	return from.Dev == to.Dev && datacopy.CanReflink(dir)
+	return err == nil && len(tablespaces) == 0 && datacopy.CanShare(pgdata, dir)
 }
 
 func (c LiveClone) catchUp(ctx context.Context, source *datacopy.Session, report func(Progress)) error {

@@ -39,17 +39,15 @@ func (d Drill) run(ctx context.Context, report func(CatalogUpdate)) error {
 	j.Goal = d.Goal
 	j.onlyBackup = d.Backup
 	j.fillsGaps = true
+	j.space.Clones = d.BesideClones
 	j.repositories, err = j.openReachable()
 	if err != nil {
 		return err
 	}
 
-	ctx, stop := whileSpaceLasts(ctx, j.dir, d.BesideClones, "a drill needs room for a copy")
-	defer stop()
-	result, err := j.drill(ctx, d.Peers)
-	if err != nil && ctx.Err() != nil {
-		err = context.Cause(ctx)
-	}
+	watched, end := j.watch(ctx)
+	result, err := j.drill(watched, d.Peers)
+	err = end(err)
 
 	if f, isBad := j.blame(ctx, err); isBad {
 		j.findings = append(j.findings, f)

@@ -12,9 +12,7 @@ import (
 	"sync/atomic"
 
 	"github.com/pgctl/pgctl/backup/datacopy"
-	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/control"
-	"github.com/pgctl/pgctl/system/reserve"
 )
 
 // extractor writes the files of a backup. It is safe for concurrent use.
@@ -55,10 +53,10 @@ func (j *restorer) extract(ctx context.Context, b record, pgdata string, durable
 		if err := errors.Join(os.WriteFile(name, nil, 0o600), os.Truncate(name, f.Size)); err != nil {
 			return 0, err
 		}
-		missing -= f.Size
+		missing[pgdata] -= f.Size // its tablespaces are on the same disk
 		e.meter.total -= f.Size
 	}
-	if err := checkSpace(pgdata, missing); err != nil {
+	if err := j.checkSpace(pgdata, missing); err != nil {
 		return 0, err
 	}
 
@@ -132,7 +130,7 @@ func (e *extractor) extractPart(ctx context.Context, name string) (err error) {
 	return e.repository.fetch(ctx, part.Packs, needed, func(p place, data []byte) error {
 		e.fetched.Add(int64(len(data)))
 		e.meter.add(datacopy.BlockSize)
-		return w.WriteAt(p.path, p.offset, data)
+		return errors.Join(w.WriteAt(p.path, p.offset, data), ctx.Err()) // a whole pack could fill the disk
 	})
 }
 
@@ -153,21 +151,6 @@ func (r *Repository) fetch(ctx context.Context, packs []pack, needed [][]place, 
 		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return err
 		}
-	}
-	return nil
-}
-
-// checkSpace refuses to write need bytes if that would leave the other instances on the disk without room for their
-// WAL.
-func checkSpace(dir string, need int64) error {
-	budget, err := reserve.JobBudget(dir)
-	if err != nil {
-		return err
-	}
-
-	if !budget.Fits(need) {
-		return model.Errorf(model.CodeUnavailable, "not enough disk space to restore %s: %s free in %s",
-			model.FormatBytes(need), model.FormatBytes(max(budget.Available(), 0)), dir)
 	}
 	return nil
 }

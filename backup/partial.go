@@ -19,9 +19,8 @@ import (
 
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/backup/objectcopy"
-	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/system/reserve"
+	"github.com/pgctl/pgctl/model/disk"
 )
 
 // ReadFiles returns the content of those files of a backup for which want returns true, by their paths. want is called
@@ -99,6 +98,9 @@ func (r RestoreObject) run(ctx context.Context, report func(ObjectUpdate)) error
 		return err
 	})
 	report(ObjectUpdate{Result: result + note})
+	if disk.IsShortage(err) {
+		return model.AsError(err).WithHint("free up space, or restore a copy with --as instead")
+	}
 	return err
 }
 
@@ -112,9 +114,8 @@ func (j *restorer) restoreObject(ctx context.Context, object objectcopy.Request)
 		return "", err
 	}
 
-	ctx, stop := whileSpaceLasts(ctx, j.dir, false, "restore a copy with --as instead")
-	defer stop()
-	defer func() { err = cmp.Or(context.Cause(ctx), err) }()
+	ctx, end := j.watch(ctx, j.liveDir())
+	defer func() { err = end(err) }()
 
 	wanted, err := j.guessDatabases(ctx, r.backup, object.Database, "template1")
 	if err != nil {
@@ -152,6 +153,9 @@ func (j *restorer) restoreObject(ctx context.Context, object objectcopy.Request)
 		}
 	}
 }
+
+// liveDir returns the data directory that gets the object. A control.WorkDir lies beside it.
+func (j *restorer) liveDir() string { return filepath.Join(filepath.Dir(j.dir), "pgdata") }
 
 // guessDatabases returns the OIDs that precede the names in the backup's pg_database, even in dead rows.
 func (j *restorer) guessDatabases(ctx context.Context, b record, names ...string) (oids []uint32, err error) {
@@ -210,31 +214,10 @@ func (j *restorer) recoverAndCopy(
 		Source:     server.conninfo(),
 		Connect:    server.session,
 		Bin:        j.Bin,
-		CheckSpace: func(size int64) error { return checkSpace(j.dir, size) },
+		CheckSpace: func(size int64) error { return j.checkLoad(j.liveDir(), size) },
 	}.Run(ctx)
 	if last := r.stop.LastCommit; !last.IsZero() {
 		result += "; its last commit is of " + last.Format(time.RFC3339Nano)
 	}
 	return result, 0, err
-}
-
-// whileSpaceLasts returns a context that ends when the disk of dir has no more room for jobs, with a cause that ends in
-// remedy. See disk.Budget for clones.
-func whileSpaceLasts(ctx context.Context, dir string, clones bool, remedy string) (_ context.Context, stop func()) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	go func() {
-		for clock.Sleep(ctx, 100*time.Millisecond) == nil {
-			budget, err := reserve.JobBudget(dir)
-			if err != nil {
-				continue // the work itself fails
-			}
-
-			budget.Clones = clones
-			if budget.JobRoom() == 0 {
-				cancel(fmt.Errorf("not enough disk space: only %s were left for PostgreSQL; %s",
-					model.FormatBytes(max(budget.Available(), 0)), remedy))
-			}
-		}
-	}()
-	return ctx, func() { cancel(nil) }
 }

@@ -14,11 +14,13 @@ import (
 
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/session"
 	"github.com/pgctl/pgctl/postgres/wal"
+	"github.com/pgctl/pgctl/system/reserve"
 )
 
 // SpoolDir is the directory inside the data directory in which restore_command keeps prefetched WAL.
@@ -101,6 +103,9 @@ type restorer struct {
 	recovered  bool                   // what can still fail has nothing to do with the repository
 	ownWALOnly bool                   // recovery ends with the backup
 
+	space   reserve.Job
+	keptWAL int64 // bytes of WAL that need room beside the files
+
 	knownDamage string // describes what was wrong with the data when it was read from its instance
 
 	chosen   record             // by the last call of choose
@@ -149,6 +154,9 @@ func (r Restore) run(ctx context.Context, report func(RestoreUpdate)) error {
 }
 
 func (j *restorer) restoreStandby(ctx context.Context) (result RestoreUpdate, err error) {
+	ctx, end := j.watch(ctx)
+	defer func() { err = end(err) }()
+
 	b, _, err := j.choose(nil)
 	if err != nil {
 		return result, err
@@ -163,6 +171,9 @@ func (j *restorer) restoreStandby(ctx context.Context) (result RestoreUpdate, er
 }
 
 func (j *restorer) restorePrimary(ctx context.Context, h Handover) (result RestoreUpdate, err error) {
+	ctx, end := j.watch(ctx)
+	defer func() { err = end(err) }()
+
 	r, err := j.prepare(ctx)
 	if err != nil {
 		return result, err
@@ -186,6 +197,7 @@ func (j *restorer) prepare(ctx context.Context) (route, error) {
 	if err != nil {
 		return r, err
 	}
+	j.keptWAL = min(r.walSize(), disk.LeastWAL)
 	return r, j.clearRelocated(r.stop.Edits)
 }
 
@@ -316,9 +328,9 @@ func (j *restorer) recoverySettings(r route) map[string]string {
 		"log_timezone":    "UTC",
 		"log_checkpoints": "off",
 		"wal_log_hints":   "on",
-		"min_wal_size":    "2GB", // valid for every segment size
-		"max_wal_size":    "2GB",
 		"wal_recycle":     "off",
+
+		"checkpoint_completion_target": "0", // WAL is removed only at the end of a restartpoint
 	}
 	maps.Copy(settings, j.targetSettings(r))
 

@@ -33,7 +33,11 @@ func (j *restorer) sandboxSettings(ctx context.Context, pgdata string) (settings
 	// This host may lack the source's libraries, and the restored cluster starts with its own in any case.
 	delete(parameters, "shared_preload_libraries")
 	maps.Copy(parameters, j.Parameters)
-	return config.Sandbox{Major: major, Parameters: parameters, Replayed: data.PrimaryLimits}.Settings(), source, nil
+
+	settings = config.Sandbox{Major: major, Parameters: parameters, Replayed: data.PrimaryLimits}.Settings()
+	settings["max_wal_size"] = walLimit(pgdata, data.SegmentSize)
+	settings["min_wal_size"] = settings["max_wal_size"] // the default is too low for large segments
+	return settings, source, nil
 }
 
 // detach keeps the promoted data from acting as its source.

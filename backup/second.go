@@ -17,6 +17,7 @@ import (
 
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/wal"
@@ -193,7 +194,7 @@ func (j *restorer) fromEither(ctx context.Context, goal Goal, restore func() err
 	if err == nil {
 		err = j.withFallback(ctx, restore)
 	}
-	if err != nil && ctx.Err() == nil && !j.recovered && j.other != nil && !j.OtherForWAL {
+	if err != nil && ctx.Err() == nil && !j.recovered && !disk.IsShortage(err) && j.other != nil && !j.OtherForWAL {
 		note, err = j.fromOther(ctx, err, restore)
 	}
 

@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/wal"
 )
@@ -40,7 +41,8 @@ type Extracted struct {
 }
 
 // Run writes the data directory, with the tablespaces inside it. PostgreSQL then recovers it and listens only on a
-// socket in that directory; it runs no background worker. Run fails with model.CodeRefused if Dir is not empty.
+// socket in that directory; it runs no background worker. Run fails with model.CodeRefused if Dir is not empty. After
+// disk.Shortage, it leaves Dir empty.
 func (x Extraction) Run(ctx context.Context, report func(Progress)) (out Extracted, err error) {
 	out.Dir, err = filepath.Abs(x.Dir)
 	if err != nil {
@@ -63,10 +65,18 @@ func (x Extraction) Run(ctx context.Context, report func(Progress)) (out Extract
 	j.Target = x.Target
 	j.Target.Cluster = x.Path
 
+	ctx, end := j.watch(ctx)
+	defer func() {
+		if err = end(err); disk.IsShortage(err) {
+			err = errors.Join(err, emptyDir(out.Dir))
+		}
+	}()
+
 	var r route
 	err = j.withFallback(ctx, func() (err error) {
 		r, err = j.prepare(ctx)
 		if err == nil {
+			j.keptWAL = r.walSize()
 			_, err = j.extract(ctx, r.backup, out.Dir, true)
 		}
 		return err
@@ -83,6 +93,14 @@ func (x Extraction) Run(ctx context.Context, report func(Progress)) (out Extract
 		return out, err
 	}
 	return out, j.leaveToRecover(ctx, r)
+}
+
+func emptyDir(dir string) error {
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
+	}
+	return err
 }
 
 // explainExtraction rewords the errors that speak of restores and their retries.

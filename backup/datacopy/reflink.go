@@ -13,23 +13,17 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/postgres/session"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // ErrNoReflink means that two files cannot share their blocks.
 var ErrNoReflink = errors.New("the files are not on one file system that supports reflinks")
 
-// CanReflink reports whether the file system of a writable directory can share blocks between files.
-func CanReflink(dir string) bool {
-	var files [2]int
-	for i := range files {
-		fd, err := unix.Open(dir, unix.O_TMPFILE|unix.O_RDWR|unix.O_CLOEXEC, 0o600)
-		if err != nil {
-			return false
-		}
-		defer unix.Close(fd) //nolint:errcheck // it is empty
-		files[i] = fd
-	}
-	return unix.IoctlFileClone(files[0], files[1]) == nil
+// CanShare reports whether files in the writable directory to can share the blocks of those in the directory from.
+func CanShare(from, to string) bool {
+	source, sourceErr := userfs.Own.Device(from)
+	target, targetErr := userfs.Own.Device(to)
+	return sourceErr == nil && targetErr == nil && source == target && userfs.Own.CanReflink(to)
 }
 
 // reflinkAll makes the files share the blocks of those that c.Open returns. It reads none of them.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/session"
+	"github.com/pgctl/pgctl/system/reserve"
 )
 
 const (
@@ -37,7 +38,7 @@ type Transfer struct {
 	// Slot is a physical replication slot of the source. If it is empty, a temporary one is used.
 	Slot string
 	// CheckSpace, if not nil, gets the result of [Target.Prepare] and may refuse the copy.
-	CheckSpace func(missing int64) error
+	CheckSpace func(missing reserve.Need) error
 	// Progress gets the bytes that have just been compared and their total, from several goroutines.
 	Progress func(n, total int64)
 	Durable  bool // see [Target.Finish]

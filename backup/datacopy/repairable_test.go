@@ -10,6 +10,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/pgtest"
 	"github.com/pgctl/pgctl/postgres/wal"
+	"github.com/pgctl/pgctl/system/reserve"
 )
 
 // startPair starts a primary with checksums and the tablespace space, and a standby.
@@ -65,7 +66,7 @@ func TestCopyThatWALCannotRepair(t *testing.T) {
 					Target:   Target{Dir: dir, Link: func(Extent) string { return "" }, Scratch: true},
 					Source:   session,
 					Progress: func(int64, int64) {},
-					CheckSpace: func(int64) error { // the files have been listed
+					CheckSpace: func(reserve.Need) error { // the files have been listed
 						primary.SQL(c.script)
 						flush(t, primary, standby)
 						return nil

@@ -1,6 +1,7 @@
 package datacopy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/system/reserve"
 )
 
 // Target is a directory that becomes a copy. It may hold anything at first, and must be used by nothing else. Call
@@ -25,7 +27,8 @@ type Target struct {
 	// Link returns the directory to which a directory of the copy is to link, or "". That one is emptied likewise.
 	Link func(Extent) string
 	// Seed is another data directory, or "". What Dir lacks is first taken from there, by reflink where the file system
-	// can, so that only the differences need fetching. It is never changed.
+	// can, so that only the differences need fetching. It is never changed. PostgreSQL may be running in it, since
+	// only what has arrived in Dir is hashed.
 	Seed string
 	// Scratch means that the copy will never be synced, so it had best stay in the page cache.
 	Scratch bool
@@ -39,39 +42,77 @@ type Target struct {
 }
 
 // Prepare creates the directories among files, which are sorted by path, and removes all that is not among them. It
-// returns the number of bytes that have yet to be written to Dir itself, outside links. It returns CodeRefused for a
-// path outside the data directory, and CodeUnavailable if it cannot create a link or its target. It may be called again
-// after a failure.
-func (t *Target) Prepare(files []Extent) (missing int64, err error) {
+// returns the bytes that Dir and the target of each link lack, and cannot share with Seed. It returns CodeRefused for a
+// path outside the data directory or a directory of Seed, and CodeUnavailable if it cannot create a link or its target.
+// It may be called again after a failure.
+func (t *Target) Prepare(files []Extent) (missing reserve.Need, err error) {
 	t.files = files
 	t.have = map[string]int64{}
 	t.seeded = map[string]string{}
 	t.ends = map[string]int64{}
 	if err := t.prepareDir(Extent{Path: "."}); err != nil {
-		return 0, err
+		return nil, err
 	}
 
-	var links []string
 	for _, e := range files {
-		switch {
-		case !filepath.IsLocal(e.Path):
-			return 0, model.Errorf(model.CodeRefused, "%.100q is outside the data directory", e.Path)
-		case e.Dir:
-			if err := t.prepareDir(e); err != nil {
-				return 0, err
-			}
-			if t.Link(e) != "" {
-				links = append(links, e.Path+"/")
-			}
-		case !slices.ContainsFunc(links, func(link string) bool { return strings.HasPrefix(e.Path, link) }):
-			missing += max(e.Size-t.have[e.Path], 0)
+		if !filepath.IsLocal(e.Path) {
+			return nil, model.Errorf(model.CodeRefused, "%.100q is outside the data directory", e.Path)
+		}
+		if !e.Dir {
+			continue
+		}
+		if err := t.prepareDir(e); err != nil {
+			return nil, err
 		}
 	}
-	return missing, nil
+	return t.missing(), nil
+}
+
+// missing returns the result of Prepare.
+func (t *Target) missing() reserve.Need {
+	type root struct {
+		dir    string
+		shared bool // with Seed
+	}
+	newRoot := func(name, dir string) root {
+		return root{dir: dir, shared: t.Seed != "" && CanShare(filepath.Join(t.Seed, name), dir)}
+	}
+
+	need := reserve.Need{}
+	top := newRoot(".", t.Dir)
+	roots := map[string]root{} // by the paths of directories
+	for _, e := range t.files {
+		in := cmp.Or(roots[path.Dir(e.Path)], top)
+		switch {
+		case e.Dir && t.Link(e) != "":
+			roots[e.Path] = newRoot(e.Path, t.Link(e))
+		case e.Dir:
+			roots[e.Path] = in
+		case in.shared:
+			need[in.dir] += max(e.Size-max(t.have[e.Path], t.seedSize(e.Path)), 0)
+		default:
+			need[in.dir] += max(e.Size-t.have[e.Path], 0)
+		}
+	}
+	return need
+}
+
+// isSeed reports whether dir is the directory that Seed has under a name.
+func (t *Target) isSeed(name, dir string) bool {
+	if t.Seed == "" {
+		return false
+	}
+	theirs, seedErr := os.Stat(filepath.Join(t.Seed, name))
+	ours, err := os.Stat(dir)
+	return seedErr == nil && err == nil && os.SameFile(theirs, ours)
 }
 
 func (t *Target) prepareDir(dir Extent) error {
 	name := filepath.Join(t.Dir, dir.Path)
+	if place := cmp.Or(t.Link(dir), name); t.isSeed(dir.Path, place) {
+		return model.Errorf(model.CodeRefused, "%s belongs to the data directory %s", place, t.Seed)
+	}
+
 	if outside := t.Link(dir); outside != "" {
 		// The link comes first, since a cleanup finds the directory by it.
 		err := errors.Join(os.RemoveAll(name), os.Symlink(outside, name), os.MkdirAll(outside, 0o700))
@@ -113,10 +154,10 @@ func (t *Target) prepareDir(dir Extent) error {
 func (t *Target) Hashes(ctx context.Context, e Extent) (hashes []Hash, err error) {
 	end := min(t.have[e.Path], e.End())
 	if from := max(end, e.Offset); from < e.End() && t.Seed != "" {
-		end = from + t.seed(e.Path, from, e.End()-from)
+		end = from + t.seed(ctx, e.Path, from, e.End()-from)
 	}
 	if end <= e.Offset {
-		return nil, nil
+		return nil, ctx.Err()
 	}
 
 	f, err := os.Open(filepath.Join(t.Dir, e.Path))
@@ -140,15 +181,31 @@ func (t *Target) Hashes(ctx context.Context, e Extent) (hashes []Hash, err error
 	return hashes, nil
 }
 
+// seedPath returns where Seed has a file of the copy.
+func (t *Target) seedPath(name string) string {
+	if database := path.Dir(name); t.seeded[path.Dir(database)] != "" {
+		return filepath.Join(t.seeded[path.Dir(database)], path.Base(database), path.Base(name))
+	}
+	return filepath.Join(t.Seed, name)
+}
+
+// seedSize returns the size of a file in Seed, or 0.
+func (t *Target) seedSize(name string) int64 {
+	info, err := os.Stat(t.seedPath(name))
+	if err != nil {
+		return 0
+	}
+	return info.Size()
+}
+
+// seedStep is how many bytes are taken from Seed at once. It bounds what a job writes after it was stopped, and how
+// long a reflink locks a file that PostgreSQL is using.
+const seedStep = 4 * chunkSize
+
 // seed copies a range of a file from Seed, and returns how many bytes it got. The old data may be unreadable, and an
 // error of the target shows again when the rest is written.
-func (t *Target) seed(name string, offset, size int64) int64 {
-	source := filepath.Join(t.Seed, name)
-	if database := path.Dir(name); t.seeded[path.Dir(database)] != "" {
-		source = filepath.Join(t.seeded[path.Dir(database)], path.Base(database), path.Base(name))
-	}
-
-	from, err := os.OpenFile(source, os.O_RDONLY|unix.O_NONBLOCK, 0)
+func (t *Target) seed(ctx context.Context, name string, offset, size int64) int64 {
+	from, err := os.OpenFile(t.seedPath(name), os.O_RDONLY|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return 0
 	}
@@ -161,9 +218,12 @@ func (t *Target) seed(name string, offset, size int64) int64 {
 
 	_, fromErr := from.Seek(offset, io.SeekStart)
 	_, toErr := to.Seek(offset, io.SeekStart)
+	err = errors.Join(fromErr, toErr)
 	var n int64
-	if fromErr == nil && toErr == nil {
-		n, _ = io.CopyN(to, from, size) // by copy_file_range(2)
+	for n < size && err == nil && ctx.Err() == nil {
+		var copied int64
+		copied, err = io.CopyN(to, from, min(size-n, seedStep)) // by copy_file_range(2)
+		n += copied
 	}
 
 	t.startWriteback(to, offset, n)

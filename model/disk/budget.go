@@ -19,6 +19,9 @@ const Piece = 1 << 20
 // segment is the usual size of a WAL segment in bytes. PostgreSQL stops if it cannot create the next one.
 const segment = 16 << 20
 
+// unlimited is the room on a file system that reports no size.
+const unlimited = 1 << 62
+
 // Budget describes a file system. One that reports no size, or no inodes, is never short of them.
 type Budget struct {
 	Size, Free         int64 // in bytes; Free is for users other than root
@@ -103,7 +106,6 @@ func levelOf(available, floor, margin int64) Level {
 
 // JobRoom returns how many more bytes a job may write. A job that finds 0 must stop.
 func (b Budget) JobRoom() int64 {
-	const unlimited = 1 << 62
 	switch {
 	case b.Level() >= Scarce:
 		return 0
@@ -113,7 +115,7 @@ func (b Budget) JobRoom() int64 {
 	return max(b.Available()-b.margin()-b.Floor(), 0)
 }
 
-// Fits reports whether a job may begin to write a copy of size bytes. A fifth is added for its WAL and for growth.
+// Fits reports whether a job may begin to write size bytes. A fifth is added for its WAL and for growth.
 func (b Budget) Fits(size int64) bool { return size+size/5 < b.JobRoom() }
 
 // Reserve returns the number of pieces to hold for the given number of instances: a WAL segment for each and at least

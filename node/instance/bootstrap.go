@@ -143,7 +143,7 @@ func (s *bootstrapSteps) reportCopy(ctx context.Context, result backup.RestoreUp
 	ctx, cancel := context.WithTimeout(ctx, ha.HangTimeout)
 	defer cancel()
 	record := raftstore.RecordScrub{Instance: s.self.Name, Incarnation: s.self.Incarnation, Damage: damage}
-	record.NoRoom = !s.pg.HasRoomFor(result.Size)
+	record.NoRoom = !s.pg.HasRoomForCopy(result.Size)
 	if err := s.apply(ctx, record); err != nil {
 		s.eventf(model.SeverityError, model.EventDamaged, "%s is damaged: %s", s.self.Name, damage)
 	}

@@ -136,7 +136,7 @@ func (m *checksumMonitor) Reconcile(ctx context.Context, task node.Task) error {
 	record := raftstore.RecordScrub{
 		Instance:    self.Name,
 		Incarnation: self.Incarnation,
-		NoRoom:      !m.pg.HasRoomFor(size),
+		NoRoom:      !m.pg.HasRoomForCopy(size),
 		Damage:      "PostgreSQL has read a page with an invalid checksum at " + last.UTC().Format(time.RFC3339),
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)

@@ -114,6 +114,7 @@ type Prefetcher struct {
 	Store
 	Wanted string // name of the file that recovery has asked for
 	Spool  string // an existing directory
+	Room   int64  // bytes that the next segments may take
 }
 
 // Get implements Store.
@@ -141,7 +142,7 @@ func (p Prefetcher) Get(name string) (io.ReadCloser, error) {
 }
 
 func (p Prefetcher) fetchAfter(file wal.File, size int64) {
-	inParallel(int(batchBytes/size), size, func(i int) {
+	inParallel(int(min(p.Room, batchBytes)/size), size, func(i int) {
 		// A failure is repeated, and then reported, if recovery gets that far.
 		_ = p.fetch(wal.SegmentName(file.Timeline, file.Start(size)+model.LSN(int64(i+1)*size), size))
 	})

@@ -108,7 +108,13 @@ type Restore struct {
 // and passes each line of the job's output to onLine. The job finds the files that an earlier one has left. It returns
 // the error of prepare, or the job's last messages. A failed job's files are kept unless the disk is full.
 func (i *Instance) Restore(ctx context.Context, prepare func() (Restore, error), onLine func([]byte)) error {
-	return i.runProgram(ctx, restoreKey, prepare, onLine)
+	prepareIfRoom := func() (Restore, error) {
+		if err := i.repeatSpaceFailure(); err != nil {
+			return Restore{}, err
+		}
+		return prepare()
+	}
+	return i.runProgram(ctx, restoreKey, prepareIfRoom, onLine)
 }
 
 // Convert is like Restore for the job of a major upgrade, which always begins with an empty directory. What a failed

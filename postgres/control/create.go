@@ -137,7 +137,14 @@ func (i *Instance) BaseBackup(
 		return i.stageTablespaces(ctx, from)
 	}
 	return i.createDataDir(ctx, j, prepare, func() error {
-		if err := i.finishBaseBackup(ctx, j, progress, nil); err != nil {
+		tablespaces, _ := i.stagedTablespaces() // pg_basebackup links them only after it has filled them
+		watched, end := reserve.Job{Files: i.Files()}.Watch(ctx, append(tablespaces, j.dir)...)
+		err := end(i.finishBaseBackup(watched, j, progressWriter(progress)))
+		if failed, ok := errors.AsType[*toolError](err); ok && strings.Contains(failed.output, "checksum") {
+			i.skipChecksums.Store(true)
+			return fmt.Errorf("%w: %w", ErrPageChecksum, err)
+		}
+		if err != nil {
 			return err
 		}
 		return i.checkRepairable(ctx, j.dir, 0)
@@ -157,7 +164,14 @@ func (i *Instance) Copy(
 
 	j := job{key: copyKeyPrefix + source, dir: i.stagingDir(), tool: "base backup", binary: binary, args: args}
 	prepare := func() ([]string, error) { return nil, i.checkSpace() }
-	return i.createDataDir(ctx, j, prepare, func() error { return i.finishBaseBackup(ctx, j, progress, onLine) })
+	output := &process.LineWriter{OnLine: func(line []byte) {
+		onLine(line)
+		var report struct{ Done, Total int64 }
+		if json.Unmarshal(line, &report) == nil && report.Total > 0 && progress != nil {
+			progress(report.Done, report.Total)
+		}
+	}}
+	return i.createDataDir(ctx, j, prepare, func() error { return i.finishBaseBackup(ctx, j, output) })
 }
 
 // CopySource returns the source of a Copy that is running or has a result to collect, or "". A call with another source
@@ -168,12 +182,6 @@ func (i *Instance) CopySource() string {
 		return source
 	}
 	return ""
-}
-
-// HasRoomFor reports whether the disk can take another size bytes, and still has room for WAL and growth.
-func (i *Instance) HasRoomFor(size int64) bool {
-	budget, err := reserve.JobBudget(i.Dir())
-	return err == nil && budget.Fits(size)
 }
 
 // Seed returns the most recent data directory of the instance's other incarnations on this host, or "".
@@ -189,62 +197,11 @@ func (i *Instance) Seed() (pgdata string) {
 	return pgdata
 }
 
-// checkSpace spares the source a pointless checkpoint if the disk has no room for jobs, or if the last base backup did
-// not fit and no space was freed.
-func (i *Instance) checkSpace() error {
-	if budget, err := reserve.JobBudget(i.Dir()); err == nil && budget.JobRoom() == 0 {
-		return i.noSpaceError(uint64(max(budget.Available(), 0)))
-	}
-
-	free, err := freeSpace(i.Dir())
-	failure := i.noSpace.Load()
-	if failure != nil && err == nil && free <= failure.free+failure.free/10 && failure.skipped < maxSkippedBackups {
-		i.noSpace.Store(&spaceFailure{failure.free, failure.skipped + 1})
-		return i.noSpaceError(free)
-	}
-	i.freeAtStart.Store(free)
-	return nil
-}
-
-// finishBaseBackup waits for j while it watches the free space, and makes the copy a standby. onLine is nil for
-// pg_basebackup.
-func (i *Instance) finishBaseBackup(
-	ctx context.Context, j job, progress func(done, total int64), onLine func([]byte),
-) error {
-	before := i.freeAtStart.Load()
-	if before == 0 { // started by the previous daemon
-		before, _ = freeSpace(i.Dir()) // it only delays the next attempt
-	}
-
-	ctx, stop := context.WithCancelCause(ctx)
-	defer stop(nil)
-	watch := i.watchSpace(stop, before, progress)
-	var output io.Writer = watch
-	if onLine != nil {
-		output = &process.LineWriter{OnLine: func(line []byte) {
-			onLine(line)
-			var report struct{ Done, Total int64 }
-			if json.Unmarshal(line, &report) == nil && report.Total > 0 {
-				watch(report.Done, report.Total)
-			}
-		}}
-	}
-
+// finishBaseBackup waits for j, and makes the copy a standby.
+func (i *Instance) finishBaseBackup(ctx context.Context, j job, output io.Writer) error {
 	if err := i.finishJob(ctx, j, output); err != nil {
-		if isDiskFull(err) {
-			i.noSpace.Store(&spaceFailure{free: before})
-		}
-		if failure, ok := errors.AsType[*model.Error](context.Cause(ctx)); ok {
-			return failure
-		}
-		if failed, ok := errors.AsType[*toolError](err); ok && onLine == nil && strings.Contains(failed.output, "checksum") {
-			i.skipChecksums.Store(true)
-			err = fmt.Errorf("%w: %w", ErrPageChecksum, err)
-		}
 		return err
 	}
-
-	i.noSpace.Store(nil)
 	_, err := i.write(filepath.Join(i.stagingDir(), standbySignal), nil)
 	return err
 }
@@ -256,50 +213,6 @@ func (i *Instance) finishJob(ctx context.Context, j job, progress io.Writer) err
 		return err
 	}
 	return s.failure(j.tool)
-}
-
-// spaceFailure records a base backup that did not fit: the free bytes at its start, and the number of
-// attempts skipped since.
-type spaceFailure struct {
-	free    uint64
-	skipped int
-}
-
-// maxSkippedBackups is the number of attempts, at most 30 s apart, after which a base backup is tried even
-// without more free space. The shortage may have been temporary.
-const maxSkippedBackups = 10
-
-// watchSpace returns a progress handler that aborts a base backup once the disk is nearly full and cannot
-// hold the rest; other instances need space for their WAL. It does not abort earlier, because the size
-// estimate ignores file system compression and tablespaces on other disks. before is the free space at the
-// start.
-func (i *Instance) watchSpace(
-	stop context.CancelCauseFunc, before uint64, progress func(done, total int64),
-) progressWriter {
-	last := int64(0)
-	return func(done, total int64) {
-		next := 3 * max(done-last, 0) // margin for the second until the next report
-		last = done
-		budget, err := reserve.JobBudget(i.Dir())
-		if room := budget.JobRoom(); err == nil && room <= next && room < total-done {
-			i.noSpace.Store(&spaceFailure{free: before})
-			stop(i.noSpaceError(before))
-		}
-		if progress != nil {
-			progress(done, total)
-		}
-	}
-}
-
-// lacksSpace reports whether a job has failed for lack of disk space, which other instances then need.
-func lacksSpace(err error) bool {
-	return isDiskFull(err) || strings.Contains(err.Error(), "not enough disk space")
-}
-
-func (i *Instance) noSpaceError(free uint64) *model.Error {
-	return model.Errorf(model.CodeUnavailable, "not enough disk space for a base backup: %d MB free", free>>20).
-		WithHint("free up space on the file system of %s; directories ending in .diverged-EPOCH hold data of "+
-			"former incarnations and must be removed manually", i.Data)
 }
 
 // createDataDir has j populate a staging directory, writes the marker, and renames the directory into place. It calls
@@ -336,6 +249,10 @@ func (i *Instance) createDataDir(
 	if err := populate(); err != nil {
 		if ctx.Err() == nil { // otherwise the next attempt cleans up
 			_ = i.endJob(isResumable(j.key) && !lacksSpace(err))
+		}
+		if lacksSpace(err) {
+			free, _ := freeSpace(i.Dir()) // it only delays the next attempt
+			i.noSpace.CompareAndSwap(nil, &spaceFailure{err: err, free: free})
 		}
 		return i.withHint(fmt.Errorf("create data directory of %s: %w", i.Name, err))
 	}
@@ -411,11 +328,11 @@ func (i *Instance) removeStaging(ctx context.Context, keepData bool) error {
 var progressPattern = regexp.MustCompile(`([0-9]+)/([0-9]+) kB`)
 
 // progressWriter parses the output of pg_basebackup --progress into byte counts. Of several reports in one write it
-// passes on only the last.
+// passes on only the last. It may be nil.
 type progressWriter func(done, total int64)
 
 func (p progressWriter) Write(text []byte) (int, error) {
-	if all := progressPattern.FindAllSubmatch(text, -1); len(all) > 0 {
+	if all := progressPattern.FindAllSubmatch(text, -1); len(all) > 0 && p != nil {
 		last := all[len(all)-1]
 		done, doneErr := strconv.ParseInt(string(last[1]), 10, 53)
 		total, totalErr := strconv.ParseInt(string(last[2]), 10, 53)

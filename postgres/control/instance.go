@@ -127,8 +127,7 @@ type Instance struct {
 
 	onOtherPort atomic.Bool // the postmaster was started before a cutover
 
-	noSpace       atomic.Pointer[spaceFailure] // set after a base backup ran out of space
-	freeAtStart   atomic.Uint64                // free bytes when the last base backup started
+	noSpace       atomic.Pointer[spaceFailure] // set after a copy or restore ran out of space
 	skipChecksums atomic.Bool                  // set after a base backup failed checksum verification
 
 	diskProbe, loginProbe attempt

@@ -12,9 +12,12 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/session"
 	"github.com/pgctl/pgctl/postgres/wal"
+	"github.com/pgctl/pgctl/system/process"
+	"github.com/pgctl/pgctl/system/reserve"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -46,9 +49,9 @@ func (i *Instance) ClearRewound() error { return remove(userfs.Own, i.rewoundFil
 // pg_rewind modifies data; its error aborts the rewind. Once successful, Rewind does nothing until
 // ClearRewound is called.
 //
-// model.CodeUnavailable means that the source is unreachable or has no checkpoint on its timeline yet, and
-// the caller should retry. ErrReinitRequired is permanent. If ctx is done, pg_rewind keeps running; see HasJob
-// and AbortJob.
+// model.CodeUnavailable means that the source is unreachable or has no checkpoint on its timeline yet, or
+// that the disk lacks room, and the caller should retry. ErrReinitRequired is permanent. If ctx is done, pg_rewind
+// keeps running; see HasJob and AbortJob.
 func (i *Instance) Rewind(ctx context.Context, source config.Upstream, f config.Files, onStart func() error) error {
 	if _, _, _, running := i.Processes.Find(i.PGData()); running {
 		return model.Errorf(model.CodeConflict, "%s is running", i.Name).WithHint("stop it first")
@@ -87,11 +90,15 @@ func (i *Instance) Rewind(ctx context.Context, source config.Upstream, f config.
 	args := []string{
 		"-D", i.PGData(), "--source-server=" + config.Conninfo(source), "--no-ensure-shutdown", "--progress",
 	}
-	if err := i.dryRunRewind(ctx, args); err != nil {
+	plan, err := i.dryRunRewind(ctx, args)
+	if err != nil {
 		if sourceErr := i.checkRewindSource(ctx, source); sourceErr != nil { // the source failed; nothing was modified
 			return sourceErr
 		}
 		return i.rewindError(err)
+	}
+	if err := i.checkRewindSpace(ctx, plan); err != nil {
+		return err
 	}
 
 	if err := onStart(); err != nil {
@@ -99,7 +106,7 @@ func (i *Instance) Rewind(ctx context.Context, source config.Upstream, f config.
 	}
 	rewind := job{key: rewindKey, dir: i.PGData(), tool: "pg_rewind", args: args}
 	rewind.urgent = func() bool { return true } // commits may be waiting for this standby, or come to at any time
-	err := i.startJob(ctx, rewind, func() error { return i.provide(i.rewindingFile(), []byte(source.Host)) })
+	err = i.startJob(ctx, rewind, func() error { return i.provide(i.rewindingFile(), []byte(source.Host)) })
 	if err != nil {
 		return err // the next call finds out whether pg_rewind has started
 	}
@@ -113,15 +120,22 @@ func (i *Instance) canResumeRewind(s jobStatus) bool {
 
 // awaitRewind waits for pg_rewind, which this or an earlier daemon has started, and acts on its outcome.
 func (i *Instance) awaitRewind(ctx context.Context, f config.Files) error {
-	plan := &matchWriter{text: []byte(rewindPlanned), onMatch: func() {}}
-	s, err := i.awaitJob(ctx, plan)
+	planned := false
+	output := &process.LineWriter{OnLine: func(line []byte) {
+		planned = planned || bytes.Contains(line, []byte(rewindPlanned))
+	}}
+	watched, end := reserve.Job{Files: i.Files(), Fragile: true}.Watch(ctx, i.PGData())
+	s, err := i.awaitJob(watched, output)
+	if cause := end(err); err != nil && disk.IsShortage(cause) {
+		return errors.Join(fmt.Errorf("%w: %w", ErrReinitRequired, cause), i.AbortJob())
+	}
 	if err != nil {
 		return err
 	}
 
 	failure := s.failure("pg_rewind")
 	// A missing line alone proves nothing, since a write may have failed.
-	if failure != nil && (!s.hasOutput || !plan.matched && connectionErrorPattern.MatchString(s.tail)) {
+	if failure != nil && (!s.hasOutput || !planned && connectionErrorPattern.MatchString(s.tail)) {
 		if err := remove(userfs.Own, i.rewindingFile()); err != nil {
 			return err
 		}
@@ -163,40 +177,27 @@ func (i *Instance) missingSegment() string {
 	return ""
 }
 
-// dryRunRewind checks that a rewind is possible. It kills pg_rewind once that has planned the copy, because
-// even a dry run would go on to fetch everything, including all WAL of the source.
-func (i *Instance) dryRunRewind(ctx context.Context, args []string) error {
+// dryRunRewind checks that a rewind is possible, and returns the line with rewindPlanned. It kills pg_rewind after
+// that, because even a dry run would go on to fetch everything, including all WAL of the source.
+func (i *Instance) dryRunRewind(ctx context.Context, args []string) (plan string, err error) {
 	runCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	plan := &matchWriter{text: []byte(rewindPlanned), onMatch: cancel}
-	_, err := i.runTool(runCtx, i.PGData(), plan, "pg_rewind", append(args, "--dry-run")...)
-	if plan.matched {
-		return ctx.Err()
+	output := &process.LineWriter{OnLine: func(line []byte) {
+		if bytes.Contains(line, []byte(rewindPlanned)) {
+			plan = string(line)
+			cancel()
+		}
+	}}
+	_, err = i.runTool(runCtx, i.PGData(), output, "pg_rewind", append(args, "--dry-run")...)
+	if plan != "" {
+		return plan, ctx.Err()
 	}
 	if err == nil { // pg_rewind considers only replayed WAL; the divergent WAL was only received
 		err = fmt.Errorf("%w: pg_rewind found nothing to rewind although the timelines have diverged",
 			ErrReinitRequired)
 	}
-	return err
-}
-
-// matchWriter is an io.Writer that calls onMatch when text first appears in its input.
-type matchWriter struct {
-	text    []byte
-	onMatch func()
-	tail    []byte // end of the previous input, for matches that span writes
-	matched bool
-}
-
-func (a *matchWriter) Write(p []byte) (int, error) {
-	a.tail = append(a.tail, p...)
-	if !a.matched && bytes.Contains(a.tail, a.text) {
-		a.matched = true
-		a.onMatch()
-	}
-	a.tail = append(a.tail[:0], a.tail[max(0, len(a.tail)-len(a.text)):]...)
-	return len(p), nil
+	return "", err
 }
 
 // checkRewindSource verifies that source is a primary with a checkpoint on its current timeline. pg_rewind

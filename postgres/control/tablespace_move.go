@@ -251,9 +251,15 @@ func sourceTablespaces(ctx context.Context, from config.Upstream) ([]string, err
 	return targets, errors.Join(err, closeConn(conn))
 }
 
+// stagedTablespaces returns the directories that stageTablespaces has created, or os.ErrNotExist if there are none.
+func (i *Instance) stagedTablespaces() ([]string, error) {
+	list, err := userfs.Own.ReadFile(i.stagedTablespacesFile())
+	return strings.FieldsFunc(string(list), func(r rune) bool { return r == 0 }), err
+}
+
 // removeStagedTablespaces deletes the private directories of a base backup that did not complete.
 func (i *Instance) removeStagedTablespaces(ctx context.Context) error {
-	list, err := userfs.Own.ReadFile(i.stagedTablespacesFile())
+	dirs, err := i.stagedTablespaces()
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -262,7 +268,6 @@ func (i *Instance) removeStagedTablespaces(ctx context.Context) error {
 	}
 
 	if _, err := userfs.Own.Lstat(i.PGData()); errors.Is(err, fs.ErrNotExist) {
-		dirs := strings.FieldsFunc(string(list), func(r rune) bool { return r == 0 })
 		dirs = slices.DeleteFunc(dirs, func(dir string) bool { return dir != i.privateDir(filepath.Dir(dir)) })
 		err = i.runAsOwner(context.WithoutCancel(ctx), append([]string{"rm", "-rf"}, dirs...)) // may take minutes
 		if err != nil {

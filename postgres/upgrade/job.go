@@ -16,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/system/process"
+	"github.com/pgctl/pgctl/system/reserve"
 )
 
 // Command returns the arguments with which pgctl serves Run.
@@ -89,11 +90,16 @@ func Run(ctx context.Context, request Request, copySource CopyFunc, report func(
 	j := &job{Request: request, dir: dir, report: report}
 	switch j.Action {
 	case Rehearse:
-		return j.rehearse(ctx, copySource)
+		ctx, end := reserve.Job{}.Watch(ctx, dir)
+		return end(j.rehearse(ctx, copySource))
 	case Prepare:
 		return j.prepare(ctx)
 	case Convert:
-		return j.convert(ctx)
+		if j.Link { // it writes only catalogs, and an interruption would cost the old data
+			return j.convert(ctx)
+		}
+		ctx, end := reserve.Job{}.Watch(ctx, dir)
+		return end(j.convert(ctx))
 	}
 	return model.Errorf(model.CodeInvalid, "unknown action %.40q", j.Action)
 }

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -81,24 +80,4 @@ func RemoveUnused(dir string) {
 	if entries, _ := userfs.Own.ReadDir(dir); len(entries) == 1 {
 		_ = userfs.Own.RemoveAll(filepath.Join(dir, Name))
 	}
-}
-
-// JobBudget returns the budget for a job that writes in dir, in any process. Below the directory "instances" of a
-// storage root, what has been released of the reserve there is not available. It fails if dir cannot be measured.
-func JobBudget(dir string) (disk.Budget, error) {
-	space, err := userfs.Own.Space(dir)
-	b := space.Budget()
-
-	const parent = "/instances/"
-	at := strings.LastIndex(dir, parent)
-	if err != nil || at < 0 {
-		return b, err
-	}
-
-	home := dir[:at+len(parent)]
-	if pieces, err := userfs.Own.ReadDir(filepath.Join(home, Name)); err == nil { // otherwise there is no reserve
-		entries, _ := userfs.Own.ReadDir(home) // without them, the least reserve is assumed
-		b.Owed = max(b.Reserve(len(entries)-1)-int64(len(pieces)), 0)
-	}
-	return b, nil
 }

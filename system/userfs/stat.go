@@ -83,6 +83,7 @@ type Space struct {
 
 	Inodes, FreeInodes int64 // 0 if the file system has no limit
 	InMemory           bool  // it is a tmpfs
+	MayCompress        bool  // it is not of a type on which files are known to take their full size
 }
 
 // Budget returns the budget of the file system, as if its reserve were complete.
@@ -105,7 +106,36 @@ func (f Files) Space(dir string) (Space, error) {
 		Inodes:     int64(stat.Files),
 		FreeInodes: int64(stat.Ffree),
 		InMemory:   stat.Type == unix.TMPFS_MAGIC,
+		MayCompress: stat.Type != unix.TMPFS_MAGIC && stat.Type != unix.XFS_SUPER_MAGIC &&
+			stat.Type != unix.EXT4_SUPER_MAGIC,
 	}, err
+}
+
+// Device returns the number of the file system to which path leads. It fails like Stat.
+func (f Files) Device(path string) (uint64, error) {
+	info, err := f.Stat(path)
+	if err != nil {
+		return 0, err
+	}
+	return info.Sys().(*syscall.Stat_t).Dev, nil
+}
+
+// CanReflink reports whether the file system of a writable directory can share blocks between files.
+func (f Files) CanReflink(dir string) bool {
+	return f.do("reflink", dir, func() error { return f.pinDir(dir, tryReflink) }) == nil
+}
+
+func tryReflink(dir string) error {
+	var files [2]int
+	for i := range files {
+		fd, err := unix.Open(dir, unix.O_TMPFILE|unix.O_RDWR|unix.O_CLOEXEC, 0o600)
+		if err != nil {
+			return err
+		}
+		defer unix.Close(fd) //nolint:errcheck // it is empty
+		files[i] = fd
+	}
+	return unix.IoctlFileClone(files[0], files[1])
 }
 
 // Usage returns the bytes allocated below dir, without its subdirectory skip and without following symbolic links. It

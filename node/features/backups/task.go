@@ -440,7 +440,7 @@ func (t *attempt) create(
 	if result.Damage != "" && request.KnownDamage == "" {
 		_, recordErr := t.Store.Apply(ctx, raftstore.RecordScrub{
 			Instance: t.instance.Name, Incarnation: t.instance.Incarnation, Damage: fmt.Sprintf("%.300s", result.Damage),
-			NoRoom: !pg.HasRoomFor(result.Size),
+			NoRoom: !pg.HasRoomForCopy(result.Size),
 		})
 		return result, cmp.Or(recordErr, fmt.Errorf("%w: %s is damaged", process.ErrInterrupted, t.instance.Name))
 	}

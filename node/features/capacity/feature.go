@@ -3,10 +3,10 @@ package capacity
 import (
 	"cmp"
 
-	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/operations"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // New returns the feature that measures the room on hosts and moves instances between them. space is as in [Meter].
@@ -14,7 +14,7 @@ func New(env feature.Env, space func(pool string) (model.PoolSpace, error)) feat
 	meter := &Meter{
 		Space: space,
 		CanReflink: func(pool string) bool {
-			return datacopy.CanReflink(cmp.Or(env.Config.Pools[pool].Path, env.Config.DataDir))
+			return userfs.Own.CanReflink(cmp.Or(env.Config.Pools[pool].Path, env.Config.DataDir))
 		},
 	}
 

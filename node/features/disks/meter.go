@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
@@ -33,11 +32,8 @@ const (
 type device uint64
 
 func deviceOf(files userfs.Files, path string) (device, error) {
-	info, err := files.Stat(path)
-	if err != nil {
-		return 0, err
-	}
-	return device(info.Sys().(*syscall.Stat_t).Dev), nil
+	id, err := files.Device(path)
+	return device(id), err
 }
 
 type placeKind int

@@ -78,7 +78,7 @@ func (a Agent) work(ctx context.Context, key service.Key) (time.Duration, error)
 	if failure == nil {
 		record = append(record, raftstore.RecordScrub{
 			Instance: i.Name, Incarnation: i.Incarnation, Damage: result.Damage, Dispute: result.Dispute, Began: began,
-			NoRoom: result.Damage != "" && !pg.HasRoomFor(result.Size),
+			NoRoom: result.Damage != "" && !pg.HasRoomForCopy(result.Size),
 		})
 	}
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/jobqueue"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/config"
@@ -168,7 +169,7 @@ func (a *Agent) rehearse(ctx context.Context, pg *control.Instance, c *model.Clu
 		return model.UpgradeReport{}, ctx.Err()
 	}
 
-	if err := checkRoom(ctx, pg, c.Status.Upgrade); err != nil {
+	if err := pg.RemoveUpgradeFiles(ctx); err != nil { // an earlier daemon may have left some
 		return model.UpgradeReport{}, err
 	}
 
@@ -182,24 +183,6 @@ func (a *Agent) rehearse(ctx context.Context, pg *control.Instance, c *model.Clu
 	}
 	result, err := a.runJob(ctx, pg, c, request)
 	return model.UpgradeReport{Seconds: result.Seconds, CopySeconds: result.CopySeconds, Notes: result.Notes}, err
-}
-
-// checkRoom keeps a rehearsal from filling the disk of a running instance. The controller's check does not cover a
-// primary that takes over the rehearsal, nor a host that did not answer.
-func checkRoom(ctx context.Context, pg *control.Instance, u *model.Upgrade) error {
-	if err := pg.RemoveUpgradeFiles(ctx); err != nil { // an earlier daemon may have left a copy
-		return err
-	}
-
-	free, err := pg.FreeSpace()
-	if err != nil {
-		return err
-	}
-	if needed := max(u.Report.Size, 0) + spareSpace; free < uint64(needed) {
-		return model.Errorf(model.CodeRefused, "its disk has %s free, and the copy needs %s",
-			model.FormatBytes(int64(free)), model.FormatBytes(needed))
-	}
-	return nil
 }
 
 // permittedPlugins returns the output plugins that this host's new version will permit, or nil if it permits all.
@@ -232,7 +215,7 @@ func (a *Agent) runJob(
 	latest, err = control.RunChild(ctx, pg, control.RehearsalDir, upgrade.Command(), request, func(u upgrade.Update) {
 		a.report(ctx, c, u)
 	})
-	if err != nil && latest.Refused {
+	if err != nil && latest.Refused || disk.IsShortage(err) {
 		return latest, model.Errorf(model.CodeRefused, "%v", err)
 	}
 	return latest, err

@@ -16,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/wal"
+	"github.com/pgctl/pgctl/system/reserve"
 )
 
 const (
@@ -77,7 +78,10 @@ func GetForRestore(ctx context.Context, store archive.Store, timeline model.Time
 		if err != nil {
 			return fmt.Errorf("cannot read the archive: %v", err) // not %w: a missing archive is not the end of WAL
 		}
-		err = restore(archive.Prefetcher{Store: store, Wanted: name, Spool: backup.SpoolDir}, history, name, path)
+
+		budget, _ := reserve.JobBudget(backup.SpoolDir) // the fetch reports a missing directory
+		ahead := archive.Prefetcher{Store: store, Wanted: name, Spool: backup.SpoolDir, Room: budget.Prefetch()}
+		err = restore(ahead, history, name, path)
 		if err != nil || !isSegment {
 			return err
 		}
