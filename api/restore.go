@@ -14,6 +14,8 @@ type RestoreRequest struct {
 	Table    string `json:"table,omitempty"` // as in SQL; by default in the schema public
 	// Undo cancels a pending restore, or else returns to the data that the last restore or undo has replaced.
 	Undo bool `json:"undo,omitempty"`
+	// UseStandby deletes the data of a standby and restores in its place, where there is no room for a second copy.
+	UseStandby bool `json:"useStandby,omitempty"`
 	// OldPrimaryIsDead asserts that no instance on an unreachable host is running.
 	OldPrimaryIsDead bool   `json:"oldPrimaryIsDead,omitempty"`
 	DryRun           bool   `json:"dryRun,omitempty"`

@@ -64,6 +64,9 @@ type Handover struct {
 	CronDatabase string `json:"cronDatabase,omitempty"` // cron.database_name
 	MaskFile     string `json:"maskFile,omitempty"`     // a psql script that runs after recovery
 	MaskDatabase string `json:"maskDatabase,omitempty"` // in which it begins
+
+	// Standbys are restored to the same point with Restore.Unpromoted, and will need the WAL from there on.
+	Standbys []model.Incarnation `json:"standbys,omitempty"`
 }
 
 // Restore is the job that recovers a backup, and leaves the cleanly stopped data directory of a primary.
@@ -73,6 +76,8 @@ type Restore struct {
 	Layout
 	Handover
 	Standby bool `json:"standby,omitempty"` // replay nothing, and leave the data directory of a standby
+	// Unpromoted replays up to the target, and leaves a standby for the primary that is restored to the same one.
+	Unpromoted bool `json:"unpromoted,omitempty"`
 }
 
 // RestoreUpdate is the report of the jobs that create a data directory.
@@ -80,6 +85,8 @@ type RestoreUpdate struct {
 	Progress
 	Summary
 	Fetched int64 `json:"fetched,omitempty"` // bytes of Size that were not there already
+	// Fork is where the WAL of an unpromoted restore ends. It is zero if the data cannot run as a standby.
+	Fork model.TimelineSwitch `json:"fork,omitzero"`
 }
 
 func restoreProgress(report func(RestoreUpdate)) func(Progress) {
@@ -102,6 +109,8 @@ type restorer struct {
 	omits      func(path string) bool // if not nil, the data is thrown away, and extract leaves holes for these files
 	recovered  bool                   // what can still fail has nothing to do with the repository
 	ownWALOnly bool                   // recovery ends with the backup
+	unpromoted bool                   // recovery ends with a shutdown
+	followed   bool                   // standbys will replay the WAL that the temporary server writes
 
 	space   reserve.Job
 	keptWAL int64 // bytes of WAL that need room beside the files
@@ -139,12 +148,15 @@ func (r Restore) run(ctx context.Context, report func(RestoreUpdate)) error {
 		return err
 	}
 
+	j.unpromoted = r.Unpromoted
+	j.followed = len(r.Standbys) > 0
+
 	var result RestoreUpdate
 	note, err := j.fromEither(ctx, r.Goal, func() (err error) {
 		if r.Standby {
 			result, err = j.restoreStandby(ctx)
 		} else {
-			result, err = j.restorePrimary(ctx, r.Handover)
+			result, err = j.restoreToTarget(ctx, r.Handover)
 		}
 		return err
 	})
@@ -170,7 +182,7 @@ func (j *restorer) restoreStandby(ctx context.Context) (result RestoreUpdate, er
 	return result, control.WriteDurable(filepath.Join(j.dir, "standby.signal"), nil)
 }
 
-func (j *restorer) restorePrimary(ctx context.Context, h Handover) (result RestoreUpdate, err error) {
+func (j *restorer) restoreToTarget(ctx context.Context, h Handover) (result RestoreUpdate, err error) {
 	ctx, end := j.watch(ctx)
 	defer func() { err = end(err) }()
 
@@ -183,6 +195,11 @@ func (j *restorer) restorePrimary(ctx context.Context, h Handover) (result Resto
 	j.knownDamage = r.backup.Damage
 	result.Fetched, err = j.extract(ctx, r.backup, j.dir, false)
 	if err != nil {
+		return result, err
+	}
+
+	if j.unpromoted {
+		result.Fork, err = j.replayUnpromoted(ctx, r)
 		return result, err
 	}
 	result.Reached, err = j.replay(ctx, r, h)
@@ -232,6 +249,9 @@ func (j *restorer) replay(ctx context.Context, r route, h Handover) (reached str
 	}
 	defer server.close()
 
+	if err := server.retainWAL(ctx, h.Standbys); err != nil {
+		return "", err
+	}
 	notes, err = j.checkDatabases(ctx, server, r, notes)
 	if err != nil {
 		return "", err
@@ -379,6 +399,12 @@ func (j *restorer) finishRecovery(ctx context.Context, pgdata string) (model.Tim
 	}
 
 	h = reachedHistory(h)
+	if j.followed {
+		if err := blankHistories(filepath.Dir(path), h.Parent().Timeline, data.Timeline); err != nil {
+			return model.TimelineSwitch{}, err
+		}
+	}
+
 	text = nil
 	for _, s := range h {
 		text = fmt.Appendf(text, "%d\t%s\trestored by pgctl\n", s.Timeline, s.End)

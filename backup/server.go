@@ -34,6 +34,7 @@ type server struct {
 	err      error
 	failures []string
 	commit   string
+	atTarget bool // it has shut down because recovery had reached the target
 }
 
 // startRecovery starts PostgreSQL on the base backup in pgdata.
@@ -50,6 +51,14 @@ func (j *restorer) startRecovery(ctx context.Context, pgdata string, r route) (*
 	s.dir = fmt.Sprintf("/proc/%d/cwd", os.Getpid())
 
 	maps.Copy(settings, j.recoverySettings(r))
+	if j.unpromoted {
+		settings["recovery_target_action"] = "shutdown"
+	}
+	if j.followed {
+		if err := j.limitForStandbys(ctx, pgdata, r, settings); err != nil {
+			return nil, err
+		}
+	}
 	settings["unix_socket_directories"] = s.dir
 	settings["unix_socket_permissions"] = "0700"
 	if err := configureRecovery(pgdata, settings); err != nil {
@@ -118,6 +127,9 @@ func (s *server) readLog(log io.Reader) {
 		if m := failurePattern.FindStringSubmatch(line); m != nil && len(s.failures) < 3 {
 			s.failures = append(s.failures, redact.Text(m[1]))
 		}
+		if strings.HasSuffix(line, "LOG:  shutdown at recovery target") {
+			s.atTarget = true
+		}
 		if promoted != nil && strings.HasSuffix(line, "LOG:  database system is ready to accept connections") {
 			close(promoted)
 			promoted = nil
@@ -131,7 +143,20 @@ func (s *server) awaitPromotion(ctx context.Context) error {
 	case <-s.promoted:
 		return nil
 	case <-s.exited:
+		return s.recoveryError(ctx)
 	}
+}
+
+// awaitShutdown is like awaitPromotion for a recovery that ends with a shutdown.
+func (s *server) awaitShutdown(ctx context.Context) error {
+	<-s.exited
+	if s.atTarget && s.err == nil {
+		return ctx.Err()
+	}
+	return s.recoveryError(ctx)
+}
+
+func (s *server) recoveryError(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}

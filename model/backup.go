@@ -98,6 +98,9 @@ type Origin struct {
 	// Archived is how far the source's archive was known to reach. A repository that ends earlier fails the restore.
 	Archived RecoveryPoint `json:"archived,omitzero"`
 
+	// LacksStandbys is true if a restore in place has too few standbys for its sync rule, for want of hosts or room.
+	LacksStandbys bool `json:"lacksStandbys,omitempty"`
+
 	// These tell whose files the restore may read in a repository that is a directory.
 	SourceUser *OSUser `json:"sourceUser,omitempty"` // that of a source in this installation
 	External   bool    `json:"external,omitempty"`   // the source is unknown; only callers without a team can ask for it

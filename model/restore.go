@@ -20,7 +20,39 @@ type PendingRestore struct {
 	// Origin is where the new data comes from. If it is nil, the last of Status.Replaced is reinstated.
 	Origin           *Origin `json:"origin,omitempty"`
 	OldPrimaryIsDead bool    `json:"oldPrimaryIsDead,omitempty"` // do not wait for unreachable hosts
-	Stopping         bool    `json:"stopping,omitempty"`         // false until the restore is known to be possible
+
+	// Builds are the data directories that are restored while the cluster still runs, the next primary's first. Without
+	// any, the restore begins after the stop.
+	Builds []Build `json:"builds,omitempty"`
+	// Vacated is the incarnation of a standby whose data is deleted to make room for the first build, if any.
+	Vacated Incarnation `json:"vacated,omitempty"`
+	// End is where all builds end if Origin has no target and its archive is still growing.
+	End LSN `json:"end,omitempty"`
+
+	Building bool `json:"building,omitempty"` // the archive reaches the target, so the builds may begin
+	Stopping bool `json:"stopping,omitempty"` // false until the restore is known to be possible
+}
+
+// Build is the next incarnation of an instance, which a restore in place prepares beside the current one.
+type Build struct {
+	Instance    string      `json:"instance"`
+	Host        string      `json:"host"`
+	Incarnation Incarnation `json:"incarnation"`
+}
+
+// Prepares reports whether an incarnation is among the builds of r, which may be nil.
+func (r *PendingRestore) Prepares(incarnation Incarnation) bool {
+	return r != nil && slices.ContainsFunc(r.Builds, func(b Build) bool { return b.Incarnation == incarnation })
+}
+
+// BuildsBeside reports whether r, which may be nil, has a build beside the data of an instance.
+func (r *PendingRestore) BuildsBeside(instance string) bool {
+	return r != nil && r.Vacated == "" && slices.ContainsFunc(r.Builds, func(b Build) bool { return b.Instance == instance })
+}
+
+// Displaces reports whether an instance has to stay without data, because r uses its place. r may be nil.
+func (r *PendingRestore) Displaces(instance string) bool {
+	return r != nil && r.Vacated != "" && len(r.Builds) > 0 && r.Builds[0].Instance == instance
 }
 
 // Stops reports whether the instances must be stopped for r, which may be nil.

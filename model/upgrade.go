@@ -100,10 +100,12 @@ func (c *Cluster) Declared() *Cluster {
 	return &declared
 }
 
-// OpensWithoutStandbys reports whether the primary of an upgrade that is in progress may open before it has synchronous
-// standbys.
+// OpensWithoutStandbys reports whether the first primary after an upgrade or a restore in place may open before it has
+// synchronous standbys.
 func (c *Cluster) OpensWithoutStandbys() bool {
-	return c.Status.Upgrade.In(UpgradeConverting) && !c.Spec.Durability.Strict
+	origin := c.Status.Data.Origin
+	wouldWaitLong := c.Status.Upgrade.In(UpgradeConverting) || origin != nil && origin.LacksStandbys
+	return wouldWaitLong && !c.Spec.Durability.Strict
 }
 
 // UpgradeRollout returns the rollout with which the upgrade of a cluster waits for its turn.

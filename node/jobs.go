@@ -46,6 +46,9 @@ func (a *agent) queueStep(v ha.InstanceView, observed Observation, steps []ha.St
 	if action == ha.Initialize && cluster.Status.Data.Origin != nil {
 		name = "the restore"
 	}
+	if action == ha.Clone && cluster.Status.Restore.Displaces(a.self.Name) {
+		return "a restore is using its place"
+	}
 	if observed.HasJob || cluster.Status.Upgrade.Exclusive() {
 		priority = jobqueue.Immediate
 	}

@@ -52,6 +52,7 @@ var kinds = map[string]Command{
 	"cluster.purge":        PurgeCluster{},
 	"cluster.restore":      SetRestore{},
 	"cluster.replace":      ReplaceData{},
+	"cluster.vacate":       VacateStandby{},
 	"cluster.cutover":      CutOver{},
 	"cluster.discard":      DiscardData{},
 	"upgrade.set":          SetUpgrade{},

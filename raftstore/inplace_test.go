@@ -88,3 +88,55 @@ func TestPurgeAfterRestore(t *testing.T) {
 		t.Error("the purge does not cover exactly the replaced data and the failed restore")
 	}
 }
+
+// The data of a displaced standby may be deleted only once the failover controller has replaced its incarnation.
+func TestVacateStandby(t *testing.T) {
+	m := newTestFSM(t)
+	m.must(putCluster("shop"))
+	initialize(m, "aaaaaaaa", 3)
+	standby := model.Instance{
+		Name: "shop-1", Cluster: "shop", Ordinal: 1, Host: "h2", Incarnation: "ssssssss", Desired: model.DesiredRunning,
+	}
+	m.must(SetInstances{Cluster: "shop", Put: []model.Instance{standby}})
+	revision := func() uint64 {
+		c, _ := m.state().Cluster("shop")
+		return c.Revision
+	}
+	check := func(when string, reinit, purged bool) {
+		t.Helper()
+		standby, _ = m.state().Instance("shop-1")
+		if got := m.state().IsPurged("shop", "7", "ssssssss"); standby.Reinit != reinit || got != purged {
+			t.Errorf("%s: reinit %v, purged %v", when, standby.Reinit, got)
+		}
+	}
+	pending := model.PendingRestore{
+		Origin: &model.Origin{}, Building: true, Vacated: "ssssssss",
+		Builds: []model.Build{{Instance: "shop-1", Host: "h2", Incarnation: "nnnnnnnn"}},
+	}
+
+	m.must(SetRestore{Cluster: "shop", Expect: revision(), Restore: new(pending)})
+	for range 2 {
+		m.must(VacateStandby{Cluster: "shop", Expect: revision()})
+		check("while it is assigned", true, false)
+	}
+	m.must(SetRestore{Cluster: "shop", Expect: revision()})
+	m.fails(model.CodeConflict, "", VacateStandby{Cluster: "shop", Expect: revision()})
+	check("after a cancellation", false, false)
+
+	m.must(SetRestore{Cluster: "shop", Expect: revision(), Restore: new(pending)})
+	standby.Incarnation = "tttttttt"
+	m.must(SetInstances{Cluster: "shop", Put: []model.Instance{standby}})
+	m.must(VacateStandby{Cluster: "shop", Expect: revision()})
+	check("once it is replaced", false, true)
+
+	pending.Stopping = true
+	m.must(SetRestore{Cluster: "shop", Expect: revision(), Restore: &pending})
+	l, _ := m.state().Leadership("shop")
+	m.must(ReplaceData{
+		Cluster: "shop", Expect: revision(), Leadership: ExpectLeadership(l),
+		Incarnations: map[string]model.Incarnation{"shop-0": "bbbbbbbb", "shop-1": "nnnnnnnn"},
+	})
+	if l, _ := m.state().Leadership("shop"); l.Primary != "nnnnnnnn" || l.Epoch != 4 || l.Phase != model.Bootstrapping {
+		t.Errorf("the build does not initialize the cluster in a later epoch: %+v", l)
+	}
+}

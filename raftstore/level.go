@@ -11,7 +11,7 @@ import (
 // Level is the feature level of this binary: the commands, fields and rows that it understands. When adding one that
 // other daemons must not ignore, raise Level and return it from the command's minLevel method. Apply refuses such a
 // command until every host has that level, since an older server would halt and an older agent would ignore the spec.
-const Level = 1
+const Level = 2
 
 // leveled is implemented by commands that may require a feature level.
 type leveled interface {

@@ -212,16 +212,8 @@ func (c SetUpgrade) convert(t *tx, next *model.Cluster, l *model.Leadership) (er
 		return model.Errorf(model.CodeRefused, "linking would leave %s without an untouched instance", c.Cluster)
 	}
 
-	primary := c.Incarnations[u.Instance]
-	incoming.Leadership = model.Leadership{
-		Cluster:   c.Cluster,
-		Mode:      l.Mode,
-		Epoch:     max(next.FirstEpoch(), l.Epoch+1),
-		Phase:     model.Bootstrapping,
-		Primary:   primary,
-		Rule:      model.SyncRule{Primary: primary, Version: 1},
-		Scheduled: l.Scheduled,
-	}
+	incoming.Leadership = firstLeadership(next, l, c.Incarnations[u.Instance])
+	incoming.Leadership.Scheduled = l.Scheduled
 	for n := range incoming.Instances {
 		incoming.Instances[n].Desired = model.DesiredRunning
 	}

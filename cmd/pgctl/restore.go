@@ -23,8 +23,9 @@ func restoreCommand() *cli.Command {
 				"Nothing is overwritten: if the name is taken, the copy gets another.\n"+
 				"With --as, creates a cluster of one instance with the data of NAME as of the target, or of now.\n"+
 				"NAME may have been deleted, and the copy gets the PostgreSQL version that it had at the target.\n"+
-				"With neither, stops NAME and replaces its data, after showing the plan and asking. Its addresses\n"+
-				"and passwords remain, and the old data is kept for --undo. Subscriptions are disabled.",
+				"With neither, replaces the data of NAME, after showing the plan and asking. It keeps serving until\n"+
+				"the new data is ready. Its addresses and passwords remain, and the old data is kept for --undo.\n"+
+				"Subscriptions are disabled.",
 			"pgctl restore shop --before 2@0/3A000F8 --database shop --table public.orders --wait",
 			"pgctl restore shop --to-time 2026-12-25T14:30:00+01:00 --as shop-restored --wait",
 			"pgctl restore shop --as shop-test --thin --expires 8h --mask mask.sql --wait",
@@ -42,6 +43,7 @@ func restoreCommand() *cli.Command {
 			&cli.BoolFlag{Name: "thin", Usage: "with --as, share the blocks of a running instance; needs XFS or Btrfs"},
 			&cli.StringFlag{Name: "expires", Usage: "with --as, delete the copy after `DURATION`, such as 8h or 7d"},
 			&cli.PathFlag{Name: "mask", Usage: "with --as, run the psql script `FILE` before any client can connect"},
+			&cli.BoolFlag{Name: "use-standby", Usage: "delete the data of a standby to make room for a restore in place"},
 			&cli.BoolFlag{Name: "undo", Usage: "cancel a restore in place, or return to the data that it replaced"},
 			&cli.BoolFlag{Name: "old-primary-is-dead", Usage: "assert that no instance runs on an unreachable host"},
 			dryRunFlag(),
@@ -72,10 +74,11 @@ func restore(ctx context.Context, s *session, args []string) error {
 			Database:         s.String("database"),
 			Table:            s.String("table"),
 			Undo:             s.Bool("undo"),
+			UseStandby:       s.Bool("use-standby"),
 			OldPrimaryIsDead: s.Bool("old-primary-is-dead"),
 		})
-	case anySet("undo", "old-primary-is-dead", "database", "table"):
-		return usageError("--as excludes --database, --table, --undo and --old-primary-is-dead")
+	case anySet("undo", "use-standby", "old-primary-is-dead", "database", "table"):
+		return usageError("--as excludes --database, --table, --undo, --use-standby and --old-primary-is-dead")
 	}
 
 	var mask []byte

@@ -221,7 +221,7 @@ func (s *backupStory) checkInterruptedRestore(s3 *faultyS3) {
 		s3.service.ServeHTTP(w, r)
 	})
 	eventually(t, "the restore reads the backup", func() (bool, string) { return held.Load(), "it has not begun" })
-	if n := instanceFiles(t, s.name, "*/pgdata/postmaster.pid"); n != 0 {
+	if n := instanceFiles(t, s.name, "*/pgdata/postmaster.pid"); n != 2 {
 		t.Errorf("%d instances are running during the restore", n)
 	}
 	_, host := primaryOf(t, s.name)
@@ -242,7 +242,7 @@ func (s *backupStory) awaitUsableBackup() {
 	})
 }
 
-// A failed restore in place is undone without the repository, and a failed clone leaves nothing behind.
+// A failed restore in place never stops the cluster, and like a failed clone leaves nothing behind.
 func (s *backupStory) checkDamagedBackup(s3 *faultyS3) {
 	t := s.t
 	s.insertUpTo(dsn(t, s.name), 200)
@@ -257,17 +257,11 @@ func (s *backupStory) checkDamagedBackup(s3 *faultyS3) {
 	waitRemoved(t, "broken")
 
 	s.awaitUsableBackup()
-	if out, err := s.restoreInPlace(); err == nil || !containsAll(out, []string{"is damaged", "faulty --undo"}) {
+	started := s.query(dsn(t, s.name), "pg_postmaster_start_time()")
+	if out, err := s.restoreInPlace(); err == nil || !containsAll(out, []string{"is damaged", "nothing was changed"}) {
 		t.Errorf("restoring a damaged backup: %v\n%s", err, out)
 	}
-	s.mustRestoreInPlace("--undo")
-
-	s.awaitUsableBackup()
-	if out, err := s.restoreInPlace(); err == nil {
-		t.Errorf("restoring a damaged backup again:\n%s", out)
-	}
-	cancelActive(t, s.name, model.OpRestore)
-	waitHealthy(t, s.name, 1)
+	s.checkUntouched(started)
 	s3.heal()
 	waitForResult(t, dsn(t, s.name), countNumbers, "200 up to 200")
 }

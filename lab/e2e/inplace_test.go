@@ -72,7 +72,7 @@ func TestRestoreInPlace(t *testing.T) {
 	before := getJSON[api.ClusterDetail](t, "show", s.name).Leadership
 
 	out := mustFail(t, "", "restore", s.name, "--to-time", point)
-	if !containsAll(out, []string{"restore backup ", ".replaced on dev-", "use --confirm"}) {
+	if !containsAll(out, []string{"restore backup ", ".replaced on dev-", "commits made meanwhile", "use --confirm"}) {
 		t.Errorf("a restore without confirmation:\n%s", out)
 	}
 	out = s.mustRestoreInPlace("--to-time", point)
@@ -81,7 +81,7 @@ func TestRestoreInPlace(t *testing.T) {
 	}
 	waitForResult(t, target, countNumbers, "100 up to 100")
 	s.waitIdle(s.name, 1)
-	waitHealthy(t, s.name, 1)
+	s.checkStandbysNeededNoCopy(1)
 	after := getJSON[api.ClusterDetail](t, "show", s.name).Leadership
 	if after.Epoch <= before.Epoch || after.History[0].Timeline <= before.History[len(before.History)-1].Timeline {
 		t.Errorf("an epoch or timeline was used again:\n%+v\n%+v", before, after)

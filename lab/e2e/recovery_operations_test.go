@@ -121,6 +121,10 @@ var routineOperations = []recoveryOperation{
 		name: "restore everything", weight: 1, lure: 2, kind: model.OpRestore, points: ofInPlace,
 		needs: func(r *rr) { r.awaitBackups(1) }, run: (*rr).restoreLatest,
 	},
+	{
+		name: "restore to TARGET in a standby's place", weight: 1, lure: 2, kind: model.OpRestore, points: ofInPlace,
+		needs: (*rr).haveStandby, run: (*rr).restoreOnStandby,
+	},
 	{name: "undo a restore", weight: 1, lure: 2, kind: model.OpRestore, needs: (*rr).haveRestored, run: (*rr).undoRestore},
 	{
 		name: "drop a table and bring it back", weight: 1.5, lure: 1, kind: model.OpRestoreObject, points: ofWork,
@@ -532,14 +536,19 @@ func (r *recoveryRound) restoreMoment() {
 	r.replace(forkAt(at), "--to-time", formatTarget(at))
 }
 
+// restoreLatest expects all that was committed before the request. Later commits must return with an undo.
 func (r *recoveryRound) restoreLatest() {
 	r.replace(func(h *oracle.History, took oracle.Period, facts []string) error {
 		defer h.Fork(took, facts)
-		if r.disturbed { // a primary that crashes instead of stopping keeps the commits that followed the request
-			return h.Check(took, facts)
-		}
-		return h.Check(oracle.At(took.To), facts)
+		return h.Check(took, facts)
 	})
+}
+
+// restoreOnStandby gives up the data of a standby first.
+func (r *recoveryRound) restoreOnStandby() {
+	at := r.moment(r.upgraded)
+	r.replace(forkAt(at), "--to-time", formatTarget(at), "--use-standby")
+	r.awaitProtection()
 }
 
 func (r *recoveryRound) haveRestored() {

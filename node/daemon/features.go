@@ -31,6 +31,7 @@ func (d *daemon) newFeatures(instances instance.Deps) feature.Feature {
 			Units:      instances.Units,
 			Versions:   instances.Versions,
 			Locate:     instances.Locate,
+			NewBuild:   instances.NewBuild,
 			Credential: instances.Credential,
 			Passwords:  instances.Passwords,
 			TLS:        instances.TLS,

@@ -23,8 +23,8 @@ func TestWhoMayCallPeerMethods(t *testing.T) {
 			"advice.survey", "checkpoint", "initdb-options", "inspect-source", "instance-deleted",
 			"instance-stopped", "maintenance", "mark-repository",
 			"parameters", "preview-parameters", "probe-address", "probe-port",
-			"probe-source", "profile", "reconcile", "reload", "request", "resume-replay", "secret-keys",
-			"upgrade-probe", "witness",
+			"probe-source", "profile", "reconcile", "reload", "request", "restore-build", "restore-room",
+			"resume-replay", "secret-keys", "upgrade-probe", "witness",
 		},
 	}
 

@@ -45,6 +45,7 @@ type Postgres struct {
 	Units      bool
 	Versions   func() []model.PostgresVersion
 	Locate     func(model.Instance, model.Cluster) (*control.Instance, error)
+	NewBuild   func(model.Instance, model.Cluster) (*control.Instance, error)
 	Credential func(model.OSUser) (*syscall.Credential, error)
 	Passwords  func(ctx context.Context, cluster string) (map[string]string, error)
 	TLS        func(model.Incarnation) (cert, key, ca []byte, err error)

@@ -85,6 +85,10 @@ func (s *bootstrapSteps) clone(ctx context.Context, task node.Task) error {
 		return err
 	}
 
+	if adopted, err := s.adoptBuild(ctx, &task); adopted {
+		return err
+	}
+
 	source := task.View.Source
 	s.diverged.noteRetired(ctx, source)
 	address, isStandby := s.copySource(&task)

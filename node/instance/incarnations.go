@@ -33,7 +33,7 @@ func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(stri
 	defer cancel()
 	for _, entry := range entries {
 		incarnation := model.Incarnation(entry.Name())
-		if incarnation == e.self.Incarnation || !incarnation.Valid() {
+		if incarnation == e.self.Incarnation || !incarnation.Valid() || cluster.Status.Restore.Prepares(incarnation) {
 			continue
 		}
 

@@ -80,7 +80,7 @@ func purgeable(state *raftstore.State, dir string) (local ha.Local, ok bool) {
 	}
 
 	unwanted := state.IsPurged(local.Cluster, local.SystemID, local.Incarnation) ||
-		isDiscarded(state, dir, local) && !hasOutbox(dir)
+		isDiscarded(state, dir, local) && !hasOutbox(dir) || isAbandonedBuild(state, dir, local)
 	if !unwanted {
 		return local, false
 	}

@@ -2900,6 +2900,14 @@ components:
         restoreFailed: {type: string, format: date-time, description: '`restoreFailed` is when a restore or drill last found a file of the backup missing or damaged.'}
         checked: {$ref: '#/components/schemas/Verdict', description: '`checked` is what the last drill or failed restore found in the restored data. `unusable` takes precedence.'}
         key: {type: string, description: '`key` is the public age key that was found to suffice for the backup, its first WAL and its timeline''s history.'}
+    Build:
+      type: object
+      description: Build is the next incarnation of an instance, which a restore in place prepares beside the current one.
+      required: [instance, host, incarnation]
+      properties:
+        instance: {type: string}
+        host: {type: string}
+        incarnation: {type: string}
     CA:
       type: object
       description: 'CA is the response to GET /v1/ca: the intermediate CA that signs host certificates.'
@@ -4391,6 +4399,7 @@ components:
         passwords: {type: string, description: the cluster whose passwords a standby cluster shares}
         sourcePort: {type: integer, description: of the source of a standby cluster; 0 if unknown}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: '`archived` is how far the source''s archive was known to reach. A repository that ends earlier fails the restore.'}
+        lacksStandbys: {type: boolean, description: '`lacksStandbys` is true if a restore in place has too few standbys for its sync rule, for want of hosts or room.'}
         sourceUser: {type: integer, description: These tell whose files the restore may read in a repository that is a directory. that of a source in this installation}
         external: {type: boolean, description: the source is unknown; only callers without a team can ask for it}
     Partition:
@@ -4426,6 +4435,10 @@ components:
       properties:
         origin: {$ref: '#/components/schemas/Origin', description: '`origin` is where the new data comes from. If it is absent, the last of Status.Replaced is reinstated.'}
         oldPrimaryIsDead: {type: boolean, description: do not wait for unreachable hosts}
+        builds: {type: array, items: {$ref: '#/components/schemas/Build'}, description: '`builds` are the data directories that are restored while the cluster still runs, the next primary''s first. Without any, the restore begins after the stop.'}
+        vacated: {type: string, description: '`vacated` is the incarnation of a standby whose data is deleted to make room for the first build, if any.'}
+        end: {type: string, examples: [16/B374D848], description: '`end` is where all builds end if `origin` has no target and its archive is still growing.'}
+        building: {type: boolean, description: 'the archive reaches the target, so the builds may begin'}
         stopping: {type: boolean, description: false until the restore is known to be possible}
     Placement:
       type: object
@@ -4802,6 +4815,7 @@ components:
         database: {type: string, description: '`database`, optionally with `table`, restores only that object into the running cluster, and replaces nothing.'}
         table: {type: string, description: as in SQL; by default in the schema public}
         undo: {type: boolean, description: '`undo` cancels a pending restore, or else returns to the data that the last restore or undo has replaced.'}
+        useStandby: {type: boolean, description: '`useStandby` deletes the data of a standby and restores in its place, where there is no room for a second copy.'}
         oldPrimaryIsDead: {type: boolean, description: '`oldPrimaryIsDead` asserts that no instance on an unreachable host is running.'}
         dryRun: {type: boolean}
         revision: {type: integer, description: 'if set, the cluster must still have this one'}

@@ -31,6 +31,8 @@ type Stop struct {
 	Timeline   model.Timeline
 	LastCommit time.Time // zero if the WAL of the backup and after it has none
 	Edits      Edits
+
+	MaxPrepared int // the highest value to which the WAL changes max_prepared_transactions
 }
 
 // Resolve reads the WAL from a backup up to a target, and returns the last commit at or before that target, or the end
@@ -70,6 +72,9 @@ func (w WAL) Resolve(g Goal) (stop Stop, err error) {
 		}
 
 		edits.note(r)
+		if r.Kind() == wal.ParameterChange {
+			stop.MaxPrepared = max(stop.MaxPrepared, r.MaxPrepared())
+		}
 		if commit {
 			stop.LastCommit = t
 		}

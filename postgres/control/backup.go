@@ -114,25 +114,53 @@ func (i *Instance) Restore(ctx context.Context, prepare func() (Restore, error),
 		}
 		return prepare()
 	}
-	return i.runProgram(ctx, restoreKey, prepareIfRoom, onLine)
+	return i.runProgram(ctx, job{key: restoreKey}, prepareIfRoom, onLine)
+}
+
+// Stage is like Restore for an incarnation that is not assigned yet. The result is no data directory, so nothing can
+// start it, until Restore collects it or, if it is that of a standby, AdoptStandby. To any other copy it is what an
+// interrupted one has left.
+func (i *Instance) Stage(ctx context.Context, standby bool, prepare func() (Restore, error), onLine func([]byte)) error {
+	j := job{key: restoreKey, staged: true}
+	if standby {
+		j.key = standbyKey
+	}
+	return i.runProgram(ctx, j, prepare, onLine)
+}
+
+// StagedStandby returns the last lines of the job with which Stage has restored a standby, or "" if there is none.
+func (i *Instance) StagedStandby() string {
+	s, _ := i.jobStatus() // the copy that follows reports the error
+	if s.key != standbyKey || !s.succeeded || !i.canResumeCreation(s) {
+		return ""
+	}
+	return s.tail
+}
+
+// AdoptStandby makes the StagedStandby the data directory. It returns model.CodeNotFound if there is none.
+func (i *Instance) AdoptStandby(ctx context.Context) error {
+	missing := func() (Restore, error) {
+		return Restore{}, model.Errorf(model.CodeNotFound, "the restored data is gone")
+	}
+	return i.runProgram(ctx, job{key: standbyKey}, missing, func([]byte) {})
 }
 
 // Convert is like Restore for the job of a major upgrade, which always begins with an empty directory. What a failed
 // job has written is removed.
 func (i *Instance) Convert(ctx context.Context, r Restore) error {
-	return i.runProgram(ctx, "convert", func() (Restore, error) { return r, nil }, func([]byte) {})
+	return i.runProgram(ctx, job{key: "convert"}, func() (Restore, error) { return r, nil }, func([]byte) {})
 }
 
-func (i *Instance) runProgram(
-	ctx context.Context, key string, prepare func() (Restore, error), onLine func([]byte),
-) error {
+func (i *Instance) runProgram(ctx context.Context, j job, prepare func() (Restore, error), onLine func([]byte)) error {
 	binary, err := os.Executable()
 	if err != nil {
 		return err
 	}
 
 	var r Restore
-	j := job{key: key, dir: i.stagingDir(), tool: "restore", binary: binary}
+	j.dir = i.stagingDir()
+	j.tool = "restore"
+	j.binary = binary
 	j.groups = func() []uint32 { return r.Groups }
 	j.urgent = func() bool { return r.Urgent }
 

@@ -224,7 +224,7 @@ func (i *Instance) createDataDir(
 		return err
 	}
 
-	if err := i.ensureDirs(); err != nil {
+	if err := i.EnsureDirs(); err != nil {
 		return i.withHint(fmt.Errorf("create directories of %s: %w", i.Name, err))
 	}
 	if userfs.Own.Exists(i.stagingDir()) && !userfs.Own.Exists(i.stagingOwnerFile()) {
@@ -255,6 +255,10 @@ func (i *Instance) createDataDir(
 			i.noSpace.CompareAndSwap(nil, &spaceFailure{err: err, free: free})
 		}
 		return i.withHint(fmt.Errorf("create data directory of %s: %w", i.Name, err))
+	}
+
+	if j.staged {
+		return nil
 	}
 
 	if err := i.writeMarker(i.stagingDir()); err != nil {

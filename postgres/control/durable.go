@@ -55,9 +55,9 @@ func remove(files userfs.Files, path string) error {
 	return errors.Join(err, files.SyncDirs(filepath.Dir(path)))
 }
 
-// ensureDirs creates the instance's directories. Their parents are world-searchable because PostgreSQL runs
-// as a different user than the daemon.
-func (i *Instance) ensureDirs() error {
+// EnsureDirs creates the instance's directories. Their parents are world-searchable because PostgreSQL runs
+// as a different user than the daemon. It fails if the storage root is missing.
+func (i *Instance) EnsureDirs() error {
 	own := []string{filepath.Join(i.Dir(), "log"), filepath.Join(i.Dir(), "tls")}
 	if i.User == 0 && !userfs.Own.Exists(i.SocketDir) {
 		own = append(own, i.SocketDir)
@@ -181,7 +181,7 @@ type Secrets struct {
 // reports whether a TLS file changed, in which case a running instance needs a Reload. It returns fs.ErrNotExist if
 // Options.Data is missing, and otherwise fails like WritePassfile and WriteCertificates.
 func (i *Instance) WriteSecrets(s Secrets) (bool, error) {
-	if err := i.ensureDirs(); err != nil {
+	if err := i.EnsureDirs(); err != nil {
 		return false, i.withHint(fmt.Errorf("create directories of %s: %w", i.Name, err))
 	}
 	if err := i.WritePassfile(s.Passwords); err != nil {

@@ -42,6 +42,8 @@ type job struct {
 	tool string
 	args []string
 
+	staged bool // its result stays in the staging directory, until a later call with the same key collects it
+
 	binary string // path of the tool, unless it is one of PostgreSQL's
 	// groups returns further groups of the job's user. It is called when the job starts, and may be nil.
 	groups func() []uint32
@@ -63,10 +65,13 @@ const (
 // The keys of the jobs that continue with what an earlier one has left in the staging directory.
 const (
 	restoreKey    = "restore"
+	standbyKey    = "restore-standby"
 	copyKeyPrefix = "copy "
 )
 
-func isResumable(key string) bool { return key == restoreKey || strings.HasPrefix(key, copyKeyPrefix) }
+func isResumable(key string) bool {
+	return key == restoreKey || key == standbyKey || strings.HasPrefix(key, copyKeyPrefix)
+}
 
 var exitStatusPattern = regexp.MustCompile(`pgctl: exit status (\d+)\n`)
 

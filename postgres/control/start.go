@@ -110,7 +110,7 @@ func (i *Instance) prepareStart(ctx context.Context) error {
 	if _, err := i.stripAuto(); err != nil {
 		return err
 	}
-	if err := i.ensureDirs(); err != nil { // a reboot removes the socket directory
+	if err := i.EnsureDirs(); err != nil { // a reboot removes the socket directory
 		return err
 	}
 

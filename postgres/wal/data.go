@@ -105,6 +105,14 @@ func (r Record) CreatedTablespace() (oid uint32, location []byte) {
 	return oid, bytes.TrimRight(f.rest, "\x00")
 }
 
+// MaxPrepared returns max_prepared_transactions in a ParameterChange record (xl_parameter_change), or 0 if that is
+// malformed.
+func (r Record) MaxPrepared() int {
+	f := r.fields()
+	f.take(12) // max_connections, max_worker_processes and max_wal_senders
+	return int(f.uint32())
+}
+
 // CopiedDatabase returns the OIDs in a CopyDatabase record. They are equal if the database moves to another tablespace,
 // or the record is malformed.
 func (r Record) CopiedDatabase() (from, to uint32) {

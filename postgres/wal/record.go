@@ -42,6 +42,7 @@ const (
 	OnlineCheckpoint    = managerXLOG | 0x10
 	Noop                = managerXLOG | 0x20
 	Switch              = managerXLOG | 0x40 // the rest of the segment is padding
+	ParameterChange     = managerXLOG | 0x60
 	EndOfRecovery       = managerXLOG | 0x90
 	OverwriteContrecord = managerXLOG | 0xD0
 

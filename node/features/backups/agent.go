@@ -147,17 +147,25 @@ func (a *Agent) Restore(ctx context.Context, c model.Cluster, pg *control.Instan
 		return a.copyJob(ctx, c, pg)
 	}
 
-	goal, job, err := a.prepareRestore(ctx, c, pg)
+	request, job, err := a.restoreRequest(ctx, c, pg)
 	if err != nil {
 		return job, err
 	}
-	return withRequest(job, &c, backup.Restore{
+	return withRequest(job, &c, request)
+}
+
+// restoreRequest returns the request that restores the origin of c for pg, and a job with the access to that.
+func (a *Agent) restoreRequest(
+	ctx context.Context, c model.Cluster, pg *control.Instance,
+) (backup.Restore, control.Restore, error) {
+	goal, job, err := a.prepareRestore(ctx, c, pg)
+	return backup.Restore{
 		Goal:     goal,
 		Postgres: replayServer(&c, pg),
 		Layout:   backup.Layout{Incarnation: pg.Incarnation, Seed: pg.Seed()},
 		Handover: handoverTo(&c, pg),
 		Standby:  c.Spec.Standby.Enabled(),
-	})
+	}, job, err
 }
 
 // prepareRestore returns the goal of a restore of the origin of c, and a job with the access to that.

@@ -29,19 +29,23 @@ func New(env feature.Env, offline bool) feature.Feature {
 	windows := &WindowKeeper{Agent: agent, LiveStatus: env.LiveStatus, RuntimeDir: env.Config.RuntimeDir()}
 	scheduler := Scheduler{Store: env.Store, LiveStatus: env.LiveStatus}
 	replacer := &Replacer{Store: env.Store, Peers: env.Peers, LiveStatus: env.LiveStatus}
+	builder := &Builder{Agent: agent, NewBuild: env.Postgres.NewBuild}
 	clones := &LiveClones{Store: env.Store}
 
 	return feature.Feature{
-		Routes: routes(env.Store, env.LiveStatus),
+		Routes: routes(env.Store, env.Peers, env.LiveStatus),
 		Methods: map[string]peer.Method{
 			MethodStopped: peer.Handle(peer.ServersOnly, agent.ServeStopped),
 			MethodDeleted: peer.Handle(peer.ServersOnly, agent.ServeDeleted),
+			methodRoom:    peer.Handle(peer.ServersOnly, agent.serveRoom),
+			methodBuild:   peer.Handle(peer.ServersOnly, builder.serveStatus),
 		},
 		HostControllers: []service.Controller{
 			agent.WorkController(),
 			agent.ObjectController(),
 			agent.AccessController(),
 			agent.ExpiryController(),
+			builder.Controller(),
 			drainer.Controller(),
 			windows.Controller(),
 		},

@@ -43,7 +43,7 @@ var (
 		"The primary cannot check a repository.")
 
 	codeRestorePending = problems.Declare("restore-pending", runbookCreation,
-		"A restore in place, or its undo, is about to stop the cluster.")
+		"A restore in place, or its undo, is being prepared and will stop the cluster.")
 	codeRestoreStopping = problems.Declare("restore-stopping", runbookCreation,
 		"The instances are stopping for a restore in place.")
 	codeRestoreBlocked = problems.Declare("restore-blocked", runbookCreation,

@@ -35,6 +35,9 @@ func checkPendingRestore(h *health.Check) bool {
 		p.Level = api.LevelDegraded
 		p.Code = codeRestorePending
 		p.Message = "a restore is waiting for the latest WAL to be archived"
+		if pending.Building {
+			p.Message = "a restore is building the new data, which will lack what is committed now"
+		}
 		if pending.Origin == nil {
 			p.Message = "a restore is about to be undone"
 		}

@@ -2,12 +2,14 @@ package backups
 
 import (
 	"cmp"
+	"context"
 	"net/http"
 	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
@@ -28,6 +30,12 @@ func (h handlers) restore(w http.ResponseWriter, r *http.Request, request api.Re
 	pending, plan, err := planRestore(state, &c, request)
 	if err != nil {
 		return err
+	}
+	if pending != nil && pending.Origin != nil {
+		plan.Steps, err = h.planReplacement(r.Context(), state, &c, pending, request.UseStandby)
+		if err != nil {
+			return err
+		}
 	}
 	if pending != nil {
 		if warning := LastWALWarning(state, pending.Origin, h.live); warning != "" {
@@ -78,6 +86,8 @@ func planRestore(
 		err = model.Errorf(model.CodeRefused, "%s is a standby cluster, which has no backups of its own", c.Name)
 	case request.Undo && (target.HasTarget() || target.Backup != ""):
 		err = model.Invalid("undo", "cannot be combined with a target")
+	case request.Undo && request.UseStandby:
+		err = model.Invalid("undo", "cannot be combined with useStandby")
 	case request.Undo && c.Status.Restore != nil && (c.Status.Restore.Origin != nil || !request.OldPrimaryIsDead):
 		return nil, api.RestorePlan{Summary: "cancel the pending restore"}, nil
 	case request.Undo:
@@ -91,7 +101,8 @@ func planRestore(
 			WithHint("wait for it, or give up with %s", abandonRestoreCommand(c))
 	default:
 		pending.Origin = newOrigin(target)
-		plan, err = planReplacement(state, c, pending.Origin)
+		plan.Summary, err = chooseOwn(state, c, pending.Origin)
+		plan.Summary = "restore " + plan.Summary
 	}
 	return pending, plan, err
 }
@@ -116,18 +127,40 @@ func chooseOwn(state *raftstore.State, c *model.Cluster, origin *model.Origin) (
 	return chosen.use(origin), nil
 }
 
-func planReplacement(state *raftstore.State, c *model.Cluster, origin *model.Origin) (api.RestorePlan, error) {
-	source, err := chooseOwn(state, c, origin)
-	return api.RestorePlan{
-		Summary: "restore " + source,
-		Steps: withWorkerStep(c.Spec, []string{
-			"archive the latest WAL, if there is a primary",
-			"stop all instances; the cluster is down until it has been restored",
-			describeKeeping(state, c.Name),
-			"restore on the same hosts, with the same addresses and passwords; they need room for a second copy",
-			"disable all subscriptions, and start a new series of backups",
-		}),
-	}, err
+// planReplacement decides where the new data is built, completes pending with that, and returns the steps.
+func (h handlers) planReplacement(
+	ctx context.Context, state *raftstore.State, c *model.Cluster, pending *model.PendingRestore, useStandby bool,
+) ([]string, error) {
+	lastSteps := withWorkerStep(c.Spec, []string{
+		describeKeeping(state, c.Name),
+		"start with the same addresses and passwords, all subscriptions disabled, and a new series of backups",
+	})
+
+	if continues(c.Status.Restore, pending, useStandby) {
+		isDead := pending.OldPrimaryIsDead
+		*pending = *c.Status.Restore
+		pending.OldPrimaryIsDead = isDead
+		return append([]string{"go on with the restore that is in progress"}, lastSteps...), nil
+	}
+
+	site := h.surveySite(ctx, state, c, pending.Origin)
+	layout, err := site.layOut(useStandby)
+	if err != nil {
+		return nil, err
+	}
+
+	pending.Vacated = layout.vacated.Incarnation
+	for _, b := range layout.builds {
+		b.Incarnation = node.NewIncarnation()
+		pending.Builds = append(pending.Builds, b)
+	}
+	return slices.Concat(site.firstSteps(layout), lastSteps, site.warnings(layout)), nil
+}
+
+// continues reports whether a request repeats the restore that is being built, as it must to declare a host dead.
+func continues(current, requested *model.PendingRestore, useStandby bool) bool {
+	return current != nil && len(current.Builds) > 0 && (current.Vacated != "") == useStandby &&
+		sameClone(current.Origin.Clone, requested.Origin.Clone)
 }
 
 func planUndo(state *raftstore.State, c *model.Cluster) (api.RestorePlan, error) {

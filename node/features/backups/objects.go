@@ -56,8 +56,8 @@ func planObject(
 	target, err := targetOf(c.Name, request.RecoveryTarget)
 	switch {
 	case err != nil:
-	case request.Undo || request.OldPrimaryIsDead:
-		err = model.Invalid("database", "cannot be combined with undo or oldPrimaryIsDead")
+	case request.Undo || request.UseStandby || request.OldPrimaryIsDead:
+		err = model.Invalid("database", "cannot be combined with undo, useStandby or oldPrimaryIsDead")
 	case request.Database == "" || len(request.Database) > 63 || strings.ContainsFunc(request.Database, unicode.IsControl):
 		err = model.Invalid("database", "must be the name of a database, also for a table")
 	case len(request.Table) > 260 || strings.ContainsFunc(request.Table, unicode.IsControl):

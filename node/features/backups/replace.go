@@ -27,12 +27,14 @@ const (
 )
 
 const (
-	askInterval = 250 * time.Millisecond
-	askTimeout  = 2 * time.Second
+	askInterval  = 250 * time.Millisecond
+	stopInterval = 50 * time.Millisecond // while the cluster is down
+	askTimeout   = 2 * time.Second
 )
 
-// Replacer is the leader controller that carries out restores in place. It has the primary archive its WAL, stops the
-// cluster, and replaces the incarnations of its instances. From there on the cluster is an ordinary new clone.
+// Replacer is the leader controller that carries out restores in place. It has the primary archive its WAL, waits for
+// each host's [Builder], stops the cluster, and replaces the incarnations of its instances. From there on the cluster
+// is an ordinary new clone, whose restore and copies find their work done.
 type Replacer struct {
 	Store      *raftstore.Store
 	Peers      *peer.Client
@@ -54,25 +56,32 @@ func (r *Replacer) Controller() service.Controller {
 		},
 		New: func(key service.Key) service.Step {
 			began := clock.SinceBoot()
+			heard := lastAnswers{}
 			return func(ctx context.Context) (time.Duration, error) {
-				return askInterval, r.advance(ctx, key, clock.SinceBoot()-began)
+				return r.advance(ctx, key, clock.SinceBoot()-began, heard)
 			}
 		},
 	}
 }
 
-func (r *Replacer) advance(ctx context.Context, key service.Key, waited time.Duration) error {
+func (r *Replacer) advance(
+	ctx context.Context, key service.Key, waited time.Duration, heard lastAnswers,
+) (again time.Duration, err error) {
 	state := r.Store.State()
-	cluster, _ := state.Cluster(key.Cluster)
-	c := &cluster
-	op := state.LastOperation(key.Cluster, model.OpRestore)
-	if c.Status.Restore == nil || op.ID != key.Operation {
-		return nil
+	c, _ := state.Cluster(key.Cluster)
+	switch pending := c.Status.Restore; {
+	case pending == nil || state.LastOperation(c.Name, model.OpRestore).ID != key.Operation:
+		return askInterval, nil
+	case pending.Stopping:
+		return stopInterval, r.replace(ctx, state, &c)
+	case pending.Building:
+		return askInterval, r.awaitBuilds(ctx, state, &c, heard)
 	}
-	if c.Status.Restore.Stopping {
-		return r.replace(ctx, state, c)
-	}
+	return askInterval, r.begin(ctx, state, &c, waited)
+}
 
+// begin starts the builds or, without any, stops the cluster, once the restore is known to be possible.
+func (r *Replacer) begin(ctx context.Context, state *raftstore.State, c *model.Cluster, waited time.Duration) error {
 	if news, err := storeLastWords(ctx, r.Store, c, r.LiveStatus(c.Name)); news {
 		return err
 	}
@@ -92,30 +101,56 @@ func (r *Replacer) advance(ctx context.Context, key service.Key, waited time.Dur
 		refusal = "the directories with the previous data have been deleted"
 	}
 
-	set := raftstore.SetRestore{Cluster: c.Name, Expect: c.Revision}
-	if stop {
-		next := *c.Status.Restore
-		next.Stopping = true
-		set.Restore = &next
-		_, err := r.Store.Apply(ctx, set)
-		return err
-	}
 	if refusal != "" {
-		failure := model.Errorf(model.CodeConflict, "%s", refusal).WithHint("nothing was changed")
-		return operations.Update(ctx, r.Store, op.Fail(failure), set, raftstore.Eventf(c.Name, model.SeverityError,
-			"restore.canceled", "the restore was canceled, and nothing has changed: %s", refusal))
+		return r.giveUp(ctx, state, c, refusal)
 	}
-	return nil
+	if !stop {
+		return nil
+	}
+
+	next := *c.Status.Restore
+	switch {
+	case len(next.Builds) == 0:
+		next.Stopping = true
+	case !next.Origin.Clone.HasTarget() && isRunning(c) && c.Flushed() < c.Revision:
+		return r.giveUp(ctx, state, c, "no primary has archived the latest WAL; repeat the command, or choose a target")
+	default:
+		next.Building = true
+		next.End = commonEnd(state, c)
+	}
+	return r.update(ctx, c, &next)
+}
+
+func (r *Replacer) update(ctx context.Context, c *model.Cluster, next *model.PendingRestore) error {
+	_, err := r.Store.Apply(ctx, raftstore.SetRestore{Cluster: c.Name, Expect: c.Revision, Restore: next})
+	return err
+}
+
+// giveUp fails a restore that has not stopped its cluster.
+func (r *Replacer) giveUp(ctx context.Context, state *raftstore.State, c *model.Cluster, reason string) error {
+	outcome := "nothing was changed"
+	if pending := c.Status.Restore; pending.Building && pending.Vacated != "" {
+		outcome = "the primary was not changed, and the standby gets its place back"
+	}
+
+	op := state.LastOperation(c.Name, model.OpRestore)
+	failure := model.Errorf(model.CodeConflict, "%s", reason).WithHint("%s", outcome)
+	return operations.Update(ctx, r.Store, op.Fail(failure), raftstore.SetRestore{Cluster: c.Name, Expect: c.Revision},
+		raftstore.Eventf(c.Name, model.SeverityError, "restore.canceled", "the restore was canceled, and %s: %s",
+			outcome, reason))
+}
+
+func hasOpenPrimary(live []api.LiveStatus) bool {
+	return slices.ContainsFunc(live, func(l api.LiveStatus) bool { return l.Current().Open && l.Role == api.RolePrimary })
 }
 
 // mayStop reports whether a cluster may be stopped for its pending restore, or else why that must be given up. If
 // neither is set, it is too early to tell. A working primary is not stopped for a restore that is bound to fail.
 func mayStop(c *model.Cluster, live []api.LiveStatus, waited time.Duration) (stop bool, refusal string) {
-	at := slices.IndexFunc(live, func(l api.LiveStatus) bool { return l.Current().Open && l.Role == api.RolePrimary })
 	switch {
 	case !isRunning(c):
 		return true, ""
-	case at < 0: // a failover may be about to produce one
+	case !hasOpenPrimary(live): // a failover may be about to produce one
 		return c.Status.Restore.OldPrimaryIsDead || waited > abandonAfter, ""
 	case c.Flushed() < c.Revision && waited > flushTimeout:
 		return false, "the primary has not archived its latest WAL; repair archiving, " +
@@ -192,15 +227,26 @@ func (r *Replacer) replace(ctx context.Context, state *raftstore.State, c *model
 		Cluster: c.Name, Expect: c.Revision, Leadership: raftstore.ExpectLeadership(l),
 		Incarnations: map[string]model.Incarnation{},
 	}
+
+	pending := c.Status.Restore
+	var available []model.Build
 	for _, i := range instances {
 		stopped, err := r.ask(ctx, state, MethodStopped, i)
-		if err == nil && !stopped || err != nil && c.Status.Restore.WaitsFor(&l, i.Incarnation) {
+		if err == nil && !stopped || err != nil && pending.WaitsFor(&l, i.Incarnation) {
 			return nil
 		}
 		if err == nil && i.Incarnation == l.Primary && c.ArchivesLastWAL(&l, i) {
 			return nil // the series that ends here is to reach the stop
 		}
-		swap.Incarnations[i.Name] = node.NewIncarnation()
+
+		next, isBuilt := successorOf(i, pending.Builds)
+		swap.Incarnations[i.Name] = next.Incarnation
+		if err == nil && (isBuilt || len(pending.Builds) == 0) {
+			available = append(available, next)
+		}
+	}
+	if pending.Origin != nil && (len(pending.Builds) > 0 || pending.OldPrimaryIsDead) {
+		swap.LacksStandbys = lacksStandbys(&c.Spec, available)
 	}
 
 	message := "the restore was given up"
@@ -214,12 +260,27 @@ func (r *Replacer) replace(ctx context.Context, state *raftstore.State, c *model
 	return err
 }
 
+// successorOf returns the build of an instance, or else an incarnation without data.
+func successorOf(i model.Instance, builds []model.Build) (next model.Build, isBuilt bool) {
+	for _, b := range builds {
+		if b.Instance == i.Name && b.Host == i.Host {
+			return b, true
+		}
+	}
+	return model.Build{Instance: i.Name, Host: i.Host, Incarnation: node.NewIncarnation()}, false
+}
+
 func (r *Replacer) ask(ctx context.Context, state *raftstore.State, method string, i model.Instance) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	host, _ := state.Host(i.Host)
-	var answer bool
-	err := r.Peers.Call(ctx, host.API, method, i, &answer)
+	return askHost[bool](ctx, r.Peers, state, i.Host, method, i)
+}
+
+func askHost[Answer any](
+	ctx context.Context, peers *peer.Client, state *raftstore.State, name, method string, question any,
+) (answer Answer, err error) {
+	host, _ := state.Host(name)
+	err = peers.Call(ctx, host.API, method, question, &answer)
 	return answer, err
 }
 

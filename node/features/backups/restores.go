@@ -25,6 +25,8 @@ func TrackRestore(v operations.View) model.Operation {
 			}
 		}
 		return v.Run("stopping the instances")
+	case c.Status.Restore != nil && c.Status.Restore.Building:
+		return op // the Replacer reports the progress
 	case c.Status.Restore != nil && c.Status.Restore.Origin != nil:
 		return v.Run("archiving the latest WAL")
 	case c.Status.Restore != nil:

@@ -8,13 +8,14 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/operations"
+	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
 // routes returns the routes that list backups, start operations on them and restore in place. live may be nil.
-func routes(store server.Store, live func(cluster string) []api.LiveStatus) []server.Route {
-	h := handlers{store: store, live: live}
+func routes(store server.Store, peers *peer.Client, live func(cluster string) []api.LiveStatus) []server.Route {
+	h := handlers{store: store, peers: peers, live: live}
 	verify := h.submit(model.OpDrill)
 	remove := h.submit(model.OpDeleteBackup)
 	routes := []server.Route{
@@ -49,6 +50,7 @@ func routes(store server.Store, live func(cluster string) []api.LiveStatus) []se
 
 type handlers struct {
 	store server.Store
+	peers *peer.Client
 	live  func(cluster string) []api.LiveStatus
 }
 

@@ -19,8 +19,8 @@ type sizing struct {
 	autoGrow model.AutoGrow
 	current  int64
 	used     int64
-	setAside int64 // taken by earlier incarnations
-	creating bool  // the current incarnation has no data directory yet
+	setAside int64 // taken by earlier incarnations, and by one that a restore is about to replace
+	creating bool  // the current incarnation or its successor has no data directory yet
 }
 
 // allowance returns the room that is added for the data that a reinitialization or a restore has set aside. Otherwise

@@ -55,6 +55,7 @@ type volumeState struct {
 
 	setAside      []string
 	setAsideBytes int64
+	replacedBytes int64 // that were in use when a restore in place was requested; 0 without one
 }
 
 func newWorker(m *Manager, name string) *worker {
@@ -216,8 +217,8 @@ func (w *worker) sizing(s *volumeState) sizing {
 		autoGrow: w.cluster.Spec.Volume(s.kind).AutoGrow,
 		current:  s.volume.Size,
 		used:     s.used,
-		setAside: s.setAsideBytes,
-		creating: s.setAsideBytes > 0 && !w.Disks.HasData(w.self),
+		setAside: max(s.setAsideBytes, s.replacedBytes),
+		creating: s.setAsideBytes > 0 && !w.Disks.HasData(w.self) || s.replacedBytes > 0,
 	}
 }
 
@@ -230,6 +231,12 @@ func (w *worker) grow(ctx context.Context, s *volumeState, caughtUp bool) error 
 	if dirs := w.Disks.SetAside(w.self, s.kind); caughtUp && !slices.Equal(dirs, s.setAside) {
 		s.setAside = dirs
 		s.setAsideBytes = fileBytes(ctx, dirs)
+	}
+
+	if !w.cluster.Status.Restore.BuildsBeside(w.name) {
+		s.replacedBytes = 0
+	} else if s.replacedBytes == 0 {
+		s.replacedBytes = used
 	}
 
 	filling := used > s.used

@@ -284,10 +284,12 @@ function restore(detail, values, set) {
           " The Backups tab shows any earlier periods.")),
       h("div.options", { role: "radiogroup", "aria-label": "Target" },
         option(false, "As a new cluster", `${name} keeps running`),
-        option(true, "In place", `${name} stops, and its data is replaced`)),
+        option(true, "In place", `${name} keeps running until the new data replaces its own`)),
+      values.inPlace &&
+        toggle("Delete the data of a standby to make room", Boolean(values.useStandby), set("useStandby")),
     ],
     async run(send) {
-      if (values.inPlace) return planRestore(send, values, { time });
+      if (values.inPlace) return planRestore(send, values, { time, useStandby: values.useStandby });
       location.hash = path`/clusters/${name}/clone` + queryString({ time });
     },
   };

@@ -1,0 +1,193 @@
+package e2e
+
+import (
+	"bytes"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+
+	"github.com/pgctl/pgctl/internal/s3test"
+	"github.com/pgctl/pgctl/model"
+)
+
+// checkStandbysNeededNoCopy checks that the standbys of the only restore so far follow the primary as they were built.
+func (s *backupStory) checkStandbysNeededNoCopy(standbys int) {
+	s.t.Helper()
+	waitHealthy(s.t, s.name, standbys)
+
+	if countEvents(s.t, s.name, "standby.restored") != standbys {
+		s.t.Errorf("a standby was copied:\n%s", mustRun(s.t, "events", s.name))
+	}
+	for _, standby := range standbysOf(s.t, s.name) {
+		dir := filepath.Dir(dataDirOf(s.t, s.name, standby.Name))
+		log, err := os.ReadFile(filepath.Join(dir, "log/postgresql.log"))
+		_, notBuilt := os.Stat(filepath.Join(dir, "build.json"))
+		if notBuilt != nil || bytes.Count(log, []byte("starting PostgreSQL")) != 1 {
+			s.t.Errorf("%s was replaced, rewound or restarted: %v, %v\n%s", standby.Name, err, notBuilt, log)
+		}
+	}
+}
+
+// checkUntouched checks that a restore has ended without a stop of the primary, and has left no files.
+func (s *backupStory) checkUntouched(started string) {
+	s.t.Helper()
+	if now := s.query(dsn(s.t, s.name), "pg_postmaster_start_time()"); now != started {
+		s.t.Errorf("the primary was restarted at %s", now)
+	}
+	eventually(s.t, "the builds are removed", func() (bool, string) {
+		left := instanceFiles(s.t, s.name, "*/pgdata.new")
+		return left == 0 && scratchProcesses() == nil, fmt.Sprint(left, scratchProcesses())
+	})
+}
+
+// startHeldRestore starts a restore in place that makes no progress until s3 is healed.
+func (s *backupStory) startHeldRestore(s3 *faultyS3, args ...string) {
+	s.t.Helper()
+	var held atomic.Bool
+	s3.duringRestores(func(w http.ResponseWriter, r *http.Request) {
+		if f := s3.fault.Load(); f != nil {
+			held.Store(true)
+			<-f.ended
+		}
+		s3.service.ServeHTTP(w, r)
+	})
+	mustRun(s.t, append([]string{"restore", s.name, "--confirm", s.name}, args...)...)
+	eventually(s.t, "the restore reads the backup", func() (bool, string) { return held.Load(), "it has not begun" })
+}
+
+// The cluster commits and fails over while its next data is built. The target precedes a switchover, so the archive
+// would lead a standby past it, and the cluster's limits are below those of a temporary server.
+func TestClusterServesDuringRestoreInPlace(t *testing.T) {
+	rareCase(t, "backup", 70)
+
+	s3 := startFaultyS3(t)
+	mustRun(t, "secret", "set", "s3", "--team", "acme",
+		"AWS_ACCESS_KEY_ID="+s3test.AccessID, "AWS_SECRET_ACCESS_KEY="+s3test.AccessKey)
+	s := &backupStory{t: t, name: "serving", version: installNewest(t), backup: fmt.Sprintf(
+		"repository: 's3://%s/pg', endpoint: '%s', region: us-east-1, credentialsSecret: s3", s3test.Bucket, s3.url)}
+	apply(t, withParameters(s.manifest(s.name, 3), "max_connections: 40"))
+	s.waitIdle(s.name, 1)
+	apply(t, withParameters(s.manifest(s.name, 3), "max_connections: 40, max_prepared_transactions: 3"))
+	target := dsn(t, s.name)
+	execAt(t, target, "begin", "create table prepared ()", "prepare transaction 'p'", "commit prepared 'p'")
+	s.insertUpTo(target, 100)
+	point := s.query(target, "clock_timestamp()")
+	s.insertUpTo(target, 150)
+	mustRun(t, "switchover", s.name, "--wait")
+	waitHealthy(t, s.name, 2)
+
+	started := s.query(target, "pg_postmaster_start_time()")
+	s.startHeldRestore(s3, "--to-time", point)
+	cancelActive(t, s.name, model.OpRestore)
+	s.checkUntouched(started)
+	s3.heal()
+
+	w := startWriter(t, s.name)
+	s.startHeldRestore(s3, "--to-time", point)
+	primary, _ := primaryOf(t, s.name)
+	killPostmaster(t, s.name, primary)
+	waitForWrites(t, w)
+	s.insertUpTo(target, 170)
+	meanwhile := s.query(target, "clock_timestamp()")
+	s3.heal()
+	waitForOperation(t, s.name, model.OpRestore, model.OpSucceeded, "accepts writes")
+	waitForResult(t, target, countNumbers, "100 up to 100")
+	s.checkStandbysNeededNoCopy(2)
+
+	s.insertUpTo(target, 110)
+	mustRun(t, "backup", "scrub", s.name, "--wait")
+	mustRun(t, "switchover", s.name, "--wait")
+	waitForResult(t, target, countNumbers, "110 up to 110")
+
+	mustRun(t, "restore", s.name, "--to-time", meanwhile, "--as", "meanwhile", "--wait")
+	waitForResult(t, dsn(t, "meanwhile"), countNumbers, "170 up to 170")
+	s.mustRestoreInPlace("--undo")
+	checkNoDataLoss(t, w)
+}
+
+// newTightStory returns a cluster in the given data centers with a backup of about 200 MB, and a time at which it had
+// 100 numbers.
+func newTightStory(t *testing.T, instances int, dataCenters string) (s *backupStory, point string) {
+	waitForHosts(t)
+	s = &backupStory{t: t, name: "tight"}
+	apply(t, manifest(s.name, instances, fmt.Sprintf(
+		"pgctl: {placement: {dataCenters: [%s]}, backup: {repository: %s, schedule: %s}}",
+		dataCenters, archiveDir(t), distantSchedule)))
+	s.waitIdle(s.name, 1)
+
+	target := dsn(t, s.name)
+	execAt(t, target, "create table item (n int) with (fillfactor = 10)",
+		"insert into item select generate_series(1, 500000)", "vacuum freeze analyze item")
+	mustRun(t, "backup", "create", s.name, "--wait")
+	s.insertUpTo(target, 100)
+	point = s.query(target, "clock_timestamp()")
+	s.insertUpTo(target, 150)
+	return s, point
+}
+
+// With reflinks, a database is restored beside itself on a disk that has no room for a second copy.
+func TestRestoreInPlaceSharesBlocks(t *testing.T) {
+	rareCase(t, "backup", 25)
+
+	mountXFS(t, "dev-2", 700<<20)
+	s, point := newTightStory(t, 1, "b")
+	s.mustRestoreInPlace("--to-time", point)
+	waitForResult(t, dsn(t, s.name), countNumbers, "100 up to 100")
+	waitForResult(t, dsn(t, s.name), "select count(*) from item", "500000")
+}
+
+// Without room, nothing stops. In the place of the standby, the restore succeeds, and can be undone.
+func TestRestoreInPlaceWithoutRoom(t *testing.T) {
+	rareCase(t, "backup", 60)
+
+	for _, host := range []string{"dev-2", "dev-3"} {
+		mountTmpfs(t, host, "data/instances", 580)
+		mustRun(t, "dev", "start", host)
+	}
+	s, point := newTightStory(t, 2, "b, c")
+	target := dsn(t, s.name)
+	started := s.query(target, "pg_postmaster_start_time()")
+	wantOutput(t, mustFail(t, "", "restore", s.name, "--to-time", point, "--confirm", s.name),
+		"not enough disk space", "add --use-standby")
+	s.checkUntouched(started)
+
+	w := startWriter(t, s.name)
+	wantOutput(t, s.mustRestoreInPlace("--to-time", point, "--use-standby"),
+		"delete the data of standby tight-1", "commits are on one disk", "tight-1 is primary")
+	waitForResult(t, target, countNumbers, "100 up to 100")
+	waitForResult(t, target, "select count(*) from item", "500000")
+	s.insertUpTo(target, 110)
+
+	s.mustRestoreInPlace("--undo")
+	checkNoDataLoss(t, w)
+	kept, _ := filepath.Glob(testbed.dir + "/*/data/instances/tight-?/*.replaced")
+	for _, dir := range kept {
+		if err := os.RemoveAll(dir); err != nil {
+			t.Fatal(err)
+		}
+	}
+	waitHealthy(t, s.name, 1)
+}
+
+// The only standby's host is lost. The restored primary opens without it, as the old one has run.
+func TestRestoreInPlaceWithoutStandby(t *testing.T) {
+	rareCase(t, "backup", 30)
+
+	s := newBackupStory(t, "alone", "15", "repository: "+archiveDir(t))
+	target := dsn(t, s.name)
+	host := standbysOf(t, s.name)[0].Host
+	killHost(t, host)
+	s.insertUpTo(target, 100)
+	point := s.query(target, "clock_timestamp()")
+	s.insertUpTo(target, 150)
+
+	wantOutput(t, s.mustRestoreInPlace("--to-time", point), "commits are on one disk", host+" answers")
+	s.insertUpTo(target, 110)
+	mustRun(t, "dev", "start", host)
+	waitHealthy(t, s.name, 1)
+	mustRun(t, "switchover", s.name, "--wait")
+	waitForResult(t, target, countNumbers, "110 up to 110")
+}

@@ -1,0 +1,193 @@
+package backups
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/disk"
+	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/system/process"
+	"github.com/pgctl/pgctl/system/userfs"
+)
+
+// methodBuild is the peer RPC that Builder.serveStatus answers.
+const methodBuild = "restore-build"
+
+// maxBuildAttempts limits the retries of a build. A restore that kept trying would stop its cluster at a time that
+// nobody expects.
+const maxBuildAttempts = 3
+
+// buildStatus is how far a host has got with a model.Build.
+type buildStatus struct {
+	Incarnation model.Incarnation `json:"incarnation"`
+	Progress    backup.Progress   `json:"progress"`
+	Backup      string            `json:"backup,omitempty"`  // ID of the one that was restored; empty until then
+	Failure     string            `json:"failure,omitempty"` // why it was given up
+}
+
+// Builder restores the next incarnations of local instances while the current ones run. Its jobs bypass the job queue:
+// an owner is waiting, and they must not hold a slot that a rewind needs.
+type Builder struct {
+	*Agent
+	NewBuild func(model.Instance, model.Cluster) (*control.Instance, error)
+
+	statuses sync.Map // the latest buildStatus of each instance, by name
+}
+
+// Controller returns the controller, which has a key for each build on this host. A job outlives the daemon and its
+// key. If the restore is given up, instance.Janitor ends and removes it.
+func (b *Builder) Controller() service.Controller {
+	return service.Controller{
+		Name: "restore-build", Topics: []raftstore.Topic{raftstore.HostTopic(b.Host)}, Keys: b.keys, New: b.newStep,
+	}
+}
+
+func (b *Builder) keys(state *raftstore.State) service.Keys {
+	keys := service.Keys{}
+	for i := range state.InstancesOf(b.Host) {
+		c, _ := state.Cluster(i.Cluster)
+		pending := c.Status.Restore
+		if pending == nil || !pending.Building || pending.Stopping {
+			continue
+		}
+
+		for _, build := range pending.Builds {
+			if build.Instance == i.Name && build.Host == b.Host {
+				keys[service.Key{Cluster: c.Name, Instance: i.Name, Name: string(build.Incarnation)}] = 0
+			}
+		}
+	}
+	return keys
+}
+
+func (b *Builder) newStep(key service.Key) service.Step {
+	incarnation := model.Incarnation(key.Name)
+	report := func(s buildStatus) {
+		s.Incarnation = incarnation
+		b.statuses.Store(key.Instance, s)
+	}
+
+	attempts := 0
+	return func(ctx context.Context) (time.Duration, error) {
+		state := b.Store.State()
+		c, _ := state.Cluster(key.Cluster)
+		i, exists := state.Instance(key.Instance)
+		if !exists || !c.Status.Restore.Prepares(incarnation) {
+			return 0, nil
+		}
+
+		i.Incarnation = incarnation
+		attempts++
+		result, err := b.build(ctx, c, i, func(p backup.Progress) { report(buildStatus{Progress: p}) })
+		switch {
+		case ctx.Err() != nil:
+		case err == nil:
+			report(buildStatus{Backup: result.Backup})
+		case attempts >= maxBuildAttempts || isFinal(err):
+			report(buildStatus{Failure: jobMessage(err)})
+		default:
+			b.Log.Warn("failed to restore the new data; will retry", "instance", i.Name, "error", err)
+			report(buildStatus{Progress: backup.Progress{Step: "waiting to try again"}})
+			return time.Duration(attempts) * maxErrorDelay, nil
+		}
+		return 0, nil
+	}
+}
+
+// isFinal reports whether another attempt would fail in the same way.
+func isFinal(err error) bool {
+	text := err.Error()
+	return strings.Contains(text, model.RestoreImpossible) || disk.IsShortage(err) || len(backup.Findings(text)) > 0
+}
+
+// jobMessage returns a job's own words, without how it was run.
+func jobMessage(err error) string {
+	text := model.Message(err)
+	if _, own, found := strings.Cut(text, "exit status 1: "+process.ErrorPrefix); found {
+		text = own
+	}
+	return fmt.Sprintf("%.900s", text)
+}
+
+// awaitRemoval waits until another incarnation of an instance has left the disk, under any name.
+func awaitRemoval(ctx context.Context, pg *control.Instance, other model.Incarnation) error {
+	isOther := func(e fs.DirEntry) bool { return strings.HasPrefix(e.Name(), string(other)) }
+	for {
+		entries, err := userfs.Own.ReadDir(filepath.Dir(pg.Dir()))
+		if err != nil || !slices.ContainsFunc(entries, isOther) {
+			return err
+		}
+		if err := clock.Sleep(ctx, askInterval); err != nil {
+			return err
+		}
+	}
+}
+
+// build restores the incarnation of i, or collects the result of an earlier daemon's job.
+func (b *Builder) build(
+	ctx context.Context, c model.Cluster, i model.Instance, report func(backup.Progress),
+) (result backup.RestoreUpdate, err error) {
+	pg, err := b.NewBuild(i, c)
+	if err != nil {
+		return result, err
+	}
+
+	if c.Status.Restore.Displaces(i.Name) {
+		report(backup.Progress{Step: "deleting the data of " + i.Name})
+		if err := awaitRemoval(ctx, pg, c.Status.Restore.Vacated); err != nil {
+			return result, err
+		}
+	}
+
+	standby := c.Status.Restore.Builds[0].Incarnation != i.Incarnation
+	prepare := func() (control.Restore, error) { return b.buildJob(ctx, c, pg, standby) }
+	err = pg.Stage(ctx, standby, prepare, func(line []byte) {
+		if json.Unmarshal(line, &result) == nil {
+			report(result.Progress)
+		}
+	})
+	return result, err
+}
+
+func (b *Builder) buildJob(
+	ctx context.Context, c model.Cluster, pg *control.Instance, standby bool,
+) (control.Restore, error) {
+	pending := c.Status.Restore
+	origin := *pending.Origin
+	origin.Clone.LSN = cmp.Or(pending.End, origin.Clone.LSN)
+	c.Status.Data.Origin = &origin
+	c.Revision = 0 // the Replacer has waited for the flush
+
+	request, job, err := b.restoreRequest(ctx, c, pg)
+	if err != nil {
+		return job, err
+	}
+
+	request.Unpromoted = standby
+	for _, other := range pending.Builds[1:] {
+		request.Standbys = append(request.Standbys, other.Incarnation)
+	}
+	return withRequest(job, &c, request)
+}
+
+// serveStatus returns the zero value until the build has begun. It never fails.
+func (b *Builder) serveStatus(_ context.Context, _ string, build model.Build) (buildStatus, error) {
+	stored, _ := b.statuses.Load(build.Instance)
+	if status, _ := stored.(buildStatus); status.Incarnation == build.Incarnation {
+		return status, nil
+	}
+	return buildStatus{}, nil
+}

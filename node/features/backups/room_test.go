@@ -1,0 +1,81 @@
+package backups
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+// siteWith returns a serving cluster with a backup of 100 bytes, and an instance for each amount of available bytes.
+// The first is the primary. The host of a negative amount does not answer.
+func siteWith(available ...int64) restoreSite {
+	s := restoreSite{cluster: &model.Cluster{Name: "shop"}, serving: true, size: 100, currentSize: 100}
+	s.cluster.Spec.Instances = len(available)
+	for n, bytes := range available {
+		i := model.Instance{Name: fmt.Sprint("shop-", n), Host: fmt.Sprint("h", n)}
+		s.places = append(s.places, place{Instance: i, room: room{Need: 110, Available: bytes}, answered: bytes >= 0})
+	}
+	s.primary = s.places[0].Instance
+	return s
+}
+
+func TestPlanOfRestoreInPlace(t *testing.T) {
+	strict := func(s *restoreSite) { s.cluster.Spec.Durability.Strict = true }
+	down := func(s *restoreSite) { s.serving = false }
+	for _, c := range []struct {
+		name       string
+		site       restoreSite
+		change     func(*restoreSite)
+		useStandby bool
+		want       string
+	}{
+		{name: "room everywhere", site: siteWith(200, 200), want: "new data on h0, h1 while"},
+		{name: "none at the primary", site: siteWith(50, 200, 200), want: "fewer standbys: shop-0 is copied once you"},
+		{name: "a lost host", site: siteWith(200, -1), want: "on one disk at first: shop-1 is copied once h1 answers"},
+		{name: "a lost host in strict mode", site: siteWith(200, -1), change: strict, want: "could not commit"},
+		{name: "no room", site: siteWith(50, 5, 50), want: "add --use-standby to delete the data of shop-2"},
+		{name: "no room and no standby", site: siteWith(50), want: "nothing was changed; free up space"},
+		{name: "no room and no primary", site: siteWith(50, 50), change: down, want: "nothing was changed; free up"},
+		{name: "no primary", site: siteWith(200, 200), change: down, want: "down until it has been restored"},
+		{name: "a standby's place", site: siteWith(50, 50), useStandby: true, want: "data of standby shop-1 on h1"},
+		{name: "the only copy", site: siteWith(50, 50), change: down, useStandby: true, want: "may have the only copy"},
+		{name: "a strict standby", site: siteWith(50, 50), change: strict, useStandby: true, want: "mode is strict"},
+	} {
+		if c.change != nil {
+			c.change(&c.site)
+		}
+
+		l, err := c.site.layOut(c.useStandby)
+		got := strings.Join(append(c.site.firstSteps(l), c.site.warnings(l)...), "\n")
+		if err != nil {
+			got = model.AsError(err).Message + "\n" + model.AsError(err).Hint
+		}
+		if !strings.Contains(got, c.want) {
+			t.Errorf("%s: want %q in:\n%s", c.name, c.want, got)
+		}
+	}
+}
+
+func TestDecideBuilds(t *testing.T) {
+	done := buildView{status: buildStatus{Backup: "b"}}
+	failed := buildView{status: buildStatus{Failure: "no"}}
+	lost := buildView{lost: true}
+	for _, c := range []struct {
+		name  string
+		views []buildView
+		fails bool
+		ready int
+	}{
+		{"all are done", []buildView{done, done}, false, 2},
+		{"a standby is busy", []buildView{done, {}}, false, 0},
+		{"a standby is lost", []buildView{done, lost, done}, false, 2},
+		{"a standby has failed", []buildView{{}, failed}, true, 0},
+		{"the primary is lost", []buildView{lost, done}, true, 0},
+	} {
+		if d := decideBuilds(c.views); (d.failure != "") != c.fails || len(d.ready) != c.ready {
+			t.Errorf("%s: %+v", c.name, d)
+		}
+	}
+}
