@@ -18,16 +18,10 @@ const baselineEnv = "PGCTL_E2E_BASELINE"
 // BenchmarkCreation compares the time of pgctl apply --wait for three instances with that of an earlier pgctl. The two
 // take turns, and each creation has a new playground to itself. It reports the medians of ROUNDS, by default 7.
 func BenchmarkCreation(b *testing.B) {
-	if os.Getenv(baselineEnv) == "" {
-		b.Skip("needs " + baselineEnv + "; run make bench NAME=create")
-	}
+	binaries := withBaseline(b, "create")
 	rounds, err := strconv.Atoi(cmp.Or(os.Getenv("ROUNDS"), "7"))
 	if err != nil || rounds < 1 {
 		b.Fatal("ROUNDS must be a positive integer")
-	}
-	binaries := []string{filepath.Join(os.Getenv(dirEnv), "baseline"), testbed.binary} // where postgres can run them
-	if out, err := exec.Command("install", os.Getenv(baselineEnv), binaries[0]).CombinedOutput(); err != nil {
-		b.Fatalf("%v: %s", err, out)
 	}
 	var seconds [2][]float64
 	for b.Loop() {
@@ -48,8 +42,18 @@ func BenchmarkCreation(b *testing.B) {
 	b.ReportMetric(0, "ns/op")
 }
 
-// timeCreation replaces testbed with a playground of binary, and creates a cluster in it.
-func timeCreation(b *testing.B, binary string) time.Duration {
+// withBaseline returns the earlier pgctl and the current one. name is that of the benchmark in make bench.
+func withBaseline(b *testing.B, name string) []string {
+	if os.Getenv(baselineEnv) == "" {
+		b.Skip("needs " + baselineEnv + "; run make bench NAME=" + name)
+	}
+	baseline := filepath.Join(os.Getenv(dirEnv), "baseline") // where postgres can run it
+	benchRun(b, exec.Command("install", os.Getenv(baselineEnv), baseline))
+	return []string{baseline, testbed.binary}
+}
+
+// switchPlayground replaces testbed with a playground of binary.
+func switchPlayground(b *testing.B, binary string) {
 	if _, err := testbed.remove(); err != nil {
 		b.Fatal(err)
 	}
@@ -60,6 +64,10 @@ func timeCreation(b *testing.B, binary string) time.Duration {
 		return err == nil, fmt.Sprint(err)
 	})
 	time.Sleep(3 * time.Second) // a daemon that has just started holds new jobs back
+}
+
+func timeCreation(b *testing.B, binary string) time.Duration {
+	switchPlayground(b, binary)
 	start := time.Now()
 	apply(b, manifest("timed", 3))
 	took := time.Since(start)
