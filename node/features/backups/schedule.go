@@ -146,7 +146,7 @@ func (v view) decide() (op model.Operation, again time.Duration) {
 	case !isRunning(v.cluster):
 		return op.Cancel("the cluster was stopped"), pollInterval
 	case op.Instance == "":
-		op.Instance = v.chooseInstance(r, op.Kind)
+		op.Instance = v.assign(r, op)
 		if op.Instance == "" {
 			op.Step = cmp.Or(op.Step, "waiting for a primary")
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/internal/jobqueue"
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/service"
@@ -291,6 +292,8 @@ func (t *attempt) finish(ctx context.Context, result backup.CatalogUpdate, failu
 			op = interrupt(op, errOtherData.Error())
 		case interrupted:
 			op = interrupt(op, model.Message(failure))
+		case op.Kind == model.OpDrill && disk.IsShortage(failure):
+			op = withoutRoom(op, t.cluster.Spec.Instances, failure)
 		case failure != nil:
 			op = op.Fail(failure)
 		default:
