@@ -54,6 +54,18 @@ func (s *backupStory) awaitPurge() {
 	})
 }
 
+// disorderIndex creates the table word with an index that fails pg_amcheck.
+func (s *backupStory) disorderIndex() {
+	const define = "create or replace function rank(n int) returns int immutable language plpgsql as "
+	admin := s.superuser(s.name)
+	s.exec(admin, define+`'begin return n; end'; create function compare(a int, b int) returns int immutable
+		language plpgsql as 'begin return btint4cmp(public.rank(a), public.rank(b)); end';
+		create operator class ranked for type int using btree as operator 1 <, operator 2 <=, operator 3 =,
+			operator 4 >=, operator 5 >, function 1 compare(int, int);
+		create table word as select generate_series(1, 100) n; create index on word (n ranked);`+
+		define+"'begin return -n; end'")
+}
+
 // An index is out of order while a backup is taken. After its drill, that backup counts for nothing.
 func TestBackupThatFailsItsDrill(t *testing.T) {
 	rareCase(t, "backup", 60)
@@ -66,20 +78,13 @@ func TestBackupThatFailsItsDrill(t *testing.T) {
 	s.backUp()
 	wantOutput(t, mustFail(t, "", "backup", "delete", s.name, proven), "that has passed a drill")
 
-	const define = "create or replace function rank(n int) returns int immutable language plpgsql as "
-	admin := s.superuser(s.name)
-	s.exec(admin, define+`'begin return n; end'; create function compare(a int, b int) returns int immutable
-		language plpgsql as 'begin return btint4cmp(public.rank(a), public.rank(b)); end';
-		create operator class ranked for type int using btree as operator 1 <, operator 2 <=, operator 3 =,
-			operator 4 >=, operator 5 >, function 1 compare(int, int);
-		create table word as select generate_series(1, 100) n; create index on word (n ranked);`+
-		define+"'begin return -n; end'")
+	s.disorderIndex()
 	s.awaitRestorable(time.Now(), 1)
 	bad := s.backUp()
 	moment := s.commitUpTo(20)
 	wantOutput(t, mustFail(t, "", "backup", "verify", s.name, bad.ID, "--wait"), "was found bad")
 	wantOutput(t, mustRun(t, "backup", "list", s.name), "proven at ", "bad: pg_amcheck")
-	s.exec(admin, "drop table if exists word")
+	s.exec(s.superuser(s.name), "drop table if exists word")
 
 	var next model.BaseBackup
 	eventually(t, "another backup follows", func() (bool, string) {

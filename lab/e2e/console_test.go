@@ -61,6 +61,33 @@ func TestConsoleOnNewestVersion(t *testing.T) {
 	checkPgviewPage(t, b, cluster, primary)
 }
 
+// The page shows what the drills of two backups have found, and why the older one outlives the retention.
+func TestConsoleShowsVerdictsAndHolds(t *testing.T) {
+	rareCase(t, "console", 30)
+
+	b := browser.Start(t)
+	s, _ := newSingleStory(t, "shown")
+	proven := s.backups().Backups[0].ID
+	awaitVerdict := func(id, verdict string) {
+		t.Helper()
+		b.Await(`find("tr", %q)?.querySelector(".badge").textContent.startsWith(%q)`, id, verdict)
+	}
+	b.Open(startCLI(t, "ui", s.name, "--no-browser")())
+	b.Await(`find(".tabs a", "Backups")`)
+	b.Click(`find(".tabs a", "Backups")`)
+	awaitVerdict(proven, "Unproven")
+	mustRun(t, "backup", "verify", s.name, "--wait")
+	awaitVerdict(proven, "Proven")
+
+	s.disorderIndex()
+	bad := s.backUp().ID
+	b.Await(`find(".notice", %q)?.innerText.includes("passed a drill")`, "Backup "+proven+" is held")
+	mustFail(t, "", "backup", "verify", s.name, bad, "--wait")
+	awaitVerdict(bad, "Bad")
+	b.Await(`find(".notice", %q)?.innerText.includes("pg_amcheck")`, "Backup "+bad+" is unusable")
+	b.Screenshot("verdicts")
+}
+
 func watchedManifest(name string, instances int, version string) string {
 	return strings.Replace(manifest(name, instances), `version: "15"`,
 		fmt.Sprintf(`version: %q, parameters: {log_destination: csvlog}`, version), 1)
