@@ -1,0 +1,68 @@
+package datacopy
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+// PostgreSQL runs in the seed, and changes a file between two of its extents.
+func TestSeedThatChanges(t *testing.T) {
+	const extent = 2 * BlockSize
+	want := strings.Repeat("a", 2*extent)
+	for name, change := range map[string]func(string) error{
+		"removed":   os.Remove,
+		"emptied":   func(file string) error { return os.Truncate(file, 0) },
+		"truncated": func(file string) error { return os.Truncate(file, pageSize) },
+		"rewritten": func(file string) error { return os.WriteFile(file, make([]byte, 3*extent), 0o600) },
+	} {
+		target := &Target{Dir: t.TempDir(), Seed: t.TempDir(), Link: func(Extent) string { return "" }}
+		seed := filepath.Join(target.Seed, "table")
+		writeFiles(t, target.Seed, map[string]string{"table": want})
+		if _, err := target.Prepare([]Extent{{Path: "table", Size: 2 * extent}}); err != nil {
+			t.Fatal(err)
+		}
+
+		fill := func(offset int64) error {
+			block := []byte(want[:BlockSize])
+			hashes, err := target.Hashes(t.Context(), Extent{Path: "table", Offset: offset, Size: extent})
+			w := target.NewWriter()
+			for i := range extent / BlockSize {
+				if i >= len(hashes) || hashes[i] != Sum(block) {
+					err = errors.Join(err, w.WriteAt("table", offset+int64(i)*BlockSize, block))
+				}
+			}
+			return errors.Join(err, w.Close())
+		}
+		err := errors.Join(fill(extent), change(seed))
+		before, _ := os.ReadFile(seed)
+		err = errors.Join(err, fill(0))
+
+		if got, _ := os.ReadFile(filepath.Join(target.Dir, "table")); err != nil || string(got) != want {
+			t.Errorf("%s: the copy is wrong; error: %v", name, err)
+		}
+		if after, _ := os.ReadFile(seed); !slices.Equal(before, after) {
+			t.Errorf("%s: the seed has changed", name)
+		}
+	}
+}
+
+func TestLinkIntoSeedIsRefused(t *testing.T) {
+	wal := t.TempDir()
+	links := map[string]string{"pg_wal": wal}
+	target := &Target{Dir: t.TempDir(), Seed: t.TempDir(), Link: func(e Extent) string { return links[e.Path] }}
+	writeFiles(t, wal, map[string]string{"segment": "commits"})
+	if err := os.Symlink(wal, filepath.Join(target.Seed, "pg_wal")); err != nil {
+		t.Fatal(err)
+	}
+
+	_, err := target.Prepare([]Extent{{Path: "pg_wal", Dir: true}})
+	if left, _ := os.ReadDir(wal); model.CodeOf(err) != model.CodeRefused || len(left) != 1 {
+		t.Errorf("Prepare = %v, and has left %v", err, left)
+	}
+}
