@@ -47,7 +47,7 @@ func (i *Instance) ServeDumpSessions(ctx context.Context) (conninfo string, stop
 
 	const options = session.DumpOptions +
 		" -c synchronous_commit=on" + // for the restore of a database or table
-		" -c client_connection_check_interval=1s" // or a session that waits for a lock would outlast the dump
+		" -c client_connection_check_interval=50ms" // or a wait for a lock, or an index build, would outlast the job
 	conninfo = fmt.Sprintf("host=%s port=%d user=%s application_name=%s options='%s'",
 		host, i.Port, config.AgentRole, dumpApplication, options)
 	stop = func() {
