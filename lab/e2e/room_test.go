@@ -68,11 +68,10 @@ func TestJobsYieldToClients(t *testing.T) {
 	moment := s.commitUpTo(20).Format(time.RFC3339Nano)
 
 	defer insertUntilStopped(t, dsn(t, s.name))()
-	const stopped = disk.Shortage + ": stopped"
-	wantOutput(t, mustFail(t, "", "backup", "verify", s.name, "--wait"), stopped)
-	wantOutput(t, mustFail(t, "", "restore", s.name, "--database", "app", "--to-time", moment, "--wait"), stopped)
+	wantOutput(t, mustFail(t, "", "backup", "verify", s.name, "--wait"), disk.Stopped)
+	wantOutput(t, mustFail(t, "", "restore", s.name, "--database", "app", "--to-time", moment, "--wait"), disk.Stopped)
 	mustRun(t, "restore", s.name, "--as", "copy")
-	waitForEvent(t, "copy", stopped)
+	waitForEvent(t, "copy", disk.Stopped)
 	if n := instanceFiles(t, s.name, "*/*/pgdata") + instanceFiles(t, "copy", "*/pgdata.new"); n > 0 {
 		t.Errorf("%d jobs have left their files", n)
 	}
@@ -86,6 +85,27 @@ func TestJobsYieldToClients(t *testing.T) {
 	if left, _ := os.ReadDir(extracted); len(left) > 0 {
 		t.Errorf("the extraction has left %v", left)
 	}
+}
+
+func TestDrillReplaysMoreWALThanItHasRoomFor(t *testing.T) {
+	rareCase(t, "backup", 30)
+
+	mountTmpfs(t, "dev-2", "data/instances", 450)
+	mustRun(t, "dev", "start", "dev-2")
+	waitForHosts(t)
+	repository := archiveDir(t)
+	s := &backupStory{t: t, name: "chatty"}
+	apply(t, tightManifest(s.name, 1, "b", repository))
+	s.waitIdle(s.name, 1)
+	admin := s.superuser(s.name)
+	for n := range 20 {
+		execAt(t, admin, "select pg_logical_emit_message(true, '', repeat('x', 1000000)) from generate_series(1, 16)",
+			"checkpoint")
+		s.archiveRows(repository, n+1)
+	}
+
+	defer insertUntilStopped(t, dsn(t, s.name))()
+	mustRun(t, "backup", "verify", s.name, "--wait")
 }
 
 func TestDrillMovesToHostWithRoom(t *testing.T) {

@@ -6,6 +6,9 @@ import "strings"
 // from a job to the daemon.
 const Shortage = "not enough disk space"
 
+// Stopped begins it if the job had already taken the room that there was.
+const Stopped = Shortage + ": stopped"
+
 // IsShortage reports whether err, which may be nil, has Shortage in its text.
 func IsShortage(err error) bool { return err != nil && strings.Contains(err.Error(), Shortage) }
 

@@ -250,10 +250,7 @@ func (i *Instance) createDataDir(
 		if ctx.Err() == nil { // otherwise the next attempt cleans up
 			_ = i.endJob(isResumable(j.key) && !lacksSpace(err))
 		}
-		if lacksSpace(err) {
-			free, _ := freeSpace(i.Dir()) // it only delays the next attempt
-			i.noSpace.CompareAndSwap(nil, &spaceFailure{err: err, free: free})
-		}
+		i.noteSpaceFailure(j, err)
 		return i.withHint(fmt.Errorf("create data directory of %s: %w", i.Name, err))
 	}
 

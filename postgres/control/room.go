@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
@@ -85,6 +86,18 @@ const maxSkippedAttempts = 10
 
 // lacksSpace reports whether a job has failed for lack of disk space, which other instances then need.
 func lacksSpace(err error) bool { return isDiskFull(err) || disk.IsShortage(err) }
+
+// noteSpaceFailure delays the next attempts at j if err is a lack of space. A restore that was refused has cost others
+// nothing, and clients may be waiting for it.
+func (i *Instance) noteSpaceFailure(j job, err error) {
+	refused := disk.IsShortage(err) && !strings.Contains(err.Error(), disk.Stopped)
+	if !lacksSpace(err) || refused && j.key == restoreKey {
+		return
+	}
+
+	free, _ := freeSpace(i.Dir()) // it only delays an attempt
+	i.noSpace.CompareAndSwap(nil, &spaceFailure{err: err, free: free})
+}
 
 // repeatSpaceFailure returns the error of the last attempt if that did not fit and no space was freed since.
 func (i *Instance) repeatSpaceFailure() error {

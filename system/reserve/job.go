@@ -103,7 +103,7 @@ func (j Job) Check(need Need) error {
 	all, err := j.Demands(need)
 	for _, d := range all {
 		if room := d.JobRoom(); d.Bytes > room && (room == 0 || !d.mayCompress) {
-			return shortage(d, "%s are needed, and jobs may take %s of the %s that are free",
+			return shortage(d, disk.Shortage+": %s are needed, and jobs may take %s of the %s that are free",
 				model.FormatBytes(d.Bytes), model.FormatBytes(room), model.FormatBytes(d.Free))
 		}
 	}
@@ -115,7 +115,7 @@ func shortage(d Demand, format string, args ...any) error {
 	if root != d.Dir {
 		root += "/instances"
 	}
-	return model.Errorf(model.CodeUnavailable, disk.Shortage+": "+format, args...).
+	return model.Errorf(model.CodeUnavailable, format, args...).
 		WithHint("free up space on the file system of %.200s", root)
 }
 
@@ -174,9 +174,9 @@ func (w watcher) look() (again time.Duration, err error) {
 		case room > 0 || !filling:
 			again = min(again, time.Duration(room/(fastestJob/1000))*time.Millisecond)
 		case d.LacksInodes():
-			return 0, shortage(d, "stopped to leave the last %d inodes to running instances", d.FreeInodes)
+			return 0, shortage(d, disk.Stopped+" to leave the last %d inodes to running instances", d.FreeInodes)
 		default:
-			return 0, shortage(d, "stopped to leave the last %s to running instances", model.FormatBytes(d.Free))
+			return 0, shortage(d, disk.Stopped+" to leave the last %s to running instances", model.FormatBytes(d.Free))
 		}
 	}
 	return max(again, minWatchInterval), nil
