@@ -58,11 +58,13 @@ func (b Backups) Series() []BackupSeries {
 
 	current := model.Series{
 		Version: b.Version, Repository: b.Repository, RepositoryName: model.FirstRepository, Backups: b.Backups,
+		Files: b.Files,
 	}
 	all := []BackupSeries{{Series: current, Windows: b.Windows, Dumps: b.Dumps, Unverified: b.Unverified, Holds: b.Holds}}
 	if s := b.SecondRepository; s != nil {
 		current.Repository = s.Repository
 		current.Backups = s.Backups
+		current.Files = s.Files
 		current.RepositoryName = model.SecondRepository
 		all = append(all, BackupSeries{Series: current, Windows: s.Windows, Unverified: s.Unverified, Holds: s.Holds})
 	}

@@ -37,16 +37,16 @@ type record struct {
 	SegmentSize int64 `json:"segmentSize"` // in bytes
 	Parts       int   `json:"parts"`       // of the index
 	// Packs has those that the index refers to, by the ID of the backup that stored them.
-	Packs packSet `json:"packs"`
+	Packs    packSet  `json:"packs"`
+	SizeSums sizeSums `json:"sizeSums,omitempty"` // of Packs
 }
 
 func (r record) dir() string { return backupPrefix + r.ID }
 
 // needs reports whether a file is one of the backup's own or a pack that it uses.
 func (r record) needs(name string) bool {
-	id, isPack := strings.CutPrefix(path.Dir(name), packPrefix)
-	n, err := strconv.Atoi(path.Base(name))
-	return path.Dir(name) == r.dir() || isPack && err == nil && r.Packs.has(packID{id, n})
+	id, isPack := parsePack(name)
+	return path.Dir(name) == r.dir() || isPack && r.Packs.has(id)
 }
 
 func recordName(id string) string { return catalogDir + "/" + id + ".json" }
@@ -258,6 +258,11 @@ func (r *Repository) collectGarbage(deleted ...string) error {
 			err = r.removeDir(dir)
 		case dir == verdictDir:
 			err = r.removeVerdicts(all, deleted)
+		case dir == patchDir && needed != 0:
+			err = r.removeExcept(dir, func(name string) bool {
+				id, ok := patchedPack(name)
+				return !ok || used.has(id) || id.Backup > newest.ID
+			})
 		case hasPacks && needed != 0 && (id <= newest.ID || slices.Contains(deleted, id)):
 			err = r.removeExcept(dir, func(name string) bool {
 				n, err := strconv.Atoi(name)

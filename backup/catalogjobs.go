@@ -30,7 +30,7 @@ type Summary struct {
 	Size    int64  `json:"size,omitempty"`    // bytes
 	Damage  string `json:"damage,omitempty"`  // describes the damaged pages
 	Reached string `json:"reached,omitempty"` // describes the point at which recovery ended, if there was one
-	// Repeat is true if a backup has failed only because of what the instance did meanwhile; see wal.CopyCheck.
+	// Repeat is true if a backup has failed only because of what happened meanwhile, such as in wal.CopyCheck.
 	Repeat bool `json:"repeat,omitempty"`
 }
 

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"slices"
 	"strings"
 	"syscall"
@@ -119,8 +118,12 @@ func (j *creator) create(ctx context.Context, requestWAL func()) (result Summary
 
 	b.Key = j.repository.soleKey(b)
 	result.Backup = b.ID
-	return result, j.repository.commit(b, base.newest)
+	err = j.repository.commit(b, base.newest)
+	result.Repeat = errors.Is(err, errPackLost)
+	return result, err
 }
+
+var errPackLost = errors.New("a pack that the backup uses has turned out to be bad")
 
 // nextID returns the ID for a new backup. It follows latest even if the clock of this host is behind.
 func (r *Repository) nextID(ctx context.Context, latest string) (string, error) {
@@ -180,6 +183,7 @@ func (j *creator) storeFiles(ctx context.Context, b *record, base *base, verifie
 		id:         b.ID,
 		base:       base,
 		used:       packSet{},
+		sums:       sizeSums{},
 		uploads:    datacopy.NewLimiter(uploadRate),
 		reader:     datacopy.Reader{Dir: j.DataDir, Limiter: datacopy.NewLimiter(readRate), Verifier: verifier},
 		meter:      meter{report: j.report, step: "copying", total: datacopy.TotalSize(files)},
@@ -189,6 +193,7 @@ func (j *creator) storeFiles(ctx context.Context, b *record, base *base, verifie
 	err = datacopy.Each(ctx, len(batches), func(ctx context.Context, n int) error { return s.store(ctx, n, batches[n]) })
 	b.Parts = len(batches)
 	b.Packs = s.used
+	b.SizeSums = s.sums
 	b.Size = s.meter.done
 	if err != nil {
 		return err
@@ -268,15 +273,21 @@ func (r *Repository) commit(b record, newest string) error {
 		return nil
 	}
 
-	present, err := r.listPacks(slices.Collect(maps.Keys(b.Packs)))
+	census, err := r.takeCensus(b.Packs)
 	if err != nil {
 		return err
 	}
 	if err := check(); err != nil {
 		return err
 	}
-	if missing, lacks := b.Packs.firstMissingFrom(present); lacks {
-		return model.Errorf(model.CodeConflict, "%s was deleted during backup %s", missing.name(), b.ID)
+	_, flaw := census.misfit(b)
+	for _, name := range census.badFiles() {
+		if b.needs(name) {
+			flaw = census.Files[name].Reason
+		}
+	}
+	if flaw != "" {
+		return fmt.Errorf("%w: %s", errPackLost, flaw)
 	}
 
 	files := 1 + b.Parts // with manifest.yaml

@@ -40,6 +40,7 @@ func (d Drill) run(ctx context.Context, report func(CatalogUpdate)) error {
 	j.onlyBackup = d.Backup
 	j.fillsGaps = true
 	j.space.Clones = d.BesideClones
+	j.peers = d.Peers
 	j.repositories, err = j.openReachable()
 	if err != nil {
 		return err
@@ -75,6 +76,9 @@ func (j *restorer) drill(ctx context.Context, peers []datacopy.Peer) (result Sum
 
 	pgdata := filepath.Join(j.dir, "pgdata")
 	if _, err := j.extract(ctx, r.backup, pgdata, false); err != nil {
+		return result, err
+	}
+	if err := j.repairBadPacks(ctx, pgdata); err != nil {
 		return result, err
 	}
 	server, notes, err := j.recover(ctx, pgdata, r)

@@ -50,7 +50,7 @@ func (d Deletion) run(_ context.Context, report func(Remaining)) error {
 func LastID(ended time.Time) string { return ended.Add(time.Minute).UTC().Format(idLayout) }
 
 // ownDirPattern matches the directories of a series that hold parts of backups or temporary files.
-var ownDirPattern = regexp.MustCompile(`^((backup|packs)-[0-9]{8}T[0-9]{6}Z|verdicts|partial|probe)$`)
+var ownDirPattern = regexp.MustCompile(`^((backup|packs)-[0-9]{8}T[0-9]{6}Z|verdicts|checks|patches|partial|probe)$`)
 
 // apply deletes the expired backups. With the last base backup it deletes all WAL, and the directory of the series
 // unless something else is in there. It deletes nothing if anyone else seems to write to the series.

@@ -1,14 +1,12 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path"
 	"path/filepath"
-	"slices"
 	"sync/atomic"
 
 	"github.com/pgctl/pgctl/backup/datacopy"
@@ -17,11 +15,11 @@ import (
 
 // extractor writes the files of a backup. It is safe for concurrent use.
 type extractor struct {
-	repository *Repository
-	target     datacopy.Target
-	sizes      map[string]int64 // by path
-	meter      meter
-	fetched    atomic.Int64
+	fetcher
+	target  datacopy.Target
+	sizes   map[string]int64 // by path
+	meter   meter
+	fetched atomic.Int64
 }
 
 // extract makes pgdata equal to a backup, and returns the bytes that it had to fetch for that. Every block, fetched or
@@ -34,10 +32,10 @@ func (j *restorer) extract(ctx context.Context, b record, pgdata string, durable
 	}
 
 	e := &extractor{
-		repository: j.repository,
-		sizes:      map[string]int64{},
-		target:     datacopy.Target{Dir: pgdata, Link: j.link, Seed: j.Seed, Scratch: j.partial()},
-		meter:      meter{report: j.report, step: "restoring", total: datacopy.TotalSize(files)},
+		fetcher: fetcher{repository: j.repository},
+		sizes:   map[string]int64{},
+		target:  datacopy.Target{Dir: pgdata, Link: j.link, Seed: j.Seed, Scratch: j.partial()},
+		meter:   meter{report: j.report, step: "restoring", total: datacopy.TotalSize(files)},
 	}
 	missing, err := e.target.Prepare(files)
 	if err != nil {
@@ -63,6 +61,9 @@ func (j *restorer) extract(ctx context.Context, b record, pgdata string, durable
 	err = datacopy.Each(ctx, b.Parts, func(ctx context.Context, n int) error {
 		return e.extractPart(ctx, indexName(b.ID, n))
 	})
+	if err == nil {
+		err = j.fetchElsewhere(ctx, b, e)
+	}
 	if err != nil {
 		return 0, fmt.Errorf("extract backup %s: %w", b.ID, err)
 	}
@@ -94,13 +95,6 @@ func (r *Repository) files(ctx context.Context, b record) (files []datacopy.Exte
 	return files, err
 }
 
-// place is where a block belongs.
-type place struct {
-	block
-	path   string
-	offset int64
-}
-
 func (e *extractor) extractPart(ctx context.Context, name string) (err error) {
 	part, err := e.repository.indexPart(name)
 	if err != nil {
@@ -120,39 +114,18 @@ func (e *extractor) extractPart(ctx context.Context, name string) (err error) {
 			if i < len(have) && have[i] == b.hash {
 				e.meter.add(datacopy.BlockSize)
 			} else {
-				needed[b.pack] = append(needed[b.pack], place{b, extent.Path, extent.Offset + int64(i)*datacopy.BlockSize})
+				needed[b.pack] = append(needed[b.pack], part.place(&extent, i, b))
 			}
 		}
 	}
 
 	w := e.target.NewWriter()
 	defer func() { err = errors.Join(err, w.Close()) }()
-	return e.repository.fetch(ctx, part.Packs, needed, func(p place, data []byte) error {
+	return e.fetch(ctx, part.Packs, needed, func(p place, data []byte) error {
 		e.fetched.Add(int64(len(data)))
 		e.meter.add(datacopy.BlockSize)
 		return errors.Join(w.WriteAt(p.path, p.offset, data), ctx.Err()) // a whole pack could fill the disk
 	})
-}
-
-// fetch passes the blocks that are needed of each pack to write.
-func (r *Repository) fetch(ctx context.Context, packs []pack, needed [][]place, write func(place, []byte) error) error {
-	for n, places := range needed {
-		if len(places) == 0 {
-			continue
-		}
-
-		slices.SortStableFunc(places, func(a, b place) int { return cmp.Compare(a.block.offset, b.block.offset) })
-		blocks := make([]block, len(places))
-		for i, p := range places {
-			blocks[i] = p.block
-		}
-
-		err := r.readBlocks(packs[n], blocks, func(i int, data []byte) error { return write(places[i], data) })
-		if err := cmp.Or(err, ctx.Err()); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // link implements datacopy.Target.Link.

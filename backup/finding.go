@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path"
 	"path/filepath"
@@ -103,7 +102,11 @@ func (j *restorer) blame(ctx context.Context, failure error) (Finding, bool) {
 	text := failure.Error()
 	_, isWrong := errors.AsType[wrongDataError](failure)
 	isWrong = isWrong || strings.Contains(text, "backup "+b.ID+Damaged)
+	lost, lacksBlocks := errors.AsType[lostBlocksError](failure)
 	switch damaged := DamagedFiles(text); {
+	case lacksBlocks:
+		f.File = lost.pack.name()
+		text = lost.reason
 	case len(damaged) > 0 && b.needs(damaged[0]):
 		f.File = damaged[0]
 		text = text[strings.Index(text, f.File+Damaged):]
@@ -125,18 +128,14 @@ func (j *restorer) blame(ctx context.Context, failure error) (Finding, bool) {
 	return f, true
 }
 
-// missingFile returns a pack or a part of the index that b is certain to lack, or "".
+// missingFile returns a part of the index that b is certain to lack, or "".
 func (r *Repository) missingFile(b record) (name string) {
-	packs, packsErr := r.listPacks(slices.Collect(maps.Keys(b.Packs)))
 	own, ownErr := r.List(b.dir())
 	_, expired := r.record(b.ID) // the record is deleted first
-	if errors.Join(packsErr, ownErr, expired, r.checkReachable()) != nil {
+	if errors.Join(ownErr, expired, r.checkReachable()) != nil {
 		return ""
 	}
 
-	if id, lacks := b.Packs.firstMissingFrom(packs); lacks {
-		return id.name()
-	}
 	for n := range b.Parts {
 		if name := indexName(b.ID, n); !slices.Contains(own, path.Base(name)) {
 			return name
@@ -194,6 +193,8 @@ func (j *restorer) withFindings(failure error) error {
 	case n == 0:
 	case strings.Contains(e.Message, model.RestoreImpossible):
 		e.Message += "; " + j.describeFindings()
+	case strings.HasSuffix(e.Message, salvageAdvice):
+		e.Message = "blocks are lost; " + salvageAdvice + ": " + j.describeFindings()
 	case strings.HasSuffix(j.findings[n-1].Reason, e.Message):
 		e.Message = j.describeFindings()
 	default:

@@ -256,7 +256,7 @@ func TestFlawedFilesFailARestore(t *testing.T) {
 		spoil func(packs []string, index string) error
 		want  string
 	}{
-		"missing pack": {func(p []string, _ string) error { return os.Remove(p[0]) }, "no such file"},
+		"missing pack": {func(p []string, _ string) error { return os.Remove(p[0]) }, isMissing},
 		"cut pack":     {func(p []string, _ string) error { return os.Truncate(p[0], 1000) }, Damaged},
 		"swapped pack": {func(p []string, _ string) error { return os.WriteFile(p[0], must(os.ReadFile(p[1])), 0) }, Damaged},
 		"flipped bit": {func(p []string, _ string) error {
@@ -275,8 +275,7 @@ func TestFlawedFilesFailARestore(t *testing.T) {
 			if _, err := s.restore(b.ID, t.TempDir(), ""); !strings.Contains(fmt.Sprint(err), c.want) {
 				t.Errorf("%s, key %t: %v", name, key != "", err)
 			}
-			// A backup notices what is missing by itself. Damage inside a pack takes a survey or drill.
-			next, commit, err := s.begin(c.want == Damaged)
+			next, commit, err := s.begin(false)
 			check(t, errors.Join(err, commit()))
 			must(s.restore(next.ID, t.TempDir(), ""))
 		}

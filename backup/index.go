@@ -69,6 +69,33 @@ func (e *indexedExtent) blocks() iter.Seq2[int, block] {
 	}
 }
 
+// place is where a block belongs.
+type place struct {
+	block
+	in           packID
+	path         string
+	offset, size int64
+}
+
+func (p place) stored() storedBlock { return storedBlock{p.in, p.hash} }
+
+// place returns that of block i of an extent.
+func (p indexPart) place(e *indexedExtent, i int, b block) place {
+	offset := e.Offset + int64(i)*datacopy.BlockSize
+	return place{b, p.Packs[b.pack].packID, e.Path, offset, min(datacopy.BlockSize, e.End()-offset)}
+}
+
+// places yields those of all blocks.
+func (p indexPart) places(yield func(place) bool) {
+	for _, e := range p.Extents {
+		for i, b := range e.blocks() {
+			if !yield(p.place(&e, i, b)) {
+				return
+			}
+		}
+	}
+}
+
 func (p indexPart) valid() bool {
 	for _, e := range p.Extents {
 		entries := (e.Size + datacopy.BlockSize - 1) / datacopy.BlockSize
@@ -92,9 +119,9 @@ func (r *Repository) indexPart(name string) (indexPart, error) {
 // looked up only in the parts that cover the same files, so memory does not grow with the size of the cluster.
 type base struct {
 	repository *Repository
-	newest     string // the ID of that backup, even if it cannot be used; empty if there is none
-	latest     string // the highest ID of any backup
-	usable     packSet
+	newest     string    // the ID of that backup, even if it cannot be used; empty if there is none
+	latest     string    // the highest ID of any backup
+	usable     packSizes // as they are listed, without those that are known to be bad
 	parts      []partRange
 
 	mu   sync.Mutex
@@ -116,7 +143,7 @@ func (r *Repository) loadBase(ctx context.Context, full bool) (*base, error) {
 		return nil, err
 	}
 
-	b := &base{repository: r.strict(), newest: newestID(records), usable: packSet{}, live: map[string][]uint16{}}
+	b := &base{repository: r.strict(), newest: newestID(records), usable: packSizes{}, live: map[string][]uint16{}}
 	b.latest = b.newest
 
 	var names []string
@@ -125,15 +152,13 @@ func (r *Repository) loadBase(ctx context.Context, full bool) (*base, error) {
 		if err != nil && !isFlaw(err) {
 			return nil, err
 		}
-		present, err := r.listPacks(slices.Collect(maps.Keys(newest.Packs)))
+		b.usable, err = r.listPacks(slices.Collect(maps.Keys(newest.Packs)))
 		if err != nil {
 			return nil, err
 		}
 
-		for id := range newest.Packs.all() {
-			if present.has(id) {
-				b.usable.add(id)
-			}
+		for backup, sizes := range b.usable {
+			maps.DeleteFunc(sizes, func(n int, _ int64) bool { return !newest.Packs.has(packID{backup, n}) })
 		}
 		for n := range newest.Parts {
 			names = append(names, indexName(b.newest, n))
@@ -143,6 +168,16 @@ func (r *Repository) loadBase(ctx context.Context, full bool) (*base, error) {
 	resumed, err := b.findUnfinished(dirs)
 	if err != nil {
 		return nil, err
+	}
+
+	verdicts, err := r.readLedger()
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range verdicts.badFiles() {
+		if id, ok := parsePack(name); ok {
+			delete(b.usable[id.Backup], id.Number)
+		}
 	}
 
 	all := append(names, resumed...)
@@ -189,7 +224,7 @@ func (b *base) findUnfinished(dirs []string) (parts []string, err error) {
 	}
 
 	present, err := b.repository.listPacks(ids)
-	b.usable.addAll(present)
+	maps.Copy(b.usable, present)
 	return parts, err
 }
 
@@ -232,7 +267,7 @@ func (b *base) countLive(part indexPart) {
 // stored again, so that it can expire and a restore fetches at most four times what it needs. The limit varies, or a
 // cluster that changes evenly would be stored again all at once.
 func (b *base) isWorthKeeping(p pack) bool {
-	if !b.usable.has(p.packID) {
+	if b.usable.of(p.packID) != p.Size {
 		return false
 	}
 	if p.Backup > b.newest {

@@ -18,10 +18,11 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/pgctl/pgctl/backup/datacopy"
+	"github.com/pgctl/pgctl/model"
 )
 
 const (
-	packPrefix = "packs-"
+	packPrefix = model.PackPrefix
 	// A pack ends with either of these, or with its batch.
 	packSize   = partSize - 2*datacopy.BlockSize
 	packBlocks = 1024
@@ -36,6 +37,13 @@ type packID struct {
 }
 
 func (id packID) name() string { return fmt.Sprintf("%s%s/%06d", packPrefix, id.Backup, id.Number) }
+
+// parsePack is the inverse of packID.name.
+func parsePack(name string) (packID, bool) {
+	backup, number, _ := strings.Cut(strings.TrimPrefix(name, packPrefix), "/")
+	n, err := strconv.Atoi(number)
+	return packID{backup, n}, IsPack(name) && err == nil && n >= 0 && n < maxPackNumber
+}
 
 // IsPack reports whether a file of a repository holds blocks, which later backups may share.
 func IsPack(name string) bool { return strings.HasPrefix(name, packPrefix) }
@@ -97,26 +105,31 @@ func (s packSet) all() iter.Seq[packID] {
 	}
 }
 
-func (s packSet) firstMissingFrom(present packSet) (packID, bool) {
-	for id := range s.all() {
-		if !present.has(id) {
-			return id, true
-		}
-	}
-	return packID{}, false
-}
+// packSizes has the sizes of packs in bytes, by packID.Backup and packID.Number.
+type packSizes map[string]map[int]int64
+
+// of returns 0 for a pack that is missing.
+func (s packSizes) of(id packID) int64 { return s[id.Backup][id.Number] }
+
+// sizeSums has a checksum of the sizes of packs for each packID.Backup. With it, a listing shows a wrong size without
+// the index, which is far larger. The weights make it notice packs that have changed places.
+type sizeSums map[string]int64
+
+func (s sizeSums) add(id packID, size int64) { s[id.Backup] += size * int64(id.Number+1) }
 
 // listPacks returns the packs that exist of those that the given backups have stored.
-func (r *Repository) listPacks(backups []string) (packSet, error) {
-	present := packSet{}
+func (r *Repository) listPacks(backups []string) (packSizes, error) {
+	present := packSizes{}
 	for _, backup := range backups {
-		names, err := r.List(packPrefix + backup)
+		sizes, err := r.Sizes(packPrefix + backup)
 		if err != nil {
 			return nil, err
 		}
-		for _, name := range names {
-			if n, err := strconv.Atoi(name); err == nil && n >= 0 && n < maxPackNumber {
-				present.add(packID{backup, n})
+
+		present[backup] = map[int]int64{}
+		for name, size := range sizes {
+			if n, err := strconv.Atoi(name); err == nil {
+				present[backup][n] = size
 			}
 		}
 	}
@@ -152,26 +165,17 @@ var blockDecoder = sync.OnceValue(func() *zstd.Decoder {
 	return d
 })
 
-// readBlocks passes each of the given blocks of a pack to use, by its index, once it has matched its hash. If they are
-// few, it fetches only those.
-func (r *Repository) readBlocks(p pack, blocks []block, use func(i int, data []byte) error) error {
-	const (
-		fewOf    = 16
-		maxFrame = 2 * datacopy.BlockSize
-	)
-
+// readBlocks passes each of the given blocks of a pack to use, once it has matched its hash. If they are few, it
+// fetches only those. It stops at the first that is bad.
+func (r *Repository) readBlocks(p pack, blocks []place, use func(place, []byte) error) error {
+	const fewOf = 16
 	stored := &storedFile{objects: r.objects, name: p.name()}
 	var frames io.ReaderAt = stored
 	if len(blocks)*fewOf > p.Blocks {
 		whole := newBuffer()
 		defer buffers.Put(whole)
-		f, err := r.objects.Get(p.name())
-		if err != nil {
+		if err := r.loadPack(p, whole); err != nil {
 			return err
-		}
-		_, err = whole.ReadFrom(io.LimitReader(f, 2*partSize))
-		if err := errors.Join(err, f.Close()); err != nil {
-			return fmt.Errorf("read %s: %w", p.name(), err)
 		}
 		frames = bytes.NewReader(whole.Bytes())
 	}
@@ -185,26 +189,54 @@ func (r *Repository) readBlocks(p pack, blocks []block, use func(i int, data []b
 		frames = decrypted
 	}
 
-	frame := make([]byte, maxFrame)
-	data := make([]byte, 0, datacopy.BlockSize)
-	for i, b := range blocks {
-		n, err := frames.ReadAt(frame[:min(b.length, maxFrame)], int64(b.offset))
-		if n == 0 || n != int(b.length) {
-			return unreadable(cmp.Or(err, io.ErrUnexpectedEOF))
-		}
-		data, err = blockDecoder().DecodeAll(frame[:n], data[:0])
+	reader := newFrameReader(frames)
+	for _, b := range blocks {
+		data, err := reader.read(b.block)
 		if err != nil {
 			return unreadable(err)
 		}
-		if datacopy.Sum(data) != b.hash {
-			return unreadable(errors.New("a block does not match its hash"))
-		}
-
-		if err := use(i, data); err != nil {
+		if err := use(b, data); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// loadPack reads a pack as it is stored.
+func (r *Repository) loadPack(p pack, into *bytes.Buffer) error {
+	f, err := r.objects.Get(p.name())
+	if err != nil {
+		return err
+	}
+	_, err = into.ReadFrom(io.LimitReader(f, 2*partSize))
+	if err := errors.Join(err, f.Close()); err != nil {
+		return fmt.Errorf("read %s: %w", p.name(), err)
+	}
+	return nil
+}
+
+// frameReader decodes the blocks of a decrypted pack.
+type frameReader struct {
+	frames      io.ReaderAt
+	frame, data []byte
+}
+
+func newFrameReader(frames io.ReaderAt) frameReader {
+	return frameReader{frames, make([]byte, 2*datacopy.BlockSize), make([]byte, 0, datacopy.BlockSize)}
+}
+
+// read returns a block that has matched its hash. It is valid until the next call.
+func (r frameReader) read(b block) ([]byte, error) {
+	n, err := r.frames.ReadAt(r.frame[:min(int(b.length), len(r.frame))], int64(b.offset))
+	if n == 0 || n != int(b.length) {
+		return nil, cmp.Or(err, io.ErrUnexpectedEOF)
+	}
+
+	data, err := blockDecoder().DecodeAll(r.frame[:n], r.data)
+	if err == nil && datacopy.Sum(data) != b.hash {
+		err = errors.New("a block does not match its hash")
+	}
+	return data, err
 }
 
 // storedFile reads ranges of a file as it is stored.

@@ -25,8 +25,8 @@ import (
 
 // ReadFiles returns the content of those files of a backup for which want returns true, by their paths. want is called
 // from several goroutines. Parts of a file that the backup has missed, because it was truncated meanwhile, are zeros.
-// It fails with fs.ErrNotExist if the backup or one of its files is gone, and with CodeRefused if one is damaged or
-// needs another key.
+// It fails with fs.ErrNotExist if the backup or its index is gone, and with CodeRefused if a block is lost, or the
+// index is damaged or needs another key.
 func (r *Repository) ReadFiles(ctx context.Context, id string, want func(string) bool) (map[string][]byte, error) {
 	b, err := r.record(id)
 	if err != nil {
@@ -44,7 +44,8 @@ func (r *Repository) ReadFiles(ctx context.Context, id string, want func(string)
 		return nil
 	}
 
-	return files, datacopy.Each(ctx, b.Parts, func(ctx context.Context, n int) error {
+	f := &fetcher{repository: r}
+	err = datacopy.Each(ctx, b.Parts, func(ctx context.Context, n int) error {
 		part, err := r.indexPart(indexName(id, n))
 		if err != nil {
 			return err
@@ -56,11 +57,17 @@ func (r *Repository) ReadFiles(ctx context.Context, id string, want func(string)
 				continue
 			}
 			for i, b := range e.blocks() {
-				needed[b.pack] = append(needed[b.pack], place{b, e.Path, e.Offset + int64(i)*datacopy.BlockSize})
+				needed[b.pack] = append(needed[b.pack], part.place(&e, i, b))
 			}
 		}
-		return r.fetch(ctx, part.Packs, needed, write)
+		return f.fetch(ctx, part.Packs, needed, write)
 	})
+	if err != nil {
+		return nil, err
+	}
+
+	lost, err := donors{repositories: repositories{repository: r}}.find(ctx, f.lacking, write)
+	return files, cmp.Or(err, f.failure(lost))
 }
 
 // databaseFile captures the database of a file whose absence recovery can bear: any fork of a relation but init.
@@ -207,6 +214,11 @@ func (j *restorer) recoverAndCopy(
 		return "", oid, nil
 	}
 
+	losses, err := j.settleLosses(ctx, server, pgdata)
+	if err != nil {
+		return "", 0, err
+	}
+
 	j.recovered = true
 	j.report(Progress{Step: StepCopyObject})
 	result, err = objectcopy.DumpRestore{
@@ -219,5 +231,5 @@ func (j *restorer) recoverAndCopy(
 	if last := r.stop.LastCommit; !last.IsZero() {
 		result += "; its last commit is of " + last.Format(time.RFC3339Nano)
 	}
-	return result, 0, err
+	return result + losses, 0, err
 }

@@ -9,6 +9,8 @@
 //	backup-ID/manifest.yaml               the cluster's manifest
 //	catalog/ID.json                       written last and deleted first; without it, a backup does not exist
 //	verdicts/ID.TIME.json                 what a drill or a failed restore has found in the backup's data
+//	checks/TIME.RANDOM.json               the verdicts on packs and other files; see ledger
+//	patches/ID.000000.RANDOM              blocks that replace the bad ones of a pack
 //	dump-ID/dump.sql.000000 ...           consecutive parts of the output of pg_dumpall
 //	dumps/ID.json                         like catalog, for those logical backups
 //
@@ -61,6 +63,8 @@ type Access struct {
 type objects interface {
 	archive.Store
 	Delete(names ...string) error
+	// Sizes is like List, with the bytes that each file takes as it is stored.
+	Sizes(dir string) (map[string]int64, error)
 }
 
 // Repository is one cluster's directory in a repository. It implements archive.Store on the plain contents of files,
@@ -206,6 +210,29 @@ func (r *Repository) List(dir string) ([]string, error) {
 		return names, r.marker.explainAbsence(err)
 	}
 	return names, err
+}
+
+// Sizes is like List, with the bytes that each file takes as it is stored.
+func (r *Repository) Sizes(dir string) (map[string]int64, error) {
+	sizes, err := r.objects.Sizes(dir)
+	if err == nil && len(sizes) == 0 {
+		err = r.marker.explainAbsence(nil)
+	}
+	return sizes, err
+}
+
+// verify reads a whole file, and fails like Get. A part of an index must also belong under its name.
+func (r *Repository) verify(name string) error {
+	if strings.HasPrefix(path.Base(name), indexStream+".") {
+		_, err := r.indexPart(name)
+		return err
+	}
+
+	f, err := r.Get(name)
+	if err != nil {
+		return err
+	}
+	return f.Close()
 }
 
 // seal returns a writer that encrypts the file name into stored, if the repository has a key.

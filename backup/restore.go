@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/disk"
@@ -121,6 +122,14 @@ type restorer struct {
 	findings []Finding          // on the backups that it has tried
 	gaps     []model.ArchiveGap // that it has run into
 	both     *bothArchives      // if not nil, the WAL is read from there
+
+	readOnly   bool              // it writes nothing about packs to the repository
+	peers      []datacopy.Peer   // instances that may have the blocks of bad packs
+	badPacks   map[packID]string // those that have lacked blocks, with the reasons
+	lost       []place           // the blocks that the last extraction has found nowhere
+	incomplete *incompleteBackup // see lastResort
+	tolerant   bool              // it may go on without lost blocks
+	staleMaps  []string          // see removeStaleMaps
 }
 
 // newRestorer returns a restorer for the working directory.
@@ -151,6 +160,7 @@ func (r Restore) run(ctx context.Context, report func(RestoreUpdate)) error {
 	j.unpromoted = r.Unpromoted
 	j.followed = len(r.Standbys) > 0
 
+	r.Target.Salvage = r.Target.Salvage && !r.Standby // which must equal its source
 	var result RestoreUpdate
 	note, err := j.fromEither(ctx, r.Goal, func() (err error) {
 		if r.Standby {
@@ -252,6 +262,12 @@ func (j *restorer) replay(ctx context.Context, r route, h Handover) (reached str
 	if err := server.retainWAL(ctx, h.Standbys); err != nil {
 		return "", err
 	}
+
+	losses, err := j.settleLosses(ctx, server, j.dir)
+	if err != nil {
+		return "", err
+	}
+	j.knownDamage += losses
 	notes, err = j.checkDatabases(ctx, server, r, notes)
 	if err != nil {
 		return "", err
@@ -264,7 +280,12 @@ func (j *restorer) replay(ctx context.Context, r route, h Handover) (reached str
 			return "", err
 		}
 	}
-	return j.finish(ctx, server, j.dir, r, notes)
+
+	reached, err = j.finish(ctx, server, j.dir, r, notes)
+	if err != nil {
+		return "", err
+	}
+	return reached + losses, j.removeStaleMaps()
 }
 
 // finish stops a server that has recovered pgdata, and describes the point that it has reached.
@@ -276,6 +297,9 @@ func (j *restorer) finish(ctx context.Context, server *server, pgdata string, r 
 	end, err := j.finishRecovery(ctx, pgdata)
 	if err := errors.Join(err, j.finishEdits(pgdata, r.stop.Edits)); err != nil {
 		return "", err
+	}
+	if len(j.lost) == 0 {
+		notes = append(notes, j.describeBadPacks()...)
 	}
 	return describeEnd(end, r.stop, server.commit, notes)
 }

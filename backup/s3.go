@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"net/http"
 	"net/url"
 	"path"
@@ -178,13 +179,17 @@ func (b *bucket) get(name string, options minio.GetObjectOptions) (io.ReadCloser
 	return cancelOnClose{body, cancel}, nil
 }
 
-// getFrom is like Get for size bytes from an offset.
+// getFrom is like Get for size bytes from an offset. It returns io.EOF if the file ends before that.
 func (b *bucket) getFrom(name string, offset, size int64) (io.ReadCloser, error) {
 	var options minio.GetObjectOptions
 	if err := options.SetRange(offset, offset+size-1); err != nil {
 		return nil, err
 	}
-	return b.get(name, options)
+	body, err := b.get(name, options)
+	if answer, _ := errors.AsType[minio.ErrorResponse](err); answer.StatusCode == http.StatusRequestedRangeNotSatisfiable {
+		return nil, io.EOF
+	}
+	return body, err
 }
 
 type cancelOnClose struct {
@@ -198,20 +203,26 @@ func (c cancelOnClose) Close() error {
 }
 
 // List implements archive.Store.
-func (b *bucket) List(dir string) (names []string, err error) {
+func (b *bucket) List(dir string) ([]string, error) {
+	sizes, err := b.Sizes(dir)
+	return slices.Sorted(maps.Keys(sizes)), err
+}
+
+// Sizes implements objects.
+func (b *bucket) Sizes(dir string) (sizes map[string]int64, err error) {
 	ctx, cancel := context.WithTimeout(b.ctx, requestTimeout)
 	defer cancel()
 
+	sizes = map[string]int64{}
 	prefix := path.Join(b.prefix, dir) + "/"
 	for object := range b.client.Client.ListObjects(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix}) {
 		if object.Err != nil {
 			err = object.Err
 		} else if object.Key != prefix {
-			names = append(names, path.Base(object.Key))
+			sizes[path.Base(object.Key)] = object.Size
 		}
 	}
-	slices.Sort(names)
-	return names, b.translate(dir, cmp.Or(err, ctx.Err()))
+	return sizes, b.translate(dir, cmp.Or(err, ctx.Err()))
 }
 
 // Delete implements objects.

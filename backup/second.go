@@ -198,6 +198,7 @@ func (j *restorer) fromEither(ctx context.Context, goal Goal, restore func() err
 		note, err = j.fromOther(ctx, err, restore)
 	}
 
+	err = j.lastResort(ctx, err, restore)
 	if err != nil {
 		return "", j.withFindings(err)
 	}
@@ -210,7 +211,7 @@ func (j *restorer) fromEither(ctx context.Context, goal Goal, restore func() err
 // fromOther calls restore for the other repository, after a failure with the first.
 func (j *restorer) fromOther(ctx context.Context, failure error, restore func() error) (note string, err error) {
 	j.report(Progress{Step: "turning to the other repository"})
-	j.repository = j.other
+	j.repository, j.other = j.other, j.repository
 	j.AccessFile = control.OtherAccessFile(j.AccessFile)
 	j.gaps = nil
 	if err := os.RemoveAll(filepath.Join(j.dir, SpoolDir)); err != nil {

@@ -29,6 +29,8 @@ type Extraction struct {
 	// restore would choose, and recovery ends with it.
 	Target model.Clone
 	AllWAL bool // recovery ends with the last commit in the archive instead
+	// NameRelations returns what describes the relation of a file in a data directory. Target.Salvage needs it.
+	NameRelations func(pgdata string) func(file string) string
 }
 
 // Extracted is the result of an Extraction.
@@ -38,6 +40,7 @@ type Extracted struct {
 	End        model.LSN        `json:"end"`                 // at which recovery ends
 	LastCommit time.Time        `json:"lastCommit,omitzero"` // omitted if there was none since the backup began
 	Warnings   []string         `json:"warnings,omitempty"`
+	Losses     []Loss           `json:"losses,omitempty"` // of a salvage; the WAL may bring some back
 }
 
 // Run writes the data directory, with the tablespaces inside it. PostgreSQL then recovers it and listens only on a
@@ -56,7 +59,7 @@ func (x Extraction) Run(ctx context.Context, report func(Progress)) (out Extract
 		return out, err
 	}
 
-	j := &restorer{dir: out.Dir, report: report, ownWALOnly: !x.AllWAL && !x.Target.HasTarget()}
+	j := &restorer{dir: out.Dir, report: report, readOnly: true, ownWALOnly: !x.AllWAL && !x.Target.HasTarget()}
 	j.repository, err = openCluster(x.Access, &x.Path, x.Target.Backup, "give "+x.Path+"/UID, with")
 	if err != nil {
 		return out, err
@@ -73,15 +76,17 @@ func (x Extraction) Run(ctx context.Context, report func(Progress)) (out Extract
 	}()
 
 	var r route
-	err = j.withFallback(ctx, func() (err error) {
+	restore := func() (err error) {
 		r, err = j.prepare(ctx)
 		if err == nil {
 			j.keptWAL = r.walSize()
 			_, err = j.extract(ctx, r.backup, out.Dir, true)
 		}
 		return err
-	})
-	if err != nil {
+	}
+	err = j.withFallback(ctx, restore)
+	if err := j.lastResort(ctx, err, restore); err != nil {
+		_ = emptyDir(out.Dir) // so that the command can be repeated; its failure matters more
 		return out, explainExtraction(j.withFindings(err))
 	}
 
@@ -89,6 +94,7 @@ func (x Extraction) Run(ctx context.Context, report func(Progress)) (out Extract
 	out.End = r.stop.End
 	out.LastCommit = r.stop.LastCommit
 	out.Warnings = j.warnings()
+	out.Losses = x.named(j.losses(), out.Dir)
 	if err := j.addWAL(ctx, r); err != nil {
 		return out, err
 	}
@@ -101,6 +107,18 @@ func emptyDir(dir string) error {
 		err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
 	}
 	return err
+}
+
+// named adds the relations to losses.
+func (x Extraction) named(losses []Loss, pgdata string) []Loss {
+	if len(losses) == 0 {
+		return nil
+	}
+	describe := x.NameRelations(pgdata)
+	for i := range losses {
+		losses[i].Relation = describe(losses[i].File)
+	}
+	return losses
 }
 
 // explainExtraction rewords the errors that speak of restores and their retries.
@@ -125,6 +143,9 @@ func (j *restorer) warnings() (all []string) {
 	}
 	for _, f := range j.findings {
 		all = append(all, "backup "+f.Backup+" is bad: "+f.Reason)
+	}
+	if len(j.lost) == 0 {
+		all = append(all, j.describeBadPacks()...)
 	}
 
 	records, _ := j.repository.records() // only informs

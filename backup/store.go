@@ -24,6 +24,7 @@ type storer struct {
 
 	mu   sync.Mutex
 	used packSet
+	sums sizeSums // of used
 }
 
 // batchWriter builds one part of the index, with its new packs.
@@ -77,8 +78,12 @@ func (s *storer) store(ctx context.Context, n int, batch []datacopy.Extent) erro
 	part.Packs = make([]pack, len(w.positions))
 	s.mu.Lock()
 	for candidate, position := range w.positions {
-		part.Packs[position] = w.candidates[candidate]
-		s.used.add(w.candidates[candidate].packID)
+		p := w.candidates[candidate]
+		part.Packs[position] = p
+		if !s.used.has(p.packID) {
+			s.used.add(p.packID)
+			s.sums.add(p.packID, p.Size)
+		}
 	}
 	s.mu.Unlock()
 

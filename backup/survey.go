@@ -70,8 +70,9 @@ type surveyor struct {
 	other      *Repository // may be nil
 	wal        archive.WAL
 	listings   map[string][]string
-	packs      packSet // present, of the backups whose packs have been listed
-	err        error   // the first that says nothing about a file, such as a timeout
+	census     packCensus        // empty in a short survey
+	verified   map[string]string // the flaws of the files that it has read
+	err        error             // the first that says nothing about a file, such as a timeout
 }
 
 // survey returns request.Series with the Gaps and the unusable Backups that the repository has now.
@@ -81,7 +82,8 @@ func (r *Repository) survey(request Survey, other *Repository) (*model.Series, e
 		repository: r,
 		other:      other,
 		listings:   map[string][]string{},
-		packs:      packSet{},
+		census:     packCensus{ledger: &ledger{}},
+		verified:   map[string]string{},
 		wal:        archive.WAL{Store: r, History: request.History, SegmentSize: request.SegmentSize},
 	}
 	if err := r.checkReachable(); err != nil {
@@ -150,11 +152,13 @@ func withoutCutBackups(s model.Series, wal archive.WAL) model.Series {
 func (s *surveyor) flaw(name string, err error) string {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return name + " is missing"
+		return name + isMissing
 	case errors.Is(err, fs.ErrPermission):
 		return name + " is not readable: permission denied"
 	case err != nil && model.CodeOf(err) == model.CodeRefused:
 		return model.AsError(err).Message
+	case isDamage(err) && (IsPack(name) || s.census.Files[name].Bad()):
+		return describeDamage(name, err)
 	}
 	s.err = cmp.Or(s.err, err)
 	return ""
@@ -187,14 +191,12 @@ func (s *surveyor) look(name string, read func() error) string {
 	return s.flaw(name, read())
 }
 
+// read returns what is wrong with the content of a file, or "".
 func (s *surveyor) read(name string) string {
-	return s.look(name, func() error {
-		f, err := s.repository.Get(name)
-		if err != nil {
-			return err
-		}
-		return f.Close()
-	})
+	if _, done := s.verified[name]; !done {
+		s.verified[name] = s.look(name, func() error { return s.repository.verify(name) })
+	}
+	return s.verified[name]
 }
 
 // sampleSize returns how many files of a size make up a sample.
@@ -251,31 +253,45 @@ func (s *surveyor) checkBackups() []model.BaseBackup {
 		}
 	}
 
-	spoil := func(name, reason string) {
+	if s.err == nil {
+		s.census, s.err = s.repository.takeCensus(used)
+	}
+	if s.err != nil {
+		return backups
+	}
+
+	// A flaw in a pack that has been examined concerns only the backups that use a lost block; see checkPacks.
+	check := func(name string) {
 		for i := range backups {
-			if b := &backups[i]; reason != "" && b.Unusable == "" && records[i].needs(name) {
-				b.Unusable = reason
+			b := &backups[i]
+			if b.Unusable == "" && records[i].needs(name) && s.census.Files[name].Repair == nil && s.read(name) != "" {
+				b.Unusable = s.read(name)
 				b.BadFile = name
 			}
 		}
 	}
-	for _, b := range slices.Clone(backups) { // a backup that was running may have used a pack that was found damaged
-		spoil(b.BadFile, b.Unusable)
+	for _, name := range slices.Concat(s.Suspects, s.census.badFiles()) {
+		check(name)
 	}
-	for _, name := range s.Suspects {
-		spoil(name, s.read(name))
+	for _, b := range s.Series.Backups { // a backup that was running may have used a pack that was found damaged
+		check(b.BadFile)
+	}
+	for i := range backups {
+		if b := &backups[i]; b.Unusable == "" {
+			b.BadFile, b.Unusable = s.checkPacks(records[i], s.Series.Backups[i])
+		}
 	}
 
 	total := len(files) + used.count()
 	for n, name := range files {
 		if s.inSample(n, total, partSize) {
-			spoil(name, s.read(name))
+			check(name)
 		}
 	}
 	n := len(files)
 	for id := range used.all() {
 		if s.inSample(n, total, partSize) {
-			spoil(id.name(), s.read(id.name()))
+			check(id.name())
 		}
 		n++
 	}
@@ -304,7 +320,6 @@ func (s *surveyor) checkBackup(b *model.BaseBackup) (stored record) {
 	for n := 0; n < stored.Parts && b.Unusable == ""; n++ {
 		b.Unusable = s.look(indexName(b.ID, n), nil)
 	}
-	b.Unusable = cmp.Or(b.Unusable, s.missingPack(stored.Packs))
 	if stored.Detached || b.Detached {
 		for at := range stored.ownWAL {
 			b.Unusable = cmp.Or(b.Unusable, s.look(s.wal.Key(at), nil))
@@ -312,7 +327,7 @@ func (s *surveyor) checkBackup(b *model.BaseBackup) (stored record) {
 	}
 	b.Detached = b.Detached || stored.Detached
 
-	if known != "" {
+	if known != "" && !IsPack(known) {
 		if reason := s.read(known); reason != "" {
 			b.Unusable = cmp.Or(b.Unusable, reason)
 			b.BadFile = known
@@ -321,23 +336,26 @@ func (s *surveyor) checkBackup(b *model.BaseBackup) (stored record) {
 	return stored
 }
 
-// missingPack returns the flaw of the first of packs that the repository lacks, or "".
-func (s *surveyor) missingPack(packs packSet) string {
-	for id := range packs {
-		if _, listed := s.packs[id]; listed || s.err != nil {
+// checkPacks returns a pack in which b lacks a block or may lack one, and why, or "". known is b as the store has it.
+func (s *surveyor) checkPacks(b record, known model.BaseBackup) (name, reason string) {
+	for _, name := range s.census.badFiles() {
+		id, isPack := parsePack(name)
+		if !isPack || !b.Packs.has(id) {
 			continue
 		}
-		present, err := s.repository.listPacks([]string{id})
-		if err != nil {
-			return s.flaw(packPrefix+id, err)
-		}
-		s.packs[id] = present[id]
-	}
 
-	if missing, lacks := packs.firstMissingFrom(s.packs); lacks && s.err == nil {
-		return s.flaw(missing.name(), fs.ErrNotExist)
+		v := s.census.Files[name]
+		repair := s.census.repairOf(id, b)
+		contradicted := name == known.BadFile && known.RestoreFailed.After(v.At)
+		if repair != nil && !contradicted && !slices.Contains(repair.Spoiled, b.ID) {
+			continue
+		}
+		isBack := v.Repair != nil && !v.Repair.Decodes && s.census.sizes.of(id) == v.Repair.Size && s.read(name) == ""
+		if !isBack {
+			return name, v.Reason
+		}
 	}
-	return ""
+	return s.census.misfit(b)
 }
 
 func (s *surveyor) findGaps(from model.LSN) []model.ArchiveGap {
@@ -359,6 +377,7 @@ func (s *surveyor) findGaps(from model.LSN) []model.ArchiveGap {
 	return s.wal.Gaps(from, s.Through, func(at model.LSN, suspect bool) string {
 		i := int((at - from) / size)
 		known := slices.ContainsFunc(s.Series.Gaps, func(gap model.ArchiveGap) bool { return gap.From == at })
+		known = known || s.census.Files[s.wal.Key(at)].Bad()
 		isNewest := i >= n-s.sampleSize(s.SegmentSize)
 		isOldest := i == 0 && s.sampleSize(s.SegmentSize) > 0
 		if suspect || known || isNewest || s.From == 0 && (isOldest || s.inSample(i, n, s.SegmentSize)) {

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"encoding/binary"
+	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -43,7 +44,7 @@ func newSurveyed(t *testing.T) *surveyed {
 		for _, name := range []string{
 			stored.dir() + "/manifest.yaml", indexName(b.ID, 0), packID{b.ID, 0}.name(), packID{b.ID, 1}.name(),
 		} {
-			check(t, r.write(name, []byte("data")))
+			check(t, r.write(name, must(json.Marshal(r.header(name)))))
 		}
 		if b.ID == "4" {
 			stored.Packs.add(packID{"2", 0})

@@ -20,6 +20,10 @@ import (
 // replayUnpromoted recovers the base backup in j.dir along a route, and leaves a standby whose WAL ends there. It
 // returns that end, or the zero value if the data is only good for sparing a copy its transfers.
 func (j *restorer) replayUnpromoted(ctx context.Context, r route) (none model.TimelineSwitch, err error) {
+	if j.Target.Salvage { // the primary's host may have found other blocks than this one
+		return none, nil
+	}
+
 	j.report(Progress{Step: StepReplay})
 	if err := j.prepareEdits(j.dir, r.stop.Edits); err != nil {
 		return none, err

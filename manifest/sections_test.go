@@ -82,7 +82,7 @@ func fullCluster() *model.Cluster {
 
 		Clone: model.Clone{
 			Cluster: "origin", UID: "7512", Time: time.Date(2026, 12, 25, 14, 30, 0, 0, time.UTC), LSN: 1,
-			Backup: "20261225T010000Z", Timeline: 2, Thin: true, Expires: time.Hour, Mask: "select 1;\n",
+			Backup: "20261225T010000Z", Timeline: 2, Thin: true, Salvage: true, Expires: time.Hour, Mask: "select 1;\n",
 		},
 		DeletionProtection: true,
 

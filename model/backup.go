@@ -67,6 +67,8 @@ type Clone struct {
 	Timeline Timeline `json:"timeline,omitempty"`
 
 	Backup string `json:"backup,omitempty"` // ID of the base backup to begin with; by default, pgctl chooses
+	// Salvage leaves the pages empty whose blocks are lost, if no intact backup reaches the target.
+	Salvage bool `json:"salvage,omitempty"`
 
 	Thin    bool          `json:"thin,omitempty"`    // share the blocks of a running instance, by reflink
 	Expires time.Duration `json:"expires,omitempty"` // the copy is deleted this long after its creation; 0: never
@@ -200,6 +202,7 @@ type BackupState struct {
 	Gaps     []ArchiveGap   `json:"gaps,omitempty"`    // oldest first
 	Unused   []UnusedPeriod `json:"unused,omitempty"`  // oldest first
 	Archived RecoveryPoint  `json:"archived,omitzero"` // how far the archive is known to reach
+	Files    FileChecks     `json:"files,omitzero"`    // the verdicts on packs and other files
 
 	Last     map[OperationKind]BackupOutcome `json:"last,omitempty"`     // of each kind of operation on backups
 	Verified *BackupOutcome                  `json:"verified,omitempty"` // the last drill that passed

@@ -59,6 +59,7 @@ type Series struct {
 	Gaps     []ArchiveGap   `json:"gaps,omitempty"`    // oldest first
 	Unused   []UnusedPeriod `json:"unused,omitempty"`  // oldest first
 	Archived RecoveryPoint  `json:"archived,omitzero"` // how far the archive is known to reach
+	Files    FileChecks     `json:"files,omitzero"`    // the verdicts on packs and other files
 }
 
 // Series returns the current series of r, without UID and Version.
@@ -70,6 +71,7 @@ func (r ClusterRepository) Series() Series {
 		Gaps:           r.State.Gaps,
 		Unused:         r.State.Unused,
 		Archived:       r.State.Archived,
+		Files:          r.State.Files,
 	}
 }
 

@@ -216,6 +216,7 @@ func (c UpdateSeries) apply(t *tx) error {
 	next.Backups = e.Backups
 	next.Dumps = e.Dumps
 	next.Gaps = e.Gaps
+	next.Files = e.Files
 	next.Archived = e.Archived
 	next.Expiry = e.Expiry
 	t.putSeries(next)

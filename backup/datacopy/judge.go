@@ -184,7 +184,7 @@ func (c *comparison) keepDiffering(
 	defer cancel()
 
 	for _, d := range suspects {
-		page, err := p.session.readFile(ctx, name, d.offset, pageSize)
+		page, err := p.session.ReadFile(ctx, name, d.offset, pageSize)
 		if err != nil {
 			return nil, err
 		}

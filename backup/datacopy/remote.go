@@ -117,7 +117,7 @@ func (c *Transfer) Run(ctx context.Context) (fetched int64, damage string, err e
 func (c *Transfer) refetchInvalid(ctx context.Context) (string, error) {
 	w := c.NewWriter()
 	damage, err := c.Source.Verifier.Confirm(ctx, func(path string, offset int64) ([]byte, error) {
-		page, err := c.Source.readFile(ctx, path, offset, pageSize)
+		page, err := c.Source.ReadFile(ctx, path, offset, pageSize)
 		if len(page) == pageSize {
 			err = w.WriteAt(path, offset, page)
 		}
@@ -128,7 +128,7 @@ func (c *Transfer) refetchInvalid(ctx context.Context) (string, error) {
 
 // list is like List for the source.
 func (s *Session) list(ctx context.Context) ([]Extent, error) {
-	major, err := s.readFile(ctx, "PG_VERSION", 0, 16)
+	major, err := s.ReadFile(ctx, "PG_VERSION", 0, 16)
 	if err != nil {
 		return nil, err
 	}

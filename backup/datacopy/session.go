@@ -120,8 +120,9 @@ func (s *Session) row(ctx context.Context, sql string) ([]string, error) {
 	return rows[0], nil
 }
 
-// readFile returns up to size bytes of a file in the data directory, or none if it does not exist.
-func (s *Session) readFile(ctx context.Context, path string, offset, size int64) ([]byte, error) {
+// ReadFile returns up to size bytes of a file in the data directory, or none if it does not exist. It fails if the
+// connection is lost or PostgreSQL cannot read the file.
+func (s *Session) ReadFile(ctx context.Context, path string, offset, size int64) ([]byte, error) {
 	sql := fmt.Sprintf("select pg_read_binary_file(%s, %d, %d, true)", session.Literal(path), offset, size)
 	row, err := s.row(ctx, sql)
 	if err != nil {
@@ -211,7 +212,7 @@ func (s *Session) StopBackup(ctx context.Context) (e Ending, end model.Position,
 // readControl reads pg_control until it is not torn.
 func (s *Session) readControl(ctx context.Context) ([]byte, error) {
 	for range 20 {
-		data, err := s.readFile(ctx, ControlFile, 0, pageSize)
+		data, err := s.ReadFile(ctx, ControlFile, 0, pageSize)
 		if err != nil || wal.IsControlIntact(data) {
 			return data, err
 		}

@@ -190,6 +190,7 @@ func listBackups(ctx context.Context, s *session, args []string) error {
 		fmt.Fprintln(w)
 		printBackups(w, out.Series())
 		printHolds(w, out.Series())
+		printFileChecks(w, out.Series())
 	})
 }
 

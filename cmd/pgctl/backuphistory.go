@@ -145,3 +145,23 @@ func printHolds(w io.Writer, all []api.BackupSeries) {
 		}
 	}
 }
+
+// printFileChecks summarizes the verdicts on the files of the given series.
+func printFileChecks(w io.Writer, all []api.BackupSeries) {
+	separator := "\n"
+	for _, e := range all {
+		if e.Files.At.IsZero() {
+			continue
+		}
+
+		subject := "packs"
+		if e.EndedBy != "" {
+			subject += " from before " + e.EndedBy.Describe()
+		}
+		fmt.Fprintf(w, "%s%s: %s\n", separator, e.RepositoryName.Qualify(subject), untrusted.Line(e.Files.String()))
+		for _, flaw := range e.Files.Flaws {
+			fmt.Fprintf(w, "  %s\n", untrusted.Line(flaw))
+		}
+		separator = ""
+	}
+}

@@ -11,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/changes"
 	"github.com/pgctl/pgctl/internal/untrusted"
 	manifests "github.com/pgctl/pgctl/manifest"
 )
@@ -53,6 +54,7 @@ func extractCommand() *cli.Command {
 			&cli.BoolFlag{Name: "all-wal", Usage: "add all later WAL, instead of stopping at the end of the backup"},
 			&cli.StringFlag{Name: "to-time", Usage: "keep the commits up to this `TIME`, with its zone"},
 			&cli.StringFlag{Name: "to-lsn", Usage: "keep the WAL before this `LSN`"},
+			&cli.BoolFlag{Name: "salvage", Usage: "if blocks are lost, restore the rest and name the affected tables"},
 			&cli.StringFlag{Name: "key", Usage: "`FILE` with the age key of the backups"},
 			outputFlag(),
 		}, s3Flags()...),
@@ -74,6 +76,7 @@ func extractBackup(ctx context.Context, s *session, args []string) error {
 		return usageError("--all-wal cannot be combined with --to-time or --to-lsn")
 	}
 	target.Backup = s.String("backup")
+	target.Salvage = s.Bool("salvage")
 
 	x := backup.Extraction{
 		Path:   args[1],
@@ -86,6 +89,7 @@ func extractBackup(ctx context.Context, s *session, args []string) error {
 			AccessID:   os.Getenv("AWS_ACCESS_KEY_ID"),
 			AccessKey:  os.Getenv("AWS_SECRET_ACCESS_KEY"),
 		},
+		NameRelations: changes.NameRelations,
 	}
 	if err := applyS3Flags(s.Context, &x.Access); err != nil {
 		return err
@@ -103,6 +107,12 @@ func extractBackup(ctx context.Context, s *session, args []string) error {
 		}
 		for _, warning := range out.Warnings {
 			fmt.Fprintf(w, "warning: %s\n", untrusted.Line(warning))
+		}
+		for _, loss := range out.Losses {
+			fmt.Fprintf(w, "salvaged: %s\n", untrusted.Line(loss.String()))
+		}
+		if len(out.Losses) > 0 {
+			fmt.Fprintln(w, "those pages are empty unless the WAL has them; run VACUUM FULL on the tables before you use them")
 		}
 		fmt.Fprintf(w, "give it to the user postgres, start PostgreSQL %s on it, and run psql -h %s -U pgctl postgres\n",
 			out.Backup.Version, out.Dir)

@@ -28,6 +28,7 @@ func restoreCommand() *cli.Command {
 				"Subscriptions are disabled.",
 			"pgctl restore shop --before 2@0/3A000F8 --database shop --table public.orders --wait",
 			"pgctl restore shop --to-time 2026-12-25T14:30:00+01:00 --as shop-restored --wait",
+			"pgctl restore shop --as shop-rest --salvage --wait",
 			"pgctl restore shop --as shop-test --thin --expires 8h --mask mask.sql --wait",
 			"pgctl restore shop --to-time 2026-12-25T14:30:00+01:00 --wait",
 			"pgctl restore shop --undo --confirm shop --wait"),
@@ -36,6 +37,7 @@ func restoreCommand() *cli.Command {
 			&cli.StringFlag{Name: "to-time", Usage: "keep the commits up to this `TIME`, with its zone"},
 			&cli.StringFlag{Name: "to-lsn", Usage: "keep the WAL before this `LSN`"},
 			&cli.StringFlag{Name: "backup", Usage: "begin with the base backup `ID` instead of choosing one"},
+			&cli.BoolFlag{Name: "salvage", Usage: "if blocks are lost, restore the rest and name the affected tables"},
 			&cli.StringFlag{Name: "database", Usage: "restore only the database `DB`, into the running cluster"},
 			&cli.StringFlag{Name: "table", Usage: "with --database, restore only `SCHEMA.TABLE`"},
 			&cli.StringFlag{Name: "as", Usage: "create the cluster `NEW` and leave NAME alone"},
@@ -64,6 +66,7 @@ func restore(ctx context.Context, s *session, args []string) error {
 	}
 
 	target := api.RecoveryTarget{Time: point.Time, LSN: point.LSN, Before: s.String("before"), Backup: s.String("backup")}
+	target.Salvage = s.Bool("salvage")
 	anySet := func(flags ...string) bool { return slices.ContainsFunc(flags, s.IsSet) }
 	switch {
 	case !s.IsSet("as") && anySet("same-spec", "thin", "expires", "mask"):

@@ -13,7 +13,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -269,8 +268,8 @@ func TestDamageFoundByQueryIsRepaired(t *testing.T) {
 	waitHealthy(t, s.name, 2)
 }
 
-// The samples of a large S3 repository would not find the pack, and the window would keep its promise.
-func TestDamageThatADrillFindsEndsTheWindow(t *testing.T) {
+// The pack has passed its reading back, and the samples of a large S3 repository would not find it.
+func TestDamageThatADrillFindsIsRepaired(t *testing.T) {
 	rareCase(t, "backup", 60)
 
 	s3 := startFaultyS3(t)
@@ -279,18 +278,16 @@ func TestDamageThatADrillFindsEndsTheWindow(t *testing.T) {
 	s := newBackupStory(t, "drilled", "15", fmt.Sprintf(
 		"repository: 's3://%s/pg', endpoint: '%s', region: us-east-1, credentialsSecret: s3", s3test.Bucket, s3.url))
 	first := s.backups().Backups[0].ID
-	s.awaitRestorable(time.Time{}, 1)
+	waitForOutput(t, []string{"backup", "list", s.name}, "all files were read back")
 	s3.inject(http.MethodGet, "packs-"+first+"/000001", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Last-Modified", "Mon, 01 Jan 2024 00:00:00 GMT")
 		_, _ = io.WriteString(w, "rubbish")
 	})
-	wantOutput(t, mustFail(t, "", "backup", "verify", s.name, "--wait"), "is damaged")
-	eventually(t, "the backup is unusable, and another is taken", func() (bool, string) {
-		list := s.backups()
-		return len(list.Backups) == 2 && list.Backups[0].Unusable != "" && len(list.Windows) == 1 &&
-			list.Windows[0].Start.LSN >= list.Backups[1].End, toJSON(list)
-	})
-	mustRun(t, "backup", "verify", s.name, "--wait")
+	wantOutput(t, mustRun(t, "backup", "verify", s.name, "--wait"), "replaced by intact copies")
+	waitForEvent(t, s.name, "repaired 1 damaged")
+	s.commitUpTo(10)
+	mustRun(t, "restore", s.name, "--as", "copy", "--backup", first, "--wait")
+	waitForResult(t, dsn(t, "copy"), countNumbers, "10 up to 10")
 }
 
 // The index is out of order as it would be after a change of the C library, which only the second drill can assume.

@@ -2814,6 +2814,7 @@ components:
         gaps: {type: array, items: {$ref: '#/components/schemas/ArchiveGap'}, description: oldest first}
         unused: {type: array, items: {$ref: '#/components/schemas/UnusedPeriod'}, description: oldest first}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: how far the archive is known to reach}
+        files: {$ref: '#/components/schemas/FileChecks', description: the verdicts on packs and other files}
         cluster: {type: string}
         team: {type: string}
         purged: {type: boolean, description: the team has no cluster of this name}
@@ -2844,6 +2845,7 @@ components:
         gaps: {type: array, items: {$ref: '#/components/schemas/ArchiveGap'}, description: oldest first}
         unused: {type: array, items: {$ref: '#/components/schemas/UnusedPeriod'}, description: oldest first}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: how far the archive is known to reach}
+        files: {$ref: '#/components/schemas/FileChecks', description: the verdicts on packs and other files}
         last: {type: object, additionalProperties: {$ref: '#/components/schemas/BackupOutcome'}, description: of each kind of operation on backups}
         verified: {$ref: '#/components/schemas/BackupOutcome', description: the last drill that passed}
         relisted: {type: integer, description: the canceled one that the lists reflect}
@@ -2864,6 +2866,7 @@ components:
         gaps: {type: array, items: {$ref: '#/components/schemas/ArchiveGap'}, description: oldest first}
         unused: {type: array, items: {$ref: '#/components/schemas/UnusedPeriod'}, description: oldest first}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: how far the archive is known to reach}
+        files: {$ref: '#/components/schemas/FileChecks', description: the verdicts on packs and other files}
         last: {type: object, additionalProperties: {$ref: '#/components/schemas/BackupOutcome'}, description: of each kind of operation on backups}
         verified: {$ref: '#/components/schemas/BackupOutcome', description: the last drill that passed}
         relisted: {type: integer, description: the canceled one that the lists reflect}
@@ -3027,6 +3030,7 @@ components:
         lsn: {type: string, examples: [16/B374D848]}
         timeline: {type: integer, description: '`timeline`, if set, requires that a commit record begins at LSN on it. Together they are the ID of a change.'}
         backup: {type: string, description: 'ID of the base backup to begin with; by default, pgctl chooses'}
+        salvage: {type: boolean, description: '`salvage` leaves the pages empty whose blocks are lost, if no intact backup reaches the target.'}
         thin: {type: boolean, description: 'share the blocks of a running instance, by reflink'}
         expires: {type: integer, description: 'in nanoseconds; the copy is deleted this long after its creation; 0: never'}
         mask: {type: string, description: a psql script that runs in the copy before it opens}
@@ -3048,6 +3052,7 @@ components:
         lsn: {type: string, examples: [16/B374D848]}
         before: {type: string, description: 'the ID of a change, whose transaction is the first to be left out'}
         backup: {type: string, description: 'ID of the base backup to begin with; by default, pgctl chooses'}
+        salvage: {type: boolean, description: '`salvage` leaves the pages empty whose blocks are lost, if no intact backup reaches the target.'}
         sameSpec: {type: boolean, description: '`sameSpec` gives the copy the instances, virtual IPs, poolers and backups of its source, instead of only one instance.'}
         thin: {type: boolean, description: 'As in spec.clone:'}
         expires: {type: string}
@@ -3576,6 +3581,18 @@ components:
         election: {type: integer, description: in nanoseconds; until a candidate was chosen}
         promotion: {type: integer, description: in nanoseconds; until it was promoted and had enough standbys}
         opening: {type: integer, description: in nanoseconds; until it accepted clients}
+    FileChecks:
+      type: object
+      description: FileChecks summarizes the verdicts on the files of a series, which its repository has.
+      properties:
+        at: {type: string, format: date-time, description: when it was made}
+        packs: {$ref: '#/components/schemas/PackCounts'}
+        since: {type: string, format: date-time, description: 'every file has been read back, or was first seen, since then'}
+        due: {type: string, format: date-time, description: when the oldest reading becomes too old; omitted if reading back is off}
+        unread: {type: integer, description: files that wait to be read}
+        error: {type: string, description: why the last attempt has failed}
+        damaged: {type: integer, description: files of any kind that are bad and not repaired}
+        flaws: {type: array, items: {type: string}, description: describes the first of those}
     FleetLoad:
       type: object
       description: FleetLoad is the response to GET /v1/load.
@@ -4402,6 +4419,15 @@ components:
         lacksStandbys: {type: boolean, description: '`lacksStandbys` is true if a restore in place has too few standbys for its sync rule, for want of hosts or room.'}
         sourceUser: {type: integer, description: These tell whose files the restore may read in a repository that is a directory. that of a source in this installation}
         external: {type: boolean, description: the source is unknown; only callers without a team can ask for it}
+    PackCounts:
+      type: object
+      description: PackCounts is the number of packs with each verdict.
+      required: [proven, unproven, repaired, bad]
+      properties:
+        proven: {type: integer}
+        unproven: {type: integer}
+        repaired: {type: integer, description: 'damaged, but every block that a backup uses is intact or was replaced'}
+        bad: {type: integer}
     Partition:
       type: object
       description: Partition describes a directory of an instance and the file system that holds it.
@@ -4751,6 +4777,7 @@ components:
         gaps: {type: array, items: {$ref: '#/components/schemas/ArchiveGap'}, description: oldest first}
         unused: {type: array, items: {$ref: '#/components/schemas/UnusedPeriod'}, description: oldest first}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: how far the archive is known to reach}
+        files: {$ref: '#/components/schemas/FileChecks', description: the verdicts on packs and other files}
         last: {type: object, additionalProperties: {$ref: '#/components/schemas/BackupOutcome'}, description: of each kind of operation on backups}
         verified: {$ref: '#/components/schemas/BackupOutcome', description: the last drill that passed}
         relisted: {type: integer, description: the canceled one that the lists reflect}
@@ -4812,6 +4839,7 @@ components:
         lsn: {type: string, examples: [16/B374D848]}
         before: {type: string, description: 'the ID of a change, whose transaction is the first to be left out'}
         backup: {type: string, description: 'ID of the base backup to begin with; by default, pgctl chooses'}
+        salvage: {type: boolean, description: '`salvage` leaves the pages empty whose blocks are lost, if no intact backup reaches the target.'}
         database: {type: string, description: '`database`, optionally with `table`, restores only that object into the running cluster, and replaces nothing.'}
         table: {type: string, description: as in SQL; by default in the schema public}
         undo: {type: boolean, description: '`undo` cancels a pending restore, or else returns to the data that the last restore or undo has replaced.'}
@@ -4983,6 +5011,7 @@ components:
         gaps: {type: array, items: {$ref: '#/components/schemas/ArchiveGap'}, description: oldest first}
         unused: {type: array, items: {$ref: '#/components/schemas/UnusedPeriod'}, description: oldest first}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: how far the archive is known to reach}
+        files: {$ref: '#/components/schemas/FileChecks', description: the verdicts on packs and other files}
         cluster: {type: string}
         clusterID: {type: string, description: of the cluster that wrote it}
         team: {type: string, description: also owns the secrets of `repository`}

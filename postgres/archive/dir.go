@@ -144,6 +144,25 @@ func (d Dir) List(dir string) ([]string, error) {
 	return names, err
 }
 
+// Sizes is like List, with the size of each file in bytes.
+func (d Dir) Sizes(dir string) (map[string]int64, error) {
+	names, err := d.List(dir)
+	if err != nil {
+		return nil, err
+	}
+
+	sizes := make(map[string]int64, len(names))
+	for _, name := range names {
+		info, err := os.Stat(filepath.Join(string(d), dir, name))
+		if err == nil {
+			sizes[name] = info.Size()
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
+	}
+	return sizes, nil
+}
+
 // Delete durably removes files, and their directories once those are empty. Missing files are no error.
 func (d Dir) Delete(names ...string) error {
 	dirs := map[string]bool{}

@@ -189,10 +189,11 @@ type WorkDir string
 
 // Working directories. Jobs in different ones may overlap.
 const (
-	ScratchDir WorkDir = "scratch" // of backups
-	DrainDir   WorkDir = "drain"   // of the job that archives an Outbox
-	ScrubDir   WorkDir = "scrub"
-	SurveyDir  WorkDir = "survey" // of checks of the repository
+	ScratchDir  WorkDir = "scratch" // of backups
+	DrainDir    WorkDir = "drain"   // of the job that archives an Outbox
+	ScrubDir    WorkDir = "scrub"
+	SurveyDir   WorkDir = "survey" // of checks of the repository
+	ReadBackDir WorkDir = "read-back"
 	// A job in RehearsalDir can also write to the directory PreparedDirName, which remains until RemoveUpgradeFiles.
 	RehearsalDir WorkDir = "rehearsal"
 	ObjectDir    WorkDir = "object"  // of the restore of a database or table

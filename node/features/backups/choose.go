@@ -20,8 +20,34 @@ type choice struct {
 }
 
 // choose returns the first series of a history, ordered as by raftstore.State.History, that can be restored to target.
-// Without a time or an LSN, only the first and its mirror count: any other would silently lack later commits.
+// Without a time or an LSN, only the first and its mirror count: any other would silently lack later commits. A backup
+// that lacks blocks is the last resort of a salvage.
 func choose(all []model.SeriesEntry, target model.Clone) (choice, error) {
+	chosen, refusal := chooseIntact(all, target)
+	if refusal == nil {
+		return chosen, nil
+	}
+
+	salvaged := slices.Clone(all)
+	for i := range salvaged {
+		salvaged[i].Series = salvaged[i].Salvaged()
+	}
+	chosen, err := chooseIntact(salvaged, target)
+	if err != nil {
+		return choice{}, refusal
+	}
+
+	chosen.backup.Unusable = verdictsOf(all)[chosen.backup.ID].Reason
+	if !target.Salvage {
+		return choice{}, model.Errorf(model.CodeRefused, "backup %s of %s lacks blocks, and no other reaches the target: %s",
+			chosen.backup.ID, target.Cluster, chosen.backup.Unusable).
+			WithHint("add --salvage to restore the rest and name the affected tables, or restore only a --database")
+	}
+	return chosen, nil
+}
+
+// chooseIntact is choose without the backups that lack blocks.
+func chooseIntact(all []model.SeriesEntry, target model.Clone) (choice, error) {
 	history := selectSeries(all, target)
 	if len(history) == 0 && target.Backup != "" {
 		return choice{}, model.Errorf(model.CodeNotFound, "cluster %s has no backup %.40s", target.Cluster, target.Backup).
@@ -216,6 +242,11 @@ func (c choice) use(origin *model.Origin) string {
 	}
 	if c.fallbackBackup != "" {
 		text += ", or else the same from " + c.fallback.URL
+	}
+	if origin.Clone.Salvage {
+		text += "; pages whose blocks are lost will be empty"
+	} else if c.backup.LacksBlocks() {
+		text += "; without --salvage, it fails if it needs a lost block"
 	}
 	return text
 }

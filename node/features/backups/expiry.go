@@ -94,8 +94,8 @@ func (a *Agent) expireSeries(ctx context.Context, state *raftstore.State, e mode
 	})
 	later, settled := laterBackups(state.History(e.Cluster, e.Team), e)
 	switch {
-	case e.Expiry == nil && !expired:
-		return expiryInterval, nil
+	case e.Expiry == nil && !expired && !stillWritten:
+		return a.readBackEarlier(ctx, state, e)
 	case stillWritten, !settled, checkUnused(state, e) != nil:
 		return heldInterval, nil
 	case e.Expiry == nil:
@@ -153,14 +153,10 @@ func (a *Agent) expireSeries(ctx context.Context, state *raftstore.State, e mode
 	return pollInterval, nil
 }
 
-// deleteExpired carries out e.Expiry as the user that wrote the files. After a recovery they may have been given to the
-// cluster's new user, so that one is tried next.
+// deleteExpired carries out e.Expiry.
 func (a *Agent) deleteExpired(
 	ctx context.Context, state *raftstore.State, e model.SeriesEntry, later []string,
 ) (left backup.Remaining, err error) {
-	ctx, cancel := context.WithTimeout(ctx, expiryTimeout)
-	defer cancel()
-
 	deletion := backup.Deletion{Path: e.Path(), Expiry: *e.Expiry, Ended: e.Ended, Later: later}
 	access, err := ReadAccess(ctx, a.Secrets, e.Repository, e.Owner())
 	if err != nil {
@@ -169,6 +165,16 @@ func (a *Agent) deleteExpired(
 	if err := json.Unmarshal(access, &deletion.Access); err != nil {
 		return left, err
 	}
+	return runOnSeries(ctx, a, state, e, deletion)
+}
+
+// runOnSeries runs a job as the user that wrote the files of e. After a recovery they may have been given to the
+// cluster's new user, so that one is tried next.
+func runOnSeries[Update any](
+	ctx context.Context, a *Agent, state *raftstore.State, e model.SeriesEntry, job backup.Job[Update],
+) (result Update, err error) {
+	ctx, cancel := context.WithTimeout(ctx, expiryTimeout)
+	defer cancel()
 
 	users := []model.OSUser{e.OSUser}
 	if c, _ := state.Cluster(e.Cluster); !isPurged(state, e) {
@@ -183,12 +189,12 @@ func (a *Agent) deleteExpired(
 	for _, user := range users {
 		child.Credential, err = a.Credential(user)
 		if err == nil {
-			left, err = backup.RunAs(ctx, child, deletion)
+			result, err = backup.RunAs(ctx, child, job)
 		}
 		if err == nil {
-			return left, nil
+			return result, nil
 		}
 		failures = errors.Join(failures, err)
 	}
-	return left, failures
+	return result, failures
 }

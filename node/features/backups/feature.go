@@ -46,6 +46,7 @@ func New(env feature.Env, offline bool) feature.Feature {
 			agent.AccessController(),
 			agent.ExpiryController(),
 			builder.Controller(),
+			agent.ReadBackController(),
 			drainer.Controller(),
 			windows.Controller(),
 		},

@@ -13,6 +13,7 @@ import (
 
 const (
 	runbookBackup   = "docs/runbooks.md#a-backup-or-drill-fails"
+	runbookFiles    = "docs/runbooks.md#files-in-a-repository-are-damaged-or-unread"
 	runbookArchive  = "docs/runbooks.md#wal-is-not-archived"
 	runbookCreation = "docs/runbooks.md#a-creation-or-restore-is-stuck"
 )
@@ -26,6 +27,8 @@ var (
 		"The last logical backup has failed.")
 	codeDrillFailed = problems.Declare("drill-failed", runbookBackup,
 		"The last restore drill has failed.")
+	codeReadBackOverdue = problems.Declare("read-back-overdue", runbookFiles,
+		"Files in a repository have not been read back within read_back.interval.")
 
 	codeArchiveFailing = problems.Declare("archive-failing", runbookArchive,
 		"The primary cannot archive its WAL.")
@@ -122,6 +125,7 @@ func checkStoredBackups(h *health.Check) {
 // checkBackups reports a backup or restore drill that has failed, until one succeeds.
 func checkBackups(h *health.Check, r model.ClusterRepository) {
 	checkWindow(h, r)
+	checkReadBack(h, r)
 
 	state := r.State
 	name := h.Cluster.Name
@@ -163,6 +167,18 @@ func checkBackups(h *health.Check, r model.ClusterRepository) {
 			Instance:      t.Instance,
 			Hint:          hint,
 			NeedsOperator: true,
+		})
+	}
+}
+
+func checkReadBack(h *health.Check, r model.ClusterRepository) {
+	if files := r.State.Files; files.Overdue(h.Now) {
+		h.Add(api.Problem{
+			Code:    codeReadBackOverdue,
+			Level:   api.LevelDegraded,
+			Message: "some files of the backups have not been read back since " + formatTime(files.Since),
+			Reason:  files.Error,
+			Hint:    "check the repository, or raise the setting " + readBackRate.Name + " or " + readBackInterval.Name,
 		})
 	}
 }

@@ -116,6 +116,10 @@ func windowNotesOf(c *model.Cluster, r model.ClusterRepository) (notes []string)
 		notes = append(notes, "the recovery window has a gap before the newest backup: "+series.Gaps[n-1].Reason)
 	}
 
+	if files := series.Files; len(files.Flaws) > 0 {
+		notes = append(notes, fmt.Sprintf("the repository has %d bad files: %s", files.Damaged, files.Flaws[0]))
+	}
+
 	var unusable []model.BaseBackup
 	for _, b := range series.Backups {
 		if b.Verdict().Bad() {

@@ -21,6 +21,9 @@ func neededBackup(s model.Series, origin *model.Origin) string {
 
 	i, err := s.Choose(origin.Clone)
 	if err != nil {
+		i, err = s.Salvaged().Choose(origin.Clone)
+	}
+	if err != nil {
 		return ""
 	}
 	return s.Backups[i].ID

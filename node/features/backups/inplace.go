@@ -113,7 +113,10 @@ func chooseOwn(state *raftstore.State, c *model.Cluster, origin *model.Origin) (
 		return "", err
 	}
 
-	chosen, err := chooseFor(state.History(c.Name, c.Team), origin.Clone, c.Spec.Version)
+	// Blocks that a backup lacks may be in the cluster's own files, or belong to another table.
+	target := origin.Clone
+	target.Salvage = true
+	chosen, err := chooseFor(state.History(c.Name, c.Team), target, c.Spec.Version)
 	switch {
 	case err != nil:
 		return "", err

@@ -35,7 +35,7 @@ func DefaultRepository(state *raftstore.State) model.Repository {
 // declaredSettings returns the installation settings of this package.
 func declaredSettings() []settings.Declaration {
 	return []settings.Declaration{
-		defaultRepository, dumpSchedule, dumpRetention, purgedBackupDays,
+		defaultRepository, dumpSchedule, dumpRetention, purgedBackupDays, readBackInterval, readBackRate,
 	}
 }
 
@@ -189,6 +189,7 @@ func targetOf(cluster string, t api.RecoveryTarget) (target model.Clone, err err
 	}
 	target.Cluster = cluster
 	target.Backup = t.Backup
+	target.Salvage = t.Salvage
 	return target, err
 }
 

@@ -28,7 +28,7 @@ func sourcesOf(state *raftstore.State, origin *model.Origin) []model.SeriesEntry
 func knownEnd(sources []model.SeriesEntry, origin *model.Origin) (end model.RecoveryPoint, covered bool) {
 	ends := []model.RecoveryPoint{origin.Archived}
 	for _, s := range sources {
-		for _, w := range s.Windows() {
+		for _, w := range s.Salvaged().Windows() {
 			if origin.Clone.HasTarget() && w.Covers(origin.Clone) {
 				return w.End, true // WAL beyond a gap does not matter
 			}
@@ -44,7 +44,7 @@ func comparePoints(a, b model.RecoveryPoint) int {
 
 // whyUnreachable returns why s is not known to reach a target, or "". Without one, all its WAL must be reachable.
 func whyUnreachable(s model.Series, target model.Clone) string {
-	windows := s.Windows()
+	windows := s.Salvaged().Windows() // only the restore can tell whether it needs a lost block
 	if len(windows) == 0 {
 		return "no backup can be restored"
 	}

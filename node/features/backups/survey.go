@@ -62,7 +62,8 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 	}
 	w.named = w.namedAsDamaged()
 	inputs := service.Version(backupIDs(series.Backups), accessChanged, failing,
-		len(w.cluster.Status.Data.Unarchived), w.named, checkTimes(series.Backups))
+		len(w.cluster.Status.Data.Unarchived), w.named, checkTimes(series.Backups),
+		series.Files.Damaged, series.Files.Packs.Repaired, series.Files.Flaws)
 	full := len(series.Backups) > 0 && (inputs != w.inputs || clock.SinceBoot() >= w.fullDue)
 	due := len(series.Backups) > 0 && clock.SinceBoot() >= w.shortDue
 	if !full && !due && !w.awaits(w.written) {
@@ -165,6 +166,9 @@ func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through mo
 	if gaps, backups := newDamage(stored, found); len(gaps)+len(backups) > 0 {
 		if w.suspect == nil {
 			w.suspected = now
+			if slices.ContainsFunc(backups, model.BaseBackup.LacksBlocks) {
+				w.repairPacks(ctx, found)
+			}
 		}
 		delay := confirmAfter
 		if len(w.cluster.Status.Data.Unarchived) > 0 {

@@ -317,6 +317,21 @@ func addMaintenance(b *batch, m *api.MaintenanceStatus, l labels) {
 	}
 }
 
+func addFileChecks(b *batch, files model.FileChecks, l labels) {
+	if files.At.IsZero() {
+		return
+	}
+	packs := files.Packs
+	for verdict, n := range map[string]int{
+		"unproven": packs.Unproven, "proven": packs.Proven, "repaired": packs.Repaired, "bad": packs.Bad,
+	} {
+		b.gauge("cluster_backup_packs", "Packs that are unproven, proven, repaired or bad.", float64(n),
+			l.with("verdict", verdict))
+	}
+	b.gauge("cluster_read_back_timestamp_seconds", "Time since which every file in the repository was read or is new.",
+		float64(files.Since.Unix()), l)
+}
+
 func addBackups(b *batch, r model.ClusterRepository, windows []model.RecoveryWindow, l labels) {
 	state := r.State
 	usable := r.Series().Usable()
@@ -328,6 +343,7 @@ func addBackups(b *batch, r model.ClusterRepository, windows []model.RecoveryWin
 			r.Spec.DataLossLimit().Seconds(), l)
 		b.gauge("cluster_backup_holds", "Reasons for which base backups stay beyond the retention.",
 			float64(len(state.Holds)), l)
+		addFileChecks(b, state.Files, l)
 
 		counts := map[string]float64{}
 		for _, backup := range state.Backups {

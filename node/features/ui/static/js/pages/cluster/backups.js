@@ -88,14 +88,21 @@ function policy({ schedule, verifySchedule, keep, keepDays, maxDataLoss }) {
     figure("Commits are archived within", duration((maxDataLoss ?? 60e9) / 1e6)));
 }
 
+function packFigure({ packs, since, unread, error }) {
+  const counts = Object.entries(packs).filter(([, n]) => n).map(([state, n]) => `${n} ${state}`);
+  const reading = unread ? `${unread} files wait to be read back` : `all read back since ${dateTime(since)}`;
+  return figure("Packs", counts.join(", "), error ? "reading back has failed" : reading);
+}
+
 // The problems, figures and base backups of one repository. target names it in a command.
-function repository(tools, columns, target, { backups = [], holds = [], last = {}, verified }, windows = []) {
+function repository(tools, columns, target, { backups = [], holds = [], last = {}, verified, files }, windows = []) {
   return [
     h("div.stack",
       Object.entries(last).filter(([, outcome]) => outcome.error)
         .map(([kind, { error }]) => notice("bad", `The last ${KINDS[kind]} has failed`, sentence(error))),
       backups.filter((b) => verdict(b).reason).slice(-3)
         .map((b) => notice("bad", `Backup ${b.id} is unusable`, verdict(b).reason)),
+      (files?.flaws ?? []).map((flaw) => notice("bad", "A file in the repository is bad", flaw)),
       holds.map(({ backup, wal, reason }) =>
         notice("info", `Backup ${backup} is held beyond the retention${wal ? ", with the later WAL" : ""}`, reason)),
       windows.slice(1).map((next, i) => notice("warn", "The recovery window has a gap",
@@ -104,6 +111,7 @@ function repository(tools, columns, target, { backups = [], holds = [], last = {
       figure("Restorable from", dateTime(windows[0] && windowStart(windows[0]))),
       figure("Restorable until", dateTime(windows.at(-1)?.end.time)),
       figure("Last backup", dateTime(backups.at(-1)?.finished)),
+      files?.packs && packFigure(files),
       figure("Last proven restore", verified ? dateTime(verified.finished) : "Never",
         verified ? `took ${duration(verified.seconds * 1000)}` : `run pgctl backup verify ${target}`)),
     list("Base backups", tools, columns, backups),

@@ -1,0 +1,233 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/backup/datacopy"
+	"github.com/pgctl/pgctl/model"
+)
+
+const (
+	pageSize = datacopy.BlockSize / 2
+	// salvageReport is the file in a salvaged data directory that lists all losses. Events have room only for some.
+	salvageReport = "pgctl_salvage.txt"
+)
+
+var (
+	// relationFile captures the tablespace, the database, the file node, the fork and the suffix of the segment.
+	relationFile = regexp.MustCompile(`^(?:global|(?:base|pg_tblspc/(\d+)/PG_[^/]+)/(\d+))/(\d+)(_\w+)?(\.\d+)?$`)
+	// checkedFile matches the files whose content PostgreSQL checks when it reads them, unlike pg_xact.
+	checkedFile = regexp.MustCompile(`^(?:global|base|pg_tblspc)/`)
+	// dispensableFile matches the files that PostgreSQL rebuilds or a restore replaces.
+	dispensableFile = regexp.MustCompile(`/\d+_(?:fsm|vm)(?:\.\d+)?$|^(?:postgresql\.auto|pg_hba|pg_ident)\.conf$`)
+)
+
+// incompleteBackup is the first that a restore has given up because of lost blocks.
+type incompleteBackup struct {
+	repositories
+	id         string
+	accessFile string
+}
+
+// lastResort returns failure, unless restore succeeds without the lost blocks of a backup. That is tried for a salvage,
+// and for a database or table, which may not need them.
+func (j *restorer) lastResort(ctx context.Context, failure error, restore func() error) error {
+	if failure == nil || j.incomplete == nil || j.recovered || ctx.Err() != nil || !j.Target.Salvage && !j.partial() {
+		return failure
+	}
+
+	j.repositories = j.incomplete.repositories
+	j.AccessFile = j.incomplete.accessFile
+	j.onlyBackup = j.incomplete.id
+	j.gaps = nil
+	j.tolerant = true
+	if err := os.RemoveAll(filepath.Join(j.dir, SpoolDir)); err != nil {
+		return err
+	}
+
+	err := restore()
+	if err != nil && !j.Target.Salvage && (!j.recovered || wrongDataPattern.MatchString(err.Error())) {
+		return failure
+	}
+	return err
+}
+
+// mayDoWithout reports whether the restore goes on although blocks are lost.
+func (j *restorer) mayDoWithout(lost []place) bool {
+	return !slices.ContainsFunc(lost, func(p place) bool {
+		return !j.tolerant || !j.Target.Salvage && !checkedFile.MatchString(p.path) && !dispensableFile.MatchString(p.path)
+	})
+}
+
+// fillLost writes empty pages for a salvage. Otherwise it writes invalid ones, so that whatever needs one fails. Replay
+// reads neither: the first change of a page after the start of a backup has a full image.
+func (j *restorer) fillLost(write func(place, []byte) error) error {
+	filler := make([]byte, datacopy.BlockSize)
+	if !j.Target.Salvage {
+		filler = bytes.Repeat([]byte{0xff}, datacopy.BlockSize)
+	}
+
+	for _, p := range j.lost {
+		if err := write(p, filler[:p.size]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Loss is a file of which a salvage could not restore all.
+type Loss struct {
+	File     string `json:"file"`               // in the data directory of the backup
+	Relation string `json:"relation,omitempty"` // such as "table public.orders in database shop"; omitted if unknown
+	Bytes    int64  `json:"bytes"`              // that are zeros instead
+
+	places []place
+	remark string
+}
+
+// String names what is lost.
+func (l Loss) String() string {
+	return fmt.Sprintf("%s has lost %s%s", cmp.Or(l.Relation, "file "+l.File), model.FormatBytes(l.Bytes), l.remark)
+}
+
+// losses returns the files with lost blocks that matter, in order.
+func (j *restorer) losses() (all []Loss) {
+	byFile := map[string][]place{}
+	for _, p := range j.lost {
+		if !dispensableFile.MatchString(p.path) {
+			byFile[p.path] = append(byFile[p.path], p)
+		}
+	}
+
+	for _, file := range slices.Sorted(maps.Keys(byFile)) {
+		loss := Loss{File: file, places: byFile[file]}
+		for _, p := range loss.places {
+			loss.Bytes += p.size
+		}
+		all = append(all, loss)
+	}
+	return all
+}
+
+// settleLosses describes what the data in pgdata still lacks after recovery, and makes the rest consistent. It returns
+// "" unless it was salvaged.
+func (j *restorer) settleLosses(ctx context.Context, s *server, pgdata string) (string, error) {
+	if !j.Target.Salvage || len(j.lost) == 0 {
+		return "", nil
+	}
+	j.report(Progress{Step: "looking for the affected tables"})
+	if _, err := s.sharedQuery(ctx, "checkpoint"); err != nil {
+		return "", err
+	}
+
+	var texts []string
+	for _, loss := range j.losses() {
+		if err := j.settle(ctx, s, pgdata, &loss); err != nil { // the catalog may be what is lost
+			loss.remark = fmt.Sprintf(" (%.150s)", err)
+		}
+		if loss.Bytes > 0 {
+			texts = append(texts, loss.String())
+		}
+	}
+	if len(texts) == 0 {
+		return "; salvaged without loss: none of the lost blocks was needed at the target", ctx.Err()
+	}
+
+	const maxLength = 500
+	text := unbracket(strings.Join(texts, ", "))
+	if len(text) > maxLength {
+		text = fmt.Sprintf("%.*s... (%s in the data directory lists all %d)", maxLength, text, salvageReport, len(texts))
+	}
+	report := []byte(strings.Join(texts, "\n") + "\n")
+	return "; salvaged: " + text, os.WriteFile(filepath.Join(pgdata, salvageReport), report, 0o600)
+}
+
+// relationSQL describes the relation with a file node. That is looked for in the default tablespace too, since the
+// database may have moved. A TOAST table is named by its owner.
+const relationSQL = `select c.oid::regclass::text, c.relkind::text, pg_relation_filepath(c.oid),
+		format('%s %s in database %I', o.type, o.identity, current_database())
+	from pg_class c left join pg_class owner on owner.reltoastrelid = c.oid,
+		pg_identify_object('pg_class'::regclass, coalesce(owner.oid, c.oid), 0) o
+	where c.oid = coalesce(pg_filenode_relation($1::text::oid, $2::text::oid), pg_filenode_relation(0, $2::text::oid))`
+
+// settle names the relation of a loss, deducts the pages that the WAL has brought back, and rebuilds its indexes, whose
+// entries would come to point at other rows.
+func (j *restorer) settle(ctx context.Context, s *server, pgdata string, loss *Loss) (err error) {
+	const globalTablespace = "1664"
+	m := relationFile.FindStringSubmatch(loss.File)
+	if m == nil || m[4] != "" {
+		return nil
+	}
+	tablespace := cmp.Or(m[1], "0")
+	if m[2] == "" {
+		tablespace = globalTablespace
+	}
+
+	databases, err := s.sharedQuery(ctx,
+		"select datname::text from pg_database where oid::text = $1 or $1 = '' and datname = 'template1'", m[2])
+	if err != nil || len(databases) == 0 {
+		return cmp.Or(err, errors.New("its database no longer exists"))
+	}
+	conn, err := s.session(ctx, databases[0])
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, conn.Close(ctx)) }()
+
+	var name, kind, file string
+	err = conn.QueryRow(ctx, relationSQL, tablespace, m[3]).Scan(&name, &kind, &file, &loss.Relation)
+	if errors.Is(err, pgx.ErrNoRows) { // it was dropped or rewritten, unless pg_class has lost its row
+		loss.Bytes = emptyBytes(pgdata, loss.File, loss.places)
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+
+	loss.Bytes = emptyBytes(pgdata, file+m[5], loss.places)
+	switch {
+	case loss.Bytes == 0, kind == "S":
+	case kind == "i":
+		loss.remark = " and was rebuilt"
+		_, err = conn.Exec(ctx, "reindex index "+name)
+	default:
+		j.staleMaps = append(j.staleMaps, filepath.Join(pgdata, file+"_vm"))
+		_, err = conn.Exec(ctx, "reindex table "+name)
+	}
+	return err
+}
+
+// emptyBytes returns the size of the pages at the given offsets of a file that exist and have only zeros.
+func emptyBytes(pgdata, file string, places []place) (size int64) {
+	empty := make([]byte, pageSize)
+	for _, p := range places {
+		p.path = file
+		for page := range slices.Chunk(readLocalBlock(pgdata, p), pageSize) {
+			if bytes.Equal(page, empty) {
+				size += pageSize
+			}
+		}
+	}
+	return size
+}
+
+// removeStaleMaps removes the visibility maps of the tables with emptied pages. PostgreSQL would not clear their bits
+// when it fills those again. It must not be running.
+func (j *restorer) removeStaleMaps() (err error) {
+	for _, name := range j.staleMaps {
+		err = errors.Join(err, os.RemoveAll(name))
+	}
+	return err
+}
