@@ -10,7 +10,7 @@ import (
 // OperationID identifies an operation within an installation. Later operations have higher IDs; 0 means none.
 type OperationID uint64
 
-// OperationKind says what an operation does. Failovers and repairs are not operations: nothing admits or cancels them.
+// OperationKind says what an operation does. Failovers and rewinds are not operations: nothing admits or cancels them.
 type OperationKind string
 
 // Kinds of operations.
@@ -45,6 +45,7 @@ const (
 	ModeSlow OperationMode = "slow" // of a scrub: its rate is limited
 
 	ModeLogical OperationMode = "logical" // of a cutover: it belongs to a migration
+	ModeRepair  OperationMode = "repair"  // of a move or switchover: it leaves a lost or damaged instance
 )
 
 // Admission is what happens when an operation is requested while another is active in the same cluster.
@@ -180,15 +181,36 @@ func (k OperationKind) During(active OperationKind) Admission {
 	return AdmitAlongside
 }
 
-// Admit returns a CodeConflict error if one of a cluster's operations is active and excludes one of kind k.
-func (k OperationKind) Admit(others []Operation) error {
+// Admit returns a CodeConflict error if one of others, the operations of c, is active and excludes op. Repairs go
+// first: an operation that only waits, or works beside the running cluster, excludes none. A scrub counts as a repair.
+func (op Operation) Admit(c *Cluster, l *Leadership, others []Operation) error {
+	isRepair := op.Mode == ModeRepair || op.Kind == OpScrub
 	for _, other := range others {
-		if other.Active() && k.During(other.Kind) == AdmitNever {
-			return Errorf(CodeConflict, "cannot start the %s of %s during %s", k, other.Cluster, other).
+		if isRepair && other.yieldsToRepairs(c, l) {
+			continue
+		}
+		if other.Active() && op.Kind.During(other.Kind) == AdmitNever {
+			return Errorf(CodeConflict, "cannot start the %s of %s during %s", op.Kind, other.Cluster, other).
 				WithHint("run pgctl operations wait %d, or pgctl operations cancel %[1]d", other.ID)
 		}
 	}
 	return nil
+}
+
+// yieldsToRepairs reports whether op is in a phase in which instances may be replaced and the primary may change.
+func (op Operation) yieldsToRepairs(c *Cluster, l *Leadership) bool {
+	waits := op.Wait != nil
+	switch op.Kind {
+	case OpDelete:
+		return false
+	case OpRestore, OpClone: // before the cluster is stopped, and while its new primary waits for standbys
+		return !c.Status.Restore.Stops() && l.Phase.Stable()
+	case OpUpgrade:
+		return waits || !c.Status.Upgrade.Exclusive()
+	case OpMove: // repairs take turns
+		return waits || op.Mode != ModeRepair
+	}
+	return waits
 }
 
 // OperationPhase is the state of an operation. The last three are final.

@@ -143,10 +143,11 @@ func (t *tx) withdrawMove(op model.Operation) error {
 // discardCanceledCopy lets the host of a removed instance delete its data if that is the copy of a canceled move: the
 // instance has not changed since the cancellation, and has never been chosen as the primary.
 func (t *tx) discardCanceledCopy(i *model.Instance) {
-	op := lastOperation(t.txn, i.Cluster, model.OpMove)
+	state := State{txn: t.txn}
+	op := state.MoveInto(*i)
 	l := find[model.Leadership](t, leadershipsTable, i.Cluster)
 	wasPrimary := func(r model.TimelineRecord) bool { return r.Primary == i.Incarnation }
-	canceledCopy := op.Phase == model.OpCanceled && op.Instance == i.Name && op.Revision == i.Revision
+	canceledCopy := op.Phase == model.OpCanceled && op.Revision == i.Revision
 	if canceledCopy && l != nil && !slices.ContainsFunc(l.History, wasPrimary) {
 		t.put(purgedTable, &Purged{Incarnation: i.Incarnation, Cluster: model.BaseName(i.Cluster), At: t.at})
 		t.touch(ClustersTopic)

@@ -70,6 +70,32 @@ func lastOperation(txn *memdb.Txn, cluster string, kind model.OperationKind) (la
 	return last
 }
 
+// Admit returns a model.CodeConflict error if an active operation excludes op; see [model.Operation.Admit].
+func (s *State) Admit(op model.Operation) error {
+	c, _ := s.Cluster(op.Cluster)
+	l, _ := s.Leadership(op.Cluster)
+	return op.Admit(&c, &l, s.Operations(op.Cluster))
+}
+
+// MoveOf returns the newest move of an instance, or the zero value.
+func (s *State) MoveOf(i model.Instance) model.Operation {
+	return s.lastMove(i.Cluster, func(op model.Operation) bool { return op.Target == i.Name })
+}
+
+// MoveInto returns the newest move that has an instance as its replacement, or the zero value.
+func (s *State) MoveInto(i model.Instance) model.Operation {
+	return s.lastMove(i.Cluster, func(op model.Operation) bool { return op.Instance == i.Name })
+}
+
+func (s *State) lastMove(cluster string, matches func(model.Operation) bool) model.Operation {
+	for _, op := range slices.Backward(s.Operations(cluster)) {
+		if op.Kind == model.OpMove && matches(op) {
+			return op
+		}
+	}
+	return model.Operation{}
+}
+
 // StartOperation creates an operation, as model.OperationKind.During admits it. Commit it together with the change that
 // it records: if another operation excludes it, both fail with model.CodeConflict. The store assigns the ID, team,
 // phase, times and indexes. A request for work that is still queued shares that operation. Work on backups
@@ -103,10 +129,12 @@ func (t *tx) startOperation(op model.Operation) error {
 		op.ID += last.(*model.Operation).ID
 	}
 
-	active := t.activeOperations(op.Cluster)
-	if err := op.Kind.Admit(active); err != nil {
+	state := State{txn: t.txn}
+	if err := state.Admit(op); err != nil {
 		return err
 	}
+
+	active := t.activeOperations(op.Cluster)
 	for _, other := range active {
 		sameWork := other.Kind == op.Kind && other.Target == op.Target && other.Mode == op.Mode &&
 			other.Repository == op.Repository && op.Object == nil

@@ -17,6 +17,15 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
+// NewMove returns the operation that replaces old, which is a repair if that is lost or damaged.
+func NewMove(old model.Instance) model.Operation {
+	op := model.Operation{Cluster: old.Cluster, Kind: model.OpMove, Target: old.Name}
+	if old.Lost || old.Damaged() {
+		op.Mode = model.ModeRepair
+	}
+	return op
+}
+
 // StartMove adds the new instance, marks the old one and records e about it, in a single commit. The controller on any
 // Raft leader can complete the move from that. It fails like [operations.Start], and with CodeConflict if old has
 // changed since it was read.
@@ -27,8 +36,9 @@ func StartMove(
 	e.Cluster = old.Cluster
 	e.Instance = old.Name
 	e.Host = old.Host
-	return operations.Start(ctx, store,
-		model.Operation{Cluster: old.Cluster, Kind: model.OpMove, Target: old.Name, Instance: added.Name},
+	op := NewMove(old)
+	op.Instance = added.Name
+	return operations.Start(ctx, store, op,
 		raftstore.SetInstances{Cluster: old.Cluster, Put: []model.Instance{old, added}},
 		raftstore.RecordEvents{Events: []model.Event{e}})
 }
@@ -46,11 +56,11 @@ func (d Deps) startMove(w http.ResponseWriter, r *http.Request, request api.Move
 	}
 
 	c, _ := state.Cluster(old.Cluster)
-	op := state.LastOperation(c.Name, model.OpMove)
+	op := state.MoveOf(old)
 	added, _ := state.Instance(op.Instance)
-	joins := op.Active() && op.Target == old.Name && added.Host == request.To // the request is a repeated one
+	joins := op.Active() && added.Host == request.To // the request is a repeated one
 	if !joins {
-		if err := model.OpMove.Admit(state.Operations(c.Name)); err != nil {
+		if err := state.Admit(NewMove(old)); err != nil {
 			return err
 		}
 		if err := checkMovable(state, &c); err != nil {
@@ -122,7 +132,8 @@ func TrackMove(v operations.View) model.Operation {
 	case old.Desired == model.DesiredRemoved:
 		return v.Run("removing %s", old.Name)
 	case old.Incarnation != v.Leadership.Primary && v.Leadership.Phase.Stable():
-		return v.Run("waiting until %s can be removed without loss of redundancy", old.Name)
+		return v.Run("removing %s", old.Name).
+			Await(model.WaitCluster, "waits until %s can be removed without loss of redundancy", old.Name)
 	}
 
 	op = v.Run("switching over to %s once it has caught up", added.Name)

@@ -106,9 +106,8 @@ func (v View) after() time.Duration { return time.Duration(replaceAfter.Get(v.St
 // copiesTo returns the number of moves to host whose data has yet to arrive.
 func (v View) copiesTo(host string) (n int) {
 	for i := range v.State.InstancesOf(host) {
-		op := v.State.LastOperation(i.Cluster, model.OpMove)
 		live := operations.View{Live: v.Live(i.Cluster)}
-		if op.Active() && op.Instance == i.Name && live.Status(i).State != api.StateRunning {
+		if v.State.MoveInto(i).Active() && live.Status(i).State != api.StateRunning {
 			n++
 		}
 	}
@@ -191,12 +190,15 @@ func (v View) isReturning(center string) (returning bool) {
 func (v View) clusterObstacle(c *model.Cluster, old model.Instance) string {
 	const will = "it will be rebuilt elsewhere "
 	l, _ := v.State.Leadership(c.Name)
-	instances := slices.Collect(v.State.Instances(c.Name))
-	last := v.State.LastOperation(c.Name, model.OpMove)
-	busy := model.OpMove.Admit(v.State.Operations(c.Name))
+	last := v.State.MoveOf(old)
+	old.Lost = true
+	busy := v.State.Admit(capacity.NewMove(old))
 	after := v.after()
-	isSource := func(s api.LiveStatus) bool { return s.Incarnation == l.Primary && s.Current().Open && !s.DiskFull }
-	changes := func(i model.Instance) bool { return i.Desired != model.DesiredRunning || i.MoveTo != "" }
+	isSource := func(s api.LiveStatus) bool {
+		s = s.Current()
+		awaitsStandbys := !l.Serving && s.State == api.StateRunning // as after a restore
+		return s.Incarnation == l.Primary && (s.Open || awaitsStandbys) && !s.DiskFull
+	}
 
 	switch {
 	case l.Paused:
@@ -205,12 +207,22 @@ func (v View) clusterObstacle(c *model.Cluster, old model.Instance) string {
 		return will + "once the cluster has a primary to copy from"
 	case busy != nil:
 		return will + "when another operation has ended or is canceled: " + model.Message(busy)
-	case len(instances) != c.Spec.Instances || slices.ContainsFunc(instances, changes):
+	case v.staying(c.Name) != c.Spec.Instances || v.State.MoveInto(old).Active():
 		return will + "when the cluster's current work has ended"
-	case last.Target == old.Name && last.Error != nil && v.Now.Sub(last.Finished).Abs() < after:
+	case last.Error != nil && v.Now.Sub(last.Finished).Abs() < after:
 		return fmt.Sprintf("%s%s after the last attempt: %s", will, after, last.Error.Message)
 	}
 	return ""
+}
+
+// staying returns the number of instances of a cluster that are neither being replaced nor removed.
+func (v View) staying(cluster string) (n int) {
+	for i := range v.State.Instances(cluster) {
+		if host, _ := v.State.Host(i.Host); i.Desired == model.DesiredRunning && i.MoveTo == "" && !host.Drained {
+			n++
+		}
+	}
+	return n
 }
 
 // working returns the number of instances of a cluster that are running.

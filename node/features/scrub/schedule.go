@@ -74,7 +74,7 @@ type action struct {
 
 func (v view) decide() action {
 	c := v.cluster
-	if c.Deleted != nil || c.Status.Restore != nil || c.Status.Upgrade.Exclusive() || !v.leadership.Phase.Stable() {
+	if c.Deleted != nil || c.Status.Restore.Stops() || c.Status.Upgrade.Exclusive() || !v.leadership.Phase.Stable() {
 		return action{}
 	}
 	if a := v.repair(); a.kind != "" || v.interval == 0 {
@@ -98,8 +98,8 @@ func (v view) mayStart(kind model.OperationKind, i model.Instance, retry time.Du
 		failedRecently := op.Error != nil && v.now.Sub(op.Finished).Abs() < retry
 		return op.Kind == kind && op.Target == i.Name && (op.Active() || failedRecently)
 	}
-	return fit && i.Desired == model.DesiredRunning && kind.Admit(v.operations) == nil &&
-		!slices.ContainsFunc(v.operations, blocks)
+	excluded := model.Operation{Kind: kind, Mode: model.ModeRepair}.Admit(v.cluster, &v.leadership, v.operations)
+	return fit && i.Desired == model.DesiredRunning && excluded == nil && !slices.ContainsFunc(v.operations, blocks)
 }
 
 // mayRepair is mayStart for a step of a repair, which is repeated soon after its first failure.
@@ -124,7 +124,7 @@ func (v view) repair() action {
 
 	at := slices.IndexFunc(v.instances, func(i model.Instance) bool { return i.Incarnation == v.leadership.Primary })
 	moving := func(op model.Operation) bool {
-		return op.Active() && !op.Scheduled() && (op.Kind == model.OpReinit || op.Kind == model.OpSwitchover)
+		return op.Active() && op.Wait == nil && (op.Kind == model.OpReinit || op.Kind == model.OpSwitchover)
 	}
 	if at < 0 || v.leadership.Phase != model.Steady || v.leadership.Paused || slices.ContainsFunc(v.operations, moving) {
 		return action{}
@@ -255,7 +255,7 @@ func (s Scheduler) start(ctx context.Context, a action) error {
 	}
 
 	op, err := operations.Start(ctx, s.Store, model.Operation{
-		Cluster: i.Cluster, Kind: model.OpSwitchover, Target: i.Name, Step: "preparing the primary",
+		Cluster: i.Cluster, Kind: model.OpSwitchover, Mode: model.ModeRepair, Target: i.Name, Step: "preparing the primary",
 	})
 	if err != nil {
 		return err
