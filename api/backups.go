@@ -21,6 +21,8 @@ type Backups struct {
 	Earlier []BackupSeries `json:"earlier,omitempty"`
 	// Verdicts has the verdict on each base backup of all these series, by its ID. That of an unproven one is empty.
 	Verdicts map[string]model.Verdict `json:"verdicts,omitempty"`
+	// Instances has the verdict on the data of each instance, by its name. That of an unproven one is empty.
+	Instances map[string]model.Verdict `json:"instances,omitempty"`
 
 	Operations []model.Operation `json:"operations,omitempty"` // backups, drills, dumps and deletions that have not ended
 }

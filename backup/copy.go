@@ -30,14 +30,14 @@ type LiveClone struct {
 	Layout
 	Handover
 	Conninfo string `json:"conninfo"`          // of a role with REPLICATION
+	Primary  string `json:"primary,omitempty"` // like Conninfo; the copy gets all that this has committed
 	DataDir  string `json:"dataDir,omitempty"` // of the source, whose blocks are shared if the file system can
 	Thin     *Thin  `json:"thin,omitempty"`
 }
 
 // Thin makes a copy share the blocks of its source, which is on the same host.
 type Thin struct {
-	Files   string `json:"files"`   // see control.OpenServed
-	Primary string `json:"primary"` // like LiveClone.Conninfo; the copy gets all that this has committed
+	Files string `json:"files"` // see control.OpenServed
 }
 
 func (LiveClone) name() string { return "copy" }
@@ -81,14 +81,14 @@ func (c LiveClone) copyFiles(ctx context.Context, j *restorer) (RestoreUpdate, e
 		return RestoreUpdate{}, err
 	}
 	defer source.Close()
+	if err := c.catchUp(ctx, source, j.report); err != nil {
+		return RestoreUpdate{}, err
+	}
 
 	files := &datacopy.Transfer{Source: source}
 	switch {
 	case c.Thin != nil:
 		files.Open = func(path string) (*os.File, error) { return control.OpenServed(c.Thin.Files, path) }
-		if err := c.catchUp(ctx, source, j.report); err != nil {
-			return RestoreUpdate{}, err
-		}
 	case c.DataDir != "" && sharesBlocks(c.DataDir, j.dir):
 		files.Open = func(path string) (*os.File, error) { return os.Open(filepath.Join(c.DataDir, path)) }
 	}
@@ -164,12 +164,12 @@ func sharesBlocks(pgdata, dir string) bool {
 }
 
 func (c LiveClone) catchUp(ctx context.Context, source *datacopy.Session, report func(Progress)) error {
-	if c.Thin.Primary == c.Conninfo {
+	if c.Primary == "" || c.Primary == c.Conninfo {
 		return nil
 	}
 
 	report(Progress{Step: "waiting for the standby to replay a checkpoint"})
-	primary, err := connectOnceAdmitted(ctx, c.Thin.Primary)
+	primary, err := connectOnceAdmitted(ctx, c.Primary)
 	if err != nil {
 		return err
 	}

@@ -26,7 +26,7 @@ type Job[Update any] interface {
 func Handlers() []process.Handler {
 	return []process.Handler{
 		handler[Create](), handler[Expire](), handler[Delete](), handler[List](), handler[Dump](), handler[Drill](),
-		handler[Restore](), handler[RestoreObject](), handler[LiveClone](), handler[CopyStandby](),
+		handler[Restore](), handler[RestoreObject](), handler[LiveClone](), handler[CopyStandby](), handler[RebuildStandby](),
 		handler[Survey](), handler[Scrub](), handler[Drain](), handler[Deletion](), handler[Snapshot](), handler[Mark](),
 		handler[ReadBack](),
 	}

@@ -455,7 +455,11 @@ func CheckTablespaces(pgdata, path string) error {
 	if err != nil {
 		return fmt.Errorf("look for new tablespaces: %v", err) // not %w: this is not the end of WAL
 	}
+	return checkLocations(pgdata, locations...)
+}
 
+// checkLocations returns CodeRefused if another data directory than pgdata has a tablespace in one of the locations.
+func checkLocations(pgdata string, locations ...string) error {
 	links, _ := filepath.Glob(filepath.Join(pgdata, "pg_tblspc", "*")) // well formed
 	for _, location := range locations {
 		entries, _ := os.ReadDir(location) // recovery reports a missing one

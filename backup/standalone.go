@@ -183,8 +183,8 @@ func (j *restorer) leaveToRecover(ctx context.Context, r route) error {
 	)
 }
 
-// addWAL writes the segments of a route with their edits, and the history of their timelines, to pg_wal.
-func (j *restorer) addWAL(ctx context.Context, r route) error {
+// addSegments writes the segments of a route with their edits to pg_wal.
+func (j *restorer) addSegments(ctx context.Context, r route) error {
 	end := r.stop.End
 	dir := filepath.Join(j.dir, "pg_wal")
 	size := model.LSN(r.wal.SegmentSize)
@@ -192,7 +192,7 @@ func (j *restorer) addWAL(ctx context.Context, r route) error {
 	m := meter{report: j.report, step: "fetching WAL", total: int64(end - first)}
 	segments := int((end - first + size - 1) / size)
 
-	err := datacopy.Each(ctx, segments, func(_ context.Context, n int) error {
+	return datacopy.Each(ctx, segments, func(_ context.Context, n int) error {
 		at := first + model.LSN(n)*size
 		f, err := j.repository.Get(r.wal.Key(at))
 		if err != nil {
@@ -209,10 +209,15 @@ func (j *restorer) addWAL(ctx context.Context, r route) error {
 		m.add(r.wal.SegmentSize)
 		return durable.WriteFile(filepath.Join(dir, r.wal.Segment(at)), segment)
 	})
-	if err != nil {
+}
+
+// addWAL is addSegments, with the history of their timelines.
+func (j *restorer) addWAL(ctx context.Context, r route) error {
+	if err := j.addSegments(ctx, r); err != nil {
 		return err
 	}
 
+	dir := filepath.Join(j.dir, "pg_wal")
 	var text []byte
 	for _, s := range r.wal.History {
 		if len(text) > 0 {

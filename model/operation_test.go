@@ -24,3 +24,37 @@ func TestProgress(t *testing.T) {
 		}
 	}
 }
+
+func TestWaitingOperationsExcludeNoRepair(t *testing.T) {
+	for _, kind := range OperationKinds() {
+		waiting := []Operation{{Kind: kind, Phase: OpRunning, Wait: &Wait{For: WaitCluster}}}
+		for _, repair := range []OperationKind{OpMove, OpSwitchover, OpReinit, OpScrub} {
+			err := Operation{Kind: repair, Mode: ModeRepair}.Admit(&Cluster{}, &Leadership{Phase: Steady}, waiting)
+			if (err != nil) != (kind == OpDelete) {
+				t.Errorf("%s during %s: %v", repair, kind, err)
+			}
+		}
+	}
+}
+
+func TestRunningOperationsThatExcludeARebuild(t *testing.T) {
+	for name, c := range map[string]struct {
+		active   Operation
+		status   Status
+		excludes bool
+	}{
+		"rehearsal":       {Operation{Kind: OpUpgrade}, Status{Upgrade: &Upgrade{Phase: UpgradeRehearsing}}, false},
+		"conversion":      {Operation{Kind: OpUpgrade}, Status{Upgrade: &Upgrade{Phase: UpgradeConverting}}, true},
+		"restore":         {Operation{Kind: OpRestore}, Status{Restore: &PendingRestore{}}, false},
+		"its stop":        {Operation{Kind: OpRestore}, Status{Restore: &PendingRestore{Stopping: true}}, true},
+		"move":            {Operation{Kind: OpMove}, Status{}, false},
+		"another rebuild": {Operation{Kind: OpMove, Mode: ModeRepair}, Status{}, true},
+		"cutover":         {Operation{Kind: OpCutover}, Status{}, true},
+	} {
+		rebuild := Operation{Kind: OpMove, Mode: ModeRepair}
+		err := rebuild.Admit(&Cluster{Status: c.status}, &Leadership{Phase: Steady}, []Operation{c.active.Run("working")})
+		if (err != nil) != c.excludes {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}

@@ -1,6 +1,10 @@
 package model
 
-import "time"
+import (
+	"cmp"
+	"slices"
+	"time"
+)
 
 // EventDamaged is the kind of the event that reports invalid pages or read errors in an instance.
 const EventDamaged = "data.damaged"
@@ -11,6 +15,8 @@ type Scrub struct {
 	Finished    time.Time   `json:"finished"`
 	Index       uint64      `json:"index"`            // of the store, when the reading began or damage was recorded
 	Damage      string      `json:"damage,omitempty"` // such as "invalid checksum in page 7 of base/5/16384"
+	// Hidden is true if only a comparison with another instance shows the damage, so backups may have it unnoticed.
+	Hidden bool `json:"hidden,omitempty"`
 	// Dispute describes a difference from another instance for which either may be to blame. It suspends repairs.
 	Dispute string `json:"dispute,omitempty"`
 	// NoRoom is true if the disk could not hold a second copy, which a repair needs.
@@ -60,5 +66,75 @@ func (i *Instance) LastScrub() Scrub {
 	return *i.Scrub
 }
 
-// Damaged reports whether the last scrub of the instance has found damage.
-func (i *Instance) Damaged() bool { return i.LastScrub().Damage != "" }
+// Verdict returns what scrubs, backups, copies and queries have found out about the instance's data directory. One
+// that differs from another instance, where either may be wrong, is unproven.
+func (i *Instance) Verdict() Verdict {
+	last := i.LastScrub()
+	if last.Damage == "" && last.Dispute != "" {
+		return Verdict{}
+	}
+	return Verdict{At: last.Finished, Reason: last.Damage}
+}
+
+// Damaged reports whether the Verdict is bad.
+func (i *Instance) Damaged() bool { return i.Verdict().Bad() }
+
+// LastDamaged returns the instance whose damage was recorded last, or false if none is damaged.
+func LastDamaged(all []Instance) (last Instance, found bool) {
+	for _, i := range all {
+		if i.Damaged() && i.LastScrub().Index >= last.LastScrub().Index {
+			last = i
+			found = true
+		}
+	}
+	return last, found
+}
+
+// HoldReason returns why the data of i must not be given up, or "". all has the instances of its cluster, and need not
+// include i. Once one is damaged, any other may be the last that is intact, until one that stays has passed a scrub.
+func (i *Instance) HoldReason(all []Instance) string {
+	damaged, found := LastDamaged(all)
+	replacesIt := func(other Instance) bool {
+		stays := other.Name != i.Name && other.Desired != DesiredRemoved && !other.Reinit && !other.Lost
+		return stays && other.Verdict().Proven() && other.LastScrub().Index >= damaged.LastScrub().Index
+	}
+	if !found || i.Damaged() || slices.ContainsFunc(all, replacesIt) {
+		return ""
+	}
+	return "it may have the last intact data: " + damaged.Name + " is damaged, and no other instance has passed a " +
+		"scrub since"
+}
+
+// RepairSource is a backup from which a standby can be built.
+type RepairSource struct {
+	Repository RepositoryName
+	Backup     string // ID
+}
+
+// RepairSources returns the backups of c that are not known to be damaged and lead to the present, in the order in
+// which to try them. That is newest first. Those that may have their instance's damage unnoticed follow, oldest first.
+func (c *Cluster) RepairSources(instances []Instance) []RepairSource {
+	hidden := map[string]bool{}
+	for _, i := range instances {
+		hidden[i.Name] = i.Scrub != nil && i.Scrub.Hidden // also of the incarnation that is being replaced
+	}
+
+	var sound, doubtful []RepairSource
+	for _, r := range c.Repositories() {
+		s := r.Series()
+		for n, b := range s.Backups {
+			source := RepairSource{Repository: r.Name, Backup: b.ID}
+			switch {
+			case b.Damage != "" || !s.Leads(b, Clone{}):
+			case s.Suspect(n) || hidden[b.Instance] && !b.Verdict().Proven():
+				doubtful = append(doubtful, source)
+			default:
+				sound = append(sound, source)
+			}
+		}
+	}
+
+	slices.SortStableFunc(sound, func(a, b RepairSource) int { return cmp.Compare(b.Backup, a.Backup) })
+	slices.SortStableFunc(doubtful, func(a, b RepairSource) int { return cmp.Compare(a.Backup, b.Backup) })
+	return slices.Concat(sound, doubtful)
+}

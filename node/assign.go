@@ -58,7 +58,10 @@ func (c *controller) assign(
 		c.reportUnplaced(ctx, &cluster, placeErr.Error())
 	}
 
-	switch {
+	plan.Remove = c.dispensable(instances, plan.Remove)
+	plan.Evict = c.dispensable(instances, plan.Evict)
+
+	switch primary := l.PrimaryAmong(instances); {
 	case len(plan.Add) > 0 && c.targetsSilentHost(plan):
 		return nil
 	case len(plan.Add) > 0:
@@ -73,6 +76,8 @@ func (c *controller) assign(
 	case len(plan.Evict) > 0:
 		c.warnOrphanedTags(cluster, plan.Evict)
 		return c.markForRemoval(cluster.Name, instances, plan.Evict)
+	case plan.Switchover && primary.Damaged() && l.Phase == model.Steady && !l.Paused:
+		return nil // its repair switches over, once the successor has passed a scrub
 	case plan.Switchover && len(leaving) == 0 && c.waitsForWindow(state, &cluster):
 		return nil // a primary that was elected while it was being removed does not wait
 	case plan.Switchover && c.node.Clock()-c.switchoverAt[cluster.Name] >= switchoverRetryInterval:
@@ -86,6 +91,26 @@ func (c *controller) assign(
 		return c.bootstrap(cluster, instances)
 	}
 	return nil
+}
+
+// dispensable returns the names up to the first instance that may have the last intact data.
+func (c *controller) dispensable(instances []model.Instance, names []string) []string {
+	instances = slices.Clone(instances)
+	for n, name := range names {
+		i := &instances[slices.IndexFunc(instances, func(i model.Instance) bool { return i.Name == name })]
+		if i.HoldReason(instances) != "" && !c.hasNoData(i) {
+			return names[:n]
+		}
+		i.Desired = model.DesiredRemoved
+	}
+	return names
+}
+
+// hasNoData reports whether an instance is known not to have completed its first copy.
+func (c *controller) hasNoData(i *model.Instance) bool {
+	report, age := c.node.Observer.report(i.Host, i.Name, c.electedAt)
+	empty := report.SystemID == "" && (report.State == ha.Absent || report.State == ha.Initializing)
+	return report.Incarnation == i.Incarnation && age <= ha.ContactTimeout && empty
 }
 
 // shortage is why a revision of a cluster cannot be placed completely.

@@ -132,6 +132,11 @@ func (t *tx) withdrawMove(op model.Operation) error {
 			WithHint("let it finish, then move the new instance back")
 	}
 
+	if reason := added.HoldReason(t.instancesOf(op.Cluster)); reason != "" && old.Damaged() && added.Verdict().Proven() {
+		return model.Errorf(model.CodeRefused, "cannot remove %s, because %s", added.Name, reason).
+			WithHint("let the move finish, then move the new instance back")
+	}
+
 	kept := *old
 	kept.MoveTo = ""
 	kept.Lost = false

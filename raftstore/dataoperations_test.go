@@ -118,3 +118,21 @@ func TestHostsReportOnlyOnTheirOwnWork(t *testing.T) {
 		}
 	}
 }
+
+func TestDamageWithdrawsReinit(t *testing.T) {
+	m := newTestFSM(t)
+	m.must(putCluster("shop"))
+	initialize(m, "aaaaaaaa", 4)
+	standby := model.Instance{Name: "shop-1", Cluster: "shop", Host: "h2", Desired: model.DesiredRunning}
+	m.must(SetInstances{Cluster: "shop", Put: []model.Instance{standby}})
+	reinit := func() Command {
+		i, _ := m.state().Instance(standby.Name)
+		i.Reinit = true
+		return SetInstances{Cluster: "shop", Put: []model.Instance{i}}
+	}
+
+	m.must(reinit())
+	m.must(RecordScrub{Instance: "shop-0", Incarnation: "aaaaaaaa", Damage: "a page is invalid"})
+	wantOperations(t, m, "reinit:canceled")
+	m.fails(model.CodeRefused, "", reinit())
+}

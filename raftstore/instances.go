@@ -121,6 +121,7 @@ type RecordScrub struct {
 	Instance    string            `json:"instance"`
 	Incarnation model.Incarnation `json:"incarnation"`
 	Damage      string            `json:"damage,omitempty"`
+	Hidden      bool              `json:"hidden,omitempty"`
 	Dispute     string            `json:"dispute,omitempty"`
 	NoRoom      bool              `json:"noRoom,omitempty"`
 	Began       uint64            `json:"began,omitempty"` // store index; needed unless there is damage
@@ -131,6 +132,16 @@ func (c RecordScrub) check() error {
 		return model.Invalid("damage", "is too long")
 	}
 	return checkName("instance", c.Instance, maxHostName)
+}
+
+// levelHiddenDamage is the feature level that has model.Scrub.Hidden.
+const levelHiddenDamage = 2
+
+func (c RecordScrub) minLevel() int {
+	if c.Hidden {
+		return levelHiddenDamage
+	}
+	return 0
 }
 
 func (c RecordScrub) allowedFor(state *State, host string) bool {
@@ -146,6 +157,7 @@ func (c RecordScrub) apply(t *tx) error {
 	result := model.Scrub{Incarnation: c.Incarnation, Finished: t.at, Index: c.Began, Damage: c.Damage, NoRoom: c.NoRoom}
 	if c.Damage != "" {
 		result.Index = t.index
+		result.Hidden = c.Hidden
 	} else {
 		result.Dispute = c.Dispute
 	}
@@ -161,6 +173,9 @@ func (c RecordScrub) apply(t *tx) error {
 	if c.Damage == "" || c.Damage == old.LastScrub().Damage {
 		return nil
 	}
+	if err := t.cancelHeldReinits(next.Cluster); err != nil {
+		return err
+	}
 	return RecordEvents{Events: []model.Event{{
 		Severity: model.SeverityError,
 		Cluster:  next.Cluster,
@@ -169,4 +184,21 @@ func (c RecordScrub) apply(t *tx) error {
 		Kind:     model.EventDamaged,
 		Message:  next.Name + " is damaged: " + c.Damage,
 	}}}.apply(t)
+}
+
+// cancelHeldReinits withdraws the reinitializations that have not begun, and might now replace the last intact data.
+func (t *tx) cancelHeldReinits(cluster string) error {
+	all := t.instancesOf(cluster)
+	for _, op := range t.activeOperations(cluster) {
+		i := find[model.Instance](t, instancesTable, instanceKey(cluster, op.Target))
+		if op.Kind != model.OpReinit || i == nil || !i.Reinit || i.HoldReason(all) == "" {
+			continue
+		}
+
+		cancel := CancelOperation{ID: op.ID, Reason: i.Name + " is kept, because " + i.HoldReason(all)}
+		if err := cancel.apply(t); err != nil {
+			return err
+		}
+	}
+	return nil
 }

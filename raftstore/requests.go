@@ -30,6 +30,10 @@ func (t *tx) changeOperations(
 // recordRequests starts or cancels the operations that a change to an instance asks for.
 func (t *tx) recordRequests(old, next model.Instance) error {
 	if next.Reinit && !old.Reinit {
+		if reason := old.HoldReason(t.instancesOf(old.Cluster)); reason != "" {
+			return model.Errorf(model.CodeRefused, "cannot reinitialize %s, because %s", old.Name, reason).
+				WithHint("see pgctl status %s for the repair; to get a new copy now, add an instance", old.Cluster)
+		}
 		return t.startOperation(model.Operation{Cluster: next.Cluster, Kind: model.OpReinit, Target: next.Name})
 	}
 

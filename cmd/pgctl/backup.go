@@ -189,6 +189,7 @@ func listBackups(ctx context.Context, s *session, args []string) error {
 		printPeriods(w, out.Series())
 		fmt.Fprintln(w)
 		printBackups(w, out.Series())
+		printInstanceVerdicts(w, out.Instances)
 		printHolds(w, out.Series())
 		printFileChecks(w, out.Series())
 	})

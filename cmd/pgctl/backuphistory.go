@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"time"
 
@@ -132,6 +133,16 @@ func printBackups(w io.Writer, all []api.BackupSeries) {
 			fmt.Fprintf(w, "%s\t-\t-\t-\t%d\t%s\t%s\t%s\t-\n",
 				d.ID, e.Version, model.FormatBytes(d.Size), model.FormatBytes(d.Stored), d.Instance)
 		}
+	}
+}
+
+// printInstanceVerdicts prints a table of the verdicts on a cluster's instances, if it has any.
+func printInstanceVerdicts(w io.Writer, verdicts map[string]model.Verdict) {
+	if len(verdicts) > 0 {
+		fmt.Fprintln(w, "\nINSTANCE\tVERDICT")
+	}
+	for _, name := range slices.Sorted(maps.Keys(verdicts)) {
+		fmt.Fprintf(w, "%s\t%s\n", name, untrusted.Line(verdicts[name].String()))
 	}
 }
 

@@ -41,7 +41,7 @@ func reinitCommand() *cli.Command {
 		Name: "reinit", ArgsUsage: "NAME INSTANCE", Usage: "reinitialize a standby from a new base backup",
 		Description: withExamples(
 			"The standby is first removed from synchronous replication. Its old data directory is kept\n"+
-				"next to the new one.",
+				"next to the new one. A standby that may have the last intact data is refused.",
 			"pgctl reinit shop shop-2 --wait"),
 		Flags: waitFlags(defaultWaitTimeout),
 	}, func(ctx context.Context, s *session, args []string) error {

@@ -100,8 +100,7 @@ func TestAbsentDataIsRepaired(t *testing.T) {
 	}
 	mustRun(t, "backup", "create", s.name, "--wait")
 	wantOutput(t, mustFail(t, "", "backup", "verify", s.name, "--wait"), "(public.bulk in database app) is missing")
-	_, _ = runCLI("", "backup", "scrub", s.name) // the repair may already be replacing the standby
-	waitForEvent(t, s.name, standby.Name+" is damaged", "is missing, but")
+	waitForEvent(t, s.name, standby.Name+" is damaged", "is missing, but") // the drill has started a scrub
 	awaitRepair(2)
 }
 

@@ -91,6 +91,13 @@ func damageOperations() (all []recoveryOperation) {
 			run: func(r *rr) { r.backUpDamagedStandby(shape) },
 		})
 
+		if shape == flipped || shape == removed { // the others show only beside an intact instance
+			all = append(all, recoveryOperation{
+				name: "damage all instances" + by, weight: 0.4, lure: 2, needs: (*rr).haveStandby,
+				run: func(r *rr) { r.damageAllInstances(shape) },
+			})
+		}
+
 		for _, kind := range []storedFile{storedPack, storedIndex, storedRecord, storedSegment} {
 			all = append(all, recoveryOperation{
 				name: "damage " + kind.name + by, weight: kind.weight, lure: 2, shrinks: true, needs: (*rr).start,
@@ -191,12 +198,50 @@ func (r *recoveryRound) repair(victim model.Instance) {
 		i, replaced := current()
 		return replaced, toJSON(i.Scrub)
 	})
+	r.checkRepaired()
+}
 
+func (r *recoveryRound) checkRepaired() {
 	r.calm()
 	if out, err := r.inTurn("scrub", r.name); err != nil {
 		r.t.Errorf("a scrub fails after the repair:\n%s", out)
 	}
 	r.checkStandbys()
+}
+
+// damageAllInstances leaves a table intact only in the repository.
+func (r *recoveryRound) damageAllInstances(shape damageShape) {
+	table := r.prepareTable()
+	r.backUp()
+	r.mustWrite()
+
+	standby := r.damageInstance(shape, table, false)
+	primary := r.damageInstance(shape, table, true)
+	r.damages-- // each has been damaged once
+	if out, err := r.inTurn("scrub", r.name); err == nil {
+		r.t.Errorf("UNNOTICED DAMAGE in all instances:\n%s", out)
+	}
+
+	for _, victim := range []model.Instance{standby, primary} {
+		eventually(r.t, victim.Name+" is repaired", func() (bool, string) { return r.isRepaired(victim) })
+	}
+	r.checkRepaired()
+}
+
+// isRepaired reports whether an instance has another incarnation. It reinitializes a standby that pgctl has repaired
+// too often, as an operator would.
+func (r *recoveryRound) isRepaired(victim model.Instance) (bool, string) {
+	status := readStatus(r.t, r.name)
+	for _, i := range readDetail(r.t, r.name).Instances {
+		if i.Incarnation != victim.Incarnation {
+			continue
+		}
+		if i.Damaged() && i.LastScrub().RepairObstacle() != "" && status.Operations == nil {
+			_, _ = runCLI("", "reinit", r.name, i.Name) // refused while it is the primary
+		}
+		return false, toJSON(status)
+	}
+	return true, ""
 }
 
 // backUpDamagedStandby repeats backups and drills until they could have displaced the backup from before the damage.

@@ -116,16 +116,19 @@ func splitByMoving(all []model.Instance, hosts []Host) (staying, moving []model.
 	return staying, moving
 }
 
-// removals picks up to n standbys to remove: those on dead hosts first, then the highest ordinals.
+// removals picks up to n standbys to remove: those on dead hosts first, then damaged ones, then the highest ordinals.
 func removals(current []model.Instance, n int, r Request) []string {
-	aliveRank := func(i model.Instance) int {
-		if r.isAlive(i.Host) {
+	worth := func(i model.Instance) int {
+		switch {
+		case !r.isAlive(i.Host):
+			return 0
+		case i.Damaged():
 			return 1
 		}
-		return 0
+		return 2
 	}
 	sorted := slices.SortedFunc(slices.Values(current), func(a, b model.Instance) int {
-		return cmp.Or(cmp.Compare(aliveRank(a), aliveRank(b)), cmp.Compare(b.Ordinal, a.Ordinal),
+		return cmp.Or(cmp.Compare(worth(a), worth(b)), cmp.Compare(b.Ordinal, a.Ordinal),
 			strings.Compare(b.Name, a.Name))
 	})
 

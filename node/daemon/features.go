@@ -56,6 +56,7 @@ func (d *daemon) newFeatures(instances instance.Deps) feature.Feature {
 // withFeatures returns deps with what f adds to every instance.
 func withFeatures(deps instance.Deps, f feature.Feature) instance.Deps {
 	deps.Background = f.Reconcilers
+	deps.PrepareRebuild = f.Hooks.PrepareRebuild
 	deps.PrepareRestore = f.Hooks.PrepareRestore
 	deps.OnUnarchived = f.Hooks.OnUnarchived
 	deps.CloneAddresses = f.Hooks.CloneAddresses

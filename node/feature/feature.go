@@ -69,6 +69,7 @@ type ChangedFunc func(cluster string) uint64
 type Hooks struct {
 	// See the fields of these names in [instance.Deps].
 	PrepareRestore func(context.Context, model.Cluster, *control.Instance) (control.Restore, error)
+	PrepareRebuild func(context.Context, model.Cluster, *control.Instance, model.RepairSource) (control.Restore, error)
 	OnUnarchived   func()
 	CloneAddresses func(cluster string) []string
 	Migration      func(model.Instance) config.Migration

@@ -1,6 +1,7 @@
 package instance
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/postgres/config"
@@ -24,11 +26,13 @@ type bootstrapSteps struct {
 	diverged *divergedWAL
 
 	prepareRestore func(context.Context, model.Cluster, *control.Instance) (control.Restore, error)
+	prepareRebuild func(context.Context, model.Cluster, *control.Instance, model.RepairSource) (control.Restore, error)
 	apply          func(context.Context, raftstore.Command) error
 	versions       func() []model.PostgresVersion
 	liveStatus     func(cluster string) []api.LiveStatus
 
-	standbyFailed bool // as the source of a copy; steps do not overlap
+	standbyFailed  bool // as the source of a copy; steps do not overlap
+	failedRebuilds int  // from the repository
 }
 
 func (s *bootstrapSteps) initialize(ctx context.Context, task node.Task) error {
@@ -56,15 +60,10 @@ func (s *bootstrapSteps) restore(ctx context.Context, cluster model.Cluster) err
 		return err
 	}
 
-	var latest backup.RestoreUpdate
 	defer s.dataDir.setRestoreProgress("", 0, 0)
 	s.dataDir.setRestoreProgress("waiting for the latest WAL of "+cluster.Status.Data.Origin.Clone.Cluster, 0, 0)
 	prepare := func() (control.Restore, error) { return s.prepareRestore(ctx, cluster, s.pg) }
-	err := s.pg.Restore(ctx, prepare, func(line []byte) {
-		if json.Unmarshal(line, &latest) == nil {
-			s.dataDir.setRestoreProgress(latest.Describe(), latest.Done, latest.Total)
-		}
-	})
+	latest, err := s.runRestore(ctx, prepare)
 	if err != nil {
 		return err
 	}
@@ -99,6 +98,13 @@ func (s *bootstrapSteps) clone(ctx context.Context, task node.Task) error {
 		return err
 	}
 
+	damaged := damagedSource(&task, address)
+	if damaged != nil && s.pg.CopySource() == "" && s.failedRebuilds < maxRebuilds {
+		if backups := task.Cluster.RepairSources(task.View.Members); len(backups) > 0 {
+			return s.rebuild(ctx, task, backups[s.failedRebuilds%len(backups)])
+		}
+	}
+
 	from := s.pg.Upstream(address, source.Port, "pgctl-copy")
 	from.Bulk = true
 	request := backup.CopyStandby{
@@ -124,7 +130,45 @@ func (s *bootstrapSteps) clone(ctx context.Context, task node.Task) error {
 	}
 
 	s.reportCopy(ctx, result, isStandby)
+	if damaged != nil && result.Damage == "" { // a copy does not notice what is absent or stale
+		s.recordDamage(ctx, damaged.LastScrub(), result.Size)
+	}
 	return s.register(ctx, source.Timeline, task.Epoch)
+}
+
+// maxRebuilds is how often the repository is tried before a damaged primary is copied after all.
+const maxRebuilds = 4
+
+// rebuild creates the data directory of a standby from a backup.
+func (s *bootstrapSteps) rebuild(ctx context.Context, task node.Task, from model.RepairSource) error {
+	defer s.dataDir.setRestoreProgress("", 0, 0)
+	prepare := func() (control.Restore, error) { return s.prepareRebuild(ctx, task.Cluster, s.pg, from) }
+	result, err := s.runRestore(ctx, prepare)
+	if err != nil {
+		if ctx.Err() == nil && !disk.IsShortage(err) { // a copy would not fit either
+			s.failedRebuilds++
+			s.eventf(model.SeverityWarning, "repair.failed", "failed to build %s from backup %s (attempt %d of %d): %.600s",
+				s.self.Name, from.Backup, s.failedRebuilds, maxRebuilds, model.Message(err))
+		}
+		return err
+	}
+
+	s.eventf(model.SeverityInfo, "repair.restored", "%s was built from backup %s, because the primary is damaged",
+		s.self.Name, cmp.Or(result.Backup, from.Backup))
+	s.reportCopy(ctx, result, false)
+	return s.register(ctx, task.View.Source.Timeline, task.Epoch)
+}
+
+// runRestore runs a job that reads the repository, shows its progress, and returns its last report.
+func (s *bootstrapSteps) runRestore(
+	ctx context.Context, prepare func() (control.Restore, error),
+) (latest backup.RestoreUpdate, err error) {
+	err = s.pg.Restore(ctx, prepare, func(line []byte) {
+		if json.Unmarshal(line, &latest) == nil {
+			s.dataDir.setRestoreProgress(latest.Describe(), latest.Done, latest.Total)
+		}
+	})
+	return latest, err
 }
 
 // reportCopy records what was notable about a copy or restore.
@@ -138,16 +182,20 @@ func (s *bootstrapSteps) reportCopy(ctx context.Context, result backup.RestoreUp
 			s.self.Name, model.FormatBytes(result.Fetched), model.FormatBytes(result.Size), source)
 	}
 
-	if result.Damage == "" {
-		return
+	if result.Damage != "" {
+		s.recordDamage(ctx, model.Scrub{Damage: result.Damage}, result.Size)
 	}
+}
 
-	// A standby with damaged pages is better than none. The scrub of its source follows from the record.
-	damage := fmt.Sprintf("%.300s, as copied from its source", result.Damage)
+// recordDamage gives a copy of size bytes the damage of its source. A standby with damaged pages is better than none.
+// The scrub of its source follows from the record.
+func (s *bootstrapSteps) recordDamage(ctx context.Context, found model.Scrub, size int64) {
+	damage := fmt.Sprintf("%.300s, as copied from its source", found.Damage)
 	ctx, cancel := context.WithTimeout(ctx, ha.HangTimeout)
 	defer cancel()
 	record := raftstore.RecordScrub{Instance: s.self.Name, Incarnation: s.self.Incarnation, Damage: damage}
-	record.NoRoom = !s.pg.HasRoomForCopy(result.Size)
+	record.Hidden = found.Hidden
+	record.NoRoom = !s.pg.HasRoomForCopy(size)
 	if err := s.apply(ctx, record); err != nil {
 		s.eventf(model.SeverityError, model.EventDamaged, "%s is damaged: %s", s.self.Name, damage)
 	}

@@ -24,7 +24,7 @@ func standbyToCopy(
 	}
 
 	isNear := func(host string) bool { return hosts[host].DataCenter == hosts[v.Self.Host].DataCenter }
-	primaryIsNear := isNear(v.Leadership.PrimaryAmong(v.Members).Host)
+	primary := v.Leadership.PrimaryAmong(v.Members)
 	for _, m := range v.Members {
 		current := slices.ContainsFunc(live, func(l api.LiveStatus) bool {
 			l = l.Current()
@@ -35,7 +35,7 @@ func standbyToCopy(
 		case !current, m.Damaged(), m.Reinit, tags[m.Name].Delay > 0, !slices.Contains(v.Source.Streaming, m.Incarnation):
 		case isNear(m.Host):
 			return hosts[m.Host].Address
-		case !primaryIsNear:
+		case !isNear(primary.Host) || primary.Damaged():
 			address = hosts[m.Host].Address
 		}
 	}
@@ -72,4 +72,14 @@ func (s *bootstrapSteps) copySource(task *node.Task) (address string, isStandby 
 	primary := task.View.Source.StreamAddress()
 	address = cmp.Or(address, primary)
 	return address, address != primary
+}
+
+// damagedSource returns the instance at an address if it is damaged, and otherwise nil.
+func damagedSource(task *node.Task, address string) *model.Instance {
+	for _, m := range task.View.Members {
+		if m.Damaged() && task.Hosts[m.Host].Address == address {
+			return &m
+		}
+	}
+	return nil
 }

@@ -53,6 +53,8 @@ type Deps struct {
 	Versions   func() []model.PostgresVersion // PostgreSQL versions installed on this host
 	// TokenRole returns the role whose members log in with a token by default, or "". It may be nil.
 	TokenRole func() string
+	// PrepareRebuild returns the job that builds a standby from a backup of its own cluster.
+	PrepareRebuild func(context.Context, model.Cluster, *control.Instance, model.RepairSource) (control.Restore, error)
 	// PrepareRestore returns the job that restores the first instance of a clone. It may wait for the source.
 	PrepareRestore func(context.Context, model.Cluster, *control.Instance) (control.Restore, error)
 	// OnUnarchived is called when an instance has left WAL for the host to archive; see Outboxes. It may be nil.

@@ -185,6 +185,7 @@ func (c *components) connect(deps Deps) {
 		secrets:        c.secrets,
 		dataDir:        c.dataDir,
 		diverged:       c.diverged,
+		prepareRebuild: deps.PrepareRebuild,
 		prepareRestore: deps.PrepareRestore,
 		versions:       deps.Versions,
 		apply:          deps.Apply,

@@ -2880,6 +2880,7 @@ components:
         secondRepository: {$ref: '#/components/schemas/RepositoryBackups', description: '`secondRepository` is omitted unless the cluster has one.'}
         earlier: {type: array, items: {$ref: '#/components/schemas/BackupSeries'}, description: '`earlier` are the other series in the history of the cluster, beginning with the last to end.'}
         verdicts: {type: object, additionalProperties: {$ref: '#/components/schemas/Verdict'}, description: '`verdicts` has the verdict on each base backup of all these series, by its ID. That of an unproven one is empty.'}
+        instances: {type: object, additionalProperties: {$ref: '#/components/schemas/Verdict'}, description: '`instances` has the verdict on the data of each instance, by its name. That of an unproven one is empty.'}
         operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'backups, drills, dumps and deletions that have not ended'}
     BaseBackup:
       type: object
@@ -4367,7 +4368,7 @@ components:
         team: {type: string, description: of the cluster}
         kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete, scrub, restore-object, copy]}
         target: {type: string, description: 'what it acts on, such as a backup, an instance or a role'}
-        mode: {type: string, enum: [full, keep, slow, logical], description: '`mode` is a variant of the kind, or empty.'}
+        mode: {type: string, enum: [full, keep, slow, logical, repair], description: '`mode` is a variant of the kind, or empty.'}
         repository: {type: string, enum: [first, second], description: '`repository` is the one that a backup, drill, dump or deletion of a backup concerns.'}
         object: {$ref: '#/components/schemas/ObjectRestore', description: '`object` is what a restore-object brings back.'}
         phase: {type: string, enum: [pending, running, succeeded, failed, canceled]}
@@ -4912,6 +4913,7 @@ components:
         finished: {type: string, format: date-time}
         index: {type: integer, description: 'of the store, when the reading began or damage was recorded'}
         damage: {type: string, description: such as "invalid checksum in page 7 of base/5/16384"}
+        hidden: {type: boolean, description: '`hidden` is true if only a comparison with another instance shows the damage, so backups may have it unnoticed.'}
         dispute: {type: string, description: '`dispute` describes a difference from another instance for which either may be to blame. It suspends repairs.'}
         noRoom: {type: boolean, description: '`noRoom` is true if the disk could not hold a second copy, which a repair needs.'}
         repairs: {type: integer, description: '`repairs` counts the instance''s earlier incarnations that were damaged, since `repaired`.'}

@@ -72,6 +72,7 @@ func New(env feature.Env, offline bool) feature.Feature {
 		Secrets:  secrets.Checks{Clusters: SecretUses, Installation: SettingUses, Loss: SecretLoss},
 		Hooks: feature.Hooks{
 			PrepareRestore:   agent.Restore,
+			PrepareRebuild:   agent.Rebuild,
 			OnUnarchived:     drainer.Wake,
 			CloneAddresses:   clones.Addresses,
 			SourceRepository: agent.OriginAccess,

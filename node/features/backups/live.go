@@ -2,6 +2,7 @@ package backups
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"github.com/pgctl/pgctl/backup"
@@ -29,8 +30,8 @@ func planCopy(source *model.Cluster, current model.Generation, wanted *model.Clu
 	return "a copy of the running cluster " + source.Name, nil
 }
 
-// copyJob returns the job that copies the primary of a live clone's source. A standby might lack the latest commits,
-// so a thin clone of one waits for them.
+// copyJob returns the job that copies an instance of a live clone's source. A standby might lack the latest commits,
+// so the copy of one waits for them.
 func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Instance) (control.Restore, error) {
 	state := a.Store.State()
 	source, ok := state.CopySource(&c)
@@ -55,15 +56,18 @@ func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Instan
 		return config.GoConninfo(from)
 	}
 
+	l, _ := state.Leadership(source.Name)
+	copied, _ := state.Host(instanceToCopy(&l, slices.Collect(state.Instances(source.Name))).Host)
 	job := control.Restore{Access: []byte(control.PassfileLine("*", passwords[config.ReplicationRole]))}
 	request := backup.LiveClone{
 		Postgres: replayServer(&c, pg),
 		Layout:   backup.Layout{Incarnation: pg.Incarnation},
 		Handover: handoverTo(&c, pg),
-		Conninfo: conninfo(host.Address),
+		Conninfo: conninfo(copied.Address),
+		Primary:  conninfo(host.Address),
 	}
 	if c.Status.Data.Origin.Clone.Thin {
-		request.Thin = &backup.Thin{Primary: request.Conninfo}
+		request.Thin = &backup.Thin{}
 		request.Conninfo = conninfo(a.Address)
 		request.Thin.Files, job.Done, err = a.serveFiles(source.Name, pg)
 		if err != nil {
@@ -71,6 +75,17 @@ func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Instan
 		}
 	}
 	return withRequest(job, &c, request)
+}
+
+// instanceToCopy returns the primary, unless that is damaged and a synchronous standby is not.
+func instanceToCopy(l *model.Leadership, instances []model.Instance) model.Instance {
+	primary := l.PrimaryAmong(instances)
+	for _, i := range instances {
+		if primary.Damaged() && !i.Damaged() && l.Rule.HasStandby(i.Incarnation) {
+			return i
+		}
+	}
+	return primary
 }
 
 // serveFiles is control.Instance.ServeFiles for the local instance of a cluster.

@@ -77,6 +77,9 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View)
 
 	out := api.Backups{Meta: view.Meta, Earlier: describeSeries(view.State, s.earlier())}
 	out.Verdicts = verdictsOf(s.history)
+	if s.cluster != nil {
+		out.Instances = instanceVerdicts(view.State, s.cluster.Name)
+	}
 	if c := s.cluster; c != nil && c.Spec.Backup.Enabled() {
 		first := h.describe(view.State, c, c.Repository(model.FirstRepository))
 		out.BackupState = first.BackupState

@@ -44,8 +44,9 @@ func verdictController(store *raftstore.Store) service.Controller {
 
 // findingsOf returns the bad backups that a restore has reported.
 func findingsOf(op model.Operation) []backup.Finding {
+	restoring := []model.OperationKind{model.OpClone, model.OpRestore, model.OpRestoreObject, model.OpReinit, model.OpMove}
 	switch {
-	case op.Kind != model.OpClone && op.Kind != model.OpRestore && op.Kind != model.OpRestoreObject:
+	case !slices.Contains(restoring, op.Kind):
 		return nil
 	case op.Error != nil:
 		return backup.Findings(op.Error.Message)
@@ -167,6 +168,15 @@ func verdictsOf(history []model.SeriesEntry) map[string]model.Verdict {
 		for _, b := range e.Backups {
 			verdicts[b.ID] = b.Verdict()
 		}
+	}
+	return verdicts
+}
+
+// instanceVerdicts returns the verdicts of the instances of a cluster, by their names.
+func instanceVerdicts(state *raftstore.State, cluster string) map[string]model.Verdict {
+	verdicts := map[string]model.Verdict{}
+	for i := range state.Instances(cluster) {
+		verdicts[i.Name] = i.Verdict()
 	}
 	return verdicts
 }

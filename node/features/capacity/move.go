@@ -84,7 +84,9 @@ func (d Deps) startMove(w http.ResponseWriter, r *http.Request, request api.Move
 		Warnings:    moveWarnings(state, &c, old, added),
 	}
 	if out.Primary {
-		out.Wait = state.Maintenance().SwitchoverWait(&c, time.Now())
+		if !old.Damaged() {
+			out.Wait = state.Maintenance().SwitchoverWait(&c, time.Now())
+		}
 		if wal := api.WALAtRisk(&c, &l, []model.Instance{old}, d.LiveStatus(c.Name)); wal != "" {
 			out.Warnings = append(out.Warnings, fmt.Sprintf("the archive lacks %s; host %s keeps the WAL of %s after the "+
 				"move, and must stay until it has archived it", wal, old.Host, old.Name))
@@ -132,8 +134,13 @@ func TrackMove(v operations.View) model.Operation {
 	case old.Desired == model.DesiredRemoved:
 		return v.Run("removing %s", old.Name)
 	case old.Incarnation != v.Leadership.Primary && v.Leadership.Phase.Stable():
-		return v.Run("removing %s", old.Name).
-			Await(model.WaitCluster, "waits until %s can be removed without loss of redundancy", old.Name)
+		op = v.Run("removing %s", old.Name)
+		if reason := old.HoldReason(v.Instances); reason != "" {
+			return op.Await(model.WaitCluster, "keeps %s, because %s", old.Name, reason)
+		}
+		return op.Await(model.WaitCluster, "waits until %s can be removed without loss of redundancy", old.Name)
+	case old.Damaged():
+		return v.Run("switching over once %s has caught up and passed a scrub", added.Name)
 	}
 
 	op = v.Run("switching over to %s once it has caught up", added.Name)

@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/backend"
+	"github.com/pgctl/pgctl/node/features/capacity"
 	"github.com/pgctl/pgctl/node/features/healing"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/service"
@@ -296,5 +297,24 @@ func TestRebalance(t *testing.T) {
 		if move.Cluster != c.want || c.want != "" && !slices.Contains([]string{"db2", "db3"}, move.To.Host) {
 			t.Errorf("%s: %+v", name, move)
 		}
+	}
+}
+
+// The move could not end without the lost standby.
+func TestReplacementOvertakesMove(t *testing.T) {
+	f := newFleet(t)
+	f.addHost("db5", "a")
+	old, _ := f.Store.State().Instance("shop-1")
+	added := model.Instance{
+		Name: "shop-9", Cluster: "shop", Ordinal: 9, Host: "db5", Incarnation: "moved", Desired: model.DesiredRunning,
+	}
+	e := model.Event{Severity: model.SeverityInfo, Kind: "instance.moving", Message: "moving"}
+	if _, err := capacity.StartMove(t.Context(), f.Store, old, added, e); err != nil {
+		t.Fatal(err)
+	}
+
+	f.lose("db3")
+	if got := f.heal(); got != "shop-1>db5 shop-3>db4" {
+		t.Errorf("the moves are %q", got)
 	}
 }

@@ -101,7 +101,12 @@ func (v View) replacement(c *model.Cluster, old model.Instance) (a placement.Ass
 	return a, wait
 }
 
-func (v View) after() time.Duration { return time.Duration(replaceAfter.Get(v.State.SettingValue)) }
+// ReplaceAfter returns the silence after which the instances of a host are rebuilt elsewhere, or 0 for never.
+func ReplaceAfter(state *raftstore.State) time.Duration {
+	return time.Duration(replaceAfter.Get(state.SettingValue))
+}
+
+func (v View) after() time.Duration { return ReplaceAfter(v.State) }
 
 // copiesTo returns the number of moves to host whose data has yet to arrive.
 func (v View) copiesTo(host string) (n int) {
@@ -262,7 +267,7 @@ func (v View) cancelReason(op model.Operation) string {
 	added, _ := v.State.Instance(op.Instance)
 	l, _ := v.State.Leadership(op.Cluster)
 	if op.Kind != model.OpMove || !old.Lost || old.Desired != model.DesiredRunning || !l.Phase.Stable() ||
-		l.Primary == added.Incarnation {
+		l.Primary == added.Incarnation || old.Damaged() && added.Verdict().Proven() {
 		return ""
 	}
 

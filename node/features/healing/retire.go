@@ -31,12 +31,13 @@ func (h Healer) Retirer() service.Controller {
 }
 
 // age shortens the retention of the replaced data that its host offers for inspection, and that the cluster does not
-// need: it has all its instances, and its WAL is archived.
+// need: it has all its instances, none is damaged, and its WAL is archived.
 func (h Healer) age(ctx context.Context, by time.Duration) error {
 	v := h.view()
 	for _, p := range v.State.Retired() {
 		c, _ := v.State.Cluster(p.Cluster)
-		if !v.Hosts[p.Host].Alive() || v.working(p.Cluster) < max(c.Spec.Instances, 1) ||
+		_, damaged := model.LastDamaged(slices.Collect(v.State.Instances(p.Cluster)))
+		if damaged || !v.Hosts[p.Host].Alive() || v.working(p.Cluster) < max(c.Spec.Instances, 1) ||
 			slices.ContainsFunc(c.Status.Data.Unarchived, func(w model.UnarchivedWAL) bool { return w.Host == p.Host }) {
 			continue
 		}

@@ -74,10 +74,15 @@ func (a Agent) work(ctx context.Context, key service.Key) (time.Duration, error)
 	if result.Damage != "" {
 		result.Dispute = ""
 	}
+	if failure == nil && result.Damage == "" {
+		failure = checkAcquittal(i, slices.Collect(a.Store.State().Instances(i.Cluster)), result.Compared)
+	}
+
 	var record []raftstore.Command
 	if failure == nil {
 		record = append(record, raftstore.RecordScrub{
 			Instance: i.Name, Incarnation: i.Incarnation, Damage: result.Damage, Dispute: result.Dispute, Began: began,
+			Hidden: result.Damage != "" && len(result.Compared) > 0, // other damage ends a scrub before the comparison
 			NoRoom: result.Damage != "" && !pg.HasRoomForCopy(result.Size),
 		})
 	}
@@ -90,6 +95,18 @@ func (a Agent) work(ctx context.Context, key service.Key) (time.Duration, error)
 		_ = clock.Sleep(ctx, time.Second) // ctx ends with the operation
 	}
 	return 0, nil
+}
+
+// checkAcquittal returns an error if a scrub of i has found nothing only because the instances that could show its
+// damage did not take part.
+func checkAcquittal(i model.Instance, all []model.Instance, compared []string) error {
+	witnesses := slices.DeleteFunc(slices.Clone(all), func(other model.Instance) bool { return other.Damaged() })
+	tookPart := func(other model.Instance) bool { return slices.Contains(compared, other.Name) }
+	if !i.LastScrub().Hidden || len(witnesses) == 0 || slices.ContainsFunc(witnesses, tookPart) {
+		return nil
+	}
+	return model.Errorf(model.CodeUnavailable, "%s still counts as damaged, because it could not be compared with %s: %s",
+		i.Name, witnesses[0].Name, i.Verdict().Reason)
 }
 
 func outcome(op model.Operation, result backup.ScrubUpdate, failure error) model.Operation {

@@ -13,7 +13,9 @@ func New(env feature.Env) feature.Feature {
 	agent := Agent{
 		Host: env.Config.Name, Store: env.Store, Local: env.Node.Local, Locate: env.Handle, LiveStatus: env.LiveStatus,
 	}
-	scheduler := Scheduler{Store: env.Store, LiveStatus: env.LiveStatus, ChangePrimary: env.Node.RequestLeaderChange}
+	scheduler := Scheduler{
+		Store: env.Store, LiveStatus: env.LiveStatus, HostStatus: env.HostStatus, ChangePrimary: env.Node.RequestLeaderChange,
+	}
 
 	return feature.Feature{
 		Routes:            routes(env.Store),

@@ -24,14 +24,20 @@ func healthRules() health.Rules {
 }
 
 func checkInstances(h *health.Check) {
+	var all []model.Instance
 	for _, i := range h.Instances {
-		checkDamage(h, i)
+		all = append(all, *i)
+	}
+
+	for _, i := range h.Instances {
+		checkDamage(h, i, all)
 		checkDispute(h, i)
+		checkHold(h, i, all)
 	}
 }
 
 // checkDamage reports invalid pages, and what their repair depends on.
-func checkDamage(h *health.Check, i *model.Instance) {
+func checkDamage(h *health.Check, i *model.Instance, all []model.Instance) {
 	if !i.Damaged() {
 		return
 	}
@@ -40,15 +46,22 @@ func checkDamage(h *health.Check, i *model.Instance) {
 		Code:     codePagesDamaged,
 		Level:    api.LevelDegraded,
 		Message:  i.Name + " is damaged",
-		Reason:   i.LastScrub().Damage,
+		Reason:   i.Verdict().Reason,
 		Instance: i.Name,
 		Host:     i.Host,
 		Hint:     "check the disk of " + i.Host + "; it is repaired once the others run and a scrub finds one intact",
 		Concern:  api.ConcernOther,
 	}
+	noneIntact := !slices.ContainsFunc(all, func(other model.Instance) bool { return !other.Damaged() })
+	mayTakeOver := func(other model.Instance) bool { return other.Name != i.Name && isPromotable(h.Cluster, other) }
 	switch {
-	case !slices.ContainsFunc(h.Instances, func(other *model.Instance) bool { return !other.Damaged() }):
-		p.Hint = "no instance is intact; restore a backup, or drop the relation and scrub again"
+	case noneIntact && len(h.Cluster.RepairSources(all)) == 0:
+		p.Hint = "no instance is intact, and no intact backup leads to the present; restore an earlier time, or drop " +
+			"the relation and scrub again"
+		p.NeedsOperator = true
+	case i.Incarnation == h.Leadership.Primary && !slices.ContainsFunc(all, mayTakeOver):
+		p.Hint = "no standby can take over; to repair it without an outage, run pgctl move " + i.Name + " --to HOST, " +
+			"or raise numberOfInstances"
 		p.NeedsOperator = true
 	case i.LastScrub().RepairObstacle() != "":
 		p.Hint = "it is not repaired: " + i.LastScrub().RepairObstacle()
@@ -56,8 +69,40 @@ func checkDamage(h *health.Check, i *model.Instance) {
 	case h.Leadership.Paused || h.Leadership.Phase == model.Following:
 		p.Hint = "a paused or standby cluster is not repaired by itself; see pgctl reinit"
 		p.NeedsOperator = true
+	case noneIntact:
+		p.Hint = "check the disk of " + i.Host + "; no instance is intact, so a standby is built from the repository"
 	}
 	h.Add(p)
+}
+
+var codeInstanceHeld = problems.Declare("instance-held", runbookDamage,
+	"An instance is not removed, because it may have the last intact data.")
+
+// checkHold reports a standby that a move, a drain or a lower number of instances would otherwise remove.
+func checkHold(h *health.Check, i *model.Instance, all []model.Instance) {
+	reason := i.HoldReason(all)
+	if reason == "" || i.Desired != model.DesiredRunning || i.Incarnation == h.Leadership.Primary {
+		return
+	}
+
+	leaves := func(other model.Instance) bool {
+		return other.MoveTo != "" || slices.Contains(h.Drained, other.Host) || other.Desired == model.DesiredRemoved
+	}
+	staying := slices.DeleteFunc(slices.Clone(all), leaves)
+	if !leaves(*i) && len(staying) <= h.Cluster.Spec.Instances {
+		return
+	}
+
+	h.Add(api.Problem{
+		Code:     codeInstanceHeld,
+		Level:    api.LevelDegraded,
+		Message:  i.Name + " is kept on " + i.Host,
+		Reason:   reason,
+		Instance: i.Name,
+		Host:     i.Host,
+		Hint:     "it can be removed once another instance has passed a scrub",
+		Concern:  api.ConcernOther,
+	})
 }
 
 var codeInstancesDiffer = problems.Declare("instances-differ", "docs/runbooks.md#instances-differ",

@@ -1,6 +1,6 @@
 // Package scrub finds damaged pages before a query does, and repairs them. Each instance is read regularly. One that is
 // damaged hands over the primary's role if it has it, and is then reinitialized, which fetches only the blocks that
-// differ and keeps its old files.
+// differ and keeps its old files. If no instance is intact, a standby is first built from the repository.
 //
 // A repair relies only on instances that a scrub has found intact since the damage was. Otherwise it could switch to
 // worse data, or copy the same damage forever.
@@ -17,6 +17,8 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/features/healing"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
@@ -55,14 +57,17 @@ const (
 
 // view is the input of the decision about one cluster.
 type view struct {
-	cluster    *model.Cluster
-	leadership model.Leadership
-	instances  []model.Instance
-	operations []model.Operation
-	running    map[model.Incarnation]bool
-	interval   time.Duration
-	busyHosts  map[string]bool // have an active scrub
-	now        time.Time
+	cluster     *model.Cluster
+	leadership  model.Leadership
+	instances   []model.Instance
+	operations  []model.Operation
+	live        []api.LiveStatus
+	running     map[model.Incarnation]bool
+	interval    time.Duration
+	busyHosts   map[string]bool // have an active scrub
+	silentHosts map[string]bool
+	goneHosts   map[string]bool // have been silent for so long that no repair waits for them
+	now         time.Time
 }
 
 // action is what to do next in a cluster. Its kind is that of the operation, or empty.
@@ -70,6 +75,8 @@ type action struct {
 	kind     model.OperationKind
 	instance model.Instance
 	mode     model.OperationMode
+
+	fromRepository bool // of a reinitialization
 }
 
 func (v view) decide() action {
@@ -77,7 +84,10 @@ func (v view) decide() action {
 	if c.Deleted != nil || c.Status.Restore.Stops() || c.Status.Upgrade.Exclusive() || !v.leadership.Phase.Stable() {
 		return action{}
 	}
-	if a := v.repair(); a.kind != "" || v.interval == 0 {
+	if a := v.repair(); a.kind != "" {
+		return a
+	}
+	if a := v.investigate(); a.kind != "" || v.interval == 0 {
 		return a
 	}
 
@@ -85,10 +95,48 @@ func (v view) decide() action {
 		last := cmp.Or(i.LastScrub().Finished, c.Status.Created)
 		if v.now.Sub(last).Abs() >= v.interval && !v.busyHosts[i.Host] &&
 			v.mayStart(model.OpScrub, i, min(scheduleRetry, v.interval)) {
-			return action{model.OpScrub, i, model.ModeSlow}
+			return action{kind: model.OpScrub, instance: i, mode: model.ModeSlow}
 		}
 	}
 	return action{}
+}
+
+// investigate scrubs an instance on which another finding has cast doubt, even if nothing can be repaired now.
+func (v view) investigate() action {
+	for _, i := range v.instances {
+		if i.Damaged() || !v.hasBadBackup(i) && !v.mayEndHold(i) {
+			continue
+		}
+		if a := v.verify(i); a.kind != "" {
+			return a
+		}
+	}
+	return action{}
+}
+
+// hasBadBackup reports whether the data of a backup of i has failed a drill or restore since i was last read.
+func (v view) hasBadBackup(i model.Instance) bool {
+	read := cmp.Or(i.Scrub, &model.Scrub{}).Finished
+	for _, r := range v.cluster.Repositories() {
+		for _, b := range r.State.Backups {
+			// The time is that of another host. While it lies ahead, no scrub would count.
+			if at := b.Checked.At; b.Instance == i.Name && b.Checked.Bad() && at.After(read) && !at.After(v.now) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// mayEndHold reports whether another instance is kept for want of a scrub of i; see model.Instance.HoldReason.
+func (v view) mayEndHold(i model.Instance) bool {
+	damaged, found := model.LastDamaged(v.instances)
+	if !found || i.LastScrub().Index >= damaged.LastScrub().Index || len(v.instances) <= v.cluster.Spec.Instances {
+		return false
+	}
+	return slices.ContainsFunc(v.instances, func(other model.Instance) bool {
+		return other.Name != i.Name && other.HoldReason(v.instances) != ""
+	})
 }
 
 // mayStart reports whether i is fit for an operation of a kind, and none is active or has failed within retry.
@@ -123,23 +171,69 @@ func (v view) repair() action {
 	}
 
 	at := slices.IndexFunc(v.instances, func(i model.Instance) bool { return i.Incarnation == v.leadership.Primary })
-	moving := func(op model.Operation) bool {
-		return op.Active() && op.Wait == nil && (op.Kind == model.OpReinit || op.Kind == model.OpSwitchover)
-	}
-	if at < 0 || v.leadership.Phase != model.Steady || v.leadership.Paused || slices.ContainsFunc(v.operations, moving) {
+	if at < 0 || v.leadership.Phase != model.Steady || v.leadership.Paused || v.isBusyWith(model.OpSwitchover) {
 		return action{}
 	}
 
-	if primary := v.instances[at]; primary.Damaged() {
+	switch primary := v.instances[at]; {
+	case primary.Damaged() && slices.ContainsFunc(v.instances, v.isSuccessor):
 		return v.leave(primary)
+	case v.isBusyWith(model.OpReinit):
+		return action{}
+	case primary.Damaged():
+		return v.buildSuccessor(primary)
 	}
+	return v.repairStandby()
+}
+
+// isBusyWith reports whether an operation of a kind is active, and does not merely wait.
+func (v view) isBusyWith(kind model.OperationKind) bool {
+	return slices.ContainsFunc(v.operations, func(op model.Operation) bool {
+		return op.Kind == kind && op.Active() && op.Wait == nil
+	})
+}
+
+// isSuccessor reports whether i can be expected to take over from a damaged primary.
+func (v view) isSuccessor(i model.Instance) bool {
+	gone := !v.running[i.Incarnation] && (i.Lost || v.goneHosts[i.Host])
+	return !i.Damaged() && isPromotable(v.cluster, i) && !gone
+}
+
+func isPromotable(c *model.Cluster, i model.Instance) bool {
+	tags := c.Spec.Tags[i.Name]
+	return i.Desired == model.DesiredRunning && !tags.NoFailover && tags.Delay == 0
+}
+
+func (v view) mayReinit(i model.Instance) bool {
+	beingReplaced := i.Reinit || i.MoveTo != ""
+	return i.Damaged() && !beingReplaced && i.LastScrub().RepairObstacle() == "" && v.mayRepair(model.OpReinit, i)
+}
+
+// buildSuccessor reinitializes a damaged standby of a damaged primary. Its host takes the data from the repository.
+func (v view) buildSuccessor(primary model.Instance) action {
+	readable := func(s model.RepairSource) bool {
+		return api.Unverified(v.cluster.Repository(s.Repository), primary.Incarnation, v.live) == ""
+	}
+	if !slices.ContainsFunc(v.cluster.RepairSources(v.instances), readable) {
+		return action{}
+	}
+
+	for _, i := range v.instances {
+		if i.Name != primary.Name && isPromotable(v.cluster, i) && !v.silentHosts[i.Host] && v.mayReinit(i) {
+			return action{kind: model.OpReinit, instance: i, fromRepository: true}
+		}
+	}
+	return action{}
+}
+
+// repairStandby returns the next step of a repair while the primary is not known to be damaged.
+func (v view) repairStandby() action {
 	if slices.ContainsFunc(v.instances, func(i model.Instance) bool { return !v.running[i.Incarnation] && !i.Damaged() }) {
 		return action{} // a damaged standby is better than none
 	}
 
 	for _, damaged := range v.instances {
-		if !damaged.Damaged() || damaged.Reinit || damaged.LastScrub().RepairObstacle() != "" ||
-			!v.mayRepair(model.OpReinit, damaged) {
+		if !v.mayReinit(damaged) {
 			continue
 		}
 		for _, i := range v.instances {
@@ -157,8 +251,8 @@ func (v view) repair() action {
 // leave returns the next step of a switchover from a damaged primary.
 func (v view) leave(primary model.Instance) (next action) {
 	for _, i := range v.instances {
-		switch tags := v.cluster.Spec.Tags[i.Name]; {
-		case i.Damaged() || tags.NoFailover || tags.Delay > 0:
+		switch {
+		case !v.isSuccessor(i):
 		case i.LastScrub().Index < primary.LastScrub().Index:
 			if next.kind == "" {
 				next = v.verify(i)
@@ -187,6 +281,7 @@ func isSlow(op model.Operation) bool { return op.Kind == model.OpScrub && op.Mod
 type Scheduler struct {
 	Store         server.Store
 	LiveStatus    func(cluster string) []api.LiveStatus
+	HostStatus    func() map[string]ha.HostStatus
 	ChangePrimary func(context.Context, node.LeaderChange) error
 }
 
@@ -194,7 +289,7 @@ type Scheduler struct {
 func (s Scheduler) Controller() service.Controller {
 	return service.Controller{
 		Name: "scrub-schedule", Reconcile: s.reconcile, Pause: repairPollInterval,
-		Topics: []raftstore.Topic{raftstore.OperationsTopic, raftstore.SettingsTopic},
+		Topics: []raftstore.Topic{raftstore.OperationsTopic, raftstore.SettingsTopic, raftstore.BackupsTopic},
 	}
 }
 
@@ -206,6 +301,7 @@ func (s Scheduler) reconcile(ctx context.Context, _ service.Key) (again time.Dur
 		again = min(again, max(v.interval/4, repairPollInterval))
 	}
 
+	v.noteSilence(s.HostStatus(), healing.ReplaceAfter(state))
 	for _, op := range state.ActiveOperations() {
 		if i, exists := state.Instance(op.Target); exists && op.Kind == model.OpScrub {
 			v.busyHosts[i.Host] = true
@@ -220,24 +316,45 @@ func (s Scheduler) reconcile(ctx context.Context, _ service.Key) (again time.Dur
 		v.running = map[model.Incarnation]bool{}
 		for _, i := range v.instances {
 			v.running[i.Incarnation] = true
-			if i.Damaged() {
-				again = repairPollInterval
-			}
 		}
-		if v.decide().kind == "" { // the usual case, which needs no heartbeats
+		if _, damaged := model.LastDamaged(v.instances); damaged {
+			again = repairPollInterval
+		} else if v.decide().kind == "" { // the usual case, which needs no heartbeats
 			continue
 		}
 
-		clear(v.running)
-		for _, l := range s.LiveStatus(c.Name) {
-			v.running[l.Incarnation] = l.Current().State == api.StateRunning
-		}
+		v.live = s.LiveStatus(c.Name)
+		v.noteRunning()
 		if a := v.decide(); a.kind != "" {
 			v.busyHosts[a.instance.Host] = true
 			failed = errors.Join(failed, s.start(ctx, a))
 		}
 	}
 	return again, failed
+}
+
+// noteSilence sets silentHosts and goneHosts. A rebuild on another host costs no standby, so it gets a head start.
+func (v *view) noteSilence(hosts map[string]ha.HostStatus, replaceAfter time.Duration) {
+	v.silentHosts = map[string]bool{}
+	v.goneHosts = map[string]bool{}
+	for name, status := range hosts {
+		v.silentHosts[name] = status.Lost()
+		v.goneHosts[name] = replaceAfter > 0 && status.Absence() > 2*replaceAfter
+	}
+}
+
+// noteRunning sets running. The standby of a damaged primary counts once it streams: until then it may be replaying the
+// archive, and a scrub would prove data that is days old.
+func (v *view) noteRunning() {
+	primary := v.leadership.PrimaryAmong(v.instances)
+	mustStream := primary.Damaged() && v.leadership.Phase == model.Steady
+
+	clear(v.running)
+	for _, l := range v.live {
+		l = l.Current()
+		catchesUp := mustStream && l.Role != api.RolePrimary && !l.Streaming
+		v.running[l.Incarnation] = l.State == api.StateRunning && !catchesUp
+	}
 }
 
 func (s Scheduler) start(ctx context.Context, a action) error {
@@ -247,10 +364,15 @@ func (s Scheduler) start(ctx context.Context, a action) error {
 		_, err := start(ctx, s.Store, i, a.mode)
 		return err
 	case model.OpReinit:
+		source := "an intact instance"
+		if a.fromRepository {
+			source = "the repository"
+		}
+
 		i.Reinit = true
 		_, err := server.Commit(ctx, s.Store, raftstore.SetInstances{Cluster: i.Cluster, Put: []model.Instance{i}},
 			raftstore.Eventf(i.Cluster, model.SeverityWarning, "repair.started",
-				"repairing %s from an intact instance; its damaged files are kept", i.Name))
+				"repairing %s from %s; its damaged files are kept", i.Name, source))
 		return err
 	}
 

@@ -22,6 +22,27 @@ func TestDecide(t *testing.T) {
 		op := model.Operation{Kind: model.OpSwitchover, Target: "c", Finished: now.Add(-10 * time.Second)}
 		return func(v *view) { v.operations = slices.Repeat([]model.Operation{op.Fail(errors.New("busy"))}, times) }
 	}
+	backedUp := func(b model.BaseBackup, more ...func(*view)) func(*view) {
+		return func(v *view) {
+			v.cluster.Spec.Backup.Repository.URL = "/backups"
+			v.cluster.SetBackupState(model.FirstRepository, model.BackupState{Backups: []model.BaseBackup{b}})
+			for _, edit := range more {
+				edit(v)
+			}
+		}
+	}
+	good := model.BaseBackup{Instance: "b"}
+	failedAt := func(d time.Duration) model.BaseBackup {
+		return model.BaseBackup{Instance: "b", Checked: model.Verdict{At: now.Add(d), Reason: "!"}}
+	}
+	down := func(v *view) { v.running["c"] = false }
+	gone := func(v *view) { v.goneHosts = map[string]bool{"c": true} }
+	restoring := func(stopping bool) func(*view) {
+		return func(v *view) {
+			active(model.OpRestore, "", "")(v)
+			v.cluster.Status.Restore = &model.PendingRestore{Stopping: stopping}
+		}
+	}
 	old := func(v *view) { v.cluster.Status.Created = now.Add(-2 * time.Hour) }
 	for name, c := range map[string]struct {
 		results []string
@@ -60,9 +81,21 @@ func TestDecide(t *testing.T) {
 			v.operations = []model.Operation{{Kind: model.OpSwitchover, Target: "c", Finished: now}}
 			v.operations[0] = v.operations[0].Cancel("refused")
 		}, ""},
+
+		"from the repository":          {[]string{"a!", "b!", "c!"}, backedUp(good), "reinit b "},
+		"not from a bad backup":        {[]string{"a!", "b!", "c!"}, backedUp(failedAt(0)), ""},
+		"the intact one may return":    {[]string{"a!", "b!"}, backedUp(good, down), ""},
+		"the intact one is gone":       {[]string{"a!", "b!"}, backedUp(good, down, gone), "reinit b "},
+		"source of a bad backup":       {nil, backedUp(failedAt(-time.Second)), "scrub b "},
+		"which is read only once":      {[]string{"b"}, backedUp(failedAt(-time.Second)), ""},
+		"even with a wrong clock":      {[]string{"b"}, backedUp(failedAt(time.Hour)), ""},
+		"beside a restore":             {[]string{"a!", "b"}, restoring(false), "switchover b "},
+		"until that stops the cluster": {[]string{"a!", "b"}, restoring(true), ""},
+		"a hold needs a scrub":         {[]string{"b!"}, func(v *view) { down(v); v.cluster.Spec.Instances = 2 }, "scrub a "},
 	} {
 		v := view{
 			cluster: &model.Cluster{
+				Spec:   model.ClusterSpec{Instances: 3},
 				Status: model.Status{Created: now},
 			}, leadership: model.Leadership{Phase: model.Steady, Primary: "a"},
 			running: map[model.Incarnation]bool{}, busyHosts: map[string]bool{}, interval: time.Hour, now: now,
@@ -86,5 +119,20 @@ func TestDecide(t *testing.T) {
 		if got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
+	}
+}
+
+func TestHiddenDamageNeedsAComparison(t *testing.T) {
+	all := []model.Instance{
+		{Name: "a", Scrub: &model.Scrub{Damage: "a page is missing", Hidden: true}},
+		{Name: "copy", Scrub: &model.Scrub{Damage: "a page is missing", Hidden: true}},
+		{Name: "intact"},
+	}
+	if checkAcquittal(all[0], all, []string{"copy"}) == nil {
+		t.Error("its own copy has cleared it")
+	}
+	err := errors.Join(checkAcquittal(all[0], all, []string{"intact"}), checkAcquittal(all[0], all[:2], nil))
+	if err != nil {
+		t.Error(err)
 	}
 }

@@ -225,7 +225,7 @@ func (m *move) rehearse(v *view) {
 	u := &m.next
 	preferred := v.primary()
 	for n, i := range v.members {
-		if preferred != nil && i.live.Streaming && i.live.Open && v.cluster.Spec.Tags[i.Name].Delay == 0 {
+		if preferred != nil && i.live.Streaming && i.live.Open && !i.Damaged() && v.cluster.Spec.Tags[i.Name].Delay == 0 {
 			preferred = &v.members[n]
 		}
 	}

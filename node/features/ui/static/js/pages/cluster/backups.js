@@ -22,21 +22,29 @@ const COLUMNS = [
 // As model.BaseBackup.Verdict.
 const verdict = (b) => (b.unusable ? { reason: b.unusable } : b.checked ?? {});
 
-function verdictBadge(b) {
-  const { at, reason } = verdict(b);
+function verdictBadge({ at = "", reason = "" }) {
   if (reason) return badge("Bad", "bad");
   return at ? badge(`Proven ${dateTime(at)}`, "good") : badge("Unproven");
 }
 
-const BASE_COLUMNS = [...COLUMNS, { label: "Verdict", cell: verdictBadge }];
+const BASE_COLUMNS = [...COLUMNS, { label: "Verdict", cell: (b) => verdictBadge(verdict(b)) }];
 
 // As model.Instance.LastScrub.
 const lastScrub = (i) => (i.scrub?.incarnation === i.incarnation ? i.scrub : {});
 
+// As model.Instance.Verdict.
+function instanceVerdict(i) {
+  const { finished, damage, dispute } = lastScrub(i);
+  return dispute ? {} : { at: finished, reason: damage };
+}
+
+const scrubResult = ({ finished, damage, dispute }) => damage ?? dispute ?? (finished && "No damage found");
+
 const SCRUB_COLUMNS = [
   { label: "Instance", cell: (i) => i.name },
   { label: "Last read", cell: (i) => (lastScrub(i).finished ? dateTime(lastScrub(i).finished) : "Never") },
-  { label: "Result", class: "wrap", cell: (i) => lastScrub(i).damage ?? (lastScrub(i).finished && "No damage found") },
+  { label: "Verdict", cell: (i) => verdictBadge(instanceVerdict(i)) },
+  { label: "Result", class: "wrap", cell: (i) => scrubResult(lastScrub(i)) },
 ];
 
 export const hasBackups = ({ spec }) => ![undefined, "none"].includes(spec.backup?.repository.url);

@@ -1,0 +1,179 @@
+package e2e
+
+import (
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+const countBulk = "select count(*) from bulk"
+
+// freezeBulk creates the table bulk with 1000 rows, and makes all instances write its pages for the last time.
+func (s *backupStory) freezeBulk() {
+	s.fillTable(dsn(s.t, s.name), 1)
+	execAt(s.t, s.superuser(s.name), "vacuum freeze analyze bulk", "checkpoint")
+	mustRun(s.t, "backup", "scrub", s.name, "--wait")
+}
+
+// awaitRepairs waits until the cluster has n instances, none of them damaged, and then checks their disks and rows.
+func (s *backupStory) awaitRepairs(n int) {
+	s.t.Helper()
+	eventually(s.t, "no instance is damaged", func() (bool, string) {
+		instances := readDetail(s.t, s.name).Instances
+		for _, i := range instances {
+			if i.Damaged() {
+				return false, toJSON(readStatus(s.t, s.name))
+			}
+		}
+		return len(instances) == n, toJSON(instances)
+	})
+
+	waitHealthy(s.t, s.name, n-1)
+	mustRun(s.t, "backup", "scrub", s.name, "--wait")
+	for _, i := range readDetail(s.t, s.name).Instances {
+		waitForResult(s.t, instanceDSN(s.t, s.name, i.Host), countBulk, "1000")
+	}
+}
+
+// The primary is damaged while the host of its standby is lost.
+func TestRebuildAvoidsKnownDamage(t *testing.T) {
+	rareCase(t, "backup", 60)
+
+	s := newBackupStory(t, "worn", "15", "repository: "+archiveDir(t))
+	s.freezeBulk()
+	good := s.backUp()
+	primary, _ := primaryOf(t, s.name)
+	lost := standbysOf(t, s.name)[0]
+	killHost(t, lost.Host)
+	s.commitUpTo(10)
+	s.damagePage(primary)
+	mustRun(t, "backup", "scrub", s.name)
+	waitForOutput(t, []string{"backup", "list", s.name}, "bad: invalid checksum", "proven at ")
+	wantOutput(t, mustFail(t, "", "reinit", s.name, lost.Name), "the last intact data")
+
+	mustRun(t, "settings", "set", "replace_instances_after", "10s")
+	waitForEvent(t, s.name, "was built from backup "+good.ID)
+	s.awaitRepairs(2)
+	waitForResult(t, dsn(t, s.name), countNumbers, "10 up to 10")
+}
+
+// Without a repository, the replacement has the primary's damage. The lost standby stays, and takes over on its return.
+func TestLastIntactInstanceIsKept(t *testing.T) {
+	rareCase(t, "backup", 70)
+
+	s := &backupStory{t: t, name: "kept"}
+	mustRun(t, "settings", "set", "replace_instances_after", "10s")
+	apply(t, manifest(s.name, 2))
+	waitHealthy(t, s.name, 1)
+	s.freezeBulk()
+	primary, _ := primaryOf(t, s.name)
+	lost := standbysOf(t, s.name)[0]
+	s.damagePage(primary) // only the copy finds it
+	killHost(t, lost.Host)
+	waitForEvent(t, s.name, primary+" is damaged")
+	waitForOutput(t, []string{"status", s.name}, lost.Name+" is kept on "+lost.Host, "the last intact data")
+
+	mustRun(t, "dev", "start", lost.Host)
+	s.awaitRepairs(2)
+	if now, _ := primaryOf(t, s.name); now != lost.Name {
+		t.Errorf("the primary is %s", now)
+	}
+}
+
+// While failover is paused, the primary stays damaged. A clone avoids it, and the standby is not scaled away.
+func TestIntactStandbyOfDamagedPrimary(t *testing.T) {
+	rareCase(t, "backup", 40)
+
+	s := &backupStory{t: t, name: "spare"}
+	apply(t, manifest(s.name, 2))
+	waitHealthy(t, s.name, 1)
+	s.freezeBulk()
+	primary, _ := primaryOf(t, s.name)
+	intact := standbysOf(t, s.name)[0]
+	mustRun(t, "pause", s.name)
+	s.damagePage(primary)
+	mustFail(t, "", "backup", "scrub", s.name, "--wait")
+
+	apply(t, manifest("copy", 1, "clone: {cluster: "+s.name+"}"))
+	waitForResult(t, dsn(t, "copy"), countBulk, "1000")
+
+	if out, err := runCLI(manifest(s.name, 1), "apply", "-f", "-", "--yes"); err != nil {
+		t.Fatal(out)
+	}
+	waitForOutput(t, []string{"status", s.name}, intact.Name+" is kept on "+intact.Host)
+	mustRun(t, "resume", s.name)
+	s.awaitRepairs(1)
+}
+
+// The backup is two timelines old, and only the archive has the WAL after it.
+func TestAllInstancesDamaged(t *testing.T) {
+	rareCase(t, "backup", 70)
+
+	s := newBackupStory(t, "rotten", "15", "repository: "+archiveDir(t))
+	s.freezeBulk()
+	good := s.backUp()
+	for n := range 2 {
+		mustRun(t, "switchover", s.name, "--wait")
+		waitHealthy(t, s.name, 1)
+		s.commitUpTo(10 + n)
+	}
+	admin := s.superuser(s.name)
+	eventually(t, "the primary has only WAL of its own timeline", func() (bool, string) {
+		execAt(t, admin, "select pg_switch_wal()", "checkpoint")
+		n := s.query(admin, "select count(distinct left(name, 8)) from pg_ls_waldir() where length(name) = 24")
+		return n == "1", n
+	})
+
+	w := startWriter(t, s.name)
+	s.damagePage(s.name + "-0")
+	s.damagePage(s.name + "-1")
+	mustRun(t, "backup", "scrub", s.name)
+	waitForEvent(t, s.name, "was built from backup "+good.ID)
+	s.awaitRepairs(2)
+	waitForResult(t, dsn(t, s.name), countNumbers, "11 up to 11")
+	checkNoDataLoss(t, w)
+}
+
+// A single instance stays on its host until the operator runs the command in the status.
+func TestDamagedSingleInstance(t *testing.T) {
+	rareCase(t, "backup", 40)
+
+	s, _ := newSingleStory(t, "alone")
+	s.freezeBulk()
+	good := s.backUp()
+	primary, host := primaryOf(t, s.name)
+	s.damagePage(primary)
+	mustRun(t, "backup", "scrub", s.name)
+	waitForOutput(t, []string{"status", s.name}, "pgctl move "+primary+" --to")
+	s.backUp() // has the damage
+
+	other := "dev-2"
+	if host == other {
+		other = "dev-3"
+	}
+	mustRun(t, "move", primary, "--to", other, "--yes", "--wait")
+	waitForEvent(t, s.name, "was built from backup "+good.ID)
+	s.awaitRepairs(1)
+}
+
+func TestRebuildDuringPendingUpgrade(t *testing.T) {
+	rareCase(t, "upgrade", 70)
+
+	const name = "stuck"
+	installForUpgrade(t, binOf(t, 17))
+	day := time.Now().UTC().AddDate(0, 0, 3).Format("Mon")
+	text := manifest(name, 2, "maintenanceWindows: ['"+day+":01:00-02:00']")
+	mustRun(t, "settings", "set", "replace_instances_after", "10s")
+	apply(t, atVersion(text, 16))
+	if out, err := runCLI(atVersion(text, 17), "apply", "-f", "-", "--yes"); err != nil {
+		t.Fatal(out)
+	}
+	waitForEvent(t, name, "the rehearsal has passed")
+
+	lost := standbysOf(t, name)[0]
+	killHost(t, lost.Host)
+	waitForEvent(t, name, lost.Name+" has been replaced")
+	mustRun(t, "rollout", "start", name)
+	waitForOperation(t, name, model.OpUpgrade, model.OpSucceeded, "PostgreSQL 17")
+}

@@ -1,0 +1,34 @@
+package backups
+
+import (
+	"context"
+	"encoding/json"
+
+	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/control"
+)
+
+// Rebuild returns the job that builds a standby of c from one of its own backups. It fails like [ReadAccess].
+func (a *Agent) Rebuild(
+	ctx context.Context, c model.Cluster, pg *control.Instance, from model.RepairSource,
+) (job control.Restore, err error) {
+	series := c.Repository(from.Repository).Series()
+	job.Access, err = ReadAccess(ctx, a.Secrets, series.Repository, c.Owner())
+	if err != nil {
+		return job, err
+	}
+
+	l, _ := a.Store.State().Leadership(c.Name)
+	request := backup.RebuildStandby{
+		Goal: backup.Goal{
+			Location: backup.Location{AccessFile: pg.OriginFile(), Path: c.RepositoryPath(l.SystemID)},
+			Target:   model.Clone{Cluster: c.Name, Backup: from.Backup},
+			Archived: series.Archived,
+		},
+		Layout: backup.Layout{Incarnation: pg.Incarnation, Seed: pg.Seed()},
+	}
+	text, err := json.Marshal(request)
+	job.Args = append(backup.Command(request), string(text))
+	return job, err
+}
