@@ -266,7 +266,11 @@ func (v view) leave(primary model.Instance) (next action) {
 
 // verify starts a scrub of i at full speed, unless one is running. That replaces a slow one.
 func (v view) verify(i model.Instance) action {
-	v.operations = slices.DeleteFunc(slices.Clone(v.operations), isSlow)
+	v.operations = slices.DeleteFunc(slices.Clone(v.operations), func(op model.Operation) bool {
+		// A scrub also fails by finding damage. That is no reason to put off the scrub of the next copy.
+		superseded := op.Kind == model.OpScrub && !op.Active() && i.Scrub != nil && op.Revision <= i.Scrub.Index
+		return isSlow(op) || superseded
+	})
 	if !v.mayRepair(model.OpScrub, i) {
 		return action{}
 	}

@@ -92,6 +92,11 @@ func TestDecide(t *testing.T) {
 		"beside a restore":             {[]string{"a!", "b"}, restoring(false), "switchover b "},
 		"until that stops the cluster": {[]string{"a!", "b"}, restoring(true), ""},
 		"a hold needs a scrub":         {[]string{"b!"}, func(v *view) { down(v); v.cluster.Spec.Instances = 2 }, "scrub a "},
+		"a new copy is read at once": {[]string{"a!", "b!", "c!"}, func(v *view) {
+			v.instances[1].Scrub.Incarnation = "old"
+			op := model.Operation{Kind: model.OpScrub, Target: "b", Finished: now, Revision: 2}
+			v.operations = []model.Operation{op.Fail(errors.New("b is damaged"))}
+		}, "scrub b "},
 	} {
 		v := view{
 			cluster: &model.Cluster{
