@@ -66,7 +66,7 @@ type Handover struct {
 	MaskFile     string `json:"maskFile,omitempty"`     // a psql script that runs after recovery
 	MaskDatabase string `json:"maskDatabase,omitempty"` // in which it begins
 
-	// Standbys are restored to the same point with Restore.Unpromoted, and will need the WAL from there on.
+	// Standbys are restored to the same point by RestoreUnpromoted, and will need the WAL from there on.
 	Standbys []model.Incarnation `json:"standbys,omitempty"`
 }
 
@@ -77,8 +77,6 @@ type Restore struct {
 	Layout
 	Handover
 	Standby bool `json:"standby,omitempty"` // replay nothing, and leave the data directory of a standby
-	// Unpromoted replays up to the target, and leaves a standby for the primary that is restored to the same one.
-	Unpromoted bool `json:"unpromoted,omitempty"`
 }
 
 // RestoreUpdate is the report of the jobs that create a data directory.
@@ -151,13 +149,17 @@ func (j *restorer) partial() bool { return j.omits != nil }
 func (Restore) name() string { return "restore" }
 
 func (r Restore) run(ctx context.Context, report func(RestoreUpdate)) error {
+	return r.restore(ctx, false, report)
+}
+
+func (r Restore) restore(ctx context.Context, unpromoted bool, report func(RestoreUpdate)) error {
 	raiseMemoryLimit()
 	j, err := newRestorer(r.Postgres, r.Layout, restoreProgress(report))
 	if err != nil {
 		return err
 	}
 
-	j.unpromoted = r.Unpromoted
+	j.unpromoted = unpromoted
 	j.followed = len(r.Standbys) > 0
 
 	r.Target.Salvage = r.Target.Salvage && !r.Standby // which must equal its source

@@ -14,8 +14,19 @@ import (
 	"github.com/pgctl/pgctl/postgres/wal"
 )
 
-// A restore in place recovers the same backup to the same record on every host, and promotes only one. The others are
-// then like standbys that were stopped just before a failover: they follow the new timeline without a copy.
+// RestoreUnpromoted is the job that makes a standby for a [Restore] with the same goal. It replays up to the same
+// record, and is then like a standby that was stopped just before a failover: it follows the new timeline.
+type RestoreUnpromoted struct {
+	Goal
+	Postgres
+	Layout
+}
+
+func (RestoreUnpromoted) name() string { return "restore-unpromoted" }
+
+func (u RestoreUnpromoted) run(ctx context.Context, report func(RestoreUpdate)) error {
+	return Restore{Goal: u.Goal, Postgres: u.Postgres, Layout: u.Layout}.restore(ctx, true, report)
+}
 
 // replayUnpromoted recovers the base backup in j.dir along a route, and leaves a standby whose WAL ends there. It
 // returns that end, or the zero value if the data is only good for sparing a copy its transfers.

@@ -120,7 +120,9 @@ func (i *Instance) Restore(ctx context.Context, prepare func() (Restore, error),
 // Stage is like Restore for an incarnation that is not assigned yet. The result is no data directory, so nothing can
 // start it, until Restore collects it or, if it is that of a standby, AdoptStandby. To any other copy it is what an
 // interrupted one has left.
-func (i *Instance) Stage(ctx context.Context, standby bool, prepare func() (Restore, error), onLine func([]byte)) error {
+func (i *Instance) Stage(
+	ctx context.Context, standby bool, prepare func() (Restore, error), onLine func([]byte),
+) error {
 	j := job{key: restoreKey, staged: true}
 	if standby {
 		j.key = standbyKey

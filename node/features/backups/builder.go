@@ -176,7 +176,11 @@ func (b *Builder) buildJob(
 		return job, err
 	}
 
-	request.Unpromoted = standby
+	if standby {
+		unpromoted := backup.RestoreUnpromoted{Goal: request.Goal, Postgres: request.Postgres, Layout: request.Layout}
+		return withRequest(job, &c, unpromoted)
+	}
+
 	for _, other := range pending.Builds[1:] {
 		request.Standbys = append(request.Standbys, other.Incarnation)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/operations"
@@ -42,7 +43,7 @@ type buildsDecision struct {
 }
 
 // decideBuilds does without a standby that is lost, as the running cluster does. One that has failed fails the restore:
-// its copy would most likely fail too, after the stop.
+// its copy would most likely fail too, after the stop. That does not hold if the backup was to blame.
 func decideBuilds(views []buildView) buildsDecision {
 	var ready []model.Build
 	var awaited *buildView
@@ -52,6 +53,8 @@ func decideBuilds(views []buildView) buildsDecision {
 			return buildsDecision{failure: fmt.Sprintf("%s on %s, which was to become the primary, is no longer available; "+
 				"repeat the command", v.build.Instance, v.build.Host)}
 		case v.lost:
+		case n > 0 && len(backup.Findings(v.status.Failure)) > 0: // the primary's files may have the lost blocks
+			ready = append(ready, v.build)
 		case v.status.Failure != "":
 			return buildsDecision{failure: fmt.Sprintf("the restore on %s has failed: %s", v.build.Host, v.status.Failure)}
 		case v.status.Backup == "":

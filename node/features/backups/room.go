@@ -53,7 +53,8 @@ func (p place) hasRoom() bool { return p.answered && p.Need <= p.Available }
 func (p place) isFull() bool { return p.answered && !p.hasRoom() }
 
 func (p place) describeRoom() string {
-	return fmt.Sprintf("%s has %s for jobs and needs %s", p.Host, model.FormatBytes(p.Available), model.FormatBytes(p.Need))
+	return fmt.Sprintf("%s has %s for jobs and needs %s",
+		p.Host, model.FormatBytes(p.Available), model.FormatBytes(p.Need))
 }
 
 // restoreSite is what decides where the data of a restore in place is built.
