@@ -15,16 +15,6 @@ type SetRestore struct {
 
 func (c SetRestore) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
 
-// levelBuilds is the feature level from which a restore in place is prepared beside the running cluster.
-const levelBuilds = 2
-
-func (c SetRestore) minLevel() int {
-	if c.Restore != nil && len(c.Restore.Builds) > 0 {
-		return levelBuilds
-	}
-	return 0
-}
-
 func (c SetRestore) apply(t *tx) error {
 	old, err := findClusterAt(t, c.Cluster, &c.Expect)
 	if err != nil {
@@ -77,8 +67,6 @@ type VacateStandby struct {
 }
 
 func (c VacateStandby) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
-
-func (VacateStandby) minLevel() int { return levelBuilds }
 
 func (c VacateStandby) apply(t *tx) error {
 	cluster, err := findClusterAt(t, c.Cluster, &c.Expect)
@@ -136,13 +124,6 @@ type ReplaceData struct {
 }
 
 func (c ReplaceData) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
-
-func (c ReplaceData) minLevel() int {
-	if c.LacksStandbys {
-		return levelBuilds
-	}
-	return 0
-}
 
 func (c ReplaceData) apply(t *tx) error {
 	old, err := findCluster(t, c.Cluster)

@@ -134,16 +134,6 @@ func (c RecordScrub) check() error {
 	return checkName("instance", c.Instance, maxHostName)
 }
 
-// levelHiddenDamage is the feature level that has model.Scrub.Hidden.
-const levelHiddenDamage = 2
-
-func (c RecordScrub) minLevel() int {
-	if c.Hidden {
-		return levelHiddenDamage
-	}
-	return 0
-}
-
 func (c RecordScrub) allowedFor(state *State, host string) bool {
 	return state.isAssigned(state.ClusterOf(c.Instance), c.Instance, host)
 }

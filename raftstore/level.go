@@ -3,6 +3,7 @@ package raftstore
 import (
 	"bytes"
 	"encoding/json"
+	"reflect"
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
@@ -16,6 +17,42 @@ const Level = 2
 // leveled is implemented by commands that may require a feature level.
 type leveled interface {
 	minLevel() int
+}
+
+// levelProofs adds the verdicts on packs, hidden damage, salvage, and restores that are built beside their cluster.
+const levelProofs = 2
+
+func levelIf(used bool, level int) int {
+	if used {
+		return level
+	}
+	return 0
+}
+
+func (VacateStandby) minLevel() int { return levelProofs }
+
+func (c ReplaceData) minLevel() int { return levelIf(c.LacksStandbys, levelProofs) }
+
+func (c RecordScrub) minLevel() int { return levelIf(c.Hidden, levelProofs) }
+
+func (c PutCluster) minLevel() int { return levelIf(c.Cluster.Spec.Clone.Salvage, levelProofs) }
+
+func (c SetBackups) minLevel() int {
+	return levelIf(!reflect.ValueOf(c.State.Files).IsZero(), levelProofs)
+}
+
+func (c UpdateSeries) minLevel() int {
+	return levelIf(!reflect.ValueOf(c.Entry.Files).IsZero(), levelProofs)
+}
+
+func (c StartOperation) minLevel() int {
+	object := c.Operation.Object
+	return levelIf(object != nil && object.Origin.Clone.Salvage, levelProofs)
+}
+
+func (c SetRestore) minLevel() int {
+	r := c.Restore
+	return levelIf(r != nil && r.Origin != nil && (len(r.Builds) > 0 || r.Origin.Clone.Salvage), levelProofs)
 }
 
 // checkLevel returns an error if any host lacks the feature level that cmds require.
