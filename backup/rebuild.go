@@ -66,12 +66,18 @@ func (j *restorer) rebuildStandby(ctx context.Context) (result RestoreUpdate, er
 	if err := j.addSegments(ctx, r); err != nil {
 		return result, err
 	}
+
+	dir := filepath.Join(j.dir, "pg_wal")
+	// PostgreSQL stops looking for later timelines at the first ID without a file.
+	if err := blankHistories(dir, r.backup.Timeline, r.wal.History.Parent().Timeline); err != nil {
+		return result, err
+	}
 	for _, s := range r.wal.History {
 		if err := j.addHistory(s.Timeline); err != nil {
 			return result, err
 		}
 	}
-	if err := markArchived(filepath.Join(j.dir, "pg_wal")); err != nil {
+	if err := markArchived(dir); err != nil {
 		return result, err
 	}
 	return result, control.WriteDurable(filepath.Join(j.dir, "standby.signal"), nil)
