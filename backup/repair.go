@@ -31,8 +31,8 @@ type repairer struct {
 	examined map[packID]bool
 }
 
-// patient is a pack that is being examined.
-type patient struct {
+// suspectPack is a pack that is being examined.
+type suspectPack struct {
 	pack
 	places []place                    // one for each block that a backup uses
 	users  map[datacopy.Hash]*big.Int // of each block, a bit for each of repairer.records
@@ -80,25 +80,25 @@ func (j *repairer) suspectKnown(backedUp time.Time) {
 // repair examines the suspects and the packs whose size is wrong, and stores their patches and verdicts.
 func (j *repairer) repair(ctx context.Context) error {
 	for {
-		patients, err := j.admit(ctx)
+		packs, err := j.collect(ctx)
 		if err != nil {
 			return err
 		}
-		if len(patients) > 0 {
-			err = j.treat(ctx, patients)
+		if len(packs) > 0 {
+			err = j.repairPacks(ctx, packs)
 		}
 		if err == nil {
 			err = j.repository.writeLedger(j.ledger)
 		}
-		if err != nil || len(patients) < packsPerRound || len(j.Files) >= maxFileVerdicts {
+		if err != nil || len(packs) < packsPerRound || len(j.Files) >= maxFileVerdicts {
 			return err
 		}
 	}
 }
 
-// admit returns the packs of the next round, with what the indexes say about them.
-func (j *repairer) admit(ctx context.Context) (map[packID]*patient, error) {
-	patients := map[packID]*patient{}
+// collect returns the packs of the next round, with what the indexes say about them.
+func (j *repairer) collect(ctx context.Context) (map[packID]*suspectPack, error) {
+	packs := map[packID]*suspectPack{}
 	suspects := slices.Collect(maps.Keys(j.suspects))
 	for i, b := range slices.Backward(j.records) { // an instance most likely has a block where the newest had it
 		misfit, _ := j.misfit(b)
@@ -116,25 +116,25 @@ func (j *repairer) admit(ctx context.Context) (map[packID]*patient, error) {
 			if err := cmp.Or(err, ctx.Err()); err != nil {
 				return nil, err
 			}
-			j.admitPart(patients, part, i)
+			j.collectPart(packs, part, i)
 		}
-		suspects = slices.AppendSeq(slices.Collect(maps.Keys(j.suspects)), maps.Keys(patients))
+		suspects = slices.AppendSeq(slices.Collect(maps.Keys(j.suspects)), maps.Keys(packs))
 	}
-	return patients, nil
+	return packs, nil
 }
 
-// admitPart adds what a part of the index of j.records[user] says.
-func (j *repairer) admitPart(patients map[packID]*patient, part indexPart, user int) {
+// collectPart adds what a part of the index of j.records[user] says.
+func (j *repairer) collectPart(packs map[packID]*suspectPack, part indexPart, user int) {
 	for _, p := range part.Packs {
 		misfits := j.sizes.of(p.packID) != p.Size && j.Files[p.name()].Repair == nil
-		isNew := patients[p.packID] == nil && !j.examined[p.packID]
-		if (misfits || j.suspects[p.packID]) && isNew && len(patients) < packsPerRound {
-			patients[p.packID] = &patient{pack: p, users: map[datacopy.Hash]*big.Int{}}
+		isNew := packs[p.packID] == nil && !j.examined[p.packID]
+		if (misfits || j.suspects[p.packID]) && isNew && len(packs) < packsPerRound {
+			packs[p.packID] = &suspectPack{pack: p, users: map[datacopy.Hash]*big.Int{}}
 		}
 	}
 
 	for at := range part.places {
-		p := patients[at.in]
+		p := packs[at.in]
 		if p == nil {
 			continue
 		}
@@ -146,10 +146,10 @@ func (j *repairer) admitPart(patients map[packID]*patient, part indexPart, user 
 	}
 }
 
-// treat replaces the blocks that the patients lack, and enters their verdicts.
-func (j *repairer) treat(ctx context.Context, patients map[packID]*patient) error {
+// repairPacks replaces the blocks that the packs lack, and enters their verdicts.
+func (j *repairer) repairPacks(ctx context.Context, packs map[packID]*suspectPack) error {
 	var lacking []place
-	for _, p := range patients {
+	for _, p := range packs {
 		lost, err := j.examine(p)
 		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return err
@@ -166,7 +166,7 @@ func (j *repairer) treat(ctx context.Context, patients map[packID]*patient) erro
 		return err
 	}
 
-	for id, p := range patients {
+	for id, p := range packs {
 		j.examined[id] = true
 		delete(j.suspects, id)
 		if p.reason == "" {
@@ -185,7 +185,7 @@ func (j *repairer) treat(ctx context.Context, patients map[packID]*patient) erro
 }
 
 // examine finds out what is wrong with a pack, and returns the blocks that neither it nor its patches have.
-func (j *repairer) examine(p *patient) ([]place, error) {
+func (j *repairer) examine(p *suspectPack) ([]place, error) {
 	p.repair = packRepair{Size: p.Size, Found: j.sizes.of(p.packID), Newest: j.records[len(j.records)-1].ID}
 	switch err := j.repository.verify(p.name()); {
 	case err != nil && !isDamage(err):
@@ -233,7 +233,7 @@ func (j *repairer) replace(ctx context.Context, places []place) ([]place, error)
 }
 
 // usersOf returns the IDs of the backups that have any of the blocks in p.
-func (j *repairer) usersOf(p *patient, blocks []place) (ids []string) {
+func (j *repairer) usersOf(p *suspectPack, blocks []place) (ids []string) {
 	var users big.Int
 	for _, at := range blocks {
 		if at.in == p.packID {
