@@ -47,7 +47,8 @@ func (r *PendingRestore) Prepares(incarnation Incarnation) bool {
 
 // BuildsBeside reports whether r, which may be nil, has a build beside the data of an instance.
 func (r *PendingRestore) BuildsBeside(instance string) bool {
-	return r != nil && r.Vacated == "" && slices.ContainsFunc(r.Builds, func(b Build) bool { return b.Instance == instance })
+	isBeside := func(b Build) bool { return b.Instance == instance }
+	return r != nil && r.Vacated == "" && slices.ContainsFunc(r.Builds, isBeside)
 }
 
 // Displaces reports whether an instance has to stay without data, because r uses its place. r may be nil.

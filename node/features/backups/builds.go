@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/backup"
@@ -130,11 +131,12 @@ func (r *Replacer) vacate(ctx context.Context, state *raftstore.State, c *model.
 	}
 
 	standby, _ := state.Instance(pending.Builds[0].Instance)
+	hold := standby.HoldReason(slices.Collect(state.Instances(c.Name)))
 	switch primary, _ := state.Primary(c.Name); {
 	case primary.Incarnation == pending.Vacated:
 		return true, r.giveUp(ctx, state, c, standby.Name+" has become the primary; repeat the command")
-	case primary.Damaged():
-		return true, r.giveUp(ctx, state, c, primary.Name+" is damaged, so the data of "+standby.Name+" is kept")
+	case hold != "":
+		return true, r.giveUp(ctx, state, c, standby.Name+" is kept, because "+hold)
 	case standby.Incarnation == pending.Vacated && standby.Reinit, !hasOpenPrimary(r.LiveStatus(c.Name)):
 		return false, nil
 	}

@@ -45,7 +45,8 @@ func (a *Agent) serveRoom(_ context.Context, _ string, q roomQuestion) (r room, 
 type place struct {
 	model.Instance
 	room
-	answered bool // its host has measured the room
+	answered bool   // its host has measured the room
+	hold     string // why its data must not be given up, or empty
 }
 
 func (p place) hasRoom() bool { return p.answered && p.Need <= p.Available }
@@ -92,9 +93,10 @@ func (h handlers) surveySite(
 		s.currentSize = all[len(all)-1].Size
 	}
 
-	for i := range state.Instances(c.Name) {
+	instances := slices.Collect(state.Instances(c.Name))
+	for _, i := range instances {
 		if i.Desired != model.DesiredRemoved {
-			s.places = append(s.places, place{Instance: i})
+			s.places = append(s.places, place{Instance: i, hold: i.HoldReason(instances)})
 		}
 	}
 	slices.SortStableFunc(s.places, func(a, b place) int { return cmp.Compare(s.rank(a), s.rank(b)) })
@@ -186,17 +188,19 @@ func (s restoreSite) standbyToVacate() (model.Instance, error) {
 	switch {
 	case !s.serving:
 		reason = "the primary is not running, so a standby may have the only copy"
-	case s.primary.Damaged():
-		reason = "the primary is damaged, so a standby may have the only intact copy"
 	case len(s.cluster.Status.Data.Unarchived) > 0:
 		reason = "a former primary has WAL that is not archived yet"
 	case s.cluster.Spec.Durability.Strict:
 		reason = "the synchronous mode is strict, so the cluster could not commit without it"
 	default:
 		for _, p := range s.places {
-			if p.Name != s.primary.Name && p.answered && p.Available+s.currentSize >= max(p.Need, s.size) {
+			if p.Name == s.primary.Name || !p.answered || p.Available+s.currentSize < max(p.Need, s.size) {
+				continue
+			}
+			if p.hold == "" {
 				return p.Instance, nil
 			}
+			reason = p.Name + " is kept, because " + p.hold
 		}
 	}
 	return model.Instance{}, model.Errorf(model.CodeRefused, "cannot use the place of a standby: %s", reason).

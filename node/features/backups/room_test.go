@@ -23,6 +23,7 @@ func siteWith(available ...int64) restoreSite {
 
 func TestPlanOfRestoreInPlace(t *testing.T) {
 	strict := func(s *restoreSite) { s.cluster.Spec.Durability.Strict = true }
+	held := func(s *restoreSite) { s.places[1].hold = "it is intact" }
 	down := func(s *restoreSite) { s.serving = false }
 	for _, c := range []struct {
 		name       string
@@ -41,6 +42,7 @@ func TestPlanOfRestoreInPlace(t *testing.T) {
 		{name: "no primary", site: siteWith(200, 200), change: down, want: "down until it has been restored"},
 		{name: "a standby's place", site: siteWith(50, 50), useStandby: true, want: "data of standby shop-1 on h1"},
 		{name: "the only copy", site: siteWith(50, 50), change: down, useStandby: true, want: "may have the only copy"},
+		{name: "the last intact one", site: siteWith(50, 50), change: held, useStandby: true, want: "shop-1 is kept"},
 		{name: "a strict standby", site: siteWith(50, 50), change: strict, useStandby: true, want: "mode is strict"},
 	} {
 		if c.change != nil {
