@@ -228,6 +228,11 @@ func (j *restorer) recoverAndCopy(
 		Bin:        j.Bin,
 		CheckSpace: func(size int64) error { return j.checkLoad(j.liveDir(), size) },
 	}.Run(ctx)
+	if err != nil && losses != "" {
+		return "", 0, fmt.Errorf("%w%s; a dump needs every constraint to hold and every value to be readable, so salvage "+
+			"with --as NEW, or one --table at a time", err, losses)
+	}
+
 	if last := r.stop.LastCommit; !last.IsZero() {
 		result += "; its last commit is of " + last.Format(time.RFC3339Nano)
 	}

@@ -58,10 +58,16 @@ func (j *restorer) lastResort(ctx context.Context, failure error, restore func()
 	}
 
 	err := restore()
-	if err != nil && !j.Target.Salvage && (!j.recovered || wrongDataPattern.MatchString(err.Error())) {
+	if err != nil && !j.Target.Salvage && (!j.recovered || metInvalidPage(err)) {
 		return failure
 	}
 	return err
+}
+
+// metInvalidPage reports whether the copy of a database or table has failed on what fillLost has written. Of pg_dump's
+// error, only the first line is known.
+func metInvalidPage(err error) bool {
+	return wrongDataPattern.MatchString(err.Error()) || strings.Contains(err.Error(), "Dumping the contents of table")
 }
 
 // mayDoWithout reports whether the restore goes on although blocks are lost.

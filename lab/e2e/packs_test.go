@@ -114,6 +114,33 @@ func TestLostBlockCostsOnlyItsTable(t *testing.T) {
 	waitForResult(t, instanceDSN(t, s.name, standbysOf(t, s.name)[0].Host), rest, "true")
 }
 
+// A restore in place that misses a block stops nothing, and the backups that follow leave it something to salvage.
+func TestFailedRestoreKeepsItsBackupForSalvage(t *testing.T) {
+	rareCase(t, "backup", 35)
+
+	s, repository := newSingleStory(t, "spared")
+	mustRun(t, "settings", "set", "read_back.interval", "off")
+	s.fillFrozenTable()
+	b := s.backUp()
+	apply(t, s.manifest(s.name, 1)) // keeps a second backup, in case a survey finds the pack first
+	before := s.commitUpTo(10).Format(time.RFC3339Nano)
+	s.exec(dsn(t, s.name), "drop table if exists bulk")
+	s.spoilLargestPack(repository, b, flipped)
+
+	started := s.query(dsn(t, s.name), "pg_postmaster_start_time()")
+	restore := []string{"restore", s.name, "--to-time", before, "--confirm", s.name, "--wait"}
+	wantOutput(t, mustFail(t, "", restore...), "--salvage", "nothing was changed")
+	s.checkUntouched(started)
+
+	s.backUp()
+	s.backUp()
+	waitForOutput(t, []string{"backup", "list", s.name}, "--salvage may need it")
+	restore = append(restore, "--database", "app")
+	wantOutput(t, mustFail(t, "", restore...), "--salvage")
+	wantOutput(t, mustRun(t, append(restore, "--salvage")...), "table public.bulk in database app has lost")
+	waitForResult(t, s.superuser(s.name)+" dbname=app_restored", "select count(*) > 2900 from bulk", "true")
+}
+
 // Nothing but the reading back looks at the backups of a purged cluster.
 func TestEarlierSeriesIsReadBack(t *testing.T) {
 	rareCase(t, "backup", 25)

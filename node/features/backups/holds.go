@@ -49,6 +49,20 @@ func restoreHolds(state *raftstore.State, cluster string, s model.Series) (holds
 	return holds
 }
 
+// salvageDays is how long a backup stays after a restore or drill has missed some of its blocks.
+const salvageDays = 7
+
+// salvageHolds keeps the backup that replaces a bad one from expiring what its owner may want to salvage.
+func salvageHolds(backups []model.BaseBackup) (holds []model.Hold) {
+	for _, b := range backups {
+		if until := b.RestoreFailed.AddDate(0, 0, salvageDays); b.LacksBlocks() && time.Now().Before(until) {
+			reason := "a restore with --salvage may need it, until " + formatTime(until)
+			holds = append(holds, model.Hold{Backup: b.ID, WAL: !b.Detached, Reason: reason})
+		}
+	}
+	return holds
+}
+
 // currentSeries returns the series that c is writing to in r.
 func currentSeries(state *raftstore.State, c *model.Cluster, r model.ClusterRepository) model.Series {
 	l, _ := state.Leadership(c.Name)
@@ -57,7 +71,7 @@ func currentSeries(state *raftstore.State, c *model.Cluster, r model.ClusterRepo
 
 // holdsOf returns the holds of the current series in r. An expiry makes the same decision by itself.
 func holdsOf(state *raftstore.State, c *model.Cluster, r model.ClusterRepository) []model.Hold {
-	restores := restoreHolds(state, c.Name, currentSeries(state, c, r))
+	restores := append(restoreHolds(state, c.Name, currentSeries(state, c, r)), salvageHolds(r.State.Backups)...)
 	_, holds := backup.Retention{Policy: r.Spec, Restores: restores, Now: time.Now()}.Apply(r.State.Backups)
 	return holds
 }

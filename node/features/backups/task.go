@@ -456,7 +456,8 @@ func (t *attempt) create(
 	latest := currentSeries(state, &stored, stored.Repository(t.repository.Name))
 	expire := backup.Expire{
 		Location: at, Policy: policy, KeepWAL: keepWAL,
-		Checked: backup.Checked(latest.Backups), Restores: restoreHolds(state, stored.Name, latest),
+		Checked:  backup.Checked(latest.Backups),
+		Restores: append(restoreHolds(state, stored.Name, latest), salvageHolds(latest.Backups)...),
 	}
 	for _, b := range latest.Backups {
 		if b.Unusable != "" {
