@@ -134,16 +134,11 @@ func chooseOwn(state *raftstore.State, c *model.Cluster, origin *model.Origin) (
 func (h handlers) planReplacement(
 	ctx context.Context, state *raftstore.State, c *model.Cluster, pending *model.PendingRestore, useStandby bool,
 ) ([]string, error) {
-	lastSteps := withWorkerStep(c.Spec, []string{
-		describeKeeping(state, c.Name),
-		"start with the same addresses and passwords, all subscriptions disabled, and a new series of backups",
-	})
-
 	if continues(c.Status.Restore, pending, useStandby) {
 		isDead := pending.OldPrimaryIsDead
 		*pending = *c.Status.Restore
 		pending.OldPrimaryIsDead = isDead
-		return append([]string{"go on with the restore that is in progress"}, lastSteps...), nil
+		return append([]string{"go on with the restore that is in progress"}, lastSteps(state, c, pending)...), nil
 	}
 
 	site := h.surveySite(ctx, state, c, pending.Origin)
@@ -157,7 +152,7 @@ func (h handlers) planReplacement(
 		b.Incarnation = node.NewIncarnation()
 		pending.Builds = append(pending.Builds, b)
 	}
-	return slices.Concat(site.firstSteps(layout), lastSteps, site.warnings(layout)), nil
+	return slices.Concat(site.firstSteps(layout), lastSteps(state, c, pending), site.warnings(layout)), nil
 }
 
 // continues reports whether a request repeats the restore that is being built, as it must to declare a host dead.
@@ -187,13 +182,23 @@ func planUndo(state *raftstore.State, c *model.Cluster) (api.RestorePlan, error)
 		Steps:   []string{"stop all instances"},
 	}
 	if !isRestoring(state, c) {
-		plan.Steps = append(plan.Steps, describeKeeping(state, c.Name))
+		plan.Steps = append(plan.Steps, "keep the current data in "+describeKept(state, c.Name, nil))
 	}
 	plan.Steps = append(plan.Steps, "start the instances from "+model.ReplacedDirs(last.Instances))
 	return plan, nil
 }
 
-func describeKeeping(state *raftstore.State, cluster string) string {
-	return "keep the current data in " + model.ReplacedDirs(slices.Collect(state.Instances(cluster))) +
-		"; pgctl restore " + cluster + " --undo returns to it"
+// lastSteps describes a restore from the stop of its cluster on.
+func lastSteps(state *raftstore.State, c *model.Cluster, pending *model.PendingRestore) []string {
+	return withWorkerStep(c.Spec, []string{
+		"keep the current data in " + describeKept(state, c.Name, pending),
+		"start with the same addresses and passwords, all subscriptions disabled, and a new series of backups",
+	})
+}
+
+// describeKept says where the data stays that is replaced, and how to get it back. pending may be nil.
+func describeKept(state *raftstore.State, cluster string, pending *model.PendingRestore) string {
+	isDisplaced := func(i model.Instance) bool { return pending.Displaces(i.Name) }
+	kept := slices.DeleteFunc(slices.Collect(state.Instances(cluster)), isDisplaced)
+	return model.ReplacedDirs(kept) + "; pgctl restore " + cluster + " --undo returns to it"
 }

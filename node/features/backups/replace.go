@@ -253,8 +253,7 @@ func (r *Replacer) replace(ctx context.Context, state *raftstore.State, c *model
 	if c.Status.Restore.Origin == nil && c.VersionOf(c.Status.Replaced[len(c.Status.Replaced)-1]) != c.Spec.Version {
 		message = "the upgrade is being rolled back; the newer data is kept in " + model.ReplacedDirs(instances)
 	} else if l.SystemID != "" {
-		message = "the previous data is kept in " + model.ReplacedDirs(instances) +
-			"; pgctl restore " + c.Name + " --undo returns to it"
+		message = "the previous data is kept in " + describeKept(state, c.Name, pending)
 	}
 	_, err := r.Store.Apply(ctx, swap, raftstore.Eventf(c.Name, model.SeverityWarning, "restore.replaced", "%s", message))
 	return err
