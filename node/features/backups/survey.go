@@ -105,6 +105,9 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 func (w *watcher) namedAsDamaged() []string {
 	state := w.Store.State()
 	names := backup.DamagedFiles(w.repository.State.Last[model.OpDrill].Error)
+	if op := state.LastOperation(w.cluster.Name, model.OpRestore); op.Phase == model.OpFailed {
+		names = append(names, backup.DamagedFiles(op.Error.Message)...)
+	}
 	for _, op := range state.ActiveOperations() {
 		c, _ := state.Cluster(op.Cluster)
 		origin := c.Status.Data.Origin
@@ -175,7 +178,7 @@ func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through mo
 			delay = confirmAfterHandover
 		}
 		w.suspect = &found
-		if now < w.suspected+delay {
+		if now < w.suspected+delay && (len(backups) > 0 || !allNamed(gaps, w.named)) {
 			w.fullDue = now + confirmAfter
 			return nil
 		}
@@ -188,6 +191,17 @@ func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through mo
 	w.suspect = nil
 	w.blocked = false
 	return nil
+}
+
+// allNamed reports whether each gap is due to one of the files. What a drill has found too needs no second survey.
+func allNamed(gaps []model.ArchiveGap, files []string) bool {
+	for _, gap := range gaps {
+		damaged := backup.DamagedFiles(gap.Reason)
+		if len(damaged) == 0 || !slices.Contains(files, damaged[0]) {
+			return false
+		}
+	}
+	return true
 }
 
 // survey runs a survey as the cluster's user.
