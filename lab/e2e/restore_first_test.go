@@ -6,7 +6,10 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strconv"
+	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/pgctl/pgctl/internal/s3test"
@@ -190,4 +193,59 @@ func TestRestoreInPlaceWithoutStandby(t *testing.T) {
 	waitHealthy(t, s.name, 1)
 	mustRun(t, "switchover", s.name, "--wait")
 	waitForResult(t, target, countNumbers, "110 up to 110")
+}
+
+// The result of the primary's build is lost, so that is restored again after the stop. The standby can still follow it.
+func TestRestoreInPlaceLosesBuildOfPrimary(t *testing.T) {
+	rareCase(t, "backup", 30)
+
+	s := newBackupStory(t, "redone", "15", "repository: "+archiveDir(t))
+	target := dsn(t, s.name)
+	s.insertUpTo(target, 100)
+	point := s.query(target, "clock_timestamp()")
+	s.insertUpTo(target, 150)
+	primary, _ := primaryOf(t, s.name)
+	standby := standbysOf(t, s.name)[0].Host
+
+	mustRun(t, "restore", s.name, "--to-time", point, "--confirm", s.name)
+	killDaemon(t, standby)
+	eventually(t, "only the standby's build is missing", func() (bool, string) {
+		step := lastOperation(t, s.name, model.OpRestore).Step
+		return strings.Contains(step, standby), step
+	})
+	logs, _ := filepath.Glob(testbed.dir + "/*/data/instances/" + primary + "/*/job.log")
+	if len(logs) != 1 || os.Remove(logs[0]) != nil {
+		t.Fatalf("failed to remove %v", logs)
+	}
+
+	mustRun(t, "dev", "start", standby)
+	waitForOperation(t, s.name, model.OpRestore, model.OpSucceeded, "accepts writes")
+	waitForResult(t, target, countNumbers, "100 up to 100")
+	s.checkStandbysNeededNoCopy(1)
+}
+
+// A primary that was declared dead archives its waiting WAL when its host returns.
+func TestReplacedPrimaryArchivesOnItsReturn(t *testing.T) {
+	rareCase(t, "backup", 35)
+
+	s, repository := newSingleStory(t, "late")
+	s.commitUpTo(10)
+	s.backUp()
+	primary, host := primaryOf(t, s.name)
+	archiver := s.query(s.superuser(s.name), "select pid from pg_stat_activity where backend_type = 'archiver'")
+	pid, _ := strconv.Atoi(archiver) // signal refuses 0
+	signal(t, pid, syscall.SIGSTOP)
+	s.insertUpTo(dsn(t, s.name), 20)
+	last := switchSegment(t, s.name, primary)
+	killHost(t, host)
+
+	eventually(t, "the restore has succeeded", func() (bool, string) { // the host may have been the Raft leader
+		out, err := s.restoreInPlace("--old-primary-is-dead")
+		return err == nil, out
+	})
+	mustRun(t, "dev", "start", host)
+	eventually(t, "the segment is archived", func() (bool, string) {
+		original := filepath.Join(repository, s.name, s.backups().Earlier[0].UID)
+		return countFiles(t, filepath.Join(original, last[:8], last)) == 1, last + " is not there"
+	})
 }

@@ -71,6 +71,7 @@ func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(stri
 			continue
 		}
 
+		keepReplacedWAL(e, cluster, other, local)
 		tablespaces, err := other.SetTablespacesAside(ctx)
 		if err != nil { // the new incarnation then keeps its own beside them
 			e.log.Warn("failed to set tablespaces aside", "error", err)
@@ -94,6 +95,19 @@ func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(stri
 			"a previous data directory of %s is kept in %s", e.self.Name, retired)
 	}
 	return nil
+}
+
+// keepReplacedWAL fills the outbox of a primary that was replaced while its host was away, and so had no stop step.
+func keepReplacedWAL(e env, cluster *model.Cluster, pg *control.Instance, local ha.Local) {
+	for _, g := range cluster.Status.Replaced {
+		if g.Leadership.Primary != pg.Incarnation || local.SystemID == "" || !cluster.Spec.ArchivesWAL() {
+			continue
+		}
+		if _, err := pg.SetWALAside(g.UID(), max(local.MaxTimeline, 1)); err != nil && !errors.Is(err, os.ErrNotExist) {
+			e.eventf(model.SeverityError, "archive.gap", "failed to keep the WAL that the replaced data of %s has not "+
+				"archived: %v", e.self.Name, err)
+		}
+	}
 }
 
 // reinstate brings back the directory of an incarnation that is assigned again because a restore or upgrade was undone.

@@ -109,6 +109,10 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 	if err := retireOtherIncarnations(c.env, &cluster, deps.Leadership); err != nil {
 		return nil, err
 	}
+	if len(cluster.Status.Replaced) > 0 && deps.OnUnarchived != nil {
+		deps.OnUnarchived() // see keepReplacedWAL
+	}
+
 	c.connect(deps)
 	c.connectSpace(deps)
 	return c, nil

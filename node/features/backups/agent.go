@@ -151,6 +151,14 @@ func (a *Agent) Restore(ctx context.Context, c model.Cluster, pg *control.Instan
 	if err != nil {
 		return job, err
 	}
+
+	if len(c.Status.Replaced) > 0 { // the standbys of a restore in place may have their builds, although this one has not
+		for i := range a.Store.State().Instances(c.Name) {
+			if i.Incarnation != pg.Incarnation {
+				request.Standbys = append(request.Standbys, i.Incarnation)
+			}
+		}
+	}
 	return withRequest(job, &c, request)
 }
 

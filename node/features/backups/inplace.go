@@ -190,8 +190,12 @@ func planUndo(state *raftstore.State, c *model.Cluster) (api.RestorePlan, error)
 
 // lastSteps describes a restore from the stop of its cluster on.
 func lastSteps(state *raftstore.State, c *model.Cluster, pending *model.PendingRestore) []string {
+	keep := "keep the current data in " + describeKept(state, c.Name, pending)
+	if pending.OldPrimaryIsDead {
+		keep += "; the last commits of a dead primary are not archived, and exist only there"
+	}
 	return withWorkerStep(c.Spec, []string{
-		"keep the current data in " + describeKept(state, c.Name, pending),
+		keep,
 		"start with the same addresses and passwords, all subscriptions disabled, and a new series of backups",
 	})
 }
