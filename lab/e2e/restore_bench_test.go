@@ -37,7 +37,11 @@ func measureRestores(b *testing.B) (times restoreTimes) {
 	defer benchRun(b, exec.Command("rm", "-r", repository))
 	apply(b, manifest("bench", 2, "pgctl: {backup: {keep: 1, repository: "+repository+", schedule: "+distantSchedule+"}}"))
 	defer purgeCluster(b, "bench")
-	sockets, port := primarySocket(b, "bench")
+	sockets, _ := primarySocket(b, "bench") // a baseline has the port elsewhere in its API
+	port, err := queryText(b, dsn(b, "bench"), "current_setting('port')")
+	if err != nil {
+		b.Fatal(err)
+	}
 	t := backupTool{conninfo: "user=pgctl dbname=postgres host=" + sockets + " port=" + port}
 
 	t.sql(b, "create table small as select n, sha512(int8send(n)), rpad('order ' || n, 112) "+

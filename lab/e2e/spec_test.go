@@ -158,7 +158,7 @@ func withPostgres(t *testing.T, manifest, extra string) string {
 }
 
 // queryText runs a scalar query and returns its result as text, or "" for NULL.
-func queryText(t *testing.T, dsn, sql string, args ...any) (string, error) {
+func queryText(t testing.TB, dsn, sql string, args ...any) (string, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
