@@ -33,10 +33,8 @@ func BenchmarkRestoreInPlace(b *testing.B) {
 }
 
 func measureRestores(b *testing.B) (times restoreTimes) {
-	repository := benchDir(b, "repository")
-	defer benchRun(b, exec.Command("rm", "-r", repository))
+	repository := benchDir(b, "playground/repository") // it is removed with the playground
 	apply(b, manifest("bench", 2, "pgctl: {backup: {keep: 1, repository: "+repository+", schedule: "+distantSchedule+"}}"))
-	defer purgeCluster(b, "bench")
 	sockets, _ := primarySocket(b, "bench") // a baseline has the port elsewhere in its API
 	port, err := queryText(b, dsn(b, "bench"), "current_setting('port')")
 	if err != nil {
