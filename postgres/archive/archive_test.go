@@ -211,6 +211,9 @@ func TestRequeue(t *testing.T) {
 		w.write(file, make([]byte, size))
 		mark(file, doneSuffix)
 	}
+	if b := ReadBacklog(userfs.Own, w.data); b.From != 7*size {
+		t.Errorf("backlog = %+v, if nothing was written after a switch", b)
+	}
 	w.must(os.Remove(filepath.Join(w.data, "pg_wal/archive_status", name(2, 6)+doneSuffix)))
 	w.write("00000002.history", nil)
 	mark("00000002.history", doneSuffix)

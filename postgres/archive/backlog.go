@@ -47,9 +47,10 @@ func ReadBacklog(files userfs.Files, data string) (b Backlog) {
 
 	entries, _ := files.ReadDir(dir) // on error, From stays unknown
 	size := int64(0)
+	var end model.LSN // of the newest segment
 	for _, e := range entries {
 		f := wal.ParseName(e.Name())
-		if f.Kind != wal.Segment || archived[f.Name] {
+		if f.Kind != wal.Segment {
 			continue
 		}
 		if !wal.IsSegmentSize(size) { // all whole segments have the same
@@ -59,9 +60,14 @@ func ReadBacklog(files userfs.Files, data string) (b Backlog) {
 			}
 			size = info.Size()
 		}
-		if at := f.Start(size); b.From == 0 || at < b.From {
+
+		end = f.End(size)
+		if at := f.Start(size); !archived[f.Name] && (b.From == 0 || at < b.From) {
 			b.From = at
 		}
+	}
+	if b.From == 0 && b.Files == 0 { // after a switch, only the next record creates a segment
+		b.From = end
 	}
 	b.Bytes = int64(b.Files) * size
 
