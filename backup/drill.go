@@ -15,6 +15,9 @@ import (
 // foundCorruption is the exit status of pg_amcheck if a relation has failed its check.
 const foundCorruption = 2
 
+// FailedAmcheck is in the error of a drill that has ended with that status. Only the text gets to the daemon.
+const FailedAmcheck = "pg_amcheck: exit status 2"
+
 // Drill is the job that recovers a backup, compares it with an instance, checks it with pg_amcheck, and stores its
 // verdict. It leaves files for the caller to delete.
 type Drill struct {

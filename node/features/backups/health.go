@@ -3,6 +3,7 @@ package backups
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -155,7 +156,11 @@ func checkBackups(h *health.Check, r model.ClusterRepository) {
 	}
 	if t := state.Last[model.OpDrill]; t.Error != "" {
 		hint := "remove the cause, then run pgctl backup verify " + name + " --wait"
-		if len(backup.Findings(t.Error)) > 0 {
+		switch {
+		case strings.Contains(t.Error, backup.FailedAmcheck):
+			hint = "the cluster itself may have this fault, which no scrub looks for: run pg_amcheck on it, and repair the " +
+				"index or rows before the next backup and pgctl backup verify " + name + " --wait"
+		case len(backup.Findings(t.Error)) > 0:
 			hint = "the backup no longer counts; once pgctl backup list " + h.Cluster.Name + " shows a later one, run " +
 				"pgctl backup verify " + name + " --wait"
 		}

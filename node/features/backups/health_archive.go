@@ -117,7 +117,7 @@ func windowNotesOf(c *model.Cluster, r model.ClusterRepository) (notes []string)
 	}
 
 	if files := series.Files; len(files.Flaws) > 0 {
-		notes = append(notes, fmt.Sprintf("the repository has %d bad files: %s", files.Damaged, files.Flaws[0]))
+		notes = append(notes, fmt.Sprintf("bad files in the repository (%d): %s", files.Damaged, files.Flaws[0]))
 	}
 
 	var unusable []model.BaseBackup
