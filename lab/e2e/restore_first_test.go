@@ -245,7 +245,11 @@ func TestReplacedPrimaryArchivesOnItsReturn(t *testing.T) {
 	})
 	mustRun(t, "dev", "start", host)
 	eventually(t, "the segment is archived", func() (bool, string) {
-		original := filepath.Join(repository, s.name, s.backups().Earlier[0].UID)
+		earlier := s.backups().Earlier
+		if len(earlier) == 0 {
+			return false, "the host has not caught up"
+		}
+		original := filepath.Join(repository, s.name, earlier[0].UID)
 		return countFiles(t, filepath.Join(original, last[:8], last)) == 1, last + " is not there"
 	})
 }

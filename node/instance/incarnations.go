@@ -71,7 +71,9 @@ func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(stri
 			continue
 		}
 
-		keepReplacedWAL(e, cluster, other, local)
+		if _, err := keepReplacedWAL(cluster, other, local); err != nil {
+			e.eventf(model.SeverityError, "archive.gap", "%v", err)
+		}
 		tablespaces, err := other.SetTablespacesAside(ctx)
 		if err != nil { // the new incarnation then keeps its own beside them
 			e.log.Warn("failed to set tablespaces aside", "error", err)
@@ -98,16 +100,20 @@ func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(stri
 }
 
 // keepReplacedWAL fills the outbox of a primary that was replaced while its host was away, and so had no stop step.
-func keepReplacedWAL(e env, cluster *model.Cluster, pg *control.Instance, local ha.Local) {
+// It reports whether there was any WAL to keep.
+func keepReplacedWAL(cluster *model.Cluster, pg *control.Instance, local ha.Local) (bool, error) {
 	for _, g := range cluster.Status.Replaced {
 		if g.Leadership.Primary != pg.Incarnation || local.SystemID == "" || !cluster.Spec.ArchivesWAL() {
 			continue
 		}
-		if _, err := pg.SetWALAside(g.UID(), max(local.MaxTimeline, 1)); err != nil && !errors.Is(err, os.ErrNotExist) {
-			e.eventf(model.SeverityError, "archive.gap", "failed to keep the WAL that the replaced data of %s has not "+
-				"archived: %v", e.self.Name, err)
+
+		filled, err := pg.SetWALAside(g.UID(), max(local.MaxTimeline, 1))
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			return filled, fmt.Errorf("failed to keep the WAL that the replaced data of %s has not archived: %w", pg.Name, err)
 		}
+		return filled, nil
 	}
+	return false, nil
 }
 
 // reinstate brings back the directory of an incarnation that is assigned again because a restore or upgrade was undone.

@@ -17,7 +17,7 @@ import (
 // StopUnassigned stops instances that were moved or removed while this host was unreachable, and that
 // therefore have no agent. It keeps their data and runs until ctx is done.
 func (j *Janitor) StopUnassigned(ctx context.Context) {
-	reported := map[string]string{} // last reported reason for leaving an instance running, by directory
+	reported := map[string]string{} // last reported problem, by directory
 	for ctx.Err() == nil {
 		if !j.CaughtUp() { // stale state could show an assigned instance as unassigned
 			_ = clock.Sleep(ctx, 200*time.Millisecond) // the loop ends with ctx
@@ -49,7 +49,14 @@ func (j *Janitor) stopUnassignedOnce(ctx context.Context, reported map[string]st
 	for _, path := range paths {
 		dir := filepath.Dir(path)
 		local, ok := readLocal(dir)
-		if !ok || ctx.Err() != nil || assigned[local.Instance] || !isRunning(dir) {
+		if !ok || ctx.Err() != nil || assigned[local.Instance] {
+			continue
+		}
+		if !isRunning(dir) {
+			if err := j.keepWAL(local); err != nil && reported[dir] != err.Error() {
+				reported[dir] = err.Error()
+				j.eventf(model.SeverityError, "archive.gap", local, "%v", err)
+			}
 			continue
 		}
 
@@ -111,6 +118,27 @@ func (j *Janitor) stopIncarnation(ctx context.Context, dir string, local ha.Loca
 	j.eventf(model.SeverityWarning, "instance.stopped", local,
 		"stopped %s (incarnation %s), which is no longer assigned to this host; its data is kept in %s",
 		local.Instance, local.Incarnation, dir)
+}
+
+// keepWAL has the last WAL of a stopped primary archived, if a restore has replaced it on another host.
+func (j *Janitor) keepWAL(local ha.Local) error {
+	state := j.Store.State()
+	cluster, _ := state.Cluster(state.ClusterOf(local.Instance))
+	if !cluster.WasReplaced(local.Incarnation) {
+		return nil
+	}
+
+	replaced := model.Instance{Name: local.Instance, Cluster: cluster.Name, Incarnation: local.Incarnation}
+	pg, err := j.Deps.Locate(replaced, cluster)
+	if err != nil {
+		return err
+	}
+
+	filled, err := keepReplacedWAL(&cluster, pg, local)
+	if filled && j.Deps.OnUnarchived != nil {
+		j.Deps.OnUnarchived()
+	}
+	return err
 }
 
 func (j *Janitor) eventf(severity model.Severity, kind string, local ha.Local, format string, args ...any) {
