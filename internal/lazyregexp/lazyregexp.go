@@ -19,3 +19,16 @@ func New(pattern string) Regexp {
 
 // MatchString reports whether s contains a match.
 func (r Regexp) MatchString(s string) bool { return r.compiled().MatchString(s) }
+
+// FindStringSubmatch is that of regexp.Regexp.
+func (r Regexp) FindStringSubmatch(s string) []string { return r.compiled().FindStringSubmatch(s) }
+
+// ReplaceAllString is that of regexp.Regexp.
+func (r Regexp) ReplaceAllString(s, template string) string {
+	return r.compiled().ReplaceAllString(s, template)
+}
+
+// ReplaceAllStringFunc is that of regexp.Regexp.
+func (r Regexp) ReplaceAllStringFunc(s string, replace func(string) string) string {
+	return r.compiled().ReplaceAllStringFunc(s, replace)
+}
