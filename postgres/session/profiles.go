@@ -142,13 +142,10 @@ func Outside(application string) Profile {
 // Migration is like Outside, for either side of a logical copy. It has no timeouts, and commits wait for standbys. For
 // a superuser, it fires no triggers and logs no statements.
 func Migration(application string) Profile {
-	p := Outside(application).With(ExactText()).With(Settings{
+	p := Outside(application).With(Comparable()).With(Settings{
 		"statement_timeout":  "0",
 		"synchronous_commit": "on",
-		"row_security":       "off", // a policy is then an error instead of a filter
 		"xmloption":          "content",
-		"timezone":           "UTC0",
-		"lc_monetary":        "C",
 	})
 
 	privileged := unlogged()
@@ -162,6 +159,16 @@ func Migration(application string) Profile {
 // ExactText returns the settings that make the text of a value exact, and the same on any two servers.
 func ExactText() Settings {
 	return Settings{"datestyle": "ISO", "intervalstyle": "postgres", "extra_float_digits": "3"}
+}
+
+// Comparable returns the settings with which any two servers print the same rows and names in the same way.
+func Comparable() Settings {
+	settings := ExactText()
+	settings["timezone"] = "UTC0"
+	settings["lc_monetary"] = "C"
+	settings["quote_all_identifiers"] = "on" // each version has its own keywords
+	settings["row_security"] = "off"         // a policy is then an error instead of a filter
+	return settings
 }
 
 // setIfPermittedSQL returns a statement that applies those settings that the server has and the role may change.

@@ -1,0 +1,56 @@
+package model
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+// Difference is one way in which an object is not the same on two servers, A and B. In a migration, B is the copy.
+type Difference struct {
+	Database string `json:"database,omitempty"` // empty for roles, databases and settings
+	Kind     string `json:"kind"`               // as in pg_identify_object, such as "table" or "table column"
+	Object   string `json:"object"`             // qualified, and quoted where needed
+	// Property is what differs, such as "rows", "owner" or "definition". It is empty if one side lacks the object.
+	Property string `json:"property,omitempty"`
+	// A and B are the values, which are shortened, or hidden if they may be secret. Without a property, one is "present"
+	// and the other "missing".
+	A string `json:"a,omitempty"`
+	B string `json:"b,omitempty"`
+	// Error says why the object could not be copied or compared.
+	Error string `json:"error,omitempty"`
+}
+
+// Values of a Difference without a property.
+const (
+	Present = "present"
+	Missing = "missing"
+)
+
+// Name returns the name by which the differences of an object are accepted, as in "shop/public.item".
+func (d Difference) Name() string {
+	if d.Database == "" {
+		return d.Object
+	}
+	return d.Database + "/" + d.Object
+}
+
+// Describe returns a sentence in which the two sides have the given names.
+func (d Difference) Describe(a, b string) string {
+	subject := d.Kind + " " + d.Name()
+	switch {
+	case d.Error != "":
+		return subject + ": " + d.Error
+	case d.Property != "":
+		return fmt.Sprintf("%s differs in its %s: %s on %s, %s on %s",
+			subject, d.Property, cmp.Or(d.A, "none"), a, cmp.Or(d.B, "none"), b)
+	case d.B == Missing:
+		return subject + " is missing on " + b
+	}
+	return subject + " exists only on " + b
+}
+
+// Unaccepted returns the differences whose names are not among the accepted ones.
+func Unaccepted(all []Difference, accepted []string) []Difference {
+	return slices.DeleteFunc(slices.Clone(all), func(d Difference) bool { return slices.Contains(accepted, d.Name()) })
+}
