@@ -95,7 +95,7 @@ func TestEveryChangeIsFound(t *testing.T) {
 	}
 
 	for _, c := range [][2]string{
-		{"drop table queue", "table postgres/public.queue is missing on B"},
+		{"drop table queue cascade", "table postgres/public.queue is missing on B"},
 		{"alter extension tcn add table queue", "differs in its extension"},
 		{"create index extra on item (name)", "index postgres/public.extra exists only on B"},
 		{"update item set price = 1.00", "rows differ"},
