@@ -20,4 +20,6 @@ type MigrationRequest struct {
 	AllowSlotLoss bool   `json:"allowSlotLoss,omitempty"` // agree that an upgrade loses the slots of consumers
 	DryRun        bool   `json:"dryRun,omitempty"`
 	Revision      uint64 `json:"revision,omitempty"` // if set, the cluster must still have this one
+	// Accept has the names of the differences that may stay, such as "shop/public.item".
+	Accept []string `json:"accept,omitempty"`
 }

@@ -28,6 +28,8 @@ type UpgradeRequest struct {
 	OldPrimaryIsDead bool   `json:"oldPrimaryIsDead,omitempty"`
 	DryRun           bool   `json:"dryRun,omitempty"`
 	Revision         uint64 `json:"revision,omitempty"` // if set, the cluster must still have this one
+	// Accept has the names of the differences that may stay, such as "shop/public.item".
+	Accept []string `json:"accept,omitempty"`
 }
 
 // UpgradePlan is the response to an UpgradeRequest or a MigrationRequest.
@@ -36,6 +38,10 @@ type UpgradePlan struct {
 	Summary  string   `json:"summary"`
 	Steps    []string `json:"steps,omitempty"`
 	Revision uint64   `json:"revision"` // of the cluster when the plan was made
+
+	// A cutover has its latest rehearsal, and notes that say what that means.
+	Rehearsal *model.MigrationRehearsal `json:"rehearsal,omitempty"`
+	Notes     []string                  `json:"notes,omitempty"`
 
 	Operation model.OperationID `json:"operation,omitempty"` // that the request has started; 0 in a dry run
 }

@@ -59,10 +59,11 @@ type Migration struct {
 	Link      uint64   `json:"link,omitempty"`
 	Databases []string `json:"databases,omitempty"`
 	Bytes     int64    `json:"bytes,omitempty"` // their size before the copy
-	// These are as of the beginning of the link. Schemas has a fingerprint for each database of the publisher.
-	Schemas            map[string]string `json:"schemas,omitempty"`
-	PublisherTimeline  Timeline          `json:"publisherTimeline,omitempty"`
-	SubscriberTimeline Timeline          `json:"subscriberTimeline,omitempty"`
+	// Schemas is only written by earlier versions, whose links are copied again.
+	Schemas map[string]string `json:"schemas,omitempty"`
+	// These are as of the beginning of the link.
+	PublisherTimeline  Timeline `json:"publisherTimeline,omitempty"`
+	SubscriberTimeline Timeline `json:"subscriberTimeline,omitempty"`
 
 	Copies int      `json:"copies,omitempty"` // how many have begun since an operator last asked for one
 	Error  string   `json:"error,omitempty"`  // why it has failed, or why the data is being copied again
@@ -72,7 +73,53 @@ type Migration struct {
 	// SourceReadOnly is true if pgctl may have made the source of an import read-only.
 	SourceReadOnly bool `json:"sourceReadOnly,omitempty"`
 
-	Status MigrationStatus `json:"status,omitzero"`
+	Status    MigrationStatus     `json:"status,omitzero"`
+	Rehearsal *MigrationRehearsal `json:"rehearsal,omitempty"` // the latest one of the current link
+}
+
+// MigrationRehearsal is what a cutover would find, and how long it would take. It is repeated while the subscriber
+// follows.
+type MigrationRehearsal struct {
+	// Differences keep a cutover from taking place unless it accepts them by name.
+	Differences []Difference `json:"differences,omitempty"`
+	More        int          `json:"more,omitempty"`  // the number of further ones, for which the store has no room
+	Notes       []string     `json:"notes,omitempty"` // new versions of extensions, and why objects were not copied
+
+	PauseSeconds float64      `json:"pauseSeconds,omitempty"` // for how long writes would wait, without checksums
+	Causes       []PauseCause `json:"causes,omitempty"`       // the longest parts of that, longest first
+}
+
+// PauseCause is work that a cutover does while writes wait.
+type PauseCause struct {
+	Name    string  `json:"name"` // usually of a table, as in "shop/public.item"
+	Work    string  `json:"work"` // continues the name, as in "is unlogged, and is copied"
+	Seconds float64 `json:"seconds"`
+}
+
+// DescribePause returns the expected pause and then its causes, or nothing if r is nil or has no estimate.
+func (r *MigrationRehearsal) DescribePause() (lines []string) {
+	if r == nil || r.PauseSeconds == 0 {
+		return nil
+	}
+	lines = []string{fmt.Sprintf("the expected pause of a cutover is %.1f s", r.PauseSeconds)}
+	for _, c := range r.Causes {
+		lines = append(lines, fmt.Sprintf("%.1f s of that: %s %s", c.Seconds, c.Name, c.Work))
+	}
+	return lines
+}
+
+// DescribeDifferences returns a sentence for each difference, with the given names for the sides. r may be nil.
+func (r *MigrationRehearsal) DescribeDifferences(publisher, subscriber string) (lines []string) {
+	if r == nil {
+		return nil
+	}
+	for _, d := range r.Differences {
+		lines = append(lines, d.Describe(publisher, subscriber))
+	}
+	if r.More > 0 {
+		lines = append(lines, fmt.Sprint(r.More, " more, which pgctl compare lists"))
+	}
+	return lines
 }
 
 // MigrationCutover is a request to let the subscriber of a migration take over, and its outcome.
@@ -83,6 +130,8 @@ type MigrationCutover struct {
 	Checksums bool   `json:"checksums,omitempty"` // all rows are compared
 	Result    string `json:"result,omitempty"`    // what was verified, once it has succeeded
 	Error     string `json:"error,omitempty"`     // why it was given up
+
+	Accept []string `json:"accept,omitempty"` // the names of the differences that may stay
 }
 
 // MigrationStatus is the latest report on a phase of a migration.

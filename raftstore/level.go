@@ -12,7 +12,7 @@ import (
 // Level is the feature level of this binary: the commands, fields and rows that it understands. When adding one that
 // other daemons must not ignore, raise Level and return it from the command's minLevel method. Apply refuses such a
 // command until every host has that level, since an older server would halt and an older agent would ignore the spec.
-const Level = 2
+const Level = 3
 
 // leveled is implemented by commands that may require a feature level.
 type leveled interface {
@@ -21,6 +21,9 @@ type leveled interface {
 
 // levelProofs adds the verdicts on packs, hidden damage, salvage, and restores that are built beside their cluster.
 const levelProofs = 2
+
+// levelSchemas adds the differences between a copy and its source, and their acceptance.
+const levelSchemas = 3
 
 func levelIf(used bool, level int) int {
 	if used {
@@ -36,6 +39,10 @@ func (c ReplaceData) minLevel() int { return levelIf(c.LacksStandbys, levelProof
 func (c RecordScrub) minLevel() int { return levelIf(c.Hidden, levelProofs) }
 
 func (c PutCluster) minLevel() int { return levelIf(c.Cluster.Spec.Clone.Salvage, levelProofs) }
+
+func (c SetMigration) minLevel() int {
+	return levelIf(c.Migration.Rehearsal != nil || len(c.Migration.Cutover.Accept) > 0, levelSchemas)
+}
 
 func (c SetBackups) minLevel() int {
 	return levelIf(!reflect.ValueOf(c.State.Files).IsZero(), levelProofs)

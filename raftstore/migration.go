@@ -8,7 +8,7 @@ import (
 )
 
 // maxMigration bounds what a host can add to a cluster's row, in bytes of JSON.
-const maxMigration = 64 << 10
+const maxMigration = 128 << 10
 
 // SetMigration advances the migration of a cluster, provided that Migration.Revision is current, and clears its status.
 // It cannot complete a cutover; see [CompleteCutover]. In MigrationEnding, a follower is deleted with its data.
@@ -16,7 +16,7 @@ type SetMigration struct {
 	Cluster   string          `json:"cluster"`
 	Migration model.Migration `json:"migration"`
 
-	StatusOnly bool `json:"statusOnly,omitempty"` // store only the status, which wakes nothing
+	StatusOnly bool `json:"statusOnly,omitempty"` // store only the status and any rehearsal, which wakes nothing
 	Remove     bool `json:"remove,omitempty"`     // forget a migration that is ending
 }
 
@@ -55,6 +55,7 @@ func (c SetMigration) apply(t *tx) error {
 	switch {
 	case c.StatusOnly:
 		old.Status = m.Status
+		old.Rehearsal = cmp.Or(m.Rehearsal, old.Rehearsal)
 		next.Status.Migration = &old
 		t.put(clustersTable, next)
 		return nil

@@ -147,17 +147,20 @@ func cutoverCommand() *cli.Command {
 			"A standby cluster is promoted if the last WAL received is its source's shutdown checkpoint, and the\n"+
 				"source has not run since. Make sure that the source cannot start again.\n\n"+
 				"A logical import is opened if writes to its source have stopped and the row counts match. The\n"+
-				"source is left read-only. An online upgrade pauses the poolers and exchanges the two versions.",
+				"source is left read-only. An online upgrade pauses the poolers and exchanges the two versions.\n"+
+				"Both compare the two sides first. --dry-run shows the expected pause, and what differs.",
 			"pgctl cutover shop --await-shutdown",
 			"pgctl cutover shop --checkpoint 16/B374D848",
-			"pgctl cutover shop --reverse --checksums"),
+			"pgctl cutover shop --reverse --checksums",
+			"pgctl cutover shop --accept shop/public.old_report"),
 		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "await-shutdown", Usage: "wait for the source to be shut down instead of refusing"},
 			&cli.StringFlag{Name: "checkpoint", Usage: "the latest checkpoint location (`LSN`) of the stopped source"},
 			&cli.BoolFlag{Name: "reverse", Usage: "let the source of a logical import follow the cluster afterwards"},
 			&cli.BoolFlag{Name: "back", Usage: "move the writes back to the source that follows"},
-			&cli.BoolFlag{Name: "checksums", Usage: "compare all rows of a logical import or online upgrade"},
+			&cli.BoolFlag{Name: "checksums", Usage: "compare all rows once more, while writes wait"},
 			slotLossFlag(),
+			acceptFlag(),
 			&cli.DurationFlag{Name: "timeout", Value: defaultCutoverTimeout, Usage: "stop waiting after `DURATION`"},
 			dryRunFlag(),
 		},
@@ -173,7 +176,7 @@ func cutOver(ctx context.Context, s *session, args []string) error {
 	}
 
 	isLogical := detail.Cluster.Status.Migration != nil ||
-		slices.ContainsFunc([]string{"reverse", "back", "checksums"}, s.IsSet)
+		slices.ContainsFunc([]string{"reverse", "back", "checksums", "accept"}, s.IsSet)
 	switch {
 	case !isLogical:
 		return s.promoteStandby(ctx, args[0])

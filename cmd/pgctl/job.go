@@ -18,6 +18,7 @@ func jobHandlers() []process.Handler {
 		process.Handle(changes.Command(), changes.Run),
 		process.Handle(pgupgrade.Command(), upgrades.RunJob),
 		process.Handle(migrations.InitialSyncCommand(), migrations.RunInitialSync),
+		process.Handle(migrations.PassCommand(), migrations.RunPass),
 		process.Handle(fetch.Command(), fetch.ReadConfined),
 	)
 }

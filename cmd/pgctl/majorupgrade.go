@@ -41,7 +41,7 @@ func majorUpgradeCommand() *cli.Command {
 					"Shows the plan and asks first.",
 				"pgctl major-upgrade rollback shop --wait"),
 				append(append(waitFlags(longWaitTimeout), confirmFlags()...),
-					slotLossFlag(),
+					slotLossFlag(), acceptFlag(),
 					&cli.BoolFlag{Name: "old-primary-is-dead", Usage: "assert that no instance runs on an unreachable host"})...),
 			control(api.UpgradeDiscard, "delete the data that was kept for a rollback", withExamples(
 				"Also deletes the newer data that a rollback has set aside.", "pgctl major-upgrade discard shop"),
@@ -91,6 +91,10 @@ func showUpgrade(ctx context.Context, s *session, args []string) error {
 			row("error", m.Error, m.Status.Problem)
 			row("last cutover", m.Cutover.Result, m.Cutover.Error)
 			row("note", m.Notes...)
+			if r := m.Rehearsal; r != nil {
+				row("rehearsal", append(r.DescribePause(), r.Notes...)...)
+				row("difference", r.DescribeDifferences(c.MigrationSides())...)
+			}
 		}
 
 		if u.Downtime > 0 {
@@ -114,13 +118,14 @@ func (s *session) controlUpgrade(ctx context.Context, name string, action api.Up
 		OldPrimaryIsDead: s.Bool("old-primary-is-dead"),
 		DryRun:           true,
 		AllowSlotLoss:    s.Bool("allow-slot-loss"),
+		Accept:           s.accepted(),
 	}
 	plan, err := s.api.ControlUpgrade(ctx, name, request)
 	if err != nil {
 		return err
 	}
 
-	if err := s.printSteps(plan, name, plan.Summary, plan.Steps); err != nil || s.Bool("dry-run") {
+	if err := s.printSteps(plan, name, plan.Summary, plan.Steps, plan.Notes...); err != nil || s.Bool("dry-run") {
 		return err
 	}
 	if action != api.UpgradeRetry {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -15,6 +16,7 @@ func (s *session) controlMigration(ctx context.Context, name string, action api.
 		Reverse:       s.Bool("reverse"),
 		Checksums:     s.Bool("checksums"),
 		AllowSlotLoss: s.Bool("allow-slot-loss"),
+		Accept:        s.accepted(),
 		DryRun:        true,
 	}
 	plan, err := s.api.ControlMigration(ctx, name, request)
@@ -22,7 +24,7 @@ func (s *session) controlMigration(ctx context.Context, name string, action api.
 		return err
 	}
 
-	if err := s.printSteps(plan, name, plan.Summary, plan.Steps); err != nil || s.Bool("dry-run") {
+	if err := s.printSteps(plan, name, plan.Summary, plan.Steps, plan.Notes...); err != nil || s.Bool("dry-run") {
 		return err
 	}
 	destructive := action == api.MigrationRetry || action == api.MigrationEnd
@@ -47,4 +49,28 @@ func (s *session) controlMigration(ctx context.Context, name string, action api.
 
 func slotLossFlag() cli.Flag {
 	return &cli.BoolFlag{Name: "allow-slot-loss", Usage: "agree that an online upgrade loses the slots of consumers"}
+}
+
+// objectNames is the value of a repeatable flag. Unlike cli.StringSlice, it keeps the commas in a function's arguments.
+type objectNames []string
+
+func (n *objectNames) Set(name string) error {
+	*n = append(*n, name)
+	return nil
+}
+
+func (n *objectNames) String() string { return strings.Join(*n, " ") }
+
+func acceptFlag() cli.Flag {
+	return &cli.GenericFlag{
+		Name: "accept", Value: new(objectNames), Usage: "allow the object `NAME` to differ, as the plan lists it; repeatable",
+	}
+}
+
+// accepted returns the values of acceptFlag, if the command has that.
+func (s *session) accepted() []string {
+	if names, ok := s.Generic("accept").(*objectNames); ok {
+		return *names
+	}
+	return nil
 }

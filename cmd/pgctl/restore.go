@@ -130,11 +130,14 @@ func (s *session) restoreInPlace(ctx context.Context, name string, request api.R
 }
 
 // printSteps prints the plan of a restore or an upgrade.
-func (s *session) printSteps(plan any, cluster, summary string, steps []string) error {
+func (s *session) printSteps(plan any, cluster, summary string, steps []string, notes ...string) error {
 	return s.print(plan, func(w io.Writer) {
 		fmt.Fprintf(w, "cluster %s: %s\n", cluster, summary)
 		for i, step := range steps {
 			fmt.Fprintf(w, "  %d. %s\n", i+1, step)
+		}
+		for _, note := range notes {
+			fmt.Fprintf(w, "  note: %s\n", note)
 		}
 	})
 }

@@ -116,6 +116,9 @@ func (e Entry) Undo() string {
 		return invertPrivileges(e.Create)
 	}
 
+	if column, _, isIdentity := strings.Cut(e.Create, " ADD GENERATED "); isIdentity && e.Is("SEQUENCE") {
+		return column + " DROP IDENTITY;"
+	}
 	if member := memberPattern.FindStringSubmatch(e.Create); e.OfExtension && member != nil {
 		return member[1] + " DROP " + member[2] + e.Drop
 	}

@@ -7,12 +7,13 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/compare"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/session"
 )
@@ -26,22 +27,42 @@ const (
 	quietTime = time.Second
 	// maxCutoverRow is the size in bytes of the largest row that a cutover copies, since it runs in the daemon.
 	maxCutoverRow = 64 << 20
+	// cutoverRecheck is the Pass.Recheck of a cutover, for which the applications of an import are already stopped.
+	cutoverRecheck = 128 << 20
 )
-
-// markSQL commits a WAL record and returns its end. All earlier commits are then flushed, also on synchronous standbys.
-const markSQL = "select pg_logical_emit_message(true, 'pgctl', '')::text"
 
 // CutoverOptions configures [Link.PrepareCutover].
 type CutoverOptions struct {
 	Reverse *Link // if not nil, is made ready for [Link.Subscribe]
-	// Counts and Checksums compare the replicated tables too. The others are always compared.
+	// Counts and Checksums compare the replicated tables once more, when the writes have stopped.
 	Counts, Checksums bool
 	// Fenced means that the caller closes From to clients before [Cutover.Finish]. Otherwise Finish verifies that writes
 	// have stopped, and calls [SetReadOnly], which the caller must undo after a failure.
 	Fenced bool
-	// KeepRoles leaves the roles of To alone.
-	KeepRoles bool
+	// Accept has the names of the differences that do not keep the cutover from taking place.
+	Accept []string
 }
+
+// refusal returns model.CodeRefused if a report has a difference that is not accepted.
+func (o CutoverOptions) refusal(r Report) error {
+	left := model.Unaccepted(r.Differences, o.Accept)
+	if len(left) == 0 {
+		return nil
+	}
+
+	const shown = 3
+	var texts []string
+	for _, d := range left[:min(shown, len(left))] {
+		texts = append(texts, d.Describe("the publisher", "the subscriber"))
+	}
+	if len(left) > shown {
+		texts = append(texts, fmt.Sprint(len(left)-shown, " more"))
+	}
+	return refused("%s; --dry-run lists the differences, and --accept NAME allows one", strings.Join(texts, "; "))
+}
+
+// Runner calls [Link.Run] in a child job.
+type Runner func(context.Context, Pass) (Report, error)
 
 // Cutover holds the sessions of a cutover, so that a restart or failover of either side makes it fail. It does nothing
 // that keeps the link from continuing. If it is given up, [Release] removes the reverse link.
@@ -50,17 +71,21 @@ type Cutover struct {
 
 	link      Link
 	options   CutoverOptions
+	run       Runner
 	servers   pair
 	databases []*databaseCutover
 }
 
 type databaseCutover struct {
 	pair
-	schema, reverseSchema string // fingerprints
-	tables                []table
-	sequences             sequences // that To has
-	compared              int
-	copied                []string
+	link    Link
+	options CutoverOptions
+
+	tables       []sharedTable
+	verified     map[string]bool      // the names of those that were found equal while clients wrote
+	largeObjects compare.LargeObjects // the stamps of those that To has
+	sequences    int
+	copied       []string
 }
 
 // Result describes a cutover after which To has all changes.
@@ -69,16 +94,16 @@ type Result struct {
 	Summary string
 }
 
-// PrepareCutover does the part of a cutover during which clients can still write. It fails if the link is broken or a
-// schema has changed. Its sessions are then closed, but parts of the reverse link may be left for [Release].
-func (l Link) PrepareCutover(ctx context.Context, b Baseline, o CutoverOptions) (*Cutover, error) {
+// PrepareCutover does the part of a cutover during which clients can still write. It fails if the link is broken or the
+// two sides differ. Its sessions are then closed, but parts of the reverse link may be left for [Release].
+func (l Link) PrepareCutover(ctx context.Context, o CutoverOptions, run Runner) (*Cutover, error) {
 	servers, err := l.connect(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	c := &Cutover{link: l, options: o, servers: servers}
-	if err := c.prepareAll(ctx, b); err != nil {
+	c := &Cutover{link: l, options: o, run: run, servers: servers}
+	if err := c.prepareAll(ctx); err != nil {
 		c.Close()
 		return nil, err
 	}
@@ -86,8 +111,8 @@ func (l Link) PrepareCutover(ctx context.Context, b Baseline, o CutoverOptions) 
 }
 
 // prepareAll sets c.Status and prepares each database.
-func (c *Cutover) prepareAll(ctx context.Context, b Baseline) (err error) {
-	c.Status, err = c.link.checkPublisher(ctx, c.servers.from, b)
+func (c *Cutover) prepareAll(ctx context.Context) (err error) {
+	c.Status, err = c.link.checkPublisher(ctx, c.servers.from)
 	if err := asError(c.Status.Broken, err); err != nil {
 		return err
 	}
@@ -96,12 +121,29 @@ func (c *Cutover) prepareAll(ctx context.Context, b Baseline) (err error) {
 		return err
 	}
 
+	if err := c.pass(ctx, prepareCutover); err != nil {
+		return err
+	}
 	for _, database := range c.link.Databases {
-		if err := c.prepare(ctx, database, b.Schemas[database]); err != nil {
+		p, err := c.servers.open(ctx, database, migration())
+		if err != nil {
+			return err
+		}
+		d := &databaseCutover{pair: p, link: c.link, options: c.options}
+		c.databases = append(c.databases, d)
+		if err := d.from.despiteDDL(ctx, func() error { return d.prepare(ctx) }); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (c *Cutover) pass(ctx context.Context, purpose Purpose) error {
+	report, err := c.run(ctx, Pass{Purpose: purpose, Recheck: cutoverRecheck, Cutover: c.options})
+	if err != nil {
+		return err
+	}
+	return c.options.refusal(report)
 }
 
 // Close closes the sessions.
@@ -112,51 +154,77 @@ func (c *Cutover) Close() {
 	}
 }
 
-func (c *Cutover) prepare(ctx context.Context, database, schema string) (err error) {
-	d := &databaseCutover{schema: schema}
-	d.pair, err = c.servers.open(ctx, database, migration())
-	if err != nil {
+// prepare also fills the caches of the sessions.
+func (d *databaseCutover) prepare(ctx context.Context) error {
+	if err := d.listTables(ctx); err != nil {
 		return err
 	}
-	c.databases = append(c.databases, d)
-
-	d.tables, err = d.from.tables(ctx)
-	if err != nil {
-		return err
-	}
-	others, err := d.to.tables(ctx)
-	if err != nil {
-		return err
-	}
-	usable := namesOf(others, func(t table) bool { return t.Extension && t.Usable })
-	d.tables = slices.DeleteFunc(d.tables, func(t table) bool {
-		return t.Extension && (!t.Usable || !slices.Contains(usable, t.Name))
-	})
-
-	if reverse := c.options.Reverse; reverse != nil {
-		_, d.reverseSchema, err = reverse.publish(ctx, d.to)
-		if err == nil {
-			err = reverse.subscribe(ctx, d.from, false)
-		}
-		if err != nil {
-			return fmt.Errorf("failed to prepare the way back: %w", err)
-		}
-	}
-
-	// Both also fill the caches of the sessions.
-	if err := asError(d.from.verifySchema(ctx, c.link.Name, d.schema)); err != nil {
-		return err
-	}
-	return d.copySequences(ctx)
+	return d.copyOtherData(ctx)
 }
 
-func (d *databaseCutover) copySequences(ctx context.Context) error {
-	current, err := d.from.sequences(ctx)
-	if err == nil {
-		err = d.to.setSequences(ctx, current, d.sequences)
+func (d *databaseCutover) listTables(ctx context.Context) error {
+	names, err := column(ctx, d.to, "select json_object_keys("+recordSQL+"->'Compared')", d.link.recordName())
+	if err != nil {
+		return err
 	}
-	d.sequences = current
+	d.verified = map[string]bool{}
+	for _, name := range names {
+		d.verified[name] = true
+	}
+
+	tables, err := d.from.tables(ctx, d.link.Name)
+	if err != nil {
+		return err
+	}
+	d.tables, err = d.sharedTables(ctx, tables)
+	d.tables = slices.DeleteFunc(d.tables, func(t sharedTable) bool { return !t.Readable && d.accepts(t.Name) })
 	return err
+}
+
+func (d *databaseCutover) accepts(object string) bool {
+	difference := model.Difference{Database: d.to.database, Object: compare.Unquote(object)}
+	return slices.Contains(d.options.Accept, difference.Name())
+}
+
+// unlessAccepted forgives the rejection of an object whose differences are accepted.
+func (d *databaseCutover) unlessAccepted(object string, err error) error {
+	if isRejection(err) && d.accepts(object) {
+		return nil
+	}
+	return err
+}
+
+// copyOtherData copies the large objects and sequences.
+func (d *databaseCutover) copyOtherData(ctx context.Context) (err error) {
+	d.largeObjects, err = d.copyLargeObjects(ctx, d.largeObjects)
+	if err := d.unlessAccepted(largeObjectsName, err); err != nil {
+		return err
+	}
+	d.sequences, err = d.copySequences(ctx)
+	return d.unlessAccepted(sequencesName, err)
+}
+
+// followLastDDL follows what has slipped in between the preparation and the end of the writes.
+func (c *Cutover) followLastDDL(ctx context.Context) error {
+	changed := make([]bool, len(c.databases))
+	var group errgroup.Group
+	for n, d := range c.databases {
+		group.Go(func() (err error) {
+			changed[n], err = c.link.schemaChanged(ctx, d.pair)
+			return err
+		})
+	}
+	if err := group.Wait(); err != nil || !slices.Contains(changed, true) {
+		return err
+	}
+
+	if err := c.pass(ctx, finishCutover); err != nil {
+		return err
+	}
+	for _, d := range c.databases {
+		group.Go(func() error { return d.listTables(ctx) })
+	}
+	return group.Wait()
 }
 
 // CatchUp waits until To is only moments behind. It fails if To takes over a minute to apply one commit of From. If To
@@ -171,44 +239,19 @@ func (c *Cutover) CatchUp(ctx context.Context) error {
 	return nil // the network is slow, or the load is high; the caller bounds the pause
 }
 
-// awaitApplied waits until To has applied everything that From has committed. A worker handles its messages in order,
-// so it has done that once it receives a later position.
+// awaitApplied waits until To has applied everything that From has committed.
 func (c *Cutover) awaitApplied(ctx context.Context) error {
-	mark, err := scalar[string](ctx, c.servers.from, markSQL)
-	if err != nil {
-		return err
+	w := applyWait{timeout: catchUpTimeout}
+	for _, database := range c.link.Databases {
+		w.subscriptions = append(w.subscriptions, c.link.slot(database))
 	}
-
-	began := clock.SinceBoot()
-	for {
-		done, err := scalar[int](ctx, c.servers.to, `select count(*) from pg_stat_subscription
-			where starts_with(subname, $1 || '_') and relid is null and received_lsn >= $2::pg_lsn`, c.link.Name, mark)
-		waited := clock.SinceBoot() - began
-		if done == len(c.databases) {
-			return nil
-		}
-		if waited > catchUpTimeout {
-			return fmt.Errorf("the subscriber has not caught up within %s: it has a conflict, or too much load", catchUpTimeout)
-		}
-		if err != nil {
-			return err
-		}
-
-		if waited > closeEnough { // the WAL sender of 12.3 does not report every position
-			if err := c.servers.from.exec(ctx, markSQL); err != nil {
-				return err
-			}
-		}
-		if err := clock.Sleep(ctx, min(time.Millisecond+waited/10, closeEnough)); err != nil {
-			return err
-		}
-	}
+	return c.servers.await(ctx, w)
 }
 
 // Finish makes To complete and proves that. Its standbys then have everything too.
 //
-// It returns model.CodeRefused if From has prepared transactions or a replicated table differs. It also fails if From
-// is still written to or a schema has changed. From may then be read-only; see [CutoverOptions].
+// It returns model.CodeRefused if From has prepared transactions or the two sides differ. It also fails if From
+// is still written to. From may then be read-only; see [CutoverOptions].
 func (c *Cutover) Finish(ctx context.Context) (r Result, err error) {
 	var before string
 	if !c.options.Fenced {
@@ -225,6 +268,11 @@ func (c *Cutover) Finish(ctx context.Context) (r Result, err error) {
 	}
 	if len(prepared) > 0 {
 		return r, refused("prepared transactions must be committed or rolled back: %s", some(prepared))
+	}
+	if c.options.Fenced {
+		if err := c.followLastDDL(ctx); err != nil {
+			return r, err
+		}
 	}
 	if err := c.drain(ctx); err != nil {
 		return r, err
@@ -256,7 +304,7 @@ func (c *Cutover) complete(ctx context.Context) (notes []string, err error) {
 	group.SetLimit(4)
 
 	group.Go(func() (err error) {
-		if err := asError(c.link.verifyDatabases(ctx, c.servers.from)); err != nil || c.options.KeepRoles {
+		if err := asError(c.link.verifyDatabases(ctx, c.servers.from)); err != nil || c.link.ToOutside {
 			return err
 		}
 		notes, err = c.link.copyGlobals(ctx, c.servers)
@@ -269,15 +317,12 @@ func (c *Cutover) complete(ctx context.Context) (notes []string, err error) {
 
 	for _, d := range c.databases {
 		group.Go(func() error {
-			if err := asError(d.from.verifySchema(ctx, c.link.Name, d.schema)); err != nil {
-				return err
-			}
 			for _, t := range d.tables {
-				if err := d.reconcile(ctx, t, c.options); err != nil {
+				if err := d.unlessAccepted(t.Name, d.reconcile(ctx, t)); err != nil {
 					return err
 				}
 			}
-			return d.copySequences(ctx)
+			return d.copyOtherData(ctx)
 		})
 	}
 
@@ -285,53 +330,40 @@ func (c *Cutover) complete(ctx context.Context) (notes []string, err error) {
 	return notes, err
 }
 
-// digest returns the number of rows and, if asked, a checksum that does not depend on their order.
-func (c *client) digest(ctx context.Context, t table, checksum bool) (string, error) {
-	sql := "select count(*) || ' rows'"
-	if checksum {
-		sql += " || concat(' with checksum ', sum(('x' || left(md5(row(" + t.Columns + ")::text), 16))::bit(64)::bigint))"
-	}
-	return scalar[string](ctx, c, sql+t.rows())
-}
-
-// reconcile compares a table. A difference is an error if it is replicated, and is otherwise repaired.
-func (d *databaseCutover) reconcile(ctx context.Context, t table, o CutoverOptions) error {
-	replicated := t.Replication == allChanges
-	if replicated && !o.Counts && !o.Checksums {
+// reconcile compares a table unless that has been done. A difference is an error if it is replicated, and is otherwise
+// repaired.
+func (d *databaseCutover) reconcile(ctx context.Context, t sharedTable) error {
+	read := t.Digest
+	switch {
+	case t.isCarried():
+	case d.accepts(t.Name):
+		return nil
+	case !d.verified[t.Name], d.options.Checksums:
+	case d.options.Counts:
+		read = t.Count
+	default:
 		return nil
 	}
 
-	var have string
-	var other errgroup.Group
-	other.Go(func() (err error) {
-		have, err = d.to.digest(ctx, t, o.Checksums || !replicated)
-		return err
-	})
-	want, err := d.from.digest(ctx, t, o.Checksums || !replicated)
-	d.compared++
-	otherErr := other.Wait()
-	if err := cmp.Or(otherErr, err); err != nil || have == want {
+	want, have, err := both(ctx, d.pair, read)
+	if err != nil || have == want {
 		return err
 	}
-	if replicated {
-		return refused("table %s of database %s has %s, but its copy has %s", t.Name, d.from.database, want, have)
+	if !t.isCarried() {
+		return d.options.refusal(Report{Differences: []model.Difference{t.Difference(d.to.database, want, have)}})
 	}
 
-	from, err := d.from.server.dial(ctx, d.from.database, migration().ForRows(maxCutoverRow))
-	if err != nil {
-		return err
+	if err := d.replace(ctx, t, replacement{maxRow: maxCutoverRow}); err != nil {
+		return fmt.Errorf("failed to copy %s %s: %w", t.Kind, compare.Unquote(t.Name), err)
 	}
-	defer from.close()
 	d.copied = append(d.copied, t.Name)
-	return pair{from, d.to}.copyTable(ctx, t, new(atomic.Int64))
+	return nil
 }
 
 func (c *Cutover) createReverseSlots(ctx context.Context) (Baseline, error) {
-	b := Baseline{Schemas: map[string]string{}, FromTimeline: c.Status.ToTimeline, ToTimeline: c.Status.FromTimeline}
+	b := Baseline{FromTimeline: c.Status.ToTimeline, ToTimeline: c.Status.FromTimeline}
 	var group errgroup.Group
 	for _, d := range c.databases {
-		b.Schemas[d.to.database] = d.reverseSchema
-
 		sql := "select pg_create_logical_replication_slot($1, 'pgoutput')"
 		if d.to.major() >= config.FailoverSlotsMajor {
 			sql = "select pg_create_logical_replication_slot($1, 'pgoutput', failover => true)"
@@ -345,14 +377,17 @@ func (c *Cutover) summary(notes []string) string {
 	var compared, carried int
 	var copied []string
 	for _, d := range c.databases {
-		compared += d.compared
-		carried += len(d.sequences)
+		compared += len(d.tables)
+		carried += d.sequences
 		copied = append(copied, d.copied...)
 	}
 
 	parts := []string{fmt.Sprintf("every commit was applied; tables compared: %d; sequences set: %d", compared, carried)}
 	if len(copied) > 0 {
 		parts = append(parts, "copied again: "+some(copied))
+	}
+	if len(c.options.Accept) > 0 {
+		parts = append(parts, "accepted as different: "+some(c.options.Accept))
 	}
 	return strings.Join(append(parts, notes...), "; ")
 }
@@ -371,6 +406,9 @@ func (c *Cutover) stopWrites(ctx context.Context) (state string, err error) {
 	}
 
 	if err := c.servers.from.setReadOnly(ctx, c.link.Databases, true); err != nil {
+		return "", err
+	}
+	if err := c.followLastDDL(ctx); err != nil {
 		return "", err
 	}
 	return c.state(ctx, true)
@@ -414,11 +452,18 @@ func (c *Cutover) state(ctx context.Context, thorough bool) (string, error) {
 
 	add(column(ctx, c.servers.to, "select remote_lsn::text from pg_replication_origin_status order by local_id"))
 	for _, d := range c.databases {
-		add(d.from.sequences(ctx))
-		add(d.from.fingerprint(ctx, c.link.Name))
+		add(compare.ReadSequences(ctx, d.from.Conn))
+		add(d.from.fingerprint(ctx, ""))
+		if !thorough {
+			continue
+		}
+
+		if !d.accepts(largeObjectsName) {
+			add(d.from.largeObjectStamps(ctx))
+		}
 		for _, t := range d.tables {
-			if thorough && t.Replication != allChanges {
-				add(d.from.digest(ctx, t, true))
+			if t.isCarried() {
+				add(t.Digest(ctx, d.from.Conn))
 			}
 		}
 	}

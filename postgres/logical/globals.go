@@ -95,6 +95,9 @@ func (l Link) globals(ctx context.Context, p pair, c *client) ([]global, error) 
 
 // copyGlobals makes the roles of To and the properties of its databases those of From. It returns what To rejects.
 func (l Link) copyGlobals(ctx context.Context, p pair) (notes []string, err error) {
+	if l.ToOutside {
+		return nil, nil
+	}
 	wanted, err := l.globals(ctx, p, p.from)
 	if err != nil {
 		return nil, err
@@ -105,7 +108,7 @@ func (l Link) copyGlobals(ctx context.Context, p pair) (notes []string, err erro
 	}
 
 	for _, g := range l.differences(wanted, present) {
-		err := p.to.exec(ctx, g.Do)
+		err := p.to.exec(ctx, p.to.asLastingRole()+g.Do)
 		if e, ok := errors.AsType[*pgconn.PgError](err); ok && g.Optional {
 			notes = append(notes, fmt.Sprintf("%s differs: %s", g.Subject, e.Message))
 		} else if err != nil {
@@ -142,13 +145,15 @@ func (l Link) differences(wanted, present []global) (changes []global) {
 
 // clearSQL returns the statements that empty a database which cannot be dropped. Each takes few locks.
 const clearSQL = `select format('drop publication %I', pubname) from pg_publication
+	union all select format('select lo_unlink(%s)', oid) from pg_largeobject_metadata
 	union all select format('drop extension if exists %I cascade', extname) from pg_extension where oid >= 16384
 	union all select format('drop table if exists %s cascade', c.oid::regclass) from pg_class c
 		where relkind = 'r' and ` + userRelationSQL + `
 	union all select format('drop schema if exists %I cascade', nspname) from pg_namespace
 		where nspname !~ '^pg_' and nspname <> 'information_schema'
 	union all select format('drop foreign data wrapper if exists %I cascade', fdwname) from pg_foreign_data_wrapper
-	union all select 'create schema public authorization pg_database_owner; grant usage on schema public to public'`
+	union all select 'create schema public authorization pg_database_owner; grant usage on schema public to public;
+		comment on schema public is ''standard public schema'''`
 
 // createDatabases replaces all databases of To by empty ones like those of From. It returns the locales that To lacks.
 func (l Link) createDatabases(ctx context.Context, p pair) (notes []string, err error) {

@@ -1,12 +1,9 @@
 package logical
 
 import (
-	"bufio"
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,18 +11,18 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/pgctl/pgctl/internal/clock"
-	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/compare"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/dump"
 	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // InitialSyncOptions configures [Link.InitialSync].
 type InitialSyncOptions struct {
-	Installed      []model.PostgresVersion // must include the newer of the two major versions
-	Jobs           int                     // tables that are copied, or indexes that are built, at once
-	Dir            string                  // for the dump of a schema
-	DataOnly       bool                    // keep the roles and the schema of To, and replace its rows
-	SkipExtensions []string
+	Tools
+	// KeepSchema keeps the roles and the objects of To, and replaces its rows. The schema of a mirror is replaced
+	// nonetheless if it differs.
+	KeepSchema bool
 }
 
 // Progress describes a copy. Done is in bytes of text, and Total is an estimate from the sizes of the tables.
@@ -34,15 +31,11 @@ type Progress struct {
 	Done, Total int64
 }
 
-// watchInterval is the time between two checks of the schemas during a copy.
-const watchInterval = 5 * time.Second
-
 // copier is the state of [Link.InitialSync].
 type copier struct {
 	Link
 	InitialSyncOptions
 	servers pair
-	notes   []string
 	done    atomic.Int64
 
 	mu       sync.Mutex
@@ -51,11 +44,11 @@ type copier struct {
 }
 
 // InitialSync creates the publications and slots, which must not exist, and replaces all databases of To by the state
-// of From at the beginning of the slots. It returns what differs. It holds whole rows in memory, so it belongs in a
-// child job.
+// of From at the beginning of the slots. It returns notes on roles and locales. It holds whole rows in memory, so it
+// belongs in a child job. What DDL changes meanwhile is left to [Link.Run].
 //
-// It fails if a schema changes meanwhile. A failure leaves To partly replaced, and publications and slots on From,
-// which [Release] must drop before another attempt.
+// It returns model.CodeRefused if To cannot take an extension or a table. A failure leaves To partly replaced, and
+// publications and slots on From, which [Release] must drop before another attempt.
 func (l Link) InitialSync(
 	ctx context.Context, o InitialSyncOptions, report func(Progress),
 ) (b Baseline, notes []string, err error) {
@@ -71,7 +64,13 @@ func (l Link) InitialSync(
 		return b, nil, err
 	}
 
-	if !o.DataOnly {
+	if o.KeepSchema && l.Mirror {
+		c.KeepSchema, err = c.sameSchemas(ctx)
+		if err != nil {
+			return b, nil, err
+		}
+	}
+	if !c.KeepSchema {
 		c.step("copying the roles", 0)
 		notes, err = l.createDatabases(ctx, c.servers)
 		if err != nil {
@@ -84,21 +83,26 @@ func (l Link) InitialSync(
 		}
 	}
 
-	c.step("creating the publications", 0)
-	tables := map[string][]table{}
-	b.Schemas = map[string]string{}
-	for _, database := range l.Databases {
-		err = c.servers.from.in(ctx, database, func(from *client) (err error) {
-			tables[database], b.Schemas[database], err = l.publish(ctx, from)
-			return err
-		})
+	return b, notes, c.copyDatabases(ctx)
+}
+
+func (c *copier) sameSchemas(ctx context.Context) (bool, error) {
+	for _, database := range c.Databases {
+		p, err := c.servers.openForJob(ctx, database)
+		if isDenied(err) {
+			return false, nil
+		}
 		if err != nil {
-			return b, nil, err
+			return false, err
+		}
+
+		found, err := (&replica{Link: c.Link, pair: p}).compareCatalogs(ctx)
+		p.close()
+		if err != nil || len(found.Differences) > 0 {
+			return false, err
 		}
 	}
-
-	err = c.copyDatabases(ctx, tables, b)
-	return b, append(notes, c.notes...), err
+	return true, nil
 }
 
 func (c *copier) step(step string, total int64) {
@@ -109,201 +113,240 @@ func (c *copier) step(step string, total int64) {
 	c.report(c.progress)
 }
 
-func (c *copier) copyDatabases(ctx context.Context, tables map[string][]table, b Baseline) error {
-	var watcher sync.WaitGroup
-	defer watcher.Wait()
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	watcher.Go(func() { cancel(c.watch(ctx, b)) })
+func (c *copier) copyDatabases(ctx context.Context) error {
+	var reporter sync.WaitGroup
+	defer reporter.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	reporter.Go(func() { c.reportProgress(ctx) })
+	defer c.guardUpdates(ctx, c.servers.from.server)()
 
 	for _, database := range c.Databases {
-		if err := c.copyDatabase(ctx, database, tables[database], b.Schemas[database]); err != nil {
-			return cmp.Or(context.Cause(ctx), err)
+		p, err := c.servers.openForJob(ctx, database)
+		if err != nil {
+			return err
+		}
+		err = c.copyDatabase(ctx, &replica{Link: c.Link, Tools: c.Tools, pair: p, record: newRecord()})
+		p.close()
+		if err != nil {
+			return err
 		}
 	}
 	return c.servers.to.exec(ctx, markSQL) // the rest was committed asynchronously
 }
 
-// watch reports the progress, and returns once a schema has changed. A table may have lost its replica identity, and
-// its updates then fail for as long as it is published.
-func (c *copier) watch(ctx context.Context, b Baseline) error {
-	for elapsed := time.Second; clock.Sleep(ctx, time.Second) == nil; elapsed += time.Second {
+func (c *copier) reportProgress(ctx context.Context) {
+	for clock.Sleep(ctx, time.Second) == nil {
 		c.mu.Lock()
 		c.progress.Done = c.done.Load()
 		c.report(c.progress)
 		c.mu.Unlock()
-
-		if elapsed%watchInterval != 0 {
-			continue
-		}
-		if reason, _ := c.verifySchemas(ctx, c.servers.from, b.Schemas); reason != "" { // the copy has its own errors
-			return errors.New(reason)
-		}
 	}
-	return nil
 }
 
-func (c *copier) copyDatabase(ctx context.Context, database string, tables []table, fingerprint string) error {
-	p, err := c.servers.open(ctx, database, migration().InWALSender())
-	if err != nil {
+func (c *copier) copyDatabase(ctx context.Context, r *replica) (err error) {
+	database := r.to.database
+	c.step("creating the publications of database "+database, 0)
+	for _, side := range []*client{r.from, r.to} { // To has tables if it keeps its schema
+		if err := c.lendIdentities(ctx, side); err != nil {
+			return err
+		}
+	}
+	if err := c.publish(ctx, r.from, func(table) bool { return true }); err != nil {
 		return err
 	}
-	defer p.close()
 
 	c.step("waiting for older transactions, to create the slot of database "+database, 0)
-	options := "EXPORT_SNAPSHOT"
-	if p.from.major() >= config.FailoverSlotsMajor {
-		options = "(SNAPSHOT 'export', FAILOVER)"
-	}
-	var snapshot string // valid until the next statement of p.from
-	err = p.from.QueryRow(ctx, "CREATE_REPLICATION_SLOT "+c.slot(database)+" LOGICAL pgoutput "+options).
-		Scan(nil, nil, &snapshot, nil)
+	sender, err := r.from.server.dial(ctx, database, migration().InWALSender())
 	if err != nil {
-		return p.from.wrap(err)
+		return err
 	}
-
-	schema := schemaCopy{c.InitialSyncOptions, p}
-	if !c.DataOnly {
-		c.step("copying the schema of database "+database, 0)
-		notes, err := schema.beforeData(ctx, snapshot)
-		c.notes = append(c.notes, notes...)
-		if err != nil {
-			return err
-		}
-	}
-
-	if err := c.copyTables(ctx, database, tables, snapshot, fingerprint); err != nil {
+	defer sender.close()
+	begin, err := r.createSlot(ctx, sender)
+	if err != nil {
 		return err
 	}
 
-	p.from.close() // the snapshot holds back VACUUM
-	if !c.DataOnly {
-		c.step("building the indexes of database "+database, 0)
-		if err := schema.afterData(ctx); err != nil {
-			return err
-		}
+	c.step("copying the schema of database "+database, 0)
+	if err := r.createTables(ctx, c.KeepSchema); err != nil {
+		return err
+	}
+	if err := c.copyTables(ctx, r, begin); err != nil {
+		return err
+	}
+	sender.close() // the snapshot holds back VACUUM
+
+	c.step("building the indexes of database "+database, 0)
+	if err := r.createIndexes(ctx); err != nil {
+		return err
 	}
 
 	c.step("analyzing database "+database, 0)
-	if err := p.to.exec(ctx, "set synchronous_commit = off"); err != nil {
-		return p.to.wrap(err)
+	if err := r.to.exec(ctx, "set synchronous_commit = off"); err != nil {
+		return r.to.wrap(err)
 	}
-	return p.to.wrap(p.to.exec(ctx, "analyze"))
+	if err := r.to.exec(ctx, "analyze"); err != nil {
+		return r.to.wrap(err)
+	}
+	return c.saveRecord(ctx, r.to, r.record)
 }
 
-// copyTables leaves those of extensions to the cutover, so that a copy has no jobs of pg_cron before then.
-func (c *copier) copyTables(ctx context.Context, database string, tables []table, snapshot, fingerprint string) error {
-	var total int64
-	queue := make(chan table, len(tables))
-	for _, t := range tables {
-		if !t.Extension {
-			total += t.Bytes
-			queue <- t
+// createSlot reads the tables as of the beginning of a new slot. It returns statements that begin a transaction with
+// that snapshot, which work until the next statement of sender.
+func (r *replica) createSlot(ctx context.Context, sender *client) (begin string, err error) {
+	options := "EXPORT_SNAPSHOT"
+	if sender.major() >= config.FailoverSlotsMajor {
+		options = "(SNAPSHOT 'export', FAILOVER)"
+	}
+	var snapshot string
+	err = sender.QueryRow(ctx, "CREATE_REPLICATION_SLOT "+r.slot(sender.database)+" LOGICAL pgoutput "+options).
+		Scan(nil, nil, &snapshot, nil)
+	if err != nil {
+		return "", sender.wrap(err)
+	}
+
+	begin = "begin isolation level repeatable read read only; set transaction snapshot " + session.Literal(snapshot)
+	if err := r.from.exec(ctx, begin); err != nil {
+		return "", err
+	}
+	defer r.from.rollBack(ctx)
+	r.record.Schema, err = r.from.fingerprint(ctx, r.Name)
+	if err != nil {
+		return "", err
+	}
+
+	r.tables, err = r.from.tables(ctx, r.Name)
+	for _, t := range r.tables {
+		if t.Published != t.Replication {
+			r.record.Schema = ""
+		} else if t.Published != noChanges {
+			r.record.Tables[t.Name] = t.stamp()
 		}
 	}
-	close(queue)
+	return begin, err
+}
 
-	c.step("copying the tables of database "+database, total)
+// createTables creates all but indexes, constraints and triggers.
+func (r *replica) createTables(ctx context.Context, keepSchema bool) error {
+	hasPublic, err := scalar[bool](ctx, r.from, "select to_regnamespace('public') is not null")
+	if err != nil {
+		return err
+	}
+	if !hasPublic && !keepSchema {
+		_ = r.to.exec(ctx, "drop schema public") // or the comparison reports it
+	}
+
+	if err := r.from.despiteDDL(ctx, func() error { return r.readSchemas(ctx) }); err != nil {
+		return err
+	}
+	r.record.learn(r.wanted...)
+	if err := r.createExtensions(ctx); err != nil {
+		return err
+	}
+	if err := r.checkExtensionTables(ctx); err != nil {
+		return err
+	}
+
+	failures, err := r.create(ctx, func(e dump.Entry) bool { return e.Section == dump.PreData })
+	if !slices.ContainsFunc(failures, func(f failure) bool { return f.entry.Is("EXTENSION", "TABLE") }) {
+		return err
+	}
+	var reasons []string
+	for _, f := range failures {
+		reasons = append(reasons, f.String())
+	}
+	return refused("%s", some(reasons))
+}
+
+// checkExtensionTables refuses a version of an extension whose tables cannot take the rows of the other.
+func (r *replica) checkExtensionTables(ctx context.Context) error {
+	tables, err := r.sharedTables(ctx, r.tables)
+	for _, t := range tables {
+		lost := slices.DeleteFunc(slices.Clone(t.source.Columns), func(c string) bool { return slices.Contains(t.Columns, c) })
+		if t.source.Extension == "" || !t.Readable || len(lost) == 0 {
+			continue
+		}
+
+		if used, err := scalar[bool](ctx, r.from, "select exists (table only "+t.Name+")"); err != nil {
+			return err
+		} else if used {
+			return refused("extension %s of database %s changes from version %s to %s, whose table %s lacks the columns %s; "+
+				"install the same version for both sides", t.source.Extension, r.to.database,
+				versionIn(r.wanted, t.source.Extension), versionIn(r.present, t.source.Extension),
+				compare.Unquote(t.Name), some(lost))
+		}
+	}
+	return err
+}
+
+// versionIn returns the version of an extension; see readSchema.
+func versionIn(schema dump.Entries, extension string) string {
+	return schema.ByKey()[dump.Entry{Kind: "EXTENSION", Name: extension}.Key()].OID
+}
+
+func (r *replica) createIndexes(ctx context.Context) error {
+	if err := r.createAtOnce(ctx, "INDEX", "CONSTRAINT"); err != nil {
+		return err
+	}
+	if _, err := r.create(ctx, func(e dump.Entry) bool { return e.Is("INDEX ATTACH") }); err != nil {
+		return err
+	}
+	if err := r.createAtOnce(ctx, "FK CONSTRAINT"); err != nil {
+		return err
+	}
+	return r.createRest(ctx)
+}
+
+// copyTables leaves materialized views and the tables of extensions to createRest and the cutover.
+func (c *copier) copyTables(ctx context.Context, r *replica, begin string) error {
+	wanted := tableNames(r.wanted)
+	tables := slices.DeleteFunc(slices.Clone(r.tables), func(t table) bool { return t.Extension != "" || !wanted[t.Name] })
+	var total int64
+	for _, t := range tables {
+		total += t.Bytes
+	}
+
+	c.step("copying the tables of database "+r.to.database, total)
+	queue := queueOf(tables)
 	group, ctx := errgroup.WithContext(ctx)
 	for range min(c.Jobs, len(queue)) {
-		group.Go(func() error { return c.copyQueued(ctx, database, queue, snapshot, fingerprint) })
+		group.Go(func() (err error) {
+			for err == nil && len(queue) > 0 {
+				err = c.copyQueued(ctx, r.to.database, queue, begin)
+			}
+			return err
+		})
 	}
 	return group.Wait()
 }
 
-// copyQueued copies tables in sessions of its own until queue is empty.
-func (c *copier) copyQueued(ctx context.Context, database string, queue <-chan table, snapshot, schema string) error {
-	p, err := c.servers.open(ctx, database, migration().ForRows(1<<30))
+// copyQueued copies tables in sessions of its own, until queue is empty or a table fails.
+func (c *copier) copyQueued(ctx context.Context, database string, queue <-chan table, begin string) error {
+	p, err := c.servers.open(ctx, database, migration().ForRows(maxRow))
 	if err != nil {
 		return err
 	}
 	defer p.close()
 
-	begin := "begin isolation level repeatable read read only; set transaction snapshot " + session.Literal(snapshot)
-	if err := p.from.exec(ctx, begin); err != nil {
-		return err
-	}
-	if err := asError(p.from.verifySchema(ctx, c.Name, schema)); err != nil {
-		return err
-	}
-
 	// A transaction for each table keeps the locks few and short.
 	for t := range queue {
-		if err := p.copyTable(ctx, t, &c.done); err != nil {
+		if err := p.from.exec(ctx, begin); err != nil {
 			return err
+		}
+		if err := p.copyTable(ctx, t, &c.done); err != nil {
+			return p.from.in(ctx, database, func(from *client) error { return c.unlessAltered(ctx, from, t, err) })
 		}
 		if err := p.from.exec(ctx, "commit"); err != nil {
-			return err
-		}
-		if err := p.from.exec(ctx, begin); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// copyTable replaces the rows of a table on To, and adds their bytes to done. The commit is asynchronous.
-func (p pair) copyTable(ctx context.Context, t table, done *atomic.Int64) error {
-	var triggers, referenced bool
-	err := p.to.QueryRow(ctx, `select relhastriggers, exists (select from pg_trigger t
-		join pg_constraint k on k.oid = tgconstraint where tgrelid = c.oid and confrelid = c.oid)
-		from pg_class c where oid = $1::regclass`, t.Name).Scan(&triggers, &referenced)
-	if err != nil {
-		return p.to.wrap(err)
+// unlessAltered forgives the failure of a table that has had DDL since the snapshot, and so will be copied again.
+func (c *copier) unlessAltered(ctx context.Context, from *client, t table, failure error) error {
+	if now, err := from.table(ctx, c.Name, t.Name); err == nil && now.stamp() != t.stamp() {
+		return nil
 	}
-
-	options := "encoding 'UTF8'"
-	if p.from.PgConn().ParameterStatus("server_encoding") == p.to.PgConn().ParameterStatus("server_encoding") {
-		options = "encoding 'SQL_ASCII'" // no conversion
-	}
-	columns := ""
-	if t.Columns != "" {
-		columns = " (" + t.Columns + ")"
-	}
-
-	clear := "truncate only " + t.Name
-	freeze := ", freeze"
-	if referenced || t.Extension {
-		clear = "delete" + t.rows()
-		freeze = ""
-	}
-	if triggers {
-		clear = "set local session_replication_role = replica; " + clear
-	}
-
-	if err := p.to.exec(ctx, "begin; set local synchronous_commit = off; "+clear); err != nil {
-		return p.to.wrap(err)
-	}
-
-	r, w := io.Pipe()
-	var reader errgroup.Group
-	reader.Go(func() error {
-		buffered := bufio.NewWriterSize(countingWriter{w, done}, 64<<10-5) // as much as pgconn sends in one message
-		_, err := p.from.PgConn().CopyTo(ctx, buffered, "copy (select "+t.Columns+t.rows()+") to stdout ("+options+")")
-		if err == nil {
-			err = buffered.Flush()
-		}
-		_ = w.CloseWithError(err) // it never fails
-		return p.from.wrap(err)
-	})
-
-	_, err = p.to.PgConn().CopyFrom(ctx, r, "copy "+t.Name+columns+" from stdin ("+options+freeze+")")
-	_ = r.Close() // it never fails
-	if readErr := reader.Wait(); err != nil || readErr != nil {
-		return fmt.Errorf("failed to copy table %s: %w", t.Name, cmp.Or(p.to.wrap(err), readErr))
-	}
-	return p.to.wrap(p.to.exec(ctx, "commit"))
-}
-
-// rows returns the FROM and WHERE clauses that select the rows to copy.
-func (t table) rows() string { return " from only " + t.Name + " " + t.Condition }
-
-type countingWriter struct {
-	io.Writer
-	bytes *atomic.Int64
-}
-
-func (w countingWriter) Write(p []byte) (int, error) {
-	w.bytes.Add(int64(len(p)))
-	return w.Writer.Write(p)
+	return fmt.Errorf("failed to copy table %s: %w", compare.Unquote(t.Name), failure)
 }

@@ -19,6 +19,8 @@ type Inspection struct {
 	Obstacles []string // what rules the copy out, each with its fix
 	Losses    []string // data that will not come along
 	Warnings  []string
+	// Identities has advice with the SQL that lets further tables be replicated. In an upgrade, pgctl runs that itself.
+	Identities []string
 }
 
 // Inspect examines the given databases of a server, or all if there are none. It changes nothing. It returns
@@ -140,7 +142,7 @@ func (s *Inspection) addDatabase(ctx context.Context, c *client, optional bool) 
 	if err != nil {
 		return err
 	}
-	tables, err := c.tables(ctx)
+	tables, err := c.tables(ctx, "")
 	if err != nil || optional && !owner && c.database == "postgres" && len(tables) == 0 {
 		return err
 	}
@@ -159,11 +161,16 @@ func (s *Inspection) addDatabase(ctx context.Context, c *client, optional bool) 
 		}
 	}
 	add(&d.Obstacles, "the role must be a member of the owners of these tables, and exempt from their row security: %s",
-		func(t table) bool { return !t.Usable && !t.Extension })
+		func(t table) bool { return !t.Usable && t.Extension == "" })
 	add(&d.Losses, "the role cannot read these tables of extensions: %s",
-		func(t table) bool { return !t.Usable && t.Extension })
+		func(t table) bool { return !t.Usable && t.Extension != "" })
 	add(&d.Warnings, "these tables are unlogged or have no replica identity, so the cutover compares and copies them: %s",
-		func(t table) bool { return t.Replication != allChanges && !t.Extension })
+		func(t table) bool { return t.Replication != allChanges && t.Extension+t.SpareKey == "" && !t.View })
+	for _, t := range tables {
+		if t.SpareKey != "" {
+			s.Identities = append(s.Identities, "to shorten the cutover, run in database "+c.database+": "+t.identitySQL())
+		}
+	}
 
 	const relations = "select c.oid::regclass::text from pg_class c where "
 	for _, f := range []finding{
@@ -176,11 +183,12 @@ func (s *Inspection) addDatabase(ctx context.Context, c *client, optional bool) 
 			`select format('%I on %s', tgname, tgrelid::regclass) from pg_trigger
 			where tgenabled in ('A', 'R') and not tgisinternal and tgtype & 33 <> 0`,
 		},
-		{&d.Losses, "%s large objects are not copied", "select count(*)::text from pg_largeobject_metadata " +
-			"having count(*) > 0"},
+		{
+			&d.Obstacles, "the role must be a member of these owners of large objects: %s",
+			"select distinct lomowner::regrole::text from pg_largeobject_metadata where not pg_has_role(lomowner, 'usage')",
+		},
 		{&d.Losses, "subscriptions are not copied: %s", "select subname::text from pg_subscription where " + hereSQL +
 			" and not starts_with(subname, '" + model.LinkPrefix + "')"},
-		{&d.Warnings, "refresh these materialized views after the cutover: %s", relations + "relkind = 'm'"},
 	} {
 		if err := note(ctx, c, f.list, f.format, f.query); err != nil {
 			return err

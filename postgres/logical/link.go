@@ -16,6 +16,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/session"
 )
 
@@ -33,19 +34,16 @@ type Link struct {
 	AllDatabases bool // a further database on From breaks the link
 	// Mirror means that both servers are the same cluster: roles that From lacks are dropped, and postgres is copied too.
 	Mirror bool
+	// ToOutside means that To is not pgctl's, so its roles and the properties of its databases are left alone.
+	ToOutside bool
+
+	SkipExtensions []string // are left out, with their objects
+	DeclaredRoles  []string // those that pgctl manages on its side of an import, and that may therefore differ
 }
 
 // Baseline is the state of both servers when a link began.
 type Baseline struct {
-	Schemas                  map[string]string // a fingerprint of From for each database
 	FromTimeline, ToTimeline model.Timeline
-}
-
-// SameSchemas reports whether From had the same schemas at the beginning of two links.
-func (b Baseline) SameSchemas(other Baseline) bool {
-	return maps.EqualFunc(b.Schemas, other.Schemas, func(a, b string) bool {
-		return strings.Split(a, "/")[0] == strings.Split(b, "/")[0]
-	})
 }
 
 // Status is the state of a link.
@@ -53,6 +51,7 @@ type Status struct {
 	Lag, Retained            int64  // the most bytes of WAL that a slot has yet to confirm, and that it retains
 	Broken                   string // why only a new copy can make To complete
 	Stalled                  string // why changes are not being applied
+	Altered                  bool   // From has had DDL, which calls for [Link.Run]
 	FromTimeline, ToTimeline model.Timeline
 }
 
@@ -62,6 +61,11 @@ func (l Link) slot(database string) string {
 }
 
 func (l Link) publication(r replication) string { return l.Name + "_" + string(r) }
+
+// publications returns the names of all, with commas.
+func (l Link) publications() string {
+	return l.publication(allChanges) + "," + l.publication(onlyInserts) + "," + l.publication(onlyTruncates)
+}
 
 // pair is a session on each side.
 type pair struct{ from, to *client }
@@ -83,12 +87,21 @@ func (l Link) connect(ctx context.Context) (p pair, err error) {
 	return p, err
 }
 
-func (p pair) open(ctx context.Context, database string, profile session.Profile) (next pair, err error) {
-	next.from, err = p.from.server.dial(ctx, database, profile)
+// open connects to a database of both sides. The profile is for From.
+func (p pair) open(ctx context.Context, database string, profile session.Profile) (pair, error) {
+	return p.dial(ctx, database, profile, migration())
+}
+
+func (p pair) openForJob(ctx context.Context, database string) (pair, error) {
+	return p.dial(ctx, database, migration().InJob(), migration().InJob())
+}
+
+func (p pair) dial(ctx context.Context, database string, from, to session.Profile) (next pair, err error) {
+	next.from, err = p.from.server.dial(ctx, database, from)
 	if err != nil {
 		return next, err
 	}
-	next.to, err = p.to.open(ctx, database)
+	next.to, err = p.to.server.dial(ctx, database, to)
 	if err != nil {
 		next.from.close()
 	}
@@ -102,43 +115,6 @@ func (p pair) timelines(ctx context.Context) (from, to model.Timeline, err error
 	}
 	to, err = p.to.timeline(ctx)
 	return from, to, err
-}
-
-// publish creates the publications of a database, and returns its tables and fingerprint. The locks that this takes do
-// not conflict with writes.
-func (l Link) publish(ctx context.Context, c *client) (tables []table, fingerprint string, err error) {
-	before, err := c.fingerprint(ctx, "")
-	if err != nil {
-		return nil, "", err
-	}
-	tables, err = c.tables(ctx)
-	if err != nil {
-		return nil, "", err
-	}
-
-	var statements []string
-	for r, operations := range published {
-		statements = append(statements, "create publication "+l.publication(r)+" with (publish = '"+operations+"')")
-		for batch := range slices.Chunk(namesOf(tables, func(t table) bool { return t.Replication == r }), 200) {
-			statements = append(statements, "set local lock_timeout = '30s'; alter publication "+l.publication(r)+
-				" add table only "+strings.Join(batch, ", only "))
-		}
-	}
-	if role := l.Feed.Login.User; role != l.From.Login.User {
-		statements = append(statements, "grant connect on database "+session.Quote(c.database)+" to "+session.Quote(role))
-	}
-
-	for _, sql := range statements {
-		if err := c.exec(ctx, sql); err != nil {
-			return nil, "", c.wrap(err)
-		}
-	}
-
-	fingerprint, err = c.fingerprint(ctx, l.Name)
-	if err != nil {
-		return nil, "", err
-	}
-	return tables, fingerprint, asError(c.verifySchema(ctx, "", before))
 }
 
 func asError(reason string, err error) error {
@@ -236,10 +212,14 @@ func (l Link) subscribe(ctx context.Context, c *client, enable bool) error {
 		if c.major() >= 16 && restricted { // the owner of such a table cannot apply changes to it
 			options += ", run_as_owner = true"
 		}
-		sql = fmt.Sprintf("create subscription %s connection %s publication %s, %s, %s with (%s)",
-			name, conninfo, l.publication(allChanges), l.publication(onlyInserts), l.publication(onlyTruncates), options)
+		sql = fmt.Sprintf("create subscription %s connection %s publication %s with (%s)",
+			name, conninfo, l.publications(), options)
 	}
 
+	if !exists && l.To.Login.User == config.MigrationRole { // the apply worker reads values by the settings of its role
+		const role = "alter role " + config.MigrationRole
+		sql = role + " set array_nulls = on;" + role + " set xmloption = content;" + sql
+	}
 	if !exists && !c.superuser { // a lack of rights must not put the password into the log
 		err := c.exec(ctx, "begin; create subscription "+name+" connection 'password=none' publication p "+
 			"with (connect = false); rollback")
@@ -267,18 +247,26 @@ func (l Link) Check(ctx context.Context, b Baseline) (Status, error) {
 	}
 	defer from.close()
 
-	s, err := l.checkPublisher(ctx, from, b)
-	if err != nil {
+	s, err := l.checkPublisher(ctx, from)
+	if err != nil || s.Broken != "" {
 		return s, err
 	}
-	if err := l.checkSubscriber(ctx, &s); err != nil {
+	if err := l.checkSubscriber(ctx, from, &s); errors.Is(err, errNoRecord) {
+		s.Broken = err.Error()
+	} else if err != nil {
 		s.Stalled = err.Error()
 		s.ToTimeline = b.ToTimeline
+	}
+
+	if s.Altered || s.Stalled != "" {
+		for _, database := range l.Databases { // further DDL can make it fail, until the next check
+			_ = from.in(ctx, database, func(c *client) error { return l.unpublishKeyless(ctx, c) })
+		}
 	}
 	return s, nil
 }
 
-func (l Link) checkSubscriber(ctx context.Context, s *Status) error {
+func (l Link) checkSubscriber(ctx context.Context, from *client, s *Status) error {
 	c, err := l.To.primary(ctx)
 	if err != nil {
 		return err
@@ -288,6 +276,19 @@ func (l Link) checkSubscriber(ctx context.Context, s *Status) error {
 	s.ToTimeline, err = c.timeline(ctx)
 	if err != nil {
 		return err
+	}
+
+	for _, database := range l.Databases {
+		p, err := pair{from, c}.open(ctx, database, migration())
+		if err != nil {
+			return err
+		}
+		changed, err := l.schemaChanged(ctx, p)
+		p.close()
+		if err != nil {
+			return err
+		}
+		s.Altered = s.Altered || changed
 	}
 
 	running, err := column(ctx, c, "select subname::text from pg_stat_subscription where received_lsn is not null")
@@ -300,7 +301,7 @@ func (l Link) checkSubscriber(ctx context.Context, s *Status) error {
 	return err
 }
 
-func (l Link) checkPublisher(ctx context.Context, c *client, b Baseline) (s Status, err error) {
+func (l Link) checkPublisher(ctx context.Context, c *client) (s Status, err error) {
 	s.FromTimeline, err = c.timeline(ctx)
 	if err != nil {
 		return s, err
@@ -324,23 +325,7 @@ func (l Link) checkPublisher(ctx context.Context, c *client, b Baseline) (s Stat
 	}
 
 	s.Broken, err = l.verifyDatabases(ctx, c)
-	if s.Broken == "" && err == nil {
-		s.Broken, err = l.verifySchemas(ctx, c, b.Schemas)
-	}
 	return s, err
-}
-
-func (l Link) verifySchemas(ctx context.Context, c *client, schemas map[string]string) (reason string, err error) {
-	for database, want := range schemas {
-		err = c.in(ctx, database, func(c *client) (err error) {
-			reason, err = c.verifySchema(ctx, l.Name, want)
-			return err
-		})
-		if reason != "" || err != nil {
-			break
-		}
-	}
-	return reason, err
 }
 
 // verifyDatabases returns why the link does not cover the databases of From, or "".
@@ -355,7 +340,8 @@ func (l Link) verifyDatabases(ctx context.Context, c *client) (string, error) {
 }
 
 // Release drops the subscriptions, publications and slots of a server whose names begin with prefix, except for those
-// of the named link. It does not contact the other side. It returns model.CodeUnavailable if it reaches no primary.
+// of the named link. Without one, it also resets the replica identities that were lent. It does not contact the other
+// side. It returns model.CodeUnavailable if it reaches no primary.
 // Otherwise it drops all it can, returns the first error, and can be repeated. It skips databases that do not admit the
 // role.
 func Release(ctx context.Context, s Server, prefix, except string) error {
@@ -387,11 +373,24 @@ func Release(ctx context.Context, s Server, prefix, except string) error {
 
 // ReleaseSQL returns a query whose rows are the statements that do the work of [Release] in the current database.
 func ReleaseSQL(prefix, except string) string {
-	return `select format(unnest(array['alter subscription %I disable', 'alter subscription %I set (slot_name = none)',
+	publications := selected("pubname", prefix, except)
+	isList := "pubname like '%" + identitiesSuffix + "'"
+	sql := `select format(unnest(array['alter subscription %I disable', 'alter subscription %I set (slot_name = none)',
 			'comment on subscription %I is null', 'drop subscription %I']), subname)
 		from pg_subscription where ` + hereSQL + ` and ` + selected("subname", prefix, except) + `
 		union all select format('drop publication %I', pubname) from pg_publication
-		where ` + selected("pubname", prefix, except)
+		where ` + publications + ` and not ` + isList
+	if except != "" {
+		return sql
+	}
+
+	return sql + ` union all (` + dropPlaceholdersSQL + `)
+		union all select format(` + session.Literal(lockSQL("%1$s", "access exclusive", "500ms")) + `
+			|| 'alter table %1$s replica identity default', prrelid::regclass)
+		from ` + membersSQL + ` join pg_class c on c.oid = prrelid
+		where ` + publications + ` and ` + isList + ` and relreplident = 'i'
+		union all select format('drop publication %I', pubname) from pg_publication
+		where ` + publications + ` and ` + isList
 }
 
 func selected(column, prefix, except string) string {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -58,6 +57,7 @@ type testLink struct {
 	t        *testing.T
 	from, to testServer
 	baseline Baseline
+	tools    Tools
 }
 
 func newLink(t *testing.T, version model.PostgresVersion, role, schema string) *testLink {
@@ -71,6 +71,7 @@ func newLink(t *testing.T, version model.PostgresVersion, role, schema string) *
 		Name: model.LinkPrefix + "1", From: l.from.server(role), Feed: l.from.server(role), To: l.to.server("postgres"),
 		Databases: []string{"app"}, AllDatabases: true,
 	}
+	l.tools = Tools{Jobs: 2, Dir: t.TempDir(), Installed: []model.PostgresVersion{pgtest.Newest(t)}}
 	return l
 }
 
@@ -81,22 +82,28 @@ func (l *testLink) must(err error) {
 	}
 }
 
-func (l *testLink) tryCopy(dataOnly bool, report func(Progress)) (notes []string, err error) {
+func (l *testLink) tryCopy(keepSchema bool, report func(Progress)) (notes []string, err error) {
 	for _, s := range []Server{l.To, l.From} {
 		l.must(Release(l.t.Context(), s, model.LinkPrefix, ""))
 	}
-	options := InitialSyncOptions{Jobs: 2, Dir: l.t.TempDir(), DataOnly: dataOnly}
-	for _, s := range []testServer{l.from, l.to} {
-		major, _ := strconv.Atoi(s.as("postgres", "select current_setting('server_version_num')::int / 10000"))
-		options.Installed = append(options.Installed, model.PostgresVersion{Major: major, Bin: s.Version.Bin})
-	}
-	l.baseline, notes, err = l.InitialSync(l.t.Context(), options, report)
+	l.baseline, notes, err = l.InitialSync(l.t.Context(), InitialSyncOptions{l.tools, keepSchema}, report)
 	return notes, err
 }
 
-func (l *testLink) copy(dataOnly bool) []string {
+func (l *testLink) run(ctx context.Context, pass Pass) (Report, error) {
+	return l.Run(ctx, l.tools, pass, func(string) {})
+}
+
+func (l *testLink) rehearse() Report {
 	l.t.Helper()
-	notes, err := l.tryCopy(dataOnly, func(Progress) {})
+	report, err := l.run(l.t.Context(), Pass{Purpose: Rehearse, Recheck: 1 << 30, Cutover: CutoverOptions{Fenced: true}})
+	l.must(err)
+	return report
+}
+
+func (l *testLink) copy(keepSchema bool) []string {
+	l.t.Helper()
+	notes, err := l.tryCopy(keepSchema, func(Progress) {})
 	l.must(err)
 	l.follow()
 	return notes
@@ -124,7 +131,7 @@ func (l *testLink) await(ok func(Status) bool) {
 func (l *testLink) cutOver(o CutoverOptions, late func()) (Result, error) {
 	ctx, cancel := context.WithTimeout(l.t.Context(), time.Minute)
 	defer cancel()
-	c, err := l.PrepareCutover(ctx, l.baseline, o)
+	c, err := l.PrepareCutover(ctx, o, l.run)
 	if err != nil {
 		return Result{}, err
 	}
@@ -134,15 +141,15 @@ func (l *testLink) cutOver(o CutoverOptions, late func()) (Result, error) {
 }
 
 // turn cuts over after a last write, and makes l the reverse link.
-func (l *testLink) turn() {
+func (l *testLink) turn(last string) {
 	l.t.Helper()
 	reverse := l.Link
 	reverse.Name = l.Name + "1"
 	reverse.From = l.To
 	reverse.Feed = l.To
 	reverse.To = l.from.server("postgres")
-	result, err := l.cutOver(CutoverOptions{Reverse: &reverse, Fenced: true, Checksums: true, KeepRoles: true},
-		func() { l.from.as("app", updateAll) })
+	result, err := l.cutOver(CutoverOptions{Reverse: &reverse, Fenced: true, Checksums: true},
+		func() { l.from.as("app", last) })
 	l.must(err)
 	if want, got := l.from.as("app", readAll), l.to.as("app", readAll); got != want {
 		l.t.Fatalf("the copy has\n%s\ninstead of\n%s", got, want)
@@ -162,7 +169,7 @@ const (
 		truncate emptied cascade; delete from unique_only; insert into unique_only values (1, 7);
 		insert into keyless values (7);
 		select setval('restarted', (select max(v) from parent), false);`
-	readAll = `set timezone = 'UTC0'; select format(case relkind when 'S' then 'select %L, last_value, is_called from %1$s'
+	readAll = `set timezone = 'UTC0'; set quote_all_identifiers = on; select format(case relkind when 'S' then 'select %L, last_value, is_called from %1$s'
 		else 'select %L, right(t::text, 200) from only %1$s t order by 2' end, oid::regclass)
 		from pg_class where oid >= 16384 and relkind in ('r', 'm', 'S') order by relname \gexec
 		select pubname from pg_publication where pubname !~ '^pgctl'; show search_path; show work_mem;`
@@ -199,13 +206,10 @@ func TestThereAndBack(t *testing.T) {
 			l.copy(false)
 			l.from.as("app", updateAll)
 			l.From = l.from.server("postgres") // to subscribe
-			l.turn()
-			before := l.baseline
-			if l.copy(true); !before.SameSchemas(l.baseline) {
-				t.Error("another link counts as another schema")
-			}
-			l.turn()
-			l.turn()
+			l.turn(updateAll)
+			l.copy(true)
+			l.turn(updateAll)
+			l.turn(updateAll)
 		})
 	}
 }
@@ -222,9 +226,9 @@ func TestFingerprint(t *testing.T) {
 	changes := func(sql string) bool {
 		before, err := c.fingerprint(t.Context(), "")
 		l.must(cmp.Or(err, c.exec(t.Context(), "set search_path = public"), c.exec(t.Context(), sql)))
-		reason, err := c.verifySchema(t.Context(), "", before)
+		after, err := c.fingerprint(t.Context(), "")
 		l.must(err)
-		return reason != ""
+		return after != before
 	}
 	for _, sql := range []string{
 		"truncate t", "vacuum (full, freeze, analyze)", "reindex table concurrently t", "refresh materialized view m",
@@ -240,7 +244,8 @@ func TestFingerprint(t *testing.T) {
 		"alter table u add w int; alter table u drop w",
 		"alter table t drop constraint t_pkey", "create index on t (v)", "alter type e add value 'a'",
 		"grant select on t to public", "create or replace function f() returns int as 'select 2' language sql",
-		"alter table t alter v set default 1", "create sequence s", "alter sequence s increment 2", "select lo_create(0)",
+		"alter table t alter v set default 1", "create sequence s", "alter sequence s increment 2",
+		"comment on table t is 'x'", "alter table t alter v set statistics 5",
 		"alter table u rename to x; alter table x rename to u",
 	} {
 		if !changes(sql) {
@@ -262,30 +267,18 @@ func TestCutoverRefusals(t *testing.T) {
 	refuses(fenced, l.from, "begin; insert into t values (2); prepare transaction 'open'", "prepared transactions")
 	l.from.as("app", "rollback prepared 'open'")
 	refuses(CutoverOptions{Fenced: true, Checksums: true}, l.to, "update t set v = 2", "with checksum")
-	refuses(CutoverOptions{Fenced: true, Counts: true}, l.to, "insert into t values (3)", "its copy has 2 rows")
+	refuses(fenced, l.to, "", "with checksum")
+	l.to.as("app", "update t set v = 1")
+	refuses(CutoverOptions{Fenced: true, Counts: true}, l.to, "insert into t values (3)", "2 rows on the subscriber")
 
 	writer, err := l.From.Login.Connect(t.Context(), l.From.Addresses[0], "app")
 	l.must(err)
 	_, err = writer.Exec(t.Context(), "begin; insert into public.t values (3)")
 	l.must(err)
-	refuses(CutoverOptions{}, l.from, "", "have not stopped")
+	refuses(CutoverOptions{Accept: []string{"app/public.t"}}, l.from, "", "have not stopped")
 	_, err = writer.Exec(t.Context(), "commit") // a conflict
 	l.must(err)
 	l.await(func(s Status) bool { return s.Stalled != "" })
-
-	l.copy(false)
-	refuses(fenced, l.from, fmt.Sprintf("alter publication %s drop table t; insert into t values (4); "+
-		"alter publication %[1]s add table t", l.publication(allChanges)), "schema of database app")
-	l.copy(false)
-	refuses(fenced, l.from, "create table late as select 1", "schema of database app")
-	_, err = l.tryCopy(false, func(p Progress) {
-		if strings.Contains(p.Step, "to create the slot") {
-			l.from.as("app", "alter table t add if not exists w int")
-		}
-	})
-	if !strings.Contains(fmt.Sprint(err), "schema of database app") {
-		t.Errorf("a change during the copy: %v", err)
-	}
 
 	l.copy(false)
 	l.from.Stop()

@@ -1,236 +1,382 @@
 package logical
 
 import (
-	"bufio"
 	"bytes"
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/dump"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
-// schemaCopy copies the schema of one database with PostgreSQL's tools. Those of the newer side can read both.
-type schemaCopy struct {
-	InitialSyncOptions
-	pair
+// Tools is what a child job needs to copy a schema.
+type Tools struct {
+	Installed []model.PostgresVersion // must include the newer of the two major versions, whose pg_dump reads both
+	Jobs      int                     // tables that are copied, or indexes that are built, at once
+	Dir       string                  // for temporary files
 }
 
-func (s schemaCopy) path(name string) string { return filepath.Join(s.Dir, name) }
+// replica is one database of a link, in a child job.
+type replica struct {
+	Link
+	Tools
+	pair
+	step func(string) // reports what is being done
 
-// run runs a tool, which connects like c unless that is nil. It returns the errors after which that has continued.
-func (s schemaCopy) run(ctx context.Context, c *client, tool string, args ...string) ([]string, error) {
-	major := max(s.from.major(), s.to.major())
-	installed, ok := (&model.Host{Postgres: s.Installed}).Installation(major)
+	record          *record
+	tables          []table      // of From
+	wanted, present dump.Entries // the schemas of From and To
+	failures        []failure
+}
+
+// failure is a statement about an entry that To has rejected.
+type failure struct {
+	entry dump.Entry
+	err   error
+}
+
+func (f failure) String() string { return fmt.Sprintf("failed to copy %s: %v", f.entry, f.err) }
+
+// readSchemas sets r.wanted and r.present.
+func (r *replica) readSchemas(ctx context.Context) error {
+	var other errgroup.Group
+	other.Go(func() error { return r.readPresent(ctx) })
+	all, err := r.readSchema(ctx, r.from)
+	otherErr := other.Wait()
+
+	leftOut := all.Where(r.isLeftOut)
+	parts := all.WithDependents(leftOut).Where(func(e dump.Entry) bool { return e.IsAnnotation() || e.OfExtension })
+	r.wanted = all.Without(slices.Concat(leftOut, parts))
+	return cmp.Or(err, otherErr)
+}
+
+func (r *replica) readPresent(ctx context.Context) (err error) {
+	r.present, err = r.readSchema(ctx, r.to)
+	return err
+}
+
+func (r *replica) isLeftOut(e dump.Entry) bool {
+	switch {
+	case strings.HasPrefix(e.Kind, "PUBLICATION") && strings.Contains(e.Name, model.LinkPrefix):
+		return !strings.HasSuffix(strings.Fields(e.Name)[0], identitiesSuffix)
+	case e.Is("EXTENSION") && slices.Contains(r.SkipExtensions, e.Name):
+		return true
+	case r.ToOutside && r.from.database == "postgres" && e.Owner == config.AgentRole: // for monitoring and the pooler
+		return true
+	}
+	return r.record.Absent[idOf(e)]
+}
+
+// readSchema dumps one side. An extension gets its owner, and its version in place of the OID.
+func (r *replica) readSchema(ctx context.Context, c *client) (dump.Entries, error) {
+	type extension struct {
+		Name, Owner, Version string
+		HasRelations         bool
+	}
+	extensions, err := structs[extension](ctx, c, `select extname::text, pg_get_userbyid(extowner)::text, extversion,
+		exists (select from pg_depend join pg_class c on c.oid = objid where refclassid = e.tableoid and refobjid = e.oid
+			and classid = c.tableoid and deptype = 'e' and relkind in ('r', 'p', 'm', 'S')) from pg_extension e`)
+	if err != nil {
+		return nil, err
+	}
+	all, err := r.dump(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, x := range extensions {
+		if n := slices.IndexFunc(all, func(e dump.Entry) bool { return e.Is("EXTENSION") && e.Name == x.Name }); n >= 0 {
+			all[n].Owner = x.Owner
+			all[n].OID = x.Version
+		}
+	}
+	if !slices.ContainsFunc(extensions, func(x extension) bool { return x.HasRelations }) {
+		return all, nil
+	}
+
+	complete, err := r.dump(ctx, c, "--binary-upgrade")
+	return dump.WithExtensionTables(all, complete), err
+}
+
+// scriptEncoding returns the encoding of the dumps. A database in SQL_ASCII may have any bytes in its definitions.
+func (r *replica) scriptEncoding() string {
+	if r.from.encoding() == "SQL_ASCII" {
+		return "SQL_ASCII"
+	}
+	return "UTF8"
+}
+
+// dump runs pg_dump. That yields its locks before it could deadlock with an application's DDL, and is then repeated.
+func (r *replica) dump(ctx context.Context, c *client, more ...string) (dump.Entries, error) {
+	major := max(r.from.major(), r.to.major())
+	installed, ok := (&model.Host{Postgres: r.Installed}).Installation(major)
 	if !ok {
 		return nil, refused("the tools of PostgreSQL %d are not installed", major)
 	}
-
-	cmd := exec.CommandContext(ctx, filepath.Join(installed.Bin, tool), args...)
-	if c != nil {
-		var caFile string
-		if ca := c.server.Login.CA; len(ca) > 0 {
-			caFile = s.path("ca.crt")
-			//nolint:forbidigo // in a job of the cluster's OS user
-			if err := os.WriteFile(caFile, ca, 0o600); err != nil {
-				return nil, err
-			}
-		}
-
-		options := "-c role=none -c default_transaction_read_only=off -c synchronous_commit=off"
-		if c.superuser { // event triggers must not fire, indexes may be large, and user mappings hold passwords
-			options += " -c session_replication_role=replica -c temp_file_limit=-1" +
-				" -c log_statement=none -c log_min_error_statement=panic -c log_min_duration_statement=-1"
-		}
-		conninfo := c.server.conninfo(c.database, caFile, map[string]string{"options": options})
-		cmd.Args = append(cmd.Args, "--dbname", conninfo)
-		cmd.Env = append(os.Environ(), "PGPASSWORD="+c.server.Login.Password)
-	}
-
-	var messages bytes.Buffer
-	cmd.Stderr = &messages
-	err := cmd.Run()
-	reasons := errorLine.FindAllString(messages.String(), -1)
+	conninfo, err := r.toolConninfo(c)
 	if err != nil {
-		return nil, fmt.Errorf("%s failed for database %s: %s", tool, s.from.database, append(reasons, err.Error())[0])
+		return nil, err
 	}
-	return reasons, nil
+	args := append(more, "--format=custom", "--schema-only", "--quote-all-identifiers", "--no-subscriptions",
+		"--lock-wait-timeout=500", "--encoding", r.scriptEncoding(), "--dbname", conninfo)
+
+	const maxAttempts = 100
+	for attempt := 1; ; attempt++ {
+		var archive, messages bytes.Buffer
+		cmd := exec.CommandContext(ctx, filepath.Join(installed.Bin, "pg_dump"), args...)
+		cmd.Env = append(os.Environ(), "PGPASSWORD="+c.server.Login.Password)
+		cmd.Stdout = &archive
+		cmd.Stderr = &messages
+		err := cmd.Run()
+		if err == nil {
+			return dump.Read(&archive)
+		}
+
+		if attempt == maxAttempts || !strings.Contains(messages.String(), "LOCK TABLE") {
+			reason := cmp.Or(errorLine.FindString(messages.String()), err.Error())
+			return nil, fmt.Errorf("pg_dump failed for database %s: %s", c.database, reason)
+		}
+	}
 }
 
 // errorLine leaves out the further lines of a message, which may quote rows.
 var errorLine = regexp.MustCompile(`(?:ERROR|FATAL|error): .*`)
 
-// part is a selection of the entries of a dump, and the name of the file that lists them.
-type part string
-
-const (
-	objects       part = "objects"
-	privileges    part = "privileges"
-	eventTriggers part = "event-triggers"
-)
-
-// partOf returns the part of a line of pg_restore --list, or "" if it is left out.
-func (s schemaCopy) partOf(line string) part {
-	words := strings.Fields(line)
-	entry := strings.TrimPrefix(strings.Join(words[min(3, len(words)):], " "), "COMMENT - ")
-	is := func(kind string) bool { return strings.HasPrefix(entry, kind+" ") }
-	switch {
-	case is("PUBLICATION") && strings.Contains(entry, " "+model.LinkPrefix),
-		is("EXTENSION") && slices.Contains(s.SkipExtensions, strings.Trim(words[len(words)-1], `"`)):
-		return ""
-	case is("ACL"), is("DEFAULT ACL"):
-		return privileges
-	case is("EVENT TRIGGER"):
-		return eventTriggers
+// toolConninfo returns the connection string with which a program connects like c.
+func (r *replica) toolConninfo(c *client) (string, error) {
+	var caFile string
+	if ca := c.server.Login.CA; len(ca) > 0 {
+		caFile = filepath.Join(r.Dir, shortHash(c.server.Addresses[0].String())+".crt")
+		//nolint:forbidigo // in a job of the cluster's OS user
+		if err := os.WriteFile(caFile, ca, 0o600); err != nil {
+			return "", err
+		}
 	}
-	return objects
+
+	const options = "-c role=none -c standard_conforming_strings=on -c timezone=UTC0 -c jit=off"
+	return c.server.conninfo(c.database, caFile, map[string]string{"options": options}), nil
 }
 
-// dump reads the schema as of an exported snapshot, and lists its parts.
-func (s schemaCopy) dump(ctx context.Context, snapshot string) error {
-	_, err := s.run(ctx, s.from, "pg_dump", "--format=custom", "--section=pre-data", "--section=post-data", "-B",
-		"--no-subscriptions", "--lock-wait-timeout=60000", "--snapshot", snapshot, "--file", s.path("schema"))
-	if err != nil {
-		return err
-	}
-	if _, err := s.run(ctx, nil, "pg_restore", "--list", "--file", s.path("list"), s.path("schema")); err != nil {
-		return err
-	}
+// missing returns the entries that To has yet to get.
+func (r *replica) missing() dump.Entries {
+	present := r.present.ByKey()
+	return r.wanted.Where(func(e dump.Entry) bool {
+		other, found := present[e.Key()]
+		return !found || e.IsAnnotation() && other.Create != e.Create
+	})
+}
 
-	for _, p := range []part{objects, privileges, eventTriggers} {
-		err := editLines(s.path("list"), s.path(string(p)), func(line string) string {
-			if s.partOf(line) != p {
-				return ""
+// created notes that To now has the entries, apart from the failed ones.
+func (r *replica) created(entries dump.Entries, failures []failure) {
+	entries = entries.Without(entriesOf(failures))
+	r.present = append(r.present.Without(entries), entries...)
+}
+
+func entriesOf(failures []failure) (all dump.Entries) {
+	for _, f := range failures {
+		all = append(all, f.entry)
+	}
+	return all
+}
+
+// create creates the missing entries that are selected. An error means that the session has failed.
+func (r *replica) create(ctx context.Context, selected func(dump.Entry) bool) ([]failure, error) {
+	entries := r.missing().Where(selected)
+	failures, err := r.apply(ctx, entries, loader.create)
+	r.created(entries, failures)
+	return failures, err
+}
+
+// createAtOnce is like create for entries that do not depend on each other. It leaves those that fail to a later call.
+func (r *replica) createAtOnce(ctx context.Context, kinds ...string) error {
+	entries := r.missing().Where(func(e dump.Entry) bool { return e.Is(kinds...) })
+	queue := queueOf(entries)
+	failures := make([][]failure, min(r.Jobs, len(entries)))
+	group, ctx := errgroup.WithContext(ctx)
+	for n := range failures {
+		group.Go(func() error {
+			l, err := r.newLoader(ctx)
+			if err != nil {
+				return err
 			}
-			return line
+			defer l.close()
+
+			for e := range queue {
+				if err := l.create(ctx, e); isRejection(err) {
+					failures[n] = append(failures[n], failure{e, err})
+				} else if err != nil {
+					return err
+				}
+			}
+			return nil
 		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// beforeData creates all but indexes, constraints and triggers. It returns the privileges that concern objects which
-// the version of To lacks.
-func (s schemaCopy) beforeData(ctx context.Context, snapshot string) (notes []string, err error) {
-	if err := s.dump(ctx, snapshot); err != nil {
-		return nil, err
-	}
-	if _, err := s.load(ctx, objects, "--section=pre-data"); err != nil {
-		return nil, err
 	}
 
-	failures, err := s.load(ctx, privileges)
-	for _, text := range slices.Compact(failures) {
-		text = "database " + s.to.database + ": a privilege was not copied: " + text
-		if !strings.HasSuffix(text, "not exist") {
-			return nil, errors.New(text)
-		}
-		notes = append(notes, text)
-	}
-	return notes, err
-}
-
-// afterData creates the rest.
-func (s schemaCopy) afterData(ctx context.Context) (err error) {
-	if s.to.major() < s.from.major() {
-		_, err = s.load(ctx, objects, "--section=post-data")
-	} else {
-		_, err = s.run(ctx, s.to, "pg_restore",
-			s.restoreArgs(objects, "--section=post-data", "--exit-on-error", "--jobs", strconv.Itoa(s.Jobs))...)
-	}
-	if err != nil {
-		return err
-	}
-
-	// Only a managed service lets another role than a superuser own an event trigger.
-	_, err = s.load(ctx, eventTriggers, "--no-owner")
+	err := group.Wait()
+	r.created(entries, slices.Concat(failures...))
 	return err
 }
 
-// restoreArgs enables row security, under which the owner of a materialized view refreshes it.
-func (s schemaCopy) restoreArgs(p part, more ...string) []string {
-	return append(more, "--no-tablespaces", "--enable-row-security", "--use-list", s.path(string(p)), s.path("schema"))
+func queueOf[T any](all []T) <-chan T {
+	queue := make(chan T, len(all))
+	for _, item := range all {
+		queue <- item
+	}
+	close(queue)
+	return queue
 }
 
-// load restores a part as a script, which it adapts to the version of To. Only privileges continue after an error.
-func (s schemaCopy) load(ctx context.Context, p part, args ...string) (failures []string, err error) {
-	args = s.restoreArgs(p, append(args, "--file", s.path("original"))...)
-	if _, err := s.run(ctx, nil, "pg_restore", args...); err != nil {
+// apply does something to each entry on To. It repeats those that fail for as long as others succeed, which makes up
+// for an order that is not quite that of their dependencies.
+func (r *replica) apply(
+	ctx context.Context, entries dump.Entries, do func(loader, context.Context, dump.Entry) error,
+) ([]failure, error) {
+	if len(entries) == 0 {
+		return nil, nil
+	}
+	l, err := r.newLoader(ctx)
+	if err != nil {
 		return nil, err
 	}
+	defer l.close()
 
-	err = editLines(s.path("original"), s.path("script"), func(line string) string {
-		if p == privileges && s.to.major() < 17 {
-			line = maintainPrivilege.ReplaceAllString(line, "")
+	for {
+		var failures []failure
+		for _, e := range entries {
+			if err := do(l, ctx, e); isRejection(err) {
+				failures = append(failures, failure{e, l.wrap(err)})
+			} else if err != nil {
+				return nil, fmt.Errorf("failed to copy %s: %w", e, l.wrap(err))
+			}
 		}
-		return portable(line)
-	})
-	if err != nil {
-		return nil, err
+		if len(failures) == len(entries) {
+			return failures, nil
+		}
+		entries = entriesOf(failures)
 	}
-
-	return s.run(ctx, s.to, "psql", "--no-psqlrc", "--quiet", fmt.Sprint("--set=ON_ERROR_STOP=", p != privileges),
-		"--file", s.path("script"))
 }
 
-var maintainPrivilege = regexp.MustCompile(`^.*(GRANT|REVOKE) MAINTAIN ON .*|,MAINTAIN\b|\bMAINTAIN,`)
+// loader is a session on To for the statements of a dump.
+type loader struct{ *client }
 
-var columnOptions = regexp.MustCompile(`^(ALTER (?:FOREIGN )?TABLE ONLY .* SET \()(.*pg_attver=.*)\);\n$`)
+// newLoader also tells the extensions that have such a setting that their objects are being restored.
+func (r *replica) newLoader(ctx context.Context) (loader, error) {
+	c, err := r.to.open(ctx, r.to.database)
+	if err != nil {
+		return loader{}, err
+	}
 
-// portable removes from a line of a dump what other releases reject: a setting that is new in 17, and the option
+	l := loader{c}
+	err = l.run(ctx, `select set_config(name, 'on', false) from pg_settings where name like '%.restoring'
+			and vartype = 'bool' and (context = 'user' or current_setting('is_superuser')::bool);
+		set check_function_bodies = off; set synchronous_commit = off; set default_tablespace = '';
+		set client_min_messages = error; set client_encoding = `+session.Literal(r.scriptEncoding()))
+	if err != nil {
+		c.close()
+	}
+	return l, err
+}
+
+// run runs statements in one transaction.
+func (l loader) run(ctx context.Context, sql string) error {
+	return l.PgConn().Exec(ctx, l.asLastingRole()+sql).Close()
+}
+
+func (l loader) create(ctx context.Context, e dump.Entry) error {
+	sql := portable(e, l.major())
+	if e.AccessMethod != "" {
+		sql = "set local default_table_access_method = " + session.Literal(e.AccessMethod) + ";" + sql
+	}
+	owned := sql + "\n" + e.SetOwner()
+	if e.Is("EXTENSION") { // its owner cannot be changed later
+		owned = "set local role " + session.Quote(e.Owner) + ";" + sql
+	}
+
+	err := l.run(ctx, owned)
+	if isRejection(err) && e.Is("EXTENSION", "EVENT TRIGGER") { // a managed service lets ordinary roles own them
+		return l.run(ctx, sql)
+	}
+	return err
+}
+
+var (
+	maintainPrivilege = regexp.MustCompile(`(?m)^.*(GRANT|REVOKE) MAINTAIN ON .*|,MAINTAIN\b|\bMAINTAIN,`)
+	columnOptions     = regexp.MustCompile(`(?m)^(ALTER (?:FOREIGN )?TABLE ONLY .* SET \()(.*pg_attver=.*)\);$`)
+)
+
+// portable returns e.Create without what other releases reject: a privilege that is new in 17, and the option
 // pg_attver, which 15.20 gives to columns and which the pg_dump of earlier releases does not know to omit.
-func portable(line string) string {
-	if line == "SET transaction_timeout = 0;\n" {
-		return ""
+func portable(e dump.Entry, major int) string {
+	if e.Is("ACL", "DEFAULT ACL") && major < 17 {
+		return maintainPrivilege.ReplaceAllString(e.Create, "")
 	}
 
-	m := columnOptions.FindStringSubmatch(line)
-	if m == nil {
-		return line
-	}
-
-	options := slices.DeleteFunc(strings.Split(m[2], ", "),
-		func(o string) bool { return strings.HasPrefix(o, "pg_attver=") })
-	if len(options) == 0 {
-		return ""
-	}
-	return m[1] + strings.Join(options, ", ") + ");\n"
+	return columnOptions.ReplaceAllStringFunc(e.Create, func(line string) string {
+		m := columnOptions.FindStringSubmatch(line)
+		options := slices.DeleteFunc(strings.Split(m[2], ", "),
+			func(o string) bool { return strings.HasPrefix(o, "pg_attver=") })
+		if len(options) == 0 {
+			return ""
+		}
+		return m[1] + strings.Join(options, ", ") + ");"
+	})
 }
 
-// editLines copies a file, and replaces each line including its newline.
-//
-//nolint:forbidigo // in a job of the cluster's OS user
-func editLines(from, to string, edit func(string) string) error {
-	in, err := os.Open(from)
+// createExtensions creates the missing ones, with the rows that other objects may need, such as PostGIS's SRIDs.
+func (r *replica) createExtensions(ctx context.Context) error {
+	if !slices.ContainsFunc(r.missing(), func(e dump.Entry) bool { return e.Is("EXTENSION") }) {
+		return nil
+	}
+	if _, err := r.create(ctx, func(e dump.Entry) bool { return e.Is("SCHEMA", "EXTENSION") }); err != nil {
+		return err
+	}
+	if err := r.readPresent(ctx); err != nil {
+		return err
+	}
+	return r.refresh(ctx, func(t table) bool { return t.Extension != "" })
+}
+
+// createRest creates all that is missing, notes what fails, and fills new materialized views.
+func (r *replica) createRest(ctx context.Context) error {
+	isDefinition := func(e dump.Entry) bool { return !e.IsAnnotation() && !e.Is("DEFAULT ACL", "EVENT TRIGGER") }
+	failures, err := r.create(ctx, isDefinition)
 	if err != nil {
 		return err
 	}
-	defer in.Close()
+	if len(failures) > 0 { // a constraint or an index may need current rows
+		needed := r.tablesUnder(entriesOf(failures))
+		if err := r.refresh(ctx, func(t table) bool { return t.Extension != "" || needed[t.Name] }); err != nil {
+			return err
+		}
+	}
 
-	out, err := os.Create(to)
+	failures, err = r.create(ctx, func(dump.Entry) bool { return true })
+	r.failures = append(r.failures, failures...)
 	if err != nil {
 		return err
 	}
+	return r.fillViews(ctx)
+}
 
-	r := bufio.NewReader(in)
-	w := bufio.NewWriter(out)
-	for err == nil {
-		var line string
-		line, err = r.ReadString('\n')
-		_, _ = w.WriteString(edit(line)) // Flush returns the error
+// tablesUnder returns the names of the tables that entries depend on.
+func (r *replica) tablesUnder(entries dump.Entries) map[string]bool {
+	names := map[string]bool{}
+	wanted := r.wanted.ByKey()
+	for _, e := range entries {
+		for _, key := range e.Requires {
+			names[wanted[key].Quoted()] = true
+		}
 	}
-	if errors.Is(err, io.EOF) {
-		err = nil
-	}
-	return errors.Join(err, w.Flush(), out.Close())
+	return names
 }

@@ -4,16 +4,20 @@
 package logical
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/compare"
 	"github.com/pgctl/pgctl/postgres/session"
 	"github.com/pgctl/pgctl/postgres/source"
 	"github.com/pgctl/pgctl/postgres/wal"
@@ -38,6 +42,7 @@ type client struct {
 
 	version            int // server_version_num
 	superuser, standby bool
+	bootstrap          string // the superuser that initdb has created
 }
 
 func migration() session.Profile { return session.Migration(application) }
@@ -53,7 +58,7 @@ func (s Server) dial(ctx context.Context, database string, profile session.Profi
 
 	c := &client{Conn: conn, server: s, database: database}
 	err = conn.QueryRow(ctx, `select current_setting('server_version_num')::int, current_setting('is_superuser')::bool,
-		pg_is_in_recovery()`).Scan(&c.version, &c.superuser, &c.standby)
+		pg_is_in_recovery(), pg_get_userbyid(10)::text`).Scan(&c.version, &c.superuser, &c.standby, &c.bootstrap)
 	if err != nil {
 		c.close()
 		return nil, err
@@ -124,6 +129,52 @@ func (c *client) close() {
 
 func (c *client) major() int { return c.version / 10000 }
 
+func (c *client) encoding() string { return c.PgConn().ParameterStatus("server_encoding") }
+
+// asLastingRole returns a statement after which the transaction leaves no trace of the session's role, which may be a
+// temporary one. Before 17, pg_init_privs keeps the creator of an extension even after DROP ROLE.
+func (c *client) asLastingRole() string {
+	if !c.superuser {
+		return ""
+	}
+	return "set local role " + session.Quote(c.bootstrap) + ";"
+}
+
+func (c *client) rollBack(ctx context.Context) {
+	if c.PgConn().TxStatus() != 'I' {
+		_ = c.exec(ctx, "rollback") // the next statement fails too
+	}
+}
+
+func hasCode(err error, codes ...string) bool {
+	e, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && slices.Contains(codes, e.Code)
+}
+
+// isRejection reports whether err is about one object, rather than about a server or the connection to it.
+func isRejection(err error) bool {
+	e, ok := errors.AsType[*pgconn.PgError](err)
+	if !ok {
+		return err != nil && model.CodeOf(err) == model.CodeRefused
+	}
+
+	// Connection exception, insufficient resources, and operator intervention.
+	isGeneral := func(class string) bool { return strings.HasPrefix(e.Code, class) }
+	return e.SeverityUnlocalized == "ERROR" && !slices.ContainsFunc([]string{"08", "53", "57"}, isGeneral)
+}
+
+// both reads the two sides at once.
+func both[T any](ctx context.Context, p pair, read func(context.Context, *pgx.Conn) (T, error)) (from, to T, err error) {
+	var other errgroup.Group
+	other.Go(func() (err error) {
+		to, err = read(ctx, p.to.Conn)
+		return p.to.wrap(err)
+	})
+	from, err = read(ctx, p.from.Conn)
+	otherErr := other.Wait()
+	return from, to, cmp.Or(p.from.wrap(err), otherErr)
+}
+
 func (c *client) exec(ctx context.Context, sql string, args ...any) error {
 	_, err := c.Exec(ctx, sql, args...)
 	return err
@@ -185,7 +236,7 @@ func refused(format string, args ...any) error {
 func some(names []string) string {
 	const limit = 10
 	if len(names) > limit {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
+		return fmt.Sprintf("%s and %d more", some(names[:limit]), len(names)-limit)
 	}
-	return strings.Join(names, ", ")
+	return compare.Unquote(strings.Join(names, ", "))
 }

@@ -47,6 +47,12 @@ func (p Profile) With(settings Settings) Profile {
 // commands as well as SQL, but only in the simple query protocol.
 func (p Profile) InWALSender() Profile { return p.With(Settings{"replication": "database"}) }
 
+// InJob lifts the limits that protect the daemon from large responses.
+func (p Profile) InJob() Profile {
+	p.unbounded = true
+	return p
+}
+
 // ForRows admits any number of rows from COPY, each of at most limit bytes.
 func (p Profile) ForRows(limit int) Profile {
 	p.maxRow = limit

@@ -32,6 +32,7 @@ func planLogical(ctx context.Context, state *raftstore.State, request *api.Impor
 	}
 
 	f := findings{obstacles: inspection.Obstacles, warnings: slices.Concat(inspection.Losses, inspection.Warnings)}
+	f.warnings = append(f.warnings, inspection.Identities...)
 	c := f.deriveSubscriber(request, &inspection, cmp.Or(request.Version, newestVersion(state, request.Instances)))
 	if major := inspection.Version / 10000; major > c.Spec.Version {
 		f.refuse("it runs PostgreSQL %d, which is newer than the cluster's %d", major, c.Spec.Version)

@@ -6,6 +6,8 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
@@ -39,7 +41,7 @@ func (t *task) ensureRoles(ctx context.Context) (map[string]string, error) {
 	return spec.Passwords, err
 }
 
-// dropRoles gives what the roles own, such as extensions, to the bootstrap superuser.
+// dropRoles gives anything that the roles own to the bootstrap superuser.
 func (t *task) dropRoles(ctx context.Context) error {
 	const both = config.MigrationRole + ", " + config.FeedRole
 	query := func(database, sql string) ([]string, error) {
@@ -80,6 +82,10 @@ func (t *task) newLink(ctx context.Context, number uint64, from, to side) (logic
 		Databases:    t.migration.Databases,
 		Mirror:       t.migration.Kind == model.MigrationUpgrade,
 		AllDatabases: t.migration.Kind == model.MigrationUpgrade || from.cluster == nil && t.selected() == nil,
+		ToOutside:    to.cluster == nil,
+
+		SkipExtensions: t.skippedExtensions(),
+		DeclaredRoles:  append(slices.Collect(maps.Keys(t.cluster.Spec.Roles())), t.cluster.Spec.Pooler.User),
 	}
 
 	passwords, err := t.ensureRoles(ctx)

@@ -105,34 +105,41 @@ func (t *task) attempt(ctx context.Context) error {
 }
 
 // prepare does what it can while clients still write. reverse is the number of the link in the other direction.
+// It may have to copy or compare large tables, so only canceling the operation bounds it.
 func (t *task) prepare(ctx context.Context, reverse uint64) (*logical.Cutover, error) {
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
-	defer cancel()
-	if err := t.Node.ApplyFence(ctx, t.key.Instance); err != nil {
-		return nil, err
-	}
-	if err := t.connect(ctx); err != nil {
-		return nil, err
-	}
-	if err := t.subscribe(ctx); err != nil {
+	if err := t.checkBeforeCutover(ctx); err != nil {
 		return nil, err
 	}
 
-	m := &t.migration
-	options := logical.CutoverOptions{
-		Counts:    m.Kind == model.MigrationImport,
-		Checksums: m.Cutover.Checksums,
-		Fenced:    t.publisher.cluster != nil,
-		KeepRoles: t.subscriber.cluster == nil,
-	}
-	if m.Cutover.Reverse {
+	requested := t.migration.Cutover
+	options := t.cutoverOptions()
+	options.Checksums = requested.Checksums
+	options.Accept = requested.Accept
+	if requested.Reverse {
 		link, err := t.newLink(ctx, reverse, t.subscriber, t.publisher)
 		if err != nil {
 			return nil, err
 		}
 		options.Reverse = &link
 	}
-	return t.link.PrepareCutover(ctx, t.baseline(), options)
+	return t.link.PrepareCutover(ctx, options, t.runPass)
+}
+
+func (t *task) checkBeforeCutover(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	if err := t.Node.ApplyFence(ctx, t.key.Instance); err != nil {
+		return err
+	}
+	if err := t.connect(ctx); err != nil {
+		return err
+	}
+	return t.subscribe(ctx)
+}
+
+// cutoverOptions returns those that do not depend on a request.
+func (v *view) cutoverOptions() logical.CutoverOptions {
+	return logical.CutoverOptions{Counts: v.migration.Kind == model.MigrationImport, Fenced: v.publisher.cluster != nil}
 }
 
 // checkpoint shortens the restarts that an upgrade ends with. The second round writes what has changed meanwhile.

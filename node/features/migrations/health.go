@@ -3,6 +3,7 @@ package migrations
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -22,6 +23,8 @@ var (
 		"The subscriber does not apply changes.")
 	codeMigrationFailed = problems.Declare("migration-failed", runbookMigration,
 		"The subscriber no longer follows, and must be copied again.")
+	codeMigrationDiffers = problems.Declare("migration-differs", runbookMigration,
+		"The subscriber follows, but a rehearsal of the cutover has found differences.")
 	codeMigrationCuttingOver = problems.Declare("migration-cutting-over", runbookMigration,
 		"The writes are moving to the other side.")
 	codeMigrationEnding = problems.Declare("migration-ending", runbookMigration,
@@ -83,6 +86,16 @@ func checkMigration(h *health.Check) {
 		p.Code = codeMigrationUnconfirmed
 		p.Message = to + " has not been seen to apply the changes of " + from + " yet"
 		p.Hint = "wait a few seconds"
+	case m.Rehearsal != nil && len(model.Unaccepted(m.Rehearsal.Differences, m.Cutover.Accept)) > 0:
+		p.Code = codeMigrationDiffers
+		p.Message = to + " differs from " + from
+		p.Reason = model.Unaccepted(m.Rehearsal.Differences, m.Cutover.Accept)[0].Describe(from, to)
+		p.Hint = "pgctl cutover " + c.Name + " --dry-run"
+		if m.Reversed {
+			p.Hint += " --back"
+		}
+		p.Hint += " lists all differences; remove them, or accept them by name"
+		p.NeedsOperator = true
 	default:
 		return
 	}
@@ -112,7 +125,8 @@ func migrationNotes(h *health.Check) []string {
 	if m.Status.Lag > 0 {
 		lag = model.FormatBytes(m.Status.Lag)
 	}
-	return append([]string{fmt.Sprintf("%s follows %s, %s behind; %s", to, from, lag, next)}, m.Notes...)
+	follows := fmt.Sprintf("%s follows %s, %s behind; %s", to, from, lag, next)
+	return slices.Concat([]string{follows}, m.Rehearsal.DescribePause(), m.Notes)
 }
 
 // migrationHint names the commands that repair or give up the migration of c.

@@ -4,14 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
@@ -44,7 +41,6 @@ type InitialSyncUpdate struct {
 // RunInitialSync is the child job that copies the publisher, in its working directory. It fails like
 // [logical.Link.InitialSync]. After CodeRefused, which the last update reports as Refused, no retry can succeed.
 func RunInitialSync(ctx context.Context, r InitialSyncRequest, report func(InitialSyncUpdate)) error {
-	r.Options.Dir = "."
 	baseline, notes, err := r.Link.InitialSync(ctx, r.Options, func(p logical.Progress) {
 		report(InitialSyncUpdate{Progress: p})
 	})
@@ -75,6 +71,7 @@ func (t *task) initialSync(ctx context.Context) error {
 	m.Link = m.Revision
 	m.Databases = inspection.Databases
 	m.Bytes = inspection.Bytes
+	m.Rehearsal = nil
 	m.Copies++
 	err = t.commit(ctx, m, t.event(model.SeverityInfo, "migration.copying", "copying %s from %s to %s, with slots and "+
 		"publications named %s_*", model.FormatBytes(m.Bytes), t.publisher.name, t.subscriber.name, t.linkName(m.Link)))
@@ -84,9 +81,9 @@ func (t *task) initialSync(ctx context.Context) error {
 	t.link.Name = t.linkName(m.Link)
 	t.link.Databases = m.Databases
 
-	// The original keeps its schema, since that of a newer version may not load. Only an import's can be altered by hand.
+	// The original keeps its schema, since that of a newer version may not load.
 	result, err := t.runInitialSync(ctx, m.Reversed)
-	if m.Reversed && m.Kind == model.MigrationUpgrade && (err != nil || !result.Baseline.SameSchemas(t.baseline())) {
+	if m.Reversed && m.Kind == model.MigrationUpgrade && err != nil {
 		if err = logical.Release(ctx, t.link.From, t.link.Name+"_", ""); err == nil {
 			result, err = t.runInitialSync(ctx, false)
 		}
@@ -102,6 +99,9 @@ func (t *task) initialSync(ctx context.Context) error {
 	m.Phase = model.MigrationFollowing
 	m.Error = ""
 	m.Notes = nil
+	if t.publisher.cluster == nil {
+		inspection.Warnings = append(inspection.Warnings, inspection.Identities...)
+	}
 	for _, note := range slices.Concat(inspection.Losses, result.Notes, inspection.Warnings) {
 		if len(m.Notes) < maxNotes {
 			m.Notes = append(m.Notes, clip(note))
@@ -169,23 +169,10 @@ func (t *task) skippedExtensions() []string {
 }
 
 // runInitialSync does not wait for the host's job queue, where a copy of days would keep a standby from being rebuilt.
-func (t *task) runInitialSync(ctx context.Context, dataOnly bool) (InitialSyncUpdate, error) {
-	request := InitialSyncRequest{t.link, logical.InitialSyncOptions{
-		Installed: t.Versions(), Jobs: min(max(runtime.NumCPU(), 2), maxJobs), DataOnly: dataOnly,
-		SkipExtensions: t.skippedExtensions(),
-	}}
-
-	var step string
-	var reported time.Duration
+func (t *task) runInitialSync(ctx context.Context, keepSchema bool) (InitialSyncUpdate, error) {
+	request := InitialSyncRequest{t.link, logical.InitialSyncOptions{Tools: t.tools(), KeepSchema: keepSchema}}
+	progress := t.progressReporter(ctx)
 	return control.RunChild(ctx, t.pg, control.CopyDir, InitialSyncCommand(), request, func(u InitialSyncUpdate) {
-		p := u.Progress
-		now := clock.SinceBoot()
-		if p.Step != "" && (p.Step != step || now-reported > 2*time.Second) {
-			step = p.Step
-			reported = now
-			ctx, cancel := context.WithTimeout(ctx, time.Second)
-			defer cancel()
-			_ = t.report(ctx, model.MigrationStatus{Step: clip(p.Step), Done: p.Done, Total: p.Total}) // the next one follows
-		}
+		progress(model.MigrationStatus{Step: clip(u.Progress.Step), Done: u.Progress.Done, Total: u.Progress.Total})
 	})
 }

@@ -3,6 +3,7 @@ package migrations
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/pgctl/pgctl/api"
@@ -143,6 +144,7 @@ func (v *view) planCutover(r api.MigrationRequest) (plan api.UpgradePlan) {
 	m.Phase = model.MigrationCuttingOver
 	m.Cutover = model.MigrationCutover{
 		Epoch: own.leadership.Epoch, Reverse: r.Reverse || upgrade || m.Reversed, Checksums: r.Checksums,
+		Accept: r.Accept,
 	}
 
 	plan.Summary = fmt.Sprintf("move the writes from %s to %s, keeping every commit", from, to)
@@ -151,10 +153,11 @@ func (v *view) planCutover(r api.MigrationRequest) (plan api.UpgradePlan) {
 			plan.Steps = append(plan.Steps, fmt.Sprintf(format, args...))
 		}
 	}
+	step(true, "follow the latest DDL, and compare the definitions and the rows that have not been compared yet")
 	step(v.publisher.cluster == nil, "verify that writes to %s have stopped, and make it read-only", from)
 	step(upgrade && v.cluster.Spec.Pooler.Enabled(), "pause the poolers")
 	step(v.publisher.cluster != nil, "close the primary %s, and disconnect its clients", own.primary().Name)
-	step(true, "wait for the last change, and carry over the sequences and the tables that cannot be replicated")
+	step(true, "wait for the last change, and carry over sequences, large objects and tables that are not replicated")
 	step(r.Checksums, "compare the checksums of all tables, while writes wait")
 	step(!r.Checksums && !upgrade, "compare the row counts of all tables")
 	step(upgrade, "restart both versions on each other's ports; %s becomes the primary of %s",
@@ -166,7 +169,36 @@ func (v *view) planCutover(r api.MigrationRequest) (plan api.UpgradePlan) {
 	after := hostsOf(v.subscriber)
 	step(upgrade && before != after, "the hosts change from %s to %s, so poolers may move, and lists of hosts in "+
 		"connection strings may be outdated", before, after)
+	plan.Notes = v.rehearsalNotes()
+	plan.Rehearsal = m.Rehearsal
 	return plan
+}
+
+// rehearsalNotes says what the latest rehearsal means for the requested cutover.
+func (v *view) rehearsalNotes() []string {
+	m := &v.migration
+	r := m.Rehearsal
+	if r == nil {
+		return []string{"the first rehearsal has not ended, so the pause and any differences are not known yet"}
+	}
+
+	notes := r.DescribePause()
+	if m.Kind == model.MigrationUpgrade && r.PauseSeconds > maxFence.Seconds() {
+		notes = append(notes, fmt.Sprintf("a cutover is given up after a pause of %s", maxFence))
+	}
+	notes = append(notes, r.Notes...)
+
+	for n, text := range r.DescribeDifferences(v.describe(v.publisher), v.describe(v.subscriber)) {
+		switch {
+		case n == len(r.Differences):
+		case slices.Contains(m.Cutover.Accept, r.Differences[n].Name()):
+			text = "accepted: " + text
+		default:
+			text += "; remove that, or pass --accept '" + strings.ReplaceAll(r.Differences[n].Name(), "'", `'\''`) + "'"
+		}
+		notes = append(notes, text)
+	}
+	return notes
 }
 
 // hostsOf lists the hosts of a side in the order in which they get poolers.

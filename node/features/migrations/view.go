@@ -1,6 +1,7 @@
 package migrations
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/pgctl/pgctl/api"
@@ -83,6 +84,11 @@ func TrackCopy(o operations.View) model.Operation {
 		return op
 	case waiting != "":
 		return o.Run("%s", waiting)
+	case m.Rehearsal == nil:
+		return o.Run("comparing %s with %s, and rehearsing the cutover", v.subscriber.name, v.publisher.name)
+	case len(m.Rehearsal.Differences) > 0:
+		return o.Operation.Succeed("%s follows %s, BUT DIFFERS from it; see pgctl status %s",
+			v.subscriber.name, v.publisher.name, v.cluster.Name)
 	}
 	return o.Operation.Succeed("%s has the data of %s, and follows it", v.subscriber.name, v.publisher.name)
 }
@@ -99,7 +105,7 @@ func TrackCutover(o operations.View) model.Operation {
 
 	switch m := &v.migration; {
 	case m.In(model.MigrationCuttingOver):
-		return o.Run("letting %s catch up", v.subscriber.name)
+		return o.Run("%s", cmp.Or(m.Status.Step, "comparing "+v.subscriber.name+", and letting it catch up"))
 	case m.In(model.MigrationFenced):
 		return o.Run("verifying that %s has every change", v.subscriber.name)
 	case m.Cutover.Result == "":

@@ -78,9 +78,10 @@ type task struct {
 	pg    *control.Instance
 	link  logical.Link
 
-	revision uint64        // of the migration, to which the next two refer
+	revision uint64        // of the migration, to which the rest refers
 	since    time.Duration // when it was first seen
 	tidied   bool          // the leftovers of earlier links are gone
+	passes   passSchedule
 }
 
 func (t *task) run(ctx context.Context) (again time.Duration, err error) {
@@ -116,6 +117,7 @@ func (t *task) run(ctx context.Context) (again time.Duration, err error) {
 		t.revision = t.migration.Revision
 		t.since = clock.SinceBoot()
 		t.tidied = false
+		t.passes = passSchedule{}
 	}
 
 	if t.migration.CutsOver() {
@@ -149,6 +151,9 @@ func (t *task) advance(ctx context.Context) (time.Duration, error) {
 	if t.migration.In(model.MigrationCopying) && !t.migration.MustOpenSource() {
 		return checkInterval, t.initialSync(ctx)
 	}
+	if t.migration.In(model.MigrationFollowing) && !t.migration.MustOpenSource() {
+		return t.follow(ctx)
+	}
 
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -161,40 +166,60 @@ func (t *task) advance(ctx context.Context) (time.Duration, error) {
 		}
 		m.SourceReadOnly = false
 		return time.Millisecond, t.commit(ctx, m)
-	case m.In(model.MigrationFailed):
-		return 0, t.tidy(ctx, "")
 	}
-	return checkInterval, t.follow(ctx)
+	return 0, t.tidy(ctx, "") // it has failed
 }
 
-// follow keeps the subscriptions pointed at the publisher's primary, and reports on them.
-func (t *task) follow(ctx context.Context) error {
-	if reason := t.publisher.unavailable(); reason != "" {
-		return errors.New(reason)
-	}
-
-	subscribeErr := t.subscribe(ctx) // the publisher needs the check even if the subscriber is gone
-	status, err := t.link.Check(ctx, t.baseline())
+// follow checks the link, and runs a pass if one is due.
+func (t *task) follow(ctx context.Context) (again time.Duration, err error) {
+	status, err := t.check(ctx)
 	if err != nil {
-		return errors.Join(subscribeErr, err)
+		return checkInterval, err
 	}
 	if reason := t.broken(status); reason != "" {
-		return t.giveUpLink(ctx, reason, false)
+		return checkInterval, t.giveUpLink(ctx, reason, false)
 	}
 
 	const unit = 1 << 20 // an idle link causes no writes to the store
 	t.migration.Status.Lag = status.Lag / unit * unit
 	t.migration.Status.Retained = status.Retained / unit * unit
-	if subscribeErr != nil {
-		return subscribeErr
-	}
-	if status.Stalled != "" {
-		return errors.New(status.Stalled)
+	t.migration.Status.Step = ""
+	streaming := status.Stalled == ""
+	if streaming && t.passes.failure == nil {
+		t.migration.Status.Streaming = true
+		t.migration.Status.Problem = ""
+		if err := t.report(ctx, t.migration.Status); err != nil {
+			return checkInterval, err
+		}
 	}
 
-	t.migration.Status.Streaming = true
-	t.migration.Status.Problem = ""
-	return t.report(ctx, t.migration.Status)
+	// DDL may be the very reason why no changes are applied.
+	if t.tidied && t.runDuePass(ctx, status.Altered, streaming) && t.passes.failure == nil {
+		return waitInterval, nil
+	}
+	if !streaming {
+		return checkInterval, errors.New(status.Stalled)
+	}
+	return checkInterval, t.passes.failure
+}
+
+// check keeps the subscriptions pointed at the publisher's primary, and returns their state.
+func (t *task) check(ctx context.Context) (logical.Status, error) {
+	if reason := t.publisher.unavailable(); reason != "" {
+		return logical.Status{}, errors.New(reason)
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+
+	subscribeErr := t.subscribe(ctx) // the publisher needs the check even if the subscriber is gone
+	status, err := t.link.Check(ctx, t.baseline())
+	if err != nil {
+		return status, errors.Join(subscribeErr, err)
+	}
+	if subscribeErr != nil {
+		status.Stalled = subscribeErr.Error()
+	}
+	return status, nil
 }
 
 func (t *task) subscribe(ctx context.Context) error {
@@ -210,11 +235,12 @@ func (t *task) subscribe(ctx context.Context) error {
 
 func (t *task) baseline() logical.Baseline {
 	m := &t.migration
-	return logical.Baseline{Schemas: m.Schemas, FromTimeline: m.PublisherTimeline, ToTimeline: m.SubscriberTimeline}
+	return logical.Baseline{FromTimeline: m.PublisherTimeline, ToTimeline: m.SubscriberTimeline}
 }
 
 func withBaseline(m model.Migration, b logical.Baseline) model.Migration {
-	m.Schemas = b.Schemas
+	m.Schemas = nil
+	m.Rehearsal = nil
 	m.PublisherTimeline = b.FromTimeline
 	m.SubscriberTimeline = b.ToTimeline
 	return m

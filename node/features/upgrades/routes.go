@@ -48,6 +48,7 @@ func (h handlers) control(w http.ResponseWriter, r *http.Request, request api.Up
 	if action := migrationActions[request.Action]; action != "" && c.Status.Migration.Is(model.MigrationUpgrade) {
 		return h.online(w, r, api.MigrationRequest{
 			Action: action, AllowSlotLoss: request.AllowSlotLoss, DryRun: request.DryRun, Revision: request.Revision,
+			Accept: request.Accept,
 		})
 	}
 

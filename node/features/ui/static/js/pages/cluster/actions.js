@@ -145,11 +145,19 @@ function switchover({ cluster, instances, status }, values, set) {
   };
 }
 
-function cutOver({ cluster: { name, status: { migration: m } } }, { plan, reverse, checksums }, set) {
-  const body = { action: m?.reversed ? "rollback" : "cutover", reverse, checksums, dryRun: !plan, revision: plan?.revision };
+function cutOver({ cluster: { name, status: { migration: m } } }, values, set) {
+  const { plan, reverse, checksums } = values;
+  const differing = [...new Set(m?.rehearsal?.differences?.map((d) => d.database ? `${d.database}/${d.object}` : d.object))];
+  const accept = differing.filter((object) => values[`accept ${object}`]);
+  const body = { action: m?.reversed ? "rollback" : "cutover", reverse, checksums, accept, dryRun: !plan, revision: plan?.revision };
   return {
     title: `Cut over ${name}`, label: plan ? "Cut over" : "Show the plan",
-    body: plan ? [h("p", sentence(plan.summary) + "."), h("ol", plan.steps.map((step) => h("li", sentence(step))))] : [
+    body: plan ? [
+      h("p", sentence(plan.summary) + "."),
+      h("ol", plan.steps.map((step) => h("li", sentence(step)))),
+      h("ul", (plan.notes ?? []).map((note) => h("li", sentence(note)))),
+      ...differing.map((object) => toggle(`Accept that ${object} differs`, accept.includes(object), set(`accept ${object}`))),
+    ] : [
       m?.kind === "import" && !m.reversed && toggle("Let the source follow afterwards", Boolean(reverse), set("reverse")),
       toggle("Compare all rows while writes wait", Boolean(checksums), set("checksums")),
     ],

@@ -87,6 +87,7 @@ function upgradeCard(upgrade) {
 function migrationCard({ name, spec, status: { upgrade, migration: m } }) {
   if (!m) return null;
   const { step, done, total, streaming, lagBytes, retainedBytes, problem } = m.status ?? {};
+  const { pauseSeconds, causes, differences = [], more = 0 } = m.rehearsal ?? {};
   const sides = m.kind === "import" ? [spec.import.hosts, name] : [upgrade?.from, upgrade?.to].map((v) => `PostgreSQL ${v}`);
   const tone = m.phase === "failed" ? "bad" : problem ? "warn" : streaming ? "good" : "info";
   const follower = `${name}.follower`;
@@ -95,7 +96,9 @@ function migrationCard({ name, spec, status: { upgrade, migration: m } }) {
     h("div.figures",
       figure("Phase", status(sentence(m.phase), tone), done ? `${bytes(done)} of about ${bytes(total)}` : step),
       figure("Writes go to", sides[m.reversed ? 1 : 0]),
-      figure("Lag", streaming ? bytes(lagBytes ?? 0) : MISSING, streaming && `retains ${bytes(retainedBytes ?? 0)} of WAL`)));
+      figure("Lag", streaming ? bytes(lagBytes ?? 0) : MISSING, streaming && `retains ${bytes(retainedBytes ?? 0)} of WAL`),
+      figure("Expected pause", pauseSeconds ? `${pauseSeconds.toFixed(1)} s` : MISSING, causes && `${causes[0].name} ${causes[0].work}`),
+      figure("Differences", m.rehearsal ? String(differences.length + more) : MISSING, differences[0]?.object)));
 }
 
 const isSubscriber = ({ name, status: { migration: m } }) =>

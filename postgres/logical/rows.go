@@ -1,0 +1,248 @@
+package logical
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/pgctl/pgctl/postgres/compare"
+	"github.com/pgctl/pgctl/postgres/dump"
+	"github.com/pgctl/pgctl/postgres/session"
+)
+
+const (
+	// maxRow is the size in bytes of the largest row that a job copies.
+	maxRow = 1 << 30
+	// beginLoadSQL begins a transaction on To. A later mark makes it durable.
+	beginLoadSQL = "begin; set local synchronous_commit = off;"
+)
+
+// copyTable replaces the rows of a table on To, and adds their bytes to done.
+func (p pair) copyTable(ctx context.Context, t table, done *atomic.Int64) error {
+	if err := p.to.exec(ctx, beginLoadSQL); err != nil {
+		return p.to.wrap(err)
+	}
+	if err := p.loadRows(ctx, t, done); err != nil {
+		return err
+	}
+	return p.to.wrap(p.to.exec(ctx, "commit"))
+}
+
+// copyAnew is copyTable in sessions of its own, with ANALYZE.
+func (p pair) copyAnew(ctx context.Context, t table) error {
+	own, err := p.open(ctx, p.to.database, migration().ForRows(maxRow))
+	if err != nil {
+		return err
+	}
+	defer own.close()
+
+	if err := own.copyTable(ctx, t, new(atomic.Int64)); err != nil {
+		return err
+	}
+	return own.to.wrap(own.to.exec(ctx, "set synchronous_commit = off; analyze "+t.Name))
+}
+
+// loadRows is copyTable within a transaction of the caller.
+//
+// No statement puts given rows into a materialized view, and a refresh may fail, take hours or give other rows. But it
+// is stored like a table, so it is declared to be one until the rows are in. No other transaction sees that.
+func (p pair) loadRows(ctx context.Context, t table, done *atomic.Int64) error {
+	if !t.View {
+		return p.streamRows(ctx, t, done)
+	}
+	if !p.to.superuser {
+		return p.to.wrap(p.to.exec(ctx, "set local row_security = on; refresh materialized view "+t.Name))
+	}
+
+	declare := func(kind string) string {
+		return "update pg_class set relkind = '" + kind + "', relispopulated = true where oid = " +
+			session.Literal(t.Name) + "::regclass"
+	}
+	if err := p.to.exec(ctx, "refresh materialized view "+t.Name+" with no data;"+declare("r")); err != nil {
+		return p.to.wrap(err)
+	}
+	if err := p.streamRows(ctx, t, done); err != nil {
+		return err
+	}
+	return p.to.wrap(p.to.exec(ctx, declare("m")))
+}
+
+// clear empties a table, and reports whether it has a new file, into which rows can be copied frozen.
+func (c *client) clear(ctx context.Context, t table) (truncated bool, err error) {
+	var triggers, referenced bool
+	err = c.QueryRow(ctx, `select relhastriggers, exists (select from pg_trigger t
+		join pg_constraint k on k.oid = tgconstraint where tgrelid = c.oid and confrelid = c.oid)
+		from pg_class c where oid = $1::regclass`, t.Name).Scan(&triggers, &referenced)
+	if err != nil {
+		return false, c.wrap(err)
+	}
+
+	truncated = !referenced && t.Extension == ""
+	sql := "delete from only " + t.Name
+	if truncated {
+		sql = "truncate only " + t.Name
+	}
+	if triggers {
+		sql = "set local session_replication_role = replica; " + sql
+	}
+	return truncated, c.wrap(c.exec(ctx, sql))
+}
+
+func (p pair) streamRows(ctx context.Context, t table, done *atomic.Int64) error {
+	truncated, err := p.to.clear(ctx, t)
+	if err != nil {
+		return err
+	}
+
+	options := "encoding 'UTF8'"
+	if p.from.encoding() == p.to.encoding() {
+		options = "encoding 'SQL_ASCII'" // no conversion
+	}
+	columns := strings.Join(t.Columns, ", ")
+	read := fmt.Sprintf("copy (select %s from only %s) to stdout (%s)", columns, t.Name, options)
+	if columns != "" {
+		columns = "(" + columns + ")"
+	}
+	write := fmt.Sprintf("copy %s %s from stdin (%s, freeze %t)", t.Name, columns, options, truncated)
+
+	r, w := io.Pipe()
+	var reader errgroup.Group
+	reader.Go(func() error {
+		buffered := bufio.NewWriterSize(countingWriter{w, done}, 64<<10-5) // as much as pgconn sends in one message
+		_, err := p.from.PgConn().CopyTo(ctx, buffered, read)
+		if err == nil {
+			err = buffered.Flush()
+		}
+		_ = w.CloseWithError(err) // it never fails
+		return p.from.wrap(err)
+	})
+
+	_, err = p.to.PgConn().CopyFrom(ctx, r, write)
+	_ = r.Close() // it never fails
+	readErr := reader.Wait()
+	if isRejection(readErr) { // To only knows that the copy was canceled
+		return readErr
+	}
+	return cmp.Or(p.to.wrap(err), readErr)
+}
+
+type countingWriter struct {
+	io.Writer
+	bytes *atomic.Int64
+}
+
+func (w countingWriter) Write(p []byte) (int, error) {
+	w.bytes.Add(int64(len(p)))
+	return w.Writer.Write(p)
+}
+
+// sharedTable is a table that the comparison has found on both sides.
+type sharedTable struct {
+	compare.Table
+	source table // the zero value if the copy does not know it
+}
+
+// isCarried reports whether replication leaves changes of the table to the cutover.
+func (t sharedTable) isCarried() bool {
+	return t.source.Name != "" && t.source.Replication != allChanges
+}
+
+// sharedTables returns them smallest first. tables are those of From.
+func (p pair) sharedTables(ctx context.Context, tables []table) (all []sharedTable, err error) {
+	from, to, err := both(ctx, p, compare.ReadTables)
+	sources := map[string]table{}
+	for _, t := range tables {
+		sources[t.Name] = t
+	}
+	for _, t := range compare.CommonTables(from, to) {
+		all = append(all, sharedTable{t, sources[t.Name]})
+	}
+	return all, err
+}
+
+// replacement configures replace.
+type replacement struct {
+	maxRow int  // in bytes
+	trial  bool // roll it back
+}
+
+// replace copies a table in sessions of its own, and compares the result with the snapshot that it was copied from.
+func (p pair) replace(ctx context.Context, t sharedTable, o replacement) error {
+	own, err := p.open(ctx, p.to.database, migration().ForRows(o.maxRow))
+	if err != nil {
+		return err
+	}
+	defer own.close()
+
+	if err := own.from.exec(ctx, "begin isolation level repeatable read read only"); err != nil {
+		return err
+	}
+	if err := own.to.exec(ctx, beginLoadSQL); err != nil {
+		return err
+	}
+	if err := own.loadRows(ctx, t.source, new(atomic.Int64)); err != nil {
+		return err
+	}
+
+	want, have, err := both(ctx, own, t.Digest)
+	switch {
+	case err != nil:
+		return err
+	case have != want:
+		return refused("it has %s, but a new copy has %s", want, have)
+	case o.trial:
+		return own.to.exec(ctx, "rollback")
+	}
+	return own.to.wrap(own.to.exec(ctx, "commit"))
+}
+
+// refresh copies the selected ones of the carried tables ahead of the cutover, if they differ. It leaves out those of
+// extensions with a preloaded library, whose workers would run their jobs twice. A rehearsal reports what fails here.
+func (r *replica) refresh(ctx context.Context, selected func(table) bool) error {
+	libraries, err := column(ctx, r.to, "select setting from pg_settings where name = 'shared_preload_libraries'")
+	if err != nil {
+		return err
+	}
+	mayHaveWorkers := func(extension string) bool {
+		return extension != "" && (len(libraries) == 0 || strings.Contains(libraries[0], extension))
+	}
+
+	tables, err := r.sharedTables(ctx, r.tables)
+	for _, t := range tables {
+		if !t.isCarried() || !selected(t.source) || mayHaveWorkers(t.source.Extension) {
+			continue
+		}
+
+		want, have, err := both(ctx, r.pair, t.Digest)
+		if err == nil && have != want {
+			err = r.replace(ctx, t, replacement{maxRow: maxRow})
+		}
+		if err != nil && !isRejection(err) {
+			return err
+		}
+	}
+	return err
+}
+
+// fillViews copies the materialized views that only From has populated.
+func (r *replica) fillViews(ctx context.Context) error {
+	empty, err := column(ctx, r.to, "select oid::regclass::text from pg_class where not relispopulated")
+	for _, t := range r.tables {
+		if !t.View || !slices.Contains(empty, t.Name) {
+			continue
+		}
+		if err := r.copyAnew(ctx, t); isRejection(err) {
+			r.failures = append(r.failures, failure{dump.Entry{Kind: "MATERIALIZED VIEW", Name: t.Name}, err})
+		} else if err != nil {
+			return err
+		}
+	}
+	return err
+}

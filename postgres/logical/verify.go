@@ -1,0 +1,308 @@
+package logical
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/compare"
+	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/session"
+)
+
+// verifyShared copies the roles and the properties of databases, and returns what differs twice in a row.
+func (l Link) verifyShared(ctx context.Context, servers pair) (report Report, err error) {
+	first, err := l.compareShared(ctx, servers)
+	if len(first) == 0 {
+		return report, err
+	}
+
+	report.Notes, err = l.copyGlobals(ctx, servers)
+	if err != nil {
+		return report, err
+	}
+	second, err := l.compareShared(ctx, servers)
+	report.Differences = lasting(first, second)
+	return report, err
+}
+
+// compareShared compares what the databases of a server share.
+func (l Link) compareShared(ctx context.Context, servers pair) ([]model.Difference, error) {
+	from, to, err := both(ctx, servers, compare.ReadShared)
+	if err != nil {
+		return nil, err
+	}
+	all := compare.Catalogs(from, to)
+	if l.Mirror {
+		return all, nil
+	}
+
+	tables, err := compare.ReadTables(ctx, servers.to.Conn)
+	return slices.DeleteFunc(all, func(d model.Difference) bool {
+		isEmpty := d.Object == servers.to.database && len(tables) == 0 // postgres cannot be created again
+		return l.isPartOfImport(d) || isEmpty && (d.Property == "locale" || d.Property == "encoding")
+	}), err
+}
+
+// isPartOfImport reports whether a difference in the shared objects is one that an import is meant to have.
+func (l Link) isPartOfImport(d model.Difference) bool {
+	isObject := func(name string) bool { return compare.Unquote(session.Quote(name)) == d.Object }
+	switch d.Kind {
+	case compare.KindRole:
+		return d.A == model.Missing || d.Object == config.DefaultSuperuser || slices.ContainsFunc(l.DeclaredRoles, isObject)
+	case compare.KindDatabase:
+		isNew := l.ToOutside && d.B == model.Missing && d.Object != "postgres"
+		return !slices.ContainsFunc(l.Databases, isObject) && !isNew ||
+			strings.HasSuffix(d.Property, " default_transaction_read_only") // see SetReadOnly
+	}
+	return false
+}
+
+// compareCatalogs returns the differences in the definitions. A new version of an extension is only noted.
+func (r *replica) compareCatalogs(ctx context.Context) (report Report, err error) {
+	from, to, err := both(ctx, r.pair, compare.ReadCatalog)
+	if err != nil {
+		return report, err
+	}
+
+	// pgctl keeps what it needs for monitoring and the pooler in this database.
+	hasTools := !r.Mirror && r.to.database == "postgres"
+	isUsers := func(o compare.Object) bool {
+		if o.Kind == "extension" {
+			isTool := hasTools && (o.Name == "pg_stat_statements" || o.Name == "file_fdw")
+			return !isTool && !slices.Contains(r.SkipExtensions, strings.Trim(o.Name, `"`))
+		}
+		return !hasTools || o.Properties["owner"] != session.Quote(config.AgentRole)
+	}
+
+	for _, d := range compare.Catalogs(from.Where(isUsers), to.Where(isUsers)) {
+		if compare.IsNewVersion(d) {
+			report.Notes = append(report.Notes, fmt.Sprintf("extension %s changes from version %s to %s", d.Name(), d.A, d.B))
+		} else {
+			report.Differences = append(report.Differences, d)
+		}
+	}
+	return report, nil
+}
+
+// verifier compares the rows of a database while clients write, and adds to a report.
+type verifier struct {
+	*replica
+	*Report
+	pass Pass
+}
+
+// expect adds work to the expected pause.
+func (v verifier) expect(name, work string, took time.Duration) {
+	v.Pause += took
+	v.Causes = append(v.Causes, model.PauseCause{Name: v.to.database + "/" + name, Work: work, Seconds: took.Seconds()})
+}
+
+func (v verifier) verifyRows(ctx context.Context) error {
+	if v.pass.Purpose == prepareCutover {
+		if err := v.refresh(ctx, func(t table) bool { return t.Replication == noChanges }); err != nil {
+			return err
+		}
+	}
+	tables, err := v.sharedTables(ctx, v.tables)
+	if err != nil {
+		return err
+	}
+
+	budget := v.pass.Recheck
+	for _, t := range tables {
+		budget -= max(t.Bytes, 1)
+		failed := model.Difference{Database: v.to.database, Kind: t.Kind, Object: compare.Unquote(t.Name)}
+		var err error
+		switch {
+		case slices.Contains(v.pass.Cutover.Accept, failed.Name()):
+		case !t.Readable:
+			err = refused("the role cannot read all its rows on both sides")
+		case t.isCarried():
+			err = v.rehearseTable(ctx, t)
+		case !v.record.Compared[t.Name] || budget >= 0:
+			err = v.verifyTable(ctx, t)
+		}
+		if err == nil {
+			err = v.timeCount(ctx, t)
+		}
+
+		if isRejection(err) {
+			failed.Error = model.Message(err)
+			if t.source.Extension != "" {
+				failed.Error = "it belongs to extension " + t.source.Extension + ": " + failed.Error
+			}
+			v.Differences = append(v.Differences, failed)
+		} else if err != nil {
+			return err
+		}
+	}
+	return v.saveRecord(ctx, v.to, v.record)
+}
+
+// reading is a comparison of the rows of a table.
+type reading struct {
+	want, have compare.Digest
+	took       time.Duration // to read both sides once
+	unsettled  bool          // a difference may be due to changes that were on their way
+}
+
+// read compares a table. If it is published and seems to differ, both sides are read again as of the same commit, for
+// which its writers wait a moment.
+func (v verifier) read(ctx context.Context, t sharedTable) (r reading, err error) {
+	if t.Bytes >= cheapTable {
+		v.step("comparing table " + compare.Unquote(t.Name) + " of database " + v.to.database)
+	}
+	began := clock.SinceBoot()
+	r.want, r.have, err = both(ctx, v.pair, t.Digest)
+	r.took = clock.SinceBoot() - began
+	sendsRows := v.record.Tables[t.Name] != "" && t.source.Replication != onlyTruncates
+	if err != nil || r.want == r.have || !sendsRows {
+		return r, err
+	}
+
+	readers, err := v.open(ctx, v.to.database, migration())
+	if err != nil {
+		return r, err
+	}
+	defer readers.close()
+	if err := v.catchUp(ctx); err != nil {
+		return r, err
+	}
+
+	brief := applyWait{subscriptions: []string{v.slot(v.to.database)}, timeout: 3 * closeEnough}
+	err = readers.from.snapshotBetweenWrites(ctx, t.Name, func(*client) error {
+		if err := v.await(ctx, brief); err != nil {
+			return err
+		}
+		return readers.to.exec(ctx, beginReadSQL(t.Name)+"select")
+	})
+	if isBusy(err) {
+		r.unsettled = true
+		return r, nil
+	}
+	if err == nil {
+		r.want, r.have, err = both(ctx, readers, t.Digest)
+	}
+	return r, err
+}
+
+// verifyTable compares a replicated table. A difference is not repaired, since someone may have written to To.
+func (v verifier) verifyTable(ctx context.Context, t sharedTable) error {
+	r, err := v.read(ctx, t)
+	switch {
+	case err != nil:
+		return err
+	case r.unsettled && v.record.Compared[t.Name]:
+	case r.unsettled:
+		v.expect(compare.Unquote(t.Name), "is too busy to be compared beforehand", r.took)
+	case r.want != r.have:
+		delete(v.record.Compared, t.Name)
+		v.Differences = append(v.Differences, t.Difference(v.to.database, r.want, r.have))
+	case v.record.Tables[t.Name] != "":
+		v.record.Compared[t.Name] = true
+	}
+
+	if t.Bytes < cheapTable {
+		return nil
+	}
+	return v.saveRecord(ctx, v.to, v.record)
+}
+
+// rehearseTable does to a carried table what a cutover would, and rolls that back. Since that writes WAL, it goes by an
+// earlier trial until the table has doubled.
+func (v verifier) rehearseTable(ctx context.Context, t sharedTable) error {
+	if v.pass.Purpose != Rehearse && t.source.Extension == "" {
+		return nil
+	}
+	r, err := v.read(ctx, t)
+	if err != nil {
+		return err
+	}
+
+	name := compare.Unquote(t.Name)
+	if !v.pass.Cutover.Fenced { // see Cutover.state
+		r.took *= 3
+	}
+	if r.want == r.have || t.source.View && v.to.superuser { // a view is copied before the pause
+		v.expect(name, t.source.whyCarried()+", and is compared", r.took)
+		return nil
+	}
+
+	trial, tried := v.record.Trials[t.Name]
+	if !tried || r.want.Rows > 2*trial.Rows || v.pass.Purpose != Rehearse {
+		began := clock.SinceBoot()
+		if err := v.replace(ctx, t, replacement{maxRow: maxCutoverRow, trial: true}); err != nil {
+			return err
+		}
+		trial = measure{Rows: r.want.Rows, Took: clock.SinceBoot() - began}
+		v.record.Trials[t.Name] = trial
+	}
+
+	growth := float64(r.want.Rows+1) / float64(trial.Rows+1)
+	v.expect(name, t.source.whyCarried()+", and is copied", r.took+time.Duration(growth*float64(trial.Took)))
+	return nil
+}
+
+// timeCount rehearses CutoverOptions.Counts for a table.
+func (v verifier) timeCount(ctx context.Context, t sharedTable) error {
+	if v.pass.Purpose != Rehearse || !v.pass.Cutover.Counts || !v.record.Compared[t.Name] {
+		return nil
+	}
+
+	if _, tried := v.record.Trials[t.Name]; !tried {
+		began := clock.SinceBoot()
+		if _, _, err := both(ctx, v.pair, t.Count); err != nil {
+			return err
+		}
+		v.record.Trials[t.Name] = measure{Took: clock.SinceBoot() - began}
+	}
+	v.expect(compare.Unquote(t.Name), "is counted", v.record.Trials[t.Name].Took)
+	return nil
+}
+
+// timeRest rehearses the other work of a cutover. catalogTime is how long following and comparing the schema has taken.
+func (v verifier) timeRest(ctx context.Context, catalogTime time.Duration) error {
+	stamps, err := v.copyLargeObjects(ctx, nil)
+	began := clock.SinceBoot()
+	if err == nil && len(stamps) > 0 {
+		_, err = v.copyLargeObjects(ctx, stamps)
+		v.expect(largeObjectsName, "are compared", clock.SinceBoot()-began)
+	}
+	if err := v.tolerate(err, largeObjectsName); err != nil {
+		return err
+	}
+
+	began = clock.SinceBoot()
+	changed, err := v.schemaChanged(ctx, v.pair)
+	if err != nil {
+		return err
+	}
+	v.Pause += clock.SinceBoot() - began
+	if changed {
+		v.expect("schema", "keeps changing, and is followed once more", catalogTime)
+	}
+
+	_, err = v.copySequences(ctx)
+	return v.tolerate(err, sequencesName)
+}
+
+// The names by which a failure to copy any of these is accepted, after that of the database.
+const (
+	largeObjectsName = "large objects"
+	sequencesName    = "sequences"
+)
+
+// tolerate turns a rejection into a difference.
+func (v verifier) tolerate(err error, name string) error {
+	if !isRejection(err) {
+		return err
+	}
+	d := model.Difference{Database: v.to.database, Kind: "data", Object: name, Error: model.Message(err)}
+	v.Differences = append(v.Differences, d)
+	return nil
+}
