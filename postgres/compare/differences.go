@@ -157,7 +157,7 @@ func (c comparison) normalize(property, text string) string {
 	case "definition", "default", "partition key":
 		text = textCastPattern.ReplaceAllString(text, "$1")
 		return spacePattern.ReplaceAllString(Unquote(text), "$1")
-	case "type", "aggregation":
+	case "type", "aggregation", "options":
 		return Unquote(text)
 	case "locale": // the C library reads en_US.UTF-8 as en_US.utf8
 		return strings.ReplaceAll(strings.ToLower(text), "utf-8", "utf8")

@@ -51,7 +51,7 @@ func (l *testLink) wantNoDifferences(after string) {
 }
 
 const changingSchema = `create type mood as enum ('calm'); create extension tcn;
-	create function one() returns int return 1;
+	create function one() returns int set search_path = public return 1;
 	create table steady (id serial primary key, m mood, n int default one() unique);
 	create table item (id serial primary key, name text, old int, steady int references steady);
 	create view named as select name from item; grant select on named to reader;

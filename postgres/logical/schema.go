@@ -72,8 +72,8 @@ func (r *replica) isLeftOut(e dump.Entry) bool {
 		return !strings.HasSuffix(strings.Fields(e.Name)[0], identitiesSuffix)
 	case e.Is("EXTENSION") && slices.Contains(r.SkipExtensions, e.Name):
 		return true
-	case r.ToOutside && r.from.database == "postgres" && e.Owner == config.AgentRole: // for monitoring and the pooler
-		return true
+	case r.ToOutside && e.Owner == config.AgentRole && (r.to.database == "postgres" || e.Is("SCHEMA", "FUNCTION")):
+		return true // it is for monitoring or the pooler
 	}
 	return r.record.Absent[idOf(e)]
 }
@@ -281,6 +281,7 @@ func (r *replica) newLoader(ctx context.Context) (loader, error) {
 	err = l.run(ctx, `select set_config(name, 'on', false) from pg_settings where name like '%.restoring'
 			and vartype = 'bool' and (context = 'user' or current_setting('is_superuser')::bool);
 		set check_function_bodies = off; set synchronous_commit = off; set default_tablespace = '';
+		set quote_all_identifiers = off; -- or it would end up in the search path of functions
 		set client_min_messages = error; set client_encoding = `+session.Literal(r.scriptEncoding()))
 	if err != nil {
 		c.close()

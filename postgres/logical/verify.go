@@ -69,14 +69,14 @@ func (r *replica) compareCatalogs(ctx context.Context) (report Report, err error
 		return report, err
 	}
 
-	// pgctl keeps what it needs for monitoring and the pooler in this database.
+	// In an import, only one side has what pgctl needs for monitoring and the pooler.
 	hasTools := !r.Mirror && r.to.database == "postgres"
 	isUsers := func(o compare.Object) bool {
 		if o.Kind == "extension" {
 			isTool := hasTools && (o.Name == "pg_stat_statements" || o.Name == "file_fdw")
 			return !isTool && !slices.Contains(r.SkipExtensions, strings.Trim(o.Name, `"`))
 		}
-		return !hasTools || o.Properties["owner"] != session.Quote(config.AgentRole)
+		return r.Mirror || o.Properties["owner"] != session.Quote(config.AgentRole)
 	}
 
 	for _, d := range compare.Catalogs(from.Where(isUsers), to.Where(isUsers)) {
