@@ -261,9 +261,12 @@ func (c *client) despiteDDL(ctx context.Context, work func() error) error {
 	}
 }
 
+// serviceDatabases are those of managed services.
+const serviceDatabases = "rdsadmin,cloudsqladmin,alloydbadmin,azure_maintenance,azure_sys"
+
 // databasesSQL lists those that are not part of PostgreSQL or of a managed service.
-const databasesSQL = `select datname::text from pg_database where datconnlimit <> -2 and datname not in
-	('template0', 'template1', 'rdsadmin', 'cloudsqladmin', 'alloydbadmin', 'azure_maintenance', 'azure_sys')`
+const databasesSQL = `select datname::text from pg_database where datconnlimit <> -2
+	and datname <> all ('{template0,template1,` + serviceDatabases + `}')`
 
 // copyableSQL is true for those of them that can be copied. A WAL sender would keep a template from being used.
 const copyableSQL = "(datallowconn and not datistemplate)"

@@ -48,6 +48,9 @@ func (r *replica) followDDL(ctx context.Context, fenced bool) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := r.allowForRestrictions(ctx, r.to); err != nil {
+		return err
+	}
 
 	r.record.Schema = ""
 	if complete {

@@ -76,7 +76,9 @@ func TestDDLIsFollowed(t *testing.T) {
 			alter table item drop old; alter table item rename passing to old; commit`,
 		`create schema passing; alter table line_2 set schema passing; insert into passing.line_2 values (13);
 			alter table passing.line_2 set schema public; drop schema passing`,
-		`alter table item alter old type text using 'rewritten'`,
+		`alter table item alter old type text using 'rewritten';
+			alter table line_2 owner to reader, enable row level security, force row level security`,
+		`insert into line_2 values (15); create index on line_2 (id, item)`,
 		`alter type mood add value 'glad' before 'calm'; alter table steady drop constraint steady_n_key;
 			insert into steady (m) values ('glad'); create or replace function one() returns int return 2;
 			alter sequence steady_id_seq increment 5; create index on steady (m); comment on table steady is 'version 7';
@@ -202,10 +204,15 @@ func TestDifferencesAreAcceptedByName(t *testing.T) {
 		alter table parent add b int; insert into child values (1, 3, 2)`)
 	l.copy(false)
 	l.to.as("app", "create table own (id int primary key); insert into own values (1); create view extra as select")
-	l.from.as("app", "create table own (id int primary key)")
+	l.from.as("app", `create table own (id int primary key);
+		create trigger twice before update on parent for each row execute function suppress_redundant_updates_trigger();
+		alter table parent enable always trigger twice; \c template1
+		create extension citext`)
 
 	options := CutoverOptions{Fenced: true}
-	for _, name := range []string{"app/public.child", "app/public.extra", "app/public.own"} {
+	for _, name := range []string{
+		"app/public.child", "app/public.extra", "app/twice on public.parent", "app/public.own", "template1",
+	} {
 		if _, err := l.cutOver(options, func() {}); !strings.Contains(fmt.Sprint(err), name) {
 			t.Fatalf("with %v: %v", options.Accept, err)
 		}
@@ -225,4 +232,15 @@ func FuzzParseRelation(f *testing.F) {
 			t.Errorf("%d columns", len(r.columns))
 		}
 	})
+}
+
+// The search path of a copy and of the apply worker is empty, as it is for pg_restore.
+func TestCheckThatNeedsASearchPathIsNamed(t *testing.T) {
+	testscope.RareCase(t)
+	l := newMirror(t, pgtest.Oldest(t), `create function yes() returns bool return true;
+		create function valid() returns bool language plpgsql as 'begin return yes(); end';
+		create table checked (id int primary key check (valid())); insert into checked values (1)`)
+	if _, err := l.tryCopy(false, func(Progress) {}); !strings.Contains(fmt.Sprint(err), "table public.checked") {
+		t.Errorf("got %v", err)
+	}
 }

@@ -172,6 +172,19 @@ func (l Link) Subscribe(ctx context.Context) error {
 	return err
 }
 
+// restrictedSQL is true if the owner of some table cannot apply changes to it, which it does from PostgreSQL 16 on.
+const restrictedSQL = `exists (select from pg_class, unnest('{select,insert,update,delete,truncate}'::text[]) privilege
+	where relkind = 'r' and (relforcerowsecurity or not has_table_privilege(relowner, oid, privilege)))`
+
+// allowForRestrictions adapts a subscription to a table that has become restricted.
+func (l Link) allowForRestrictions(ctx context.Context, c *client) error {
+	if c.major() < 16 {
+		return nil
+	}
+	return c.execAll(ctx, `select format('alter subscription %I set (run_as_owner = true)', subname) from pg_subscription
+		where subname = $1 and not subrunasowner and `+restrictedSQL, l.slot(c.database))
+}
+
 func (l Link) subscribe(ctx context.Context, c *client, enable bool) error {
 	more := map[string]string{"password": l.Feed.Login.Password}
 	formats := session.ExactText()
@@ -195,8 +208,7 @@ func (l Link) subscribe(ctx context.Context, c *client, enable bool) error {
 	var exists, current, enabled, restricted bool
 	err := c.QueryRow(ctx, `select count(*) > 0, exists (select from pg_description where description = $2
 			and classoid = 'pg_subscription'::regclass), coalesce(bool_or(subenabled), false),
-		count(*) = 0 and exists (select from pg_class, unnest('{select,insert,update,delete,truncate}'::text[]) privilege
-			where relkind = 'r' and (relforcerowsecurity or not has_table_privilege(relowner, oid, privilege)))
+		count(*) = 0 and `+restrictedSQL+`
 		from pg_subscription where subname = $1`,
 		name, digest).Scan(&exists, &current, &enabled, &restricted)
 	if err != nil {
@@ -209,7 +221,7 @@ func (l Link) subscribe(ctx context.Context, c *client, enable bool) error {
 		if c.major() >= 14 { // a cutover relies on transactions being applied in order
 			options += ", streaming = off"
 		}
-		if c.major() >= 16 && restricted { // the owner of such a table cannot apply changes to it
+		if c.major() >= 16 && restricted {
 			options += ", run_as_owner = true"
 		}
 		sql = fmt.Sprintf("create subscription %s connection %s publication %s with (%s)",

@@ -295,6 +295,10 @@ func (l loader) run(ctx context.Context, sql string) error {
 }
 
 func (l loader) create(ctx context.Context, e dump.Entry) error {
+	if e.Is("TRIGGER") && replicaTrigger.MatchString(e.Create) {
+		return refused("it would fire again for replicated rows; use plain ENABLE TRIGGER")
+	}
+
 	sql := portable(e, l.major())
 	if e.AccessMethod != "" {
 		sql = "set local default_table_access_method = " + session.Literal(e.AccessMethod) + ";" + sql
@@ -312,6 +316,7 @@ func (l loader) create(ctx context.Context, e dump.Entry) error {
 }
 
 var (
+	replicaTrigger    = regexp.MustCompile(`(?s)(FOR EACH ROW|TRUNCATE ON) .* ENABLE (ALWAYS|REPLICA) TRIGGER `)
 	maintainPrivilege = regexp.MustCompile(`(?m)^.*(GRANT|REVOKE) MAINTAIN ON .*|,MAINTAIN\b|\bMAINTAIN,`)
 	columnOptions     = regexp.MustCompile(`(?m)^(ALTER (?:FOREIGN )?TABLE ONLY .* SET \()(.*pg_attver=.*)\);$`)
 )

@@ -16,6 +16,13 @@ import (
 
 // verifyShared copies the roles and the properties of databases, and returns what differs twice in a row.
 func (l Link) verifyShared(ctx context.Context, servers pair) (report Report, err error) {
+	if l.AllDatabases {
+		report.Differences, err = l.verifyTemplate(ctx, servers)
+		if err != nil {
+			return report, err
+		}
+	}
+
 	first, err := l.compareShared(ctx, servers)
 	if len(first) == 0 {
 		return report, err
@@ -26,7 +33,7 @@ func (l Link) verifyShared(ctx context.Context, servers pair) (report Report, er
 		return report, err
 	}
 	second, err := l.compareShared(ctx, servers)
-	report.Differences = lasting(first, second)
+	report.Differences = append(report.Differences, lasting(first, second)...)
 	return report, err
 }
 
@@ -55,8 +62,9 @@ func (l Link) isPartOfImport(d model.Difference) bool {
 	case compare.KindRole:
 		return d.A == model.Missing || d.Object == config.DefaultSuperuser || slices.ContainsFunc(l.DeclaredRoles, isObject)
 	case compare.KindDatabase:
-		isNew := l.ToOutside && d.B == model.Missing && d.Object != "postgres"
-		return !slices.ContainsFunc(l.Databases, isObject) && !isNew ||
+		isLost := (l.ToOutside || l.AllDatabases) && d.B == model.Missing && d.Object != "postgres" &&
+			!slices.Contains(strings.Split(serviceDatabases, ","), d.Object)
+		return !slices.ContainsFunc(l.Databases, isObject) && !isLost ||
 			strings.HasSuffix(d.Property, " default_transaction_read_only") // see SetReadOnly
 	}
 	return false
@@ -69,16 +77,8 @@ func (r *replica) compareCatalogs(ctx context.Context) (report Report, err error
 		return report, err
 	}
 
-	// In an import, only one side has what pgctl needs for monitoring and the pooler.
-	hasTools := !r.Mirror && r.to.database == "postgres"
-	isUsers := func(o compare.Object) bool {
-		if o.Kind == "extension" {
-			isTool := hasTools && (o.Name == "pg_stat_statements" || o.Name == "file_fdw")
-			return !isTool && !slices.Contains(r.SkipExtensions, strings.Trim(o.Name, `"`))
-		}
-		return r.Mirror || o.Properties["owner"] != session.Quote(config.AgentRole)
-	}
-
+	ignored := r.ignoredObjects(from, to)
+	isUsers := func(o compare.Object) bool { return !ignored[o.Kind+" "+o.Name] }
 	for _, d := range compare.Catalogs(from.Where(isUsers), to.Where(isUsers)) {
 		if compare.IsNewVersion(d) {
 			report.Notes = append(report.Notes, fmt.Sprintf("extension %s changes from version %s to %s", d.Name(), d.A, d.B))
@@ -87,6 +87,54 @@ func (r *replica) compareCatalogs(ctx context.Context) (report Report, err error
 		}
 	}
 	return report, nil
+}
+
+// ignoredObjects returns the kinds and names of what only one side of an import is meant to have: skipped extensions,
+// and what pgctl needs for monitoring and the pooler.
+func (l Link) ignoredObjects(from, to compare.Catalog) map[string]bool {
+	ignored := map[string]bool{}
+	if l.Mirror {
+		return ignored
+	}
+
+	for _, name := range l.SkipExtensions {
+		ignored["extension "+compare.Unquote(session.Quote(name))] = true
+	}
+	if to.Database == "postgres" {
+		ignored["extension pg_stat_statements"] = true
+		ignored["extension file_fdw"] = true
+	}
+	for _, o := range slices.Concat(from.Objects, to.Objects) {
+		if o.Properties["owner"] == session.Quote(config.AgentRole) {
+			ignored[o.Kind+" "+o.Name] = true
+		}
+	}
+	return ignored
+}
+
+// verifyTemplate returns a difference if template1, which is not copied, has objects that To's lacks.
+func (l Link) verifyTemplate(ctx context.Context, servers pair) ([]model.Difference, error) {
+	p, err := servers.openForJob(ctx, "template1")
+	if isDenied(err) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer p.close()
+
+	found, err := (&replica{Link: Link{SkipExtensions: l.SkipExtensions}, pair: p}).compareCatalogs(ctx)
+	var lost []string
+	for _, d := range found.Differences {
+		if d.B == model.Missing {
+			lost = append(lost, d.Kind+" "+d.Object)
+		}
+	}
+	if len(lost) == 0 {
+		return nil, err
+	}
+	reason := "it is not copied, so new databases will lack " + some(lost)
+	return []model.Difference{{Kind: compare.KindDatabase, Object: p.to.database, Error: reason}}, err
 }
 
 // verifier compares the rows of a database while clients write, and adds to a report.
