@@ -35,10 +35,10 @@ func TestLogicalImport(t *testing.T) {
 	old := startLogicalSource(t)
 	app := appAt(old.address())
 	execAt(t, app, "create table keyless as select 1 n", "create unlogged table cache as select 1 n",
-		"create sequence ticket", "select lo_create(0)")
+		"create sequence ticket", "select lo_from_bytea(4711, 'a')", "create table spare (id int not null unique)")
 	w := startWriterAt(t, app)
 	wantOutput(t, mustImportLogically(t, name, "postgres://admin@"+old.address(), "--instances=2", "--database=app"),
-		"keyless", "cache", "large object")
+		"keyless", "cache", `REPLICA IDENTITY USING INDEX "spare_id_key"`)
 	closed := "postgres://postgres:" + strings.TrimSpace(mustRun(t, "password", name, "postgres")) + "@" +
 		strings.Join(addressesOf(t, name), ",") + "/app?target_session_attrs=primary"
 	if _, err := queryText(t, closed, "1"); err == nil {
@@ -46,9 +46,7 @@ func TestLogicalImport(t *testing.T) {
 	}
 
 	execAt(t, app, "alter table keyless add m int")
-	waitForEvent(t, name, "will be copied again")
-	awaitReady(t, name)
-	execAt(t, app, "update keyless set m = nextval('ticket')", "update cache set n = 2")
+	execAt(t, app, "update keyless set m = nextval('ticket')", "update cache set n = 2", "select lo_put(4711, 1, 'b')")
 	wantOutput(t, mustFail(t, "", "cutover", name), "nothing is lost")
 	waitForWrites(t, w)
 	if report := w.Stop(); report.Unknown > 0 {
@@ -58,6 +56,8 @@ func TestLogicalImport(t *testing.T) {
 	awaitReady(t, name)
 	mustRun(t, "cutover", name, "--checksums")
 	waitForResult(t, closed, "select m + cache.n + nextval('ticket') from keyless, cache", "5")
+	waitForResult(t, closed, "encode(lo_get(4711), 'escape')", "ab")
+	waitForResult(t, app, "select count(*) from pg_class where relreplident = 'i'", "0")
 	if _, err := queryText(t, app, "nextval('ticket')"); err == nil {
 		t.Error("the source still takes writes")
 	}

@@ -158,9 +158,11 @@ func TestOnlineUpgrade(t *testing.T) {
 
 	u.cutOver("--checksums")
 	u.exec(u.direct, "update keyless set n = n + nextval('ticket')")
+	u.exec(u.direct, "create table late as select 1 n")
 	during := formatTarget(u.commitUpTo(120))
 	u.rollBack()
 	waitForResult(t, u.direct, "select n + nextval('ticket') from keyless", "7")
+	waitForResult(t, u.direct, "select n from late", "1")
 	waitForResult(t, u.direct, countNumbers, "120 up to 120")
 	if n := u.w.Report().Unknown - failed; n > 0 {
 		t.Errorf("%d transactions through the pooler have failed: %v", n, u.w.Failure())
@@ -288,8 +290,7 @@ func TestOnlineUpgradeFaults(t *testing.T) {
 
 	retry()
 	u.exec(u.direct, "create table late as select 1 n")
-	mustFail(t, "", "cutover", u.name)
-	waitForEvent(t, u.name, "will be copied again", "schema")
+	waitForResult(t, u.superuser(u.follower), "select n from late", "1")
 	awaitReady(t, u.name)
 	u.separatePrimaries()
 	awaitReady(t, u.name)
