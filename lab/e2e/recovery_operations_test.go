@@ -369,7 +369,7 @@ func (r *recoveryRound) upgradeOnline() {
 	r.leaveOnlineUpgrade()
 }
 
-// cutOver begins an online upgrade, and runs a cutover with each of the flags.
+// cutOver begins an online upgrade, and runs a cutover with each of the flags. Each must follow a new table.
 func (r *recoveryRound) cutOver(flags ...string) {
 	r.dropTablespace() // the new version would lack it
 	r.version = 18
@@ -380,6 +380,8 @@ func (r *recoveryRound) cutOver(flags ...string) {
 	r.kind = model.OpCutover
 	for _, flag := range flags {
 		awaitReady(r.t, r.name, flag)
+		name := r.newName("s")
+		r.sql(oracle.Change{Fact: "table " + name}, "create table %s as select 'table %[1]s' as fact", name)
 		r.upgraded = time.Now()
 		r.do("", "cutover", r.name, flag)
 		r.mustWrite()

@@ -332,7 +332,7 @@ func (v verifier) timeRest(ctx context.Context, catalogTime time.Duration) error
 	}
 	v.Pause += clock.SinceBoot() - began
 	if changed {
-		v.expect("schema", "keeps changing, and is followed once more", catalogTime)
+		v.expect("schema", "keeps changing, and is followed once more", 2*catalogTime) // for both directions
 	}
 
 	_, err = v.copySequences(ctx)
