@@ -228,3 +228,27 @@ func TestSubscriptionToOutsideServer(t *testing.T) {
 	sink.declare("")
 	waitForResult(t, superuserAt(source.address()), countLogicalSlots, "0")
 }
+
+func TestSubscriptionCarriesChildren(t *testing.T) {
+	rareCase(t, "logical", 30)
+
+	const child = "create table first (primary key (n)) inherits (numbers);"
+	const later = "create table later (primary key (n)) inherits (numbers);"
+	p := newPublisher(t, 15, 1)
+	sink := newSink(t, 15, 1)
+	from := dsn(t, p.name)
+	to := dsn(t, sink.name)
+	p.exec(from, child+"insert into first select generate_series(1, 100)")
+	p.exec(to, child)
+	p.declare(publishing("numbers, absent"))
+	sink.declare(subscribeToFeed)
+	waitForResult(t, to, countNumbers, "100 up to 100")
+	sink.awaitStatus("degraded", "lacks table public.absent")
+
+	p.declare(publishing("numbers"))
+	p.exec(from, later+"insert into first values (101); insert into later values (102)")
+	sink.awaitStatus("degraded", "public.later does not exist in the subscriber")
+	p.exec(to, later)
+	waitForResult(t, to, countNumbers, "102 up to 102")
+	sink.awaitStatus("healthy", "subscription sub: active")
+}

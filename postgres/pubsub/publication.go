@@ -25,36 +25,55 @@ const (
 	reader          = config.SubscriberRole
 	// withPartitions lists the relation c and its partitions.
 	withPartitions = "(select c.oid union select relid from pg_partition_tree(c.oid))"
+	// identityIndex finds the index that is the replica identity of the table t.
+	identityIndex = `from pg_index where indrelid = t.oid and indisvalid and indimmediate
+		and (t.relreplident = 'd' and indisprimary or t.relreplident = 'i' and indisreplident)`
+)
+
+// GeneratedIdentitySQL is true for a row t of pg_class whose replica identity has a generated column. From
+// GeneratedIdentityMajor on, UPDATE and DELETE fail on such a table while it is published without that column.
+const (
+	GeneratedIdentitySQL = `exists (select from pg_attribute where attrelid = t.oid and attgenerated <> ''
+		and (t.relreplident = 'f' or attnum in (select unnest(indkey[:indnkeyatts - 1]) ` + identityIndex + `)))`
+	GeneratedIdentityMajor = 18
 )
 
 // table is one that a publication has or should have.
 type table struct {
 	Schema, Name string
+	Wanted       bool // it is declared, or holds rows of a declared table
+	Logged       bool // it is neither unlogged nor foreign
 	Published    bool
 	Identified   bool // UPDATE and DELETE work while it is published
 	Readable     bool // by config.SubscriberRole
 }
 
-// From 18 on, UPDATE also fails if the replica identity has a generated column that is not published.
+// tablesSQL leaves out the partitions that are published through their parents. Inheritance children never are.
 const tablesSQL = `
-	with published as (select prrelid from pg_publication_rel join pg_publication p on p.oid = prpubid where pubname = $1)
-	select nspname, relname, c.oid in (table published), not exists (
-			select from pg_class t left join pg_index i on indrelid = t.oid and indisvalid and indimmediate
-				and (t.relreplident = 'd' and indisprimary or t.relreplident = 'i' and indisreplident)
-			where t.oid in ` + withPartitions + ` and (t.relreplident <> 'f' and indrelid is null
-				or current_setting('server_version_num')::int >= 180000 and exists (select from pg_attribute
-					where attrelid = t.oid and attgenerated <> '' and (t.relreplident = 'f' or attnum = any (indkey))))),
+	with recursive
+		published as (select prrelid from pg_publication_rel join pg_publication p on p.oid = prpubid where pubname = $1),
+		tree (relid, implied) as (
+			select c.oid, false from pg_class c join pg_namespace n on n.oid = relnamespace
+				where nspname || '.' || relname = any ($2::text[])
+			union select inhrelid, relispartition and (relkind = 'p' or relkind = 'r' and relpersistence = 'p')
+				from tree join pg_inherits on inhparent = relid join pg_class on oid = inhrelid),
+		wanted as (select relid from tree where not implied)
+	select nspname, relname, c.oid in (table wanted), relkind <> 'f' and relpersistence = 'p', c.oid in (table published),
+		not exists (select from pg_class t where t.oid = any (array` + withPartitions + `)
+			and t.relkind <> 'f' and t.relpersistence = 'p'
+			and (t.relreplident <> 'f' and not exists (select ` + identityIndex + `)
+				or current_setting('server_version_num')::int / 10000 >= $3 and ` + GeneratedIdentitySQL + `)),
 		has_table_privilege('` + reader + `', c.oid, 'select') and has_schema_privilege('` + reader + `', n.oid, 'usage')
 			and has_database_privilege('` + reader + `', current_database(), 'connect')
 	from pg_class c join pg_namespace n on n.oid = relnamespace
-	where relkind in ('r', 'p') and relpersistence = 'p' and c.oid >= 16384
-		and (nspname || '.' || relname = any ($2::text[]) or c.oid in (table published)) order by 1, 2`
+	where relkind in ('r', 'p', 'f') and relpersistence <> 't' and c.oid >= 16384
+		and c.oid in (table wanted union table published) order by 1, 2`
 
 // planPublication returns the statements that give a publication its tables, and what stands in the way of the rest.
 func planPublication(name string, p model.Publication, tables []table) (statements []string, problems error) {
 	for _, wanted := range p.Tables {
 		if !slices.ContainsFunc(tables, func(t table) bool { return t.Schema+"."+t.Name == wanted }) {
-			problems = errors.Join(problems, fmt.Errorf("table %s does not exist, or is unlogged", wanted))
+			problems = errors.Join(problems, fmt.Errorf("table %s does not exist", wanted))
 		}
 	}
 
@@ -64,10 +83,13 @@ func planPublication(name string, p model.Publication, tables []table) (statemen
 		plain := t.Schema + "." + t.Name
 		quoted := session.Quote(t.Schema, t.Name)
 		switch {
-		case !slices.Contains(p.Tables, plain):
+		case !t.Wanted:
 			if complete { // otherwise it may be a missing table, renamed for a moment
 				statements = append(statements, alter+" drop table only "+quoted)
 			}
+			continue
+		case !t.Logged:
+			problems = errors.Join(problems, fmt.Errorf("table %s is left out: it is unlogged or foreign", plain))
 			continue
 		case !t.Identified && !t.Published:
 			problems = errors.Join(problems,
@@ -87,8 +109,8 @@ func planPublication(name string, p model.Publication, tables []table) (statemen
 	return statements, problems
 }
 
-// Publish creates or corrects a publication, and returns the statements that it has run. If a table cannot be
-// published, it returns an error and publishes the others.
+// Publish creates or corrects a publication, and returns the statements that it has run. It includes the
+// inheritance children of its tables. If a table cannot be published, it returns an error and publishes the others.
 func Publish(ctx context.Context, conn *pgx.Conn, name string, p model.Publication) ([]string, error) {
 	own, err := column[bool](ctx, conn,
 		"select (oid, pubname) in ("+ownPublications+") from pg_publication where pubname = $1", name)
@@ -99,7 +121,7 @@ func Publish(ctx context.Context, conn *pgx.Conn, name string, p model.Publicati
 		return nil, errTaken
 	}
 
-	tables, err := records[table](ctx, conn, tablesSQL, name, p.Tables)
+	tables, err := records[table](ctx, conn, tablesSQL, name, p.Tables, GeneratedIdentityMajor)
 	if err != nil {
 		return nil, err
 	}

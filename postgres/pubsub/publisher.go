@@ -19,6 +19,7 @@ type Publisher struct {
 	Addresses                   []model.Address
 	Login                       source.Login
 	Database, Publication, Slot string
+	Declared                    []string // model.Publication.Tables; nil for an outside publisher
 }
 
 // conninfo returns the subscription's connection string, which has no password.
@@ -33,7 +34,7 @@ func (p Publisher) conninfo() string {
 	// With row_security=off, a policy makes the copy of a table fail instead of leaving out rows.
 	text := fmt.Sprintf("application_name=%s host=%s port=%s dbname=%s user='%s' passfile=%s sslmode=%s "+
 		"target_session_attrs=primary tcp_user_timeout=10000 keepalives_idle=5 keepalives_interval=1 "+
-		"options='-c row_security=off -c statement_timeout=0 -c role=none'",
+		"options='-c row_security=off -c statement_timeout=0 -c role=none -c lc_monetary=C'",
 		p.Slot, strings.Join(hosts, ","), strings.Join(ports, ","), p.Database,
 		strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(p.Login.User), passfile, p.Login.SSLMode)
 	if len(p.Login.CA) > 0 {

@@ -2,7 +2,6 @@ package pubsub
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -79,7 +78,9 @@ type Subscription struct {
 type target struct {
 	Name, Owner       string
 	Subscribed, Empty bool
-	Granted           bool // config.ApplyRole has the rights of Owner
+	Granted           bool   // config.ApplyRole has the rights of Owner
+	Unlogged          bool   // it or a partition
+	InexactColumn     string // see inexactColumnSQL
 }
 
 const targetsSQL = `
@@ -88,7 +89,10 @@ const targetsSQL = `
 	select nspname || '.' || relname, pg_get_userbyid(relowner), c.oid in (table subscribed),
 		case when c.oid in (table subscribed) then false
 			else not exists (select from ` + withPartitions + ` t where pg_relation_size(t.oid) > 0) end,
-		coalesce(pg_has_role(to_regrole($3), relowner, 'usage'), false)
+		coalesce(pg_has_role(to_regrole($3), relowner, 'usage'), false),
+		c.oid in (select a.oid from pg_class u, lateral (select u.oid union select pg_partition_ancestors(u.oid)) a
+			where u.relkind = 'r' and u.relpersistence = 'u'),
+		coalesce(` + inexactColumnSQL + `, '')
 	from pg_class c join pg_namespace n on n.oid = relnamespace where relkind in ('r', 'p') and c.oid >= 16384
 		and (nspname || '.' || relname = any ($2::text[]) or c.oid in (table subscribed))`
 
@@ -110,12 +114,9 @@ func (s Subscription) decide(up upstream, targets []target, copied map[string]in
 		return false, fmt.Errorf("publication %s has no tables", s.From.Publication)
 	}
 
-	byName := map[string]target{}
-	for _, t := range targets {
-		byName[t.Name] = t
-	}
+	local := byName(targets)
 	for _, name := range slices.Sorted(maps.Keys(up.Tables)) {
-		switch t, exists := byName[name]; {
+		switch t, exists := local[name]; {
 		case !exists:
 			return false, fmt.Errorf("table %s does not exist in the subscriber; create it", name)
 		case !t.Subscribed && !t.Empty:
@@ -131,6 +132,7 @@ func (s Subscription) decide(up upstream, targets []target, copied map[string]in
 }
 
 // Apply creates or corrects the subscription, and describes the changes. The sample may be partial after an error.
+// If the subscription does not carry all that it should, it carries the rest, and the error names the tables.
 func (s Subscription) Apply(ctx context.Context, conn *pgx.Conn) (sample Sample, changes []string, err error) {
 	if err := s.configure(ctx, conn); err != nil {
 		return sample, nil, err
@@ -150,11 +152,11 @@ func (s Subscription) Apply(ctx context.Context, conn *pgx.Conn) (sample Sample,
 	if err != nil {
 		return sample, nil, err
 	}
-	copied, err := s.copiedTables(ctx, conn)
+	copied, err := readHistory(ctx, conn, s.Name)
 	if err != nil {
 		return sample, nil, err
 	}
-	change, err := s.decide(up, targets, copied)
+	change, err := s.decide(up, targets, copied.Tables)
 	if err != nil {
 		return sample, nil, err
 	}
@@ -164,8 +166,8 @@ func (s Subscription) Apply(ctx context.Context, conn *pgx.Conn) (sample Sample,
 			return sample, nil, err
 		}
 	}
-	switch {
 
+	switch {
 	case s.Existing == nil:
 		changes, err = s.create(ctx, conn, remote, up.Major)
 	case change:
@@ -175,26 +177,18 @@ func (s Subscription) Apply(ctx context.Context, conn *pgx.Conn) (sample Sample,
 		return sample, changes, err
 	}
 
-	if !maps.Equal(copied, up.Tables) {
-		text, _ := json.Marshal(up.Tables) // strings and integers
-		comment := "comment on subscription " + session.Quote(s.Name) + " is " + session.Literal(string(text))
-		if _, err := run(ctx, conn, comment); err != nil {
-			return sample, changes, err
-		}
+	members, err := records[member](ctx, remote, membersSQL, s.From.Publication)
+	if err != nil {
+		return sample, changes, err
+	}
+	next, joined := copied.advance(up.Tables, members)
+	admitErr := next.admit(ctx, remote, joined)
+	if err := copied.replace(ctx, conn, s.Name, next); err != nil {
+		return sample, changes, err
 	}
 
 	err = sample.read(ctx, conn, s.Name)
-	return sample, changes, err
-}
-
-// copiedTables returns upstream.Tables as of the last refresh, which the subscription has as its comment.
-func (s Subscription) copiedTables(ctx context.Context, conn *pgx.Conn) (tables map[string]int64, err error) {
-	comments, err := column[string](ctx, conn, `select description from pg_subscription s
-		join pg_description on objoid = s.oid and classoid = s.tableoid where subname = $1`, s.Name)
-	for _, text := range comments {
-		_ = json.Unmarshal([]byte(text), &tables) // any other comment is replaced
-	}
-	return tables, err
+	return sample, changes, errors.Join(s.From.shortfalls(up, members, targets, next), admitErr, err)
 }
 
 // configure corrects the connection of an existing subscription, or checks that the name of a new one is free.
@@ -222,10 +216,19 @@ func (s Subscription) configure(ctx context.Context, conn *pgx.Conn) error {
 
 // owner describes config.ApplyRole. Where the triggers of tables run as it, it has only the rights of their owners.
 func (s Subscription) owner(targets []target) roles.Spec {
-	if s.Major >= switchesUserMajor {
-		return roles.Spec{Users: map[string][]string{config.ApplyRole: {"SUPERUSER"}}}
+	spec := roles.Spec{
+		Users:    map[string][]string{config.ApplyRole: nil},
+		MemberOf: map[string][]string{},
+		// The workers would otherwise parse values by the defaults of the database.
+		Settings: map[string]map[string]string{
+			config.ApplyRole: {"array_nulls": "on", "xmloption": "content", "lc_monetary": "C"},
+		},
 	}
-	spec := roles.Spec{Users: map[string][]string{config.ApplyRole: nil}, MemberOf: map[string][]string{}}
+	if s.Major >= switchesUserMajor {
+		spec.Users[config.ApplyRole] = []string{"SUPERUSER"}
+		return spec
+	}
+
 	for _, t := range targets {
 		spec.MemberOf[config.ApplyRole] = append(spec.MemberOf[config.ApplyRole], t.Owner)
 	}

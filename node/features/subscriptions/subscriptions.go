@@ -144,6 +144,7 @@ func (a *Agent) resolve(
 
 	passwords, err := a.Passwords(ctx, s.Cluster)
 	p.Database = publisher.Spec.Publications[s.Publication].Database
+	p.Declared = publisher.Spec.Publications[s.Publication].Tables
 	// Channel binding proves that the server knows the password, whichever CA has signed its certificate.
 	p.Login = source.Login{
 		User: config.SubscriberRole, Password: passwords[config.SubscriberRole], SSLMode: "require", ChannelBinding: true,
