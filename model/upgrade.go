@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -15,7 +16,7 @@ type UpgradePhase string
 const (
 	UpgradeChecking    UpgradePhase = "checking"     // the primary is inspected
 	UpgradeRehearsing  UpgradePhase = "rehearsing"   // pg_upgrade runs on a copy
-	UpgradeHeld        UpgradePhase = "held"         // an operator must accept UpgradeReport.Losses
+	UpgradeHeld        UpgradePhase = "held"         // an operator must remove or accept what the UpgradeReport lists
 	UpgradeWaiting     UpgradePhase = "waiting"      // for the maintenance window
 	UpgradePreparing   UpgradePhase = "preparing"    // the primary is inspected again, and initdb runs
 	UpgradeStopping    UpgradePhase = "stopping"     // the primary shuts down; its standbys receive the last WAL
@@ -49,7 +50,7 @@ type Upgrade struct {
 	Error    string `json:"error,omitempty"` // why it failed or was rolled back
 
 	Report   UpgradeReport `json:"report"`
-	Accepted []string      `json:"accepted,omitempty"` // the losses that an operator has agreed to
+	Accepted []string      `json:"accepted,omitempty"` // the losses and the names that an operator has agreed to
 	Link     bool          `json:"link,omitempty"`     // pg_upgrade links the primary's files instead of copying them
 
 	Stopped  time.Time `json:"stopped,omitzero"`   // when the primary was told to stop
@@ -62,11 +63,46 @@ type UpgradeReport struct {
 	Superuser  string   `json:"superuser,omitempty"` // the bootstrap superuser, as which pg_upgrade must connect
 	Extensions []string `json:"extensions,omitempty"`
 	Losses     []string `json:"losses,omitempty"` // what pg_upgrade would drop without an error
+	// Hazards are the objects that would fail in pg_upgrade or after it, by the primary's catalogs.
+	Hazards []Difference `json:"hazards,omitempty"`
 
 	// From the rehearsal:
 	Seconds     float64  `json:"seconds,omitempty"`     // duration of pg_upgrade --link
 	CopySeconds float64  `json:"copySeconds,omitempty"` // duration of the copy
 	Notes       []string `json:"notes,omitempty"`       // what is left to do by hand afterwards
+	// Differences are the objects that are not the same on the upgraded copy, which is B, or that no longer work there.
+	Differences []Difference `json:"differences,omitempty"`
+}
+
+// Findings returns the hazards and the differences. Each holds the upgrade until its name is accepted.
+func (r UpgradeReport) Findings() []Difference { return slices.Concat(r.Hazards, r.Differences) }
+
+// Describe returns a sentence about one of the findings of u.
+func (u *Upgrade) Describe(d Difference) string {
+	return d.Describe(fmt.Sprint("PostgreSQL ", u.From), fmt.Sprint("PostgreSQL ", u.To))
+}
+
+// Hold summarizes what an operator has yet to remove or accept, and says how. Both are empty if that is nothing.
+func (u *Upgrade) Hold(cluster string) (reason, remedy string) {
+	var reasons []string
+	var flags string
+	if findings := Unaccepted(u.Report.Findings(), u.Accepted); len(findings) > 0 {
+		reasons = append(reasons, u.Describe(findings[0]))
+		if len(findings) > 1 {
+			reasons = append(reasons, fmt.Sprintf("pgctl major-upgrade show %s lists %d more", cluster, len(findings)-1))
+		}
+		flags += " --accept NAME"
+	}
+	if slices.ContainsFunc(u.Report.Losses, func(loss string) bool { return !slices.Contains(u.Accepted, loss) }) {
+		reasons = append(reasons, "it would lose "+strings.Join(u.Report.Losses, "; "))
+		flags += " --accept-losses"
+	}
+
+	if reasons == nil {
+		return "", ""
+	}
+	remedy = "remove the cause and run pgctl major-upgrade retry " + cluster + ", or run that with" + flags
+	return strings.Join(reasons, "; "), remedy
 }
 
 // In reports whether u, which may be nil, is in one of the phases.

@@ -2,7 +2,6 @@ package raftstore
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/pgctl/pgctl/model"
 )
@@ -87,8 +86,8 @@ func (t *tx) recordUpgrade(c *model.Cluster, previous *model.Upgrade) error {
 	case u.In(model.UpgradeAnalyzing) && u.Instance != "": // ANALYZE is assigned to a primary that is open
 		next = next.Succeed("%s is primary on PostgreSQL %d and accepts writes", u.Instance, u.To)
 	case u.In(model.UpgradeHeld):
-		next = next.Await(model.WaitOperator, "waits for pgctl major-upgrade retry %s --accept-losses, because it would "+
-			"lose %s", c.Name, strings.Join(u.Report.Losses, "; "))
+		reason, remedy := u.Hold(c.Name)
+		next = next.Await(model.WaitOperator, "is held: %.800s; %s", reason, remedy)
 	}
 
 	t.updateOperation(old, next)

@@ -36,6 +36,10 @@ func (VacateStandby) minLevel() int { return levelProofs }
 
 func (c ReplaceData) minLevel() int { return levelIf(c.LacksStandbys, levelProofs) }
 
+func (c SetUpgrade) minLevel() int {
+	return levelIf(len(c.Upgrade.Report.Findings()) > 0, levelSchemas)
+}
+
 func (c RecordScrub) minLevel() int { return levelIf(c.Hidden, levelProofs) }
 
 func (c PutCluster) minLevel() int { return levelIf(c.Cluster.Spec.Clone.Salvage, levelProofs) }

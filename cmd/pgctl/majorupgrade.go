@@ -32,9 +32,11 @@ func majorUpgradeCommand() *cli.Command {
 				Name: "show", ArgsUsage: "NAME", Usage: "show the state of the upgrade and the findings of its rehearsal",
 			}, showUpgrade),
 			control(api.UpgradeRetry, "continue an upgrade that has failed or is held", withExamples(
-				"An upgrade that has failed is rehearsed again. An online upgrade copies the data again.",
+				"An upgrade that has failed, or has differences that are not accepted, is rehearsed again.\n"+
+					"An online upgrade copies the data again.",
+				"pgctl major-upgrade retry shop --accept 'app/public.checkpoints()'",
 				"pgctl major-upgrade retry shop --accept-losses --wait"),
-				append(waitFlags(longWaitTimeout), nowFlag(),
+				append(waitFlags(longWaitTimeout), nowFlag(), acceptFlag(),
 					&cli.BoolFlag{Name: "accept-losses", Usage: "agree to lose what pgctl major-upgrade show lists"})...),
 			control(api.UpgradeRollback, "return to the version from before the upgrade", withExamples(
 				"After pg_upgrade, this loses every commit since. After an online upgrade, it keeps them all.\n"+
@@ -107,6 +109,13 @@ func showUpgrade(ctx context.Context, s *session, args []string) error {
 			row("durability", c.Spec.UpgradeDurability())
 		}
 		row("loses", u.Report.Losses...)
+		for _, d := range u.Report.Findings() {
+			if slices.Contains(u.Accepted, d.Name()) {
+				row("accepted", u.Describe(d))
+			} else {
+				row("held by", u.Describe(d))
+			}
+		}
 		row("afterwards", u.Report.Notes...)
 	})
 }

@@ -166,3 +166,34 @@ func TestMajorUpgrade(t *testing.T) {
 	})
 	purgeCluster(t, s.name)
 }
+
+// The upgrade is held for a table that 18 would not update, and then for what the upgraded copy shows.
+func TestMajorUpgradeIsHeld(t *testing.T) {
+	rareCase(t, "upgrade", 60)
+
+	installVersions(t, binOf(t, 18))
+	p := newPublisher(t, 15, 1)
+	admin := p.superuser(p.name)
+	p.exec(admin, `create table item (n int primary key, twice int generated always as (n * 2) stored);
+		alter table item replica identity full; insert into item values (1);
+		create function pg_catalog.lost(int, int) returns int return 1;
+		create function checkpoints() returns bigint language sql as 'select checkpoints_req from pg_stat_bgwriter'`)
+	p.declare(publishing("item"))
+	p.awaitStatus("publication declared: active")
+
+	p.manifest = atVersion(p.manifest, 18)
+	p.declare(publishing("item"))
+	p.awaitStatus("is held", "table app/public.item: UPDATE and DELETE would fail")
+	p.exec(admin, "update item set n = 2; alter table item replica identity default")
+
+	const lost = "app/lost(integer,integer)"
+	wantOutput(t, mustFail(t, "", "major-upgrade", "retry", p.name, "--accept", lost), "found nothing named")
+	wantOutput(t, mustFail(t, "", "major-upgrade", "retry", p.name, "--accept-losses", "--wait"), "lists 1 more")
+	wantOutput(t, mustRun(t, "major-upgrade", "show", p.name), lost+" is missing on PostgreSQL 18", "checkpoints_req")
+
+	p.exec(admin, "drop function checkpoints")
+	mustRun(t, "major-upgrade", "retry", p.name, "--accept", lost, "--wait", "--timeout=200s")
+	awaitUpgrade(t, p.name, model.UpgradeCompleted)
+	waitForResult(t, admin, majorVersion, "18")
+	p.exec(admin, "update item set n = 3")
+}

@@ -3431,6 +3431,18 @@ components:
         userCode: {type: string, description: for the person to enter or compare there}
         deviceCode: {type: string, description: secret}
         intervalSeconds: {type: integer, description: time between polls}
+    Difference:
+      type: object
+      description: Difference is one way in which an object is not the same on two servers, A and B. In a migration, B is the copy.
+      required: [kind, object]
+      properties:
+        database: {type: string, description: 'empty for roles, databases and settings'}
+        kind: {type: string, description: 'as in pg_identify_object, such as "table" or "table column"'}
+        object: {type: string, description: 'qualified, and quoted where needed'}
+        property: {type: string, description: '`property` is what differs, such as "rows", "owner" or "definition". It is empty if one side lacks the object.'}
+        a: {type: string, description: 'A and B are the values, which are shortened, or hidden if they may be secret. Without a property, one is "present" and the other "missing".'}
+        b: {type: string}
+        error: {type: string, description: '`error` says why the object could not be copied or compared.'}
     DiskFault:
       type: object
       description: DiskFault describes a directory whose disk does not work. The zero value means that it does.
@@ -4272,8 +4284,8 @@ components:
         link: {type: integer, description: '`link` numbers the current set of slots, publications and subscriptions. Each copy and each cutover makes a new one.'}
         databases: {type: array, items: {type: string}}
         bytes: {type: integer, description: their size before the copy}
-        schemas: {type: object, additionalProperties: {type: string}, description: These are as of the beginning of the link. `schemas` has a fingerprint for each database of the publisher.}
-        publisherTimeline: {type: integer}
+        schemas: {type: object, additionalProperties: {type: string}, description: '`schemas` is only written by earlier versions, whose links are copied again.'}
+        publisherTimeline: {type: integer, description: These are as of the beginning of the link.}
         subscriberTimeline: {type: integer}
         copies: {type: integer, description: how many have begun since an operator last asked for one}
         error: {type: string, description: 'why it has failed, or why the data is being copied again'}
@@ -4281,6 +4293,7 @@ components:
         cutover: {$ref: '#/components/schemas/MigrationCutover', description: the current or latest one}
         sourceReadOnly: {type: boolean, description: '`sourceReadOnly` is true if pgctl may have made the source of an import read-only.'}
         status: {$ref: '#/components/schemas/MigrationStatus'}
+        rehearsal: {$ref: '#/components/schemas/MigrationRehearsal', description: the latest one of the current link}
     MigrationCutover:
       type: object
       description: MigrationCutover is a request to let the subscriber of a migration take over, and its outcome.
@@ -4291,6 +4304,16 @@ components:
         checksums: {type: boolean, description: all rows are compared}
         result: {type: string, description: 'what was verified, once it has succeeded'}
         error: {type: string, description: why it was given up}
+        accept: {type: array, items: {type: string}, description: the names of the differences that may stay}
+    MigrationRehearsal:
+      type: object
+      description: MigrationRehearsal is what a cutover would find, and how long it would take. It is repeated while the subscriber follows.
+      properties:
+        differences: {type: array, items: {$ref: '#/components/schemas/Difference'}, description: '`differences` keep a cutover from taking place unless it accepts them by name.'}
+        more: {type: integer, description: 'the number of further ones, for which the store has no room'}
+        notes: {type: array, items: {type: string}, description: 'new versions of extensions, and why objects were not copied'}
+        pauseSeconds: {type: number, description: 'for how long writes would wait, without checksums'}
+        causes: {type: array, items: {$ref: '#/components/schemas/PauseCause'}, description: 'the longest parts of that, longest first'}
     MigrationRequest:
       type: object
       description: MigrationRequest is the body of POST /v1/clusters/{name}/migration.
@@ -4302,6 +4325,7 @@ components:
         allowSlotLoss: {type: boolean, description: agree that an upgrade loses the slots of consumers}
         dryRun: {type: boolean}
         revision: {type: integer, description: 'if set, the cluster must still have this one'}
+        accept: {type: array, items: {type: string}, description: '`accept` has the names of the differences that may stay, such as "shop/public.item".'}
     MigrationStatus:
       type: object
       description: MigrationStatus is the latest report on a phase of a migration.
@@ -4456,6 +4480,14 @@ components:
         password: {type: string}
         warning: {type: string, description: why PostgreSQL may not accept the password}
         operation: {type: integer, description: 'after a rotation: it ends when the password is in effect'}
+    PauseCause:
+      type: object
+      description: PauseCause is work that a cutover does while writes wait.
+      required: [name, work, seconds]
+      properties:
+        name: {type: string, description: 'usually of a table, as in "shop/public.item"'}
+        work: {type: string, description: 'continues the name, as in "is unlogged, and is copied"'}
+        seconds: {type: number}
     PendingRestore:
       type: object
       description: PendingRestore is a request to replace the data of an existing cluster. It ends when all instances have stopped and have been given other incarnations. The cluster is then initialized like a clone, or resumes if this is an undo.
@@ -5408,7 +5440,7 @@ components:
         step: {type: integer}
         error: {type: string, description: why it failed or was rolled back}
         report: {$ref: '#/components/schemas/UpgradeReport'}
-        accepted: {type: array, items: {type: string}, description: the losses that an operator has agreed to}
+        accepted: {type: array, items: {type: string}, description: the losses and the names that an operator has agreed to}
         link: {type: boolean, description: pg_upgrade links the primary's files instead of copying them}
         stopped: {type: string, format: date-time, description: when the primary was told to stop}
         downtime: {type: number, description: seconds from then until the new primary was told to open}
@@ -5422,6 +5454,8 @@ components:
         summary: {type: string}
         steps: {type: array, items: {type: string}}
         revision: {type: integer, description: of the cluster when the plan was made}
+        rehearsal: {$ref: '#/components/schemas/MigrationRehearsal', description: 'A cutover has its latest rehearsal, and notes that say what that means.'}
+        notes: {type: array, items: {type: string}}
         operation: {type: integer, description: that the request has started; 0 in a dry run}
     UpgradeReport:
       type: object
@@ -5431,9 +5465,11 @@ components:
         superuser: {type: string, description: 'the bootstrap superuser, as which pg_upgrade must connect'}
         extensions: {type: array, items: {type: string}}
         losses: {type: array, items: {type: string}, description: what pg_upgrade would drop without an error}
+        hazards: {type: array, items: {$ref: '#/components/schemas/Difference'}, description: '`hazards` are the objects that would fail in pg_upgrade or after it, by the primary''s catalogs.'}
         seconds: {type: number, description: 'From the rehearsal: duration of pg_upgrade --link'}
         copySeconds: {type: number, description: duration of the copy}
         notes: {type: array, items: {type: string}, description: what is left to do by hand afterwards}
+        differences: {type: array, items: {$ref: '#/components/schemas/Difference'}, description: '`differences` are the objects that are not the same on the upgraded copy, which is B, or that no longer work there.'}
     UpgradeRequest:
       type: object
       description: UpgradeRequest is the body of POST /v1/clusters/{name}/upgrade. An upgrade is started by raising the version in the cluster's manifest.
@@ -5445,6 +5481,7 @@ components:
         oldPrimaryIsDead: {type: boolean, description: '`oldPrimaryIsDead` asserts that no instance on an unreachable host is running. Rollback only.'}
         dryRun: {type: boolean}
         revision: {type: integer, description: 'if set, the cluster must still have this one'}
+        accept: {type: array, items: {type: string}, description: '`accept` has the names of the differences that may stay, such as "shop/public.item".'}
     Usage:
       type: object
       description: Usage is a mean over a range. All values but sessions come from pg_stat_statements, and exist only for queries.

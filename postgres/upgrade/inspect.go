@@ -57,7 +57,7 @@ const lossesSQL = `
 // Inspect returns the part of the report that needs no rehearsal. It fails with model.CodeRefused if the upgrade would.
 // plugins are the output plugins that the new version permits; nil means all.
 func Inspect(
-	ctx context.Context, connect Connect, files userfs.Files, plugins []string,
+	ctx context.Context, connect Connect, files userfs.Files, u *model.Upgrade, plugins []string,
 ) (r model.UpgradeReport, err error) {
 	err = withSession(ctx, connect, "postgres", func(conn *pgx.Conn) error {
 		obstacles, err := queryStrings(ctx, conn, obstaclesSQL, plugins)
@@ -87,9 +87,16 @@ func Inspect(
 
 	err = eachDatabase(ctx, connect, func(conn *pgx.Conn) error {
 		names, err := queryStrings(ctx, conn, "select extname::text from pg_extension")
+		if err != nil {
+			return err
+		}
 		r.Extensions = append(r.Extensions, names...)
+
+		hazards, err := findHazards(ctx, conn, u.From, u.To)
+		r.Hazards = append(r.Hazards, hazards...)
 		return err
 	})
+	r.Hazards = nextPage(r.Hazards, u.Accepted)
 	slices.Sort(r.Extensions)
 	r.Extensions = slices.Compact(r.Extensions)
 	return r, err
@@ -124,11 +131,13 @@ func Analyze(ctx context.Context, connect Connect, version int) error {
 	return nil
 }
 
+// databasesSQL leaves out those that are half dropped, whose connection limit is -2.
+const databasesSQL = "select datname::text from pg_database where datallowconn and datconnlimit <> -2 order by 1"
+
 func eachDatabase(ctx context.Context, connect Connect, use func(*pgx.Conn) error) error {
 	var names []string
 	err := withSession(ctx, connect, "postgres", func(conn *pgx.Conn) (err error) {
-		names, err = queryStrings(ctx, conn,
-			"select datname::text from pg_database where datallowconn and datconnlimit <> -2") // -2: half dropped
+		names, err = queryStrings(ctx, conn, databasesSQL)
 		return err
 	})
 

@@ -27,7 +27,7 @@ type Action string
 
 // Actions.
 const (
-	// Rehearse copies a running instance into the working directory, and upgrades the copy.
+	// Rehearse copies a running instance into the working directory, upgrades the copy, and compares it with what it was.
 	Rehearse Action = "rehearse"
 	// Prepare runs initdb in Request.Prepared, so that Convert need not while the cluster is down.
 	Prepare Action = "prepare"
@@ -53,6 +53,7 @@ type Request struct {
 	// To rehearse:
 	Source        config.Upstream   `json:"source,omitzero"`
 	OldParameters map[string]string `json:"oldParameters,omitempty"` // config.DataParameters of the source
+	Accepted      []string          `json:"accepted,omitempty"`      // see model.Upgrade
 }
 
 // Update is a report of a running job. Fields that have not changed are empty.
@@ -62,9 +63,10 @@ type Update struct {
 	Total    int64  `json:"total"`
 
 	// The result of a rehearsal; see model.UpgradeReport.
-	Seconds     float64  `json:"seconds,omitempty"`
-	CopySeconds float64  `json:"copySeconds,omitempty"`
-	Notes       []string `json:"notes,omitempty"`
+	Seconds     float64            `json:"seconds,omitempty"`
+	CopySeconds float64            `json:"copySeconds,omitempty"`
+	Notes       []string           `json:"notes,omitempty"`
+	Differences []model.Difference `json:"differences,omitempty"`
 	// Refused is set if the job is about to fail because pg_upgrade has, so that repeating it is pointless.
 	Refused bool `json:"refused,omitempty"`
 }
@@ -117,11 +119,17 @@ func (j *job) rehearse(ctx context.Context, copySource CopyFunc) error {
 	}
 	result := Update{CopySeconds: (clock.SinceBoot() - began).Seconds()}
 
+	j.report(Update{Progress: "reading the catalogs of the copy"})
+	before, err := j.survey(ctx, j.OldBin, copied)
+	if err != nil {
+		return err
+	}
+
 	j.OldData = copied
 	j.Link = true
 	newData := copied + ".new"
 	j.report(Update{Progress: "running pg_upgrade on the copy"})
-	err := j.initdb(ctx, newData)
+	err = j.initdb(ctx, newData)
 	began = clock.SinceBoot()
 	if err == nil {
 		result.Notes, err = j.pgUpgrade(ctx, newData)
@@ -130,8 +138,14 @@ func (j *job) rehearse(ctx context.Context, copySource CopyFunc) error {
 		j.report(Update{Refused: true})
 		return err
 	}
-
 	result.Seconds = (clock.SinceBoot() - began).Seconds()
+
+	j.report(Update{Progress: "examining the upgraded copy"})
+	after, err := j.survey(ctx, j.NewBin, newData)
+	if err != nil {
+		return err
+	}
+	result.Differences = nextPage(differences(before, after), j.Accepted)
 	j.report(result)
 	return nil
 }

@@ -54,17 +54,15 @@ func (j *job) pgUpgrade(ctx context.Context, newData string) (notes []string, er
 		return nil, err
 	}
 
-	sockets, err := os.MkdirTemp("/tmp", "pgctl-upgrade-") // private, and short enough for a socket
+	sockets, hba, err := newSocketDir()
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = os.RemoveAll(sockets) }() // holds nothing of value
 
-	hba := filepath.Join(sockets, "pg_hba.conf")
 	// The new server gets the declared parameters, such as the libraries that extensions need, but not their memory: in
 	// a rehearsal, the instance is running beside it.
-	err = errors.Join(os.WriteFile(hba, []byte("local all all trust\n"), 0o600),
-		appendSettings(newData, j.Parameters),
+	err = errors.Join(appendSettings(newData, j.Parameters),
 		appendSettings(newData, config.Sandbox{Major: newMajor, Parameters: j.Parameters}.Settings()),
 		appendSettings(newData, map[string]string{
 			"shared_buffers":  config.DefaultSharedBuffers,
@@ -79,7 +77,7 @@ func (j *job) pgUpgrade(ctx context.Context, newData string) (notes []string, er
 	args := []string{
 		"--old-bindir", j.OldBin, "--new-bindir", j.NewBin, "--old-datadir", j.OldData, "--new-datadir", newData,
 		"--username=" + j.Superuser, "--socketdir", sockets, "--jobs", strconv.Itoa(min(runtime.NumCPU(), 8)),
-		"--old-options", oldOptions(oldMajor, hba),
+		"--old-options", serverOptions(oldMajor, hba),
 	}
 	if j.Link {
 		args = append(args, "--link")
@@ -98,11 +96,25 @@ func (j *job) pgUpgrade(ctx context.Context, newData string) (notes []string, er
 		os.RemoveAll(filepath.Join(j.dir, "delete_old_cluster.sh")))
 }
 
-// oldOptions returns the command line of the old server, whose configuration stays as it is, for a rollback.
+// newSocketDir creates a private directory whose path is short enough for a socket, with a pg_hba.conf that admits all.
+func newSocketDir() (dir, hba string, err error) {
+	dir, err = os.MkdirTemp("/tmp", "pgctl-upgrade-")
+	if err != nil {
+		return "", "", err
+	}
+
+	hba = filepath.Join(dir, "pg_hba.conf")
+	if err := os.WriteFile(hba, []byte("local all all trust\n"), 0o600); err != nil {
+		return "", "", errors.Join(err, os.RemoveAll(dir))
+	}
+	return dir, hba, nil
+}
+
+// serverOptions returns the command line of a temporary server. Its configuration stays as it is, for a rollback.
 //
-// pg_upgrade reads the next transaction ID before it starts that server, so anything that the server wrote would be
+// pg_upgrade reads the next transaction ID before it starts the old server, so anything that this one wrote would be
 // corrupt in the new one. archive_mode remains on, so that no WAL is removed.
-func oldOptions(major int, hba string) string {
+func serverOptions(major int, hba string) string {
 	settings := config.NoWriters(major)
 	maps.Copy(settings, map[string]string{
 		"hba_file":                  hba,

@@ -179,12 +179,14 @@ func TestPages(t *testing.T) {
 	upgraded, _ := backend.Store.State().Cluster("app002x")
 	upgrade := *upgraded.Status.Upgrade
 	upgrade.Phase = model.UpgradeRehearsing
+	upgrade.Report.Hazards = []model.Difference{{Database: "app", Kind: "table", Object: "public.item", Error: "fails"}}
 	backend.Commit(raftstore.SetUpgrade{Cluster: "app002x", Upgrade: upgrade})
 	b.Eval(`location.hash = "/clusters/standby"`)
 	b.Await(`find(".figure", "Standby leader") && find("[aria-pressed=true]", "Read-only")`)
 	b.Eval(`location.hash = "/clusters/app002x"`)
 	b.Await(`find(".card", "Upgrade from PostgreSQL 15 to 17").innerText.includes("Rehearsing")`)
 	b.Await(`find(".figure", "PostgreSQL").querySelector("strong").innerText == "15"`)
+	b.Await(`find("tr", "app/public.item").innerText.includes("Not accepted")`)
 	b.Screenshot("upgrade")
 
 	b.Press("h")

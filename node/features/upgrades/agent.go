@@ -141,7 +141,7 @@ func (a *Agent) work(
 ) (report model.UpgradeReport, err error) {
 	switch u := c.Status.Upgrade; {
 	case u.In(model.UpgradeChecking):
-		return upgrade.Inspect(ctx, pg.Connect, pg.Files(), a.permittedPlugins(u))
+		return upgrade.Inspect(ctx, pg.Connect, pg.Files(), u, a.permittedPlugins(u))
 	case u.In(model.UpgradeRehearsing):
 		return a.rehearse(ctx, pg, c)
 	case u.In(model.UpgradePreparing):
@@ -151,7 +151,7 @@ func (a *Agent) work(
 		if err != nil {
 			return report, err
 		}
-		return upgrade.Inspect(ctx, pg.Connect, pg.Files(), a.permittedPlugins(u))
+		return upgrade.Inspect(ctx, pg.Connect, pg.Files(), u, a.permittedPlugins(u))
 	case u.In(model.UpgradeAnalyzing):
 		return report, upgrade.Analyze(ctx, pg.Connect, u.To)
 	}
@@ -177,12 +177,15 @@ func (a *Agent) rehearse(ctx context.Context, pg *control.Instance, c *model.Clu
 	source.Bulk = true
 	request := upgrade.Request{
 		Action: upgrade.Rehearse, Source: source, OldParameters: config.DataParameters(c.Spec.Parameters),
+		Accepted: c.Status.Upgrade.Accepted,
 	}
 	if c.Status.Upgrade.Link && !c.Spec.Durability.Strict { // otherwise the time of a real copy predicts the pause
 		request.OldData = pg.PGData()
 	}
 	result, err := a.runJob(ctx, pg, c, request)
-	return model.UpgradeReport{Seconds: result.Seconds, CopySeconds: result.CopySeconds, Notes: result.Notes}, err
+	return model.UpgradeReport{
+		Seconds: result.Seconds, CopySeconds: result.CopySeconds, Notes: result.Notes, Differences: result.Differences,
+	}, err
 }
 
 // permittedPlugins returns the output plugins that this host's new version will permit, or nil if it permits all.

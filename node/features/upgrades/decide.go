@@ -190,33 +190,35 @@ func (m *move) inspect(v *view) {
 	found.Seconds = u.Report.Seconds
 	found.CopySeconds = u.Report.CopySeconds
 	found.Notes = u.Report.Notes
+	found.Differences = u.Report.Differences
 	u.Report = found
 	u.Link = slices.ContainsFunc(v.members, v.canTakeOver)
 
 	switch problem := cmp.Or(result.Error, v.lacks(u)); {
 	case problem != "":
 		m.fail(problem)
+	case len(model.Unaccepted(found.Hazards, u.Accepted)) > 0: // the rehearsal may fail for one, and less clearly
+		m.hold(v)
 	case !preparing:
 		m.enter(model.UpgradeRehearsing)
 		m.announce(model.SeverityInfo, "rehearsing", "rehearsing the upgrade to PostgreSQL %d on a copy of %s",
 			u.To, model.FormatBytes(found.Size))
 	case slices.ContainsFunc(v.members, func(i member) bool { return i.probe == nil }):
 		m.await("for all hosts to report their free space")
-	case !m.hold():
+	case !m.hold(v):
 		u.Phase = model.UpgradeStopping
 		m.announce(model.SeverityWarning, "started", "stopping %s for the upgrade to PostgreSQL %d", u.Instance, u.To)
 	}
 }
 
-// hold leaves the upgrade to an operator if it would lose something that has not been accepted.
-func (m *move) hold() bool {
-	u := &m.next
-	if !slices.ContainsFunc(u.Report.Losses, func(loss string) bool { return !slices.Contains(u.Accepted, loss) }) {
+// hold leaves the upgrade to an operator if it would lose, change or break something that has not been accepted.
+func (m *move) hold(v *view) bool {
+	reason, _ := m.next.Hold(v.cluster.Name)
+	if reason == "" {
 		return false
 	}
 	m.enter(model.UpgradeHeld)
-	m.announce(model.SeverityWarning, "held", "the upgrade to PostgreSQL %d is held, because it would lose %.1000s",
-		u.To, strings.Join(u.Report.Losses, "; "))
+	m.announce(model.SeverityWarning, "held", "the upgrade to PostgreSQL %d is held: %.1000s", m.next.To, reason)
 	return true
 }
 
@@ -239,7 +241,8 @@ func (m *move) rehearse(v *view) {
 		u.Report.Seconds = r.Seconds
 		u.Report.CopySeconds = r.CopySeconds
 		u.Report.Notes = r.Notes
-		if m.hold() {
+		u.Report.Differences = r.Differences
+		if m.hold(v) {
 			return
 		}
 

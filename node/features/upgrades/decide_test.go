@@ -75,6 +75,21 @@ func TestChecksBeforeStopping(t *testing.T) {
 			},
 			model.UpgradeHeld, "",
 		},
+		"hazard since the rehearsal": {
+			func(v *view) { v.members[0].probe.Report.Hazards = []model.Difference{{Object: "a"}} }, model.UpgradeHeld, "",
+		},
+		"difference": {
+			func(v *view) { v.cluster.Status.Upgrade.Report.Differences = []model.Difference{{Object: "a"}} },
+			model.UpgradeHeld, "",
+		},
+		"accepted findings": {
+			func(v *view) {
+				v.cluster.Status.Upgrade.Accepted = []string{"app/a", "b"}
+				v.cluster.Status.Upgrade.Report.Differences = []model.Difference{{Database: "app", Object: "a"}}
+				v.members[0].probe.Report.Hazards = []model.Difference{{Object: "b"}}
+			},
+			model.UpgradeStopping, "",
+		},
 		"accepted loss": {
 			func(v *view) {
 				v.cluster.Status.Upgrade.Accepted = []string{"a"}

@@ -2,7 +2,6 @@ package upgrades
 
 import (
 	"fmt"
-	"strings"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -19,7 +18,7 @@ var (
 	codeUpgradeRollingBack = problems.Declare("upgrade-rolling-back", runbookMigration,
 		"A major version upgrade is being rolled back.")
 	codeUpgradeHeld = problems.Declare("upgrade-held", runbookMigration,
-		"An upgrade would lose something, and waits for consent.")
+		"An upgrade would lose, change or break something, and waits for consent.")
 	codeUpgradeFailed = problems.Declare("upgrade-failed", runbookMigration,
 		"An upgrade was given up.")
 )
@@ -75,9 +74,8 @@ func checkUpgrade(h *health.Check) {
 		p.Reason = u.Error
 	case model.UpgradeHeld:
 		p.Code = codeUpgradeHeld
-		p.Message = subject + "would lose something"
-		p.Reason = strings.Join(u.Report.Losses, "; ")
-		p.Hint = "run pgctl major-upgrade retry " + name + " --accept-losses" + withdraw
+		p.Reason, p.Hint = u.Hold(name)
+		p.Hint += withdraw
 		p.NeedsOperator = true
 	case model.UpgradeFailed:
 		p.Code = codeUpgradeFailed

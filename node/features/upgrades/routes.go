@@ -98,7 +98,7 @@ func planRequest(
 		err = model.Errorf(model.CodeConflict, "cluster %s has changed since the plan was made", c.Name).
 			WithHint("repeat the command")
 	case r.Action == api.UpgradeRetry:
-		return planRetry(c, r.AcceptLosses)
+		return planRetry(c, r)
 	case r.Action == api.UpgradeRollback:
 		return planRollback(state, c, r.OldPrimaryIsDead)
 	case r.Action == api.UpgradeDiscard:
@@ -109,7 +109,7 @@ func planRequest(
 	return nil, plan, err
 }
 
-func planRetry(c *model.Cluster, acceptLosses bool) (raftstore.Command, api.UpgradePlan, error) {
+func planRetry(c *model.Cluster, r api.UpgradeRequest) (raftstore.Command, api.UpgradePlan, error) {
 	if !c.Status.Upgrade.In(model.UpgradeFailed, model.UpgradeHeld, model.UpgradeCanceled) {
 		return nil, api.UpgradePlan{}, model.Errorf(model.CodeRefused, "%s has no upgrade that has failed or is held",
 			c.Name).WithHint("raise spec.postgresql.version in its manifest to begin one")
@@ -117,15 +117,15 @@ func planRetry(c *model.Cluster, acceptLosses bool) (raftstore.Command, api.Upgr
 
 	u := *c.Status.Upgrade
 	plan := api.UpgradePlan{Summary: fmt.Sprintf("continue the upgrade from PostgreSQL %d to %d", u.From, u.To)}
-	if acceptLosses {
-		u.Accepted = u.Report.Losses
-		for _, loss := range u.Accepted {
-			plan.Steps = append(plan.Steps, "accept the loss of "+loss)
-		}
+	steps, err := accept(&u, r)
+	if err != nil {
+		return nil, plan, err
 	}
+	plan.Steps = steps
 
 	u.Error = ""
-	if u.In(model.UpgradeHeld) {
+	rehearsed := u.Report.Seconds > 0 && len(model.Unaccepted(u.Report.Differences, u.Accepted)) == 0
+	if u.In(model.UpgradeHeld) && rehearsed {
 		u.Phase = model.UpgradePreparing
 	} else {
 		u.Phase = model.UpgradeChecking
@@ -138,6 +138,35 @@ func planRetry(c *model.Cluster, acceptLosses bool) (raftstore.Command, api.Upgr
 		plan.Steps = describe(c)
 	}
 	return raftstore.SetUpgrade{Cluster: c.Name, Upgrade: u}, plan, nil
+}
+
+// accept adds to u.Accepted what a request agrees to, and describes that. It takes only names that the report lists,
+// so that nothing is accepted unseen.
+func accept(u *model.Upgrade, r api.UpgradeRequest) (steps []string, err error) {
+	findings := u.Report.Findings()
+	for _, name := range r.Accept {
+		listed := slices.ContainsFunc(findings, func(d model.Difference) bool { return d.Name() == name })
+		if !listed && !slices.Contains(u.Accepted, name) {
+			return nil, model.Invalid("accept", "the upgrade has found nothing named %.200q", name).
+				WithHint("pgctl major-upgrade show lists the names")
+		}
+	}
+	for _, d := range findings {
+		if slices.Contains(r.Accept, d.Name()) {
+			steps = append(steps, "accept: "+u.Describe(d))
+		}
+	}
+
+	accepted := slices.Concat(u.Accepted, r.Accept)
+	if r.AcceptLosses {
+		accepted = append(accepted, u.Report.Losses...)
+		for _, loss := range u.Report.Losses {
+			steps = append(steps, "accept the loss of "+loss)
+		}
+	}
+	slices.Sort(accepted)
+	u.Accepted = slices.Compact(accepted)
+	return steps, nil
 }
 
 func planRollback(

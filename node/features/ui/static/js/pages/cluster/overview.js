@@ -81,7 +81,25 @@ function upgradeCard(upgrade) {
     h("div.figures",
       figure("Phase", status(sentence(phase), tone), error),
       figure("Rehearsal of pg_upgrade", seconds(report.seconds)),
-      figure("Downtime", seconds(downtime))));
+      figure("Downtime", seconds(downtime))),
+    upgradeFindings(upgrade));
+}
+
+function upgradeFindings({ from, to, accepted = [], report }) {
+  const { hazards = [], differences = [], losses = [] } = report ?? {};
+  const values = (d) => `${d.property ?? "object"}: ${d.a ?? "none"} on ${from}, ${d.b ?? "none"} on ${to}`;
+  const rows = [
+    ...[...hazards, ...differences].map((d) =>
+      ({ kind: d.kind, name: d.database ? `${d.database}/${d.object}` : d.object, text: d.error ?? values(d) })),
+    ...losses.map((name) => ({ kind: "loss", name, text: "pg_upgrade drops it" })),
+  ];
+  const columns = [
+    { label: "Name", cell: (r) => r.name },
+    { label: "Kind", cell: (r) => r.kind },
+    { label: "State", cell: (r) => (accepted.includes(r.name) ? status("Accepted", "good") : status("Not accepted", "warn")) },
+    { label: "Finding", class: "wrap", cell: (r) => r.text },
+  ];
+  return rows.length > 0 && plainTable(columns, rows);
 }
 
 function migrationCard({ name, spec, status: { upgrade, migration: m } }) {
@@ -193,7 +211,7 @@ function pubSubCard(reports) {
     { label: "Kind", cell: (r) => r.kind },
     { label: "State", cell: (r) => status(...(states[r.state] ?? ["Unknown", "warn"])) },
     { label: "Lag", cell: (r) => (hasLag(r) ? bytes(r.lagBytes ?? 0) : MISSING) },
-    { label: "Reason", cell: (r) => r.reason ?? MISSING },
+    { label: "Reason", class: "wrap", cell: (r) => r.reason ?? MISSING },
   ];
   return card("Publications and subscriptions", null, plainTable(columns, reports));
 }
