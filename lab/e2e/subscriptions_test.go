@@ -175,10 +175,7 @@ func testSubscriptionThroughUpgrade(t *testing.T, from, to int) {
 		p.exec(dsn(t, sink.name), "truncate numbers")
 		sink.declare(subscribeToFeed)
 	}
-	eventually(t, "the rehearsal has passed", func() (bool, string) {
-		events := mustRun(t, "events", sink.name)
-		return strings.Contains(events, "the rehearsal has passed"), events
-	})
+	waitForEvent(t, sink.name, "running pg_upgrade")
 	waitForResult(t, dsn(t, sink.name), "select current_setting('server_version_num')::int / 10000", fmt.Sprint(to))
 	p.write()
 	p.awaitSubscriber()
