@@ -286,6 +286,11 @@ func addMigration(b *batch, m *model.Migration, l labels) {
 	if m.Status.Streaming {
 		b.gauge("cluster_migration_lag_bytes", "WAL that it has yet to confirm, in whole MiB.", float64(m.Status.Lag), l)
 	}
+	if r := m.Rehearsal; r != nil {
+		b.gauge("cluster_migration_differences", "Differences that the last rehearsal of the cutover has found.",
+			float64(len(r.Differences)+r.More), l)
+		b.gauge("cluster_migration_pause_seconds", "The pause of writes that it predicts.", r.PauseSeconds, l)
+	}
 }
 
 func addOperations(b *batch, all []model.Operation, l labels) {
