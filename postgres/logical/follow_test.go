@@ -244,3 +244,15 @@ func TestCheckThatNeedsASearchPathIsNamed(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestUpdatesThatWouldFailAreNamed(t *testing.T) {
+	testscope.RareCase(t)
+	l := newMirror(t, pgtest.Oldest(t), `create table item (n int primary key, g int generated always as (n) stored);
+		alter table item replica identity full; create publication feed for table item`)
+	l.copy(false)
+
+	fails := l.to.Command("psql", "-Xc", "update item set n = 1", "app").Run() != nil
+	if found := l.rehearse().Differences; strings.Contains(fmt.Sprint(found), "public.item") != fails {
+		t.Errorf("UPDATE fails: %t, but the rehearsal finds %v", fails, found)
+	}
+}

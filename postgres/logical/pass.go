@@ -181,6 +181,12 @@ func (r *replica) round(ctx context.Context, pass Pass) (report Report, err erro
 	}
 	catalogTime := clock.SinceBoot() - began
 
+	hazards, err := r.findHazards(ctx)
+	if err != nil {
+		return report, err
+	}
+	report.add(hazards)
+
 	v := verifier{replica: r, pass: pass, Report: &report}
 	if err := v.verifyRows(ctx); err != nil || pass.Purpose != Rehearse {
 		return report, err

@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/compare"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/pubsub"
 	"github.com/pgctl/pgctl/postgres/session"
 )
 
@@ -87,6 +88,22 @@ func (r *replica) compareCatalogs(ctx context.Context) (report Report, err error
 		}
 	}
 	return report, nil
+}
+
+// findHazards returns what would fail in a cutover or right after it, although both sides are equal.
+func (r *replica) findHazards(ctx context.Context) (report Report, err error) {
+	err = note(ctx, r.from, &report.Notes, "a cutover is refused until these prepared transactions have ended: %s",
+		"select gid from pg_prepared_xacts where database = current_database() and prepared < now() - interval '10s'")
+	if err != nil || r.from.major() >= pubsub.GeneratedIdentityMajor || r.to.major() < pubsub.GeneratedIdentityMajor {
+		return report, err
+	}
+
+	tables, err := structs[struct{ Kind, Name, Error string }](ctx, r.to, pubsub.GeneratedIdentitiesSQL)
+	for _, t := range tables {
+		d := model.Difference{Database: r.to.database, Kind: t.Kind, Object: compare.Unquote(t.Name), Error: t.Error}
+		report.Differences = append(report.Differences, d)
+	}
+	return report, err
 }
 
 // ignoredObjects returns the kinds and names of what only one side of an import is meant to have: skipped extensions,

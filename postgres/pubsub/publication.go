@@ -30,13 +30,25 @@ const (
 		and (t.relreplident = 'd' and indisprimary or t.relreplident = 'i' and indisreplident)`
 )
 
-// GeneratedIdentitySQL is true for a row t of pg_class whose replica identity has a generated column. From
+// generatedIdentitySQL is true for a row t of pg_class whose replica identity has a generated column. From
 // GeneratedIdentityMajor on, UPDATE and DELETE fail on such a table while it is published without that column.
 const (
-	GeneratedIdentitySQL = `exists (select from pg_attribute where attrelid = t.oid and attgenerated <> ''
+	generatedIdentitySQL = `exists (select from pg_attribute where attrelid = t.oid and attgenerated <> ''
 		and (t.relreplident = 'f' or attnum in (select unnest(indkey[:indnkeyatts - 1]) ` + identityIndex + `)))`
 	GeneratedIdentityMajor = 18
 )
+
+// GeneratedIdentitiesSQL finds those tables in any publication. A row has the Kind, Object and Error of a
+// model.Difference.
+const GeneratedIdentitiesSQL = `
+	with recursive published (relid, pubname) as (
+		select relid, pubname from pg_publication, pg_get_publication_tables(pubname::text) where pubupdate or pubdelete
+		union select inhrelid, pubname from published join pg_inherits on inhparent = relid
+			join pg_class on oid = inhrelid where relispartition)
+	select 'table', t.oid::regclass::text, format('UPDATE and DELETE would fail, because it is in publication %I and its '
+		'replica identity has a generated column; give it an identity without one', min(pubname::text))
+	from published join pg_class t on t.oid = relid
+	where relkind = 'r' and relpersistence = 'p' and ` + generatedIdentitySQL + ` group by t.oid order by 2`
 
 // table is one that a publication has or should have.
 type table struct {
@@ -62,7 +74,7 @@ const tablesSQL = `
 		not exists (select from pg_class t where t.oid = any (array` + withPartitions + `)
 			and t.relkind <> 'f' and t.relpersistence = 'p'
 			and (t.relreplident <> 'f' and not exists (select ` + identityIndex + `)
-				or current_setting('server_version_num')::int / 10000 >= $3 and ` + GeneratedIdentitySQL + `)),
+				or current_setting('server_version_num')::int / 10000 >= $3 and ` + generatedIdentitySQL + `)),
 		has_table_privilege('` + reader + `', c.oid, 'select') and has_schema_privilege('` + reader + `', n.oid, 'usage')
 			and has_database_privilege('` + reader + `', current_database(), 'connect')
 	from pg_class c join pg_namespace n on n.oid = relnamespace

@@ -21,22 +21,11 @@ const droppedRolesSQL = `
 		aclexplode(nullif(initprivs, '{}')), unnest(array[grantor, grantee]) id
 	where id <> 0 and id not in (select oid from pg_roles) group by id order by id`
 
-// generatedIdentitiesSQL finds the tables of any publication that break the rule of pubsub.GeneratedIdentitySQL.
-const generatedIdentitiesSQL = `
-	with recursive published (relid, pubname) as (
-		select relid, pubname from pg_publication, pg_get_publication_tables(pubname::text) where pubupdate or pubdelete
-		union select inhrelid, pubname from published join pg_inherits on inhparent = relid
-			join pg_class on oid = inhrelid where relispartition)
-	select 'table', t.oid::regclass::text, format('UPDATE and DELETE would fail, because it is in publication %I and its '
-		'replica identity has a generated column; give it an identity without one', min(pubname::text))
-	from published join pg_class t on t.oid = relid
-	where relkind = 'r' and relpersistence = 'p' and ` + pubsub.GeneratedIdentitySQL + ` group by t.oid order by 2`
-
 // findHazards returns what the catalog of a database says would fail in an upgrade or after it.
 func findHazards(ctx context.Context, conn *pgx.Conn, from, to int) (all []model.Difference, err error) {
 	queries := []string{droppedRolesSQL}
 	if from < pubsub.GeneratedIdentityMajor && to >= pubsub.GeneratedIdentityMajor {
-		queries = append(queries, generatedIdentitiesSQL)
+		queries = append(queries, pubsub.GeneratedIdentitiesSQL)
 	}
 
 	d := model.Difference{Database: conn.Config().Database}
