@@ -6,6 +6,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/pgctl/pgctl/internal/redact"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -164,7 +165,7 @@ func checkArguments(c *cli.Context) error {
 	case n < len(names) && !isOptional(names[n]):
 		e = usageError("missing argument %s", names[n])
 	case n > len(names) && !unlimited:
-		e = usageError("unexpected argument %q", args[len(names)])
+		e = usageError("unexpected argument %q", redact.Text(args[len(names)]))
 	case slices.Contains(args, ""):
 		e = usageError("empty argument")
 	default:

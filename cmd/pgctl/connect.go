@@ -59,34 +59,11 @@ func execPsql(ctx context.Context, s *session, args []string) error {
 
 	// An operator's workstation may not resolve the cluster's name, and may pipe a dump into psql.
 	request := api.DSNRequest{Target: s.target(), Via: api.ViaHosts, Bulk: true}
-	password, err := s.connectAsPerson(ctx, &request)
+	login, detail, err := s.findLogin(ctx, args[0], &request)
 	if err != nil {
 		return err
 	}
-	detail, err := s.api.Cluster(ctx, args[0], client.ReadOptions{})
-	if err == nil && (detail.Cluster.Spec.Standby.Enabled() || detail.Cluster.IsSubscriber()) {
-		request.Replica = true // it has no primary that admits clients
-	}
-	conn, err := s.api.DSN(ctx, args[0], request)
-	if err != nil {
-		return err
-	}
-
-	if password == "" {
-		stored, err := s.api.Password(ctx, args[0], conn.User)
-		if err != nil {
-			return err
-		}
-		password = stored.Password
-		if stored.Warning != "" && os.Getenv("PGPASSWORD") != "" {
-			password = os.Getenv("PGPASSWORD")
-		} else if stored.Warning != "" {
-			fmt.Fprintf(s.App.ErrWriter, "warning: %s; to use another, set PGPASSWORD\n", stored.Warning)
-		}
-	}
-
-	request.Database = conn.Database
-	login := s.bypassConnectionLimits(ctx, &detail, request, psqlLogin{dsn: conn.DSN, user: conn.User, password: password})
+	login = s.bypassConnectionLimits(ctx, &detail, request, login)
 
 	arguments := []string{"psql", "--dbname=" + login.dsn}
 	if rest := args[1:]; len(rest) > 0 && rest[0] == "--" {
@@ -101,6 +78,40 @@ func execPsql(ctx context.Context, s *session, args []string) error {
 
 	s.slowNotice.Stop()
 	return syscall.Exec(path, arguments, login.environment()) //nolint:gosec // the user's own
+}
+
+// findLogin looks up the addresses and the password for a session in a cluster, and completes request.
+func (s *session) findLogin(
+	ctx context.Context, cluster string, request *api.DSNRequest,
+) (login psqlLogin, detail api.ClusterDetail, err error) {
+	password, err := s.connectAsPerson(ctx, request)
+	if err != nil {
+		return login, detail, err
+	}
+	detail, err = s.api.Cluster(ctx, cluster, client.ReadOptions{})
+	if err == nil && (detail.Cluster.Spec.Standby.Enabled() || detail.Cluster.IsSubscriber()) {
+		request.Replica = true // it has no primary that admits clients
+	}
+	conn, err := s.api.DSN(ctx, cluster, *request)
+	if err != nil {
+		return login, detail, err
+	}
+
+	if password == "" {
+		stored, err := s.api.Password(ctx, cluster, conn.User)
+		if err != nil {
+			return login, detail, err
+		}
+		password = stored.Password
+		if stored.Warning != "" && os.Getenv("PGPASSWORD") != "" {
+			password = os.Getenv("PGPASSWORD")
+		} else if stored.Warning != "" {
+			fmt.Fprintf(s.App.ErrWriter, "warning: %s; to use another, set PGPASSWORD\n", stored.Warning)
+		}
+	}
+
+	request.Database = conn.Database
+	return psqlLogin{dsn: conn.DSN, user: conn.User, password: password}, detail, nil
 }
 
 // connectAsPerson adapts request to the person who is logged in, and returns the person's token. It returns "" for

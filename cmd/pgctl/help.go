@@ -29,7 +29,7 @@ func commands() []*cli.Command {
 		category("Back up and restore clusters",
 			backupCommand(), changesCommand(), restoreCommand()),
 		category("Bring existing databases in",
-			importCommand(), cutoverCommand()),
+			importCommand(), cutoverCommand(), compareCommand()),
 		category("Set up and manage hosts",
 			upCommand(), initCommand(), joinCommand(), upgradeCommand(), hostCommand(), hostsCommand(), whatifCommand(),
 			vipCommand(), doctorCommand()),
@@ -116,8 +116,8 @@ GLOBAL OPTIONS:
 // exitHelp lists the exit statuses.
 const exitHelp = `EXIT STATUS:
    0    success; for status, everything is healthy
-   1    any error not listed below
-   2    invalid usage or request (invalid)
+   1    any error not listed below; compare: there are differences
+   2    invalid usage or request (invalid); compare: any error
    3    status: a cluster or the Raft group is degraded; doctor: something is missing
    4    status: a cluster is down
    5    cluster, instance, host or user does not exist (not_found)

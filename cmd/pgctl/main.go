@@ -116,6 +116,9 @@ func run(app *cli.App, args []string, stderr io.Writer) int {
 	} else {
 		fmt.Fprintf(stderr, "pgctl: %s\n", model.Message(err))
 	}
+	if errors.As(err, new(troubleError)) {
+		return exitTrouble
+	}
 	return exitStatusByCode[model.CodeOf(err)]
 }
 

@@ -38,6 +38,9 @@ var (
 		`set_config\s*\(\s*'` + secretName + `'\s*,`,
 	}, "|"))
 
+	// customKey matches the name of a custom parameter such as app.signing_key.
+	customKey = regexp.MustCompile(`(?i)\.(.*_)?(key|salt)$`)
+
 	// passwordInValue matches a connection string or URI with a password.
 	passwordInValue = regexp.MustCompile(`(?i)password\s*=|postgres(ql)?://[^\s/:@]*:[^\s/@]+@`)
 )
@@ -50,7 +53,7 @@ func mentionsSecret(text string) bool {
 // Parameter returns the value of a PostgreSQL parameter, or Hidden if its name suggests a secret or the value is a
 // connection string with a password.
 func Parameter(name, value string) string {
-	if value != "" && (mentionsSecret(name) || passwordInValue.MatchString(value)) {
+	if value != "" && (mentionsSecret(name) || customKey.MatchString(name) || passwordInValue.MatchString(value)) {
 		return Hidden
 	}
 	return value

@@ -1,10 +1,10 @@
-// Package compare finds the differences between two PostgreSQL servers of version 12 or later: in their roles and
-// databases, and in the definitions, rows, sequences and large objects of each database. It only reads.
+// Package compare finds the differences between two PostgreSQL servers of version 12 or later: in their settings,
+// roles and databases, and in the definitions, rows, sequences and large objects of each database. It only reads.
 //
 // It starts from the system catalogs and knows nothing of pg_dump or of how a copy was made, so it also sees what a
 // copy has left out. It ignores pgctl's own roles and links, temporary objects, tablespaces and planner statistics.
 //
-// Every session must have the settings of [session.Comparable].
+// Every session must have the settings of [session.Comparable], except for that of [ReadSettings].
 package compare
 
 import (
@@ -124,7 +124,11 @@ const (
 	KindRole     = "role"
 	KindDatabase = "database"
 	KindSetting  = "setting"
+	KindLibrary  = "preloaded library"
 )
+
+// userDatabaseSQL leaves out the templates of initdb, and what an interrupted DROP DATABASE has left.
+const userDatabaseSQL = "datname not in ('template0', 'template1') and datconnlimit <> -2"
 
 // sharedSQL returns the query for the shared objects. roles is pg_authid or pg_roles.
 func sharedSQL(roles string, major int) string {
@@ -165,7 +169,7 @@ func sharedSQL(roles string, major int) string {
 				'subscriptions', ` + sortedSQL(`array(select subname from pg_subscription
 					where subdbid = d.oid and not starts_with(subname, '`+model.LinkPrefix+`'))`) + `
 			) || ` + settings("setdatabase = d.oid") + `
-			from pg_database d, to_jsonb(d) j where datname not in ('template0', 'template1') and datconnlimit <> -2
+			from pg_database d, to_jsonb(d) j where ` + userDatabaseSQL + `
 		) o (kind, name, privileges, properties)`
 }
 

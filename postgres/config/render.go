@@ -47,6 +47,19 @@ var defaults = map[string]string{
 	"checkpoint_completion_target":   "0.9",
 }
 
+// situational lists the parameters that users may set, and that pgctl otherwise derives from an instance's disks, role
+// or state. Those of replication and archiving are left out.
+var situational = []string{
+	"autovacuum_naptime", "default_transaction_read_only", "max_wal_size", "min_wal_size", "temp_file_limit",
+	"wal_init_zero", "wal_recycle",
+}
+
+// IsOwnChoice reports whether an instance can have this value of a parameter although its manifest does not set it.
+func IsOwnChoice(name, value string) bool {
+	own, hasDefault := defaults[name]
+	return hasDefault && value == own || slices.Contains(situational, name)
+}
+
 // Header is the first line of a generated postgresql.conf.
 const Header = "# Written by pgctl, from the cluster's manifest and state; changes here are overwritten.\n"
 

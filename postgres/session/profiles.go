@@ -156,6 +156,23 @@ func Migration(application string) Profile {
 	return p
 }
 
+// Comparison is like Outside, for a command that reads whole databases. It only waits half a minute for a lock.
+func Comparison(application string) Profile {
+	p := Outside(application).With(Comparable()).With(Settings{
+		"default_transaction_read_only": "on",
+		"lock_timeout":                  "30s",
+		"statement_timeout":             "0",
+	})
+	p.unbounded = true
+	return p
+}
+
+// Unchanged is for reading the settings that the other profiles override. It lacks the safe ones, so its SQL must not
+// depend on any, least of all on the search path.
+func Unchanged(application string) Profile {
+	return Profile{settings: Settings{"application_name": application, "client_encoding": "UTF8", "role": "none"}}
+}
+
 // ExactText returns the settings that make the text of a value exact, and the same on any two servers.
 func ExactText() Settings {
 	return Settings{"datestyle": "ISO", "intervalstyle": "postgres", "extra_float_digits": "3"}
