@@ -27,6 +27,7 @@ type bootstrapSteps struct {
 
 	prepareRestore func(context.Context, model.Cluster, *control.Instance) (control.Restore, error)
 	prepareRebuild func(context.Context, model.Cluster, *control.Instance, model.RepairSource) (control.Restore, error)
+	xidEpoch       func(context.Context, model.Cluster, *control.Instance) (uint32, error) // may be nil
 	apply          func(context.Context, raftstore.Command) error
 	versions       func() []model.PostgresVersion
 	liveStatus     func(cluster string) []api.LiveStatus
@@ -35,7 +36,7 @@ type bootstrapSteps struct {
 	failedRebuilds int  // from the repository
 }
 
-func (s *bootstrapSteps) initialize(ctx context.Context, task node.Task) error {
+func (s *bootstrapSteps) initialize(ctx context.Context, task node.Task) (err error) {
 	if err := s.secrets.write(ctx); err != nil {
 		return err
 	}
@@ -47,7 +48,14 @@ func (s *bootstrapSteps) initialize(ctx context.Context, task node.Task) error {
 		return s.upgrade(ctx, task.Cluster)
 	}
 
-	if err := s.pg.Init(ctx, task.Cluster.Spec.InitDB); err != nil {
+	var xidEpoch uint32
+	if s.xidEpoch != nil {
+		xidEpoch, err = s.xidEpoch(ctx, task.Cluster, s.pg)
+		if err != nil {
+			return err
+		}
+	}
+	if err := s.pg.Init(ctx, task.Cluster.Spec.InitDB, xidEpoch); err != nil {
 		return err
 	}
 	return s.register(ctx, 1, 0)

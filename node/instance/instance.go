@@ -63,6 +63,8 @@ type Deps struct {
 	CloneAddresses func(cluster string) []string
 	// Migration returns what a migration requires of an instance's configuration, as of now. It may be nil.
 	Migration func(model.Instance) config.Migration
+	// XIDEpoch returns the epoch of transaction IDs in which a new cluster begins. It may be nil.
+	XIDEpoch func(context.Context, model.Cluster, *control.Instance) (uint32, error)
 	// Subscribers returns the addresses of the hosts of a cluster's subscribers, by database. It may be nil.
 	Subscribers func(cluster string) map[string][]string
 	Source      SourceDeps

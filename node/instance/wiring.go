@@ -191,6 +191,7 @@ func (c *components) connect(deps Deps) {
 		diverged:       c.diverged,
 		prepareRebuild: deps.PrepareRebuild,
 		prepareRestore: deps.PrepareRestore,
+		xidEpoch:       deps.XIDEpoch,
 		versions:       deps.Versions,
 		apply:          deps.Apply,
 		liveStatus:     deps.LiveStatus,

@@ -30,9 +30,9 @@ var initOptions = []string{
 
 // Init creates the data directory with initdb, with data checksums, config.DefaultSuperuser as the bootstrap superuser
 // and config.AgentRole beside it. It does nothing if the directory exists, and discards the remains of an interrupted
-// attempt. options holds initdb's long options without the leading dashes. If ctx is done, initdb keeps running; see
-// HasJob and AbortJob.
-func (i *Instance) Init(ctx context.Context, options map[string]string) error {
+// attempt. options holds initdb's long options without the leading dashes. xidEpoch is the upper half of the first
+// 64-bit transaction ID. If ctx is done, initdb keeps running; see HasJob and AbortJob.
+func (i *Instance) Init(ctx context.Context, options map[string]string, xidEpoch uint32) error {
 	args, err := initArguments(i.stagingDir(), options)
 	if err != nil {
 		return err
@@ -43,6 +43,11 @@ func (i *Instance) Init(ctx context.Context, options map[string]string) error {
 	return i.createDataDir(ctx, j, prepare, func() error {
 		if err := i.finishJob(ctx, j, io.Discard); err != nil {
 			return err
+		}
+		if xidEpoch > 0 {
+			if _, err := i.runTool(ctx, j.dir, nil, "pg_resetwal", fmt.Sprint("--epoch=", xidEpoch), j.dir); err != nil {
+				return err
+			}
 		}
 		return i.ensureAgentRole(ctx, j.dir) // before the directory is renamed into place, so a crash cannot skip it
 	})

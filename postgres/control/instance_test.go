@@ -46,7 +46,7 @@ func TestSingleInstance(t *testing.T) {
 			if h := n.HealthProbe(c.ctx); h.Unanswered || !h.Disk || len(h.Errors) > 0 {
 				t.Errorf("health: %+v", h)
 			}
-			if err := n.Init(c.ctx, nil); err != nil {
+			if err := n.Init(c.ctx, nil, 0); err != nil {
 				t.Errorf("second Init: %v", err)
 			}
 			testHealthWithLockedCatalog(t, n)
@@ -338,7 +338,7 @@ func TestForeignDataDirIsRefused(t *testing.T) {
 	refused := func(what string) {
 		t.Helper()
 		for name, err := range map[string]error{
-			"Start": n.Start(c.ctx), "Init": n.Init(c.ctx, nil), "SetStandby": n.SetStandby(true),
+			"Start": n.Start(c.ctx), "Init": n.Init(c.ctx, nil, 0), "SetStandby": n.SetStandby(true),
 			"BaseBackup": n.BaseBackup(c.ctx, config.Upstream{}, "", nil),
 			"Rewind":     n.Rewind(c.ctx, config.Upstream{}, config.Files{}, nil),
 		} {
@@ -377,19 +377,19 @@ func testInit(t *testing.T, n *node) {
 	fresh := n.PGData() + ".new"
 	n.must(os.Mkdir(fresh, 0o700))
 	n.must(os.WriteFile(filepath.Join(fresh, "precious"), nil, 0o600))
-	if err := n.Init(ctx, nil); model.CodeOf(err) != model.CodeRefused {
+	if err := n.Init(ctx, nil, 0); model.CodeOf(err) != model.CodeRefused {
 		t.Errorf("Init with a foreign staging directory = %v", err)
 	}
 	n.must(os.WriteFile(fresh+".ours", nil, 0o600))
 	canceled, cancel := context.WithCancel(ctx)
 	cancel()
-	if err := n.Init(canceled, nil); !errors.Is(err, context.Canceled) {
+	if err := n.Init(canceled, nil, 0); !errors.Is(err, context.Canceled) {
 		t.Errorf("cancelled: %v", err)
 	}
-	if err := n.Init(ctx, map[string]string{"auth": "trust"}); model.CodeOf(err) != model.CodeInvalid {
+	if err := n.Init(ctx, map[string]string{"auth": "trust"}, 0); model.CodeOf(err) != model.CodeInvalid {
 		t.Errorf("Init with auth=trust = %v", err)
 	}
-	n.must(n.Init(ctx, map[string]string{"encoding": "UTF8", "wal-segsize": "1"}))
+	n.must(n.Init(ctx, map[string]string{"encoding": "UTF8", "wal-segsize": "1"}, 0))
 	if ok, err := n.Exists(""); !ok || err != nil {
 		t.Errorf("Exists after Init = %v, %v", ok, err)
 	}

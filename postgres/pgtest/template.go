@@ -75,7 +75,7 @@ func InitDB(t testing.TB, bin, dir string, args ...string) {
 // incarnation get different system identifiers. A test of initdb itself calls i.Init.
 func Init(t testing.TB, i *control.Instance, options map[string]string) {
 	t.Helper()
-	create := func() { must(t, i.Init(t.Context(), options)) }
+	create := func() { must(t, i.Init(t.Context(), options, 0)) }
 	exists, err := i.Exists("")
 	must(t, err)
 
