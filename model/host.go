@@ -52,3 +52,9 @@ type PostgresVersion struct {
 	Extensions []string `json:"extensions,omitempty"` // available to CREATE EXTENSION; nil if unknown
 	LacksPAM   bool     `json:"lacksPam,omitempty"`   // known to be built without --with-pam
 }
+
+// AvailableExtension says what CREATE EXTENSION creates with the files of an installation.
+type AvailableExtension struct {
+	Version string `json:"version"`
+	Schema  string `json:"schema,omitempty"` // in which it must be; empty if any will do
+}

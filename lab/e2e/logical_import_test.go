@@ -55,9 +55,11 @@ func TestLogicalImport(t *testing.T) {
 
 	awaitReady(t, name)
 	mustRun(t, "cutover", name, "--checksums")
+	wantOutput(t, mustRun(t, "compare", superuserAt(old.address()), name, "--database=app"), "are the same")
 	waitForResult(t, closed, "select m + cache.n + nextval('ticket') from keyless, cache", "5")
 	waitForResult(t, closed, "encode(lo_get(4711), 'escape')", "ab")
 	waitForResult(t, app, "select count(*) from pg_class where relreplident = 'i'", "0")
+	wantOutput(t, mustFail(t, "", "compare", superuserAt(old.address()), name), "public.ticket differs in its value")
 	if _, err := queryText(t, app, "nextval('ticket')"); err == nil {
 		t.Error("the source still takes writes")
 	}

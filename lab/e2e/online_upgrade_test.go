@@ -150,6 +150,7 @@ func TestOnlineUpgrade(t *testing.T) {
 	u.begin()
 	awaitReady(t, u.name)
 	wantOutput(t, mustRun(t, "psql", u.follower, "--", "-Atc", countNumbers, "-c", majorVersion), "100 up to 100\n18")
+	wantOutput(t, mustRun(t, "compare", u.name, u.follower, "--schema-only"), "are the same")
 	wantOutput(t, mustFail(t, "", "delete", u.follower, "--confirm", u.follower), "belongs to the upgrade")
 	wantOutput(t, mustFail(t, "", "restore", u.name, "--confirm", u.name), "during its online upgrade")
 	u.exec(u.direct, "update keyless set n = nextval('ticket') + 1")

@@ -61,6 +61,7 @@ func withFeatures(deps instance.Deps, f feature.Feature) instance.Deps {
 	deps.OnUnarchived = f.Hooks.OnUnarchived
 	deps.CloneAddresses = f.Hooks.CloneAddresses
 	deps.Migration = f.Hooks.Migration
+	deps.XIDEpoch = f.Hooks.XIDEpoch
 	deps.Subscribers = f.Hooks.Subscribers
 	deps.TokenRole = f.Hooks.TokenRole
 	deps.Source.Login = f.Hooks.SourceLogin

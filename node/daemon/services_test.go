@@ -20,9 +20,9 @@ func TestWhoMayCallPeerMethods(t *testing.T) {
 			"voter-change", "witness-ports",
 		},
 		peer.ServersOnly: {
-			"advice.survey", "checkpoint", "initdb-options", "inspect-source", "instance-deleted",
+			"advice.survey", "checkpoint", "initdb-options", "inspect-source", "installation", "instance-deleted",
 			"instance-stopped", "maintenance", "mark-repository",
-			"parameters", "preview-parameters", "probe-address", "probe-port",
+			"parameters", "preview-online-upgrade", "preview-parameters", "probe-address", "probe-port",
 			"probe-source", "profile", "reconcile", "reload", "request", "restore-build", "restore-room",
 			"resume-replay", "secret-keys", "upgrade-probe", "witness",
 		},

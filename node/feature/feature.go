@@ -73,6 +73,7 @@ type Hooks struct {
 	OnUnarchived   func()
 	CloneAddresses func(cluster string) []string
 	Migration      func(model.Instance) config.Migration
+	XIDEpoch       func(context.Context, model.Cluster, *control.Instance) (uint32, error)
 	Subscribers    func(cluster string) map[string][]string
 	TokenRole      func() string
 

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/pgctl/pgctl/internal/lazyregexp"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/system/userfs"
 )
@@ -65,6 +66,37 @@ func libraryDir(v model.PostgresVersion) string {
 func extensionDir(v model.PostgresVersion) string {
 	return dirWith("plpgsql.control", v.Bin+"/../share/extension", v.Bin+"/../share/postgresql/extension",
 		v.Bin+"/../share/pgsql/extension", v.Bin+"/../../../../share/postgresql/"+strconv.Itoa(v.Major)+"/extension")
+}
+
+// AvailableExtensions returns the extensions of an installation by name, as far as it can read their control files.
+func AvailableExtensions(v model.PostgresVersion) map[string]model.AvailableExtension {
+	all := map[string]model.AvailableExtension{}
+	dir := extensionDir(v)
+	for _, name := range baseNames(dir, ".control") {
+		var e model.AvailableExtension
+		readControlFile(dir+"/"+name+".control", &e)
+		if e.Version != "" {
+			readControlFile(dir+"/"+name+"--"+e.Version+".control", &e)
+			all[name] = e
+		}
+	}
+	return all
+}
+
+var controlLine = lazyregexp.New(`^\s*(default_version|schema)[\s=]+(?:'([^']*)'|([^\s#]+))`)
+
+// readControlFile sets those fields of e that the file has.
+func readControlFile(path string, e *model.AvailableExtension) {
+	text, _ := userfs.Own.ReadFile(path) // few versions have a file of their own
+	for line := range strings.Lines(string(text)) {
+		switch m := controlLine.FindStringSubmatch(line); {
+		case m == nil:
+		case m[1] == "schema":
+			e.Schema = m[2] + m[3]
+		default:
+			e.Version = m[2] + m[3]
+		}
+	}
 }
 
 func dirWith(file string, candidates ...string) string {

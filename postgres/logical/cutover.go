@@ -39,6 +39,8 @@ type CutoverOptions struct {
 	// Fenced means that the caller closes From to clients before [Cutover.Finish]. Otherwise Finish verifies that writes
 	// have stopped, and calls [SetReadOnly], which the caller must undo after a failure.
 	Fenced bool
+	// AscendingXIDs makes it a difference if the transaction IDs of To are behind those of From.
+	AscendingXIDs bool
 	// Accept has the names of the differences that do not keep the cutover from taking place.
 	Accept []string
 }
@@ -275,6 +277,11 @@ func (c *Cutover) Finish(ctx context.Context) (r Result, err error) {
 		}
 	}
 	if err := c.drain(ctx); err != nil {
+		return r, err
+	}
+
+	xids, err := c.options.compareXIDs(ctx, c.servers)
+	if err := cmp.Or(err, c.options.refusal(xids)); err != nil {
 		return r, err
 	}
 

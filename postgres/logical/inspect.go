@@ -3,18 +3,19 @@ package logical
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/compare"
 )
 
 // Inspection describes a server that is about to be copied.
 type Inspection struct {
-	Address               model.Address // of its primary
-	Version               int           // server_version_num
-	Bytes                 int64         // of Databases
-	Databases, Extensions []string
-	Settings              map[string]string // those that change the results of queries, or that the copy needs
+	Address    model.Address // of its primary
+	Version    int           // server_version_num
+	Bytes      int64         // of Databases
+	Databases  []string
+	Extensions Extensions
+	Settings   compare.Settings
 
 	Obstacles []string // what rules the copy out, each with its fix
 	Losses    []string // data that will not come along
@@ -59,8 +60,6 @@ func Inspect(ctx context.Context, server Server, databases []string) (s Inspecti
 			return s, err
 		}
 	}
-	slices.Sort(s.Extensions)
-	s.Extensions = slices.Compact(s.Extensions)
 
 	err = s.addServer(ctx, c)
 	return s, err
@@ -121,24 +120,15 @@ func (s *Inspection) addServer(ctx context.Context, c *client) (err error) {
 		}
 	}
 
-	plain, err := c.server.Login.Connect(ctx, s.Address, c.database) // c overrides some
-	if err != nil {
-		return err
-	}
-	defer plain.Close(ctx)
-	return plain.QueryRow(ctx, `select coalesce(json_object_agg(lower(name), setting), '{}') from pg_settings
-		where source <> 'default' and setting <> '' and lower(name) in ('timezone', 'datestyle', 'intervalstyle',
-			'default_text_search_config', 'default_transaction_isolation', 'max_locks_per_transaction',
-			'max_prepared_transactions', 'shared_preload_libraries')`).Scan(&s.Settings)
+	s.Settings, err = c.settings(ctx)
+	return err
 }
 
 func (s *Inspection) addDatabase(ctx context.Context, c *client, optional bool) error {
 	var owner bool
 	var size int64
-	var extensions []string
 	err := c.QueryRow(ctx, `select pg_has_role(datdba, 'usage') and has_database_privilege(oid, 'create'),
-		pg_database_size(oid), array(select extname::text from pg_extension)
-		from pg_database where datname = current_database()`).Scan(&owner, &size, &extensions)
+		pg_database_size(oid) from pg_database where datname = current_database()`).Scan(&owner, &size)
 	if err != nil {
 		return err
 	}
@@ -147,9 +137,19 @@ func (s *Inspection) addDatabase(ctx context.Context, c *client, optional bool) 
 		return err
 	}
 
+	extensions, err := ReadExtensions(ctx, c.Conn)
+	if err != nil {
+		return err
+	}
+	xidNotes, err := c.xidNotes(ctx)
+	if err != nil {
+		return err
+	}
+
 	s.Databases = append(s.Databases, c.database)
 	s.Bytes += size
 	s.Extensions = append(s.Extensions, extensions...)
+	s.Warnings = append(s.Warnings, xidNotes...)
 
 	var d Inspection
 	if !owner {

@@ -87,6 +87,12 @@ func (l Link) Run(ctx context.Context, tools Tools, pass Pass, step func(string)
 			return report, err
 		}
 		report.add(found)
+
+		found, err = pass.Cutover.compareXIDs(ctx, servers)
+		if err != nil {
+			return report, err
+		}
+		report.add(found)
 	}
 	if pass.Purpose == Rehearse && !pass.Cutover.Fenced {
 		report.Pause += quietTime
@@ -186,6 +192,12 @@ func (r *replica) round(ctx context.Context, pass Pass) (report Report, err erro
 		return report, err
 	}
 	report.add(hazards)
+
+	xidNotes, err := r.to.xidNotes(ctx)
+	if err != nil {
+		return report, err
+	}
+	report.Notes = append(report.Notes, xidNotes...)
 
 	v := verifier{replica: r, pass: pass, Report: &report}
 	if err := v.verifyRows(ctx); err != nil || pass.Purpose != Rehearse {

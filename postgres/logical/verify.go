@@ -2,7 +2,6 @@ package logical
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -44,7 +43,12 @@ func (l Link) compareShared(ctx context.Context, servers pair) ([]model.Differen
 	if err != nil {
 		return nil, err
 	}
-	all := compare.Catalogs(from, to)
+	settings, err := l.compareSettings(ctx, servers)
+	if err != nil {
+		return nil, err
+	}
+
+	all := append(compare.Catalogs(from, to), settings...)
 	if l.Mirror {
 		return all, nil
 	}
@@ -82,7 +86,7 @@ func (r *replica) compareCatalogs(ctx context.Context) (report Report, err error
 	isUsers := func(o compare.Object) bool { return !ignored[o.Kind+" "+o.Name] }
 	for _, d := range compare.Catalogs(from.Where(isUsers), to.Where(isUsers)) {
 		if compare.IsNewVersion(d) {
-			report.Notes = append(report.Notes, fmt.Sprintf("extension %s changes from version %s to %s", d.Name(), d.A, d.B))
+			report.Notes = append(report.Notes, describeNewVersion(d.Name(), d.A, d.B))
 		} else {
 			report.Differences = append(report.Differences, d)
 		}
@@ -109,22 +113,13 @@ func (r *replica) findHazards(ctx context.Context) (report Report, err error) {
 // ignoredObjects returns the kinds and names of what only one side of an import is meant to have: skipped extensions,
 // and what pgctl needs for monitoring and the pooler.
 func (l Link) ignoredObjects(from, to compare.Catalog) map[string]bool {
-	ignored := map[string]bool{}
 	if l.Mirror {
-		return ignored
+		return nil
 	}
 
+	ignored := compare.OwnObjects(from, to)
 	for _, name := range l.SkipExtensions {
 		ignored["extension "+compare.Unquote(session.Quote(name))] = true
-	}
-	if to.Database == "postgres" {
-		ignored["extension pg_stat_statements"] = true
-		ignored["extension file_fdw"] = true
-	}
-	for _, o := range slices.Concat(from.Objects, to.Objects) {
-		if o.Properties["owner"] == session.Quote(config.AgentRole) {
-			ignored[o.Kind+" "+o.Name] = true
-		}
 	}
 	return ignored
 }

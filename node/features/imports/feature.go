@@ -14,10 +14,13 @@ import (
 
 // New returns the feature that takes over databases from outside the installation.
 func New(env feature.Env) feature.Feature {
-	prober := Prober{DataDir: env.Config.DataDir}
+	prober := Prober{DataDir: env.Config.DataDir, Versions: env.Postgres.Versions}
 	return feature.Feature{
-		Routes:     routes(env.Store, env.Peers),
-		Methods:    map[string]peer.Method{MethodProbe: peer.Handle(peer.ServersOnly, prober.Probe)},
+		Routes: routes(env.Store, env.Peers),
+		Methods: map[string]peer.Method{
+			MethodProbe:        peer.Handle(peer.ServersOnly, prober.Probe),
+			methodInstallation: peer.Handle(peer.ServersOnly, prober.describeInstallation),
+		},
 		Planner:    feature.Planner{Prepare: []feature.Step{CheckSpec}},
 		Operations: operations.Kinds{model.OpCutover: {Track: TrackCutover, Cancel: migrations.CancelCutover}},
 		Secrets:    secrets.Checks{Clusters: SecretUses},

@@ -19,7 +19,9 @@ import (
 )
 
 // planLogical returns the plan of an import by logical replication, which package migrations carries out.
-func planLogical(ctx context.Context, state *raftstore.State, request *api.ImportRequest) (api.ImportPlan, error) {
+func (h handlers) planLogical(
+	ctx context.Context, state *raftstore.State, request *api.ImportRequest,
+) (api.ImportPlan, error) {
 	login, err := source.ParseLogin(request.Credentials)
 	if err != nil {
 		return api.ImportPlan{}, model.Invalid("credentials", "%v", err)
@@ -33,30 +35,23 @@ func planLogical(ctx context.Context, state *raftstore.State, request *api.Impor
 
 	f := findings{obstacles: inspection.Obstacles, warnings: slices.Concat(inspection.Losses, inspection.Warnings)}
 	f.warnings = append(f.warnings, inspection.Identities...)
-	c := f.deriveSubscriber(request, &inspection, cmp.Or(request.Version, newestVersion(state, request.Instances)))
+	c := deriveSubscriber(request, &inspection, cmp.Or(request.Version, newestVersion(state, request.Instances)))
 	if major := inspection.Version / 10000; major > c.Spec.Version {
 		f.refuse("it runs PostgreSQL %d, which is newer than the cluster's %d", major, c.Spec.Version)
 	}
 
-	hosts, err := chooseHosts(state, c)
+	to, err := h.findDestination(ctx, state, c)
 	if err != nil {
 		return api.ImportPlan{}, err
 	}
-	for _, h := range hosts {
-		for _, name := range h.MissingExtensions(c.Spec.Version, inspection.Extensions) {
-			if slices.Contains(request.SkipExtensions, name) {
-				f.warn("extension %s is left out", name)
-			} else {
-				f.refuse("extension %s is not installed for PostgreSQL %d on every host; install it, or pass "+
-					"--skip-extension %[1]s", name, c.Spec.Version)
-			}
-		}
-	}
+	f.checkExtensions(inspection.Extensions, to)
 	if len(f.obstacles) > 0 {
 		return api.ImportPlan{}, f.err()
 	}
 
-	f.warn("pg_hba.conf and most parameters are not copied; add allowedSourceRanges and resources to the manifest")
+	c.Spec.Parameters = f.carrySettings(inspection.Settings, to)
+	addReplication(c.Spec.Parameters, len(inspection.Databases))
+	f.warn("pg_hba.conf is not copied; add allowedSourceRanges and resources to the manifest")
 	text, err := manifest.Encode(c)
 	return api.ImportPlan{
 		Meta:     api.Meta{Index: state.Index()},
@@ -87,33 +82,67 @@ func newestVersion(state *raftstore.State, instances int) int {
 	return config.OldestMajor
 }
 
-func (f *findings) deriveSubscriber(request *api.ImportRequest, s *logical.Inspection, version int) *model.Cluster {
-	parameters := f.parameters(s.Settings)
-	if libraries := parameters["shared_preload_libraries"]; libraries != "" { // those of a managed service are its own
-		delete(parameters, "shared_preload_libraries")
-		kept := slices.DeleteFunc(strings.Fields(strings.ReplaceAll(libraries, ",", " ")), func(name string) bool {
-			return !slices.Contains(s.Extensions, name) || slices.Contains(request.SkipExtensions, name)
-		})
-		if len(kept) > 0 {
-			parameters["shared_preload_libraries"] = strings.Join(kept, ",")
+// findDestination describes the hosts that c would probably get. The first that answers speaks for all.
+func (h handlers) findDestination(ctx context.Context, state *raftstore.State, c *model.Cluster) (destination, error) {
+	hosts, err := chooseHosts(state, c)
+	if err != nil {
+		return destination{}, err
+	}
+
+	to := destination{major: c.Spec.Version, hosts: hosts, skipped: c.Spec.Import.SkipExtensions}
+	for _, host := range slices.AppendSeq(slices.Clone(hosts), state.Hosts()) { // if they are down, c goes elsewhere
+		ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
+		err = h.peers.Call(ctx, host.API, methodInstallation, to.major, &to.installation)
+		cancel()
+		if err == nil {
+			return to, nil
+		}
+	}
+	return to, model.Errorf(model.CodeUnavailable, "no host with PostgreSQL %d answers: %v", to.major, err)
+}
+
+func (f *findings) checkExtensions(extensions logical.Extensions, to destination) {
+	for _, h := range to.hosts {
+		for _, name := range h.MissingExtensions(to.major, extensions.Names()) {
+			if slices.Contains(to.skipped, name) {
+				f.warn("extension %s is left out", name)
+			} else {
+				f.refuse("extension %s is not installed for PostgreSQL %d on every host; install it, or pass "+
+					"--skip-extension %[1]s", name, to.major)
+			}
 		}
 	}
 
-	parameters["wal_level"] = "logical" // for the way back
-	if n := len(s.Databases); n > 4 {   // each has a subscription
-		parameters["max_logical_replication_workers"] = strconv.Itoa(n + 2)
-		for _, name := range []string{"max_worker_processes", "max_replication_slots", "max_wal_senders"} {
-			own, _ := strconv.Atoi(config.Value(nil, name))
-			parameters[name] = strconv.Itoa(own + n)
-		}
+	changes, obstacles := extensions.Review(to.Extensions, to.skipped)
+	f.warnings = append(f.warnings, changes...)
+	f.obstacles = append(f.obstacles, obstacles...)
+}
+
+// addReplication adds the parameters for the way back, and for a subscription in each database.
+func addReplication(parameters map[string]string, databases int) {
+	raise := func(name string, by int) {
+		n, _ := config.Limit(parameters, name)
+		parameters[name] = strconv.Itoa(n + by)
 	}
 
+	parameters["wal_level"] = "logical"
+	if databases > 4 {
+		parameters["max_logical_replication_workers"] = strconv.Itoa(databases + 2)
+		raise("max_replication_slots", databases)
+		raise("max_wal_senders", databases)
+	}
+	if databases > 4 || parameters["max_worker_processes"] != "" { // the source may need all that it has
+		raise("max_worker_processes", databases)
+	}
+}
+
+// deriveSubscriber returns the cluster without its parameters.
+func deriveSubscriber(request *api.ImportRequest, s *logical.Inspection, version int) *model.Cluster {
 	return &model.Cluster{Name: request.Name, Team: request.Team, Spec: model.ClusterSpec{
 		Version:    version,
 		Instances:  request.Instances,
 		Durability: model.Durability{Mode: model.Quorum},
 		VolumeSize: cmp.Or(request.VolumeSize, fmt.Sprintf("%dGi", 3*s.Bytes>>30+1)),
-		Parameters: parameters,
 		Import: model.Import{
 			Hosts: request.Standby.Hosts, Ports: request.Standby.Ports, Databases: request.Databases,
 			SkipExtensions: request.SkipExtensions,

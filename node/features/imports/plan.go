@@ -37,7 +37,7 @@ func (h handlers) plan(w http.ResponseWriter, r *http.Request, request api.Impor
 	defer release()
 
 	if request.Logical {
-		plan, err := planLogical(ctx, state, &request)
+		plan, err := h.planLogical(ctx, state, &request)
 		if err != nil {
 			return err
 		}

@@ -2,11 +2,14 @@ package imports
 
 import (
 	"context"
+	"maps"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/source"
 	"github.com/pgctl/pgctl/system/userfs"
 )
@@ -31,7 +34,8 @@ type HostProbe struct {
 
 // Prober examines this host.
 type Prober struct {
-	DataDir string
+	DataDir  string
+	Versions func() []model.PostgresVersion
 }
 
 // Probe connects to the source as a standby on this host would. Only servers may call it. It fails if the credentials
@@ -64,4 +68,23 @@ func (p Prober) Probe(ctx context.Context, _ string, request ProbeRequest) (out 
 	space, err := userfs.Own.Space(p.DataDir)
 	out.FreeBytes = space.Free
 	return out, err
+}
+
+// methodInstallation is the peer RPC that Prober.describeInstallation serves.
+const methodInstallation = "installation"
+
+// installation is what a host's PostgreSQL offers, beyond its inventory in the store.
+type installation struct {
+	Parameters []string                            `json:"parameters"` // that a manifest can name, in lower case
+	Extensions map[string]model.AvailableExtension `json:"extensions"`
+}
+
+func (p Prober) describeInstallation(ctx context.Context, _ string, major int) (installation, error) {
+	v, found := (&model.Host{Postgres: p.Versions()}).Installation(major)
+	if !found {
+		return installation{}, model.Errorf(model.CodeNotFound, "PostgreSQL %d is not installed", major)
+	}
+
+	catalog, err := control.LoadCatalog(ctx, v.Bin)
+	return installation{slices.Sorted(maps.Keys(catalog)), control.AvailableExtensions(v)}, err
 }

@@ -18,25 +18,35 @@ import (
 	"github.com/pgctl/pgctl/postgres/source"
 )
 
-// ensureRoles creates the roles of a migration on the local primary, and returns their passwords. Those derive from the
-// replication password, which a cluster shares with its follower, so they need no storage and rotate with it.
-func (t *task) ensureRoles(ctx context.Context) (map[string]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, checkInterval)
-	defer cancel()
+// rolePasswords returns the passwords of the roles of a migration. They derive from the replication password, which a
+// cluster shares with its follower, so they need no storage and rotate with it.
+func (t *task) rolePasswords(ctx context.Context) (map[string]string, error) {
 	stored, err := t.Passwords(ctx, t.key.Cluster)
 	if err != nil {
 		return nil, err
 	}
 
-	spec := roles.Spec{Passwords: map[string]string{}, Users: map[string][]string{
-		config.MigrationRole: {"SUPERUSER", "REPLICATION"}, config.FeedRole: {"REPLICATION"},
-	}}
-	for role := range spec.Users {
+	passwords := map[string]string{}
+	for _, role := range []string{config.MigrationRole, config.FeedRole} {
 		mac := hmac.New(sha256.New, []byte(stored[config.ReplicationRole]))
 		mac.Write([]byte(role))
-		spec.Passwords[role] = hex.EncodeToString(mac.Sum(nil))
+		passwords[role] = hex.EncodeToString(mac.Sum(nil))
+	}
+	return passwords, nil
+}
+
+// ensureRoles creates the roles of a migration on the local primary, and returns their passwords.
+func (t *task) ensureRoles(ctx context.Context) (map[string]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, checkInterval)
+	defer cancel()
+	passwords, err := t.rolePasswords(ctx)
+	if err != nil {
+		return nil, err
 	}
 
+	spec := roles.Spec{Passwords: passwords, Users: map[string][]string{
+		config.MigrationRole: {"SUPERUSER", "REPLICATION"}, config.FeedRole: {"REPLICATION"},
+	}}
 	_, err = t.pg.Alter(ctx, "postgres", func(conn *pgx.Conn) ([]string, error) { return roles.Apply(ctx, conn, spec) })
 	return spec.Passwords, err
 }

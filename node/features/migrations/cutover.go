@@ -139,7 +139,11 @@ func (t *task) checkBeforeCutover(ctx context.Context) error {
 
 // cutoverOptions returns those that do not depend on a request.
 func (v *view) cutoverOptions() logical.CutoverOptions {
-	return logical.CutoverOptions{Counts: v.migration.Kind == model.MigrationImport, Fenced: v.publisher.cluster != nil}
+	return logical.CutoverOptions{
+		Counts:        v.migration.Kind == model.MigrationImport,
+		Fenced:        v.publisher.cluster != nil,
+		AscendingXIDs: !v.migration.Reversed,
+	}
 }
 
 // checkpoint shortens the restarts that an upgrade ends with. The second round writes what has changed meanwhile.

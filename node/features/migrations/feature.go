@@ -7,6 +7,7 @@ import (
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/operations"
+	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/source"
@@ -29,11 +30,13 @@ func New(env feature.Env, login func(context.Context, *model.Cluster) (source.Lo
 
 	return feature.Feature{
 		Routes:          Handlers{Store: env.Store, LiveStatus: env.LiveStatus}.Routes(),
+		Methods:         map[string]peer.Method{methodPreview: peer.Handle(peer.ServersOnly, worker.servePreview)},
 		HostControllers: []service.Controller{worker.Controller()},
-		Planner:         feature.Planner{Prepare: []feature.Step{prepare}},
+		Planner:         feature.Planner{Prepare: []feature.Step{prepare}, Verify: []feature.Step{previewUpgrade(env.Peers)}},
 		Operations:      operations.Kinds{model.OpCopy: {Track: TrackCopy, Cancel: CancelCopy}},
 		Hooks: feature.Hooks{
 			Migration: func(i model.Instance) config.Migration { return Requirements(env.Store.State(), i) },
+			XIDEpoch:  worker.XIDEpoch,
 		},
 		Health: []health.Rules{healthRules()},
 	}

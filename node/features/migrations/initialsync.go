@@ -63,7 +63,8 @@ func (t *task) initialSync(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if obstacles := t.obstacles(&inspection); len(obstacles) > 0 {
+	newVersions, misplaced := t.reviewExtensions(inspection.Extensions)
+	if obstacles := append(t.obstacles(&inspection), misplaced...); len(obstacles) > 0 {
 		return t.giveUpLink(ctx, strings.Join(obstacles, "; "), true)
 	}
 
@@ -72,6 +73,7 @@ func (t *task) initialSync(ctx context.Context) error {
 	m.Databases = inspection.Databases
 	m.Bytes = inspection.Bytes
 	m.Rehearsal = nil
+	m.Notes = storedNotes(newVersions)
 	m.Copies++
 	err = t.commit(ctx, m, t.event(model.SeverityInfo, "migration.copying", "copying %s from %s to %s, with slots and "+
 		"publications named %s_*", model.FormatBytes(m.Bytes), t.publisher.name, t.subscriber.name, t.linkName(m.Link)))
@@ -98,16 +100,19 @@ func (t *task) initialSync(ctx context.Context) error {
 	m = withBaseline(t.migration, result.Baseline)
 	m.Phase = model.MigrationFollowing
 	m.Error = ""
-	m.Notes = nil
 	if t.publisher.cluster == nil {
 		inspection.Warnings = append(inspection.Warnings, inspection.Identities...)
 	}
-	for _, note := range slices.Concat(inspection.Losses, result.Notes, inspection.Warnings) {
-		if len(m.Notes) < maxNotes {
-			m.Notes = append(m.Notes, clip(note))
-		}
-	}
+	m.Notes = storedNotes(inspection.Losses, result.Notes, inspection.Warnings, newVersions)
 	return t.commit(ctx, m)
+}
+
+// storedNotes returns as much of the lists as the store has room for.
+func storedNotes(lists ...[]string) (notes []string) {
+	for _, note := range first(slices.Concat(lists...), maxNotes) {
+		notes = append(notes, clip(note))
+	}
+	return notes
 }
 
 // unsettled returns why a copy from or to the side would be premature, or "".
@@ -152,7 +157,7 @@ func (t *task) obstacles(s *logical.Inspection) []string {
 
 	for _, i := range to.instances {
 		host, _ := t.Store.State().Host(i.Host)
-		for _, name := range host.MissingExtensions(to.cluster.Spec.Version, s.Extensions) {
+		for _, name := range host.MissingExtensions(to.cluster.Spec.Version, s.Extensions.Names()) {
 			if !slices.Contains(t.skippedExtensions(), name) {
 				all = append(all, fmt.Sprintf("extension %s is not installed on %s", name, i.Host))
 			}

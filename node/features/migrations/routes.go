@@ -169,7 +169,7 @@ func (v *view) planCutover(r api.MigrationRequest) (plan api.UpgradePlan) {
 	after := hostsOf(v.subscriber)
 	step(upgrade && before != after, "the hosts change from %s to %s, so poolers may move, and lists of hosts in "+
 		"connection strings may be outdated", before, after)
-	plan.Notes = v.rehearsalNotes()
+	plan.Notes = append(v.xidNotes(), v.rehearsalNotes()...)
 	plan.Rehearsal = m.Rehearsal
 	return plan
 }
