@@ -71,10 +71,10 @@ func TestDumpsKeepMemberships(t *testing.T) {
 				t.Error("the agent's role was dropped")
 			}
 
-			_, err := upgrade.Inspect(c.ctx, n.Connect, n.Files(), nil)
+			_, err := upgrade.Inspect(c.ctx, n.Connect, n.Files(), &model.Upgrade{}, nil)
 			n.must(err)
 			n.applyRoles(roles.Spec{Users: map[string][]string{"postgres": {"NOLOGIN"}}})
-			if _, err = upgrade.Inspect(c.ctx, n.Connect, n.Files(), nil); model.CodeOf(err) != model.CodeRefused {
+			if _, err = upgrade.Inspect(c.ctx, n.Connect, n.Files(), &model.Upgrade{}, nil); model.CodeOf(err) != model.CodeRefused {
 				t.Errorf("upgrade check while postgres cannot log in: %v", err)
 			}
 		})
