@@ -88,7 +88,8 @@ func (p *pauseBench) awaitPlan(command []string, mustCopy bool) (seconds float64
 	eventually(p.B, "the cutover is rehearsed", func() (bool, string) {
 		var err error
 		plan, err = runCLI("", append(command, "--dry-run")...)
-		return err == nil && !strings.Contains(plan, "not known yet") && (!mustCopy || strings.Contains(plan, "is copied")), plan
+		rehearsed := err == nil && !strings.Contains(plan, "not known yet")
+		return rehearsed && (!mustCopy || strings.Contains(plan, "is copied")), plan
 	})
 	if match := regexp.MustCompile(`expected pause of a cutover is (\S+) s`).FindStringSubmatch(plan); match != nil {
 		seconds, _ = strconv.ParseFloat(match[1], 64) // it is a number

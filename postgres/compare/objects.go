@@ -184,7 +184,8 @@ func definedClasses() []objectClass {
 		properties: `'wrapper', ` + identitySQL("pg_foreign_data_wrapper", "srvfdw") + `,
 			'options', ` + sortedSQL("srvoptions") + `,
 			'users', ` + sortedSQL("array(select usename from pg_user_mappings where srvid = o.oid)") + `,
-			'user options', ` + sortedSQL("array(select usename || unnest(umoptions) from pg_user_mappings where srvid = o.oid)"),
+			'user options', ` + sortedSQL(`array(select usename || unnest(umoptions) from pg_user_mappings
+				where srvid = o.oid)`),
 	}, {
 		catalog: "pg_collation", owner: "collowner", where: createdSQL + " and collnamespace <> 'pg_catalog'::regnamespace",
 		properties: `'provider', collprovider, 'determinism', collisdeterministic`,
@@ -206,7 +207,10 @@ func rareClasses(major int) []objectClass {
 		{catalog: "pg_conversion", owner: "conowner", properties: "'function', conproc"},
 		{catalog: "pg_language", acl: "lanacl", aclKind: "l", owner: "lanowner"},
 		{catalog: "pg_opclass", owner: "opcowner", properties: "'type', opcintype::regtype, 'default', opcdefault"},
-		{catalog: "pg_operator", owner: "oprowner", where: createdSQL + " and oprcode <> 0", properties: "'function', oprcode"},
+		{
+			catalog: "pg_operator", owner: "oprowner", where: createdSQL + " and oprcode <> 0",
+			properties: "'function', oprcode",
+		},
 		{catalog: "pg_opfamily", owner: "opfowner", properties: `'definition', ` + sortedSQL(`array(
 			select amopstrategy || ' ' || amopopr::regoperator from pg_amop where amopfamily = o.oid union all
 			select amprocnum || ' ' || amproc::regprocedure from pg_amproc where amprocfamily = o.oid)`)},

@@ -52,7 +52,8 @@ func CommonTables(a, b []Table) (common []Table) {
 		if !found {
 			continue
 		}
-		t.Columns = slices.DeleteFunc(slices.Clone(t.Columns), func(c string) bool { return !slices.Contains(other.Columns, c) })
+		isMissing := func(column string) bool { return !slices.Contains(other.Columns, column) }
+		t.Columns = slices.DeleteFunc(slices.Clone(t.Columns), isMissing)
 		t.Readable = t.Readable && other.Readable
 		common = append(common, t)
 	}
@@ -62,8 +63,8 @@ func CommonTables(a, b []Table) (common []Table) {
 // Digest sums up the rows of a table, whatever their order.
 type Digest struct {
 	Rows int64
-	// Checksum is the sum of the hashes of the rows as text, modulo 2^63. The hash is that of hash partitions, which is the
-	// same in all versions. It depends on the database's encoding and the server's byte order.
+	// Checksum is the sum of the hashes of the rows as text, modulo 2^63. The hash is that of hash partitions, which is
+	// the same in all versions. It depends on the database's encoding and the server's byte order.
 	Checksum int64
 }
 

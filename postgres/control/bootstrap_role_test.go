@@ -74,7 +74,8 @@ func TestDumpsKeepMemberships(t *testing.T) {
 			_, err := upgrade.Inspect(c.ctx, n.Connect, n.Files(), &model.Upgrade{}, nil)
 			n.must(err)
 			n.applyRoles(roles.Spec{Users: map[string][]string{"postgres": {"NOLOGIN"}}})
-			if _, err = upgrade.Inspect(c.ctx, n.Connect, n.Files(), &model.Upgrade{}, nil); model.CodeOf(err) != model.CodeRefused {
+			_, err = upgrade.Inspect(c.ctx, n.Connect, n.Files(), &model.Upgrade{}, nil)
+			if model.CodeOf(err) != model.CodeRefused {
 				t.Errorf("upgrade check while postgres cannot log in: %v", err)
 			}
 		})

@@ -50,7 +50,8 @@ func TestUndoAndCreate(t *testing.T) {
 		all := readServer(t, s)
 
 		undone := all.WithDependents(all.Where(func(e Entry) bool {
-			return e.IsAnnotation() && !strings.Contains(e.Name, "citext") || e.Name == "queue" || e.Is("TABLE ATTACH", "ROW SECURITY", "DEFAULT ACL")
+			return e.IsAnnotation() && !strings.Contains(e.Name, "citext") || e.Name == "queue" ||
+				e.Is("TABLE ATTACH", "ROW SECURITY", "DEFAULT ACL")
 		}))
 		var script strings.Builder
 		for _, e := range slices.Backward(undone) {

@@ -195,8 +195,8 @@ var upgradeOnlyPattern = lazyregexp.New(
 	`(?ms)^(-- For binary upgrade[^\n]*|(SELECT pg_catalog\.binary_upgrade_|UPDATE pg_catalog\.).*?;)\n`)
 
 // WithExtensionTables returns a plain dump together with what it leaves out of the relations that belong to extensions.
-// They come from a dump of the same database with --binary-upgrade, and are marked OfExtension. CREATE EXTENSION creates
-// some of them itself.
+// They come from a dump of the same database with --binary-upgrade, and are marked OfExtension. CREATE EXTENSION
+// creates some of them itself.
 func WithExtensionTables(plain, binaryUpgrade Entries) (all Entries) {
 	dumped := plain.ByKey()
 	added := map[Key]bool{}

@@ -80,8 +80,8 @@ const exactSQL = `(typtype = 'e' or t.oid = any ('{bool, int2, int4, int8, oid, 
 // The xmin of a column shows an ALTER TYPE that has rewritten the values without changing the type. VACUUM FULL updates
 // a column that was added with a default, so there the OID of the default shows it. The xmin of the row type shows a
 // rename that was undone.
-const tablesSQL = `select format('%I.%I', n.nspname, c.relname), coalesce(a.columns, '{}'), c.relkind = 'm', r.replication,
-		coalesce(e.extname, ''),
+const tablesSQL = `select format('%I.%I', n.nspname, c.relname), coalesce(a.columns, '{}'), c.relkind = 'm',
+		r.replication, coalesce(e.extname, ''),
 		case when r.replication = 'truncates' and c.relreplident = 'd' then coalesce(i.spare, '') else '' end,
 		coalesce(has_schema_privilege(n.oid, 'usage') and has_table_privilege(c.oid, 'select')
 			and not row_security_active(c.oid) and (r.replication = 'none' or pg_has_role(c.relowner, 'usage')), true),
@@ -93,7 +93,8 @@ const tablesSQL = `select format('%I.%I', n.nspname, c.relname), coalesce(a.colu
 		lateral (select min(extname::text) as extname from pg_depend d join pg_extension e on e.oid = refobjid
 			where classid = c.tableoid and objid = c.oid and deptype = 'e'
 				and (c.oid = any (extconfig) or age(d.xmin) >= age(e.xmin))) e,
-		lateral (select array_agg(quote_ident(attname) order by attnum) filter (where stored and attgenerated = '') as columns,
+		lateral (select array_agg(quote_ident(attname) order by attnum) filter (where stored and attgenerated = '')
+					as columns,
 				array_agg(attnum) filter (where stored and attgenerated <> '') as generated,
 				array_agg(attnum) filter (where attnotnull) as required, bool_and(` + exactSQL + `) filter (where stored) as exact,
 				string_agg(concat(attname, attnotnull, coalesce(d.oid::text, a.xmin::text)), ' ' order by attnum) as versions

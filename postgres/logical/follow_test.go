@@ -82,7 +82,8 @@ func TestDDLIsFollowed(t *testing.T) {
 		`alter type mood add value 'glad' before 'calm'; alter table steady drop constraint steady_n_key;
 			insert into steady (m) values ('glad'); create or replace function one() returns int return 2;
 			alter sequence steady_id_seq increment 5; create index on steady (m); comment on table steady is 'version 7';
-			revoke select on named from reader; grant insert on steady to reader; create role late; alter view named owner to late`,
+			revoke select on named from reader; grant insert on steady to reader;
+			create role late; alter view named owner to late`,
 		`comment on table steady is null; drop view named; create table queue (id serial primary key);
 			alter extension tcn add table queue; alter extension tcn add sequence queue_id_seq; insert into queue values (1);
 			create table spare (id int not null unique); insert into spare values (1)`,
@@ -108,7 +109,8 @@ func TestDDLDuringCopyAndCutover(t *testing.T) {
 	testscope.RareCase(t)
 	l := newMirror(t, pgtest.Oldest(t), changingSchema+"create table a (id int primary key); create table b (like a)")
 	steps := map[string]string{
-		"to create the slot": "create table line_2 partition of line for values from (10) to (20); insert into line values (11)",
+		"to create the slot": `create table line_2 partition of line for values from (10) to (20);
+			insert into line values (11)`,
 		"copying the schema": "insert into a values (1); drop table a; alter table item add w int; update item set w = 1",
 		"copying the tables": "insert into b values (1); alter table b rename to c; insert into c values (2)",
 	}

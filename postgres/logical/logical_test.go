@@ -169,7 +169,8 @@ const (
 		truncate emptied cascade; delete from unique_only; insert into unique_only values (1, 7);
 		insert into keyless values (7);
 		select setval('restarted', (select max(v) from parent), false);`
-	readAll = `set timezone = 'UTC0'; set quote_all_identifiers = on; select format(case relkind when 'S' then 'select %L, last_value, is_called from %1$s'
+	readAll = `set timezone = 'UTC0'; set quote_all_identifiers = on;
+		select format(case relkind when 'S' then 'select %L, last_value, is_called from %1$s'
 		else 'select %L, right(t::text, 200) from only %1$s t order by 2' end, oid::regclass)
 		from pg_class where oid >= 16384 and relkind in ('r', 'm', 'S') order by relname \gexec
 		select pubname from pg_publication where pubname !~ '^pgctl'; show search_path; show work_mem;`

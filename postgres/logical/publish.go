@@ -62,7 +62,8 @@ func (l Link) unpublishKeyless(ctx context.Context, c *client) error {
 	if err != nil {
 		return err
 	}
-	return l.unpublish(ctx, c, tables, func(t table) bool { return t.Published == allChanges && t.Replication != allChanges })
+	hasLostIdentity := func(t table) bool { return t.Published == allChanges && t.Replication != allChanges }
+	return l.unpublish(ctx, c, tables, hasLostIdentity)
 }
 
 // identitiesSuffix ends the name of a publication that only lists the tables to which pgctl has given a replica

@@ -164,7 +164,9 @@ func isRejection(err error) bool {
 }
 
 // both reads the two sides at once.
-func both[T any](ctx context.Context, p pair, read func(context.Context, *pgx.Conn) (T, error)) (from, to T, err error) {
+func both[T any](
+	ctx context.Context, p pair, read func(context.Context, *pgx.Conn) (T, error),
+) (from, to T, err error) {
 	var other errgroup.Group
 	other.Go(func() (err error) {
 		to, err = read(ctx, p.to.Conn)

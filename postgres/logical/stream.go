@@ -87,7 +87,9 @@ func (r *replica) wait(help func(mark string) error) applyWait {
 		}
 		return help(mark)
 	}
-	return applyWait{subscriptions: []string{r.slot(r.to.database)}, timeout: catchUpTimeout, patient: true, stalled: stalled}
+	return applyWait{
+		subscriptions: []string{r.slot(r.to.database)}, timeout: catchUpTimeout, patient: true, stalled: stalled,
+	}
 }
 
 func (r *replica) catchUp(ctx context.Context) error {
@@ -121,7 +123,8 @@ const placeholderComment = model.LinkPrefix + "placeholder"
 // dropPlaceholdersSQL returns the statements that drop them.
 const dropPlaceholdersSQL = `select format('drop %s %s', type, identity)
 	from pg_description, pg_identify_object(classoid, objoid, 0)
-	where objoid >= 16384 and description = '` + placeholderComment + `' and type in ('table', 'schema') order by type desc`
+	where objoid >= 16384 and description = '` + placeholderComment + `' and type in ('table', 'schema')
+	order by type desc`
 
 func (r *replica) dropPlaceholders(ctx context.Context) error {
 	return r.to.execAll(ctx, dropPlaceholdersSQL)

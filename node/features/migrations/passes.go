@@ -68,7 +68,8 @@ func bounded(r logical.Report, accepted []string) logical.Report {
 	r.Notes = first(r.Notes, maxNotes)
 
 	slices.SortFunc(r.Causes, func(a, b model.PauseCause) int { return cmp.Compare(b.Seconds, a.Seconds) })
-	r.Causes = slices.DeleteFunc(first(r.Causes, maxCauses), func(c model.PauseCause) bool { return c.Seconds < leastCause })
+	isNegligible := func(c model.PauseCause) bool { return c.Seconds < leastCause }
+	r.Causes = slices.DeleteFunc(first(r.Causes, maxCauses), isNegligible)
 	return r
 }
 
