@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/pgtest"
@@ -198,6 +199,41 @@ func TestChangesAreNamed(t *testing.T) {
 				t.Errorf("without the cache: got %q\nwant %q", got, want)
 			}
 		})
+	}
+}
+
+func TestRewritesAreNoAccidents(t *testing.T) {
+	testscope.RareCase(t)
+	s := server{t, pgtest.Start(t, pgtest.Options{
+		Version:  pgtest.WithExtensions(t, 17, "pg_repack", "pg_squeeze"),
+		Settings: []string{"wal_keep_size=1GB", "wal_level=logical", "shared_preload_libraries=pg_squeeze"},
+	})}
+	s.sql(`select 'alter role postgres set output_plugin_libraries = pg_squeeze' from pg_settings
+		where name = 'output_plugin_libraries' \gexec`) // only recent minor versions have it
+	// The event trigger stands for clients, whose changes pg_repack logs and then deletes from its log.
+	s.sql(`create extension pg_repack; create extension pg_squeeze;
+		create table orders (n serial primary key, note text); insert into orders select from generate_series(1, 1000);
+		create function write() returns event_trigger language plpgsql
+			as 'begin insert into public.orders select from generate_series(1, 200); end';
+		create event trigger clients on ddl_command_end when tag in ('CREATE INDEX') execute function write()`)
+	j := s.backUp("backup")
+
+	const fileSQL = "select pg_relation_filenode('orders')"
+	for tool, rewrite := range map[string]func(){
+		"pg_repack":  func() { s.pg.Run("pg_repack", "--table=orders") },
+		"pg_squeeze": func() { s.sql("select squeeze.squeeze_table('public', 'orders')") },
+	} {
+		file := s.sql(fileSQL)
+		rewrite()
+		if got := s.list(j); got != nil || s.sql(fileSQL) == file {
+			t.Errorf("%s has made file %s of %s, and the changes %q", tool, s.sql(fileSQL), file, got)
+		}
+	}
+
+	s.sql("begin; truncate orders; cluster orders using orders_pkey; commit; drop table orders")
+	want := []string{"truncate postgres public.orders", "drop-table postgres public.orders"}
+	if got := s.list(j); !slices.Equal(got, want) {
+		t.Errorf("got %q", got)
 	}
 }
 

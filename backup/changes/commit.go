@@ -15,6 +15,8 @@ import (
 type state struct {
 	Names catalogs
 	Open  map[uint32]*transaction // by transaction ID, including those of subtransactions
+	// Leftovers has the tables that hold the former file of another, with the OID of that; see rewrites.go.
+	Leftovers map[tableID]uint32
 
 	// Memory for reuse.
 	spare  []*transaction
@@ -22,7 +24,7 @@ type state struct {
 }
 
 func newState() *state {
-	return &state{Names: newCatalogs(), Open: map[uint32]*transaction{}}
+	return &state{Names: newCatalogs(), Open: map[uint32]*transaction{}, Leftovers: map[tableID]uint32{}}
 }
 
 // transaction is what one has done so far.
@@ -114,6 +116,7 @@ func (s *state) end(e wal.Outcome) (changes []api.DataChange) {
 		s.judgeRows(whole, api.DeleteRows, whole.Deleted, found),
 		s.judgeRows(whole, api.UpdateRows, whole.Updated, found),
 	)
+	changes = append(changes, s.excuseHelpers(found)...)
 	for key, tables := range found {
 		changes = append(changes, s.describe(key, tables)...)
 	}
@@ -142,15 +145,12 @@ func (s *state) judgeCatalogs(t *transaction, found effects) (changes []api.Data
 
 	versions := map[object][]row{}
 	survives := map[object]bool{}
-	transient := map[uint32]bool{}
 	for at, r := range t.Added {
 		o := objectAt(at, r)
 		versions[o] = append(versions[o], r)
 		survives[o] = survives[o] || t.Removed[at] == nil
-		if o.catalog == pgClass && transientName.MatchString(r.name()) {
-			transient[r.oid()] = true // which is also its first file node
-		}
 	}
+	swapped := s.noteSwaps(t)
 
 	var gone []uint32
 	for at, old := range t.Removed {
@@ -159,7 +159,7 @@ func (s *state) judgeCatalogs(t *transaction, found effects) (changes []api.Data
 		case o.catalog == pgClass && !s.Names.isTable(old):
 		case o.catalog == pgClass && !survives[o]:
 			found.add(api.DropTable, o.database, old, 0)
-		case o.catalog == pgClass && isTruncation(old, versions[o], transient):
+		case o.catalog == pgClass && isTruncation(old, versions[o], swapped):
 			found.add(api.Truncate, o.database, old, 0)
 		case survives[o]:
 		case o.catalog == pgDatabase:
@@ -177,10 +177,10 @@ func (s *state) judgeCatalogs(t *transaction, found effects) (changes []api.Data
 	return changes
 }
 
-// isTruncation reports whether a table has got a new, empty file. VACUUM FULL, CLUSTER and ALTER TABLE give it that of
-// a transient table instead, and SET TABLESPACE one in another tablespace.
-func isTruncation(old row, versions []row, transient map[uint32]bool) bool {
-	isEmpty := func(r row) bool { return r.fileNode() != old.fileNode() && !transient[r.fileNode()] }
+// isTruncation reports whether a table has got a new, empty file. A rewrite gives it that of another table instead,
+// and SET TABLESPACE one in another tablespace.
+func isTruncation(old row, versions []row, swapped map[uint32]bool) bool {
+	isEmpty := func(r row) bool { return r.fileNode() != old.fileNode() && !swapped[r.fileNode()] }
 	hasMoved := func(r row) bool { return r.tablespace() != old.tablespace() }
 	return slices.ContainsFunc(versions, isEmpty) && !slices.ContainsFunc(versions, hasMoved)
 }

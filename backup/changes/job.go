@@ -38,7 +38,7 @@ const (
 	// workTime is when a job returns what it has, so that its caller can show progress or lose interest.
 	workTime = 3 * time.Second
 	// cacheFormat changes with the meaning of anything in the cache.
-	cacheFormat = 3
+	cacheFormat = 4
 )
 
 // Query selects changes.
@@ -261,7 +261,7 @@ func (p *period) save(s *state) error {
 
 // add appends changes. Beyond maxCached, it gives up those with the fewest rows, and then the oldest.
 func (p *period) add(changes []api.DataChange) {
-	p.Changes = append(p.Changes, changes...)
+	p.Changes = appendChanges(p.Changes, changes)
 	excess := len(p.Changes) - maxCached
 	if excess <= 0 {
 		return
