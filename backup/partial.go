@@ -19,6 +19,7 @@ import (
 
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/backup/objectcopy"
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/disk"
 )
@@ -79,12 +80,16 @@ type RestoreObject struct {
 	Goal
 	Postgres
 	Object objectcopy.Request `json:"object"`
+	// ScriptFile gets objectcopy.Result.Script, unless the job fails.
+	ScriptFile string `json:"scriptFile"`
 }
 
 // ObjectUpdate is the report of a RestoreObject.
 type ObjectUpdate struct {
 	Progress
-	Result string `json:"result,omitempty"` // describes the database or table that was restored
+	Result     string `json:"result,omitempty"`     // describes the database or table that was restored
+	Incomplete bool   `json:"incomplete,omitempty"` // a part of it has failed, or differs from the backup
+	script     string
 }
 
 func (RestoreObject) name() string { return "restore-object" }
@@ -99,26 +104,34 @@ func (r RestoreObject) run(ctx context.Context, report func(ObjectUpdate)) error
 		return err
 	}
 
-	var result string
+	var result ObjectUpdate
 	note, err := j.fromEither(ctx, r.Goal, func() (err error) {
 		result, err = j.restoreObject(ctx, r.Object)
 		return err
 	})
-	report(ObjectUpdate{Result: result + note})
+	result.Result += note
+	report(result)
 	if disk.IsShortage(err) {
 		return model.AsError(err).WithHint("free up space, or restore a copy with --as instead")
 	}
-	return err
+	if err != nil {
+		return err
+	}
+
+	if err := durable.WriteFile(r.ScriptFile, []byte(result.script)); err != nil {
+		return fmt.Errorf("%s; failed to write the SQL file: %w", result.Result, err)
+	}
+	return nil
 }
 
 // restoreObject restores an object from j.repository, and describes it.
 //
 // The files of the other databases are holes, on which the full-page images in the WAL can still be replayed. Only
 // recovery tells which OID has the name at the target, so a database that was renamed since the backup takes two.
-func (j *restorer) restoreObject(ctx context.Context, object objectcopy.Request) (result string, err error) {
+func (j *restorer) restoreObject(ctx context.Context, object objectcopy.Request) (result ObjectUpdate, err error) {
 	r, err := j.prepare(ctx)
 	if err != nil {
-		return "", err
+		return result, err
 	}
 
 	ctx, end := j.watch(ctx, j.liveDir())
@@ -186,19 +199,22 @@ func (j *restorer) guessDatabases(ctx context.Context, b record, names ...string
 	return oids, err
 }
 
+// summaryBytes leaves room for the last commit and the backup in the result of an operation.
+const summaryBytes = 750
+
 // recoverAndCopy describes what it has copied, or returns the OID of the database if that is among the omitted.
 func (j *restorer) recoverAndCopy(
 	ctx context.Context, pgdata string, r route, object objectcopy.Request, omitted []uint32,
-) (result string, missed uint32, err error) {
+) (result ObjectUpdate, missed uint32, err error) {
 	server, _, err := j.recover(ctx, pgdata, r)
 	if err != nil {
-		return "", 0, err
+		return result, 0, err
 	}
 	defer server.close()
 
 	conn, err := server.sharedSession(ctx)
 	if err != nil {
-		return "", 0, err
+		return result, 0, err
 	}
 	var oid uint32
 	err = conn.QueryRow(ctx, "select oid from pg_database where datname = $1", object.Database).Scan(&oid)
@@ -207,34 +223,36 @@ func (j *restorer) recoverAndCopy(
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		j.recovered = true
-		return "", 0, fmt.Errorf("database %s did not exist at the target", object.Database)
+		return result, 0, fmt.Errorf("database %s did not exist at the target", object.Database)
 	case err != nil:
-		return "", 0, err
+		return result, 0, err
 	case slices.Contains(omitted, oid):
-		return "", oid, nil
+		return result, oid, nil
 	}
 
 	losses, err := j.settleLosses(ctx, server, pgdata)
 	if err != nil {
-		return "", 0, err
+		return result, 0, err
 	}
 
 	j.recovered = true
 	j.report(Progress{Step: StepCopyObject})
-	result, err = objectcopy.DumpRestore{
+	copied, err := objectcopy.DumpRestore{
 		Request:    object,
 		Source:     server.conninfo(),
-		Connect:    server.session,
 		Bin:        j.Bin,
 		CheckSpace: func(size int64) error { return j.checkLoad(j.liveDir(), size) },
 	}.Run(ctx)
 	if err != nil && losses != "" {
-		return "", 0, fmt.Errorf("%w%s; a dump needs every constraint to hold and every value to be readable, so salvage "+
-			"with --as NEW, or one --table at a time", err, losses)
+		err = fmt.Errorf("%w%s; a table needs every value to be readable, so salvage with --as NEW", err, losses)
+	}
+	if err != nil {
+		return result, 0, err
 	}
 
+	summary := copied.Summary(summaryBytes - len(losses))
 	if last := r.stop.LastCommit; !last.IsZero() {
-		result += "; its last commit is of " + last.Format(time.RFC3339Nano)
+		summary += "; its last commit is of " + last.Format(time.RFC3339Nano)
 	}
-	return result + losses, 0, err
+	return ObjectUpdate{Result: summary + losses, Incomplete: !copied.Complete(), script: copied.Script()}, 0, nil
 }

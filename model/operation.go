@@ -245,7 +245,7 @@ type Operation struct {
 	Step     string         `json:"step,omitempty"`     // what is being done, such as "copying the data"
 	Progress Progress       `json:"progress,omitzero"`  // of the step
 	Wait     *Wait          `json:"wait,omitempty"`     // why it does not proceed
-	Result   string         `json:"result,omitempty"`   // what it has achieved, once it has succeeded
+	Result   string         `json:"result,omitempty"`   // what it has achieved, once it has succeeded in whole or in part
 	Error    *Error         `json:"error,omitempty"`    // why it has failed or was canceled
 
 	Attempts int       `json:"attempts,omitempty"` // how often it has begun to run

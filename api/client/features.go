@@ -257,6 +257,24 @@ func (c *Client) TerminateSessions(
 	return c.change(ctx, request{method: http.MethodPost, path: path, value: filter})
 }
 
+// OperationSQL returns the file with what the restore of a database or table has left to do. It fails with CodeNotFound
+// if op has restored no such thing, or its instance is gone.
+func (c *Client) OperationSQL(ctx context.Context, op model.Operation) (string, error) {
+	if op.Object == nil || op.Result == "" {
+		return "", model.Errorf(model.CodeNotFound, "%s has not restored a database or table", op)
+	}
+
+	path := fmt.Sprintf("/instances/%s/operations/%d/sql", escapeSegment(op.Instance), op.ID)
+	response, err := c.do(ctx, request{method: http.MethodGet, path: path})
+	if err != nil {
+		return "", err
+	}
+	defer response.Body.Close()
+
+	script, err := io.ReadAll(response.Body)
+	return string(script), err
+}
+
 // DisconnectPoolerClients disconnects the clients of a database from the poolers on the host of an instance.
 func (c *Client) DisconnectPoolerClients(ctx context.Context, instance, database string) (api.ChangeResult, error) {
 	path := "/instances/" + escapeSegment(instance) + "/pooler-clients/" + escapeSegment(database)

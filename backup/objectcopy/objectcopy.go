@@ -1,23 +1,18 @@
-// Package objectcopy copies a database or a table from a scratch instance into a running cluster, with pg_dump and
-// pg_restore. It never overwrites: what has a name that is taken gets another. All renaming happens in the scratch
-// instance beforehand, so that the dump is never edited.
+// Package objectcopy copies a database or a table from a scratch instance into a running cluster. It never overwrites:
+// what has a name that is taken gets another.
+//
+// It changes the scratch instance until pg_dump writes the right definitions, and then creates the objects one by one,
+// each as its owner. One that fails is skipped. Package compare has the last word on what has arrived.
 package objectcopy
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
-
-	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/dump"
 	"github.com/pgctl/pgctl/postgres/session"
 )
 
@@ -34,22 +29,70 @@ type Request struct {
 // DumpRestore is one run. It changes the scratch instance.
 type DumpRestore struct {
 	Request
-	// Source is the libpq connection string of the scratch instance, without a database. Connect connects to the same.
-	Source  string
-	Connect func(ctx context.Context, database string) (*pgx.Conn, error)
-
+	Source     string // the libpq connection string of the scratch instance, without a database
 	Bin        string
 	CheckSpace func(bytes int64) error // may refuse the copy
 }
 
-// Run describes what it has copied, under which name, and what it has left out. It fails before it changes the cluster
-// if the object is missing or CheckSpace refuses. A later failure may leave the database Staging; a table is loaded in
-// one transaction.
-func (c DumpRestore) Run(ctx context.Context) (string, error) {
-	if c.Table != "" {
-		return c.copyTable(ctx)
+// Run fails before it changes the cluster if the object is missing or CheckSpace refuses. A later failure may leave the
+// database Staging; a table is loaded in one transaction. A part that cannot be restored is no error, but makes the
+// result incomplete.
+func (d DumpRestore) Run(ctx context.Context) (*Result, error) {
+	c := &copier{DumpRestore: d, database: d.Database, absent: map[dump.Key]omission{}}
+	defer c.close(ctx)
+
+	if d.Table != "" {
+		return &c.Result, c.copyTable(ctx)
 	}
-	return c.copyDatabase(ctx)
+	return &c.Result, c.copyDatabase(ctx)
+}
+
+// restoringSQL keeps TimescaleDB from repeating statements on chunks, which a dump has as tables of their own.
+const restoringSQL = "set timescaledb.restoring = on;"
+
+// open connects to the scratch database, and to a database of the cluster.
+func (c *copier) open(ctx context.Context, live string) (err error) {
+	c.scratch, err = connect(ctx, c.Source, c.database)
+	if err != nil {
+		return err
+	}
+	c.live, err = connect(ctx, c.Target, live)
+	if err != nil {
+		return err
+	}
+
+	if err := c.readRegion(ctx, live); err != nil {
+		return err
+	}
+
+	// The database's defaults must not decide how pg_dump writes the literals that this package runs.
+	return c.scratch.run(ctx, `alter role current_user set standard_conforming_strings = on;
+		alter role current_user set lc_monetary = 'C';`+restoringSQL+adoptInitialPrivilegesSQL)
+}
+
+// readRegion sets regionSQL from the settings of the cluster, and then those that the database had.
+func (c *copier) readRegion(ctx context.Context, live string) error {
+	plain, err := connectWith(ctx, c.Target, live, session.Sandbox())
+	if err != nil {
+		return err
+	}
+	defer plain.Close(ctx)
+
+	const setSQL = "select format('set local %s = %L;', name, setting) from "
+	ofCluster, clusterErr := plain.column(ctx, setSQL+"pg_settings where lower(name) = any ($1)", session.Regional())
+	ofDatabase, backupErr := c.scratch.column(ctx, setSQL+`pg_db_role_setting join pg_database d on d.oid = setdatabase,
+			pg_options_to_table(setconfig) s (name, setting)
+		where setrole = 0 and datname = current_database() and lower(name) = any ($1)`, session.Regional())
+	c.regionSQL = strings.Join(slices.Concat(ofCluster, ofDatabase), "")
+	return cmp.Or(clusterErr, backupErr)
+}
+
+func (c *copier) close(ctx context.Context) {
+	for _, s := range []side{c.scratch, c.live} {
+		if s.Conn != nil {
+			_ = s.Close(ctx) // all is committed
+		}
+	}
 }
 
 // Check returns an error if the request cannot succeed, whatever the backup holds.
@@ -57,148 +100,11 @@ func (r Request) Check(ctx context.Context) error {
 	if r.Table == "" {
 		return nil
 	}
-	conn, err := r.connectTarget(ctx, r.Database)
+	conn, err := connect(ctx, r.Target, r.Database)
 	if err != nil {
 		return fmt.Errorf("a table needs its database in the cluster; without --table, that is restored too: %w", err)
 	}
 	return conn.Close(ctx)
-}
-
-func withDatabase(conninfo, database string) string {
-	return conninfo + " dbname='" + strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(database) + "'"
-}
-
-func (r Request) connectTarget(ctx context.Context, database string) (*pgx.Conn, error) {
-	config, err := pgx.ParseConfig(withDatabase(r.Target, database))
-	if err != nil {
-		return nil, err
-	}
-	return session.Open(ctx, config, session.Job())
-}
-
-// transfer pipes pg_dump into pg_restore, which fails on an archive that is cut short.
-func (c DumpRestore) transfer(ctx context.Context, from, to string, dumpArgs, restoreArgs []string) error {
-	command := func(tool string, args ...string) (*exec.Cmd, *bytes.Buffer) {
-		cmd := exec.CommandContext(ctx, filepath.Join(c.Bin, tool), args...)
-		messages := &bytes.Buffer{}
-		cmd.Stderr = messages
-		return cmd, messages
-	}
-	dump, dumpMessages := command("pg_dump", append(dumpArgs, "--format=custom", "--compress=0", "--no-subscriptions",
-		"--dbname", withDatabase(c.Source, from))...)
-	restore, restoreMessages := command("pg_restore", append(restoreArgs, "--exit-on-error",
-		"--dbname", withDatabase(c.Target, to))...)
-
-	reader, writer, err := os.Pipe()
-	if err != nil {
-		return err
-	}
-	dump.Stdout = writer
-	restore.Stdin = reader
-	if err := errors.Join(dump.Start(), restore.Start(), reader.Close(), writer.Close()); err != nil {
-		return err
-	}
-
-	restoreErr := restore.Wait()
-	dumpErr := dump.Wait()
-	if restoreErr == nil {
-		return nil
-	}
-	// Only first lines, since the others quote rows. If pg_restore has failed first, pg_dump has ended in silence.
-	text, _, _ := strings.Cut(cmp.Or(firstError(dumpMessages, dumpErr), firstError(restoreMessages, restoreErr)), "\n")
-	return errors.New(cmp.Or(text, "pg_restore: "+restoreErr.Error()))
-}
-
-func firstError(messages *bytes.Buffer, err error) string {
-	if _, text, found := strings.Cut(messages.String(), ": error: "); found && err != nil {
-		return strings.TrimPrefix(text, "could not execute query: ERROR:  ")
-	}
-	return ""
-}
-
-func (c DumpRestore) copyDatabase(ctx context.Context) (string, error) {
-	scratch, err := c.Connect(ctx, "template1")
-	if err != nil {
-		return "", err
-	}
-	defer scratch.Close(ctx)
-
-	var size, subscriptions int64
-	err = scratch.QueryRow(ctx, `select pg_database_size(oid), (select count(*) from pg_subscription where subdbid = d.oid)
-		from pg_database d where datname = $1`, c.Database).Scan(&size, &subscriptions)
-	if err != nil {
-		return "", err
-	}
-	if err := c.CheckSpace(size); err != nil {
-		return "", err
-	}
-
-	rename := "alter database " + session.Quote(c.Database) + " rename to " + session.Quote(c.Staging)
-	if _, err := scratch.Exec(ctx, rename); err != nil {
-		return "", err
-	}
-	if err := c.transfer(ctx, c.Staging, "postgres", []string{"--create"}, []string{"--create"}); err != nil {
-		return "", fmt.Errorf("failed to copy the database: %w", err)
-	}
-
-	name, err := c.publishDatabase(ctx)
-	result := "restored database " + c.Database
-	if name != c.Database {
-		result += " as " + name + ", because its name is taken"
-	}
-	if subscriptions > 0 {
-		result += "; left out: its subscriptions"
-	}
-	return result, err
-}
-
-// publishDatabase analyzes the staging database, and gives it the final name.
-func (c DumpRestore) publishDatabase(ctx context.Context) (name string, err error) {
-	if staged, err := c.connectTarget(ctx, c.Staging); err == nil {
-		err = dropCopiedMaps(ctx, staged)
-		_, _ = staged.Exec(ctx, "analyze") // or autovacuum does later
-		_ = staged.Close(ctx)
-		if err != nil {
-			return "", err
-		}
-	}
-
-	live, err := c.connectTarget(ctx, "postgres")
-	if err != nil {
-		return "", err
-	}
-	defer live.Close(ctx)
-
-	taken, err := column(ctx, live, "select datname::text from pg_database")
-	if err != nil {
-		return c.Database, err
-	}
-	name = c.Database
-	if slices.Contains(taken, name) {
-		name = nameBeside(name, taken)
-	}
-
-	_, err = live.Exec(ctx, "select pg_terminate_backend(pid) from pg_stat_activity where datname = $1", c.Staging)
-	if err != nil {
-		return name, err
-	}
-	_, err = live.Exec(ctx, "alter database "+session.Quote(c.Staging)+" rename to "+session.Quote(name))
-	return name, err
-}
-
-// dropCopiedMaps avoids model.StaleVisibilityMaps, since pg_restore cannot be given a strategy. It rewrites the tables
-// that came from template0, which leaves them without visibility maps on all instances.
-func dropCopiedMaps(ctx context.Context, conn *pgx.Conn) error {
-	if !model.StaleVisibilityMaps.Affects(conn.PgConn().ParameterStatus("server_version")) {
-		return nil
-	}
-	tables, err := column(ctx, conn, `select oid::regclass::text from pg_class
-		where oid < 16384 and relkind = 'r' and not relisshared`) // FirstNormalObjectId
-	if err != nil {
-		return err
-	}
-	_, err = conn.Exec(ctx, "vacuum full "+strings.Join(tables, ", "))
-	return err
 }
 
 // nameBeside returns NAME_restored, or the first of NAME_restored_2 and so on that is not taken. It shortens NAME to
@@ -212,9 +118,4 @@ func nameBeside(name string, taken []string) string {
 		}
 		suffix = fmt.Sprint("_restored_", n)
 	}
-}
-
-func column(ctx context.Context, conn *pgx.Conn, sql string, args ...any) ([]string, error) {
-	rows, _ := conn.Query(ctx, sql, args...) // CollectRows returns the error
-	return pgx.CollectRows(rows, pgx.RowTo[string])
 }

@@ -5,10 +5,13 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
+	"golang.org/x/term"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
@@ -30,7 +33,8 @@ func operationsCommand() *cli.Command {
 	return clusterCommand(&cli.Command{
 		Name: "operations", ArgsUsage: "[CLUSTER]", Usage: "list, follow or cancel backups, restarts and other operations",
 		Description: withExamples("Lists the operations in progress, and the last five of each kind that have ended.",
-			"pgctl operations shop", "pgctl operations wait 12", "pgctl operations cancel 12"),
+			"pgctl operations shop", "pgctl operations wait 12", "pgctl operations cancel 12",
+			"pgctl operations sql 12 > rest.sql"),
 		Subcommands: []*cli.Command{
 			{
 				Name: "wait", ArgsUsage: "ID", Usage: "follow an operation; the exit status is 0 if it succeeds",
@@ -41,6 +45,9 @@ func operationsCommand() *cli.Command {
 			clientCommand(&cli.Command{
 				Name: "cancel", ArgsUsage: "ID", Usage: "cancel an operation, if it is not too far along",
 			}, withID((*session).cancelOperation)),
+			clientCommand(&cli.Command{
+				Name: "sql", ArgsUsage: "ID", Usage: "print what the restore of a database or table has left out, as SQL",
+			}, withID((*session).printOperationSQL)),
 		},
 	}, listOperations)
 }
@@ -73,9 +80,52 @@ func (s *session) cancelOperation(ctx context.Context, id model.OperationID) err
 	return s.print(op, func(w io.Writer) { fmt.Fprintf(w, "%s: %s is canceled\n", op.Cluster, op) })
 }
 
+func (s *session) printOperationSQL(ctx context.Context, id model.OperationID) error {
+	op, err := s.api.Operation(ctx, id, client.ReadOptions{Consistent: true})
+	if err != nil {
+		return err
+	}
+	script, err := s.api.OperationSQL(ctx, op)
+	if err != nil {
+		return err
+	}
+	if s.format != "table" {
+		return s.print(map[string]string{"sql": script}, nil)
+	}
+
+	s.slowNotice.Stop()
+	out := s.raw // escapes would change the statements
+	if term.IsTerminal(int(os.Stdout.Fd())) {
+		out = s.App.Writer
+	}
+	_, err = io.WriteString(out, script)
+	return err
+}
+
+// listLeftOut shows all that the restore of a database or table has found. Its result has room only for a few.
+func (s *session) listLeftOut(ctx context.Context, op model.Operation) {
+	if op.Object == nil || op.Result == "" {
+		return
+	}
+	script, err := s.api.OperationSQL(ctx, op)
+	if err != nil {
+		s.progressf("cannot tell whether more was left out: %v; try pgctl operations sql %d", err, op.ID)
+		return
+	}
+
+	findings, _, hasSQL := strings.Cut(script, "\n\n")
+	for line := range strings.Lines(findings) {
+		s.progressf("  %s", strings.TrimSpace(strings.TrimPrefix(line, "--")))
+	}
+	if hasSQL {
+		s.progressf("save the SQL of what was left out with pgctl operations sql %d > rest.sql", op.ID)
+	}
+}
+
 // awaitOperation follows an operation and prints its result.
 func (s *session) awaitOperation(ctx context.Context, id model.OperationID) error {
 	op, err := s.waiter().Operation(ctx, id)
+	s.listLeftOut(ctx, op)
 	if err != nil {
 		return err
 	}
@@ -100,6 +150,7 @@ func (s *session) await(ctx context.Context, id model.OperationID) error {
 	}
 
 	op, err := s.waiter().Operation(ctx, id)
+	s.listLeftOut(ctx, op)
 	if err != nil {
 		return err
 	}

@@ -21,6 +21,7 @@ func restoreCommand() *cli.Command {
 		Description: withExamples(
 			"With --database, copies that database, or a --table of it, from the backups into the running cluster.\n"+
 				"Nothing is overwritten: if the name is taken, the copy gets another.\n"+
+				"An object that fails is skipped and named, and the exit status is 1; see pgctl operations sql.\n"+
 				"With --as, creates a cluster of one instance with the data of NAME as of the target, or of now.\n"+
 				"NAME may have been deleted, and the copy gets the PostgreSQL version that it had at the target.\n"+
 				"With neither, replaces the data of NAME, after showing the plan and asking. It keeps serving until\n"+

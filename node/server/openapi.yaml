@@ -1523,6 +1523,28 @@ paths:
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
+  /instances/{name}/operations/{id}/sql:
+    get:
+      operationId: getOperationSQL
+      summary: Get what the restore of a database or table has left to do
+      description: The instance is that of the operation. The file has a comment line for each object that was left out or differs, and then an empty line and the SQL. It is empty if there is nothing to report.
+      security: [{certificate: [operator]}, {token: [operator]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: id, in: path, required: true, description: the ID of a restore-object that has ended, schema: {type: integer}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/sql: {schema: {type: string}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
   /instances/{name}/pgview:
     get:
       operationId: getSample
@@ -4400,7 +4422,7 @@ components:
         step: {type: string, description: 'what is being done, such as "copying the data"'}
         progress: {$ref: '#/components/schemas/Progress', description: of the step}
         wait: {$ref: '#/components/schemas/Wait', description: why it does not proceed}
-        result: {type: string, description: 'what it has achieved, once it has succeeded'}
+        result: {type: string, description: 'what it has achieved, once it has succeeded in whole or in part'}
         error: {$ref: '#/components/schemas/Error', description: why it has failed or was canceled}
         attempts: {type: integer, description: how often it has begun to run}
         created: {type: string, format: date-time}

@@ -8,6 +8,7 @@
 package compare
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -69,6 +70,31 @@ func ReadCatalog(ctx context.Context, conn *pgx.Conn) (Catalog, error) {
 			return c, fmt.Errorf("failed to read %s of database %s: %w", class.catalog, c.Database, err)
 		}
 		for _, row := range rows {
+			if o, counts := row.object(); counts {
+				c.Objects = append(c.Objects, o)
+			}
+		}
+	}
+	return c, nil
+}
+
+// ReadRelations is like ReadCatalog for those of the given relations that exist, with their parts. The names are
+// qualified and quoted. It locks no unrelated table, and treats the relations of extensions like any others.
+func ReadRelations(ctx context.Context, conn *pgx.Conn, names []string) (Catalog, error) {
+	c, err := newCatalog(ctx, conn)
+	if err != nil {
+		return c, err
+	}
+
+	for _, class := range relationClasses() {
+		class.where = "(" + cmp.Or(class.where, createdSQL) + ") and " + cmp.Or(class.relation, "o.oid") +
+			" = any (array(select to_regclass(unnest($1::text[]))::oid))"
+		rows, err := collect[catalogRow](ctx, conn, class.query(), names)
+		if err != nil {
+			return c, fmt.Errorf("failed to read %s of database %s: %w", class.catalog, c.Database, err)
+		}
+		for _, row := range rows {
+			row.Extension = ""
 			if o, counts := row.object(); counts {
 				c.Objects = append(c.Objects, o)
 			}

@@ -84,9 +84,13 @@ func checksumSQL(text string) string {
 
 // Digest reads all rows of t, without those of its children, or returns the error of its query. The server sends none.
 func (t Table) Digest(ctx context.Context, conn *pgx.Conn) (d Digest, err error) {
-	checksum := checksumSQL("row(" + strings.Join(t.Columns, ", ") + ")::text")
-	err = conn.QueryRow(ctx, "select count(*), "+checksum+" from only "+t.Name).Scan(&d.Rows, &d.Checksum)
+	err = conn.QueryRow(ctx, t.DigestSQL()).Scan(&d.Rows, &d.Checksum)
 	return d, err
+}
+
+// DigestSQL returns the query of Digest, for a caller that runs it as another role.
+func (t Table) DigestSQL() string {
+	return "select count(*), " + checksumSQL("row("+strings.Join(t.Columns, ", ")+")::text") + " from only " + t.Name
 }
 
 // Count is like Digest without the checksum.

@@ -206,6 +206,9 @@ const (
 // ChangesCache returns the directory in which jobs in ChangesDir leave what they have read. It goes with the instance.
 func (i *Instance) ChangesCache() string { return filepath.Join(i.Dir(), "changes-cache") }
 
+// ScriptDir returns the directory in which jobs in ObjectDir leave their SQL files. It goes with the instance.
+func (i *Instance) ScriptDir() string { return filepath.Join(i.Dir(), "restore-sql") }
+
 // For returns the variant of d for a job on a repository, so that jobs on different ones may overlap.
 func (d WorkDir) For(name model.RepositoryName) WorkDir {
 	if name == model.SecondRepository {
@@ -257,6 +260,8 @@ func (i *Instance) prepareWorkDir(ctx context.Context, dir WorkDir) error {
 	switch dir {
 	case RehearsalDir:
 		return i.mkdirOwned(filepath.Join(i.Dir(), PreparedDirName))
+	case ObjectDir:
+		return i.mkdirOwned(i.ScriptDir())
 	case ChangesDir:
 		return i.mkdirOwned(i.ChangesCache())
 	default:

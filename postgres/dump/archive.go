@@ -27,7 +27,14 @@ const (
 // Read returns the entries of an archive in the order in which they can be created, without those that set up the
 // session or concern the database itself. It reads no table data. It fails if the archive is cut off or has another
 // format.
-func Read(archive io.Reader) (Entries, error) {
+func Read(archive io.Reader) (Entries, error) { return read(archive, Entry.isObject) }
+
+// ReadWithDatabase is like Read, but includes the entries of the database itself.
+func ReadWithDatabase(archive io.Reader) (Entries, error) {
+	return read(archive, func(e Entry) bool { return !e.setsUpSession() })
+}
+
+func read(archive io.Reader, wanted func(Entry) bool) (Entries, error) {
 	r := &reader{in: bufio.NewReader(archive)}
 	r.header()
 
@@ -36,7 +43,7 @@ func Read(archive io.Reader) (Entries, error) {
 	var requires [][]string
 	for n := r.integer(); n > 0 && r.err == nil; n-- {
 		e, required := r.entry()
-		if e.isObject() {
+		if wanted(e) {
 			keys[strconv.Itoa(e.ID)] = e.Key()
 			all = append(all, e)
 			requires = append(requires, required)
@@ -60,8 +67,10 @@ func (e Entry) isObject() bool {
 	if e.IsAnnotation() {
 		return !strings.HasPrefix(e.Name, "DATABASE ")
 	}
-	return !e.Is("ENCODING", "STDSTRINGS", "SEARCHPATH", "DATABASE", "DATABASE PROPERTIES")
+	return !e.setsUpSession() && !e.Is("DATABASE", "DATABASE PROPERTIES")
 }
+
+func (e Entry) setsUpSession() bool { return e.Is("ENCODING", "STDSTRINGS", "SEARCHPATH") }
 
 // reader keeps its first error, and returns zero values from then on.
 type reader struct {
@@ -106,7 +115,7 @@ func (r *reader) header() {
 func (r *reader) entry() (e Entry, requires []string) {
 	e.ID = r.integer()
 	r.integer() // whether it has data
-	r.text()    // the OID of its catalog
+	e.Catalog = r.text()
 	e.OID = r.text()
 	e.Name = r.text()
 	e.Kind = r.text()

@@ -24,6 +24,7 @@ const (
 type Entry struct {
 	ID           int    // as in pg_restore --list
 	OID          string // in the dumped database; "0" for a part
+	Catalog      string // the OID of the system catalog that has it; "0" for a part
 	Kind         string // such as "TABLE", "FK CONSTRAINT" or "ACL"
 	Schema, Name string // unquoted; the name of a constraint, trigger or the like begins with that of its table
 	Owner        string

@@ -107,6 +107,21 @@ func Sandbox() Profile {
 	return Job().With(Settings{"session_replication_role": "replica", "session_preload_libraries": ""})
 }
 
+// ObjectCopy is for a job's superuser on either side of the restore of a database or table. It can run the SQL of a
+// dump and compare the result. It fires no triggers and logs no statements.
+func ObjectCopy() Profile {
+	p := Sandbox().With(Comparable()).With(unlogged()).With(Settings{
+		"search_path":                 "pg_catalog, pg_temp", // or a user's temporary types would come first
+		"check_function_bodies":       "off",
+		"default_table_access_method": "heap",
+		"transform_null_equals":       "off",
+		"xmloption":                   "content",
+	})
+	p.setup = append(p.setup,
+		"select set_config('client_encoding', 'SQL_ASCII', false) where getdatabaseencoding() = 'SQL_ASCII'")
+	return p
+}
+
 // Inspection is for a job's superuser that reads the catalog of any database, whose names may have any encoding. It
 // does not wait long for a lock.
 func Inspection() Profile {
@@ -176,6 +191,11 @@ func Unchanged(application string) Profile {
 // ExactText returns the settings that make the text of a value exact, and the same on any two servers.
 func ExactText() Settings {
 	return Settings{"datestyle": "ISO", "intervalstyle": "postgres", "extra_float_digits": "3"}
+}
+
+// Regional returns the names of the settings on which the rows of a materialized view commonly depend.
+func Regional() []string {
+	return []string{"timezone", "default_text_search_config", "lc_monetary", "lc_numeric", "lc_time"}
 }
 
 // Comparable returns the settings with which any two servers print the same rows and names in the same way.

@@ -3,6 +3,7 @@ package backups
 import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/forward"
 	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/peer"
@@ -33,7 +34,8 @@ func New(env feature.Env, offline bool) feature.Feature {
 	clones := &LiveClones{Store: env.Store}
 
 	return feature.Feature{
-		Routes: routes(env.Store, env.Peers, env.LiveStatus),
+		Routes:         routes(env.Store, env.Peers, env.LiveStatus),
+		InstanceRoutes: []forward.Route{agent.scriptRoute()},
 		Methods: map[string]peer.Method{
 			MethodStopped: peer.Handle(peer.ServersOnly, agent.ServeStopped),
 			MethodDeleted: peer.Handle(peer.ServersOnly, agent.ServeDeleted),

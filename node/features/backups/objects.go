@@ -83,9 +83,9 @@ func planObject(
 	if object.Table != "" {
 		steps = append(steps[:1], "copy the table with its partitions, indexes, constraints, sequences, triggers, owner "+
 			"and grants into the cluster, which keeps serving; a name that is taken gets the suffix _restored",
-			"leave out the foreign keys of other tables, and the views, statistics and publications that use it; "+
-				"the result names each")
+			"if its name is free, bring back the foreign keys and views that were dropped with it")
 	}
+	steps = append(steps, "compare the copy with the backup; name what differs or was left out, with its SQL in a file")
 	return object, api.RestorePlan{Summary: "restore " + object.String() + " from " + source, Steps: steps}, err
 }
 
@@ -176,7 +176,7 @@ func (a *Agent) reconcileObjects(ctx context.Context, key service.Key) (time.Dur
 	case local.ServesWrites():
 		err = dropStaging(ctx, pg, all)
 	}
-	return 0, errors.Join(err, pg.RemoveWorkDir(ctx, control.ObjectDir))
+	return 0, errors.Join(err, pg.RemoveWorkDir(ctx, control.ObjectDir), expireScripts(pg, all))
 }
 
 // dropStaging drops the databases that restores have left incomplete, also on a former primary.
@@ -221,13 +221,17 @@ func (a *Agent) runObject(ctx context.Context, pg *control.Instance, c model.Clu
 		_ = clock.Sleep(ctx, settleTime) // after a failover, TrackObject has the better reason
 	}
 
+	severity := model.SeverityInfo
+	if result.Incomplete {
+		severity = model.SeverityWarning
+	}
 	for err := ctx.Err(); err == nil; err = clock.Sleep(ctx, pollInterval) {
 		if failure != nil {
 			err = update(func(op model.Operation) model.Operation { return op.Fail(failure) })
 		} else {
-			err = update(func(op model.Operation) model.Operation { return op.Succeed("%s", result.Result) },
+			err = update(func(op model.Operation) model.Operation { return endObject(op, result) },
 				raftstore.RecordEvents{Events: []model.Event{{
-					Severity: model.SeverityInfo, Cluster: c.Name, Instance: op.Instance, Host: a.Host,
+					Severity: severity, Cluster: c.Name, Instance: op.Instance, Host: a.Host,
 					Kind: "backup.object_restored", Message: result.Result,
 				}}})
 		}
@@ -236,6 +240,16 @@ func (a *Agent) runObject(ctx context.Context, pg *control.Instance, c model.Clu
 		}
 	}
 	return nil
+}
+
+// endObject ends an operation whose copy is in the cluster.
+func endObject(op model.Operation, result backup.ObjectUpdate) model.Operation {
+	if !result.Incomplete {
+		return op.Succeed("%s", result.Result)
+	}
+	op.Result = result.Result
+	return op.Fail(model.Errorf(model.CodeInternal, "the copy is incomplete: %s", result.Result).
+		WithHint("the rest is restored and stays; pgctl operations sql %d prints all that is left to do", op.ID))
 }
 
 // copyObject runs outside the job queue: an owner is waiting, and a backup ahead of it could take hours.
@@ -253,7 +267,7 @@ func (a *Agent) copyObject(
 	}
 	defer stop()
 
-	request := backup.RestoreObject{Goal: goal, Postgres: replayServer(&c, pg)}
+	request := backup.RestoreObject{Goal: goal, Postgres: replayServer(&c, pg), ScriptFile: scriptFile(pg, op)}
 	request.Object = objectcopy.Request{
 		Database: op.Object.Database, Table: op.Object.Table, Target: target, Staging: stagingName(op),
 	}

@@ -70,9 +70,9 @@ async function renew(rejected) {
   return session.token() !== rejected;
 }
 
-/** Sends a request to a path below /v1 and returns the decoded response. It throws an APIError. */
+/** Sends a request to a path below /v1 and returns the decoded response, or its blob. It throws an APIError. */
 export async function request(method, path, options = {}) {
-  const { query, body, signal, token, renewed, timeoutMs = 30_000 } = options;
+  const { query, body, signal, token, renewed, blob, timeoutMs = 30_000 } = options;
   const bearer = token ?? session.token();
 
   let response;
@@ -85,7 +85,7 @@ export async function request(method, path, options = {}) {
       cache: "no-store",
       signal: AbortSignal.any([AbortSignal.timeout(timeoutMs), signal].filter(Boolean)),
     });
-    result = await response.json();
+    result = await (blob && response.ok ? response.blob() : response.json());
   } catch {
     throw new APIError({
       code: "unavailable",

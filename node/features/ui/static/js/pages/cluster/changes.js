@@ -40,6 +40,18 @@ export function changesTab(page, resource, actions) {
     const { operations } = await get(page, "/operations", { cluster: name });
     return operations.filter((op) => op.object).slice(-3).toReversed();
   });
+  const scripts = new Map(); // the URLs of SQL files that are not empty, by operation
+  function scriptLink({ id, instance, result }) {
+    if (result && may("operator") && !scripts.has(id)) {
+      scripts.set(id, "");
+      request("GET", path`/instances/${instance}/operations/${id}/sql`, { blob: true }).then((file) => {
+        if (file.size > 0) scripts.set(id, URL.createObjectURL(file));
+        page.update();
+      }, () => {}); // its instance may be gone
+    }
+    const href = scripts.get(id);
+    return href && h("a", { href, download: `restore-${id}.sql` }, "Download what is left to do");
+  }
   function choose(period) {
     since = period;
     list.refresh();
@@ -57,7 +69,8 @@ export function changesTab(page, resource, actions) {
   ];
   const view = () => hasBackups(resource.value.cluster) ? [
     (restores.value ?? []).map((op) =>
-      notice(OUTCOMES[op.phase] ?? "info", `Restore of ${op.target}: ${op.phase}`, detail(op), op.error?.hint)),
+      notice(OUTCOMES[op.phase] ?? "info", `Restore of ${op.target}: ${op.phase}`, detail(op), op.error?.hint,
+        scriptLink(op))),
     card("Destructive commits", segments("Period", PERIODS, since, choose), loaded(list, content)),
   ] : notice("warn", "Nothing can be undone without backups",
     h("a", { href: path`#/clusters/${name}/edit` }, "Set a repository"));
