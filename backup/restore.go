@@ -278,9 +278,11 @@ func (j *restorer) replay(ctx context.Context, r route, h Handover) (reached str
 		return "", err
 	}
 	if h.MaskFile != "" {
-		if err := j.mask(ctx, server, h); err != nil {
+		masked, err := j.mask(ctx, server, h)
+		if err != nil {
 			return "", err
 		}
+		notes = append(masked, notes...)
 	}
 
 	reached, err = j.finish(ctx, server, j.dir, r, notes)
@@ -304,23 +306,6 @@ func (j *restorer) finish(ctx context.Context, server *server, pgdata string, r 
 		notes = append(notes, j.describeBadPacks()...)
 	}
 	return describeEnd(end, r.stop, server.commit, notes)
-}
-
-// mask runs the user's script while only this job can reach the server. A script that has failed is not tried again.
-func (j *restorer) mask(ctx context.Context, s *server, h Handover) error {
-	const scriptFailed = 3 // psql's exit status
-	j.report(Progress{Step: "running the mask"})
-	// Results and the details of errors have rows that are not masked yet. psql would roll back an open transaction, and
-	// report success.
-	err := j.runTool(ctx, "psql", "--no-psqlrc", "--quiet", "--set=ON_ERROR_STOP=1", "--set=VERBOSITY=terse",
-		"--output", os.DevNull, "--file", h.MaskFile, "--command=commit",
-		"--host", s.dir, "--username", config.AgentRole, h.MaskDatabase)
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == scriptFailed {
-		j.recovered = true
-		_, reason, _ := strings.Cut(err.Error(), h.MaskFile+":")
-		return impossible(fmt.Errorf("the mask has failed, so the copy stays closed: line %s", reason))
-	}
-	return err
 }
 
 // describeEnd returns where a recovery has forked, or an error if that is not at its stop, which a copy lacks. logged
