@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"github.com/pgctl/pgctl/lab/browser"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/features/capacity"
+	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 const shopSchema = `create role reader; create type mood as enum ('ok');
@@ -25,7 +27,8 @@ const shopSchema = `create role reader; create type mood as enum ('ok');
 	insert into orders (customer, note) select n % 10 + 1, md5(n::text) from generate_series(1, 1000) n;
 	create table lines (o int constraint its_order references orders); create view recent as table orders;
 	create table stock as select generate_series(1, 700) id; create table "Prices" as table stock;
-	alter table "Prices" add primary key (id)`
+	alter table "Prices" add primary key (id);
+	create function is_big(orders) returns bool return $1.id > 500`
 
 // undoStory has four accidents under pgbench and then a failover.
 type undoStory struct {
@@ -98,6 +101,7 @@ func (s *undoStory) checkUndone() {
 	admin := s.superuser(s.name)
 	waitForResult(t, admin, digestOrders, s.orders)
 	waitForResult(t, admin, describeOrders, s.described)
+	waitForResult(t, admin, "select count(*) from recent, pg_constraint where conname = 'its_order'", "1000")
 	execAt(t, admin, "insert into orders (note) values ('the sequence goes on')")
 	waitForResult(t, admin, `select format('%s %s %s %s', (select count(*) from stock),
 		(select count(*) from stock_restored), (select count(*) from "Prices"), (select count(*) from "Prices_restored"))`,
@@ -113,7 +117,7 @@ func (s *undoStory) undoByCommand() {
 		t.Errorf("the deletion is listed as %+v", c)
 	}
 	wantOutput(t, s.undo(api.DropTable, "public.orders"), "with 1000 rows, including those of public.orders_1",
-		"constraint its_order", "view public.recent")
+		"constraint its_order", "view public.recent", "left out: function public.is_big", "pgctl operations sql")
 	wantOutput(t, s.undo(api.Truncate, "public.stock"), "as public.stock_restored")
 	wantOutput(t, s.undo(api.DeleteRows, `public."Prices"`), "with 700 rows")
 	wantOutput(t, s.undo(api.DropDatabase, "ledger"), "restored database ledger;")
@@ -131,6 +135,9 @@ func (s *undoStory) undoInConsole() {
 		c.Await(`find("dialog li", "scratch instance")`)
 		c.confirm("Restore", "")
 		c.Await(`find(".notice.good", %q)`, "Restore of "+object+": succeeded")
+		if object == "public.orders" {
+			c.Await(`$("a[download][href^=blob]")`)
+		}
 	}
 	c.Screenshot("undone")
 	s.checkUndone()
@@ -205,6 +212,80 @@ func TestUndoUnderFaults(t *testing.T) {
 	waitForResult(t, s.superuser(s.name)+" dbname=app_restored", digestOrders, s.orders)
 	mustRun(t, "restore", s.name, "--before", dropped.ID, "--confirm", s.name, "--wait")
 	waitForResult(t, s.superuser(s.name), digestOrders, s.orders)
+}
+
+func TestIncompleteUndoAndDerivedRows(t *testing.T) {
+	rareCase(t, "undo", 40)
+
+	s := &backupStory{t: t, name: "rest", version: "15", backup: "repository: " + archiveDir(t)}
+	apply(t, s.manifest(s.name, 1))
+	waitHealthy(t, s.name, 0)
+	admin := s.superuser(s.name)
+	mustRun(t, "backup", "create", s.name, "--wait")
+	execAt(t, admin, `create table sale (pieces int); create materialized view price as select 1 / pieces from sale;
+		insert into sale values (0); create function large(sale) returns int return 1;
+		do $$ begin execute format('comment on function large is %L', repeat(E'x\t', 3000000)); end $$`,
+		"drop table sale cascade")
+
+	id := findChange(t, s.name, api.DropTable, "public.sale").ID
+	out := mustFail(t, "", "restore", s.name, "--before", id, "--database", "app", "--table", "sale", "--wait")
+	wantOutput(t, out, "with 1 row", "public.price (division by zero)", "left out: function public.large")
+	command := regexp.MustCompile(`operations sql \d+`).FindString(out)
+	execAt(t, admin, "update sale set pieces = 1", mustRun(t, strings.Fields(command)...))
+	waitForResult(t, admin, "select length(obj_description('large'::regproc)) from price", "6000000")
+
+	execAt(t, admin, `create table person (id int, email text) partition by range (id);
+		create table person_1 partition of person default;
+		insert into person select n % 9, n % 9 || '@real.example' from generate_series(1, 90) n;
+		create table login as table person; create index on login (lower(email));
+		create statistics pairs on id, email, (email || '.') from login;
+		create function emails() returns setof text language plpgsql as 'begin return query table public.second; end';
+		create materialized view first as select emails() with no data;
+		create materialized view second as select email from person; refresh materialized view first;
+		create materialized view fragile as select email, 1 / (length(email) - 1) from person; analyze`)
+	const leaks = `select count(distinct source) from (select 1, s::text from pg_stats s
+		union all select 2, s::text from pg_stats_ext s union all select 3, s::text from pg_stats_ext_exprs s
+		union all select 4, emails from first) _ (source, value) where value ~ '@real'`
+	waitForResult(t, admin, leaks, "4")
+
+	mask := filepath.Join(t.TempDir(), "mask.sql")
+	if err := os.WriteFile(mask, []byte("update person set email = 'x'; truncate login"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	wantOutput(t, mustRun(t, "restore", s.name, "--as", "masked", "--mask", mask, "--wait"), "unpopulated: public.fragile")
+	waitForResult(t, s.superuser("masked"), leaks, "0")
+	waitForResult(t, s.superuser("masked"), "select count(*) from pg_stats where tablename = 'person'", "2")
+}
+
+// The workers of these extensions run in the cluster, but not in the scratch instance.
+func TestUndoWithPreloadedExtensions(t *testing.T) {
+	rareCase(t, "undo", 40)
+
+	installVersions(t, pgtest.WithExtensions(t, 17, "pg_cron", "timescaledb").Bin)
+	s := &backupStory{t: t, name: "metrics", version: "17", backup: "repository: " + archiveDir(t)}
+	apply(t, withParameters(s.manifest(s.name, 1), `shared_preload_libraries: "timescaledb,pg_cron", `+
+		`timescaledb.license: apache, cron.database_name: app, cron.use_background_workers: "on"`))
+	waitHealthy(t, s.name, 0)
+	mustRun(t, "backup", "create", s.name, "--wait")
+	admin := s.superuser(s.name)
+	const insert = "insert into sample values (now())"
+	execAt(t, admin, "create extension timescaledb", "create extension pg_cron",
+		"create table sample (at timestamptz primary key); select create_hypertable('sample', 'at')", insert,
+		"drop table sample")
+
+	id := findChange(t, s.name, api.DropTable, "public.sample").ID
+	restore := []string{"restore", s.name, "--before", id, "--database", "app", "--wait"}
+	out := mustFail(t, "", restore...)
+	wantOutput(t, out, "as app_restored", "left out: extension pg_cron")
+	if strings.Contains(out, "timescaledb") {
+		t.Errorf("more than pg_cron has failed:\n%s", out)
+	}
+	wantOutput(t, mustRun(t, append(restore, "--table", "sample")...), "with 1 row", "hypertable is not restored")
+
+	for _, database := range []string{admin, admin + " dbname=app_restored"} {
+		execAt(t, database, insert)
+		waitForResult(t, database, "select count(*) from sample", "2")
+	}
 }
 
 // mountXFS is like mountTmpfs for a file system with reflinks, in a sparse file of the given size.
