@@ -26,7 +26,7 @@ func connect(t *testing.T, s *pgtest.Server) *pgx.Conn {
 	config, err := pgx.ParseConfig("user=postgres dbname=postgres")
 	must(t, err)
 	config.Host, config.Port = s.Dir, uint16(s.Port)
-	conn, err := session.Open(t.Context(), config, session.Job().With(session.Comparable()))
+	conn, err := session.Open(t.Context(), config, session.Outside("test").With(session.Comparable()))
 	must(t, err)
 	return conn
 }
