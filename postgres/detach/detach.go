@@ -100,22 +100,13 @@ func (p Promoted) dropLinks(ctx context.Context, database string) error {
 	return errors.Join(err, conn.Close(ctx))
 }
 
-// redirectCronJobs changes the port of the jobs that ran on their own server. pg_cron connects to the port that it
-// stored with a job, so a copy on the source's host would run the job in the source.
 func (p Promoted) redirectCronJobs(ctx context.Context, database string) error {
 	conn, err := p.Connect(ctx, database)
 	if err != nil {
 		return err
 	}
 
-	// Only a superuser can create the extension, whereas any owner of a database can create a table of this name.
-	var installed bool
-	err = conn.QueryRow(ctx, "select exists (select from pg_extension where extname = 'pg_cron')").Scan(&installed)
-	if err == nil && installed {
-		_, err = conn.Exec(ctx, `update cron.job set nodeport = $2 where nodeport = $1
-			and (nodename in ('', 'localhost', '127.0.0.1', '::1', $3) or nodename like '/%')`,
-			p.SourcePort, p.Port, p.CronHost)
-	}
+	err = logical.RedirectCronJobs(ctx, conn, p.SourcePort, p.Port, p.CronHost)
 	return errors.Join(err, conn.Close(ctx))
 }
 

@@ -86,6 +86,7 @@ type databaseCutover struct {
 	tables       []sharedTable
 	verified     map[string]bool      // the names of those that were found equal while clients wrote
 	largeObjects compare.LargeObjects // the stamps of those that To has
+	ofWorkers    []string             // see workerRelationsSQL
 	sequences    int
 	copied       []string
 }
@@ -174,6 +175,10 @@ func (d *databaseCutover) listTables(ctx context.Context) error {
 		d.verified[name] = true
 	}
 
+	d.ofWorkers, err = d.from.workerRelations(ctx)
+	if err != nil {
+		return err
+	}
 	tables, err := d.from.tables(ctx, d.link.Name)
 	if err != nil {
 		return err
@@ -292,6 +297,11 @@ func (c *Cutover) Finish(ctx context.Context) (r Result, err error) {
 	}
 	if !c.options.Fenced {
 		if err := c.verifyUnchanged(ctx, before, true); err != nil {
+			return r, err
+		}
+	}
+	for _, d := range c.databases {
+		if err := d.handOverWorkers(ctx); err != nil {
 			return r, err
 		}
 	}
@@ -444,7 +454,8 @@ func (c *Cutover) drain(ctx context.Context) error {
 	return c.awaitApplied(ctx)
 }
 
-// state returns a value that changes with each write to From; unless thorough, only with those that are replicated.
+// state returns a value that changes with each write to From; unless thorough, only with those that are replicated. It
+// leaves out the bookkeeping of background workers, which no user can stop and which began before From was read-only.
 func (c *Cutover) state(ctx context.Context, thorough bool) (string, error) {
 	err := c.drain(ctx)
 	if err != nil {
@@ -459,7 +470,11 @@ func (c *Cutover) state(ctx context.Context, thorough bool) (string, error) {
 
 	add(column(ctx, c.servers.to, "select remote_lsn::text from pg_replication_origin_status order by local_id"))
 	for _, d := range c.databases {
-		add(compare.ReadSequences(ctx, d.from.Conn))
+		sequences, failure := compare.ReadSequences(ctx, d.from.Conn)
+		for _, name := range d.ofWorkers {
+			delete(sequences, name)
+		}
+		add(sequences, failure)
 		add(d.from.fingerprint(ctx, ""))
 		if !thorough {
 			continue
@@ -469,7 +484,7 @@ func (c *Cutover) state(ctx context.Context, thorough bool) (string, error) {
 			add(d.from.largeObjectStamps(ctx))
 		}
 		for _, t := range d.tables {
-			if t.isCarried() {
+			if t.isCarried() && !slices.Contains(d.ofWorkers, t.Name) {
 				add(t.Digest(ctx, d.from.Conn))
 			}
 		}

@@ -143,17 +143,22 @@ func (l *testLink) cutOver(o CutoverOptions, late func()) (Result, error) {
 // turn cuts over after a last write, and makes l the reverse link.
 func (l *testLink) turn(last string) {
 	l.t.Helper()
+	l.reverse(func() { l.from.as("app", last) })
+	if want, got := l.to.as("app", readAll), l.from.as("app", readAll); got != want {
+		l.t.Fatalf("the copy has\n%s\ninstead of\n%s", got, want)
+	}
+}
+
+// reverse is like cutOver, and makes l the reverse link.
+func (l *testLink) reverse(late func()) {
+	l.t.Helper()
 	reverse := l.Link
 	reverse.Name = l.Name + "1"
 	reverse.From = l.To
 	reverse.Feed = l.To
 	reverse.To = l.from.server("postgres")
-	result, err := l.cutOver(CutoverOptions{Reverse: &reverse, Fenced: true, Checksums: true},
-		func() { l.from.as("app", last) })
+	result, err := l.cutOver(CutoverOptions{Reverse: &reverse, Fenced: true, Checksums: true}, late)
 	l.must(err)
-	if want, got := l.from.as("app", readAll), l.to.as("app", readAll); got != want {
-		l.t.Fatalf("the copy has\n%s\ninstead of\n%s", got, want)
-	}
 	for _, s := range []Server{l.To, l.From} {
 		l.must(Release(l.t.Context(), s, model.LinkPrefix, reverse.Name))
 	}

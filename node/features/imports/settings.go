@@ -62,8 +62,7 @@ func (f *findings) carrySettings(source compare.Settings, to destination) map[st
 		f.warn("these parameters for tuning and logging are not copied: %s", strings.Join(tuning, ", "))
 	}
 	if cron := source.ByName["cron.use_background_workers"]; cron.Value == "off" && !cron.BelongsTo(lostLibraries) {
-		f.warn("the jobs of pg_cron keep connecting to the source's port; update cron.job after the cutover, or set %s",
-			cron.Name)
+		f.warn("the jobs of pg_cron log in without a password, which fails by default; set %s to on", cron.Name)
 	}
 	return parameters
 }
