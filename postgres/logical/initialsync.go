@@ -81,6 +81,9 @@ func (l Link) InitialSync(
 		if err != nil {
 			return b, nil, err
 		}
+		if err := c.checkExtensions(ctx); err != nil {
+			return b, nil, err
+		}
 	}
 
 	return b, notes, c.copyDatabases(ctx)
@@ -243,9 +246,6 @@ func (r *replica) createTables(ctx context.Context, keepSchema bool) error {
 	if err := r.createExtensions(ctx); err != nil {
 		return err
 	}
-	if err := r.checkExtensionTables(ctx); err != nil {
-		return err
-	}
 
 	failures, err := r.create(ctx, func(e dump.Entry) bool { return e.Section == dump.PreData })
 	if !slices.ContainsFunc(failures, func(f failure) bool { return f.entry.Is("EXTENSION", "TABLE") }) {
@@ -256,32 +256,6 @@ func (r *replica) createTables(ctx context.Context, keepSchema bool) error {
 		reasons = append(reasons, f.String())
 	}
 	return refused("%s", some(reasons))
-}
-
-// checkExtensionTables refuses a version of an extension whose tables cannot take the rows of the other.
-func (r *replica) checkExtensionTables(ctx context.Context) error {
-	tables, err := r.sharedTables(ctx, r.tables)
-	for _, t := range tables {
-		lost := slices.DeleteFunc(slices.Clone(t.source.Columns), func(c string) bool { return slices.Contains(t.Columns, c) })
-		if t.source.Extension == "" || !t.Readable || len(lost) == 0 {
-			continue
-		}
-
-		if used, err := scalar[bool](ctx, r.from, "select exists (table only "+t.Name+")"); err != nil {
-			return err
-		} else if used {
-			return refused("extension %s of database %s changes from version %s to %s, whose table %s lacks the columns %s; "+
-				"install the same version for both sides", t.source.Extension, r.to.database,
-				versionIn(r.wanted, t.source.Extension), versionIn(r.present, t.source.Extension),
-				compare.Unquote(t.Name), some(lost))
-		}
-	}
-	return err
-}
-
-// versionIn returns the version of an extension; see readSchema.
-func versionIn(schema dump.Entries, extension string) string {
-	return schema.ByKey()[dump.Entry{Kind: "EXTENSION", Name: extension}.Key()].OID
 }
 
 func (r *replica) createIndexes(ctx context.Context) error {
