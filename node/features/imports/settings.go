@@ -42,6 +42,8 @@ func (f *findings) carrySettings(source compare.Settings, to destination) map[st
 	var tuning []string
 	for _, s := range source.Sorted() {
 		switch {
+		case s.Name == config.OutputPlugins && !s.Default && !s.Unknown: // any manifest may have it
+			parameters[s.Name] = s.Value
 		case s.Class == compare.Local, s.ListsLibraries() && !s.Unknown:
 		case s.Class == compare.Tuning && !isNeededLimit(s):
 			if !s.Default && !s.Unknown && !compare.SameValue(s.Name, s.Value, config.Value(nil, s.Name)) {

@@ -51,6 +51,10 @@ func TestCarrySettings(t *testing.T) {
 			},
 			named: []string{"app.jwt_secret", "lc_time", "operator_precedence_warning"},
 		},
+		"output plugins": {
+			source: []compare.Setting{{Name: "output_plugin_libraries", Value: "pgoutput, wal2json", Class: compare.Local}},
+			want:   map[string]string{"output_plugin_libraries": "pgoutput, wal2json"},
+		},
 		"tuning": {
 			source: []compare.Setting{{Name: "work_mem", Value: "1GB"}, {Name: "max_worker_processes", Value: "32"}},
 			want:   map[string]string{"max_worker_processes": "32"},
