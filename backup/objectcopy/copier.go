@@ -134,7 +134,8 @@ func (c *copier) applyAsOwner(ctx context.Context, s step) error {
 	if len(s.joined) > 0 {
 		return c.applyForeignKey(ctx, s, owner, run)
 	}
-	if err := run(s.Create); err != nil || !s.Is("STATISTICS") {
+	// The session's own role stands in for any superuser.
+	if err := run(s.Create); err != nil || !s.Is("STATISTICS") && !owner.Superuser {
 		return err
 	}
 	return c.live.run(ctx, s.SetOwner())

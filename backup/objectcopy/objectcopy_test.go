@@ -119,6 +119,20 @@ func TestDatabaseWithObjectsOfEveryKind(t *testing.T) {
 	})
 }
 
+func TestTableOfAnotherSuperuser(t *testing.T) {
+	s := newStory(t, pgtest.Options{}, `alter role clerk superuser; set role clerk;
+		create table item (id serial primary key, n int generated always as identity); create view items as table item;
+		create materialized view total as select count(*) from item`)
+	s.sql("drop table item cascade")
+	s.restore("public.item", complete)
+	s.wantAsBefore()
+
+	s = newStory(t, pgtest.Options{}, "alter role clerk superuser; set role clerk; create table item (id serial)")
+	s.dropDatabase()
+	s.restore("", complete)
+	s.wantAsBefore()
+}
+
 func TestWhatFailsIsSkipped(t *testing.T) {
 	const schema = `create table sale (amount int, pieces int); insert into sale values (10, 2);
 		create materialized view price as select amount / pieces from sale;
