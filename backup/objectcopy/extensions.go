@@ -72,7 +72,20 @@ func (c *copier) createExtension(ctx context.Context, s step) error {
 		return err
 	}
 
-	return c.live.runGenerated(ctx, `with v as (
+	profile, err := session.ObjectCopy().ForExtension(ctx, c.live.Conn, s.Name)
+	if err != nil {
+		return err
+	}
+	own, err := connectWith(ctx, c.Target, c.live.Config().Database, profile)
+	if err != nil {
+		return err
+	}
+	defer own.Close(ctx)
+	if err := own.run(ctx, restoringSQL); err != nil {
+		return err
+	}
+
+	return own.runGenerated(ctx, `with v as (
 			select * from pg_available_extension_versions where name = $1 and version = $2)
 		select format('set local role %s; %s %s', coalesce((select oid from pg_roles where rolname = $3 and (rolsuper or
 				has_database_privilege(oid, current_database(), 'create') and (select trusted or not superuser from v))),

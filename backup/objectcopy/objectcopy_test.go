@@ -133,6 +133,17 @@ func TestTableOfAnotherSuperuser(t *testing.T) {
 	s.wantAsBefore()
 }
 
+// PostGIS 3.3 refuses to be created while pgaudit logs anything, and postgis_topology changes the search path.
+func TestScriptsOfPostGIS(t *testing.T) {
+	testscope.RareCase(t)
+	s := newStory(t, pgtest.Options{
+		Version: pgtest.WithExtensions(t, 15), Settings: []string{"shared_preload_libraries=pgaudit", "pgaudit.log=role"},
+	}, "set pgaudit.log = none; create extension postgis_topology cascade; create table site (g geometry)")
+	s.dropDatabase()
+	s.restore("", complete)
+	s.wantAsBefore()
+}
+
 func TestWhatFailsIsSkipped(t *testing.T) {
 	const schema = `create table sale (amount int, pieces int); insert into sale values (10, 2);
 		create materialized view price as select amount / pieces from sale;

@@ -47,9 +47,9 @@ func TestJobsOfPgCronMove(t *testing.T) {
 	eventually.True(t, "the job runs on the copy", func() bool { return l.to.as("app", "table task") == "" })
 }
 
-// PostGIS 3.3 refuses to be created while pgaudit logs anything.
-func TestExtensionThatObjectsToASetting(t *testing.T) {
-	l := newLinkWithExtensions(t, 15, "set pgaudit.log = none; create extension postgis",
+// PostGIS 3.3 refuses to be created while pgaudit logs anything, and postgis_topology resets the search path.
+func TestScriptsOfPostGIS(t *testing.T) {
+	l := newLinkWithExtensions(t, 15, "set pgaudit.log = none; create extension postgis_topology cascade",
 		"shared_preload_libraries=pgaudit", "pgaudit.log=ddl")
 	l.copy(false)
 	l.wantNoDifferences("the copy")

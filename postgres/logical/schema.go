@@ -270,21 +270,25 @@ func (r *replica) apply(
 // loader is a session on To for the statements of a dump.
 type loader struct{ *client }
 
-// newLoader also tells the extensions that have such a setting that their objects are being restored.
 func (r *replica) newLoader(ctx context.Context) (loader, error) {
-	c, err := r.to.open(ctx, r.to.database)
+	return r.to.openLoader(ctx, migration(), r.scriptEncoding())
+}
+
+// openLoader also tells the extensions that have such a setting that their objects are being restored.
+func (c *client) openLoader(ctx context.Context, profile session.Profile, encoding string) (loader, error) {
+	own, err := c.server.dial(ctx, c.database, profile)
 	if err != nil {
 		return loader{}, err
 	}
 
-	l := loader{c}
+	l := loader{own}
 	err = l.run(ctx, `select set_config(name, 'on', false) from pg_settings where name like '%.restoring'
 			and vartype = 'bool' and (context = 'user' or current_setting('is_superuser')::bool);
 		set check_function_bodies = off; set synchronous_commit = off; set default_tablespace = '';
 		set quote_all_identifiers = off; -- or it would end up in the search path of functions
-		set client_min_messages = error; set client_encoding = `+session.Literal(r.scriptEncoding()))
+		set client_min_messages = error; set client_encoding = `+session.Literal(encoding))
 	if err != nil {
-		c.close()
+		l.close()
 	}
 	return l, err
 }
@@ -298,19 +302,38 @@ func (l loader) create(ctx context.Context, e dump.Entry) error {
 	if e.Is("TRIGGER") && replicaTrigger.MatchString(e.Create) {
 		return refused("it would fire again for replicated rows; use plain ENABLE TRIGGER")
 	}
+	if e.Is("EXTENSION") {
+		return l.createExtension(ctx, e)
+	}
 
 	sql := portable(e, l.major())
 	if e.AccessMethod != "" {
 		sql = "set local default_table_access_method = " + session.Literal(e.AccessMethod) + ";" + sql
 	}
-	owned := sql + "\n" + e.SetOwner()
-	if e.Is("EXTENSION") { // its owner cannot be changed later
-		owned = "set local role " + session.Quote(e.Owner) + ";" + sql
-	}
 
-	err := l.run(ctx, owned)
-	if isRejection(err) && e.Is("EXTENSION", "EVENT TRIGGER") { // a managed service lets ordinary roles own them
+	err := l.run(ctx, sql+"\n"+e.SetOwner())
+	if isRejection(err) && e.Is("EVENT TRIGGER") { // a managed service lets ordinary roles own them
 		return l.run(ctx, sql)
+	}
+	return err
+}
+
+// createExtension uses a session of its own, whose settings the script may change.
+func (l loader) createExtension(ctx context.Context, e dump.Entry) error {
+	profile, err := migration().ForExtension(ctx, l.Conn, e.Name)
+	if err != nil {
+		return err
+	}
+	own, err := l.openLoader(ctx, profile, l.PgConn().ParameterStatus("client_encoding"))
+	if err != nil {
+		return err
+	}
+	defer own.close()
+
+	// Its owner cannot be changed later. On a managed service, that may be a role that cannot create it here.
+	err = own.run(ctx, "set local role "+session.Quote(e.Owner)+";"+e.Create)
+	if isRejection(err) {
+		return own.run(ctx, e.Create)
 	}
 	return err
 }
