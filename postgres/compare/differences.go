@@ -12,8 +12,9 @@ import (
 )
 
 const (
-	settingProperty = "setting " // followed by its name
-	maxValue        = 80         // characters of a value that a difference shows
+	settingProperty  = "setting " // followed by its name
+	scriptedProperty = "scripted" // "true" for a function that is as the scripts of its extension have left it
+	maxValue         = 80         // characters of a value that a difference shows
 )
 
 // Catalogs returns the differences between two catalogs, sorted by name. It omits the parts of a relation that one side
@@ -99,6 +100,12 @@ func (c comparison) properties(a, b Object) (all []model.Difference) {
 	ofB := c.comparable(b)
 	either := maps.Clone(ofA)
 	maps.Copy(either, ofB)
+
+	// The text depends on the build, whose date PostGIS has in a function, and on the updates that have led to a version.
+	if ofA[scriptedProperty] == "true" && ofB[scriptedProperty] == "true" {
+		delete(either, "source")
+	}
+	delete(either, scriptedProperty)
 
 	for property := range either {
 		x, y := ofA[property], ofB[property]

@@ -155,6 +155,8 @@ func definedClasses() []objectClass {
 			'attributes', row(prosecdef, proleakproof, proisstrict, provolatile, proparallel, procost, prorows)::text,
 			'language', (select lanname from pg_language where oid = prolang), 'options', ` + sortedSQL("proconfig") + `,
 			'source', 'hash ' || to_hex(hashtextextended(concat(probin, prosrc), 0)),
+			'` + scriptedProperty + `', (select bool_or(age(o.xmin) >= age(e.xmin)) from pg_depend
+				join pg_extension e on e.oid = refobjid where (classid, objid, deptype) = (o.tableoid, o.oid, 'e')),
 			'query', case when prosrc = '' then translate(pg_get_functiondef(o.oid), '()', '') end,
 			'aggregation', concat_ws(' ', aggtransfn, aggfinalfn, aggcombinefn, aggmtransfn, aggminvtransfn,
 				aggtranstype::regtype, agginitval, aggminitval)`,

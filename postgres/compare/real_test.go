@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/pgctl/pgctl/internal/testscope"
@@ -83,5 +84,25 @@ func TestExtensionsEqualTheirDumps(t *testing.T) {
 				t.Errorf("on %d: %s", major, d.Describe("the source", "the dump"))
 			}
 		}
+	}
+}
+
+// A function of an extension may have any text that a script has given it, but a later edit counts.
+func TestBuildsOfAnExtensionAreEqual(t *testing.T) {
+	testscope.RareCase(t)
+	const redefine = `select replace(pg_get_functiondef('postgis_scripts_build_date'::regproc), '20', '19') \gexec`
+	options := pgtest.Options{Version: pgtest.WithExtensions(t, 17)}
+	a := pgtest.Start(t, options)
+	b := pgtest.Start(t, options)
+	a.SQL("create extension postgis")
+	b.SQL("begin; create extension postgis;" + redefine + "\ncommit")
+
+	want := readContents(t, connect(t, a))
+	if differences := want.describe(readContents(t, connect(t, b))); differences != "" {
+		t.Error(differences)
+	}
+	b.SQL(redefine)
+	if got := want.describe(readContents(t, connect(t, b))); !strings.Contains(got, "postgis_scripts_build_date") {
+		t.Errorf("the edit is not among the differences: %s", got)
 	}
 }
