@@ -139,7 +139,7 @@ func describe(c *model.Cluster) []string {
 		return []string{
 			"the new version runs beside the old one as " + model.FollowerOf(c.Name) + ", so the hosts need room for both",
 			"clients stay on the old version until pgctl cutover " + c.Name,
-			"a change of the schema starts the copy again, and after the cutover it ends the way back",
+			"changes of the schema are followed, but a table that is altered is copied again",
 		}
 	}
 	return []string{
