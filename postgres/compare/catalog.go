@@ -118,6 +118,10 @@ func (r catalogRow) object() (Object, bool) {
 		delete(o.Properties, "owner")
 		o.Privileges = changedPrivileges(r.InitialPrivileges, r.Privileges)
 	}
+	if r.BuiltIn && r.Kind == "text search configuration" {
+		o.Kind = "changed " + o.Kind
+		return o, true
+	}
 	if r.BuiltIn {
 		o.Kind = "privileges on " + o.Kind
 		o.Properties = nil

@@ -120,7 +120,9 @@ func relationClasses() []objectClass {
 			'parameters', ` + sortedSQL("array(select p from unnest(attoptions) p where p !~ '^pg_attver=')"),
 	}, {
 		// NOT NULL is a constraint only from 18 on. The names of a partition's copies of foreign keys depend on the version.
-		catalog: "pg_constraint", relation: "conrelid", properties: "'definition', pg_get_constraintdef(o.oid, true)",
+		catalog: "pg_constraint", relation: "conrelid",
+		properties: `'definition', pg_get_constraintdef(o.oid, true),
+			'enforcement', (select min('disabled') from pg_trigger where tgconstraint = o.oid and tgenabled in ('D', 'R'))`,
 		where: createdSQL + " and contype not in ('n', 't') and (contype <> 'f' or conparentid = 0)",
 	}, {
 		catalog: "pg_trigger", relation: "tgrelid",
@@ -193,7 +195,9 @@ func definedClasses() []objectClass {
 		properties: `'provider', collprovider, 'determinism', collisdeterministic`,
 	}, {
 		catalog: "pg_ts_config", owner: "cfgowner",
-		properties: `'mapping', (select string_agg(maptokentype || '=' || mapdict::regdictionary, ' '
+		where: createdSQL + ` or exists (select from pg_ts_config_map where mapcfg = o.oid
+			and xmin::text::bigint > (select xmin::text::bigint from pg_extension where oid < 16384))`, // after initdb
+		properties: `'mapping', (select string_agg(concat(maptokentype, '=', mapdict::regdictionary), ' '
 			order by maptokentype, mapseqno) from pg_ts_config_map where mapcfg = o.oid)`,
 	}}
 }
@@ -214,8 +218,8 @@ func rareClasses(major int) []objectClass {
 			properties: "'function', oprcode",
 		},
 		{catalog: "pg_opfamily", owner: "opfowner", properties: `'definition', ` + sortedSQL(`array(
-			select amopstrategy || ' ' || amopopr::regoperator from pg_amop where amopfamily = o.oid union all
-			select amprocnum || ' ' || amproc::regprocedure from pg_amproc where amprocfamily = o.oid)`)},
+			select concat(amopstrategy, ' ', amopopr::regoperator) from pg_amop where amopfamily = o.oid union all
+			select concat(amprocnum, ' ', amproc::regprocedure) from pg_amproc where amprocfamily = o.oid)`)},
 		{catalog: "pg_transform", properties: "'functions', concat_ws(' ', trffromsql, trftosql)"},
 		{catalog: "pg_ts_dict", owner: "dictowner", properties: "'parameters', translate(dictinitoption, '''', '')"},
 		{catalog: "pg_ts_parser", properties: "'function', prstoken"},
