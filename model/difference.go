@@ -21,14 +21,25 @@ type Difference struct {
 	Error string `json:"error,omitempty"`
 }
 
+// Rows is the property of a difference in the contents of a table.
+const Rows = "rows"
+
 // Values of a Difference without a property.
 const (
 	Present = "present"
 	Missing = "missing"
 )
 
-// Name returns the name by which the differences of an object are accepted, as in "shop/public.item".
+// Name returns the name by which the differences of an object are accepted, as in "shop/public.item". Its rows have
+// their own, "shop/public.item:rows", so that nobody accepts their loss together with a detail of the definition.
 func (d Difference) Name() string {
+	if d.Property == Rows {
+		return d.path() + ":" + Rows
+	}
+	return d.path()
+}
+
+func (d Difference) path() string {
 	if d.Database == "" {
 		return d.Object
 	}
@@ -37,7 +48,7 @@ func (d Difference) Name() string {
 
 // Describe returns a sentence in which the two sides have the given names.
 func (d Difference) Describe(a, b string) string {
-	subject := d.Kind + " " + d.Name()
+	subject := d.Kind + " " + d.path()
 	switch {
 	case d.Error != "":
 		return subject + ": " + d.Error

@@ -102,7 +102,7 @@ func (t Table) Count(ctx context.Context, conn *pgx.Conn) (d Digest, err error) 
 // Difference describes two digests of t.
 func (t Table) Difference(database string, a, b Digest) model.Difference {
 	return model.Difference{
-		Database: database, Kind: t.Kind, Object: Unquote(t.Name), Property: "rows", A: a.String(), B: b.String(),
+		Database: database, Kind: t.Kind, Object: Unquote(t.Name), Property: model.Rows, A: a.String(), B: b.String(),
 	}
 }
 
@@ -113,7 +113,7 @@ type Sequences map[string]string
 func ReadSequences(ctx context.Context, conn *pgx.Conn) (Sequences, error) {
 	type sequence struct{ Name, State string }
 	all, err := collect[sequence](ctx, conn, `select c.oid::regclass::text,
-			coalesce(pg_sequence_last_value(c.oid) || ', true', '')
+			coalesce(pg_sequence_last_value(c.oid)::text || ', true', '')
 		from pg_class c where c.relkind = 'S' and `+permanentSQL+` and `+readableSQL)
 
 	states := Sequences{}
@@ -121,7 +121,8 @@ func ReadSequences(ctx context.Context, conn *pgx.Conn) (Sequences, error) {
 	for _, s := range all {
 		states[s.Name] = s.State
 		if s.State == "" {
-			unused = append(unused, "select "+session.Literal(s.Name)+", last_value || ', ' || is_called from "+s.Name)
+			const state = "concat(last_value, ', ', is_called::text)"
+			unused = append(unused, "select "+session.Literal(s.Name)+", "+state+" from "+s.Name)
 		}
 	}
 

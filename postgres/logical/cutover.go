@@ -60,7 +60,8 @@ func (o CutoverOptions) refusal(r Report) error {
 	if len(left) > shown {
 		texts = append(texts, fmt.Sprint(len(left)-shown, " more"))
 	}
-	return refused("%s; --dry-run lists the differences, and --accept NAME allows one", strings.Join(texts, "; "))
+	return refused("%s; --dry-run lists the differences, and --accept '%s' allows the first",
+		strings.Join(texts, "; "), left[0].Name())
 }
 
 // Runner calls [Link.Run] in a child job.
@@ -188,9 +189,9 @@ func (d *databaseCutover) listTables(ctx context.Context) error {
 	return err
 }
 
+// accepts reports whether the contents of an object may differ.
 func (d *databaseCutover) accepts(object string) bool {
-	difference := model.Difference{Database: d.to.database, Object: compare.Unquote(object)}
-	return slices.Contains(d.options.Accept, difference.Name())
+	return slices.Contains(d.options.Accept, rowsOf(d.to.database, "", object).Name())
 }
 
 // unlessAccepted forgives the rejection of an object whose differences are accepted.

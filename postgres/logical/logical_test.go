@@ -281,7 +281,7 @@ func TestCutoverRefusals(t *testing.T) {
 	l.must(err)
 	_, err = writer.Exec(t.Context(), "begin; insert into public.t values (3)")
 	l.must(err)
-	refuses(CutoverOptions{Accept: []string{"app/public.t"}}, l.from, "", "have not stopped")
+	refuses(CutoverOptions{Accept: []string{"app/public.t:rows"}}, l.from, "", "have not stopped")
 	_, err = writer.Exec(t.Context(), "commit") // a conflict
 	l.must(err)
 	l.await(func(s Status) bool { return s.Stalled != "" })

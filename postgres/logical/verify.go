@@ -176,7 +176,7 @@ func (v verifier) verifyRows(ctx context.Context) error {
 	budget := v.pass.Recheck
 	for _, t := range tables {
 		budget -= max(t.Bytes, 1)
-		failed := model.Difference{Database: v.to.database, Kind: t.Kind, Object: compare.Unquote(t.Name)}
+		failed := rowsOf(v.to.database, t.Kind, t.Name)
 		var err error
 		switch {
 		case slices.Contains(v.pass.Cutover.Accept, failed.Name()):
@@ -202,6 +202,11 @@ func (v verifier) verifyRows(ctx context.Context) error {
 		}
 	}
 	return v.saveRecord(ctx, v.to, v.record)
+}
+
+// rowsOf returns a difference in the contents of an object, without the details.
+func rowsOf(database, kind, object string) model.Difference {
+	return model.Difference{Database: database, Kind: kind, Object: compare.Unquote(object), Property: model.Rows}
 }
 
 // reading is a comparison of the rows of a table.
@@ -276,7 +281,8 @@ func (v verifier) verifyTable(ctx context.Context, t sharedTable) error {
 // rehearseTable does to a carried table what a cutover would, and rolls that back. Since that writes WAL, it goes by an
 // earlier trial until the table has doubled.
 func (v verifier) rehearseTable(ctx context.Context, t sharedTable) error {
-	if v.pass.Purpose != Rehearse && t.source.Extension == "" {
+	mayFail := t.source.Extension != "" || t.source.View && !v.to.superuser
+	if v.pass.Purpose != Rehearse && !mayFail {
 		return nil
 	}
 	r, err := v.read(ctx, t)
@@ -294,7 +300,7 @@ func (v verifier) rehearseTable(ctx context.Context, t sharedTable) error {
 	}
 
 	trial, tried := v.record.Trials[t.Name]
-	if !tried || r.want.Rows > 2*trial.Rows || v.pass.Purpose != Rehearse {
+	if !tried || r.want.Rows > 2*trial.Rows || v.pass.Purpose != Rehearse || t.source.View {
 		began := clock.SinceBoot()
 		if err := v.replace(ctx, t, replacement{maxRow: maxCutoverRow, trial: true}); err != nil {
 			return err
@@ -362,7 +368,8 @@ func (v verifier) tolerate(err error, name string) error {
 	if !isRejection(err) {
 		return err
 	}
-	d := model.Difference{Database: v.to.database, Kind: "data", Object: name, Error: model.Message(err)}
+	d := rowsOf(v.to.database, "data", name)
+	d.Error = model.Message(err)
 	v.Differences = append(v.Differences, d)
 	return nil
 }
