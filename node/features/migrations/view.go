@@ -108,6 +108,9 @@ func TrackCutover(o operations.View) model.Operation {
 		return o.Run("%s", cmp.Or(m.Status.Step, "comparing "+v.subscriber.name+", and letting it catch up"))
 	case m.In(model.MigrationFenced):
 		return o.Run("verifying that %s has every change", v.subscriber.name)
+	case m.Cutover.Result == "" && m.In(model.MigrationFollowing) && !m.Status.Streaming && m.Status.Problem == "" &&
+		v.unavailable() == "": // another attempt would be refused until the link has been checked
+		return o.Run("giving the cutover up")
 	case m.Cutover.Result == "":
 		return o.Operation.Fail(model.Errorf(model.CodeRefused, "%s", m.Cutover.Error).
 			WithHint("nothing is lost; writes still go to %s", v.publisher.name))
@@ -117,7 +120,7 @@ func TrackCutover(o operations.View) model.Operation {
 		return o.Run("opening %s", v.publisher.name)
 	case m.Cutover.Reverse && v.publisher.cluster != nil && len(v.publisher.instances) > 1:
 		return o.Operation.Succeed("%s accepts writes; %s; a failover ends the way back until pgctl status shows its slots "+
-			"as protected", v.publisher.name, m.Cutover.Result)
+			"as protected, and so does any failover of %s", v.publisher.name, m.Cutover.Result, v.subscriber.name)
 	default:
 		return o.Operation.Succeed("%s accepts writes; %s", v.publisher.name, m.Cutover.Result)
 	}
