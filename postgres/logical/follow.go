@@ -278,9 +278,8 @@ func (r *replica) addTable(ctx context.Context, t table) error {
 		return err
 	}
 
-	refresh := "alter subscription " + r.slot(r.to.database) + " refresh publication with (copy_data = false)"
-	if err := r.to.exec(ctx, refresh); err != nil {
-		return r.to.wrap(err)
+	if err := r.refreshSubscription(ctx); err != nil {
+		return err
 	}
 	if err := p.loadRows(ctx, t, new(atomic.Int64)); err != nil {
 		return err
@@ -294,6 +293,17 @@ func (r *replica) addTable(ctx context.Context, t table) error {
 		return nil
 	}
 	return r.saveRecord(ctx, r.to, r.record)
+}
+
+// refreshSubscription adds the published tables to the subscription. That locks each of them on both sides, and can so
+// wait for someone who waits for addTable, which PostgreSQL cannot see as a deadlock. On From, the lockGuard ends that.
+func (r *replica) refreshSubscription(ctx context.Context) error {
+	c, err := r.to.server.dial(ctx, r.to.database, migration().With(session.Settings{"lock_timeout": "2s"}))
+	if err != nil {
+		return err
+	}
+	defer c.close()
+	return c.wrap(c.exec(ctx, "alter subscription "+r.slot(c.database)+" refresh publication with (copy_data = false)"))
 }
 
 // cheapTable is the size in bytes below which a table is read again rather than recorded at once.

@@ -1,6 +1,7 @@
 package logical
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -8,6 +9,9 @@ import (
 	"sync"
 	"testing"
 
+	"golang.org/x/sync/errgroup"
+
+	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/pgtest"
@@ -213,7 +217,8 @@ func TestDifferencesAreAcceptedByName(t *testing.T) {
 
 	options := CutoverOptions{Fenced: true}
 	for _, name := range []string{
-		"app/public.child", "app/public.extra", "app/twice on public.parent", "app/public.own", "template1",
+		"app/public.child", "app/public.extra", "app/twice on public.parent", "app/public.own", "app/public.own:rows",
+		"template1",
 	} {
 		if _, err := l.cutOver(options, func() {}); !strings.Contains(fmt.Sprint(err), name) {
 			t.Fatalf("with %v: %v", options.Accept, err)
@@ -257,4 +262,71 @@ func TestUpdatesThatWouldFailAreNamed(t *testing.T) {
 	if found := l.rehearse().Differences; strings.Contains(fmt.Sprint(found), "public.item") != fails {
 		t.Errorf("UPDATE fails: %t, but the rehearsal finds %v", fails, found)
 	}
+}
+
+// An application's DDL does not wait for a pass that is reading the table, however long that takes.
+func TestPassYieldsToDDL(t *testing.T) {
+	testscope.RareCase(t)
+	l := newMirror(t, pgtest.Newest(t), "")
+	l.copy(false)
+	gate, err := l.To.dial(t.Context(), "app", migration())
+	l.must(err)
+	defer gate.close()
+
+	for n, isHeldUntilTheEnd := range []bool{false, true} {
+		l.must(gate.exec(t.Context(), "select pg_advisory_lock(1)"))
+		l.from.as("app", fmt.Sprintf(`create table t%d (id int primary key check (pg_advisory_xact_lock(1)::text = ''));
+			insert into t%[1]d values (1)`, n))
+		var pass, application errgroup.Group
+		pass.Go(func() error {
+			_, err := l.run(t.Context(), Pass{Purpose: FollowDDL})
+			return err
+		})
+		awaitLockWait(t, l.to)
+
+		application.Go(l.from.Command("psql", "-Xc", fmt.Sprintf(
+			"set lock_timeout = '30s'; truncate t%d; insert into t%[1]d values (2)", n), "app").Run)
+		if isHeldUntilTheEnd {
+			l.must(application.Wait())
+		}
+		l.must(gate.exec(t.Context(), "select pg_advisory_unlock(1)"))
+		l.must(errors.Join(application.Wait(), pass.Wait()))
+		l.wantNoDifferences("a truncation")
+		l.wantSame("a truncation")
+	}
+}
+
+func awaitLockWait(t *testing.T, s testServer) {
+	t.Helper()
+	eventually.NoError(t, "a session waits for a lock", func() error {
+		if s.SQL("select pid from pg_locks where not granted") == "" {
+			return errors.New("none does")
+		}
+		return nil
+	})
+}
+
+// The refresh of the subscription waits for DDL that waits for the pass.
+func TestRefreshDoesNotDeadlockWithDDL(t *testing.T) {
+	testscope.RareCase(t)
+	l := newMirror(t, pgtest.Newest(t), "create table old (id int primary key)")
+	l.copy(false)
+	l.from.as("app", "create table fresh (id int primary key); insert into fresh values (1)")
+	app, err := l.From.Login.Connect(t.Context(), l.From.Addresses[0], "app")
+	l.must(err)
+
+	var pass errgroup.Group
+	locked := make(chan error, 1)
+	lock := sync.OnceFunc(func() { locked <- app.PgConn().Exec(t.Context(), "begin; truncate public.old").Close() })
+	pass.Go(func() error {
+		_, err := l.Run(t.Context(), l.tools, Pass{Purpose: FollowDDL}, func(string) { lock() })
+		return err
+	})
+	l.must(<-locked)
+	awaitLockWait(t, l.from)
+
+	_, err = app.Exec(t.Context(), "truncate public.fresh; insert into public.fresh values (2); commit")
+	l.must(errors.Join(err, pass.Wait()))
+	l.wantNoDifferences("the deadlock")
+	l.wantSame("the deadlock")
 }

@@ -10,7 +10,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/postgres/compare"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/dump"
@@ -117,11 +116,7 @@ func (c *copier) step(step string, total int64) {
 }
 
 func (c *copier) copyDatabases(ctx context.Context) error {
-	var reporter sync.WaitGroup
-	defer reporter.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	reporter.Go(func() { c.reportProgress(ctx) })
+	defer every(ctx, time.Second, c.reportProgress)()
 	defer c.guardUpdates(ctx, c.servers.from.server)()
 
 	for _, database := range c.Databases {
@@ -138,13 +133,11 @@ func (c *copier) copyDatabases(ctx context.Context) error {
 	return c.servers.to.exec(ctx, markSQL) // the rest was committed asynchronously
 }
 
-func (c *copier) reportProgress(ctx context.Context) {
-	for clock.Sleep(ctx, time.Second) == nil {
-		c.mu.Lock()
-		c.progress.Done = c.done.Load()
-		c.report(c.progress)
-		c.mu.Unlock()
-	}
+func (c *copier) reportProgress(context.Context) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.progress.Done = c.done.Load()
+	c.report(c.progress)
 }
 
 func (c *copier) copyDatabase(ctx context.Context, r *replica) (err error) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
@@ -69,12 +68,8 @@ func (l Link) Run(ctx context.Context, tools Tools, pass Pass, step func(string)
 		return report, err
 	}
 	for _, database := range l.Databases {
-		p, err := servers.openForJob(ctx, database)
-		if err != nil {
-			return report, err
-		}
-		found, err := (&replica{Link: l, Tools: tools, pair: p, step: step}).run(ctx, pass)
-		p.close()
+		r := &replica{Link: l, Tools: tools, step: step}
+		found, err := r.runYielding(ctx, servers, database, pass)
 		if err != nil {
 			return report, err
 		}
@@ -100,26 +95,30 @@ func (l Link) Run(ctx context.Context, tools Tools, pass Pass, step func(string)
 	return report, nil
 }
 
-// guardUpdates calls unpublishKeyless at intervals, as [Link.Check] does while no job runs, until it is stopped.
-func (l Link) guardUpdates(ctx context.Context, from Server) (stop func()) {
-	const interval = 5 * time.Second
-	ctx, cancel := context.WithCancel(ctx)
-	var guard sync.WaitGroup
-	guard.Go(func() {
-		for clock.Sleep(ctx, interval) == nil {
-			for _, database := range l.Databases {
-				if c, err := from.dial(ctx, database, migration().InJob()); err == nil {
-					_ = l.unpublishKeyless(ctx, c) // the job has its own errors
-					c.close()
-				}
-			}
-		}
-	})
-
-	return func() {
-		cancel()
-		guard.Wait()
+// runYielding calls run with sessions in a database, under a lockGuard. It begins again if it had to yield.
+func (r *replica) runYielding(ctx context.Context, servers pair, database string, pass Pass) (Report, error) {
+	watcher, err := servers.from.open(ctx, database)
+	if err != nil {
+		return Report{}, err
 	}
+	defer watcher.close()
+	guard := lockGuard{from: watcher}
+	defer every(ctx, lockCheckInterval, guard.check)()
+
+	const maxAttempts = 5
+	for range maxAttempts {
+		r.pair, err = servers.openForJob(ctx, database)
+		if err != nil {
+			return Report{}, err
+		}
+		report, err := r.run(ctx, pass)
+		r.close()
+		if err == nil || !guard.yielded.Swap(false) {
+			return report, err
+		}
+		pass.Recheck = 0
+	}
+	return Report{}, fmt.Errorf("applications keep locking the tables of database %s while they are read", database)
 }
 
 func (r *replica) run(ctx context.Context, pass Pass) (report Report, err error) {

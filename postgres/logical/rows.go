@@ -127,7 +127,8 @@ func (p pair) streamRows(ctx context.Context, t table, done *atomic.Int64) error
 	_, err = p.to.PgConn().CopyFrom(ctx, r, write)
 	_ = r.Close() // it never fails
 	readErr := reader.Wait()
-	if isRejection(readErr) { // To only knows that the copy was canceled
+	const queryCanceled = "57014"
+	if readErr != nil && hasCode(err, queryCanceled) { // To only knows that the copy was canceled
 		return readErr
 	}
 	return cmp.Or(p.to.wrap(err), readErr)
@@ -195,6 +196,9 @@ func (p pair) replace(ctx context.Context, t sharedTable, o replacement) error {
 	switch {
 	case err != nil:
 		return err
+	case have != want && t.source.View && !own.to.superuser: // the refresh stays, in case that is accepted
+		return cmp.Or(own.to.exec(ctx, "commit"), refused("without a superuser it can only be refreshed, which gives "+
+			"other rows; refresh it on the publisher after the last write"))
 	case have != want:
 		return refused("it has %s, but a new copy has %s", want, have)
 	case o.trial:

@@ -165,7 +165,10 @@ func (r *replica) toolConninfo(c *client) (string, error) {
 	}
 
 	const options = "-c role=none -c standard_conforming_strings=on -c timezone=UTC0 -c jit=off"
-	return c.server.conninfo(c.database, caFile, map[string]string{"options": options}), nil
+	return c.server.conninfo(c.database, caFile, map[string]string{
+		"options":          options,
+		"application_name": application + "-dump", // a lockGuard would never let it finish under frequent DDL
+	}), nil
 }
 
 // missing returns the entries that To has yet to get.
