@@ -85,12 +85,18 @@ func (p *pauseBench) measure(name, schema string) float64 {
 // awaitPlan returns the predicted pause in seconds, or 0 if this pgctl has none.
 func (p *pauseBench) awaitPlan(command []string, mustCopy bool) (seconds float64) {
 	var plan string
-	eventually(p.B, "the cutover is rehearsed", func() (bool, string) {
+	for deadline := time.Now().Add(5 * time.Minute); ; time.Sleep(time.Second) { // slow rehearsals are far apart
 		var err error
 		plan, err = runCLI("", append(command, "--dry-run")...)
 		rehearsed := err == nil && !strings.Contains(plan, "not known yet")
-		return rehearsed && (!mustCopy || strings.Contains(plan, "is copied")), plan
-	})
+		if rehearsed && (!mustCopy || strings.Contains(plan, "is copied")) {
+			break
+		}
+		if time.Now().After(deadline) {
+			p.Fatal(plan)
+		}
+	}
+
 	if match := regexp.MustCompile(`expected pause of a cutover is (\S+) s`).FindStringSubmatch(plan); match != nil {
 		seconds, _ = strconv.ParseFloat(match[1], 64) // it is a number
 	}

@@ -39,8 +39,8 @@ func installForUpgrade(t testing.TB, newBin string) {
 func installVersions(t testing.TB, bins ...string) {
 	t.Helper()
 	paths := `postgres_paths = ["` + strings.Join(bins, `", "`) + `", "/usr/lib/postgresql/15/bin"]`
-	for _, host := range []string{"dev-1", "dev-2", "dev-3", "dev-4"} {
-		reconfigure(t, host, map[string]string{"postgres_paths = .*": paths})
+	for _, h := range getJSON[[]api.HostDetail](t, "hosts") {
+		reconfigure(t, h.Name, map[string]string{"postgres_paths = .*": paths})
 	}
 	eventually(t, "all hosts have reported the versions", func() (bool, string) {
 		for _, h := range getJSON[[]api.HostDetail](t, "hosts") {

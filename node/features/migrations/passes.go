@@ -32,8 +32,8 @@ const (
 	leastCause         = 0.1 // seconds
 
 	// These are the parts of a pause that cannot be rehearsed; see docs/benchmarks.md.
-	fenceTime   = 400 * time.Millisecond
-	restartTime = 200 * time.Millisecond // of each instance in an upgrade, up to three on a side
+	fenceTime   = 300 * time.Millisecond
+	restartTime = 150 * time.Millisecond // of each instance in an upgrade, up to three on a side
 )
 
 // PassCommand returns the arguments with which pgctl serves [RunPass].
