@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"os/exec"
 	"slices"
@@ -15,11 +16,21 @@ import (
 	"github.com/pgctl/pgctl/postgres/session"
 )
 
+// thinAnalyzeLimit is the size in bytes of the largest table that is analyzed in a thin clone. ANALYZE sets hint bits,
+// so the clone would no longer share the pages that it reads.
+const thinAnalyzeLimit = 8 << 20
+
 // mask runs the user's script, and then replaces what PostgreSQL has derived from the real rows. It does that in every
 // database, since a script can connect to any. It returns notes for the result.
 func (j *restorer) mask(ctx context.Context, s *server, h Handover) (notes []string, err error) {
 	if err := j.runMask(ctx, s, h); err != nil {
 		return nil, err
+	}
+
+	analyzeLimit := int64(math.MaxInt64)
+	if j.reflinked {
+		analyzeLimit = thinAnalyzeLimit
+		notes = append(notes, "large tables have no statistics until you run ANALYZE")
 	}
 
 	j.report(Progress{Step: "renewing statistics and materialized views"})
@@ -33,7 +44,7 @@ func (j *restorer) mask(ctx context.Context, s *server, h Handover) (notes []str
 			return nil, err
 		}
 		s.adoptRegion(ctx, conn)
-		empty, err := renewDerived(ctx, conn)
+		empty, err := renewDerived(ctx, conn, analyzeLimit)
 		if err := errors.Join(err, conn.Close(ctx)); err != nil {
 			j.recovered = true
 			return nil, fmt.Errorf("failed to renew the statistics and materialized views of database %s: %w", database, err)
@@ -76,7 +87,8 @@ func (s *server) adoptRegion(ctx context.Context, conn *pgx.Conn) {
 
 // renewDerived replaces the statistics and the rows of the materialized views in a database. It returns the views that
 // it could only empty. Their errors are dropped, since they can quote rows.
-func renewDerived(ctx context.Context, conn *pgx.Conn) (empty []string, err error) {
+// Tables of more than analyzeLimit bytes, with their partitions, are left without statistics.
+func renewDerived(ctx context.Context, conn *pgx.Conn, analyzeLimit int64) (empty []string, err error) {
 	// ANALYZE would keep those of a table that is now empty, and of a column whose statistics target is 0.
 	// Only a prepared transaction can hold a lock, and it would never release it.
 	_, err = conn.Exec(ctx, "set lock_timeout = '10s'; delete from pg_statistic; delete from pg_statistic_ext_data")
@@ -87,7 +99,9 @@ func renewDerived(ctx context.Context, conn *pgx.Conn) (empty []string, err erro
 	var tables []string
 	err = conn.QueryRow(ctx, `select
 		array(select oid::regclass::text from pg_class where relkind = 'm' and relispopulated order by oid),
-		array(select oid::regclass::text from pg_class where relkind in ('r', 'p') and not relispartition)`).
+		array(select oid::regclass::text from pg_class where relkind in ('r', 'p') and not relispartition
+			and coalesce((select sum(pg_relation_size(relid)) from pg_partition_tree(oid)), pg_relation_size(oid))
+				<= $1::bigint)`, analyzeLimit).
 		Scan(&empty, &tables)
 	if err != nil {
 		return nil, err
