@@ -232,7 +232,7 @@ func SameValue(name, a, b string) bool { return canonicalValue(name, a) == canon
 func canonicalValue(name, value string) string {
 	switch name {
 	case "timezone", "log_timezone":
-		if zone := strings.TrimPrefix(value, "Etc/"); zone == "UTC" || zone == "GMT" {
+		if zone := strings.TrimPrefix(value, "Etc/"); zone == "UTC" || zone == "UTC0" || zone == "GMT" {
 			return "UTC"
 		}
 	case "lc_monetary", "lc_numeric", "lc_time":
