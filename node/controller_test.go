@@ -160,13 +160,17 @@ func newFixture(t *testing.T) *fixture {
 	return &fixture{t: t, store: g, node: n, c: newController(n)}
 }
 
-// heartbeat delivers a report from the instance with the given index and returns the reply.
+// heartbeat delivers a report from the instance with the given index and returns the reply. A fake peer may call it
+// while the proposals of a round change the store.
 func (i *fixture) heartbeat(at int, r ha.Report) heartbeatReply {
-	i.sequence++
-	incarnation := i.store.state.instances[at].Incarnation
-	r.Instance = i.store.state.instances[at].Name
-	r.Incarnation = incarnation
+	i.store.mu.Lock()
+	instance := i.store.state.instances[at]
 	r.Epoch = i.store.state.leadership.Epoch
+	i.store.mu.Unlock()
+
+	i.sequence++
+	r.Instance = instance.Name
+	r.Incarnation = instance.Incarnation
 	if r.State == "" {
 		r.State = ha.Running
 	}
@@ -175,7 +179,7 @@ func (i *fixture) heartbeat(at int, r ha.Report) heartbeatReply {
 		i.t.Fatal(err)
 	}
 	var a heartbeatReply
-	if reply := i.node.HandleHeartbeat(i.store.state.instances[at].Host, i.sequence, [][]byte{data}); reply != nil {
+	if reply := i.node.HandleHeartbeat(instance.Host, i.sequence, [][]byte{data}); reply != nil {
 		if err := json.Unmarshal(reply, &a); err != nil {
 			i.t.Fatal(err)
 		}
