@@ -52,6 +52,7 @@ type agent struct {
 	hurriedAt       time.Duration // since when it has polled faster than a tick; 0 if it does not
 	counted         bool          // in Node.hurriedAgents
 	queued          queuedStep    // the waiting or running step, if it is heavy
+	launchedAt      time.Duration // time at which a step last started PostgreSQL
 	failedAt        time.Duration // time of the last step failure; 0 after a success
 	lastError       string        // message of that failure
 	failedAfter     time.Duration // how long that step had run

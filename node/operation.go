@@ -87,10 +87,12 @@ func (a *agent) collectOperation(v *ha.InstanceView) {
 			return
 		}
 		a.failedAt = 0
-		if task.Action != ha.Start { // a start succeeds only once PostgreSQL is observed running
-			a.lastError = ""
-			a.recordSuccess(task.Action)
+		if task.Action == ha.Start { // it succeeds only once PostgreSQL is observed running
+			a.launchedAt = a.node.Clock()
+			return
 		}
+		a.lastError = ""
+		a.recordSuccess(task.Action)
 	default:
 	}
 }

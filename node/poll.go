@@ -11,6 +11,8 @@ const (
 	fastestPoll = 5 * time.Millisecond  // a promoted primary waits only for its standbys' first replies
 	fastPoll    = 10 * time.Millisecond // PostgreSQL is about to change state; one poll costs under 1 ms
 	slowPoll    = 50 * time.Millisecond // waiting for other hosts, or for a step that wakes the loop
+
+	usualStartTime = time.Second // of a standby that was stopped cleanly
 )
 
 // pollInterval returns the delay until the next observation. Only instances on the critical path poll
@@ -29,6 +31,8 @@ func (a *agent) pollInterval(v ha.InstanceView) time.Duration {
 		return fastPoll
 	case l.Phase == model.Following && (s.Upstream != "" || s.State != ha.Running):
 		return ha.HeartbeatInterval
+	case l.Phase == model.Steady && !busy && a.isAboutToFollow(v): // a primary that has restarted too waits for that
+		return fastPoll
 	case l.Phase == model.Steady && !busy:
 		return ha.PollInterval(&v, a.idleFor())
 	case busy && (s.State == ha.Running || a.op.task.Action == ha.Stop): // Stop notifies the loop once the WAL is complete
@@ -44,6 +48,12 @@ func (a *agent) pollInterval(v ha.InstanceView) time.Duration {
 		return fastPoll
 	}
 	return slowPoll
+}
+
+// isAboutToFollow reports whether a standby has just been started, and has no upstream yet.
+func (a *agent) isAboutToFollow(v ha.InstanceView) bool {
+	justStarted := a.launchedAt != 0 && a.node.Clock()-a.launchedAt < usualStartTime
+	return justStarted && v.Leadership.Primary != v.Self.Incarnation && v.Postgres.Upstream == ""
 }
 
 // pollSpacing is the share of each agent in the polling interval of the agents that poll faster than a tick.

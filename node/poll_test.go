@@ -60,3 +60,18 @@ func TestOnlyFailoversInAHurryPostponeReconciliation(t *testing.T) {
 		t.Error("still postponed by elections that are stuck")
 	}
 }
+
+func TestStartedStandbyIsPolledQuicklyForAMoment(t *testing.T) {
+	now := time.Hour
+	a := &agent{node: &Node{Config: Config{Clock: func() time.Duration { return now }}}, launchedAt: now}
+	v := ha.InstanceView{Leadership: model.Leadership{Phase: model.Steady, Serving: true, Primary: "aaaaaaaa"}}
+	v.Postgres.State = ha.Starting
+	if got := a.pollInterval(v); got != fastPoll {
+		t.Errorf("after its start, a standby is polled every %s", got)
+	}
+
+	now += usualStartTime
+	if got := a.pollInterval(v); got < ha.HeartbeatInterval {
+		t.Errorf("in a long recovery, a standby is polled every %s", got)
+	}
+}
