@@ -22,6 +22,7 @@ const (
 	byZstd     = 0x10
 	compressed = byPGLZ | byLZ4 | byZstd
 
+	mainFork         = 0
 	maxBlockID       = 32
 	relationPageSize = 8192
 )
@@ -36,9 +37,9 @@ const (
 
 // Relation identifies the files of a table or index, like PostgreSQL's RelFileLocator.
 type Relation struct {
-	Tablespace uint32
-	Database   uint32 // 0 for a shared catalog
-	FileNode   uint32
+	Tablespace uint32 `json:"tablespace"`
+	Database   uint32 `json:"database"` // 0 for a shared catalog
+	FileNode   uint32 `json:"fileNode"`
 }
 
 const relationSize = 12

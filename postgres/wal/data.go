@@ -43,6 +43,13 @@ func (f *fields) uint64() uint64 {
 	return 0
 }
 
+func (f *fields) relation() Relation {
+	if data := f.take(relationSize); !f.short {
+		return parseRelation(data)
+	}
+	return Relation{}
+}
+
 // array reads a count, and returns that many items of the given size in bytes.
 func (f *fields) array(itemSize int) fields {
 	count := int(f.uint32())
@@ -113,6 +120,14 @@ func (r Record) MaxPrepared() int {
 	return int(f.uint32())
 }
 
+// setsMinimalLevel reports whether a ParameterChange record has wal_level = minimal, or is malformed. New relations are
+// then filled without WAL.
+func (r Record) setsMinimalLevel() bool {
+	f := r.fields()
+	f.take(20) // five limits
+	return f.uint32() == 0
+}
+
 // CopiedDatabase returns the OIDs in a CopyDatabase record. They are equal if the database moves to another tablespace,
 // or the record is malformed.
 func (r Record) CopiedDatabase() (from, to uint32) {
@@ -164,7 +179,7 @@ func (r Record) Outcome() (Outcome, error) {
 	}
 	if parts&hasRelations != 0 {
 		for items := f.array(relationSize); len(items.rest) > 0; {
-			o.Unlinked = append(o.Unlinked, parseRelation(items.take(relationSize)))
+			o.Unlinked = append(o.Unlinked, items.relation())
 		}
 	}
 	if parts&hasDroppedStats != 0 {

@@ -23,6 +23,8 @@ const segmentSize = 1 << 20
 // workload writes records of most kinds, every optional part of a commit, and a record that is longer than a segment.
 const workload = `create table t (n int primary key, x text);
 	insert into t select n, repeat('x', n) from generate_series(1, 500) n;
+	create table wide as select n, repeat('x', 1500) from generate_series(1, 1500) n;
+	delete from wide where n > 500; vacuum wide; select pg_switch_wal(); drop table wide;
 	set wal_compression = pglz; checkpoint;
 	update t set x = 'y' where n % 7 = 0; delete from t where n % 5 = 0; vacuum t;
 	select pg_logical_emit_message(true, 'long', repeat('x', 2500000));
@@ -139,7 +141,9 @@ func TestWALOfPostgreSQL(t *testing.T) {
 			must(t, err)
 
 			checkControlData(t, r)
-			checkRecords(t, records, r.dump(t))
+			lines := r.dump(t)
+			checkRecords(t, records, lines)
+			checkSummaries(t, r, records, lines)
 			checkCutOff(t, r, records)
 		})
 	}

@@ -110,6 +110,32 @@ func (r *Reader) skipContinuation() error {
 	return nil
 }
 
+// readContinuation collects in r.record what the segment at start has of an earlier record, and moves past it. After
+// errOverwritten, reading can go on.
+func (r *Reader) readContinuation(start model.LSN) error {
+	r.StartAt(start)
+	r.record = r.record[:0]
+	if err := r.load(start); err != nil {
+		return err
+	}
+	if r.header.overwrites() {
+		return errOverwritten
+	}
+	if r.header.flags&pageContinues == 0 {
+		return nil
+	}
+
+	r.next = afterHeader(start, r.SegmentSize)
+	if _, err := r.assemble(r.header.remaining); err != nil {
+		return err
+	}
+	r.next = roundUp(r.next, recordAlignment)
+	if r.endsSwitch(r.next) {
+		r.next = roundUp(r.next, r.SegmentSize)
+	}
+	return nil
+}
+
 // endsSwitch reports whether the segment begins with the rest of a switch record, up to end. That record is only a
 // header, and padding follows it.
 func (r *Reader) endsSwitch(end model.LSN) bool {
@@ -123,6 +149,7 @@ func (r *Reader) lengthAt(start model.LSN) int {
 }
 
 func (r *Reader) readRecord() (Record, error) {
+	r.record = r.record[:0]
 	if err := r.load(pageOf(r.next)); err != nil {
 		return Record{}, err
 	}
@@ -157,14 +184,13 @@ func (r *Reader) readRecord() (Record, error) {
 	return record, nil
 }
 
-// assemble collects the record of the given length at r.next in r.record, and returns the CRC of its body.
+// assemble appends the record of the given length at r.next to the empty r.record, and returns the CRC of its body.
 func (r *Reader) assemble(length int) (bodySum uint32, err error) {
 	keep := length
 	if r.SkipLongData && length > longRecord {
 		keep = recordHeaderSize
 	}
 
-	r.record = r.record[:0]
 	for done := 0; ; {
 		piece := r.page[r.next%PageSize:]
 		piece = piece[:min(len(piece), length-done)]

@@ -29,14 +29,18 @@ type Kind uint16
 const (
 	managerXLOG        Kind = 0 << 8
 	managerTransaction Kind = 1 << 8
+	managerStorage     Kind = 2 << 8
 	managerDatabase    Kind = 4 << 8
 	managerTablespace  Kind = 5 << 8
+	managerStandby     Kind = 8 << 8
 	managerHeap        Kind = 10 << 8
 	managerBtree       Kind = 11 << 8
+
+	managerLogicalMessage Kind = 21 << 8 // the last one up to PostgreSQL 18
 )
 
-// The kinds that pgctl tells apart, from PostgreSQL's catalog/pg_control.h, access/xact.h, commands/dbcommands_xlog.h,
-// commands/tablespace.h and access/heapam_xlog.h.
+// The kinds that pgctl tells apart, from PostgreSQL's catalog/pg_control.h, access/xact.h, catalog/storage_xlog.h,
+// commands/dbcommands_xlog.h, commands/tablespace.h and access/heapam_xlog.h.
 const (
 	ShutdownCheckpoint  = managerXLOG // operation 0, like the first of each group
 	OnlineCheckpoint    = managerXLOG | 0x10
@@ -52,8 +56,12 @@ const (
 	CommitPrepared = managerTransaction | 0x30
 	AbortPrepared  = managerTransaction | 0x40
 
-	CopyDatabase = managerDatabase // copies its files, for STRATEGY FILE_COPY or SET TABLESPACE
-	DropDatabase = managerDatabase | 0x20
+	CreateFork    = managerStorage | 0x10
+	TruncateForks = managerStorage | 0x20
+
+	CopyDatabase   = managerDatabase // copies its files, for STRATEGY FILE_COPY or SET TABLESPACE
+	CreateDatabase = managerDatabase | 0x10
+	DropDatabase   = managerDatabase | 0x20
 
 	CreateTablespace = managerTablespace
 	DropTablespace   = managerTablespace | 0x10
@@ -64,6 +72,8 @@ const (
 	HeapHotUpdate = managerHeap | 0x40
 	HeapInplace   = managerHeap | 0x70
 )
+
+func (k Kind) manager() Kind { return k &^ 0xFF }
 
 // MayChangeHeap reports whether records of this kind can refer to the pages of ordinary tables. The later resource
 // managers are for indexes, sequences and replication.
@@ -106,6 +116,9 @@ func (r Record) Checksum() uint32 { return binary.NativeEndian.Uint32(r.bytes[cr
 func (r Record) previous() model.LSN {
 	return model.LSN(binary.NativeEndian.Uint64(r.bytes[previousOffset:]))
 }
+
+// isLong reports whether Reader.SkipLongData applies to the record.
+func (r Record) isLong() bool { return binary.NativeEndian.Uint32(r.bytes) > longRecord }
 
 // Clone returns a copy that outlives the next call of Reader.Next.
 func (r Record) Clone() Record {

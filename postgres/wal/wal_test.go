@@ -106,6 +106,23 @@ func TestTimeOfCheckpoint(t *testing.T) {
 	}
 }
 
+func TestSummaryOfUnknownRecords(t *testing.T) {
+	const managerExperimental = 128 << 8
+	for name, r := range map[string]Record{
+		"of an extension":         recordWith(managerExperimental, ""),
+		"a new kind of storage":   recordWith(managerStorage|0x70, ""),
+		"a new kind for database": recordWith(managerDatabase|0x70, "\xff\x04abcd"),
+		"a longer truncation":     recordWith(TruncateForks, "\xff\x18"+strings.Repeat("x", 0x18)),
+		"an unknown header":       recordWith(HeapInsert, "\xf0"),
+		"too long to keep":        recordWith(HeapInsert, strings.Repeat("x", longRecord)),
+	} {
+		s, err := Summarize(bytes.NewReader(pagesWith(r)), testSegment, testSegment, r.Start+1)
+		if err != nil || s.Unknown == "" {
+			t.Errorf("%s: got %+v, %v", name, s, err)
+		}
+	}
+}
+
 func FuzzParseName(f *testing.F) {
 	const segment = "00000001000000A0000000FF"
 	patterns := map[FileKind]*regexp.Regexp{
@@ -141,6 +158,8 @@ func FuzzReader(f *testing.F) {
 	}
 
 	f.Fuzz(func(t *testing.T, pages []byte, offset uint16) {
+		_, _ = Summarize(bytes.NewReader(pages), testSegment, testSegment, 2*testSegment)
+
 		r := readerOf(bytes.NewReader(pages))
 		end := testSegment + model.LSN(offset)
 		if offset > 0 {
@@ -170,6 +189,7 @@ func FuzzRecord(f *testing.F) {
 		r.CreatedTablespace()
 		r.CopiedDatabase()
 		_, _ = r.Outcome()
+		new(summarizer).note(r)
 
 		blocks, _ := r.Parse(nil)
 		for _, b := range blocks {
