@@ -39,6 +39,8 @@ type record struct {
 	// Packs has those that the index refers to, by the ID of the backup that stored them.
 	Packs    packSet  `json:"packs"`
 	SizeSums sizeSums `json:"sizeSums,omitempty"` // of Packs
+	// LastFullRead is the ID of the last backup that has read all files, which may be this one.
+	LastFullRead string `json:"lastFullRead,omitempty"`
 }
 
 func (r record) dir() string { return backupPrefix + r.ID }

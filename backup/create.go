@@ -36,6 +36,7 @@ type Create struct {
 	After string `json:"after,omitempty"` // the last ID in the other repository, which the new one must follow
 	// KnownDamage is what a scrub has found in the instance. Only with that is a backup listed although it is damaged.
 	KnownDamage string `json:"knownDamage,omitempty"`
+	Doubt       Doubt  `json:"doubt,omitzero"` // the latest
 
 	MaxReadRate   string    `json:"maxReadRate,omitempty"` // sizes per second, as in model.Backup
 	MaxUploadRate string    `json:"maxUploadRate,omitempty"`
@@ -153,7 +154,16 @@ func (j *creator) readInstance(ctx context.Context, b *record, base *base) error
 	if err != nil {
 		return err
 	}
-	err = session.While(ctx, func(ctx context.Context) error { return j.storeFiles(ctx, b, base, session.Verifier) })
+	source := source{verifier: session.Verifier}
+	source.files, err = datacopy.List(j.DataDir)
+	if err != nil {
+		return err
+	}
+	source.changes, b.FullReadReason, err = j.findChanges(ctx, session, *b, base, source.files)
+	if err != nil {
+		return err
+	}
+	err = session.While(ctx, func(ctx context.Context) error { return j.storeFiles(ctx, b, base, source) })
 	if err != nil {
 		return err
 	}
@@ -169,11 +179,18 @@ func (j *creator) readInstance(ctx context.Context, b *record, base *base) error
 	return err
 }
 
+// source is what a backup knows about the data directory before it reads that.
+type source struct {
+	files    []datacopy.Extent
+	changes  *datacopy.Changes // since the parent; nil if everything must be read
+	verifier *datacopy.Verifier
+}
+
 // storeFiles stores the blocks that base lacks and the index of all, and describes them in b.
-func (j *creator) storeFiles(ctx context.Context, b *record, base *base, verifier *datacopy.Verifier) error {
-	files, err := datacopy.List(j.DataDir)
-	if err != nil {
-		return err
+func (j *creator) storeFiles(ctx context.Context, b *record, base *base, from source) error {
+	b.LastFullRead = b.ID
+	if from.changes != nil {
+		b.LastFullRead = base.parent.LastFullRead
 	}
 
 	readRate, _ := model.ParseSize(j.MaxReadRate) // 0 if there is none
@@ -182,19 +199,21 @@ func (j *creator) storeFiles(ctx context.Context, b *record, base *base, verifie
 		repository: j.repository,
 		id:         b.ID,
 		base:       base,
+		changes:    from.changes,
 		used:       packSet{},
 		sums:       sizeSums{},
 		uploads:    datacopy.NewLimiter(uploadRate),
-		reader:     datacopy.Reader{Dir: j.DataDir, Limiter: datacopy.NewLimiter(readRate), Verifier: verifier},
-		meter:      meter{report: j.report, step: "copying", total: datacopy.TotalSize(files)},
+		reader:     datacopy.Reader{Dir: j.DataDir, Limiter: datacopy.NewLimiter(readRate), Verifier: from.verifier},
+		meter:      meter{report: j.report, step: "copying", total: datacopy.TotalSize(from.files)},
 	}
 
-	batches := datacopy.Batches(files)
-	err = datacopy.Each(ctx, len(batches), func(ctx context.Context, n int) error { return s.store(ctx, n, batches[n]) })
+	batches := datacopy.Batches(from.files)
+	err := datacopy.Each(ctx, len(batches), func(ctx context.Context, n int) error { return s.store(ctx, n, batches[n]) })
 	b.Parts = len(batches)
 	b.Packs = s.used
 	b.SizeSums = s.sums
 	b.Size = s.meter.done
+	b.Read = s.read.Load()
 	if err != nil {
 		return err
 	}

@@ -75,7 +75,7 @@ func (j *restorer) extract(ctx context.Context, b record, pgdata string, durable
 func (r *Repository) files(ctx context.Context, b record) (files []datacopy.Extent, err error) {
 	parts := make([][]datacopy.Extent, b.Parts)
 	err = datacopy.Each(ctx, b.Parts, func(_ context.Context, n int) error {
-		part, err := r.indexPart(indexName(b.ID, n))
+		part, err := r.storedPart(indexName(b.ID, n))
 		for _, e := range part.Extents {
 			parts[n] = append(parts[n], e.Extent)
 		}

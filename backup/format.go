@@ -8,10 +8,12 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// The only formats of records that this build writes and reads. Base backups of format 1 were tar files.
+// The formats of records that this build writes and reads. Base backups of format 1 were tar files. It also reads an
+// index of baseBackupFormat, which has no blockMap.
 const (
 	recordFormat     = 1
 	baseBackupFormat = 2
+	indexFormat      = 3
 )
 
 // header is part of every record in a catalog. Whatever else changes, a record remains a JSON object with these keys.
@@ -22,8 +24,11 @@ type header struct {
 
 func (r *Repository) header(name string) header {
 	h := header{Format: recordFormat, Path: path.Join(r.path, name)}
-	if strings.HasPrefix(name, catalogDir+"/") || strings.HasPrefix(name, backupPrefix) {
+	if strings.HasPrefix(name, catalogDir+"/") {
 		h.Format = baseBackupFormat
+	}
+	if strings.HasPrefix(name, backupPrefix) {
+		h.Format = indexFormat
 	}
 	return h
 }
@@ -34,7 +39,7 @@ func (r *Repository) checkHeader(name string, text []byte) error {
 	switch want := r.header(name); {
 	case json.Unmarshal(text, &found) != nil:
 		return model.Errorf(model.CodeRefused, "%s is not the record of a backup", name)
-	case found.Format != want.Format:
+	case found.Format != want.Format && (want.Format != indexFormat || found.Format != baseBackupFormat):
 		return model.Errorf(model.CodeRefused, "%s has format %d, which is not readable by this build of pgctl",
 			name, found.Format).WithHint("use the build that wrote it, or a later one")
 	case found.Path != want.Path:

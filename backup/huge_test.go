@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -14,11 +15,12 @@ import (
 
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
-// BenchmarkHugeCatalog reports the memory of what a backup of 5 TB does with the one before: it loads the index, stores
-// some batches, checks the packs and collects garbage. The files are sparse and the packs empty, and only the parts of
-// the index for those batches list all their blocks. Run it with -benchtime 1x.
+// BenchmarkHugeCatalog reports the memory of what a backup of 5 TB does with the one before: it loads the index, notes
+// changes all over the data, stores some batches, checks the packs and collects garbage. The files are sparse and the packs
+// empty, and only the parts of the index for those batches list all their blocks. Run it with -benchtime 1x.
 func BenchmarkHugeCatalog(b *testing.B) {
 	const (
 		files        = 5 << 10
@@ -37,9 +39,10 @@ func BenchmarkHugeCatalog(b *testing.B) {
 	old.Parts = files
 	old.Packs = packSet{}
 	check(r.write(packID{old.ID, 0}.name(), nil))
+	check(os.Mkdir(dir+"/global", 0o700))
 	var extents []datacopy.Extent
 	for n := range files {
-		extent := datacopy.Extent{Path: fmt.Sprint(16384 + n), Size: fileSize}
+		extent := datacopy.Extent{Path: fmt.Sprint("global/", 16384+n), Size: fileSize}
 		check(os.WriteFile(filepath.Join(dir, extent.Path), nil, 0o600))
 		check(os.Truncate(filepath.Join(dir, extent.Path), fileSize))
 		part := indexPart{header: r.header(indexName(old.ID, n)), Extents: []indexedExtent{{Extent: extent}}}
@@ -54,7 +57,7 @@ func BenchmarkHugeCatalog(b *testing.B) {
 			part.Extents[0].Size = datacopy.BlockSize
 		}
 		for k := range int(part.Extents[0].Size / datacopy.BlockSize) {
-			entry := block{hash: datacopy.Sum(fmt.Append(nil, rand.Int())), pack: uint32(k % packsPerFile)}
+			entry := block{hash: datacopy.Sum(fmt.Append(nil, rand.Int())), pack: uint32(k % packsPerFile), length: 1}
 			part.Extents[0].Blocks = entry.appendTo(part.Extents[0].Blocks)
 		}
 		check(r.write(indexName(old.ID, n), must(json.Marshal(part))))
@@ -68,6 +71,12 @@ func BenchmarkHugeCatalog(b *testing.B) {
 	s := &storer{
 		repository: r, id: idOfDay(2), base: must(r.loadBase(b.Context(), false)), used: packSet{}, sums: sizeSums{},
 		reader: datacopy.Reader{Dir: dir}, meter: meter{report: func(Progress) {}},
+	}
+	s.changes = datacopy.NewChanges(extents)
+	for n := range uint32(files) {
+		everyHundredthPage := wal.ChangedRelation{Limit: wal.NoLimit, Deltas: bytes.Repeat([]byte{100}, pagesPerFile/100)}
+		everyHundredthPage.Relation = wal.Relation{Tablespace: 1664, FileNode: 16384 + n}
+		s.changes.Add(wal.Summary{Relations: []wal.ChangedRelation{everyHundredthPage}})
 	}
 	batches := datacopy.Batches(extents)
 	store := func(ctx context.Context, n int) error { return s.store(ctx, n, batches[n]) }

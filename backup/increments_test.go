@@ -23,6 +23,7 @@ import (
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // store backs up a directory of random files, without PostgreSQL.
@@ -35,6 +36,8 @@ type store struct {
 	wrap   func(objects) objects               // may be nil
 	states map[string]map[string]datacopy.Hash // of dir, by the ID of its backup
 	day    int
+
+	summary *wal.Summary // of the changes since the last backup; if nil, a backup reads everything
 }
 
 func newStore(t *testing.T, access Access, sizes ...int) *store {
@@ -85,7 +88,12 @@ func (s *store) begin(full bool) (b record, commit func() error, err error) {
 	b = record{BaseBackup: model.BaseBackup{ID: idOfDay(s.day), Timeline: 1, Start: 1}, SegmentSize: segment}
 	check(s.T, j.repository.write(b.dir()+"/manifest.yaml", nil))
 	base := must(j.repository.loadBase(s.Context(), full))
-	err = j.storeFiles(s.Context(), &b, base, nil)
+	from := source{files: must(datacopy.List(s.dir))}
+	if s.summary != nil {
+		from.changes = datacopy.NewChanges(from.files)
+		from.changes.Add(*s.summary)
+	}
+	err = j.storeFiles(s.Context(), &b, base, from)
 	b.Stored = j.repository.written.Load()
 	s.states[b.ID] = stateOf(s.dir)
 	return b, func() error { return j.repository.commit(b, base.newest) }, err
@@ -211,7 +219,7 @@ func (f failing) Put(name string, content io.Reader) error {
 }
 
 func (f failing) Get(name string) (io.ReadCloser, error) {
-	if IsPack(name) && f.left.Add(-partSize) < 0 {
+	if IsPack(name) && f.left.Add(-must(f.Sizes(filepath.Dir(name)))[filepath.Base(name)]) < 0 {
 		return nil, errors.New("the connection is lost")
 	}
 	return f.objects.Get(name)
@@ -241,7 +249,7 @@ func TestInterruptedCopiesResume(t *testing.T) {
 		t.Error("the index of the first attempt is left")
 	}
 	dir := t.TempDir()
-	s.failAfter(size)
+	s.failAfter(size * 3 / 4)
 	if _, err := s.restore(b.ID, dir, ""); err == nil || strings.Contains(err.Error(), Damaged) {
 		t.Fatalf("a restore that loses its connection: %v", err)
 	}
@@ -328,7 +336,7 @@ func TestFileEndsAtItsFirstGap(t *testing.T) {
 		{Path: "a", Offset: 1 << 15, Size: 1},
 		{Path: "b", Offset: 1 << 14, Size: 1},
 	} {
-		part.Extents = append(part.Extents, indexedExtent{e, block{}.appendTo(nil)})
+		part.Extents = append(part.Extents, indexedExtent{Extent: e, Blocks: block{}.appendTo(nil)})
 	}
 	check(t, r.write(indexName("1", 0), must(json.Marshal(part))))
 	files := must(r.files(context.Background(), record{BaseBackup: model.BaseBackup{ID: "1"}, Parts: 1}))
@@ -340,6 +348,8 @@ func TestFileEndsAtItsFirstGap(t *testing.T) {
 func FuzzIndexPart(f *testing.F) {
 	f.Add(`{"packs":[{"backup":"1"}],"extents":[{"path":"a","size":1,"blocks":"` + strings.Repeat("A", 38) + `=="}]}`)
 	f.Add(`{"extents":[{"path":"../a"}]}`)
+	entry := `"` + strings.Repeat("A", 38) + `=="`
+	f.Add(`{"packs":[{}],"extents":[{"path":"a","size":1,"map":{"packs":[0],"copies":[` + entry + `,` + entry + `]}}]}`)
 	f.Fuzz(func(t *testing.T, text string) {
 		var part indexPart
 		if json.Unmarshal([]byte(text), &part) != nil || !part.valid() {
@@ -347,7 +357,10 @@ func FuzzIndexPart(f *testing.F) {
 		}
 		(&base{live: map[string][]uint16{}}).countLive(part)
 		for _, e := range part.Extents {
-			if !strings.HasPrefix(filepath.Join("/data", e.Path), "/data") {
+			if e.Map != nil {
+				e.Blocks = e.Map.entries(blocksIn(e.Size), map[datacopy.Hash][]byte{{}: []byte(text)})
+			}
+			if !refersToPacks(e.Blocks, len(part.Packs)) || !strings.HasPrefix(filepath.Join("/data", e.Path), "/data") {
 				t.Errorf("%q is accepted", e.Path)
 			}
 		}

@@ -33,6 +33,7 @@ func indexName(id string, n int) string { return partName(backupPrefix+id+"/"+in
 type indexPart struct {
 	header
 	Packs   []pack          `json:"packs"`
+	Live    []int           `json:"live,omitempty"` // for each of Packs, how many entries refer to it
 	Extents []indexedExtent `json:"extents"`
 }
 
@@ -41,6 +42,8 @@ type indexedExtent struct {
 	// Blocks has 28 bytes for each block: its datacopy.Hash, and then, as big-endian numbers of 32 bits, the position of
 	// its pack in indexPart.Packs and the offset and length of its frame there, before encryption.
 	Blocks []byte `json:"blocks,omitempty"`
+	// Map is stored instead of Blocks if the extent is large.
+	Map *blockMap `json:"map,omitempty"`
 }
 
 // block is an entry of indexedExtent.Blocks.
@@ -57,16 +60,34 @@ func (b block) appendTo(entries []byte) []byte {
 	return entries
 }
 
-func (e *indexedExtent) blocks() iter.Seq2[int, block] {
+func appendEntries(entries []byte, blocks []block) []byte {
+	entries = slices.Grow(entries, len(blocks)*blockEntrySize)
+	for _, b := range blocks {
+		entries = b.appendTo(entries)
+	}
+	return entries
+}
+
+func parseEntry(entry []byte) block {
+	number := func(n int) uint32 { return binary.BigEndian.Uint32(entry[len(datacopy.Hash{})+4*n:]) }
+	return block{hash: datacopy.Hash(entry), pack: number(0), offset: number(1), length: number(2)}
+}
+
+func entriesOf(entries []byte) iter.Seq2[int, block] {
 	return func(yield func(int, block) bool) {
-		for i := range len(e.Blocks) / blockEntrySize {
-			entry := e.Blocks[i*blockEntrySize:]
-			number := func(n int) uint32 { return binary.BigEndian.Uint32(entry[len(datacopy.Hash{})+4*n:]) }
-			if !yield(i, block{hash: datacopy.Hash(entry), pack: number(0), offset: number(1), length: number(2)}) {
+		for i := range len(entries) / blockEntrySize {
+			if !yield(i, parseEntry(entries[i*blockEntrySize:])) {
 				return
 			}
 		}
 	}
+}
+
+func (e *indexedExtent) blocks() iter.Seq2[int, block] { return entriesOf(e.Blocks) }
+
+// blocksIn returns how many blocks a number of bytes takes.
+func blocksIn(size int64) int {
+	return int((uint64(size) + datacopy.BlockSize - 1) / datacopy.BlockSize)
 }
 
 // place is where a block belongs.
@@ -85,7 +106,7 @@ func (p indexPart) place(e *indexedExtent, i int, b block) place {
 	return place{b, p.Packs[b.pack].packID, e.Path, offset, min(datacopy.BlockSize, e.End()-offset)}
 }
 
-// places yields those of all blocks.
+// places yields those of all blocks, including the pieces of maps.
 func (p indexPart) places(yield func(place) bool) {
 	for _, e := range p.Extents {
 		for i, b := range e.blocks() {
@@ -94,25 +115,63 @@ func (p indexPart) places(yield func(place) bool) {
 			}
 		}
 	}
-}
 
-func (p indexPart) valid() bool {
-	for _, e := range p.Extents {
-		entries := (e.Size + datacopy.BlockSize - 1) / datacopy.BlockSize
-		if !filepath.IsLocal(e.Path) || e.Offset < 0 || e.Size < 0 || int64(len(e.Blocks)) != entries*int64(blockEntrySize) {
-			return false
-		}
-		for _, b := range e.blocks() {
-			if int(b.pack) >= len(p.Packs) {
-				return false
+	for n := range mapCopies {
+		for piece := range p.pieces(n) {
+			if !yield(piece) {
+				return
 			}
 		}
 	}
-	return !slices.ContainsFunc(p.Packs, func(p pack) bool { return p.Number < 0 || p.Number >= maxPackNumber })
 }
 
-func (r *Repository) indexPart(name string) (indexPart, error) {
+func (p indexPart) valid() bool {
+	mapped := 0
+	for _, e := range p.Extents {
+		if e.Map != nil {
+			mapped += blocksIn(e.Size)
+		}
+		if !e.valid(len(p.Packs)) || mapped > maxMapped {
+			return false
+		}
+	}
+
+	isForged := func(p pack) bool { return p.Number < 0 || p.Number >= maxPackNumber }
+	return !slices.ContainsFunc(p.Packs, isForged) && (p.Live == nil || len(p.Live) == len(p.Packs))
+}
+
+func (e *indexedExtent) valid(packs int) bool {
+	switch {
+	case !filepath.IsLocal(e.Path) || e.Offset < 0 || e.Size < 0:
+		return false
+	case e.Map != nil:
+		return e.Blocks == nil && e.Map.valid(blocksIn(e.Size), packs)
+	}
+	return len(e.Blocks) == blocksIn(e.Size)*blockEntrySize && refersToPacks(e.Blocks, packs)
+}
+
+// refersToPacks reports whether all entries refer to one of a number of packs.
+func refersToPacks(entries []byte, packs int) bool {
+	for _, b := range entriesOf(entries) {
+		if int(b.pack) >= packs {
+			return false
+		}
+	}
+	return true
+}
+
+// storedPart reads a part of an index. Its large extents lack their Blocks; see expand.
+func (r *Repository) storedPart(name string) (indexPart, error) {
 	return readRecord(r, name, indexPart.valid)
+}
+
+// indexPart reads a part of an index with all Blocks.
+func (r *Repository) indexPart(name string) (indexPart, error) {
+	part, err := r.storedPart(name)
+	if err != nil {
+		return part, err
+	}
+	return part, r.expand(part)
 }
 
 // base is what a new backup may reuse: the newest complete backup, and the unfinished ones after it. Their blocks are
@@ -120,6 +179,7 @@ func (r *Repository) indexPart(name string) (indexPart, error) {
 type base struct {
 	repository *Repository
 	newest     string    // the ID of that backup, even if it cannot be used; empty if there is none
+	parent     record    // that backup, if it can be used
 	latest     string    // the highest ID of any backup
 	usable     packSizes // as they are listed, without those that are known to be bad
 	parts      []partRange
@@ -148,21 +208,12 @@ func (r *Repository) loadBase(ctx context.Context, full bool) (*base, error) {
 
 	var names []string
 	if b.newest != "" && !full {
-		newest, err := b.repository.record(b.newest)
-		if err != nil && !isFlaw(err) {
+		if err := b.loadParent(); err != nil {
 			return nil, err
 		}
-		b.usable, err = r.listPacks(slices.Collect(maps.Keys(newest.Packs)))
-		if err != nil {
-			return nil, err
-		}
-
-		for backup, sizes := range b.usable {
-			maps.DeleteFunc(sizes, func(n int, _ int64) bool { return !newest.Packs.has(packID{backup, n}) })
-		}
-		for n := range newest.Parts {
-			names = append(names, indexName(b.newest, n))
-		}
+	}
+	for n := range b.parent.Parts {
+		names = append(names, indexName(b.newest, n))
 	}
 
 	resumed, err := b.findUnfinished(dirs)
@@ -192,6 +243,24 @@ func (r *Repository) loadBase(ctx context.Context, full bool) (*base, error) {
 		}
 		return err
 	})
+}
+
+// loadParent makes the packs of the newest backup usable, unless its record has a flaw.
+func (b *base) loadParent() error {
+	parent, err := b.repository.record(b.newest)
+	if err != nil && isFlaw(err) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+
+	b.parent = parent
+	b.usable, err = b.repository.listPacks(slices.Collect(maps.Keys(parent.Packs)))
+	for backup, sizes := range b.usable {
+		maps.DeleteFunc(sizes, func(n int, _ int64) bool { return !parent.Packs.has(packID{backup, n}) })
+	}
+	return err
 }
 
 // findUnfinished makes the packs of the backups after the newest usable, and returns the parts of their indexes.
@@ -233,9 +302,9 @@ func isFlaw(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || model.CodeOf(err) == model.CodeRefused
 }
 
-// read returns a part, which is empty if it has a flaw.
+// read returns a stored part, which is empty if it has a flaw.
 func (b *base) read(name string) (indexPart, error) {
-	part, err := b.repository.indexPart(name)
+	part, err := b.repository.storedPart(name)
 	if err != nil && isFlaw(err) {
 		return indexPart{}, nil
 	}
@@ -246,10 +315,11 @@ func (b *base) read(name string) (indexPart, error) {
 }
 
 func (b *base) countLive(part indexPart) {
-	live := make([]int, len(part.Packs))
-	for _, e := range part.Extents {
-		for _, block := range e.blocks() {
-			live[block.pack]++
+	live := part.Live
+	if live == nil { // an index of baseBackupFormat
+		live = make([]int, len(part.Packs))
+		for at := range part.places {
+			live[at.pack]++
 		}
 	}
 

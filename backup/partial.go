@@ -47,16 +47,17 @@ func (r *Repository) ReadFiles(ctx context.Context, id string, want func(string)
 
 	f := &fetcher{repository: r}
 	err = datacopy.Each(ctx, b.Parts, func(ctx context.Context, n int) error {
-		part, err := r.indexPart(indexName(id, n))
+		part, err := r.storedPart(indexName(id, n))
 		if err != nil {
+			return err
+		}
+		part.Extents = slices.DeleteFunc(part.Extents, func(e indexedExtent) bool { return !want(e.Path) })
+		if err := r.expand(part); err != nil {
 			return err
 		}
 
 		needed := make([][]place, len(part.Packs))
 		for _, e := range part.Extents {
-			if !want(e.Path) {
-				continue
-			}
 			for i, b := range e.blocks() {
 				needed[b.pack] = append(needed[b.pack], part.place(&e, i, b))
 			}

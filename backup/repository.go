@@ -3,7 +3,7 @@
 //
 // A cluster has one directory in a repository:
 //
-//	00000001/000000010000000000000003     WAL and timeline histories, as in package archive
+//	00000001/000000010000000000000003     WAL and timeline histories, as in package archive; see summaryMagic
 //	packs-ID/000000 ...                   the blocks that backup ID was the first to store; see pack
 //	backup-ID/index.000000 ...            all its files, and where their blocks are; see indexPart
 //	backup-ID/manifest.yaml               the cluster's manifest
@@ -157,7 +157,8 @@ func newBuffer() *bytes.Buffer {
 }
 
 // Put implements archive.Store. Nothing is stored unless content ends without an error. Only the stored form is held in
-// memory. If content has a method Size, readers of the file need less memory too.
+// memory. If content has a method Size, readers of the file need less memory too. With ReadAt as well, a WAL segment
+// gets its summary.
 func (r *Repository) Put(name string, content io.Reader) (err error) {
 	stored := newBuffer()
 	defer buffers.Put(stored)
@@ -168,6 +169,9 @@ func (r *Repository) Put(name string, content io.Reader) (err error) {
 
 	e := encoders.Get().(*zstd.Encoder)
 	defer encoders.Put(e)
+	if _, err := out.Write(r.summaryFrame(name, content, e)); err != nil {
+		return err
+	}
 	if sized, ok := content.(interface{ Size() int64 }); ok {
 		e.ResetContentSize(out, sized.Size())
 	} else {
@@ -224,7 +228,7 @@ func (r *Repository) Sizes(dir string) (map[string]int64, error) {
 // verify reads a whole file, and fails like Get. A part of an index must also belong under its name.
 func (r *Repository) verify(name string) error {
 	if strings.HasPrefix(path.Base(name), indexStream+".") {
-		_, err := r.indexPart(name)
+		_, err := r.storedPart(name)
 		return err
 	}
 
@@ -308,6 +312,7 @@ func (r *Repository) Get(name string) (io.ReadCloser, error) {
 
 func (r *Repository) decode(name string, data []byte) ([]byte, error) {
 	mustBeEncrypted := len(r.identities) > 0 && !r.lenient
+	hasSummary := bytes.HasPrefix(data, []byte(summaryMagic))
 	switch {
 	case bytes.HasPrefix(data, []byte(ageMagic)):
 		from, err := age.Decrypt(bytes.NewReader(data), r.keysFor(name)...)
@@ -325,7 +330,7 @@ func (r *Repository) decode(name string, data []byte) ([]byte, error) {
 			return nil, damaged(name, err)
 		}
 		data = opened.Bytes()
-	case mustBeEncrypted && bytes.HasPrefix(data, []byte(zstdMagic)):
+	case mustBeEncrypted && (hasSummary || bytes.HasPrefix(data, []byte(zstdMagic))):
 		return nil, model.Errorf(model.CodeRefused, "%s %s", name, notEncrypted).
 			WithHint("if it was written before the repository had a key, set spec.pgctl.backup.acceptUnencrypted")
 	case mustBeEncrypted:
@@ -342,6 +347,9 @@ func (r *Repository) decode(name string, data []byte) ([]byte, error) {
 	plain, err := decoder().DecodeAll(data, room.AvailableBuffer())
 	if err != nil {
 		return nil, damaged(name, err)
+	}
+	if hasSummary && len(plain) == 0 {
+		return nil, damaged(name, io.ErrUnexpectedEOF)
 	}
 	return plain, nil
 }

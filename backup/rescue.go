@@ -224,7 +224,7 @@ func (s *search) inFiles(ctx context.Context, read func(place) ([]byte, error)) 
 	})
 
 	for _, p := range places {
-		if s.wanted[p.hash] == nil {
+		if s.wanted[p.hash] == nil || p.path == "" { // only repositories have the pieces of a blockMap
 			continue
 		}
 		data, err := read(p)

@@ -135,6 +135,10 @@ type BaseBackup struct {
 	Finished time.Time `json:"finished"`
 	Size     int64     `json:"size"`   // in bytes
 	Stored   int64     `json:"stored"` // bytes that it has added to the repository, after compression
+	// Read is the bytes that it has read from the instance. It has inherited the others from the backup before.
+	Read int64 `json:"read,omitempty"`
+	// FullReadReason says why it could inherit nothing, such as "there is no earlier backup".
+	FullReadReason string `json:"fullReadReason,omitempty"`
 	// Damage describes pages that were already invalid in the instance. No undamaged one was available.
 	Damage string `json:"damage,omitempty"`
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
@@ -49,11 +50,15 @@ func (c SetMigration) minLevel() int {
 }
 
 func (c SetBackups) minLevel() int {
-	return levelIf(!reflect.ValueOf(c.State.Files).IsZero(), levelProofs)
+	return max(levelIf(!reflect.ValueOf(c.State.Files).IsZero(), levelProofs), levelOfBackups(c.State.Backups))
 }
 
 func (c UpdateSeries) minLevel() int {
-	return levelIf(!reflect.ValueOf(c.Entry.Files).IsZero(), levelProofs)
+	return max(levelIf(!reflect.ValueOf(c.Entry.Files).IsZero(), levelProofs), levelOfBackups(c.Entry.Backups))
+}
+
+func levelOfBackups(all []model.BaseBackup) int {
+	return levelIf(slices.ContainsFunc(all, func(b model.BaseBackup) bool { return b.Read > 0 }), levelSchemas)
 }
 
 func (c StartOperation) minLevel() int {

@@ -7,9 +7,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"syscall"
 
+	"golang.org/x/sys/unix"
 	"golang.org/x/time/rate"
 )
 
@@ -50,6 +52,14 @@ type Reader struct {
 // that are valid until use returns. It returns the extent with the size that it had, or false if the file is gone. It
 // stops at the first error of the file, the Limiter or use, and returns that. An invalid page is no error; see Damage.
 func (r *Reader) Read(ctx context.Context, e Extent, use func(data []byte) error) (_ Extent, found bool, _ error) {
+	return r.ReadExcept(ctx, e, nil, func(_ int64, data []byte) error { return use(data) })
+}
+
+// ReadExcept is like Read, but leaves out each block of the extent for which skip is true, and gives use the offset in
+// the file. Such blocks count toward the size even if the file has lost them meanwhile.
+func (r *Reader) ReadExcept(
+	ctx context.Context, e Extent, skip []bool, use func(offset int64, data []byte) error,
+) (_ Extent, found bool, _ error) {
 	if e.Dir {
 		return e, true, nil
 	}
@@ -66,21 +76,56 @@ func (r *Reader) Read(ctx context.Context, e Extent, use func(data []byte) error
 	buffer := chunks.Get().(*[chunkSize]byte)
 	defer chunks.Put(buffer)
 
-	limit := e.readLimit()
-	for e.Size = 0; e.End() < limit; {
-		n, err := readAt(f, buffer[:], e.End())
-		r.Verifier.Check(e.Path, e.End(), buffer[:n])
-		e.Size += int64(n)
-		if err != nil {
-			return e, true, err
+	spans := e.spans(skip)
+	scattered := slices.Contains(skip, true)
+	for i, s := range spans {
+		if scattered && i%prefetchedSpans == 0 {
+			prefetch(f, spans[i:min(i+prefetchedSpans, len(spans))])
 		}
 
-		err = errors.Join(r.Limiter.Wait(ctx, n), use(buffer[:n]))
-		if err != nil || n < chunkSize {
+		n, err := readAt(f, buffer[:s.size], s.offset)
+		r.Verifier.Check(e.Path, s.offset, buffer[:n])
+		if err == nil {
+			err = errors.Join(r.Limiter.Wait(ctx, n), use(s.offset, buffer[:n]))
+		}
+		if err != nil || int64(n) < s.size {
+			e.Size = s.offset + int64(n) - e.Offset
 			return e, true, err
 		}
 	}
+
+	e.Size = e.readLimit() - e.Offset
 	return e, true, nil
+}
+
+// span is the range of a file for one read, in bytes.
+type span struct{ offset, size int64 }
+
+// spans returns what is read of e, apart from the blocks to skip.
+func (e Extent) spans(skip []bool) (all []span) {
+	for at := e.Offset; at < e.readLimit(); at += BlockSize {
+		block := int((at - e.Offset) / BlockSize)
+		switch last := len(all) - 1; {
+		case block < len(skip) && skip[block]:
+		case last >= 0 && all[last].offset+all[last].size == at && all[last].size < chunkSize:
+			all[last].size += BlockSize
+		default:
+			all = append(all, span{at, BlockSize})
+		}
+	}
+	return all
+}
+
+// prefetchedSpans is how many reads of scattered blocks the disk gets at once.
+const prefetchedSpans = 16
+
+// prefetch has the kernel read spans and nothing else. Its own readahead would fetch all of a file for a third of it.
+func prefetch(f *os.File, spans []span) {
+	fd := int(f.Fd())
+	_ = unix.Fadvise(fd, 0, 0, unix.FADV_RANDOM) // advice only saves time
+	for _, s := range spans {
+		_ = unix.Fadvise(fd, s.offset, s.size, unix.FADV_WILLNEED)
+	}
 }
 
 func (r *Reader) open(name string) (*os.File, error) {

@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"regexp"
 	"slices"
@@ -173,7 +174,7 @@ var labelTimelinePattern = regexp.MustCompile(`(?m)^START TIMELINE: (\d+)$`)
 // StopBackup ends a backup whose files have all been read, without waiting for the archive. It returns the position up
 // to which the copy needs WAL. It fails if a standby has been promoted meanwhile.
 func (s *Session) StopBackup(ctx context.Context) (e Ending, end model.Position, err error) {
-	e.Control, err = s.readControl(ctx)
+	e.Control, err = s.ReadControl(ctx)
 	if err != nil {
 		return e, end, err
 	}
@@ -209,8 +210,24 @@ func (s *Session) StopBackup(ctx context.Context) (e Ending, end model.Position,
 	return e, model.Position{Timeline: model.Timeline(timeline), LSN: lsn}, errors.Join(err, timelineErr)
 }
 
-// readControl reads pg_control until it is not torn.
-func (s *Session) readControl(ctx context.Context) ([]byte, error) {
+// History returns that of the timeline which the instance writes or replays, followed by the timeline itself with the
+// highest LSN as its End. Without a history file, it has only that. It fails if the connection is lost.
+func (s *Session) History(ctx context.Context) (model.TimelineHistory, error) {
+	at, err := s.position(ctx)
+	if err != nil {
+		return nil, err
+	}
+	text, err := s.ReadFile(ctx, "pg_wal/"+wal.HistoryName(at.Timeline), 0, chunkSize)
+	if err != nil {
+		return nil, err
+	}
+
+	history, err := model.ParseHistory(string(text))
+	return append(history, model.TimelineSwitch{Timeline: at.Timeline, End: math.MaxUint64}), err
+}
+
+// ReadControl reads pg_control until it is not torn. It fails after a second, or like ReadFile.
+func (s *Session) ReadControl(ctx context.Context) ([]byte, error) {
 	for range 20 {
 		data, err := s.ReadFile(ctx, ControlFile, 0, pageSize)
 		if err != nil || wal.IsControlIntact(data) {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -105,7 +106,7 @@ func printPeriods(w io.Writer, all []api.BackupSeries) {
 
 // printBackups prints a table of the base and logical backups of the given series, oldest first.
 func printBackups(w io.Writer, all []api.BackupSeries) {
-	fmt.Fprintln(w, "ID\tRESTORABLE FROM\tLSN\tTIMELINE\tVERSION\tSIZE\tSTORED\tINSTANCE\tVERDICT")
+	fmt.Fprintln(w, "ID\tRESTORABLE FROM\tLSN\tTIMELINE\tVERSION\tSIZE\tREAD\tSTORED\tINSTANCE\tVERDICT")
 	for _, e := range slices.Backward(all) {
 		for _, b := range e.Backups {
 			from := b.WindowStart().Local().Format(time.RFC3339)
@@ -125,12 +126,13 @@ func printBackups(w io.Writer, all []api.BackupSeries) {
 				from += " (second)"
 			}
 
-			fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\t%s\n", b.ID, from, b.End, b.Timeline, e.Version,
-				model.FormatBytes(b.Size), model.FormatBytes(b.Stored), b.Instance, untrusted.Line(b.Verdict().String()))
+			fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\t%s\t%s\n", b.ID, from, b.End, b.Timeline, e.Version,
+				model.FormatBytes(b.Size), model.FormatBytes(cmp.Or(b.Read, b.Size)), model.FormatBytes(b.Stored),
+				b.Instance, untrusted.Line(b.Verdict().String()))
 		}
 
 		for _, d := range e.Dumps {
-			fmt.Fprintf(w, "%s\t-\t-\t-\t%d\t%s\t%s\t%s\t-\n",
+			fmt.Fprintf(w, "%s\t-\t-\t-\t%d\t%s\t-\t%s\t%s\t-\n",
 				d.ID, e.Version, model.FormatBytes(d.Size), model.FormatBytes(d.Stored), d.Instance)
 		}
 	}

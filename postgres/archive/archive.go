@@ -69,7 +69,7 @@ func push(s Store, path string) error {
 	}
 
 	content := io.MultiReader(f, checkAtEOF(func() error { return verify(file, f) }))
-	err = s.Put(Key(file.Name), sizedReader{content, info.Size()})
+	err = s.Put(Key(file.Name), sizedReader{content, f, info.Size()})
 	if !errors.Is(err, fs.ErrExist) {
 		return err
 	}
@@ -221,9 +221,10 @@ func missingSegmentError(s Store, h model.TimelineHistory, wanted wal.File) erro
 	return model.Errorf(model.CodeNotFound, "gap in the WAL archive: %s is missing but later WAL exists", wanted.Name)
 }
 
-// sizedReader tells a Store how much it will read.
+// sizedReader tells a Store how much it will read, and lets it look at that beforehand.
 type sizedReader struct {
 	io.Reader
+	io.ReaderAt
 	size int64
 }
 

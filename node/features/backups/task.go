@@ -328,7 +328,7 @@ func succeed(op model.Operation, result backup.CatalogUpdate) model.Operation {
 	case model.OpDeleteBackup:
 		return op.Succeed("deleted backup %s", op.Target)
 	default:
-		return op.Succeed("created backup %s in %s", op.Target, took)
+		return op.Succeed("created backup %s in %s%s", op.Target, took, describeReading(result.Catalog, op.Target))
 	}
 }
 
@@ -431,6 +431,7 @@ func (t *attempt) create(
 	if all := t.repository.State.Backups; len(all) > 0 && all[len(all)-1].Checked.Bad() {
 		request.Full = true
 	}
+	request.Doubt = latestDoubt(t.repository.State, slices.Collect(t.Store.State().Instances(t.cluster.Name)))
 	if others := stored.OtherRepository(t.repository.Name).State.Backups; len(others) > 0 {
 		request.After = others[len(others)-1].ID
 	}

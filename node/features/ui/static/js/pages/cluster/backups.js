@@ -27,7 +27,11 @@ function verdictBadge({ at = "", reason = "" }) {
   return at ? badge(`Proven ${dateTime(at)}`, "good") : badge("Unproven");
 }
 
-const BASE_COLUMNS = [...COLUMNS, { label: "Verdict", cell: (b) => verdictBadge(verdict(b)) }];
+const BASE_COLUMNS = [
+  ...COLUMNS,
+  { label: "Read", cell: (b) => (b.fullReadReason ? `All, because ${b.fullReadReason}` : bytes(b.read ?? b.size)) },
+  { label: "Verdict", cell: (b) => verdictBadge(verdict(b)) },
+];
 
 // As model.Instance.LastScrub.
 const lastScrub = (i) => (i.scrub?.incarnation === i.incarnation ? i.scrub : {});

@@ -1,0 +1,142 @@
+package datacopy
+
+import (
+	"strconv"
+	"strings"
+
+	"github.com/pgctl/pgctl/postgres/wal"
+)
+
+const (
+	pagesPerBlock = BlockSize / pageSize
+
+	// From PostgreSQL's catalog/pg_tablespace.dat.
+	defaultTablespace = 1663
+	globalTablespace  = 1664
+)
+
+// Changes tells which blocks of a data directory a stretch of WAL has left alone. Any instance that is at the end of
+// the stretch has the same rows in them as any other had at its start. A block may have changed if:
+//
+//   - it is not in the main fork of a relation, or is the first of its file;
+//   - a record names one of its pages;
+//   - it lies beyond a length to which the relation was cut, which is 0 if that was created or dropped;
+//   - its database was created, moved or dropped.
+//
+// Files also grow without WAL, so that holds only for a block that both instances have whole. Changes takes at most one
+// bit per block, however long the stretch is.
+type Changes struct {
+	relations map[wal.Relation]*relationChanges
+	databases map[uint32]bool
+}
+
+type relationChanges struct {
+	blocks int64    // that it has whole
+	limit  int64    // the first block that a cut has touched
+	named  []uint64 // a bit for each block; nil if none is set
+}
+
+// HasUsualLayout reports whether pages and files have the sizes that Changes assumes.
+func HasUsualLayout(c wal.ControlData) bool {
+	return c.BlockSize == pageSize && c.BlocksPerFile == segmentPages
+}
+
+// NewChanges returns that of no WAL at all, for the result of List.
+func NewChanges(files []Extent) *Changes {
+	c := &Changes{relations: map[wal.Relation]*relationChanges{}, databases: map[uint32]bool{}}
+	for _, f := range files {
+		id, first, ok := parseMainFork(f.Path)
+		if !ok || f.Size < 2*BlockSize {
+			continue
+		}
+
+		if c.relations[id] == nil {
+			c.relations[id] = &relationChanges{limit: wal.NoLimit}
+		}
+		r := c.relations[id]
+		r.blocks = max(r.blocks, first+f.Size/BlockSize)
+	}
+	return c
+}
+
+// parseMainFork returns the relation whose main fork has a file, and the block of it at which the file begins.
+func parseMainFork(name string) (id wal.Relation, first int64, ok bool) {
+	m := relationPattern.FindStringSubmatch(name)
+	ok = m != nil && m[1] == "" && m[3] == ""
+	if !ok {
+		return id, 0, false
+	}
+
+	number := func(text string, bits int) uint32 {
+		n, err := strconv.ParseUint(text, 10, bits)
+		ok = ok && err == nil
+		return uint32(n)
+	}
+	switch dirs := strings.Split(name, "/"); dirs[0] {
+	case "global":
+		id.Tablespace = globalTablespace
+	case "base":
+		id.Tablespace = defaultTablespace
+		id.Database = number(dirs[1], 32)
+	default:
+		id.Tablespace = number(dirs[1], 32)
+		id.Database = number(dirs[3], 32)
+	}
+	id.FileNode = number(m[2], 32)
+
+	const segmentBits = 15 // of the 32 in the number of a page
+	first = int64(number("0"+m[4], segmentBits)) * segmentPages / pagesPerBlock
+	return id, first, ok
+}
+
+// Add extends the stretch. The order of summaries does not matter. It ignores wal.Summary.Unknown.
+func (c *Changes) Add(s wal.Summary) {
+	for _, oid := range s.Databases {
+		c.databases[oid] = true
+	}
+
+	for _, changed := range s.Relations {
+		r := c.relations[changed.Relation]
+		if r == nil {
+			continue
+		}
+		r.limit = min(r.limit, int64(changed.Limit/pagesPerBlock))
+		for page := range changed.Pages {
+			r.name(int64(page / pagesPerBlock))
+		}
+	}
+}
+
+func (r *relationChanges) name(block int64) {
+	if block >= r.blocks {
+		return
+	}
+	if r.named == nil {
+		r.named = make([]uint64, r.blocks/64+1)
+	}
+	r.named[block/64] |= 1 << (block % 64)
+}
+
+func (r *relationChanges) isNamed(block int64) bool {
+	return r.named != nil && r.named[block/64]&(1<<(block%64)) != 0
+}
+
+// Unchanged reports for each whole block of an extent whether the WAL has left it alone. It returns nil if that is so
+// for none, as it is if c is nil. It is safe for concurrent use.
+func (c *Changes) Unchanged(e Extent) []bool {
+	if c == nil {
+		return nil
+	}
+	id, first, ok := parseMainFork(e.Path)
+	r := c.relations[id]
+	if !ok || r == nil || c.databases[id.Database] {
+		return nil
+	}
+
+	unchanged := make([]bool, e.Size/BlockSize)
+	for i := range unchanged {
+		block := first + e.Offset/BlockSize + int64(i)
+		unchanged[i] = block != first && block < min(r.blocks, r.limit) && !r.isNamed(block)
+	}
+	return unchanged
+}
