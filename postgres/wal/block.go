@@ -68,13 +68,13 @@ type Block struct {
 
 // Parse appends the block references of the record to blocks, and returns them with its main data. It returns neither
 // for a malformed record.
-func (r Record) Parse(blocks []Block) (_ []Block, data []byte) {
+func (r *Record) Parse(blocks []Block) (_ []Block, data []byte) {
 	rest := r.bytes[recordHeaderSize:]
 	first := len(blocks)
 
 	// All headers come first. They announce the size of the payload that follows them.
 	payload := 0
-	var previous Block
+	var previous Relation
 	for len(rest) > payload {
 		skip := 5
 		switch id := rest[0]; {
@@ -87,12 +87,14 @@ func (r Record) Parse(blocks []Block) (_ []Block, data []byte) {
 			skip = 3
 		case id == idToplevelXID:
 		case id <= maxBlockID:
-			skip = previous.readHeader(rest)
+			blocks = slices.Grow(blocks, 1)[:len(blocks)+1]
+			b := &blocks[len(blocks)-1]
+			skip = b.readHeader(rest, previous)
 			if skip == 0 {
 				return blocks[:first], nil
 			}
-			blocks = append(blocks, previous)
-			payload += previous.imageSize + previous.dataSize
+			previous = b.Relation
+			payload += b.imageSize + b.dataSize
 		default:
 			return blocks[:first], nil
 		}
@@ -111,10 +113,14 @@ func (r Record) Parse(blocks []Block) (_ []Block, data []byte) {
 	return blocks, rest
 }
 
-// readHeader turns the previous reference into the next one. It returns the size of that header, or 0 if it is cut off.
-func (b *Block) readHeader(text []byte) (size int) {
-	var header [27]byte // the longest
-	copy(header[:], text)
+// readHeader sets all of b but its image and data. It returns the size of the header, or 0 if that is cut off.
+func (b *Block) readHeader(text []byte, previous Relation) (size int) {
+	const longest = 27
+	header := text
+	if len(text) < longest {
+		header = make([]byte, longest)
+		copy(header, text)
+	}
 	short := func(at int) int { return int(binary.NativeEndian.Uint16(header[at:])) }
 
 	b.Fork = header[1] & forkMask
@@ -137,6 +143,7 @@ func (b *Block) readHeader(text []byte) (size int) {
 		}
 	}
 
+	b.Relation = previous
 	if header[1]&sameRelation == 0 {
 		b.Relation = parseRelation(header[size:])
 		size += relationSize

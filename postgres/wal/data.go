@@ -14,7 +14,7 @@ type fields struct {
 	short bool
 }
 
-func (r Record) fields() fields {
+func (r *Record) fields() fields {
 	_, data := r.Parse(nil)
 	return fields{rest: data}
 }
@@ -68,7 +68,7 @@ func (f *fields) timestamp() time.Time {
 
 // Stamp returns a time at or after which the record was written, or the zero time if it has none. commit reports
 // whether it is that of a commit. PREPARE TRANSACTION and ROLLBACK PREPARED count as such, since they must last too.
-func (r Record) Stamp() (t time.Time, commit bool) {
+func (r *Record) Stamp() (t time.Time, commit bool) {
 	switch kind := r.Kind(); kind {
 	case ShutdownCheckpoint, OnlineCheckpoint:
 		return r.checkpointTime(), false
@@ -88,7 +88,7 @@ func (r Record) Stamp() (t time.Time, commit bool) {
 // checkpoint of another size counts as having no time, since a wrong one would end a restore before its target.
 var checkpointTimeOffsets = map[int]int{88: 64, 96: 72}
 
-func (r Record) checkpointTime() time.Time {
+func (r *Record) checkpointTime() time.Time {
 	f := r.fields()
 	offset, known := checkpointTimeOffsets[len(f.rest)]
 	if !known {
@@ -99,14 +99,14 @@ func (r Record) checkpointTime() time.Time {
 }
 
 // Redo returns the redo point of a checkpoint record, or 0 if it is malformed.
-func (r Record) Redo() model.LSN {
+func (r *Record) Redo() model.LSN {
 	f := r.fields()
 	return model.LSN(f.uint64())
 }
 
 // CreatedTablespace returns the content of a CreateTablespace record, or zeros if it is malformed. location is part of
 // the record, and is empty for a tablespace inside the data directory.
-func (r Record) CreatedTablespace() (oid uint32, location []byte) {
+func (r *Record) CreatedTablespace() (oid uint32, location []byte) {
 	f := r.fields()
 	oid = f.uint32()
 	return oid, bytes.TrimRight(f.rest, "\x00")
@@ -114,7 +114,7 @@ func (r Record) CreatedTablespace() (oid uint32, location []byte) {
 
 // MaxPrepared returns max_prepared_transactions in a ParameterChange record (xl_parameter_change), or 0 if that is
 // malformed.
-func (r Record) MaxPrepared() int {
+func (r *Record) MaxPrepared() int {
 	f := r.fields()
 	f.take(12) // max_connections, max_worker_processes and max_wal_senders
 	return int(f.uint32())
@@ -122,7 +122,7 @@ func (r Record) MaxPrepared() int {
 
 // setsMinimalLevel reports whether a ParameterChange record has wal_level = minimal, or is malformed. New relations are
 // then filled without WAL.
-func (r Record) setsMinimalLevel() bool {
+func (r *Record) setsMinimalLevel() bool {
 	f := r.fields()
 	f.take(20) // five limits
 	return f.uint32() == 0
@@ -130,7 +130,7 @@ func (r Record) setsMinimalLevel() bool {
 
 // CopiedDatabase returns the OIDs in a CopyDatabase record. They are equal if the database moves to another tablespace,
 // or the record is malformed.
-func (r Record) CopiedDatabase() (from, to uint32) {
+func (r *Record) CopiedDatabase() (from, to uint32) {
 	f := r.fields()
 	to = f.uint32()
 	f.take(4) // its tablespace
@@ -160,7 +160,7 @@ const (
 )
 
 // Outcome decodes a Commit, Abort, CommitPrepared or AbortPrepared record. It returns ErrInvalid if that is too short.
-func (r Record) Outcome() (Outcome, error) {
+func (r *Record) Outcome() (Outcome, error) {
 	o := Outcome{XID: r.XID(), Committed: r.Kind() == Commit || r.Kind() == CommitPrepared}
 	f := r.fields()
 	f.timestamp() // see Stamp
@@ -199,7 +199,7 @@ func (r Record) Outcome() (Outcome, error) {
 }
 
 // statsItemSize returns the size of xl_xact_stats_item, whose object ID has 64 bits since PostgreSQL 18.
-func (r Record) statsItemSize() int {
+func (r *Record) statsItemSize() int {
 	if r.magic > magicOf17 {
 		return 16
 	}

@@ -77,10 +77,19 @@ func (r *Reader) Next() (Record, error) {
 		}
 	}
 
+	var record Record
+	if err := r.read(&record); err != nil {
+		return Record{}, err
+	}
+	return record, nil
+}
+
+// read decodes the record at r.next in place, since copying one takes as long.
+func (r *Reader) read(record *Record) error {
 	for {
-		record, err := r.readRecord()
-		if !errors.Is(err, errOverwritten) {
-			return record, err
+		err := r.readRecord(record)
+		if err == nil || !errors.Is(err, errOverwritten) {
+			return err
 		}
 	}
 }
@@ -148,32 +157,35 @@ func (r *Reader) lengthAt(start model.LSN) int {
 	return int(binary.NativeEndian.Uint32(r.page[start%PageSize:]))
 }
 
-func (r *Reader) readRecord() (Record, error) {
+func (r *Reader) readRecord(record *Record) error {
 	r.record = r.record[:0]
 	if err := r.load(pageOf(r.next)); err != nil {
-		return Record{}, err
+		return err
 	}
 	if r.next%PageSize == 0 {
 		if err := r.skipHeader(0); err != nil {
-			return Record{}, err
+			return err
 		}
 	}
 
 	start := r.next
 	if start%recordAlignment != 0 || r.lengthAt(start) < recordHeaderSize {
-		return Record{}, invalid("there is no record at %s", start)
+		return invalid("there is no record at %s", start)
 	}
-	bodySum, err := r.assemble(r.lengthAt(start))
+	data, bodySum, err := r.take(r.lengthAt(start))
 	if err != nil {
-		return Record{}, err
+		return err
 	}
 
-	record := Record{Start: start, End: roundUp(r.next, recordAlignment), bytes: r.record, magic: r.header.magic}
-	if checksum(r.record, bodySum) != record.Checksum() {
-		return Record{}, invalid("the record at %s has a wrong checksum", start)
+	record.Start = start
+	record.End = roundUp(r.next, recordAlignment)
+	record.bytes = data
+	record.magic = r.header.magic
+	if checksum(data, bodySum) != record.Checksum() {
+		return invalid("the record at %s has a wrong checksum", start)
 	}
 	if r.previous != 0 && record.previous() != r.previous {
-		return Record{}, invalid("the record at %s does not follow that at %s", start, r.previous)
+		return invalid("the record at %s does not follow that at %s", start, r.previous)
 	}
 
 	if record.Kind() == Switch {
@@ -181,7 +193,19 @@ func (r *Reader) readRecord() (Record, error) {
 	}
 	r.previous = start
 	r.next = record.End
-	return record, nil
+	return nil
+}
+
+// take returns the record of the given length at r.next, and the CRC of its body. Most lie in one page, and need no copy.
+func (r *Reader) take(length int) (data []byte, bodySum uint32, err error) {
+	rest := r.page[r.next%PageSize:]
+	if length > len(rest) {
+		bodySum, err = r.assemble(length)
+		return r.record, bodySum, err
+	}
+
+	r.next += model.LSN(length)
+	return rest[:length], crc32.Checksum(rest[recordHeaderSize:length], castagnoli), nil
 }
 
 // assemble appends the record of the given length at r.next to the empty r.record, and returns the CRC of its body.

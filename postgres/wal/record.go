@@ -95,7 +95,7 @@ type Record struct {
 }
 
 // Kind returns the type of the record.
-func (r Record) Kind() Kind {
+func (r *Record) Kind() Kind {
 	manager := Kind(r.bytes[managerOffset]) << 8
 	operation := Kind(r.bytes[infoOffset] & managerInfoMask)
 	if manager == managerTransaction || manager == managerHeap {
@@ -105,29 +105,30 @@ func (r Record) Kind() Kind {
 }
 
 // InitsPage reports whether an insert into a heap, or an update, begins its page afresh.
-func (r Record) InitsPage() bool { return r.bytes[infoOffset]&infoFlag != 0 }
+func (r *Record) InitsPage() bool { return r.bytes[infoOffset]&infoFlag != 0 }
 
 // XID returns the ID of the transaction or subtransaction that has written the record, or 0.
-func (r Record) XID() uint32 { return binary.NativeEndian.Uint32(r.bytes[xidOffset:]) }
+func (r *Record) XID() uint32 { return binary.NativeEndian.Uint32(r.bytes[xidOffset:]) }
 
 // Checksum returns the CRC that is stored in the record.
-func (r Record) Checksum() uint32 { return binary.NativeEndian.Uint32(r.bytes[crcOffset:]) }
+func (r *Record) Checksum() uint32 { return binary.NativeEndian.Uint32(r.bytes[crcOffset:]) }
 
-func (r Record) previous() model.LSN {
+func (r *Record) previous() model.LSN {
 	return model.LSN(binary.NativeEndian.Uint64(r.bytes[previousOffset:]))
 }
 
 // isLong reports whether Reader.SkipLongData applies to the record.
-func (r Record) isLong() bool { return binary.NativeEndian.Uint32(r.bytes) > longRecord }
+func (r *Record) isLong() bool { return binary.NativeEndian.Uint32(r.bytes) > longRecord }
 
 // Clone returns a copy that outlives the next call of Reader.Next.
-func (r Record) Clone() Record {
-	r.bytes = slices.Clone(r.bytes)
-	return r
+func (r *Record) Clone() Record {
+	clone := *r
+	clone.bytes = slices.Clone(r.bytes)
+	return clone
 }
 
 // Disable turns a record without block references into one that recovery ignores. See Encode.
-func (r Record) Disable() {
+func (r *Record) Disable() {
 	r.bytes[managerOffset] = byte(Noop >> 8)
 	r.bytes[infoOffset] = byte(Noop)
 }
@@ -140,7 +141,7 @@ type Piece struct {
 
 // Encode returns the record as it lies between the headers of pages. It renews the checksum first, so the pieces can
 // replace the original after Disable or a change to its data. segmentSize is in bytes.
-func (r Record) Encode(segmentSize int64) (pieces []Piece) {
+func (r *Record) Encode(segmentSize int64) (pieces []Piece) {
 	bodySum := crc32.Checksum(r.bytes[recordHeaderSize:], castagnoli)
 	binary.NativeEndian.PutUint32(r.bytes[crcOffset:], checksum(r.bytes, bodySum))
 

@@ -79,13 +79,13 @@ func Summarize(segment io.Reader, size int64, from, to model.LSN) (Summary, erro
 		err = nil
 	}
 
+	var record Record
 	for err == nil && reader.next < to {
-		var record Record
-		record, err = reader.Next()
+		err = reader.read(&record)
 		if err != nil {
 			s.Tail = reader.record
 		} else if from <= record.Start && record.Start < to {
-			s.note(record)
+			s.note(&record)
 		}
 	}
 	if err != nil && !errors.Is(err, errEndOfSegment) {
@@ -112,7 +112,7 @@ func Between(before, after Summary) (Summary, error) {
 	}
 
 	var s summarizer
-	s.note(r)
+	s.note(&r)
 	return s.finish(), nil
 }
 
@@ -147,7 +147,7 @@ func (s *summarizer) relation(r Relation) *notedRelation {
 	return *cached
 }
 
-func (s *summarizer) note(r Record) {
+func (s *summarizer) note(r *Record) {
 	kind := r.Kind()
 	var understood bool
 	switch manager := kind.manager(); {
@@ -171,7 +171,7 @@ func (s *summarizer) note(r Record) {
 	}
 }
 
-func (s *summarizer) noteBlocks(r Record) bool {
+func (s *summarizer) noteBlocks(r *Record) bool {
 	var data []byte
 	s.blocks, data = r.Parse(s.blocks[:0])
 	for i := range s.blocks {
@@ -194,7 +194,7 @@ func (s *summarizer) noteLimit(r Relation, pages uint32) {
 
 // noteTransaction notes the relations that r drops. That is a precaution, since one that takes over the file has a
 // record of its own. So a long record is passed over.
-func (s *summarizer) noteTransaction(r Record) bool {
+func (s *summarizer) noteTransaction(r *Record) bool {
 	ends := slices.Contains([]Kind{Commit, Abort, CommitPrepared, AbortPrepared}, r.Kind())
 	if !ends || r.isLong() || len(r.bytes) < leastDroppingRecord {
 		return true
@@ -211,7 +211,7 @@ func (s *summarizer) noteTransaction(r Record) bool {
 const leastDroppingRecord = recordHeaderSize + 8 + 4 + 4 + relationSize
 
 // noteStorage decodes xl_smgr_create and xl_smgr_truncate, from PostgreSQL's catalog/storage_xlog.h.
-func (s *summarizer) noteStorage(r Record) bool {
+func (s *summarizer) noteStorage(r *Record) bool {
 	const truncatesMainFork = 0x1 // SMGR_TRUNCATE_HEAP
 
 	f := r.fields()
@@ -233,7 +233,7 @@ func (s *summarizer) noteStorage(r Record) bool {
 	return !f.short && len(f.rest) == 0
 }
 
-func (s *summarizer) noteDatabase(r Record) bool {
+func (s *summarizer) noteDatabase(r *Record) bool {
 	f := r.fields()
 	s.Databases = append(s.Databases, f.uint32()) // each kind begins with that
 	return !f.short && slices.Contains([]Kind{CopyDatabase, CreateDatabase, DropDatabase}, r.Kind())

@@ -189,7 +189,7 @@ func FuzzRecord(f *testing.F) {
 		r.CreatedTablespace()
 		r.CopiedDatabase()
 		_, _ = r.Outcome()
-		new(summarizer).note(r)
+		new(summarizer).note(&r)
 
 		blocks, _ := r.Parse(nil)
 		for _, b := range blocks {
