@@ -38,7 +38,8 @@ var (
 	ofInPlace = []string{whenRunning, whenStopping, whenCopying, whenReplaying}
 )
 
-var recoveryOperations = slices.Concat(routineOperations, diskOperations, ddlOperations(), damageOperations())
+var recoveryOperations = slices.Concat(
+	routineOperations, diskOperations, ddlOperations(), damageOperations(), incrementOperations)
 
 var routineOperations = []recoveryOperation{
 	{name: "idle", weight: 1, lure: 2, run: func(*rr) { time.Sleep(6 * time.Second) }},

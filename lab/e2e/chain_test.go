@@ -1,0 +1,98 @@
+package e2e
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+func TestChainOfBackupsOn15(t *testing.T) {
+	rareCase(t, "backup", 200)
+
+	testChainOfBackups(t, "15")
+}
+
+func TestChainOfBackupsOnNewest(t *testing.T) {
+	rareCase(t, "backup", 200)
+
+	testChainOfBackups(t, installNewest(t))
+}
+
+// chainDDL is run in turn, one item before each backup.
+var chainDDL = [][]string{
+	{"create table extra as select n, string_agg from bulk where n % 5 = 0"},
+	{"create index on extra using spgist (point(n, n))", "create index on extra using hash (n)"},
+	{"delete from extra where n > 2000", "vacuum extra", "copy extra (n) from program 'seq 20000'"},
+	{"vacuum full extra"},
+	{"drop database if exists copied", "create database copied strategy file_copy"},
+	{"vacuum freeze", "drop table if exists earlier", "alter table extra rename to earlier"},
+}
+
+// Each of 30 backups inherits from the one before, under writes, DDL, failovers and a rewind. The last has all rows.
+func testChainOfBackups(t *testing.T, version string) {
+	s := newBackupStory(t, "chain", version, "repository: "+archiveDir(t))
+	s.fillTable(s.superuser(s.name), 20)
+	execAt(t, s.superuser(s.name), "create index on bulk (n)")
+	w := startWriter(t, s.name)
+
+	sources := map[string]bool{}
+	var last model.BaseBackup
+	for n := range 30 {
+		target := s.superuser(s.name)
+		execAt(t, target, chainDDL[n%len(chainDDL)]...)
+		execAt(t, target, fmt.Sprintf("update bulk set string_agg = md5(string_agg) where n %% 400 = %d", n))
+		switch n {
+		case 8, 20:
+			_, host := primaryOf(t, s.name)
+			killHost(t, host)
+			waitForWrites(t, w)
+			mustRun(t, "dev", "start", host)
+		case 14:
+			s.divergeStandby()
+		}
+		waitHealthy(t, s.name, 1)
+		s.exec(s.superuser(s.name), "checkpoint")
+
+		out := mustRun(t, "backup", "create", s.name, "--wait")
+		last = s.waitIdle(s.name, 2).Backups[1]
+		sources[last.Instance] = true
+		if last.FullReadReason != "" || last.Read >= last.Size {
+			t.Errorf("backup %d has inherited nothing:\n%s", n, out)
+		}
+	}
+	checkNoDataLoss(t, w)
+	if len(sources) != 2 {
+		t.Errorf("the backups are from %v", sources)
+	}
+
+	const digest = `select string_agg(relname || ' ' || query_to_xml(format(
+			'select count(*), sum(hashtextextended(t::text, 0)) from %s t', oid::regclass), false, true, ''), '' order by relname)
+		from pg_class where relkind = 'r' and relnamespace = 'public'::regnamespace`
+	mustRun(t, "restore", s.name, "--backup", last.ID, "--as", "restored", "--wait")
+	if want, got := s.query(s.superuser(s.name), digest), s.query(s.superuser("restored"), digest); got != want {
+		t.Errorf("the restored tables have %s, want %s", got, want)
+	}
+	execAt(t, s.superuser("restored"), "create extension pg_visibility")
+	waitForResult(t, s.superuser("restored"), "select count(*) from pg_check_visible('bulk')", "0")
+	mustRun(t, "backup", "verify", s.name, "--wait")
+	purgeCluster(t, "restored")
+	purgeCluster(t, s.name)
+}
+
+// divergeStandby has the standby commit on its own, and waits until pg_rewind has undone that.
+func (s *backupStory) divergeStandby() {
+	waitHealthy(s.t, s.name, 1)
+	stray := standbysOf(s.t, s.name)[0]
+	sockets, port := socketOf(s.t, s.name, stray.Name)
+	killDaemon(s.t, stray.Host)
+	execAt(s.t, "host="+sockets+" port="+port+" user=pgctl dbname=app",
+		"select pg_promote()", "set synchronous_commit = local", "delete from bulk where n % 50 = 0", "checkpoint")
+
+	mustRun(s.t, "dev", "start", stray.Host)
+	waitForEvent(s.t, s.name, stray.Name, "had WAL that the primary lacks")
+	waitHealthy(s.t, s.name, 1)
+	if instanceOf(s.t, s.name, stray.Name).Incarnation != stray.Incarnation {
+		s.t.Errorf("%s was copied instead of rewound", stray.Name)
+	}
+}
