@@ -130,7 +130,8 @@ func TestIncrementsEqualTheirSource(t *testing.T) {
 				create index on t using gin ((array[n])); create index on t using brin (n);
 				create database copied strategy file_copy`)
 			c.step("update t set x = 'y' where n % 97 = 0; update spaced set x = 'y' where n % 97 = 0; vacuum freeze")
-			c.step("checkpoint; select from t, spaced where t.n = spaced.n for update") // an image of each page, and no more
+			// Each block has one record, so none makes up for another that crosses into the next segment.
+			c.step("select from t, spaced where t.n = spaced.n and t.ctid::text ~ '[02468],1[)]' for update")
 			c.step(`delete from t where n > 500; vacuum t; copy t (n) from program 'seq 9000';
 				alter database copied set tablespace space;
 				\connect copied

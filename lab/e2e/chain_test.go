@@ -1,8 +1,15 @@
 package e2e
 
 import (
+	"encoding/binary"
+	"encoding/json"
 	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
 	"testing"
+
+	"github.com/klauspost/compress/zstd"
 
 	"github.com/pgctl/pgctl/model"
 )
@@ -95,4 +102,61 @@ func (s *backupStory) divergeStandby() {
 	if instanceOf(s.t, s.name, stray.Name).Incarnation != stray.Incarnation {
 		s.t.Errorf("%s was copied instead of rewound", stray.Name)
 	}
+}
+
+// A backup misses a block, as it would through a bug. A drill notices that, and the next backup inherits nothing.
+func TestMissedBlockIsNotInherited(t *testing.T) {
+	rareCase(t, "backup", 40)
+
+	repository := archiveDir(t)
+	s := &backupStory{t: t, name: "missed", version: "15", backup: "repository: " + repository}
+	apply(t, s.manifest(s.name, 1))
+	s.waitIdle(s.name, 1)
+	target := s.superuser(s.name)
+	s.fillTable(target, 1)
+	s.exec(target, "vacuum freeze bulk")
+	mustRun(t, "backup", "create", s.name, "--wait")
+
+	s.exec(target, "delete from bulk where n = 500")
+	segment := s.query(target, "pg_walfile_name(pg_switch_wal() - 1)")
+	var stored []string
+	eventually(t, segment+" is archived", func() (bool, string) {
+		stored, _ = filepath.Glob(repository + "/*/*/0*/" + segment)
+		return stored != nil, ""
+	})
+	if err := emptyBlockList(stored[0]); err != nil {
+		t.Fatal(err)
+	}
+
+	mustRun(t, "backup", "create", s.name, "--wait")
+	wantOutput(t, mustFail(t, "", "backup", "verify", s.name, "--wait"), "bulk in database app) is older than on")
+	eventually(t, "a backup reads everything", func() (bool, string) {
+		now := s.backups()
+		return now.Operations == nil && now.Backups[len(now.Backups)-1].FullReadReason != "", toJSON(now)
+	})
+	mustRun(t, "backup", "verify", s.name, "--wait")
+	purgeCluster(t, s.name)
+}
+
+// emptyBlockList removes the relations from the summary in an archived segment, and leaves that valid.
+func emptyBlockList(path string) error {
+	stored, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	end := 8 + binary.LittleEndian.Uint32(stored[4:])
+	text, err := zstd.DecodeTo(nil, stored[8:end])
+	if err != nil {
+		return err
+	}
+
+	var summary map[string]any
+	if err := json.Unmarshal(text, &summary); err != nil {
+		return err
+	}
+	delete(summary, "relations")
+
+	frame := zstd.EncodeTo(nil, []byte(toJSON(summary)))
+	size := binary.LittleEndian.AppendUint32(nil, uint32(len(frame)))
+	return os.WriteFile(path, slices.Concat(stored[:4], size, frame, stored[end:]), 0)
 }
