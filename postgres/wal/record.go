@@ -36,7 +36,7 @@ const (
 	managerHeap        Kind = 10 << 8
 	managerBtree       Kind = 11 << 8
 
-	managerLogicalMessage Kind = 21 << 8 // the last one up to PostgreSQL 18
+	managerLogicalMessage Kind = 21 << 8 // the last one up to PostgreSQL 19
 )
 
 // The kinds that pgctl tells apart, from PostgreSQL's catalog/pg_control.h, access/xact.h, catalog/storage_xlog.h,

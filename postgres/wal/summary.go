@@ -151,7 +151,7 @@ func (s *summarizer) note(r *Record) {
 	kind := r.Kind()
 	var understood bool
 	switch manager := kind.manager(); {
-	case manager > managerLogicalMessage: // that of an extension, or for a change of checksums in PostgreSQL 19
+	case manager > managerLogicalMessage: // that of an extension or of a later version
 	case manager == managerStandby, manager == managerLogicalMessage:
 		understood = true
 	case manager == managerTransaction:
