@@ -135,12 +135,8 @@ const (
 
 // The options are valid, so the constructors cannot fail.
 var (
-	encoders = sync.Pool{New: func() any {
-		e, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithZeroFrames(true),
-			zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20))
-		return e
-	}}
-	decoder = sync.OnceValue(func() *zstd.Decoder {
+	encoders = sync.Pool{New: func() any { return newEncoder() }}
+	decoder  = sync.OnceValue(func() *zstd.Decoder {
 		d, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecoderMaxMemory(maxFileSize))
 		return d
 	})

@@ -7,8 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/klauspost/compress/zstd"
-
 	"github.com/pgctl/pgctl/backup/datacopy"
 )
 
@@ -33,7 +31,7 @@ type storer struct {
 // position in candidates.
 type batchWriter struct {
 	*storer
-	encoder *zstd.Encoder
+	encoder *blockEncoder
 
 	known      map[datacopy.Hash]block // the blocks that need no storing
 	candidates []candidate
@@ -70,18 +68,19 @@ func (s *storer) store(ctx context.Context, n int, batch []datacopy.Extent) erro
 	defer buffers.Put(buffer)
 	w := &batchWriter{
 		storer:  s,
-		encoder: encoders.Get().(*zstd.Encoder),
+		encoder: blockEncoders.Get().(*blockEncoder),
 		frames:  buffer.AvailableBuffer(),
 		known:   map[datacopy.Hash]block{},
 		numbers: map[packID]int{},
 	}
-	defer encoders.Put(w.encoder)
+	defer blockEncoders.Put(w.encoder)
 
 	parent, err := w.loadKnown(batch)
 	if err != nil {
 		return err
 	}
 	for _, e := range batch {
+		w.encoder.beginFile()
 		if err := w.storeExtent(ctx, e, parent[e.Path]); err != nil {
 			return err
 		}
@@ -239,7 +238,7 @@ func (w *batchWriter) pack(ctx context.Context, hash datacopy.Hash, content []by
 	}
 	last := len(w.candidates) - 1
 	offset := len(w.frames)
-	w.frames = w.encoder.EncodeAll(content, w.frames)
+	w.frames = w.encoder.appendFrame(w.frames, content)
 	b := block{hash: hash, pack: uint32(last), offset: uint32(offset), length: uint32(len(w.frames) - offset)}
 
 	w.candidates[last].Blocks++
