@@ -25,6 +25,7 @@ const (
 //
 //	setup       stop pgctl, then configure and start the host's services (every host, servers first)
 //	app         create the client's role and database (on the primary)
+//	version     print the name and version of the system
 //	primary     print the name of the primary's host
 //	healthy     exit with 0 if three instances are running and replication is synchronous
 //	store       print the host name of the consensus leader or monitor
@@ -65,6 +66,12 @@ func newScriptedSystem(ctx context.Context, lab *hosts.Lab, script, service, spe
 	if err != nil {
 		return nil, err
 	}
+	version, err := p.call(ctx, primary, "version")
+	if err != nil {
+		return nil, err
+	}
+	logf("%s is running", version)
+
 	_, err = p.call(ctx, primary, "app")
 	return p, err
 }

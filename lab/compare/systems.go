@@ -4,6 +4,8 @@ import (
 	"context"
 	_ "embed"
 	"fmt"
+	"os/exec"
+	"path/filepath"
 	"strings"
 
 	"github.com/pgctl/pgctl/lab/hosts"
@@ -15,6 +17,9 @@ import (
 var packages = []string{
 	"patroni", "python3-etcd", "etcd-server", "etcd-client", "pg-auto-failover-cli", "postgresql-15-auto-failover",
 }
+
+// newestPatroni is where scripts/install-unstable unpacks Patroni for root.
+const newestPatroni = "/var/cache/pgctl-test/unstable-patroni"
 
 //go:embed patroni
 var patroniScript string
@@ -48,6 +53,11 @@ func newSystem(ctx context.Context, name string, lab *hosts.Lab) (system, error)
 	for _, p := range scriptedSystems {
 		if p.name == name {
 			service, speed, _ := strings.Cut(name, "-")
+			if service == "patroni" {
+				if err := copyPatroni(ctx, lab); err != nil {
+					return nil, err
+				}
+			}
 			return newScriptedSystem(ctx, lab, p.script, service, speed)
 		}
 	}
@@ -57,6 +67,17 @@ func newSystem(ctx context.Context, name string, lab *hosts.Lab) (system, error)
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	return &pgctlSystem{env: env}, env.ResetCluster(ctx)
+}
+
+// copyPatroni puts newestPatroni on each host, for the script to install.
+func copyPatroni(ctx context.Context, lab *hosts.Lab) error {
+	for _, h := range lab.Hosts() {
+		target := filepath.Join(h.Root(), "opt/patroni")
+		if out, err := exec.CommandContext(ctx, "cp", "-aT", newestPatroni, target).CombinedOutput(); err != nil {
+			return fmt.Errorf("failed to copy Patroni; run scripts/install-unstable patroni: %w: %s", err, out)
+		}
+	}
+	return nil
 }
 
 // pgctlSystem implements system for pgctl.
