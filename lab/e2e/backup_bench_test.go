@@ -1,13 +1,12 @@
 package e2e
 
 import (
-	"bytes"
+	"cmp"
 	"fmt"
-	"net/http"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,200 +14,169 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/procfs"
-
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/internal/s3test"
 )
 
 const (
 	benchRounds = 3
 	benchRows   = 7_200_000 // per round; all rounds together fill 5 GB, which compress 3:1
 	benchBin    = "/usr/lib/postgresql/15/bin/"
+
+	// sizeEnv is the size of the table of BenchmarkBackup.
+	sizeEnv     = "SIZE_MB"
+	ordersPerMB = 4352
+
+	ordersTable = "orders (id bigint, customer int, placed timestamptz, token bytea, note text)"
+	// ordersQuery takes the number of rows.
+	ordersQuery = `select n::bigint, hashint4(n) %% 100000, '2026-01-01'::timestamptz + n * interval '1 s',
+		sha512(int8send(n)), rpad('order ' || n, 112, ' for standard delivery') from (select generate_series(1, %d) n) s`
 )
 
 // backupTool is one side of BenchmarkBackup: a PostgreSQL server, and the tool that archives its WAL.
 type backupTool struct {
-	name, pgdata, conninfo string
-	backup                 func(full bool)
+	name, pgdata, conninfo, repository string
+	backup                             func(full bool)
 	// restore returns the connection string of a promoted copy, and a function that removes it. more has further fields
 	// of spec.clone.
 	restore func(lsn, more string) (conninfo string, remove func())
 }
 
-// BenchmarkBackup compares pgctl with pgBackRest on equal databases, in turns. Each round of the load doubles as a WAL
-// backlog. A backup lasts until its WAL is archived, and a restore until the copy accepts writes. Run it with
-// -benchtime 1x.
+// BenchmarkBackup compares pgctl with an earlier build and the pgBackRest in PATH, on equal databases. They run one
+// after the other, so that each has the page cache to itself. A backup lasts until its WAL is archived, and a restore
+// until the copy accepts writes. It prints each round, and reports ratios of medians. Run it with -benchtime 1x.
 func BenchmarkBackup(b *testing.B) {
-	tools := []backupTool{startPgctlSide(b), startPgBackRestSide(b)}
-	peak := 0.0
-	rounds := roundsOr(b, benchRounds)
-	compare := func(what string, rounds int, measure func(backupTool) time.Duration) {
-		var ratios []float64
-		for round := range rounds {
-			var seconds [2]float64
-			for turn := range tools {
-				n := (round + turn) % 2
-				syscall.Sync() // neither side pays for the other's writes
-				stop := watchJobMemory()
-				seconds[n] = measure(tools[n]).Seconds()
-				peak = max(peak, stop())
-			}
-			load, _ := os.ReadFile("/proc/loadavg")
-			fmt.Printf("%s: pgctl %.2f s, pgBackRest %.2f s, ratio %.2f; peak %.0f MB; load %s\n",
-				what, seconds[0], seconds[1], seconds[0]/seconds[1], peak, bytes.Fields(load)[0])
-			ratios = append(ratios, seconds[0]/seconds[1])
+	binaries := withBaseline(b, "backup")
+	size, err := strconv.Atoi(cmp.Or(os.Getenv(sizeEnv), "5000"))
+	if err != nil {
+		b.Fatalf("%s: %v", sizeEnv, err)
+	}
+	rows := size / 10 * 10 * ordersPerMB
+	fmt.Println(benchRun(b, asPostgres("pgbackrest", "version")))
+
+	current := measurePgctl(b, binaries[1], rows)
+	baseline := measureBaseline(b, binaries[0], rows)
+	mustRun(b, "dev", "down", "--purge")
+	peer := measurePgBackRest(b, rows)
+
+	compare := func(step string, other backupRun, units ...string) {
+		for _, unit := range units {
+			b.ReportMetric(current.median(step, unit)/other.median(step, unit), step+"-"+unit+"/"+other.name)
 		}
-		slices.Sort(ratios)
-		b.ReportMetric(ratios[len(ratios)/2], what+"-ratio")
 	}
-	compare("wal", benchRounds, func(t backupTool) time.Duration { return t.archiveBacklog(b) })
-	for _, t := range tools {
-		t.sql(b, "vacuum freeze", "checkpoint")
-		t.drainWAL(b)
-		fmt.Printf("%s: %s\n", t.name, t.sql(b, "select pg_size_pretty(pg_database_size('postgres'))"))
+	compare("wal", baseline, cpuTime, storedSize)
+	compare("wal", peer, elapsed) // it archives in a detached process, which usageSoFar misses
+	compare("full", baseline, cpuTime, storedSize)
+	compare("full", peer, elapsed, cpuTime, storedSize)
+	compare("increment", baseline, readSize, cpuTime)
+	compare("increment", peer, elapsed, storedSize)
+	compare("restore", peer, elapsed)
+	b.ReportMetric(current.most("other-instance", storedSize)/current.median("full", storedSize), "other-instance/full")
+
+	peak := 0.0
+	for step := range current.results {
+		peak = max(peak, current.most(step, peakMemory))
 	}
-	compare("backup", rounds, func(t backupTool) time.Duration {
-		began := time.Now()
-		t.backup(true)
-		return time.Since(began)
+	b.ReportMetric(peak, peakMemory)
+	b.ReportMetric(0, "ns/op")
+}
+
+// backupRun collects the measurements of one tool.
+type backupRun struct {
+	backupTool
+	results map[string]map[string][]float64 // by step, unit and round
+}
+
+func newBackupRun(t backupTool) backupRun { return backupRun{t, map[string]map[string][]float64{}} }
+
+// repeat measures all rounds of a step, and prints them.
+func (r backupRun) repeat(b *testing.B, step string, measure func() cost) {
+	values := map[string][]float64{}
+	for range roundsOr(b, benchRounds) {
+		for unit, value := range measure() {
+			values[unit] = append(values[unit], value)
+		}
+	}
+	r.results[step] = values
+
+	fmt.Printf("%s %s, %s:\n", time.Now().Format(time.TimeOnly), r.name, step)
+	for _, unit := range slices.Sorted(maps.Keys(values)) {
+		if r.most(step, unit) > 0 {
+			fmt.Printf("  %-15s %8.2f of %.2f\n", unit, r.median(step, unit), values[unit])
+		}
+	}
+}
+
+func (r backupRun) median(step, unit string) float64 {
+	values := slices.Sorted(slices.Values(r.results[step][unit]))
+	return (values[(len(values)-1)/2] + values[len(values)/2]) / 2
+}
+
+func (r backupRun) most(step, unit string) float64 { return slices.Max(r.results[step][unit]) }
+
+func (r backupRun) repeatArchiving(b *testing.B, rows int) {
+	r.repeat(b, "wal", func() cost { return r.measureArchiving(b, rows/10) })
+}
+
+func (r backupRun) repeatBackups(b *testing.B, rows int) {
+	r.copyOrders(b, rows)
+	r.repeat(b, "full", func() cost { return r.measureBackup(b, true) })
+	r.repeat(b, "increment", func() cost { return r.measureIncrement(b) })
+}
+
+func (r backupRun) repeatRestores(b *testing.B, rows int) {
+	r.repeat(b, "restore", func() cost { return r.measureRestore(b, "", rows) })
+}
+
+func measureBaseline(b *testing.B, binary string, rows int) backupRun {
+	switchPlayground(b, binary)
+	mustRun(b, "settings", "set", "scrub.interval", "off")
+	r := newBackupRun(startPgctlSide(b))
+	r.repeatArchiving(b, rows)
+	r.repeatBackups(b, rows)
+	return r
+}
+
+func measurePgBackRest(b *testing.B, rows int) backupRun {
+	r := newBackupRun(startPgBackRestSide(b))
+	r.repeatArchiving(b, rows)
+	r.repeatBackups(b, rows)
+	r.repeatRestores(b, rows)
+	return r
+}
+
+// measurePgctl also takes backups from two instances in turn. The standby gets its rows by replay, so that its bytes
+// differ from the primary's. It is backed up unless it is delayed.
+func measurePgctl(b *testing.B, binary string, rows int) backupRun {
+	switchPlayground(b, binary)
+	mustRun(b, "settings", "set", "scrub.interval", "off")
+	mustRun(b, "settings", "set", "read_back.interval", "off")
+	r := newBackupRun(startPgctlSide(b))
+	r.repeatArchiving(b, rows)
+
+	pair := strings.Replace(mustRun(b, "export"), "numberOfInstances: 1", "numberOfInstances: 2", 1)
+	delayed := strings.Replace(pair, "    backup:\n", "    instances: {bench-1: {replayDelay: 1s}}\n    backup:\n", 1)
+	apply(b, pair) // a standby that starts with a delay stays closed
+	waitHealthy(b, "bench", 1)
+	apply(b, delayed)
+	r.repeatBackups(b, rows)
+	r.repeatRestores(b, rows)
+
+	manifests := []string{pair, delayed}
+	r.repeat(b, "other-instance", func() cost {
+		apply(b, manifests[0])
+		slices.Reverse(manifests)
+		return r.measureOtherInstance(b)
 	})
-	compare("restore", rounds, func(t backupTool) time.Duration { return t.timeRestore(b, "") })
-	compare("increment", rounds, func(t backupTool) time.Duration {
-		t.changePages(b)
-		began := time.Now()
-		t.backup(false)
-		return time.Since(began)
-	})
-	b.ReportMetric(peak, "peak-MB")
 	fmt.Print(mustRun(b, "backup", "list", "bench"))
-	tools[0].measureRestic(b)
-}
-
-// BenchmarkCopies measures what pgBackRest has no part in, with the data of BenchmarkBackup.
-func BenchmarkCopies(b *testing.B) {
-	t := startPgctlSide(b)
-	for range benchRounds {
-		t.load(b)
-	}
-	t.sql(b, "vacuum freeze", "checkpoint")
-	t.drainWAL(b)
-	if os.Getenv(prebuiltEnv) == "" { // a baseline has no second repository
-		b.Run("s3", t.measureS3Latency)
-	}
-	b.Run("reinit", t.measureReinit)
-}
-
-// measureS3Latency prints the times of a full backup and its restore with S3, with and without a delay in each request.
-func (t backupTool) measureS3Latency(b *testing.B) {
-	defer apply(b, mustRun(b, "export"))
-	s3 := startFaultyS3(b)
-	mustRun(b, "secret", "set", "s3", "--team", "acme",
-		"AWS_ACCESS_KEY_ID="+s3test.AccessID, "AWS_SECRET_ACCESS_KEY="+s3test.AccessKey)
-	apply(b, strings.Replace(mustRun(b, "export"), "    backup:\n", fmt.Sprintf(
-		"    backup:\n      second: {repository: 's3://%s/pg', endpoint: '%s', region: us-east-1, credentialsSecret: s3}\n",
-		s3test.Bucket, s3.url), 1))
-	mustRun(b, "backup", "create", "bench", "--second", "--wait")        // joins the first one
-	for _, delay := range []time.Duration{0, 30 * time.Millisecond, 0} { // the service has no room for more
-		s3.inject("", "", func(w http.ResponseWriter, r *http.Request) {
-			time.Sleep(delay)
-			s3.service.ServeHTTP(w, r)
-		})
-		syscall.Sync()
-		began := time.Now()
-		mustRun(b, "backup", "create", "bench", "--second", "--full", "--wait")
-		took := time.Since(began)
-		all := getJSON[api.Backups](b, "backup", "list", "bench").SecondRepository.Backups
-		fmt.Printf("S3 with %s per request: backup %.2f s, restore %.2f s\n", delay, took.Seconds(),
-			t.timeRestore(b, "backup: "+all[len(all)-1].ID).Seconds())
-	}
-}
-
-// BenchmarkManyFiles reports the memory of backups, a drill and a copy of a data directory with 200,000 files.
-func BenchmarkManyFiles(b *testing.B) {
-	t := startPgctlSide(b)
-	benchRun(b, exec.Command("sh", "-c", "cd "+t.pgdata+"/base/5 && seq 200000 | split -l 1 -a 6 -d - file && "+
-		"chown -R --reference=. ."))
-	stop := watchJobMemory()
-	t.backup(true)
-	t.backup(false)
-	mustRun(b, "backup", "verify", "bench", "--wait")
-	began := time.Now()
-	two := strings.Replace(mustRun(b, "export"), "numberOfInstances: 1", "numberOfInstances: 2", 1)
-	if out, err := runCLI(two, "apply", "-f", "-", "--wait", "--timeout", "10m"); err != nil {
-		b.Fatal(err, out)
-	}
-	b.ReportMetric(time.Since(began).Seconds(), "standby-s")
-	b.ReportMetric(stop(), "peak-MB")
+	return r
 }
 
 // changePages updates a row in 1% of the pages, at random.
 func (t backupTool) changePages(b *testing.B) {
 	t.sql(b, `update orders set customer = 0 where ctid = any (array(select format('(%s,%s)',
-		(random() * relpages)::int, (1 + random() * 20)::int)::tid
-		from pg_class, generate_series(1, relpages / 100) where relname = 'orders'))`, "checkpoint")
+		(random() * pages)::int, (1 + random() * 20)::int)::tid
+		from div(pg_relation_size('orders'), 8192) pages, generate_series(1, pages / 100)))`, "checkpoint")
 	syscall.Sync()
-}
-
-// measureRestic prints what a general-purpose deduplicating program, if it is installed, stores of such a change.
-func (t backupTool) measureRestic(b *testing.B) {
-	if _, err := exec.LookPath("restic"); err != nil {
-		return
-	}
-	repository := benchDir(b, "restic")
-	restic := func(args ...string) string {
-		return benchRun(b, exec.Command("env", append([]string{"RESTIC_PASSWORD=x", "restic", "--no-cache", "-r", repository},
-			args...)...))
-	}
-	restic("init")
-	for range 2 {
-		t.changePages(b)
-		began := time.Now()
-		added := regexp.MustCompile(`Added to .*`).FindString(restic("backup", t.pgdata+"/base"))
-		fmt.Printf("restic: %.2f s; %s\n", time.Since(began).Seconds(), added)
-	}
-	benchRun(b, exec.Command("rm", "-r", repository))
-}
-
-// measureReinit prints the time and the network traffic of a new standby, and of reinitializing one that differs in
-// 1% of its pages: in turns on the file system of the playground and on XFS, which has reflinks.
-func (t backupTool) measureReinit(b *testing.B) {
-	measure := func(what string, do func()) {
-		sent := func() uint64 {
-			self, _ := procfs.Self()
-			devices, _ := self.NetDev() // a failure shows as no traffic
-			return devices["lo"].TxBytes
-		}
-		syscall.Sync()
-		began := time.Now()
-		before := sent()
-		do()
-		fmt.Printf("%s: %.2f s, %d MB sent\n", what, time.Since(began).Seconds(), (sent()-before)>>20)
-	}
-	_, primary := primaryOf(b, "bench")
-	xfs := map[bool]string{true: "dev-2", false: "dev-3"}[primary == "dev-3"]
-	if os.Getenv(prebuiltEnv) == "" { // a baseline makes no reflinks
-		mountXFS(b, xfs, 30<<30)
-	}
-	for n := 1; n <= 2; n++ {
-		measure("new standby", func() {
-			apply(b, strings.Replace(mustRun(b, "export"), fmt.Sprint("Instances: ", n), fmt.Sprint("Instances: ", n+1), 1))
-			waitHealthy(b, "bench", n)
-		})
-	}
-	for _, name := range slices.Repeat([]string{"bench-1", "bench-2"}, roundsOr(b, benchRounds)) {
-		pgdata := dataDirOf(b, "bench", name)
-		standby := backupTool{conninfo: t.conninfo + " host=" + filepath.Join(pgdata, "../../../../../run")}
-		old, _ := filepath.Glob(pgdata + "/../../*.diverged-*")
-		benchRun(b, exec.Command("rm", append([]string{"-rf"}, old...)...))
-		standby.sql(b, "select pg_wal_replay_pause()")
-		t.changePages(b)
-		measure("reinit on "+benchRun(b, exec.Command("stat", "-fc", "%T", pgdata)),
-			func() { mustRun(b, "reinit", "bench", name, "--wait") })
-	}
-	if testing.Verbose() {
-		fmt.Print(mustRun(b, "events", "bench"))
-	}
 }
 
 func (t backupTool) sql(b *testing.B, statements ...string) string {
@@ -262,67 +230,109 @@ func (t backupTool) suspendArchiver(b *testing.B) (resume func()) {
 	return func() { _ = syscall.Kill(archiver, syscall.SIGCONT) }
 }
 
-func (t backupTool) load(b *testing.B) {
-	t.sql(b, "create table if not exists orders (id bigint, customer int, placed timestamptz, token bytea, note text)",
-		fmt.Sprintf(`insert into orders select n, hashint4(n) %% 100000, '2026-01-01'::timestamptz + n * interval '1 s',
-			sha512(int8send(n)), rpad('order ' || n, 112, ' for standard delivery') from (select generate_series(1, %d) n) s`,
-			benchRows), "select pg_switch_wal()", "checkpoint")
+func (t backupTool) load(b *testing.B) { t.insertOrders(b, benchRows) }
+
+func (t backupTool) insertOrders(b *testing.B, rows int) {
+	t.sql(b, "create table if not exists "+ordersTable, "insert into orders "+fmt.Sprintf(ordersQuery, rows),
+		"select pg_switch_wal()", "checkpoint")
 }
 
-// archiveBacklog loads rows while the archiver is suspended, and returns how long it then takes to catch up.
-func (t backupTool) archiveBacklog(b *testing.B) time.Duration {
+// copyOrders creates the table with frozen rows, which is several times faster than inserting and vacuuming them. Each
+// tenth has the same values, but no two pages are equal.
+func (t backupTool) copyOrders(b *testing.B, rows int) {
+	dir := benchDir(b, "rows")
+	defer os.RemoveAll(dir)
+	t.sql(b, "copy ("+fmt.Sprintf(ordersQuery, rows/10)+") to '"+dir+"/tenth' (format binary)",
+		"create table "+ordersTable+strings.Repeat("; copy orders from '"+dir+"/tenth' (format binary, freeze)", 10),
+		"checkpoint")
+	fmt.Printf("%s has %s\n", t.name, t.sql(b, "select pg_size_pretty(pg_table_size('orders'))"))
+}
+
+// measureArchiving inserts rows, each with a WAL record, while the archiver is suspended, and then lets it catch up.
+func (t backupTool) measureArchiving(b *testing.B, rows int) cost {
 	resume := t.suspendArchiver(b)
 	defer resume()
-	t.load(b)
-	syscall.Sync()
-	began := time.Now()
-	resume()
-	t.awaitArchived(b)
-	return time.Since(began)
+	t.insertOrders(b, rows)
+	defer t.sql(b, "drop table orders")
+
+	return t.measureStoring(b, func() {
+		resume()
+		t.awaitArchived(b)
+	})
 }
 
-func (t backupTool) timeRestore(b *testing.B, more string) time.Duration {
+// settle waits until the WAL so far is archived and replayed.
+func (t backupTool) settle(b *testing.B) {
+	lsn := t.sql(b, "select pg_current_wal_flush_lsn()")
+	t.drainWAL(b)
+	eventually(b, "the standbys have caught up", func() (bool, string) {
+		behind := t.sql(b, "select application_name from pg_stat_replication where replay_lsn < '"+lsn+"'")
+		return behind == "", behind
+	})
+}
+
+func (t backupTool) measureBackup(b *testing.B, full bool) cost {
+	t.settle(b)
+	return t.measureStoring(b, func() { t.backup(full) })
+}
+
+func (t backupTool) measureIncrement(b *testing.B) cost {
+	t.changePages(b)
+	return t.measureBackup(b, false)
+}
+
+// measureOtherInstance is measureIncrement for a backup that must not come from the instance of its parent.
+func (t backupTool) measureOtherInstance(b *testing.B) cost {
+	t.changePages(b)
+	t.settle(b)
+	eventually(b, "the standby has reported that it is current", func() (bool, string) {
+		l := readDetail(b, "bench").Instances[1].Live
+		return l != nil && l.Open && l.Streaming && l.LagBytes != nil && *l.LagBytes < megabyte, fmt.Sprintf("%+v", l)
+	})
+	c := t.measureStoring(b, func() { t.backup(false) })
+
+	all := getJSON[api.Backups](b, "backup", "list", "bench").Backups
+	if last := all[len(all)-2:]; last[0].Instance == last[1].Instance {
+		b.Errorf("two backups in a row are from %s", last[0].Instance)
+	}
+
+	file := "/" + t.sql(b, "select pg_relation_filepath('orders')")
+	if exec.Command("cmp", "-n", "8192", t.pgdata+file, dataDirOf(b, "bench", "bench-1")+file).Run() == nil {
+		b.Error("the instances have equal pages, so a comparison of bytes would store as little")
+	}
+	return c
+}
+
+// measureStoring is measureCost with the growth of the repository.
+func (t backupTool) measureStoring(b *testing.B, work func()) cost {
+	size := func() (bytes float64) {
+		out, _ := exec.Command("du", "-sb", t.repository).Output() // a temporary file may vanish
+		if _, err := fmt.Sscan(string(out), &bytes); err != nil {
+			b.Fatalf("the size of %s: %v", t.repository, err)
+		}
+		return bytes
+	}
+
+	before := size()
+	c := measureCost(b, work)
+	c[storedSize] = (size() - before) / megabyte
+	return c
+}
+
+// measureRestore restores the present state, which must have the given number of rows.
+func (t backupTool) measureRestore(b *testing.B, more string, rows int) cost {
 	lsn := t.sql(b, "select pg_current_wal_insert_lsn() from pg_logical_emit_message(false, 'bench', '')")
 	t.drainWAL(b)
-	began := time.Now()
-	conninfo, remove := t.restore(lsn, more)
-	took := time.Since(began)
-	defer remove()
-	rows := backupTool{conninfo: conninfo}.sql(b, "create table written ()", "select count(*) from orders")
-	if rows != strconv.Itoa(benchRounds*benchRows) {
-		b.Fatalf("%s restored %s rows", t.name, rows)
-	}
-	return took
-}
 
-// watchJobMemory watches the processes of pgctl that back up, restore or archive. stop returns the largest resident
-// size of any of them, in MB.
-func watchJobMemory() (stop func() float64) {
-	done := make(chan struct{})
-	result := make(chan uint64)
-	go func() {
-		var peak uint64
-		for {
-			select {
-			case <-done:
-				result <- peak
-				return
-			case <-time.After(200 * time.Millisecond):
-			}
-			all, _ := procfs.AllProcs()
-			for _, p := range all {
-				args, _ := p.CmdLine()
-				if len(args) > 2 && args[0] == testbed.binary && (args[1] == "wal" || args[1] == "job") {
-					status, _ := p.NewStatus() // zero if it has exited
-					peak = max(peak, status.VmHWM)
-				}
-			}
-		}
-	}()
-	return func() float64 {
-		close(done)
-		return float64(<-result) / (1 << 20)
+	var restored backupTool
+	var remove func()
+	c := measureCost(b, func() { restored.conninfo, remove = t.restore(lsn, more) })
+	defer remove()
+
+	if found := restored.sql(b, "create table written ()", "select count(*) from orders"); found != strconv.Itoa(rows) {
+		b.Fatalf("%s restored %s of %d rows", t.name, found, rows)
 	}
+	return c
 }
 
 func benchDir(b *testing.B, name string) string {
@@ -339,22 +349,17 @@ func startPgctlSide(b *testing.B) backupTool {
 		} else if testing.Verbose() {
 			fmt.Print(out)
 		}
-		detail := getJSON[api.ClusterDetail](b, "show", name)
-		i := detail.Instances[0]
-		return filepath.Join(testbed.dir, i.Host, "data/instances", i.Name, string(i.Incarnation), "pgdata"),
-			fmt.Sprintf("host=%s/%s/run port=%d user=pgctl dbname=postgres", testbed.dir, i.Host, detail.Cluster.Status.Port)
+		i := getJSON[api.ClusterDetail](b, "show", name).Instances[0]
+		pgdata = filepath.Join(testbed.dir, i.Host, "data/instances", i.Name, string(i.Incarnation), "pgdata")
+		port := benchRun(b, exec.Command("sed", "-n", "4p", pgdata+"/postmaster.pid")) // a baseline has another API
+		return pgdata, fmt.Sprintf("host=%s/%s/run port=%s user=pgctl dbname=postgres", testbed.dir, i.Host, port)
 	}
-	t := backupTool{name: "pgctl"}
+	t := backupTool{name: filepath.Base(testbed.binary), repository: benchDir(b, "playground/repository")}
 	copies := 0
 	t.pgdata, t.conninfo = create("bench", "patroni: {initdb: {wal-segsize: '16', data-checksums: 'true'}}",
-		"pgctl: {backup: {repository: "+benchDir(b, "repository")+"}}")
-	knowsFull := strings.Contains(mustRun(b, "backup", "create", "--help"), "--full") // a baseline may not
+		"pgctl: {backup: {repository: "+t.repository+", keep: 100, schedule: "+distantSchedule+"}}")
 	t.backup = func(full bool) {
-		args := []string{"backup", "create", "bench", "--wait"}
-		if full && knowsFull {
-			args = append(args, "--full")
-		}
-		mustRun(b, args...)
+		benchRun(b, testbed.command("backup", "create", "bench", "--wait", "--full="+strconv.FormatBool(full)))
 	}
 	t.backup(false) // joins the first one
 	t.restore = func(lsn, more string) (string, func()) {
@@ -385,10 +390,11 @@ func startPgBackRestSide(b *testing.B) backupTool {
 		return "host=" + dir + " port=" + port + " user=postgres dbname=postgres",
 			func() { benchRun(b, asPostgres(append(pgCtl, "stop", "-m", "immediate")...)) }
 	}
-	t := backupTool{name: "pgBackRest", pgdata: dir + "/data"}
+	t := backupTool{name: "pgBackRest", pgdata: dir + "/data", repository: dir + "/repository"}
 	// Level 1 is what pgctl uses, and faster than the default.
 	conf := strings.ReplaceAll("[global]\nrepo1-path=DIR/repository\nlock-path=DIR\nspool-path=DIR\nlog-level-file=off\n"+
-		"compress-type=zst\ncompress-level=1\nprocess-max=2\narchive-async=y\nstart-fast=y\nrepo1-retention-full=7\n"+
+		"compress-type=zst\ncompress-level=1\nprocess-max=2\narchive-async=y\nstart-fast=y\nrepo1-retention-full=100\n"+
+		"repo1-bundle=y\nrepo1-block=y\n"+
 		"[bench]\npg1-path=DIR/data\npg1-socket-path=DIR\npg1-user=postgres\n", "DIR", dir)
 	if err := os.WriteFile(dir+"/conf", []byte(conf), 0o644); err != nil {
 		b.Fatal(err)
