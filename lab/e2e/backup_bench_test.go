@@ -155,7 +155,7 @@ func measurePgctl(b *testing.B, binary string, rows int) backupRun {
 
 	pair := strings.Replace(mustRun(b, "export"), "numberOfInstances: 1", "numberOfInstances: 2", 1)
 	delayed := strings.Replace(pair, "    backup:\n", "    instances: {bench-1: {replayDelay: 1s}}\n    backup:\n", 1)
-	apply(b, pair) // a standby that starts with a delay stays closed
+	apply(b, pair)
 	waitHealthy(b, "bench", 1)
 	apply(b, delayed)
 	r.repeatBackups(b, rows)

@@ -30,6 +30,8 @@ func TestTags(t *testing.T) {
 				switch primary := i.Incarnation == detail.Leadership.Primary; {
 				case i.Live == nil || !primary && !i.Live.Streaming:
 					return false, i.Name + " does not stream"
+				case !i.Live.Open:
+					return false, i.Name + " admits no clients"
 				case special && (primary || detail.Leadership.Rule.HasStandby(i.Incarnation)):
 					return false, i.Name + " is primary or synchronous"
 				}

@@ -330,6 +330,7 @@ func actStandby(v InstanceView) []Step {
 			Action:   Start,
 			Standby:  true,
 			Upstream: true,
+			ReadOnly: true, // no Follow will open it
 			Epoch:    l.Epoch,
 			Reason:   "delayed standby resumes following the same primary",
 		}}
