@@ -59,8 +59,8 @@ func (r *Repository) records() ([]record, error) {
 	return slices.DeleteFunc(all, func(b record) bool { return b.Unusable != "" }), err
 }
 
-// catalog returns all records, oldest first. One that is damaged, or needs another key or build, has only ID and
-// Unusable, so that it cannot keep the other backups from being used. If none can be read, that is an error.
+// catalog returns all records, oldest first. One that is damaged, or needs another key or build, has only ID,
+// Detached and Unusable, so that it cannot keep the others from being used. If none can be read, that is an error.
 func (r *Repository) catalog() (all []record, err error) {
 	names, err := r.List(catalogDir)
 	if err != nil {
@@ -75,7 +75,12 @@ func (r *Repository) catalog() (all []record, err error) {
 		case errors.Is(err, fs.ErrNotExist): // expired meanwhile
 		case model.CodeOf(err) == model.CodeRefused:
 			refusal = err
-			all = append(all, record{BaseBackup: model.BaseBackup{ID: id, Unusable: model.AsError(err).Message}})
+			b = record{BaseBackup: model.BaseBackup{ID: id, Unusable: model.AsError(err).Message}}
+			b.Detached, err = r.isDetached(b)
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, b)
 		case err != nil:
 			return nil, err
 		default:
@@ -91,7 +96,7 @@ func (r *Repository) catalog() (all []record, err error) {
 
 func (r *Repository) record(id string) (record, error) {
 	b, err := readRecord(r, recordName(id), func(b record) bool { return b.ID == id && b.SegmentSize > 0 })
-	if err == nil && b.Keep {
+	if err == nil {
 		b.Detached, err = r.isDetached(b)
 	}
 	return b, err
@@ -243,7 +248,7 @@ func (r *Repository) collectGarbage(deleted ...string) error {
 	spared := map[model.LSN]bool{} // the starts of segments, on any timeline
 	for _, b := range all {
 		used.addAll(b.Packs)
-		if !b.Detached {
+		if !b.Detached || b.Unusable != "" { // what an unreadable record needs is unknown
 			needed = min(needed, b.Start) // a later backup of a standby may start earlier
 			continue
 		}

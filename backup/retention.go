@@ -75,11 +75,11 @@ type Retention struct {
 // by age. The policy applies separately to the backups that have failed a drill, so that they do not pile up.
 func (r Retention) Apply(backups []model.BaseBackup) (passed []string, holds []model.Hold) {
 	wanted := slices.Clone(r.Restores)
-	current := slices.DeleteFunc(slices.Clone(backups), func(b model.BaseBackup) bool { return !inHistory(b, r.History) })
-	if b, ok := (model.Series{Backups: current}).LastProven(); ok {
+	if b, ok := (model.Series{Backups: r.current(backups)}).LastProven(); ok {
 		wanted = append(wanted, HoldProven(b, r.Policy, r.Now))
 	}
 
+	isLongTerm := r.longTerm(backups)
 	first := firstKept(backups, r.History, r.Policy, r.Now)
 	firstBad := firstKeptOf(backups, r.Policy, r.Now, func(b model.BaseBackup) bool { return b.Checked.Bad() })
 	for i, b := range backups {
@@ -88,12 +88,25 @@ func (r Retention) Apply(backups []model.BaseBackup) (passed []string, holds []m
 		}
 		passed = append(passed, b.ID)
 		for _, h := range wanted {
-			if h.Backup == b.ID && (h.WAL || !b.Keep) {
+			if h.Backup == b.ID && (h.WAL || !b.Keep && !isLongTerm(b.ID)) {
 				holds = append(holds, h)
 			}
 		}
 	}
 	return passed, holds
+}
+
+// current returns the backups that no failover is known to have abandoned.
+func (r Retention) current(backups []model.BaseBackup) []model.BaseBackup {
+	return slices.DeleteFunc(slices.Clone(backups), func(b model.BaseBackup) bool {
+		return b.Timeline != 0 && !inHistory(b, r.History) // an unreadable record has none
+	})
+}
+
+// longTerm returns a test for the backups that stay as those of their months or years.
+func (r Retention) longTerm(backups []model.BaseBackup) func(id string) bool {
+	kept := LongTerm(r.current(backups), r.Policy, r.Now)
+	return func(id string) bool { return kept[id].Rule != "" }
 }
 
 // expire applies a retention policy. unusable has the IDs of the backups that a survey has found to be so.
@@ -113,14 +126,16 @@ func (r *Repository) expire(policy model.Backup, now time.Time, unusable ...stri
 		return err
 	}
 
-	passed, holds := Retention{Policy: policy, History: h, Restores: r.restores, Now: now}.Apply(summaries(all))
+	retention := Retention{Policy: policy, History: h, Restores: r.restores, Now: now}
+	passed, holds := retention.Apply(summaries(all))
+	isLongTerm := retention.longTerm(summaries(all))
 	for _, b := range all {
 		held := slices.ContainsFunc(holds, func(h model.Hold) bool { return h.Backup == b.ID })
 		withWAL := slices.ContainsFunc(holds, func(h model.Hold) bool { return h.Backup == b.ID && h.WAL })
 		switch {
 		case !slices.Contains(passed, b.ID), withWAL:
 		case b.Start == 0 && r.mayBeKept(b): // its record is unreadable, and its key may return
-		case b.Keep || held:
+		case b.Keep || held || isLongTerm(b.ID):
 			err = r.detach(b)
 		default:
 			err = r.Delete(recordName(b.ID))

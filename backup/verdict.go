@@ -74,13 +74,6 @@ func (r *Repository) addVerdicts(all []record) error {
 		} else if !isFlaw(err) {
 			return err
 		}
-
-		if !b.Keep { // it may have been held as the last proven one
-			b.Detached, err = r.isDetached(*b)
-			if err != nil {
-				return err
-			}
-		}
 	}
 	return nil
 }

@@ -42,6 +42,12 @@ var backupSection = section{
 		bind(backupPath+".keepDays", func(s *spec) *int { return &s.Backup.KeepDays },
 			between(1, maxKeep), integer("Days for which a restore must remain possible, 1 to 1000")).
 			causes(EffectNone, "applies after the next backup"),
+		bind(backupPath+".keepMonthly", func(s *spec) *int { return &s.Backup.KeepMonthly },
+			between(1, maxKeepMonths), integer("Months for which one backup of each month stays, 1 to 240")).
+			causes(EffectNone, "applies after the next backup"),
+		bind(backupPath+".keepYearly", func(s *spec) *int { return &s.Backup.KeepYearly },
+			between(1, maxKeepYears), integer("Years for which one backup of each year stays, 1 to 100")).
+			causes(EffectNone, "applies after the next backup"),
 		bindAs(backupPath+".maxDataLoss", func(s *spec) *time.Duration { return &s.Backup.MaxDataLoss },
 			(*reader).maxDataLoss, formatDuration,
 			scalar("Time within which commits reach the repository, 5s to 1h; default 60s")).
@@ -67,6 +73,12 @@ var backupSection = section{
 			integer("Base backups to keep, 1 to 1000; 7 without keepDays")).causes(EffectNone, "applies after the next backup"),
 		bind(secondPath+".keepDays", func(s *spec) *int { return &s.Backup.Second.KeepDays },
 			between(1, maxKeep), integer("Days for which a restore must remain possible, 1 to 1000")).
+			causes(EffectNone, "applies after the next backup"),
+		bind(secondPath+".keepMonthly", func(s *spec) *int { return &s.Backup.Second.KeepMonthly },
+			between(1, maxKeepMonths), integer("Months for which one backup of each month stays, 1 to 240")).
+			causes(EffectNone, "applies after the next backup"),
+		bind(secondPath+".keepYearly", func(s *spec) *int { return &s.Backup.Second.KeepYearly },
+			between(1, maxKeepYears), integer("Years for which one backup of each year stays, 1 to 100")).
 			causes(EffectNone, "applies after the next backup"),
 	}),
 	check: (*reader).checkBackup,
@@ -95,7 +107,11 @@ func accessFields(path string, of func(*spec) *model.Repository) []field {
 	}
 }
 
-const maxKeep = 1000
+const (
+	maxKeep       = 1000
+	maxKeepMonths = 240
+	maxKeepYears  = 100
+)
 
 // checked reads a string that passes check.
 func checked(check func(string) error) readFunc[string] {

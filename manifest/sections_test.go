@@ -69,11 +69,11 @@ func fullCluster() *model.Cluster {
 				CredentialsSecret: "s3", EncryptionSecret: "age", AcceptUnencrypted: true,
 			},
 			Schedule: "30 2 * * *", VerifySchedule: "0 5 * * 0", Keep: 3, KeepDays: 14, MaxDataLoss: 90 * time.Second,
-			MaxReadRate: "100Mi", MaxUploadRate: "20M", KeepWriting: true,
+			MaxReadRate: "100Mi", MaxUploadRate: "20M", KeepWriting: true, KeepMonthly: 12, KeepYearly: 7,
 			Second: model.SecondBackup{Schedule: "0 3 * * 0", Keep: 2, KeepDays: 60, Repository: model.Repository{
 				URL: "s3://far/pg", Endpoint: "https://far.example.com", Region: "eu-2", CA: testCA,
 				CredentialsSecret: "far", EncryptionSecret: "far-age", AcceptUnencrypted: true,
-			}},
+			}, KeepMonthly: 6, KeepYearly: 10},
 		},
 		LogicalBackup: model.LogicalBackup{Enabled: true, Schedule: "30 00 * * *", Retention: "2 weeks"},
 

@@ -30,6 +30,9 @@ type Backup struct {
 	VerifySchedule string     `json:"verifySchedule,omitempty"` // cron expression; empty: no scheduled drills
 	Keep           int        `json:"keep,omitempty"`           // least number of backups to keep
 	KeepDays       int        `json:"keepDays,omitempty"`       // least length of the recovery window
+	// One backup of each month stays for KeepMonthly months after the end of that month, and likewise for years.
+	KeepMonthly int `json:"keepMonthly,omitempty"`
+	KeepYearly  int `json:"keepYearly,omitempty"`
 	// MaxDataLoss is the time within which a commit must reach the repository; 0 means one minute.
 	MaxDataLoss time.Duration `json:"maxDataLoss,omitempty"`
 	// The bytes per second that a base backup may read and store, in the syntax of ParseSize; empty means no limit.
@@ -166,6 +169,12 @@ func (b BaseBackup) Verdict() Verdict {
 		return Verdict{Reason: b.Unusable}
 	}
 	return b.Checked
+}
+
+// LongTerm says why and how long a backup stays as that of its month or year. The later WAL expires as usual.
+type LongTerm struct {
+	Rule  string    `json:"rule"` // monthly or yearly
+	Until time.Time `json:"until"`
 }
 
 // Hold is a backup that stays although the retention has passed it.

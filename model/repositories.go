@@ -12,6 +12,9 @@ type SecondBackup struct {
 	Schedule   string     `json:"schedule,omitempty"` // empty: that of the first
 	Keep       int        `json:"keep,omitempty"`
 	KeepDays   int        `json:"keepDays,omitempty"`
+
+	KeepMonthly int `json:"keepMonthly,omitempty"`
+	KeepYearly  int `json:"keepYearly,omitempty"`
 }
 
 // RepositoryName tells the repositories of one cluster apart.
@@ -50,6 +53,8 @@ func (b Backup) Of(name RepositoryName) Backup {
 		b.Schedule = cmp.Or(b.Second.Schedule, b.Schedule)
 		b.Keep = b.Second.Keep
 		b.KeepDays = b.Second.KeepDays
+		b.KeepMonthly = b.Second.KeepMonthly
+		b.KeepYearly = b.Second.KeepYearly
 	}
 	b.Second = SecondBackup{}
 	return b

@@ -43,7 +43,14 @@ func (c SetUpgrade) minLevel() int {
 
 func (c RecordScrub) minLevel() int { return levelIf(c.Hidden, levelProofs) }
 
-func (c PutCluster) minLevel() int { return levelIf(c.Cluster.Spec.Clone.Salvage, levelProofs) }
+func (c PutCluster) minLevel() int {
+	for _, name := range model.RepositoryNames() {
+		if b := c.Cluster.Spec.Backup.Of(name); b.KeepMonthly != 0 || b.KeepYearly != 0 {
+			return levelSchemas
+		}
+	}
+	return levelIf(c.Cluster.Spec.Clone.Salvage, levelProofs)
+}
 
 func (c SetMigration) minLevel() int {
 	return levelIf(c.Migration.Rehearsal != nil || len(c.Migration.Cutover.Accept) > 0, levelSchemas)

@@ -188,7 +188,7 @@ func listBackups(ctx context.Context, s *session, args []string) error {
 
 		printPeriods(w, out.Series())
 		fmt.Fprintln(w)
-		printBackups(w, out.Series())
+		printBackups(w, out.Series(), out.LongTerm)
 		printInstanceVerdicts(w, out.Instances)
 		printHolds(w, out.Series())
 		printFileChecks(w, out.Series())

@@ -105,23 +105,11 @@ func printPeriods(w io.Writer, all []api.BackupSeries) {
 }
 
 // printBackups prints a table of the base and logical backups of the given series, oldest first.
-func printBackups(w io.Writer, all []api.BackupSeries) {
+func printBackups(w io.Writer, all []api.BackupSeries, longTerm map[string]model.LongTerm) {
 	fmt.Fprintln(w, "ID\tRESTORABLE FROM\tLSN\tTIMELINE\tVERSION\tSIZE\tREAD\tSTORED\tINSTANCE\tVERDICT")
 	for _, e := range slices.Backward(all) {
 		for _, b := range e.Backups {
-			from := b.WindowStart().Local().Format(time.RFC3339)
-			switch {
-			case b.Verdict().Bad():
-				from = "unusable"
-			case b.Detached && !b.Keep:
-				from = "only by its ID (held)"
-			case b.Damage != "":
-				from += " (has damaged pages)"
-			case b.Detached:
-				from = "only by its ID (kept)"
-			case b.Keep:
-				from += " (kept)"
-			}
+			from := restorableFrom(b, longTerm[b.ID])
 			if e.RepositoryName == model.SecondRepository {
 				from += " (second)"
 			}
@@ -136,6 +124,31 @@ func printBackups(w io.Writer, all []api.BackupSeries) {
 				d.ID, e.Version, model.FormatBytes(d.Size), model.FormatBytes(d.Stored), d.Instance)
 		}
 	}
+}
+
+// restorableFrom says from when on a backup can be restored, and what sets it apart. longTerm may be zero.
+func restorableFrom(b model.BaseBackup, longTerm model.LongTerm) string {
+	if b.Verdict().Bad() {
+		return "unusable"
+	}
+
+	text := b.WindowStart().Local().Format(time.RFC3339)
+	if b.Detached {
+		text = "only by its ID"
+	}
+	if b.Damage != "" {
+		text += " (has damaged pages)"
+	}
+
+	switch {
+	case b.Keep:
+		text += " (kept)"
+	case longTerm.Rule != "":
+		text += " (" + longTerm.Rule + ", until " + longTerm.Until.Format(time.DateOnly) + ")"
+	case b.Detached:
+		text += " (held)"
+	}
+	return text
 }
 
 // printInstanceVerdicts prints a table of the verdicts on a cluster's instances, if it has any.

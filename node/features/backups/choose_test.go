@@ -204,3 +204,19 @@ func TestRetentionOfEarlierDumps(t *testing.T) {
 		t.Error("a series with only dumps that are kept expires over and over")
 	}
 }
+
+func TestMonthlyBackupOutlivesItsSeries(t *testing.T) {
+	old := seriesOfDays("a", model.EndedByPurge, 18, 2, 8, 14)
+	for i, b := range old.Backups {
+		old.Backups[i].ID = b.Finished.Format("20060102T150405Z")
+	}
+	r := retention{history: []model.SeriesEntry{old}, policy: model.Backup{KeepMonthly: 1}, until: onDay(20)}
+
+	next, _ := r.expire(old, onDay(30))
+	if len(next.Backups) != 1 || !next.Backups[0].Detached || !slices.Contains(next.Expiry.Spared, old.Backups[0].ID) {
+		t.Errorf("%+v remain with %+v", next.Backups, next.Expiry)
+	}
+	if last, expired := r.expire(next, onDay(70)); !expired || len(last.Backups)+len(last.Expiry.Spared) > 0 {
+		t.Errorf("after its time, %+v remain with %+v", last.Backups, last.Expiry)
+	}
+}

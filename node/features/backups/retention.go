@@ -3,6 +3,7 @@ package backups
 import (
 	"cmp"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -59,6 +60,15 @@ func retentionOf(state *raftstore.State, e model.SeriesEntry) retention {
 	return r
 }
 
+// longTermOf returns the monthly and yearly backups of a history, by their IDs.
+func longTermOf(state *raftstore.State, history []model.SeriesEntry) map[string]model.LongTerm {
+	all := map[string]model.LongTerm{}
+	for _, e := range history {
+		maps.Copy(all, backup.LongTerm(e.Backups, retentionOf(state, e).policy, time.Now()))
+	}
+	return all
+}
+
 // expire returns the earlier series e without what has expired, and with an Expiry that names it. It returns false if
 // nothing has.
 func (r retention) expire(e model.SeriesEntry, now time.Time) (model.SeriesEntry, bool) {
@@ -69,10 +79,12 @@ func (r retention) expire(e model.SeriesEntry, now time.Time) (model.SeriesEntry
 
 	isOver := !r.until.IsZero() && now.After(r.until)
 	n, holds := r.passed(e, now)
+	longTerm := backup.LongTerm(e.Backups, r.policy, now)
 	var spared []string
 	expired := false
 	for _, b := range e.Backups[:n] {
-		stays := b.Keep || slices.ContainsFunc(holds, func(h model.Hold) bool { return h.Backup == b.ID })
+		_, isLongTerm := longTerm[b.ID]
+		stays := b.Keep || isLongTerm || slices.ContainsFunc(holds, func(h model.Hold) bool { return h.Backup == b.ID })
 		if stays {
 			spared = append(spared, b.ID)
 		}

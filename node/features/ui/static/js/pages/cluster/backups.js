@@ -33,6 +33,12 @@ const BASE_COLUMNS = [
   { label: "Verdict", cell: (b) => verdictBadge(verdict(b)) },
 ];
 
+function whyKept(b, longTerm) {
+  if (b.keep) return "Until deleted";
+  if (longTerm) return `Until ${longTerm.until.slice(0, 10)} (${longTerm.rule})`;
+  return "";
+}
+
 // As model.Instance.LastScrub.
 const lastScrub = (i) => (i.scrub?.incarnation === i.incarnation ? i.scrub : {});
 
@@ -58,6 +64,11 @@ export function backupsTab(page, resource, actions) {
     const { operations } = await get(page, "/operations", { cluster: page.params.name, active: true });
     return operations.filter((op) => op.kind in KINDS);
   });
+  const listed = poll(page, 5000, async () => {
+    const isOn = resource.value && hasBackups(resource.value.cluster);
+    return isOn ? get(page, path`/clusters/${page.params.name}/backups`) : {};
+  });
+  const shown = [...BASE_COLUMNS, { label: "Kept", cell: (b) => whyKept(b, listed.value?.longTerm?.[b.id]) }];
   function view() {
     const { name, spec, deleted, status } = resource.value.cluster;
     const { first: state = {}, second: secondState = {} } = status.data?.backups ?? {};
@@ -69,7 +80,7 @@ export function backupsTab(page, resource, actions) {
     const { dumps = [] } = state;
     const mayAct = may("operator") && !deleted;
     const buttons = mayAct && actions.backupButtons();
-    const columns = mayAct ? [...BASE_COLUMNS, { label: "Restore drill", cell: actions.drillButton }] : BASE_COLUMNS;
+    const columns = mayAct ? [...shown, { label: "Restore drill", cell: actions.drillButton }] : shown;
     const second = spec.backup.second?.repository.url;
     return [
       h("div.stack",
@@ -90,11 +101,15 @@ export function backupsTab(page, resource, actions) {
 }
 
 // The defaults are those of model.Backup.
-function policy({ schedule, verifySchedule, keep, keepDays, maxDataLoss }) {
+function policy({ schedule, verifySchedule, keep, keepDays, keepMonthly, keepYearly, maxDataLoss }) {
   const kept = [keep && count(keep, "backup"), keepDays && count(keepDays, "day")].filter(Boolean);
+  const longTerm = [
+    keepMonthly && `monthly for ${count(keepMonthly, "month")}`,
+    keepYearly && `yearly for ${count(keepYearly, "year")}`,
+  ].filter(Boolean);
   return h("div.figures",
     figure("Base backups", schedule ? h("code", schedule) : "Daily", schedule && "cron expression"),
-    figure("Retention", kept.length ? `At least ${kept.join(" and ")}` : "7 backups"),
+    figure("Retention", kept.length ? `At least ${kept.join(" and ")}` : "7 backups", longTerm.join(", ")),
     figure("Restore drills", verifySchedule ? h("code", verifySchedule) : "Not scheduled",
       verifySchedule && "cron expression"),
     figure("Commits are archived within", duration((maxDataLoss ?? 60e9) / 1e6)));
