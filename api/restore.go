@@ -28,6 +28,8 @@ type RestorePlan struct {
 	Summary  string   `json:"summary"`
 	Steps    []string `json:"steps,omitempty"`
 	Revision uint64   `json:"revision"` // of the cluster
+	// RestoreTime is omitted unless the whole cluster is restored from a backup.
+	RestoreTime model.RestoreTime `json:"restoreTime,omitzero"`
 
 	Operation model.OperationID `json:"operation,omitempty"` // that carries it out; 0 in a dry run
 }

@@ -60,6 +60,10 @@ type ClusterStatus struct {
 	Windows []model.RecoveryWindow `json:"recoveryWindows,omitempty"`
 	// SecondWindows are the same for its second repository.
 	SecondWindows []model.RecoveryWindow `json:"secondRecoveryWindows,omitempty"`
+	// RestoreTime predicts a restore of the latest data. It is omitted while no backup leads there.
+	RestoreTime model.RestoreTime `json:"restoreTime,omitzero"`
+	// SecondRestoreTime is the same for its second repository.
+	SecondRestoreTime model.RestoreTime `json:"secondRestoreTime,omitzero"`
 
 	Disks []InstanceDisk `json:"disks,omitempty"` // fullest first
 	Slots []SlotStatus   `json:"slots,omitempty"` // the logical ones, by name

@@ -22,6 +22,8 @@ type CatalogUpdate struct {
 
 	NeedsWAL bool      `json:"needsWAL,omitempty"` // the job waits for the primary to archive its current segment
 	Proven   time.Time `json:"proven,omitzero"`    // when the backup passed the drill
+	// Timing is what that drill has measured, unless it was not typical of a restore.
+	Timing model.RestoreTiming `json:"timing,omitzero"`
 }
 
 // Summary describes the data that a job has read.
@@ -79,6 +81,8 @@ type Expire struct {
 	Checked map[string]model.Verdict `json:"checked,omitempty"`
 	// Restores has the backups that running restores need.
 	Restores []model.Hold `json:"restores,omitempty"`
+	// Gaps are those that the store knows in the WAL.
+	Gaps []model.ArchiveGap `json:"gaps,omitempty"`
 	// KeepWAL, unless 0, is where the WAL begins that stays although no backup needs it.
 	KeepWAL model.LSN `json:"keepWAL,omitempty"`
 }
@@ -94,6 +98,7 @@ func (e Expire) run(_ context.Context, report func(CatalogUpdate)) error {
 	r := both.repository
 	r.keepWAL = e.KeepWAL
 	r.restores = e.Restores
+	r.gaps = e.Gaps
 	err = r.storeVerdicts(e.Checked)
 	if err == nil {
 		err = r.expire(e.Policy, time.Now(), e.Unusable...)

@@ -33,6 +33,7 @@ type Create struct {
 
 	Full  bool   `json:"full,omitempty"`  // use no block of a complete backup
 	Keep  bool   `json:"keep,omitempty"`  // see model.BaseBackup
+	Extra bool   `json:"extra,omitempty"` // likewise
 	After string `json:"after,omitempty"` // the last ID in the other repository, which the new one must follow
 	// KnownDamage is what a scrub has found in the instance. Only with that is a backup listed although it is damaged.
 	KnownDamage string `json:"knownDamage,omitempty"`
@@ -84,7 +85,7 @@ func (j *creator) create(ctx context.Context, requestWAL func()) (result Summary
 		return result, err
 	}
 
-	b := record{BaseBackup: model.BaseBackup{Instance: j.Instance, Keep: j.Keep}}
+	b := record{BaseBackup: model.BaseBackup{Instance: j.Instance, Keep: j.Keep, Extra: j.Extra}}
 	b.ID, err = j.repository.nextID(ctx, max(base.latest, j.After))
 	if err != nil {
 		return result, err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os/exec"
 	"path/filepath"
+	"time"
 
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/model"
@@ -59,17 +60,19 @@ func (d Drill) run(ctx context.Context, report func(CatalogUpdate)) error {
 	if err == nil {
 		proof := nextVerdict(j.chosen, "")
 		_ = j.repository.storeVerdicts(map[string]model.Verdict{result.Backup: proof}) // a survey catches up
-		report(CatalogUpdate{Proven: proof.At})
+		report(CatalogUpdate{Proven: proof.At, Timing: j.timing})
 	}
 	return j.repository.reportCatalog(report, result, j.withFindings(err))
 }
 
 func (j *restorer) drill(ctx context.Context, peers []datacopy.Peer) (result Summary, err error) {
+	began := time.Now()
 	r, err := j.prepare(ctx)
 	if err != nil {
 		return result, err
 	}
 	result = summarize(r.backup)
+	planned := time.Now()
 
 	manifest, err := j.repository.Get(r.backup.dir() + "/manifest.yaml") // which a recovery by hand applies
 	if err != nil {
@@ -89,6 +92,7 @@ func (j *restorer) drill(ctx context.Context, peers []datacopy.Peer) (result Sum
 		return result, err
 	}
 	defer server.close()
+	recovered := time.Now()
 
 	notes, err = j.compare(ctx, server, pgdata, r, peers, notes)
 	if err != nil {
@@ -102,7 +106,25 @@ func (j *restorer) drill(ctx context.Context, peers []datacopy.Peer) (result Sum
 	if err != nil {
 		return result, err
 	}
+
+	checked := time.Now() // the rest is part of a restore again
+	notes, err = j.checkDatabases(ctx, server, r, notes)
+	if err != nil {
+		return result, err
+	}
 	result.Reached, err = j.finish(ctx, server, pgdata, r, notes)
+
+	if len(j.badPacks) == 0 {
+		replayedShare := float64(r.stop.Replayed.Span) / float64(r.stop.Read.Span)
+		j.timing = model.RestoreTiming{
+			Fixed:  time.Since(checked),
+			Size:   r.backup.Size,
+			Data:   server.redoBegan.Sub(planned),
+			WAL:    r.stop.Replayed,
+			Verify: time.Duration(replayedShare * float64(planned.Sub(began))),
+			Replay: recovered.Sub(server.redoBegan),
+		}
+	}
 	return result, err
 }
 

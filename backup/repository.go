@@ -75,10 +75,11 @@ type Repository struct {
 	marker     marker
 	path       string // NAME/UID
 	identities []age.Identity
-	lenient    bool         // accepts files that are not encrypted despite identities
-	written    atomic.Int64 // bytes stored
-	keepWAL    model.LSN    // see Expire.KeepWAL
-	restores   []model.Hold // see Expire.Restores
+	lenient    bool               // accepts files that are not encrypted despite identities
+	written    atomic.Int64       // bytes stored
+	keepWAL    model.LSN          // see Expire.KeepWAL
+	restores   []model.Hold       // see Expire.Restores
+	gaps       []model.ArchiveGap // see Expire.Gaps
 }
 
 // OpenFile is like Open, with the Access that a file holds as JSON. It returns CodeUnavailable if the file cannot be

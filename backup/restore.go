@@ -116,6 +116,8 @@ type restorer struct {
 
 	knownDamage string // describes what was wrong with the data when it was read from its instance
 
+	timing model.RestoreTiming // of a drill
+
 	chosen   record             // by the last call of choose
 	findings []Finding          // on the backups that it has tried
 	gaps     []model.ArchiveGap // that it has run into

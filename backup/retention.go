@@ -13,6 +13,8 @@ import (
 const (
 	// defaultKeep is the number of backups to keep if the policy has neither a count nor an age.
 	defaultKeep = 7
+	// maxExtras is how many of the newest extra backups stay. Older ones would only speed up restores to earlier times.
+	maxExtras = 24
 	// The days after its drill for which the last proven backup holds the later WAL. Until a later one is proven, that is
 	// the only sure way to the present, but it grows without end. Scheduled drills get time for their next turn.
 	provenWALDays          = 7
@@ -28,12 +30,17 @@ func LeastKept(policy model.Backup) int {
 }
 
 // firstKept returns the index of the oldest backup that the policy retains. That is the newest one from which both
-// policy.Keep backups and a window of policy.KeepDays remain. Backups that are bad or have damaged pages, and those
-// that h has abandoned, do not count.
+// policy.Keep backups and a window of policy.KeepDays remain. Backups that are extra, bad or have damaged pages, and
+// those that h has abandoned, do not count.
 func firstKept(backups []model.BaseBackup, h model.TimelineHistory, policy model.Backup, now time.Time) int {
 	return firstKeptOf(backups, policy, now, func(b model.BaseBackup) bool {
-		return !b.Verdict().Bad() && b.Damage == "" && !b.Detached && inHistory(b, h)
+		return !b.Extra && isIntact(b, h)
 	})
+}
+
+// isIntact reports whether nothing is known to be wrong with b as the start of a recovery along h.
+func isIntact(b model.BaseBackup, h model.TimelineHistory) bool {
+	return !b.Verdict().Bad() && b.Damage == "" && !b.Detached && inHistory(b, h)
 }
 
 func firstKeptOf(all []model.BaseBackup, policy model.Backup, now time.Time, counts func(model.BaseBackup) bool) int {
@@ -68,6 +75,7 @@ type Retention struct {
 	Policy   model.Backup
 	History  model.TimelineHistory // nil if it is unknown
 	Restores []model.Hold          // of those that are running
+	Gaps     []model.ArchiveGap
 	Now      time.Time
 }
 
@@ -82,8 +90,9 @@ func (r Retention) Apply(backups []model.BaseBackup) (passed []string, holds []m
 	isLongTerm := r.longTerm(backups)
 	first := firstKept(backups, r.History, r.Policy, r.Now)
 	firstBad := firstKeptOf(backups, r.Policy, r.Now, func(b model.BaseBackup) bool { return b.Checked.Bad() })
+	surplus := r.surplusExtras(backups[first:])
 	for i, b := range backups {
-		if i >= first && (i >= firstBad || !b.Checked.Bad()) {
+		if i >= first && (i >= firstBad || !b.Checked.Bad()) && (!surplus[b.ID] || isLongTerm(b.ID)) {
 			continue
 		}
 		passed = append(passed, b.ID)
@@ -94,6 +103,30 @@ func (r Retention) Apply(backups []model.BaseBackup) (passed []string, holds []m
 		}
 	}
 	return passed, holds
+}
+
+// surplusExtras returns the IDs of the extra backups beyond the newest maxExtras. It leaves out the intact ones that
+// begin a recovery window, and the last.
+func (r Retention) surplusExtras(backups []model.BaseBackup) map[string]bool {
+	var extras []string
+	var previous model.BaseBackup // that is intact
+	for _, b := range backups {
+		isBetween := func(gap model.ArchiveGap) bool { return previous.Start < gap.Until && gap.Until <= b.Start }
+		beginsWindow := false
+		if isIntact(b, r.History) {
+			beginsWindow = previous.ID == "" || slices.ContainsFunc(r.Gaps, isBetween)
+			previous = b
+		}
+		if b.Extra && !beginsWindow {
+			extras = append(extras, b.ID)
+		}
+	}
+
+	surplus := map[string]bool{}
+	for _, id := range extras[:max(0, len(extras)-maxExtras)] {
+		surplus[id] = id != previous.ID
+	}
+	return surplus
 }
 
 // current returns the backups that no failover is known to have abandoned.
@@ -126,7 +159,7 @@ func (r *Repository) expire(policy model.Backup, now time.Time, unusable ...stri
 		return err
 	}
 
-	retention := Retention{Policy: policy, History: h, Restores: r.restores, Now: now}
+	retention := Retention{Policy: policy, History: h, Restores: r.restores, Gaps: r.gaps, Now: now}
 	passed, holds := retention.Apply(summaries(all))
 	isLongTerm := retention.longTerm(summaries(all))
 	for _, b := range all {

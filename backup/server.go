@@ -30,6 +30,8 @@ type server struct {
 	source  map[string]string // the settings in the base backup
 	partial bool              // most databases are holes
 
+	redoBegan time.Time // valid once it is promoted; before that, it has synced the files
+
 	// From its log; valid once it has exited.
 	err      error
 	failures []string
@@ -89,6 +91,7 @@ func configureRecovery(pgdata string, settings map[string]string) (err error) {
 }
 
 func (s *server) start(ctx context.Context, bin, pgdata string) error {
+	s.redoBegan = time.Now() // in case it does not log that
 	s.cmd = exec.CommandContext(ctx, filepath.Join(bin, "postgres"), "-D", pgdata)
 	s.cmd.Cancel = func() error { return s.cmd.Process.Signal(syscall.SIGQUIT) }
 	log, err := s.cmd.StderrPipe()
@@ -120,6 +123,9 @@ func (s *server) readLog(log io.Reader) {
 		line := lines.Text()
 		if m := commitPattern.FindStringSubmatch(line); m != nil {
 			s.commit = m[1]
+		}
+		if promoted != nil && strings.Contains(line, "LOG:  redo starts at ") {
+			s.redoBegan = time.Now()
 		}
 		if promoted != nil && segmentPattern.MatchString(line) {
 			s.restored()

@@ -49,9 +49,13 @@ var backupSection = section{
 			between(1, maxKeepYears), integer("Years for which one backup of each year stays, 1 to 100")).
 			causes(EffectNone, "applies after the next backup"),
 		bindAs(backupPath+".maxDataLoss", func(s *spec) *time.Duration { return &s.Backup.MaxDataLoss },
-			(*reader).maxDataLoss, formatDuration,
+			durationBetween(5*time.Second, time.Hour, "5s and 1h"), formatDuration,
 			scalar("Time within which commits reach the repository, 5s to 1h; default 60s")).
 			causes(EffectReload, ""),
+		bindAs(backupPath+".maxRestoreTime", func(s *spec) *time.Duration { return &s.Backup.MaxRestoreTime },
+			durationBetween(time.Second, 168*time.Hour, "1s and 168h"), formatDuration,
+			scalar("Time that a restore of the latest data may take, 1s to 168h; extra backups keep it")).
+			causes(EffectNone, "while it is set, pgctl takes extra backups and runs drills as needed"),
 		bind(backupPath+".maxReadRate", func(s *spec) *string { return &s.Backup.MaxReadRate },
 			(*reader).rate,
 			scalar("Bytes per second that a base backup may read, such as 100Mi; at least 1M")).causes(EffectNone, ""),
@@ -223,18 +227,21 @@ func NextTime(schedule string, after time.Time) (time.Time, error) {
 	return time.Time{}, invalid
 }
 
-func (r *reader) maxDataLoss(p *element, into *time.Duration) {
-	s, ok := r.scalar(p)
-	d, err := time.ParseDuration(s)
-	switch {
-	case !ok:
-	case err != nil:
-		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a duration", truncate(s)).
-			WithHint("use a value such as 30s or 5m"))
-	case d < 5*time.Second || d > time.Hour:
-		r.invalid(p, "must be between 5s and 1h")
-	default:
-		*into = d
+// durationBetween reads a duration from least to most. limits names the two for the error.
+func durationBetween(least, most time.Duration, limits string) readFunc[time.Duration] {
+	return func(r *reader, p *element, into *time.Duration) {
+		s, ok := r.scalar(p)
+		d, err := time.ParseDuration(s)
+		switch {
+		case !ok:
+		case err != nil:
+			r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a duration", truncate(s)).
+				WithHint("use a value such as 30s or 5m"))
+		case d < least || d > most:
+			r.invalid(p, "must be between %s", limits)
+		default:
+			*into = d
+		}
 	}
 }
 

@@ -70,6 +70,7 @@ func fullCluster() *model.Cluster {
 			},
 			Schedule: "30 2 * * *", VerifySchedule: "0 5 * * 0", Keep: 3, KeepDays: 14, MaxDataLoss: 90 * time.Second,
 			MaxReadRate: "100Mi", MaxUploadRate: "20M", KeepWriting: true, KeepMonthly: 12, KeepYearly: 7,
+			MaxRestoreTime: 20 * time.Minute,
 			Second: model.SecondBackup{Schedule: "0 3 * * 0", Keep: 2, KeepDays: 60, Repository: model.Repository{
 				URL: "s3://far/pg", Endpoint: "https://far.example.com", Region: "eu-2", CA: testCA,
 				CredentialsSecret: "far", EncryptionSecret: "far-age", AcceptUnencrypted: true,

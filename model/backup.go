@@ -35,6 +35,8 @@ type Backup struct {
 	KeepYearly  int `json:"keepYearly,omitempty"`
 	// MaxDataLoss is the time within which a commit must reach the repository; 0 means one minute.
 	MaxDataLoss time.Duration `json:"maxDataLoss,omitempty"`
+	// MaxRestoreTime is how long a restore of the latest data from the first repository may take; 0 means no goal.
+	MaxRestoreTime time.Duration `json:"maxRestoreTime,omitempty"`
 	// The bytes per second that a base backup may read and store, in the syntax of ParseSize; empty means no limit.
 	MaxReadRate   string `json:"maxReadRate,omitempty"`
 	MaxUploadRate string `json:"maxUploadRate,omitempty"`
@@ -149,6 +151,8 @@ type BaseBackup struct {
 	// it is in no recovery window, and is restored by its ID, to its end.
 	Keep     bool `json:"keep,omitempty"`
 	Detached bool `json:"detached,omitempty"`
+	// Extra is true if it was taken to keep Backup.MaxRestoreTime. It then displaces no other backup.
+	Extra bool `json:"extra,omitempty"`
 
 	// Unusable is why the last check of the repository found that the backup cannot be restored.
 	Unusable string `json:"unusable,omitempty"`
@@ -203,6 +207,13 @@ type BackupOutcome struct {
 	Error    string    `json:"error,omitempty"`
 	Failures int       `json:"failures,omitempty"` // in a row
 	Retry    time.Time `json:"retry,omitzero"`     // when a backup or dump is due again, whatever its schedule says
+	// Regular is set for an extra backup, to Finished of the last other one. The schedule then counts from there.
+	Regular time.Time `json:"regular,omitzero"`
+}
+
+// Duration returns Seconds as a duration.
+func (o BackupOutcome) Duration() time.Duration {
+	return time.Duration(o.Seconds * float64(time.Second))
 }
 
 // BackupState is what the store knows about a cluster's backups in one repository, which has the authoritative list.
@@ -220,6 +231,9 @@ type BackupState struct {
 	Last     map[OperationKind]BackupOutcome `json:"last,omitempty"`     // of each kind of operation on backups
 	Verified *BackupOutcome                  `json:"verified,omitempty"` // the last drill that passed
 	Relisted OperationID                     `json:"relisted,omitempty"` // the canceled one that the lists reflect
+
+	Timing  RestoreTiming `json:"timing,omitzero"`  // what drills have measured
+	Written WALTally      `json:"written,omitzero"` // as of the last change of Archived
 
 	// The primary archives its current segment when FlushWanted exceeds Flushed. Both are store indexes: all commits
 	// that preceded the index Flushed are in the repository, and Archived includes them.

@@ -55,6 +55,7 @@ func (b Backup) Of(name RepositoryName) Backup {
 		b.KeepDays = b.Second.KeepDays
 		b.KeepMonthly = b.Second.KeepMonthly
 		b.KeepYearly = b.Second.KeepYearly
+		b.MaxRestoreTime = 0
 	}
 	b.Second = SecondBackup{}
 	return b

@@ -154,4 +154,5 @@ type ArchiveStatus struct {
 	Error    string        `json:"error,omitempty"`   // why the repository cannot be checked
 	Overdue  bool          `json:"overdue,omitempty"` // commits older than Backup.MaxDataLoss are not known to be in it
 	Archived RecoveryPoint `json:"archived,omitzero"` // like BackupState.Archived
+	Written  WALTally      `json:"written,omitzero"`  // since the start of the newest backup
 }

@@ -23,7 +23,8 @@ type leveled interface {
 // levelProofs adds the verdicts on packs, hidden damage, salvage, and restores that are built beside their cluster.
 const levelProofs = 2
 
-// levelSchemas adds the differences between a copy and its source, and their acceptance.
+// levelSchemas adds the differences between a copy and its source, their acceptance, restore times, and
+// monthly and yearly backups.
 const levelSchemas = 3
 
 func levelIf(used bool, level int) int {
@@ -45,7 +46,7 @@ func (c RecordScrub) minLevel() int { return levelIf(c.Hidden, levelProofs) }
 
 func (c PutCluster) minLevel() int {
 	for _, name := range model.RepositoryNames() {
-		if b := c.Cluster.Spec.Backup.Of(name); b.KeepMonthly != 0 || b.KeepYearly != 0 {
+		if b := c.Cluster.Spec.Backup.Of(name); b.KeepMonthly != 0 || b.KeepYearly != 0 || b.MaxRestoreTime != 0 {
 			return levelSchemas
 		}
 	}
@@ -57,6 +58,9 @@ func (c SetMigration) minLevel() int {
 }
 
 func (c SetBackups) minLevel() int {
+	if c.State.Timing != (model.RestoreTiming{}) || c.State.Written != (model.WALTally{}) {
+		return levelSchemas
+	}
 	return max(levelIf(!reflect.ValueOf(c.State.Files).IsZero(), levelProofs), levelOfBackups(c.State.Backups))
 }
 
@@ -77,6 +81,9 @@ func (c SetRestore) minLevel() int {
 	r := c.Restore
 	return levelIf(r != nil && r.Origin != nil && (len(r.Builds) > 0 || r.Origin.Clone.Salvage), levelProofs)
 }
+
+// Supports reports whether all hosts have the feature level that cmd requires.
+func (s *State) Supports(cmd Command) bool { return s.checkLevel([]Command{cmd}) == nil }
 
 // checkLevel returns an error if any host lacks the feature level that cmds require.
 func (s *State) checkLevel(cmds []Command) error {

@@ -147,6 +147,8 @@ func restorableFrom(b model.BaseBackup, longTerm model.LongTerm) string {
 		text += " (" + longTerm.Rule + ", until " + longTerm.Until.Format(time.DateOnly) + ")"
 	case b.Detached:
 		text += " (held)"
+	case b.Extra:
+		text += " (extra)"
 	}
 	return text
 }

@@ -2765,6 +2765,7 @@ components:
         error: {type: string, description: why the repository cannot be checked}
         overdue: {type: boolean, description: commits older than Backup.MaxDataLoss are not known to be in it}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: like BackupState.Archived}
+        written: {$ref: '#/components/schemas/WALTally', description: since the start of the newest backup}
     AuditEntry:
       type: object
       description: AuditEntry records one REST API request and its outcome. It never contains secrets.
@@ -2807,7 +2808,10 @@ components:
         verifySchedule: {type: string, description: 'cron expression; empty: no scheduled drills'}
         keep: {type: integer, description: least number of backups to keep}
         keepDays: {type: integer, description: least length of the recovery window}
+        keepMonthly: {type: integer, description: 'One backup of each month stays for `keepMonthly` months after the end of that month, and likewise for years.'}
+        keepYearly: {type: integer}
         maxDataLoss: {type: integer, description: in nanoseconds; `maxDataLoss` is the time within which a commit must reach the repository; 0 means one minute.}
+        maxRestoreTime: {type: integer, description: in nanoseconds; `maxRestoreTime` is how long a restore of the latest data from the first repository may take; 0 means no goal.}
         maxReadRate: {type: string, description: 'The bytes per second that a base backup may read and store, in the syntax of ParseSize; empty means no limit.'}
         maxUploadRate: {type: string}
         keepWriting: {type: boolean, description: '`keepWriting` lets a primary give up WAL that it cannot archive, instead of refusing writes when a disk is full.'}
@@ -2823,6 +2827,7 @@ components:
         error: {type: string}
         failures: {type: integer, description: in a row}
         retry: {type: string, format: date-time, description: 'when a backup or dump is due again, whatever its schedule says'}
+        regular: {type: string, format: date-time, description: '`regular` is set for an extra backup, to `finished` of the last other one. The schedule then counts from there.'}
     BackupSeries:
       type: object
       description: BackupSeries is a directory of a repository to which a cluster no longer writes. Its backups can be restored until they expire.
@@ -2871,6 +2876,8 @@ components:
         last: {type: object, additionalProperties: {$ref: '#/components/schemas/BackupOutcome'}, description: of each kind of operation on backups}
         verified: {$ref: '#/components/schemas/BackupOutcome', description: the last drill that passed}
         relisted: {type: integer, description: the canceled one that the lists reflect}
+        timing: {$ref: '#/components/schemas/RestoreTiming', description: what drills have measured}
+        written: {$ref: '#/components/schemas/WALTally', description: as of the last change of `archived`}
         flushWanted: {type: integer, description: 'The primary archives its current segment when `flushWanted` exceeds `flushed`. Both are store indexes: all commits that preceded the index `flushed` are in the repository, and `archived` includes them.'}
         flushed: {type: integer}
         stopped: {type: integer, description: '`stopped` is the revision of the primary''s instance at the last stop whose WAL is all archived.'}
@@ -2892,6 +2899,8 @@ components:
         last: {type: object, additionalProperties: {$ref: '#/components/schemas/BackupOutcome'}, description: of each kind of operation on backups}
         verified: {$ref: '#/components/schemas/BackupOutcome', description: the last drill that passed}
         relisted: {type: integer, description: the canceled one that the lists reflect}
+        timing: {$ref: '#/components/schemas/RestoreTiming', description: what drills have measured}
+        written: {$ref: '#/components/schemas/WALTally', description: as of the last change of `archived`}
         flushWanted: {type: integer, description: 'The primary archives its current segment when `flushWanted` exceeds `flushed`. Both are store indexes: all commits that preceded the index `flushed` are in the repository, and `archived` includes them.'}
         flushed: {type: integer}
         stopped: {type: integer, description: '`stopped` is the revision of the primary''s instance at the last stop whose WAL is all archived.'}
@@ -2902,6 +2911,7 @@ components:
         secondRepository: {$ref: '#/components/schemas/RepositoryBackups', description: '`secondRepository` is omitted unless the cluster has one.'}
         earlier: {type: array, items: {$ref: '#/components/schemas/BackupSeries'}, description: '`earlier` are the other series in the history of the cluster, beginning with the last to end.'}
         verdicts: {type: object, additionalProperties: {$ref: '#/components/schemas/Verdict'}, description: '`verdicts` has the verdict on each base backup of all these series, by its ID. That of an unproven one is empty.'}
+        longTerm: {type: object, additionalProperties: {$ref: '#/components/schemas/LongTerm'}, description: '`longTerm` has the backups that keepMonthly and keepYearly retain, by their IDs.'}
         instances: {type: object, additionalProperties: {$ref: '#/components/schemas/Verdict'}, description: '`instances` has the verdict on the data of each instance, by its name. That of an unproven one is empty.'}
         operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'backups, drills, dumps and deletions that have not ended'}
     BaseBackup:
@@ -2918,9 +2928,12 @@ components:
         finished: {type: string, format: date-time}
         size: {type: integer, description: in bytes}
         stored: {type: integer, description: 'bytes that it has added to the repository, after compression'}
+        read: {type: integer, description: '`read` is the bytes that it has read from the instance. It has inherited the others from the backup before.'}
+        fullReadReason: {type: string, description: '`fullReadReason` says why it could inherit nothing, such as "there is no earlier backup".'}
         damage: {type: string, description: '`damage` describes pages that were already invalid in the instance. No undamaged one was available.'}
         keep: {type: boolean, description: '`keep` exempts the backup from expiry. Once the retention has passed it, it is `detached`: only its own WAL remains, so it is in no recovery window, and is restored by its ID, to its end.'}
         detached: {type: boolean}
+        extra: {type: boolean, description: '`extra` is true if it was taken to keep Backup.MaxRestoreTime. It then displaces no other backup.'}
         unusable: {type: string, description: '`unusable` is why the last check of the repository found that the backup cannot be restored.'}
         badFile: {type: string, description: 'the file that could not be read, if that is the reason'}
         restoreFailed: {type: string, format: date-time, description: '`restoreFailed` is when a restore or drill last found a file of the backup missing or damaged.'}
@@ -3206,6 +3219,8 @@ components:
         activity: {type: array, items: {$ref: '#/components/schemas/Problem'}, description: '`activity` lists the passing effects of planned work, such as a switchover. They do not affect `health`, and move to `problems` if the work takes too long.'}
         recoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`recoveryWindows` are the periods of the current series of backups to which the cluster can be restored, oldest first. The end of the last one is the latest restorable time.'}
         secondRecoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`secondRecoveryWindows` are the same for its second repository.'}
+        restoreTime: {$ref: '#/components/schemas/RestoreTime', description: '`restoreTime` predicts a restore of the latest data. It is omitted while no backup leads there.'}
+        secondRestoreTime: {$ref: '#/components/schemas/RestoreTime', description: '`secondRestoreTime` is the same for its second repository.'}
         disks: {type: array, items: {$ref: '#/components/schemas/InstanceDisk'}, description: fullest first}
         slots: {type: array, items: {$ref: '#/components/schemas/SlotStatus'}, description: 'the logical ones, by name'}
         pubSub: {type: array, items: {$ref: '#/components/schemas/PubSubReport'}, description: the declared publications and subscriptions}
@@ -4227,6 +4242,13 @@ components:
         cursor: {type: string, description: 'pass as ?after= to read the entries that follow'}
         more: {type: boolean, description: 'entries may follow already, so do not wait before continuing'}
         problems: {type: array, items: {$ref: '#/components/schemas/LogProblem'}, description: instances whose entries are missing from this response}
+    LongTerm:
+      type: object
+      description: LongTerm says why and how long a backup stays as that of its month or year. The later WAL expires as usual.
+      required: [rule, until]
+      properties:
+        rule: {type: string, description: monthly or yearly}
+        until: {type: string, format: date-time}
     Loss:
       type: object
       description: Loss predicts what would happen if a host or a data center failed now, in addition to what has failed already.
@@ -4414,7 +4436,7 @@ components:
         team: {type: string, description: of the cluster}
         kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete, scrub, restore-object, copy]}
         target: {type: string, description: 'what it acts on, such as a backup, an instance or a role'}
-        mode: {type: string, enum: [full, keep, slow, logical, repair], description: '`mode` is a variant of the kind, or empty.'}
+        mode: {type: string, enum: [full, keep, extra, slow, logical, repair], description: '`mode` is a variant of the kind, or empty.'}
         repository: {type: string, enum: [first, second], description: '`repository` is the one that a backup, drill, dump or deletion of a backup concerns.'}
         object: {$ref: '#/components/schemas/ObjectRestore', description: '`object` is what a restore-object brings back.'}
         phase: {type: string, enum: [pending, running, succeeded, failed, canceled]}
@@ -4836,6 +4858,8 @@ components:
         last: {type: object, additionalProperties: {$ref: '#/components/schemas/BackupOutcome'}, description: of each kind of operation on backups}
         verified: {$ref: '#/components/schemas/BackupOutcome', description: the last drill that passed}
         relisted: {type: integer, description: the canceled one that the lists reflect}
+        timing: {$ref: '#/components/schemas/RestoreTiming', description: what drills have measured}
+        written: {$ref: '#/components/schemas/WALTally', description: as of the last change of `archived`}
         flushWanted: {type: integer, description: 'The primary archives its current segment when `flushWanted` exceeds `flushed`. Both are store indexes: all commits that preceded the index `flushed` are in the repository, and `archived` includes them.'}
         flushed: {type: integer}
         stopped: {type: integer, description: '`stopped` is the revision of the primary''s instance at the last stop whose WAL is all archived.'}
@@ -4885,6 +4909,7 @@ components:
         summary: {type: string}
         steps: {type: array, items: {type: string}}
         revision: {type: integer, description: of the cluster}
+        restoreTime: {$ref: '#/components/schemas/RestoreTime', description: '`restoreTime` is omitted unless the whole cluster is restored from a backup.'}
         operation: {type: integer, description: that carries it out; 0 in a dry run}
     RestoreRequest:
       type: object
@@ -4902,6 +4927,25 @@ components:
         oldPrimaryIsDead: {type: boolean, description: '`oldPrimaryIsDead` asserts that no instance on an unreachable host is running.'}
         dryRun: {type: boolean}
         revision: {type: integer, description: 'if set, the cluster must still have this one'}
+    RestoreTime:
+      type: object
+      description: RestoreTime predicts the time from the request for a restore until its primary accepts writes.
+      required: [seconds, baseSeconds, measured]
+      properties:
+        seconds: {type: number}
+        baseSeconds: {type: number, description: the part that remains without any WAL to replay}
+        measured: {type: boolean, description: '`measured` is false if much of it rests on typical rates, because no drill has restored a comparable amount.'}
+    RestoreTiming:
+      type: object
+      description: RestoreTiming is what drills have measured, without their checks. Durations are in nanoseconds. The zero value means that there has been none.
+      required: [fixed, size, data]
+      properties:
+        fixed: {type: integer, description: in nanoseconds; depends on neither data nor WAL}
+        size: {type: integer, description: 'of the backup, in bytes'}
+        data: {type: integer, description: 'in nanoseconds; for fetching, writing and syncing that'}
+        wal: {$ref: '#/components/schemas/WALAmount'}
+        verify: {type: integer, description: in nanoseconds; for reading that WAL before the restore}
+        replay: {type: integer, description: in nanoseconds; for replaying it}
     Restriction:
       type: object
       description: Restriction is a setting that was made with SQL.
@@ -4981,6 +5025,8 @@ components:
         schedule: {type: string, description: 'empty: that of the first'}
         keep: {type: integer}
         keepDays: {type: integer}
+        keepMonthly: {type: integer}
+        keepYearly: {type: integer}
     Secret:
       type: object
       description: Secret is a named set of keys and values. In JSON the values are base64, as in a Kubernetes Secret.
@@ -5291,6 +5337,8 @@ components:
         activity: {type: array, items: {$ref: '#/components/schemas/Problem'}, description: '`activity` lists the passing effects of planned work, such as a switchover. They do not affect `health`, and move to `problems` if the work takes too long.'}
         recoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`recoveryWindows` are the periods of the current series of backups to which the cluster can be restored, oldest first. The end of the last one is the latest restorable time.'}
         secondRecoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`secondRecoveryWindows` are the same for its second repository.'}
+        restoreTime: {$ref: '#/components/schemas/RestoreTime', description: '`restoreTime` predicts a restore of the latest data. It is omitted while no backup leads there.'}
+        secondRestoreTime: {$ref: '#/components/schemas/RestoreTime', description: '`secondRestoreTime` is the same for its second repository.'}
         disks: {type: array, items: {$ref: '#/components/schemas/InstanceDisk'}, description: fullest first}
         slots: {type: array, items: {$ref: '#/components/schemas/SlotStatus'}, description: 'the logical ones, by name'}
         pubSub: {type: array, items: {$ref: '#/components/schemas/PubSubReport'}, description: the declared publications and subscriptions}
@@ -5613,6 +5661,23 @@ components:
         enforced: {type: boolean}
         sizeBytes: {type: integer, description: 0 for a directory without a declared size}
         usedBytes: {type: integer, description: includes the file system's own structures if `enforced`}
+    WALAmount:
+      type: object
+      description: WALAmount describes a stretch of WAL by what makes it slow to replay. An idle cluster has a long `span` with few `bytes`, because its segments are switched nearly empty.
+      required: [span, bytes, records]
+      properties:
+        span: {type: integer, description: the distance between its LSNs}
+        bytes: {type: integer, description: in records}
+        records: {type: integer}
+    WALTally:
+      type: object
+      description: WALTally is the WAL that primaries have written from the start of the newest backup up to `end`.
+      required: [span, bytes, records, end]
+      properties:
+        span: {type: integer, description: the distance between its LSNs}
+        bytes: {type: integer, description: in records}
+        records: {type: integer}
+        end: {type: string, examples: [16/B374D848]}
     Wait:
       type: object
       description: Wait is the reason why planned work does not begin yet.

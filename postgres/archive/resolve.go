@@ -33,6 +33,9 @@ type Stop struct {
 	Edits      Edits
 
 	MaxPrepared int // the highest value to which the WAL changes max_prepared_transactions
+
+	Replayed model.WALAmount // from the first segment of the backup up to End
+	Read     model.WALAmount // includes what had to be read beyond End
 }
 
 // Resolve reads the WAL from a backup up to a target, and returns the last commit at or before that target, or the end
@@ -72,6 +75,7 @@ func (w WAL) Resolve(g Goal) (stop Stop, err error) {
 		}
 
 		edits.note(r)
+		stop.Read = stop.Read.Plus(amountOf(r))
 		if r.Kind() == wal.ParameterChange {
 			stop.MaxPrepared = max(stop.MaxPrepared, r.MaxPrepared())
 		}
@@ -81,6 +85,7 @@ func (w WAL) Resolve(g Goal) (stop Stop, err error) {
 		if r.End >= g.Backup.End && (commit || endsMove(r) || stop.End == 0) {
 			stop.Start = r.Start
 			stop.End = r.End
+			stop.Replayed = stop.Read
 			stop.Timeline = w.TimelineAt(r.End)
 		}
 	}
@@ -108,6 +113,14 @@ func (w WAL) Resolve(g Goal) (stop Stop, err error) {
 
 	stop.Edits, err = edits.upTo(stop.End)
 	return stop, err
+}
+
+func amountOf(r wal.Record) model.WALAmount {
+	a := model.WALAmount{Span: int64(r.End - r.Start), Records: 1}
+	if r.Kind() != wal.Switch { // which ends with its segment
+		a.Bytes = a.Span
+	}
+	return a
 }
 
 func describeEnd(lsn model.LSN, t time.Time) string {

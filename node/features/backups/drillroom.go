@@ -25,7 +25,7 @@ func withoutRoom(op model.Operation, instances int, failure error) model.Operati
 // assign returns the instance for an operation that has none, or "". A drill without room takes the instances in turn,
 // including standbys that lag, since it reads only the repository.
 func (v view) assign(r model.ClusterRepository, op model.Operation) string {
-	usual := v.chooseInstance(r, op.Kind)
+	usual := v.chooseInstance(r, op)
 	rest, isLeaving := strings.CutPrefix(op.Step, leavingStep)
 	if !isLeaving || usual == "" {
 		return usual

@@ -14,6 +14,7 @@ import (
 
 const (
 	runbookBackup   = "docs/runbooks.md#a-backup-or-drill-fails"
+	runbookGoal     = "docs/runbooks.md#a-restore-would-take-too-long"
 	runbookFiles    = "docs/runbooks.md#files-in-a-repository-are-damaged-or-unread"
 	runbookArchive  = "docs/runbooks.md#wal-is-not-archived"
 	runbookCreation = "docs/runbooks.md#a-creation-or-restore-is-stuck"
@@ -30,6 +31,10 @@ var (
 		"The last restore drill has failed.")
 	codeReadBackOverdue = problems.Declare("read-back-overdue", runbookFiles,
 		"Files in a repository have not been read back within read_back.interval.")
+	codeRestoreTimeUnreachable = problems.Declare("restore-time-unreachable", runbookGoal,
+		"The data alone takes longer to restore than maxRestoreTime.")
+	codeRestoreTimeExceeded = problems.Declare("restore-time-exceeded", runbookGoal,
+		"With the WAL since the last backup, a restore takes longer than maxRestoreTime.")
 
 	codeArchiveFailing = problems.Declare("archive-failing", runbookArchive,
 		"The primary cannot archive its WAL.")
@@ -83,9 +88,13 @@ func describeStatus(h *health.Check, status *api.ClusterStatus) {
 		status.SecondWindows = api.Windows(second, primary, h.Live)
 	}
 
+	status.RestoreTime, _ = restoreTimeOf(h, first)
+	status.SecondRestoreTime, _ = restoreTimeOf(h, second)
+
 	status.Backups = describeBackups(first, status.Windows, api.Unverified(first, primary, h.Live))
+	status.Backups += describeRestoreTime(status.RestoreTime, first.Spec.MaxRestoreTime)
 	if text := describeBackups(second, status.SecondWindows, api.Unverified(second, primary, h.Live)); text != "" {
-		status.Backups += "; " + second.Name.Qualify(text)
+		status.Backups += "; " + second.Name.Qualify(text) + describeRestoreTime(status.SecondRestoreTime, 0)
 	}
 	status.Notes = slices.Concat(status.Notes, windowNotes(h), workerNotes(h))
 }
@@ -121,6 +130,7 @@ func describeBackups(r model.ClusterRepository, windows []model.RecoveryWindow, 
 
 func checkStoredBackups(h *health.Check) {
 	h.Concerning(api.ConcernOther, func() { eachRepository(h, checkBackups) })
+	eachRepository(h, checkRestoreTime)
 }
 
 // checkBackups reports a backup or restore drill that has failed, until one succeeds.

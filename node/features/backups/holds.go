@@ -72,7 +72,8 @@ func currentSeries(state *raftstore.State, c *model.Cluster, r model.ClusterRepo
 // holdsOf returns the holds of the current series in r. An expiry makes the same decision by itself.
 func holdsOf(state *raftstore.State, c *model.Cluster, r model.ClusterRepository) []model.Hold {
 	restores := append(restoreHolds(state, c.Name, currentSeries(state, c, r)), salvageHolds(r.State.Backups)...)
-	_, holds := backup.Retention{Policy: r.Spec, Restores: restores, Now: time.Now()}.Apply(r.State.Backups)
+	retention := backup.Retention{Policy: r.Spec, Restores: restores, Gaps: r.State.Gaps, Now: time.Now()}
+	_, holds := retention.Apply(r.State.Backups)
 	return holds
 }
 

@@ -38,6 +38,10 @@ func (h handlers) restore(w http.ResponseWriter, r *http.Request, request api.Re
 		}
 	}
 	if pending != nil {
+		if predicted, ok := predictRestore(state, pending.Origin, h.live); ok {
+			plan.RestoreTime = predicted
+			plan.Summary += "; it takes " + predicted.String()
+		}
 		if warning := LastWALWarning(state, pending.Origin, h.live); warning != "" {
 			plan.Summary += "; " + warning
 		}

@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -92,11 +93,16 @@ func withOutcome(s model.BackupState, op model.Operation, now time.Time) model.B
 		next = last
 		broken := op.Kind == model.OpBackup && model.Series{Backups: s.Backups, Gaps: s.Gaps}.Broken() != ""
 		next.Finished = now
-		if last.Finished.IsZero() || !last.Retry.IsZero() || broken {
+		if last.Finished.IsZero() || !last.Retry.IsZero() || broken || op.Mode == model.ModeExtra {
 			next.Retry = now.Add(lastRetry)
 		}
 	default:
 		return s
+	}
+
+	next.Regular = time.Time{}
+	if op.Mode == model.ModeExtra {
+		next.Regular = cmp.Or(last.Regular, last.Finished)
 	}
 	return s.WithLast(op.Kind, next)
 }

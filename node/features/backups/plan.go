@@ -241,6 +241,9 @@ func planData(p *feature.Plan) (warnings []string, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if predicted, ok := predictRestore(p.State, p.Wanted.Status.Data.Origin, p.LiveStatus); ok {
+		restore += "; it takes " + predicted.String()
+	}
 	if restore != "" {
 		p.Changes = append(p.Changes, manifest.Change{Path: "data", New: restore, Effect: manifest.EffectCreate})
 	}

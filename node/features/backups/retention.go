@@ -135,7 +135,8 @@ func (r retention) keeps(e model.SeriesEntry, i int, now time.Time) bool {
 		windows := other.Windows()
 		for _, b := range other.Backups {
 			usable := func(w model.RecoveryWindow) bool { return w.Covers(model.Clone{Time: b.Finished}) }
-			if !b.Verdict().Bad() && b.Finished.After(e.Backups[i].Finished) && slices.ContainsFunc(windows, usable) {
+			counts := !b.Verdict().Bad() && !b.Extra
+			if counts && b.Finished.After(e.Backups[i].Finished) && slices.ContainsFunc(windows, usable) {
 				newer[[2]string{other.UID, b.ID}] = true
 			}
 		}

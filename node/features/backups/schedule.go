@@ -69,7 +69,9 @@ func (s Scheduler) newStep(key service.Key) service.Step {
 	return func(ctx context.Context) (time.Duration, error) {
 		state := s.Store.State()
 		c, _ := state.Cluster(key.Cluster)
+		l, _ := state.Leadership(key.Cluster)
 		v := view{
+			primary:    l.Primary,
 			cluster:    &c,
 			operations: state.Operations(key.Cluster),
 			live:       s.LiveStatus(key.Cluster),
@@ -115,6 +117,7 @@ func (s Scheduler) newStep(key service.Key) service.Step {
 // view is the input of the scheduler's decision about one cluster.
 type view struct {
 	cluster    *model.Cluster
+	primary    model.Incarnation
 	operations []model.Operation
 	live       []api.LiveStatus
 	now        time.Time
@@ -159,7 +162,8 @@ func (v view) decide() (op model.Operation, again time.Duration) {
 	return model.Operation{}, pollInterval
 }
 
-// decideStart returns the operation that is due in the first repository which has one.
+// decideStart returns the operation that is due in the first repository which has one. Work for maxRestoreTime comes
+// last, so that it starves no schedule.
 func (v view) decideStart() (op model.Operation, again time.Duration) {
 	again = maxScheduleDelay
 	for _, r := range v.cluster.Repositories() {
@@ -169,7 +173,15 @@ func (v view) decideStart() (op model.Operation, again time.Duration) {
 			return due, again
 		}
 	}
-	return model.Operation{}, again
+
+	first := v.cluster.Repository(model.FirstRepository)
+	if first.Spec.MaxRestoreTime == 0 || !first.Spec.Enabled() || !isRunning(v.cluster) {
+		return op, again
+	}
+	if kind := v.dueForGoal(first); kind != "" {
+		op = v.start(first, kind, kind == model.OpBackup)
+	}
+	return op, min(again, goalInterval)
 }
 
 // dueIn returns the most important operation that the schedules of r call for.
@@ -185,13 +197,34 @@ func (v view) dueIn(r model.ClusterRepository) (op model.Operation, again time.D
 			continue
 		}
 
-		mustWait := func(o model.Operation) bool { return o.Active() && kind.During(o.Kind) != model.AdmitAlongside }
-		if on := v.chooseInstance(r, kind); on != "" && !v.mayNotArchive(r) && !slices.ContainsFunc(v.operations, mustWait) {
-			op = model.Operation{Cluster: v.cluster.Name, Kind: kind, Instance: on, Repository: r.Name}
-		}
-		return op, pollInterval
+		return v.start(r, kind, kind == model.OpBackup && v.repeatsExtra(r)), pollInterval
 	}
 	return op, again
+}
+
+// repeatsExtra reports whether a backup is due only because an extra one has failed or was canceled.
+func (v view) repeatsExtra(r model.ClusterRepository) bool {
+	regular := r.State.Last[model.OpBackup].Regular
+	if regular.IsZero() || r.Series().Broken() != "" {
+		return false
+	}
+	due, err := manifest.NextTime(cmp.Or(r.Spec.Schedule, defaultSchedule), regular)
+	return err == nil && due.After(v.now)
+}
+
+// start returns a new operation with its instance, or the zero value if it must wait.
+func (v view) start(r model.ClusterRepository, kind model.OperationKind, extra bool) model.Operation {
+	op := model.Operation{Cluster: v.cluster.Name, Kind: kind, Repository: r.Name}
+	if extra {
+		op.Mode = model.ModeExtra
+	}
+	op.Instance = v.chooseInstance(r, op)
+
+	mustWait := func(o model.Operation) bool { return o.Active() && kind.During(o.Kind) != model.AdmitAlongside }
+	if op.Instance == "" || v.mayNotArchive(r) || slices.ContainsFunc(v.operations, mustWait) {
+		return model.Operation{}
+	}
+	return op
 }
 
 // mayNotArchive reports whether the primary needs a restart to begin archiving, or has yet to find that out. A backup
@@ -236,9 +269,9 @@ func (v view) nextTime(r model.ClusterRepository, kind model.OperationKind) (due
 
 	if kind == model.OpBackup && last.Retry.IsZero() && r.Series().Broken() != "" {
 		// The pause keeps a repository that loses files from being busy with backups all the time.
-		last.Retry = last.Finished.Add(max(firstRetry, time.Duration(last.Seconds*float64(time.Second))))
+		last.Retry = last.Finished.Add(max(firstRetry, last.Duration()))
 	}
-	due, err := manifest.NextTime(schedule, last.Finished)
+	due, err := manifest.NextTime(schedule, cmp.Or(last.Regular, last.Finished))
 	if !last.Retry.IsZero() && (err != nil || last.Retry.Before(due)) {
 		return last.Retry, true
 	}
@@ -251,7 +284,9 @@ func (v view) nextTime(r model.ClusterRepository, kind model.OperationKind) (due
 // The first backup comes from the primary, and so does the one after a failure or a gap: a standby's begins at its last
 // restartpoint, which may precede the archived WAL. So does the dump after a failure, which on a standby is usually a
 // conflict with recovery. An instance whose last backup has failed its drill is backed up only if no other can be.
-func (v view) chooseInstance(r model.ClusterRepository, kind model.OperationKind) string {
+// An extra backup comes from the primary too, or the WAL since that restartpoint would remain to be replayed.
+func (v view) chooseInstance(r model.ClusterRepository, op model.Operation) string {
+	kind := op.Kind
 	var bad map[string]time.Time
 	if kind == model.OpBackup {
 		bad = badSources(v.cluster)
@@ -275,7 +310,7 @@ func (v view) chooseInstance(r model.ClusterRepository, kind model.OperationKind
 
 	state := r.State
 	needsPrimary := len(state.Backups) == 0 || state.Last[model.OpBackup].Error != "" ||
-		r.Series().Broken() != ""
+		r.Series().Broken() != "" || op.Mode == model.ModeExtra
 	dumpFailed := kind == model.OpDump && state.Last[kind].Error != ""
 	switch order := bad[primary].Compare(bad[standby]); {
 	case primary == "" || standby == "":

@@ -315,6 +315,9 @@ func (t *attempt) withResult(s model.BackupState, result backup.CatalogUpdate, f
 	if t.op.Kind == model.OpDrill {
 		r.State.Backups, _ = withFindings(r.State.Backups, drillFindings(result, failure))
 	}
+	if result.Timing.Size > 0 && storesRestoreTimes(t.Store.State()) {
+		r.State.Timing = r.State.Timing.With(result.Timing)
+	}
 	r.State.Holds = holdsOf(t.Store.State(), &t.cluster, r)
 	return r.State
 }
@@ -328,7 +331,11 @@ func succeed(op model.Operation, result backup.CatalogUpdate) model.Operation {
 	case model.OpDeleteBackup:
 		return op.Succeed("deleted backup %s", op.Target)
 	default:
-		return op.Succeed("created backup %s in %s%s", op.Target, took, describeReading(result.Catalog, op.Target))
+		details := describeReading(result.Catalog, op.Target)
+		if op.Mode == model.ModeExtra {
+			details = ", to keep maxRestoreTime" + details
+		}
+		return op.Succeed("created backup %s in %s%s", op.Target, took, details)
 	}
 }
 
@@ -421,6 +428,7 @@ func (t *attempt) create(
 		DataDir:       pg.PGData(),
 		Full:          t.op.Mode == model.ModeFull || keep || hasDamagedPacks(t.repository.State),
 		Keep:          keep,
+		Extra:         t.op.Mode == model.ModeExtra,
 		KnownDamage:   t.instance.LastScrub().Damage, // the scheduler has found no other
 		MaxReadRate:   policy.MaxReadRate,
 		MaxUploadRate: policy.MaxUploadRate,
@@ -456,7 +464,7 @@ func (t *attempt) create(
 	stored, _ = state.Cluster(t.cluster.Name)
 	latest := currentSeries(state, &stored, stored.Repository(t.repository.Name))
 	expire := backup.Expire{
-		Location: at, Policy: policy, KeepWAL: keepWAL,
+		Location: at, Policy: policy, KeepWAL: keepWAL, Gaps: latest.Gaps,
 		Checked:  backup.Checked(latest.Backups),
 		Restores: append(restoreHolds(state, stored.Name, latest), salvageHolds(latest.Backups)...),
 	}

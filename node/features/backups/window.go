@@ -59,6 +59,7 @@ type reportKey struct {
 type windowReport struct {
 	series             uint64 // see seriesVersion
 	archived           model.RecoveryPoint
+	written            model.WALTally
 	failure            string
 	failsAt, overdueAt time.Duration // since boot; 0 for never
 }
@@ -69,7 +70,7 @@ func (k *WindowKeeper) Status(incarnation model.Incarnation, name model.Reposito
 	defer k.mu.Unlock()
 	r := k.reports[reportKey{incarnation, name}]
 	now := clock.SinceBoot()
-	status := model.ArchiveStatus{Archived: r.archived, Overdue: r.overdueAt != 0 && now > r.overdueAt}
+	status := model.ArchiveStatus{Archived: r.archived, Written: r.written, Overdue: r.overdueAt != 0 && now > r.overdueAt}
 	if now > r.failsAt {
 		status.Error = r.failure
 	}
@@ -160,6 +161,9 @@ type period struct {
 	written     model.LSN             // the end of the last complete segment
 	sampleErr   error
 	failingFrom time.Duration
+
+	tally       tally
+	sinceBackup model.WALTally
 
 	surveyState
 }
@@ -258,7 +262,8 @@ const sampleSQL = `select (extract(epoch from statement_timestamp()) * 1000000):
 	(pg_current_wal_insert_lsn() - '0/0')::bigint, (pg_current_wal_flush_lsn() - '0/0')::bigint,
 	` + wal.TimelineSQL + `,
 	pg_size_bytes(current_setting('wal_segment_size')),
-	current_setting('archive_mode') <> 'off'`
+	current_setting('archive_mode') <> 'off',
+	wal_bytes::bigint, wal_records from pg_stat_wal`
 
 // sample adds a sample of the primary. For a flush it first commits a transaction, because recovery to a time stops at
 // a later commit.
@@ -285,8 +290,10 @@ func (w *watcher) sample(ctx context.Context, flush uint64, failing bool) error 
 	s := sample{taken: now, flush: flush}
 	var micros, insert, flushed, timeline, size int64
 	var archives bool
+	var reading walReading
 	read := func(t *int64) error {
-		return conn.QueryRow(ctx, sampleSQL).Scan(t, &s.snapshot, &insert, &flushed, &timeline, &size, &archives)
+		return conn.QueryRow(ctx, sampleSQL).
+			Scan(t, &s.snapshot, &insert, &flushed, &timeline, &size, &archives, &reading.bytes, &reading.records)
 	}
 	if err := read(&micros); err != nil || !archives { // the status asks for the restart
 		return err
@@ -308,6 +315,8 @@ func (w *watcher) sample(ctx context.Context, flush uint64, failing bool) error 
 		return err
 	}
 	w.written = w.floor(model.LSN(flushed))
+	reading.lsn = s.LSN
+	w.count(reading)
 
 	late := len(w.pending) > 0 && !w.awaits(w.written) && !failing && now >= w.opened+warmUp &&
 		s.Time.Sub(w.archived.Time) >= policy.ArchiveTimeout()
@@ -325,6 +334,15 @@ func (w *watcher) sample(ctx context.Context, flush uint64, failing bool) error 
 
 	w.add(s, w.segmentSize, failing || w.blocked)
 	return nil
+}
+
+// count updates the tally of the WAL since the newest backup.
+func (w *watcher) count(reading walReading) {
+	state := w.repository.State
+	w.tally.add(reading, w.segmentSize, state.Written)
+	if n := len(state.Backups); n > 0 {
+		w.sinceBackup = w.tally.since(state.Backups[n-1].Start)
+	}
 }
 
 // markFlush commits a transaction. If no ID is left for one, it writes a record that needs none (fact P13). The sample
@@ -371,7 +389,7 @@ func (w *watcher) follow(timeline model.Timeline) error {
 }
 
 func (w *watcher) publish() {
-	r := windowReport{series: w.series, archived: w.archived}
+	r := windowReport{series: w.series, archived: w.archived, written: w.sinceBackup}
 	if len(w.pending) > 0 {
 		r.overdueAt = w.pending[0].taken + w.repository.Spec.DataLossLimit() + tolerance
 	}
@@ -443,6 +461,9 @@ func (w *watcher) store(ctx context.Context, stalled bool) error {
 	next.Flushed = max(next.Flushed, w.flushed)
 	if isLater(w.archived, valid) {
 		next.Archived = w.archived
+	}
+	if w.sinceBackup.Span > 0 && storesRestoreTimes(w.Store.State()) {
+		next.Written = w.sinceBackup
 	}
 
 	if err := w.commit(ctx, next); err != nil {

@@ -158,8 +158,10 @@ func (s exporter) addInstallation(b *batch, statuses []api.ClusterStatus) {
 		addProblems(b, status.Problems, l)
 		addRisks(b, state, &cluster, risks, l)
 		addBackups(b, cluster.Repository(model.FirstRepository), status.Windows, l)
+		addRestoreTime(b, status.RestoreTime, cluster.Spec.Backup.MaxRestoreTime, l)
 		if second := cluster.Repository(model.SecondRepository); second.Spec.Enabled() {
 			addBackups(b, second, status.SecondWindows, l.with("repository", "second"))
+			addRestoreTime(b, status.SecondRestoreTime, 0, l.with("repository", "second"))
 		}
 		addScrubs(b, state, &cluster, l)
 		addSlots(b, status.Slots, l)
@@ -335,6 +337,18 @@ func addFileChecks(b *batch, files model.FileChecks, l labels) {
 	}
 	b.gauge("cluster_read_back_timestamp_seconds", "Time since which every file in the repository was read or is new.",
 		float64(files.Since.Unix()), l)
+}
+
+func addRestoreTime(b *batch, predicted model.RestoreTime, goal time.Duration, l labels) {
+	if goal > 0 {
+		b.gauge("cluster_max_restore_time_seconds", "Time that a restore of the latest data may take.", goal.Seconds(), l)
+	}
+	if predicted.Seconds > 0 {
+		b.gauge("cluster_restore_time_seconds", "Predicted time for a restore of the latest data.", predicted.Seconds, l)
+		b.gauge("cluster_restore_time_base_seconds", "The same without any WAL to replay.", predicted.BaseSeconds, l)
+		b.gauge("cluster_restore_time_measured", "Whether drills have measured the rates of that prediction.",
+			flag(predicted.Measured), l)
+	}
 }
 
 func addBackups(b *batch, r model.ClusterRepository, windows []model.RecoveryWindow, l labels) {

@@ -36,7 +36,7 @@ const BASE_COLUMNS = [
 function whyKept(b, longTerm) {
   if (b.keep) return "Until deleted";
   if (longTerm) return `Until ${longTerm.until.slice(0, 10)} (${longTerm.rule})`;
-  return "";
+  return b.extra ? "Extra, for the restore time" : "";
 }
 
 // As model.Instance.LastScrub.
@@ -76,7 +76,7 @@ export function backupsTab(page, resource, actions) {
       return notice("warn", "This cluster has no backups",
         h("a", { href: path`#/clusters/${name}/edit` }, "Set a repository"));
     }
-    const { recoveryWindows, secondRecoveryWindows } = resource.value.status;
+    const { recoveryWindows, secondRecoveryWindows, restoreTime, secondRestoreTime } = resource.value.status;
     const { dumps = [] } = state;
     const mayAct = may("operator") && !deleted;
     const buttons = mayAct && actions.backupButtons();
@@ -86,12 +86,13 @@ export function backupsTab(page, resource, actions) {
       h("div.stack",
         (work.value ?? []).map((op) =>
           notice("info", `A ${KINDS[op.kind]} is in progress`, op.instance, detail(op)))),
-      ...repository([muted(spec.backup.repository.url), buttons], columns, name, state, recoveryWindows),
+      ...repository([muted(spec.backup.repository.url), buttons], columns, name, state, restoreTime, recoveryWindows),
       card("Schedule and retention", mayAct && h("a.button", { href: path`#/clusters/${name}/edit` }, "Change…"),
         policy(spec.backup)),
       (spec.logicalBackup?.enabled || dumps.length > 0) && list("Logical backups", null, COLUMNS, dumps),
       ...(second ? [h("h2", "Second repository"),
-        ...repository(muted(second), columns, `${name} --second`, secondState, secondRecoveryWindows)] : []),
+        ...repository(muted(second), columns, `${name} --second`, secondState, secondRestoreTime,
+          secondRecoveryWindows)] : []),
       card("Page checks", mayAct && actions.scrubButton(),
         plainTable(SCRUB_COLUMNS, resource.value.instances)),
     ];
@@ -101,7 +102,7 @@ export function backupsTab(page, resource, actions) {
 }
 
 // The defaults are those of model.Backup.
-function policy({ schedule, verifySchedule, keep, keepDays, keepMonthly, keepYearly, maxDataLoss }) {
+function policy({ schedule, verifySchedule, keep, keepDays, keepMonthly, keepYearly, maxDataLoss, maxRestoreTime }) {
   const kept = [keep && count(keep, "backup"), keepDays && count(keepDays, "day")].filter(Boolean);
   const longTerm = [
     keepMonthly && `monthly for ${count(keepMonthly, "month")}`,
@@ -112,6 +113,7 @@ function policy({ schedule, verifySchedule, keep, keepDays, keepMonthly, keepYea
     figure("Retention", kept.length ? `At least ${kept.join(" and ")}` : "7 backups", longTerm.join(", ")),
     figure("Restore drills", verifySchedule ? h("code", verifySchedule) : "Not scheduled",
       verifySchedule && "cron expression"),
+    maxRestoreTime && figure("A restore may take", duration(maxRestoreTime / 1e6)),
     figure("Commits are archived within", duration((maxDataLoss ?? 60e9) / 1e6)));
 }
 
@@ -122,7 +124,8 @@ function packFigure({ packs, since, unread, error }) {
 }
 
 // The problems, figures and base backups of one repository. target names it in a command.
-function repository(tools, columns, target, { backups = [], holds = [], last = {}, verified, files }, windows = []) {
+function repository(tools, columns, target, state, restoreTime, windows = []) {
+  const { backups = [], holds = [], last = {}, verified, files } = state;
   return [
     h("div.stack",
       Object.entries(last).filter(([, outcome]) => outcome.error)
@@ -138,6 +141,8 @@ function repository(tools, columns, target, { backups = [], holds = [], last = {
       figure("Restorable from", dateTime(windows[0] && windowStart(windows[0]))),
       figure("Restorable until", dateTime(windows.at(-1)?.end.time)),
       figure("Last backup", dateTime(backups.at(-1)?.finished)),
+      restoreTime && figure("A restore takes", `About ${duration(Math.round(restoreTime.seconds) * 1000)}`,
+        restoreTime.measured ? "as measured by drills" : "not measured yet"),
       files?.packs && packFigure(files),
       figure("Last proven restore", verified ? dateTime(verified.finished) : "Never",
         verified ? `took ${duration(verified.seconds * 1000)}` : `run pgctl backup verify ${target}`)),

@@ -213,6 +213,7 @@ function backups(f, draft, { repository }) {
     }),
     unless("schedule", { label: "Schedule", help: "A cron expression in UTC.", props: { placeholder: "0 1 * * *" } }),
     unless("keep", { label: "Backups to keep", codec: INTEGER, props: { placeholder: "7", inputmode: "numeric" } }),
+    unless("maxRestoreTime", { label: "Longest restore", help: "Such as 30m. Extra backups keep it." }),
     (url?.startsWith("s3:") || draft.get(path("credentialsSecret"))) &&
       f.text({ path: path("credentialsSecret"), label: "Secret with the S3 credentials" }));
 }
