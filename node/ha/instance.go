@@ -280,3 +280,10 @@ type Step struct {
 	// Reason explains the step in logs and status output.
 	Reason string `json:"reason"`
 }
+
+// HurriesReplay reports whether replay must not wait for queries after a Start. Follow ends that, so it does not apply
+// to a standby that starts open and with its upstream.
+func (s Step) HurriesReplay() bool {
+	resumes := s.Upstream && s.ReadOnly
+	return s.Standby && !resumes
+}

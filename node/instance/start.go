@@ -114,7 +114,7 @@ func (s *startSteps) configureAndStart(ctx context.Context, task node.Task) erro
 		rc.SyncUnverified = false
 		rc.Upstream = nil
 		rc.Open = task.ReadOnly
-		rc.ReplayNow = task.Standby
+		rc.ReplayNow = task.HurriesReplay()
 		rc.Started = true
 		// Slot synchronization must never be enabled with a wal_level that permits no logical slots.
 		rc.SyncSlots = rc.SyncSlots && config.PermitsLogicalSlots(s.pg.Version.Major, task.Cluster.Spec.Parameters)

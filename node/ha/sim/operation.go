@@ -239,7 +239,7 @@ func (w *World) start(h int, o *operation) stageResult {
 		if !w.applyConfig(h, o, func(s *runtimeConfig) {
 			former := *s
 			*s = runtimeConfig{
-				names: namesClosed(), open: o.step.ReadOnly, replayNow: o.step.Standby, started: true,
+				names: namesClosed(), open: o.step.ReadOnly, replayNow: o.step.HurriesReplay(), started: true,
 				promoted: s.promoted,
 			}
 			if mutation.SyncNamesNotDurable.On() && !o.step.Standby {
