@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgctl/pgctl/backup/datacopy"
+	"github.com/pgctl/pgctl/backup/relink"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/wal"
@@ -121,6 +122,28 @@ func (c CopyStandby) run(ctx context.Context, report func(RestoreUpdate)) error 
 	result, err := j.transfer(ctx, &datacopy.Transfer{Source: source, Slot: c.Slot, Durable: true})
 	report(result)
 	return end(err)
+}
+
+// LinkStandby is the job that makes a standby of an upgraded primary from Seed, and uses that up; see package relink.
+type LinkStandby CopyStandby
+
+func (LinkStandby) name() string { return "link-standby" }
+
+func (c LinkStandby) run(ctx context.Context, report func(RestoreUpdate)) error {
+	j, err := newRestorer(Postgres{}, c.Layout, restoreProgress(report))
+	if err != nil {
+		return err
+	}
+	primary, err := datacopy.Connect(ctx, c.Conninfo)
+	if err != nil {
+		return err
+	}
+	defer primary.Close()
+
+	standby := relink.Standby{Primary: primary, Slot: c.Slot, OldData: c.Seed, NewData: j.dir, Place: j.link}
+	fetched, linked, err := standby.Build(ctx)
+	report(RestoreUpdate{Summary: Summary{Size: fetched + linked}, Fetched: fetched})
+	return err
 }
 
 // transfer runs c, so that j.dir becomes a base backup of its source.

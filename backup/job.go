@@ -27,7 +27,7 @@ func Handlers() []process.Handler {
 	return []process.Handler{
 		handler[Create](), handler[Expire](), handler[Delete](), handler[List](), handler[Dump](), handler[Drill](),
 		handler[Restore](), handler[RestoreObject](), handler[LiveClone](), handler[CopyStandby](), handler[RebuildStandby](),
-		handler[RestoreUnpromoted](),
+		handler[RestoreUnpromoted](), handler[LinkStandby](),
 		handler[Survey](), handler[Scrub](), handler[Drain](), handler[Deletion](), handler[Snapshot](), handler[Mark](),
 		handler[ReadBack](),
 	}

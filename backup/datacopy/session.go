@@ -132,6 +132,17 @@ func (s *Session) ReadFile(ctx context.Context, path string, offset, size int64)
 	return hex.DecodeString(strings.TrimPrefix(row[0], `\x`))
 }
 
+// SlotStart returns the position from which a replication slot keeps WAL, or 0 if it is missing or invalidated. It
+// fails if the connection is lost.
+func (s *Session) SlotStart(ctx context.Context, slot string) (model.LSN, error) {
+	row, err := s.row(ctx, `select coalesce(min(restart_lsn), '0/0') from pg_replication_slots
+		where wal_status in ('reserved', 'extended') and slot_name = `+session.Literal(slot))
+	if err != nil {
+		return 0, err
+	}
+	return model.ParseLSN(row[0])
+}
+
 // StartBackup begins a backup with a fast checkpoint, and returns the position from which it needs WAL. PostgreSQL
 // refuses it with a *pgconn.PgError if the session has a backup in progress or the role lacks the privilege.
 func (s *Session) StartBackup(ctx context.Context, label string) (_ model.LSN, err error) {
