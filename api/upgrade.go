@@ -58,7 +58,11 @@ func ExpectedDowntime(c *model.Cluster) time.Duration {
 	if !u.Link {
 		seconds += u.Report.CopySeconds
 	}
-	if c.Spec.Durability.Strict && c.Spec.Acks() > 0 {
+	copies := c.Spec.Acks() // that a strict cluster waits for
+	if c.Spec.MayLinkStandby() {
+		copies--
+	}
+	if c.Spec.Durability.Strict && copies > 0 {
 		seconds += u.Report.CopySeconds
 	}
 	return time.Duration(math.Ceil(seconds)) * time.Second

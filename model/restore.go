@@ -78,6 +78,8 @@ type Generation struct {
 	Parameters map[string]string `json:"parameters,omitempty"`
 	Tuned      map[string]string `json:"tuned,omitempty"`
 	Discarded  []Incarnation     `json:"discarded,omitempty"` // their hosts delete them
+	// Released is the standby that has left the sync rule in Leadership, to link its files into the next version.
+	Released Incarnation `json:"released,omitempty"`
 }
 
 // UID is like Cluster.UID.

@@ -179,12 +179,12 @@ func (s *ClusterSpec) UpgradeDurability() string {
 	case s.Instances <= 1:
 		return "durability does not change: the cluster has one instance"
 	case s.Acks() == 0:
-		return "commits remain asynchronous, and no failover is possible until a standby has been copied again"
+		return "commits remain asynchronous, and no failover is possible until a standby is back"
 	case s.Durability.Strict:
 		return fmt.Sprintf("durability is not lowered: in strict mode the cluster stays closed until %d of its "+
-			"standbys have been copied again", s.Acks())
+			"standbys are back", s.Acks())
 	}
-	return "durability is lowered until a standby has been copied again: commits are on the primary's disk only, and " +
+	return "durability is lowered until a standby is back: commits are on the primary's disk only, and " +
 		"no failover is possible; with spec.patroni.synchronous_mode_strict the cluster stays closed instead"
 }
 

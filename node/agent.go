@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
@@ -174,7 +173,7 @@ func (n *Node) ensureAgent(ctx context.Context, i model.Instance, state State) {
 
 	log := n.Log.With("instance", i.Name, "incarnation", i.Incarnation)
 	manager, err := n.OpenInstance(i, cluster)
-	if errors.Is(err, ErrVolumePending) {
+	if IsPending(err) {
 		log.Debug("cannot open the instance yet", "reason", err)
 		return
 	}

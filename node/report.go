@@ -13,6 +13,15 @@ import (
 // It never does that itself, because other instances wait for it.
 var ErrVolumePending = errors.New("waiting for a volume")
 
+// ErrStillFlushing is returned by Config.OpenInstance while the instance's previous incarnation needs more time to
+// write its pages before it is stopped.
+var ErrStillFlushing = errors.New("waiting for a restartpoint of the previous incarnation")
+
+// IsPending reports whether an error of Config.OpenInstance only means that it must be called again.
+func IsPending(err error) bool {
+	return errors.Is(err, ErrVolumePending) || errors.Is(err, ErrStillFlushing)
+}
+
 // ReinitRequiredError wraps a step failure that can only be repaired by reinitializing the instance.
 type ReinitRequiredError struct{ Err error }
 

@@ -70,6 +70,7 @@ var kinds = map[string]Command{
 	"host.remove":          RemoveHost{},
 	"leadership.set":       SetLeadership{},
 	"instances.set":        SetInstances{},
+	"standby.release":      ReleaseStandby{},
 	"scrub.record":         RecordScrub{},
 	"slot.update":          UpdateSlot{},
 	"retired.age":          AgeRetired{},

@@ -36,6 +36,8 @@ func levelIf(used bool, level int) int {
 
 func (VacateStandby) minLevel() int { return levelProofs }
 
+func (ReleaseStandby) minLevel() int { return levelSchemas }
+
 func (c ReplaceData) minLevel() int { return levelIf(c.LacksStandbys, levelProofs) }
 
 func (c SetUpgrade) minLevel() int {

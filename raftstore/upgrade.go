@@ -223,6 +223,42 @@ func (c SetUpgrade) convert(t *tx, next *model.Cluster, l *model.Leadership) (er
 	return nil
 }
 
+// ReleaseStandby takes a replaced standby out of the sync rule to which a rollback returns, so that it may link its
+// files. It is refused unless model.Cluster.PlanLink names that standby, and can be repeated.
+type ReleaseStandby struct {
+	Cluster     string            `json:"cluster"`
+	Instance    string            `json:"instance"`
+	Incarnation model.Incarnation `json:"incarnation"` // from before the upgrade
+}
+
+func (c ReleaseStandby) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
+
+func (c ReleaseStandby) allowedFor(state *State, host string) bool {
+	return state.isAssigned(c.Cluster, c.Instance, host)
+}
+
+func (c ReleaseStandby) apply(t *tx) error {
+	old, err := findCluster(t, c.Cluster)
+	if err != nil {
+		return err
+	}
+
+	switch plan, err := old.PlanLink(); {
+	case err != nil:
+		return model.Errorf(model.CodeConflict, "%v", err)
+	case plan.Standby.Name != c.Instance || plan.Standby.Incarnation != c.Incarnation:
+		return model.Errorf(model.CodeConflict, "its old data is needed for a rollback")
+	case plan.Released:
+		return nil
+	}
+
+	next := *old
+	next.Status.Replaced = slices.Clone(old.Status.Replaced)
+	next.Status.Replaced[len(next.Status.Replaced)-1].Release(c.Incarnation)
+	t.putCluster(&next)
+	return nil
+}
+
 // upgradeRolledBack keeps the declared version, so that applying the same manifest does not start the upgrade again.
 func upgradeRolledBack(r *replacement, _ string) {
 	c := r.old

@@ -107,6 +107,7 @@ func showUpgrade(ctx context.Context, s *session, args []string) error {
 		}
 		if !u.In(model.UpgradeCompleted) && !c.Spec.OnlineUpgrade {
 			row("durability", c.Spec.UpgradeDurability())
+			row("standbys", c.Spec.UpgradeStandbys())
 		}
 		row("loses", u.Report.Losses...)
 		for _, d := range u.Report.Findings() {

@@ -63,6 +63,18 @@ var routineOperations = []recoveryOperation{
 		run: (*rr).upgradeAndRollBack,
 	},
 	{
+		name: upgradeOperation + " and link", weight: 0.5, lure: 3, kind: model.OpUpgrade, needs: (*rr).start,
+		run: withTwoStandbys((*rr).upgrade),
+	},
+	{
+		name: upgradeOperation + ", link and roll back", weight: 0.5, lure: 3, kind: model.OpUpgrade, needs: (*rr).start,
+		run: withTwoStandbys((*rr).upgradeAndRollBack),
+	},
+	{
+		name: upgradeOperation + " and kill the link", weight: 0.5, lure: 3, kind: model.OpUpgrade, needs: (*rr).start,
+		run: withTwoStandbys((*rr).upgradeAndKillLink),
+	},
+	{
 		name: upgradeOperation + " online and back", weight: 1, lure: 3, kind: model.OpCopy, needs: (*rr).start,
 		run: (*rr).upgradeOnlineAndBack, points: ofWork,
 	},

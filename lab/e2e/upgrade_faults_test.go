@@ -168,10 +168,14 @@ func TestMajorUpgradeFaults(t *testing.T) {
 	waitForWrites(t, w)
 	checkNoDataLoss(t, w)
 	waitForResult(t, target, majorVersion, "18")
+	wanted := 2
+	if all := storedCluster(t, name).Status.Replaced; all[len(all)-1].Released != "" { // a crash may have prevented that
+		wanted = 1
+	}
 	eventually(t, "of the failed attempts, no data is left", func() (bool, string) {
 		linked := instanceFiles(t, name, "*/pgdata/global/pg_control.old")
 		kept := instanceFiles(t, name, "*.replaced/pgdata")
-		return linked == 0 && kept == 2, fmt.Sprint(linked, " linked and ", kept, " kept directories")
+		return linked == 0 && kept == wanted, fmt.Sprint(linked, " linked and ", kept, " kept directories")
 	})
 	purgeCluster(t, name)
 	waitRemoved(t, name)

@@ -118,9 +118,7 @@ func TestMajorUpgrade(t *testing.T) {
 			t.Errorf("a change to version %d:\n%s", version, out)
 		}
 	}
-	if out := raiseVersion(t, text, 18); !containsAll(out, []string{"(major upgrade)", "durability is lowered until"}) {
-		t.Errorf("the plan:\n%s", out)
-	}
+	wantOutput(t, raiseVersion(t, text, 18), "(major upgrade)", "durability is lowered until", "every standby is copied")
 	// A canceled rehearsal leaves nothing behind, and can be retried.
 	awaitUpgrade(t, s.name, model.UpgradeRehearsing)
 	cancelActive(t, s.name, model.OpUpgrade)
@@ -138,6 +136,7 @@ func TestMajorUpgrade(t *testing.T) {
 	}
 	waitHealthy(t, s.name, 1)
 	waitForWrites(t, w)
+	waitForEvent(t, s.name, "is copied in full", "linking needs two")
 	mustExec(t, held, "select")
 	checkNoDataLoss(t, w)
 	waitForResult(t, direct, majorVersion, "18")

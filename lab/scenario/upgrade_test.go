@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -24,7 +25,7 @@ func TestMajorUpgradeInSandbox(t *testing.T) {
 	// Not the hosts' own 15: its minor release may be too new for that of 18.
 	prefixes := map[string]string{"16": prefixOf(t, "16"), "18": prefixOf(t, "18")}
 	t.Parallel() // not sensitive to timing
-	o := newOverloadOn(t, hosts.Config{Name: labName("pgctl-major"), Sites: []int{2}})
+	o := newOverloadOn(t, hosts.Config{Name: labName("pgctl-major"), Sites: []int{3}})
 	l := tenants{o, o.lab.Hosts()[0]}
 	l.shell(l.host, "mkdir -m 1777 "+sharedRepository)
 	for major, prefix := range prefixes {
@@ -47,7 +48,7 @@ func TestMajorUpgradeInSandbox(t *testing.T) {
 		return err
 	})
 	l.isolate(true)
-	text := strings.NewReplacer("Instances: 1", "Instances: 2", `"15"`, `"16"`).
+	text := strings.NewReplacer("Instances: 1", "Instances: 3", `"15"`, `"16"`).
 		Replace(fmt.Sprintf(tenantManifest, "bank", "", model.Quorum))
 	l.pgctl(text, "apply", "-f", "-", "--wait")
 	// check commits on the primary, and then reads the version and the rows.
@@ -75,6 +76,11 @@ func TestMajorUpgradeInSandbox(t *testing.T) {
 		"copy id from program 'id -un'", "table id"); !u.In(model.UpgradeCompleted) || !u.Link ||
 		user != l.cluster("bank").Status.OSUser.Name() {
 		t.Errorf("PostgreSQL runs as %s after %+v", user, u)
+	}
+	events, err := l.api.Events(t.Context(), "bank", 0)
+	l.must(err)
+	if !slices.ContainsFunc(events.Events, func(e model.Event) bool { return e.Kind == "upgrade.linked" }) {
+		t.Errorf("no standby has linked its files: %+v", events.Events)
 	}
 	l.sql("bank", "update gold set bars = 44")
 	l.pgctl("", "major-upgrade", "rollback", "bank", "--confirm", "bank", "--wait")

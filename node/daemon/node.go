@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"context"
-	"errors"
 	"path/filepath"
 	"time"
 
@@ -101,7 +100,7 @@ type instanceOpener struct {
 func (o *instanceOpener) open(i model.Instance, cluster model.Cluster) (node.InstanceManager, error) {
 	manager, err := instance.Open(o.deps, i, cluster)
 	// Package volumes reports why a volume is late.
-	if err != nil && !errors.Is(err, node.ErrVolumePending) && o.lastError[i.Name] != err.Error() {
+	if err != nil && !node.IsPending(err) && o.lastError[i.Name] != err.Error() {
 		o.lastError[i.Name] = err.Error()
 		o.deps.RecordEvent(model.Event{
 			Severity: model.SeverityError,

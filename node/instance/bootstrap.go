@@ -34,6 +34,7 @@ type bootstrapSteps struct {
 
 	standbyFailed  bool // as the source of a copy; steps do not overlap
 	failedRebuilds int  // from the repository
+	linkRefused    bool // after an upgrade
 }
 
 func (s *bootstrapSteps) initialize(ctx context.Context, task node.Task) (err error) {
@@ -98,14 +99,17 @@ func (s *bootstrapSteps) clone(ctx context.Context, task node.Task) error {
 
 	source := task.View.Source
 	s.diverged.noteRetired(ctx, source)
-	address, isStandby := s.copySource(&task)
-	s.secrets.prepareLogin(ctx, address, source.Port)
 
 	// The state file lets a purge find what an interrupted copy has left.
 	if err := s.state.updateLocal(func(*ha.Local) {}); err != nil {
 		return err
 	}
+	if done, err := s.link(ctx, &task); done {
+		return err
+	}
 
+	address, isStandby := s.copySource(&task)
+	s.secrets.prepareLogin(ctx, address, source.Port)
 	damaged := damagedSource(&task, address)
 	if damaged != nil && s.pg.CopySource() == "" && s.failedRebuilds < maxRebuilds {
 		if backups := task.Cluster.RepairSources(task.View.Members); len(backups) > 0 {
@@ -113,23 +117,14 @@ func (s *bootstrapSteps) clone(ctx context.Context, task node.Task) error {
 		}
 	}
 
-	from := s.pg.Upstream(address, source.Port, "pgctl-copy")
-	from.Bulk = true
-	request := backup.CopyStandby{
-		Layout:   backup.Layout{Incarnation: s.self.Incarnation, Seed: s.pg.Seed()},
-		Conninfo: config.GoConninfo(from),
-		Slot:     s.self.Incarnation.Slot(),
-	}
-	if s.pg.WALRoot != "" {
-		request.WALDir = s.pg.WALDir()
-	}
+	request := s.copyRequest(address, source.Port)
 	argument, err := json.Marshal(request)
 	if err != nil {
 		return err
 	}
 
 	var result backup.RestoreUpdate
-	err = s.pg.Copy(ctx, sourceName(from.Host, from.Port), append(backup.Command(request), string(argument)),
+	err = s.pg.Copy(ctx, sourceName(address, source.Port), append(backup.Command(request), string(argument)),
 		s.dataDir.setCloneProgress, func(line []byte) { _ = json.Unmarshal(line, &result) }) // others are errors
 	s.dataDir.endClone()
 	if err != nil {
@@ -142,6 +137,20 @@ func (s *bootstrapSteps) clone(ctx context.Context, task node.Task) error {
 		s.recordDamage(ctx, damaged.LastScrub(), result.Size)
 	}
 	return s.register(ctx, source.Timeline, task.Epoch)
+}
+
+func (s *bootstrapSteps) copyRequest(address string, port int) backup.CopyStandby {
+	from := s.pg.Upstream(address, port, "pgctl-copy")
+	from.Bulk = true
+	request := backup.CopyStandby{
+		Layout:   backup.Layout{Incarnation: s.self.Incarnation, Seed: s.pg.Seed()},
+		Conninfo: config.GoConninfo(from),
+		Slot:     s.self.Incarnation.Slot(),
+	}
+	if s.pg.WALRoot != "" {
+		request.WALDir = s.pg.WALDir()
+	}
+	return request
 }
 
 // maxRebuilds is how often the repository is tried before a damaged primary is copied after all.

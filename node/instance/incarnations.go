@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/system/process"
@@ -58,6 +59,9 @@ func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(stri
 				incarnation, e.self.Name, e.self.Incarnation, reason)
 		}
 
+		if isFlushingForLink(cluster, other) {
+			return node.ErrStillFlushing
+		}
 		if _, err := other.Stop(ctx, ha.FailoverStopTimeout); err != nil {
 			return err
 		}

@@ -33,7 +33,8 @@ func (s *bootstrapSteps) upgrade(ctx context.Context, cluster model.Cluster) err
 		return model.Errorf(model.CodeUnavailable, "PostgreSQL %d is no longer installed on %s", u.From, s.self.Host)
 	}
 
-	dir := filepath.Join(filepath.Dir(s.pg.Dir()), string(previous[at].Incarnation)+model.ReplacedSuffix)
+	dir := s.replacedDir(previous[at])
+	_, noLink := cluster.PlanLink()
 	request, err := json.Marshal(upgrade.Request{
 		Action:      upgrade.Convert,
 		OldBin:      old.Bin,
@@ -41,6 +42,7 @@ func (s *bootstrapSteps) upgrade(ctx context.Context, cluster model.Cluster) err
 		Superuser:   u.Report.Superuser,
 		Parameters:  config.ForRelease(s.pg.Version.Version, cluster.Spec.Parameters),
 		Link:        u.Link,
+		ForStandby:  noLink == nil,
 		OldData:     filepath.Join(dir, "pgdata"),
 		Prepared:    filepath.Join(dir, control.PreparedDirName),
 		Incarnation: s.self.Incarnation,
@@ -58,16 +60,26 @@ func (s *bootstrapSteps) upgrade(ctx context.Context, cluster model.Cluster) err
 	s.dataDir.setRestoreProgress("running pg_upgrade", 0, 0)
 	job := control.Restore{Access: request, Urgent: true, Args: append(upgrade.Command(), s.pg.OriginFile())}
 	if err := s.pg.Convert(ctx, job); err != nil {
-		if _, reason, ok := strings.Cut(err.Error(), "exit status 1: "+process.ErrorPrefix); ok {
-			return errors.New(reason) // the rest speaks of a restore
-		}
-		return err
+		return jobReason(err)
 	}
 	return s.ensureRegistered(ctx)
 }
 
+// jobReason returns the message with which a job has failed, since the rest of err speaks of a restore, or else err.
+func jobReason(err error) error {
+	if _, reason, ok := strings.Cut(err.Error(), "exit status 1: "+process.ErrorPrefix); ok {
+		return errors.New(reason)
+	}
+	return err
+}
+
+// replacedDir returns the directory of an earlier incarnation of the instance.
+func (s *bootstrapSteps) replacedDir(old model.Instance) string {
+	return filepath.Join(filepath.Dir(s.pg.Dir()), string(old.Incarnation)+model.ReplacedSuffix)
+}
+
 // isDiscarded reports whether dir holds an incarnation that has been set aside and is no longer wanted. That includes
-// one that was given up after a rollback because pg_upgrade had linked its files, and disabled it.
+// one that was given up after a rollback because an upgrade had linked its files, and disabled it.
 func isDiscarded(state *raftstore.State, dir string, local ha.Local) bool {
 	c, _ := state.Cluster(local.Cluster)
 	l, _ := state.Leadership(local.Cluster)

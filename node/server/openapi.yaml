@@ -3662,6 +3662,7 @@ components:
         parameters: {type: object, additionalProperties: {type: string}}
         tuned: {type: object, additionalProperties: {type: string}}
         discarded: {type: array, items: {type: string}, description: their hosts delete them}
+        released: {type: string, description: '`released` is the standby that has left the sync rule in `leadership`, to link its files into the next version.'}
     GitConfig:
       type: object
       description: GitConfig says where a git source finds its manifests and what it may do with them.

@@ -47,6 +47,8 @@ type Request struct {
 	OldData  string `json:"oldData,omitempty"`
 	Prepared string `json:"prepared,omitempty"` // a writable directory on the file system of OldData
 	Link     bool   `json:"link,omitempty"`     // OldData cannot be started afterwards
+	// ForStandby asks the caller of Run to save a control.StandbyImage.
+	ForStandby bool `json:"forStandby,omitempty"`
 	// Incarnation is the new one.
 	Incarnation model.Incarnation `json:"incarnation,omitempty"`
 

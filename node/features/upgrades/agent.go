@@ -64,7 +64,8 @@ func (a *Agent) Controller() service.Controller {
 			keys := service.Keys{}
 			for i := range state.InstancesOf(a.Host) {
 				c, _ := state.Cluster(i.Cluster)
-				keys[service.Key{Cluster: c.Name, Instance: i.Name, Name: string(i.Incarnation)}] = stepOf(&c, i)
+				key := service.Key{Cluster: c.Name, Instance: i.Name, Name: string(i.Incarnation)}
+				keys[key] = service.Version(stepOf(&c, i), c.AwaitsUpgradedStandbys())
 			}
 			return keys
 		},
@@ -98,7 +99,7 @@ func (a *Agent) run(ctx context.Context, key service.Key) (again time.Duration, 
 	r := a.result(i.Name, stepOf(&c, i))
 	pg, err := a.Locate(i, c)
 	if err == nil && r.step == 0 {
-		err = pg.RemoveUpgradeFiles(ctx)
+		err = cleanUp(ctx, pg, &c)
 	} else if err == nil {
 		r.Report, err = a.work(ctx, pg, &c)
 	}
@@ -116,6 +117,13 @@ func (a *Agent) run(ctx context.Context, key service.Key) (again time.Duration, 
 	}
 	a.results.Store(i.Name, r)
 	return again, nil
+}
+
+func cleanUp(ctx context.Context, pg *control.Instance, c *model.Cluster) error {
+	if err := pg.RemoveUpgradeFiles(ctx); err != nil || c.AwaitsUpgradedStandbys() {
+		return err
+	}
+	return pg.RemoveStandbyImage()
 }
 
 // report shows the progress of a rehearsal in its operation. A report that fails is superseded by the next.

@@ -44,6 +44,7 @@ type world struct {
 	pending [][]raftstore.Command // decided, but not committed yet, as by a Raft leader that has since been replaced
 	faults  bool
 	ids     int
+	links   int // by standbys
 }
 
 // Hosts crash and are cut off, pg_upgrade fails, and decisions arrive late. No primary may ever acknowledge a commit
@@ -74,9 +75,10 @@ func TestRandomCrashes(t *testing.T) {
 		if all := store.State().Operations(w.name); len(all) != 1 || all[0].Phase != want {
 			t.Errorf("%s has version %d, and the operations %+v", w.name, c.Spec.Version, all)
 		}
+		outcomes["linked"] += w.links
 		outcomes[fmt.Sprint(c.Status.Upgrade.Phase, " ", c.Spec.Version, " ", len(c.Status.Replaced))]++
 	}
-	for _, want := range []string{"completed 18 1", "failed 16 0", "failed 16 1"} { // the last one is a rollback
+	for _, want := range []string{"linked", "completed 18 1", "failed 16 0", "failed 16 1"} { // the last is a rollback
 		if outcomes[want] == 0 {
 			t.Errorf("no upgrade has ended as %q: %v", want, outcomes)
 		}
@@ -253,11 +255,36 @@ func (w *world) act(name string) {
 			d.failure = "pg_upgrade failed after linking"
 		}
 	case (d == nil || d.linked) && l.Phase == model.Steady && l.Primary != i.Incarnation && primary.running:
+		w.link(i, c)
 		w.data[i.Incarnation] = &data{wal: primary.wal}
 	case d != nil && !d.linked && d.failure == "":
 		d.running = true
 		d.clean = false
 	}
+}
+
+// link lets any new standby ask to use up its old data, however outdated c is. Only the store stands in its way.
+func (w *world) link(i model.Instance, c model.Cluster) {
+	if !c.AwaitsUpgradedStandbys() {
+		return
+	}
+	previous := c.Status.Replaced[0].Instances
+	old := previous[slices.IndexFunc(previous, func(p model.Instance) bool { return p.Name == i.Name })].Incarnation
+	release := raftstore.ReleaseStandby{Cluster: w.name, Instance: i.Name, Incarnation: old}
+	if _, err := w.store.Apply(w.Context(), release); err != nil {
+		return
+	}
+	w.data[old].linked = true
+	w.data[old].running = false
+
+	rule := w.cluster().Status.Replaced[0].Leadership.Rule
+	for _, keeper := range rule.Standbys {
+		if d := w.data[keeper]; d.linked || d.wal < w.data[rule.Primary].wal ||
+			!ha.HasQuorum(rule, ha.IncarnationSet{keeper: true}) {
+			w.Fatalf("%s: after %s has linked its files, %s is no way back: %+v", w.name, old, keeper, rule)
+		}
+	}
+	w.links++
 }
 
 // failover is the failover controller.

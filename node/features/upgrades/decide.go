@@ -8,6 +8,7 @@
 // No acknowledged commit is lost because
 //   - the data is replaced only after the primary has shut down cleanly, and its host knows that it must not restart;
 //   - its files are linked only if a standby that can be promoted has all its WAL, and that standby is not touched;
+//   - another standby links its own files only after the store has taken it out of the rule of a rollback;
 //   - the store refuses an automatic rollback once the new primary has been told to open.
 package upgrades
 
@@ -325,7 +326,7 @@ func (m *move) convert(v *view) {
 	default:
 		reason = cmp.Or(source.live.LastError, source.live.Problem)
 		if l.Phase == model.Steady && v.cluster.Spec.Durability.Strict && v.cluster.Spec.Acks() > 0 {
-			m.await("for the standbys to be copied, because synchronous mode is strict")
+			m.await("for the standbys, because synchronous mode is strict")
 		}
 	}
 
@@ -352,6 +353,12 @@ func (m *move) finish(v *view) {
 	c := &v.cluster
 	if v.unhealthy != "" || c.Spec.Backup.Enabled() && c.Spec.Instances > 0 && !c.HasBackups() {
 		return
+	}
+
+	for _, g := range c.Status.Replaced {
+		if g.Released != "" { // its links would keep the space of tables that are dropped
+			m.discard = append(m.discard, g.Released)
+		}
 	}
 	m.enter(model.UpgradeCompleted)
 	m.announce(model.SeverityInfo, "completed", "upgraded from PostgreSQL %d to %d, with all standbys; "+
@@ -393,9 +400,8 @@ func (v *view) primary() *member {
 
 // canTakeOver reports whether a standby could replace the primary in a rollback.
 func (v *view) canTakeOver(i member) bool {
-	tags := v.cluster.Spec.Tags[i.Name]
-	return i.Incarnation != v.leadership.Primary && i.Desired == model.DesiredRunning && !tags.NoFailover &&
-		!tags.AsyncOnly()
+	return i.Incarnation != v.leadership.Primary && i.Desired == model.DesiredRunning &&
+		v.cluster.Spec.Tags[i.Name].CanTakeOver()
 }
 
 // reaches reports whether the host of any of the incarnations that were last replaced is alive.

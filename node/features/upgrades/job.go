@@ -2,15 +2,26 @@ package upgrades
 
 import (
 	"context"
+	"os"
 
 	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/relink"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/upgrade"
 )
 
 // RunJob is the work of the child job upgrade.Command. It fails like upgrade.Run.
 func RunJob(ctx context.Context, request upgrade.Request, report func(upgrade.Update)) error {
-	return upgrade.Run(ctx, request, copyForRehearsal, report)
+	run := func() error { return upgrade.Run(ctx, request, copyForRehearsal, report) }
+	if !request.ForStandby {
+		return run()
+	}
+
+	dir, err := os.Getwd()
+	if err != nil {
+		return err
+	}
+	return relink.SaveImage(ctx, request.OldData, dir, run)
 }
 
 // copyForRehearsal is an upgrade.CopyFunc.

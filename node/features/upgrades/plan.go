@@ -142,9 +142,14 @@ func describe(c *model.Cluster) []string {
 			"changes of the schema are followed, but a table that is altered is copied again",
 		}
 	}
-	return []string{
+
+	lines := []string{
 		"pg_upgrade is first rehearsed on a copy; if that passes, the cluster stops for the real one",
 		c.Spec.UpgradeDurability(),
 		"the old data is kept for pgctl major-upgrade rollback, so the hosts need room for a second copy",
 	}
+	if standbys := c.Spec.UpgradeStandbys(); standbys != "" {
+		lines = append(lines, standbys)
+	}
+	return lines
 }

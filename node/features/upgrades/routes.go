@@ -134,6 +134,9 @@ func planRetry(c *model.Cluster, r api.UpgradeRequest) (raftstore.Command, api.U
 		plan.Steps = append(plan.Steps, "rehearse it again")
 	}
 	plan.Steps = append(plan.Steps, "stop the cluster and run pg_upgrade; "+c.Spec.UpgradeDurability())
+	if standbys := c.Spec.UpgradeStandbys(); standbys != "" {
+		plan.Steps = append(plan.Steps, standbys)
+	}
 	if c.Spec.OnlineUpgrade {
 		plan.Steps = describe(c)
 	}
@@ -204,7 +207,7 @@ func planRollback(
 				model.ReplacedDirs(slices.Collect(state.Instances(c.Name)))),
 			"start from " + model.ReplacedDirs(kept(c, last)) + ", with the parameters and backups of that time",
 			"if the old primary's files were linked, promote a standby: unlogged tables are then empty, and slots that " +
-				"were not synchronized are gone; as after a failover, one standby is missing until it has been copied",
+				"were not synchronized are gone; each instance that has linked its files is copied again",
 		}, c.Status.Data.SlotLossSteps()...),
 	}, nil
 }
@@ -234,8 +237,8 @@ func wayBack(state *raftstore.State, c *model.Cluster) (last model.Generation, e
 }
 
 func kept(c *model.Cluster, g model.Generation) []model.Instance {
-	discarded := func(i model.Instance) bool { return c.WasDiscarded(i.Incarnation) }
-	return slices.DeleteFunc(slices.Clone(g.Instances), discarded)
+	gone := func(i model.Instance) bool { return c.WasDiscarded(i.Incarnation) || i.Incarnation == g.Released }
+	return slices.DeleteFunc(slices.Clone(g.Instances), gone)
 }
 
 func planDiscard(c *model.Cluster) (raftstore.Command, api.UpgradePlan, error) {
