@@ -2,9 +2,12 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strconv"
@@ -13,6 +16,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -62,6 +66,67 @@ func BenchmarkMajorUpgrade(b *testing.B) {
 	}
 	b.ReportMetric(slices.Sorted(slices.Values(ratios))[benchRounds/2], "pause-ratio")
 	b.ReportMetric(slices.Sorted(slices.Values(redundancy))[benchRounds/2], "redundant-s")
+}
+
+// BenchmarkFirstStandby compares with an earlier pgctl for how long commits are on one disk after an upgrade of three
+// instances. SIZE_MB is the size of their table, 5120 by default. Run it with -benchtime 1x.
+func BenchmarkFirstStandby(b *testing.B) {
+	megabytes, err := strconv.Atoi(cmp.Or(os.Getenv("SIZE_MB"), "5120"))
+	if err != nil {
+		b.Fatal(err)
+	}
+
+	var seconds []float64
+	for _, binary := range withBaseline(b, "standby") {
+		switchPlayground(b, binary)
+		installForUpgrade(b, binOf(b, 18))
+		pause, alone := timeFirstStandby(b, megabytes)
+		fmt.Printf("%s: writes paused for %.1f s, and had no synchronous standby for %.1f s more\n",
+			filepath.Base(binary), pause.Seconds(), alone.Seconds())
+		seconds = append(seconds, alone.Seconds())
+	}
+	b.ReportMetric(seconds[1]/seconds[0], "ratio")
+	b.ReportMetric(0, "ns/op")
+}
+
+func timeFirstStandby(b *testing.B, megabytes int) (pause, alone time.Duration) {
+	const name = "measured"
+	text := manifest(name, 3)
+	apply(b, atVersion(text, 16))
+	target := dsn(b, name)
+	await := func(sql string) {
+		err := harness.Poll(b.Context(), 20*time.Minute, sql, func(context.Context) error {
+			if got, err := queryText(b, target, sql); got != "true" {
+				return fmt.Errorf("%q, %v", got, err)
+			}
+			return nil
+		})
+		if err != nil {
+			b.Fatal(err)
+		}
+	}
+
+	// One row for each page loads with little WAL, and a copy costs the same for any page.
+	execAt(b, target, "create table filler (n int, body text) with (fillfactor = 10, autovacuum_enabled = off)",
+		fmt.Sprintf("insert into filler select n, repeat('x', 400) from generate_series(1, %d) n", megabytes*128),
+		"vacuum (freeze, analyze) filler")
+	syscall.Sync()
+	w := startWriterAt(b, target)
+	raiseVersion(b, text, 18)
+
+	await("current_setting('server_version') like '18%'")
+	opened := time.Now()
+	await("current_setting('synchronous_standby_names') <> ''")
+	execAt(b, target, "create table acknowledged ()")
+	alone = time.Since(opened)
+
+	waitForWrites(b, w)
+	pause = w.Report().LongestGap
+	checkNoDataLoss(b, w)
+	if testing.Verbose() {
+		fmt.Print(mustRun(b, "events", name))
+	}
+	return pause, alone
 }
 
 func primarySocket(b *testing.B, cluster string) (dir, port string) {
