@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/backup/datacopy"
+	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/postgres/wal"
 )
 
@@ -100,6 +101,25 @@ func TestIndexIsShared(t *testing.T) {
 	if s.mapPack(b, 0).Backup == first.ID {
 		t.Error("the changes grow without bound")
 	}
+}
+
+func TestAncestorsAreBounded(t *testing.T) {
+	testscope.RareCase(t)
+	const initial = 8 * datacopy.BlockSize
+	s := newStore(t, Access{URL: t.TempDir()}, initial)
+	first := s.backUp()
+
+	s.summary = &wal.Summary{}
+	var b record
+	for n := range int64(maxAncestors + 5) {
+		s.write(0, initial+n*datacopy.BlockSize, datacopy.BlockSize)
+		b = s.backUp()
+	}
+	if len(b.Packs) > maxAncestors || b.Packs[first.ID] == nil {
+		t.Errorf("a backup uses the packs of %d others, or not those of the largest", len(b.Packs))
+	}
+	s.expireBefore(b.ID)
+	s.restoreAll()
 }
 
 // mapPack returns the pack with copy n of the first map of a backup.

@@ -24,6 +24,9 @@ const (
 	blockEntrySize = len(datacopy.Hash{}) + 3*4
 	// maxResumed is the number of unfinished backups whose indexes the next one reads.
 	maxResumed = 16
+	// maxAncestors is the number of earlier backups whose packs a backup uses. Each costs every check a listing, and rows
+	// that never change would keep all of them in use.
+	maxAncestors = 256
 )
 
 func indexName(id string, n int) string { return partName(backupPrefix+id+"/"+indexStream, n) }
@@ -259,6 +262,9 @@ func (b *base) loadParent() error {
 	b.usable, err = b.repository.listPacks(slices.Collect(maps.Keys(parent.Packs)))
 	for backup, sizes := range b.usable {
 		maps.DeleteFunc(sizes, func(n int, _ int64) bool { return !parent.Packs.has(packID{backup, n}) })
+	}
+	if len(b.usable) > maxAncestors {
+		b.usable.dropSmallest(len(b.usable) - maxAncestors*7/8) // their blocks are stored again, in one directory
 	}
 	return err
 }

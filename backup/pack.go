@@ -111,6 +111,21 @@ type packSizes map[string]map[int]int64
 // of returns 0 for a pack that is missing.
 func (s packSizes) of(id packID) int64 { return s[id.Backup][id.Number] }
 
+// dropSmallest removes the n backups whose packs have the fewest bytes.
+func (s packSizes) dropSmallest(n int) {
+	totals := map[string]int64{}
+	for backup, sizes := range s {
+		for _, size := range sizes {
+			totals[backup] += size
+		}
+	}
+
+	bySize := slices.SortedFunc(maps.Keys(s), func(a, b string) int { return cmp.Compare(totals[a], totals[b]) })
+	for _, backup := range bySize[:n] {
+		delete(s, backup)
+	}
+}
+
 // sizeSums has a checksum of the sizes of packs for each packID.Backup. With it, a listing shows a wrong size without
 // the index, which is far larger. The weights make it notice packs that have changed places.
 type sizeSums map[string]int64
