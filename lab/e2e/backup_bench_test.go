@@ -22,8 +22,6 @@ const (
 	benchRows   = 7_200_000 // per round; all rounds together fill 5 GB, which compress 3:1
 	benchBin    = "/usr/lib/postgresql/15/bin/"
 
-	// sizeEnv is the size of the table of BenchmarkBackup.
-	sizeEnv     = "SIZE_MB"
 	ordersPerMB = 4352
 
 	ordersTable = "orders (id bigint, customer int, placed timestamptz, token bytea, note text)"
@@ -31,6 +29,15 @@ const (
 	ordersQuery = `select n::bigint, hashint4(n) %% 100000, '2026-01-01'::timestamptz + n * interval '1 s',
 		sha512(int8send(n)), rpad('order ' || n, 112, ' for standard delivery') from (select generate_series(1, %d) n) s`
 )
+
+// megabytesOr returns the size of a benchmark's data, which SIZE_MB overrides.
+func megabytesOr(b *testing.B, usual int) int {
+	size, err := strconv.Atoi(cmp.Or(os.Getenv("SIZE_MB"), strconv.Itoa(usual)))
+	if err != nil {
+		b.Fatalf("SIZE_MB: %v", err)
+	}
+	return size
+}
 
 // backupTool is one side of BenchmarkBackup: a PostgreSQL server, and the tool that archives its WAL.
 type backupTool struct {
@@ -46,11 +53,7 @@ type backupTool struct {
 // until the copy accepts writes. It prints each round, and reports ratios of medians. Run it with -benchtime 1x.
 func BenchmarkBackup(b *testing.B) {
 	binaries := withBaseline(b, "backup")
-	size, err := strconv.Atoi(cmp.Or(os.Getenv(sizeEnv), "5000"))
-	if err != nil {
-		b.Fatalf("%s: %v", sizeEnv, err)
-	}
-	rows := size / 10 * 10 * ordersPerMB
+	rows := megabytesOr(b, 5000) / 10 * 10 * ordersPerMB
 	fmt.Println(benchRun(b, asPostgres("pgbackrest", "version")))
 
 	current := measurePgctl(b, binaries[1], rows)

@@ -1,23 +1,17 @@
 package e2e
 
 import (
-	"cmp"
 	"fmt"
-	"os"
-	"strconv"
 	"syscall"
 	"testing"
 	"time"
 )
 
 // BenchmarkPredictedRestoreTime compares the prediction in the status with the time of pgctl restore --as --wait, for
-// PGCTL_BENCH_MB of data (default 800). No drill has replayed the WAL of a restore that it predicts, and the last kind
+// SIZE_MB of data (default 800). No drill has replayed the WAL of a restore that it predicts, and the last kind
 // of WAL is new to them. Run it with -benchtime 1x.
 func BenchmarkPredictedRestoreTime(b *testing.B) {
-	megabytes, err := strconv.Atoi(cmp.Or(os.Getenv("PGCTL_BENCH_MB"), "800"))
-	if err != nil {
-		b.Fatal(err)
-	}
+	megabytes := megabytesOr(b, 800)
 	rows := megabytes * 4500
 
 	apply(b, manifest("bench", 1, "pgctl: {backup: {keep: 1, maxDataLoss: 10s, schedule: "+distantSchedule+

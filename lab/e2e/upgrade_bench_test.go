@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -71,10 +70,7 @@ func BenchmarkMajorUpgrade(b *testing.B) {
 // BenchmarkFirstStandby compares with an earlier pgctl for how long commits are on one disk after an upgrade of three
 // instances. SIZE_MB is the size of their table, 5120 by default. Run it with -benchtime 1x.
 func BenchmarkFirstStandby(b *testing.B) {
-	megabytes, err := strconv.Atoi(cmp.Or(os.Getenv("SIZE_MB"), "5120"))
-	if err != nil {
-		b.Fatal(err)
-	}
+	megabytes := megabytesOr(b, 5120)
 
 	var seconds []float64
 	for _, binary := range withBaseline(b, "standby") {
