@@ -108,6 +108,7 @@ func (j *creator) create(ctx context.Context, requestWAL func()) (result Summary
 	j.report(Progress{Step: "waiting for WAL to be archived"})
 	requestWAL()
 	if err := j.awaitWAL(ctx, b); err != nil {
+		result.Repeat = errors.Is(err, errWALLost)
 		return result, err
 	}
 	if j.databasesChanged {
@@ -125,7 +126,11 @@ func (j *creator) create(ctx context.Context, requestWAL func()) (result Summary
 	return result, err
 }
 
-var errPackLost = errors.New("a pack that the backup uses has turned out to be bad")
+var (
+	errPackLost = errors.New("a pack that the backup uses has turned out to be bad")
+	// errWALLost mostly meets a standby, whose backup starts at its last restartpoint.
+	errWALLost = errors.New("the WAL archive has a gap after the start of the backup")
+)
 
 // nextID returns the ID for a new backup. It follows latest even if the clock of this host is behind.
 func (r *Repository) nextID(ctx context.Context, latest string) (string, error) {
@@ -243,8 +248,10 @@ func (j *creator) awaitWAL(ctx context.Context, b record) error {
 			}
 		}
 
-		// Segments are archived in parallel, so a gap may close, but not after long.
-		if waited := time.Since(since); waited > archiveTimeout || later && waited > archiveTimeout/20 {
+		switch waited := time.Since(since); {
+		case later && waited > archiveTimeout/20: // segments are archived in parallel, so a gap may close at first
+			return fmt.Errorf("%w: %s", errWALLost, missing+isMissing)
+		case waited > archiveTimeout:
 			return model.Errorf(model.CodeUnavailable, "the backup needs %s, which has not been archived", missing)
 		}
 		if err := clock.Sleep(ctx, delay); err != nil {

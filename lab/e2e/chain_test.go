@@ -118,13 +118,7 @@ func TestMissedBlockIsNotInherited(t *testing.T) {
 	mustRun(t, "backup", "create", s.name, "--wait")
 
 	s.exec(target, "delete from bulk where n = 500")
-	segment := s.query(target, "pg_walfile_name(pg_switch_wal() - 1)")
-	var stored []string
-	eventually(t, segment+" is archived", func() (bool, string) {
-		stored, _ = filepath.Glob(repository + "/*/*/0*/" + segment)
-		return stored != nil, ""
-	})
-	if err := emptyBlockList(stored[0]); err != nil {
+	if err := emptyBlockList(s.archiveSegment(repository)); err != nil {
 		t.Fatal(err)
 	}
 
@@ -136,6 +130,36 @@ func TestMissedBlockIsNotInherited(t *testing.T) {
 	})
 	mustRun(t, "backup", "verify", s.name, "--wait")
 	purgeCluster(t, s.name)
+}
+
+// The backup of a standby would start before a gap that nobody has noticed yet.
+func TestBackupRightAfterGap(t *testing.T) {
+	rareCase(t, "backup", 60)
+
+	repository := archiveDir(t)
+	s := newBackupStory(t, "gap", "15", "repository: "+repository)
+	s.insertUpTo(dsn(t, s.name), 100)
+	lost := s.archiveSegment(repository)
+	s.insertUpTo(dsn(t, s.name), 200)
+	s.archiveSegment(repository)
+	if err := os.Remove(lost); err != nil {
+		t.Fatal(err)
+	}
+
+	mustRun(t, "backup", "create", s.name, "--wait")
+	waitForEvent(t, s.name, "read all", "because the WAL archive has a gap")
+	waitForResult(t, s.restore("copy", ""), countNumbers, "200 up to 200")
+}
+
+// archiveSegment completes the current segment, and returns its path in a repository.
+func (s *backupStory) archiveSegment(repository string) string {
+	segment := s.query(s.superuser(s.name), "pg_walfile_name(pg_switch_wal() - 1)")
+	var stored []string
+	eventually(s.t, segment+" is archived", func() (bool, string) {
+		stored, _ = filepath.Glob(repository + "/*/*/0*/" + segment)
+		return stored != nil, ""
+	})
+	return stored[0]
 }
 
 // emptyBlockList removes the relations from the summary in an archived segment, and leaves that valid.
