@@ -20,9 +20,9 @@ const (
 )
 
 // blockMap stands for the indexedExtent.Blocks of a large extent, so that a backup writes only the entries that have
-// changed. The entries as an earlier backup had them are cut into pieces, which are stored in packs like blocks of data.
-// So they are shared, read back, repaired and expired in the same way. No instance can replace a piece, so each is
-// stored twice.
+// changed. The entries as an earlier backup had them are cut into pieces, which are stored in packs like blocks of
+// data. So they are shared, read back, repaired and expired in the same way. No instance can replace a piece, so each
+// is stored twice.
 type blockMap struct {
 	// Copies each have an entry for every piece. All pieces but the last hold 585 entries.
 	Copies [mapCopies][]byte `json:"copies"`

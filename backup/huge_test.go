@@ -19,8 +19,8 @@ import (
 )
 
 // BenchmarkHugeCatalog reports the memory of what a backup of 5 TB does with the one before: it loads the index, notes
-// changes all over the data, stores some batches, checks the packs and collects garbage. The files are sparse and the packs
-// empty, and only the parts of the index for those batches list all their blocks. Run it with -benchtime 1x.
+// changes all over the data, stores some batches, checks the packs and collects garbage. The files are sparse and the
+// packs empty, and only the parts of the index for those batches list all their blocks. Run it with -benchtime 1x.
 func BenchmarkHugeCatalog(b *testing.B) {
 	const (
 		files        = 5 << 10

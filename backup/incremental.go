@@ -17,8 +17,9 @@ import (
 	"github.com/pgctl/pgctl/postgres/wal"
 )
 
-// A backup takes over from its parent, the newest one in the repository, the blocks that the WAL between the two has left
-// alone; see datacopy.Changes. A block that it missed would be inherited for ever, so any doubt makes it read everything.
+// A backup takes over from its parent, the newest one in the repository, the blocks that the WAL between the two has
+// left alone; see datacopy.Changes. A block that it missed would be inherited for ever, so any doubt makes it read
+// everything.
 
 const (
 	// fullReadInterval bounds the time for which a block is inherited without being read.

@@ -43,23 +43,23 @@ func (w *batchWriter) addExtent(e datacopy.Extent, blocks []block, old *parentEx
 	w.extents = append(w.extents, indexed)
 }
 
-// changesFromMap returns the numbers of the blocks for which the pieces of the parent's map are outdated, and whether to
-// keep those pieces. They are replaced once the changes have cost as much as that does.
-func (old *parentExtent) changesFromMap(blocks []block) (changed []int, keep bool) {
-	if old.blockMap == nil {
+// changesFromMap returns the numbers of the blocks for which the pieces of the parent's map are outdated, and whether
+// to keep those pieces. They are replaced once the changes have cost as much as that does.
+func (e *parentExtent) changesFromMap(blocks []block) (changed []int, keep bool) {
+	if e.blockMap == nil {
 		return nil, false
 	}
 
-	outdated := make([]bool, old.mapped)
-	for i := range old.blockMap.changes() {
+	outdated := make([]bool, e.mapped)
+	for i := range e.blockMap.changes() {
 		outdated[i] = true
 	}
 	for i, b := range blocks {
-		if i >= min(old.mapped, len(old.blocks)) || outdated[i] || b != old.blocks[i] {
+		if i >= min(e.mapped, len(e.blocks)) || outdated[i] || b != e.blocks[i] {
 			changed = append(changed, i)
 		}
 	}
-	return changed, old.blockMap.Spent+len(changed) < mapCopies*len(blocks)
+	return changed, e.blockMap.Spent+len(changed) < mapCopies*len(blocks)
 }
 
 // inheritMap returns the parent's map without its changes. The blocks of the extent must be in use.

@@ -18,8 +18,8 @@ import (
 	"github.com/pgctl/pgctl/postgres/wal"
 )
 
-// The file of a WAL segment begins with its summary, in a frame that zstd skips (RFC 8878, 3.1.2). So a summary costs no
-// request of its own, and is encrypted, copied and deleted together with its segment.
+// The file of a WAL segment begins with its summary, in a frame that zstd skips (RFC 8878, 3.1.2). So a summary costs
+// no request of its own, and is encrypted, copied and deleted together with its segment.
 const (
 	summaryMagic = "\x57\x2a\x4d\x18"
 	// summaryReadSize is enough for most summaries, in the first chunk of an age file.

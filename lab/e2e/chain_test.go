@@ -74,7 +74,8 @@ func testChainOfBackups(t *testing.T, version string) {
 	}
 
 	const digest = `select string_agg(relname || ' ' || query_to_xml(format(
-			'select count(*), sum(hashtextextended(t::text, 0)) from %s t', oid::regclass), false, true, ''), '' order by relname)
+			'select count(*), sum(hashtextextended(t::text, 0)) from %s t', oid::regclass), false, true, ''),
+			'' order by relname)
 		from pg_class where relkind = 'r' and relnamespace = 'public'::regnamespace`
 	mustRun(t, "restore", s.name, "--backup", last.ID, "--as", "restored", "--wait")
 	if want, got := s.query(s.superuser(s.name), digest), s.query(s.superuser("restored"), digest); got != want {

@@ -196,7 +196,8 @@ func (r *Reader) readRecord(record *Record) error {
 	return nil
 }
 
-// take returns the record of the given length at r.next, and the CRC of its body. Most lie in one page, and need no copy.
+// take returns the record of the given length at r.next, and the CRC of its body. Most lie in one page, and need no
+// copy.
 func (r *Reader) take(length int) (data []byte, bodySum uint32, err error) {
 	rest := r.page[r.next%PageSize:]
 	if length > len(rest) {

@@ -15,8 +15,9 @@ import (
 // NoLimit is the ChangedRelation.Limit of a relation that was not created, truncated or dropped.
 const NoLimit = math.MaxUint32
 
-// Summary says which pages of main forks the WAL in a segment may have changed, like the files that summarize_wal writes
-// since PostgreSQL 17. WAL does not name all changes to the other forks, nor those to the first page of a relation.
+// Summary says which pages of main forks the WAL in a segment may have changed, like the files that summarize_wal
+// writes since PostgreSQL 17. WAL does not name all changes to the other forks, nor those to the first page of a
+// relation.
 type Summary struct {
 	Relations []ChangedRelation `json:"relations,omitempty"`
 	// Databases has the OIDs of those that were created, moved or dropped. Any of their pages may have changed.
@@ -57,9 +58,9 @@ func (c ChangedRelation) Pages(yield func(uint32) bool) {
 
 var errEndOfSegment = errors.New("the segment ends")
 
-// Summarize reads a segment of the given size in bytes from its beginning, and summarizes the records that begin between
-// two LSNs. from must lie in the segment. It returns the errors of [Reader.Next] if the WAL ends before both the segment
-// and to.
+// Summarize reads a segment of the given size in bytes from its beginning, and summarizes the records that begin
+// between two LSNs. from must lie in the segment. It returns the errors of [Reader.Next] if the WAL ends before both
+// the segment and to.
 func Summarize(segment io.Reader, size int64, from, to model.LSN) (Summary, error) {
 	start := from - from%model.LSN(size)
 	open := func(page model.LSN) (io.ReadCloser, error) {
