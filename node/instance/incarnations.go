@@ -90,17 +90,22 @@ func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(stri
 			return err
 		}
 
-		kept := retired
-		if len(tablespaces) > 0 {
-			retired += ", with its tablespaces in " + strings.Join(tablespaces, ", ")
-		}
-		if wal, err := other.Files().Readlink(filepath.Join(kept, "pgdata", "pg_wal")); err == nil {
-			retired += "; its WAL is in " + wal
-		}
 		e.eventf(model.SeverityWarning, "instance.kept",
-			"a previous data directory of %s is kept in %s", e.self.Name, retired)
+			"a previous data directory of %s is kept in %s", e.self.Name, describeRetired(other, retired, tablespaces))
 	}
 	return nil
+}
+
+// describeRetired names the directory to which an incarnation was moved, and those that belong to it.
+func describeRetired(pg *control.Instance, dir string, tablespaces []string) string {
+	text := dir
+	if len(tablespaces) > 0 {
+		text += ", with its tablespaces in " + strings.Join(tablespaces, ", ")
+	}
+	if wal, err := pg.Files().Readlink(filepath.Join(dir, "pgdata", "pg_wal")); err == nil {
+		text += "; its WAL is in " + wal
+	}
+	return text
 }
 
 // keepReplacedWAL fills the outbox of a primary that was replaced while its host was away, and so had no stop step.
