@@ -310,7 +310,7 @@ func (v view) chooseInstance(r model.ClusterRepository, op model.Operation) stri
 
 	state := r.State
 	needsPrimary := len(state.Backups) == 0 || state.Last[model.OpBackup].Error != "" ||
-		r.Series().Broken() != "" || op.Mode == model.ModeExtra
+		r.Series().Broken() != "" || drillFoundDamage(state) || op.Mode == model.ModeExtra
 	dumpFailed := kind == model.OpDump && state.Last[kind].Error != ""
 	switch order := bad[primary].Compare(bad[standby]); {
 	case primary == "" || standby == "":

@@ -492,10 +492,14 @@ func hasDamagedPacks(s model.BackupState) bool {
 	if len(s.Backups) == 0 {
 		return false
 	}
-	newest := s.Backups[len(s.Backups)-1]
+	return backup.IsPack(s.Backups[len(s.Backups)-1].BadFile) || drillFoundDamage(s)
+}
+
+// drillFoundDamage reports whether that has happened since the newest backup, which must exist. A survey may not have
+// located the damage yet.
+func drillFoundDamage(s model.BackupState) bool {
 	drill := s.Last[model.OpDrill]
-	return backup.IsPack(newest.BadFile) ||
-		drill.Finished.After(newest.Finished) && strings.Contains(drill.Error, backup.Damaged)
+	return drill.Finished.After(s.Backups[len(s.Backups)-1].Finished) && strings.Contains(drill.Error, backup.Damaged)
 }
 
 func (t *attempt) runChild(
