@@ -224,3 +224,21 @@ func TestRepositoryChangesWithoutDaemon(t *testing.T) {
 	}
 	mustRun(t, "dev", "start", host)
 }
+
+// The host returns without its disk before the Raft leader has stored the end of the archive.
+func TestRestoreAfterLossOfOnlyDisk(t *testing.T) {
+	rareCase(t, "backup", 25)
+
+	s, _ := newWindowStory(t, "single", 1)
+	target := s.commitUpTo(10)
+	s.awaitRestorable(target, 1)
+	primary, host := primaryOf(t, s.name)
+	dir := filepath.Dir(dataDirOf(t, s.name, primary))
+	killHost(t, host)
+	eventually(t, dir+" is removed", func() (bool, string) { return os.RemoveAll(dir) == nil, "" })
+	mustRun(t, "dev", "start", host)
+
+	waitForEvent(t, s.name, "data directory is missing")
+	s.mustRestoreInPlace("--to-time", target.Format(time.RFC3339Nano))
+	waitForResult(t, dsn(t, s.name), countNumbers, "10 up to 10")
+}

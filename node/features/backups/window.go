@@ -187,7 +187,7 @@ func (w *watcher) step(
 		w.period = period{stopped: stopped}
 	}
 	if !serving && !stopped {
-		return service.Aligned(pollInterval), nil
+		return service.Aligned(pollInterval), w.storeMemo(ctx)
 	}
 
 	if w.pg == nil {
@@ -444,6 +444,22 @@ func (w *watcher) recall() model.RecoveryPoint {
 		return model.RecoveryPoint{}
 	}
 	return m.Archived
+}
+
+// storeMemo stores what the daemon had reported before its restart. The primary may never serve again, and a restore
+// must still reach what the status has shown.
+func (w *watcher) storeMemo(ctx context.Context) error {
+	next := w.repository.State
+	if w.archived.LSN != 0 || next.Archived.LSN == 0 {
+		return nil
+	}
+
+	recalled := w.recall()
+	if recalled.Timeline != next.Archived.Timeline || !isLater(recalled, next.Archived) {
+		return nil
+	}
+	next.Archived = recalled
+	return w.commit(ctx, next)
 }
 
 // store copies the end of the archive to the store if that is worth a write: for a flush, after storeInterval unless
