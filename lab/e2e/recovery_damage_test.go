@@ -117,10 +117,16 @@ type frozenTable struct {
 	older []byte // its file before the last update
 }
 
+// becomeHealthy ends any fault. A step during a lasting one may have left a consumer that must start over.
+func (r *recoveryRound) becomeHealthy() {
+	r.calm()
+	r.checkFeed()
+	waitHealthy(r.t, r.name, r.Instances-1)
+}
+
 // prepareTable ends any fault, and creates a table that all instances have on their disks.
 func (r *recoveryRound) prepareTable() (table frozenTable) {
-	r.calm()
-	waitHealthy(r.t, r.name, r.Instances-1)
+	r.becomeHealthy()
 	name := r.newName(summedPrefix)
 	s := &backupStory{t: r.t}
 

@@ -37,8 +37,7 @@ func incrementAfter(disturb func(r *recoveryRound, parent model.BaseBackup)) fun
 }
 
 func (r *recoveryRound) checkpointEverywhere() {
-	r.calm()
-	waitHealthy(r.t, r.name, r.Instances-1)
+	r.becomeHealthy()
 	r.sql(oracle.Change{}, "checkpoint")
 	r.awaitReplay()
 }
