@@ -10,9 +10,11 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // sampleBytes is how much a survey reads of each of the newest WAL, older WAL and backups in a directory. From S3, it
@@ -34,7 +36,7 @@ type Survey struct {
 	Round   int       `json:"round"`   // consecutive rounds take consecutive samples, until all files have been read
 	// Light skips the sample on S3, where downloads cost money. Files that are missing are found all the same.
 	Light bool `json:"light,omitempty"`
-	// Suspects are files of backups that are read in any case; see DamagedFiles.
+	// Suspects are files that are read in any case; see DamagedFiles.
 	Suspects []string `json:"suspects,omitempty"`
 }
 
@@ -54,12 +56,16 @@ func (s Survey) run(_ context.Context, report func(*model.Series)) error {
 	return err
 }
 
-var damagedFile = regexp.MustCompile(`((?:` + packPrefix + `|` + backupPrefix + `)\w+/[\w.]+)` + Damaged)
+var damagedFile = regexp.MustCompile(`([\w-]+/[\w.]+)` + Damaged)
 
-// DamagedFiles returns the files of backups that the message of a failed restore or drill calls damaged.
+// DamagedFiles returns the segments and the files of backups that the message of a failed restore or drill calls
+// damaged.
 func DamagedFiles(message string) (names []string) {
 	for _, m := range damagedFile.FindAllStringSubmatch(message, 4) {
-		names = append(names, m[1])
+		name := m[1]
+		if IsPack(name) || strings.HasPrefix(name, backupPrefix) || wal.ParseName(path.Base(name)).Kind == wal.Segment {
+			names = append(names, name)
+		}
 	}
 	return names
 }
@@ -133,12 +139,12 @@ func neededFrom(backups []model.BaseBackup) (from model.LSN) {
 }
 
 // withoutCutBackups marks the backups that have a gap in their own WAL, and drops the gaps that precede all others.
-func withoutCutBackups(s model.Series, wal archive.WAL) model.Series {
+func withoutCutBackups(s model.Series, archived archive.WAL) model.Series {
 	for i, b := range s.Backups {
 		for _, gap := range s.Gaps {
 			if s.Backups[i].Unusable == "" && gap.From < b.End && gap.Until > b.Start {
 				s.Backups[i].Unusable = gap.Reason
-				s.Backups[i].BadFile = wal.Key(max(gap.From, b.Start))
+				s.Backups[i].BadFile = archived.Key(max(gap.From, b.Start))
 			}
 		}
 	}
@@ -377,7 +383,7 @@ func (s *surveyor) findGaps(from model.LSN) []model.ArchiveGap {
 	return s.wal.Gaps(from, s.Through, func(at model.LSN, suspect bool) string {
 		i := int((at - from) / size)
 		known := slices.ContainsFunc(s.Series.Gaps, func(gap model.ArchiveGap) bool { return gap.From == at })
-		known = known || s.census.Files[s.wal.Key(at)].Bad()
+		known = known || s.census.Files[s.wal.Key(at)].Bad() || slices.Contains(s.Suspects, s.wal.Key(at))
 		isNewest := i >= n-s.sampleSize(s.SegmentSize)
 		isOldest := i == 0 && s.sampleSize(s.SegmentSize) > 0
 		if suspect || known || isNewest || s.From == 0 && (isOldest || s.inSample(i, n, s.SegmentSize)) {

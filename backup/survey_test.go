@@ -215,3 +215,17 @@ func TestSurveyCopiesWALFromTheOtherRepository(t *testing.T) {
 	other.remove(surveyedWAL.Key(51 * segment))
 	s.expect(1, "backup3 51-52", "is missing")
 }
+
+func TestSurveyReadsTheSegmentThatADrillHasNamed(t *testing.T) {
+	s := newSurveyed(t)
+	name := surveyedWAL.Key(30 * segment) // which is in no sample of the first round
+	s.damage(name)
+	_, failure := s.open().Get(name)
+
+	for want, suspects := range [][]string{nil, DamagedFiles(failure.Error())} {
+		request := Survey{Series: s.series, History: history, Through: surveyedEnd * segment, Suspects: suspects}
+		if got := must(s.open().survey(request, nil)).Gaps; len(got) != want {
+			t.Errorf("with the suspects %q, the gaps are %+v", suspects, got)
+		}
+	}
+}
