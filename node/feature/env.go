@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/monitor"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/handover"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/postgres/control"
@@ -30,6 +31,7 @@ type Env struct {
 	CaughtUp   <-chan struct{} // closed once Store has everything that was committed before the daemon started
 	Secrets    *secrets.Reader
 	Peers      *peer.Client
+	Handover   *handover.Exchange                    // what the other hosts of a cluster must know if this one is lost
 	HostStatus func() map[string]ha.HostStatus       // by host, from heartbeats
 	LiveStatus func(cluster string) []api.LiveStatus // of a cluster's instances, from heartbeats
 

@@ -19,6 +19,8 @@ import (
 func builtIn(env feature.Env) feature.Feature {
 	rotator := &secrets.Rotator{Store: env.Store}
 	return feature.Feature{
+		Methods:           env.Handover.Methods(),
+		HostControllers:   []service.Controller{env.Handover.Controller()},
 		LeaderControllers: []service.Controller{rotator.Controller()},
 		Operations:        core.Kinds(),
 		Settings:          slices.Concat(coreSettings(), maintenanceSettings(), secrets.Settings()),

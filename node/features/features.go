@@ -46,6 +46,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/webhooks"
 	"github.com/pgctl/pgctl/node/features/whatif"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/handover"
 	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/service"
@@ -73,6 +74,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 	var all feature.Feature
 
 	// What several features share.
+	env.Handover = handover.NewExchange(env.Config.Name, env.Store, env.Peers)
 	reporter := backend.Reporter{HostStatus: env.HostStatus, LiveStatus: env.LiveStatus, Features: &all}
 	storage := volumes.NewManager(env)
 	logReader := logs.NewReader(env)
