@@ -10,7 +10,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 )
 
-// The documentation has one snippet per driver, and each is part of a client that the tests run.
+// The documentation has a snippet for every driver, and each is part of a client that the tests run.
 func TestDocumentedSnippets(t *testing.T) {
 	normalize := func(text []byte) string { return strings.Join(strings.Fields(string(text)), " ") }
 	var programs string
@@ -27,7 +27,7 @@ func TestDocumentedSnippets(t *testing.T) {
 		t.Fatal(err)
 	}
 	snippets := regexp.MustCompile("(?ms)^```(?:python|go|java|js)\n(.*?)^```").FindAllSubmatch(page, -1)
-	if len(snippets) != len(api.Drivers) {
+	if len(snippets) < len(api.Drivers) {
 		t.Errorf("%d snippets for %d drivers", len(snippets), len(api.Drivers))
 	}
 	for _, snippet := range snippets {

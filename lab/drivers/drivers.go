@@ -2,7 +2,8 @@
 // docs/connecting.md recommends. scripts/install-test-deps installs the drivers.
 //
 // Each program in clients/ connects to $DSN with $PGPASSWORD and executes $STATEMENT in a loop, reconnecting after
-// errors. It prints the returned ID of every acknowledged row to stdout, and errors to stderr.
+// errors. It prints the returned ID of every acknowledged row to stdout, and errors to stderr. See [Behavior] for
+// clients that only wait.
 package drivers
 
 import (
@@ -59,10 +60,12 @@ func Build(ctx context.Context, dir string) (Programs, error) {
 		return "", err
 	}
 
-	build := exec.CommandContext(ctx, "go", "build", "-o", filepath.Join(dir, "pgx/pgx"),
-		"github.com/pgctl/pgctl/lab/drivers/clients/pgx")
-	if out, err := build.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("building the pgx client: %w: %s", err, out)
+	for _, client := range []string{"pgx", "waiting/pgx"} {
+		build := exec.CommandContext(ctx, "go", "build", "-o", filepath.Join(dir, client, "pgx"),
+			"github.com/pgctl/pgctl/lab/drivers/clients/"+client)
+		if out, err := build.CombinedOutput(); err != nil {
+			return "", fmt.Errorf("building the %s client: %w: %s", client, err, out)
+		}
 	}
 	return Programs(dir), nil
 }
@@ -98,6 +101,7 @@ func (p Programs) Installed(driver api.Driver) bool {
 // Config configures a Client.
 type Config struct {
 	Driver        api.Driver
+	Behavior      Behavior
 	DSN, Password string
 	// Duration is how long each statement runs on the server. With a long one, a fault almost certainly hits a
 	// client that waits for a result and has no unacknowledged TCP data.
@@ -106,9 +110,10 @@ type Config struct {
 	Command func(ctx context.Context, args ...string) *exec.Cmd
 }
 
-// Client is a running application with one connection.
+// Client is a running application.
 type Client struct {
 	Config
+	PID    int
 	cancel context.CancelFunc
 	done   chan struct{}
 
@@ -122,6 +127,9 @@ type Client struct {
 // Start starts a client. The caller must stop it. It fails only if the process cannot be started; a client that cannot
 // connect shows that in its Report.
 func (p Programs) Start(ctx context.Context, config Config) (*Client, error) {
+	if config.Behavior == Waits {
+		p += "/waiting"
+	}
 	args, _ := p.command(config.Driver)
 	ctx, cancel := context.WithCancel(ctx)
 	c := &Client{Config: config, cancel: cancel, done: make(chan struct{})}
@@ -133,6 +141,7 @@ func (p Programs) Start(ctx context.Context, config Config) (*Client, error) {
 	cmd.Env = append(cmd.Environ(), "DSN="+config.DSN, "PGPASSWORD="+config.Password, fmt.Sprintf(
 		"STATEMENT=INSERT INTO driver_rows SELECT gen_random_uuid() FROM pg_sleep(%f) RETURNING id",
 		config.Duration.Seconds()))
+	cmd.Env = append(cmd.Env, "BEHAVIOR="+string(config.Behavior))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	stdout, err1 := cmd.StdoutPipe()
 	stderr, err2 := cmd.StderrPipe()
@@ -160,6 +169,7 @@ func (p Programs) Start(ctx context.Context, config Config) (*Client, error) {
 		cancel()
 		return nil, fmt.Errorf("starting the %s client: %w", config.Driver, err)
 	}
+	c.PID = cmd.Process.Pid
 	return c, nil
 }
 

@@ -16,18 +16,22 @@ func (env *Env) DriverDSN(ctx context.Context, request api.DSNRequest) (api.DSN,
 	return env.api.DSN(ctx, env.cluster, request)
 }
 
+func (r *run) buildDrivers(ctx context.Context) (drivers.Programs, error) {
+	dir, err := os.MkdirTemp(r.dir, "drivers")
+	if err != nil {
+		return "", err
+	}
+	return drivers.Build(ctx, dir)
+}
+
 // underDrivers injects f while every installed driver writes with its own connection string.
 func underDrivers(f fault) fault {
 	return func(ctx context.Context, r *run) error {
-		dir, err := os.MkdirTemp(r.dir, "drivers")
-		if err != nil {
-			return err
-		}
 		text, err := r.DSN(ctx)
 		if err != nil {
 			return err
 		}
-		programs, err := drivers.Build(ctx, dir)
+		programs, err := r.buildDrivers(ctx)
 		if err != nil {
 			return err
 		}

@@ -38,6 +38,7 @@ func All() []Scenario {
 		firewallScenarios(),
 		impostorScenarios(),
 		headroomScenarios(),
+		waitingScenarios(),
 	)
 }
 

@@ -17,7 +17,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -98,7 +98,7 @@ type Store interface {
 type Exchange struct {
 	host  string
 	store Store
-	peers *peer.Client
+	peers node.Peers
 
 	mu       sync.Mutex
 	version  uint64                       // of the last change
@@ -122,7 +122,7 @@ type value struct {
 
 // NewExchange returns the exchange of a host. It shares nothing unless [Exchange.Controller] runs and
 // [Exchange.Methods] are served.
-func NewExchange(host string, store Store, peers *peer.Client) *Exchange {
+func NewExchange(host string, store Store, peers node.Peers) *Exchange {
 	return &Exchange{
 		host:     host,
 		store:    store,

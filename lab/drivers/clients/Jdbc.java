@@ -1,6 +1,8 @@
 import java.security.Security;
 import java.sql.*;
 import java.util.Properties;
+import org.postgresql.PGConnection;
+import org.postgresql.PGNotification;
 
 /** The pgjdbc client of package drivers. */
 class Jdbc {
@@ -12,7 +14,23 @@ class Jdbc {
     return DriverManager.getConnection(dsn, properties);
   }
 
+  static void handle(PGNotification[] notifications) {}
+
+  static void listen(Connection conn) throws SQLException {
+    conn.createStatement().execute("LISTEN jobs");
+    System.out.println("waiting");
+    while (conn.isValid(2)) {
+      handle(conn.unwrap(PGConnection.class).getNotifications(1000));
+    }
+    System.out.println("freed");
+  }
+
   public static void main(String[] args) throws Exception {
+    if (System.getenv("BEHAVIOR").equals("listen")) {
+      listen(connect(System.getenv("DSN"), System.getenv("PGPASSWORD")));
+      return;
+    }
+
     while (true) {
       try (Connection conn = connect(System.getenv("DSN"), System.getenv("PGPASSWORD"));
           Statement statement = conn.createStatement()) {

@@ -15,6 +15,19 @@ async def session(dsn, statement):
         conn.terminate()  # close() would wait for the server
 
 
+async def listen(dsn):
+    conn = await asyncpg.connect(dsn, timeout=3, command_timeout=3)
+    await conn.add_listener("jobs", print)
+    print("waiting", flush=True)
+    try:
+        while True:
+            await conn.execute("SELECT 1")
+            await asyncio.sleep(1)
+    finally:
+        conn.terminate()
+        print("freed", flush=True)
+
+
 async def main():
     while True:
         try:
@@ -24,4 +37,7 @@ async def main():
             await asyncio.sleep(0.05)
 
 
-asyncio.run(main())
+if os.environ["BEHAVIOR"] == "listen":
+    asyncio.run(listen(os.environ["DSN"]))
+else:
+    asyncio.run(main())

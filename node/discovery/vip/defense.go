@@ -59,7 +59,7 @@ func (h *Holder) defend(ctx context.Context) (again time.Duration, err error) {
 
 // firmClaims returns the current claims, except for those of clusters in an election.
 func (h *Holder) firmClaims() []claim {
-	return slices.DeleteFunc(h.claims(h.Store.State()), func(c claim) bool { return c.keepOnly })
+	return slices.DeleteFunc(claimsOf(h.Store.State(), h.Host), func(c claim) bool { return c.keepOnly })
 }
 
 // withoutAbandoned leaves out the claims that have neither their address nor anything that listens behind it.

@@ -27,7 +27,18 @@ func New(env feature.Env) feature.Feature {
 			RecordEvent: env.RecordEvent,
 			Log:         env.Log,
 		}
-		f.HostControllers = []service.Controller{holder.Controller(), guardController(holder.Host, holder.ClaimsFile)}
+		tickler := &Tickler{
+			Host:     env.Config.Name,
+			Store:    env.Store,
+			Handover: env.Handover,
+			File:     filepath.Join(env.Config.DataDir, "virtual-ip-connections.json"),
+			Log:      env.Log,
+		}
+		f.HostControllers = []service.Controller{
+			holder.Controller(),
+			guardController(holder.Host, holder.ClaimsFile),
+			tickler.Controller(),
+		}
 		f.Details = []feature.DetailsFunc{holder.AddDetails}
 	}
 	return f

@@ -3,7 +3,7 @@
 // The Allocator runs on the Raft leader. It takes addresses from the pools and chooses the holders of replica and
 // pooler addresses. The Holder runs on every host and makes its interfaces match the store. The primary's address
 // follows the Leadership record directly, so it arrives before the new primary opens. Package vipguard removes the
-// addresses that the Holder cannot.
+// addresses that the Holder cannot. The Tickler ends the connections that a lost holder has left behind.
 //
 // Data safety never depends on a virtual IP. A client that reaches the wrong host finds a standby, or a former
 // primary that cannot acknowledge commits.
@@ -89,10 +89,10 @@ type claim struct {
 	keepOnly bool
 }
 
-// claims returns the virtual IPs that belong on this host.
-func (h *Holder) claims(state *raftstore.State) (all []claim) {
-	self, _ := state.Host(h.Host)
-	for i := range state.InstancesOf(h.Host) {
+// claimsOf returns the virtual IPs that belong on a host.
+func claimsOf(state *raftstore.State, host string) (all []claim) {
+	self, _ := state.Host(host)
+	for i := range state.InstancesOf(host) {
 		c, _ := state.Cluster(i.Cluster)
 		for _, v := range c.Status.VirtualIPs {
 			l, _ := state.Leadership(c.Name)
@@ -107,7 +107,7 @@ func (h *Holder) claims(state *raftstore.State) (all []claim) {
 			case primary && (l.Primary == "" || l.Phase == model.Unknown):
 				own.keepOnly = true
 				all = append(all, own)
-			case primary && l.Primary == i.Incarnation, v.Host == h.Host:
+			case primary && l.Primary == i.Incarnation, v.Host == host:
 				all = append(all, own)
 			}
 		}
@@ -144,7 +144,7 @@ func (h *Holder) hold() error {
 	defer h.mu.Unlock()
 
 	state := h.Store.State()
-	claims := h.claims(state)
+	claims := claimsOf(state, h.Host)
 	if len(claims) == 0 && h.clean {
 		return nil
 	}

@@ -82,6 +82,7 @@ func TestNetwork(t *testing.T) {
 			n.connect()
 			n.checkAllocation()
 			n.checkMoves()
+			n.checkTickles()
 			if !testing.Short() {
 				n.checkGuard()
 			}
