@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/node/discovery/vip"
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/features/advice"
+	"github.com/pgctl/pgctl/node/features/autovacuum"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/capacity"
 	"github.com/pgctl/pgctl/node/features/changes"
@@ -77,6 +78,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 	env.Handover = handover.NewExchange(env.Config.Name, env.Store, env.Peers)
 	reporter := backend.Reporter{HostStatus: env.HostStatus, LiveStatus: env.LiveStatus, Features: &all}
 	storage := volumes.NewManager(env)
+	recounts := autovacuum.NewManager(env)
 	logReader := logs.NewReader(env)
 	snapshots := &kits.Snapshotter{Store: env.Store, Installation: d.Installation, RecordEvent: env.RecordEvent}
 	predictor := whatif.Deps{HostStatus: env.HostStatus, View: d.FailoverView, Servers: env.Store.Servers}
@@ -85,6 +87,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		Identity:         d.Identity,
 		Controllers:      d.Controllers.Stats,
 		Statuses:         reporter.Statuses,
+		Recount:          recounts.Progress,
 		Risks:            predictor.Risks,
 		SnapshotFailures: snapshots.Failures,
 		Volumes:          storage.Usage,
@@ -104,6 +107,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		clones.New(env, storage.PoolSpace), // needs the origin that backups has found
 
 		advice.New(env, storage.Usage),
+		autovacuum.New(recounts),
 		capacity.New(env, storage.PoolSpace),
 		changes.New(env, logReader),
 		disks.New(env, logReader),

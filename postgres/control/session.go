@@ -53,6 +53,20 @@ func (i *Instance) openProfile(ctx context.Context, database string, profile ses
 	return conn, nil
 }
 
+// ConnectForVacuum opens a superuser session for VACUUM and ANALYZE, which run a table's functions as its owner. It
+// gives up on a lock before PostgreSQL would cancel an autovacuum for it, and takes no WAL sender if the connections
+// are used up. The caller must close it, which also ends its statement.
+func (i *Instance) ConnectForVacuum(ctx context.Context, database string) (*pgx.Conn, error) {
+	return i.openProfile(ctx, database, session.Agent("pgctl-vacuum", i.Version.Major).With(session.Settings{
+		"search_path":                      "pg_catalog, pg_temp",
+		"statement_timeout":                "0",
+		"lock_timeout":                     "100ms",
+		"deadlock_timeout":                 "1s",
+		"client_connection_check_interval": "100ms",
+		"client_min_messages":              "error",
+	}))
+}
+
 // Connect opens a superuser session for changes that users requested. It has synchronous_commit on,
 // regardless of database defaults, and no timeouts. The caller must close it.
 func (i *Instance) Connect(ctx context.Context, database string) (*pgx.Conn, error) {

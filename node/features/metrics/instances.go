@@ -23,6 +23,7 @@ func (s exporter) addInstances(b *batch, caller model.Caller) {
 		l := labels{"cluster": o.Cluster, "pg_instance": o.Instance, "team": o.Team}
 		b.gauge("instance_up", "Whether PostgreSQL answers queries.", flag(o.Status == pgview.StatusRunning), l)
 		addResources(b, o, l)
+		s.addRecount(b, o.Instance, l)
 		for _, u := range s.Volumes(o.Instance) {
 			l := l.with("volume", string(u.Kind)).with("enforced", strconv.FormatBool(u.Enforced))
 			if u.SizeBytes > 0 {
@@ -34,6 +35,18 @@ func (s exporter) addInstances(b *batch, caller model.Caller) {
 			addSessions(b, o, l)
 			addStatistics(b, o, l)
 		}
+	}
+}
+
+func (s exporter) addRecount(b *batch, instance string, l labels) {
+	p, known := s.Recount(instance)
+	if !known {
+		return
+	}
+
+	b.gauge("instance_recount_running", "Whether autovacuum's counters are being rebuilt.", flag(p.Running), l)
+	for command, n := range map[string]int{"analyze": p.Analyzed, "vacuum": p.Vacuumed} {
+		b.counter("instance_recount_tables_total", "Tables processed for that.", float64(n), l.with("command", command))
 	}
 }
 

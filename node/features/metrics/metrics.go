@@ -18,6 +18,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/features/autovacuum"
 	"github.com/pgctl/pgctl/node/features/whatif"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
@@ -32,6 +33,7 @@ type Components struct {
 
 	Controllers      func() map[string]service.Stats // by name
 	Statuses         func(server.View) []api.ClusterStatus
+	Recount          func(instance string) (autovacuum.Progress, bool)
 	Risks            func(*raftstore.State) map[string]whatif.Risks // by cluster
 	SnapshotFailures func() int
 	Volumes          func(instance string) []model.VolumeUsage
