@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/internal/share"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/features/autovacuum"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/postgres/control"
@@ -141,7 +142,7 @@ func collectPostgres(ctx context.Context, pg *control.Instance) (facts, error) {
 			db.MultiXactAge = 0
 			db.fail(fmt.Errorf("only %d databases are examined", maxDatabases), partIndexes, partTables, partSequences)
 		} else if db.Examine {
-			db.examine(ctx, pg, out.InRecovery, room)
+			db.examine(ctx, pg, out.instanceFacts, room)
 			bytes -= db.limitTo(bytes)
 			room -= len(db.Indexes)
 		}
@@ -169,6 +170,13 @@ func collectServer(ctx context.Context, pg *control.Instance) (out facts, err er
 		return out, err
 	}
 	out.instanceFacts = servers[0]
+	if !out.InRecovery {
+		out.Loss, err = autovacuum.LastLoss(ctx, conn, pg)
+		if err != nil {
+			return out, err
+		}
+	}
+
 	out.Databases, err = query[database](ctx, conn, databasesSQL, maxDatabases+1)
 	return out, err
 }
@@ -194,7 +202,7 @@ func (db *database) limitTo(limit int) int {
 	return 0
 }
 
-func (db *database) examine(ctx context.Context, pg *control.Instance, standby bool, room int) {
+func (db *database) examine(ctx context.Context, pg *control.Instance, instance instanceFacts, room int) {
 	conn, err := pg.ConnectAdvice(ctx, db.Name)
 	if err != nil {
 		db.fail(err, partIndexes, partTables, partSequences)
@@ -203,8 +211,11 @@ func (db *database) examine(ctx context.Context, pg *control.Instance, standby b
 	defer conn.Close(ctx)
 
 	db.fail(db.readIndexes(ctx, conn, pg, room), partIndexes)
-	if !standby {
+	if !instance.InRecovery {
 		db.Tables, err = query[table](ctx, conn, tablesSQL)
+		if err == nil && !instance.Loss.At.IsZero() {
+			err = conn.QueryRow(ctx, uncountedSQL, instance.Loss.At).Scan(&db.Uncounted)
+		}
 		if err == nil && !db.Counting {
 			err = errors.New("track_counts is off, or is set for a role or database")
 		}

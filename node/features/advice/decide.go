@@ -113,6 +113,7 @@ func (r *report) checkDatabases() {
 			}
 		}
 		r.checkWraparound(db)
+		r.checkCounters(db)
 		r.checkVacuum(db)
 		r.checkIndexes(db)
 		for _, s := range db.Sequences {

@@ -136,6 +136,12 @@ func TestVacuumNeedsCause(t *testing.T) {
 		{"off after a reset", func(_ *cluster, p, _ *member) {
 			p.Databases[0].Tables[0], p.Databases[0].Reset = table{Off: true}, now.Add(-day)
 		}, "unchecked: statistics reset"},
+		{"being recounted", func(_ *cluster, p, _ *member) { p.Loss.Recounting = true }, "unchecked: counting them again"},
+		{"never recounted", func(_ *cluster, p, _ *member) { p.Databases[0].Uncounted = 1 }, "unchecked: run ANALYZE"},
+		{"counted in an earlier term", func(_ *cluster, p, _ *member) {
+			p.Databases[0].Tables[0] = table{Off: true, Counted: now.Add(-9 * day)}
+			p.Loss.At = now.Add(-3 * day)
+		}, "unchecked: an earlier term"},
 		{"slow", func(_ *cluster, p, _ *member) { p.Vacuums = []vacuum{{"app", 1, old}} }, "on t for 3 hours"},
 		{"no worker", func(_ *cluster, p, _ *member) { p.Vacuums = []vacuum{{"app", 2, old}} }, `cost_limit: "800"`},
 		{"free worker", func(_ *cluster, p, _ *member) {

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/features/autovacuum"
 )
 
 // facts are what a host knows about one instance. The times are by that host's clock. The names of relations and
@@ -28,6 +29,8 @@ type instanceFacts struct {
 	Workers      int       `json:"workers"`  // autovacuum_max_workers
 	CostLimit    int       `json:"costLimit"`
 	Vacuums      []vacuum  `json:"vacuums"` // by autovacuum
+
+	Loss autovacuum.Loss `json:"loss,omitzero"` // of a primary's counters of dead rows
 }
 
 // Kinds of holders.
@@ -70,6 +73,8 @@ type database struct {
 	Indexes   []index           `json:"indexes,omitempty"`   // only those that may deserve advice
 	Tables    []table           `json:"tables,omitempty"`    // likewise
 	Sequences []sequence        `json:"sequences,omitempty"` // likewise
+	// Uncounted is the number of large tables without autovacuum that nobody has analyzed or vacuumed since the Loss.
+	Uncounted int `json:"uncounted,omitempty"`
 }
 
 // The parts of a database's facts. A standby has only the first.
@@ -107,6 +112,7 @@ type table struct {
 	Dead      int64     `json:"dead"`
 	Threshold int64     `json:"threshold"`
 	Vacuumed  time.Time `json:"vacuumed"` // zero if never
+	Counted   time.Time `json:"counted"`  // by the last VACUUM or ANALYZE; zero if never
 	Off       bool      `json:"off"`      // by the table's autovacuum_enabled
 	AllOff    bool      `json:"allOff"`   // by the parameter autovacuum
 }

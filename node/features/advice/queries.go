@@ -91,7 +91,8 @@ const tablesSQL = `select * from (
 		(coalesce(o.base, current_setting('autovacuum_vacuum_threshold'))::float8 + greatest(c.reltuples, 0) *
 			coalesce(o.scale, current_setting('autovacuum_vacuum_scale_factor'))::float8)::bigint threshold,
 		greatest(s.last_vacuum, s.last_autovacuum) vacuumed, not coalesce(o.enabled::bool, true) "off",
-		not current_setting('autovacuum')::bool "allOff"
+		not current_setting('autovacuum')::bool "allOff",
+		greatest(s.last_vacuum, s.last_autovacuum, s.last_analyze, s.last_autoanalyze) counted
 	from pg_stat_user_tables s join pg_class c on c.oid = s.relid, lateral (select
 		max(option_value) filter (where option_name = 'autovacuum_vacuum_threshold') base,
 		max(option_value) filter (where option_name = 'autovacuum_vacuum_scale_factor') scale,
@@ -99,6 +100,13 @@ const tablesSQL = `select * from (
 		from pg_options_to_table(c.reloptions)) o
 	where c.relkind = 'r' and c.relpersistence <> 't' and s.n_dead_tup >= 10000
 ) t where dead >= 2 * threshold order by dead desc limit 10`
+
+// uncountedSQL: $1 is the time at which the counters were lost. A table that was never analyzed may have any size.
+const uncountedSQL = `select count(*) from pg_stat_user_tables s join pg_class c on c.oid = s.relid
+	where c.relkind = 'r' and c.relpersistence = 'p' and c.reltuples not between 0 and 9999
+		and greatest(s.last_vacuum, s.last_autovacuum, s.last_analyze, s.last_autoanalyze, '-infinity') < $1
+		and not (current_setting('autovacuum')::bool and coalesce((select option_value::bool
+			from pg_options_to_table(c.reloptions) where option_name = 'autovacuum_enabled'), true))`
 
 // sequencesSQL returns the next few after the OID $1, because it locks each until its end and the lock table is shared
 // with the application. A column counts if it is an identity, or if its default is nextval (function 1574) with at most

@@ -112,6 +112,18 @@ func (r *report) describe(h holder) (fact, action, sql string) {
 		"SELECT pg_drop_replication_slot(" + session.Literal(h.Name) + ");"
 }
 
+// checkCounters says where no advice does not mean that there are no dead rows.
+func (r *report) checkCounters(db database) {
+	p := r.primary
+	if p.Loss.Recounting {
+		r.skip("dead rows", "%s has not finished counting them again after its promotion or crash", p.name)
+	}
+	if db.Uncounted > 0 {
+		r.skip("tables without autovacuum in database "+db.Name,
+			"the dead rows of %d of them are unknown since %s was promoted or crashed; run ANALYZE", db.Uncounted, p.name)
+	}
+}
+
 // checkVacuum reports a table only with a cause. Without one, autovacuum is merely due, as after any large DELETE.
 func (r *report) checkVacuum(db database) {
 	p := r.primary
@@ -125,6 +137,9 @@ func (r *report) checkVacuum(db database) {
 		a := api.Advice{Kind: api.AdviceVacuum, Database: db.Name, Evidence: []string{fact}}
 		running := slices.IndexFunc(long, func(v vacuum) bool { return v.Database == db.Name && v.Table == t.OID })
 		switch {
+		case !t.Counted.IsZero() && t.Counted.Before(p.Loss.At):
+			r.skip("dead rows of "+t.Name+" in database "+db.Name,
+				"their count is from an earlier term of %s as the primary; run ANALYZE", p.name)
 		case held && t.Vacuumed.After(h.Since) && p.Now.Sub(t.Vacuumed) < day:
 			blocked = append(blocked, fact+"; it was vacuumed "+span(p.Now.Sub(t.Vacuumed))+" ago")
 		case (t.Off || t.AllOff) && p.Now.Sub(t.Vacuumed) < scheduledWithin:
