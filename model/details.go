@@ -54,6 +54,8 @@ type InstanceDetails struct {
 	// Copied and ToCopy are the bytes of a running base backup or restore. ToCopy is an estimate.
 	Copied int64 `json:"copied,omitempty"`
 	ToCopy int64 `json:"toCopy,omitempty"`
+	// Warmth is set on a standby that has a list of the primary's hot blocks, and on a new primary that loads them.
+	Warmth Warmth `json:"warmth,omitzero"`
 	// Archived is the LSN below which the primary has archived all WAL.
 	Archived LSN `json:"archived,omitempty"`
 	// ArchiveError is the reason why WAL archiving on the primary fails or lags.
@@ -96,6 +98,7 @@ func (d *InstanceDetails) SameState(o *InstanceDetails) bool {
 func (d *InstanceDetails) SameProgress(o *InstanceDetails) bool {
 	return d.Copied == o.Copied &&
 		d.ToCopy == o.ToCopy &&
+		d.Warmth == o.Warmth &&
 		d.Archived == o.Archived &&
 		d.ArchiveError == o.ArchiveError &&
 		d.Repository == o.Repository &&

@@ -101,6 +101,9 @@ func (i *instance) scan(ctx context.Context, now time.Time, interval time.Durati
 			i.forget(p, now)
 		} else if p.numbers[colUserCPU] != missing { // not the first sample of an old process
 			i.totals.CPU += p.cpuDelta
+			if p.client {
+				i.totals.ClientCPU += p.cpuDelta
+			}
 			i.totals.Read += int64(float64(max(p.numbers[colRead], 0)<<10) * interval.Seconds())
 			i.totals.Written += int64(float64(max(p.numbers[colWrite], 0)<<10) * interval.Seconds())
 		}
@@ -230,6 +233,7 @@ func (i *instance) merge(r queryResult, now time.Time) {
 		i.totals.Commits = &r.statistics.TotalCommits
 		i.totals.Rollbacks = &r.statistics.TotalRollbacks
 		i.totals.WAL = r.statistics.Position
+		i.totals.Turnover = r.statistics.Turnover
 		i.statisticsAt = now
 		if r.statistics.growth != nil {
 			i.growth = r.statistics.growth

@@ -43,6 +43,15 @@ type Totals struct {
 	Read, Written int64 // bytes
 	// These are PostgreSQL's own, and nil if unknown. WAL is the position that was written or replayed.
 	Commits, Rollbacks, WAL *int64
+
+	ClientCPU time.Duration // the part of CPU that the backends of applications have used
+	Turnover  int64         // see TurnoverSQL; 0 if unknown
+}
+
+// Totals returns the most recent counters of a local instance, which are zero if it has not been sampled.
+func (s *Sampler) Totals(name string) Totals {
+	_, i, _ := s.lookup(name)
+	return i.totals
 }
 
 // An Overview is a sample with counters instead of processes.

@@ -17,6 +17,7 @@ type statistics struct {
 	MaxConnections int    `json:"maxConnections"`
 	TotalCommits   int64  `json:"totalCommits"`
 	TotalRollbacks int64  `json:"totalRollbacks"`
+	Turnover       int64  `json:"turnover"`
 	XIDAge         int64  `json:"xidAge"`
 	MultiXactAge   int64  `json:"multiXactAge"`
 	Position       *int64 `json:"position"` // end of the WAL that was written or replayed
@@ -24,6 +25,11 @@ type statistics struct {
 	at     time.Time         // has a monotonic reading, unlike Time
 	growth []statementGrowth // nil unless pg_stat_statements was read
 }
+
+// TurnoverSQL is an aggregate over pg_database. It estimates the blocks that have entered shared buffers since the
+// statistics were reset: the misses, and a new block for every 64 inserted rows.
+const TurnoverSQL = `sum(pg_stat_get_db_blocks_fetched(oid) - pg_stat_get_db_blocks_hit(oid)
+	+ pg_stat_get_db_tuples_inserted(oid) / 64)::bigint`
 
 // statisticsSQL avoids the views pg_stat_database and pg_stat_replication, which compute much more than is needed.
 const statisticsSQL = `with wal as (select
@@ -36,7 +42,7 @@ select json_build_object(
 	'position', lsn - '0/0',
 	'replayLagBytes', case when pg_is_in_recovery() and pg_last_wal_receive_lsn() is not null
 		then greatest(pg_last_wal_receive_lsn() - lsn, 0) end,
-	'totalCommits', d.commits, 'totalRollbacks', d.rollbacks,
+	'totalCommits', d.commits, 'totalRollbacks', d.rollbacks, 'turnover', d.turnover,
 	'xidAge', d.xid_age, 'multiXactAge', d.mxid_age,
 	'replication', (select json_agg(json_build_object(
 			'name', a.application_name, 'state', w.state, 'syncState', w.sync_state,
@@ -52,7 +58,7 @@ select json_build_object(
 			'blocksTotal', heap_blks_total, 'blocksScanned', heap_blks_scanned) order by pid)
 		from pg_stat_progress_vacuum))
 from wal, (select sum(pg_stat_get_db_xact_commit(oid)) commits, sum(pg_stat_get_db_xact_rollback(oid)) rollbacks,
-	max(age(datfrozenxid))::bigint xid_age, max(mxid_age(datminmxid))::bigint mxid_age
+	max(age(datfrozenxid))::bigint xid_age, max(mxid_age(datminmxid))::bigint mxid_age, ` + TurnoverSQL + ` turnover
 	from pg_database where datconnlimit <> -2) d`
 
 func (s *session) queryStatistics(ctx context.Context, request queryRequest) (*statistics, error) {

@@ -82,8 +82,7 @@ func (c *controller) assign(
 		return nil // a primary that was elected while it was being removed does not wait
 	case plan.Switchover && c.node.Clock()-c.switchoverAt[cluster.Name] >= switchoverRetryInterval:
 		c.switchoverAt[cluster.Name] = c.node.Clock()
-		c.requestSwitchoverTo(cluster.Name, successor(state, l, instances),
-			"removing the primary from its host requires a switchover")
+		c.vacatePrimary(ctx, l, successor(state, l, instances))
 		return nil
 	case plan.Switchover:
 		return nil // no standby has taken over yet; keep managing the cluster as usual
@@ -162,6 +161,22 @@ func (c *controller) warnOrphanedTags(cluster model.Cluster, evicted []string) {
 			})
 		}
 	}
+}
+
+// vacatePrimary warms the successor in the background, and then requests the switchover unless the primary has changed.
+func (c *controller) vacatePrimary(ctx context.Context, l model.Leadership, to model.Incarnation) {
+	key := "warm-up " + l.Cluster
+	if !c.isFree(key) {
+		return
+	}
+
+	c.runAsync(ctx, WarmUpTimeout, key, func(ctx context.Context) error {
+		c.node.warmUp(ctx, l.Cluster, to)
+		if now, _ := c.node.Store.State().Leadership(l.Cluster); now.Epoch == l.Epoch {
+			c.requestSwitchoverTo(l.Cluster, to, "removing the primary from its host requires a switchover")
+		}
+		return nil
+	})
 }
 
 // switchoverRetryInterval is the time between attempts to switch over from a primary that is being removed.

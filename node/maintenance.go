@@ -269,7 +269,7 @@ func (c *controller) runScheduled(
 		}
 
 		if c.isFree(checkpointKey(name)) {
-			c.afterCheckpoint(ctx, l, instances, begin)
+			c.afterCheckpoint(ctx, l, instances, s.To, begin)
 		} else {
 			begin(nil) // a checkpoint is already running
 		}

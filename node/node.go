@@ -172,6 +172,9 @@ type Config struct {
 	// ReportLiveness is called every heartbeat interval with the name of a stuck loop, or "" if there is
 	// none. It must not block.
 	ReportLiveness func(stuck string)
+	// WarmUp fills the cache of a switchover's target, or of all candidates if to is empty. It returns when ctx is done,
+	// the primary is in trouble, or this host is no longer the Raft leader. It may be nil.
+	WarmUp func(ctx context.Context, cluster string, to model.Incarnation)
 	// AddDetails adds what features know about an instance to its report. It may be nil and must not block.
 	AddDetails func(i model.Instance, isPrimary bool, details *model.InstanceDetails)
 	Log        *slog.Logger

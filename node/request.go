@@ -71,11 +71,26 @@ func (n *Node) RequestLeaderChange(ctx context.Context, change LeaderChange) err
 
 	if !change.Failover {
 		n.awaitCollations(ctx, state, change.Cluster)
+		n.warmUp(ctx, change.Cluster, r.request.To)
 		if err := n.checkpoint(ctx, l, slices.Collect(state.Instances(change.Cluster))); err != nil {
 			return err
 		}
 	}
 	return n.submit(ctx, change.Cluster, r)
+}
+
+// WarmUpTimeout is the longest time for which a planned switchover waits for the cache of its target.
+const WarmUpTimeout = 15 * time.Second
+
+// warmUp calls Config.WarmUp. To the failover protocol, the switchover is only requested later.
+func (n *Node) warmUp(ctx context.Context, cluster string, to model.Incarnation) {
+	if n.WarmUp == nil {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, WarmUpTimeout)
+	defer cancel()
+	n.WarmUp(ctx, cluster, to)
 }
 
 // awaitCollations gives standbys whose daemons have just started a moment to report their collation versions.

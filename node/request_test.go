@@ -1,10 +1,13 @@
 package node
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/rollout"
 )
 
 // A restarted server has empty state while peers may still address it as the Raft leader. It must return a
@@ -56,4 +59,36 @@ func TestConcurrentSwitchovers(t *testing.T) {
 			t.Errorf("the third: %v", err)
 		}
 	})
+}
+
+// Each kind of planned switchover waits for the cache of its target, but only for WarmUpTimeout. A failover never does.
+func TestSwitchoverWaitsForWarmUp(t *testing.T) {
+	for _, kind := range []string{"request", "rolling restart", "drain", "failover"} {
+		synctest.Test(t, func(t *testing.T) {
+			i := newFixture(t)
+			i.reportAllHealthy()
+			i.node.WarmUp = func(ctx context.Context, _ string, _ model.Incarnation) { <-ctx.Done() }
+			cluster, _ := i.store.State().Cluster("shop")
+			l, _ := i.store.State().Leadership("shop")
+
+			switch kind {
+			case "rolling restart":
+				i.c.takeRestartStep(t.Context(), cluster, nil, l, rollout.Step{Kind: rollout.Switchover})
+			case "drain":
+				i.c.vacatePrimary(t.Context(), l, "")
+			default:
+				change := LeaderChange{Cluster: "shop", Failover: kind == "failover"}
+				go func() { _ = i.node.RequestLeaderChange(t.Context(), change) }()
+			}
+
+			synctest.Wait()
+			if waits := i.node.requestOf("shop") == nil; waits == (kind == "failover") {
+				t.Errorf("%s: waits is %v", kind, waits)
+			}
+			time.Sleep(WarmUpTimeout + time.Second)
+			if kind != "failover" && i.node.requestOf("shop") == nil {
+				t.Errorf("%s: still waits", kind)
+			}
+		})
+	}
 }

@@ -159,7 +159,7 @@ func (c *controller) takeRestartStep(
 			c.requestSwitchover(cluster.Name, reason)
 		default:
 			c.checkpointAt[cluster.Name] = now
-			c.afterCheckpoint(ctx, l, instances, func(err error) {
+			c.afterCheckpoint(ctx, l, instances, "", func(err error) {
 				if err == nil {
 					c.requestSwitchover(cluster.Name, reason)
 				}
@@ -184,11 +184,12 @@ func joiningRule(v ha.View, m ha.Member) bool {
 // that a checkpoint does not block failover.
 func checkpointKey(cluster string) string { return "checkpoint " + cluster }
 
-// afterCheckpoint runs Node.checkpoint in the background and passes its result to then.
+// afterCheckpoint runs Node.warmUp and Node.checkpoint in the background, and passes the result to then.
 func (c *controller) afterCheckpoint(
-	ctx context.Context, l model.Leadership, instances []model.Instance, then func(err error),
+	ctx context.Context, l model.Leadership, instances []model.Instance, to model.Incarnation, then func(err error),
 ) {
-	c.runAsync(ctx, requestTimeout, checkpointKey(l.Cluster), func(ctx context.Context) error {
+	c.runAsync(ctx, WarmUpTimeout+requestTimeout, checkpointKey(l.Cluster), func(ctx context.Context) error {
+		c.node.warmUp(ctx, l.Cluster, to)
 		then(c.node.checkpoint(ctx, l, instances))
 		return nil
 	})

@@ -69,7 +69,7 @@ func (s *session) movePrimary(ctx context.Context, m rebalance.Move) error {
 		return nil
 	}
 
-	s.slowNotice = startNotice(s.App.ErrWriter, switchoverNotice)
+	s.startSwitchoverNotice(m.Cluster, m.To.Instance)
 	defer s.slowNotice.Stop()
 	out, err := s.api.Switchover(ctx, m.Cluster, api.PromotionRequest{To: m.To.Instance, Now: s.Bool("now")})
 	if err != nil {

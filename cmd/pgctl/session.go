@@ -38,10 +38,17 @@ type session struct {
 type notice struct{ Stop func() }
 
 func startNotice(w io.Writer, text string) notice {
+	return startChangingNotice(w, func(context.Context) string { return text })
+}
+
+// startChangingNotice is like startNotice, but asks for the text each time.
+func startChangingNotice(w io.Writer, text func(context.Context) string) notice {
 	ctx, stop := context.WithCancel(context.Background())
 	go func() {
 		for delay := progressDelay; clock.Sleep(ctx, delay) == nil; delay = remindInterval {
-			fmt.Fprintln(w, text)
+			if line := text(ctx); ctx.Err() == nil {
+				fmt.Fprintln(w, line)
+			}
 		}
 	}()
 	return notice{stop}

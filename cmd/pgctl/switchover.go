@@ -8,16 +8,41 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/model"
 )
 
-const switchoverNotice = "waiting for a checkpoint, and for any poolers to pause ..."
+// startSwitchoverNotice replaces slowNotice by one that says what a switchover is waiting for. to may be empty.
+func (s *session) startSwitchoverNotice(cluster, to string) {
+	s.slowNotice.Stop()
+	s.slowNotice = startChangingNotice(s.App.ErrWriter, func(ctx context.Context) string {
+		ctx, cancel := context.WithTimeout(ctx, progressDelay)
+		defer cancel()
+
+		detail, err := s.api.Cluster(ctx, cluster, client.ReadOptions{})
+		if err != nil {
+			return "waiting for a response ..."
+		}
+		return switchoverNotice(detail, to)
+	})
+}
+
+func switchoverNotice(detail api.ClusterDetail, to string) string {
+	for _, i := range detail.Instances {
+		isCandidate := to == "" || to == i.Name
+		if isCandidate && i.Live != nil && i.Live.Warmth.State == model.WarmthLoading {
+			return i.Live.Warmth.Describe(i.Name) + " ..."
+		}
+	}
+	return "waiting for a checkpoint, and for any poolers to pause ..."
+}
 
 func switchoverCommand() *cli.Command {
 	return clusterCommand(&cli.Command{
 		Name: "switchover", ArgsUsage: "NAME", Usage: "move the primary role to a standby without data loss",
 		Description: withExamples(
 			"Requires a running primary. If the primary is lost, see pgctl failover. Outside the cluster's\n"+
-				"maintenance window it needs --now or --at.",
+				"maintenance window it needs --now or --at. A cold standby first gets up to 15 seconds to load\n"+
+				"the primary's hot blocks.",
 			"pgctl switchover shop --wait",
 			"pgctl switchover shop --to shop-2 --at 03:00"),
 		Flags: slices.Concat([]cli.Flag{
@@ -37,9 +62,10 @@ func switchoverCommand() *cli.Command {
 
 		if s.Bool("wait") {
 			s.waiter().ForElection(ctx, args[0])
-			s.slowNotice = startNotice(s.App.ErrWriter, switchoverNotice)
-			defer s.slowNotice.Stop()
 		}
+		s.startSwitchoverNotice(args[0], s.String("to"))
+		defer s.slowNotice.Stop()
+
 		out, err := s.api.Switchover(ctx, args[0], api.PromotionRequest{
 			To:                   s.String("to"),
 			Now:                  s.Bool("now"),

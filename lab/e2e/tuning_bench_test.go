@@ -44,7 +44,7 @@ func BenchmarkTuning(b *testing.B) {
 	syscall.Sync()
 	var ratios []float64
 	for range benchRounds {
-		tps := pgbenchInTurns(b, conninfos)
+		tps := pgbenchInTurns(b, conninfos, pgbenchRound)
 		load, _ := os.ReadFile("/proc/loadavg")
 		fmt.Printf("tuned %.0f tps, defaults %.0f tps, ratio %.2f; load %s\n", tps[0], tps[1], tps[0]/tps[1],
 			bytes.Fields(load)[0])
@@ -56,19 +56,19 @@ func BenchmarkTuning(b *testing.B) {
 
 // pgbenchInTurns returns the transactions per second of two databases. It suspends their clients in short turns, so
 // that changes in the speed of the machine affect both alike.
-func pgbenchInTurns(b *testing.B, conninfos [2]string) (tps [2]float64) {
+func pgbenchInTurns(b *testing.B, conninfos [2]string, length time.Duration) (tps [2]float64) {
 	var clients [2]*exec.Cmd
 	var outputs [2]bytes.Buffer
 	for n, conninfo := range conninfos {
 		clients[n] = exec.CommandContext(b.Context(), benchBin+"pgbench", "--no-vacuum", "--client", "8", "--jobs", "2",
-			"--protocol", "prepared", "--time", fmt.Sprint(pgbenchRound.Seconds()), conninfo)
+			"--protocol", "prepared", "--time", fmt.Sprint(length.Seconds()), conninfo)
 		clients[n].Stdout, clients[n].Stderr = &outputs[n], &outputs[n]
 		if err := clients[n].Start(); err != nil {
 			b.Fatal(err)
 		}
 	}
 	began := time.Now()
-	for turn := range int(pgbenchRound / pgbenchTurn) {
+	for turn := range int(length / pgbenchTurn) {
 		_ = clients[1-turn%2].Process.Signal(syscall.SIGSTOP) // a client that has exited is reported below
 		_ = clients[turn%2].Process.Signal(syscall.SIGCONT)
 		time.Sleep(time.Until(began.Add(time.Duration(turn+1) * pgbenchTurn)))
@@ -81,7 +81,7 @@ func pgbenchInTurns(b *testing.B, conninfos [2]string) (tps [2]float64) {
 			b.Fatalf("pgbench: %v\n%s", err, &outputs[n])
 		}
 		count, _ := strconv.ParseFloat(match[1], 64)
-		tps[n] = count / (pgbenchRound.Seconds() / 2)
+		tps[n] = count / (length.Seconds() / 2)
 	}
 	return tps
 }

@@ -31,6 +31,7 @@ func (d *daemon) newNode(opener *instanceOpener) *node.Node {
 		Clock:          clock.SinceBoot,
 		WallClock:      time.Now,
 		RecordEvent:    d.events.record,
+		WarmUp:         d.warmUp,
 		AddDetails:     d.addDetails,
 		ReportLiveness: systemdWatchdog(d.log),
 		Log:            d.log,
@@ -49,6 +50,10 @@ func (d *daemon) newNode(opener *instanceOpener) *node.Node {
 		}
 	}
 	return node.New(cfg)
+}
+
+func (d *daemon) warmUp(ctx context.Context, cluster string, to model.Incarnation) {
+	d.features.Hooks.WarmUp(ctx, cluster, to)
 }
 
 func (d *daemon) addDetails(i model.Instance, isPrimary bool, details *model.InstanceDetails) {

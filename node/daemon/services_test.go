@@ -22,7 +22,8 @@ func TestWhoMayCallPeerMethods(t *testing.T) {
 		peer.ServersOnly: {
 			"advice.survey", "checkpoint", "initdb-options", "inspect-source", "installation", "instance-deleted",
 			"instance-stopped", "maintenance", "mark-repository",
-			"parameters", "preview-online-upgrade", "preview-parameters", "probe-address", "probe-port",
+			"parameters", "preview-online-upgrade", "preview-parameters", "prewarm.list", "prewarm.load",
+			"probe-address", "probe-port",
 			"probe-source", "profile", "reconcile", "reload", "request", "restore-build", "restore-room",
 			"resume-replay", "secret-keys", "upgrade-probe", "witness",
 		},

@@ -85,6 +85,9 @@ type Hooks struct {
 	// See [instance.PortReservations].
 	DaemonPortOf func(*raftstore.State, *model.Cluster) int
 
+	// See node.Config.
+	WarmUp func(ctx context.Context, cluster string, to model.Incarnation)
+
 	// See membership.Registrar.
 	ReadyPools func(context.Context) ([]string, error)
 	Capacity   func(stored *model.Capacity, pools []string) *model.Capacity

@@ -34,6 +34,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/people"
 	"github.com/pgctl/pgctl/node/features/pgviews"
 	"github.com/pgctl/pgctl/node/features/poolers"
+	"github.com/pgctl/pgctl/node/features/prewarm"
 	"github.com/pgctl/pgctl/node/features/profiles"
 	"github.com/pgctl/pgctl/node/features/repositories"
 	"github.com/pgctl/pgctl/node/features/scrub"
@@ -126,6 +127,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		people.New(env),
 		pgviews.New(env),
 		poolers.New(env, d.Controllers, d.PgBouncerVersion),
+		prewarm.New(env),
 		profiles.New(env),
 		scrub.New(env),
 		slots.New(env),

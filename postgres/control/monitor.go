@@ -44,3 +44,13 @@ func (i *Instance) ConnectAdvice(ctx context.Context, database string) (*pgx.Con
 		"max_parallel_workers_per_gather": "0",
 	})
 }
+
+// ConnectPrewarm opens a superuser's session for listing and loading hot blocks. Its timeouts keep it from holding up
+// replay. It fails if max_connections is used up. The caller must close it.
+func (i *Instance) ConnectPrewarm(ctx context.Context, database string) (*pgx.Conn, error) {
+	return i.openProfile(ctx, database, session.Agent("pgctl-prewarm", i.Version.Major).With(session.Settings{
+		"statement_timeout":        "1s",
+		"lock_timeout":             "10ms",
+		"pg_stat_statements.track": "none",
+	}))
+}

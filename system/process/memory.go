@@ -22,7 +22,7 @@ func Memory(pid int) model.MemoryUse {
 	use := model.MemoryUse{TotalBytes: counter(info, "MemTotal:") << 10, LeftBytes: counter(info, "MemAvailable:") << 10}
 
 	for line := range strings.Lines(readKernelFile("/proc/" + strconv.Itoa(pid) + "/cgroup")) {
-		limit, used := cgroupMemory(strings.TrimSpace(line))
+		limit, used, _ := cgroupMemory(strings.TrimSpace(line))
 		if limit > 0 && limit-used < use.LeftBytes {
 			use = model.MemoryUse{TotalBytes: limit, LeftBytes: max(limit-used, 0), Limited: true}
 		}
@@ -30,25 +30,51 @@ func Memory(pid int) model.MemoryUse {
 	return use
 }
 
-// cgroupMemory returns the limit, or 0, and the bytes that the kernel cannot reclaim for a line of /proc/PID/cgroup;
-// see cgroups(7). The page cache does not count, since it always grows up to the limit.
-func cgroupMemory(line string) (limit, used int64) {
+// CacheRoom is the memory in which the kernel can cache the files that a process reads, in bytes.
+type CacheRoom struct {
+	Host   int64 // on the host, including what is cached now
+	Cgroup int64 // the same within the limit of the process's cgroup; at most Host
+	Free   int64 // what can be added while a tenth of both stays unused, so that nothing is evicted
+}
+
+// RoomForCache returns the CacheRoom of a process. The result is zero if that is unknown.
+func RoomForCache(pid int) CacheRoom {
+	info := readKernelFile("/proc/meminfo")
+	available := counter(info, "MemAvailable:") << 10
+	free := (counter(info, "MemFree:") - counter(info, "MemTotal:")/10) << 10
+	room := CacheRoom{Host: available, Cgroup: available, Free: max(free, 0)}
+
+	for line := range strings.Lines(readKernelFile("/proc/" + strconv.Itoa(pid) + "/cgroup")) {
+		if limit, used, cached := cgroupMemory(strings.TrimSpace(line)); limit > 0 {
+			room.Cgroup = min(room.Cgroup, max(limit-used, 0))
+			room.Free = min(room.Free, max(limit-limit/10-used-cached, 0))
+		}
+	}
+	return room
+}
+
+// cgroupMemory returns the limit, or 0, the bytes that the kernel cannot reclaim, and those of the page cache for a
+// line of /proc/PID/cgroup; see cgroups(7). The page cache does not count as used, since it grows up to the limit.
+func cgroupMemory(line string) (limit, used, cached int64) {
 	if _, path, ok := strings.Cut(line, ":memory:"); ok { // version 1
 		stat := readKernelFile(filepath.Join(cgroupRoot, "memory", path, "memory.stat"))
-		return counter(stat, "hierarchical_memory_limit"), counter(stat, "total_rss") + counter(stat, "total_shmem")
+		used = counter(stat, "total_rss") + counter(stat, "total_shmem")
+		cached = counter(stat, "total_active_file") + counter(stat, "total_inactive_file")
+		return counter(stat, "hierarchical_memory_limit"), used, cached
 	}
 
 	path, ok := strings.CutPrefix(line, "0::")
 	if !ok {
-		return 0, 0
+		return 0, 0, 0
 	}
 	text := readKernelFile(filepath.Join(cgroupRoot, path, "memory.max"))
 	limit, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64)
 	if err != nil { // "max"
-		return 0, 0
+		return 0, 0, 0
 	}
 	stat := readKernelFile(filepath.Join(cgroupRoot, path, "memory.stat"))
-	return limit, counter(stat, "anon") + counter(stat, "shmem") + counter(stat, "pagetables")
+	used = counter(stat, "anon") + counter(stat, "shmem") + counter(stat, "pagetables")
+	return limit, used, counter(stat, "active_file") + counter(stat, "inactive_file")
 }
 
 // readKernelFile returns "" for a file that this kernel does not have.

@@ -166,6 +166,7 @@ func (s exporter) addInstallation(b *batch, statuses []api.ClusterStatus) {
 			addRestoreTime(b, status.SecondRestoreTime, 0, l.with("repository", "second"))
 		}
 		addScrubs(b, state, &cluster, l)
+		addWarmth(b, s.LiveStatus(status.Name), l)
 		addSlots(b, status.Slots, l)
 		addCollations(b, &status, l)
 		addMigration(b, cluster.Status.Migration, l)
@@ -237,6 +238,16 @@ func addScrubs(b *batch, state *raftstore.State, c *model.Cluster, l labels) {
 	b.gauge("cluster_damaged_instances", "Instances with invalid pages or read errors.", damaged, l)
 	b.gauge("cluster_oldest_scrub_timestamp_seconds",
 		"Earliest of the instances' last scrubs; the cluster's creation stands for none.", float64(oldest.Unix()), l)
+}
+
+func addWarmth(b *batch, instances []api.LiveStatus, l labels) {
+	for _, live := range instances {
+		if w := live.Warmth; w.State != "" {
+			l := l.with("pg_instance", live.Instance)
+			b.gauge("cluster_prewarm_hot_bytes", "Hot blocks of the primary.", float64(w.HotBytes), l)
+			b.gauge("cluster_prewarm_cached_bytes", "Those that a standby has in memory.", float64(w.CachedBytes), l)
+		}
+	}
 }
 
 func addCollations(b *batch, status *api.ClusterStatus, l labels) {
