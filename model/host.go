@@ -51,6 +51,7 @@ type PostgresVersion struct {
 	Libraries  []string `json:"libraries,omitempty"`  // files in $libdir, without ".so"; nil if unknown
 	Extensions []string `json:"extensions,omitempty"` // available to CREATE EXTENSION; nil if unknown
 	LacksPAM   bool     `json:"lacksPam,omitempty"`   // known to be built without --with-pam
+	LacksLZ4   bool     `json:"lacksLz4,omitempty"`   // not known to be built with --with-lz4
 }
 
 // AvailableExtension says what CREATE EXTENSION creates with the files of an installation.

@@ -44,6 +44,22 @@ func (c SetUpgrade) minLevel() int {
 	return levelIf(len(c.Upgrade.Report.Findings()) > 0, levelSchemas)
 }
 
+func (c PutHost) minLevel() int {
+	lacksLZ4 := func(v model.PostgresVersion) bool { return v.LacksLZ4 }
+	return levelIf(slices.ContainsFunc(c.Host.Postgres, lacksLZ4), levelSchemas)
+}
+
+// AllHaveLZ4 reports whether every host with a major version of PostgreSQL can replay WAL that is compressed with LZ4.
+// Any of them may get a standby, a clone or a restore. Hosts of an earlier level do not say.
+func (s *State) AllHaveLZ4(major int) bool {
+	for h := range s.Hosts() {
+		if v, _ := h.Installation(major); v.LacksLZ4 || h.Level < levelSchemas {
+			return false
+		}
+	}
+	return true
+}
+
 func (c RecordScrub) minLevel() int { return levelIf(c.Hidden, levelProofs) }
 
 func (c PutCluster) minLevel() int {

@@ -80,6 +80,7 @@ func (d *daemon) instanceDeps() instance.Deps {
 		TLS:          d.instanceTLS.Credentials,
 		ClientCA:     d.instanceTLS.ClientCA,
 		Versions:     d.versions.list,
+		AllHaveLZ4:   func(major int) bool { return d.store.State().AllHaveLZ4(major) },
 		Guard:        d.guard,
 		Gate:         d.gate,
 		LiveStatus:   d.live.Instances,

@@ -32,6 +32,7 @@ type configurator struct {
 	migration                     func(model.Instance) config.Migration // may be nil
 
 	subscribers func(cluster string) map[string][]string // may be nil
+	allHaveLZ4  func(major int) bool                     // nil if this host lacks it
 
 	hurryVacuum atomic.Bool // see config.Settings
 
@@ -248,6 +249,7 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 		Shortage:        c.space.state().wanted,
 	}
 	settings.Statements = c.pg.MayLoadStatements()
+	settings.LZ4 = c.allHaveLZ4 != nil && c.allHaveLZ4(spec.Version)
 	settings.SlotWALKeep = c.diskSizes.slotLimit(c.cluster.get())
 	settings.Disks = c.diskSizes.limits(c.cluster.get())
 	if rest, declared := config.WithoutOutputPlugins(settings.Parameters); declared && !c.pg.AcceptsOutputPlugins() {

@@ -51,6 +51,8 @@ type Deps struct {
 	DiskProbes *control.DiskProbes            // may be nil
 	Reserves   *reserve.Disks                 // may be nil
 	Versions   func() []model.PostgresVersion // PostgreSQL versions installed on this host
+	// AllHaveLZ4 is raftstore.State.AllHaveLZ4. If it is nil, WAL is not compressed by default.
+	AllHaveLZ4 func(major int) bool
 	// TokenRole returns the role whose members log in with a token by default, or "". It may be nil.
 	TokenRole func() string
 	// PrepareRebuild returns the job that builds a standby from a backup of its own cluster.

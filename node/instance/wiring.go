@@ -134,6 +134,9 @@ func (c *components) connect(deps Deps) {
 		cloneAddresses: deps.CloneAddresses,
 		diskSizes:      deps.Disks.measureSizes(c.self.Name, c.pg.Data, c.pg.WALRoot),
 	}
+	if !c.pg.Version.LacksLZ4 {
+		c.config.allHaveLZ4 = deps.AllHaveLZ4
+	}
 	if !c.pg.Version.LacksPAM {
 		c.config.tokenRole = deps.TokenRole
 	}

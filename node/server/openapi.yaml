@@ -4146,6 +4146,7 @@ components:
         divergedWAL: {$ref: '#/components/schemas/DivergedWAL', description: '`divergedWAL` is the latest WAL with commits that the instance gave up and that is still on its host, or absent.'}
         copied: {type: integer, description: '`copied` and `toCopy` are the bytes of a running base backup or restore. `toCopy` is an estimate.'}
         toCopy: {type: integer}
+        warmth: {$ref: '#/components/schemas/Warmth', description: '`warmth` is set on a standby that has a list of the primary''s hot blocks, and on a new primary that loads them.'}
         archived: {type: string, examples: [16/B374D848], description: '`archived` is the LSN below which the primary has archived all WAL.'}
         archiveError: {type: string, description: '`archiveError` is the reason why WAL archiving on the primary fails or lags.'}
         repository: {$ref: '#/components/schemas/ArchiveStatus', description: '`repository` is what the primary''s host has verified in the backup repository.'}
@@ -4666,6 +4667,7 @@ components:
         libraries: {type: array, items: {type: string}, description: 'files in $libdir, without ".so"; absent if unknown'}
         extensions: {type: array, items: {type: string}, description: available to CREATE EXTENSION; absent if unknown}
         lacksPam: {type: boolean, description: known to be built without --with-pam}
+        lacksLz4: {type: boolean, description: not known to be built with --with-lz4}
     PreparedDatabase:
       type: object
       description: PreparedDatabase is a database that comes with schemas, extensions and a set of roles.
@@ -5688,6 +5690,14 @@ components:
         until: {type: string, format: date-time, description: if it is known}
         cluster: {type: string, description: 'in which the change failed, unless it belongs to another team'}
         message: {type: string, description: completes a sentence that begins with "the restart"}
+    Warmth:
+      type: object
+      description: Warmth is how much of the primary's hot blocks an instance had in memory when it last checked.
+      required: [state, hotBytes, cachedBytes]
+      properties:
+        state: {type: string, enum: [complete, loading, paused, memory, readers]}
+        hotBytes: {type: integer, description: size of the hot blocks}
+        cachedBytes: {type: integer, description: the part of them that is in the kernel's cache}
     Webhook:
       type: object
       description: Webhook describes where the events of a team go, except for the URL and the key.

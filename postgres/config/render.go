@@ -57,7 +57,8 @@ var situational = []string{
 // IsOwnChoice reports whether an instance can have this value of a parameter although its manifest does not set it.
 func IsOwnChoice(name, value string) bool {
 	own, hasDefault := defaults[name]
-	return hasDefault && value == own || slices.Contains(situational, name)
+	return hasDefault && value == own || slices.Contains(situational, name) ||
+		name == "wal_compression" && value == "lz4"
 }
 
 // Header is the first line of a generated postgresql.conf.
@@ -102,6 +103,9 @@ func (s Settings) parameters() (map[string]string, error) {
 		// Utility statements are kept with their constants, such as passwords.
 		values["shared_preload_libraries"] = "pg_stat_statements"
 		values["pg_stat_statements.track_utility"] = "off"
+	}
+	if s.LZ4 { // with wal_log_hints, even the first read of a page on a new primary can log its image
+		values["wal_compression"] = "lz4"
 	}
 	if s.Archive {
 		values["archive_timeout"] = cmp.Or(s.ArchiveTimeout, "5min")

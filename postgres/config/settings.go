@@ -56,6 +56,8 @@ type Settings struct {
 
 	// Statements loads pg_stat_statements, unless Parameters have shared_preload_libraries.
 	Statements bool
+	// LZ4 compresses the page images in the WAL, unless Parameters have wal_compression.
+	LZ4 bool
 
 	// ClosedLibraries is a directory with an empty file libpqwalreceiver.so, or "".
 	ClosedLibraries string

@@ -45,6 +45,7 @@ func Discover(ctx context.Context, globs []string) []model.PostgresVersion {
 			v.Libraries = baseNames(libraryDir(v), ".so")
 			v.Extensions = baseNames(extensionDir(v), ".control")
 			v.LacksPAM = lacksPAM(v)
+			v.LacksLZ4 = lacksLZ4(v)
 			all = append(all, v)
 		}
 	}

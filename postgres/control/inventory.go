@@ -44,16 +44,25 @@ func InventoryPaths(versions []model.PostgresVersion) []string {
 
 // lacksPAM reports whether the server is known not to link to libpam. It then rejects a pg_hba.conf with a pam line.
 func lacksPAM(v model.PostgresVersion) bool {
+	links, known := linksTo(v, "libpam.so")
+	return known && !links
+}
+
+// lacksLZ4 reports whether the server may be unable to write and replay WAL that is compressed with LZ4.
+func lacksLZ4(v model.PostgresVersion) bool {
+	links, _ := linksTo(v, "liblz4.so")
+	return !links
+}
+
+func linksTo(v model.PostgresVersion, library string) (links, known bool) {
 	file, err := elf.Open(filepath.Join(v.Bin, "postgres"))
 	if err != nil {
-		return false // it may be a wrapper script
+		return false, false // it may be a wrapper script
 	}
 	defer file.Close()
 
 	libraries, err := file.ImportedLibraries()
-	return err == nil && !slices.ContainsFunc(libraries, func(name string) bool {
-		return strings.HasPrefix(name, "libpam.so")
-	})
+	return slices.ContainsFunc(libraries, func(name string) bool { return strings.HasPrefix(name, library) }), err == nil
 }
 
 // libraryDir returns $libdir, or "" if the layout is unknown. Some server packages do not include pg_config, so the

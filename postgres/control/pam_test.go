@@ -16,3 +16,12 @@ func TestInventoryKnowsAboutPAM(t *testing.T) {
 		}
 	}
 }
+
+func TestInventoryKnowsAboutLZ4(t *testing.T) {
+	for _, v := range pgtest.Installed(t) {
+		options, err := exec.Command(v.Bin+"/pg_config", "--configure").Output()
+		if err == nil && strings.Contains(string(options), "--with-lz4") == v.LacksLZ4 {
+			t.Errorf("PostgreSQL %s: LacksLZ4 is %v, but it was built with %s", v.Version, v.LacksLZ4, options)
+		}
+	}
+}
