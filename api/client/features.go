@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/login"
@@ -411,4 +412,22 @@ func (c *Client) SaveProfile(ctx context.Context, to io.Writer, host, kind strin
 	}
 	defer response.Body.Close()
 	return io.Copy(to, response.Body)
+}
+
+// Clients returns who has connected to a cluster recently. It returns CodeUnavailable if none of its hosts answers.
+func (c *Client) Clients(ctx context.Context, name string) (api.Clients, error) {
+	return get[api.Clients](ctx, c, clusterPath(name, "/clients"), nil)
+}
+
+// DropWarning names the recent clients that depend on what is about to be dropped: kind is "cluster", "database" or
+// "role". It returns "" if there are none, or if they cannot be read within two seconds.
+func (c *Client) DropWarning(ctx context.Context, cluster, kind, name string) string {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+
+	out, _ := c.Clients(ctx, cluster) // a warning must not keep anybody from removing a broken cluster
+	affected := slices.DeleteFunc(out.Clients, func(client api.Client) bool {
+		return kind == "role" && client.Role != name || kind == "database" && client.Database != name
+	})
+	return api.LockoutWarning("because the "+kind+" is removed", affected)
 }

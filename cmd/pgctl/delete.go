@@ -70,6 +70,9 @@ func deleteCluster(ctx context.Context, s *session, args []string) error {
 		effect += ", including WAL that is not archived by then"
 		remove = s.api.DeleteDiscardingWAL
 	}
+	if detail.Cluster.Deleted == nil {
+		s.warnOfClients(ctx, name, "cluster", name)
+	}
 	if err := s.confirmByName(name, effect); err != nil {
 		return err
 	}

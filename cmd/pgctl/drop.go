@@ -36,6 +36,7 @@ func dropObject(ctx context.Context, s *session, kind, cluster, name string) err
 	if err != nil {
 		return err
 	}
+	s.warnOfClients(ctx, cluster, kind, name)
 	if err := s.confirmByName(cluster, fmt.Sprintf("drop %s %s from %s for good", kind, name, cluster)); err != nil {
 		return err
 	}

@@ -19,7 +19,7 @@ func commands() []*cli.Command {
 			kubeCommand()),
 		category("Inspect clusters",
 			listCommand(), showCommand(), statusCommand(), eventsCommand(), historyCommand(), topCommand(), logsCommand(),
-			adviseCommand(), operationsCommand(), uiCommand()),
+			clientsCommand(), adviseCommand(), operationsCommand(), uiCommand()),
 		category("Connect to a cluster",
 			psqlCommand(), dsnCommand(), serviceFileCommand(), passwordCommand(), caCommand(), dnsCommand()),
 		category("Switch over and maintain clusters",
