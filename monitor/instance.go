@@ -63,6 +63,9 @@ type instance struct {
 	growth []statementGrowth // that load has not counted yet
 	load   loadCounter
 
+	logins        Logins
+	loginsChanged bool // the processes may differ from logins
+
 	activeAt    time.Time
 	workStreak  int
 	totals      Totals
@@ -181,6 +184,7 @@ func (i *instance) forget(p *process, now time.Time) {
 	}
 	if p.client {
 		i.activeAt = now
+		i.loginsChanged = true
 	}
 }
 
@@ -189,6 +193,7 @@ func (i *instance) forgetAll() {
 		i.proc.release(&p.files)
 	}
 	clear(i.processes)
+	i.loginsChanged = true
 }
 
 // merge applies the result of a query.
@@ -258,7 +263,9 @@ func (i *instance) merge(r queryResult, now time.Time) {
 	i.failures = 0
 	for _, activity := range r.activity {
 		if p := i.processes[activity.pid]; p != nil {
+			before := p.login()
 			p.setActivity(activity)
+			i.loginsChanged = i.loginsChanged || p.login() != before
 			if p.client && (p.published == nil || p.row != *p.published) {
 				i.activeAt = now
 			}
@@ -277,6 +284,8 @@ func (p *process) setActivity(r row) {
 
 	copy(p.texts[colType:], r.texts[colType:])
 	p.queryID = r.queryID
+	p.backendStart = r.backendStart
+	p.tls = r.tls
 	for _, column := range []int{colTransactionStart, colQueryStart, colLeader} {
 		p.numbers[column] = r.numbers[column]
 	}

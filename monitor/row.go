@@ -52,6 +52,10 @@ type row struct {
 	queryID int64 // 0 if unknown; only the load history uses it
 	numbers [numberColumns]int64
 	texts   [textColumns]string
+
+	// Only Logins use these; the history does not store them.
+	backendStart int64 // Unix ms
+	tls          bool
 }
 
 func newRow(pid int) row {

@@ -71,6 +71,8 @@ type Sampler struct {
 	options Options
 	procDir string
 	latest  atomic.Pointer[moment]
+
+	loginsChanged chan struct{}
 }
 
 // A moment is one sample of the host and all instances. It is immutable.
@@ -89,11 +91,12 @@ type instanceMoment struct {
 	totals      Totals
 	watchedAt   *atomic.Int64
 	load        pgview.CurrentLoad
+	logins      Logins
 }
 
 // New returns a sampler, which does nothing until Run is called.
 func New(options Options) *Sampler {
-	return &Sampler{options: options, procDir: procfs.DefaultMountPoint}
+	return &Sampler{options: options, procDir: procfs.DefaultMountPoint, loginsChanged: make(chan struct{}, 1)}
 }
 
 // Run samples until ctx is canceled. It fails only at the start, if /proc is not mounted. Later problems appear in the
@@ -194,8 +197,12 @@ func (l *loop) sample(ctx context.Context, now time.Time) {
 	}
 
 	m.time = now.UnixMilli()
+	loginsChanged := false
 	for name, i := range l.instances {
 		i.publish(now)
+		if i.publishLogins() {
+			loginsChanged = true
+		}
 		if complete := i.load.count(i, now, m.host.Usage.Cores); complete != nil {
 			l.minutes = append(l.minutes, complete)
 		}
@@ -207,12 +214,16 @@ func (l *loop) sample(ctx context.Context, now time.Time) {
 			totals:      i.totals,
 			watchedAt:   &i.watchedAt,
 			load:        i.load.recent,
+			logins:      i.logins,
 		}
 	}
 
 	l.record(m, now)
 	l.recordLoad(now)
 	l.latest.Store(m)
+	if loginsChanged {
+		l.signalLogins()
+	}
 }
 
 func (l *loop) updateTargets() {

@@ -158,7 +158,8 @@ const activitySQL = `select a.pid, coalesce(a.backend_type, ''), coalesce(a.stat
 	coalesce((select datname::text from pg_database where oid = a.datid), ''),
 	coalesce(pg_get_userbyid(a.usesysid)::text, ''), coalesce(a.application_name, ''), coalesce(host(a.client_addr), ''),
 	a.xact_start, case when a.state = 'active' then a.query_start end, coalesce(a.leader_pid, -1),
-	case when a.state = 'active' then coalesce(a.query_id, 0) else 0 end
+	case when a.state = 'active' then coalesce(a.query_id, 0) else 0 end,
+	a.backend_start, coalesce(a.ssl, false)
 	from unnest($1::int[]) p, pg_stat_get_activity(p) a`
 
 // prepared makes pgx prepare a statement once per connection.
@@ -168,18 +169,24 @@ func queryActivity(ctx context.Context, conn *pgx.Conn, pids []int) ([]row, erro
 	var (
 		r                            row
 		transactionStart, queryStart *time.Time
+		backendStart                 *time.Time
 		all                          []row
 	)
 	columns := []any{&r.pid}
 	for column := colType; column < textColumns; column++ {
 		columns = append(columns, &r.texts[column])
 	}
-	columns = append(columns, &transactionStart, &queryStart, &r.numbers[colLeader], &r.queryID)
+	columns = append(columns, &transactionStart, &queryStart, &r.numbers[colLeader], &r.queryID, &backendStart, &r.tls)
 
 	rows, _ := conn.Query(ctx, activitySQL, prepared, pids, maxQuerySize+1) // ForEachRow returns the error
 	_, err := pgx.ForEachRow(rows, columns, func() error {
 		r.numbers[colTransactionStart] = startTime(transactionStart)
 		r.numbers[colQueryStart] = startTime(queryStart)
+		r.backendStart = 0
+		if backendStart != nil {
+			r.backendStart = backendStart.UnixMilli()
+		}
+
 		r.texts[colQuery] = cleanQuery(r.texts[colQuery], maxQuerySize)
 		if isInternal(r.texts[colUser]) { // these queries may contain password hashes
 			r.texts[colQuery] = ""
