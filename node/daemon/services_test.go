@@ -13,7 +13,7 @@ import (
 func TestWhoMayCallPeerMethods(t *testing.T) {
 	want := map[peer.Callers][]string{
 		peer.AnyHost: {
-			"changes.scan", "changes.sessions", "disk-faults",
+			"changes.scan", "changes.sessions", "clients.read", "disk-faults",
 			"failsafe", "handover", "index", "instance-certificate", "invite", "keyring",
 			"last-contact", "live", "load.current", "load.read", "logs.read", "named-secret", "passwords",
 			"pause-poolers", "postgres-certificate", "probe", "renew", "serves-writes", "source", "view",

@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/capacity"
 	"github.com/pgctl/pgctl/node/features/changes"
+	"github.com/pgctl/pgctl/node/features/clients"
 	"github.com/pgctl/pgctl/node/features/clones"
 	"github.com/pgctl/pgctl/node/features/configfile"
 	"github.com/pgctl/pgctl/node/features/defaults"
@@ -80,6 +81,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 	reporter := backend.Reporter{HostStatus: env.HostStatus, LiveStatus: env.LiveStatus, Features: &all}
 	storage := volumes.NewManager(env)
 	recounts := autovacuum.NewManager(env)
+	knownClients := clients.NewRegistry(env)
 	logReader := logs.NewReader(env)
 	snapshots := &kits.Snapshotter{Store: env.Store, Installation: d.Installation, RecordEvent: env.RecordEvent}
 	predictor := whatif.Deps{HostStatus: env.HostStatus, View: d.FailoverView, Servers: env.Store.Servers}
@@ -92,6 +94,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		Risks:            predictor.Risks,
 		SnapshotFailures: snapshots.Failures,
 		Volumes:          storage.Usage,
+		MissingClients:   knownClients.Missing,
 	}
 
 	all = feature.Join(
@@ -106,6 +109,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		upgrades.New(env, func() []health.Rules { return all.Health }),
 		backups.New(env, d.Offline),        // reviews the changes as upgrades has corrected them
 		clones.New(env, storage.PoolSpace), // needs the origin that backups has found
+		clients.New(knownClients),
 
 		advice.New(env, storage.Usage),
 		autovacuum.New(recounts),
@@ -126,7 +130,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		patroni.New(env),
 		people.New(env),
 		pgviews.New(env),
-		poolers.New(env, d.Controllers, d.PgBouncerVersion),
+		poolers.New(env, d.Controllers, d.PgBouncerVersion, knownClients.NotePools),
 		prewarm.New(env),
 		profiles.New(env),
 		scrub.New(env),

@@ -28,3 +28,6 @@ func (c *Daemon) HistoryDir() string { return filepath.Join(c.DataDir, "pgview")
 
 // LoadDir returns the directory of the load history.
 func (c *Daemon) LoadDir() string { return filepath.Join(c.DataDir, "load") }
+
+// ClientsDir returns the directory with the recent clients of the local clusters.
+func (c *Daemon) ClientsDir() string { return filepath.Join(c.DataDir, "clients") }

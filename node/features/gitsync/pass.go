@@ -124,6 +124,10 @@ func (p *pass) prune(ctx context.Context, orphans []model.GitOrphan, status *mod
 			o.State = model.GitFailed
 			o.Message = err.Error()
 		}
+		if o.State == model.GitPending && o.Kind == kindCluster {
+			warning := p.api.DropWarning(ctx, o.Name, "cluster", o.Name)
+			o.Message = strings.Trim(o.Message+"; "+warning, "; ")
+		}
 		status.Orphans = append(status.Orphans, o)
 	}
 }
@@ -301,6 +305,11 @@ func (p *pass) planCluster(ctx context.Context, name, path string, text []byte) 
 		s.rolledBack = current.Status.Rollback != nil
 		if s.rolledBack {
 			s.description += "; " + current.Status.Rollback.Summary()
+		}
+		for _, warning := range plan.Warnings {
+			if strings.HasPrefix(warning, api.LockoutPrefix) {
+				s.description += "; " + warning
+			}
 		}
 	}
 	return s, nil

@@ -22,6 +22,8 @@ func (s exporter) addInstances(b *batch, caller model.Caller) {
 		// Prometheus uses the label "instance" for the scrape target.
 		l := labels{"cluster": o.Cluster, "pg_instance": o.Instance, "team": o.Team}
 		b.gauge("instance_up", "Whether PostgreSQL answers queries.", flag(o.Status == pgview.StatusRunning), l)
+		b.gauge("instance_missing_applications", "Applications that have not returned since it took over, for an hour.",
+			float64(s.MissingClients(o.Cluster, o.Instance)), l)
 		addResources(b, o, l)
 		s.addRecount(b, o.Instance, l)
 		for _, u := range s.Volumes(o.Instance) {

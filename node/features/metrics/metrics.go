@@ -37,6 +37,7 @@ type Components struct {
 	Risks            func(*raftstore.State) map[string]whatif.Risks // by cluster
 	SnapshotFailures func() int
 	Volumes          func(instance string) []model.VolumeUsage
+	MissingClients   func(cluster, instance string) int
 }
 
 // exporter serves the metrics of a daemon.

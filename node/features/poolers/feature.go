@@ -15,7 +15,7 @@ import (
 
 // New returns the feature that runs PgBouncer, with the same credentials as the instances. version returns that of
 // PgBouncer on this host.
-func New(env feature.Env, runtime *service.Runtime, version func() string) feature.Feature {
+func New(env feature.Env, runtime *service.Runtime, version func() string, onPools PoolsFunc) feature.Feature {
 	m := &Manager{
 		Name:        env.Config.Name,
 		Address:     env.Config.Address,
@@ -29,6 +29,7 @@ func New(env feature.Env, runtime *service.Runtime, version func() string) featu
 		Clock:       clock.SinceBoot,
 		Log:         env.Log,
 		RecordEvent: env.RecordEvent,
+		OnPools:     onPools,
 	}
 
 	return feature.Feature{

@@ -28,6 +28,9 @@ import (
 // catchUpTimeout is how long a starting daemon without a Raft quorum leaves its poolers paused.
 const catchUpTimeout = 10 * time.Second
 
+// A PoolsFunc receives the pools of a local pooler after each check. It must not block.
+type PoolsFunc func(*model.Cluster, model.Service, pooler.Process, []pooler.Pool)
+
 // Manager runs the poolers of one host. All exported fields are required.
 type Manager struct {
 	Name      string // of this host
@@ -43,6 +46,7 @@ type Manager struct {
 	Clock       func() time.Duration // time since boot
 	Log         *slog.Logger
 	RecordEvent func(model.Event)
+	OnPools     PoolsFunc
 
 	mu      sync.Mutex
 	workers map[int]*worker // by port, including ports that were used before; nil until the store has caught up

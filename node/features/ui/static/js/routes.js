@@ -5,6 +5,7 @@
 import { adviceTab } from "./pages/cluster/advice.js";
 import { backupsTab } from "./pages/cluster/backups.js";
 import { changesTab } from "./pages/cluster/changes.js";
+import { clientsTab } from "./pages/cluster/clients.js";
 import { clusterPage } from "./pages/cluster/frame.js";
 import { loadTab } from "./pages/cluster/load.js";
 import { logsTab } from "./pages/cluster/logs.js";
@@ -29,6 +30,7 @@ const clusterTabs = [
   { path: "/backups", label: "Backups", tab: backupsTab },
   { path: "/changes", label: "Changes", tab: changesTab },
   { path: "/advice", label: "Advice", tab: adviceTab },
+  { path: "/clients", label: "Clients", tab: clientsTab },
 ];
 
 // Routes with a label appear in the top bar. The first is the default.

@@ -11,6 +11,7 @@ import { describeSource } from "../editor/source.js";
 import { isUp } from "../hosts.js";
 import { hasBackups, windowStart } from "./backups.js";
 import { undoChange } from "./changes.js";
+import { lockoutNotice } from "./clients.js";
 
 let announcement;
 
@@ -333,11 +334,14 @@ function remove({ cluster, walAtRisk }, values, set) {
   if (cluster.source) {
     return { title, body: h("p", `This cluster is managed by ${describeSource(cluster.source)}. Remove it there.`) };
   }
+  values.loading ??= request("GET", path`/clusters/${cluster.name}/clients`)
+    .then(({ clients }) => set("clients")(clients), () => {}); // a cluster whose hosts are down can be deleted too
   return {
     title, label: "Delete cluster", danger: true, confirmName: true,
     body: [
       h("p", "All instances stop, and their clients are disconnected. ",
         keep === "0s" ? h("strong", "This cannot be undone.") : "You can undelete the cluster while its data is kept."),
+      lockoutNotice(values.clients),
       walAtRisk && h("div.notice.warn", `The archive lacks ${walAtRisk}. `,
         "WAL that is not archived when the data is removed is lost."),
       h("label.field", "Keep the data for", select("Keep the data for", RETENTIONS, keep, set("keep"))),
