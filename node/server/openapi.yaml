@@ -425,6 +425,26 @@ paths:
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
+  /clusters/{name}/clients:
+    get:
+      operationId: getClients
+      summary: List the recent clients of a cluster, and their return after a failover
+      description: Sessions are sampled once a second, so short ones can be missed.
+      security: [{certificate: [viewer]}, {token: [viewer]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Clients'}}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
   /clusters/{name}/clone-manifest:
     post:
       operationId: getCloneManifest
@@ -2740,6 +2760,20 @@ components:
         total: {type: integer}
         reserved: {type: integer}
         left: {type: integer, description: '`left` is what can still be reserved with the overcommit factor. It is negative on an overcommitted host, and absent if the check is turned off.'}
+    ApplicationReturn:
+      type: object
+      description: ApplicationReturn is the outcome of a change of primary for one application.
+      required: [application, role, database, route, state, addresses, sessionsBefore, sessions]
+      properties:
+        application: {type: string, description: 'its application_name, which may be empty'}
+        role: {type: string}
+        database: {type: string}
+        route: {type: string, enum: [primary, standby, pooler, replica-pooler]}
+        state: {type: string, enum: [missing, returned, kept]}
+        afterMs: {type: integer, description: '`afterMs` is the time from the opening of the new primary to the start of the first session, if it has returned.'}
+        addresses: {type: array, items: {type: string}, description: up to three from which it was connected before}
+        sessionsBefore: {type: integer}
+        sessions: {type: integer, description: that are open now}
     ApplyResult:
       type: object
       description: ApplyResult is the response to POST /v1/apply.
@@ -3056,6 +3090,39 @@ components:
         checks: {type: array, items: {$ref: '#/components/schemas/Check'}}
         exempt: {type: array, items: {type: string}, description: '`exempt` lists the clusters that were left out: stopped ones, copies that expire, and those with the annotation pgctl/production: "false".'}
         unchecked: {type: array, items: {type: string}, description: 'what production also needs, but pgctl cannot see'}
+    Client:
+      type: object
+      description: Client is an application at one address.
+      required: [application, role, database, route, address, tls, sessions, lastSeen]
+      properties:
+        application: {type: string, description: 'its application_name, which may be empty'}
+        role: {type: string}
+        database: {type: string}
+        route: {type: string, enum: [primary, standby, pooler, replica-pooler]}
+        address: {type: string, description: 'an IP address, or "local" for the Unix socket'}
+        tls: {type: boolean}
+        sessions: {type: integer, description: 'that are open now, including idle ones'}
+        lastSeen: {type: string, format: date-time}
+        poolerAddress: {type: string, description: '`poolerAddress` is the address from which PostgreSQL sees a pooled client come, if that is known.'}
+    ClientFailover:
+      type: object
+      description: ClientFailover tells what became of the former primary's applications in a failover or switchover.
+      required: [epoch, primary, opened, durationMs, applications]
+      properties:
+        epoch: {type: integer}
+        primary: {type: string, description: the instance that took over}
+        opened: {type: string, format: date-time, description: when it began to accept clients}
+        durationMs: {type: integer, description: 'of the failover or switchover, until `opened`'}
+        applications: {type: array, items: {$ref: '#/components/schemas/ApplicationReturn'}, description: '`applications` has at most 100 entries: the missing ones first, then the slowest.'}
+    Clients:
+      type: object
+      description: Clients is the response to GET /v1/clusters/{name}/clients. It comes from samples, which miss short sessions.
+      required: [cluster, clients]
+      properties:
+        cluster: {type: string}
+        clients: {type: array, items: {$ref: '#/components/schemas/Client'}, description: 'of the last 8 days; the connected ones first, then the most recent'}
+        truncated: {type: boolean, description: '`truncated` is true if the limit of the list is reached, so that clients may be missing.'}
+        failover: {$ref: '#/components/schemas/ClientFailover', description: '`failover` is absent unless the current primary has taken over from one that had clients.'}
     Clone:
       type: object
       description: Clone asks for a new cluster to be restored from the backups of another. Only `expires` affects an existing cluster.
