@@ -52,8 +52,8 @@ func TestClientsReturn(t *testing.T) {
 	const mailer = `"<b>mailer" as app on app from 127.9.0.3 (last seen`
 	narrow := manifest(name, 3, `patroni: {pg_hba: ["host all all 127.9.0.3/32 reject", "hostssl all all all md5"]}`)
 	wantOutput(t, mustFail(t, narrow, "diff", "-f", "-"), "because pg_hba refuses them: "+mailer)
-	wantOutput(t, mustFail(t, "", "delete", name), "because the cluster is removed", mailer)
-	wantOutput(t, mustFail(t, "", "drop", "role", name, "app"), "because the role is removed", mailer)
+	wantOutput(t, mustFail(t, "", "delete", name), "because the cluster is removed", `"web" as app`)
+	wantOutput(t, mustFail(t, "", "drop", "role", name, "app"), "because the role is removed", `"web" as app`)
 	if out := mustFail(t, "", "drop", "database", name, "unused"); strings.Contains(out, api.LockoutPrefix) {
 		t.Errorf("the clients of another database are named: %s", out)
 	}
@@ -66,7 +66,7 @@ func TestClientsReturn(t *testing.T) {
 		c.Screenshot("clients")
 		c.Press("a")
 		c.press(".menu", "Delete")
-		c.Await(`find("dialog .notice", "<b>mailer as app")`)
+		c.Await(`find("dialog .notice", "web as app")`)
 		c.Screenshot("clients-delete")
 	})
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/pooler"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -45,7 +46,6 @@ type tracker struct {
 // A reading tells when a source of sessions was last read.
 type reading struct {
 	input    uint64 // changes with the sessions
-	term     model.Epoch
 	at       time.Time
 	sessions int
 }
@@ -76,7 +76,7 @@ func (p *pass) wakeAt(at time.Time) {
 
 // isDue reports whether a source must be read again.
 func (p *pass) isDue(last *reading, input uint64) bool {
-	if last == nil || last.input != input || last.term != p.promotion.Epoch {
+	if last == nil || last.input != input {
 		return true
 	}
 	return last.sessions > 0 && p.reached(last.at.Add(refreshInterval))
@@ -165,7 +165,8 @@ func (t *tracker) readPooler(ctx context.Context, p *pass, route api.ClientRoute
 		use.clients = 0
 	}
 	last := t.readings[route]
-	if !p.settled || !p.isDue(last, uint64(use.clients)) {
+	input := service.Version(use.clients, p.promotion.Epoch) // its clients can outlast a primary
+	if !p.settled || !p.isDue(last, input) {
 		return
 	}
 	if last != nil && !p.reached(last.at.Add(time.Duration(last.sessions)*listingCost)) {
@@ -177,7 +178,7 @@ func (t *tracker) readPooler(ctx context.Context, p *pass, route api.ClientRoute
 		p.wakeAt(p.now.Add(10 * time.Second))
 		return
 	}
-	t.observe(p, uint64(use.clients), normalize(sessions, p.cluster.Spec.Pooler.User), route)
+	t.observe(p, input, normalize(sessions, p.cluster.Spec.Pooler.User), route)
 }
 
 func (u poolerUse) sessions(ctx context.Context, route api.ClientRoute, now time.Time) ([]session, error) {
@@ -204,7 +205,7 @@ func (u poolerUse) sessions(ctx context.Context, route api.ClientRoute, now time
 // observe enters the sessions of the source that the first of routes stands for.
 func (t *tracker) observe(p *pass, input uint64, sessions []session, routes ...api.ClientRoute) {
 	last := t.readings[routes[0]]
-	t.readings[routes[0]] = &reading{input: input, term: p.promotion.Epoch, at: p.now, sessions: len(sessions)}
+	t.readings[routes[0]] = &reading{input: input, at: p.now, sessions: len(sessions)}
 	if len(sessions) > 0 {
 		p.wakeAt(p.now.Add(refreshInterval))
 	} else if last != nil && last.sessions == 0 {

@@ -43,8 +43,8 @@ const failoverCard = ({ primary, durationMs, opened, applications }) =>
 
 /** Names the first of the clients that an action locks out, or nothing if there are none. */
 export const lockoutNotice = (clients = []) => clients.length > 0 &&
-  notice("warn", `${count(clients.length, "recent client")} will lose access`, ...clients.slice(0, 5).map((c) =>
-    `${c.application || "Unnamed"} as ${c.role} on ${c.database} from ${c.address}, last seen ${lastSeen(c)}`));
+  notice("warn", `${count(clients.length, "recent client")} will lose access`, h("ul", clients.slice(0, 5).map((c) => h("li",
+    `${c.application || "Unnamed"} as ${c.role} on ${c.database} from ${c.address}, last seen ${lastSeen(c)}`))));
 
 export function clientsTab(page) {
   const result = poll(page, 2000, () => get(page, path`/clusters/${page.params.name}/clients`));
