@@ -6,8 +6,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/lab/drivers"
 	"github.com/pgctl/pgctl/lab/harness"
 )
@@ -37,6 +41,10 @@ func waitingScenarios() []Scenario {
 		{
 			Name: "waiting clients: documented listeners with a host list", MaxGap: failoverGap, causes: primaryLost,
 			route: viaHostList, fault: freesClients(drivers.Listens, losePrimary),
+		},
+		{
+			Name: "waiting clients: one of three applications never reconnects", MaxGap: failoverGap, causes: primaryLost,
+			fresh: true, fault: namesMissingApplication,
 		},
 	}
 }
@@ -142,4 +150,58 @@ func (r *run) socketsOf(ctx context.Context, clients []*drivers.Client) (count i
 		count += strings.Count(string(out), fmt.Sprintf("pid=%d,", c.PID))
 	}
 	return count, err
+}
+
+// namesMissingApplication powers off the primary under three listeners, of which two reconnect after an error.
+func namesMissingApplication(ctx context.Context, r *run) error {
+	var applications sync.WaitGroup
+	defer applications.Wait()
+	running, stop := context.WithCancel(ctx)
+	defer stop()
+
+	want := map[string]api.ReturnState{
+		"web":     api.ReturnReturned,
+		"billing": api.ReturnReturned,
+		"mailer":  api.ReturnMissing,
+	}
+	for name, state := range want {
+		applications.Go(func() {
+			r.listenAs(running, name)
+			for state == api.ReturnReturned && harness.Sleep(running, 100*time.Millisecond) == nil {
+				r.listenAs(running, name)
+			}
+		})
+	}
+
+	err := errors.Join(harness.Sleep(ctx, savedAfter), losePrimary(ctx, r))
+	if err := errors.Join(err, r.waitForEvent(ctx, "clients.missing", `"mailer"`)); err != nil {
+		return err
+	}
+	clients, err := r.api.Clients(ctx, r.cluster)
+	if err != nil || clients.Failover == nil {
+		return errors.Join(err, errors.New("pgctl clients shows no failover"))
+	}
+
+	for _, a := range clients.Failover.Applications {
+		if a.State == want[a.Name] {
+			delete(want, a.Name)
+		}
+	}
+	if len(want) > 0 {
+		return fmt.Errorf("pgctl clients lacks %v: %+v", want, clients.Failover.Applications)
+	}
+	return nil
+}
+
+// listenAs waits in one session of an application until that fails.
+func (r *run) listenAs(ctx context.Context, application string) {
+	config := r.application.Copy()
+	config.RuntimeParams["application_name"] = application
+	conn, err := pgx.ConnectConfig(ctx, config)
+	if err != nil {
+		return
+	}
+	defer conn.Close(ctx)
+
+	_, _ = conn.WaitForNotification(ctx) // none is sent
 }
