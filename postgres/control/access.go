@@ -27,12 +27,16 @@ func (i *Instance) EnsureAccess(
 	for range maxRepairRounds {
 		var repairs []roles.Repair
 		err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
-			var standby bool
-			err := c.QueryRow(ctx, "select pg_is_in_recovery()").Scan(&standby)
-			if err != nil || standby {
+			found, err := roles.CheckInternal(ctx, c, password, tolerated...)
+			if err != nil || len(found) == 0 {
 				return err
 			}
-			repairs, err = roles.CheckInternal(ctx, c, password, tolerated...)
+
+			var standby bool
+			err = c.QueryRow(ctx, "select pg_is_in_recovery()").Scan(&standby)
+			if !standby {
+				repairs = found
+			}
 			return err
 		})
 		if err != nil || len(repairs) == 0 {

@@ -10,14 +10,16 @@ import (
 )
 
 // ActivityMark changes when an instance writes or receives WAL, and whenever its postmaster runs: when a process
-// starts or exits, and on a reload or any other signal. Marks are comparable.
+// starts or exits, and on a reload or any other signal. That of a closed primary also changes when a standby replies.
+// Marks are comparable.
 type ActivityMark struct {
 	postmasterCPU time.Duration
-	segment       string // the one that receives the next WAL
-	modified      int64  // its modification time, in Unix nanoseconds
+	segment       string        // the one that receives the next WAL
+	modified      int64         // its modification time, in Unix nanoseconds
+	sendersCPU    time.Duration // only of a closed primary
 }
 
-// ActivityMark returns the current mark of an instance that was last observed as o. It reads no file and
+// ActivityMark returns the current mark of an instance that was last observed as o. It reads no data file and
 // does not involve PostgreSQL. It returns false unless o is Running and its postmaster still exists.
 func (i *Instance) ActivityMark(o *Observation) (ActivityMark, bool) {
 	if o.State != Running || o.segmentSize == 0 {
@@ -27,6 +29,10 @@ func (i *Instance) ActivityMark(o *Observation) (ActivityMark, bool) {
 	m := ActivityMark{segment: wal.SegmentName(o.End.Timeline, o.End.LSN, int64(o.segmentSize))}
 	if info, err := i.Files().Stat(filepath.Join(i.PGData(), "pg_wal", m.segment)); err == nil { // it may not exist yet
 		m.modified = info.ModTime().UnixNano()
+	}
+
+	if !o.InRecovery && !o.Open {
+		m.sendersCPU = process.StreamingCPUTime(o.PID)
 	}
 
 	var exists bool
@@ -48,4 +54,10 @@ func (o *Observation) Settled() bool {
 	}
 	streaming := o.Receiver != nil && o.Receiver.Status == "streaming"
 	return !o.InRecovery || !o.Paused && o.Replay >= o.End.LSN && streaming
+}
+
+// Drained reports whether a standby has no source of WAL, and has replayed what it has. Only a reload or a promotion
+// ends that, and both change its ActivityMark.
+func (o *Observation) Drained() bool {
+	return o.State == Running && o.InRecovery && o.AtEnd && !o.Paused && !o.receiving && o.Upstream == ""
 }

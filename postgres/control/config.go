@@ -20,6 +20,7 @@ import (
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/system/process"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -47,6 +48,7 @@ func (i *Instance) WriteFiles(ctx context.Context, f config.Files) (bool, error)
 	}
 
 	i.loadedConf.Store(nil)
+	i.signaledConf.Store(nil)
 	i.reportEdits(f)
 	if err := i.checkOnce(ctx, f.Conf); err != nil {
 		return stripped, err
@@ -82,14 +84,18 @@ func (i *Instance) hasFiles(f config.Files) bool {
 
 // generatedSettings matches the lines whose values pgctl generates. Changes to these alone are not validated
 // again: a failover makes several, and each run of the postgres binary would add tens of milliseconds.
-var generatedSettings = regexp.MustCompile(`(?m)^(synchronous_standby_names|primary_conninfo|primary_slot_name|` +
+var generatedSettings = regexp.MustCompile(`^((synchronous_standby_names|primary_conninfo|primary_slot_name|` +
 	`restore_command|archive_command|sync_replication_slots|synchronized_standby_slots|max_standby_\w+_delay|` +
 	`wal_init_zero|wal_keep_size|wal_retrieve_retry_interval|wal_receiver_(timeout|status_interval)|` +
-	`dynamic_library_path|pgctl\.\w+) .*\n|^hot_standby_feedback = 'on'\n|^wal_recycle = 'off'\n|` +
-	`^default_transaction_read_only = 'on'\n|^archive_timeout = '\d{1,4}s?'\n`)
+	`dynamic_library_path|pgctl\.\w+) |hot_standby_feedback = 'on'\n|wal_recycle = 'off'\n|` +
+	`default_transaction_read_only = 'on'\n|archive_timeout = '\d{1,4}s?'\n)`)
+
+func withoutGenerated(conf string) string {
+	return strings.Join(slices.DeleteFunc(strings.SplitAfter(conf, "\n"), generatedSettings.MatchString), "")
+}
 
 func (i *Instance) checkOnce(ctx context.Context, conf string) error {
-	rest := generatedSettings.ReplaceAllString(conf, "")
+	rest := withoutGenerated(conf)
 	if checked := i.validConf.Load(); checked != nil && *checked == rest {
 		return nil
 	}
@@ -351,7 +357,14 @@ func (i *Instance) CheckNumbers(ctx context.Context, numbers []string) error {
 
 // Reload sends SIGHUP to the postmaster. It does not wait; see AwaitConfigLoaded.
 // It returns model.CodeConflict if the instance is not running.
-func (i *Instance) Reload(_ context.Context) error { return i.signal(sigReload) }
+func (i *Instance) Reload(_ context.Context) error {
+	checksum, readErr := i.installedChecksum()
+	err := i.signal(sigReload)
+	if err == nil && readErr == nil {
+		i.signaledConf.Store(&checksum)
+	}
+	return err
+}
 
 // ReloadAndWait reloads and waits until the postmaster has done so. It does not wait for an instance that accepts no
 // queries, which cannot be asked. It fails like Reload, or if ctx is done or a query fails during the wait.
@@ -372,17 +385,61 @@ func (i *Instance) ReloadAndWait(ctx context.Context) error {
 	return nil
 }
 
-// AwaitConfigLoaded waits until a new session shows the checksum of the installed configuration. All later
+// signalTimeout bounds AwaitSignalsHandled. A postmaster that clients keep busy may never rest.
+const signalTimeout = 50 * time.Millisecond
+
+// AwaitSignalsHandled waits briefly, without a query, until the postmaster has acted on all earlier signals, such as
+// that of Reload. It returns false if that remains unknown.
+func (i *Instance) AwaitSignalsHandled(ctx context.Context) bool {
+	pid, _, _, running := i.Processes.Find(i.PGData())
+	if !running {
+		return false
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, signalTimeout)
+	defer cancel()
+	_ = i.wait(ctx, func() (bool, error) { return !process.Busy(pid), nil }) // the next line decides
+	return process.AwaitsEvents(pid)
+}
+
+// installedChecksum returns the checksum that postgresql.conf records.
+func (i *Instance) installedChecksum() (string, error) {
+	conf, err := i.Files().ReadFile(i.file(confName))
+	return config.Files{Conf: string(conf)}.RecordedChecksum(), err
+}
+
+// awaitReload reports whether the postmaster has acted on a Reload of the files with a checksum. It may have rejected
+// them.
+func (i *Instance) awaitReload(ctx context.Context, checksum string) bool {
+	signaled := i.signaledConf.Load()
+	return signaled != nil && *signaled == checksum && i.AwaitSignalsHandled(ctx)
+}
+
+// hasLoaded reports whether the postmaster has loaded the configuration with a checksum. The agent's session alone
+// does not prove that: it reads the files at its first query after any reload, and so can be ahead of the postmaster.
+// A new session does, but costs as much as ten queries.
+func (i *Instance) hasLoaded(ctx context.Context, checksum string) (bool, error) {
+	if i.awaitReload(ctx, checksum) {
+		var shown string
+		if i.queryValue(ctx, &shown, "show pgctl.config") == nil && shown == checksum {
+			return true, nil
+		}
+	}
+
+	shown, err := i.Show(ctx, "pgctl.config")
+	return err == nil && shown == checksum, err
+}
+
+// AwaitConfigLoaded waits until the postmaster has loaded the installed configuration. All later
 // connections are then subject to the installed pg_hba.conf. It fails if ctx is done first, or as soon as the file
 // cannot be read or a session cannot be opened.
 func (i *Instance) AwaitConfigLoaded(ctx context.Context) error {
 	err := i.wait(ctx, func() (bool, error) {
 		// The file is read each time, because one that has been replaced meanwhile may never be loaded.
-		conf, err := i.Files().ReadFile(i.file(confName))
+		wanted, err := i.installedChecksum()
 		if err != nil {
 			return false, err
 		}
-		wanted := config.Files{Conf: string(conf)}.RecordedChecksum()
 
 		pid, _, _, _ := i.Processes.Find(i.PGData())
 		seen := fmt.Sprint(pid, " ", wanted)
@@ -390,7 +447,7 @@ func (i *Instance) AwaitConfigLoaded(ctx context.Context) error {
 			return true, nil // already verified, and not rewritten since
 		}
 
-		if shown, err := i.Show(ctx, "pgctl.config"); err != nil || shown != wanted {
+		if loaded, err := i.hasLoaded(ctx, wanted); !loaded {
 			return false, err
 		}
 		i.loadedConf.Store(&seen)

@@ -48,7 +48,7 @@ func TestFailoverSkipsConfigValidation(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			rest := generatedSettings.ReplaceAllString(files.Conf, "")
+			rest := withoutGenerated(files.Conf)
 			if checked != "" && rest != checked {
 				t.Errorf("version %d, step %d needs validation:\n%s\nprevious:\n%s", major, step, rest, checked)
 			}

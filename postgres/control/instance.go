@@ -119,9 +119,12 @@ type Instance struct {
 	preparedWaits *pgx.Conn // the same for catalogWaitsSQL
 	systemID      string    // system identifier reported by that session
 
+	replayed model.Position // the last replay position whose timeline is known; guarded by connLock
+
 	validConf atomic.Pointer[string] // last validated postgresql.conf, without generatedSettings
 
-	loadedConf atomic.Pointer[string] // "PID checksum" last verified by AwaitConfigLoaded; nil if unknown
+	loadedConf   atomic.Pointer[string] // "PID checksum" last verified by AwaitConfigLoaded; nil if unknown
+	signaledConf atomic.Pointer[string] // checksum of the files at the last Reload; nil once they are rewritten
 
 	defaultLocks atomic.Int64 // result of DefaultLocks; 0 until known
 

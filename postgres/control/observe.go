@@ -44,6 +44,7 @@ type observeResult struct {
 	Detached bool           `json:"detached"`
 	Segment  uint64         `json:"segment"`
 	Receiver *Receiver      `json:"receiver"`
+	Receives bool           `json:"receives"`
 	Upstream string         `json:"upstream"`
 	Slots    []string       `json:"slots"`
 	Senders  []Sender       `json:"senders"`
@@ -99,6 +100,7 @@ const observeSQL = `with a as materialized (select * from ` + activitySQL + `),
 	'replay', case when pg_is_in_recovery() then pg_last_wal_replay_lsn() end,
 	'at_end', exists (select from a where backend_type = 'startup'
 		and wait_event in ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval')),
+	'receives', exists (select from a where backend_type = 'walreceiver'),
 	'paused', case when pg_is_in_recovery() then pg_is_wal_replay_paused() else false end,
 	'detached', pg_is_in_recovery() and coalesce(current_setting('` + detachedSetting + `', true), '') = 'on',
 	'segment', pg_size_bytes(current_setting('wal_segment_size')),
@@ -154,8 +156,8 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 		}
 		systemID = i.systemID
 
-		if s.Recovery { // no SQL function returns a standby's replay timeline
-			_, tli, lsn, err = identify(ctx, c)
+		if s.Recovery {
+			tli, lsn, err = i.standbyEnd(ctx, c, s.Receive, s.Replay)
 			return err
 		}
 		tli = s.Timeline
@@ -195,6 +197,22 @@ func (i *Instance) queryObservation(ctx context.Context, c *pgx.Conn) (s observe
 	}
 	err = json.Unmarshal([]byte(text), &s)
 	return s, err
+}
+
+// standbyEnd returns the timeline and position that identify would, given those just read in the agent's session c. No
+// SQL function returns the replay timeline, but it cannot change unless replay advances.
+func (i *Instance) standbyEnd(
+	ctx context.Context, c *pgx.Conn, receive, replay model.LSN,
+) (model.Timeline, model.LSN, error) {
+	if replay != 0 && replay == i.replayed.LSN && receive <= replay {
+		return i.replayed.Timeline, replay, nil
+	}
+
+	_, timeline, end, err := identify(ctx, c)
+	if err == nil && end == replay {
+		i.replayed = model.Position{Timeline: timeline, LSN: replay}
+	}
+	return timeline, end, err
 }
 
 // prepare prepares a statement in c, unless an earlier attempt has. PREPARE is not transactional, so it can
@@ -242,6 +260,7 @@ func (i *Instance) fill(o *Observation, s observeResult, tli model.Timeline, lsn
 	o.Open = s.Open
 	o.ConfigLoadTime = s.Loaded
 	o.segmentSize = s.Segment
+	o.receiving = s.Receives || s.Receiver != nil
 	return nil
 }
 

@@ -93,10 +93,13 @@ func (i *Instance) checkTimeline(at, to model.Timeline) error {
 
 func (i *Instance) recoveryState(ctx context.Context) (recovering bool, at model.Timeline, err error) {
 	err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
-		if err := c.QueryRow(ctx, "select pg_is_in_recovery()").Scan(&recovering); err != nil {
-			return err
+		var replay uint64
+		err := c.QueryRow(ctx, `select case when pg_is_in_recovery() then 0 else `+wal.TimelineSQL+` end,
+			coalesce(pg_last_wal_replay_lsn() - '0/0', 0)`).Scan(&at, &replay)
+		recovering = at == 0
+		if err == nil && recovering {
+			at, _, err = i.standbyEnd(ctx, c, 0, model.LSN(replay))
 		}
-		_, at, _, err = identify(ctx, c)
 		return err
 	})
 	return recovering, at, err

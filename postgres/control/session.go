@@ -151,6 +151,7 @@ func (i *Instance) useSession(ctx context.Context, f func(context.Context, *pgx.
 		}
 	}
 
+	i.replayed = model.Position{} // the data may have been rewound
 	conn, err := i.openSender(ctx)
 	if err != nil {
 		return err

@@ -23,6 +23,9 @@ func (i *Instance) terminateAll(
 
 	poll := func() (bool, error) {
 		others := countHidden()
+		if others > 0 && left > 0 { // no answer could end the wait
+			return false, nil
+		}
 		err = i.queryValue(ctx, &left, sql, args...)
 		left += others
 		return left == 0, err
@@ -44,10 +47,34 @@ func noProcesses() int { return 0 }
 // It sends a signal, because a blocked startup process ignores reloads (fact P10) and pg_terminate_backend
 // accepts only backends.
 func (i *Instance) TerminateReceiver(ctx context.Context) (bool, error) {
-	receiving := func() int { return i.countAlive(i.Processes.TerminateReceiver(i.PGData())) }
-	left, err := i.terminateAll(ctx, receiving,
+	left, err := i.terminateAll(ctx, i.signalReceiver,
 		`select count(*) from `+activitySQL+` where backend_type = 'walreceiver'`)
 	return err == nil && left == 0, err
+}
+
+// TryDrain does the work of AwaitConfigLoaded and TerminateReceiver with a single query, after a Reload that has
+// removed the upstream. It reports whether both have succeeded within 300 ms, and no WAL is left to replay.
+func (i *Instance) TryDrain(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, terminateTimeout)
+	defer cancel()
+
+	checksum, err := i.installedChecksum()
+	if err != nil || !i.awaitReload(ctx, checksum) {
+		return false
+	}
+
+	if i.wait(ctx, func() (bool, error) { return i.signalReceiver() == 0, nil }) != nil {
+		return false
+	}
+
+	seen, err := i.Observe(ctx)
+	return err == nil && seen.ConfigChecksum == checksum && seen.Upstream == "" && !seen.receiving &&
+		(seen.AtEnd || seen.Streamed && seen.Replay >= seen.End.LSN)
+}
+
+// signalReceiver tells WAL receivers to exit, and returns how many have yet to.
+func (i *Instance) signalReceiver() int {
+	return i.countAlive(i.Processes.TerminateReceiver(i.PGData()))
 }
 
 func (i *Instance) countAlive(processes map[int]uint64) (n int) {

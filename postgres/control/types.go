@@ -57,6 +57,7 @@ type Observation struct {
 	ConfigLoadTime string        // pg_conf_load_time(); it changes with every reload
 
 	segmentSize uint64
+	receiving   bool // a WAL receiver exists, even one that has yet to connect
 }
 
 // Receiver describes a WAL receiver, as in pg_stat_wal_receiver.
