@@ -48,6 +48,7 @@ type agent struct {
 	// Owned by the loop goroutine.
 	op              *operation
 	resting         bool          // the last iteration found the instance idle, with no step to run
+	waiting         bool          // the last iteration neither found a step running nor had one to run
 	hurriedAt       time.Duration // since when it has polled faster than a tick; 0 if it does not
 	counted         bool          // in Node.hurriedAgents
 	queued          queuedStep    // the waiting or running step, if it is heavy
@@ -113,7 +114,7 @@ func (n *Node) manageAgents(ctx context.Context) {
 			}
 		}
 
-		waitCtx, cancel := context.WithTimeout(ctx, time.Second)
+		waitCtx, cancel := context.WithTimeout(ctx, n.untilNext(time.Second))
 		if n.Store.Wait(waitCtx, "", state.Index()) == nil { // after a timeout, just poll again
 			n.stateChanged.Store(true)
 			notify(n.wakeController)
@@ -222,7 +223,9 @@ func (a *agent) run(ctx context.Context) {
 	for {
 		a.liveness.checkIn()
 		delay := a.spreadPoll(a.iterate(ctx))
-		if delay >= ha.TickInterval {
+		if a.expectsWakeup() {
+			delay = ha.HeartbeatInterval
+		} else if delay >= ha.TickInterval {
 			delay = a.node.untilNext(delay)
 		}
 		if !sleep(ctx, delay, a.wake) {
@@ -276,8 +279,9 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 		return ha.HeartbeatInterval
 	}
 
-	hadStep := a.op != nil // it may end after the observation
 	a.cancelOutdated(leadership)
+	stepEnded := a.finishOperation()
+	hadStep := a.op != nil // it may end after the observation
 	observed := a.observe(ctx, leadership)
 	view, hosts := a.view(state, leadership, observed)
 	a.collectOperation(&view)
@@ -302,7 +306,11 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 	if len(steps) == 0 || queued != "" {
 		a.cancelSuperseded(nil)
 		a.maybeReconcile(task)
+		a.waiting = !hadStep
 		a.resting = !hadStep && a.atRest(view)
+		if stepEnded && awaitsEndOfWAL(&view.Postgres) {
+			notify(a.wake)
+		}
 		return a.pollInterval(view)
 	}
 
@@ -341,20 +349,26 @@ func (a *agent) atRest(v ha.InstanceView) bool {
 	return a.pollInterval(v) >= ha.IdlePollInterval
 }
 
-// observe returns the state of the instance. It spares PostgreSQL the query only while nothing depends on the replies
-// of standbys, which leave no other trace.
+// observe returns the state of the instance. It spares an open primary the query only while nothing depends on the
+// replies of standbys, which leave no other trace. The first observation after a step is always a query.
 func (a *agent) observe(ctx context.Context, l model.Leadership) Observation {
 	ctx, cancel := context.WithTimeout(ctx, ha.CheckInterval)
 	defer cancel()
 	observe := a.manager.Observe
 	mayBeCutOff := a.observed.Primary && a.node.storeAge() > ha.MaxStoreAge // only this goroutine writes a.observed
-	if a.resting && l.Phase == model.Steady && l.NextRule == nil && !mayBeCutOff {
+	waiting := a.waiting && mayAwaitChange(&l, a.observed.Primary)
+	switch {
+	case a.resting && l.Phase == model.Steady && l.NextRule == nil && !mayBeCutOff,
+		a.resting && waiting && l.Phase == model.Recruiting: // a standby that was streaming can only be told to detach
 		observe = a.manager.ObserveIdle
+	case waiting:
+		observe = a.manager.ObserveWaiting
 	}
 
 	observed := observe(ctx)
 	limitTimeline(&observed.Local, &l)
 	a.resting = false
+	a.waiting = false
 
 	a.mu.Lock()
 	defer a.mu.Unlock()

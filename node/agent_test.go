@@ -52,6 +52,7 @@ func (f *fakeManager) Reconcile(context.Context, Task) error {
 	return nil
 }
 
+func (f *fakeManager) ObserveWaiting(ctx context.Context) Observation     { return f.Observe(ctx) }
 func (f *fakeManager) ObserveIdle(ctx context.Context) Observation        { return f.Observe(ctx) }
 func (f *fakeManager) CheckHealth(context.Context, bool) error            { return nil }
 func (f *fakeManager) ProbePrimary(context.Context, string, int) ha.Probe { return ha.Probe{} }

@@ -93,6 +93,9 @@ type Executor interface {
 	// ObserveIdle is Observe for an instance without work. It may reuse PostgreSQL's previous answer for some seconds,
 	// provided that no WAL has been written and no process has started or exited since.
 	ObserveIdle(ctx context.Context) Observation
+	// ObserveWaiting is Observe for an instance that waits for others, and has had no step since its last observation.
+	// It may reuse PostgreSQL's previous answer for up to 1.4 s, unless the operating system shows a change.
+	ObserveWaiting(ctx context.Context) Observation
 	// Do executes one step. It must be idempotent.
 	Do(ctx context.Context, task Task) error
 	// Reconcile applies everything unrelated to failover: configuration, slots, roles and databases.

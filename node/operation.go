@@ -66,35 +66,40 @@ func (a *agent) startOperation(ctx context.Context, task Task) {
 	}()
 }
 
-// collectOperation handles the result of the current operation if it has finished.
+// collectOperation calls finishOperation after v was observed.
 func (a *agent) collectOperation(v *ha.InstanceView) {
-	if a.op == nil {
-		return
-	}
-	select {
-	case err := <-a.op.done:
-		a.op.cancel(nil)
-		a.dequeueStep()
-		task := a.op.task
-		took := a.node.Clock() - a.op.startedAt
-		a.log.Info("step finished", "action", task.Action, "duration", took)
-		a.op = nil
+	if a.finishOperation() {
 		v.Postgres.Busy = "looking again" // v predates the end of the step, so it must not be acted on
 		notify(a.wake)
-
-		if err != nil {
-			a.handleStepError(task, took, err)
-			return
-		}
-		a.failedAt = 0
-		if task.Action == ha.Start { // it succeeds only once PostgreSQL is observed running
-			a.launchedAt = a.node.Clock()
-			return
-		}
-		a.lastError = ""
-		a.recordSuccess(task.Action)
-	default:
 	}
+}
+
+// finishOperation handles the result of the current operation if it has finished, and reports whether it has.
+func (a *agent) finishOperation() bool {
+	if a.op == nil || len(a.op.done) == 0 {
+		return false
+	}
+
+	err := <-a.op.done
+	a.op.cancel(nil)
+	a.dequeueStep()
+	task := a.op.task
+	took := a.node.Clock() - a.op.startedAt
+	a.log.Info("step finished", "action", task.Action, "duration", took)
+	a.op = nil
+	if err != nil {
+		a.handleStepError(task, took, err)
+		return true
+	}
+
+	a.failedAt = 0
+	if task.Action == ha.Start { // it succeeds only once PostgreSQL is observed running
+		a.launchedAt = a.node.Clock()
+		return true
+	}
+	a.lastError = ""
+	a.recordSuccess(task.Action)
+	return true
 }
 
 func (a *agent) handleStepError(task Task, took time.Duration, err error) {

@@ -37,6 +37,8 @@ func (a *agent) pollInterval(v ha.InstanceView) time.Duration {
 		return ha.PollInterval(&v, a.idleFor())
 	case busy && (s.State == ha.Running || a.op.task.Action == ha.Stop): // Stop notifies the loop once the WAL is complete
 		return slowPoll
+	case followsCandidate(&v):
+		return ha.HeartbeatInterval
 	case l.Phase == model.Promoting && l.Primary == v.Self.Incarnation && s.Primary:
 		return fastestPoll
 	case v.AwaitsFinalWAL(), // waiting for the old primary's final WAL
@@ -48,6 +50,47 @@ func (a *agent) pollInterval(v ha.InstanceView) time.Duration {
 		return fastPoll
 	}
 	return slowPoll
+}
+
+// followsCandidate reports whether a standby has done its part in a promotion. The candidate reports what it flushes.
+func followsCandidate(v *ha.InstanceView) bool {
+	l := &v.Leadership
+	return l.Phase == model.Promoting && l.Primary != v.Self.Incarnation && v.Postgres.State == ha.Running &&
+		!v.Postgres.NeedsWAL && v.Postgres.Upstream == v.Self.Incarnation.MemberName(l.Epoch)
+}
+
+// expectsWakeup reports whether a step is running that wakes the loop as soon as there is something to report.
+func (a *agent) expectsWakeup() bool {
+	if a.op == nil {
+		return false
+	}
+	switch a.op.task.Action {
+	case ha.Detach, ha.RecordPromise, ha.Follow:
+		return true
+	case ha.Promote: // standbys can attach once replay has ended, and their replies count once it is a primary
+		return a.observed.ReplayDone
+	}
+	return false
+}
+
+// mayAwaitChange reports whether an instance without a step needs a query only after a sign of change. Signs of WAL
+// can be missed, so that excludes switchovers and catch-ups, which wait for it, and elections that judge a lag.
+func mayAwaitChange(l *model.Leadership, primary bool) bool {
+	switch {
+	case primary:
+		return l.Phase == model.Promoting
+	case l.Switchover != nil || l.CatchUp != nil:
+		return false
+	case l.Phase == model.Recruiting:
+		return !l.UsesLease()
+	}
+	return l.Phase == model.Promoting || l.Phase == model.Steady && l.Serving
+}
+
+// awaitsEndOfWAL reports whether a detached standby has yet to be seen at the end of its WAL, which takes two
+// observations.
+func awaitsEndOfWAL(s *ha.PostgresStatus) bool {
+	return s.State == ha.Running && !s.Primary && s.Upstream == "" && !s.ReplayDone
 }
 
 // isAboutToFollow reports whether a standby has just been started, and has no upstream yet.

@@ -75,3 +75,23 @@ func TestStartedStandbyIsPolledQuicklyForAMoment(t *testing.T) {
 		t.Errorf("in a long recovery, a standby is polled every %s", got)
 	}
 }
+
+func TestWhoMayAwaitAChange(t *testing.T) {
+	for name, c := range map[string]struct {
+		l                model.Leadership
+		primary, standby bool
+	}{
+		"steady":         {model.Leadership{Phase: model.Steady, Serving: true}, false, true},
+		"new cluster":    {model.Leadership{Phase: model.Steady}, false, false},
+		"election":       {model.Leadership{Phase: model.Recruiting}, false, true},
+		"lease election": {model.Leadership{Phase: model.Recruiting, Mode: model.Lease}, false, false},
+		"switchover":     {model.Leadership{Phase: model.Recruiting, Switchover: &model.Switchover{}}, false, false},
+		"catch-up":       {model.Leadership{Phase: model.Recruiting, CatchUp: &model.CatchUp{}}, false, false},
+		"promotion":      {model.Leadership{Phase: model.Promoting}, true, true},
+		"restored store": {model.Leadership{Phase: model.Unknown}, false, false},
+	} {
+		if mayAwaitChange(&c.l, true) != c.primary || mayAwaitChange(&c.l, false) != c.standby {
+			t.Errorf("%s: want %t for a primary and %t for a standby", name, c.primary, c.standby)
+		}
+	}
+}

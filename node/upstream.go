@@ -36,6 +36,9 @@ func (a *agent) fetchUpstream(v *ha.InstanceView, hosts map[string]model.Host) {
 	needed, stale := a.upstreamCache.Lookup(v)
 	if stale {
 		a.fetch = upstreamFetch{}
+		if followsCandidate(v) && v.Leadership.Switchover == nil { // it has just answered, and is busy with its promotion
+			a.fetch.notBefore = a.node.Clock() + ha.HeartbeatInterval
+		}
 	}
 	if next := v.EarlySource(); next != nil {
 		a.useEarlyUpstream(next, v, hosts)

@@ -251,6 +251,8 @@ func (s *simulated) Observe(context.Context) node.Observation {
 	return o
 }
 
+func (s *simulated) ObserveWaiting(ctx context.Context) node.Observation { return s.Observe(ctx) }
+
 func (s *simulated) ObserveIdle(ctx context.Context) node.Observation { return s.Observe(ctx) }
 
 func (*simulated) Do(_ context.Context, task node.Task) error {

@@ -16,6 +16,8 @@ const (
 	// idleAfter is the time without WAL or a reload after which an instance is idle. It leaves every periodic check time
 	// to run once more.
 	idleAfter = 15 * time.Second
+	// streamingWaitLimit outlasts the detection of a lost primary, in which its standbys have nothing new to tell.
+	streamingWaitLimit = ha.DefaultHostTimeout + ha.HeartbeatInterval
 )
 
 // activityTracker queries PostgreSQL's status, but spares an instance in which nothing happens. It is safe for
@@ -25,22 +27,50 @@ type activityTracker struct {
 
 	mu        sync.Mutex
 	last      control.Observation
-	queriedAt time.Duration // when the query for last began
+	queriedAt time.Duration        // when the query for last began
+	lastMark  control.ActivityMark // at that time
+	waitUntil time.Duration        // see waitLimit
 	mark      control.ActivityMark
 	markedAt  time.Duration // when mark was first seen
 	changedAt time.Duration // of the last query that found new WAL or settings, or unfinished work
 }
 
-// status returns the result of control.Instance.Observe. If mayReuse is set, that is the previous one as long as the
-// operating system shows no activity.
-func (t *activityTracker) status(ctx context.Context, mayReuse bool) (_ control.Observation, reused bool, _ error) {
+// reuse says when the previous answer may stand in for a query. Any sign of activity rules that out.
+type reuse int
+
+const (
+	never        reuse = iota
+	whileWaiting       // briefly; see waitLimit
+	whileIdle          // also for longer, once the instance has settled
+)
+
+// waitLimit returns for how long seen is reused without time to settle, and so by how much a change that leaves no sign
+// can be noticed late. previous is the answer before it.
+func waitLimit(previous, seen *control.Observation) time.Duration {
+	switch {
+	case seen.InRecovery && seen.Settled():
+		return streamingWaitLimit
+	case previous.Drained() && seen.Drained(): // the end of WAL must be seen twice
+		return ha.HeartbeatInterval
+	case seen.State == control.Running && !seen.InRecovery && !seen.Open:
+		return ha.TickInterval
+	}
+	return 0
+}
+
+// status returns the result of control.Instance.Observe, or the previous one if allowed.
+func (t *activityTracker) status(ctx context.Context, allowed reuse) (_ control.Observation, reused bool, _ error) {
 	t.mu.Lock()
 	last := t.last
+	lastMark := t.lastMark
+	waitUntil := t.waitUntil
 	t.mu.Unlock()
 
 	now := t.now()
 	mark, ok := t.pg.ActivityMark(&last) // before the query, so that the next mark shows what the query missed
-	if t.updateMark(mark, ok, now) && mayReuse && last.Settled() {
+	idle := t.updateMark(mark, ok, now) && last.Settled()
+	waiting := ok && mark == lastMark && now < waitUntil
+	if idle && allowed == whileIdle || waiting && allowed != never {
 		return last, true, nil
 	}
 
@@ -58,6 +88,8 @@ func (t *activityTracker) status(ctx context.Context, mayReuse bool) (_ control.
 
 	t.last = seen
 	t.queriedAt = now
+	t.lastMark = mark
+	t.waitUntil = now + waitLimit(&last, &seen)
 	if err != nil {
 		t.last = control.Observation{}
 	}

@@ -58,3 +58,41 @@ func TestIdleObservationSeesActivity(t *testing.T) {
 		t.Errorf("state after a shutdown is %s", state)
 	}
 }
+
+// With the clock stopped, no fallback poll can hide a sign that was missed.
+func TestWaitingRecruitSeesChanges(t *testing.T) {
+	b := newFixture(t)
+	var now atomic.Int64
+	b.deps.Clock = func() time.Duration { return time.Duration(now.Load()) }
+	s := b.start(true)
+	conn, err := s.pg.Connect(b.ctx, "postgres")
+	b.must(err)
+	defer conn.Close(b.ctx)
+	rest := func() {
+		eventually.True(t, "PostgreSQL is left alone", func() bool { return s.ObserveWaiting(b.ctx).Reused })
+	}
+
+	for range 2 {
+		if s.ObserveWaiting(b.ctx).Reused {
+			t.Fatal("one query has counted as two observations of the end of WAL")
+		}
+	}
+
+	rest()
+	if s.Observe(b.ctx).Reused {
+		t.Error("Observe has reused an answer")
+	}
+
+	rest()
+	now.Add(int64(ha.HeartbeatInterval))
+	if s.ObserveWaiting(b.ctx).Reused {
+		t.Error("there is no fallback poll")
+	}
+
+	rest()
+	_, err = conn.Exec(b.ctx, "select pg_promote()")
+	b.must(err)
+	if !s.ObserveWaiting(b.ctx).Primary {
+		t.Error("a promotion was missed")
+	}
+}

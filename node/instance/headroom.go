@@ -50,11 +50,12 @@ type headroomMonitor struct {
 	memoryAt   time.Duration // of the last look at the memory alone
 	// oomKills is the host's count at the last two measurements. A process takes a while to die, so the later count may
 	// already include a kill that has yet to end PostgreSQL.
-	oomKills  [2]int64
-	exitKnown bool          // the current exit of PostgreSQL has been examined
-	oomExit   bool          // and was due to an OOM kill
-	closedAt  time.Duration // of the last observation that did not find it open
-	events    sync.WaitGroup
+	oomKills   [2]int64
+	exitKnown  bool          // the current exit of PostgreSQL has been examined
+	oomExit    bool          // and was due to an OOM kill
+	closedAt   time.Duration // of the last observation that did not find it open
+	detachedAt time.Duration // when a standby last had no upstream
+	events     sync.WaitGroup
 }
 
 // usage changes whenever clients may have taken connections or IDs.
@@ -136,13 +137,17 @@ func (m *headroomMonitor) observeOpen(seen *control.Observation) {
 	}
 
 	current := usageOf(seen)
+	if seen.InRecovery && seen.Sessions == 0 && m.now()-m.measuredAt < auditInterval {
+		current.end = m.usage.end // the primary reports what its WAL has used up
+	}
 	m.due = m.due || current != m.usage || m.now()-m.measuredAt >= idleAuditInterval
 	m.usage = current
 
 	// The steps of an election, and the first moments of a new primary, need the agent's session.
-	busy := seen.InRecovery && seen.Upstream == "" && !m.cluster.spec().Standby.Enabled() ||
-		m.now()-m.closedAt < settleTime
-	if m.due && !busy {
+	if seen.InRecovery && seen.Upstream == "" && !m.cluster.spec().Standby.Enabled() {
+		m.detachedAt = m.now()
+	}
+	if m.due && m.now()-max(m.closedAt, m.detachedAt) >= settleTime {
 		m.runner.startDue(node.Task{})
 	}
 }

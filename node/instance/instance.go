@@ -105,12 +105,17 @@ func Open(deps Deps, i model.Instance, cluster model.Cluster) (node.InstanceMana
 
 // Observe returns the current state of the instance. It is cheap enough for frequent polling.
 func (m *manager) Observe(ctx context.Context) node.Observation {
-	return m.observer.observe(ctx, false)
+	return m.observer.observe(ctx, never)
 }
 
 // ObserveIdle is like Observe, but runs no SQL while the operating system shows no activity of PostgreSQL.
 func (m *manager) ObserveIdle(ctx context.Context) node.Observation {
-	return m.observer.observe(ctx, true)
+	return m.observer.observe(ctx, whileIdle)
+}
+
+// ObserveWaiting is like ObserveIdle, but for no longer than waitLimit.
+func (m *manager) ObserveWaiting(ctx context.Context) node.Observation {
+	return m.observer.observe(ctx, whileWaiting)
 }
 
 // Do executes one step. Every step is safe to repeat after a crash at any point.

@@ -42,6 +42,9 @@ type observer struct {
 	// The remaining fields carry over between observations. Only describe uses them, under stateStore.mu.
 	downSince       time.Duration
 	standbySignal   bool
+	history         model.TimelineHistory
+	historyOf       model.Timeline
+	backlogAt       time.Duration
 	primaryEnd      model.LSN // the upstream's end of WAL, as last reported to the WAL receiver
 	formerEnd       model.LSN // see model.InstanceDetails.FormerLSN
 	atEndCount      int       // consecutive observations with replay at the end of local WAL
@@ -69,7 +72,7 @@ func (o *observer) describeOrigins(obs *node.Observation, of walIdentity) {
 	obs.Origins = o.origins
 }
 
-func (o *observer) observe(ctx context.Context, mayReuse bool) node.Observation {
+func (o *observer) observe(ctx context.Context, allowed reuse) node.Observation {
 	obs := node.Observation{PostgresStatus: ha.PostgresStatus{Directory: ha.NoDirectory, State: ha.Absent}}
 	obs.Local = o.state.snapshot().local
 	obs.Details.DivergedWAL = o.diverged.latest.Load()
@@ -77,7 +80,7 @@ func (o *observer) observe(ctx context.Context, mayReuse bool) node.Observation 
 		return obs
 	}
 
-	seen, reused, err := o.activity.status(ctx, mayReuse)
+	seen, reused, err := o.activity.status(ctx, allowed)
 	if err != nil { // together with Starting: postmaster.pid says ready, but the query failed
 		obs.Detail = err.Error()
 		obs.Unresponsive = seen.State == control.Starting
@@ -144,6 +147,10 @@ func (o *observer) describe(ctx context.Context, obs *node.Observation, seen con
 		o.crashes.markRunning(!seen.InRecovery)
 	}
 
+	if !obs.Reused || o.historyOf != seen.Timeline {
+		o.history, _ = o.pg.History(seen.Timeline) // timeline 1 has no history file
+		o.historyOf = seen.Timeline
+	}
 	obs.Senders = memberSenders(seen)
 	switch {
 	case obs.State != ha.Running:
@@ -217,7 +224,7 @@ func (o *observer) describeStandby(obs *node.Observation, seen control.Observati
 	obs.Replayed = seen.Replay
 	obs.End = seen.End
 	obs.ReplayPaused = seen.Paused
-	obs.History, _ = o.pg.History(seen.Timeline) // timeline 1 has no history file
+	obs.History = o.history
 	obs.Parent = obs.History.Parent()
 
 	if seen.Receiver != nil { // an upstream that has had no WAL to send has not reported its end
@@ -279,7 +286,7 @@ func (o *observer) describePrimary(
 	obs.Replayed = seen.End.LSN
 	obs.Position = seen.End
 	obs.CommitWait = o.commitWaits.longest(seen.WaitingCommits, seen.OldestWait, o.now())
-	obs.History, _ = o.pg.History(seen.Timeline) // timeline 1 has no history file
+	obs.History = o.history
 	obs.Parent = obs.History.Parent()
 	o.describeOrigins(obs, walIdentity{postmaster: seen.PID, timeline: seen.Timeline})
 	obs.Progress = uint64(seen.End.LSN)
@@ -289,9 +296,13 @@ func (o *observer) describePrimary(
 	}
 	obs.CheckpointTimeline = st.controlData.Timeline
 
-	if now := o.now(); o.oldestWAL == 0 || now-o.oldestWALAt > walScanInterval {
+	now := o.now()
+	if o.oldestWAL == 0 || now-o.oldestWALAt > walScanInterval && !obs.Reused {
 		o.oldestWAL, _ = o.pg.WALRange()
 		o.oldestWALAt = now
+	}
+	if o.backlogAt == 0 || now-o.backlogAt > walScanInterval {
+		o.backlogAt = now
 		o.archiver.scanBacklog(o.cluster.spec().ArchivesWAL(), now)
 	}
 	obs.OldestWAL = o.oldestWAL

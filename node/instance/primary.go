@@ -135,6 +135,7 @@ func (s *primarySteps) open(ctx context.Context, task node.Task) error {
 		st.proof.confirmed = &ha.Confirmation{Epoch: task.Epoch, Version: task.Rule.Version}
 		st.proof.confirmedPID = st.proof.promotedPID
 	})
+	s.pg.AwaitSignalsHandled(ctx) // so that the next observation finds it open
 	return nil
 }
 

@@ -2,12 +2,14 @@ package instance
 
 import (
 	"context"
+	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/control"
 )
 
 // standbySteps changes where an instance gets its WAL from.
@@ -18,6 +20,7 @@ type standbySteps struct {
 	startup  *startupTracker
 	diverged *divergedWAL
 	secrets  *secretWriter
+	activity *activityTracker
 }
 
 // detach ensures that the instance receives no more WAL, even after a restart. It keeps serving reads unless it is
@@ -34,7 +37,11 @@ func (s *standbySteps) detach(ctx context.Context, task node.Task) error {
 		return err
 	}
 
-	if s.stopReceiver(ctx) {
+	began := clock.SinceBoot()
+	if s.pg.TryDrain(ctx) {
+		return nil
+	}
+	if s.stopReceiver(ctx, ha.DetachTimeout-min(clock.SinceBoot()-began, ha.HeartbeatInterval)) {
 		if err := unblockReplay(ctx, s.env); err != nil {
 			s.log.Info("failed to terminate sessions that may block WAL replay; will retry", "error", err)
 		}
@@ -55,15 +62,14 @@ func (s *standbySteps) detach(ctx context.Context, task node.Task) error {
 	return nil
 }
 
-// stopReceiver reports whether the WAL receiver has exited for good within ha.DetachTimeout. Time in which PostgreSQL
+// stopReceiver reports whether the WAL receiver has exited for good in the time left. Time in which PostgreSQL
 // is too short of CPU to answer does not count, up to ha.StarvedTimeout: a restart would only add to the load.
-func (s *standbySteps) stopReceiver(ctx context.Context) bool {
+func (s *standbySteps) stopReceiver(ctx context.Context, left time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, ha.StarvedTimeout)
 	defer cancel()
 
 	loaded := false
 	processes := s.pg.Processes
-	left := ha.DetachTimeout
 	for delay := pollInterval; left > 0; delay = clock.NextPoll(delay) {
 		began := clock.SinceBoot()
 		attempt, cancel := context.WithTimeout(ctx, left)
@@ -125,6 +131,9 @@ func (s *standbySteps) follow(ctx context.Context, task node.Task) error {
 		return err
 	}
 
+	if last := s.activity.latest(); last.State == control.Running && !last.Detached && !task.View.Postgres.NeedsWAL {
+		return nil // only a restart changes Detached
+	}
 	if seen, err := s.pg.Observe(ctx); err == nil && (seen.Detached || task.View.Postgres.NeedsWAL) {
 		if _, err := s.pg.Stop(ctx, ha.FailoverStopTimeout); err != nil {
 			return err

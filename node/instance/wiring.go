@@ -240,6 +240,7 @@ func (c *components) connect(deps Deps) {
 			startup:  c.startup,
 			diverged: c.diverged,
 			secrets:  c.secrets,
+			activity: c.observer.activity,
 		},
 		primary: &primarySteps{
 			env:          c.env,
