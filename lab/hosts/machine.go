@@ -32,6 +32,9 @@ func (h Host) Console() string { return h.file("console.log") }
 // Root returns the local path of the host's root file system.
 func (h Host) Root() string { return h.file("root") }
 
+// DataDir returns the directory that the host sees as /var/lib/pgctl.
+func (h Host) DataDir() string { return h.disk() }
+
 // SharedDir returns the local path of the world-writable directory that hosts mount at SharedMount.
 func (l *Lab) SharedDir() string { return l.file("shared") }
 

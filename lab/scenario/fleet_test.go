@@ -21,8 +21,8 @@ import (
 
 const (
 	// Autovacuum visits a new cluster within a minute, and the background writer logs a last record 15 s later.
-	idleSettleTime  = 100 * time.Second
-	idleMeasureTime = 15 * time.Second
+	idleSettleTime  = 2 * time.Minute
+	idleMeasureTime = 20 * time.Second // three of them cover the work that is done once a minute
 	fleetSize       = 30
 )
 
@@ -51,16 +51,8 @@ func TestFleet(t *testing.T) {
 		o.measureIdle()
 	})
 	for _, build := range []string{"baseline", "current"} {
-		start := func(t *testing.T) *overload {
-			if binary := os.Getenv("PGCTL_LAB_BASELINE"); build == "baseline" && binary == "" {
-				t.Skip("PGCTL_LAB_BASELINE is not set")
-			} else if build == "baseline" {
-				t.Setenv("PGCTL_LAB_BINARY", binary)
-			}
-			return newOverload(t)
-		}
 		t.Run(build+" single", func(t *testing.T) {
-			o := start(t)
+			o := startBuild(t, build)
 			o.create(clusterNames(3)) // one primary per host
 			o.measureHostLoss("default timeout", 5, usualClient, false)
 			if build == "current" {
@@ -71,7 +63,7 @@ func TestFleet(t *testing.T) {
 			o.measureHostLoss("lowest timeout, impatient client", 5, impatientClient, false)
 		})
 		t.Run(build+" many", func(t *testing.T) {
-			o := start(t)
+			o := startBuild(t, build)
 			o.create(clusterNames(fleetSize))
 			o.measureIdle()
 			o.measureHostLoss("default timeout", 3, usualClient, false)
@@ -118,7 +110,7 @@ func (o *overload) plainClusters() func(names []string) {
 	}
 }
 
-// measureIdle logs what all hosts together use in each of five periods of idleMeasureTime.
+// measureIdle logs what all hosts together use in each of three periods of idleMeasureTime.
 func (o *overload) measureIdle() {
 	read := func() (sums [5]int64) {
 		for _, h := range o.lab.Hosts() {
@@ -139,7 +131,7 @@ func (o *overload) measureIdle() {
 	for _, h := range o.lab.Hosts() {
 		o.shell(h, "sync -f /var/lib/pgctl")
 	}
-	for range 5 {
+	for range 3 {
 		before := read()
 		o.must(harness.Sleep(o.Context(), idleMeasureTime))
 		used := read()
@@ -199,13 +191,18 @@ func (o *overload) measureHostLoss(title string, runs int, config writer.Config,
 			longest = max(longest, o.verify(involved[n], w).LongestGap)
 		}
 		gaps = append(gaps, longest.Round(10*time.Millisecond))
-		o.must(o.lab.Start(o.Context(), host))
-		o.shell(leader, "systemctl restart pgctl") // it would keep a standby that fails again waiting for a minute
-		o.awaitHealthy()
-		o.pgctl("", "rebalance", "--yes")
-		o.awaitHealthy()
+		o.restoreHost(leader, host)
 	}
 	o.Logf("power loss of a host with %d primaries, %s; longest write gap: %v", len(involved), title, gaps)
+}
+
+// restoreHost starts a host again and gives it its share of the primaries.
+func (o *overload) restoreHost(leader, host hosts.Host) {
+	o.must(o.lab.Start(o.Context(), host))
+	o.shell(leader, "systemctl restart pgctl") // it would keep a standby that fails again waiting for a minute
+	o.awaitHealthy()
+	o.pgctl("", "rebalance", "--yes")
+	o.awaitHealthy()
 }
 
 var tpsPattern = regexp.MustCompile(`tps = ([0-9.]+)`)
