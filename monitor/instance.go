@@ -246,9 +246,13 @@ func (i *instance) merge(r queryResult, now time.Time) {
 		}
 	}
 
-	if !r.sql {
-		return
+	if r.sql {
+		i.mergeActivity(r, now)
 	}
+}
+
+// mergeActivity applies the rows of pg_stat_activity, or the failure to read them.
+func (i *instance) mergeActivity(r queryResult, now time.Time) {
 	i.queryError = r.err
 	if r.err != nil {
 		i.failures++

@@ -195,8 +195,11 @@ func namesMissingApplication(ctx context.Context, r *run) error {
 
 // listenAs waits in one session of an application until that fails.
 func (r *run) listenAs(ctx context.Context, application string) {
-	config := r.application.Copy()
-	config.RuntimeParams["application_name"] = application
+	config, err := pgx.ParseConfig(r.application.ConnString() + "&application_name=" + application)
+	if err != nil {
+		return
+	}
+	config.DialFunc = r.Lab.Dial
 	conn, err := pgx.ConnectConfig(ctx, config)
 	if err != nil {
 		return

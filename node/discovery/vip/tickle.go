@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"maps"
 	"net/netip"
-	"os"
 	"reflect"
 	"slices"
 	"sync/atomic"
@@ -22,6 +21,7 @@ import (
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
 	"github.com/pgctl/pgctl/system/netif"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 const (
@@ -290,12 +290,12 @@ func (t *Tickler) save(list *hostList) error {
 	if err != nil {
 		return err
 	}
-	return durable.WriteFile(t.File, text)
+	return userfs.Own.WriteFile(t.File, text, durable.Options{})
 }
 
 func (t *Tickler) load() *hostList {
 	list := &hostList{}
-	text, err := os.ReadFile(t.File)
+	text, err := userfs.Own.ReadFile(t.File)
 	if err == nil {
 		err = json.Unmarshal(text, list)
 	}

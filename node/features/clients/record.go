@@ -2,7 +2,8 @@ package clients
 
 import (
 	"encoding/json"
-	"os"
+	"errors"
+	"io/fs"
 	"path/filepath"
 	"slices"
 	"time"
@@ -156,8 +157,8 @@ func (t *tracker) write(now time.Time) error {
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(filepath.Dir(t.path()), 0o700); err != nil {
+	if err := userfs.Own.Mkdir(filepath.Dir(t.path())); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	return durable.WriteFile(t.path(), text)
+	return userfs.Own.WriteFile(t.path(), text, durable.Options{})
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -169,7 +168,7 @@ func (r *Registry) sweep(context.Context) (again time.Duration, err error) {
 	local := r.forgetOthers()
 	for _, each := range saved {
 		if !local[model.ClusterID(each.Name())] {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, each.Name())))
+			err = errors.Join(err, userfs.Own.RemoveAll(filepath.Join(dir, each.Name())))
 		}
 	}
 	return 0, err
