@@ -127,7 +127,7 @@ func LockoutWarning(cause string, clients []Client) string {
 		names = append(names, fmt.Sprintf("%s from %s (%s)", c.Describe(), c.Address, seen))
 	}
 	if len(clients) > named {
-		names = append(names, fmt.Sprintf("and %d more", len(clients)-named))
+		names = append(names, fmt.Sprintf("and %d more (see pgctl clients)", len(clients)-named))
 	}
 	return LockoutPrefix + cause + ": " + strings.Join(names, ", ")
 }

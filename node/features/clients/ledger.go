@@ -156,17 +156,19 @@ func (l ledger) ranked() []entry {
 
 // withoutPoolers is like ranked, but leaves out the connections that PgBouncer has opened for its clients.
 func (l ledger) withoutPoolers() []entry {
-	type pool struct{ role, database, address string }
+	type pool struct{ role, database, address, application string }
 	lastUse := map[pool]time.Time{}
 	for _, e := range l {
-		p := pool{e.Role, e.Database, e.PoolerAddress}
-		if e.Route.Pooled() && e.LastSeen.After(lastUse[p]) {
-			lastUse[p] = e.LastSeen
+		for _, name := range []string{e.Name, ""} { // a connection has the name of its last client, if it has had one
+			p := pool{e.Role, e.Database, e.PoolerAddress, name}
+			if e.Route.Pooled() && e.LastSeen.After(lastUse[p]) {
+				lastUse[p] = e.LastSeen
+			}
 		}
 	}
 
 	return slices.DeleteFunc(l.ranked(), func(e entry) bool {
-		return !e.Route.Pooled() && e.Since.Before(lastUse[pool{e.Role, e.Database, e.Address}].Add(staleAfter))
+		return !e.Route.Pooled() && e.Since.Before(lastUse[pool{e.Role, e.Database, e.Address, e.Name}].Add(staleAfter))
 	})
 }
 
