@@ -23,7 +23,9 @@ const (
 	// minTurnover is the number of blocks that must have entered shared buffers before they are listed again.
 	minTurnover = 16 << 20 / blockSize
 	// minClientCPU is the work after which the standbys check their caches again.
-	minClientCPU = 500 * time.Millisecond
+	minClientCPU = 20 * time.Millisecond
+	// recheckInterval is when they do so anyway: samples miss short sessions, and a standby's cache is lost silently.
+	recheckInterval = 5 * time.Minute
 
 	// inheritanceTime is how long a new primary lists the blocks of its predecessor along with its own. Otherwise the
 	// short list of a cold primary would be all that is left for a second failover.
@@ -72,7 +74,8 @@ func (k *keeper) listStep(ctx context.Context) (again time.Duration, err error) 
 		if err := k.refresh(ctx); err != nil && ctx.Err() == nil {
 			k.host.Log.Info("failed to list the hot blocks; will retry", "instance", k.key.Instance, "error", err)
 		}
-	case !t.published.isEmpty() && totals.ClientCPU-t.clientCPU >= minClientCPU:
+	case t.published.isEmpty():
+	case totals.ClientCPU-t.clientCPU >= minClientCPU, clock.SinceBoot() > t.restUntil+recheckInterval:
 		err = k.publish()
 	}
 	return service.Aligned(watchInterval), err
