@@ -135,3 +135,8 @@ func (t *activityTracker) configLoadTime() string {
 	defer t.mu.Unlock()
 	return t.last.ConfigLoadTime
 }
+
+// isDetached reports whether a standby has no upstream, as in an election. The leader of a standby cluster needs none.
+func isDetached(seen *control.Observation, cluster *clusterCache) bool {
+	return seen.InRecovery && seen.Upstream == "" && !cluster.spec().Standby.Enabled()
+}

@@ -86,6 +86,9 @@ func (m *admissionMonitor) observe(ctx context.Context, obs *node.Observation, s
 	obs.Details.InvalidDatabases = m.found.invalidDatabases
 
 	quiet := obs.Reused && m.found == admission{postmaster: seen.PID}
+	if isDetached(&seen, m.cluster) { // an election needs the agent's session, also for a moment after it
+		m.startedAt = m.now()
+	}
 	if !quiet && !obs.Opening && m.cancel == nil && m.now()-m.startedAt >= admissionInterval {
 		m.start(ctx, m.seen, m.found)
 	}

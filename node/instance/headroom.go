@@ -144,7 +144,7 @@ func (m *headroomMonitor) observeOpen(seen *control.Observation) {
 	m.usage = current
 
 	// The steps of an election, and the first moments of a new primary, need the agent's session.
-	if seen.InRecovery && seen.Upstream == "" && !m.cluster.spec().Standby.Enabled() {
+	if isDetached(seen, m.cluster) {
 		m.detachedAt = m.now()
 	}
 	if m.due && m.now()-max(m.closedAt, m.detachedAt) >= settleTime {

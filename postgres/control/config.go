@@ -191,6 +191,13 @@ func (i *Instance) writeHBA(ctx context.Context, f config.Files) error {
 		return nil // the lines were checked when they were rendered
 	}
 
+	// A promotion closes and opens the instance. Closed, it has only pgctl's lines, and then those that it had before.
+	both := f.HBA + f.Ident
+	valid := i.validHBA.Load()
+	if valid != nil && *valid == both || strings.Contains(f.Conf, config.Line(config.OpenSetting, "off")) {
+		return nil
+	}
+
 	var problem string
 	err := i.queryValue(ctx, &problem, `select coalesce(string_agg(p, '; '), '') from (
 			select format('pg_hba.conf line %s: %s', line_number, error) p
@@ -198,8 +205,12 @@ func (i *Instance) writeHBA(ctx context.Context, f config.Files) error {
 			union all
 			select format('pg_ident.conf line %s: %s', line_number, error) from pg_ident_file_mappings
 			where error is not null) x`)
-	if err != nil || problem == "" {
-		return nil // if the query failed, rely on PostgreSQL, which ignores invalid files on reload
+	if err != nil {
+		return nil // rely on PostgreSQL, which ignores invalid files on reload
+	}
+	if problem == "" {
+		i.validHBA.Store(&both)
+		return nil
 	}
 
 	for name, text := range old {
