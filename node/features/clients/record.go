@@ -157,8 +157,10 @@ func (t *tracker) write(now time.Time) error {
 	if err != nil {
 		return err
 	}
-	if err := userfs.Own.Mkdir(filepath.Dir(t.path())); err != nil && !errors.Is(err, fs.ErrExist) {
-		return err
+	for _, dir := range []string{t.env.Config.ClientsDir(), filepath.Dir(t.path())} {
+		if err := userfs.Own.Mkdir(dir); err != nil && !errors.Is(err, fs.ErrExist) {
+			return err
+		}
 	}
 	return userfs.Own.WriteFile(t.path(), text, durable.Options{})
 }
