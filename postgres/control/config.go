@@ -191,10 +191,9 @@ func (i *Instance) writeHBA(ctx context.Context, f config.Files) error {
 		return nil // the lines were checked when they were rendered
 	}
 
-	// A promotion closes and opens the instance. Closed, it has only pgctl's lines, and then those that it had before.
+	// A promotion closes the instance, and opens it with the lines that it had before.
 	both := f.HBA + f.Ident
-	valid := i.validHBA.Load()
-	if valid != nil && *valid == both || strings.Contains(f.Conf, config.Line(config.OpenSetting, "off")) {
+	if valid := i.validHBA.Load(); valid != nil && *valid == both {
 		return nil
 	}
 
@@ -209,7 +208,9 @@ func (i *Instance) writeHBA(ctx context.Context, f config.Files) error {
 		return nil // rely on PostgreSQL, which ignores invalid files on reload
 	}
 	if problem == "" {
-		i.validHBA.Store(&both)
+		if strings.Contains(f.Conf, config.Line(config.OpenSetting, "on")) {
+			i.validHBA.Store(&both)
+		}
 		return nil
 	}
 

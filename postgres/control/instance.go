@@ -122,7 +122,7 @@ type Instance struct {
 	replayed model.Position // the last replay position whose timeline is known; guarded by connLock
 
 	validConf atomic.Pointer[string] // last validated postgresql.conf, without generatedSettings
-	validHBA  atomic.Pointer[string] // last validated pg_hba.conf and pg_ident.conf
+	validHBA  atomic.Pointer[string] // last validated pg_hba.conf and pg_ident.conf of the open instance
 
 	loadedConf   atomic.Pointer[string] // "PID checksum" last verified by AwaitConfigLoaded; nil if unknown
 	signaledConf atomic.Pointer[string] // checksum of the files at the last Reload; nil once they are rewritten
