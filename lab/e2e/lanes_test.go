@@ -102,7 +102,7 @@ func runAll() error {
 		defer stop()
 	}
 
-	dir, err := publicTempDir()
+	dir, err := publicTempDir("")
 	if err != nil {
 		return err
 	}
@@ -240,7 +240,7 @@ func selfCommand(output io.Writer, overrides ...string) *exec.Cmd {
 // runAlone runs c, which executes this test binary, with a new playground. c.Env is added to the environment, and all
 // output goes to c.Stdout. The playground is removed even if c panics.
 func runAlone(c *exec.Cmd, binary, name string) error {
-	dir, err := publicTempDir()
+	dir, err := publicTempDir(tempParents[name])
 	if err != nil {
 		return err
 	}
@@ -274,9 +274,15 @@ func report(w io.Writer, result, name, text string) {
 	}
 }
 
-// publicTempDir creates a directory that the user postgres can reach.
-func publicTempDir() (string, error) {
-	dir, err := os.MkdirTemp("", "pgctl-e2e-")
+// tempParents puts the tests that count reads on a disk. TMPDIR is usually in memory.
+var tempParents = map[string]string{
+	"TestSuccessorIsWarm":             "/var/tmp",
+	"TestNewPrimaryCompletesSlowLoad": "/var/tmp",
+}
+
+// publicTempDir creates a directory that the user postgres can reach, in parent or else in TMPDIR.
+func publicTempDir(parent string) (string, error) {
+	dir, err := os.MkdirTemp(parent, "pgctl-e2e-")
 	if err != nil {
 		return "", err
 	}

@@ -79,7 +79,7 @@ func TestNewPrimaryCompletesSlowLoad(t *testing.T) {
 func createHotCluster(t *testing.T, cluster string) []string {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(testbed.dir, &fs); err != nil || fs.Type == unix.TMPFS_MAGIC {
-		t.Skip("requires a temporary directory on a disk")
+		t.Skip("/var/tmp is in memory, where no cache can be cold")
 	}
 
 	mustRun(t, "settings", "set", "prewarm.rate", "off")
