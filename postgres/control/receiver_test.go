@@ -90,6 +90,13 @@ func TestTryDrain(t *testing.T) {
 	a := c.node(1)
 	c.startPrimary(a)
 	b := c.standby(2, a, 1)
+	b.until("have caught up", func(o control.Observation) bool { return o.Settled() })
+	b.must(b.Reload(c.ctx))
+	if b.TryDrain(c.ctx) {
+		t.Error("drained although it would reconnect to its upstream")
+	}
+
+	b.until("stream again", func(o control.Observation) bool { return o.Settled() })
 	b.must(b.sql(c.ctx, "select pg_wal_replay_pause()"))
 	b.until("have paused", func(o control.Observation) bool { return o.Paused })
 	a.must(a.sql(c.ctx, "set synchronous_commit = local; create table public.t ()"))
