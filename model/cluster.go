@@ -69,6 +69,11 @@ type ClusterSpec struct {
 	Standby       Standby             `json:"standby,omitzero"`
 	Import        Import              `json:"import,omitzero"`
 
+	Port            int      `json:"port,omitempty"`            // of PostgreSQL; 0: the store allocates one
+	PatroniPort     int      `json:"patroniPort,omitempty"`     // of the API that answers like Patroni's
+	ListenAddresses []string `json:"listenAddresses,omitempty"` // further ones; a host uses those that it has
+	SocketDirs      []string `json:"socketDirs,omitempty"`      // further directories for the Unix socket
+
 	OnlineUpgrade bool `json:"onlineUpgrade,omitempty"` // major upgrades use logical replication instead of pg_upgrade
 
 	PreparedDatabases map[string]PreparedDatabase `json:"preparedDatabases,omitempty"`
@@ -82,6 +87,11 @@ type ClusterSpec struct {
 	TLS      TLS      `json:"tls,omitzero"`
 	Rotation Rotation `json:"rotation,omitzero"`
 
+	Ident          []string `json:"ident,omitempty"`      // lines of pg_ident.conf
+	LDAPSecret     string   `json:"ldapSecret,omitempty"` // has the bind password
+	HostTLS        HostTLS  `json:"hostTLS,omitzero"`
+	ArchiveCommand string   `json:"archiveCommand,omitempty"` // the team's own, which runs beside pgctl's
+
 	// DeletionProtection refuses the deletion of the cluster, a restore in place, and the pruning of its backups.
 	DeletionProtection bool `json:"deletionProtection,omitempty"`
 
@@ -94,6 +104,14 @@ type ClusterSpec struct {
 	// VirtualIPs has a key for each service that gets one virtual IP per subnet. The value lists fixed addresses,
 	// which are used instead of a pool's in their subnets.
 	VirtualIPs map[Service][]string `json:"virtualIPs,omitempty"`
+}
+
+// HostTLS has the paths of TLS files that exist on each host of a cluster.
+type HostTLS struct {
+	Cert string `json:"cert,omitempty"`
+	Key  string `json:"key,omitempty"`
+	CA   string `json:"ca,omitempty"`
+	CRL  string `json:"crl,omitempty"`
 }
 
 // Resources are what each instance reserves on its host, and its cgroup limits. A limit of zero means unlimited.
@@ -135,6 +153,9 @@ func (d Durability) Acks(n int) int {
 type Placement struct {
 	DataCenters []string          `json:"dataCenters,omitempty"`
 	HostLabels  map[string]string `json:"hostLabels,omitempty"`
+
+	// PrimaryDataCenter is where the primary should be, if possible.
+	PrimaryDataCenter string `json:"primaryDataCenter,omitempty"`
 
 	// KeepLostInstances makes the cluster wait for a lost host instead of rebuilding its instance elsewhere.
 	KeepLostInstances bool `json:"keepLostInstances,omitempty"`

@@ -14,6 +14,7 @@ const (
 	EndedByCutover    SeriesEnd = "cutover"    // of an online upgrade, or of its rollback
 	EndedByRepository SeriesEnd = "repository" // which was changed or removed
 	EndedByPurge      SeriesEnd = "purge"      // of the deleted cluster
+	EndedByRelease    SeriesEnd = "release"    // of the cluster to another owner
 	EndedByLoss       SeriesEnd = "loss"       // of the installation
 )
 
@@ -26,6 +27,7 @@ func (e SeriesEnd) Describe() string {
 		EndedByRollback:   "the rollback of an upgrade",
 		EndedByRepository: "a change of repository",
 		EndedByPurge:      "the purge of the cluster",
+		EndedByRelease:    "the release of the cluster",
 		EndedByLoss:       "the loss of the installation",
 		EndedByCutover:    "a cutover",
 	}[e]

@@ -33,6 +33,9 @@ const (
 
 	OpRestoreObject OperationKind = "restore-object" // copies a database or table from the backups into the cluster
 	OpCopy          OperationKind = "copy"           // makes the subscriber of a migration ready for a cutover
+
+	OpAdopt   OperationKind = "adopt"   // takes over running servers where they are
+	OpRelease OperationKind = "release" // leaves a cluster to Patroni or systemd
 )
 
 // OperationMode is a variant of a kind of operation.
@@ -136,7 +139,7 @@ var admissions = []admissionRule{
 		kind: OpDelete,
 		cancels: []OperationKind{
 			OpBackup, OpDrill, OpDump, OpDeleteBackup, OpRestore, OpClone, OpUpgrade, OpMove, OpCutover,
-			OpRestart, OpReinit, OpSwitchover, OpRotation, OpScrub, OpRestoreObject, OpCopy,
+			OpRestart, OpReinit, OpSwitchover, OpRotation, OpScrub, OpRestoreObject, OpCopy, OpAdopt, OpRelease,
 		},
 	},
 	{
@@ -151,6 +154,18 @@ var admissions = []admissionRule{
 	{
 		kind:          OpCopy,
 		refusedDuring: []OperationKind{OpRestore, OpClone, OpDelete},
+	},
+	{
+		kind:          OpAdopt,
+		refusedDuring: []OperationKind{OpAdopt, OpRelease, OpDelete},
+	},
+	{
+		kind:    OpRelease,
+		cancels: []OperationKind{OpBackup, OpDrill, OpDump, OpDeleteBackup, OpScrub},
+		refusedDuring: []OperationKind{
+			OpRestore, OpClone, OpUpgrade, OpMove, OpCutover, OpRestart, OpReinit, OpSwitchover, OpRotation, OpDelete,
+			OpRestoreObject, OpCopy, OpAdopt, OpRelease,
+		},
 	},
 }
 
@@ -185,6 +200,10 @@ func (k OperationKind) During(active OperationKind) Admission {
 // Admit returns a CodeConflict error if one of others, the operations of c, is active and excludes op. Repairs go
 // first: an operation that only waits, or works beside the running cluster, excludes none. A scrub counts as a repair.
 func (op Operation) Admit(c *Cluster, l *Leadership, others []Operation) error {
+	if err := c.CheckNoTransfer(); err != nil && op.Kind != c.Status.Transfer.Kind {
+		return err
+	}
+
 	isRepair := op.Mode == ModeRepair || op.Kind == OpScrub
 	for _, other := range others {
 		if isRepair && other.yieldsToRepairs(c, l) {

@@ -33,6 +33,9 @@ type Status struct {
 	Upgrade   *Upgrade        `json:"upgrade,omitempty"`   // changes without a new Revision until it replaces the data
 	Migration *Migration      `json:"migration,omitempty"` // changes without a new Revision until a cutover
 
+	Transfer    *Transfer    `json:"transfer,omitempty"`    // non-nil during an adoption or release
+	FormerOwner *FormerOwner `json:"formerOwner,omitempty"` // non-nil if the cluster was adopted
+
 	Data     Data         `json:"data,omitzero"`
 	Replaced []Generation `json:"replaced,omitempty"` // the data that restores and upgrades have set aside, oldest first
 }

@@ -49,6 +49,7 @@ var statusRules = []struct {
 	{"VirtualIPs", always(stays)},
 	{"VirtualIPError", always(stays)},
 	{"Reserved", always(stays)},
+	{"FormerOwner", always(stays)},
 
 	// These go by the names of the instances, which only a cutover changes.
 	{"Volumes", rules{
@@ -76,6 +77,10 @@ var statusRules = []struct {
 
 	// Work in progress. What a snapshot shows as pending may have been done since.
 	{"Restore", always(cleared)},
+	{"Transfer", rules{
+		byRestore: stays, byUndo: stays, byUpgrade: stays, byRollback: stays,
+		byCutover: stays, byStoreRestore: transferInDoubt,
+	}},
 	{"Upgrade", rules{
 		byRestore: stays, byUndo: stays, byUpgrade: stays, byRollback: upgradeRolledBack,
 		byCutover: upgradeCutOver, byStoreRestore: upgradeInDoubt,
@@ -349,4 +354,14 @@ func slotsInDoubt(r *replacement, _ string) {
 // changesMissed marks the declared subscriptions, whose publishers do not repeat what the outgoing data has confirmed.
 func changesMissed(r *replacement, _ string) {
 	r.next.Status.Data.SubscriptionGaps = subscriptionGaps(r.old, gapEarlierData)
+}
+
+// transferInDoubt ends a change of owner. A cluster without instances stays halted, or it would get empty ones.
+func transferInDoubt(r *replacement, field string) {
+	old := r.old.Status.Transfer
+	if !old.Stops() || old.In(model.StepShutDown) {
+		cleared(r, field)
+		return
+	}
+	r.next.Status.Transfer = &model.Transfer{Kind: old.Kind, Step: model.StepUnknown, Members: old.Members}
 }

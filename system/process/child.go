@@ -52,6 +52,8 @@ type Child struct {
 	Dir        string
 	Credential *syscall.Credential // nil means the daemon's user
 	MaxLine    int                 // of its output, in bytes; 0 means 4 MiB
+
+	unconfined bool // see RunAsRoot
 }
 
 // RunChild runs a child job with the priorities of jobs, in a unit of its own if the daemon is a systemd service. All
@@ -94,6 +96,23 @@ func RunChild[Request, Update any](
 	return latest, fmt.Errorf("%w: %w", ErrInterrupted, err)
 }
 
+// RunAsRoot is like RunChild, for a job that manages the host. The job has none of the daemon's restrictions, the normal
+// priorities, and may leave detached processes behind. Its last update is decoded into result, unless that is nil.
+func RunAsRoot(ctx context.Context, name string, args []string, request, result any) error {
+	c := Child{
+		Name:       name,
+		Args:       append(slices.Clone(args), "/dev/stdin"),
+		Env:        []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"},
+		Dir:        "/",
+		unconfined: true,
+	}
+	last, err := RunChild[any, json.RawMessage](ctx, c, request, nil)
+	if err != nil || result == nil || last == nil {
+		return err
+	}
+	return json.Unmarshal(last, result)
+}
+
 func (c Child) run(ctx context.Context, input []byte, output io.Writer) error {
 	binary, err := os.Executable()
 	if err := errors.Join(err, ctx.Err()); err != nil {
@@ -121,6 +140,7 @@ func (c Child) run(ctx context.Context, input []byte, output io.Writer) error {
 
 	if systemd.IsService() {
 		p := systemd.Command{Path: binary, Args: c.Args, Env: c.Env, Dir: c.Dir, Credential: c.Credential}
+		p.Unconfined = c.unconfined
 		return systemd.Run(overdue, c.Name, p, stdin, output)
 	}
 

@@ -31,11 +31,17 @@ func Run(ctx context.Context, task string, p Command, input *os.File, output io.
 	}
 	defer func() { _ = stop(context.WithoutCancel(ctx), name) }() // otherwise the next call does
 
-	properties := append(lowPriority(),
+	properties := []property{
 		set("Description", "pgctl task "+task),
 		set("StandardInputFileDescriptor", dbus.UnixFD(input.Fd())),
 		set("IgnoreSIGPIPE", false),
-		set("TimeoutStopUSec", uint64(taskStopTimeout.Microseconds())))
+		set("TimeoutStopUSec", uint64(taskStopTimeout.Microseconds())),
+	}
+	if p.Unconfined {
+		return run(ctx, name, p, output, properties...)
+	}
+
+	properties = append(properties, lowPriority()...)
 	if sandbox(p) == nil { // it must not be able to do more than the daemon
 		const filesAndUsers = 0b11001111 // CAP_CHOWN to CAP_FOWNER, CAP_SETGID and CAP_SETUID
 		properties = append(properties, set("NoNewPrivileges", true), set("CapabilityBoundingSet", uint64(filesAndUsers)),

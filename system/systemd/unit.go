@@ -46,6 +46,7 @@ type Command struct {
 	Output     *os.File            // receives stdout and stderr; nil means the journal
 	Credential *syscall.Credential // nil means root
 	Urgent     bool                // StartJob keeps the normal priorities
+	Unconfined bool                // Run keeps the normal priorities, and all rights of root
 }
 
 // UnitName returns the name of an instance's unit.

@@ -1,0 +1,47 @@
+package api
+
+import "github.com/pgctl/pgctl/model"
+
+// AdoptionRequest is the body of POST /v1/adoptions. It has either Patroni, or Host and DataDir.
+type AdoptionRequest struct {
+	Name     string `json:"name"` // of the new cluster
+	Team     string `json:"team,omitempty"`
+	Patroni  string `json:"patroni,omitempty"` // URL of the REST API of any member
+	Host     string `json:"host,omitempty"`
+	DataDir  string `json:"dataDir,omitempty"`
+	Manifest string `json:"manifest,omitempty"` // replaces the derived one
+
+	DryRun bool `json:"dryRun,omitempty"`
+	// Recover first starts a data directory in which no server runs, even in a dry run.
+	Recover bool `json:"recover,omitempty"`
+}
+
+// AdoptionPlan tells what an adoption does.
+type AdoptionPlan struct {
+	Manifest string            `json:"manifest"`
+	Owner    model.FormerOwner `json:"owner"`
+	Refusals []string          `json:"refusals,omitempty"`
+	Warnings []string          `json:"warnings,omitempty"` // what would change or break
+	Risks    []string          `json:"risks,omitempty"`    // that the cluster runs today
+
+	// NeedsRecovery is true if no server runs in the data directory, so that the rest is unknown.
+	NeedsRecovery bool `json:"needsRecovery,omitempty"`
+	// Operation is the adoption, if it has begun.
+	Operation model.OperationID `json:"operation,omitempty"`
+}
+
+// ReleaseRequest is the body of POST /v1/clusters/{name}/release.
+type ReleaseRequest struct {
+	Plain  bool `json:"plain,omitempty"` // leave plain PostgreSQL, even if the cluster came from Patroni
+	DryRun bool `json:"dryRun,omitempty"`
+}
+
+// ReleasePlan tells what a release does.
+type ReleasePlan struct {
+	Scope    string         `json:"scope,omitempty"` // of the Patroni that gets the cluster; empty for plain PostgreSQL
+	Members  []model.Member `json:"members"`         // the primary first
+	Refusals []string       `json:"refusals,omitempty"`
+	Warnings []string       `json:"warnings,omitempty"`
+	// Operation is the release, if it has begun.
+	Operation model.OperationID `json:"operation,omitempty"`
+}

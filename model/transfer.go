@@ -1,0 +1,168 @@
+package model
+
+import (
+	"slices"
+	"strings"
+)
+
+// A Member is one server of a cluster outside pgctl.
+type Member struct {
+	Name       string `json:"name,omitempty"` // in Patroni; empty for a plain server
+	Host       string `json:"host"`
+	DataDir    string `json:"dataDir,omitempty"`
+	ConfigFile string `json:"configFile,omitempty"` // postgresql.conf, which may be outside DataDir
+	// Unit is the systemd unit that runs Patroni. For a plain server it is that of PostgreSQL, if there is one.
+	Unit string `json:"unit,omitempty"`
+	// OtherUnits must not run either while pgctl has the cluster, such as vip-manager.
+	OtherUnits []string `json:"otherUnits,omitempty"`
+
+	Instance    string      `json:"instance,omitempty"` // that it becomes, or was
+	Incarnation Incarnation `json:"incarnation,omitempty"`
+	Checkpoint  LSN         `json:"checkpoint,omitempty"` // the latest in pg_control, once an adoption has stopped it
+}
+
+// Slot returns the name of the replication slot that Patroni keeps for m, or "" for a plain server.
+func (m Member) Slot() string {
+	name := strings.NewReplacer("-", "_", ".", "_").Replace(strings.ToLower(m.Name))
+	return name[:min(len(name), 63)]
+}
+
+// A FormerOwner is what ran a cluster before pgctl adopted it.
+type FormerOwner struct {
+	Scope    string   `json:"scope,omitempty"` // Patroni's name of the cluster; empty for a plain server
+	SystemID string   `json:"systemID"`
+	Timeline Timeline `json:"timeline"`
+	Members  []Member `json:"members"` // the primary first
+}
+
+// MemberOn returns the member that is on a host.
+func MemberOn(members []Member, host string) (Member, bool) {
+	if at := slices.IndexFunc(members, func(m Member) bool { return m.Host == host }); at >= 0 {
+		return members[at], true
+	}
+	return Member{}, false
+}
+
+// A Transfer is a change of a cluster's owner in progress: an adoption or a release. The members' hosts carry out one
+// step at a time. The cluster is pgctl's exactly while it has instances, so one commit changes the owner.
+type Transfer struct {
+	Kind    OperationKind `json:"kind"`
+	Step    TransferStep  `json:"step"`
+	Began   uint64        `json:"began"`           // store index at which Step began
+	Done    []string      `json:"done,omitempty"`  // hosts that have completed Step
+	Scope   string        `json:"scope,omitempty"` // as in FormerOwner; empty if the other side is plain PostgreSQL
+	Members []Member      `json:"members"`         // the primary first
+	Epoch   Epoch         `json:"epoch,omitempty"` // in which a release began
+
+	// Failure is why an adoption is being reverted.
+	Failure string `json:"failure,omitempty"`
+	// PrimaryFound is true once the primary of a failed adoption is known to be stopped or within Patroni's reach.
+	PrimaryFound bool `json:"primaryFound,omitempty"`
+}
+
+// TransferStep is a step of an adoption or release.
+type TransferStep string
+
+// The steps of an adoption, those that revert it, and those of a release. The last two kinds end with StepResume.
+const (
+	StepPrepare      TransferStep = "prepare"
+	StepPause        TransferStep = "pause"
+	StepDisable      TransferStep = "disable"
+	StepStopPrimary  TransferStep = "stop-primary"
+	StepStopStandbys TransferStep = "stop-standbys"
+	StepStart        TransferStep = "start" // the first in which the cluster is pgctl's
+	StepVerify       TransferStep = "verify"
+
+	StepRevert TransferStep = "revert"
+
+	StepCheck         TransferStep = "check"
+	StepShutDown      TransferStep = "shut-down" // the last in which the cluster is pgctl's
+	StepMoveOut       TransferStep = "move-out"
+	StepStartPrimary  TransferStep = "start-primary"
+	StepStartStandbys TransferStep = "start-standbys"
+	StepResume        TransferStep = "resume"
+
+	// StepUnknown follows a restore of the store, which cannot know what the hosts have done since its snapshot.
+	StepUnknown TransferStep = "unknown"
+)
+
+var transferSteps = map[TransferStep]struct {
+	next              TransferStep
+	primary, standbys bool // whose hosts act; if none, the Raft leader ends the step
+	text              string
+}{
+	StepPrepare:      {StepPause, true, true, "saving the configuration and creating pgctl's role"},
+	StepPause:        {StepDisable, true, true, "waiting until no member would fail over"},
+	StepDisable:      {StepStopPrimary, true, true, "keeping the units from starting, and checkpointing"},
+	StepStopPrimary:  {StepStopStandbys, true, true, "shutting the primary down"},
+	StepStopStandbys: {StepStart, false, true, "shutting the standbys down once they have all WAL"},
+	StepStart:        {StepVerify, false, false, "starting the same primary under pgctl"},
+	StepVerify:       {"", false, false, "waiting until the cluster is healthy"},
+
+	StepRevert: {StepResume, true, true, "starting the former units again"},
+
+	StepCheck:         {StepShutDown, true, true, "checking the hosts"},
+	StepShutDown:      {StepMoveOut, true, true, "stopping the instances and archiving the last WAL"},
+	StepMoveOut:       {StepStartPrimary, true, true, "renaming the data directories"},
+	StepStartPrimary:  {StepStartStandbys, true, false, "starting the primary"},
+	StepStartStandbys: {StepResume, false, true, "starting the standbys"},
+	StepResume:        {"", true, true, "leaving the cluster to its owner"},
+
+	StepUnknown: {"", false, false, "the store was restored meanwhile"},
+}
+
+// Next returns the step after s, or "" after the last.
+func (s TransferStep) Next() TransferStep { return transferSteps[s].next }
+
+// Describe returns the name of the step and what it does.
+func (s TransferStep) Describe() string { return string(s) + ": " + transferSteps[s].text }
+
+// In reports whether t, which may be nil, is at one of the steps.
+func (t *Transfer) In(steps ...TransferStep) bool { return t != nil && slices.Contains(steps, t.Step) }
+
+// Pending returns the hosts that have yet to complete the current step. t may be nil.
+func (t *Transfer) Pending() (hosts []string) {
+	if t == nil {
+		return nil
+	}
+
+	step := transferSteps[t.Step]
+	for n, m := range t.Members {
+		acts := n == 0 && step.primary || n > 0 && step.standbys
+		if acts && !slices.Contains(t.Done, m.Host) {
+			hosts = append(hosts, m.Host)
+		}
+	}
+	return hosts
+}
+
+// Reversible reports whether a failure leaves the cluster to the owner that it had. Later steps are retried instead.
+func (t *Transfer) Reversible() bool {
+	return t.In(StepPrepare, StepPause, StepDisable, StepStopPrimary, StepStopStandbys, StepCheck, StepShutDown)
+}
+
+// MaySkip reports whether the step may end without the pending hosts, which then catch up in StepResume.
+//
+// Patroni must not resume without its primary. A paused one that is cut off keeps taking writes.
+func (t *Transfer) MaySkip() bool {
+	if t.In(StepMoveOut, StepStartStandbys) {
+		return !slices.Contains(t.Pending(), t.Members[0].Host)
+	}
+	return t.In(StepStart, StepVerify) || t.In(StepRevert) && t.PrimaryFound
+}
+
+// Stops reports whether pgctl must neither run nor place instances of the cluster. t may be nil.
+func (t *Transfer) Stops() bool { return t != nil && !t.In(StepStart, StepVerify, StepCheck) }
+
+// IsHalted reports whether a restore in place or a change of owner keeps the instances from running.
+func (c *Cluster) IsHalted() bool { return c.Status.Restore.Stops() || c.Status.Transfer.Stops() }
+
+// CheckNoTransfer returns a CodeConflict error while a change of owner excludes other changes.
+func (c *Cluster) CheckNoTransfer() error {
+	t := c.Status.Transfer
+	if t == nil || t.In(StepStart, StepVerify, StepUnknown) {
+		return nil
+	}
+	return Errorf(CodeConflict, "cluster %s is changing its owner (%s)", c.Name, t.Step.Describe()).
+		WithHint("see pgctl operations %s", c.Name)
+}
