@@ -97,7 +97,8 @@ func (s *Secrets) NewPassword(cluster, role string) (string, model.Secret, error
 
 // GenerateMissing generates passwords for the roles of a cluster that have none in the local state, including the
 // replication role and, for a new cluster, the default superuser. A new standby cluster gets those of its source
-// instead, if it can. The caller must store them. It fails like [Secrets.NewPassword].
+// instead, if it can. The superuser of an adopted cluster gets one only if it is declared. The caller must store them.
+// It fails like [Secrets.NewPassword].
 func (s *Secrets) GenerateMissing(cluster model.Cluster) ([]model.Secret, error) {
 	exists := map[string]bool{}
 	for secret := range s.Store.State().Secrets(cluster.Name) {
@@ -108,7 +109,9 @@ func (s *Secrets) GenerateMissing(cluster model.Cluster) ([]model.Secret, error)
 	// A standby cluster, also after its cutover, has the password of its source, which must not be replaced unasked.
 	isNew := cluster.Revision == 0 && !cluster.Spec.Standby.Enabled()
 	ownsDatabase := slices.Contains(slices.Collect(maps.Values(cluster.Spec.Databases)), pgconfig.DefaultSuperuser)
-	if (isNew || ownsDatabase) && !slices.Contains(roles, pgconfig.DefaultSuperuser) {
+	stored, _ := s.Store.State().Cluster(cluster.Name)
+	adopted := cluster.Status.FormerOwner != nil || stored.Status.FormerOwner != nil
+	if (isNew || ownsDatabase) && !adopted && !slices.Contains(roles, pgconfig.DefaultSuperuser) {
 		roles = append(roles, pgconfig.DefaultSuperuser)
 	}
 	if cluster.Spec.Pooler.Enabled() {

@@ -68,3 +68,13 @@ func TestHostOfSubscriberGetsOnlyItsPassword(t *testing.T) {
 		}
 	}
 }
+
+func TestAdoptedSuperuserKeepsItsPassword(t *testing.T) {
+	s := &Secrets{IsServer: true, Store: NewStore(t)}
+	c := model.Cluster{Name: "shop", Status: model.Status{FormerOwner: &model.FormerOwner{}}}
+	c.Spec.Databases = map[string]string{"shop": pgconfig.DefaultSuperuser}
+	passwords, err := s.GenerateMissing(c)
+	if err != nil || len(passwords) != 1 || passwords[0].User != pgconfig.ReplicationRole {
+		t.Errorf("got %d passwords, want only that for replication: %v", len(passwords), err)
+	}
+}

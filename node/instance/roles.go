@@ -122,8 +122,8 @@ func (r *roleReconciler) fetchPasswords(ctx context.Context) error {
 	return nil
 }
 
-// desired adds the default superuser to the spec's roles. A cluster that began as a standby cluster has no password
-// for it, and keeps the role as its source had it.
+// desired adds the default superuser to the spec's roles. A cluster that was adopted or began as a standby cluster has
+// no password for it, and keeps the role as its source had it.
 func (r *roleReconciler) desired(spec model.ClusterSpec) roles.Spec {
 	users := map[string][]string{}
 	if r.passwords[config.DefaultSuperuser] != "" {
