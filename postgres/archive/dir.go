@@ -89,12 +89,12 @@ func (d Dir) checkOwner() error {
 	var stat syscall.Stat_t
 	parent := filepath.Dir(string(d))
 	self := model.OSUser(os.Geteuid())
-	if !self.Valid() || syscall.Lstat(parent, &stat) != nil {
+	if self == 0 || syscall.Lstat(parent, &stat) != nil {
 		return nil // writing the file reports the error
 	}
 
 	if owner := model.OSUser(stat.Uid); owner.Valid() && owner != self {
-		return model.Errorf(model.CodeRefused, "%s belongs to user %s instead of %s", parent, owner.Name(), self.Name()).
+		return model.Errorf(model.CodeRefused, "%s belongs to user %s instead of user ID %d", parent, owner.Name(), self).
 			WithHint("move it away")
 	}
 	return nil
