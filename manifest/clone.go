@@ -208,7 +208,7 @@ func ParseTarget(at, lsn string) (target model.Clone, err error) {
 }
 
 // CloneOf returns a cluster with the spec of source that restores it up to target. It omits what only the source can
-// have: the tags of its instances, its fixed virtual IPs and its deletion protection.
+// have: the tags of its instances, its ports, sockets and fixed addresses, and its deletion protection.
 func CloneOf(source model.Cluster, name string, target model.Clone) *model.Cluster {
 	c := source
 	target.Cluster = source.Name
@@ -221,6 +221,12 @@ func CloneOf(source model.Cluster, name string, target model.Clone) *model.Clust
 	c.Spec.DeletionProtection = false
 	c.Spec.Subscriptions = nil
 
+	if name != source.Name {
+		c.Spec.Port = 0
+		c.Spec.PatroniPort = 0
+		c.Spec.ListenAddresses = nil
+		c.Spec.SocketDirs = nil
+	}
 	if source.UpgradePending() {
 		c.Spec.Version = source.Status.Upgrade.From
 	}

@@ -32,6 +32,7 @@ var sections = []section{
 	slotsSection,
 	secretsSection,
 	sourceRangesSection,
+	listenSection,
 	placementSection,
 	windowsSection,
 	tuningSection,

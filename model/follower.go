@@ -105,6 +105,8 @@ func (c *Cluster) Follow(f Cluster) Cluster {
 	s.Tags = f.Renumber(c.Spec.Tags)
 
 	s.DeletionProtection = false
+	s.Port = 0
+	s.PatroniPort = 0
 	s.Pooler = Pooler{}
 	s.VirtualIPs = nil
 	s.Slots = nil

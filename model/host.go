@@ -38,6 +38,9 @@ type Host struct {
 
 	EnforcingPools []string `json:"enforcingPools,omitempty"` // those of Pools that enforce the sizes of volumes
 
+	// ForeignPorts are the TCP ports on which other programs listen, sorted, without system and ephemeral ones.
+	ForeignPorts []int `json:"foreignPorts,omitempty"`
+
 	// ClosedPAM lists the files and directories of the PAM module whose modes keep PostgreSQL out.
 	ClosedPAM []string `json:"closedPam,omitempty"`
 }

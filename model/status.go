@@ -10,7 +10,7 @@ type Status struct {
 
 	OSUser OSUser `json:"osUser,omitempty"` // allocated by the store when the cluster is created
 
-	Port int `json:"port"` // PostgreSQL port on every host; allocated by the store
+	Port int `json:"port"` // PostgreSQL port on every host: that of the spec, or allocated by the store
 	// The ports of the enabled poolers, allocated by the store from the same range as Port.
 	PoolerPort        int `json:"poolerPort,omitempty"`
 	ReplicaPoolerPort int `json:"replicaPoolerPort,omitempty"`

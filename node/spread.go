@@ -56,7 +56,7 @@ func (c *controller) hostRooms(state State) map[string]placement.Room {
 			}
 			if cluster, ok := state.Cluster(name); ok && !slices.Contains(cluster.Status.Reserved, a.Host) {
 				host, _ := state.Host(a.Host)
-				rooms[a.Host] = room.With(placement.Demand(&cluster, &host))
+				rooms[a.Host] = room.With(&cluster, &host)
 			}
 		}
 	}

@@ -5,28 +5,19 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
-	"slices"
-	"strconv"
 	"time"
-
-	"github.com/hashicorp/go-memdb"
 
 	"github.com/pgctl/pgctl/model"
 )
 
-// Settings for the range of ports assigned to clusters, and their defaults.
-const (
-	SettingPortFirst = "postgres.port.first"
-	SettingPortLast  = "postgres.port.last"
-	defaultPortFirst = 5432
-	defaultPortLast  = 5999
-	maxClusterName   = 63
-)
+const maxClusterName = 63
 
-var clustersTable = newTable("clusters", func(c *model.Cluster) string { return c.Name }, reservingIndex)
+var clustersTable = newTable("clusters", func(c *model.Cluster) string { return c.Name },
+	reservingIndex, choosingIndex)
 
-// PutCluster creates a cluster or updates its spec. A new cluster is assigned the lowest free port.
-// It fails with CodeRefused if the hosts of its instances, or those in Status.Reserved, lack the room for what it adds.
+// PutCluster creates a cluster or updates its spec. A new cluster gets the port of its spec, or the lowest free one.
+// It fails with CodeRefused if the hosts of its instances, or those in Status.Reserved, lack the room or the ports for
+// what it adds.
 //
 // The cluster keeps its stored Status. Of Cluster.Status, only the results of planning are read: Tuned, Reserved,
 // whether there is an Upgrade, and for a new cluster Data.Origin and the OSUser from which a free one is looked for.
@@ -156,58 +147,6 @@ func (t *tx) initialStatus(planned *model.Cluster) model.Status {
 func (t *tx) newClusterID(name string) model.ClusterID {
 	sum := sha256.Sum256(fmt.Append(nil, name, " ", t.index, " ", t.at.UnixNano()))
 	return model.ClusterID(hex.EncodeToString(sum[:8]))
-}
-
-// assignPorts gives next the ports that old has. For any that it lacks, it takes the one that is reserved for it, or
-// the lowest that is neither used nor reserved.
-func assignPorts(t *tx, old, next *model.Cluster) error {
-	first, last := portRange(t.txn)
-	from := first
-	exhausted := false
-	own, others := t.reservedPorts(next)
-	assign := func(needed bool, port, reserved int) int {
-		if !needed {
-			return 0
-		}
-		if port == 0 && reserved != 0 {
-			port = t.derived.freePort(reserved, reserved)
-		}
-		for port == 0 && !exhausted {
-			free := t.derived.freePort(from, last)
-			from = free + 1
-			exhausted = free == 0
-			if !others[free] && !slices.Contains(own.Ports(), free) {
-				port = free
-			}
-		}
-		return port
-	}
-
-	next.Status.Port = assign(true, old.Status.Port, own.Port)
-	next.Status.PoolerPort = assign(next.Spec.Pooler.Primary, old.Status.PoolerPort, own.PoolerPort)
-	next.Status.ReplicaPoolerPort = assign(next.Spec.Pooler.Replica, old.Status.ReplicaPoolerPort, own.ReplicaPoolerPort)
-	if exhausted {
-		return model.Errorf(model.CodeConflict, "no free PostgreSQL port between %d and %d", first, last).
-			WithHint("raise the setting %s, or delete clusters", SettingPortLast)
-	}
-	return nil
-}
-
-// PortRange returns the first and last port that a cluster or pooler can get.
-func (s *State) PortRange() (first, last int) { return portRange(s.txn) }
-
-func portRange(txn *memdb.Txn) (first, last int) {
-	first = portSetting(txn, SettingPortFirst, defaultPortFirst)
-	return first, portSetting(txn, SettingPortLast, min(first+defaultPortLast-defaultPortFirst, 65535))
-}
-
-func portSetting(txn *memdb.Txn, key string, fallback int) int {
-	if s := get[Setting](txn, settingsTable, key); s != nil {
-		if port, err := strconv.Atoi(s.Value); err == nil {
-			return port
-		}
-	}
-	return fallback
 }
 
 // DeleteCluster marks a cluster as deleted. Its instances are stopped and their data is retained for Keep.

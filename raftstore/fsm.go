@@ -38,7 +38,9 @@ func newFSM(log *slog.Logger) *fsm {
 	return f
 }
 
-func newDerived() *derived { return &derived{events: map[string]int{}, byHost: hostIndex{}} }
+func newDerived() *derived {
+	return &derived{ports: map[int]int{}, events: map[string]int{}, byHost: hostIndex{}}
+}
 
 // replace swaps in a new database and wakes all watchers.
 func (f *fsm) replace(db *memdb.MemDB, d *derived, index uint64) {

@@ -91,6 +91,9 @@ func (c SetInstances) apply(t *tx) error {
 			if err := checkHostAllowed(t, cluster, next.Host); err != nil {
 				return err
 			}
+			if err := newLedger(t.txn, t.derived.byHost, nil).checkPortsOn(cluster, next.Host); err != nil {
+				return err
+			}
 		}
 
 		next.Added = t.addedAt(old, &next)

@@ -45,6 +45,9 @@ func (c SetUpgrade) minLevel() int {
 }
 
 func (c PutHost) minLevel() int {
+	if len(c.Host.ForeignPorts) > 0 {
+		return levelSchemas
+	}
 	lacksLZ4 := func(v model.PostgresVersion) bool { return v.LacksLZ4 }
 	return levelIf(slices.ContainsFunc(c.Host.Postgres, lacksLZ4), levelSchemas)
 }
@@ -63,6 +66,9 @@ func (s *State) AllHaveLZ4(major int) bool {
 func (c RecordScrub) minLevel() int { return levelIf(c.Hidden, levelProofs) }
 
 func (c PutCluster) minLevel() int {
+	if s := &c.Cluster.Spec; s.ChoosesPorts() || len(s.ListenAddresses) > 0 || len(s.SocketDirs) > 0 {
+		return levelSchemas
+	}
 	for _, name := range model.RepositoryNames() {
 		if b := c.Cluster.Spec.Backup.Of(name); b.KeepMonthly != 0 || b.KeepYearly != 0 || b.MaxRestoreTime != 0 {
 			return levelSchemas

@@ -16,9 +16,10 @@ const SettingOvercommit = "overcommit."
 // DefaultOvercommit is the factor of a resource without a setting.
 const DefaultOvercommit = 1.0
 
-// reservingIndex finds the few clusters that have reserved room for instances that are not placed yet.
+// reservingIndex finds the few clusters that have reserved room for instances that are not placed yet, or that can
+// return to replaced ones.
 var reservingIndex = index[model.Cluster]{"reserving", func(c *model.Cluster) string {
-	if len(c.Status.Reserved) == 0 {
+	if len(c.Status.Reserved) == 0 && len(c.Status.Replaced) == 0 {
 		return ""
 	}
 	return "yes"
@@ -31,13 +32,14 @@ func (s *State) Rooms(pending ...model.Cluster) map[string]placement.Room {
 	for h := range rows[model.Host](s.txn, hostsTable, "id_prefix", "") {
 		room := l.room(h)
 		room.Disks = s.Disks(h.Name)
+		room.Ports = l.ports(h.Name)
 		rooms[h.Name] = room
 	}
 	return rooms
 }
 
-// CheckRoom returns the error with which PutCluster would refuse next for a lack of room on its hosts, once the
-// clusters in earlier have been stored.
+// CheckRoom returns the error with which PutCluster would refuse next for a lack of room or ports on its hosts, once
+// the clusters in earlier have been stored.
 func (s *State) CheckRoom(next *model.Cluster, earlier ...model.Cluster) error {
 	return newLedger(s.txn, s.byHost, earlier).checkGrowth(next)
 }
@@ -49,6 +51,7 @@ type ledger struct {
 	overcommit placement.Overcommit
 	pending    map[string]*model.Cluster   // replace the stored clusters of the same names
 	reserving  map[string][]*model.Cluster // by host in their Reserved
+	returning  map[string][]*model.Cluster // by host of an instance in their Replaced
 }
 
 func newLedger(txn *memdb.Txn, byHost hostIndex, pending []model.Cluster) ledger {
@@ -58,6 +61,7 @@ func newLedger(txn *memdb.Txn, byHost hostIndex, pending []model.Cluster) ledger
 		overcommit: placement.Overcommit{},
 		pending:    map[string]*model.Cluster{},
 		reserving:  map[string][]*model.Cluster{},
+		returning:  map[string][]*model.Cluster{},
 	}
 
 	for _, r := range []placement.Resource{placement.CPU, placement.Memory, placement.Storage("")} {
@@ -83,18 +87,27 @@ func newLedger(txn *memdb.Txn, byHost hostIndex, pending []model.Cluster) ledger
 		if l.pending[c.Name] == nil {
 			reserve(c)
 		}
+		for _, g := range c.Status.Replaced {
+			for _, i := range g.Instances {
+				l.returning[i.Host] = append(l.returning[i.Host], c)
+			}
+		}
 	}
 	return l
+}
+
+// cluster returns the pending or else the stored cluster, or nil.
+func (l ledger) cluster(name string) *model.Cluster {
+	if c := l.pending[name]; c != nil {
+		return c
+	}
+	return get[model.Cluster](l.txn, clustersTable, name)
 }
 
 func (l ledger) room(h *model.Host) placement.Room {
 	room := placement.Room{Capacity: h.Capacity, Overcommit: l.overcommit, Reserved: placement.Amounts{}}
 	for _, i := range l.byHost[h.Name] {
-		c := l.pending[i.Cluster]
-		if c == nil {
-			c = get[model.Cluster](l.txn, clustersTable, i.Cluster)
-		}
-		if c != nil {
+		if c := l.cluster(i.Cluster); c != nil {
 			room.Reserved.Add(placement.Held(c, i, h))
 		}
 	}
@@ -125,6 +138,10 @@ func reportingHost(txn *memdb.Txn, name string) *model.Host {
 // on an overcommitted host can therefore still make other changes.
 func (l ledger) checkGrowth(next *model.Cluster) error {
 	old := get[model.Cluster](l.txn, clustersTable, next.Name)
+	if err := l.checkPorts(old, next); err != nil {
+		return err
+	}
+
 	short := placement.Shortages{}
 	for _, host := range next.Status.Reserved {
 		h := reportingHost(l.txn, host)

@@ -234,7 +234,7 @@ func (t *tx) touchCluster(name string) {
 // derived caches data that would be expensive to compute from the rows. Only the goroutine that applies
 // entries uses it.
 type derived struct {
-	ports        [65536 / 64]uint64
+	ports        map[int]int    // cluster count by port
 	events       map[string]int // event count by cluster; "" for events without one
 	ownerEvents  map[model.Owner]int
 	totalEvents  int
@@ -251,8 +251,8 @@ type hostIndex map[string][]*model.Instance
 func (d *derived) update(c change) {
 	switch c.table {
 	case clustersTable:
-		d.markPort(c.before, false)
-		d.markPort(c.after, true)
+		d.countPorts(c.before, -1)
+		d.countPorts(c.after, +1)
 	case instancesTable:
 		d.indexInstance(c.before, false)
 		d.indexInstance(c.after, true)
@@ -265,20 +265,14 @@ func (d *derived) update(c change) {
 	}
 }
 
-func (d *derived) markPort(row any, taken bool) {
+func (d *derived) countPorts(row any, n int) {
 	c, ok := row.(*model.Cluster)
 	if !ok {
 		return
 	}
 
-	for _, port := range []int{c.Status.Port, c.Status.PoolerPort, c.Status.ReplicaPoolerPort} {
-		switch {
-		case port <= 0 || port > 65535:
-		case taken:
-			d.ports[port/64] |= 1 << (port % 64)
-		default:
-			d.ports[port/64] &^= 1 << (port % 64)
-		}
+	for _, port := range c.Ports(0) {
+		tally(&d.ports, port, n)
 	}
 }
 
@@ -343,7 +337,7 @@ func tally[K comparable](counts *map[K]int, key K, n int) {
 // freePort returns the lowest unassigned port in [first, last], or 0 if there is none.
 func (d *derived) freePort(first, last int) int {
 	for p := first; p <= last; p++ {
-		if d.ports[p/64]&(1<<(p%64)) == 0 {
+		if d.ports[p] == 0 {
 			return p
 		}
 	}

@@ -165,11 +165,12 @@ func (s Scheme) expand(format string, c *model.Cluster) string {
 type Conflict struct{ Name, Cluster, Owner string }
 
 // Assign returns the names of all clusters, by cluster. The API refuses changes that cause a conflict, but two
-// concurrent ones can pass. The cluster with the lower port then keeps the name: ports never change, and are allocated
-// in ascending order.
+// concurrent ones can pass. The older cluster then keeps the name.
 func (s Scheme) Assign(clusters []model.Cluster) (map[string]Names, []Conflict) {
 	clusters = slices.Clone(clusters)
-	slices.SortFunc(clusters, func(a, b model.Cluster) int { return cmp.Compare(a.Status.Port, b.Status.Port) })
+	slices.SortFunc(clusters, func(a, b model.Cluster) int {
+		return cmp.Or(a.Status.Created.Compare(b.Status.Created), strings.Compare(a.Name, b.Name))
+	})
 
 	assigned := make(map[string]Names, len(clusters))
 	owners := map[string]string{}

@@ -4,6 +4,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pgctl/pgctl/model"
 )
@@ -66,8 +67,8 @@ func TestInvalidSettings(t *testing.T) {
 }
 
 func TestConflicts(t *testing.T) {
-	shop := model.Cluster{Name: "shop", Status: model.Status{Port: 5432}}
-	repl := model.Cluster{Name: "shop-repl", Status: model.Status{Port: 5433}}
+	shop := model.Cluster{Name: "shop", Status: model.Status{Created: time.Unix(1, 0)}}
+	repl := model.Cluster{Name: "shop-repl", Status: model.Status{Created: time.Unix(2, 0)}}
 	both := []model.Cluster{repl, shop}
 	s := scheme()
 	if s.CheckCluster(&repl, []model.Cluster{shop}) == nil || s.CheckCluster(&shop, []model.Cluster{repl}) == nil ||

@@ -205,7 +205,7 @@ func (r Request) obstacles() map[string]string {
 	pooled := slices.ContainsFunc(r.Hosts, func(h Host) bool { return len(h.Pools) > 0 })
 	reasons := map[string]string{}
 	for _, h := range r.Hosts {
-		reasons[h.Name] = rejectionReason(r.Cluster.Spec, h, taken[h.Name], pooled)
+		reasons[h.Name] = cmp.Or(rejectionReason(r.Cluster.Spec, h, taken[h.Name], pooled), h.portObstacle(&r.Cluster))
 		if !r.Limits.Allows(&h.Host) {
 			reasons[h.Name] = "is not among the hosts of team " + r.Cluster.Team
 		} else if o := r.Cluster.Status.Data.Origin; o != nil && o.Host != "" && o.Host != h.Name && len(r.Instances) == 0 {

@@ -132,13 +132,14 @@ type Room struct {
 	Overcommit Overcommit
 	Reserved   Amounts
 	Disks      []model.DiskUsage // what is really in use, whatever is reserved
+	Ports      Ports
 }
 
-// With returns a copy of r in which more is reserved too.
-func (r Room) With(more Amounts) Room {
-	reserved := Amounts{}
+// With returns a copy of r, the room of h, with a new instance of c.
+func (r Room) With(c *model.Cluster, h *model.Host) Room {
+	reserved := Demand(c, h)
 	reserved.Add(r.Reserved)
-	reserved.Add(more)
+	r.Ports.Clusters = append(slices.Clip(r.Ports.Clusters), c)
 	r.Reserved = reserved
 	return r
 }

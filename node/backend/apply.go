@@ -236,7 +236,7 @@ func (h *handlers) storeCluster(
 		return 0, err
 	}
 
-	cluster.Status.OSUser = h.proposeOSUser(cluster.Name)
+	cluster.Status.OSUser = h.proposeOSUser(&cluster)
 	return h.commitWithRoom(ctx, cluster, func(cluster model.Cluster) (uint64, error) {
 		put := raftstore.PutCluster{Cluster: cluster, Expect: &cluster.Revision, Secrets: passwords, TakeOver: takeOver}
 		return server.Commit(ctx, h.Store, slices.Concat(adopted, []raftstore.Command{put}, changeEvent(plan))...)
@@ -261,10 +261,11 @@ func changeEvent(plan api.ClusterPlan) []raftstore.Command {
 	}
 }
 
-// proposeOSUser returns the OS user to ask for in case the cluster is new, or 0.
-func (h *handlers) proposeOSUser(cluster string) model.OSUser {
-	if !h.Units || !settings.IsolateClusters.Get(h.Store.State().SettingValue) {
+// proposeOSUser returns the OS user to ask for in case the cluster is new, or 0. Only postgres can write to a
+// directory such as /var/run/postgresql.
+func (h *handlers) proposeOSUser(cluster *model.Cluster) model.OSUser {
+	if !h.Units || len(cluster.Spec.SocketDirs) > 0 || !settings.IsolateClusters.Get(h.Store.State().SettingValue) {
 		return 0
 	}
-	return model.PreferredOSUser(cluster)
+	return model.PreferredOSUser(cluster.Name)
 }

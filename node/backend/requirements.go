@@ -148,9 +148,15 @@ func missingExtensions(hosts []*model.Host, major int) (warnings []string) {
 func place(state *raftstore.State, limits model.TeamLimits, cluster *model.Cluster) (placement.Plan, error) {
 	request := placement.Request{Cluster: *cluster, Limits: limits}
 	request.Instances = slices.Collect(state.Instances(cluster.Name))
+	var rooms map[string]placement.Room
+	if cluster.Spec.ChoosesPorts() { // adding them up is slow in a large installation
+		rooms = state.Rooms()
+	}
+
 	for h := range state.Hosts() {
+		room := placement.Room{Ports: rooms[h.Name].Ports}
 		load := len(slices.Collect(state.InstancesOf(h.Name)))
-		request.Hosts = append(request.Hosts, placement.Host{Host: h, Alive: true, Instances: load})
+		request.Hosts = append(request.Hosts, placement.Host{Host: h, Alive: true, Instances: load, Room: room})
 	}
 	return placement.Place(request)
 }

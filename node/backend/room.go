@@ -17,6 +17,8 @@ func reserve(state *raftstore.State, live Heartbeats, wanted *model.Cluster, ear
 	old, exists := state.Cluster(wanted.Name)
 	wanted.Status.Reserved = nil
 	wanted.Status.Volumes = old.Status.Volumes
+	wanted.Status.PoolerPort = old.Status.PoolerPort
+	wanted.Status.ReplicaPoolerPort = old.Status.ReplicaPoolerPort
 	if err := state.CheckRoom(wanted, earlier...); err != nil {
 		return err
 	}

@@ -71,12 +71,11 @@ func (d *daemon) services() []service.Service {
 // portReservations returns the controller that keeps the OS users of clusters from each other's ports.
 func (d *daemon) portReservations() service.Controller {
 	ports := instance.PortReservations{
-		Store:        d.store,
-		Host:         d.config.Name,
-		Daemon:       d.config.Listen.Ports(),
-		DaemonPortOf: d.features.Hooks.DaemonPortOf,
-		HasNFTables:  d.gate != nil,
-		Log:          d.log,
+		Store:       d.store,
+		Host:        d.config.Name,
+		Daemon:      d.config.Listen.Ports(),
+		HasNFTables: d.gate != nil,
+		Log:         d.log,
 	}
 	return ports.Controller()
 }

@@ -82,9 +82,6 @@ type Hooks struct {
 	SourceRepository func(context.Context, *model.Cluster) (access, other []byte, err error)
 	SourceGroups     func(*model.Cluster) []uint32
 
-	// See [instance.PortReservations].
-	DaemonPortOf func(*raftstore.State, *model.Cluster) int
-
 	// See node.Config.
 	WarmUp func(ctx context.Context, cluster string, to model.Incarnation)
 

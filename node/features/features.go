@@ -35,6 +35,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/people"
 	"github.com/pgctl/pgctl/node/features/pgviews"
 	"github.com/pgctl/pgctl/node/features/poolers"
+	"github.com/pgctl/pgctl/node/features/ports"
 	"github.com/pgctl/pgctl/node/features/prewarm"
 	"github.com/pgctl/pgctl/node/features/profiles"
 	"github.com/pgctl/pgctl/node/features/repositories"
@@ -103,6 +104,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		// These take part in plans, in this order.
 		defaults.New(),
 		teams.New(env), // refuses what a team may not name, before another planner looks at it
+		ports.New(env),
 		imports.New(env),
 		migrations.New(env, imports.SourceLogin(env)),
 		subscriptions.New(env),

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -225,12 +226,13 @@ func effectiveParameters(spec model.ClusterSpec) map[string]string {
 func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (config.Settings, error) {
 	rc := st.runtime
 	port, members := c.cluster.endpoints()
+	listen := model.WithListenAddresses(model.ListenAddress(c.listen, spec.ListensOnVirtualIPs()), spec.ListenAddresses)
 	settings := config.Settings{
 		Major:           spec.Version,
 		Instance:        c.self.Name,
 		Port:            port,
-		Listen:          model.ListenAddress(c.listen, spec.ListensOnVirtualIPs()),
-		SocketDir:       c.socketDir,
+		Listen:          strings.Join(listen, ","),
+		SocketDir:       strings.Join(append([]string{c.socketDir}, spec.SocketDirs...), ","),
 		TLS:             c.pg.TLS(),
 		Parameters:      effectiveParameters(spec),
 		SyncNames:       rc.SyncNames,

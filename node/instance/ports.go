@@ -20,13 +20,11 @@ const reservationCheckInterval = time.Minute
 // daemon's ports and from those that other clusters can get. The reservations outlive the daemon. No instance waits for
 // them: a host learns of one long before it first starts.
 type PortReservations struct {
-	Store  *raftstore.Store
-	Host   string
-	Daemon []int // its ports
-	// DaemonPortOf returns a further port on which the daemon answers for a cluster, or 0.
-	DaemonPortOf func(*raftstore.State, *model.Cluster) int
-	HasNFTables  bool
-	Log          *slog.Logger
+	Store       *raftstore.Store
+	Host        string
+	Daemon      []int // its ports
+	HasNFTables bool
+	Log         *slog.Logger
 }
 
 // Controller returns the host controller.
@@ -66,8 +64,8 @@ func (p PortReservations) Controller() service.Controller {
 func (p PortReservations) reserved(state *raftstore.State) []gate.PortRange {
 	first, last := state.PortRange()
 	all := []gate.PortRange{{First: first, Last: last}}
-	if from := p.DaemonPortOf(state, &model.Cluster{Status: model.Status{Port: first}}); from > 0 {
-		all = append(all, gate.PortRange{First: from, Last: from + last - first})
+	if offset := state.PatroniOffset(); offset > 0 {
+		all = append(all, gate.PortRange{First: first + offset, Last: last + offset})
 	}
 	for _, port := range p.Daemon {
 		all = append(all, gate.PortRange{First: port, Last: port})
@@ -79,8 +77,9 @@ func (p PortReservations) owners(state *raftstore.State) map[int]model.OSUser {
 	owners := map[int]model.OSUser{}
 	for i := range state.InstancesOf(p.Host) {
 		c, _ := state.Cluster(i.Cluster)
-		if _, taken := owners[p.DaemonPortOf(state, &c)]; !taken {
-			owners[p.DaemonPortOf(state, &c)] = 0
+		patroni := c.PatroniPort(state.PatroniOffset())
+		if _, taken := owners[patroni]; !taken {
+			owners[patroni] = 0
 		}
 		for _, kind := range model.Services {
 			owners[c.PortOf(kind)] = c.Status.OSUser

@@ -75,6 +75,7 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 		DiskProbes:  deps.DiskProbes,
 		WALRoot:     walRoot,
 		OtherPort:   cluster.Status.OtherPort,
+		MoreSockets: func() []string { return c.cluster.spec().SocketDirs },
 	})
 	if err != nil {
 		return nil, err

@@ -85,7 +85,13 @@ func (r *Registrar) register(ctx context.Context, _ service.Key) (time.Duration,
 	r.Credentials(&host)
 	host.Capacity = r.Capacity(stored.Capacity, host.Pools)
 
+	host.ForeignPorts = r.foreignPorts()
+	if r.anyInPortRange(host.ForeignPorts) {
+		again = min(again, foreignPortInterval)
+	}
+
 	if !r.Store.State().Supports(raftstore.PutHost{Host: host}) {
+		host.ForeignPorts = nil
 		host.Postgres = withoutNewFields(host.Postgres)
 		again = time.Second // WAL is compressed once all hosts are upgraded, unless this one objects
 	}

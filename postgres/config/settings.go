@@ -44,9 +44,9 @@ type TLS struct {
 type Settings struct {
 	Major     int    // PostgreSQL major version
 	Instance  string // becomes cluster_name
-	Listen    string // an IP address or "*"
+	Listen    string // comma-separated addresses, or "*"; PostgreSQL skips those that the host lacks
 	Port      int
-	SocketDir string
+	SocketDir string // comma-separated directories; the agent and the PAM module use the first
 	TLS       TLS
 
 	Parameters    map[string]string // user parameters; guarded names are rejected

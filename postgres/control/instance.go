@@ -92,6 +92,7 @@ type Options struct {
 	Processes   Processes
 	DiskProbes  *DiskProbes       // shared by the instances of a host; may be nil
 	Groups      func() []uint32   // further groups of the postmaster; may be nil
+	MoreSockets func() []string   // further socket directories, which Start prepares; may be nil
 	OnRepair    func(what string) // called for each configuration repair; may be nil, must not block
 	Log         *slog.Logger
 }

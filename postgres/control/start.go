@@ -122,11 +122,8 @@ func (i *Instance) prepareStart(ctx context.Context) error {
 	if err := remove(i.Files(), i.file("postmaster.pid")); err != nil {
 		return err
 	}
-	lock := i.socketPath() + ".lock"
-	if text, err := i.Files().ReadFile(lock); err == nil && strings.Contains(string(text), "\n"+i.PGData()+"\n") {
-		if err := remove(i.Files(), lock); err != nil {
-			return err
-		}
+	if err := i.prepareSockets(); err != nil {
+		return err
 	}
 
 	if err := i.placeTablespaces(ctx); err != nil {

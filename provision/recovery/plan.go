@@ -189,7 +189,7 @@ var portNames = []string{"port", "pooler's port", "replica pooler's port"} // as
 func (n network) predict(old model.Reservation, spec model.ClusterSpec) (kept []model.VirtualIP, changes []string) {
 	for i, port := range old.Ports() {
 		for _, c := range n.clusters {
-			if port != 0 && slices.Contains(c.Reservation().Ports(), port) {
+			if port != 0 && port != spec.Port && slices.Contains(c.Reservation().Ports(), port) {
 				changes = append(changes, fmt.Sprintf("its %s will change: %d belongs to %s", portNames[i], port, c.Name))
 			}
 		}

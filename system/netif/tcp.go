@@ -32,18 +32,9 @@ func socketRequest(family byte, states uint32) []byte {
 	return request
 }
 
-// ClosedPorts returns those of the TCP ports on which no process listens, on any address. It does not connect to them.
-// It needs a kernel with CONFIG_INET_DIAG.
-func ClosedPorts(ports []int) (map[int]bool, error) {
-	closed := map[int]bool{}
-	for _, port := range ports {
-		closed[port] = true
-	}
-
-	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
-		if len(closed) == 0 {
-			break
-		}
+// Listeners returns the local ends of the listening TCP sockets. It needs a kernel with CONFIG_INET_DIAG.
+func Listeners() (all []netip.AddrPort, err error) {
+	for family, size := range map[byte]int{unix.AF_INET: net.IPv4len, unix.AF_INET6: net.IPv6len} {
 		request := socketRequest(family, 1<<unix.BPF_TCP_LISTEN)
 		sockets, err := execute(unix.NETLINK_SOCK_DIAG, unix.SOCK_DIAG_BY_FAMILY, netlink.Dump, request)
 		if err != nil {
@@ -52,9 +43,30 @@ func ClosedPorts(ports []int) (map[int]bool, error) {
 
 		for _, m := range sockets {
 			if len(m.Data) >= replyIDStart+socketIDSize {
-				delete(closed, int(binary.BigEndian.Uint16(m.Data[replyIDStart:])))
+				all = append(all, parseSocketID(m.Data[replyIDStart:][:socketIDSize], size).Local)
 			}
 		}
+	}
+	return all, nil
+}
+
+// ClosedPorts returns those of the TCP ports on which no process listens, on any address. It does not connect to them.
+// It fails like Listeners.
+func ClosedPorts(ports []int) (map[int]bool, error) {
+	closed := map[int]bool{}
+	if len(ports) == 0 {
+		return closed, nil
+	}
+	listeners, err := Listeners()
+	if err != nil {
+		return nil, err
+	}
+
+	for _, port := range ports {
+		closed[port] = true
+	}
+	for _, l := range listeners {
+		delete(closed, int(l.Port()))
 	}
 	return closed, nil
 }

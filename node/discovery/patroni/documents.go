@@ -155,7 +155,8 @@ func describeCluster(state *raftstore.State, c *model.Cluster, l *model.Leadersh
 		o := describeMember(&live[at], l, primaryEnd(l, live))
 		o["host"] = host.Address
 		o["port"] = c.Status.Port
-		o["api_url"] = "http://" + net.JoinHostPort(host.Address, strconv.Itoa(Port(state, c))) + "/patroni"
+		port := c.PatroniPort(state.PatroniOffset())
+		o["api_url"] = "http://" + net.JoinHostPort(host.Address, strconv.Itoa(port)) + "/patroni"
 		if tags := describeTags(c.Spec.Tags[i.Name]); len(tags) > 0 {
 			o["tags"] = tags
 		}

@@ -4,6 +4,7 @@ import (
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
 // New returns the feature that answers load balancers like Patroni's read-only API.
@@ -16,15 +17,13 @@ func New(env feature.Env) feature.Feature {
 		Live:    env.LiveStatus,
 		Log:     env.Log,
 	}
-	check := func(_, value string) error { return CheckPortOffset(value) }
 
 	return feature.Feature{
 		EarlyControllers: []service.Controller{listeners.Controller()},
-		Hooks:            feature.Hooks{DaemonPortOf: Port},
 		Settings: []settings.Declaration{
 			settings.Raw{
-				Name: SettingPortOffset, Default: "2576", Check: check,
-				Doc: "Added to the port of a cluster for Patroni's read-only API; 0 turns that off",
+				Name: raftstore.SettingPatroniOffset, Default: "2576", Check: checkPortOffset,
+				Doc: "Added to the port of a cluster for Patroni's read-only API; 0 turns that off. patroniPort overrides it",
 			},
 		},
 	}

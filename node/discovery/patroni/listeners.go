@@ -5,14 +5,19 @@ package patroni
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"strconv"
+	"strings"
+	"syscall"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/connlimit"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
@@ -21,37 +26,22 @@ import (
 )
 
 const (
-	// SettingPortOffset is added to a cluster's PostgreSQL port to get the port of this API. 0 disables the API.
-	SettingPortOffset = "patroni.port.offset"
-	// defaultPortOffset gives the cluster on PostgreSQL's default port the default port of Patroni.
-	defaultPortOffset = 8008 - 5432
-
-	maxPort        = 65535
 	maxConnections = 64 // per instance
 	requestTimeout = 5 * time.Second
 	retryInterval  = 5 * time.Second // at most, after a port could not be opened
+
+	// A chosen port is polled for, since Patroni may be about to free it, and a load balancer waits.
+	takeOverTimeout  = 30 * time.Second
+	takeOverInterval = 50 * time.Millisecond
 )
 
-// CheckPortOffset validates the JSON value of SettingPortOffset. It returns CodeInvalid for anything but an integer
-// from 0 to 65535.
-func CheckPortOffset(value string) error {
-	if offset, err := strconv.Atoi(value); err != nil || offset < 0 || offset > maxPort {
-		return model.Invalid(SettingPortOffset, "%.20s is not a number from 0 to %d", value, maxPort).
-			WithHint("the default is %d; 0 disables the Patroni API", defaultPortOffset)
+// checkPortOffset validates the JSON value of raftstore.SettingPatroniOffset.
+func checkPortOffset(key, value string) error {
+	if offset, err := strconv.Atoi(value); err != nil || offset < 0 || offset > model.MaxPort {
+		return model.Invalid(key, "%.20s is not a number from 0 to %d", value, model.MaxPort).
+			WithHint("the default is %d; 0 disables the Patroni API", raftstore.DefaultPatroniOffset)
 	}
 	return nil
-}
-
-// Port returns the API port of a cluster, or 0 if it has none.
-func Port(state *raftstore.State, c *model.Cluster) int {
-	offset, err := strconv.Atoi(state.SettingValue(SettingPortOffset))
-	if err != nil {
-		offset = defaultPortOffset
-	}
-	if offset <= 0 || c.Status.Port+offset > maxPort {
-		return 0
-	}
-	return c.Status.Port + offset
 }
 
 // Service listens on one port for each instance of the local host.
@@ -71,40 +61,78 @@ func (s *Service) Controller() service.Controller {
 		Keys:       s.bindings,
 		New:        s.listener,
 		MaxBackoff: retryInterval,
-		Topics:     []raftstore.Topic{raftstore.HostTopic(s.Host), raftstore.ClustersTopic, raftstore.SettingsTopic},
+		Topics:     []raftstore.Topic{raftstore.HostTopic(s.Host), raftstore.SettingsTopic},
 	}
 }
 
-// bindings returns keys whose names are the addresses to listen on. It leaves out ports that a cluster uses.
+// bindings returns keys whose names are the addresses to listen on. A port that follows from the offset gives way to
+// any other use by a local cluster.
 func (s *Service) bindings(state *raftstore.State) service.Keys {
 	reserved := map[int]bool{0: true}
-	for c := range state.Clusters() {
-		reserved[c.Status.Port] = true
-		reserved[c.Status.PoolerPort] = true
-		reserved[c.Status.ReplicaPoolerPort] = true
+	for i := range state.InstancesOf(s.Host) {
+		c, _ := state.Cluster(i.Cluster)
+		for _, port := range c.Ports(0) {
+			reserved[port] = true
+		}
 	}
 
 	wanted := service.Keys{}
 	for i := range state.InstancesOf(s.Host) {
-		c, ok := state.Cluster(i.Cluster)
-		if p := Port(state, &c); ok && !reserved[p] && i.Desired == model.DesiredRunning {
-			address := net.JoinHostPort(s.Address, strconv.Itoa(p))
+		c, _ := state.Cluster(i.Cluster)
+		port := c.PatroniPort(state.PatroniOffset())
+		if i.Desired != model.DesiredRunning || c.Spec.PatroniPort == 0 && reserved[port] {
+			continue
+		}
+
+		// A load balancer checks the address to which it sends the clients.
+		for _, host := range model.WithListenAddresses(s.Address, c.Spec.ListenAddresses) {
+			address := net.JoinHostPort(hostNames.Replace(host), strconv.Itoa(port))
 			wanted[service.Key{Cluster: i.Cluster, Instance: i.Name, Name: address}] = 0
 		}
 	}
 	return wanted
 }
 
+// hostNames translates the listen addresses that are no IP addresses for package net.
+var hostNames = strings.NewReplacer("*", "", "localhost", "127.0.0.1")
+
+// listen opens address, even if the host does not have it yet. It waits for about patience while the port is taken.
+func listen(ctx context.Context, address string, patience time.Duration) (net.Listener, error) {
+	network := "tcp" // with which 0.0.0.0 and :: would each cover both families
+	if parsed, _ := netip.ParseAddrPort(address); parsed.Addr().Is4() {
+		network = "tcp4"
+	} else if parsed.Addr().Is6() {
+		network = "tcp6"
+	}
+
+	config := net.ListenConfig{Control: func(_, _ string, socket syscall.RawConn) error {
+		return socket.Control(func(fd uintptr) {
+			_ = syscall.SetsockoptInt(int(fd), syscall.SOL_IP, syscall.IP_FREEBIND, 1) // bind fails if it was needed
+		})
+	}}
+	for ; ; patience -= takeOverInterval {
+		listener, err := config.Listen(ctx, network, address)
+		if !errors.Is(err, syscall.EADDRINUSE) || patience <= 0 || clock.Sleep(ctx, takeOverInterval) != nil {
+			return listener, err
+		}
+	}
+}
+
 // listener returns a step that serves one instance until its key disappears.
 func (s *Service) listener(key service.Key) service.Step {
 	failed := false
 	return func(ctx context.Context) (time.Duration, error) {
-		listener, err := net.Listen("tcp", key.Name)
+		var patience time.Duration
+		if c, _ := s.Store.State().Cluster(key.Cluster); c.Spec.PatroniPort != 0 && !failed {
+			patience = takeOverTimeout
+		}
+
+		listener, err := listen(ctx, key.Name, patience)
 		switch {
 		case err != nil:
 			failed = true
-			return 0, fmt.Errorf("cannot serve the Patroni API of %s: %w; free the port or change the setting %s",
-				key.Instance, err, SettingPortOffset)
+			return 0, fmt.Errorf("cannot serve the Patroni API of %s: %w; free the port, or change %s or the setting %s",
+				key.Instance, err, model.PatroniPortField, raftstore.SettingPatroniOffset)
 		case failed: // return once, so that the controller learns of the recovery
 			failed = false
 			return time.Millisecond, listener.Close()

@@ -239,9 +239,7 @@ func (f *fleet) findRoom(loss *api.Loss) {
 			r.Instances = append(r.Instances, a.Instance(c.Name, ""))
 			h := &hosts[slices.IndexFunc(hosts, func(h placement.Host) bool { return h.Name == a.Host })]
 			h.Instances++
-			if h.Room.Capacity != nil {
-				h.Room = h.Room.With(placement.Demand(&c, &h.Host))
-			}
+			h.Room = h.Room.With(&c, &h.Host)
 		}
 	}
 }

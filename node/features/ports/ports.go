@@ -1,0 +1,91 @@
+// Package ports decides who may choose the ports, addresses and sockets of a cluster. The store keeps a port unique on
+// each host.
+package ports
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/settings"
+	"github.com/pgctl/pgctl/node/feature"
+)
+
+// New returns the feature.
+func New(env feature.Env) feature.Feature {
+	notDaemon := func(p *feature.Plan) ([]string, error) {
+		return nil, checkNotDaemon(&p.Wanted.Spec, env.Config.Listen.Ports())
+	}
+	return feature.Feature{Planner: feature.Planner{Prepare: []feature.Step{checkCaller, notDaemon, checkSockets}}}
+}
+
+// checkCaller refuses what only an admin may change. Others can keep what an admin has set.
+func checkCaller(p *feature.Plan) (warnings []string, err error) {
+	current := cmp.Or(p.Current, &model.Cluster{})
+	wanted := &p.Wanted.Spec
+	onlyAdmin := model.Errorf(model.CodeRefused, "only an admin can set, change or remove it")
+
+	switch {
+	case p.Caller.IsAdmin():
+	case wanted.PatroniPort != current.Spec.PatroniPort:
+		return nil, onlyAdmin.At(model.PatroniPortField)
+	case !slices.Equal(wanted.ListenAddresses, current.Spec.ListenAddresses):
+		return nil, onlyAdmin.At(model.ListenAddressesField)
+	case !slices.Equal(wanted.SocketDirs, current.Spec.SocketDirs):
+		return nil, onlyAdmin.At(model.SocketDirsField)
+	case wanted.Port != 0 && wanted.Port != current.Status.Port:
+		return nil, checkTeamPort(p)
+	}
+	return nil, nil
+}
+
+// checkTeamPort confines a team to the range for clusters, and keeps it from the ports of other teams. With one of
+// those, it could occupy the hosts that they need for a repair, and receive their clients on a former host.
+func checkTeamPort(p *feature.Plan) error {
+	port := p.Wanted.Spec.Port
+	if first, last := p.State.PortRange(); port < first || port > last {
+		return model.Errorf(model.CodeRefused, "only an admin can choose a port outside %d to %d", first, last).
+			At(model.PortField)
+	}
+
+	holders := slices.Collect(p.State.Reservations())
+	for c := range p.State.Clusters() {
+		holders = append(holders, c.Reservation())
+	}
+	for _, holder := range holders {
+		if holder.Team != p.Wanted.Team && slices.Contains(holder.Ports(), port) {
+			return model.Errorf(model.CodeRefused, "only an admin can choose port %d, which another team uses", port).
+				At(model.PortField).WithHint("omit the field to get a free port")
+		}
+	}
+	return nil
+}
+
+func checkNotDaemon(spec *model.ClusterSpec, daemon []int) error {
+	for _, port := range daemon {
+		refusal := model.Errorf(model.CodeRefused, "port %d belongs to the pgctl daemon", port)
+		switch port {
+		case 0:
+		case spec.Port:
+			return refusal.At(model.PortField)
+		case spec.PatroniPort:
+			return refusal.At(model.PatroniPortField)
+		}
+	}
+	return nil
+}
+
+// checkSockets refuses socket directories for a cluster whose OS user could not write to them.
+func checkSockets(p *feature.Plan) (warnings []string, err error) {
+	switch {
+	case len(p.Wanted.Spec.SocketDirs) == 0:
+	case p.Current != nil && p.Current.Status.OSUser != 0:
+		return nil, model.Errorf(model.CodeRefused, "needs a cluster that runs as postgres, but %s runs as %s",
+			p.Current.Name, p.Current.Status.OSUser.Name()).At(model.SocketDirsField).
+			WithHint("connect over TCP, or create a new cluster with this field")
+	case p.Current == nil && settings.IsolateClusters.Get(p.State.SettingValue):
+		return []string{model.SocketDirsField + ": the cluster runs as postgres, without a sandbox, " +
+			"and can read other clusters of that user"}, nil
+	}
+	return nil, nil
+}
