@@ -258,7 +258,7 @@ func (r *reader) checkBackup() {
 func diffBackup(d *differ, old, new *model.Cluster) {
 	effect := EffectReload
 	reason := "earlier backups stay where they are, and can be restored until they expire"
-	if old.Spec.ArchivesWAL() != new.Spec.ArchivesWAL() {
+	if old.Spec.ArchiveMode() != new.Spec.ArchiveMode() {
 		effect = EffectRestart
 		reason = "changing archive_mode requires a restart"
 	}

@@ -38,6 +38,7 @@ func Redact(c *model.Cluster) *model.Cluster {
 func redactSpec(spec model.ClusterSpec) model.ClusterSpec {
 	spec.Parameters = redactParameters(spec.Parameters)
 	spec.Clone = redactClone(spec.Clone)
+	spec.ArchiveCommand = redact.Command(spec.ArchiveCommand)
 
 	spec.HBA = slices.Clone(spec.HBA)
 	for i, line := range spec.HBA {
@@ -74,7 +75,7 @@ func redactClone(clone model.Clone) model.Clone {
 func IsRedacted(c *model.Cluster) bool {
 	hidden := func(s string) bool { return strings.Contains(s, redact.Hidden) }
 	return slices.ContainsFunc(c.Spec.HBA, hidden) || c.Spec.Clone.Mask == redact.Hidden ||
-		slices.ContainsFunc(slices.Collect(maps.Values(c.Spec.Parameters)), hidden)
+		hidden(c.Spec.ArchiveCommand) || slices.ContainsFunc(slices.Collect(maps.Values(c.Spec.Parameters)), hidden)
 }
 
 // redactValue hides the value at a path of a manifest if it is a secret parameter, to keep it out of plans, logs and

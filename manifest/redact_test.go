@@ -14,6 +14,8 @@ var plantedSecrets = map[string]any{
 	"Parameters": map[string]string{"ext.api_key": "canary"},
 	"HBA":        []string{"host all all all ldap ldapbindpasswd=canary"},
 	"Mask":       "update users set name = 'canary'",
+
+	"ArchiveCommand": "pgbackrest --repo1-cipher-pass=canary archive-push %p",
 }
 
 // plantSecrets sets all such fields below v, so that the test also covers those that are added later.

@@ -40,6 +40,7 @@ var sections = []section{
 	tagsSection,
 	volumeExtensionSection,
 	backupSection,
+	archiveCommandSection,
 	cloneSection,
 	standbySection,
 	migrationSection,

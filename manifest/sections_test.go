@@ -79,6 +79,7 @@ func fullCluster() *model.Cluster {
 		LogicalBackup: model.LogicalBackup{Enabled: true, Schedule: "30 00 * * *", Retention: "2 weeks"},
 
 		Port: 5432, PatroniPort: 8008, ListenAddresses: []string{"127.0.0.1"}, SocketDirs: []string{"/run/postgresql"},
+		ArchiveCommand: "pgbackrest --stanza=shop archive-push %p",
 
 		ExtensionWorkers:   model.WorkersStopped,
 		MaintenanceWindows: []string{"Sat:23:00-02:00"},

@@ -61,6 +61,12 @@ func (b Backup) Enabled() bool { return b.Repository.URL != "" && b.Repository.U
 // ArchivesWAL reports whether the primary archives WAL, which takes a backup repository.
 func (s ClusterSpec) ArchivesWAL() bool { return s.Backup.Enabled() }
 
+// ArchiveCommandField is the path of ClusterSpec.ArchiveCommand in a manifest.
+const ArchiveCommandField = "spec.pgctl.archiveCommand"
+
+// ArchiveMode reports whether archive_mode is on, for a backup repository or for the team's archive command.
+func (s ClusterSpec) ArchiveMode() bool { return s.ArchivesWAL() || s.ArchiveCommand != "" }
+
 // Clone asks for a new cluster to be restored from the backups of another. Only Expires affects an existing cluster.
 type Clone struct {
 	Cluster string `json:"cluster,omitempty"`

@@ -56,10 +56,14 @@ type InstanceDetails struct {
 	ToCopy int64 `json:"toCopy,omitempty"`
 	// Warmth is set on a standby that has a list of the primary's hot blocks, and on a new primary that loads them.
 	Warmth Warmth `json:"warmth,omitzero"`
-	// Archived is the LSN below which the primary has archived all WAL.
+	// Archived is the LSN below which the primary has archived all WAL, also with the team's archive command.
 	Archived LSN `json:"archived,omitempty"`
 	// ArchiveError is the reason why WAL archiving on the primary fails or lags.
 	ArchiveError string `json:"archiveError,omitempty"`
+	// ArchiveCommandError is the same for the team's archive command.
+	ArchiveCommandError string `json:"archiveCommandError,omitempty"`
+	// ArchiveCommandPending is the number of WAL files that wait for that command.
+	ArchiveCommandPending int `json:"archiveCommandPending,omitempty"`
 	// Repository is what the primary's host has verified in the backup repository.
 	Repository ArchiveStatus `json:"repository,omitzero"`
 	// SecondRepository is the same for the second one.
@@ -101,6 +105,8 @@ func (d *InstanceDetails) SameProgress(o *InstanceDetails) bool {
 		d.Warmth == o.Warmth &&
 		d.Archived == o.Archived &&
 		d.ArchiveError == o.ArchiveError &&
+		d.ArchiveCommandError == o.ArchiveCommandError &&
+		d.ArchiveCommandPending == o.ArchiveCommandPending &&
 		d.Repository == o.Repository &&
 		d.SecondRepository == o.SecondRepository
 }

@@ -114,6 +114,7 @@ func (c *Cluster) Follow(f Cluster) Cluster {
 	s.Clone = Clone{}
 	s.Import = Import{}
 	s.LogicalBackup = LogicalBackup{}
+	s.ArchiveCommand = "" // its WAL has the same file names as that of c
 	return f
 }
 

@@ -21,7 +21,8 @@ func walCommand() *cli.Command {
 			{
 				Name: "push", ArgsUsage: "PATH", Usage: "archive a WAL file (archive_command)",
 				Flags: []cli.Flag{
-					&cli.StringFlag{Name: "to", Required: true, Usage: "`DIR` of the cluster's WAL archive"},
+					&cli.StringFlag{Name: "to", Usage: "`DIR` of the cluster's WAL archive (required)"},
+					&cli.StringFlag{Name: "command", Usage: "the team's archive `COMMAND`; needs --error-file", Hidden: true},
 					repositoryFlag(),
 					&cli.StringFlag{
 						Name:  "error-file",
@@ -68,7 +69,18 @@ func pushWAL(c *cli.Context) error {
 	if err := checkArguments(c); err != nil {
 		return err
 	}
-	return wal.Push(c.Context, openArchive(c, c.String("to")), c.Args().First(), c.String("error-file"))
+
+	var store archive.Store
+	if c.IsSet("to") {
+		store = openArchive(c, c.String("to"))
+	}
+	if command := c.String("command"); command != "" {
+		return wal.PushWithCommand(c.Context, store, command, c.Args().First(), c.String("error-file"))
+	}
+	if store == nil {
+		return usageError("--to is required")
+	}
+	return wal.Push(c.Context, store, c.Args().First(), c.String("error-file"))
 }
 
 func getWAL(c *cli.Context) error {

@@ -41,6 +41,9 @@ var (
 	// customKey matches the name of a custom parameter such as app.signing_key.
 	customKey = regexp.MustCompile(`(?i)\.(.*_)?(key|salt)$`)
 
+	// credentialInCommand matches an option or variable such as --cipher-pass=, and a URL with a password.
+	credentialInCommand = regexp.MustCompile(`(?i)(pass|key)[= ]|://[^\s/:@]*:[^\s/@]+@`)
+
 	// passwordInValue matches a connection string or URI with a password.
 	passwordInValue = regexp.MustCompile(`(?i)password\s*=|postgres(ql)?://[^\s/:@]*:[^\s/@]+@`)
 )
@@ -57,6 +60,14 @@ func Parameter(name, value string) string {
 		return Hidden
 	}
 	return value
+}
+
+// Command returns a shell command, or Hidden if it seems to hold a credential.
+func Command(command string) string {
+	if mentionsSecret(command) || credentialInCommand.MatchString(command) {
+		return Hidden
+	}
+	return command
 }
 
 // HBA replaces the values of secret options in lines of pg_hba.conf by Hidden.

@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/node/discovery/vip"
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/features/advice"
+	"github.com/pgctl/pgctl/node/features/archivecommand"
 	"github.com/pgctl/pgctl/node/features/autovacuum"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/capacity"
@@ -105,6 +106,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		defaults.New(),
 		teams.New(env), // refuses what a team may not name, before another planner looks at it
 		ports.New(env),
+		archivecommand.New(),
 		imports.New(env),
 		migrations.New(env, imports.SourceLogin(env)),
 		subscriptions.New(env),

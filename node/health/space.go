@@ -93,6 +93,9 @@ func (h *Check) spaceRemedy(i *model.Instance) string {
 	if h.waitsForRepository() {
 		return "make the backup repository work again, for which WAL is waiting, or " + remedy
 	}
+	if h.live[h.Leadership.Primary].ArchiveCommandError != "" {
+		return "repair or remove the team's archive command, for which WAL is waiting, or " + remedy
+	}
 	if slot := h.slotThatFills(i); slot != "" {
 		return "drop replication slot " + slot + " or let its consumer catch up, or " + remedy
 	}

@@ -38,8 +38,9 @@ type archiver struct {
 // archiveState is reset by a promotion.
 type archiveState struct {
 	// On a primary:
-	health   archiveHealth
-	reported model.Severity // of the ongoing failure, if any
+	repository, command archiveHealth // zero for a destination that the cluster lacks
+	shared              bool          // it has both
+	archived            model.LSN     // up to which all destinations have the WAL; 0 if unknown
 
 	// On a standby:
 	primaryArchived model.LSN // archive position in the primary's last heartbeat; 0 if unknown
@@ -53,49 +54,82 @@ func archiveErrorFile(pg *control.Instance) string {
 }
 
 // scanBacklog measures the WAL that a primary has yet to archive.
-func (a *archiver) scanBacklog(archives bool, now time.Duration) {
+func (a *archiver) scanBacklog(spec model.ClusterSpec, now time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if !archives {
-		a.state = archiveState{}
+	s := &a.state
+	if !spec.ArchiveMode() {
+		*s = archiveState{}
 		return
 	}
 
-	// The file exists only after a failure. It is empty while it is being written, and on a full disk.
-	var lastError string
-	if text, err := a.pg.Files().ReadFilePrefix(archiveErrorFile(a.pg), maxErrorText); err == nil {
-		lastError = cmp.Or(untrusted.Line(string(text)), unknownArchiveError)
+	s.shared = spec.ArchivesWAL() && spec.ArchiveCommand != ""
+	s.archived = archive.OpenEnded
+	scan := func(h *archiveHealth, used bool, to archive.Destination, errorFile string) {
+		if !used {
+			*h = archiveHealth{}
+			return
+		}
+		h.update(now, to.Backlog(a.pg.Files(), a.pg.PGData()), a.lastError(errorFile))
+		s.archived = min(s.archived, h.backlog.From)
 	}
-	a.state.health.update(now, archive.ReadBacklog(a.pg.Files(), a.pg.PGData()), lastError)
+	scan(&s.repository, spec.ArchivesWAL(), archive.ToRepository, archiveErrorFile(a.pg))
+	scan(&s.command, spec.ArchiveCommand != "", archive.ToCommand, archive.CommandErrorFile(archiveErrorFile(a.pg)))
 }
 
-// status returns the position up to which WAL is archived, and a description of any failure.
-func (a *archiver) status() (archived model.LSN, failure string) {
+// lastError reads a file that exists only after a failure. It is empty while it is being written, and on a full disk.
+func (a *archiver) lastError(file string) string {
+	text, err := a.pg.Files().ReadFilePrefix(file, maxErrorText)
+	if err != nil {
+		return ""
+	}
+	return cmp.Or(untrusted.Line(string(text)), unknownArchiveError)
+}
+
+// describe sets the position up to which WAL is archived, and any failures.
+func (a *archiver) describe(d *model.InstanceDetails) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.state.health.backlog.From, a.state.health.failure
+	d.Archived = a.state.archived
+	d.ArchiveError = a.state.repository.failure
+	d.ArchiveCommandError = a.state.command.failure
+	d.ArchiveCommandPending = a.state.command.backlog.Files
+}
+
+func (a *archiver) isFailing() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.state.repository.failure != "" || a.state.command.failure != ""
 }
 
 // hasBacklog reports whether WAL is piling up: more than much bytes of it, or several files while archiving fails.
 func (a *archiver) hasBacklog(much int64) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	h := &a.state.health
-	return h.isStuck() || h.backlog.Bytes > much
+	s := &a.state
+	return s.repository.isStuck() || s.command.isStuck() || max(s.repository.backlog.Bytes, s.command.backlog.Bytes) > much
 }
 
-// abandon gives up the backlog if archiving fails. The survey of the repository later records the gap, which causes a
-// new backup.
-func (a *archiver) abandon() error {
+// abandon gives up the backlog of a destination that fails. The survey of the repository later records a gap there,
+// which causes a new backup.
+func (a *archiver) abandon(to archive.Destination) error {
+	h := &a.state.repository
+	kind := "archive.abandoned"
+	what := "unarchived WAL"
+	if to == archive.ToCommand {
+		h = &a.state.command
+		kind = "archive-command.gap"
+		what = "the WAL for the team's archive command"
+	}
+
 	a.mu.Lock()
-	h := &a.state.health
 	if !h.isStuck() {
 		a.mu.Unlock()
 		return nil
 	}
 
-	names, err := archive.Abandon(a.pg.Files(), a.pg.PGData())
-	h.backlog = archive.ReadBacklog(a.pg.Files(), a.pg.PGData()) // or it would count as progress
+	names, err := to.Abandon(a.pg.Files(), a.pg.PGData(), a.state.shared)
+	h.backlog = to.Backlog(a.pg.Files(), a.pg.PGData()) // or it would count as progress
 	isNews := len(names) > 0 && h.abandonedAt <= h.emptyAt
 	if isNews {
 		h.abandonedAt = a.now()
@@ -103,8 +137,8 @@ func (a *archiver) abandon() error {
 	a.mu.Unlock()
 
 	if isNews {
-		a.eventf(model.SeverityError, "archive.abandoned", "%s gives up unarchived WAL from %s on, to keep writing; "+
-			"no restore will reach the time from there to the next backup", a.self.Name, names[0])
+		a.eventf(model.SeverityError, kind, "%s gives up %s from %s on, to keep writing; "+
+			"no restore will reach the time from there to the next backup", a.self.Name, what, names[0])
 	}
 	return err
 }
@@ -132,7 +166,7 @@ func (a *archiver) trackReplay(replayed model.LSN, streaming bool) bool {
 // prepareForPromotion queues the WAL that the previous primary may not have archived. A failure does not prevent the
 // promotion; the survey of the repository finds any gap.
 func (a *archiver) prepareForPromotion(task node.Task) {
-	if !task.Cluster.Spec.ArchivesWAL() {
+	if !task.Cluster.Spec.ArchiveMode() {
 		return
 	}
 
@@ -152,6 +186,12 @@ func (a *archiver) prepareForPromotion(task node.Task) {
 	if err != nil {
 		a.log.Warn("failed to queue the WAL of the previous primary for archiving", "from", archived, "error", err)
 	}
+	if task.Cluster.Spec.ArchiveCommand != "" { // pgctl cannot survey that archive
+		if oldest, _ := a.pg.WALRange(); err != nil || archived != 0 && archived < oldest {
+			a.eventf(model.SeverityError, "archive-command.gap", "%s cannot give the archive command all WAL from %s on, "+
+				"which the previous primary may not have archived; take a new backup with the team's tool", a.self.Name, archived)
+		}
+	}
 
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -161,41 +201,50 @@ func (a *archiver) prepareForPromotion(task node.Task) {
 // Reconcile records events when archiving fails and when it recovers, and has a failing archiver retry.
 func (a *archiver) Reconcile(context.Context, node.Task) error {
 	a.mu.Lock()
-	isNews := a.state.updateReported()
+	repositoryChanged := a.state.repository.updateReported()
+	commandChanged := a.state.command.updateReported()
 	s := a.state
 	a.mu.Unlock()
 
-	if now := a.now(); s.health.retryDue(now, a.wokenAt) {
+	if now := a.now(); s.repository.retryDue(now, a.wokenAt) || s.command.retryDue(now, a.wokenAt) {
 		a.wokenAt = now
 		a.pg.Processes.WakeArchiver(a.pg.PGData())
 	}
 
-	switch {
-	case !isNews:
-	case s.reported == "":
-		a.eventf(model.SeverityInfo, "archive.recovered", "WAL archiving on %s has recovered", a.self.Name)
-	default:
-		a.eventf(s.reported, "archive.failing", "WAL archiving on %s is failing: %s", a.self.Name, s.health.failure)
+	if repositoryChanged {
+		a.announce(&s.repository, "WAL archiving", "archive.failing", "archive.recovered")
+	}
+	if commandChanged {
+		a.announce(&s.command, "the team's archive command", "archive-command.failing", "archive-command.recovered")
 	}
 	return nil
 }
 
-// updateReported brings s.reported up to date, and reports whether that has changed it.
-func (s *archiveState) updateReported() bool {
+// announce records an event of the kind failing or recovered.
+func (a *archiver) announce(h *archiveHealth, subject, failing, recovered string) {
+	if h.reported == "" {
+		a.eventf(model.SeverityInfo, recovered, "%s on %s has recovered", subject, a.self.Name)
+		return
+	}
+	a.eventf(h.reported, failing, "%s on %s is failing: %s", subject, a.self.Name, h.failure)
+}
+
+// updateReported brings h.reported up to date, and reports whether that has changed it.
+func (h *archiveHealth) updateReported() bool {
 	var severity model.Severity
 	switch {
-	case s.health.critical:
+	case h.critical:
 		severity = model.SeverityError
-	case s.health.failure != "":
+	case h.failure != "":
 		severity = model.SeverityWarning
-	case s.health.lastFailed: // the backlog has shrunk, but not because it was archived
+	case h.lastFailed: // the backlog has shrunk, but not because it was archived
 		return false
 	}
-	if severity == s.reported || severity != "" && s.reported == model.SeverityError {
+	if severity == h.reported || severity != "" && h.reported == model.SeverityError {
 		return false
 	}
 
-	s.reported = severity
+	h.reported = severity
 	return true
 }
 
@@ -208,7 +257,8 @@ type archiveHealth struct {
 	critical   bool          // the backlog will fill the disk within diskFullCritical
 	lastFailed bool          // archive_command has not succeeded since its last failure
 
-	abandonedAt time.Duration // when WAL was first given up in the latest outage
+	abandonedAt time.Duration  // when WAL was first given up in the latest outage
+	reported    model.Severity // of the ongoing failure, if any
 }
 
 func (h *archiveHealth) isStuck() bool { return h.failure != "" && h.backlog.Files > 2 }

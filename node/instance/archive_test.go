@@ -64,7 +64,7 @@ func TestArchivingRecoversOnlyByArchiving(t *testing.T) {
 		t.Helper()
 		events = nil
 		now += archiveErrorTimeout
-		a.state.health.update(now, archive.Backlog{From: 1, Files: files, Free: 1 << 40}, lastError)
+		a.state.repository.update(now, archive.Backlog{From: 1, Files: files, Free: 1 << 40}, lastError)
 		if err := a.Reconcile(t.Context(), node.Task{}); err != nil || strings.Join(events, " ") != want {
 			t.Errorf("after %s: events = %v, error = %v; want %q", now, events, err, want)
 		}

@@ -35,7 +35,8 @@ type configurator struct {
 	subscribers func(cluster string) map[string][]string // may be nil
 	allHaveLZ4  func(major int) bool                     // nil if this host lacks it
 
-	hurryVacuum atomic.Bool // see config.Settings
+	hurryVacuum   atomic.Bool // see config.Settings
+	archivesToEnd atomic.Bool // the primary is closed only for its shutdown, and keeps its archive_command
 
 	// mu is held from reading the runtime configuration until the files reflect it. Otherwise a reconciler could
 	// overwrite the files of a step with older ones.
@@ -293,15 +294,11 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 		settings.PrimaryLimits = data.PrimaryLimits // replay stops if max_connections and the like are below the primary's
 	}
 
-	if spec.ArchivesWAL() && st.local.SystemID != "" {
-		dir := c.cluster.get().RepositoryPath(st.local.SystemID)
-		settings.KeepsWAL = c.pg.OutboxPath(filepath.Base(dir)) != ""
-		settings.ArchiveTimeout = strconv.Itoa(int(spec.Backup.ArchiveTimeout().Seconds())) + "s"
-		location := []string{dir, "--repository", c.pg.RepositoryFile(model.FirstRepository)}
-		if err := c.setArchiveCommands(&settings, rc, location); err != nil {
+	if spec.ArchiveMode() && st.local.SystemID != "" {
+		if err := c.setArchiving(&settings, spec, st); err != nil {
 			return settings, err
 		}
-	} else if !spec.ArchivesWAL() {
+	} else if !spec.ArchiveMode() {
 		// archive_mode stays on until the next restart, which may be days away. Without a command, WAL would pile up.
 		settings.ArchiveCommand = "true"
 	}
@@ -315,21 +312,34 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 	return settings, nil
 }
 
-// setArchiveCommands sets archive_command on an open primary, and restore_command on a standby that may restore.
-func (c *configurator) setArchiveCommands(settings *config.Settings, rc runtimeConfig, location []string) error {
+// setArchiving sets archive_command on an open primary, and restore_command on a standby that may restore.
+func (c *configurator) setArchiving(settings *config.Settings, spec model.ClusterSpec, st *protocolState) error {
 	binary, err := os.Executable()
 	if err != nil {
 		return err
 	}
 
-	settings.Archive = true
-	if rc.Open && rc.OpenedPrimary {
-		push := slices.Concat([]string{binary, "wal", "push", "--to"}, location)
-		settings.ArchiveCommand = config.ShellCommand(append(push, "--error-file", archiveErrorFile(c.pg))...) + " %p"
+	rc := st.runtime
+	push := []string{binary, "wal", "push"}
+	if spec.ArchivesWAL() {
+		dir := c.cluster.get().RepositoryPath(st.local.SystemID)
+		settings.KeepsWAL = c.pg.OutboxPath(filepath.Base(dir)) != ""
+		settings.ArchiveTimeout = strconv.Itoa(int(spec.Backup.ArchiveTimeout().Seconds())) + "s"
+
+		access := c.pg.RepositoryFile(model.FirstRepository)
+		push = append(push, "--to", dir, "--repository", access)
+		if up := rc.Upstream; up != nil && up.Restore != nil {
+			settings.RestoreCommand = config.ShellCommand(binary, "wal", "get", "--from", dir, "--repository", access,
+				"--permit", c.pg.RestorePermitFile()) + " %f %p"
+		}
 	}
-	if up := rc.Upstream; up != nil && up.Restore != nil {
-		get := slices.Concat([]string{binary, "wal", "get", "--from"}, location)
-		settings.RestoreCommand = config.ShellCommand(append(get, "--permit", c.pg.RestorePermitFile())...) + " %f %p"
+	if spec.ArchiveCommand != "" { // not in a file, because pgBackRest looks for its name in archive_command
+		push = append(push, "--command", spec.ArchiveCommand)
+	}
+
+	settings.Archive = true
+	if rc.OpenedPrimary && (rc.Open || c.archivesToEnd.Load()) {
+		settings.ArchiveCommand = config.ShellCommand(append(push, "--error-file", archiveErrorFile(c.pg))...) + " %p"
 	}
 	return nil
 }

@@ -303,11 +303,11 @@ func (o *observer) describePrimary(
 	}
 	if o.backlogAt == 0 || now-o.backlogAt > walScanInterval {
 		o.backlogAt = now
-		o.archiver.scanBacklog(o.cluster.spec().ArchivesWAL(), now)
+		o.archiver.scanBacklog(o.cluster.spec(), now)
 	}
 	obs.OldestWAL = o.oldestWAL
 	obs.Details.VacuumBlocker = st.settings.vacuumBlocker
-	obs.Details.Archived, obs.Details.ArchiveError = o.archiver.status()
+	o.archiver.describe(&obs.Details)
 
 	if st.proof.confirmed != nil && st.proof.confirmedPID == seen.PID {
 		obs.Confirmed = st.proof.confirmed

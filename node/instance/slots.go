@@ -152,7 +152,7 @@ func (m *slotManager) advanceToMembers(ctx context.Context, task node.Task) erro
 	for _, live := range m.liveStatus(m.self.Cluster) {
 		target := min(live.LSN, task.View.Postgres.Replayed)
 		l := &task.View.Leadership
-		if live.Incarnation == l.Primary && l.Phase != model.Following && task.Cluster.Spec.ArchivesWAL() {
+		if live.Incarnation == l.Primary && l.Phase != model.Following && task.Cluster.Spec.ArchiveMode() {
 			target = min(target, live.Archived)
 			m.archiver.setPrimaryArchived(live.Archived)
 		}

@@ -81,10 +81,21 @@ func (s *stopSteps) shutDown(ctx context.Context, task node.Task) error {
 	case <-time.After(persistTimeout):
 	}
 
+	// No successor waits for a cluster that is being stopped, and none would give its last WAL to the team's command.
+	archivesToEnd := task.Cluster.Spec.ArchiveCommand != "" && task.View.Self.Desired == model.DesiredStopped &&
+		task.Epoch == 0 && s.state.snapshot().runtime.Open
+	s.config.archivesToEnd.Store(archivesToEnd)
+	defer s.config.archivesToEnd.Store(false)
+
 	s.disarmBeforeLongStop(ctx, task)
 	s.gate.block() // the postmaster would fork a backend per connection only to reject it
 	if remaining, err := s.pg.TerminateClientSenders(ctx); err != nil || remaining > 0 {
 		s.log.Info("WAL senders of non-members may delay the shutdown", "senders", remaining, "error", err)
+	}
+
+	if archivesToEnd {
+		_, err := s.pg.StopAfterArchiving(ctx, task.Timeout)
+		return err
 	}
 
 	clean, err := s.pg.StopNotify(ctx, task.Timeout, func() {

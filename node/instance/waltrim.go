@@ -87,7 +87,7 @@ func (t *walTrimmer) newRound(task node.Task, l model.Leadership, space spaceSta
 		seen:       t.activity.latest(),
 		members:    t.slots.liveStatus(t.self.Cluster),
 		isPrimary:  l.Primary == t.self.Incarnation,
-		archives:   task.Cluster.Spec.ArchivesWAL() && l.Phase != model.Following,
+		archives:   task.Cluster.Spec.ArchiveMode() && l.Phase != model.Following,
 		shortest:   space.worst.Level,
 	}
 	r.task.View.Leadership = l
@@ -108,7 +108,7 @@ func (t *walTrimmer) protectUnarchived(r *trimRound) {
 	switch {
 	case r.isPrimary || !r.archives:
 		t.keepsUnarchived.Store(false)
-	case r.primary.ArchiveError != "":
+	case r.primary.ArchiveError != "" || r.primary.ArchiveCommandError != "":
 		t.keepsUnarchived.Store(true)
 	case r.primary.Archived != 0 && r.primary.LSN < r.primary.Archived+model.LSN(r.wal.Budget.Floor()):
 		t.keepsUnarchived.Store(false)
@@ -118,8 +118,7 @@ func (t *walTrimmer) protectUnarchived(r *trimRound) {
 // hurryArchiver has a failing archiver retry while writes may be waiting for it. The instance is then idle, and would
 // notice the return of the repository only after up to a minute.
 func (t *walTrimmer) hurryArchiver(r *trimRound) {
-	_, failure := t.archiver.status()
-	if failure != "" && r.worst.Level == disk.Full && t.now()-t.hurriedAt >= archiveErrorTimeout {
+	if t.archiver.isFailing() && r.worst.Level == disk.Full && t.now()-t.hurriedAt >= archiveErrorTimeout {
 		t.hurriedAt = t.now()
 		t.pg.Processes.WakeArchiver(t.pg.PGData())
 	}
@@ -130,7 +129,7 @@ func (t *walTrimmer) abandonBacklog(r *trimRound) error {
 	if r.seen.InRecovery || !r.task.Cluster.Spec.Backup.KeepWriting || r.shortest < disk.Scarce {
 		return nil
 	}
-	return t.archiver.abandon()
+	return errors.Join(t.archiver.abandon(archive.ToRepository), t.archiver.abandon(archive.ToCommand))
 }
 
 // checkpoint keeps the WAL that crash recovery needs short. A primary also does so for its standbys, whose

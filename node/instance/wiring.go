@@ -2,6 +2,7 @@ package instance
 
 import (
 	"log/slog"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -80,6 +81,7 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 	if err != nil {
 		return nil, err
 	}
+	pg.DataLink = func() string { return deps.dataLink(c.cluster.get()) }
 	if deps.Source.Groups != nil {
 		pg.Groups = func() []uint32 { return deps.Source.Groups(c.cluster.get()) }
 	}
@@ -117,6 +119,14 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 	c.connect(deps)
 	c.connectSpace(deps)
 	return c, nil
+}
+
+// dataLink returns the path by which the team's backup tool finds the data of any instance of c, or "".
+func (d Deps) dataLink(c *model.Cluster) string {
+	if c.Spec.ArchiveCommand == "" {
+		return ""
+	}
+	return filepath.Join(d.Disks.defaultRoot, "pgdata", c.Name)
 }
 
 func (c *components) connect(deps Deps) {

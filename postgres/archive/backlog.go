@@ -28,7 +28,12 @@ type Backlog struct {
 }
 
 // ReadBacklog returns the archive backlog of a data directory. Fields that cannot be determined are zero.
-func ReadBacklog(files userfs.Files, data string) (b Backlog) {
+func ReadBacklog(files userfs.Files, data string) Backlog {
+	return Destination(doneSuffix).Backlog(files, data) // the receipt of all destinations
+}
+
+// Backlog is like ReadBacklog, but leaves out what only the other destination lacks.
+func (d Destination) Backlog(files userfs.Files, data string) (b Backlog) {
 	dir := filepath.Join(data, "pg_wal")
 	// Read the statuses first, so that a segment archived concurrently still counts as waiting.
 	statuses, err := files.ReadDir(filepath.Join(dir, "archive_status"))
@@ -38,12 +43,11 @@ func ReadBacklog(files userfs.Files, data string) (b Backlog) {
 
 	archived := map[string]bool{}
 	for _, m := range statuses {
-		if name, ok := strings.CutSuffix(m.Name(), doneSuffix); ok {
-			archived[name] = true
-		} else if strings.HasSuffix(m.Name(), readySuffix) {
-			b.Files++
+		if suffix := filepath.Ext(m.Name()); suffix == doneSuffix || suffix == string(d) {
+			archived[strings.TrimSuffix(m.Name(), suffix)] = true
 		}
 	}
+	b.Files = len(d.pending(statuses))
 
 	entries, _ := files.ReadDir(dir) // on error, From stays unknown
 	size := int64(0)

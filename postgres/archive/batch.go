@@ -13,6 +13,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/wal"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // Limits of the work that one archive_command or restore_command does ahead of PostgreSQL.
@@ -38,15 +39,24 @@ func inParallel(n int, size int64, do func(i int)) {
 	wg.Wait()
 }
 
-// PushBacklog is like Push, but also archives the next files of the same kind that are waiting, in parallel, and marks
-// them as done. Before a segment, it archives the history of its timeline, which is missing if archiving began after a
-// promotion. It returns the error of Push for that history or for path. A later file that fails just stays waiting.
+// PushBacklog is PushBatch for the only destination: it marks the further files as done.
 func PushBacklog(s Store, path string) error {
+	others, err := PushBatch(s, path)
+	for _, name := range others {
+		_ = markDone(userfs.Own, filepath.Dir(path), name) // or it is pushed again
+	}
+	return err
+}
+
+// PushBatch is like Push, but also archives the next files of the same kind that are waiting, in parallel, and returns
+// their names. Before a segment, it archives the history of its timeline, which is missing if archiving began after a
+// promotion. It returns the error of Push for that history or for path. A later file that fails just stays waiting.
+func PushBatch(s Store, path string) (others []string, err error) {
 	dir := filepath.Dir(path)
 	first := wal.ParseName(filepath.Base(path))
 	info, err := os.Stat(path)
 	if err != nil || first.Kind != wal.Segment && first.Kind != wal.History || info.Size() == 0 {
-		return Push(s, path)
+		return nil, Push(s, path)
 	}
 	if first.Kind == wal.History {
 		return pushAhead(s, dir, append([]string{first.Name}, otherHistories(dir, first)...), info.Size())
@@ -55,7 +65,7 @@ func PushBacklog(s Store, path string) error {
 	history := filepath.Join(dir, wal.HistoryName(first.Timeline))
 	if _, err := os.Stat(history); err == nil {
 		if err := Push(s, history); err != nil {
-			return err
+			return nil, err
 		}
 	}
 
@@ -84,8 +94,8 @@ func otherHistories(dir string, first wal.File) (names []string) {
 	return names[:min(len(names), batchHistories)]
 }
 
-// pushAhead archives files of about the given size, and marks all but the first as done. It returns the first's error.
-func pushAhead(s Store, dir string, names []string, size int64) error {
+// pushAhead archives files of about the given size. It returns the first's error, and which others have succeeded.
+func pushAhead(s Store, dir string, names []string, size int64) (others []string, err error) {
 	errs := make([]error, len(names))
 	var mu sync.Mutex
 	inParallel(len(names), size, func(i int) {
@@ -103,10 +113,9 @@ func pushAhead(s Store, dir string, names []string, size int64) error {
 	})
 
 	for i := 1; i < len(names) && errs[0] == nil && errs[i] == nil; i++ {
-		status := filepath.Join(dir, "archive_status", names[i])
-		_ = os.Rename(status+readySuffix, status+doneSuffix) // or it is pushed again
+		others = append(others, names[i])
 	}
-	return errs[0]
+	return others, errs[0]
 }
 
 // Prefetcher is a Store for recovery. After the wanted segment, it copies the next ones to Spool in parallel.

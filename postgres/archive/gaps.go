@@ -3,7 +3,6 @@ package archive
 import (
 	"io"
 	"path/filepath"
-	"strings"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/wal"
@@ -65,16 +64,14 @@ func (w WAL) CheckSegment(at model.LSN) error {
 	return nil
 }
 
-// ArchivedThrough returns the LSN before which a primary has no segment left to archive. written is the end of its last
+// ArchivedThrough returns the LSN before which no segment waits for the repository. written is the end of its last
 // complete segment, and must have been determined before. It fails if archive_status cannot be read, and the LSN then
 // proves nothing.
 func ArchivedThrough(files userfs.Files, data string, written model.LSN, segmentSize int64) (model.LSN, error) {
 	statuses, err := files.ReadDir(filepath.Join(data, "pg_wal", "archive_status"))
-	for _, status := range statuses {
-		if name, ready := strings.CutSuffix(status.Name(), readySuffix); ready {
-			if f := wal.ParseName(name); f.Kind == wal.Segment {
-				written = min(written, f.Start(segmentSize))
-			}
+	for _, name := range ToRepository.pending(statuses) {
+		if f := wal.ParseName(name); f.Kind == wal.Segment {
+			written = min(written, f.Start(segmentSize))
 		}
 	}
 	return written, err

@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/pgctl/pgctl/model"
@@ -17,14 +16,13 @@ import (
 // An outbox is a directory with hard links to the WAL that a primary had not archived when it stopped. PostgreSQL never
 // archives that WAL once it is a standby, and both a restartpoint and pg_rewind remove it from pg_wal.
 
-// Waiting returns the files in dir, a pg_wal, that belong in an outbox: the segments that are ready for
-// archiving and, if there are any, the timeline histories. It ignores the timelines after newest. It fails if dir or
+// Waiting returns the files in dir, a pg_wal, that belong in an outbox: the segments that wait for the
+// repository and, if there are any, the timeline histories. It ignores the timelines after newest. It fails if dir or
 // its archive_status cannot be read.
 func Waiting(files userfs.Files, dir string, newest model.Timeline) (names []string, err error) {
 	statuses, err := files.ReadDir(filepath.Join(dir, "archive_status"))
-	for _, status := range statuses {
-		name, ready := strings.CutSuffix(status.Name(), readySuffix)
-		if f := wal.ParseName(name); ready && f.Kind == wal.Segment && f.Timeline <= newest {
+	for _, name := range ToRepository.pending(statuses) {
+		if f := wal.ParseName(name); f.Kind == wal.Segment && f.Timeline <= newest {
 			names = append(names, name)
 		}
 	}
@@ -48,6 +46,7 @@ type Outbox struct {
 
 	Timeline model.Timeline `json:"timeline"`          // of the cluster's latest primary
 	Primary  bool           `json:"primary,omitempty"` // the files come from that primary
+	Shared   bool           `json:"shared,omitempty"`  // the team's archive command needs them too
 }
 
 // Segments returns the names of the segments in o, sorted. It returns fs.ErrNotExist if o.Dir is missing.
@@ -155,8 +154,7 @@ func (o Outbox) pushSegment(s Store, h model.TimelineHistory, name string) error
 		}
 	}
 
-	status := filepath.Join(o.WAL, "archive_status", name)
-	_ = userfs.Own.Rename(status+readySuffix, status+doneSuffix) // or it is pushed again
+	_ = ToRepository.release(userfs.Own, o.WAL, name, o.Shared) // or it is pushed again
 	return userfs.Own.Remove(path)
 }
 

@@ -44,18 +44,19 @@ func Remove(files userfs.Files, data string, names []string) error {
 	return nil
 }
 
-// Abandon marks the waiting segments of a data directory as archived, which leaves a gap in the archive. The newest one
+// Abandon marks the segments of a data directory that wait for d as archived there, which leaves a gap. The newest one
 // keeps waiting, so that the archiver goes on trying. It returns the names of the others, sorted, and after an error
-// those that it has marked.
-func Abandon(files userfs.Files, data string) (abandoned []string, err error) {
-	names, err := Waiting(files, filepath.Join(data, "pg_wal"), ^model.Timeline(0))
+// those that it has marked. shared tells whether there is another destination, which still gets them.
+func (d Destination) Abandon(files userfs.Files, data string, shared bool) (abandoned []string, err error) {
+	statuses, err := files.ReadDir(statusFile(data, ""))
+	names := d.pending(statuses)
 	names = slices.DeleteFunc(names, func(name string) bool { return wal.ParseName(name).Kind != wal.Segment })
 	if err != nil || len(names) == 0 {
 		return nil, err
 	}
 
 	for _, name := range names[:len(names)-1] {
-		if err := files.Rename(statusFile(data, name+readySuffix), statusFile(data, name+doneSuffix)); err != nil {
+		if err := d.release(files, filepath.Join(data, "pg_wal"), name, shared); err != nil {
 			return abandoned, err
 		}
 		abandoned = append(abandoned, name)

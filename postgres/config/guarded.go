@@ -23,7 +23,7 @@ var Guarded = map[string]string{
 	"primary_slot_name":             "depends on the current primary",
 	"restore_command":               "standbys must restore only WAL of the cluster's timeline history",
 	"archive_mode":                  "set spec.pgctl.backup instead",
-	"archive_command":               "set spec.pgctl.backup instead",
+	"archive_command":               "set spec.pgctl.backup or spec.pgctl.archiveCommand instead",
 	"archive_library":               "set spec.pgctl.backup instead",
 	"archive_cleanup_command":       "a standby must not remove WAL from the shared archive",
 	"recovery_end_command":          "it would delay promotion",

@@ -95,6 +95,9 @@ type Options struct {
 	MoreSockets func() []string   // further socket directories, which Start prepares; may be nil
 	OnRepair    func(what string) // called for each configuration repair; may be nil, must not block
 	Log         *slog.Logger
+
+	// DataLink returns the link by which the next postmaster is to know its data directory, or "". It may be nil.
+	DataLink func() string
 }
 
 // Instance is a PostgreSQL instance on this host. It is safe for concurrent use.

@@ -3,7 +3,6 @@ package control
 import (
 	"context"
 	"errors"
-	"path/filepath"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -40,12 +39,9 @@ func (i *Instance) openProfile(ctx context.Context, database string, profile ses
 
 	var dir string
 	err = conn.QueryRow(ctx, "show data_directory").Scan(&dir)
-	if err == nil && dir != i.PGData() {
-		//nolint:forbidigo // the daemon's path
-		if resolved, linkErr := filepath.EvalSymlinks(i.PGData()); linkErr != nil || resolved != dir {
-			err = model.Errorf(model.CodeConflict, "PostgreSQL at %s uses data directory %s, expected %s",
-				i.socketPath(), dir, i.PGData())
-		}
+	if err == nil && !i.isOwnData(dir) {
+		err = model.Errorf(model.CodeConflict, "PostgreSQL at %s uses data directory %s, expected %s",
+			i.socketPath(), dir, i.PGData())
 	}
 	if err != nil {
 		return nil, errors.Join(err, closeConn(conn))

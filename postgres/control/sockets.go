@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 )
 
@@ -24,7 +23,7 @@ func (i *Instance) prepareSockets() error {
 		}
 
 		lock := filepath.Join(dir, filepath.Base(i.socketPath())+".lock")
-		if text, _ := i.Files().ReadFile(lock); !strings.Contains(string(text), "\n"+i.PGData()+"\n") {
+		if !i.isOwnData(i.readLockFile(lock).dataDir) {
 			continue
 		}
 		if err := remove(i.Files(), lock); err != nil {

@@ -72,6 +72,7 @@ func (i *Instance) start(ctx context.Context, args ...string) error {
 		return err
 	}
 
+	args = append(args, i.dataLinkOptions()...)
 	as := i.credentialWith(i.Groups)
 	pid, started, err := i.Processes.Start(ctx, binary,
 		append([]string{"-D", i.PGData()}, args...), i.environment(), i.PGData(), i.ServerLog(), as)
@@ -241,6 +242,15 @@ func (i *Instance) Stop(ctx context.Context, timeout time.Duration) (bool, error
 // then on no session can write or have a commit acknowledged. The postmaster may take several times longer to
 // exit, because it waits for the WAL senders to deliver the remaining WAL. It can fail even after it has called ended.
 func (i *Instance) StopNotify(ctx context.Context, timeout time.Duration, ended func()) (bool, error) {
+	return i.stop(ctx, timeout, ended, false)
+}
+
+// StopAfterArchiving is like Stop, but lets the archiver use the rest of the time for a fast shutdown.
+func (i *Instance) StopAfterArchiving(ctx context.Context, timeout time.Duration) (bool, error) {
+	return i.stop(ctx, timeout, func() {}, true)
+}
+
+func (i *Instance) stop(ctx context.Context, timeout time.Duration, ended func(), awaitArchiver bool) (bool, error) {
 	i.closeSession(ctx)
 
 	notified := false
@@ -256,7 +266,9 @@ func (i *Instance) StopNotify(ctx context.Context, timeout time.Duration, ended 
 		polls++
 		if polls%10 == 1 { // scanning processes takes CPU that the next primary needs
 			i.Processes.TerminateConnecting(i.PGData())
-			i.Processes.TerminateArchiver(i.PGData()) // shutdown would wait for the backlog; see SetWALAside
+			if !awaitArchiver {
+				i.Processes.TerminateArchiver(i.PGData()) // shutdown would wait for the backlog; see SetWALAside
+			}
 		}
 	}
 

@@ -178,6 +178,11 @@ func (r *recovery) createCluster(
 	if err != nil {
 		return err
 	}
+	if c.Spec.ArchiveCommand != "" { // this may be a rehearsal, whose timeline must not reach the team's archive
+		c.Spec.ArchiveCommand = ""
+		item.Notes = append(item.Notes, model.ArchiveCommandField+" is left out; set it again unless this is a rehearsal")
+	}
+
 	text, err := manifest.Encode(c)
 	if err != nil {
 		return err

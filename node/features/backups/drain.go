@@ -275,6 +275,7 @@ func (p *drainPass) drain(ctx context.Context, o control.Outbox) error {
 	outbox := archive.Outbox{
 		Dir: o.Path, WAL: filepath.Join(o.PGData(), "pg_wal"), Timeline: steadyTimeline(&l),
 		Primary: l.Primary != "" && strings.HasPrefix(string(o.Incarnation), string(l.Primary)),
+		Shared:  spec.ArchiveCommand != "",
 	}
 	needed := p.cluster.HasBackups() || p.cluster.WasReplaced(l.Primary)
 	before, _ := outbox.Segments(o.Files()) // the job reports an error

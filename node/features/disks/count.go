@@ -215,7 +215,7 @@ func (m *meter) retainedWAL(ctx context.Context, pg *control.Instance) model.Dis
 	state := m.env.Store.State()
 	cluster, _ := state.Cluster(pg.Cluster)
 	leadership, _ := state.Leadership(pg.Cluster)
-	if slot == leadership.Primary.Slot() && cluster.Spec.ArchivesWAL() { // a standby holds it at the end of the archive
+	if slot == leadership.Primary.Slot() && cluster.Spec.ArchiveMode() { // a standby holds it at the end of the archive
 		return model.DiskUse{Kind: model.UseUnarchivedWAL, Bytes: retained}
 	}
 	for i := range state.Instances(pg.Cluster) {

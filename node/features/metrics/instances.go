@@ -26,6 +26,7 @@ func (s exporter) addInstances(b *batch, caller model.Caller) {
 			float64(s.MissingClients(o.Cluster, o.Instance)), l)
 		addResources(b, o, l)
 		s.addRecount(b, o.Instance, l)
+		s.addArchiveCommand(b, o, l)
 		for _, u := range s.Volumes(o.Instance) {
 			l := l.with("volume", string(u.Kind)).with("enforced", strconv.FormatBool(u.Enforced))
 			if u.SizeBytes > 0 {
@@ -49,6 +50,21 @@ func (s exporter) addRecount(b *batch, instance string, l labels) {
 	b.gauge("instance_recount_running", "Whether autovacuum's counters are being rebuilt.", flag(p.Running), l)
 	for command, n := range map[string]int{"analyze": p.Analyzed, "vacuum": p.Vacuumed} {
 		b.counter("instance_recount_tables_total", "Tables processed for that.", float64(n), l.with("command", command))
+	}
+}
+
+func (s exporter) addArchiveCommand(b *batch, o monitor.Overview, l labels) {
+	if c, _ := s.Store.State().Cluster(o.Cluster); c.Spec.ArchiveCommand == "" {
+		return
+	}
+
+	for _, live := range s.LiveStatus(o.Cluster) {
+		if live.Instance == o.Instance {
+			b.gauge("instance_archive_command_failing", "Whether the team's archive command fails, hangs or falls behind.",
+				flag(live.ArchiveCommandError != ""), l)
+			b.gauge("instance_archive_command_pending_files", "WAL files that wait for that command.",
+				float64(live.ArchiveCommandPending), l)
+		}
 	}
 }
 

@@ -10,6 +10,8 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/pgctl/pgctl/backup"
@@ -32,6 +34,41 @@ var ErrEndOfWAL = errors.New("end of archived WAL")
 // report, and removes the file on success.
 func Push(ctx context.Context, store archive.Store, path, errorFile string) error {
 	err := withTimeout(ctx, func() error { return archive.PushBacklog(store, path) })
+	return report(ctx, errorFile, err)
+}
+
+// PushWithCommand is like Push, but the file must also reach the team's archive command, whose failures go to
+// archive.CommandErrorFile. store is nil for a cluster without a repository.
+func PushWithCommand(ctx context.Context, store archive.Store, command, path, errorFile string) error {
+	ctx, stop := signal.NotifyContext(ctx, syscall.SIGQUIT) // an immediate shutdown must end the command too
+	defer stop()
+
+	toCommand := func(ctx context.Context, path string) ([]string, error) {
+		limited, cancel := context.WithTimeout(ctx, fileTimeout)
+		defer cancel()
+		return nil, report(ctx, archive.CommandErrorFile(errorFile), archive.RunCommand(limited, command, path, os.Stderr))
+	}
+	if store == nil {
+		_, err := toCommand(ctx, path)
+		return err
+	}
+
+	toRepository := func(ctx context.Context, path string) ([]string, error) {
+		var others []string
+		err := withTimeout(ctx, func() (err error) {
+			others, err = archive.PushBatch(store, path)
+			return err
+		})
+		if report(ctx, errorFile, err) != nil {
+			return nil, err
+		}
+		return others, nil
+	}
+	return archive.PushBoth(ctx, path, toRepository, toCommand)
+}
+
+// report leaves err in errorFile, and returns it.
+func report(ctx context.Context, errorFile string, err error) error {
 	switch {
 	case errorFile == "" || ctx.Err() != nil: // cancellation means that PostgreSQL is shutting down
 	case err == nil:
