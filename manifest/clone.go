@@ -220,7 +220,8 @@ func CloneOf(source model.Cluster, name string, target model.Clone) *model.Clust
 	c.Spec.Import = model.Import{}
 	c.Spec.DeletionProtection = false
 	c.Spec.Subscriptions = nil
-	c.Spec.ArchiveCommand = "" // a restore of the source would follow the clone's timeline
+	c.Spec.HostTLS = model.HostTLS{} // its hosts may lack the files, and only an admin may hand out their keys
+	c.Spec.ArchiveCommand = ""       // a restore of the source would follow the clone's timeline
 
 	if name != source.Name {
 		c.Spec.Port = 0

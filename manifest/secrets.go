@@ -34,6 +34,8 @@ var secretsSection = section{
 			text("Key of the private key in that secret; default tls.key")).causes(EffectReload, ""),
 		bind("spec.tls.caFile", func(s *spec) *string { return &s.TLS.CAFile },
 			(*reader).secretName, text("Key of the CAs of client certificates")).causes(EffectReload, ""),
+		bind("spec.tls.crlFile", func(s *spec) *string { return &s.TLS.CRLFile },
+			(*reader).secretName, text("Key of their revocation lists, in the same secret")).causes(EffectReload, ""),
 		bind("spec.tls.caSecretName", func(s *spec) *string { return &s.TLS.CASecretName },
 			(*reader).secretName, text("Secret with the CA certificate, if it is another")).causes(EffectReload, ""),
 	},
@@ -66,6 +68,8 @@ func (r *reader) checkSecrets() {
 		*t = model.TLS{} // as in the operator, an empty name disables the section
 	case t.CASecretName != "" && t.CAFile == "":
 		r.invalid(r.at("spec.tls.caFile"), "is missing; it names the key in caSecretName")
+	case t.CRLFile != "" && t.CAFile == "":
+		r.invalid(r.at("spec.tls.caFile"), "is missing; crlFile needs it")
 	}
 
 	listed := map[string]string{}

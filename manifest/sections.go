@@ -31,6 +31,7 @@ var sections = []section{
 	preparedSection,
 	slotsSection,
 	secretsSection,
+	loginsSection,
 	sourceRangesSection,
 	listenSection,
 	placementSection,

@@ -49,7 +49,12 @@ func fullCluster() *model.Cluster {
 		}},
 		TLS: model.TLS{
 			SecretName: "tls", CertificateFile: "a.crt", PrivateKeyFile: "a.key", CAFile: "ca", CASecretName: "clients",
+			CRLFile: "crl",
 		},
+		HostTLS:    model.HostTLS{Cert: "/etc/a.crt", Key: "/etc/a.key", CA: "/etc/ca.crt", CRL: "/etc/ca.crl"},
+		Ident:      []string{"people alice owner"},
+		LDAPSecret: "directory",
+
 		Rotation: model.Rotation{NewLogin: []string{"owner"}, InPlace: []string{"postgres"}, Never: []string{"other"}},
 		Pooler: model.Pooler{
 			Primary: true, Replica: true, Instances: 3, Mode: model.PoolSession, User: "bouncer", Schema: "auth",

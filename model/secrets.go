@@ -12,7 +12,22 @@ type TLS struct {
 	CertificateFile string `json:"certificateFile,omitempty"` // empty: tls.crt
 	PrivateKeyFile  string `json:"privateKeyFile,omitempty"`  // empty: tls.key
 	CAFile          string `json:"caFile,omitempty"`          // CAs of client certificates; empty: pgctl's root
-	CASecretName    string `json:"caSecretName,omitempty"`    // holds CAFile; empty: SecretName
+	CASecretName    string `json:"caSecretName,omitempty"`    // holds CAFile and CRLFile; empty: SecretName
+	CRLFile         string `json:"crlFile,omitempty"`         // revocation lists of the CAs in CAFile
+}
+
+// The paths of ClusterSpec.HostTLS and ClusterSpec.LDAPSecret in a manifest.
+const (
+	HostTLSField    = "spec.pgctl.hostTLS"
+	LDAPSecretField = "spec.pgctl.ldapSecret"
+)
+
+// HasHostCertificates reports whether each instance serves a certificate that its host has.
+func (s ClusterSpec) HasHostCertificates() bool { return s.HostTLS.Cert != "" }
+
+// HasOwnCertificate reports whether the instances serve certificates other than those of pgctl's CA.
+func (s ClusterSpec) HasOwnCertificate() bool {
+	return s.TLS.SecretName != "" || s.HasHostCertificates()
 }
 
 // Rotation lists the roles whose passwords are rotated on a schedule.

@@ -65,8 +65,17 @@ func (s *State) AllHaveLZ4(major int) bool {
 
 func (c RecordScrub) minLevel() int { return levelIf(c.Hidden, levelProofs) }
 
+// keepsExistingSetup reports whether s has a team's archive command or a field for existing logins.
+func keepsExistingSetup(s *model.ClusterSpec) bool {
+	return s.ArchiveCommand != "" || len(s.Ident) > 0 || s.LDAPSecret != "" || s.TLS.CRLFile != "" ||
+		s.HasHostCertificates()
+}
+
 func (c PutCluster) minLevel() int {
 	if s := &c.Cluster.Spec; s.ChoosesPorts() || len(s.ListenAddresses) > 0 || len(s.SocketDirs) > 0 {
+		return levelSchemas
+	}
+	if keepsExistingSetup(&c.Cluster.Spec) {
 		return levelSchemas
 	}
 	for _, name := range model.RepositoryNames() {

@@ -64,6 +64,7 @@ func withFeatures(deps instance.Deps, f feature.Feature) instance.Deps {
 	deps.XIDEpoch = f.Hooks.XIDEpoch
 	deps.Subscribers = f.Hooks.Subscribers
 	deps.TokenRole = f.Hooks.TokenRole
+	deps.LDAPOption = f.Hooks.LDAPOption
 	deps.Source.Login = f.Hooks.SourceLogin
 	deps.Source.Repository = f.Hooks.SourceRepository
 	deps.Source.Groups = f.Hooks.SourceGroups

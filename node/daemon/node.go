@@ -79,6 +79,7 @@ func (d *daemon) instanceDeps() instance.Deps {
 		Passwords:    d.secrets.Passwords,
 		TLS:          d.instanceTLS.Credentials,
 		ClientCA:     d.instanceTLS.ClientCA,
+		PrepareTLS:   d.instanceTLS.Prepare,
 		Versions:     d.versions.list,
 		AllHaveLZ4:   func(major int) bool { return d.store.State().AllHaveLZ4(major) },
 		Guard:        d.guard,

@@ -110,6 +110,7 @@ func (d *daemon) open() error {
 	postgresTLS := &identity.PostgresTLS{Config: d.config, Identity: d.identity, Servers: d.servers, Log: d.log}
 	d.instanceTLS = &identity.InstanceTLS{
 		Host:        postgresTLS,
+		Peers:       d.peers,
 		Store:       d.store,
 		Secrets:     d.namedSecrets,
 		RecordEvent: d.events.record,

@@ -97,6 +97,7 @@ func (d *daemon) peerMethods() map[string]peer.Method {
 	methods := d.node.Methods()
 	maps.Copy(methods, d.group.Methods())
 	maps.Copy(methods, backend.Methods(d.live, d.parameters))
+	maps.Copy(methods, d.instanceTLS.Methods())
 
 	if d.config.Cluster.Server { // these need the secret key
 		maps.Copy(methods, d.secrets.Methods())

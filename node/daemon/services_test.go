@@ -14,7 +14,7 @@ func TestWhoMayCallPeerMethods(t *testing.T) {
 	want := map[peer.Callers][]string{
 		peer.AnyHost: {
 			"changes.scan", "changes.sessions", "clients.read", "disk-faults",
-			"failsafe", "handover", "index", "instance-certificate", "invite", "keyring",
+			"failsafe", "handover", "host-certificate-root", "index", "instance-certificate", "invite", "keyring",
 			"last-contact", "live", "load.current", "load.read", "logs.read", "named-secret", "passwords",
 			"pause-poolers", "postgres-certificate", "probe", "renew", "serves-writes", "source", "view",
 			"voter-change", "witness-ports",

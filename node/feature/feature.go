@@ -76,6 +76,7 @@ type Hooks struct {
 	XIDEpoch       func(context.Context, model.Cluster, *control.Instance) (uint32, error)
 	Subscribers    func(cluster string) map[string][]string
 	TokenRole      func() string
+	LDAPOption     func(context.Context, *model.Cluster) (string, error)
 
 	// See [instance.SourceDeps].
 	SourceLogin      func(context.Context, *model.Cluster) (source.Login, error)

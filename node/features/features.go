@@ -29,6 +29,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/imports"
 	"github.com/pgctl/pgctl/node/features/keys"
 	"github.com/pgctl/pgctl/node/features/kits"
+	"github.com/pgctl/pgctl/node/features/logins"
 	"github.com/pgctl/pgctl/node/features/logs"
 	"github.com/pgctl/pgctl/node/features/metrics"
 	"github.com/pgctl/pgctl/node/features/migrations"
@@ -107,6 +108,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		teams.New(env), // refuses what a team may not name, before another planner looks at it
 		ports.New(env),
 		archivecommand.New(),
+		logins.New(env),
 		imports.New(env),
 		migrations.New(env, imports.SourceLogin(env)),
 		subscriptions.New(env),

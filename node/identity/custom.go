@@ -5,9 +5,11 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,6 +25,7 @@ const (
 	// each other, so an expired one would prevent replication and failover. The margin allows for clock skew.
 	customCertMargin   = 5 * time.Minute
 	customCertNotice   = 14 * 24 * time.Hour
+	crlNotice          = 24 * time.Hour
 	customCertRecheck  = 10 * time.Minute // for certificates that become valid or approach their expiry
 	customCertMaxRetry = 5 * time.Second
 	// rolloverDelay is the time between the steps of a change of CA. Instances and poolers reload within two seconds.
@@ -65,7 +68,7 @@ func (t *InstanceTLS) custom(i model.Incarnation) (c customState, ok bool) {
 }
 
 // Credentials returns the PEM-encoded certificate chain and key for an incarnation of a local instance, and the CAs by
-// which it verifies other members. The certificate is that of spec.tls, unless there is none or it has expired. It
+// which it verifies other members. The certificate is the cluster's own, unless there is none or it has expired. It
 // fails if the CA file cannot be read, or like [PostgresTLS.Credentials] while the instance has no certificate from
 // pgctl's CA.
 func (t *InstanceTLS) Credentials(i model.Incarnation) (cert, key, ca []byte, err error) {
@@ -79,10 +82,15 @@ func (t *InstanceTLS) Credentials(i model.Incarnation) (cert, key, ca []byte, er
 		cert = custom.Chain
 		key = custom.Key
 	}
-	return cert, key, bytes.Join([][]byte{ca, custom.Root, custom.AlsoTrusted}, []byte("\n")), nil
+
+	roots := [][]byte{ca, custom.Root, custom.AlsoTrusted}
+	for _, host := range slices.Sorted(maps.Keys(custom.MemberRoots)) {
+		roots = append(roots, custom.MemberRoots[host])
+	}
+	return cert, key, bytes.Join(roots, []byte("\n")), nil
 }
 
-// ClientCA returns the PEM-encoded CAs by which an instance verifies the certificates of clients.
+// ClientCA returns the PEM-encoded CAs by which an instance verifies the certificates of clients, and their CRLs.
 func (t *InstanceTLS) ClientCA(i model.Incarnation) []byte {
 	if custom, ok := t.custom(i); ok && custom.ClientCA != nil {
 		return custom.ClientCA
@@ -91,7 +99,7 @@ func (t *InstanceTLS) ClientCA(i model.Incarnation) []byte {
 	return root
 }
 
-// CustomController returns the host controller that keeps the certificates of spec.tls up to date.
+// CustomController returns the host controller that keeps the certificates of spec.tls and hostTLS up to date.
 func (t *InstanceTLS) CustomController() service.Controller {
 	host := t.Host.Config.Name
 	return service.Controller{
@@ -104,9 +112,9 @@ func (t *InstanceTLS) CustomController() service.Controller {
 			for i := range state.InstancesOf(host) {
 				key := service.Key{Cluster: i.Cluster, Instance: i.Name}
 				keys[key] = 0 // it may still have to return to pgctl's CA
-				if c, _ := state.Cluster(i.Cluster); c.Spec.TLS.SecretName != "" {
-					keys[key] = service.Version(
-						i.Incarnation, c.Team, c.Spec.TLS, state.Changed(raftstore.SecretsTopic), isNew(state, i))
+				if c, _ := state.Cluster(i.Cluster); c.Spec.HasOwnCertificate() {
+					keys[key] = service.Version(i.Incarnation, c.Team, c.Spec.TLS, c.Spec.HostTLS, verifiesMembers(&c),
+						state.Changed(raftstore.SecretsTopic), isNew(state, i))
 				}
 			}
 			return keys
@@ -115,10 +123,29 @@ func (t *InstanceTLS) CustomController() service.Controller {
 	}
 }
 
-// isNew reports whether the cluster of i has no data yet, so that no member can depend on an earlier certificate.
+// Prepare saves the cluster's own certificate for an instance that has none yet, since its start may overtake the
+// controller. That also repeats a failed attempt.
+func (t *InstanceTLS) Prepare(ctx context.Context, i model.Instance) {
+	state := t.Store.State()
+	c, _ := state.Cluster(i.Cluster)
+	if !c.Spec.HasHostCertificates() && (c.Spec.TLS.SecretName == "" || !isNew(state, i)) {
+		return
+	}
+	if _, saved := t.custom(i.Incarnation); saved {
+		return
+	}
+
+	if own, _, err := t.load(ctx, &c); err == nil {
+		_ = (&customCert{InstanceTLS: t}).advance(i.Incarnation, own, true)
+	}
+}
+
+// isNew reports whether the cluster of i has no data yet or is being adopted, so that no member can depend on an
+// earlier certificate.
 func isNew(state *raftstore.State, i model.Instance) bool {
 	l, _ := state.Leadership(i.Cluster)
-	return l.SystemID == ""
+	c, _ := state.Cluster(i.Cluster)
+	return l.SystemID == "" || c.Status.Transfer != nil
 }
 
 // customCert manages the certificate of spec.tls for one instance.
@@ -132,11 +159,15 @@ type customCert struct {
 func (t *customCert) reconcile(ctx context.Context) (again time.Duration, err error) {
 	state := t.Store.State()
 	i, _ := state.Instance(t.name)
-	if c, _ := state.Cluster(i.Cluster); c.Spec.TLS.SecretName == "" {
-		err = t.advance(i.Incarnation, secrets.Certificate{}, false)
-	} else {
+	switch c, _ := state.Cluster(i.Cluster); {
+	case c.Spec.HasHostCertificates():
+		again = service.Aligned(hostCertRecheck)
+		err = t.update(ctx, i, &c, true)
+	case c.Spec.HasOwnCertificate():
 		again = customCertRecheck
 		err = t.update(ctx, i, &c, isNew(state, i))
+	default:
+		err = t.advance(i.Incarnation, secrets.Certificate{}, false)
 	}
 
 	if t.stepAt != 0 {
@@ -149,7 +180,7 @@ func (t *customCert) reconcile(ctx context.Context) (again time.Duration, err er
 func (t *customCert) advance(i model.Incarnation, want secrets.Certificate, atOnce bool) error {
 	current, _ := t.custom(i)
 	next := current.next(want, t.stepAt != 0 && clock.SinceBoot()-t.stepAt >= rolloverDelay)
-	if atOnce {
+	if atOnce || current.MemberRoots != nil { // once hostTLS is gone, no member accepts the certificate of a host
 		next = customState{want, nil}
 	}
 
@@ -159,7 +190,7 @@ func (t *customCert) advance(i model.Incarnation, want secrets.Certificate, atOn
 		t.stepAt = clock.SinceBoot()
 	}
 
-	if next.Root == nil && next.AlsoTrusted == nil {
+	if next.Chain == nil && next.AlsoTrusted == nil {
 		return os.RemoveAll(t.customPath(i))
 	}
 	if reflect.DeepEqual(next, current) {
@@ -173,26 +204,49 @@ func (t *customCert) advance(i model.Incarnation, want secrets.Certificate, atOn
 	return t.write(t.customPath(i), text)
 }
 
-// update saves the certificate of the cluster's spec.tls. If it is unusable, the instance keeps the one it has.
-func (t *customCert) update(ctx context.Context, i model.Instance, cluster *model.Cluster, atOnce bool) error {
+// load returns the cluster's own certificate, and where it is from.
+func (t *InstanceTLS) load(ctx context.Context, c *model.Cluster) (own secrets.Certificate, source string, err error) {
+	if c.Spec.HasHostCertificates() {
+		own, err = secrets.LoadHostCertificate(t.readHostFile, c.Spec.HostTLS, time.Now())
+		return own, "the files of hostTLS", err
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, postgresCertTimeout)
 	defer cancel()
-
 	read := func(ref secrets.Ref) (secrets.Data, error) { return t.Secrets.Read(ctx, ref) }
-	next, err := secrets.LoadCertificate(read, cluster, time.Now())
-	if code := model.CodeOf(err); code == model.CodeUnavailable || code == model.CodeUnauthorized || ctx.Err() != nil {
+	own, err = secrets.LoadCertificate(read, c, time.Now())
+	if err != nil && ctx.Err() != nil {
+		err = model.Errorf(model.CodeUnavailable, "%v", err)
+	}
+	return own, "secret " + c.Spec.TLS.SecretName, err
+}
+
+// update saves the cluster's own certificate. If it is unusable, the instance keeps the one it has.
+func (t *customCert) update(ctx context.Context, i model.Instance, cluster *model.Cluster, atOnce bool) error {
+	next, source, err := t.load(ctx, cluster)
+	if code := model.CodeOf(err); code == model.CodeUnavailable || code == model.CodeUnauthorized {
 		return err
 	}
-	if err != nil {
-		t.warnOnce(i, fmt.Sprintf("cannot use secret %s: %v; %s serves its previous certificate until that expires, "+
-			"and otherwise one from pgctl's CA", cluster.Spec.TLS.SecretName, err, i.Name))
+
+	switch {
+	case err != nil:
+		t.warnOnce(i, fmt.Sprintf("cannot use %s: %v; %s serves its previous certificate until that expires, "+
+			"and otherwise one from pgctl's CA", source, err, i.Name))
 		t.stepAt = 0
 		return nil
+	case !next.NextCRL.IsZero() && time.Until(next.NextCRL) < crlNotice:
+		t.warnOnce(i, fmt.Sprintf("a revocation list expires on %s; %s will then refuse all client certificates of its CA",
+			next.NextCRL.Format(time.DateTime), i.Name))
+	case time.Until(next.NotAfter) < customCertNotice:
+		t.warnOnce(i, fmt.Sprintf("the certificate in %s expires on %s; %s will then serve one from pgctl's CA",
+			source, next.NotAfter.Format(time.DateTime), i.Name))
+	case next.Root == nil && verifiesMembers(cluster):
+		t.warnOnce(i, fmt.Sprintf("poolers and the members of a standby cluster cannot verify %s; append the root to %s",
+			i.Name, cluster.Spec.HostTLS.Cert))
 	}
 
-	if time.Until(next.NotAfter) < customCertNotice {
-		t.warnOnce(i, fmt.Sprintf("the certificate in secret %s expires on %s; %s will then serve one from pgctl's CA",
-			cluster.Spec.TLS.SecretName, next.NotAfter.Format(time.DateTime), i.Name))
+	if cluster.Spec.HasHostCertificates() && verifiesMembers(cluster) {
+		next.MemberRoots = t.memberRoots(ctx, i)
 	}
 	return t.advance(i.Incarnation, next, atOnce)
 }

@@ -78,6 +78,7 @@ type InstanceTLS struct {
 	Store *raftstore.Store
 
 	Secrets     *secrets.Reader
+	Peers       *peer.Client
 	RecordEvent func(model.Event)
 }
 

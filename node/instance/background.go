@@ -45,6 +45,7 @@ func backgroundReconcilers(deps Deps, c *components) []BackgroundReconciler {
 		builtIn("source", time.Second, sourceTimeout, c.observer.source),
 		builtIn("parameter-rollback", 0, 10*time.Second, rollbackReconciler(deps, c)),
 		builtIn("credentials", 500*time.Millisecond, time.Minute, credentials),
+		builtIn("ldap-password", time.Second, 10*time.Second, c.secrets.ldap),
 		builtIn("logical-slots", time.Second, time.Minute, c.logical),
 		builtIn("permanent-slots", time.Second, time.Minute, &permanentSlots{env: c.env}),
 		builtIn("collations", 0, collationTimeout, c.observer.collations),

@@ -247,6 +247,8 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 		ClosedLibraries: c.pg.ClosedLibraries(),
 		Members:         members,
 		HBA:             spec.HBA,
+		Ident:           spec.Ident,
+		LDAPPassword:    spec.LDAPSecret != "",
 		SourceRanges:    spec.SourceRanges,
 		DaemonUser:      c.daemonUser,
 		Shortage:        c.space.state().wanted,
@@ -276,8 +278,12 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 		}
 	}
 
-	if spec.TLS.SecretName != "" {
+	if spec.HasOwnCertificate() {
 		settings.TLS.ClientCA = c.pg.ClientCA()
+	}
+	if spec.TLS.CRLFile != "" || spec.HostTLS.CRL != "" {
+		// One file has both, so they change together. While it lacks a list, PostgreSQL runs and refuses all certificates.
+		settings.TLS.CRL = c.pg.ClientCA()
 	}
 	settings.WALSegmentMB, _ = strconv.Atoi(spec.InitDB["wal-segsize"]) // validated by initdb
 

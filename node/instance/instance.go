@@ -28,8 +28,12 @@ type Deps struct {
 	Passwords func(ctx context.Context, cluster string) (map[string]string, error)
 	// TLS returns an incarnation's certificate, its private key and the CA certificates, PEM-encoded.
 	TLS func(model.Incarnation) (cert, key, ca []byte, err error)
-	// ClientCA returns the CAs of client certificates for a cluster with spec.tls. It may be nil.
+	// ClientCA returns the CAs of client certificates and their revocation lists. It may be nil.
 	ClientCA func(model.Incarnation) []byte
+	// PrepareTLS is called before a start, so that even the first serves the cluster's own certificate. It may be nil.
+	PrepareTLS func(context.Context, model.Instance)
+	// LDAPOption returns config.LDAPOption for the password in a cluster's LDAPSecret.
+	LDAPOption func(context.Context, *model.Cluster) (string, error)
 	// ConfirmEpoch returns nil only if a linearizable read shows that incarnation is still the primary in epoch.
 	ConfirmEpoch func(ctx context.Context, cluster string, incarnation model.Incarnation, epoch model.Epoch) error
 	// LiveStatus returns the latest heartbeat data of a cluster's instances.

@@ -31,6 +31,8 @@ func (d Deps) Locate(i model.Instance, cluster model.Cluster) (*control.Instance
 		Log:         d.Log.With("instance", i.Name),
 		OtherPort:   cluster.Status.OtherPort,
 		Processes:   d.processes(i.Name, func() model.Resources { return cluster.Spec.Resources }),
+
+		HostCertificates: cluster.Spec.HasHostCertificates,
 	})
 }
 

@@ -32,9 +32,11 @@ const (
 // secretWriter gives PostgreSQL the replication password and its TLS certificate. It is safe for concurrent use.
 type secretWriter struct {
 	env
-	passwords func(ctx context.Context, cluster string) (map[string]string, error)
-	tls       func(model.Incarnation) (cert, key, ca []byte, err error)
-	clientCA  func(model.Incarnation) []byte // may be nil
+	passwords  func(ctx context.Context, cluster string) (map[string]string, error)
+	tls        func(model.Incarnation) (cert, key, ca []byte, err error)
+	clientCA   func(model.Incarnation) []byte        // may be nil
+	prepareTLS func(context.Context, model.Instance) // may be nil
+	ldap       *ldapKeeper
 
 	mu        sync.Mutex      // not held during requests to other hosts
 	current   string          // the replication password, once fetched
@@ -47,6 +49,10 @@ type secretWriter struct {
 
 // write fetches the password and writes all files, creating the incarnation's directory if necessary.
 func (w *secretWriter) write(ctx context.Context) (err error) {
+	if w.prepareTLS != nil {
+		w.prepareTLS(ctx, w.self)
+	}
+
 	var files control.Secrets
 	if err = w.fetch(ctx); err == nil {
 		files, err = w.certificates()
@@ -239,7 +245,7 @@ type credentialKeeper struct {
 // Reconcile implements Reconciler.
 func (k *credentialKeeper) Reconcile(ctx context.Context, task node.Task) error {
 	// Members must trust a new CA soon after the first of them serves it, which is too long to wait for an audit pass.
-	k.ownTLS = k.ownTLS || task.Cluster.Spec.TLS.SecretName != ""
+	k.ownTLS = k.ownTLS || task.Cluster.Spec.HasOwnCertificate()
 	if k.ownTLS {
 		if err := k.secrets.reloadCertificate(ctx); err != nil {
 			return err

@@ -93,6 +93,7 @@ func (s *startSteps) configureAndStart(ctx context.Context, task node.Task) erro
 	if err := s.secrets.write(ctx); err != nil {
 		return err
 	}
+	s.secrets.ldap.prepareStart(ctx)
 	if err := s.bootstrap.ensureRegistered(ctx); err != nil {
 		return err
 	}

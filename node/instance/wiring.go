@@ -81,6 +81,7 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 	if err != nil {
 		return nil, err
 	}
+	pg.HostCertificates = func() bool { return c.cluster.spec().HasHostCertificates() }
 	pg.DataLink = func() string { return deps.dataLink(c.cluster.get()) }
 	if deps.Source.Groups != nil {
 		pg.Groups = func() []uint32 { return deps.Source.Groups(c.cluster.get()) }
@@ -153,11 +154,13 @@ func (c *components) connect(deps Deps) {
 	}
 
 	c.secrets = &secretWriter{
-		env:       c.env,
-		passwords: deps.Passwords,
-		tls:       deps.TLS,
-		clientCA:  deps.ClientCA,
-		accepts:   map[string]bool{},
+		env:        c.env,
+		passwords:  deps.Passwords,
+		tls:        deps.TLS,
+		clientCA:   deps.ClientCA,
+		accepts:    map[string]bool{},
+		prepareTLS: deps.PrepareTLS,
+		ldap:       &ldapKeeper{env: c.env, cluster: c.cluster, option: deps.LDAPOption},
 	}
 	c.access = &accessKeeper{env: c.env, secrets: c.secrets, repairs: c.repairs}
 

@@ -24,13 +24,18 @@ const (
 	minRSABits     = 2048 // OpenSSL's default security level makes PostgreSQL refuse to start with fewer
 )
 
-// Certificate is the validated content of spec.tls. The byte slices are PEM.
+// Certificate is the validated content of spec.tls, or of the files of hostTLS. The byte slices are PEM.
 type Certificate struct {
 	Chain    []byte    `json:"chain"`
 	Key      []byte    `json:"key"`
 	Root     []byte    `json:"root"`               // by which members verify Chain
-	ClientCA []byte    `json:"clientCA,omitempty"` // by which PostgreSQL verifies clients
+	ClientCA []byte    `json:"clientCA,omitempty"` // by which PostgreSQL verifies clients, with any revocation lists
 	NotAfter time.Time `json:"notAfter"`           // the earliest of the chain and its root
+
+	NextCRL time.Time `json:"nextCRL,omitzero"` // when the first revocation list expires
+
+	// MemberRoots has the Root of each other member by host, as far as it is known. It is nil unless this is hostTLS.
+	MemberRoots map[string][]byte `json:"memberRoots,omitzero"`
 }
 
 // TLSUses implements [Uses] for spec.tls.
@@ -66,42 +71,103 @@ func LoadCertificate(read ReadFunc, c *model.Cluster, now time.Time) (out Certif
 			return out, fmt.Errorf("key %s is missing", key)
 		}
 	}
-	pair, err := tls.X509KeyPair(data[certFile], data[keyFile])
-	if err != nil {
-		return out, fmt.Errorf("%s and %s are not a certificate and its unencrypted key: %w", certFile, keyFile, err)
-	}
-	key, err := x509.MarshalPKCS8PrivateKey(pair.PrivateKey)
+	leaf, err := out.setKey(data, certFile, keyFile)
 	if err != nil {
 		return out, err
 	}
 
-	var clientCAs []*x509.Certificate
 	if spec.CAFile != "" {
 		caData, err := read(Ref{c.Owner(), cmp.Or(spec.CASecretName, spec.SecretName)})
 		if err != nil {
 			return out, err
 		}
-		clientCAs = parseCertificates(caData[spec.CAFile])
-		if len(clientCAs) == 0 {
-			return out, fmt.Errorf("key %s is missing or holds no certificate", spec.CAFile)
+		if err := out.setClientCA(caData, spec.CAFile, spec.CRLFile); err != nil {
+			return out, fmt.Errorf("key %w", err)
 		}
 	}
 
-	known := slices.Concat(parseCertificates(data[certFile]), parseCertificates(data[keyCA]), clientCAs)
-	chain, err := verify(pair.Leaf, known, now)
+	chain, err := verify(leaf, parseCertificates(data[certFile], data[keyCA], out.ClientCA), now)
 	if err != nil {
 		return out, fmt.Errorf("%s: %w", certFile, err)
 	}
 
 	last := len(chain) - 1
+	out.Chain = encodeCertificates(chain[:max(last, 1)])
+	out.Root = encodeCertificates(chain[last:])
 	firstToExpire := slices.MinFunc(chain, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
-	return Certificate{
-		Chain:    encodeCertificates(chain[:max(last, 1)]),
-		Root:     encodeCertificates(chain[last:]),
-		Key:      pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}),
-		ClientCA: encodeCertificates(clientCAs),
-		NotAfter: firstToExpire.NotAfter,
-	}, nil
+	out.NotAfter = firstToExpire.NotAfter
+	return out, nil
+}
+
+// LoadHostCertificate reads the files of hostTLS. It fails unless PostgreSQL can serve the certificate with channel
+// binding. Root is nil if the files do not verify it at now.
+func LoadHostCertificate(read func(string) ([]byte, error), spec model.HostTLS, now time.Time) (Certificate, error) {
+	out := Certificate{MemberRoots: map[string][]byte{}}
+	files := Data{}
+	for _, path := range []string{spec.Cert, spec.Key, spec.CA, spec.CRL} {
+		if path == "" {
+			continue
+		}
+		text, err := read(path)
+		if err != nil {
+			return out, err
+		}
+		files[path] = text
+	}
+
+	leaf, err := out.setKey(files, spec.Cert, spec.Key)
+	if err != nil {
+		return out, err
+	}
+	if spec.CA != "" {
+		if err := out.setClientCA(files, spec.CA, spec.CRL); err != nil {
+			return out, err
+		}
+	}
+
+	served := parseCertificates(files[spec.Cert])
+	out.Chain = encodeCertificates(served)
+	out.NotAfter = leaf.NotAfter
+	if chain, err := verify(leaf, parseCertificates(out.Chain, out.ClientCA), now); err == nil {
+		out.Root = encodeCertificates(chain[len(chain)-1:])
+	}
+	return out, checkAlgorithms(served)
+}
+
+// setKey sets Key, and returns the certificate that belongs to it.
+func (c *Certificate) setKey(files Data, certFile, keyFile string) (*x509.Certificate, error) {
+	pair, err := tls.X509KeyPair(files[certFile], files[keyFile])
+	if err != nil {
+		return nil, fmt.Errorf("%s and %s are not a certificate and its unencrypted key: %w", certFile, keyFile, err)
+	}
+	key, err := x509.MarshalPKCS8PrivateKey(pair.PrivateKey)
+	c.Key = pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})
+	return pair.Leaf, err
+}
+
+// setClientCA sets ClientCA and NextCRL. crlFile may be empty.
+func (c *Certificate) setClientCA(files Data, caFile, crlFile string) error {
+	c.ClientCA = encodeCertificates(parseCertificates(files[caFile]))
+	if c.ClientCA == nil {
+		return fmt.Errorf("%s is missing or holds no certificate", caFile)
+	}
+	if crlFile == "" {
+		return nil
+	}
+
+	var expiries []time.Time
+	for block, rest := pem.Decode(files[crlFile]); block != nil; block, rest = pem.Decode(rest) {
+		//nolint:staticcheck // ParseRevocationList refuses version 1, which openssl ca writes without a crlnumber
+		if list, err := x509.ParseDERCRL(block.Bytes); err == nil {
+			c.ClientCA = append(c.ClientCA, pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: block.Bytes})...)
+			expiries = append(expiries, list.TBSCertList.NextUpdate)
+		}
+	}
+	if len(expiries) == 0 {
+		return fmt.Errorf("%s is missing or holds no revocation list in PEM format", crlFile)
+	}
+	c.NextCRL = slices.MinFunc(expiries, time.Time.Compare)
+	return nil
 }
 
 // verify returns the chain from leaf to a self-signed certificate in known. libpq accepts no other trust anchor.
@@ -122,8 +188,11 @@ func verify(leaf *x509.Certificate, known []*x509.Certificate, now time.Time) ([
 	if err != nil {
 		return nil, err
 	}
+	return chains[0], checkAlgorithms(chains[0])
+}
 
-	for _, c := range chains[0] {
+func checkAlgorithms(chain []*x509.Certificate) error {
+	for _, c := range chain {
 		rsaKey, isRSA := c.PublicKey.(*rsa.PublicKey)
 		ecKey, isEC := c.PublicKey.(*ecdsa.PublicKey)
 		// Ed25519 and RSA-PSS signatures do not name a digest, which SCRAM's channel binding needs.
@@ -131,16 +200,17 @@ func verify(leaf *x509.Certificate, known []*x509.Certificate, now time.Time) ([
 			x509.SHA256WithRSAPSS, x509.SHA384WithRSAPSS, x509.SHA512WithRSAPSS,
 		}, c.SignatureAlgorithm)
 		strong := isRSA && rsaKey.N.BitLen() >= minRSABits || isEC && ecKey.Params().BitSize >= 256
-		if pss || !strong {
-			return nil, fmt.Errorf("certificate %.80q must use RSA (PKCS #1 v1.5) with at least %d bits, "+
+		if pss || !strong || c.SignatureAlgorithm == x509.PureEd25519 {
+			return fmt.Errorf("certificate %.80q must use RSA (PKCS #1 v1.5) with at least %d bits, "+
 				"or ECDSA with at least 256", c.Subject, minRSABits)
 		}
 	}
-	return chains[0], nil
+	return nil
 }
 
-// parseCertificates returns the certificates in PEM text, skipping anything else.
-func parseCertificates(text []byte) (all []*x509.Certificate) {
+// parseCertificates returns the certificates in PEM texts, skipping anything else.
+func parseCertificates(texts ...[]byte) (all []*x509.Certificate) {
+	text := bytes.Join(texts, []byte("\n"))
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if c, err := x509.ParseCertificate(block.Bytes); err == nil {
 			all = append(all, c)

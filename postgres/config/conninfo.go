@@ -17,7 +17,17 @@ type Upstream struct {
 	CA       string
 	Bulk     bool // use long timeouts, for base backups and pg_rewind
 
+	anyCertificate bool
+
 	Outside *Outside // set in a standby cluster, whose data has no ReplicationRole of its own
+}
+
+// WithAnyCertificate returns u for a server whose certificate has no known CA. Channel binding still authenticates it:
+// SCRAM proves that the other end of this TLS connection has the verifier of the cluster's random password.
+func (u Upstream) WithAnyCertificate() Upstream {
+	u.anyCertificate = true
+	u.CA = ""
+	return u
 }
 
 // Outside describes servers that are logged in to with the credentials of a standby cluster's source.
@@ -67,6 +77,11 @@ func conninfo(u Upstream, libpq bool) string {
 		extra = " -c statement_timeout=0 -c role=none" // pg_rewind runs SQL, under the defaults of the database
 	}
 
+	sslMode := "verify-ca"
+	if u.anyCertificate {
+		sslMode = "require"
+	}
+
 	pairs := [][2]string{
 		{"host", u.Host},
 		{"port", fmt.Sprint(u.Port)},
@@ -74,7 +89,7 @@ func conninfo(u Upstream, libpq bool) string {
 		{"dbname", "postgres"}, // for SQL sessions; a WAL receiver ignores it
 		{"application_name", u.Name},
 		{"passfile", u.Passfile},
-		{"sslmode", "verify-ca"},
+		{"sslmode", sslMode},
 		{"sslrootcert", u.CA},
 		// Every cluster has a certificate from that CA. One that has taken the port could otherwise ask for the password.
 		{"channel_binding", "require"},

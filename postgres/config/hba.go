@@ -16,24 +16,6 @@ const (
 	ApplyRole      = "pgctl_apply"      // on a subscriber: owns the subscriptions, and has no password
 )
 
-// identMap is the pg_ident map from the daemon's OS users to AgentRole and RescueRole.
-const identMap = "pgctl"
-
-func (s Settings) ident() string {
-	users := []string{"root"}
-	if s.DaemonUser != "" && s.DaemonUser != "root" {
-		users = append(users, s.DaemonUser)
-	}
-
-	text := "# Written by pgctl; changes here are overwritten.\n"
-	for _, u := range users {
-		for _, role := range []string{AgentRole, RescueRole} {
-			text += identMap + " " + hbaQuote(u) + " " + role + "\n"
-		}
-	}
-	return text
-}
-
 // hba renders pg_hba.conf. A closed instance admits only the agent and members; an open one adds the user's
 // lines. The first match wins, so those lines cannot grant access to pgctl's roles.
 func (s Settings) hba() (string, error) {
@@ -108,6 +90,9 @@ func (s Settings) userLines(members []string) ([]string, error) {
 		for i, line := range s.HBA {
 			if problem := checkHBA(line); problem != "" {
 				return nil, model.Errorf(model.CodeInvalid, "%s in %q", problem, line).At(fmt.Sprintf("hba[%d]", i))
+			}
+			if s.LDAPPassword {
+				line = withLDAPPassword(line)
 			}
 			lines = append(lines, withPAMService(line))
 		}

@@ -80,6 +80,10 @@ func Render(s Settings) (Files, error) {
 	if err != nil {
 		return Files{}, err
 	}
+	ident, err := s.ident()
+	if err != nil {
+		return Files{}, err
+	}
 
 	var b strings.Builder
 	b.WriteString(Header)
@@ -87,7 +91,7 @@ func Render(s Settings) (Files, error) {
 		fmt.Fprintf(&b, "%s = %s\n", name, quote(values[name]))
 	}
 
-	f := Files{Conf: b.String(), HBA: hba, Ident: s.ident(), Declared: model.ChangedParameters(nil, s.Parameters)}
+	f := Files{Conf: b.String(), HBA: hba, Ident: ident, Declared: model.ChangedParameters(nil, s.Parameters)}
 	f.Conf += checksumLine + quote(f.Checksum()) + "\n"
 	return f, nil
 }
@@ -264,6 +268,9 @@ func (s Settings) managedSettings() map[string]string {
 
 	if s.Standby || !s.Open {
 		maps.Copy(managed, receiverSettings)
+	}
+	if s.TLS.CRL != "" {
+		managed["ssl_crl_file"] = s.TLS.CRL
 	}
 	if s.KeepsWAL {
 		managed["wal_recycle"] = "off"

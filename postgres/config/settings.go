@@ -38,6 +38,7 @@ type TLS struct {
 	CA   string
 
 	ClientCA string // for client certificates; empty means CA, which members verify each other with
+	CRL      string // revocation lists for client certificates; may be empty
 }
 
 // Settings is the input of Render.
@@ -86,6 +87,8 @@ type Settings struct {
 	CloneHosts   []string // addresses of other hosts that may take a base backup
 	FollowerRole string   // in a standby cluster, the role as which members stream
 	HBA          []string // user pg_hba.conf lines, replacing the default client lines
+	Ident        []string // user pg_ident.conf lines
+	LDAPPassword bool     // lines of HBA get their bind password from LDAPFile
 	SourceRanges []string // client CIDR blocks, in addition to Members and loopback
 
 	Subscribers map[string][]string // by database: the addresses from which SubscriberRole may connect

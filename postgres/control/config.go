@@ -42,6 +42,9 @@ func (i *Instance) WriteFiles(ctx context.Context, f config.Files) (bool, error)
 	if err := i.ensureClosedLibraries(); err != nil {
 		i.Log.Warn("failed to prepare for closing the subscriptions; will retry", "error", err)
 	}
+	if err := i.ensureLDAPFile(f.HBA); err != nil {
+		return false, err
+	}
 	stripped, err := i.stripAuto(f.Declared...)
 	if err != nil || i.hasFiles(f) {
 		return stripped, err

@@ -3,6 +3,7 @@ package control
 import (
 	"context"
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 
@@ -64,6 +65,30 @@ func (i *Instance) WriteCertificates(s Secrets) (changed bool, err error) {
 		changed = changed || wrote
 	}
 	return changed, nil
+}
+
+// WriteLDAPOption writes config.LDAPFile. A running instance then needs a Reload.
+func (i *Instance) WriteLDAPOption(option string) error {
+	_, err := i.write(i.file(config.LDAPFile), []byte(option))
+	return err
+}
+
+// HasLDAPOption reports whether config.LDAPFile holds a password.
+func (i *Instance) HasLDAPOption() bool {
+	info, err := i.Files().Stat(i.file(config.LDAPFile))
+	return err == nil && info.Size() > 0
+}
+
+// ensureLDAPFile creates an empty config.LDAPFile if hba needs one, so that a late password fails only LDAP logins.
+func (i *Instance) ensureLDAPFile(hba string) error {
+	if !strings.Contains(hba, config.LDAPFile) || i.Files().Exists(i.file(config.LDAPFile)) {
+		return nil
+	}
+	f, err := i.Files().OpenFile(i.file(config.LDAPFile), os.O_WRONLY|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	return f.Close()
 }
 
 // AcceptsPassword reports whether another member lets the replication role log in with password. An error means that

@@ -98,6 +98,8 @@ type Options struct {
 
 	// DataLink returns the link by which the next postmaster is to know its data directory, or "". It may be nil.
 	DataLink func() string
+	// HostCertificates is model.ClusterSpec.HasHostCertificates. It may be nil.
+	HostCertificates func() bool
 }
 
 // Instance is a PostgreSQL instance on this host. It is safe for concurrent use.
@@ -250,5 +252,9 @@ func (i *Instance) stagingDir() string { return i.PGData() + ".new" }
 // Upstream returns the parameters for connecting to host and port with this instance's credentials and the
 // given application_name.
 func (i *Instance) Upstream(host string, port int, name string) config.Upstream {
-	return config.Upstream{Host: host, Port: port, Name: name, Passfile: i.Passfile(), CA: i.TLS().CA}
+	u := config.Upstream{Host: host, Port: port, Name: name, Passfile: i.Passfile(), CA: i.TLS().CA}
+	if i.HostCertificates != nil && i.HostCertificates() {
+		return u.WithAnyCertificate()
+	}
+	return u
 }

@@ -145,6 +145,9 @@ func (s Server) conninfo(database, caFile string, more map[string]string) string
 		"keepalives_interval": "5",
 		"keepalives_count":    "4",
 	}
+	if s.Login.ChannelBinding {
+		values["channel_binding"] = "require"
+	}
 	maps.Copy(values, more)
 
 	var words []string

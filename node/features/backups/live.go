@@ -53,6 +53,9 @@ func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Instan
 		from := pg.Upstream(address, source.Status.Port, "pgctl-copy")
 		from.Passfile = pg.OriginFile()
 		from.Bulk = true
+		if source.Spec.HasHostCertificates() {
+			from = from.WithAnyCertificate()
+		}
 		return config.GoConninfo(from)
 	}
 

@@ -142,6 +142,11 @@ func (t *task) server(ctx context.Context, s side, passwords map[string]string) 
 	if s.cluster != nil {
 		at.Addresses = []model.Address{t.address(s, s.primary())}
 		at.Login = source.Login{User: config.MigrationRole, Password: passwords[config.MigrationRole], SSLMode: "verify-ca"}
+		if s.cluster.Spec.HasHostCertificates() { // see config.Upstream.WithAnyCertificate
+			at.Login.SSLMode = "require"
+			at.Login.ChannelBinding = true
+			return at, nil
+		}
 		at.Login.CA, err = t.pg.Files().ReadFile(t.pg.TLS().CA)
 	} else if t.migration.Kind == model.MigrationImport { // otherwise it is a follower that has been purged
 		at.Addresses, _ = t.cluster.Spec.Import.Source().Addresses() // the manifest was valid

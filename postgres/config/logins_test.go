@@ -1,0 +1,36 @@
+package config
+
+import "testing"
+
+func TestCheckIdent(t *testing.T) {
+	for line, valid := range map[string]bool{
+		`people alice app # why`:       true,
+		`people "CN=a b,O=c" app`:      true,
+		`mail /^(.*)@example\.org$ \1`: true,
+		`# a comment`:                  true,
+		`pgctl postgres pgctl`:         false,
+		`pg"ctl" postgres pgctl`:       false,
+		`,pgctl postgres pgctl`:        false,
+		`@maps postgres pgctl`:         false,
+		`include more.conf`:            false,
+		`people alice app\`:            false,
+		`people "alice app`:            false,
+		"#\npgctl postgres pgctl":      false,
+	} {
+		if err := CheckIdent(line); (err == nil) != valid {
+			t.Errorf("%q: %v", line, err)
+		}
+	}
+}
+
+func TestLDAPPasswordCompletesOnlyLinesThatLackIt(t *testing.T) {
+	const search = `host all all all ldap ldapbasedn="dc=x" ldapbinddn="cn=a b,dc=x"`
+	if got := withLDAPPassword(search + " # why"); got != search+" @"+LDAPFile {
+		t.Errorf("got %s", got)
+	}
+	for _, line := range []string{search + " ldapbindpasswd=own", "host all all all ldap ldapprefix=cn=", "# " + search} {
+		if got := withLDAPPassword(line); got != line {
+			t.Errorf("got %s", got)
+		}
+	}
+}
