@@ -1,0 +1,162 @@
+package foreign
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"net"
+	"os"
+	"os/user"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"golang.org/x/sys/unix"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/session"
+	"github.com/pgctl/pgctl/system/process"
+)
+
+// A login is one way in which a server may admit its superuser.
+type login struct {
+	network, address string
+	role, password   string
+}
+
+// Connect opens a superuser's session with the server that runs in dataDir: as the directory's owner over its socket,
+// or with the credentials of p, which may be nil. Statements time out after a minute, and commits wait for no standby.
+// It returns model.CodeUnavailable if the server does not run, and otherwise the errors of all attempts.
+func Connect(ctx context.Context, dataDir string, p *Patroni, database string) (*pgx.Conn, error) {
+	if _, _, _, running := (process.Local{}).Find(dataDir); !running { // another server may have its port by now
+		return nil, model.Errorf(model.CodeUnavailable, "PostgreSQL is not running in %s", dataDir)
+	}
+	owner, err := OwnerOf(dataDir)
+	if err != nil {
+		return nil, err
+	}
+	pidFile, err := ReadFile(owner, filepath.Join(dataDir, "postmaster.pid"))
+	if err != nil {
+		return nil, err
+	}
+
+	roles := []string{config.DefaultSuperuser}
+	if account, err := user.LookupId(fmt.Sprint(owner)); err == nil {
+		roles = append(roles, account.Username)
+	}
+	failures := fmt.Errorf("cannot log in as a superuser to the server in %s", dataDir)
+	for _, l := range logins(RealPath(dataDir), string(pidFile), slices.Compact(roles), p) {
+		conn, err := l.open(ctx, owner, database)
+		if err == nil {
+			return conn, nil
+		}
+		failures = fmt.Errorf("%w; %w", failures, err)
+	}
+	return nil, failures
+}
+
+// logins returns what to try, in order. postmaster.pid has the port, the first socket directory and the first address.
+func logins(dataDir, pidFile string, roles []string, p *Patroni) (all []login) {
+	lines := strings.Split(pidFile, "\n")
+	if len(lines) < 6 {
+		return nil
+	}
+	port := lines[3]
+	socketDir := lines[4]
+	listen := lines[5]
+
+	var password string
+	if p != nil && p.Superuser != "" {
+		roles = []string{p.Superuser}
+		password = p.Password
+	}
+	if !strings.HasPrefix(socketDir, "@") {
+		socketDir = Resolve(dataDir, socketDir)
+	}
+
+	for _, role := range roles {
+		if socketDir != "" {
+			all = append(all, login{"unix", socketDir + "/.s.PGSQL." + port, role, password})
+		}
+		if listen != "" {
+			all = append(all, login{"tcp", net.JoinHostPort(localAddress(listen), port), role, password})
+		}
+	}
+	return all
+}
+
+func (l login) open(ctx context.Context, owner uint32, database string) (*pgx.Conn, error) {
+	mode := "prefer"
+	if l.network == "unix" {
+		mode = "disable"
+	}
+	cfg, err := pgx.ParseConfig("host=127.0.0.1 user=unset password=unset sslrootcert='' sslcert='' sslkey='' " +
+		"passfile=/dev/null target_session_attrs=any sslmode=" + mode)
+	if err != nil {
+		return nil, err
+	}
+
+	cfg.User = l.role
+	cfg.Password = l.password
+	cfg.Database = database
+	cfg.ConnectTimeout = requestTimeout
+	cfg.DefaultQueryExecMode = pgx.QueryExecModeSimpleProtocol
+	cfg.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
+		if l.network == "unix" && int(owner) != os.Geteuid() {
+			return dialAs(owner, l.address)
+		}
+		return new(net.Dialer).DialContext(ctx, l.network, l.address)
+	}
+
+	profile := session.Outside("pgctl-adopt").With(session.Settings{"synchronous_commit": "local"})
+	conn, err := session.Open(ctx, cfg, profile)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", l.address, causeOf(err))
+	}
+	if conn.PgConn().ParameterStatus("is_superuser") != "on" {
+		return nil, errors.Join(fmt.Errorf("role %s is not a superuser", l.role), conn.Close(ctx))
+	}
+	return conn, nil
+}
+
+// causeOf drops what pgx says about the address, which it does not know.
+func causeOf(err error) error {
+	if rejection, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return rejection
+	}
+	if network, ok := errors.AsType[*net.OpError](err); ok {
+		return network.Err
+	}
+	return err
+}
+
+// dialAs connects to a Unix socket so that peer authentication sees uid. The kernel records the effective user of the
+// connecting thread, so only one thread changes it.
+func dialAs(uid uint32, path string) (conn net.Conn, err error) {
+	var thread sync.WaitGroup
+	thread.Go(func() {
+		runtime.LockOSThread()
+		if err = setThreadUser(uid); err == nil {
+			conn, err = net.Dial("unix", path)
+		}
+		if setThreadUser(uint32(os.Getuid())) == nil { // otherwise the thread ends with this goroutine
+			runtime.UnlockOSThread()
+		}
+	})
+	thread.Wait()
+	return conn, err
+}
+
+func setThreadUser(uid uint32) error {
+	const unchanged = math.MaxUint32
+	if _, _, errno := unix.RawSyscall(unix.SYS_SETRESUID, unchanged, uintptr(uid), unchanged); errno != 0 {
+		return fmt.Errorf("act as user %d: %w", uid, errno)
+	}
+	return nil
+}

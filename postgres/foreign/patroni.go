@@ -1,0 +1,193 @@
+package foreign
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/redact"
+	"github.com/pgctl/pgctl/internal/untrusted"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/system/userfs"
+)
+
+// Patroni is one member's Patroni, with its local configuration. It stays usable after the process has ended. Its JSON
+// form holds passwords.
+type Patroni struct {
+	Process
+	ConfigPath string `json:"configPath"` // a file or directory; empty if all is in the environment
+
+	Scope   string `json:"scope"`
+	Name    string `json:"name"`
+	DataDir string `json:"dataDir"`
+	API     API    `json:"api"`
+
+	Superuser string `json:"superuser"`
+	Password  string `json:"password"`
+
+	Citus     bool `json:"citus"`
+	Callbacks bool `json:"callbacks"` // it runs scripts when its role changes
+}
+
+// FindPatroni returns the running Patroni that manages a data directory, or model.CodeNotFound. It fails otherwise if
+// the directory's owner runs a Patroni whose configuration is unreadable, since that may be the one.
+func FindPatroni(dataDir string) (*Patroni, error) {
+	notFound := model.Errorf(model.CodeNotFound, "no running Patroni manages %s", dataDir)
+	owner, err := OwnerOf(dataDir)
+	if err != nil {
+		return nil, notFound
+	}
+
+	all, err := patronis(func(p Process) bool { return p.UID == owner })
+	for _, p := range all {
+		if SameFile(p.DataDir, dataDir) {
+			return p, nil
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return nil, notFound
+}
+
+// Patronis returns all that run on this host and have a data directory. The error describes those whose configuration
+// is unreadable; the others are returned with it.
+func Patronis() ([]*Patroni, error) { return patronis(func(Process) bool { return true }) }
+
+func patronis(wanted func(Process) bool) (all []*Patroni, problems error) {
+	processes, problems := Processes("patroni", "patroni.py")
+	for _, process := range processes {
+		if !wanted(process) {
+			continue
+		}
+
+		p := &Patroni{Process: process}
+		if err := p.load(); err != nil {
+			problems = errors.Join(problems, fmt.Errorf("read the configuration of Patroni (%s): %w", process, err))
+		} else if owner, err := OwnerOf(p.DataDir); err == nil && owner == p.UID {
+			all = append(all, p)
+		}
+	}
+	return all, problems
+}
+
+// load fills in the fields that come from the command line, the configuration and the environment.
+func (p *Patroni) load() error {
+	for _, arg := range p.Args[1:] {
+		if !strings.HasPrefix(arg, "-") {
+			p.ConfigPath = Resolve(p.Dir, arg)
+		}
+	}
+	c, err := p.readConfig()
+	if err != nil {
+		return err
+	}
+
+	get := func(path string) string {
+		variable := strings.ReplaceAll(strings.TrimPrefix(path, "postgresql.authentication."), ".", "_")
+		return cmp.Or(p.Getenv("PATRONI_"+strings.ToUpper(variable)), c.Get(path))
+	}
+	p.Scope = get("scope")
+	p.Name = get("name")
+	p.DataDir = Resolve(p.Dir, get("postgresql.data_dir"))
+	p.Superuser = get("postgresql.authentication.superuser.username")
+	p.Password = get("postgresql.authentication.superuser.password")
+	p.Citus = get("citus.database") != ""
+	p.Callbacks = c.has("postgresql.callbacks") || get("postgresql.pre_promote")+get("postgresql.before_stop") != ""
+
+	p.API = API{
+		Listen:  get("restapi.listen"),
+		Address: cmp.Or(get("restapi.connect_address"), get("restapi.listen")),
+		TLS:     get("restapi.certfile") != "",
+	}
+	for _, section := range []string{"restapi", "ctl"} {
+		if cert := get(section + ".certfile"); cert != "" && get("restapi.verify_client") == "required" {
+			p.API.ClientCert = cert
+			p.API.ClientKey = cmp.Or(get(section+".keyfile"), cert)
+		}
+	}
+	return nil
+}
+
+func (p *Patroni) readConfig() (*Config, error) {
+	c := new(Config)
+	if p.ConfigPath == "" {
+		return c, c.Add([]byte(p.Getenv("PATRONI_CONFIGURATION")))
+	}
+
+	paths := []string{p.ConfigPath}
+	if entries, err := userfs.Own.ReadDir(p.ConfigPath); err == nil {
+		paths = nil
+		for _, entry := range entries {
+			if extension := filepath.Ext(entry.Name()); extension == ".yml" || extension == ".yaml" {
+				paths = append(paths, filepath.Join(p.ConfigPath, entry.Name()))
+			}
+		}
+	}
+
+	for _, path := range paths {
+		text, err := p.ReadFile(path)
+		if err != nil {
+			return nil, err
+		}
+		if err := c.Add(text); err != nil {
+			return nil, fmt.Errorf("%s: %w", path, err)
+		}
+	}
+	return c, nil
+}
+
+// Ctl runs the patronictl that was installed with this Patroni, with its configuration and environment and as its OS
+// user. If that fails, the error has the last line that it printed.
+func (p *Patroni) Ctl(ctx context.Context, stdin []byte, args ...string) (stdout []byte, err error) {
+	credential, err := credentialOf(p.UID)
+	if err != nil {
+		return nil, err
+	}
+	program := Resolve(p.Dir, filepath.Join(filepath.Dir(p.Args[0]), "patronictl"+filepath.Ext(p.Args[0])))
+	if !userfs.Own.Exists(program) {
+		program = "patronictl"
+	}
+	if p.ConfigPath != "" {
+		args = append([]string{"-c", p.ConfigPath}, args...)
+	}
+
+	var stderr untrusted.Tail
+	cmd := exec.CommandContext(ctx, program, args...)
+	cmd.Dir = p.Dir
+	cmd.Env = slices.Concat(p.Env, []string{"PAGER=cat"}) // for the differences that edit-config shows
+	cmd.Stdin = bytes.NewReader(stdin)
+	cmd.Stderr = &stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: credential}
+	cmd.WaitDelay = time.Second
+
+	stdout, err = cmd.Output()
+	if err != nil {
+		text := strings.TrimSpace(stderr.String())
+		return stdout, fmt.Errorf("patronictl: %w: %.300s", err, redact.Text(text[strings.LastIndex(text, "\n")+1:]))
+	}
+	return stdout, nil
+}
+
+// SlotName returns the name of the replication slot that Patroni keeps for a member.
+func SlotName(member string) (name string) {
+	for _, r := range strings.ToLower(member) {
+		switch {
+		case r == '-' || r == '.' || r == '_':
+			name += "_"
+		case 'a' <= r && r <= 'z' || '0' <= r && r <= '9':
+			name += string(r)
+		default:
+			name += fmt.Sprintf("u%04d", r)
+		}
+	}
+	return name[:min(len(name), 63)]
+}
