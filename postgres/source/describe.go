@@ -12,8 +12,8 @@ import (
 	"github.com/pgctl/pgctl/postgres/config"
 )
 
-// Description holds the facts about a server that is about to be imported. Only Version and Superuser are set unless
-// the role is a superuser and the major version is supported.
+// Description holds the facts about a server that is about to be imported or adopted. Only Version and Superuser are
+// set unless the role is a superuser and the major version is supported.
 type Description struct {
 	Version   int // server_version_num
 	Superuser bool
@@ -64,8 +64,16 @@ type Collation struct {
 
 // Describe examines the server at a. It changes nothing. A failure to connect is a *ConnectError. A database that
 // cannot be examined is no failure; see Database.Error.
-func (l Login) Describe(ctx context.Context, a model.Address) (s Description, err error) {
-	conn, err := l.Connect(ctx, a, "postgres")
+func (l Login) Describe(ctx context.Context, a model.Address) (Description, error) {
+	return Describe(ctx, a.String(), func(database string) (*pgx.Conn, error) { return l.Connect(ctx, a, database) })
+}
+
+// A Connector opens a session in a database of one server.
+type Connector func(database string) (*pgx.Conn, error)
+
+// Describe is [Login.Describe] for a server that is reached in another way. name stands for it in errors.
+func Describe(ctx context.Context, name string, connect Connector) (s Description, err error) {
+	conn, err := connect("postgres")
 	if err != nil {
 		return s, err
 	}
@@ -78,11 +86,11 @@ func (l Login) Describe(ctx context.Context, a model.Address) (s Description, er
 	}
 
 	if err := s.readServer(ctx, conn); err != nil {
-		return s, fmt.Errorf("examine %s: %w", a, err)
+		return s, fmt.Errorf("examine %s: %w", name, err)
 	}
 	for i := range s.Databases {
 		d := &s.Databases[i]
-		if err := l.examine(ctx, a, d); err != nil {
+		if err := d.examine(ctx, connect); err != nil {
 			d.Error = err.Error()
 		}
 	}
@@ -125,8 +133,8 @@ func (s *Description) readServer(ctx context.Context, conn *pgx.Conn) error {
 	return err
 }
 
-func (l Login) examine(ctx context.Context, a model.Address, d *Database) (err error) {
-	conn, err := l.Connect(ctx, a, d.Name)
+func (d *Database) examine(ctx context.Context, connect Connector) (err error) {
+	conn, err := connect(d.Name)
 	if err != nil {
 		return err
 	}

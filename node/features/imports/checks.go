@@ -44,9 +44,7 @@ func (f *findings) checkSource(s *source.Description) {
 		return
 	}
 
-	if s.HasRole && !s.RoleIsUsable {
-		f.refuse("it has a role %s that is not a superuser with LOGIN; rename it", config.AgentRole)
-	}
+	f.obstacles = append(f.obstacles, s.Obstacles()...)
 	if s.FreeSlots < 1 || s.FreeSenders < 2 {
 		f.refuse("the copy needs 1 replication slot and 2 WAL senders, but %d and %d are free; "+
 			"raise max_replication_slots or max_wal_senders, with wal_level at least replica", s.FreeSlots, s.FreeSenders)
@@ -59,9 +57,6 @@ func (f *findings) checkSource(s *source.Description) {
 	}
 
 	for _, d := range s.Databases {
-		if d.Error != "" {
-			f.refuse("database %s cannot be examined: %s", d.Name, d.Error)
-		}
 		if d.Unlogged > 0 {
 			f.warn("unlogged tables will be empty; database %s has %d", d.Name, d.Unlogged)
 		}
@@ -85,15 +80,8 @@ func (f *findings) checkHost(h *model.Host, probe *HostProbe, s *source.Descript
 			h.Name, postgres.Version, formatVersion(s.Version))
 	}
 
-	for _, d := range s.Databases {
-		for _, name := range h.MissingExtensions(postgres.Major, d.Extensions) {
-			f.refuse("extension %s is not installed on %s", name, h.Name)
-		}
-		for _, name := range localesOf(&d) {
-			if h.Locales != nil && !h.HasLocale(name) {
-				f.refuse("locale %s is not installed on %s", name, h.Name)
-			}
-		}
+	for _, missing := range s.MissingOn(h) {
+		f.refuse("%s is not installed on %s", missing, h.Name)
 	}
 
 	if probe == nil {
@@ -120,17 +108,6 @@ func hostNetwork(address string) string {
 		return address + "/128"
 	}
 	return address + "/32"
-}
-
-// localesOf returns the locales of the C library that a database needs.
-func localesOf(d *source.Database) []string {
-	locales := []string{d.Collate, d.CType}
-	for _, c := range d.Collations {
-		if c.Provider == "c" {
-			locales = append(locales, c.Locale)
-		}
-	}
-	return locales
 }
 
 // checkCollations refuses another version of the C library, which may sort text differently and so corrupt indexes.

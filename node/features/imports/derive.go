@@ -3,14 +3,12 @@ package imports
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/internal/redact"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/source"
@@ -27,23 +25,11 @@ func (f *findings) deriveCluster(request *api.ImportRequest, s *source.Descripti
 		Durability: model.Durability{Mode: model.Quorum},
 		Standby:    model.Standby{Hosts: request.Standby.Hosts, Ports: request.Standby.Ports, Slot: slot},
 		VolumeSize: cmp.Or(request.VolumeSize, fmt.Sprintf("%dGi", 2*s.Bytes>>30+1)),
-		InitDB:     initDBOptions(s),
+		InitDB:     s.InitDBOptions(),
 		HBA:        f.rules(s.Rules),
 	}}
-	c.Spec.Parameters = f.parameters(s.Settings)
+	c.Spec.Parameters = f.parameters(s)
 	return c
-}
-
-// initDBOptions records what placement and the WAL settings must know. initdb itself never runs.
-func initDBOptions(s *source.Description) map[string]string {
-	options := map[string]string{"wal-segsize": strconv.FormatInt(s.SegmentBytes>>20, 10)}
-	for _, d := range s.Databases {
-		if d.Collate != "C" && d.Collate != "POSIX" && options["locale"] == "" {
-			options["locale"] = d.Collate
-			options["encoding"] = d.Encoding
-		}
-	}
-	return options
 }
 
 // localParameters describe the source's machine or its log format, and are left out like those that pgctl manages.
@@ -51,25 +37,26 @@ var localParameters = regexp.MustCompile(
 	`^(unix_socket_.*|log_destination|log_line_prefix|log_file_mode|krb_server_keyfile|.*_library_path)$`)
 
 // parameters returns the settings that the cluster takes over.
-func (f *findings) parameters(settings map[string]string) map[string]string {
-	kept := map[string]string{}
-	var omitted []string
-	for _, name := range slices.Sorted(maps.Keys(settings)) {
-		value := settings[name]
+func (f *findings) parameters(s *source.Description) map[string]string {
+	kept, omitted, secret := s.Parameters()
+	for _, name := range secret {
+		f.warn("parameter %s may hold a secret and is not copied; add it to the manifest if it is needed", name)
+	}
+
+	for name, value := range kept {
 		own, _ := strconv.Atoi(config.Value(nil, name))
 		number, _ := strconv.Atoi(value)
 		switch {
-		case redact.Parameter(name, value) != value:
-			f.warn("parameter %s may hold a secret and is not copied; add it to the manifest if it is needed", name)
-		case config.Forbidden(name, value) || localParameters.MatchString(name):
+		case localParameters.MatchString(name):
 			omitted = append(omitted, name)
+			delete(kept, name)
 		case (name == "max_wal_senders" || name == "max_replication_slots") && number < own: // the members need some
-		default:
-			kept[name] = value
+			delete(kept, name)
 		}
 	}
 
 	if omitted != nil {
+		slices.Sort(omitted)
 		f.warn("pgctl sets these parameters itself: %s", strings.Join(omitted, ", "))
 	}
 	return kept
