@@ -141,8 +141,8 @@ func (d Disks) find(pattern string) (paths []string, err error) {
 	return paths, err
 }
 
-// removeIfEmpty removes an instance's directories and links once its last incarnation is gone.
-func (d Disks) removeIfEmpty(dir string) {
+// RemoveIfEmpty removes an instance's directories and links once its last incarnation is gone.
+func (d Disks) RemoveIfEmpty(dir string) {
 	if os.Remove(dir) != nil {
 		return
 	}

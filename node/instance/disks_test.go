@@ -69,12 +69,12 @@ func TestDisks(t *testing.T) {
 	if err := os.Rename(nvme+".away", nvme); err != nil {
 		t.Fatal(err)
 	}
-	d.removeIfEmpty(filepath.Join(nvme, "instances/shop-0"))
+	d.RemoveIfEmpty(filepath.Join(nvme, "instances/shop-0"))
 	checkRoot("shop-0", "", nvme) // one incarnation remains
 	if err := os.RemoveAll(filepath.Join(nvme, "instances/shop-0/aaaaaaaa")); err != nil {
 		t.Fatal(err)
 	}
-	d.removeIfEmpty(filepath.Join(nvme, "instances/shop-0"))
+	d.RemoveIfEmpty(filepath.Join(nvme, "instances/shop-0"))
 	checkRoot("shop-0", "", usual)
 }
 

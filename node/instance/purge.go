@@ -156,7 +156,7 @@ func (j *Janitor) removeDir(ctx context.Context, dir string, local ha.Local) err
 	if err := userfs.Own.RemoveAll(dir); err != nil {
 		return err
 	}
-	j.Deps.Disks.removeIfEmpty(filepath.Dir(dir))
+	j.Deps.Disks.RemoveIfEmpty(filepath.Dir(dir))
 	return nil
 }
 

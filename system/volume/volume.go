@@ -91,6 +91,21 @@ func (s *Store) device(v *Volume) device {
 	return loopFile{tools: tools, dir: v.Pool.Path, name: v.devicePrefix() + v.ID + ".img"}
 }
 
+// Source returns the device or file of a volume, and the options with which mount(8) mounts it. It returns
+// model.CodeNotFound if the volume has no record, and otherwise fails like Load.
+func (s *Store) Source(name string) (path, options string, err error) {
+	switch v, err := s.Load(name); {
+	case err != nil:
+		return "", "", err
+	case v == nil:
+		return "", "", model.Errorf(model.CodeNotFound, "%s is missing", s.Record(name))
+	case v.Pool.Type == Loop:
+		return s.device(v).path(), "loop," + mountOptions, nil
+	default:
+		return s.device(v).path(), mountOptions, nil
+	}
+}
+
 // Names returns the names of all volumes. It fails if their directory exists but cannot be read.
 func (s *Store) Names() (names []string, err error) {
 	entries, err := os.ReadDir(mountPoint(s.DataDir, ""))
