@@ -93,6 +93,12 @@ func (r *Remote) Upload(ctx context.Context, b *Binary) error {
 	return nil
 }
 
+// RemoveUploads empties the host's cache. A binary that is running continues. It fails like Run.
+func (r *Remote) RemoveUploads(ctx context.Context) error {
+	_, err := r.Run(ctx, "rm -f "+fmt.Sprintf(cachePathFormat, "*"), nil)
+	return err
+}
+
 // checkCacheMount refuses a cache on a file system that is mounted with noexec.
 func (r *Remote) checkCacheMount(ctx context.Context) error {
 	// If this fails, the upload or the start reports what is wrong. Of stacked mounts, the last is in effect.

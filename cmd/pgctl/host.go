@@ -20,7 +20,7 @@ import (
 
 func hostCommand() *cli.Command {
 	return &cli.Command{
-		Name: "host", Usage: "show, add, replace, drain, reboot or remove a host",
+		Name: "host", Usage: "show, add, replace, drain, reboot, remove or uninstall a host",
 		Subcommands: []*cli.Command{
 			clientCommand(&cli.Command{Name: "list", Usage: "list hosts"}, listHosts),
 			clientCommand(&cli.Command{Name: "show", ArgsUsage: "HOST", Usage: "show the details of a host"}, showHost),
@@ -55,6 +55,7 @@ func hostCommand() *cli.Command {
 				}),
 				Action: offlineAction(rebootHosts),
 			},
+			hostUninstallCommand(),
 			{
 				Name: "serve", Hidden: true, Usage: "serve requests from pgctl up on standard input",
 				Action: func(c *cli.Context) error { return host.Serve(c.Context, c.App.Reader, c.App.Writer) },

@@ -32,6 +32,8 @@ var skippedCommands = map[string]string{
 	"pgctl join ":                  "covered by TestPackage on disposable hosts",
 	"pgctl upgrade":                "TestJourney upgrades hosts that are reached over SSH",
 	"pgctl host reboot ":           "TestJourney reboots hosts that are reached over SSH",
+	"pgctl host uninstall ":        "covered by TestLeaving on hosts that are reached over SSH",
+	"pgctl release shop --plain":   "the other pages need shop; covered by TestLeaving",
 	"pgctl host replace ":          "TestJourney replaces a host that is reached over SSH",
 	"pgctl vip pool add ":          "the playground has no subnet; the lab's virtual IP scenarios add a pool",
 	"kubectl ":                     "needs Kubernetes; covered by TestKubernetes",

@@ -129,7 +129,7 @@ func (i *installation) desiredState(
 		if err != nil {
 			return nil, err
 		}
-		put("/etc/sysctl.d/60-pgctl.conf", 0o644, text, host.SysctlUnit)
+		put(host.SysctlPath, 0o644, text, host.SysctlUnit)
 	}
 
 	for _, unit := range []string{host.DaemonUnit, host.GuardUnit} {

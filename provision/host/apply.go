@@ -59,6 +59,14 @@ func Apply(ctx context.Context, s Step) error {
 		return os.Rename(PreviousBinaryPath, BinaryPath)
 	case UpgradePostgres:
 		return upgradePostgres(ctx)
+	case DisableUnits:
+		return disableUnits(ctx)
+	case StopUnits:
+		return stopUnits(ctx)
+	case SetStateAside:
+		return setStateAside(ctx, s.Path)
+	case RemoveProgram:
+		return removeProgram(ctx)
 	case Reboot:
 		return run(ctx, "systemctl", "--no-block", "reboot")
 	}

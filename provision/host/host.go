@@ -187,12 +187,20 @@ const (
 	Reboot               Kind = "reboot"                 // returns without waiting
 )
 
+// Steps that uninstall pgctl, in execution order.
+const (
+	DisableUnits  Kind = "disable-units" // CodeRefused while an instance runs
+	StopUnits     Kind = "stop-units"
+	SetStateAside Kind = "set-state-aside"
+	RemoveProgram Kind = "remove-program"
+)
+
 // Step is a single provisioning action.
 type Step struct {
 	Kind Kind   `json:"kind"`
 	File *File  `json:"file,omitempty"`
 	Unit string `json:"unit,omitempty"`
-	Path string `json:"path,omitempty"` // for RepairMode
+	Path string `json:"path,omitempty"` // for RepairMode; the data_dir for SetStateAside
 	// Packages lists package files on the host that InstallPostgres installs instead of the distribution's, or
 	// the names of the packages for InstallExtensions.
 	Packages []string `json:"packages,omitempty"`
@@ -224,6 +232,14 @@ func (s Step) String() string {
 		return "restore the previous " + BinaryPath
 	case UpgradePostgres:
 		return "upgrade the PostgreSQL packages"
+	case DisableUnits:
+		return "disable pgctl's units"
+	case StopUnits:
+		return "stop pgctl's units"
+	case SetStateAside:
+		return "move /etc/pgctl and the daemon's state to " + filepath.Join(s.Path, uninstalledDir)
+	case RemoveProgram:
+		return "remove pgctl's binary, units, PAM module, firewall rules and kernel settings"
 	case Reboot:
 		return "reboot"
 	case WriteFile:

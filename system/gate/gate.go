@@ -62,6 +62,15 @@ func Open(log *slog.Logger) *Gate {
 	return g
 }
 
+// RemoveTables removes pgctl's tables from nftables. One that cannot be removed stays until the next boot.
+func RemoveTables() {
+	for _, name := range []string{tableName, portsTableName} {
+		c := &nftables.Conn{}
+		c.DelTable(&nftables.Table{Family: nftables.TableFamilyINet, Name: name})
+		_ = c.Flush() // the table or nftables may be missing
+	}
+}
+
 // Run refreshes the blocked ports until ctx is done. They then stay blocked until they expire or Open is
 // called.
 func (g *Gate) Run(ctx context.Context) {
