@@ -124,7 +124,8 @@ func (i *installation) desiredState(
 	}
 
 	put(config.DefaultPath, 0o644, cfg, host.DaemonUnit, host.GuardUnit)
-	if !h.KeepKernel {
+	tunedByOthers := facts != nil && facts.RunsForeignPostgres() && facts.Files[host.SysctlPath] == ""
+	if !h.KeepKernel && !tunedByOthers {
 		text, err := packaging.Files.ReadFile("sysctl.conf")
 		if err != nil {
 			return nil, err

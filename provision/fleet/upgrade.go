@@ -117,6 +117,10 @@ func Upgrade(ctx context.Context, opts UpgradeOptions) error {
 
 // checkUpgrade runs the checks that precede any change.
 func (f *fleet) checkUpgrade(ctx context.Context, opts UpgradeOptions, plan []HostUpgrade) error {
+	if err := f.forEach(ctx, f.targets, func(t *target) error { return t.facts.CheckUpdates() }); err != nil {
+		return err
+	}
+
 	switch {
 	case opts.Postgres && len(plan) > 0 && !opts.IgnoreSlots:
 		return f.checkSlots(ctx)

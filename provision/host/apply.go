@@ -76,7 +76,8 @@ func Apply(ctx context.Context, s Step) error {
 // run runs a command. On failure the error includes the last lines of its output.
 func run(ctx context.Context, binary string, args ...string) error {
 	command := exec.CommandContext(ctx, binary, args...)
-	command.Env = append(os.Environ(), "DEBIAN_FRONTEND=noninteractive", "LC_ALL=C.UTF-8")
+	// After any installation, needrestart would restart each service that has an outdated library.
+	command.Env = append(os.Environ(), "DEBIAN_FRONTEND=noninteractive", "NEEDRESTART_SUSPEND=1", "LC_ALL=C.UTF-8")
 	var output bytes.Buffer
 	command.Stdout = &output
 	command.Stderr = &output

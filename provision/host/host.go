@@ -136,6 +136,9 @@ type Facts struct {
 
 	LacksExtensions []string `json:"lacksExtensions,omitempty"` // those of Query.Extensions that are not installed
 	Closed          []string `json:"closed,omitempty"`          // paths that other users need; see ClosedPaths
+
+	// Foreign has the packages of the running servers that pgctl does not manage, such as "postgresql-15".
+	Foreign []string `json:"foreign,omitempty"`
 }
 
 // PackageManager identifies a host's package manager. It is empty on unsupported distributions.

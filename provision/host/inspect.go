@@ -47,6 +47,7 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 		Systemd:    exists("/run/systemd/system"),
 		Packaged:   exists("/usr/lib/systemd/system/" + DaemonUnit),
 		Arch:       runtime.GOARCH,
+		Foreign:    foreignServers("/proc"),
 	}
 	f.OS, f.Packager = distribution()
 	f.findPostgres(ctx)

@@ -23,7 +23,7 @@ func installLocale(ctx context.Context) error {
 	}
 
 	if !exists("/usr/share/i18n/locales/en_US") {
-		if err := run(ctx, "apt-get", "install", "-qy", "--no-install-recommends", "locales"); err != nil {
+		if err := aptInstall(ctx, "locales"); err != nil {
 			return err
 		}
 	}

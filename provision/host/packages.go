@@ -114,8 +114,7 @@ func installWithApt(ctx context.Context, packages []string) error {
 		}
 		packages = []string{"postgresql"}
 	}
-	args := append([]string{"install", "-qy", "--no-install-recommends"}, packages...)
-	if err := run(ctx, "apt-get", args...); err != nil {
+	if err := aptInstall(ctx, packages...); err != nil {
 		return err
 	}
 	return preventAutoremove(ctx)

@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 	"errors"
+	"slices"
 )
 
 const pgBouncerUnit = "pgbouncer.service"
@@ -10,6 +11,9 @@ const pgBouncerUnit = "pgbouncer.service"
 // installPgBouncer installs the distribution's PgBouncer. Debian would start its service, which pgctl does not use, so
 // that is masked during the installation and left disabled.
 func installPgBouncer(ctx context.Context) error {
+	if slices.Contains(foreignServers("/proc"), "pgbouncer") { // the package would take its unit and its files
+		return errors.New("a PgBouncer runs that is not in the PATH; link it into /usr/local/bin")
+	}
 	if _, packager := distribution(); packager == Dnf {
 		return run(ctx, "dnf", "install", "-y", "pgbouncer")
 	}
@@ -18,7 +22,7 @@ func installPgBouncer(ctx context.Context) error {
 		return err
 	}
 
-	install := func() error { return run(ctx, "apt-get", "install", "-qy", "--no-install-recommends", "pgbouncer") }
+	install := func() error { return aptInstall(ctx, "pgbouncer") }
 	err := install()
 	if err != nil && run(ctx, "apt-get", "update", "-q") == nil { // the package lists may be missing or outdated
 		err = install()

@@ -38,7 +38,7 @@ func installXFS(ctx context.Context) error {
 		return run(ctx, "dnf", "install", "-y", "xfsprogs")
 	}
 	_ = run(ctx, "apt-get", "update", "-q") // the present package lists may do
-	return run(ctx, "apt-get", "install", "-qy", "--no-install-recommends", "xfsprogs")
+	return aptInstall(ctx, "xfsprogs")
 }
 
 // CheckPool checks that path is usable as a storage pool: it must be an existing directory or lie directly
