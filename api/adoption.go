@@ -1,6 +1,10 @@
 package api
 
-import "github.com/pgctl/pgctl/model"
+import (
+	"strings"
+
+	"github.com/pgctl/pgctl/model"
+)
 
 // AdoptionRequest is the body of POST /v1/adoptions. It has either Patroni, or Host and DataDir.
 type AdoptionRequest struct {
@@ -44,4 +48,13 @@ type ReleasePlan struct {
 	Warnings []string       `json:"warnings,omitempty"`
 	// Operation is the release, if it has begun.
 	Operation model.OperationID `json:"operation,omitempty"`
+}
+
+// RefusalOf returns the refusals of a plan as a CodeRefused error, or nil if there are none. done is a participle.
+func RefusalOf(done string, refusals []string) error {
+	if len(refusals) == 0 {
+		return nil
+	}
+	return model.Errorf(model.CodeRefused, "the cluster cannot be %s:\n- %s", done, strings.Join(refusals, "\n- ")).
+		WithHint("nothing was changed")
 }

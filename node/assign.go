@@ -24,7 +24,7 @@ func (c *controller) assign(
 	if cluster.Deleted != nil {
 		return c.expire(cluster, c.awaitsWAL(&cluster, &l, instances))
 	}
-	if cluster.Spec.Instances == 0 || cluster.Status.Restore.Stops() {
+	if cluster.Spec.Instances == 0 || cluster.IsHalted() {
 		return nil
 	}
 
@@ -297,7 +297,7 @@ func dataCenterOf(state State, host string) string {
 // desiredStateUpdates returns updated copies of the instances that must start or stop to match the spec.
 func (c *controller) desiredStateUpdates(cluster model.Cluster, instances []model.Instance) (put []model.Instance) {
 	want := model.DesiredRunning
-	if cluster.Deleted != nil || cluster.Spec.Instances == 0 || cluster.Status.Restore.Stops() {
+	if cluster.Deleted != nil || cluster.Spec.Instances == 0 || cluster.IsHalted() {
 		want = model.DesiredStopped
 	}
 

@@ -129,7 +129,7 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 		c.propose(ctx, cluster.Name, plan)
 		return
 	}
-	if !hasLeadership || cluster.Deleted != nil || cluster.Status.Restore.Stops() {
+	if !hasLeadership || cluster.Deleted != nil || cluster.IsHalted() {
 		c.abandonRollout(ctx, state, cluster.Name)
 		return
 	}

@@ -21,6 +21,7 @@ var clustersTable = newTable("clusters", func(c *model.Cluster) string { return 
 //
 // The cluster keeps its stored Status. Of Cluster.Status, only the results of planning are read: Tuned, Reserved,
 // whether there is an Upgrade, and for a new cluster Data.Origin and the OSUser from which a free one is looked for.
+// A new cluster with a FormerOwner is adopted.
 type PutCluster struct {
 	Cluster model.Cluster  `json:"cluster"`
 	Expect  *uint64        `json:"expect,omitempty"`  // revision; 0: must not exist; nil: any
@@ -78,7 +79,7 @@ func (c PutCluster) put(t *tx) error {
 	next.Status.Reserved = planned.Reserved
 	next.Status.Rollback = nil
 
-	if err := old.CheckManifestSource(next.Source, c.TakeOver); err != nil {
+	if err := cmp.Or(old.CheckManifestSource(next.Source, c.TakeOver), old.CheckNoTransfer()); err != nil {
 		return err
 	}
 	if old.Deleted != nil {
@@ -129,9 +130,10 @@ func (c PutCluster) put(t *tx) error {
 // initialStatus returns the status of a new cluster, before it has ports.
 func (t *tx) initialStatus(planned *model.Cluster) model.Status {
 	status := model.Status{
-		Created: t.at,
-		OSUser:  planned.Status.OSUser,
-		Data:    model.Data{Origin: planned.Status.Data.Origin, LogicalSlots: initialSlots(planned)},
+		Created:     t.at,
+		OSUser:      planned.Status.OSUser,
+		FormerOwner: planned.Status.FormerOwner,
+		Data:        model.Data{Origin: planned.Status.Data.Origin, LogicalSlots: initialSlots(planned)},
 	}
 	if model.IsFollower(planned.Name) { // which only the store creates
 		status.OtherPort = planned.Status.OtherPort
@@ -360,10 +362,16 @@ func (c PurgeCluster) apply(t *tx) error {
 		return model.Errorf(model.CodeRefused, "cluster %s is not deleted", c.Name).WithHint("delete it first")
 	}
 
-	t.touchCluster(c.Name)
-	t.drop(clustersTable, old)
 	t.markPurged(old)
 	t.endSeries(old, model.EndedByPurge)
+	t.dropCluster(old)
+	return nil
+}
+
+// dropCluster removes a stored cluster with its leadership, instances and secrets.
+func (t *tx) dropCluster(c *model.Cluster) {
+	t.touchCluster(c.Name)
+	t.drop(clustersTable, c)
 	t.purgeOperations(c.Name)
 	for _, tb := range []*table{leadershipsTable, instancesTable, secretsTable} {
 		t.dropPrefix(tb, c.Name+"\x00")
@@ -371,7 +379,6 @@ func (c PurgeCluster) apply(t *tx) error {
 
 	t.touch(ClustersTopic)
 	t.forget(ClusterTopic(c.Name))
-	return nil
 }
 
 func findCluster(t *tx, name string) (*model.Cluster, error) {

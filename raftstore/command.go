@@ -71,6 +71,8 @@ var kinds = map[string]Command{
 	"leadership.set":       SetLeadership{},
 	"instances.set":        SetInstances{},
 	"standby.release":      ReleaseStandby{},
+	"release.start":        StartRelease{},
+	"transfer.report":      ReportTransfer{},
 	"scrub.record":         RecordScrub{},
 	"slot.update":          UpdateSlot{},
 	"retired.age":          AgeRetired{},

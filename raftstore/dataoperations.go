@@ -35,6 +35,8 @@ func (t *tx) recordDeclared(old, next *model.Cluster) error {
 
 	lacksData := next.Status.Data.Origin != nil && next.Status.Restore == nil && (l == nil || l.SystemID == "")
 	switch {
+	case old.Revision == 0 && next.Status.FormerOwner != nil:
+		return t.startAdoption(new(*next))
 	case lacksData && next.Spec.Instances > 0:
 		return t.startOnce(next.Name, kind)
 	case lacksData:
@@ -100,6 +102,8 @@ func (t *tx) withdraw(op model.Operation) error {
 	c := find[model.Cluster](t, clustersTable, op.Cluster)
 	switch {
 	case c == nil:
+	case op.Kind == model.OpAdopt, op.Kind == model.OpRelease:
+		return t.withdrawTransfer(c)
 	case op.Kind == model.OpMove:
 		return t.withdrawMove(op)
 	case op.Kind == model.OpRestart, op.Kind == model.OpReinit, op.Kind == model.OpSwitchover:

@@ -29,7 +29,7 @@ func commands() []*cli.Command {
 		category("Back up and restore clusters",
 			backupCommand(), changesCommand(), restoreCommand()),
 		category("Bring existing databases in",
-			importCommand(), cutoverCommand(), compareCommand()),
+			adoptCommand(), releaseCommand(), importCommand(), cutoverCommand(), compareCommand()),
 		category("Set up and manage hosts",
 			upCommand(), initCommand(), joinCommand(), upgradeCommand(), hostCommand(), hostsCommand(), whatifCommand(),
 			vipCommand(), doctorCommand()),

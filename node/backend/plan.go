@@ -29,6 +29,7 @@ func (h *handlers) plan(
 	desired.Status.Port = 0
 	desired.Revision = 0
 	desired.Status.Rollback = nil
+	desired.Status.FormerOwner = nil
 	desired.Source = claim.Source
 
 	if exists {

@@ -19,7 +19,13 @@ func reserve(state *raftstore.State, live Heartbeats, wanted *model.Cluster, ear
 	wanted.Status.Volumes = old.Status.Volumes
 	wanted.Status.PoolerPort = old.Status.PoolerPort
 	wanted.Status.ReplicaPoolerPort = old.Status.ReplicaPoolerPort
-	if err := state.CheckRoom(wanted, earlier...); err != nil {
+	isAdopted := !exists && wanted.Status.FormerOwner != nil
+	if isAdopted {
+		for _, m := range wanted.Status.FormerOwner.Members {
+			wanted.Status.Reserved = append(wanted.Status.Reserved, m.Host)
+		}
+	}
+	if err := state.CheckRoom(wanted, earlier...); err != nil || isAdopted {
 		return err
 	}
 

@@ -10,6 +10,7 @@ import (
 	"github.com/pgctl/pgctl/node/discovery/patroni"
 	"github.com/pgctl/pgctl/node/discovery/vip"
 	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/features/adoption"
 	"github.com/pgctl/pgctl/node/features/advice"
 	"github.com/pgctl/pgctl/node/features/archivecommand"
 	"github.com/pgctl/pgctl/node/features/autovacuum"
@@ -104,6 +105,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		repositories.New(env), // its problem is the cause of those of backups
 
 		// These take part in plans, in this order.
+		adoption.New(env, d.API, reporter.ClusterStatus),
 		defaults.New(),
 		teams.New(env), // refuses what a team may not name, before another planner looks at it
 		ports.New(env),

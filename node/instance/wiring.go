@@ -117,6 +117,10 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 		deps.OnUnarchived() // see keepReplacedWAL
 	}
 
+	if err := moveIn(c.env, c.state, cluster.Status.FormerOwner); err != nil {
+		return nil, err
+	}
+
 	c.connect(deps)
 	c.connectSpace(deps)
 	return c, nil

@@ -240,7 +240,7 @@ func (v view) mayNotArchive(r model.ClusterRepository) bool {
 }
 
 func isRunning(c *model.Cluster) bool {
-	return c.Deleted == nil && c.Spec.Instances > 0 && !c.Status.Restore.Stops()
+	return c.Deleted == nil && c.Spec.Instances > 0 && !c.IsHalted()
 }
 
 // nextTime returns when a kind of operation is due, or false if it has no schedule. Missed times count as one.

@@ -211,6 +211,9 @@ func fill(wanted *model.Cluster, from *model.ClusterSpec, named []string) (taken
 func (r request) offer(c *model.Cluster) (offer model.ClusterSpec, warnings []string) {
 	offer = Offered(r.State.SettingValue)
 	offer.Backup.Repository = r.Repository
+	if c.Status.FormerOwner != nil { // an adoption changes neither its addresses nor its parameters
+		return model.ClusterSpec{Backup: offer.Backup}, nil
+	}
 	if len(c.Spec.HBA) > 0 { // its owner has decided who may connect
 		offer.SourceRanges = nil
 	}

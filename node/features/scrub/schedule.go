@@ -81,7 +81,7 @@ type action struct {
 
 func (v view) decide() action {
 	c := v.cluster
-	if c.Deleted != nil || c.Status.Restore.Stops() || c.Status.Upgrade.Exclusive() || !v.leadership.Phase.Stable() {
+	if c.Deleted != nil || c.IsHalted() || c.Status.Upgrade.Exclusive() || !v.leadership.Phase.Stable() {
 		return action{}
 	}
 	if a := v.repair(); a.kind != "" {

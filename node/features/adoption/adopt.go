@@ -1,0 +1,186 @@
+package adoption
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/features/adoption/survey"
+	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/node/server"
+)
+
+type handlers struct {
+	feature.Env
+	surveyor *survey.Surveyor
+	restAPI  http.Handler
+}
+
+// routes are for admins, since both act on the hosts as root.
+func (h handlers) routes() []server.Route {
+	return []server.Route{
+		{
+			Method: http.MethodPost, Path: "/adoptions", Role: model.Admin, Handler: server.WithBody(h.adopt),
+			Doc: server.Doc{
+				ID: "adoptCluster", Summary: "Take over a Patroni cluster or a plain server where it runs",
+				Request: api.AdoptionRequest{}, Response: api.AdoptionPlan{},
+			},
+		},
+		{
+			Method: http.MethodPost, Path: "/clusters/{name}/release", Role: model.Admin, Handler: server.WithBody(h.release),
+			Doc: server.Doc{
+				ID: "releaseCluster", Summary: "Give a cluster back to Patroni, or leave it as plain PostgreSQL",
+				Request: api.ReleaseRequest{}, Response: api.ReleasePlan{},
+			},
+		},
+	}
+}
+
+func (h handlers) adopt(w http.ResponseWriter, r *http.Request, request api.AdoptionRequest) error {
+	ctx := r.Context()
+	server.SetAudited(ctx, !request.DryRun || request.Recover)
+	server.SetAuditCluster(ctx, request.Name)
+	if err := h.Store.Linearize(ctx); err != nil {
+		return err
+	}
+
+	var plan api.AdoptionPlan
+	var err error
+	if c, exists := h.Store.State().Cluster(request.Name); exists {
+		plan, err = h.earlierAdoption(&c)
+	} else {
+		plan, err = h.newAdoption(ctx, request)
+	}
+	if err != nil {
+		return err
+	}
+	return server.WriteJSON(w, server.CurrentMeta(h.Store), plan)
+}
+
+// earlierAdoption lets a repeated command follow the operation of the first.
+func (h handlers) earlierAdoption(c *model.Cluster) (api.AdoptionPlan, error) {
+	op := h.Store.State().LastOperation(c.Name, model.OpAdopt)
+	if !op.Active() {
+		exists := model.Errorf(model.CodeConflict, "cluster %s already exists", c.Name).At("name").
+			WithHint("see pgctl status %s, or choose another name", c.Name)
+		return api.AdoptionPlan{}, cmp.Or(c.CheckNoTransfer(), error(exists))
+	}
+	return api.AdoptionPlan{Owner: *c.Status.FormerOwner, Operation: op.ID}, nil
+}
+
+func (h handlers) newAdoption(ctx context.Context, request api.AdoptionRequest) (api.AdoptionPlan, error) {
+	if request.Recover {
+		if err := h.surveyor.Recover(ctx, request); err != nil {
+			return api.AdoptionPlan{}, err
+		}
+	}
+	found, err := h.surveyor.Plan(ctx, request)
+	if err != nil {
+		return api.AdoptionPlan{}, err
+	}
+
+	plan := found.Plan
+	plan.NeedsRecovery = found.NeedsRecovery
+	plan.Manifest = cmp.Or(request.Manifest, plan.Manifest)
+	for n := range plan.Owner.Members {
+		plan.Owner.Members[n].Instance = fmt.Sprint(request.Name, "-", n)
+		plan.Owner.Members[n].Incarnation = node.NewIncarnation()
+	}
+	if len(plan.Refusals) == 0 && !plan.NeedsRecovery {
+		h.checkManifest(ctx, &found.Cluster, &plan)
+	}
+
+	switch {
+	case request.DryRun:
+		return plan, nil
+	case len(plan.Refusals) > 0:
+		return plan, api.RefusalOf("adopted", plan.Refusals)
+	case plan.NeedsRecovery:
+		return plan, api.RefusalOf("adopted", []string{"no server runs in " + request.DataDir})
+	}
+
+	if err := h.storeSecrets(ctx, found); err != nil {
+		return plan, err
+	}
+	if _, err := h.apply(ctx, &found.Cluster, &plan, false); err != nil {
+		return plan, err
+	}
+	err = h.Store.Linearize(ctx)
+	plan.Operation = h.Store.State().LastOperation(request.Name, model.OpAdopt).ID
+	return plan, err
+}
+
+// checkManifest adds what pgctl diff says about the manifest.
+func (h handlers) checkManifest(ctx context.Context, derived *model.Cluster, plan *api.AdoptionPlan) {
+	result, err := h.apply(ctx, derived, plan, true)
+	if err != nil {
+		plan.Refusals = append(plan.Refusals, strings.Join(strings.Fields(err.Error()), " "))
+	}
+	for _, c := range result.Clusters {
+		plan.Warnings = append(plan.Warnings, c.Warnings...)
+	}
+}
+
+func (h handlers) storeSecrets(ctx context.Context, found survey.Result) error {
+	for name, data := range found.Secrets {
+		put, err := secrets.Seal(h.Store, secrets.Ref{Owner: found.Cluster.Owner(), Name: name}, data)
+		if err != nil {
+			return err
+		}
+		if _, err := h.Store.Apply(ctx, put); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// surveyedKey is the context key of the cluster as it runs, with its FormerOwner. No request from outside has one.
+type surveyedKey struct{}
+
+func (h handlers) apply(
+	ctx context.Context, derived *model.Cluster, plan *api.AdoptionPlan, dryRun bool,
+) (api.ApplyResult, error) {
+	surveyed := *derived
+	surveyed.Status.FormerOwner = &plan.Owner
+	ctx = server.WithCaller(context.WithValue(ctx, surveyedKey{}, &surveyed), server.CallerFrom(ctx), "adoption")
+	return client.NewInProcess(server.Transport{Handler: h.restAPI}).
+		Apply(ctx, "manifest", []byte(plan.Manifest), dryRun)
+}
+
+// addFormerOwner is the step of a plan that makes the creation of a cluster an adoption. It refuses an edited manifest
+// that does not fit the members.
+func addFormerOwner(p *feature.Plan) ([]string, error) {
+	if p.Current != nil {
+		if err := p.Current.CheckNoTransfer(); err != nil {
+			return nil, err
+		}
+	}
+	surveyed, isAdoption := p.Context.Value(surveyedKey{}).(*model.Cluster)
+	if !isAdoption {
+		return nil, nil
+	}
+
+	have := &surveyed.Spec
+	switch want := &p.Wanted.Spec; {
+	case p.Current != nil || p.Wanted.Name != surveyed.Name:
+		return nil, model.Invalid("metadata.name", "must be %s, which must not exist yet", surveyed.Name)
+	case want.Version != have.Version:
+		return nil, model.Invalid("spec.postgresql.version", "must be %d until the cluster is adopted", have.Version)
+	case want.Instances != len(surveyed.Status.FormerOwner.Members):
+		return nil, model.Invalid("spec.numberOfInstances", "must be the number of members until they are adopted")
+	case want.Pool != have.Pool || want.WALVolume != have.WALVolume:
+		return nil, model.Invalid("spec.volume", "must name the pools that the data is in")
+	case want.Clone.Cluster != "", want.Standby.Enabled(), want.Import.Enabled():
+		return nil, model.Invalid("spec", "an adopted cluster can be no clone, standby cluster or import")
+	}
+
+	p.Wanted.Status.FormerOwner = surveyed.Status.FormerOwner
+	return nil, nil
+}

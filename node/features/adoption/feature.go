@@ -1,0 +1,38 @@
+// Package adoption takes over running PostgreSQL servers where they are, and gives clusters back to Patroni or systemd.
+//
+// Package survey makes the plan. The store then leads through the steps of a [model.Transfer], and each member's host
+// carries them out with package member. docs/protocol.md says why there is always exactly one owner.
+package adoption
+
+import (
+	"net/http"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/features/adoption/survey"
+	"github.com/pgctl/pgctl/node/health"
+	"github.com/pgctl/pgctl/node/operations"
+	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// StatusFunc returns the status of a cluster.
+type StatusFunc func(*raftstore.State, *model.Cluster) api.ClusterStatus
+
+// New returns the feature. It creates clusters through restAPI, so that they are planned like any other.
+func New(env feature.Env, restAPI http.Handler, status StatusFunc) feature.Feature {
+	h := handlers{Env: env, surveyor: survey.New(env), restAPI: restAPI}
+	return feature.Feature{
+		Routes:            h.routes(),
+		Methods:           h.surveyor.Methods(),
+		HostControllers:   []service.Controller{worker{env}.controller()},
+		LeaderControllers: []service.Controller{supervisor{env, status}.controller()},
+		Planner:           feature.Planner{Complete: []feature.Step{addFormerOwner}},
+		Health:            []health.Rules{healthRules()},
+		Operations: operations.Kinds{
+			model.OpAdopt:   {Cancel: operations.Withdraw},
+			model.OpRelease: {Cancel: operations.Withdraw},
+		},
+	}
+}

@@ -1,0 +1,41 @@
+package adoption
+
+import (
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/health"
+)
+
+var problems health.Catalog
+
+var codeOwnerChanging = problems.Declare("owner-changing", "docs/runbooks.md#an-adoption-or-release-does-not-end",
+	"The cluster is being adopted or released, and pgctl does not run it.")
+
+func healthRules() health.Rules {
+	return health.Rules{
+		Owner:    "adoption",
+		Problems: problems,
+		Passing:  []model.ProblemCode{codeOwnerChanging},
+		Checks:   health.Checks{health.StageReplacement: checkTransfer},
+	}
+}
+
+func checkTransfer(h *health.Check) {
+	t := h.Cluster.Status.Transfer
+	if !t.Stops() {
+		return
+	}
+
+	p := api.Problem{
+		Code:    codeOwnerChanging,
+		Level:   api.LevelDegraded,
+		Message: "the cluster is being released",
+		Reason:  t.Step.Describe(),
+		Hint:    "see pgctl operations " + h.Cluster.Name,
+	}
+	if t.Kind == model.OpAdopt {
+		p.Message = "the cluster is being adopted"
+	}
+	h.Add(p)
+	h.SkipRest()
+}

@@ -1,0 +1,214 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/foreign"
+	"github.com/pgctl/pgctl/postgres/wal"
+)
+
+const hasAgentRoleSQL = "select exists (select from pg_roles where rolname = '" + config.AgentRole + "')"
+
+// prepare records the way back, and creates the role as which the agents log in. They create the other roles.
+func (j *job) prepare(ctx context.Context) (err error) {
+	j.record = record{Parameters: j.Cluster.Spec.Parameters, Active: activeUnits(ctx, j.self.OtherUnits)}
+	if j.transfer.Scope != "" {
+		j.record.Patroni, err = foreign.FindPatroni(j.self.DataDir)
+	} else {
+		j.record.Arguments, err = j.postmasterArguments()
+	}
+	if err := errors.Join(err, j.readConfiguration()); err != nil {
+		return err
+	}
+	if err := j.save(); err != nil {
+		return err
+	}
+
+	return j.withSession(ctx, func(conn *pgx.Conn) error {
+		if err := j.checkRole(ctx, conn); err != nil || !j.isPrimary {
+			return err
+		}
+
+		var exists bool
+		if err := conn.QueryRow(ctx, hasAgentRoleSQL).Scan(&exists); err != nil || exists {
+			return err
+		}
+		_, err := conn.Exec(ctx, "create role "+config.AgentRole+" superuser login")
+		return err
+	})
+}
+
+// readConfiguration reads the files that pgctl overwrites, and those that a new copy would get from another member.
+func (j *job) readConfiguration() error {
+	paths := []string{j.self.ConfigFile}
+	for _, pattern := range []string{"*.conf", "*.conf.backup", "*.crt", "*.key", "patroni.dynamic.json"} {
+		found, err := j.files().Glob(filepath.Join(j.self.DataDir, pattern))
+		if err != nil {
+			return err
+		}
+		paths = append(paths, found...)
+	}
+
+	j.record.Files = map[string][]byte{}
+	for _, path := range paths {
+		text, err := j.files().ReadFile(path)
+		if err != nil {
+			return err
+		}
+		j.record.Files[path] = text
+	}
+	return nil
+}
+
+// checkRole fails if there has been a failover since the plan, or if a standby does not stream.
+func (j *job) checkRole(ctx context.Context, conn *pgx.Conn) error {
+	const sql = `select pg_is_in_recovery(), (pg_control_system()).system_identifier::text,
+		case when pg_is_in_recovery()
+		then (select coalesce(max(received_tli), 0) from pg_stat_wal_receiver where status = 'streaming')
+		else ` + wal.TimelineSQL + ` end`
+	var isStandby bool
+	var systemID string
+	var timeline model.Timeline
+	if err := conn.QueryRow(ctx, sql).Scan(&isStandby, &systemID, &timeline); err != nil {
+		return err
+	}
+
+	switch owner := j.Cluster.Status.FormerOwner; {
+	case systemID != owner.SystemID:
+		return fmt.Errorf("%s has the system identifier %s, not %s", j.self.DataDir, systemID, owner.SystemID)
+	case isStandby == j.isPrimary, timeline != 0 && timeline != owner.Timeline:
+		return errors.New("the primary has changed since the plan")
+	case timeline == 0:
+		return errors.New("the standby is not streaming")
+	}
+	return nil
+}
+
+// pause asks each member itself, because patronictl pause --wait also succeeds if one has not noticed.
+func (j *job) pause(ctx context.Context) error {
+	if j.record.Patroni == nil {
+		return nil
+	}
+	if j.isPrimary {
+		if err := j.setPaused(ctx, true); err != nil {
+			return err
+		}
+	}
+	return await(ctx, "Patroni to pause", func() error { return j.checkPaused(ctx, true) })
+}
+
+// disable does all that can be done before the outage. The role is checked again, now that it can no longer change.
+func (j *job) disable(ctx context.Context) error {
+	return j.withSession(ctx, func(conn *pgx.Conn) error {
+		if err := j.checkRole(ctx, conn); err != nil {
+			return err
+		}
+		if err := awaitTrue(ctx, conn, "the replay of pgctl's role", hasAgentRoleSQL); err != nil {
+			return err
+		}
+		if err := blockUnits(ctx, j.units(), j.Cluster.Name); err != nil {
+			return err
+		}
+
+		// The second has only what was written during the first, which leaves little to the shutdown.
+		_, err := conn.Exec(ctx, "checkpoint; checkpoint")
+		return err
+	})
+}
+
+// units returns all that could start the member or direct clients to it.
+func (j *job) units() []string {
+	return slices.DeleteFunc(append([]string{j.self.Unit}, j.self.OtherUnits...), func(u string) bool { return u == "" })
+}
+
+// stopPrimary stops Patroni on every member, and the primary. That is signaled first, so that it never takes writes
+// without a Patroni that would demote it.
+func (j *job) stopPrimary(ctx context.Context) error {
+	if !j.isPrimary {
+		return systemctl(ctx, "stop", j.self.Unit)
+	}
+	if err := j.beginShutdown(ctx); err != nil {
+		return err
+	}
+
+	var both errgroup.Group
+	both.Go(func() error { return systemctl(ctx, "stop", j.units()...) })
+	both.Go(func() error { return j.awaitShutdown(ctx) })
+	j.result.HasPrimary = true
+	return both.Wait()
+}
+
+// stopStandby stops a standby once it has replayed the primary's shutdown checkpoint.
+func (j *job) stopStandby(ctx context.Context) error {
+	if j.isRunning() && j.Cluster.Spec.Tags[j.self.Instance].Delay == 0 {
+		err := j.withSession(ctx, func(conn *pgx.Conn) error {
+			const sql = "select pg_is_in_recovery() and pg_last_wal_replay_lsn() > $1::text::pg_lsn"
+			return awaitTrue(ctx, conn, "the primary's last WAL", sql, j.transfer.Members[0].Checkpoint.String())
+		})
+		if err != nil {
+			return err
+		}
+	}
+
+	if err := j.beginShutdown(ctx); err != nil {
+		return err
+	}
+	return errors.Join(j.awaitShutdown(ctx), systemctl(ctx, "stop", j.units()...))
+}
+
+// revert starts what ran before. It leaves a member of Patroni stopped: only Patroni knows whether that may still be
+// the primary, and starts it once it is resumed.
+func (j *job) revert(ctx context.Context) error {
+	j.result.HasPrimary = !j.files().Exists(filepath.Join(j.self.DataDir, "standby.signal"))
+	if j.record.Files == nil { // nothing has been changed
+		return nil
+	}
+
+	if err := j.startUnits(ctx); err != nil {
+		return err
+	}
+	if j.self.Unit == "" && !j.isRunning() {
+		return j.startPostmaster(ctx, j.record.Arguments)
+	}
+	return nil
+}
+
+func (j *job) startUnits(ctx context.Context) error {
+	if err := unblockUnits(ctx, j.units()); err != nil {
+		return err
+	}
+	wasStopped := func(unit string) bool { return unit != j.self.Unit && !slices.Contains(j.record.Active, unit) }
+	return systemctl(ctx, "start", slices.DeleteFunc(j.units(), wasStopped)...)
+}
+
+// resumeReverted ends a failed adoption. A host that was down gets here without having reverted.
+func (j *job) resumeReverted(ctx context.Context) error {
+	if err := j.revert(ctx); err != nil {
+		return err
+	}
+	if j.record.Patroni != nil {
+		if err := j.setPaused(ctx, false); err != nil {
+			return err
+		}
+		if err := await(ctx, "Patroni to resume", func() error { return j.checkPaused(ctx, false) }); err != nil {
+			return err
+		}
+	}
+
+	if j.isRunning() {
+		_ = j.withSession(ctx, func(conn *pgx.Conn) error { // fails on a standby; a role without a password is harmless
+			_, err := conn.Exec(ctx, "drop role if exists "+config.AgentRole)
+			return err
+		})
+	}
+	return nil
+}

@@ -1,0 +1,207 @@
+// Package member carries out the steps of an adoption or release on the host of one member. It runs as a child job
+// outside the daemon's sandbox. Each step can be repeated, also after a power loss in its middle.
+package member
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/features/adoption/plain"
+	"github.com/pgctl/pgctl/postgres/foreign"
+	"github.com/pgctl/pgctl/system/process"
+	"github.com/pgctl/pgctl/system/userfs"
+)
+
+// Command returns the arguments that make pgctl call [Run].
+func Command() []string { return process.JobCommand("transfer") }
+
+// A Request asks for the current step of Cluster.Status.Transfer.
+type Request struct {
+	Cluster    model.Cluster
+	Host       string
+	RecordFile string // where the host keeps what it needs to give the member back
+	Bin        string // the programs of the cluster's PostgreSQL version
+
+	// These are set in model.StepCheck, since the instance leaves the store later.
+	PGData string
+	Plain  *plain.Request // nil for a release to Patroni
+}
+
+// A Result has the fields of that name in raftstore.ReportTransfer.
+type Result struct {
+	Checkpoint model.LSN
+	HasPrimary bool
+}
+
+// A record is the content of Request.RecordFile. It has Patroni's credentials, and so never leaves the host.
+type record struct {
+	Patroni    *foreign.Patroni  `json:"patroni,omitempty"`
+	Files      map[string][]byte `json:"files,omitempty"`      // the configuration before the adoption, by path
+	Parameters map[string]string `json:"parameters,omitempty"` // of the spec at that time
+	Arguments  []string          `json:"arguments,omitempty"`  // of the postmaster
+	Active     []string          `json:"active,omitempty"`     // those of the member's OtherUnits that were running
+
+	PGData   string         `json:"pgdata,omitempty"`
+	Plain    *plain.Request `json:"plain,omitempty"`
+	MovedOut bool           `json:"movedOut,omitempty"`
+}
+
+// job is one run of a step.
+type job struct {
+	Request
+	transfer  *model.Transfer
+	self      model.Member
+	isPrimary bool
+	record    record
+	result    Result
+}
+
+// timeoutOf bounds one attempt at a step.
+func timeoutOf(step model.TransferStep) time.Duration {
+	switch step {
+	case model.StepDisable: // a checkpoint, while the cluster serves
+		return 10 * time.Minute
+	case model.StepStopPrimary, model.StepStopStandbys: // clients are waiting
+		return time.Minute
+	default:
+		return 2 * time.Minute
+	}
+}
+
+// Run carries out a step. Its error says what is wrong with the member, in words for the operator.
+func Run(ctx context.Context, request Request, report func(Result)) error {
+	j := &job{Request: request, transfer: request.Cluster.Status.Transfer}
+	j.self, _ = model.MemberOn(j.transfer.Members, request.Host)
+	j.isPrimary = j.transfer.Members[0].Host == request.Host
+	if err := j.load(); err != nil {
+		return err
+	}
+
+	step := j.steps()[j.transfer.Step]
+	if step == nil {
+		return fmt.Errorf("unknown step %q", j.transfer.Step)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeoutOf(j.transfer.Step))
+	defer cancel()
+	if err := step(ctx); err != nil {
+		return err
+	}
+
+	report(j.result)
+	return nil
+}
+
+type steps map[model.TransferStep]func(context.Context) error
+
+func (j *job) steps() steps {
+	switch {
+	case j.transfer.Kind == model.OpAdopt:
+		return steps{
+			model.StepPrepare:      j.prepare,
+			model.StepPause:        j.pause,
+			model.StepDisable:      j.disable,
+			model.StepStopPrimary:  j.stopPrimary,
+			model.StepStopStandbys: j.stopStandby,
+			model.StepRevert:       j.revert,
+			model.StepResume:       j.resumeReverted,
+		}
+	case j.transfer.Scope != "":
+		return steps{
+			model.StepCheck:         j.checkReturn,
+			model.StepMoveOut:       j.moveOut,
+			model.StepStartPrimary:  j.startUnderPatroni,
+			model.StepStartStandbys: j.startUnderPatroni,
+			model.StepResume:        j.resumeReleased,
+		}
+	default:
+		return steps{
+			model.StepCheck:         j.checkPlain,
+			model.StepMoveOut:       j.moveOutPlain,
+			model.StepStartPrimary:  j.startPlain,
+			model.StepStartStandbys: j.startPlain,
+			model.StepResume:        j.startPlain,
+		}
+	}
+}
+
+func (j *job) load() error {
+	text, err := userfs.Own.ReadFile(j.RecordFile)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err == nil && json.Unmarshal(text, &j.record) != nil {
+		return fmt.Errorf("%s is damaged", j.RecordFile)
+	}
+	return err
+}
+
+func (j *job) save() error {
+	text, err := json.Marshal(j.record)
+	if err != nil {
+		return err
+	}
+
+	dir := filepath.Dir(j.RecordFile)
+	if err := userfs.Own.Mkdir(dir); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return errors.Join(userfs.Own.WriteFile(j.RecordFile, text, durable.Options{}), userfs.Own.SyncDirs(filepath.Dir(dir)))
+}
+
+// files returns the file system as the owner of the member's data directory may access it.
+func (j *job) files() userfs.Files { return userfs.OwnerOf(j.self.DataDir) }
+
+// withSession calls do with a superuser's session whose commits wait for no standby.
+func (j *job) withSession(ctx context.Context, do func(*pgx.Conn) error) error {
+	conn, err := foreign.Connect(ctx, j.self.DataDir, j.record.Patroni, "postgres")
+	if err != nil {
+		return err
+	}
+	defer conn.Close(ctx)
+
+	const settings = "set synchronous_commit = local; set statement_timeout = 0; set default_transaction_read_only = off"
+	if _, err := conn.Exec(ctx, settings); err != nil {
+		return err
+	}
+	return do(conn)
+}
+
+// await calls check until that succeeds. When ctx is done, it returns the last error.
+func await(ctx context.Context, what string, check func() error) error {
+	var last error
+	for delay := 5 * time.Millisecond; ; delay = min(delay*5/4, 500*time.Millisecond) {
+		err := check()
+		if err == nil {
+			return nil
+		}
+		if last == nil || ctx.Err() == nil {
+			last = err
+		}
+		if clock.Sleep(ctx, delay) != nil {
+			return fmt.Errorf("timed out waiting for %s: %w", what, last)
+		}
+	}
+}
+
+var errNotYet = errors.New("it has not happened")
+
+// awaitTrue waits until a query returns true.
+func awaitTrue(ctx context.Context, conn *pgx.Conn, what, sql string, args ...any) error {
+	return await(ctx, what, func() error {
+		var holds bool
+		if err := conn.QueryRow(ctx, sql, args...).Scan(&holds); err != nil || holds {
+			return err
+		}
+		return errNotYet
+	})
+}

@@ -1,0 +1,309 @@
+package member
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/node/features/adoption/plain"
+	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/system/userfs"
+)
+
+// standbysTimeout is how long Patroni stays paused for a standby that does not stream.
+const standbysTimeout = 45 * time.Second
+
+// checkReturn makes sure, while the cluster still serves, that the member can go back to Patroni.
+func (j *job) checkReturn(ctx context.Context) error {
+	if j.record.Patroni == nil {
+		return fmt.Errorf("the record of the adoption, %s, is missing; use --plain", j.RecordFile)
+	}
+	if err := j.checkRename(); err != nil {
+		return err
+	}
+	if err := systemctl(ctx, "cat", j.self.Unit); err != nil {
+		return err
+	}
+	if len(activeUnits(ctx, []string{j.self.Unit})) > 0 {
+		return fmt.Errorf("%s is running; stop it first", j.self.Unit)
+	}
+
+	if _, err := j.isPaused(ctx); err != nil {
+		return err
+	}
+	if j.isPrimary {
+		change := catchUpPatch(j.record.Parameters, &j.Cluster)
+		change["pause"] = true // in case somebody has resumed it
+		if err := j.editConfig(ctx, change); err != nil {
+			return err
+		}
+	}
+
+	j.record.PGData = j.PGData
+	return j.save()
+}
+
+// checkRename fails unless a rename can put the data at its former path. That replaces only an empty directory.
+func (j *job) checkRename() error {
+	entries, err := userfs.Own.ReadDir(j.self.DataDir)
+	if len(entries) > 0 || err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%s is in use again; move it away", j.self.DataDir)
+	}
+
+	from, fromErr := userfs.Own.Device(j.PGData)
+	to, toErr := userfs.Own.Device(filepath.Dir(j.self.DataDir))
+	if err := errors.Join(fromErr, toErr); err != nil {
+		return err
+	}
+	if from != to {
+		return fmt.Errorf("%s is no longer on the file system of %s; use --plain", j.PGData, j.self.DataDir)
+	}
+	return nil
+}
+
+// moveOut returns the data directory to its former path and configuration.
+func (j *job) moveOut(context.Context) error {
+	if j.record.MovedOut {
+		return nil
+	}
+	if j.record.PGData == "" {
+		return fmt.Errorf("%s is missing", j.RecordFile)
+	}
+
+	if userfs.Own.Exists(j.record.PGData) {
+		if _, _, _, running := processes.Find(j.record.PGData); running {
+			return fmt.Errorf("PostgreSQL is still running in %s", j.record.PGData)
+		}
+		if err := syscall.Rename(j.record.PGData, j.self.DataDir); err != nil { // os.Rename refuses an empty directory
+			return fmt.Errorf("rename %s to %s: %w", j.record.PGData, j.self.DataDir, err)
+		}
+	}
+	if err := userfs.Own.SyncDirs(filepath.Dir(j.self.DataDir)); err != nil {
+		return err
+	}
+
+	if err := control.Disown(j.files(), j.self.DataDir); err != nil {
+		return err
+	}
+	if err := j.restoreConfiguration(); err != nil {
+		return err
+	}
+	if err := j.retireIncarnation(); err != nil {
+		return err
+	}
+	j.record.MovedOut = true
+	return j.save()
+}
+
+// retireIncarnation keeps the logs and state files where no later instance of that name takes them for its own.
+func (j *job) retireIncarnation() error {
+	dir := filepath.Dir(j.record.PGData)
+	if err := userfs.Own.Rename(dir, dir+".released"); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return userfs.Own.SyncDirs(filepath.Dir(dir))
+}
+
+func (j *job) restoreConfiguration() error {
+	files := j.files()
+	for path, text := range j.record.Files {
+		current, _ := files.ReadFile(path) // it may be missing
+		switch {
+		case path == j.self.ConfigFile:
+			text = append(slices.Clone(text), j.overrides()...)
+		case bytes.HasPrefix(current, text) && current != nil:
+			continue
+		case filepath.Base(path) == "postgresql.auto.conf": // pgctl has removed what the manifest declares
+			text = slices.Concat(text, current)
+		}
+
+		options := durable.Options{}
+		if info, err := files.Stat(path); err == nil {
+			options.Mode = info.Mode().Perm()
+		}
+		if err := files.WriteFile(path, text, options); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// overrides returns the lines that fit the saved postgresql.conf to today's role and limits, until Patroni writes it.
+func (j *job) overrides() string {
+	values := changedParameters(j.record.Parameters, j.Cluster.Spec.Parameters)
+	maps.DeleteFunc(values, func(_, value string) bool { return value == "" })
+	values["primary_conninfo"] = ""
+	values["synchronous_standby_names"] = ""
+	if j.isPrimary && j.Cluster.Spec.Acks() > 0 {
+		values["synchronous_standby_names"] = "*"
+	}
+
+	text := "\n# Added by pgctl release.\n"
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		text += config.Line(name, values[name])
+	}
+	return text
+}
+
+// startUnderPatroni starts PostgreSQL, and then Patroni. Paused, that starts nothing, and gives the leader key to the
+// primary that it finds. Otherwise it would elect one by what it knew before the adoption.
+func (j *job) startUnderPatroni(ctx context.Context) error {
+	if err := j.moveOut(ctx); err != nil {
+		return err
+	}
+	if err := j.startIfOurs(ctx); err != nil {
+		return err
+	}
+	if err := j.startUnits(ctx); err != nil || !j.isPrimary {
+		return err
+	}
+
+	return await(ctx, "Patroni to have a leader", func() error {
+		if leader, err := j.leader(ctx); err != nil || leader != "" {
+			return err
+		}
+		return errNotYet
+	})
+}
+
+// startIfOurs starts PostgreSQL, unless Patroni has made decisions while this host was down.
+func (j *job) startIfOurs(ctx context.Context) error {
+	if !j.isRunning() {
+		if mayStart, err := j.mayStart(ctx); err != nil || !mayStart {
+			return err
+		}
+		if err := j.startPostmaster(ctx, []string{"--config-file=" + j.self.ConfigFile}); err != nil {
+			return err
+		}
+	}
+
+	return await(ctx, "PostgreSQL to accept connections", func() error {
+		return j.withSession(ctx, func(conn *pgx.Conn) error { return j.createMemberSlots(ctx, conn) })
+	})
+}
+
+func (j *job) mayStart(ctx context.Context) (bool, error) {
+	paused, err := j.isPaused(ctx)
+	if err != nil || !paused || !j.isPrimary {
+		return paused, err
+	}
+
+	// A stopped Patroni leaves its leader key behind for a while. One that does not expire has a new owner.
+	err = await(ctx, "the leader key to be free", func() error {
+		leader, err := j.leader(ctx)
+		if err == nil && leader != "" && leader != j.self.Name {
+			return fmt.Errorf("%s holds it; if that is the primary now, run patronictl resume", leader)
+		}
+		return err
+	})
+	return err == nil, err
+}
+
+// createMemberSlots spares the standbys the wait until the primary's Patroni has noticed them.
+func (j *job) createMemberSlots(ctx context.Context, conn *pgx.Conn) error {
+	var names []string
+	for _, m := range j.transfer.Members {
+		if m.Host != j.Host {
+			names = append(names, m.Slot())
+		}
+	}
+
+	_, err := conn.Exec(ctx, `select pg_create_physical_replication_slot(name, true) from unnest($1::text[]) name
+		where not pg_is_in_recovery() and name ~ '^[a-z0-9_]+$'
+			and name not in (select slot_name from pg_replication_slots)`, names)
+	return err
+}
+
+// resumeReleased has the primary's host resume Patroni, once that has seen the standbys stream. A host that was down
+// gets here without the earlier steps.
+func (j *job) resumeReleased(ctx context.Context) error {
+	if err := j.startUnderPatroni(ctx); err != nil {
+		return err
+	}
+
+	if j.isPrimary {
+		j.awaitStandbys(ctx)
+		if err := j.withSession(ctx, func(conn *pgx.Conn) error { return dropRoles(ctx, conn) }); err != nil {
+			return err
+		}
+		if err := j.setPaused(ctx, false); err != nil {
+			return err
+		}
+	}
+	return await(ctx, "Patroni to resume", func() error { return j.checkPaused(ctx, false) })
+}
+
+// awaitStandbys gives up after standbysTimeout, since only a resumed Patroni repairs a standby.
+func (j *job) awaitStandbys(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, standbysTimeout)
+	defer cancel()
+
+	var direct []string
+	for _, m := range j.transfer.Members[1:] {
+		if j.Cluster.Spec.Tags[m.Instance].From == "" {
+			direct = append(direct, m.Name)
+		}
+	}
+	const sql = `select count(*) = $2 and (not $3 or current_setting('synchronous_standby_names') not in ('', '*'))
+		from pg_stat_replication where state = 'streaming' and application_name = any ($1)`
+	_ = j.withSession(ctx, func(conn *pgx.Conn) error {
+		return awaitTrue(ctx, conn, "the standbys", sql, direct, len(direct), j.Cluster.Spec.Acks() > 0)
+	})
+}
+
+// dropRoles drops pgctl's roles on a primary. One that owns objects, such as extensions, stays without its login.
+func dropRoles(ctx context.Context, conn *pgx.Conn) error {
+	rows, _ := conn.Query(ctx, "select rolname from pg_roles where rolname = any ($1) and not pg_is_in_recovery()",
+		[]string{config.ReplicationRole, config.RescueRole, config.AgentRole})
+	roles, err := pgx.CollectRows(rows, pgx.RowTo[string])
+
+	for _, role := range roles {
+		drop := fmt.Sprintf("reassign owned by %s to current_user; drop owned by %[1]s; drop role %[1]s", role)
+		if _, dropErr := conn.Exec(ctx, drop); dropErr != nil {
+			_, alterErr := conn.Exec(ctx, "alter role "+role+" nologin password null")
+			err = errors.Join(err, alterErr)
+		}
+	}
+	return err
+}
+
+func (j *job) checkPlain(ctx context.Context) error {
+	if err := plain.Check(ctx, *j.Plain); err != nil {
+		return err
+	}
+	j.record.Plain = j.Plain
+	return j.save()
+}
+
+func (j *job) moveOutPlain(ctx context.Context) error {
+	if j.record.Plain == nil {
+		return fmt.Errorf("%s is missing", j.RecordFile)
+	}
+	if j.record.MovedOut {
+		return nil
+	}
+
+	if err := plain.MoveOut(ctx, *j.record.Plain); err != nil {
+		return err
+	}
+	j.record.MovedOut = true
+	return j.save()
+}
+
+func (j *job) startPlain(ctx context.Context) error {
+	if err := j.moveOutPlain(ctx); err != nil {
+		return err
+	}
+	return plain.Start(ctx, *j.record.Plain)
+}

@@ -1,0 +1,107 @@
+package adoption
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	superviseInterval = 100 * time.Millisecond
+	// startTimeout is how long failover stays paused for an adopted primary that does not open.
+	startTimeout  = 15 * time.Second
+	verifyTimeout = 2 * time.Minute
+)
+
+// A supervisor ends the steps that no host can end: those that wait for the whole cluster, or for a host that is down.
+type supervisor struct {
+	feature.Env
+	status StatusFunc
+}
+
+func (s supervisor) controller() service.Controller {
+	return service.Controller{
+		Name:       "transfers",
+		Topics:     []raftstore.Topic{raftstore.ClustersTopic},
+		New:        s.superviseStep,
+		MaxBackoff: time.Second,
+		Keys: func(state *raftstore.State) service.Keys {
+			keys := service.Keys{}
+			for c := range state.Clusters() {
+				if t := c.Status.Transfer; t != nil && !t.In(model.StepUnknown) {
+					keys[stepKey(&c)] = 0
+				}
+			}
+			return keys
+		},
+	}
+}
+
+func stepKey(c *model.Cluster) service.Key {
+	return service.Key{Cluster: c.Name, Name: strconv.FormatUint(c.Status.Transfer.Began, 10)}
+}
+
+func (s supervisor) superviseStep(key service.Key) service.Step {
+	began := clock.SinceBoot()
+	reported := ""
+	return func(ctx context.Context) (time.Duration, error) {
+		state := s.Store.State()
+		c, _ := state.Cluster(key.Cluster)
+		t := c.Status.Transfer
+		if t == nil || stepKey(&c) != key {
+			return 0, nil
+		}
+
+		problem, isDue := s.judge(state, &c, clock.SinceBoot()-began)
+		if !isDue || problem == reported && !t.MaySkip() {
+			return superviseInterval, nil
+		}
+		_, err := s.Store.Apply(ctx, raftstore.ReportTransfer{Cluster: c.Name, Began: t.Began, Error: problem})
+		if err == nil {
+			reported = problem
+		}
+		return superviseInterval, err
+	}
+}
+
+// judge reports whether there is something to say about a step that has lasted for age.
+func (s supervisor) judge(state *raftstore.State, c *model.Cluster, age time.Duration) (problem string, isDue bool) {
+	t := c.Status.Transfer
+	switch t.Step {
+	case model.StepStart:
+		primary := t.Members[0]
+		isOpen := slices.ContainsFunc(s.LiveStatus(c.Name), func(live api.LiveStatus) bool {
+			return live.Incarnation == primary.Incarnation && live.Open
+		})
+		return "", isOpen || age > startTimeout || s.HostStatus()[primary.Host].State == model.HostUnreachable
+	case model.StepVerify:
+		status := s.status(state, c)
+		if status.WithoutWarnings().Health == api.LevelHealthy {
+			return "", true
+		}
+		return status.Summary, age > verifyTimeout
+	default:
+		return awaitedHosts(t, s.HostStatus())
+	}
+}
+
+// awaitedHosts reports whether a step waits in vain: for any lost host while it can be given up, and otherwise only for
+// lost ones.
+func awaitedHosts(t *model.Transfer, hosts map[string]ha.HostStatus) (problem string, inVain bool) {
+	lost := slices.DeleteFunc(t.Pending(), func(name string) bool {
+		status, isKnown := hosts[name]
+		return isKnown && !status.Lost()
+	})
+	inVain = len(lost) > 0 && (t.Reversible() || len(lost) == len(t.Pending()))
+	return "no heartbeat from " + strings.Join(lost, ", "), inVain
+}

@@ -1,0 +1,158 @@
+package adoption
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/features/adoption/member"
+	"github.com/pgctl/pgctl/node/features/adoption/plain"
+	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/system/process"
+	"github.com/pgctl/pgctl/system/userfs"
+)
+
+const (
+	pollInterval    = 20 * time.Millisecond
+	shutDownTimeout = time.Minute
+)
+
+// A worker does this host's part of each transfer. The steps of one cluster never overlap.
+type worker struct{ feature.Env }
+
+func (w worker) controller() service.Controller {
+	return service.Controller{
+		Name:       "transfer-steps",
+		Topics:     []raftstore.Topic{raftstore.ClustersTopic},
+		Reconcile:  w.reconcile,
+		Interrupt:  true,
+		MaxBackoff: 10 * time.Second,
+		Keys: func(state *raftstore.State) service.Keys {
+			keys := service.Keys{}
+			for c := range state.Clusters() {
+				if t := c.Status.Transfer; slices.Contains(t.Pending(), w.Config.Name) {
+					keys[service.Key{Cluster: c.Name}] = t.Began
+				}
+			}
+			return keys
+		},
+	}
+}
+
+func (w worker) reconcile(ctx context.Context, key service.Key) (time.Duration, error) {
+	if err := w.Store.Linearize(ctx); err != nil { // the step may have been given up while this host was cut off
+		return 0, err
+	}
+	c, _ := w.Store.State().Cluster(key.Cluster)
+	t := c.Status.Transfer
+	if !slices.Contains(t.Pending(), w.Config.Name) {
+		return 0, nil
+	}
+
+	result, failure := w.doStep(ctx, &c)
+	if ctx.Err() != nil {
+		return 0, ctx.Err()
+	}
+
+	report := raftstore.ReportTransfer{
+		Cluster:    c.Name,
+		Began:      t.Began,
+		Host:       w.Config.Name,
+		Checkpoint: result.Checkpoint,
+		HasPrimary: result.HasPrimary,
+	}
+	if failure != nil {
+		report.Error = w.Config.Name + ": " + model.Message(failure)
+	}
+
+	// The report ends the step, and with it ctx.
+	reporting, cancel := context.WithTimeout(context.WithoutCancel(ctx), ha.HangTimeout)
+	defer cancel()
+	_, err := w.Store.Apply(reporting, report)
+	if err := errors.Join(failure, err); err != nil || !t.In(model.StepResume) {
+		return 0, err
+	}
+	return 0, userfs.Own.RemoveAll(w.recordFile(&c))
+}
+
+func (w worker) recordFile(c *model.Cluster) string {
+	return filepath.Join(w.Config.DataDir, "adopted", fmt.Sprintf("%s-%s.json", c.Name, c.ID))
+}
+
+func (w worker) doStep(ctx context.Context, c *model.Cluster) (result member.Result, err error) {
+	t := c.Status.Transfer
+	self, _ := model.MemberOn(t.Members, w.Config.Name)
+	if t.In(model.StepShutDown) {
+		return result, w.awaitShutdown(ctx, self)
+	}
+
+	postgres, _ := (&model.Host{Postgres: w.Postgres.Versions()}).Installation(c.Spec.Version)
+	request := member.Request{Cluster: *c, Host: w.Config.Name, RecordFile: w.recordFile(c), Bin: postgres.Bin}
+	if t.In(model.StepCheck) {
+		if err := w.describeInstance(&request, self); err != nil {
+			return result, err
+		}
+	}
+
+	err = process.RunAsRoot(ctx, "transfer-"+c.Name, member.Command(), request, &result)
+	return result, err
+}
+
+func (w worker) describeInstance(request *member.Request, self model.Member) error {
+	i, _ := w.Store.State().Instance(self.Instance)
+	pg, err := w.Handle(i)
+	if err != nil {
+		return err
+	}
+
+	request.PGData = pg.PGData()
+	if request.Cluster.Status.Transfer.Scope != "" {
+		return nil
+	}
+	asPlain, err := plain.NewRequest(w.Env, &request.Cluster, i)
+	request.Plain = &asPlain
+	return err
+}
+
+// awaitShutdown waits for the agent, which the failover controller has told to stop the instance.
+func (w worker) awaitShutdown(ctx context.Context, self model.Member) error {
+	ctx, cancel := context.WithTimeout(ctx, shutDownTimeout)
+	defer cancel()
+
+	for {
+		err := w.checkShutDown(self)
+		if err == nil || clock.Sleep(ctx, pollInterval) != nil {
+			return err
+		}
+	}
+}
+
+func (w worker) checkShutDown(self model.Member) error {
+	state := w.Store.State()
+	i, _ := state.Instance(self.Instance)
+	c, _ := state.Cluster(i.Cluster)
+	l, _ := state.Leadership(i.Cluster)
+	pg, err := w.Handle(i)
+	if err != nil {
+		return err
+	}
+
+	local, _ := w.Node.Local(i.Name)
+	isKnown := i.Desired == model.DesiredStopped && local.Report.Details.Assignment == i.Revision
+	if _, _, _, running := pg.Processes.Find(pg.PGData()); running || !isKnown {
+		return fmt.Errorf("%s has not stopped", i.Name)
+	}
+	// A repository that fails must not keep anybody from leaving.
+	if l.Primary == i.Incarnation && c.ArchivesLastWAL(&l, i) {
+		return fmt.Errorf("%s has not archived its last WAL", i.Name)
+	}
+	return nil
+}

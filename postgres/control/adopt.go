@@ -1,0 +1,90 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/system/userfs"
+)
+
+// MoveIn renames the data directory of an adopted member to PGData, and removes the slots that Patroni had for the
+// members. It reports whether PGData exists then. It can be repeated until PostgreSQL is first started.
+//
+// It fails with model.CodeRefused, and changes nothing, unless the directory is as the adoption has stopped it.
+func (i *Instance) MoveIn(ctx context.Context, owner *model.FormerOwner, m model.Member) (bool, error) {
+	if _, err := userfs.Own.Lstat(i.PGData()); errors.Is(err, fs.ErrNotExist) {
+		if !userfs.Own.Exists(m.DataDir) {
+			return false, nil
+		}
+		if err := errors.Join(i.checkStopped(ctx, owner, m), i.EnsureDirs()); err != nil {
+			return false, err
+		}
+		if err := userfs.Own.Rename(m.DataDir, i.PGData()); err != nil {
+			return false, err
+		}
+	}
+	if err := userfs.Own.SyncDirs(i.Dir(), filepath.Dir(m.DataDir)); err != nil {
+		return false, err
+	}
+
+	var slots []string
+	for _, other := range owner.Members {
+		slots = append(slots, other.Slot())
+	}
+	if err := removeSlots(i.Files(), i.PGData(), slots); err != nil {
+		return false, err
+	}
+	return true, i.writeMarker(i.PGData())
+}
+
+func (i *Instance) checkStopped(ctx context.Context, owner *model.FormerOwner, m model.Member) error {
+	info, err := userfs.Own.Lstat(m.DataDir)
+	if err != nil {
+		return err
+	}
+	data, err := readControlData(ctx, i.Files(), m.DataDir, func(ctx context.Context) (string, error) {
+		return i.runTool(ctx, "/", nil, "pg_controldata", "-D", m.DataDir)
+	})
+	if err != nil {
+		return err
+	}
+
+	_, _, _, running := i.Processes.Find(m.DataDir)
+	isSame := info.IsDir() && ownerOf(info).UID == i.uid && data.SystemID == owner.SystemID
+	if running || !isSame || !data.Clean() || data.Checkpoint != m.Checkpoint {
+		return model.Errorf(model.CodeRefused, "%s was started or replaced after the adoption had stopped it", m.DataDir).
+			WithHint("it was not modified; stop it and move it away, and %s is copied from another instance", i.Name)
+	}
+	return nil
+}
+
+// Disown removes pgctl's marker, configuration and slots from a stopped data directory that has left pgctl.
+func Disown(files userfs.Files, pgdata string) error {
+	slots, err := files.Glob(filepath.Join(pgdata, "pg_replslot", model.Incarnation("????????").Slot()))
+	for n, path := range slots {
+		slots[n] = filepath.Base(path)
+	}
+
+	for _, name := range []string{markerName, confName, hbaName, identName} {
+		err = errors.Join(err, remove(files, filepath.Join(pgdata, name)))
+	}
+	return errors.Join(err, removeSlots(files, pgdata, slots))
+}
+
+// removeSlots drops those of the named replication slots that a stopped server has.
+func removeSlots(files userfs.Files, pgdata string, names []string) error {
+	dir := filepath.Join(pgdata, "pg_replslot")
+	for _, name := range names {
+		if name == "" || name != filepath.Base(name) {
+			continue
+		}
+		if err := files.RemoveAll(filepath.Join(dir, name)); err != nil {
+			return fmt.Errorf("drop replication slot %s: %w", name, err)
+		}
+	}
+	return files.SyncDirs(dir)
+}
