@@ -166,3 +166,12 @@ func (c *Cluster) CheckNoTransfer() error {
 	return Errorf(CodeConflict, "cluster %s is changing its owner (%s)", c.Name, t.Step.Describe()).
 		WithHint("see pgctl operations %s", c.Name)
 }
+
+// admits reports whether an operation may begin during t. A deletion is the way out of a step that is stuck for good.
+// The cluster has no instances then, so that removes no data.
+func (t *Transfer) admits(kind OperationKind, others []Operation) bool {
+	proceeds := slices.ContainsFunc(others, func(op Operation) bool {
+		return op.Kind == t.Kind && op.Active() && op.Wait == nil
+	})
+	return kind == t.Kind || kind == OpDelete && !t.Reversible() && !proceeds
+}

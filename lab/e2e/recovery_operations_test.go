@@ -56,6 +56,8 @@ var routineOperations = []recoveryOperation{
 	{name: "delete", weight: 2, lure: 2, kind: model.OpDelete, needs: (*rr).start, run: (*rr).delete, points: ofStop},
 	{name: "purge and create", weight: 1, lure: 3, kind: model.OpDelete, needs: (*rr).start, run: (*rr).recreate},
 	{name: "move the primary", weight: 6, kind: model.OpMove, needs: (*rr).start, run: (*rr).move, points: ofCopy},
+	{name: "release, and adopt", weight: 0.5, kind: model.OpRelease, needs: (*rr).beSingle, run: (*rr).releaseAndAdopt},
+	{name: "adopt after a release", weight: 0.5, kind: model.OpAdopt, needs: (*rr).beReleased, run: (*rr).adopt},
 	{name: "reinit", weight: 1, kind: model.OpReinit, needs: (*rr).haveStandby, run: (*rr).reinit, points: ofCopy},
 	{name: upgradeOperation, weight: 1, lure: 3, kind: model.OpUpgrade, needs: (*rr).start, run: (*rr).upgrade},
 	{
@@ -220,6 +222,11 @@ func (r *recoveryRound) ownManifest() string {
 
 func (r *recoveryRound) create() {
 	r.apply()
+	r.connectLedger()
+	r.startFeed()
+}
+
+func (r *recoveryRound) connectLedger() {
 	var hosts []string
 	for _, host := range playgroundHosts {
 		hosts = append(hosts, addressOf(host))
@@ -227,7 +234,6 @@ func (r *recoveryRound) create() {
 	r.ledger.connectTo(fmt.Sprintf("host=%s port=%d user=app password='%s' dbname=app target_session_attrs=read-write",
 		strings.Join(hosts, ","), getJSON[api.ClusterDetail](r.t, "show", r.name).Cluster.Status.Port,
 		strings.TrimSpace(r.do("", "password", r.name, "app"))), true)
-	r.startFeed()
 }
 
 func (r *recoveryRound) stop() {

@@ -152,6 +152,10 @@ type recoveryRound struct {
 	upgraded               time.Time // when; earlier moments cannot be restored in place
 	names                  int       // counts those that were given out
 
+	// These describe the cluster while it is plain PostgreSQL.
+	released         model.Member
+	releasedManifest string
+
 	harmed []string // the instances and the IDs of the backups that the test has damaged
 
 	steps    []oracle.Period // when those ran that have ended

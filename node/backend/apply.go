@@ -264,7 +264,8 @@ func changeEvent(plan api.ClusterPlan) []raftstore.Command {
 // proposeOSUser returns the OS user to ask for in case the cluster is new, or 0. Only postgres can write to a
 // directory such as /var/run/postgresql.
 func (h *handlers) proposeOSUser(cluster *model.Cluster) model.OSUser {
-	if !h.Units || len(cluster.Spec.SocketDirs) > 0 || !settings.IsolateClusters.Get(h.Store.State().SettingValue) {
+	staysPostgres := cluster.Status.FormerOwner != nil || len(cluster.Spec.SocketDirs) > 0
+	if !h.Units || staysPostgres || !settings.IsolateClusters.Get(h.Store.State().SettingValue) {
 		return 0
 	}
 	return model.PreferredOSUser(cluster.Name)
