@@ -25,7 +25,7 @@ func TestWhoMayCallPeerMethods(t *testing.T) {
 			"parameters", "preview-online-upgrade", "preview-parameters", "prewarm.list", "prewarm.load",
 			"probe-address", "probe-port",
 			"probe-source", "profile", "reconcile", "reload", "request", "restore-build", "restore-room",
-			"resume-replay", "secret-keys", "upgrade-probe", "witness",
+			"resume-replay", "secret-keys", "survey-address", "survey-member", "survey-recover", "upgrade-probe", "witness",
 		},
 	}
 

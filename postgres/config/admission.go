@@ -44,7 +44,7 @@ func (s Settings) Admission() (Admission, error) {
 
 	var rules Admission
 	for _, line := range lines {
-		if words, _ := hbaWords(line); len(words) > 0 {
+		if words, _ := HBAWords(line); len(words) > 0 {
 			rules = append(rules, words)
 		}
 	}

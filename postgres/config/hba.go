@@ -121,7 +121,7 @@ const pamService = "pamservice=pgctl"
 
 // withPAMService adds pamService to a valid line with the method pam, unless it names a service.
 func withPAMService(line string) string {
-	words, _ := hbaWords(line)
+	words, _ := HBAWords(line)
 	for _, word := range slices.Backward(words) {
 		if word == "pam" {
 			return strings.Join(append(words, pamService), " ")
@@ -172,7 +172,7 @@ func checkHBA(line string) string {
 		return "line break"
 	}
 
-	words, ok := hbaWords(line)
+	words, ok := HBAWords(line)
 	switch {
 	case !ok:
 		return "unterminated quoted string"
@@ -235,9 +235,9 @@ func checkAddress(words []string) (rest []string, problem string) {
 	return rest[1:], ""
 }
 
-// hbaWords splits a line as PostgreSQL does: at unquoted white space, up to a comment. Quotes are preserved;
+// HBAWords splits a line as PostgreSQL does: at unquoted white space, up to a comment. Quotes are preserved;
 // ok is false if they are unbalanced.
-func hbaWords(line string) (words []string, ok bool) {
+func HBAWords(line string) (words []string, ok bool) {
 	word := ""
 	quoted := false
 	for _, r := range line {

@@ -45,7 +45,7 @@ func CheckIdent(line string) error {
 		return errors.New("must be a single line that does not end with a backslash")
 	}
 
-	words, balanced := hbaWords(line)
+	words, balanced := HBAWords(line)
 	switch {
 	case !balanced:
 		return errors.New("has an unterminated quote")
@@ -61,7 +61,7 @@ func CheckIdent(line string) error {
 	return nil
 }
 
-// isList reports whether a result of hbaWords has a comma outside quotes.
+// isList reports whether a result of HBAWords has a comma outside quotes.
 func isList(word string) bool {
 	for n, part := range strings.Split(word, `"`) {
 		if n%2 == 0 && strings.Contains(part, ",") {
@@ -91,7 +91,7 @@ func LDAPOption(password string) (string, error) {
 
 // withLDAPPassword adds LDAPFile to a valid line of pg_hba.conf that has a bind DN but no password.
 func withLDAPPassword(line string) string {
-	words, _ := hbaWords(line)
+	words, _ := HBAWords(line)
 	has := func(option string) bool {
 		return slices.ContainsFunc(words, func(word string) bool { return strings.HasPrefix(unquote(word), option+"=") })
 	}

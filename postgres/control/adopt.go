@@ -69,7 +69,7 @@ func Disown(files userfs.Files, pgdata string) error {
 		slots[n] = filepath.Base(path)
 	}
 
-	for _, name := range []string{markerName, confName, hbaName, identName} {
+	for _, name := range []string{MarkerName, confName, hbaName, identName} {
 		err = errors.Join(err, remove(files, filepath.Join(pgdata, name)))
 	}
 	return errors.Join(err, removeSlots(files, pgdata, slots))

@@ -22,8 +22,10 @@ type marker struct {
 	SystemID    string            `json:"systemID"`
 }
 
+// MarkerName is the file by which a data directory belongs to an instance.
+const MarkerName = "pgctl.incarnation"
+
 const (
-	markerName    = "pgctl.incarnation"
 	markerVersion = 1
 	standbySignal = "standby.signal"
 )
@@ -55,7 +57,7 @@ func (i *Instance) Exists(systemID string) (bool, error) {
 		return false, i.foreignDataError("its system identifier is %s, the cluster's is %s", found, systemID)
 	}
 
-	text, err := i.Files().ReadFile(filepath.Join(i.PGData(), markerName))
+	text, err := i.Files().ReadFile(filepath.Join(i.PGData(), MarkerName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, i.foreignDataError("the pgctl marker file is missing")
 	}
@@ -100,7 +102,7 @@ func (i *Instance) writeMarker(dir string) error {
 	if err != nil {
 		return err
 	}
-	_, err = i.write(filepath.Join(dir, markerName), append(text, '\n'))
+	_, err = i.write(filepath.Join(dir, MarkerName), append(text, '\n'))
 	return err
 }
 
