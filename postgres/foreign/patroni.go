@@ -176,18 +176,3 @@ func (p *Patroni) Ctl(ctx context.Context, stdin []byte, args ...string) (stdout
 	}
 	return stdout, nil
 }
-
-// SlotName returns the name of the replication slot that Patroni keeps for a member.
-func SlotName(member string) (name string) {
-	for _, r := range strings.ToLower(member) {
-		switch {
-		case r == '-' || r == '.' || r == '_':
-			name += "_"
-		case 'a' <= r && r <= 'z' || '0' <= r && r <= '9':
-			name += string(r)
-		default:
-			name += fmt.Sprintf("u%04d", r)
-		}
-	}
-	return name[:min(len(name), 63)]
-}

@@ -162,7 +162,7 @@ func (j *judgement) deriveArchive() {
 
 	switch command := j.common("archive_command"); {
 	case config.Adjust("archive_command", command).Drop: // such as /bin/true
-	case redact.Text(command) != command:
+	case redact.Command(command) != command:
 		j.cannotKeep("archive_command may hold a secret and is not copied; move it into a script")
 	default:
 		j.Cluster.Spec.ArchiveCommand = command
@@ -202,9 +202,7 @@ func (c *dynamicConfig) isSynchronous() bool {
 // consumerSlots returns the primary's slots that belong to no member.
 func (j *judgement) consumerSlots() []slot {
 	return slices.DeleteFunc(slices.Clone(j.primary().Server.Slots), func(s slot) bool {
-		return slices.ContainsFunc(j.members, func(m *member) bool {
-			return m.Patroni != nil && foreign.SlotName(m.Patroni.Name) == s.Name
-		})
+		return slices.ContainsFunc(j.Plan.Owner.Members, func(m model.Member) bool { return m.Slot() == s.Name })
 	})
 }
 

@@ -3,7 +3,6 @@ package survey
 import (
 	"cmp"
 	"fmt"
-	"reflect"
 	"slices"
 
 	"github.com/pgctl/pgctl/api"
@@ -164,10 +163,8 @@ func (j *judgement) checkManifest(c *model.Cluster) {
 	if size, known := derived.Spec.InitDB["wal-segsize"]; known && cmp.Or(c.Spec.InitDB["wal-segsize"], "16") != size {
 		j.refuse("spec.patroni.initdb must have wal-segsize %s, like the data", size)
 	}
-	for _, section := range []any{c.Spec.Clone, c.Spec.Standby, c.Spec.Import, c.Spec.WALVolume} {
-		if !reflect.ValueOf(section).IsZero() {
-			j.refuse("the manifest of an adoption cannot declare a clone, a standby cluster, an import or a WAL volume")
-		}
+	if s := &c.Spec; s.Clone.Cluster != "" || s.Standby.Enabled() || s.Import.Enabled() || s.WALVolume.Pool != "" {
+		j.refuse("the manifest of an adoption cannot declare a clone, a standby cluster, an import or a WAL volume")
 	}
 	if c.Spec.Pool != derived.Spec.Pool && !j.fitsPool(c.Spec.Pool) {
 		j.refuse("the manifest's storage pool is not on the mount of every data directory")

@@ -52,11 +52,11 @@ func (j *judgement) takeSecret(option string) bool {
 		j.cannotKeep("pg_hba.conf has RADIUS secrets, which are not copied; use another method")
 	case "ldapbindpasswd":
 		secret := j.Cluster.Name + "-ldap-bind"
-		if earlier, found := j.Secrets[secret]; found && string(earlier["password"]) != value {
+		if earlier, found := j.Secrets[secret]; found && string(earlier[model.PasswordKey]) != value {
 			j.cannotKeep("pg_hba.conf has several LDAP bind passwords, but a cluster's secret has one; use one account")
 		}
 		j.Cluster.Spec.LDAPSecret = secret
-		j.Secrets = map[string]secrets.Data{secret: {"password": []byte(value)}}
+		j.Secrets = map[string]secrets.Data{secret: {model.PasswordKey: []byte(value)}}
 		j.warn("the LDAP bind password moves from pg_hba.conf into the secret %s", secret)
 	default:
 		return false

@@ -14,7 +14,6 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/discovery/patroni"
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/secrets"
@@ -193,7 +192,7 @@ func takenPorts(state *raftstore.State, host string) map[int]string {
 	taken := map[int]string{}
 	for c := range state.Clusters() {
 		if present[c.Name] || slices.Contains(c.Status.Reserved, host) {
-			for _, port := range append(c.Reservation().Ports(), patroni.Port(state, &c)) {
+			for _, port := range c.Ports(state.PatroniOffset()) {
 				taken[port] = c.Name
 			}
 		}
