@@ -154,6 +154,13 @@ func place(state *raftstore.State, limits model.TeamLimits, cluster *model.Clust
 	}
 
 	for h := range state.Hosts() {
+		if owner := cluster.Status.FormerOwner; owner != nil && len(request.Instances) == 0 { // an adoption
+			if !slices.ContainsFunc(owner.Members, func(m model.Member) bool { return m.Host == h.Name }) {
+				continue
+			}
+			h.ForeignPorts = nil // the member gives its own up
+		}
+
 		room := placement.Room{Ports: rooms[h.Name].Ports}
 		load := len(slices.Collect(state.InstancesOf(h.Name)))
 		request.Hosts = append(request.Hosts, placement.Host{Host: h, Alive: true, Instances: load, Room: room})
