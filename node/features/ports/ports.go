@@ -9,6 +9,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/server"
 )
 
 // New returns the feature.
@@ -23,16 +24,16 @@ func New(env feature.Env) feature.Feature {
 func checkCaller(p *feature.Plan) (warnings []string, err error) {
 	current := cmp.Or(p.Current, &model.Cluster{})
 	wanted := &p.Wanted.Spec
-	onlyAdmin := model.Errorf(model.CodeRefused, "only an admin can set, change or remove it")
+	const onlyAdmin = "permission denied: only an admin of all teams may set, change or remove %s"
 
 	switch {
 	case p.Caller.IsAdmin():
 	case wanted.PatroniPort != current.Spec.PatroniPort:
-		return nil, onlyAdmin.At(model.PatroniPortField)
+		return nil, server.Forbidden(onlyAdmin, model.PatroniPortField)
 	case !slices.Equal(wanted.ListenAddresses, current.Spec.ListenAddresses):
-		return nil, onlyAdmin.At(model.ListenAddressesField)
+		return nil, server.Forbidden(onlyAdmin, model.ListenAddressesField)
 	case !slices.Equal(wanted.SocketDirs, current.Spec.SocketDirs):
-		return nil, onlyAdmin.At(model.SocketDirsField)
+		return nil, server.Forbidden(onlyAdmin, model.SocketDirsField)
 	case wanted.Port != 0 && wanted.Port != current.Status.Port:
 		return nil, checkTeamPort(p)
 	}
