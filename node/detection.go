@@ -30,19 +30,19 @@ var HostTimeout = settings.Key[settings.Duration]{
 	},
 }
 
-// watchHosts asks witnesses about the hosts that are late, in the background. Every server does, so that all have the
+// watchHosts asks checkers about the hosts that are late, in the background. Every server does, so that all have the
 // same verdicts. It returns the time until it should be called again.
 func (n *Node) watchHosts(ctx context.Context) time.Duration {
 	state := n.Store.State()
 	due, next := n.Observer.inquiries(n.Host, state)
-	byWitness := map[string][]ha.Inquiry{}
+	byChecker := map[string][]ha.Inquiry{}
 	for _, q := range due {
-		byWitness[q.Witness] = append(byWitness[q.Witness], q)
+		byChecker[q.Checker] = append(byChecker[q.Checker], q)
 	}
 
-	for witness, inquiries := range byWitness {
+	for checker, inquiries := range byChecker {
 		n.background.Go(func() {
-			answers := n.askWitness(ctx, state, witness, inquiries)
+			answers := n.askChecker(ctx, state, checker, inquiries)
 			n.Observer.tick(n.Clock())
 			n.Observer.recordAnswers(inquiries, answers)
 			notify(n.wakeController)
@@ -51,34 +51,34 @@ func (n *Node) watchHosts(ctx context.Context) time.Duration {
 	return next
 }
 
-// askWitness returns the answers by host. One that is missing counts as ha.Abstained.
-func (n *Node) askWitness(
-	ctx context.Context, state State, witness string, inquiries []ha.Inquiry,
+// askChecker returns the answers by host. One that is missing counts as ha.Abstained.
+func (n *Node) askChecker(
+	ctx context.Context, state State, checker string, inquiries []ha.Inquiry,
 ) (answers map[string]ha.Answer) {
 	var hosts []string
 	for _, q := range inquiries {
 		hosts = append(hosts, q.Host)
 	}
-	if witness == n.Host {
-		answers, _ = n.serveWitness(ctx, n.Host, hosts)
+	if checker == n.Host {
+		answers, _ = n.serveCheckHosts(ctx, n.Host, hosts)
 		return answers
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(HostTimeout.Get(state.SettingValue))+ha.CheckInterval)
 	defer cancel()
-	host, _ := state.Host(witness)
+	host, _ := state.Host(checker)
 	if err := n.Peers.Call(ctx, host.API, "witness", hosts, &answers); err != nil {
-		n.Log.Debug("failed to ask a witness", "witness", witness, "error", err)
+		n.Log.Debug("failed to ask a checker", "checker", checker, "error", err)
 	}
 	return answers
 }
 
-// serveWitness tests whether the kernels of hosts answer, within half of the host timeout. It tries the daemon's port
+// serveCheckHosts tests whether the kernels of hosts answer, within half the host timeout. It tries the daemon's port
 // and then PostgreSQL's, because a firewall may block only one of them.
 //
 // Silence proves nothing if this host was paused meanwhile, or cannot reach the server that asks either. That server is
 // tried last, so that its answer cannot predate a failure of the network.
-func (n *Node) serveWitness(_ context.Context, server string, hosts []string) (map[string]ha.Answer, error) {
+func (n *Node) serveCheckHosts(_ context.Context, server string, hosts []string) (map[string]ha.Answer, error) {
 	state := n.Store.State()
 	began := n.Clock()
 	wait := time.Duration(HostTimeout.Get(state.SettingValue)) / 4
@@ -138,11 +138,11 @@ func answerOf(err error) ha.Answer {
 	return ha.Abstained
 }
 
-// primaryAddress returns the address of a primary on host that has a standby on witness, or else that of its daemon.
-func primaryAddress(state State, host, witness string) string {
+// primaryAddress returns the address of a primary on host that has a standby on checker, or else that of its daemon.
+func primaryAddress(state State, host, checker string) string {
 	h, _ := state.Host(host)
 	for i := range state.InstancesOf(host) {
-		if isPrimary(state, i) && hasInstanceOn(state, i.Cluster, witness) {
+		if isPrimary(state, i) && hasInstanceOn(state, i.Cluster, checker) {
 			c, _ := state.Cluster(i.Cluster)
 			return net.JoinHostPort(h.Address, strconv.Itoa(c.Status.Port))
 		}

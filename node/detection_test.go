@@ -41,7 +41,7 @@ func silent(t *testing.T) string {
 	return address
 }
 
-func TestWitness(t *testing.T) {
+func TestChecker(t *testing.T) {
 	f := newFixture(t)
 	state := &f.store.state
 	busy := listening(t, 100)
@@ -57,15 +57,15 @@ func TestWitness(t *testing.T) {
 	hosts := []string{"one", "busy", "stopped", "dead", "invalid", "unknown"}
 	want := map[string]ha.Answer{"one": ha.Accepted, "busy": ha.Accepted, "stopped": ha.Refused, "dead": ha.NoAnswer}
 	check := func(what, server string) {
-		got, _ := f.node.serveWitness(t.Context(), server, hosts)
+		got, _ := f.node.serveCheckHosts(t.Context(), server, hosts)
 		maps.DeleteFunc(got, func(_ string, a ha.Answer) bool { return a == ha.Abstained })
 		if !maps.Equal(got, want) {
 			t.Errorf("%s: got %v, want %v", what, got, want)
 		}
 	}
-	check("a fit witness", "busy")
+	check("a fit checker", "busy")
 	delete(want, "dead")
-	check("a witness that cannot reach the server either", "dead")
+	check("a checker that cannot reach the server either", "dead")
 	f.node.Clock = func() time.Duration { return 10 * clock.SinceBoot() }
-	check("a witness that was paused", "busy")
+	check("a checker that was paused", "busy")
 }

@@ -162,7 +162,7 @@ func (o *Observer) inquiries(self string, state State) ([]ha.Inquiry, time.Durat
 	})
 }
 
-// recordAnswers ends the inquiries of one witness, given its answers by host.
+// recordAnswers ends the inquiries of one checker, given its answers by host.
 func (o *Observer) recordAnswers(inquiries []ha.Inquiry, answers map[string]ha.Answer) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -16,14 +16,14 @@ import (
 )
 
 // A standby needs no incoming connection, and a primary keeps those that it has, so nothing else notices a firewall in
-// front of an instance. Each host therefore asks witnesses to connect to its ports, and reports the result in
+// front of an instance. Each host therefore asks checkers to connect to its ports, and reports the result in
 // ha.Report.PortError. The simulator mirrors this in node/ha/sim/firewall.go.
 
 const (
-	// portRounds is how many attempts in a row must fail. The first involves only one witness.
+	// portRounds is how many attempts in a row must fail. The first involves only one checker.
 	portRounds = 4
-	// outsideWitnesses is how many hosts without an instance of the cluster are asked about an open primary.
-	outsideWitnesses = 2
+	// outsideCheckers is how many hosts without an instance of the cluster are asked about an open primary.
+	outsideCheckers = 2
 )
 
 // audience tells who should be able to connect to an instance.
@@ -85,7 +85,7 @@ func (a *agent) recordPort(failure string, began time.Duration) {
 }
 
 // runPortProbes has the ports of the local instances probed. All are due at multiples of their intervals, so that they
-// share the calls to a witness.
+// share the calls to a checker.
 func (n *Node) runPortProbes(ctx context.Context) {
 	last := n.Clock()
 	for sleep(ctx, n.untilNext(ha.CheckInterval), nil) {
@@ -107,35 +107,35 @@ func (n *Node) runPortProbes(ctx context.Context) {
 
 // portProbe is the probe of one instance's port.
 type portProbe struct {
-	agent     *agent
-	port      int
-	witnesses []string // that have not abstained
-	refused   bool     // as opposed to no answer
+	agent    *agent
+	port     int
+	checkers []string // that have not abstained
+	refused  bool     // as opposed to no answer
 }
 
-// asked returns the witnesses of a round, counted from 0.
+// asked returns the checkers of a round, counted from 0.
 func (p *portProbe) asked(round int) []string {
-	if round == 0 && len(p.witnesses) > 0 {
-		return []string{p.witnesses[0]}
+	if round == 0 && len(p.checkers) > 0 {
+		return []string{p.checkers[0]}
 	}
-	return slices.Clone(p.witnesses)
+	return slices.Clone(p.checkers)
 }
 
-// keepsFailing takes the answers of a round. It returns false if a witness has connected, since the fault then lies
+// keepsFailing takes the answers of a round. It returns false if a checker has connected, since the fault then lies
 // with the others, or if none is left.
 func (p *portProbe) keepsFailing(round int, answers map[string]map[int]ha.Answer) bool {
-	for _, witness := range p.asked(round) {
-		switch answers[witness][p.port] {
+	for _, checker := range p.asked(round) {
+		switch answers[checker][p.port] {
 		case ha.Accepted:
 			return false
 		case ha.Refused:
 			p.refused = true
 		case ha.Abstained:
-			p.witnesses = slices.DeleteFunc(p.witnesses, func(name string) bool { return name == witness })
+			p.checkers = slices.DeleteFunc(p.checkers, func(name string) bool { return name == checker })
 		case ha.NoAnswer:
 		}
 	}
-	return len(p.witnesses) > 0
+	return len(p.checkers) > 0
 }
 
 func (p *portProbe) describeFailure(host string) string {
@@ -143,7 +143,7 @@ func (p *portProbe) describeFailure(host string) string {
 	if p.refused {
 		verb = "refuses"
 	}
-	return fmt.Sprintf("port %d on %s %s new connections from %s", p.port, host, verb, strings.Join(p.witnesses, ", "))
+	return fmt.Sprintf("port %d on %s %s new connections from %s", p.port, host, verb, strings.Join(p.checkers, ", "))
 }
 
 // probePorts has the ports of agents probed, and records the results. A failure takes about one host timeout.
@@ -179,7 +179,7 @@ func (n *Node) probePorts(ctx context.Context, agents []*agent) {
 	}
 }
 
-// portTimeout is how long a witness waits for an answer. The host timeout exceeds four round trips.
+// portTimeout is how long a checker waits for an answer. The host timeout exceeds four round trips.
 func portTimeout(state State) time.Duration {
 	return max(time.Duration(HostTimeout.Get(state.SettingValue)), ha.DefaultHostTimeout) / 4
 }
@@ -191,8 +191,8 @@ func (n *Node) newPortProbes(state State, agents []*agent) (probes []*portProbe)
 		expected := a.currentPort().audience
 		cluster, exists := state.Cluster(a.self.Cluster)
 		if expected != nobody && exists {
-			witnesses := portWitnesses(state, cluster.Name, expected, others())
-			probes = append(probes, &portProbe{agent: a, port: cluster.Status.Port, witnesses: witnesses})
+			checkers := portCheckers(state, cluster.Name, expected, others())
+			probes = append(probes, &portProbe{agent: a, port: cluster.Status.Port, checkers: checkers})
 		}
 	}
 	return probes
@@ -211,8 +211,8 @@ func hostsAfter(state State, self string) []string {
 	return append(after, before...)
 }
 
-// portWitnesses selects from hosts those that should reach an instance of cluster, the cluster's own first.
-func portWitnesses(state State, cluster string, expected audience, hosts []string) []string {
+// portCheckers selects from hosts those that should reach an instance of cluster, the cluster's own first.
+func portCheckers(state State, cluster string, expected audience, hosts []string) []string {
 	var own, members, outsiders []string
 	for i := range state.Instances(cluster) {
 		own = append(own, i.Host)
@@ -221,14 +221,14 @@ func portWitnesses(state State, cluster string, expected audience, hosts []strin
 	for _, host := range hosts {
 		if slices.Contains(own, host) {
 			members = append(members, host)
-		} else if expected == allHosts && len(outsiders) < outsideWitnesses {
+		} else if expected == allHosts && len(outsiders) < outsideCheckers {
 			outsiders = append(outsiders, host)
 		}
 	}
 	return append(members, outsiders...)
 }
 
-// askAboutPorts makes one call to each witness of a round, and returns the answers by witness and port.
+// askAboutPorts makes one call to each checker of a round, and returns the answers by checker and port.
 func (n *Node) askAboutPorts(
 	ctx context.Context, state State, probes []*portProbe, round int,
 ) map[string]map[int]ha.Answer {
@@ -237,33 +237,33 @@ func (n *Node) askAboutPorts(
 
 	questions := map[string][]int{}
 	for _, p := range probes {
-		for _, witness := range p.asked(round) {
-			questions[witness] = append(questions[witness], p.port)
+		for _, checker := range p.asked(round) {
+			questions[checker] = append(questions[checker], p.port)
 		}
 	}
 
 	var mu sync.Mutex
 	var calls sync.WaitGroup
 	answers := map[string]map[int]ha.Answer{}
-	for witness, ports := range questions {
+	for checker, ports := range questions {
 		calls.Go(func() {
 			var found map[int]ha.Answer
-			host, _ := state.Host(witness)
+			host, _ := state.Host(checker)
 			if err := n.Peers.Call(ctx, host.API, "witness-ports", ports, &found); err != nil {
-				n.Log.Debug("failed to have ports probed", "witness", witness, "error", err)
+				n.Log.Debug("failed to have ports probed", "checker", checker, "error", err)
 			}
 
 			mu.Lock()
 			defer mu.Unlock()
-			answers[witness] = found
+			answers[checker] = found
 		})
 	}
 	calls.Wait()
 	return answers
 }
 
-// serveWitnessPorts connects to ports of the calling host. It ignores those that belong to none of its instances.
-func (n *Node) serveWitnessPorts(ctx context.Context, from string, ports []int) (map[int]ha.Answer, error) {
+// serveCheckPorts connects to ports of the calling host. It ignores those that belong to none of its instances.
+func (n *Node) serveCheckPorts(ctx context.Context, from string, ports []int) (map[int]ha.Answer, error) {
 	state := n.Store.State()
 	timeout := portTimeout(state)
 	host, _ := state.Host(from)

@@ -12,38 +12,38 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 )
 
-// witnessPort returns the answer of a witness about the cluster's port on host one, which it sets to address.
-func witnessPort(f *fixture, address string) ha.Answer {
+// askAboutPort returns the answer of a checker about the cluster's port on host one, which it sets to address.
+func askAboutPort(f *fixture, address string) ha.Answer {
 	port := int(netip.MustParseAddrPort(address).Port())
 	f.store.state.hosts[0].Address = "127.0.0.1"
 	f.store.state.cluster.Status.Port = port
 
 	const unrelated = 22
-	answers, err := f.node.serveWitnessPorts(f.t.Context(), "one", []int{port, unrelated})
+	answers, err := f.node.serveCheckPorts(f.t.Context(), "one", []int{port, unrelated})
 	if err != nil || len(answers) != 1 {
 		f.t.Fatalf("answers = %v, %v", answers, err)
 	}
 	return answers[port]
 }
 
-func TestWitnessOfPorts(t *testing.T) {
+func TestCheckerOfPorts(t *testing.T) {
 	f := newFixture(t)
-	if got := witnessPort(f, silent(t)); got != ha.NoAnswer {
+	if got := askAboutPort(f, silent(t)); got != ha.NoAnswer {
 		t.Errorf("a port that drops: %q", got)
 	}
-	if got := witnessPort(f, listening(t, -1)); got != ha.Refused {
+	if got := askAboutPort(f, listening(t, -1)); got != ha.Refused {
 		t.Errorf("a port that rejects: %q", got)
 	}
 
 	open := listening(t, 10)
 	for n := range 50 { // complete connections would fill the backlog
-		if got := witnessPort(f, open); got != ha.Accepted {
+		if got := askAboutPort(f, open); got != ha.Accepted {
 			t.Fatalf("probe %d of an open port: %q", n, got)
 		}
 	}
 }
 
-func TestPortFailsOnlyForAllWitnesses(t *testing.T) {
+func TestPortFailsOnlyForAllCheckers(t *testing.T) {
 	for _, c := range []struct {
 		two, three ha.Answer
 		want       string
@@ -53,7 +53,7 @@ func TestPortFailsOnlyForAllWitnesses(t *testing.T) {
 		{ha.NoAnswer, ha.Accepted, ""},
 		{ha.Abstained, ha.Abstained, ""},
 	} {
-		p := &portProbe{port: 5432, witnesses: []string{"two", "three"}}
+		p := &portProbe{port: 5432, checkers: []string{"two", "three"}}
 		answers := map[string]map[int]ha.Answer{"two": {5432: c.two}, "three": {5432: c.three}}
 		got := ""
 		if p.keepsFailing(0, answers) && p.keepsFailing(1, answers) {
@@ -66,11 +66,11 @@ func TestPortFailsOnlyForAllWitnesses(t *testing.T) {
 }
 
 // The gate of a closed instance refuses the hosts of other clusters.
-func TestPortWitnesses(t *testing.T) {
+func TestPortCheckers(t *testing.T) {
 	state := newFixture(t).store.State()
 	hosts := []string{"x", "two", "y", "z"}
 	for expected, want := range map[audience]string{membersOnly: "[two]", allHosts: "[two x y]"} {
-		if got := fmt.Sprint(portWitnesses(state, "shop", expected, hosts)); got != want {
+		if got := fmt.Sprint(portCheckers(state, "shop", expected, hosts)); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}

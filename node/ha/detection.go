@@ -77,7 +77,7 @@ func unreachable(v *View, primary *Member) bool {
 	host, standbys := &primary.HostStatus, false
 	for i := range v.Members {
 		if m := &v.Members[i]; m != primary && m.inContact() {
-			if standbys = true; slices.Contains(host.Witnesses, m.Host) {
+			if standbys = true; slices.Contains(host.Checkers, m.Host) {
 				return host.State == model.HostUnreachable
 			}
 		}

@@ -63,7 +63,7 @@ func (h *HeartbeatTracker) Tick(clock time.Duration) (late bool) {
 
 // BecomeLeader must be called when this server becomes the Raft leader. What it saw as a follower still counts, so a
 // primary that failed together with the previous Raft leader is replaced promptly. But it may have been cut off itself,
-// so every report gets the time for another heartbeat, and witnesses are asked again.
+// so every report gets the time for another heartbeat, and checkers are asked again.
 func (h *HeartbeatTracker) BecomeLeader() {
 	since := h.now - (ContactTimeout - HeartbeatInterval)
 	for _, host := range h.hosts {
@@ -72,10 +72,10 @@ func (h *HeartbeatTracker) BecomeLeader() {
 		}
 	}
 	for _, e := range h.evidence {
-		e.due, e.witnesses = max(e.due, h.now-h.HostTimeout), nil
-		for witness, at := range e.askAt {
+		e.due, e.checkers = max(e.due, h.now-h.HostTimeout), nil
+		for checker, at := range e.askAt {
 			if at <= h.now+CheckInterval { // otherwise its answer is yet to come
-				delete(e.askAt, witness)
+				delete(e.askAt, checker)
 			}
 		}
 	}

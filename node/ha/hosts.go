@@ -9,7 +9,7 @@ import (
 )
 
 // A host whose heartbeat is late may be dead or merely slow. Its kernel tells the two apart, because it answers a TCP
-// SYN even if no process gets to run. So a server asks other hosts, the witnesses, to connect to it.
+// SYN even if no process gets to run. So a server asks other hosts, the checkers, to connect to it.
 
 // HostStatus is what a server knows about a host. The zero value stands for a host that it does not know.
 type HostStatus struct {
@@ -23,8 +23,8 @@ type HostStatus struct {
 	// Silence is how long a sign of life has been overdue: a heartbeat of a host that receives the store's updates, or
 	// an answer of its kernel.
 	Silence time.Duration `json:"silence,omitempty"`
-	// Witnesses are the hosts that got no answer during Silence.
-	Witnesses []string `json:"witnesses,omitempty"`
+	// Checkers are the hosts that got no answer during Silence.
+	Checkers []string `json:"checkers,omitempty"`
 	// FailingOver is true for ProgressTimeout after an election has begun for one of the host's primaries.
 	FailingOver bool `json:"failingOver,omitempty"`
 	// DiskFaults lists the disks that the host has last reported as stalled or failed.
@@ -51,9 +51,9 @@ func (s HostStatus) failed(age time.Duration) bool {
 	return s.State == model.HostUnreachable || s.State != model.HostUnknown && age > StandbyTimeout
 }
 
-// Inquiry is a request to Witness to connect to Host.
+// Inquiry is a request to Checker to connect to Host.
 type Inquiry struct {
-	Witness, Host string
+	Checker, Host string
 	at            time.Duration
 }
 
@@ -62,7 +62,7 @@ type Answer string
 
 // Values of Answer.
 const (
-	Abstained Answer = ""         // the witness was late or unreachable, or could not reach the server either
+	Abstained Answer = ""         // the checker was late or unreachable, or could not reach the server either
 	Accepted  Answer = "accepted" // a connection was established
 	Refused   Answer = "refused"  // the kernel answered that nothing listens on the daemon's port
 	NoAnswer  Answer = "none"
@@ -76,14 +76,14 @@ type hostEvidence struct {
 	aliveAt    time.Duration // last sign of life
 	due        time.Duration // next sign of life
 	answer     Answer        // of its kernel, since the last heartbeat that was a sign of life
-	witnesses  []string      // see HostStatus.Witnesses
+	checkers   []string      // see HostStatus.Checkers
 	askAt      map[string]time.Duration
 	electionAt time.Duration
 	disks      diskEvidence
 }
 
 func (e *hostEvidence) recordLife(now, next time.Duration, answer Answer) {
-	e.aliveAt, e.due, e.answer, e.witnesses = now, now+next, answer, nil
+	e.aliveAt, e.due, e.answer, e.checkers = now, now+next, answer, nil
 }
 
 // SetHosts names the hosts of the installation. One that is new is due to send a heartbeat. Others are
@@ -115,14 +115,14 @@ func (h *HeartbeatTracker) evidenceOf(host string) *hostEvidence {
 func (h *HeartbeatTracker) Host(name string) HostStatus {
 	e := h.evidenceOf(name)
 	s := HostStatus{
-		Age: h.now - e.heardAt, Silence: max(h.now-e.due, 0), Witnesses: e.witnesses,
+		Age: h.now - e.heardAt, Silence: max(h.now-e.due, 0), Checkers: e.checkers,
 		FailingOver: h.now-e.electionAt < ProgressTimeout, Unheard: h.hosts[name] == nil, DiskFaults: e.diskFaults(),
 	}
 	if !s.Unheard && s.Age <= StandbyTimeout {
 		s.UpFor = h.now - e.heardSince
 	}
 	switch {
-	case s.Silence >= h.HostTimeout && h.enoughWitnesses(name), s.Silence >= h.HostTimeout+HangTimeout:
+	case s.Silence >= h.HostTimeout && h.enoughCheckers(name), s.Silence >= h.HostTimeout+HangTimeout:
 		s.State = model.HostUnreachable
 	case e.answer == Refused && e.aliveAt > e.heardAt:
 		s.State = model.HostStopped
@@ -136,17 +136,17 @@ func (h *HeartbeatTracker) Host(name string) HostStatus {
 	return s
 }
 
-// enoughWitnesses reports whether two hosts got no answer from host, or one if no second one is in contact.
-func (h *HeartbeatTracker) enoughWitnesses(host string) bool {
-	witnesses := h.evidence[host].witnesses
-	return len(witnesses) > 1 || len(witnesses) == 1 && !slices.ContainsFunc(h.names, func(other string) bool {
-		return other != host && other != witnesses[0] && h.canWitness(other)
+// enoughCheckers reports whether two hosts got no answer from host, or one if no second one is in contact.
+func (h *HeartbeatTracker) enoughCheckers(host string) bool {
+	checkers := h.evidence[host].checkers
+	return len(checkers) > 1 || len(checkers) == 1 && !slices.ContainsFunc(h.names, func(other string) bool {
+		return other != host && other != checkers[0] && h.canCheck(other)
 	})
 }
 
-func (h *HeartbeatTracker) canWitness(host string) bool {
+func (h *HeartbeatTracker) canCheck(host string) bool {
 	e := h.evidenceOf(host)
-	return h.now-e.heardAt <= HangTimeout && len(e.witnesses) == 0 && e.answer != Refused
+	return h.now-e.heardAt <= HangTimeout && len(e.checkers) == 0 && e.answer != Refused
 }
 
 // Inquiries returns the inquiries that server self should make now. Each must end with RecordAnswer. next is the time
@@ -159,7 +159,7 @@ func (h *HeartbeatTracker) Inquiries(
 ) (due []Inquiry, next time.Duration) {
 	next = HeartbeatInterval
 	for _, host := range h.names {
-		e, witnesses := h.evidence[host], []string{self}
+		e, checkers := h.evidence[host], []string{self}
 		silence := h.now - e.due
 		for _, threshold := range [...]time.Duration{TickInterval / 2, TickInterval, h.HostTimeout} {
 			if silence < threshold {
@@ -169,29 +169,29 @@ func (h *HeartbeatTracker) Inquiries(
 		if silence < TickInterval/2 {
 			continue
 		} else if silence >= TickInterval {
-			witnesses = h.witnessesOf(host, append(witnesses, standbyHosts(host)...))
+			checkers = h.checkersOf(host, append(checkers, standbyHosts(host)...))
 		}
-		for _, witness := range witnesses {
-			if h.now >= e.askAt[witness] {
-				e.askAt[witness] = math.MaxInt64
-				due = append(due, Inquiry{Witness: witness, Host: host, at: h.now})
+		for _, checker := range checkers {
+			if h.now >= e.askAt[checker] {
+				e.askAt[checker] = math.MaxInt64
+				due = append(due, Inquiry{Checker: checker, Host: host, at: h.now})
 			}
 		}
 	}
 	return due, next
 }
 
-// witnessesOf returns those of wanted that can test host, and others to make three: one may fail at the same time.
-func (h *HeartbeatTracker) witnessesOf(host string, wanted []string) (witnesses []string) {
+// checkersOf returns those of wanted that can test host, and others to make three: one may fail at the same time.
+func (h *HeartbeatTracker) checkersOf(host string, wanted []string) (checkers []string) {
 	for n, name := range slices.Concat(wanted, h.names) {
-		if n >= len(wanted) && len(witnesses) >= 3 {
+		if n >= len(wanted) && len(checkers) >= 3 {
 			break
 		}
-		if n == 0 || name != host && h.canWitness(name) && !slices.Contains(witnesses, name) {
-			witnesses = append(witnesses, name)
+		if n == 0 || name != host && h.canCheck(name) && !slices.Contains(checkers, name) {
+			checkers = append(checkers, name)
 		}
 	}
-	return witnesses
+	return checkers
 }
 
 // RecordAnswer ends an inquiry. It ignores the answer if the host has shown a sign of life since the inquiry began.
@@ -201,11 +201,11 @@ func (h *HeartbeatTracker) RecordAnswer(q Inquiry, answer Answer) {
 	case answer == Abstained || e.aliveAt > q.at:
 	case answer != NoAnswer:
 		e.recordLife(h.now, HeartbeatInterval, answer)
-	case !slices.Contains(e.witnesses, q.Witness):
-		e.witnesses = append(slices.Clip(e.witnesses), q.Witness) // a HostStatus may share the old slice
+	case !slices.Contains(e.checkers, q.Checker):
+		e.checkers = append(slices.Clip(e.checkers), q.Checker) // a HostStatus may share the old slice
 	}
-	if e.askAt[q.Witness] = h.now + TickInterval/2; h.Host(q.Host).State == model.HostUnreachable {
-		e.askAt[q.Witness] = h.now + CheckInterval
+	if e.askAt[q.Checker] = h.now + TickInterval/2; h.Host(q.Host).State == model.HostUnreachable {
+		e.askAt[q.Checker] = h.now + CheckInterval
 	}
 }
 

@@ -15,7 +15,7 @@ type watch struct {
 	ha.HeartbeatTracker
 	sequence uint64
 	report   *ha.Report           // p sends it; nil if p is silent
-	answers  map[string]ha.Answer // about p, by witness
+	answers  map[string]ha.Answer // about p, by checker
 	asked    map[string]int
 }
 
@@ -43,8 +43,8 @@ func (w *watch) run(d time.Duration, healthy ...string) model.HostState {
 		due, _ := w.Inquiries("s", func(string) []string { return []string{"c"} })
 		for _, q := range due {
 			if q.Host == "p" {
-				w.asked[q.Witness]++
-				w.RecordAnswer(q, w.answers[q.Witness])
+				w.asked[q.Checker]++
+				w.RecordAnswer(q, w.answers[q.Checker])
 			}
 		}
 	}
@@ -69,8 +69,8 @@ func TestHostState(t *testing.T) {
 		"no daemon":        {answers{"s": ha.Refused}, nil, time.Minute, model.HostStopped, []string{"s"}},
 		"dead":             {dead, nil, timeout, model.HostUnreachable, []string{"a", "c", "s"}},
 		"paused":           {dead, nil, timeout - ha.TickInterval, model.HostUnknown, nil},
-		"one witness":      {answers{"s": ha.NoAnswer}, nil, ha.HangTimeout, model.HostUnknown, nil},
-		"no witness":       {nil, nil, timeout + ha.HangTimeout, model.HostUnreachable, nil},
+		"one checker":      {answers{"s": ha.NoAnswer}, nil, ha.HangTimeout, model.HostUnknown, nil},
+		"no checker":       {nil, nil, timeout + ha.HangTimeout, model.HostUnreachable, nil},
 		"deaf":             {dead, stale, timeout, model.HostUnreachable, nil},
 		"Raft election":    {answers{"s": ha.Accepted}, stale, time.Minute, model.HostBusy, nil},
 		"reachable from c": {partly, nil, time.Minute, model.HostBusy, nil},
@@ -94,7 +94,7 @@ func TestRemovedHostIsForgotten(t *testing.T) {
 	}
 }
 
-func TestOneWitnessSufficesWithTwoHosts(t *testing.T) {
+func TestOneCheckerSufficesWithTwoHosts(t *testing.T) {
 	w := newWatch("s", "p")
 	w.answers = map[string]ha.Answer{"s": ha.NoAnswer}
 	if got := w.run(2*time.Second, "s"); got != model.HostUnreachable {
@@ -114,7 +114,7 @@ func TestNewRaftLeaderAsksAgain(t *testing.T) {
 	}
 	w.answers["c"] = ha.NoAnswer
 	if got := w.run(ha.TickInterval, "s", "c"); got != model.HostUnreachable {
-		t.Errorf("although the witnesses agree, the host is %s", got)
+		t.Errorf("although the checkers agree, the host is %s", got)
 	}
 }
 

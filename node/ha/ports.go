@@ -7,7 +7,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// Report.PortError only decides between moves that are safe anyway. It can be wrong, if all witnesses are at fault, so
+// Report.PortError only decides between moves that are safe anyway. It can be wrong, if all checkers are at fault, so
 // an instance that has one is still promoted if no other can be.
 
 const (

@@ -87,7 +87,7 @@ func memberSettings(m *ha.Member, primary model.Incarnation, epoch model.Epoch) 
 		"age":         func(v string) { m.Age, m.HostStatus = duration(v), lostHost(duration(v)) },
 		"host":        func(v string) { m.HostStatus = ha.HostStatus{State: model.HostState(v), Age: m.Age} },
 		"silence":     wait(&m.HostStatus.Silence),
-		"witnesses":   func(v string) { m.HostStatus.Witnesses = hostNames(v) },
+		"checkers":    func(v string) { m.HostStatus.Checkers = hostNames(v) },
 		"failingover": boolean(&m.HostStatus.FailingOver),
 		"starved":     wait(&r.StarvedFor),
 		"streaming":   wait(&m.StreamingFor),
@@ -166,7 +166,7 @@ func memberSettings(m *ha.Member, primary model.Incarnation, epoch model.Epoch) 
 func lostHost(age time.Duration) ha.HostStatus {
 	s := ha.HostStatus{State: model.HostUp, Age: age, Silence: max(age-ha.HeartbeatInterval, 0)}
 	if s.Silence > ha.DefaultHostTimeout {
-		s.State, s.Witnesses = model.HostUnreachable, hostNames("abcde")
+		s.State, s.Checkers = model.HostUnreachable, hostNames("abcde")
 	} else if age > ha.ContactTimeout {
 		s.State = model.HostUnknown
 	}

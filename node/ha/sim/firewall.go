@@ -35,7 +35,7 @@ func (w *World) probePort(h int) {
 	case a.observed.State != ha.Running:
 		p.suspected = false
 	case !p.suspected && w.now-p.began < interval:
-	case !w.firewalled(h) || !w.hasPortWitness(h):
+	case !w.firewalled(h) || !w.hasPortChecker(h):
 		*p = portProbes{began: w.now}
 	case p.suspected:
 		w.count("port unreachable")
@@ -47,7 +47,7 @@ func (w *World) probePort(h int) {
 	}
 }
 
-func (w *World) hasPortWitness(h int) bool {
+func (w *World) hasPortChecker(h int) bool {
 	for other := range w.Instances {
 		if other != h && w.running(other) && w.reaches(h, other) && w.reaches(other, h) {
 			return true

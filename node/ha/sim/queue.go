@@ -28,7 +28,7 @@ const (
 	evFailsafe                          // a primary starts a failsafe check
 	evFailsafeRequest                   // a standby receives a failsafe request
 	evFailsafeReply                     // the reply arrives
-	evInquiry                           // a witness begins to test a host, or looks at the result
+	evInquiry                           // a checker begins to test a host, or looks at the result
 	evAnswer                            // its answer arrives, or the server stops waiting
 	evStartup                           // the startup process runs
 	evReload                            // the postmaster reloads

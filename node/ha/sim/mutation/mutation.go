@@ -95,5 +95,5 @@ const (
 	AbortDuringRewind      ID = "a promotion is aborted while standbys are being rewound"
 	ProbeWritesNoWAL       ID = "probes write no WAL, so an idle primary appears dead"
 	ObserverPauseCounted   ID = "a pause of the Raft leader counts as missed heartbeats"
-	SilenceAloneDecides    ID = "a silent host counts as unreachable without witnesses"
+	SilenceAloneDecides    ID = "a silent host counts as unreachable without checkers"
 )

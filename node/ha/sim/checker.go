@@ -12,7 +12,7 @@ type inquiry struct {
 	ha.Inquiry
 	server, host int
 	generation   uint64        // of the server's daemon
-	began        time.Duration // at the witness
+	began        time.Duration // at the checker
 	attempts     int
 	answer       ha.Answer
 	recorded     bool
@@ -36,11 +36,11 @@ func (w *World) watchHosts(s int) {
 		w.after(x.watchAt-w.now, evTick, s, tickChanged, x.controller.term)
 	}
 	for _, q := range due {
-		witness := w.hostNamed(q.Witness)
+		checker := w.hostNamed(q.Checker)
 		m := message{inquiry: &inquiry{Inquiry: q, server: s, host: w.hostNamed(q.Host), generation: x.generation}}
 		w.after(x.heartbeats.HostTimeout+ha.CheckInterval, evAnswer, s, w.post(m), 0)
-		if w.reaches(s, witness) && w.reaches(witness, s) {
-			w.after(w.latency(), evInquiry, witness, w.post(m), 0)
+		if w.reaches(s, checker) && w.reaches(checker, s) {
+			w.after(w.latency(), evInquiry, checker, w.post(m), 0)
 		}
 	}
 }
@@ -55,7 +55,7 @@ func (w *World) kernelAnswers(from, to int) bool {
 		w.intN(100) >= w.LossPercent && w.intN(100) >= w.LossPercent
 }
 
-// onInquiry makes the next of the two attempts of witness h, or concludes that both have failed.
+// onInquiry makes the next of the two attempts of checker h, or concludes that both have failed.
 func (w *World) onInquiry(h int, at int32) {
 	m := w.take(at)
 	q, wait := m.inquiry, w.hosts[h].heartbeats.HostTimeout/4
@@ -76,13 +76,13 @@ func (w *World) onInquiry(h int, at int32) {
 		answer = ha.NoAnswer
 	}
 	if w.reaches(h, q.server) {
-		w.count("witness: " + string(answer))
+		w.count("checker: " + string(answer))
 		m.seq, q.answer = 1, answer
 		w.after(w.latency(), evAnswer, q.server, w.post(m), 0)
 	}
 }
 
-// onAnswer records a witness's answer or, if the message has no sequence number, the lack of one.
+// onAnswer records a checker's answer or, if the message has no sequence number, the lack of one.
 func (w *World) onAnswer(s int, at int32) {
 	m := w.take(at)
 	x, q := &w.hosts[s], m.inquiry
