@@ -50,3 +50,5 @@ hosts:
     # Whether the host may be a Raft server: auto, always or never. pgctl runs three servers
     # (five with five data centers) and replaces lost ones.
     server: auto
+  # With only two data centers, a small host at a third site keeps the Raft majority; see docs/data-centers.md.
+  # - {name: tiebreaker, address: 10.0.9.11, dataCenter: office, witness: true}

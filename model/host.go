@@ -26,6 +26,7 @@ type Host struct {
 	Subnets     []string          `json:"subnets,omitempty"`   // CIDRs of the interfaces that can hold virtual IPs
 	Capacity    *Capacity         `json:"capacity,omitempty"`  // nil if unknown
 	Drained     bool              `json:"drained,omitempty"`   // must run no instances and hold no Raft vote
+	Witness     bool              `json:"witness,omitempty"`   // is meant to vote, and gets no instances
 	Keyring     uint64            `json:"keyring,omitempty"`   // last gossip key rotation step applied
 	Revision    uint64            `json:"revision"`
 

@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/internal/lazyregexp"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
+	"github.com/pgctl/pgctl/model/voters"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/system/volume"
 )
@@ -80,7 +81,8 @@ type HostEntry struct {
 	Address    string                 `json:"address"` // IP address for applications and other hosts
 	DataCenter string                 `json:"dataCenter,omitempty"`
 	Labels     map[string]string      `json:"labels,omitempty"`
-	Server     string                 `json:"server,omitempty"` // whether it may be a Raft server: auto, always or never
+	Server     string                 `json:"server,omitempty"`  // whether it may be a Raft server: auto, always or never
+	Witness    bool                   `json:"witness,omitempty"` // it is a Raft server, and gets no PostgreSQL
 	SSH        Route                  `json:"ssh,omitempty"`
 	DataDir    string                 `json:"dataDir,omitempty"`    // defaults to /var/lib/pgctl
 	Pools      map[string]volume.Pool `json:"pools,omitempty"`      // storage pools by name
@@ -144,6 +146,10 @@ func ReadHostList(text []byte) (*HostList, error) {
 			}
 		}
 
+		if err := h.checkWitness(at); err != nil {
+			return nil, err
+		}
+
 		h.DataCenter = cmp.Or(h.DataCenter, "default")
 		h.SSH = h.SSH.Or(list.SSH).Or(Route{Address: h.Address})
 		if h.SSH.Port < 0 || h.SSH.Port > 65535 {
@@ -151,6 +157,17 @@ func ReadHostList(text []byte) (*HostList, error) {
 		}
 	}
 	return &list, nil
+}
+
+// checkWitness rejects what contradicts the role of a witness. at is the prefix of the entry's fields.
+func (h *HostEntry) checkWitness(at string) error {
+	switch {
+	case h.Witness && voters.Policy(h.Server) == voters.Never:
+		return model.Invalid(at+"server", "%s is a witness, which is always a server", h.Name)
+	case h.Witness && len(h.Pools)+len(h.ExtensionPackages) > 0:
+		return model.Invalid(at+"witness", "a witness runs no instances, so it can have no pools or extensionPackages")
+	}
+	return nil
 }
 
 // packagePattern matches the names of deb and rpm packages, but nothing that apt-get or dnf would take for an option, a

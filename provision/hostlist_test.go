@@ -95,3 +95,12 @@ func TestInvalidProduction(t *testing.T) {
 		}
 	}
 }
+
+func TestContradictoryWitness(t *testing.T) {
+	for _, field := range []string{"server: never", "pools: {fast: /mnt/fast}", "extensionPackages: [postgis]"} {
+		_, err := provision.ReadHostList([]byte("hosts: [{name: w, address: 10.0.0.1, witness: true, " + field + "}]"))
+		if err == nil || !strings.Contains(err.Error(), "a witness") {
+			t.Errorf("%s: error = %v", field, err)
+		}
+	}
+}

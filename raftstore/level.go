@@ -49,7 +49,7 @@ func (c PutHost) minLevel() int {
 		return levelSchemas
 	}
 	lacksLZ4 := func(v model.PostgresVersion) bool { return v.LacksLZ4 }
-	return levelIf(slices.ContainsFunc(c.Host.Postgres, lacksLZ4), levelSchemas)
+	return levelIf(c.Host.Witness || slices.ContainsFunc(c.Host.Postgres, lacksLZ4), levelSchemas)
 }
 
 // AllHaveLZ4 reports whether every host with a major version of PostgreSQL can replay WAL that is compressed with LZ4.

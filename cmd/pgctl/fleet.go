@@ -75,12 +75,15 @@ func entryFlags() []cli.Flag {
 		&cli.StringFlag{Name: "dc", Usage: "data center `NAME`"},
 		&cli.StringSliceFlag{Name: "label", Usage: "`KEY=VALUE` label for cluster placement"},
 		&cli.StringFlag{Name: "server", Usage: "`POLICY` for becoming a Raft server: auto, always or never"},
+		&cli.BoolFlag{Name: "witness", Usage: "make it a Raft server that gets no PostgreSQL and no instances"},
 	}
 }
 
 // entryFromFlags returns the host entry described by entryFlags.
 func entryFromFlags(c *cli.Context) (provision.HostEntry, error) {
-	entry := provision.HostEntry{Name: c.String("name"), DataCenter: c.String("dc"), Server: c.String("server")}
+	entry := provision.HostEntry{
+		Name: c.String("name"), DataCenter: c.String("dc"), Server: c.String("server"), Witness: c.Bool("witness"),
+	}
 	for _, label := range c.StringSlice("label") {
 		key, value, ok := strings.Cut(label, "=")
 		if !ok {

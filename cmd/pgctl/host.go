@@ -102,7 +102,7 @@ func listHosts(ctx context.Context, s *session, _ []string) error {
 			"CPUS LEFT\tMEMORY LEFT\tSTORAGE LEFT\tDISK USED\tINSTANCES")
 		for _, h := range hosts {
 			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
-				h.Name, orDash(h.DataCenter), h.Address, yesOrDash(h.Server), orDash(h.Version),
+				h.Name, orDash(h.DataCenter), h.Address, serverRole(h), orDash(h.Version),
 				orDash(postgresVersions(h)), orDash(hostState(h)), formatLastSeen(h.HeartbeatAgeMs), h.left(),
 				h.fullestDisk(), orDash(strings.Join(h.Instances, ",")))
 		}
@@ -134,7 +134,7 @@ func showHost(ctx context.Context, s *session, args []string) error {
 				{"labels", strings.Join(labels, " ")},
 				{"address", h.Address},
 				{"api", h.API},
-				{"server", yesOrDash(h.Server)},
+				{"server", serverRole(h)},
 				{"server policy", cmp.Or(h.MayServe, string(voters.Auto))},
 				{"drained", yesOrDash(h.Drained)},
 				{"pgctl", h.Version},
@@ -152,6 +152,17 @@ func showHost(ctx context.Context, s *session, args []string) error {
 	}
 
 	return model.Errorf(model.CodeNotFound, "host %s not found", args[0]).Suggest(args[0], names)
+}
+
+// serverRole tells whether a host is a Raft server, and whether it is only that.
+func serverRole(h hostWithRoom) string {
+	switch {
+	case h.Witness && h.Server:
+		return "witness"
+	case h.Witness:
+		return "witness (no vote)"
+	}
+	return yesOrDash(h.Server)
 }
 
 // hostState returns the state of a host, or what has become of its disk.

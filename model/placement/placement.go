@@ -274,6 +274,9 @@ func rejectionReason(spec model.ClusterSpec, h Host, taken string, pooled bool) 
 	if taken != "" {
 		return taken
 	}
+	if h.Witness {
+		return "is a witness"
+	}
 
 	var list []string
 	if h.Drained {

@@ -14,7 +14,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// host parses "dev-1 a": a name, a data center, then any of load=N, pg=N, pool=NAME, dead, drained or a
+// host parses "dev-1 a": a name, a data center, then any of load=N, pg=N, pool=NAME, dead, drained, witness or a
 // label.
 func host(text string) Host {
 	words := strings.Fields(text)
@@ -29,6 +29,8 @@ func host(text string) Host {
 			h.Alive = false
 		case "drained":
 			h.Drained = true
+		case "witness":
+			h.Witness = true
 		case "load":
 			_, _ = fmt.Sscan(value, &h.Instances)
 		case "pool":
@@ -121,6 +123,9 @@ func TestPlace(t *testing.T) {
 		"new":     {Request{Cluster: cluster(3), Hosts: three}, "+0@dev-1 +1@dev-2 +2@dev-3"},
 		"done":    {Request{Cluster: cluster(2), Instances: instancesOn("0@dev-1", "1@dev-2"), Hosts: three}, ""},
 		"stopped": {Request{Cluster: cluster(0), Instances: instancesOn("0@dev-1", "1@dev-2"), Hosts: three}, ""},
+		"witness": {
+			Request{Cluster: cluster(2), Hosts: hosts("h1 a", "w c witness")}, "+0@h1 " + short(1, 2, "w: is a witness"),
+		},
 		"centers before load": {
 			Request{Cluster: cluster(2), Hosts: hosts("h1 a", "h2 a", "h3 b load=9")}, "+0@h1 +1@h3",
 		},

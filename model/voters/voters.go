@@ -20,6 +20,14 @@ const (
 	Never  Policy = "never"
 )
 
+// PolicyOf returns the policy of a host with the given setting. A witness exists to vote, so Auto means Always for it.
+func PolicyOf(setting string, witness bool) Policy {
+	if witness && (setting == "" || Policy(setting) == Auto) {
+		return Always
+	}
+	return Policy(setting)
+}
+
 // Host is a candidate server. Choose uses only Name, DataCenter and Policy.
 type Host struct {
 	Name, DataCenter string
@@ -132,7 +140,7 @@ func Advice(servers []Host) string {
 	for _, c := range all {
 		if countIn(servers, c) > len(servers)/2 {
 			return "when " + c + " is lost, automatic failover stops because most servers are there; " +
-				"add a small host with `server: always` outside " + strings.Join(all, " and ")
+				"add a small host with `witness: true` outside " + strings.Join(all, " and ")
 		}
 	}
 	return ""

@@ -16,6 +16,9 @@ import (
 func installedMajors(state *raftstore.State) map[int]int {
 	hosts := map[int]int{}
 	for h := range state.Hosts() {
+		if h.Witness {
+			continue
+		}
 		for _, v := range h.Postgres {
 			hosts[v.Major]++
 		}

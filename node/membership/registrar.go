@@ -10,6 +10,7 @@ import (
 	"github.com/pgctl/pgctl/internal/backoff"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/voters"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/raftstore"
@@ -83,7 +84,9 @@ func (r *Registrar) register(ctx context.Context, _ service.Key) (time.Duration,
 	})
 	r.Inventory(&host)
 	r.Credentials(&host)
-	host.Capacity = r.Capacity(stored.Capacity, host.Pools)
+	if !host.Witness {
+		host.Capacity = r.Capacity(stored.Capacity, host.Pools)
+	}
 
 	host.ForeignPorts = r.foreignPorts()
 	if r.anyInPortRange(host.ForeignPorts) {
@@ -136,7 +139,8 @@ func (r *Registrar) staticRecord() model.Host {
 		API:        cfg.Listen.API,
 		Heartbeat:  cfg.Listen.Heartbeat,
 		Server:     cfg.Cluster.Server,
-		MayServe:   cfg.Cluster.MayServe,
+		MayServe:   string(voters.PolicyOf(cfg.Cluster.MayServe, cfg.Witness)),
+		Witness:    cfg.Witness,
 		Version:    r.Version,
 		Level:      raftstore.Level,
 		Boot:       clock.BootID(),

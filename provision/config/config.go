@@ -34,6 +34,7 @@ const DefaultPath = "/etc/pgctl/pgctl.toml"
 type Daemon struct {
 	Name           string                 `toml:"name"`           // unique host name; defaults to the OS host name
 	DataCenter     string                 `toml:"data_center"`    // failure domain; instances are spread across them
+	Witness        bool                   `toml:"witness"`        // is a Raft server, and gets no instances
 	Labels         map[string]string      `toml:"labels"`         // matched by placement constraints
 	Address        string                 `toml:"address"`        // IP address of PostgreSQL; default for listeners
 	DataDir        string                 `toml:"data_dir"`       // holds instance data and the Raft store
@@ -371,6 +372,8 @@ func (c *Daemon) validateCluster() error {
 	switch {
 	case !slices.Contains(policies, c.Cluster.MayServe):
 		return model.Invalid("cluster.may_serve", "%q is not one of auto, always, never", c.Cluster.MayServe)
+	case c.Witness && c.Cluster.MayServe == string(voters.Never):
+		return model.Invalid("cluster.may_serve", "cannot be never on a witness, which is always a server")
 	case c.Cluster.Server && !strings.HasPrefix(c.Cluster.SecretKeyFile, "/"):
 		return model.Invalid("cluster.secret_key_file", "%q is not an absolute path", c.Cluster.SecretKeyFile)
 	case c.Cluster.Server && len(initial) == 0 && len(c.Cluster.Join) == 0:

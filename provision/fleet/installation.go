@@ -268,7 +268,7 @@ func (i *installation) chooseServers(hosts []provision.HostEntry) error {
 	var candidates []voters.Host
 	for _, h := range hosts {
 		candidates = append(candidates, voters.Host{
-			Name: h.Name, DataCenter: h.DataCenter, Policy: voters.Policy(h.Server),
+			Name: h.Name, DataCenter: h.DataCenter, Policy: voters.PolicyOf(h.Server, h.Witness),
 		})
 	}
 

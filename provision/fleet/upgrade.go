@@ -55,12 +55,12 @@ func Upgrade(ctx context.Context, opts UpgradeOptions) error {
 	if err != nil {
 		return err
 	}
-	query := &host.Query{
-		Units:   []string{host.GuardUnit, host.DaemonUnit},
-		Files:   []string{unit.Path},
-		Updates: opts.Postgres,
-	}
 	inspect := func(t *target) error {
+		query := &host.Query{
+			Units:   []string{host.GuardUnit, host.DaemonUnit},
+			Files:   []string{unit.Path},
+			Updates: opts.Postgres && !t.entry.Witness,
+		}
 		resp, err := t.executor.Execute(ctx, host.Request{Inspect: query})
 		t.facts = resp.Facts
 		return err

@@ -35,6 +35,8 @@ func Apply(ctx context.Context, s Step) error {
 	switch s.Kind {
 	case RepairMode:
 		return OpenPath(s.Path)
+	case AddUser:
+		return addPostgresUser(ctx)
 	case AddPGDG:
 		return addPGDG(ctx)
 	case InstallPostgres:

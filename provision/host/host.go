@@ -53,6 +53,7 @@ type DesiredState struct {
 	Extensions []string // names of packages to install from the host's repositories
 	Majors     []int    // PostgreSQL versions to install; if empty, any one will do
 	PGDG       bool     // add the PostgreSQL project's repository
+	Witness    bool     // install no packages at all
 }
 
 // File is a file to install on a host.
@@ -133,6 +134,7 @@ type Facts struct {
 	LacksLocale    bool `json:"lacksLocale,omitempty"` // model.DefaultLocale is not installed
 	LacksXFS       bool `json:"lacksXFS,omitempty"`
 	LacksPgBouncer bool `json:"lacksPgBouncer,omitempty"`
+	LacksUser      bool `json:"lacksUser,omitempty"` // there is no OS user postgres
 
 	LacksExtensions []string `json:"lacksExtensions,omitempty"` // those of Query.Extensions that are not installed
 	Closed          []string `json:"closed,omitempty"`          // paths that other users need; see ClosedPaths
@@ -171,6 +173,7 @@ type Kind string
 // Steps that Plan returns, in execution order.
 const (
 	RepairMode        Kind = "repair-mode"       // see OpenPath
+	AddUser           Kind = "add-user"          // postgres, on a witness
 	AddPGDG           Kind = "add-pgdg"          // the PostgreSQL project's repository
 	InstallPostgres   Kind = "install-postgres"  // without creating the distribution's default cluster
 	InstallLocale     Kind = "install-locale"    // model.DefaultLocale
@@ -215,6 +218,8 @@ func (s Step) String() string {
 	switch s.Kind {
 	case RepairMode:
 		return "make " + s.Path + " readable for all users"
+	case AddUser:
+		return "add the OS user " + postgresUser
 	case AddPGDG:
 		return "add the repository " + pgdgHost
 	case InstallPostgres:
@@ -255,32 +260,10 @@ func (s Step) String() string {
 // their binary or files change; this does not affect running PostgreSQL instances.
 func (d *DesiredState) Plan(facts *Facts) []Step {
 	steps := facts.ModeRepairs()
-	if d.PGDG && !facts.PGDG && len(d.Packages) == 0 {
-		steps = append(steps, Step{Kind: AddPGDG})
-	}
-	if lacking := facts.lacks(d.Majors); len(facts.PostgresDirs) == 0 || len(lacking) > 0 {
-		install := Step{Kind: InstallPostgres, Majors: lacking}
-		for _, p := range d.Packages {
-			if facts.Packager.accepts(p.Path) {
-				steps = append(steps, Step{Kind: WriteFile, File: &p})
-				install.Packages = append(install.Packages, p.Path)
-			}
-		}
-		steps = append(steps, install)
-	}
-
-	// Debian generates the locale from files that PostgreSQL depends on. dnf has to download it.
-	if facts.LacksLocale && (facts.Packager == Apt || facts.Packager == Dnf && len(d.Packages) == 0) {
-		steps = append(steps, Step{Kind: InstallLocale})
-	}
-	if facts.LacksPgBouncer && facts.Packager != "" && len(d.Packages) == 0 {
-		steps = append(steps, Step{Kind: InstallPgBouncer})
-	}
-	if len(facts.LacksExtensions) > 0 {
-		steps = append(steps, Step{Kind: InstallExtensions, Packages: facts.LacksExtensions})
-	}
-	if facts.LacksXFS && d.enforcesSizes() && facts.Packager != "" {
-		steps = append(steps, Step{Kind: InstallXFS})
+	if !d.Witness {
+		steps = append(steps, d.packageSteps(facts)...)
+	} else if facts.LacksUser {
+		steps = append(steps, Step{Kind: AddUser})
 	}
 
 	newBinary := facts.InstalledSum != facts.RunningSum
@@ -309,6 +292,38 @@ func (d *DesiredState) Plan(facts *Facts) []Step {
 	return steps
 }
 
+// packageSteps returns the steps that install what instances need.
+func (d *DesiredState) packageSteps(facts *Facts) (steps []Step) {
+	if d.PGDG && !facts.PGDG && len(d.Packages) == 0 {
+		steps = append(steps, Step{Kind: AddPGDG})
+	}
+	if lacking := facts.lacks(d.Majors); len(facts.PostgresDirs) == 0 || len(lacking) > 0 {
+		install := Step{Kind: InstallPostgres, Majors: lacking}
+		for _, p := range d.Packages {
+			if facts.Packager.accepts(p.Path) {
+				steps = append(steps, Step{Kind: WriteFile, File: &p})
+				install.Packages = append(install.Packages, p.Path)
+			}
+		}
+		steps = append(steps, install)
+	}
+
+	// Debian generates the locale from files that PostgreSQL depends on. dnf has to download it.
+	if facts.LacksLocale && (facts.Packager == Apt || facts.Packager == Dnf && len(d.Packages) == 0) {
+		steps = append(steps, Step{Kind: InstallLocale})
+	}
+	if facts.LacksPgBouncer && facts.Packager != "" && len(d.Packages) == 0 {
+		steps = append(steps, Step{Kind: InstallPgBouncer})
+	}
+	if len(facts.LacksExtensions) > 0 {
+		steps = append(steps, Step{Kind: InstallExtensions, Packages: facts.LacksExtensions})
+	}
+	if facts.LacksXFS && d.enforcesSizes() && facts.Packager != "" {
+		steps = append(steps, Step{Kind: InstallXFS})
+	}
+	return steps
+}
+
 const (
 	minFreeBytes = 1 << 30
 	maxClockSkew = 5 * time.Minute // certificates tolerate an hour, but logs become hard to correlate
@@ -325,7 +340,7 @@ func (d *DesiredState) Preflight(facts *Facts, now time.Time, caPEM string) []*m
 	if !facts.Systemd {
 		refuse("pgctl runs as a systemd unit", "the host is not running systemd (%s)", facts.OS)
 	}
-	if len(facts.PostgresDirs) == 0 && facts.Packager == "" {
+	if len(facts.PostgresDirs) == 0 && facts.Packager == "" && !d.Witness {
 		refuse("install PostgreSQL 15 or newer without creating a cluster, then retry",
 			"PostgreSQL is not installed, and pgctl cannot install it on %s", facts.OS)
 	}

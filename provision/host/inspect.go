@@ -52,6 +52,7 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 	f.OS, f.Packager = distribution()
 	f.findPostgres(ctx)
 	f.LacksLocale = !(&model.Host{Locales: control.Locales(ctx)}).HasLocale(model.DefaultLocale)
+	f.LacksUser = !succeeds(ctx, "id", postgresUser)
 	f.LacksPgBouncer = pooler.Binary() == ""
 	f.LacksExtensions = missingPackages(ctx, f.Packager, q.Extensions)
 	f.FreeBytes, err = freeBytes(q.DataDir)

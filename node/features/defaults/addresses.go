@@ -21,7 +21,7 @@ func (r request) whyNoVirtualIP(c *model.Cluster) string {
 	team := r.State.TeamLimits(c.Team)
 	own := model.TeamLimits{HostLabels: c.Spec.Placement.HostLabels}
 	for h := range r.State.Hosts() {
-		if h.Drained || !c.Spec.Placement.Allows(h.DataCenter) || !team.Allows(&h) || !own.Allows(&h) {
+		if h.Drained || h.Witness || !c.Spec.Placement.Allows(h.DataCenter) || !team.Allows(&h) || !own.Allows(&h) {
 			continue
 		}
 

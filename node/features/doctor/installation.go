@@ -170,7 +170,7 @@ func (v *view) checkAddress() api.Check {
 			_, ok := v.freeAddresses[subnet]
 			return ok
 		}
-		if !h.Drained && !slices.ContainsFunc(h.Subnets, hasPool) {
+		if !h.Drained && !h.Witness && !slices.ContainsFunc(h.Subnets, hasPool) {
 			return fail("no pool of virtual IPs is in a subnet of host "+h.Name, moreAddresses)
 		}
 	}

@@ -150,7 +150,7 @@ func (v View) policyObstacle(c *model.Cluster, old model.Instance) string {
 func (v View) partitionLikely(center string) bool {
 	var all, missing, local, localMissing int
 	for h := range v.State.Hosts() {
-		if h.Drained {
+		if h.Drained || h.Witness {
 			continue
 		}
 		lost := v.Hosts[h.Name].Lost()

@@ -71,7 +71,7 @@ func newestVersion(state *raftstore.State, instances int) int {
 	for major := config.NewestMajor; major > config.OldestMajor; major-- {
 		missing := instances
 		for h := range state.Hosts() {
-			if _, ok := h.Installation(major); ok {
+			if _, ok := h.Installation(major); ok && !h.Witness {
 				missing--
 			}
 		}

@@ -51,7 +51,10 @@ const COLUMNS = [
     label: "Raft", value: (host) => host.raftRole,
     cell: (host) => host.raftRole && badge(host.raftRole, host.raftRole === "leader" ? "info" : "neutral"),
   },
-  { label: "Instances", numeric: true, value: (host) => host.instances?.length ?? 0 },
+  {
+    label: "Instances", numeric: true, value: (host) => host.instances?.length ?? 0,
+    cell: (host) => (host.witness && !host.instances?.length ? badge("witness") : number(host.instances?.length ?? 0)),
+  },
   left("CPUs left", (room) => [room?.cpu], (millicores) => number(millicores / 1000, 1)),
   left("Memory left", (room) => [room?.memory], bytes),
   {

@@ -220,7 +220,7 @@ function move({ cluster, instances }, values, set) {
   if (values.plan) return confirmMove(title, values.plan);
   values.loading ??= request("GET", "/hosts").then(({ hosts }) => set("hosts")(hosts), set("error"));
   const free = (values.hosts ?? [])
-    .filter((host) => isUp(host) && !host.drained && !instances.some((i) => i.host === host.name));
+    .filter((host) => isUp(host) && !host.drained && !host.witness && !instances.some((i) => i.host === host.name));
   const body = { instance: values.instance ?? instances.at(-1)?.name, to: values.to ?? free[0]?.name, dryRun: true };
   const choice = (label, name, options) => h("label.field", label, select(label, options, body[name], set(name)));
   return {

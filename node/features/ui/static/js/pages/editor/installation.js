@@ -18,7 +18,7 @@ export async function loadInstallation(page) {
     await Promise.all(["/hosts", "/settings", "/clusters", "/login/caller"].map((path) => get(page, path)));
   session.caller = caller;
   const setting = (key) => settings.find((s) => s.key === key)?.value;
-  const hosts = all.filter((host) => !host.drained);
+  const hosts = all.filter((host) => !host.drained && !host.witness);
   const majors = hosts.flatMap((host) => distinct(host.postgres?.map((v) => String(v.major)) ?? []));
   const ownTeams = caller.team?.split(",");
   return {
