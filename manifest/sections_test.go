@@ -42,6 +42,7 @@ func fullCluster() *model.Cluster {
 		WALVolume: model.Volume{Size: "4Gi", Pool: "log", AutoGrow: model.AutoGrow{Maximum: "8Gi", Threshold: 60}},
 		Placement: model.Placement{
 			DataCenters: []string{"a"}, HostLabels: map[string]string{"ssd": "true"}, KeepLostInstances: true,
+			PrimaryDataCenter: "a",
 		},
 		Tags: map[string]model.Tags{"shop-2": {
 			NoFailover: true, Priority: 3, NoSync: true, NoLoadBalance: true,

@@ -53,6 +53,7 @@ func (c *controller) assign(
 		Primary:   primaryName(l, instances),
 		Hosts:     c.candidates(state, cluster.Name),
 		Limits:    state.TeamLimits(cluster.Team),
+		Evacuated: placement.EvacuatedDataCenter.Get(state.SettingValue),
 	})
 	if placeErr != nil && len(plan.Add) == 0 {
 		c.reportUnplaced(ctx, &cluster, placeErr.Error())

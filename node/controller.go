@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/placement"
 	"github.com/pgctl/pgctl/node/ha"
 )
 
@@ -341,6 +342,7 @@ func (c *controller) view(
 		MassFailover: c.node.Clock() < c.queue.massFailoverUntil,
 	}
 
+	evacuated := placement.EvacuatedDataCenter.Get(state.SettingValue)
 	for _, i := range instances {
 		host, _ := state.Host(i.Host)
 		report, age := c.node.Observer.report(i.Host, i.Name, c.electedAt)
@@ -356,6 +358,7 @@ func (c *controller) view(
 			Tags:        cluster.Spec.Tags[i.Name],
 			Damaged:     i.Damaged(),
 			Misplaced:   !cluster.Spec.Placement.Allows(host.DataCenter),
+			Preference:  placement.Preference(cluster.Spec.Placement, evacuated, host.DataCenter),
 		})
 	}
 

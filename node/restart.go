@@ -22,9 +22,11 @@ func newRestartPlan(cluster *model.Cluster, instances []model.Instance, v ha.Vie
 	deferred := l.Scheduled != nil && l.Scheduled.Task == model.TaskRestart && l.Scheduled.Pending
 	var slots model.SlotReports
 	var collations model.CollationReport
+	var preference int
 	if primary := findMember(v.Members, l.Primary); primary != nil {
 		slots = primary.Report.LogicalSlots
 		collations = primary.Report.Collations
+		preference = primary.Preference
 	}
 
 	for i, m := range v.Members {
@@ -35,6 +37,8 @@ func newRestartPlan(cluster *model.Cluster, instances []model.Instance, v ha.Vie
 			(len(slots) > 0 || len(cluster.Status.Data.LogicalSlots) == 0 || l.Phase == model.Following)
 		// It also does if a switchover would have to wait for a check of the indexes, or for an operator.
 		fit := len(lacking) == 0 && (r.Collations.Unknown || r.Collations.SwitchoverObstacle(&collations) == "")
+		// And it does rather than leave its preferred data center, or enter an evacuated one.
+		fit = fit && m.Preference >= preference
 
 		requested := instances[i].PendingRestart != ""
 		parameters := r.PendingRestart

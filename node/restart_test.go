@@ -10,12 +10,16 @@ import (
 
 // The primary restarts in place only if no standby can be promoted.
 func TestPrimaryRestartPrefersSwitchover(t *testing.T) {
-	for _, obstacle := range []string{"", "noFailover", "unchecked indexes"} {
+	for _, obstacle := range []string{"", "noFailover", "unchecked indexes", "data center"} {
 		i := newFixture(t)
 		excluded := obstacle != ""
 		tags := model.Tags{NoFailover: obstacle == "noFailover"}
 		collations := model.CollationReport{Mismatch: obstacle == "unchecked indexes"}
 		i.store.state.cluster.Spec.Tags = map[string]model.Tags{"shop-1": tags, "shop-2": tags}
+		if obstacle == "data center" {
+			i.store.state.hosts[0].DataCenter = "home"
+			i.store.state.cluster.Spec.Placement.PrimaryDataCenter = "home"
+		}
 		reportAll := func() {
 			senders := []ha.WALSender{
 				{Incarnation: "bbbbbbbb", Epoch: 1, Streaming: true},

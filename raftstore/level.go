@@ -83,6 +83,9 @@ func (c PutCluster) minLevel() int {
 			return levelSchemas
 		}
 	}
+	if c.Cluster.Spec.Placement.PrimaryDataCenter != "" {
+		return levelSchemas
+	}
 	return levelIf(c.Cluster.Spec.Clone.Salvage, levelProofs)
 }
 

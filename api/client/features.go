@@ -138,12 +138,18 @@ func (c *Client) Move(ctx context.Context, cluster string, move api.MoveRequest)
 	return call[api.InstanceMove](ctx, c, r)
 }
 
-// PlanRebalance returns the switchovers that would spread the primaries evenly over the hosts. It changes nothing.
-// Clusters outside their maintenance window are left alone, unless now is set.
-func (c *Client) PlanRebalance(ctx context.Context, now bool, options ReadOptions) (rebalance.Plan, error) {
+// PlanRebalance returns the switchovers that would bring the primaries to their data centers and spread them evenly
+// over the hosts. It changes nothing, and fails with model.CodeNotFound for an unknown data center.
+func (c *Client) PlanRebalance(ctx context.Context, o rebalance.Options, options ReadOptions) (rebalance.Plan, error) {
 	query := options.query()
-	if now {
+	if o.Now {
 		query.Set("now", "true")
+	}
+	if o.Evacuate != "" {
+		query.Set("evacuate", o.Evacuate)
+	}
+	if o.EndEvacuation {
+		query.Set("endEvacuation", "true")
 	}
 	return get[rebalance.Plan](ctx, c, "/rebalance", query)
 }

@@ -1,4 +1,5 @@
-// Package rebalance plans the switchovers that spread primaries evenly over hosts. It does no I/O.
+// Package rebalance plans the switchovers that bring primaries to the right data centers and spread them evenly over
+// hosts. It does no I/O.
 package rebalance
 
 import (
@@ -8,6 +9,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/placement"
 )
 
 // Plan is the response to GET /v1/rebalance.
@@ -16,6 +18,17 @@ type Plan struct {
 	Hosts   []HostLoad       `json:"hosts"`   // those with a running instance, sorted by name
 	Moves   []Move           `json:"moves"`   // sorted by cluster; they can be made in any order
 	Skipped []SkippedCluster `json:"skipped"` // sorted by cluster
+
+	Evacuated string `json:"evacuated,omitempty"` // the data center that primaries avoid
+	// ToEvacuate lists the clusters whose primary is in that data center before the moves.
+	ToEvacuate []string `json:"toEvacuate,omitempty"`
+}
+
+// Options are the parameters of GET /v1/rebalance. The last two exclude each other.
+type Options struct {
+	Now           bool   // include clusters outside their maintenance window
+	Evacuate      string // plan as if this data center were evacuated
+	EndEvacuation bool   // plan as if none were
 }
 
 // HostLoad is the number of primaries on a host before and after the moves.
@@ -30,6 +43,8 @@ type Move struct {
 	Cluster string          `json:"cluster"`
 	From    api.InstanceRef `json:"from"`
 	To      api.InstanceRef `json:"to"`
+	// Purpose is a phrase such as "to leave data center a". It is empty if the move only spreads the primaries.
+	Purpose string `json:"purpose,omitempty"`
 }
 
 // SkippedCluster is a cluster that stays as it is because of its current state.
@@ -51,16 +66,19 @@ type role struct {
 	cluster string
 	origin  api.InstanceRef
 	at      api.InstanceRef
-	options []api.InstanceRef // where it may go, including origin; empty if it must stay
+	options []api.InstanceRef // where it may be
+	purpose string            // see Move
 }
 
-// New returns a plan after which no chain of further switchovers could take a primary from one host to another that
-// has at least two fewer. The clusters must be sorted by name.
+// New returns a plan that takes each primary to the data center with the highest placement.Preference that it can
+// reach. Within that limit, no chain of further switchovers could take a primary from one host to another that has at
+// least two fewer. The clusters must be sorted by name. evacuated is a data center, or "".
 //
-// Only healthy clusters move, and only to a standby that could win a failover: one that is synchronous if the cluster
-// has such standbys, is in a data center that the spec allows, and has no lower priority than the primary.
-func New(clusters []Cluster) Plan {
-	plan := Plan{Hosts: []HostLoad{}, Moves: []Move{}, Skipped: []SkippedCluster{}}
+// Only healthy clusters move, and only to a standby that could win a failover: one that is synchronous if it is meant
+// to be, and is in a data center that the spec allows. Only for a better data center may its priority be lower than
+// the primary's.
+func New(clusters []Cluster, evacuated string) Plan {
+	plan := Plan{Hosts: []HostLoad{}, Moves: []Move{}, Skipped: []SkippedCluster{}, Evacuated: evacuated}
 	load := map[string]int{}
 	var roles []*role
 	for _, c := range clusters {
@@ -68,25 +86,30 @@ func New(clusters []Cluster) Plan {
 			continue
 		}
 
-		r := &role{cluster: c.Cluster.Name}
+		var primary api.InstanceDetail
 		for _, i := range c.Instances {
 			load[i.Host] += 0 // list hosts without primaries too
 			if i.Name == c.Status.Primary {
-				r.origin = api.InstanceRef{Instance: i.Name, Host: i.Host}
+				primary = i
 				load[i.Host]++
 			}
 		}
-
-		if reason := c.obstacle(); reason != "" {
-			plan.Skipped = append(plan.Skipped, SkippedCluster{Cluster: r.cluster, Reason: reason})
-			continue
+		if evacuated != "" && primary.DataCenter == evacuated {
+			plan.ToEvacuate = append(plan.ToEvacuate, c.Cluster.Name)
 		}
-		r.at = r.origin
-		r.options = append(c.targets(), r.origin)
-		roles = append(roles, r)
+
+		if r, reason := c.role(primary, evacuated); r != nil {
+			roles = append(roles, r)
+		} else {
+			plan.Skipped = append(plan.Skipped, SkippedCluster{Cluster: c.Cluster.Name, Reason: reason})
+		}
 	}
 
 	before := maps.Clone(load)
+	for _, r := range roles {
+		load[r.origin.Host]--
+		load[r.at.Host]++
+	}
 	for moved := true; moved; {
 		moved = shift(roles, load)
 	}
@@ -96,7 +119,7 @@ func New(clusters []Cluster) Plan {
 	}
 	for _, r := range roles {
 		if r.at != r.origin {
-			plan.Moves = append(plan.Moves, Move{Cluster: r.cluster, From: r.origin, To: r.at})
+			plan.Moves = append(plan.Moves, Move{Cluster: r.cluster, From: r.origin, To: r.at, Purpose: r.purpose})
 		}
 	}
 	return plan
@@ -119,17 +142,56 @@ func (c *Cluster) obstacle() string {
 	return ""
 }
 
+// role returns where the primary may be, or nil and why the cluster is left alone.
+func (c *Cluster) role(primary api.InstanceDetail, evacuated string) (_ *role, reason string) {
+	if reason := c.obstacle(); reason != "" {
+		return nil, reason
+	}
+
+	spec := &c.Cluster.Spec
+	preference := func(i api.InstanceDetail) int { return placement.Preference(spec.Placement, evacuated, i.DataCenter) }
+	priority := func(i api.InstanceDetail) int { return spec.Tags[i.Name].Priority }
+	candidates := append(c.targets(primary), primary)
+	start := slices.MaxFunc(candidates, func(a, b api.InstanceDetail) int {
+		return cmp.Or(cmp.Compare(preference(a), preference(b)), cmp.Compare(priority(a), priority(b)))
+	})
+
+	r := &role{cluster: c.Cluster.Name, origin: refOf(primary)}
+	switch {
+	case preference(start) == placement.Avoided:
+		return nil, "no standby outside data center " + evacuated + " can take over"
+	case preference(start) == preference(primary):
+		start = primary
+	case preference(primary) == placement.Avoided:
+		r.purpose = "to leave data center " + evacuated
+	default:
+		r.purpose = "to return to data center " + start.DataCenter
+	}
+
+	r.at = refOf(start)
+	for _, i := range candidates {
+		if preference(i) == preference(start) && priority(i) >= priority(start) {
+			r.options = append(r.options, refOf(i))
+		}
+	}
+	return r, ""
+}
+
+func refOf(i api.InstanceDetail) api.InstanceRef {
+	return api.InstanceRef{Instance: i.Name, Host: i.Host}
+}
+
 // targets returns the standbys that may take over. The hosts of a healthy cluster are not drained.
-func (c *Cluster) targets() (targets []api.InstanceRef) {
+func (c *Cluster) targets(primary api.InstanceDetail) (targets []api.InstanceDetail) {
 	spec := &c.Cluster.Spec
 	rule := c.Leadership.Rule
 	for _, i := range c.Instances {
-		tags := spec.Tags[i.Name]
-		promotable := !tags.NoFailover && !tags.AsyncOnly() && i.Desired == model.DesiredRunning && !i.Reinit &&
+		promotable := spec.Tags[i.Name].CanTakeOver() && i.Desired == model.DesiredRunning && !i.Reinit &&
 			!i.Damaged() && (i.Live == nil || !i.Live.Collations.Mismatch) // balance is not worth a rebuild of indexes
-		preferred := tags.Priority >= spec.Tags[c.Status.Primary].Priority && spec.Placement.Allows(i.DataCenter)
-		if i.Name != c.Status.Primary && promotable && preferred && (rule.Acks == 0 || rule.HasStandby(i.Incarnation)) {
-			targets = append(targets, api.InstanceRef{Instance: i.Name, Host: i.Host})
+		asynchronous := rule.Acks == 0 || spec.Durability.AcrossDataCenters && i.DataCenter == primary.DataCenter
+		if i.Name != primary.Name && promotable && spec.Placement.Allows(i.DataCenter) &&
+			(asynchronous || rule.HasStandby(i.Incarnation)) {
+			targets = append(targets, i)
 		}
 	}
 	return targets

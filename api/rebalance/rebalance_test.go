@@ -47,7 +47,7 @@ func TestMoves(t *testing.T) {
 		"a a a ab":                "c3:a>b",
 		"abc abc abc bac bac bac": "c0:a>c c3:b>c",
 	} {
-		if got := moves(rebalance.New(clusters(strings.Fields(layouts)...))); got != want {
+		if got := moves(rebalance.New(clusters(strings.Fields(layouts)...), "")); got != want {
 			t.Errorf("%s: moves %q, want %q", layouts, got, want)
 		}
 	}
@@ -70,9 +70,48 @@ func TestRestrictions(t *testing.T) {
 	} {
 		all := clusters("ab", "ab")
 		restrict(&all[0])
-		if got := moves(rebalance.New(all)); got != "c1:a>b" {
+		if got := moves(rebalance.New(all, "")); got != "c1:a>b" {
 			t.Errorf("%s: moves %q", name, got)
 		}
+	}
+}
+
+func TestDataCenters(t *testing.T) {
+	centers := map[string]string{"a": "x", "b": "x", "c": "y", "d": "y"}
+	for _, test := range []struct{ layouts, preferred, evacuated, want string }{
+		{"ac ac", "x", "", ""},
+		{"abcd abcd", "x", "", "c0:a>b"},
+		{"cabd dabc", "x", "", "c0:c>b c1:d>a"},
+		{"abcd bacd", "x", "x", "c0:a>d c1:b>c"},
+		{"ca ca", "", "x", ""},
+		{"ab ab ac", "", "x", "c2:a>c"},
+		{"cd cd", "x", "", "c0:c>d"},
+	} {
+		all := clusters(strings.Fields(test.layouts)...)
+		for n := range all {
+			c := &all[n]
+			c.Cluster.Spec.Placement.PrimaryDataCenter = test.preferred
+			c.Cluster.Spec.Durability.AcrossDataCenters = true
+			c.Leadership.Rule.Standbys = nil
+			for at, i := range c.Instances {
+				c.Instances[at].DataCenter = centers[i.Host]
+				if centers[i.Host] != c.Instances[0].DataCenter {
+					c.Leadership.Rule.Standbys = append(c.Leadership.Rule.Standbys, i.Incarnation)
+				}
+			}
+		}
+
+		if got := moves(rebalance.New(all, test.evacuated)); got != test.want {
+			t.Errorf("%+v: moves %q", test, got)
+		}
+	}
+}
+
+func TestEvacuationOverridesPriority(t *testing.T) {
+	all := clusters("abc")
+	all[0].Cluster.Spec.Tags = map[string]model.Tags{"c0-0": {Priority: 9}, "c0-2": {Priority: 1}}
+	if got := moves(rebalance.New(all, "a")); got != "c0:a>c" {
+		t.Errorf("moves %q", got)
 	}
 }
 
@@ -104,7 +143,7 @@ func TestPlanIsAsEvenAsPossible(t *testing.T) {
 			}
 			load[layouts[n][:1]]++
 		}
-		plan := rebalance.New(clusters(layouts...))
+		plan := rebalance.New(clusters(layouts...), "")
 		cost := 0
 		for _, m := range plan.Moves {
 			load[m.From.Host]--

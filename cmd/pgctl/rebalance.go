@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strconv"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -11,18 +13,27 @@ import (
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/api/rebalance"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/placement"
+	"github.com/pgctl/pgctl/model/settings"
 )
 
 func rebalanceCommand() *cli.Command {
 	return clientCommand(&cli.Command{
-		Name: "rebalance", Usage: "spread primaries evenly over the hosts with switchovers",
+		Name: "rebalance", Usage: "spread primaries evenly over the hosts, or move them out of a data center",
 		Description: withExamples(
 			"Prints a plan and, after confirmation, switches one cluster over at a time. It waits until each\n"+
 				"accepts connections again and stops at the first failure. Clusters that are not healthy, or\n"+
-				"outside their maintenance window, are left alone.",
+				"outside their maintenance window, are left alone. A primary returns to the primaryDataCenter\n"+
+				"of its manifest.\n\n"+
+				"With --evacuate, all primaries leave a data center and avoid it until --end-evacuation. Both need an\n"+
+				"admin. An evacuation continues if a switchover is refused, and fails in the end if a primary is left.",
 			"pgctl rebalance --dry-run",
-			"pgctl rebalance --yes"),
+			"pgctl rebalance --yes",
+			"pgctl rebalance --evacuate fra1 --now",
+			"pgctl rebalance --end-evacuation --now"),
 		Flags: []cli.Flag{
+			&cli.StringFlag{Name: "evacuate", Usage: "move all primaries out of the data center with this `NAME`"},
+			&cli.BoolFlag{Name: "end-evacuation", Usage: "move primaries back to the evacuated data center"},
 			dryRunFlag(),
 			nowFlag(),
 			yesFlag(),
@@ -32,25 +43,69 @@ func rebalanceCommand() *cli.Command {
 }
 
 func rebalancePrimaries(ctx context.Context, s *session, _ []string) error {
-	plan, err := s.api.PlanRebalance(ctx, s.Bool("now"), client.ReadOptions{Consistent: true})
+	options := rebalance.Options{
+		Now: s.Bool("now"), Evacuate: s.String("evacuate"), EndEvacuation: s.Bool("end-evacuation"),
+	}
+	plan, err := s.api.PlanRebalance(ctx, options, client.ReadOptions{Consistent: true})
 	if err != nil {
 		return err
 	}
 
 	err = s.print(plan, func(w io.Writer) { printRebalancePlan(w, plan) })
-	if err != nil || s.Bool("dry-run") || len(plan.Moves) == 0 {
+	if err != nil || s.Bool("dry-run") {
 		return err
 	}
-	if err := s.confirm("disrupt connected applications with each switchover"); err != nil {
-		return err
+	if len(plan.Moves) > 0 {
+		if err := s.confirm("disrupt connected applications with each switchover"); err != nil {
+			return err
+		}
+	}
+
+	evacuates := options.Evacuate != ""
+	if evacuates || options.EndEvacuation {
+		if err := s.setEvacuated(ctx, options.Evacuate); err != nil {
+			return err
+		}
 	}
 
 	for n, m := range plan.Moves {
 		s.progressf("%s: switching over to %s (%d of %d)", m.Cluster, m.To, n+1, len(plan.Moves))
-		if err := s.movePrimary(ctx, m); err != nil {
+		err := s.movePrimary(ctx, m)
+		if code := model.CodeOf(err); evacuates && (code == model.CodeRefused || code == model.CodeConflict) {
+			s.progressf("%s: left alone: %s", m.Cluster, model.Message(err))
+		} else if err != nil {
 			return err
 		}
 	}
+	if evacuates {
+		return s.checkEvacuated(ctx, options)
+	}
+	return nil
+}
+
+// setEvacuated stores the data center that primaries avoid; "" is none.
+func (s *session) setEvacuated(ctx context.Context, center string) error {
+	value := settings.Unset
+	if center != "" {
+		value = strconv.Quote(center)
+	}
+	_, err := s.api.PutSetting(ctx, placement.EvacuatedDataCenter.Name, []byte(value), nil)
+	return err
+}
+
+// checkEvacuated fails if a primary is still in the evacuated data center.
+func (s *session) checkEvacuated(ctx context.Context, options rebalance.Options) error {
+	plan, err := s.api.PlanRebalance(ctx, options, client.ReadOptions{Consistent: true})
+	if err != nil {
+		return err
+	}
+	if len(plan.ToEvacuate) > 0 {
+		return model.Errorf(model.CodeConflict, "data center %s still has the primary of %s",
+			plan.Evacuated, strings.Join(plan.ToEvacuate, ", ")).
+			WithHint("see above why; run this again, with --now outside maintenance windows, or use pgctl switchover")
+	}
+
+	s.progressf("data center %s has no primary; to move them back, run pgctl rebalance --end-evacuation", plan.Evacuated)
 	return nil
 }
 
@@ -85,8 +140,15 @@ func printRebalancePlan(w io.Writer, plan rebalance.Plan) {
 	}
 
 	fmt.Fprintln(w)
+	if plan.Evacuated != "" {
+		fmt.Fprintln(w, "primaries avoid data center", plan.Evacuated)
+	}
 	for _, m := range plan.Moves {
-		fmt.Fprintf(w, "%s: switch over from %s to %s\n", m.Cluster, m.From, m.To)
+		line := fmt.Sprintf("%s: switch over from %s to %s", m.Cluster, m.From, m.To)
+		if m.Purpose != "" {
+			line += ", " + m.Purpose
+		}
+		fmt.Fprintln(w, line)
 	}
 	for _, s := range plan.Skipped {
 		fmt.Fprintf(w, "%s: left alone: %s\n", s.Cluster, s.Reason)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/api/rebalance"
 	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
@@ -61,7 +62,7 @@ func TestOverload(t *testing.T) {
 	})
 	o.stage("a host loses power and returns", names, o.powerCycle)
 	o.stage("rebalance", names, func() (moved []string) {
-		plan, err := o.api.PlanRebalance(o.Context(), false, client.ReadOptions{})
+		plan, err := o.api.PlanRebalance(o.Context(), rebalance.Options{}, client.ReadOptions{})
 		o.must(err)
 		for _, m := range plan.Moves {
 			moved = append(moved, m.Cluster)
@@ -316,7 +317,7 @@ func (o *overload) primariesOn(host hosts.Host) []api.ClusterSummary {
 }
 
 func (o *overload) primaries() (counts []int) {
-	plan, err := o.api.PlanRebalance(o.Context(), false, client.ReadOptions{})
+	plan, err := o.api.PlanRebalance(o.Context(), rebalance.Options{}, client.ReadOptions{})
 	o.must(err)
 	for _, h := range plan.Hosts {
 		counts = append(counts, h.Before)

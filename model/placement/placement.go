@@ -19,6 +19,7 @@ type Request struct {
 	Primary   string           // name of the primary, which is never removed; "" if there is none
 	Hosts     []Host
 	Limits    model.TeamLimits // of the cluster's team
+	Evacuated string           // see EvacuatedDataCenter
 }
 
 // Host is a candidate host with its current liveness and load.
@@ -62,9 +63,10 @@ type Plan struct {
 // changes hosts; one that has MoveTo set or is on a drained host is replaced. A cluster scaled to 0 keeps its
 // stopped instances, so its plan is empty.
 //
-// A new instance goes to the data center with the fewest instances of this cluster, then to the least loaded
-// host, then to the first host by name. Two instances of a cluster never share a host. Of the hosts chosen
-// for a new cluster, the one with the fewest primaries gets instance 0, which becomes the first primary.
+// A new instance goes to the data center with the fewest instances of this cluster, then to that with the highest
+// Preference, then to the least loaded host, then to the first host by name. Two instances of a cluster never share a
+// host. Of the hosts chosen for a new cluster, the one with the highest Preference and then the fewest primaries gets
+// instance 0, which becomes the first primary.
 //
 // A host must have room for the instance. Only the replacement of an instance on a dead host overcommits one, if no
 // other is left.
@@ -173,6 +175,7 @@ func additions(r Request, current []model.Instance, missing int, overcommit bool
 		best := slices.MinFunc(candidates, func(a, b Host) int {
 			return cmp.Or(cmp.Compare(shortages[a.Name], shortages[b.Name]),
 				cmp.Compare(centers[a.DataCenter], centers[b.DataCenter]),
+				r.comparePreference(a, b),
 				cmp.Compare(len(a.lowDisks(&r.Cluster.Spec)), len(b.lowDisks(&r.Cluster.Spec))),
 				cmp.Compare(a.Instances, b.Instances), strings.Compare(a.Name, b.Name))
 		})
@@ -183,7 +186,7 @@ func additions(r Request, current []model.Instance, missing int, overcommit bool
 		missing--
 	}
 	if len(r.Instances) == 0 {
-		spreadPrimary(plan.Add, hosts)
+		r.choosePrimary(plan.Add)
 	}
 
 	if missing == 0 {
@@ -227,16 +230,18 @@ func (r Request) freeOrdinal(from int) int {
 	return from
 }
 
-// spreadPrimary swaps hosts so that the first assignment has the one with the fewest primaries.
-func spreadPrimary(added []Assignment, hosts []Host) {
-	primaries := map[string]int{}
-	for _, h := range hosts {
-		primaries[h.Name] = h.Primaries
+// choosePrimary swaps hosts so that the first assignment has the best one for the primary.
+func (r Request) choosePrimary(added []Assignment) {
+	hosts := map[string]Host{}
+	for _, h := range r.Hosts {
+		hosts[h.Name] = h
 	}
 
 	best := 0
 	for at, a := range added {
-		if primaries[a.Host] < primaries[added[best].Host] {
+		host := hosts[a.Host]
+		rival := hosts[added[best].Host]
+		if cmp.Or(r.comparePreference(host, rival), cmp.Compare(host.Primaries, rival.Primaries)) < 0 {
 			best = at
 		}
 	}

@@ -126,6 +126,17 @@ func TestPlace(t *testing.T) {
 		"witness": {
 			Request{Cluster: cluster(2), Hosts: hosts("h1 a", "w c witness")}, "+0@h1 " + short(1, 2, "w: is a witness"),
 		},
+		"preferred center": {
+			Request{
+				Cluster: placed(3, model.Placement{PrimaryDataCenter: "b"}),
+				Hosts:   hosts("h1 a", "h2 a", "h3 b load=9", "h4 b load=9"),
+			},
+			"+0@h3 +1@h1 +2@h4",
+		},
+		"evacuated center": {
+			Request{Cluster: placed(3, model.Placement{PrimaryDataCenter: "a"}), Hosts: three, Evacuated: "a"},
+			"+0@dev-2 +1@dev-3 +2@dev-1",
+		},
 		"centers before load": {
 			Request{Cluster: cluster(2), Hosts: hosts("h1 a", "h2 a", "h3 b load=9")}, "+0@h1 +1@h3",
 		},

@@ -75,6 +75,7 @@ func checkHosts(state *raftstore.State, current, wanted *model.Cluster) (refused
 			WithHint("%s", remedy(r, hosts, wanted.Spec.Version)))
 	}
 
+	warnings = append(warnings, checkPrimaryDataCenter(hosts, wanted)...)
 	warnings = append(warnings, model.BugWarnings(hosts, wanted.Spec.Version)...)
 	if problem := checkPgBouncer(hosts, wanted); problem != nil && current != nil && current.Spec.Pooler.Enabled() {
 		warnings = append(warnings, problem.Message)
@@ -82,6 +83,15 @@ func checkHosts(state *raftstore.State, current, wanted *model.Cluster) (refused
 		refused = append(refused, problem)
 	}
 	return refused, warnings
+}
+
+// checkPrimaryDataCenter warns if none of the hosts of c is in the data center that it prefers.
+func checkPrimaryDataCenter(hosts []*model.Host, c *model.Cluster) (warnings []string) {
+	center := c.Spec.Placement.PrimaryDataCenter
+	if center == "" || slices.ContainsFunc(hosts, func(h *model.Host) bool { return h.DataCenter == center }) {
+		return nil
+	}
+	return []string{"spec.pgctl.placement.primaryDataCenter has no effect: no instance is in data center " + center}
 }
 
 // checkPgBouncer returns an error if c has a pooler and one of its hosts lacks PgBouncer. Any of them can come to run

@@ -111,7 +111,11 @@ func (h *handlers) crossClusterRoutes() []server.Route {
 		}},
 		{Method: "GET", Path: "/rebalance", Role: model.Viewer, Handler: h.planRebalance, Doc: server.Doc{
 			ID: "planRebalance", Summary: "Plan the switchovers that spread primaries evenly over the hosts", Blocking: true,
-			Response: rebalance.Plan{}, Params: []string{"now=true: include clusters outside their maintenance window"},
+			Response: rebalance.Plan{}, Params: []string{
+				"now=true: include clusters outside their maintenance window",
+				"evacuate: plan as if the setting evacuated_data_center named this data center",
+				"endEvacuation=true: plan as if that setting were unset",
+			},
 		}},
 		{Method: "POST", Path: "/apply", Role: model.Viewer, Handler: h.apply, Scope: server.ScopeHandler, Doc: server.Doc{
 			ID: "apply", Summary: "Create or update clusters from a manifest (idempotent); a viewer may only do a dry run",

@@ -3,6 +3,7 @@ package backend
 import (
 	"iter"
 	"net/http"
+	"net/url"
 	"runtime"
 	"slices"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/rebalance"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/placement"
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/health"
@@ -199,7 +201,7 @@ func (h *handlers) listStatuses(w http.ResponseWriter, r *http.Request, view ser
 	return server.WriteJSON(w, out.Meta, out)
 }
 
-// planRebalance sends the switchovers that would spread the primaries of the caller's clusters evenly.
+// planRebalance sends the switchovers that would rebalance the primaries of the caller's clusters.
 func (h *handlers) planRebalance(w http.ResponseWriter, r *http.Request) error {
 	now, err := server.ParseBool(r.URL.Query().Get("now"), "now")
 	if err != nil {
@@ -209,14 +211,41 @@ func (h *handlers) planRebalance(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	evacuated, err := plannedEvacuation(view.State, r.URL.Query())
+	if err != nil {
+		return err
+	}
 
 	var clusters []rebalance.Cluster
 	for c := range view.Clusters() {
 		clusters = append(clusters, h.reporter().rebalanceInput(view.State, c, now))
 	}
-	plan := rebalance.New(clusters)
+	plan := rebalance.New(clusters, evacuated)
 	plan.Meta = view.Meta
 	return server.WriteJSON(w, plan.Meta, plan)
+}
+
+// plannedEvacuation returns the data center that a plan is to keep primaries out of, or "".
+func plannedEvacuation(state *raftstore.State, query url.Values) (string, error) {
+	center := query.Get("evacuate")
+	switch end, err := server.ParseBool(query.Get("endEvacuation"), "endEvacuation"); {
+	case end && center != "":
+		return "", model.Invalid("evacuate", "an evacuation cannot both begin and end")
+	case end || err != nil:
+		return "", err
+	case center == "":
+		return placement.EvacuatedDataCenter.Get(state.SettingValue), nil
+	}
+
+	var centers []string
+	for h := range state.Hosts() {
+		centers = append(centers, h.DataCenter)
+	}
+	if !slices.Contains(centers, center) {
+		return "", model.Errorf(model.CodeNotFound, "there is no data center %.80q", center).At("evacuate").
+			Suggest(center, centers)
+	}
+	return center, nil
 }
 
 // RebalanceInput returns the input of rebalance.New for all clusters.

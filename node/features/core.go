@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/placement"
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/feature"
@@ -46,6 +47,7 @@ func coreSettings() []settings.Declaration {
 	return []settings.Declaration{
 		settings.AllowUntestedMajors,
 		settings.IsolateClusters,
+		placement.EvacuatedDataCenter,
 		node.HostTimeout,
 		node.MaxReplicaLag,
 		settings.Raw{

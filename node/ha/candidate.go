@@ -126,9 +126,10 @@ func (e *election) compare(a, b *Member) int {
 	)
 }
 
-// compareBySpec orders members by priority, placement, proximity to the old primary, load of the host, and name.
+// compareBySpec orders members by priorities, placement, proximity to the old primary, load of the host, and name.
 func (e *election) compareBySpec(a, b *Member) int {
 	return cmp.Or(
+		cmp.Compare(b.Preference, a.Preference),
 		cmp.Compare(b.Tags.Priority, a.Tags.Priority),
 		trueFirst(!a.Misplaced, !b.Misplaced),
 		trueFirst(a.DataCenter == e.dataCenter, b.DataCenter == e.dataCenter),
@@ -137,8 +138,8 @@ func (e *election) compareBySpec(a, b *Member) int {
 	)
 }
 
-// switchoverCandidate returns the best target for a switchover that names none, or nil. It prefers
-// synchronous standbys. It ignores minor version differences, since rolling upgrades rely on such
+// switchoverCandidate returns the best target for a switchover that names none, or nil. Within the best data center
+// it prefers synchronous standbys. It ignores minor version differences, since rolling upgrades rely on such
 // switchovers.
 func switchoverCandidate(v View, primary *Member) (candidate *Member) {
 	e, rule, collations := newElection(v, nil), v.Leadership.Rule, &primary.Report.Collations
@@ -146,6 +147,7 @@ func switchoverCandidate(v View, primary *Member) (candidate *Member) {
 		return cmp.Or(
 			trueFirst(a.collationObstacle(primary) == "", b.collationObstacle(primary) == ""),
 			cmp.Compare(len(a.lackingSlots(primary)), len(b.lackingSlots(primary))),
+			cmp.Compare(b.Preference, a.Preference), // with Spec.CrossDataCenter, the synchronous ones are all elsewhere
 			trueFirst(rule.HasStandby(a.Incarnation), rule.HasStandby(b.Incarnation)),
 			trueFirst(!a.Report.Collations.DiffersFrom(collations), !b.Report.Collations.DiffersFrom(collations)),
 			e.compareBySpec(a, b),

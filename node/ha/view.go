@@ -103,6 +103,8 @@ type Member struct {
 	Damaged bool `json:"damaged,omitempty"`
 	// Misplaced is true if the spec no longer lists DataCenter. Such a member loses ties in elections.
 	Misplaced bool `json:"misplaced,omitempty"`
+	// Preference ranks DataCenter as the place of the primary. It is a priority that comes before Tags.Priority.
+	Preference int `json:"preference,omitempty"`
 	// Primaries is the number of other clusters whose primary is on Host. It breaks the last tie in elections.
 	Primaries int `json:"primaries,omitempty"`
 	// Tags are the per-instance settings from the spec.

@@ -17,6 +17,7 @@ func Request(
 ) placement.Request {
 	request := placement.Request{
 		Cluster: *c, Instances: slices.Collect(state.Instances(c.Name)), Limits: state.TeamLimits(c.Team),
+		Evacuated: placement.EvacuatedDataCenter.Get(state.SettingValue),
 	}
 	rooms := state.Rooms(append(slices.Clip(earlier), *c)...)
 	pending := map[string]int{}

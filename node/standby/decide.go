@@ -149,7 +149,7 @@ func (v *View) leadsBetter(a, b *ha.Member) bool {
 	if open != (b.Report.PortError == "") && (byWAL == 0 || v.Source.Enabled() && v.Request != nil) {
 		return open
 	}
-	return cmp.Or(byWAL, cmp.Compare(a.Tags.Priority, b.Tags.Priority)) > 0
+	return cmp.Or(byWAL, cmp.Compare(a.Preference, b.Preference), cmp.Compare(a.Tags.Priority, b.Tags.Priority)) > 0
 }
 
 // empty returns a reachable member other than leader that has no data yet, or nil.

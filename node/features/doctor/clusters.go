@@ -42,6 +42,7 @@ func (v *view) reviewClusters() (checks []api.Check, exempt []string) {
 		problem      func(cluster) (message, fix string)
 	}{
 		{"cluster-health", "every cluster is healthy, and has a standby that can take over", healthProblem},
+		{"cluster-placement", "", v.placementProblem}, // listed only if it fails
 		{"cluster-access", "every cluster has rules that admit clients", accessProblem},
 		{"cluster-tuning", "every cluster has a tuning profile or its own shared_buffers", tuningProblem},
 		{"cluster-backups", "every writable cluster has a recovery window, and has passed a drill", v.backupProblem},
@@ -62,7 +63,7 @@ func (v *view) reviewClusters() (checks []api.Check, exempt []string) {
 		}
 
 		checks = append(checks, found...)
-		if len(found) == 0 && len(all) > 0 {
+		if len(found) == 0 && len(all) > 0 && k.passed != "" {
 			checks = append(checks, api.Check{Name: k.name, Passed: true, Message: k.passed})
 		}
 	}
@@ -87,6 +88,21 @@ func healthProblem(c cluster) (message, fix string) {
 func (c cluster) canTakeOver(i model.Instance) bool {
 	tags := c.Spec.Tags[i.Name]
 	return i.Name != c.status.Primary && i.Desired == model.DesiredRunning && !tags.NoFailover && tags.Delay == 0
+}
+
+func (v *view) placementProblem(c cluster) (message, fix string) {
+	preferred := c.Spec.Placement.PrimaryDataCenter
+	for _, i := range c.instances {
+		switch at := slices.IndexFunc(v.hosts, func(h model.Host) bool { return h.Name == i.Host }); {
+		case at < 0:
+		case v.hosts[at].Witness:
+			return "an instance is on witness " + i.Host, "move it with pgctl move"
+		case i.Name == c.status.Primary && preferred != "" && preferred != v.evacuated && preferred != v.hosts[at].DataCenter:
+			return "the primary is outside its preferred data center " + preferred,
+				"run pgctl rebalance; if no instance is there, first move one with pgctl move"
+		}
+	}
+	return "", ""
 }
 
 func accessProblem(c cluster) (message, fix string) {

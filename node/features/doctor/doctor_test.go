@@ -136,3 +136,28 @@ func TestFixForUnusedPool(t *testing.T) {
 		t.Errorf("fix = %s", fix)
 	}
 }
+
+func TestDataCenters(t *testing.T) {
+	for want, change := range map[string]func(*view){
+		"":                              func(v *view) { v.hosts[2] = model.Host{Name: "c", Witness: true} },
+		"an instance is on witness a":   func(v *view) { v.hosts[0].Witness = true },
+		"primaries avoid data center x": func(v *view) { v.evacuated = "x" },
+		"the primary is outside its preferred data center x": func(v *view) {
+			v.clusters[0].Spec.Placement.PrimaryDataCenter = "x"
+		},
+	} {
+		v := ready()
+		v.clusters[0].instances[0].Host = "a"
+		change(v)
+
+		got := ""
+		for _, c := range v.review().Checks {
+			if !c.Passed {
+				got += c.Message
+			}
+		}
+		if got != want {
+			t.Errorf("found %q, want %q", got, want)
+		}
+	}
+}

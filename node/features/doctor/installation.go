@@ -21,6 +21,7 @@ type view struct {
 	responsive map[string]bool // by host
 	servers    []voters.Host   // that vote
 	hasLeader  bool            // of Raft
+	evacuated  string          // see placement.EvacuatedDataCenter
 	clusters   []cluster
 	lowDisks   []api.Problem
 	// diskFaults has the stalled and failed disks, by host.
@@ -64,6 +65,12 @@ func (v *view) review() api.Checkup {
 		out.Checks = append(out.Checks, result)
 	}
 
+	if v.evacuated != "" {
+		out.Checks = append(out.Checks, api.Check{
+			Name: "evacuation", Message: "primaries avoid data center " + v.evacuated,
+			Fix: "when it is fit again, run pgctl rebalance --end-evacuation",
+		})
+	}
 	for _, p := range v.lowDisks {
 		out.Checks = append(out.Checks, api.Check{Name: "disk-space", Message: p.Message + ": " + p.Reason, Fix: p.Hint})
 	}

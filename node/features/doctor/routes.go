@@ -10,6 +10,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
+	"github.com/pgctl/pgctl/model/placement"
 	"github.com/pgctl/pgctl/model/voters"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/defaults"
@@ -50,6 +51,7 @@ func (d Deps) serve(w http.ResponseWriter, _ *http.Request, from server.View) er
 	v := view{
 		now:             now,
 		hosts:           slices.Collect(state.Hosts()),
+		evacuated:       placement.EvacuatedDataCenter.Get(state.SettingValue),
 		responsive:      map[string]bool{},
 		diskFaults:      map[string]model.DiskFaults{},
 		lowDisks:        disks.HostProblems(state),

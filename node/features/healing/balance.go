@@ -9,6 +9,7 @@ import (
 
 	"github.com/pgctl/pgctl/api/rebalance"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/placement"
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/operations"
@@ -19,7 +20,7 @@ import (
 
 var rebalanceWhen = settings.Key[string]{
 	Name: "rebalance_primaries", Default: "window",
-	Doc: "When primaries move by themselves to even out the hosts: window, always or off",
+	Doc: "When primaries move by themselves to their data center, or to even out the hosts: window, always or off",
 	Check: func(when string) error {
 		if when != "window" && when != "always" && when != "off" {
 			return errors.New("must be window, always or off")
@@ -47,16 +48,17 @@ func (b Balancer) balance(ctx context.Context, _ service.Key) (time.Duration, er
 		return min(v.settleTime()/2, time.Minute), nil
 	}
 
+	purpose := cmp.Or(move.Purpose, "to spread the primaries evenly")
 	op, err := operations.Start(ctx, b.Store, model.Operation{
 		Cluster: move.Cluster, Kind: model.OpSwitchover, Target: move.To.Instance, Step: "preparing the primary",
 	}, raftstore.Eventf(move.Cluster, model.SeverityInfo, "rebalance.started",
-		"switching over from %s to %s to spread the primaries evenly", move.From, move.To))
+		"switching over from %s to %s %s", move.From, move.To, purpose))
 	if err != nil {
 		return 0, err
 	}
 
 	err = b.ChangePrimary(ctx, node.LeaderChange{
-		Cluster: move.Cluster, To: move.To.Instance, Reason: "spreading the primaries: switching over",
+		Cluster: move.Cluster, To: move.To.Instance, Reason: "rebalancing the primaries: switching over",
 	})
 	if err != nil {
 		return 0, errors.Join(err, operations.Update(ctx, b.Store, op.Fail(err)))
@@ -92,7 +94,8 @@ func (v View) nextMove(all func(*raftstore.State) []rebalance.Cluster) (rebalanc
 	for n := range clusters {
 		clusters[n].Pinned = !movable[clusters[n].Cluster.Name]
 	}
-	if moves := rebalance.New(clusters).Moves; len(moves) > 0 {
+	evacuated := placement.EvacuatedDataCenter.Get(v.State.SettingValue)
+	if moves := rebalance.New(clusters, evacuated).Moves; len(moves) > 0 {
 		return moves[0], true
 	}
 	return rebalance.Move{}, false

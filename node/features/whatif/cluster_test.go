@@ -73,6 +73,7 @@ func TestPredict(t *testing.T) {
 		{"a few bytes behind", "abc", "a", func(v *ha.View) { v.Members[1].Report.End.LSN-- }, false, "failsOver b c"},
 		{"busy host", "abc", "a", func(v *ha.View) { v.Members[1].Primaries = 9 }, false, "failsOver c b"},
 		{"priority", "abc", "a", func(v *ha.View) { v.Members[2].Tags.Priority = 1 }, false, "failsOver c"},
+		{"preferred data center", "abc", "a", func(v *ha.View) { v.Members[2].Preference = 1 }, false, "failsOver c"},
 		{"paused replay", "ab", "a", func(v *ha.View) { v.Members[1].Report.ReplayPaused = true }, false, "failsOver b"},
 		{"paused", "abc", "a", func(v *ha.View) { v.Leadership.Paused = true }, false, "stops: automatic failover is paused"},
 		{"noFailover", "ab", "a", func(v *ha.View) { v.Members[1].Tags.NoFailover = true }, false, "stops: "},

@@ -224,7 +224,10 @@ func (f *fleet) findRoom(loss *api.Loss) {
 		effect := &loss.Clusters[n]
 		c, _ := f.state.Cluster(effect.Name)
 		instances := slices.Collect(f.state.Instances(c.Name))
-		r := placement.Request{Cluster: c, Instances: instances, Hosts: hosts, Limits: f.state.TeamLimits(c.Team)}
+		r := placement.Request{
+			Cluster: c, Instances: instances, Hosts: hosts, Limits: f.state.TeamLimits(c.Team),
+			Evacuated: placement.EvacuatedDataCenter.Get(f.state.SettingValue),
+		}
 		for _, old := range instances {
 			if !lost(old.Host) || old.Desired == model.DesiredRemoved || old.MoveTo != "" {
 				continue

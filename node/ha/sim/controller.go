@@ -94,6 +94,7 @@ func (w *World) view(s int) ha.View {
 		}
 		v.Members[i].Tags, v.Members[i].DataCenter = w.Tags[i], w.dataCenter(i)
 		v.Members[i].Tags.NoFailover, v.Members[i].Primaries = w.NoFailover == i+1, w.Primaries[i]
+		v.Members[i].Preference = w.Preference[i]
 	}
 	return v
 }

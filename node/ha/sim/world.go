@@ -40,6 +40,7 @@ type Options struct {
 	Script           []Injection                // if not nil, replaces the random faults
 	Trace            bool                       // record a trace for World.History
 	Primaries        [8]int                     // of other clusters, by host
+	Preference       [8]int                     // see ha.Member; by host
 	LogicalSlot      [8]bool                    // by host, whether its running PostgreSQL has a logical slot
 	MassFailover     bool                       // other clusters are failing over all the time
 	OnDecision       func(ha.View, ha.Decision) // if not nil, called for each proposed leadership change

@@ -84,6 +84,10 @@ function availability(f, draft, { dataCenters }) {
     }),
     f.wrap({ path: places, label: "Data centers", group: true, help: "If none is selected, all are used." },
       () => f.chips(places, choices.map((name) => ({ name, values: [name] })))),
+    dataCenters.length > 1 && f.select({
+      path: "spec.pgctl.placement.primaryDataCenter", label: "Primary runs in",
+      choices: [["", "Any data center"], ...choices.map((name) => [name, name])],
+    }),
     dataCenters.length > 1 && !isLease && f.toggle({
       path: "spec.pgctl.durability.acrossDataCenters", wide: true,
       label: "Commits wait for a standby in another data center",
