@@ -7,11 +7,15 @@ import (
 
 	"github.com/pgctl/pgctl/internal/lazyregexp"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/pooler"
 )
 
 const (
 	poolerPath  = "spec.connectionPooler"
 	noHugePages = "PgBouncer uses no huge pages"
+
+	// poolerExtensionPath has what the operator's CRD does not admit in poolerPath.
+	poolerExtensionPath = "spec.pgctl.connectionPooler"
 )
 
 // defaultPooler holds the operator's defaults (connection_pooler_* in its configuration).
@@ -68,6 +72,10 @@ var poolerSection = section{
 		{path: poolerPath + ".resources.limits.hugepages-2Mi", treatment: ignored, note: noHugePages},
 		{path: poolerPath + ".resources.limits.hugepages-1Gi", treatment: ignored, note: noHugePages},
 		use(poolerPath+".resources.limits.memory", (*reader).poolerMemory, scalar("Memory limit, such as 100Mi")),
+		{path: poolerExtensionPath, treatment: object},
+		bind(poolerExtensionPath+".parameters", func(s *spec) *map[string]string { return &s.Pooler.Parameters },
+			(*reader).poolerParameters, mapOf(scalar(""), "Parameters of PgBouncer, such as query_wait_timeout")).
+			causes(EffectEndpoints, "reloads PgBouncer; its clients stay connected"),
 	},
 	check:  (*reader).checkPooler,
 	encode: encodePooler,
@@ -81,6 +89,20 @@ func (r *reader) poolMode(p *element) {
 		r.invalid(p, "must be transaction or session, not %q", truncate(s))
 	default:
 		r.cluster.Spec.Pooler.Mode = model.PoolMode(s)
+	}
+}
+
+func (r *reader) poolerParameters(p *element, into *map[string]string) {
+	for _, c := range r.mapping(p) {
+		value, ok := r.scalar(c)
+		if !ok {
+			continue
+		}
+		if problem := pooler.CheckParameter(c.name, value); problem != nil {
+			r.problem(c, problem)
+			continue
+		}
+		put(into, c.name, value)
 	}
 }
 
@@ -122,6 +144,9 @@ func (r *reader) checkPooler() {
 		p.Primary = true
 	}
 	if !p.Enabled() {
+		if len(p.Parameters) > 0 {
+			r.warn(r.at(poolerExtensionPath), "has no effect without spec.enableConnectionPooler")
+		}
 		*p = model.Pooler{}
 		if hasSection {
 			r.warn(r.at(poolerPath), "has no effect: spec.enableConnectionPooler is false")

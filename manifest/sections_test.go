@@ -60,6 +60,7 @@ func fullCluster() *model.Cluster {
 		Pooler: model.Pooler{
 			Primary: true, Replica: true, Instances: 3, Mode: model.PoolSession, User: "bouncer", Schema: "auth",
 			MaxDBConnections: 30, Resources: model.Resources{CPURequest: 100, CPULimit: 1000, MemoryLimit: 100 << 20},
+			Parameters: map[string]string{"query_wait_timeout": "30"},
 		},
 		VirtualIPs: map[model.Service][]string{
 			model.ServicePrimary: {"10.0.0.100"}, model.ServiceReplicaPooler: {"fd00::100"},

@@ -35,7 +35,7 @@ const (
 )
 
 // Pooler configures a cluster's PgBouncer processes. The zero value disables them. Otherwise all fields except
-// Resources are set.
+// Resources and Parameters are set.
 type Pooler struct {
 	Primary          bool      `json:"primary,omitempty"`          // provide ServicePooler
 	Replica          bool      `json:"replica,omitempty"`          // provide ServiceReplicaPooler
@@ -45,6 +45,8 @@ type Pooler struct {
 	Schema           string    `json:"schema,omitempty"`           // schema of the function that auth_query calls
 	MaxDBConnections int       `json:"maxDBConnections,omitempty"` // per database, for all processes of a service
 	Resources        Resources `json:"resources,omitzero"`         // of each process
+
+	Parameters map[string]string `json:"parameters,omitempty"` // of PgBouncer, by name
 }
 
 // Enabled reports whether the cluster has any pooler.

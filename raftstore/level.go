@@ -83,7 +83,7 @@ func (c PutCluster) minLevel() int {
 			return levelSchemas
 		}
 	}
-	if c.Cluster.Spec.Placement.PrimaryDataCenter != "" {
+	if c.Cluster.Spec.Placement.PrimaryDataCenter != "" || len(c.Cluster.Spec.Pooler.Parameters) > 0 {
 		return levelSchemas
 	}
 	return levelIf(c.Cluster.Spec.Clone.Salvage, levelProofs)

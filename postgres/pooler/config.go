@@ -4,6 +4,7 @@ package pooler
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 	"path/filepath"
 	"slices"
@@ -43,7 +44,7 @@ type Config struct {
 // ini renders pgbouncer.ini for a process that keeps its files in dir.
 //
 // server_login_retry is short because PgBouncer waits all of it after a failed connection, even if the host has
-// changed since. pgjdbc before 42.7 sends extra_float_digits at startup.
+// changed since.
 func (c Config) ini(dir string, port int) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "; Written by pgctl; changes here are overwritten.\n[databases]\n* = host=%s port=%d\n\n[pgbouncer]\n",
@@ -70,26 +71,23 @@ func (c Config) ini(dir string, port int) string {
 	set("server_tls_sslmode", "verify-ca")
 	set("server_tls_ca_file", filepath.Join(dir, caFile))
 
-	size := c.PoolSize()
 	set("pool_mode", c.Spec.Mode)
-	set("max_client_conn", MaxClients)
-	set("max_db_connections", size)
-	set("default_pool_size", size)
-
+	set("max_db_connections", c.PoolSize())
 	set("server_connect_timeout", 3)
 	set("server_login_retry", 0.2)
-	set("tcp_keepidle", 10)
-	set("tcp_keepintvl", 5)
-	set("tcp_keepcnt", 3)
-	set("ignore_startup_parameters", "extra_float_digits")
 
-	set("log_connections", 0)
-	set("log_disconnections", 0)
-	set("log_stats", 0)
+	const since121 = "max_prepared_statements"
+	parameters := c.parameters()
+	for _, name := range slices.Sorted(maps.Keys(parameters)) {
+		if name != since121 {
+			set(name, parameters[name])
+		}
+	}
 
+	// This comes last: a process that is older than the installed version stops reading there.
 	var major, minor int
 	if _, err := fmt.Sscanf(c.Version, "%d.%d", &major, &minor); err == nil && (major > 1 || minor >= 21) {
-		set("max_prepared_statements", 200)
+		set(since121, parameters[since121])
 	}
 	return b.String()
 }

@@ -6,8 +6,11 @@ import (
 	"time"
 )
 
-// MaxClients is PgBouncer's max_client_conn. The admin console is exempt.
-const MaxClients = 10000
+// MaxClients returns PgBouncer's max_client_conn. The admin console is exempt.
+func (c Config) MaxClients() int {
+	n, _ := strconv.Atoi(c.parameters()["max_client_conn"]) // it has been checked
+	return n
+}
 
 // PoolSize returns how many connections one PgBouncer may open to a database.
 func (c Config) PoolSize() int { return max(c.Spec.MaxDBConnections/max(c.Spec.Instances, 1), 1) }

@@ -28,8 +28,9 @@ type poolWatch struct {
 	waitedAt time.Duration
 }
 
-// update returns the limit that is low, or the zero value. size is the pooler.Config.PoolSize.
-func (w *poolWatch) update(pools []pooler.Pool, size int, now time.Duration) model.ConnectionUse {
+// update returns the limit that is low, or the zero value.
+func (w *poolWatch) update(pools []pooler.Pool, c pooler.Config, now time.Duration) model.ConnectionUse {
+	size := c.PoolSize()
 	busy := map[string]int{}
 	for _, p := range pools {
 		busy[p.Database] += p.Busy
@@ -43,7 +44,7 @@ func (w *poolWatch) update(pools []pooler.Pool, size int, now time.Duration) mod
 		*w = poolWatch{database: pools[at].Database, waits: w.waits + 1, waitedAt: now}
 	}
 
-	clients := model.ConnectionUse{Scope: model.ScopePooler, Limit: pooler.MaxClients}
+	clients := model.ConnectionUse{Scope: model.ScopePooler, Limit: c.MaxClients()}
 	servers := model.ConnectionUse{Scope: model.ScopePool, Limit: size}
 	for _, p := range pools {
 		addPool(&clients, p, p.Clients)
@@ -76,13 +77,13 @@ type shortageOf struct {
 }
 
 // recordPools updates the pooler's entry in Manager.shortages.
-func (w *worker) recordPools(pools []pooler.Pool, size int) {
+func (w *worker) recordPools(pools []pooler.Pool, c pooler.Config) {
 	if w.state.Pause != nil { // its clients are meant to wait
 		pools = nil
 	}
 
 	key := shortageOf{w.id.cluster, w.id.service == model.ServiceReplicaPooler}
-	if use := w.watch.update(pools, size, w.Clock()); use.Low() {
+	if use := w.watch.update(pools, c, w.Clock()); use.Low() {
 		w.shortages.Store(key, shortage{use, w.Clock()})
 	} else {
 		w.shortages.Delete(key)

@@ -202,7 +202,7 @@ func (w *worker) apply(ctx context.Context, v *view, target model.Instance) erro
 	}
 
 	pools, err := w.process.Pools(ctx)
-	w.recordPools(pools, c.PoolSize())
+	w.recordPools(pools, c)
 	w.OnPools(&v.cluster, w.id.service, w.process, pools)
 	if errors.Is(err, pooler.ErrNotRunning) {
 		w.resources = &c.Spec.Resources
