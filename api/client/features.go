@@ -138,6 +138,13 @@ func (c *Client) Move(ctx context.Context, cluster string, move api.MoveRequest)
 	return call[api.InstanceMove](ctx, c, r)
 }
 
+// UpgradePoolers asks the poolers beside an instance to restart if their binary has been replaced, and does not wait
+// for that. It fails with model.CodeNotFound if there are none.
+func (c *Client) UpgradePoolers(ctx context.Context, instance string) (api.ChangeResult, error) {
+	path := "/instances/" + escapeSegment(instance) + "/pooler-upgrade"
+	return c.change(ctx, request{method: http.MethodPost, path: path})
+}
+
 // PlanRebalance returns the switchovers that would bring the primaries to their data centers and spread them evenly
 // over the hosts. It changes nothing, and fails with model.CodeNotFound for an unknown data center.
 func (c *Client) PlanRebalance(ctx context.Context, o rebalance.Options, options ReadOptions) (rebalance.Plan, error) {

@@ -19,12 +19,13 @@ func upgradeCommand() *cli.Command {
 			"Installs this binary on one host at a time, Raft servers last, without restarting PostgreSQL.\n"+
 				"Stops if the clusters do not regain their previous health; --rollback reverts the upgrade.\n\n"+
 				"With --postgres it upgrades the PostgreSQL packages instead, then restarts each cluster,\n"+
-				"standbys first, with a switchover. Each cluster restarts in its maintenance window.",
+				"standbys first, with a switchover. Each cluster restarts in its maintenance window.\n"+
+				"It also upgrades PgBouncer, whose restart disconnects the clients of a pooler.",
 			"pgctl upgrade --dry-run",
 			"pgctl upgrade --postgres"),
 		Flags: append([]cli.Flag{
 			&cli.BoolFlag{Name: "rollback", Usage: "revert the last pgctl upgrade on the hosts that received it"},
-			&cli.BoolFlag{Name: "postgres", Usage: "upgrade PostgreSQL within its major version instead"},
+			&cli.BoolFlag{Name: "postgres", Usage: "upgrade PostgreSQL within its major version, and PgBouncer, instead"},
 			nowFlag(),
 			&cli.BoolFlag{Name: "ignore-slots", Usage: "upgrade even if logical replication slots would stop working"},
 		}, fleetFlags()...),
@@ -70,6 +71,6 @@ func printUpgradePlan(out io.Writer, plan []fleet.HostUpgrade) {
 		for _, s := range c.Steps {
 			steps = append(steps, s.String())
 		}
-		fmt.Fprintf(out, "%s\t%s\t%s\n", c.Host, cmp.Or(strings.Join(steps, ", "), "restart PostgreSQL"), c.Reason)
+		fmt.Fprintf(out, "%s\t%s\t%s\n", c.Host, cmp.Or(strings.Join(steps, ", "), "restart"), c.Reason)
 	}
 }

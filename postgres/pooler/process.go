@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -259,4 +260,18 @@ func (p Process) Remove(ctx context.Context) error {
 		return err
 	}
 	return userfs.Own.RemoveAll(p.dir())
+}
+
+// Outdated reports whether the process runs a binary that has since been replaced. It fails like Ping.
+func (p Process) Outdated(ctx context.Context) (outdated bool, err error) {
+	err = p.withConsole(ctx, func(c console) error {
+		pid, err := c.peerPID()
+		if err != nil {
+			return err
+		}
+		binary, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid)) //nolint:forbidigo // the kernel's link
+		outdated = strings.HasSuffix(binary, " (deleted)")
+		return err
+	})
+	return outdated, err
 }

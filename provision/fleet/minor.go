@@ -4,10 +4,12 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/host"
 )
 
 // restartClusters requests a rolling restart of each cluster with an instance that still runs the old binaries, and
@@ -74,4 +76,56 @@ func (f *fleet) awaitRestart(ctx context.Context, ids []model.OperationID) (left
 		return err == nil && len(left) < len(ids), "restarting " + strings.Join(clusters, ", "), err
 	})
 	return left, err
+}
+
+// restartPoolers restarts the poolers that still run the old binary, one host at a time. Unless now is set, it leaves
+// those outside their maintenance window to their daemons.
+func (f *fleet) restartPoolers(ctx context.Context, now bool) error {
+	before, err := f.api.Statuses(ctx, client.ReadOptions{})
+	if err != nil {
+		return err
+	}
+
+	for _, t := range f.targets {
+		for _, c := range before.Clusters {
+			if !slices.Contains(t.facts.OutdatedPoolers, c.Name) {
+				continue
+			}
+			if wait := c.Maintenance.WindowWait(); wait != nil && !now {
+				f.Progress("%s: the pooler on %s %s", c.Name, t.entry.Name, wait.Message)
+				continue
+			}
+
+			f.Progress("%s: restarting the pooler on %s", c.Name, t.entry.Name)
+			if err := f.restartPooler(ctx, t, c); err != nil {
+				return t.wrapError(err)
+			}
+		}
+	}
+	return nil
+}
+
+// restartPooler restarts the poolers of a cluster on one host, and waits until the cluster is as healthy as before.
+func (f *fleet) restartPooler(ctx context.Context, t *target, before api.ClusterStatus) error {
+	detail, err := f.api.Cluster(ctx, before.Name, client.ReadOptions{})
+	at := slices.IndexFunc(detail.Instances, func(i api.InstanceDetail) bool { return i.Host == t.entry.Name })
+	if err != nil || at < 0 { // the pooler leaves with its instance
+		return err
+	}
+	if _, err := f.api.UpgradePoolers(ctx, detail.Instances[at].Name); err != nil {
+		return err
+	}
+
+	err = retry(ctx, recoveryTimeout, time.Second, func(ctx context.Context) error {
+		resp, err := t.executor.Execute(ctx, host.Request{Inspect: &host.Query{}})
+		if err == nil && slices.Contains(resp.Facts.OutdatedPoolers, before.Name) {
+			return model.Errorf(model.CodeUnavailable, "the pooler of %s has not restarted", before.Name).
+				WithHint("see pgctl events %s", before.Name)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return f.awaitHealth(ctx, []api.ClusterStatus{before})
 }

@@ -17,7 +17,7 @@ import (
 type UpgradeOptions struct {
 	Options
 	Inventory *Inventory
-	// Postgres upgrades the PostgreSQL packages within their major version instead of pgctl.
+	// Postgres upgrades the PostgreSQL packages within their major version, and PgBouncer, instead of pgctl.
 	Postgres bool
 	// Rollback restores the binary that the last upgrade replaced. It must not be combined with Postgres or Binary.
 	Rollback bool
@@ -32,7 +32,7 @@ type UpgradeOptions struct {
 // HostUpgrade lists the changes that Upgrade will make to a host.
 type HostUpgrade struct {
 	Host   string      `json:"host"`
-	Steps  []host.Step `json:"steps"` // empty if only its instances need a restart
+	Steps  []host.Step `json:"steps"` // empty if only its instances or poolers need a restart
 	Reason string      `json:"reason,omitempty"`
 
 	target *target
@@ -104,6 +104,9 @@ func Upgrade(ctx context.Context, opts UpgradeOptions) error {
 		if err := f.forEach(ctx, f.targets, inspect); err != nil {
 			return err
 		}
+		if err := f.restartPoolers(ctx, opts.Now); err != nil {
+			return err
+		}
 		return f.restartClusters(ctx, opts.Now)
 	}
 
@@ -162,6 +165,8 @@ func upgradePlan(targets []*target, servers []api.Server, postgres, rollback boo
 			c.Reason = strings.Join(f.Updates, ", ")
 		case postgres && len(f.Outdated) > 0:
 			c.Reason = "still running the previous version: " + strings.Join(f.Outdated, ", ")
+		case postgres && len(f.OutdatedPoolers) > 0:
+			c.Reason = "still running the previous PgBouncer: " + strings.Join(f.OutdatedPoolers, ", ")
 		case postgres:
 			continue
 		case rollback && f.PreviousSum != "":

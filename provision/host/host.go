@@ -138,6 +138,7 @@ type Facts struct {
 
 	LacksExtensions []string `json:"lacksExtensions,omitempty"` // those of Query.Extensions that are not installed
 	Closed          []string `json:"closed,omitempty"`          // paths that other users need; see ClosedPaths
+	OutdatedPoolers []string `json:"outdatedPoolers,omitempty"` // clusters running a since-replaced PgBouncer
 
 	// Foreign has the packages of the running servers that pgctl does not manage, such as "postgresql-15".
 	Foreign []string `json:"foreign,omitempty"`
@@ -239,7 +240,7 @@ func (s Step) String() string {
 	case RestoreBinary:
 		return "restore the previous " + BinaryPath
 	case UpgradePostgres:
-		return "upgrade the PostgreSQL packages"
+		return "upgrade the PostgreSQL and PgBouncer packages"
 	case DisableUnits:
 		return "disable pgctl's units"
 	case StopUnits:

@@ -81,6 +81,7 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 	}
 	f.BootID = strings.TrimSpace(string(boot))
 
+	f.OutdatedPoolers = outdatedPoolers("/proc")
 	if q.Updates {
 		f.Updates, err = availableUpdates(ctx)
 		if err != nil {

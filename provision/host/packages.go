@@ -155,7 +155,8 @@ func installWithDnf(ctx context.Context, packages []string) error {
 	return run(ctx, "dnf", "install", "-y", "postgresql-server", "postgresql-contrib")
 }
 
-// installedPackages returns the installed Debian packages of all PostgreSQL versions, except metapackages.
+// installedPackages returns the installed Debian packages of PgBouncer and all PostgreSQL versions, except
+// metapackages.
 func installedPackages(ctx context.Context) ([]string, error) {
 	const format = "${db:Status-Abbrev} ${Package}\n"
 	out, err := exec.CommandContext(ctx, "dpkg-query", "-f", format, "-W", "postgresql*", "libpq5").Output()
@@ -171,6 +172,9 @@ func installedPackages(ctx context.Context) ([]string, error) {
 		if n, _ := fmt.Sscan(line, &status, &name); n == 2 && status == "ii" && !metapackages[name] {
 			names = append(names, name)
 		}
+	}
+	if len(missingPackages(ctx, Apt, []string{"pgbouncer"})) == 0 {
+		names = append(names, "pgbouncer")
 	}
 	return names, nil
 }
@@ -239,6 +243,20 @@ var pgdataPattern = regexp.MustCompile(`/instances/([a-z0-9-]+)/[a-z0-9]{8}/pgda
 // outdatedInstances returns the local instances that still run a postgres binary replaced by a package
 // upgrade.
 func outdatedInstances(procRoot string) []string {
+	var names []string
+	for _, proc := range outdatedProcesses(procRoot, "postgres") {
+		dir, err := proc.Cwd()
+		if match := pgdataPattern.FindStringSubmatch(dir); err == nil && match != nil {
+			names = append(names, match[1])
+		}
+	}
+
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// outdatedProcesses returns the processes of a program whose binary has been replaced.
+func outdatedProcesses(procRoot, program string) []procfs.Proc {
 	fs, err := procfs.NewFS(procRoot)
 	if err != nil {
 		return nil
@@ -248,18 +266,8 @@ func outdatedInstances(procRoot string) []string {
 		return nil
 	}
 
-	var names []string
-	for _, proc := range procs {
-		binary, err := proc.Executable()
-		if err != nil || !strings.HasSuffix(binary, "/postgres (deleted)") {
-			continue // the process may have exited
-		}
-		dir, err := proc.Cwd()
-		if match := pgdataPattern.FindStringSubmatch(dir); err == nil && match != nil {
-			names = append(names, match[1])
-		}
-	}
-
-	slices.Sort(names)
-	return slices.Compact(names)
+	return slices.DeleteFunc(procs, func(proc procfs.Proc) bool {
+		binary, _ := proc.Executable() // the process may have exited
+		return !strings.HasSuffix(binary, "/"+program+" (deleted)")
+	})
 }

@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 	"errors"
+	"regexp"
 	"slices"
 )
 
@@ -32,4 +33,21 @@ func installPgBouncer(ctx context.Context) error {
 		return err
 	}
 	return run(ctx, "systemctl", "disable", pgBouncerUnit)
+}
+
+var poolerUnitPattern = regexp.MustCompile(`/pgctl-pooler@([a-z0-9-]+)-pooler(-repl)?\.service$`)
+
+// outdatedPoolers returns the clusters that have a local pooler whose binary has been replaced.
+func outdatedPoolers(procRoot string) (clusters []string) {
+	for _, proc := range outdatedProcesses(procRoot, "pgbouncer") {
+		groups, _ := proc.Cgroups() // the process may have exited
+		for _, group := range groups {
+			if match := poolerUnitPattern.FindStringSubmatch(group.Path); match != nil {
+				clusters = append(clusters, match[1])
+			}
+		}
+	}
+
+	slices.Sort(clusters)
+	return slices.Compact(clusters)
 }

@@ -114,7 +114,8 @@ func (m *Manager) disconnectRoute() forward.Route {
 	}
 }
 
-func (m *Manager) disconnect(w http.ResponseWriter, r *http.Request, instance model.Instance) error {
+// workersBeside returns the poolers of a local instance's cluster, or model.CodeNotFound.
+func (m *Manager) workersBeside(instance model.Instance) ([]*worker, error) {
 	var affected []*worker
 	m.mu.Lock()
 	for _, each := range m.workers {
@@ -124,7 +125,15 @@ func (m *Manager) disconnect(w http.ResponseWriter, r *http.Request, instance mo
 	}
 	m.mu.Unlock()
 	if len(affected) == 0 {
-		return model.Errorf(model.CodeNotFound, "no pooler runs beside %s", instance.Name)
+		return nil, model.Errorf(model.CodeNotFound, "no pooler runs beside %s", instance.Name)
+	}
+	return affected, nil
+}
+
+func (m *Manager) disconnect(w http.ResponseWriter, r *http.Request, instance model.Instance) error {
+	affected, err := m.workersBeside(instance)
+	if err != nil {
+		return err
 	}
 
 	total := 0

@@ -33,7 +33,7 @@ func New(env feature.Env, runtime *service.Runtime, version func() string, onPoo
 	}
 
 	return feature.Feature{
-		InstanceRoutes: []forward.Route{m.disconnectRoute()},
+		InstanceRoutes: []forward.Route{m.disconnectRoute(), m.upgradeRoute()},
 		Methods:        map[string]peer.Method{node.MethodPausePoolers: peer.Handle(peer.AnyHost, m.Pause)},
 		Services:       []service.Service{m.Service(runtime)},
 		Reconcilers:    []instance.BackgroundReconciler{m.LookupReconciler()},

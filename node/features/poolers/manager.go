@@ -203,6 +203,7 @@ func (m *Manager) keys(state *raftstore.State) service.Keys {
 		add(w, "login to "+w.name, state.Changed(raftstore.ClusterTopic(id.cluster))+w.wakes.Load(), w.checkLogin)
 		add(w, "unused connections of "+w.name, uint64(id.user), w.closeUnused)
 		add(w, "credentials of "+w.name, uint64(id.user), w.refreshSecrets)
+		add(w, "upgrade of "+w.name, w.wakes.Load(), w.upgrade)
 	}
 	m.workers = workers
 	return keys

@@ -50,6 +50,8 @@ type worker struct {
 	wakes   atomic.Uint64 // counts the requests to reconcile at once
 	reload  atomic.Bool   // PgBouncer may not have loaded the current files
 
+	upgradeNow atomic.Bool // an outdated process is not to wait for the maintenance window
+
 	// These are used only by refreshSecrets.
 	passwords    map[string]string
 	fetchedIndex uint64
@@ -296,7 +298,12 @@ func (w *worker) pause(ctx context.Context, request node.PoolerPause) error {
 		return nil
 	}
 
-	w.state.Pause = &pause{Before: request.Before, Until: w.Clock() + min(request.Timeout, maxPause)}
+	return w.beginPause(ctx, &pause{Before: request.Before, Until: w.Clock() + min(request.Timeout, maxPause)})
+}
+
+// beginPause requires w.control.
+func (w *worker) beginPause(ctx context.Context, p *pause) error {
+	w.state.Pause = p
 	w.mayBeHeld = true
 	if err := w.saveState(); err != nil {
 		return err
