@@ -235,7 +235,8 @@ func checkPauseOutlivesDaemon(t *testing.T) {
 func checkReloadsFailNoClient(t *testing.T) {
 	stop := startPgbench(t, pooledDSN(t, pooled, "libpq"), "--file=-")
 	for n := range 6 {
-		apply(t, pooledManifest(fmt.Sprint("transaction, maxDBConnections: ", 30+3*n)))
+		apply(t, pooledManifest(fmt.Sprint("transaction, maxDBConnections: ", 30+3*n))+
+			fmt.Sprintf("  pgctl: {connectionPooler: {parameters: {query_wait_timeout: %d}}}\n", 100+n))
 	}
 	if failed := stop(); failed > 0 {
 		t.Errorf("%d clients have failed", failed)

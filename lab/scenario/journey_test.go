@@ -252,27 +252,27 @@ func (w *workstation) testRollingReboot() {
 	}
 }
 
-// packNewerPostgres creates an APT repository in the shared directory dir, and returns the command that makes a host
+// packNewer creates an APT repository in the shared directory dir, and returns the command that makes a host
 // use it. No newer package exists, so it has the current one, repacked with a higher version.
-func (w *workstation) packNewerPostgres(dir string) (command string) {
+func (w *workstation) packNewer(name, dir string) (command string) {
 	w.Helper()
-	const repository = `mkdir "$1" && cd "$1" && apt-get -q download postgresql-15 &&
-		dpkg-deb -R postgresql-15_*.deb new &&
+	const repository = `mkdir "$1" && cd "$1" && apt-get -q download "$2" &&
+		dpkg-deb -R "$2"_*.deb new &&
 		sed -i 's/^Version: .*/&+newer/' new/DEBIAN/control && dpkg-deb -Znone -b new newer.deb && {
 			dpkg-deb -f newer.deb && echo "Filename: ./newer.deb
 Size: $(stat -c %s newer.deb)
 SHA256: $(sha256sum <newer.deb | cut -d' ' -f1)"; } >Packages`
-	if out, err := exec.CommandContext(w.Context(), "sh", "-c", repository, "sh", dir).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(w.Context(), "sh", "-c", repository, "sh", dir, name).CombinedOutput(); err != nil {
 		w.Fatalf("%v: %s", err, out)
 	}
 	return "rm -rf /etc/apt/sources.list.d/* && " +
 		"echo 'deb [trusted=yes] file:" + hosts.SharedMount + "/newer ./' >/etc/apt/sources.list"
 }
 
-// testPostgresUpgrade upgrades the PostgreSQL package on all hosts; see packNewerPostgres for dir.
+// testPostgresUpgrade upgrades the PostgreSQL package on all hosts; see packNewer for dir.
 func (w *workstation) testPostgresUpgrade(dir string) {
 	w.Helper()
-	w.shellAll(w.packNewerPostgres(dir))
+	w.shellAll(w.packNewer("postgresql-15", dir))
 	stopWriter := w.startWriter("shop")
 	w.mustRunSSH("upgrade", "--postgres")
 	report := stopWriter()

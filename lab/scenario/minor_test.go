@@ -42,7 +42,7 @@ func TestMinorUpgrade(t *testing.T) {
 	}
 	inFeed("select pg_create_logical_replication_slot('cdc', 'own_plugin')")
 	inFeed("create table public.sold as select 1")
-	onAll(w.packNewerPostgres(filepath.Join(lab.SharedDir(), "newer")))
+	onAll(w.packNewer("postgresql-15", filepath.Join(lab.SharedDir(), "newer")))
 
 	ssh := []string{"--yes", "--ssh-config", filepath.Join(w.home, "ssh-config")}
 	out, err := w.run(append([]string{"upgrade", "--postgres"}, ssh...)...)
@@ -91,6 +91,49 @@ func TestMinorUpgrade(t *testing.T) {
 	if n := outdated(); n != 0 {
 		t.Errorf("%d instances still run the old release", n)
 	}
+}
+
+// TestPgBouncerUpgrade installs a newer package twice. The pooler keeps its process until its maintenance window opens
+// or the admin insists, and PostgreSQL is never restarted. It runs with PGCTL_LAB=all.
+func TestPgBouncerUpgrade(t *testing.T) {
+	requireFullLab(t)
+	w, lab := startBareLab(t, "pgctl-bounce", 1)
+	list, _, _ := strings.Cut(hostList(), "  - {name: h2")
+	w.mustRunSSH("up", "-f", w.write("hosts.yaml", list))
+	applyWindow := func(opensIn time.Duration) {
+		opens := time.Now().UTC().Add(opensIn)
+		shop := strings.Replace(manifest("shop"), "Instances: 3", "Instances: 1", 1) +
+			"  maintenanceWindows: ['" + opens.Format("15:04-") + opens.Add(time.Hour).Format("15:04") + "']\n" +
+			"  enableConnectionPooler: true\n"
+		w.mustRun("apply", "-f", w.write("shop.yaml", shop), "--wait")
+	}
+	runs := func(want string) error {
+		got := strings.TrimSpace(w.shell("h1", "readlink /proc/$(pgrep -x pgbouncer)/exe || true"))
+		if got != want {
+			return fmt.Errorf("the pooler runs %q, want %q", got, want)
+		}
+		return nil
+	}
+	const binary = "/usr/sbin/pgbouncer"
+	applyWindow(6 * time.Hour)
+	started := w.mustSQL("shop", "select pg_postmaster_start_time()")
+
+	w.shell("h1", w.packNewer("pgbouncer", filepath.Join(lab.SharedDir(), "newer")))
+	out := w.mustRunSSH("upgrade", "--postgres")
+	if err := runs(binary + " (deleted)"); err != nil || !strings.Contains(out, "the pooler on h1 waits") {
+		t.Fatalf("outside the window: %v\n%s", err, out)
+	}
+	w.mustRunSSH("upgrade", "--postgres", "--now")
+	w.poll(time.Minute, "the requested restart", func() error { return runs(binary) })
+
+	w.shell("h1", "apt-get install -qy --reinstall pgbouncer")
+	if err := runs(binary + " (deleted)"); err != nil {
+		t.Fatal(err)
+	}
+	applyWindow(0)
+	w.poll(2*time.Minute, "the restart in the window", func() error { return runs(binary) })
+	w.waitHealthy()
+	w.wantSQL("shop", "select pg_postmaster_start_time()", started)
 }
 
 // downloadOlderPostgres returns the package of a release that does not restrict output plugins yet.
