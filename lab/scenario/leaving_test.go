@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/lab/hosts"
 )
 
@@ -42,8 +43,8 @@ WantedBy=sysinit.target
 UNIT
 systemctl enable --quiet --now loop-devices`
 
-// TestLeaving follows docs/leaving.md under writes, beside a cluster of Debian's tools, and then cuts the power. It
-// runs with PGCTL_LAB=all or PGCTL_LAB=leaving.
+// TestLeaving follows docs/leaving.md under writes, beside a cluster of Debian's tools, cuts the power, and returns.
+// It runs with PGCTL_LAB=all or PGCTL_LAB=leaving.
 func TestLeaving(t *testing.T) {
 	if os.Getenv("PGCTL_LAB") != "leaving" {
 		requireFullLab(t)
@@ -66,9 +67,14 @@ func TestLeaving(t *testing.T) {
 
 	shop := strings.Replace(manifest("shop"), "Instances: 3", "Instances: 2", 1) + leavingSpec
 	w.mustRun("apply", "-f", w.write("shop.yaml", shop), "--wait")
-	_, primary := w.primaryOf("shop")
+	const primary = "h1"
+	if _, host := w.primaryOf("shop"); host != primary {
+		w.mustRun("switchover", "shop", "--wait")
+		w.awaitStatus("shop", "to be healthy", func(s api.StatusResponse) bool { return s.Settled() })
+	}
 	onBoth("install -d -m 700 -o $(ls /run/pgctl-sockets) /var/lib/pgctl/space")
-	w.shell(primary, `psql -h /run/pgctl -p 5432 -U pgctl app -c "create tablespace space location '/var/lib/pgctl/space'" \
+	w.shell(primary, `psql -h /run/pgctl -p 5432 -U pgctl app \
+		-c "create tablespace space location '/var/lib/pgctl/space'" \
 		-c "create table gold tablespace space as select 42 as bars; grant all on gold to app"`)
 	asApp := "PGPASSWORD=" + strings.TrimSpace(w.output("password", "shop", "app")) +
 		" psql -XAtq 'host=10.77.1.100 port=5432 user=app sslmode=verify-full sslrootcert=/root/ca.pem' -c "
@@ -105,6 +111,12 @@ func TestLeaving(t *testing.T) {
 		t.Errorf("the inodes were %q, and are %q", before, after)
 	}
 	t.Logf("%+v", stopWriter())
+
+	again := newWorkstation(t, containerTestbed{lab}, binary)
+	pgdata := strings.TrimSpace(again.shell(primary, "echo /var/lib/pgctl/plain/*/pgdata"))
+	again.mustRunSSH("up", "-f", again.write("hosts.yaml", "hosts: [{name: h1, address: 10.77.1.11}]"))
+	t.Log(again.mustRun("adopt", "shop", "--host", primary, "--data-dir", pgdata, "--yes"))
+	w.awaitShell(primary, asPostgres+"'table gold'", "43")
 }
 
 func (w *workstation) refuseUninstall(host, reason string) {

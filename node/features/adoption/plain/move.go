@@ -185,7 +185,7 @@ func (r Request) linkWAL() error {
 }
 
 func (r Request) writeFiles() error {
-	err := ignoreMissing(r.files().Remove(filepath.Join(r.pgdata(), "pgctl.incarnation")))
+	err := ignoreMissing(r.files().Remove(filepath.Join(r.pgdata(), control.MarkerName)))
 	for name, text := range r.Files {
 		path := filepath.Join(r.Dir.To, name)
 		err = errors.Join(err, r.files().WriteFile(path, []byte(text), durable.Options{TempSuffix: ".tmp"}))

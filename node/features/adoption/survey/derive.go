@@ -199,7 +199,7 @@ func (c *dynamicConfig) isSynchronous() bool {
 	return c.SyncMode.isOn() || strings.EqualFold(string(c.SyncMode), "quorum")
 }
 
-// consumerSlots returns the primary's slots that belong to no member.
+// consumerSlots returns the primary's slots that belong to no member, nor to a standby of a released cluster.
 func (j *judgement) consumerSlots() []slot {
 	return slices.DeleteFunc(slices.Clone(j.primary().Server.Slots), func(s slot) bool {
 		return slices.ContainsFunc(j.Plan.Owner.Members, func(m model.Member) bool { return m.Slot() == s.Name })

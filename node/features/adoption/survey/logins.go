@@ -4,17 +4,24 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pgctl/pgctl/internal/lazyregexp"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/foreign"
 )
 
+// A released server has the lines that pgctl writes for its roles. It writes them again, and no manifest may have them.
+var (
+	ownRule    = lazyregexp.New(`^\S+\s+\S+\s+(pgctl(_\w+)?,?)+\s`)
+	ownMapping = lazyregexp.New(`^pgctl\s+\S+\s+pgctl(_\w+)?$`)
+)
+
 func (j *judgement) deriveLogins() {
 	spec := &j.Cluster.Spec
 	primary := &j.primary().Server
-	spec.Ident = primary.Ident
-	for _, line := range primary.HBA {
+	spec.Ident = slices.DeleteFunc(slices.Clone(primary.Ident), ownMapping.MatchString)
+	for _, line := range slices.DeleteFunc(slices.Clone(primary.HBA), ownRule.MatchString) {
 		spec.HBA = append(spec.HBA, j.deriveRule(line))
 	}
 
