@@ -2,7 +2,6 @@ package host
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -216,26 +215,15 @@ func parseUpdates(simulated []byte) []string {
 }
 
 // upgradePostgres upgrades the installed packages. Their maintainer scripts stop the clusters managed by
-// postgresql-common and restart only some, so all that were running are started afterwards.
+// postgresql-common, so Facts.CheckUpdates must come first.
 func upgradePostgres(ctx context.Context) error {
 	names, err := installedPackages(ctx)
 	if err != nil {
 		return err
 	}
-	activeUnits, err := exec.CommandContext(ctx,
-		"systemctl", "list-units", "--plain", "--no-legend", "--state=active", "postgresql@*").Output()
-	if err != nil {
-		return fmt.Errorf("systemctl list-units: %w", err)
-	}
 
 	args := append([]string{"install", "-qy", "--only-upgrade", "-o", "Dpkg::Options::=--force-confold"}, names...)
-	err = run(ctx, "apt-get", args...)
-	for line := range strings.Lines(string(activeUnits)) {
-		if unit := strings.Fields(line); len(unit) > 0 {
-			err = errors.Join(err, run(ctx, "systemctl", "start", unit[0]))
-		}
-	}
-	return err
+	return run(ctx, "apt-get", args...)
 }
 
 var pgdataPattern = regexp.MustCompile(`/instances/([a-z0-9-]+)/[a-z0-9]{8}/pgdata$`)
