@@ -202,7 +202,8 @@ func (c *dynamicConfig) isSynchronous() bool {
 // consumerSlots returns the primary's slots that belong to no member, nor to a standby of a released cluster.
 func (j *judgement) consumerSlots() []slot {
 	return slices.DeleteFunc(slices.Clone(j.primary().Server.Slots), func(s slot) bool {
-		return slices.ContainsFunc(j.Plan.Owner.Members, func(m model.Member) bool { return m.Slot() == s.Name })
+		return strings.HasPrefix(s.Name, "pgctl_") ||
+			slices.ContainsFunc(j.Plan.Owner.Members, func(m model.Member) bool { return m.Slot() == s.Name })
 	})
 }
 
