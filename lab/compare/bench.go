@@ -227,7 +227,7 @@ func (b *bench) up(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.lab, err = hosts.Up(ctx, hosts.Config{Name: b.labName, Sites: b.sites, Packages: packages},
+	b.lab, err = hosts.Up(ctx, hosts.Config{Name: b.labName, Sites: b.sites, Packages: hosts.PeerPackages},
 		hosts.Binaries{Pgctl: b.pgctl, Router: []string{self, "route", b.labName}}, logf)
 	if err != nil {
 		return err

@@ -12,12 +12,6 @@ import (
 	"github.com/pgctl/pgctl/lab/scenario"
 )
 
-// packages lists the Debian packages of the other systems. They are installed for pgctl's runs too, so that
-// all hosts are identical.
-var packages = []string{
-	"patroni", "python3-etcd", "etcd-server", "etcd-client", "pg-auto-failover-cli", "postgresql-15-auto-failover",
-}
-
 // newestPatroni is where scripts/install-unstable unpacks Patroni for root.
 const newestPatroni = "/var/cache/pgctl-test/unstable-patroni"
 

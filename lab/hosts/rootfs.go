@@ -41,6 +41,12 @@ var rootPackages = []string{
 	"postgresql-15", "pgbouncer",
 }
 
+// PeerPackages are the Debian packages of Patroni and pg_auto_failover, for Config.Packages. The labs that need any of
+// them install all, and so share one root file system.
+var PeerPackages = []string{
+	"patroni", "python3-etcd", "etcd-server", "etcd-client", "pg-auto-failover-cli", "postgresql-15-auto-failover",
+}
+
 // rootMasked lists units that are masked because they only slow the lab down.
 var rootMasked = []string{
 	"apt-daily.timer", "apt-daily-upgrade.timer", "dpkg-db-backup.timer", "e2scrub_all.timer",

@@ -213,11 +213,14 @@ func selectScenarios(t *testing.T) (list []scenario.Scenario, load scenario.Load
 	return list, load, limit
 }
 
-// startLab boots a lab that is removed when the test ends.
+// startLab boots a lab that is removed when the test ends, unless PGCTL_LAB_KEEP is set.
 func startLab(t *testing.T, config hosts.Config) (lab *hosts.Lab, pgctl string) {
 	t.Helper()
 	programs := buildLabPrograms(t)
 	t.Cleanup(func() {
+		if os.Getenv("PGCTL_LAB_KEEP") != "" {
+			return
+		}
 		if err := removeLab(t.Context(), config.Name); err != nil {
 			t.Error(err)
 		}

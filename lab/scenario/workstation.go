@@ -18,7 +18,10 @@ import (
 // workstation is the home directory of an admin in the client network.
 type workstation struct{ lab *hosts.Lab }
 
-func (w workstation) file(name string) string { return filepath.Join(w.lab.Dir, "home", name) }
+// Home returns the home directory of the admin for whom Install sets up a lab.
+func Home(lab *hosts.Lab) string { return filepath.Join(lab.Dir, "home") }
+
+func (w workstation) file(name string) string { return filepath.Join(Home(w.lab), name) }
 
 // config returns the path of the client configuration. In a bare lab, pgctl up writes it.
 func (w workstation) config() string {

@@ -1,0 +1,196 @@
+package scenario_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/lab/harness"
+	"github.com/pgctl/pgctl/lab/hosts"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/contexts"
+)
+
+// TestAdoptionOfUnfitCluster wants a refusal before anything changes, or else one owner and a command that can be
+// repeated.
+func TestAdoptionOfUnfitCluster(t *testing.T) {
+	requireAdoptionLab(t)
+	p := newPatroniLab(t, debianLayout)
+	p.installPgctl()
+
+	p.part("mount point", func(p *patroniLab) {
+		h := p.awaitPatroni().async.host
+		p.on(h, "mount", "--bind", patroniDataDir, patroniDataDir) // has the device number of its parent
+		p.wantRefusal(p.members, "mount point")
+		p.on(h, "umount", "--lazy", patroniDataDir)
+	})
+	p.part("member lags", func(p *patroniLab) {
+		roles := p.awaitPatroni()
+		p.dba(roles.async.host, "sql", "SELECT pg_wal_replay_pause()")
+		p.dba(roles.leader.host, "sql",
+			"SELECT pg_logical_emit_message(true, 'lag', ''), pg_switch_wal() FROM generate_series(1, 6)")
+		p.wantRefusal(p.members, "behind")
+		p.dba(roles.async.host, "sql", "SELECT pg_wal_replay_resume()")
+	})
+	p.part("member is down", func(p *patroniLab) {
+		down := p.membersExcept(p.primary())[1] // never h1, which the command asks
+		p.dba(down, "systemctl", "stop")
+		p.wantRefusal(p.membersExcept(down), down.Name)
+		p.dba(down, "systemctl", "start")
+	})
+	for _, step := range []model.TransferStep{model.StepPrepare, model.StepDisable} {
+		p.part("Patroni fails over at "+string(step), func(p *patroniLab) { p.failOverDuringAdoption(step) })
+	}
+}
+
+func (p *patroniLab) wantRefusal(running []hosts.Host, reason string) {
+	p.Helper()
+	p.keeps("state", running, func() {
+		out, err := p.run(p.adoptCommand("--yes")...)
+		if err == nil || !strings.Contains(out, reason) || p.isListed() {
+			p.Fatalf("want a refusal with %q, got %v:\n%s", reason, err, out)
+		}
+	})
+}
+
+// failOverDuringAdoption asks for a failover, which even a paused Patroni obeys.
+func (p *patroniLab) failOverDuringAdoption(step model.TransferStep) {
+	roles := p.awaitPatroni()
+	request := fmt.Sprintf(`{"leader": %q, "candidate": %q}`, roles.leader.name, roles.sync.name)
+	p.adoptDespite(step, func() {
+		err := p.callPatroni(roles.sync.host, http.MethodPost, "/failover", request, nil)
+		p.Log("the request for a failover:", err) // it races with the adoption
+	})
+	p.inPlace(p.release)
+}
+
+// TestAdoptionWithPowerLoss cuts the power of a host in each step of an adoption and of a release.
+func TestAdoptionWithPowerLoss(t *testing.T) {
+	requireAdoptionLab(t)
+	t.Run("primary", func(t *testing.T) {
+		newPatroniLab(t, upstreamLayout).losePowerInEachStep((*patroniLab).primary)
+	})
+	t.Run("standby", func(t *testing.T) {
+		standby := func(p *patroniLab) hosts.Host { return p.membersExcept(p.primary())[0] }
+		newPatroniLab(t, debianLayout).losePowerInEachStep(standby)
+	})
+}
+
+func (p *patroniLab) losePowerInEachStep(choose func(*patroniLab) hosts.Host) {
+	p.installPgctl()
+	releaseSteps := stepsFrom(model.StepCheck)
+	for i, in := range stepsFrom(model.StepPrepare) {
+		out := releaseSteps[i%len(releaseSteps)]
+		p.part(fmt.Sprintf("%s and %s", in, out), func(p *patroniLab) {
+			victim := choose(p)
+			p.adoptDespite(in, func() { p.powerCycle(victim) })
+			victim = choose(p)
+			p.releaseDespite(out, func() { p.powerCycle(victim) })
+		})
+	}
+}
+
+// adoptDespite injects a fault into an adoption. Writes must resume without help, and a repetition must succeed.
+func (p *patroniLab) adoptDespite(step model.TransferStep, fault func()) {
+	command := p.adoptCommand("--yes")
+	p.underWrites(proxyAddress, func() { p.interrupt(command, stepsFrom(step), fault) })
+	if !p.isListed() {
+		p.wantPatroni()
+	}
+
+	p.underWrites(proxyAddress, func() {
+		p.poll(patience, "the repeated adoption", func() error {
+			if err := p.attempt(command); err != nil && !strings.Contains(err.Error(), "shop already exists") {
+				return err
+			}
+			return nil
+		})
+		p.wantPgctl()
+	})
+}
+
+// releaseDespite is like adoptDespite for a release.
+func (p *patroniLab) releaseDespite(step model.TransferStep, fault func()) {
+	command := []string{"release", "shop", "--yes"}
+	p.poll(patience, "a release to be possible", func() error {
+		return p.attempt([]string{"release", "shop", "--dry-run"})
+	})
+	p.underWrites(proxyAddress, func() { p.interrupt(command, stepsFrom(step), fault) })
+
+	p.underWrites(proxyAddress, func() {
+		p.poll(patience, "the repeated release", func() error {
+			if !p.isListed() {
+				return nil
+			}
+			return p.attempt(command)
+		})
+		p.wantPatroni()
+	})
+}
+
+func (p *patroniLab) attempt(command []string) error {
+	if out, err := p.run(command...); err != nil {
+		return fmt.Errorf("%w: %s", err, out)
+	}
+	return nil
+}
+
+func stepsFrom(first model.TransferStep) (steps []model.TransferStep) {
+	for step := first; step != ""; step = step.Next() {
+		steps = append(steps, step)
+	}
+	return steps
+}
+
+// interrupt runs a command of pgctl, which may fail, and calls fault as soon as its operation is in one of the steps.
+func (p *patroniLab) interrupt(command []string, steps []model.TransferStep, fault func()) {
+	var out bytes.Buffer
+	c := p.command(command...)
+	c.Stdout = &out
+	c.Stderr = &out
+	p.must(c.Start())
+	running, ended := context.WithCancelCause(p.Context())
+	go func() { ended(c.Wait()) }()
+	limit := time.AfterFunc(slowly, func() { _ = c.Process.Kill() })
+
+	step := p.awaitStep(running, model.OperationKind(command[0]), steps)
+	if step != "" {
+		p.Logf("the fault comes at %q", step)
+		fault()
+	}
+
+	<-running.Done()
+	p.Logf("pgctl %s: %s\n%s", command[0], c.ProcessState, &out)
+	if !limit.Stop() || step == "" {
+		p.Fatalf("the command has hung, or has not reached the step %s", steps[0])
+	}
+}
+
+// awaitStep returns the first of the steps that it sees in an active operation, or "" if ctx ends before that.
+func (p *patroniLab) awaitStep(ctx context.Context, kind model.OperationKind, steps []model.TransferStep) string {
+	credentials, err := contexts.Load(filepath.Join(p.home, ".config/pgctl/config.toml"), "", true)
+	p.must(err)
+	server, err := client.New(client.Config{
+		Addresses: credentials.Addresses, CA: credentials.CA, Cert: credentials.Cert, Key: credentials.Key, Dial: p.Dial,
+	})
+	p.must(err)
+	defer server.Close()
+
+	for harness.Sleep(ctx, 20*time.Millisecond) == nil {
+		list, _ := server.Operations(ctx, "shop", client.ReadOptions{}) // the cluster may not exist yet
+		for _, op := range list.Operations {
+			isCurrent := func(step model.TransferStep) bool { return op.Step == step.Describe() }
+			if op.Active() && op.Kind == kind && slices.ContainsFunc(steps, isCurrent) {
+				return op.Step
+			}
+		}
+	}
+	return ""
+}
