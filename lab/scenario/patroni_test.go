@@ -121,6 +121,7 @@ func (p *patroniLab) part(name string, test func(*patroniLab)) {
 func (p *patroniLab) copySoftware(h hosts.Host, layout patroniLayout) {
 	for _, name := range []string{"patroni", "pgbackrest"} {
 		c := exec.CommandContext(p.Context(), "cp", "-a", "--parents", testCache+"/unstable-"+name, h.Root())
+		c.Dir = "/" // cp looks the parents up from there
 		if out, err := c.CombinedOutput(); err != nil {
 			p.Fatalf("run scripts/install-unstable %s: %v: %s", name, err, out)
 		}

@@ -96,6 +96,7 @@ func (w worker) doStep(ctx context.Context, c *model.Cluster) (result member.Res
 
 	postgres, _ := (&model.Host{Postgres: w.Postgres.Versions()}).Installation(c.Spec.Version)
 	request := member.Request{Cluster: *c, Host: w.Config.Name, RecordFile: w.recordFile(c), Bin: postgres.Bin}
+	request.Units = w.Postgres.Units
 	if t.In(model.StepCheck) {
 		if err := w.describeInstance(&request, self); err != nil {
 			return result, err

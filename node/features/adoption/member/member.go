@@ -31,6 +31,7 @@ type Request struct {
 	Host       string
 	RecordFile string // where the host keeps what it needs to give the member back
 	Bin        string // the programs of the cluster's PostgreSQL version
+	Units      bool   // the daemon runs under systemd
 
 	// These are set in model.StepCheck, since the instance leaves the store later.
 	PGData string

@@ -16,7 +16,6 @@ import (
 
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/system/process"
-	"github.com/pgctl/pgctl/system/systemd"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -107,7 +106,7 @@ func (j *job) startPostmaster(ctx context.Context, arguments []string) error {
 	command := append([]string{filepath.Join(j.Bin, "postgres")}, arguments...)
 	command = append(command, "-D", j.self.DataDir)
 
-	if systemd.IsService() {
+	if j.Units {
 		options := []string{
 			"--collect",
 			"--description=PostgreSQL in " + j.self.DataDir,

@@ -23,7 +23,7 @@ import (
 )
 
 const (
-	jobName = "survey"
+	jobName = "inspect-member"
 
 	methodExamine    = "survey-member"
 	methodHasAddress = "survey-address"
