@@ -178,6 +178,18 @@ func (p *postgres) parallelLogins(t testing.TB, n int) {
 	wg.Wait()
 }
 
+func TestLoginWithSeveralSocketDirectories(t *testing.T) {
+	t.Parallel()
+	p := startPostgres(t)
+	p.Stop()
+	p.Settings = append(p.Settings, "unix_socket_directories="+p.Dir+","+p.Data)
+	p.Start()
+
+	address := issuer.Start(t)
+	p.serve(t, checkerOf(Config{Issuer: address, Audience: audience}), "postgres")
+	must(t, p.login("postgres", "bob", issuer.Login(t, address, issuer.ClientID, "bob", audience).Access))
+}
+
 func TestPostgres(t *testing.T) {
 	t.Parallel()
 	p := startPostgres(t)

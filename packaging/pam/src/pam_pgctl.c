@@ -3,7 +3,7 @@
  * as an OAuth2 token. It runs inside the backend, so it has no threads, TLS or JSON, and never blocks indefinitely.
  *
  * Options:
- *   socket=PATH   the daemon's socket; by default PostgreSQL's unix_socket_directories followed by "-pam/socket"
+ *   socket=PATH   the daemon's socket; by default the first of unix_socket_directories, followed by "-pam/socket"
  *   timeout=N     seconds to wait for the daemon, 1 to 60; by default 8
  *
  * pamoauth/server.go describes the protocol. Run `make pam-module` after changing this file.
@@ -42,9 +42,9 @@ struct options {
 	long timeout;
 };
 
-static bool set_path(struct options *o, const char *path, const char *suffix)
+static bool set_path(struct options *o, const char *path, size_t length, const char *suffix)
 {
-	int n = snprintf(o->address.sun_path, sizeof o->address.sun_path, "%s%s", path, suffix);
+	int n = snprintf(o->address.sun_path, sizeof o->address.sun_path, "%.*s%s", (int)length, path, suffix);
 	return path[0] == '/' && n > 0 && (size_t)n < sizeof o->address.sun_path;
 }
 
@@ -61,7 +61,7 @@ static bool parse_options(pam_handle_t *pamh, int argc, const char **argv, struc
 	for (int i = 0; i < argc; i++) {
 		bool ok = false;
 		if (strncmp(argv[i], "socket=", 7) == 0 && o->address.sun_path[0] == '\0')
-			ok = set_path(o, argv[i] + 7, "");
+			ok = set_path(o, argv[i] + 7, strlen(argv[i] + 7), "");
 		else if (strncmp(argv[i], "timeout=", 8) == 0 && o->timeout == 0)
 			ok = set_timeout(o, argv[i] + 8);
 		if (!ok) {
@@ -73,7 +73,8 @@ static bool parse_options(pam_handle_t *pamh, int argc, const char **argv, struc
 		o->timeout = DEFAULT_TIMEOUT;
 	if (o->address.sun_path[0] != '\0')
 		return true;
-	if (&Unix_socket_directories && Unix_socket_directories && set_path(o, Unix_socket_directories, "-pam/socket"))
+	const char *dirs = &Unix_socket_directories ? Unix_socket_directories : NULL;
+	if (dirs && set_path(o, dirs, strcspn(dirs, ","), "-pam/socket"))
 		return true;
 	pam_syslog(pamh, LOG_ERR, "the option socket is required");
 	return false;
