@@ -5,7 +5,7 @@
 # a failed login the log quotes the line as it is written, so an option from a file stays out of the log. pgctl passes
 # ldapbindpasswd that way; see config.LDAPFile. The script uses the option map, which needs no LDAP server.
 #
-# Output expected (this script has not been run yet):
+# Output seen:
 #   map=canary: options {map=canary}, logged "local all app peer map=canary"
 #   @../option: options {map=canary}, logged "local all app peer @../option"
 #

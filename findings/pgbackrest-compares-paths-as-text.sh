@@ -6,7 +6,7 @@
 # a moved data directory keeps archiving alive, and nothing else. PostgreSQL reports data_directory unresolved, so it
 # works once that names the link. pgctl does so, in control.Instance.dataLinkOptions.
 #
-# Output expected (this script has not been run yet):
+# Output seen:
 #   data_directory is data: archived t, check exits with 58
 #   data_directory is link: archived t, check exits with 0
 #
