@@ -13,6 +13,30 @@ info:
 servers:
   - url: https://localhost:7432/v1
 paths:
+  /adoptions:
+    post:
+      operationId: adoptCluster
+      summary: Take over a Patroni cluster or a plain server where it runs
+      security: [{certificate: [admin]}, {token: [admin]}]
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/AdoptionRequest'}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/AdoptionPlan'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
   /apply:
     post:
       operationId: apply
@@ -787,6 +811,32 @@ paths:
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/BackupSeriesList'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+  /clusters/{name}/release:
+    post:
+      operationId: releaseCluster
+      summary: Give a cluster back to Patroni, or leave it as plain PostgreSQL
+      security: [{certificate: [admin]}, {token: [admin]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      requestBody:
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/ReleaseRequest'}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ReleasePlan'}}
         "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
@@ -1633,6 +1683,28 @@ paths:
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
+  /instances/{name}/pooler-upgrade:
+    post:
+      operationId: upgradePoolers
+      summary: Restart the poolers beside an instance if their binary has been replaced
+      description: It returns before the restart, which disconnects their clients.
+      security: [{certificate: [operator]}, {token: [operator]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
   /instances/{name}/processes/{pid}/cancel:
     post:
       operationId: cancelProcess
@@ -2045,6 +2117,8 @@ paths:
       security: [{certificate: [viewer]}, {token: [viewer]}]
       parameters:
         - {name: now, in: query, description: include clusters outside their maintenance window, schema: {type: boolean}}
+        - {name: evacuate, in: query, description: plan as if the setting evacuated_data_center named this data center, schema: {type: string}}
+        - {name: endEvacuation, in: query, description: plan as if that setting were unset, schema: {type: boolean}}
         - {$ref: '#/components/parameters/index'}
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/consistent'}
@@ -2740,6 +2814,31 @@ components:
         probeError: {type: string, description: '`probeError` is the error with which PostgreSQL has refused the agent''s last two logins.'}
         unanswered: {type: boolean, description: '`unanswered` is true if the last two health checks got no response to a login, although PostgreSQL had a CPU.'}
         queued: {type: boolean, description: '`queued` is true if the agent''s last two connections to the port have each waited BlockedAfter for a backend.'}
+    AdoptionPlan:
+      type: object
+      description: AdoptionPlan tells what an adoption does.
+      required: [manifest, owner]
+      properties:
+        manifest: {type: string}
+        owner: {$ref: '#/components/schemas/FormerOwner'}
+        refusals: {type: array, items: {type: string}}
+        warnings: {type: array, items: {type: string}, description: what would change or break}
+        risks: {type: array, items: {type: string}, description: that the cluster runs today}
+        needsRecovery: {type: boolean, description: '`needsRecovery` is true if no server runs in the data directory, so that the rest is unknown.'}
+        operation: {type: integer, description: '`operation` is the adoption, if it has begun.'}
+    AdoptionRequest:
+      type: object
+      description: AdoptionRequest is the body of POST /v1/adoptions. It has either `patroni`, or `host` and `dataDir`.
+      required: [name]
+      properties:
+        name: {type: string, description: of the new cluster}
+        team: {type: string}
+        patroni: {type: string, description: URL of the REST API of any member}
+        host: {type: string}
+        dataDir: {type: string}
+        manifest: {type: string, description: replaces the derived one}
+        dryRun: {type: boolean}
+        recover: {type: boolean, description: '`recover` first starts a data directory in which no server runs, even in a dry run.'}
     Advice:
       type: object
       description: Advice is a problem and its remedy, which pgctl never applies. Its texts quote names that database users chose.
@@ -2882,7 +2981,7 @@ components:
         windows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: 'the periods that can be restored, oldest first'}
         dumps: {type: array, items: {$ref: '#/components/schemas/Dump'}, description: 'logical backups, oldest first'}
         ended: {type: string, format: date-time}
-        endedBy: {type: string, enum: [restore, undo, upgrade, rollback, cutover, repository, purge, loss]}
+        endedBy: {type: string, enum: [restore, undo, upgrade, rollback, cutover, repository, purge, release, loss]}
         keptUntil: {type: string, format: date-time, description: '`keptUntil` is when the last base backup expires, if the cluster is purged or has no repository.'}
         expiry: {$ref: '#/components/schemas/Expiry', description: present while expired files remain to be deleted}
         holds: {type: array, items: {$ref: '#/components/schemas/Hold'}, description: the backups that stay beyond the retention}
@@ -3253,6 +3352,10 @@ components:
         clone: {$ref: '#/components/schemas/Clone'}
         standby: {$ref: '#/components/schemas/Standby'}
         import: {$ref: '#/components/schemas/Import'}
+        port: {type: integer, description: 'of PostgreSQL; 0: the store allocates one'}
+        patroniPort: {type: integer, description: of the API that answers like Patroni's}
+        listenAddresses: {type: array, items: {type: string}, description: further ones; a host uses those that it has}
+        socketDirs: {type: array, items: {type: string}, description: further directories for the Unix socket}
         onlineUpgrade: {type: boolean, description: major upgrades use logical replication instead of pg_upgrade}
         preparedDatabases: {type: object, additionalProperties: {$ref: '#/components/schemas/PreparedDatabase'}}
         slots: {type: object, additionalProperties: {$ref: '#/components/schemas/Slot'}, description: permanent replication slots}
@@ -3261,6 +3364,10 @@ components:
         maintenanceWindows: {type: array, items: {type: string}, description: 'in UTC, such as Sat:23:00-02:00'}
         tls: {$ref: '#/components/schemas/TLS'}
         rotation: {$ref: '#/components/schemas/Rotation'}
+        ident: {type: array, items: {type: string}, description: lines of pg_ident.conf}
+        ldapSecret: {type: string, description: has the bind password}
+        hostTLS: {$ref: '#/components/schemas/HostTLS'}
+        archiveCommand: {type: string, description: 'the team''s own, which runs beside pgctl''s'}
         deletionProtection: {type: boolean, description: '`deletionProtection` refuses the deletion of the cluster, a restore in place, and the pruning of its backups.'}
         tuningProfile: {type: string, enum: [oltp, olap, mixed], description: 'empty: no parameters are derived'}
         extensionWorkers: {type: string, enum: [running, stopped], description: '`extensionWorkers` begins as stopped in a clone. If a change omits it, the cluster keeps its value.'}
@@ -3716,6 +3823,15 @@ components:
       required: [clusters]
       properties:
         clusters: {type: object, additionalProperties: {$ref: '#/components/schemas/CurrentLoad'}, description: one whose primary has no recent sample is absent}
+    FormerOwner:
+      type: object
+      description: A FormerOwner is what ran a cluster before pgctl adopted it.
+      required: [systemID, timeline, members]
+      properties:
+        scope: {type: string, description: Patroni's name of the cluster; empty for a plain server}
+        systemID: {type: string}
+        timeline: {type: integer}
+        members: {type: array, items: {$ref: '#/components/schemas/Member'}, description: the primary first}
     Generation:
       type: object
       description: 'Generation is the data that a cluster has had between two restores in place or upgrades: its directories on the hosts. Its backups are in the cluster''s history; see SeriesEntry.'
@@ -3895,6 +4011,7 @@ components:
         subnets: {type: array, items: {type: string}, description: CIDRs of the interfaces that can hold virtual IPs}
         capacity: {$ref: '#/components/schemas/Capacity', description: absent if unknown}
         drained: {type: boolean, description: must run no instances and hold no `raft` vote}
+        witness: {type: boolean, description: 'is meant to vote, and gets no instances'}
         keyring: {type: integer, description: last gossip key rotation step applied}
         revision: {type: integer}
         heartbeatKey: {type: string, contentEncoding: base64, description: public X25519 key}
@@ -3902,6 +4019,7 @@ components:
         boot: {type: string, description: '`boot` is the kernel''s boot ID. `rebooting` is set for a planned reboot, and ends when `boot` changes.'}
         rebooting: {type: boolean}
         enforcingPools: {type: array, items: {type: string}, description: those of `pools` that enforce the sizes of volumes}
+        foreignPorts: {type: array, items: {type: integer}, description: '`foreignPorts` are the TCP ports on which other programs listen, sorted, without system and ephemeral ones.'}
         closedPam: {type: array, items: {type: string}, description: '`closedPam` lists the files and directories of the PAM module whose modes keep PostgreSQL out.'}
         instances: {type: array, items: {type: string}, description: sorted}
         state: {type: string, enum: [up, busy, stopped, unknown, unreachable], description: absent if no heartbeat was received}
@@ -3925,6 +4043,14 @@ components:
         memory: {$ref: '#/components/schemas/Allotment', description: bytes}
         pools: {type: array, items: {$ref: '#/components/schemas/PoolRoom'}, description: sorted by name}
         disks: {type: array, items: {$ref: '#/components/schemas/DiskUsage'}, description: '`disks` has the real use of its file systems, fullest first. A team sees only those of the pools.'}
+    HostTLS:
+      type: object
+      description: HostTLS has the paths of TLS files that exist on each host of a cluster.
+      properties:
+        cert: {type: string}
+        key: {type: string}
+        ca: {type: string}
+        crl: {type: string}
     HostUsage:
       type: object
       description: HostUsage is the resource usage of a whole host.
@@ -4214,8 +4340,10 @@ components:
         copied: {type: integer, description: '`copied` and `toCopy` are the bytes of a running base backup or restore. `toCopy` is an estimate.'}
         toCopy: {type: integer}
         warmth: {$ref: '#/components/schemas/Warmth', description: '`warmth` is set on a standby that has a list of the primary''s hot blocks, and on a new primary that loads them.'}
-        archived: {type: string, examples: [16/B374D848], description: '`archived` is the LSN below which the primary has archived all WAL.'}
+        archived: {type: string, examples: [16/B374D848], description: '`archived` is the LSN below which the primary has archived all WAL, also with the team''s archive command.'}
         archiveError: {type: string, description: '`archiveError` is the reason why WAL archiving on the primary fails or lags.'}
+        archiveCommandError: {type: string, description: '`archiveCommandError` is the same for the team''s archive command.'}
+        archiveCommandPending: {type: integer, description: '`archiveCommandPending` is the number of WAL files that wait for that command.'}
         repository: {$ref: '#/components/schemas/ArchiveStatus', description: '`repository` is what the primary''s host has verified in the backup repository.'}
         secondRepository: {$ref: '#/components/schemas/ArchiveStatus', description: '`secondRepository` is the same for the second one.'}
         diskLevel: {type: integer, description: '`diskLevel` is how short of space the fuller of the data disk and the WAL disk is: 0 ample, 1 short, 2 scarce or 3 full. At 3, a primary refuses writes.'}
@@ -4365,6 +4493,20 @@ components:
         time: {type: string, format: date-time}
         kind: {type: string, description: '"manifest", "primary" or "backup"'}
         text: {type: string}
+    Member:
+      type: object
+      description: A Member is one server of a cluster outside pgctl.
+      required: [host]
+      properties:
+        name: {type: string, description: in Patroni; empty for a plain server}
+        host: {type: string}
+        dataDir: {type: string}
+        configFile: {type: string, description: 'postgresql.conf, which may be outside `dataDir`'}
+        unit: {type: string, description: '`unit` is the systemd unit that runs Patroni. For a plain server it is that of PostgreSQL, if there is one.'}
+        otherUnits: {type: array, items: {type: string}, description: '`otherUnits` must not run either while pgctl has the cluster, such as vip-manager.'}
+        instance: {type: string, description: 'that it becomes, or was'}
+        incarnation: {type: string}
+        checkpoint: {type: string, examples: [16/B374D848], description: 'the latest in pg_control, once an adoption has stopped it'}
     Memory:
       type: object
       description: Memory holds values of /proc/meminfo.
@@ -4467,6 +4609,7 @@ components:
         cluster: {type: string}
         from: {$ref: '#/components/schemas/InstanceRef'}
         to: {$ref: '#/components/schemas/InstanceRef'}
+        purpose: {type: string, description: '`purpose` is a phrase such as "to leave data center a". It is empty if the move only spreads the primaries.'}
     MoveRequest:
       type: object
       description: MoveRequest is the body of POST /v1/clusters/{name}/move.
@@ -4503,7 +4646,7 @@ components:
         id: {type: integer}
         cluster: {type: string}
         team: {type: string, description: of the cluster}
-        kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete, scrub, restore-object, copy]}
+        kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete, scrub, restore-object, copy, adopt, release]}
         target: {type: string, description: 'what it acts on, such as a backup, an instance or a role'}
         mode: {type: string, enum: [full, keep, extra, slow, logical, repair], description: '`mode` is a variant of the kind, or empty.'}
         repository: {type: string, enum: [first, second], description: '`repository` is the one that a backup, drill, dump or deletion of a backup concerns.'}
@@ -4618,6 +4761,7 @@ components:
       properties:
         dataCenters: {type: array, items: {type: string}}
         hostLabels: {type: object, additionalProperties: {type: string}}
+        primaryDataCenter: {type: string, description: '`primaryDataCenter` is where the primary should be, if possible.'}
         keepLostInstances: {type: boolean, description: '`keepLostInstances` makes the cluster wait for a lost host instead of rebuilding its instance elsewhere.'}
     Plan:
       type: object
@@ -4629,6 +4773,8 @@ components:
         hosts: {type: array, items: {$ref: '#/components/schemas/HostLoad'}, description: 'those with a running instance, sorted by name'}
         moves: {type: array, items: {$ref: '#/components/schemas/Move'}, description: sorted by cluster; they can be made in any order}
         skipped: {type: array, items: {$ref: '#/components/schemas/SkippedCluster'}, description: sorted by cluster}
+        evacuated: {type: string, description: the data center that primaries avoid}
+        toEvacuate: {type: array, items: {type: string}, description: '`toEvacuate` lists the clusters whose primary is in that data center before the moves.'}
     Point:
       type: object
       description: Point summarizes the samples of one step. Counts are maxima, so that short spikes stay visible, and the other values are means.
@@ -4672,7 +4818,7 @@ components:
         reflink: {type: boolean, description: its file system can share blocks between files}
     Pooler:
       type: object
-      description: Pooler configures a cluster's PgBouncer processes. The zero value disables them. Otherwise all fields except `resources` are set.
+      description: Pooler configures a cluster's PgBouncer processes. The zero value disables them. Otherwise all fields except `resources` and `parameters` are set.
       properties:
         primary: {type: boolean, description: provide ServicePooler}
         replica: {type: boolean, description: provide ServiceReplicaPooler}
@@ -4682,6 +4828,7 @@ components:
         schema: {type: string, description: schema of the function that auth_query calls}
         maxDBConnections: {type: integer, description: 'per database, for all processes of a service'}
         resources: {$ref: '#/components/schemas/Resources', description: of each process}
+        parameters: {type: object, additionalProperties: {type: string}, description: 'of PgBouncer, by name'}
     PoolerEndpoints:
       type: object
       description: PoolerEndpoints lists the PgBouncer processes in front of the primary or the standbys. Clients can use any.
@@ -4874,6 +5021,22 @@ components:
       properties:
         start: {$ref: '#/components/schemas/RecoveryPoint'}
         end: {$ref: '#/components/schemas/RecoveryPoint'}
+    ReleasePlan:
+      type: object
+      description: ReleasePlan tells what a release does.
+      required: [members]
+      properties:
+        scope: {type: string, description: of the Patroni that gets the cluster; empty for plain PostgreSQL}
+        members: {type: array, items: {$ref: '#/components/schemas/Member'}, description: the primary first}
+        refusals: {type: array, items: {type: string}}
+        warnings: {type: array, items: {type: string}}
+        operation: {type: integer, description: '`operation` is the release, if it has begun.'}
+    ReleaseRequest:
+      type: object
+      description: ReleaseRequest is the body of POST /v1/clusters/{name}/release.
+      properties:
+        plain: {type: boolean, description: 'leave plain PostgreSQL, even if the cluster came from Patroni'}
+        dryRun: {type: boolean}
     ReplaceHostRequest:
       type: object
       description: ReplaceHostRequest is the body of POST /v1/hosts/{name}/replaced.
@@ -5192,7 +5355,7 @@ components:
         spec: {$ref: '#/components/schemas/ClusterSpec', description: '`spec` and `tuned` are the cluster''s at the end of the series. They define a copy that needs an older version or whose source is purged, and the retention of a purged cluster''s backups.'}
         tuned: {type: object, additionalProperties: {type: string}}
         ended: {type: string, format: date-time, description: The rest is zero for the series that the cluster is writing to.}
-        endedBy: {type: string, enum: [restore, undo, upgrade, rollback, cutover, repository, purge, loss]}
+        endedBy: {type: string, enum: [restore, undo, upgrade, rollback, cutover, repository, purge, release, loss]}
         complete: {type: boolean, description: 'its primary had stopped, and all WAL up to then is archived'}
         added: {type: string, format: date-time, description: when it was recovered from another installation}
         expiry: {$ref: '#/components/schemas/Expiry', description: present while expired files remain to be deleted}
@@ -5370,7 +5533,7 @@ components:
         changed: {type: string, format: date-time, description: when a manifest was last applied to the existing cluster}
         keyChanged: {type: string, format: date-time, description: when its backups got another encryptionSecret}
         osUser: {type: integer, description: allocated by the store when the cluster is created}
-        port: {type: integer, description: PostgreSQL port on every host; allocated by the store}
+        port: {type: integer, description: 'PostgreSQL port on every host: that of the spec, or allocated by the store'}
         poolerPort: {type: integer, description: 'The ports of the enabled poolers, allocated by the store from the same range as `port`.'}
         replicaPoolerPort: {type: integer}
         otherPort: {type: integer, description: '`otherPort` is that of the other side of the last online upgrade, on which an instance runs until it has restarted.'}
@@ -5383,6 +5546,8 @@ components:
         restore: {$ref: '#/components/schemas/PendingRestore', description: present while a restore in place is being prepared}
         upgrade: {$ref: '#/components/schemas/Upgrade', description: changes without a new Revision until it replaces the data}
         migration: {$ref: '#/components/schemas/Migration', description: changes without a new Revision until a cutover}
+        transfer: {$ref: '#/components/schemas/Transfer', description: present during an adoption or release}
+        formerOwner: {$ref: '#/components/schemas/FormerOwner', description: present if the cluster was adopted}
         data: {$ref: '#/components/schemas/Data'}
         replaced: {type: array, items: {$ref: '#/components/schemas/Generation'}, description: 'the data that restores and upgrades have set aside, oldest first'}
     StatusResponse:
@@ -5467,7 +5632,8 @@ components:
         certificateFile: {type: string, description: 'empty: tls.crt'}
         privateKeyFile: {type: string, description: 'empty: tls.key'}
         caFile: {type: string, description: 'CAs of client certificates; empty: pgctl''s root'}
-        caSecretName: {type: string, description: 'holds `caFile`; empty: `secretName`'}
+        caSecretName: {type: string, description: 'holds `caFile` and `crlFile`; empty: `secretName`'}
+        crlFile: {type: string, description: revocation lists of the CAs in `caFile`}
     Tags:
       type: object
       description: Tags are per-instance options, modeled on Patroni's tags.
@@ -5539,6 +5705,20 @@ components:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         tokens: {type: array, items: {$ref: '#/components/schemas/TokenEntry'}, description: sorted by name}
+    Transfer:
+      type: object
+      description: 'A Transfer is a change of a cluster''s owner in progress: an adoption or a release. The members'' hosts carry out one step at a time. The cluster is pgctl''s exactly while it has instances, so one commit changes the owner.'
+      required: [kind, step, began, members]
+      properties:
+        kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete, scrub, restore-object, copy, adopt, release]}
+        step: {type: string, enum: [prepare, pause, disable, stop-primary, stop-standbys, start, verify, revert, check, shut-down, move-out, start-primary, start-standbys, resume, unknown]}
+        began: {type: integer, description: store index at which `step` began}
+        done: {type: array, items: {type: string}, description: hosts that have completed `step`}
+        scope: {type: string, description: as in FormerOwner; empty if the other side is plain PostgreSQL}
+        members: {type: array, items: {$ref: '#/components/schemas/Member'}, description: the primary first}
+        epoch: {type: integer, description: in which a release began}
+        failure: {type: string, description: '`failure` is why an adoption is being reverted.'}
+        primaryFound: {type: boolean, description: '`primaryFound` is true once the primary of a failed adoption is known to be stopped or within Patroni''s reach.'}
     UnarchivedWAL:
       type: object
       description: UnarchivedWAL is WAL that a stopped or former primary has left on its host. That host archives it, even after the instance was removed.
