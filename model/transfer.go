@@ -1,6 +1,7 @@
 package model
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -21,10 +22,21 @@ type Member struct {
 	Checkpoint  LSN         `json:"checkpoint,omitempty"` // the latest in pg_control, once an adoption has stopped it
 }
 
-// Slot returns the name of the replication slot that Patroni keeps for m, or "" for a plain server.
+// Slot returns the name of the replication slot that Patroni keeps for m, or "" for a plain server. The rule is that of
+// slot_name_from_member_name in Patroni 4.1.5.
 func (m Member) Slot() string {
-	name := strings.NewReplacer("-", "_", ".", "_").Replace(strings.ToLower(m.Name))
-	return name[:min(len(name), 63)]
+	var name strings.Builder
+	for _, r := range strings.ToLower(m.Name) {
+		switch {
+		case strings.ContainsRune("-._", r):
+			name.WriteByte('_')
+		case 'a' <= r && r <= 'z', '0' <= r && r <= '9':
+			name.WriteRune(r)
+		default:
+			fmt.Fprintf(&name, "u%04d", r)
+		}
+	}
+	return fmt.Sprintf("%.63s", name.String())
 }
 
 // A FormerOwner is what ran a cluster before pgctl adopted it.
@@ -41,6 +53,41 @@ func MemberOn(members []Member, host string) (Member, bool) {
 		return members[at], true
 	}
 	return Member{}, false
+}
+
+// AdoptedLeadership returns the first leadership of an adopted cluster. Its rule has only standbys that hold the
+// primary's shutdown checkpoint, and so every commit. Failover is paused, because a standby whose agent is faster than
+// the primary's would find its port closed.
+func (c *Cluster) AdoptedLeadership() Leadership {
+	owner := c.Status.FormerOwner
+	primary := owner.Members[0]
+	rule := SyncRule{Primary: primary.Incarnation, Version: 1}
+	for _, m := range owner.Members[1:] {
+		if m.Checkpoint == primary.Checkpoint && c.Spec.Acks() > 0 && !c.Spec.Tags[m.Instance].AsyncOnly() {
+			rule.Standbys = append(rule.Standbys, m.Incarnation)
+		}
+	}
+	slices.Sort(rule.Standbys)
+	rule.Acks = min(c.Spec.Acks(), len(rule.Standbys))
+
+	return Leadership{
+		Cluster:     c.Name,
+		Mode:        c.Spec.Durability.Mode,
+		Paused:      true,
+		Epoch:       1,
+		SteadyEpoch: 1,
+		Phase:       Steady,
+		Primary:     primary.Incarnation,
+		Rule:        rule,
+		SystemID:    owner.SystemID,
+		History: []TimelineRecord{{
+			Timeline: owner.Timeline,
+			Epoch:    1,
+			Primary:  primary.Incarnation,
+			State:    TimelineSteady,
+			Reason:   "cluster adopted",
+		}},
+	}
 }
 
 // A Transfer is a change of a cluster's owner in progress: an adoption or a release. The members' hosts carry out one

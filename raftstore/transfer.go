@@ -201,7 +201,7 @@ func (t *tx) takeOver(c *model.Cluster) {
 	c.Status.FormerOwner = &owner
 	c.Status.Reserved = nil
 
-	incoming := model.Generation{Leadership: adoptedLeadership(c)}
+	incoming := model.Generation{Leadership: c.AdoptedLeadership()}
 	incoming.Leadership.History[0].At = t.at
 	for n, m := range owner.Members {
 		incoming.Instances = append(incoming.Instances, model.Instance{
@@ -215,41 +215,6 @@ func (t *tx) takeOver(c *model.Cluster) {
 	}
 	t.swapGeneration(model.Generation{}, incoming)
 	t.resumeSeries(c, owner.SystemID) // if pgctl has had this cluster before
-}
-
-// adoptedLeadership returns the first leadership of an adopted cluster. Its rule has only standbys that hold the
-// primary's shutdown checkpoint, and so every commit. Failover is paused, because a standby whose agent is faster than
-// the primary's would find its port closed.
-func adoptedLeadership(c *model.Cluster) model.Leadership {
-	owner := c.Status.FormerOwner
-	primary := owner.Members[0]
-	rule := model.SyncRule{Primary: primary.Incarnation, Version: 1}
-	for _, m := range owner.Members[1:] {
-		if m.Checkpoint == primary.Checkpoint && c.Spec.Acks() > 0 && !c.Spec.Tags[m.Instance].AsyncOnly() {
-			rule.Standbys = append(rule.Standbys, m.Incarnation)
-		}
-	}
-	slices.Sort(rule.Standbys)
-	rule.Acks = min(c.Spec.Acks(), len(rule.Standbys))
-
-	return model.Leadership{
-		Cluster:     c.Name,
-		Mode:        c.Spec.Durability.Mode,
-		Paused:      true,
-		Epoch:       1,
-		SteadyEpoch: 1,
-		Phase:       model.Steady,
-		Primary:     primary.Incarnation,
-		Rule:        rule,
-		SystemID:    owner.SystemID,
-		History: []model.TimelineRecord{{
-			Timeline: owner.Timeline,
-			Epoch:    1,
-			Primary:  primary.Incarnation,
-			State:    model.TimelineSteady,
-			Reason:   "cluster adopted",
-		}},
-	}
 }
 
 // enableFailover also ends the wait of a new cluster for its standbys, since this one has clients.

@@ -15,26 +15,33 @@ func TestStartAfterLongStop(t *testing.T) {
 		o := Options{Seed: seed + 1, Instances: 3, Acks: int(seed % 2), Lease: seed%4 == 0}
 		o.WriteInterval, o.FaultInterval = 100*time.Millisecond, time.Hour
 		w := New(o)
-		runAs := func(desired model.DesiredState) {
-			now := w.raft.latest()
-			instances := slices.Clone(now.instances)
-			for i := range instances {
-				instances[i].Desired = desired
-			}
-			w.raft.amend(state{leadership: now.leadership, instances: instances})
-			w.replicate(w.raft.leader)
-			w.Run(w.now + time.Minute)
-		}
 		w.Run(w.now + time.Minute)
-		runAs(model.DesiredStopped)
+		w.runAs(model.DesiredStopped)
 		started := w.now
 		w.OnDecision = func(_ ha.View, d ha.Decision) {
 			if d.Next.Phase != model.Steady || d.Next.NextRule != nil {
 				t.Errorf("seed %d: the start caused %v", o.Seed, d.Events)
 			}
 		}
-		if runAs(model.DesiredRunning); w.oracle.lastAckAt < started || !w.healthy() || w.Violation() != "" {
+		w.runAs(model.DesiredRunning)
+		if w.oracle.lastAckAt < started || !w.healthy() || w.Violation() != "" {
 			t.Errorf("seed %d: the cluster did not recover; violation: %q", o.Seed, w.Violation())
 		}
 	}
+}
+
+// runAs gives all instances a minute to reach a desired state.
+func (w *World) runAs(desired model.DesiredState) {
+	w.setDesired(desired)
+	w.Run(w.now + time.Minute)
+}
+
+func (w *World) setDesired(desired model.DesiredState) {
+	now := w.raft.latest()
+	instances := slices.Clone(now.instances)
+	for i := range instances {
+		instances[i].Desired = desired
+	}
+	w.raft.amend(state{leadership: now.leadership, instances: instances})
+	w.replicate(w.raft.leader)
 }
