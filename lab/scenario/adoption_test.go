@@ -257,7 +257,13 @@ func (p *patroniLab) adoptDefaultCluster() {
 
 func (p *patroniLab) adoptRestore() {
 	p.on(p.spare, "sh", "-ec", `systemctl stop $(ps -o unit= $(pgrep -ox postgres))`) // frees the port
-	p.adoptDirectory("copy", p.dba(p.spare, "restore"))
+	dir := p.dba(p.spare, "restore")
+	out, err := p.run("adopt", "copy", "--host", p.spare.Name, "--data-dir", dir, "--team", "acme", "--yes")
+	if err == nil || !strings.Contains(out, ".pgpass") {
+		p.Fatalf("want a request for the superuser's password, got %v:\n%s", err, out)
+	}
+	p.dba(p.spare, "write-pgpass")
+	p.adoptDirectory("copy", dir)
 
 	if got := p.dba(p.spare, "sql", "SELECT name FROM marks WHERE n = 1", "app"); got != "in the archive" {
 		p.Errorf("the first mark is %q", got)

@@ -1,6 +1,8 @@
 package foreign
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +16,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/jackc/pgpassfile"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"golang.org/x/sys/unix"
@@ -26,12 +29,14 @@ import (
 
 // A login is one way in which a server may admit its superuser.
 type login struct {
-	network, address string
-	role, password   string
+	network, address, port string
+	role, password         string
 }
 
 // Connect opens a superuser's session with the server that runs in dataDir: as the directory's owner over its socket,
-// or with the credentials of p, which may be nil. Statements time out after a minute, and commits wait for no standby.
+// or with the password that p or the owner's .pgpass has. p may be nil. Statements time out after a minute, and commits
+// wait for no standby.
+//
 // It returns model.CodeUnavailable if the server does not run, and otherwise the errors of all attempts.
 func Connect(ctx context.Context, dataDir string, p *Patroni, database string) (*pgx.Conn, error) {
 	if _, _, _, running := (process.Local{}).Find(dataDir); !running { // another server may have its port by now
@@ -47,18 +52,33 @@ func Connect(ctx context.Context, dataDir string, p *Patroni, database string) (
 	}
 
 	roles := []string{config.DefaultSuperuser}
+	passwords := &pgpassfile.Passfile{}
 	if account, err := user.LookupId(fmt.Sprint(owner)); err == nil {
 		roles = append(roles, account.Username)
+		passwords = readPassfile(owner, account.HomeDir)
 	}
+
 	failures := fmt.Errorf("cannot log in as a superuser to the server in %s", dataDir)
 	for _, l := range logins(RealPath(dataDir), string(pidFile), slices.Compact(roles), p) {
+		l.password = cmp.Or(l.password, passwords.FindPassword("localhost", l.port, database, l.role))
 		conn, err := l.open(ctx, owner, database)
 		if err == nil {
 			return conn, nil
 		}
 		failures = fmt.Errorf("%w; %w", failures, err)
 	}
-	return nil, failures
+	return nil, model.Errorf(model.CodeRefused, "%v", failures).
+		WithHint("admit the superuser by peer, or put its password for localhost into ~/.pgpass of the directory's owner")
+}
+
+// readPassfile returns a user's .pgpass, which is empty if it cannot be read.
+func readPassfile(uid uint32, home string) *pgpassfile.Passfile {
+	text, _ := ReadFile(uid, filepath.Join(home, ".pgpass"))
+	passwords, err := pgpassfile.ParsePassfile(bytes.NewReader(text))
+	if err != nil {
+		return &pgpassfile.Passfile{}
+	}
+	return passwords
 }
 
 // logins returns what to try, in order. postmaster.pid has the port, the first socket directory and the first address.
@@ -82,10 +102,10 @@ func logins(dataDir, pidFile string, roles []string, p *Patroni) (all []login) {
 
 	for _, role := range roles {
 		if socketDir != "" {
-			all = append(all, login{"unix", socketDir + "/.s.PGSQL." + port, role, password})
+			all = append(all, login{"unix", socketDir + "/.s.PGSQL." + port, port, role, password})
 		}
 		if listen != "" {
-			all = append(all, login{"tcp", net.JoinHostPort(localAddress(listen), port), role, password})
+			all = append(all, login{"tcp", net.JoinHostPort(localAddress(listen), port), port, role, password})
 		}
 	}
 	return all
