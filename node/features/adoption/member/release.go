@@ -48,6 +48,9 @@ func (j *job) checkReturn(ctx context.Context) error {
 		if err := j.editConfig(ctx, change); err != nil {
 			return err
 		}
+		if err := j.awaitLeaderKey(ctx); err != nil { // now, rather than while clients wait
+			return err
+		}
 	}
 
 	j.record.PGData = j.PGData
@@ -188,7 +191,7 @@ func (j *job) startIfOurs(ctx context.Context) error {
 		}
 	}
 
-	return await(ctx, "PostgreSQL to accept connections", func() error {
+	return await(ctx, "PostgreSQL to accept connections (see its log, and journalctl -t postgres)", func() error {
 		return j.withSession(ctx, func(conn *pgx.Conn) error { return j.createMemberSlots(ctx, conn) })
 	})
 }
@@ -199,15 +202,20 @@ func (j *job) mayStart(ctx context.Context) (bool, error) {
 		return paused, err
 	}
 
-	// A stopped Patroni leaves its leader key behind for a while. One that does not expire has a new owner.
-	err = await(ctx, "the leader key to be free", func() error {
+	err = j.awaitLeaderKey(ctx)
+	return err == nil, err
+}
+
+// awaitLeaderKey waits until no other member holds it. A stopped Patroni leaves its key behind for a while. One that
+// does not expire has a new owner.
+func (j *job) awaitLeaderKey(ctx context.Context) error {
+	return await(ctx, "the leader key to be free", func() error {
 		leader, err := j.leader(ctx)
 		if err == nil && leader != "" && leader != j.self.Name {
 			return fmt.Errorf("%s holds it; if that is the primary now, run patronictl resume", leader)
 		}
 		return err
 	})
-	return err == nil, err
 }
 
 // createMemberSlots spares the standbys the wait until the primary's Patroni has noticed them.
@@ -220,8 +228,7 @@ func (j *job) createMemberSlots(ctx context.Context, conn *pgx.Conn) error {
 	}
 
 	_, err := conn.Exec(ctx, `select pg_create_physical_replication_slot(name, true) from unnest($1::text[]) name
-		where not pg_is_in_recovery() and name ~ '^[a-z0-9_]+$'
-			and name not in (select slot_name from pg_replication_slots)`, names)
+		where not pg_is_in_recovery() and name not in (select slot_name from pg_replication_slots)`, names)
 	return err
 }
 
