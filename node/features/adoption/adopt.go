@@ -1,9 +1,11 @@
 package adoption
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
 	"strings"
 
@@ -93,6 +95,7 @@ func (h handlers) newAdoption(ctx context.Context, request api.AdoptionRequest) 
 		plan.Owner.Members[n].Instance = fmt.Sprint(request.Name, "-", n)
 		plan.Owner.Members[n].Incarnation = node.NewIncarnation()
 	}
+	plan.Refusals = append(plan.Refusals, h.takenSecrets(found)...)
 	if len(plan.Refusals) == 0 && !plan.NeedsRecovery {
 		h.checkManifest(ctx, &found.Cluster, &plan)
 	}
@@ -128,6 +131,18 @@ func (h handlers) checkManifest(ctx context.Context, derived *model.Cluster, pla
 	}
 }
 
+// takenSecrets refuses to overwrite a secret, which another cluster may use. An earlier attempt has left an equal one.
+func (h handlers) takenSecrets(found survey.Result) (refusals []string) {
+	for name, data := range found.Secrets {
+		ref := secrets.Ref{Owner: found.Cluster.Owner(), Name: name}
+		stored, err := secrets.Open(h.Store, h.Store.State(), ref)
+		if err == nil && !maps.EqualFunc(stored, data, bytes.Equal) {
+			refusals = append(refusals, fmt.Sprintf("secret %s exists with another content; delete or correct it", ref))
+		}
+	}
+	return refusals
+}
+
 func (h handlers) storeSecrets(ctx context.Context, found survey.Result) error {
 	for name, data := range found.Secrets {
 		put, err := secrets.Seal(h.Store, secrets.Ref{Owner: found.Cluster.Owner(), Name: name}, data)
@@ -154,8 +169,8 @@ func (h handlers) apply(
 		Apply(ctx, "manifest", []byte(plan.Manifest), dryRun)
 }
 
-// addFormerOwner is the step of a plan that makes the creation of a cluster an adoption. It refuses an edited manifest
-// that does not fit the members.
+// addFormerOwner is the step of a plan that makes the creation of a cluster an adoption. The survey has checked the
+// manifest, but the installation's defaults have been added since.
 func addFormerOwner(p *feature.Plan) ([]string, error) {
 	if p.Current != nil {
 		if err := p.Current.CheckNoTransfer(); err != nil {
@@ -171,14 +186,8 @@ func addFormerOwner(p *feature.Plan) ([]string, error) {
 	switch want := &p.Wanted.Spec; {
 	case p.Current != nil || p.Wanted.Name != surveyed.Name:
 		return nil, model.Invalid("metadata.name", "must be %s, which must not exist yet", surveyed.Name)
-	case want.Version != have.Version:
-		return nil, model.Invalid("spec.postgresql.version", "must be %d until the cluster is adopted", have.Version)
-	case want.Instances != len(surveyed.Status.FormerOwner.Members):
-		return nil, model.Invalid("spec.numberOfInstances", "must be the number of members until they are adopted")
 	case want.Pool != have.Pool || want.WALVolume != have.WALVolume:
 		return nil, model.Invalid("spec.volume", "must name the pools that the data is in")
-	case want.Clone.Cluster != "", want.Standby.Enabled(), want.Import.Enabled():
-		return nil, model.Invalid("spec", "an adopted cluster can be no clone, standby cluster or import")
 	}
 
 	p.Wanted.Status.FormerOwner = surveyed.Status.FormerOwner

@@ -31,8 +31,8 @@ func (j *judgement) warnAboutChanges() {
 	for _, m := range j.members {
 		for _, s := range m.Server.Senders {
 			if !slices.ContainsFunc(j.members, func(m *member) bool { return m.Patroni != nil && m.Patroni.Name == s.Name }) {
-				j.warn("standby %q of %s is not adopted: it can go on streaming, but pgctl neither promotes it nor "+
-					"keeps others from doing so", s.Name, m)
+				j.warn("standby %q of %s is not adopted: it streams as long as pg_hba admits it, but pgctl neither "+
+					"promotes it nor keeps others from doing so", s.Name, m)
 			}
 		}
 		if m.Patroni != nil {
