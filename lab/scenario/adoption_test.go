@@ -208,6 +208,34 @@ func (p *patroniLab) startPatroniAgain() {
 	})
 }
 
+// TestAdoptionKeepsLogicalSlot has a consumer that is away from before the adoption until after the release.
+func TestAdoptionKeepsLogicalSlot(t *testing.T) {
+	requireAdoptionLab(t)
+	p := newPatroniLab(t, upstreamLayout)
+	const slot = `{"slots": {"changes": {"type": "logical", "database": "app", "plugin": "test_decoding"}}}`
+	p.must(p.callPatroni(p.primary(), http.MethodPatch, "/config", slot, nil))
+	p.installPgctl()
+	for _, h := range p.members {
+		p.awaitSQL(h, "SELECT slot_name FROM pg_replication_slots WHERE database = 'app'", "changes")
+	}
+	p.awaitPatroni()
+
+	p.mark("step 1")
+	p.adopt()
+	p.mark("step 2")
+	p.failOver()
+	p.wantPgctl()
+	p.mark("step 3")
+	p.release()
+	p.mark("step 4")
+
+	const consume = `SELECT string_agg(substring(data FROM 'step (.)'), '')
+		FROM pg_logical_slot_get_changes('changes', NULL, NULL)`
+	if got := p.dba(p.primary(), "sql", consume, "app"); got != "1234" {
+		t.Errorf("the consumer has received the steps %q, want 1234", got)
+	}
+}
+
 // TestAdoptionWithoutPatroni adopts Debian's default cluster, a restore by pgBackRest and an asynchronous cluster, and
 // leaves them as plain PostgreSQL. All of them have port 5432.
 func TestAdoptionWithoutPatroni(t *testing.T) {
