@@ -131,7 +131,10 @@ func (l *lane) keepUp(ctx context.Context, done <-chan struct{}) {
 
 // catchUp takes steps while they advance, for at most catchUpTime.
 func (l *lane) catchUp(ctx context.Context) {
-	for began := time.Now(); l.advanced && time.Since(began) < catchUpTime; {
-		l.step(ctx)
+	period, cancel := context.WithTimeout(ctx, catchUpTime)
+	defer cancel()
+
+	for l.advanced && period.Err() == nil {
+		l.step(ctx) // one that has begun may finish
 	}
 }
