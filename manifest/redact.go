@@ -37,6 +37,7 @@ func Redact(c *model.Cluster) *model.Cluster {
 
 func redactSpec(spec model.ClusterSpec) model.ClusterSpec {
 	spec.Parameters = redactParameters(spec.Parameters)
+	spec.Pooler.Parameters = redactParameters(spec.Pooler.Parameters)
 	spec.Clone = redactClone(spec.Clone)
 	spec.ArchiveCommand = redact.Command(spec.ArchiveCommand)
 
