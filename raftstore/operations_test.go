@@ -28,8 +28,10 @@ func wantedAdmission(requested, active model.OperationKind) model.Admission {
 	switch {
 	case both("delete", "delete"):
 		return model.AdmitAlongside
-	case requested == model.OpDelete:
+	case requested == model.OpDelete, both("release", repository+" scrub"):
 		return model.AdmitReplacing
+	case requested == model.OpRelease, both("adopt", "adopt release"):
+		return model.AdmitNever
 	case active == model.OpDelete, both("delete-backup clone move", "restore clone"), both("restore", "cutover"),
 		both("clone move cutover", "upgrade move cutover"), both("cutover restart switchover scrub", "restore"),
 		both("restore-object", "restore clone cutover"), both("delete-backup", "restore-object"),

@@ -135,6 +135,8 @@ func TestTeams(t *testing.T) {
 		{"ours-admin", "POST", "/v1/hosts/db1/drain", "", 403, "restricted to"},
 		{"ours-admin", "POST", "/v1/tokens", `{"name":"x","role":"admin"}`, 403, "restricted to"},
 		{"ours-admin", "DELETE", "/v1/clusters/shop?dryRun=true", "", 400, "nothing was changed"},
+		{"theirs-admin", "POST", "/v1/clusters/shop/release", "", 403, "restricted to"},
+		{"theirs-admin", "POST", "/v1/clusters/missing/release", "", 403, "restricted to"},
 		{"ours-admin", "GET", "/v1/snapshot", "", 403, "restricted to"},
 		{"ours-operator", "POST", "/v1/clusters/shop/switchover", "", 200, "requested"},
 	} {
@@ -147,7 +149,7 @@ func TestTeams(t *testing.T) {
 		}
 	}
 	forEachRoute(func(method, path string) {
-		if strings.HasPrefix(path, "/v1/clusters/shop/") && !strings.HasSuffix(path, "/endpoints") {
+		if rest, ok := strings.CutPrefix(path, "/v1/clusters/shop/"); ok && rest != "endpoints" && rest != "release" {
 			if w := apitest.DoWithAuth(h, "Bearer theirs-admin", method, path, ""); w.Code != http.StatusNotFound {
 				t.Errorf("%s %s by another team: %d %s", method, path, w.Code, w.Body)
 			}
