@@ -77,5 +77,6 @@ func (r *recoveryRound) release() {
 func (r *recoveryRound) adopt() {
 	r.do(r.releasedManifest, "adopt", r.name, "--host", r.released.Host, "--data-dir", r.released.DataDir,
 		"--team", "acme", "--file", "/dev/stdin", "--yes", operationTimeout)
+	r.released = model.Member{}
 	r.connectLedger() // the declared roles have new passwords
 }

@@ -214,6 +214,9 @@ func (r *recoveryRound) killDaemon(host string) (undo func()) {
 }
 
 func (r *recoveryRound) primaryHost() string {
+	if r.released.Host != "" {
+		return r.released.Host
+	}
 	if _, host := primaryOf(r.t, r.name); host != "" {
 		return host
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/redact"
@@ -160,7 +161,7 @@ func (j *judgement) checkManifest(c *model.Cluster) {
 		j.refuse("the manifest must have version %d and numberOfInstances %d; change them after the adoption",
 			derived.Spec.Version, derived.Spec.Instances)
 	}
-	if size, known := derived.Spec.InitDB["wal-segsize"]; known && cmp.Or(c.Spec.InitDB["wal-segsize"], "16") != size {
+	if size, known := derived.Spec.InitDB["wal-segsize"]; known && !fitsSegments(c.Spec.InitDB["wal-segsize"], size) {
 		j.refuse("spec.patroni.initdb must have wal-segsize %s, like the data", size)
 	}
 	if s := &c.Spec; s.Clone.Cluster != "" || s.Standby.Enabled() || s.Import.Enabled() || s.WALVolume.Pool != "" {
@@ -180,4 +181,11 @@ func (j *judgement) checkManifest(c *model.Cluster) {
 			j.refuse("%s %s is not installed on %s", r.Kind, r.Name, m.host.Name)
 		}
 	}
+}
+
+// fitsSegments reports whether the declared size of WAL segments suits the actual one, both in MB. Only a size above 16
+// must be declared, since other parameters depend on it; see config.Settings.WALSegmentMB.
+func fitsSegments(declared, actual string) bool {
+	size, _ := strconv.Atoi(actual)
+	return declared == actual || declared == "" && size <= 16
 }

@@ -214,3 +214,14 @@ func FuzzPatroniDocuments(f *testing.F) {
 		judgeAfter(func(p, _ *member) { _ = json.Unmarshal([]byte(text), p.Patroni) }, "")
 	})
 }
+
+func TestFitsSegments(t *testing.T) {
+	for _, c := range []struct {
+		declared, actual string
+		want             bool
+	}{{"", "4", true}, {"", "16", true}, {"", "64", false}, {"64", "64", true}, {"16", "4", false}} {
+		if got := fitsSegments(c.declared, c.actual); got != c.want {
+			t.Errorf("%+v: got %t", c, got)
+		}
+	}
+}
