@@ -96,7 +96,8 @@ func TestArchiveCommand(t *testing.T) {
 	eventually(t, "only the command is reported", func() (bool, string) {
 		status := readStatus(t, "ledger")
 		text := fmt.Sprintf("%+v", status.Problems)
-		return hasProblem(status.ClusterStatus, "archive-command-failing") && !strings.Contains(text, "is not being archived"), text
+		isReported := hasProblem(status.ClusterStatus, "archive-command-failing")
+		return isReported && !strings.Contains(text, "is not being archived"), text
 	})
 
 	killHost(t, host)

@@ -60,14 +60,8 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 		return nil, err
 	}
 
-	for _, path := range append([]string{BinaryPath}, q.Files...) {
-		sum, err := fileSum(path)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return nil, err
-		}
-		if err == nil {
-			f.Files[path] = sum
-		}
+	if err := f.sumFiles(append([]string{BinaryPath}, q.Files...)); err != nil {
+		return nil, err
 	}
 	f.InstalledSum = f.Files[BinaryPath]
 	f.PreviousSum, err = fileSum(PreviousBinaryPath)
@@ -112,6 +106,20 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 	f.Closed = ClosedPaths(slices.Concat(publicPaths, []string{q.DataDir}, q.Pools)...)
 	f.LacksXFS = !volume.HasXFS()
 	return f, nil
+}
+
+// sumFiles adds the checksums of those files that exist to f.Files.
+func (f *Facts) sumFiles(paths []string) error {
+	for _, path := range paths {
+		sum, err := fileSum(path)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		if err == nil {
+			f.Files[path] = sum
+		}
+	}
+	return nil
 }
 
 // freeBytes returns the space available in dir or its nearest existing ancestor.

@@ -96,7 +96,7 @@ func RunChild[Request, Update any](
 	return latest, fmt.Errorf("%w: %w", ErrInterrupted, err)
 }
 
-// RunAsRoot is like RunChild, for a job that manages the host. The job has none of the daemon's restrictions, the normal
+// RunAsRoot is like RunChild, for a job that manages the host. It has none of the daemon's restrictions, the normal
 // priorities, and may leave detached processes behind. Its last update is decoded into result, unless that is nil.
 func RunAsRoot(ctx context.Context, name string, args []string, request, result any) error {
 	c := Child{

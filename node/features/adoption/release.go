@@ -97,7 +97,9 @@ func planRelease(
 }
 
 // obstacles returns why a cluster cannot be released at all.
-func obstacles(c *model.Cluster, l *model.Leadership, instances []model.Instance, live []api.LiveStatus) (all []string) {
+func obstacles(
+	c *model.Cluster, l *model.Leadership, instances []model.Instance, live []api.LiveStatus,
+) (all []string) {
 	switch {
 	case c.Deleted != nil || c.Spec.Instances == 0 || l.Phase != model.Steady:
 		return []string{"it has no primary that takes writes"}

@@ -88,7 +88,8 @@ func (j *job) moveOut(context.Context) error {
 		if _, _, _, running := processes.Find(j.record.PGData); running {
 			return fmt.Errorf("PostgreSQL is still running in %s", j.record.PGData)
 		}
-		if err := syscall.Rename(j.record.PGData, j.self.DataDir); err != nil { // os.Rename refuses an empty directory
+		//nolint:forbidigo // only root can move it out, and userfs refuses to replace an empty directory
+		if err := syscall.Rename(j.record.PGData, j.self.DataDir); err != nil {
 			return fmt.Errorf("rename %s to %s: %w", j.record.PGData, j.self.DataDir, err)
 		}
 	}

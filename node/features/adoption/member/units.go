@@ -72,7 +72,8 @@ func reloadUnits(ctx context.Context, changed []string) error {
 }
 
 func activeUnits(ctx context.Context, units []string) []string {
-	return slices.DeleteFunc(slices.Clone(units), func(unit string) bool { return systemctl(ctx, "is-active", unit) != nil })
+	isInactive := func(unit string) bool { return systemctl(ctx, "is-active", unit) != nil }
+	return slices.DeleteFunc(slices.Clone(units), isInactive)
 }
 
 // systemctl applies a verb to units, if there are any.
