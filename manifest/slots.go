@@ -89,7 +89,8 @@ func (r *reader) checkSlots() {
 		at := r.at(slotsPath + "." + name)
 		switch {
 		case !slot.Logical():
-		case databases[slot.Database] == "" && slot.Database != "postgres":
+		// The manifest of an adopted or imported cluster declares none of its databases.
+		case len(databases) > 0 && databases[slot.Database] == "" && slot.Database != "postgres":
 			r.invalid(at, "database %q is in neither spec.databases nor spec.preparedDatabases", truncate(slot.Database))
 		case !config.LogicalDecodingEnabled(spec.Parameters):
 			r.problem(at, model.Errorf(model.CodeInvalid, "a logical slot needs logical decoding").
