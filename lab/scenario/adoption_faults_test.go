@@ -32,12 +32,13 @@ func TestAdoptionOfUnfitCluster(t *testing.T) {
 		p.on(h, "umount", "--lazy", patroniDataDir)
 	})
 	p.part("member lags", func(p *patroniLab) {
+		const startupProcess = "^postgres: .*startup"
 		roles := p.awaitPatroni()
-		p.dba(roles.async.host, "sql", "SELECT pg_wal_replay_pause()")
+		p.on(roles.async.host, "pkill", "-STOP", "-f", startupProcess) // Patroni would undo pg_wal_replay_pause
 		p.dba(roles.leader.host, "sql",
 			"SELECT pg_logical_emit_message(true, 'lag', ''), pg_switch_wal() FROM generate_series(1, 6)")
 		p.wantRefusal(p.members, "behind")
-		p.dba(roles.async.host, "sql", "SELECT pg_wal_replay_resume()")
+		p.on(roles.async.host, "pkill", "-CONT", "-f", startupProcess)
 	})
 	p.part("member is down", func(p *patroniLab) {
 		down := p.membersExcept(p.primary())[1] // never h1, which the command asks
