@@ -297,7 +297,7 @@ func (p *patroniLab) adoptRestore() {
 		p.Errorf("the first mark is %q", got)
 	}
 	p.underWrites(postgresAt(p.spare), func() {})
-	if got := p.on(p.spare, "find", hosts.SharedMount+"/pgbackrest", "-name", "*.history"); got != "" {
+	if got := p.on(p.spare, "find", hosts.SharedMount+"/pgbackrest/archive", "-name", "*.history"); got != "" {
 		p.Errorf("the copy has written to the archive of its source: %s", got)
 	}
 }

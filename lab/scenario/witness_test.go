@@ -64,12 +64,15 @@ func startBareLab(t *testing.T, name string, sites ...int) (*workstation, *hosts
 	requireLab(t)
 	lab, binary := startLab(t, hosts.Config{Name: labName(name), Sites: sites, Bare: true})
 	createAdmin(t, lab)
+
+	w := newWorkstation(t, containerTestbed{lab}, binary)
 	for _, h := range lab.Hosts() {
+		w.shell(h.Name, "true") // learns its key
 		if err := lab.InstallLocale(t.Context(), h); err != nil {
 			t.Fatal(err)
 		}
 	}
-	return newWorkstation(t, containerTestbed{lab}, binary), lab
+	return w, lab
 }
 
 // wantPrimaryOn waits until shop is predicted to survive any one loss, and checks where its primary is.
