@@ -2,6 +2,7 @@ package instance
 
 import (
 	"context"
+	"path/filepath"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
@@ -9,7 +10,8 @@ import (
 
 // moveIn gives the incarnation of an adopted member its data directory. That precedes its agent, which would report the
 // data as lost. Afterwards the instance is like any other.
-func moveIn(e env, state *stateStore, owner *model.FormerOwner) error {
+func moveIn(e env, state *stateStore, c *model.Cluster) error {
+	owner := c.Status.FormerOwner
 	if owner == nil || state.snapshot().local.SystemID != "" {
 		return nil
 	}
@@ -21,8 +23,29 @@ func moveIn(e env, state *stateStore, owner *model.FormerOwner) error {
 	if moved, err := e.pg.MoveIn(context.Background(), owner, m); err != nil || !moved {
 		return err
 	}
+	if isStandby := m.Host != owner.Members[0].Host; isStandby {
+		if err := ownSlotCopies(e, state, c.Spec.Slots); err != nil {
+			return err
+		}
+	}
+
 	return state.updateLocal(func(l *ha.Local) {
 		l.SystemID = owner.SystemID
 		l.MaxTimeline = owner.Timeline
 	})
+}
+
+// ownSlotCopies takes over the copies that Patroni keeps of its permanent logical slots. They would count as a user's
+// slots otherwise, which nobody advances.
+func ownSlotCopies(e env, state *stateStore, declared map[string]model.Slot) error {
+	copies := map[string]model.Epoch{}
+	for name, slot := range declared {
+		if slot.Logical() && e.pg.Files().Exists(filepath.Join(e.pg.PGData(), "pg_replslot", name)) {
+			copies[name] = hadCopy
+		}
+	}
+	if len(copies) == 0 {
+		return nil
+	}
+	return state.updateRuntime(func(rc *runtimeConfig) { rc.LogicalSlots = copies })
 }

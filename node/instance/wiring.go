@@ -117,7 +117,7 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 		deps.OnUnarchived() // see keepReplacedWAL
 	}
 
-	if err := moveIn(c.env, c.state, cluster.Status.FormerOwner); err != nil {
+	if err := moveIn(c.env, c.state, &cluster); err != nil {
 		return nil, err
 	}
 
