@@ -22,6 +22,10 @@ var currentSettings = []string{
 	"data_checksums", "fsync", "full_page_writes", "max_slot_wal_keep_size", "max_replication_slots", "max_wal_senders",
 }
 
+// unaffectedSQL matches the rows of pg_settings to which a restart makes no difference. Patroni removes the recovery
+// targets from the file at a promotion, so they are pending on every primary that has been a standby.
+const unaffectedSQL = `(source in ('command line', 'override') or name ~ '^recovery_target')`
+
 const stateSQL = `with wal as (select
 		case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_flush_lsn() end lsn)
 	select (pg_control_system()).system_identifier::text,
@@ -29,7 +33,7 @@ const stateSQL = `with wal as (select
 		then coalesce((select received_tli from pg_stat_wal_receiver where status = 'streaming'), 0)
 		else ` + wal.TimelineSQL + ` end,
 	(select json_object_agg(name, setting) from pg_settings where name = any($1)),
-	array(select name from pg_settings where pending_restart and source not in ('command line', 'override')),
+	array(select name from pg_settings where pending_restart and not ` + unaffectedSQL + `),
 	(select coalesce(last_failed_time > coalesce(last_archived_time, '-infinity'), false) from pg_stat_archiver),
 	(select json_agg(json_build_object('Name', r.application_name, 'Sync', sync_state in ('sync', 'quorum'),
 			'FlushLag', lsn - flush_lsn, 'ReplayLag', lsn - replay_lsn))
@@ -41,8 +45,8 @@ const stateSQL = `with wal as (select
 
 // badLinesSQL finds what has been edited and cannot be loaded. It omits the messages, which may quote secrets.
 const badLinesSQL = `select array(
-	select concat(sourcefile, ':', sourceline) from pg_file_settings f where error is not null
-		and not exists (select from pg_settings where name = f.name and source in ('command line', 'override'))
+	select concat(sourcefile, ':', sourceline) from pg_file_settings f where error !~ '"recovery_target'
+		and not exists (select from pg_settings where name = f.name and ` + unaffectedSQL + `)
 	union all select concat('pg_hba.conf:', line_number) from pg_hba_file_rules where type is null
 	union all select concat('pg_ident.conf:', line_number) from pg_ident_file_mappings where error is not null)`
 
