@@ -221,7 +221,8 @@ func (v view) start(r model.ClusterRepository, kind model.OperationKind, extra b
 	op.Instance = v.chooseInstance(r, op)
 
 	mustWait := func(o model.Operation) bool { return o.Active() && kind.During(o.Kind) != model.AdmitAlongside }
-	if op.Instance == "" || v.mayNotArchive(r) || slices.ContainsFunc(v.operations, mustWait) {
+	isBusy := slices.ContainsFunc(v.operations, mustWait) || v.cluster.CheckNoTransfer() != nil
+	if op.Instance == "" || v.mayNotArchive(r) || isBusy {
 		return model.Operation{}
 	}
 	return op
