@@ -3,8 +3,10 @@ package survey
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/redact"
@@ -169,6 +171,10 @@ func (j *judgement) checkManifest(c *model.Cluster) {
 	}
 	if c.Spec.Pool != derived.Spec.Pool && !j.fitsPool(c.Spec.Pool) {
 		j.refuse("the manifest's storage pool is not on the mount of every data directory")
+	}
+	if users := slices.Sorted(maps.Keys(c.Spec.Users)); len(users) > 0 {
+		j.warn("the roles in spec.users get new passwords, which locks their clients out; to keep them, remove %s",
+			strings.Join(users, ", "))
 	}
 
 	for _, m := range j.members {

@@ -201,6 +201,11 @@ func TestEditedManifest(t *testing.T) {
 		t.Errorf("the edited manifest was not taken: %+v", got)
 	}
 
+	got = judgeAfter(unchanged, derived+"  users: {app: []}\n")
+	if warnings := fmt.Sprint(got.Plan.Warnings); !strings.Contains(warnings, "new passwords") {
+		t.Errorf("warnings about a declared role: %s", warnings)
+	}
+
 	for from, to := range map[string]string{"shop": "other", `"15"`: `"16"`, "Instances: 2": "Instances: 3", "spec": "["} {
 		if judgeAfter(unchanged, strings.Replace(derived, from, to, 1)).Plan.Refusals == nil {
 			t.Errorf("a manifest with %s was not refused", to)
