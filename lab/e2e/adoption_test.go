@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -75,8 +76,19 @@ func (r *recoveryRound) release() {
 }
 
 func (r *recoveryRound) adopt() {
+	begun := time.Now()
 	r.do(r.releasedManifest, "adopt", r.name, "--host", r.released.Host, "--data-dir", r.released.DataDir,
 		"--team", "acme", "--file", "/dev/stdin", "--yes", operationTimeout)
 	r.released = model.Member{}
 	r.connectLedger() // the declared roles have new passwords
+	if r.Consumer {
+		r.feed.stop()
+		r.feed.start(r.t, debianBin, r.ledger.target(), "feed")
+	}
+
+	// Nobody has archived in between, so the cluster is as unprotected as a new one.
+	eventually(r.t, "a backup follows the adoption", func() (bool, string) {
+		list := readBackups(r.t, r.name)
+		return len(list.Backups) > 0 && list.Backups[len(list.Backups)-1].Finished.After(begun), toJSON(list)
+	})
 }

@@ -113,6 +113,12 @@ type receiver struct {
 // first, which can time out on a busy machine, so it is started again if it exits.
 func startReceiver(t testing.TB, bin, dsn, slot string) *receiver {
 	r := &receiver{file: filepath.Join(t.TempDir(), "changes")}
+	r.start(t, bin, dsn, slot)
+	return r
+}
+
+// start appends to what r has received so far. It must not be running.
+func (r *receiver) start(t testing.TB, bin, dsn, slot string) {
 	ctx, cancel := context.WithCancel(t.Context())
 
 	var running sync.WaitGroup
@@ -136,7 +142,6 @@ func startReceiver(t testing.TB, bin, dsn, slot string) *receiver {
 		running.Wait()
 	}
 	t.Cleanup(r.stop)
-	return r
 }
 
 // rows returns the values of the column n in the inserts into a table that have arrived.
