@@ -187,6 +187,16 @@ func NewClient(config func(host string) *tls.Config, explain func(error) error) 
 // Errors are of type *model.Error: the method's own error, CodeUnauthorized if a certificate is rejected, or
 // CodeUnavailable if no response arrives, in which case the method may or may not have run.
 func (c *Client) Call(ctx context.Context, address, method string, in, out any) error {
+	return c.call(ctx, address, method, http.Header{}, in, out)
+}
+
+// CallIdempotent is like [Client.Call] for a method that may run twice. net/http then repeats it if an idle connection
+// turns out to be dead, as after a reboot of the peer.
+func (c *Client) CallIdempotent(ctx context.Context, address, method string, in, out any) error {
+	return c.call(ctx, address, method, http.Header{"Idempotency-Key": nil}, in, out)
+}
+
+func (c *Client) call(ctx context.Context, address, method string, header http.Header, in, out any) error {
 	body, err := json.Marshal(in)
 	if err != nil {
 		return model.Errorf(model.CodeInternal, "%s: %v", method, err)
@@ -196,6 +206,7 @@ func (c *Client) Call(ctx context.Context, address, method string, in, out any) 
 	if err != nil {
 		return model.Errorf(model.CodeInvalid, "%s: %v", method, err)
 	}
+	request.Header = header
 
 	response, err := c.http.Do(request)
 	if err != nil {

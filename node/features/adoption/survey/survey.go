@@ -142,7 +142,7 @@ func (s *Surveyor) examineOn(ctx context.Context, state *raftstore.State, h mode
 	ctx, cancel := context.WithTimeout(ctx, examineTimeout)
 	defer cancel()
 	m := &member{host: h, taken: takenPorts(state, h.Name)}
-	return m, s.env.Peers.Call(ctx, h.API, methodExamine, t, &m.facts)
+	return m, s.env.Peers.CallIdempotent(ctx, h.API, methodExamine, t, &m.facts)
 }
 
 // hostAt returns the host with a name or IP address. Patroni may use another network or other names than pgctl.
@@ -158,7 +158,7 @@ func (s *Surveyor) hostAt(ctx context.Context, state *raftstore.State, address s
 	defer cancel()
 	has := make([]bool, len(hosts))
 	service.Each(hosts, func(n int, h model.Host) {
-		_ = s.env.Peers.Call(ctx, h.API, methodHasAddress, address, &has[n]) // one that is down could not be examined
+		_ = s.env.Peers.CallIdempotent(ctx, h.API, methodHasAddress, address, &has[n]) // it may be down
 	})
 	if n := slices.Index(has, true); n >= 0 && !slices.Contains(has[n+1:], true) {
 		return hosts[n], nil
