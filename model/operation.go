@@ -34,8 +34,8 @@ const (
 	OpRestoreObject OperationKind = "restore-object" // copies a database or table from the backups into the cluster
 	OpCopy          OperationKind = "copy"           // makes the subscriber of a migration ready for a cutover
 
-	OpAdopt   OperationKind = "adopt"   // takes over running servers where they are
-	OpRelease OperationKind = "release" // leaves a cluster to Patroni or systemd
+	OpAdopt   OperationKind = "adoption" // takes over running servers where they are
+	OpRelease OperationKind = "release"  // leaves a cluster to Patroni or systemd
 )
 
 // OperationMode is a variant of a kind of operation.

@@ -30,7 +30,7 @@ func wantedAdmission(requested, active model.OperationKind) model.Admission {
 		return model.AdmitAlongside
 	case requested == model.OpDelete, both("release", repository+" scrub"):
 		return model.AdmitReplacing
-	case requested == model.OpRelease, both("adopt", "adopt release"):
+	case requested == model.OpRelease, both("adoption", "adoption release"):
 		return model.AdmitNever
 	case active == model.OpDelete, both("delete-backup clone move", "restore clone"), both("restore", "cutover"),
 		both("clone move cutover", "upgrade move cutover"), both("cutover restart switchover scrub", "restore"),

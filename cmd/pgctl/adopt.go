@@ -85,6 +85,9 @@ func adopt(ctx context.Context, s *session, args []string) error {
 
 // planAdoption offers to start a stopped server, since only a running one can be examined.
 func (s *session) planAdoption(ctx context.Context, request api.AdoptionRequest) (api.AdoptionPlan, error) {
+	s.slowNotice.Stop()
+	s.slowNotice = startNotice(s.App.ErrWriter, "examining the servers ...")
+
 	request.DryRun = true
 	plan, err := s.api.Adopt(ctx, request)
 	if err != nil || !plan.NeedsRecovery || len(plan.Refusals) > 0 || s.Bool("dry-run") {

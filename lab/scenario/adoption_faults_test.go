@@ -161,7 +161,7 @@ func (p *patroniLab) interrupt(command []string, steps []model.TransferStep, fau
 	go func() { ended(c.Wait()) }()
 	limit := time.AfterFunc(slowly, func() { _ = c.Process.Kill() })
 
-	step := p.awaitStep(running, model.OperationKind(command[0]), steps)
+	step := p.awaitStep(running, steps)
 	if step != "" {
 		p.Logf("the fault comes at %q", step)
 		fault()
@@ -175,7 +175,7 @@ func (p *patroniLab) interrupt(command []string, steps []model.TransferStep, fau
 }
 
 // awaitStep returns the first of the steps that it sees in an active operation, or "" if ctx ends before that.
-func (p *patroniLab) awaitStep(ctx context.Context, kind model.OperationKind, steps []model.TransferStep) string {
+func (p *patroniLab) awaitStep(ctx context.Context, steps []model.TransferStep) string {
 	credentials, err := contexts.Load(filepath.Join(p.home, ".config/pgctl/config.toml"), "", true)
 	p.must(err)
 	server, err := client.New(client.Config{
@@ -188,7 +188,7 @@ func (p *patroniLab) awaitStep(ctx context.Context, kind model.OperationKind, st
 		list, _ := server.Operations(ctx, "shop", client.ReadOptions{}) // the cluster may not exist yet
 		for _, op := range list.Operations {
 			isCurrent := func(step model.TransferStep) bool { return op.Step == step.Describe() }
-			if op.Active() && op.Kind == kind && slices.ContainsFunc(steps, isCurrent) {
+			if op.Active() && slices.ContainsFunc(steps, isCurrent) {
 				return op.Step
 			}
 		}

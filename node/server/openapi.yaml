@@ -4646,7 +4646,7 @@ components:
         id: {type: integer}
         cluster: {type: string}
         team: {type: string, description: of the cluster}
-        kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete, scrub, restore-object, copy, adopt, release]}
+        kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete, scrub, restore-object, copy, adoption, release]}
         target: {type: string, description: 'what it acts on, such as a backup, an instance or a role'}
         mode: {type: string, enum: [full, keep, extra, slow, logical, repair], description: '`mode` is a variant of the kind, or empty.'}
         repository: {type: string, enum: [first, second], description: '`repository` is the one that a backup, drill, dump or deletion of a backup concerns.'}
@@ -5710,7 +5710,7 @@ components:
       description: 'A Transfer is a change of a cluster''s owner in progress: an adoption or a release. The members'' hosts carry out one step at a time. The cluster is pgctl''s exactly while it has instances, so one commit changes the owner.'
       required: [kind, step, began, members]
       properties:
-        kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete, scrub, restore-object, copy, adopt, release]}
+        kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete, scrub, restore-object, copy, adoption, release]}
         step: {type: string, enum: [prepare, pause, disable, stop-primary, stop-standbys, start, verify, revert, check, shut-down, move-out, start-primary, start-standbys, resume, unknown]}
         began: {type: integer, description: store index at which `step` began}
         done: {type: array, items: {type: string}, description: hosts that have completed `step`}
