@@ -258,6 +258,19 @@ func TestRequeueMarksCopiedSegments(t *testing.T) {
 	}
 }
 
+func TestRequeueRetiresTheEndOfAnEarlierTimeline(t *testing.T) {
+	w := newFixture(t)
+	w.write(name(1, 3), segment(3, 'a'))
+	w.write(name(2, 3), segment(3, 'b'))
+
+	h := model.TimelineHistory{{Timeline: 1, End: 3*size + 100}, {Timeline: 2, End: 3*size + 200}}
+	w.must(Requeue(userfs.Own, w.data, h, 0))
+	got, _ := filepath.Glob(statusFile(w.data, "*"))
+	if want := []string{statusFile(w.data, name(1, 3)+doneSuffix)}; !slices.Equal(got, want) {
+		t.Errorf("statuses = %v, want %v", got, want)
+	}
+}
+
 func FuzzNames(f *testing.F) {
 	f.Add("00000001000000A0000000FF", segment(1, 'a')[:wal.SegmentHeaderSize], int64(size))
 	f.Add("0000000A.history", []byte{}, int64(0))

@@ -120,6 +120,9 @@ func Requeue(files userfs.Files, data string, h model.TimelineHistory, from mode
 // markCopied gives a status to the complete segments that have none, because they came with the copy of the data
 // directory. PostgreSQL does so only when it would recycle them. Until then they would not be archived, and would keep
 // Backlog.From from advancing.
+//
+// What is left of an earlier timeline beyond its end is marked as done. PostgreSQL would archive it, and block the
+// archive if that has the whole segment, as after a restore in place.
 func markCopied(files userfs.Files, data string, h model.TimelineHistory, from model.LSN) error {
 	entries, err := files.ReadDir(filepath.Join(data, "pg_wal"))
 	if err != nil {
@@ -134,13 +137,16 @@ func markCopied(files userfs.Files, data string, h model.TimelineHistory, from m
 			continue
 		}
 		info, err := e.Info()
-		if err != nil || !wal.IsSegmentSize(info.Size()) || !inHistory(f, h, info.Size()) { // or recycled concurrently
+		if err != nil || !wal.IsSegmentSize(info.Size()) { // or recycled concurrently
 			continue
 		}
 
 		status := done
-		if f.End(info.Size()) > from {
+		switch isComplete := inHistory(f, h, info.Size()); {
+		case isComplete && f.End(info.Size()) > from:
 			status = ready
+		case !isComplete && f.Timeline >= h.Parent().Timeline: // the promotion deals with the current timeline
+			continue
 		}
 		file, err := files.OpenFile(status, os.O_WRONLY|os.O_CREATE, 0o600)
 		if err != nil {
