@@ -127,6 +127,9 @@ func (d *Data) uid(systemID string) string {
 	if d.Origin != nil {
 		return systemID + "-" + d.Origin.ID
 	}
+	if d.Adoption != "" {
+		return systemID + "-" + d.Adoption
+	}
 	return systemID
 }
 

@@ -45,6 +45,8 @@ type Status struct {
 type Data struct {
 	Origin  *Origin  `json:"origin,omitempty"`  // non-nil if the data stems from a clone, a restore or a standby
 	Cutover *Cutover `json:"cutover,omitempty"` // non-nil after pgctl cutover
+	// Adoption gives adopted data a series of its own, since an earlier one may belong to another branch of its history.
+	Adoption string `json:"adoption,omitempty"`
 
 	// Demoted is set while the data is a subscriber after it has taken writes. Its time is that of the cutover.
 	Demoted *RecoveryPoint `json:"demoted,omitempty"`

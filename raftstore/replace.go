@@ -99,6 +99,10 @@ var statusRules = []struct {
 		byRestore: moves, byUndo: moves, byUpgrade: cleared, byRollback: moves,
 		byCutover: moves, byStoreRestore: stays,
 	}},
+	{"Data.Adoption", rules{
+		byRestore: cleared, byUndo: moves, byUpgrade: cleared, byRollback: moves,
+		byCutover: moves, byStoreRestore: stays,
+	}},
 	{"Data.Cutover", rules{
 		byRestore: cleared, byUndo: moves, byUpgrade: cleared, byRollback: moves,
 		byCutover: moves, byStoreRestore: stays,

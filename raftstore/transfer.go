@@ -200,6 +200,7 @@ func (t *tx) takeOver(c *model.Cluster) {
 	owner.Members = c.Status.Transfer.Members
 	c.Status.FormerOwner = &owner
 	c.Status.Reserved = nil
+	c.Status.Data.Adoption = string(owner.Members[0].Incarnation)
 
 	incoming := model.Generation{Leadership: c.AdoptedLeadership()}
 	incoming.Leadership.History[0].At = t.at
@@ -214,7 +215,7 @@ func (t *tx) takeOver(c *model.Cluster) {
 		})
 	}
 	t.swapGeneration(model.Generation{}, incoming)
-	t.resumeSeries(c, owner.SystemID) // if pgctl has had this cluster before
+	t.resumeSeries(c, owner.SystemID)
 }
 
 // enableFailover also ends the wait of a new cluster for its standbys, since this one has clients.
