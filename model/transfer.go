@@ -16,6 +16,8 @@ type Member struct {
 	Unit string `json:"unit,omitempty"`
 	// OtherUnits must not run either while pgctl has the cluster, such as vip-manager.
 	OtherUnits []string `json:"otherUnits,omitempty"`
+	// VirtualIPs are the addresses that its vip-managers give to the primary.
+	VirtualIPs []string `json:"virtualIPs,omitempty"`
 
 	Instance    string      `json:"instance,omitempty"` // that it becomes, or was
 	Incarnation Incarnation `json:"incarnation,omitempty"`

@@ -142,12 +142,14 @@ func AddAddress(link int, addr netip.Addr) error {
 		binary.NativeEndian.PutUint32(lifetimes[4:], ^uint32(0))
 		attributes.Bytes(unix.IFA_CACHEINFO, lifetimes)
 	}
-	return changeAddress(unix.RTM_NEWADDR, netlink.Create|netlink.Excl, link, addr, attributes)
+
+	a := Address{Link: link, Prefix: netip.PrefixFrom(addr, addr.BitLen())}
+	return changeAddress(unix.RTM_NEWADDR, netlink.Create|netlink.Excl, a, attributes)
 }
 
-// RemoveAddress removes an address that AddAddress has added. It is no error if that is already gone.
-func RemoveAddress(link int, addr netip.Addr) error {
-	err := changeAddress(unix.RTM_DELADDR, 0, link, addr, netlink.NewAttributeEncoder())
+// RemoveAddress removes one of [Addresses]. It is no error if that is already gone.
+func RemoveAddress(a Address) error {
+	err := changeAddress(unix.RTM_DELADDR, 0, a, netlink.NewAttributeEncoder())
 	if errors.Is(err, unix.EADDRNOTAVAIL) {
 		return nil
 	}
@@ -155,8 +157,9 @@ func RemoveAddress(link int, addr netip.Addr) error {
 }
 
 func changeAddress(
-	kind netlink.HeaderType, flags netlink.HeaderFlags, link int, addr netip.Addr, attributes *netlink.AttributeEncoder,
+	kind netlink.HeaderType, flags netlink.HeaderFlags, a Address, attributes *netlink.AttributeEncoder,
 ) error {
+	addr := a.Prefix.Addr()
 	attributes.Bytes(unix.IFA_LOCAL, addr.AsSlice())
 	attributes.Bytes(unix.IFA_ADDRESS, addr.AsSlice())
 	encoded, err := attributes.Encode()
@@ -164,7 +167,7 @@ func changeAddress(
 		return err
 	}
 
-	header := binary.NativeEndian.AppendUint32([]byte{familyOf(addr), byte(addr.BitLen()), 0, 0}, uint32(link))
+	header := binary.NativeEndian.AppendUint32([]byte{familyOf(addr), byte(a.Prefix.Bits()), 0, 0}, uint32(a.Link))
 	_, err = execute(unix.NETLINK_ROUTE, kind, netlink.Acknowledge|flags, append(header, encoded...))
 	return err
 }

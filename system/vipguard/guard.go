@@ -58,7 +58,7 @@ func Release(a netif.Address, reason string, log *slog.Logger) error {
 	if err := netif.ResetConnections(addr); err != nil {
 		log.Warn("failed to reset the connections of a virtual IP before removing it", "address", addr, "error", err)
 	}
-	if err := netif.RemoveAddress(a.Link, addr); err != nil {
+	if err := netif.RemoveAddress(a); err != nil {
 		return fmt.Errorf("remove %s: %w", addr, err)
 	}
 

@@ -86,7 +86,8 @@ func (s supervisor) judge(state *raftstore.State, c *model.Cluster, age time.Dur
 		return "", isOpen || age > startTimeout || s.HostStatus()[primary.Host].State == model.HostUnreachable
 	case model.StepVerify:
 		status := s.status(state, c)
-		if status.WithoutWarnings().Health == api.LevelHealthy {
+		l, _ := state.Leadership(c.Name) // a switchover hides other problems
+		if l.Phase == model.Steady && status.WithoutWarnings().Health == api.LevelHealthy {
 			return "", true
 		}
 		return status.Summary, age > verifyTimeout

@@ -14,6 +14,7 @@ import (
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/foreign"
 	"github.com/pgctl/pgctl/postgres/wal"
+	"github.com/pgctl/pgctl/system/netif"
 )
 
 const hasAgentRoleSQL = "select exists (select from pg_roles where rolname = '" + config.AgentRole + "')"
@@ -141,7 +142,7 @@ func (j *job) stopPrimary(ctx context.Context) error {
 	}
 
 	var both errgroup.Group
-	both.Go(func() error { return systemctl(ctx, "stop", j.units()...) })
+	both.Go(func() error { return j.stopUnits(ctx) })
 	both.Go(func() error { return j.awaitShutdown(ctx) })
 	j.result.HasPrimary = true
 	return both.Wait()
@@ -162,7 +163,22 @@ func (j *job) stopStandby(ctx context.Context) error {
 	if err := j.beginShutdown(ctx); err != nil {
 		return err
 	}
-	return errors.Join(j.awaitShutdown(ctx), systemctl(ctx, "stop", j.units()...))
+	return errors.Join(j.awaitShutdown(ctx), j.stopUnits(ctx))
+}
+
+// stopUnits also removes the addresses that vip-manager leaves behind, because pgctl takes none that is in use.
+func (j *job) stopUnits(ctx context.Context) error {
+	if err := systemctl(ctx, "stop", j.units()...); err != nil || len(j.self.VirtualIPs) == 0 {
+		return err
+	}
+
+	present, err := netif.Addresses()
+	for _, a := range present {
+		if slices.Contains(j.self.VirtualIPs, a.Prefix.Addr().String()) {
+			err = errors.Join(err, netif.RemoveAddress(a))
+		}
+	}
+	return err
 }
 
 // revert starts what ran before. It leaves a member of Patroni stopped: only Patroni knows whether that may still be

@@ -100,6 +100,9 @@ func (j *judgement) owner() model.FormerOwner {
 		}
 		for _, c := range m.Companions {
 			out.OtherUnits = append(out.OtherUnits, c.Unit)
+			if c.VirtualIP != "" {
+				out.VirtualIPs = append(out.VirtualIPs, c.VirtualIP)
+			}
 		}
 		o.Members = append(o.Members, out)
 	}
