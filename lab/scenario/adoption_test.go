@@ -236,6 +236,37 @@ func TestAdoptionKeepsLogicalSlot(t *testing.T) {
 	}
 }
 
+// TestAdoptionWithVIPManager has clients at a virtual IP. Under pgctl, the team changes a parameter that ALTER SYSTEM
+// had set, adds a pooler, and gives pgBackRest the new path.
+func TestAdoptionWithVIPManager(t *testing.T) {
+	const virtualIP = "10.77.1.50"
+	requireAdoptionLab(t)
+	p := newPatroniLab(t, vipLayout)
+	for _, h := range p.members {
+		p.dba(h, "sql", "ALTER SYSTEM SET work_mem = '9MB'")
+		p.dba(h, "sql", "SELECT pg_reload_conf()")
+		p.dba(h, "start-vip-manager", virtualIP)
+	}
+	p.installPgctl()
+
+	p.underWrites(virtualIP+":5432", p.adopt)
+	edited := strings.Replace(p.output("show", "shop", "--manifest"), "work_mem: 9MB", "work_mem: 11MB", 1)
+	p.mustRun("apply", "-f", p.write("shop.yaml", edited+"  enableConnectionPooler: true\n"), "--wait")
+	for _, h := range p.members {
+		p.on(h, "sed", "-i", "s|^pg1-path=.*|pg1-path=/var/lib/pgctl/pgdata/shop|", "/etc/pgbackrest.conf")
+	}
+	p.dba(p.primary(), "pgbackrest", "backup")
+	p.underWrites(virtualIP+":5432", func() { p.mustRun("switchover", "shop", "--wait") })
+	p.wantPgctl()
+
+	p.underWrites(virtualIP+":5432", p.release)
+	primary := p.primary()
+	p.awaitSQL(primary, "SHOW work_mem", "11MB")
+	p.awaitSQL(primary, "SELECT rolname FROM pg_roles WHERE rolname ~ '^pgctl'", "")
+	segment := p.dba(primary, "sql", "SELECT pg_walfile_name(pg_switch_wal())")
+	p.awaitSQL(primary, "SELECT last_archived_wal FROM pg_stat_archiver", segment)
+}
+
 // TestAdoptionWithoutPatroni adopts Debian's default cluster, a restore by pgBackRest and an asynchronous cluster, and
 // leaves them as plain PostgreSQL. All of them have port 5432.
 func TestAdoptionWithoutPatroni(t *testing.T) {

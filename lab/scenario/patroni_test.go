@@ -33,6 +33,7 @@ type patroniLayout string
 const (
 	debianLayout   patroniLayout = "debian"   // 3.0.2
 	upstreamLayout patroniLayout = "upstream" // the version in Debian unstable
+	vipLayout      patroniLayout = "vip"      // like upstream, and ready for vip-manager
 )
 
 const (
@@ -119,11 +120,11 @@ func (p *patroniLab) part(name string, test func(*patroniLab)) {
 }
 
 func (p *patroniLab) copySoftware(h hosts.Host, layout patroniLayout) {
-	for _, name := range []string{"patroni", "pgbackrest"} {
-		c := exec.CommandContext(p.Context(), "cp", "-a", "--parents", testCache+"/unstable-"+name, h.Root())
+	for _, name := range []string{"unstable-patroni", "unstable-pgbackrest", "vip-manager"} {
+		c := exec.CommandContext(p.Context(), "cp", "-a", "--parents", testCache+"/"+name, h.Root())
 		c.Dir = "/" // cp looks the parents up from there
 		if out, err := c.CombinedOutput(); err != nil {
-			p.Fatalf("run scripts/install-unstable %s: %v: %s", name, err, out)
+			p.Fatalf("run scripts/install-test-deps unstable: %v: %s", err, out)
 		}
 	}
 

@@ -82,7 +82,7 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 		return nil, err
 	}
 	pg.HostCertificates = func() bool { return c.cluster.spec().HasHostCertificates() }
-	pg.DataLink = func() string { return deps.dataLink(c.cluster.get()) }
+	pg.DataLink = func() string { return DataLink(deps.Disks.defaultRoot, c.cluster.get()) }
 	if deps.Source.Groups != nil {
 		pg.Groups = func() []uint32 { return deps.Source.Groups(c.cluster.get()) }
 	}
@@ -126,12 +126,12 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 	return c, nil
 }
 
-// dataLink returns the path by which the team's backup tool finds the data of any instance of c, or "".
-func (d Deps) dataLink(c *model.Cluster) string {
+// DataLink returns the path by which the team's backup tool finds the data of any instance of c, or "".
+func DataLink(dataDir string, c *model.Cluster) string {
 	if c.Spec.ArchiveCommand == "" {
 		return ""
 	}
-	return filepath.Join(d.Disks.defaultRoot, "pgdata", c.Name)
+	return filepath.Join(dataDir, "pgdata", c.Name)
 }
 
 func (c *components) connect(deps Deps) {

@@ -76,7 +76,11 @@ func planRelease(
 		plan.Refusals = append(plan.Refusals, obstaclesForPatroni(owner, l, instances)...)
 		plan.Warnings = []string{
 			"Patroni gets the parameters and slots that have changed; its pg_hba, passwords and durability are its own",
-			"what pgctl has provided ends: its backups, pooler, virtual IPs and DNS names; existing backups stay",
+			"what pgctl has provided ends: its backups, pooler, own virtual IPs and DNS names; existing backups stay",
+		}
+		if c.Spec.ArchiveCommand != "" {
+			plan.Warnings = append(plan.Warnings,
+				"archiving goes on, but your tool's backups need the former data directory again (pg1-path in pgBackRest)")
 		}
 	}
 

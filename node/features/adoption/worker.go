@@ -14,6 +14,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/adoption/member"
 	"github.com/pgctl/pgctl/node/features/adoption/plain"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
 	"github.com/pgctl/pgctl/system/process"
@@ -97,6 +98,7 @@ func (w worker) doStep(ctx context.Context, c *model.Cluster) (result member.Res
 	postgres, _ := (&model.Host{Postgres: w.Postgres.Versions()}).Installation(c.Spec.Version)
 	request := member.Request{Cluster: *c, Host: w.Config.Name, RecordFile: w.recordFile(c), Bin: postgres.Bin}
 	request.Units = w.Postgres.Units
+	request.DataLink = instance.DataLink(w.Config.DataDir, c)
 	if t.In(model.StepCheck) {
 		if err := w.describeInstance(&request, self); err != nil {
 			return result, err

@@ -30,6 +30,7 @@ type Request struct {
 	Cluster    model.Cluster
 	Host       string
 	RecordFile string // where the host keeps what it needs to give the member back
+	DataLink   string // by which the team's backup tool finds the data, or ""
 	Bin        string // the programs of the cluster's PostgreSQL version
 	Units      bool   // the daemon runs under systemd
 
@@ -164,7 +165,11 @@ func (j *job) files() userfs.Files { return userfs.OwnerOf(j.self.DataDir) }
 
 // withSession calls do with a superuser's session whose commits wait for no standby.
 func (j *job) withSession(ctx context.Context, do func(*pgx.Conn) error) error {
-	conn, err := foreign.Connect(ctx, j.self.DataDir, j.record.Patroni, "postgres")
+	return j.withSessionIn(ctx, "postgres", do)
+}
+
+func (j *job) withSessionIn(ctx context.Context, database string, do func(*pgx.Conn) error) error {
+	conn, err := foreign.Connect(ctx, j.self.DataDir, j.record.Patroni, database)
 	if err != nil {
 		return err
 	}

@@ -9,12 +9,14 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/features/adoption/plain"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
@@ -103,11 +105,21 @@ func (j *job) moveOut(context.Context) error {
 	if err := j.restoreConfiguration(); err != nil {
 		return err
 	}
-	if err := j.retireIncarnation(); err != nil {
+	if err := errors.Join(j.redirectDataLink(), j.retireIncarnation()); err != nil {
 		return err
 	}
 	j.record.MovedOut = true
 	return j.save()
+}
+
+// redirectDataLink keeps a backup tool archiving that has been given the link as the data directory.
+func (j *job) redirectDataLink() error {
+	if j.DataLink == "" || !userfs.Own.Exists(filepath.Dir(j.DataLink)) {
+		return nil
+	}
+
+	_ = userfs.Own.Remove(j.DataLink) // if it remains, Symlink fails
+	return errors.Join(userfs.Own.Symlink(j.self.DataDir, j.DataLink), userfs.Own.SyncDirs(filepath.Dir(j.DataLink)))
 }
 
 // retireIncarnation keeps the logs and state files where no later instance of that name takes them for its own.
@@ -123,12 +135,17 @@ func (j *job) restoreConfiguration() error {
 	files := j.files()
 	for path, text := range j.record.Files {
 		current, _ := files.ReadFile(path) // it may be missing
+		isAuto := filepath.Base(path) == "postgresql.auto.conf"
+		if isAuto { // it would override what Patroni is told
+			text = withoutParameters(text, model.ChangedParameters(j.record.Parameters, j.Cluster.Spec.Parameters))
+		}
+
 		switch {
 		case path == j.self.ConfigFile:
 			text = append(slices.Clone(text), j.overrides()...)
 		case bytes.HasPrefix(current, text) && current != nil:
 			continue
-		case filepath.Base(path) == "postgresql.auto.conf": // pgctl has removed what the manifest declares
+		case isAuto: // pgctl has removed what the manifest declares
 			text = slices.Concat(text, current)
 		}
 
@@ -141,6 +158,17 @@ func (j *job) restoreConfiguration() error {
 		}
 	}
 	return nil
+}
+
+// withoutParameters removes from a file of ALTER SYSTEM the lines that set the named parameters.
+func withoutParameters(text []byte, names []string) (kept []byte) {
+	for line := range bytes.Lines(text) {
+		name, _, _ := strings.Cut(string(line), "=")
+		if !slices.Contains(names, strings.ToLower(strings.TrimSpace(name))) {
+			kept = append(kept, line...)
+		}
+	}
+	return kept
 }
 
 // overrides returns the lines that fit the saved postgresql.conf to today's role and limits, until Patroni writes it.
@@ -242,10 +270,10 @@ func (j *job) resumeReleased(ctx context.Context) error {
 
 	if j.isPrimary {
 		j.awaitStandbys(ctx)
-		if err := j.withSession(ctx, func(conn *pgx.Conn) error { return dropRoles(ctx, conn) }); err != nil {
+		if err := j.setPaused(ctx, false); err != nil {
 			return err
 		}
-		if err := j.setPaused(ctx, false); err != nil {
+		if err := j.withSession(ctx, func(conn *pgx.Conn) error { return j.dropRoles(ctx, conn) }); err != nil {
 			return err
 		}
 	}
@@ -270,19 +298,43 @@ func (j *job) awaitStandbys(ctx context.Context) {
 	})
 }
 
-// dropRoles drops pgctl's roles on a primary. One that owns objects, such as extensions, stays without its login.
-func dropRoles(ctx context.Context, conn *pgx.Conn) error {
-	rows, _ := conn.Query(ctx, "select rolname from pg_roles where rolname = any ($1) and not pg_is_in_recovery()",
-		[]string{config.ReplicationRole, config.RescueRole, config.AgentRole})
-	roles, err := pgx.CollectRows(rows, pgx.RowTo[string])
+// dropRoles drops pgctl's roles on a primary, and gives their objects to the superuser. One that has objects in a
+// database that admits no connection stays, without its login.
+func (j *job) dropRoles(ctx context.Context, conn *pgx.Conn) error {
+	const sql = `select rolname, array(select datname from pg_database d
+			where datname = current_database() or d.oid in (select dbid from pg_shdepend where refobjid = r.oid))
+		from pg_roles r where rolname = any ($1) and not pg_is_in_recovery()`
+	rows, _ := conn.Query(ctx, sql, []string{config.ReplicationRole, config.RescueRole, config.AgentRole})
+	roles, err := pgx.CollectRows(rows, pgx.RowToStructByPos[ownRole])
 
 	for _, role := range roles {
-		drop := fmt.Sprintf("reassign owned by %s to current_user; drop owned by %[1]s; drop role %[1]s", role)
-		if _, dropErr := conn.Exec(ctx, drop); dropErr != nil {
-			_, alterErr := conn.Exec(ctx, "alter role "+role+" nologin password null")
+		if j.dropRole(ctx, conn, role) != nil {
+			_, alterErr := conn.Exec(ctx, "alter role "+role.Name+" nologin password null")
 			err = errors.Join(err, alterErr)
 		}
 	}
+	return err
+}
+
+// ownRole is a role of pgctl, with the databases in which it may have objects or privileges.
+type ownRole struct {
+	Name      string
+	Databases []string
+}
+
+func (j *job) dropRole(ctx context.Context, conn *pgx.Conn, role ownRole) error {
+	disown := fmt.Sprintf("set lock_timeout = '1s'; reassign owned by %s to current_user; drop owned by %[1]s", role.Name)
+	for _, database := range role.Databases {
+		err := j.withSessionIn(ctx, database, func(conn *pgx.Conn) error {
+			_, err := conn.Exec(ctx, disown)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+
+	_, err := conn.Exec(ctx, "drop role "+role.Name)
 	return err
 }
 
