@@ -171,6 +171,9 @@ func (r *reader) checkPooler() {
 		r.warn(r.at("spec.patroni.pg_hba"), "must admit pooled connections from the cluster's hosts; "+
 			"the pooler itself admits the clients in spec.allowedSourceRanges")
 	}
+	if len(spec.HBA) > 0 && len(spec.SourceRanges) == 0 {
+		r.warn(r.at("spec.allowedSourceRanges"), "is empty, so the pooler rejects clients on other hosts")
+	}
 }
 
 // unlessDefault returns the zero value in place of a default, which Encode then omits.

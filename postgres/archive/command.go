@@ -68,11 +68,12 @@ func (w lossyWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// errorLine returns the first line of output that mentions an error, or else the last.
+// errorLine returns the first line of output that mentions an error, or else the last. One that ends with a colon is
+// joined with the next, where pgBackRest has the cause.
 func errorLine(output string) string {
 	found := "no output"
-	for line := range strings.Lines(strings.TrimSpace(output)) {
-		found = strings.TrimSpace(line)
+	for line := range strings.Lines(strings.ReplaceAll(strings.TrimSpace(output), ":\n", ": ")) {
+		found = strings.Join(strings.Fields(line), " ")
 		if strings.Contains(strings.ToLower(line), "error") {
 			break
 		}

@@ -212,7 +212,11 @@ func (r request) offer(c *model.Cluster) (offer model.ClusterSpec, warnings []st
 	offer = Offered(r.State.SettingValue)
 	offer.Backup.Repository = r.Repository
 	if c.Status.FormerOwner != nil { // an adoption changes neither its addresses nor its parameters
-		return model.ClusterSpec{Backup: offer.Backup}, nil
+		if offer.Backup.Enabled() && c.Spec.Backup.Repository == (model.Repository{}) {
+			warnings = append(warnings, "pgctl will back the cluster up to the default repository right away; "+
+				"spec.pgctl.backup.repository: none declines that")
+		}
+		return model.ClusterSpec{Backup: offer.Backup}, warnings
 	}
 	if len(c.Spec.HBA) > 0 { // its owner has decided who may connect
 		offer.SourceRanges = nil

@@ -18,8 +18,8 @@ func (j *judgement) warnAboutChanges() {
 	j.warn("%s and the server log move into pgctl's storage pool; update what names their paths, such as backup jobs",
 		primary.Directory.Path)
 	if strings.Contains(j.Cluster.Spec.ArchiveCommand, "pgbackrest") {
-		j.warn("pgBackRest goes on archiving, but its backups need pg1-path set to pgdata/%s in pgctl's data_dir",
-			j.Cluster.Name)
+		j.warn("pgBackRest goes on archiving, but its backups need pg1-path=/var/lib/pgctl/pgdata/%s "+
+			"(with the default data_dir)", j.Cluster.Name)
 	}
 	if primary.Patroni == nil && primary.Server.Current["synchronous_standby_names"] != "" {
 		j.warn("commits will no longer wait for synchronous_standby_names; add instances to get synchronous standbys")
@@ -43,7 +43,7 @@ func (j *judgement) warnAboutChanges() {
 
 func (j *judgement) warnAboutPatroni(m *member) {
 	p := m.Patroni
-	j.warn("Patroni's keys in the DCS will expire; patronictl, and whatever else reads them, will see no members")
+	j.warn("the members' keys in the DCS will expire, so patronictl will list none; keep the other keys")
 	if p.Callbacks || len(p.Config.PostgreSQL.Callbacks) > 0 {
 		j.warn("Patroni's callbacks, pre_promote and before_stop will no longer run; see pgctl's webhooks and virtual IPs")
 	}
