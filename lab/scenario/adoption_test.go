@@ -37,13 +37,13 @@ func requireAdoptionLab(t *testing.T) {
 func TestAdoptionAndRelease(t *testing.T) {
 	requireAdoptionLab(t)
 	for _, layout := range []patroniLayout{debianLayout, upstreamLayout} {
-		t.Run(string(layout), func(t *testing.T) { newPatroniLab(t, layout).thereAndBack(layout) })
+		t.Run(string(layout), func(t *testing.T) { newPatroniLab(t, layout).thereAndBack() })
 	}
 }
 
-func (p *patroniLab) thereAndBack(layout patroniLayout) {
+func (p *patroniLab) thereAndBack() {
 	p.undisturbed(p.installPgctl)
-	p.part("dry run", func(p *patroniLab) { p.undisturbed(func() { p.checkPlan(layout) }) })
+	p.part("dry run", func(p *patroniLab) { p.undisturbed(p.checkPlan) })
 	marks := []mark{p.mark("before the adoption")}
 
 	p.part("adopt", func(p *patroniLab) { p.inPlace(p.adopt) })
@@ -83,7 +83,7 @@ func (p *patroniLab) undisturbed(action func()) {
 	p.wantPatroni()
 }
 
-func (p *patroniLab) checkPlan(layout patroniLayout) {
+func (p *patroniLab) checkPlan() {
 	plan := p.mustRun(p.adoptCommand("--dry-run")...)
 	p.Log(plan)
 	for _, want := range []string{"numberOfInstances: 3", "work_mem", "archive-push", "receiver"} {
@@ -91,7 +91,7 @@ func (p *patroniLab) checkPlan(layout patroniLayout) {
 			p.Errorf("the plan lacks %q", want)
 		}
 	}
-	if layout == debianLayout && !strings.Contains(plan, "checksums") {
+	if p.layout == debianLayout && !strings.Contains(plan, "checksums") {
 		p.Error("the plan does not say that checksums are off")
 	}
 	if strings.Contains(plan, "super-secret") || strings.Contains(plan, "rep-pass") {
@@ -135,7 +135,7 @@ func (p *patroniLab) inPlace(transfer func()) (pause time.Duration) {
 	if got := p.dba(primary, "sql", timelineQuery); got != timeline {
 		p.Errorf("the timeline has changed from %s to %s", timeline, got)
 	}
-	if certificate != nil && !bytes.Equal(certificate, p.certificate(primary)) {
+	if p.layout == debianLayout && !bytes.Equal(certificate, p.certificate(primary)) { // the others have none
 		p.Error("the server's certificate has changed")
 	}
 	p.awaitSQL(primary, "SELECT slot_name FROM pg_replication_slots WHERE NOT active", "receiver")

@@ -64,6 +64,7 @@ listen shop
 type patroniLab struct {
 	*workstation
 	lab     *hosts.Lab
+	layout  patroniLayout
 	members []hosts.Host // h1 to h3
 	spare   hosts.Host   // h4, which runs etcd
 }
@@ -76,6 +77,7 @@ func newPatroniLab(t *testing.T, layout patroniLayout) *patroniLab {
 	p := &patroniLab{
 		workstation: &workstation{T: t, testbed: containerTestbed{lab}, home: scenario.Home(lab), binary: binary},
 		lab:         lab,
+		layout:      layout,
 		members:     lab.Hosts()[:3],
 		spare:       lab.Hosts()[3],
 	}
