@@ -3591,6 +3591,7 @@ components:
       properties:
         origin: {$ref: '#/components/schemas/Origin', description: 'present if the data stems from a clone, a restore or a standby'}
         cutover: {$ref: '#/components/schemas/Cutover', description: present after pgctl cutover}
+        adoption: {type: string, description: '`adoption` gives adopted data a series of its own, since an earlier one may belong to another branch of its history.'}
         demoted: {$ref: '#/components/schemas/RecoveryPoint', description: '`demoted` is set while the data is a subscriber after it has taken writes. Its time is that of the cutover.'}
         firstOrdinal: {type: integer, description: '`firstOrdinal` is the lowest that an instance can have. Each cutover of an online upgrade alternates it: 0 or 50.'}
         backups: {type: object, additionalProperties: {$ref: '#/components/schemas/BackupState'}}
@@ -4504,6 +4505,7 @@ components:
         configFile: {type: string, description: 'postgresql.conf, which may be outside `dataDir`'}
         unit: {type: string, description: '`unit` is the systemd unit that runs Patroni. For a plain server it is that of PostgreSQL, if there is one.'}
         otherUnits: {type: array, items: {type: string}, description: '`otherUnits` must not run either while pgctl has the cluster, such as vip-manager.'}
+        virtualIPs: {type: array, items: {type: string}, description: '`virtualIPs` are the addresses that its vip-managers give to the primary.'}
         instance: {type: string, description: 'that it becomes, or was'}
         incarnation: {type: string}
         checkpoint: {type: string, examples: [16/B374D848], description: 'the latest in pg_control, once an adoption has stopped it'}
