@@ -78,7 +78,7 @@ linters:
         G302: "0755"
         G306: "0644"
 
-    # Imports point down; see docs/DESIGN.md. The compiler already rejects cycles.
+    # Imports point down; see docs/internals/DESIGN.md. The compiler already rejects cycles.
     depguard:
       rules:
         below-node:

@@ -157,9 +157,9 @@ func pages(t *testing.T) map[string]string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	generated, _ := filepath.Glob("reference/*.md") // the pattern is well formed
+	grouped, _ := filepath.Glob("*/*.md") // the pattern is well formed
 	found := map[string]string{}
-	for _, name := range slices.Concat(names, generated, []string{filepath.Join(root, "README.md")}) {
+	for _, name := range slices.Concat(names, grouped, []string{filepath.Join(root, "README.md")}) {
 		text, err := os.ReadFile(name)
 		if err != nil {
 			t.Fatal(err)
@@ -275,8 +275,8 @@ func TestInvalidCommandsAndLinksAreDetected(t *testing.T) {
 	if got, want := strings.Join(commands(page), ";"), "pgctl c    --d;pgctl a;make b"; got != want {
 		t.Errorf("commands: got %q, want %q", got, want)
 	}
-	if checkLink(".", "docs_test.go", "no-such.md") == "" || checkLink(".", "ports.md", "#no-such") == "" ||
-		checkLink(".", "README.md", "ports.md#ports") != "" {
+	if checkLink(".", "docs_test.go", "no-such.md") == "" || checkLink(".", "reference/ports.md", "#no-such") == "" ||
+		checkLink(".", "README.md", "reference/ports.md#ports") != "" {
 		t.Error("checkLink accepted a broken link or rejected a valid one")
 	}
 }

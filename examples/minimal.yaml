@@ -1,4 +1,4 @@
-# Networks, a virtual IP, tuning and backups come from the installation; see docs/production.md.
+# Networks, a virtual IP, tuning and backups come from the installation; see docs/getting-started/production.md.
 apiVersion: acid.zalan.do/v1
 kind: postgresql
 metadata:

@@ -9,7 +9,7 @@ import (
 )
 
 // WithDefaults extends the changes that create c with the defaults that a user of the Postgres Operator would not
-// expect, and with the superuser. docs/operator.md lists all differences.
+// expect, and with the superuser. docs/reference/operator.md lists all differences.
 func WithDefaults(changes []Change, c *model.Cluster) []Change {
 	spec := &c.Spec
 	note := func(path, value, reason string) {
@@ -39,7 +39,7 @@ func WithDefaults(changes []Change, c *model.Cluster) []Change {
 	}
 	if _, set := spec.Parameters["shared_preload_libraries"]; !set {
 		note("spec.postgresql.parameters.shared_preload_libraries", "pg_stat_statements",
-			"default, where it is installed; Zalando's operator preloads more (see docs/operator.md)")
+			"default, where it is installed; Zalando's operator preloads more (see docs/reference/operator.md)")
 	}
 	if _, declared := spec.Users[config.DefaultSuperuser]; !declared {
 		note("spec.users."+config.DefaultSuperuser, "SUPERUSER", "default")

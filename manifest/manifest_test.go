@@ -122,11 +122,11 @@ func TestExamples(t *testing.T) {
 
 // The generated reference has the fields, but not these values.
 func TestDocumented(t *testing.T) {
-	text := string(read(t, "../docs/manifest.md"))
+	text := string(read(t, "../docs/guides/manifest.md"))
 	known := append(append(append([]string{}, userFlags...), initdbOptions...), versions...)
 	for _, name := range known {
 		if !strings.Contains(text, "`"+name+"`") {
-			t.Errorf("docs/manifest.md does not mention `%s`", name)
+			t.Errorf("docs/guides/manifest.md does not mention `%s`", name)
 		}
 	}
 }

@@ -54,7 +54,7 @@ const (
 // Phase is the state of a cluster in the failover protocol.
 type Phase string
 
-// Phases, as described in docs/protocol.md.
+// Phases, as described in docs/internals/protocol.md.
 const (
 	Bootstrapping Phase = "bootstrapping" // the first primary is running initdb
 	Steady        Phase = "steady"        // the primary may acknowledge commits

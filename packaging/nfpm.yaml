@@ -10,7 +10,7 @@ license: see the source
 description: |
   Highly available PostgreSQL clusters on your own servers.
   Runs clusters defined in YAML across hosts and data centers, and fails over without losing acknowledged commits.
-# Not a dependency, because Debian's package creates and starts a default cluster. See docs/install.md.
+# Not a dependency, because Debian's package creates and starts a default cluster. See docs/getting-started/install.md.
 suggests: [postgresql, pgbouncer]
 contents:
   - {src: dist/pgctl, dst: /usr/bin/pgctl, file_info: {mode: 0755}}
@@ -22,6 +22,9 @@ contents:
   - {src: packaging/prometheus-rules.yaml, dst: /usr/share/doc/pgctl/examples/prometheus-rules.yaml}
   - {src: packaging/grafana-dashboard.json, dst: /usr/share/doc/pgctl/examples/grafana-dashboard.json}
   - {src: docs/*.md, dst: /usr/share/doc/pgctl/docs/} # pgctl status names the runbooks in here
+  - {src: docs/getting-started/*.md, dst: /usr/share/doc/pgctl/docs/getting-started/}
+  - {src: docs/guides/*.md, dst: /usr/share/doc/pgctl/docs/guides/}
+  - {src: docs/internals/*.md, dst: /usr/share/doc/pgctl/docs/internals/}
   - {src: docs/reference/*.md, dst: /usr/share/doc/pgctl/docs/reference/}
   - {src: packaging/completions/pgctl.bash, dst: /usr/share/bash-completion/completions/pgctl}
   - {src: packaging/completions/pgctl.zsh, dst: /usr/share/zsh/vendor-completions/_pgctl}

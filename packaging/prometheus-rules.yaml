@@ -1,4 +1,4 @@
-# Alert rules for the metrics of pgctl. They expect the scrape job to be named pgctl; see docs/monitoring.md.
+# Alert rules for the metrics of pgctl. They expect the scrape job to be named pgctl; see docs/guides/monitoring.md.
 # Only the Raft leader reports on whole clusters, so those rules drop the label of the scrape target.
 # A runbook is a path in the source tree, or below /usr/share/doc/pgctl where a package is installed.
 groups:

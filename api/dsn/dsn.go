@@ -1,5 +1,5 @@
 // Package dsn builds connection strings that survive a failover. Drivers differ in the parameters that they accept,
-// and most pass an unknown one to the server, which refuses it. docs/connecting.md lists the differences.
+// and most pass an unknown one to the server, which refuses it. docs/guides/connecting.md lists the differences.
 //
 // The formats are those of "Connection Strings" and "The Connection Service File" in the libpq chapter of the
 // PostgreSQL manual, and of pgjdbc's "Initializing the Driver".
@@ -152,13 +152,13 @@ func (a Addresses) hosts(via api.Via) ([]string, error) {
 	case api.ViaVIP:
 		if len(a.VIPs) == 0 {
 			return nil, model.Errorf(model.CodeRefused, "the cluster has no such virtual IP").At("via").
-				WithHint("see docs/virtual-ips.md")
+				WithHint("see docs/guides/virtual-ips.md")
 		}
 		return a.VIPs, nil
 	case api.ViaDNS:
 		if a.Name == "" {
 			return nil, model.Errorf(model.CodeRefused, "the installation has no DNS zone").At("via").
-				WithHint("see docs/dns.md")
+				WithHint("see docs/guides/dns.md")
 		}
 		return []string{a.Name}, nil
 	case api.ViaHosts:

@@ -81,7 +81,7 @@ func writeCLI(p *page) {
 		p.row(name, strings.Join(links[name], ", "))
 	}
 	p.printf("\n## Client options\n\nCommands that call the REST API take these. " +
-		"They override the [configuration file](../rest.md#client-configuration).\n")
+		"They override the [configuration file](rest-conventions.md#client-configuration).\n")
 	p.flags(clientFlags())
 	p.printf("\n## Exit statuses\n")
 	p.table("Status", "Meaning")
@@ -129,7 +129,7 @@ func (p *page) flags(flags []cli.Flag) {
 }
 
 func writeManifest(p *page) {
-	p.printf("# Manifest fields\n\n[Manifests](../manifest.md) explains how they work together. " +
+	p.printf("# Manifest fields\n\n[Manifests](../guides/manifest.md) explains how they work together. " +
 		"`pgctl schema` prints the same for editors.\n")
 	for _, part := range []struct {
 		title, text      string
@@ -179,8 +179,8 @@ func typeOf(s *manifests.JSONSchema) string {
 
 func writeProblems(p *page) {
 	p.printf("# Problem codes\n\nEach problem in `pgctl status -o json`, the REST API and the console has a code. " +
-		"Those of clusters are also in\n[metrics](../monitoring.md#prometheus) and " +
-		"[notifications](../notifications.md#follow-the-problems-of-a-cluster).\n" +
+		"Those of clusters are also in\n[metrics](../guides/monitoring.md#prometheus) and " +
+		"[notifications](../guides/notifications.md#follow-the-problems-of-a-cluster).\n" +
 		"Match on codes: a release can add some and reword any message, but renames none.\n")
 
 	p.table("Code and runbook", "Owner", "Meaning")
@@ -197,7 +197,7 @@ func writeProblems(p *page) {
 
 func writeSettings(p *page) {
 	p.printf("# Settings\n\nThese apply to the whole installation; " +
-		"see [how to change them](../secrets.md#change-settings). Those of one daemon are in\n" +
+		"see [how to change them](../guides/secrets.md#change-settings). Those of one daemon are in\n" +
 		"[pgctl.toml](../../packaging/pgctl.toml).\n")
 	p.table("Setting", "Default", "Meaning")
 	all := settings.NewRegistry(features.Declared().Settings...)
@@ -232,7 +232,7 @@ func writeREST(p *page) {
 		p.t.Fatal(err)
 	}
 	p.printf("# REST paths\n\n[openapi.yaml](../../node/server/openapi.yaml) has the parameters and bodies, and " +
-		"[REST API](../rest.md) the conventions.\n")
+		"[REST API](rest-conventions.md) the conventions.\n")
 	p.table("Request", "Role", "Purpose")
 	for _, path := range slices.Sorted(maps.Keys(document.Paths)) {
 		for _, method := range slices.Sorted(maps.Keys(document.Paths[path])) {

@@ -1,5 +1,5 @@
 // Package formattest keeps stable formats stable. A package holds what each release wrote in
-// testdata/formats/RELEASE, and tests that this build still understands it. See docs/compatibility.md.
+// testdata/formats/RELEASE, and tests that this build still understands it. See docs/reference/compatibility.md.
 package formattest
 
 import (

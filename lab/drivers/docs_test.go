@@ -22,7 +22,7 @@ func TestDocumentedSnippets(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page, err := os.ReadFile("../../docs/connecting.md")
+	page, err := os.ReadFile("../../docs/guides/connecting.md")
 	if err != nil {
 		t.Fatal(err)
 	}

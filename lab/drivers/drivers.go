@@ -1,5 +1,5 @@
 // Package drivers runs small applications that write through the real PostgreSQL drivers, configured as
-// docs/connecting.md recommends. scripts/install-test-deps installs the drivers.
+// docs/guides/connecting.md recommends. scripts/install-test-deps installs the drivers.
 //
 // Each program in clients/ connects to $DSN with $PGPASSWORD and executes $STATEMENT in a loop, reconnecting after
 // errors. It prints the returned ID of every acknowledged row to stdout, and errors to stderr. See [Behavior] for

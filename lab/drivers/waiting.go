@@ -17,7 +17,7 @@ const (
 	// Waits has three sessions with the driver's default settings: one awaits a result, one a notification, and one
 	// lies idle as in a pool.
 	Waits Behavior = "wait"
-	// Listens awaits notifications as docs/connecting.md recommends.
+	// Listens awaits notifications as docs/guides/connecting.md recommends.
 	Listens Behavior = "listen"
 )
 

@@ -90,11 +90,11 @@ func TestDocumentedCommands(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	pages, err := filepath.Glob(filepath.Join(root, "docs/*.md"))
+	pages, err := filepath.Glob(filepath.Join(root, "docs/*/*.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	first := filepath.Join(root, "docs/quickstart.md")
+	first := filepath.Join(root, "docs/getting-started/quickstart.md")
 	readme := filepath.Join(root, "README.md")
 	rest := slices.DeleteFunc(append(pages, readme), func(p string) bool { return p == first })
 	pages = append([]string{first}, rest...)

@@ -259,7 +259,7 @@ func checkLogicalBackups(t *testing.T, repository, teamKey string) {
 		t.Fatalf("logical backups after deleting the first of two: %+v", dumps)
 	}
 	sockets, port = socketOf(t, "loaded", "loaded-0")
-	runDocumented(t, "backups.md", "for part in /mnt/", "/mnt/backups/pgctl/shop", repository+"/ledger",
+	runDocumented(t, "guides/backups.md", "for part in /mnt/", "/mnt/backups/pgctl/shop", repository+"/ledger",
 		"20261225T003000Z-logical", dumps[0].ID, "/etc/backup.key", teamKey, "/run/pgctl", sockets, "5432", port)
 	waitForResult(t, dsn(t, "loaded"), countNumbers, "100 up to 100") // so pgctl has put the password back
 	s.waitIdle("loaded", 1)

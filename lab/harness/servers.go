@@ -44,7 +44,7 @@ func unpacked(name, program string) (string, error) {
 }
 
 // UnboundConfig returns the configuration of a resolver on listen that asks servers for the names in zone, as in
-// docs/dns.md. All addresses have the form host:port.
+// docs/guides/dns.md. All addresses have the form host:port.
 func UnboundConfig(listen, zone string, servers []string) string {
 	at := func(address string) string {
 		host, port, _ := net.SplitHostPort(address)
@@ -72,7 +72,7 @@ stub-zone:
 }
 
 // HAProxyConfig returns the configuration of a proxy on listen for those of hosts that pass Patroni's health check at
-// path, as in docs/load-balancers.md. port is the cluster's PostgreSQL port.
+// path, as in docs/guides/load-balancers.md. port is the cluster's PostgreSQL port.
 func HAProxyConfig(listen, path string, hosts []string, port int) string {
 	const patroniOffset = 2576
 	var b strings.Builder

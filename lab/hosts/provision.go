@@ -17,7 +17,7 @@ import (
 	"github.com/pgctl/pgctl/provision/pki"
 )
 
-// Daemon ports (see docs/ports.md) and credential parameters.
+// Daemon ports (see docs/reference/ports.md) and credential parameters.
 const (
 	apiPort       = 7432
 	raftPort      = 7433

@@ -274,7 +274,7 @@ func (env *Env) waitForFirstDrill(ctx context.Context) error {
 	})
 }
 
-// manifestTemplate has the fields of the manifest in docs/production.md.
+// manifestTemplate has the fields of the manifest in docs/getting-started/production.md.
 const manifestTemplate = `apiVersion: acid.zalan.do/v1
 kind: postgresql
 metadata:

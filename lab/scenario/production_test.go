@@ -21,7 +21,7 @@ import (
 	"github.com/pgctl/pgctl/lab/hosts"
 )
 
-// TestTwoFilesAndTwoCommands follows docs/production.md, with the files on that page. Then it checks that the doctor
+// TestTwoFilesAndTwoCommands follows docs/getting-started/production.md, with the files on that page. Then it checks that the doctor
 // finds fault with an installation whose host list names only hosts, and that the defaults spare its cluster.
 func TestTwoFilesAndTwoCommands(t *testing.T) {
 	requireFullLab(t)
@@ -83,9 +83,9 @@ func (w *workstation) checkModes(list string) {
 	w.awaitFindings()
 }
 
-// documentedFiles returns the two files of docs/production.md, with the lab's addresses.
+// documentedFiles returns the two files of docs/getting-started/production.md, with the lab's addresses.
 func documentedFiles(t *testing.T, lab *hosts.Lab) (list, manifest string) {
-	page, err := os.ReadFile("../../docs/production.md")
+	page, err := os.ReadFile("../../docs/getting-started/production.md")
 	blocks := regexp.MustCompile("(?ms)^```yaml\n(.*?)^```").FindAllStringSubmatch(string(page), -1)
 	if err != nil || len(blocks) != 2 {
 		t.Fatalf("found %d files: %v", len(blocks), err)

@@ -9,7 +9,7 @@ import (
 	"github.com/pgctl/pgctl/lab/hosts"
 )
 
-// Layout is the kind of lab that a scenario needs. The zero value is that of docs/production.md.
+// Layout is the kind of lab that a scenario needs. The zero value is that of docs/getting-started/production.md.
 type Layout struct {
 	sixHosts   bool
 	fileSystem hosts.FileSystem // empty if any will do

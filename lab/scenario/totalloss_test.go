@@ -18,7 +18,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// TestRecoveryOnNewHosts follows "Recover from the loss of the installation" in docs/backups.md. It loses h1 and h2,
+// TestRecoveryOnNewHosts follows "Recover from the loss of the installation" in docs/guides/backups.md. It loses h1 and h2,
 // and recovers on h3 and h4 from the same workstation. Then it loses those, and recovers on h5 from a new one.
 func TestRecoveryOnNewHosts(t *testing.T) {
 	requireFullLab(t)

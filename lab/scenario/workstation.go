@@ -32,7 +32,7 @@ func (w workstation) config() string {
 }
 
 // Install gives the scenarios of a new lab the pgctl binary and SSH access to the hosts. If the lab is bare, it then
-// runs pgctl up as in docs/production.md, and fails with its output.
+// runs pgctl up as in docs/getting-started/production.md, and fails with its output.
 func Install(ctx context.Context, lab *hosts.Lab, binary string) error {
 	w := workstation{lab}
 	binary, err := filepath.Abs(binary)

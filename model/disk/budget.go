@@ -1,5 +1,5 @@
 // Package disk is the budget of a file system: how short of space it is, how much pgctl holds in reserve, and how much
-// a job may take. It performs no I/O. docs/disk-space.md describes what happens at each level.
+// a job may take. It performs no I/O. docs/guides/disk-space.md describes what happens at each level.
 package disk
 
 // Level says how short of bytes or inodes a disk is. Each level includes the measures of the lower ones.

@@ -31,7 +31,7 @@ type stagedSlots struct {
 }
 
 // logicalSlots records the primary's logical slots in the store, and keeps copies of them on the standbys. See "Logical
-// replication slots" in docs/protocol.md.
+// replication slots" in docs/internals/protocol.md.
 type logicalSlots struct {
 	env
 	state  *stateStore

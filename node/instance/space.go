@@ -22,7 +22,7 @@ import (
 // strikesToBar is how often the sessions of a role are terminated for writing to a full disk before it may be barred.
 const strikesToBar = 3
 
-// spaceKeeper applies the budgets of an instance's disks; see docs/disk-space.md. It has goroutines of its own, because
+// spaceKeeper applies the budgets of an instance's disks; see docs/guides/disk-space.md. It has goroutines of its own, because
 // a disk can fill between two reconciliations, and because it must also work while PostgreSQL is down. They sleep while
 // there is room.
 type spaceKeeper struct {

@@ -21,7 +21,7 @@ func (e *statusError) Error() string { return e.cause.Error() }
 
 func (e *statusError) Unwrap() error { return e.cause }
 
-// statusByCode is documented in docs/rest.md.
+// statusByCode is documented in docs/reference/rest-conventions.md.
 var statusByCode = map[model.Code]int{
 	model.CodeInvalid:      http.StatusBadRequest,
 	model.CodeUnauthorized: http.StatusUnauthorized,

@@ -23,7 +23,7 @@ import (
 // APIPort is the default port of the REST API.
 const APIPort = 7432
 
-// The daemon's other default ports; see docs/ports.md.
+// The daemon's other default ports; see docs/reference/ports.md.
 const (
 	raftPort      = 7433
 	gossipPort    = 7434

@@ -128,7 +128,7 @@ func (a *additions) addRepository(
 	_ = json.Unmarshal(has.settings[name], &stored) // it stays empty if the setting is unset
 	if stored.URL != "" {
 		if !stored.SameLocation(r) {
-			a.notes = append(a.notes, fmt.Sprintf("the setting %s names %s, and is left as it is; see docs/production.md",
+			a.notes = append(a.notes, fmt.Sprintf("the setting %s names %s, and is left as it is; see docs/getting-started/production.md",
 				name, stored.URL))
 			return
 		}

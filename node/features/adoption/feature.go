@@ -1,7 +1,7 @@
 // Package adoption takes over running PostgreSQL servers where they are, and gives clusters back to Patroni or systemd.
 //
 // Package survey makes the plan. The store then leads through the steps of a [model.Transfer], and each member's host
-// carries them out with package member. docs/protocol.md says why there is always exactly one owner.
+// carries them out with package member. docs/internals/protocol.md says why there is always exactly one owner.
 package adoption
 
 import (

@@ -2,7 +2,7 @@
 // that record. The host of the cluster's primary does the work, with package logical.
 //
 // Only one side ever takes writes: a subscriber's primary admits no clients, and it stops being a subscriber only in a
-// commit that requires the publisher to be fenced. See "Migrations" in docs/protocol.md.
+// commit that requires the publisher to be fenced. See "Migrations" in docs/internals/protocol.md.
 package migrations
 
 import (

@@ -94,7 +94,7 @@ func checkSlots(h *health.Check) {
 			p.Code = codeSlotUnprotected
 			p.Message = "logical slot " + s.Name + " is unprotected"
 			p.Reason = strings.Join(s.Unprotected, "; ")
-			p.Hint = "a failover would lose it; see docs/cdc.md"
+			p.Hint = "a failover would lose it; see docs/guides/cdc.md"
 			p.NeedsOperator = false
 			if strings.HasPrefix(s.Name, model.LinkPrefix) {
 				p.Hint = "a failover would end the copy that it feeds; a new slot is protected within about 30 s"

@@ -75,7 +75,7 @@ func checkPubSub(h *health.Check) {
 			Level:   api.LevelDegraded,
 			Message: fmt.Sprintf("%s %s is %s", r.Kind, r.Name, r.State),
 			Reason:  r.Reason,
-			Hint:    "see pgctl logs " + h.Cluster.Name + " and docs/cdc.md",
+			Hint:    "see pgctl logs " + h.Cluster.Name + " and docs/guides/cdc.md",
 		})
 	}
 }

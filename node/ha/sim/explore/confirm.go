@@ -2,7 +2,7 @@ package explore
 
 import "github.com/pgctl/pgctl/node/ha/sim/mutation"
 
-// confirmSteps generates steps 2 to 4 of a sync rule change (see docs/protocol.md), including the extra steps
+// confirmSteps generates steps 2 to 4 of a sync rule change (see docs/internals/protocol.md), including the extra steps
 // for switching between asynchronous and synchronous commit. The rule is read once, so the store may change
 // meanwhile.
 func (e *engine) confirmSteps(s *state, i int) {

@@ -3,7 +3,7 @@ package explore
 import "github.com/pgctl/pgctl/node/ha/sim/mutation"
 
 // internalSteps generates the steps that involve no decision: PostgreSQL's own behavior (the facts P1 to P10
-// in docs/protocol.md) and the progress of a rule confirmation. Coarse configurations run them eagerly.
+// in docs/internals/protocol.md) and the progress of a rule confirmation. Coarse configurations run them eagerly.
 func (e *engine) internalSteps(s *state) {
 	for i := range e.Nodes {
 		n := &s.nodes[i]

@@ -3,7 +3,7 @@
 const TOKEN = "pgctl.token";
 const REFRESH = "pgctl.refresh";
 
-/** An error response of the API; see docs/rest.md. problems lists its parts, each as {field, message, hint}. */
+/** An error response of the API; see docs/reference/rest-conventions.md. problems lists its parts, each as {field, message, hint}. */
 export class APIError extends Error {
   /** @param {{code: string, message: string, field?: string, hint?: string, details?: object[]}} response */
   constructor({ code, message, field, hint, details }) {
