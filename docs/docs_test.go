@@ -17,6 +17,7 @@ const root = ".."
 
 var (
 	fenced  = regexp.MustCompile("(?ms)^```sh\n(.*?)^```")
+	typed   = regexp.MustCompile(`(?m)^\$ (.*)$`) // in a console block
 	inline  = regexp.MustCompile("`(pgctl [^`…|]+|make [a-z ]+|scripts/[a-z0-9-]+|examples/[a-z.-]+)`")
 	link    = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	heading = regexp.MustCompile(`(?m)^#+ (.*)$`)
@@ -35,6 +36,9 @@ func commands(text string) []string {
 				found = append(found, line)
 			}
 		}
+	}
+	for _, line := range typed.FindAllStringSubmatch(strings.ReplaceAll(text, "\\\n", " "), -1) {
+		found = append(found, line[1])
 	}
 	text = fenced.ReplaceAllString(text, "")
 	for _, span := range inline.FindAllStringSubmatch(strings.ReplaceAll(text, "\n", " "), -1) {

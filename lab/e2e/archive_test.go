@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -88,6 +89,9 @@ func switchSegment(t *testing.T, cluster, instance string) string {
 	}
 	return name
 }
+
+// shellBlock matches a fenced sh block in Markdown.
+var shellBlock = regexp.MustCompile("(?ms)^```sh\n(.*?)^```")
 
 // runDocumented runs the shell block of a page in docs that starts with command. The values are old, new
 // pairs to substitute in it.

@@ -54,6 +54,7 @@ func mustStartPlayground(t *testing.T) {
 // declaration is the first line of a test.
 type declaration struct {
 	name    string
+	subtest string // if not empty, the only one to run
 	kind    string // the function that the line calls
 	area    string
 	seconds int
@@ -74,15 +75,16 @@ func selectTests() ([]declaration, error) {
 	if err != nil {
 		return nil, err
 	}
-	pattern, _, _ := strings.Cut(testFlag[string]("run"), "/")
+	pattern, subpattern, _ := strings.Cut(testFlag[string]("run"), "/")
 	run, err := regexp.Compile(pattern)
-	if err != nil {
+	subtests, subErr := regexp.Compile(subpattern)
+	if err := cmp.Or(err, subErr); err != nil {
 		return nil, fmt.Errorf("-run: %w", err)
 	}
 
 	tests = slices.DeleteFunc(tests, func(d declaration) bool {
 		if pattern != "" {
-			return !run.MatchString(d.name)
+			return !run.MatchString(d.name) || d.subtest != "" && !subtests.MatchString(d.subtest)
 		}
 		return !d.isSelectedBy(os.Getenv(areaEnv))
 	})
@@ -116,7 +118,7 @@ func readDeclarations() ([]declaration, error) {
 			if !strings.Contains(string(areas), "\n["+test.area+"]") {
 				return nil, fmt.Errorf("%s: the area %q of %s is not in %s", file, test.area, test.name, areasFile)
 			}
-			tests = append(tests, test)
+			tests = append(tests, withPages(test)...)
 		}
 	}
 	return tests, nil

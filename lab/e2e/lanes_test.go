@@ -170,7 +170,7 @@ func runLanes(ctx context.Context, tests []declaration, lanes int, binary string
 			if lanes == 1 {
 				output = os.Stdout
 			}
-			err := runTest(ctx, test.name, binary, output)
+			err := runTest(ctx, test, binary, output)
 			<-occupied
 
 			mu.Lock()
@@ -205,7 +205,8 @@ func idleSeconds() float64 {
 	return idle
 }
 
-func runTest(ctx context.Context, name, binary string, output io.Writer) error {
+func runTest(ctx context.Context, test declaration, binary string, output io.Writer) error {
+	name := test.name
 	if ctx.Err() != nil {
 		return fmt.Errorf("not started: %w", context.Cause(ctx))
 	}
@@ -216,7 +217,9 @@ func runTest(ctx context.Context, name, binary string, output io.Writer) error {
 
 	selected := testFlag[string]("run")
 	pattern := "^" + name + "$"
-	if _, subtests, ok := strings.Cut(selected, "/"); ok {
+	if test.subtest != "" {
+		pattern += "/^" + test.subtest + "$"
+	} else if _, subtests, ok := strings.Cut(selected, "/"); ok {
 		pattern += "/" + subtests
 	}
 	args := []string{"-test.run=" + pattern, "-test.count=1"}
