@@ -2,6 +2,7 @@ package api
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -73,13 +74,35 @@ func DescribeWindows(windows []model.RecoveryWindow) string {
 		parts = append(parts, fmt.Sprintf("in %d earlier windows", omitted))
 	}
 	for _, w := range windows[omitted:] {
-		from := w.Start.Time.Truncate(time.Second).Add(time.Second)
-		to := w.End.Time.Truncate(time.Second)
-		if to.Before(from) {
-			from = w.Start.Time
-			to = w.End.Time
-		}
+		from, to := RoundWindow(w)
 		parts = append(parts, "from "+from.UTC().Format(time.RFC3339Nano)+" to "+to.UTC().Format(time.RFC3339Nano))
 	}
 	return "restorable " + strings.Join(parts, " and ")
+}
+
+// RoundWindow returns the first and last whole second in w. If it contains none, the times are as round as they can be.
+func RoundWindow(w model.RecoveryWindow) (from, to time.Time) {
+	for unit := time.Second; unit > time.Nanosecond; unit /= 10 {
+		from = w.Start.Time.Truncate(unit).Add(unit)
+		to = w.End.Time.Truncate(unit)
+		if !to.Before(from) {
+			return from, to
+		}
+	}
+	return w.Start.Time, w.End.Time
+}
+
+// WithFirstSecond returns the windows of a series that is still archived to, for display. The window of a backup that
+// has just ended is a single instant; it is extended to the next whole second, which the next archived WAL covers.
+func WithFirstSecond(windows []model.RecoveryWindow) []model.RecoveryWindow {
+	if len(windows) == 0 {
+		return nil
+	}
+
+	windows = slices.Clone(windows)
+	last := &windows[len(windows)-1]
+	if first := last.Start.Time.Truncate(time.Second).Add(time.Second); last.End.Time.Before(first) {
+		last.End.Time = first
+	}
+	return windows
 }

@@ -65,6 +65,8 @@ type ClusterStatus struct {
 	// SecondRestoreTime is the same for its second repository.
 	SecondRestoreTime model.RestoreTime `json:"secondRestoreTime,omitzero"`
 
+	NextRuns []NextRun `json:"nextRuns,omitempty"` // of the backups, restore drills and scrubs that have a schedule
+
 	Disks []InstanceDisk `json:"disks,omitempty"` // fullest first
 	Slots []SlotStatus   `json:"slots,omitempty"` // the logical ones, by name
 

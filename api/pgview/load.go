@@ -52,6 +52,16 @@ type LoadPoint struct {
 	Time     time.Time `json:"time"` // at which the step begins
 	Cores    int       `json:"cores"`
 	Sessions []float64 `json:"sessions"` // one value for each name in series
+
+	// Transactions is the mean number of commits and rollbacks per second and instance. Like the following values, it is
+	// absent if it was not measured.
+	Transactions *float64 `json:"transactions,omitempty"`
+
+	Connections    *int64 `json:"connections,omitempty"`    // when they were closest to their limit
+	MaxConnections *int64 `json:"maxConnections,omitempty"` // that limit
+	DiskUsedBytes  *int64 `json:"diskUsedBytes,omitempty"`  // of the file system with data or WAL, at its fullest
+	DiskSizeBytes  *int64 `json:"diskSizeBytes,omitempty"`  // of that file system
+	LagBytes       *int64 `json:"lagBytes,omitempty"`       // the most WAL that a connected standby had yet to replay
 }
 
 // A LoadRow is the load of one wait event, query, user, application or database. Queries have ? in place of constants.

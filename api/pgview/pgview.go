@@ -87,8 +87,8 @@ type Partition struct {
 
 // FileSystem is the space and I/O of a file system, which other instances and programs may share.
 type FileSystem struct {
-	Device      string   `json:"device,omitempty"` // block device, such as "nvme0n1p2"
-	Total       *int64   `json:"total,omitempty"`
+	Device      string   `json:"device,omitempty"`      // block device, such as "nvme0n1p2"
+	Total       *int64   `json:"total,omitempty"`       // without the blocks that are reserved for root
 	Free        *int64   `json:"free,omitempty"`        // available to PostgreSQL
 	UntilFullMs *int64   `json:"untilFullMs,omitempty"` // at the recent rate; absent unless free space is shrinking
 	Read        *int64   `json:"read,omitempty"`
