@@ -212,6 +212,8 @@ type HostDetail struct {
 	HeartbeatAgeMs *int64          `json:"heartbeatAgeMs,omitempty"` // nil if no heartbeat was received
 	// DiskFaults lists the disks that have stalled or failed, as the host last reported.
 	DiskFaults model.DiskFaults `json:"diskFaults,omitempty"`
+	// VirtualIPs is true if a pool of virtual IPs is in one of its subnets.
+	VirtualIPs bool `json:"virtualIPs,omitempty"`
 }
 
 // Servers is the response to GET /v1/servers.

@@ -32,6 +32,9 @@ func (h *handlers) listHosts(w http.ResponseWriter, _ *http.Request, view server
 	for host := range view.State.Hosts() {
 		detail := api.HostDetail{Host: host, Instances: instancesByHost[host.Name]}
 		slices.Sort(detail.Instances)
+		for pool := range view.State.VirtualIPPools() {
+			detail.VirtualIPs = detail.VirtualIPs || slices.Contains(host.Subnets, pool.Subnet)
+		}
 		for _, fault := range hosts[host.Name].DiskFaults {
 			if fault.Instance == "" || slices.Contains(detail.Instances, fault.Instance) { // not those of other teams
 				detail.DiskFaults = append(detail.DiskFaults, fault)
