@@ -48,7 +48,9 @@ func pagesWithSessions() map[string]string {
 
 	pages := map[string]string{}
 	for _, path := range slices.Concat(top, below) {
-		if text, err := os.ReadFile(path); err != nil || bytes.Contains(text, []byte("\n```console\n")) {
+		text, err := os.ReadFile(path)
+		needsLab := bytes.Contains(text, []byte("<!-- playground: lab -->"))
+		if err != nil || bytes.Contains(text, []byte("\n```console\n")) && !needsLab {
 			pages[strings.TrimSuffix(filepath.Base(path), ".md")] = path
 		}
 	}

@@ -17,6 +17,8 @@ import (
 )
 
 const (
+	adoptionGuide = "migrating.md"
+
 	timelineQuery = "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)"
 	// replicationQuery returns the number of standbys, and whether commits wait for one.
 	replicationQuery = "SELECT count(*), bool_or(sync_state IN ('sync', 'quorum')) FROM pg_stat_replication " +
@@ -84,8 +86,7 @@ func (p *patroniLab) undisturbed(action func()) {
 }
 
 func (p *patroniLab) checkPlan() {
-	plan := p.mustRun(p.adoptCommand("--dry-run")...)
-	p.Log(plan)
+	plan := p.runAsShown(adoptionGuide, p.adoptCommand("--dry-run")...)
 	for _, want := range []string{"numberOfInstances: 3", "work_mem", "archive-push", "receiver"} {
 		if !strings.Contains(plan, want) {
 			p.Errorf("the plan lacks %q", want)
@@ -114,12 +115,12 @@ func (p *patroniLab) adoptCommand(flag string) []string {
 }
 
 func (p *patroniLab) adopt() {
-	p.Log(p.mustRun(p.adoptCommand("--yes")...))
+	p.runAsShown(adoptionGuide, p.adoptCommand("--yes")...)
 	p.wantPgctl()
 }
 
 func (p *patroniLab) release() {
-	p.Log(p.mustRun("release", "shop", "--yes"))
+	p.runAsShown(adoptionGuide, "release", "shop", "--yes")
 	p.wantPatroni()
 }
 
@@ -298,14 +299,13 @@ func (p *patroniLab) adoptAsynchronous() {
 	p.awaitSQL(primary, replicationQuery, "2|f")
 }
 
-func (p *patroniLab) adoptDirectory(name, dir string) {
-	p.Log(p.mustRun("adopt", name, "--host", p.spare.Name, "--data-dir", dir, "--team", "acme", "--yes"))
-	p.on(p.spare, "test", "!", "-e", dir)
+func (p *patroniLab) adoptDirectoryCommand(name, dir string) []string {
+	return []string{"adopt", name, "--host", p.spare.Name, "--data-dir", dir, "--team", "acme", "--yes"}
 }
 
 func (p *patroniLab) adoptDefaultCluster() {
 	for _, action := range []func(){
-		func() { p.adoptDirectory("main", defaultDataDir) },
+		func() { p.runAsShown(adoptionGuide, p.adoptDirectoryCommand("main", defaultDataDir)...) },
 		func() { p.powerCycle(p.spare) },
 		func() { p.Log(p.mustRun("release", "main", "--plain", "--yes")) },
 		func() { p.powerCycle(p.spare) },
@@ -317,12 +317,13 @@ func (p *patroniLab) adoptDefaultCluster() {
 func (p *patroniLab) adoptRestore() {
 	p.on(p.spare, "sh", "-ec", `systemctl stop $(ps -o unit= $(pgrep -ox postgres))`) // frees the port
 	dir := p.dba(p.spare, "restore")
-	out, err := p.run("adopt", "copy", "--host", p.spare.Name, "--data-dir", dir, "--team", "acme", "--yes")
+	out, err := p.run(p.adoptDirectoryCommand("copy", dir)...)
 	if err == nil || !strings.Contains(out, ".pgpass") {
 		p.Fatalf("want a request for the superuser's password, got %v:\n%s", err, out)
 	}
 	p.dba(p.spare, "write-pgpass")
-	p.adoptDirectory("copy", dir)
+	p.Log(p.mustRun(p.adoptDirectoryCommand("copy", dir)...))
+	p.on(p.spare, "test", "!", "-e", dir)
 
 	if got := p.dba(p.spare, "sql", "SELECT name FROM marks WHERE n = 1", "app"); got != "in the archive" {
 		p.Errorf("the first mark is %q", got)
