@@ -14,6 +14,10 @@ const (
 	HeaderAge   = "Pgctl-Age-Ms" // see Meta.AgeMs
 )
 
+// HeaderNoQuorum is in every response of a daemon that has lost contact with the majority of the Raft servers. Its
+// value is a sentence for people.
+const HeaderNoQuorum = "Pgctl-No-Quorum"
+
 // Meta identifies the state that a response was built from. Response bodies embed it.
 type Meta struct {
 	Index uint64 `json:"index"` // pass as ?index= to wait for a newer state

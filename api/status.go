@@ -106,7 +106,7 @@ type Problem struct {
 	Host       string        `json:"host,omitempty"`
 	WaitingFor []InstanceRef `json:"waitingFor,omitempty"` // instances whose return or progress would resolve it
 	Hint       string        `json:"hint,omitempty"`       // suggested action
-	Runbook    string        `json:"runbook,omitempty"`    // section of the documentation, as path#anchor
+	Runbook    string        `json:"runbook,omitempty"`    // the command that prints what to do
 	Concern    Concern       `json:"concern,omitempty"`
 
 	// Command is a line for a POSIX shell that carries out Hint. It has no placeholders, asks no questions, and works
@@ -221,5 +221,8 @@ func (l Level) severity() int {
 // down.
 func (l Level) Worse(other Level) bool { return l.severity() > other.severity() }
 
-// RunbookQuorum is the section of the documentation about a Raft group without a majority.
-const RunbookQuorum = "docs/runbooks.md#no-raft-quorum"
+// Runbook returns the command that prints the runbook of a problem.
+func Runbook(code model.ProblemCode) string { return "pgctl explain " + string(code) }
+
+// RunbookQuorum is the command that prints the runbook for a Raft group without a majority.
+const RunbookQuorum = "pgctl explain quorum-lost"

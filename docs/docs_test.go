@@ -1,4 +1,5 @@
-// Package docs_test checks that the commands, links and tests that the documentation mentions exist.
+// These tests check that the commands, links and tests that the documentation mentions exist.
+
 package docs_test
 
 import (

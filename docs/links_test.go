@@ -10,9 +10,15 @@ import (
 	"testing"
 
 	"sigs.k8s.io/yaml"
+
+	"github.com/pgctl/pgctl/internal/manual"
 )
 
-var pagePath = regexp.MustCompile(`\bdocs/[\w/-]+\.md(#[\w-]+)?`)
+var (
+	pagePath      = regexp.MustCompile(`\bdocs/[\w/-]+\.md(#[\w-]+)?`)
+	pathInMessage = regexp.MustCompile(`".*\bdocs/[\w/-]+\.md.*"`)
+	explained     = regexp.MustCompile(`pgctl explain ([a-z]+[/#-][\w/#-]+)`)
+)
 
 func TestIndexListsEveryPage(t *testing.T) {
 	all := pages(t)
@@ -23,9 +29,8 @@ func TestIndexListsEveryPage(t *testing.T) {
 	}
 }
 
-// This covers the runbooks of problems and alert rules, and the pages that hints and comments name.
+// Comments name pages by their path. Messages name a command, since their reader may have only the binary.
 func TestPagesNamedInCodeExist(t *testing.T) {
-	runbooks := 0
 	err := fs.WalkDir(os.DirFS(root), ".", func(name string, _ fs.DirEntry, err error) error {
 		isSource := slices.Contains([]string{".go", ".js", ".yaml", ".toml"}, filepath.Ext(name))
 		if err != nil || !isSource || strings.Contains(name, "testdata/") {
@@ -36,14 +41,21 @@ func TestPagesNamedInCodeExist(t *testing.T) {
 			if problem := checkLink(root, "", to); problem != "" {
 				t.Errorf("%s: %s: %s", name, to, problem)
 			}
-			if strings.HasPrefix(name, "node/health/") && strings.Contains(to, "runbooks.md#") {
-				runbooks++
+		}
+		for _, match := range explained.FindAllStringSubmatch(string(text), -1) {
+			if _, ok := manual.Find(match[1]); !ok {
+				t.Errorf("%s: %s: there is no such topic", name, match[0])
 			}
+		}
+
+		shipped := !strings.HasSuffix(name, "_test.go") && !strings.HasPrefix(name, "lab/")
+		if message := pathInMessage.Find(text); message != nil && shipped {
+			t.Errorf("%s: %s: name the page as pgctl explain PAGE", name, message)
 		}
 		return err
 	})
-	if err != nil || runbooks == 0 {
-		t.Errorf("found %d runbooks of problems: %v", runbooks, err)
+	if err != nil {
+		t.Error(err)
 	}
 }
 
@@ -65,8 +77,8 @@ func TestEveryAlertHasARunbook(t *testing.T) {
 	}
 	for _, group := range file.Groups {
 		for _, rule := range group.Rules {
-			if !strings.HasPrefix(rule.Annotations["runbook"], "docs/runbooks.md#") {
-				t.Errorf("alert %s names no section of the runbooks", rule.Alert)
+			if _, ok := manual.Find(rule.Alert); !ok || rule.Annotations["runbook"] != "pgctl explain "+rule.Alert {
+				t.Errorf("alert %s needs an entry in the runbooks, and must name it", rule.Alert)
 			}
 		}
 	}

@@ -39,7 +39,7 @@ func WithDefaults(changes []Change, c *model.Cluster) []Change {
 	}
 	if _, set := spec.Parameters["shared_preload_libraries"]; !set {
 		note("spec.postgresql.parameters.shared_preload_libraries", "pg_stat_statements",
-			"default, where it is installed; Zalando's operator preloads more (see docs/reference/operator.md)")
+			"default, where it is installed; Zalando's operator preloads more (see pgctl explain reference/operator)")
 	}
 	if _, declared := spec.Users[config.DefaultSuperuser]; !declared {
 		note("spec.users."+config.DefaultSuperuser, "SUPERUSER", "default")

@@ -23,7 +23,7 @@ var StaleVisibilityMaps = KnownBug{
 	Major:  19,
 	Effect: "after a switchover, queries can return deleted rows in a database that was created with the default strategy",
 	Remedy: "create databases with STRATEGY FILE_COPY, as pgctl does for declared ones",
-	Source: "docs/guides/maintenance.md#known-bugs-of-postgresql",
+	Source: "pgctl explain guides/maintenance",
 }
 
 // knownBugs is the table that plans and the status consult.

@@ -21,7 +21,7 @@ contents:
   - {src: packaging/pgctl.toml, dst: /usr/share/doc/pgctl/examples/pgctl.toml}
   - {src: packaging/prometheus-rules.yaml, dst: /usr/share/doc/pgctl/examples/prometheus-rules.yaml}
   - {src: packaging/grafana-dashboard.json, dst: /usr/share/doc/pgctl/examples/grafana-dashboard.json}
-  - {src: docs/*.md, dst: /usr/share/doc/pgctl/docs/} # pgctl status names the runbooks in here
+  - {src: docs/*.md, dst: /usr/share/doc/pgctl/docs/}
   - {src: docs/getting-started/*.md, dst: /usr/share/doc/pgctl/docs/getting-started/}
   - {src: docs/guides/*.md, dst: /usr/share/doc/pgctl/docs/guides/}
   - {src: docs/internals/*.md, dst: /usr/share/doc/pgctl/docs/internals/}

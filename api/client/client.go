@@ -314,6 +314,7 @@ func (c *Client) send(ctx context.Context, base string, r request) (*http.Respon
 		return nil, err
 	}
 
+	reportNoQuorum(ctx, response)
 	if response.StatusCode < 300 {
 		if redirected := response.Request.Response != nil; redirected && r.method != http.MethodGet {
 			c.catchUp(ctx, base, r.token)

@@ -152,13 +152,13 @@ func (a Addresses) hosts(via api.Via) ([]string, error) {
 	case api.ViaVIP:
 		if len(a.VIPs) == 0 {
 			return nil, model.Errorf(model.CodeRefused, "the cluster has no such virtual IP").At("via").
-				WithHint("see docs/guides/virtual-ips.md")
+				WithHint("see pgctl explain guides/virtual-ips")
 		}
 		return a.VIPs, nil
 	case api.ViaDNS:
 		if a.Name == "" {
 			return nil, model.Errorf(model.CodeRefused, "the installation has no DNS zone").At("via").
-				WithHint("see docs/guides/dns.md")
+				WithHint("see pgctl explain guides/dns")
 		}
 		return []string{a.Name}, nil
 	case api.ViaHosts:

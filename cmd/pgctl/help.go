@@ -18,7 +18,8 @@ func commands() []*cli.Command {
 		category("Use pgctl from Kubernetes",
 			kubeCommand()),
 		category("Inspect clusters",
-			listCommand(), showCommand(), statusCommand(), eventsCommand(), historyCommand(), topCommand(), logsCommand(),
+			listCommand(), showCommand(), statusCommand(), explainCommand(),
+			eventsCommand(), historyCommand(), topCommand(), logsCommand(),
 			clientsCommand(), adviseCommand(), operationsCommand(), uiCommand()),
 		category("Connect to a cluster",
 			psqlCommand(), dsnCommand(), serviceFileCommand(), passwordCommand(), caCommand(), dnsCommand()),
@@ -48,7 +49,7 @@ func commands() []*cli.Command {
 // everyday names the commands that pgctl --help lists, at most 25. Any other appears only in pgctl help --all.
 var everyday = []string{
 	"apply", "diff", "delete",
-	"list", "show", "status", "events", "top", "advise", "logs", "operations", "ui",
+	"list", "show", "status", "explain", "events", "top", "logs", "operations", "ui",
 	"psql", "dsn", "password",
 	"switchover", "failover", "restart",
 	"backup", "changes", "restore",

@@ -14,6 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"sigs.k8s.io/yaml"
 
+	"github.com/pgctl/pgctl/internal/manual"
 	manifests "github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/features"
@@ -181,12 +182,14 @@ func writeProblems(p *page) {
 	p.printf("# Problem codes\n\nEach problem in `pgctl status -o json`, the REST API and the console has a code. " +
 		"Those of clusters are also in\n[metrics](../guides/monitoring.md#prometheus) and " +
 		"[notifications](../guides/notifications.md#follow-the-problems-of-a-cluster).\n" +
-		"Match on codes: a release can add some and reword any message, but renames none.\n")
+		"Match on codes: a release can add some and reword any message, but renames none.\n" +
+		"`pgctl explain CODE` prints the runbook.\n")
 
 	p.table("Code and runbook", "Owner", "Meaning")
 	list := func(owner string, problems health.Catalog) {
 		for _, k := range problems {
-			p.row(fmt.Sprintf("[`%s`](../%s)", k.Code, strings.TrimPrefix(k.Runbook, "docs/")), owner, k.Meaning)
+			runbook, _ := manual.Find(string(k.Code))
+			p.row(fmt.Sprintf("[`%s`](../runbooks.md#%s)", k.Code, runbook.Name), owner, k.Meaning)
 		}
 	}
 	list("core", health.CoreProblems())

@@ -102,10 +102,7 @@ func clientAction(do action) cli.ActionFunc {
 
 		format := s.format // do may change it
 		err = do(client.Confirming(ctx, s.StringSlice("confirm")...), s, args)
-		if e, ok := errors.AsType[*model.Error](classify(err)); ok && format != "table" {
-			return formattedError{e, format}
-		}
-		return err
+		return inFormat(err, format)
 	})
 }
 
@@ -151,6 +148,14 @@ type formattedError struct {
 }
 
 func (f formattedError) Unwrap() error { return f.error }
+
+// inFormat makes a *model.Error print in an output format. Other errors, and nil, are returned unchanged.
+func inFormat(err error, format string) error {
+	if e, ok := errors.AsType[*model.Error](classify(err)); ok && format != "table" {
+		return formattedError{e, format}
+	}
+	return err
+}
 
 // encode writes value as "json" or "yaml".
 func encode(w io.Writer, format string, value any) error {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/formattest"
+	"github.com/pgctl/pgctl/internal/manual"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/features"
 	"github.com/pgctl/pgctl/node/health"
@@ -30,9 +31,28 @@ func TestProblemsAreDeclaredOnce(t *testing.T) {
 		}
 		seen[k.Code] = true
 
-		if !wellFormed.MatchString(string(k.Code)) || k.Runbook == "" || k.Meaning == "" {
-			t.Errorf("a problem needs a code of hyphenated words, a runbook and a meaning: %+v", k)
+		if !wellFormed.MatchString(string(k.Code)) || k.Meaning == "" {
+			t.Errorf("a problem needs a code of hyphenated words and a meaning: %+v", k)
 		}
+	}
+}
+
+func TestEveryProblemHasOneEntryInTheRunbooks(t *testing.T) {
+	entries := map[model.ProblemCode]int{}
+	for _, runbook := range manual.Runbooks() {
+		for _, code := range runbook.Codes {
+			entries[model.ProblemCode(code)]++
+		}
+	}
+
+	for _, k := range allProblems() {
+		if entries[k.Code] != 1 {
+			t.Errorf("docs/runbooks.md has %d entries for %s, want 1", entries[k.Code], k.Code)
+		}
+		delete(entries, k.Code)
+	}
+	for code := range entries {
+		t.Errorf("docs/runbooks.md has an entry for %s, which is not declared", code)
 	}
 }
 

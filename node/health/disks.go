@@ -22,7 +22,7 @@ func DiskProblem(host string, fault model.DiskFault) api.Problem {
 		Message:   fault.Describe(host),
 		Reason:    fault.Reason(),
 		Hint:      fault.Fix(host),
-		Runbook:   runbookDiskFault,
+		Runbook:   problems.Runbook(code),
 	}
 }
 

@@ -10,26 +10,25 @@ import (
 // Kind is the declaration of a problem.
 type Kind struct {
 	Code    model.ProblemCode
-	Runbook string // section of the documentation, as path#anchor
 	Meaning string // one sentence, for docs/reference/problems.md
 }
 
 // Catalog lists the problems of one owner. The zero value is empty.
 type Catalog []Kind
 
-// Declare adds a problem to c and returns its code. Call it only to initialize a package-level variable.
-func (c *Catalog) Declare(code model.ProblemCode, runbook, meaning string) model.ProblemCode {
-	*c = append(*c, Kind{Code: code, Runbook: runbook, Meaning: meaning})
+// Declare adds a problem to c and returns its code. Call it only to initialize a package-level variable. The code
+// needs an entry in docs/runbooks.md.
+func (c *Catalog) Declare(code model.ProblemCode, meaning string) model.ProblemCode {
+	*c = append(*c, Kind{Code: code, Meaning: meaning})
 	return code
 }
 
-// Runbook returns the runbook of a problem, or "" if c does not declare it.
+// Runbook returns the command that explains a problem, or "" if c does not declare it.
 func (c *Catalog) Runbook(code model.ProblemCode) string {
-	at := slices.IndexFunc(*c, func(k Kind) bool { return k.Code == code })
-	if at < 0 {
+	if !slices.ContainsFunc(*c, func(k Kind) bool { return k.Code == code }) {
 		return ""
 	}
-	return (*c)[at].Runbook
+	return api.Runbook(code)
 }
 
 // Rules is what a feature adds to the status of a cluster. Only Owner is required. The functions must be pure and

@@ -4917,7 +4917,7 @@ components:
         host: {type: string}
         waitingFor: {type: array, items: {$ref: '#/components/schemas/InstanceRef'}, description: instances whose return or progress would resolve it}
         hint: {type: string, description: suggested action}
-        runbook: {type: string, description: 'section of the documentation, as path#anchor'}
+        runbook: {type: string, description: the command that prints what to do}
         concern: {type: string, enum: ["", redundancy, other, headroom]}
         command: {type: string, description: '`command` is a line for a POSIX shell that carries out `hint`. It has no placeholders, asks no questions, and works wherever pgctl does for an admin.'}
         rootCause: {type: boolean, description: '`rootCause` is true for a fault, such as a stalled disk, of which other problems may be mere symptoms.'}

@@ -100,7 +100,7 @@ func CheckParameter(name, value string) *model.Error {
 		return isManaged.WithHint("remove it")
 	}
 	return model.Errorf(model.CodeInvalid, "is not a parameter of PgBouncer that a manifest may set").
-		WithHint("see docs/guides/pooler.md").Suggest(name, slices.Sorted(maps.Keys(settable)))
+		WithHint("see pgctl explain guides/pooler").Suggest(name, slices.Sorted(maps.Keys(settable)))
 }
 
 // parameters returns pgctl's defaults for the settable parameters, overridden by the valid ones of the spec.

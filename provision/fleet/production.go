@@ -128,8 +128,8 @@ func (a *additions) addRepository(
 	_ = json.Unmarshal(has.settings[name], &stored) // it stays empty if the setting is unset
 	if stored.URL != "" {
 		if !stored.SameLocation(r) {
-			a.notes = append(a.notes, fmt.Sprintf("the setting %s names %s, and is left as it is; see docs/getting-started/production.md",
-				name, stored.URL))
+			a.notes = append(a.notes, fmt.Sprintf("the setting %s names %s, and is left as it is; "+
+				"see pgctl explain getting-started/production", name, stored.URL))
 			return
 		}
 		r = stored // a new team gets its secrets under the names that an admin has chosen

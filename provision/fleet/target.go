@@ -91,7 +91,7 @@ func (t *target) probePorts(ctx context.Context, ports []host.Port, owner map[st
 		if reason := resp.Unreachable[p.String()]; reason != "" {
 			return model.Errorf(model.CodeUnavailable, "cannot reach %s on %s: %s (%d of %d ports unreachable)",
 				owner[p.String()], p, reason, len(resp.Unreachable), len(ports)).
-				WithHint("open the ports listed in docs/reference/ports.md between all hosts")
+				WithHint("open the ports between all hosts; see pgctl explain reference/ports")
 		}
 	}
 	return nil

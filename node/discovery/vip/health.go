@@ -9,16 +9,14 @@ import (
 	"github.com/pgctl/pgctl/node/health"
 )
 
-const runbookClients = "docs/runbooks.md#clients-cannot-connect"
-
 var problems health.Catalog
 
 var (
-	codeVIPUnallocated = problems.Declare("vip-unallocated", runbookClients,
+	codeVIPUnallocated = problems.Declare("vip-unallocated",
 		"A virtual IP could not be allocated.")
-	codeVIPUnassigned = problems.Declare("vip-unassigned", runbookClients,
+	codeVIPUnassigned = problems.Declare("vip-unassigned",
 		"No host holds a declared virtual IP.")
-	codeVIPConflict = problems.Declare("vip-conflict", "docs/runbooks.md#two-machines-have-a-virtual-ip",
+	codeVIPConflict = problems.Declare("vip-conflict",
 		"Another machine also answers for a virtual IP.")
 )
 

@@ -8,7 +8,7 @@ import (
 
 var problems health.Catalog
 
-var codeOwnerChanging = problems.Declare("owner-changing", "docs/runbooks.md#an-adoption-or-release-does-not-end",
+var codeOwnerChanging = problems.Declare("owner-changing",
 	"The cluster is being adopted or released, and pgctl does not run it.")
 
 func healthRules() health.Rules {

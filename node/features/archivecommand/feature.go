@@ -14,7 +14,7 @@ import (
 
 var problems health.Catalog
 
-var codeFailing = problems.Declare("archive-command-failing", "docs/runbooks.md#the-archive-command-fails",
+var codeFailing = problems.Declare("archive-command-failing",
 	"The team's own archive command fails, hangs or falls behind.")
 
 // New returns the feature.

@@ -12,52 +12,44 @@ import (
 	"github.com/pgctl/pgctl/node/health"
 )
 
-const (
-	runbookBackup   = "docs/runbooks.md#a-backup-or-drill-fails"
-	runbookGoal     = "docs/runbooks.md#a-restore-would-take-too-long"
-	runbookFiles    = "docs/runbooks.md#files-in-a-repository-are-damaged-or-unread"
-	runbookArchive  = "docs/runbooks.md#wal-is-not-archived"
-	runbookCreation = "docs/runbooks.md#a-creation-or-restore-is-stuck"
-)
-
 var problems health.Catalog
 
 var (
-	codeBackupFailed = problems.Declare("backup-failed", runbookBackup,
+	codeBackupFailed = problems.Declare("backup-failed",
 		"The last base backup has failed.")
-	codeLogicalBackupFailed = problems.Declare("logical-backup-failed", runbookBackup,
+	codeLogicalBackupFailed = problems.Declare("logical-backup-failed",
 		"The last logical backup has failed.")
-	codeDrillFailed = problems.Declare("drill-failed", runbookBackup,
+	codeDrillFailed = problems.Declare("drill-failed",
 		"The last restore drill has failed.")
-	codeReadBackOverdue = problems.Declare("read-back-overdue", runbookFiles,
+	codeReadBackOverdue = problems.Declare("read-back-overdue",
 		"Files in a repository have not been read back within read_back.interval.")
-	codeRestoreTimeUnreachable = problems.Declare("restore-time-unreachable", runbookGoal,
+	codeRestoreTimeUnreachable = problems.Declare("restore-time-unreachable",
 		"The data alone takes longer to restore than maxRestoreTime.")
-	codeRestoreTimeExceeded = problems.Declare("restore-time-exceeded", runbookGoal,
+	codeRestoreTimeExceeded = problems.Declare("restore-time-exceeded",
 		"With the WAL since the last backup, a restore takes longer than maxRestoreTime.")
 
-	codeArchiveFailing = problems.Declare("archive-failing", runbookArchive,
+	codeArchiveFailing = problems.Declare("archive-failing",
 		"The primary cannot archive its WAL.")
-	codeArchiveOverdue = problems.Declare("archive-overdue", runbookArchive,
+	codeArchiveOverdue = problems.Declare("archive-overdue",
 		"Commits have not reached a repository within maxDataLoss.")
-	codeArchiveIncomplete = problems.Declare("archive-incomplete", runbookArchive,
+	codeArchiveIncomplete = problems.Declare("archive-incomplete",
 		"A stopped or former primary has failed to archive its WAL.")
-	codeLastWALPending = problems.Declare("last-wal-pending", runbookArchive,
+	codeLastWALPending = problems.Declare("last-wal-pending",
 		"The last WAL of a stopped cluster is being archived.")
-	codeLastWALUnconfirmed = problems.Declare("last-wal-unconfirmed", runbookArchive,
+	codeLastWALUnconfirmed = problems.Declare("last-wal-unconfirmed",
 		"The last WAL of a stopped cluster is not known to be archived.")
-	codeRecoveryWindowBroken = problems.Declare("recovery-window-broken", runbookArchive,
+	codeRecoveryWindowBroken = problems.Declare("recovery-window-broken",
 		"The newest backup cannot be recovered up to the present.")
-	codeRecoveryWindowUnverified = problems.Declare("recovery-window-unverified", runbookArchive,
+	codeRecoveryWindowUnverified = problems.Declare("recovery-window-unverified",
 		"The primary cannot check a repository.")
 
-	codeRestorePending = problems.Declare("restore-pending", runbookCreation,
+	codeRestorePending = problems.Declare("restore-pending",
 		"A restore in place, or its undo, is being prepared and will stop the cluster.")
-	codeRestoreStopping = problems.Declare("restore-stopping", runbookCreation,
+	codeRestoreStopping = problems.Declare("restore-stopping",
 		"The instances are stopping for a restore in place.")
-	codeRestoreBlocked = problems.Declare("restore-blocked", runbookCreation,
+	codeRestoreBlocked = problems.Declare("restore-blocked",
 		"A restore waits for an instance on an unreachable host to stop.")
-	codeRestoreFailed = problems.Declare("restore-failed", runbookCreation,
+	codeRestoreFailed = problems.Declare("restore-failed",
 		"The last attempt to restore the data has failed.")
 )
 

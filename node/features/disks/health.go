@@ -15,7 +15,7 @@ const shownUses = 4
 
 var problems health.Catalog
 
-var codeDiskLow = problems.Declare("disk-low", "docs/guides/disk-space.md#see-what-takes-the-space",
+var codeDiskLow = problems.Declare("disk-low",
 	"90% of the bytes or inodes of a disk are in use.")
 
 func healthRules() health.Rules {
@@ -165,7 +165,7 @@ func howToReduce(cluster string, d api.InstanceDisk) string {
 		return "lower the parameter log_rotation_size of " + cluster
 	case model.UseSetAside:
 		return "delete " + cmp.Or(use.Name, "the directories of former instances") + " on " + d.Host +
-			" if you no longer need the way back (docs/guides/volumes.md#get-space-back)"
+			" if you no longer need the way back (pgctl explain guides/volumes#get-space-back)"
 	case model.UseJobs:
 		return "wait for the work that pgctl operations " + cluster + " lists, or cancel it"
 	case model.UseClones:

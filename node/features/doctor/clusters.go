@@ -151,7 +151,7 @@ func (v *view) backupProblem(c cluster) (message, fix string) {
 		return "not backed up", "set spec.pgctl.backup.repository; this restarts the instances"
 	case c.Spec.Backup.Repository.EncryptionSecret == "" && v.repository.EncryptionSecret != "":
 		return "its backups are not encrypted, unlike those in the default repository",
-			"set spec.pgctl.backup.encryptionSecret; see docs/guides/backups.md"
+			"set spec.pgctl.backup.encryptionSecret; see pgctl explain guides/backups"
 	case len(c.status.Windows) == 0:
 		return "no backup can be restored yet", "wait for the first one; see pgctl backup list NAME"
 	case c.Spec.Backup.VerifySchedule == "":

@@ -9,26 +9,20 @@ import (
 	"github.com/pgctl/pgctl/node/health"
 )
 
-const (
-	runbookConnections = "docs/runbooks.md#connections-run-out"
-	runbookWraparound  = "docs/runbooks.md#transaction-ids-run-out"
-	runbookMemory      = "docs/runbooks.md#memory-runs-out"
-)
-
 var problems health.Catalog
 
 var (
-	codeConnectionsLow = problems.Declare("connections-low", runbookConnections,
+	codeConnectionsLow = problems.Declare("connections-low",
 		"At most a tenth is left of the connections of an instance, a database, a role or a pooler.")
-	codeConnectionsExhausted = problems.Declare("connections-exhausted", runbookConnections,
+	codeConnectionsExhausted = problems.Declare("connections-exhausted",
 		"New clients get no connection, because a limit is reached.")
-	codeWraparoundNear = problems.Declare("wraparound-near", runbookWraparound,
+	codeWraparoundNear = problems.Declare("wraparound-near",
 		"At most 500 million transaction or multixact IDs are left.")
-	codeWraparoundReached = problems.Declare("wraparound-reached", runbookWraparound,
+	codeWraparoundReached = problems.Declare("wraparound-reached",
 		"The primary refuses writes, because no transaction or multixact IDs are left.")
-	codeMemoryLow = problems.Declare("memory-low", runbookMemory,
+	codeMemoryLow = problems.Declare("memory-low",
 		"Little is left of an instance's memory limit, or of its host's memory.")
-	codeMemoryExhausted = problems.Declare("memory-exhausted", runbookMemory,
+	codeMemoryExhausted = problems.Declare("memory-exhausted",
 		"The kernel has just killed a process of PostgreSQL for lack of memory.")
 )
 

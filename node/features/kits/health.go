@@ -9,17 +9,15 @@ import (
 	"github.com/pgctl/pgctl/node/health"
 )
 
-const runbookSnapshots = "docs/runbooks.md#snapshots-fail"
-
 var problems health.Catalog
 
 var (
-	codeSnapshotsFailing = problems.Declare("snapshots-failing", runbookSnapshots,
+	codeSnapshotsFailing = problems.Declare("snapshots-failing",
 		"Snapshots of the installation cannot be saved.")
-	codeSnapshotOverdue = problems.Declare("snapshot-overdue", runbookSnapshots,
+	codeSnapshotOverdue = problems.Declare("snapshot-overdue",
 		"The daily snapshot of the installation is missing.")
 	// CodeKitUnusable is the one problem of the installation that is not about its snapshots.
-	CodeKitUnusable = problems.Declare("kit-unusable", runbookSnapshots,
+	CodeKitUnusable = problems.Declare("kit-unusable",
 		"The recovery kit may not open the snapshots.")
 )
 

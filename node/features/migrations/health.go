@@ -10,24 +10,22 @@ import (
 	"github.com/pgctl/pgctl/node/health"
 )
 
-const runbookMigration = "docs/runbooks.md#an-upgrade-or-import-is-stuck"
-
 var problems health.Catalog
 
 var (
-	codeMigrationCopying = problems.Declare("migration-copying", runbookMigration,
+	codeMigrationCopying = problems.Declare("migration-copying",
 		"A logical import or an online upgrade is copying the data.")
-	codeMigrationUnconfirmed = problems.Declare("migration-unconfirmed", runbookMigration,
+	codeMigrationUnconfirmed = problems.Declare("migration-unconfirmed",
 		"The subscriber has not been seen to apply changes yet.")
-	codeMigrationStalled = problems.Declare("migration-stalled", runbookMigration,
+	codeMigrationStalled = problems.Declare("migration-stalled",
 		"The subscriber does not apply changes.")
-	codeMigrationFailed = problems.Declare("migration-failed", runbookMigration,
+	codeMigrationFailed = problems.Declare("migration-failed",
 		"The subscriber no longer follows, and must be copied again.")
-	codeMigrationDiffers = problems.Declare("migration-differs", runbookMigration,
+	codeMigrationDiffers = problems.Declare("migration-differs",
 		"The subscriber follows, but a rehearsal of the cutover has found differences.")
-	codeMigrationCuttingOver = problems.Declare("migration-cutting-over", runbookMigration,
+	codeMigrationCuttingOver = problems.Declare("migration-cutting-over",
 		"The writes are moving to the other side.")
-	codeMigrationEnding = problems.Declare("migration-ending", runbookMigration,
+	codeMigrationEnding = problems.Declare("migration-ending",
 		"The slots and roles of a migration are being dropped.")
 )
 

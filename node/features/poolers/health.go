@@ -6,11 +6,9 @@ import (
 	"github.com/pgctl/pgctl/node/health"
 )
 
-const runbookClients = "docs/runbooks.md#clients-cannot-connect"
-
 var problems health.Catalog
 
-var codePoolerNotReady = problems.Declare("pooler-not-ready", runbookClients,
+var codePoolerNotReady = problems.Declare("pooler-not-ready",
 	"Connection pooling on a host does not work.")
 
 func healthRules() health.Rules {

@@ -12,7 +12,7 @@ import (
 var problems health.Catalog
 
 // CodeMismatch is the problem of a host that has something else in place of a repository.
-var CodeMismatch = problems.Declare("repository-mismatch", "docs/runbooks.md#this-is-not-the-repository",
+var CodeMismatch = problems.Declare("repository-mismatch",
 	"What a host has at the location of a repository is not that repository.")
 
 func healthRules() health.Rules {

@@ -8,11 +8,9 @@ import (
 	"github.com/pgctl/pgctl/node/health"
 )
 
-const runbookDamage = "docs/runbooks.md#pages-are-damaged"
-
 var problems health.Catalog
 
-var codePagesDamaged = problems.Declare("pages-damaged", runbookDamage,
+var codePagesDamaged = problems.Declare("pages-damaged",
 	"A scrub has found invalid or unreadable pages.")
 
 func healthRules() health.Rules {
@@ -75,7 +73,7 @@ func checkDamage(h *health.Check, i *model.Instance, all []model.Instance) {
 	h.Add(p)
 }
 
-var codeInstanceHeld = problems.Declare("instance-held", runbookDamage,
+var codeInstanceHeld = problems.Declare("instance-held",
 	"An instance is not removed, because it may have the last intact data.")
 
 // checkHold reports a standby that a move, a drain or a lower number of instances would otherwise remove.
@@ -105,7 +103,7 @@ func checkHold(h *health.Check, i *model.Instance, all []model.Instance) {
 	})
 }
 
-var codeInstancesDiffer = problems.Declare("instances-differ", "docs/runbooks.md#instances-differ",
+var codeInstancesDiffer = problems.Declare("instances-differ",
 	"Two instances have different data, and a scrub cannot tell which is right.")
 
 // checkDispute reports a difference between instances that only an operator can settle.

@@ -9,18 +9,16 @@ import (
 	"github.com/pgctl/pgctl/node/health"
 )
 
-const runbookSlots = "docs/runbooks.md#a-slot-or-subscription-is-in-trouble"
-
 var problems health.Catalog
 
 var (
-	codeSlotLost = problems.Declare("slot-lost", runbookSlots,
+	codeSlotLost = problems.Declare("slot-lost",
 		"The primary lacks a logical slot.")
-	codeSlotGap = problems.Declare("slot-gap", runbookSlots,
+	codeSlotGap = problems.Declare("slot-gap",
 		"The consumer of a logical slot may have missed changes.")
-	codeSlotInvalidated = problems.Declare("slot-invalidated", runbookSlots,
+	codeSlotInvalidated = problems.Declare("slot-invalidated",
 		"WAL that a logical slot needs has been removed.")
-	codeSlotUnprotected = problems.Declare("slot-unprotected", runbookSlots,
+	codeSlotUnprotected = problems.Declare("slot-unprotected",
 		"No standby has a usable copy of a logical slot.")
 )
 
@@ -94,7 +92,7 @@ func checkSlots(h *health.Check) {
 			p.Code = codeSlotUnprotected
 			p.Message = "logical slot " + s.Name + " is unprotected"
 			p.Reason = strings.Join(s.Unprotected, "; ")
-			p.Hint = "a failover would lose it; see docs/guides/cdc.md"
+			p.Hint = "a failover would lose it; see pgctl explain guides/cdc"
 			p.NeedsOperator = false
 			if strings.HasPrefix(s.Name, model.LinkPrefix) {
 				p.Hint = "a failover would end the copy that it feeds; a new slot is protected within about 30 s"

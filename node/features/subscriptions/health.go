@@ -10,14 +10,12 @@ import (
 	"github.com/pgctl/pgctl/node/health"
 )
 
-const runbookSlots = "docs/runbooks.md#a-slot-or-subscription-is-in-trouble"
-
 var problems health.Catalog
 
 var (
-	codePublicationInactive = problems.Declare("publication-inactive", runbookSlots,
+	codePublicationInactive = problems.Declare("publication-inactive",
 		"A declared publication is not active.")
-	codeSubscriptionInactive = problems.Declare("subscription-inactive", runbookSlots,
+	codeSubscriptionInactive = problems.Declare("subscription-inactive",
 		"A declared subscription is not active.")
 )
 
@@ -75,7 +73,7 @@ func checkPubSub(h *health.Check) {
 			Level:   api.LevelDegraded,
 			Message: fmt.Sprintf("%s %s is %s", r.Kind, r.Name, r.State),
 			Reason:  r.Reason,
-			Hint:    "see pgctl logs " + h.Cluster.Name + " and docs/guides/cdc.md",
+			Hint:    "see pgctl logs " + h.Cluster.Name + " and pgctl explain guides/cdc",
 		})
 	}
 }

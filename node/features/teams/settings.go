@@ -27,7 +27,7 @@ var PAMRole = settings.Key[string]{
 // limits is enforced by the store.
 var limits = settings.Key[map[string]model.TeamLimits]{
 	Name: raftstore.SettingTeamLimits, ParseText: parseLimits, Check: checkLimits,
-	Doc: "What each team may use and name; see docs/guides/isolation.md",
+	Doc: "What each team may use and name; see pgctl explain guides/isolation",
 }
 
 func parseLimits(text string) (all map[string]model.TeamLimits, err error) {

@@ -38,8 +38,9 @@ func fileHandler() http.Handler {
 // pages returns the console, with a redirect from the root.
 func pages() map[string]http.Handler {
 	return map[string]http.Handler{
-		"GET " + Path: fileHandler(),
-		"GET /{$}":    http.RedirectHandler(Path, http.StatusFound),
+		"GET " + Path:                    fileHandler(),
+		"GET " + helpPath + "{topic...}": http.HandlerFunc(serveHelp),
+		"GET /{$}":                       http.RedirectHandler(Path, http.StatusFound),
 	}
 }
 

@@ -59,6 +59,8 @@ func TestLocalListenerRefusesOthers(t *testing.T) {
 		contains          string // in the body or a header
 	}{
 		{"files", "GET", base + "/ui/", nil, 200, "default-src 'none'"},
+		{"runbook", "GET", base + "/ui/help/disk-low", nil, 200, "A disk is full</h1>"},
+		{"no runbook", "GET", base + "/ui/help/..%2fgo.mod", nil, 404, "no such page"},
 		{"key", "GET", base + "/v1/clusters", []string{auth}, 200, "shop"},
 		{"API error", "GET", base + "/v1/clusters/shoq", []string{auth}, 404, "did you mean shop"},
 		{"no key", "GET", base + "/v1/clusters", nil, 401, "pgctl ui"},

@@ -8,18 +8,16 @@ import (
 	"github.com/pgctl/pgctl/node/health"
 )
 
-const runbookMigration = "docs/runbooks.md#an-upgrade-or-import-is-stuck"
-
 var problems health.Catalog
 
 var (
-	codeUpgradeRunning = problems.Declare("upgrade-running", runbookMigration,
+	codeUpgradeRunning = problems.Declare("upgrade-running",
 		"A major version upgrade is in progress.")
-	codeUpgradeRollingBack = problems.Declare("upgrade-rolling-back", runbookMigration,
+	codeUpgradeRollingBack = problems.Declare("upgrade-rolling-back",
 		"A major version upgrade is being rolled back.")
-	codeUpgradeHeld = problems.Declare("upgrade-held", runbookMigration,
+	codeUpgradeHeld = problems.Declare("upgrade-held",
 		"An upgrade would lose, change or break something, and waits for consent.")
-	codeUpgradeFailed = problems.Declare("upgrade-failed", runbookMigration,
+	codeUpgradeFailed = problems.Declare("upgrade-failed",
 		"An upgrade was given up.")
 )
 

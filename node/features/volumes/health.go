@@ -9,14 +9,12 @@ import (
 	"github.com/pgctl/pgctl/node/health"
 )
 
-const runbookDisk = "docs/runbooks.md#a-disk-is-full"
-
 var problems health.Catalog
 
 var (
-	codeVolumeFailed = problems.Declare("volume-failed", runbookDisk,
+	codeVolumeFailed = problems.Declare("volume-failed",
 		"A host cannot create, mount or grow a volume.")
-	codeVolumeGrowing = problems.Declare("volume-growing", runbookDisk,
+	codeVolumeGrowing = problems.Declare("volume-growing",
 		"A volume is still smaller than declared.")
 )
 

@@ -2,19 +2,9 @@
 
 import { session } from "../lib/api.js";
 import { h } from "../lib/dom.js";
+import { toggleTheme } from "../lib/theme.js";
 import { iconButton } from "./icons.js";
-import { dialog } from "./widgets.js";
-
-const THEME = "pgctl.theme"; // unset: follow the operating system
-const root = document.documentElement;
-root.dataset.theme = localStorage.getItem(THEME) ?? "";
-
-function toggleTheme() {
-  const system = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
-  const next = (root.dataset.theme || system) === "dark" ? "light" : "dark";
-  root.dataset.theme = next === system ? "" : next;
-  localStorage.setItem(THEME, root.dataset.theme);
-}
+import { dialog, helpLink } from "./widgets.js";
 
 export const logo = () => h("span.logo", h("img", { src: "logo.svg", alt: "" }), "pgctl");
 
@@ -24,7 +14,7 @@ export function shell({ routes, path, page, signOut, toggleShortcuts }) {
   return [
     h("header.top-bar",
       h("a", { href: "#/clusters" }, logo()),
-      h("nav", { "aria-label": "Main" }, routes.filter((r) => r.label).map(link)),
+      h("nav", { "aria-label": "Main" }, routes.filter((r) => r.label).map(link), helpLink("", "Help")),
       h("span.spacer"),
       session.caller && h("span.muted.caller", `${session.caller.name} · ${session.caller.role}`),
       iconButton("keyboard", "Keyboard shortcuts", toggleShortcuts),

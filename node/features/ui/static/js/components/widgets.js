@@ -22,6 +22,9 @@ export const notice = (tone, title, ...details) =>
   h("div.notice", { class: tone, role: tone === "bad" ? "alert" : "status" },
     h("strong", title), details.filter(Boolean).map((detail) => h("span", detail)));
 
+/** Links to a runbook or guide. topic is what `pgctl explain` takes, such as the code of a problem. */
+export const helpLink = (topic, text) => h("a", { href: `help/${topic}`, target: "_blank" }, text);
+
 export const errorNotice = (error, note) =>
   error && notice("bad", sentence(error.message), error.hint && sentence(error.hint) + ".", note);
 

@@ -1,6 +1,8 @@
 import { diskMeter, lacksInodes } from "../../components/disk.js";
 import { plainTable } from "../../components/table.js";
-import { badge, card, empty, figure, HEALTH_TONES, meter, muted, notice, status } from "../../components/widgets.js";
+import {
+  badge, card, empty, figure, HEALTH_TONES, helpLink, meter, muted, notice, status,
+} from "../../components/widgets.js";
 import { path, queryString } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import { bytes, count, dateTime, duration, MISSING, number, sentence } from "../../lib/format.js";
@@ -52,7 +54,7 @@ function glance({ cluster, instances, status: s }, load) {
 const problemNotice = (p) =>
   notice(HEALTH_TONES[p.level], p.message, ...[p.reason, p.hint].map((text) => text && sentence(text) + "."),
     p.command && ["Run: ", h("code", p.command)],
-    ["Code: ", h("code", p.code), ". Runbook: ", h("code", p.runbook)]);
+    helpLink(p.code, `Runbook: ${p.code}`));
 
 const otherNotices = ({ status: { notes = [], activity = [], maintenance: m } }) => [
   activity.map((p) => notice("info", `In progress: ${p.message}`)),
