@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"text/tabwriter"
 	"time"
 
@@ -32,6 +33,7 @@ type session struct {
 	api        *client.Client // nil in an offline session
 	format     string         // "table", "json" or "yaml"
 	slowNotice notice         // stopped by any other output
+	noQuorum   atomic.Bool    // a daemon has said so
 }
 
 // notice is a line that is printed after progressDelay, and then repeated until Stop is called.
@@ -80,7 +82,15 @@ func offlineAction(do action) cli.ActionFunc {
 		if err != nil {
 			return err
 		}
-		return do(c.Context, s, c.Args().Slice())
+		return do(client.OnNoQuorum(c.Context, s.warnOfNoQuorum), s, c.Args().Slice())
+	}
+}
+
+// warnOfNoQuorum prints a daemon's message, once per command.
+func (s *session) warnOfNoQuorum(message string) {
+	if !s.noQuorum.Swap(true) {
+		fmt.Fprintf(s.App.ErrWriter, "warning: %s\n  its answers may be out of date, and failovers and changes need a "+
+			"quorum; see %s\n", message, api.RunbookQuorum)
 	}
 }
 

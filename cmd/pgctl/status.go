@@ -69,6 +69,9 @@ func showStatus(ctx context.Context, s *session, args []string) error {
 		worst = api.LevelDegraded
 		s.progressf("servers: degraded: %s; runbook: %s", reason, api.RunbookQuorum)
 	}
+	if s.noQuorum.Load() { // heartbeats can arrive although Raft does not work
+		worst = api.LevelDegraded
+	}
 	for _, c := range list {
 		if c.Health.Worse(worst) {
 			worst = c.Health

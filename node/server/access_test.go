@@ -286,6 +286,21 @@ func TestStaleDaemonLimitsTokensToReads(t *testing.T) {
 	}
 }
 
+func TestChangeWithoutQuorumIsRefusedBeforeItIsProposed(t *testing.T) {
+	b := apitest.New(t)
+	options := b.Options()
+	if w := apitest.Do(server.New(options), "GET", "/v1/clusters", ""); w.Header().Get(api.HeaderNoQuorum) != "" {
+		t.Errorf("with a quorum: %v", w.Header())
+	}
+
+	options.Store = cutOff{b.Store, model.Errorf(model.CodeUnavailable, "no leader")}
+	before := b.Store.State().Index()
+	w := apitest.Do(server.New(options), "POST", "/v1/hosts/db1/drain", "")
+	if !strings.Contains(w.Body.String(), api.RunbookQuorum) || b.Store.State().Index() != before {
+		t.Errorf("without a quorum: %d %s", w.Code, w.Body)
+	}
+}
+
 // stuckLog is a store whose writes block until answered is closed.
 type stuckLog struct {
 	server.Store

@@ -69,6 +69,10 @@ func claimAuditEntry(ctx context.Context, outcome string) (model.AuditEntry, boo
 // [raftstore.Store.Apply]. If ctx ends during the wait, it returns the index and the context's error, and the change
 // stands.
 func Commit(ctx context.Context, store Store, commands ...raftstore.Command) (uint64, error) {
+	if err := RequireQuorum(ctx); err != nil {
+		return 0, err
+	}
+
 	entry, audited := claimAuditEntry(ctx, model.AuditDone)
 	if audited {
 		commands = append(commands, raftstore.RecordAuditEntry{AuditEntry: entry})
@@ -97,7 +101,9 @@ func Commit(ctx context.Context, store Store, commands ...raftstore.Command) (ui
 // fails like [raftstore.Store.Apply]; the daemon's log has the entry even then.
 func AuditRequest(ctx context.Context, store Store) (err error) {
 	if entry, ok := claimAuditEntry(ctx, model.AuditRequested); ok {
-		_, err = store.Apply(ctx, raftstore.RecordAuditEntry{AuditEntry: entry})
+		if err = RequireQuorum(ctx); err == nil {
+			_, err = store.Apply(ctx, raftstore.RecordAuditEntry{AuditEntry: entry})
+		}
 		requestInfoFrom(ctx).server.logEntry(entry, err)
 	}
 	return err

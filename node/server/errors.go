@@ -64,6 +64,9 @@ func (s *server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	if status == 0 {
 		status = StatusOf(e.Code)
 	}
+	if status == http.StatusServiceUnavailable {
+		e = s.withQuorumLoss(e)
+	}
 
 	if e.Code == model.CodeUnavailable {
 		w.Header().Set("Retry-After", "1")

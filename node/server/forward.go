@@ -6,6 +6,7 @@ import (
 	"net/http/httputil"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/pki"
 )
@@ -57,6 +58,7 @@ func (s *server) forward(w http.ResponseWriter, r *http.Request) error {
 			p.Out.Header.Set(clientHeader, clientAddress(r))
 		},
 		ModifyResponse: func(response *http.Response) error {
+			w.Header().Del(api.HeaderNoQuorum) // the server knows better
 			if r.Method != http.MethodGet && response.StatusCode < http.StatusMultipleChoices {
 				// Let the client read its own write here. The change stands even if this fails.
 				ctx, cancel := context.WithTimeout(r.Context(), catchUpTimeout)

@@ -58,7 +58,7 @@ func (s *server) newMux(routes []Route) http.Handler {
 		if route.Role != Anonymous && !route.Role.Includes(model.Viewer) {
 			panic("server: route " + route.Method + " " + path + " has no valid role")
 		}
-		mux.HandleFunc(route.Method+" "+path, s.wrap(route))
+		mux.HandleFunc(route.Method+" "+path, s.announcingQuorumLoss(s.wrap(route)))
 		allowed[path] = append(allowed[path], route.Method)
 	}
 

@@ -127,6 +127,8 @@ func (s *server) view(ctx context.Context, consistent bool) (View, error) {
 	var age time.Duration
 	if !consistent {
 		age = s.Store.Age()
+	} else if err := s.requireQuorum(ctx); err != nil {
+		return View{}, err
 	} else if err := s.Store.Linearize(ctx); err != nil {
 		return View{}, err
 	}

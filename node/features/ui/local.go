@@ -147,7 +147,9 @@ func (l *Local) relay(w http.ResponseWriter, r *http.Request) {
 	}
 	defer response.Body.Close()
 
-	w.Header().Set("Content-Type", response.Header.Get("Content-Type"))
+	for _, name := range []string{"Content-Type", api.HeaderNoQuorum} {
+		w.Header()[name] = response.Header[name]
+	}
 	if _, err := io.Copy(w, response.Body); err != nil {
 		panic(http.ErrAbortHandler) // so that the browser cannot mistake a partial response for a complete one
 	}

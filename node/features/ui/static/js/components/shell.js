@@ -2,11 +2,17 @@
 
 import { session } from "../lib/api.js";
 import { h } from "../lib/dom.js";
+import { sentence } from "../lib/format.js";
 import { toggleTheme } from "../lib/theme.js";
 import { iconButton } from "./icons.js";
-import { dialog, helpLink } from "./widgets.js";
+import { dialog, helpLink, notice } from "./widgets.js";
 
 export const logo = () => h("span.logo", h("img", { src: "logo.svg", alt: "" }), "pgctl");
+
+const quorumNotice = () =>
+  session.noQuorum && notice("bad", sentence(session.noQuorum),
+    "This page may be out of date. Failovers and changes need a quorum.",
+    helpLink("quorum-lost", "Runbook: quorum-lost"));
 
 export function shell({ routes, path, page, signOut, toggleShortcuts }) {
   const link = (route) =>
@@ -20,7 +26,7 @@ export function shell({ routes, path, page, signOut, toggleShortcuts }) {
       iconButton("keyboard", "Keyboard shortcuts", toggleShortcuts),
       iconButton("theme", "Switch between light and dark", toggleTheme),
       iconButton("signOut", "Sign out", () => signOut())),
-    h("main", { key: page.title }, page.view()),
+    h("main", { key: page.title }, quorumNotice(), page.view()),
   ];
 }
 

@@ -18,6 +18,8 @@ export class APIError extends Error {
 export const session = {
   /** The response to GET /v1/login/caller, once it is known. */
   caller: undefined,
+  /** What the last successful response has said about the lack of a Raft quorum, or null. */
+  noQuorum: null,
   token: () => sessionStorage.getItem(TOKEN) ?? localStorage.getItem(TOKEN),
   /** Keeps token for this tab or, with remember, for all tabs until signOut. */
   signIn(token, remember) {
@@ -93,7 +95,10 @@ export async function request(method, path, options = {}) {
       hint: "check that pgctl is still running there",
     });
   }
-  if (response.ok) return result;
+  if (response.ok) {
+    session.noQuorum = response.headers.get("Pgctl-No-Quorum");
+    return result;
+  }
 
   const error = new APIError(result);
   if (response.status === 401 && !token) {
