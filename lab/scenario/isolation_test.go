@@ -207,7 +207,7 @@ func (l tenants) restorePoint(name string) string {
 	return l.sql(name, "create table mark ()", "select pg_current_wal_lsn()", "drop table mark")
 }
 
-// psql runs statements as a superuser, the way docs/guides/operations.md describes for root.
+// psql runs statements as a superuser, the way docs/guides/diagnostics.md describes for root.
 func (l tenants) psql(name string, statements ...string) (string, error) {
 	args := []string{
 		"psql", "-XqAt", "-v", "ON_ERROR_STOP=1", "-h", "/run/pgctl", "-p", fmt.Sprint(l.cluster(name).Status.Port),

@@ -29,7 +29,7 @@ func hostList() string {
 	return list
 }
 
-// TestJourney follows docs/guides/operations.md from a workstation. It installs the previous release on six bare
+// TestJourney follows docs/guides/hosts.md from a workstation. It installs the previous release on six bare
 // hosts, upgrades it, creates three clusters, loses a data center, replaces a host, reboots all hosts and
 // deletes the clusters. Clients write during the disruptive steps.
 func TestJourney(t *testing.T) {

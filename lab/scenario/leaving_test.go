@@ -85,7 +85,7 @@ func TestLeaving(t *testing.T) {
 	w.refuseUninstall("h2", "has instances")
 	t.Log(w.mustRun("release", "shop", "--plain", "--yes"))
 	w.refuseUninstall("h1", "is a Raft server")
-	t.Log(w.mustRunSSH("host", "uninstall", "h2"))
+	w.checkShown("docs/guides/leaving.md", "pgctl host uninstall db-4", w.mustRunSSH("host", "uninstall", "h2"))
 	t.Log(w.mustRunSSH("host", "uninstall", "h1"))
 	if out := w.mustRunSSH("host", "uninstall", "h1", "h2"); strings.Count(out, "nothing to do") != 2 {
 		t.Errorf("the repeated command:\n%s", out)

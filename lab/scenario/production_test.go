@@ -40,11 +40,12 @@ func TestTwoFilesAndTwoCommands(t *testing.T) {
 		w.shellAt(lossAddress(1), "install -d -m 1777 "+hosts.SharedMount+"/"+dir)
 	}
 
-	t.Log(w.mustRunSSH("up", "-f", w.write("hosts.yaml", list)))
-	t.Log(w.mustRun("apply", "-f", w.write("orders.yaml", orders), "--yes", "--wait"))
+	w.checkShown(productionPage, "pgctl up -f hosts.yaml", w.mustRunSSH("up", "-f", w.write("hosts.yaml", list)))
+	w.checkShown(productionPage, "pgctl apply -f orders.yaml --wait",
+		w.mustRun("apply", "-f", w.write("orders.yaml", orders), "--yes", "--wait"))
 	w.checkVirtualIP()
 	w.awaitFindings()
-	t.Log(w.mustRun("doctor"))
+	w.checkOtherOutputs()
 	w.checkModes(list)
 	w.mustRun("restore", "orders", "--as", "copy", "--wait")
 	if got := w.query("copy", "select count(*) from numbers"); got != "1" {
@@ -57,6 +58,23 @@ func TestTwoFilesAndTwoCommands(t *testing.T) {
 
 	w = newWorkstation(t, containerTestbed{lab}, binary)
 	w.checkLateDefaults(lab, orders)
+}
+
+// checkOtherOutputs runs the documented commands that change nothing in a complete installation.
+func (w *workstation) checkOtherOutputs() {
+	w.checkShown(productionPage, "pgctl dsn orders", w.mustRun("dsn", "orders"))
+	w.checkShown(productionPage, "pgctl doctor", w.mustRun("doctor"))
+	w.checkShown("docs/getting-started/install.md", "pgctl up -f hosts.yaml", w.mustRunSSH("up"))
+	w.checkShown("docs/guides/hosts.md", "pgctl host reboot db-1 db-2 db-3 --dry-run",
+		w.mustRunSSH("host", "reboot", "db-1", "db-2", "db-3", "--dry-run"))
+
+	binary, err := os.ReadFile(w.binary)
+	if err != nil {
+		w.Fatal(err)
+	}
+	other := w.write("pgctl", string(binary)+"\n") // it has another checksum
+	w.checkShown("docs/guides/upgrading-pgctl.md", "pgctl upgrade --dry-run",
+		w.mustRunSSH("upgrade", "--dry-run", "--binary", other))
 }
 
 // hardenHosts gives sudo a strict umask and closes the data directories. It also follows the advice for a noexec mount.
@@ -85,8 +103,9 @@ func (w *workstation) checkModes(list string) {
 
 // documentedFiles returns the two files of docs/getting-started/production.md, with the lab's addresses.
 func documentedFiles(t *testing.T, lab *hosts.Lab) (list, manifest string) {
-	page, err := os.ReadFile("../../docs/getting-started/production.md")
-	blocks := regexp.MustCompile("(?ms)^```yaml\n(.*?)^```").FindAllStringSubmatch(string(page), -1)
+	page, err := os.ReadFile("../../" + productionPage)
+	blocks := regexp.MustCompile("(?ms)^```yaml\n((?:installation|apiVersion):.*?)^```").
+		FindAllStringSubmatch(string(page), -1)
 	if err != nil || len(blocks) != 2 {
 		t.Fatalf("found %d files: %v", len(blocks), err)
 	}
