@@ -15,6 +15,12 @@ func (c Config) MaxClients() int {
 // PoolSize returns how many connections one PgBouncer may open to a database.
 func (c Config) PoolSize() int { return max(c.Spec.MaxDBConnections/max(c.Spec.Instances, 1), 1) }
 
+// RolePoolSize returns PgBouncer's default_pool_size: how many connections it may open to a database for one role.
+func (c Config) RolePoolSize() int {
+	n, _ := strconv.Atoi(c.parameters()["default_pool_size"]) // it has been checked
+	return n
+}
+
 // Pool is a row of SHOW POOLS.
 type Pool struct {
 	Database string

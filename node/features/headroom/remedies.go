@@ -38,7 +38,7 @@ func connectionRemedy(i *model.Instance, use model.ConnectionUse) (hint, command
 func poolerRemedy(i *model.Instance, use model.ConnectionUse) (hint, command string) {
 	hint = "disconnect the pooler's clients of that database, which rolls back their transactions"
 	if use.Scope == model.ScopePool {
-		hint += "; if it recurs, raise spec.connectionPooler.maxDBConnections"
+		hint += "; if it recurs, raise spec.connectionPooler.maxDBConnections, and default_pool_size if you have set it"
 	}
 	return hint, terminate(i, "--pooler", "--database", use.Name)
 }

@@ -23,43 +23,54 @@ const (
 
 // poolWatch finds out from successive checks whether a pooler is running out of connections.
 type poolWatch struct {
-	database string // whose pool is full
+	stuck    pooler.Pool // whose clients wait
 	waits    int
 	waitedAt time.Duration
 }
 
 // update returns the limit that is low, or the zero value.
 func (w *poolWatch) update(pools []pooler.Pool, c pooler.Config, now time.Duration) model.ConnectionUse {
-	size := c.PoolSize()
-	busy := map[string]int{}
-	for _, p := range pools {
-		busy[p.Database] += p.Busy
-	}
-	if busy[w.database] < size || now-w.waitedAt > longWaitGap {
+	if !serverUse(w.stuck, pools, c).Exhausted() || now-w.waitedAt > longWaitGap {
 		*w = poolWatch{}
 	}
 
-	isStuck := func(p pooler.Pool) bool { return p.MaxWait > 0 && busy[p.Database] >= size }
+	isStuck := func(p pooler.Pool) bool { return p.MaxWait > 0 && serverUse(p, pools, c).Exhausted() }
 	if at := slices.IndexFunc(pools, isStuck); at >= 0 {
-		*w = poolWatch{database: pools[at].Database, waits: w.waits + 1, waitedAt: now}
+		*w = poolWatch{stuck: pools[at], waits: w.waits + 1, waitedAt: now}
 	}
 
 	clients := model.ConnectionUse{Scope: model.ScopePooler, Limit: c.MaxClients()}
-	servers := model.ConnectionUse{Scope: model.ScopePool, Limit: size}
 	for _, p := range pools {
 		addPool(&clients, p, p.Clients)
-		if p.Database == w.database {
-			addPool(&servers, p, p.Busy)
-		}
 	}
 
 	switch {
 	case w.waits >= longWaits:
-		return servers
+		return serverUse(w.stuck, pools, c)
 	case clients.Low():
 		return clients
 	}
 	return model.ConnectionUse{}
+}
+
+// serverUse returns the use of the connections to a pool's database if none is left, and else of its role's share.
+func serverUse(of pooler.Pool, pools []pooler.Pool, c pooler.Config) model.ConnectionUse {
+	database := model.ConnectionUse{Scope: model.ScopePool, Limit: c.PoolSize()}
+	role := model.ConnectionUse{Scope: model.ScopePool, Limit: c.RolePoolSize()}
+	for _, p := range pools {
+		if p.Database != of.Database {
+			continue
+		}
+		addPool(&database, p, p.Busy)
+		if p.User == of.User {
+			addPool(&role, p, p.Busy)
+		}
+	}
+
+	if database.Exhausted() {
+		return database
+	}
+	return role
 }
 
 func addPool(use *model.ConnectionUse, p pooler.Pool, count int) {
