@@ -81,8 +81,10 @@ const LDAPFile = "../tls/ldap"
 // maxLDAPPassword keeps the option below the 256 bytes to which early releases of PostgreSQL 15 limit a word.
 const maxLDAPPassword = 200
 
-// LDAPOption returns the content of LDAPFile for a bind password. Its error does not quote the password.
+// LDAPOption returns the content of LDAPFile for a bind password. It ignores a final line break, which editors add to
+// a file. Its error does not quote the password.
 func LDAPOption(password string) (string, error) {
+	password = strings.TrimRight(password, "\r\n")
 	if password == "" || len(password) > maxLDAPPassword || strings.ContainsAny(password, "\n\r\x00") {
 		return "", fmt.Errorf("the password must have 1 to %d bytes and no line break", maxLDAPPassword)
 	}

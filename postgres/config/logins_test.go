@@ -34,3 +34,13 @@ func TestLDAPPasswordCompletesOnlyLinesThatLackIt(t *testing.T) {
 		}
 	}
 }
+
+func TestLDAPOption(t *testing.T) {
+	const option = `"ldapbindpasswd=a b"` + "\n"
+	options := map[string]string{"a b": option, "a b\n": option, "a b\r\n": option, "a\nb": "", "\n": ""}
+	for password, want := range options {
+		if got, err := LDAPOption(password); got != want || (err != nil) != (want == "") {
+			t.Errorf("%q: got %q (%v), want %q", password, got, err, want)
+		}
+	}
+}
