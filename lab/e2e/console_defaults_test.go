@@ -26,7 +26,7 @@ func TestUntouchedFormGetsDefaults(t *testing.T) {
 	c.visit("/create")
 	c.set("metadata.name", "plain")
 	c.awaitPlan("10.8.0.0/16")
-	c.Await(`find(".option", "256Mi reserved") && $("[data-path='spec.enableMasterLoadBalancer'] input").checked`)
+	c.Await(`find(".option", "256Mi reserved") && find("summary", "backed up · clients from 10.8.0.0/16")`)
 	c.Await(`find("aside", "no virtual IP by default")`)
 	c.activate("button", "Create cluster")
 	commit(t, c.awaitConnection("plain"), "create table first ()")

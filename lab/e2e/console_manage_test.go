@@ -28,6 +28,9 @@ func (c console) visit(path string) { c.Eval(`location.hash = %q`, path) }
 // set types text into the form's input for a manifest field.
 func (c console) set(field, text string) { c.Fill(fmt.Sprintf("[name='%s']", field), text) }
 
+// unfold shows the rest of the form for a new cluster.
+func (c console) unfold() { c.t.Helper(); c.activate("summary", "More settings") }
+
 func (c console) choose(selector, value string) {
 	c.Await(`$(%q)`, selector)
 	c.Eval(`($(%q).value = %q, $(%[1]q).dispatchEvent(new Event("change")))`, selector, value)
@@ -143,6 +146,7 @@ func createInConsole(t *testing.T, c console, name string) (dsn string) {
 	c.activate("a", "Create cluster")
 	c.Await(`document.activeElement.name == "metadata.name"`)
 	c.Type("Bad_Name")
+	c.unfold()
 	c.set("spec.volume.size", "plenty")
 	c.set("spec.allowedSourceRanges", "10.1.2.3")
 	c.awaitProblem("metadata.name", "")
@@ -154,7 +158,7 @@ func createInConsole(t *testing.T, c console, name string) (dsn string) {
 	c.set("metadata.name", name)
 	c.set("spec.teamId", "acme")
 	c.choose("[name='spec.postgresql.version']", "15")
-	c.set("spec.numberOfInstances", "2")
+	c.choose("[name='spec.numberOfInstances']", "2")
 	c.set("spec.allowedSourceRanges", "10.2.0.0/16")
 	c.set("spec.volume.size", "1Gi")
 	c.set("spec.resources.requests.memory", "900Ti")
@@ -229,9 +233,6 @@ func editInConsole(t *testing.T, c console, name, target string) {
 	c.set("spec.volume.size", "1Mi")
 	c.awaitProblem("spec.volume.size", "can only grow")
 	c.set("spec.volume.size", "2Gi")
-	c.set("spec.pgctl.volume.autoGrow.maximum", "1Gi")
-	c.awaitProblem("spec.pgctl.volume.autoGrow.maximum", "")
-	c.set("spec.pgctl.volume.autoGrow.maximum", "5Gi")
 	c.press("form", "Add a parameter")
 	c.Await(`document.activeElement.placeholder == "Parameter"`)
 	c.Type("lock_timeout")
@@ -267,7 +268,7 @@ func editInConsole(t *testing.T, c console, name, target string) {
 	}
 
 	c.visit("/clusters/" + name + "/edit")
-	c.set("spec.numberOfInstances", "1")
+	c.choose("[name='spec.numberOfInstances']", "1")
 	c.press("footer", "Apply changes")
 	c.Await(`find("dialog .badge", "remove instance")`)
 	c.press("dialog", "Back")
@@ -283,8 +284,7 @@ func editAccessInConsole(c console) {
 	c.Type("report")
 	c.awaitPlan("users.report")
 	c.activate(".toggle", "Connection pooler for the primary")
-	c.activate(".toggle", "Virtual IP for the primary's pooler")
-	c.Await(`find(".yaml", "enableMasterPoolerLoadBalancer")`)
+	c.Await(`find(".yaml", "enableConnectionPooler")`)
 	c.activate(".toggle", "Connection pooler for the primary")
 	c.Await(`!find(".yaml", "Pooler")`)
 }
@@ -389,7 +389,8 @@ func restoreInConsole(t *testing.T, c console, name, clone, target string) {
 	c.activate("dialog .option", "As a new cluster")
 	c.press("dialog", "Continue")
 
-	c.set("spec.numberOfInstances", "1")
+	c.unfold()
+	c.choose("[name='spec.numberOfInstances']", "1")
 	c.set("spec.pgctl.backup.repository", "none") // the restart below would interrupt its first backup
 	c.Await(`find(".yaml", "none") && find(".plan", "WAL up to")`)
 	c.Await(`find(".summary", "Ready") && $$(".chip.host").length == 1`)

@@ -11,10 +11,18 @@ const unsaved = new Map(); // state of the drafts that the user has left, by cal
 export const convert = async (manifest, query) =>
   (await request("POST", "/convert", { body: manifest, query })).document;
 
-/** Returns a stored cluster as {base, revision, source}, where base is its manifest as a document. */
+/**
+ * Returns a stored cluster as {base, revision, source, placed, oldestVersion}. base is its manifest as a document, and
+ * placed names its hosts. oldestVersion is below the declared one while an upgrade may still be withdrawn.
+ */
 export async function loadCluster(page, name) {
-  const { cluster, manifest } = await get(page, path`/clusters/${name}`);
-  return { base: await convert(manifest), revision: cluster.revision, source: cluster.source };
+  const { cluster, manifest, instances } = await get(page, path`/clusters/${name}`);
+  const { revision, source, spec, status: { upgrade } } = cluster;
+  return {
+    base: await convert(manifest), revision, source,
+    placed: instances.filter((i) => i.desired !== "removed").map((i) => i.host),
+    oldestVersion: upgrade && upgrade.phase !== "completed" ? upgrade.from : spec.version,
+  };
 }
 
 /**
@@ -66,6 +74,9 @@ export class Draft {
   }
 
   get = (path) => getIn(this.state.document, path);
+
+  /** Reports whether path is set, now or in the stored cluster. The form then shows it, whatever the hosts can do. */
+  uses = (path) => Boolean(this.get(path) || getIn(this.state.base, path));
 
   set = (path, value) => this.#change({ document: setIn(this.state.document, path, value) });
 

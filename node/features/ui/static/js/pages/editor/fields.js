@@ -12,6 +12,7 @@ const isWithin = (field = "", path) => field === path || [".", "["].some((mark) 
 export function focusField(field) {
   const wrappers = /** @type {HTMLElement[]} */ ([...document.querySelectorAll("[data-path]")]);
   const wrapper = wrappers.find((e) => isWithin(field, e.dataset.path));
+  wrapper?.closest("details")?.setAttribute("open", "");
   wrapper?.scrollIntoView({ block: "center" });
 
   /** @type {HTMLElement} */
@@ -70,10 +71,10 @@ export class Fields {
   }
 
   /** choices are [value, label] pairs. The value "" removes the field. */
-  select({ path, choices, fallback = "", ...options }) {
+  select({ path, choices, fallback = "", codec = STRING, ...options }) {
     const { label } = options;
     const value = String(this.draft.get(path) ?? fallback);
-    const onchange = (event) => this.draft.set(path, event.target.value || undefined);
+    const onchange = (event) => this.draft.set(path, codec.parse(event.target.value));
     return this.wrap({ path, ...options }, (aria) => h("select",
       { name: path, "aria-label": label, value, onchange, ...aria },
       including(choices, value).map(([value, text]) => h("option", { key: value, value }, text))));

@@ -1,23 +1,50 @@
-// The sections of the form. Each is a function (fields, draft, installation).
+// The sections of the form. Each is a function (fields, draft, installation, offers).
 
 import { card, muted, select } from "../../components/widgets.js";
 import { h } from "../../lib/dom.js";
 import { count, dateTime } from "../../lib/format.js";
 import { cell, Fields, including, INTEGER, LIST } from "./fields.js";
 import { defaultsFor, initialSizeFields, sizeFields } from "./installation.js";
+import { distinct, offersFor } from "./offers.js";
+
+const ASKED = [basics, origin, standby];
+const FOLDED = [availability, resources, storage, access, network, backups, windows, postgres];
 
 export function clusterForm(draft, installation) {
   const fields = new Fields(draft);
-  const sections = [
-    basics, origin, standby, availability, size, storage, access, network, backups, windows, parameters,
-  ];
-  return () => sections.map((section) => section(fields, draft, installation));
+  return () => {
+    const offers = offersFor(draft.state, installation);
+    const show = (section) => section(fields, draft, installation, offers);
+    return [
+      ASKED.map(show),
+      h("details.more", { open: !draft.isNew },
+        h("summary.card", h("strong", "More settings"), muted(foldedValues(draft, installation).join(" · "))),
+        h("div.stack", FOLDED.map(show))),
+    ];
+  };
+}
+
+const repositoryOf = (draft, { repository }) => draft.get("spec.pgctl.backup.repository") ?? repository ?? "none";
+
+/** Returns what someone who never unfolds the form must still know. */
+function foldedValues(draft, installation) {
+  const version = draft.get("spec.postgresql.version");
+  const volume = draft.get("spec.volume.size");
+  const ranges = draft.get("spec.allowedSourceRanges") ?? defaultsFor(draft, installation).ranges;
+  return [
+    version && `PostgreSQL ${version}`,
+    count(draft.get("spec.numberOfInstances"), "instance"),
+    volume && `${volume} disk`,
+    repositoryOf(draft, installation) === "none" ? "no backups" : "backed up",
+    !draft.get("spec.patroni.pg_hba") && `clients from ${ranges.join(", ") || "its own hosts only"}`,
+  ].filter(Boolean);
 }
 
 const section = (title, note, ...fields) => card(title, note && muted(note), h("div.body.fields", fields));
 const same = (value) => [value, value];
 
-function basics(f, draft, { versions, ownTeams, teams }) {
+function basics(f, draft, installation, offers) {
+  const { ownTeams, teams } = installation;
   const team = { path: "spec.teamId", label: "Team" };
   return section("Basics", null,
     f.text({
@@ -30,11 +57,30 @@ function basics(f, draft, { versions, ownTeams, teams }) {
     ownTeams
       ? f.select({ ...team, choices: teams.map(same) })
       : f.text({ ...team, help: "Its members get access.", props: { list: "teams" } }),
-    f.select({
-      path: "spec.postgresql.version", label: "Version",
-      choices: versions.map((v) => [v.major, `PostgreSQL ${v.major}`]),
-    }),
+    sizeChoice(draft, installation, offers),
     h("datalist", { id: "teams" }, teams.map((value) => h("option", { value }))));
+}
+
+function sizeChoice(draft, installation, { fits }) {
+  const { sizes } = installation;
+  const { profile, memory } = defaultsFor(draft, installation);
+  const isChosen = (size) => Object.entries(sizeFields(size)).every(([path, value]) => draft.get(path) === value);
+  const choose = (size) => {
+    const values = (draft.isNew ? initialSizeFields : sizeFields)(size);
+    Object.entries(values).forEach(([path, value]) => draft.set(path, value));
+  };
+  const option = (size, note) => h("label.option", { key: size.name },
+    h("input", { type: "radio", name: "size", onchange: () => choose(size), checked: isChosen(size) }),
+    h("strong", size.name), muted(note));
+
+  const offered = sizes.filter((size) => fits(size) || isChosen(size));
+  const tooLarge = sizes.filter((size) => !fits(size)).map((size) => size.name);
+  return h("div.field.wide", { role: "radiogroup", "aria-label": "Size" },
+    h("span", "Size"),
+    h("div.options",
+      profile ? option({ name: "Default" }, `${memory} reserved`) : option({ name: "Shared" }, "Nothing reserved"),
+      offered.map((s) => option(s, [`${s.cpu} CPU · ${s.memory} memory`, s.volume && ` · ${s.volume} disk`]))),
+    h("div.help", "Per instance.", tooLarge.length > 0 && ` The hosts have no room for ${tooLarge.join(" or ")}.`));
 }
 
 /** Converts between RFC 3339 and the value of a datetime-local input, which is in the browser's time zone. */
@@ -65,54 +111,41 @@ function standby(f, draft) {
     }));
 }
 
-function availability(f, draft, { dataCenters }) {
+function availability(f, draft, _installation, { dataCenters, hosts, maxInstances, standbys }) {
   const instances = draft.get("spec.numberOfInstances");
   const mode = "spec.pgctl.durability.mode";
   const places = "spec.pgctl.placement.dataCenters";
+  const primaryPlace = "spec.pgctl.placement.primaryDataCenter";
+  const across = "spec.pgctl.durability.acrossDataCenters";
   const isLease = draft.get(mode) === "lease";
-  const choices = [...new Set([...dataCenters, ...(draft.get(places) ?? [])])].sort();
+  const choices = distinct([...dataCenters, ...(draft.get(places) ?? [])]);
+  const used = distinct(hosts.map((host) => host.dataCenter));
+  const counts = Array.from({ length: maxInstances + 1 }, (_, n) => String(n)).slice(draft.isNew ? 1 : 0);
   return section("Availability", null,
-    f.text({
-      path: "spec.numberOfInstances", label: "Instances", codec: INTEGER, props: { type: "number", min: 0, max: 9 },
+    f.select({
+      path: "spec.numberOfInstances", label: "Instances", codec: INTEGER, choices: counts.map(same),
       help: instances > 1 ? `A primary and ${count(instances - 1, "standby")}.` :
         ["Stopped; the data is kept.", "No standby, so no failover."][instances],
     }),
-    f.select({
+    (standbys || isLease) && f.select({
       path: mode, label: "Replication", fallback: "quorum",
       choices: [["quorum", "Synchronous (quorum)"], ["lease", "Asynchronous (lease)"]],
       help: isLease ? "A failover may lose the latest commits." : "A failover loses no commit.",
     }),
-    f.wrap({ path: places, label: "Data centers", group: true, help: "If none is selected, all are used." },
-      () => f.chips(places, choices.map((name) => ({ name, values: [name] })))),
-    dataCenters.length > 1 && f.select({
-      path: "spec.pgctl.placement.primaryDataCenter", label: "Primary runs in",
-      choices: [["", "Any data center"], ...choices.map((name) => [name, name])],
-    }),
-    dataCenters.length > 1 && !isLease && f.toggle({
-      path: "spec.pgctl.durability.acrossDataCenters", wide: true,
-      label: "Commits wait for a standby in another data center",
-    }));
+    (choices.length > 1 || draft.uses(places)) &&
+      f.wrap({ path: places, label: "Data centers", group: true, help: "If none is selected, all are used." },
+        () => f.chips(places, choices.map((name) => ({ name, values: [name] })))),
+    (used.length > 1 || draft.uses(primaryPlace)) &&
+      f.select({ path: primaryPlace, label: "Primary runs in", choices: [["", "Any data center"], ...used.map(same)] }),
+    ((used.length > 1 && standbys && !isLease) || draft.uses(across)) &&
+      f.toggle({ path: across, wide: true, label: "Commits wait for a standby in another data center" }));
 }
 
-function size(f, draft, installation) {
-  const { sizes } = installation;
+function resources(f, draft, installation) {
   const { profile, memory } = defaultsFor(draft, installation);
-  const choose = (size) => {
-    const values = (draft.isNew ? initialSizeFields : sizeFields)(size);
-    Object.entries(values).forEach(([path, value]) => draft.set(path, value));
-  };
-  const option = (size, note) => h("label.option", { key: size.name },
-    h("input", {
-      type: "radio", name: "size", onchange: () => choose(size),
-      checked: Object.entries(sizeFields(size)).every(([path, value]) => draft.get(path) === value),
-    }),
-    h("strong", size.name), muted(note));
   const quantity = (path, label, placeholder) =>
     f.text({ path: "spec.resources." + path, label, props: { placeholder } });
-  return section("Size", "per instance",
-    h("div.options.wide", { role: "radiogroup", "aria-label": "Size" },
-      profile ? option({ name: "Default" }, `${memory} reserved`) : option({ name: "Shared" }, "Nothing reserved"),
-      sizes.map((s) => option(s, [`${s.cpu} CPU · ${s.memory}`, s.volume && ` · ${s.volume} disk`]))),
+  return section("CPU and memory", "per instance",
     quantity("requests.cpu", "Reserved CPUs", "none"),
     quantity("requests.memory", "Reserved memory",
       profile && !draft.get("spec.resources.limits.memory") ? memory : "none"),
@@ -126,15 +159,16 @@ function size(f, draft, installation) {
     }));
 }
 
-const storage = (f, draft, { pools }) =>
-  section("Volume", "per instance",
+function storage(f, draft, _installation, { pools, autoGrow }) {
+  const maximum = "spec.pgctl.volume.autoGrow.maximum";
+  const pool = "spec.volume.storageClass";
+  return section("Volume", "per instance",
     f.text({ path: "spec.volume.size", label: "Size", help: "It can grow later, but not shrink." }),
-    f.text({
-      path: "spec.pgctl.volume.autoGrow.maximum", label: "Grow automatically up to", props: { placeholder: "off" },
-    }),
-    (pools.length > 0 || draft.get("spec.volume.storageClass")) && f.select({
-      path: "spec.volume.storageClass", label: "Storage pool", choices: [["", "Default"], ...pools.map(same)],
-    }));
+    (autoGrow || draft.uses(maximum)) &&
+      f.text({ path: maximum, label: "Grow automatically up to", props: { placeholder: "off" } }),
+    (pools.length > 0 || draft.uses(pool)) &&
+      f.select({ path: pool, label: "Storage pool", choices: [["", "Default"], ...pools.map(same)] }));
+}
 
 const PRIVILEGES = [
   ["", "Can log in"], ["CREATEDB", "Can create databases"], ["SUPERUSER", "Superuser"], ["NOLOGIN", "Cannot log in"],
@@ -166,12 +200,14 @@ function access(f, draft) {
     f.rows({ path: "spec.databases", label: "Databases", noun: "database", blank: ["", owners[0]], cells: database }));
 }
 
-function network(f, draft, installation) {
+function network(f, draft, installation, offers) {
   const { ranges } = installation;
   const defaults = defaultsFor(draft, installation);
   const primaryIP = "spec.enableMasterLoadBalancer";
+  const standbyIP = "spec.enableReplicaLoadBalancer";
   const allowed = "spec.allowedSourceRanges";
   const pooler = "spec.enableConnectionPooler";
+  const standbyPooler = "spec.enableReplicaConnectionPooler";
   const hasSettings = draft.get("spec.connectionPooler") !== undefined; // they alone would enable the pooler
   const pooled = (path, label, address, addressLabel, off) => [
     f.toggle({
@@ -181,7 +217,7 @@ function network(f, draft, installation) {
         if (!on) draft.set(address, undefined); // its switch disappears
       },
     }),
-    draft.get(path) && f.toggle({ path: address, label: addressLabel }),
+    draft.get(path) && (offers.virtualIPs || draft.uses(address)) && f.toggle({ path: address, label: addressLabel }),
   ];
   return section("Network", null,
     f.text({
@@ -194,21 +230,27 @@ function network(f, draft, installation) {
     ranges.length > 0 && h("div.wide", { role: "group", "aria-label": "Presets of source ranges" },
       f.chips(allowed, ranges.map((preset) => ({ name: preset.name, values: preset.ranges })))),
     h("div.switches.wide",
-      f.toggle({
+      (offers.virtualIPs || draft.uses(primaryIP)) && f.toggle({
         path: primaryIP, label: "Virtual IP for the primary", checked: draft.get(primaryIP) ?? defaults.virtualIP,
         onchange: (on) => draft.set(primaryIP, on || (defaults.virtualIP ? false : undefined)),
       }),
-      f.toggle({ path: "spec.enableReplicaLoadBalancer", label: "Virtual IP for a standby" }),
-      pooled(pooler, "Connection pooler for the primary", "spec.enableMasterPoolerLoadBalancer",
-        "Virtual IP for the primary's pooler", hasSettings ? false : undefined),
-      pooled("spec.enableReplicaConnectionPooler", "Connection pooler for the standbys",
-        "spec.enableReplicaPoolerLoadBalancer", "Virtual IP for the standbys' pooler")));
+      ((offers.virtualIPs && offers.standbys) || draft.uses(standbyIP)) &&
+        f.toggle({ path: standbyIP, label: "Virtual IP for a standby" }),
+      (offers.pooler || draft.uses(pooler)) &&
+        pooled(pooler, "Connection pooler for the primary", "spec.enableMasterPoolerLoadBalancer",
+          "Virtual IP for the primary's pooler", hasSettings ? false : undefined),
+      ((offers.pooler && offers.standbys) || draft.uses(standbyPooler)) &&
+        pooled(standbyPooler, "Connection pooler for the standbys", "spec.enableReplicaPoolerLoadBalancer",
+          "Virtual IP for the standbys' pooler")),
+    h("div.help.wide",
+      !offers.virtualIPs && h("p", "Virtual IPs need a pool of addresses in the hosts' subnet: pgctl vip pool add."),
+      !offers.pooler && h("p", "A connection pooler needs PgBouncer on the hosts.")));
 }
 
 function backups(f, draft, { repository }) {
   const path = (name) => "spec.pgctl.backup." + name;
-  const url = draft.get(path("repository")) ?? repository;
-  const isOn = Boolean(url) && url !== "none";
+  const url = repositoryOf(draft, { repository });
+  const isOn = url !== "none";
   const unless = (name, options) => (isOn || draft.get(path(name))) && f.text({ path: path(name), ...options });
   return section("Backups", isOn ? "base backups and continuous WAL archiving" : "off",
     f.text({
@@ -218,7 +260,7 @@ function backups(f, draft, { repository }) {
     unless("schedule", { label: "Schedule", help: "A cron expression in UTC.", props: { placeholder: "0 1 * * *" } }),
     unless("keep", { label: "Backups to keep", codec: INTEGER, props: { placeholder: "7", inputmode: "numeric" } }),
     unless("maxRestoreTime", { label: "Longest restore", help: "Such as 30m. Extra backups keep it." }),
-    (url?.startsWith("s3:") || draft.get(path("credentialsSecret"))) &&
+    (url.startsWith("s3:") || draft.get(path("credentialsSecret"))) &&
       f.text({ path: path("credentialsSecret"), label: "Secret with the S3 credentials" }));
 }
 
@@ -246,12 +288,16 @@ function windows(f, draft, { windows: defaults }) {
     }));
 }
 
-const parameters = (f) =>
-  section("PostgreSQL parameters", null,
+function postgres(f, draft, _installation, { versions }) {
+  const version = "spec.postgresql.version";
+  const isClone = draft.isNew && draft.uses("spec.clone"); // it has the version of its source
+  return section("PostgreSQL", null,
+    f.select({ path: version, label: "Version", choices: isClone ? [] : versions.map(same) }),
     f.rows({
-      path: "spec.postgresql.parameters", noun: "parameter", blank: ["", ""],
+      path: "spec.postgresql.parameters", label: "Parameters", noun: "parameter", blank: ["", ""],
       cells: ([name, value], replace) => [
         cell("Parameter", name, (next) => replace(0, next)),
         cell("Value", value, (next) => replace(1, next)),
       ],
     }));
+}

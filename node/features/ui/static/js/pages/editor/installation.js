@@ -1,8 +1,9 @@
-// What the form offers: the versions, places and presets that the installation has.
+// The hosts, presets and defaults of the installation, and the manifest from which a new cluster starts.
 
 import { session } from "../../lib/api.js";
 import { setIn } from "../../lib/document.js";
 import { get } from "../../lib/poll.js";
+import { distinct, offersFor, versionsOn } from "./offers.js";
 
 // These apply until an admin changes the setting console.sizes.
 const SIZES = [
@@ -11,21 +12,16 @@ const SIZES = [
   { name: "Large", cpu: "8", memory: "32Gi" },
 ];
 
-const distinct = (values) => [...new Set(values.filter(Boolean))].sort();
+const VOLUMES = ["10Gi", "5Gi", "2Gi", "1Gi"]; // a new cluster gets the first that fits
 
 export async function loadInstallation(page) {
-  const [{ hosts: all }, { settings }, { clusters }, caller] =
-    await Promise.all(["/hosts", "/settings", "/clusters", "/login/caller"].map((path) => get(page, path)));
+  const [{ hosts }, { hosts: rooms }, { settings }, { clusters }, caller] = await Promise.all(
+    ["/hosts", "/capacity", "/settings", "/clusters", "/login/caller"].map((path) => get(page, path)));
   session.caller = caller;
   const setting = (key) => settings.find((s) => s.key === key)?.value;
-  const hosts = all.filter((host) => !host.drained && !host.witness);
-  const majors = hosts.flatMap((host) => distinct(host.postgres?.map((v) => String(v.major)) ?? []));
   const ownTeams = caller.team?.split(",");
   return {
-    hosts: all,
-    versions: distinct(majors).reverse().map((major) => ({ major, hosts: majors.filter((m) => m === major).length })),
-    dataCenters: distinct(hosts.map((host) => host.dataCenter)),
-    pools: distinct(hosts.flatMap((host) => host.pools)),
+    hosts: hosts.map((host) => ({ ...host, room: rooms.find((room) => room.name === host.name) })),
     ownTeams,
     teams: ownTeams ?? distinct(clusters.map((c) => c.team)),
     sizes: setting("console.sizes") ?? SIZES,
@@ -62,20 +58,30 @@ export const initialSizeFields = (size) => ({
   "spec.pgctl.tuning.profile": size.memory && "mixed",
 });
 
+const withFields = (document, fields) =>
+  Object.entries(fields).reduce((result, [path, value]) => setIn(result, path, value), document);
+
 /** Returns the manifest from which a new cluster starts: the newest version that three instances can run. */
-export function newDocument({ versions, ownTeams, sizes, ranges }) {
-  const instances = Math.min(3, Math.max(1, ...versions.map((v) => v.hosts)));
-  const size = sizes.find((s) => s.default);
-  const allowed = ranges.filter((r) => r.default).flatMap((r) => r.ranges);
-  return Object.entries({
+export function newDocument(installation) {
+  const { hosts, ownTeams, sizes, ranges } = installation;
+  const installed = hosts.filter((host) => !host.drained && !host.witness).flatMap(versionsOn);
+  const hostsWith = (version) => installed.filter((v) => v === version).length;
+  const versions = distinct(installed);
+  const instances = Math.min(3, Math.max(1, ...versions.map(hostsWith)));
+  const document = withFields({ apiVersion: "acid.zalan.do/v1", kind: "postgresql" }, {
     "spec.teamId": ownTeams?.[0],
     "spec.numberOfInstances": instances,
-    "spec.postgresql.version": versions.find((v) => v.hosts >= instances)?.major,
-    "spec.volume.size": "10Gi",
+    "spec.postgresql.version": versions.findLast((version) => hostsWith(version) >= instances),
+  });
+
+  const { fits } = offersFor({ document }, installation);
+  const size = sizes.find((s) => s.default && fits(s));
+  const allowed = ranges.filter((r) => r.default).flatMap((r) => r.ranges);
+  return withFields(document, {
+    "spec.volume.size": VOLUMES.find((volume) => fits({ volume })) ?? VOLUMES.at(-1),
     "spec.users": { app: [] },
     "spec.databases": { app: "app" },
     "spec.allowedSourceRanges": allowed.length > 0 ? distinct(allowed) : undefined,
     ...(size && initialSizeFields(size)),
-  }).reduce((document, [path, value]) => setIn(document, path, value),
-    { apiVersion: "acid.zalan.do/v1", kind: "postgresql" });
+  });
 }
