@@ -50,7 +50,7 @@ func (c *Client) Relay(r *http.Request, host model.Host, target string) (*http.R
 
 	response, err := c.http.Do(request)
 	if err != nil {
-		return nil, model.Errorf(model.CodeUnavailable, "no response from host %s: %v", host.Name, err).
+		return nil, model.Errorf(model.CodeUnavailable, "no response from host %s: %s", host.Name, cause(err)).
 			WithHint("pgctl hosts shows whether it is up")
 	}
 	if response.StatusCode == http.StatusOK {

@@ -10,8 +10,11 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"net/url"
+	"os"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/untrusted"
@@ -201,8 +204,8 @@ func (c *Client) call(ctx context.Context, address, method string, header http.H
 	if err != nil {
 		return model.Errorf(model.CodeInternal, "%s: %v", method, err)
 	}
-	url := "https://" + address + Path + method
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
+	target := "https://" + address + Path + method
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, target, bytes.NewReader(body))
 	if err != nil {
 		return model.Errorf(model.CodeInvalid, "%s: %v", method, err)
 	}
@@ -248,7 +251,21 @@ func (c *Client) transportError(address, method string, err error) error {
 	if e, ok := errors.AsType[*model.Error](err); ok {
 		return model.Errorf(e.Code, "%s: %s", address, e.Message).WithHint("%s", e.Hint)
 	}
-	return model.Errorf(model.CodeUnavailable, "RPC %s to %s: %v", method, address, err)
+	return model.Errorf(model.CodeUnavailable, "no response from pgctl at %s (%s): %s", address, method, cause(err))
+}
+
+// cause says why a request has failed, without the URL and the system call that net/http adds.
+func cause(err error) string {
+	if errno, ok := errors.AsType[syscall.Errno](err); ok {
+		return errno.Error()
+	}
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) {
+		return "timed out"
+	}
+	if failed, ok := errors.AsType[*url.Error](err); ok {
+		return failed.Err.Error()
+	}
+	return err.Error()
 }
 
 // Transport returns the client's transport, for HTTP requests to other daemons that are not RPCs.

@@ -142,10 +142,10 @@ func TestCalls(t *testing.T) {
 	}{
 		{"method's own error", client.Call(ctx, address, "break", nil, nil), model.CodeInternal, "boom"},
 		{"unknown method", client.Call(ctx, address, "sing", nil, nil), model.CodeNotFound, "unknown RPC method"},
-		{"deadline", client.Call(short, address, "hang", nil, nil), model.CodeUnavailable, "deadline"},
+		{"deadline", client.Call(short, address, "hang", nil, nil), model.CodeUnavailable, "(hang): timed out"},
 		{"long request", client.Call(ctx, address, "echo", oversized, nil), model.CodeInvalid, "too large"},
 		{"long answer", client.Call(ctx, address, "long", nil, nil), model.CodeInternal, "the limit is"},
-		{"unreachable", client.Call(ctx, "127.0.0.1:1", "echo", nil, nil), model.CodeUnavailable, "refused"},
+		{"unreachable", client.Call(ctx, "127.0.0.1:1", "echo", nil, nil), model.CodeUnavailable, "): connection refused"},
 		{"no certificate", anonymous.Call(ctx, address, "echo", nil, nil), model.CodeUnauthorized, "is required"},
 		{"not a host", noHost.Call(ctx, address, "echo", nil, nil), model.CodeUnauthorized, "not a host certificate"},
 		{"different CA", stranger.Call(ctx, address, "echo", nil, nil), model.CodeUnauthorized, "explained"},
