@@ -8,6 +8,7 @@ import { sentence } from "../../lib/format.js";
 import { get, poll } from "../../lib/poll.js";
 import { describeSource, sourceKind } from "../editor/source.js";
 import { clusterActions } from "./actions.js";
+import { ownerKind } from "./manifest.js";
 
 let previous; // the resource of the last cluster page, which spares a blank moment between its tabs
 
@@ -41,11 +42,13 @@ export function clusterPage(page, tabs, selected) {
   function view() {
     const status = cluster.value?.status;
     const source = cluster.value?.cluster.source;
+    const formerOwner = cluster.value?.cluster.status.formerOwner;
     return [
       h("div.page-header",
         h("h1", name),
         status && badge(sentence(status.health), HEALTH_TONES[status.health]),
         source && h("span", { title: `Managed by ${describeSource(source)}` }, badge(sourceKind(source), "info")),
+        formerOwner && h("a", { href: `#${base}/manifest` }, badge(`Adopted from ${ownerKind(formerOwner)}`)),
         status && muted(status.summary),
         h("span.spacer"),
         h("nav.tabs", { "aria-label": "Cluster" }, tabs.map((t) =>
