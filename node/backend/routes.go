@@ -108,6 +108,7 @@ func (h *handlers) crossClusterRoutes() []server.Route {
 		}},
 		{Method: "GET", Path: "/status", Role: model.Viewer, Handler: server.WithView(h.listStatuses), Doc: server.Doc{
 			ID: "getStatus", Summary: "List the health of all clusters, worst first", Blocking: true, Response: api.Statuses{},
+			Params: []string{"clusters=true: false leaves only the health of the installation"},
 		}},
 		{Method: "GET", Path: "/rebalance", Role: model.Viewer, Handler: h.planRebalance, Doc: server.Doc{
 			ID: "planRebalance", Summary: "Plan the switchovers that spread primaries evenly over the hosts", Blocking: true,

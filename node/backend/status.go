@@ -184,7 +184,10 @@ func (h *handlers) installationStatus(state *raftstore.State) *api.InstallationS
 
 // listStatuses sends the health of all clusters, worst first.
 func (h *handlers) listStatuses(w http.ResponseWriter, r *http.Request, view server.View) error {
-	out := api.Statuses{Meta: view.Meta, Clusters: h.reporter().Statuses(view)}
+	out := api.Statuses{Meta: view.Meta, Clusters: []api.ClusterStatus{}}
+	if r.URL.Query().Get("clusters") != "false" {
+		out.Clusters = h.reporter().Statuses(view)
+	}
 	if server.CallerFrom(r.Context()).Team == "" {
 		out.Installation = h.installationStatus(view.State)
 	}

@@ -21,7 +21,7 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -29,7 +29,7 @@ func must(t *testing.T, err error) {
 }
 
 // serve runs what pgctl ui runs, in front of the real API handlers.
-func serve(t *testing.T, backend *apitest.Backend) *ui.Local {
+func serve(t testing.TB, backend *apitest.Backend) *ui.Local {
 	c, err := client.New(apitest.Start(t, backend.Options()))
 	must(t, err)
 	local, err := ui.Listen(c, 0, "")
@@ -130,6 +130,24 @@ func TestClusterListSortsBySizeAndLag(t *testing.T) {
 	}
 }
 
+func TestAdoptedClusterShowsItsOrigin(t *testing.T) {
+	testscope.RareCase(t)
+	backend := apitest.New(t)
+	put := apitest.Cluster(t, "legacy")[0].(raftstore.PutCluster)
+	put.Cluster.Spec.Instances = 1
+	put.Cluster.Status.FormerOwner = &model.FormerOwner{Scope: "main", SystemID: "7", Timeline: 4, Members: []model.Member{
+		{Name: "node1", Host: "db1", DataDir: "/srv/main", Instance: "legacy-0", Incarnation: "aaaaaaaa"},
+	}}
+	backend.Commit(put)
+
+	b := browser.Start(t)
+	b.Open(serve(t, backend).LaunchURL())
+	b.Click(`find(".row-link", "legacy")`)
+	b.Click(`find(".page-header a", "Adopted from Patroni")`)
+	b.Await(`find(".card", "Its name there was main").innerText.includes("/srv/main")`)
+	b.Screenshot("adopted")
+}
+
 // TestPages covers what needs no PostgreSQL. TestConsole in lab/e2e covers the rest.
 func TestPages(t *testing.T) {
 	const markup = `<img src=x onerror="document.title='injected'">`
@@ -147,8 +165,8 @@ func TestPages(t *testing.T) {
 	b.Open(serve(t, backend).LaunchURL())
 
 	// The cluster in trouble comes first, only one page of rows is drawn, and the key has left the URL.
-	b.Await(`$("tbody tr").innerText.includes("app777x") && $$("tbody tr").length == 100`)
-	b.Await(`find("footer", "100 of 1,000") && !location.href.includes("key")`)
+	b.Await(`$("tbody tr").innerText.includes("app777x") && $$("tbody tr").length == 30`)
+	b.Await(`find("footer", "30 of 1,000") && !location.href.includes("key")`)
 	b.Await(`find("th", "Restorable until") && find("td .status.warn", "Not restorable")`)
 	b.Screenshot("clusters")
 

@@ -10,7 +10,10 @@ export const number = optional((n, digits = 0) => n.toLocaleString("en", { maxim
 export const compact = optional((n) => n.toLocaleString("en", { notation: "compact", maximumSignificantDigits: 3 }));
 export const percent = optional((n) => `${rounded(n)}%`);
 export const count = (n, noun) => `${number(n)} ${noun}${n === 1 ? "" : "s"}`;
-export const sentence = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+
+// A program, parameter or instance keeps its spelling at the start of a sentence.
+const NAME = /^(pgctl|pgview|\w+_\w+|[\w-]+-\d+)\b/;
+export const sentence = (text) => (NAME.test(text) ? text : text.charAt(0).toUpperCase() + text.slice(1));
 
 /** Uses powers of 1024, with the unit names of pg_size_pretty. */
 export const bytes = optional((n) => {

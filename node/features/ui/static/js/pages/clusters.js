@@ -1,11 +1,14 @@
 import { Table } from "../components/table.js";
-import { badge, card, HEALTH_TONES, loaded, matcher, muted, notice, searchBox, status } from "../components/widgets.js";
+import {
+  badge, card, HEALTH_TONES, helpLink, loaded, matcher, muted, notice, searchBox, status,
+} from "../components/widgets.js";
 import { may, path } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { bytes, dateTime, number, sentence } from "../lib/format.js";
 import { get, poll } from "../lib/poll.js";
 
 const LEVELS = Object.keys(HEALTH_TONES); // worst first
+const ONLY_INSTALLATION = { clusters: false };
 
 const COLUMNS = [
   {
@@ -22,7 +25,7 @@ const COLUMNS = [
   { label: "PostgreSQL", numeric: true, value: (c) => c.version },
   { label: "Size", numeric: true, value: (c) => c.sizeBytes, cell: (c) => bytes(c.sizeBytes) },
   {
-    label: "Load", title: "Active sessions on the primary, and its cores", numeric: true,
+    label: "Active / cores", title: "Active sessions on the primary, and its cores", numeric: true,
     value: (c) => c.load?.sessions, cell: (c) => c.load && [number(c.load.sessions, 1), muted(` / ${c.load.cores}`)],
   },
   {
@@ -34,20 +37,22 @@ const COLUMNS = [
     cell: (c) => (c.restorableUntil ? dateTime(c.restorableUntil) : status("Not restorable", "warn")),
   },
   { label: "Hosts", cell: (c) => c.hosts.join(", ") || null },
-  { label: "Summary", class: "fill", cell: (c) => h("span.muted", { title: c.summary }, c.summary) },
+  { label: "Note", class: "wrap", cell: (c) => (c.health === "healthy" ? "" : c.summary) },
 ];
 
 export function clustersPage(page) {
   const clusters = poll(page, 3000, async () => (await get(page, "/clusters")).clusters);
-  const installation = poll(page, 15_000, async () => (await get(page, "/status")).installation);
+  const installation = poll(page, 15_000, async () => (await get(page, "/status", ONLY_INSTALLATION)).installation);
   const loads = poll(page, 10_000, async () => (await get(page, "/load")).clusters);
   const table = new Table(page, COLUMNS, { key: (c) => c.name, sortBy: "Health", empty: "No cluster matches." });
+  table.limit = 30; // the worst come first, and each row adds to the time until the page is usable
 
   function healthFilter(all, level) {
     const n = all.filter((c) => !level || c.health === level).length;
+    const tone = n > 0 ? HEALTH_TONES[level] : "neutral";
     return h("button.card.figure", {
       "aria-pressed": (page.query.health ?? "") === level, onclick: () => page.setQuery({ health: level }),
-    }, h("span.label", level ? status(sentence(level), HEALTH_TONES[level]) : "All clusters"), h("strong", number(n)));
+    }, h("span.label", level ? status(sentence(level), tone) : "All clusters"), h("strong", number(n)));
   }
 
   function list(all) {
@@ -79,7 +84,7 @@ export function clustersPage(page) {
       may("operator") && h("a.button.primary", { href: "#/create" }, "Create cluster")),
     h("div.stack", installation.value?.problems.map((p) =>
       notice("warn", sentence(p.message), ...[p.reason, p.hint].map((text) => text && sentence(text) + "."),
-        ["Code: ", h("code", p.code)]))),
+        helpLink(p.code, `Runbook: ${p.code}`)))),
     loaded(clusters, list),
   ];
   return { title: "Clusters", view, keys: { n: () => (location.hash = "/create") } };

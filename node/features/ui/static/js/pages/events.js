@@ -14,10 +14,11 @@ export function eventList(page, cluster) {
   const clusterLink = (e) => e.cluster && h("a.row-link", { href: path`#/clusters/${e.cluster}` }, e.cluster);
   const table = new Table(page, [
     { label: "Time", class: "muted", cell: (e) => dateTime(e.at) },
-    { label: "Event", cell: (e) => h("span", { title: e.severity }, status(e.kind, TONES[e.severity])) },
+    { label: "Severity", cell: (e) => status(e.severity, TONES[e.severity]) },
     !cluster && { label: "Cluster", cell: clusterLink },
     { label: "Host", cell: (e) => e.host },
     { label: "Message", class: "wrap", cell: (e) => e.message },
+    { label: "Kind", class: "muted", cell: (e) => e.kind },
   ].filter(Boolean), { key: (e) => `${e.index}.${e.seq}`, empty: "No event matches." });
   if (cluster) table.limit = 15;
 

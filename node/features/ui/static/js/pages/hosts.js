@@ -5,7 +5,7 @@ import {
 } from "../components/widgets.js";
 import { queryString } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { bytes, count, duration, number, sentence } from "../lib/format.js";
+import { bytes, duration, number, sentence } from "../lib/format.js";
 import { get, poll } from "../lib/poll.js";
 
 /** The age of a heartbeat beyond which its content is not shown as current. */
@@ -18,8 +18,8 @@ function hostStatus(host) {
   if (host.diskFaults) return status(`Disk ${host.diskFaults[0].state}`, "bad");
   if (host.state === "busy") return status("Busy", "warn");
   if (isUp(host)) return host.drained ? status("Drained", "neutral") : status("Up", "good");
-  if (host.heartbeatAgeMs == null) return status("No heartbeat", "warn");
-  const what = host.state === "stopped" ? "Daemon stopped" : "Silent";
+  if (host.heartbeatAgeMs == null) return status("Unreachable", "bad");
+  const what = host.state === "stopped" ? "Daemon stopped" : "Unreachable";
   return status(`${what} for ${duration(host.heartbeatAgeMs)}`, "bad");
 }
 
@@ -48,8 +48,9 @@ const COLUMNS = [
   { label: "Data center", value: (host) => host.dataCenter },
   { label: "Address", value: (host) => host.address },
   {
-    label: "Raft", value: (host) => host.raftRole,
-    cell: (host) => host.raftRole && badge(host.raftRole, host.raftRole === "leader" ? "info" : "neutral"),
+    label: "Role in pgctl", title: "Failovers and changes need a majority of the servers",
+    value: (host) => host.raftRole,
+    cell: (host) => (host.raftRole === "leader" ? badge("leader", "info") : badge(host.server ? "server" : "agent")),
   },
   {
     label: "Instances", numeric: true, value: (host) => host.instances?.length ?? 0,
@@ -70,7 +71,7 @@ const COLUMNS = [
 const DISK_COLUMNS = [
   { label: "Host", value: (disk) => disk.host },
   { label: "Mount point", value: (disk) => disk.mount },
-  { label: "Used", value: bytePercent, cell: (disk) => diskMeter(disk) },
+  { label: "Used", numeric: true, value: bytePercent, cell: (disk) => diskMeter(disk) },
   { label: "Free", numeric: true, value: (disk) => disk.freeBytes, cell: (disk) => bytes(disk.freeBytes) },
   { label: "Inodes used", numeric: true, value: inodePercent, cell: (disk) => `${inodePercent(disk)}%` },
   { label: "What takes it", class: "fill", cell: (disk) => diskUses(disk).slice(0, 4).map((use) => badge(use)) },
@@ -82,6 +83,7 @@ function affected(label, match, explain) {
   const link = (c) => [h("a", { href: `#/clusters/${c.name}`, title: explain(c) }, c.name), " "];
   const cell = (loss) => {
     const all = loss.clusters.filter(match);
+    if (all.length === 0) return muted("none");
     return [all.slice(0, shown).map(link), all.length > shown && muted(`and ${number(all.length - shown)} more`)];
   };
   return { label, value: (loss) => loss.clusters.filter(match).length, cell };
@@ -92,13 +94,14 @@ const lossName = (loss) => (loss.host ? `Host ${loss.host}` : `Data center ${los
 const LOSS_COLUMNS = [
   { label: "Loss of", value: lossName },
   {
-    label: "Raft quorum", value: (loss) => Number(loss.raftQuorum),
+    label: "Quorum of servers", value: (loss) => Number(loss.raftQuorum),
     cell: (loss) => status(
-      `${loss.raftQuorum ? "Kept" : "Lost"}, ${loss.votersLeft} of ${loss.voters}`, loss.raftQuorum ? "good" : "bad"),
+      `Would be ${loss.raftQuorum ? "kept" : "lost"}, with ${loss.votersLeft} of ${loss.voters}`,
+      loss.raftQuorum ? "good" : "warn"),
   },
-  affected("Fail over", (c) => c.newPrimary, (c) => `To ${c.newPrimary.instance} on ${c.newPrimary.host}`),
-  affected("Stop", (c) => c.outcome === "stops", (c) => sentence(c.reason)),
-  affected("May lose commits", (c) => c.mayLoseCommits, () => "Only the lost instances may have the latest commits."),
+  affected("Would fail over", (c) => c.newPrimary, (c) => `To ${c.newPrimary.instance} on ${c.newPrimary.host}`),
+  affected("Would stop", (c) => c.outcome === "stops", (c) => sentence(c.reason)),
+  affected("Might lose commits", (c) => c.mayLoseCommits, () => "Only the lost instances may have the latest commits."),
   affected("No room to rebuild", (c) => c.noRoom, (c) => c.noRoom),
 ];
 
@@ -108,7 +111,7 @@ export function hostsPage(page) {
   const capacity = poll(page, 10_000, async () => (await get(page, "/capacity")).hosts);
   const table = new Table(page, COLUMNS, { key: (host) => host.name, sortBy: "Status", empty: "No host matches." });
   const diskTable = new Table(page, DISK_COLUMNS, {
-    key: (disk) => disk.host + disk.mount, sortBy: "Free", empty: "No disk has been measured.",
+    key: (disk) => disk.host + disk.mount, sortBy: "Used", empty: "No disk has been measured.",
   });
   const losses = poll(page, 10_000, async () => (await get(page, "/whatif")).losses);
   const lossTable = new Table(page, LOSS_COLUMNS, { key: lossName, sortBy: "Loss of", empty: "There are no hosts." });
@@ -122,14 +125,14 @@ export function hostsPage(page) {
       .filter((host) => matches(host.name, host.dataCenter, host.address, labels(host), host.instances))
       .map((host) => ({ ...host, raftRole: roles.get(host.name), room: rooms.get(host.name) }));
     const disks = rows.flatMap((host) => (host.room?.disks ?? []).map((disk) => ({ ...disk, host: host.name })));
-    const leader = servers?.find((server) => server.role === "leader");
+    const voters = all.filter((host) => host.server);
     return [
       [change, advice].map((text) => text && notice("info", sentence(text))),
       h("div.tiles", [
         figure("Hosts up", `${number(all.filter(isUp).length)} of ${number(all.length)}`),
         figure("Data centers", number(new Set(all.map((host) => host.dataCenter)).size)),
         figure("Instances", number(all.reduce((sum, host) => sum + (host.instances?.length ?? 0), 0))),
-        figure("Raft leader", leader?.name ?? "unknown", servers && count(servers.length, "server")),
+        figure("pgctl servers up", `${voters.filter(isUp).length} of ${voters.length}`, "failovers need a majority"),
       ].map((tile) => h("div.card", tile))),
       card(["Hosts ", muted(number(rows.length))],
         searchBox("Search hosts or instances", page.query.search, (search) => page.setQuery({ search })),

@@ -60,12 +60,14 @@ export function operationList(page, cluster) {
     { label: "ID", numeric: true, cell: (op) => op.id },
     !cluster && { label: "Cluster", cell: clusterLink },
     { label: "Kind", cell: (op) => op.kind },
-    { label: "Phase", cell: (op) => status(op.phase, TONES[op.phase]) },
+    { label: "State", cell: (op) => status(op.phase, TONES[op.phase]) },
     { label: "Created", class: "muted", cell: (op) => dateTime(op.created) },
     { label: "Took", numeric: true, cell: took },
     { label: "Detail", class: "wrap", cell: detail },
-    { label: "Action", cell: (op) => cancelButton(op) || "" },
-  ].filter(Boolean), { key: (op) => op.id, empty: "None yet." });
+    { label: "", cell: (op) => cancelButton(op) || "" },
+  ].filter(Boolean), {
+    key: (op) => op.id, empty: "No backup, restore, restart or other operation has run yet.",
+  });
   if (cluster) table.limit = 8;
 
   return () => [loaded(operations, (all) => card("Operations", null, table.view(all))), asking && cancelDialog(asking)];

@@ -26,13 +26,17 @@ const adviceCard = (a) =>
       h("p", a.action),
       [a.sql, a.manifest].filter(Boolean).map(codeBlock)));
 
+const nothingFound = (unchecked) => unchecked.length > 0
+  ? "No advice, but not everything could be checked."
+  : "No advice: indexes, vacuum, sequences, wraparound and disk space were checked.";
+
 export function adviceTab(page) {
   // Each request reads the catalogs of all instances, so only the user repeats it.
   const result = poll(page, Infinity, () => get(page, path`/clusters/${page.params.name}/advice`, {}, 30_000));
   const view = () => loaded(result, ({ advice, unchecked }) => [
     h("p", h("button", { onclick: result.refresh }, "Check again"), " ",
       muted(`Checked at ${clock(result.loadedAt)}. pgctl applies no advice by itself.`)),
-    advice.length > 0 ? advice.map(adviceCard) : empty("No advice."),
+    advice.length > 0 ? advice.map(adviceCard) : empty(nothingFound(unchecked)),
     unchecked.length > 0 && card("Not checked", null, plainTable(UNCHECKED, unchecked)),
   ]);
   return { view };

@@ -22,9 +22,11 @@ const COLUMNS = [
 // As model.BaseBackup.Verdict.
 const verdict = (b) => (b.unusable ? { reason: b.unusable } : b.checked ?? {});
 
+const UNPROVEN = "It has not been tested yet. No damage is known.";
+
 function verdictBadge({ at = "", reason = "" }) {
   if (reason) return badge("Bad", "bad");
-  return at ? badge(`Proven ${dateTime(at)}`, "good") : badge("Unproven");
+  return at ? badge(`Proven ${dateTime(at)}`, "good") : h("span", { title: UNPROVEN }, badge("Unproven"));
 }
 
 const BASE_COLUMNS = [
@@ -48,7 +50,8 @@ function instanceVerdict(i) {
   return dispute ? {} : { at: finished, reason: damage };
 }
 
-const scrubResult = ({ finished, damage, dispute }) => damage ?? dispute ?? (finished && "No damage found");
+const scrubResult = ({ finished, damage, dispute }) =>
+  damage ?? dispute ?? (finished ? "No damage found" : UNPROVEN);
 
 const SCRUB_COLUMNS = [
   { label: "Instance", cell: (i) => i.name },
@@ -120,7 +123,7 @@ function policy({ schedule, verifySchedule, keep, keepDays, keepMonthly, keepYea
 function packFigure({ packs, since, unread, error }) {
   const counts = Object.entries(packs).filter(([, n]) => n).map(([state, n]) => `${n} ${state}`);
   const reading = unread ? `${unread} files wait to be read back` : `all read back since ${dateTime(since)}`;
-  return figure("Packs", counts.join(", "), error ? "reading back has failed" : reading);
+  return figure("Backup files", counts.join(", "), error ? "reading back has failed" : reading);
 }
 
 // The problems, figures and base backups of one repository. target names it in a command.

@@ -71,7 +71,9 @@ export function changesTab(page, resource, actions) {
     (restores.value ?? []).map((op) =>
       notice(OUTCOMES[op.phase] ?? "info", `Restore of ${op.target}: ${op.phase}`, detail(op), op.error?.hint,
         scriptLink(op))),
-    card("Destructive commits", segments("Period", PERIODS, since, choose), loaded(list, content)),
+    card("Destructive commits", segments("Period", PERIODS, since, choose), loaded(list, content),
+      list.error?.code === "unavailable" &&
+        empty("This list is read on the primary's host. You can still restore to a new cluster under Backups.")),
   ] : notice("warn", "Nothing can be undone without backups",
     h("a", { href: path`#/clusters/${name}/edit` }, "Set a repository"));
   return { view };

@@ -33,12 +33,12 @@ const RETURNS = [
   { label: "Was at", cell: (a) => a.addresses.join(", ") },
   { label: "Sessions before", numeric: true, cell: (a) => number(a.sessionsBefore) },
   { label: "Sessions now", numeric: true, cell: (a) => number(a.sessions) },
-  { label: "Since the opening", cell: outcome },
+  { label: "Outcome", cell: outcome },
 ];
 
 const failoverCard = ({ primary, durationMs, opened, applications }) =>
   card("After the last change of primary",
-    muted(`${primary} took over in ${duration(durationMs)} and opened at ${dateTime(opened)}`),
+    muted(`${primary} took over in ${duration(durationMs)} and has accepted clients since ${dateTime(opened)}`),
     plainTable(RETURNS, applications));
 
 /** Names the first of the clients that an action locks out, or nothing if there are none. */

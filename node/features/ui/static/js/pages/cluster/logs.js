@@ -75,13 +75,17 @@ export function logsTab(page, cluster) {
   return { view, keys: { " ": () => setFollow(!follow) } };
 }
 
+// pgctl ends its own test commit when it no longer needs the answer, which PostgreSQL logs like a fault.
+const isRoutine = (e) => e.session === "pgctl@postgres pgctl-probe" && e.message.includes("administrator command");
+
 const entryView = (e, key) =>
-  h("div.log-entry", { key, class: TONES[e.severity] },
+  h("div.log-entry", { key, class: !isRoutine(e) && TONES[e.severity] },
     h("time.muted", preciseTime(e.time)),
     h("span", e.instance),
     h("span.severity", e.severity),
     h("div",
       e.message,
+      isRoutine(e) && badge("pgctl's own check"),
       e.truncated && badge("truncated"),
       h("span.origin", [e.pid && `[${e.pid}]`, e.session].filter(Boolean).join(" ")),
       e.details && h("div.muted", e.details)));

@@ -1,7 +1,7 @@
 // Follows a new cluster up to its connection string. Each step is derived from the status, so a reload loses nothing.
 
 import { icon } from "../../components/icons.js";
-import { card, loaded, muted, notice } from "../../components/widgets.js";
+import { card, helpLink, loaded, muted, notice } from "../../components/widgets.js";
 import { path } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import { count, sentence } from "../../lib/format.js";
@@ -38,6 +38,8 @@ export function progressPage(page) {
   const { name } = page.params;
   const began = Date.now();
   const isSettled = () => ["healthy", "stopped"].includes(cluster.value?.status.health);
+  // A cluster that has had a primary is no longer being created.
+  const isDown = () => cluster.value?.status.health === "down" && cluster.value.leadership?.steadyEpoch > 0;
   const interval = () => (isSettled() ? 3000 : Date.now() - began < EAGER_MS ? 250 : 1000);
   const cluster = poll(page, interval, () => loadDetail(page, name));
   const events = eventList(page, name);
@@ -48,6 +50,7 @@ export function progressPage(page) {
     const current = steps.find((step) => !step.done);
     const { health, summary, problems } = detail.status;
     if (health === "stopped") return notice("info", sentence(summary));
+    if (isDown()) return notice("bad", sentence(summary), "Open the cluster to see what to do.");
     if (steps.at(-1).done) connect ??= connectCard(page, cluster);
     const hasFailed = detail.instances.some((i) => i.live?.lastError || i.live?.problem);
     const shown = problems.filter((p) => p.needsOperator || hasFailed || Date.now() - began > EAGER_MS);
@@ -57,16 +60,20 @@ export function progressPage(page) {
           h("span.mark", { role: "img", "aria-label": step.done ? "Done" : "Not done" }, step.done && icon("check")),
           step.label, muted(step.note))))),
       h("div.stack", shown.map((p) => notice(p.needsOperator ? "bad" : "warn", p.message,
-        ...[p.reason, p.hint].map((text) => text && sentence(text) + ".")))),
+        ...[p.reason, p.hint].map((text) => text && sentence(text) + "."), helpLink(p.code, `Runbook: ${p.code}`)))),
       connect?.(),
-      events(),
+      h("details.more", h("summary.card", "Events"), events()),
     ];
+  }
+  function heading() {
+    if (isDown()) return `${name} is down`;
+    return connect ? `${name} is ready` : `Creating ${name}`;
   }
   function view() {
     const content = loaded(cluster, body);
     return h("div.stack.progress",
       h("div.title-bar",
-        h("h1", { "aria-live": "polite" }, connect ? `${name} is ready` : `Creating ${name}`),
+        h("h1", { "aria-live": "polite" }, heading()),
         h("a.button", { href: path`#/clusters/${name}`, class: connect && "primary" }, "Open the cluster")),
       content);
   }
