@@ -92,14 +92,13 @@ func printPeriods(w io.Writer, all []api.BackupSeries) {
 		if len(e.Windows) == 0 {
 			row("-", "-")
 		}
-		for _, window := range slices.Backward(e.Windows) {
-			from := window.Start.Time.Truncate(time.Second).Add(time.Second)
-			until := window.End.Time
-			if until.Before(from) { // it contains no whole second
-				row(window.Start.Time.Local().Format(time.RFC3339Nano), until.Local().Format(time.RFC3339Nano))
-			} else {
-				row(from.Local().Format(time.RFC3339), until.Local().Format(time.RFC3339))
-			}
+		windows := e.Windows
+		if e.Ended.IsZero() && e.Broken() == "" {
+			windows = api.WithFirstSecond(windows)
+		}
+		for _, window := range slices.Backward(windows) {
+			from, until := api.RoundWindow(window)
+			row(from.Local().Format(time.RFC3339Nano), until.Local().Format(time.RFC3339Nano))
 		}
 	}
 }

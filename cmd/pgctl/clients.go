@@ -50,7 +50,7 @@ func printClients(w io.Writer, out api.Clients) {
 
 func printReturns(w io.Writer, f *api.ClientFailover) {
 	fmt.Fprintf(w, "\n%s took over in %.1fs and opened at %s. Since then:\n",
-		f.Primary, float64(f.DurationMs)/1000, f.Opened.Local().Format(time.DateTime))
+		f.Primary, float64(f.DurationMs)/1000, formatTime(f.Opened))
 	fmt.Fprintln(w, "APPLICATION\tROLE\tDATABASE\tROUTE\tWAS AT\tSESSIONS\tOUTCOME")
 	for _, a := range f.Applications {
 		outcome := "NOT RETURNED"

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -94,7 +93,7 @@ func (s *session) showAuditLog(ctx context.Context) error {
 				d.Caller.Name, string(d.Caller.Role), d.From, d.Outcome, orDash(d.Cluster), d.Request + " " + d.Detail,
 			}
 
-			fmt.Fprint(w, d.At.Local().Format(time.DateTime))
+			fmt.Fprint(w, formatTime(d.At))
 			for _, cell := range cells {
 				fmt.Fprint(w, "\t", untrusted.Line(cell))
 			}

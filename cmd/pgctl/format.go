@@ -8,6 +8,9 @@ import (
 // orDash returns text, or "-" for an empty table cell.
 func orDash(text string) string { return cmp.Or(text, "-") }
 
+// formatTime formats t in local time, with its zone.
+func formatTime(t time.Time) string { return t.Local().Format(time.RFC3339) }
+
 // formatAge formats an age in milliseconds.
 func formatAge(ms int64) string {
 	if ms < 2000 {

@@ -67,7 +67,7 @@ func listOperations(ctx context.Context, s *session, _ []string) error {
 				took = api.FormatDuration(end.Sub(op.Started).Round(time.Second))
 			}
 			fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%s\t%s\n", op.ID, op.Cluster, op.Kind, op.Phase,
-				op.Created.Local().Format(time.DateTime), took, op.Describe())
+				formatTime(op.Created), took, op.Describe())
 		}
 	})
 }

@@ -156,6 +156,9 @@ func printStatus(w io.Writer, list []api.ClusterStatus) {
 		if c.Backups != "" || c.Health != api.LevelStopped {
 			fmt.Fprintf(w, "  backups: %s\n", cmp.Or(c.Backups, noBackups))
 		}
+		if !several && c.Backups != "" {
+			printNextRuns(w, c.NextRuns)
+		}
 		for _, slot := range c.Slots {
 			fmt.Fprintf(w, "  slot %s\n", slot.Describe())
 		}
@@ -175,6 +178,24 @@ func printStatus(w io.Writer, list []api.ClusterStatus) {
 
 	if several {
 		printTotals(w, list)
+	}
+}
+
+func printNextRuns(w io.Writer, runs []api.NextRun) {
+	var parts []string
+	for _, run := range runs {
+		when := "now"
+		if !run.At.IsZero() {
+			when = run.At.Format(time.RFC3339)
+		}
+		if run.Repository == model.SecondRepository {
+			when += " (second repository)"
+		}
+		parts = append(parts, fmt.Sprintf("%s %s", run.Kind, when))
+	}
+
+	if len(parts) > 0 {
+		fmt.Fprintf(w, "  next: %s\n", strings.Join(parts, ", "))
 	}
 }
 

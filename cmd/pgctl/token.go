@@ -39,7 +39,7 @@ func tokenCommand() *cli.Command {
 					fmt.Fprintln(w, "NAME\tROLE\tTEAM\tCREATED\tEXPIRES")
 					for _, t := range out.Tokens {
 						fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", t.Name, t.Role, orDash(t.Team),
-							t.Created.Local().Format(time.DateOnly), t.Expires.Local().Format(time.DateTime))
+							t.Created.Local().Format(time.DateOnly), formatTime(t.Expires))
 					}
 				})
 			})),
@@ -81,7 +81,7 @@ func createToken(ctx context.Context, s *session, args []string) error {
 			trust = " --ca-fingerprint " + pki.FingerprintPEM(text)
 		}
 		s.progressf("%s can log in until %s with\n    pgctl login %s%s\nand this token, which is shown only once:",
-			out.Name, out.Expires.Local().Format(time.DateTime), cfg.Addresses[0], trust)
+			out.Name, formatTime(out.Expires), cfg.Addresses[0], trust)
 	}
 	return s.print(out, func(w io.Writer) { fmt.Fprintln(w, out.Text) })
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -97,7 +96,7 @@ func printWebhooks(s *session, out api.Webhooks) error {
 		for _, h := range out.Webhooks {
 			delivered := "-"
 			if !h.Delivered.IsZero() {
-				delivered = h.Delivered.Local().Format(time.DateTime)
+				delivered = formatTime(h.Delivered)
 			}
 			fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%s\t%s\n", h.Owner, orDash(string(h.Format)),
 				orDash(strings.Join(h.Events, ",")), h.Pending, delivered, orDash(h.Error))

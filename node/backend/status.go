@@ -71,6 +71,7 @@ func (r Reporter) ClusterStatus(state *raftstore.State, c *model.Cluster) api.Cl
 		Bugs:           model.BugWarnings(used, c.Spec.Version),
 		Disks:          disks,
 		DiskFaults:     diskFaults,
+		Settings:       state.SettingValue,
 		Drained:        drained,
 		Followed:       followedBy(state, c),
 		Base:           base,

@@ -43,6 +43,9 @@ type View struct {
 	// Base is the cluster to whose online upgrade this one belongs, if it is a follower.
 	Base *model.Cluster
 
+	// Settings looks up those of the installation. Without it, the status has no NextRuns.
+	Settings func(key string) string
+
 	Operations  []model.Operation // that are active
 	Maintenance model.Maintenance
 	Now         time.Time // compared with the maintenance windows

@@ -236,10 +236,10 @@ func (t *customCert) update(ctx context.Context, i model.Instance, cluster *mode
 		return nil
 	case !next.NextCRL.IsZero() && time.Until(next.NextCRL) < crlNotice:
 		t.warnOnce(i, fmt.Sprintf("a revocation list expires on %s; %s will then refuse all client certificates of its CA",
-			next.NextCRL.Format(time.DateTime), i.Name))
+			next.NextCRL.UTC().Format(time.RFC3339), i.Name))
 	case time.Until(next.NotAfter) < customCertNotice:
 		t.warnOnce(i, fmt.Sprintf("the certificate in %s expires on %s; %s will then serve one from pgctl's CA",
-			source, next.NotAfter.Format(time.DateTime), i.Name))
+			source, next.NotAfter.UTC().Format(time.RFC3339), i.Name))
 	case next.Root == nil && verifiesMembers(cluster):
 		t.warnOnce(i, fmt.Sprintf("poolers and the members of a standby cluster cannot verify %s; append the root to %s",
 			i.Name, cluster.Spec.HostTLS.Cert))

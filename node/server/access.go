@@ -64,7 +64,7 @@ func (s *server) authenticateToken(r *http.Request, route Route, scheme, text st
 	}
 	if time.Now().After(token.Expires) {
 		return token.Caller, model.Errorf(model.CodeUnauthorized, "token %s expired on %s", token.Name,
-			token.Expires.UTC().Format(time.DateTime)).
+			token.Expires.UTC().Format(time.RFC3339)).
 			WithHint("get a new token from an admin and run pgctl login")
 	}
 

@@ -82,10 +82,20 @@ func describeStatus(h *health.Check, status *api.ClusterStatus) {
 
 	status.RestoreTime, _ = restoreTimeOf(h, first)
 	status.SecondRestoreTime, _ = restoreTimeOf(h, second)
+	if h.Settings != nil {
+		v := view{cluster: h.Cluster, now: h.Now, dumpSchedule: dumpScheduleOf(h.Cluster, h.Settings)}
+		status.NextRuns = append(status.NextRuns, v.nextRuns()...)
+	}
 
-	status.Backups = describeBackups(first, status.Windows, api.Unverified(first, primary, h.Live))
+	describe := func(r model.ClusterRepository, windows []model.RecoveryWindow) string {
+		if isRunning(h.Cluster) && r.Series().Broken() == "" {
+			windows = api.WithFirstSecond(windows)
+		}
+		return describeBackups(r, windows, api.Unverified(r, primary, h.Live))
+	}
+	status.Backups = describe(first, status.Windows)
 	status.Backups += describeRestoreTime(status.RestoreTime, first.Spec.MaxRestoreTime)
-	if text := describeBackups(second, status.SecondWindows, api.Unverified(second, primary, h.Live)); text != "" {
+	if text := describe(second, status.SecondWindows); text != "" {
 		status.Backups += "; " + second.Name.Qualify(text) + describeRestoreTime(status.SecondRestoreTime, 0)
 	}
 	status.Notes = slices.Concat(status.Notes, windowNotes(h), workerNotes(h))

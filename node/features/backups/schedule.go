@@ -9,6 +9,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
@@ -24,6 +25,9 @@ const (
 	// maxLag is how many bytes a standby may lag and still be backed up.
 	maxLag = 64 << 20
 )
+
+// scheduledKinds begins with the most important.
+var scheduledKinds = []model.OperationKind{model.OpBackup, model.OpDump, model.OpDrill}
 
 // Scheduler starts the operations that are due, and assigns operations to instances.
 type Scheduler struct {
@@ -82,9 +86,7 @@ func (s Scheduler) newStep(key service.Key) service.Step {
 		for i := range state.Instances(key.Cluster) {
 			v.damaged[i.Name] = i.Damaged()
 		}
-		if logical := c.Spec.LogicalBackup; logical.Enabled {
-			v.dumpSchedule = cmp.Or(logical.Schedule, dumpSchedule.Get(state.SettingValue))
-		}
+		v.dumpSchedule = dumpScheduleOf(&c, state.SettingValue)
 
 		news, err := storeLastWords(ctx, s.Store, &c, v.live)
 		if !news {
@@ -187,7 +189,7 @@ func (v view) decideStart() (op model.Operation, again time.Duration) {
 // dueIn returns the most important operation that the schedules of r call for.
 func (v view) dueIn(r model.ClusterRepository) (op model.Operation, again time.Duration) {
 	again = maxScheduleDelay
-	for _, kind := range []model.OperationKind{model.OpBackup, model.OpDump, model.OpDrill} {
+	for _, kind := range scheduledKinds {
 		due, scheduled := v.nextTime(r, kind)
 		if !scheduled || !isRunning(v.cluster) {
 			continue
@@ -242,6 +244,26 @@ func (v view) mayNotArchive(r model.ClusterRepository) bool {
 
 func isRunning(c *model.Cluster) bool {
 	return c.Deleted == nil && c.Spec.Instances > 0 && !c.IsHalted()
+}
+
+// dumpScheduleOf returns the schedule of a cluster's logical backups, or "" if it has none.
+func dumpScheduleOf(c *model.Cluster, lookup settings.Lookup) string {
+	if !c.Spec.LogicalBackup.Enabled {
+		return ""
+	}
+	return cmp.Or(c.Spec.LogicalBackup.Schedule, dumpSchedule.Get(lookup))
+}
+
+// nextRuns returns when each schedule of each repository is due.
+func (v view) nextRuns() (runs []api.NextRun) {
+	for _, r := range v.cluster.Repositories() {
+		for _, kind := range scheduledKinds {
+			if due, scheduled := v.nextTime(r, kind); scheduled && isRunning(v.cluster) {
+				runs = append(runs, api.NewNextRun(kind, r.Name, due, v.now))
+			}
+		}
+	}
+	return runs
 }
 
 // nextTime returns when a kind of operation is due, or false if it has no schedule. Missed times count as one.

@@ -1,7 +1,9 @@
 package scrub
 
 import (
+	"cmp"
 	"slices"
+	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -18,7 +20,26 @@ func healthRules() health.Rules {
 		Owner:    "scrub",
 		Problems: problems,
 		Checks:   health.Checks{health.StageInstances: checkInstances},
+		Describe: describeNextRun,
 	}
+}
+
+// describeNextRun adds the time at which the first instance is due.
+func describeNextRun(h *health.Check, status *api.ClusterStatus) {
+	if h.Settings == nil || h.Cluster.Deleted != nil || h.Cluster.Spec.Instances == 0 {
+		return
+	}
+	every := time.Duration(interval.Get(h.Settings))
+	if every == 0 || len(h.Instances) == 0 {
+		return
+	}
+
+	var scrubbed []time.Time
+	for _, i := range h.Instances {
+		scrubbed = append(scrubbed, cmp.Or(i.LastScrub().Finished, h.Cluster.Status.Created))
+	}
+	due := slices.MinFunc(scrubbed, time.Time.Compare).Add(every)
+	status.NextRuns = append(status.NextRuns, api.NewNextRun(model.OpScrub, "", due, h.Now))
 }
 
 func checkInstances(h *health.Check) {
