@@ -147,7 +147,7 @@ func (all fileSystems) sample(
 		}
 
 		if space, _ := f.space.finish(expired); space.Total > 0 {
-			f.addSpace(&out, space.Total, space.Free, now)
+			f.addSpace(&out, space.Used+space.Free, space.Free, now)
 		}
 		samples[device] = out
 	}

@@ -37,6 +37,7 @@ type minute struct {
 	primary    bool
 	seconds    int64
 	cores      int
+	vitals     load.Vitals
 	activities map[activity]int64
 	texts      map[int64]string // by query ID, as in pg_stat_activity
 	statements []statementGrowth
@@ -58,7 +59,8 @@ func (r *row) isActive() bool {
 
 // count adds the latest sample of i, and returns a minute that is complete, or nil. A sample without an answer from SQL
 // is a gap.
-func (c *loadCounter) count(i *instance, now time.Time, cores int) (complete *minute) {
+func (c *loadCounter) count(i *instance, now time.Time, host *hostRecord) (complete *minute) {
+	cores := host.Usage.Cores
 	s := i.latest
 	known := s.Status == pgview.StatusRunning && s.Statistics != nil
 	start := now.UnixMilli() / load.Minute * load.Minute
@@ -95,6 +97,7 @@ func (c *loadCounter) count(i *instance, now time.Time, cores int) (complete *mi
 	}
 	active := 0.0
 	c.current.seconds++
+	c.current.vitals.Add(s.vitals(i.Cluster, host.FileSystems))
 	for _, r := range s.rows {
 		if r.isActive() {
 			c.current.add(r)
@@ -142,6 +145,7 @@ func (m *minute) period() *load.Period {
 	p := load.NewPeriod(m.start, m.primary)
 	p.Seconds = m.seconds
 	p.Cores = m.cores
+	p.Vitals = m.vitals
 
 	names := map[int64]string{}
 	for _, g := range m.statements {

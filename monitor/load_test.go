@@ -127,7 +127,7 @@ func BenchmarkLoadCPU(b *testing.B) {
 	for range repeats {
 		i.growth = i.session.statements.sample(b.Context(), i.session.conn, now)
 		for _, i.latest = range snapshots[10:] {
-			if m := i.load.count(i, now, 2); m != nil {
+			if m := i.load.count(i, now, &l.latest.Load().host); m != nil {
 				must(b, recorder.save([]*minute{m}, now))
 			}
 			now = now.Add(Interval)

@@ -203,7 +203,7 @@ func (l *loop) sample(ctx context.Context, now time.Time) {
 		if i.publishLogins() {
 			loginsChanged = true
 		}
-		if complete := i.load.count(i, now, m.host.Usage.Cores); complete != nil {
+		if complete := i.load.count(i, now, &m.host); complete != nil {
 			l.minutes = append(l.minutes, complete)
 		}
 		m.instances[name] = instanceMoment{

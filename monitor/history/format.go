@@ -5,6 +5,7 @@ import (
 	"errors"
 	"hash/crc32"
 	"io"
+	"slices"
 	"sync"
 
 	"github.com/klauspost/compress/zstd"
@@ -183,7 +184,8 @@ func decompress(r io.Reader, size int64) (Decoder, error) {
 	return Decoder{Data: data}, err
 }
 
-func decodeSealed(file io.Reader, withDetails bool) (records []Record, err error) {
+// decodeSealed decompresses the details only if a record needs them.
+func decodeSealed(file io.Reader, needsDetail Filter) (records []Record, err error) {
 	var header [prefixSize]byte
 	if _, err := io.ReadFull(file, header[:]); err != nil || string(header[:4]) != magic {
 		return nil, errMalformed
@@ -193,28 +195,28 @@ func decodeSealed(file io.Reader, withDetails bool) (records []Record, err error
 	if err != nil {
 		return nil, err
 	}
-	var details Decoder
-	if withDetails {
-		details, err = decompress(file, maxDecodedSize)
-		if err != nil {
-			return nil, err
-		}
-	}
 
 	var previous Record
+	var sizes []int
 	for len(heads.Data) > 0 && len(records) < maxSegmentRecords {
 		r, size := readHead(&heads, previous)
-		if withDetails {
-			r.Detail = details.Bytes(size)
-		}
 		records = append(records, r)
+		sizes = append(sizes, size)
 		previous = r
-		if err := errors.Join(heads.Err, details.Err); err != nil {
-			return records, err
-		}
 	}
-	if len(records) == 0 {
+	if heads.Err != nil || len(records) == 0 {
 		return nil, errMalformed
 	}
-	return records, nil
+	if !slices.ContainsFunc(records, needsDetail) {
+		return records, nil
+	}
+
+	details, err := decompress(file, maxDecodedSize)
+	if err != nil {
+		return nil, err
+	}
+	for n, size := range sizes {
+		records[n].Detail = details.Bytes(size)
+	}
+	return records, details.Err
 }

@@ -190,7 +190,7 @@ func (s *stream) sealAll() error {
 		if !open.open {
 			continue
 		}
-		records, _ := readSegment(s.dir, open, true)
+		records, _ := readSegment(s.dir, open, All)
 		if len(records) == 0 {
 			if err := s.remove(i); err != nil {
 				return err

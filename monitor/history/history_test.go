@@ -182,6 +182,6 @@ func FuzzDecode(f *testing.F) {
 	f.Add(encodeSealed([]Record{r, r}))
 	f.Fuzz(func(_ *testing.T, data []byte) {
 		decodeOpen(data, 1000)
-		_, _ = decodeSealed(bytes.NewReader(data), true)
+		_, _ = decodeSealed(bytes.NewReader(data), All)
 	})
 }

@@ -12,6 +12,14 @@ import (
 	"github.com/pgctl/pgctl/internal/untrusted"
 )
 
+// A Filter selects records by their Time and Summary.
+type Filter func(Record) bool
+
+// All is the Filter that selects every record.
+func All(Record) bool { return true }
+
+func none(Record) bool { return false }
+
 // Reader reads the stream in the directory that it names.
 type Reader string
 
@@ -27,7 +35,7 @@ func (r Reader) Until(at int64) ([]Record, error) {
 		if s.start > at {
 			continue
 		}
-		records, err := r.read(s, true)
+		records, err := r.read(s, All)
 		records = slices.DeleteFunc(records, func(r Record) bool { return r.Time > at })
 		if len(records) > 0 && records[len(records)-1].IsGap() {
 			return nil, fmt.Errorf("%s is damaged", filepath.Join(string(r), s.name()))
@@ -48,7 +56,7 @@ func (r Reader) Summaries(from, to int64) ([]Record, error) {
 		if s.start > to || !s.open && s.end < from {
 			continue
 		}
-		records, _ := r.read(s, false)
+		records, _ := r.read(s, none)
 		for _, record := range records {
 			if from <= record.Time && record.Time <= to {
 				record.Detail = nil
@@ -60,17 +68,17 @@ func (r Reader) Summaries(from, to int64) ([]Record, error) {
 	return all, err
 }
 
-// Records yields the records of a period, including its ends, segment by segment. It skips what cannot be read.
-func (r Reader) Records(from, to int64) iter.Seq[Record] {
+// Records yields the wanted records of a period, including its ends, segment by segment. It skips what cannot be read.
+func (r Reader) Records(from, to int64, wanted Filter) iter.Seq[Record] {
 	return func(yield func(Record) bool) {
 		segments, _ := listSegments(string(r))
 		for _, s := range segments {
 			if s.start > to || !s.open && s.end < from {
 				continue
 			}
-			records, _ := r.read(s, true)
+			records, _ := r.read(s, wanted)
 			for _, record := range records {
-				if from <= record.Time && record.Time <= to && !yield(record) {
+				if from <= record.Time && record.Time <= to && wanted(record) && !yield(record) {
 					return
 				}
 			}
@@ -97,7 +105,7 @@ func (r Reader) Oldest() (int64, bool) {
 }
 
 // read reads a segment that the Writer may have sealed or removed since it was listed.
-func (r Reader) read(s segment, details bool) ([]Record, error) {
+func (r Reader) read(s segment, details Filter) ([]Record, error) {
 	records, err := readSegment(string(r), s, details)
 	if !errors.Is(err, fs.ErrNotExist) {
 		return records, err
@@ -112,7 +120,7 @@ func (r Reader) read(s segment, details bool) ([]Record, error) {
 	return nil, err
 }
 
-func readSegment(dir string, s segment, details bool) ([]Record, error) {
+func readSegment(dir string, s segment, details Filter) ([]Record, error) {
 	file, err := os.Open(filepath.Join(dir, s.name()))
 	if err != nil {
 		return nil, err

@@ -1,5 +1,5 @@
-// Package load keeps the load of an instance for a month, as sums per minute and per hour, and summarizes any range of
-// it.
+// Package load keeps the load of an instance for a month, as sums per minute, per hour and per quarter of a day, and
+// summarizes any range of it.
 //
 // The load is the number of active sessions, counted once a second. A period keeps only the largest entries of each
 // dimension and the sum of the rest, so its size does not depend on the workload.
@@ -19,6 +19,8 @@ import (
 const (
 	Minute = int64(60_000)
 	Hour   = 60 * Minute
+
+	quarterDay = 6 * Hour
 )
 
 // Usage is a sum over a period. All but Samples come from pg_stat_statements.
@@ -65,13 +67,14 @@ func (t Table) top(n int) Table {
 	return top
 }
 
-// A Period is the load of one instance in one role during a minute or an hour. A minute or hour may have several, which
-// add up.
+// A Period is the load of one instance in one role during a minute, an hour or a quarter of a day. Each of these may
+// have several, which add up.
 type Period struct {
 	Start   int64
 	Primary bool
 	Seconds int64 // number of samples
 	Cores   int
+	Vitals  Vitals
 	Tables  [len(pgview.Dimensions)]Table
 }
 
@@ -97,7 +100,7 @@ const (
 	sumPrimary
 	sumSeconds
 	sumCores
-	summarySize
+	sumVitals // the first of Vitals.fields, which older records lack
 )
 
 // encode returns the record of p, with the given number of queries and half as many of the other names.
@@ -105,6 +108,9 @@ func (p *Period) encode(queries int) (summary []int64, detail []byte) {
 	summary = []int64{sumStart: p.Start, sumSeconds: p.Seconds, sumCores: int64(p.Cores)}
 	if p.Primary {
 		summary[sumPrimary] = 1
+	}
+	for _, field := range p.Vitals.fields() {
+		summary = append(summary, *field)
 	}
 
 	for n, table := range p.Tables {
@@ -129,11 +135,18 @@ func (p *Period) encode(queries int) (summary []int64, detail []byte) {
 
 // decodeHead returns the period of a record, without tables.
 func decodeHead(r history.Record) (p Period, ok bool) {
-	if len(r.Summary) < summarySize || r.Summary[sumSeconds] <= 0 {
+	if len(r.Summary) < sumVitals || r.Summary[sumSeconds] <= 0 {
 		return p, false
 	}
+
 	s := r.Summary
-	return Period{Start: s[sumStart], Primary: s[sumPrimary] == 1, Seconds: s[sumSeconds], Cores: int(s[sumCores])}, true
+	p = Period{Start: s[sumStart], Primary: s[sumPrimary] == 1, Seconds: s[sumSeconds], Cores: int(s[sumCores])}
+	if fields := p.Vitals.fields(); len(s) >= sumVitals+len(fields) {
+		for n, field := range fields {
+			*field = s[sumVitals+n]
+		}
+	}
+	return p, true
 }
 
 // decodeTable calls entry for each one in the nth section of detail, up to any that is malformed. name shares memory

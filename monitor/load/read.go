@@ -15,6 +15,8 @@ import (
 const (
 	// maxFineRange is the longest range that is read by the minute.
 	maxFineRange = 48 * Hour
+	// maxHourlyRange is the longest that is read by the hour, each of which is a file.
+	maxHourlyRange = 14 * 24 * Hour
 	// MaxPoints limits the steps of a range.
 	MaxPoints = 360
 
@@ -25,8 +27,8 @@ const (
 	resultSeries = 7
 )
 
-// A Query selects a part of a history. From and To are multiples of the length of the periods, which is an hour if Step
-// is a multiple of that and otherwise a minute.
+// A Query selects a part of a history. From and To are multiples of the length of the periods, which is the longest
+// that divides Step.
 type Query struct {
 	From    int64            `json:"from"`
 	To      int64            `json:"to"` // excluded
@@ -41,6 +43,10 @@ func (q Query) Widen(hourly bool) Query {
 	if hourly || q.To-q.From > maxFineRange {
 		unit = Hour
 	}
+	if q.To-q.From > maxHourlyRange {
+		unit = quarterDay
+	}
+
 	q.From = q.From / unit * unit
 	q.To = (q.To + unit - 1) / unit * unit
 	q.Step = max((q.To-q.From+MaxPoints*unit-1)/(MaxPoints*unit), 1) * unit
@@ -54,7 +60,7 @@ func (q Query) Check() error {
 		return model.Invalid("by", "%.40q is not known", q.By).WithHint("use query, wait, user, application or database")
 	case q.From < 0 || q.From >= q.To:
 		return model.Invalid("from", "must be after 1970 and before the end of the range")
-	case q.To-q.From > Retention+2*Hour:
+	case q.To-q.From > Retention+2*quarterDay:
 		return model.Invalid("from", "the range is longer than the %d days that are kept", Retention/(24*Hour))
 	case q.Step < Minute || q.Step%Minute != 0 || (q.To-q.From)/q.Step > MaxPoints:
 		return model.Invalid("step", "does not fit the range")
@@ -62,7 +68,7 @@ func (q Query) Check() error {
 	return nil
 }
 
-// A Part is the answer of one history to a Query. Its JSON takes about 200 kB at most.
+// A Part is the answer of one history to a Query. Its JSON takes about 250 kB at most.
 type Part struct {
 	Rows   Table    `json:"rows"`
 	Series []string `json:"series"`
@@ -78,21 +84,22 @@ type Point struct {
 	Cores   int     `json:"cores"`
 	Total   int64   `json:"total"`   // samples
 	Samples []int64 `json:"samples"` // for each of Part.Series
+	Vitals  Vitals  `json:"vitals,omitzero"`
 }
 
 // Read summarizes the history in dir. What is missing or damaged is a gap.
 func Read(dir string, q Query) Part {
 	r := reading{Query: q, names: map[string]*named{}, steps: map[int64]*step{}}
-	var part Part
-	fine := q.From
-	if q.Step%Hour == 0 {
-		fine = min(max(summedUntil(dir), q.From), q.To)
-		r.read(stream(dir, hours), q.From, fine)
-	} else if hour, ok := stream(dir, hours).Oldest(); ok {
-		minute, _ := stream(dir, minutes).Oldest()
-		part.Coarse = q.From < minute && hour < q.To && hour/Hour < minute/Hour
+	next := q.From
+	for _, t := range slices.Backward(tiers[:]) {
+		if q.Step%t.length == 0 {
+			end := min(max(t.summedUntil(dir), next), q.To)
+			r.read(stream(dir, t.name), next, end)
+			next = end
+		}
 	}
-	r.read(stream(dir, minutes), fine, q.To)
+	r.read(stream(dir, minutes), next, q.To)
+	part := Part{Coarse: q.Step%Hour != 0 && lacksMinutes(dir, q)}
 
 	all := make(Table, len(r.names))
 	for name, n := range r.names {
@@ -116,6 +123,13 @@ func Read(dir string, q Query) Part {
 		part.Points = append(part.Points, s.Point)
 	}
 	return part
+}
+
+// lacksMinutes decides Part.Coarse.
+func lacksMinutes(dir string, q Query) bool {
+	hour, ok := stream(dir, hours).Oldest()
+	minute, _ := stream(dir, minutes).Oldest()
+	return ok && q.From < minute && hour < q.To && hour/Hour < minute/Hour
 }
 
 func samplesOf(u Usage) int64 { return u.Samples }
@@ -144,12 +158,12 @@ type count struct {
 
 func (r *reading) read(from history.Reader, start, end int64) {
 	section := slices.Index(pgview.Dimensions[:], r.By)
-	for record := range from.Records(start, end-1) {
+	hasRole := func(record history.Record) bool {
 		p, ok := decodeHead(record)
-		if !ok || p.Primary != r.Primary {
-			continue
-		}
-
+		return ok && p.Primary == r.Primary
+	}
+	for record := range from.Records(start, end-1, hasRole) {
+		p, _ := decodeHead(record)
 		at := r.From + (record.Time-r.From)/r.Step*r.Step
 		s := r.steps[at]
 		if s == nil {
@@ -158,6 +172,7 @@ func (r *reading) read(from history.Reader, start, end int64) {
 		}
 		s.Seconds += p.Seconds
 		s.Cores = p.Cores
+		s.Vitals.Add(p.Vitals)
 
 		decodeTable(record.Detail, section, func(name []byte, u Usage) {
 			n := r.names[string(name)]
@@ -199,6 +214,7 @@ func Merge(q Query, parts []Part) pgview.Load {
 	out.Series = append(slices.Clip(series), pgview.Other)
 	for _, p := range mergePoints(q, parts, series) {
 		point := pgview.LoadPoint{Time: time.UnixMilli(p.Time).UTC(), Cores: p.Cores}
+		p.Vitals.describe(&point)
 		for _, samples := range p.Samples {
 			point.Sessions = append(point.Sessions, mean(samples, p.Seconds))
 			p.Total -= samples
@@ -233,6 +249,7 @@ func mergePoints(q Query, parts []Part, series []string) []*Point {
 			sum := cmp.Or(points[p.Time], &Point{Time: p.Time, Samples: make([]int64, len(series))})
 			points[p.Time] = sum
 			sum.Total += p.Total
+			sum.Vitals.Add(p.Vitals)
 			if q.Primary {
 				sum.Seconds += p.Seconds
 				sum.Cores = max(sum.Cores, p.Cores)

@@ -16,47 +16,63 @@ const (
 
 	// How many queries a period keeps.
 	queriesPerMinute = 30
-	queriesPerHour   = 60
+	queriesPerSum    = 60
 
 	// Names of the streams.
-	minutes = "minutes"
-	hours   = "hours"
+	minutes     = "minutes"
+	hours       = "hours"
+	quarterDays = "quarter-days"
 )
+
+// A tier is a stream whose periods are sums of those of a finer one.
+type tier struct {
+	name, source string
+	length       int64 // of a period
+}
+
+// tiers begins with the finest.
+var tiers = [...]tier{{hours, minutes, Hour}, {quarterDays, hours, quarterDay}}
 
 // A Writer adds to the history of one instance. It is not safe for concurrent use, but [Read] may run beside it.
 type Writer struct {
 	dir     string
 	history *history.Writer
-	last    int64 // time of the last record of a minute
-	summed  int64 // the hours before this have their records
+	last    int64             // time of the last record of a minute
+	summed  [len(tiers)]int64 // the periods before this have their records
 }
 
 // NewWriter opens or creates the history in dir. It fails like [history.NewWriter], and the Writer must then not be
 // used.
 func NewWriter(dir string) (*Writer, error) {
 	h, err := history.NewWriter(dir)
-	return &Writer{dir: dir, history: h, summed: summedUntil(dir)}, err
+	w := &Writer{dir: dir, history: h}
+	for n, t := range tiers {
+		w.summed[n] = t.summedUntil(dir)
+	}
+	return w, err
 }
 
 func stream(dir, name string) history.Reader { return history.Reader(filepath.Join(dir, name)) }
 
-// summedUntil returns the end of the last hour that has a record, or 0.
-func summedUntil(dir string) int64 {
-	if start, ok := stream(dir, hours).Newest(); ok {
-		return start/Hour*Hour + Hour
+// summedUntil returns the end of the last period that has a record, or 0.
+func (t tier) summedUntil(dir string) int64 {
+	if start, ok := stream(dir, t.name).Newest(); ok {
+		return start/t.length*t.length + t.length
 	}
 	return 0
 }
 
-// Add saves the period of a minute, sums up the hours that have ended before it, and removes what is too old or large.
+// Add saves the period of a minute, sums up the longer ones that have ended, and removes what is too old or large.
 // It takes all three steps and joins their file errors. A period must not be added again after an error, since it may
 // have been saved.
 func (w *Writer) Add(p *Period) error {
 	var err error
-	if hour := p.Start / Hour * Hour; hour > w.summed {
-		// If that fails for an hour, only a short range shows it: a second attempt could count a part twice.
-		err = w.sumHours(w.summed, hour)
-		w.summed = hour
+	for n, t := range tiers {
+		if start := p.Start / t.length * t.length; start > w.summed[n] {
+			// If that fails for a period, only a short range shows it: a second attempt could count a part twice.
+			err = errors.Join(err, w.sum(t, w.summed[n], start))
+			w.summed[n] = start
+		}
 	}
 
 	w.last++
@@ -71,28 +87,28 @@ func (w *Writer) append(stream string, at int64, p *Period, queries int) error {
 	return w.history.Append(stream, at, summary, func(bool) []byte { return detail })
 }
 
-// sumHours reads the minutes back from the disk, so that a restart of the daemon loses none.
-func (w *Writer) sumHours(from, to int64) (err error) {
+// sum reads the finer periods back from the disk, so that a restart of the daemon loses none.
+func (w *Writer) sum(t tier, from, to int64) (err error) {
 	var sums [2]*Period // as a standby and as the primary
 	flush := func() {
 		for n, sum := range sums {
 			if sum != nil {
-				err = errors.Join(err, w.append(hours, sum.Start+int64(n), sum, queriesPerHour))
+				err = errors.Join(err, w.append(t.name, sum.Start+int64(n), sum, queriesPerSum))
 			}
 		}
 		clear(sums[:])
-		w.history.EndSegment(hours) // summedUntil relies on a segment having one hour
+		w.history.EndSegment(t.name) // summedUntil relies on a segment having one period
 	}
 
-	var hour int64
-	for r := range stream(w.dir, minutes).Records(from, to-1) {
+	var start int64
+	for r := range stream(w.dir, t.source).Records(from, to-1, history.All) {
 		p, ok := decodeHead(r)
 		if !ok {
 			continue
 		}
-		if p.Start/Hour*Hour != hour {
+		if p.Start/t.length*t.length != start {
 			flush()
-			hour = p.Start / Hour * Hour
+			start = p.Start / t.length * t.length
 		}
 
 		role := 0
@@ -100,12 +116,13 @@ func (w *Writer) sumHours(from, to int64) (err error) {
 			role = 1
 		}
 		if sums[role] == nil {
-			sums[role] = NewPeriod(hour, p.Primary)
+			sums[role] = NewPeriod(start, p.Primary)
 		}
 
 		sum := sums[role]
 		sum.Seconds += p.Seconds
 		sum.Cores = p.Cores
+		sum.Vitals.Add(p.Vitals)
 		for n, table := range sum.Tables {
 			decodeTable(r.Detail, n, func(name []byte, u Usage) { table.Add(string(name), u) })
 		}
