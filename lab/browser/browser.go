@@ -247,6 +247,29 @@ func (b *Browser) ClickAt(fraction float64, element string) {
 	}
 }
 
+// Hover waits for the element that an expression yields, and moves the mouse to a fraction of its width.
+func (b *Browser) Hover(fraction float64, element string) {
+	b.t.Helper()
+	b.mouse("mouseMoved", "none", fraction, element)
+}
+
+// Drag is like Hover, but moves from one fraction to another with the button held.
+func (b *Browser) Drag(from, to float64, element string) {
+	b.t.Helper()
+	b.mouse("mousePressed", "left", from, element)
+	b.mouse("mouseMoved", "left", to, element)
+	b.mouse("mouseReleased", "left", to, element)
+}
+
+func (b *Browser) mouse(kind, button string, fraction float64, element string) {
+	b.t.Helper()
+	b.Await("%s", element)
+	var box struct{ X, Y, Width, Height float64 }
+	b.check(json.Unmarshal([]byte(b.Eval("%s.getBoundingClientRect().toJSON()", element)), &box))
+	b.Call("Input.dispatchMouseEvent",
+		Params{"type": kind, "x": box.X + fraction*box.Width, "y": box.Y + box.Height/2, "button": button}, nil)
+}
+
 // Press presses a key, given as a character or as Enter, Escape, ArrowLeft or ArrowRight.
 func (b *Browser) Press(key string) {
 	b.t.Helper()

@@ -76,6 +76,8 @@ func TestConsoleShowsVerdictsAndHolds(t *testing.T) {
 	b.Await(`find(".tabs a", "Backups")`)
 	b.Click(`find(".tabs a", "Backups")`)
 	awaitVerdict(proven, "Unproven")
+	b.Await(`/next base backup [-\d :]+ UTC.*next scrub [-\d :]+ UTC/.test($("main").textContent)`)
+	wantOutput(t, mustRun(t, "status", s.name), "next: ", "backup 2", "scrub 2")
 	mustRun(t, "backup", "verify", s.name, "--wait")
 	awaitVerdict(proven, "Proven")
 

@@ -67,6 +67,9 @@ func TestLoadHistoryFindsDroppedIndex(t *testing.T) {
 	if r := out.Rows[0]; r.Name != slowed || r.Before.Calls == 0 || r.TimeMs/r.Calls < 10*r.Before.TimeMs/r.Before.Calls {
 		t.Errorf("the comparison: %s", toJSON(out))
 	}
+	if p := out.Points[0]; !hasVitals(p) || *p.Connections < 5 || *p.Transactions < 5 {
+		t.Errorf("the minute of the switchover, with 4 clients and 10 transactions a second: %s", toJSON(p))
+	}
 	report := mustRun(t, "top", cluster, "--since", "10m", "--by", "wait")
 	wantOutput(t, report, "Timeout:PgSleep", "changed spec.postgresql.parameters.work_mem", "new primary")
 	t.Log(report, mustRun(t, "top", cluster, "--since", "1m", "--compare", "1m"), mustRun(t, "list"))
@@ -76,13 +79,13 @@ func TestLoadHistoryFindsDroppedIndex(t *testing.T) {
 	b.Screenshot("overview")
 	b.Click(`find(".tabs a", "Load")`)
 	b.Click(`find(".toolbar button", "15m")`)
-	b.Await(`$(".load-rows tbody tr").innerText.includes("pg_sleep") && $$(".chart .mark").length == 2 &&
-		$(".chart .gap").getAttribute("d") && $(".chart .bars").getAttribute("d")`)
+	b.Await(`$(".load-rows tbody tr").innerText.includes("pg_sleep") && $$(".chart .time-mark").length == 2 &&
+		$(".chart .gap") && $(".chart .bars").getAttribute("d")`)
 	b.Screenshot("load")
 	b.Eval(`location.hash = "/clusters/%s/load?from=%s&to=%s"`, cluster,
 		dropped.Add(-time.Minute).UTC().Format(time.RFC3339), end.UTC().Format(time.RFC3339))
-	b.Await(`$(".load-rows") && !$(".chart .gap").getAttribute("d")`)
-	b.ClickAt(0.75, `$(".chart svg")`)
+	b.Await(`$(".load-rows") && !$(".chart .gap")`)
+	b.ClickAt(0.75, `$(".chart .plot")`)
 	b.Await(`location.hash.includes(encodeURIComponent(%q))`, dropped.UTC().Format("2006-01-02T15:04:05.000Z"))
 	b.Eval(`((s) => { s.value = "previous"; s.dispatchEvent(new Event("change")); })($("[aria-label=Comparison]"))`)
 	b.Await(`find("h2", "Greatest changes") && $(".load-rows tbody tr").innerText.includes(%q)`, slowed)

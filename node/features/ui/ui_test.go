@@ -157,7 +157,7 @@ func TestPages(t *testing.T) {
 		if live.Instance == "app777x-3" {
 			live.Streaming = false
 			live.LagBytes = nil
-			live.Volumes = []model.VolumeUsage{{Kind: model.DataVolume, SizeBytes: 10 << 30, UsedBytes: 9 << 30}}
+			live.Volumes = []model.VolumeUsage{{Kind: model.DataVolume, Enforced: true, SizeBytes: 10 << 30, UsedBytes: 9 << 30}}
 		}
 	})
 	backend.Commit(apitest.Events(model.Event{Cluster: "app777x", Kind: "test", Message: markup + "\x1b\u202e"}))

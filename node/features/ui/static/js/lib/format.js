@@ -27,23 +27,36 @@ export const rate = optional((n) => `${bytes(n)}/s`);
 
 export const duration = optional((ms) => {
   const s = Math.floor(ms / 1000);
+  if (ms < 1) return `${Number(ms.toPrecision(2))} ms`;
   if (ms < 1000) return `${rounded(ms)} ms`;
   if (s < 60) return `${rounded(ms / 1000)} s`;
-  if (s < 3600) return `${Math.floor(s / 60)} min ${pad(s % 60)} s`;
-  if (s < 86400) return `${Math.floor(s / 3600)} h ${pad(Math.floor(s / 60) % 60)} min`;
-  return `${Math.floor(s / 86400)} d ${Math.floor(s / 3600) % 24} h`;
+  if (s < 3600) return twoUnits(Math.floor(s / 60), "min", s % 60, "s");
+  if (s < 86400) return twoUnits(Math.floor(s / 3600), "h", Math.floor(s / 60) % 60, "min");
+  return twoUnits(Math.floor(s / 86400), "d", Math.floor(s / 3600) % 24, "h");
 });
+
+const twoUnits = (whole, unit, rest, restUnit) => `${whole} ${unit}` + (rest ? ` ${rest} ${restUnit}` : "");
 
 // Times are RFC 3339 strings or milliseconds since the epoch, and are shown in the browser's time zone.
 
-export const clock = optional((time) => {
-  const d = new Date(time);
-  return `${pad(d.getHours())}:${pad(d.getMinutes())}:${pad(d.getSeconds())}`;
-});
+/** The browser's zone at a time, such as "UTC", "UTC-8" or "UTC+5:30". */
+export function zone(time) {
+  const east = -new Date(time).getTimezoneOffset();
+  if (east === 0) return "UTC";
+  const minutes = Math.abs(east) % 60;
+  return `UTC${east > 0 ? "+" : "-"}${Math.floor(Math.abs(east) / 60)}${minutes ? ":" + pad(minutes) : ""}`;
+}
 
-export const dateTime = optional((time) => {
+/** "2026-03-01 14:05:30", for inputs and axes that name the zone elsewhere. */
+export function localDateTime(time) {
   const d = new Date(time);
-  return `${d.getFullYear()}-${pad(d.getMonth() + 1)}-${pad(d.getDate())} ${clock(time)}`;
-});
+  const date = `${d.getFullYear()}-${pad(d.getMonth() + 1)}-${pad(d.getDate())}`;
+  return `${date} ${pad(d.getHours())}:${pad(d.getMinutes())}:${pad(d.getSeconds())}`;
+}
 
-export const preciseTime = optional((time) => `${dateTime(time)}.${pad(new Date(time).getMilliseconds(), 3)}`);
+const zoned = (format) => optional((time) => `${format(time)} ${zone(time)}`);
+
+export const dateTime = zoned(localDateTime);
+export const dateMinute = zoned((time) => localDateTime(time).slice(0, -3));
+export const clock = zoned((time) => localDateTime(time).slice(-8));
+export const preciseTime = zoned((time) => `${localDateTime(time)}.${pad(new Date(time).getMilliseconds(), 3)}`);

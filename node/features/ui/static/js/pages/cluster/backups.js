@@ -2,7 +2,7 @@ import { plainTable } from "../../components/table.js";
 import { badge, card, empty, figure, muted, notice } from "../../components/widgets.js";
 import { may, path } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
-import { bytes, count, dateTime, duration, sentence } from "../../lib/format.js";
+import { bytes, count, dateMinute, dateTime, duration, sentence } from "../../lib/format.js";
 import { get, poll } from "../../lib/poll.js";
 import { detail } from "../operations.js";
 import { earlierBackups } from "./history.js";
@@ -62,6 +62,12 @@ const SCRUB_COLUMNS = [
 
 export const hasBackups = ({ spec }) => ![undefined, "none"].includes(spec.backup?.repository.url);
 
+/** Says when a kind of operation is due, or returns undefined if it has no schedule. */
+export function nextRun({ nextRuns = [] }, kind, repository = "first") {
+  const run = nextRuns.find((r) => r.kind === kind && (r.repository ?? "first") === repository);
+  return run && `next ${KINDS[kind]} ${run.at ? dateMinute(run.at) : "now"}`;
+}
+
 export function backupsTab(page, resource, actions) {
   const work = poll(page, 2000, async () => {
     const { operations } = await get(page, "/operations", { cluster: page.params.name, active: true });
@@ -84,6 +90,7 @@ export function backupsTab(page, resource, actions) {
     const mayAct = may("operator") && !deleted;
     const buttons = mayAct && actions.backupButtons();
     const columns = mayAct ? [...shown, { label: "Restore drill", cell: actions.drillButton }] : shown;
+    const next = (kind, repository) => muted(nextRun(resource.value.status, kind, repository));
     const second = spec.backup.second?.repository.url;
     return [
       h("div.stack",
@@ -91,12 +98,12 @@ export function backupsTab(page, resource, actions) {
           notice("info", `A ${KINDS[op.kind]} is in progress`, op.instance, detail(op)))),
       ...repository([muted(spec.backup.repository.url), buttons], columns, name, state, restoreTime, recoveryWindows),
       card("Schedule and retention", mayAct && h("a.button", { href: path`#/clusters/${name}/edit` }, "Change…"),
-        policy(spec.backup)),
-      (spec.logicalBackup?.enabled || dumps.length > 0) && list("Logical backups", null, COLUMNS, dumps),
+        policy(spec.backup, resource.value.status)),
+      (spec.logicalBackup?.enabled || dumps.length > 0) && list("Logical backups", next("dump"), COLUMNS, dumps),
       ...(second ? [h("h2", "Second repository"),
-        ...repository(muted(second), columns, `${name} --second`, secondState, secondRestoreTime,
-          secondRecoveryWindows)] : []),
-      card("Page checks", mayAct && actions.scrubButton(),
+        ...repository([next("backup", "second"), muted(second)], columns, `${name} --second`, secondState,
+          secondRestoreTime, secondRecoveryWindows)] : []),
+      card("Page checks", [next("scrub"), mayAct && actions.scrubButton()],
         plainTable(SCRUB_COLUMNS, resource.value.instances)),
     ];
   }
@@ -105,17 +112,18 @@ export function backupsTab(page, resource, actions) {
 }
 
 // The defaults are those of model.Backup.
-function policy({ schedule, verifySchedule, keep, keepDays, keepMonthly, keepYearly, maxDataLoss, maxRestoreTime }) {
+function policy(backup, status) {
+  const { schedule, verifySchedule, keep, keepDays, keepMonthly, keepYearly, maxDataLoss, maxRestoreTime } = backup;
+  const cron = (expression) => [h("code", expression), muted(" cron, UTC")];
   const kept = [keep && count(keep, "backup"), keepDays && count(keepDays, "day")].filter(Boolean);
   const longTerm = [
     keepMonthly && `monthly for ${count(keepMonthly, "month")}`,
     keepYearly && `yearly for ${count(keepYearly, "year")}`,
   ].filter(Boolean);
   return h("div.figures",
-    figure("Base backups", schedule ? h("code", schedule) : "Daily", schedule && "cron expression"),
+    figure("Base backups", schedule ? cron(schedule) : "Daily", nextRun(status, "backup")),
     figure("Retention", kept.length ? `At least ${kept.join(" and ")}` : "7 backups", longTerm.join(", ")),
-    figure("Restore drills", verifySchedule ? h("code", verifySchedule) : "Not scheduled",
-      verifySchedule && "cron expression"),
+    figure("Restore drills", verifySchedule ? cron(verifySchedule) : "Not scheduled", nextRun(status, "drill")),
     maxRestoreTime && figure("A restore may take", duration(maxRestoreTime / 1e6)),
     figure("Commits are archived within", duration((maxDataLoss ?? 60e9) / 1e6)));
 }

@@ -5,34 +5,41 @@ import {
 } from "../../components/widgets.js";
 import { path, queryString } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
-import { bytes, count, dateTime, duration, MISSING, number, sentence } from "../../lib/format.js";
+import { bytes, count, dateMinute, dateTime, duration, MISSING, number, sentence } from "../../lib/format.js";
 import { get, poll } from "../../lib/poll.js";
 import { eventList } from "../events.js";
 import { SILENT_MS } from "../hosts.js";
 import { operationList } from "../operations.js";
-import { hasBackups } from "./backups.js";
+import { hasBackups, nextRun } from "./backups.js";
 import { connectCard } from "./connect.js";
+import { vitalCharts } from "./vitals.js";
 
 export function overviewTab(page, cluster) {
   const connect = connectCard(page, cluster);
+  const charts = vitalCharts(page);
   const events = eventList(page, page.params.name);
   const operations = operationList(page, page.params.name);
   const loads = poll(page, 10_000, async () => (await get(page, "/load")).clusters);
   const view = () => [
     h("div.stack", cluster.value.status.problems.map(problemNotice), otherNotices(cluster.value)),
     glance(cluster.value, loads.error ? undefined : loads.value?.[page.params.name]),
-    !cluster.value.cluster.deleted && connect(),
-    facts(cluster.value),
     migrationCard(cluster.value.cluster) ?? upgradeCard(cluster.value.cluster.status.upgrade),
+    charts(),
     topology(cluster.value),
+    facts(cluster.value),
+    !cluster.value.cluster.deleted && connect(),
     slotsCard(cluster.value.status.slots),
     pubSubCard(cluster.value.status.pubSub),
     operations(),
-    history(cluster.value),
-    events(),
+    h("details.protocol",
+      h("summary", "Protocol details and events"),
+      h("div.stack", positions(cluster.value), history(cluster.value), events())),
   ];
   return { view };
 }
+
+const sizeNote = ({ enforced, sizeBytes }) =>
+  enforced ? `of ${bytes(sizeBytes)}` : `${bytes(sizeBytes)} declared, not enforced`;
 
 // What an owner asks first: is it up, how busy is it, and is it backed up.
 function glance({ cluster, instances, status: s }, load) {
@@ -40,15 +47,16 @@ function glance({ cluster, instances, status: s }, load) {
   const live = instances.map((i) => i.live).filter(isCurrent);
   const data = instances.find((i) => i.name === s.primary)?.live?.volumes?.find((v) => v.kind !== "wal");
   const until = s.recoveryWindows?.at(-1)?.end.time;
-  const verified = cluster.status.data?.backups?.first?.verified;
+  const { verified, backups } = cluster.status.data?.backups?.first ?? {};
   return h("div.card.figures.glance",
     figure("Health", status(sentence(s.health), HEALTH_TONES[s.health]),
       `${live.filter((l) => l.state === "running").length} of ${count(cluster.spec.instances, "instance")} running`),
     figure("Active sessions", link("load", number(load?.sessions, 1)), load && `on ${count(load.cores, "core")}`),
-    figure("Size", bytes(data?.usedBytes), data?.sizeBytes > 0 && `of ${bytes(data.sizeBytes)}`),
+    figure("Size", bytes(data?.usedBytes), data?.sizeBytes > 0 && sizeNote(data)),
+    hasBackups(cluster) && figure("Last backup", dateMinute(backups?.at(-1)?.finished), nextRun(s, "backup")),
     figure("Restorable until",
       link("backups", until ? dateTime(until) : status(hasBackups(cluster) ? "Not restorable" : "No backups", "warn")),
-      until && (verified ? `restore proven ${dateTime(verified.finished)}` : "no restore has been proven")));
+      until && (verified ? `restore proven ${dateMinute(verified.finished)}` : "no restore has been proven")));
 }
 
 const problemNotice = (p) =>
@@ -65,7 +73,7 @@ const otherNotices = ({ status: { notes = [], activity = [], maintenance: m } })
 
 function windowFigure(m) {
   if (!m?.windows?.length) return figure("Maintenance window", "Any time");
-  const next = m.open ? "Open" : dateTime(m.nextWindow).slice(0, -3); // without the seconds
+  const next = m.open ? "Open" : dateMinute(m.nextWindow);
   return figure("Maintenance window", next, `${m.windows.join(", ")} UTC`);
 }
 
@@ -117,14 +125,14 @@ function migrationCard({ name, spec, status: { upgrade, migration: m } }) {
       figure("Phase", status(sentence(m.phase), tone), done ? `${bytes(done)} of about ${bytes(total)}` : step),
       figure("Writes go to", sides[m.reversed ? 1 : 0]),
       figure("Lag", streaming ? bytes(lagBytes ?? 0) : MISSING, streaming && `retains ${bytes(retainedBytes ?? 0)} of WAL`),
-      figure("Expected pause", pauseSeconds ? `${pauseSeconds.toFixed(1)} s` : MISSING, causes && `${causes[0].name} ${causes[0].work}`),
+      figure("Expected pause", pauseSeconds ? duration(pauseSeconds * 1000) : MISSING, causes && `${causes[0].name} ${causes[0].work}`),
       figure("Differences", m.rehearsal ? String(differences.length + more) : MISSING, differences[0]?.object)));
 }
 
 const isSubscriber = ({ name, status: { migration: m } }) =>
   name.endsWith(".follower") || (m?.kind === "import" && !m.reversed && m.phase !== "ending");
 
-/** A bar for each disk of an instance. The bytes of a volume are in declaredUsage. */
+/** A bar for each disk of an instance. The bytes of a volume are in volumeUsage. */
 function diskUsage(disks, instance) {
   const own = (disks ?? []).filter((disk) => disk.instance === instance.name).map((disk) => disk.usage);
   const label = (disk) => (own.length > 1 && !disk.volume ? disk.mount : "Disk");
@@ -132,9 +140,9 @@ function diskUsage(disks, instance) {
     .map((disk) => h("div.usage", diskMeter(disk, `${label(disk)}: `)));
 }
 
-/** A bar for a volume or directory with a declared size. */
-function declaredUsage({ kind, sizeBytes, usedBytes }) {
-  if (!sizeBytes) return null;
+/** A bar for a volume. A size that is not enforced gets none, since it cannot run out. */
+function volumeUsage({ kind, enforced, sizeBytes, usedBytes }) {
+  if (!enforced) return null;
   const fraction = usedBytes / sizeBytes;
   return h("div.usage", meter(Math.min(fraction, 1), fraction >= 0.9 ? "bad" : "info"),
     `${kind === "wal" ? "WAL" : "Data"}: ${bytes(usedBytes)} of ${bytes(sizeBytes)}`);
@@ -144,9 +152,8 @@ function facts({ cluster, leadership, status }) {
   const rule = leadership?.rule;
   const commits = rule?.acks ? `commits wait for ${count(rule.acks, "standby")}` : "commits wait for no standby";
   return h("div.card.figures",
-    figure(status.phase === "following" ? "Standby leader" : "Primary", status.primary ?? "none",
-      leadership && `${leadership.phase}, epoch ${leadership.epoch}`),
-    figure("Mode", sentence(leadership?.mode ?? cluster.spec.durability.mode), rule && commits),
+    figure(status.phase === "following" ? "Standby leader" : "Primary", status.primary ?? "none"),
+    figure("Durability", sentence(leadership?.mode ?? cluster.spec.durability.mode), rule && commits),
     figure("Automatic failover", leadership ? (leadership.paused ? "Paused" : "On") : MISSING),
     figure("PostgreSQL", runningVersion(cluster), `port ${cluster.status.port}`),
     windowFigure(status.maintenance),
@@ -159,7 +166,7 @@ function topology(detail) {
     h("section.data-center", { key: name }, h("h3", "Data center ", h("b", name)),
       h("div", byDataCenter.get(name).map((i) => instanceCard(detail, i))));
   const summary = `${count(detail.instances.length, "instance")} in ${count(byDataCenter.size, "data center")}`;
-  return card("Topology", muted(summary),
+  return card("Instances", muted(summary),
     byDataCenter.size ? h("div.topology", [...byDataCenter.keys()].sort().map(dataCenter)) : empty("No instances."));
 }
 
@@ -196,12 +203,22 @@ function instanceCard({ cluster, leadership, status: health }, instance) {
     h("div.figures",
       figure("Host", instance.host),
       figure("Lag", bytes(live.lagBytes)),
-      figure("Timeline", live.timeline || MISSING),
-      figure("WAL position", live.timeline ? live.lsn : MISSING)),
+      figure("Size", bytes(live.volumes?.find((v) => v.kind !== "wal")?.usedBytes))),
     diskUsage(health.disks, instance),
-    live.volumes?.map(declaredUsage),
+    live.volumes?.map(volumeUsage),
     note && h("p.muted", sentence(note)),
     h("footer", h("a", { href: link("pgview") }, "Processes"), h("a", { href: link("logs") }, "Logs")));
+}
+
+function positions({ leadership, instances }) {
+  const known = ({ live }) => (isCurrent(live) && live.timeline ? live : {});
+  const columns = [
+    { label: "Instance", cell: (i) => i.name },
+    { label: "Timeline", numeric: true, cell: (i) => known(i).timeline },
+    { label: "WAL position", class: "fill", cell: (i) => known(i).lsn },
+  ];
+  return card("Positions", leadership && muted(`${leadership.phase}, epoch ${leadership.epoch}`),
+    plainTable(columns, instances));
 }
 
 function pubSubCard(reports) {

@@ -2,7 +2,7 @@
 
 import { card, muted, select } from "../../components/widgets.js";
 import { h } from "../../lib/dom.js";
-import { count, dateTime } from "../../lib/format.js";
+import { count, localDateTime } from "../../lib/format.js";
 import { cell, Fields, including, INTEGER, LIST } from "./fields.js";
 import { defaultsFor, initialSizeFields, sizeFields } from "./installation.js";
 import { distinct, offersFor } from "./offers.js";
@@ -86,7 +86,7 @@ function sizeChoice(draft, installation, { fits }) {
 /** Converts between RFC 3339 and the value of a datetime-local input, which is in the browser's time zone. */
 export const LOCAL_TIME = {
   parse: (text) => (Date.parse(text) ? new Date(text).toISOString().replace(".000", "") : text || undefined),
-  format: (time) => (time ? dateTime(time).replace(" ", "T") : ""),
+  format: (time) => (time ? localDateTime(time).replace(" ", "T") : ""),
 };
 
 export const timeZone = () => Intl.DateTimeFormat().resolvedOptions().timeZone;

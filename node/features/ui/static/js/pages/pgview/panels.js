@@ -50,6 +50,8 @@ export const partitionsCard = (partitions) =>
     { label: "Path", class: "fill", cell: (p) => h("span.muted", { title: p.path }, p.path) },
   ], partitions ?? []));
 
+const idsLeft = (n) => (n >= 1e7 ? `${number(n / 1e6)} million` : number(n));
+
 /** instances serve to show the names of standbys, whose connections and slots are named by incarnation. */
 export function statisticsCards(s, instances) {
   if (!s) return null;
@@ -61,8 +63,8 @@ export function statisticsCards(s, instances) {
       figure("Rollbacks per second", number(s.rollbacks, 1)),
       figure("WAL", rate(s.wal)),
       s.role === "standby" && figure("Not yet replayed", bytes(s.replayLagBytes)),
-      figure("Transactions until wraparound", number(s.xidsLeft)),
-      figure("Multixacts until wraparound", number(s.multiXactsLeft)))),
+      figure("Transactions until wraparound", idsLeft(s.xidsLeft)),
+      figure("Multixacts until wraparound", idsLeft(s.multiXactsLeft)))),
     h("div.columns",
       list("Replication", s.replication, [
         { label: "Standby", cell: (r) => instanceOf(r.name) ?? r.name },

@@ -1,33 +1,40 @@
 // The pgview tab: what an instance and its host are doing, now or at a moment in the history.
 
-import { chart } from "../../components/chart.js";
+import { ChartGroup } from "../../components/chart.js";
 import { iconButton } from "../../components/icons.js";
 import { empty, errorNotice, loaded, notice, segments, select, status } from "../../components/widgets.js";
 import { path, queryString } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
-import { clock, compact, dateTime, percent, rate, sentence } from "../../lib/format.js";
+import { clock, compact, dateTime, localDateTime, percent, rate, sentence, zone } from "../../lib/format.js";
+import { get, poll } from "../../lib/poll.js";
 import { hostCard, partitionsCard, statisticsCards } from "./panels.js";
 import { Player } from "./player.js";
 import { processList } from "./processes.js";
 
 const RANGES = [[5 * 60_000, "5m"], [3600_000, "1h"], [6 * 3600_000, "6h"], [24 * 3600_000, "24h"]];
+const OUTAGES = { unresponsive: "PostgreSQL does not answer", stopped: "PostgreSQL is not running" };
 
 const line = (label, color, field) => ({ label, color, value: (point) => point[field] });
 const CHARTS = [
   {
-    title: "Host CPU", format: percent, stacked: true, max: 100,
+    title: "Host CPU", unit: "of all cores", format: percent, stacked: true, minTop: 100, maxTop: 100,
     lines: [
       line("User", "blue", "cpuUser"), line("System", "violet", "cpuSystem"),
-      line("I/O wait", "amber", "cpuIowait"), line("Steal", "red", "cpuSteal"),
+      line("I/O wait", "amber", "cpuIowait"), line("Steal", "pink", "cpuSteal"),
     ],
   },
   {
-    title: "Sessions", format: compact,
-    lines: [line("Blocked", "red", "blocked"), line("Active", "blue", "active"), line("Total", "gray", "connections")],
+    title: "Sessions", unit: "peak", format: compact, minTop: 5,
+    lines: [
+      line("Blocked", "amber", "blocked"), line("Active", "blue", "active"), line("Total", "teal", "connections"),
+    ],
   },
-  { title: "Transactions", format: compact, lines: [line("Per second", "teal", "transactions")] },
   {
-    title: "Instance I/O", format: rate, binary: true,
+    title: "Transactions", unit: "per second", format: compact, minTop: 10,
+    lines: [line("Commits and rollbacks", "teal", "transactions")],
+  },
+  {
+    title: "Instance I/O", unit: "per second", format: rate, binary: true, minTop: 2 ** 20,
     lines: [line("Read", "teal", "read"), line("Write", "amber", "write"), line("WAL", "violet", "wal")],
   },
 ];
@@ -38,8 +45,18 @@ export function pgviewTab(page, cluster) {
   const player = new Player(page, instance, Date.parse(page.query.at), !page.query.instance);
   const processes = processList(page, player);
 
-  const charts = (series) => h("div.charts", CHARTS.map((options) =>
-    chart({ ...options, series, at: player.at, live: player.mode === "live", onseek: (at) => player.seek(at) })));
+  const group = new ChartGroup(page, (from, to) => player.zoom(from, to), (at) => player.seek(at));
+  // The load history has the marks, which belong to the whole cluster. A week is read by the hour, and so costs little.
+  const marks = poll(page, 30_000, async () => {
+    const load = await get(page, path`/clusters/${page.params.name}/load`, { from: "7d", by: "database" });
+    return load.marks.map((mark) => ({ ...mark, time: Date.parse(mark.time) }));
+  });
+
+  function charts(history) {
+    const series = chartSeries(history, marks.value ?? []);
+    const moment = player.mode === "live" ? undefined : player.at;
+    return h("div.charts", CHARTS.map((options) => group.view(series, { ...options, moment })));
+  }
   const details = (sample) => sample.isGap ? h("div.card", empty(`There is no sample for ${dateTime(player.at)}.`)) : [
     h("div.columns", hostCard(sample.host), partitionsCard(sample.partitions)),
     processes.view(sample),
@@ -66,11 +83,20 @@ export function pgviewTab(page, cluster) {
   return { view, keys };
 }
 
+const chartSeries = ({ start, end, stepMs, points }, marks) => ({
+  from: start,
+  to: end,
+  stepMs,
+  minGapMs: Math.max(1.5 * stepMs, 2500), // samples are not evenly spaced
+  points: points.map((point) => ({ ...point, time: Date.parse(point.time), outage: OUTAGES[point.status] })),
+  marks: marks.filter((mark) => start <= mark.time && mark.time <= end),
+});
+
 function sampleNotices({ status, problem, historyProblem }) {
   return [
-    status === "unresponsive" && notice("bad", "PostgreSQL does not answer", problem && sentence(problem) + ".",
+    status === "unresponsive" && notice("bad", OUTAGES.unresponsive, problem && sentence(problem) + ".",
       "CPU, I/O and memory are current. Queries and locks are the last ones known."),
-    status === "stopped" && notice("bad", "PostgreSQL is not running", "Move the slider back to see what came before."),
+    status === "stopped" && notice("bad", OUTAGES.stopped, "Move the slider back to see what came before."),
     historyProblem && notice("warn", "The history is not being saved", sentence(historyProblem)),
   ].filter(Boolean);
 }
@@ -82,6 +108,7 @@ function controls(page, player, { instances, status: { primary } }) {
   const choose = (name) => player.setInstance(name || (primary ?? player.instance), !name);
   const { start = at, end = at } = series.value ?? {};
   const logs = path`#/clusters/${page.params.name}/logs` + queryString({ since: new Date(at - 60_000).toISOString() });
+  const [wider] = RANGES.find(([ms]) => ms >= player.rangeMs) ?? [];
   return h("div.card.player",
     select("Instance", options, follows ? "" : player.instance, choose),
     h("div.buttons",
@@ -94,12 +121,14 @@ function controls(page, player, { instances, status: { primary } }) {
       value: mode === "live" ? end : at, oninput: (event) => player.seek(event.target.valueAsNumber),
     }),
     h("input.moment", {
-      "aria-label": "Moment shown", title: "Type a time to go there", value: dateTime(at), size: 19,
+      "aria-label": "Moment shown", title: "Type a time to go there", value: localDateTime(at), size: 19,
       onfocus: () => player.seek(at),
       onchange: ({ target }) => player.seek(Date.parse(target.value.trim().replace(" ", "T")) + 999 || at),
     }),
+    h("span.muted", zone(at)),
     h("button.live", { "aria-pressed": mode === "live", onclick: player.goLive },
       status("Live", mode === "live" && !player.sample.error ? "good" : "neutral")),
+    wider > player.rangeMs && h("button", { onclick: () => player.setRange(wider) }, "Zoom out"),
     segments("Range", RANGES, player.rangeMs, (ms) => player.setRange(ms)),
     h("a", { href: logs, title: "The logs from a minute before this moment" }, "Logs"));
 }

@@ -3,6 +3,7 @@ import { get, poll } from "../../lib/poll.js";
 
 const TICK_MS = 1000; // the sampler's interval
 const JITTER_MS = 250; // a step from one sample must find the next even if that was taken a little late
+const MIN_RANGE_MS = 10 * TICK_MS;
 const iso = (ms) => new Date(ms).toISOString();
 
 /**
@@ -107,6 +108,12 @@ export class Player {
   setRange(ms) {
     this.rangeMs = ms;
     this.#center();
+  }
+
+  /** Pauses, and shows the period between two times. */
+  zoom(from, to) {
+    this.seek((from + to) / 2);
+    this.setRange(Math.max(to - from, MIN_RANGE_MS));
   }
 
   /** Moves to a new primary, unless the user has chosen an instance or is looking at the past. */
