@@ -171,6 +171,10 @@ func (h *handlers) view(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	if err := server.RequireQuorum(r.Context()); err != nil {
+		return err
+	}
+
 	record, err := h.Controller.View(r.Context(), c.Name)
 	if err != nil {
 		return err

@@ -49,7 +49,7 @@ func (h handlers) adopt(w http.ResponseWriter, r *http.Request, request api.Adop
 	ctx := r.Context()
 	server.SetAudited(ctx, !request.DryRun || request.Recover)
 	server.SetAuditCluster(ctx, request.Name)
-	if err := h.Store.Linearize(ctx); err != nil {
+	if _, err := server.CurrentView(ctx, true); err != nil {
 		return err
 	}
 
