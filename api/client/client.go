@@ -388,5 +388,6 @@ func summarizeFailures(bases []string, failures []error) error {
 		lines = append(lines, err.Error())
 	}
 	return model.Errorf(model.CodeUnavailable, "cannot reach any daemon: %s", strings.Join(lines, "; ")).
-		WithHint("tried %s; check the address and that pgctl is running there", strings.Join(bases, ", "))
+		WithHint("tried %s; check the address and that pgctl is running there (pgctl explain a-host-is-down)",
+			strings.Join(bases, ", "))
 }
