@@ -52,6 +52,14 @@ func firstBatch(events []model.Event) []model.Event {
 
 func eventID(e model.Event) string { return fmt.Sprintf("%d-%d", e.Index, e.Seq) }
 
+// runbookOf returns the command that explains the problem of e, or "" if nothing needs doing about one.
+func runbookOf(e model.Event) string {
+	if e.Code == "" || e.Severity == model.SeverityInfo {
+		return ""
+	}
+	return api.Runbook(e.Code)
+}
+
 // encode returns the body of a request.
 func encode(format api.WebhookFormat, events []model.Event) ([]byte, error) {
 	switch format {
@@ -83,6 +91,9 @@ func chatText(events []model.Event) string {
 			at := e.At.UTC().Format("2006-01-02 15:04:05 UTC")
 			subject := cmp.Or(e.Instance, e.Cluster, e.Host, "pgctl")
 			text := fmt.Sprintf("%s %s %s (%s): %.500s", at, strings.ToUpper(string(severity)), subject, e.Kind, e.Message)
+			if runbook := runbookOf(e); runbook != "" {
+				text += "; runbook: " + runbook
+			}
 			line := chatEscaper.Replace(untrusted.Line(text)) + "\n"
 			if size+len(line) <= maxText {
 				lines[n] = line
@@ -118,9 +129,14 @@ func alerts(events []model.Event) (all []alert) {
 			labels["severity"] = "critical"
 		}
 		maps.DeleteFunc(labels, func(_, value string) bool { return value == "" })
-		all = append(all, alert{labels, map[string]string{
+
+		annotations := map[string]string{
 			"summary": untrusted.Line(fmt.Sprintf("%.1000s", e.Message)), "time": e.At.UTC().Format(time.RFC3339),
-		}})
+		}
+		if runbook := runbookOf(e); runbook != "" {
+			annotations["runbook"] = runbook
+		}
+		all = append(all, alert{labels, annotations})
 	}
 	return all
 }

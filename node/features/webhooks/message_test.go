@@ -82,3 +82,17 @@ func TestBatchOfLongMessages(t *testing.T) {
 		t.Errorf("a request has %d bytes (%v)", len(body), err)
 	}
 }
+
+func TestMessagesNameTheRunbook(t *testing.T) {
+	const want = "pgctl explain disk-low"
+	events := []model.Event{
+		{Kind: kindBegan, Code: "disk-low", Severity: model.SeverityWarning},
+		{Kind: kindEnded, Code: "disk-low", Severity: model.SeverityInfo},
+	}
+	if got := chatText(events); strings.Count(got, want) != 1 {
+		t.Errorf("chat message: %s", got)
+	}
+	if got := alerts(events); got[0].Annotations["runbook"] != want {
+		t.Errorf("alerts: %v", got)
+	}
+}
