@@ -44,6 +44,8 @@ func TestTwoFilesAndTwoCommands(t *testing.T) {
 	w.checkShown(productionPage, "pgctl apply -f orders.yaml --wait",
 		w.mustRun("apply", "-f", w.write("orders.yaml", orders), "--yes", "--wait"))
 	w.checkVirtualIP()
+	w.awaitFindings("alerts")
+	w.setUpAlerts(lab)
 	w.awaitFindings()
 	w.checkOtherOutputs()
 	w.checkModes(list)
@@ -75,6 +77,21 @@ func (w *workstation) checkOtherOutputs() {
 	other := w.write("pgctl", string(binary)+"\n") // it has another checksum
 	w.checkShown("docs/guides/upgrading-pgctl.md", "pgctl upgrade --dry-run",
 		w.mustRunSSH("upgrade", "--dry-run", "--binary", other))
+}
+
+// setUpAlerts gives the installation a webhook whose receiver is in the clients' network.
+func (w *workstation) setUpAlerts(lab *hosts.Lab) {
+	listener, err := lab.Listen(lab.Client(), 9000)
+	if err != nil {
+		w.Fatal(err)
+	}
+	receiver := &http.Server{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})}
+	go func() { _ = receiver.Serve(listener) }()
+	w.Cleanup(func() { _ = receiver.Close() })
+
+	file := w.write("url.txt", fmt.Sprintf("http://%s:9000", lab.Client().Address))
+	w.mustRun("webhook", "set", "--installation", "--url-file", file)
+	w.mustRun("webhook", "test", "--installation")
 }
 
 // hardenHosts gives sudo a strict umask and closes the data directories. It also follows the advice for a noexec mount.
@@ -214,7 +231,7 @@ func (w *workstation) checkLateDefaults(lab *hosts.Lab, orders string) {
 	w.mustRunSSH("up", "-f", list)
 	file := w.write("orders.yaml", strings.Replace(orders, "numberOfInstances: 3", "numberOfInstances: 1", 1))
 	w.mustRun("apply", "-f", file, "--yes", "--wait")
-	old := []string{"cluster-access", "cluster-backups", "cluster-health", "cluster-tuning"}
+	old := []string{"alerts", "cluster-access", "cluster-backups", "cluster-health", "cluster-tuning"}
 	w.awaitFindings(append(old, "default-address", "default-backups", "default-networks", "default-tuning",
 		"recovery-kit", "servers", "snapshots")...)
 	out, _ := w.run("doctor")

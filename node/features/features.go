@@ -92,6 +92,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 	measured := metrics.Components{
 		Version:          d.Version,
 		Identity:         d.Identity,
+		Scrapes:          &metrics.Scrapes{},
 		Controllers:      d.Controllers.Stats,
 		Statuses:         reporter.Statuses,
 		Recount:          recounts.Progress,
@@ -125,7 +126,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		changes.New(env, logReader),
 		disks.New(env, logReader),
 		dns.New(env),
-		doctor.New(env, reporter.Statuses),
+		doctor.New(env, reporter.Statuses, measured.Scrapes.Recent),
 		drop.New(env),
 		gitsync.New(env, d.API, d.Parameters.Prepare),
 		headroom.New(env),

@@ -24,9 +24,8 @@ type cluster struct {
 	instances []model.Instance
 }
 
-// reviewClusters returns one check for each problem, with all clusters that have it.
-func (v *view) reviewClusters() (checks []api.Check, exempt []string) {
-	var all []cluster
+// productionClusters returns the clusters to check, and the names of those that are exempt.
+func (v *view) productionClusters() (all []cluster, exempt []string) {
 	for _, c := range v.clusters {
 		switch {
 		case c.Deleted != nil || model.IsFollower(c.Name):
@@ -36,7 +35,11 @@ func (v *view) reviewClusters() (checks []api.Check, exempt []string) {
 			all = append(all, c)
 		}
 	}
+	return all, exempt
+}
 
+// reviewClusters returns one check for each problem, with all clusters that have it.
+func (v *view) reviewClusters(all []cluster) (checks []api.Check) {
 	for _, k := range []struct {
 		name, passed string
 		problem      func(cluster) (message, fix string)
@@ -67,7 +70,7 @@ func (v *view) reviewClusters() (checks []api.Check, exempt []string) {
 			checks = append(checks, api.Check{Name: k.name, Passed: true, Message: k.passed})
 		}
 	}
-	return checks, exempt
+	return checks
 }
 
 func healthProblem(c cluster) (message, fix string) {

@@ -9,6 +9,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/voters"
 	"github.com/pgctl/pgctl/node/features/kits"
+	"github.com/pgctl/pgctl/node/features/webhooks"
 )
 
 // ready returns an installation that lacks nothing.
@@ -24,6 +25,7 @@ func ready() *view {
 		now: now, responsive: map[string]bool{}, repository: repository, snapshots: repository, defaults: spec,
 		freeAddresses: map[string]int{"10.0.0.0/24": 1}, kit: model.KitState{Written: now}, hasLeader: true,
 		installation: api.InstallationStatus{LastSnapshot: now},
+		alerting:     alerting{webhooks: map[model.Owner]webhooks.Obstacle{model.Installation: {}}},
 		clusters: []cluster{{
 			&model.Cluster{
 				Name: "shop",
@@ -62,6 +64,11 @@ func TestReview(t *testing.T) {
 		{func(v *view, _ *cluster) { v.responsive["c"] = false }, "servers hosts"},
 		{func(v *view, _ *cluster) { v.hasLeader = false }, "servers"},
 		{func(v *view, _ *cluster) { v.failingWebhooks = map[model.Owner]string{"acme": "x"} }, "webhooks"},
+		{func(v *view, _ *cluster) { v.alerting = alerting{} }, "alerts"},
+		{func(v *view, _ *cluster) {
+			v.alerting = alerting{}
+			v.clusters = nil
+		}, "alerts"},
 		{func(v *view, _ *cluster) { v.hosts[1].Version = "2" }, "hosts"},
 		{func(v *view, _ *cluster) { v.repository.URL = model.NoRepository }, "default-backups"},
 		{func(v *view, _ *cluster) { v.defaults.Backup.VerifySchedule = "" }, "default-backups"},
@@ -158,6 +165,36 @@ func TestDataCenters(t *testing.T) {
 		}
 		if got != want {
 			t.Errorf("found %q, want %q", got, want)
+		}
+	}
+}
+
+func TestClustersWithoutAlerts(t *testing.T) {
+	type hooks = map[model.Owner]webhooks.Obstacle
+	broken := webhooks.Obstacle{Message: "x"}
+	all := []string{"*"}
+	unrestricted := []model.Caller{{}}
+	clusters := []cluster{
+		{Cluster: &model.Cluster{Name: "shop", Team: "acme"}},
+		{Cluster: &model.Cluster{Name: "leads", Team: "sales"}},
+	}
+
+	for name, c := range map[string]struct {
+		alerting
+		want string
+	}{
+		"nothing":             {alerting{}, "shop leads"},
+		"webhook of one team": {alerting{webhooks: hooks{"acme": {}, model.Installation: broken}}, "leads"},
+		"webhook for all":     {alerting{webhooks: hooks{"acme": broken, model.Installation: {}}}, ""},
+		"only dashboards":     {alerting{scrapers: unrestricted}, "shop leads"},
+		"no scrapes":          {alerting{prometheusTeams: all}, "shop leads"},
+		"Prometheus":          {alerting{prometheusTeams: all, scrapers: unrestricted}, ""},
+		"rules of one team":   {alerting{prometheusTeams: []string{"sales"}, scrapers: unrestricted}, "shop"},
+		"token of one team":   {alerting{prometheusTeams: all, scrapers: []model.Caller{{Team: "acme"}}}, "leads"},
+	} {
+		checks := c.review(clusters)
+		if len(checks) != 1 || strings.Join(checks[0].Clusters, " ") != c.want || checks[0].Passed != (c.want == "") {
+			t.Errorf("%s: %+v, want a finding for %q", name, checks, c.want)
 		}
 	}
 }

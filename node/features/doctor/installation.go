@@ -28,6 +28,7 @@ type view struct {
 	diskFaults map[string]model.DiskFaults
 	// failingWebhooks has the last error of each webhook that keeps failing, by owner.
 	failingWebhooks map[model.Owner]string
+	alerting        alerting
 
 	repository    model.Repository  // the default
 	defaults      model.ClusterSpec // see defaults.Offered
@@ -42,7 +43,7 @@ type view struct {
 var unchecked = []string{
 	"that the repository, and a copy of the recovery kit with its passphrase, would outlast the hosts",
 	"that the clients' networks have a route to the hosts, and that no firewall is in the way",
-	"that an alert reaches a person when a cluster is degraded",
+	"that somebody reads the alerts, and learns of a lost Raft quorum, which no webhook can report",
 }
 
 func (v *view) review() api.Checkup {
@@ -81,8 +82,8 @@ func (v *view) review() api.Checkup {
 		})
 	}
 
-	checks, exempt := v.reviewClusters()
-	out.Checks = append(out.Checks, checks...)
+	production, exempt := v.productionClusters()
+	out.Checks = slices.Concat(out.Checks, v.alerting.review(production), v.reviewClusters(production))
 	out.Exempt = exempt
 	out.Ready = !slices.ContainsFunc(out.Checks, func(c api.Check) bool { return !c.Passed })
 	return out

@@ -18,12 +18,16 @@ import (
 	"github.com/pgctl/pgctl/node/features/kits"
 	"github.com/pgctl/pgctl/node/features/webhooks"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
 // Deps holds what the route needs. All fields are required.
 type Deps struct {
+	Host       string // of this daemon
+	Cipher     secrets.Cipher
+	Scrapers   func() []model.Caller           // see metrics.Scrapes
 	HostStatus func() map[string]ha.HostStatus // by host
 	Statuses   func(server.View) []api.ClusterStatus
 	Servers    func() ([]raftstore.ServerInfo, error)
@@ -63,6 +67,12 @@ func (d Deps) serve(w http.ResponseWriter, _ *http.Request, from server.View) er
 		snapshots:       kits.SnapshotRepository(state),
 		kit:             state.Kit(),
 		failingWebhooks: map[model.Owner]string{},
+		alerting: alerting{
+			webhooks:        webhooks.Obstacles(d.Cipher, state),
+			prometheusTeams: prometheusTeams.Get(state.SettingValue),
+			scrapers:        d.Scrapers(),
+			host:            d.Host,
+		},
 	}
 
 	for w := range state.Webhooks() {

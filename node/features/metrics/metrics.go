@@ -30,6 +30,7 @@ import (
 type Components struct {
 	Version  string        // of pgctl
 	Identity *pki.Identity // if nil, only the Go runtime and the process are reported
+	Scrapes  *Scrapes      // is told of each request
 
 	Controllers      func() map[string]service.Stats // by name
 	Statuses         func(server.View) []api.ClusterStatus
@@ -65,6 +66,8 @@ func atRoot(apiHandler http.Handler) http.Handler {
 }
 
 func (s exporter) serve(w http.ResponseWriter, r *http.Request) error {
+	s.Scrapes.record(r)
+
 	b := &batch{}
 	if s.Identity != nil {
 		s.addDaemon(b)

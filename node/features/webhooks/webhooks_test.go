@@ -400,3 +400,41 @@ func TestOutageShortensThePause(t *testing.T) {
 	deliver(f.Commit(raftstore.Eventf("shop", model.SeverityError, model.EventOutageBegan, "down")))
 	r.want(t, "first", "down")
 }
+
+func TestDoctorCountsAWebhookThatHasDeliveredAndReportsOutages(t *testing.T) {
+	f := newFixture(t)
+	f.lead(10*time.Millisecond, time.Hour)
+	expect := func(text string) {
+		t.Helper()
+		f.await("the doctor to say: "+text, func() bool { return strings.Contains(f.do(200, "GET", "/doctor", ""), text) })
+	}
+	const path = "/webhooks/_installation"
+	expect("no alert can reach a person: there is no webhook")
+
+	r := f.receive(model.Installation, http.StatusOK)
+	expect("has delivered nothing")
+	f.do(200, "POST", path+"/test", "")
+	expect("outages are reported through a webhook")
+
+	f.do(200, "PUT", path, `{"events": ["warning", "backup.*"]}`)
+	expect("leaves out the events of an outage")
+	f.do(200, "PUT", path, `{"events": ["warning", "outage.*"], "url": "`+r.URL+`/other"}`)
+	expect("has delivered nothing")
+
+	r.status.Store(http.StatusNotFound)
+	f.warn(model.Installation, "lost")
+	expect("no alert can reach a person: the webhook of the installation keeps failing")
+}
+
+func TestDoctorCountsAPrometheusThatScrapesInsteadOfAWebhook(t *testing.T) {
+	f := newFixture(t)
+	f.Commit(raftstore.PutSetting{Key: "alerts.prometheus", Value: `"*"`})
+
+	daemon := server.New(f.Options())
+	for _, want := range []string{"Prometheus has not scraped", "outages are reported through Prometheus"} {
+		if got := apitest.Do(daemon, "GET", "/v1/doctor", "").Body.String(); !strings.Contains(got, want) {
+			t.Errorf("no %q in %s", want, got)
+		}
+		apitest.Do(daemon, "GET", "/v1/metrics", "")
+	}
+}

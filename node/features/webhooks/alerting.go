@@ -1,0 +1,45 @@
+package webhooks
+
+import (
+	"cmp"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// An Obstacle is why a webhook cannot be relied on to report that a cluster is down. The zero value is none.
+type Obstacle struct{ Message, Fix string }
+
+// Obstacles returns an entry for each webhook. state must be that of a Raft server.
+func Obstacles(cipher secrets.Cipher, state *raftstore.State) map[model.Owner]Obstacle {
+	all := map[model.Owner]Obstacle{}
+	for _, owner := range owners(state) {
+		all[owner] = obstacleOf(cipher, state, owner)
+	}
+	return all
+}
+
+func obstacleOf(cipher secrets.Cipher, state *raftstore.State, owner model.Owner) Obstacle {
+	c, err := load(cipher, state, owner)
+	secret, _ := state.NamedSecret(owner, raftstore.WebhookSecret)
+	row, _ := state.Webhook(owner)
+	reports := func(kind string) bool {
+		return chosen(model.Event{Owner: owner, Kind: kind, Severity: model.SeverityError}, owner, c.events)
+	}
+
+	subject := "the webhook of " + owner.Describe()
+	set := "run pgctl webhook set" + owner.Flag()
+	test := "run pgctl webhook test" + owner.Flag()
+	switch {
+	case cmp.Or(err, c.check()) != nil:
+		return Obstacle{subject + " has an unusable secret", "see pgctl webhook list, and " + set}
+	case !reports(model.EventOutageBegan) && !reports(kindBegan):
+		return Obstacle{subject + " leaves out the events of an outage", set + " --events error,warning,primary.steady"}
+	case row.Failures >= FailingAfter:
+		return Obstacle{subject + " keeps failing", "correct it, and " + test}
+	case row.Delivered.Before(secret.Updated):
+		return Obstacle{subject + " has delivered nothing since it was set", test}
+	}
+	return Obstacle{}
+}
