@@ -79,10 +79,12 @@ type pageRun struct {
 	path string
 	dir  string // working directory
 	ids  transcript.Identifiers
+
+	aliases map[string]string // from a path or address on the page to the real one
 }
 
 func runPage(t *testing.T, path string) {
-	r := pageRun{T: t, path: path, dir: t.TempDir(), ids: transcript.Identifiers{}}
+	r := pageRun{T: t, path: path, dir: t.TempDir(), ids: transcript.Identifiers{}, aliases: map[string]string{}}
 	text, err := os.ReadFile(path)
 	r.must(err)
 	page, err := transcript.Parse(string(text))
@@ -131,6 +133,8 @@ func (r pageRun) do(step *transcript.Step) {
 	switch step.Kind {
 	case transcript.File, transcript.Merge:
 		r.write(step)
+	case transcript.Scene:
+		r.setScene(step.Text)
 	case transcript.Until:
 		eventually(r, where, func() (bool, string) {
 			output, succeeded := r.run(step)
@@ -148,6 +152,9 @@ func (r pageRun) do(step *transcript.Step) {
 }
 
 func (r pageRun) compare(where string, step *transcript.Step, output string) {
+	for shown, actual := range r.aliases {
+		output = strings.ReplaceAll(output, actual, shown)
+	}
 	output = strings.NewReplacer(testbed.dir, "/var/lib/pgctl-dev", r.dir, "/home/dba").Replace(output)
 	switch missing := r.ids.Compare(step.Body, transcript.Screen(output)); {
 	case len(missing) == 0:
@@ -189,6 +196,9 @@ func mergeMappings(document, patch any) any {
 
 // resolve gives text of the page the identifiers and the playground of this run.
 func (r pageRun) resolve(text string) string {
+	for shown, actual := range r.aliases {
+		text = strings.ReplaceAll(text, shown, actual)
+	}
 	return strings.ReplaceAll(r.ids.Resolve(text), "/var/lib/pgctl-dev", testbed.dir)
 }
 

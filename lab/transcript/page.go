@@ -26,13 +26,14 @@ const (
 	Until Kind = "until" // repeat a hidden command until it succeeds
 	File  Kind = "file"  // write a block to a file
 	Merge Kind = "merge" // merge a block of YAML into a file
+	Scene Kind = "scene" // set up a situation that the test knows by name
 )
 
 // A Step is one thing that a page does.
 type Step struct {
 	Kind Kind
 	Line int      // counted from 1
-	Text string   // a command, or the name of a file
+	Text string   // a command, or the name of a file or scene
 	Body []string // the shown output, or the lines of the block
 	Options
 
@@ -84,7 +85,7 @@ type parser struct {
 func (p *parser) readDirective(name, argument string) (err error) {
 	step := &Step{Kind: Kind(name), Line: p.at + 1, Text: argument}
 	switch step.Kind {
-	case Run, Until:
+	case Run, Until, Scene:
 		p.Steps = append(p.Steps, step)
 	case File, Merge:
 		p.file = step
