@@ -27,7 +27,6 @@ type configurator struct {
 	space   *spaceKeeper
 
 	listen, socketDir, daemonUser string
-	diskSizes                     diskSizes
 	tokenRole                     func() string                         // nil if token logins are not possible
 	cloneAddresses                func(cluster string) []string         // may be nil
 	migration                     func(model.Instance) config.Migration // may be nil
@@ -255,8 +254,9 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 	}
 	settings.Statements = c.pg.MayLoadStatements()
 	settings.LZ4 = c.allHaveLZ4 != nil && c.allHaveLZ4(spec.Version)
-	settings.SlotWALKeep = c.diskSizes.slotLimit(c.cluster.get())
-	settings.Disks = c.diskSizes.limits(c.cluster.get())
+	sizes := c.space.state().sizes
+	settings.SlotWALKeep = sizes.slotLimit(c.cluster.get())
+	settings.Disks = sizes.limits(c.cluster.get())
 	if rest, declared := config.WithoutOutputPlugins(settings.Parameters); declared && !c.pg.AcceptsOutputPlugins() {
 		settings.Parameters = rest
 	}

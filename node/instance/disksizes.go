@@ -10,7 +10,7 @@ import (
 
 // diskSize is the size of a file system of an instance.
 type diskSize struct {
-	total  int64            // bytes when the instance was opened; 0 if unknown
+	total  int64            // in bytes; 0 if unknown
 	volume model.VolumeKind // empty unless the file system is a volume
 }
 
@@ -20,6 +20,15 @@ func (s diskSize) bytes(c *model.Cluster) int64 {
 		return s.total
 	}
 	return max(s.total, c.VolumeBytes(s.volume))
+}
+
+// grownTo returns s with a new total if that is over a tenth larger. The size of a file system that shares its disk, as
+// in ZFS, changes all the time, and must not cause a reload each time.
+func (s diskSize) grownTo(total int64) diskSize {
+	if total > s.total+s.total/10 {
+		s.total = total
+	}
+	return s
 }
 
 // diskSizes derives the defaults of an instance's parameters from the file systems that hold it.

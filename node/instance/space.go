@@ -53,6 +53,8 @@ type spaceState struct {
 	shortage   string         // see model.InstanceDetails.DiskShortage
 	wanted     config.Shortage
 	loaded     config.Shortage // by the running PostgreSQL
+
+	sizes, loadedSizes diskSizes
 }
 
 // start begins to keep the reserves. The caller must call stop.
@@ -204,8 +206,12 @@ func (k *spaceKeeper) guard(ctx context.Context) (again time.Duration) {
 		k.stopWriters(ctx, s.worst.Budget)
 	}
 	// This fails until the reserve is released. The reconciliation reports a failure that lasts.
-	if !s.wanted.Equal(s.loaded) && k.config.update(ctx, nil) == nil {
-		k.update(func(next *spaceState) { next.loaded = s.wanted })
+	isOutdated := !s.wanted.Equal(s.loaded) || s.sizes != s.loadedSizes
+	if isOutdated && k.config.update(ctx, nil) == nil {
+		k.update(func(next *spaceState) {
+			next.loaded = s.wanted
+			next.loadedSizes = s.sizes
+		})
 		if task.Notify != nil {
 			task.Notify()
 		}
@@ -217,7 +223,7 @@ func (k *spaceKeeper) guard(ctx context.Context) (again time.Duration) {
 
 // measure maintains the reserves, and derives the configuration that the disks call for.
 func (k *spaceKeeper) measure() (_ spaceState, again time.Duration) {
-	var worst, wal reserve.Status
+	var worst, data, wal reserve.Status
 	var shortage string
 	var draining, exhausted bool
 	again = ha.CheckInterval
@@ -231,6 +237,9 @@ func (k *spaceKeeper) measure() (_ spaceState, again time.Duration) {
 			shortage = describeShortage(status, n > 0)
 		}
 
+		if n == 0 {
+			data = status
+		}
 		wal = status
 		draining = draining || status.Draining
 		exhausted = exhausted || status.Exhausted
@@ -242,6 +251,8 @@ func (k *spaceKeeper) measure() (_ spaceState, again time.Duration) {
 	k.update(func(s *spaceState) {
 		s.worst = worst
 		s.wal = wal
+		s.sizes.data = s.sizes.data.grownTo(data.Budget.Size)
+		s.sizes.wal = s.sizes.wal.grownTo(wal.Budget.Size)
 		s.shortage = shortage
 		s.wanted.NoRecycling = wal.Level >= disk.Short
 		s.wanted.RefuseWrites = worst.Level == disk.Full

@@ -148,7 +148,6 @@ func (c *components) connect(deps Deps) {
 		migration:      deps.Migration,
 		subscribers:    deps.Subscribers,
 		cloneAddresses: deps.CloneAddresses,
-		diskSizes:      deps.Disks.measureSizes(c.self.Name, c.pg.Data, c.pg.WALRoot),
 	}
 	if !c.pg.Version.LacksLZ4 {
 		c.config.allHaveLZ4 = deps.AllHaveLZ4
@@ -284,6 +283,8 @@ func (c *components) connectSpace(deps Deps) {
 		leadership: deps.Leadership,
 	}
 	c.space = &spaceKeeper{env: c.env, config: c.config, activity: c.observer.activity, trimmer: trimmer}
+	sizes := deps.Disks.measureSizes(c.self.Name, c.pg.Data, c.pg.WALRoot)
+	c.space.current = spaceState{sizes: sizes, loadedSizes: sizes}
 	c.config.space = c.space
 	c.observer.space = c.space
 	c.executor.space = c.space
