@@ -15,10 +15,11 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/lab/hosts"
+	"github.com/pgctl/pgctl/lab/transcript"
 	"github.com/pgctl/pgctl/model"
 )
 
-// TestRecoveryOnNewHosts follows "Recover from the loss of the installation" in docs/guides/backups.md. It loses h1 and h2,
+// TestRecoveryOnNewHosts follows docs/guides/total-loss.md. It loses h1 and h2,
 // and recovers on h3 and h4 from the same workstation. Then it loses those, and recovers on h5 from a new one.
 func TestRecoveryOnNewHosts(t *testing.T) {
 	requireFullLab(t)
@@ -41,7 +42,7 @@ func TestRecoveryOnNewHosts(t *testing.T) {
 	w.lose("h1", "h2")
 	w.expectRefusal("no server of prod answers", "up", "-f", list)
 	w.shellAt(lossAddress(3), "test ! -e /etc/pgctl/pgctl.toml")
-	w.mustRunSSH("up", "-f", list, "--reinitialize")
+	wantAsInGuide(t, w.mustRunSSH("up", "-f", list, "--reinitialize"))
 	if kept, _ := filepath.Glob(w.home + "/.config/pgctl/prod-lost-*/keys.age"); len(kept) != 1 {
 		t.Errorf("the old keys are not kept: %v", kept)
 	}
@@ -57,6 +58,22 @@ func TestRecoveryOnNewHosts(t *testing.T) {
 	w.mustRun("restore", "shop", "--to-time", earlier, "--as", "shop-old", "--wait")
 	if got := w.query("shop-old", "select count(*) from numbers"); got != "1" {
 		t.Errorf("a restore to before both losses has %s rows, want 1", got)
+	}
+}
+
+// wantAsInGuide compares the output of up --reinitialize with the guide's, which no playground can run.
+func wantAsInGuide(t *testing.T, output string) {
+	t.Helper()
+	page, err := os.ReadFile("../../docs/guides/total-loss.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, rest, _ := strings.Cut(string(page), "--reinitialize\n```\n\n```text\n")
+	shown, _, _ := strings.Cut(rest, "```")
+
+	missing := transcript.Identifiers{}.Compare(strings.Split(shown, "\n"), transcript.Screen(output))
+	if len(missing) > 0 {
+		t.Errorf("the guide shows %q, but the output is:\n%s", missing, output)
 	}
 }
 
