@@ -94,7 +94,8 @@ func checkPgctl(line string, getHelp helpFunc) string {
 	for len(words) > 0 && !strings.HasPrefix(words[0], "-") {
 		names := subcommands(text)
 		if !slices.Contains(names, words[0]) {
-			if len(names) > 0 {
+			takesArgument := strings.Contains(text, "[command options] [")
+			if len(names) > 0 && !takesArgument {
 				return fmt.Sprintf("no command %q under %q; available: %s",
 					words[0], strings.Join(append([]string{"pgctl"}, path...), " "), strings.Join(names, ", "))
 			}
