@@ -215,3 +215,12 @@ func hostPort(a raft.ServerAddress) string {
 	address, _, _ := strings.Cut(string(a), "/")
 	return address
 }
+
+// LeftDirs returns the subdirectories of dir that [Leave] has completed.
+func LeftDirs(dir string) (all []string) {
+	identities, _ := filepath.Glob(filepath.Join(dir, "left-[1-9]*", identityFile)) // the pattern is valid
+	for _, path := range identities {
+		all = append(all, filepath.Dir(path))
+	}
+	return all
+}

@@ -25,7 +25,7 @@ func commands() []*cli.Command {
 			psqlCommand(), dsnCommand(), serviceFileCommand(), passwordCommand(), caCommand(), dnsCommand()),
 		category("Switch over and maintain clusters",
 			switchoverCommand(), failoverCommand(), restartCommand(), reloadCommand(), reinitCommand(),
-			slotsCommand(), terminateCommand(),
+			slotsCommand(), leftoversCommand(), terminateCommand(),
 			pauseCommand(), resumeCommand(), rebalanceCommand(), moveCommand(), rolloutCommand(), majorUpgradeCommand()),
 		category("Back up and restore clusters",
 			backupCommand(), changesCommand(), restoreCommand()),

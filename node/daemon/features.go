@@ -48,6 +48,7 @@ func (d *daemon) newFeatures(instances instance.Deps) feature.Feature {
 		SecretKeys:       d.secretKeys,
 		Controllers:      d.controllers,
 		Parameters:       d.parameters,
+		Janitor:          d.janitor,
 		FailoverView:     d.node.CurrentView,
 		PgBouncerVersion: d.versions.pgBouncerVersion,
 	})

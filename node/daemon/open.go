@@ -144,10 +144,11 @@ func (d *daemon) openNode() {
 	d.live.Observer = d.node.Observer
 
 	// The features use the node, whose instances in turn use the features. Nothing runs before both are complete.
+	d.janitor = &instance.Janitor{Store: d.store, CaughtUp: d.catchUp.isDone}
 	d.features = d.newFeatures(deps)
 	d.namedSecrets.Uses = d.features.Secrets.Clusters
 	opener.deps = withFeatures(deps, d.features)
-	d.janitor = &instance.Janitor{Deps: opener.deps, Store: d.store, CaughtUp: d.catchUp.isDone}
+	d.janitor.Deps = opener.deps
 }
 
 func (d *daemon) openHeartbeats(keys identity.KeySet) (err error) {

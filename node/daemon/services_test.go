@@ -21,7 +21,7 @@ func TestWhoMayCallPeerMethods(t *testing.T) {
 		},
 		peer.ServersOnly: {
 			"advice.survey", "checkpoint", "initdb-options", "inspect-source", "installation", "instance-deleted",
-			"instance-stopped", "maintenance", "mark-repository",
+			"instance-stopped", "leftovers.list", "leftovers.remove", "maintenance", "mark-repository",
 			"parameters", "preview-online-upgrade", "preview-parameters", "prewarm.list", "prewarm.load",
 			"probe-address", "probe-port",
 			"probe-source", "profile", "reconcile", "reload", "request", "restore-build", "restore-room",

@@ -30,6 +30,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/imports"
 	"github.com/pgctl/pgctl/node/features/keys"
 	"github.com/pgctl/pgctl/node/features/kits"
+	"github.com/pgctl/pgctl/node/features/leftovers"
 	"github.com/pgctl/pgctl/node/features/logins"
 	"github.com/pgctl/pgctl/node/features/logs"
 	"github.com/pgctl/pgctl/node/features/metrics"
@@ -56,6 +57,7 @@ import (
 	"github.com/pgctl/pgctl/node/handover"
 	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/identity"
+	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/pki"
 )
@@ -71,6 +73,7 @@ type Daemon struct {
 	SecretKeys  *identity.SecretKeys
 	Controllers *service.Runtime
 	Parameters  *backend.ParameterValidator
+	Janitor     *instance.Janitor
 
 	FailoverView     func(cluster string) (ha.View, bool) // see node.Node.CurrentView
 	PgBouncerVersion func() string
@@ -133,6 +136,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		healing.New(env, reporter.RebalanceInput),
 		keys.New(env, d.SecretKeys),
 		kits.New(env, snapshots),
+		leftovers.New(env, d.Janitor),
 		logs.New(env, logReader),
 		metrics.New(env, measured, d.API),
 		outages.New(env, reporter),

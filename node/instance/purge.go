@@ -70,12 +70,8 @@ func (j *Janitor) removePurged(ctx context.Context, _ service.Key) (time.Duratio
 // purgeable reports whether dir holds an incarnation of a purged cluster. Both the state file and the marker
 // inside the data directory, if that still exists, must have the cluster's name and system identifier.
 func purgeable(state *raftstore.State, dir string) (local ha.Local, ok bool) {
-	info, err := userfs.Own.Lstat(dir)
-	if err != nil || !info.IsDir() {
-		return local, false
-	}
-	local, err = stateDir(dir).loadLocal()
-	if err != nil || local.Format != localFormat {
+	local, ok = identify(dir)
+	if !ok {
 		return local, false
 	}
 
@@ -89,19 +85,34 @@ func purgeable(state *raftstore.State, dir string) (local ha.Local, ok bool) {
 	if i, assigned := state.Instance(local.Instance); assigned && i.Incarnation == local.Incarnation {
 		return local, false
 	}
-	if local.Instance != filepath.Base(filepath.Dir(dir)) ||
-		!strings.HasPrefix(filepath.Base(dir), string(local.Incarnation)) {
+	return local, hasOwnData(dir, local)
+}
+
+// identify reads the state of the incarnation in dir, which may have been set aside, and reports whether it is valid
+// and matches the path.
+func identify(dir string) (local ha.Local, ok bool) {
+	info, err := userfs.Own.Lstat(dir)
+	if err != nil || !info.IsDir() {
 		return local, false
 	}
+	local, err = stateDir(dir).loadLocal()
+	if err != nil || local.Format != localFormat {
+		return local, false
+	}
+	return local, local.Instance == filepath.Base(filepath.Dir(dir)) &&
+		strings.HasPrefix(filepath.Base(dir), string(local.Incarnation))
+}
 
+// hasOwnData reports whether the data directory in dir is absent, or has a marker that matches the state file.
+func hasOwnData(dir string, local ha.Local) bool {
 	pgdata := filepath.Join(dir, "pgdata")
 	marker, err := userfs.OwnerOf(pgdata).ReadFile(filepath.Join(pgdata, "pgctl.incarnation"))
 	if errors.Is(err, os.ErrNotExist) {
 		_, err = userfs.Own.Lstat(pgdata)
-		return local, errors.Is(err, os.ErrNotExist) // an interrupted removal has already renamed pgdata
+		return errors.Is(err, os.ErrNotExist) // an interrupted removal has already renamed pgdata
 	}
 	var data struct{ Cluster, SystemID string }
-	return local, err == nil && json.Unmarshal(marker, &data) == nil &&
+	return err == nil && json.Unmarshal(marker, &data) == nil &&
 		data.Cluster == local.Cluster && (data.SystemID == local.SystemID || local.SystemID == "") // not registered yet
 }
 

@@ -88,3 +88,6 @@ func removeSlots(files userfs.Files, pgdata string, names []string) error {
 	}
 	return files.SyncDirs(dir)
 }
+
+// ReleasedSuffix ends the directory name of an incarnation whose data has been given back to its former owner.
+const ReleasedSuffix = ".released"

@@ -249,6 +249,22 @@ func (i *Instance) LatestDivergedWAL() (latest *model.DivergedWAL) {
 	return latest
 }
 
+// DivergedWALIn returns all diverged WAL that is kept in the directory of an incarnation.
+func DivergedWALIn(incarnationDir string) (all []model.DivergedWAL) {
+	dirs, _ := userfs.Own.Glob(filepath.Join(incarnationDir, divergedDir, "*")) // the pattern is valid
+	for _, dir := range dirs {
+		if d, err := readDivergedSet(dir); err == nil {
+			all = append(all, d)
+		}
+	}
+	return all
+}
+
+// IsDivergedCopy reports whether d.Dir was made for d, as opposed to being the pg_wal of a data directory.
+func IsDivergedCopy(d model.DivergedWAL) bool {
+	return filepath.Base(filepath.Dir(d.Dir)) == divergedDir
+}
+
 // writeDivergedSet writes the summary, which completes dir. It holds no path, since retiring an incarnation moves it.
 func writeDivergedSet(dir string, d model.DivergedWAL) error {
 	text, err := json.MarshalIndent(d, "", "  ")

@@ -116,8 +116,7 @@ func (i *Instance) checkSpace() error {
 	if budget, err := reserve.JobBudget(i.Dir()); err == nil && budget.JobRoom() == 0 {
 		free := model.FormatBytes(max(budget.Available(), 0))
 		return model.Errorf(model.CodeUnavailable, "%s for a base backup: %s free", disk.Shortage, free).
-			WithHint("free up space on the file system of %s; directories ending in .diverged-EPOCH hold data of "+
-				"former incarnations and must be removed manually", i.Data)
+			WithHint("free up space on the file system of %s; pgctl leftovers %s lists old data", i.Data, i.Cluster)
 	}
 	return i.repeatSpaceFailure()
 }

@@ -54,7 +54,7 @@ func (i *Instance) prepareWALDir(j job) (args []string, err error) {
 	}
 
 	if err := userfs.Own.Remove(i.WALDir()); errors.Is(err, unix.ENOTEMPTY) {
-		if err := userfs.Own.Rename(i.WALDir(), i.WALDir()+".kept-"+rand.Text()[:8]); err != nil {
+		if err := userfs.Own.Rename(i.WALDir(), i.WALDir()+orphanedInfix+rand.Text()[:8]); err != nil {
 			return nil, err
 		}
 	}
@@ -63,6 +63,17 @@ func (i *Instance) prepareWALDir(j job) (args []string, err error) {
 		args = []string{"--waldir=" + i.WALDir()}
 	}
 	return args, i.makeWALDir()
+}
+
+const orphanedInfix = ".kept-"
+
+// OrphanedWAL returns the former WALDirs that were kept because their data directory had been moved away.
+func (i *Instance) OrphanedWAL() []string {
+	if i.WALRoot == "" {
+		return nil
+	}
+	dirs, _ := userfs.Own.Glob(i.WALDir() + orphanedInfix + "????????") // the pattern is valid
+	return dirs
 }
 
 // removeStagedWAL deletes the WAL of a staging directory, unless that has become the data directory.

@@ -174,6 +174,10 @@ func planUndo(state *raftstore.State, c *model.Cluster) (api.RestorePlan, error)
 		return api.RestorePlan{}, model.Errorf(model.CodeRefused, "the previous data of %s is of PostgreSQL %d",
 			c.Name, last.Version).WithHint("see pgctl major-upgrade rollback --help")
 	}
+	if c.WasDiscarded(last.Leadership.Rule.Primary) {
+		return api.RestorePlan{}, model.Errorf(model.CodeRefused, "the previous data of %s has been dismissed", c.Name).
+			WithHint("restore to a time before %s instead", last.Until.Format(time.RFC3339))
+	}
 	for _, i := range last.Instances {
 		if _, known := state.Host(i.Host); !known {
 			return api.RestorePlan{}, model.Errorf(model.CodeRefused, "%s had its data on %s, which has been removed",

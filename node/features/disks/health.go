@@ -164,14 +164,13 @@ func howToReduce(cluster string, d api.InstanceDisk) string {
 	case model.UseLogs:
 		return "lower the parameter log_rotation_size of " + cluster
 	case model.UseSetAside:
-		return "delete " + cmp.Or(use.Name, "the directories of former instances") + " on " + d.Host +
-			" if you no longer need the way back (pgctl explain guides/volumes#get-space-back)"
+		return "dismiss old data on " + d.Host + " that you no longer need; pgctl leftovers " + cluster + " lists it"
 	case model.UseJobs:
 		return "wait for the work that pgctl operations " + cluster + " lists, or cancel it"
 	case model.UseClones:
 		return "delete thin clones on " + d.Host
 	case model.UseOtherClusters, model.UseVolumes:
-		return "move an instance off " + d.Host + " with pgctl move, and delete the directory that it leaves"
+		return "move an instance off " + d.Host + " with pgctl move, and dismiss its data with pgctl leftovers"
 	case model.UseForeign:
 		command := "du -axh -d2 "
 		if d.Usage.LacksInodes() {

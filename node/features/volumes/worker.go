@@ -4,15 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/backoff"
 	"github.com/pgctl/pgctl/internal/clock"
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/raftstore"
@@ -230,7 +227,7 @@ func (w *worker) grow(ctx context.Context, s *volumeState, caughtUp bool) error 
 	}
 	if dirs := w.Disks.SetAside(w.self, s.kind); caughtUp && !slices.Equal(dirs, s.setAside) {
 		s.setAside = dirs
-		s.setAsideBytes = fileBytes(ctx, dirs)
+		s.setAsideBytes = instance.FileBytes(ctx, dirs)
 	}
 
 	if !w.cluster.Status.Restore.BuildsBeside(w.name) {
@@ -268,27 +265,6 @@ func (w *worker) grow(ctx context.Context, s *volumeState, caughtUp bool) error 
 			s.kind, w.name, model.FormatBytes(before), model.FormatBytes(s.volume.Size), reason)
 	}
 	return nil
-}
-
-// fileBytes returns the total size of the files below dirs that can be read.
-func fileBytes(ctx context.Context, dirs []string) (total int64) {
-	for _, dir := range dirs {
-		//nolint:forbidigo // dir is the daemon's, and no link leads out of a root
-		root, err := os.OpenRoot(dir)
-		if err != nil {
-			continue
-		}
-		_ = untrusted.Walk(root, ".", func(_ string, entry fs.DirEntry, err error) error {
-			if err == nil {
-				if info, err := entry.Info(); err == nil {
-					total += info.Size()
-				}
-			}
-			return ctx.Err()
-		})
-		_ = root.Close()
-	}
-	return total
 }
 
 // usageOf returns the use of a volume or, if the instance has none, of its directory.

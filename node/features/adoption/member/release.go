@@ -125,7 +125,7 @@ func (j *job) redirectDataLink() error {
 // retireIncarnation keeps the logs and state files where no later instance of that name takes them for its own.
 func (j *job) retireIncarnation() error {
 	dir := filepath.Dir(j.record.PGData)
-	if err := userfs.Own.Rename(dir, dir+".released"); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := userfs.Own.Rename(dir, dir+control.ReleasedSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return userfs.Own.SyncDirs(filepath.Dir(dir))

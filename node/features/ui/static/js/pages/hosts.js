@@ -1,9 +1,11 @@
 import { bytePercent, diskMeter, diskUses, inodePercent } from "../components/disk.js";
+import { leftoverList } from "../components/leftovers.js";
 import { Table } from "../components/table.js";
 import {
   badge, card, figure, loaded, matcher, meter, muted, notice, searchBox, status,
 } from "../components/widgets.js";
 import { queryString } from "../lib/api.js";
+import { may, session } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { bytes, duration, number, sentence } from "../lib/format.js";
 import { get, poll } from "../lib/poll.js";
@@ -115,6 +117,7 @@ export function hostsPage(page) {
   });
   const losses = poll(page, 10_000, async () => (await get(page, "/whatif")).losses);
   const lossTable = new Table(page, LOSS_COLUMNS, { key: lossName, sortBy: "Loss of", empty: "There are no hosts." });
+  const leftovers = may("admin") && !session.caller.team ? leftoverList(page) : undefined;
 
   function list(all) {
     const { servers, advice, change } = (!raft.error && raft.value) || {};
@@ -142,5 +145,5 @@ export function hostsPage(page) {
     ];
   }
 
-  return { title: "Hosts", view: () => [h("h1", "Hosts"), loaded(hosts, list)] };
+  return { title: "Hosts", view: () => [h("h1", "Hosts"), loaded(hosts, list), leftovers?.()] };
 }
