@@ -119,7 +119,7 @@ func (h *Check) divergenceNotes() (notes []string) {
 	for _, i := range h.Instances {
 		if d := h.live[i.Incarnation].DivergedWAL; d != nil {
 			notes = append(notes, fmt.Sprintf("%s had WAL that the primary lacks: %s on %s; "+
-				"delete that directory when it is no longer needed", i.Name, d, i.Host))
+				"dismiss it with pgctl leftovers %s", i.Name, d, i.Host, h.Cluster.Name))
 		}
 	}
 	return notes
@@ -389,7 +389,10 @@ func (h *Check) explainBlockedCommits(p *api.Problem, primary *model.Instance, s
 	p.Reason = fmt.Sprintf("%s must acknowledge, and %d of %s are streaming",
 		countStandbys(rule.Acks), len(streaming), h.names(rule.Standbys))
 	p.WaitingFor = h.refs(without(rule.Standbys, streaming)...)
-	p.Hint = "failed standbys leave the sync rule within seconds, unless synchronous mode is strict"
+	p.Hint = "failed standbys leave the sync rule within seconds"
+	if h.Cluster.Spec.Durability.Strict {
+		p.Hint = "bring a standby back, or turn strict mode off in the manifest to commit without it"
+	}
 
 	if len(streaming) >= rule.Acks {
 		waited := time.Duration(h.live[primary.Incarnation].CommitWaitMs) * time.Millisecond
