@@ -12,39 +12,104 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
 func historyCommand() *cli.Command {
 	return clusterCommand(&cli.Command{
-		Name: "history", ArgsUsage: "NAME", Usage: "show a cluster's timelines and failover durations",
+		Name: "history", ArgsUsage: "NAME", Usage: "tell a cluster's failovers, switchovers and outages",
+		Description: withExamples(
+			"Each incident says what failed, how long clients waited, whether commits were lost, what pgctl did and\n"+
+				"what is left to do. The latest comes last.",
+			"pgctl history shop", "pgctl history shop --limit 1 --events"),
+		Flags: []cli.Flag{
+			&cli.IntFlag{Name: "limit", Value: 20, Usage: "show the latest `NUMBER` incidents"},
+			&cli.BoolFlag{Name: "events", Usage: "list the events under each incident"},
+			&cli.BoolFlag{Name: "timelines", Usage: "list PostgreSQL's timelines instead, with the stages of each promotion"},
+		},
 	}, func(ctx context.Context, s *session, args []string) error {
-		out, err := s.api.Cluster(ctx, args[0], client.ReadOptions{})
-		if err != nil {
-			return err
-		}
-		if out.Leadership == nil {
-			return model.Errorf(model.CodeNotFound, "cluster %s has no timeline history yet", args[0])
+		if s.Bool("timelines") {
+			return s.showTimelines(ctx, args[0])
 		}
 
-		events, err := s.api.Events(ctx, args[0], 0)
+		out, err := s.api.Incidents(ctx, args[0], s.Int("limit"))
 		if err != nil {
 			return err
 		}
-		return s.print(out.Leadership.History, func(w io.Writer) { printHistory(w, out, events.Events) })
+		return s.print(out.Incidents, func(w io.Writer) {
+			if len(out.Incidents) == 0 {
+				fmt.Fprintf(w, "no failover, switchover or outage of %s is recorded\n", args[0])
+			}
+			for n, i := range out.Incidents {
+				if n > 0 {
+					fmt.Fprintln(w)
+				}
+				printIncident(w, i, s.Bool("events"))
+			}
+		})
 	})
 }
 
-// printHistory prints a cluster's timelines, oldest first, followed by promotions made outside pgctl, which
+func printIncident(w io.Writer, i api.Incident, withEvents bool) {
+	if i.Ongoing {
+		i.Title += ", still going on"
+	}
+	if len(i.Actions) == 0 {
+		i.Actions = []string{"no action is recorded"}
+	}
+	if len(i.Tasks) == 0 {
+		i.Tasks = []string{"nothing"}
+	}
+
+	row := func(label string, lines ...string) {
+		for _, line := range lines {
+			fmt.Fprintf(w, "  %s\t%s\n", label, untrusted.Line(line))
+			label = ""
+		}
+	}
+	fmt.Fprintf(w, "%s  %s\n", i.Began.UTC().Format(time.RFC3339), untrusted.Line(i.Title))
+	row("cause:", i.Cause)
+	row("clients:", i.Wait)
+	row("data loss:", string(i.Loss)+": "+i.LossReason)
+	row("pgctl:", i.Actions...)
+	row("to do:", i.Tasks...)
+
+	if withEvents {
+		var lines []string
+		for _, e := range i.Events {
+			lines = append(lines, e.At.UTC().Format("2006-01-02T15:04:05.000Z ")+e.Message)
+		}
+		row("events:", lines...)
+	}
+}
+
+func (s *session) showTimelines(ctx context.Context, name string) error {
+	out, err := s.api.Cluster(ctx, name, client.ReadOptions{})
+	if err != nil {
+		return err
+	}
+	if out.Leadership == nil {
+		return model.Errorf(model.CodeNotFound, "cluster %s has no timeline history yet", name)
+	}
+
+	events, err := s.api.Events(ctx, name, 0)
+	if err != nil {
+		return err
+	}
+	return s.print(out.Leadership.History, func(w io.Writer) { printTimelines(w, out, events.Events) })
+}
+
+// printTimelines prints a cluster's timelines, oldest first, followed by promotions made outside pgctl, which
 // are recorded only as events.
-func printHistory(w io.Writer, d api.ClusterDetail, events []model.Event) {
+func printTimelines(w io.Writer, d api.ClusterDetail, events []model.Event) {
 	names := map[model.Incarnation]string{}
 	for _, i := range d.Instances {
 		names[i.Incarnation] = i.Name
 	}
 
 	fmt.Fprintln(w,
-		"TIMELINE\tTIME\tEPOCH\tPRIMARY\tSTATE\tSWITCHPOINT\tDURATION\tDETECTION\tELECTION\tPROMOTION\tOPENING\tREASON")
+		"TIMELINE\tTIME\tEPOCH\tPRIMARY\tSTATE\tSWITCHPOINT\tDURATION\tDETECTION\tELECTION\tPROMOTION\tOPENING\tCHOICE")
 	for _, r := range d.Leadership.History {
 		primary := names[r.Primary]
 		if primary == "" {

@@ -11,7 +11,7 @@ import (
 // Manual promotions have no timeline record in the store and appear only as events.
 func TestHistoryShowsManualPromotions(t *testing.T) {
 	var out strings.Builder
-	printHistory(&out, api.ClusterDetail{Leadership: &model.Leadership{}}, []model.Event{
+	printTimelines(&out, api.ClusterDetail{Leadership: &model.Leadership{}}, []model.Event{
 		{Kind: "primary.steady", Instance: "shop-0"},
 		{Kind: "timeline.foreign", Instance: "shop-1", Message: "promoted by hand"},
 	})
@@ -24,7 +24,7 @@ func TestHistoryShowsManualPromotions(t *testing.T) {
 func TestHistoryNamesRemovedPrimaries(t *testing.T) {
 	var out strings.Builder
 	history := []model.TimelineRecord{{Epoch: 1, Primary: "aaaaaaaa"}, {Epoch: 2, Primary: "bbbbbbbb"}}
-	printHistory(&out, api.ClusterDetail{Leadership: &model.Leadership{History: history}}, []model.Event{
+	printTimelines(&out, api.ClusterDetail{Leadership: &model.Leadership{History: history}}, []model.Event{
 		{Kind: "primary.failed", Epoch: 2, Instance: "shop-0"},
 		{Kind: "primary.elected", Epoch: 2, Instance: "shop-1"},
 	})

@@ -117,6 +117,7 @@ func TestPrimaryDiskFull(t *testing.T) {
 	waitForWrites(t, w)
 	waitHealthy(t, "cramped", 0)
 	checkNoDataLoss(t, w)
+	awaitIncident(t, "cramped", "refused writes", "waited about")
 	mustRun(t, "delete", "cramped", "--confirm", "cramped")
 	waitStopped(t, "cramped")
 }

@@ -52,6 +52,7 @@ func TestPostmasterCrash(t *testing.T) {
 		t.Errorf("the second crash moved the primary from %s to %s", second, third)
 	}
 	waitHealthy(t, "crash", 2)
+	awaitIncident(t, "crash", "restarted "+second)
 	checkNoDataLoss(t, w)
 	purgeCluster(t, "crash")
 }
@@ -140,6 +141,7 @@ func TestLeaseModeFailover(t *testing.T) {
 	if current, _ := primaryOf(t, "async"); current == old {
 		t.Errorf("%s is still the primary", old)
 	}
+	awaitIncident(t, "async", "failover from "+old, "unknown: replication was asynchronous")
 	mustRun(t, "dev", "start", host)
 	waitHealthy(t, "async", 0)
 	w.Stop() // lease mode may lose unreplicated commits

@@ -157,7 +157,7 @@ func checkScheduledSwitchover(t *testing.T) {
 func checkHistory(t *testing.T) {
 	t.Helper()
 	eventually(t, "the history records the switchover's durations", func() (bool, string) {
-		history := getJSON[[]model.TimelineRecord](t, "history", "ops")
+		history := getJSON[[]model.TimelineRecord](t, "history", "ops", "--timelines")
 		if len(history) < 2 {
 			return false, "too short"
 		}

@@ -28,6 +28,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/headroom"
 	"github.com/pgctl/pgctl/node/features/healing"
 	"github.com/pgctl/pgctl/node/features/imports"
+	"github.com/pgctl/pgctl/node/features/incidents"
 	"github.com/pgctl/pgctl/node/features/keys"
 	"github.com/pgctl/pgctl/node/features/kits"
 	"github.com/pgctl/pgctl/node/features/leftovers"
@@ -134,6 +135,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		gitsync.New(env, d.API, d.Parameters.Prepare),
 		headroom.New(env),
 		healing.New(env, reporter.RebalanceInput),
+		incidents.New(reporter),
 		keys.New(env, d.SecretKeys),
 		kits.New(env, snapshots),
 		leftovers.New(env, d.Janitor),

@@ -2,6 +2,7 @@ package outages
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -9,8 +10,8 @@ import (
 )
 
 const (
-	// announceAfter is the age at which an outage is announced. A failover usually ends it sooner.
-	announceAfter = 5 * time.Second
+	// AnnounceAfter is the age at which an outage is announced. A failover usually ends it sooner.
+	AnnounceAfter = 5 * time.Second
 	// shortestOutage is about the error of the measurement.
 	shortestOutage = 2 * time.Second
 )
@@ -110,16 +111,17 @@ func (m *meter) stillServed(at time.Duration) {
 }
 
 func (o *outage) announce(s sample) *notice {
-	if o.announced || !o.certain || s.at-o.began < announceAfter {
+	if o.announced || !o.certain || s.at-o.began < AnnounceAfter {
 		return nil
 	}
 	o.announced = true
 
+	cause := strings.TrimSuffix(s.cause.Message+": "+s.cause.Reason, ": ")
 	e := model.Event{
 		Severity: model.SeverityError,
 		Kind:     model.EventOutageBegan,
 		Code:     s.cause.Code,
-		Message:  fmt.Sprintf("%s: new clients cannot commit: %.1000s", s.cause.Code, s.cause.Message),
+		Message:  fmt.Sprintf("%s: new clients cannot commit: %.1000s", s.cause.Code, cause),
 	}
 	if s.planned {
 		e.Severity = model.SeverityWarning

@@ -7,6 +7,7 @@ import { backupsTab } from "./pages/cluster/backups.js";
 import { changesTab } from "./pages/cluster/changes.js";
 import { clientsTab } from "./pages/cluster/clients.js";
 import { clusterPage } from "./pages/cluster/frame.js";
+import { historyTab } from "./pages/cluster/incidents.js";
 import { loadTab } from "./pages/cluster/load.js";
 import { logsTab } from "./pages/cluster/logs.js";
 import { manifestTab } from "./pages/cluster/manifest.js";
@@ -31,6 +32,7 @@ const clusterTabs = [
   { path: "/changes", label: "Changes", tab: changesTab },
   { path: "/advice", label: "Advice", tab: adviceTab },
   { path: "/clients", label: "Clients", tab: clientsTab },
+  { path: "/history", label: "History", tab: historyTab },
 ];
 
 // Routes with a label appear in the top bar. The first is the default.

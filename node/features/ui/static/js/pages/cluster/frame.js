@@ -32,7 +32,7 @@ export function clusterPage(page, tabs, selected) {
 
   const actions = clusterActions(page, cluster);
   let tab;
-  const keys = Object.fromEntries(tabs.map((t, i) => [i + 1, () => (location.hash = base + t.path)]));
+  const keys = Object.fromEntries(tabs.map((t, i) => [(i + 1) % 10, () => (location.hash = base + t.path)]));
   keys.a = openMenu;
   function body() {
     tab ??= selected.tab(page, cluster, actions);

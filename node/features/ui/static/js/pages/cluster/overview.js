@@ -230,7 +230,7 @@ function pubSubCard(reports) {
     { label: "Kind", cell: (r) => r.kind },
     { label: "State", cell: (r) => status(...(states[r.state] ?? ["Unknown", "warn"])) },
     { label: "Lag", cell: (r) => (hasLag(r) ? bytes(r.lagBytes ?? 0) : MISSING) },
-    { label: "Reason", class: "wrap", cell: (r) => r.reason ?? MISSING },
+    { label: "Why it was chosen", class: "wrap", cell: (r) => r.reason ?? MISSING },
   ];
   return card("Publications and subscriptions", null, plainTable(columns, reports));
 }
@@ -271,5 +271,5 @@ function history({ leadership, instances }) {
     { label: "Reason", class: "wrap", cell: (r) => r.reason },
   ];
   const records = leadership?.history?.toReversed() ?? [];
-  return card("Failover history", null, records.length ? plainTable(columns, records) : empty("No timelines yet."));
+  return card("Timelines", null, records.length ? plainTable(columns, records) : empty("No timelines yet."));
 }

@@ -1,0 +1,196 @@
+package incidents
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+)
+
+const (
+	maxCauses = 3
+	nameless  = "an instance that is gone"
+)
+
+// subjects are the first words of the kinds of events that belong under an incident.
+var subjects = []string{
+	"commits", "connections", "disk", "durability", "failover", "guard", "incarnation", "instance", "memory", "outage",
+	"primary", "promise", "promotion", "recruit", "replay", "rule", "slot", "standby", "step", "switchover", "timeline",
+	"vip", "wal", "wraparound",
+}
+
+// account is one incident among the facts.
+type account struct {
+	*facts
+	period
+	related   log // during the period and its aftermath
+	latest    bool
+	former    string // the primary before it, or nameless
+	successor string // the primary after it
+}
+
+// incidents returns the latest ones, oldest first.
+func (f *facts) incidents(limit int) []api.Incident {
+	periods := f.periods()
+	periods = periods[max(0, len(periods)-limit):]
+
+	all := []api.Incident{}
+	for n, p := range periods {
+		a := account{facts: f, period: p, latest: n == len(periods)-1}
+		until := p.to.Add(aftermath)
+		if !a.latest && periods[n+1].from.Before(until) {
+			until = periods[n+1].from.Add(-time.Nanosecond)
+		}
+		a.gather(until)
+		all = append(all, a.tell())
+	}
+	return all
+}
+
+// gather finds the instances and events of the incident.
+func (a *account) gather(until time.Time) {
+	a.former = cmp.Or(a.evidence.of("primary.failed", "switchover.started").first().Instance,
+		a.primaryAt(a.from), nameless)
+	a.successor = cmp.Or(a.evidence.of("primary.steady").last().Instance, a.former)
+	if len(a.promotions) > 0 {
+		a.successor = cmp.Or(a.nameOf(a.promotions[len(a.promotions)-1]), "another instance")
+	}
+
+	requests := a.events.between(a.to, until).of("reinit.requested", "restore.requested", "upgrade.requested")
+	if len(requests) > 0 { // what follows is the operator's doing
+		until = requests[0].At
+	}
+	a.related = a.events.where(func(e model.Event) bool {
+		subject, _, _ := strings.Cut(e.Kind, ".")
+		inTime := !e.At.Before(a.from) && !e.At.After(until)
+		return inTime && slices.Contains(subjects, subject) || a.isDivergence(e)
+	})
+}
+
+func (a *account) tell() api.Incident {
+	i := api.Incident{
+		Began:   a.from.Round(time.Millisecond),
+		Ongoing: a.ongoing,
+		Cause:   a.cause(),
+		Code:    a.code(),
+		Actions: a.actions(),
+		Tasks:   a.tasks(),
+		Events:  a.related,
+	}
+	i.Kind, i.Title = a.title()
+	i.Loss, i.LossReason = a.loss()
+
+	waited, text := a.wait()
+	i.WaitMs = waited.Milliseconds()
+	i.Wait = text
+	return i
+}
+
+func (a *account) title() (api.IncidentKind, string) {
+	moved := a.successor != a.former
+	asked := a.evidence.first().Kind == "switchover.started" && !a.evidence.has("primary.failed")
+	switch {
+	case moved && a.handedOver():
+		return api.IncidentSwitchover, "switchover from " + a.former + " to " + a.successor
+	case moved:
+		return api.IncidentFailover, "failover from " + a.former + " to " + a.successor
+	case asked && a.ongoing:
+		return api.IncidentSwitchover, "switchover from " + a.former
+	case asked:
+		return api.IncidentSwitchover, "abandoned switchover from " + a.former
+	case a.ongoing:
+		return api.IncidentOutage, "outage"
+	case a.restarted():
+		return api.IncidentOutage, "crash and restart of " + a.former
+	}
+	return api.IncidentOutage, "outage without a failover"
+}
+
+// handedOver reports whether there were promotions, each after a clean shutdown.
+func (a *account) handedOver() bool {
+	unclean := func(r model.TimelineRecord) bool { return !strings.HasSuffix(r.Reason, model.ReasonCleanShutdown) }
+	return len(a.promotions) > 0 && !slices.ContainsFunc(a.promotions, unclean)
+}
+
+func (a *account) restarted() bool {
+	return a.evidence.has("instance.crashed", "memory.exhausted", "primary.steady")
+}
+
+func (a *account) code() model.ProblemCode {
+	if a.ongoing && len(a.status.Problems) > 0 {
+		return a.status.Problems[0].Code
+	}
+	return cmp.Or(a.evidence.of(model.EventOutageEnded).first().Code, a.evidence.of(model.EventOutageBegan).first().Code)
+}
+
+func (a *account) cause() string {
+	var causes []string
+	for n, e := range a.evidence {
+		text := strings.TrimSuffix(e.Message, "; starting an election")
+		switch {
+		case slices.Contains(electionStarts, e.Kind), a.isFaultOfPrimary(e):
+			causes = append(causes, text)
+		case e.Kind == model.EventOutageBegan && n == 0: // otherwise it is an effect
+			causes = append(causes, strings.TrimPrefix(text, string(e.Code)+": new clients cannot commit: "))
+		}
+	}
+
+	causes = slices.Compact(causes)
+	if len(causes) > 0 {
+		return strings.Join(causes[:min(len(causes), maxCauses)], "; then ")
+	}
+	if a.ongoing && len(a.status.Problems) > 0 {
+		p := a.status.Problems[0]
+		return strings.TrimSuffix(p.Message+": "+p.Reason, ": ")
+	}
+
+	code := a.code()
+	for _, kind := range a.problems {
+		if kind.Code == code {
+			return fmt.Sprintf("%s (%s)", strings.TrimSuffix(kind.Meaning, "."), code)
+		}
+	}
+	return "unknown: the event log does not have it"
+}
+
+// wait returns how long clients have waited, or 0 if that was not measured to the end.
+func (a *account) wait() (time.Duration, string) {
+	var metered, promoting time.Duration
+	for _, e := range a.evidence.of(model.EventOutageEnded) {
+		metered += time.Duration(e.OutageMs) * time.Millisecond
+	}
+	for _, r := range a.promotions {
+		promoting += r.Durations.Total()
+	}
+
+	span := a.to.Sub(a.from)
+	switch {
+	case a.ongoing && len(a.evidence) == 0:
+		return 0, "are waiting; the beginning is not recorded"
+	case a.ongoing:
+		return 0, "have been waiting for " + formatWait(span)
+	case a.lacksEnd():
+		return 0, "waited at least " + formatWait(span) + "; the end is not recorded"
+	case metered > 0:
+		return metered, "waited about " + formatWait(metered)
+	case promoting > 0:
+		return promoting, "waited about " + formatWait(promoting)
+	}
+	return 0, "wait not measured; only outages of 2s or more are timed"
+}
+
+// lacksEnd reports whether an outage was announced, and no server has recorded its end.
+func (a *account) lacksEnd() bool {
+	return a.evidence.of(model.EventOutageBegan, model.EventOutageEnded).last().Kind == model.EventOutageBegan
+}
+
+func formatWait(d time.Duration) string {
+	if d >= time.Minute {
+		return d.Round(time.Second).String()
+	}
+	return fmt.Sprintf("%.1fs", d.Seconds())
+}

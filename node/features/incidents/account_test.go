@@ -1,0 +1,120 @@
+package incidents
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/health"
+)
+
+func second(n int) time.Time { return time.Unix(1_800_000_000+int64(n), 0) }
+
+type step func(*facts)
+
+func event(at int, severity model.Severity, kind, instance, message string) step {
+	return func(f *facts) {
+		e := model.Event{At: second(at), Severity: severity, Kind: kind, Instance: instance, Message: message}
+		f.events = append(f.events, e)
+	}
+}
+
+func warning(at int, kind, instance, message string) step {
+	return event(at, model.SeverityWarning, kind, instance, message)
+}
+
+func began(at int) step { return warning(at, model.EventOutageBegan, "", "commits are blocked") }
+
+func ended(at int, ms int64) step {
+	return func(f *facts) {
+		e := model.Event{At: second(at), Kind: model.EventOutageEnded, Code: "commits-blocked", OutageMs: ms}
+		f.events = append(f.events, e)
+	}
+}
+
+func promoted(reason string) step {
+	return func(f *facts) {
+		warning(101, "primary.steady", "shop-1", "")(f)
+		f.records = append(f.records, model.TimelineRecord{
+			At: second(100), Primary: "b", State: model.TimelineSteady, Switch: 0x30, Reason: reason,
+			Durations: model.FailoverDurations{Detection: time.Second, Promotion: time.Second / 2},
+		})
+	}
+}
+
+func diverged(severity model.Severity, d model.DivergedWAL) step {
+	d.Dir = "/kept"
+	return event(5000, severity, "wal.diverged", "shop-0", "lacks: "+d.String())
+}
+
+func TestAccounts(t *testing.T) {
+	failed := warning(100, "primary.failed", "shop-0", "no heartbeat; starting an election")
+	elected := promoted("shop-1 has the most WAL")
+	lease := func(f *facts) { f.leadership.Mode = model.Lease }
+	down := func(f *facts) {
+		f.status.Health = api.LevelDown
+		f.status.Problems = []api.Problem{{Message: "no quorum", Hint: "start a server"}}
+	}
+	fork := model.DivergedWAL{From: 0x30}
+	partial := model.DivergedWAL{From: 0x30, Partial: true}
+	full := event(100, model.SeverityError, "disk.full", "shop-0", "no space")
+
+	for name, c := range map[string]struct {
+		steps []step
+		want  string // a line of title/cause/wait/loss/actions/tasks for each incident
+	}{
+		"failover": {
+			[]step{failed, elected}, `failover from shop-0 to shop-1/no heartbeat/.*1.5s/none/.*promoted shop-1.*/`,
+		},
+		"metered failover": {[]step{failed, elected, began(104), ended(109, 9000)}, `failover.*/no heartbeat/.*9.0s/.*`},
+		"lease":            {[]step{lease, failed, elected}, `.*/unknown/.*`},
+		"lease back then": {
+			[]step{failed, elected, event(900, model.SeverityInfo, "mode.changed", "", "")}, `.*/unknown/.*`,
+		},
+		"lease since":      {[]step{lease, failed, elected, warning(900, "mode.changed", "", "")}, `.*/none/.*`},
+		"late commits":     {[]step{lease, failed, elected, diverged(model.SeverityWarning, fork)}, `.*/possible/.*`},
+		"no late commits":  {[]step{lease, failed, elected, diverged(model.SeverityInfo, fork)}, `.*/none/.*`},
+		"partly examined":  {[]step{lease, failed, elected, diverged(model.SeverityInfo, partial)}, `.*/unknown/.*`},
+		"forced":           {[]step{failed, promoted(model.ReasonDataLossAccepted)}, `.*/possible/.*`},
+		"unprotected":      {[]step{warning(5, "commits.unprotected", "", ""), failed, elected}, `.*/possible/.*`},
+		"canceled":         {[]step{warning(90, "commits.cancelled", "", ""), failed, elected}, `.*/possible/.*`},
+		"events are gone":  {[]step{elected, func(f *facts) { f.events = nil }}, `failover.*/unknown: .*1.5s/unknown/.*`},
+		"false alarm":      {[]step{failed, warning(101, "primary.resumed", "shop-0", "")}, `outage .*/none/.*kept shop-0.*`},
+		"crash":            {[]step{warning(9, "instance.crashed", "shop-0", "kill")}, `crash.*/kill/.*not measured.*`},
+		"crash of standby": {[]step{warning(9, "instance.crashed", "shop-1", "kill")}, ``},
+		"full disk":        {[]step{full, began(105), ended(161, 60_000)}, `outage .*/no space/.*1m0s/none/refused.*`},
+		"short outage":     {[]step{ended(50, 3000)}, `outage .*/Too few standbys.*3.0s/none//`},
+		"end is missing":   {[]step{began(20), ended(500, 3000)}, `.*at least 5.0s.*/unknown//\n.*3.0s/none//`},
+		"going on":         {[]step{began(8945), down}, `outage/commits are blocked/.*1m0s/unknown//.*start a server`},
+		"without a quorum": {[]step{failed, elected, down}, `failover.*/\noutage/no quorum/.*not recorded/unknown/.*`},
+		"restored":         {[]step{failed, warning(300, "restore.replaced", "", "")}, `.*/unknown/.*`},
+		"switchover": {
+			[]step{lease, warning(100, "switchover.started", "shop-0", "asked"), promoted(model.ReasonCleanShutdown)},
+			`switchover from shop-0 to shop-1/asked/.*/none/.*`,
+		},
+	} {
+		f := facts{
+			now:        second(9000),
+			leadership: model.Leadership{Mode: model.Quorum, Phase: model.Steady, Serving: true},
+			records:    []model.TimelineRecord{{At: second(0), Epoch: 1, Primary: "a", State: model.TimelineSteady}},
+			instances:  []model.Instance{{Name: "shop-0", Incarnation: "a"}, {Name: "shop-1", Incarnation: "b"}},
+			problems:   health.CoreProblems(),
+		}
+		for _, apply := range c.steps {
+			apply(&f)
+		}
+
+		var lines []string
+		for _, i := range f.incidents(defaultLimit) {
+			lines = append(lines, fmt.Sprintf("%s/%s/%s/%s/%s/%s",
+				i.Title, i.Cause, i.Wait, i.Loss, strings.Join(i.Actions, ","), strings.Join(i.Tasks, ",")))
+		}
+		if got := strings.Join(lines, "\n"); !regexp.MustCompile("^" + c.want + "$").MatchString(got) {
+			t.Errorf("%s: got\n%s\nwant\n%s", name, got, c.want)
+		}
+	}
+}

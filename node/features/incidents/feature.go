@@ -1,0 +1,69 @@
+// Package incidents tells each failover, switchover and outage of a cluster as one item.
+//
+// An account is a pure function of the event log, the timeline records and the current status. It is computed when
+// somebody asks, so nothing is stored and no failover waits for it.
+package incidents
+
+import (
+	"cmp"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/backend"
+	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/health"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	defaultLimit = 20
+	maxLimit     = 1000
+)
+
+// New returns the feature that serves incidents.
+func New(reporter backend.Reporter) feature.Feature {
+	return feature.Feature{Routes: []server.Route{{
+		Method: http.MethodGet, Path: "/clusters/{name}/incidents", Role: model.Viewer, Scope: server.ScopeCluster,
+		Handler: func(w http.ResponseWriter, r *http.Request) error { return list(w, r, reporter) },
+		Doc: server.Doc{
+			ID: "listIncidents", Summary: "Tell the failovers, switchovers and outages of a cluster",
+			Params: []string{"limit=20: how many of the latest to return"}, Response: api.Incidents{},
+		},
+	}}}
+}
+
+func list(w http.ResponseWriter, r *http.Request, reporter backend.Reporter) error {
+	limit, err := server.ParseUint(r.URL.Query().Get("limit"), "limit")
+	if err != nil {
+		return err
+	}
+	view, c, err := server.ReadCluster(r)
+	if err != nil {
+		return err
+	}
+
+	f := facts{
+		now:      time.Now().UTC(),
+		events:   view.State.Events(raftstore.EventFilter{Cluster: c.Name}),
+		status:   reporter.ClusterStatus(view.State, c),
+		live:     reporter.LiveStatus(c.Name),
+		problems: health.CoreProblems(),
+	}
+	for _, rules := range reporter.Features.Health {
+		f.problems = slices.Concat(f.problems, rules.Problems)
+	}
+
+	f.leadership, _ = view.State.Leadership(c.Name)
+	current := c.Generation(f.leadership, slices.Collect(view.State.Instances(c.Name)))
+	for _, g := range append(slices.Clone(c.Status.Replaced), current) {
+		f.records = append(f.records, g.Leadership.History...)
+		f.instances = append(f.instances, g.Instances...)
+	}
+
+	all := f.incidents(int(min(cmp.Or(limit, defaultLimit), maxLimit)))
+	return server.WriteJSON(w, view.Meta, api.Incidents{Meta: view.Meta, Incidents: all})
+}

@@ -1,0 +1,83 @@
+package incidents
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+)
+
+// cancelWindow is how far from an incident a report of canceled commits may concern it. Agents send one a minute.
+const cancelWindow = 2 * time.Minute
+
+// loss says "none" only where a guarantee or an examination of the WAL supports that.
+func (a *account) loss() (api.DataLoss, string) {
+	accepted := func(r model.TimelineRecord) bool { return strings.HasPrefix(r.Reason, model.ReasonDataLossAccepted) }
+	replaced := a.events.between(a.from, a.to).has("restore.replaced", "cluster.created", "migration.cutover")
+	switch {
+	case slices.ContainsFunc(a.promotions, accepted):
+		return api.DataLossPossible, "an operator forced the failover and accepted a loss"
+	case a.ongoing:
+		return api.DataLossUnknown, "the incident is not over"
+	case replaced:
+		return api.DataLossUnknown, "a restore, upgrade or cutover has replaced the data"
+	case a.handedOver():
+		return api.DataLossNone, a.successor + " had all WAL of " + a.former
+	case len(a.evidence) == 0 || len(a.promotions) != len(a.evidence.of("primary.steady")):
+		return api.DataLossUnknown, "the records of that time are incomplete"
+	case a.successor != a.former || len(a.promotions) > 1:
+		return a.lossByFailover()
+	case a.lacksEnd():
+		return api.DataLossUnknown, "it is not recorded how the outage ended"
+	case a.restarted():
+		return api.DataLossNone, "crash recovery keeps every commit that did not use synchronous_commit=off"
+	}
+	return api.DataLossNone, a.former + " remained the primary"
+}
+
+func (a *account) lossByFailover() (api.DataLoss, string) {
+	diverged := a.related.where(a.isDivergence)
+	hasCommits := slices.ContainsFunc(diverged, func(e model.Event) bool { return e.Severity != model.SeverityInfo })
+	examined := len(a.promotions) == 1 && slices.ContainsFunc(diverged, func(e model.Event) bool {
+		return e.Instance == a.former && !strings.Contains(e.Message, "partly kept")
+	})
+	unprotected := a.events.between(time.Time{}, a.to).of("commits.unprotected")
+
+	switch {
+	case examined && !hasCommits:
+		return api.DataLossNone, a.successor + " has every commit that was found on " + a.former
+	case a.wasAsynchronous() && hasCommits:
+		return api.DataLossPossible, "replication was asynchronous, and WAL has been found that the new primary lacks"
+	case a.wasAsynchronous():
+		return api.DataLossUnknown, "replication was asynchronous, so " + a.former + " may have had later commits"
+	case a.events.between(a.from.Add(-cancelWindow), a.to.Add(cancelWindow)).has("commits.cancelled"):
+		return api.DataLossPossible, "commits were canceled while they waited for a standby, and succeeded with a warning"
+	case len(unprotected) > 0:
+		e := unprotected.last()
+		return api.DataLossPossible, "pgctl had warned on " + e.At.UTC().Format(time.DateOnly) + " that " + e.Message
+	case hasCommits:
+		return api.DataLossPossible, "only of commits that did not wait for a standby; " + a.successor +
+			" has all others, but WAL has been found that it lacks"
+	}
+	return api.DataLossNone, a.successor + " has every commit that waited for a standby"
+}
+
+// wasAsynchronous reports whether the cluster may have been in lease mode. Any later change of mode leaves that open,
+// unless the first was one to lease mode, which is a warning.
+func (a *account) wasAsynchronous() bool {
+	later := a.events.between(a.from, a.now).of("mode.changed")
+	if len(later) == 0 {
+		return a.leadership.Mode == model.Lease
+	}
+	return later[0].Severity != model.SeverityWarning || !later[0].At.After(a.to)
+}
+
+// isDivergence reports whether e is about WAL that forks where this incident's timeline does. A host may return with
+// it long afterwards.
+func (a *account) isDivergence(e model.Event) bool {
+	return e.Kind == "wal.diverged" && slices.ContainsFunc(a.promotions, func(r model.TimelineRecord) bool {
+		return e.At.After(r.At) && strings.Contains(e.Message, " "+r.Switch.String()+" to ")
+	})
+}

@@ -1,0 +1,114 @@
+package incidents
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/features/leftovers"
+)
+
+// actions returns what pgctl did.
+func (a *account) actions() (all []string) {
+	if len(a.promotions) > 0 && !a.related.has("primary.steady") {
+		all = append(all, "promoted "+a.successor)
+	}
+	for _, e := range a.related {
+		text := a.repairOf(e)
+		if !e.At.After(a.to.Add(reportDelay)) {
+			text = cmp.Or(a.responseOf(e), text)
+		}
+		if text != "" && !slices.Contains(all, text) {
+			all = append(all, text)
+		}
+	}
+
+	rejoined := func(l api.LiveStatus) bool { return l.Instance == a.former && l.Current().Streaming }
+	if a.latest && a.successor != a.former && slices.ContainsFunc(a.live, rejoined) {
+		all = append(all, "brought "+a.former+" back as a standby")
+	}
+	return all
+}
+
+// responseOf words an event from the time of the incident as an action, or returns "".
+func (a *account) responseOf(e model.Event) string {
+	switch e.Kind {
+	case "primary.failed":
+		return "started an election"
+	case "switchover.prepared":
+		return "asked " + a.former + " to shut down"
+	case "promotion.failed":
+		return "gave up a promotion of " + e.Instance
+	case "primary.steady":
+		return "promoted " + e.Instance + " on " + e.Host
+	case "primary.resumed":
+		return "kept " + e.Instance + " as the primary, since it was healthy"
+	case "instance.crashed", "memory.exhausted":
+		return "restarted " + e.Instance
+	case "standby.removed":
+		if e.Severity != model.SeverityInfo { // otherwise it was leaving
+			return "stopped waiting for standby " + e.Instance
+		}
+	case "replay.resumed":
+		return "resumed WAL replay on " + e.Instance
+	case "disk.writers":
+		return "terminated sessions that kept writing"
+	case "disk.full":
+		if a.isFaultOfPrimary(e) {
+			return "refused writes on " + e.Instance + " while its disk was full"
+		}
+	}
+	return ""
+}
+
+// repairOf is like responseOf for what is done about the former primary afterwards.
+func (a *account) repairOf(e model.Event) string {
+	if e.Instance != a.former {
+		return ""
+	}
+	switch e.Kind {
+	case "guard.killed":
+		return "killed " + e.Instance + " when its lease had expired"
+	case "instance.replaced":
+		return "began to copy " + e.Instance + " again"
+	case "instance.retired":
+		return "replaced " + e.Instance + " with an instance on another host"
+	}
+	return ""
+}
+
+// tasks returns what is left to do. The problems of the present count only for the latest incident.
+func (a *account) tasks() (all []string) {
+	for _, p := range a.status.Problems {
+		remains := a.ongoing || p.Instance == a.former || p.Concern == api.ConcernRedundancy || a.isLostSlot(p)
+		if !a.latest || !remains {
+			continue
+		}
+
+		text := p.Message + ": " + cmp.Or(p.Hint, "see pgctl explain "+string(p.Code))
+		if p.Command != "" {
+			text += "; run: " + p.Command
+		}
+		all = append(all, text)
+	}
+
+	dismiss := ", then dismiss it: pgctl leftovers " + a.status.Name
+	for _, l := range a.live {
+		forksHere := func(r model.TimelineRecord) bool { return r.Switch == l.DivergedWAL.From }
+		if l.DivergedWAL != nil && slices.ContainsFunc(a.promotions, forksHere) {
+			all = append(all, "examine the WAL that only "+l.Instance+" had"+dismiss)
+		}
+	}
+
+	ofFormer := func(e model.Event) bool { return e.Instance == a.former }
+	kept := a.related.of("instance.kept").where(ofFormer)
+	if len(kept) > 0 && !a.events.between(kept.last().At, a.now).where(ofFormer).has(leftovers.EventDismissed) {
+		all = append(all, "check that you do not need the old data of "+a.former+dismiss)
+	}
+	return all
+}
+
+func (a *account) isLostSlot(p api.Problem) bool {
+	return len(a.promotions) > 0 && (p.Code == "slot-lost" || p.Code == "slot-gap")
+}
