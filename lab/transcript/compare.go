@@ -16,8 +16,8 @@ const (
 var (
 	// variable matches what differs between runs: a path, a rule under a heading, or a word with a digit and its unit.
 	variable = regexp.MustCompile(`\B/[\w/.@-]*\w|-{3,}|(?:\w[\w/.:@+-]*)?\d(?:[\w/.:@+-]*\w)?(?: ` + units + `\b)?`)
-	// identifier matches those that a later command may name: times, IDs of backups, and LSNs.
-	identifier = regexp.MustCompile(`^(?:[\d-]{8,}T\S+|(?:\d+@)?[\dA-F]+/[\dA-F]{5,})$`)
+	// identifier matches those that a later command may name: times, IDs of backups and leftovers, and LSNs.
+	identifier = regexp.MustCompile(`^(?:[\d-]{8,}T\S+|(?:\d+@)?[\dA-F]+/[\dA-F]{5,}|\d[\da-f]{10})$`)
 	// result matches a line that is only a number. That is the answer to a query, and must not differ.
 	result  = regexp.MustCompile(`^\d+$`)
 	escapes = regexp.MustCompile("\x1b\\[[0-9;?]*[A-Za-z]")
