@@ -180,7 +180,7 @@ func typeOf(s *manifests.JSONSchema) string {
 
 func writeProblems(p *page) {
 	p.printf("# Problem codes\n\nEach problem in `pgctl status -o json`, the REST API and the console has a code. " +
-		"Those of clusters are also in\n[metrics](../guides/monitoring.md#prometheus) and " +
+		"Those of clusters are also in\n[metrics](../guides/monitoring.md#scrape-with-prometheus) and " +
 		"[notifications](../guides/notifications.md#follow-the-problems-of-a-cluster).\n" +
 		"Match on codes: a release can add some and reword any message, but renames none.\n" +
 		"`pgctl explain CODE` prints the runbook.\n")
