@@ -26,7 +26,7 @@ const UNPROVEN = "It has not been tested yet. No damage is known.";
 
 function verdictBadge({ at = "", reason = "" }) {
   if (reason) return badge("Bad", "bad");
-  return at ? badge(`Proven ${dateTime(at)}`, "good") : h("span", { title: UNPROVEN }, badge("Unproven"));
+  return at ? badge(`Proven ${dateMinute(at)}`, "good") : h("span", { title: UNPROVEN }, badge("Unproven"));
 }
 
 const BASE_COLUMNS = [
@@ -130,7 +130,7 @@ function policy(backup, status) {
 
 function packFigure({ packs, since, unread, error }) {
   const counts = Object.entries(packs).filter(([, n]) => n).map(([state, n]) => `${n} ${state}`);
-  const reading = unread ? `${unread} files wait to be read back` : `all read back since ${dateTime(since)}`;
+  const reading = unread ? `${unread} files wait to be read back` : `all read back since ${dateMinute(since)}`;
   return figure("Backup files", counts.join(", "), error ? "reading back has failed" : reading);
 }
 
@@ -151,11 +151,11 @@ function repository(tools, columns, target, state, restoreTime, windows = []) {
     h("div.card.figures",
       figure("Restorable from", dateTime(windows[0] && windowStart(windows[0]))),
       figure("Restorable until", dateTime(windows.at(-1)?.end.time)),
-      figure("Last backup", dateTime(backups.at(-1)?.finished)),
+      figure("Last backup", dateMinute(backups.at(-1)?.finished)),
       restoreTime && figure("A restore takes", `About ${duration(Math.round(restoreTime.seconds) * 1000)}`,
         restoreTime.measured ? "as measured by drills" : "not measured yet"),
       files?.packs && packFigure(files),
-      figure("Last proven restore", verified ? dateTime(verified.finished) : "Never",
+      figure("Last proven restore", verified ? dateMinute(verified.finished) : "Never",
         verified ? `took ${duration(verified.seconds * 1000)}` : `run pgctl backup verify ${target}`)),
     list("Base backups", tools, columns, backups),
   ];
