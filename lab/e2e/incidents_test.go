@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -145,6 +146,20 @@ func dismiss(t *testing.T, cluster string, l api.Leftover) {
 	t.Helper()
 	mustRun(t, "leftovers", cluster, "--dismiss", l.ID, "--confirm", cluster)
 	awaitDeleted(t, l)
+}
+
+// dismissLeftovers deletes all that pgctl lets go, except what a later undo needs. A fault may make that fail; the
+// round then judges whether any data was harmed.
+func (r *recoveryRound) dismissLeftovers() {
+	var all api.Leftovers
+	out, _ := runCLI("", "leftovers", r.name, "-o", "json")
+	_ = json.Unmarshal([]byte(out), &all)
+	for _, l := range all.Leftovers {
+		if l.Kind != api.LeftoverReplaced {
+			_, err := runCLI("", "leftovers", r.name, "--dismiss", l.ID, "--confirm", r.name)
+			r.logf("dismissing %s: error %v", l.Description, err)
+		}
+	}
 }
 
 func TestDismissalEndsTheUndoOfARestore(t *testing.T) {

@@ -310,6 +310,7 @@ func (r *recoveryRound) reinit() {
 		r.calm()
 		r.do("", command()...)
 	}
+	r.dismissLeftovers()
 }
 
 // damage changes a page on the primary's disk, and waits until no instance has it any more.
