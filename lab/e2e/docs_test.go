@@ -49,8 +49,7 @@ func pagesWithSessions() map[string]string {
 	pages := map[string]string{}
 	for _, path := range slices.Concat(top, below) {
 		text, err := os.ReadFile(path)
-		needsLab := bytes.Contains(text, []byte("<!-- playground: lab -->"))
-		if err != nil || bytes.Contains(text, []byte("\n```console\n")) && !needsLab {
+		if err != nil || bytes.Contains(text, []byte("\n```console\n")) {
 			pages[strings.TrimSuffix(filepath.Base(path), ".md")] = path
 		}
 	}

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	adoptionGuide = "migrating.md"
+	adoptionGuide = "docs/migrating.md"
 
 	timelineQuery = "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)"
 	// replicationQuery returns the number of standbys, and whether commits wait for one.

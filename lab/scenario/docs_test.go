@@ -34,3 +34,12 @@ func (w *workstation) checkShown(page, command, output string) {
 		w.Errorf("%s: the output of %s lacks %q; UPDATE_DOCS=1 replaces it with:\n%s", page, command, missing, output)
 	}
 }
+
+// runAsShown runs a command of pgctl that a page shows in full, and checks its output.
+func (w *workstation) runAsShown(page string, args ...string) (output string) {
+	w.Helper()
+	output = w.mustRun(args...)
+	w.Log(output)
+	w.checkShown(page, strings.ReplaceAll(strings.Join(args, " "), "10.77.1.", "10.0.0."), output)
+	return output
+}
