@@ -662,6 +662,69 @@ paths:
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
+  /clusters/{name}/incidents:
+    get:
+      operationId: listIncidents
+      summary: Tell the failovers, switchovers and outages of a cluster
+      security: [{certificate: [viewer]}, {token: [viewer]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: limit, in: query, description: how many of the latest to return, schema: {type: integer}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Incidents'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+  /clusters/{name}/leftovers:
+    get:
+      operationId: listLeftovers
+      summary: List the WAL and data that pgctl has set aside
+      security: [{certificate: [viewer]}, {token: [viewer]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Leftovers'}}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+  /clusters/{name}/leftovers/{id}:
+    delete:
+      operationId: dismissLeftover
+      summary: Delete a leftover of a cluster
+      security: [{certificate: [operator]}, {token: [operator]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: id, in: path, required: true, description: 'from the list, which also says what is deleted', schema: {type: string}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
   /clusters/{name}/load:
     get:
       operationId: getLoad
@@ -1894,6 +1957,44 @@ paths:
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
+  /leftovers:
+    get:
+      operationId: listHostLeftovers
+      summary: List the leftovers that belong to no cluster
+      security: [{certificate: [admin]}, {token: [admin]}]
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Leftovers'}}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+  /leftovers/{id}:
+    delete:
+      operationId: dismissHostLeftover
+      summary: Delete a leftover of no cluster
+      security: [{certificate: [admin]}, {token: [admin]}]
+      parameters:
+        - {name: id, in: path, required: true, description: 'from the list, which also says what is deleted', schema: {type: string}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
   /load:
     get:
       operationId: getFleetLoad
@@ -2462,6 +2563,7 @@ paths:
       summary: List the health of all clusters, worst first
       security: [{certificate: [viewer]}, {token: [viewer]}]
       parameters:
+        - {name: clusters, in: query, description: false leaves only the health of the installation, schema: {type: boolean}}
         - {$ref: '#/components/parameters/index'}
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/consistent'}
@@ -3395,6 +3497,7 @@ components:
         secondRecoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`secondRecoveryWindows` are the same for its second repository.'}
         restoreTime: {$ref: '#/components/schemas/RestoreTime', description: '`restoreTime` predicts a restore of the latest data. It is omitted while no backup leads there.'}
         secondRestoreTime: {$ref: '#/components/schemas/RestoreTime', description: '`secondRestoreTime` is the same for its second repository.'}
+        nextRuns: {type: array, items: {$ref: '#/components/schemas/NextRun'}, description: 'of the backups, restore drills and scrubs that have a schedule'}
         disks: {type: array, items: {$ref: '#/components/schemas/InstanceDisk'}, description: fullest first}
         slots: {type: array, items: {$ref: '#/components/schemas/SlotStatus'}, description: 'the logical ones, by name'}
         pubSub: {type: array, items: {$ref: '#/components/schemas/PubSubReport'}, description: the declared publications and subscriptions}
@@ -4026,6 +4129,7 @@ components:
         state: {type: string, enum: [up, busy, stopped, unknown, unreachable], description: absent if no heartbeat was received}
         heartbeatAgeMs: {type: integer, description: absent if no heartbeat was received}
         diskFaults: {type: array, items: {$ref: '#/components/schemas/DiskFault'}, description: '`diskFaults` lists the disks that have stalled or failed, as the host last reported.'}
+        virtualIPs: {type: boolean, description: '`virtualIPs` is true if a pool of virtual IPs is in one of its subnets.'}
     HostLoad:
       type: object
       description: HostLoad is the number of primaries on a host before and after the moves.
@@ -4120,6 +4224,32 @@ components:
         version: {type: integer, description: 'major version of the cluster; default: the newest installed'}
         databases: {type: array, items: {type: string}, description: 'default: all'}
         skipExtensions: {type: array, items: {type: string}}
+    Incident:
+      type: object
+      description: Incident is the account of one interruption of a cluster's writes. It is derived anew for each request, so it grows as facts arrive, and loses detail as its events leave the log.
+      required: [kind, title, began, cause, wait, loss, lossReason]
+      properties:
+        kind: {type: string, enum: [failover, switchover, outage]}
+        title: {type: string, description: such as "failover from shop-0 to shop-1"}
+        began: {type: string, format: date-time, description: 'the time of the request, if no beginning is recorded'}
+        ongoing: {type: boolean}
+        cause: {type: string, description: 'what failed, or why a switchover was made'}
+        code: {type: string, description: 'the problem that the status showed, if that is known'}
+        wait: {type: string, description: 'how long clients could not commit, in words'}
+        waitMs: {type: integer, description: absent unless it has been measured to the end}
+        loss: {type: string, enum: [none, possible, unknown]}
+        lossReason: {type: string}
+        actions: {type: array, items: {type: string}, description: 'what pgctl did, in order'}
+        tasks: {type: array, items: {type: string}, description: what is left for an operator}
+        events: {type: array, items: {$ref: '#/components/schemas/Event'}, description: oldest first}
+    Incidents:
+      type: object
+      description: Incidents is the response to GET /v1/clusters/{name}/incidents.
+      required: [index, ageMs, incidents]
+      properties:
+        index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
+        ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
+        incidents: {type: array, items: {$ref: '#/components/schemas/Incident'}, description: oldest first}
     InstallationStatus:
       type: object
       description: InstallationStatus tells whether the installation could be recovered after a total loss.
@@ -4281,6 +4411,35 @@ components:
         systemID: {type: string}
         revision: {type: integer, description: store index of the last change}
         reservedTimeline: {type: integer, description: '`reservedTimeline` is the highest timeline seen on an instance without having been allocated, or zero. Such IDs come from promotions outside pgctl and are never allocated.'}
+    Leftover:
+      type: object
+      description: Leftover is something that pgctl has set aside instead of deleting it. It is also the plan for dismissing it.
+      required: [id, kind, description, directories, effect]
+      properties:
+        id: {type: string}
+        kind: {type: string, enum: [diverged-wal, orphaned-wal, reinitialized, removed, replaced, released, raft]}
+        description: {type: string}
+        directories: {type: array, items: {$ref: '#/components/schemas/LeftoverDir'}, description: what a dismissal deletes}
+        effect: {type: string, description: what is given up with them}
+        refusal: {type: string, description: why it cannot be dismissed now}
+    LeftoverDir:
+      type: object
+      description: LeftoverDir is a directory of a Leftover. Tablespaces and WAL elsewhere go with a data directory.
+      required: [host]
+      properties:
+        host: {type: string}
+        instance: {type: string}
+        path: {type: string, description: absent if the host did not answer}
+        bytes: {type: integer, description: of the files below `path`; absent if they were not counted in time}
+    Leftovers:
+      type: object
+      description: Leftovers is the response to GET /v1/clusters/{name}/leftovers and GET /v1/leftovers.
+      required: [index, ageMs, leftovers]
+      properties:
+        index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
+        ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
+        leftovers: {type: array, items: {$ref: '#/components/schemas/Leftover'}}
+        silentHosts: {type: array, items: {type: string}, description: 'they did not answer, and may have more'}
     LiveStatus:
       type: object
       description: LiveStatus is the status of an instance according to its last heartbeat.
@@ -4374,6 +4533,12 @@ components:
         time: {type: string, format: date-time, description: at which the step begins}
         cores: {type: integer}
         sessions: {type: array, items: {type: number}, description: one value for each name in series}
+        transactions: {type: number, description: '`transactions` is the mean number of commits and rollbacks per second and instance. Like the following values, it is absent if it was not measured.'}
+        connections: {type: integer, description: when they were closest to their limit}
+        maxConnections: {type: integer, description: that limit}
+        diskUsedBytes: {type: integer, description: 'of the file system with data or WAL, at its fullest'}
+        diskSizeBytes: {type: integer, description: of that file system}
+        lagBytes: {type: integer, description: the most WAL that a connected standby had yet to replay}
     LoadRow:
       type: object
       description: A LoadRow is the load of one wait event, query, user, application or database. Queries have ? in place of constants.
@@ -4632,6 +4797,14 @@ components:
         team: {type: string, description: restricts access to this team's clusters; empty means all teams}
         expires: {type: string, format: date-time}
         text: {type: string}
+    NextRun:
+      type: object
+      description: NextRun says when scheduled work is due. It begins later if other work is in its way.
+      required: [kind]
+      properties:
+        kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete, scrub, restore-object, copy, adoption, release]}
+        repository: {type: string, enum: [first, second], description: absent for a scrub}
+        at: {type: string, format: date-time, description: 'absent if it is due already, or running'}
     ObjectRestore:
       type: object
       description: ObjectRestore is the request to bring one database or table back into a running cluster.
@@ -4720,7 +4893,7 @@ components:
         path: {type: string}
         size: {type: integer, description: 'of the directory, measured every few minutes; data excludes WAL'}
         device: {type: string, description: 'block device, such as "nvme0n1p2"'}
-        total: {type: integer}
+        total: {type: integer, description: without the blocks that are reserved for root}
         free: {type: integer, description: available to PostgreSQL}
         untilFullMs: {type: integer, description: at the recent rate; absent unless free space is shrinking}
         read: {type: integer}
@@ -5576,6 +5749,7 @@ components:
         secondRecoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`secondRecoveryWindows` are the same for its second repository.'}
         restoreTime: {$ref: '#/components/schemas/RestoreTime', description: '`restoreTime` predicts a restore of the latest data. It is omitted while no backup leads there.'}
         secondRestoreTime: {$ref: '#/components/schemas/RestoreTime', description: '`secondRestoreTime` is the same for its second repository.'}
+        nextRuns: {type: array, items: {$ref: '#/components/schemas/NextRun'}, description: 'of the backups, restore drills and scrubs that have a schedule'}
         disks: {type: array, items: {$ref: '#/components/schemas/InstanceDisk'}, description: fullest first}
         slots: {type: array, items: {$ref: '#/components/schemas/SlotStatus'}, description: 'the logical ones, by name'}
         pubSub: {type: array, items: {$ref: '#/components/schemas/PubSubReport'}, description: the declared publications and subscriptions}
