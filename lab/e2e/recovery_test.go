@@ -37,8 +37,8 @@ var operationTimeout = "--timeout=" + (waitTimeout * 5 / 3).String()
 // faultLimit is how long a fault may hold up an operation. It exceeds what an operation takes that ignores the fault.
 const faultLimit = 12 * time.Second
 
-// The randomized recovery test is described in docs/internals/verification.md. This seed is short, and finds two losses that
-// pgctl once had: from a repository that vanishes during a restore, and from a target just before DROP DATABASE.
+// The randomized recovery test is described in docs/internals/verification.md. This seed is short, and finds two losses
+// that pgctl once had: from a repository that vanishes during a restore, and from a target just before DROP DATABASE.
 func TestRecoveryFixedSeed(t *testing.T) {
 	rareCase(t, "backup", 50)
 

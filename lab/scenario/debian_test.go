@@ -65,8 +65,8 @@ func (w *workstation) up(names ...string) {
 	w.mustRunSSH("up", "-f", w.write("hosts.yaml", list))
 }
 
-// TestReplaceDebian12With13 follows docs/guides/operating-system.md under writes. The indexes of shop need no operator; bank
-// has a unique one that is out of order on Debian 13. It runs with PGCTL_LAB=all or PGCTL_LAB=debian.
+// TestReplaceDebian12With13 follows docs/guides/operating-system.md under writes. The indexes of shop need no operator;
+// bank has a unique one that is out of order on Debian 13. It runs with PGCTL_LAB=all or PGCTL_LAB=debian.
 func TestReplaceDebian12With13(t *testing.T) {
 	w := newMixedLab(t, hosts.Bookworm, hosts.Trixie, hosts.Bookworm, hosts.Trixie, hosts.Bookworm, hosts.Trixie)
 	both := manifest("shop") + latvian + "---\n" + manifest("bank") + latvian

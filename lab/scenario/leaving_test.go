@@ -43,8 +43,8 @@ WantedBy=sysinit.target
 UNIT
 systemctl enable --quiet --now loop-devices`
 
-// TestLeaving follows docs/guides/leaving.md under writes, beside a cluster of Debian's tools, cuts the power, and returns.
-// It runs with PGCTL_LAB=all or PGCTL_LAB=leaving.
+// TestLeaving follows docs/guides/leaving.md under writes, beside a cluster of Debian's tools, cuts the power, and
+// returns. It runs with PGCTL_LAB=all or PGCTL_LAB=leaving.
 func TestLeaving(t *testing.T) {
 	if os.Getenv("PGCTL_LAB") != "leaving" {
 		requireFullLab(t)

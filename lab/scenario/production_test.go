@@ -21,8 +21,9 @@ import (
 	"github.com/pgctl/pgctl/lab/hosts"
 )
 
-// TestTwoFilesAndTwoCommands follows docs/getting-started/production.md, with the files on that page. Then it checks that the doctor
-// finds fault with an installation whose host list names only hosts, and that the defaults spare its cluster.
+// TestTwoFilesAndTwoCommands follows docs/getting-started/production.md, with the files on that page. Then it checks
+// that the doctor finds fault with an installation whose host list names only hosts, and that the defaults spare its
+// cluster.
 func TestTwoFilesAndTwoCommands(t *testing.T) {
 	requireFullLab(t)
 	lab, binary := startLab(t, hosts.Config{Name: labName("pgctl-prod"), Sites: []int{4}, Bare: true})

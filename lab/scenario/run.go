@@ -31,7 +31,7 @@ const (
 
 const (
 	quietTime       = 1500 * time.Millisecond // before the fault, for H3
-	recoveryTimeout = 30 * time.Second        // after healing, until the remedy is run; the guarantee of docs/guides/failover.md
+	recoveryTimeout = 30 * time.Second        // after healing, until the remedy is run; see docs/guides/failover.md
 )
 
 // Scenario is a fault and its expected outcome. Every scenario also requires that no acknowledged row is lost, that no

@@ -27,6 +27,6 @@
 // In quorum mode, durability therefore depends neither on clocks nor on reaching the old primary. In lease mode
 // replication is asynchronous, and an election waits for the old primary's lease to expire instead.
 //
-// See docs/internals/protocol.md for the full protocol. Labels such as P12 refer to PostgreSQL behaviour that is tested in
-// postgres/facts.
+// See docs/internals/protocol.md for the full protocol. Labels such as P12 refer to PostgreSQL behaviour that is tested
+// in postgres/facts.
 package ha

@@ -22,9 +22,9 @@ import (
 // strikesToBar is how often the sessions of a role are terminated for writing to a full disk before it may be barred.
 const strikesToBar = 3
 
-// spaceKeeper applies the budgets of an instance's disks; see docs/guides/disk-space.md. It has goroutines of its own, because
-// a disk can fill between two reconciliations, and because it must also work while PostgreSQL is down. They sleep while
-// there is room.
+// spaceKeeper applies the budgets of an instance's disks; see docs/guides/disk-space.md. It has goroutines of its own,
+// because a disk can fill between two reconciliations, and because it must also work while PostgreSQL is down. They
+// sleep while there is room.
 type spaceKeeper struct {
 	env
 	config   *configurator

@@ -1,6 +1,6 @@
 // Package dns gives clusters DNS names. Every daemon runs an authoritative [Server] that answers from its copy of the
-// store, and the Raft leader's [Publisher] can send the same records to an external server. docs/guides/dns.md lists the
-// records.
+// store, and the Raft leader's [Publisher] can send the same records to an external server. docs/guides/dns.md lists
+// the records.
 //
 // DNS only routes clients. A stale answer delays them but cannot lose data, because a former primary is fenced by the
 // failover protocol.

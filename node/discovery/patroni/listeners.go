@@ -1,6 +1,6 @@
 // Package patroni serves the read-only part of Patroni's REST API for each local instance, so that load balancers and
-// monitoring checks that were written for Patroni keep working. It follows Patroni 4.1; docs/guides/load-balancers.md lists
-// the differences.
+// monitoring checks that were written for Patroni keep working. It follows Patroni 4.1; docs/guides/load-balancers.md
+// lists the differences.
 package patroni
 
 import (
