@@ -81,7 +81,7 @@ export class ChartGroup {
         this.#hover?.title === title && tooltip(plot, options, hovered)),
       h("div.legend",
         readings(options, cursor === undefined ? plot.latest : plot.stepAt(cursor)),
-        plot.steps.some((step) => step.outage) && h("div.reading.outage", h("span", "PostgreSQL down"))));
+        plot.steps.some((step) => step.outage) && h("div.reading.outage", h("span", "PostgreSQL was down"))));
   }
 
   #handlers(title, plot) {
