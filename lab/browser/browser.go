@@ -85,6 +85,8 @@ func Start(t testing.TB) *Browser {
 
 	b.Call("Runtime.enable", nil, nil)
 	b.Call("Log.enable", nil, nil)
+	b.Call("Page.enable", nil, nil)
+	b.Call("Page.addScriptToEvaluateOnNewDocument", Params{"source": trackScript}, nil)
 	b.Call("Emulation.setFocusEmulationEnabled", Params{"enabled": true}, nil)
 	b.Resize(1440, 900)
 	return b
@@ -201,6 +203,27 @@ func (b *Browser) Await(format string, args ...any) {
 	}
 }
 
+// trackScript keeps the requests that have no response yet.
+const trackScript = `{
+	const send = fetch;
+	window.pendingRequests = new Set();
+	window.fetch = (...args) => {
+		const request = send(...args).finally(() => pendingRequests.delete(request));
+		pendingRequests.add(request);
+		return request;
+	};
+}`
+
+// AwaitResponses lets the page draw, and waits for the responses to its requests and to those that follow from them.
+// It gives up after a few rounds, because a page that polls may never be idle.
+func (b *Browser) AwaitResponses() {
+	b.t.Helper()
+	for range 3 {
+		b.Eval(`(await new Promise(requestAnimationFrame), await Promise.allSettled(pendingRequests),
+			await new Promise(requestAnimationFrame))`)
+	}
+}
+
 // Click waits for the element that an expression yields and clicks its center with the mouse.
 func (b *Browser) Click(format string, args ...any) {
 	b.t.Helper()
@@ -302,12 +325,32 @@ func (b *Browser) Fill(selector, text string) {
 	b.Type(text)
 }
 
-// Screenshot saves NAME.png in the directory $PGCTL_SCREENSHOTS, if that is set.
+const screenshotsEnv = "PGCTL_SCREENSHOTS"
+
+// Screenshot saves the window as NAME.png in the directory $PGCTL_SCREENSHOTS, if that is set.
 func (b *Browser) Screenshot(name string) {
 	b.t.Helper()
-	if dir := os.Getenv("PGCTL_SCREENSHOTS"); dir != "" {
-		var image struct{ Data []byte }
-		b.Call("Page.captureScreenshot", nil, &image)
-		b.check(os.WriteFile(dir+"/"+name+".png", image.Data, 0o644))
+	if os.Getenv(screenshotsEnv) != "" {
+		b.capture(name, nil)
 	}
+}
+
+// ScreenshotPage is like Screenshot, but saves the whole page in the theme "light" or "dark".
+func (b *Browser) ScreenshotPage(name, theme string) {
+	b.t.Helper()
+	if os.Getenv(screenshotsEnv) == "" {
+		return
+	}
+
+	scheme := Params{"name": "prefers-color-scheme", "value": theme}
+	b.Call("Emulation.setEmulatedMedia", Params{"features": []Params{scheme}}, nil)
+	clip := b.Eval(`{x: 0, y: 0, scale: 1, width: innerWidth, height: Math.min(document.body.scrollHeight, 3000)}`)
+	b.capture(name, Params{"clip": json.RawMessage(clip), "captureBeyondViewport": true, "optimizeForSpeed": true})
+}
+
+func (b *Browser) capture(name string, params Params) {
+	b.t.Helper()
+	var image struct{ Data []byte }
+	b.Call("Page.captureScreenshot", params, &image)
+	b.check(os.WriteFile(os.Getenv(screenshotsEnv)+"/"+name+".png", image.Data, 0o644))
 }

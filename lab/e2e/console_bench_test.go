@@ -2,6 +2,8 @@ package e2e
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -52,4 +54,25 @@ func BenchmarkConsole(b *testing.B) {
 	b.ReportMetric(clicked.Seconds()/float64(b.N), "commit-s")
 	b.ReportMetric(float64(clicked)/float64(applied), "ratio")
 	b.ReportMetric(0, "ns/op")
+}
+
+// BenchmarkPagesOfStoppedFleet opens the console of real daemons with 3 running clusters, and then with 297 stopped
+// ones besides. One machine cannot run them all; BenchmarkPagesOfSimulatedFleet gives each of them instances.
+func BenchmarkPagesOfStoppedFleet(b *testing.B) {
+	mustRun(b, "settings", "set", "team_limits", `{"acme": {"clusters": 300, "ports": 300}}`)
+	apply(b, strings.Join([]string{manifest("shop", 3), manifest("billing", 3), manifest("search", 3)}, "---\n"))
+	waitHealthy(b, "shop", 2)
+
+	const overview = `$(".instance") && $(".code pre") && $(".chart")`
+	browser.CompareFleets(b, startCLI(b, "ui", "--no-browser")(), overview, func() {
+		var stopped []string
+		for n := range 297 {
+			stopped = append(stopped, manifest(fmt.Sprint("app", n), 0))
+		}
+		for part := range slices.Chunk(stopped, 50) {
+			if out, err := runCLI(strings.Join(part, "---\n"), "apply", "-f", "-", "--yes"); err != nil {
+				b.Fatalf("apply: %v\n%s", err, out)
+			}
+		}
+	})
 }
