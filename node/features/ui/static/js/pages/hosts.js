@@ -34,7 +34,7 @@ function left(label, pick, format) {
     const total = reserved + sum(host, "left");
     if (pick(host.room).some((amounts) => amounts.left === undefined)) return muted("Not checked");
     return h("span", { title: `${format(reserved)} of ${format(total)} reserved` },
-      meter(Math.min(reserved / total, 1), reserved / total >= 0.9 ? "warn" : "info"), format(sum(host, "left")));
+      meter(Math.max(1 - reserved / total, 0), reserved / total >= 0.9 ? "warn" : "info"), format(sum(host, "left")));
   };
   return { label, value: (host) => sum(host, "left"), cell };
 }
@@ -130,7 +130,7 @@ export function hostsPage(page) {
     const disks = rows.flatMap((host) => (host.room?.disks ?? []).map((disk) => ({ ...disk, host: host.name })));
     const voters = all.filter((host) => host.server);
     return [
-      [change, advice].map((text) => text && notice("info", sentence(text))),
+      [change, advice].map((text) => text && notice("info", "pgctl's own servers", sentence(text))),
       h("div.tiles", [
         figure("Hosts up", `${number(all.filter(isUp).length)} of ${number(all.length)}`),
         figure("Data centers", number(new Set(all.map((host) => host.dataCenter)).size)),

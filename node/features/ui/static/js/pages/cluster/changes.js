@@ -73,7 +73,7 @@ export function changesTab(page, resource, actions) {
         scriptLink(op))),
     card("Destructive commits", segments("Period", PERIODS, since, choose), loaded(list, content),
       list.error?.code === "unavailable" &&
-        empty("This list is read on the primary's host. You can still restore to a new cluster under Backups.")),
+        empty("This list needs the primary's host. The Backups tab shows which times can be restored.")),
   ] : notice("warn", "Nothing can be undone without backups",
     h("a", { href: path`#/clusters/${name}/edit` }, "Set a repository"));
   return { view };

@@ -38,7 +38,7 @@ const RETURNS = [
 
 const failoverCard = ({ primary, durationMs, opened, applications }) =>
   card("After the last change of primary",
-    muted(`${primary} took over in ${duration(durationMs)} and has accepted clients since ${dateTime(opened)}`),
+    muted(`${primary} took over in ${duration(durationMs)} and opened to clients at ${dateTime(opened)}`),
     plainTable(RETURNS, applications));
 
 /** Names the first of the clients that an action locks out, or nothing if there are none. */

@@ -174,7 +174,7 @@ const isCurrent = (live) => live?.ageMs < SILENT_MS && live.state !== "unreachab
 
 function instanceStatus({ live }, cluster) {
   if (!live) return status("No heartbeat", "warn");
-  if (!isCurrent(live)) return status(`Silent for ${duration(live.ageMs)}`, "bad");
+  if (!isCurrent(live)) return status(`Unreachable for ${duration(live.ageMs)}`, "bad");
   if (live.state !== "running") return status(sentence(live.state), live.state === "failed" ? "bad" : "warn");
   if (!live.open) return status("Closed to clients", "warn");
   if (live.role === "primary" && isSubscriber(cluster)) return status("Closed until a cutover", "info");

@@ -55,7 +55,8 @@ export class HistoryRange {
 }
 
 /** Names the hosts whose part of the history is missing. */
-export const historyWarnings = (load) => h("div.stack", load.problems?.map((text) => notice("warn", sentence(text))));
+export const historyWarnings = (load) =>
+  h("div.stack", load.problems?.map((text) => notice("neutral", "The charts may have gaps", sentence(text) + ".")));
 
 function chartSeries({ from, to, stepMs, points, marks }) {
   const parseTime = (item) => ({ ...item, time: Date.parse(item.time) });
