@@ -94,6 +94,10 @@ vagrant-test: ## run power loss, watchdog, LVM and NFS on three virtual machines
 bench: ## run the benchmark NAME, or list the names (docs/benchmarks.md)
 	@scripts/bench $(NAME)
 
+.PHONY: screenshots
+screenshots: ## take the pictures in docs/images again after MINUTES (15) of load; run make test first
+	@PGCTL_SCREENSHOTS=$(CURDIR)/docs/images $(GO) test ./lab/e2e -count=1 -timeout 1h -run '^TestDocumentationImages$$'
+
 .PHONY: fuzz
 fuzz: ## run every fuzz target for FUZZTIME (10s)
 	@scripts/fuzz $(FUZZTIME)

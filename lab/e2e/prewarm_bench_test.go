@@ -73,7 +73,7 @@ func BenchmarkPrewarm(b *testing.B) {
 	b.ReportMetric(0, "ns/op")
 }
 
-func positiveFromEnv(b *testing.B, name string, byDefault int) int {
+func positiveFromEnv(b testing.TB, name string, byDefault int) int {
 	n, err := strconv.Atoi(cmp.Or(os.Getenv(name), strconv.Itoa(byDefault)))
 	if err != nil || n < 1 {
 		b.Fatal(name + " must be a positive integer")
