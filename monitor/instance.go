@@ -59,6 +59,7 @@ type instance struct {
 	statisticsAt time.Time
 	statementsAt time.Time // when pg_stat_statements was last read
 	sizedAt      time.Time
+	sizingTook   time.Duration
 
 	growth []statementGrowth // that load has not counted yet
 	load   loadCounter

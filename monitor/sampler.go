@@ -34,7 +34,8 @@ const (
 	// that it cannot keep the daemon from restarting.
 	stopWait = 500 * time.Millisecond
 
-	sizeInterval     = 5 * time.Minute
+	minSizeInterval  = 15 * time.Second
+	maxSizeInterval  = 5 * time.Minute
 	idleSizeInterval = time.Hour
 )
 
@@ -278,7 +279,7 @@ func (l *loop) measureSizes(ctx context.Context, now time.Time) {
 	var next *instance
 	for _, i := range l.instances {
 		age := now.Sub(i.sizedAt)
-		due := age > idleSizeInterval || age > sizeInterval && i.activeAt.After(i.sizedAt)
+		due := age > idleSizeInterval || age > sizeIntervalAfter(i.sizingTook) && i.activeAt.After(i.sizedAt)
 		if due && i.header.Directories[0].Path != "" && (next == nil || i.sizedAt.Before(next.sizedAt)) {
 			next = i
 		}
@@ -295,7 +296,10 @@ func (l *loop) measureSizes(ctx context.Context, now time.Time) {
 				directories[n].Size, _ = d.files.Usage(ctx, d.Path, "pg_wal") // 0 stands for unknown
 			}
 		}
+		took := time.Since(now)
+
 		return func() {
+			next.sizingTook = took
 			for n, d := range directories {
 				if current := &next.header.Directories[n]; current.Path == d.Path {
 					current.Size = d.Size
@@ -303,6 +307,11 @@ func (l *loop) measureSizes(ctx context.Context, now time.Time) {
 			}
 		}
 	})
+}
+
+// sizeIntervalAfter keeps the size of an active instance as current as a thousandth of the time allows.
+func sizeIntervalAfter(took time.Duration) time.Duration {
+	return min(max(1000*took, minSizeInterval), maxSizeInterval)
 }
 
 // record starts to save m, unless the previous moment is still being saved.
