@@ -72,6 +72,10 @@ func TestAccounts(t *testing.T) {
 		},
 		"metered failover": {[]step{failed, elected, began(104), ended(109, 9000)}, `failover.*/no heartbeat/.*9.0s/.*`},
 		"lease":            {[]step{lease, failed, elected}, `.*/unknown/.*`},
+		"rejoined": {
+			[]step{failed, elected, event(110, model.SeverityInfo, "rule.confirmed", "shop-1", "1 of [shop-2 shop-0]")},
+			`.*brought shop-0 back as a standby/`,
+		},
 		"lease back then": {
 			[]step{failed, elected, event(900, model.SeverityInfo, "mode.changed", "", "")}, `.*/unknown/.*`,
 		},

@@ -3,6 +3,7 @@ package incidents
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -24,11 +25,21 @@ func (a *account) actions() (all []string) {
 		}
 	}
 
-	rejoined := func(l api.LiveStatus) bool { return l.Instance == a.former && l.Current().Streaming }
-	if a.latest && a.successor != a.former && slices.ContainsFunc(a.live, rejoined) {
+	if a.successor != a.former && a.formerHasRejoined() {
 		all = append(all, "brought "+a.former+" back as a standby")
 	}
 	return all
+}
+
+// formerHasRejoined reports whether the former primary streams now, or has entered the sync rule.
+func (a *account) formerHasRejoined() bool {
+	streams := func(l api.LiveStatus) bool { return l.Instance == a.former && l.Current().Streaming }
+	isWaitedFor := func(e model.Event) bool {
+		_, standbys, _ := strings.Cut(strings.TrimSuffix(e.Message, "]"), "[")
+		return slices.Contains(strings.Fields(standbys), a.former)
+	}
+	return a.latest && slices.ContainsFunc(a.live, streams) ||
+		slices.ContainsFunc(a.related.of("rule.confirmed"), isWaitedFor)
 }
 
 // responseOf words an event from the time of the incident as an action, or returns "".
