@@ -49,7 +49,7 @@ func commands() []*cli.Command {
 // everyday names the commands that pgctl --help lists, at most 25. Any other appears only in pgctl help --all.
 var everyday = []string{
 	"apply", "diff", "delete",
-	"list", "show", "status", "explain", "events", "top", "logs", "operations", "ui",
+	"list", "show", "status", "explain", "history", "top", "logs", "operations", "ui",
 	"psql", "dsn", "password",
 	"switchover", "failover", "restart",
 	"backup", "changes", "restore",

@@ -47,6 +47,7 @@ func historyCommand() *cli.Command {
 				}
 				printIncident(w, i, s.Bool("events"))
 			}
+			fmt.Fprintf(w, "\nfor tables or rows that a statement has removed, see pgctl changes %s\n", args[0])
 		})
 	})
 }

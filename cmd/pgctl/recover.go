@@ -71,6 +71,7 @@ func recoverBackups(ctx context.Context, s *session, _ []string) error {
 		if err := s.print(items, func(w io.Writer) { printRestored(w, items) }); err != nil {
 			return err
 		}
+		s.progressf("once all is restored: write a new kit, create tokens again, and give clients the new CA")
 	} else if !opts.DryRun {
 		s.progressf("repeat this with --wait to follow the restores and see how far they got")
 	}

@@ -136,6 +136,7 @@ func quorumProblem(all api.Servers) string {
 func printStatus(w io.Writer, list []api.ClusterStatus) {
 	if len(list) == 0 {
 		fmt.Fprintln(w, "no clusters; create one with pgctl apply -f FILE")
+		fmt.Fprintln(w, "if these hosts replace lost ones, recover first: pgctl explain all-hosts-are-lost")
 	}
 
 	several := len(list) > 1

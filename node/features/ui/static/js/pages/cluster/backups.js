@@ -163,7 +163,8 @@ function repository(tools, columns, target, state, restoreTime, windows = []) {
 }
 
 // The first whole second of a recovery window, as in api.DescribeWindows.
-export const windowStart = ({ start }) => Math.floor(Date.parse(start.time) / 1000) * 1000 + 1000;
+export const windowStart = ({ start, end }) =>
+  Math.min(Math.floor(Date.parse(start.time) / 1000) * 1000 + 1000, Date.parse(end.time));
 
 const list = (title, tools, columns, rows) =>
   card(title, tools, rows.length ? plainTable(columns, rows.toReversed()) : empty("None yet."));

@@ -172,12 +172,13 @@ function topology(detail) {
 
 const isCurrent = (live) => live?.ageMs < SILENT_MS && live.state !== "unreachable";
 
-function instanceStatus({ live }, cluster) {
+function instanceStatus({ live }, cluster, health) {
   if (!live) return status("No heartbeat", "warn");
   if (!isCurrent(live)) return status(`Unreachable for ${duration(live.ageMs)}`, "bad");
   if (live.state !== "running") return status(sentence(live.state), live.state === "failed" ? "bad" : "warn");
   if (!live.open) return status("Closed to clients", "warn");
   if (live.role === "primary" && isSubscriber(cluster)) return status("Closed until a cutover", "info");
+  if (live.role === "primary" && health === "down") return status("Clients cannot write", "bad");
   if (live.role === "primary") return status("Accepts clients", "good");
   return live.streaming ? status("Streaming", "good") : status("Not streaming", "warn");
 }
@@ -199,7 +200,7 @@ function instanceCard({ cluster, leadership, status: health }, instance) {
       live.role && badge(role, isPrimary || leads ? "info" : "neutral"),
       instance.moveTo && badge(`moves to ${instance.moveTo}`, "warn"),
       h("span.spacer"),
-      instanceStatus(instance, cluster)),
+      instanceStatus(instance, cluster, health.health)),
     h("div.figures",
       figure("Host", instance.host),
       figure("Lag", bytes(live.lagBytes)),
