@@ -57,6 +57,7 @@ func Connect(ctx context.Context, dataDir string, p *Patroni, database string) (
 		roles = append(roles, account.Username)
 		passwords = readPassfile(owner, account.HomeDir)
 	}
+	roles = append(roles, config.AgentRole) // the only one that a server released from a playground admits by peer
 
 	failures := fmt.Errorf("cannot log in as a superuser to the server in %s", dataDir)
 	for _, l := range logins(RealPath(dataDir), string(pidFile), slices.Compact(roles), p) {
