@@ -83,7 +83,10 @@ type hostEvidence struct {
 }
 
 func (e *hostEvidence) recordLife(now, next time.Duration, answer Answer) {
-	e.aliveAt, e.due, e.answer, e.checkers = now, now+next, answer, nil
+	e.aliveAt = now
+	e.due = now + next
+	e.answer = answer
+	e.checkers = nil
 }
 
 // SetHosts names the hosts of the installation. One that is new is due to send a heartbeat. Others are
