@@ -47,6 +47,11 @@ func newSmallDisk(t *testing.T) (*fixture, *testInstance) {
 	_, err = conn.Exec(b.ctx, `set synchronous_commit = local; create role app login password 'app';
 		create table public.t as select 'first' as text; alter table public.t owner to app`)
 	b.must(errors.Join(err, conn.Close(b.ctx)))
+	t.Cleanup(func() {
+		if log, _ := s.pg.Files().ReadFile(s.pg.ServerLog()); t.Failed() {
+			t.Logf("the server log:\n%s", log)
+		}
+	})
 
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait) // b.ctx ends first
@@ -148,7 +153,8 @@ func TestWriterThatIgnoresRefusalIsTerminated(t *testing.T) {
 		t.Fatalf("the insert ended with %v", err)
 	}
 
-	b.must(b.asApp("select from t", overrideRefusal, "truncate t"))
+	// A scan of the aborted rows would set their hint bits, and so write each of their pages to the WAL.
+	b.must(b.asApp("select from t limit 1", overrideRefusal, "truncate t"))
 	b.awaitWrites(true)
 	if o := s.Observe(b.ctx); o.State != ha.Running {
 		t.Errorf("state = %s", o.State)
