@@ -83,8 +83,14 @@ func (m *meter) countDisk(ctx context.Context, key service.Key) (time.Duration, 
 	places := m.placesByDisk()[device(id)]
 	m.mu.Unlock()
 
+	var hosted []string
+	for key := range instanceKeys(m.env.Store.State(), m.env.Config.Name, model.DesiredRunning, model.DesiredStopped) {
+		hosted = append(hosted, key.Instance)
+	}
+
 	began := clock.SinceBoot()
 	for _, p := range places {
+		p.hosted = hosted
 		usage.Uses = append(usage.Uses, m.explainWAL(ctx, p, p.countFiles(ctx, places))...)
 	}
 	usage = withRemainder(usage)
@@ -138,7 +144,7 @@ func (p place) countFiles(ctx context.Context, all []place) (uses []model.DiskUs
 func (p place) useOf(path string) model.DiskUse {
 	top, rest, _ := strings.Cut(path, "/")
 	if p.pg == nil {
-		return model.DiskUse{Kind: p.useInPool(top, rest)}
+		return p.useInPool(top, rest)
 	}
 
 	use := model.DiskUse{Instance: p.pg.Name}
@@ -167,19 +173,24 @@ func (p place) useOf(path string) model.DiskUse {
 	return use
 }
 
-func (p place) useInPool(top, rest string) model.UseKind {
+// useInPool is useOf for a pool. An instance becomes a place of its own once the meter has located it, which is later
+// than the first count after a restart of the daemon.
+func (p place) useInPool(top, rest string) model.DiskUse {
 	holdsInstances := top == "instances" || top == "wal"
+	name, _, _ := strings.Cut(rest, "/")
 	switch {
 	case p.kind == volumesPlace:
-		return model.UseVolumes
+		return model.DiskUse{Kind: model.UseVolumes}
 	case holdsInstances && strings.HasPrefix(rest, reserve.Name):
-		return model.UseReserve
-	case holdsInstances: // those that the host still has are places of their own
-		return model.UseSetAside
+		return model.DiskUse{Kind: model.UseReserve}
+	case holdsInstances && slices.Contains(p.hosted, name):
+		return model.DiskUse{Kind: model.UseData, Instance: name}
+	case holdsInstances:
+		return model.DiskUse{Kind: model.UseSetAside}
 	case p.pool == "" && slices.Contains(stateDirs, top):
-		return model.UseState
+		return model.DiskUse{Kind: model.UseState}
 	}
-	return model.UseForeign
+	return model.DiskUse{Kind: model.UseForeign}
 }
 
 // explainWAL splits off the part of an instance's WAL that something retains.

@@ -39,6 +39,7 @@ func TestEveryFileCountsOnce(t *testing.T) {
 		current + "scratch/pgdata/pg_wal/segment":        model.UseJobs,
 		"instances/shop-0/bbbbbbbb.replaced/pgdata/file": model.UseSetAside,
 		"instances/moved-0/cccccccc/pgdata/file":         model.UseSetAside,
+		"instances/unlocated-0/dddddddd/pgdata/file":     model.UseData,
 		"instances/.reserve/0":                           model.UseReserve,
 		"wal/shop-0/aaaaaaaa/segment":                    model.UseWAL,
 		"space/PG_15_1/5/16384":                          model.UseData,
@@ -54,14 +55,14 @@ func TestEveryFileCountsOnce(t *testing.T) {
 
 	pg := &control.Instance{Options: control.Options{Name: "shop-0", Incarnation: "aaaaaaaa"}}
 	places := []place{
-		{kind: poolPlace, path: root},
+		{kind: poolPlace, path: root, hosted: []string{"shop-0", "unlocated-0"}},
 		{kind: dataPlace, path: root + "/instances/shop-0", pg: pg},
 		{kind: walPlace, path: root + "/wal/shop-0", pg: pg},
 		{kind: tablespacePlace, path: root + "/space/PG_15_1", pg: pg},
 	}
 	id, err := deviceOf(userfs.Own, root)
 	must(t, err)
-	usage := model.DiskUsage{SizeBytes: 14*mib + mib/2}
+	usage := model.DiskUsage{SizeBytes: 15*mib + mib/2}
 	for _, p := range places {
 		p.files = userfs.Own
 		p.device = id

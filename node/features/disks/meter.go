@@ -54,6 +54,7 @@ type place struct {
 	device device
 
 	pool   string            // of a poolPlace
+	hosted []string          // of a poolPlace: the names of the host's instances
 	pg     *control.Instance // nil for a pool
 	volume model.VolumeKind  // set if it is on a volume
 	thin   bool              // it belongs to a thin clone
