@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -37,6 +38,10 @@ type Live struct {
 
 	mu    sync.Mutex
 	cache map[string]*liveCacheEntry // by cluster; "" for queries about hosts
+
+	// silentUntil is the time since boot until which no server is asked, because none has responded. Otherwise a list
+	// of clusters would wait for liveTimeout once for each.
+	silentUntil atomic.Int64
 }
 
 type liveResponse struct {
@@ -100,6 +105,10 @@ func (l *Live) cached(cluster string) liveResponse {
 
 // queryServers calls all servers concurrently, so that a dead one costs no time, and returns the first response.
 func (l *Live) queryServers(cluster string) liveResponse {
+	if clock.SinceBoot() < time.Duration(l.silentUntil.Load()) {
+		return liveResponse{}
+	}
+
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, cancel := context.WithTimeout(context.Background(), liveTimeout)
@@ -126,6 +135,7 @@ func (l *Live) queryServers(cluster string) liveResponse {
 	case response := <-responses:
 		return response
 	case <-ctx.Done():
+		l.silentUntil.Store(int64(clock.SinceBoot() + liveCacheTTL))
 		return liveResponse{}
 	}
 }
