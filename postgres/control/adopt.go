@@ -23,8 +23,9 @@ func (i *Instance) MoveIn(ctx context.Context, owner *model.FormerOwner, m model
 		if err := errors.Join(i.checkStopped(ctx, owner, m), i.EnsureDirs()); err != nil {
 			return false, err
 		}
-		if err := userfs.Own.Rename(m.DataDir, i.PGData()); err != nil {
-			return false, err
+		rename := func(from string) error { return userfs.Own.Rename(from, i.PGData()) }
+		if err := userfs.PinRealPath(m.DataDir, rename); err != nil {
+			return false, fmt.Errorf("move %s: %w", m.DataDir, err)
 		}
 	}
 	if err := userfs.Own.SyncDirs(i.Dir(), filepath.Dir(m.DataDir)); err != nil {

@@ -51,7 +51,11 @@ func openStepwise(path string, flags int, mode uint32) (fd int, err error) {
 	if err != nil {
 		return -1, err
 	}
+	return openWithoutLinks(path, flags, mode)
+}
 
+// openWithoutLinks opens an absolute path, and fails if any of its components is a symbolic link.
+func openWithoutLinks(path string, flags int, mode uint32) (fd int, err error) {
 	const search = unix.O_PATH | unix.O_DIRECTORY | unix.O_NOFOLLOW | unix.O_CLOEXEC
 	dir, err := unix.Open("/", search, 0)
 	if err != nil {

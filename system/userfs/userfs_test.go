@@ -285,3 +285,18 @@ func BenchmarkStat(b *testing.B) {
 		})
 	}
 }
+
+func TestPinRealPath(t *testing.T) {
+	root := t.TempDir()
+	must(t, errors.Join(os.Mkdir(root+"/15", 0o700), os.Mkdir(root+"/other", 0o700)))
+
+	must(t, PinRealPath(root+"/15/main", func(pinned string) error {
+		return errors.Join(os.Rename(root+"/15", root+"/moved"), os.Symlink("other", root+"/15"), os.Mkdir(pinned, 0o700))
+	}))
+	if !Own.Exists(root + "/moved/main") {
+		t.Error("a link has redirected the pinned name")
+	}
+	if PinRealPath(root+"/15/main", func(string) error { return nil }) == nil {
+		t.Error("a path through a link was accepted")
+	}
+}

@@ -4,6 +4,10 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"path/filepath"
+	"strconv"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/internal/durable"
 )
@@ -65,4 +69,15 @@ func (f Files) SyncDirs(dirs ...string) error {
 		}
 	}
 	return nil
+}
+
+// PinRealPath calls use with a name for an absolute path that nobody can redirect. It is for what only root can do
+// below a user's directory. use must not follow a link at that name. It fails if a parent of path is a symbolic link.
+func PinRealPath(path string, use func(pinned string) error) error {
+	dir, err := openWithoutLinks(filepath.Dir(path), unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return &fs.PathError{Op: "open without following links", Path: filepath.Dir(path), Err: err}
+	}
+	defer func() { _ = unix.Close(dir) }() // only a handle
+	return use("/proc/self/fd/" + strconv.Itoa(dir) + "/" + filepath.Base(path))
 }

@@ -61,6 +61,10 @@ func (j *job) checkReturn(ctx context.Context) error {
 
 // checkRename fails unless a rename can put the data at its former path. That replaces only an empty directory.
 func (j *job) checkRename() error {
+	if err := userfs.PinRealPath(j.self.DataDir, func(string) error { return nil }); err != nil {
+		return fmt.Errorf("%w; restore that directory, or use --plain", err)
+	}
+
 	entries, err := userfs.Own.ReadDir(j.self.DataDir)
 	if len(entries) > 0 || err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%s is in use again; move it away", j.self.DataDir)
@@ -91,7 +95,8 @@ func (j *job) moveOut(context.Context) error {
 			return fmt.Errorf("PostgreSQL is still running in %s", j.record.PGData)
 		}
 		//nolint:forbidigo // only root can move it out, and userfs refuses to replace an empty directory
-		if err := syscall.Rename(j.record.PGData, j.self.DataDir); err != nil {
+		rename := func(to string) error { return syscall.Rename(j.record.PGData, to) }
+		if err := userfs.PinRealPath(j.self.DataDir, rename); err != nil {
 			return fmt.Errorf("rename %s to %s: %w", j.record.PGData, j.self.DataDir, err)
 		}
 	}
