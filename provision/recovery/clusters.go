@@ -16,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
+	"github.com/pgctl/pgctl/postgres/config"
 )
 
 // addClusters restores the history of every name and team, and then the clusters.
@@ -202,13 +203,24 @@ func (r *recovery) createCluster(
 
 	kept, changes := r.network.predict(saved.Addresses, c.Spec)
 	item.virtualIPs = kept
-	item.Notes = slices.Concat(item.Notes, changes, r.differences(c, series))
+	item.Notes = slices.Concat(item.Notes, changes, r.differences(c, series), changedPasswords(saved))
 	if !r.DryRun {
 		created, err := r.api.Cluster(ctx, c.Name, client.ReadOptions{Consistent: true})
 		item.Notes = append(item.Notes, changedPorts(saved.Addresses, &created.Cluster)...)
 		return err
 	}
 	return nil
+}
+
+// changedPasswords returns a note if the superuser gets a new password. That of an adopted or imported cluster was
+// never known to pgctl.
+func changedPasswords(saved SavedCluster) []string {
+	for _, s := range saved.Passwords {
+		if string(s.Data[model.UsernameKey]) == config.DefaultSuperuser {
+			return nil
+		}
+	}
+	return []string{"role postgres gets a new password, because the snapshot has none; pgctl password shows it"}
 }
 
 // differences describes what else is not as it was in a recovered cluster.
