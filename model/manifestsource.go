@@ -68,7 +68,8 @@ func (c *Cluster) CheckManifestSource(from ManifestSource, takeOver bool) error 
 		return e.WithHint("to take it over, run pgctl sync run %s --take-over", name)
 	}
 	if from == Manual {
-		return e.WithHint("make the change there, or use --take-over to manage the cluster manually from now on")
+		return e.WithHint("make the change there, or use --take-over to manage the cluster manually from now on; " +
+			"pgctl apply --keep-source makes one change and leaves it there")
 	}
 	return e
 }

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 )
@@ -111,7 +113,7 @@ func (n *Node) requestRestart(ctx context.Context, m MaintenanceRequest) error {
 		Cluster:  m.Cluster,
 		Instance: m.Instance,
 		Kind:     "restart.requested",
-		Message:  fmt.Sprintf("restart of %d instances requested (%s)", len(put), kind),
+		Message:  fmt.Sprintf("restart of %s requested (%s)", english.Plural(len(put), "instance", ""), kind),
 	}})
 	if err != nil || !m.Now {
 		return err
@@ -138,7 +140,7 @@ func (n *Node) cancelRestarts(
 		Severity: model.SeverityInfo,
 		Cluster:  cluster,
 		Kind:     "restart.cancelled",
-		Message:  fmt.Sprintf("restart of %d instances was canceled", len(put)),
+		Message:  fmt.Sprintf("restart of %s was canceled", english.Plural(len(put), "instance", "")),
 	}})
 }
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/api"
@@ -76,7 +77,7 @@ func printDetail(w io.Writer, d api.ClusterDetail) {
 		fmt.Fprintf(w, "OS user\t%s\n", c.Status.OSUser.Name())
 	}
 	printServices(w, &c)
-	fmt.Fprintf(w, "spec\t%d instances, revision %d\n", c.Spec.Instances, c.Revision)
+	fmt.Fprintf(w, "spec\t%s, revision %d\n", english.Plural(c.Spec.Instances, "instance", ""), c.Revision)
 	if c.Deleted != nil {
 		fmt.Fprintf(w, "deleted\t%s, data is kept for %s\n", c.Deleted.At.UTC().Format(time.RFC3339), c.Deleted.Keep)
 	}

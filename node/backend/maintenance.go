@@ -73,6 +73,10 @@ func (h *handlers) requestMaintenance(w http.ResponseWriter, r *http.Request, re
 			text += "; it " + wait.Message
 		}
 	}
+	if req.At != nil {
+		text += " for " + req.At.UTC().Format(time.RFC3339)
+	}
+
 	state := h.Store.State()
 	return writeStarted(w, state.Index(), text, operationFor(state, c.Name, req, view.Meta.Index))
 }

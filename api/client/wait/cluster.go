@@ -137,6 +137,9 @@ func (w Waiter) Drained(ctx context.Context, host string, index uint64) error {
 		}
 
 		done := all.Index >= index && len(remaining) == 0
+		if done {
+			w.Progress("%s is drained", host)
+		}
 		if done && len(deleted) > 0 {
 			w.Progress("%s retains data of deleted clusters: %s (remove it with pgctl delete NAME --keep 0s)",
 				host, strings.Join(deleted, ", "))

@@ -139,6 +139,9 @@ func (v *view) checkHosts() api.Check {
 			return fail("the hosts run different versions of pgctl", "run pgctl upgrade")
 		}
 	}
+	if len(v.hosts) == 1 {
+		return pass("the only host responds")
+	}
 	return pass("%d hosts respond, and run the same version of pgctl", len(v.hosts))
 }
 
