@@ -49,6 +49,7 @@ func TestAdoptionOfUnfitCluster(t *testing.T) {
 	for _, step := range []model.TransferStep{model.StepPrepare, model.StepDisable} {
 		p.part("Patroni fails over at "+string(step), func(p *patroniLab) { p.failOverDuringAdoption(step) })
 	}
+	p.part("Patroni demotes as it exits", (*patroniLab).demoteDuringStop)
 }
 
 func (p *patroniLab) wantRefusal(running []hosts.Host, reason string) {
@@ -72,6 +73,26 @@ func (p *patroniLab) failOverDuringAdoption(step model.TransferStep) {
 	p.inPlace(p.release)
 }
 
+// demoteDuringStop forces one outcome of that race: Patroni 3.0.2, stopped in the middle of a demotion, starts the
+// former primary as a standby seconds after its shutdown.
+func (p *patroniLab) demoteDuringStop() {
+	const dir = "/run/systemd/system/patroni@15-shop.service.d"
+	const once = "[Service]\nExecStopPost=-+setpriv --reuid postgres --regid postgres --init-groups " +
+		"sh -c 'mkdir /tmp/demoted && cd " + patroniDataDir +
+		" && while [ -e postmaster.pid ]; do sleep 1; done && sleep 2 && touch standby.signal" +
+		" && /usr/lib/postgresql/15/bin/pg_ctl start -D /etc/postgresql/15/shop -l /tmp/demoted/log'"
+	leader := p.awaitPatroni().leader.host
+	p.on(leader, "sh", "-c", `mkdir -p $0 && echo "$1" >$0/demote.conf && systemctl daemon-reload`, dir, once)
+
+	p.underWrites(proxyAddress, func() {
+		err := p.attempt(p.adoptCommand("--yes"))
+		if err == nil || !strings.Contains(err.Error(), "demoted or restarted") {
+			p.Errorf("want the adoption to be given up, got %v", err)
+		}
+	})
+	p.wantPatroni()
+}
+
 // TestAdoptionWithPowerLoss cuts the power of a host in each step of an adoption and of a release.
 func TestAdoptionWithPowerLoss(t *testing.T) {
 	requireAdoptionLab(t)
@@ -91,7 +112,12 @@ func (p *patroniLab) losePowerInEachStep(choose func(*patroniLab) hosts.Host) {
 		out := releaseSteps[i%len(releaseSteps)]
 		p.part(fmt.Sprintf("%s and %s", in, out), func(p *patroniLab) {
 			victim := choose(p)
+			primary := p.primary().Name
 			p.adoptDespite(in, func() { p.powerCycle(victim) })
+			if now := p.primary().Name; victim.Name != primary && now != primary {
+				p.Errorf("the loss of a standby has moved the primary from %s to %s", primary, now)
+			}
+
 			victim = choose(p)
 			p.releaseDespite(out, func() { p.powerCycle(victim) })
 		})

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/errgroup"
@@ -16,6 +17,9 @@ import (
 	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/netif"
 )
+
+// headStart is how long the standbys of a failed adoption wait for the primary to run again.
+const headStart = 20 * time.Second
 
 const hasAgentRoleSQL = "select exists (select from pg_roles where rolname = '" + config.AgentRole + "')"
 
@@ -144,8 +148,20 @@ func (j *job) stopPrimary(ctx context.Context) error {
 	var both errgroup.Group
 	both.Go(func() error { return j.stopUnits(ctx) })
 	both.Go(func() error { return j.awaitShutdown(ctx) })
+	if err := both.Wait(); err != nil {
+		return err
+	}
+
+	// Patroni completes a demotion before it exits, and so can start the server again after the shutdown.
+	if j.isRunning() || j.hasStandbySignal() {
+		return errors.New("the primary was demoted or restarted while it was being stopped")
+	}
 	j.result.HasPrimary = true
-	return both.Wait()
+	return nil
+}
+
+func (j *job) hasStandbySignal() bool {
+	return j.files().Exists(filepath.Join(j.self.DataDir, "standby.signal"))
 }
 
 // stopStandby stops a standby once it has replayed the primary's shutdown checkpoint.
@@ -181,10 +197,45 @@ func (j *job) stopUnits(ctx context.Context) error {
 	return err
 }
 
-// revert starts what ran before. It leaves a member of Patroni stopped: only Patroni knows whether that may still be
-// the primary, and starts it once it is resumed.
+// revert gives the primary's Patroni a head start. Otherwise a standby that lacks the last WAL could win the leader
+// race.
 func (j *job) revert(ctx context.Context) error {
-	j.result.HasPrimary = !j.files().Exists(filepath.Join(j.self.DataDir, "standby.signal"))
+	isStandby := j.hasStandbySignal()
+	j.result.HasPrimary = !isStandby
+
+	switch {
+	case j.record.Patroni == nil:
+	case isStandby && j.transfer.PrimaryFound: // it starts in the next step, which waits for no silent host
+		return nil
+	case !isStandby && j.isPrimary && !j.isRunning():
+		return j.revertStoppedPrimary(ctx)
+	}
+	return j.startFormer(ctx)
+}
+
+// revertStoppedPrimary resumes Patroni before it starts it. A paused one gives up the leader key of a stopped server.
+func (j *job) revertStoppedPrimary(ctx context.Context) error {
+	if err := j.setPaused(ctx, false); err != nil {
+		return err
+	}
+	if err := j.startFormer(ctx); err != nil {
+		return err
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, headStart)
+	defer cancel()
+	_ = await(ctx, "Patroni to promote", func() error { // it may choose another member
+		if j.isRunning() && !j.hasStandbySignal() {
+			return nil
+		}
+		return errNotYet
+	})
+	return nil
+}
+
+// startFormer starts what ran before. It leaves a member of Patroni stopped: only Patroni knows whether that may still
+// be the primary, and starts it once it is resumed.
+func (j *job) startFormer(ctx context.Context) error {
 	if j.record.Files == nil { // nothing has been changed
 		return nil
 	}
@@ -208,7 +259,7 @@ func (j *job) startUnits(ctx context.Context) error {
 
 // resumeReverted ends a failed adoption. A host that was down gets here without having reverted.
 func (j *job) resumeReverted(ctx context.Context) error {
-	if err := j.revert(ctx); err != nil {
+	if err := j.startFormer(ctx); err != nil {
 		return err
 	}
 	if j.record.Patroni != nil {
