@@ -42,6 +42,7 @@ const (
 	IncidentFailover   IncidentKind = "failover"   // another instance has replaced a failed primary
 	IncidentSwitchover IncidentKind = "switchover" // a running primary was asked to hand over
 	IncidentOutage     IncidentKind = "outage"     // no other instance has become the primary
+	IncidentRecovery   IncidentKind = "recovery"   // the cluster was created again from its backups
 )
 
 // DataLoss tells whether an Incident has cost acknowledged commits.

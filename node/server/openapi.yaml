@@ -4229,7 +4229,7 @@ components:
       description: Incident is the account of one interruption of a cluster's writes. It is derived anew for each request, so it grows as facts arrive, and loses detail as its events leave the log.
       required: [kind, title, began, cause, wait, loss, lossReason]
       properties:
-        kind: {type: string, enum: [failover, switchover, outage]}
+        kind: {type: string, enum: [failover, switchover, outage, recovery]}
         title: {type: string, description: such as "failover from shop-0 to shop-1"}
         began: {type: string, format: date-time, description: 'the time of the request, if no beginning is recorded'}
         ongoing: {type: boolean}

@@ -39,6 +39,9 @@ func (f *facts) incidents(limit int) []api.Incident {
 	periods = periods[max(0, len(periods)-limit):]
 
 	all := []api.Incident{}
+	if i, ok := f.recovery(); ok && len(periods) < limit {
+		all = append(all, i)
+	}
 	for n, p := range periods {
 		a := account{facts: f, period: p, latest: n == len(periods)-1}
 		until := p.to.Add(aftermath)
@@ -135,6 +138,7 @@ func (a *account) cause() string {
 		case slices.Contains(electionStarts, e.Kind), a.isFaultOfPrimary(e):
 			causes = append(causes, text)
 		case e.Kind == model.EventOutageBegan && n == 0: // otherwise it is an effect
+			text = strings.ReplaceAll(text, "s ago", "s earlier") // it quotes the status of that time
 			causes = append(causes, strings.TrimPrefix(text, string(e.Code)+": new clients cannot commit: "))
 		}
 	}

@@ -51,6 +51,14 @@ func diverged(severity model.Severity, d model.DivergedWAL) step {
 	return event(5000, severity, "wal.diverged", "shop-0", "lacks: "+d.String())
 }
 
+func createdFrom(source string) step {
+	return func(f *facts) {
+		f.status.Name = "shop"
+		warning(1, "cluster.bootstrap", "shop-0", "")(f)
+		warning(2, "backup.restored", "shop-0", "restored backup B of "+source+" up to 0/30")(f)
+	}
+}
+
 func TestAccounts(t *testing.T) {
 	failed := warning(100, "primary.failed", "shop-0", "no heartbeat; starting an election")
 	elected := promoted("shop-1 has the most WAL")
@@ -79,23 +87,26 @@ func TestAccounts(t *testing.T) {
 		"lease back then": {
 			[]step{failed, elected, event(900, model.SeverityInfo, "mode.changed", "", "")}, `.*/unknown/.*`,
 		},
-		"lease since":      {[]step{lease, failed, elected, warning(900, "mode.changed", "", "")}, `.*/none/.*`},
-		"late commits":     {[]step{lease, failed, elected, diverged(model.SeverityWarning, fork)}, `.*/possible/.*`},
-		"no late commits":  {[]step{lease, failed, elected, diverged(model.SeverityInfo, fork)}, `.*/none/.*`},
-		"partly examined":  {[]step{lease, failed, elected, diverged(model.SeverityInfo, partial)}, `.*/unknown/.*`},
-		"forced":           {[]step{failed, promoted(model.ReasonDataLossAccepted)}, `.*/possible/.*`},
-		"unprotected":      {[]step{warning(5, "commits.unprotected", "", ""), failed, elected}, `.*/possible/.*`},
-		"canceled":         {[]step{warning(90, "commits.cancelled", "", ""), failed, elected}, `.*/possible/.*`},
-		"events are gone":  {[]step{elected, func(f *facts) { f.events = nil }}, `failover.*/unknown: .*1.5s/unknown/.*`},
-		"false alarm":      {[]step{failed, warning(101, "primary.resumed", "shop-0", "")}, `outage .*/none/.*kept shop-0.*`},
-		"crash":            {[]step{warning(9, "instance.crashed", "shop-0", "kill")}, `crash.*/kill/.*not measured.*`},
-		"crash of standby": {[]step{warning(9, "instance.crashed", "shop-1", "kill")}, ``},
-		"full disk":        {[]step{full, began(105), ended(161, 60_000)}, `outage .*/no space/.*1m0s/none/refused.*`},
-		"short outage":     {[]step{ended(50, 3000)}, `outage .*/Too few standbys.*3.0s/none//`},
-		"end is missing":   {[]step{began(20), ended(500, 3000)}, `.*at least 5.0s.*/unknown//\n.*3.0s/none//`},
-		"going on":         {[]step{began(8945), down}, `outage/commits are blocked/.*1m0s/unknown//.*start a server`},
-		"without a quorum": {[]step{failed, elected, down}, `failover.*/\noutage/no quorum/.*not recorded/unknown/.*`},
-		"restored":         {[]step{failed, warning(300, "restore.replaced", "", "")}, `.*/unknown/.*`},
+		"lease since":       {[]step{lease, failed, elected, warning(900, "mode.changed", "", "")}, `.*/none/.*`},
+		"late commits":      {[]step{lease, failed, elected, diverged(model.SeverityWarning, fork)}, `.*/possible/.*`},
+		"no late commits":   {[]step{lease, failed, elected, diverged(model.SeverityInfo, fork)}, `.*/none/.*`},
+		"partly examined":   {[]step{lease, failed, elected, diverged(model.SeverityInfo, partial)}, `.*/unknown/.*`},
+		"forced":            {[]step{failed, promoted(model.ReasonDataLossAccepted)}, `.*/possible/.*`},
+		"unprotected":       {[]step{warning(5, "commits.unprotected", "", ""), failed, elected}, `.*/possible/.*`},
+		"canceled":          {[]step{warning(90, "commits.cancelled", "", ""), failed, elected}, `.*/possible/.*`},
+		"events are gone":   {[]step{elected, func(f *facts) { f.events = nil }}, `failover.*/unknown: .*1.5s/unknown/.*`},
+		"false alarm":       {[]step{failed, warning(101, "primary.resumed", "shop-0", "")}, `outage .*/none/.*kept shop-0.*`},
+		"crash":             {[]step{warning(9, "instance.crashed", "shop-0", "kill")}, `crash.*/kill/.*not measured.*`},
+		"crash of standby":  {[]step{warning(9, "instance.crashed", "shop-1", "kill")}, ``},
+		"full disk":         {[]step{full, began(105), ended(161, 60_000)}, `outage .*/no space/.*1m0s/none/refused.*`},
+		"short outage":      {[]step{ended(50, 3000)}, `outage .*/Too few standbys.*3.0s/none//`},
+		"end is missing":    {[]step{began(20), ended(500, 3000)}, `.*at least 5.0s.*/unknown//\n.*3.0s/none//`},
+		"going on":          {[]step{began(8945), down}, `outage/commits are blocked/.*1m0s/unknown//.*start a server`},
+		"without a quorum":  {[]step{failed, elected, down}, `failover.*/\noutage/no quorum/.*not recorded/unknown/.*`},
+		"restored":          {[]step{failed, warning(300, "restore.replaced", "", "")}, `.*/unknown/.*`},
+		"recovered":         {[]step{createdFrom("shop"), failed, elected}, `recovery from backups/.*/possible/.*\nfailover.*`},
+		"cloned":            {[]step{createdFrom("other")}, ``},
+		"restored in place": {[]step{warning(0, "restore.requested", "", ""), createdFrom("shop")}, ``},
 		"switchover": {
 			[]step{lease, warning(100, "switchover.started", "shop-0", "asked"), promoted(model.ReasonCleanShutdown)},
 			`switchover from shop-0 to shop-1/asked/.*/none/.*`,

@@ -58,8 +58,8 @@ func (a *account) lossByFailover() (api.DataLoss, string) {
 		e := unprotected.last()
 		return api.DataLossPossible, "pgctl had warned on " + e.At.UTC().Format(time.DateOnly) + " that " + e.Message
 	case hasCommits:
-		return api.DataLossPossible, "only of commits that did not wait for a standby; " + a.successor +
-			" has all others, but WAL has been found that it lacks"
+		return api.DataLossPossible, "only for sessions that had lowered synchronous_commit; " + a.successor +
+			" has every other acknowledged commit"
 	}
 	return api.DataLossNone, a.successor + " has every commit that waited for a standby"
 }

@@ -1,0 +1,32 @@
+package incidents
+
+import (
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+)
+
+// recovery returns an incident if the cluster was created from the backups of an earlier one of its name, as after the
+// loss of the installation. The events of that loss went with it, so the account begins with the restore.
+func (f *facts) recovery() (api.Incident, bool) {
+	creation := f.events.of("cluster.bootstrap", "backup.restored", "cluster.created", "restore.requested")
+	if len(creation) < 2 || creation[0].Kind != "cluster.bootstrap" || creation[1].Kind != "backup.restored" {
+		return api.Incident{}, false
+	}
+
+	restored := creation[1]
+	_, end, isNamesake := strings.Cut(restored.Message, " of "+f.status.Name+" up to ")
+	return api.Incident{
+		Kind:       api.IncidentRecovery,
+		Title:      "recovery from backups",
+		Began:      creation[0].At.Round(time.Millisecond),
+		Cause:      "the former cluster " + f.status.Name + " was lost or purged, together with its events",
+		Wait:       "wait not measured; the time of the loss is not recorded",
+		Loss:       api.DataLossPossible,
+		LossReason: "the data ends at " + end,
+		Actions:    []string{restored.Message},
+		Tasks:      []string{"if applications wrote after that point, repeat their work"},
+		Events:     creation[:2],
+	}, isNamesake
+}
