@@ -10,10 +10,10 @@ import (
 	"github.com/pgctl/pgctl/api/client"
 )
 
-// holdCopies makes the jobs of the running daemon record their PIDs and wait for /mnt/release before they begin.
+// holdCopies makes the copies of standbys record their PIDs and wait for /mnt/release before they begin.
 const holdCopies = `cd /usr/bin && cp pgctl pgctl.real && rm pgctl && cat >pgctl <<'END'
 #!/bin/sh
-if [ "$2" = job ]; then
+if [ "$2" = copy-standby ]; then
 	echo $$ >>/mnt/copies
 	until [ -e /mnt/release ]; do sleep 0.2; done
 fi
