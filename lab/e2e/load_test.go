@@ -124,6 +124,9 @@ func TestLoadHistoryThroughUpgradeAndHostLoss(t *testing.T) {
 		startCommand(t, exec.Command("pgbench", "--time=600", "--no-vacuum", "-f", script, dsn(t, cluster)))
 		from = nextMinute()
 		to = nextMinute()
+		if _, row := read(from, to); row.Calls == 0 { // the first reading of a new server yields none
+			to = nextMinute()
+		}
 		eventually(t, "the minute is saved with its calls", func() (bool, string) {
 			out, row := read(from, to)
 			return row.Calls > 0, toJSON(out)
