@@ -8,7 +8,10 @@ import (
 	"github.com/pgctl/pgctl/lab/transcript"
 )
 
-const productionPage = "docs/getting-started/production.md"
+const (
+	productionPage = "docs/getting-started/production.md"
+	installPage    = "docs/getting-started/install.md"
+)
 
 // checkShown compares output with the text block that follows the sh block of command on a page. It is TestDocs for
 // commands that need real hosts, and likewise replaces an outdated block if UPDATE_DOCS is set.

@@ -44,7 +44,8 @@ func TestJourney(t *testing.T) {
 	w.shellAll("true") // records the host keys
 	start := time.Now()
 	w.mustRunSSH("up", "-f", list, "--binary", older)
-	w.mustRunSSH("host", "add", addressOf("h6"), "--dc", "c", "--binary", older)
+	added := w.mustRunSSH("host", "add", addressOf("h6"), "--dc", "c", "--binary", older)
+	w.checkShown("docs/guides/hosts.md", "pgctl host add admin@10.0.1.14 --dc fra1 --label disk=nvme", added)
 	w.mustRun("apply", "-f", w.write("shop.yaml", manifest("shop")), "--wait")
 	t.Logf("from six bare hosts to a cluster in %.1f s", time.Since(start).Seconds())
 	w.testUpgrade()
@@ -212,7 +213,7 @@ func (w *workstation) testUpgrade() {
 			w.Errorf("the binary on h%d was not replaced", i+1)
 		}
 	}
-	w.mustRunSSH("upgrade", "--rollback")
+	w.checkShown("docs/guides/upgrading-pgctl.md", "pgctl upgrade --rollback", w.mustRunSSH("upgrade", "--rollback"))
 	if now := w.shellAll(binary); now != before {
 		w.Errorf("the binary was not rolled back on all hosts: %s", now)
 	}

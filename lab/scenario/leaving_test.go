@@ -83,7 +83,8 @@ func TestLeaving(t *testing.T) {
 	stopWriter := w.startWriter("shop")
 
 	w.refuseUninstall("h2", "has instances")
-	t.Log(w.mustRun("release", "shop", "--plain", "--yes"))
+	released := w.mustRun("release", "shop", "--plain", "--yes")
+	w.checkShown("docs/guides/leaving.md", "pgctl release shop --plain", released)
 	w.refuseUninstall("h1", "is a Raft server")
 	w.checkShown("docs/guides/leaving.md", "pgctl host uninstall db-4", w.mustRunSSH("host", "uninstall", "h2"))
 	t.Log(w.mustRunSSH("host", "uninstall", "h1"))

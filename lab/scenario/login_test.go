@@ -65,7 +65,9 @@ func TestTokenLogin(t *testing.T) {
 	if err := login.Start(); err != nil {
 		t.Fatal(err)
 	}
+	var printed strings.Builder
 	for lines := bufio.NewScanner(stderr); lines.Scan(); t.Log(lines.Text()) {
+		printed.WriteString(lines.Text() + "\n")
 		if link, ok := strings.CutPrefix(lines.Text(), "To sign in, open "); ok {
 			issuer.Approve(t, link, "ann")
 		}
@@ -73,6 +75,8 @@ func TestTokenLogin(t *testing.T) {
 	if err := login.Wait(); err != nil {
 		t.Fatal(err)
 	}
+	ann.checkShown("docs/guides/access.md", "pgctl login 10.0.0.11 --oidc", printed.String())
+
 	psql := func(query string) []string { return []string{"psql", "shop", "--", "-Atc", query} }
 	whoAmI := psql("SELECT 'I am ' || current_user")
 	w.poll(time.Minute, "a login", func() error { return ann.prints("I am ann", whoAmI...) })

@@ -52,6 +52,7 @@ func TestMinorUpgrade(t *testing.T) {
 	feed += "      output_plugin_libraries: pgoutput, own_plugin\n"
 	w.mustRun("apply", "-f", w.write("feed.yaml", feed), "--wait")
 	out = w.mustRunSSH("upgrade", "--postgres")
+	w.checkShown("docs/guides/maintenance.md", "pgctl upgrade --postgres", out)
 	if !strings.Contains(out, "shop: waits for the maintenance") {
 		t.Errorf("the upgrade does not say that shop waits:\n%s", out)
 	}

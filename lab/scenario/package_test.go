@@ -31,6 +31,7 @@ func TestPackage(t *testing.T) {
 	const home = "export HOME=/root; "
 	output := w.shell("h1",
 		home+"echo correct horse >phrase; pgctl init --dc a --yes --passphrase-file phrase </dev/null")
+	w.checkShown(installPage, "pgctl init --dc fra1", output)
 	found := regexp.MustCompile(`pgctl join (\S+ --ca-fingerprint \w+)`).FindStringSubmatch(output)
 	if found == nil {
 		t.Fatalf("pgctl init printed no join command:\n%s", output)
@@ -43,7 +44,7 @@ func TestPackage(t *testing.T) {
 	if !strings.Contains(out, "unknown token") || !strings.Contains(out, "untouched") {
 		t.Errorf("with a wrong token:\n%s", out)
 	}
-	w.shell("h2", join("a", token))
+	w.checkShown(installPage, "--ca-fingerprint FINGERPRINT", w.shell("h2", join("a", token)))
 	w.shell("h3", join("b", token))
 	if out := w.shell("h3", join("b", token)); !strings.Contains(out, "already") {
 		t.Errorf("second join:\n%s", out)

@@ -67,7 +67,7 @@ func TestTwoFilesAndTwoCommands(t *testing.T) {
 func (w *workstation) checkOtherOutputs() {
 	w.checkShown(productionPage, "pgctl dsn orders", w.mustRun("dsn", "orders"))
 	w.checkShown(productionPage, "pgctl doctor", w.mustRun("doctor"))
-	w.checkShown("docs/getting-started/install.md", "pgctl up -f hosts.yaml", w.mustRunSSH("up"))
+	w.checkShown(installPage, "pgctl up -f hosts.yaml", w.mustRunSSH("up"))
 	w.checkShown("docs/guides/hosts.md", "pgctl host reboot db-1 db-2 db-3 --dry-run",
 		w.mustRunSSH("host", "reboot", "db-1", "db-2", "db-3", "--dry-run"))
 

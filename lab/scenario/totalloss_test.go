@@ -100,7 +100,8 @@ func (w *workstation) prepareForLoss(kit string) {
 		"--from-file", "AGE_SECRET_KEY="+w.write("snapshot.key", key.String()))
 	w.mustRun("settings", "set", "snapshot_repository", `{"url": "`+repository+`", "encryptionSecret": "snapshot-key"}`)
 	w.mustRun("settings", "set", "backup_repository", repository)
-	w.mustRun("vip", "pool", "add", "lab", "10.77.1.100-10.77.1.120")
+	added := w.mustRun("vip", "pool", "add", "fra", "10.77.1.100-10.77.1.120")
+	w.checkShown("docs/guides/virtual-ips.md", "pgctl vip pool list", added+w.mustRun("vip", "pool", "list"))
 	apply := func(name, extra string) {
 		text := strings.Replace(manifest(name), "numberOfInstances: 3", "numberOfInstances: 1", 1) + extra
 		w.mustRun("apply", "-f", w.write("cluster.yaml", strings.Replace(text, "1Gi", "100Mi", 1)), "--yes", "--wait")
