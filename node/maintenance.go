@@ -7,8 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/dustin/go-humanize/english"
-
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 )
@@ -113,7 +111,7 @@ func (n *Node) requestRestart(ctx context.Context, m MaintenanceRequest) error {
 		Cluster:  m.Cluster,
 		Instance: m.Instance,
 		Kind:     "restart.requested",
-		Message:  fmt.Sprintf("restart of %s requested (%s)", english.Plural(len(put), "instance", ""), kind),
+		Message:  fmt.Sprintf("restart of %d instance(s) requested (%s)", len(put), kind),
 	}})
 	if err != nil || !m.Now {
 		return err
@@ -140,7 +138,7 @@ func (n *Node) cancelRestarts(
 		Severity: model.SeverityInfo,
 		Cluster:  cluster,
 		Kind:     "restart.cancelled",
-		Message:  fmt.Sprintf("restart of %s was canceled", english.Plural(len(put), "instance", "")),
+		Message:  fmt.Sprintf("restart of %d instance(s) was canceled", len(put)),
 	}})
 }
 
