@@ -100,6 +100,6 @@ func planner(offline bool) feature.Planner {
 }
 
 func (k *WindowKeeper) addDetails(i model.Instance, _ bool, details *model.InstanceDetails) {
-	details.Repository = k.Status(i.Incarnation, model.FirstRepository)
-	details.SecondRepository = k.Status(i.Incarnation, model.SecondRepository)
+	details.Repository = k.Status(i, model.FirstRepository)
+	details.SecondRepository = k.Status(i, model.SecondRepository)
 }

@@ -58,23 +58,35 @@ type reportKey struct {
 // windowReport is a model.ArchiveStatus whose problems depend on the time, since the watcher may be blocked.
 type windowReport struct {
 	series             uint64 // see seriesVersion
+	epoch              model.Epoch
 	archived           model.RecoveryPoint
 	written            model.WALTally
 	failure            string
 	failsAt, overdueAt time.Duration // since boot; 0 for never
 }
 
-// Status returns what an incarnation has verified as a primary, in a repository. It does not block.
-func (k *WindowKeeper) Status(incarnation model.Incarnation, name model.RepositoryName) model.ArchiveStatus {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	r := k.reports[reportKey{incarnation, name}]
-	now := clock.SinceBoot()
-	status := model.ArchiveStatus{Archived: r.archived, Written: r.written, Overdue: r.overdueAt != 0 && now > r.overdueAt}
+// status returns the report as of now. Its problems end with its epoch: a primary fails its last sample as it shuts
+// down, which says nothing about the next time that it is promoted.
+func (r windowReport) status(epoch model.Epoch, now time.Duration) model.ArchiveStatus {
+	status := model.ArchiveStatus{Archived: r.archived, Written: r.written}
+	if r.epoch != epoch {
+		return status
+	}
+
+	status.Overdue = r.overdueAt != 0 && now > r.overdueAt
 	if now > r.failsAt {
 		status.Error = r.failure
 	}
 	return status
+}
+
+// Status returns what an instance has verified as a primary, in a repository. It does not block.
+func (k *WindowKeeper) Status(i model.Instance, name model.RepositoryName) model.ArchiveStatus {
+	l, _ := k.Agent.Store.State().Leadership(i.Cluster)
+
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.reports[reportKey{i.Incarnation, name}].status(l.Epoch, clock.SinceBoot())
 }
 
 // seriesVersion changes when an instance gets other data or another directory in a repository.
@@ -142,6 +154,7 @@ type watcher struct {
 	pg         *control.Instance
 	cluster    model.Cluster           // as of this step
 	repository model.ClusterRepository // as of this step
+	epoch      model.Epoch             // as of this step
 
 	progress
 	period
@@ -174,6 +187,8 @@ func (w *watcher) step(
 	w.cluster, _ = state.Cluster(w.instance.Cluster)
 	w.repository = w.cluster.Repository(name)
 	w.instance, _ = state.Instance(w.instance.Name)
+	leadership, _ := state.Leadership(w.cluster.Name)
+	w.epoch = leadership.Epoch
 
 	local, ok := w.Node.Local(w.instance.Name)
 	serving := ok && local.ServesWrites()
@@ -389,7 +404,7 @@ func (w *watcher) follow(timeline model.Timeline) error {
 }
 
 func (w *watcher) publish() {
-	r := windowReport{series: w.series, archived: w.archived, written: w.sinceBackup}
+	r := windowReport{series: w.series, epoch: w.epoch, archived: w.archived, written: w.sinceBackup}
 	if len(w.pending) > 0 {
 		r.overdueAt = w.pending[0].taken + w.repository.Spec.DataLossLimit() + tolerance
 	}
