@@ -18,6 +18,7 @@ import (
 	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/pgtest"
 	"github.com/pgctl/pgctl/system/userfs"
 )
@@ -159,6 +160,36 @@ func TestWriterThatIgnoresRefusalIsTerminated(t *testing.T) {
 	if o := s.Observe(b.ctx); o.State != ha.Running {
 		t.Errorf("state = %s", o.State)
 	}
+}
+
+// The first read of new rows sets their hint bits, and so writes each of their pages to the WAL.
+func TestScanThatFillsWALIsTerminated(t *testing.T) {
+	b, s := newSmallDisk(t)
+	conn, err := s.pg.Connect(b.ctx, "postgres")
+	b.must(err)
+	defer func() { _ = conn.Close(b.ctx) }()
+	_, err = conn.Exec(b.ctx, `alter table public.t set (autovacuum_enabled = off);
+		insert into public.t select repeat('x', 1000) from generate_series(1, 80000); checkpoint`)
+	b.must(err)
+	b.must(s.pg.TrimWAL(b.ctx, archive.OpenEnded))
+
+	// The checkpoint that would make room takes minutes on a large server.
+	var checkpointer int
+	const sql = "select pid from pg_stat_activity where backend_type = 'checkpointer'"
+	b.must(conn.QueryRow(b.ctx, sql).Scan(&checkpointer))
+	b.must(syscall.Kill(checkpointer, syscall.SIGSTOP))
+	defer func() { _ = syscall.Kill(checkpointer, syscall.SIGCONT) }()
+
+	b.occupy(4 << 20)
+	b.awaitWrites(false)
+
+	// The pauses limit it to 20 MB a second, as for the writer above.
+	err = b.asApp("select count(case when random() < 0.01 then pg_sleep(0.005) end) from t")
+	if !strings.Contains(fmt.Sprint(err), "terminating connection due to administrator command") {
+		t.Fatalf("the scan ended with %v", err)
+	}
+	b.must(conn.Ping(b.ctx)) // a crash would have ended this session
+	b.must(b.asApp("select pg_sleep(0.5)", overrideRefusal, "truncate t"))
 }
 
 // More WAL than fits is written, and less than max_wal_size. What is left suffices for crash recovery.

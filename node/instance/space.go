@@ -40,8 +40,10 @@ type spaceKeeper struct {
 	stopped     chan struct{}
 
 	// Only guard uses these.
-	announced bool           // disk.full was the last event
-	strikes   map[string]int // by role, since then
+	announced  bool           // disk.full was the last event
+	strikes    map[string]int // by role, since then
+	scansEnded bool           // since then
+	quietFrom  model.LSN      // no known writer accounts for the WAL after it; 0 unless the disk is draining
 
 	mu      sync.Mutex // never held during I/O
 	current spaceState
@@ -205,6 +207,12 @@ func (k *spaceKeeper) guard(ctx context.Context) (again time.Duration) {
 	if s.worst.Draining && !seen.InRecovery {
 		k.stopWriters(ctx, s.worst.Budget)
 	}
+	if s.wal.Draining && !seen.InRecovery {
+		k.stopScans(ctx, s.wal.Budget)
+	} else {
+		k.quietFrom = 0
+	}
+
 	// This fails until the reserve is released. The reconciliation reports a failure that lasts.
 	isOutdated := !s.wanted.Equal(s.loaded) || s.sizes != s.loadedSizes
 	if isOutdated && k.config.update(ctx, nil) == nil {
@@ -283,7 +291,12 @@ func describeShortage(s reserve.Status, walDisk bool) string {
 // that keeps coming back is barred just before PostgreSQL would stop for everybody.
 func (k *spaceKeeper) stopWriters(ctx context.Context, b disk.Budget) {
 	roles, _ := k.pg.TerminateWriters(ctx) // it is repeated in a moment
-	if len(roles) > 0 && len(k.strikes) == 0 {
+	if len(roles) == 0 {
+		return
+	}
+
+	k.quietFrom = 0
+	if len(k.strikes) == 0 {
 		k.eventf(model.SeverityWarning, "disk.writers", "terminating sessions that still write to the full disk of %s",
 			k.self.Name)
 	}
@@ -301,6 +314,33 @@ func (k *spaceKeeper) stopWriters(ctx context.Context, b disk.Budget) {
 	}
 }
 
+// stopScans terminates running statements once the WAL has grown by a quarter of the free space without any writer.
+// The first read of new rows sets their hint bits, which logs each page, and PostgreSQL crashes if the WAL does not
+// fit. It does not tell which running statement has written WAL.
+func (k *spaceKeeper) stopScans(ctx context.Context, b disk.Budget) {
+	end, err := k.pg.InsertLSN(ctx)
+	if err != nil {
+		return // it is repeated in a moment
+	}
+	if k.quietFrom == 0 {
+		k.quietFrom = end
+	}
+	if end < k.quietFrom+model.LSN(max(b.Free/4, disk.Piece)) {
+		return
+	}
+
+	count, err := k.pg.TerminateScans(ctx)
+	if err != nil {
+		return
+	}
+	k.quietFrom = end
+	if count > 0 && !k.scansEnded {
+		k.scansEnded = true
+		k.eventf(model.SeverityWarning, "disk.writers",
+			"terminating running queries on %s: reads or vacuum write WAL to its full disk", k.self.Name)
+	}
+}
+
 // announce records an event when a disk has become full, and when it has room again.
 func (k *spaceKeeper) announce(s spaceState, primary bool) {
 	if k.announced == s.wanted.RefuseWrites {
@@ -311,6 +351,7 @@ func (k *spaceKeeper) announce(s spaceState, primary bool) {
 	switch {
 	case !k.announced:
 		clear(k.strikes)
+		k.scansEnded = false
 		k.eventf(model.SeverityInfo, "disk.freed", "the disk of %s has room again", k.self.Name)
 	case primary:
 		k.eventf(model.SeverityError, "disk.full", "%s refuses writes: %s", k.self.Name, s.shortage)

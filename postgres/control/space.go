@@ -27,6 +27,29 @@ func (i *Instance) TerminateWriters(ctx context.Context) (roles []string, err er
 		from writers where pg_terminate_backend(pid)`, freesSpace)
 }
 
+// TerminateScans terminates autovacuum workers, and the clients whose statement is no quick lookup. It spares those
+// that TerminateWriters does. It returns how many there were, and fails if PostgreSQL does not answer.
+//
+// Canceling would be gentler, but acknowledges a commit that has just begun to wait for standbys.
+func (i *Instance) TerminateScans(ctx context.Context) (count int, err error) {
+	err = i.queryValue(ctx, &count, `with scans as materialized (
+			select pid from `+activitySQL+`
+			where state = 'active' and query_start < clock_timestamp() - interval '20 ms'
+			and wait_event is distinct from 'SyncRep' and query !~* $1
+			and (backend_type = 'autovacuum worker' or backend_type <> 'walsender' and `+clientFilterSQL+`))
+		select count(*) from scans where pg_terminate_backend(pid)`, freesSpace)
+	return count, err
+}
+
+// InsertLSN returns a primary's WAL insert location. It fails on a standby, and if PostgreSQL does not answer.
+func (i *Instance) InsertLSN(ctx context.Context) (model.LSN, error) {
+	var text string
+	if err := i.queryValue(ctx, &text, `select pg_current_wal_insert_lsn()::text`); err != nil {
+		return 0, err
+	}
+	return model.ParseLSN(text)
+}
+
 // WALNeededFrom returns the oldest LSN that a replication slot or the WAL summarizer needs, but at most limit. It fails
 // if PostgreSQL does not answer.
 func (i *Instance) WALNeededFrom(ctx context.Context, limit model.LSN) (model.LSN, error) {
