@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/dustin/go-humanize/english"
 	"github.com/urfave/cli/v2"
 
 	apilogin "github.com/pgctl/pgctl/api/login"
@@ -79,8 +80,8 @@ func login(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
-	s.progressf("logged in to %s, which has %d hosts\n\nTry: %s status",
-		result.Name, result.Hosts, commandPrefix(result.Name, result.Current))
+	s.progressf("logged in to %s, which has %s\n\nTry: %s status",
+		result.Name, english.Plural(result.Hosts, "host", ""), commandPrefix(result.Name, result.Current))
 	return nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/dustin/go-humanize/english"
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/provision/fleet"
@@ -137,8 +138,9 @@ func (s *session) up(ctx context.Context, opts fleet.UpOptions) (fleet.UpResult,
 	if opts.Reinitialize {
 		next = "backup recover --kit FILE --dry-run"
 	}
-	s.progressf("%s is running: %d hosts, %d servers\n\nTry: %s %s; %[4]s doctor",
-		result.Name, result.Hosts, result.Servers, commandPrefix(result.Name, result.CurrentContext), next)
+	s.progressf("%s is running: %s, %s\n\nTry: %s %s; %[4]s doctor",
+		result.Name, english.Plural(result.Hosts, "host", ""), english.Plural(result.Servers, "server", ""),
+		commandPrefix(result.Name, result.CurrentContext), next)
 	return result, nil
 }
 

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
@@ -145,7 +147,7 @@ func (in *installer) plan(ctx context.Context, isNew bool) (int, error) {
 		}
 	}
 
-	in.Progress("inspecting %d hosts", len(in.targets))
+	in.Progress("inspecting %s", english.Plural(len(in.targets), "host", ""))
 	if err := in.forEach(ctx, in.targets, func(t *target) error { return in.inspect(ctx, t) }); err != nil {
 		return 0, err
 	}
