@@ -31,7 +31,10 @@ const (
 	sizeUnit     = 4 << 20 // LVM's default extent size
 	recordSuffix = ".json"
 	rootName     = "pgctl"
-	mountOptions = "noatime,nodev,nosuid"
+
+	// Without allocsize, XFS reserves up to a file's size again as it grows (speculative preallocation; see xfs(5)). One
+	// write to a table then takes a quarter of a small volume, which is full before it can grow.
+	mountOptions = "noatime,nodev,nosuid,allocsize=64k"
 )
 
 // Volume is the record of a volume. Its JSON keys are a stable format.

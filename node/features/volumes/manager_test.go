@@ -177,6 +177,28 @@ func TestGrowth(t *testing.T) {
 	}
 }
 
+func TestGrowingFileTakesOnlyItsSize(t *testing.T) {
+	f := newLoopFixture(t)
+	f.start()
+	f.put("shop", model.ClusterSpec{VolumeSize: "1Gi"})
+	f.assign("shop", "aaaaaaaa")
+	table, err := os.Create(filepath.Join(f.occupy("shop-0"), "table"))
+	f.must(err)
+	defer table.Close()
+
+	page := make([]byte, 8192)
+	for range 5000 {
+		_, err := table.Write(page)
+		f.must(err)
+	}
+
+	var stat unix.Stat_t
+	f.must(unix.Stat(table.Name(), &stat))
+	if taken := stat.Blocks * 512; taken > stat.Size+1<<20 {
+		t.Errorf("a file of %d bytes takes %d", stat.Size, taken)
+	}
+}
+
 func TestVolumeOutlivesItsMountAndItsInstance(t *testing.T) {
 	f := newLoopFixture(t)
 	stop := f.start()

@@ -236,7 +236,7 @@ func (w *worker) grow(ctx context.Context, s *volumeState, caughtUp bool) error 
 		s.replacedBytes = used
 	}
 
-	filling := used > s.used
+	filling := used != s.used // removed WAL can outweigh the new rows
 	s.used = used
 	sizing := w.sizing(s)
 	before := s.volume.Size
