@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -138,6 +139,15 @@ func TestRecoveryNamesChangedAddresses(t *testing.T) {
 	changes, pending := changedVirtualIPs(kept, c)
 	if !pending || len(changes) != 2 || changes[0] != "the primary has virtual IP 10.0.0.105 instead of 10.0.0.100" {
 		t.Errorf("pending %t: %q", pending, changes)
+	}
+}
+
+func TestRecoveryNamesNewSuperuserPassword(t *testing.T) {
+	for role, want := range map[string]int{"postgres": 0, "app": 1} {
+		saved := SavedCluster{Passwords: []api.Secret{{Data: map[string][]byte{model.UsernameKey: []byte(role)}}}}
+		if notes := changedPasswords(saved); len(notes) != want {
+			t.Errorf("with only the password of %s: got notes %q, want %d", role, notes, want)
+		}
 	}
 }
 
