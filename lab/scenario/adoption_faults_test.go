@@ -18,6 +18,8 @@ import (
 	"github.com/pgctl/pgctl/provision/contexts"
 )
 
+const patroniDropIns = "/run/systemd/system/patroni@15-shop.service.d"
+
 // TestAdoptionOfUnfitCluster wants a refusal before anything changes, or else one owner and a command that can be
 // repeated.
 func TestAdoptionOfUnfitCluster(t *testing.T) {
@@ -50,6 +52,7 @@ func TestAdoptionOfUnfitCluster(t *testing.T) {
 		p.part("Patroni fails over at "+string(step), func(p *patroniLab) { p.failOverDuringAdoption(step) })
 	}
 	p.part("Patroni demotes as it exits", (*patroniLab).demoteDuringStop)
+	p.part("shutdown outlasts its step", (*patroniLab).delayShutdown)
 }
 
 func (p *patroniLab) wantRefusal(running []hosts.Host, reason string) {
@@ -76,13 +79,13 @@ func (p *patroniLab) failOverDuringAdoption(step model.TransferStep) {
 // demoteDuringStop forces one outcome of that race: Patroni 3.0.2, stopped in the middle of a demotion, starts the
 // former primary as a standby seconds after its shutdown.
 func (p *patroniLab) demoteDuringStop() {
-	const dir = "/run/systemd/system/patroni@15-shop.service.d"
 	const once = "[Service]\nExecStopPost=-+setpriv --reuid postgres --regid postgres --init-groups " +
 		"sh -c 'mkdir /tmp/demoted && cd " + patroniDataDir +
 		" && while [ -e postmaster.pid ]; do sleep 1; done && sleep 2 && touch standby.signal" +
 		" && /usr/lib/postgresql/15/bin/pg_ctl start -D /etc/postgresql/15/shop -l /tmp/demoted/log'"
 	leader := p.awaitPatroni().leader.host
-	p.on(leader, "sh", "-c", `mkdir -p $0 && echo "$1" >$0/demote.conf && systemctl daemon-reload`, dir, once)
+	p.on(leader, "sh", "-c", `mkdir -p $0 && echo "$1" >$0/demote.conf && systemctl daemon-reload`,
+		patroniDropIns, once)
 
 	p.underWrites(proxyAddress, func() {
 		err := p.attempt(p.adoptCommand("--yes"))
@@ -91,6 +94,49 @@ func (p *patroniLab) demoteDuringStop() {
 		}
 	})
 	p.wantPatroni()
+}
+
+// delayShutdown has the primary wait for a silent WAL consumer until after the adoption has been given up.
+func (p *patroniLab) delayShutdown() {
+	const source = "host=127.0.0.1 user=replicator password=rep-pass options=-cwal_sender_timeout=0"
+	const streams = "SELECT state FROM pg_stat_replication WHERE application_name = 'pg_receivewal'"
+	const refuseStop = `mkdir -p $0 && printf '[Unit]\nRefuseManualStop=yes\n' >$0/stay.conf && systemctl daemon-reload`
+	roles := p.awaitPatroni()
+	p.on(roles.async.host, "sh", "-c", refuseStop, patroniDropIns) // fails the step at once
+
+	leader := roles.leader.host
+	p.on(leader, "systemd-run", "--unit=consumer", "--property=StateDirectory=consumer",
+		"/usr/lib/postgresql/15/bin/pg_receivewal", "-D", "/var/lib/consumer", "-d", source)
+	p.awaitSQL(leader, streams, "streaming")
+	p.on(leader, "systemctl", "kill", "--signal=STOP", "consumer")
+
+	p.underWrites(proxyAddress, func() {
+		p.interrupt(p.adoptCommand("--yes"), []model.TransferStep{model.StepRevert}, func() {
+			p.on(leader, "sh", "-c", "sleep 8 && systemctl kill --signal=KILL consumer")
+		})
+	})
+
+	p.wantPatroni()
+	if now := p.primary().Name; now != leader.Name {
+		p.Errorf("the primary has moved from %s to %s", leader.Name, now)
+	}
+}
+
+// adoptWithSlowShutdown is like delayShutdown for a server that was started by hand, so that only pgctl can restart it.
+func (p *patroniLab) adoptWithSlowShutdown() {
+	p.on(p.spare, "systemctl", "stop", "postgresql@15-main")
+	p.on(p.spare, "pg_ctlcluster", "--skip-systemctl-redirect", "15", "main", "start")
+
+	const launcher = "^postgres: .*autovacuum launcher"
+	p.on(p.spare, "pkill", "-STOP", "-f", launcher)
+	p.underWrites(postgresAt(p.spare), func() {
+		p.interrupt(p.adoptDirectoryCommand("main", defaultDataDir), stepsFrom(model.StepRevert), func() {
+			p.on(p.spare, "sh", "-c", `sleep 8 && pkill -CONT -f "$0"`, launcher)
+		})
+	})
+
+	p.on(p.spare, "pg_ctlcluster", "--skip-systemctl-redirect", "15", "main", "stop")
+	p.on(p.spare, "systemctl", "start", "postgresql@15-main")
 }
 
 // TestAdoptionWithPowerLoss cuts the power of a host in each step of an adoption and of a release.
@@ -187,7 +233,7 @@ func (p *patroniLab) interrupt(command []string, steps []model.TransferStep, fau
 	go func() { ended(c.Wait()) }()
 	limit := time.AfterFunc(slowly, func() { _ = c.Process.Kill() })
 
-	step := p.awaitStep(running, steps)
+	step := p.awaitStep(running, command[1], steps)
 	if step != "" {
 		p.Logf("the fault comes at %q", step)
 		fault()
@@ -201,7 +247,7 @@ func (p *patroniLab) interrupt(command []string, steps []model.TransferStep, fau
 }
 
 // awaitStep returns the first of the steps that it sees in an active operation, or "" if ctx ends before that.
-func (p *patroniLab) awaitStep(ctx context.Context, steps []model.TransferStep) string {
+func (p *patroniLab) awaitStep(ctx context.Context, cluster string, steps []model.TransferStep) string {
 	credentials, err := contexts.Load(filepath.Join(p.home, ".config/pgctl/config.toml"), "", true)
 	p.must(err)
 	server, err := client.New(client.Config{
@@ -211,7 +257,7 @@ func (p *patroniLab) awaitStep(ctx context.Context, steps []model.TransferStep) 
 	defer server.Close()
 
 	for harness.Sleep(ctx, 20*time.Millisecond) == nil {
-		list, _ := server.Operations(ctx, "shop", client.ReadOptions{}) // the cluster may not exist yet
+		list, _ := server.Operations(ctx, cluster, client.ReadOptions{}) // the cluster may not exist yet
 		for _, op := range list.Operations {
 			isCurrent := func(step model.TransferStep) bool { return op.Step == step.Describe() }
 			if op.Active() && slices.ContainsFunc(steps, isCurrent) {

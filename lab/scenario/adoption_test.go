@@ -281,6 +281,7 @@ func TestAdoptionWithoutPatroni(t *testing.T) {
 	p.mark("in the archive")
 	p.dba(p.primary(), "pgbackrest", "check")
 	p.part("asynchronous cluster", (*patroniLab).adoptAsynchronous)
+	p.part("slow shutdown", (*patroniLab).adoptWithSlowShutdown)
 	p.part("default cluster", (*patroniLab).adoptDefaultCluster)
 	p.part("restored directory", (*patroniLab).adoptRestore)
 	p.part("plain release", (*patroniLab).releasePlain)

@@ -240,6 +240,13 @@ func (j *job) startFormer(ctx context.Context) error {
 		return nil
 	}
 
+	if j.record.Patroni == nil {
+		// A server that is still shutting down would pass for running, and nothing would start it again.
+		if err := await(ctx, "PostgreSQL to shut down", j.checkNotStopping); err != nil {
+			return err
+		}
+	}
+
 	if err := j.startUnits(ctx); err != nil {
 		return err
 	}

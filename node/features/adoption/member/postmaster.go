@@ -47,6 +47,13 @@ func (j *job) postmasterArguments() ([]string, error) {
 	return line[1:], err
 }
 
+func (j *job) checkNotStopping() error {
+	if _, _, status, _ := processes.Find(j.self.DataDir); control.State(status) == control.Stopping {
+		return errNotYet
+	}
+	return nil
+}
+
 // beginShutdown asks for a fast shutdown.
 func (j *job) beginShutdown(ctx context.Context) error {
 	pid, started, _, running := processes.Find(j.self.DataDir)
