@@ -292,7 +292,7 @@ func TestUpWithS3(t *testing.T) {
 	w.mustRun("apply", "-f", w.write("orders.yaml", strings.Replace(orders, "Instances: 3", "Instances: 1", 1)),
 		"--yes", "--wait")
 	// The other checks include a snapshot, a current kit, a backup and a drill.
-	w.awaitFindings("cluster-access", "cluster-health", "default-address", "default-networks", "servers")
+	w.awaitFindings("alerts", "cluster-access", "cluster-health", "default-address", "default-networks", "servers")
 	kits, _ := filepath.Glob(w.home + "/.config/pgctl/prod/kit-*.age")
 	if out := w.mustRun("backup", "recover", "--kit", kits[0], "--dry-run"); !strings.Contains(out, "backup-s3") {
 		t.Errorf("the kit alone does not open a snapshot with the team's credentials:\n%s", out)
