@@ -137,6 +137,11 @@ func TestRestoreInPlaceSharesBlocks(t *testing.T) {
 
 	mountXFS(t, "dev-2", 700<<20)
 	s, point := newTightStory(t, 1, "b")
+	eventually(t, "the WAL of the load has been removed", func() (bool, string) {
+		out, err := runCLI("", "restore", s.name, "--to-time", point, "--dry-run")
+		return err == nil, out
+	})
+
 	s.mustRestoreInPlace("--to-time", point)
 	waitForResult(t, dsn(t, s.name), countNumbers, "100 up to 100")
 	waitForResult(t, dsn(t, s.name), "select count(*) from item", "500000")
