@@ -31,6 +31,9 @@ type LeaderChange struct {
 
 	AllowCollationChange bool `json:"allowCollationChange,omitempty"` // see ha.Request
 
+	// Epoch, if set, is the only epoch whose primary may be moved. It makes a request safe to repeat.
+	Epoch model.Epoch `json:"epoch,omitempty"`
+
 	Reason string `json:"reason,omitempty"` // see ha.Request.Reason
 }
 
@@ -58,6 +61,9 @@ func (n *Node) RequestLeaderChange(ctx context.Context, change LeaderChange) err
 	l, hasLeadership := state.Leadership(change.Cluster)
 	if !hasLeadership {
 		return model.Errorf(model.CodeNotFound, "cluster %q does not exist or is not initialized yet", change.Cluster)
+	}
+	if change.Epoch != 0 && change.Epoch != l.Epoch {
+		return primaryChanged(change.Cluster)
 	}
 
 	for i := range state.Instances(change.Cluster) {
@@ -133,10 +139,14 @@ func (n *Node) checkpoint(ctx context.Context, l model.Leadership, instances []m
 	}
 
 	if now, _ := n.Store.State().Leadership(l.Cluster); now.Epoch != l.Epoch {
-		return model.Errorf(model.CodeConflict, "the primary changed while the switchover was being prepared").
-			WithHint("see pgctl history %s", l.Cluster)
+		return primaryChanged(l.Cluster)
 	}
 	return nil
+}
+
+func primaryChanged(cluster string) error {
+	return model.Errorf(model.CodeConflict, "the primary changed while the switchover was being prepared").
+		WithHint("see pgctl history %s", cluster)
 }
 
 // submit queues r for the controller and waits until it is accepted or rejected.

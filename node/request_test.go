@@ -61,6 +61,29 @@ func TestConcurrentSwitchovers(t *testing.T) {
 	})
 }
 
+// A request is repeated if its answer is lost with the Raft leader. It must not move the primary a second time.
+func TestRepeatedSwitchoverIsRejected(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		i := newFixture(t)
+		i.reportAllHealthy()
+		before, _ := i.store.State().Leadership("shop")
+		change := LeaderChange{Cluster: "shop", Epoch: before.Epoch}
+
+		answer := make(chan error)
+		go func() { answer <- i.node.RequestLeaderChange(t.Context(), change) }()
+		synctest.Wait()
+		i.round() // probes the port of the target
+		i.round()
+		if err := <-answer; err != nil {
+			t.Fatal(err)
+		}
+
+		if err := i.node.RequestLeaderChange(t.Context(), change); model.CodeOf(err) != model.CodeConflict {
+			t.Errorf("the repeated request: %v", err)
+		}
+	})
+}
+
 // Each kind of planned switchover waits for the cache of its target, but only for WarmUpTimeout. A failover never does.
 func TestSwitchoverWaitsForWarmUp(t *testing.T) {
 	for _, kind := range []string{"request", "rolling restart", "drain", "failover"} {

@@ -218,6 +218,14 @@ func (s *Store) Leader() (name, address string) {
 	return name, hostPort(a)
 }
 
+// Term returns the current Raft term, which every election increases. It returns 0 on agents.
+func (s *Store) Term() uint64 {
+	if s.raft == nil {
+		return 0
+	}
+	return s.raft.CurrentTerm()
+}
+
 func (s *Store) setLeaderTerm(term uint64) {
 	if s.leaderTerm.Swap(term) == term {
 		return

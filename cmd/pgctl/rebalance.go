@@ -70,7 +70,7 @@ func rebalancePrimaries(ctx context.Context, s *session, _ []string) error {
 
 	for n, m := range plan.Moves {
 		s.progressf("%s: switching over to %s (%d of %d)", m.Cluster, m.To, n+1, len(plan.Moves))
-		err := s.movePrimary(ctx, m, moveRetries)
+		err := s.movePrimary(ctx, m)
 		if code := model.CodeOf(err); evacuates && (code == model.CodeRefused || code == model.CodeConflict) {
 			s.progressf("%s: left alone: %s", m.Cluster, model.Message(err))
 		} else if err != nil {
@@ -109,11 +109,8 @@ func (s *session) checkEvacuated(ctx context.Context, options rebalance.Options)
 	return nil
 }
 
-// moveRetries is how often a switchover is requested again after it has met a change of the Raft leader.
-const moveRetries = 3
-
 // movePrimary carries out one switchover of a plan, provided that the cluster is still as planned.
-func (s *session) movePrimary(ctx context.Context, m rebalance.Move, retries int) error {
+func (s *session) movePrimary(ctx context.Context, m rebalance.Move) error {
 	before, err := s.api.Status(ctx, m.Cluster, client.ReadOptions{Consistent: true})
 	if err != nil {
 		return err
@@ -130,10 +127,6 @@ func (s *session) movePrimary(ctx context.Context, m rebalance.Move, retries int
 	s.startSwitchoverNotice(m.Cluster, m.To.Instance)
 	defer s.slowNotice.Stop()
 	out, err := s.api.Switchover(ctx, m.Cluster, api.PromotionRequest{To: m.To.Instance, Now: s.Bool("now")})
-	if model.CodeOf(err) == model.CodeUnavailable && retries > 0 {
-		s.progressf("%s: %s; will retry", m.Cluster, model.Message(err))
-		return s.movePrimary(ctx, m, retries-1) // its consistent read waits for the next leader
-	}
 	if err != nil {
 		return err
 	}

@@ -37,6 +37,8 @@ var FixedTime = time.Date(2026, 3, 14, 9, 26, 53, 0, time.UTC)
 // Backend is the daemon db1. It is safe for concurrent use.
 type Backend struct {
 	Store *raftstore.Store
+	// LostAnswer is returned by a change of primary after it has taken effect. Set it before the first request.
+	LostAnswer error
 
 	tb    testing.TB
 	mu    sync.Mutex

@@ -150,7 +150,7 @@ func (c controller) ChangePrimary(_ context.Context, change node.LeaderChange) e
 		l.Primary = to.Incarnation
 		l.Rule.Primary = to.Incarnation
 	}, Events(event))
-	return nil
+	return c.LostAnswer
 }
 
 // RequestMaintenance records an event. Only pause and resume take effect.

@@ -38,18 +38,22 @@ type LeaderController struct {
 
 // ChangePrimary implements [Controller].
 func (c LeaderController) ChangePrimary(ctx context.Context, change node.LeaderChange) error {
-	if c.Store.IsLeader() {
-		return c.Node.RequestLeaderChange(ctx, change)
-	}
-	return c.Servers.CallLeader(ctx, "request", change, nil)
+	return c.Servers.WithLeader(ctx, func(address string) error {
+		if c.Store.IsLeader() {
+			return c.Node.RequestLeaderChange(ctx, change)
+		}
+		return c.Servers.Peers.Call(ctx, address, "request", change, nil)
+	})
 }
 
 // RequestMaintenance implements [Controller].
 func (c LeaderController) RequestMaintenance(ctx context.Context, request node.MaintenanceRequest) error {
-	if c.Store.IsLeader() {
-		return c.Node.RequestMaintenance(ctx, request)
-	}
-	return c.Servers.CallLeader(ctx, "maintenance", request, nil)
+	return c.Servers.WithLeader(ctx, func(address string) error {
+		if c.Store.IsLeader() {
+			return c.Node.RequestMaintenance(ctx, request)
+		}
+		return c.Servers.Peers.Call(ctx, address, "maintenance", request, nil)
+	})
 }
 
 // Reconcile implements [Controller].
@@ -59,7 +63,9 @@ func (c LeaderController) Reconcile(ctx context.Context, cluster string) error {
 
 // View implements [Controller].
 func (c LeaderController) View(ctx context.Context, cluster string) (view json.RawMessage, err error) {
-	err = c.Servers.CallLeader(ctx, "view", cluster, &view)
+	err = c.Servers.WithLeader(ctx, func(address string) error {
+		return c.Servers.Peers.Call(ctx, address, "view", cluster, &view)
+	})
 	return view, err
 }
 
@@ -89,13 +95,15 @@ func (h *handlers) switchover(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 
+	leadership, _ := h.Store.State().Leadership(c.Name)
 	change := node.LeaderChange{
 		Cluster:              c.Name,
+		Epoch:                leadership.Epoch,
 		To:                   request.To,
 		AllowSlotLoss:        request.AllowSlotLoss,
 		AllowCollationChange: request.AllowCollationChange,
 	}
-	if err := h.Controller.ChangePrimary(r.Context(), change); err != nil {
+	if err := h.Controller.ChangePrimary(r.Context(), change); err != nil && !h.hasBegun(op.ID) {
 		// This fails if the switchover has begun after all. If it fails otherwise, the operation times out.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), 2*time.Second)
 		defer cancel()
@@ -103,6 +111,12 @@ func (h *handlers) switchover(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	return writeStarted(w, op.Index, "switchover of "+c.Name+" requested", op.ID)
+}
+
+// hasBegun reports whether a switchover has begun. A Raft leader may commit that and be lost before it can answer.
+func (h *handlers) hasBegun(switchover model.OperationID) bool {
+	op, _ := h.Store.State().Operation(switchover)
+	return op.Instance != "" // the store names the former primary at that moment
 }
 
 // writeStarted is server.WriteChanged for a change that an operation carries out.

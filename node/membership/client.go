@@ -14,8 +14,12 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// electionTimeout is how long CallLeader waits for a Raft leader to be elected.
-const electionTimeout = 5 * time.Second
+const (
+	// electionTimeout is how long WithLeader waits for a Raft leader to be elected.
+	electionTimeout = 5 * time.Second
+	// retryWindow is the time after which WithLeader waits for no further leader, since its client will soon give up.
+	retryWindow = 30 * time.Second
+)
 
 // Client routes peer RPCs to the Raft servers.
 type Client struct {
@@ -45,41 +49,61 @@ func (c *Client) CallAny(ctx context.Context, method string, in, out any) error 
 	return err
 }
 
-// CallLeader calls a method on the Raft leader. If there is none or it is unavailable, CallLeader waits a few seconds
-// for the next leader and calls that, so that an election does not fail an operator's request. It returns the error of
-// the last call, or CodeUnavailable if no leader was elected in time.
-func (c *Client) CallLeader(ctx context.Context, method string, in, out any) error {
+// WithLeader passes the API address (host:port) of the Raft leader to call. If there is no leader, or call fails with
+// CodeUnavailable, it waits a few seconds for the next leader and calls again, so that an election does not fail an
+// operator's request. It returns the error of the last call, or CodeUnavailable if no leader was elected in time.
+func (c *Client) WithLeader(ctx context.Context, call func(address string) error) error {
 	var err error = model.Errorf(model.CodeUnavailable, "the Raft group has no leader").
 		WithHint("run pgctl servers to see which servers are unreachable")
-	called := ""
-	deadline := time.Now().Add(electionTimeout)
+	var called leadership
 
-	for {
-		servers, listErr := c.Store.Servers()
-		if listErr != nil {
-			return listErr
-		}
-		leader := ""
-		for _, s := range servers {
-			if s.Leader {
-				leader = s.Name
-			}
+	for began := time.Now(); time.Since(began) < retryWindow; {
+		next, elected := c.awaitLeader(ctx, called)
+		if !elected {
+			break
 		}
 
-		if leader != called { // allows another call to the same server if it is re-elected
-			called = ""
-		}
-		if host, ok := c.Store.State().Host(leader); ok && called == "" {
-			called = leader
-			if err = c.Peers.Call(ctx, host.API, method, in, out); model.CodeOf(err) != model.CodeUnavailable {
-				return err
-			}
-		}
-
-		if time.Now().After(deadline) || clock.Sleep(ctx, 100*time.Millisecond) != nil {
-			return err
+		called = next
+		if err = call(next.address); model.CodeOf(err) != model.CodeUnavailable {
+			break
 		}
 	}
+	return err
+}
+
+// leadership is one term of a Raft leader. The zero value means that none is known.
+type leadership struct {
+	address string // of its API
+	term    uint64
+}
+
+// awaitLeader waits up to electionTimeout for a leadership other than previous, and reports whether it has found one.
+func (c *Client) awaitLeader(ctx context.Context, previous leadership) (leadership, bool) {
+	ctx, cancel := context.WithTimeout(ctx, electionTimeout)
+	defer cancel()
+
+	for {
+		// A new leader rejects requests until it has applied its log, and serves no reads either.
+		if c.Store.Linearize(ctx) != nil {
+			return leadership{}, false
+		}
+		if current := c.currentLeader(); current.address != "" && current != previous {
+			return current, true
+		}
+		if clock.Sleep(ctx, 100*time.Millisecond) != nil {
+			return leadership{}, false
+		}
+	}
+}
+
+func (c *Client) currentLeader() leadership {
+	servers, _ := c.Store.Servers() // empty if no server responds
+	for _, s := range servers {
+		if host, known := c.Store.State().Host(s.Name); known && s.Leader {
+			return leadership{address: host.API, term: c.Store.Term()}
+		}
+	}
+	return leadership{}
 }
 
 // Reachable returns the API address (host:port) of a server that responds, preferring one that is in contact with a
