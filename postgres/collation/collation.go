@@ -12,6 +12,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // samples selects one collation per library among those that initdb created. Their recorded versions stand for the
@@ -31,10 +33,11 @@ const (
 // Compare returns the collation versions of the host, and whether the cluster has recorded others. Compare, MarkMixed
 // and RefreshCluster must all run in the same database.
 func Compare(ctx context.Context, conn *pgx.Conn) (libraries string, mismatch bool, err error) {
-	err = conn.QueryRow(ctx, `select coalesce(string_agg(case collprovider when 'c' then 'libc ' else 'ICU ' end ||
+	const sql = `select coalesce(string_agg(case collprovider when 'c' then 'libc ' else 'ICU ' end ||
 			pg_collation_actual_version(oid), ', ' order by collprovider), ''),
-		coalesce(bool_or(`+staleCollation+`), false) or exists (select from pg_database where `+staleDatabase+`)
-		from pg_collation where oid = any (array(`+samples+`))`).Scan(&libraries, &mismatch)
+		coalesce(bool_or(` + staleCollation + `), false) or exists (select from pg_database where ` + staleDatabase + `)
+		from pg_collation where oid = any (array(` + samples + `))`
+	err = session.Statement{Name: "pgctl_collations", SQL: sql}.Scan(ctx, conn, &libraries, &mismatch)
 	return libraries, mismatch, err
 }
 

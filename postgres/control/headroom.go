@@ -3,12 +3,12 @@ package control
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // Headroom is the use of an instance's connections and IDs.
@@ -77,7 +77,7 @@ func (i *Instance) Headroom(ctx context.Context) (Headroom, error) {
 			Multixact bool   `json:"multixact"`
 		} `json:"oldest"`
 	}
-	if err := i.queryJSON(ctx, &found, headroomSQL); err != nil {
+	if err := i.queryJSON(ctx, &found, "pgctl_headroom", headroomSQL); err != nil {
 		return Headroom{}, err
 	}
 
@@ -88,27 +88,26 @@ func (i *Instance) Headroom(ctx context.Context) (Headroom, error) {
 		Left:      (model.IDsLeft(found.Oldest.Age) + million - 1) / million,
 	}
 	if ids.Low() {
-		if err := i.queryJSON(ctx, &ids.Holder, fmt.Sprintf(holderSQL, OldHorizon, ids.Multixact)); err != nil {
+		name := fmt.Sprintf("pgctl_holder_%t", ids.Multixact)
+		if err := i.queryJSON(ctx, &ids.Holder, name, fmt.Sprintf(holderSQL, OldHorizon, ids.Multixact)); err != nil {
 			return Headroom{}, err
 		}
 	}
 	return Headroom{Connections: found.Connections, IDs: ids}, nil
 }
 
-// queryJSON decodes the one value that sql returns. It must not cost the agent its session or keep it waiting, so it
-// gives up on a lock, and leaves a slow query running.
-func (i *Instance) queryJSON(ctx context.Context, into any, sql string) error {
+// queryJSON decodes the one value that sql returns, which it prepares under name. It must not cost the agent its
+// session or keep it waiting, so it gives up on a lock, and leaves a slow query running.
+func (i *Instance) queryJSON(ctx context.Context, into any, name, sql string) error {
+	statement := session.Statement{
+		Name:  name,
+		Setup: "set local lock_timeout = 1; set local statement_timeout = 500; ",
+		SQL:   sql,
+	}
+
 	var text []byte
 	err := i.patientSession(ctx, func(ctx context.Context, c *pgx.Conn) error {
-		results, err := c.PgConn().Exec(ctx, "set local lock_timeout = 1; set local statement_timeout = 500; "+sql).ReadAll()
-		if err != nil {
-			return err
-		}
-		if len(results) != 3 || len(results[2].Rows) != 1 || len(results[2].Rows[0]) != 1 {
-			return errors.New("the query has not returned a single value")
-		}
-		text = results[2].Rows[0][0]
-		return nil
+		return statement.Scan(ctx, c, &text)
 	})
 	if err != nil {
 		return err

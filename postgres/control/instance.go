@@ -121,9 +121,8 @@ type Instance struct {
 	connLock chan struct{} // holds one token; receive it to use conn
 	conn     *pgx.Conn     // the agent's persistent session
 
-	prepared      *pgx.Conn // session in which observeSQL is prepared; guarded by connLock
-	preparedWaits *pgx.Conn // the same for catalogWaitsSQL
-	systemID      string    // system identifier reported by that session
+	identified *pgx.Conn // the session that has reported systemID; guarded by connLock
+	systemID   string
 
 	replayed model.Position // the last replay position whose timeline is known; guarded by connLock
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/session"
 	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/userfs"
 )
@@ -180,19 +181,17 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 
 // queryObservation runs observeSQL in the agent's session c. In a new session, it also reads i.systemID.
 func (i *Instance) queryObservation(ctx context.Context, c *pgx.Conn) (s observeResult, err error) {
-	if i.prepared != c {
+	if i.identified != c {
 		i.systemID, _, _, err = identify(ctx, c)
 		if err != nil {
 			return s, err
 		}
-		if err := prepare(ctx, c, "pgctl_observe", observeSQL); err != nil {
-			return s, err
-		}
-		i.prepared = c
+		i.identified = c
 	}
 
 	var text string
-	if err := c.QueryRow(ctx, "execute pgctl_observe").Scan(&text); err != nil {
+	statement := session.Statement{Name: "pgctl_observe", SQL: observeSQL}
+	if err := statement.Scan(ctx, c, &text); err != nil {
 		return s, err
 	}
 	err = json.Unmarshal([]byte(text), &s)
@@ -213,16 +212,6 @@ func (i *Instance) standbyEnd(
 		i.replayed = model.Position{Timeline: timeline, LSN: replay}
 	}
 	return timeline, end, err
-}
-
-// prepare prepares a statement in c, unless an earlier attempt has. PREPARE is not transactional, so it can
-// take effect and still fail, if it is canceled or times out on the server.
-func prepare(ctx context.Context, c *pgx.Conn, name, sql string) error {
-	_, err := c.Exec(ctx, "prepare "+name+" as "+sql)
-	if pgErr, ok := asPgError(err); ok && pgErr.Code == codeAlreadyPrepared {
-		return nil
-	}
-	return err
 }
 
 // fill completes o from the query results. On a standby, tli and lsn cover only the timeline being replayed;

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // loginCatalogs names the catalogs that every new session reads, by their fixed OIDs. No query can look up a name while
@@ -53,13 +54,11 @@ func (i *Instance) CatalogLock(ctx context.Context) (model.CatalogLock, error) {
 	}
 	var waits []wait
 	err := i.patientSession(ctx, func(ctx context.Context, c *pgx.Conn) (err error) {
-		if i.preparedWaits != c {
-			if err := prepare(ctx, c, "pgctl_catalog_waits", catalogWaitsSQL); err != nil {
-				return err
-			}
-			i.preparedWaits = c
+		execute, err := session.Statement{Name: "pgctl_catalog_waits", SQL: catalogWaitsSQL}.Prepare(ctx, c)
+		if err != nil {
+			return err
 		}
-		rows, _ := c.Query(ctx, "execute pgctl_catalog_waits") // rows has the error
+		rows, _ := c.Query(ctx, execute) // rows has the error
 		waits, err = pgx.CollectRows(rows, pgx.RowToStructByPos[wait])
 		return err
 	})
@@ -84,17 +83,17 @@ func (i *Instance) CatalogLock(ctx context.Context) (model.CatalogLock, error) {
 // LoginSettingsVersion returns a value that changes with a reload, and with ALTER DATABASE and ALTER ROLE SET. It fails
 // if the agent's session does, and at once if one of their catalogs is locked, since others wait for that session.
 func (i *Instance) LoginSettingsVersion(ctx context.Context) (string, error) {
-	const sql = `set local lock_timeout = '20ms'; lock pg_class, pg_authid in access share mode;
-		select concat_ws(' ', pg_conf_load_time(),
-		(select sum(hashtext(s::text)) from pg_db_role_setting s),
-		(select sum(hashtext((datname, datallowconn, datconnlimit)::text)) from pg_database))`
+	statement := session.Statement{
+		Name:  "pgctl_login_settings",
+		Setup: "set local lock_timeout = '20ms'; lock pg_class, pg_authid in access share mode; ",
+		SQL: `select concat_ws(' ', pg_conf_load_time(),
+			(select sum(hashtext(s::text)) from pg_db_role_setting s),
+			(select sum(hashtext((datname, datallowconn, datconnlimit)::text)) from pg_database))`,
+	}
+
 	var version string
 	err := i.patientSession(ctx, func(ctx context.Context, c *pgx.Conn) error {
-		results, err := c.PgConn().Exec(ctx, sql).ReadAll()
-		if err == nil {
-			version = string(results[len(results)-1].Rows[0][0])
-		}
-		return err
+		return statement.Scan(ctx, c, &version)
 	})
 	if err != nil {
 		return "", err

@@ -164,7 +164,6 @@ const (
 	codeLimitExceeded       = "54000" // program_limit_exceeded
 	codeNoLogin             = "28000" // invalid_authorization_specification: the role is missing or NOLOGIN
 	codeNoPrivilege         = "42501" // insufficient_privilege
-	codeAlreadyPrepared     = "42P05" // duplicate_prepared_statement
 	codeNoDatabase          = "3D000" // invalid_catalog_name
 	codeConnectionsDisabled = "55000" // object_not_in_prerequisite_state: its datallowconn is false
 )

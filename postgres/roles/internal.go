@@ -109,9 +109,10 @@ type Version struct {
 // ReadVersion returns the current Version. Every change to a row gives it a new xmin. It fails like CheckInternal.
 func ReadVersion(ctx context.Context, conn *pgx.Conn) (v Version, err error) {
 	const digest = `select count(*) || ':' || coalesce(sum(xmin::text::bigint), 0) from `
-	err = conn.QueryRow(ctx, `select
-		concat_ws(' ', (`+digest+`pg_authid), (`+digest+`pg_db_role_setting), (`+digest+`pg_auth_members),
-			(`+digest+`(`+functionsSQL+`) f)),
-		(`+digest+`pg_database)`).Scan(&v.Roles, &v.Databases)
+	const sql = `select
+		concat_ws(' ', (` + digest + `pg_authid), (` + digest + `pg_db_role_setting), (` + digest + `pg_auth_members),
+			(` + digest + `(` + functionsSQL + `) f)),
+		(` + digest + `pg_database)`
+	err = session.Statement{Name: "pgctl_roles_version", SQL: sql}.Scan(ctx, conn, &v.Roles, &v.Databases)
 	return v, err
 }
