@@ -18,6 +18,8 @@ const (
 	idleAfter = 15 * time.Second
 	// streamingWaitLimit outlasts the detection of a lost primary, in which its standbys have nothing new to tell.
 	streamingWaitLimit = ha.DefaultHostTimeout + ha.HeartbeatInterval
+	// slowQuery is the duration from which a status query, which needs about 1 ms, must have waited for a CPU.
+	slowQuery = 50 * time.Millisecond
 )
 
 // activityTracker queries PostgreSQL's status, but spares an instance in which nothing happens. It is safe for
@@ -28,6 +30,7 @@ type activityTracker struct {
 	mu        sync.Mutex
 	last      control.Observation
 	queriedAt time.Duration        // when the query for last began
+	took      time.Duration        // the duration of that query
 	lastMark  control.ActivityMark // at that time
 	waitUntil time.Duration        // see waitLimit
 	mark      control.ActivityMark
@@ -88,6 +91,7 @@ func (t *activityTracker) status(ctx context.Context, allowed reuse) (_ control.
 
 	t.last = seen
 	t.queriedAt = now
+	t.took = t.now() - now
 	t.lastMark = mark
 	t.waitUntil = now + waitLimit(&last, &seen)
 	if err != nil {
@@ -127,6 +131,14 @@ func (t *activityTracker) idle() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.last.State == control.Running && t.now()-t.changedAt >= idleAfter
+}
+
+// overloaded reports whether the last query was slow. Routine checks should then be rarer, or those of many instances
+// would keep their host saturated.
+func (t *activityTracker) overloaded() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.took >= slowQuery
 }
 
 // configLoadTime returns a value that changes with every reload.

@@ -191,7 +191,8 @@ func (m *admissionMonitor) checkSettings(ctx context.Context, seen *control.Obse
 		interval = auditInterval
 	}
 	due := now-m.auditedAt >= interval
-	if !due && (seen.InRecovery || now-m.changedAt > settleTime) { // a commit is visible a little after its WAL
+	unchanged := now-m.changedAt > settleTime // a commit is visible a little after its WAL
+	if !due && (seen.InRecovery || unchanged || m.activity.overloaded()) {
 		return nil
 	}
 

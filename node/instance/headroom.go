@@ -32,10 +32,11 @@ const (
 // are rare without writes, whereas clients use up connections without writing.
 type headroomMonitor struct {
 	env
-	cluster *clusterCache
-	config  *configurator
-	runner  *backgroundRunner // calls Reconcile
-	first   sync.Once         // observation
+	cluster  *clusterCache
+	config   *configurator
+	activity *activityTracker
+	runner   *backgroundRunner // calls Reconcile
+	first    sync.Once         // observation
 
 	// Used only by Reconcile.
 	announced   map[string]bool          // by kind of event: its condition has lasted since it was recorded
@@ -70,12 +71,13 @@ func usageOf(seen *control.Observation) usage {
 	return usage{postmaster: seen.PID, primary: !seen.InRecovery, sessions: seen.Sessions, end: seen.End}
 }
 
-func newHeadroomMonitor(c *components) *headroomMonitor {
+func newHeadroomMonitor(c *components, activity *activityTracker) *headroomMonitor {
 	kills := process.OOMKills()
 	m := &headroomMonitor{
 		env:         c.env,
 		cluster:     c.cluster,
 		config:      c.config,
+		activity:    activity,
 		announced:   map[string]bool{},
 		announcedAt: map[string]time.Duration{},
 		oomKills:    [2]int64{kills, kills},
@@ -137,8 +139,9 @@ func (m *headroomMonitor) observeOpen(seen *control.Observation) {
 	}
 
 	current := usageOf(seen)
-	if seen.InRecovery && seen.Sessions == 0 && m.now()-m.measuredAt < auditInterval {
-		current.end = m.usage.end // the primary reports what its WAL has used up
+	onlyReplays := seen.InRecovery && seen.Sessions == 0 // the primary reports what its WAL has used up
+	if (onlyReplays || m.activity.overloaded()) && m.now()-m.measuredAt < auditInterval {
+		current.end = m.usage.end
 	}
 	m.due = m.due || current != m.usage || m.now()-m.measuredAt >= idleAuditInterval
 	m.usage = current

@@ -38,7 +38,7 @@ func orderedReconcilers(deps Deps, c *components) Reconciler {
 		return t.View.Postgres.Primary && l.Primary == e.self.Incarnation && l.Phase == model.Steady
 	}
 
-	return &specReconciler{config: c.config, errs: errs, pass: pass, inputIndex: deps.InputsChanged, next: sequence{
+	next := sequence{
 		&resourceReconciler{instance: e.self.Name, enabled: deps.Units, cluster: c.cluster, trial: c.trial, errs: errs},
 		c.gate,
 		c.access,
@@ -69,7 +69,7 @@ func orderedReconcilers(deps Deps, c *components) Reconciler {
 		when(isStandby,
 			ReconcilerFunc(pass.markApplied),
 			&restoreReconciler{state: state, config: c.config},
-			&replayReconciler{env: e, state: state}, // skips the rest while replay is blocked
+			&replayReconciler{env: e, state: state, activity: c.observer.activity}, // skips the rest while replay is blocked
 			ReconcilerFunc(c.slots.checkUpstream),
 			ReconcilerFunc(c.slots.advanceOnStandby),
 		),
@@ -80,7 +80,15 @@ func orderedReconcilers(deps Deps, c *components) Reconciler {
 			&roleReconciler{env: e, pass: pass, state: state, secrets: secrets, errs: errs, changeIndex: deps.Changed},
 			ReconcilerFunc(pass.markApplied),
 		),
-	}}
+	}
+	return &specReconciler{
+		config:     c.config,
+		errs:       errs,
+		pass:       pass,
+		next:       next,
+		activity:   c.observer.activity,
+		inputIndex: deps.InputsChanged,
+	}
 }
 
 // errSkipRemaining is returned by an ordered reconciler to end the pass without a failure.
@@ -115,6 +123,7 @@ type specReconciler struct {
 	errs       *errorReporter
 	pass       *reconcilePass
 	next       Reconciler
+	activity   *activityTracker
 	inputIndex func(cluster string) uint64
 
 	storeIndex  uint64
@@ -125,6 +134,8 @@ type specReconciler struct {
 const (
 	// idlePassInterval is the time between passes while neither the instance nor its inputs in the store change.
 	idlePassInterval = 30 * time.Second
+	// overloadedPassInterval is that time for an overloaded instance in which only the WAL advances.
+	overloadedPassInterval = 10 * time.Second
 	// storeSettleTime lets the effects of a change to the store arrive, such as a new certificate.
 	storeSettleTime = 10 * time.Second
 )
@@ -135,8 +146,22 @@ func (r *specReconciler) canSkip(task *node.Task, now time.Duration) bool {
 		r.storeIndex = index
 		r.indexSeenAt = now
 	}
-	return task.Idle && !r.pass.outdated && now-r.indexSeenAt > storeSettleTime &&
-		r.succeededAt != 0 && now-r.succeededAt < idlePassInterval
+	if r.pass.outdated || now-r.indexSeenAt <= storeSettleTime || r.succeededAt == 0 {
+		return false
+	}
+
+	age := now - r.succeededAt
+	if task.Idle {
+		return age < idlePassInterval
+	}
+	return r.activity.overloaded() && isRoutine(task) && age < overloadedPassInterval
+}
+
+// isRoutine reports whether neither an operator, an election nor replication waits for the pass.
+func isRoutine(task *node.Task) bool {
+	observed := &task.View.Postgres
+	inService := observed.Open && (observed.Primary || observed.Receiver != "")
+	return !task.Requested && task.View.Leadership.Phase == model.Steady && inService
 }
 
 // Reconcile applies the spec and runs the other reconcilers. A rejected spec does not hold them up and is reported

@@ -43,7 +43,8 @@ func unblockReplay(ctx context.Context, e env) error {
 // replayReconciler keeps WAL replay on a standby moving.
 type replayReconciler struct {
 	env
-	state *stateStore
+	activity *activityTracker
+	state    *stateStore
 }
 
 // Reconcile stops a standby whose replay is paused because its limits are below the primary's, so that it restarts
@@ -52,8 +53,10 @@ func (r *replayReconciler) Reconcile(ctx context.Context, task node.Task) error 
 	if task.Idle {
 		return nil
 	}
-	if err := r.pg.StopIfPausedByLimits(ctx); err != nil {
-		return err
+	if r.activity.latest().Paused {
+		if err := r.pg.StopIfPausedByLimits(ctx); err != nil {
+			return err
+		}
 	}
 
 	if !task.View.Postgres.ShouldUnblockReplay(r.state.snapshot().runtime.ReplayNow) {

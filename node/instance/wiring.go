@@ -184,6 +184,7 @@ func (c *components) connect(deps Deps) {
 	consumers := &consumerGuard{env: c.env, apply: deps.Apply, liveStatus: deps.LiveStatus}
 	c.diverged = &divergedWAL{env: c.env, cluster: c.cluster, consumers: consumers}
 
+	activity := &activityTracker{env: c.env}
 	c.observer = &observer{
 		env:        c.env,
 		state:      c.state,
@@ -195,13 +196,13 @@ func (c *components) connect(deps Deps) {
 		archiver:   c.archiver,
 		senders:    c.senders,
 		diverged:   c.diverged,
-		activity:   &activityTracker{env: c.env},
+		activity:   activity,
 		crashes:    c.crashes,
-		headroom:   newHeadroomMonitor(c),
+		headroom:   newHeadroomMonitor(c, activity),
 		dirSync:    startDirSync(c.log, c.pg.Dir(), c.pg.PGData()),
 		collations: newCollationKeeper(c.env, deps.LiveStatus),
 	}
-	c.observer.admission = &admissionMonitor{env: c.env, cluster: c.cluster, activity: c.observer.activity}
+	c.observer.admission = &admissionMonitor{env: c.env, cluster: c.cluster, activity: activity}
 
 	bootstrap := &bootstrapSteps{
 		env:            c.env,
