@@ -25,7 +25,7 @@ const (
 
 // TestFailoverCost is the benchmark behind make bench NAME=cost. For this build and the one in PGCTL_LAB_BASELINE, it
 // prints what a failover costs if a host has one primary or a third of PGCTL_LAB_CLUSTERS (default 30), in ROUNDS runs
-// (default 3), and what those clusters cost while idle.
+// (default 3), and what those clusters cost while idle and while active.
 func TestFailoverCost(t *testing.T) {
 	if os.Getenv("PGCTL_LAB") != "cost" {
 		t.Skip("a benchmark; run make bench NAME=cost")
@@ -50,6 +50,12 @@ func TestFailoverCost(t *testing.T) {
 			o.create(clusterNames(o.number("PGCTL_LAB_CLUSTERS", fleetSize)))
 			o.measureIdle()
 			o.measureFailovers(costRun{writing: true})
+		})
+		t.Run(build+" active", func(t *testing.T) {
+			o := startBuild(t, build)
+			o.create(clusterNames(o.number("PGCTL_LAB_CLUSTERS", fleetSize)))
+			o.must(harness.Sleep(o.Context(), idleSettleTime))
+			o.measureActive()
 		})
 	}
 }

@@ -110,8 +110,23 @@ func (o *overload) plainClusters() func(names []string) {
 	}
 }
 
-// measureIdle logs what all hosts together use in each of three periods of idleMeasureTime.
+// measureIdle logs what the hosts use once all clusters have come to rest.
 func (o *overload) measureIdle() {
+	o.must(harness.Sleep(o.Context(), idleSettleTime))
+	o.measureUse("idle")
+}
+
+// measureActive logs what the hosts use while each cluster commits a few rows. pgctl then watches it as closely as a
+// busy one.
+func (o *overload) measureActive() {
+	for cluster := range o.awaitHealthy() {
+		defer o.startWriter(cluster, writer.Config{Interval: 500 * time.Millisecond}).Stop()
+	}
+	o.measureUse("active")
+}
+
+// measureUse logs what all hosts together use in each of three periods of idleMeasureTime.
+func (o *overload) measureUse(condition string) {
 	read := func() (sums [5]int64) {
 		for _, h := range o.lab.Hosts() {
 			for n, units := range []string{"pgctl", "pgctl*-guard", "*-postgres*"} {
@@ -127,7 +142,6 @@ func (o *overload) measureIdle() {
 		}
 		return sums
 	}
-	o.must(harness.Sleep(o.Context(), idleSettleTime))
 	for _, h := range o.lab.Hosts() {
 		o.shell(h, "sync -f /var/lib/pgctl")
 	}
@@ -138,8 +152,8 @@ func (o *overload) measureIdle() {
 		for n := range used {
 			used[n] -= before[n]
 		}
-		o.Logf("idle: daemons %d ms, guards %d ms, PostgreSQL %d ms, total %d ms; network %d kB, disk %d kB",
-			used[0], used[1], used[2], used[0]+used[1]+used[2], used[3], used[4])
+		o.Logf("%s: daemons %d ms, guards %d ms, PostgreSQL %d ms, total %d ms; network %d kB, disk %d kB",
+			condition, used[0], used[1], used[2], used[0]+used[1]+used[2], used[3], used[4])
 	}
 }
 
