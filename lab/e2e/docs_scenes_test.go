@@ -1,10 +1,16 @@
 package e2e
 
 import (
+	"crypto/rand"
+	"encoding/base64"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
+
+	"github.com/pgctl/pgctl/internal/testport"
+	"github.com/pgctl/pgctl/lab/harness"
 )
 
 // scenes are the situations that a page can ask for, because a shell command could not set them up or clean up after
@@ -15,6 +21,7 @@ var scenes = map[string]func(pageRun){
 	"full disk":     pageRun.fillShop,
 	"PostgreSQL 18": pageRun.offerUpgrade,
 	"source":        pageRun.startSource,
+	"BIND":          pageRun.startBIND,
 }
 
 func (r pageRun) setScene(name string) {
@@ -94,4 +101,54 @@ func (r pageRun) startSource() {
 	r.aliases["old-db:5432"] = source.address()
 	stop := source.command(debianBin+"pg_ctl", "stop", "-D", source.data, "-m", "fast")
 	testbed.env = append(testbed.env, "PGPASSWORD="+sourcePassword, "STOP_SOURCE="+strings.Join(stop.Args, " "))
+}
+
+const (
+	namedOptions = `options {
+	pid-file none; session-keyfile none; recursion no; notify no; dnssec-validation no;
+	listen-on port %d { 127.0.0.1; }; listen-on-v6 { none; };
+};
+controls { };
+`
+	exampleZone = `$TTL 300
+@ SOA ns hostmaster 1 3600 600 86400 3600
+@ NS ns
+ns A 127.0.0.1
+`
+)
+
+// startBIND runs named as 10.0.0.53, with the page's named.conf.local and a new key in pgctl.key.
+func (r pageRun) startBIND() {
+	program, err := harness.NetworkTool("named")
+	if err != nil {
+		r.Skip(err)
+	}
+	port := testport.Reserve(r.T)
+	r.aliases["10.0.0.53"] = fmt.Sprint("127.0.0.1:", port)
+
+	local, err := os.ReadFile(filepath.Join(r.dir, "named.conf.local"))
+	r.must(err)
+	secret := base64.StdEncoding.EncodeToString([]byte(rand.Text()))
+	for name, text := range map[string]string{
+		"named.conf":       fmt.Sprintf(namedOptions, port) + strings.ReplaceAll(string(local), "/etc/bind", r.dir),
+		"pgctl.key":        fmt.Sprintf(`key "pgctl" { algorithm hmac-sha256; secret %q; };`, secret),
+		"example.org.zone": exampleZone,
+	} {
+		r.must(os.WriteFile(filepath.Join(r.dir, name), []byte(text), 0o600))
+	}
+
+	log, err := os.Create(filepath.Join(r.dir, "named.log"))
+	r.must(err)
+	defer log.Close()
+
+	named := exec.CommandContext(r.Context(), program, "-g", "-n", "1", "-c", "named.conf")
+	named.Dir = r.dir
+	named.Stderr = log
+	r.must(named.Start())
+	r.Cleanup(func() { _ = named.Wait() }) // the end of the test has killed it
+
+	eventually(r, "named has loaded the zone", func() (bool, string) {
+		text, _ := os.ReadFile(log.Name()) // it was created above
+		return strings.Contains(string(text), "all zones loaded"), string(text)
+	})
 }
