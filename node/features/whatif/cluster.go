@@ -59,6 +59,7 @@ func newReplay(v ha.View, lost func(host string) bool) *replay {
 			m.Report.End = primary.Report.End
 			m.Report.PrimaryEnd = primary.Report.End.LSN
 			m.Report.Replayed = m.Report.End.LSN - backlog
+			m.HighWater = m.Report.End // a report that is newer than the primary's must not look like a rollback
 		}
 	}
 

@@ -46,6 +46,12 @@ func TestPredict(t *testing.T) {
 	strict := func(v *ha.View) { v.Spec.Strict = true }
 	firewall := func(v *ha.View) { v.Members[1].Report.PortError = "its port is closed" }
 	lagging := func(v *ha.View) { v.Members[1].Report.End.LSN, v.Members[0].Report.Senders[0].Flushed = 1<<20, 1<<20 }
+	reportedLater := func(v *ha.View) {
+		standby := &v.Members[1]
+		standby.Report.End.LSN += 100
+		standby.Report.Replayed += 100
+		standby.HighWater = standby.Report.End
+	}
 	for _, c := range []struct {
 		name, hosts, lost string
 		edit              func(*ha.View)
@@ -71,6 +77,7 @@ func TestPredict(t *testing.T) {
 		{"only into a firewall", "ab", "a", firewall, false, "stops: shop-b would be the primary, but its port is closed"},
 		{"lagging standby", "abc", "a", lagging, false, "failsOver c"},
 		{"a few bytes behind", "abc", "a", func(v *ha.View) { v.Members[1].Report.End.LSN-- }, false, "failsOver b c"},
+		{"ahead of the primary's report", "abc", "a", reportedLater, false, "failsOver b c"},
 		{"busy host", "abc", "a", func(v *ha.View) { v.Members[1].Primaries = 9 }, false, "failsOver c b"},
 		{"priority", "abc", "a", func(v *ha.View) { v.Members[2].Tags.Priority = 1 }, false, "failsOver c"},
 		{"preferred data center", "abc", "a", func(v *ha.View) { v.Members[2].Preference = 1 }, false, "failsOver c"},
