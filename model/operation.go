@@ -200,7 +200,7 @@ func (k OperationKind) During(active OperationKind) Admission {
 // Admit returns a CodeConflict error if one of others, the operations of c, is active and excludes op. Repairs go
 // first: an operation that only waits, or works beside the running cluster, excludes none. A scrub counts as a repair.
 func (op Operation) Admit(c *Cluster, l *Leadership, others []Operation) error {
-	if err := c.CheckNoTransfer(); err != nil && !c.Status.Transfer.admits(op.Kind, others) {
+	if err := c.CheckNoOwnerChange(); err != nil && !c.Status.OwnerChange.admits(op.Kind, others) {
 		return err
 	}
 

@@ -33,7 +33,7 @@ type Status struct {
 	Upgrade   *Upgrade        `json:"upgrade,omitempty"`   // changes without a new Revision until it replaces the data
 	Migration *Migration      `json:"migration,omitempty"` // changes without a new Revision until a cutover
 
-	Transfer    *Transfer    `json:"transfer,omitempty"`    // non-nil during an adoption or release
+	OwnerChange *OwnerChange `json:"ownerChange,omitempty"` // non-nil during an adoption or release
 	FormerOwner *FormerOwner `json:"formerOwner,omitempty"` // non-nil if the cluster was adopted
 
 	Data     Data         `json:"data,omitzero"`

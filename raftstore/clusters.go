@@ -79,7 +79,7 @@ func (c PutCluster) put(t *tx) error {
 	next.Status.Reserved = planned.Reserved
 	next.Status.Rollback = nil
 
-	if err := cmp.Or(old.CheckManifestSource(next.Source, c.TakeOver), old.CheckNoTransfer()); err != nil {
+	if err := cmp.Or(old.CheckManifestSource(next.Source, c.TakeOver), old.CheckNoOwnerChange()); err != nil {
 		return err
 	}
 	if old.Deleted != nil {

@@ -72,7 +72,7 @@ var kinds = map[string]Command{
 	"instances.set":        SetInstances{},
 	"standby.release":      ReleaseStandby{},
 	"release.start":        StartRelease{},
-	"transfer.report":      ReportTransfer{},
+	"ownerchange.report":   ReportOwnerChange{},
 	"scrub.record":         RecordScrub{},
 	"slot.update":          UpdateSlot{},
 	"retired.age":          AgeRetired{},

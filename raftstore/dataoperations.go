@@ -103,7 +103,7 @@ func (t *tx) withdraw(op model.Operation) error {
 	switch {
 	case c == nil:
 	case op.Kind == model.OpAdopt, op.Kind == model.OpRelease:
-		return t.withdrawTransfer(c)
+		return t.withdrawOwnerChange(c)
 	case op.Kind == model.OpMove:
 		return t.withdrawMove(op)
 	case op.Kind == model.OpRestart, op.Kind == model.OpReinit, op.Kind == model.OpSwitchover:

@@ -77,9 +77,9 @@ var statusRules = []struct {
 
 	// Work in progress. What a snapshot shows as pending may have been done since.
 	{"Restore", always(cleared)},
-	{"Transfer", rules{
+	{"OwnerChange", rules{
 		byRestore: stays, byUndo: stays, byUpgrade: stays, byRollback: stays,
-		byCutover: stays, byStoreRestore: transferInDoubt,
+		byCutover: stays, byStoreRestore: ownerChangeInDoubt,
 	}},
 	{"Upgrade", rules{
 		byRestore: stays, byUndo: stays, byUpgrade: stays, byRollback: upgradeRolledBack,
@@ -360,12 +360,12 @@ func changesMissed(r *replacement, _ string) {
 	r.next.Status.Data.SubscriptionGaps = subscriptionGaps(r.old, gapEarlierData)
 }
 
-// transferInDoubt ends a change of owner. A cluster without instances stays halted, or it would get empty ones.
-func transferInDoubt(r *replacement, field string) {
-	old := r.old.Status.Transfer
+// ownerChangeInDoubt ends a change of owner. A cluster without instances stays halted, or it would get empty ones.
+func ownerChangeInDoubt(r *replacement, field string) {
+	old := r.old.Status.OwnerChange
 	if !old.Stops() || old.In(model.StepShutDown) {
 		cleared(r, field)
 		return
 	}
-	r.next.Status.Transfer = &model.Transfer{Kind: old.Kind, Step: model.StepUnknown, Members: old.Members}
+	r.next.Status.OwnerChange = &model.OwnerChange{Kind: old.Kind, Step: model.StepUnknown, Members: old.Members}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func transferFlags() []cli.Flag {
+func ownerChangeFlags() []cli.Flag {
 	return []cli.Flag{
 		yesFlag(),
 		dryRunFlag(),
@@ -37,7 +37,7 @@ func adoptCommand() *cli.Command {
 			&cli.StringFlag{Name: "data-dir", Usage: "data `DIRECTORY` of that server"},
 			&cli.StringFlag{Name: "team", Usage: "`TEAM` that owns the cluster"},
 			&cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "use the edited manifest of a dry run in `FILE`"},
-		}, transferFlags()...),
+		}, ownerChangeFlags()...),
 	}, adopt)
 }
 
@@ -136,7 +136,7 @@ func releaseCommand() *cli.Command {
 			"pgctl release shop --plain"),
 		Flags: append([]cli.Flag{
 			&cli.BoolFlag{Name: "plain", Usage: "leave plain PostgreSQL, even if the cluster came from Patroni"},
-		}, transferFlags()...),
+		}, ownerChangeFlags()...),
 	}, releaseCluster)
 }
 

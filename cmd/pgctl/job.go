@@ -6,7 +6,7 @@ import (
 	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/backup/changes"
 	"github.com/pgctl/pgctl/node/features/adoption/member"
-	"github.com/pgctl/pgctl/node/features/adoption/survey"
+	"github.com/pgctl/pgctl/node/features/adoption/preflight"
 	"github.com/pgctl/pgctl/node/features/gitsync/fetch"
 	"github.com/pgctl/pgctl/node/features/migrations"
 	"github.com/pgctl/pgctl/node/features/upgrades"
@@ -22,7 +22,7 @@ func jobHandlers() []process.Handler {
 		process.Handle(migrations.InitialSyncCommand(), migrations.RunInitialSync),
 		process.Handle(migrations.PassCommand(), migrations.RunPass),
 		process.Handle(member.Command(), member.Run),
-		survey.JobHandler(),
+		preflight.JobHandler(),
 		process.Handle(fetch.Command(), fetch.ReadConfined),
 	)
 }

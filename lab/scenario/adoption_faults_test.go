@@ -48,7 +48,7 @@ func TestAdoptionOfUnfitCluster(t *testing.T) {
 		p.wantRefusal(p.membersExcept(down), down.Name)
 		p.dba(down, "systemctl", "start")
 	})
-	for _, step := range []model.TransferStep{model.StepPrepare, model.StepDisable} {
+	for _, step := range []model.OwnerChangeStep{model.StepPrepare, model.StepDisable} {
 		p.part("Patroni fails over at "+string(step), func(p *patroniLab) { p.failOverDuringAdoption(step) })
 	}
 	p.part("Patroni demotes as it exits", (*patroniLab).demoteDuringStop)
@@ -66,7 +66,7 @@ func (p *patroniLab) wantRefusal(running []hosts.Host, reason string) {
 }
 
 // failOverDuringAdoption asks for a failover, which even a paused Patroni obeys.
-func (p *patroniLab) failOverDuringAdoption(step model.TransferStep) {
+func (p *patroniLab) failOverDuringAdoption(step model.OwnerChangeStep) {
 	roles := p.awaitPatroni()
 	request := fmt.Sprintf(`{"leader": %q, "candidate": %q}`, roles.leader.name, roles.sync.name)
 	p.adoptDespite(step, func() {
@@ -111,7 +111,7 @@ func (p *patroniLab) delayShutdown() {
 	p.on(leader, "systemctl", "kill", "--signal=STOP", "consumer")
 
 	p.underWrites(proxyAddress, func() {
-		p.interrupt(p.adoptCommand("--yes"), []model.TransferStep{model.StepRevert}, func() {
+		p.interrupt(p.adoptCommand("--yes"), []model.OwnerChangeStep{model.StepRevert}, func() {
 			p.on(leader, "sh", "-c", "sleep 8 && systemctl kill --signal=KILL consumer")
 		})
 	})
@@ -171,7 +171,7 @@ func (p *patroniLab) losePowerInEachStep(choose func(*patroniLab) hosts.Host) {
 }
 
 // adoptDespite injects a fault into an adoption. Writes must resume without help, and a repetition must succeed.
-func (p *patroniLab) adoptDespite(step model.TransferStep, fault func()) {
+func (p *patroniLab) adoptDespite(step model.OwnerChangeStep, fault func()) {
 	command := p.adoptCommand("--yes")
 	p.underWrites(proxyAddress, func() { p.interrupt(command, stepsFrom(step), fault) })
 	if !p.isListed() {
@@ -190,7 +190,7 @@ func (p *patroniLab) adoptDespite(step model.TransferStep, fault func()) {
 }
 
 // releaseDespite is like adoptDespite for a release.
-func (p *patroniLab) releaseDespite(step model.TransferStep, fault func()) {
+func (p *patroniLab) releaseDespite(step model.OwnerChangeStep, fault func()) {
 	command := []string{"release", "shop", "--yes"}
 	p.poll(patience, "a release to be possible", func() error {
 		return p.attempt([]string{"release", "shop", "--dry-run"})
@@ -215,7 +215,7 @@ func (p *patroniLab) attempt(command []string) error {
 	return nil
 }
 
-func stepsFrom(first model.TransferStep) (steps []model.TransferStep) {
+func stepsFrom(first model.OwnerChangeStep) (steps []model.OwnerChangeStep) {
 	for step := first; step != ""; step = step.Next() {
 		steps = append(steps, step)
 	}
@@ -223,7 +223,7 @@ func stepsFrom(first model.TransferStep) (steps []model.TransferStep) {
 }
 
 // interrupt runs a command of pgctl, which may fail, and calls fault as soon as its operation is in one of the steps.
-func (p *patroniLab) interrupt(command []string, steps []model.TransferStep, fault func()) {
+func (p *patroniLab) interrupt(command []string, steps []model.OwnerChangeStep, fault func()) {
 	var out bytes.Buffer
 	c := p.command(command...)
 	c.Stdout = &out
@@ -247,7 +247,7 @@ func (p *patroniLab) interrupt(command []string, steps []model.TransferStep, fau
 }
 
 // awaitStep returns the first of the steps that it sees in an active operation, or "" if ctx ends before that.
-func (p *patroniLab) awaitStep(ctx context.Context, cluster string, steps []model.TransferStep) string {
+func (p *patroniLab) awaitStep(ctx context.Context, cluster string, steps []model.OwnerChangeStep) string {
 	credentials, err := contexts.Load(filepath.Join(p.home, ".config/pgctl/config.toml"), "", true)
 	p.must(err)
 	server, err := client.New(client.Config{
@@ -259,7 +259,7 @@ func (p *patroniLab) awaitStep(ctx context.Context, cluster string, steps []mode
 	for harness.Sleep(ctx, 20*time.Millisecond) == nil {
 		list, _ := server.Operations(ctx, cluster, client.ReadOptions{}) // the cluster may not exist yet
 		for _, op := range list.Operations {
-			isCurrent := func(step model.TransferStep) bool { return op.Step == step.Describe() }
+			isCurrent := func(step model.OwnerChangeStep) bool { return op.Step == step.Describe() }
 			if op.Active() && slices.ContainsFunc(steps, isCurrent) {
 				return op.Step
 			}

@@ -126,13 +126,13 @@ func (p *patroniLab) release() {
 
 // inPlace checks that a change of owner copies and promotes nothing, and keeps what clients rely on. It returns the
 // pause of writes.
-func (p *patroniLab) inPlace(transfer func()) (pause time.Duration) {
+func (p *patroniLab) inPlace(change func()) (pause time.Duration) {
 	p.Helper()
 	primary := p.primary()
 	timeline := p.dba(primary, "sql", timelineQuery)
 	certificate := p.certificate(primary)
 
-	p.keeps("identity", p.members, func() { pause = p.underWrites(proxyAddress, transfer).LongestGap })
+	p.keeps("identity", p.members, func() { pause = p.underWrites(proxyAddress, change).LongestGap })
 	if got := p.dba(primary, "sql", timelineQuery); got != timeline {
 		p.Errorf("the timeline has changed from %s to %s", timeline, got)
 	}
@@ -364,15 +364,15 @@ func TestAdoptionPause(t *testing.T) {
 	p.must(err)
 
 	failover := p.failOver().Seconds()
-	small := p.measureTransfers(100, rounds).Seconds()
-	large := p.measureTransfers(size, rounds).Seconds()
+	small := p.measureAdoptions(100, rounds).Seconds()
+	large := p.measureAdoptions(size, rounds).Seconds()
 	fmt.Printf("failover by Patroni: %.1f s\n", failover)
 	fmt.Printf("adoption of 100 MB: %.1f s, %.2f of the failover (target 0.5)\n", small, small/failover)
 	fmt.Printf("adoption of %d MB: %.1f s, %.2f of that of 100 MB (target 1.2)\n", size, large, large/small)
 }
 
-// measureTransfers gives the cluster a table of that size, and returns the median pause of its adoptions.
-func (p *patroniLab) measureTransfers(megabytes, rounds int) time.Duration {
+// measureAdoptions gives the cluster a table of that size, and returns the median pause of its adoptions.
+func (p *patroniLab) measureAdoptions(megabytes, rounds int) time.Duration {
 	// One row per page keeps the WAL small enough for the lab's disks.
 	const fill = `DROP TABLE IF EXISTS bulk;
 		CREATE TABLE bulk WITH (fillfactor = 10) AS SELECT repeat('x', 400) FROM generate_series(1, %d * 128)`

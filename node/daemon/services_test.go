@@ -20,12 +20,12 @@ func TestWhoMayCallPeerMethods(t *testing.T) {
 			"voter-change", "witness-ports",
 		},
 		peer.ServersOnly: {
-			"advice.survey", "checkpoint", "initdb-options", "inspect-source", "installation", "instance-deleted",
+			"advice.facts", "checkpoint", "initdb-options", "inspect-source", "installation", "instance-deleted",
 			"instance-stopped", "leftovers.list", "leftovers.remove", "maintenance", "mark-repository",
-			"parameters", "preview-online-upgrade", "preview-parameters", "prewarm.list", "prewarm.load",
-			"probe-address", "probe-port",
+			"parameters", "preflight-address", "preflight-member", "preflight-recover", "preview-online-upgrade",
+			"preview-parameters", "prewarm.list", "prewarm.load", "probe-address", "probe-port",
 			"probe-source", "profile", "reconcile", "reload", "request", "restore-build", "restore-room",
-			"resume-replay", "secret-keys", "survey-address", "survey-member", "survey-recover", "upgrade-probe", "witness",
+			"resume-replay", "secret-keys", "upgrade-probe", "witness",
 		},
 	}
 

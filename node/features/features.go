@@ -19,7 +19,6 @@ import (
 	"github.com/pgctl/pgctl/node/features/changes"
 	"github.com/pgctl/pgctl/node/features/clients"
 	"github.com/pgctl/pgctl/node/features/clones"
-	"github.com/pgctl/pgctl/node/features/configfile"
 	"github.com/pgctl/pgctl/node/features/defaults"
 	"github.com/pgctl/pgctl/node/features/disks"
 	"github.com/pgctl/pgctl/node/features/doctor"
@@ -36,13 +35,14 @@ import (
 	"github.com/pgctl/pgctl/node/features/logs"
 	"github.com/pgctl/pgctl/node/features/metrics"
 	"github.com/pgctl/pgctl/node/features/migrations"
+	"github.com/pgctl/pgctl/node/features/oidc"
+	"github.com/pgctl/pgctl/node/features/operatorconfig"
 	"github.com/pgctl/pgctl/node/features/outages"
-	"github.com/pgctl/pgctl/node/features/people"
 	"github.com/pgctl/pgctl/node/features/pgviews"
 	"github.com/pgctl/pgctl/node/features/poolers"
 	"github.com/pgctl/pgctl/node/features/ports"
+	"github.com/pgctl/pgctl/node/features/pprof"
 	"github.com/pgctl/pgctl/node/features/prewarm"
-	"github.com/pgctl/pgctl/node/features/profiles"
 	"github.com/pgctl/pgctl/node/features/repositories"
 	"github.com/pgctl/pgctl/node/features/scrub"
 	"github.com/pgctl/pgctl/node/features/slots"
@@ -143,11 +143,11 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		metrics.New(env, measured, d.API),
 		outages.New(env, reporter),
 		patroni.New(env),
-		people.New(env),
+		oidc.New(env),
 		pgviews.New(env),
 		poolers.New(env, d.Controllers, d.PgBouncerVersion, knownClients.NotePools),
 		prewarm.New(env),
-		profiles.New(env),
+		pprof.New(env),
 		scrub.New(env),
 		slots.New(env),
 		tokens.New(env),
@@ -160,7 +160,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 	)
 
 	// These serve what the others have declared.
-	return feature.Join(all, secretsOf(env, all), operationsOf(env, all), configfile.New(env, all))
+	return feature.Join(all, secretsOf(env, all), operationsOf(env, all), operatorconfig.New(env, all))
 }
 
 // Declared returns all features without a daemon. Their routes, settings and kinds of operations can be read, but no

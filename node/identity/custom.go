@@ -145,7 +145,7 @@ func (t *InstanceTLS) Prepare(ctx context.Context, i model.Instance) {
 func isNew(state *raftstore.State, i model.Instance) bool {
 	l, _ := state.Leadership(i.Cluster)
 	c, _ := state.Cluster(i.Cluster)
-	return l.SystemID == "" || c.Status.Transfer != nil
+	return l.SystemID == "" || c.Status.OwnerChange != nil
 }
 
 // customCert manages the certificate of spec.tls for one instance.

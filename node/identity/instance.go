@@ -63,7 +63,7 @@ func (i Issuer) serveInstanceCertificate(
 
 	validity := pki.ServingValidity
 	if r.Lasting {
-		if c, _ := state.Cluster(instance.Cluster); !c.Status.Transfer.In(model.StepCheck) {
+		if c, _ := state.Cluster(instance.Cluster); !c.Status.OwnerChange.In(model.StepCheck) {
 			return nil, model.Errorf(model.CodeUnauthorized, "cluster %s is not being released", instance.Cluster)
 		}
 		validity = lastingValidity

@@ -56,7 +56,7 @@ func (k *accessKeeper) ensure(ctx context.Context, task node.Task, rotate bool) 
 	}
 
 	l := &task.View.Leadership // the first primary of a cluster is expected to create the roles
-	first := l.Phase == model.Bootstrapping || task.Cluster.Status.Transfer.In(model.StepStart) ||
+	first := l.Phase == model.Bootstrapping || task.Cluster.Status.OwnerChange.In(model.StepStart) ||
 		l.InheritedTimeline() != 0 && l.Phase == model.Promoting && len(l.History) == 2
 	if len(repaired) > 0 && !first {
 		k.repairs.add("repaired what pgctl needs in order to connect: " + strings.Join(repaired, "; "))

@@ -34,7 +34,7 @@ func (r *replica) followDDL(ctx context.Context, fenced bool) (err error) {
 		}
 	}
 
-	schema, err := r.survey(ctx)
+	schema, err := r.readCatalogs(ctx)
 	if err != nil {
 		return err
 	}
@@ -59,8 +59,8 @@ func (r *replica) followDDL(ctx context.Context, fenced bool) (err error) {
 	return errors.Join(err, r.saveRecord(ctx, r.to, r.record))
 }
 
-// survey reads the tables and both schemas, and returns the fingerprint that From had before.
-func (r *replica) survey(ctx context.Context) (schema string, err error) {
+// readCatalogs reads the tables and both schemas, and returns the fingerprint that From had before.
+func (r *replica) readCatalogs(ctx context.Context) (schema string, err error) {
 	schema, err = r.from.fingerprint(ctx, "")
 	if err != nil {
 		return "", err
@@ -318,7 +318,7 @@ func (r *replica) beginReverse(ctx context.Context, reverse Link) error {
 		}
 	}
 
-	schema, err := back.survey(ctx)
+	schema, err := back.readCatalogs(ctx)
 	if err != nil {
 		return err
 	}

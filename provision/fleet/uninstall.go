@@ -165,7 +165,7 @@ func (n hostNeeds) check(names []string) error {
 	for _, c := range n.clusters {
 		hasWAL := func(w model.UnarchivedWAL) bool { return slices.Contains(names, w.Host) }
 		switch {
-		case c.Status.Transfer != nil: // its members are no instances for some of that time
+		case c.Status.OwnerChange != nil: // its members are no instances for some of that time
 			return model.Errorf(model.CodeRefused, "cluster %s is being adopted or released", c.Name).
 				WithHint("wait until that has ended; see pgctl operations")
 		case slices.ContainsFunc(c.Status.Data.Unarchived, hasWAL):

@@ -20,7 +20,11 @@ func TestWhichHostsMayBeUninstalled(t *testing.T) {
 		{names: "agent", clusters: []model.Cluster{{}}, want: "<nil>"},
 		{names: "agent", instances: []string{"shop-0"}, want: "has instances"},
 		{names: "agent", clusters: []model.Cluster{{Status: unarchived}}, want: "not archived"},
-		{names: "agent", clusters: []model.Cluster{{Status: model.Status{Transfer: &model.Transfer{}}}}, want: "released"},
+		{
+			names:    "agent",
+			clusters: []model.Cluster{{Status: model.Status{OwnerChange: &model.OwnerChange{}}}},
+			want:     "released",
+		},
 		{names: "server", want: "is a Raft server"},
 		{names: "server agent", want: "<nil>"},
 		{names: "server agent", clusters: []model.Cluster{{}}, want: "still has cluster"},

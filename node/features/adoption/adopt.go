@@ -14,14 +14,14 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/feature"
-	"github.com/pgctl/pgctl/node/features/adoption/survey"
+	"github.com/pgctl/pgctl/node/features/adoption/preflight"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
 )
 
 type handlers struct {
 	feature.Env
-	surveyor *survey.Surveyor
+	examiner *preflight.Examiner
 	restAPI  http.Handler
 }
 
@@ -72,18 +72,18 @@ func (h handlers) earlierAdoption(c *model.Cluster) (api.AdoptionPlan, error) {
 	if !op.Active() {
 		exists := model.Errorf(model.CodeConflict, "cluster %s already exists", c.Name).At("name").
 			WithHint("see pgctl status %s, or choose another name", c.Name)
-		return api.AdoptionPlan{}, cmp.Or(c.CheckNoTransfer(), error(exists))
+		return api.AdoptionPlan{}, cmp.Or(c.CheckNoOwnerChange(), error(exists))
 	}
 	return api.AdoptionPlan{Owner: *c.Status.FormerOwner, Operation: op.ID}, nil
 }
 
 func (h handlers) newAdoption(ctx context.Context, request api.AdoptionRequest) (api.AdoptionPlan, error) {
 	if request.Recover {
-		if err := h.surveyor.Recover(ctx, request); err != nil {
+		if err := h.examiner.Recover(ctx, request); err != nil {
 			return api.AdoptionPlan{}, err
 		}
 	}
-	found, err := h.surveyor.Plan(ctx, request)
+	found, err := h.examiner.Plan(ctx, request)
 	if err != nil {
 		return api.AdoptionPlan{}, err
 	}
@@ -132,7 +132,7 @@ func (h handlers) checkManifest(ctx context.Context, derived *model.Cluster, pla
 }
 
 // takenSecrets refuses to overwrite a secret, which another cluster may use. An earlier attempt has left an equal one.
-func (h handlers) takenSecrets(found survey.Result) (refusals []string) {
+func (h handlers) takenSecrets(found preflight.Result) (refusals []string) {
 	for name, data := range found.Secrets {
 		ref := secrets.Ref{Owner: found.Cluster.Owner(), Name: name}
 		stored, err := secrets.Open(h.Store, h.Store.State(), ref)
@@ -143,7 +143,7 @@ func (h handlers) takenSecrets(found survey.Result) (refusals []string) {
 	return refusals
 }
 
-func (h handlers) storeSecrets(ctx context.Context, found survey.Result) error {
+func (h handlers) storeSecrets(ctx context.Context, found preflight.Result) error {
 	for name, data := range found.Secrets {
 		put, err := secrets.Seal(h.Store, secrets.Ref{Owner: found.Cluster.Owner(), Name: name}, data)
 		if err != nil {
@@ -156,40 +156,40 @@ func (h handlers) storeSecrets(ctx context.Context, found survey.Result) error {
 	return nil
 }
 
-// surveyedKey is the context key of the cluster as it runs, with its FormerOwner. No request from outside has one.
-type surveyedKey struct{}
+// examinedKey is the context key of the cluster as it runs, with its FormerOwner. No request from outside has one.
+type examinedKey struct{}
 
 func (h handlers) apply(
 	ctx context.Context, derived *model.Cluster, plan *api.AdoptionPlan, dryRun bool,
 ) (api.ApplyResult, error) {
-	surveyed := *derived
-	surveyed.Status.FormerOwner = &plan.Owner
-	ctx = server.WithCaller(context.WithValue(ctx, surveyedKey{}, &surveyed), server.CallerFrom(ctx), "adoption")
+	examined := *derived
+	examined.Status.FormerOwner = &plan.Owner
+	ctx = server.WithCaller(context.WithValue(ctx, examinedKey{}, &examined), server.CallerFrom(ctx), "adoption")
 	return client.NewInProcess(server.Transport{Handler: h.restAPI}).
 		Apply(ctx, "manifest", []byte(plan.Manifest), dryRun)
 }
 
-// addFormerOwner is the step of a plan that makes the creation of a cluster an adoption. The survey has checked the
-// manifest, but the installation's defaults have been added since.
+// addFormerOwner is the step of a plan that makes the creation of a cluster an adoption. Package preflight has checked
+// the manifest, but the installation's defaults have been added since.
 func addFormerOwner(p *feature.Plan) ([]string, error) {
 	if p.Current != nil {
-		if err := p.Current.CheckNoTransfer(); err != nil {
+		if err := p.Current.CheckNoOwnerChange(); err != nil {
 			return nil, err
 		}
 	}
-	surveyed, isAdoption := p.Context.Value(surveyedKey{}).(*model.Cluster)
+	examined, isAdoption := p.Context.Value(examinedKey{}).(*model.Cluster)
 	if !isAdoption {
 		return nil, nil
 	}
 
-	have := &surveyed.Spec
+	have := &examined.Spec
 	switch want := &p.Wanted.Spec; {
-	case p.Current != nil || p.Wanted.Name != surveyed.Name:
-		return nil, model.Invalid("metadata.name", "must be %s, which must not exist yet", surveyed.Name)
+	case p.Current != nil || p.Wanted.Name != examined.Name:
+		return nil, model.Invalid("metadata.name", "must be %s, which must not exist yet", examined.Name)
 	case want.Pool != have.Pool || want.WALVolume != have.WALVolume:
 		return nil, model.Invalid("spec.volume", "must name the pools that the data is in")
 	}
 
-	p.Wanted.Status.FormerOwner = surveyed.Status.FormerOwner
+	p.Wanted.Status.FormerOwner = examined.Status.FormerOwner
 	return nil, nil
 }

@@ -1,7 +1,7 @@
 // Package adoption takes over running PostgreSQL servers where they are, and gives clusters back to Patroni or systemd.
 //
-// Package survey makes the plan. The store then leads through the steps of a [model.Transfer], and each member's host
-// carries them out with package member. docs/internals/protocol.md says why there is always exactly one owner.
+// Package preflight makes the plan. The store then leads through the steps of a [model.OwnerChange], and each member's
+// host carries them out with package member. docs/internals/protocol.md says why there is always exactly one owner.
 package adoption
 
 import (
@@ -10,7 +10,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/feature"
-	"github.com/pgctl/pgctl/node/features/adoption/survey"
+	"github.com/pgctl/pgctl/node/features/adoption/preflight"
 	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/service"
@@ -22,10 +22,10 @@ type StatusFunc func(*raftstore.State, *model.Cluster) api.ClusterStatus
 
 // New returns the feature. It creates clusters through restAPI, so that they are planned like any other.
 func New(env feature.Env, restAPI http.Handler, status StatusFunc) feature.Feature {
-	h := handlers{Env: env, surveyor: survey.New(env), restAPI: restAPI}
+	h := handlers{Env: env, examiner: preflight.New(env), restAPI: restAPI}
 	return feature.Feature{
 		Routes:            h.routes(),
-		Methods:           h.surveyor.Methods(),
+		Methods:           h.examiner.Methods(),
 		HostControllers:   []service.Controller{worker{env}.controller()},
 		LeaderControllers: []service.Controller{supervisor{env, status}.controller()},
 		Planner:           feature.Planner{Complete: []feature.Step{addFormerOwner}},

@@ -16,13 +16,13 @@ func healthRules() health.Rules {
 		Owner:    "adoption",
 		Problems: problems,
 		Passing:  []model.ProblemCode{codeOwnerChanging},
-		Checks:   health.Checks{health.StageReplacement: checkTransfer},
+		Checks:   health.Checks{health.StageReplacement: checkOwnerChange},
 	}
 }
 
-func checkTransfer(h *health.Check) {
-	t := h.Cluster.Status.Transfer
-	if !t.Stops() {
+func checkOwnerChange(h *health.Check) {
+	o := h.Cluster.Status.OwnerChange
+	if !o.Stops() {
 		return
 	}
 
@@ -30,10 +30,10 @@ func checkTransfer(h *health.Check) {
 		Code:    codeOwnerChanging,
 		Level:   api.LevelDegraded,
 		Message: "the cluster is being released",
-		Reason:  t.Step.Describe(),
+		Reason:  o.Step.Describe(),
 		Hint:    "see pgctl operations " + h.Cluster.Name,
 	}
-	if t.Kind == model.OpAdopt {
+	if o.Kind == model.OpAdopt {
 		p.Message = "the cluster is being adopted"
 	}
 	h.Add(p)

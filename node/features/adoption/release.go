@@ -26,8 +26,8 @@ func (h handlers) release(w http.ResponseWriter, r *http.Request, request api.Re
 		return view.NotFound(name)
 	}
 
-	if op, t := view.State.LastOperation(name, model.OpRelease), c.Status.Transfer; op.Active() && t != nil {
-		return server.WriteJSON(w, view.Meta, api.ReleasePlan{Scope: t.Scope, Members: t.Members, Operation: op.ID})
+	if op, o := view.State.LastOperation(name, model.OpRelease), c.Status.OwnerChange; op.Active() && o != nil {
+		return server.WriteJSON(w, view.Meta, api.ReleasePlan{Scope: o.Scope, Members: o.Members, Operation: op.ID})
 	}
 
 	l, _ := view.State.Leadership(name)

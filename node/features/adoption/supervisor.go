@@ -31,14 +31,14 @@ type supervisor struct {
 
 func (s supervisor) controller() service.Controller {
 	return service.Controller{
-		Name:       "transfers",
+		Name:       "owner-changes",
 		Topics:     []raftstore.Topic{raftstore.ClustersTopic},
 		New:        s.superviseStep,
 		MaxBackoff: time.Second,
 		Keys: func(state *raftstore.State) service.Keys {
 			keys := service.Keys{}
 			for c := range state.Clusters() {
-				if t := c.Status.Transfer; t != nil && !t.In(model.StepUnknown) {
+				if o := c.Status.OwnerChange; o != nil && !o.In(model.StepUnknown) {
 					keys[stepKey(&c)] = 0
 				}
 			}
@@ -48,7 +48,7 @@ func (s supervisor) controller() service.Controller {
 }
 
 func stepKey(c *model.Cluster) service.Key {
-	return service.Key{Cluster: c.Name, Name: strconv.FormatUint(c.Status.Transfer.Began, 10)}
+	return service.Key{Cluster: c.Name, Name: strconv.FormatUint(c.Status.OwnerChange.Began, 10)}
 }
 
 func (s supervisor) superviseStep(key service.Key) service.Step {
@@ -57,16 +57,16 @@ func (s supervisor) superviseStep(key service.Key) service.Step {
 	return func(ctx context.Context) (time.Duration, error) {
 		state := s.Store.State()
 		c, _ := state.Cluster(key.Cluster)
-		t := c.Status.Transfer
-		if t == nil || stepKey(&c) != key {
+		o := c.Status.OwnerChange
+		if o == nil || stepKey(&c) != key {
 			return 0, nil
 		}
 
 		problem, isDue := s.judge(state, &c, clock.SinceBoot()-began)
-		if !isDue || problem == reported && !t.MaySkip() {
+		if !isDue || problem == reported && !o.MaySkip() {
 			return superviseInterval, nil
 		}
-		_, err := s.Store.Apply(ctx, raftstore.ReportTransfer{Cluster: c.Name, Began: t.Began, Error: problem})
+		_, err := s.Store.Apply(ctx, raftstore.ReportOwnerChange{Cluster: c.Name, Began: o.Began, Error: problem})
 		if err == nil {
 			reported = problem
 		}
@@ -76,10 +76,10 @@ func (s supervisor) superviseStep(key service.Key) service.Step {
 
 // judge reports whether there is something to say about a step that has lasted for age.
 func (s supervisor) judge(state *raftstore.State, c *model.Cluster, age time.Duration) (problem string, isDue bool) {
-	t := c.Status.Transfer
-	switch t.Step {
+	o := c.Status.OwnerChange
+	switch o.Step {
 	case model.StepStart:
-		primary := t.Members[0]
+		primary := o.Members[0]
 		isOpen := slices.ContainsFunc(s.LiveStatus(c.Name), func(live api.LiveStatus) bool {
 			return live.Incarnation == primary.Incarnation && live.Open
 		})
@@ -92,17 +92,17 @@ func (s supervisor) judge(state *raftstore.State, c *model.Cluster, age time.Dur
 		}
 		return status.Summary, age > verifyTimeout
 	default:
-		return awaitedHosts(t, s.HostStatus())
+		return awaitedHosts(o, s.HostStatus())
 	}
 }
 
 // awaitedHosts reports whether a step waits in vain: for any lost host while it can be given up, and otherwise only for
 // lost ones.
-func awaitedHosts(t *model.Transfer, hosts map[string]ha.HostStatus) (problem string, inVain bool) {
-	lost := slices.DeleteFunc(t.Pending(), func(name string) bool {
+func awaitedHosts(o *model.OwnerChange, hosts map[string]ha.HostStatus) (problem string, inVain bool) {
+	lost := slices.DeleteFunc(o.Pending(), func(name string) bool {
 		status, isKnown := hosts[name]
 		return isKnown && !status.Lost()
 	})
-	inVain = len(lost) > 0 && (t.Reversible() || len(lost) == len(t.Pending()))
+	inVain = len(lost) > 0 && (o.Reversible() || len(lost) == len(o.Pending()))
 	return "no heartbeat from " + strings.Join(lost, ", "), inVain
 }

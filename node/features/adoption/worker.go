@@ -26,12 +26,12 @@ const (
 	shutDownTimeout = time.Minute
 )
 
-// A worker does this host's part of each transfer. The steps of one cluster never overlap.
+// A worker does this host's part of each change of owner. The steps of one cluster never overlap.
 type worker struct{ feature.Env }
 
 func (w worker) controller() service.Controller {
 	return service.Controller{
-		Name:       "transfer-steps",
+		Name:       "owner-change-steps",
 		Topics:     []raftstore.Topic{raftstore.ClustersTopic},
 		Reconcile:  w.reconcile,
 		Interrupt:  true,
@@ -39,8 +39,8 @@ func (w worker) controller() service.Controller {
 		Keys: func(state *raftstore.State) service.Keys {
 			keys := service.Keys{}
 			for c := range state.Clusters() {
-				if t := c.Status.Transfer; slices.Contains(t.Pending(), w.Config.Name) {
-					keys[service.Key{Cluster: c.Name}] = t.Began
+				if o := c.Status.OwnerChange; slices.Contains(o.Pending(), w.Config.Name) {
+					keys[service.Key{Cluster: c.Name}] = o.Began
 				}
 			}
 			return keys
@@ -53,8 +53,8 @@ func (w worker) reconcile(ctx context.Context, key service.Key) (time.Duration, 
 		return 0, err
 	}
 	c, _ := w.Store.State().Cluster(key.Cluster)
-	t := c.Status.Transfer
-	if !slices.Contains(t.Pending(), w.Config.Name) {
+	o := c.Status.OwnerChange
+	if !slices.Contains(o.Pending(), w.Config.Name) {
 		return 0, nil
 	}
 
@@ -63,9 +63,9 @@ func (w worker) reconcile(ctx context.Context, key service.Key) (time.Duration, 
 		return 0, ctx.Err()
 	}
 
-	report := raftstore.ReportTransfer{
+	report := raftstore.ReportOwnerChange{
 		Cluster:    c.Name,
-		Began:      t.Began,
+		Began:      o.Began,
 		Host:       w.Config.Name,
 		Checkpoint: result.Checkpoint,
 		HasPrimary: result.HasPrimary,
@@ -78,7 +78,7 @@ func (w worker) reconcile(ctx context.Context, key service.Key) (time.Duration, 
 	reporting, cancel := context.WithTimeout(context.WithoutCancel(ctx), ha.HangTimeout)
 	defer cancel()
 	_, err := w.Store.Apply(reporting, report)
-	if err := errors.Join(failure, err); err != nil || !t.In(model.StepResume) {
+	if err := errors.Join(failure, err); err != nil || !o.In(model.StepResume) {
 		return 0, err
 	}
 	return 0, userfs.Own.RemoveAll(w.recordFile(&c))
@@ -89,9 +89,9 @@ func (w worker) recordFile(c *model.Cluster) string {
 }
 
 func (w worker) doStep(ctx context.Context, c *model.Cluster) (result member.Result, err error) {
-	t := c.Status.Transfer
-	self, _ := model.MemberOn(t.Members, w.Config.Name)
-	if t.In(model.StepShutDown) {
+	o := c.Status.OwnerChange
+	self, _ := model.MemberOn(o.Members, w.Config.Name)
+	if o.In(model.StepShutDown) {
 		return result, w.awaitShutdown(ctx, self)
 	}
 
@@ -99,13 +99,13 @@ func (w worker) doStep(ctx context.Context, c *model.Cluster) (result member.Res
 	request := member.Request{Cluster: *c, Host: w.Config.Name, RecordFile: w.recordFile(c), Bin: postgres.Bin}
 	request.Units = w.Postgres.Units
 	request.DataLink = instance.DataLink(w.Config.DataDir, c)
-	if t.In(model.StepCheck) {
+	if o.In(model.StepCheck) {
 		if err := w.describeInstance(&request, self); err != nil {
 			return result, err
 		}
 	}
 
-	err = process.RunAsRoot(ctx, "transfer-"+c.Name, member.Command(), request, &result)
+	err = process.RunAsRoot(ctx, "owner-change-"+c.Name, member.Command(), request, &result)
 	return result, err
 }
 
@@ -117,7 +117,7 @@ func (w worker) describeInstance(request *member.Request, self model.Member) err
 	}
 
 	request.PGData = pg.PGData()
-	if request.Cluster.Status.Transfer.Scope != "" {
+	if request.Cluster.Status.OwnerChange.Scope != "" {
 		return nil
 	}
 	asPlain, err := plain.NewRequest(w.Env, &request.Cluster, i)

@@ -22,7 +22,7 @@ import (
 )
 
 // MethodFacts is the name of the RPC of [Collector.Method].
-const MethodFacts = "advice.survey"
+const MethodFacts = "advice.facts"
 
 // Limits of collecting facts.
 const (

@@ -223,7 +223,7 @@ func (v view) start(r model.ClusterRepository, kind model.OperationKind, extra b
 	op.Instance = v.chooseInstance(r, op)
 
 	mustWait := func(o model.Operation) bool { return o.Active() && kind.During(o.Kind) != model.AdmitAlongside }
-	isBusy := slices.ContainsFunc(v.operations, mustWait) || v.cluster.CheckNoTransfer() != nil
+	isBusy := slices.ContainsFunc(v.operations, mustWait) || v.cluster.CheckNoOwnerChange() != nil
 	if op.Instance == "" || v.mayNotArchive(r) || isBusy {
 		return model.Operation{}
 	}

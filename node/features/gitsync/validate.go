@@ -4,8 +4,8 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/model/settings"
-	"github.com/pgctl/pgctl/node/features/configfile"
 	"github.com/pgctl/pgctl/node/features/gitsync/fetch"
+	"github.com/pgctl/pgctl/node/features/operatorconfig"
 )
 
 // Validation is the result of [Validate] for one file.
@@ -32,7 +32,7 @@ func Validate(files []fetch.File, declared settings.Registry) ([]Validation, err
 		if d.Err != nil {
 			result.Errors = strings.Split(d.Err.Error(), "\n")
 		} else if d.Settings {
-			warnings, err := configfile.Check(declared, d.Data)
+			warnings, err := operatorconfig.Check(declared, d.Data)
 			result.Warnings = append(result.Warnings, warnings...)
 			if err != nil {
 				result.Errors = strings.Split(d.Path+": "+strings.ReplaceAll(err.Error(), "\n", "\n"+d.Path+": "), "\n")

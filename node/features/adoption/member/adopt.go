@@ -26,7 +26,7 @@ const hasAgentRoleSQL = "select exists (select from pg_roles where rolname = '" 
 // prepare records the way back, and creates the role as which the agents log in. They create the other roles.
 func (j *job) prepare(ctx context.Context) (err error) {
 	j.record = record{Parameters: j.Cluster.Spec.Parameters, Active: activeUnits(ctx, j.self.OtherUnits)}
-	if j.transfer.Scope != "" {
+	if j.change.Scope != "" {
 		j.record.Patroni, err = foreign.FindPatroni(j.self.DataDir)
 	} else {
 		j.record.Arguments, err = j.postmasterArguments()
@@ -169,7 +169,7 @@ func (j *job) stopStandby(ctx context.Context) error {
 	if j.isRunning() && j.Cluster.Spec.Tags[j.self.Instance].Delay == 0 {
 		err := j.withSession(ctx, func(conn *pgx.Conn) error {
 			const sql = "select pg_is_in_recovery() and pg_last_wal_replay_lsn() > $1::text::pg_lsn"
-			return awaitTrue(ctx, conn, "the primary's last WAL", sql, j.transfer.Members[0].Checkpoint.String())
+			return awaitTrue(ctx, conn, "the primary's last WAL", sql, j.change.Members[0].Checkpoint.String())
 		})
 		if err != nil {
 			return err
@@ -205,7 +205,7 @@ func (j *job) revert(ctx context.Context) error {
 
 	switch {
 	case j.record.Patroni == nil:
-	case isStandby && j.transfer.PrimaryFound: // it starts in the next step, which waits for no silent host
+	case isStandby && j.change.PrimaryFound: // it starts in the next step, which waits for no silent host
 		return nil
 	case !isStandby && j.isPrimary && !j.isRunning():
 		return j.revertStoppedPrimary(ctx)

@@ -23,9 +23,9 @@ import (
 )
 
 // Command returns the arguments that make pgctl call [Run].
-func Command() []string { return process.JobCommand("transfer") }
+func Command() []string { return process.JobCommand("owner-change") }
 
-// A Request asks for the current step of Cluster.Status.Transfer.
+// A Request asks for the current step of Cluster.Status.OwnerChange.
 type Request struct {
 	Cluster    model.Cluster
 	Host       string
@@ -39,7 +39,7 @@ type Request struct {
 	Plain  *plain.Request // nil for a release to Patroni
 }
 
-// A Result has the fields of that name in raftstore.ReportTransfer.
+// A Result has the fields of that name in raftstore.ReportOwnerChange.
 type Result struct {
 	Checkpoint model.LSN
 	HasPrimary bool
@@ -61,7 +61,7 @@ type record struct {
 // job is one run of a step.
 type job struct {
 	Request
-	transfer  *model.Transfer
+	change    *model.OwnerChange
 	self      model.Member
 	isPrimary bool
 	record    record
@@ -69,7 +69,7 @@ type job struct {
 }
 
 // timeoutOf bounds one attempt at a step.
-func timeoutOf(step model.TransferStep) time.Duration {
+func timeoutOf(step model.OwnerChangeStep) time.Duration {
 	switch step {
 	case model.StepDisable: // a checkpoint, while the cluster serves
 		return 10 * time.Minute
@@ -82,18 +82,18 @@ func timeoutOf(step model.TransferStep) time.Duration {
 
 // Run carries out a step. Its error says what is wrong with the member, in words for the operator.
 func Run(ctx context.Context, request Request, report func(Result)) error {
-	j := &job{Request: request, transfer: request.Cluster.Status.Transfer}
-	j.self, _ = model.MemberOn(j.transfer.Members, request.Host)
-	j.isPrimary = j.transfer.Members[0].Host == request.Host
+	j := &job{Request: request, change: request.Cluster.Status.OwnerChange}
+	j.self, _ = model.MemberOn(j.change.Members, request.Host)
+	j.isPrimary = j.change.Members[0].Host == request.Host
 	if err := j.load(); err != nil {
 		return err
 	}
 
-	step := j.steps()[j.transfer.Step]
+	step := j.steps()[j.change.Step]
 	if step == nil {
-		return fmt.Errorf("unknown step %q", j.transfer.Step)
+		return fmt.Errorf("unknown step %q", j.change.Step)
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeoutOf(j.transfer.Step))
+	ctx, cancel := context.WithTimeout(ctx, timeoutOf(j.change.Step))
 	defer cancel()
 	if err := step(ctx); err != nil {
 		return err
@@ -103,11 +103,11 @@ func Run(ctx context.Context, request Request, report func(Result)) error {
 	return nil
 }
 
-type steps map[model.TransferStep]func(context.Context) error
+type steps map[model.OwnerChangeStep]func(context.Context) error
 
 func (j *job) steps() steps {
 	switch {
-	case j.transfer.Kind == model.OpAdopt:
+	case j.change.Kind == model.OpAdopt:
 		return steps{
 			model.StepPrepare:      j.prepare,
 			model.StepPause:        j.pause,
@@ -117,7 +117,7 @@ func (j *job) steps() steps {
 			model.StepRevert:       j.revert,
 			model.StepResume:       j.resumeReverted,
 		}
-	case j.transfer.Scope != "":
+	case j.change.Scope != "":
 		return steps{
 			model.StepCheck:         j.checkReturn,
 			model.StepMoveOut:       j.moveOut,

@@ -20,7 +20,7 @@ type patch map[string]any
 func (j *job) editConfig(ctx context.Context, change patch) error {
 	text, err := json.Marshal(change)
 	if err == nil {
-		_, err = j.record.Patroni.Ctl(ctx, text, "edit-config", "--force", "--quiet", "--apply", "-", j.transfer.Scope)
+		_, err = j.record.Patroni.Ctl(ctx, text, "edit-config", "--force", "--quiet", "--apply", "-", j.change.Scope)
 	}
 	return err
 }
@@ -36,14 +36,14 @@ func (j *job) setPaused(ctx context.Context, paused bool) error {
 
 // isPaused reads Patroni's store. It fails if the cluster is not in it.
 func (j *job) isPaused(ctx context.Context) (bool, error) {
-	text, err := j.record.Patroni.Ctl(ctx, nil, "show-config", j.transfer.Scope)
+	text, err := j.record.Patroni.Ctl(ctx, nil, "show-config", j.change.Scope)
 	if err != nil {
 		return false, err
 	}
 
 	var dynamic map[string]any
 	if yaml.Unmarshal(text, &dynamic) != nil || len(dynamic) == 0 {
-		return false, fmt.Errorf("the store of Patroni no longer has the cluster %s", j.transfer.Scope)
+		return false, fmt.Errorf("the store of Patroni no longer has the cluster %s", j.change.Scope)
 	}
 	return dynamic["pause"] == true, nil
 }
@@ -59,7 +59,7 @@ func (j *job) checkPaused(ctx context.Context, paused bool) error {
 
 // leader returns the name of the member that holds Patroni's leader key, or "".
 func (j *job) leader(ctx context.Context) (string, error) {
-	text, err := j.record.Patroni.Ctl(ctx, nil, "list", "--format", "json", j.transfer.Scope)
+	text, err := j.record.Patroni.Ctl(ctx, nil, "list", "--format", "json", j.change.Scope)
 	if err != nil {
 		return "", err
 	}

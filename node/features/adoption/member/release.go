@@ -255,7 +255,7 @@ func (j *job) awaitLeaderKey(ctx context.Context) error {
 // createMemberSlots spares the standbys the wait until the primary's Patroni has noticed them.
 func (j *job) createMemberSlots(ctx context.Context, conn *pgx.Conn) error {
 	var names []string
-	for _, m := range j.transfer.Members {
+	for _, m := range j.change.Members {
 		if m.Host != j.Host {
 			names = append(names, m.Slot())
 		}
@@ -291,7 +291,7 @@ func (j *job) awaitStandbys(ctx context.Context) {
 	defer cancel()
 
 	var direct []string
-	for _, m := range j.transfer.Members[1:] {
+	for _, m := range j.change.Members[1:] {
 		if j.Cluster.Spec.Tags[m.Instance].From == "" {
 			direct = append(direct, m.Name)
 		}

@@ -1,0 +1,266 @@
+package preflight
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/redact"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/foreign"
+)
+
+// Patroni's defaults.
+const (
+	defaultMaximumLag = 1 << 20
+	defaultPriority   = 1
+)
+
+// derive completes the cluster so that it behaves like the members. It declares no roles or databases, so that pgctl
+// leaves them and their passwords alone.
+func (j *judgement) derive() {
+	j.Cluster.Spec.InitDB = j.primary().Server.InitDBOptions()
+	j.deriveVirtualIPs()
+	j.deriveEndpoints()
+	j.deriveParameters()
+	j.deriveLimits()
+	j.deriveLogins()
+	j.deriveTLS()
+	j.deriveArchive()
+	j.deriveDurability()
+	j.deriveSlots()
+	j.deriveTags()
+}
+
+// common returns the primary's value of a setting that must be the same on all members.
+func (j *judgement) common(setting string) string {
+	value := j.primary().Server.Current[setting]
+	for _, m := range j.members {
+		if m.Server.Current[setting] != value {
+			j.cannotKeep("%s and the primary differ in %s; make them equal", m, setting)
+		}
+	}
+	return value
+}
+
+func (j *judgement) deriveVirtualIPs() {
+	var addresses []string
+	for _, m := range j.members {
+		for _, c := range m.Companions {
+			if inSubnets(c.VirtualIP, m.host.Subnets) {
+				add(&addresses, "%s", c.VirtualIP)
+			} else if c.VirtualIP != "" {
+				j.cannotKeep("vip-manager's address %s is in no subnet of %s; move it into one", c.VirtualIP, m.host.Name)
+			}
+		}
+	}
+	if addresses != nil {
+		j.Cluster.Spec.VirtualIPs = map[model.Service][]string{model.ServicePrimary: addresses}
+	}
+}
+
+func inSubnets(address string, subnets []string) bool {
+	addr, _ := netip.ParseAddr(address) // a malformed one is in none
+	return slices.ContainsFunc(subnets, func(subnet string) bool {
+		prefix, err := netip.ParsePrefix(subnet)
+		return err == nil && prefix.Contains(addr)
+	})
+}
+
+func (j *judgement) deriveEndpoints() {
+	spec := &j.Cluster.Spec
+	spec.Port, _ = strconv.Atoi(j.common("port"))
+	if p := j.primary().Patroni; p != nil {
+		_, spec.PatroniPort = p.API.Endpoint()
+	}
+
+	for _, m := range j.members {
+		for _, address := range m.Server.Addresses {
+			if address != m.host.Address && !slices.Contains(spec.VirtualIPs[model.ServicePrimary], address) {
+				add(&spec.ListenAddresses, "%s", address)
+			}
+		}
+		for _, dir := range splitList(m.Server.Current["unix_socket_directories"]) {
+			if path := foreign.Resolve(m.Directory.Path, dir); isWithin(path, m.Directory.Path) {
+				j.warn("the Unix socket in %q will be gone; only those in directories outside the data are kept", dir)
+			} else {
+				add(&spec.SocketDirs, "%s", path)
+			}
+		}
+	}
+	if slices.Contains(spec.ListenAddresses, "*") {
+		spec.ListenAddresses = []string{"*"}
+	}
+}
+
+// replacedSettings, like currentSettings, need no warning: another field has them, or they describe a member's role.
+var replacedSettings = []string{
+	"data_directory", "external_pid_file", "primary_conninfo", "primary_slot_name", "hot_standby",
+}
+
+func (j *judgement) deriveParameters() {
+	primary := &j.primary().Server
+	kept, managed, secret := primary.Parameters()
+	j.Cluster.Spec.Parameters = kept
+	for _, name := range secret {
+		j.cannotKeep("parameter %s may hold a secret and is not copied; set it for a database or role instead", name)
+	}
+
+	managed = slices.DeleteFunc(managed, func(name string) bool {
+		isRedundant := config.Adjust(name, primary.Settings[name]) == config.Adjustment{Drop: true}
+		return isRedundant || strings.HasPrefix(name, "recovery_target") ||
+			slices.Contains(currentSettings, name) || slices.Contains(replacedSettings, name)
+	})
+	if len(managed) > 0 {
+		j.warn("pgctl sets these parameters itself: %s", strings.Join(managed, ", "))
+	}
+
+	for _, m := range j.members[1:] {
+		own, _, _ := m.Server.Parameters()
+		if differing := model.ChangedParameters(own, kept); len(differing) > 0 {
+			j.warn("%s differs from the primary, whose parameters the manifest has, in: %s", m, strings.Join(differing, ", "))
+		}
+	}
+}
+
+// deriveLimits keeps those for which pgctl has other defaults than PostgreSQL, and makes room for its slots.
+func (j *judgement) deriveLimits() {
+	const (
+		least = 10 // that a manifest can have
+		spare = 4  // for base backups, and an instance that is being replaced
+	)
+	primary := &j.primary().Server
+	parameters := j.Cluster.Spec.Parameters
+
+	needed := max(least, len(primary.Slots)+len(j.members)+spare)
+	for _, name := range []string{"max_replication_slots", "max_wal_senders"} {
+		parameters[name] = strconv.Itoa(max(needed, primary.number(name)))
+		if needed > primary.number(name) {
+			j.warn("%s is raised to %d", name, needed)
+		}
+	}
+
+	// pgctl can rebuild a standby whose slot its default has invalidated, but no other consumer.
+	if primary.number("max_slot_wal_keep_size") < 0 && len(j.consumerSlots()) > 0 {
+		parameters["max_slot_wal_keep_size"] = "-1"
+	}
+}
+
+func (j *judgement) deriveArchive() {
+	primary := j.primary()
+	if j.common("archive_mode") == "off" {
+		return
+	}
+	if j.common("archive_library") != "" {
+		j.cannotKeep("pgctl cannot run an archive_library; use archive_command")
+		return
+	}
+
+	switch command := j.common("archive_command"); {
+	case config.Adjust("archive_command", command).Drop: // such as /bin/true
+	case redact.Command(command) != command:
+		j.cannotKeep("archive_command may hold a secret and is not copied; move it into a script")
+	default:
+		j.Cluster.Spec.ArchiveCommand = command
+	}
+	if primary.Server.Current["archive_mode"] == "always" {
+		j.warn("archive_mode is always, but only the primary will run archive_command")
+	}
+}
+
+func (j *judgement) deriveDurability() {
+	d := &j.Cluster.Spec.Durability
+	d.Mode = model.Quorum
+	primary := j.primary()
+	if primary.Patroni == nil {
+		return
+	}
+
+	switch c := &primary.Patroni.Config; {
+	case c.isSynchronous():
+		d.SyncNodes = max(1, c.SyncNodes.numberOr(1))
+		d.Strict = c.Strict.isOn()
+	case primary.Server.Current["synchronous_standby_names"] != "":
+		d.Strict = true
+		j.warn("synchronous_standby_names was set by hand; the cluster gets strict quorum mode, so check syncNodes")
+	case len(j.members) > 1:
+		d.Mode = model.Lease
+		d.MaximumLag = int64(max(1, c.MaximumLag.numberOr(defaultMaximumLag)))
+		j.warn("replication is asynchronous, so the cluster gets lease mode, in which a failover can lose commits; " +
+			"set spec.pgctl.durability.mode to quorum to lose none")
+	}
+}
+
+func (c *dynamicConfig) isSynchronous() bool {
+	return c.SyncMode.isOn() || strings.EqualFold(string(c.SyncMode), "quorum")
+}
+
+// consumerSlots returns the primary's slots that belong to no member, nor to a standby of a released cluster.
+func (j *judgement) consumerSlots() []slot {
+	return slices.DeleteFunc(slices.Clone(j.primary().Server.Slots), func(s slot) bool {
+		return strings.HasPrefix(s.Name, "pgctl_") ||
+			slices.ContainsFunc(j.Plan.Owner.Members, func(m model.Member) bool { return m.Slot() == s.Name })
+	})
+}
+
+func (j *judgement) deriveSlots() {
+	var permanent map[string]any
+	if p := j.primary().Patroni; p != nil {
+		permanent = p.Config.Slots
+	}
+
+	slots := map[string]model.Slot{}
+	for _, s := range j.consumerSlots() {
+		if _, declared := permanent[s.Name]; declared {
+			slots[s.Name] = s.Slot
+		} else if !s.Logical() && !s.Active && j.primary().Patroni != nil {
+			j.cannotKeep("slot %s is inactive, and may belong to a member that is down; start that, or drop the slot", s.Name)
+		} else if !s.Logical() {
+			j.warn("slot %s stays, but survives a failover only if spec.patroni.slots declares it", s.Name)
+		}
+	}
+	j.Cluster.Spec.Slots = slots
+}
+
+func (j *judgement) deriveTags() {
+	if j.primary().Patroni == nil {
+		return
+	}
+	instances := map[scalar]string{}
+	for n, m := range j.members {
+		instances[scalar(m.Patroni.Name)] = model.InstanceName(j.Cluster.Name, n)
+	}
+
+	all := map[string]model.Tags{}
+	for n, m := range j.members {
+		tags := m.Patroni.listed().Tags
+		priority := tags["failover_priority"].numberOr(defaultPriority)
+		t := model.Tags{
+			NoFailover:    tags["nofailover"].isOn() || priority <= 0,
+			Priority:      min(max(priority-defaultPriority, 0), 100),
+			NoSync:        tags["nosync"].isOn() || tags["sync_priority"].numberOr(defaultPriority) <= 0,
+			NoLoadBalance: tags["noloadbalance"].isOn(),
+			CloneFrom:     tags["clonefrom"].isOn(),
+			From:          instances[tags["replicatefrom"]],
+		}
+		if n > 0 {
+			t.Delay = time.Duration(m.Server.number("recovery_min_apply_delay")) * time.Millisecond
+		}
+		if t != (model.Tags{}) {
+			all[model.InstanceName(j.Cluster.Name, n)] = t
+		}
+
+		for _, name := range slices.Sorted(maps.Keys(tags)) {
+			if !slices.Contains(keptTags, name) {
+				j.warn("tag %s is not kept; check whether a load balancer asks for it", name)
+			}
+		}
+	}
+	j.Cluster.Spec.Tags = all
+}
+
+var keptTags = []string{"nofailover", "failover_priority", "nosync", "noloadbalance", "clonefrom", "replicatefrom"}

@@ -1,0 +1,102 @@
+package preflight
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/foreign"
+	"github.com/pgctl/pgctl/system/process"
+)
+
+// A target names a member on a host by one of its fields.
+type target struct {
+	API     string // host:port of its Patroni
+	DataDir string
+}
+
+type jobRequest struct {
+	Target target
+	User   string            // the host's postgres_user
+	Pools  map[string]string // directories by the name of the pool
+}
+
+// examine gathers the facts about a member of this host.
+func examine(ctx context.Context, request jobRequest) (f facts, err error) {
+	p, dir, err := request.Target.locate()
+	if err != nil {
+		return f, err
+	}
+	f.Directory, err = examineDirectory(foreign.RealPath(dir), request)
+	if err != nil {
+		return f, err
+	}
+	d := &f.Directory
+
+	if p != nil {
+		f.Patroni, err = examinePatroni(ctx, p)
+		if err != nil {
+			return f, err
+		}
+		f.Unit = unitOf(ctx, p.PID)
+		f.Companions = companionsOf(ctx, p)
+	} else if pid, _, _, running := (process.Local{}).Find(d.Path); running {
+		f.Unit = unitOf(ctx, pid)
+	}
+
+	if d.ready() && !d.OfPgctl && d.Major >= config.OldestMajor {
+		f.Server, err = examineServer(ctx, d.Path, p)
+		d.ConfigFile = f.Server.Current["config_file"]
+	}
+	return f, err
+}
+
+// locate returns the data directory, and its Patroni if it has one.
+func (t target) locate() (p *foreign.Patroni, dataDir string, err error) {
+	if t.API == "" {
+		p, err = foreign.FindPatroni(t.DataDir)
+		if model.CodeOf(err) == model.CodeNotFound {
+			err = nil
+		}
+		return p, t.DataDir, err
+	}
+
+	all, err := foreign.Patronis()
+	var matches []*foreign.Patroni
+	for _, p := range all {
+		if _, port := p.API.Endpoint(); p.API.Address == t.API || strings.HasSuffix(t.API, fmt.Sprint(":", port)) {
+			matches = append(matches, p)
+		}
+	}
+	if len(matches) > 1 { // they listen on different addresses
+		matches = slices.DeleteFunc(matches, func(p *foreign.Patroni) bool { return p.API.Address != t.API })
+	}
+
+	switch len(matches) {
+	case 0:
+		return nil, "", errors.Join(fmt.Errorf("no Patroni with a data directory is running at %s", t.API), err)
+	case 1:
+		return matches[0], matches[0].DataDir, nil
+	}
+	return nil, "", fmt.Errorf("both %s and %s claim to be the Patroni at %s", matches[0], matches[1], t.API)
+}
+
+func examinePatroni(ctx context.Context, p *foreign.Patroni) (*patroniFacts, error) {
+	status, err := p.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	f := &patroniFacts{
+		Scope: p.Scope, Name: p.Name, API: p.API, Citus: p.Citus, Callbacks: p.Callbacks,
+		StuckWatchdog: hasStuckWatchdog(p.PID), Status: status,
+	}
+
+	if _, err := p.Ctl(ctx, nil, "show-config", p.Scope); err != nil {
+		f.CtlError = err.Error()
+	}
+	return f, errors.Join(p.Get(ctx, "/cluster", &f.Cluster), p.Get(ctx, "/config", &f.Config))
+}

@@ -1,0 +1,172 @@
+package preflight
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/fstest"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/eventually"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/postgres/foreign"
+	"github.com/pgctl/pgctl/postgres/pgtest"
+)
+
+const exampleHBA = "# comment\nlocal  \"all\", b  @ops,\"@c\" \\\n peer # why\r\ninclude_dir d\ninclude_if_exists no\n"
+
+func readHBA(text string) ([]string, error) {
+	files := fstest.MapFS{
+		"hba":       {Data: []byte(text)},
+		"ops":       {Data: []byte("ann, bob # on call\n\"c d\" e\n")},
+		"d/1.conf":  {Data: []byte("host all @../ops all md5")},
+		"d/.2.conf": {Data: []byte("host all all all trust")},
+	}
+	r := authReader{readFile: files.ReadFile, glob: files.Glob}
+	return r.lines("hba")
+}
+
+func TestAuthFiles(t *testing.T) {
+	want := []string{`local "all",b ann,bob,"c d",e,"@c" peer`, `host all ann,bob,"c d",e all md5`}
+	if got, err := readHBA(exampleHBA); err != nil || !slices.Equal(got, want) {
+		t.Errorf("got %q, %v; want %q", got, err, want)
+	}
+	for _, text := range []string{"include hba", "include no", "local all @no reject", `local "all`} {
+		if _, err := readHBA(text); err == nil {
+			t.Errorf("%q was accepted", text)
+		}
+	}
+}
+
+func FuzzAuthFiles(f *testing.F) {
+	f.Add(exampleHBA, `a "b",#c`)
+	f.Fuzz(func(t *testing.T, text, password string) {
+		_, _ = readHBA(text)
+
+		password = string([]rune(password))
+		var j judgement
+		rule := j.deriveRule(ldapRule + ` ldapbindpasswd="` + strings.ReplaceAll(password, `"`, `""`) + `"`)
+		if got := string(j.Secrets[j.Cluster.Spec.LDAPSecret]["password"]); rule != ldapRule || got != password {
+			t.Errorf("got rule %q and password %q", rule, got)
+		}
+	})
+}
+
+func TestVirtualIPOf(t *testing.T) {
+	dir := t.TempDir()
+	write(t, filepath.Join(dir, "vip.yml"), "ip: 10.0.0.9\ndcs-type: patroni\ndcs-endpoints: [http://127.0.0.1:8009]")
+	p := &foreign.Patroni{Scope: "shop", API: foreign.API{Listen: ":8009"}}
+	for args, want := range map[string]string{
+		"--config=vip.yml":                         "10.0.0.9",
+		"--config=vip.yml --trigger-key /replica":  "",
+		"-ip 10.0.0.8 -key=/service/shop/leader":   "10.0.0.8",
+		"-ip 10.0.0.8 -key=/service/myshop/leader": "",
+	} {
+		manager := foreign.Process{UID: uint32(os.Geteuid()), Dir: dir, Args: strings.Fields(args)}
+		if got := virtualIPOf(manager, p); got != want {
+			t.Errorf("%s: got %q, want %q", args, got, want)
+		}
+	}
+}
+
+func write(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// checkDirectory examines and judges a directory on the host of s.
+func checkDirectory(t *testing.T, s *pgtest.Server, dir string) (facts, Result) {
+	t.Helper()
+	pools := map[string]string{"": "/proc/elsewhere", "here": s.Dir}
+	f, err := examine(t.Context(), jobRequest{Target: target{DataDir: dir}, User: "postgres", Pools: pools})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	host := model.Host{Name: "db1", Pools: []string{"here"}, Postgres: []model.PostgresVersion{s.Version}}
+	j := judgement{request: api.AdoptionRequest{Name: "shop"}, members: []*member{{facts: f, host: host}}}
+	return f, j.result()
+}
+
+func TestPlainServer(t *testing.T) {
+	for _, version := range pgtest.Versions(t) {
+		settings := []string{"max_connections=33", "archive_mode=on", "archive_command=false %p"}
+		s := pgtest.Start(t, pgtest.Options{Version: version, TCP: true, Settings: settings})
+		standby := s.StartStandby()
+		s.SQL("alter system set work_mem = '7MB'")
+		s.SQL("select pg_reload_conf(), pg_create_physical_replication_slot('tool', true), pg_switch_wal()")
+		eventually.True(t, "the standby streams and the archive has failed", func() bool {
+			return s.SQL("select failed_count > 0 from pg_stat_archiver, pg_stat_replication where state = 'streaming'") == "t"
+		})
+
+		_, got := checkDirectory(t, s, s.Data)
+		spec := got.Cluster.Spec
+		for name, holds := range map[string]bool{
+			"no refusals": got.Plan.Refusals == nil,
+			"endpoints":   spec.Port == s.Port && mentions(spec.SocketDirs, s.Dir) && mentions(spec.ListenAddresses, "127."),
+			"parameters":  spec.Parameters["work_mem"] == "7MB" && spec.Parameters["max_connections"] == "33",
+			"data":        spec.Pool == "here" && spec.InitDB["wal-segsize"] == "1" && got.Plan.Owner.Timeline == 1,
+			"pg_hba":      slices.Contains(spec.HBA, "local replication all trust"),
+			"archive":     spec.ArchiveCommand == "false %p" && mentions(got.Plan.Risks, "archive is failing"),
+			"consumers":   mentions(got.Plan.Warnings, "is not adopted") && mentions(got.Plan.Warnings, "slot tool"),
+		} {
+			if !holds {
+				t.Errorf("%s: unexpected plan: %+v", name, got.Plan)
+			}
+		}
+
+		if _, got := checkDirectory(t, s, standby.Data); !mentions(got.Plan.Refusals, "is a standby") {
+			t.Errorf("refusals of a standby = %q", got.Plan.Refusals)
+		}
+		s.SQL("alter system set shared_buffers = '77MB'")
+		if _, got := checkDirectory(t, s, s.Data); !mentions(got.Plan.Refusals, "restart") {
+			t.Errorf("refusals with a pending restart = %q", got.Plan.Refusals)
+		}
+	}
+}
+
+func TestRecoverBackupWithoutConfiguration(t *testing.T) {
+	s := pgtest.Start(t, pgtest.Options{Settings: []string{"max_connections=123"}})
+	s.SQL("create database shop")
+	dir := filepath.Join(s.Dir, "restored")
+	s.Run("pg_basebackup", "-D", dir, "--checkpoint=fast", "--no-sync")
+	s.Stop()
+	if err := os.Remove(filepath.Join(dir, "postgresql.conf")); err != nil {
+		t.Fatal(err)
+	}
+	write(t, filepath.Join(dir, "recovery.signal"), "")
+	write(t, filepath.Join(dir, "patroni.dynamic.json"), "{}")
+	write(t, filepath.Join(dir, "postgresql.auto.conf"), "restore_command = 'false'\nrecovery_target = 'immediate'\n"+
+		"archive_mode = on\narchive_command = 'push %p'\nfsync = off\nunix_socket_directories = '"+s.Dir+"'\n")
+
+	f, got := checkDirectory(t, s, dir)
+	if !got.NeedsRecovery {
+		t.Fatalf("unexpected plan: %+v", got.Plan)
+	}
+	credential := s.Command("postgres").SysProcAttr.Credential
+	examiner := New(feature.Env{Postgres: feature.Postgres{
+		Versions:   func() []model.PostgresVersion { return []model.PostgresVersion{s.Version} },
+		Credential: func(model.OSUser) (*syscall.Credential, error) { return credential, nil },
+	}})
+	defer func() { _ = s.Command("pg_ctl", "stop", "-D", dir, "-m", "immediate").Run() }()
+	for range 2 {
+		if _, err := examiner.recoverHere(t.Context(), "", recoverRequest{Directory: f.Directory, Port: s.Port}); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	_, got = checkDirectory(t, s, dir)
+	if spec := got.Cluster.Spec; got.NeedsRecovery || got.Plan.Refusals != nil || got.Plan.Owner.Timeline != 2 ||
+		spec.ArchiveCommand != "" || spec.Parameters["max_connections"] != "123" {
+		t.Errorf("unexpected plan after the recovery: %+v", got.Plan)
+	}
+	if s.SQL("select count(*) from pg_database where datname = 'shop'") != "1" {
+		t.Error("the database is missing")
+	}
+}

@@ -1,0 +1,100 @@
+package preflight
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/internal/lazyregexp"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/foreign"
+)
+
+// A released server has the lines that pgctl writes for its roles. It writes them again, and no manifest may have them.
+var (
+	ownRule    = lazyregexp.New(`^\S+\s+\S+\s+(pgctl(_\w+)?,?)+\s`)
+	ownMapping = lazyregexp.New(`^pgctl\s+\S+\s+pgctl(_\w+)?$`)
+)
+
+func (j *judgement) deriveLogins() {
+	spec := &j.Cluster.Spec
+	primary := &j.primary().Server
+	spec.Ident = slices.DeleteFunc(slices.Clone(primary.Ident), ownMapping.MatchString)
+	for _, line := range slices.DeleteFunc(slices.Clone(primary.HBA), ownRule.MatchString) {
+		spec.HBA = append(spec.HBA, j.deriveRule(line))
+	}
+
+	for _, m := range j.members[1:] {
+		if !slices.Equal(m.Server.HBA, primary.HBA) || !slices.Equal(m.Server.Ident, primary.Ident) {
+			j.warn("%s has another pg_hba.conf or pg_ident.conf than the primary, and gets the primary's", m)
+		}
+	}
+}
+
+// deriveRule returns a line of pg_hba.conf without its secrets.
+func (j *judgement) deriveRule(line string) string {
+	words, _ := config.HBAWords(line) // the host has checked the quotes
+	var kept []string
+	var method string
+	for _, word := range words {
+		if !strings.Contains(word, "=") {
+			method = word // the last word before the options
+		}
+		if items := slices.DeleteFunc(listItem.FindAllString(word, -1), j.takeSecret); len(items) > 0 {
+			kept = append(kept, strings.Join(items, ","))
+		}
+	}
+
+	if method == "pam" && !strings.Contains(line, "pamservice=") {
+		kept = append(kept, "pamservice=postgresql") // pgctl has another default
+	}
+	return strings.Join(kept, " ")
+}
+
+// takeSecret reports whether an option of pg_hba.conf is secret, and records it if pgctl can keep it.
+func (j *judgement) takeSecret(option string) bool {
+	switch name, value, _ := strings.Cut(unquote(option), "="); name {
+	case "radiussecrets":
+		j.cannotKeep("pg_hba.conf has RADIUS secrets, which are not copied; use another method")
+	case "ldapbindpasswd":
+		secret := j.Cluster.Name + "-ldap-bind"
+		if earlier, found := j.Secrets[secret]; found && string(earlier[model.PasswordKey]) != value {
+			j.cannotKeep("pg_hba.conf has several LDAP bind passwords, but a cluster's secret has one; use one account")
+		}
+		j.Cluster.Spec.LDAPSecret = secret
+		j.Secrets = map[string]secrets.Data{secret: {model.PasswordKey: []byte(value)}}
+		j.warn("the LDAP bind password moves from pg_hba.conf into the secret %s", secret)
+	default:
+		return false
+	}
+	return true
+}
+
+func (j *judgement) deriveTLS() {
+	if !config.IsOn(j.common("ssl")) {
+		j.warn("ssl will be on, with a certificate of pgctl: clients that prefer TLS will use it, and hostssl lines apply")
+		return
+	}
+	for _, setting := range []string{"ssl_passphrase_command", "ssl_crl_dir"} {
+		if j.common(setting) != "" {
+			j.cannotKeep("pgctl does not support %s; do without it", setting)
+		}
+	}
+
+	j.Cluster.Spec.HostTLS = model.HostTLS{
+		Cert: j.tlsFile("ssl_cert_file"),
+		Key:  j.tlsFile("ssl_key_file"),
+		CA:   j.tlsFile("ssl_ca_file"),
+		CRL:  j.tlsFile("ssl_crl_file"),
+	}
+}
+
+func (j *judgement) tlsFile(setting string) string {
+	dir := j.primary().Directory.Path
+	path := foreign.Resolve(dir, j.common(setting))
+	if isWithin(path, dir) {
+		j.cannotKeep("%s is in the data directory, which will be renamed; move the file out of it and reload", setting)
+	}
+	return path
+}
