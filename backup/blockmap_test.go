@@ -9,6 +9,7 @@ import (
 
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/internal/testscope"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/postgres/wal"
 )
 
@@ -27,20 +28,20 @@ func (s *store) logChange(n int, limit uint32, pages ...uint64) {
 }
 
 func (s *store) changePage(n int, page uint64) {
-	s.write(n, int64(page)*pageSize, pageSize)
+	s.write(n, int64(page)*pgdata.PageSize, pgdata.PageSize)
 	s.logChange(n, wal.NoLimit, page)
 }
 
 func (s *store) overwrite(suffix string, page int64) {
 	f := must(os.OpenFile(s.file(0)+suffix, os.O_WRONLY|os.O_CREATE, 0o600))
-	must(f.WriteAt(binary.AppendUvarint(nil, s.rand.Uint64()), page*pageSize))
-	check(s.T, errors.Join(f.Truncate(16*pageSize), f.Close()))
+	must(f.WriteAt(binary.AppendUvarint(nil, s.rand.Uint64()), page*pgdata.PageSize))
+	check(s.T, errors.Join(f.Truncate(16*pgdata.PageSize), f.Close()))
 }
 
 // Each step changes files in a way that only one part of the rule covers.
 func TestRuleOfChangedBlocks(t *testing.T) {
 	const pages = 1201 // in two extents, and with half a block at the end
-	s := newStore(t, Access{URL: t.TempDir()}, pages*pageSize)
+	s := newStore(t, Access{URL: t.TempDir()}, pages*pgdata.PageSize)
 	for _, suffix := range []string{".1", "_fsm", "_vm", "_other"} {
 		s.overwrite(suffix, 0)
 	}
@@ -54,9 +55,9 @@ func TestRuleOfChangedBlocks(t *testing.T) {
 		{"named pages", func() { s.changePage(0, 7); s.changePage(0, 1100) }},
 		{"a page beyond 1 GB", func() { s.overwrite(".1", 9); s.logChange(0, wal.NoLimit, pagesPerFile+9) }},
 		{"the first page", func() { s.write(0, 0, 1) }},
-		{"growth", func() { s.write(0, pages*pageSize, 9*pageSize) }},
-		{"truncation and growth", func() { s.write(0, 1191*pageSize, 19*pageSize); s.logChange(0, 1191) }},
-		{"a shorter file on this instance", func() { check(t, os.Truncate(s.file(0), 1181*pageSize)) }},
+		{"growth", func() { s.write(0, pages*pgdata.PageSize, 9*pgdata.PageSize) }},
+		{"truncation and growth", func() { s.write(0, 1191*pgdata.PageSize, 19*pgdata.PageSize); s.logChange(0, 1191) }},
+		{"a shorter file on this instance", func() { check(t, os.Truncate(s.file(0), 1181*pgdata.PageSize)) }},
 		{"other forks and files", func() { s.overwrite("_fsm", 5); s.overwrite("_vm", 5); s.overwrite("_other", 5) }},
 		{"a copied database", func() { s.write(0, 1<<20, 1); s.summary.Databases = []uint32{1} }},
 	} {
@@ -74,7 +75,7 @@ func TestRuleOfChangedBlocks(t *testing.T) {
 // The index costs what has changed, through several replacements of its maps, while the backups that wrote them expire.
 func TestIndexIsShared(t *testing.T) {
 	const pages, rounds = 2048, 40
-	s := newStore(t, Access{URL: t.TempDir()}, pages*pageSize)
+	s := newStore(t, Access{URL: t.TempDir()}, pages*pgdata.PageSize)
 	first := s.backUp()
 	s.summary = &wal.Summary{}
 	if whole := int64(pages / 2 * blockEntrySize); s.backUp().Stored > whole/8 {
@@ -89,7 +90,7 @@ func TestIndexIsShared(t *testing.T) {
 			s.changePage(0, s.rand.Uint64N(pages))
 		}
 		length := uint32(pages - s.rand.IntN(8))
-		check(t, os.Truncate(s.file(0), int64(length)*pageSize))
+		check(t, os.Truncate(s.file(0), int64(length)*pgdata.PageSize))
 		s.logChange(0, length)
 
 		b = s.backUp()
@@ -162,7 +163,7 @@ func TestUnfinishedBackupIsNoParent(t *testing.T) {
 	s := newStore(t, Access{URL: t.TempDir()}, 8*datacopy.BlockSize)
 	s.backUp()
 	original := slices.Clone(must(os.ReadFile(s.file(0))))
-	s.write(0, 5*pageSize, 1) // on a timeline that is then abandoned
+	s.write(0, 5*pgdata.PageSize, 1) // on a timeline that is then abandoned
 	_, _, err := s.begin(false)
 	check(t, errors.Join(err, os.WriteFile(s.file(0), original, 0o600)))
 

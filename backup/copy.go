@@ -13,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/backup/relink"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/reserve"
 )
@@ -181,9 +182,9 @@ func (j *restorer) transfer(ctx context.Context, c *datacopy.Transfer) (result R
 
 // sharesBlocks reports whether a copy in dir can have reflinks to all files of a data directory. Tablespaces may be
 // on other file systems.
-func sharesBlocks(pgdata, dir string) bool {
-	tablespaces, err := os.ReadDir(filepath.Join(pgdata, "pg_tblspc"))
-	return err == nil && len(tablespaces) == 0 && datacopy.CanShare(pgdata, dir)
+func sharesBlocks(dataDir, dir string) bool {
+	tablespaces, err := os.ReadDir(filepath.Join(dataDir, pgdata.TablespaceDir))
+	return err == nil && len(tablespaces) == 0 && datacopy.CanShare(dataDir, dir)
 }
 
 func (c LiveClone) catchUp(ctx context.Context, source *datacopy.Session, report func(Progress)) error {

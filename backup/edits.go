@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 )
 
 // patchFile holds archive.Edits.Patches as JSON, for restore_command. It is relative to the data directory.
@@ -61,32 +62,33 @@ func (j *restorer) clearRelocated(edits archive.Edits) (err error) {
 
 // prepareEdits leaves the patches for restore_command, and makes the aliases of tablespaces lead to private
 // directories.
-func (j *restorer) prepareEdits(pgdata string, edits archive.Edits) error {
+func (j *restorer) prepareEdits(dataDir string, edits archive.Edits) error {
 	patches, err := json.Marshal(edits.Patches)
-	err = errors.Join(err, os.MkdirAll(filepath.Join(pgdata, SpoolDir), 0o700),
-		os.WriteFile(filepath.Join(pgdata, patchFile), patches, 0o600))
+	err = errors.Join(err, os.MkdirAll(filepath.Join(dataDir, SpoolDir), 0o700),
+		os.WriteFile(filepath.Join(dataDir, patchFile), patches, 0o600))
 	if err != nil || len(edits.Tablespaces) == 0 {
 		return err
 	}
 
 	// Recovery resolves a location both from the data directory and from the link that it creates in pg_tblspc.
-	aliases := filepath.Join("pg_tblspc", archive.AliasDir)
-	err = errors.Join(os.Mkdir(filepath.Join(pgdata, aliases), 0o700),
-		os.Symlink(aliases, filepath.Join(pgdata, archive.AliasDir)))
+	aliases := filepath.Join(pgdata.TablespaceDir, archive.AliasDir)
+	err = errors.Join(os.Mkdir(filepath.Join(dataDir, aliases), 0o700),
+		os.Symlink(aliases, filepath.Join(dataDir, archive.AliasDir)))
 	for _, t := range edits.Tablespaces {
 		dir := j.relocated(t)
-		err = errors.Join(err, os.Symlink(dir, filepath.Join(pgdata, "pg_tblspc", t.Alias)), os.MkdirAll(dir, 0o700))
+		link := filepath.Join(dataDir, pgdata.TablespaceDir, t.Alias)
+		err = errors.Join(err, os.Symlink(dir, link), os.MkdirAll(dir, 0o700))
 	}
 	return err
 }
 
 // finishEdits links the relocated tablespaces directly, once PostgreSQL has stopped.
-func (j *restorer) finishEdits(pgdata string, edits archive.Edits) error {
+func (j *restorer) finishEdits(dataDir string, edits archive.Edits) error {
 	if len(edits.Tablespaces) == 0 {
 		return nil
 	}
 
-	links := filepath.Join(pgdata, "pg_tblspc")
+	links := filepath.Join(dataDir, pgdata.TablespaceDir)
 	used := map[string]bool{}
 	for _, t := range edits.Tablespaces {
 		link := filepath.Join(links, fmt.Sprint(t.OID))
@@ -109,7 +111,7 @@ func (j *restorer) finishEdits(pgdata string, edits archive.Edits) error {
 
 	return errors.Join(
 		os.RemoveAll(filepath.Join(links, archive.AliasDir)),
-		os.Remove(filepath.Join(pgdata, archive.AliasDir)),
+		os.Remove(filepath.Join(dataDir, archive.AliasDir)),
 		durable.SyncDirs(links),
 	)
 }

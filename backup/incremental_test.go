@@ -20,6 +20,7 @@ import (
 	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/postgres/pgtest"
 	"github.com/pgctl/pgctl/postgres/wal"
 )
@@ -222,7 +223,7 @@ func TestParentFromAnInstanceThatIsAhead(t *testing.T) {
 }
 
 func TestObstacles(t *testing.T) {
-	control := must(os.ReadFile(filepath.Join(pgtest.Start(t, pgtest.Options{}).Data, datacopy.ControlFile)))
+	control := must(os.ReadFile(filepath.Join(pgtest.Start(t, pgtest.Options{}).Data, pgdata.ControlFile)))
 	for want, change := range map[string]func(*lineage){
 		"":                  func(l *lineage) { l.doubt = Doubt{Until: day(1), Reason: "an old doubt"} },
 		"a new doubt":       func(l *lineage) { l.doubt = Doubt{Until: day(2), Reason: "a new doubt"} },

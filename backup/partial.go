@@ -9,9 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -22,6 +20,7 @@ import (
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/disk"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 )
 
 // ReadFiles returns the content of those files of a backup for which want returns true, by their paths. want is called
@@ -72,8 +71,11 @@ func (r *Repository) ReadFiles(ctx context.Context, id string, want func(string)
 	return files, cmp.Or(err, f.failure(lost))
 }
 
-// databaseFile captures the database of a file whose absence recovery can bear: any fork of a relation but init.
-var databaseFile = regexp.MustCompile(`^(?:base|pg_tblspc/\d+/PG_[^/]+)/(\d+)/\d+(?:_fsm|_vm)?(?:\.\d+)?$`)
+// omittableFrom returns the database of a file whose absence recovery can bear: any fork of a relation but init.
+func omittableFrom(path string) (database uint32, ok bool) {
+	file, ok := pgdata.ParseRelationFile(path)
+	return file.Database, ok && file.Database != 0 && file.Fork != pgdata.InitFork
+}
 
 // RestoreObject is the job that recovers one database in a scratch instance, and copies it or one of its tables into a
 // running cluster. It leaves files for the caller to delete.
@@ -148,15 +150,14 @@ func (j *restorer) restoreObject(ctx context.Context, object objectcopy.Request)
 	for {
 		var omitted []uint32
 		j.omits = func(path string) bool {
-			m := databaseFile.FindStringSubmatch(path)
-			if m == nil {
+			oid, ok := omittableFrom(path)
+			if !ok {
 				return false
 			}
-			oid, _ := strconv.ParseUint(m[1], 10, 32) // PostgreSQL would ignore any other directory
-			if !slices.Contains(wanted, uint32(oid)) && !slices.Contains(omitted, uint32(oid)) {
-				omitted = append(omitted, uint32(oid))
+			if !slices.Contains(wanted, oid) && !slices.Contains(omitted, oid) {
+				omitted = append(omitted, oid)
 			}
-			return slices.Contains(omitted, uint32(oid))
+			return slices.Contains(omitted, oid)
 		}
 		if _, err := j.extract(ctx, r.backup, pgdata, false); err != nil {
 			return result, err

@@ -19,6 +19,7 @@ import (
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/postgres/session"
 	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/reserve"
@@ -447,12 +448,14 @@ func CheckTablespaces(pgdata, path string) error {
 	return checkLocations(pgdata, locations...)
 }
 
-// checkLocations returns CodeRefused if another data directory than pgdata has a tablespace in one of the locations.
-func checkLocations(pgdata string, locations ...string) error {
-	links, _ := filepath.Glob(filepath.Join(pgdata, "pg_tblspc", "*")) // well formed
+// checkLocations returns CodeRefused if another data directory than dataDir has a tablespace in one of the locations.
+func checkLocations(dataDir string, locations ...string) error {
+	links, _ := filepath.Glob(filepath.Join(dataDir, pgdata.TablespaceDir, "*")) // well formed
 	for _, location := range locations {
 		entries, _ := os.ReadDir(location) // recovery reports a missing one
-		used := slices.ContainsFunc(entries, func(e os.DirEntry) bool { return strings.HasPrefix(e.Name(), "PG_") })
+		used := slices.ContainsFunc(entries, func(e os.DirEntry) bool {
+			return strings.HasPrefix(e.Name(), pgdata.AnyVersionPrefix)
+		})
 		own := slices.ContainsFunc(links, func(link string) bool {
 			target, _ := os.Readlink(link)
 			return target == location

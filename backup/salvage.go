@@ -9,7 +9,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -17,22 +16,21 @@ import (
 
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 )
 
 const (
-	pageSize = datacopy.BlockSize / 2
 	// salvageReport is the file in a salvaged data directory that lists all losses. Events have room only for some.
 	salvageReport = "pgctl_salvage.txt"
 )
 
-var (
-	// relationFile captures the tablespace, the database, the file node, the fork and the suffix of the segment.
-	relationFile = regexp.MustCompile(`^(?:global|(?:base|pg_tblspc/(\d+)/PG_[^/]+)/(\d+))/(\d+)(_\w+)?(\.\d+)?$`)
-	// checkedFile matches the files whose content PostgreSQL checks when it reads them, unlike pg_xact.
-	checkedFile = regexp.MustCompile(`^(?:global|base|pg_tblspc)/`)
-	// dispensableFile matches the files that PostgreSQL rebuilds or a restore replaces.
-	dispensableFile = regexp.MustCompile(`/\d+_(?:fsm|vm)(?:\.\d+)?$|^(?:postgresql\.auto|pg_hba|pg_ident)\.conf$`)
-)
+// isDispensable reports whether PostgreSQL rebuilds a file, or a restore replaces it.
+func isDispensable(path string) bool {
+	if file, ok := pgdata.ParseRelationFile(path); ok {
+		return file.Fork.IsMap()
+	}
+	return path == "postgresql.auto.conf" || path == "pg_hba.conf" || path == "pg_ident.conf"
+}
 
 // incompleteBackup is the first that a restore has given up because of lost blocks.
 type incompleteBackup struct {
@@ -73,7 +71,8 @@ func metInvalidPage(err error) bool {
 // mayDoWithout reports whether the restore goes on although blocks are lost.
 func (j *restorer) mayDoWithout(lost []place) bool {
 	return !slices.ContainsFunc(lost, func(p place) bool {
-		return !j.tolerant || !j.Target.Salvage && !checkedFile.MatchString(p.path) && !dispensableFile.MatchString(p.path)
+		isChecked := pgdata.InTablespace(p.path) // by PostgreSQL when it reads the file, unlike pg_xact
+		return !j.tolerant || (!j.Target.Salvage && !isChecked && !isDispensable(p.path))
 	})
 }
 
@@ -112,7 +111,7 @@ func (l Loss) String() string {
 func (j *restorer) losses() (all []Loss) {
 	byFile := map[string][]place{}
 	for _, p := range j.lost {
-		if !dispensableFile.MatchString(p.path) {
+		if !isDispensable(p.path) {
 			byFile[p.path] = append(byFile[p.path], p)
 		}
 	}
@@ -166,23 +165,19 @@ const relationSQL = `select c.oid::regclass::text, c.relkind::text, pg_relation_
 		format('%s %s in database %I', o.type, o.identity, current_database())
 	from pg_class c left join pg_class owner on owner.reltoastrelid = c.oid,
 		pg_identify_object('pg_class'::regclass, coalesce(owner.oid, c.oid), 0) o
-	where c.oid = coalesce(pg_filenode_relation($1::text::oid, $2::text::oid), pg_filenode_relation(0, $2::text::oid))`
+	where c.oid = coalesce(pg_filenode_relation($1, $2), pg_filenode_relation(0, $2))`
 
 // settle names the relation of a loss, deducts the pages that the WAL has brought back, and rebuilds its indexes, whose
 // entries would come to point at other rows.
-func (j *restorer) settle(ctx context.Context, s *server, pgdata string, loss *Loss) (err error) {
-	const globalTablespace = "1664"
-	m := relationFile.FindStringSubmatch(loss.File)
-	if m == nil || m[4] != "" {
+func (j *restorer) settle(ctx context.Context, s *server, dataDir string, loss *Loss) (err error) {
+	lost, ok := pgdata.ParseRelationFile(loss.File)
+	if !ok || !lost.IsMain() {
 		return nil
-	}
-	tablespace := cmp.Or(m[1], "0")
-	if m[2] == "" {
-		tablespace = globalTablespace
 	}
 
 	databases, err := s.sharedQuery(ctx,
-		"select datname::text from pg_database where oid::text = $1 or $1 = '' and datname = 'template1'", m[2])
+		"select datname::text from pg_database where oid::text = $1 or $1 = '0' and datname = 'template1'",
+		fmt.Sprint(lost.Database))
 	if err != nil || len(databases) == 0 {
 		return cmp.Or(err, errors.New("its database no longer exists"))
 	}
@@ -193,36 +188,36 @@ func (j *restorer) settle(ctx context.Context, s *server, pgdata string, loss *L
 	defer func() { err = errors.Join(err, conn.Close(ctx)) }()
 
 	var name, kind, file string
-	err = conn.QueryRow(ctx, relationSQL, tablespace, m[3]).Scan(&name, &kind, &file, &loss.Relation)
+	err = conn.QueryRow(ctx, relationSQL, lost.Tablespace, lost.FileNode).Scan(&name, &kind, &file, &loss.Relation)
 	if errors.Is(err, pgx.ErrNoRows) { // it was dropped or rewritten, unless pg_class has lost its row
-		loss.Bytes = emptyBytes(pgdata, loss.File, loss.places)
+		loss.Bytes = emptyBytes(dataDir, loss.File, loss.places)
 		return nil
 	}
 	if err != nil {
 		return err
 	}
 
-	loss.Bytes = emptyBytes(pgdata, file+m[5], loss.places)
+	loss.Bytes = emptyBytes(dataDir, pgdata.SegmentPath(file, pgdata.MainFork, lost.Segment), loss.places)
 	switch {
 	case loss.Bytes == 0, kind == "S":
 	case kind == "i":
 		loss.remark = " and was rebuilt"
 		_, err = conn.Exec(ctx, "reindex index "+name)
 	default:
-		j.staleMaps = append(j.staleMaps, filepath.Join(pgdata, file+"_vm"))
+		j.staleMaps = append(j.staleMaps, filepath.Join(dataDir, pgdata.SegmentPath(file, pgdata.VisibilityMap, 0)))
 		_, err = conn.Exec(ctx, "reindex table "+name)
 	}
 	return err
 }
 
 // emptyBytes returns the size of the pages at the given offsets of a file that exist and have only zeros.
-func emptyBytes(pgdata, file string, places []place) (size int64) {
-	empty := make([]byte, pageSize)
+func emptyBytes(dataDir, file string, places []place) (size int64) {
+	empty := make([]byte, pgdata.PageSize)
 	for _, p := range places {
 		p.path = file
-		for page := range slices.Chunk(readLocalBlock(pgdata, p), pageSize) {
+		for page := range slices.Chunk(readLocalBlock(dataDir, p), pgdata.PageSize) {
 			if bytes.Equal(page, empty) {
-				size += pageSize
+				size += pgdata.PageSize
 			}
 		}
 	}

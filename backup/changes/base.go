@@ -5,24 +5,20 @@ import (
 	"fmt"
 	"maps"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/pgctl/pgctl/postgres/pgdata"
 )
 
 // readFiles returns the content of those files of a base backup for which want returns true, by their paths.
 type readFiles func(want func(path string) bool) (map[string][]byte, error)
 
-// relationPath captures the database, the file node and the segment of a main fork.
-var relationPath = regexp.MustCompile(`^(?:global|base/(\d+)|pg_tblspc/\d+/PG_[^/]+/(\d+))/(\d+)(?:\.(\d+))?$`)
-
-func parsePath(name string) (file fileID, segment uint32, ok bool) {
-	m := relationPath.FindStringSubmatch(name)
-	if m == nil {
-		return file, 0, false
-	}
-	return fileID{number(m[1] + m[2]), number(m[3])}, number(m[4]), true
+// parsePath returns the relation whose main fork has a file, and the number of the file's first page.
+func parsePath(name string) (id fileID, firstPage uint32, ok bool) {
+	file, ok := pgdata.ParseRelationFile(name)
+	return fileID{file.Database, file.FileNode}, uint32(file.FirstPage()), ok && file.IsMain()
 }
 
 // number returns 0 for anything but a decimal number of 32 bits.
@@ -83,12 +79,11 @@ func (c *catalogs) loadFile(name string, content []byte) {
 		}
 	}
 
-	file, segment, isRelation := parsePath(name)
+	file, block, isRelation := parsePath(name)
 	if !isRelation {
 		return
 	}
-	block := segment * segmentPages
-	for image := range slices.Chunk(content[:len(content)-len(content)%pageSize], pageSize) {
+	for image := range slices.Chunk(content[:len(content)-len(content)%pgdata.PageSize], pgdata.PageSize) {
 		c.putPage(file, block, image)
 		if c.Catalogs[file.Node] == pgClass {
 			c.noteRewrites(image)
@@ -106,7 +101,7 @@ func (c *catalogs) loadFile(name string, content []byte) {
 // and end in the WAL after it.
 func (s *state) settle(files map[string][]byte, at place, t tuple) {
 	const ( // see access/clog.h
-		perFile   = 32 * pageSize * 4
+		perFile   = 32 * pgdata.PageSize * 4
 		committed = 1
 	)
 	isOpen := func(xid uint32) bool {

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"strconv"
 
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/postgres/session"
 )
 
@@ -21,10 +22,7 @@ const (
 
 // The layout of pages and tuples, from PostgreSQL's storage/bufpage.h and access/htup_details.h.
 const (
-	pageSize        = 8192
-	pageHeaderSize  = 24
 	tupleHeaderSize = 23
-	segmentPages    = 131072
 
 	xmaxLockOnly  = 0x80
 	xminCommitted = 0x100
@@ -184,7 +182,7 @@ func (c *catalogs) put(at place, t tuple) {
 func (c *catalogs) putPage(file fileID, block uint32, image []byte) {
 	const normal = 1 // LP_NORMAL
 	clear(c.page(file, block))
-	for at := pageHeaderSize; at+4 <= min(u16(image, 12), len(image)); at += 4 {
+	for at := pgdata.PageHeaderSize; at+4 <= min(u16(image, 12), len(image)); at += 4 {
 		pointer := u32(image, at)
 		start := int(pointer & 0x7FFF)
 		size := int(pointer >> 17)
@@ -208,7 +206,7 @@ func (c *catalogs) putPage(file fileID, block uint32, image []byte) {
 		if mask&xminCommitted != 0 {
 			c.Committed[t.Xmin] = true
 		}
-		c.put(place{file, block, (at-pageHeaderSize)/4 + 1}, t)
+		c.put(place{file, block, (at-pgdata.PageHeaderSize)/4 + 1}, t)
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/postgres/pgtest"
 	"github.com/pgctl/pgctl/postgres/wal"
 )
@@ -267,7 +268,7 @@ func FuzzCatalogs(f *testing.F) {
 		s := newState()
 		s.Names.PersistenceAt = 118
 		s.Names.loadFile("global/pg_filenode.map", data)
-		s.Names.loadFile("base/5/1259", append(bytes.Clone(data), make([]byte, pageSize)...))
+		s.Names.loadFile("base/5/1259", append(bytes.Clone(data), make([]byte, pgdata.PageSize)...))
 		s.redo(&catalogRecord{xid: 7, kind: wal.Kind(kind), data: data, blocks: []catalogBlock{
 			{file: fileID{5, pgClass}, data: data},
 		}})

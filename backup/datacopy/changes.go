@@ -1,19 +1,13 @@
 package datacopy
 
 import (
-	"strconv"
-	"strings"
+	"math"
 
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/postgres/wal"
 )
 
-const (
-	pagesPerBlock = BlockSize / pageSize
-
-	// From PostgreSQL's catalog/pg_tablespace.dat.
-	defaultTablespace = 1663
-	globalTablespace  = 1664
-)
+const pagesPerBlock = BlockSize / pgdata.PageSize
 
 // Changes tells which blocks of a data directory a stretch of WAL has left alone. Any instance that is at the end of
 // the stretch has the same rows in them as any other had at its start. A block may have changed if:
@@ -38,7 +32,7 @@ type relationChanges struct {
 
 // HasUsualLayout reports whether pages and files have the sizes that Changes assumes.
 func HasUsualLayout(c wal.ControlData) bool {
-	return c.BlockSize == pageSize && c.BlocksPerFile == segmentPages
+	return c.BlockSize == pgdata.PageSize && c.BlocksPerFile == pgdata.SegmentPages
 }
 
 // NewChanges returns that of no WAL at all, for the result of List.
@@ -61,32 +55,12 @@ func NewChanges(files []Extent) *Changes {
 
 // parseMainFork returns the relation whose main fork has a file, and the block of it at which the file begins.
 func parseMainFork(name string) (id wal.Relation, first int64, ok bool) {
-	m := relationPattern.FindStringSubmatch(name)
-	ok = m != nil && m[1] == "" && m[3] == ""
-	if !ok {
+	file, ok := pgdata.ParseRelationFile(name)
+	if !ok || !file.IsMain() || file.FirstPage() > math.MaxUint32 {
 		return id, 0, false
 	}
-
-	number := func(text string, bits int) uint32 {
-		n, err := strconv.ParseUint(text, 10, bits)
-		ok = ok && err == nil
-		return uint32(n)
-	}
-	switch dirs := strings.Split(name, "/"); dirs[0] {
-	case "global":
-		id.Tablespace = globalTablespace
-	case "base":
-		id.Tablespace = defaultTablespace
-		id.Database = number(dirs[1], 32)
-	default:
-		id.Tablespace = number(dirs[1], 32)
-		id.Database = number(dirs[3], 32)
-	}
-	id.FileNode = number(m[2], 32)
-
-	const segmentBits = 15 // of the 32 in the number of a page
-	first = int64(number("0"+m[4], segmentBits)) * segmentPages / pagesPerBlock
-	return id, first, ok
+	id = wal.Relation{Tablespace: file.Tablespace, Database: file.Database, FileNode: file.FileNode}
+	return id, file.FirstPage() / pagesPerBlock, true
 }
 
 // Add extends the stretch. The order of summaries does not matter. It ignores wal.Summary.Unknown.

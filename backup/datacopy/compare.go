@@ -14,6 +14,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/postgres/session"
 )
 
@@ -219,28 +220,22 @@ func (s *Session) mainForks(ctx context.Context) (map[string]int64, error) {
 
 	listed := map[string]int64{}
 	for _, f := range files {
-		if m := relationPattern.FindStringSubmatch(f.Path); m != nil && m[3] == "" && !f.Dir {
+		if file, ok := pgdata.ParseRelationFile(f.Path); ok && file.IsMain() && !f.Dir {
 			listed[f.Path] = f.Size
 		}
 	}
 
 	sizes := map[string]int64{}
 	for first := range listed {
-		for n, name := 1, first; first == firstSegment(first) && listed[name] > 0; n++ {
+		for n, name := 1, first; first == pgdata.FirstSegment(first) && listed[name] > 0; n++ {
 			sizes[name] = listed[name]
-			if listed[name] < segmentPages*pageSize {
+			if listed[name] < pgdata.SegmentSize {
 				break
 			}
-			name = fmt.Sprint(first, ".", n)
+			name = pgdata.SegmentPath(first, pgdata.MainFork, uint32(n))
 		}
 	}
 	return sizes, err
-}
-
-// firstSegment returns the first file of the relation to which a file belongs.
-func firstSegment(name string) string {
-	first, _, _ := strings.Cut(name, ".")
-	return first
 }
 
 // piece is at most a chunk of a file, with the LSNs of the pages that the instance has there.
@@ -275,10 +270,10 @@ func (c *comparison) checkAgainst(ctx context.Context, p *side, pieces []piece) 
 			}
 
 			if c.mustHave(lsn) && ours < lsn && len(p.suspects[e.Path]) < maxSuspectsPerFile {
-				p.suspects[e.Path] = append(p.suspects[e.Path], e.Offset+int64(i)*pageSize)
+				p.suspects[e.Path] = append(p.suspects[e.Path], e.Offset+int64(i)*pgdata.PageSize)
 			}
 			if lsn < ours && ours <= p.flushed {
-				p.behind[firstSegment(e.Path)] = true
+				p.behind[pgdata.FirstSegment(e.Path)] = true
 			}
 		}
 	}
@@ -294,7 +289,7 @@ func (c *comparison) mustHave(lsn model.LSN) bool {
 func (c *comparison) checkAbsent(ctx context.Context, files []Extent) error {
 	own := map[string]int64{}
 	for _, f := range files {
-		own[f.Path] = f.Size - f.Size%pageSize
+		own[f.Path] = f.Size - f.Size%pgdata.PageSize
 	}
 
 	for _, p := range c.active() {
@@ -334,7 +329,7 @@ func (s *Session) readLSNs(ctx context.Context, pieces []piece) (all [][]model.L
 			from generate_series(0, length(data) - %d, %[2]d) at)
 		from (select n, pg_read_binary_file(path, start, size, true) data
 			from (values %s) v (n, path, start, size) order by n offset 0) chunk`,
-		lsnSize, pageSize, strings.Join(values, ",")))
+		lsnSize, pgdata.PageSize, strings.Join(values, ",")))
 	if err != nil {
 		return nil, err
 	}

@@ -4,14 +4,14 @@ import (
 	"encoding/binary"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 )
 
 // The layout of a page and of a row in a heap; see "Database Page Layout" in the manual.
 const (
-	lsnSize        = 8
-	lowerOffset    = 12
-	specialOffset  = 16
-	pageHeaderSize = 24
+	lsnSize       = 8
+	lowerOffset   = 12
+	specialOffset = 16
 
 	itemSize   = 4
 	itemState  = 3 << 15 // lp_flags, between lp_off and lp_len
@@ -46,32 +46,32 @@ type pageVersion struct {
 // versionOf returns the version of a page, or false if that is malformed. page may be cut off.
 func versionOf(page []byte) (v pageVersion, ok bool) {
 	number := func(at int) int { return int(binary.NativeEndian.Uint16(page[at:])) }
-	if len(page) < pageSize || number(upperOffset) == 0 {
+	if len(page) < pgdata.PageSize || number(upperOffset) == 0 {
 		return v, true
 	}
 
 	lower := number(lowerOffset)
 	upper := number(upperOffset)
 	special := number(specialOffset)
-	if lower < pageHeaderSize || lower > upper || upper > special || special > pageSize {
+	if lower < pgdata.PageHeaderSize || lower > upper || upper > special || special > pgdata.PageSize {
 		return v, false
 	}
 
 	var content []byte
-	if special == pageSize {
+	if special == pgdata.PageSize {
 		content, ok = heapContent(page, lower)
 		if !ok {
 			return v, false
 		}
 	} else {
 		content = append(content, page[lowerOffset:specialOffset]...)
-		for at := pageHeaderSize; at+itemSize <= lower; at += itemSize { // a scan marks items as dead without WAL
+		for at := pgdata.PageHeaderSize; at+itemSize <= lower; at += itemSize { // a scan marks items as dead without WAL
 			content = binary.NativeEndian.AppendUint32(content, binary.NativeEndian.Uint32(page[at:])&^itemState)
 		}
 		content = append(content, page[upper:special]...)
 	}
 
-	v.lsn = pageLSNs(page, pageSize)[0]
+	v.lsn = pageLSNs(page, pgdata.PageSize)[0]
 	if len(content) > 0 {
 		v.content = Sum(content)
 	}
@@ -80,7 +80,7 @@ func versionOf(page []byte) (v pageVersion, ok bool) {
 
 // heapContent returns the items that are in use and their rows, or false if one lies outside the page.
 func heapContent(page []byte, lower int) (content []byte, ok bool) {
-	for at := pageHeaderSize; at+itemSize <= lower; at += itemSize {
+	for at := pgdata.PageHeaderSize; at+itemSize <= lower; at += itemSize {
 		item := binary.NativeEndian.Uint32(page[at:])
 		if item&itemState == 0 {
 			continue
@@ -92,7 +92,7 @@ func heapContent(page []byte, lower int) (content []byte, ok bool) {
 
 		start := int(item & (1<<15 - 1))
 		size := int(item >> 17)
-		if size <= rowDataOffset || start+size > pageSize {
+		if size <= rowDataOffset || start+size > pgdata.PageSize {
 			return nil, false
 		}
 		row := page[start : start+size]

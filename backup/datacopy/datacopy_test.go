@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/pgctl/pgctl/postgres/pgdata"
 )
 
 func writeFiles(t *testing.T, dir string, files map[string]string) {
@@ -89,9 +91,9 @@ func TestFilesThatChangeWhileTheyAreRead(t *testing.T) {
 
 // A page that is rewritten before the end was torn. One that stays as it was is damaged.
 func TestVerifierTellsTornFromDamaged(t *testing.T) {
-	bad := bytes.Repeat([]byte{1}, pageSize)
+	bad := bytes.Repeat([]byte{1}, pgdata.PageSize)
 	v := &Verifier{}
-	v.Check("base/1/10.2", pageSize, append(make([]byte, pageSize), bad...))
+	v.Check("base/1/10.2", pgdata.PageSize, append(make([]byte, pgdata.PageSize), bad...))
 	v.Check("base/1/9", 0, bad)
 	for _, ignored := range []string{"base/1/10_fsm", "global/pg_filenode.map"} {
 		v.Check(ignored, 0, bad)

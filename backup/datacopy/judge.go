@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/postgres/session"
 )
 
@@ -91,7 +92,7 @@ func (c *comparison) judge(ctx context.Context, p *side, name string) (damage, d
 		return "", "", err
 	}
 
-	d, certain := weigh(differences, r, p.behind[firstSegment(name)])
+	d, certain := weigh(differences, r, p.behind[pgdata.FirstSegment(name)])
 	switch text := d.describe(name, r, p.name); {
 	case d.own.lsn == 0 && !caughtUp:
 		return "", "", errPeerLags
@@ -115,7 +116,7 @@ func weigh(differences []difference, r relation, peerIsBehind bool) (_ differenc
 }
 
 func (d difference) describe(name string, r relation, peer string) string {
-	page := fmt.Sprintf("page %d of %s (%s)", d.offset/pageSize, name, r.name)
+	page := fmt.Sprintf("page %d of %s (%s)", d.offset/pgdata.PageSize, name, r.name)
 	switch {
 	case d.beyondEnd:
 		return page + " is missing, but " + peer + " has it"
@@ -131,7 +132,7 @@ func (c *comparison) databaseOf(ctx context.Context, name string) (_ database, e
 	all, err := listDatabases(ctx, c.self.session.conn)
 	dir := path.Base(path.Dir(name))
 	for _, db := range all {
-		if db.oid == dir || dir == "global" && db.name == "postgres" {
+		if db.oid == dir || (dir == pgdata.GlobalDir && db.name == "postgres") {
 			return db, true, nil
 		}
 	}
@@ -150,7 +151,7 @@ func (c *comparison) relationOf(ctx context.Context, db database, name string) (
 	rows, err := queryIn(ctx, c.Conninfo, db.name, fmt.Sprintf(`select oid::regclass, pg_relation_size(oid),
 			relpages * %d::bigint, relkind in ('r', 'm', 't') and reltuples >= 0
 		from pg_class where relpersistence = 'p' and pg_relation_filepath(oid) = %s`,
-		pageSize, session.Literal(firstSegment(name))))
+		pgdata.PageSize, session.Literal(pgdata.FirstSegment(name))))
 	if len(rows) == 0 || rows[0][1] == "" {
 		return relation{}, false, err
 	}
@@ -169,7 +170,7 @@ func (c *comparison) readSuspects(name string, offsets []int64) (all []differenc
 			return nil, err
 		}
 		if own, ok := versionOf(page); ok && own.lsn < c.self.flushed {
-			all = append(all, difference{offset: offset, own: own, beyondEnd: len(page) < pageSize})
+			all = append(all, difference{offset: offset, own: own, beyondEnd: len(page) < pgdata.PageSize})
 		}
 	}
 	return all, nil
@@ -184,7 +185,7 @@ func (c *comparison) keepDiffering(
 	defer cancel()
 
 	for _, d := range suspects {
-		page, err := p.session.ReadFile(ctx, name, d.offset, pageSize)
+		page, err := p.session.ReadFile(ctx, name, d.offset, pgdata.PageSize)
 		if err != nil {
 			return nil, err
 		}

@@ -15,12 +15,13 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"runtime"
 	"slices"
 	"strings"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/pgctl/pgctl/postgres/pgdata"
 )
 
 const (
@@ -28,8 +29,6 @@ const (
 	BlockSize = 16 << 10
 	// chunkSize is the unit of reads and writes.
 	chunkSize = 64 * BlockSize
-	// ControlFile is the path of pg_control, which is not listed, since it must be read after all other files.
-	ControlFile = "global/pg_control"
 
 	minBatchSize    = 8 << 20
 	maxBatchSize    = 1 << 30
@@ -84,13 +83,10 @@ var (
 	}
 	omittedPaths = []string{
 		"backup_label", "backup_manifest", "current_logfiles.tmp", "postgresql.auto.conf.tmp", "postmaster.opts",
-		"postmaster.pid", "tablespace_map", ControlFile,
+		"postmaster.pid", "tablespace_map",
+		pgdata.ControlFile, // it must be read after all other files
 	}
-	omittedPrefixes = []string{"pgsql_tmp", "pg_internal.init"}
-
-	// relationPattern captures the prefix of a temporary relation, the file node, the fork and the segment.
-	relationPattern = regexp.MustCompile(
-		`^(?:global|base/\d+|pg_tblspc/\d+/PG_[^/]+/\d+)/(t\d+_)?(\d+)(?:_(fsm|vm|init))?(?:\.(\d+))?$`)
+	omittedPrefixes = []string{pgdata.TemporaryDirName, "pg_internal.init"}
 )
 
 // maxDepth ends a loop of links, which SQL cannot tell from directories.
@@ -106,10 +102,10 @@ func list(major string, readDir func(dir string) ([]Extent, error)) ([]Extent, e
 			return nil, err
 		}
 
-		unlogged := map[string]bool{}
+		unlogged := map[uint32]bool{}
 		for _, e := range entries {
-			if m := relationPattern.FindStringSubmatch(e.Path); m != nil && m[3] == "init" {
-				unlogged[m[2]] = true
+			if file, ok := pgdata.ParseRelationFile(e.Path); ok && file.Fork == pgdata.InitFork {
+				unlogged[file.FileNode] = true
 			}
 		}
 
@@ -128,31 +124,29 @@ func list(major string, readDir func(dir string) ([]Extent, error)) ([]Extent, e
 	return all, nil
 }
 
-func isOmitted(name, major string, unlogged map[string]bool) bool {
-	if m := relationPattern.FindStringSubmatch(name); m != nil {
-		return m[1] != "" || unlogged[m[2]] && m[3] != "init"
+func isOmitted(name, major string, unlogged map[uint32]bool) bool {
+	if file, ok := pgdata.ParseRelationFile(name); ok {
+		return file.Temporary || (unlogged[file.FileNode] && file.Fork != pgdata.InitFork)
 	}
 	base := path.Base(name)
-	if isTablespace(path.Dir(name)) { // its location may also hold other versions and incarnations
-		return !strings.HasPrefix(base, "PG_"+strings.TrimSpace(major)+"_")
+	if pgdata.IsTablespace(path.Dir(name)) { // its location may also hold other versions and incarnations
+		return !strings.HasPrefix(base, pgdata.VersionPrefix(major))
 	}
 	return slices.Contains(omittedPaths, name) ||
 		slices.ContainsFunc(omittedPrefixes, func(prefix string) bool { return strings.HasPrefix(base, prefix) })
 }
 
-func isTablespace(name string) bool { return path.Dir(name) == "pg_tblspc" }
-
 // List returns the directories and files of a data directory that belong into a copy, sorted by path. It skips special
 // files, and links other than those that PostgreSQL supports. What vanishes meanwhile is skipped too, but it fails with
 // fs.ErrNotExist if PG_VERSION or the location of a tablespace is missing.
-func List(pgdata string) ([]Extent, error) {
-	major, err := os.ReadFile(filepath.Join(pgdata, "PG_VERSION"))
+func List(dataDir string) ([]Extent, error) {
+	major, err := os.ReadFile(filepath.Join(dataDir, "PG_VERSION"))
 	if err != nil {
 		return nil, err
 	}
 
 	return list(string(major), func(dir string) (all []Extent, err error) {
-		entries, err := os.ReadDir(filepath.Join(pgdata, dir))
+		entries, err := os.ReadDir(filepath.Join(dataDir, dir))
 		for _, entry := range entries {
 			e := Extent{Path: path.Join(dir, entry.Name()), Dir: true}
 			info, err := entry.Info()
@@ -161,8 +155,8 @@ func List(pgdata string) ([]Extent, error) {
 			case info.Mode().IsRegular():
 				e.Dir = false
 				e.Size = info.Size()
-			case isTablespace(e.Path) && info.Mode().Type() == fs.ModeSymlink:
-				e.Location, err = os.Readlink(filepath.Join(pgdata, e.Path))
+			case pgdata.IsTablespace(e.Path) && info.Mode().Type() == fs.ModeSymlink:
+				e.Location, err = os.Readlink(filepath.Join(dataDir, e.Path))
 			default:
 				continue
 			}
@@ -174,8 +168,8 @@ func List(pgdata string) ([]Extent, error) {
 			}
 		}
 
-		if errors.Is(err, fs.ErrNotExist) && dir != "." && !isTablespace(dir) { // dropped meanwhile, but not unmounted
-			err = nil
+		if errors.Is(err, fs.ErrNotExist) && dir != "." && !pgdata.IsTablespace(dir) {
+			err = nil // dropped meanwhile, but not unmounted
 		}
 		return all, err
 	})

@@ -7,18 +7,14 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 )
 
 const (
-	// The defaults of PostgreSQL's build. Pages of other builds are not verified.
-	pageSize     = 8 << 10
-	segmentPages = 128 << 10
-
 	// Offsets in the header of a page; see "Database Page Layout" in the manual.
 	checksumOffset = 8
 	upperOffset    = 14
@@ -45,14 +41,13 @@ type suspect struct {
 // Check verifies the pages in data, which begins at offset in a file. It changes data temporarily. It ignores free
 // space and visibility maps, which PostgreSQL repairs by itself.
 func (v *Verifier) Check(path string, offset int64, data []byte) {
-	m := relationPattern.FindStringSubmatch(path)
-	if v == nil || m == nil || m[3] == "fsm" || m[3] == "vm" {
+	file, ok := pgdata.ParseRelationFile(path)
+	if v == nil || !ok || file.Fork.IsMap() {
 		return
 	}
 
-	segment, _ := strconv.ParseInt(m[4], 10, 32) // the first has no number
-	for ; len(data) >= pageSize; data, offset = data[pageSize:], offset+pageSize {
-		if page := (*[pageSize]byte)(data); !isValid(page, uint32(segment*segmentPages+offset/pageSize)) {
+	for ; len(data) >= pgdata.PageSize; data, offset = data[pgdata.PageSize:], offset+pgdata.PageSize {
+		if page := (*[pgdata.PageSize]byte)(data); !isValid(page, uint32(file.FirstPage()+offset/pgdata.PageSize)) {
 			v.mu.Lock()
 			v.lastAt = clock.SinceBoot()
 			if len(v.suspects) < maxSuspects {
@@ -87,17 +82,17 @@ func (v *Verifier) Confirm(ctx context.Context, read func(path string, offset in
 	first := slices.MinFunc(damaged, func(a, b suspect) int {
 		return cmp.Or(cmp.Compare(a.path, b.path), cmp.Compare(a.offset, b.offset))
 	})
-	text := fmt.Sprintf("invalid checksum in page %d of %s", first.offset/pageSize, first.path)
+	text := fmt.Sprintf("invalid checksum in page %d of %s", first.offset/pgdata.PageSize, first.path)
 	if len(damaged) > 1 {
 		text += fmt.Sprintf(", and in at least %d more", len(damaged)-1)
 	}
 	return text, nil
 }
 
-var zeroPage [pageSize]byte
+var zeroPage [pgdata.PageSize]byte
 
 // isValid reports whether a page is new and empty, or has the right checksum for its block number in the relation.
-func isValid(page *[pageSize]byte, block uint32) bool {
+func isValid(page *[pgdata.PageSize]byte, block uint32) bool {
 	if binary.NativeEndian.Uint16(page[upperOffset:]) == 0 {
 		return bytes.Equal(page[:], zeroPage[:])
 	}
@@ -120,14 +115,14 @@ var laneSeeds = [32]uint32{
 
 // checksum reads a page as rows of 32 words, hashes each column with a variant of FNV-1a followed by two zeros, and
 // combines the results. Four columns at a time stay in registers.
-func checksum(page *[pageSize]byte) (sum uint32) {
+func checksum(page *[pgdata.PageSize]byte) (sum uint32) {
 	mix := func(sum, word uint32) uint32 { return (sum^word)*16777619 ^ (sum^word)>>17 }
 	for lane := 0; lane < len(laneSeeds); lane += 4 {
 		a := laneSeeds[lane]
 		b := laneSeeds[lane+1]
 		c := laneSeeds[lane+2]
 		d := laneSeeds[lane+3]
-		for at := 4 * lane; at+16 <= pageSize; at += 4 * len(laneSeeds) {
+		for at := 4 * lane; at+16 <= pgdata.PageSize; at += 4 * len(laneSeeds) {
 			words := (*[16]byte)(page[at:])
 			a = mix(a, binary.NativeEndian.Uint32(words[0:]))
 			b = mix(b, binary.NativeEndian.Uint32(words[4:]))

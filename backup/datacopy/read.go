@@ -13,6 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 	"golang.org/x/time/rate"
+
+	"github.com/pgctl/pgctl/postgres/pgdata"
 )
 
 // chunks holds buffers of chunkSize. Go aligns allocations of this size to a page, as O_DIRECT requires.
@@ -167,6 +169,6 @@ func (r *Reader) readPage(name string, offset int64, buffer *[chunkSize]byte) ([
 	if err != nil {
 		return nil, err
 	}
-	n, err := readAt(f, buffer[:pageSize], offset)
+	n, err := readAt(f, buffer[:pgdata.PageSize], offset)
 	return buffer[:n], errors.Join(err, f.Close())
 }

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/postgres/session"
 	"github.com/pgctl/pgctl/system/reserve"
 )
@@ -117,8 +118,8 @@ func (c *Transfer) Run(ctx context.Context) (fetched int64, damage string, err e
 func (c *Transfer) refetchInvalid(ctx context.Context) (string, error) {
 	w := c.NewWriter()
 	damage, err := c.Source.Verifier.Confirm(ctx, func(path string, offset int64) ([]byte, error) {
-		page, err := c.Source.ReadFile(ctx, path, offset, pageSize)
-		if len(page) == pageSize {
+		page, err := c.Source.ReadFile(ctx, path, offset, pgdata.PageSize)
+		if len(page) == pgdata.PageSize {
 			err = w.WriteAt(path, offset, page)
 		}
 		return page, err
@@ -135,7 +136,7 @@ func (s *Session) list(ctx context.Context) ([]Extent, error) {
 
 	return list(string(major), func(dir string) (all []Extent, err error) {
 		location := "''"
-		if dir == "pg_tblspc" {
+		if dir == pgdata.TablespaceDir {
 			location = `case when name ~ '^[0-9]{1,10}$' then pg_tablespace_location(name::oid) end`
 		}
 		rows, err := query(ctx, s.conn, fmt.Sprintf(`select name, isdir, size, %s

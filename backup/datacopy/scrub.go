@@ -8,6 +8,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 )
 
 // Scrub looks for damage in a running instance on this host: in the checksums of its pages, between its files and its
@@ -44,7 +45,7 @@ func (s Scrub) Run(ctx context.Context) (f Findings, err error) {
 	}
 
 	r := &Reader{Dir: s.Dir, Limiter: s.Limiter, Uncached: s.Restored.LSN == 0}
-	usualPages := data.BlockSize == pageSize && data.BlocksPerFile == segmentPages
+	usualPages := data.BlockSize == pgdata.PageSize && data.BlocksPerFile == pgdata.SegmentPages
 	f.NoChecksums = data.ChecksumVersion != 1 || !usualPages
 	if !f.NoChecksums {
 		r.Verifier = &Verifier{}
@@ -88,7 +89,7 @@ func (c *comparison) readAll(ctx context.Context) (damage string, err error) {
 			_, _, err := c.reader.Read(ctx, e, func(data []byte) error {
 				c.Progress(int64(len(data)), total)
 				read := Extent{Path: e.Path, Offset: at, Size: int64(len(data))}
-				pieces = append(pieces, piece{Extent: read, own: pageLSNs(data, pageSize)})
+				pieces = append(pieces, piece{Extent: read, own: pageLSNs(data, pgdata.PageSize)})
 				at = read.End()
 				if len(pieces) == chunksPerStatement {
 					c.check(ctx, pieces)

@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/internal/testscope"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
@@ -80,7 +81,7 @@ func replace(t *testing.T, s *pgtest.Server, name string, content []byte) (undo 
 func TestScrubFindsAbsentAndStaleData(t *testing.T) {
 	gone := func(_, _ []byte) []byte { return nil }
 	oldPage := func(now, old []byte) []byte {
-		return slices.Concat(now[:pageSize], old[pageSize:2*pageSize], now[2*pageSize:])
+		return slices.Concat(now[:pgdata.PageSize], old[pgdata.PageSize:2*pgdata.PageSize], now[2*pgdata.PageSize:])
 	}
 	blankPage := func(now, _ []byte) []byte { return oldPage(now, make([]byte, len(now))) }
 	cases := []struct {
@@ -90,7 +91,7 @@ func TestScrubFindsAbsentAndStaleData(t *testing.T) {
 	}{
 		{"item", gone, "of public.item in database postgres is missing"},
 		{"item_pkey", func(_, _ []byte) []byte { return []byte{} }, "of public.item_pkey in database postgres is empty"},
-		{"item", func(now, _ []byte) []byte { return now[:3*pageSize] }, "is missing, but peer has it"},
+		{"item", func(now, _ []byte) []byte { return now[:3*pgdata.PageSize] }, "is missing, but peer has it"},
 		{"item", blankPage, "(public.item in database postgres) is blank"},
 		{"item", oldPage, "is older than on peer"},
 		{"item_pkey", oldPage, "is older than on peer"},
@@ -155,7 +156,7 @@ func TestCatalogFindsMissingSegment(t *testing.T) {
 	s := pgtest.Start(t, pgtest.Options{})
 	name := filepath.Join(s.Data, s.SQL("create table item (n int); select pg_relation_filepath('item')"))
 	writeFiles(t, "/", map[string]string{name + ".2": string(zeroPage[:])})
-	if err := os.Truncate(name, segmentPages*pageSize); err != nil {
+	if err := os.Truncate(name, pgdata.SegmentPages*pgdata.PageSize); err != nil {
 		t.Fatal(err)
 	}
 	if damage, err := CheckCatalog(t.Context(), s.DSN()); !strings.Contains(damage, ".1 of public.item") || err != nil {
@@ -258,20 +259,20 @@ func TestContentIgnoresWhatInstancesNeedNotShare(t *testing.T) {
 	pages := [2][]byte{readData(t, primary, name), readData(t, standby, name)}
 	a, _ := versionOf(pages[0])
 	b, ok := versionOf(pages[1])
-	if bytes.Equal(pages[0][pageHeaderSize:], pages[1][pageHeaderSize:]) || !ok || a.content != b.content {
+	if bytes.Equal(pages[0][pgdata.PageHeaderSize:], pages[1][pgdata.PageHeaderSize:]) || !ok || a.content != b.content {
 		t.Errorf("the versions are %v and %v, or the pages are equal", a, b)
 	}
 }
 
 func FuzzPageVersion(f *testing.F) {
-	header := make([]byte, pageHeaderSize+itemSize)
-	binary.NativeEndian.PutUint16(header[lowerOffset:], pageHeaderSize+itemSize)
+	header := make([]byte, pgdata.PageHeaderSize+itemSize)
+	binary.NativeEndian.PutUint16(header[lowerOffset:], pgdata.PageHeaderSize+itemSize)
 	binary.NativeEndian.PutUint16(header[upperOffset:], 8000)
-	binary.NativeEndian.PutUint16(header[specialOffset:], pageSize)
-	binary.NativeEndian.PutUint32(header[pageHeaderSize:], 8000|itemNormal|100<<17)
+	binary.NativeEndian.PutUint16(header[specialOffset:], pgdata.PageSize)
+	binary.NativeEndian.PutUint32(header[pgdata.PageHeaderSize:], 8000|itemNormal|100<<17)
 	f.Add(header)
 	f.Fuzz(func(_ *testing.T, start []byte) {
-		page := make([]byte, pageSize)
+		page := make([]byte, pgdata.PageSize)
 		copy(page, start)
 		versionOf(page)
 		versionOf(start)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 )
 
 // PostgreSQL runs in the seed, and changes a file between two of its extents.
@@ -18,7 +19,7 @@ func TestSeedThatChanges(t *testing.T) {
 	for name, change := range map[string]func(string) error{
 		"removed":   os.Remove,
 		"emptied":   func(file string) error { return os.Truncate(file, 0) },
-		"truncated": func(file string) error { return os.Truncate(file, pageSize) },
+		"truncated": func(file string) error { return os.Truncate(file, pgdata.PageSize) },
 		"rewritten": func(file string) error { return os.WriteFile(file, make([]byte, 3*extent), 0o600) },
 	} {
 		target := &Target{Dir: t.TempDir(), Seed: t.TempDir(), Link: func(Extent) string { return "" }}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/postgres/session"
 	"github.com/pgctl/pgctl/postgres/wal"
 )
@@ -66,7 +67,7 @@ func Connect(ctx context.Context, conninfo string) (*Session, error) {
 		current_setting('data_checksums') = 'on' and current_setting('block_size') = '%d'
 		and pg_size_bytes(current_setting('segment_size')) = %d,
 		current_setting('max_wal_senders')::int - (select count(*) from pg_stat_get_wal_senders())`,
-		pageSize, pageSize*segmentPages))
+		pgdata.PageSize, pgdata.PageSize*pgdata.SegmentPages))
 	if err != nil {
 		s.Close()
 		return nil, err
@@ -177,7 +178,7 @@ func (s *Session) While(ctx context.Context, work func(context.Context) error) e
 // Ending is what completes a copy of the files.
 type Ending struct {
 	Label   string `json:"label"`   // the content of backup_label
-	Control []byte `json:"control"` // that of ControlFile
+	Control []byte `json:"control"` // that of pgdata.ControlFile
 }
 
 var labelTimelinePattern = regexp.MustCompile(`(?m)^START TIMELINE: (\d+)$`)
@@ -240,7 +241,7 @@ func (s *Session) History(ctx context.Context) (model.TimelineHistory, error) {
 // ReadControl reads pg_control until it is not torn. It fails after a second, or like ReadFile.
 func (s *Session) ReadControl(ctx context.Context) ([]byte, error) {
 	for range 20 {
-		data, err := s.ReadFile(ctx, ControlFile, 0, pageSize)
+		data, err := s.ReadFile(ctx, pgdata.ControlFile, 0, pgdata.PageSize)
 		if err != nil || wal.IsControlIntact(data) {
 			return data, err
 		}

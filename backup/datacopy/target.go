@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/system/reserve"
 )
 
@@ -124,8 +125,8 @@ func (t *Target) prepareDir(dir Extent) error {
 		return err
 	}
 
-	if isTablespace(path.Dir(dir.Path)) && t.Seed != "" { // its name changes with the major version
-		found, _ := filepath.Glob(filepath.Join(t.Seed, path.Dir(dir.Path), "PG_*")) // no seed otherwise
+	if pgdata.IsTablespace(path.Dir(dir.Path)) && t.Seed != "" { // its name changes with the major version
+		found, _ := filepath.Glob(filepath.Join(t.Seed, path.Dir(dir.Path), pgdata.AnyVersionPrefix+"*")) // or no seed
 		if len(found) > 0 {
 			t.seeded[dir.Path] = found[0]
 		}
@@ -259,14 +260,17 @@ func (t *Target) setEnd(name string, size int64) {
 // must not be started.
 func (t *Target) Finish(ctx context.Context, ending Ending, durable bool) error {
 	w := t.NewWriter()
-	err := errors.Join(w.WriteAt("backup_label", 0, []byte(ending.Label)), w.WriteAt(ControlFile, 0, ending.Control))
+	err := errors.Join(
+		w.WriteAt("backup_label", 0, []byte(ending.Label)),
+		w.WriteAt(pgdata.ControlFile, 0, ending.Control),
+	)
 	if err := errors.Join(err, w.Close()); err != nil {
 		return err
 	}
 
 	all := append(t.files,
 		Extent{Path: "backup_label", Size: int64(len(ending.Label))},
-		Extent{Path: ControlFile, Size: int64(len(ending.Control))},
+		Extent{Path: pgdata.ControlFile, Size: int64(len(ending.Control))},
 		Extent{Path: ".", Dir: true},
 	)
 	return Each(ctx, len(all), func(_ context.Context, i int) error {

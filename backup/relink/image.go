@@ -24,6 +24,7 @@ import (
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/reserve"
 )
@@ -115,27 +116,27 @@ func SaveImage(ctx context.Context, oldData, newData string, upgrade func() erro
 	return nil
 }
 
-func (o original) saveImage(ctx context.Context, pgdata string) (err error) {
+func (o original) saveImage(ctx context.Context, dataDir string) (err error) {
 	h := header{Old: o.control, Linked: map[string]string{}}
-	h.New, err = control.ReadControlData(ctx, "", pgdata)
+	h.New, err = control.ReadControlData(ctx, "", dataDir)
 	if err != nil {
 		return err
 	}
-	h.Files, err = datacopy.List(pgdata)
+	h.Files, err = datacopy.List(dataDir)
 	if err != nil {
 		return err
 	}
 
 	// pg_upgrade ends with pg_resetwal and a short run, so the checkpoint is near the start of its segment.
 	segment := "pg_wal/" + wal.SegmentName(h.New.Timeline, h.New.Checkpoint, h.New.SegmentSize)
-	h.Files = append(h.Files, datacopy.Extent{Path: segment}, datacopy.Extent{Path: datacopy.ControlFile})
+	h.Files = append(h.Files, datacopy.Extent{Path: segment}, datacopy.Extent{Path: pgdata.ControlFile})
 	slices.SortFunc(h.Files, func(a, b datacopy.Extent) int { return strings.Compare(a.Path, b.Path) })
 
 	for n, e := range h.Files {
 		if e.Dir {
 			continue
 		}
-		id, err := identify(filepath.Join(pgdata, e.Path))
+		id, err := identify(filepath.Join(dataDir, e.Path))
 		if err != nil {
 			return err
 		}
@@ -149,10 +150,10 @@ func (o original) saveImage(ctx context.Context, pgdata string) (err error) {
 	if size > maxImageSize {
 		return fmt.Errorf("its catalogs take %s, and saving them would prolong the downtime", model.FormatBytes(size))
 	}
-	if err := (reserve.Job{}).Check(reserve.Need{pgdata: size}); err != nil {
+	if err := (reserve.Job{}).Check(reserve.Need{dataDir: size}); err != nil {
 		return err
 	}
-	return writeImage(pgdata, h)
+	return writeImage(dataDir, h)
 }
 
 func writeImage(pgdata string, h header) (err error) {

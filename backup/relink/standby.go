@@ -10,7 +10,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 
 	"github.com/klauspost/compress/s2"
@@ -19,6 +18,7 @@ import (
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/reserve"
 )
@@ -166,8 +166,9 @@ func (s Standby) ownFiles(h *header) (own []datacopy.Extent, err error) {
 
 // isOptional reports whether a sound standby may lack a file: a map, or a segment that a truncation has emptied.
 func isOptional(e datacopy.Extent) bool {
-	fork, segment, _ := strings.Cut(filepath.Base(e.Path), ".")
-	return strings.HasSuffix(fork, "_fsm") || strings.HasSuffix(fork, "_vm") || segment != "" && e.Size == 0
+	file, ok := pgdata.ParseRelationFile(e.Path)
+	isEmptied := file.Segment > 0 && e.Size == 0
+	return ok && (file.Fork.IsMap() || isEmptied)
 }
 
 // unpack creates the directories, and the files that are not linked.
@@ -196,7 +197,7 @@ func (s Standby) unpack(h *header, image io.Reader) error {
 
 // disableOld keeps the old version from ever starting on files that the new one has written, as pg_upgrade does.
 func (s Standby) disableOld() error {
-	file := filepath.Join(s.OldData, datacopy.ControlFile)
+	file := filepath.Join(s.OldData, pgdata.ControlFile)
 	if err := os.Rename(file, file+".old"); err != nil {
 		return err
 	}

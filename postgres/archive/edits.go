@@ -8,10 +8,9 @@ import (
 	"strconv"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/postgres/wal"
 )
-
-const globalTablespace = 1664 // GLOBALTABLESPACE_OID
 
 // AliasDir is the relative directory in which edited WAL locates tablespaces. Its name is short, because an edit cannot
 // make a record longer.
@@ -72,7 +71,7 @@ func (e *editor) note(r wal.Record) {
 		e.drops = slices.DeleteFunc(e.drops, func(drop wal.Record) bool { return drop.XID() == r.XID() })
 	case r.Kind() == wal.HeapInplace:
 		blocks, data := r.Parse(nil)
-		if len(blocks) == 0 || len(data) < 2 || blocks[0].Tablespace != globalTablespace {
+		if len(blocks) == 0 || len(data) < 2 || blocks[0].Tablespace != pgdata.GlobalTablespace {
 			return
 		}
 		row := fmt.Sprintf("%d(%d,%d)", blocks[0].FileNode, blocks[0].Number, binary.NativeEndian.Uint16(data))

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/postgres/wal"
 )
 
@@ -253,7 +254,7 @@ func TestCommitDuringDropDatabase(t *testing.T) {
 	w := &testWAL{}
 	invalidate := func(item uint16) {
 		block := []byte{0, 0, 0, 0} // XLogRecordBlockHeader
-		for _, n := range []uint32{globalTablespace, 0, 1262, 3} {
+		for _, n := range []uint32{pgdata.GlobalTablespace, 0, 1262, 3} {
 			block = binary.NativeEndian.AppendUint32(block, n)
 		}
 		w.add(wal.HeapInplace, 0, string(block)+mainData(string(binary.NativeEndian.AppendUint16(nil, item))))

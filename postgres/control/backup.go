@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/system/process"
 	"github.com/pgctl/pgctl/system/userfs"
 )
@@ -78,8 +79,8 @@ const ConvertingFile = "pgctl_converting"
 // removeRestoredTablespaces deletes the private directories that an incomplete restore has linked to, and the
 // tablespaces that its recovery or pg_upgrade has created. Both need an unused place, so they would block a retry.
 func (i *Instance) removeRestoredTablespaces(ctx context.Context) (err error) {
-	links, _ := i.Files().Glob(filepath.Join(i.stagingDir(), "pg_tblspc", "*"))        // well formed
-	aliases, _ := i.Files().Glob(filepath.Join(i.stagingDir(), "pg_tblspc", "_", "*")) // see archive.AliasDir
+	links, _ := i.Files().Glob(filepath.Join(i.stagingDir(), pgdata.TablespaceDir, "*"))        // well formed
+	aliases, _ := i.Files().Glob(filepath.Join(i.stagingDir(), pgdata.TablespaceDir, "_", "*")) // see archive.AliasDir
 	for _, link := range append(links, aliases...) {
 		if target, _ := i.Files().Readlink(link); filepath.IsAbs(target) && target == i.privateDir(filepath.Dir(target)) {
 			err = errors.Join(err, i.runAsOwner(context.WithoutCancel(ctx), []string{"rm", "-rf", target}))

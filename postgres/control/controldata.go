@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/userfs"
 )
@@ -37,9 +38,9 @@ func ReadControlData(ctx context.Context, bin, pgdata string) (wal.ControlData, 
 
 // readControlData runs pg_controldata, which is much slower than reading the file, only for a newer layout.
 func readControlData(
-	ctx context.Context, files userfs.Files, pgdata string, run func(context.Context) (string, error),
+	ctx context.Context, files userfs.Files, dataDir string, run func(context.Context) (string, error),
 ) (wal.ControlData, error) {
-	data, err := files.ReadFile(filepath.Join(pgdata, "global", "pg_control"))
+	data, err := files.ReadFile(filepath.Join(dataDir, pgdata.ControlFile))
 	if err != nil {
 		return wal.ControlData{}, err
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -33,8 +34,8 @@ func (i *Instance) hint(err error) string {
 	case strings.Contains(text, "Address already in use"):
 		return fmt.Sprintf("port %d is in use: find the process with ss -ltnp 'sport = :%d' and stop it",
 			i.Port, i.Port)
-	case isDiskFull(err) && strings.Contains(text, "pg_tblspc/"):
-		return "free up space on the file system of that tablespace; see the links in " + i.file("pg_tblspc")
+	case isDiskFull(err) && strings.Contains(text, pgdata.TablespaceDir+"/"):
+		return "free up space on the file system of that tablespace; see the links in " + i.file(pgdata.TablespaceDir)
 	case isDiskFull(err):
 		return "free up space on the file system of " + i.Data
 	case errors.Is(err, syscall.EROFS), strings.Contains(text, "Read-only file system"):

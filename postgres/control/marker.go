@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/userfs"
 )
@@ -108,7 +109,7 @@ func (i *Instance) writeMarker(dir string) error {
 
 // systemIdentifier reads the system identifier of a data directory of any version.
 func (i *Instance) systemIdentifier(dir string) (string, error) {
-	f, err := i.Files().Open(filepath.Join(dir, "global", "pg_control"))
+	f, err := i.Files().Open(filepath.Join(dir, pgdata.ControlFile))
 	if err != nil {
 		return "", err
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 )
 
 // freesSpace matches a query text that consists only of statements that an owner needs in order to drop data.
@@ -94,7 +95,7 @@ func (i *Instance) TrimWAL(ctx context.Context, lsn model.LSN) error {
 	if again, err := i.ControlData(ctx); err != nil || again.Redo != data.Redo {
 		return err
 	}
-	f, err := i.Files().Open(i.file("global/pg_control"))
+	f, err := i.Files().Open(i.file(pgdata.ControlFile))
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/internal/redact"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/postgres/wal"
 )
 
@@ -312,7 +313,7 @@ func (i *Instance) stop(ctx context.Context, timeout time.Duration, ended func()
 	if err := i.KillAll(ctx); err != nil {
 		return false, err
 	}
-	if !i.Files().Exists(i.file("global/pg_control")) { // there is no data, or pg_upgrade has taken it
+	if !i.Files().Exists(i.file(pgdata.ControlFile)) { // there is no data, or pg_upgrade has taken it
 		return false, nil
 	}
 	control, err := i.ControlData(ctx)

@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/postgres/session"
 	"github.com/pgctl/pgctl/system/userfs"
 )
@@ -53,28 +54,23 @@ type tablespace struct {
 }
 
 // tablespacesOf returns the tablespaces outside a data directory.
-func (i *Instance) tablespacesOf(pgdata string) ([]tablespace, error) {
-	entries, err := i.Files().ReadDir(filepath.Join(pgdata, "pg_tblspc"))
-	if errors.Is(err, fs.ErrNotExist) || err == nil && len(entries) == 0 {
+func (i *Instance) tablespacesOf(dataDir string) ([]tablespace, error) {
+	links, err := pgdata.Links(i.Files(), dataDir)
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && len(links) == 0) {
 		return nil, nil
 	}
-	major, versionErr := i.Files().ReadFile(filepath.Join(pgdata, "PG_VERSION"))
+	major, versionErr := i.Files().ReadFile(filepath.Join(dataDir, "PG_VERSION"))
 	if err := errors.Join(err, versionErr); err != nil {
 		return nil, err
 	}
 
 	var all []tablespace
-	for _, entry := range entries {
-		link := filepath.Join(pgdata, "pg_tblspc", entry.Name())
-		if target, err := i.Files().Readlink(link); err == nil && filepath.IsAbs(target) {
-			all = append(all, tablespace{i.Files(), pgdata, link, filepath.Clean(target), filesPrefix(major)})
-		}
+	prefix := pgdata.VersionPrefix(string(major))
+	for _, link := range links {
+		all = append(all, tablespace{i.Files(), dataDir, link.Path, filepath.Clean(link.Target), prefix})
 	}
 	return all, nil
 }
-
-// filesPrefix returns tablespace.prefix, given the content of PG_VERSION.
-func filesPrefix(major []byte) string { return "PG_" + strings.TrimSpace(string(major)) + "_" }
 
 // filesIn returns the directory in location that has the name of t's, or "".
 func (t tablespace) filesIn(location string) string {
@@ -93,12 +89,13 @@ func (t tablespace) filesIn(location string) string {
 // The other may belong to any user, so this looks with the permissions of the daemon. It only compares.
 func (i *Instance) isShared(t tablespace) bool {
 	files := t.filesIn(t.target)
-	stopped, _ := userfs.Own.Glob(filepath.Join(i.Data, "instances/*/*/pgdata/pg_tblspc/*")) // well formed
-	running, _ := userfs.Own.Glob("/proc/[0-9]*/cwd/pg_tblspc/*")
+	stopped, _ := userfs.Own.Glob(filepath.Join(i.Data, "instances/*/*/pgdata", pgdata.TablespaceDir, "*")) // well formed
+	running, _ := userfs.Own.Glob(filepath.Join("/proc/[0-9]*/cwd", pgdata.TablespaceDir, "*"))
 	return slices.ContainsFunc(append(stopped, running...), func(link string) bool {
 		other := filepath.Dir(filepath.Dir(link))
 		major, err := userfs.Own.ReadFile(filepath.Join(other, "PG_VERSION"))
-		return (err != nil || filesPrefix(major) == t.prefix) && // pg_upgrade puts two versions into one location
+		// pg_upgrade puts two versions into one location.
+		return (err != nil || pgdata.VersionPrefix(string(major)) == t.prefix) &&
 			sameFile(filepath.Join(link, filepath.Base(files)), files) && !sameFile(other, t.pgdata)
 	})
 }

@@ -9,10 +9,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 )
-
-// TemporaryDirName is PG_TEMP_FILES_DIR, the directory for temporary files in base and in each of TablespaceDirs.
-const TemporaryDirName = "pgsql_tmp"
 
 // maxTablespaces bounds the work that a cluster can cause with links.
 const maxTablespaces = 64
@@ -20,14 +18,14 @@ const maxTablespaces = 64
 // TablespaceDirs returns the directories with the instance's files in its first 64 tablespaces. It leaves out those
 // that it cannot read, and those inside the data directory.
 func (i *Instance) TablespaceDirs() (dirs []string) {
-	links, _ := i.Files().ReadDir(i.file("pg_tblspc")) // missing until there is data
+	links, _ := i.Files().ReadDir(i.file(pgdata.TablespaceDir)) // missing until there is data
 	for _, link := range links[:min(len(links), maxTablespaces)] {
-		location, err := i.Files().Readlink(filepath.Join(i.file("pg_tblspc"), link.Name()))
+		location, err := i.Files().Readlink(filepath.Join(i.file(pgdata.TablespaceDir), link.Name()))
 		if err != nil || !filepath.IsAbs(location) {
 			continue
 		}
 
-		t := tablespace{access: i.Files(), prefix: filesPrefix([]byte(strconv.Itoa(i.Version.Major)))}
+		t := tablespace{access: i.Files(), prefix: pgdata.VersionPrefix(strconv.Itoa(i.Version.Major))}
 		dir := t.filesIn(location)
 		if dir != "" {
 			dirs = append(dirs, dir)
@@ -42,7 +40,7 @@ func UseOf(path string) model.UseKind {
 	switch {
 	case top == "pgdata" && strings.HasPrefix(rest, "pg_wal/"):
 		return model.UseWAL
-	case top == "pgdata" && strings.HasPrefix(rest, "base/"+TemporaryDirName+"/"):
+	case top == "pgdata" && strings.HasPrefix(rest, "base/"+pgdata.TemporaryDirName+"/"):
 		return model.UseTemporary
 	case top == "pgdata", top == "pgdata.new", top == "tls", rest == "":
 		return model.UseData

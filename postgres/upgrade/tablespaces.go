@@ -7,12 +7,14 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -20,7 +22,7 @@ import (
 // leaves them beside the old ones, which belong to the old incarnation and move or vanish with it.
 func (j *job) separateTablespaces() error {
 	major, err := control.MajorOf(j.dir)
-	links, _ := filepath.Glob(filepath.Join(j.dir, "pg_tblspc", "*")) // at worst, the pattern matches nothing
+	links, _ := filepath.Glob(filepath.Join(j.dir, pgdata.TablespaceDir, "*")) // at worst, the pattern matches nothing
 	for _, link := range links {
 		err = errors.Join(err, j.separate(link, major))
 	}
@@ -32,7 +34,7 @@ func (j *job) separate(link string, major int) error {
 	if err != nil {
 		return err
 	}
-	names, _ := fs.Glob(os.DirFS(shared), fmt.Sprintf("PG_%d_*", major)) // well formed
+	names, _ := fs.Glob(os.DirFS(shared), pgdata.VersionPrefix(strconv.Itoa(major))+"*") // well formed
 	if len(names) != 1 {
 		return fmt.Errorf("%s has %d directories for PostgreSQL %d instead of one", shared, len(names), major)
 	}

@@ -8,6 +8,8 @@ import (
 
 	"github.com/klauspost/compress/s2"
 	"github.com/klauspost/compress/zstd"
+
+	"github.com/pgctl/pgctl/postgres/pgdata"
 )
 
 // The flags of XLogRecordBlockHeader and XLogRecordBlockImageHeader, from PostgreSQL's access/xlogrecord.h.
@@ -22,9 +24,8 @@ const (
 	byZstd     = 0x10
 	compressed = byPGLZ | byLZ4 | byZstd
 
-	mainFork         = 0
-	maxBlockID       = 32
-	relationPageSize = 8192
+	mainFork   = 0
+	maxBlockID = 32
 )
 
 // The IDs of the headers in a record that are not block references.
@@ -136,7 +137,7 @@ func (b *Block) readHeader(text []byte, previous Relation) (size int) {
 		size = 9
 		switch {
 		case b.imageFlags&compressed == 0:
-			b.holeLength = relationPageSize - b.imageSize
+			b.holeLength = pgdata.PageSize - b.imageSize
 		case b.imageFlags&hasHole != 0:
 			b.holeLength = short(9)
 			size = 11
@@ -170,7 +171,7 @@ func (b Block) Page() (page []byte, err error) {
 		return nil, nil
 	}
 
-	page = make([]byte, 0, relationPageSize)
+	page = make([]byte, 0, pgdata.PageSize)
 	switch b.imageFlags & compressed {
 	case byPGLZ:
 		page = expandPGLZ(page, b.image)
@@ -186,7 +187,7 @@ func (b Block) Page() (page []byte, err error) {
 		page = append(page, b.image...)
 	}
 
-	if err != nil || b.holeLength < 0 || len(page)+b.holeLength != relationPageSize || b.holeOffset > len(page) {
+	if err != nil || b.holeLength < 0 || len(page)+b.holeLength != pgdata.PageSize || b.holeOffset > len(page) {
 		return nil, errors.Join(errBadImage, err)
 	}
 	return slices.Insert(page, b.holeOffset, make([]byte, b.holeLength)...), nil
@@ -194,8 +195,8 @@ func (b Block) Page() (page []byte, err error) {
 
 // expandLZ4 decompresses an LZ4 block. Package s2 does that only by way of its own format.
 func expandLZ4(block []byte) ([]byte, error) {
-	converted, size, err := new(s2.LZ4Converter).ConvertBlock(make([]byte, 0, 4*relationPageSize), block)
-	if err != nil || size > relationPageSize {
+	converted, size, err := new(s2.LZ4Converter).ConvertBlock(make([]byte, 0, 4*pgdata.PageSize), block)
+	if err != nil || size > pgdata.PageSize {
 		return nil, err
 	}
 	return s2.Decode(nil, append(binary.AppendUvarint(nil, uint64(size)), converted...))
@@ -204,7 +205,7 @@ func expandLZ4(block []byte) ([]byte, error) {
 // expandPGLZ decompresses the format of PostgreSQL's common/pg_lzcompress.c, and returns nil if it is malformed. Each
 // bit of a control byte announces a literal or a match, which has a length of 4 or 12 bits and an offset of 12.
 func expandPGLZ(page, rest []byte) []byte {
-	for control := 1; len(rest) > 0 && len(page) <= relationPageSize; control >>= 1 {
+	for control := 1; len(rest) > 0 && len(page) <= pgdata.PageSize; control >>= 1 {
 		switch {
 		case control == 1:
 			control = (0x100 | int(rest[0])) << 1

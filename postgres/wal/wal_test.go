@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 )
 
 // testSegment is the size of segments, and the start of the one that tests read.
@@ -193,7 +194,7 @@ func FuzzRecord(f *testing.F) {
 
 		blocks, _ := r.Parse(nil)
 		for _, b := range blocks {
-			if page, err := b.Page(); err == nil && page != nil && len(page) != relationPageSize {
+			if page, err := b.Page(); err == nil && page != nil && len(page) != pgdata.PageSize {
 				t.Errorf("a page has %d bytes", len(page))
 			}
 		}

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/pgctl/pgctl/postgres/pgdata"
 )
 
 func TestStagesOfATable(t *testing.T) {
@@ -45,7 +47,7 @@ func TestStagesOfATable(t *testing.T) {
 func TestMapThatEndsBeforeItsTable(t *testing.T) {
 	const pages = 3 * pagesPerMapPage
 	v := visibility{pages: pages, changed: pages, appended: pages}
-	twoPages := bytes.Repeat([]byte{0b00_00_11_01}, 2*pageSize)
+	twoPages := bytes.Repeat([]byte{0b00_00_11_01}, 2*pgdata.PageSize)
 
 	err := v.subtractVisible(bytes.NewReader(twoPages))
 	if err != nil || v.changed != 2*pagesPerMapPage || v.appended != pagesPerMapPage+2 {

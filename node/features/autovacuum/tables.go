@@ -3,13 +3,13 @@ package autovacuum
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -46,14 +46,11 @@ func listTables(ctx context.Context, conn *pgx.Conn, after int64, loss time.Time
 	})
 }
 
-// The layout of a relation's files. The visibility map has two bits for each page, of which the lower is all-visible.
+// The visibility map has two bits for each page, of which the lower is all-visible.
 const (
-	pageSize        = 8192
-	pageHeaderSize  = 24
-	pagesPerSegment = 1 << 30 / pageSize
 	maxPages        = 1 << 32
 	pagesPerMapByte = 4
-	pagesPerMapPage = (pageSize - pageHeaderSize) * pagesPerMapByte
+	pagesPerMapPage = (pgdata.PageSize - pgdata.PageHeaderSize) * pagesPerMapByte
 )
 
 // readVisibility reads 32 kB for each GB of the table at path. It needs no lock and no extension. A table that has been
@@ -65,7 +62,7 @@ func readVisibility(files userfs.Files, path string, loss time.Time) (visibility
 		return v, err
 	}
 
-	file, err := files.Open(path + "_vm")
+	file, err := files.Open(pgdata.SegmentPath(path, pgdata.VisibilityMap, 0))
 	if errors.Is(err, fs.ErrNotExist) { // never vacuumed
 		return v, nil
 	}
@@ -84,7 +81,7 @@ func readVisibility(files userfs.Files, path string, loss time.Time) (visibility
 }
 
 func (v *visibility) subtractVisible(visibilityMap io.Reader) error {
-	page := make([]byte, pageSize)
+	page := make([]byte, pgdata.PageSize)
 	for first := int64(0); first < v.pages; first += pagesPerMapPage {
 		_, err := io.ReadFull(visibilityMap, page)
 		if errors.Is(err, io.EOF) { // only VACUUM extends the map
@@ -95,7 +92,7 @@ func (v *visibility) subtractVisible(visibilityMap io.Reader) error {
 		}
 
 		for n := range min(pagesPerMapPage, v.pages-first) {
-			bits := page[pageHeaderSize+n/pagesPerMapByte] >> (n % pagesPerMapByte * 2)
+			bits := page[pgdata.PageHeaderSize+n/pagesPerMapByte] >> (n % pagesPerMapByte * 2)
 			if bits&1 != 0 {
 				v.changed--
 				v.appended = v.pages - (first + n + 1)
@@ -106,18 +103,18 @@ func (v *visibility) subtractVisible(visibilityMap io.Reader) error {
 }
 
 func countPages(files userfs.Files, path string) (pages int64, err error) {
-	for segment := path; pages < maxPages; segment = fmt.Sprintf("%s.%d", path, pages/pagesPerSegment) {
-		info, err := files.Stat(segment)
+	for segment := uint32(0); pages < maxPages; segment++ {
+		info, err := files.Stat(pgdata.SegmentPath(path, pgdata.MainFork, segment))
 		if errors.Is(err, fs.ErrNotExist) {
 			break
 		}
 		if err != nil {
 			return 0, err
 		}
-		if size := info.Size() / pageSize; size < pagesPerSegment {
+		if size := info.Size() / pgdata.PageSize; size < pgdata.SegmentPages {
 			return pages + size, nil
 		}
-		pages += pagesPerSegment
+		pages += pgdata.SegmentPages
 	}
 	return pages, nil
 }

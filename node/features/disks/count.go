@@ -16,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/raftstore"
 	"github.com/pgctl/pgctl/system/reserve"
 	"github.com/pgctl/pgctl/system/userfs"
@@ -150,7 +151,7 @@ func (p place) useOf(path string) model.DiskUse {
 	use := model.DiskUse{Instance: p.pg.Name}
 	isCurrent := top == string(p.pg.Incarnation)
 	switch {
-	case p.kind == tablespacePlace && top == control.TemporaryDirName:
+	case p.kind == tablespacePlace && top == pgdata.TemporaryDirName:
 		use.Kind = model.UseTemporary
 	case p.kind == tablespacePlace:
 		use.Kind = model.UseData

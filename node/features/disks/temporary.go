@@ -19,6 +19,7 @@ import (
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/features/logs"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -134,7 +135,7 @@ func listHolders(files userfs.Files, dir string, template holder) []holder {
 	const maxHolders = 10_000
 	byPID := map[int]holder{}
 	_ = files.Walk(dir, func(path string, info fs.FileInfo) error { // files come and go
-		number, _, _ := strings.Cut(strings.TrimPrefix(path, control.TemporaryDirName), ".")
+		number, _, _ := strings.Cut(strings.TrimPrefix(path, pgdata.TemporaryDirName), ".")
 		pid, _ := strconv.Atoi(number)
 		if pid <= 0 || pid > math.MaxInt32 || len(byPID) == maxHolders {
 			return nil

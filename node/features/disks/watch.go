@@ -14,6 +14,7 @@ import (
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/raftstore"
 	"github.com/pgctl/pgctl/system/dirwatch"
 )
@@ -101,11 +102,11 @@ func (w *watch) add(dir string, change dirwatch.Change) {
 
 // addTemporaryDirs is add for the directories of temporary files. It returns those that exist.
 func (w *watch) addTemporaryDirs() (dirs []string) {
-	w.add(filepath.Join(w.pg.PGData(), "pg_tblspc"), dirwatch.CreatedOrRemoved)
-	for _, parent := range append(w.pg.TablespaceDirs(), filepath.Join(w.pg.PGData(), "base")) {
+	w.add(filepath.Join(w.pg.PGData(), pgdata.TablespaceDir), dirwatch.CreatedOrRemoved)
+	for _, parent := range append(w.pg.TablespaceDirs(), filepath.Join(w.pg.PGData(), pgdata.BaseDir)) {
 		w.add(parent, dirwatch.CreatedOrRemoved) // PostgreSQL creates the directory with its first file
 
-		dir := filepath.Join(parent, control.TemporaryDirName)
+		dir := filepath.Join(parent, pgdata.TemporaryDirName)
 		err := w.dirs.Once(dir, dirwatch.CreatedOrRemoved, w.changed)
 		if !errors.Is(err, fs.ErrNotExist) {
 			dirs = append(dirs, dir)

@@ -4,17 +4,17 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-)
 
-const (
-	blockSize     = 8192
-	segmentBlocks = 1 << 30 / blockSize
+	"github.com/pgctl/pgctl/postgres/pgdata"
 )
 
 // A segment identifies one file of a relation. It has only numbers, so another host cannot name any other file.
 type segment struct {
 	database, tablespace, relation, fork, number uint32
 }
+
+// inWarmedFork is false for the init fork, and for a number that is no fork.
+func (s segment) inWarmedFork() bool { return pgdata.Fork(s.fork) < pgdata.InitFork }
 
 func compareSegments(a, b segment) int {
 	return cmp.Or(
@@ -29,7 +29,7 @@ func compareSegments(a, b segment) int {
 // A span is the blocks of a segment from start up to, but not including, end.
 type span struct{ start, end uint32 }
 
-func (s span) bytes() int64 { return int64(s.end-s.start) * blockSize }
+func (s span) bytes() int64 { return int64(s.end-s.start) * pgdata.PageSize }
 
 // spans are sorted, not empty, and do not overlap.
 type spans []span
@@ -86,10 +86,10 @@ func (all spans) without(other spans) (rest spans) {
 // first returns the leading blocks that fit into limit bytes.
 func (all spans) first(limit int64) (leading spans) {
 	for _, s := range all {
-		if limit < blockSize {
+		if limit < pgdata.PageSize {
 			break
 		}
-		s.end = s.start + uint32(min(s.bytes(), limit)/blockSize)
+		s.end = s.start + uint32(min(s.bytes(), limit)/pgdata.PageSize)
 		leading = append(leading, s)
 		limit -= s.bytes()
 	}

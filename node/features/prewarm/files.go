@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"unsafe"
@@ -12,17 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/system/userfs"
 )
-
-// The OIDs of pg_default and pg_global.
-const (
-	defaultTablespace = 1663
-	globalTablespace  = 1664
-)
-
-// forks has the names of a relation's forks by number, without the init fork.
-var forks = []string{"main", "fsm", "vm"}
 
 // A dataDir finds the relation files of an instance, as its OS user.
 type dataDir struct {
@@ -33,13 +24,14 @@ type dataDir struct {
 
 func openDataDir(pg *control.Instance) dataDir {
 	d := dataDir{files: pg.Files(), root: pg.PGData()}
-	d.tablespaces = map[uint32]string{defaultTablespace: filepath.Join(d.root, "base")}
+	d.tablespaces = map[uint32]string{pgdata.DefaultTablespace: filepath.Join(d.root, pgdata.BaseDir)}
 
 	// A tablespace that cannot be listed is not warmed.
-	dirs, _ := d.files.Glob(fmt.Sprintf("%s/pg_tblspc/*/PG_%d_*", d.root, pg.Version.Major))
+	version := pgdata.VersionPrefix(strconv.Itoa(pg.Version.Major))
+	dirs, _ := d.files.Glob(filepath.Join(d.root, pgdata.TablespaceDir, "*", version+"*"))
 	for _, dir := range dirs {
-		if oid, ok := parseNumber(filepath.Base(filepath.Dir(dir))); ok {
-			d.tablespaces[oid] = dir
+		if oid, err := strconv.ParseUint(filepath.Base(filepath.Dir(dir)), 10, 32); err == nil {
+			d.tablespaces[uint32(oid)] = dir
 		}
 	}
 	return d
@@ -47,16 +39,9 @@ func openDataDir(pg *control.Instance) dataDir {
 
 // path returns "" for a file in an unknown tablespace.
 func (d dataDir) path(file segment) string {
-	name := fmt.Sprint(file.relation)
-	if file.fork > 0 {
-		name += "_" + forks[file.fork]
-	}
-	if file.number > 0 {
-		name += fmt.Sprint(".", file.number)
-	}
-
-	if file.tablespace == globalTablespace {
-		return filepath.Join(d.root, "global", name)
+	name := pgdata.SegmentPath(fmt.Sprint(file.relation), pgdata.Fork(file.fork), file.number)
+	if file.tablespace == pgdata.GlobalTablespace {
+		return filepath.Join(d.root, pgdata.GlobalDir, name)
 	}
 	if dir, ok := d.tablespaces[file.tablespace]; ok {
 		return filepath.Join(dir, fmt.Sprint(file.database), name)
@@ -67,33 +52,22 @@ func (d dataDir) path(file segment) string {
 // allBlocks returns every block that the relation files may have, for at most limit files.
 func (d dataDir) allBlocks(limit int) blockSet {
 	blocks := blockSet{}
-	for tablespace, dir := range d.tablespaces {
+	for _, dir := range d.tablespaces {
 		paths, _ := d.files.Glob(dir + "/*/*") // of a huge directory, a part will do
 		for _, path := range paths {
-			if file, ok := parseSegment(tablespace, path); ok && len(blocks) < limit {
-				blocks[file] = spans{{0, segmentBlocks}}
+			if file, ok := parseSegment(strings.TrimPrefix(path, d.root+"/")); ok && len(blocks) < limit {
+				blocks[file] = spans{{0, pgdata.SegmentPages}}
 			}
 		}
 	}
 	return blocks
 }
 
-// parseSegment reads a path that ends in DATABASE/RELATION[_FORK][.NUMBER].
-func parseSegment(tablespace uint32, path string) (segment, bool) {
-	name, numberText, hasNumber := strings.Cut(filepath.Base(path), ".")
-	relationText, forkName, hasFork := strings.Cut(name, "_")
-	database, isDatabase := parseNumber(filepath.Base(filepath.Dir(path)))
-	relation, isRelation := parseNumber(relationText)
-	number, isNumber := parseNumber(numberText)
-	fork := max(slices.Index(forks, forkName), 0)
-
-	valid := isDatabase && isRelation && isNumber == hasNumber && (fork > 0) == hasFork
-	return segment{database, tablespace, relation, uint32(fork), number}, valid
-}
-
-func parseNumber(text string) (uint32, bool) {
-	n, err := strconv.ParseUint(text, 10, 32)
-	return uint32(n), err == nil
+// parseSegment parses a path relative to the data directory. It returns false for a file that is never warmed.
+func parseSegment(path string) (segment, bool) {
+	f, ok := pgdata.ParseRelationFile(path)
+	file := segment{f.Database, f.Tablespace, f.FileNode, uint32(f.Fork), f.Segment}
+	return file, ok && !f.Temporary && file.inWarmedFork()
 }
 
 // examine returns those of the wanted blocks that exist, and those that are in the kernel's cache. It reads none. A
@@ -109,11 +83,11 @@ func (d dataDir) examine(file segment, wanted spans) (existing, cached spans) {
 	if err != nil {
 		return nil, nil
 	}
-	length := uint32(min(info.Size()/blockSize, segmentBlocks))
-	existing = wanted.without(spans{{length, segmentBlocks}})
+	length := uint32(min(info.Size()/pgdata.PageSize, pgdata.SegmentPages))
+	existing = wanted.without(spans{{length, pgdata.SegmentPages}})
 
 	// The mapping is never read, so a concurrent truncation cannot cause a fault.
-	mapping, err := unix.Mmap(int(f.Fd()), 0, int(length)*blockSize, unix.PROT_READ, unix.MAP_SHARED)
+	mapping, err := unix.Mmap(int(f.Fd()), 0, int(length)*pgdata.PageSize, unix.PROT_READ, unix.MAP_SHARED)
 	if err != nil {
 		return nil, nil
 	}
@@ -132,8 +106,8 @@ func (d dataDir) examine(file segment, wanted spans) (existing, cached spans) {
 // block.
 func appendResident(resident spans, mapping []byte, s span) (spans, error) {
 	pageSize := os.Getpagesize()
-	firstPage := int(s.start) * blockSize / pageSize
-	region := mapping[firstPage*pageSize : int(s.end)*blockSize]
+	firstPage := int(s.start) * pgdata.PageSize / pageSize
+	region := mapping[firstPage*pageSize : int(s.end)*pgdata.PageSize]
 	pages := make([]byte, (len(region)+pageSize-1)/pageSize)
 
 	_, _, errno := unix.Syscall(unix.SYS_MINCORE,
@@ -144,7 +118,7 @@ func appendResident(resident spans, mapping []byte, s span) (spans, error) {
 
 	isResident := func(offset int) bool { return pages[offset/pageSize-firstPage]&1 != 0 }
 	for block := s.start; block < s.end; block++ {
-		if offset := int(block) * blockSize; isResident(offset) && isResident(offset+blockSize-1) {
+		if offset := int(block) * pgdata.PageSize; isResident(offset) && isResident(offset+pgdata.PageSize-1) {
 			resident = resident.extend(span{block, block + 1}, 0)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 )
 
 const (
@@ -72,7 +73,7 @@ func (l loader) fillCache(ctx context.Context, reads []read, room int64) error {
 
 			var starts, lengths []int64
 			for _, s := range batch {
-				starts = append(starts, int64(s.start)*blockSize)
+				starts = append(starts, int64(s.start)*pgdata.PageSize)
 				lengths = append(lengths, s.bytes())
 			}
 			if _, err := conn.Exec(ctx, readSQL, l.dir.path(r.file), starts, lengths); err != nil {
@@ -105,7 +106,7 @@ func storageReads(conn *pgx.Conn) int64 {
 func (l loader) fillBuffers(ctx context.Context, reads []read) error {
 	now := clock.SinceBoot()
 	reads = slices.DeleteFunc(reads, func(r read) bool {
-		return r.file.tablespace == globalTablespace || now < l.lacksExtension[r.file.database]
+		return r.file.tablespace == pgdata.GlobalTablespace || now < l.lacksExtension[r.file.database]
 	})
 	if len(reads) == 0 {
 		return nil
@@ -187,9 +188,10 @@ func (l loader) fillRelation(ctx context.Context, conn *pgx.Conn, function uint3
 		return err
 	}
 
-	base := r.file.number * segmentBlocks
+	base := r.file.number * pgdata.SegmentPages
 	for _, s := range r.blocks.split(blocksPerSpan * spansPerStatement) {
-		err := call(ctx, conn.PgConn(), function, relation, "buffer", forks[r.file.fork], base+s.start, base+s.end-1)
+		fork := pgdata.Fork(r.file.fork).String()
+		err := call(ctx, conn.PgConn(), function, relation, "buffer", fork, base+s.start, base+s.end-1)
 		if err != nil {
 			return err
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"os"
-	"strings"
 	"testing"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
@@ -27,7 +27,7 @@ type fixture struct {
 	tables map[string]segment
 }
 
-const tableBytes = 300 * blockSize
+const tableBytes = 300 * pgdata.PageSize
 
 func TestScanAndLoad(t *testing.T) {
 	for _, v := range pgtest.Versions(t) {
@@ -64,8 +64,7 @@ func newFixture(t *testing.T, v model.PostgresVersion) fixture {
 		f.server.SQL("create table " + name + " (filler char(1900)) tablespace disk")
 		f.server.SQL("insert into " + name + " select '' from generate_series(1, 1200)")
 		path := f.server.SQL("select pg_relation_filepath('" + name + "')")
-		tablespace, _ := parseNumber(strings.Split(path, "/")[1])
-		f.tables[name], _ = parseSegment(tablespace, path)
+		f.tables[name], _ = parseSegment(path)
 	}
 	f.server.SQL("vacuum freeze hot, partly, idle")
 
@@ -107,7 +106,7 @@ func (f fixture) evict(table string) {
 }
 
 func (f fixture) cached(table string) int64 {
-	_, cached := f.dir.examine(f.tables[table], spans{{0, segmentBlocks}})
+	_, cached := f.dir.examine(f.tables[table], spans{{0, pgdata.SegmentPages}})
 	return cached.bytes()
 }
 
@@ -145,7 +144,7 @@ func (f fixture) checkScan() hotSet {
 	}
 
 	f.expectTiers(hot, "hot", [tiers]int64{tableBytes, tableBytes, 0})
-	f.expectTiers(hot, "partly", [tiers]int64{0, blockSize, tableBytes})
+	f.expectTiers(hot, "partly", [tiers]int64{0, pgdata.PageSize, tableBytes})
 	f.expectTiers(hot, "idle", [tiers]int64{})
 	return hot
 }
@@ -177,7 +176,7 @@ func (f fixture) checkLoadIntoBuffers(hot hotSet) {
 	f.load(hot, budget{share: 1 << 30})
 	now := f.scan(f.connect())
 	f.expectTiers(now, "hot", [tiers]int64{})
-	f.expectTiers(now, "partly", [tiers]int64{0, blockSize, tableBytes})
+	f.expectTiers(now, "partly", [tiers]int64{0, pgdata.PageSize, tableBytes})
 
 	_, err = locker.Exec(f.Context(), "rollback")
 	f.must(err)

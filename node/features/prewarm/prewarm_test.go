@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/node/handover"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/system/process"
 )
 
@@ -38,7 +39,7 @@ func scattered(files, count, maxDistance uint32) blockSet {
 			block += 1 + random.Uint32N(maxDistance)
 			all = all.extend(span{block, block + 1}, 0)
 		}
-		blocks[segment{database: 16384 + n%2, tablespace: defaultTablespace, relation: 20000 + 3*n}] = all
+		blocks[segment{database: 16384 + n%2, tablespace: pgdata.DefaultTablespace, relation: 20000 + 3*n}] = all
 	}
 	return blocks
 }
@@ -130,11 +131,13 @@ func TestBudget(t *testing.T) {
 		"readers":                   {4000, 4000, 0, 1, true, 0},
 		"readers, free memory":      {4000, 4000, 50, 1, true, 50},
 	} {
-		room := process.CacheRoom{Host: c.host * blockSize, Cgroup: c.cgroup * blockSize, Free: c.free * blockSize}
+		room := process.CacheRoom{
+			Host: c.host * pgdata.PageSize, Cgroup: c.cgroup * pgdata.PageSize, Free: c.free * pgdata.PageSize,
+		}
 		b := budgetOf(room, c.instances, c.hasReaders)
 		got := b.admit(spans{{0, 100}}, spans{{100, 600}}).bytes() + b.admit(nil, spans{{0, 500}}).bytes()
-		if got != c.want*blockSize {
-			t.Errorf("%s: admitted %d blocks, want %d", name, got/blockSize, c.want)
+		if got != c.want*pgdata.PageSize {
+			t.Errorf("%s: admitted %d blocks, want %d", name, got/pgdata.PageSize, c.want)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/monitor"
 	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 )
 
 const (
@@ -21,7 +22,7 @@ const (
 	listTimeout  = time.Minute
 
 	// minTurnover is the number of blocks that must have entered shared buffers before they are listed again.
-	minTurnover = 16 << 20 / blockSize
+	minTurnover = 16 << 20 / pgdata.PageSize
 	// minClientCPU is the work after which the standbys check their caches again.
 	minClientCPU = 20 * time.Millisecond
 	// recheckInterval is when they do so anyway: samples miss short sessions, and a standby's cache is lost silently.

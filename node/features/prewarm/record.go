@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/handover"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 )
 
 const (
@@ -148,7 +149,7 @@ func unpack(packed []byte) (blockSet, error) {
 	for len(plain) > 0 {
 		file = segment{database: next(), tablespace: next(), relation: file.relation + next(), fork: next(), number: next()}
 		all, ok := decodeSpans(next)
-		if !ok || truncated || file.fork >= uint32(len(forks)) {
+		if !ok || truncated || !file.inWarmedFork() {
 			return nil, errMalformed
 		}
 		blocks[file] = all
@@ -161,7 +162,7 @@ func decodeSpans(next func() uint32) (all spans, ok bool) {
 	for range next() {
 		start := end + uint64(next())
 		end = start + uint64(next())
-		if end == start || end > segmentBlocks {
+		if end == start || end > pgdata.SegmentPages {
 			return nil, false
 		}
 		all = append(all, span{uint32(start), uint32(end)})

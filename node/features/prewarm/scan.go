@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 )
 
 const (
@@ -20,7 +21,7 @@ const (
 	maxExamineTime = 10 * time.Second
 
 	// regionBlocks is the size of the parts of a file whose cached blocks count if one block is in shared buffers.
-	regionBlocks = 32 << 20 / blockSize
+	regionBlocks = 32 << 20 / pgdata.PageSize
 )
 
 // declareSQL makes the function of pg_buffercache's library callable without the extension. Its transaction is rolled
@@ -74,12 +75,12 @@ func scanBuffers(ctx context.Context, conn *pgx.Conn) (_ hotSet, err error) {
 	columns := []any{&file.database, &file.tablespace, &file.relation, &file.fork, &start, &reused, &buffered}
 	rows, _ := tx.Query(ctx, buffersSQL, int64(unit)) // ForEachRow returns the error
 	_, err = pgx.ForEachRow(rows, columns, func() error {
-		if file.fork >= uint32(len(forks)) || start%(64*unit) != 0 {
+		if !file.inWarmedFork() || start%(64*unit) != 0 {
 			return errMalformed
 		}
-		file.number = start / segmentBlocks
-		hot[tierReused].addBitmap(file, start%segmentBlocks, unit, uint64(reused))
-		hot[tierBuffered].addBitmap(file, start%segmentBlocks, unit, uint64(buffered))
+		file.number = start / pgdata.SegmentPages
+		hot[tierReused].addBitmap(file, start%pgdata.SegmentPages, unit, uint64(reused))
+		hot[tierBuffered].addBitmap(file, start%pgdata.SegmentPages, unit, uint64(buffered))
 		return nil
 	})
 	return hot, err

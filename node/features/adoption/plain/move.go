@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/system/process"
 	"github.com/pgctl/pgctl/system/userfs"
@@ -62,13 +63,10 @@ func (r Request) checkAccess() error {
 }
 
 // tablespaces returns the locations of the tablespaces outside a data directory.
-func tablespaces(pgdata string) (locations []string, err error) {
-	files := userfs.OwnerOf(pgdata)
-	entries, err := files.ReadDir(filepath.Join(pgdata, "pg_tblspc"))
-	for _, e := range entries {
-		if target, _ := files.Readlink(filepath.Join(pgdata, "pg_tblspc", e.Name())); filepath.IsAbs(target) {
-			locations = append(locations, control.DeclaredLocation(target))
-		}
+func tablespaces(dataDir string) (locations []string, err error) {
+	links, err := pgdata.Links(userfs.OwnerOf(dataDir), dataDir)
+	for _, link := range links {
+		locations = append(locations, control.DeclaredLocation(link.Target))
 	}
 	return locations, err
 }

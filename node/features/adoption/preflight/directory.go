@@ -14,6 +14,7 @@ import (
 
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/foreign"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/system/process"
 	"github.com/pgctl/pgctl/system/userfs"
 )
@@ -97,7 +98,7 @@ func debianUnit(configFile string) string {
 }
 
 func frailLinks(files userfs.Files, dir string) (frail []string) {
-	links, _ := files.Glob(filepath.Join(dir, "pg_tblspc", "*")) // there are few
+	links, _ := files.Glob(filepath.Join(dir, pgdata.TablespaceDir, "*")) // there are few
 	for _, link := range append(links, filepath.Join(dir, "pg_wal")) {
 		to, err := files.Readlink(link)
 		if err == nil && (!filepath.IsAbs(to) || isWithin(foreign.RealPath(to), dir)) {

@@ -14,6 +14,7 @@ import (
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/process"
 	"github.com/pgctl/pgctl/system/systemd"
@@ -139,7 +140,7 @@ func (r recoverRequest) arguments() []string {
 
 // writeMinimalConfig adds what the backup of a server lacks if its configuration was in /etc.
 func writeMinimalConfig(files userfs.Files, dir string) error {
-	data, err := files.ReadFile(filepath.Join(dir, "global", "pg_control"))
+	data, err := files.ReadFile(filepath.Join(dir, pgdata.ControlFile))
 	if err != nil {
 		return err
 	}
