@@ -3,6 +3,8 @@ package model
 import (
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 )
 
 // Code classifies an error. It determines the HTTP status and the exit status of the CLI.
@@ -19,18 +21,71 @@ const (
 	CodeInternal     Code = "internal"     // unexpected failure
 )
 
+// Known reports whether c is one of the codes above.
+func (c Code) Known() bool {
+	return slices.Contains([]Code{
+		CodeInvalid, CodeNotFound, CodeConflict, CodeUnavailable, CodeUnauthorized, CodeRefused, CodeInternal,
+	}, c)
+}
+
+// ErrorReason names a cause of failure on which a program can act. Unlike a message, it is never reworded.
+type ErrorReason string
+
+// Reasons are targets for errors.Is. Unlike other sentinel errors, they still match after an Error has passed through
+// JSON, as it does from a job, from another host and from the store.
+const (
+	ErrPermanent  ErrorReason = "permanent"   // no retry of the restore can succeed
+	ErrNoSpace    ErrorReason = "no_space"    // a job was refused or stopped, to leave disk space to running instances
+	ErrFilledDisk ErrorReason = "filled_disk" // with no_space: the job had already taken the space that there was
+	ErrDamaged    ErrorReason = "damaged"     // a backup or a file in a repository has the wrong content
+	ErrAmcheck    ErrorReason = "amcheck"     // pg_amcheck has found corruption in restored data
+	ErrNoQuorum   ErrorReason = "no_quorum"   // the daemon has not heard from a majority of the servers
+)
+
+var errorReasons = []ErrorReason{ErrPermanent, ErrNoSpace, ErrFilledDisk, ErrDamaged, ErrAmcheck, ErrNoQuorum}
+
+// Error returns the name of the reason.
+func (r ErrorReason) Error() string { return string(r) }
+
+// ReasonsOf returns the reasons that err or any error in its chain has. It leaves out those that this build does not
+// know. err may be nil.
+func ReasonsOf(err error) (found []ErrorReason) {
+	for _, r := range errorReasons {
+		if errors.Is(err, r) {
+			found = append(found, r)
+		}
+	}
+	return found
+}
+
 // Error is an error for users. Field optionally names the offending input, and Hint suggests a fix.
 type Error struct {
 	Code    Code   `json:"code"`
 	Message string `json:"message"`
 	Field   string `json:"field,omitempty"`
 	Hint    string `json:"hint,omitempty"`
+	// Reasons names the causes on which a program can act. Most errors have none.
+	Reasons []ErrorReason `json:"reasons,omitempty"`
 	// Details holds the problems that Message lists, each with its own field.
 	Details []Error `json:"details,omitempty"`
+
+	cause error // its text is part of Message; it does not leave the process
 }
 
+// inlineHint is the format of a hint in the result of Error.
+const inlineHint = " (%s)"
+
 // Error formats e as "field: message (hint)".
-func (e *Error) Error() string { return e.format(" (%s)") }
+func (e *Error) Error() string { return e.format(inlineHint) }
+
+// Unwrap returns the cause of e, or nil.
+func (e *Error) Unwrap() error { return e.cause }
+
+// Is reports whether target is one of the reasons of e.
+func (e *Error) Is(target error) bool {
+	r, ok := target.(ErrorReason)
+	return ok && slices.Contains(e.Reasons, r)
+}
 
 func (e *Error) format(hintFormat string) string {
 	text := e.Message
@@ -43,9 +98,16 @@ func (e *Error) format(hintFormat string) string {
 	return text
 }
 
-// Errorf returns an Error with the given code and a formatted message.
+// Errorf returns an Error with the given code and a message formatted by fmt.Errorf. The operands of %w become its
+// cause, and it has their reasons.
 func Errorf(code Code, format string, args ...any) *Error {
-	return &Error{Code: code, Message: fmt.Sprintf(format, args...)}
+	formatted := fmt.Errorf(format, args...)
+	e := &Error{Code: code, Message: formatted.Error(), Reasons: ReasonsOf(formatted)}
+	e.cause = errors.Unwrap(formatted)
+	if _, several := formatted.(interface{ Unwrap() []error }); several {
+		e.cause = formatted
+	}
+	return e
 }
 
 // At sets the offending field and returns e.
@@ -60,29 +122,80 @@ func (e *Error) WithHint(format string, args ...any) *Error {
 	return e
 }
 
+// WithReasons adds reasons and returns e.
+func (e *Error) WithReasons(reasons ...ErrorReason) *Error {
+	for _, r := range reasons {
+		if !e.Is(r) {
+			e.Reasons = append(slices.Clip(e.Reasons), r) // a copy of e may share the array
+		}
+	}
+	return e
+}
+
+// Bounded returns a copy of e without its cause and details, and with at most 2,000 characters in all. It is for errors
+// that a job or another host supplies.
+func (e *Error) Bounded() *Error {
+	const maxReasons = 8
+
+	bounded := &Error{
+		Code:    clip(e.Code, 32),
+		Message: clip(e.Message, 1200),
+		Field:   clip(e.Field, 200),
+		Hint:    clip(e.Hint, 300),
+	}
+	for _, r := range e.Reasons[:min(len(e.Reasons), maxReasons)] {
+		bounded.Reasons = append(bounded.Reasons, clip(r, 32))
+	}
+	return bounded
+}
+
+// clip returns at most the first limit characters of text.
+func clip[T ~string](text T, limit int) T { return T(fmt.Sprintf("%.*s", limit, string(text))) }
+
 // CodeOf returns the code of the first Error in err's chain, CodeInternal if there is none, and "" if err is
 // nil.
 func CodeOf(err error) Code {
 	if err == nil {
 		return ""
 	}
-	return AsError(err).Code
+	if e, ok := errors.AsType[*Error](err); ok {
+		return e.Code
+	}
+	return CodeInternal
 }
 
-// AsError returns the first Error in err's chain, or else one with CodeInternal and the text of err.
+// AsError returns a new Error that stands for the whole chain of err, which must not be nil. It has the text and the
+// reasons of all errors in the chain, and errors.Is finds their causes in it.
+//
+// Code, field, details and hint are those of the first Error in the chain; if that has no hint, its cause may supply
+// one. The message does not repeat the field or the hint. Without any Error, the code is CodeInternal.
 func AsError(err error) *Error {
-	if e, ok := errors.AsType[*Error](err); ok {
-		return e
+	first, ok := errors.AsType[*Error](err)
+	if !ok {
+		return Errorf(CodeInternal, "%w", err)
 	}
-	return Errorf(CodeInternal, "%v", err)
+
+	e := *first
+	if err != error(first) {
+		e.cause = err
+		e.Message = strings.Replace(err.Error(), first.Error(), first.Message, 1)
+	}
+	if e.Hint == "" && first.cause != nil {
+		e.Hint = AsError(first.cause).Hint
+	}
+	if e.Hint != "" {
+		e.Message = strings.ReplaceAll(e.Message, fmt.Sprintf(inlineHint, e.Hint), "")
+	}
+	return e.WithReasons(ReasonsOf(err)...)
 }
 
-// InFile prefixes the message of the first Error in err's chain with path. It returns err.
+// InFile prefixes the message of err with path, if its chain has an Error. It returns nil and other errors unchanged,
+// since those of the file system name the path already.
 func InFile(path string, err error) error {
-	if e, ok := errors.AsType[*Error](err); ok {
-		e.Message = path + ": " + e.Message
+	if _, ok := errors.AsType[*Error](err); !ok {
+		return err
 	}
-	return err
+	return AsError(fmt.Errorf("%s: %w", path, err))
 }
 
 // Invalid returns a CodeInvalid error about the field or configuration key named key.
@@ -90,5 +203,5 @@ func Invalid(key, format string, args ...any) *Error {
 	return Errorf(CodeInvalid, format, args...).At(key)
 }
 
-// Message formats err for a terminal, with the hint on a second, indented line.
+// Message formats the whole chain of err for a terminal, with the hint on a second, indented line.
 func Message(err error) string { return AsError(err).format("\n  %s") }

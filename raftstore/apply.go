@@ -266,7 +266,7 @@ func (s *Store) deliverResults() {
 			case i >= len(results):
 				unit.done(0, outcomeUnknown("the entry has no result"))
 			case results[i] != nil:
-				unit.done(p.future.Index(), asModelError(results[i]))
+				unit.done(p.future.Index(), model.AsError(results[i]))
 			default:
 				unit.done(p.future.Index(), nil)
 			}

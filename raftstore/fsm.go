@@ -289,11 +289,3 @@ func (r *changeBuffer) after(index uint64) ([]*delta, bool) {
 	}
 	return nil, true
 }
-
-// asModelError converts the result of a unit to a *model.Error.
-func asModelError(err error) *model.Error {
-	if e, ok := err.(*model.Error); ok {
-		return e
-	}
-	return model.Errorf(model.CodeOf(err), "%v", err)
-}

@@ -284,8 +284,8 @@ func (t *tx) putOperation(old, next model.Operation) {
 	next.Target = clip(next.Target, 200)
 	next.Step = clip(next.Step, 300)
 	next.Result = clip(next.Result, 1000)
-	if e := next.Error; e != nil {
-		next.Error = &model.Error{Code: e.Code, Message: clip(e.Message, 1200), Hint: clip(e.Hint, 300)}
+	if next.Error != nil {
+		next.Error = next.Error.Bounded()
 	}
 
 	if next.Phase != model.OpPending && (next.Started.IsZero() || old.Phase == model.OpPending && next.Active()) {

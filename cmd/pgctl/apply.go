@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -180,10 +179,10 @@ func (s *session) plan(
 // withFileName prefixes each line of an error about a manifest with the file name. Other errors are
 // unchanged.
 func withFileName(name string, err error) error {
-	e, ok := errors.AsType[*model.Error](err)
-	if !ok {
-		return err
+	if err == nil {
+		return nil
 	}
+	e := model.AsError(err)
 	aboutManifest := e.Code == model.CodeInvalid || e.Code == model.CodeRefused || e.Code == model.CodeConflict
 	if !aboutManifest || strings.HasPrefix(e.Message, name+":") {
 		return err
@@ -194,7 +193,7 @@ func withFileName(name string, err error) error {
 		e.Field = ""
 	}
 	e.Message = name + ": " + strings.ReplaceAll(e.Message, "\n", "\n"+name+": ")
-	return err
+	return e
 }
 
 func apply(ctx context.Context, s *session, _ []string) error {

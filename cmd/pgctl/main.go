@@ -70,7 +70,7 @@ func newApp() *cli.App {
 		EnableBashCompletion:  true,
 		CustomAppHelpTemplate: appHelpTemplate,
 		ExitErrHandler:        func(*cli.Context, error) {}, // run handles errors
-		OnUsageError:          func(_ *cli.Context, err error, _ bool) error { return usageError("%v", err) },
+		OnUsageError:          func(_ *cli.Context, err error, _ bool) error { return usageError("%w", err) },
 	}
 
 	for _, c := range app.Commands {
@@ -112,7 +112,7 @@ func run(app *cli.App, args []string, stderr io.Writer) int {
 	}
 
 	if f, ok := errors.AsType[formattedError](err); ok {
-		_ = encode(stderr, f.format, f.error) // there is nowhere to report a failure
+		_ = encode(stderr, f.format, model.AsError(err)) // there is nowhere to report a failure
 	} else {
 		fmt.Fprintf(stderr, "pgctl: %s\n", model.Message(err))
 	}
@@ -131,7 +131,7 @@ func usageError(format string, args ...any) *model.Error {
 // to. Other errors are returned unchanged.
 func classify(err error) error {
 	if errors.Is(err, durable.ErrCreate) {
-		return usageError("%v", err)
+		return usageError("%w", err)
 	}
 	return err
 }

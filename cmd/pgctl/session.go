@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -20,7 +19,6 @@ import (
 	"github.com/pgctl/pgctl/api/client/wait"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/untrusted"
-	"github.com/pgctl/pgctl/model"
 )
 
 // progressDelay is how long a command may stay silent before it reports what it is waiting for.
@@ -159,12 +157,12 @@ type formattedError struct {
 
 func (f formattedError) Unwrap() error { return f.error }
 
-// inFormat makes a *model.Error print in an output format. Other errors, and nil, are returned unchanged.
+// inFormat makes an error print in an output format. It returns nil for nil.
 func inFormat(err error, format string) error {
-	if e, ok := errors.AsType[*model.Error](classify(err)); ok && format != "table" {
-		return formattedError{e, format}
+	if err == nil || format == "table" {
+		return err
 	}
-	return err
+	return formattedError{err, format}
 }
 
 // encode writes value as "json" or "yaml".

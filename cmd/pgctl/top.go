@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"io"
 	"net/url"
 	"os"
@@ -91,16 +90,15 @@ func showLoad(ctx context.Context, s *session, cluster string) error {
 		"compare": {s.String("compare")},
 		"role":    {s.String("role")},
 	})
-	if e, ok := errors.AsType[*model.Error](err); ok {
+	if err != nil {
+		e := model.AsError(err)
 		switch e.Field {
 		case "from":
 			e.Field = "--since"
 		case "to":
 			e.Field = "--until"
 		}
-	}
-	if err != nil {
-		return err
+		return e
 	}
 
 	rows := 15

@@ -224,11 +224,10 @@ func (r Registry) Normalize(name string, value []byte) ([]byte, error) {
 	}
 
 	value, err := d.normalize(bytes.TrimSpace(value))
-	if e, ok := errors.AsType[*model.Error](err); ok {
-		return nil, &model.Error{Code: model.CodeInvalid, Field: name, Message: e.Message, Hint: e.Hint}
-	}
 	if err != nil {
-		return nil, model.Invalid(name, "%v", err)
+		e := model.AsError(err)
+		e.Code = model.CodeInvalid
+		return nil, e.At(name)
 	}
 	return value, nil
 }

@@ -71,10 +71,10 @@ func fileName(name string) string {
 	return name
 }
 
-// asModelError returns the *model.Error in err's chain, or creates one with the given code.
+// asModelError is like model.AsError, but gives code to an error that has none.
 func asModelError(code model.Code, err error) *model.Error {
-	if e, ok := errors.AsType[*model.Error](err); ok {
-		return e
+	if _, ok := errors.AsType[*model.Error](err); ok {
+		return model.AsError(err)
 	}
-	return model.Errorf(code, "%v", err)
+	return model.Errorf(code, "%w", err)
 }

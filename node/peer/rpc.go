@@ -8,6 +8,7 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"net/url"
@@ -249,7 +250,7 @@ func (c *Client) transportError(address, method string, err error) error {
 		err = c.explain(err)
 	}
 	if e, ok := errors.AsType[*model.Error](err); ok {
-		return model.Errorf(e.Code, "%s: %s", address, e.Message).WithHint("%s", e.Hint)
+		return model.AsError(fmt.Errorf("%s: %w", address, e))
 	}
 	return model.Errorf(model.CodeUnavailable, "no response from pgctl at %s (%s): %s", address, method, cause(err))
 }

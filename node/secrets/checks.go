@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -72,8 +73,7 @@ func (c Checks) checkChange(ctx context.Context, cipher Cipher, state *raftstore
 		}
 		err = cmp.Or(err, u.checkPrivate(read, refs))
 		if e, ok := errors.AsType[*model.Error](err); ok && e.Code != model.CodeNotFound {
-			e.Message = u.User + " could not use it: " + e.Message
-			return e
+			return model.AsError(fmt.Errorf("%s could not use it: %w", u.User, err))
 		}
 	}
 

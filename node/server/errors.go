@@ -45,21 +45,19 @@ func (s *server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	if e, ok := errors.AsType[*statusError](err); ok {
 		status = e.status
 	}
-	e, ok := errors.AsType[*model.Error](err)
-	if tooLarge, is := errors.AsType[*http.MaxBytesError](err); is {
+	e := model.AsError(err)
+	_, hasCode := errors.AsType[*model.Error](err)
+	switch tooLarge, isTooLarge := errors.AsType[*http.MaxBytesError](err); {
+	case isTooLarge:
 		e = model.Errorf(model.CodeInvalid, "request body is larger than %d KiB", tooLarge.Limit>>10).
 			WithHint("apply a large manifest in several parts")
-		ok = true
 		status = http.StatusRequestEntityTooLarge
-	}
-	if errors.Is(err, context.DeadlineExceeded) {
+	case hasCode: // even if its cause is a timeout, it says more than the next case
+	case errors.Is(err, context.DeadlineExceeded):
 		e = model.Errorf(model.CodeUnavailable, "request timed out").
 			WithHint("try again; pgctl servers shows whether there is a Raft leader")
-		ok = true
-	}
-	if !ok {
+	default:
 		s.Log.Error("request failed", "method", r.Method, "path", r.URL.Path, "error", err)
-		e = model.Errorf(model.CodeInternal, "%v", err)
 	}
 	if status == 0 {
 		status = StatusOf(e.Code)

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"slices"
 	"strings"
@@ -36,9 +35,8 @@ func (s *server) authenticatePerson(r *http.Request, token string, confirm bool)
 		}
 	}
 
-	if e, ok := errors.AsType[*model.Error](err); ok && e.Code == model.CodeUnauthorized {
-		// e may be shared with other requests.
-		return caller, model.Errorf(e.Code, "%s", e.Message).WithHint("sign in again, or run pgctl login --oidc")
+	if model.CodeOf(err) == model.CodeUnauthorized {
+		return caller, model.AsError(err).WithHint("sign in again, or run pgctl login --oidc")
 	}
 	if err == nil && caller.Role == "" {
 		err = &statusError{http.StatusForbidden, model.Errorf(model.CodeUnauthorized,

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -42,14 +43,14 @@ func (s *server) announcingQuorumLoss(next http.HandlerFunc) http.HandlerFunc {
 // withQuorumLoss returns e, or a copy that names the lack of a quorum as its likely cause.
 func (s *server) withQuorumLoss(e *model.Error) *model.Error {
 	loss := s.quorumLoss()
-	if loss == "" || strings.Contains(e.Hint, api.RunbookQuorum) { // another daemon has said so
+	if loss == "" || errors.Is(e, model.ErrNoQuorum) { // another daemon has said so
 		return e
 	}
 
 	explained := *e
 	explained.Message = loss + " (" + e.Message + ")"
 	explained.Hint = strings.TrimPrefix(e.Hint+"; see "+api.RunbookQuorum, "; ")
-	return &explained
+	return explained.WithReasons(model.ErrNoQuorum)
 }
 
 // RequireQuorum fails with model.CodeUnavailable if the quorum has been lost for a while, which spares the request in

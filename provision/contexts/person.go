@@ -101,8 +101,9 @@ func PersonalToken(cfg client.Config) func(context.Context) (string, error) {
 		}
 
 		token, err := currentToken(ctx, anonymous, path)
-		if e, ok := errors.AsType[*model.Error](err); ok && e.Code == model.CodeUnauthorized {
-			return "", e.WithHint("run pgctl login --oidc %s", strings.TrimPrefix(cfg.Addresses[0], "https://"))
+		if model.CodeOf(err) == model.CodeUnauthorized {
+			return "", model.AsError(err).
+				WithHint("run pgctl login --oidc %s", strings.TrimPrefix(cfg.Addresses[0], "https://"))
 		}
 		return token, err
 	}

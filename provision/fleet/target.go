@@ -2,7 +2,6 @@ package fleet
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -34,15 +33,8 @@ func (t *target) apiAddress() string {
 	return net.JoinHostPort(t.entry.Address, strconv.Itoa(APIPort))
 }
 
-// wrapError prefixes err with the host's name, keeping its code and hint.
-func (t *target) wrapError(err error) error {
-	if e, ok := errors.AsType[*model.Error](err); ok {
-		wrapped := *e
-		wrapped.Message = t.entry.Name + ": " + wrapped.Message
-		return &wrapped
-	}
-	return fmt.Errorf("%s: %w", t.entry.Name, err)
-}
+// wrapError prefixes err with the host's name.
+func (t *target) wrapError(err error) error { return fmt.Errorf("%s: %w", t.entry.Name, err) }
 
 // connectHost uploads the binary to a host and starts it there as an executor.
 func (f *fleet) connectHost(ctx context.Context, t *target) error {

@@ -2,7 +2,6 @@ package wait
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
@@ -21,8 +20,8 @@ func (w Waiter) SourceShutdown(ctx context.Context, name string, after uint64, c
 		}
 		return status.Ready, status.Message + "; " + status.Hint, err
 	})
-	if e, ok := errors.AsType[*model.Error](err); ok && e.Code == model.CodeUnavailable {
-		e.Hint = "nothing was changed"
+	if model.CodeOf(err) == model.CodeUnavailable {
+		return model.AsError(err).WithHint("nothing was changed")
 	}
 	return err
 }

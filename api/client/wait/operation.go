@@ -2,7 +2,7 @@ package wait
 
 import (
 	"context"
-	"errors"
+	"fmt"
 	"time"
 
 	"github.com/pgctl/pgctl/api/client"
@@ -44,9 +44,9 @@ func (w Waiter) Operation(ctx context.Context, id model.OperationID) (op model.O
 		})
 	}
 
-	switch e, isModel := errors.AsType[*model.Error](err); {
-	case isModel && e.Code == model.CodeUnavailable:
-		return op, e.WithHint("the operation continues; follow it with pgctl operations wait %d", id)
+	switch {
+	case model.CodeOf(err) == model.CodeUnavailable:
+		return op, model.AsError(err).WithHint("the operation continues; follow it with pgctl operations wait %d", id)
 	case err == nil && op.Active():
 		return op, op.Unfinished()
 	case err != nil || op.Error == nil:
@@ -54,6 +54,5 @@ func (w Waiter) Operation(ctx context.Context, id model.OperationID) (op model.O
 	}
 
 	outcome := map[model.OperationPhase]string{model.OpFailed: "failed", model.OpCanceled: "was canceled"}[op.Phase]
-	return op, model.Errorf(op.Error.Code, "the %s of %s %s: %s", op.Kind, op.Cluster, outcome, op.Error.Message).
-		WithHint("%s", op.Error.Hint)
+	return op, model.AsError(fmt.Errorf("the %s of %s %s: %w", op.Kind, op.Cluster, outcome, op.Error))
 }

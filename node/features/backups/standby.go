@@ -2,7 +2,6 @@ package backups
 
 import (
 	"context"
-	"errors"
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
@@ -23,11 +22,9 @@ func planStandby(state *raftstore.State, caller model.Caller, wanted *model.Clus
 	}
 
 	text, err := resolveSource(state, caller, wanted)
-	if e, ok := errors.AsType[*model.Error](err); ok {
-		e.Field = strings.Replace(e.Field, "spec.clone", "spec.standby", 1)
-	}
 	if err != nil {
-		return "", err
+		e := model.AsError(err)
+		return "", e.At(strings.Replace(e.Field, "spec.clone", "spec.standby", 1))
 	}
 
 	// Unlike a clone, it keeps the repository's credentials and key, where its superusers can read them.
