@@ -1,6 +1,12 @@
 package model
 
-import "time"
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+)
 
 // Severity is the importance of an event.
 type Severity string
@@ -23,11 +29,11 @@ type Event struct {
 	ClusterID ClusterID `json:"clusterID,omitempty"`
 	Owner     Owner     `json:"team,omitempty"`
 
-	Instance string `json:"instance,omitempty"`
-	Host     string `json:"host,omitempty"`
-	Epoch    Epoch  `json:"epoch,omitempty"`
-	Kind     string `json:"kind"` // stable identifier for filters, such as "primary.failed"
-	Message  string `json:"message"`
+	Instance string    `json:"instance,omitempty"`
+	Host     string    `json:"host,omitempty"`
+	Epoch    Epoch     `json:"epoch,omitempty"`
+	Kind     EventKind `json:"kind"`
+	Message  string    `json:"message"`
 
 	Code ProblemCode `json:"code,omitempty"` // of the problem that has begun or ended
 
@@ -39,17 +45,47 @@ type Event struct {
 // between releases. docs/reference/problems.md lists them.
 type ProblemCode string
 
-// EventOutageBegan is the Kind of the event that is recorded once new clients have been unable to commit for 5 s.
-const EventOutageBegan = "outage.began"
+// EventKind identifies what an event reports, such as "primary.failed". Unlike messages, kinds do not change between
+// releases. docs/reference/events.md lists them.
+type EventKind struct {
+	name string // unexported, so that code can name only the declared kinds
+}
 
-// EventOutageEnded is the Kind of the event that is recorded when new clients can commit again.
-const EventOutageEnded = "outage.ended"
+// eventMeanings has an entry for each declared kind.
+var eventMeanings = map[EventKind]string{}
 
-// EventSpecChanged is the Kind of an event whose Message lists the fields that a manifest has changed.
-const EventSpecChanged = "spec.changed"
+// declareEvent returns a new kind. Call it only to initialize a package-level variable.
+func declareEvent(name, meaning string) EventKind {
+	kind := EventKind{name}
+	eventMeanings[kind] = meaning
+	return kind
+}
 
-// EventUnplaced is the Kind of an event whose Message says why an instance of the cluster fits on no host.
-const EventUnplaced = "instance.unplaced"
+// EventKinds returns all declared kinds, sorted by name.
+func EventKinds() []EventKind {
+	return slices.SortedFunc(maps.Keys(eventMeanings), func(a, b EventKind) int { return cmp.Compare(a.name, b.name) })
+}
 
-// EventRemoving is the Kind of the event with which an instance begins to leave its cluster for good.
-const EventRemoving = "instance.removing"
+// String returns the name of the kind, or "" for the zero value.
+func (k EventKind) String() string { return k.name }
+
+// IsZero reports whether k is the zero value, which no recorded event has.
+func (k EventKind) IsZero() bool { return k.name == "" }
+
+// Subject returns the name up to its first dot, such as "primary".
+func (k EventKind) Subject() string {
+	subject, _, _ := strings.Cut(k.name, ".")
+	return subject
+}
+
+// Meaning returns the description of the kind in Markdown, or "" if this build does not declare it.
+func (k EventKind) Meaning() string { return eventMeanings[k] }
+
+// MarshalText returns the name of the kind. It never fails.
+func (k EventKind) MarshalText() ([]byte, error) { return []byte(k.name), nil }
+
+// UnmarshalText accepts any name, because a later release may have recorded the event.
+func (k *EventKind) UnmarshalText(text []byte) error {
+	k.name = string(text)
+	return nil
+}

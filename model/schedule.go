@@ -21,12 +21,6 @@ const (
 	TaskRestart    Task = "restart"
 )
 
-// Kinds of the events that tell what has become of a ScheduledTask.
-const (
-	EventScheduleDue     = "schedule.due"
-	EventScheduleRefused = "schedule.refused"
-)
-
 // RestartMode determines how a primary is restarted.
 type RestartMode string
 

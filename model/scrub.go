@@ -6,9 +6,6 @@ import (
 	"time"
 )
 
-// EventDamaged is the kind of the event that reports invalid pages or read errors in an instance.
-const EventDamaged = "data.damaged"
-
 // Scrub is the result of reading all files of an instance. A backup or copy that finds damage records one too.
 type Scrub struct {
 	Incarnation Incarnation `json:"incarnation"`

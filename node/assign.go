@@ -129,7 +129,9 @@ func (c *controller) reportUnplaced(ctx context.Context, cluster *model.Cluster,
 	}
 
 	c.unplaced[cluster.Name] = s
-	e := model.Event{Severity: model.SeverityWarning, Cluster: cluster.Name, Kind: model.EventUnplaced, Message: reason}
+	e := model.Event{
+		Severity: model.SeverityWarning, Cluster: cluster.Name, Kind: model.EventInstanceUnplaced, Message: reason,
+	}
 	c.propose(ctx, key, func(context.Context) error {
 		c.node.RecordEvent(e)
 		return nil
@@ -156,7 +158,7 @@ func (c *controller) warnOrphanedTags(cluster model.Cluster, evicted []string) {
 				Severity: model.SeverityWarning,
 				Cluster:  cluster.Name,
 				Instance: name,
-				Kind:     "instance.untagged",
+				Kind:     model.EventInstanceUntagged,
 				Message: name + " is being removed from its host; its settings in spec.pgctl.instances " +
 					"do not apply to the replacement instance unless you add them under the new name",
 			})
@@ -396,7 +398,7 @@ func (c *controller) addInstances(cluster model.Cluster, plan placement.Plan, ha
 				Cluster:  cluster.Name,
 				Instance: i.Name,
 				Host:     i.Host,
-				Kind:     "instance.placed",
+				Kind:     model.EventInstancePlaced,
 				Message:  i.Name + " was placed on host " + i.Host,
 			})
 			if a.Overcommits {
@@ -405,7 +407,7 @@ func (c *controller) addInstances(cluster model.Cluster, plan placement.Plan, ha
 					Cluster:  cluster.Name,
 					Instance: i.Name,
 					Host:     i.Host,
-					Kind:     "host.overcommitted",
+					Kind:     model.EventHostOvercommitted,
 					Message:  i.Host + " has no room for " + i.Name + ", but takes it to replace a lost instance",
 				})
 			}
@@ -429,7 +431,7 @@ func (c *controller) markForRemoval(cluster string, instances []model.Instance, 
 					Cluster:  cluster,
 					Instance: i.Name,
 					Host:     i.Host,
-					Kind:     model.EventRemoving,
+					Kind:     model.EventInstanceRemoving,
 					Message:  i.Name + " is being removed from host " + i.Host,
 				})
 			}
@@ -456,7 +458,7 @@ func (c *controller) bootstrap(cluster model.Cluster, instances []model.Instance
 					Instance: i.Name,
 					Host:     i.Host,
 					Epoch:    next.Epoch,
-					Kind:     "cluster.bootstrap",
+					Kind:     model.EventClusterBootstrap,
 					Message:  i.Name + " was chosen to initialize the cluster",
 				}})
 			}

@@ -305,7 +305,7 @@ func (c *controller) replaceIncarnations(ctx context.Context, cluster string, in
 				Cluster:  cluster,
 				Instance: i.Name,
 				Host:     i.Host,
-				Kind:     "instance.replaced",
+				Kind:     model.EventInstanceReplaced,
 				Message: fmt.Sprintf("%s is being reinitialized; the old data directory (incarnation %s) is kept",
 					i.Name, old),
 			})

@@ -451,7 +451,7 @@ func TestReportUnplaced(t *testing.T) {
 	i.node.startedAt -= settleTime
 	i.reportAllHealthy()
 	i.c.round(t.Context())
-	if e := <-events; e.Kind != model.EventUnplaced {
+	if e := <-events; e.Kind != model.EventInstanceUnplaced {
 		t.Fatalf("got %+v", e)
 	}
 	// The round's other proposal may still be under way.

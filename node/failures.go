@@ -73,7 +73,7 @@ func (a *agent) recordFailure(action ha.Action, err error) {
 	if action == ha.Start || action == ha.Initialize {
 		severity = model.SeverityError
 	}
-	a.recordEvent(severity, "step.failed", "%s failed to %s and will keep retrying: %v",
+	a.recordEvent(severity, model.EventStepFailed, "%s failed to %s and will keep retrying: %v",
 		a.self.Name, actionPhrases[action], err)
 }
 
@@ -83,7 +83,7 @@ func (a *agent) recordSuccess(action ha.Action) {
 		return
 	}
 	if len(a.failures.reported) > 0 {
-		a.recordEvent(model.SeverityInfo, "step.succeeded", "%s was able to %s after %d failed attempts",
+		a.recordEvent(model.SeverityInfo, model.EventStepSucceeded, "%s was able to %s after %d failed attempts",
 			a.self.Name, actionPhrases[action], a.failures.count)
 	}
 	a.failures = failureStreak{}
@@ -93,14 +93,14 @@ func (a *agent) recordSuccess(action ha.Action) {
 // usable.
 func (a *agent) reportLoss(reason string) {
 	if reason != "" && !a.lossReported {
-		a.recordEvent(model.SeverityError, "data.refused", "%s cannot use the data directory of incarnation %s: %s",
+		a.recordEvent(model.SeverityError, model.EventDataRefused, "%s cannot use the data directory of incarnation %s: %s",
 			a.self.Name, a.self.Incarnation, reason)
 	}
 	a.lossReported = reason != ""
 }
 
 // recordEvent records an event about the instance in the background, because the store may block.
-func (a *agent) recordEvent(severity model.Severity, kind, format string, args ...any) {
+func (a *agent) recordEvent(severity model.Severity, kind model.EventKind, format string, args ...any) {
 	e := model.Event{
 		Severity: severity,
 		Cluster:  a.self.Cluster,

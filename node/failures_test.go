@@ -60,7 +60,7 @@ func TestStartFailureEvents(t *testing.T) {
 		n.RecordEvent = func(e model.Event) {
 			mu.Lock()
 			defer mu.Unlock()
-			told = append(told, string(e.Severity)+" "+e.Kind+" "+e.Message)
+			told = append(told, string(e.Severity)+" "+e.Kind.String()+" "+e.Message)
 		}
 		n.OpenInstance = func(model.Instance, model.Cluster) (InstanceManager, error) { return manager, nil }
 		ctx, cancel := context.WithCancel(t.Context())

@@ -110,7 +110,7 @@ func (n *Node) requestRestart(ctx context.Context, m MaintenanceRequest) error {
 		Severity: model.SeverityInfo,
 		Cluster:  m.Cluster,
 		Instance: m.Instance,
-		Kind:     "restart.requested",
+		Kind:     model.EventRestartRequested,
 		Message:  fmt.Sprintf("restart of %d instance(s) requested (%s)", len(put), kind),
 	}})
 	if err != nil || !m.Now {
@@ -137,7 +137,7 @@ func (n *Node) cancelRestarts(
 	return true, n.Proposer.SetInstances(ctx, cluster, put, nil, []model.Event{{
 		Severity: model.SeverityInfo,
 		Cluster:  cluster,
-		Kind:     "restart.cancelled",
+		Kind:     model.EventRestartCancelled,
 		Message:  fmt.Sprintf("restart of %d instance(s) was canceled", len(put)),
 	}})
 }
@@ -164,7 +164,7 @@ func (n *Node) requestReinit(ctx context.Context, m MaintenanceRequest) error {
 			Cluster:  m.Cluster,
 			Instance: i.Name,
 			Host:     i.Host,
-			Kind:     "reinit.requested",
+			Kind:     model.EventReinitRequested,
 			Message:  "reinitialization of " + i.Name + " requested",
 		}})
 	}

@@ -88,7 +88,7 @@ func (n *Node) recordJoin(host string, err error) {
 	n.RecordEvent(model.Event{
 		Severity: model.SeverityWarning,
 		Host:     host,
-		Kind:     "server.join_failed",
+		Kind:     model.EventServerJoinFailed,
 		Message:  fmt.Sprintf("%s failed to join the Raft group: %v; will retry within %v", host, err, delay),
 	})
 }

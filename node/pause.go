@@ -162,7 +162,7 @@ func (c *controller) runPause(
 			Severity: model.SeverityWarning,
 			Cluster:  pause.Cluster,
 			Host:     host,
-			Kind:     "pooler.undrained",
+			Kind:     model.EventPoolerUndrained,
 			Message: "the pooler on " + host + " was not idle after " + drainTimeout.String() +
 				"; its remaining transactions or sessions will be interrupted",
 		})

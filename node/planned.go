@@ -127,17 +127,17 @@ func (c *controller) setRollout(ctx context.Context, old, next model.Rollout, wo
 	}
 
 	var events []model.Event
-	event := func(severity model.Severity, kind, message string) {
+	event := func(severity model.Severity, kind model.EventKind, message string) {
 		events = append(events, model.Event{Severity: severity, Cluster: next.Cluster, Kind: kind, Message: message})
 	}
 	switch {
 	case next.Running && !old.Running:
-		event(model.SeverityInfo, "rollout.started", "starting a rolling restart")
+		event(model.SeverityInfo, model.EventRolloutStarted, "starting a rolling restart")
 	case next.Failure != "" && next.Failure != old.Failure:
-		event(model.SeverityError, "rollout.failed",
+		event(model.SeverityError, model.EventRolloutFailed,
 			"the rolling restart failed, and the same change is held back in other clusters: "+next.Failure)
 	case next.Failure == "" && old.Running && !next.Running:
-		event(model.SeverityInfo, "rollout.finished", "the rolling restart has finished")
+		event(model.SeverityInfo, model.EventRolloutFinished, "the rolling restart has finished")
 	}
 
 	c.propose(ctx, rolloutKey, func(ctx context.Context) error {
@@ -180,7 +180,7 @@ func (n *Node) waiveWindow(ctx context.Context, name string, work model.Work) (e
 		err = n.Proposer.SetRollout(ctx, r, 0, []model.Event{{
 			Severity: model.SeverityInfo,
 			Cluster:  name,
-			Kind:     "window.waived",
+			Kind:     model.EventWindowWaived,
 			Message:  "pending work may begin outside the maintenance window, as requested by an operator",
 		}})
 		if model.CodeOf(err) != model.CodeConflict {
@@ -204,7 +204,7 @@ func (n *Node) dismissFailures(ctx context.Context, name string) error {
 		err = n.Proposer.SetRollout(ctx, r, 0, []model.Event{{
 			Severity: model.SeverityInfo,
 			Cluster:  name,
-			Kind:     "rollout.continued",
+			Kind:     model.EventRolloutContinued,
 			Message:  "an operator dismissed the failed " + string(r.Work) + "; other clusters continue",
 		}})
 		if err != nil {

@@ -230,7 +230,7 @@ func (c *controller) restart(ctx context.Context, instances []model.Instance, na
 			Cluster:  i.Cluster,
 			Instance: i.Name,
 			Host:     i.Host,
-			Kind:     "instance.restart",
+			Kind:     model.EventInstanceRestart,
 			Message:  i.Name + " is restarting: " + reason,
 		}})
 	}

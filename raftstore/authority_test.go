@@ -22,11 +22,12 @@ func TestAgentActsOnlyOnItself(t *testing.T) {
 	own := model.Instance{Name: "own-0", Cluster: "own", Host: "agent", Incarnation: "aaaaaaaa"}
 	apply(t, g.stores[g.leader()], putCluster("own"), putCluster("other"), PutHost{model.Host{Name: "agent"}},
 		SetInstances{Cluster: "own", Put: []model.Instance{own}})
-	event := func(host, cluster, kind string) Command {
+	event := func(host, cluster string, kind model.EventKind) Command {
 		return RecordEvents{[]model.Event{{Host: host, Cluster: cluster, Kind: kind}}}
 	}
 	self := PutHost{model.Host{Name: "agent", Version: "2"}}
-	apply(t, agent, self, event("agent", "", "x"), event("agent", "own", "x"), event("agent", "other", "data.removed"))
+	apply(t, agent, self, event("agent", "", model.EventDiskLow), event("agent", "own", model.EventDiskLow),
+		event("agent", "other", model.EventDataRemoved))
 
 	token := model.Token{
 		Caller: model.Caller{Name: "mine", Role: model.Admin}, Hash: make([]byte, 32), Expires: time.Now().Add(time.Hour),
@@ -38,9 +39,9 @@ func TestAgentActsOnlyOnItself(t *testing.T) {
 		SetInstances{Cluster: "own", Remove: []string{"own-0"}},
 		PutHost{model.Host{Name: "s1"}},
 		PutHost{model.Host{Name: "agent", Server: true}},
-		event("s1", "", "x"),
-		event("", "own", "x"),
-		event("agent", "other", "x"),
+		event("s1", "", model.EventDiskLow),
+		event("", "own", model.EventDiskLow),
+		event("agent", "other", model.EventDiskLow),
 	} {
 		applyFails(t, agent, model.CodeUnauthorized, "", self, refused)
 	}

@@ -253,7 +253,7 @@ func (c DiscardThinClone) apply(t *tx) error {
 	if err := discard.apply(t); err != nil {
 		return err
 	}
-	return Eventf(c.Name, model.SeverityError, "clone.discarded",
+	return Eventf(c.Name, model.SeverityError, model.EventCloneDiscarded,
 		"the thin clone is deleted to spare its source: %.200s", c.Reason).apply(t)
 }
 

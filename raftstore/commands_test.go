@@ -210,7 +210,7 @@ func TestSettings(t *testing.T) {
 func TestEventsAreBounded(t *testing.T) {
 	m := newTestFSM(t)
 	event := func(cluster string, n int) RecordEvents {
-		return RecordEvents{[]model.Event{{Cluster: cluster, Kind: "test", Message: fmt.Sprint(n)}}}
+		return RecordEvents{[]model.Event{{Cluster: cluster, Kind: model.EventDiskLow, Message: fmt.Sprint(n)}}}
 	}
 	m.fails(model.CodeInvalid, "events", RecordEvents{[]model.Event{{Cluster: "shop"}}})
 	for i := 0; i < maxClusterEvents+20; i += 60 {
@@ -228,7 +228,7 @@ func TestEventsAreBounded(t *testing.T) {
 	for i := 0; i < maxEvents; i += 500 {
 		var batch []model.Event
 		for n := range 500 {
-			batch = append(batch, model.Event{Kind: "test", Message: fmt.Sprint(i + n)})
+			batch = append(batch, model.Event{Kind: model.EventDiskLow, Message: fmt.Sprint(i + n)})
 		}
 		m.must(RecordEvents{batch})
 	}
@@ -251,7 +251,9 @@ func TestEventsFilter(t *testing.T) {
 	m := newTestFSM(t)
 	for range 5 {
 		m.must(RecordEvents{[]model.Event{
-			{Cluster: "a", Kind: "k"}, {Cluster: "b", Kind: "k"}, {Cluster: "a", Kind: "k"},
+			{Cluster: "a", Kind: model.EventDiskLow},
+			{Cluster: "b", Kind: model.EventDiskLow},
+			{Cluster: "a", Kind: model.EventDiskLow},
 		}})
 	}
 	for _, c := range []struct {

@@ -51,7 +51,7 @@ type RecordEvents struct {
 }
 
 // Eventf returns the command that records one event about a cluster, or about the installation if cluster is empty.
-func Eventf(cluster string, severity model.Severity, kind, format string, args ...any) Command {
+func Eventf(cluster string, severity model.Severity, kind model.EventKind, format string, args ...any) Command {
 	e := model.Event{Severity: severity, Cluster: cluster, Kind: kind, Message: fmt.Sprintf(format, args...)}
 	return RecordEvents{[]model.Event{e}}
 }
@@ -63,7 +63,7 @@ func (c RecordEvents) check() error {
 				return err
 			}
 		}
-		if e.Kind == "" || len(e.Kind) > maxHostName || len(e.Message) > maxEventText {
+		if e.Kind.IsZero() || len(e.Kind.String()) > maxHostName || len(e.Message) > maxEventText {
 			return model.Errorf(model.CodeInvalid, "an event needs a kind of 1 to %d bytes and a message of at most %d",
 				maxHostName, maxEventText).At("events")
 		}
@@ -75,7 +75,7 @@ func (c RecordEvents) check() error {
 }
 
 // leftoverKinds are the events about data that remains on a host after its instance was unassigned.
-var leftoverKinds = []string{"instance.unassigned", "instance.stopped", "data.removed"}
+var leftoverKinds = []model.EventKind{model.EventInstanceUnassigned, model.EventInstanceStopped, model.EventDataRemoved}
 
 func (c RecordEvents) allowedFor(state *State, host string) bool {
 	hosted := map[string]bool{"": true}

@@ -19,7 +19,7 @@ func sampleLog(t *testing.T) (log []byte) {
 		{PutHost{model.Host{Name: "host-3"}}, PutSetting{Key: "k", Value: "v"}},
 		largeCluster(1),
 		{putCluster("gone"), DeleteCluster{Name: "gone"}},
-		{RecordEvents{[]model.Event{{Kind: "a", Cluster: "cluster-00001"}}}},
+		{RecordEvents{[]model.Event{{Kind: model.EventDiskLow, Cluster: "cluster-00001"}}}},
 	} {
 		unit, err := encodeUnit(testTime, cmds)
 		must(t, err)

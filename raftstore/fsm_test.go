@@ -31,7 +31,7 @@ func populatedFSM(t testing.TB) *testFSM {
 	m.must(PutHost{model.Host{Name: "host-3"}}, PutSetting{Key: "k", Value: "v"})
 	m.must(largeCluster(1)...)
 	m.must(putCluster("gone"), DeleteCluster{Name: "gone"}, PurgeCluster{Name: "gone"})
-	m.must(RecordEvents{[]model.Event{{Kind: "a", Cluster: "cluster-00001"}, {Kind: "b"}}})
+	m.must(RecordEvents{[]model.Event{{Kind: model.EventDiskLow, Cluster: "cluster-00001"}, {Kind: model.EventDiskLow}}})
 	m.must(restoreBegin{"R1"}, restoreChunk{chunk{0, []byte("half"), "R1"}})
 	return m
 }
@@ -42,7 +42,7 @@ func TestFailedUnitLeavesNothing(t *testing.T) {
 	for _, cmds := range [][]Command{
 		{putCluster("new"), PutHost{model.Host{Name: "h"}}, DeleteCluster{Name: "none"}},
 		{DeleteCluster{Name: "cluster-00001"}, PurgeCluster{Name: "cluster-00001"}, RemoveHost{Name: "none"}},
-		{RecordEvents{[]model.Event{{Kind: "x"}}}, PutSetting{Key: "k", Value: "w"}, RemoveHost{Name: "none"}},
+		{RecordEvents{[]model.Event{{Kind: model.EventDiskLow}}}, PutSetting{Key: "k", Value: "w"}, RemoveHost{Name: "none"}},
 		{restoreBegin{"R2"}, RemoveHost{Name: "none"}},
 	} {
 		m.index-- // snapshots include the index
@@ -166,7 +166,7 @@ func randomCommand(r *rand.Rand) Command {
 			Secrets: []model.Secret{{Cluster: name, User: host, Ciphertext: []byte("x")}}, Replace: r.IntN(2) == 0,
 		}
 	case 9:
-		return RecordEvents{[]model.Event{{Kind: "k", Cluster: name}}}
+		return RecordEvents{[]model.Event{{Kind: model.EventDiskLow, Cluster: name}}}
 	}
 	l := steady()
 	l.Cluster = name
@@ -283,7 +283,7 @@ func TestOneChangeWakesOnlyItsWatchers(t *testing.T) {
 	for i := range clusters {
 		watch(ClusterTopic(fmt.Sprintf("c%d", i)))
 	}
-	m.must(putCluster("c77"), RecordEvents{[]model.Event{{Kind: "k", Cluster: "c4711"}}})
+	m.must(putCluster("c77"), RecordEvents{[]model.Event{{Kind: model.EventDiskLow, Cluster: "c4711"}}})
 	m.must(putCluster("new"), PutSetting{Key: "a", Value: "b"}) // wakes none of them
 	var got []string
 	for topic, set := range sets {
@@ -365,7 +365,7 @@ func TestRestoreMakesLeadershipsUnknown(t *testing.T) {
 		t.Fatalf("%+v %+v", c, l)
 	}
 	events := s.Events(EventFilter{})
-	if last := events[len(events)-1]; last.Kind != "store.restored" || len(events) != 3 {
+	if last := events[len(events)-1]; last.Kind != model.EventStoreRestored || len(events) != 3 {
 		t.Fatalf("%+v", events)
 	}
 	for _, topic := range []Topic{

@@ -84,11 +84,11 @@ func (c DrainHost) apply(t *tx) error {
 	e := model.Event{
 		Severity: model.SeverityInfo,
 		Host:     c.Name,
-		Kind:     "host.drained",
+		Kind:     model.EventHostDrained,
 		Message:  c.Name + " is being drained: its instances will move to other hosts",
 	}
 	if !c.Drained {
-		e.Kind = "host.undrained"
+		e.Kind = model.EventHostUndrained
 		e.Message = c.Name + " accepts instances again"
 	}
 	return RecordEvents{[]model.Event{e}}.apply(t)

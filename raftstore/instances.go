@@ -174,7 +174,7 @@ func (c RecordScrub) apply(t *tx) error {
 		Cluster:  next.Cluster,
 		Instance: next.Name,
 		Host:     next.Host,
-		Kind:     model.EventDamaged,
+		Kind:     model.EventDataDamaged,
 		Message:  next.Name + " is damaged: " + c.Damage,
 	}}}.apply(t)
 }

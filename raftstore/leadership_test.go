@@ -24,7 +24,7 @@ func TestSetLeadershipCompares(t *testing.T) {
 	m.fails(model.CodeNotFound, "", SetLeadership{Next: steady()})
 	m.must(putCluster("shop"))
 	m.fails(model.CodeConflict, "", SetLeadership{Expect: LeadershipExpectation{Revision: 3}, Next: steady()})
-	m.must(SetLeadership{Next: steady(), Events: []model.Event{{Cluster: "shop", Kind: "primary.steady"}}})
+	m.must(SetLeadership{Next: steady(), Events: []model.Event{{Cluster: "shop", Kind: model.EventPrimarySteady}}})
 	m.fails(model.CodeConflict, "", SetLeadership{Next: steady()})
 	now, _ := m.state().Leadership("shop")
 	if now.Revision != m.index-1 {

@@ -193,7 +193,7 @@ func TestRecovery(t *testing.T) {
 	if l, _ := state.Leadership("cluster-00001"); l.Phase != model.Unknown {
 		t.Fatalf("the agent has %+v", l)
 	}
-	if e := state.Events(EventFilter{Limit: 1}); len(e) != 1 || e[0].Kind != "store.recovered" {
+	if e := state.Events(EventFilter{Limit: 1}); len(e) != 1 || e[0].Kind != model.EventStoreRecovered {
 		t.Errorf("%+v", e)
 	}
 	for i := range g.stores {

@@ -100,7 +100,7 @@ func (t *tx) retire(i *model.Instance) error {
 		Cluster:  i.Cluster,
 		Instance: i.Name,
 		Host:     i.Host,
-		Kind:     "instance.retired",
+		Kind:     model.EventInstanceRetired,
 		Message: fmt.Sprintf("%s has been replaced; if host %s returns, it keeps the data for %d days",
 			i.Name, i.Host, model.DefaultKeep/(24*time.Hour)),
 	}}}.apply(t)

@@ -65,7 +65,7 @@ func (r *recoveryFSM) Snapshot() (raft.FSMSnapshot, error) {
 	t := r.begin(state.index + recoveryGap)
 	t.at = time.Now()
 	err := t.restore(&have, model.Event{
-		Severity: model.SeverityError, Kind: "store.recovered",
+		Severity: model.SeverityError, Kind: model.EventStoreRecovered,
 		Message: "The Raft group lost its quorum and was recovered from the state of one server",
 	})
 	if err != nil {

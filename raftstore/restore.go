@@ -163,7 +163,7 @@ func (c restoreCommit) apply(t *tx) error {
 	}
 
 	return t.restore(io.MultiReader(parts...), model.Event{
-		Severity: model.SeverityWarning, Kind: "store.restored", Message: "The state was restored from a snapshot",
+		Severity: model.SeverityWarning, Kind: model.EventStoreRestored, Message: "The state was restored from a snapshot",
 	})
 }
 

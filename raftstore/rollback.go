@@ -46,7 +46,7 @@ func (c RollBackParameters) apply(t *tx) error {
 		Severity: model.SeverityError,
 		Cluster:  c.Cluster,
 		Instance: c.Instance,
-		Kind:     "spec.rolled_back",
+		Kind:     model.EventSpecRolledBack,
 		Message:  next.Status.Rollback.Summary() + ", and instances that already use it will restart: " + c.Reason,
 	}}}.apply(t)
 }

@@ -76,7 +76,7 @@ func (c UpdateSlot) apply(t *tx) error {
 	if c.Forget || slot.Gap == known.Gap || slot.Gap == "" {
 		return nil
 	}
-	return Eventf(c.Cluster, model.SeverityError, "slot.gap",
+	return Eventf(c.Cluster, model.SeverityError, model.EventSlotGap,
 		"the consumer of logical slot %s may miss changes: %s", slot.Name, slot.Gap).apply(t)
 }
 

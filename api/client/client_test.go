@@ -184,7 +184,7 @@ func TestWatch(t *testing.T) {
 		out, _ := c.Cluster(t.Context(), "shop", client.ReadOptions{Index: before, Wait: 30 * time.Second})
 		answer <- out.Index
 	}()
-	index := w.Commit(apitest.Events(model.Event{Cluster: "shop", Kind: "new"}))
+	index := w.Commit(apitest.Events(model.Event{Cluster: "shop", Kind: model.EventDiskFreed}))
 	if got := <-answer; got != index {
 		t.Errorf("%d, want %d", got, index)
 	}
@@ -217,9 +217,9 @@ func TestFollow(t *testing.T) {
 	var kinds []string
 	enough := errors.New("enough")
 	err := c.FollowEvents(t.Context(), "", 0, func(e model.Event) error {
-		kinds = append(kinds, e.Kind)
+		kinds = append(kinds, e.Kind.String())
 		if len(kinds) == 3 {
-			w.Commit(apitest.Events(model.Event{Kind: "new"}))
+			w.Commit(apitest.Events(model.Event{Kind: model.EventDiskFreed}))
 		}
 		if len(kinds) == 4 {
 			return enough
@@ -227,7 +227,7 @@ func TestFollow(t *testing.T) {
 		return nil
 	})
 	got := strings.Join(kinds, " ")
-	if !errors.Is(err, enough) || got != "cluster.created primary.steady host.slow new" {
+	if !errors.Is(err, enough) || got != "cluster.created primary.steady disk.stalled disk.freed" {
 		t.Errorf("%s: %v", got, err)
 	}
 	if streams.Load() != 3 {

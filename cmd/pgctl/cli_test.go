@@ -99,7 +99,9 @@ func changeWorld(t *testing.T, ts *testscript.TestScript, w *apitest.Backend, ar
 			l.Epoch = l.Epoch + 1
 		})
 	case "event": // CLUSTER KIND
-		w.Commit(apitest.Events(model.Event{Cluster: args[1], Kind: args[2], Message: args[2]}))
+		e := model.Event{Cluster: args[1], Message: args[2]}
+		ts.Check(e.Kind.UnmarshalText([]byte(args[2])))
+		w.Commit(apitest.Events(e))
 	case "short": // CLUSTER: a new revision asks for more instances than there are hosts
 		c, _ := w.Store.State().Cluster(args[1])
 		c.Spec.Instances = 4

@@ -132,7 +132,7 @@ func printTimelines(w io.Writer, d api.ClusterDetail, events []model.Event) {
 	}
 
 	for _, e := range events {
-		if e.Kind == "timeline.foreign" {
+		if e.Kind == model.EventTimelineForeign {
 			fmt.Fprintf(w, "-\t%s\t-\t%s\t%s%s\t%s\n",
 				e.At.UTC().Format(time.RFC3339), e.Instance, model.TimelineForeign, strings.Repeat("\t-", 6), e.Message)
 		}
@@ -142,7 +142,7 @@ func printTimelines(w io.Writer, d api.ClusterDetail, events []model.Event) {
 // electedIn returns the name of the instance that became primary in epoch, or "" if events do not go back that far.
 func electedIn(epoch model.Epoch, events []model.Event) (name string) {
 	for _, e := range events { // the last match counts, since events outlive a cluster of the same name
-		if e.Epoch == epoch && (e.Kind == "primary.elected" || e.Kind == "cluster.created") {
+		if e.Epoch == epoch && (e.Kind == model.EventPrimaryElected || e.Kind == model.EventClusterCreated) {
 			name = e.Instance
 		}
 	}

@@ -12,8 +12,8 @@ import (
 func TestHistoryShowsManualPromotions(t *testing.T) {
 	var out strings.Builder
 	printTimelines(&out, api.ClusterDetail{Leadership: &model.Leadership{}}, []model.Event{
-		{Kind: "primary.steady", Instance: "shop-0"},
-		{Kind: "timeline.foreign", Instance: "shop-1", Message: "promoted by hand"},
+		{Kind: model.EventPrimarySteady, Instance: "shop-0"},
+		{Kind: model.EventTimelineForeign, Instance: "shop-1", Message: "promoted by hand"},
 	})
 	head, rows, _ := strings.Cut(out.String(), "\n")
 	if strings.Count(rows, "\t") != strings.Count(head, "\t") || !strings.Contains(rows, "\tshop-1\tforeign\t") {
@@ -25,8 +25,8 @@ func TestHistoryNamesRemovedPrimaries(t *testing.T) {
 	var out strings.Builder
 	history := []model.TimelineRecord{{Epoch: 1, Primary: "aaaaaaaa"}, {Epoch: 2, Primary: "bbbbbbbb"}}
 	printTimelines(&out, api.ClusterDetail{Leadership: &model.Leadership{History: history}}, []model.Event{
-		{Kind: "primary.failed", Epoch: 2, Instance: "shop-0"},
-		{Kind: "primary.elected", Epoch: 2, Instance: "shop-1"},
+		{Kind: model.EventPrimaryFailed, Epoch: 2, Instance: "shop-0"},
+		{Kind: model.EventPrimaryElected, Epoch: 2, Instance: "shop-1"},
 	})
 	for _, want := range []string{"\t1\taaaaaaaa (removed)\t", "\t2\tshop-1 (removed)\t"} {
 		if !strings.Contains(out.String(), want) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/lab/browser"
+	"github.com/pgctl/pgctl/model"
 )
 
 // An index that only a standby uses is never called unused: not after a switchover, and not while that standby is down
@@ -71,5 +72,5 @@ func TestAdvice(t *testing.T) {
 
 	apply(t, manifest(name, 2))
 	waitHealthy(t, name, 1)
-	waitForEventKind(t, "instance.removing", name+"-2")
+	waitForEventKind(t, model.EventInstanceRemoving, name+"-2")
 }

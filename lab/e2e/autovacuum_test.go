@@ -39,9 +39,9 @@ func TestAutovacuumCarriesOn(t *testing.T) {
 	migrate("shop", "new")
 	mustRun(t, "switchover", "shop", "--wait")
 	awaitCaughtUp("shop", "new")
-	waitForEventKind(t, "autovacuum.recounted", "shop-")
+	waitForEventKind(t, model.EventAutovacuumRecounted, "shop-")
 	wantOutput(t, mustRun(t, "advise", "shop", "-o", "json"), "the dead rows of 1 of them are unknown")
-	if n := countEvents(t, "single", "autovacuum.recounting"); n > 0 {
+	if n := countEvents(t, "single", model.EventAutovacuumRecounting); n > 0 {
 		t.Error("a new cluster was recounted")
 	}
 

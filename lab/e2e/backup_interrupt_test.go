@@ -31,7 +31,7 @@ func TestAbandonedBackupWork(t *testing.T) {
 	s.checkAbandonedDrills(repository)
 	s.checkListAfterCancel(repository)
 	waitHealthy(t, s.name, 0)
-	if n := countEvents(t, s.name, "backup.failed"); n != 0 {
+	if n := countEvents(t, s.name, model.EventBackupFailed); n != 0 {
 		t.Errorf("%d failures were recorded:\n%s", n, mustRun(t, "events", s.name))
 	}
 }

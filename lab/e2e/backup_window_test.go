@@ -127,7 +127,7 @@ func TestBackupWindowUnderFaults(t *testing.T) {
 	}
 	setMode(t, repository, 0o777|os.ModeSticky)
 	s.awaitRestorable(unarchived, 1)
-	if n := countEvents(t, s.name, "archive.gap") + countEvents(t, s.name, "backup.unusable"); n != 0 {
+	if n := countEvents(t, s.name, model.EventArchiveGap) + countEvents(t, s.name, model.EventBackupUnusable); n != 0 {
 		t.Errorf("there were false alarms:\n%s", mustRun(t, "events", s.name))
 	}
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
 )
 
 // hostRoom is an entry of pgctl hosts.
@@ -136,7 +137,7 @@ func TestTuningAndMove(t *testing.T) {
 	mustRun(t, "operations", "cancel", fmt.Sprint(running))
 	eventually(t, "the canceled copy is gone", func() (bool, string) {
 		instances := readDetail(t, name).Instances
-		return len(instances) == 2 && countEvents(t, name, "data.removed") == 1, fmt.Sprint(instances)
+		return len(instances) == 2 && countEvents(t, name, model.EventDataRemoved) == 1, fmt.Sprint(instances)
 	})
 	move := getJSON[api.InstanceMove](t, "move", old, "--to", free[0], "--dry-run")
 	mustRun(t, "move", old, "--to", free[0], "--yes")

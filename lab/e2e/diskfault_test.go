@@ -37,12 +37,12 @@ func TestDeadRaftDiskSparesInstances(t *testing.T) {
 
 	shutDownDisk(t, dir)
 	awaitInstallation(t, api.LevelDegraded, "cannot write in "+dir)
-	waitForEventKind(t, "disk.failed", "the Raft disk of host "+host)
+	waitForEventKind(t, model.EventDiskFailed, "the Raft disk of host "+host)
 
 	killDaemon(t, host) // as a read from bbolt's memory map can
 	mustRun(t, "dev", "start", host)
 	eventually(t, "the new daemon has reported the disk", func() (bool, string) {
-		other := func(e model.Event) bool { return e.Kind != "disk.failed" }
+		other := func(e model.Event) bool { return e.Kind != model.EventDiskFailed }
 		reports := slices.DeleteFunc(events(t, ""), other)
 		return len(reports) > 1, fmt.Sprint(reports)
 	})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/lab/harness"
+	"github.com/pgctl/pgctl/model"
 )
 
 // Fallback polls and samplers go on during a failover, so one that an overloaded machine drags out may send more.
@@ -26,8 +27,8 @@ func TestFailoverQueryBudget(t *testing.T) {
 		_, host := primaryOf(t, name)
 		fault := time.Now()
 		killHost(t, host)
-		from := timeOfEvent(t, name, "primary.failed", fault)
-		to := timeOfEvent(t, name, "primary.steady", fault)
+		from := timeOfEvent(t, name, model.EventPrimaryFailed, fault)
+		to := timeOfEvent(t, name, model.EventPrimarySteady, fault)
 
 		count := harness.CountQueries(wholeLogs(t), "app", from, to)
 		allowed := budget + int(perSecond*to.Sub(from).Seconds())
@@ -46,9 +47,9 @@ func TestFailoverQueryBudget(t *testing.T) {
 }
 
 // timeOfEvent waits for the first event of a kind after a time.
-func timeOfEvent(t *testing.T, cluster, kind string, after time.Time) (at time.Time) {
+func timeOfEvent(t *testing.T, cluster string, kind model.EventKind, after time.Time) (at time.Time) {
 	t.Helper()
-	eventually(t, "event "+kind, func() (bool, string) {
+	eventually(t, "event "+kind.String(), func() (bool, string) {
 		for _, e := range events(t, cluster) {
 			if e.Kind == kind && e.At.After(after) {
 				at = e.At

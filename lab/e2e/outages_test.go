@@ -16,10 +16,10 @@ func TestOutageWithoutFailover(t *testing.T) {
 	const name = "mute"
 	apply(t, manifest(name, 1))
 	waitHealthy(t, name, 0)
-	awaitEvent := func(kind string) {
-		eventually(t, "there is an event "+kind, func() (bool, string) {
+	awaitEvent := func(kind model.EventKind) {
+		eventually(t, "there is an event "+kind.String(), func() (bool, string) {
 			out := mustRun(t, "events", name, "-o", "json")
-			return strings.Contains(out, kind), out
+			return strings.Contains(out, kind.String()), out
 		})
 	}
 

@@ -131,9 +131,9 @@ func (r *recoveryRound) backUpAndProve() {
 // checkVerdicts checks that pgctl calls nothing bad or damaged that the test has left alone. During a fault, a backup
 // may be unusable for a while.
 func (r *recoveryRound) checkVerdicts() {
-	findings := []string{"backup.unusable", "backup.damaged", "backup.repaired"}
+	findings := []model.EventKind{model.EventBackupUnusable, model.EventBackupDamaged, model.EventBackupRepaired}
 	for _, e := range events(r.t, r.name) {
-		falseDamage := e.Kind == model.EventDamaged && !slices.Contains(r.harmed, e.Instance)
+		falseDamage := e.Kind == model.EventDataDamaged && !slices.Contains(r.harmed, e.Instance)
 		if falseDamage || slices.Contains(findings, e.Kind) && !r.disturbed && r.harmed == nil {
 			r.t.Fatalf("FALSE VERDICT: %s; the test has damaged only %v", e.Message, r.harmed)
 		}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
 )
 
 // An empty directory takes the place of the repository twice: for a while, and then for good.
@@ -45,7 +46,7 @@ func TestRepositoryIdentity(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.awaitRestorable(waiting, 1)
-	if countEvents(t, s.name, "archive.gap")+countEvents(t, s.name, "backup.unusable") != 0 {
+	if countEvents(t, s.name, model.EventArchiveGap)+countEvents(t, s.name, model.EventBackupUnusable) != 0 {
 		t.Errorf("there were false alarms:\n%s", mustRun(t, "events", s.name))
 	}
 

@@ -21,7 +21,7 @@ func (s *backupStory) checkStandbysNeededNoCopy(standbys int) {
 	s.t.Helper()
 	waitHealthy(s.t, s.name, standbys)
 
-	if countEvents(s.t, s.name, "standby.restored") != standbys {
+	if countEvents(s.t, s.name, model.EventStandbyRestored) != standbys {
 		s.t.Errorf("a standby was copied:\n%s", mustRun(s.t, "events", s.name))
 	}
 	for _, standby := range standbysOf(s.t, s.name) {

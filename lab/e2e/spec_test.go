@@ -232,7 +232,7 @@ func eventKinds(t *testing.T, cluster, instance string) (all []string) {
 	t.Helper()
 	for _, e := range events(t, cluster) {
 		if e.Instance == instance {
-			all = append(all, e.Kind)
+			all = append(all, e.Kind.String())
 		}
 	}
 	return all

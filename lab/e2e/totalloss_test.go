@@ -182,10 +182,10 @@ func TestRestoreReadsSnapshotFromS3(t *testing.T) {
 	repository := model.Repository{URL: url, Endpoint: endpoint, EncryptionSecret: "state-s3"}
 	mustRun(t, "settings", "set", "snapshot_repository", toJSON(repository))
 	defer mustRun(t, "settings", "set", "snapshot_repository", "null")
-	waitForEventKind(t, "snapshot.failed", url)
+	waitForEventKind(t, model.EventSnapshotFailed, url)
 	repository.CredentialsSecret = "state-s3"
 	mustRun(t, "settings", "set", "snapshot_repository", toJSON(repository))
-	waitForEventKind(t, "snapshot.saved", url)
+	waitForEventKind(t, model.EventSnapshotSaved, url)
 	c := testbed.command("backup", "recover", url, "--endpoint", endpoint, "--snapshot-key", key, "--dry-run")
 	c.Env = slices.Concat(c.Env, credentials)
 	if out, err := c.CombinedOutput(); err != nil || !strings.Contains(string(out), "unsaved") {

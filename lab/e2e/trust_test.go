@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
 )
 
 // A host with a certificate from another CA is rejected, and both sides report why. Clusters are unaffected.
@@ -36,7 +37,8 @@ func TestForeignCA(t *testing.T) {
 		"key = .*":  fmt.Sprintf("key = %q", forged+"-key.pem"),
 	})
 	waitForLog(t, "dev-4", "both sides must belong to the same installation")
-	waitForEventKind(t, "connection.refused", "was refused", "the same installation") // the hint depends on the alert
+	waitForEventKind(t, model.EventConnectionRefused,
+		"was refused", "the same installation") // the hint depends on the alert
 	waitForWrites(t, w)
 	waitHealthy(t, "trust", 2)
 	undo()
@@ -80,7 +82,7 @@ func TestWrongGossipKey(t *testing.T) {
 	}
 	undo := reconfigure(t, "dev-4", map[string]string{"gossip_key_file = .*": fmt.Sprintf("gossip_key_file = %q", key)})
 	waitForLog(t, "dev-4", "gossip key", "differs from the local key", "must use the same key")
-	waitForEventKind(t, "gossip.refused",
+	waitForEventKind(t, model.EventGossipRefused,
 		"the gossip key of 127.0.0.", "differs from the local key", "must use the same key")
 	undo()
 	waitForHeartbeat(t, "dev-4")
@@ -182,7 +184,7 @@ func waitForLog(t *testing.T, host string, words ...string) {
 }
 
 // waitForEventKind waits for an event of the given kind whose message contains all the words.
-func waitForEventKind(t *testing.T, kind string, words ...string) {
+func waitForEventKind(t *testing.T, kind model.EventKind, words ...string) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("a %s event contains %q", kind, words), func() (bool, string) {
 		for _, e := range events(t, "") {

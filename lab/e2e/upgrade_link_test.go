@@ -130,7 +130,7 @@ func withTwoStandbys(upgrade func(*recoveryRound)) func(*recoveryRound) {
 		upgrade(r)
 		r.calm()
 		r.checkStandbys()
-		r.logf("standbys that have linked their files: %d", countEvents(r.t, r.name, "upgrade.linked"))
+		r.logf("standbys that have linked their files: %d", countEvents(r.t, r.name, model.EventUpgradeLinked))
 		r.scale(instances)
 	}
 }

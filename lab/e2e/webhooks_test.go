@@ -119,7 +119,7 @@ func TestWebhooks(t *testing.T) {
 			id := fmt.Sprintf("%d-%d", e.Index, e.Seq)
 			_, old := before[id]
 			a, sent := alerts[id]
-			if want := !old && (e.Severity != model.SeverityInfo || e.Kind == "primary.steady"); sent != want {
+			if want := !old && (e.Severity != model.SeverityInfo || e.Kind == model.EventPrimarySteady); sent != want {
 				return false, fmt.Sprintf("%+v: sent = %t\n%s", e, sent, mustRun(t, "webhook", "list"))
 			}
 			failed = failed || a.Labels["alertname"] == "primary.failed" && a.Labels["severity"] == "critical" &&

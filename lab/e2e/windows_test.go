@@ -89,7 +89,7 @@ func TestRestartWaitsForWindow(t *testing.T) {
 	waitHealthy(t, "dusk", 1)
 	awaitPending()
 	waitForResult(t, dsn(t, "dusk"), "SELECT current_setting('shared_buffers')", "16MB")
-	if n := restartsOf(t, "dusk"); n != 0 || countEvents(t, "dusk", "rollout.started") != 0 {
+	if n := restartsOf(t, "dusk"); n != 0 || countEvents(t, "dusk", model.EventRolloutStarted) != 0 {
 		t.Fatalf("%d restarts outside the window", n)
 	}
 
@@ -98,7 +98,7 @@ func TestRestartWaitsForWindow(t *testing.T) {
 	waitForSetting(t, "dusk", "max_files_per_process", "900")
 	waitForEvent(t, "dusk", "rolling restart has finished")
 	waitForOperation(t, "dusk", model.OpRestart, model.OpSucceeded, "")
-	if n := countEvents(t, "dusk", "rollout.started"); n != 1 {
+	if n := countEvents(t, "dusk", model.EventRolloutStarted); n != 1 {
 		t.Errorf("%d rolling restarts, want one for both changes", n)
 	}
 	waitForWrites(t, w)
@@ -129,7 +129,7 @@ func checkStandbyFollowsRaisedLimit(t *testing.T, raised string) {
 	waitHealthy(t, "dusk", 1)
 }
 
-func countEvents(t *testing.T, cluster, kind string) int {
+func countEvents(t *testing.T, cluster string, kind model.EventKind) int {
 	return len(slices.DeleteFunc(events(t, cluster), func(e model.Event) bool { return e.Kind != kind }))
 }
 
@@ -185,7 +185,8 @@ func TestRolloutStopsAtFirstFailure(t *testing.T) {
 	eventually(t, "all rollouts have finished", func() (bool, string) {
 		order = ""
 		for _, e := range events(t, "") {
-			if step, ok := strings.CutPrefix(e.Kind, "rollout."); ok && e.Index > since && slices.Contains(names, e.Cluster) {
+			if step, ok := strings.CutPrefix(e.Kind.String(), "rollout."); ok && e.Index > since &&
+				slices.Contains(names, e.Cluster) {
 				order += step + " "
 			}
 		}

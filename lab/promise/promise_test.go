@@ -34,7 +34,7 @@ func newIncident() *incident {
 		i.Samples = append(i.Samples, s)
 	}
 
-	alarm := model.Event{At: second(18), Severity: model.SeverityError, Kind: "problem.began", Code: cause}
+	alarm := model.Event{At: second(18), Severity: model.SeverityError, Kind: model.EventProblemBegan, Code: cause}
 	i.Deliveries = []Delivery{{At: second(19), Event: alarm}}
 	i.Events = []model.Event{alarm, {At: second(42), Kind: model.EventOutageEnded, OutageMs: 28_100}}
 	return i

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/lab/harness"
+	"github.com/pgctl/pgctl/model"
 )
 
 // exhaustConnections uses up max_connections for longer than it takes to fail over from a hung primary.
@@ -99,7 +100,7 @@ func clearSyncStandbyNames(ctx context.Context, r *run) error {
 	}
 
 	r.logf("synchronous_standby_names was restored within %.1f s", time.Since(start).Seconds())
-	return r.waitForEvent(ctx, "settings.guarded", "synchronous_standby_names")
+	return r.waitForEvent(ctx, model.EventSettingsGuarded, "synchronous_standby_names")
 }
 
 // promoteManually promotes a standby with pg_ctl, bypassing pgctl.
@@ -111,7 +112,7 @@ func promoteManually(ctx context.Context, r *run) error {
 		return err
 	}
 
-	if err := errors.Join(r.waitForWrites(ctx), r.waitForEvent(ctx, "timeline.foreign", m.name)); err != nil {
+	if err := errors.Join(r.waitForWrites(ctx), r.waitForEvent(ctx, model.EventTimelineForeign, m.name)); err != nil {
 		return err
 	}
 	return r.WaitHealthy(ctx)

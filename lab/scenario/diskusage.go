@@ -78,13 +78,13 @@ func sortTooMuch(ctx context.Context, r *run) error {
 
 	for _, m := range r.before.members {
 		_, err := r.sql(ctx, m, largeSort)
-		if err := errors.Join(expectTerminated(err), r.waitForEvent(ctx, "query.stopped", m.name)); err != nil {
+		if err := errors.Join(expectTerminated(err), r.waitForEvent(ctx, model.EventQueryStopped, m.name)); err != nil {
 			return err
 		}
 	}
 	return errors.Join(
-		r.waitForEvent(ctx, "query.stopped", `role "app" in database "app"`),
-		r.waitForEvent(ctx, "query.stopped", "repeat(g::text, ?) from generate_series(?)"),
+		r.waitForEvent(ctx, model.EventQueryStopped, `role "app" in database "app"`),
+		r.waitForEvent(ctx, model.EventQueryStopped, "repeat(g::text, ?) from generate_series(?)"),
 		r.expectOnlyWarnings(ctx),
 	)
 }

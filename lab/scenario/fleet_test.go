@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
+	"github.com/pgctl/pgctl/model"
 )
 
 const (
@@ -281,7 +282,7 @@ func (o *overload) holdHundred() {
 	o.poll("an election in "+cluster, func(ctx context.Context) error {
 		events, err := o.api.Events(ctx, cluster, 0)
 		for _, e := range events.Events {
-			if e.Kind == "primary.failed" { // the API itself may be slow to answer
+			if e.Kind == model.EventPrimaryFailed { // the API itself may be slow to answer
 				o.Log("the stalled disk was noticed after", e.At.Sub(began).Round(100*time.Millisecond))
 				return nil
 			}

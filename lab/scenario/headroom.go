@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/lab/harness"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/control"
 )
 
@@ -102,7 +103,7 @@ func repeatGreedyQuery(ctx context.Context, r *run) error {
 			return err
 		}
 	}
-	return r.waitForEvent(ctx, "memory.exhausted", harness.GreedyQuery)
+	return r.waitForEvent(ctx, model.EventMemoryExhausted, harness.GreedyQuery)
 }
 
 // skipTransactionIDs stands for two billion transactions behind a forgotten slot. It leaves about 145,000 IDs.

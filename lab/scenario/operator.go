@@ -9,6 +9,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/lab/harness"
+	"github.com/pgctl/pgctl/model"
 )
 
 // createTablespace crashes all standbys by making them replay CREATE TABLESPACE for a directory that exists
@@ -27,7 +28,7 @@ func createTablespace(ctx context.Context, r *run) error {
 	if _, err := r.sql(ctx, r.before.primary, "create tablespace space location '"+dir+"'"); err != nil {
 		return err
 	}
-	err := errors.Join(r.waitForEvent(ctx, "tablespace.created", dir), r.waitForWrites(ctx), r.WaitHealthy(ctx))
+	err := errors.Join(r.waitForEvent(ctx, model.EventTablespaceCreated, dir), r.waitForWrites(ctx), r.WaitHealthy(ctx))
 	if err != nil {
 		return err
 	}
@@ -68,7 +69,7 @@ func reinitWithTablespace(ctx context.Context, r *run) error {
 	if _, err := r.api.RequestMaintenance(ctx, r.cluster, request); err != nil {
 		return err
 	}
-	err = errors.Join(r.waitForEvent(ctx, "instance.kept", dir+"/pgctl-"), r.WaitHealthy(ctx), hasTable(ctx),
+	err = errors.Join(r.waitForEvent(ctx, model.EventInstanceKept, dir+"/pgctl-"), r.WaitHealthy(ctx), hasTable(ctx),
 		r.exec(ctx, m.host, "sh", "-c", "ls "+dir+"/pgctl-*/PG_*/*/*"))
 	if err != nil {
 		return err
@@ -85,8 +86,8 @@ func pauseReplay(ctx context.Context, r *run) error {
 	if _, err := r.sql(ctx, m, "select pg_wal_replay_pause()"); err != nil {
 		return err
 	}
-	err := errors.Join(r.waitForEvent(ctx, "standby.impaired", "paused"),
-		r.waitForEvent(ctx, "standby.removed", m.name))
+	err := errors.Join(r.waitForEvent(ctx, model.EventStandbyImpaired, "paused"),
+		r.waitForEvent(ctx, model.EventStandbyRemoved, m.name))
 	if err != nil {
 		return err
 	}
@@ -115,7 +116,7 @@ func sendInvalidRequests(ctx context.Context, r *run) error {
 		if refusal == nil {
 			return fmt.Errorf("request succeeded, want refusal %q", reason)
 		}
-		if err := r.waitForEvent(ctx, "request.refused", reason); err != nil {
+		if err := r.waitForEvent(ctx, model.EventRequestRefused, reason); err != nil {
 			return err
 		}
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/lab/harness"
+	"github.com/pgctl/pgctl/model"
 )
 
 // throughPooler returns a scenario whose writer knows only the poolers. Its commits may wait for a pause.
@@ -137,7 +138,7 @@ func restartInPlace(ctx context.Context, r *run) error {
 	if _, err := r.api.RequestMaintenance(ctx, r.cluster, request); err != nil {
 		return err
 	}
-	return errors.Join(r.waitForEvent(ctx, "instance.restart", ""), r.WaitHealthy(ctx))
+	return errors.Join(r.waitForEvent(ctx, model.EventInstanceRestart, ""), r.WaitHealthy(ctx))
 }
 
 // killDaemonsInPause kills the daemons of the poolers while a switchover waits for their pause. systemd restarts them.
@@ -155,7 +156,7 @@ func killDaemonsInPause(ctx context.Context, r *run) error {
 		err = errors.Join(err, r.exec(ctx, m.host, "systemctl", "kill", "--signal=KILL", "--kill-who=main", "pgctl"))
 	}
 
-	return errors.Join(err, <-switched, r.waitForEvent(ctx, "primary.serving", ""), r.WaitHealthy(ctx))
+	return errors.Join(err, <-switched, r.waitForEvent(ctx, model.EventPrimaryServing, ""), r.WaitHealthy(ctx))
 }
 
 // retrySwitchover requests a switchover until it is accepted. It is refused while a daemon restarts.

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/pgctl/pgctl/lab/hosts"
+	"github.com/pgctl/pgctl/model"
 )
 
 // unlimitedReplayDelay lets standby queries block WAL replay indefinitely.
@@ -98,7 +99,7 @@ func expectReinitialization(ctx context.Context, r *run) error {
 	if slices.ContainsFunc(now.members, r.isVictim) {
 		return fmt.Errorf("%s was not reinitialized", r.victim.name)
 	}
-	return r.waitForEvent(ctx, "data.refused",
+	return r.waitForEvent(ctx, model.EventDataRefused,
 		r.victim.name+" cannot use the data directory of incarnation "+string(r.victim.incarnation))
 }
 

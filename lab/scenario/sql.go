@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/pgctl/pgctl/model"
 )
 
 const pgBinDir = "/usr/lib/postgresql/15/bin/" // on lab hosts
@@ -90,7 +91,7 @@ func (r *run) holdTransaction(ctx context.Context, m member, statements string) 
 }
 
 // waitForEvent waits for an event of the given kind that contains text and is newer than r.before.
-func (r *run) waitForEvent(ctx context.Context, kind, text string) error {
+func (r *run) waitForEvent(ctx context.Context, kind model.EventKind, text string) error {
 	return r.poll(ctx, fmt.Sprintf("a %s event containing %q", kind, text), func(ctx context.Context) error {
 		events, err := r.api.Events(ctx, r.cluster, r.before.detail.Index)
 		if err != nil {

@@ -79,7 +79,7 @@ func TestMajorUpgradeInSandbox(t *testing.T) {
 	}
 	events, err := l.api.Events(t.Context(), "bank", 0)
 	l.must(err)
-	if !slices.ContainsFunc(events.Events, func(e model.Event) bool { return e.Kind == "upgrade.linked" }) {
+	if !slices.ContainsFunc(events.Events, func(e model.Event) bool { return e.Kind == model.EventUpgradeLinked }) {
 		t.Errorf("no standby has linked its files: %+v", events.Events)
 	}
 	l.sql("bank", "update gold set bars = 44")

@@ -14,6 +14,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/lab/drivers"
 	"github.com/pgctl/pgctl/lab/harness"
+	"github.com/pgctl/pgctl/model"
 )
 
 const (
@@ -174,7 +175,7 @@ func namesMissingApplication(ctx context.Context, r *run) error {
 	}
 
 	err := errors.Join(harness.Sleep(ctx, savedAfter), losePrimary(ctx, r))
-	if err := errors.Join(err, r.waitForEvent(ctx, "clients.missing", `"mailer"`)); err != nil {
+	if err := errors.Join(err, r.waitForEvent(ctx, model.EventClientsMissing, `"mailer"`)); err != nil {
 		return err
 	}
 	clients, err := r.api.Clients(ctx, r.cluster)

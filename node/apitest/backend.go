@@ -76,12 +76,12 @@ func New(tb testing.TB) *Backend {
 			{Cluster: "shop", User: "app", Ciphertext: password},
 			{Cluster: "shop", User: pgconfig.ReplicationRole, Ciphertext: password},
 		}},
-		Events(model.Event{Cluster: "shop", Kind: "cluster.created", Message: "cluster created"}),
+		Events(model.Event{Cluster: "shop", Kind: model.EventClusterCreated, Message: "cluster created"}),
 	})...)
 
 	b.Commit(Events(
-		model.Event{Cluster: "shop", Instance: "shop-1", Epoch: 1, Kind: "primary.steady", Message: "is primary"},
-		model.Event{Severity: model.SeverityWarning, Host: "db3", Kind: "host.slow", Message: "disk is slow"}))
+		model.Event{Cluster: "shop", Instance: "shop-1", Epoch: 1, Kind: model.EventPrimarySteady, Message: "is primary"},
+		model.Event{Severity: model.SeverityWarning, Host: "db3", Kind: model.EventDiskStalled, Message: "disk is slow"}))
 	return b
 }
 

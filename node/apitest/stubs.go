@@ -139,7 +139,8 @@ func (c controller) ChangePrimary(_ context.Context, change node.LeaderChange) e
 	to, _ := c.Store.State().Instance(cmp.Or(change.To, change.Cluster+"-2"))
 	old, _ := c.Store.State().Leadership(change.Cluster)
 	event := model.Event{
-		Cluster: change.Cluster, Instance: to.Name, Epoch: old.Epoch + 1, Kind: "primary.steady", Message: "is primary",
+		Cluster: change.Cluster, Instance: to.Name, Epoch: old.Epoch + 1, Kind: model.EventPrimarySteady,
+		Message: "is primary",
 	}
 
 	c.SetLeadership(change.Cluster, func(l *model.Leadership) {
@@ -153,7 +154,7 @@ func (c controller) ChangePrimary(_ context.Context, change node.LeaderChange) e
 	return c.LostAnswer
 }
 
-// RequestMaintenance records an event. Only pause and resume take effect.
+// RequestMaintenance records an event that quotes the request. Only pause and resume take effect.
 func (c controller) RequestMaintenance(_ context.Context, r node.MaintenanceRequest) error {
 	c.SetLeadership(r.Cluster, func(l *model.Leadership) {
 		switch r.Action {
@@ -163,8 +164,8 @@ func (c controller) RequestMaintenance(_ context.Context, r node.MaintenanceRequ
 			l.Paused = false
 		}
 	}, Events(model.Event{
-		Cluster: r.Cluster, Instance: r.Instance, Kind: "request." + r.Action,
-		Message: fmt.Sprintf("rolling %v, pending %v, scheduled %v", r.Rolling, r.Pending, !r.At.IsZero()),
+		Cluster: r.Cluster, Instance: r.Instance, Kind: model.EventRestartRequested,
+		Message: fmt.Sprintf("%s: rolling %v, pending %v, scheduled %v", r.Action, r.Rolling, r.Pending, !r.At.IsZero()),
 	}))
 	return nil
 }

@@ -54,7 +54,7 @@ func (h *handlers) setCA(w http.ResponseWriter, r *http.Request, next api.CAKey)
 
 	if replaces {
 		commands = append(commands, raftstore.RevokeCertificate{Fingerprint: pki.ID(old.Certificate)},
-			raftstore.Eventf("", model.SeverityInfo, "key.rotated", "the intermediate CA is being replaced"))
+			raftstore.Eventf("", model.SeverityInfo, model.EventKeyRotated, "the intermediate CA is being replaced"))
 	}
 	server.SetAuditDetail(r.Context(), map[string]string{"fingerprint": pki.FingerprintPEM(certificate)})
 	return server.CommitChange(w, r, h.Store, "host CA stored; the servers now renew host certificates", commands...)

@@ -124,7 +124,7 @@ func unplacedReason(state *raftstore.State, c *model.Cluster) string {
 	}
 	filter := raftstore.EventFilter{Cluster: c.Name, AfterIndex: c.Revision, Limit: maxEvents}
 	for _, e := range slices.Backward(state.Events(filter)) {
-		if e.Kind == model.EventUnplaced {
+		if e.Kind == model.EventInstanceUnplaced {
 			return e.Message
 		}
 	}

@@ -38,7 +38,7 @@ func start(t *testing.T, w *apitest.Backend) func(ctx context.Context, path, acc
 	}
 }
 
-func addEvent(w *apitest.Backend, cluster, kind string) {
+func addEvent(w *apitest.Backend, cluster string, kind model.EventKind) {
 	w.Commit(apitest.Events(model.Event{Cluster: cluster, Kind: kind}))
 }
 
@@ -60,7 +60,7 @@ func TestFollow(t *testing.T) {
 			if err := json.Unmarshal(lines.Bytes(), &e); err != nil {
 				t.Fatalf("%v in %s", err, lines.Text())
 			}
-			return e.Kind
+			return e.Kind.String()
 		}
 		t.Fatal(lines.Err())
 		return ""
@@ -68,10 +68,10 @@ func TestFollow(t *testing.T) {
 	if a, b := next(), next(); a != "cluster.created" || b != "primary.steady" {
 		t.Fatalf("old events: %s, %s", a, b)
 	}
-	addEvent(w, "other", "not.ours")
-	addEvent(w, "shop", "one")
-	addEvent(w, "shop", "two")
-	if a, b := next(), next(); a != "one" || b != "two" {
+	addEvent(w, "other", model.EventDiskLow)
+	addEvent(w, "shop", model.EventDiskFull)
+	addEvent(w, "shop", model.EventDiskFreed)
+	if a, b := next(), next(); a != "disk.full" || b != "disk.freed" {
 		t.Fatalf("new events: %s, %s", a, b)
 	}
 }
@@ -85,7 +85,7 @@ func TestServerSentEvents(t *testing.T) {
 		t.Errorf("content type %s", got)
 	}
 	lines := bufio.NewScanner(response.Body)
-	for _, want := range []string{id, "event: primary.steady", "data: {", "", id, "event: host.slow"} {
+	for _, want := range []string{id, "event: primary.steady", "data: {", "", id, "event: disk.stalled"} {
 		if !lines.Scan() || !strings.HasPrefix(lines.Text(), want) {
 			t.Fatalf("%q, want %q", lines.Text(), want)
 		}

@@ -163,10 +163,14 @@ func (d *daemon) watchDisk(ctx context.Context, disk *diskTest, interval time.Du
 
 // diskEvent returns the event disk.stalled or disk.failed.
 func diskEvent(name string, fault model.DiskFault) model.Event {
+	kind := model.EventDiskFailed
+	if fault.State == model.DiskStalled {
+		kind = model.EventDiskStalled
+	}
 	return model.Event{
 		Severity: model.SeverityWarning,
 		Host:     name,
-		Kind:     "disk." + string(fault.State),
+		Kind:     kind,
 		Message:  fault.Describe(name) + ": " + fault.Reason(),
 	}
 }

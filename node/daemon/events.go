@@ -64,7 +64,7 @@ func (r eventRecorder) recordDeparture(host, retiredRaftDir string) {
 	r.record(model.Event{
 		Severity: model.SeverityInfo,
 		Host:     host,
-		Kind:     "server.left",
+		Kind:     model.EventServerLeft,
 		Message:  host + " left the Raft group and is now an agent; its former Raft data is kept in " + retiredRaftDir,
 	})
 }
@@ -80,7 +80,7 @@ func newPeerErrors(host string) *peerErrors {
 	return &peerErrors{host: host, queue: make(chan model.Event, 32)}
 }
 
-func (p *peerErrors) enqueue(kind, message string) {
+func (p *peerErrors) enqueue(kind model.EventKind, message string) {
 	select {
 	case p.queue <- model.Event{Severity: model.SeverityWarning, Host: p.host, Kind: kind, Message: message}:
 	default: // the error still appears in the log
@@ -91,7 +91,8 @@ func (p *peerErrors) enqueue(kind, message string) {
 func (p *peerErrors) connectionFailed(remote string, err error) error {
 	err = pki.Explain(err)
 	if e, ok := errors.AsType[*model.Error](err); ok {
-		p.enqueue("connection.refused", fmt.Sprintf("connection between %s and %s was refused: %v", remote, p.host, e))
+		p.enqueue(model.EventConnectionRefused,
+			fmt.Sprintf("connection between %s and %s was refused: %v", remote, p.host, e))
 	}
 	return err
 }
@@ -100,7 +101,7 @@ func (p *peerErrors) connectionFailed(remote string, err error) error {
 // reports the same failure with one.
 func (p *peerErrors) gossipFailed(e *model.Error) {
 	if !strings.Contains(e.Message, gossip.UnknownSender) {
-		p.enqueue("gossip.refused", e.Error())
+		p.enqueue(model.EventGossipRefused, e.Error())
 	}
 }
 

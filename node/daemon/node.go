@@ -114,7 +114,7 @@ func (o *instanceOpener) open(i model.Instance, cluster model.Cluster) (node.Ins
 			Cluster:  i.Cluster,
 			Instance: i.Name,
 			Host:     i.Host,
-			Kind:     "instance.refused",
+			Kind:     model.EventInstanceRefused,
 			Message:  err.Error(),
 		})
 	}

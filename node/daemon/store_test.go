@@ -36,7 +36,7 @@ func TestInputIndexIgnoresUnrelatedClusters(t *testing.T) {
 		return raftstore.PutCluster{Cluster: model.Cluster{Name: name, Team: "acme", Spec: spec}}
 	}
 	event := func(cluster string) raftstore.Command {
-		return raftstore.RecordEvents{Events: []model.Event{{Cluster: cluster, Kind: "any"}}}
+		return raftstore.RecordEvents{Events: []model.Event{{Cluster: cluster, Kind: model.EventDiskLow}}}
 	}
 	for _, c := range []struct {
 		command raftstore.Command

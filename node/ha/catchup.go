@@ -42,7 +42,7 @@ func planCatchUp(v View, recruits []*Member, best *Member) (Decision, bool) {
 	}
 	next, pair := clone(l), pairs[turn]
 	next.CatchUp = &pair
-	return commit(v, next, model.SeverityInfo, "recruit.behind", pair.Incarnation,
+	return commit(v, next, model.SeverityInfo, model.EventRecruitBehind, pair.Incarnation,
 		"%s is catching up from %s before it can be promoted",
 		v.nameOf(pair.Incarnation), v.nameOf(pair.From)), true
 }
@@ -96,7 +96,7 @@ func replaceInterim(v View, primary *Member, proven []model.Incarnation, waiting
 	case candidate < 0:
 		return abortPromotion(v, primary, "no promotable standby followed the interim primary")
 	}
-	return commit(v, nextElection(v.Leadership), model.SeverityInfo, "primary.interim_ended", proven[candidate],
+	return commit(v, nextElection(v.Leadership), model.SeverityInfo, model.EventPrimaryInterimEnded, proven[candidate],
 		"%s has caught up with interim primary %s; starting a new election",
 		v.nameOf(proven[candidate]), primary.Instance)
 }
@@ -134,7 +134,7 @@ func monitorCatchUp(v View, incarnations IncarnationSet) Decision {
 	}
 	next := clone(v.Leadership)
 	next.CatchUp.Abandoned = true
-	return commit(v, next, model.SeverityWarning, "recruit.stalled", c.Incarnation,
+	return commit(v, next, model.SeverityWarning, model.EventRecruitStalled, c.Incarnation,
 		"%s stopped receiving WAL from %s; catch-up abandoned",
 		v.nameOf(c.Incarnation), v.nameOf(c.From))
 }

@@ -51,7 +51,7 @@ func Decide(v View) Decision {
 	if l := v.Leadership; l.Phase != model.Unknown && highestEpoch(v) > l.Epoch {
 		next := clone(l)
 		next.Phase = model.Unknown
-		return commit(v, next, model.SeverityError, "store.behind", "",
+		return commit(v, next, model.SeverityError, model.EventStoreBehind, "",
 			"an instance reports epoch %d but the store is at epoch %d; the store has lost updates",
 			highestEpoch(v), l.Epoch)
 	}
@@ -116,7 +116,7 @@ func markLostIncarnations(v View) (Decision, bool) {
 	d := Decision{Next: &next}
 	for _, incarnation := range slices.Sorted(maps.Keys(gone)) {
 		d.Replace = append(d.Replace, incarnation)
-		d.Events = append(d.Events, event(v, model.SeverityWarning, "incarnation.lost", incarnation,
+		d.Events = append(d.Events, event(v, model.SeverityWarning, model.EventIncarnationLost, incarnation,
 			"%s has lost its data and no longer counts towards the quorum", v.nameOf(incarnation)))
 	}
 	return d, true
@@ -131,7 +131,7 @@ func decideBootstrapping(v View) Decision {
 			if m.Incarnation != l.Primary && m.Age <= ContactTimeout && m.Incarnation != "" && !m.Leaving {
 				next := NewLeadership(l.Cluster, l.Mode, m.Incarnation)
 				next.Epoch, next.Rule.Version, next.Paused = l.Epoch+1, nextVersion(&l), l.Paused
-				d := commit(v, next, model.SeverityWarning, "bootstrap.moved", m.Incarnation,
+				d := commit(v, next, model.SeverityWarning, model.EventBootstrapMoved, m.Incarnation,
 					"bootstrap host is unreachable; initializing the cluster on %s instead", m.Instance)
 				d.Replace = []model.Incarnation{l.Primary}
 				return d
@@ -148,7 +148,7 @@ func decideBootstrapping(v View) Decision {
 			Timeline: primary.Report.End.Timeline, Epoch: l.Epoch, Primary: l.Primary,
 			State: model.TimelineSteady, Reason: "cluster created",
 		}}
-		return commit(v, next, model.SeverityInfo, "cluster.created", l.Primary,
+		return commit(v, next, model.SeverityInfo, model.EventClusterCreated, l.Primary,
 			"cluster initialized on %s", primary.Instance)
 	}
 	return Decision{Waiting: fmt.Sprintf("%s is initializing the cluster: %s", primary.Instance, primary.Report.Detail)}
@@ -167,12 +167,12 @@ func decideUnknown(v View) Decision {
 		next := clone(l)
 		next.Phase, next.SteadyEpoch = model.Steady, l.Epoch
 		trustOnly(&next, l.Primary)
-		return commit(v, next, model.SeverityInfo, "primary.verified", l.Primary,
+		return commit(v, next, model.SeverityInfo, model.EventPrimaryVerified, l.Primary,
 			"standbys confirmed that %s is still the primary; the restored store is current", m.Instance)
 	}
 	for i := range v.Members {
 		if m := &v.Members[i]; provesNewerRule(&v, m) {
-			return commit(v, electionAfterRestore(v, m), model.SeverityInfo, "primary.verified", m.Incarnation,
+			return commit(v, electionAfterRestore(v, m), model.SeverityInfo, model.EventPrimaryVerified, m.Incarnation,
 				"standbys confirmed that %s is the primary in epoch %d, ahead of the restored store; resuming",
 				m.Instance, m.Report.HighestEpoch)
 		}
@@ -217,7 +217,8 @@ func highestEpoch(v View) model.Epoch {
 
 // commit returns a Decision that commits next, with one event that explains it.
 func commit(
-	v View, next model.Leadership, s model.Severity, kind string, subject model.Incarnation, format string, args ...any,
+	v View, next model.Leadership, s model.Severity, kind model.EventKind, subject model.Incarnation, format string,
+	args ...any,
 ) Decision {
 	e := event(v, s, kind, subject, format, args...)
 	e.Epoch = next.Epoch
@@ -227,7 +228,9 @@ func commit(
 	return Decision{Next: &next, Events: []model.Event{e}}
 }
 
-func event(v View, s model.Severity, kind string, subject model.Incarnation, format string, args ...any) model.Event {
+func event(
+	v View, s model.Severity, kind model.EventKind, subject model.Incarnation, format string, args ...any,
+) model.Event {
 	e := model.Event{
 		Severity: s, Cluster: v.Leadership.Cluster, Epoch: v.Leadership.Epoch, Kind: kind,
 		Message: fmt.Sprintf(format, args...),

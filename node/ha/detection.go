@@ -204,9 +204,6 @@ func canCommit(v *View, primary *Member) bool {
 	return progress && counting >= needed
 }
 
-// EventCommitsWait is the kind of the event emitted when a commit has waited for CommitWaitWarning.
-const EventCommitsWait = "commits.wait"
-
 // warnCommitWait reports a long commit wait: in d.Waiting while it lasts, and once as an event.
 func warnCommitWait(d *Decision, v View, primary *Member) {
 	waited := primary.Report.CommitWait
@@ -218,7 +215,7 @@ func warnCommitWait(d *Decision, v View, primary *Member) {
 		d.Waiting = text
 	}
 	if !v.CommitWaitWarned {
-		d.Events = append(d.Events, event(v, model.SeverityWarning, EventCommitsWait, primary.Incarnation, "%s", text))
+		d.Events = append(d.Events, event(v, model.SeverityWarning, model.EventCommitsWait, primary.Incarnation, "%s", text))
 	}
 }
 

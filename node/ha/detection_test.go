@@ -105,7 +105,7 @@ func TestCommitWaitWarnsOnce(t *testing.T) {
 		m.Observe(&v, time.Duration(second)*time.Second)
 		d := ha.Decide(v)
 		for _, e := range d.Events {
-			if e.Kind == ha.EventCommitsWait {
+			if e.Kind == model.EventCommitsWait {
 				warnings++
 			}
 		}

@@ -9,7 +9,6 @@ import (
 )
 
 const (
-	eventStandbyImpaired = "standby.impaired"
 	// impairmentQuietPeriod is how long a standby must be unimpaired before it can cause another warning.
 	// Replay lag may come and go with every batch job.
 	impairmentQuietPeriod = time.Minute
@@ -41,7 +40,7 @@ func warnImpairments(d *Decision, v *View, primary *Member) {
 		m := &v.Members[i]
 		reason := m.impairment(primary.Report.Version)
 		if reason != "" && m != primary && m.inContact() && !m.ImpairmentWarned {
-			d.Events = append(d.Events, event(*v, model.SeverityWarning, eventStandbyImpaired, m.Incarnation,
+			d.Events = append(d.Events, event(*v, model.SeverityWarning, model.EventStandbyImpaired, m.Incarnation,
 				"%s is a less preferred failover candidate: %s", m.Instance, reason))
 		}
 	}

@@ -23,15 +23,16 @@ func decideMaintenance(v View) Decision {
 		return Decision{Rejection: model.Errorf(model.CodeConflict, "automatic failover is already %s", state)}
 	case r.Pause != nil:
 		next.Paused = *r.Pause
-		if d = commit(v, next, model.SeverityInfo, "failover.resumed", "", "automatic failover resumed"); next.Paused {
-			d = commit(v, next, model.SeverityWarning, "failover.paused", "",
+		if d = commit(v, next, model.SeverityInfo, model.EventFailoverResumed,
+			"", "automatic failover resumed"); next.Paused {
+			d = commit(v, next, model.SeverityWarning, model.EventFailoverPaused, "",
 				"automatic failover is paused: a failed primary will not be replaced")
 		}
 	case r.Schedule.Task == "" && l.Scheduled == nil:
 		return Decision{Rejection: model.Errorf(model.CodeConflict, "nothing is scheduled")}
 	case r.Schedule.Task == "":
 		next.Scheduled = nil
-		d = commit(v, next, model.SeverityInfo, "schedule.cancelled", "",
+		d = commit(v, next, model.SeverityInfo, model.EventScheduleCancelled, "",
 			"cancelled the %s scheduled for %s", l.Scheduled.Task, l.Scheduled.At.UTC().Format(time.RFC3339))
 	case l.Scheduled != nil && l.Scheduled.Task != r.Schedule.Task: // the same task may be rescheduled
 		return Decision{Rejection: model.Errorf(model.CodeConflict,
@@ -44,7 +45,7 @@ func decideMaintenance(v View) Decision {
 		if l.Scheduled != nil {
 			text += " instead of " + l.Scheduled.At.UTC().Format(time.RFC3339)
 		}
-		d = commit(v, next, model.SeverityInfo, "schedule.set", "", "%s", text)
+		d = commit(v, next, model.SeverityInfo, model.EventScheduleSet, "", "%s", text)
 	}
 	d.Accepted = true
 	return d
@@ -85,7 +86,7 @@ func recordOpening(v View, primary *Member) (Decision, bool) {
 			parts = append(parts, fmt.Sprintf("%s %s", part.what, part.d.Round(10*time.Millisecond)))
 		}
 	}
-	return commit(v, next, model.SeverityInfo, "primary.serving", primary.Incarnation,
+	return commit(v, next, model.SeverityInfo, model.EventPrimaryServing, primary.Incarnation,
 		"%s has taken over in %s: %s", primary.Instance,
 		durations.Total().Round(10*time.Millisecond), strings.Join(parts, ", ")), true
 }

@@ -19,25 +19,25 @@ func changeMode(v View, primary *Member) (Decision, bool) {
 	case v.Spec.ReadFencing != l.ReadFencing:
 		next.ReadFencing = v.Spec.ReadFencing
 		if !next.ReadFencing {
-			return commit(v, next, model.SeverityInfo, "reads.unfenced", l.Primary, "read fencing disabled"), true
+			return commit(v, next, model.SeverityInfo, model.EventReadsUnfenced, l.Primary, "read fencing disabled"), true
 		}
-		return commit(v, next, model.SeverityInfo, "reads.fenced", l.Primary,
+		return commit(v, next, model.SeverityInfo, model.EventReadsFenced, l.Primary,
 			"read fencing enabled: %s serves only while it holds a lease", primary.Instance), true
 	case wanted == "" || wanted == l.Mode && l.NextMode == "":
 		return Decision{}, false
 	case wanted == l.Mode:
 		next.NextMode = ""
-		return commit(v, next, model.SeverityInfo, "mode.kept", l.Primary,
+		return commit(v, next, model.SeverityInfo, model.EventModeKept, l.Primary,
 			"mode change cancelled; staying in %s mode", l.Mode), true
 	case !primary.inContact() || !r.Primary || r.Epoch != l.Epoch || l.NextRule != nil || l.Rule.Acks > 0:
 		return Decision{}, false // the sync rule must be emptied first
 	case wanted == model.Quorum:
 		next.Mode, next.NextMode = model.Quorum, ""
-		return commit(v, next, model.SeverityInfo, "mode.changed", l.Primary,
+		return commit(v, next, model.SeverityInfo, model.EventModeChanged, l.Primary,
 			"switched to quorum mode; commits become synchronous once standbys join the sync rule"), true
 	case l.NextMode == "":
 		next.NextMode = model.Lease
-		return commit(v, next, model.SeverityInfo, "mode.requested", l.Primary,
+		return commit(v, next, model.SeverityInfo, model.EventModeRequested, l.Primary,
 			"switching to lease mode; %s must acquire a lease first", primary.Instance), true
 	case !r.Leased:
 		return Decision{Waiting: primary.Instance + " must acquire a lease before the mode can change"}, true
@@ -45,7 +45,7 @@ func changeMode(v View, primary *Member) (Decision, bool) {
 		return Decision{Waiting: primary.Instance + " holds a lease, but its guard is not armed"}, true
 	}
 	next.Mode, next.NextMode = model.Lease, ""
-	return commit(v, next, model.SeverityWarning, "mode.changed", l.Primary,
+	return commit(v, next, model.SeverityWarning, model.EventModeChanged, l.Primary,
 		"switched to lease mode; replication is asynchronous and %s holds the lease", primary.Instance), true
 }
 
@@ -99,7 +99,7 @@ func (v *View) spansDataCenters(primary *Member, r model.SyncRule) bool {
 // warnFallback adds an event if rule lacks the cross-data-center durability that the spec asks for.
 func warnFallback(d *Decision, v View, primary *Member, rule model.SyncRule) {
 	if v.Spec.CrossDataCenter && !v.spansDataCenters(primary, rule) && v.Leadership.Mode == model.Quorum {
-		d.Events = append(d.Events, event(v, model.SeverityError, "durability.fallback", primary.Incarnation,
+		d.Events = append(d.Events, event(v, model.SeverityError, model.EventDurabilityFallback, primary.Incarnation,
 			"no synchronous standby is left in another data center; losing the data center of %s would lose commits",
 			primary.Instance))
 	}

@@ -64,11 +64,11 @@ func promote(v View, best *Member, reason string) Decision {
 			r.Parent, r.Switch = best.Report.Parent.Timeline, best.Report.Parent.End
 		}
 	}
-	d := commit(v, next, model.SeverityInfo, "primary.elected", best.Incarnation,
+	d := commit(v, next, model.SeverityInfo, model.EventPrimaryElected, best.Incarnation,
 		"%s; promoting it to timeline %d", reason, number)
 	for i := range v.Members {
 		if m := &v.Members[i]; m != best && m.rolledBack() {
-			d.Events = append(d.Events, event(v, model.SeverityWarning, "promise.refused", m.Incarnation,
+			d.Events = append(d.Events, event(v, model.SeverityWarning, model.EventPromiseRefused, m.Incarnation,
 				"excluded from the election: %s", m.describeRollback()))
 		}
 	}
@@ -198,7 +198,7 @@ func abortPromotion(v View, primary *Member, reason string) Decision {
 			"check the PostgreSQL log on " + primary.Host +
 			"; " + dataLossHint
 	}
-	return commit(v, nextElection(v.Leadership), model.SeverityError, "promotion.failed", subject,
+	return commit(v, nextElection(v.Leadership), model.SeverityError, model.EventPromotionFailed, subject,
 		"promotion failed: %s", reason)
 }
 
@@ -299,7 +299,7 @@ func completePromotion(v View, primary *Member, p *Promotion) Decision {
 	if acks < v.Spec.Acks {
 		severity = model.SeverityWarning
 	}
-	d := commit(v, next, severity, "primary.steady", primary.Incarnation,
+	d := commit(v, next, severity, model.EventPrimarySteady, primary.Incarnation,
 		"%s is the primary on timeline %d; commits wait for %s",
 		primary.Instance, record.Timeline, v.formatRule(next.Rule))
 	warnFallback(&d, v, primary, next.Rule)

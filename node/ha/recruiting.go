@@ -23,7 +23,7 @@ func decideRecruiting(v View) Decision {
 	if reason := cancelFailoverReason(v); reason != "" {
 		next := clone(l)
 		next.Switchover = nil
-		return commit(v, next, model.SeverityError, "failover.cancelled", l.Switchover.To,
+		return commit(v, next, model.SeverityError, model.EventFailoverCancelled, l.Switchover.To,
 			"manual failover cancelled: %s %s", v.nameOf(l.Switchover.To), reason)
 	}
 	if resumable(v, old) {
@@ -195,7 +195,7 @@ func resume(v View, old *Member) Decision {
 		next.NextRule, next.Joint = nil, nil
 		next.Rule = again
 	}
-	return commit(v, next, model.SeverityWarning, "primary.resumed", old.Incarnation,
+	return commit(v, next, model.SeverityWarning, model.EventPrimaryResumed, old.Incarnation,
 		"%s is healthy and remains the primary", old.Instance)
 }
 
@@ -458,7 +458,7 @@ func switchoverBlocker(v View, primary, m *Member) string {
 func startRecruiting(v View, p *model.Switchover, reason string) Decision {
 	next := clone(v.Leadership)
 	next.Epoch, next.Phase, next.Primary, next.Switchover, next.DetectionTime = next.Epoch+1, model.Recruiting, "", p, 0
-	d := commit(v, next, model.SeverityInfo, "switchover.started", p.From, "%s", reason)
+	d := commit(v, next, model.SeverityInfo, model.EventSwitchoverStarted, p.From, "%s", reason)
 	d.Accepted = true
 	return d
 }
@@ -497,7 +497,7 @@ func manualFailover(v View) Decision {
 	}
 	next.Switchover = &model.Switchover{From: l.Rule.Primary, To: r.To, Released: true, Lossy: r.AllowDataLoss}
 	next.CatchUp = nil
-	d := commit(v, next, model.SeverityError, "failover.manual", r.To,
+	d := commit(v, next, model.SeverityError, model.EventFailoverManual, r.To,
 		"operator requested a failover to %s", to.Instance)
 	d.Accepted = true
 	return d

@@ -25,7 +25,7 @@ func reserveTimeline(v View) (d Decision, due bool) {
 	}
 	next := clone(v.Leadership)
 	next.ReservedTimeline = m.Report.End.Timeline
-	return commit(v, next, model.SeverityInfo, "timeline.reserved", m.Incarnation,
+	return commit(v, next, model.SeverityInfo, model.EventTimelineReserved, m.Incarnation,
 		"%s is on timeline %d, which pgctl did not create; no promotion will use that ID",
 		m.Instance, next.ReservedTimeline), true
 }

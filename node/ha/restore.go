@@ -14,7 +14,7 @@ const restoreGap = 100
 func failoverAfterRestore(v View, to *Member) Decision {
 	next := electionAfterRestore(v, to)
 	next.Switchover = &model.Switchover{To: to.Incarnation, Released: true, Lossy: true} // From is unknown
-	d := commit(v, next, model.SeverityError, "failover.manual", to.Incarnation,
+	d := commit(v, next, model.SeverityError, model.EventFailoverManual, to.Incarnation,
 		"operator requested a failover to %s", to.Instance)
 	d.Accepted = true
 	return d

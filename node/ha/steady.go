@@ -82,7 +82,7 @@ func openNewCluster(v View, complete bool, d Decision) Decision {
 	}
 	next := clone(v.Leadership)
 	next.Serving = true
-	return commit(v, next, model.SeverityInfo, "cluster.opened", v.Leadership.Primary,
+	return commit(v, next, model.SeverityInfo, model.EventClusterOpened, v.Leadership.Primary,
 		"opening %s to clients; commits wait for %s", v.nameOf(next.Primary), v.formatRule(next.Rule))
 }
 
@@ -117,7 +117,7 @@ func startFailover(v View, primary *Member, reason string) Decision {
 		}
 	}
 	next.DetectionTime += unaccounted(&v, next.DetectionTime)
-	return commit(v, next, model.SeverityError, "primary.failed", l.Primary, "%s; starting an election", reason)
+	return commit(v, next, model.SeverityError, model.EventPrimaryFailed, l.Primary, "%s; starting an election", reason)
 }
 
 // canRecruit reports whether the reachable members suffice for an election and, if not, what is missing.
@@ -204,7 +204,7 @@ func advanceRuleChange(v View, primary *Member, wanted []model.Incarnation, acks
 		next := clone(l)
 		next.Rule, next.NextRule, next.Joint = *next.NextRule, nil, nil
 		next.Rule.Lost = nil // the confirmation proved that the new rule's standbys have all earlier commits
-		d := commit(v, next, model.SeverityInfo, "rule.confirmed", l.Primary,
+		d := commit(v, next, model.SeverityInfo, model.EventRuleConfirmed, l.Primary,
 			"commits now wait for %s", v.formatRule(next.Rule))
 		warnRemovals(&d, v, l.Rule, next.Rule)
 		return d
@@ -229,7 +229,7 @@ func requestRule(v View, target model.SyncRule) Decision {
 	if target.Acks < l.EffectiveRule().Acks {
 		severity = model.SeverityWarning
 	}
-	d := commit(v, next, severity, "rule.requested", l.Primary,
+	d := commit(v, next, severity, model.EventRuleRequested, l.Primary,
 		"changing the sync rule: commits will wait for %s", v.formatRule(target))
 	if primary := v.member(l.Primary); primary != nil && v.spansDataCenters(primary, l.EffectiveRule()) {
 		warnFallback(&d, v, primary, target)
@@ -247,7 +247,7 @@ func warnRemovals(d *Decision, v View, before, after model.SyncRule) {
 		if m := v.member(incarnation); m != nil && m.Leaving {
 			severity = model.SeverityInfo
 		}
-		d.Events = append(d.Events, event(v, severity, "standby.removed", incarnation,
+		d.Events = append(d.Events, event(v, severity, model.EventStandbyRemoved, incarnation,
 			"%s is no longer a synchronous standby", v.nameOf(incarnation)))
 	}
 }

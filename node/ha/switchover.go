@@ -15,14 +15,14 @@ func decideSwitchover(v View, from *Member) Decision {
 	l, next := v.Leadership, clone(v.Leadership)
 	p, to := next.Switchover, v.member(l.Switchover.To)
 	ready := to != nil && to.inContact() && !v.lost(to) && to.Report.State == Running
-	elect := func(s model.Severity, kind string, subject model.Incarnation, format string, args ...any) Decision {
+	elect := func(s model.Severity, kind model.EventKind, subject model.Incarnation, format string, args ...any) Decision {
 		next.Epoch++
 		return commit(v, next, s, kind, subject, format, args...)
 	}
 	switch {
 	case from == nil || from.failed() || from.inContact() && from.Report.Failure != "":
 		next.Switchover = nil
-		return elect(model.SeverityError, "primary.failed", p.From,
+		return elect(model.SeverityError, model.EventPrimaryFailed, p.From,
 			"primary failed during the switchover; starting an election")
 	case from.Report.StoppedAt != nil && from.Report.StoppedAt.Epoch == l.Epoch:
 		p.StoppedAt = from.Report.StoppedAt.At
@@ -33,26 +33,26 @@ func decideSwitchover(v View, from *Member) Decision {
 			return Decision{Waiting: to.Instance + " is replaying the old primary's remaining WAL"}
 		}
 		p.Released = true
-		return elect(model.SeverityWarning, "primary.stopped", p.From,
+		return elect(model.SeverityWarning, model.EventPrimaryStopped, p.From,
 			"%s shut down at %s, which %s has not reached; starting an election",
 			from.Instance, p.StoppedAt, v.nameOf(p.To))
 	case !ready && v.PhaseAge < p.Timeout && slowTarget(&v, to):
 		return Decision{Waiting: to.Instance + " is slow to report"}
 	case !ready:
 		next.Switchover = nil
-		return elect(model.SeverityWarning, "switchover.failed", p.To,
+		return elect(model.SeverityWarning, model.EventSwitchoverFailed, p.To,
 			"switchover target %s is no longer available", v.nameOf(p.To))
 	case !p.Prepared && to.portBlocked():
 		next.Switchover = nil
-		return elect(model.SeverityWarning, "switchover.failed", p.To,
+		return elect(model.SeverityWarning, model.EventSwitchoverFailed, p.To,
 			"switchover to %s abandoned: %s", to.Instance, to.Report.PortError)
 	case v.PhaseAge >= p.Timeout:
 		p.Released = true
-		return elect(model.SeverityWarning, "primary.slow", p.From,
+		return elect(model.SeverityWarning, model.EventPrimarySlow, p.From,
 			"%s did not shut down within %s; starting an election", from.Instance, p.Timeout)
 	case !p.Prepared && (switchoverPrepared(&v, to) || v.PhaseAge >= PrepareTimeout):
 		p.Prepared = true
-		return commit(v, next, model.SeverityInfo, "switchover.prepared", p.To,
+		return commit(v, next, model.SeverityInfo, model.EventSwitchoverPrepared, p.To,
 			"%s is ready to take over; shutting down %s", to.Instance, from.Instance)
 	case !p.Prepared:
 		return Decision{Waiting: to.Instance + " is preparing to take over"}

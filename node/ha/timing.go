@@ -47,7 +47,7 @@ const (
 	// WALWaitTimeout is how long a standby that accepts no connections waits for WAL before it is detached.
 	// The primary may have removed that WAL.
 	WALWaitTimeout = 20 * time.Second
-	// CommitWaitWarning is the commit wait that triggers EventCommitsWait.
+	// CommitWaitWarning is the commit wait that triggers model.EventCommitsWait.
 	CommitWaitWarning = 5 * time.Second
 	// MinJoinDelay is how long a standby must stream before it joins the sync rule. The delay doubles with each
 	// removal within RemovalWindow, up to MaxJoinDelay. The first standbys of a new cluster have none.

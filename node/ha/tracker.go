@@ -213,10 +213,10 @@ func (p *memberTracker) observeProgress(r Report, now time.Duration) {
 // RecordDecision records the warnings, moves and sync rule removals in d, on which later decisions depend.
 func (t *ClusterTracker) RecordDecision(v View, d Decision) {
 	for _, e := range d.Events {
-		t.commitWaitWarned = t.commitWaitWarned || e.Kind == EventCommitsWait
+		t.commitWaitWarned = t.commitWaitWarned || e.Kind == model.EventCommitsWait
 		for i := range v.Members {
 			p := t.members[v.Members[i].Incarnation]
-			if p != nil && e.Kind == eventStandbyImpaired && e.Instance == v.Members[i].Instance {
+			if p != nil && e.Kind == model.EventStandbyImpaired && e.Instance == v.Members[i].Instance {
 				p.quietUntil = t.now + impairmentQuietPeriod
 			}
 		}

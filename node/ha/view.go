@@ -24,7 +24,7 @@ type View struct {
 	Crashes int `json:"crashes"`
 	// MovedForSpace is true if a primary with a full disk began a switchover within CrashWindow.
 	MovedForSpace bool `json:"movedForSpace,omitempty"`
-	// CommitWaitWarned is true if EventCommitsWait was emitted and commits have been waiting ever since.
+	// CommitWaitWarned is true if model.EventCommitsWait was emitted and commits have been waiting ever since.
 	CommitWaitWarned bool `json:"commitWaitWarned,omitempty"`
 	// CommitsBlockedFor is how long the primary has been out of contact, and no probes have shown that it can commit
 	// although a member was fit to probe it.

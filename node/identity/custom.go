@@ -261,7 +261,7 @@ func (t *customCert) warnOnce(i model.Instance, message string) {
 			Cluster:  i.Cluster,
 			Instance: i.Name,
 			Host:     i.Host,
-			Kind:     "certificate.custom",
+			Kind:     model.EventCertificateCustom,
 			Message:  message,
 		})
 	}

@@ -115,5 +115,7 @@ func (r *Renewer) warnExpiry(leaf *x509.Certificate, remaining time.Duration, ca
 		"other daemons accept an expired certificate, but standbys and clients that verify one cannot connect",
 		r.Identity.Name, verb, leaf.NotAfter.UTC().Format(time.DateTime), cause, r.Files.Cert)
 	r.Log.Warn(message)
-	r.RecordEvent(model.Event{Severity: severity, Host: r.Identity.Name, Kind: "certificate.expires", Message: message})
+	r.RecordEvent(model.Event{
+		Severity: severity, Host: r.Identity.Name, Kind: model.EventCertificateExpires, Message: message,
+	})
 }

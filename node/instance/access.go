@@ -52,7 +52,7 @@ func (k *accessKeeper) ensure(ctx context.Context, task node.Task, rotate bool) 
 
 	if previous != "" && slices.Contains(repaired, roles.WrongPassword) {
 		repaired = slices.DeleteFunc(repaired, func(problem string) bool { return problem == roles.WrongPassword })
-		k.eventf(model.SeverityInfo, "password.applied", "%s has set the current replication password", k.self.Name)
+		k.eventf(model.SeverityInfo, model.EventPasswordApplied, "%s has set the current replication password", k.self.Name)
 	}
 
 	l := &task.View.Leadership // the first primary of a cluster is expected to create the roles

@@ -114,11 +114,11 @@ func (a *archiver) hasBacklog(much int64) bool {
 // which causes a new backup.
 func (a *archiver) abandon(to archive.Destination) error {
 	h := &a.state.repository
-	kind := "archive.abandoned"
+	kind := model.EventArchiveAbandoned
 	what := "unarchived WAL"
 	if to == archive.ToCommand {
 		h = &a.state.command
-		kind = "archive-command.gap"
+		kind = model.EventArchiveCommandGap
 		what = "the WAL for the team's archive command"
 	}
 
@@ -188,8 +188,9 @@ func (a *archiver) prepareForPromotion(task node.Task) {
 	}
 	if task.Cluster.Spec.ArchiveCommand != "" { // pgctl cannot survey that archive
 		if oldest, _ := a.pg.WALRange(); err != nil || archived != 0 && archived < oldest {
-			a.eventf(model.SeverityError, "archive-command.gap", "%s cannot give the archive command all WAL from %s on, "+
-				"which the previous primary may not have archived; take a new backup with the team's tool", a.self.Name, archived)
+			a.eventf(model.SeverityError, model.EventArchiveCommandGap,
+				"%s cannot give the archive command all WAL from %s on, "+
+					"which the previous primary may not have archived; take a new backup with the team's tool", a.self.Name, archived)
 		}
 	}
 
@@ -212,16 +213,17 @@ func (a *archiver) Reconcile(context.Context, node.Task) error {
 	}
 
 	if repositoryChanged {
-		a.announce(&s.repository, "WAL archiving", "archive.failing", "archive.recovered")
+		a.announce(&s.repository, "WAL archiving", model.EventArchiveFailing, model.EventArchiveRecovered)
 	}
 	if commandChanged {
-		a.announce(&s.command, "the team's archive command", "archive-command.failing", "archive-command.recovered")
+		a.announce(&s.command, "the team's archive command", model.EventArchiveCommandFailing,
+			model.EventArchiveCommandRecovered)
 	}
 	return nil
 }
 
 // announce records an event of the kind failing or recovered.
-func (a *archiver) announce(h *archiveHealth, subject, failing, recovered string) {
+func (a *archiver) announce(h *archiveHealth, subject string, failing, recovered model.EventKind) {
 	if h.reported == "" {
 		a.eventf(model.SeverityInfo, recovered, "%s on %s has recovered", subject, a.self.Name)
 		return

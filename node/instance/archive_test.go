@@ -58,7 +58,7 @@ func TestArchivingRecoversOnlyByArchiving(t *testing.T) {
 		pg:          pg,
 		log:         slog.New(slog.DiscardHandler),
 		now:         func() time.Duration { return now },
-		recordEvent: func(e model.Event) { events = append(events, e.Kind) },
+		recordEvent: func(e model.Event) { events = append(events, e.Kind.String()) },
 	}}
 	sample := func(files int, lastError, want string) {
 		t.Helper()

@@ -163,8 +163,8 @@ func (j *backgroundJob) recordResult(ctx context.Context, err error) {
 	}
 	switch {
 	case err != nil && !wasFailing:
-		j.eventf(model.SeverityWarning, "reconciler.failed", "%s failed on %s: %v", j.spec.Name, j.self.Name, err)
+		j.eventf(model.SeverityWarning, model.EventReconcilerFailed, "%s failed on %s: %v", j.spec.Name, j.self.Name, err)
 	case err == nil && wasFailing:
-		j.eventf(model.SeverityInfo, "reconciler.recovered", "%s has recovered on %s", j.spec.Name, j.self.Name)
+		j.eventf(model.SeverityInfo, model.EventReconcilerRecovered, "%s has recovered on %s", j.spec.Name, j.self.Name)
 	}
 }

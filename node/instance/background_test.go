@@ -30,7 +30,7 @@ func runBackground(d time.Duration, list ...BackgroundReconciler) (events []stri
 	r := newBackgroundRunner(env{
 		self: model.Instance{Name: "shop-0"}, log: slog.New(slog.DiscardHandler),
 		now:         func() time.Duration { return time.Since(start) },
-		recordEvent: func(e model.Event) { events = append(events, e.Kind+": "+e.Message) },
+		recordEvent: func(e model.Event) { events = append(events, e.Kind.String()+": "+e.Message) },
 	}, list)
 	for time.Since(start) < d {
 		r.startDue(node.Task{})

@@ -78,10 +78,10 @@ func (s *bootstrapSteps) restore(ctx context.Context, cluster model.Cluster) err
 	}
 
 	if latest.Reached != "" && cluster.Status.Data.Origin.Live {
-		s.eventf(model.SeverityInfo, "backup.restored", "copied %s up to %s",
+		s.eventf(model.SeverityInfo, model.EventBackupRestored, "copied %s up to %s",
 			cluster.Status.Data.Origin.Clone.Cluster, latest.Reached)
 	} else if latest.Reached != "" {
-		s.eventf(model.SeverityInfo, "backup.restored", "restored backup %s of %s up to %s",
+		s.eventf(model.SeverityInfo, model.EventBackupRestored, "restored backup %s of %s up to %s",
 			latest.Backup, cluster.Status.Data.Origin.Clone.Cluster, latest.Reached)
 	}
 	s.reportCopy(ctx, latest, false)
@@ -164,13 +164,14 @@ func (s *bootstrapSteps) rebuild(ctx context.Context, task node.Task, from model
 	if err != nil {
 		if ctx.Err() == nil && !disk.IsShortage(err) { // a copy would not fit either
 			s.failedRebuilds++
-			s.eventf(model.SeverityWarning, "repair.failed", "failed to build %s from backup %s (attempt %d of %d): %.600s",
+			s.eventf(model.SeverityWarning, model.EventRepairFailed,
+				"failed to build %s from backup %s (attempt %d of %d): %.600s",
 				s.self.Name, from.Backup, s.failedRebuilds, maxRebuilds, model.Message(err))
 		}
 		return err
 	}
 
-	s.eventf(model.SeverityInfo, "repair.restored", "%s was built from backup %s, because the primary is damaged",
+	s.eventf(model.SeverityInfo, model.EventRepairRestored, "%s was built from backup %s, because the primary is damaged",
 		s.self.Name, cmp.Or(result.Backup, from.Backup))
 	s.reportCopy(ctx, result, false)
 	return s.register(ctx, task.View.Source.Timeline, task.Epoch)
@@ -195,7 +196,7 @@ func (s *bootstrapSteps) reportCopy(ctx context.Context, result backup.RestoreUp
 		if fromStandby {
 			source = " from a standby"
 		}
-		s.eventf(model.SeverityInfo, "instance.copied", "%s has fetched %s of %s%s, and had the rest already",
+		s.eventf(model.SeverityInfo, model.EventInstanceCopied, "%s has fetched %s of %s%s, and had the rest already",
 			s.self.Name, model.FormatBytes(result.Fetched), model.FormatBytes(result.Size), source)
 	}
 
@@ -214,7 +215,7 @@ func (s *bootstrapSteps) recordDamage(ctx context.Context, found model.Scrub, si
 	record.Hidden = found.Hidden
 	record.NoRoom = !s.pg.HasRoomForCopy(size)
 	if err := s.apply(ctx, record); err != nil {
-		s.eventf(model.SeverityError, model.EventDamaged, "%s is damaged: %s", s.self.Name, damage)
+		s.eventf(model.SeverityError, model.EventDataDamaged, "%s is damaged: %s", s.self.Name, damage)
 	}
 }
 

@@ -74,8 +74,8 @@ func (s *bootstrapSteps) adoptBuild(ctx context.Context, task *node.Task) (adopt
 	if err := s.pg.AdoptStandby(ctx); err != nil {
 		return true, err
 	}
-	s.eventf(model.SeverityInfo, "standby.restored", "%s was restored together with the primary, and needs no copy",
-		s.self.Name)
+	s.eventf(model.SeverityInfo, model.EventStandbyRestored,
+		"%s was restored together with the primary, and needs no copy", s.self.Name)
 	s.reportCopy(ctx, built, false)
 	return true, s.register(ctx, source.Timeline, task.Epoch)
 }

@@ -171,7 +171,7 @@ func (k *collationKeeper) recordFailure(err error) {
 		k.due = max(k.due, k.now()+cmp.Or(k.work.backoff, collationRetry))
 		k.work.backoff = min(2*cmp.Or(k.work.backoff, collationRetry), maxBackoff)
 		if text != k.work.failure {
-			k.eventf(model.SeverityWarning, "collation.failed", "%s will try again: %s", k.self.Name, text)
+			k.eventf(model.SeverityWarning, model.EventCollationFailed, "%s will try again: %s", k.self.Name, text)
 		}
 	}
 

@@ -266,7 +266,7 @@ func (p *indexPass) examine(ctx, lasting context.Context) error {
 	r := p.update(func(r *model.CollationReport) { r.Checked = true })
 	if result := cmp.Or(r.Indexes, "none"); result != p.work.announced {
 		p.work.announced = result
-		p.eventf(model.SeverityInfo, "collation.checked",
+		p.eventf(model.SeverityInfo, model.EventCollationChecked,
 			"%s has other collation versions (%s) and has checked its indexes; to rebuild if it becomes primary: %s",
 			p.self.Name, r.Libraries, result)
 	}
@@ -285,7 +285,7 @@ func (p *indexPass) repair(ctx context.Context) error {
 	rebuilt := len(p.work.rebuilt)
 	if r := p.current(); p.work.announced == "" {
 		p.work.announced = cmp.Or(r.Indexes, "none")
-		p.eventf(model.SeverityError, "data.collation",
+		p.eventf(model.SeverityError, model.EventDataCollation,
 			"primary %s has other collation versions (%s) than its indexes were built with; queries can miss rows "+
 				"until it has checked the affected indexes (%d) and rebuilt the wrong ones; known so far: %s",
 			p.self.Name, r.Libraries, len(p.work.indexes), p.work.announced)
@@ -358,7 +358,7 @@ func (p *indexPass) refresh(ctx context.Context) error {
 		return fmt.Errorf("failed to refresh the collation versions: %w", err)
 	}
 
-	p.eventf(model.SeverityInfo, "collation.refreshed",
+	p.eventf(model.SeverityInfo, model.EventCollationRefreshed,
 		"all indexes are right for the collations of %s (%s), whose versions are now recorded; rebuilt: %s",
 		p.self.Name, p.current().Libraries, cmp.Or(firstNames(p.work.rebuilt), "none"))
 	p.comparedAt = 0

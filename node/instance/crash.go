@@ -54,7 +54,8 @@ func (r *crashReporter) beforeStart(task *node.Task) {
 	defer r.mu.Unlock()
 	r.quietUntil = r.now() + crashEventInterval
 	r.events.Go(func() {
-		r.eventf(model.SeverityWarning, "instance.crashed", "PostgreSQL of %s exited unexpectedly and restarts: %.300s",
+		r.eventf(model.SeverityWarning, model.EventInstanceCrashed,
+			"PostgreSQL of %s exited unexpectedly and restarts: %.300s",
 			r.self.Name, cmp.Or(untrusted.Line(reason), "its log gives no reason"))
 	})
 }

@@ -16,7 +16,7 @@ func TestCrashIsRecorded(t *testing.T) {
 	b := newFixture(t)
 	crashes := make(chan string, 8)
 	b.deps.RecordEvent = func(e model.Event) {
-		if e.Kind == "instance.crashed" {
+		if e.Kind == model.EventInstanceCrashed {
 			crashes <- e.Message
 		}
 	}

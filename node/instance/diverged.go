@@ -49,7 +49,7 @@ func (w *divergedWAL) noteRetired(ctx context.Context, source *ha.Source) {
 }
 
 func (w *divergedWAL) report(ctx context.Context, d *model.DivergedWAL, err error) {
-	const kind = "wal.diverged"
+	kind := model.EventWALDiverged
 	if d != nil {
 		w.consumers.afterDivergence(ctx, w.cluster.get().Status.Data.LogicalSlots, d)
 	}

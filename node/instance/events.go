@@ -11,7 +11,7 @@ import (
 )
 
 // eventf records an event about the instance.
-func (e env) eventf(severity model.Severity, kind, format string, args ...any) {
+func (e env) eventf(severity model.Severity, kind model.EventKind, format string, args ...any) {
 	e.recordEvent(model.Event{
 		Severity: severity,
 		Cluster:  e.self.Cluster,
@@ -29,8 +29,8 @@ type errorReporter struct {
 }
 
 // report records err as a warning unless it repeats the previous one.
-func (r *errorReporter) report(kind string, err error) {
-	if text := kind + err.Error(); text != r.last {
+func (r *errorReporter) report(kind model.EventKind, err error) {
+	if text := kind.String() + err.Error(); text != r.last {
 		r.last = text
 		r.eventf(model.SeverityWarning, kind, "%v", err)
 	}
@@ -67,7 +67,7 @@ func (r *repairReporter) Reconcile(context.Context, node.Task) error {
 		if now := r.now(); repair != r.last || now-r.lastAt > repairReportInterval {
 			r.last = repair
 			r.lastAt = now
-			r.eventf(model.SeverityWarning, "settings.guarded", "%s", repair)
+			r.eventf(model.SeverityWarning, model.EventSettingsGuarded, "%s", repair)
 		}
 	}
 	return nil

@@ -151,7 +151,7 @@ func (s *followingSteps) open(ctx context.Context, r route, task *node.Task) (*s
 	}
 
 	if created && r.isSource {
-		s.eventf(model.SeverityInfo, "source.changed", "created replication slot %s on %s", r.slot, link.Address)
+		s.eventf(model.SeverityInfo, model.EventSourceChanged, "created replication slot %s on %s", r.slot, link.Address)
 	}
 	return link, nil
 }
@@ -200,7 +200,7 @@ func (s *followingSteps) prepare(ctx context.Context, r route, task *node.Task) 
 	if created, err := r.login.EnsureRole(ctx, link.Address); err != nil {
 		s.log.Info("failed to check pgctl's role on the source", "error", err)
 	} else if created {
-		s.eventf(model.SeverityInfo, "source.changed", "created role %s on %s", config.AgentRole, link.Address)
+		s.eventf(model.SeverityInfo, model.EventSourceChanged, "created role %s on %s", config.AgentRole, link.Address)
 	}
 	return link.Address, nil
 }

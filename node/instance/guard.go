@@ -134,7 +134,7 @@ func (g *leaseGuard) disarm() error {
 		return err
 	}
 	if slot.Armed && slot.Killed > 0 {
-		g.eventf(model.SeverityError, "guard.killed",
+		g.eventf(model.SeverityError, model.EventGuardKilled,
 			"the guard killed %s (%d processes): its lease expired and the daemon had not stopped it",
 			g.self.Name, slot.Killed)
 	}

@@ -55,7 +55,7 @@ func (b *fixture) runGuard() {
 func TestGuardEnforcesLease(t *testing.T) {
 	b := newGuardedFixture(t, config.GuardAuto)
 	var events []string
-	b.deps.RecordEvent = func(e model.Event) { events = append(events, e.Kind+" "+e.Message) }
+	b.deps.RecordEvent = func(e model.Event) { events = append(events, e.Kind.String()+" "+e.Message) }
 	s := b.start(false)
 	deadlines := b.deps.Guard.deadlines
 	state := func() *ha.GuardState { return s.Observe(b.ctx).Guard }

@@ -39,8 +39,8 @@ type headroomMonitor struct {
 	first    sync.Once         // observation
 
 	// Used only by Reconcile.
-	announced   map[string]bool          // by kind of event: its condition has lasted since it was recorded
-	announcedAt map[string]time.Duration // by kind of event
+	announced   map[model.EventKind]bool // its condition has lasted since it was recorded
+	announcedAt map[model.EventKind]time.Duration
 
 	mu         sync.Mutex
 	previous   model.Shortages // as measured
@@ -78,8 +78,8 @@ func newHeadroomMonitor(c *components, activity *activityTracker) *headroomMonit
 		cluster:     c.cluster,
 		config:      c.config,
 		activity:    activity,
-		announced:   map[string]bool{},
-		announcedAt: map[string]time.Duration{},
+		announced:   map[model.EventKind]bool{},
+		announcedAt: map[model.EventKind]time.Duration{},
 		oomKills:    [2]int64{kills, kills},
 	}
 	m.runner = newBackgroundRunner(c.env, []BackgroundReconciler{{
@@ -176,7 +176,7 @@ func (m *headroomMonitor) examineExit() bool {
 	}
 	m.shortages.OOMKill = fmt.Sprintf("%.200s", text) // it travels in heartbeats
 	m.events.Go(func() {                              // the restart must not wait for the store
-		m.eventf(model.SeverityError, "memory.exhausted", "%s ran out of memory and restarts: %s", m.self.Name, text)
+		m.eventf(model.SeverityError, model.EventMemoryExhausted, "%s ran out of memory and restarts: %s", m.self.Name, text)
 	})
 	return true
 }
@@ -269,20 +269,23 @@ func smooth(previous, current model.Shortages) model.Shortages {
 func (m *headroomMonitor) announce(s model.Shortages) {
 	const advice = "; pgctl status %s has the remedy"
 	for _, e := range []struct {
-		kind     string
+		kind     model.EventKind
 		holds    bool
 		severity model.Severity
 		what     string
 		detail   fmt.Stringer
 	}{
-		{"connections.exhausted", s.Connections.Exhausted(), model.SeverityError, "refuses new clients", s.Connections},
 		{
-			"connections.low", s.Connections.Low() && !s.Connections.Exhausted(), model.SeverityWarning,
+			model.EventConnectionsExhausted, s.Connections.Exhausted(), model.SeverityError,
+			"refuses new clients", s.Connections,
+		},
+		{
+			model.EventConnectionsLow, s.Connections.Low() && !s.Connections.Exhausted(), model.SeverityWarning,
 			"has few connections left", s.Connections,
 		},
-		{"wraparound.reached", s.IDs.Exhausted(), model.SeverityError, "refuses writes", s.IDs},
-		{"wraparound.near", s.IDs.Low() && !s.IDs.Exhausted(), model.SeverityWarning, "will refuse writes", s.IDs},
-		{"memory.low", s.Memory.Low(), model.SeverityWarning, "is short of memory", s.Memory},
+		{model.EventWraparoundReached, s.IDs.Exhausted(), model.SeverityError, "refuses writes", s.IDs},
+		{model.EventWraparoundNear, s.IDs.Low() && !s.IDs.Exhausted(), model.SeverityWarning, "will refuse writes", s.IDs},
+		{model.EventMemoryLow, s.Memory.Low(), model.SeverityWarning, "is short of memory", s.Memory},
 	} {
 		last, ever := m.announcedAt[e.kind]
 		switch {

@@ -76,7 +76,7 @@ func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(stri
 		}
 
 		if _, err := keepReplacedWAL(cluster, other, local); err != nil {
-			e.eventf(model.SeverityError, "archive.gap", "%v", err)
+			e.eventf(model.SeverityError, model.EventArchiveGap, "%v", err)
 		}
 		tablespaces, err := other.SetTablespacesAside(ctx)
 		if err != nil { // the new incarnation then keeps its own beside them
@@ -90,7 +90,7 @@ func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(stri
 			return err
 		}
 
-		e.eventf(model.SeverityWarning, "instance.kept",
+		e.eventf(model.SeverityWarning, model.EventInstanceKept,
 			"a previous data directory of %s is kept in %s", e.self.Name, describeRetired(other, retired, tablespaces))
 	}
 	return nil

@@ -55,7 +55,7 @@ func (s *primarySteps) detachFromSource(ctx context.Context, task *node.Task) er
 	}
 
 	if err := s.adopt(ctx, &task.Cluster); err != nil {
-		s.eventf(model.SeverityWarning, "standby.detached", "check cron.job and the publications named %s*: %.500s",
+		s.eventf(model.SeverityWarning, model.EventStandbyDetached, "check cron.job and the publications named %s*: %.500s",
 			model.LinkPrefix, untrusted.Line(err.Error()))
 	}
 
@@ -78,7 +78,7 @@ func (s *primarySteps) detachFromSource(ctx context.Context, task *node.Task) er
 	}
 
 	for _, d := range disabled {
-		s.eventf(model.SeverityWarning, "standby.detached",
+		s.eventf(model.SeverityWarning, model.EventStandbyDetached,
 			"disabled the source's subscription %q; to take it over, run in database %q: %s",
 			d.Name, d.Database, untrusted.Line(d.TakeOver))
 	}

@@ -65,7 +65,8 @@ func (s *bootstrapSteps) link(ctx context.Context, task *node.Task) (done bool, 
 		return true, err
 	}
 	s.linkRefused = true
-	s.eventf(severity, "upgrade.copying", "%s is copied in full after the upgrade: %.600s", s.self.Name, jobReason(err))
+	s.eventf(severity, model.EventUpgradeCopying,
+		"%s is copied in full after the upgrade: %.600s", s.self.Name, jobReason(err))
 	return false, nil
 }
 
@@ -93,7 +94,7 @@ func (s *bootstrapSteps) linkOwnFiles(ctx context.Context, task *node.Task, plan
 		return err
 	}
 
-	s.eventf(model.SeverityInfo, "upgrade.linked", "%s has linked %s of its own files and fetched %s; a rollback "+
+	s.eventf(model.SeverityInfo, model.EventUpgradeLinked, "%s has linked %s of its own files and fetched %s; a rollback "+
 		"starts from %s", s.self.Name, model.FormatBytes(result.Size-result.Fetched), model.FormatBytes(result.Fetched),
 		model.ReplacedDirs(plan.Keepers))
 	return nil

@@ -38,7 +38,7 @@ func (o *outbox) fill() {
 		o.filled()
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		o.eventf(model.SeverityError, "archive.gap",
+		o.eventf(model.SeverityError, model.EventArchiveGap,
 			"failed to keep the WAL that %s has not archived; the archive may get a gap: %v", o.self.Name, err)
 	}
 }

@@ -88,7 +88,7 @@ func (r *permanentSlots) apply(
 			failed(name, cause)
 			kept = append(kept, name)
 		} else if observed.Primary {
-			r.eventf(model.SeverityInfo, "spec.applied", "slot %s dropped", name)
+			r.eventf(model.SeverityInfo, model.EventSpecApplied, "slot %s dropped", name)
 		}
 	}
 
@@ -112,10 +112,10 @@ func (r *permanentSlots) apply(
 		case cause != nil:
 			failed(name, cause)
 		case created && observed.Primary && wasKnown && !declared[name].Logical():
-			r.eventf(model.SeverityWarning, "slot.recreated",
+			r.eventf(model.SeverityWarning, model.EventSlotRecreated,
 				"slot %s was lost and has been created again on %s; its consumer may miss changes", name, r.self.Name)
 		case created && observed.Primary:
-			r.eventf(model.SeverityInfo, "spec.applied", "slot %s created", name)
+			r.eventf(model.SeverityInfo, model.EventSpecApplied, "slot %s created", name)
 		}
 	}
 

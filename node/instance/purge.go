@@ -62,7 +62,7 @@ func (j *Janitor) removePurged(ctx context.Context, _ service.Key) (time.Duratio
 			failed = errors.Join(failed, fmt.Errorf("remove %s: %w", dir, err))
 			continue
 		}
-		j.eventf(model.SeverityInfo, "data.removed", local, "removed %s%s: %s", what, local.Cluster, dir)
+		j.eventf(model.SeverityInfo, model.EventDataRemoved, local, "removed %s%s: %s", what, local.Cluster, dir)
 	}
 	return time.Minute, failed
 }

@@ -177,7 +177,7 @@ func (r *specReconciler) Reconcile(ctx context.Context, task node.Task) error {
 	rejected, err := r.config.apply(ctx)
 	r.pass.update(func(s *settingsStatus) { s.recordWrite(task.Cluster.Revision, rejected, err) })
 	if err != nil {
-		r.errs.report("instance.configuration", err)
+		r.errs.report(model.EventInstanceConfiguration, err)
 		return err
 	}
 
@@ -186,7 +186,7 @@ func (r *specReconciler) Reconcile(ctx context.Context, task node.Task) error {
 		return err
 	}
 	if rejected != nil {
-		r.errs.report("instance.configuration", rejected)
+		r.errs.report(model.EventInstanceConfiguration, rejected)
 		return rejected
 	}
 

@@ -90,7 +90,7 @@ func (r *roleReconciler) reconcile(ctx context.Context, task node.Task, spec rol
 		version = roles.Version{}
 	}
 	if err != nil {
-		r.errs.report("spec.failed", err)
+		r.errs.report(model.EventSpecFailed, err)
 		r.state.locked(func(st *protocolState) { st.settings.appliedRevision = 0 })
 		return err
 	}
@@ -166,9 +166,9 @@ func (r *roleReconciler) apply(
 
 	for _, change := range changes {
 		if reverting {
-			r.eventf(model.SeverityWarning, "spec.restored", "reverted a change made with SQL: %s", change)
+			r.eventf(model.SeverityWarning, model.EventSpecRestored, "reverted a change made with SQL: %s", change)
 		} else {
-			r.eventf(model.SeverityInfo, "spec.applied", "%s", change)
+			r.eventf(model.SeverityInfo, model.EventSpecApplied, "%s", change)
 		}
 	}
 	return len(changes) > 0, err

@@ -58,7 +58,7 @@ func TestChangesMadeWithSQLAreReverted(t *testing.T) {
 	var events sync.Map
 	clock := b.deps.Clock
 	b.deps.Clock = func() time.Duration { return clock() + time.Duration(skipped.Load()) }
-	b.deps.RecordEvent = func(e model.Event) { events.Store(e.Kind+": "+e.Message, true) }
+	b.deps.RecordEvent = func(e model.Event) { events.Store(e.Kind.String()+": "+e.Message, true) }
 	b.deps.Passwords = func(context.Context, string) (map[string]string, error) {
 		return map[string]string{config.ReplicationRole: "secret", "postgres": "super", "clerk": "pencil"}, nil
 	}

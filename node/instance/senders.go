@@ -48,7 +48,7 @@ func (m *senderMonitor) terminateImpostors(ctx context.Context, senders []contro
 // reportImpostor records an event for the last impostor terminated since the previous call.
 func (m *senderMonitor) reportImpostor(context.Context, node.Task) error {
 	if sender := m.impostor.Swap(nil); sender != nil {
-		m.eventf(model.SeverityWarning, "sender.terminated",
+		m.eventf(model.SeverityWarning, model.EventSenderTerminated,
 			"terminated a WAL sender using a member's application_name %s (client %q, role %s)",
 			sender.Name, sender.Address, sender.Role)
 	}
@@ -62,7 +62,7 @@ func (m *senderMonitor) reserveForMembers(ctx context.Context, _ node.Task) erro
 	}
 	terminated, err := m.pg.EnsureSenderCapacity(ctx, reservedSenders)
 	if terminated > 0 {
-		m.eventf(model.SeverityWarning, "sender.terminated",
+		m.eventf(model.SeverityWarning, model.EventSenderTerminated,
 			"terminated the %d newest WAL senders to leave room for cluster members; raise max_wal_senders", terminated)
 	}
 	return err

@@ -35,7 +35,7 @@ func terminateSessions(ctx context.Context, pg *control.Instance) error {
 func unblockReplay(ctx context.Context, e env) error {
 	terminated, err := e.pg.UnblockReplay(ctx)
 	if terminated > 0 {
-		e.eventf(model.SeverityWarning, "replay.unblocked", "terminated %d sessions blocking WAL replay", terminated)
+		e.eventf(model.SeverityWarning, model.EventReplayUnblocked, "terminated %d sessions blocking WAL replay", terminated)
 	}
 	return err
 }

@@ -99,7 +99,7 @@ func TestImpostorSenderIsTerminated(t *testing.T) {
 	b.deps.RecordEvent = func(e model.Event) {
 		mu.Lock()
 		defer mu.Unlock()
-		reported = append(reported, e.Kind+" "+e.Message)
+		reported = append(reported, e.Kind.String()+" "+e.Message)
 	}
 	s := b.start(false)
 	name := strings.ToUpper(model.Incarnation("bbbbbbbb").MemberName(1)) // PostgreSQL ignores case here

@@ -194,7 +194,8 @@ func (a *settingsAuditor) reportDeviations(ctx context.Context) error {
 	}
 	text := strings.Join(deviations, "; ")
 	if text != "" && text != a.reportedDeviations {
-		a.eventf(model.SeverityWarning, "settings.guarded", "reverting changes to settings managed by pgctl: %s", text)
+		a.eventf(model.SeverityWarning, model.EventSettingsGuarded,
+			"reverting changes to settings managed by pgctl: %s", text)
 	}
 	a.reportedDeviations = text
 	return nil

@@ -154,7 +154,8 @@ func (w *sourceWatcher) sweepSlot(ctx context.Context, login source.Login, a mod
 
 	dropped, err := link.DropSlot(ctx, slot)
 	if dropped {
-		w.eventf(model.SeverityInfo, "source.changed", "dropped replication slot %s on %s, which is a standby now", slot, a)
+		w.eventf(model.SeverityInfo, model.EventSourceChanged,
+			"dropped replication slot %s on %s, which is a standby now", slot, a)
 	}
 	return err
 }

@@ -297,8 +297,8 @@ func (k *spaceKeeper) stopWriters(ctx context.Context, b disk.Budget) {
 
 	k.quietFrom = 0
 	if len(k.strikes) == 0 {
-		k.eventf(model.SeverityWarning, "disk.writers", "terminating sessions that still write to the full disk of %s",
-			k.self.Name)
+		k.eventf(model.SeverityWarning, model.EventDiskWriters,
+			"terminating sessions that still write to the full disk of %s", k.self.Name)
 	}
 
 	nearlyExhausted := !b.HasRoomForSegments(1) || b.Owed > 0 && !b.HasRoomForSegments(3)
@@ -308,7 +308,7 @@ func (k *spaceKeeper) stopWriters(ctx context.Context, b disk.Budget) {
 		barred := k.state().wanted.BarredRoles
 		if nearlyExhausted && k.strikes[role] >= strikesToBar && config.CanBar(role) && !slices.Contains(barred, role) {
 			k.update(func(s *spaceState) { s.wanted.BarredRoles = append(slices.Clone(barred), role) })
-			k.eventf(model.SeverityError, "disk.barred",
+			k.eventf(model.SeverityError, model.EventDiskBarred,
 				"role %q keeps writing to the full disk of %s, and cannot log in until there is room", role, k.self.Name)
 		}
 	}
@@ -336,7 +336,7 @@ func (k *spaceKeeper) stopScans(ctx context.Context, b disk.Budget) {
 	k.quietFrom = end
 	if count > 0 && !k.scansEnded {
 		k.scansEnded = true
-		k.eventf(model.SeverityWarning, "disk.writers",
+		k.eventf(model.SeverityWarning, model.EventDiskWriters,
 			"terminating running queries on %s: reads or vacuum write WAL to its full disk", k.self.Name)
 	}
 }
@@ -352,11 +352,11 @@ func (k *spaceKeeper) announce(s spaceState, primary bool) {
 	case !k.announced:
 		clear(k.strikes)
 		k.scansEnded = false
-		k.eventf(model.SeverityInfo, "disk.freed", "the disk of %s has room again", k.self.Name)
+		k.eventf(model.SeverityInfo, model.EventDiskFreed, "the disk of %s has room again", k.self.Name)
 	case primary:
-		k.eventf(model.SeverityError, "disk.full", "%s refuses writes: %s", k.self.Name, s.shortage)
+		k.eventf(model.SeverityError, model.EventDiskFull, "%s refuses writes: %s", k.self.Name, s.shortage)
 	default:
-		k.eventf(model.SeverityWarning, "disk.full", "%s may soon stop replicating: %s", k.self.Name, s.shortage)
+		k.eventf(model.SeverityWarning, model.EventDiskFull, "%s may soon stop replicating: %s", k.self.Name, s.shortage)
 	}
 }
 

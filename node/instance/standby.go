@@ -147,7 +147,7 @@ func (s *standbySteps) follow(ctx context.Context, task node.Task) error {
 func (s *standbySteps) resumeReplay(ctx context.Context) error {
 	resumed, err := s.pg.ResumeReplay(ctx)
 	if resumed {
-		s.eventf(model.SeverityWarning, "replay.resumed",
+		s.eventf(model.SeverityWarning, model.EventReplayResumed,
 			"resumed the paused WAL replay of %s, because the cluster cannot accept writes without it", s.self.Name)
 	}
 	return err

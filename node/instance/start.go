@@ -81,7 +81,7 @@ func (s *startSteps) createMissingTablespace(ctx context.Context) {
 	case err != nil:
 		s.log.Warn("failed to create tablespace directory", "error", err)
 	case dir != "":
-		s.eventf(model.SeverityWarning, "tablespace.created",
+		s.eventf(model.SeverityWarning, model.EventTablespaceCreated,
 			"created missing tablespace directory %s on %s; check that it is on the intended disk", dir, s.self.Host)
 	}
 }

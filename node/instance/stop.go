@@ -25,7 +25,7 @@ type stopSteps struct {
 func (s *stopSteps) stop(ctx context.Context, task node.Task) error {
 	observed := &task.View.Postgres
 	if observed.StartedExternally && !s.pg.OnOtherPort() {
-		s.eventf(model.SeverityWarning, "instance.stray",
+		s.eventf(model.SeverityWarning, model.EventInstanceStray,
 			"PostgreSQL of %s was started outside pgctl; restarting it under pgctl's control", s.self.Name)
 	}
 	if corrected := task.View.CorrectedLocal(); corrected != task.View.Local {
@@ -47,7 +47,7 @@ func (s *stopSteps) stop(ctx context.Context, task node.Task) error {
 
 	record, _ := task.View.Leadership.Record(observed.Timeline)
 	if observed.Primary && observed.Timeline > 1 && record.Primary != s.self.Incarnation {
-		defer s.eventf(model.SeverityWarning, "timeline.foreign",
+		defer s.eventf(model.SeverityWarning, model.EventTimelineForeign,
 			"stopped %s: it was a primary on timeline %d, which pgctl did not allocate to it (promoted manually?)",
 			s.self.Name, observed.Timeline)
 	}

@@ -16,7 +16,7 @@ import (
 func TestExternalStartIsDetected(t *testing.T) {
 	b := newFixture(t)
 	var reported []string
-	b.deps.RecordEvent = func(e model.Event) { reported = append(reported, e.Kind) }
+	b.deps.RecordEvent = func(e model.Event) { reported = append(reported, e.Kind.String()) }
 	s := b.start(false)
 	if o := s.Observe(b.ctx); o.StartedExternally {
 		t.Fatal("PostgreSQL started by pgctl is reported as started externally")

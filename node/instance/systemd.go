@@ -97,7 +97,7 @@ func (r *resourceReconciler) Reconcile(ctx context.Context, _ node.Task) error {
 	}
 
 	if err := systemd.SetLimits(ctx, r.instance, desired); err != nil && model.CodeOf(err) != model.CodeNotFound {
-		r.errs.report("instance.resources", err)
+		r.errs.report(model.EventInstanceResources, err)
 		return nil
 	}
 	r.applied = &desired

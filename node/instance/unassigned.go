@@ -55,7 +55,7 @@ func (j *Janitor) stopUnassignedOnce(ctx context.Context, reported map[string]st
 		if !isRunning(dir) {
 			if err := j.keepWAL(local); err != nil && reported[dir] != err.Error() {
 				reported[dir] = err.Error()
-				j.eventf(model.SeverityError, "archive.gap", local, "%v", err)
+				j.eventf(model.SeverityError, model.EventArchiveGap, local, "%v", err)
 			}
 			continue
 		}
@@ -70,7 +70,7 @@ func (j *Janitor) stopUnassignedOnce(ctx context.Context, reported map[string]st
 			j.stopIncarnation(ctx, dir, local)
 		case reported[dir] != reason:
 			reported[dir] = reason
-			j.eventf(model.SeverityError, "instance.unassigned", local,
+			j.eventf(model.SeverityError, model.EventInstanceUnassigned, local,
 				"%s (incarnation %s) is not assigned to this host but is left running: %s",
 				local.Instance, local.Incarnation, reason)
 		}
@@ -115,7 +115,7 @@ func (j *Janitor) stopIncarnation(ctx context.Context, dir string, local ha.Loca
 		return
 	}
 
-	j.eventf(model.SeverityWarning, "instance.stopped", local,
+	j.eventf(model.SeverityWarning, model.EventInstanceStopped, local,
 		"stopped %s (incarnation %s), which is no longer assigned to this host; its data is kept in %s",
 		local.Instance, local.Incarnation, dir)
 }
@@ -141,7 +141,7 @@ func (j *Janitor) keepWAL(local ha.Local) error {
 	return err
 }
 
-func (j *Janitor) eventf(severity model.Severity, kind string, local ha.Local, format string, args ...any) {
+func (j *Janitor) eventf(severity model.Severity, kind model.EventKind, local ha.Local, format string, args ...any) {
 	j.Deps.RecordEvent(model.Event{
 		Severity: severity,
 		Cluster:  local.Cluster,

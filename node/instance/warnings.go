@@ -47,7 +47,7 @@ func (m *riskMonitor) check(ctx context.Context, synchronous bool, now time.Dura
 		if fullIn, warn := m.disk.update(free, now); warn && m.growing {
 			m.disk.warned = false
 		} else if warn {
-			m.eventf(model.SeverityWarning, "disk.filling",
+			m.eventf(model.SeverityWarning, model.EventDiskFilling,
 				"the disk of %s has %s free and will be full in %s at the current rate; "+
 					"%s, but never delete WAL files manually",
 				m.self.Name, model.FormatBytes(int64(free)), formatForecast(fullIn), remedy)
@@ -58,7 +58,7 @@ func (m *riskMonitor) check(ctx context.Context, synchronous bool, now time.Dura
 		m.unreportedCancels += n
 	}
 	if m.unreportedCancels > 0 && now >= m.nextCancelReport {
-		m.eventf(model.SeverityWarning, "commits.cancelled",
+		m.eventf(model.SeverityWarning, model.EventCommitsCancelled,
 			"commits cancelled while waiting for synchronous standbys: %d; "+
 				"they succeeded with a warning, and a failover at that time may have lost them", m.unreportedCancels)
 		m.unreportedCancels = 0
@@ -72,7 +72,7 @@ func (m *riskMonitor) check(ctx context.Context, synchronous bool, now time.Dura
 	if text := strings.Join(settings, "; "); err == nil && text != m.reportedUnprotected {
 		m.reportedUnprotected = text
 		if text != "" {
-			m.eventf(model.SeverityWarning, "commits.unprotected",
+			m.eventf(model.SeverityWarning, model.EventCommitsUnprotected,
 				"a failover can lose commits made with %.1000s; set synchronous_commit=on unless intended", text)
 		}
 	}

@@ -46,7 +46,7 @@ func TestCancelledCommitsAreCounted(t *testing.T) {
 	b := newFixture(t)
 	var reported []string
 	b.deps.RecordEvent = func(e model.Event) {
-		if e.Kind == "commits.cancelled" {
+		if e.Kind == model.EventCommitsCancelled {
 			reported = append(reported, e.Message)
 		}
 	}

@@ -115,7 +115,7 @@ func (g *Group) add(ctx context.Context, c voters.Change) error {
 		}
 	}
 
-	return g.recordEvent(ctx, "server.joined", c.Host, c.Host+" joined the Raft group: "+c.Reason)
+	return g.recordEvent(ctx, model.EventServerJoined, c.Host, c.Host+" joined the Raft group: "+c.Reason)
 }
 
 // remove removes a server from the Raft group. If its daemon is running, it notices and restarts as an agent.
@@ -143,10 +143,10 @@ func (g *Group) remove(ctx context.Context, c voters.Change) error {
 		}
 	}
 
-	return g.recordEvent(ctx, "server.removed", c.Host, c.Host+" was removed from the Raft group: "+c.Reason)
+	return g.recordEvent(ctx, model.EventServerRemoved, c.Host, c.Host+" was removed from the Raft group: "+c.Reason)
 }
 
-func (g *Group) recordEvent(ctx context.Context, kind, host, message string) error {
+func (g *Group) recordEvent(ctx context.Context, kind model.EventKind, host, message string) error {
 	event := model.Event{Severity: model.SeverityInfo, Host: host, Kind: kind, Message: message}
 	_, err := g.Store.Apply(ctx, raftstore.RecordEvents{Events: []model.Event{event}})
 	return err

@@ -173,7 +173,7 @@ func (r *Registrar) pools(ctx context.Context) []string {
 	} else if reason := err.Error(); reason != r.lastPoolError {
 		r.lastPoolError = reason
 		r.RecordEvent(model.Event{
-			Severity: model.SeverityError, Host: r.Config.Name, Kind: "pool.missing",
+			Severity: model.SeverityError, Host: r.Config.Name, Kind: model.EventPoolMissing,
 			Message: "storage pool is unavailable: " + reason,
 		})
 	}

@@ -107,7 +107,7 @@ func (h handlers) cancel(w http.ResponseWriter, r *http.Request) error {
 	// It comes first, because the other commands may end the operation in their own words.
 	ending := []raftstore.Command{
 		raftstore.CancelOperation{ID: op.ID, Reason: "canceled by " + caller},
-		raftstore.Eventf(op.Cluster, model.SeverityInfo, "operation.canceled", "%s was canceled by %s", op, caller),
+		raftstore.Eventf(op.Cluster, model.SeverityInfo, model.EventOperationCanceled, "%s was canceled by %s", op, caller),
 	}
 	index, err := server.Commit(r.Context(), h.store, append(ending, commands...)...)
 	if err != nil {

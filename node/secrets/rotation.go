@@ -202,7 +202,8 @@ func (r *Rotator) commit(ctx context.Context, s step, now time.Time) (err error)
 
 	commands := []raftstore.Command{raftstore.PutSecrets{Secrets: []model.Secret{s.row}, IfUnchanged: true}}
 	if s.message != "" {
-		commands = append(commands, raftstore.Eventf(s.row.Cluster, model.SeverityInfo, "password.rotated", "%s", s.message))
+		commands = append(commands, raftstore.Eventf(s.row.Cluster, model.SeverityInfo, model.EventPasswordRotated,
+			"%s", s.message))
 	}
 	_, err = r.Store.Apply(ctx, commands...)
 	return err

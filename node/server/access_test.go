@@ -120,8 +120,8 @@ func TestTeams(t *testing.T) {
 		{"theirs-viewer", "GET", "/v1/status", "", 200, `"clusters":[]`},
 		{"theirs-viewer", "GET", "/v1/hosts", "", 200, `"name":"db1"`},
 		{"theirs-viewer", "GET", "/v1/events?cluster=shop", "", 404, "no cluster"},
-		{"theirs-viewer", "GET", "/v1/events", "", 200, `"kind":"host.slow"`},
-		{"theirs-viewer", "GET", "/v1/events?after=1", "", 200, `"kind":"host.slow"`},
+		{"theirs-viewer", "GET", "/v1/events", "", 200, `"kind":"disk.stalled"`},
+		{"theirs-viewer", "GET", "/v1/events?after=1", "", 200, `"kind":"disk.stalled"`},
 		{"theirs-viewer", "GET", "/v1/rebalance", "", 200, ""},
 		{"theirs-viewer", "GET", "/v1/clusters/shpo", "", 404, "pgctl list"},
 		{"theirs-operator", "PUT", "/v1/clusters/shop", `{"name":"shop","team":"acme"` + spec, 403, "of team ecom"},
@@ -162,8 +162,8 @@ func TestTeamsDoNotSeeEventsOfGitSources(t *testing.T) {
 	store := b.Store
 	addToken(t, store, model.Viewer, "team", "acme", time.Hour)
 	addToken(t, store, model.Viewer, "all", "", time.Hour)
-	b.Commit(apitest.Events(model.Event{Owner: "ecom", Kind: "sync.failed", Message: "merger"}))
-	b.Commit(apitest.Events(model.Event{Kind: "controller.failing", Message: "git-sync (merger) keeps failing"}))
+	b.Commit(apitest.Events(model.Event{Owner: "ecom", Kind: model.EventSyncFailed, Message: "merger"}))
+	b.Commit(apitest.Events(model.Event{Kind: model.EventControllerFailing, Message: "git-sync (merger) keeps failing"}))
 	for who, sees := range map[string]bool{"team": false, "all": true} {
 		w := apitest.DoWithAuth(server.New(b.Options()), "Bearer "+who, "GET", "/v1/events", "")
 		if w.Code != 200 || strings.Contains(w.Body.String(), "merger") != sees {
@@ -371,7 +371,7 @@ func TestRevocationEndsStreams(t *testing.T) {
 	if w := apitest.Do(server.New(b.Options()), "DELETE", "/v1/tokens/eve", ""); w.Code != http.StatusOK {
 		t.Fatal(w.Body)
 	}
-	b.Commit(apitest.Events(model.Event{Cluster: "shop", Kind: "test", Message: "too late"}))
+	b.Commit(apitest.Events(model.Event{Cluster: "shop", Kind: model.EventDiskLow, Message: "too late"}))
 	if text, _ := io.ReadAll(response.Body); strings.Contains(string(text), "too late") {
 		t.Errorf("the stream had: %s", text)
 	}

@@ -307,7 +307,7 @@ func (info *requestInfo) rejectionEvents(err error) []model.Event {
 		return nil
 	}
 	return []model.Event{{
-		Severity: model.SeverityInfo, Cluster: info.entry.Cluster, Kind: "request.refused",
+		Severity: model.SeverityInfo, Cluster: info.entry.Cluster, Kind: model.EventRequestRefused,
 		Message: truncate(info.operation + " requested by " + info.caller.Name + " was refused: " + err.Error()),
 	}}
 }

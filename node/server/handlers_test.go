@@ -54,7 +54,7 @@ func TestResponses(t *testing.T) {
 		{"servers", "GET", "/v1/servers", "", 200, `"role":"leader"`},
 		{"recover", "POST", "/v1/servers/db1/recover", `{"lost": []}`, 422, `recovery is not needed`},
 		{"recover another one", "POST", "/v1/servers/db2/recover", `{"lost": ["db1"]}`, 422, `request reached db1`},
-		{"events", "GET", "/v1/events", "", 200, `"kind":"host.slow"`},
+		{"events", "GET", "/v1/events", "", 200, `"kind":"disk.stalled"`},
 		{"events after", "GET", "/v1/events?after=99", "", 200, `"events":[]`},
 		{"events of unknown name", "GET", "/v1/events?cluster=shp", "", 404, `did you mean shop?`},
 		{"events limit", "GET", "/v1/events?limit=x", "", 400, `"field":"limit"`},

@@ -4,7 +4,6 @@ import (
 	"context"
 	"iter"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -85,7 +84,7 @@ func (v View) seesEvent(e *model.Event) bool {
 	if e.Cluster != "" || e.Owner != model.NoTeam {
 		return MayAccess(v.caller, string(e.Owner))
 	}
-	return !strings.HasPrefix(e.Kind, "controller.") // they may name a git source or a cluster's directory
+	return e.Kind.Subject() != "controller" // they may name a git source or a cluster's directory
 }
 
 // NotFound returns the error for an unknown cluster. It suggests a similar name that the caller may see.

@@ -231,7 +231,7 @@ func (l *loop) dispatch(ctx context.Context, wg *sync.WaitGroup) {
 			e := l.reconcile(ctx, key)
 			l.queue.Done(key) // first, because recording blocks while there is no Raft leader
 			<-slots
-			if e.Kind != "" {
+			if !e.Kind.IsZero() {
 				e.Cluster = key.Cluster
 				e.Instance = key.Instance
 				e.Host = l.Host
@@ -278,7 +278,9 @@ func (l *loop) reconcile(ctx context.Context, key Key) (e model.Event) {
 		l.count(l.Name, 1, 0, 0)
 		if s.failing {
 			l.count(l.Name, 0, 0, -1)
-			e = model.Event{Severity: model.SeverityInfo, Kind: "controller.recovered", Message: subject + " works again"}
+			e = model.Event{
+				Severity: model.SeverityInfo, Kind: model.EventControllerRecovered, Message: subject + " works again",
+			}
 		}
 		s.failures = 0
 		s.failing = false
@@ -294,7 +296,7 @@ func (l *loop) reconcile(ctx context.Context, key Key) (e model.Event) {
 			s.failing = true
 			l.count(l.Name, 0, 0, 1)
 			e = model.Event{
-				Severity: model.SeverityWarning, Kind: "controller.failing",
+				Severity: model.SeverityWarning, Kind: model.EventControllerFailing,
 				Message: fmt.Sprintf("%s keeps failing, and will be retried: %.1000v", subject, err),
 			}
 		}

@@ -40,7 +40,7 @@ func startBench(t *testing.T, c Controller) *bench {
 	b.runtime = &Runtime{Store: b, Log: discard, RecordEvent: func(e model.Event) {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		b.events = append(b.events, e.Cluster+" "+e.Kind)
+		b.events = append(b.events, e.Cluster+" "+e.Kind.String())
 	}}
 	began := time.Now()
 	reconcile := c.Reconcile

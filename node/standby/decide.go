@@ -54,7 +54,7 @@ func Decide(v View) ha.Decision {
 		next := v.Leadership
 		next.Serving = true
 		next.SystemID = leader.Report.SystemID
-		return v.commit(next, model.SeverityInfo, "standby.serving", leader,
+		return v.commit(next, model.SeverityInfo, model.EventStandbyServing, leader,
 			"%s has copied %s and serves reads", leader.Instance, v.Source)
 	case v.Source.Streams() && leader.Report.Upstream != leaderName(leader.Instance):
 		return ha.Decision{} // its own data may turn out to be useless, so it is no source for others
@@ -189,7 +189,7 @@ func (v *View) replaceLeader(leader *ha.Member, reason string) ha.Decision {
 func (v *View) copyAgain(leader *ha.Member, reason string) ha.Decision {
 	next := v.Leadership
 	next.Serving = false
-	d := v.commit(next, model.SeverityWarning, "standby.copying", leader, "copying %s again: %s", v.Source, reason)
+	d := v.commit(next, model.SeverityWarning, model.EventStandbyCopying, leader, "copying %s again: %s", v.Source, reason)
 	d.Replace = []model.Incarnation{leader.Incarnation}
 	return d
 }
@@ -199,7 +199,7 @@ func (v *View) lead(m *ha.Member, severity model.Severity, reason string) ha.Dec
 	next.Epoch++
 	next.Primary = m.Incarnation
 	next.Rule = model.SyncRule{Primary: m.Incarnation, Version: next.Rule.Version + 1}
-	return v.commit(next, severity, "standby.leader", m, "%s; %s is the standby leader now", reason, m.Instance)
+	return v.commit(next, severity, model.EventStandbyLeader, m, "%s; %s is the standby leader now", reason, m.Instance)
 }
 
 // decideRequest handles a switchover, which moves the standby leader, and refuses a failover.
@@ -268,12 +268,12 @@ func (v *View) promote(leader *ha.Member) ha.Decision {
 		State:    model.TimelineSteady,
 		Reason:   "inherited from the source of the standby cluster",
 	}}
-	return v.commit(next, model.SeverityInfo, "standby.promoting", leader,
+	return v.commit(next, model.SeverityInfo, model.EventStandbyPromoting, leader,
 		"%s has stopped following the source at %s; electing a primary", leader.Instance, p.Position)
 }
 
 func (v *View) commit(
-	next model.Leadership, severity model.Severity, kind string, m *ha.Member, format string, args ...any,
+	next model.Leadership, severity model.Severity, kind model.EventKind, m *ha.Member, format string, args ...any,
 ) ha.Decision {
 	return ha.Decision{Next: &next, Events: []model.Event{{
 		Severity: severity,

@@ -41,7 +41,7 @@ func TestProgressBeginsWithTheWait(t *testing.T) {
 	b := apitest.New(t)
 	w, progress := newWaiter(t, b)
 	err := w.Until(t.Context(), "", 0, func(context.Context) (bool, string, error) {
-		b.Commit(apitest.Events(model.Event{Host: "db1", Kind: "host.back", Message: "db1 is back"}))
+		b.Commit(apitest.Events(model.Event{Host: "db1", Kind: model.EventHostUndrained, Message: "db1 is back"}))
 		return strings.Contains(progress(), "db1 is back"), "waiting", nil
 	})
 	if err != nil || strings.Contains(progress(), "cluster created") {

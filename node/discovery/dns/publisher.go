@@ -253,7 +253,7 @@ func (p *publication) report(cluster, name string, err error) {
 	if !p.reported[key] {
 		p.reported[key] = true
 		p.RecordEvent(model.Event{
-			Severity: model.SeverityError, Cluster: cluster, Kind: "dns.update.failed",
+			Severity: model.SeverityError, Cluster: cluster, Kind: model.EventDNSUpdateFailed,
 			Message: fmt.Sprintf("DNS update of %s on %s failed: %v; will retry", name, p.server.Address, err),
 		})
 	}
@@ -272,7 +272,7 @@ func (p *publication) reportRecovery() {
 
 	clear(p.reported)
 	p.RecordEvent(model.Event{
-		Severity: model.SeverityInfo, Kind: "dns.update.recovered",
+		Severity: model.SeverityInfo, Kind: model.EventDNSUpdateRecovered,
 		Message: "all DNS names on " + p.server.Address + " are up to date",
 	})
 }

@@ -140,10 +140,10 @@ func (a *Allocator) assign(ctx context.Context, key service.Key) (time.Duration,
 
 		next[n].Host = host
 		if host == "" {
-			events = append(events, event(v, model.SeverityInfo, "vip.unassigned",
+			events = append(events, event(v, model.SeverityInfo, model.EventVIPUnassigned,
 				"virtual IP %s is unassigned: no host in %s provides the %s", ip.Address, ip.Subnet, ip.Service))
 		} else {
-			events = append(events, event(v, model.SeverityInfo, "vip.assigned",
+			events = append(events, event(v, model.SeverityInfo, model.EventVIPAssigned,
 				"virtual IP %s of the %s was assigned to %s", ip.Address, ip.Service, host))
 		}
 	}
@@ -152,7 +152,7 @@ func (a *Allocator) assign(ctx context.Context, key service.Key) (time.Duration,
 	return service.Aligned(assignInterval), err
 }
 
-func event(v *view, severity model.Severity, kind, format string, args ...any) model.Event {
+func event(v *view, severity model.Severity, kind model.EventKind, format string, args ...any) model.Event {
 	return model.Event{Severity: severity, Cluster: v.cluster.Name, Kind: kind, Message: fmt.Sprintf(format, args...)}
 }
 
@@ -189,7 +189,7 @@ func (a *Allocator) allocate(ctx context.Context, key service.Key) (time.Duratio
 		if v.keeps(ip) {
 			next = append(next, ip)
 		} else {
-			events = append(events, event(v, model.SeverityInfo, "vip.released",
+			events = append(events, event(v, model.SeverityInfo, model.EventVIPReleased,
 				"virtual IP %s of the %s was released", ip.Address, ip.Service))
 		}
 	}
@@ -211,17 +211,18 @@ func (a *Allocator) allocate(ctx context.Context, key service.Key) (time.Duratio
 		}
 
 		next = append(next, model.VirtualIP{Service: s.service, Address: address, Subnet: s.subnet})
-		events = append(events, event(v, model.SeverityInfo, "vip.allocated",
+		events = append(events, event(v, model.SeverityInfo, model.EventVIPAllocated,
 			"virtual IP %s was allocated for the %s", address, s.service))
 		if old := v.reserved(s, reservations); old != "" && old != address {
-			events = append(events, event(v, model.SeverityWarning, "vip.changed",
+			events = append(events, event(v, model.SeverityWarning, model.EventVIPChanged,
 				"the %s has virtual IP %s instead of %s, which is in use or in no pool", s.service, address, old))
 		}
 	}
 
 	problem := strings.Join(problems, "; ")
 	if problem != "" && problem != v.cluster.Status.VirtualIPError {
-		events = append(events, event(v, model.SeverityWarning, "vip.missing", "a virtual IP is missing: %s", problem))
+		events = append(events, event(v, model.SeverityWarning, model.EventVIPMissing,
+			"a virtual IP is missing: %s", problem))
 	}
 	return again, a.commit(ctx, v, next, problem, events)
 }

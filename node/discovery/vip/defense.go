@@ -166,12 +166,12 @@ func (h *Holder) review(found rivals) (events []model.Event) {
 		if owner, ok := found[c.addr]; ok && t.contested >= conflictAfter {
 			rival := fmt.Sprintf("the machine with MAC address %s also answers for", owner)
 			own.Conflict = rival + " " + c.Address
-			events = h.appendEvent(events, c, model.SeverityWarning, "vip.conflict", rival+" it; announced it again")
+			events = h.appendEvent(events, c, model.SeverityWarning, model.EventVIPConflict, rival+" it; announced it again")
 		}
 		if t.failure != nil && own.Missing != model.ServicePrimary {
 			own.Missing = c.Service
 			own.Error = t.failure.Error()
-			events = h.appendEvent(events, c, model.SeverityError, "vip.failed", "cannot add the address: "+own.Error)
+			events = h.appendEvent(events, c, model.SeverityError, model.EventVIPFailed, "cannot add the address: "+own.Error)
 		}
 		faults[c.cluster] = own
 	}
@@ -181,13 +181,13 @@ func (h *Holder) review(found rivals) (events []model.Event) {
 
 // appendEvent appends an event about c, unless there was one of its kind recently.
 func (h *Holder) appendEvent(
-	events []model.Event, c claim, severity model.Severity, kind, problem string,
+	events []model.Event, c claim, severity model.Severity, kind model.EventKind, problem string,
 ) []model.Event {
-	if at, ok := h.reported[kind+c.Address]; ok && clock.SinceBoot()-at <= conflictEventInterval {
+	if at, ok := h.reported[kind.String()+c.Address]; ok && clock.SinceBoot()-at <= conflictEventInterval {
 		return events
 	}
 
-	h.reported[kind+c.Address] = clock.SinceBoot()
+	h.reported[kind.String()+c.Address] = clock.SinceBoot()
 	return append(events, model.Event{
 		Severity: severity, Cluster: c.cluster, Host: h.Host, Kind: kind,
 		Message: fmt.Sprintf("virtual IP %s on %s: %s", c.Address, h.Host, problem),

@@ -306,7 +306,7 @@ func (n *network) checkMoves() {
 	n.misdirect(address)
 	n.ipIn(n.rival, "address add "+n.cidr(11)+" dev eth0")
 	n.await("the address is defended", announced)
-	if e := <-n.events; e.Kind != "vip.conflict" || !strings.Contains(e.Message, "02:00:00:00:00:02") {
+	if e := <-n.events; e.Kind != model.EventVIPConflict || !strings.Contains(e.Message, "02:00:00:00:00:02") {
 		n.Errorf("event = %+v", e)
 	}
 	if conflict := conflictOf(holder); !strings.Contains(conflict, "02:00:00:00:00:02") {

@@ -76,7 +76,7 @@ func gather(ctx context.Context, peers *peer.Client, state *raftstore.State, c *
 
 	for _, e := range state.Events(raftstore.EventFilter{Cluster: c.Name}) {
 		out.logged = max(out.logged, time.Since(e.At))
-		if e.Kind == model.EventRemoving {
+		if e.Kind == model.EventInstanceRemoving {
 			out.removed = e.Instance
 			out.sinceRemoval = time.Since(e.At)
 		}

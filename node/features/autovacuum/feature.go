@@ -131,7 +131,7 @@ func (m *Manager) newRecount(key service.Key) (*recount, error) {
 		turns:     m.turns,
 		thin:      c.IsThin([]model.Instance{i}),
 		inherited: len(c.Status.Replaced) > 0 || c.Status.Data.Origin != nil,
-		announce: func(severity model.Severity, kind, message string) {
+		announce: func(severity model.Severity, kind model.EventKind, message string) {
 			m.env.RecordEvent(model.Event{
 				Severity: severity, Cluster: i.Cluster, Instance: i.Name, Host: i.Host, Kind: kind, Message: message,
 			})

@@ -36,7 +36,7 @@ type recount struct {
 	turns     *share.Slots // of the host
 	thin      bool         // a thin clone
 	inherited bool         // the data comes from an upgrade, restore or clone
-	announce  func(severity model.Severity, kind, message string)
+	announce  func(severity model.Severity, kind model.EventKind, message string)
 
 	note      note
 	progress  Progress
@@ -190,7 +190,7 @@ func (r *recount) visitTable(ctx context.Context, conn *pgx.Conn, v *visit, t ta
 
 	if !r.announced {
 		r.announced = true
-		r.announce(model.SeverityInfo, "autovacuum.recounting",
+		r.announce(model.SeverityInfo, model.EventAutovacuumRecounting,
 			r.pg.Name+" is analyzing its tables, because autovacuum's counters do not survive a promotion, crash or upgrade")
 	}
 
@@ -229,7 +229,7 @@ func (r *recount) finish() error {
 		message += fmt.Sprintf("; it failed on %d, last on %s", r.round.failed, untrusted.Line(r.round.failure))
 	}
 	if r.announced {
-		r.announce(severity, "autovacuum.recounted", message)
+		r.announce(severity, model.EventAutovacuumRecounted, message)
 	}
 	return nil
 }

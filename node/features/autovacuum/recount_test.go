@@ -64,7 +64,10 @@ func (p primary) switchBack() {
 
 // round runs the first round of a recount, as a daemon that has just started. It returns the last event.
 func (p primary) round() (r *recount, event string) {
-	r = &recount{pg: p.pg, turns: share.New(1, 1), announce: func(_ model.Severity, _, text string) { event = text }}
+	r = &recount{
+		pg: p.pg, turns: share.New(1, 1),
+		announce: func(_ model.Severity, _ model.EventKind, text string) { event = text },
+	}
 	for {
 		if _, err := r.step(p.t.Context()); err != nil {
 			p.t.Error(err)

@@ -146,7 +146,7 @@ func (a *Agent) expireSeries(ctx context.Context, state *raftstore.State, e mode
 	}
 	if update.Forget && hadBackups {
 		a.RecordEvent(model.Event{
-			Severity: model.SeverityInfo, Cluster: e.Cluster, Host: a.Host, Kind: "backup.expired",
+			Severity: model.SeverityInfo, Cluster: e.Cluster, Host: a.Host, Kind: model.EventBackupExpired,
 			Message: fmt.Sprintf("deleted the backups from before %s at %s", e.EndedBy.Describe(), formatTime(e.Ended)),
 		})
 	}

@@ -58,7 +58,7 @@ func (h handlers) restore(w http.ResponseWriter, r *http.Request, request api.Re
 		set.Expect = request.Revision
 	}
 	op, err := operations.Start(r.Context(), h.store, model.Operation{Cluster: c.Name, Kind: model.OpRestore}, set,
-		raftstore.Eventf(c.Name, model.SeverityWarning, "restore.requested", "requested to %s", plan.Summary))
+		raftstore.Eventf(c.Name, model.SeverityWarning, model.EventRestoreRequested, "requested to %s", plan.Summary))
 	if err != nil {
 		return err
 	}

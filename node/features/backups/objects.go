@@ -232,7 +232,7 @@ func (a *Agent) runObject(ctx context.Context, pg *control.Instance, c model.Clu
 			err = update(func(op model.Operation) model.Operation { return endObject(op, result) },
 				raftstore.RecordEvents{Events: []model.Event{{
 					Severity: severity, Cluster: c.Name, Instance: op.Instance, Host: a.Host,
-					Kind: "backup.object_restored", Message: result.Result,
+					Kind: model.EventBackupObjectRestored, Message: result.Result,
 				}}})
 		}
 		if err == nil {

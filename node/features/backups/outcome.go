@@ -53,20 +53,20 @@ func record(ctx context.Context, store server.Store, host string, op model.Opera
 	e := model.Event{Severity: model.SeverityInfo, Cluster: op.Cluster, Instance: op.Instance, Host: host}
 	switch {
 	case op.Active():
-		e.Kind = "backup.interrupted"
+		e.Kind = model.EventBackupInterrupted
 		e.Message = fmt.Sprintf("%s %.1000s", op, op.Step)
 	case op.Error != nil:
 		e.Severity = model.SeverityError
-		e.Kind = "backup.failed"
+		e.Kind = model.EventBackupFailed
 		e.Message = fmt.Sprintf("%s has failed: %.1000s", op, op.Error.Message)
 	case op.Kind == model.OpDrill:
-		e.Kind = "backup.verified"
+		e.Kind = model.EventBackupVerified
 		e.Message = op.Result
 	case op.Kind == model.OpDeleteBackup:
-		e.Kind = "backup.deleted"
+		e.Kind = model.EventBackupDeleted
 		e.Message = op.Result
 	default:
-		e.Kind = "backup.created"
+		e.Kind = model.EventBackupCreated
 		e.Message = op.Result
 	}
 	e.Message = op.Repository.Qualify(e.Message)

@@ -76,14 +76,14 @@ func finalFailure(state *raftstore.State, cluster string) error {
 
 // pointReached returns what the event backup.restored says about the data that an operation has restored, or "".
 func pointReached(state *raftstore.State, op model.Operation) string {
-	if text := lastEvent(state, op, "backup.restored"); text != "" {
+	if text := lastEvent(state, op, model.EventBackupRestored); text != "" {
 		return "; " + text
 	}
 	return ""
 }
 
 // lastEvent returns the message of the cluster's last event of a kind since an operation was requested, or "".
-func lastEvent(state *raftstore.State, op model.Operation, kind string) string {
+func lastEvent(state *raftstore.State, op model.Operation, kind model.EventKind) string {
 	if op.Index == 0 {
 		return ""
 	}

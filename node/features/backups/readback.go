@@ -131,17 +131,17 @@ func nextChecks(last, found model.FileChecks, failure error, interval time.Durat
 func (a *Agent) checkEvents(
 	cluster string, name model.RepositoryName, last, next model.FileChecks,
 ) (commands []raftstore.Command) {
-	add := func(severity model.Severity, kind, text string) {
+	add := func(severity model.Severity, kind model.EventKind, text string) {
 		e := model.Event{Severity: severity, Cluster: cluster, Host: a.Host, Kind: kind, Message: name.Qualify(text)}
 		commands = append(commands, raftstore.RecordEvents{Events: []model.Event{e}})
 	}
 
 	if n := next.Packs.Repaired - last.Packs.Repaired; n > 0 {
-		add(model.SeverityWarning, "backup.repaired",
+		add(model.SeverityWarning, model.EventBackupRepaired,
 			fmt.Sprintf("repaired %d damaged or missing packs; check the storage of the repository", n))
 	}
 	if i := slices.IndexFunc(next.Flaws, func(flaw string) bool { return !slices.Contains(last.Flaws, flaw) }); i >= 0 {
-		add(model.SeverityError, "backup.damaged",
+		add(model.SeverityError, model.EventBackupDamaged,
 			fmt.Sprintf("%s; no repair is possible at present (%d files in all)", shorten(next.Flaws[i]), next.Damaged))
 	}
 	return commands

@@ -136,7 +136,7 @@ func (r *Replacer) giveUp(ctx context.Context, state *raftstore.State, c *model.
 	op := state.LastOperation(c.Name, model.OpRestore)
 	failure := model.Errorf(model.CodeConflict, "%s", reason).WithHint("%s", outcome)
 	return operations.Update(ctx, r.Store, op.Fail(failure), raftstore.SetRestore{Cluster: c.Name, Expect: c.Revision},
-		raftstore.Eventf(c.Name, model.SeverityError, "restore.canceled", "the restore was canceled, and %s: %s",
+		raftstore.Eventf(c.Name, model.SeverityError, model.EventRestoreCanceled, "the restore was canceled, and %s: %s",
 			outcome, reason))
 }
 
@@ -255,7 +255,8 @@ func (r *Replacer) replace(ctx context.Context, state *raftstore.State, c *model
 	} else if l.SystemID != "" {
 		message = "the previous data is kept in " + describeKept(state, c.Name, pending)
 	}
-	_, err := r.Store.Apply(ctx, swap, raftstore.Eventf(c.Name, model.SeverityWarning, "restore.replaced", "%s", message))
+	_, err := r.Store.Apply(ctx, swap, raftstore.Eventf(c.Name, model.SeverityWarning, model.EventRestoreReplaced,
+		"%s", message))
 	return err
 }
 

@@ -269,7 +269,7 @@ func (w *watcher) recordDamage(ctx context.Context, found model.Series) error {
 
 // damageEvents describes the change from known to found. While expiring, older backups may vanish on purpose.
 func damageEvents(subject model.Event, known, found model.Series, expiring bool) (events []model.Event) {
-	add := func(severity model.Severity, kind, format string, args ...any) {
+	add := func(severity model.Severity, kind model.EventKind, format string, args ...any) {
 		e := subject
 		e.Severity = severity
 		e.Kind = kind
@@ -284,14 +284,14 @@ func damageEvents(subject model.Event, known, found model.Series, expiring bool)
 		if end := restorableBefore(found, gap); !end.IsZero() {
 			text += "; earlier backups can be restored up to " + end.UTC().Format(time.RFC3339)
 		}
-		add(model.SeverityError, "archive.gap", "%s", text)
+		add(model.SeverityError, model.EventArchiveGap, "%s", text)
 	}
 	if n := len(backups); n > 0 && (!expiring || found.Broken() != "") {
-		add(model.SeverityError, "backup.unusable", "backup %s is unusable (%d in all): %s",
+		add(model.SeverityError, model.EventBackupUnusable, "backup %s is unusable (%d in all): %s",
 			backups[n-1].ID, n, shorten(backups[n-1].Unusable))
 	}
 	if known.Broken() != "" && found.Broken() == "" {
-		add(model.SeverityInfo, "archive.repaired", "the newest backup can be recovered up to the present again")
+		add(model.SeverityInfo, model.EventArchiveRepaired, "the newest backup can be recovered up to the present again")
 	}
 	return events
 }

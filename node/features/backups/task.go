@@ -477,7 +477,7 @@ func (t *attempt) create(
 	if err != nil && ctx.Err() == nil {
 		t.RecordEvent(model.Event{
 			Severity: model.SeverityWarning, Cluster: t.cluster.Name, Instance: t.instance.Name, Host: t.Host,
-			Kind: "backup.expiry_failed", Message: "failed to delete expired backups: " + model.Message(err),
+			Kind: model.EventBackupExpiryFailed, Message: "failed to delete expired backups: " + model.Message(err),
 		})
 	}
 	if expiry.Catalog != nil {

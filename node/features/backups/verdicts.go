@@ -84,7 +84,7 @@ func recordFindings(state *raftstore.State, op model.Operation) (commands []raft
 			if !isPurged(state, e) { // otherwise the name may have passed to another team
 				text := fmt.Sprintf("the restore of %s has found backup %s bad: %s", op.Cluster, f.Backup, f.Reason)
 				commands = append(commands,
-					raftstore.Eventf(name, model.SeverityError, "backup.unusable", "%s", e.RepositoryName.Qualify(text)))
+					raftstore.Eventf(name, model.SeverityError, model.EventBackupUnusable, "%s", e.RepositoryName.Qualify(text)))
 			}
 		}
 	}

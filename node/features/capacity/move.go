@@ -98,7 +98,7 @@ func (d Deps) startMove(w http.ResponseWriter, r *http.Request, request api.Move
 	} else if !request.DryRun {
 		old.Lost = false
 		op, err := StartMove(r.Context(), d.Store, old, added, model.Event{
-			Severity: model.SeverityInfo, Kind: "instance.moving",
+			Severity: model.SeverityInfo, Kind: model.EventInstanceMoving,
 			Message: fmt.Sprintf("%s is moving from %s to %s, where %s will replace it",
 				old.Name, old.Host, added.Host, added.Name),
 		})

@@ -15,12 +15,6 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// The kinds of events.
-const (
-	eventMissing   = "clients.missing"
-	eventLockedOut = "clients.locked-out"
-)
-
 // listingCost is the pause after listing a pooler's clients, for each of them. PgBouncer serves nobody meanwhile.
 const listingCost = 3 * time.Millisecond
 
@@ -251,7 +245,7 @@ func (t *tracker) continueRollCall(p *pass) {
 		r.Announced = true
 		t.rollCallChanged(p, 0)
 		t.save(p) // first, so that the next daemon does not repeat the event
-		t.warn(p, eventMissing, r.announcement())
+		t.warn(p, model.EventClientsMissing, r.announcement())
 	}
 }
 
@@ -272,11 +266,11 @@ func (t *tracker) announceLockouts(p *pass, state *raftstore.State) {
 	all := t.ledger.clients(p.promotion.Epoch, nil, p.now)
 	connected := slices.DeleteFunc(all, func(c api.Client) bool { return c.Sessions == 0 })
 	for _, warning := range lockouts(*before, *t.access, memberAddresses(state, t.name), connected) {
-		t.warn(p, eventLockedOut, warning)
+		t.warn(p, model.EventClientsLockedOut, warning)
 	}
 }
 
-func (t *tracker) warn(p *pass, kind, message string) {
+func (t *tracker) warn(p *pass, kind model.EventKind, message string) {
 	t.env.RecordEvent(model.Event{
 		Severity: model.SeverityWarning,
 		Cluster:  t.name,

@@ -158,7 +158,7 @@ func Expirer(store server.Store) service.Controller {
 				case left > 0 && warned.Equal(at):
 					return min(left, time.Minute), nil
 				case left > 0:
-					warning := raftstore.Eventf(c.Name, model.SeverityWarning, "clone.expiring", "%s", describeExpiry(at))
+					warning := raftstore.Eventf(c.Name, model.SeverityWarning, model.EventCloneExpiring, "%s", describeExpiry(at))
 					if _, err = server.Commit(ctx, store, warning); err == nil {
 						warned = at
 					}
@@ -170,7 +170,7 @@ func Expirer(store server.Store) service.Controller {
 					deletion.Keep = 0 // it would hold on to old blocks of its source
 				}
 				_, err = server.Commit(ctx, store, deletion,
-					raftstore.Eventf(c.Name, model.SeverityWarning, "clone.expired", "the copy has expired, and is deleted"))
+					raftstore.Eventf(c.Name, model.SeverityWarning, model.EventCloneExpired, "the copy has expired, and is deleted"))
 				return 0, err
 			}
 		},

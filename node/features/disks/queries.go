@@ -46,7 +46,7 @@ func (e *queryEvents) record(q query, fate string) {
 	// The store may be slow, and other queries go on writing.
 	go e.env.RecordEvent(model.Event{
 		Severity: model.SeverityWarning,
-		Kind:     "query.stopped",
+		Kind:     model.EventQueryStopped,
 		Cluster:  e.pg.Cluster,
 		Instance: e.pg.Name,
 		Host:     e.env.Config.Name,

@@ -55,7 +55,9 @@ func (m *meter) report(ctx context.Context, _ service.Key) (time.Duration, error
 		wasLow := slices.ContainsFunc(stored, func(old model.DiskUsage) bool { return old.Mount == d.Mount && old.Low })
 		if d.Low && !wasLow && len(d.Pools) > 0 { // any other belongs to a cluster, and its path may name that
 			message := fmt.Sprintf("%s: %s", describeLow(host, d), d.Totals().DescribeUses(shownUses))
-			m.env.RecordEvent(model.Event{Severity: model.SeverityWarning, Kind: "disk.low", Host: host, Message: message})
+			m.env.RecordEvent(model.Event{
+				Severity: model.SeverityWarning, Kind: model.EventDiskLow, Host: host, Message: message,
+			})
 		}
 	}
 	return 0, nil

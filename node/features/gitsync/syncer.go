@@ -254,12 +254,12 @@ func (s *Syncer) save(ctx context.Context, sync model.GitSync, status model.GitS
 	failed := status.State == model.GitFailed
 	if status.State != model.GitPending && failed != (sync.Status.State == model.GitFailed) {
 		e := model.Event{
-			Owner: sync.Config.Owner(), Severity: model.SeverityInfo, Kind: "sync.recovered",
+			Owner: sync.Config.Owner(), Severity: model.SeverityInfo, Kind: model.EventSyncRecovered,
 			Message: "git source " + name + " has recovered",
 		}
 		if failed {
 			e.Severity = model.SeverityWarning
-			e.Kind = "sync.failed"
+			e.Kind = model.EventSyncFailed
 			e.Message = fmt.Sprintf("git source %s has errors; see pgctl sync status %[1]s", name)
 		}
 		commands = append(commands, raftstore.RecordEvents{Events: []model.Event{e}})

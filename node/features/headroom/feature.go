@@ -63,7 +63,7 @@ func (h handlers) terminate(w http.ResponseWriter, r *http.Request, instance mod
 		Cluster:  instance.Cluster,
 		Instance: instance.Name,
 		Host:     instance.Host,
-		Kind:     "sessions.terminated",
+		Kind:     model.EventSessionsTerminated,
 		Message:  fmt.Sprintf("%s, selected by %.300s", message, selection),
 	})
 	return server.WriteChanged(w, h.Store.State().Index(), message)

@@ -51,7 +51,7 @@ func (b Balancer) balance(ctx context.Context, _ service.Key) (time.Duration, er
 	purpose := cmp.Or(move.Purpose, "to spread the primaries evenly")
 	op, err := operations.Start(ctx, b.Store, model.Operation{
 		Cluster: move.Cluster, Kind: model.OpSwitchover, Target: move.To.Instance, Step: "preparing the primary",
-	}, raftstore.Eventf(move.Cluster, model.SeverityInfo, "rebalance.started",
+	}, raftstore.Eventf(move.Cluster, model.SeverityInfo, model.EventRebalanceStarted,
 		"switching over from %s to %s %s", move.From, move.To, purpose))
 	if err != nil {
 		return 0, err

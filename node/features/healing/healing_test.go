@@ -308,7 +308,7 @@ func TestReplacementOvertakesMove(t *testing.T) {
 	added := model.Instance{
 		Name: "shop-9", Cluster: "shop", Ordinal: 9, Host: "db5", Incarnation: "moved", Desired: model.DesiredRunning,
 	}
-	e := model.Event{Severity: model.SeverityInfo, Kind: "instance.moving", Message: "moving"}
+	e := model.Event{Severity: model.SeverityInfo, Kind: model.EventInstanceMoving, Message: "moving"}
 	if _, err := capacity.StartMove(t.Context(), f.Store, old, added, e); err != nil {
 		t.Fatal(err)
 	}

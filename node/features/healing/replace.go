@@ -304,7 +304,7 @@ func (h Healer) replace(ctx context.Context, _ service.Key) (_ time.Duration, fa
 	for _, op := range v.State.ActiveOperations() {
 		if reason := v.cancelReason(op); reason != "" {
 			_, err := server.Commit(ctx, h.Store, raftstore.CancelOperation{ID: op.ID, Reason: reason},
-				raftstore.Eventf(op.Cluster, model.SeverityInfo, "operation.canceled",
+				raftstore.Eventf(op.Cluster, model.SeverityInfo, model.EventOperationCanceled,
 					"the replacement of %s was canceled: %s", op.Target, reason))
 			failed = errors.Join(failed, err)
 		}
@@ -321,7 +321,7 @@ func (h Healer) replace(ctx context.Context, _ service.Key) (_ time.Duration, fa
 		added := a.Instance(c.Name, node.NewIncarnation())
 		old.Lost = true
 		_, err := capacity.StartMove(ctx, h.Store, old, added, model.Event{
-			Severity: model.SeverityWarning, Kind: "instance.rebuilding",
+			Severity: model.SeverityWarning, Kind: model.EventInstanceRebuilding,
 			Message: fmt.Sprintf("host %s has been silent for %s; %s on %s will replace %s",
 				old.Host, v.Hosts[old.Host].Absence().Round(time.Second), added.Name, added.Host, old.Name),
 		})

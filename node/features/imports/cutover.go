@@ -66,7 +66,7 @@ func (h handlers) cutOver(w http.ResponseWriter, r *http.Request, request api.Cu
 		return obstacle
 	}
 	index, err := server.Commit(r.Context(), h.store, p.command,
-		raftstore.Eventf(c.Name, model.SeverityInfo, "standby.cutover", "%s", p.message))
+		raftstore.Eventf(c.Name, model.SeverityInfo, model.EventStandbyCutover, "%s", p.message))
 	if err != nil {
 		return err
 	}

@@ -56,21 +56,21 @@ func (f *facts) incidents(limit int) []api.Incident {
 
 // gather finds the instances and events of the incident.
 func (a *account) gather(until time.Time) {
-	a.former = cmp.Or(a.evidence.of("primary.failed", "switchover.started").first().Instance,
+	a.former = cmp.Or(a.evidence.of(model.EventPrimaryFailed, model.EventSwitchoverStarted).first().Instance,
 		a.primaryAt(a.from), nameless)
-	a.successor = cmp.Or(a.evidence.of("primary.steady").last().Instance, a.former)
+	a.successor = cmp.Or(a.evidence.of(model.EventPrimarySteady).last().Instance, a.former)
 	if len(a.promotions) > 0 {
 		a.successor = cmp.Or(a.nameOf(a.promotions[len(a.promotions)-1]), "another instance")
 	}
 
-	requests := a.events.between(a.to, until).of("reinit.requested", "restore.requested", "upgrade.requested")
+	requests := a.events.between(a.to, until).of(model.EventReinitRequested, model.EventRestoreRequested,
+		model.EventUpgradeRequested)
 	if len(requests) > 0 { // what follows is the operator's doing
 		until = requests[0].At
 	}
 	a.related = a.events.where(func(e model.Event) bool {
-		subject, _, _ := strings.Cut(e.Kind, ".")
 		inTime := !e.At.Before(a.from) && !e.At.After(until)
-		return inTime && slices.Contains(subjects, subject) || a.isDivergence(e)
+		return inTime && slices.Contains(subjects, e.Kind.Subject()) || a.isDivergence(e)
 	})
 }
 
@@ -95,7 +95,7 @@ func (a *account) tell() api.Incident {
 
 func (a *account) title() (api.IncidentKind, string) {
 	moved := a.successor != a.former
-	asked := a.evidence.first().Kind == "switchover.started" && !a.evidence.has("primary.failed")
+	asked := a.evidence.first().Kind == model.EventSwitchoverStarted && !a.evidence.has(model.EventPrimaryFailed)
 	switch {
 	case moved && a.handedOver():
 		return api.IncidentSwitchover, "switchover from " + a.former + " to " + a.successor
@@ -120,7 +120,7 @@ func (a *account) handedOver() bool {
 }
 
 func (a *account) restarted() bool {
-	return a.evidence.has("instance.crashed", "memory.exhausted", "primary.steady")
+	return a.evidence.has(model.EventInstanceCrashed, model.EventMemoryExhausted, model.EventPrimarySteady)
 }
 
 func (a *account) code() model.ProblemCode {

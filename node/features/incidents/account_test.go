@@ -16,14 +16,14 @@ func second(n int) time.Time { return time.Unix(1_800_000_000+int64(n), 0) }
 
 type step func(*facts)
 
-func event(at int, severity model.Severity, kind, instance, message string) step {
+func event(at int, severity model.Severity, kind model.EventKind, instance, message string) step {
 	return func(f *facts) {
 		e := model.Event{At: second(at), Severity: severity, Kind: kind, Instance: instance, Message: message}
 		f.events = append(f.events, e)
 	}
 }
 
-func warning(at int, kind, instance, message string) step {
+func warning(at int, kind model.EventKind, instance, message string) step {
 	return event(at, model.SeverityWarning, kind, instance, message)
 }
 
@@ -38,7 +38,7 @@ func ended(at int, ms int64) step {
 
 func promoted(reason string) step {
 	return func(f *facts) {
-		warning(101, "primary.steady", "shop-1", "")(f)
+		warning(101, model.EventPrimarySteady, "shop-1", "")(f)
 		f.records = append(f.records, model.TimelineRecord{
 			At: second(100), Primary: "b", State: model.TimelineSteady, Switch: 0x30, Reason: reason,
 			Durations: model.FailoverDurations{Detection: time.Second, Promotion: time.Second / 2},
@@ -48,19 +48,19 @@ func promoted(reason string) step {
 
 func diverged(severity model.Severity, d model.DivergedWAL) step {
 	d.Dir = "/kept"
-	return event(5000, severity, "wal.diverged", "shop-0", "lacks: "+d.String())
+	return event(5000, severity, model.EventWALDiverged, "shop-0", "lacks: "+d.String())
 }
 
 func createdFrom(source string) step {
 	return func(f *facts) {
 		f.status.Name = "shop"
-		warning(1, "cluster.bootstrap", "shop-0", "")(f)
-		warning(2, "backup.restored", "shop-0", "restored backup B of "+source+" up to 0/30")(f)
+		warning(1, model.EventClusterBootstrap, "shop-0", "")(f)
+		warning(2, model.EventBackupRestored, "shop-0", "restored backup B of "+source+" up to 0/30")(f)
 	}
 }
 
 func TestAccounts(t *testing.T) {
-	failed := warning(100, "primary.failed", "shop-0", "no heartbeat; starting an election")
+	failed := warning(100, model.EventPrimaryFailed, "shop-0", "no heartbeat; starting an election")
 	elected := promoted("shop-1 has the most WAL")
 	lease := func(f *facts) { f.leadership.Mode = model.Lease }
 	down := func(f *facts) {
@@ -69,7 +69,7 @@ func TestAccounts(t *testing.T) {
 	}
 	fork := model.DivergedWAL{From: 0x30}
 	partial := model.DivergedWAL{From: 0x30, Partial: true}
-	full := event(100, model.SeverityError, "disk.full", "shop-0", "no space")
+	full := event(100, model.SeverityError, model.EventDiskFull, "shop-0", "no space")
 
 	for name, c := range map[string]struct {
 		steps []step
@@ -81,34 +81,36 @@ func TestAccounts(t *testing.T) {
 		"metered failover": {[]step{failed, elected, began(104), ended(109, 9000)}, `failover.*/no heartbeat/.*9.0s/.*`},
 		"lease":            {[]step{lease, failed, elected}, `.*/unknown/.*`},
 		"rejoined": {
-			[]step{failed, elected, event(110, model.SeverityInfo, "rule.confirmed", "shop-1", "1 of [shop-2 shop-0]")},
+			[]step{failed, elected, event(110, model.SeverityInfo, model.EventRuleConfirmed, "shop-1", "1 of [shop-2 shop-0]")},
 			`.*brought shop-0 back as a standby/`,
 		},
 		"lease back then": {
-			[]step{failed, elected, event(900, model.SeverityInfo, "mode.changed", "", "")}, `.*/unknown/.*`,
+			[]step{failed, elected, event(900, model.SeverityInfo, model.EventModeChanged, "", "")}, `.*/unknown/.*`,
 		},
-		"lease since":      {[]step{lease, failed, elected, warning(900, "mode.changed", "", "")}, `.*/none/.*`},
-		"late commits":     {[]step{lease, failed, elected, diverged(model.SeverityWarning, fork)}, `.*/possible/.*`},
-		"no late commits":  {[]step{lease, failed, elected, diverged(model.SeverityInfo, fork)}, `.*/none/.*`},
-		"partly examined":  {[]step{lease, failed, elected, diverged(model.SeverityInfo, partial)}, `.*/unknown/.*`},
-		"forced":           {[]step{failed, promoted(model.ReasonDataLossAccepted)}, `.*/possible/.*`},
-		"unprotected":      {[]step{warning(5, "commits.unprotected", "", ""), failed, elected}, `.*/possible/.*`},
-		"canceled":         {[]step{warning(90, "commits.cancelled", "", ""), failed, elected}, `.*/possible/.*`},
-		"events are gone":  {[]step{elected, func(f *facts) { f.events = nil }}, `failover.*/unknown: .*1.5s/unknown/.*`},
-		"false alarm":      {[]step{failed, warning(101, "primary.resumed", "shop-0", "")}, `outage .*/none/.*kept shop-0.*`},
-		"crash":            {[]step{warning(9, "instance.crashed", "shop-0", "kill")}, `crash.*/kill/.*not measured.*`},
-		"crash of standby": {[]step{warning(9, "instance.crashed", "shop-1", "kill")}, ``},
+		"lease since":     {[]step{lease, failed, elected, warning(900, model.EventModeChanged, "", "")}, `.*/none/.*`},
+		"late commits":    {[]step{lease, failed, elected, diverged(model.SeverityWarning, fork)}, `.*/possible/.*`},
+		"no late commits": {[]step{lease, failed, elected, diverged(model.SeverityInfo, fork)}, `.*/none/.*`},
+		"partly examined": {[]step{lease, failed, elected, diverged(model.SeverityInfo, partial)}, `.*/unknown/.*`},
+		"forced":          {[]step{failed, promoted(model.ReasonDataLossAccepted)}, `.*/possible/.*`},
+		"unprotected":     {[]step{warning(5, model.EventCommitsUnprotected, "", ""), failed, elected}, `.*/possible/.*`},
+		"canceled":        {[]step{warning(90, model.EventCommitsCancelled, "", ""), failed, elected}, `.*/possible/.*`},
+		"events are gone": {[]step{elected, func(f *facts) { f.events = nil }}, `failover.*/unknown: .*1.5s/unknown/.*`},
+		"false alarm": {[]step{failed, warning(101, model.EventPrimaryResumed,
+			"shop-0", "")}, `outage .*/none/.*kept shop-0.*`},
+		"crash": {[]step{warning(9, model.EventInstanceCrashed,
+			"shop-0", "kill")}, `crash.*/kill/.*not measured.*`},
+		"crash of standby": {[]step{warning(9, model.EventInstanceCrashed, "shop-1", "kill")}, ``},
 		"full disk":        {[]step{full, began(105), ended(161, 60_000)}, `outage .*/no space/.*1m0s/none/refused.*`},
 		"short outage":     {[]step{ended(50, 3000)}, `outage .*/Too few standbys.*3.0s/none//`},
 		"end is missing":   {[]step{began(20), ended(500, 3000)}, `.*at least 5.0s.*/unknown//\n.*3.0s/none//`},
 		"going on":         {[]step{began(8945), down}, `outage/commits are blocked/.*1m0s/unknown//.*start a server`},
 		"without a quorum": {[]step{failed, elected, down}, `failover.*/\noutage/no quorum/.*not recorded/unknown/.*`},
-		"restored":         {[]step{failed, warning(300, "restore.replaced", "", "")}, `.*/unknown/.*`},
+		"restored":         {[]step{failed, warning(300, model.EventRestoreReplaced, "", "")}, `.*/unknown/.*`},
 		"recovered":        {[]step{createdFrom("shop"), failed, elected}, `recovery .*/possible/.*\nfailover.*`},
 		"cloned":           {[]step{createdFrom("other")}, ``},
-		"in place":         {[]step{warning(0, "restore.requested", "", ""), createdFrom("shop")}, ``},
+		"in place":         {[]step{warning(0, model.EventRestoreRequested, "", ""), createdFrom("shop")}, ``},
 		"switchover": {
-			[]step{lease, warning(100, "switchover.started", "shop-0", "asked"), promoted(model.ReasonCleanShutdown)},
+			[]step{lease, warning(100, model.EventSwitchoverStarted, "shop-0", "asked"), promoted(model.ReasonCleanShutdown)},
 			`switchover from shop-0 to shop-1/asked/.*/none/.*`,
 		},
 	} {

@@ -15,7 +15,8 @@ const cancelWindow = 2 * time.Minute
 // loss says "none" only where a guarantee or an examination of the WAL supports that.
 func (a *account) loss() (api.DataLoss, string) {
 	accepted := func(r model.TimelineRecord) bool { return strings.HasPrefix(r.Reason, model.ReasonDataLossAccepted) }
-	replaced := a.events.between(a.from, a.to).has("restore.replaced", "cluster.created", "migration.cutover")
+	replaced := a.events.between(a.from, a.to).has(model.EventRestoreReplaced, model.EventClusterCreated,
+		model.EventMigrationCutover)
 	switch {
 	case slices.ContainsFunc(a.promotions, accepted):
 		return api.DataLossPossible, "an operator forced the failover and accepted a loss"
@@ -25,7 +26,7 @@ func (a *account) loss() (api.DataLoss, string) {
 		return api.DataLossUnknown, "a restore, upgrade or cutover has replaced the data"
 	case a.handedOver():
 		return api.DataLossNone, a.successor + " had all WAL of " + a.former
-	case len(a.evidence) == 0 || len(a.promotions) != len(a.evidence.of("primary.steady")):
+	case len(a.evidence) == 0 || len(a.promotions) != len(a.evidence.of(model.EventPrimarySteady)):
 		return api.DataLossUnknown, "the records of that time are incomplete"
 	case a.successor != a.former || len(a.promotions) > 1:
 		return a.lossByFailover()
@@ -43,7 +44,7 @@ func (a *account) lossByFailover() (api.DataLoss, string) {
 	examined := len(a.promotions) == 1 && slices.ContainsFunc(diverged, func(e model.Event) bool {
 		return e.Instance == a.former && !strings.Contains(e.Message, "partly kept")
 	})
-	unprotected := a.events.between(time.Time{}, a.to).of("commits.unprotected")
+	unprotected := a.events.between(time.Time{}, a.to).of(model.EventCommitsUnprotected)
 
 	switch {
 	case examined && !hasCommits:
@@ -52,7 +53,7 @@ func (a *account) lossByFailover() (api.DataLoss, string) {
 		return api.DataLossPossible, "replication was asynchronous, and WAL has been found that the new primary lacks"
 	case a.wasAsynchronous():
 		return api.DataLossUnknown, "replication was asynchronous, so " + a.former + " may have had later commits"
-	case a.events.between(a.from.Add(-cancelWindow), a.to.Add(cancelWindow)).has("commits.cancelled"):
+	case a.events.between(a.from.Add(-cancelWindow), a.to.Add(cancelWindow)).has(model.EventCommitsCancelled):
 		return api.DataLossPossible, "commits were canceled while they waited for a standby, and succeeded with a warning"
 	case len(unprotected) > 0:
 		e := unprotected.last()
@@ -67,7 +68,7 @@ func (a *account) lossByFailover() (api.DataLoss, string) {
 // wasAsynchronous reports whether the cluster may have been in lease mode. Any later change of mode leaves that open,
 // unless the first was one to lease mode, which is a warning.
 func (a *account) wasAsynchronous() bool {
-	later := a.events.between(a.from, a.now).of("mode.changed")
+	later := a.events.between(a.from, a.now).of(model.EventModeChanged)
 	if len(later) == 0 {
 		return a.leadership.Mode == model.Lease
 	}
@@ -77,7 +78,7 @@ func (a *account) wasAsynchronous() bool {
 // isDivergence reports whether e is about WAL that forks where this incident's timeline does. A host may return with
 // it long afterwards.
 func (a *account) isDivergence(e model.Event) bool {
-	return e.Kind == "wal.diverged" && slices.ContainsFunc(a.promotions, func(r model.TimelineRecord) bool {
+	return e.Kind == model.EventWALDiverged && slices.ContainsFunc(a.promotions, func(r model.TimelineRecord) bool {
 		return e.At.After(r.At) && strings.Contains(e.Message, " "+r.Switch.String()+" to ")
 	})
 }

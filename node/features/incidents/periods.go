@@ -41,7 +41,7 @@ func (l log) where(keep func(model.Event) bool) (kept log) {
 	return kept
 }
 
-func (l log) of(kinds ...string) log {
+func (l log) of(kinds ...model.EventKind) log {
 	return l.where(func(e model.Event) bool { return slices.Contains(kinds, e.Kind) })
 }
 
@@ -49,7 +49,7 @@ func (l log) between(from, to time.Time) log {
 	return l.where(func(e model.Event) bool { return !e.At.Before(from) && !e.At.After(to) })
 }
 
-func (l log) has(kinds ...string) bool { return len(l.of(kinds...)) > 0 }
+func (l log) has(kinds ...model.EventKind) bool { return len(l.of(kinds...)) > 0 }
 
 // first returns the zero event for an empty log, as does last.
 func (l log) first() model.Event { return l[:min(1, len(l))].last() }
@@ -97,8 +97,9 @@ func (f *facts) periods() (merged []period) {
 }
 
 // electionStarts are the kinds of events that begin an election or a switchover, or turn the latter into the former.
-var electionStarts = []string{
-	"primary.failed", "failover.manual", "switchover.started", "switchover.failed", "primary.slow", "primary.stopped",
+var electionStarts = []model.EventKind{
+	model.EventPrimaryFailed, model.EventFailoverManual, model.EventSwitchoverStarted, model.EventSwitchoverFailed,
+	model.EventPrimarySlow, model.EventPrimaryStopped,
 }
 
 // elections returns the periods from the deposing of a primary until there was one again.
@@ -109,7 +110,8 @@ func (f *facts) elections() (all []period) {
 			open = append(open, e)
 		}
 		switch e.Kind {
-		case "primary.steady", "primary.resumed", "primary.verified", "restore.replaced", "cluster.created":
+		case model.EventPrimarySteady, model.EventPrimaryResumed, model.EventPrimaryVerified, model.EventRestoreReplaced,
+			model.EventClusterCreated:
 			if len(open) > 0 {
 				all = append(all, period{from: open[0].At, to: e.At, evidence: append(open, e)})
 				open = nil
@@ -171,10 +173,11 @@ func (f *facts) faults() (all []period) {
 }
 
 func (f *facts) isFaultOfPrimary(e model.Event) bool {
-	if e.Kind == "disk.full" {
+	if e.Kind == model.EventDiskFull {
 		return e.Severity == model.SeverityError
 	}
-	return (e.Kind == "instance.crashed" || e.Kind == "memory.exhausted") && e.Instance == f.primaryAt(e.At)
+	return (e.Kind == model.EventInstanceCrashed || e.Kind == model.EventMemoryExhausted) &&
+		e.Instance == f.primaryAt(e.At)
 }
 
 // currentOutage returns a period if the cluster is down. It may have no event, as without a Raft quorum.
@@ -184,9 +187,10 @@ func (f *facts) currentOutage() []period {
 	}
 
 	p := period{from: f.now, to: f.now, ongoing: true}
-	last := f.events.of(model.EventOutageBegan, model.EventOutageEnded, "primary.serving", "cluster.opened").last()
+	last := f.events.of(model.EventOutageBegan, model.EventOutageEnded, model.EventPrimaryServing,
+		model.EventClusterOpened).last()
 	recent := f.events.between(f.now.Add(-outages.AnnounceAfter), f.now).where(func(e model.Event) bool {
-		return e.At.After(last.At) && (e.Kind == "primary.steady" || f.isFaultOfPrimary(e))
+		return e.At.After(last.At) && (e.Kind == model.EventPrimarySteady || f.isFaultOfPrimary(e))
 	})
 	if last.Kind == model.EventOutageBegan {
 		p.from = last.At
@@ -206,7 +210,8 @@ func (f *facts) primaryAt(t time.Time) string {
 	}
 
 	for _, e := range slices.Backward(f.events) { // an undo changes the primary without a record
-		if (e.Kind == "rule.confirmed" || e.Kind == "primary.resumed") && e.At.After(latest.At) && e.At.Before(t) {
+		if (e.Kind == model.EventRuleConfirmed || e.Kind == model.EventPrimaryResumed) && e.At.After(latest.At) &&
+			e.At.Before(t) {
 			return e.Instance
 		}
 	}
@@ -221,5 +226,5 @@ func (f *facts) nameOf(r model.TimelineRecord) string {
 		}
 	}
 	inEpoch := func(e model.Event) bool { return e.Epoch == r.Epoch }
-	return f.events.of("primary.elected", "cluster.created").where(inEpoch).last().Instance
+	return f.events.of(model.EventPrimaryElected, model.EventClusterCreated).where(inEpoch).last().Instance
 }

@@ -5,13 +5,16 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
 )
 
 // recovery returns an incident if the cluster was created from the backups of an earlier one of its name, as after the
 // loss of the installation. The events of that loss went with it, so the account begins with the restore.
 func (f *facts) recovery() (api.Incident, bool) {
-	creation := f.events.of("cluster.bootstrap", "backup.restored", "cluster.created", "restore.requested")
-	if len(creation) < 2 || creation[0].Kind != "cluster.bootstrap" || creation[1].Kind != "backup.restored" {
+	creation := f.events.of(model.EventClusterBootstrap, model.EventBackupRestored, model.EventClusterCreated,
+		model.EventRestoreRequested)
+	if len(creation) < 2 || creation[0].Kind != model.EventClusterBootstrap ||
+		creation[1].Kind != model.EventBackupRestored {
 		return api.Incident{}, false
 	}
 

@@ -7,12 +7,11 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/features/leftovers"
 )
 
 // actions returns what pgctl did.
 func (a *account) actions() (all []string) {
-	if len(a.promotions) > 0 && !a.related.has("primary.steady") {
+	if len(a.promotions) > 0 && !a.related.has(model.EventPrimarySteady) {
 		all = append(all, "promoted "+a.successor)
 	}
 	for _, e := range a.related {
@@ -39,33 +38,33 @@ func (a *account) formerHasRejoined() bool {
 		return slices.Contains(strings.Fields(standbys), a.former)
 	}
 	return a.latest && slices.ContainsFunc(a.live, streams) ||
-		slices.ContainsFunc(a.related.of("rule.confirmed"), isWaitedFor)
+		slices.ContainsFunc(a.related.of(model.EventRuleConfirmed), isWaitedFor)
 }
 
 // responseOf words an event from the time of the incident as an action, or returns "".
 func (a *account) responseOf(e model.Event) string {
 	switch e.Kind {
-	case "primary.failed":
+	case model.EventPrimaryFailed:
 		return "started an election"
-	case "switchover.prepared":
+	case model.EventSwitchoverPrepared:
 		return "asked " + a.former + " to shut down"
-	case "promotion.failed":
+	case model.EventPromotionFailed:
 		return "gave up a promotion of " + e.Instance
-	case "primary.steady":
+	case model.EventPrimarySteady:
 		return "promoted " + e.Instance + " on " + e.Host
-	case "primary.resumed":
+	case model.EventPrimaryResumed:
 		return "kept " + e.Instance + " as the primary, since it was healthy"
-	case "instance.crashed", "memory.exhausted":
+	case model.EventInstanceCrashed, model.EventMemoryExhausted:
 		return "restarted " + e.Instance
-	case "standby.removed":
+	case model.EventStandbyRemoved:
 		if e.Severity != model.SeverityInfo { // otherwise it was leaving
 			return "stopped waiting for standby " + e.Instance
 		}
-	case "replay.resumed":
+	case model.EventReplayResumed:
 		return "resumed WAL replay on " + e.Instance
-	case "disk.writers":
+	case model.EventDiskWriters:
 		return "terminated sessions that kept writing"
-	case "disk.full":
+	case model.EventDiskFull:
 		if a.isFaultOfPrimary(e) {
 			return "refused writes on " + e.Instance + " while its disk was full"
 		}
@@ -79,11 +78,11 @@ func (a *account) repairOf(e model.Event) string {
 		return ""
 	}
 	switch e.Kind {
-	case "guard.killed":
+	case model.EventGuardKilled:
 		return "killed " + e.Instance + " when its lease had expired"
-	case "instance.replaced":
+	case model.EventInstanceReplaced:
 		return "began to copy " + e.Instance + " again"
-	case "instance.retired":
+	case model.EventInstanceRetired:
 		return "replaced " + e.Instance + " with an instance on another host"
 	}
 	return ""
@@ -113,8 +112,8 @@ func (a *account) tasks() (all []string) {
 	}
 
 	ofFormer := func(e model.Event) bool { return e.Instance == a.former }
-	kept := a.related.of("instance.kept").where(ofFormer)
-	if len(kept) > 0 && !a.events.between(kept.last().At, a.now).where(ofFormer).has(leftovers.EventDismissed) {
+	kept := a.related.of(model.EventInstanceKept).where(ofFormer)
+	if len(kept) > 0 && !a.events.between(kept.last().At, a.now).where(ofFormer).has(model.EventLeftoverDismissed) {
 		all = append(all, "check that you do not need the old data of "+a.former+dismiss)
 	}
 	return all

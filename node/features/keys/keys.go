@@ -54,7 +54,7 @@ func (d Deps) rotate(w http.ResponseWriter, r *http.Request) (err error) {
 
 	message := "the " + string(name) + " key is being replaced"
 	return server.CommitChange(w, r, store, message, command,
-		raftstore.Eventf("", model.SeverityInfo, "key.rotated", "%s", message))
+		raftstore.Eventf("", model.SeverityInfo, model.EventKeyRotated, "%s", message))
 }
 
 func (d Deps) list(w http.ResponseWriter, _ *http.Request, view server.View) error {

@@ -148,7 +148,8 @@ func (l *snapshotLoop) step(ctx context.Context) (time.Duration, error) {
 		return 0, err
 	}
 	if l.failures.Swap(0) > 0 || l.version == "" {
-		l.record(model.SeverityInfo, "snapshot.saved", "saving snapshots of the installation to "+known.Repository.URL)
+		l.record(model.SeverityInfo, model.EventSnapshotSaved,
+			"saving snapshots of the installation to "+known.Repository.URL)
 	}
 
 	pause := min(max(snapshotInterval, 10*l.took), maxSnapshotDelay) // bounds the load
@@ -180,7 +181,7 @@ func (l *snapshotLoop) fail(ctx context.Context, known model.SnapshotState, caus
 		err = l.store(ctx, known)
 	}
 	if l.failures.Add(1) == 1 {
-		l.record(model.SeverityError, "snapshot.failed", "failed to save a snapshot of the installation to "+
+		l.record(model.SeverityError, model.EventSnapshotFailed, "failed to save a snapshot of the installation to "+
 			known.Repository.URL+"; will retry: "+model.Message(cause))
 	}
 	return err
@@ -202,6 +203,6 @@ func (s *Snapshotter) store(ctx context.Context, state model.SnapshotState) erro
 	return err
 }
 
-func (s *Snapshotter) record(severity model.Severity, kind, message string) {
+func (s *Snapshotter) record(severity model.Severity, kind model.EventKind, message string) {
 	s.RecordEvent(model.Event{Severity: severity, Kind: kind, Message: fmt.Sprintf("%.1000s", message)})
 }

@@ -22,9 +22,6 @@ import (
 )
 
 const (
-	// EventDismissed is the kind of the event that is recorded for each directory of a dismissed leftover.
-	EventDismissed = "leftover.dismissed"
-
 	methodList   = "leftovers.list"
 	methodRemove = "leftovers.remove"
 
@@ -180,7 +177,7 @@ func dismissalEvents(cluster string, p plan) (record raftstore.RecordEvents) {
 			Cluster:  cluster,
 			Instance: d.Instance,
 			Host:     d.Host,
-			Kind:     EventDismissed,
+			Kind:     model.EventLeftoverDismissed,
 			Message:  fmt.Sprintf("an operator has dismissed a leftover of kind %s on %s", p.Kind, d.Host),
 		})
 	}

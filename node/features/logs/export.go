@@ -111,7 +111,7 @@ func (e *Exporter) open(key service.Key) service.Step {
 	x := &export{Exporter: e, key: key.Name}
 	if text, err := userfs.Own.ReadFile(x.positionFile()); err == nil && json.Unmarshal(text, &x.positions) != nil {
 		x.positions = nil
-		x.warnf("logs.export.repeated", "%s is damaged; the logs are sent again", x.positionFile())
+		x.warnf(model.EventLogsExportRepeated, "%s is damaged; the logs are sent again", x.positionFile())
 	}
 
 	return func(ctx context.Context) (time.Duration, error) {
@@ -125,7 +125,7 @@ func (e *Exporter) open(key service.Key) service.Step {
 
 func (e *export) positionFile() string { return filepath.Join(e.DataDir, e.key+".json") }
 
-func (e *export) warnf(kind, format string, args ...any) {
+func (e *export) warnf(kind model.EventKind, format string, args ...any) {
 	e.RecordEvent(model.Event{
 		Severity: model.SeverityWarning, Kind: kind, Host: e.Reader.Host,
 		Message: fmt.Sprintf("%s on %s: ", e.key, e.Reader.Host) + fmt.Sprintf(format, args...),
@@ -165,7 +165,7 @@ func (e *export) round(ctx context.Context) (more bool, err error) {
 		next[i.Incarnation] = p.Next
 		more = more || p.More
 		if p.Gap {
-			e.warnf("logs.export.skipped", "a log was rotated twice during the export; entries are missing")
+			e.warnf(model.EventLogsExportSkipped, "a log was rotated twice during the export; entries are missing")
 		}
 	}
 

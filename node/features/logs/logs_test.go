@@ -99,11 +99,11 @@ func TestExportResumes(t *testing.T) {
 
 	logs.AppendTo(t, log, logs.Numbered(0, 1200))
 	stop := start()
-	if e := <-events; e.Kind != "controller.failing" || !strings.Contains(e.Message, "503") {
+	if e := <-events; e.Kind != model.EventControllerFailing || !strings.Contains(e.Message, "503") {
 		t.Errorf("event: %+v", e)
 	}
 	collector.SetStatus(http.StatusOK)
-	if e := <-events; e.Kind != "controller.recovered" {
+	if e := <-events; e.Kind != model.EventControllerRecovered {
 		t.Errorf("event: %+v", e)
 	}
 	awaitSaved()

@@ -98,7 +98,7 @@ func (t *task) attempt(ctx context.Context) error {
 	m.Link = reverse
 	m.Cutover.Result = clip(result.Summary)
 	_, err = server.Commit(ctx, t.Store,
-		t.event(model.SeverityInfo, "migration.cutover", "writes move from %s to %s: %s",
+		t.event(model.SeverityInfo, model.EventMigrationCutover, "writes move from %s to %s: %s",
 			t.describe(t.publisher), t.describe(t.subscriber), m.Cutover.Result),
 		raftstore.CompleteCutover{Cluster: t.cluster.Name, Migration: m, FollowerEpoch: t.subscriber.leadership.Epoch})
 	return err

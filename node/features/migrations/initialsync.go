@@ -75,8 +75,9 @@ func (t *task) initialSync(ctx context.Context) error {
 	m.Rehearsal = nil
 	m.Notes = storedNotes(newVersions)
 	m.Copies++
-	err = t.commit(ctx, m, t.event(model.SeverityInfo, "migration.copying", "copying %s from %s to %s, with slots and "+
-		"publications named %s_*", model.FormatBytes(m.Bytes), t.publisher.name, t.subscriber.name, t.linkName(m.Link)))
+	err = t.commit(ctx, m, t.event(model.SeverityInfo, model.EventMigrationCopying,
+		"copying %s from %s to %s, with slots and "+
+			"publications named %s_*", model.FormatBytes(m.Bytes), t.publisher.name, t.subscriber.name, t.linkName(m.Link)))
 	if err != nil {
 		return err
 	}

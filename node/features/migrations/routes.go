@@ -57,7 +57,7 @@ func (h Handlers) Control(w http.ResponseWriter, r *http.Request, request api.Mi
 
 	commands := []raftstore.Command{
 		raftstore.SetMigration{Cluster: name, Migration: v.migration},
-		raftstore.Eventf(name, model.SeverityInfo, "migration.requested", "requested to %s", plan.Summary),
+		raftstore.Eventf(name, model.SeverityInfo, model.EventMigrationRequested, "requested to %s", plan.Summary),
 	}
 	if v.migration.CutsOver() {
 		cutover := model.Operation{Cluster: name, Kind: model.OpCutover, Mode: model.ModeLogical}

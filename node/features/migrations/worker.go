@@ -248,10 +248,10 @@ func withBaseline(m model.Migration, b logical.Baseline) model.Migration {
 
 func (t *task) giveUpLink(ctx context.Context, reason string, final bool) error {
 	m := afterBreak(t.migration, reason, final)
-	event := t.event(model.SeverityWarning, "migration.restarted", "%s will be copied again: %s",
+	event := t.event(model.SeverityWarning, model.EventMigrationRestarted, "%s will be copied again: %s",
 		t.subscriber.name, m.Error)
 	if m.In(model.MigrationFailed) {
-		event = t.event(model.SeverityError, "migration.failed", "%s does not follow: %s", t.subscriber.name, m.Error)
+		event = t.event(model.SeverityError, model.EventMigrationFailed, "%s does not follow: %s", t.subscriber.name, m.Error)
 	}
 	return t.commit(ctx, m, event)
 }
@@ -311,15 +311,16 @@ func (t *task) end(ctx context.Context) error {
 		return err
 	}
 
-	event := t.event(model.SeverityInfo, "migration.ended", "the %s has ended", t.migration.Kind)
+	event := t.event(model.SeverityInfo, model.EventMigrationEnded, "the %s has ended", t.migration.Kind)
 	if t.migration.Kind == model.MigrationImport {
 		err := t.release(ctx, other, there, "")
 		if err != nil && clock.SinceBoot()-t.since < releaseTime {
 			return err
 		}
 		if err != nil {
-			event = t.event(model.SeverityWarning, "migration.ended", "the import has ended, but the slots, publications and "+
-				"subscriptions %s* must be dropped from %s by hand: %.300s", t.cluster.LinkPrefix(), other.name, err)
+			event = t.event(model.SeverityWarning, model.EventMigrationEnded,
+				"the import has ended, but the slots, publications and "+
+					"subscriptions %s* must be dropped from %s by hand: %.300s", t.cluster.LinkPrefix(), other.name, err)
 		}
 	}
 
@@ -333,7 +334,7 @@ func (t *task) end(ctx context.Context) error {
 	return err
 }
 
-func (t *task) event(severity model.Severity, kind, format string, args ...any) raftstore.Command {
+func (t *task) event(severity model.Severity, kind model.EventKind, format string, args ...any) raftstore.Command {
 	return raftstore.RecordEvents{Events: []model.Event{{
 		Severity: severity, Cluster: t.key.Cluster, Instance: t.key.Instance, Host: t.Host, Kind: kind,
 		Message: fmt.Sprintf(format, args...),

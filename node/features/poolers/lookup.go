@@ -97,7 +97,7 @@ func (l *lookup) Reconcile(ctx context.Context, task node.Task) error {
 	for _, fault := range repaired {
 		l.RecordEvent(model.Event{
 			Severity: model.SeverityInfo, Cluster: l.self.Cluster, Instance: l.self.Name, Host: l.self.Host,
-			Kind: "spec.restored", Message: "repaired the pooler's password lookup: " + fault,
+			Kind: model.EventSpecRestored, Message: "repaired the pooler's password lookup: " + fault,
 		})
 	}
 

@@ -102,7 +102,7 @@ func (w *worker) stopOutdated(ctx context.Context, own *pause) error {
 	}
 
 	w.RecordEvent(model.Event{
-		Severity: model.SeverityInfo, Cluster: w.id.cluster, Host: w.Name, Kind: "pooler.upgraded",
+		Severity: model.SeverityInfo, Cluster: w.id.cluster, Host: w.Name, Kind: model.EventPoolerUpgraded,
 		Message: w.name + " on " + w.Name + " is restarting with the updated PgBouncer; its clients must reconnect",
 	})
 	return nil

@@ -67,7 +67,7 @@ func (h *host) warmUp(ctx context.Context, cluster string, to model.Incarnation)
 				Cluster:  cluster,
 				Instance: target.Name,
 				Host:     target.Host,
-				Kind:     "prewarm.incomplete",
+				Kind:     model.EventPrewarmIncomplete,
 				Message: fmt.Sprintf("%s has not loaded the primary's hot blocks within %s; the switchover goes ahead",
 					target.Name, node.WarmUpTimeout),
 			})

@@ -56,7 +56,9 @@ func (k *keeper) accept(w http.ResponseWriter, r *http.Request, request api.Acce
 
 	message := fmt.Sprintf("%s on host %s is now the repository; clusters whose backups it lacks take new ones",
 		location, name)
-	event := model.Event{Severity: model.SeverityWarning, Host: name, Kind: "repository.accepted", Message: message}
+	event := model.Event{
+		Severity: model.SeverityWarning, Host: name, Kind: model.EventRepositoryAccepted, Message: message,
+	}
 	return server.CommitChange(w, r, k.Store, message, change, raftstore.RecordEvents{Events: []model.Event{event}})
 }
 

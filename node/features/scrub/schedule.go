@@ -375,7 +375,7 @@ func (s Scheduler) start(ctx context.Context, a action) error {
 
 		i.Reinit = true
 		_, err := server.Commit(ctx, s.Store, raftstore.SetInstances{Cluster: i.Cluster, Put: []model.Instance{i}},
-			raftstore.Eventf(i.Cluster, model.SeverityWarning, "repair.started",
+			raftstore.Eventf(i.Cluster, model.SeverityWarning, model.EventRepairStarted,
 				"repairing %s from %s; its damaged files are kept", i.Name, source))
 		return err
 	}

@@ -26,7 +26,7 @@ func routes(store server.Store) []server.Route {
 			}
 
 			index, err := server.Commit(r.Context(), store, raftstore.UpdateSlot{Cluster: c.Name, Slot: slot, Forget: true},
-				raftstore.Eventf(c.Name, model.SeverityWarning, "slot.forgotten",
+				raftstore.Eventf(c.Name, model.SeverityWarning, model.EventSlotForgotten,
 					"an operator has accepted that the consumer of logical slot %s may miss changes", slot.Name))
 			if err != nil {
 				return err

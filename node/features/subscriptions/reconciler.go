@@ -135,7 +135,7 @@ func (r *reconciler) alter(
 	if len(changes) > 0 {
 		r.RecordEvent(model.Event{
 			Severity: model.SeverityInfo, Cluster: r.self.Cluster, Instance: r.self.Name, Host: r.self.Host,
-			Kind: "spec.applied", Message: fmt.Sprintf("database %s: %.1000s", database, strings.Join(changes, "; ")),
+			Kind: model.EventSpecApplied, Message: fmt.Sprintf("database %s: %.1000s", database, strings.Join(changes, "; ")),
 		})
 	}
 	return err

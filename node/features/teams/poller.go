@@ -110,9 +110,11 @@ func (d Deps) record(ctx context.Context, team model.Team, failure error) error 
 		return err
 	}
 
-	event := model.Event{Severity: model.SeverityWarning, Kind: "team.problem", Message: team.Problem}
+	event := model.Event{Severity: model.SeverityWarning, Kind: model.EventTeamProblem, Message: team.Problem}
 	if team.Problem == "" {
-		event = model.Event{Severity: model.SeverityInfo, Kind: "team.recovered", Message: "the members are up to date"}
+		event = model.Event{
+			Severity: model.SeverityInfo, Kind: model.EventTeamRecovered, Message: "the members are up to date",
+		}
 	}
 	event.Message = "team " + team.ID + ": " + event.Message
 	if team.Problem != old.Problem {

@@ -144,7 +144,7 @@ func (r *reconciler) Reconcile(ctx context.Context, task node.Task) error {
 	}
 
 	if len(changes) > 0 {
-		r.event(model.SeverityInfo, "roles.changed", changes)
+		r.event(model.SeverityInfo, model.EventRolesChanged, changes)
 	}
 	if !errors.Is(ctx.Err(), context.Canceled) {
 		r.report(err)
@@ -157,14 +157,14 @@ func (r *reconciler) report(err error) {
 	switch {
 	case err != nil && err.Error() != r.problem:
 		r.problem = err.Error()
-		r.event(model.SeverityWarning, "roles.problem", strings.Split(r.problem, "\n"))
+		r.event(model.SeverityWarning, model.EventRolesProblem, strings.Split(r.problem, "\n"))
 	case err == nil && r.problem != "":
 		r.problem = ""
-		r.event(model.SeverityInfo, "roles.recovered", []string{"all roles are as configured"})
+		r.event(model.SeverityInfo, model.EventRolesRecovered, []string{"all roles are as configured"})
 	}
 }
 
-func (r *reconciler) event(severity model.Severity, kind string, items []string) {
+func (r *reconciler) event(severity model.Severity, kind model.EventKind, items []string) {
 	if more := len(items) - maxListed; more > 0 {
 		items = append(items[:maxListed], fmt.Sprintf("and %d more", more))
 	}

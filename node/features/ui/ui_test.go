@@ -160,7 +160,9 @@ func TestPages(t *testing.T) {
 			live.Volumes = []model.VolumeUsage{{Kind: model.DataVolume, Enforced: true, SizeBytes: 10 << 30, UsedBytes: 9 << 30}}
 		}
 	})
-	backend.Commit(apitest.Events(model.Event{Cluster: "app777x", Kind: "test", Message: markup + "\x1b\u202e"}))
+	backend.Commit(apitest.Events(model.Event{
+		Cluster: "app777x", Kind: model.EventDiskLow, Message: markup + "\x1b\u202e",
+	}))
 	b := browser.Start(t)
 	b.Open(serve(t, backend).LaunchURL())
 

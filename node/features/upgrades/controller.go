@@ -214,7 +214,7 @@ func commands(v *view, m move, newIncarnation func() model.Incarnation) []raftst
 		all = append(all, raftstore.DiscardData{Cluster: name, Incarnations: m.discard})
 	}
 	m.event.Cluster = name
-	if m.event.Kind != "" {
+	if !m.event.Kind.IsZero() {
 		all = append(all, raftstore.RecordEvents{Events: []model.Event{m.event}})
 	}
 	return all

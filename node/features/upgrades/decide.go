@@ -135,16 +135,16 @@ func (m *move) await(what string) {
 	m.wait = &model.Wait{For: model.WaitCluster, Message: "waits " + what}
 }
 
-func (m *move) announce(severity model.Severity, kind, format string, args ...any) {
-	m.event = model.Event{Severity: severity, Kind: "upgrade." + kind, Message: fmt.Sprintf(format, args...)}
+func (m *move) announce(severity model.Severity, kind model.EventKind, format string, args ...any) {
+	m.event = model.Event{Severity: severity, Kind: kind, Message: fmt.Sprintf(format, args...)}
 }
 
 // fail gives up an upgrade that has not touched the data.
 func (m *move) fail(reason string) {
 	m.enter(model.UpgradeFailed)
 	m.next.Error = fmt.Sprintf("%.1200s", reason)
-	m.announce(model.SeverityError, "failed", "the upgrade to PostgreSQL %d was given up, and the data is unchanged: %s",
-		m.next.To, m.next.Error)
+	m.announce(model.SeverityError, model.EventUpgradeFailed,
+		"the upgrade to PostgreSQL %d was given up, and the data is unchanged: %s", m.next.To, m.next.Error)
 }
 
 // work assigns the work of the phase and returns its result, or nil if there is none yet. It starts over on the
@@ -202,13 +202,14 @@ func (m *move) inspect(v *view) {
 		m.hold(v)
 	case !preparing:
 		m.enter(model.UpgradeRehearsing)
-		m.announce(model.SeverityInfo, "rehearsing", "rehearsing the upgrade to PostgreSQL %d on a copy of %s",
-			u.To, model.FormatBytes(found.Size))
+		m.announce(model.SeverityInfo, model.EventUpgradeRehearsing,
+			"rehearsing the upgrade to PostgreSQL %d on a copy of %s", u.To, model.FormatBytes(found.Size))
 	case slices.ContainsFunc(v.members, func(i member) bool { return i.probe == nil }):
 		m.await("for all hosts to report their free space")
 	case !m.hold(v):
 		u.Phase = model.UpgradeStopping
-		m.announce(model.SeverityWarning, "started", "stopping %s for the upgrade to PostgreSQL %d", u.Instance, u.To)
+		m.announce(model.SeverityWarning, model.EventUpgradeStarted,
+			"stopping %s for the upgrade to PostgreSQL %d", u.Instance, u.To)
 	}
 }
 
@@ -219,7 +220,8 @@ func (m *move) hold(v *view) bool {
 		return false
 	}
 	m.enter(model.UpgradeHeld)
-	m.announce(model.SeverityWarning, "held", "the upgrade to PostgreSQL %d is held: %.1000s", m.next.To, reason)
+	m.announce(model.SeverityWarning, model.EventUpgradeHeld,
+		"the upgrade to PostgreSQL %d is held: %.1000s", m.next.To, reason)
 	return true
 }
 
@@ -250,8 +252,8 @@ func (m *move) rehearse(v *view) {
 		m.enter(model.UpgradePreparing)
 		rehearsed := v.cluster
 		rehearsed.Status.Upgrade = u
-		m.announce(model.SeverityInfo, "rehearsed", "the rehearsal has passed; writes will pause for about %s",
-			api.ExpectedDowntime(&rehearsed))
+		m.announce(model.SeverityInfo, model.EventUpgradeRehearsed,
+			"the rehearsal has passed; writes will pause for about %s", api.ExpectedDowntime(&rehearsed))
 	}
 }
 
@@ -293,7 +295,7 @@ func (m *move) stop(v *view) {
 	}
 
 	u.Phase = model.UpgradeConverting
-	m.announce(model.SeverityInfo, "converting", "running pg_upgrade on %s", primary.Name)
+	m.announce(model.SeverityInfo, model.EventUpgradeConverting, "running pg_upgrade on %s", primary.Name)
 }
 
 // convert waits until the failover controller opens the new primary, and rolls back if that fails.
@@ -310,7 +312,7 @@ func (m *move) convert(v *view) {
 		if u.Link { // its files are now those of the new primary
 			m.discard = []model.Incarnation{previous.Primary}
 		}
-		m.announce(model.SeverityInfo, "opened", "PostgreSQL %d is opening to clients; %s",
+		m.announce(model.SeverityInfo, model.EventUpgradeOpened, "PostgreSQL %d is opening to clients; %s",
 			u.To, v.cluster.Spec.UpgradeDurability())
 		if l.Rule.Acks < v.cluster.Spec.Acks() {
 			m.event.Severity = model.SeverityWarning
@@ -333,8 +335,8 @@ func (m *move) convert(v *view) {
 	if reason != "" {
 		u.Phase = model.UpgradeRollingBack
 		u.Error = fmt.Sprintf("%.1200s", reason)
-		m.announce(model.SeverityError, "rolling_back", "returning to PostgreSQL %d, which has every commit: %s",
-			u.From, u.Error)
+		m.announce(model.SeverityError, model.EventUpgradeRollingBack,
+			"returning to PostgreSQL %d, which has every commit: %s", u.From, u.Error)
 	}
 }
 
@@ -345,7 +347,8 @@ func (m *move) analyze(v *view) {
 	}
 	m.enter(model.UpgradeFinishing)
 	if result.Error != "" {
-		m.announce(model.SeverityWarning, "unanalyzed", "ANALYZE failed after the upgrade; run it manually: %s", result.Error)
+		m.announce(model.SeverityWarning, model.EventUpgradeUnanalyzed,
+			"ANALYZE failed after the upgrade; run it manually: %s", result.Error)
 	}
 }
 
@@ -361,7 +364,7 @@ func (m *move) finish(v *view) {
 		}
 	}
 	m.enter(model.UpgradeCompleted)
-	m.announce(model.SeverityInfo, "completed", "upgraded from PostgreSQL %d to %d, with all standbys; "+
+	m.announce(model.SeverityInfo, model.EventUpgradeCompleted, "upgraded from PostgreSQL %d to %d, with all standbys; "+
 		"writes paused for %.1f s", m.next.From, m.next.To, m.next.Downtime)
 }
 
@@ -377,7 +380,7 @@ func (m *move) rollBack(v *view) {
 		}
 	}
 	m.enter(model.UpgradeFailed)
-	m.announce(model.SeverityWarning, "rolled_back", "the cluster is back on PostgreSQL %d", m.next.From)
+	m.announce(model.SeverityWarning, model.EventUpgradeRolledBack, "the cluster is back on PostgreSQL %d", m.next.From)
 }
 
 func (v *view) member(name string) *member {

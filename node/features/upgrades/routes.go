@@ -62,7 +62,7 @@ func (h handlers) control(w http.ResponseWriter, r *http.Request, request api.Up
 		return server.WriteJSON(w, plan.Meta, plan)
 	}
 
-	event := raftstore.Eventf(c.Name, model.SeverityWarning, "upgrade.requested", "requested to %s", plan.Summary)
+	event := raftstore.Eventf(c.Name, model.SeverityWarning, model.EventUpgradeRequested, "requested to %s", plan.Summary)
 	if request.Action == api.UpgradeRollback {
 		rollback := model.Operation{Cluster: c.Name, Kind: model.OpRestore, Target: "rollback"}
 		op, err := operations.Start(r.Context(), h.store, rollback, command, event)

@@ -122,7 +122,7 @@ func (f *fixture) awaitError(cluster, text string) {
 	})
 }
 
-func (f *fixture) hasEvent(kind string) bool {
+func (f *fixture) hasEvent(kind model.EventKind) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.ContainsFunc(f.events, func(e model.Event) bool { return e.Kind == kind })
@@ -172,7 +172,7 @@ func TestGrowth(t *testing.T) {
 	f.put("blog", model.ClusterSpec{VolumeSize: "1Gi"})
 	f.awaitError("blog", "")
 	f.awaitSize("blog-0", gib)
-	if !f.hasEvent("volume.grown") || !f.hasEvent("volume.failed") {
+	if !f.hasEvent(model.EventVolumeGrown) || !f.hasEvent(model.EventVolumeFailed) {
 		t.Error("events are missing")
 	}
 }
@@ -238,7 +238,7 @@ func TestVolumeOutlivesItsMountAndItsInstance(t *testing.T) {
 	}
 	f.CaughtUp = func() bool { return true }
 	f.start()
-	f.await("the empty volume to be removed", func() bool { return f.hasEvent("volume.removed") })
+	f.await("the empty volume to be removed", func() bool { return f.hasEvent(model.EventVolumeRemoved) })
 	if files, err := os.ReadDir(pool); len(files) > 0 || err != nil || exists(record) || exists(f.Disks.Link("shop-0")) {
 		t.Errorf("the pool has %v, or the record or the link remains: %v", files, err)
 	}
@@ -273,7 +273,7 @@ func TestPlainDirectoryIsWatched(t *testing.T) {
 	f.assign("shop", "aaaaaaaa")
 	f.start()
 	f.awaitSize("shop-0", gib)
-	if u := f.Usage("shop-0")[0]; u.Enforced || u.Percent() != 150 || !f.hasEvent("volume.filling") {
+	if u := f.Usage("shop-0")[0]; u.Enforced || u.Percent() != 150 || !f.hasEvent(model.EventVolumeFilling) {
 		t.Errorf("usage: %+v, or no warning", u)
 	}
 	if exists(filepath.Join(f.dataDir, "volumes")) {

@@ -120,7 +120,7 @@ func (w *worker) attempt(ctx context.Context, s *volumeState, caughtUp bool) {
 	s.failures++
 	s.retryAt = clock.SinceBoot() + backoff.Delay(s.failures, time.Second, maxRetryDelay)
 	if s.failures == 1 && ctx.Err() == nil {
-		w.eventf(model.SeverityError, "volume.failed", "%s: %v; will retry", w.name, s.err)
+		w.eventf(model.SeverityError, model.EventVolumeFailed, "%s: %v; will retry", w.name, s.err)
 	}
 }
 
@@ -176,7 +176,8 @@ func (w *worker) reconcile(ctx context.Context, s *volumeState, caughtUp bool) (
 	if err := w.remove(ctx, s); err != nil {
 		return err
 	}
-	w.eventf(model.SeverityInfo, "volume.removed", "removed the empty %s volume of %s from pool %s", s.kind, w.name, pool)
+	w.eventf(model.SeverityInfo, model.EventVolumeRemoved,
+		"removed the empty %s volume of %s from pool %s", s.kind, w.name, pool)
 	return nil
 }
 
@@ -261,7 +262,7 @@ func (w *worker) grow(ctx context.Context, s *volumeState, caughtUp bool) error 
 	}
 	if s.volume.Size > before {
 		w.forgetGroupSpace()
-		w.eventf(model.SeverityInfo, "volume.grown", "the %s volume of %s grew from %s to %s%s",
+		w.eventf(model.SeverityInfo, model.EventVolumeGrown, "the %s volume of %s grew from %s to %s%s",
 			s.kind, w.name, model.FormatBytes(before), model.FormatBytes(s.volume.Size), reason)
 	}
 	return nil
@@ -303,7 +304,7 @@ func (w *worker) publishUsage(sizes sizeCache) {
 		}
 
 		if u.NearlyFull() && !s.warned {
-			w.eventf(model.SeverityWarning, "volume.filling", "%s", volumeWarning(w.name, u))
+			w.eventf(model.SeverityWarning, model.EventVolumeFilling, "%s", volumeWarning(w.name, u))
 		}
 		s.warned = u.NearlyFull() || s.warned && u.Percent() >= calmBelow
 		all = append(all, inSteps(u))
@@ -343,7 +344,7 @@ func (w *worker) report(ctx context.Context, caughtUp bool) {
 	w.refreshErrorAt = now + errorRefresh
 }
 
-func (w *worker) eventf(severity model.Severity, kind, format string, args ...any) {
+func (w *worker) eventf(severity model.Severity, kind model.EventKind, format string, args ...any) {
 	w.RecordEvent(model.Event{
 		Severity: severity, Cluster: w.self.Cluster, Instance: w.self.Name, Host: w.Host, Kind: kind,
 		Message: fmt.Sprintf(format, args...),

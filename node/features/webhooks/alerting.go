@@ -24,7 +24,7 @@ func obstacleOf(cipher secrets.Cipher, state *raftstore.State, owner model.Owner
 	c, err := load(cipher, state, owner)
 	secret, _ := state.NamedSecret(owner, raftstore.WebhookSecret)
 	row, _ := state.Webhook(owner)
-	reports := func(kind string) bool {
+	reports := func(kind model.EventKind) bool {
 		return chosen(model.Event{Owner: owner, Kind: kind, Severity: model.SeverityError}, owner, c.events)
 	}
 
@@ -34,7 +34,7 @@ func obstacleOf(cipher secrets.Cipher, state *raftstore.State, owner model.Owner
 	switch {
 	case cmp.Or(err, c.check()) != nil:
 		return Obstacle{subject + " has an unusable secret", "see pgctl webhook list, and " + set}
-	case !reports(model.EventOutageBegan) && !reports(kindBegan):
+	case !reports(model.EventOutageBegan) && !reports(model.EventProblemBegan):
 		return Obstacle{subject + " leaves out the events of an outage", set + " --events error,warning,primary.steady"}
 	case row.Failures >= FailingAfter:
 		return Obstacle{subject + " keeps failing", "correct it, and " + test}

@@ -19,8 +19,6 @@ import (
 )
 
 const (
-	kindTest = "webhook.test"
-
 	maxBatch = 200 // events in one request
 	// maxMessages bounds their bytes. A receiver that refuses a large request would refuse it for ever.
 	maxMessages = 32 << 10
@@ -29,11 +27,11 @@ const (
 
 // chosen reports whether e goes to the webhook of owner. A team gets nothing about hosts or other teams.
 func chosen(e model.Event, owner model.Owner, choices []string) bool {
-	if e.Kind == kindTest {
+	if e.Kind == model.EventWebhookTest {
 		return e.Owner == owner
 	}
 	return (e.Owner == owner || owner == model.Installation) && slices.ContainsFunc(choices, func(choice string) bool {
-		matches, _ := path.Match(choice, e.Kind) // config.check admits no malformed pattern
+		matches, _ := path.Match(choice, e.Kind.String()) // config.check admits no malformed pattern
 		return matches || choice == string(e.Severity)
 	})
 }
@@ -121,7 +119,7 @@ type alert struct {
 func alerts(events []model.Event) (all []alert) {
 	for _, e := range events {
 		labels := map[string]string{
-			"alertname": e.Kind, "severity": string(e.Severity), "job": "pgctl", "event": eventID(e),
+			"alertname": e.Kind.String(), "severity": string(e.Severity), "job": "pgctl", "event": eventID(e),
 			"team": string(e.Owner), "cluster": e.Cluster, "pg_instance": e.Instance, "host": e.Host,
 			"code": string(e.Code),
 		}

@@ -86,8 +86,8 @@ func TestBatchOfLongMessages(t *testing.T) {
 func TestMessagesNameTheRunbook(t *testing.T) {
 	const want = "pgctl explain disk-low"
 	events := []model.Event{
-		{Kind: kindBegan, Code: "disk-low", Severity: model.SeverityWarning},
-		{Kind: kindEnded, Code: "disk-low", Severity: model.SeverityInfo},
+		{Kind: model.EventProblemBegan, Code: "disk-low", Severity: model.SeverityWarning},
+		{Kind: model.EventProblemEnded, Code: "disk-low", Severity: model.SeverityInfo},
 	}
 	if got := chatText(events); strings.Count(got, want) != 1 {
 		t.Errorf("chat message: %s", got)

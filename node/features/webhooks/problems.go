@@ -15,8 +15,6 @@ import (
 )
 
 const (
-	kindBegan = "problem.began"
-	kindEnded = "problem.ended"
 
 	// checkInterval is the time between two checks of a cluster. Its health depends on the age of heartbeats, so there
 	// is no change to wait for. A check reads only memory.
@@ -97,7 +95,7 @@ type problemTracker struct {
 
 // change is the beginning, worsening or end of a problem.
 type change struct {
-	kind     string
+	kind     model.EventKind
 	code     model.ProblemCode
 	severity model.Severity
 }
@@ -115,9 +113,9 @@ func newProblemTracker(log []model.Event) *problemTracker {
 
 func (t *problemTracker) remember(e model.Event) {
 	switch e.Kind {
-	case kindBegan:
+	case model.EventProblemBegan:
 		t.announced[e.Code] = e.Severity
-	case kindEnded:
+	case model.EventProblemEnded:
 		delete(t.announced, e.Code)
 	}
 }
@@ -161,7 +159,7 @@ func (t *problemTracker) unannounced(status api.ClusterStatus) (events []model.E
 			events = append(events, model.Event{
 				Severity: severity,
 				Cluster:  status.Name,
-				Kind:     kindBegan,
+				Kind:     model.EventProblemBegan,
 				Code:     p.Code,
 				Message:  fmt.Sprintf("%s: %.1000s; see pgctl status %s", p.Code, p.Message, status.Name),
 			})
@@ -173,7 +171,7 @@ func (t *problemTracker) unannounced(status api.ClusterStatus) (events []model.E
 			events = append(events, model.Event{
 				Severity: model.SeverityInfo,
 				Cluster:  status.Name,
-				Kind:     kindEnded,
+				Kind:     model.EventProblemEnded,
 				Code:     code,
 				Message:  fmt.Sprintf("%s has ended; the cluster is %s", code, status.Health),
 			})

@@ -19,8 +19,8 @@ func TestProblemEvents(t *testing.T) {
 	degraded := func(times int) checks { return found(api.LevelDegraded, times) }
 	healthy := func(times int) checks { return make(checks, times) }
 
-	began := model.Event{Kind: kindBegan, Code: "x", Severity: model.SeverityError}
-	ended := model.Event{Kind: kindEnded, Code: "x"}
+	began := model.Event{Kind: model.EventProblemBegan, Code: "x", Severity: model.SeverityError}
+	ended := model.Event{Kind: model.EventProblemEnded, Code: "x"}
 	forged := began
 	forged.Host = "agent"
 

@@ -149,7 +149,7 @@ func (c config) with(request api.WebhookRequest) config {
 			c.events = append(c.events, strings.TrimSpace(choice))
 		}
 	} else if len(c.events) == 0 {
-		c.events = []string{"error", "warning", "primary.steady"}
+		c.events = []string{"error", "warning", model.EventPrimarySteady.String()}
 	}
 	if request.NewKey || c.key == "" {
 		c.key = newKey()
@@ -184,7 +184,7 @@ func (h handlers) test(w http.ResponseWriter, r *http.Request) error {
 		endBackoff.Cursor = state.Index()
 	}
 	index, err := server.Commit(r.Context(), h.store, endBackoff, raftstore.RecordEvents{Events: []model.Event{{
-		Severity: model.SeverityInfo, Owner: owner, Kind: kindTest,
+		Severity: model.SeverityInfo, Owner: owner, Kind: model.EventWebhookTest,
 		Message: server.CallerFrom(r.Context()).Name + " is testing the webhook of " + owner.Describe(),
 	}}})
 	if err != nil {

@@ -156,7 +156,7 @@ func (s *sender) deliver(ctx context.Context, state *raftstore.State, c config, 
 // outcome returns the commands that record a request, which was made from the state with the given index.
 func (s *sender) outcome(row raftstore.Webhook, index uint64, events []model.Event, err error) []raftstore.Command {
 	update := raftstore.UpdateWebhook{Owner: s.owner, Tried: index}
-	event := func(severity model.Severity, kind, text string) raftstore.Command {
+	event := func(severity model.Severity, kind model.EventKind, text string) raftstore.Command {
 		return raftstore.RecordEvents{Events: []model.Event{{
 			Severity: severity, Owner: s.owner, Kind: kind, Message: "the webhook of " + s.owner.Describe() + " " + text,
 		}}}
@@ -165,7 +165,7 @@ func (s *sender) outcome(row raftstore.Webhook, index uint64, events []model.Eve
 	if err == nil {
 		update.Cursor = events[len(events)-1].Index
 		if row.Failures >= FailingAfter {
-			return []raftstore.Command{update, event(model.SeverityInfo, "webhook.recovered", "works again")}
+			return []raftstore.Command{update, event(model.SeverityInfo, model.EventWebhookRecovered, "works again")}
 		}
 		return []raftstore.Command{update}
 	}
@@ -178,7 +178,7 @@ func (s *sender) outcome(row raftstore.Webhook, index uint64, events []model.Eve
 	}
 	if row.Failures+1 == FailingAfter {
 		text := fmt.Sprintf("keeps failing, and will be retried: %v", err)
-		return []raftstore.Command{update, event(model.SeverityWarning, "webhook.failing", text)}
+		return []raftstore.Command{update, event(model.SeverityWarning, model.EventWebhookFailing, text)}
 	}
 	return []raftstore.Command{update}
 }

@@ -76,7 +76,9 @@ func (f fixture) row(owner model.Owner) raftstore.Webhook {
 }
 
 func (f fixture) warn(owner model.Owner, message string) uint64 {
-	return f.Commit(apitest.Events(model.Event{Severity: "warning", Owner: owner, Kind: "a.b", Message: message}))
+	return f.Commit(apitest.Events(model.Event{
+		Severity: "warning", Owner: owner, Kind: model.EventDiskLow, Message: message,
+	}))
 }
 
 // receiver keeps the messages of the requests that it accepts, and checks their signatures.
@@ -156,14 +158,14 @@ func TestEachWebhookGetsItsEventsWhileAnotherHangs(t *testing.T) {
 
 	f.warn("other", "other's")
 	f.warn("", "a host's")
-	f.Commit(raftstore.Eventf("shop", model.SeverityInfo, "backup.finished", "not chosen"))
-	last := f.Commit(raftstore.Eventf("shop", model.SeverityInfo, "primary.steady", "chosen"))
+	f.Commit(raftstore.Eventf("shop", model.SeverityInfo, model.EventBackupCreated, "not chosen"))
+	last := f.Commit(raftstore.Eventf("shop", model.SeverityInfo, model.EventPrimarySteady, "chosen"))
 	f.await("both have it", func() bool { return min(f.row("acme").Cursor, f.row(model.Installation).Cursor) >= last })
-	f.Commit(raftstore.Eventf("shop", model.SeverityInfo, "backup.finished", "before the wider choice"))
+	f.Commit(raftstore.Eventf("shop", model.SeverityInfo, model.EventBackupCreated, "before the wider choice"))
 	if body := f.do(200, "PUT", "/webhooks/acme", `{"events": ["backup.*"]}`); strings.Contains(body, "whsec_") {
 		t.Errorf("a change reveals the key: %s", body)
 	}
-	f.Commit(raftstore.Eventf("shop", model.SeverityInfo, "backup.finished", "after it"))
+	f.Commit(raftstore.Eventf("shop", model.SeverityInfo, model.EventBackupCreated, "after it"))
 	f.do(200, "POST", "/webhooks/acme/test", "")
 	f.do(200, "POST", "/webhooks/_installation/test", "")
 	team.want(t, "chosen", "after it", "me is testing the webhook of team acme")
@@ -178,7 +180,9 @@ func TestBacklogSurvivesFailuresAndLeaders(t *testing.T) {
 		var events []model.Event
 		for range 150 {
 			want = append(want, fmt.Sprint(len(want)))
-			events = append(events, model.Event{Severity: "error", Cluster: "shop", Kind: "a.b", Message: want[len(want)-1]})
+			events = append(events, model.Event{
+				Severity: "error", Cluster: "shop", Kind: model.EventDiskLow, Message: want[len(want)-1],
+			})
 		}
 		f.Commit(apitest.Events(events...))
 	}
@@ -292,7 +296,7 @@ func TestQuietWebhooksDoNotReadTheWholeLog(t *testing.T) {
 	for n := range teams {
 		f.do(200, "PUT", fmt.Sprint("/webhooks/team", n), `{"url": "https://example.com"}`)
 	}
-	f.Commit(apitest.Events(slices.Repeat([]model.Event{{Owner: "team1x", Kind: "a.b"}}, events)...))
+	f.Commit(apitest.Events(slices.Repeat([]model.Event{{Owner: "team1x", Kind: model.EventDiskLow}}, events)...))
 	least := uint64(math.MaxUint64)
 	for n := range teams { // the store allocates too, but not all the time
 		var before, after runtime.MemStats

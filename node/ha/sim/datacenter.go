@@ -63,7 +63,7 @@ func (w *World) checkDataCenters(now *state, d *ha.Decision) {
 		return
 	}
 	w.count("commits stay in one data center")
-	announced := slices.ContainsFunc(d.Events, func(e model.Event) bool { return e.Kind == "durability.fallback" })
+	announced := slices.ContainsFunc(d.Events, func(e model.Event) bool { return e.Kind == model.EventDurabilityFallback })
 	if !announced || w.Strict && !w.SpecChanges {
 		w.violate("I1: sync rule %s requires no other data center (strict %v, event %v)",
 			ruleText(*d.Next), w.Strict, announced)
