@@ -46,7 +46,7 @@ func read(r *Repository, name string) (string, error) {
 }
 
 // commitNext commits a backup that has seen the catalog as it is.
-func commitNext(r *Repository, b record) error {
+func commitNext(r *Repository, b Record) error {
 	return r.commit(b, newestID(must(r.List(catalogDir))))
 }
 
@@ -195,7 +195,7 @@ func TestCommitAndExpire(t *testing.T) {
 		}
 	}
 	missing := func(i int) (string, error) {
-		name, _, err := r.missingWAL(record{BaseBackup: catalog[i], SegmentSize: segment})
+		name, _, err := r.missingWAL(Record{BaseBackup: catalog[i], SegmentSize: segment})
 		return name, err
 	}
 	put(1, 1, 2, 3)
@@ -210,16 +210,16 @@ func TestCommitAndExpire(t *testing.T) {
 	}
 	for _, b := range catalog {
 		check(t, r.write(backupPrefix+b.ID+"/manifest.yaml", nil))
-		if err := commitNext(r, record{BaseBackup: b, Parts: 1}); err == nil {
+		if err := commitNext(r, Record{BaseBackup: b, Parts: 1}); err == nil {
 			t.Error("a backup without its part was listed")
 		}
-		check(t, commitNext(r, record{BaseBackup: b, SegmentSize: segment}))
+		check(t, commitNext(r, Record{BaseBackup: b, SegmentSize: segment}))
 	}
 	check(t, errors.Join(r.write("backup-2failed/x", nil), r.write("backup-5running/x", nil)))
 	check(t, errors.Join(r.write("partial/backup-2failed+y~1", nil), r.write("partial/backup-5running+y~1", nil)))
 	check(t, r.expire(model.Backup{Keep: 2}, day(5)))
 	want := []string{"00000001", "00000003", "backup-2", "backup-3", "backup-4", "backup-5running", "catalog", "partial"}
-	if dirs := must(r.List("")); !slices.Equal(dirs, want) || len(must(r.records())) != 3 {
+	if dirs := must(r.List("")); !slices.Equal(dirs, want) || len(must(r.Records())) != 3 {
 		t.Errorf("after the expiry the repository has %v", dirs)
 	}
 	if left := must(r.List("partial")); !slices.Equal(left, []string{"backup-5running+y~1"}) {
@@ -227,24 +227,5 @@ func TestCommitAndExpire(t *testing.T) {
 	}
 	if wal := must(r.List("00000001")); wal[0] != "000000010000000000000003" {
 		t.Errorf("after the expiry timeline 1 has %v", wal)
-	}
-}
-
-func TestReachedHistory(t *testing.T) {
-	for written, want := range map[string]string{
-		"1 0/30\n3 0/50\n4 0/20": "1 0/20", "1 0/30\n3 0/50\n4 0/40": "1 0/30\n3 0/40", "1 0/30\n3 0/50": "1 0/30\n3 0/50",
-	} {
-		if got := reachedHistory(must(model.ParseHistory(written))); !slices.Equal(got, must(model.ParseHistory(want))) {
-			t.Errorf("reachedHistory(%q) = %v, want %q", written, got, want)
-		}
-	}
-}
-
-func TestRecoveryTargetSyntax(t *testing.T) {
-	wal := archive.WAL{History: model.TimelineHistory{{Timeline: 16, End: archive.OpenEnded}}, SegmentSize: segment}
-	s := new(restorer).targetSettings(route{wal: wal, stop: archive.Stop{Start: 2*segment - 40, End: 2 * segment}})
-	if s["recovery_target_timeline"] != "16" || s["recovery_target_lsn"] != "0/1FFFD8" ||
-		!strings.Contains(s["restore_command"], "000000100000000000000001") {
-		t.Errorf("settings: %v", s)
 	}
 }

@@ -82,7 +82,7 @@ func TestIndexIsShared(t *testing.T) {
 		t.Errorf("without a change, a backup stores over an eighth of the %d bytes of all entries", whole)
 	}
 
-	var b record
+	var b Record
 	dir := t.TempDir()
 	for round := range rounds {
 		s.summary = &wal.Summary{}
@@ -111,7 +111,7 @@ func TestAncestorsAreBounded(t *testing.T) {
 	first := s.backUp()
 
 	s.summary = &wal.Summary{}
-	var b record
+	var b Record
 	for n := range int64(maxAncestors + 5) {
 		s.write(0, initial+n*datacopy.BlockSize, datacopy.BlockSize)
 		b = s.backUp()
@@ -124,7 +124,7 @@ func TestAncestorsAreBounded(t *testing.T) {
 }
 
 // mapPack returns the pack with copy n of the first map of a backup.
-func (s *store) mapPack(b record, n int) packID {
+func (s *store) mapPack(b Record, n int) packID {
 	for number := range b.Parts {
 		for piece := range must(s.open().storedPart(indexName(b.ID, number))).pieces(n) {
 			return piece.in
@@ -152,7 +152,7 @@ func TestLostMaps(t *testing.T) {
 	// Without any, only that file is lost, and the next backup reads it.
 	check(t, s.open().removeDir(patchDir))
 	_, err := s.restore(b.ID, t.TempDir(), "")
-	if _, ok := errors.AsType[lostBlocksError](err); !ok {
+	if _, ok := errors.AsType[LostBlocksError](err); !ok {
 		t.Errorf("a restore without the map: %v", err)
 	}
 	next := s.backUp()

@@ -64,7 +64,7 @@ func TestMonthlyBackupOutlivesItsWAL(t *testing.T) {
 	expect(day(62), "1 unproven detached, 3 unproven")
 
 	// With a later backup, it is the only one of its month, and stays although its record cannot be read.
-	later := record{BaseBackup: model.BaseBackup{ID: idOfDay(35), Timeline: 1, Start: 3 * segment}, SegmentSize: segment}
+	later := Record{BaseBackup: model.BaseBackup{ID: idOfDay(35), Timeline: 1, Start: 3 * segment}, SegmentSize: segment}
 	check(t, r.write(later.dir()+"/manifest.yaml", nil))
 	check(t, commitNext(r, later))
 	expect(day(62), "1 unproven detached, 4 unproven")

@@ -29,8 +29,8 @@ const (
 	maxRecordSize = 16 << 20
 )
 
-// record is the content of a file in the catalog.
-type record struct {
+// Record describes a complete base backup. It is the content of a file in the catalog.
+type Record struct {
 	header
 	model.BaseBackup
 	datacopy.Ending
@@ -43,25 +43,25 @@ type record struct {
 	LastFullRead string `json:"lastFullRead,omitempty"`
 }
 
-func (r record) dir() string { return backupPrefix + r.ID }
+func (r Record) dir() string { return backupPrefix + r.ID }
 
-// needs reports whether a file is one of the backup's own or a pack that it uses.
-func (r record) needs(name string) bool {
+// Needs reports whether a file is one of the backup's own or a pack that it uses.
+func (r Record) Needs(name string) bool {
 	id, isPack := parsePack(name)
 	return path.Dir(name) == r.dir() || isPack && r.Packs.has(id)
 }
 
 func recordName(id string) string { return catalogDir + "/" + id + ".json" }
 
-// records returns those records of the catalog that can be read, oldest first.
-func (r *Repository) records() ([]record, error) {
+// Records returns those records of the catalog that can be read, oldest first.
+func (r *Repository) Records() ([]Record, error) {
 	all, err := r.catalog()
-	return slices.DeleteFunc(all, func(b record) bool { return b.Unusable != "" }), err
+	return slices.DeleteFunc(all, func(b Record) bool { return b.Unusable != "" }), err
 }
 
 // catalog returns all records, oldest first. One that is damaged, or needs another key or build, has only ID,
 // Detached and Unusable, so that it cannot keep the others from being used. If none can be read, that is an error.
-func (r *Repository) catalog() (all []record, err error) {
+func (r *Repository) catalog() (all []Record, err error) {
 	names, err := r.List(catalogDir)
 	if err != nil {
 		return nil, err
@@ -75,7 +75,7 @@ func (r *Repository) catalog() (all []record, err error) {
 		case errors.Is(err, fs.ErrNotExist): // expired meanwhile
 		case model.CodeOf(err) == model.CodeRefused:
 			refusal = err
-			b = record{BaseBackup: model.BaseBackup{ID: id, Unusable: model.AsError(err).Message}}
+			b = Record{BaseBackup: model.BaseBackup{ID: id, Unusable: model.AsError(err).Message}}
 			b.Detached, err = r.isDetached(b)
 			if err != nil {
 				return nil, err
@@ -88,27 +88,27 @@ func (r *Repository) catalog() (all []record, err error) {
 		}
 	}
 
-	if !slices.ContainsFunc(all, func(b record) bool { return b.Unusable == "" }) {
+	if !slices.ContainsFunc(all, func(b Record) bool { return b.Unusable == "" }) {
 		return nil, refusal
 	}
 	return all, r.addVerdicts(all)
 }
 
-func (r *Repository) record(id string) (record, error) {
-	b, err := readRecord(r, recordName(id), func(b record) bool { return b.ID == id && b.SegmentSize > 0 })
+func (r *Repository) record(id string) (Record, error) {
+	b, err := readRecord(r, recordName(id), func(b Record) bool { return b.ID == id && b.SegmentSize > 0 })
 	if err == nil {
 		b.Detached, err = r.isDetached(b)
 	}
 	return b, err
 }
 
-func (r *Repository) isDetached(b record) (bool, error) {
+func (r *Repository) isDetached(b Record) (bool, error) {
 	names, err := r.List(b.dir())
 	return slices.Contains(names, detachedMark), err
 }
 
 // ownWAL yields the start of each segment that the backup needs to become consistent.
-func (r record) ownWAL(yield func(model.LSN) bool) {
+func (r Record) ownWAL(yield func(model.LSN) bool) {
 	size := model.LSN(r.SegmentSize)
 	for at := r.Start - r.Start%size; at < r.End; at += size {
 		if !yield(at) {
@@ -174,7 +174,7 @@ func (r *Repository) writeRecord(id, dir string, files int, name string, record 
 	return r.write(name, text)
 }
 
-func summaries(records []record) []model.BaseBackup {
+func summaries(records []Record) []model.BaseBackup {
 	all := make([]model.BaseBackup, len(records))
 	for i, r := range records {
 		all[i] = r.BaseBackup
@@ -182,14 +182,14 @@ func summaries(records []record) []model.BaseBackup {
 	return all
 }
 
-// inHistory reports whether recovery from b can follow h. If h is nil, it is assumed to.
-func inHistory(b model.BaseBackup, h model.TimelineHistory) bool {
+// InHistory reports whether recovery from b can follow h. If h is nil, it is assumed to.
+func InHistory(b model.BaseBackup, h model.TimelineHistory) bool {
 	end, known := h.EndOf(b.Timeline)
 	return h == nil || known && b.End <= end
 }
 
 // mayBeKept reports whether b has, or may have, the mark of a backup that never expires.
-func (r *Repository) mayBeKept(b record) bool {
+func (r *Repository) mayBeKept(b Record) bool {
 	names, err := r.List(b.dir())
 	return err != nil || slices.Contains(names, keepMark)
 }
@@ -258,7 +258,7 @@ func (r *Repository) collectGarbage(deleted ...string) error {
 	}
 
 	for _, dir := range dirs {
-		listed := slices.ContainsFunc(all, func(b record) bool { return b.dir() == dir })
+		listed := slices.ContainsFunc(all, func(b Record) bool { return b.dir() == dir })
 		id, hasPacks := strings.CutPrefix(dir, packPrefix)
 		switch {
 		case strings.HasPrefix(dir, backupPrefix) && !listed && dir < newest.dir():

@@ -40,9 +40,9 @@ func catalogProgress(report func(CatalogUpdate)) func(Progress) {
 	return func(p Progress) { report(CatalogUpdate{Progress: p}) }
 }
 
-// reportCatalog ends a job with the list of base backups, which even a failure may have changed. It returns failure,
+// ReportCatalog ends a job with the list of base backups, which even a failure may have changed. It returns failure,
 // or else the error of the listing.
-func (r *Repository) reportCatalog(report func(CatalogUpdate), result Summary, failure error) error {
+func (r *Repository) ReportCatalog(report func(CatalogUpdate), result Summary, failure error) error {
 	all, err := r.catalog()
 	report(CatalogUpdate{Summary: result, Lists: Lists{Catalog: summaries(all)}})
 	return cmp.Or(failure, err)
@@ -60,16 +60,18 @@ type List struct {
 	Location
 }
 
-func (List) name() string { return "list" }
+// Name implements backup.Job.
+func (List) Name() string { return "list" }
 
-func (l List) run(_ context.Context, report func(CatalogUpdate)) error {
-	both, err := l.openReachable()
+// Run implements backup.Job.
+func (l List) Run(_ context.Context, report func(CatalogUpdate)) error {
+	both, err := l.OpenReachable()
 	if err != nil {
 		return err
 	}
 
-	err = both.repository.reportDumps(report, Summary{}, nil)
-	return both.repository.reportCatalog(report, Summary{}, err)
+	err = both.Repository.reportDumps(report, Summary{}, nil)
+	return both.Repository.ReportCatalog(report, Summary{}, err)
 }
 
 // Expire is the job that deletes the base backups and the WAL that a policy no longer retains.
@@ -87,23 +89,25 @@ type Expire struct {
 	KeepWAL model.LSN `json:"keepWAL,omitempty"`
 }
 
-func (Expire) name() string { return "expire" }
+// Name implements backup.Job.
+func (Expire) Name() string { return "expire" }
 
-func (e Expire) run(_ context.Context, report func(CatalogUpdate)) error {
-	both, err := e.openReachable()
+// Run implements backup.Job.
+func (e Expire) Run(_ context.Context, report func(CatalogUpdate)) error {
+	both, err := e.OpenReachable()
 	if err != nil {
 		return err
 	}
 
-	r := both.repository
+	r := both.Repository
 	r.keepWAL = e.KeepWAL
 	r.restores = e.Restores
 	r.gaps = e.Gaps
-	err = r.storeVerdicts(e.Checked)
+	err = r.StoreVerdicts(e.Checked)
 	if err == nil {
 		err = r.expire(e.Policy, time.Now(), e.Unusable...)
 	}
-	return r.reportCatalog(report, Summary{}, err)
+	return r.ReportCatalog(report, Summary{}, err)
 }
 
 // Delete is the job that deletes a logical backup, or a base backup and the WAL that only it needs.
@@ -113,20 +117,25 @@ type Delete struct {
 	KeepWAL model.LSN `json:"keepWAL,omitempty"` // see Expire
 }
 
-func (Delete) name() string { return "delete" }
+// Name implements backup.Job.
+func (Delete) Name() string { return "delete" }
 
-func (d Delete) run(_ context.Context, report func(CatalogUpdate)) error {
-	both, err := d.openReachable()
+// Run implements backup.Job.
+func (d Delete) Run(_ context.Context, report func(CatalogUpdate)) error {
+	both, err := d.OpenReachable()
 	if err != nil {
 		return err
 	}
 
-	r := both.repository
+	r := both.Repository
 	if model.IsDumpID(d.Backup) {
 		err = r.removeDump(d.Backup)
 		return r.reportDumps(report, Summary{}, err)
 	}
 	r.keepWAL = d.KeepWAL
 	err = r.remove(d.Backup)
-	return r.reportCatalog(report, Summary{}, err)
+	return r.ReportCatalog(report, Summary{}, err)
 }
+
+// Summary returns the ID, size and damage of the backup, for the result of a job that has read it.
+func (r Record) Summary() Summary { return Summary{Backup: r.ID, Size: r.Size, Damage: r.Damage} }

@@ -42,9 +42,11 @@ type Thin struct {
 	Files string `json:"files"` // see control.OpenServed
 }
 
-func (LiveClone) name() string { return "copy" }
+// Name implements backup.Job.
+func (LiveClone) Name() string { return "copy" }
 
-func (c LiveClone) run(ctx context.Context, report func(RestoreUpdate)) error {
+// Run implements backup.Job.
+func (c LiveClone) Run(ctx context.Context, report func(RestoreUpdate)) error {
 	return c.Into(ctx, ".", report)
 }
 
@@ -104,9 +106,11 @@ type CopyStandby struct {
 	Slot     string `json:"slot"`     // see datacopy.Transfer
 }
 
-func (CopyStandby) name() string { return "copy-standby" }
+// Name implements backup.Job.
+func (CopyStandby) Name() string { return "copy-standby" }
 
-func (c CopyStandby) run(ctx context.Context, report func(RestoreUpdate)) error {
+// Run implements backup.Job.
+func (c CopyStandby) Run(ctx context.Context, report func(RestoreUpdate)) error {
 	j, err := newRestorer(Postgres{}, c.Layout, restoreProgress(report))
 	if err != nil {
 		return err
@@ -128,9 +132,11 @@ func (c CopyStandby) run(ctx context.Context, report func(RestoreUpdate)) error 
 // LinkStandby is the job that makes a standby of an upgraded primary from Seed, and uses that up; see package relink.
 type LinkStandby CopyStandby
 
-func (LinkStandby) name() string { return "link-standby" }
+// Name implements backup.Job.
+func (LinkStandby) Name() string { return "link-standby" }
 
-func (c LinkStandby) run(ctx context.Context, report func(RestoreUpdate)) error {
+// Run implements backup.Job.
+func (c LinkStandby) Run(ctx context.Context, report func(RestoreUpdate)) error {
 	j, err := newRestorer(Postgres{}, c.Layout, restoreProgress(report))
 	if err != nil {
 		return err
@@ -158,10 +164,10 @@ func (j *restorer) transfer(ctx context.Context, c *datacopy.Transfer) (result R
 		return j.checkSpace(j.dir, missing)
 	}
 
-	var m *meter
+	var m *Meter
 	for range maxCopies {
-		m = &meter{report: j.report, step: "copying"}
-		c.Progress = m.addOf
+		m = &Meter{Report: j.report, Step: "copying"}
+		c.Progress = m.AddOf
 		var fetched int64
 		fetched, result.Damage, err = c.Run(ctx)
 		result.Fetched += fetched
@@ -175,7 +181,7 @@ func (j *restorer) transfer(ctx context.Context, c *datacopy.Transfer) (result R
 		err = impossible(err).WithHint("without spec.clone.thin, the clone is a full copy")
 	}
 	if c.Open == nil { // otherwise nothing was read
-		result.Size = m.total
+		result.Size = m.Total
 	}
 	return result, err
 }

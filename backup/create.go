@@ -44,25 +44,27 @@ type Create struct {
 	KeepWAL       model.LSN `json:"keepWAL,omitempty"` // see Expire
 }
 
-func (Create) name() string { return "create" }
+// Name implements backup.Job.
+func (Create) Name() string { return "create" }
 
-func (c Create) run(ctx context.Context, report func(CatalogUpdate)) error {
-	raiseMemoryLimit()
-	both, err := c.openReachable()
+// Run implements backup.Job.
+func (c Create) Run(ctx context.Context, report func(CatalogUpdate)) error {
+	RaiseMemoryLimit()
+	both, err := c.OpenReachable()
 	if err != nil {
 		return err
 	}
-	both.repository.keepWAL = c.KeepWAL
+	both.Repository.keepWAL = c.KeepWAL
 
-	j := &creator{Create: c, repositories: both, report: catalogProgress(report)}
+	j := &creator{Create: c, Pair: both, report: catalogProgress(report)}
 	result, err := j.create(ctx, func() { report(CatalogUpdate{NeedsWAL: true}) })
-	return both.repository.reportCatalog(report, result, err)
+	return both.Repository.ReportCatalog(report, result, err)
 }
 
 // creator carries out a Create.
 type creator struct {
 	Create
-	repositories
+	Pair
 	report func(Progress)
 
 	databasesChanged bool // see datacopy.Session
@@ -72,25 +74,25 @@ type creator struct {
 func (j *creator) create(ctx context.Context, requestWAL func()) (result Summary, err error) {
 	defer func() {
 		if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) { // WAL needs the room more
-			err = errors.Join(err, j.repository.discardUnfinished())
+			err = errors.Join(err, j.Repository.discardUnfinished())
 		}
 	}()
 
-	if _, err := j.repository.probe(); err != nil {
+	if _, err := j.Repository.probe(); err != nil {
 		return result, err
 	}
 	j.report(Progress{Step: "reading the index of the last backup"})
-	base, err := j.repository.loadBase(ctx, j.Full)
+	base, err := j.Repository.loadBase(ctx, j.Full)
 	if err != nil {
 		return result, err
 	}
 
-	b := record{BaseBackup: model.BaseBackup{Instance: j.Instance, Keep: j.Keep, Extra: j.Extra}}
-	b.ID, err = j.repository.nextID(ctx, max(base.latest, j.After))
+	b := Record{BaseBackup: model.BaseBackup{Instance: j.Instance, Keep: j.Keep, Extra: j.Extra}}
+	b.ID, err = j.Repository.nextID(ctx, max(base.latest, j.After))
 	if err != nil {
 		return result, err
 	}
-	if err := j.repository.write(b.dir()+"/manifest.yaml", j.Manifest); err != nil {
+	if err := j.Repository.write(b.dir()+"/manifest.yaml", j.Manifest); err != nil {
 		return result, err
 	}
 
@@ -104,7 +106,7 @@ func (j *creator) create(ctx context.Context, requestWAL func()) (result Summary
 	}
 
 	b.Finished = time.Now().UTC()
-	b.Stored = j.repository.written.Load()
+	b.Stored = j.Repository.written.Load()
 	j.report(Progress{Step: "waiting for WAL to be archived"})
 	requestWAL()
 	if err := j.awaitWAL(ctx, b); err != nil {
@@ -112,16 +114,16 @@ func (j *creator) create(ctx context.Context, requestWAL func()) (result Summary
 		return result, err
 	}
 	if j.databasesChanged {
-		err = j.repository.checkRepairable(ctx, b)
+		err = j.Repository.checkRepairable(ctx, b)
 		result.Repeat = errors.Is(err, wal.ErrUnrepairable)
 	}
 	if err := cmp.Or(err, ctx.Err()); err != nil {
 		return result, err
 	}
 
-	b.Key = j.repository.soleKey(b)
+	b.Key = j.Repository.soleKey(b)
 	result.Backup = b.ID
-	err = j.repository.commit(b, base.newest)
+	err = j.Repository.commit(b, base.newest)
 	result.Repeat = errors.Is(err, errPackLost)
 	return result, err
 }
@@ -139,7 +141,7 @@ func (r *Repository) nextID(ctx context.Context, latest string) (string, error) 
 }
 
 // readInstance stores the files between the start and the end of a backup, and completes b.
-func (j *creator) readInstance(ctx context.Context, b *record, base *base) error {
+func (j *creator) readInstance(ctx context.Context, b *Record, base *base) error {
 	j.report(Progress{Step: "comparing the files with the catalog"})
 	missing, _ := datacopy.CheckCatalog(ctx, j.Superuser) // a database that is locked must not cost the backup
 	if missing != "" && j.KnownDamage == "" {
@@ -193,7 +195,7 @@ type source struct {
 }
 
 // storeFiles stores the blocks that base lacks and the index of all, and describes them in b.
-func (j *creator) storeFiles(ctx context.Context, b *record, base *base, from source) error {
+func (j *creator) storeFiles(ctx context.Context, b *Record, base *base, from source) error {
 	b.LastFullRead = b.ID
 	if from.changes != nil {
 		b.LastFullRead = base.parent.LastFullRead
@@ -202,7 +204,7 @@ func (j *creator) storeFiles(ctx context.Context, b *record, base *base, from so
 	readRate, _ := model.ParseSize(j.MaxReadRate) // 0 if there is none
 	uploadRate, _ := model.ParseSize(j.MaxUploadRate)
 	s := &storer{
-		repository: j.repository,
+		repository: j.Repository,
 		id:         b.ID,
 		base:       base,
 		changes:    from.changes,
@@ -210,7 +212,7 @@ func (j *creator) storeFiles(ctx context.Context, b *record, base *base, from so
 		sums:       sizeSums{},
 		uploads:    datacopy.NewLimiter(uploadRate),
 		reader:     datacopy.Reader{Dir: j.DataDir, Limiter: datacopy.NewLimiter(readRate), Verifier: from.verifier},
-		meter:      meter{report: j.report, step: "copying", total: datacopy.TotalSize(from.files)},
+		meter:      Meter{Report: j.report, Step: "copying", Total: datacopy.TotalSize(from.files)},
 	}
 
 	batches := datacopy.Batches(from.files)
@@ -218,7 +220,7 @@ func (j *creator) storeFiles(ctx context.Context, b *record, base *base, from so
 	b.Parts = len(batches)
 	b.Packs = s.used
 	b.SizeSums = s.sums
-	b.Size = s.meter.done
+	b.Size = s.meter.Done
 	b.Read = s.read.Load()
 	if err != nil {
 		return err
@@ -229,11 +231,11 @@ func (j *creator) storeFiles(ctx context.Context, b *record, base *base, from so
 }
 
 // awaitWAL waits until the WAL that makes a backup consistent is archived on the cluster's current history.
-func (j *creator) awaitWAL(ctx context.Context, b record) error {
+func (j *creator) awaitWAL(ctx context.Context, b Record) error {
 	var awaited string
 	var since time.Time
 	for delay := 20 * time.Millisecond; ; delay = min(delay+delay/4, 5*time.Second) {
-		missing, later, err := j.repository.missingWAL(b)
+		missing, later, err := j.Repository.missingWAL(b)
 		if err != nil || missing == "" {
 			return err
 		}
@@ -243,7 +245,7 @@ func (j *creator) awaitWAL(ctx context.Context, b record) error {
 			since = time.Now()
 		}
 		if time.Since(since) > 2*pairGrace { // archive_command may have passed this repository over
-			if err := j.repository.catchUp(j.other, b.segmentsFrom(missing)); err != nil {
+			if err := j.Repository.CatchUp(j.Other, b.segmentsFrom(missing)); err != nil {
 				return err
 			}
 		}
@@ -261,7 +263,7 @@ func (j *creator) awaitWAL(ctx context.Context, b record) error {
 }
 
 // segmentsFrom returns the names in the store of a segment of the backup's WAL and the later ones, on its timeline.
-func (r record) segmentsFrom(first string) (names []string) {
+func (r Record) segmentsFrom(first string) (names []string) {
 	for at := range r.ownWAL {
 		if name := wal.SegmentName(wal.ParseName(first).Timeline, at, r.SegmentSize); name >= first {
 			names = append(names, archive.Key(name))
@@ -271,7 +273,7 @@ func (r record) segmentsFrom(first string) (names []string) {
 }
 
 // missingWAL is archive.FirstMissing for the WAL of a backup. It fails if a failover has abandoned that WAL.
-func (r *Repository) missingWAL(b record) (name string, later bool, err error) {
+func (r *Repository) missingWAL(b Record) (name string, later bool, err error) {
 	h, err := archive.LatestHistory(r)
 	switch {
 	case model.CodeOf(err) == model.CodeNotFound || errors.Is(err, fs.ErrNotExist),
@@ -279,7 +281,7 @@ func (r *Repository) missingWAL(b record) (name string, later bool, err error) {
 		return wal.SegmentName(b.Timeline, b.Start, b.SegmentSize), false, nil
 	case err != nil:
 		return "", false, err
-	case !inHistory(b.BaseBackup, h):
+	case !InHistory(b.BaseBackup, h):
 		return "", false, model.Errorf(model.CodeConflict, "a failover has discarded the WAL at the end of the backup")
 	}
 	return archive.FirstMissing(r, h, b.Start, b.End, b.SegmentSize)
@@ -287,7 +289,7 @@ func (r *Repository) missingWAL(b record) (name string, later bool, err error) {
 
 // commit makes a backup usable. newest is the ID of the complete backup that was the newest when it began. While that
 // remains so, no collector deletes a pack that it may use; the second check covers those that missed the new record.
-func (r *Repository) commit(b record, newest string) error {
+func (r *Repository) commit(b Record, newest string) error {
 	check := func() error {
 		names, err := r.List(catalogDir)
 		if err != nil {
@@ -309,7 +311,7 @@ func (r *Repository) commit(b record, newest string) error {
 	}
 	_, flaw := census.misfit(b)
 	for _, name := range census.badFiles() {
-		if b.needs(name) {
+		if b.Needs(name) {
 			flaw = census.Files[name].Reason
 		}
 	}
@@ -343,4 +345,24 @@ func newestID(names []string) (id string) {
 		}
 	}
 	return id
+}
+
+// checkRepairable applies wal.CopyCheck to the archived WAL of a backup.
+func (r *Repository) checkRepairable(ctx context.Context, b Record) error {
+	history, err := archive.LatestHistory(r)
+	if err != nil {
+		return err
+	}
+
+	var check wal.CopyCheck
+	archived := archive.WAL{Store: r, History: history, SegmentSize: b.SegmentSize}
+	for record, err := range archived.Records(b.Start, b.End) {
+		if err := errors.Join(err, ctx.Err()); err != nil {
+			return fmt.Errorf("read the WAL of the backup: %w", err)
+		}
+		if record.Start >= b.Start && record.Start < b.End {
+			check.Note(record)
+		}
+	}
+	return check.Err()
 }

@@ -17,9 +17,11 @@ type Drain struct {
 	Second json.RawMessage `json:"second,omitempty"` // like Access, and in addition to it
 }
 
-func (Drain) name() string { return "drain" }
+// Name implements backup.Job.
+func (Drain) Name() string { return "drain" }
 
-func (d Drain) run(context.Context, func(struct{})) (err error) {
+// Run implements backup.Job.
+func (d Drain) Run(context.Context, func(struct{})) (err error) {
 	var store archive.Store
 	if d.Access == nil {
 		store, err = OpenArchive(d.AccessFile, d.Path)

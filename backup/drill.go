@@ -31,11 +31,13 @@ type Drill struct {
 	Peers []datacopy.Peer `json:"peers,omitempty"`
 }
 
-func (Drill) name() string { return "drill" }
+// Name implements backup.Job.
+func (Drill) Name() string { return "drill" }
 
-func (d Drill) run(ctx context.Context, report func(CatalogUpdate)) error {
-	raiseMemoryLimit()
-	j, err := newRestorer(d.Postgres, Layout{}, catalogProgress(report))
+// Run implements backup.Job.
+func (d Drill) Run(ctx context.Context, report func(CatalogUpdate)) error {
+	RaiseMemoryLimit()
+	j, err := newRestorer(d.Postgres, Layout{}, func(p Progress) { report(CatalogUpdate{Progress: p}) })
 	if err != nil {
 		return err
 	}
@@ -45,7 +47,7 @@ func (d Drill) run(ctx context.Context, report func(CatalogUpdate)) error {
 	j.fillsGaps = true
 	j.space.Clones = d.BesideClones
 	j.peers = d.Peers
-	j.repositories, err = j.openReachable()
+	j.Pair, err = j.OpenReachable()
 	if err != nil {
 		return err
 	}
@@ -58,11 +60,11 @@ func (d Drill) run(ctx context.Context, report func(CatalogUpdate)) error {
 		j.findings = append(j.findings, f)
 	}
 	if err == nil {
-		proof := nextVerdict(j.chosen, "")
-		_ = j.repository.storeVerdicts(map[string]model.Verdict{result.Backup: proof}) // a survey catches up
+		proof := j.chosen.NextVerdict("")
+		_ = j.Repository.StoreVerdicts(map[string]model.Verdict{result.Backup: proof}) // a survey catches up
 		report(CatalogUpdate{Proven: proof.At, Timing: j.timing})
 	}
-	return j.repository.reportCatalog(report, result, j.withFindings(err))
+	return j.Repository.ReportCatalog(report, result, j.withFindings(err))
 }
 
 func (j *restorer) drill(ctx context.Context, peers []datacopy.Peer) (result Summary, err error) {
@@ -71,20 +73,19 @@ func (j *restorer) drill(ctx context.Context, peers []datacopy.Peer) (result Sum
 	if err != nil {
 		return result, err
 	}
-	result = summarize(r.backup)
+	result = r.backup.Summary()
 	planned := time.Now()
 
-	manifest, err := j.repository.Get(r.backup.dir() + "/manifest.yaml") // which a recovery by hand applies
-	if err != nil {
+	if err := j.Repository.VerifyManifest(r.backup); err != nil {
 		return result, err
 	}
-	_ = manifest.Close() // Get has verified it
 
 	pgdata := filepath.Join(j.dir, "pgdata")
 	if _, err := j.extract(ctx, r.backup, pgdata, false); err != nil {
 		return result, err
 	}
-	if err := j.repairBadPacks(ctx, pgdata); err != nil {
+	// The proof must not depend on the donors of blocks.
+	if err := j.RepairPacks(ctx, j.badPacks, pgdata, j.peers); err != nil {
 		return result, err
 	}
 	server, notes, err := j.recover(ctx, pgdata, r)

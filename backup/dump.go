@@ -39,15 +39,17 @@ type Dump struct {
 	KeepSince time.Time `json:"keepSince,omitzero"` // logical backups that ended earlier expire
 }
 
-func (Dump) name() string { return "dump" }
+// Name implements backup.Job.
+func (Dump) Name() string { return "dump" }
 
-func (d Dump) run(ctx context.Context, report func(CatalogUpdate)) error {
-	both, err := d.openReachable()
+// Run implements backup.Job.
+func (d Dump) Run(ctx context.Context, report func(CatalogUpdate)) error {
+	both, err := d.OpenReachable()
 	if err != nil {
 		return err
 	}
 
-	r := both.repository
+	r := both.Repository
 	id, err := d.store(ctx, r, catalogProgress(report))
 	if err == nil {
 		err = r.expireDumps(id, d.KeepSince)

@@ -37,9 +37,11 @@ type Remaining struct {
 	InUse bool `json:"inUse,omitempty"` // see Deletion.Later
 }
 
-func (Deletion) name() string { return "expire-earlier" }
+// Name implements backup.Job.
+func (Deletion) Name() string { return "expire-earlier" }
 
-func (d Deletion) run(_ context.Context, report func(Remaining)) error {
+// Run implements backup.Job.
+func (d Deletion) Run(_ context.Context, report func(Remaining)) error {
 	left, err := d.apply()
 	report(left)
 	return err
@@ -111,7 +113,7 @@ func (d Deletion) apply() (left Remaining, err error) {
 func (d Deletion) expireBackups(r *Repository, names []string) error {
 	for _, id := range d.Expiry.Spared {
 		if slices.Contains(names, id+".json") {
-			if err := r.detach(record{BaseBackup: model.BaseBackup{ID: id}}); err != nil {
+			if err := r.detach(Record{BaseBackup: model.BaseBackup{ID: id}}); err != nil {
 				return err
 			}
 		}

@@ -23,7 +23,7 @@ func fillSeries(t *testing.T, access Access, path string) *Repository {
 		b := model.BaseBackup{ID: idOfDay(n), Timeline: 1, Start: model.LSN(n) * segment}
 		check(t, r.write("00000001/"+wal.SegmentName(1, b.Start, segment), nil))
 		check(t, r.write(backupPrefix+b.ID+"/manifest.yaml", nil))
-		check(t, commitNext(r, record{BaseBackup: b, SegmentSize: segment}))
+		check(t, commitNext(r, Record{BaseBackup: b, SegmentSize: segment}))
 	}
 	check(t, r.write(dumpPrefix+"1-logical/dump.sql.000000", nil))
 	check(t, r.commitDump(dumpRecord{Dump: model.Dump{ID: "1-logical"}, Parts: 1}))
@@ -36,12 +36,12 @@ func testDeletion(t *testing.T, access Access) {
 		return (&Deletion{Access: access, Path: "old/1", Expiry: expiry, Ended: day(ended)}).apply()
 	}
 	if _, err := run(2, model.Expiry{Through: idOfDay(2)}); !strings.Contains(fmt.Sprint(err), "another installation") ||
-		len(must(r.records())) != 3 {
+		len(must(r.Records())) != 3 {
 		t.Errorf("deleting in a series with a backup from after its end: %v", err)
 	}
 	all := model.Expiry{Through: idOfDay(3)}
 	renamed := Deletion{Access: access, Path: "old/1", Expiry: all, Ended: day(3), Later: []string{idOfDay(3)}}
-	if !must(renamed.apply()).InUse || len(must(r.records())) != 3 {
+	if !must(renamed.apply()).InUse || len(must(r.Records())) != 3 {
 		t.Error("a series that is still in use under another address was deleted")
 	}
 	left := must(run(4, model.Expiry{Through: idOfDay(1)}))
@@ -83,7 +83,7 @@ func TestRecordsAreBoundToFormatAndPath(t *testing.T) {
 	r := fillSeries(t, access, "shop/1")
 	check(t, os.CopyFS(access.URL+"/shop/2", os.DirFS(access.URL+"/shop/1")))
 	moved := must(Open(access, "shop/2"))
-	_, err := moved.records()
+	_, err := moved.Records()
 	_, dumpErr := moved.dumps()
 	if strings.Count(fmt.Sprint(errors.Join(err, dumpErr)), `was written as "shop/1/`) != 2 {
 		t.Errorf("the records of another series: %v, %v", err, dumpErr)

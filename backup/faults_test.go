@@ -20,14 +20,14 @@ func fill(t *testing.T, r *Repository) {
 		b.Timeline = 1
 		check(t, r.write("00000001/"+wal.SegmentName(1, b.Start, segment), nil))
 		check(t, r.write(backupPrefix+b.ID+"/manifest.yaml", nil))
-		check(t, commitNext(r, record{BaseBackup: b, SegmentSize: segment}))
+		check(t, commitNext(r, Record{BaseBackup: b, SegmentSize: segment}))
 	}
 }
 
 // checkComplete checks that the listed backups have their files and WAL, and returns their IDs.
 func checkComplete(t *testing.T, r *Repository) (ids []string) {
 	t.Helper()
-	for _, b := range must(r.records()) {
+	for _, b := range must(r.Records()) {
 		for _, name := range []string{b.dir() + "/manifest.yaml", "00000001/" + wal.SegmentName(1, b.Start, segment)} {
 			if _, err := read(r, name); err != nil {
 				t.Errorf("backup %s is listed: %v", b.ID, err)
@@ -114,25 +114,5 @@ func TestTwoInstallationsOnOnePrefix(t *testing.T) {
 	if err := archive.Push(ours, history); model.CodeOf(err) != model.CodeRefused ||
 		!strings.Contains(must(read(ours, "00000002/00000002.history")), "ours") {
 		t.Errorf("archiving another file of the same name: %v", err)
-	}
-}
-
-// Before PostgreSQL 15.20, a base backup can hold a cut copy of a file that was replaced meanwhile.
-func TestTornFilesInBackup(t *testing.T) {
-	pgdata := t.TempDir()
-	names := []string{"postgresql.conf", "postgresql.auto.conf", "pg_hba.conf", "pg_ident.conf", "standby.signal"}
-	check(t, os.Mkdir(filepath.Join(pgdata, "global"), 0o700))
-	for _, name := range append(names, "global/pg_control") {
-		check(t, os.WriteFile(filepath.Join(pgdata, name), []byte("archive_command = 'torn"), 0o600))
-	}
-	_, err := new(restorer).startRecovery(t.Context(), pgdata, route{})
-	if err == nil || !strings.Contains(err.Error(), "pg_control") {
-		t.Errorf("recovery with a cut pg_control: %v", err)
-	}
-	check(t, configureRecovery(pgdata, new(restorer).recoverySettings(route{})))
-	for _, name := range names {
-		if text, _ := os.ReadFile(filepath.Join(pgdata, name)); strings.Contains(string(text), "torn") {
-			t.Errorf("recovery would read the backup's %s", name)
-		}
 	}
 }

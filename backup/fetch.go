@@ -1,11 +1,11 @@
 package backup
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 
@@ -22,7 +22,7 @@ type fetcher struct {
 
 	mu      sync.Mutex
 	lacking []place
-	reasons map[packID]string // why their packs are bad
+	reasons map[string]string // why their packs are bad, by name
 }
 
 // fetch passes the blocks that are needed of each pack to write.
@@ -47,31 +47,32 @@ func (f *fetcher) setAside(id packID, fault packFault) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.reasons == nil {
-		f.reasons = map[packID]string{}
+		f.reasons = map[string]string{}
 	}
-	f.reasons[id] = fault.reason
+	f.reasons[id.name()] = fault.reason
 	f.lacking = append(f.lacking, fault.lost...)
 
 	if len(f.lacking) > maxLostBlocks {
-		return damaged(id.name(), "with it, more than 4 GB of the backup are missing or unreadable")
+		return NewDamageError(id.name(), "with it, more than 4 GB of the backup are missing or unreadable")
 	}
 	return nil
 }
 
-// lostBlocksError is the failure of a restore that needs blocks which no donor has.
-type lostBlocksError struct {
-	pack   packID // of the first
-	reason string
+// LostBlocksError is the failure of a restore that needs blocks which no donor has.
+type LostBlocksError struct {
+	Pack   string // the name of the file that should have the first
+	Reason string
 }
 
-func (e lostBlocksError) Error() string { return e.Unwrap().Error() }
+func (e LostBlocksError) Error() string { return e.Unwrap().Error() }
 
 // Unwrap has the advice in the message, since only that gets into an operation.
-func (e lostBlocksError) Unwrap() error {
-	return model.Errorf(model.CodeRefused, "%s; %s", e.reason, salvageAdvice)
+func (e LostBlocksError) Unwrap() error {
+	return model.Errorf(model.CodeRefused, "%s; %s", e.Reason, SalvageAdvice)
 }
 
-const salvageAdvice = "--salvage restores the rest and names the affected tables"
+// SalvageAdvice ends the message of a LostBlocksError.
+const SalvageAdvice = "--salvage restores the rest and names the affected tables"
 
 // failure returns the error for blocks that were set aside and not found, or nil if there are none.
 func (f *fetcher) failure(lost []place) error {
@@ -79,79 +80,74 @@ func (f *fetcher) failure(lost []place) error {
 		return nil
 	}
 	first := lost[0]
-	return lostBlocksError{first.in, fmt.Sprintf("%.150s; no intact copy of %s of data was found, as in %s",
-		f.reasons[first.in], model.FormatBytes(int64(len(lost))*datacopy.BlockSize), first.path)}
+	return LostBlocksError{first.in.name(), fmt.Sprintf("%.150s; no intact copy of %s of data was found, as in %s",
+		f.reasons[first.in.name()], model.FormatBytes(int64(len(lost))*datacopy.BlockSize), first.path)}
 }
 
-// fetchElsewhere looks for the blocks of b that an extraction has set aside, and records that their packs are bad.
-func (j *restorer) fetchElsewhere(ctx context.Context, b record, e *extractor) (err error) {
-	j.lost = nil
-	j.badPacks = e.reasons
-	if len(e.lacking) == 0 {
-		return nil
+// fetchElsewhere looks for the blocks of b that the extraction has set aside, and records that their packs are bad.
+func (e *extractor) fetchElsewhere(ctx context.Context, b Record, from donors) (result ExtractResult, err error) {
+	if _, err := e.repository.record(b.ID); err != nil { // it has expired meanwhile
+		return result, err
 	}
-	if _, err := j.repository.record(b.ID); err != nil { // it has expired meanwhile
-		return err
-	}
-	j.report(Progress{Step: "looking for copies of damaged blocks"})
-	recorded := !j.readOnly && j.repository.judgePacks(e.reasons) == nil
 
-	w := e.target.NewWriter()
+	e.Report(Progress{Step: "looking for copies of damaged blocks"})
+	recorded := !e.ReadOnly && e.repository.judgePacks(e.reasons) == nil
+
+	w := e.Target.NewWriter()
 	defer func() { err = errors.Join(err, w.Close()) }()
-	write := func(p place, data []byte) error { return w.WriteAt(p.path, p.offset, data) }
-	j.lost, err = donors{repositories: j.repositories, peers: j.peers}.find(ctx, e.lacking, write)
+	lost, err := from.find(ctx, e.lacking, func(p place, data []byte) error { return w.WriteAt(p.path, p.offset, data) })
 	if err != nil {
-		return err
+		return result, err
 	}
 
-	if len(j.lost) == 0 && !recorded { // the verdict gets there by way of the store
-		id := e.lacking[0].in
-		j.findings = append(j.findings, Finding{b.ID, id.name(), nextVerdict(b, unbracket(e.reasons[id]))})
+	result.BadPacks = e.reasons
+	for _, p := range lost {
+		result.Lost = append(result.Lost, p.extent())
 	}
-	if len(j.lost) > 0 && j.incomplete == nil {
-		j.incomplete = &incompleteBackup{id: b.ID, repositories: j.repositories, accessFile: j.AccessFile}
+	if len(lost) == 0 && !recorded {
+		result.Unrecorded = e.lacking[0].in.name()
 	}
-	if !j.mayDoWithout(j.lost) {
-		return e.failure(j.lost)
+
+	isNeeded := func(p place) bool { return e.MayLose == nil || !e.MayLose(p.path) }
+	if slices.ContainsFunc(lost, isNeeded) {
+		return result, e.failure(lost)
 	}
-	return j.fillLost(write)
+	filler := bytes.Repeat([]byte{e.Filler}, datacopy.BlockSize)
+	for _, p := range lost {
+		if err := w.WriteAt(p.path, p.offset, filler[:p.size]); err != nil {
+			return result, err
+		}
+	}
+	return result, nil
 }
 
 // judgePacks records why packs are bad, unless it is known that they lack blocks.
-func (r *Repository) judgePacks(reasons map[packID]string) error {
+func (r *Repository) judgePacks(reasons map[string]string) error {
 	l, err := r.readLedger()
 	if err != nil {
 		return err
 	}
-	for id, reason := range reasons {
-		if v := l.Files[id.name()]; !v.Bad() || v.repaired() {
-			l.judge(id.name(), reason, nil)
+	for name, reason := range reasons {
+		if v := l.Files[name]; !v.Bad() || v.repaired() {
+			l.judge(name, reason, nil)
 		}
 	}
 	return r.writeLedger(l)
 }
 
-// describeBadPacks returns the notes on the packs that the last extraction has found bad.
-func (j *restorer) describeBadPacks() []string {
-	if len(j.badPacks) == 0 {
+// RepairPacks stores patches for the bad packs of an ExtractResult. It takes their blocks from pgdata, into which the
+// backup was extracted, or from where Extract looks. A block that stays lost is recorded, and is no error.
+func (p Pair) RepairPacks(ctx context.Context, bad map[string]string, pgdata string, peers []datacopy.Peer) error {
+	if len(bad) == 0 {
 		return nil
 	}
-	first := slices.Min(slices.Collect(maps.Values(j.badPacks)))
-	return []string{"blocks were replaced by intact copies, because " + unbracket(first)}
-}
 
-// repairBadPacks stores the replacements that a drill has needed: its proof must not depend on their donors.
-func (j *restorer) repairBadPacks(ctx context.Context, pgdata string) error {
-	if len(j.badPacks) == 0 {
-		return nil
-	}
-	repairer, err := newRepairer(donors{repositories: j.repositories, dataDir: pgdata, peers: j.peers})
+	repairer, err := newRepairer(donors{Pair: p, dataDir: pgdata, peers: peers})
 	if err != nil {
 		return err
 	}
-
-	for id := range j.badPacks {
-		repairer.suspect(id.name())
+	for name := range bad {
+		repairer.suspect(name)
 	}
 	return repairer.repair(ctx)
 }

@@ -6,10 +6,8 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 
@@ -102,16 +100,16 @@ func (j *restorer) blame(ctx context.Context, failure error) (Finding, bool) {
 	text := failure.Error()
 	_, isWrong := errors.AsType[wrongDataError](failure)
 	isWrong = isWrong || strings.Contains(text, "backup "+b.ID+Damaged)
-	lost, lacksBlocks := errors.AsType[lostBlocksError](failure)
+	lost, lacksBlocks := errors.AsType[LostBlocksError](failure)
 	switch damaged := DamagedFiles(text); {
 	case lacksBlocks:
-		f.File = lost.pack.name()
-		text = lost.reason
-	case len(damaged) > 0 && b.needs(damaged[0]):
+		f.File = lost.Pack
+		text = lost.Reason
+	case len(damaged) > 0 && b.Needs(damaged[0]):
 		f.File = damaged[0]
 		text = text[strings.Index(text, f.File+Damaged):]
 	case errors.Is(failure, fs.ErrNotExist) && !isWrong:
-		f.File = j.repository.missingFile(b)
+		f.File = j.Repository.MissingFile(b)
 		if f.File == "" {
 			return Finding{}, false
 		}
@@ -120,28 +118,12 @@ func (j *restorer) blame(ctx context.Context, failure error) (Finding, bool) {
 		return Finding{}, false
 	}
 
-	f.Verdict = nextVerdict(b, fmt.Sprintf("%.250s", unbracket(strings.Join(strings.Fields(text), " "))))
+	f.Verdict = b.NextVerdict(fmt.Sprintf("%.250s", unbracket(strings.Join(strings.Fields(text), " "))))
 	if f.File == "" { // a damaged file speaks for itself
 		// A copy may not write to its source's directory. The verdict then gets there by way of the store.
-		_ = j.repository.storeVerdicts(map[string]model.Verdict{b.ID: f.Verdict})
+		_ = j.Repository.StoreVerdicts(map[string]model.Verdict{b.ID: f.Verdict})
 	}
 	return f, true
-}
-
-// missingFile returns a part of the index that b is certain to lack, or "".
-func (r *Repository) missingFile(b record) (name string) {
-	own, ownErr := r.List(b.dir())
-	_, expired := r.record(b.ID) // the record is deleted first
-	if errors.Join(ownErr, expired, r.checkReachable()) != nil {
-		return ""
-	}
-
-	for n := range b.Parts {
-		if name := indexName(b.ID, n); !slices.Contains(own, path.Base(name)) {
-			return name
-		}
-	}
-	return ""
 }
 
 // withFallback calls restore, and again for another backup if the one that it chose turns out to be bad. It adds those
@@ -149,7 +131,7 @@ func (r *Repository) missingFile(b record) (name string) {
 func (j *restorer) withFallback(ctx context.Context, restore func() error) error {
 	var last error
 	for range maxBackupsTried {
-		j.chosen = record{}
+		j.chosen = Record{}
 		err := restore()
 		if err != nil && last != nil && j.chosen.ID == "" && ctx.Err() == nil {
 			return last
@@ -193,8 +175,8 @@ func (j *restorer) withFindings(failure error) error {
 	case n == 0:
 	case strings.Contains(e.Message, model.RestoreImpossible):
 		e.Message += "; " + j.describeFindings()
-	case strings.HasSuffix(e.Message, salvageAdvice):
-		e.Message = "blocks are lost; " + salvageAdvice + ": " + j.describeFindings()
+	case strings.HasSuffix(e.Message, SalvageAdvice):
+		e.Message = "blocks are lost; " + SalvageAdvice + ": " + j.describeFindings()
 	case strings.HasSuffix(j.findings[n-1].Reason, e.Message):
 		e.Message = j.describeFindings()
 	default:

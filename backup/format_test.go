@@ -40,10 +40,9 @@ func TestStableFormat(t *testing.T) {
 		r := must(Open(access, "shop/blocks"))
 		kit := must(ReadKit(f.Dir+"/kit.age", key, nil))
 		facts := slices.Concat(f.Values("kit", kit), f.Values("kit files", kit.Files), f.Values("dumps", must(r.dumps())))
-		for _, b := range must(r.records()) {
+		for _, b := range must(r.Records()) {
 			dir := f.TempDir()
-			j := &restorer{repositories: repositories{repository: r}, report: func(Progress) {}}
-			must(j.extract(f.Context(), b, dir, false))
+			must(Pair{Repository: r}.Extract(f.Context(), b, into(dir)))
 			facts = append(facts, f.Values(b.ID, b)...)
 			for name, hash := range stateOf(dir) {
 				facts = append(facts, fmt.Sprintf("%s restores %s as %x", b.ID, name, hash))
@@ -53,7 +52,7 @@ func TestStableFormat(t *testing.T) {
 			"segment "+must(read(r, sampleSegment)),
 			"dump "+must(read(r, dumpPrefix+"1/"+partName(dumpStream, 0))),
 			"snapshot "+string(must(LoadSnapshot(access, must(ListSnapshots(access))["prod"][0])))))
-		f.Keeps("fields.txt", slices.Concat(formattest.Fields("record", record{}), formattest.Fields("index", indexPart{}),
+		f.Keeps("fields.txt", slices.Concat(formattest.Fields("record", Record{}), formattest.Fields("index", indexPart{}),
 			formattest.Fields("dump", dumpRecord{}), formattest.Fields("kit", Kit{})))
 	})
 }

@@ -35,7 +35,7 @@ func BenchmarkHugeCatalog(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
-	old := record{BaseBackup: model.BaseBackup{ID: idOfDay(1), Timeline: 1, Start: 1}, SegmentSize: segment}
+	old := Record{BaseBackup: model.BaseBackup{ID: idOfDay(1), Timeline: 1, Start: 1}, SegmentSize: segment}
 	old.Parts = files
 	old.Packs = packSet{}
 	check(r.write(packID{old.ID, 0}.name(), nil))
@@ -70,7 +70,7 @@ func BenchmarkHugeCatalog(b *testing.B) {
 	check(os.WriteFile("/proc/self/clear_refs", []byte("5"), 0)) // resets VmHWM
 	s := &storer{
 		repository: r, id: idOfDay(2), base: must(r.loadBase(b.Context(), false)), used: packSet{}, sums: sizeSums{},
-		reader: datacopy.Reader{Dir: dir}, meter: meter{report: func(Progress) {}},
+		reader: datacopy.Reader{Dir: dir}, meter: Meter{Report: func(Progress) {}},
 	}
 	s.changes = datacopy.NewChanges(extents)
 	for n := range uint32(files) {

@@ -38,7 +38,7 @@ type Doubt struct {
 // lineage is what decides whether a backup may inherit blocks, apart from the WAL.
 type lineage struct {
 	began  time.Time
-	parent record
+	parent Record
 	doubt  Doubt
 
 	// Of the instance:
@@ -68,7 +68,7 @@ func (l lineage) obstacle() string {
 		return parent + " has another system identifier or WAL segment size"
 	case then.ChecksumVersion != now.ChecksumVersion:
 		return "data checksums were turned on or off after " + parent
-	case !inHistory(l.parent.BaseBackup, l.history):
+	case !InHistory(l.parent.BaseBackup, l.history):
 		return parent + " is not in the timeline history of the instance"
 	}
 	return ""
@@ -77,7 +77,7 @@ func (l lineage) obstacle() string {
 // findChanges returns what has changed in the files since the parent of b, which has just been started. If that is not
 // certain, it returns the reason instead. An error says nothing about that, and another attempt may succeed.
 func (j *creator) findChanges(
-	ctx context.Context, session *datacopy.Session, b record, base *base, files []datacopy.Extent,
+	ctx context.Context, session *datacopy.Session, b Record, base *base, files []datacopy.Extent,
 ) (_ *datacopy.Changes, reason string, err error) {
 	switch {
 	case base.newest == "":
@@ -107,7 +107,7 @@ func (j *creator) findChanges(
 	// The backup of a standby can start before its parent has ended, or even started.
 	stretch := walStretch{
 		WAL:        archive.WAL{History: l.history, SegmentSize: session.SegmentSize},
-		repository: j.repository,
+		repository: j.Repository,
 		localDir:   filepath.Join(j.DataDir, "pg_wal"),
 		from:       min(l.parent.Start, b.Start),
 		to:         max(l.parent.End, b.Start),

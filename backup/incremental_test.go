@@ -63,11 +63,11 @@ func (c *chain) archiveWAL() string {
 	return last
 }
 
-func (c *chain) backUp(from *pgtest.Server) record {
+func (c *chain) backUp(from *pgtest.Server) Record {
 	c.Helper()
 	j := &creator{Create: Create{Conninfo: from.DSN(), DataDir: from.Data}, report: func(Progress) {}}
 	j.Superuser = from.DSN()
-	j.repository = c.repository
+	j.Repository = c.repository
 	result, err := j.create(c.Context(), func() { c.archiveWAL() })
 	check(c.T, err)
 	return must(c.repository.record(result.Backup))
@@ -80,7 +80,7 @@ func (c *chain) expectFullRead(reason string) {
 	}
 }
 
-func (c *chain) expectIncrement(from *pgtest.Server) record {
+func (c *chain) expectIncrement(from *pgtest.Server) Record {
 	c.Helper()
 	b := c.backUp(from)
 	if b.FullReadReason != "" || b.Read >= b.Size {
@@ -92,14 +92,13 @@ func (c *chain) expectIncrement(from *pgtest.Server) record {
 var forkFile = regexp.MustCompile(`/\d+(_[a-z]+)?(\.\d+)?$`)
 
 // step runs SQL and takes a backup, which must have the very bytes of the idle primary's relations.
-func (c *chain) step(sql string) record {
+func (c *chain) step(sql string) Record {
 	c.Helper()
 	c.SQL(sql)
 	c.archiveWAL()
 	b := c.expectIncrement(c.Server)
 
-	j := &restorer{repositories: repositories{repository: c.repository}, report: func(Progress) {}, dir: c.extracted}
-	must(j.extract(c.Context(), b, c.extracted+"/data", false))
+	must(Pair{Repository: c.repository}.Extract(c.Context(), b, into(c.extracted+"/data")))
 	for _, f := range must(datacopy.List(c.Data)) {
 		isRelation := !f.Dir && forkFile.MatchString(f.Path) && !strings.HasPrefix(f.Path, "pg_xact")
 		if isRelation && digest(c.Data, f.Path) != digest(c.extracted+"/data", f.Path) {
@@ -235,7 +234,7 @@ func TestObstacles(t *testing.T) {
 	} {
 		l := lineage{began: day(21), control: bytes.Clone(control)}
 		l.history = model.TimelineHistory{{Timeline: 1, End: archive.OpenEnded}}
-		l.parent = record{BaseBackup: model.BaseBackup{ID: idOfDay(20), Timeline: 1}, LastFullRead: idOfDay(2)}
+		l.parent = Record{BaseBackup: model.BaseBackup{ID: idOfDay(20), Timeline: 1}, LastFullRead: idOfDay(2)}
 		l.parent.Control = control
 
 		change(&l)

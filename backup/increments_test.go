@@ -24,6 +24,7 @@ import (
 	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/wal"
+	"github.com/pgctl/pgctl/system/reserve"
 )
 
 // store backs up a directory of random files, without PostgreSQL.
@@ -81,25 +82,25 @@ func (s *store) open() *Repository {
 }
 
 // begin stores a backup, and returns the function that commits it.
-func (s *store) begin(full bool) (b record, commit func() error, err error) {
+func (s *store) begin(full bool) (b Record, commit func() error, err error) {
 	j := &creator{Create: Create{DataDir: s.dir}, report: func(Progress) {}}
-	j.repository = s.open()
+	j.Repository = s.open()
 	s.day++
-	b = record{BaseBackup: model.BaseBackup{ID: idOfDay(s.day), Timeline: 1, Start: 1}, SegmentSize: segment}
-	check(s.T, j.repository.write(b.dir()+"/manifest.yaml", nil))
-	base := must(j.repository.loadBase(s.Context(), full))
+	b = Record{BaseBackup: model.BaseBackup{ID: idOfDay(s.day), Timeline: 1, Start: 1}, SegmentSize: segment}
+	check(s.T, j.Repository.write(b.dir()+"/manifest.yaml", nil))
+	base := must(j.Repository.loadBase(s.Context(), full))
 	from := source{files: must(datacopy.List(s.dir))}
 	if s.summary != nil {
 		from.changes = datacopy.NewChanges(from.files)
 		from.changes.Add(*s.summary)
 	}
 	err = j.storeFiles(s.Context(), &b, base, from)
-	b.Stored = j.repository.written.Load()
+	b.Stored = j.Repository.written.Load()
 	s.states[b.ID] = stateOf(s.dir)
-	return b, func() error { return j.repository.commit(b, base.newest) }, err
+	return b, func() error { return j.Repository.commit(b, base.newest) }, err
 }
 
-func (s *store) backUp() record {
+func (s *store) backUp() Record {
 	s.Helper()
 	b, commit, err := s.begin(false)
 	check(s.T, errors.Join(err, commit()))
@@ -115,22 +116,37 @@ func stateOf(dir string) map[string]datacopy.Hash {
 	return state
 }
 
+// into returns the options for a plain extraction into dir.
+func into(dir string) ExtractOptions {
+	return ExtractOptions{
+		Target: &datacopy.Target{Dir: dir, Link: func(e datacopy.Extent) string {
+			if e.Location == "" {
+				return ""
+			}
+			return dir + "-tablespace-" + filepath.Base(e.Path)
+		}},
+		CheckSpace: func(reserve.Need) error { return nil },
+		Report:     func(Progress) {},
+	}
+}
+
 // restore extracts a backup and checks the result. It returns the bytes of the blocks that were fetched.
 func (s *store) restore(id, dir, seed string) (int64, error) {
 	s.Helper()
-	j := &restorer{Layout: Layout{Seed: seed}, report: func(Progress) {}}
-	j.repository = s.open()
-	fetched, err := j.extract(s.Context(), must(j.repository.record(id)), dir, false)
+	r := s.open()
+	options := into(dir)
+	options.Target.Seed = seed
+	result, err := Pair{Repository: r}.Extract(s.Context(), must(r.record(id)), options)
 	if err == nil && !maps.Equal(stateOf(dir), s.states[id]) {
 		s.Errorf("backup %s is restored with other files", id)
 	}
-	return fetched, err
+	return result.Fetched, err
 }
 
 func (s *store) restoreAll() {
 	s.Helper()
 	dir := s.TempDir() // each finds the one before
-	for _, b := range must(s.open().records()) {
+	for _, b := range must(s.open().Records()) {
 		if _, err := s.restore(b.ID, dir, ""); err != nil {
 			s.Error(err)
 		}
@@ -339,7 +355,7 @@ func TestFileEndsAtItsFirstGap(t *testing.T) {
 		part.Extents = append(part.Extents, indexedExtent{Extent: e, Blocks: block{}.appendTo(nil)})
 	}
 	check(t, r.write(indexName("1", 0), must(json.Marshal(part))))
-	files := must(r.files(context.Background(), record{BaseBackup: model.BaseBackup{ID: "1"}, Parts: 1}))
+	files := must(r.files(context.Background(), Record{BaseBackup: model.BaseBackup{ID: "1"}, Parts: 1}))
 	if !slices.Equal(files, []datacopy.Extent{{Path: "a", Size: 1<<14 + 1}}) {
 		t.Errorf("files: %+v", files)
 	}

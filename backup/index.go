@@ -101,6 +101,10 @@ type place struct {
 	offset, size int64
 }
 
+func (p place) extent() datacopy.Extent {
+	return datacopy.Extent{Path: p.path, Offset: p.offset, Size: p.size}
+}
+
 func (p place) stored() storedBlock { return storedBlock{p.in, p.hash} }
 
 // place returns that of block i of an extent.
@@ -182,7 +186,7 @@ func (r *Repository) indexPart(name string) (indexPart, error) {
 type base struct {
 	repository *Repository
 	newest     string    // the ID of that backup, even if it cannot be used; empty if there is none
-	parent     record    // that backup, if it can be used
+	parent     Record    // that backup, if it can be used
 	latest     string    // the highest ID of any backup
 	usable     packSizes // as they are listed, without those that are known to be bad
 	parts      []partRange

@@ -19,7 +19,7 @@ func Inspect(access Access, known model.SeriesEntry) (found model.SeriesEntry, s
 	}
 
 	found = known
-	all, err := r.records()
+	all, err := r.Records()
 	switch {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return known, false, err
@@ -54,7 +54,7 @@ func Inspect(access Access, known model.SeriesEntry) (found model.SeriesEntry, s
 	}
 
 	for _, b := range known.Backups { // a survey reads only a sample, and what was unreadable before
-		if i := slices.IndexFunc(all, func(r record) bool { return r.ID == b.ID }); i >= 0 {
+		if i := slices.IndexFunc(all, func(r Record) bool { return r.ID == b.ID }); i >= 0 {
 			found.Backups[i].BadFile = b.BadFile
 			found.Backups[i].Checked = all[i].Checked.Or(b.Checked)
 		}

@@ -49,7 +49,7 @@ func Began(id string) time.Time {
 
 // soleKey returns model.BaseBackup.Key. The first WAL segment of a backup, and the history of its timeline, can be much
 // older than the backup itself.
-func (r *Repository) soleKey(b record) string {
+func (r *Repository) soleKey(b Record) string {
 	if len(r.identities) == 0 {
 		return ""
 	}

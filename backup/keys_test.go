@@ -27,7 +27,7 @@ func TestSoleKey(t *testing.T) {
 		start    model.LSN
 		suffices bool
 	}{{1, 1, false}, {1, 2, true}, {2, 3, false}, {3, 4, true}} {
-		b := record{BaseBackup: model.BaseBackup{Timeline: c.timeline, Start: c.start * segment}, SegmentSize: segment}
+		b := Record{BaseBackup: model.BaseBackup{Timeline: c.timeline, Start: c.start * segment}, SegmentSize: segment}
 		if got := after.soleKey(b); (got == next.Recipient().String()) != c.suffices {
 			t.Errorf("a backup from segment %d of timeline %d has the key %q", c.start, c.timeline, got)
 		}
@@ -45,12 +45,12 @@ func TestCatalogWithLostKey(t *testing.T) {
 		check(t, r.write(name[:8]+"/"+name, nil))
 		check(t, r.write(backupPrefix+id+"/manifest.yaml", nil))
 		b := model.BaseBackup{ID: id, Timeline: 1, Start: n * segment, End: n*segment + 1}
-		check(t, commitNext(r, record{BaseBackup: b, SegmentSize: segment}))
+		check(t, commitNext(r, Record{BaseBackup: b, SegmentSize: segment}))
 	}
 	lost := open()
 	r := open()
 	add(lost, "1", 1)
-	if _, err := r.records(); !lacksKey(err) {
+	if _, err := r.Records(); !lacksKey(err) {
 		t.Errorf("with the wrong key: %v", err)
 	}
 	add(r, "2", 2)

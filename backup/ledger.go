@@ -195,7 +195,7 @@ func (r *Repository) takeCensus(used packSet) (c packCensus, err error) {
 }
 
 // repairOf returns what has become of the blocks that b has in a bad pack, or nil if that has yet to be examined.
-func (c packCensus) repairOf(id packID, b record) *packRepair {
+func (c packCensus) repairOf(id packID, b Record) *packRepair {
 	repair := c.Files[id.name()].Repair
 	if repair == nil || b.ID > repair.Newest || c.sizes.of(id) != repair.Found {
 		return nil
@@ -210,7 +210,7 @@ func (c packCensus) repairOf(id packID, b record) *packRepair {
 
 // misfit returns a pack of b that is missing, or a directory in which one has the wrong size, with a description. It
 // passes over the packs that have been examined, and returns "" if the others are right.
-func (c packCensus) misfit(b record) (name, reason string) {
+func (c packCensus) misfit(b Record) (name, reason string) {
 	examined := map[packID]int64{}
 	for name, v := range c.Files {
 		if id, ok := parsePack(name); ok && v.Repair != nil {

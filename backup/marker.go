@@ -145,9 +145,11 @@ type Mark struct {
 	OnlyShared bool `json:"onlyShared,omitempty"`
 }
 
-func (Mark) name() string { return "mark" }
+// Name implements backup.Job.
+func (Mark) Name() string { return "mark" }
 
-func (j Mark) run(ctx context.Context, _ func(struct{})) error {
+// Run implements backup.Job.
+func (j Mark) Run(ctx context.Context, _ func(struct{})) error {
 	m, err := openMarker(ctx, j.Access)
 	if err != nil {
 		return err

@@ -25,11 +25,11 @@ func TestMarkerInDirectory(t *testing.T) {
 
 	access.ID = "THIRD"
 	check(t, os.Chmod(access.URL, 0o755))
-	if (Mark{Access: access, OnlyShared: true}).run(t.Context(), nil) == nil {
+	if (Mark{Access: access, OnlyShared: true}).Run(t.Context(), nil) == nil {
 		t.Error("a directory that is not shared was marked")
 	}
 	access.URL += "/unmounted"
-	if (Mark{Access: access}).run(t.Context(), nil) == nil || must(FindMarker(t.Context(), access)) != "absent" {
+	if (Mark{Access: access}).Run(t.Context(), nil) == nil || must(FindMarker(t.Context(), access)) != "absent" {
 		t.Error("a missing directory was created, or is not reported")
 	}
 }
@@ -74,7 +74,7 @@ func checkMarker(t *testing.T, access Access) {
 	access.ID = "FIRST"
 	access.Identities = must(age.GenerateX25519Identity()).String()
 	for range 2 {
-		check(t, Mark{Access: access}.run(t.Context(), nil))
+		check(t, Mark{Access: access}.Run(t.Context(), nil))
 	}
 	right := must(Open(access, "marked/1"))
 	check(t, right.write("a/kept", nil))
@@ -103,6 +103,6 @@ func checkMarker(t *testing.T, access Access) {
 		t.Errorf("the files have changed to %v", names)
 	}
 
-	check(t, Mark{Access: access}.run(t.Context(), nil))
+	check(t, Mark{Access: access}.Run(t.Context(), nil))
 	check(t, wrong.write("a/new", nil))
 }

@@ -195,7 +195,7 @@ func (r *Repository) readBlocks(p pack, blocks []place, use func(place, []byte) 
 		frames = bytes.NewReader(whole.Bytes())
 	}
 
-	unreadable := func(err error) error { return cmp.Or(stored.err, damaged(p.name(), err)) }
+	unreadable := func(err error) error { return cmp.Or(stored.err, NewDamageError(p.name(), err)) }
 	if p.Encrypted {
 		decrypted, _, err := age.DecryptReaderAt(frames, p.Size, r.keysFor(p.name())...)
 		if err != nil {

@@ -10,66 +10,16 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/backup/objectcopy"
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/postgres/pgdata"
 )
-
-// ReadFiles returns the content of those files of a backup for which want returns true, by their paths. want is called
-// from several goroutines. Parts of a file that the backup has missed, because it was truncated meanwhile, are zeros.
-// It fails with fs.ErrNotExist if the backup or its index is gone, and with CodeRefused if a block is lost, or the
-// index is damaged or needs another key.
-func (r *Repository) ReadFiles(ctx context.Context, id string, want func(string) bool) (map[string][]byte, error) {
-	b, err := r.record(id)
-	if err != nil {
-		return nil, err
-	}
-
-	var mu sync.Mutex
-	files := map[string][]byte{}
-	write := func(p place, data []byte) error {
-		mu.Lock()
-		defer mu.Unlock()
-		lacking := max(int(p.offset)+len(data)-len(files[p.path]), 0)
-		files[p.path] = append(files[p.path], make([]byte, lacking)...)
-		copy(files[p.path][p.offset:], data)
-		return nil
-	}
-
-	f := &fetcher{repository: r}
-	err = datacopy.Each(ctx, b.Parts, func(ctx context.Context, n int) error {
-		part, err := r.storedPart(indexName(id, n))
-		if err != nil {
-			return err
-		}
-		part.Extents = slices.DeleteFunc(part.Extents, func(e indexedExtent) bool { return !want(e.Path) })
-		if err := r.expand(part); err != nil {
-			return err
-		}
-
-		needed := make([][]place, len(part.Packs))
-		for _, e := range part.Extents {
-			for i, b := range e.blocks() {
-				needed[b.pack] = append(needed[b.pack], part.place(&e, i, b))
-			}
-		}
-		return f.fetch(ctx, part.Packs, needed, write)
-	})
-	if err != nil {
-		return nil, err
-	}
-
-	lost, err := donors{repositories: repositories{repository: r}}.find(ctx, f.lacking, write)
-	return files, cmp.Or(err, f.failure(lost))
-}
 
 // omittableFrom returns the database of a file whose absence recovery can bear: any fork of a relation but init.
 func omittableFrom(path string) (database uint32, ok bool) {
@@ -95,10 +45,12 @@ type ObjectUpdate struct {
 	script     string
 }
 
-func (RestoreObject) name() string { return "restore-object" }
+// Name implements backup.Job.
+func (RestoreObject) Name() string { return "restore-object" }
 
-func (r RestoreObject) run(ctx context.Context, report func(ObjectUpdate)) error {
-	raiseMemoryLimit()
+// Run implements backup.Job.
+func (r RestoreObject) Run(ctx context.Context, report func(ObjectUpdate)) error {
+	RaiseMemoryLimit()
 	if err := r.Object.Check(ctx); err != nil {
 		return err
 	}
@@ -180,11 +132,11 @@ func (j *restorer) restoreObject(ctx context.Context, object objectcopy.Request)
 func (j *restorer) liveDir() string { return filepath.Join(filepath.Dir(j.dir), "pgdata") }
 
 // guessDatabases returns the OIDs that precede the names in the backup's pg_database, even in dead rows.
-func (j *restorer) guessDatabases(ctx context.Context, b record, names ...string) (oids []uint32, err error) {
+func (j *restorer) guessDatabases(ctx context.Context, b Record, names ...string) (oids []uint32, err error) {
 	const pgDatabase = "global/1262"
-	files, err := j.repository.ReadFiles(ctx, b.ID, func(path string) bool { return path == pgDatabase })
+	files, err := j.Repository.ReadFiles(ctx, b.ID, func(path string) bool { return path == pgDatabase })
 	if _, found := files[pgDatabase]; !found && err == nil { // VACUUM FULL has moved it
-		files, err = j.repository.ReadFiles(ctx, b.ID, func(path string) bool { return filepath.Dir(path) == "global" })
+		files, err = j.Repository.ReadFiles(ctx, b.ID, func(path string) bool { return filepath.Dir(path) == "global" })
 	}
 
 	for _, content := range files {

@@ -10,29 +10,7 @@ import (
 
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/postgres/archive"
-	"github.com/pgctl/pgctl/postgres/wal"
 )
-
-// checkRepairable applies wal.CopyCheck to the archived WAL of a backup.
-func (r *Repository) checkRepairable(ctx context.Context, b record) error {
-	history, err := archive.LatestHistory(r)
-	if err != nil {
-		return err
-	}
-
-	var check wal.CopyCheck
-	archived := archive.WAL{Store: r, History: history, SegmentSize: b.SegmentSize}
-	for record, err := range archived.Records(b.Start, b.End) {
-		if err := errors.Join(err, ctx.Err()); err != nil {
-			return fmt.Errorf("read the WAL of the backup: %w", err)
-		}
-		if record.Start >= b.Start && record.Start < b.End {
-			check.Note(record)
-		}
-	}
-	return check.Err()
-}
 
 // checkDatabases opens every database that recovery has left, and compares its files with its catalog. The error for a
 // backup that fails has Damaged. Of data that was known to be damaged, the rest is better than nothing, so what is
@@ -54,7 +32,7 @@ func (j *restorer) checkDatabases(ctx context.Context, s *server, r route, notes
 		return nil, impossible(fmt.Errorf("the copy is incomplete: %s", damage)).
 			WithHint("run pgctl backup scrub on the source")
 	default:
-		return nil, damaged("backup "+r.backup.ID, errors.New(damage))
+		return nil, NewDamageError("backup "+r.backup.ID, errors.New(damage))
 	}
 }
 
@@ -66,14 +44,14 @@ func (j *restorer) compare(
 	if i := slices.IndexFunc(peers, func(p datacopy.Peer) bool { return p.Name != r.backup.Instance }); i >= 0 {
 		peers = peers[i : i+1]
 	}
-	m := &meter{report: j.report, step: "comparing with the cluster"}
+	m := &Meter{Report: j.report, Step: "comparing with the cluster"}
 	scrub := datacopy.Scrub{
 		Bin:      j.Bin,
 		Dir:      pgdata,
 		Conninfo: s.conninfo(),
 		Peers:    peers,
 		Restored: model.Position{Timeline: r.wal.History.Parent().Timeline, LSN: r.stop.End},
-		Progress: m.addOf,
+		Progress: m.AddOf,
 	}
 
 	var found datacopy.Findings
@@ -85,7 +63,7 @@ func (j *restorer) compare(
 		return err
 	})
 	if found.Damage != "" {
-		return nil, damaged("backup "+r.backup.ID, errors.New(found.Damage))
+		return nil, NewDamageError("backup "+r.backup.ID, errors.New(found.Damage))
 	}
 
 	if found.Dispute != "" {

@@ -9,7 +9,7 @@ import (
 
 // WAL returns the WAL along the latest history in the repository. It fails if there is no backup.
 func (r *Repository) WAL() (archive.WAL, error) {
-	all, err := r.records()
+	all, err := r.Records()
 	if err != nil {
 		return archive.WAL{}, err
 	}
@@ -29,7 +29,7 @@ func (r *Repository) Reach() (model.RecoveryPoint, error) {
 	if err != nil {
 		return model.RecoveryPoint{}, err
 	}
-	all, err := r.records()
+	all, err := r.Records()
 	if err != nil || len(all) == 0 {
 		return model.RecoveryPoint{}, err
 	}
@@ -38,6 +38,6 @@ func (r *Repository) Reach() (model.RecoveryPoint, error) {
 	if err != nil {
 		return model.RecoveryPoint{}, err
 	}
-	first := max(slices.IndexFunc(all, func(b record) bool { return !b.Detached }), 0)
+	first := max(slices.IndexFunc(all, func(b Record) bool { return !b.Detached }), 0)
 	return wal.LastCommit(all[first].Start, end)
 }

@@ -43,27 +43,28 @@ type ReadBack struct {
 	Peers   []datacopy.Peer `json:"peers,omitempty"`
 }
 
-func (ReadBack) name() string { return "read-back" }
+// Name implements backup.Job.
+func (ReadBack) Name() string { return "read-back" }
 
-// run reports b.Series with new Files and, if b.Ended, with the result of the survey.
-func (b ReadBack) run(ctx context.Context, report func(model.Series)) (err error) {
-	raiseMemoryLimit()
+// Run implements backup.Job. It reports b.Series with new Files and, if b.Ended, with the result of the survey.
+func (b ReadBack) Run(ctx context.Context, report func(model.Series)) (err error) {
+	RaiseMemoryLimit()
 	d := donors{dataDir: b.DataDir, peers: b.Peers}
-	d.repository, err = Open(b.Access, b.Path)
+	d.Repository, err = Open(b.Access, b.Path)
 	if err != nil {
 		return err
 	}
 	if b.Other != nil {
-		d.other, _ = Open(*b.Other, b.Path) // the work on that repository reports an error
+		d.Other, _ = Open(*b.Other, b.Path) // the work on that repository reports an error
 	}
-	if err := within(d.repository.checkReachable); err != nil {
+	if err := d.Repository.CheckResponsive(); err != nil {
 		return err
 	}
 
 	found := &b.Series
 	found.Files, err = b.check(ctx, d)
 	if err == nil && b.Ended && len(found.Backups) > 0 {
-		found, err = d.repository.surveyEnded(*found)
+		found, err = d.Repository.surveyEnded(*found)
 	}
 	if err == nil {
 		report(*found)
@@ -114,7 +115,7 @@ func (b ReadBack) check(ctx context.Context, d donors) (summary model.FileChecks
 		j.beginPasses(b.Interval)
 		err = j.readDue(ctx, b.Limit)
 	}
-	if err := errors.Join(err, j.repository.writeLedger(j.ledger)); err != nil {
+	if err := errors.Join(err, j.Repository.writeLedger(j.ledger)); err != nil {
 		return summary, err
 	}
 	if len(j.suspects) > 0 {
@@ -140,14 +141,14 @@ func (j *backReader) listFiles() error {
 		}
 	}
 
-	dumps, dumpsErr := j.repository.List(dumpCatalogDir)
-	dirs, err := j.repository.List("")
+	dumps, dumpsErr := j.Repository.List(dumpCatalogDir)
+	dirs, err := j.Repository.List("")
 	if err := cmp.Or(err, dumpsErr); err != nil {
 		return err
 	}
 	for _, name := range dumps {
 		id := strings.TrimSuffix(name, ".json")
-		d, err := readRecord(j.repository, dumpRecordName(id), func(d dumpRecord) bool { return d.ID == id })
+		d, err := readRecord(j.Repository, dumpRecordName(id), func(d dumpRecord) bool { return d.ID == id })
 		if err != nil && !isDamage(err) {
 			return err
 		}
@@ -161,7 +162,7 @@ func (j *backReader) listFiles() error {
 
 	for _, dir := range dirs {
 		if _, isTimeline := wal.ParseTimeline(dir); isTimeline && len(j.records) > 0 {
-			j.files[dir], err = j.repository.List(dir)
+			j.files[dir], err = j.Repository.List(dir)
 			if err != nil {
 				return err
 			}
@@ -225,7 +226,7 @@ func (j *backReader) readDue(ctx context.Context, limit time.Duration) (failure 
 
 // continuePass reads at least one file, if one is left.
 func (j *backReader) continuePass(ctx context.Context, dir string, deadline time.Time) error {
-	sizes, err := j.repository.Sizes(dir)
+	sizes, err := j.Repository.Sizes(dir)
 	if err != nil {
 		return err
 	}
@@ -268,7 +269,7 @@ func (j *backReader) read(name string) error {
 	case lacksKey(err) && wal.ParseName(path.Base(name)).Kind == wal.History: // an old one outlasts its key
 		return nil
 	case errors.Is(err, fs.ErrNotExist):
-		if err := j.repository.checkReachable(); err != nil {
+		if err := j.Repository.CheckReachable(); err != nil {
 			return err
 		}
 	}
@@ -281,10 +282,10 @@ func (j *backReader) read(name string) error {
 func (j *backReader) verify(name string) error {
 	f := wal.ParseName(path.Base(name))
 	if f.Kind != wal.Segment || len(j.records) == 0 {
-		return j.repository.verify(name)
+		return j.Repository.verify(name)
 	}
 	archived := archive.WAL{
-		Store:       j.repository,
+		Store:       j.Repository,
 		History:     model.TimelineHistory{{Timeline: f.Timeline, End: archive.OpenEnded}},
 		SegmentSize: j.records[0].SegmentSize,
 	}
@@ -311,7 +312,7 @@ func (j *backReader) dropExpired() (err error) {
 			j.judge(name, v.Reason, v.Repair)
 		}
 	}
-	return j.repository.writeLedger(j.ledger)
+	return j.Repository.writeLedger(j.ledger)
 }
 
 func (j *backReader) summarize() model.FileChecks {

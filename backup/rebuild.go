@@ -23,10 +23,12 @@ type RebuildStandby struct {
 	Layout
 }
 
-func (RebuildStandby) name() string { return "rebuild-standby" }
+// Name implements backup.Job.
+func (RebuildStandby) Name() string { return "rebuild-standby" }
 
-func (s RebuildStandby) run(ctx context.Context, report func(RestoreUpdate)) error {
-	raiseMemoryLimit()
+// Run implements backup.Job.
+func (s RebuildStandby) Run(ctx context.Context, report func(RestoreUpdate)) error {
+	RaiseMemoryLimit()
 	j, err := newRestorer(Postgres{}, s.Layout, restoreProgress(report))
 	if err != nil {
 		return err
@@ -57,7 +59,7 @@ func (j *restorer) rebuildStandby(ctx context.Context) (result RestoreUpdate, er
 	r.stop = archive.Stop{End: r.backup.End}
 	j.keptWAL = r.walSize()
 
-	result.Summary = summarize(r.backup)
+	result.Summary = r.backup.Summary()
 	result.Fetched, err = j.extract(ctx, r.backup, j.dir, true)
 	if err != nil {
 		return result, err
@@ -87,7 +89,7 @@ func (j *restorer) rebuildStandby(ctx context.Context) (result RestoreUpdate, er
 // those before its series began.
 func (j *restorer) addHistory(timeline model.Timeline) error {
 	name := wal.HistoryName(timeline)
-	f, err := j.repository.Get(archive.Key(name))
+	f, err := j.Repository.Get(archive.Key(name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

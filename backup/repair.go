@@ -25,7 +25,7 @@ const (
 type repairer struct {
 	donors
 	packCensus
-	records  []record
+	records  []Record
 	used     packSet
 	suspects map[packID]bool
 	examined map[packID]bool
@@ -42,7 +42,7 @@ type suspectPack struct {
 
 func newRepairer(d donors) (j *repairer, err error) {
 	j = &repairer{donors: d, used: packSet{}, suspects: map[packID]bool{}, examined: map[packID]bool{}}
-	j.records, err = d.repository.records()
+	j.records, err = d.Repository.Records()
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +50,7 @@ func newRepairer(d donors) (j *repairer, err error) {
 		j.used.addAll(b.Packs)
 	}
 
-	j.packCensus, err = d.repository.takeCensus(j.used)
+	j.packCensus, err = d.Repository.takeCensus(j.used)
 	return j, err
 }
 
@@ -67,7 +67,7 @@ func (j *repairer) suspectKnown(backedUp time.Time) {
 	for _, name := range j.badFiles() {
 		v := j.Files[name]
 		id, _ := parsePack(name)
-		unexamined := slices.ContainsFunc(j.records, func(b record) bool {
+		unexamined := slices.ContainsFunc(j.records, func(b Record) bool {
 			return b.Packs.has(id) && j.repairOf(id, b) == nil
 		})
 		delay := min(max(v.At.Sub(v.First), minSearchDelay), maxSearchDelay)
@@ -88,7 +88,7 @@ func (j *repairer) repair(ctx context.Context) error {
 			err = j.repairPacks(ctx, packs)
 		}
 		if err == nil {
-			err = j.repository.writeLedger(j.ledger)
+			err = j.Repository.writeLedger(j.ledger)
 		}
 		if err != nil || len(packs) < packsPerRound || len(j.Files) >= maxFileVerdicts {
 			return err
@@ -108,7 +108,7 @@ func (j *repairer) collect(ctx context.Context) (map[packID]*suspectPack, error)
 
 		for n := range b.Parts {
 			name := indexName(b.ID, n)
-			part, err := j.repository.indexPart(name)
+			part, err := j.Repository.indexPart(name)
 			if isDamage(err) {
 				j.judge(name, describeDamage(name, err), nil)
 				continue
@@ -161,7 +161,7 @@ func (j *repairer) repairPacks(ctx context.Context, packs map[packID]*suspectPac
 	if err != nil {
 		return err
 	}
-	j.patches, err = j.repository.Sizes(patchDir)
+	j.patches, err = j.Repository.Sizes(patchDir)
 	if err != nil {
 		return err
 	}
@@ -187,7 +187,7 @@ func (j *repairer) repairPacks(ctx context.Context, packs map[packID]*suspectPac
 // examine finds out what is wrong with a pack, and returns the blocks that neither it nor its patches have.
 func (j *repairer) examine(p *suspectPack) ([]place, error) {
 	p.repair = packRepair{Size: p.Size, Found: j.sizes.of(p.packID), Newest: j.records[len(j.records)-1].ID}
-	switch err := j.repository.verify(p.name()); {
+	switch err := j.Repository.verify(p.name()); {
 	case err != nil && !isDamage(err):
 		return nil, err
 	case p.repair.Found != 0 && p.repair.Found != p.Size:
@@ -198,7 +198,7 @@ func (j *repairer) examine(p *suspectPack) ([]place, error) {
 		p.repair.Decodes = true
 	}
 
-	fault, err := j.repository.readPlaces(p.pack, p.places, func(place, []byte) error { return nil })
+	fault, err := j.Repository.readPlaces(p.pack, p.places, func(place, []byte) error { return nil })
 	p.reason = cmp.Or(p.reason, fault.reason)
 	return fault.lost, err
 }
@@ -209,7 +209,7 @@ func (j *repairer) replace(ctx context.Context, places []place) ([]place, error)
 	size := 0
 	flush := func() error {
 		for id, patch := range pending {
-			if err := j.repository.writePatch(id, patch); err != nil {
+			if err := j.Repository.writePatch(id, patch); err != nil {
 				return fmt.Errorf("repair %s: %w", id.name(), err)
 			}
 		}

@@ -14,7 +14,6 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/internal/s3test"
 	"github.com/pgctl/pgctl/model"
 )
@@ -54,7 +53,7 @@ func (s *store) readBack(job ReadBack) (found model.FileChecks) {
 		job.Interval = time.Nanosecond
 		job.Limit = time.Hour
 	}
-	check(s.T, job.run(s.Context(), func(series model.Series) { found = series.Files }))
+	check(s.T, job.Run(s.Context(), func(series model.Series) { found = series.Files }))
 	return found
 }
 
@@ -62,7 +61,7 @@ func (s *store) readBack(job ReadBack) (found model.FileChecks) {
 func (s *store) wantUnusable(want ...string) {
 	s.Helper()
 	r := s.open()
-	request := Survey{Series: model.Series{Backups: summaries(must(r.records()))}, History: history, Light: true}
+	request := Survey{Series: model.Series{Backups: summaries(must(r.Records()))}, History: history, Light: true}
 	var got, reasons []string
 	for _, b := range must(r.survey(request, nil)).Backups {
 		if b.Unusable != "" {
@@ -90,7 +89,7 @@ func TestRepairOnS3(t *testing.T) {
 
 func testRepair(t *testing.T, empty func() Access) {
 	for kind, key := range map[string]string{"plain": "", "encrypted": must(age.GenerateX25519Identity()).String()} {
-		run := func(name string, test func(s *store, first record, pack string)) {
+		run := func(name string, test func(s *store, first Record, pack string)) {
 			t.Run(kind+"/"+name, func(t *testing.T) {
 				access := empty()
 				access.Identities = key
@@ -101,10 +100,10 @@ func testRepair(t *testing.T, empty func() Access) {
 		}
 
 		for shape := range shapes {
-			run(shape, func(s *store, _ record, pack string) { repairFromInstance(s, pack, shape) })
+			run(shape, func(s *store, _ Record, pack string) { repairFromInstance(s, pack, shape) })
 		}
 		run("wrong size", repairFromAnotherPack)
-		run("other repository", func(s *store, first record, pack string) { repairFromOther(s, first, pack, empty()) })
+		run("other repository", func(s *store, first Record, pack string) { repairFromOther(s, first, pack, empty()) })
 		run("lost block", loseBlock)
 		run("cut during a backup", cutDuringBackup)
 		run("turns", readBackInTurns)
@@ -129,16 +128,16 @@ func repairFromInstance(s *store, pack, shape string) {
 	next := s.backUp()
 	s.expireBefore(next.ID)
 	got := s.readBack(ReadBack{})
-	if left := must(s.open().List(patchDir)); next.needs(pack) || len(left) > 0 || got.Packs.Proven != 1 {
+	if left := must(s.open().List(patchDir)); next.Needs(pack) || len(left) > 0 || got.Packs.Proven != 1 {
 		s.Errorf("the bad pack has not expired: %+v, with the patches %v", got, left)
 	}
 }
 
-func repairFromAnotherPack(s *store, first record, pack string) {
+func repairFromAnotherPack(s *store, first Record, pack string) {
 	s.spoil(pack, "cut")
 	s.wantUnusable(first.ID)
 	second := s.backUp()
-	if second.needs(pack) {
+	if second.Needs(pack) {
 		s.Error("a backup builds on a pack that is cut")
 	}
 	s.write(2, 200<<10, 1)
@@ -150,14 +149,13 @@ func repairFromAnotherPack(s *store, first record, pack string) {
 	s.restoreAll()
 }
 
-func repairFromOther(s *store, first record, pack string, access Access) {
+func repairFromOther(s *store, first Record, pack string, access Access) {
 	other := *s
 	other.access = access
 	other.backUp()
 	s.spoil(pack, "flipped")
 
-	j := &restorer{repositories: repositories{s.open(), other.open()}, report: func(Progress) {}}
-	must(j.extract(s.Context(), first, s.TempDir(), false))
+	must(Pair{s.open(), other.open()}.Extract(s.Context(), first, into(s.TempDir())))
 	if v := must(s.open().readLedger()).verdict(pack); !v.Bad() {
 		s.Errorf("after a restore has met its damage, the pack is %s", v)
 	}
@@ -167,13 +165,13 @@ func repairFromOther(s *store, first record, pack string, access Access) {
 	s.restoreAll()
 }
 
-func loseBlock(s *store, first record, pack string) {
+func loseBlock(s *store, first Record, pack string) {
 	seed := s.TempDir()
 	must(s.restore(first.ID, seed, ""))
 	s.write(1, 0, 256<<10)
 	second := s.backUp()
 	s.spoil(pack, "flipped")
-	if got := s.readBack(ReadBack{DataDir: s.dir}); got.Packs.Bad != 1 || !second.needs(pack) {
+	if got := s.readBack(ReadBack{DataDir: s.dir}); got.Packs.Bad != 1 || !second.Needs(pack) {
 		s.Fatalf("the shared pack is not bad: %+v", got)
 	}
 	s.wantUnusable(first.ID)
@@ -183,18 +181,17 @@ func loseBlock(s *store, first record, pack string) {
 		s.Errorf("a restore that needs the block: %v", err)
 	}
 
-	j := &restorer{repositories: repositories{repository: s.open()}, report: func(Progress) {}, tolerant: true}
-	j.Target.Salvage = true
-	dir := s.TempDir()
-	must(j.extract(s.Context(), first, dir, false))
 	const file = "base/1/16385"
+	dir := s.TempDir()
+	salvage := into(dir)
+	salvage.MayLose = func(path string) bool { return path == file }
+	lost := must(Pair{Repository: s.open()}.Extract(s.Context(), first, salvage)).Lost
 	want := must(os.ReadFile(seed + "/" + file))
-	for _, p := range j.lost {
-		clear(want[p.offset:][:p.size])
+	for _, block := range lost {
+		clear(want[block.Offset:block.End()])
 	}
-	if all := j.losses(); len(all) != 1 || all[0].File != file || all[0].Bytes > 5*datacopy.BlockSize ||
-		!bytes.Equal(must(os.ReadFile(dir+"/"+file)), want) {
-		s.Errorf("the salvage has lost %v, or more", all)
+	if len(lost) == 0 || len(lost) > 5 || !bytes.Equal(must(os.ReadFile(dir+"/"+file)), want) {
+		s.Errorf("the salvage has lost %v, or more", lost)
 	}
 
 	s.spoil(pack, "flipped") // back
@@ -204,7 +201,7 @@ func loseBlock(s *store, first record, pack string) {
 	}
 }
 
-func cutDuringBackup(s *store, _ record, pack string) {
+func cutDuringBackup(s *store, _ Record, pack string) {
 	_, commit, err := s.begin(false)
 	check(s.T, err)
 	s.spoil(pack, "cut")
@@ -215,7 +212,7 @@ func cutDuringBackup(s *store, _ record, pack string) {
 }
 
 // Each job reads one file, and knows of the others only from the repository.
-func readBackInTurns(s *store, first record, pack string) {
+func readBackInTurns(s *store, first Record, pack string) {
 	r := s.open()
 	dump := partName(dumpPrefix+"1/"+dumpStream, 0)
 	check(s.T, errors.Join(r.write(dump, []byte("SQL")), r.write(sampleSegment, []byte("other WAL"))))
@@ -245,12 +242,12 @@ func readBackInTurns(s *store, first record, pack string) {
 	}
 }
 
-func storeDrillVerdicts(s *store, first record, _ string) {
+func storeDrillVerdicts(s *store, first Record, _ string) {
 	r := s.open()
 	for _, v := range []model.Verdict{{At: day(2)}, {At: day(3), Reason: "a table is missing"}, {At: day(4)}} {
-		check(s.T, r.storeVerdicts(map[string]model.Verdict{first.ID: v}))
+		check(s.T, r.StoreVerdicts(map[string]model.Verdict{first.ID: v}))
 		check(s.T, r.collectGarbage())
-		if got, files := must(r.records())[0].Checked, must(r.List(verdictDir)); got != v || len(files) != 1 {
+		if got, files := must(r.Records())[0].Checked, must(r.List(verdictDir)); got != v || len(files) != 1 {
 			s.Errorf("the backup is %s in %v, want %s", got, files, v)
 		}
 	}

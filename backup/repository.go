@@ -318,23 +318,23 @@ func (r *Repository) decode(name string, data []byte) ([]byte, error) {
 				WithHint("add that key to the secret that spec.pgctl.backup.encryptionSecret names")
 		}
 		if err != nil {
-			return nil, damaged(name, err)
+			return nil, NewDamageError(name, err)
 		}
 
 		opened := newBuffer()
 		defer buffers.Put(opened)
 		if _, err := opened.ReadFrom(from); err != nil {
-			return nil, damaged(name, err)
+			return nil, NewDamageError(name, err)
 		}
 		data = opened.Bytes()
 	case mustBeEncrypted && (hasSummary || bytes.HasPrefix(data, []byte(zstdMagic))):
 		return nil, model.Errorf(model.CodeRefused, "%s %s", name, notEncrypted).
 			WithHint("if it was written before the repository had a key, set spec.pgctl.backup.acceptUnencrypted")
 	case mustBeEncrypted:
-		return nil, damaged(name, "it is not an age file")
+		return nil, NewDamageError(name, "it is not an age file")
 	}
 	if len(data) == 0 {
-		return nil, damaged(name, io.ErrUnexpectedEOF)
+		return nil, NewDamageError(name, io.ErrUnexpectedEOF)
 	}
 
 	room := newBuffer()
@@ -343,10 +343,10 @@ func (r *Repository) decode(name string, data []byte) ([]byte, error) {
 	}
 	plain, err := decoder().DecodeAll(data, room.AvailableBuffer())
 	if err != nil {
-		return nil, damaged(name, err)
+		return nil, NewDamageError(name, err)
 	}
 	if hasSummary && len(plain) == 0 {
-		return nil, damaged(name, io.ErrUnexpectedEOF)
+		return nil, NewDamageError(name, io.ErrUnexpectedEOF)
 	}
 	return plain, nil
 }
@@ -354,7 +354,8 @@ func (r *Repository) decode(name string, data []byte) ([]byte, error) {
 // Damaged is part of the message of every error about a file whose content is wrong.
 const Damaged = " is damaged: "
 
-func damaged(name string, reason any) error {
+// NewDamageError returns an error with CodeRefused that says why the content of a file or backup is wrong.
+func NewDamageError(name string, reason any) error {
 	return model.Errorf(model.CodeRefused, "%s%s%v", name, Damaged, reason)
 }
 

@@ -11,8 +11,6 @@ import (
 	"io"
 	"io/fs"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -123,7 +121,7 @@ func (r *Repository) readPlaces(p pack, places []place, use func(place, []byte) 
 	fault.reason = describeDamage(p.name(), err)
 	frames, framesErr := r.remainsOf(p)
 	patched, patchErr := r.readPatches(p.packID)
-	if err := cmp.Or(r.checkReachable(), framesErr, patchErr); err != nil {
+	if err := cmp.Or(r.CheckReachable(), framesErr, patchErr); err != nil {
 		return packFault{}, err
 	}
 
@@ -166,7 +164,7 @@ func (r *Repository) remainsOf(p pack) (io.ReaderAt, error) {
 
 // donors are where blocks are looked for. None has to be trusted, since a block must match its hash.
 type donors struct {
-	repositories
+	Pair
 	dataDir string // of a local instance, or empty
 	peers   []datacopy.Peer
 }
@@ -187,14 +185,14 @@ func (d donors) find(ctx context.Context, places []place, use func(place, []byte
 	}
 
 	if d.dataDir != "" {
-		s.inFiles(ctx, func(p place) ([]byte, error) { return readLocalBlock(d.dataDir, p), nil })
+		s.inFiles(ctx, func(p place) ([]byte, error) { return p.extent().ReadAvailable(d.dataDir), nil })
 	}
 	for _, peer := range d.peers {
 		s.inPeer(ctx, peer)
 	}
-	err := s.inRepository(ctx, d.repository)
-	if !s.over(ctx) && d.other != nil && within(d.other.checkReachable) == nil {
-		_ = s.inRepository(ctx, d.other)
+	err := s.inRepository(ctx, d.Repository)
+	if !s.over(ctx) && d.Other != nil && d.Other.CheckResponsive() == nil {
+		_ = s.inRepository(ctx, d.Other)
 	}
 
 	lost := slices.DeleteFunc(slices.Clone(places), func(p place) bool { return s.wanted[p.hash] == nil })
@@ -235,19 +233,6 @@ func (s *search) inFiles(ctx context.Context, read func(place) ([]byte, error)) 
 	}
 }
 
-// readLocalBlock returns as much as can be read.
-func readLocalBlock(dir string, p place) []byte {
-	f, err := os.Open(filepath.Join(dir, p.path))
-	if err != nil {
-		return nil
-	}
-	defer func() { _ = f.Close() }() // read-only
-
-	data := make([]byte, p.size)
-	n, _ := f.ReadAt(data, p.offset)
-	return data[:n]
-}
-
 func (s *search) inPeer(ctx context.Context, peer datacopy.Peer) {
 	if s.over(ctx) {
 		return
@@ -272,7 +257,7 @@ func (s *search) inRepository(ctx context.Context, r *Repository) error {
 	if s.over(ctx) {
 		return nil
 	}
-	all, err := r.records()
+	all, err := r.Records()
 	if err != nil {
 		return err
 	}

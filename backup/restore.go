@@ -28,6 +28,15 @@ import (
 // SpoolDir is the directory inside the data directory in which restore_command keeps prefetched WAL.
 const SpoolDir = "pgctl_prefetch"
 
+// StepCopyObject is the only step of the restore of a database or table that changes the cluster.
+const StepCopyObject = "copying into the cluster"
+
+// The steps of a restore whose progress is in bytes of WAL.
+const (
+	StepVerifyWAL = "verifying WAL"
+	StepReplay    = "replaying WAL"
+)
+
 // Goal says which backups to recover, and how far.
 type Goal struct {
 	Location
@@ -98,7 +107,7 @@ type restorer struct {
 	Goal
 	Postgres
 	Layout
-	repositories
+	Pair
 	binary string // this program, for restore_command
 	dir    string
 	report func(Progress)
@@ -119,15 +128,15 @@ type restorer struct {
 
 	timing model.RestoreTiming // of a drill
 
-	chosen   record             // by the last call of choose
+	chosen   Record             // by the last call of choose
 	findings []Finding          // on the backups that it has tried
 	gaps     []model.ArchiveGap // that it has run into
-	both     *bothArchives      // if not nil, the WAL is read from there
+	both     *jointArchive      // if not nil, the WAL is read from there
 
 	readOnly   bool              // it writes nothing about packs to the repository
 	peers      []datacopy.Peer   // instances that may have the blocks of bad packs
-	badPacks   map[packID]string // those that have lacked blocks, with the reasons
-	lost       []place           // the blocks that the last extraction has found nowhere
+	badPacks   map[string]string // those that have lacked blocks, with the reasons
+	lost       []datacopy.Extent // the blocks that the last extraction has found nowhere
 	incomplete *incompleteBackup // see lastResort
 	tolerant   bool              // it may go on without lost blocks
 	staleMaps  []string          // see removeStaleMaps
@@ -149,14 +158,16 @@ func newRestorer(postgres Postgres, layout Layout, report func(Progress)) (*rest
 // partial reports whether most databases are left out.
 func (j *restorer) partial() bool { return j.omits != nil }
 
-func (Restore) name() string { return "restore" }
+// Name implements backup.Job.
+func (Restore) Name() string { return "restore" }
 
-func (r Restore) run(ctx context.Context, report func(RestoreUpdate)) error {
+// Run implements backup.Job.
+func (r Restore) Run(ctx context.Context, report func(RestoreUpdate)) error {
 	return r.restore(ctx, false, report)
 }
 
 func (r Restore) restore(ctx context.Context, unpromoted bool, report func(RestoreUpdate)) error {
-	raiseMemoryLimit()
+	RaiseMemoryLimit()
 	j, err := newRestorer(r.Postgres, r.Layout, restoreProgress(report))
 	if err != nil {
 		return err
@@ -189,7 +200,7 @@ func (j *restorer) restoreStandby(ctx context.Context) (result RestoreUpdate, er
 		return result, err
 	}
 
-	result.Summary = summarize(b)
+	result.Summary = b.Summary()
 	result.Fetched, err = j.extract(ctx, b, j.dir, true)
 	if err != nil {
 		return result, err
@@ -206,7 +217,7 @@ func (j *restorer) restoreToTarget(ctx context.Context, h Handover) (result Rest
 		return result, err
 	}
 
-	result.Summary = summarize(r.backup)
+	result.Summary = r.backup.Summary()
 	j.knownDamage = r.backup.Damage
 	result.Fetched, err = j.extract(ctx, r.backup, j.dir, false)
 	if err != nil {
@@ -220,8 +231,6 @@ func (j *restorer) restoreToTarget(ctx context.Context, h Handover) (result Rest
 	result.Reached, err = j.replay(ctx, r, h)
 	return result, err
 }
-
-func summarize(b record) Summary { return Summary{Backup: b.ID, Size: b.Size, Damage: b.Damage} }
 
 // prepare plans the recovery, and removes what an earlier attempt has left in its way.
 func (j *restorer) prepare(ctx context.Context) (route, error) {
@@ -331,7 +340,7 @@ func describeEnd(fork model.TimelineSwitch, stop archive.Stop, logged string, no
 	return text, nil
 }
 
-func (j *restorer) checkVersion(b record) error {
+func (j *restorer) checkVersion(b Record) error {
 	version, err := exec.Command(filepath.Join(j.Bin, "postgres"), "--version").Output()
 	if err != nil {
 		return err

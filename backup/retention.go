@@ -40,7 +40,7 @@ func firstKept(backups []model.BaseBackup, h model.TimelineHistory, policy model
 
 // isIntact reports whether nothing is known to be wrong with b as the start of a recovery along h.
 func isIntact(b model.BaseBackup, h model.TimelineHistory) bool {
-	return !b.Verdict().Bad() && b.Damage == "" && !b.Detached && inHistory(b, h)
+	return !b.Verdict().Bad() && b.Damage == "" && !b.Detached && InHistory(b, h)
 }
 
 func firstKeptOf(all []model.BaseBackup, policy model.Backup, now time.Time, counts func(model.BaseBackup) bool) int {
@@ -132,7 +132,7 @@ func (r Retention) surplusExtras(backups []model.BaseBackup) map[string]bool {
 // current returns the backups that no failover is known to have abandoned.
 func (r Retention) current(backups []model.BaseBackup) []model.BaseBackup {
 	return slices.DeleteFunc(slices.Clone(backups), func(b model.BaseBackup) bool {
-		return b.Timeline != 0 && !inHistory(b, r.History) // an unreadable record has none
+		return b.Timeline != 0 && !InHistory(b, r.History) // an unreadable record has none
 	})
 }
 
@@ -182,7 +182,7 @@ func (r *Repository) expire(policy model.Backup, now time.Time, unusable ...stri
 }
 
 // detach lets the WAL after a backup expire; see model.BaseBackup.Keep.
-func (r *Repository) detach(b record) error {
+func (r *Repository) detach(b Record) error {
 	if b.Detached {
 		return nil
 	}

@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
@@ -22,7 +21,7 @@ const gapDelay = 3 * time.Second
 
 // route is the way of a recovery from a backup to its end. That of a copy, which has all its WAL, is the zero value.
 type route struct {
-	backup record
+	backup Record
 	wal    archive.WAL
 	stop   archive.Stop
 }
@@ -60,7 +59,7 @@ func (j *restorer) plan(ctx context.Context) (r route, err error) {
 }
 
 // passGap notes that the WAL after b is broken, and reports whether a later backup can be tried.
-func (j *restorer) passGap(b record, except []string) bool {
+func (j *restorer) passGap(b Record, except []string) bool {
 	j.gaps = append(j.gaps, model.ArchiveGap{Until: b.Start + 1})
 	next, _, err := j.choose(except)
 	return err == nil && next.Start > b.Start
@@ -104,16 +103,16 @@ func (j *restorer) resolve(ctx context.Context, r route) (archive.Stop, error) {
 		listed = max(again, listed, r.backup.End)
 	}
 
-	m := meter{report: j.report, step: StepVerifyWAL, total: int64(max(listed, r.backup.End) - r.backup.Start)}
+	m := Meter{Report: j.report, Step: StepVerifyWAL, Total: int64(max(listed, r.backup.End) - r.backup.Start)}
 	r.wal.Store = watchedStore{Store: store, get: func(name string) (io.ReadCloser, error) {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
-		m.add(r.wal.SegmentSize)
+		m.Add(r.wal.SegmentSize)
 
 		f, err := store.Get(name)
-		if errors.Is(err, fs.ErrNotExist) && j.fillsGaps && j.other != nil {
-			if err := j.repository.catchUp(j.other, []string{name}); err != nil { // the next survey would
+		if errors.Is(err, fs.ErrNotExist) && j.fillsGaps && j.Other != nil {
+			if err := j.Repository.CatchUp(j.Other, []string{name}); err != nil { // the next survey would
 				return nil, err
 			}
 			f, err = store.Get(name)
@@ -135,53 +134,26 @@ type watchedStore struct {
 
 func (s watchedStore) Get(name string) (io.ReadCloser, error) { return s.get(name) }
 
-// meter reports the progress of a step, at most once a second. It is safe for concurrent use.
-type meter struct {
-	mu          sync.Mutex
-	report      func(Progress)
-	step        string
-	done, total int64
-	reportedAt  time.Time
-}
-
-// addOf is like add for a step that learns its total late.
-func (m *meter) addOf(bytes, total int64) {
-	m.mu.Lock()
-	m.total = total
-	m.mu.Unlock()
-	m.add(bytes)
-}
-
-func (m *meter) add(bytes int64) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.done += bytes
-	if time.Since(m.reportedAt) > time.Second {
-		m.reportedAt = time.Now()
-		m.report(Progress{Step: m.step, Done: min(m.done, m.total), Total: m.total})
-	}
-}
-
 // choose returns the backup that was planned for the target or else, like model.Series.Choose, the best one. It leaves
 // out those with the given IDs, and those that the job has found bad.
-func (j *restorer) choose(except []string) (record, model.TimelineHistory, error) {
-	all, err := j.repository.records()
+func (j *restorer) choose(except []string) (Record, model.TimelineHistory, error) {
+	all, err := j.Repository.Records()
 	if err != nil {
-		return record{}, nil, err
+		return Record{}, nil, err
 	}
 	if len(all) == 0 { // not final: the repository may only be away
-		if err := j.repository.checkReachable(); err != nil {
-			return record{}, nil, err
+		if err := j.Repository.CheckReachable(); err != nil {
+			return Record{}, nil, err
 		}
-		return record{}, nil, model.Errorf(model.CodeNotFound, "the repository has no backup in %s", j.Path)
+		return Record{}, nil, model.Errorf(model.CodeNotFound, "the repository has no backup in %s", j.Path)
 	}
 
 	history, err := archive.LatestHistory(j.archive())
 	if err != nil {
-		return record{}, nil, err
+		return Record{}, nil, err
 	}
-	all = slices.DeleteFunc(all, func(b record) bool {
-		return !inHistory(b.BaseBackup, history) || slices.Contains(except, b.ID)
+	all = slices.DeleteFunc(all, func(b Record) bool {
+		return !InHistory(b.BaseBackup, history) || slices.Contains(except, b.ID)
 	})
 
 	series := j.seriesOf(all)
@@ -194,7 +166,7 @@ func (j *restorer) choose(except []string) (record, model.TimelineHistory, error
 		} else if len(except) > 0 {
 			err = impossible(archive.ErrLaterBackup)
 		}
-		return record{}, nil, err
+		return Record{}, nil, err
 	}
 
 	for n, b := range series.Backups {
@@ -210,10 +182,11 @@ func (j *restorer) choose(except []string) (record, model.TimelineHistory, error
 }
 
 // seriesOf returns the backups with what the store and this job know about them.
-func (j *restorer) seriesOf(all []record) model.Series {
-	series := model.Series{Backups: summaries(all), Gaps: j.gaps}
+func (j *restorer) seriesOf(all []Record) model.Series {
+	series := model.Series{Backups: make([]model.BaseBackup, len(all)), Gaps: j.gaps}
 	for i := range series.Backups {
 		b := &series.Backups[i]
+		*b = all[i].BaseBackup
 		if slices.Contains(j.Bad, b.ID) && !b.Checked.Bad() {
 			b.Checked = model.Verdict{At: b.Finished, Reason: "it has failed a drill or restore"}
 		}

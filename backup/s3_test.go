@@ -104,7 +104,7 @@ func TestVersionedBucket(t *testing.T) {
 		t.Fatalf("this MinIO no longer lists a deleted prefix: %v", uids)
 	}
 	path := "twice"
-	if _, err := openCluster(access, &path, "", ""); err != nil || path != "twice/2" {
+	if _, err := OpenSeries(access, &path, "", ""); err != nil || path != "twice/2" {
 		t.Errorf("the cluster beside a deleted one is %s: %v", path, err)
 	}
 }

@@ -34,7 +34,7 @@ func isDispensable(path string) bool {
 
 // incompleteBackup is the first that a restore has given up because of lost blocks.
 type incompleteBackup struct {
-	repositories
+	Pair
 	id         string
 	accessFile string
 }
@@ -46,7 +46,7 @@ func (j *restorer) lastResort(ctx context.Context, failure error, restore func()
 		return failure
 	}
 
-	j.repositories = j.incomplete.repositories
+	j.Pair = j.incomplete.Pair
 	j.AccessFile = j.incomplete.accessFile
 	j.onlyBackup = j.incomplete.id
 	j.gaps = nil
@@ -62,34 +62,26 @@ func (j *restorer) lastResort(ctx context.Context, failure error, restore func()
 	return err
 }
 
-// metInvalidPage reports whether the copy of a database or table has failed on what fillLost has written. Of pg_dump's
+// metInvalidPage reports whether the copy of a database or table has failed on the filler of a lost block. Of pg_dump's
 // error, only the first line is known.
 func metInvalidPage(err error) bool {
 	return wrongDataPattern.MatchString(err.Error()) || strings.Contains(err.Error(), "Dumping the contents of table")
 }
 
-// mayDoWithout reports whether the restore goes on although blocks are lost.
-func (j *restorer) mayDoWithout(lost []place) bool {
-	return !slices.ContainsFunc(lost, func(p place) bool {
-		isChecked := pgdata.InTablespace(p.path) // by PostgreSQL when it reads the file, unlike pg_xact
-		return !j.tolerant || (!j.Target.Salvage && !isChecked && !isDispensable(p.path))
-	})
+// mayDoWithout reports whether the restore goes on although blocks of a file are lost.
+func (j *restorer) mayDoWithout(path string) bool {
+	isChecked := pgdata.InTablespace(path) // by PostgreSQL when it reads the file, unlike pg_xact
+	return j.tolerant && (j.Target.Salvage || isChecked || isDispensable(path))
 }
 
-// fillLost writes empty pages for a salvage. Otherwise it writes invalid ones, so that whatever needs one fails. Replay
-// reads neither: the first change of a page after the start of a backup has a full image.
-func (j *restorer) fillLost(write func(place, []byte) error) error {
-	filler := make([]byte, datacopy.BlockSize)
-	if !j.Target.Salvage {
-		filler = bytes.Repeat([]byte{0xff}, datacopy.BlockSize)
+// filler returns the byte that replaces lost blocks. A salvage gets empty pages. Other restores get invalid ones, so
+// that whatever needs one fails. Replay reads neither: the first change of a page after the start of a backup has a
+// full image.
+func (j *restorer) filler() byte {
+	if j.Target.Salvage {
+		return 0
 	}
-
-	for _, p := range j.lost {
-		if err := write(p, filler[:p.size]); err != nil {
-			return err
-		}
-	}
-	return nil
+	return 0xff
 }
 
 // Loss is a file of which a salvage could not restore all.
@@ -98,7 +90,7 @@ type Loss struct {
 	Relation string `json:"relation,omitempty"` // such as "table public.orders in database shop"; omitted if unknown
 	Bytes    int64  `json:"bytes"`              // that are zeros instead
 
-	places []place
+	places []datacopy.Extent
 	remark string
 }
 
@@ -109,17 +101,17 @@ func (l Loss) String() string {
 
 // losses returns the files with lost blocks that matter, in order.
 func (j *restorer) losses() (all []Loss) {
-	byFile := map[string][]place{}
+	byFile := map[string][]datacopy.Extent{}
 	for _, p := range j.lost {
-		if !isDispensable(p.path) {
-			byFile[p.path] = append(byFile[p.path], p)
+		if !isDispensable(p.Path) {
+			byFile[p.Path] = append(byFile[p.Path], p)
 		}
 	}
 
 	for _, file := range slices.Sorted(maps.Keys(byFile)) {
 		loss := Loss{File: file, places: byFile[file]}
 		for _, p := range loss.places {
-			loss.Bytes += p.size
+			loss.Bytes += p.Size
 		}
 		all = append(all, loss)
 	}
@@ -211,11 +203,11 @@ func (j *restorer) settle(ctx context.Context, s *server, dataDir string, loss *
 }
 
 // emptyBytes returns the size of the pages at the given offsets of a file that exist and have only zeros.
-func emptyBytes(dataDir, file string, places []place) (size int64) {
+func emptyBytes(dataDir, file string, places []datacopy.Extent) (size int64) {
 	empty := make([]byte, pgdata.PageSize)
 	for _, p := range places {
-		p.path = file
-		for page := range slices.Chunk(readLocalBlock(dataDir, p), pgdata.PageSize) {
+		p.Path = file
+		for page := range slices.Chunk(p.ReadAvailable(dataDir), pgdata.PageSize) {
 			if bytes.Equal(page, empty) {
 				size += pgdata.PageSize
 			}

@@ -32,10 +32,12 @@ type ScrubUpdate struct {
 	Size int64 `json:"size,omitempty"` // bytes that were read
 }
 
-func (Scrub) name() string { return "scrub" }
+// Name implements Job.
+func (Scrub) Name() string { return "scrub" }
 
-func (s Scrub) run(ctx context.Context, report func(ScrubUpdate)) error {
-	m := &meter{report: func(p Progress) { report(ScrubUpdate{Progress: p}) }, step: "reading"}
+// Run implements Job.
+func (s Scrub) Run(ctx context.Context, report func(ScrubUpdate)) error {
+	m := &Meter{Report: func(p Progress) { report(ScrubUpdate{Progress: p}) }, Step: "reading"}
 	rate, _ := model.ParseSize(s.MaxReadRate) // 0 if there is none
 	findings, err := datacopy.Scrub{
 		Bin:      s.Bin,
@@ -43,8 +45,8 @@ func (s Scrub) run(ctx context.Context, report func(ScrubUpdate)) error {
 		Conninfo: s.Superuser,
 		Peers:    s.Peers,
 		Limiter:  datacopy.NewLimiter(rate),
-		Progress: m.addOf,
+		Progress: m.AddOf,
 	}.Run(ctx)
-	report(ScrubUpdate{Size: m.done, Findings: findings})
+	report(ScrubUpdate{Size: m.Done, Findings: findings})
 	return err
 }

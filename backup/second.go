@@ -4,20 +4,15 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
-	"os"
 	"path"
-	"path/filepath"
 	"slices"
 	"sort"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/wal"
@@ -45,6 +40,9 @@ func within(do func() error) error {
 		return errTimeout
 	}
 }
+
+// CheckResponsive is like CheckReachable, but gives up with CodeUnavailable on a repository that hangs.
+func (r *Repository) CheckResponsive() error { return within(r.CheckReachable) }
 
 // openOther opens the other repository of the cluster to which an access file belongs, or returns nil.
 func openOther(file, path string) *Repository {
@@ -77,9 +75,9 @@ func pairOf(first, second *Repository, err error) (archive.Store, error) {
 	return nil, err
 }
 
-// catchUp copies those of the sorted segments to r that other has, each after the history of its timeline. It fails if
+// CatchUp copies those of the sorted segments to r that other has, each after the history of its timeline. It fails if
 // r refuses one, or if it runs out of time while it makes progress. Failures of other leave the segments missing.
-func (r *Repository) catchUp(other *Repository, names []string) error {
+func (r *Repository) CatchUp(other *Repository, names []string) error {
 	if other == nil || len(names) == 0 {
 		return nil
 	}
@@ -138,7 +136,6 @@ func (r *Repository) catchUp(other *Repository, names []string) error {
 // takes: the end of the listing is that of the restore.
 type bothArchives struct {
 	*archive.Pair
-	accessFile string // of the first
 }
 
 func (b *bothArchives) List(dir string) ([]string, error) {
@@ -147,92 +144,18 @@ func (b *bothArchives) List(dir string) ([]string, error) {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(first, second)))), cmp.Or(firstErr, secondErr)
 }
 
-// archive returns the store from which WAL is restored.
-func (j *restorer) archive() archive.Store {
-	if j.both != nil {
-		return j.both
-	}
-	return j.repository
-}
-
-// consultOther makes the restore read the WAL of both repositories, since either may have got some after the store
-// last heard of them. If the other cannot be read, it returns a note that says so.
-func (j *restorer) consultOther() (note string) {
-	other := j.other
+// JointArchive returns the WAL that either repository has. p.Other must not be nil. It fails if that one cannot be
+// read in time, and with CodeNotFound or fs.ErrNotExist if it has no WAL.
+func (p Pair) JointArchive() (archive.Store, error) {
 	err := within(func() error {
-		if err := other.checkReachable(); err != nil {
+		if err := p.Other.CheckReachable(); err != nil {
 			return err
 		}
-		_, err := archive.LatestHistory(other)
+		_, err := archive.LatestHistory(p.Other)
 		return err
 	})
-
-	switch {
-	case err == nil:
-		j.both = &bothArchives{&archive.Pair{Stores: [2]archive.Store{j.repository, other}, Grace: pairGrace}, j.AccessFile}
-	case model.CodeOf(err) != model.CodeNotFound && !errors.Is(err, fs.ErrNotExist): // which means that it has no WAL
-		return fmt.Sprintf(" (the other repository may have later commits, but cannot be read: %.300s)", model.Message(err))
-	}
-	return ""
-}
-
-// fromEither calls restore for the repository of a goal and, if that fails, for the other one. Both are held to the
-// same Goal.Archived, so the result is the same. note explains what was passed over.
-func (j *restorer) fromEither(ctx context.Context, goal Goal, restore func() error) (note string, err error) {
-	j.Goal = goal
-	j.repositories, err = j.open()
 	if err != nil {
-		return "", err
+		return nil, err
 	}
-
-	if j.other != nil {
-		err = within(j.repository.checkReachable)
-		if err == nil && !j.Settled {
-			note = j.consultOther()
-		}
-	}
-	if err == nil {
-		err = j.withFallback(ctx, restore)
-	}
-	if err != nil && ctx.Err() == nil && !j.recovered && !disk.IsShortage(err) && j.other != nil && !j.OtherForWAL {
-		note, err = j.fromOther(ctx, err, restore)
-	}
-
-	err = j.lastResort(ctx, err, restore)
-	if err != nil {
-		return "", j.withFindings(err)
-	}
-	if len(j.findings) > 0 {
-		note = " (" + j.describeFindings() + ")" + note
-	}
-	return note, nil
-}
-
-// fromOther calls restore for the other repository, after a failure with the first.
-func (j *restorer) fromOther(ctx context.Context, failure error, restore func() error) (note string, err error) {
-	j.report(Progress{Step: "turning to the other repository"})
-	j.repository, j.other = j.other, j.repository
-	j.AccessFile = control.OtherAccessFile(j.AccessFile)
-	j.gaps = nil
-	if err := os.RemoveAll(filepath.Join(j.dir, SpoolDir)); err != nil {
-		return "", err
-	}
-
-	err = within(j.repository.checkReachable)
-	if err == nil {
-		err = j.withFallback(ctx, restore)
-	}
-
-	final := func(err error) bool { return strings.Contains(err.Error(), model.RestoreImpossible) }
-	switch {
-	case err == nil:
-		return fmt.Sprintf(" (from the other repository, because: %.300s)", model.Message(failure)), nil
-	case j.recovered: // it has nothing to do with a repository
-		return "", err
-	case final(err): // a retry can succeed unless both are
-		return "", failure
-	case final(failure):
-		return "", err
-	}
-	return "", fmt.Errorf("%w; from the other repository: %w", failure, err)
+	return &bothArchives{&archive.Pair{Stores: [2]archive.Store{p.Repository, p.Other}, Grace: pairGrace}}, nil
 }

@@ -47,8 +47,8 @@ func (j *restorer) startRecovery(ctx context.Context, pgdata string, r route) (*
 	}
 
 	s := &server{source: source, partial: j.partial(), promoted: make(chan struct{}), exited: make(chan struct{})}
-	m := meter{report: j.report, step: StepReplay, total: int64(r.stop.End - r.backup.Start)}
-	s.restored = func() { m.add(r.wal.SegmentSize) }
+	m := Meter{Report: j.report, Step: StepReplay, Total: int64(r.stop.End - r.backup.Start)}
+	s.restored = func() { m.Add(r.wal.SegmentSize) }
 	// The working directory is private and is removed with the job, but its real path may be too long for a socket.
 	s.dir = fmt.Sprintf("/proc/%d/cwd", os.Getpid())
 

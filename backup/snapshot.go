@@ -41,9 +41,11 @@ type Snapshot struct {
 
 var errNoSnapshotKey = model.Errorf(model.CodeInvalid, "snapshots hold secrets, so they need an encryption key")
 
-func (Snapshot) name() string { return "snapshot" }
+// Name implements backup.Job.
+func (Snapshot) Name() string { return "snapshot" }
 
-func (s Snapshot) run(context.Context, func(struct{})) error { return s.save(time.Now()) }
+// Run implements backup.Job.
+func (s Snapshot) Run(context.Context, func(struct{})) error { return s.save(time.Now()) }
 
 func (s Snapshot) save(now time.Time) error {
 	if s.Access.Identities == "" {

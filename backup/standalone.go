@@ -60,7 +60,7 @@ func (x Extraction) Run(ctx context.Context, report func(Progress)) (out Extract
 	}
 
 	j := &restorer{dir: out.Dir, report: report, readOnly: true, ownWALOnly: !x.AllWAL && !x.Target.HasTarget()}
-	j.repository, err = openCluster(x.Access, &x.Path, x.Target.Backup, "give "+x.Path+"/UID, with")
+	j.Repository, err = OpenSeries(x.Access, &x.Path, x.Target.Backup, "give "+x.Path+"/UID, with")
 	if err != nil {
 		return out, err
 	}
@@ -148,7 +148,7 @@ func (j *restorer) warnings() (all []string) {
 		all = append(all, j.describeBadPacks()...)
 	}
 
-	records, _ := j.repository.records() // only informs
+	records, _ := j.Repository.Records() // only informs
 	for _, b := range records {
 		if b.Checked.Bad() && b.ID >= j.chosen.ID {
 			all = append(all, "backup "+b.ID+" is "+b.Checked.String())
@@ -189,12 +189,12 @@ func (j *restorer) addSegments(ctx context.Context, r route) error {
 	dir := filepath.Join(j.dir, "pg_wal")
 	size := model.LSN(r.wal.SegmentSize)
 	first := r.backup.Start - r.backup.Start%size
-	m := meter{report: j.report, step: "fetching WAL", total: int64(end - first)}
+	m := Meter{Report: j.report, Step: "fetching WAL", Total: int64(end - first)}
 	segments := int((end - first + size - 1) / size)
 
 	return datacopy.Each(ctx, segments, func(_ context.Context, n int) error {
 		at := first + model.LSN(n)*size
-		f, err := j.repository.Get(r.wal.Key(at))
+		f, err := j.Repository.Get(r.wal.Key(at))
 		if err != nil {
 			return err
 		}
@@ -206,7 +206,7 @@ func (j *restorer) addSegments(ctx context.Context, r route) error {
 		for _, p := range r.stop.Edits.Patches[r.wal.Segment(at)] {
 			copy(segment[min(p.Offset, int64(len(segment))):], p.Bytes)
 		}
-		m.add(r.wal.SegmentSize)
+		m.Add(r.wal.SegmentSize)
 		return durable.WriteFile(filepath.Join(dir, r.wal.Segment(at)), segment)
 	})
 }

@@ -18,7 +18,7 @@ type storer struct {
 	changes    *datacopy.Changes // since base.parent; nil if everything must be read
 	reader     datacopy.Reader
 	uploads    *datacopy.Limiter
-	meter      meter
+	meter      Meter
 	packs      atomic.Int64 // that it has begun
 	read       atomic.Int64 // bytes
 
@@ -193,14 +193,14 @@ func (w *batchWriter) storeExtent(ctx context.Context, e datacopy.Extent, old *p
 	blocks := make([]block, 0, len(old.blocks))
 	inheritUpTo := func(size int64) {
 		if n := blocksIn(size); n > len(blocks) {
-			w.meter.add(int64(n-len(blocks)) * datacopy.BlockSize)
+			w.meter.Add(int64(n-len(blocks)) * datacopy.BlockSize)
 			blocks = append(blocks, old.blocks[len(blocks):n]...)
 		}
 	}
 
 	read, found, err := w.reader.ReadExcept(ctx, e, old.inherited, func(offset int64, data []byte) (err error) {
 		inheritUpTo(offset - e.Offset)
-		w.meter.add(int64(len(data)))
+		w.meter.Add(int64(len(data)))
 		w.read.Add(int64(len(data)))
 		blocks, err = w.add(ctx, blocks, data)
 		return err

@@ -40,17 +40,19 @@ type Survey struct {
 	Suspects []string `json:"suspects,omitempty"`
 }
 
-func (Survey) name() string { return "survey" }
+// Name implements backup.Job.
+func (Survey) Name() string { return "survey" }
 
-func (s Survey) run(_ context.Context, report func(*model.Series)) error {
-	both, err := s.openReachable()
+// Run implements backup.Job.
+func (s Survey) Run(_ context.Context, report func(*model.Series)) error {
+	both, err := s.OpenReachable()
 	if err != nil {
 		return err
 	}
 
-	found, err := both.repository.survey(s, both.other)
+	found, err := both.Repository.survey(s, both.Other)
 	if err == nil && s.From == 0 {
-		_ = both.repository.storeVerdicts(Checked(found.Backups)) // the next survey tries again
+		_ = both.Repository.StoreVerdicts(Checked(found.Backups)) // the next survey tries again
 	}
 	report(found)
 	return err
@@ -92,7 +94,7 @@ func (r *Repository) survey(request Survey, other *Repository) (*model.Series, e
 		verified:   map[string]string{},
 		wal:        archive.WAL{Store: r, History: request.History, SegmentSize: request.SegmentSize},
 	}
-	if err := r.checkReachable(); err != nil {
+	if err := r.CheckReachable(); err != nil {
 		return nil, err
 	}
 
@@ -112,11 +114,11 @@ func (r *Repository) survey(request Survey, other *Repository) (*model.Series, e
 	if s.err != nil {
 		return &found, s.err
 	}
-	return &found, r.checkReachable()
+	return &found, r.CheckReachable()
 }
 
-// checkReachable returns an error unless the absence of a file from the repository proves that it is gone.
-func (r *Repository) checkReachable() error {
+// CheckReachable returns an error unless the absence of a file from the repository proves that it is gone.
+func (r *Repository) CheckReachable() error {
 	if err := r.marker.check(); err != nil {
 		return err
 	}
@@ -245,7 +247,7 @@ func (s *surveyor) checkBackups() []model.BaseBackup {
 		noHistory = s.flaw("the history of the latest timeline", err)
 	}
 
-	records := make([]record, len(backups))
+	records := make([]Record, len(backups))
 	used := packSet{}
 	var files []string // that may be sampled
 	for i := range backups {
@@ -270,7 +272,7 @@ func (s *surveyor) checkBackups() []model.BaseBackup {
 	check := func(name string) {
 		for i := range backups {
 			b := &backups[i]
-			if b.Unusable == "" && records[i].needs(name) && s.census.Files[name].Repair == nil && s.read(name) != "" {
+			if b.Unusable == "" && records[i].Needs(name) && s.census.Files[name].Repair == nil && s.read(name) != "" {
 				b.Unusable = s.read(name)
 				b.BadFile = name
 			}
@@ -305,11 +307,11 @@ func (s *surveyor) checkBackups() []model.BaseBackup {
 }
 
 // checkBackup updates b, and returns its record if that is readable.
-func (s *surveyor) checkBackup(b *model.BaseBackup) (stored record) {
+func (s *surveyor) checkBackup(b *model.BaseBackup) (stored Record) {
 	known := b.BadFile
 	b.Unusable = ""
 	b.BadFile = ""
-	if !inHistory(*b, s.History) {
+	if !InHistory(*b, s.History) {
 		b.Unusable = "a failover has discarded its WAL"
 		return stored
 	}
@@ -343,7 +345,7 @@ func (s *surveyor) checkBackup(b *model.BaseBackup) (stored record) {
 }
 
 // checkPacks returns a pack in which b lacks a block or may lack one, and why, or "". known is b as the store has it.
-func (s *surveyor) checkPacks(b record, known model.BaseBackup) (name, reason string) {
+func (s *surveyor) checkPacks(b Record, known model.BaseBackup) (name, reason string) {
 	for _, name := range s.census.badFiles() {
 		id, isPack := parsePack(name)
 		if !isPack || !b.Packs.has(id) {
@@ -376,7 +378,7 @@ func (s *surveyor) findGaps(from model.LSN) []model.ArchiveGap {
 		}
 	}
 	if len(missing) > 0 && s.err == nil {
-		s.err = s.repository.catchUp(s.other, missing)
+		s.err = s.repository.CatchUp(s.other, missing)
 		s.listings = map[string][]string{}
 	}
 

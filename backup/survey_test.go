@@ -40,7 +40,7 @@ func newSurveyed(t *testing.T) *surveyed {
 		s.putSegment(n+1, n+1)
 	}
 	for _, b := range catalog {
-		stored := record{BaseBackup: b, SegmentSize: segment, Parts: 1, Packs: packSet{b.ID: {3}}}
+		stored := Record{BaseBackup: b, SegmentSize: segment, Parts: 1, Packs: packSet{b.ID: {3}}}
 		for _, name := range []string{
 			stored.dir() + "/manifest.yaml", indexName(b.ID, 0), packID{b.ID, 0}.name(), packID{b.ID, 1}.name(),
 		} {
@@ -188,7 +188,7 @@ func TestUnreadableRecord(t *testing.T) {
 	s := newSurveyed(t)
 	r := s.open()
 	s.damage(recordName("2"))
-	if got := must(r.records()); len(got) != 3 {
+	if got := must(r.Records()); len(got) != 3 {
 		t.Errorf("the readable records are %+v", got)
 	}
 	check(t, r.expire(model.Backup{Keep: 1}, day(5), "4"))
@@ -200,7 +200,7 @@ func TestUnreadableRecord(t *testing.T) {
 		t.Errorf("an unreadable backup does not expire: %+v", got)
 	}
 	s.damage(recordName("4"))
-	if _, err := r.records(); model.CodeOf(err) != model.CodeRefused {
+	if _, err := r.Records(); model.CodeOf(err) != model.CodeRefused {
 		t.Errorf("without any readable record: %v", err)
 	}
 }

@@ -22,9 +22,11 @@ type RestoreUnpromoted struct {
 	Layout
 }
 
-func (RestoreUnpromoted) name() string { return "restore-unpromoted" }
+// Name implements backup.Job.
+func (RestoreUnpromoted) Name() string { return "restore-unpromoted" }
 
-func (u RestoreUnpromoted) run(ctx context.Context, report func(RestoreUpdate)) error {
+// Run implements backup.Job.
+func (u RestoreUnpromoted) Run(ctx context.Context, report func(RestoreUpdate)) error {
 	return Restore{Goal: u.Goal, Postgres: u.Postgres, Layout: u.Layout}.restore(ctx, true, report)
 }
 

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -31,11 +32,11 @@ func verdictFiles(names []string, id string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !strings.HasPrefix(name, id+".") })
 }
 
-// nextVerdict returns a verdict that follows the last one of b, even if the clock of this host is behind.
-func nextVerdict(b record, reason string) model.Verdict {
+// NextVerdict returns a verdict that follows the last one of r, even if the clock of this host is behind.
+func (r Record) NextVerdict(reason string) model.Verdict {
 	at := time.Now()
-	if !at.After(b.Checked.At.Add(time.Millisecond)) {
-		at = b.Checked.At.Add(time.Millisecond)
+	if !at.After(r.Checked.At.Add(time.Millisecond)) {
+		at = r.Checked.At.Add(time.Millisecond)
 	}
 	return model.Verdict{At: at.UTC().Truncate(time.Microsecond), Reason: reason}
 }
@@ -52,7 +53,7 @@ func Checked(backups []model.BaseBackup) map[string]model.Verdict {
 }
 
 // addVerdicts sets Checked in the records. A verdict that cannot be decoded leaves its backup unproven.
-func (r *Repository) addVerdicts(all []record) error {
+func (r *Repository) addVerdicts(all []Record) error {
 	names, err := r.List(verdictDir)
 	if err != nil {
 		return err
@@ -78,8 +79,8 @@ func (r *Repository) addVerdicts(all []record) error {
 	return nil
 }
 
-// storeVerdicts writes the verdicts, by the IDs of their backups, unless the repository has them or later ones.
-func (r *Repository) storeVerdicts(verdicts map[string]model.Verdict) error {
+// StoreVerdicts writes the verdicts, by the IDs of their backups, unless the repository has them or later ones.
+func (r *Repository) StoreVerdicts(verdicts map[string]model.Verdict) error {
 	if len(verdicts) == 0 {
 		return nil
 	}
@@ -108,13 +109,32 @@ func (r *Repository) storeVerdicts(verdicts map[string]model.Verdict) error {
 
 // removeVerdicts deletes the verdicts that later ones have replaced, and those of backups that are gone. all is the
 // catalog and not empty; see collectGarbage for deleted.
-func (r *Repository) removeVerdicts(all []record, deleted []string) error {
+func (r *Repository) removeVerdicts(all []Record, deleted []string) error {
 	return r.removeExcept(verdictDir, func(name string) bool {
 		id, _, _ := strings.Cut(name, ".")
-		i, listed := slices.BinarySearchFunc(all, id, func(b record, id string) int { return cmp.Compare(b.ID, id) })
+		i, listed := slices.BinarySearchFunc(all, id, func(b Record, id string) int { return cmp.Compare(b.ID, id) })
 		if listed {
 			return name >= verdictFile(id, all[i].Checked)
 		}
 		return i == len(all) && !slices.Contains(deleted, id)
 	})
 }
+
+// MissingFile returns a part of the index that b is certain to lack, or "".
+func (r *Repository) MissingFile(b Record) (name string) {
+	own, ownErr := r.List(b.dir())
+	_, expired := r.record(b.ID) // the record is deleted first
+	if errors.Join(ownErr, expired, r.CheckReachable()) != nil {
+		return ""
+	}
+
+	for n := range b.Parts {
+		if name := indexName(b.ID, n); !slices.Contains(own, path.Base(name)) {
+			return name
+		}
+	}
+	return ""
+}
+
+// VerifyManifest reads the cluster's manifest in a backup, which a recovery by hand applies. It fails like Get.
+func (r *Repository) VerifyManifest(b Record) error { return r.verify(b.dir() + "/manifest.yaml") }

@@ -172,3 +172,16 @@ func (r *Reader) readPage(name string, offset int64, buffer *[chunkSize]byte) ([
 	n, err := readAt(f, buffer[:pgdata.PageSize], offset)
 	return buffer[:n], errors.Join(err, f.Close())
 }
+
+// ReadAvailable returns the content of e in the data directory dir, as far as it can be read. It verifies nothing.
+func (e Extent) ReadAvailable(dir string) []byte {
+	f, err := os.Open(filepath.Join(dir, e.Path))
+	if err != nil {
+		return nil
+	}
+	defer func() { _ = f.Close() }() // read-only
+
+	data := make([]byte, e.Size)
+	n, _ := f.ReadAt(data, e.Offset)
+	return data[:n]
+}
