@@ -101,6 +101,10 @@ linters:
             - pkg: github.com/pgctl/pgctl/monitor
             - pkg: github.com/pgctl/pgctl/pamoauth
             - pkg: github.com/pgctl/pgctl/manifest
+        below-restore:
+          files: ["${base-path}/backup/repository/**"]
+          deny:
+            - {pkg: github.com/pgctl/pgctl/backup/restore, desc: offer restores an operation instead}
         below-backup:
           files:
             - "${base-path}/{postgres,system,raftstore,api,model,internal}/**"

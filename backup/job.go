@@ -1,8 +1,12 @@
+// Package backup lists the jobs that work on backups, and runs each in a process of its own, as the instance's OS user.
+// Package repository has the jobs that take, check and expire backups, and package restore those that recover data.
 package backup
 
 import (
 	"context"
 
+	"github.com/pgctl/pgctl/backup/repository"
+	"github.com/pgctl/pgctl/backup/restore"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/system/process"
 )
@@ -20,18 +24,33 @@ type Job[Update any] interface {
 // Handlers returns the child's side of each Job.
 func Handlers() []process.Handler {
 	return []process.Handler{
-		handler[Create](), handler[Expire](), handler[Delete](), handler[List](), handler[Dump](), handler[Drill](),
-		handler[Restore](), handler[RestoreObject](), handler[LiveClone](), handler[CopyStandby](), handler[RebuildStandby](),
-		handler[RestoreUnpromoted](), handler[LinkStandby](),
-		handler[Survey](), handler[Scrub](), handler[Drain](), handler[Deletion](), handler[Snapshot](), handler[Mark](),
-		handler[ReadBack](),
+		handler[repository.Create](),
+		handler[repository.Delete](),
+		handler[repository.Deletion](),
+		handler[repository.Drain](),
+		handler[repository.Dump](),
+		handler[repository.Expire](),
+		handler[repository.List](),
+		handler[repository.Mark](),
+		handler[repository.ReadBack](),
+		handler[repository.Snapshot](),
+		handler[repository.Survey](),
+		handler[restore.CopyStandby](),
+		handler[restore.Drill](),
+		handler[restore.LinkStandby](),
+		handler[restore.LiveClone](),
+		handler[restore.RebuildStandby](),
+		handler[restore.Restore](),
+		handler[restore.RestoreObject](),
+		handler[restore.RestoreUnpromoted](),
+		handler[Scrub](),
 	}
 }
 
 func handler[Request Job[Update], Update any]() process.Handler {
 	var zero Request
 	return process.Handle(Command(zero), func(ctx context.Context, job Request, report func(Update)) error {
-		LimitMemory()
+		repository.LimitMemory()
 		return job.Run(ctx, report)
 	})
 }

@@ -27,7 +27,7 @@ func PeerOf(pg *control.Instance, name, address string, port int) datacopy.Peer 
 
 // ScrubUpdate is the report of a Scrub.
 type ScrubUpdate struct {
-	Progress
+	datacopy.Progress
 	datacopy.Findings
 	Size int64 `json:"size,omitempty"` // bytes that were read
 }
@@ -37,7 +37,7 @@ func (Scrub) Name() string { return "scrub" }
 
 // Run implements Job.
 func (s Scrub) Run(ctx context.Context, report func(ScrubUpdate)) error {
-	m := &Meter{Report: func(p Progress) { report(ScrubUpdate{Progress: p}) }, Step: "reading"}
+	m := &datacopy.Meter{Report: func(p datacopy.Progress) { report(ScrubUpdate{Progress: p}) }, Step: "reading"}
 	rate, _ := model.ParseSize(s.MaxReadRate) // 0 if there is none
 	findings, err := datacopy.Scrub{
 		Bin:      s.Bin,

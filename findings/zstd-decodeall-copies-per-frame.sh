@@ -4,7 +4,7 @@
 # Behavior: DecodeAll accepts concatenated frames, as in a file of separately compressed database blocks. If a frame
 # states its size and the destination lacks the room, DecodeAll allocates room for just that frame and copies all
 # earlier output. It does not grow as append does, so the cost rises with the square of the number of frames. pgctl
-# passes a destination with room for the whole pack; see backup/repository.go.
+# passes a destination with room for the whole pack; see backup/repository/repository.go.
 #
 # Output seen:
 #   32 frames of 16 KiB, no destination: allocates more than 10 times the output: true

@@ -23,7 +23,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
@@ -63,7 +63,7 @@ func (q Query) matches(c api.DataChange) bool {
 // Request is the input of Run.
 type Request struct {
 	Query
-	AccessFile string             `json:"accessFile"` // see backup.OpenFile
+	AccessFile string             `json:"accessFile"` // see repository.OpenFile
 	Path       string             `json:"path"`       // the cluster's directory in the repository
 	Backups    []model.BaseBackup `json:"backups"`    // the usable ones, oldest first
 	CacheDir   string             `json:"cacheDir"`
@@ -136,13 +136,13 @@ func (j *job) collect(ctx context.Context) api.DataChanges {
 }
 
 func (j *job) open() error {
-	repository, err := backup.OpenFile(j.AccessFile, j.Path)
+	backups, err := repository.OpenFile(j.AccessFile, j.Path)
 	if err != nil {
 		return err
 	}
 
-	j.readBackup = repository.ReadFiles
-	j.wal, err = repository.WAL()
+	j.readBackup = backups.ReadFiles
+	j.wal, err = backups.WAL()
 	if err != nil {
 		return err
 	}
@@ -152,7 +152,7 @@ func (j *job) open() error {
 		return err
 	}
 
-	archived, err := backup.OpenArchive(j.AccessFile, j.Path)
+	archived, err := repository.OpenArchive(j.AccessFile, j.Path)
 	j.wal.Store = withLocal{archived, j.WALDir}
 	j.wal.History = j.History
 	return err

@@ -10,8 +10,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/backup/changes"
+	"github.com/pgctl/pgctl/backup/datacopy"
+	"github.com/pgctl/pgctl/backup/repository"
+	"github.com/pgctl/pgctl/backup/restore"
 	"github.com/pgctl/pgctl/internal/untrusted"
 	manifests "github.com/pgctl/pgctl/manifest"
 )
@@ -24,7 +26,7 @@ func s3Flags() []cli.Flag {
 	}
 }
 
-func applyS3Flags(c *cli.Context, access *backup.Access) error {
+func applyS3Flags(c *cli.Context, access *repository.Access) error {
 	ca, err := readFileFlag(c, "s3-ca")
 	access.Endpoint = cmp.Or(c.String("endpoint"), access.Endpoint)
 	access.Region = cmp.Or(c.String("region"), access.Region)
@@ -78,12 +80,12 @@ func extractBackup(ctx context.Context, s *session, args []string) error {
 	target.Backup = s.String("backup")
 	target.Salvage = s.Bool("salvage")
 
-	x := backup.Extraction{
+	x := restore.Extraction{
 		Path:   args[1],
 		Dir:    args[2],
 		Target: target,
 		AllWAL: s.Bool("all-wal"),
-		Access: backup.Access{
+		Access: repository.Access{
 			URL:        args[0],
 			Identities: key,
 			AccessID:   os.Getenv("AWS_ACCESS_KEY_ID"),
@@ -95,7 +97,7 @@ func extractBackup(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 
-	out, err := x.Run(ctx, func(u backup.Progress) { s.progressf("%s", u.Describe()) })
+	out, err := x.Run(ctx, func(u datacopy.Progress) { s.progressf("%s", u.Describe()) })
 	if err != nil {
 		return err
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	manifests "github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/provision/recovery"
 )
@@ -79,7 +79,7 @@ func recoverBackups(ctx context.Context, s *session, _ []string) error {
 }
 
 // lostInstallation returns what the kit, the flags and the environment say about the snapshots.
-func (s *session) lostInstallation() (installation string, access backup.Access, err error) {
+func (s *session) lostInstallation() (installation string, access repository.Access, err error) {
 	keys := map[string]string{}
 	for _, flag := range []string{"identity", "snapshot-key"} {
 		keys[flag], err = readFileFlag(s.Context, flag)
@@ -88,10 +88,10 @@ func (s *session) lostInstallation() (installation string, access backup.Access,
 		}
 	}
 
-	var kit backup.Kit
+	var kit repository.Kit
 	if path := s.String("kit"); path != "" {
 		passphrase := func() (string, error) { return s.readPassphrase("the recovery kit", false) }
-		kit, err = backup.ReadKit(path, keys["identity"], passphrase)
+		kit, err = repository.ReadKit(path, keys["identity"], passphrase)
 		if err != nil {
 			return "", access, err
 		}

@@ -51,10 +51,10 @@ func restoreCommand() *cli.Command {
 			&cli.BoolFlag{Name: "old-primary-is-dead", Usage: "assert that no instance runs on an unreachable host"},
 			dryRunFlag(),
 		}, confirmFlags(), waitFlags(longWaitTimeout)),
-	}, restore)
+	}, runRestore)
 }
 
-func restore(ctx context.Context, s *session, args []string) error {
+func runRestore(ctx context.Context, s *session, args []string) error {
 	// An unset variable in a script must not turn the command into another.
 	for _, flag := range []string{"as", "before", "database", "table", "expires", "mask"} {
 		if s.IsSet(flag) && s.String(flag) == "" {

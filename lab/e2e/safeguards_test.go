@@ -11,7 +11,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -34,25 +34,25 @@ func TestBackupKitAndSnapshotStatus(t *testing.T) {
 	rareCase(t, "backup", 15)
 
 	dir := t.TempDir()
-	repository := filepath.Join(dir, "repository")
+	snapshots := filepath.Join(dir, "repository")
 	key := filepath.Join(dir, "key")
 	kit := filepath.Join(dir, "kit")
 	writeAgeKey(t, key)
-	setting := toJSON(model.Repository{URL: repository, EncryptionSecret: "state-key"})
+	setting := toJSON(model.Repository{URL: snapshots, EncryptionSecret: "state-key"})
 	wantOutput(t, mustFail(t, "", "settings", "set", "snapshot_repository", setting), "installation does not exist")
 	mustRun(t, "secret", "set", "state-key", "--installation", "--from-file", "AGE_SECRET_KEY="+key)
 	mustRun(t, "settings", "set", "snapshot_repository", setting)
 	apply(t, manifest("unsaved", 0))
 	awaitInstallation(t, api.LevelDegraded, "snapshots of the installation are failing")
-	wantOutput(t, mustRun(t, "backup", "list"), "none yet in "+repository)
+	wantOutput(t, mustRun(t, "backup", "list"), "none yet in "+snapshots)
 	restartDaemonOf(t, raftLeader(t))
 	awaitInstallation(t, api.LevelDegraded, "snapshots of the installation are failing")
 
-	if err := os.Mkdir(repository, 0o700); err != nil {
+	if err := os.Mkdir(snapshots, 0o700); err != nil {
 		t.Fatal(err)
 	}
 	awaitInstallation(t, api.LevelHealthy, "no recovery kit")
-	wantOutput(t, mustRun(t, "backup", "list"), "the newest in "+repository)
+	wantOutput(t, mustRun(t, "backup", "list"), "the newest in "+snapshots)
 	safe, _ := age.GenerateX25519Identity()
 	if out := mustRun(t, "backup", "kit", kit, "--recipient", safe.Recipient().String()); strings.Contains(out, "AGE-") {
 		t.Errorf("backup kit prints a key: %s", out)
@@ -60,9 +60,9 @@ func TestBackupKitAndSnapshotStatus(t *testing.T) {
 	wantOutput(t, mustFail(t, "", "backup", "kit", kit, "--recipient", safe.Recipient().String()), "exists")
 	wantOutput(t, mustRun(t, "events", "--audit"), "GET /kit")
 	awaitInstallation(t, api.LevelHealthy, `"problems":[]}`)
-	content, err := backup.ReadKit(kit, safe.String(), nil)
-	if all, _ := backup.ListSnapshots(content.Snapshots); err == nil {
-		_, err = backup.LoadSnapshot(content.Snapshots, append(all[content.Installation], "none")[0])
+	content, err := repository.ReadKit(kit, safe.String(), nil)
+	if all, _ := repository.ListSnapshots(content.Snapshots); err == nil {
+		_, err = repository.LoadSnapshot(content.Snapshots, append(all[content.Installation], "none")[0])
 	}
 	if err != nil || !strings.HasPrefix(content.SecretKey, "AGE-SECRET-KEY-") {
 		t.Errorf("the kit does not open the snapshots, or lacks the secret key: %v", err)

@@ -87,8 +87,8 @@ var rules = []rule{
 			"postgres/wal/",
 			"postgres/control/logical_slots.go", // the state of a slot
 			// Pages of relations, and their rows.
-			"backup/changes/catalog.go", "backup/datacopy/page.go", "backup/partial.go", "postgres/archive/edits.go",
-			"backup/datacopy/content.go",
+			"backup/changes/catalog.go", "backup/datacopy/page.go", "postgres/archive/edits.go",
+			"backup/datacopy/content.go", "backup/restore/partial.go",
 		},
 		violates: func(n ast.Node) bool { return mentions(n, "NativeEndian") },
 		advice:   "decode WAL and pg_control with postgres/wal; list the reader of another format in this rule",

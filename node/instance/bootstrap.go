@@ -8,6 +8,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/restore"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/node"
@@ -123,7 +124,7 @@ func (s *bootstrapSteps) clone(ctx context.Context, task node.Task) error {
 		return err
 	}
 
-	var result backup.RestoreUpdate
+	var result restore.RestoreUpdate
 	err = s.pg.Copy(ctx, sourceName(address, source.Port), append(backup.Command(request), string(argument)),
 		s.dataDir.setCloneProgress, func(line []byte) { _ = json.Unmarshal(line, &result) }) // others are errors
 	s.dataDir.endClone()
@@ -139,11 +140,11 @@ func (s *bootstrapSteps) clone(ctx context.Context, task node.Task) error {
 	return s.register(ctx, source.Timeline, task.Epoch)
 }
 
-func (s *bootstrapSteps) copyRequest(address string, port int) backup.CopyStandby {
+func (s *bootstrapSteps) copyRequest(address string, port int) restore.CopyStandby {
 	from := s.pg.Upstream(address, port, "pgctl-copy")
 	from.Bulk = true
-	request := backup.CopyStandby{
-		Layout:   backup.Layout{Incarnation: s.self.Incarnation, Seed: s.pg.Seed()},
+	request := restore.CopyStandby{
+		Layout:   restore.Layout{Incarnation: s.self.Incarnation, Seed: s.pg.Seed()},
 		Conninfo: config.GoConninfo(from),
 		Slot:     s.self.Incarnation.Slot(),
 	}
@@ -180,7 +181,7 @@ func (s *bootstrapSteps) rebuild(ctx context.Context, task node.Task, from model
 // runRestore runs a job that reads the repository, shows its progress, and returns its last report.
 func (s *bootstrapSteps) runRestore(
 	ctx context.Context, prepare func() (control.Restore, error),
-) (latest backup.RestoreUpdate, err error) {
+) (latest restore.RestoreUpdate, err error) {
 	err = s.pg.Restore(ctx, prepare, func(line []byte) {
 		if json.Unmarshal(line, &latest) == nil {
 			s.dataDir.setRestoreProgress(latest.Describe(), latest.Done, latest.Total)
@@ -190,7 +191,7 @@ func (s *bootstrapSteps) runRestore(
 }
 
 // reportCopy records what was notable about a copy or restore.
-func (s *bootstrapSteps) reportCopy(ctx context.Context, result backup.RestoreUpdate, fromStandby bool) {
+func (s *bootstrapSteps) reportCopy(ctx context.Context, result restore.RestoreUpdate, fromStandby bool) {
 	if result.Fetched < result.Size*9/10 {
 		source := ""
 		if fromStandby {

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/restore"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
@@ -62,7 +62,7 @@ func isAbandonedBuild(state *raftstore.State, dir string, local ha.Local) bool {
 
 // adoptBuild makes the standby that a restore in place has built the data directory, if it can follow the source.
 func (s *bootstrapSteps) adoptBuild(ctx context.Context, task *node.Task) (adopted bool, err error) {
-	var built backup.RestoreUpdate
+	var built restore.RestoreUpdate
 	for line := range strings.Lines(s.pg.StagedStandby()) {
 		_ = json.Unmarshal([]byte(line), &built) // the last update is the result
 	}
@@ -82,6 +82,6 @@ func (s *bootstrapSteps) adoptBuild(ctx context.Context, task *node.Task) (adopt
 
 // canFollow reports whether a standby has the data that the primary had when it was promoted. It must also be from the
 // same backup, because only the primary's was checked.
-func canFollow(built backup.RestoreUpdate, origin *model.Origin, primary model.TimelineHistory) bool {
+func canFollow(built restore.RestoreUpdate, origin *model.Origin, primary model.TimelineHistory) bool {
 	return origin != nil && built.Backup == origin.Backup && built.Fork.End != 0 && slices.Contains(primary, built.Fork)
 }

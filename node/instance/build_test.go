@@ -3,7 +3,8 @@ package instance
 import (
 	"testing"
 
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
+	"github.com/pgctl/pgctl/backup/restore"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -20,7 +21,7 @@ func TestBuiltStandbyMustMatchPrimary(t *testing.T) {
 		{"another timeline", "checked", model.TimelineSwitch{Timeline: 3, End: 200}, false},
 		{"edited WAL", "checked", model.TimelineSwitch{}, false},
 	} {
-		built := backup.RestoreUpdate{Summary: backup.Summary{Backup: c.backup}, Fork: c.fork}
+		built := restore.RestoreUpdate{Summary: repository.Summary{Backup: c.backup}, Fork: c.fork}
 		if got := canFollow(built, &model.Origin{Backup: "checked"}, history); got != c.want {
 			t.Errorf("%s: got %v", c.name, got)
 		}

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
@@ -27,7 +27,7 @@ type dataDir struct {
 	mu       sync.Mutex
 	verified bool // the directory was found to belong to this incarnation
 	clone    cloneProgress
-	restore  backup.Progress // latest report of a restore from a backup repository
+	restore  datacopy.Progress // latest report of a restore from a backup repository
 }
 
 // check reports whether the data directory is usable and describes it in obs, whose Local must be set.
@@ -124,7 +124,7 @@ func (d *dataDir) setCloneProgress(done, total int64) {
 func (d *dataDir) setRestoreProgress(text string, done, total int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.restore = backup.Progress{Step: text, Done: done, Total: total}
+	d.restore = datacopy.Progress{Step: text, Done: done, Total: total}
 }
 
 func (d *dataDir) endClone() {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/restore"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
@@ -79,7 +80,7 @@ func (s *bootstrapSteps) linkOwnFiles(ctx context.Context, task *node.Task, plan
 
 	source := task.View.Source
 	s.secrets.prepareLogin(ctx, source.StreamAddress(), source.Port)
-	request := backup.LinkStandby(s.copyRequest(source.StreamAddress(), source.Port))
+	request := restore.LinkStandby(s.copyRequest(source.StreamAddress(), source.Port))
 	request.Seed = filepath.Join(s.replacedDir(plan.Standby), "pgdata")
 	argument, err := json.Marshal(request)
 	if err != nil {
@@ -88,7 +89,7 @@ func (s *bootstrapSteps) linkOwnFiles(ctx context.Context, task *node.Task, plan
 
 	defer s.dataDir.setRestoreProgress("", 0, 0)
 	s.dataDir.setRestoreProgress("linking its files from before the upgrade", 0, 0)
-	var result backup.RestoreUpdate
+	var result restore.RestoreUpdate
 	onLine := func(line []byte) { _ = json.Unmarshal(line, &result) } // others are errors
 	if err := s.pg.Link(ctx, append(backup.Command(request), string(argument)), onLine); err != nil {
 		return err

@@ -12,7 +12,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -20,7 +20,7 @@ import (
 // tells the installation. It fails with model.CodeConflict if path exists.
 func WriteKit(
 	ctx context.Context, c *client.Client, answer api.Kit, path, caPath string, to ...age.Recipient,
-) (kit backup.Kit, err error) {
+) (kit repository.Kit, err error) {
 	if json.Unmarshal(answer.Content, &kit) != nil { // the error could quote a secret
 		return kit, model.Errorf(model.CodeInternal, "the server has sent a malformed kit")
 	}
@@ -29,7 +29,7 @@ func WriteKit(
 		return kit, err
 	}
 
-	if err := backup.WriteKit(path, kit, to...); err != nil {
+	if err := repository.WriteKit(path, kit, to...); err != nil {
 		return kit, err
 	}
 	if _, err := c.RecordKit(ctx, answer); err != nil {

@@ -15,7 +15,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/provision/host"
@@ -130,7 +130,7 @@ func (in *installer) checkCredentials(ctx context.Context, secret secretName) er
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	b := in.opts.Inventory.List.Backups
-	_, err := backup.Probe(ctx, backup.Access{
+	_, err := repository.Probe(ctx, repository.Access{
 		URL:       b.Repository,
 		Endpoint:  b.Endpoint,
 		Region:    b.Region,
@@ -138,7 +138,7 @@ func (in *installer) checkCredentials(ctx context.Context, secret secretName) er
 		AccessID:  strings.TrimSpace(os.Getenv(credentialKeys[0])),
 		AccessKey: strings.TrimSpace(os.Getenv(credentialKeys[1])),
 	}, "_up") // no cluster has that name
-	if backup.IsWrongAccess(err) {
+	if repository.IsWrongAccess(err) {
 		return refuse("has failed its test: %.600s", model.Message(err))
 	}
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/api/client/wait"
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
@@ -52,7 +52,7 @@ func (r *recovery) inspect(e model.SeriesEntry) lostSeries {
 		return s
 	}
 
-	found, short, err := backup.Inspect(r.accessTo(e), e)
+	found, short, err := repository.Inspect(r.accessTo(e), e)
 	if err != nil {
 		s.unread = oneLine(err)
 	} else {
@@ -61,7 +61,7 @@ func (r *recovery) inspect(e model.SeriesEntry) lostSeries {
 			s.short = e.Archived
 		}
 	}
-	s.later = slices.DeleteFunc(backup.LaterSeries(r.accessTo(e), s.SeriesEntry), func(uid string) bool {
+	s.later = slices.DeleteFunc(repository.LaterSeries(r.accessTo(e), s.SeriesEntry), func(uid string) bool {
 		return slices.ContainsFunc(r.saved.Series, func(known model.SeriesEntry) bool { return known.UID == uid })
 	})
 

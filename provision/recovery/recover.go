@@ -14,7 +14,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/model/settings"
@@ -57,10 +57,10 @@ const requestPause = 5 * time.Millisecond
 
 // Options configures Recover. Access and Progress are required.
 type Options struct {
-	Access       backup.Access // of the snapshots
-	Installation string        // the lost one, or one from which that was recovered; empty if unknown
-	Snapshot     string        // INSTALLATION or INSTALLATION/TIME, which overrides the choice
-	Time         time.Time     // the last moment whose commits to keep; zero for all
+	Access       repository.Access // of the snapshots
+	Installation string            // the lost one, or one from which that was recovered; empty if unknown
+	Snapshot     string            // INSTALLATION or INSTALLATION/TIME, which overrides the choice
+	Time         time.Time         // the last moment whose commits to keep; zero for all
 	DryRun       bool
 	Progress     func(format string, args ...any) // prints one line
 }
@@ -117,7 +117,7 @@ func Recover(ctx context.Context, c *client.Client, opts Options) ([]Recovered, 
 
 // begin records the source, so that a repetition finds it among this installation's own snapshots, and reserves the
 // addresses of all clusters before any is created.
-func (r *recovery) begin(ctx context.Context, source backup.SnapshotName) error {
+func (r *recovery) begin(ctx context.Context, source repository.SnapshotName) error {
 	var missing []model.Reservation
 	taken := map[string]bool{}
 	for _, c := range r.saved.Clusters {
@@ -279,19 +279,19 @@ func (r *recovery) revoke(ctx context.Context) error {
 func (r *recovery) addSecret(ctx context.Context, s api.Secret) {
 	name := s.Owner.Qualify(s.Name)
 	item := r.add("secret", name, func() error { return r.putSecret(ctx, s) })
-	if item.Outcome != Exists || len(s.Data[backup.SecretIdentity]) == 0 {
+	if item.Outcome != Exists || len(s.Data[repository.SecretIdentity]) == 0 {
 		return
 	}
 
 	stored, err := r.api.Secret(ctx, s.Owner, s.Name)
-	own := string(stored.Data[backup.SecretIdentity])
-	missing := slices.DeleteFunc(strings.Fields(string(s.Data[backup.SecretIdentity])), func(key string) bool {
+	own := string(stored.Data[repository.SecretIdentity])
+	missing := slices.DeleteFunc(strings.Fields(string(s.Data[repository.SecretIdentity])), func(key string) bool {
 		return !strings.HasPrefix(key, "AGE-SECRET-KEY-") || strings.Contains(own, key)
 	})
 	if err == nil && len(missing) > 0 {
 		s.Data = map[string][]byte{}
 		maps.Copy(s.Data, stored.Data)
-		s.Data[backup.SecretIdentity] = []byte(strings.TrimLeft(own+"\n", "\n") + strings.Join(missing, "\n") + "\n")
+		s.Data[repository.SecretIdentity] = []byte(strings.TrimLeft(own+"\n", "\n") + strings.Join(missing, "\n") + "\n")
 		item.Detail = "the encryption keys of the snapshot are added to it"
 		err = r.putSecret(ctx, s)
 	}

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
 )
@@ -21,8 +21,8 @@ var RecoveredFrom = settings.Key[string]{
 
 // head is the newest complete snapshot of an installation.
 type head struct {
-	name backup.SnapshotName
-	from backup.SnapshotName // its setting recovered_from
+	name repository.SnapshotName
+	from repository.SnapshotName // its setting recovered_from
 }
 
 // chooseInstallation returns the installation that was lost last: the end of a chain in which each was recovered from
@@ -60,20 +60,20 @@ func chooseInstallation(heads []head, start, resumed string) (head, error) {
 		WithHint("choose one with --snapshot; their newest are %s", strings.Join(newest, ", "))
 }
 
-func (r *recovery) read(name backup.SnapshotName) (saved Installation, err error) {
-	text, err := backup.LoadSnapshot(r.Access, name)
+func (r *recovery) read(name repository.SnapshotName) (saved Installation, err error) {
+	text, err := repository.LoadSnapshot(r.Access, name)
 	if err == nil && json.Unmarshal(text, &saved) != nil { // the error could quote a secret
 		err = model.Errorf(model.CodeRefused, "snapshot %s is malformed", name)
 	}
 	return saved, err
 }
 
-func lostSnapshot(values map[string]string) backup.SnapshotName {
-	return backup.SnapshotName(RecoveredFrom.Get(func(key string) string { return values[key] }))
+func lostSnapshot(values map[string]string) repository.SnapshotName {
+	return repository.SnapshotName(RecoveredFrom.Get(func(key string) string { return values[key] }))
 }
 
 // readHeads returns the head of each installation that the key opens. It fails if the wanted one has another key.
-func (r *recovery) readHeads(all map[string][]backup.SnapshotName, wanted string) (heads []head, err error) {
+func (r *recovery) readHeads(all map[string][]repository.SnapshotName, wanted string) (heads []head, err error) {
 	var unreadable []error
 	for _, installation := range slices.Sorted(maps.Keys(all)) {
 		for _, name := range all[installation] {
@@ -105,8 +105,8 @@ func (r *recovery) readHeads(all map[string][]backup.SnapshotName, wanted string
 }
 
 // choose returns the snapshot to recover, and the newest of its installation.
-func (r *recovery) choose(all map[string][]backup.SnapshotName) (name, newest backup.SnapshotName, err error) {
-	name = backup.SnapshotName(r.Snapshot)
+func (r *recovery) choose(all map[string][]repository.SnapshotName) (name, newest repository.SnapshotName, err error) {
+	name = repository.SnapshotName(r.Snapshot)
 	wanted := cmp.Or(name.Installation(), r.Installation)
 	switch {
 	case wanted != "" && len(all[wanted]) == 0:
@@ -114,7 +114,7 @@ func (r *recovery) choose(all map[string][]backup.SnapshotName) (name, newest ba
 	case strings.Contains(r.Snapshot, "/"):
 		return name, all[wanted][0], nil
 	case name != "":
-		all = map[string][]backup.SnapshotName{wanted: all[wanted]}
+		all = map[string][]repository.SnapshotName{wanted: all[wanted]}
 	}
 
 	heads, err := r.readHeads(all, wanted)
@@ -131,8 +131,8 @@ func (r *recovery) choose(all map[string][]backup.SnapshotName) (name, newest ba
 }
 
 // load sets r.saved, and returns the value for recovered_from.
-func (r *recovery) load() (backup.SnapshotName, error) {
-	all, err := backup.ListSnapshots(r.Access)
+func (r *recovery) load() (repository.SnapshotName, error) {
+	all, err := repository.ListSnapshots(r.Access)
 	if err != nil {
 		return "", err
 	}
@@ -197,7 +197,7 @@ func (s *Installation) has(cluster string) bool {
 
 // accessTo returns what opens the repository of a series from this machine. If that is where the snapshots are, it is
 // reached in the same way as they are: it may be mounted elsewhere here.
-func (r *recovery) accessTo(e model.SeriesEntry) backup.Access {
+func (r *recovery) accessTo(e model.SeriesEntry) repository.Access {
 	value := func(name, key string) string {
 		for _, s := range r.saved.Secrets {
 			if s.Owner == e.Owner() && s.Name == name {
@@ -214,5 +214,5 @@ func (r *recovery) accessTo(e model.SeriesEntry) backup.Access {
 		at.Endpoint = r.Access.Endpoint
 		at.CA = cmp.Or(r.Access.CA, at.CA)
 	}
-	return backup.AccessTo(at, value)
+	return repository.AccessTo(at, value)
 }

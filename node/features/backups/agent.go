@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
+	"github.com/pgctl/pgctl/backup/restore"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
@@ -102,7 +104,8 @@ func (a *Agent) writeAccess(
 	return pg, pg.WriteRepositoryFile(name, access)
 }
 
-// ReadAccess returns the JSON of a backup.Access. It fails if a secret that r names is missing, empty or unreadable.
+// ReadAccess returns the JSON of a repository.Access. It fails if a secret that r names is missing, empty or
+// unreadable.
 func ReadAccess(ctx context.Context, reader *secrets.Reader, r model.Repository, owner model.Owner) ([]byte, error) {
 	var errs error
 	value := func(secret, key string) string {
@@ -118,7 +121,7 @@ func ReadAccess(ctx context.Context, reader *secrets.Reader, r model.Repository,
 		return text
 	}
 
-	access := backup.AccessTo(r, value)
+	access := repository.AccessTo(r, value)
 	access.ID = reader.Store.State().RepositoryIdentity(r.Location()).ID
 	text, err := json.Marshal(access) //nolint:gosec // the file exists to carry the secrets
 	return text, errors.Join(errs, err)
@@ -165,12 +168,12 @@ func (a *Agent) Restore(ctx context.Context, c model.Cluster, pg *control.Instan
 // restoreRequest returns the request that restores the origin of c for pg, and a job with the access to that.
 func (a *Agent) restoreRequest(
 	ctx context.Context, c model.Cluster, pg *control.Instance,
-) (backup.Restore, control.Restore, error) {
+) (restore.Restore, control.Restore, error) {
 	goal, job, err := a.prepareRestore(ctx, c, pg)
-	return backup.Restore{
+	return restore.Restore{
 		Goal:     goal,
 		Postgres: replayServer(&c, pg),
-		Layout:   backup.Layout{Incarnation: pg.Incarnation, Seed: pg.Seed()},
+		Layout:   restore.Layout{Incarnation: pg.Incarnation, Seed: pg.Seed()},
 		Handover: handoverTo(&c, pg),
 		Standby:  c.Spec.Standby.Enabled(),
 	}, job, err
@@ -179,7 +182,7 @@ func (a *Agent) restoreRequest(
 // prepareRestore returns the goal of a restore of the origin of c, and a job with the access to that.
 func (a *Agent) prepareRestore(
 	ctx context.Context, c model.Cluster, pg *control.Instance,
-) (goal backup.Goal, job control.Restore, err error) {
+) (goal restore.Goal, job control.Restore, err error) {
 	origin := c.Status.Data.Origin
 	flushErr := a.awaitFlush(ctx, c)
 	if flushErr != nil && !origin.Clone.HasTarget() { // the job notices by itself if it does not reach a target
@@ -203,8 +206,11 @@ func (a *Agent) prepareRestore(
 		}
 	}
 
-	goal = backup.Goal{
-		Location:  backup.Location{AccessFile: pg.OriginFile(), Path: filepath.Join(origin.Clone.Cluster, origin.Clone.UID)},
+	goal = restore.Goal{
+		Location: repository.Location{
+			AccessFile: pg.OriginFile(),
+			Path:       filepath.Join(origin.Clone.Cluster, origin.Clone.UID),
+		},
 		Target:    origin.Clone,
 		Archived:  known,
 		Unflushed: flushErr != nil,
@@ -223,13 +229,13 @@ func (a *Agent) prepareRestore(
 }
 
 // replayServer describes the server that replays WAL for c.
-func replayServer(c *model.Cluster, pg *control.Instance) backup.Postgres {
-	return backup.Postgres{Bin: pg.Version.Bin, Parameters: config.DataParameters(c.Spec.Parameters)}
+func replayServer(c *model.Cluster, pg *control.Instance) restore.Postgres {
+	return restore.Postgres{Bin: pg.Version.Bin, Parameters: config.DataParameters(c.Spec.Parameters)}
 }
 
 // handoverTo returns what makes recovered data that of c.
-func handoverTo(c *model.Cluster, pg *control.Instance) backup.Handover {
-	h := backup.Handover{Port: c.Status.Port, CronDatabase: config.Value(c.Spec.Parameters, "cron.database_name")}
+func handoverTo(c *model.Cluster, pg *control.Instance) restore.Handover {
+	h := restore.Handover{Port: c.Status.Port, CronDatabase: config.Value(c.Spec.Parameters, "cron.database_name")}
 	if c.Status.Data.Origin.Clone.Mask == "" {
 		return h
 	}
@@ -244,7 +250,7 @@ func handoverTo(c *model.Cluster, pg *control.Instance) backup.Handover {
 
 // withRequest completes the job that gives c its data. The mask goes into a file, and not on the command line.
 func withRequest(
-	job control.Restore, c *model.Cluster, request backup.Job[backup.RestoreUpdate],
+	job control.Restore, c *model.Cluster, request backup.Job[restore.RestoreUpdate],
 ) (control.Restore, error) {
 	if mask := c.Status.Data.Origin.Clone.Mask; mask != "" {
 		job.Mask = []byte(mask)

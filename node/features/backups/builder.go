@@ -12,7 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/datacopy"
+	"github.com/pgctl/pgctl/backup/restore"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/disk"
@@ -33,7 +34,7 @@ const maxBuildAttempts = 3
 // buildStatus is how far a host has got with a model.Build.
 type buildStatus struct {
 	Incarnation model.Incarnation `json:"incarnation"`
-	Progress    backup.Progress   `json:"progress"`
+	Progress    datacopy.Progress `json:"progress"`
 	Backup      string            `json:"backup,omitempty"`  // ID of the one that was restored; empty until then
 	Failure     string            `json:"failure,omitempty"` // why it was given up
 }
@@ -91,7 +92,7 @@ func (b *Builder) newStep(key service.Key) service.Step {
 
 		i.Incarnation = incarnation
 		attempts++
-		result, err := b.build(ctx, c, i, func(p backup.Progress) { report(buildStatus{Progress: p}) })
+		result, err := b.build(ctx, c, i, func(p datacopy.Progress) { report(buildStatus{Progress: p}) })
 		switch {
 		case ctx.Err() != nil:
 		case err == nil:
@@ -100,7 +101,7 @@ func (b *Builder) newStep(key service.Key) service.Step {
 			report(buildStatus{Failure: jobMessage(err)})
 		default:
 			b.Log.Warn("failed to restore the new data; will retry", "instance", i.Name, "error", err)
-			report(buildStatus{Progress: backup.Progress{Step: "waiting to try again"}})
+			report(buildStatus{Progress: datacopy.Progress{Step: "waiting to try again"}})
 			return time.Duration(attempts) * maxErrorDelay, nil
 		}
 		return 0, nil
@@ -110,7 +111,7 @@ func (b *Builder) newStep(key service.Key) service.Step {
 // isFinal reports whether another attempt would fail in the same way.
 func isFinal(err error) bool {
 	text := err.Error()
-	return strings.Contains(text, model.RestoreImpossible) || disk.IsShortage(err) || len(backup.Findings(text)) > 0
+	return strings.Contains(text, model.RestoreImpossible) || disk.IsShortage(err) || len(restore.Findings(text)) > 0
 }
 
 // jobMessage returns a job's own words, without how it was run.
@@ -138,15 +139,15 @@ func awaitRemoval(ctx context.Context, pg *control.Instance, other model.Incarna
 
 // build restores the incarnation of i, or collects the result of an earlier daemon's job.
 func (b *Builder) build(
-	ctx context.Context, c model.Cluster, i model.Instance, report func(backup.Progress),
-) (result backup.RestoreUpdate, err error) {
+	ctx context.Context, c model.Cluster, i model.Instance, report func(datacopy.Progress),
+) (result restore.RestoreUpdate, err error) {
 	pg, err := b.NewBuild(i, c)
 	if err != nil {
 		return result, err
 	}
 
 	if c.Status.Restore.Displaces(i.Name) {
-		report(backup.Progress{Step: "deleting the data of " + i.Name})
+		report(datacopy.Progress{Step: "deleting the data of " + i.Name})
 		if err := awaitRemoval(ctx, pg, c.Status.Restore.Vacated); err != nil {
 			return result, err
 		}
@@ -177,7 +178,7 @@ func (b *Builder) buildJob(
 	}
 
 	if standby {
-		unpromoted := backup.RestoreUnpromoted{Goal: request.Goal, Postgres: request.Postgres, Layout: request.Layout}
+		unpromoted := restore.RestoreUnpromoted{Goal: request.Goal, Postgres: request.Postgres, Layout: request.Layout}
 		return withRequest(job, &c, unpromoted)
 	}
 

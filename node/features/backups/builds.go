@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/restore"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/operations"
@@ -54,7 +54,7 @@ func decideBuilds(views []buildView) buildsDecision {
 			return buildsDecision{failure: fmt.Sprintf("%s on %s, which was to become the primary, is no longer available; "+
 				"repeat the command", v.build.Instance, v.build.Host)}
 		case v.lost:
-		case n > 0 && len(backup.Findings(v.status.Failure)) > 0: // the primary's files may have the lost blocks
+		case n > 0 && len(restore.Findings(v.status.Failure)) > 0: // the primary's files may have the lost blocks
 			ready = append(ready, v.build)
 		case v.status.Failure != "":
 			return buildsDecision{failure: fmt.Sprintf("the restore on %s has failed: %s", v.build.Host, v.status.Failure)}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/server"
@@ -314,8 +315,8 @@ func (p *drainPass) push(
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, limit)
 	defer cancel()
 
-	request := backup.Drain{
-		Location: backup.Location{
+	request := repository.Drain{
+		Location: repository.Location{
 			AccessFile: o.RepositoryFile(model.FirstRepository),
 			Path:       model.BaseName(p.cluster.Name) + "/" + o.UID,
 		},
@@ -418,8 +419,8 @@ func (p *drainPass) surveyUpTo(
 	survey := func(from model.LSN) (model.Series, error) {
 		ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 		defer cancel()
-		request := backup.Survey{
-			Location: backup.Location{
+		request := repository.Survey{
+			Location: repository.Location{
 				AccessFile: pg.RepositoryFile(r.Name),
 				Path:       p.cluster.RepositoryPath(l.SystemID),
 			},

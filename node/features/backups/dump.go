@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/postgres/control"
@@ -31,15 +31,17 @@ var (
 const maxListedDumps = 1000
 
 // dump takes a logical backup and then expires old ones.
-func (t *attempt) dump(ctx context.Context, pg *control.Instance, at backup.Location) (backup.CatalogUpdate, error) {
+func (t *attempt) dump(
+	ctx context.Context, pg *control.Instance, at repository.Location,
+) (repository.CatalogUpdate, error) {
 	conninfo, stop, err := pg.ServeDumpSessions(ctx)
 	if err != nil {
-		return backup.CatalogUpdate{}, err
+		return repository.CatalogUpdate{}, err
 	}
 	defer stop()
 
 	retention := cmp.Or(t.cluster.Spec.LogicalBackup.Retention, dumpRetention.Get(t.Store.State().SettingValue))
-	return t.runChild(ctx, pg, backup.Dump{
+	return t.runChild(ctx, pg, repository.Dump{
 		Location:  at,
 		Instance:  t.instance.Name,
 		Conninfo:  conninfo,

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
@@ -156,8 +157,8 @@ func (a *Agent) expireSeries(ctx context.Context, state *raftstore.State, e mode
 // deleteExpired carries out e.Expiry.
 func (a *Agent) deleteExpired(
 	ctx context.Context, state *raftstore.State, e model.SeriesEntry, later []string,
-) (left backup.Remaining, err error) {
-	deletion := backup.Deletion{Path: e.Path(), Expiry: *e.Expiry, Ended: e.Ended, Later: later}
+) (left repository.Remaining, err error) {
+	deletion := repository.Deletion{Path: e.Path(), Expiry: *e.Expiry, Ended: e.Ended, Later: later}
 	access, err := ReadAccess(ctx, a.Secrets, e.Repository, e.Owner())
 	if err != nil {
 		return left, err

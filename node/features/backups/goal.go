@@ -3,7 +3,7 @@ package backups
 import (
 	"time"
 
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -69,7 +69,7 @@ func (f forecast) needsBackup(
 		return false
 	}
 
-	age := max(pause, now.Sub(backup.Began(newest.ID)))
+	age := max(pause, now.Sub(repository.Began(newest.ID)))
 	growth := (last.Duration() + maxSampleInterval + goalInterval).Seconds() / age.Seconds()
 	return current.WALSeconds()*(1+growth) > budgetShare*budget
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/server"
@@ -229,7 +229,7 @@ func (h handlers) prune(w http.ResponseWriter, r *http.Request) error {
 			dumps = append(dumps, d.ID)
 		}
 		e = withExpiry(e, len(e.Backups), nil, dumps)
-		e.Expiry.Through = max(e.Expiry.Through, backup.LastID(e.Ended))
+		e.Expiry.Through = max(e.Expiry.Through, repository.LastID(e.Ended))
 		e.Expiry.Error = ""
 		commands = append(commands, raftstore.UpdateSeries{Entry: e, Forget: request.Forget})
 	}

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -72,7 +72,7 @@ func currentSeries(state *raftstore.State, c *model.Cluster, r model.ClusterRepo
 // holdsOf returns the holds of the current series in r. An expiry makes the same decision by itself.
 func holdsOf(state *raftstore.State, c *model.Cluster, r model.ClusterRepository) []model.Hold {
 	restores := append(restoreHolds(state, c.Name, currentSeries(state, c, r)), salvageHolds(r.State.Backups)...)
-	retention := backup.Retention{Policy: r.Spec, Restores: restores, Gaps: r.State.Gaps, Now: time.Now()}
+	retention := repository.Retention{Policy: r.Spec, Restores: restores, Gaps: r.State.Gaps, Now: time.Now()}
 	_, holds := retention.Apply(r.State.Backups)
 	return holds
 }

@@ -5,26 +5,26 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
 // latestDoubt returns the most recent reason for which the next backup should inherit no block. What is wrong with a
 // backup, or was wrong with an instance unnoticed, may have been passed on to all later backups.
-func latestDoubt(s model.BackupState, instances []model.Instance) (latest backup.Doubt) {
+func latestDoubt(s model.BackupState, instances []model.Instance) (latest repository.Doubt) {
 	note := func(until time.Time, reason string) {
 		if until.After(latest.Until) {
-			latest = backup.Doubt{Until: until, Reason: reason}
+			latest = repository.Doubt{Until: until, Reason: reason}
 		}
 	}
 
 	for _, b := range s.Backups {
 		if b.Checked.Bad() {
-			note(backup.Began(b.ID), "backup "+b.ID+" has failed a drill or restore")
+			note(repository.Began(b.ID), "backup "+b.ID+" has failed a drill or restore")
 		}
 		if slices.ContainsFunc(s.Gaps, func(gap model.ArchiveGap) bool { return gap.Until > b.Start }) {
-			note(backup.Began(b.ID), "the WAL archive has a gap after backup "+b.ID)
+			note(repository.Began(b.ID), "the WAL archive has a gap after backup "+b.ID)
 		}
 	}
 

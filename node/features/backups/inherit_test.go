@@ -4,13 +4,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/model"
 )
 
 func TestLatestDoubt(t *testing.T) {
 	const first, second = "20260101T000000Z", "20260102T000000Z"
-	later := backup.Began(second).Add(time.Hour)
+	later := repository.Began(second).Add(time.Hour)
 	for name, c := range map[string]struct {
 		verdict model.Verdict // on the first backup
 		gaps    []model.ArchiveGap
@@ -18,9 +18,9 @@ func TestLatestDoubt(t *testing.T) {
 		want    time.Time
 	}{
 		"all is well":        {verdict: model.Verdict{At: later}, scrub: &model.Scrub{Finished: later}},
-		"a bad ancestor":     {verdict: model.Verdict{At: later, Reason: "bad"}, want: backup.Began(first)},
-		"a gap between them": {gaps: []model.ArchiveGap{{From: 150, Until: 200}}, want: backup.Began(first)},
-		"a gap after both":   {gaps: []model.ArchiveGap{{From: 250, Until: 300}}, want: backup.Began(second)},
+		"a bad ancestor":     {verdict: model.Verdict{At: later, Reason: "bad"}, want: repository.Began(first)},
+		"a gap between them": {gaps: []model.ArchiveGap{{From: 150, Until: 200}}, want: repository.Began(first)},
+		"a gap after both":   {gaps: []model.ArchiveGap{{From: 250, Until: 300}}, want: repository.Began(second)},
 		"a damaged instance": {scrub: &model.Scrub{Finished: later, Damage: "a stale page"}, want: later},
 		"a dispute":          {scrub: &model.Scrub{Finished: later, Dispute: "a missing page"}, want: later},
 		"a repair":           {scrub: &model.Scrub{Finished: later, Repairs: 2}, want: later},

@@ -8,7 +8,7 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/feature"
@@ -35,9 +35,9 @@ func checkValues(ref secrets.Ref, keys []string) func(secrets.ReadFunc) error {
 		for _, key := range keys {
 			text := strings.TrimSpace(string(data[key]))
 			switch {
-			case key == backup.SecretIdentity && len(backup.KeysOf(data)) == 0:
+			case key == repository.SecretIdentity && len(repository.KeysOf(data)) == 0:
 				return fmt.Errorf("%s is not an age identity, such as the output of age-keygen", key)
-			case key != backup.SecretIdentity && (text == "" || strings.ContainsFunc(text, unicode.IsControl)):
+			case key != repository.SecretIdentity && (text == "" || strings.ContainsFunc(text, unicode.IsControl)):
 				return fmt.Errorf("%s must be one line of text", key)
 			}
 		}
@@ -45,10 +45,10 @@ func checkValues(ref secrets.Ref, keys []string) func(secrets.ReadFunc) error {
 	}
 }
 
-// KeysIn is backup.KeysOf for a secret that may be unnamed or missing.
+// KeysIn is repository.KeysOf for a secret that may be unnamed or missing.
 func KeysIn(read secrets.ReadFunc, owner model.Owner, name string) []string {
 	data, _ := read(secrets.Ref{Owner: owner, Name: name})
-	return backup.KeysOf(data)
+	return repository.KeysOf(data)
 }
 
 // SettingUses returns the secrets that the settings of this package name.
@@ -95,7 +95,7 @@ func (k keyChange) inSeries(e model.SeriesEntry) string {
 	}
 
 	isSafe := func(id, key string) bool {
-		return dropped[0] != k.old[0] && key == k.old[0] && backup.Began(id).After(k.since.Add(keyMargin))
+		return dropped[0] != k.old[0] && key == k.old[0] && repository.Began(id).After(k.since.Add(keyMargin))
 	}
 	var backups, dumps []string
 	for _, b := range e.Backups {
@@ -175,8 +175,8 @@ func keysSince(state *raftstore.State, e model.SeriesEntry) time.Time {
 
 // SecretLoss implements [secrets.Checks.Loss].
 func SecretLoss(state *raftstore.State, ref secrets.Ref, old, next secrets.Data) string {
-	k := keyChange{old: backup.KeysOf(old), next: backup.KeysOf(next)}
-	if len(k.dropped()) == 0 && (next[backup.SecretAccessKey] != nil || old[backup.SecretAccessKey] == nil) {
+	k := keyChange{old: repository.KeysOf(old), next: repository.KeysOf(next)}
+	if len(k.dropped()) == 0 && (next[repository.SecretAccessKey] != nil || old[repository.SecretAccessKey] == nil) {
 		return ""
 	}
 
@@ -186,7 +186,7 @@ func SecretLoss(state *raftstore.State, ref secrets.Ref, old, next secrets.Data)
 			k.since = keysSince(state, e)
 			needers = append(needers, k.inSeries(e))
 		}
-		if e.Owner() == ref.Owner && e.Repository.CredentialsSecret == ref.Name && next[backup.SecretAccessKey] == nil {
+		if e.Owner() == ref.Owner && e.Repository.CredentialsSecret == ref.Name && next[repository.SecretAccessKey] == nil {
 			locked = append(locked, describeOwner(e))
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/restore"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
@@ -62,15 +62,15 @@ func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Instan
 	l, _ := state.Leadership(source.Name)
 	copied, _ := state.Host(instanceToCopy(&l, slices.Collect(state.Instances(source.Name))).Host)
 	job := control.Restore{Access: []byte(control.PassfileLine("*", passwords[config.ReplicationRole]))}
-	request := backup.LiveClone{
+	request := restore.LiveClone{
 		Postgres: replayServer(&c, pg),
-		Layout:   backup.Layout{Incarnation: pg.Incarnation},
+		Layout:   restore.Layout{Incarnation: pg.Incarnation},
 		Handover: handoverTo(&c, pg),
 		Conninfo: conninfo(copied.Address),
 		Primary:  conninfo(host.Address),
 	}
 	if c.Status.Data.Origin.Clone.Thin {
-		request.Thin = &backup.Thin{}
+		request.Thin = &restore.Thin{}
 		request.Conninfo = conninfo(a.Address)
 		request.Thin.Files, job.Done, err = a.serveFiles(source.Name, pg)
 		if err != nil {

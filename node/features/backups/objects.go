@@ -13,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/backup/objectcopy"
+	"github.com/pgctl/pgctl/backup/restore"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/operations"
@@ -107,7 +108,7 @@ func TrackObject(v operations.View) model.Operation {
 // failObject ends an operation that was interrupted. Repeating it blindly could restore the object twice.
 func failObject(op model.Operation, reason string) model.Operation {
 	err := model.Errorf(model.CodeUnavailable, "%s", reason).WithHint("the cluster is unchanged; repeat the command")
-	if op.Step == backup.StepCopyObject {
+	if op.Step == restore.StepCopyObject {
 		err = err.WithHint("the cluster has either all rows of the copy or none; if it has none, repeat the command")
 	}
 	return op.Fail(err)
@@ -211,7 +212,7 @@ func (a *Agent) runObject(ctx context.Context, pg *control.Instance, c model.Clu
 		return operations.Update(ctx, a.Store, change(stored), commands...)
 	}
 
-	result, failure := a.copyObject(ctx, pg, c, op, func(u backup.ObjectUpdate) {
+	result, failure := a.copyObject(ctx, pg, c, op, func(u restore.ObjectUpdate) {
 		_ = update(func(op model.Operation) model.Operation { // only informs
 			op.Progress = model.Progress{Done: u.Done, Total: u.Total}
 			return op.Run("%s", cmp.Or(u.Step, op.Step))
@@ -243,7 +244,7 @@ func (a *Agent) runObject(ctx context.Context, pg *control.Instance, c model.Clu
 }
 
 // endObject ends an operation whose copy is in the cluster.
-func endObject(op model.Operation, result backup.ObjectUpdate) model.Operation {
+func endObject(op model.Operation, result restore.ObjectUpdate) model.Operation {
 	if !result.Incomplete {
 		return op.Succeed("%s", result.Result)
 	}
@@ -254,26 +255,26 @@ func endObject(op model.Operation, result backup.ObjectUpdate) model.Operation {
 
 // copyObject runs outside the job queue: an owner is waiting, and a backup ahead of it could take hours.
 func (a *Agent) copyObject(
-	ctx context.Context, pg *control.Instance, c model.Cluster, op model.Operation, onUpdate func(backup.ObjectUpdate),
-) (backup.ObjectUpdate, error) {
+	ctx context.Context, pg *control.Instance, c model.Cluster, op model.Operation, onUpdate func(restore.ObjectUpdate),
+) (restore.ObjectUpdate, error) {
 	goal, access, err := a.prepareRestore(ctx, asClone(c, op), pg)
 	if err != nil {
-		return backup.ObjectUpdate{}, err
+		return restore.ObjectUpdate{}, err
 	}
 
 	target, stop, err := pg.ServeDumpSessions(ctx)
 	if err != nil {
-		return backup.ObjectUpdate{}, err
+		return restore.ObjectUpdate{}, err
 	}
 	defer stop()
 
-	request := backup.RestoreObject{Goal: goal, Postgres: replayServer(&c, pg), ScriptFile: scriptFile(pg, op)}
+	request := restore.RestoreObject{Goal: goal, Postgres: replayServer(&c, pg), ScriptFile: scriptFile(pg, op)}
 	request.Object = objectcopy.Request{
 		Database: op.Object.Database, Table: op.Object.Table, Target: target, Staging: stagingName(op),
 	}
 
 	if err := pg.WriteOriginFiles(access); err != nil {
-		return backup.ObjectUpdate{}, err
+		return restore.ObjectUpdate{}, err
 	}
 	defer func() { _ = pg.WriteOriginFiles(control.Restore{}) }() // the instance has the same secrets in other files
 	return backup.Run(ctx, pg, control.ObjectDir, request, onUpdate)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
@@ -75,8 +75,8 @@ func UsesOf(r model.Repository, owner model.Owner, field string) (uses []secrets
 			uses = append(uses, secrets.Use{Ref: ref, Field: field, Keys: keys, Check: checkValues(ref, keys)})
 		}
 	}
-	add(r.CredentialsSecret, field+".credentialsSecret", backup.SecretAccessID, backup.SecretAccessKey)
-	add(r.EncryptionSecret, field+".encryptionSecret", backup.SecretIdentity)
+	add(r.CredentialsSecret, field+".credentialsSecret", repository.SecretAccessID, repository.SecretAccessKey)
+	add(r.EncryptionSecret, field+".encryptionSecret", repository.SecretIdentity)
 	return uses
 }
 

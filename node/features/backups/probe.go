@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/feature"
@@ -28,7 +28,7 @@ type Prober struct {
 }
 
 type probeResult struct {
-	access backup.Access
+	access repository.Access
 	at     time.Duration // since boot
 	weaker bool
 	err    error
@@ -62,16 +62,16 @@ func (p *Prober) Check(plan *feature.Plan) (warnings []string, err error) {
 }
 
 func (p *Prober) check(
-	ctx context.Context, read secrets.ReadFunc, wanted *model.Cluster, repository model.ClusterRepository,
+	ctx context.Context, read secrets.ReadFunc, wanted *model.Cluster, named model.ClusterRepository,
 ) (warnings []string, err error) {
-	r := repository.Spec.Repository
+	r := named.Spec.Repository
 	if !strings.HasPrefix(r.URL, "s3://") {
 		return nil, nil
 	}
 
 	r.EncryptionSecret = ""
 	complete := true
-	access := backup.AccessTo(r, func(secret, key string) string {
+	access := repository.AccessTo(r, func(secret, key string) string {
 		data, _ := read(secrets.Ref{Owner: wanted.Owner(), Name: secret})
 		complete = complete && (secret == "" || len(data[key]) > 0)
 		return strings.TrimSpace(string(data[key]))
@@ -83,7 +83,7 @@ func (p *Prober) check(
 	switch result := p.probe(ctx, access, wanted.Name); {
 	case result.err != nil:
 		return nil, model.Errorf(model.CodeRefused, "has failed its test: %.600s", model.Message(result.err)).
-			At(fieldOf(repository.Name, "repository")).
+			At(fieldOf(named.Name, "repository")).
 			WithHint("if only the cluster's hosts can reach it, add --confirm %s", wanted.Name)
 	case result.weaker:
 		return []string{"the S3 service ignores conditional writes, so pgctl looks for each name before it writes; " +
@@ -92,7 +92,7 @@ func (p *Prober) check(
 	return nil, nil
 }
 
-func (p *Prober) probe(ctx context.Context, access backup.Access, cluster string) probeResult {
+func (p *Prober) probe(ctx context.Context, access repository.Access, cluster string) probeResult {
 	p.mu.Lock()
 	result := p.last
 	p.mu.Unlock()
@@ -102,7 +102,7 @@ func (p *Prober) probe(ctx context.Context, access backup.Access, cluster string
 
 	limited, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	result.weaker, result.err = backup.Probe(limited, access, cluster)
+	result.weaker, result.err = repository.Probe(limited, access, cluster)
 	result.access = access
 	result.at = clock.SinceBoot()
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
@@ -88,10 +89,10 @@ func badFiles(backups []model.BaseBackup) (names []string) {
 }
 
 // newReadBack returns a job with the settings of the installation.
-func newReadBack(state *raftstore.State, s model.Series) backup.ReadBack {
+func newReadBack(state *raftstore.State, s model.Series) repository.ReadBack {
 	rate, _ := model.ParseSize(readBackRate.Get(state.SettingValue)) // it was checked
 	interval := time.Duration(readBackInterval.Get(state.SettingValue))
-	return backup.ReadBack{Series: s, Interval: interval, Limit: readBackTurn, Rate: rate}
+	return repository.ReadBack{Series: s, Interval: interval, Limit: readBackTurn, Rate: rate}
 }
 
 // readBackDelay returns the time from a job with the given result to the next.
@@ -167,7 +168,7 @@ func (w *watcher) repairPacks(ctx context.Context, surveyed model.Series) {
 	defer cancel()
 
 	state := w.Store.State()
-	found, err := w.runReadBack(ctx, w.instance, control.SurveyDir, backup.ReadBack{Series: surveyed})
+	found, err := w.runReadBack(ctx, w.instance, control.SurveyDir, repository.ReadBack{Series: surveyed})
 	if err == nil {
 		_, err = w.recordChecks(ctx, state, w.instance, w.repository.Name, found, nil)
 	}
@@ -178,7 +179,7 @@ func (w *watcher) repairPacks(ctx context.Context, surveyed model.Series) {
 
 // runReadBack completes a job for a current series, and runs it beside an instance.
 func (a *Agent) runReadBack(
-	ctx context.Context, i model.Instance, dir control.WorkDir, job backup.ReadBack,
+	ctx context.Context, i model.Instance, dir control.WorkDir, job repository.ReadBack,
 ) (model.FileChecks, error) {
 	state := a.Store.State()
 	pg, c, err := a.locate(i)
@@ -204,7 +205,9 @@ func (a *Agent) runReadBack(
 }
 
 // grantAccess gives a job the secrets of its repository and, if it can, those of the other one.
-func (a *Agent) grantAccess(ctx context.Context, job *backup.ReadBack, other model.Repository, of model.Owner) error {
+func (a *Agent) grantAccess(
+	ctx context.Context, job *repository.ReadBack, other model.Repository, of model.Owner,
+) error {
 	if text, err := ReadAccess(ctx, a.Secrets, other, of); err == nil && other.URL != "" {
 		if err := json.Unmarshal(text, &job.Other); err != nil {
 			return err

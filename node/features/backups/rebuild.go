@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 
 	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
+	"github.com/pgctl/pgctl/backup/restore"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/control"
 )
@@ -20,13 +22,13 @@ func (a *Agent) Rebuild(
 	}
 
 	l, _ := a.Store.State().Leadership(c.Name)
-	request := backup.RebuildStandby{
-		Goal: backup.Goal{
-			Location: backup.Location{AccessFile: pg.OriginFile(), Path: c.RepositoryPath(l.SystemID)},
+	request := restore.RebuildStandby{
+		Goal: restore.Goal{
+			Location: repository.Location{AccessFile: pg.OriginFile(), Path: c.RepositoryPath(l.SystemID)},
 			Target:   model.Clone{Cluster: c.Name, Backup: from.Backup},
 			Archived: series.Archived,
 		},
-		Layout: backup.Layout{Incarnation: pg.Incarnation, Seed: pg.Seed()},
+		Layout: restore.Layout{Incarnation: pg.Incarnation, Seed: pg.Seed()},
 	}
 	text, err := json.Marshal(request)
 	job.Args = append(backup.Command(request), string(text))

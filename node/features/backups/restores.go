@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/restore"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/raftstore"
@@ -82,7 +82,7 @@ func TrackClone(v operations.View) model.Operation {
 	}
 
 	op = v.Copying(first)
-	for _, step := range []string{backup.StepVerifyWAL, backup.StepReplay} {
+	for _, step := range []string{restore.StepVerifyWAL, restore.StepReplay} {
 		if op.Progress.Done > 0 && strings.Contains(v.Status(first).Activity, step) {
 			op.Step = step + " on " + first.Host
 		}

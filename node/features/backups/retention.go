@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
@@ -64,7 +64,7 @@ func retentionOf(state *raftstore.State, e model.SeriesEntry) retention {
 func longTermOf(state *raftstore.State, history []model.SeriesEntry) map[string]model.LongTerm {
 	all := map[string]model.LongTerm{}
 	for _, e := range history {
-		maps.Copy(all, backup.LongTerm(e.Backups, retentionOf(state, e).policy, time.Now()))
+		maps.Copy(all, repository.LongTerm(e.Backups, retentionOf(state, e).policy, time.Now()))
 	}
 	return all
 }
@@ -79,7 +79,7 @@ func (r retention) expire(e model.SeriesEntry, now time.Time) (model.SeriesEntry
 
 	isOver := !r.until.IsZero() && now.After(r.until)
 	n, holds := r.passed(e, now)
-	longTerm := backup.LongTerm(e.Backups, r.policy, now)
+	longTerm := repository.LongTerm(e.Backups, r.policy, now)
 	var spared []string
 	expired := false
 	for _, b := range e.Backups[:n] {
@@ -118,7 +118,7 @@ func (r retention) passed(e model.SeriesEntry, now time.Time) (n int, holds []mo
 
 	for ; n < len(e.Backups) && !r.keeps(e, n, now); n++ {
 		if b := e.Backups[n]; b.ID == proven.ID && b.Verdict().Proven() {
-			holds = []model.Hold{backup.HoldProven(b, r.policy, now)}
+			holds = []model.Hold{repository.HoldProven(b, r.policy, now)}
 			if holds[0].WAL {
 				break
 			}
@@ -146,7 +146,7 @@ func (r retention) keeps(e model.SeriesEntry, i int, now time.Time) bool {
 	if i+1 < len(e.Backups) {
 		neededUntil = e.Backups[i+1].Finished
 	}
-	return len(newer) < max(backup.LeastKept(r.policy), 1) ||
+	return len(newer) < max(repository.LeastKept(r.policy), 1) ||
 		r.policy.KeepDays > 0 && !neededUntil.Before(now.AddDate(0, 0, -r.policy.KeepDays))
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/internal/backoff"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
@@ -31,7 +32,7 @@ const (
 	confirmAfterHandover = 20 * time.Second
 )
 
-// surveyState schedules the surveys of a repository. A full one checks all backups and WAL; see backup.Survey.
+// surveyState schedules the surveys of a repository. A full one checks all backups and WAL; see repository.Survey.
 type surveyState struct {
 	verified model.LSN // the last survey has covered the WAL before it
 	inputs   uint64    // a version of what calls for a full survey when it changes
@@ -40,7 +41,7 @@ type surveyState struct {
 	took     time.Duration // by the last full survey
 	round    int
 	named    []string      // see namedAsDamaged
-	sampleAt time.Duration // when the next full survey must read a sample; see backup.Survey.Light
+	sampleAt time.Duration // when the next full survey must read a sample; see repository.Survey.Light
 	troubles int           // full surveys in a row that have failed, or found the newest backup cut off
 
 	blocked   bool // the end of the window waits for a full survey
@@ -76,7 +77,7 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 	}
 	usable := slices.ContainsFunc(series.Backups, func(b model.BaseBackup) bool { return b.Unusable == "" })
 	if !full && !w.blocked && usable && (due || through > w.verified && w.awaits(through)) {
-		found, err := w.survey(ctx, backup.Survey{
+		found, err := w.survey(ctx, repository.Survey{
 			Series: model.Series{Backups: series.Backups}, From: max(w.verified, 1), Through: through,
 		})
 		_, lost := newDamage(series, found)
@@ -104,15 +105,15 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 // namedAsDamaged returns the files at which the last drill or a restore has failed. Samples may never get there.
 func (w *watcher) namedAsDamaged() []string {
 	state := w.Store.State()
-	names := backup.DamagedFiles(w.repository.State.Last[model.OpDrill].Error)
+	names := repository.DamagedFiles(w.repository.State.Last[model.OpDrill].Error)
 	if op := state.LastOperation(w.cluster.Name, model.OpRestore); op.Phase == model.OpFailed {
-		names = append(names, backup.DamagedFiles(op.Error.Message)...)
+		names = append(names, repository.DamagedFiles(op.Error.Message)...)
 	}
 	for _, op := range state.ActiveOperations() {
 		c, _ := state.Cluster(op.Cluster)
 		origin := c.Status.Data.Origin
 		if op.Wait != nil && origin != nil && origin.Clone.Cluster == w.cluster.Name {
-			names = append(names, backup.DamagedFiles(op.Wait.Message)...)
+			names = append(names, repository.DamagedFiles(op.Wait.Message)...)
 		}
 	}
 	return names
@@ -140,7 +141,7 @@ func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through mo
 	known.Archived = w.archived
 
 	// A new primary archives some WAL again, which must not hide a gap before the end of the window.
-	request := backup.Survey{Series: known, Through: max(through, w.archived.LSN), Round: w.round}
+	request := repository.Survey{Series: known, Through: max(through, w.archived.LSN), Round: w.round}
 	request.Light = began < w.sampleAt
 	request.Suspects = w.named
 	found, err := w.survey(ctx, request)
@@ -196,7 +197,7 @@ func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through mo
 // allNamed reports whether each gap is due to one of the files. What a drill has found too needs no second survey.
 func allNamed(gaps []model.ArchiveGap, files []string) bool {
 	for _, gap := range gaps {
-		damaged := backup.DamagedFiles(gap.Reason)
+		damaged := repository.DamagedFiles(gap.Reason)
 		if len(damaged) == 0 || !slices.Contains(files, damaged[0]) {
 			return false
 		}
@@ -205,8 +206,8 @@ func allNamed(gaps []model.ArchiveGap, files []string) bool {
 }
 
 // survey runs a survey as the cluster's user.
-func (w *watcher) survey(ctx context.Context, s backup.Survey) (model.Series, error) {
-	var access backup.Access
+func (w *watcher) survey(ctx context.Context, s repository.Survey) (model.Series, error) {
+	var access repository.Access
 	text, err := w.pg.Files().ReadFile(w.pg.RepositoryFile(w.repository.Name))
 	if wanted := w.repository.Spec.Repository; err != nil || json.Unmarshal(text, &access) != nil ||
 		access.URL != wanted.URL || access.Endpoint != wanted.Endpoint {

@@ -12,6 +12,8 @@ import (
 
 	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/backup/datacopy"
+	"github.com/pgctl/pgctl/backup/repository"
+	"github.com/pgctl/pgctl/backup/restore"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/jobqueue"
 	"github.com/pgctl/pgctl/manifest"
@@ -117,7 +119,7 @@ func (t *attempt) relist(ctx context.Context, canceled model.Operation) error {
 }
 
 // withLists returns the backup state with the lists that a job has reported.
-func withLists(state *raftstore.State, s model.BackupState, result backup.Lists) model.BackupState {
+func withLists(state *raftstore.State, s model.BackupState, result repository.Lists) model.BackupState {
 	if all := result.Catalog; all != nil {
 		s.Backups = keepDamage(storable(state, all[max(0, len(all)-maxListed):]), s.Backups)
 	}
@@ -144,7 +146,7 @@ type attempt struct {
 	repository model.ClusterRepository
 	path       string
 
-	latest atomic.Pointer[backup.CatalogUpdate]
+	latest atomic.Pointer[repository.CatalogUpdate]
 }
 
 var errOtherData = errors.New("the data or the repository of the cluster is being replaced")
@@ -187,7 +189,7 @@ func (t *attempt) run(ctx context.Context) error {
 		return err
 	}
 
-	var result backup.CatalogUpdate
+	var result repository.CatalogUpdate
 	var err error
 	before := t.observe()
 	working, stop := context.WithCancelCause(ctx)
@@ -279,7 +281,7 @@ func (t *attempt) publishProgress(ctx context.Context) error {
 }
 
 // finish records how the attempt has ended. It insists, since the alternative is to repeat the work.
-func (t *attempt) finish(ctx context.Context, result backup.CatalogUpdate, failure error, interrupted bool) error {
+func (t *attempt) finish(ctx context.Context, result repository.CatalogUpdate, failure error, interrupted bool) error {
 	for err := ctx.Err(); err == nil; err = clock.Sleep(ctx, pollInterval) {
 		op, backups, sameData := t.current()
 		if sameData {
@@ -309,7 +311,7 @@ func (t *attempt) finish(ctx context.Context, result backup.CatalogUpdate, failu
 }
 
 // withResult returns the backup state with what the job has listed and found.
-func (t *attempt) withResult(s model.BackupState, result backup.CatalogUpdate, failure error) model.BackupState {
+func (t *attempt) withResult(s model.BackupState, result repository.CatalogUpdate, failure error) model.BackupState {
 	r := t.repository
 	r.State = withLists(t.Store.State(), s, result.Lists)
 	if t.op.Kind == model.OpDrill {
@@ -322,7 +324,7 @@ func (t *attempt) withResult(s model.BackupState, result backup.CatalogUpdate, f
 	return r.State
 }
 
-func succeed(op model.Operation, result backup.CatalogUpdate) model.Operation {
+func succeed(op model.Operation, result repository.CatalogUpdate) model.Operation {
 	op.Target = cmp.Or(result.Backup, op.Target)
 	took := time.Since(op.Started).Abs().Round(100 * time.Millisecond)
 	switch op.Kind {
@@ -340,13 +342,13 @@ func succeed(op model.Operation, result backup.CatalogUpdate) model.Operation {
 }
 
 // execute runs the job of the operation. Without an operation, it only lists the backups.
-func (t *attempt) execute(ctx context.Context) (backup.CatalogUpdate, error) {
+func (t *attempt) execute(ctx context.Context) (repository.CatalogUpdate, error) {
 	pg, err := t.writeAccess(ctx, t.instance, t.repository.Name)
 	if err != nil {
-		return backup.CatalogUpdate{}, err
+		return repository.CatalogUpdate{}, err
 	}
 
-	at := backup.Location{AccessFile: pg.RepositoryFile(t.repository.Name), Path: t.path}
+	at := repository.Location{AccessFile: pg.RepositoryFile(t.repository.Name), Path: t.path}
 	stored, _ := t.Store.State().Cluster(t.cluster.Name)
 	keepWAL := neededByOther(&stored, t.repository.Name, time.Now())
 
@@ -356,17 +358,17 @@ func (t *attempt) execute(ctx context.Context) (backup.CatalogUpdate, error) {
 	case model.OpDump:
 		return t.dump(ctx, pg, at)
 	case model.OpDeleteBackup:
-		return t.runChild(ctx, pg, backup.Delete{Location: at, Backup: t.op.Target, KeepWAL: keepWAL})
+		return t.runChild(ctx, pg, repository.Delete{Location: at, Backup: t.op.Target, KeepWAL: keepWAL})
 	case model.OpDrill:
-		goal := backup.Goal{
+		goal := restore.Goal{
 			Location: at, Target: model.Clone{Cluster: t.cluster.Name}, Archived: t.repository.State.Archived,
 		}
-		return t.runChild(ctx, pg, backup.Drill{
+		return t.runChild(ctx, pg, restore.Drill{
 			Goal: goal, Postgres: replayServer(&t.cluster, pg), BesideClones: t.besideThinClones(), Peers: t.drillPeers(pg),
 			Backup: cmp.Or(t.op.Target, drillTarget(stored.Repository(t.repository.Name).Series())),
 		})
 	default:
-		return t.runChild(ctx, pg, backup.List{Location: at})
+		return t.runChild(ctx, pg, repository.List{Location: at})
 	}
 }
 
@@ -408,8 +410,8 @@ func (t *attempt) besideThinClones() bool {
 
 // create takes a backup and then expires old ones.
 func (t *attempt) create(
-	ctx context.Context, pg *control.Instance, at backup.Location, keepWAL model.LSN,
-) (result backup.CatalogUpdate, err error) {
+	ctx context.Context, pg *control.Instance, at repository.Location, keepWAL model.LSN,
+) (result repository.CatalogUpdate, err error) {
 	superuser, stop, err := pg.ServeDumpSessions(ctx)
 	if err != nil {
 		return result, err
@@ -420,7 +422,7 @@ func (t *attempt) create(
 	self.Bulk = true
 	policy := t.repository.Spec
 	keep := t.op.Mode == model.ModeKeep // which must not inherit damage that no sample has met yet
-	request := backup.Create{
+	request := repository.Create{
 		Location:      at,
 		Instance:      t.instance.Name,
 		Conninfo:      config.GoConninfo(self),
@@ -463,9 +465,9 @@ func (t *attempt) create(
 	state := t.Store.State()
 	stored, _ = state.Cluster(t.cluster.Name)
 	latest := currentSeries(state, &stored, stored.Repository(t.repository.Name))
-	expire := backup.Expire{
+	expire := repository.Expire{
 		Location: at, Policy: policy, KeepWAL: keepWAL, Gaps: latest.Gaps,
-		Checked:  backup.Checked(latest.Backups),
+		Checked:  repository.Checked(latest.Backups),
 		Restores: append(restoreHolds(state, stored.Name, latest), salvageHolds(latest.Backups)...),
 	}
 	for _, b := range latest.Backups {
@@ -492,19 +494,19 @@ func hasDamagedPacks(s model.BackupState) bool {
 	if len(s.Backups) == 0 {
 		return false
 	}
-	return backup.IsPack(s.Backups[len(s.Backups)-1].BadFile) || drillFoundDamage(s)
+	return repository.IsPack(s.Backups[len(s.Backups)-1].BadFile) || drillFoundDamage(s)
 }
 
 // drillFoundDamage reports whether that has happened since the newest backup, which must exist. A survey may not have
 // located the damage yet.
 func drillFoundDamage(s model.BackupState) bool {
 	drill := s.Last[model.OpDrill]
-	return drill.Finished.After(s.Backups[len(s.Backups)-1].Finished) && strings.Contains(drill.Error, backup.Damaged)
+	return drill.Finished.After(s.Backups[len(s.Backups)-1].Finished) && strings.Contains(drill.Error, repository.Damaged)
 }
 
 func (t *attempt) runChild(
-	ctx context.Context, pg *control.Instance, job backup.Job[backup.CatalogUpdate],
-) (backup.CatalogUpdate, error) {
-	publish := func(u backup.CatalogUpdate) { t.latest.Store(&u) }
+	ctx context.Context, pg *control.Instance, job backup.Job[repository.CatalogUpdate],
+) (repository.CatalogUpdate, error) {
+	publish := func(u repository.CatalogUpdate) { t.latest.Store(&u) }
 	return backup.Run(ctx, pg, control.ScratchDir, job, publish)
 }

@@ -6,7 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
+	"github.com/pgctl/pgctl/backup/restore"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
@@ -43,17 +44,17 @@ func verdictController(store *raftstore.Store) service.Controller {
 }
 
 // findingsOf returns the bad backups that a restore has reported.
-func findingsOf(op model.Operation) []backup.Finding {
+func findingsOf(op model.Operation) []restore.Finding {
 	restoring := []model.OperationKind{model.OpClone, model.OpRestore, model.OpRestoreObject, model.OpReinit, model.OpMove}
 	switch {
 	case !slices.Contains(restoring, op.Kind):
 		return nil
 	case op.Error != nil:
-		return backup.Findings(op.Error.Message)
+		return restore.Findings(op.Error.Message)
 	case op.Wait != nil:
-		return backup.Findings(op.Wait.Message)
+		return restore.Findings(op.Wait.Message)
 	}
-	return backup.Findings(op.Result)
+	return restore.Findings(op.Result)
 }
 
 // recordFindings returns the commands that store those findings of a restore which are news.
@@ -92,7 +93,7 @@ func recordFindings(state *raftstore.State, op model.Operation) (commands []raft
 }
 
 // withFindings returns a copy of backups with the findings, and those that were news.
-func withFindings(backups []model.BaseBackup, all []backup.Finding) (_ []model.BaseBackup, news []backup.Finding) {
+func withFindings(backups []model.BaseBackup, all []restore.Finding) (_ []model.BaseBackup, news []restore.Finding) {
 	backups = slices.Clone(backups)
 	for _, f := range all {
 		for i, b := range backups {
@@ -106,11 +107,11 @@ func withFindings(backups []model.BaseBackup, all []backup.Finding) (_ []model.B
 }
 
 // drillFindings returns what a drill has found out.
-func drillFindings(result backup.CatalogUpdate, failure error) []backup.Finding {
+func drillFindings(result repository.CatalogUpdate, failure error) []restore.Finding {
 	if failure != nil {
-		return backup.Findings(failure.Error())
+		return restore.Findings(failure.Error())
 	}
-	return []backup.Finding{{Backup: result.Backup, Verdict: model.Verdict{At: result.Proven}}}
+	return []restore.Finding{{Backup: result.Backup, Verdict: model.Verdict{At: result.Proven}}}
 }
 
 // drillTarget returns the ID of the backup that a scheduled drill takes, or "" if the job must choose.

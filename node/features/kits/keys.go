@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
@@ -20,10 +20,10 @@ func SettingUses(_ *raftstore.State, get settings.Lookup) []secrets.Use {
 	for i, u := range uses {
 		uses[i].Field = snapshotRepository.Name
 		uses[i].User = "setting " + snapshotRepository.Name
-		if slices.Contains(u.Keys, backup.SecretIdentity) {
+		if slices.Contains(u.Keys, repository.SecretIdentity) {
 			uses[i].Private = func(own secrets.Data, ref secrets.Ref, other secrets.Data) error {
 				others := []api.Secret{{Owner: ref.Owner, Name: ref.Name, Data: other}}
-				return checkKeyIsPrivate(string(own[backup.SecretIdentity]), others)
+				return checkKeyIsPrivate(string(own[repository.SecretIdentity]), others)
 			}
 		}
 	}
@@ -35,7 +35,7 @@ func SecretLoss(state *raftstore.State, ref secrets.Ref, old, next secrets.Data)
 	if ref.Owner != model.Installation || ref.Name != SnapshotRepository(state).EncryptionSecret {
 		return ""
 	}
-	return keyLoss(currentSnapshots(state), backup.KeysOf(old), backup.KeysOf(next))
+	return keyLoss(currentSnapshots(state), repository.KeysOf(old), repository.KeysOf(next))
 }
 
 // SettingLoss implements [secrets.Checks.SettingLoss].

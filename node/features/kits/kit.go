@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/secrets"
@@ -39,7 +39,7 @@ type Kits struct {
 
 // kitContent is a kit together with the facts that it holds.
 type kitContent struct {
-	backup.Kit
+	repository.Kit
 	items []kitItem
 }
 
@@ -63,17 +63,17 @@ func (k *kitContent) add(description string, essential bool, values ...string) {
 // addRepository returns the access to r. A secret that no longer exists is left out.
 func (k *kitContent) addRepository(
 	read secrets.ReadFunc, r model.Repository, owner model.Owner, what string, essential bool,
-) (backup.Access, error) {
+) (repository.Access, error) {
 	var data [2]secrets.Data
 	names := []string{r.CredentialsSecret, r.EncryptionSecret}
 	for i, name := range names {
 		var err error
 		data[i], err = read(secrets.Ref{Owner: owner, Name: name})
 		if err != nil && model.CodeOf(err) != model.CodeNotFound {
-			return backup.Access{}, err
+			return repository.Access{}, err
 		}
 	}
-	a := backup.AccessTo(r, func(secret, key string) string {
+	a := repository.AccessTo(r, func(secret, key string) string {
 		return strings.TrimSpace(string(data[slices.Index(names, secret)][key]))
 	})
 
@@ -81,7 +81,7 @@ func (k *kitContent) addRepository(
 	if a.AccessKey != "" {
 		k.add("the credentials for "+what, essential, a.AccessID, a.AccessKey)
 	}
-	for _, key := range backup.KeysOf(data[1]) {
+	for _, key := range repository.KeysOf(data[1]) {
 		k.add("the key of "+what, essential, key)
 	}
 	return a, nil

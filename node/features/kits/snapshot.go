@@ -9,6 +9,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
@@ -37,7 +38,7 @@ var snapshotRepository = settings.Key[model.Repository]{
 func checkKeyIsPrivate(identities string, all []api.Secret) error {
 	for key := range strings.FieldsSeq(identities) {
 		for _, s := range all {
-			shared := strings.HasPrefix(key, "AGE-SECRET-KEY-") && bytes.Contains(s.Data[backup.SecretIdentity], []byte(key))
+			shared := strings.HasPrefix(key, "AGE-SECRET-KEY-") && bytes.Contains(s.Data[repository.SecretIdentity], []byte(key))
 			if shared && s.Owner != model.Installation {
 				return model.Errorf(model.CodeRefused, "the key is also in secret %s of %s; snapshots need their own",
 					s.Name, s.Owner.Describe())
@@ -47,10 +48,10 @@ func checkKeyIsPrivate(identities string, all []api.Secret) error {
 	return nil
 }
 
-func (s *Snapshotter) save(ctx context.Context, state *raftstore.State, repository model.Repository) error {
-	snapshot := backup.Snapshot{Installation: s.Installation}
+func (s *Snapshotter) save(ctx context.Context, state *raftstore.State, to model.Repository) error {
+	snapshot := repository.Snapshot{Installation: s.Installation}
 	reader := &secrets.Reader{IsServer: true, Store: s.Store}
-	access, err := backups.ReadAccess(ctx, reader, repository, model.Installation)
+	access, err := backups.ReadAccess(ctx, reader, to, model.Installation)
 	if err != nil {
 		return err
 	}

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
 )
@@ -21,7 +21,7 @@ func TestSnapshotsNeedTheirOwnKey(t *testing.T) {
 		{"acme", "# public key: age1y\nAGE-SECRET-KEY-1C", true},
 		{"acme", "AGE-SECRET-KEY-1B", false},
 	} {
-		secret := api.Secret{Owner: model.Owner(c.team), Data: map[string][]byte{backup.SecretIdentity: []byte(c.key)}}
+		secret := api.Secret{Owner: model.Owner(c.team), Data: map[string][]byte{repository.SecretIdentity: []byte(c.key)}}
 		if err := checkKeyIsPrivate(file, []api.Secret{secret}); (err == nil) != c.ok {
 			t.Errorf("team %q has key %q: %v", c.team, c.key, err)
 		}

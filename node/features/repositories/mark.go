@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/internal/backoff"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/feature"
@@ -34,7 +35,7 @@ type keeper struct {
 }
 
 // access returns what finds or writes the marker. It has the ID that the store knows.
-func (k *keeper) access(ctx context.Context, u use) (access backup.Access, err error) {
+func (k *keeper) access(ctx context.Context, u use) (access repository.Access, err error) {
 	u.Repository.EncryptionSecret = ""
 	text, err := backups.ReadAccess(ctx, k.Secrets, u.Repository, u.Owner)
 	if err != nil {
@@ -57,7 +58,7 @@ func (k *keeper) mark(ctx context.Context, u use, id string) error {
 
 	child := process.Child{Name: "mark-" + id, Dir: "/"}
 	isTenant := u.Owner != model.Installation
-	_, err = backup.RunAs(ctx, child, backup.Mark{Access: access, OnlyShared: isTenant})
+	_, err = backup.RunAs(ctx, child, repository.Mark{Access: access, OnlyShared: isTenant})
 	if err == nil || !isTenant || u.isS3() {
 		return err
 	}
@@ -66,7 +67,7 @@ func (k *keeper) mark(ctx context.Context, u use, id string) error {
 	if err != nil {
 		return err
 	}
-	_, err = backup.RunAs(ctx, child, backup.Mark{Access: access})
+	_, err = backup.RunAs(ctx, child, repository.Mark{Access: access})
 	return err
 }
 

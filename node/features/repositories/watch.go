@@ -5,7 +5,7 @@ import (
 	"maps"
 	"time"
 
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
@@ -115,7 +115,7 @@ func (f *finder) find(ctx context.Context, k *keeper, u use) (model.RepositoryFa
 		result := make(chan finding, 1)
 		f.pending = result
 		go func() {
-			fault, err := backup.FindMarker(ctx, access)
+			fault, err := repository.FindMarker(ctx, access)
 			result <- finding{fault, err}
 		}()
 	}

@@ -4,8 +4,8 @@ import (
 	"context"
 	"os"
 
-	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/backup/relink"
+	"github.com/pgctl/pgctl/backup/restore"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/upgrade"
 )
@@ -26,12 +26,12 @@ func RunJob(ctx context.Context, request upgrade.Request, report func(upgrade.Up
 
 // copyForRehearsal is an upgrade.CopyFunc.
 func copyForRehearsal(ctx context.Context, request upgrade.Request, dir string, report func(upgrade.Update)) error {
-	job := backup.LiveClone{
-		Postgres: backup.Postgres{Bin: request.OldBin, Parameters: request.OldParameters},
+	job := restore.LiveClone{
+		Postgres: restore.Postgres{Bin: request.OldBin, Parameters: request.OldParameters},
 		Conninfo: config.GoConninfo(request.Source),
 		DataDir:  request.OldData,
 	}
-	return job.Into(ctx, dir, func(u backup.RestoreUpdate) {
+	return job.Into(ctx, dir, func(u restore.RestoreUpdate) {
 		report(upgrade.Update{Progress: u.Step, Done: u.Done, Total: u.Total})
 	})
 }

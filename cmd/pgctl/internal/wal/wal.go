@@ -14,7 +14,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
+	"github.com/pgctl/pgctl/backup/restore"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/wal"
@@ -87,7 +88,7 @@ func Get(ctx context.Context, store archive.Store, name, path string, allowGap b
 		if err != nil {
 			return fmt.Errorf("cannot read the archive: %v", err) // not %w: a missing archive is not the end of WAL
 		}
-		return restore(store, history, name, path)
+		return restoreFile(store, history, name, path)
 	})
 
 	switch {
@@ -116,13 +117,13 @@ func GetForRestore(ctx context.Context, store archive.Store, timeline model.Time
 			return fmt.Errorf("cannot read the archive: %v", err) // not %w: a missing archive is not the end of WAL
 		}
 
-		budget, _ := reserve.JobBudget(backup.SpoolDir) // the fetch reports a missing directory
-		ahead := archive.Prefetcher{Store: store, Wanted: name, Spool: backup.SpoolDir, Room: budget.Prefetch()}
-		err = restore(ahead, history, name, path)
+		budget, _ := reserve.JobBudget(restore.SpoolDir) // the fetch reports a missing directory
+		ahead := archive.Prefetcher{Store: store, Wanted: name, Spool: restore.SpoolDir, Room: budget.Prefetch()}
+		err = restoreFile(ahead, history, name, path)
 		if err != nil || !isSegment {
 			return err
 		}
-		return backup.ApplyPatches(name, path)
+		return restore.ApplyPatches(name, path)
 	})
 
 	switch {
@@ -134,16 +135,16 @@ func GetForRestore(ctx context.Context, store archive.Store, timeline model.Time
 	return model.Errorf(model.CodeUnavailable, "recovery needs %s: %v", name, err)
 }
 
-// OpenRepository is like backup.OpenFile or, with both set, backup.OpenArchive. It leaves a failure to the first use of
-// the store. Push can then report it to the daemon, and GetForStandby can ignore it.
+// OpenRepository is like repository.OpenFile or, with both set, repository.OpenArchive. It leaves a failure to the
+// first use of the store. Push can then report it to the daemon, and GetForStandby can ignore it.
 func OpenRepository(file, path string, both bool) (store archive.Store) {
-	backup.LimitMemory()
+	repository.LimitMemory()
 
 	var err error
 	if both {
-		store, err = backup.OpenArchive(file, path)
+		store, err = repository.OpenArchive(file, path)
 	} else {
-		store, err = backup.OpenFile(file, path)
+		store, err = repository.OpenFile(file, path)
 	}
 	if err != nil {
 		return unavailable{err}
@@ -180,7 +181,7 @@ func GetForStandby(ctx context.Context, store archive.Store, permit, name, path 
 		cancel()
 	}()
 
-	err = withTimeout(ctx, func() error { return restore(store, history, name, path) })
+	err = withTimeout(ctx, func() error { return restoreFile(store, history, name, path) })
 	if err != nil || !permitted() {
 		return ErrEndOfWAL
 	}
@@ -192,19 +193,19 @@ func GetForStandby(ctx context.Context, store archive.Store, permit, name, path 
 // The reason is left in errorFile for the daemon to report.
 func GetForStandbyCluster(ctx context.Context, accessFile, dir, name, path, errorFile string) error {
 	err := withTimeout(ctx, func() error {
-		store, err := backup.OpenFollowed(accessFile, dir)
+		store, err := repository.OpenFollowed(accessFile, dir)
 		var history model.TimelineHistory
 		if err == nil {
 			history, err = archive.LatestHistory(store)
 		}
-		if err := errors.Join(err, os.MkdirAll(backup.SpoolDir, 0o700)); err != nil {
+		if err := errors.Join(err, os.MkdirAll(restore.SpoolDir, 0o700)); err != nil {
 			return fmt.Errorf("cannot read the archive: %v", err) // not %w: a missing archive is not the end of WAL
 		}
 
-		if err := restore(store, history, name, path); err != nil {
+		if err := restoreFile(store, history, name, path); err != nil {
 			return err
 		}
-		return backup.CheckTablespaces(".", path)
+		return restore.CheckTablespaces(".", path)
 	})
 
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
@@ -219,7 +220,7 @@ func GetForStandbyCluster(ctx context.Context, accessFile, dir, name, path, erro
 	return nil
 }
 
-func restore(s archive.Store, h model.TimelineHistory, name, path string) error {
+func restoreFile(s archive.Store, h model.TimelineHistory, name, path string) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return fmt.Errorf("cannot write the WAL file: %v", err) // not %w: a missing directory is not the end of WAL

@@ -1,0 +1,72 @@
+package repository
+
+import (
+	"time"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+// How well a backup stands for its month.
+const (
+	unfit   = iota
+	spoiled // it has gone bad since the others of its month expired; a repair or a key may bring it back
+	flawed  // it has damaged pages
+	sound
+	proven
+)
+
+func fitness(b model.BaseBackup) int {
+	switch v := b.Verdict(); {
+	case v.Bad() && b.Detached:
+		return spoiled
+	case v.Bad():
+		return unfit
+	case b.Damage != "":
+		return flawed
+	case v.Proven():
+		return proven
+	}
+	return sound
+}
+
+// LongTerm returns the backups of one series that policy.KeepMonthly and KeepYearly retain, by their IDs. backups are
+// sorted by age. A month in UTC is represented by its first proven backup, or else by its first sound one, and a year
+// by its first month that has either.
+func LongTerm(backups []model.BaseBackup, policy model.Backup, now time.Time) map[string]model.LongTerm {
+	months := map[time.Time]model.BaseBackup{}
+	for _, b := range backups {
+		best, found := months[monthOf(b)]
+		if fitness(b) > unfit && (!found || fitness(b) > fitness(best)) {
+			months[monthOf(b)] = b
+		}
+	}
+
+	years := map[int]model.BaseBackup{}
+	for _, b := range backups {
+		month := monthOf(b)
+		best, found := years[month.Year()]
+		if months[month].ID == b.ID && (!found || min(fitness(b), sound) > fitness(best)) {
+			years[month.Year()] = b
+		}
+	}
+
+	kept := map[string]model.LongTerm{}
+	for month, b := range months {
+		if until := month.AddDate(0, 1+policy.KeepMonthly, 0); policy.KeepMonthly > 0 && now.Before(until) {
+			kept[b.ID] = model.LongTerm{Rule: "monthly", Until: until}
+		}
+	}
+	for year, b := range years {
+		until := time.Date(year+1+policy.KeepYearly, time.January, 1, 0, 0, 0, 0, time.UTC)
+		if policy.KeepYearly > 0 && now.Before(until) && until.After(kept[b.ID].Until) {
+			kept[b.ID] = model.LongTerm{Rule: "yearly", Until: until}
+		}
+	}
+	return kept
+}
+
+// monthOf goes by the ID, since nothing else is known of a backup whose record is unreadable.
+func monthOf(b model.BaseBackup) time.Time {
+	year, month, _ := Began(b.ID).Date()
+	return time.Date(year, month, 1, 0, 0, 0, 0, time.UTC)
+}

@@ -1,0 +1,67 @@
+package repository
+
+import (
+	"strings"
+	"time"
+
+	"filippo.io/age"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/postgres/wal"
+)
+
+const (
+	otherKey     = "is encrypted with another key"
+	notEncrypted = "is not encrypted, so nothing proves that this cluster wrote it"
+)
+
+// lacksKey reports whether err means that a file may be intact, but needs another key or none.
+func lacksKey(err error) bool {
+	message := model.AsError(err).Message
+	return err != nil && (strings.HasSuffix(message, otherKey) || strings.HasSuffix(message, notEncrypted))
+}
+
+// Recipients returns the public keys of an age identity file, in its order. It returns nil if Open would refuse it.
+func Recipients(identities string) (all []string) {
+	parsed, _ := age.ParseIdentities(strings.NewReader(identities)) // the error could quote a key
+	for _, identity := range parsed {
+		all = append(all, recipientOf(identity))
+	}
+	return all
+}
+
+func recipientOf(identity age.Identity) string {
+	if key := recipientFor(identity); key != nil {
+		return key.String()
+	}
+	return ""
+}
+
+// KeyID abbreviates a recipient. It keeps those of X25519 keys whole; a post-quantum one has 2000 characters.
+func KeyID(recipient string) string { return recipient[:min(len(recipient), 62)] }
+
+// Began returns when the base backup or dump with the given ID began, or the zero time.
+func Began(id string) time.Time {
+	t, _ := time.Parse(idLayout, strings.TrimSuffix(id, model.DumpSuffix))
+	return t
+}
+
+// soleKey returns model.BaseBackup.Key. The first WAL segment of a backup, and the history of its timeline, can be much
+// older than the backup itself.
+func (r *Repository) soleKey(b Record) string {
+	if len(r.identities) == 0 {
+		return ""
+	}
+	if len(r.identities) > 1 || r.lenient {
+		first := r.strict()
+		if _, err := archive.HistoryOf(first, b.Timeline); err != nil {
+			return ""
+		}
+		name := wal.SegmentName(b.Timeline, b.Start, b.SegmentSize)
+		if f, err := first.Get(archive.Key(name)); err != nil || f.Close() != nil {
+			return ""
+		}
+	}
+	return KeyID(recipientOf(r.identities[0]))
+}

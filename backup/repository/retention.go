@@ -1,0 +1,193 @@
+package repository
+
+import (
+	"errors"
+	"io/fs"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/archive"
+)
+
+const (
+	// defaultKeep is the number of backups to keep if the policy has neither a count nor an age.
+	defaultKeep = 7
+	// maxExtras is how many of the newest extra backups stay. Older ones would only speed up restores to earlier times.
+	maxExtras = 24
+	// The days after its drill for which the last proven backup holds the later WAL. Until a later one is proven, that is
+	// the only sure way to the present, but it grows without end. Scheduled drills get time for their next turn.
+	provenWALDays          = 7
+	provenWALDaysScheduled = 35
+)
+
+// LeastKept returns the number of backups that a policy keeps regardless of their age.
+func LeastKept(policy model.Backup) int {
+	if policy.Keep == 0 && policy.KeepDays == 0 {
+		return defaultKeep
+	}
+	return policy.Keep
+}
+
+// firstKept returns the index of the oldest backup that the policy retains. That is the newest one from which both
+// policy.Keep backups and a window of policy.KeepDays remain. Backups that are extra, bad or have damaged pages, and
+// those that h has abandoned, do not count.
+func firstKept(backups []model.BaseBackup, h model.TimelineHistory, policy model.Backup, now time.Time) int {
+	return firstKeptOf(backups, policy, now, func(b model.BaseBackup) bool {
+		return !b.Extra && isIntact(b, h)
+	})
+}
+
+// isIntact reports whether nothing is known to be wrong with b as the start of a recovery along h.
+func isIntact(b model.BaseBackup, h model.TimelineHistory) bool {
+	return !b.Verdict().Bad() && b.Damage == "" && !b.Detached && InHistory(b, h)
+}
+
+func firstKeptOf(all []model.BaseBackup, policy model.Backup, now time.Time, counts func(model.BaseBackup) bool) int {
+	keep := LeastKept(policy)
+	for i, b := range slices.Backward(all) {
+		if !counts(b) {
+			continue
+		}
+		keep--
+		if keep <= 0 && (policy.KeepDays == 0 || b.Finished.Before(now.AddDate(0, 0, -policy.KeepDays))) {
+			return i
+		}
+	}
+	return 0
+}
+
+// HoldProven returns the hold of the last proven backup.
+func HoldProven(b model.BaseBackup, policy model.Backup, now time.Time) model.Hold {
+	days := provenWALDays
+	if policy.VerifySchedule != "" {
+		days = provenWALDaysScheduled
+	}
+	return model.Hold{
+		Backup: b.ID,
+		WAL:    !b.Detached && now.Before(b.Checked.At.AddDate(0, 0, days)),
+		Reason: "it is the last that has passed a drill",
+	}
+}
+
+// Retention decides which backups of a series expire.
+type Retention struct {
+	Policy   model.Backup
+	History  model.TimelineHistory // nil if it is unknown
+	Restores []model.Hold          // of those that are running
+	Gaps     []model.ArchiveGap
+	Now      time.Time
+}
+
+// Apply returns the IDs of the backups that the policy has passed, and the holds that those have. backups are sorted
+// by age. The policy applies separately to the backups that have failed a drill, so that they do not pile up.
+func (r Retention) Apply(backups []model.BaseBackup) (passed []string, holds []model.Hold) {
+	wanted := slices.Clone(r.Restores)
+	if b, ok := (model.Series{Backups: r.current(backups)}).LastProven(); ok {
+		wanted = append(wanted, HoldProven(b, r.Policy, r.Now))
+	}
+
+	isLongTerm := r.longTerm(backups)
+	first := firstKept(backups, r.History, r.Policy, r.Now)
+	firstBad := firstKeptOf(backups, r.Policy, r.Now, func(b model.BaseBackup) bool { return b.Checked.Bad() })
+	surplus := r.surplusExtras(backups[first:])
+	for i, b := range backups {
+		if i >= first && (i >= firstBad || !b.Checked.Bad()) && (!surplus[b.ID] || isLongTerm(b.ID)) {
+			continue
+		}
+		passed = append(passed, b.ID)
+		for _, h := range wanted {
+			if h.Backup == b.ID && (h.WAL || !b.Keep && !isLongTerm(b.ID)) {
+				holds = append(holds, h)
+			}
+		}
+	}
+	return passed, holds
+}
+
+// surplusExtras returns the IDs of the extra backups beyond the newest maxExtras. It leaves out the intact ones that
+// begin a recovery window, and the last.
+func (r Retention) surplusExtras(backups []model.BaseBackup) map[string]bool {
+	var extras []string
+	var previous model.BaseBackup // that is intact
+	for _, b := range backups {
+		isBetween := func(gap model.ArchiveGap) bool { return previous.Start < gap.Until && gap.Until <= b.Start }
+		beginsWindow := false
+		if isIntact(b, r.History) {
+			beginsWindow = previous.ID == "" || slices.ContainsFunc(r.Gaps, isBetween)
+			previous = b
+		}
+		if b.Extra && !beginsWindow {
+			extras = append(extras, b.ID)
+		}
+	}
+
+	surplus := map[string]bool{}
+	for _, id := range extras[:max(0, len(extras)-maxExtras)] {
+		surplus[id] = id != previous.ID
+	}
+	return surplus
+}
+
+// current returns the backups that no failover is known to have abandoned.
+func (r Retention) current(backups []model.BaseBackup) []model.BaseBackup {
+	return slices.DeleteFunc(slices.Clone(backups), func(b model.BaseBackup) bool {
+		return b.Timeline != 0 && !InHistory(b, r.History) // an unreadable record has none
+	})
+}
+
+// longTerm returns a test for the backups that stay as those of their months or years.
+func (r Retention) longTerm(backups []model.BaseBackup) func(id string) bool {
+	kept := LongTerm(r.current(backups), r.Policy, r.Now)
+	return func(id string) bool { return kept[id].Rule != "" }
+}
+
+// expire applies a retention policy. unusable has the IDs of the backups that a survey has found to be so.
+func (r *Repository) expire(policy model.Backup, now time.Time, unusable ...string) error {
+	all, err := r.catalog()
+	if err != nil {
+		return err
+	}
+	for i, b := range all {
+		if slices.Contains(unusable, b.ID) {
+			all[i].Unusable = "surveyed"
+		}
+	}
+
+	h, err := archive.LatestHistory(r)
+	if err != nil {
+		return err
+	}
+
+	retention := Retention{Policy: policy, History: h, Restores: r.restores, Gaps: r.gaps, Now: now}
+	passed, holds := retention.Apply(summaries(all))
+	isLongTerm := retention.longTerm(summaries(all))
+	for _, b := range all {
+		held := slices.ContainsFunc(holds, func(h model.Hold) bool { return h.Backup == b.ID })
+		withWAL := slices.ContainsFunc(holds, func(h model.Hold) bool { return h.Backup == b.ID && h.WAL })
+		switch {
+		case !slices.Contains(passed, b.ID), withWAL:
+		case b.Start == 0 && r.mayBeKept(b): // its record is unreadable, and its key may return
+		case b.Keep || held || isLongTerm(b.ID):
+			err = r.detach(b)
+		default:
+			err = r.Delete(recordName(b.ID))
+		}
+		if err != nil {
+			return err
+		}
+	}
+
+	return r.collectGarbage()
+}
+
+// detach lets the WAL after a backup expire; see model.BaseBackup.Keep.
+func (r *Repository) detach(b Record) error {
+	if b.Detached {
+		return nil
+	}
+	if err := r.write(b.dir()+"/"+detachedMark, nil); !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return nil
+}

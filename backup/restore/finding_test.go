@@ -1,0 +1,113 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/pgctl/pgctl/backup/datacopy"
+	"github.com/pgctl/pgctl/backup/repository"
+	"github.com/pgctl/pgctl/model"
+)
+
+// sample is a private copy of a recorded repository. Its second backup has one block of base/1/16384 in a pack of its
+// own, and shares the other blocks with the first.
+type sample struct {
+	repository.Pair
+	dir           string // of the series
+	first, second repository.Record
+}
+
+func newSample(t *testing.T) sample {
+	const recorded = "../repository/testdata/formats/0.1.0/"
+	access := repository.Access{URL: t.TempDir(), Identities: string(must(os.ReadFile(recorded + "test.key")))}
+	check(t, os.CopyFS(access.URL, os.DirFS(recorded+"repository")))
+
+	r := must(repository.Open(access, "shop/blocks"))
+	all := must(r.Records())
+	return sample{Pair: repository.Pair{Repository: r}, dir: access.URL + "/shop/blocks/", first: all[0], second: all[1]}
+}
+
+func packOf(b repository.Record) string { return model.PackPrefix + b.ID + "/000000" }
+
+func TestOnlyItsOwnFaultMakesABackupBad(t *testing.T) {
+	s := newSample(t)
+	b := s.first
+	pack := packOf(b)
+	amcheck := func(text string) error { return wrongDataError{errors.New("pg_amcheck: exit status 2: " + text)} }
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+
+	for failure, want := range map[error]bool{
+		repository.NewDamageError(pack, "a block does not match its hash"):                        true,
+		amcheck(`heap table "a.b.c", block 1, offset 2: [xmin 9] precedes`):                       true,
+		errors.New("recovery failed: WAL contains references to invalid pages"):                   true,
+		repository.NewDamageError("backup "+b.ID, "a table has no file"):                          true,
+		repository.NewDamageError("packs-1/000000", "another backup has it"):                      false,
+		repository.NewDamageError("00000001/000000010000000000000001", "WAL is not the backup's"): false,
+		amcheck("ERROR: out of memory"):                                                           false,
+		amcheck(`ERROR: could not access file "$libdir/postgis": No such file`):                   false,
+		errors.New("recovery failed: could not extend file: No space left"):                       false,
+		errors.New("recovery failed: recovery needs 0001: connection refused"):                    false,
+		errors.New("recovery failed:  (signal: killed)"):                                          false,
+		fmt.Errorf("open the tablespace's directory: %w", fs.ErrNotExist):                         false,
+		impossible(errors.New("the mask has failed, so the copy stays closed")):                   false,
+		model.Errorf(model.CodeUnavailable, "not enough disk space to restore"):                   false,
+		model.Errorf(model.CodeRefused, "%s is encrypted with another key", pack):                 false,
+		errors.New(Finding{Backup: b.ID, Verdict: b.NextVerdict("x")}.String()):                   false,
+	} {
+		j := &restorer{chosen: b, Pair: s.Pair}
+		if _, isBad := j.blame(canceled, failure); isBad {
+			t.Errorf("%v: a canceled job has a verdict", failure)
+		}
+		if f, isBad := j.blame(t.Context(), failure); isBad {
+			j.findings = []Finding{f}
+		}
+		got := Findings(model.Message(j.withFindings(failure)))
+		if (len(got) == 1) != want || !slices.Equal(got, j.findings) {
+			t.Errorf("%v: found %v, and reported %v", failure, j.findings, got)
+		}
+	}
+}
+
+func TestRestoreTurnsToAnEarlierBackup(t *testing.T) {
+	for want, spoil := range map[string]func(string) error{
+		repository.Damaged: func(pack string) error { return os.Truncate(pack, 10) },
+		" is missing":      os.Remove,
+	} {
+		s := newSample(t)
+		pack := packOf(s.second)
+		check(t, spoil(s.dir+pack))
+
+		j := &restorer{dir: t.TempDir(), report: func(datacopy.Progress) {}, Pair: s.Pair}
+		check(t, j.withFallback(t.Context(), func() error {
+			b, _, err := j.choose(nil)
+			if err == nil {
+				_, err = j.extract(t.Context(), b, j.dir, false)
+			}
+			return err
+		}))
+		if j.chosen.ID != s.first.ID || len(j.findings) != 1 || !strings.HasPrefix(j.findings[0].Reason, pack+want) {
+			t.Errorf("restored %s after finding %v", j.chosen.ID, j.findings)
+		}
+	}
+}
+
+func FuzzFindings(f *testing.F) {
+	f.Add("backup 1 was found bad at 2026-12-01T00:00:00.5Z in packs-1/000000 [it is damaged]; backup 2 was found bad at")
+	f.Fuzz(func(t *testing.T, text string) {
+		for _, found := range Findings(text) {
+			if !found.Bad() || strings.Count(found.File, "/") > 1 || strings.HasPrefix(found.File, ".") {
+				t.Errorf("%q has %+v", text, found)
+			}
+		}
+		if forged := Findings(unbracket(text)); forged != nil {
+			t.Errorf("%q passes for %v", text, forged)
+		}
+	})
+}

@@ -1,0 +1,130 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/backup/datacopy"
+	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/session"
+)
+
+// thinAnalyzeLimit is the size in bytes of the largest table that is analyzed in a thin clone. ANALYZE sets hint bits,
+// so the clone would no longer share the pages that it reads.
+const thinAnalyzeLimit = 8 << 20
+
+// mask runs the user's script, and then replaces what PostgreSQL has derived from the real rows. It does that in every
+// database, since a script can connect to any. It returns notes for the result.
+func (j *restorer) mask(ctx context.Context, s *server, h Handover) (notes []string, err error) {
+	if err := j.runMask(ctx, s, h); err != nil {
+		return nil, err
+	}
+
+	analyzeLimit := int64(math.MaxInt64)
+	if j.reflinked {
+		analyzeLimit = thinAnalyzeLimit
+		notes = append(notes, "large tables have no statistics until you run ANALYZE")
+	}
+
+	j.report(datacopy.Progress{Step: "renewing statistics and materialized views"})
+	databases, err := s.sharedQuery(ctx, "select datname::text from pg_database where datallowconn and datconnlimit <> -2")
+	if err != nil {
+		return nil, err
+	}
+	for _, database := range databases {
+		conn, err := s.session(ctx, database)
+		if err != nil {
+			return nil, err
+		}
+		s.adoptRegion(ctx, conn)
+		empty, err := renewDerived(ctx, conn, analyzeLimit)
+		if err := errors.Join(err, conn.Close(ctx)); err != nil {
+			j.recovered = true
+			return nil, fmt.Errorf("failed to renew the statistics and materialized views of database %s: %w", database, err)
+		}
+
+		if len(empty) > 0 {
+			notes = append(notes, fmt.Sprintf("failed to refresh %d of the materialized views in %s, now unpopulated: %s",
+				len(empty), database, strings.Join(empty, ", ")))
+		}
+	}
+	return notes, nil
+}
+
+// runMask runs the user's script while only this job can reach the server. One that has failed is not tried again.
+func (j *restorer) runMask(ctx context.Context, s *server, h Handover) error {
+	const scriptFailed = 3 // psql's exit status
+	j.report(datacopy.Progress{Step: "running the mask"})
+	// Results and the details of errors have rows that are not masked yet. psql would roll back an open transaction, and
+	// report success.
+	err := j.runTool(ctx, "psql", "--no-psqlrc", "--quiet", "--set=ON_ERROR_STOP=1", "--set=VERBOSITY=terse",
+		"--output", os.DevNull, "--file", h.MaskFile, "--command=commit",
+		"--host", s.dir, "--username", config.AgentRole, h.MaskDatabase)
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == scriptFailed {
+		j.recovered = true
+		_, reason, _ := strings.Cut(err.Error(), h.MaskFile+":")
+		return impossible(fmt.Errorf("the mask has failed, so the copy stays closed: line %s", reason))
+	}
+	return err
+}
+
+// adoptRegion gives a session the source's session.Regional settings, unless its database has its own.
+func (s *server) adoptRegion(ctx context.Context, conn *pgx.Conn) {
+	const sql = "select set_config(name, $2, false) from pg_settings where lower(name) = $1 and source <> 'database'"
+	for name, value := range s.source {
+		if name := strings.ToLower(name); slices.Contains(session.Regional(), name) {
+			_, _ = conn.Exec(ctx, sql, name, value) // this host may lack a locale
+		}
+	}
+}
+
+// renewDerived replaces the statistics and the rows of the materialized views in a database. It returns the views that
+// it could only empty. Their errors are dropped, since they can quote rows.
+// Tables of more than analyzeLimit bytes, with their partitions, are left without statistics.
+func renewDerived(ctx context.Context, conn *pgx.Conn, analyzeLimit int64) (empty []string, err error) {
+	// ANALYZE would keep those of a table that is now empty, and of a column whose statistics target is 0.
+	// Only a prepared transaction can hold a lock, and it would never release it.
+	_, err = conn.Exec(ctx, "set lock_timeout = '10s'; delete from pg_statistic; delete from pg_statistic_ext_data")
+	if err != nil {
+		return nil, err
+	}
+
+	var tables []string
+	err = conn.QueryRow(ctx, `select
+		array(select oid::regclass::text from pg_class where relkind = 'm' and relispopulated order by oid),
+		array(select oid::regclass::text from pg_class where relkind in ('r', 'p') and not relispartition
+			and coalesce((select sum(pg_relation_size(relid)) from pg_partition_tree(oid)), pg_relation_size(oid))
+				<= $1::bigint)`, analyzeLimit).
+		Scan(&empty, &tables)
+	if err != nil {
+		return nil, err
+	}
+
+	// All are emptied first, so that none can get real rows from another, not even through a function.
+	for _, view := range empty {
+		if _, err := conn.Exec(ctx, "refresh materialized view "+view+" with no data"); err != nil {
+			return nil, err
+		}
+	}
+	for _, table := range tables {
+		_, _ = conn.Exec(ctx, "analyze "+table) // statistics that are missing reveal nothing
+	}
+
+	refresh := func(view string) bool {
+		_, err := conn.Exec(ctx, "set local search_path = public; refresh materialized view "+view+"; analyze "+view)
+		return err == nil
+	}
+	for before := -1; before != len(empty); {
+		before = len(empty)
+		empty = slices.DeleteFunc(empty, refresh)
+	}
+	return empty, conn.Ping(ctx)
+}

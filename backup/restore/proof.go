@@ -1,0 +1,103 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/backup/datacopy"
+	"github.com/pgctl/pgctl/backup/repository"
+	"github.com/pgctl/pgctl/model"
+)
+
+// checkDatabases opens every database that recovery has left, and compares its files with its catalog. The error for a
+// backup that fails has Damaged. Of data that was known to be damaged, the rest is better than nothing, so what is
+// wrong with it is only added to the notes.
+func (j *restorer) checkDatabases(ctx context.Context, s *server, r route, notes []string) ([]string, error) {
+	j.report(datacopy.Progress{Step: "opening the databases"})
+	var damage string
+	err := s.withAllOpen(ctx, func() (err error) {
+		damage, err = datacopy.CheckCatalog(ctx, s.conninfo())
+		return err
+	})
+
+	switch {
+	case damage == "":
+		return notes, err
+	case j.knownDamage != "":
+		return append(notes, damage), err
+	case r.backup.ID == "":
+		return nil, impossible(fmt.Errorf("the copy is incomplete: %s", damage)).
+			WithHint("run pgctl backup scrub on the source")
+	default:
+		return nil, repository.NewDamageError("backup "+r.backup.ID, errors.New(damage))
+	}
+}
+
+// compare scrubs a recovered backup against one of the peers, and adds to the notes what that has left open. The
+// instance from which the backup was taken is the last choice, since it would lack the same data.
+func (j *restorer) compare(
+	ctx context.Context, s *server, pgdata string, r route, peers []datacopy.Peer, notes []string,
+) ([]string, error) {
+	if i := slices.IndexFunc(peers, func(p datacopy.Peer) bool { return p.Name != r.backup.Instance }); i >= 0 {
+		peers = peers[i : i+1]
+	}
+	m := &datacopy.Meter{Report: j.report, Step: "comparing with the cluster"}
+	scrub := datacopy.Scrub{
+		Bin:      j.Bin,
+		Dir:      pgdata,
+		Conninfo: s.conninfo(),
+		Peers:    peers,
+		Restored: model.Position{Timeline: r.wal.History.Parent().Timeline, LSN: r.stop.End},
+		Progress: m.AddOf,
+	}
+
+	var found datacopy.Findings
+	err := s.withAllOpen(ctx, func() (err error) {
+		if _, err := s.sharedQuery(ctx, "checkpoint"); err != nil {
+			return err
+		}
+		found, err = scrub.Run(ctx)
+		return err
+	})
+	if found.Damage != "" {
+		return nil, repository.NewDamageError("backup "+r.backup.ID, errors.New(found.Damage))
+	}
+
+	if found.Dispute != "" {
+		notes = append(notes, "either side may be wrong: "+found.Dispute)
+	}
+	if found.Unchecked != "" {
+		notes = append(notes, found.Unchecked)
+	}
+	return notes, err
+}
+
+// withAllOpen calls do while the databases that admit no connections do. template0 has no data of its own and stays
+// closed, so that usually nothing is written.
+func (s *server) withAllOpen(ctx context.Context, do func() error) error {
+	const allow = "update pg_database set datallowconn = "
+	closed, err := s.sharedQuery(ctx,
+		allow+"true where not datallowconn and datconnlimit <> -2 and datname <> 'template0' returning oid::text")
+	if err != nil || len(closed) == 0 { // after an error, as for lack of transaction IDs, their directories are checked
+		return do()
+	}
+
+	failure := do()
+	_, err = s.sharedQuery(ctx, allow+"false where oid::text = any ($1)", closed)
+	return errors.Join(failure, err)
+}
+
+// sharedQuery runs a statement in a sharedSession, and returns its only column.
+func (s *server) sharedQuery(ctx context.Context, sql string, args ...any) ([]string, error) {
+	conn, err := s.sharedSession(ctx)
+	if err != nil {
+		return nil, err
+	}
+	rows, _ := conn.Query(ctx, sql, args...) // CollectRows returns the error
+	values, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	return values, errors.Join(err, conn.Close(ctx))
+}

@@ -1,0 +1,89 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"strconv"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/detach"
+	"github.com/pgctl/pgctl/postgres/session"
+)
+
+// sandboxSettings returns the settings that the base backup in pgdata needs, and those of its source. The settings of
+// extensions are the source's: they may be secret, so a Restore, which is on a command line, cannot have them.
+func (j *restorer) sandboxSettings(ctx context.Context, pgdata string) (settings, source map[string]string, err error) {
+	data, controlErr := control.ReadControlData(ctx, j.Bin, pgdata)
+	major, err := control.MajorOf(pgdata)
+	if err := errors.Join(controlErr, err); err != nil {
+		return nil, nil, err
+	}
+
+	conf, _ := os.ReadFile(filepath.Join(pgdata, "postgresql.conf")) // recovery can do without
+	source = config.ParseLines(string(conf))
+	parameters := maps.Clone(source)
+	// This host may lack the source's libraries, and the restored cluster starts with its own in any case.
+	delete(parameters, "shared_preload_libraries")
+	maps.Copy(parameters, j.Parameters)
+
+	settings = config.Sandbox{Major: major, Parameters: parameters, Replayed: data.PrimaryLimits}.Settings()
+	settings["max_wal_size"] = walLimit(pgdata, data.SegmentSize)
+	settings["min_wal_size"] = settings["max_wal_size"] // the default is too low for large segments
+	return settings, source, nil
+}
+
+// detach keeps the promoted data from acting as its source.
+func (s *server) detach(ctx context.Context, h Handover) (err error) {
+	conn, err := s.sharedSession(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, conn.Close(ctx)) }()
+
+	if _, err := detach.DisableSubscriptions(ctx, conn); err != nil {
+		return err
+	}
+
+	sourcePort, _ := strconv.Atoi(s.source["port"]) // 0 if unknown
+	return detach.Promoted{
+		Connect:      s.session,
+		SourcePort:   sourcePort,
+		Port:         h.Port,
+		CronDatabase: cmp.Or(h.CronDatabase, s.source["cron.database_name"]),
+		CronHost:     s.source["cron.host"],
+	}.Adopt(ctx, conn)
+}
+
+// sharedSession is like session, for work on the shared catalogs.
+func (s *server) sharedSession(ctx context.Context) (*pgx.Conn, error) {
+	if !s.partial {
+		if conn, err := s.session(ctx, "postgres"); err == nil {
+			return conn, nil
+		}
+	}
+	return s.session(ctx, "template1")
+}
+
+// conninfo returns a libpq connection string without a database.
+func (s *server) conninfo() string {
+	return fmt.Sprintf("host=%s port=5432 user=%s options='%s'", s.dir, config.AgentRole, session.DumpOptions)
+}
+
+// session connects as a superuser, without the defaults of the database and without firing triggers.
+func (s *server) session(ctx context.Context, database string) (*pgx.Conn, error) {
+	settings, err := pgx.ParseConfig(fmt.Sprintf("host=%s port=5432 user=%s", s.dir, config.AgentRole))
+	if err != nil {
+		return nil, err
+	}
+
+	settings.Database = database
+	return session.Open(ctx, settings, session.Sandbox())
+}

@@ -1,0 +1,189 @@
+package restore
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/pgctl/pgctl/backup/datacopy"
+	"github.com/pgctl/pgctl/internal/redact"
+	"github.com/pgctl/pgctl/postgres/config"
+)
+
+// server is the temporary PostgreSQL that recovers a backup.
+type server struct {
+	dir      string // of its socket
+	cmd      *exec.Cmd
+	promoted chan struct{}
+	exited   chan struct{}
+	restored func() // is called for each segment that restore_command has fetched
+
+	source  map[string]string // the settings in the base backup
+	partial bool              // most databases are holes
+
+	redoBegan time.Time // valid once it is promoted; before that, it has synced the files
+
+	// From its log; valid once it has exited.
+	err      error
+	failures []string
+	commit   string
+	atTarget bool // it has shut down because recovery had reached the target
+}
+
+// startRecovery starts PostgreSQL on the base backup in pgdata.
+func (j *restorer) startRecovery(ctx context.Context, pgdata string, r route) (*server, error) {
+	settings, source, err := j.sandboxSettings(ctx, pgdata)
+	if err != nil {
+		return nil, err
+	}
+
+	s := &server{source: source, partial: j.partial(), promoted: make(chan struct{}), exited: make(chan struct{})}
+	m := datacopy.Meter{Report: j.report, Step: StepReplay, Total: int64(r.stop.End - r.backup.Start)}
+	s.restored = func() { m.Add(r.wal.SegmentSize) }
+	// The working directory is private and is removed with the job, but its real path may be too long for a socket.
+	s.dir = fmt.Sprintf("/proc/%d/cwd", os.Getpid())
+
+	maps.Copy(settings, j.recoverySettings(r))
+	if j.unpromoted {
+		settings["recovery_target_action"] = "shutdown"
+	}
+	if j.followed {
+		if err := j.limitForStandbys(ctx, pgdata, r, settings); err != nil {
+			return nil, err
+		}
+	}
+	settings["unix_socket_directories"] = s.dir
+	settings["unix_socket_permissions"] = "0700"
+	if err := configureRecovery(pgdata, settings); err != nil {
+		return nil, err
+	}
+	return s, s.start(ctx, j.Bin, pgdata)
+}
+
+// configureRecovery replaces the configuration in a base backup, which is the source's and may be torn.
+func configureRecovery(pgdata string, settings map[string]string) (err error) {
+	var conf string
+	for name, value := range settings {
+		conf += config.Line(name, value)
+	}
+	files := map[string]string{
+		"postgresql.conf":      conf,
+		"postgresql.auto.conf": "",
+		"pg_hba.conf":          "local all all trust\n",
+		"pg_ident.conf":        "",
+		"recovery.signal":      "",
+	}
+
+	for name, text := range files {
+		err = errors.Join(err, os.WriteFile(filepath.Join(pgdata, name), []byte(text), 0o600))
+	}
+	return errors.Join(err, os.RemoveAll(filepath.Join(pgdata, "standby.signal")),
+		os.MkdirAll(filepath.Join(pgdata, SpoolDir), 0o700))
+}
+
+func (s *server) start(ctx context.Context, bin, pgdata string) error {
+	s.redoBegan = time.Now() // in case it does not log that
+	s.cmd = exec.CommandContext(ctx, filepath.Join(bin, "postgres"), "-D", pgdata)
+	s.cmd.Cancel = func() error { return s.cmd.Process.Signal(syscall.SIGQUIT) }
+	log, err := s.cmd.StderrPipe()
+	if err != nil {
+		return err
+	}
+	if err := s.cmd.Start(); err != nil {
+		return err
+	}
+
+	go func() {
+		defer close(s.exited)
+		s.readLog(log)
+		s.err = s.cmd.Wait()
+	}()
+	return nil
+}
+
+var (
+	commitPattern  = regexp.MustCompile(`LOG:  last completed transaction was at log time (.*)`)
+	segmentPattern = regexp.MustCompile(`LOG:  restored log file "\w+" from archive`) // other files have a suffix
+	failurePattern = regexp.MustCompile(`(?:FATAL:  |PANIC:  |^pgctl: |^error: )(.*)`)
+)
+
+func (s *server) readLog(log io.Reader) {
+	promoted := s.promoted
+	lines := bufio.NewScanner(log)
+	for lines.Scan() {
+		line := lines.Text()
+		if m := commitPattern.FindStringSubmatch(line); m != nil {
+			s.commit = m[1]
+		}
+		if promoted != nil && strings.Contains(line, "LOG:  redo starts at ") {
+			s.redoBegan = time.Now()
+		}
+		if promoted != nil && segmentPattern.MatchString(line) {
+			s.restored()
+		}
+		if m := failurePattern.FindStringSubmatch(line); m != nil && len(s.failures) < 3 {
+			s.failures = append(s.failures, redact.Text(m[1]))
+		}
+		if strings.HasSuffix(line, "LOG:  shutdown at recovery target") {
+			s.atTarget = true
+		}
+		if promoted != nil && strings.HasSuffix(line, "LOG:  database system is ready to accept connections") {
+			close(promoted)
+			promoted = nil
+		}
+	}
+	_, _ = io.Copy(io.Discard, log) // after an overlong line
+}
+
+func (s *server) awaitPromotion(ctx context.Context) error {
+	select {
+	case <-s.promoted:
+		return nil
+	case <-s.exited:
+		return s.recoveryError(ctx)
+	}
+}
+
+// awaitShutdown is like awaitPromotion for a recovery that ends with a shutdown.
+func (s *server) awaitShutdown(ctx context.Context) error {
+	<-s.exited
+	if s.atTarget && s.err == nil {
+		return ctx.Err()
+	}
+	return s.recoveryError(ctx)
+}
+
+func (s *server) recoveryError(ctx context.Context) error {
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	return fmt.Errorf("recovery failed: %s (%w)", strings.Join(s.failures, "; "), s.err)
+}
+
+// stop shuts PostgreSQL down cleanly.
+func (s *server) stop(ctx context.Context) error {
+	_ = s.cmd.Process.Signal(syscall.SIGINT) // if it has exited, s.err says why
+	<-s.exited
+	if err := errors.Join(s.err, ctx.Err()); err != nil {
+		return fmt.Errorf("stop PostgreSQL after recovery: %s (%w)", strings.Join(s.failures, "; "), err)
+	}
+	return nil
+}
+
+func (s *server) close() {
+	_ = s.cmd.Process.Signal(syscall.SIGQUIT) // it has usually exited
+	select {
+	case <-s.exited:
+	case <-time.After(10 * time.Second): // the daemon kills whatever remains
+	}
+}

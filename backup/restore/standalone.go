@@ -1,0 +1,233 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/backup/datacopy"
+	"github.com/pgctl/pgctl/backup/repository"
+	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/disk"
+	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/postgres/wal"
+)
+
+// Extraction asks for a backup as a plain data directory, which needs neither pgctl nor the repository to start.
+type Extraction struct {
+	Access repository.Access
+	Path   string // NAME, or NAME/UID if the repository has several clusters of that name
+	Dir    string // must be empty or not exist
+	// Target has the time or LSN at which recovery ends, and the ID of the backup. By default, that is the one that a
+	// restore would choose, and recovery ends with it.
+	Target model.Clone
+	AllWAL bool // recovery ends with the last commit in the archive instead
+	// NameRelations returns what describes the relation of a file in a data directory. Target.Salvage needs it.
+	NameRelations func(pgdata string) func(file string) string
+}
+
+// Extracted is the result of an Extraction.
+type Extracted struct {
+	Backup     model.BaseBackup `json:"backup"`
+	Dir        string           `json:"dir"`
+	End        model.LSN        `json:"end"`                 // at which recovery ends
+	LastCommit time.Time        `json:"lastCommit,omitzero"` // omitted if there was none since the backup began
+	Warnings   []string         `json:"warnings,omitempty"`
+	Losses     []Loss           `json:"losses,omitempty"` // of a salvage; the WAL may bring some back
+}
+
+// Run writes the data directory, with the tablespaces inside it. PostgreSQL then recovers it and listens only on a
+// socket in that directory; it runs no background worker. Run fails with model.CodeRefused if Dir is not empty. After
+// disk.Shortage, it leaves Dir empty.
+func (x Extraction) Run(ctx context.Context, report func(datacopy.Progress)) (out Extracted, err error) {
+	out.Dir, err = filepath.Abs(x.Dir)
+	if err != nil {
+		return out, err
+	}
+	entries, err := os.ReadDir(out.Dir)
+	if len(entries) > 0 {
+		return out, model.Errorf(model.CodeRefused, "%s is not empty", out.Dir)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return out, err
+	}
+
+	j := &restorer{dir: out.Dir, report: report, readOnly: true, ownWALOnly: !x.AllWAL && !x.Target.HasTarget()}
+	j.Repository, err = repository.OpenSeries(x.Access, &x.Path, x.Target.Backup, "give "+x.Path+"/UID, with")
+	if err != nil {
+		return out, err
+	}
+	j.Path = x.Path
+	j.Target = x.Target
+	j.Target.Cluster = x.Path
+
+	ctx, end := j.watch(ctx)
+	defer func() {
+		if err = end(err); disk.IsShortage(err) {
+			err = errors.Join(err, emptyDir(out.Dir))
+		}
+	}()
+
+	var r route
+	restore := func() (err error) {
+		r, err = j.prepare(ctx)
+		if err == nil {
+			j.keptWAL = r.walSize()
+			_, err = j.extract(ctx, r.backup, out.Dir, true)
+		}
+		return err
+	}
+	err = j.withFallback(ctx, restore)
+	if err := j.lastResort(ctx, err, restore); err != nil {
+		_ = emptyDir(out.Dir) // so that the command can be repeated; its failure matters more
+		return out, explainExtraction(j.withFindings(err))
+	}
+
+	out.Backup = r.backup.BaseBackup
+	out.End = r.stop.End
+	out.LastCommit = r.stop.LastCommit
+	out.Warnings = j.warnings()
+	out.Losses = x.named(j.losses(), out.Dir)
+	if err := j.addWAL(ctx, r); err != nil {
+		return out, err
+	}
+	return out, j.leaveToRecover(ctx, r)
+}
+
+func emptyDir(dir string) error {
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
+	}
+	return err
+}
+
+// named adds the relations to losses.
+func (x Extraction) named(losses []Loss, pgdata string) []Loss {
+	if len(losses) == 0 {
+		return nil
+	}
+	describe := x.NameRelations(pgdata)
+	for i := range losses {
+		losses[i].Relation = describe(losses[i].File)
+	}
+	return losses
+}
+
+// explainExtraction rewords the errors that speak of restores and their retries.
+func explainExtraction(err error) error {
+	e := *model.AsError(err)
+	text, isFinal := strings.CutPrefix(e.Message, model.RestoreImpossible+": ")
+	if !isFinal {
+		return err
+	}
+
+	e.Message = text
+	if strings.Contains(text, archive.ErrBeyond.Error()) {
+		e.Hint = "use --all-wal to get everything that was archived"
+	}
+	return &e
+}
+
+// warnings returns what is wrong with the backup that was chosen, and with those that were passed over for it.
+func (j *restorer) warnings() (all []string) {
+	if damage := j.chosen.Damage; damage != "" {
+		all = append(all, "the backup has an "+damage)
+	}
+	for _, f := range j.findings {
+		all = append(all, "backup "+f.Backup+" is bad: "+f.Reason)
+	}
+	if len(j.lost) == 0 {
+		all = append(all, j.describeBadPacks()...)
+	}
+
+	records, _ := j.Repository.Records() // only informs
+	for _, b := range records {
+		if b.Checked.Bad() && b.ID >= j.chosen.ID {
+			all = append(all, "backup "+b.ID+" is "+b.Checked.String())
+		}
+	}
+	return all
+}
+
+// leaveToRecover configures j.dir so that PostgreSQL follows a route with the WAL in pg_wal.
+func (j *restorer) leaveToRecover(ctx context.Context, r route) error {
+	settings, _, err := j.sandboxSettings(ctx, j.dir)
+	if err != nil {
+		return err
+	}
+	maps.Copy(settings, j.targetSettings(r))
+	maps.Copy(settings, map[string]string{
+		"unix_socket_directories":  j.dir,
+		"hot_standby":              "off",
+		"restore_command":          "false",
+		"fsync":                    "on",
+		"recovery_target_timeline": fmt.Sprint(r.wal.SegmentTimeline(r.stop.End - 1)),
+		"min_wal_size":             "2GB",
+		"max_wal_size":             "2GB",
+	})
+
+	return errors.Join(
+		j.prepareEdits(j.dir, r.stop.Edits),
+		configureRecovery(j.dir, settings),
+		os.RemoveAll(filepath.Join(j.dir, SpoolDir)),
+		os.Chmod(j.dir, 0o700),
+		durable.SyncDirs(j.dir),
+	)
+}
+
+// addSegments writes the segments of a route with their edits to pg_wal.
+func (j *restorer) addSegments(ctx context.Context, r route) error {
+	end := r.stop.End
+	dir := filepath.Join(j.dir, "pg_wal")
+	size := model.LSN(r.wal.SegmentSize)
+	first := r.backup.Start - r.backup.Start%size
+	m := datacopy.Meter{Report: j.report, Step: "fetching WAL", Total: int64(end - first)}
+	segments := int((end - first + size - 1) / size)
+
+	return datacopy.Each(ctx, segments, func(_ context.Context, n int) error {
+		at := first + model.LSN(n)*size
+		f, err := j.Repository.Get(r.wal.Key(at))
+		if err != nil {
+			return err
+		}
+		segment, err := io.ReadAll(f)
+		if err := errors.Join(err, f.Close()); err != nil {
+			return err
+		}
+
+		for _, p := range r.stop.Edits.Patches[r.wal.Segment(at)] {
+			copy(segment[min(p.Offset, int64(len(segment))):], p.Bytes)
+		}
+		m.Add(r.wal.SegmentSize)
+		return durable.WriteFile(filepath.Join(dir, r.wal.Segment(at)), segment)
+	})
+}
+
+// addWAL is addSegments, with the history of their timelines.
+func (j *restorer) addWAL(ctx context.Context, r route) error {
+	if err := j.addSegments(ctx, r); err != nil {
+		return err
+	}
+
+	dir := filepath.Join(j.dir, "pg_wal")
+	var text []byte
+	for _, s := range r.wal.History {
+		if len(text) > 0 {
+			name := wal.HistoryName(s.Timeline)
+			if err := durable.WriteFile(filepath.Join(dir, name), text); err != nil {
+				return err
+			}
+		}
+		text = fmt.Appendf(text, "%d\t%s\textracted by pgctl\n", s.Timeline, s.End)
+	}
+	return nil
+}
