@@ -24,6 +24,7 @@ type Job[Update any] interface {
 // Handlers returns the child's side of each Job.
 func Handlers() []process.Handler {
 	return []process.Handler{
+		handler[repository.Check](),
 		handler[repository.Create](),
 		handler[repository.Delete](),
 		handler[repository.Deletion](),
@@ -34,7 +35,6 @@ func Handlers() []process.Handler {
 		handler[repository.Mark](),
 		handler[repository.ReadBack](),
 		handler[repository.Snapshot](),
-		handler[repository.Survey](),
 		handler[restore.CopyStandby](),
 		handler[restore.Drill](),
 		handler[restore.LinkStandby](),

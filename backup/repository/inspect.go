@@ -53,14 +53,14 @@ func Inspect(access Access, known model.SeriesEntry) (found model.SeriesEntry, s
 		}
 	}
 
-	for _, b := range known.Backups { // a survey reads only a sample, and what was unreadable before
+	for _, b := range known.Backups { // a check reads only a sample, and what was unreadable before
 		if i := slices.IndexFunc(all, func(r Record) bool { return r.ID == b.ID }); i >= 0 {
 			found.Backups[i].BadFile = b.BadFile
 			found.Backups[i].Checked = all[i].Checked.Or(b.Checked)
 		}
 	}
-	survey := Survey{Series: found.Series, History: wal.History, SegmentSize: wal.SegmentSize, Through: end}
-	checked, err := r.survey(survey, nil)
+	request := Check{Series: found.Series, History: wal.History, SegmentSize: wal.SegmentSize, Through: end}
+	checked, err := r.check(request, nil)
 	if err != nil || reachErr != nil && checked.Broken() == "" {
 		return known, false, cmp.Or(err, reachErr)
 	}

@@ -92,7 +92,7 @@ func checkMarker(t *testing.T, access Access) {
 	}
 	_, failures["missing file"] = wrong.Get("a/new")
 	_, failures["catalog"] = wrong.catalog()
-	_, failures["survey"] = wrong.survey(Survey{}, nil)
+	_, failures["check"] = wrong.check(Check{}, nil)
 	_, failures["expiry of a series"] = Deletion{Access: access, Path: "marked/2"}.apply()
 	for what, err := range failures {
 		if err == nil || !strings.Contains(err.Error(), model.NotTheRepository) || errors.Is(err, fs.ErrNotExist) {

@@ -10,7 +10,7 @@ import (
 	"github.com/pgctl/pgctl/backup/datacopy"
 )
 
-// A survey reads whole packs, and the longer it takes, the later the next one finds a missing file.
+// A check reads whole packs, and the longer it takes, the later the next one finds a missing file.
 func TestReadingAPackAllocatesItOnce(t *testing.T) {
 	const size = packBlocks * datacopy.BlockSize
 	r := must(Open(Access{URL: t.TempDir()}, "shop/1"))

@@ -33,7 +33,7 @@ type ReadBack struct {
 
 	// Series is as last known. The bad files of its backups are examined.
 	Series model.Series `json:"series"`
-	// Ended asks for a survey of Series as well, since no primary makes one.
+	// Ended asks for a check of Series as well, since no primary makes one.
 	Ended bool `json:"ended,omitempty"`
 	// BackedUp is when the last backup in either repository ended. It may have brought blocks that were lost.
 	BackedUp time.Time `json:"backedUp,omitzero"`
@@ -46,7 +46,7 @@ type ReadBack struct {
 // Name implements backup.Job.
 func (ReadBack) Name() string { return "read-back" }
 
-// Run implements backup.Job. It reports b.Series with new Files and, if b.Ended, with the result of the survey.
+// Run implements backup.Job. It reports b.Series with new Files and, if b.Ended, with the result of the check.
 func (b ReadBack) Run(ctx context.Context, report func(model.Series)) (err error) {
 	RaiseMemoryLimit()
 	d := donors{dataDir: b.DataDir, peers: b.Peers}
@@ -64,7 +64,7 @@ func (b ReadBack) Run(ctx context.Context, report func(model.Series)) (err error
 	found := &b.Series
 	found.Files, err = b.check(ctx, d)
 	if err == nil && b.Ended && len(found.Backups) > 0 {
-		found, err = d.Repository.surveyEnded(*found)
+		found, err = d.Repository.checkEnded(*found)
 	}
 	if err == nil {
 		report(*found)
@@ -72,13 +72,13 @@ func (b ReadBack) Run(ctx context.Context, report func(model.Series)) (err error
 	return err
 }
 
-// surveyEnded is survey for a series that has no primary.
-func (r *Repository) surveyEnded(known model.Series) (*model.Series, error) {
+// checkEnded is check for a series that has no primary.
+func (r *Repository) checkEnded(known model.Series) (*model.Series, error) {
 	archived, err := r.WAL()
 	if err != nil {
 		return nil, err
 	}
-	return r.survey(Survey{
+	return r.check(Check{
 		Series: known, History: archived.History, SegmentSize: archived.SegmentSize, Through: known.Archived.LSN,
 		Light: true,
 	}, nil)

@@ -57,13 +57,13 @@ func (s *store) readBack(job ReadBack) (found model.FileChecks) {
 	return found
 }
 
-// wantUnusable compares the result of a survey, which on S3 reads no sample.
+// wantUnusable compares the result of a check, which on S3 reads no sample.
 func (s *store) wantUnusable(want ...string) {
 	s.Helper()
 	r := s.open()
-	request := Survey{Series: model.Series{Backups: summaries(must(r.Records()))}, History: history, Light: true}
+	request := Check{Series: model.Series{Backups: summaries(must(r.Records()))}, History: history, Light: true}
 	var got, reasons []string
-	for _, b := range must(r.survey(request, nil)).Backups {
+	for _, b := range must(r.check(request, nil)).Backups {
 		if b.Unusable != "" {
 			got = append(got, b.ID)
 			reasons = append(reasons, b.Unusable)

@@ -142,7 +142,7 @@ func (r Retention) longTerm(backups []model.BaseBackup) func(id string) bool {
 	return func(id string) bool { return kept[id].Rule != "" }
 }
 
-// expire applies a retention policy. unusable has the IDs of the backups that a survey has found to be so.
+// expire applies a retention policy. unusable has the IDs of the backups that a check has found to be so.
 func (r *Repository) expire(policy model.Backup, now time.Time, unusable ...string) error {
 	all, err := r.catalog()
 	if err != nil {
@@ -150,7 +150,7 @@ func (r *Repository) expire(policy model.Backup, now time.Time, unusable ...stri
 	}
 	for i, b := range all {
 		if slices.Contains(unusable, b.ID) {
-			all[i].Unusable = "surveyed"
+			all[i].Unusable = "it has failed a check"
 		}
 	}
 

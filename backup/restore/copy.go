@@ -31,7 +31,7 @@ const stepConnect = "connecting to the source"
 type LiveClone struct {
 	Postgres
 	Layout
-	Handover
+	PostRestore
 	Conninfo string `json:"conninfo"`          // of a role with REPLICATION
 	Primary  string `json:"primary,omitempty"` // like Conninfo; the copy gets all that this has committed
 	DataDir  string `json:"dataDir,omitempty"` // of the source, whose blocks are shared if the file system can
@@ -75,7 +75,7 @@ func (c LiveClone) Into(ctx context.Context, dir string, report func(RestoreUpda
 		return err
 	}
 
-	result.Reached, err = j.replay(ctx, route{}, c.Handover)
+	result.Reached, err = j.replay(ctx, route{}, c.PostRestore)
 	return err
 }
 

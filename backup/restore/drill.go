@@ -63,7 +63,7 @@ func (d Drill) Run(ctx context.Context, report func(repository.CatalogUpdate)) e
 	}
 	if err == nil {
 		proof := j.chosen.NextVerdict("")
-		_ = j.Repository.StoreVerdicts(map[string]model.Verdict{result.Backup: proof}) // a survey catches up
+		_ = j.Repository.StoreVerdicts(map[string]model.Verdict{result.Backup: proof}) // a check catches up
 		report(repository.CatalogUpdate{Proven: proof.At, Timing: j.timing})
 	}
 	return j.Repository.ReportCatalog(report, result, j.withFindings(err))

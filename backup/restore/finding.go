@@ -57,7 +57,7 @@ func Findings(text string) (all []Finding) {
 func unbracket(text string) string { return strings.NewReplacer("[", "(", "]", ")").Replace(text) }
 
 // Apply returns b with the finding, or false if that is about another backup or is no news. A bad file makes the backup
-// unusable until a survey can read it.
+// unusable until a check can read it.
 func (f Finding) Apply(b model.BaseBackup) (model.BaseBackup, bool) {
 	switch {
 	case b.ID != f.Backup, !f.At.After(b.Checked.At), f.File != "" && !f.At.After(b.RestoreFailed):

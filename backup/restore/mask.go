@@ -23,7 +23,7 @@ const thinAnalyzeLimit = 8 << 20
 
 // mask runs the user's script, and then replaces what PostgreSQL has derived from the real rows. It does that in every
 // database, since a script can connect to any. It returns notes for the result.
-func (j *restorer) mask(ctx context.Context, s *server, h Handover) (notes []string, err error) {
+func (j *restorer) mask(ctx context.Context, s *server, h PostRestore) (notes []string, err error) {
 	if err := j.runMask(ctx, s, h); err != nil {
 		return nil, err
 	}
@@ -60,7 +60,7 @@ func (j *restorer) mask(ctx context.Context, s *server, h Handover) (notes []str
 }
 
 // runMask runs the user's script while only this job can reach the server. One that has failed is not tried again.
-func (j *restorer) runMask(ctx context.Context, s *server, h Handover) error {
+func (j *restorer) runMask(ctx context.Context, s *server, h PostRestore) error {
 	const scriptFailed = 3 // psql's exit status
 	j.report(datacopy.Progress{Step: "running the mask"})
 	// Results and the details of errors have rows that are not masked yet. psql would roll back an open transaction, and

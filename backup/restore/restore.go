@@ -71,8 +71,8 @@ type Layout struct {
 	Seed        string            `json:"seed,omitempty"`        // older data that spares transfers; see datacopy.Target
 }
 
-// Handover says how recovered data is changed for the cluster that gets it.
-type Handover struct {
+// PostRestore says how recovered data is changed for the cluster that gets it.
+type PostRestore struct {
 	Port         int    `json:"port,omitempty"`         // 0 if the data will not run
 	CronDatabase string `json:"cronDatabase,omitempty"` // cron.database_name
 	MaskFile     string `json:"maskFile,omitempty"`     // a psql script that runs after recovery
@@ -87,7 +87,7 @@ type Restore struct {
 	Goal
 	Postgres
 	Layout
-	Handover
+	PostRestore
 	Standby bool `json:"standby,omitempty"` // replay nothing, and leave the data directory of a standby
 }
 
@@ -184,7 +184,7 @@ func (r Restore) restore(ctx context.Context, unpromoted bool, report func(Resto
 		if r.Standby {
 			result, err = j.restoreStandby(ctx)
 		} else {
-			result, err = j.restoreToTarget(ctx, r.Handover)
+			result, err = j.restoreToTarget(ctx, r.PostRestore)
 		}
 		return err
 	})
@@ -210,7 +210,7 @@ func (j *restorer) restoreStandby(ctx context.Context) (result RestoreUpdate, er
 	return result, control.WriteDurable(filepath.Join(j.dir, "standby.signal"), nil)
 }
 
-func (j *restorer) restoreToTarget(ctx context.Context, h Handover) (result RestoreUpdate, err error) {
+func (j *restorer) restoreToTarget(ctx context.Context, h PostRestore) (result RestoreUpdate, err error) {
 	ctx, end := j.watch(ctx)
 	defer func() { err = end(err) }()
 
@@ -268,7 +268,7 @@ func (j *restorer) recover(ctx context.Context, pgdata string, r route) (s *serv
 }
 
 // replay recovers the base backup in j.dir along a route, hands it over, and describes the point that it has reached.
-func (j *restorer) replay(ctx context.Context, r route, h Handover) (reached string, err error) {
+func (j *restorer) replay(ctx context.Context, r route, h PostRestore) (reached string, err error) {
 	server, notes, err := j.recover(ctx, j.dir, r)
 	if err != nil {
 		return "", err

@@ -114,7 +114,7 @@ func (j *restorer) resolve(ctx context.Context, r route) (archive.Stop, error) {
 
 		f, err := store.Get(name)
 		if errors.Is(err, fs.ErrNotExist) && j.fillsGaps && j.Other != nil {
-			if err := j.Repository.CatchUp(j.Other, []string{name}); err != nil { // the next survey would
+			if err := j.Repository.CatchUp(j.Other, []string{name}); err != nil { // the next check would
 				return nil, err
 			}
 			f, err = store.Get(name)

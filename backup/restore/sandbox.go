@@ -41,7 +41,7 @@ func (j *restorer) sandboxSettings(ctx context.Context, pgdata string) (settings
 }
 
 // detach keeps the promoted data from acting as its source.
-func (s *server) detach(ctx context.Context, h Handover) (err error) {
+func (s *server) detach(ctx context.Context, h PostRestore) (err error) {
 	conn, err := s.sharedSession(ctx)
 	if err != nil {
 		return err

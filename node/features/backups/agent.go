@@ -171,11 +171,11 @@ func (a *Agent) restoreRequest(
 ) (restore.Restore, control.Restore, error) {
 	goal, job, err := a.prepareRestore(ctx, c, pg)
 	return restore.Restore{
-		Goal:     goal,
-		Postgres: replayServer(&c, pg),
-		Layout:   restore.Layout{Incarnation: pg.Incarnation, Seed: pg.Seed()},
-		Handover: handoverTo(&c, pg),
-		Standby:  c.Spec.Standby.Enabled(),
+		Goal:        goal,
+		Postgres:    replayServer(&c, pg),
+		Layout:      restore.Layout{Incarnation: pg.Incarnation, Seed: pg.Seed()},
+		PostRestore: postRestoreFor(&c, pg),
+		Standby:     c.Spec.Standby.Enabled(),
 	}, job, err
 }
 
@@ -233,9 +233,9 @@ func replayServer(c *model.Cluster, pg *control.Instance) restore.Postgres {
 	return restore.Postgres{Bin: pg.Version.Bin, Parameters: config.DataParameters(c.Spec.Parameters)}
 }
 
-// handoverTo returns what makes recovered data that of c.
-func handoverTo(c *model.Cluster, pg *control.Instance) restore.Handover {
-	h := restore.Handover{Port: c.Status.Port, CronDatabase: config.Value(c.Spec.Parameters, "cron.database_name")}
+// postRestoreFor returns what makes recovered data that of c.
+func postRestoreFor(c *model.Cluster, pg *control.Instance) restore.PostRestore {
+	h := restore.PostRestore{Port: c.Status.Port, CronDatabase: config.Value(c.Spec.Parameters, "cron.database_name")}
 	if c.Status.Data.Origin.Clone.Mask == "" {
 		return h
 	}

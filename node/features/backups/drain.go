@@ -419,7 +419,7 @@ func (p *drainPass) surveyUpTo(
 	survey := func(from model.LSN) (model.Series, error) {
 		ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 		defer cancel()
-		request := repository.Survey{
+		request := repository.Check{
 			Location: repository.Location{
 				AccessFile: pg.RepositoryFile(r.Name),
 				Path:       p.cluster.RepositoryPath(l.SystemID),

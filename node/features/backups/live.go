@@ -63,11 +63,11 @@ func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Instan
 	copied, _ := state.Host(instanceToCopy(&l, slices.Collect(state.Instances(source.Name))).Host)
 	job := control.Restore{Access: []byte(control.PassfileLine("*", passwords[config.ReplicationRole]))}
 	request := restore.LiveClone{
-		Postgres: replayServer(&c, pg),
-		Layout:   restore.Layout{Incarnation: pg.Incarnation},
-		Handover: handoverTo(&c, pg),
-		Conninfo: conninfo(copied.Address),
-		Primary:  conninfo(host.Address),
+		Postgres:    replayServer(&c, pg),
+		Layout:      restore.Layout{Incarnation: pg.Incarnation},
+		PostRestore: postRestoreFor(&c, pg),
+		Conninfo:    conninfo(copied.Address),
+		Primary:     conninfo(host.Address),
 	}
 	if c.Status.Data.Origin.Clone.Thin {
 		request.Thin = &restore.Thin{}

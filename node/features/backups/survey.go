@@ -32,7 +32,7 @@ const (
 	confirmAfterHandover = 20 * time.Second
 )
 
-// surveyState schedules the surveys of a repository. A full one checks all backups and WAL; see repository.Survey.
+// surveyState schedules the surveys of a repository. A full one checks all backups and WAL; see repository.Check.
 type surveyState struct {
 	verified model.LSN // the last survey has covered the WAL before it
 	inputs   uint64    // a version of what calls for a full survey when it changes
@@ -41,7 +41,7 @@ type surveyState struct {
 	took     time.Duration // by the last full survey
 	round    int
 	named    []string      // see namedAsDamaged
-	sampleAt time.Duration // when the next full survey must read a sample; see repository.Survey.Light
+	sampleAt time.Duration // when the next full survey must read a sample; see repository.Check.Light
 	troubles int           // full surveys in a row that have failed, or found the newest backup cut off
 
 	blocked   bool // the end of the window waits for a full survey
@@ -77,7 +77,7 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 	}
 	usable := slices.ContainsFunc(series.Backups, func(b model.BaseBackup) bool { return b.Unusable == "" })
 	if !full && !w.blocked && usable && (due || through > w.verified && w.awaits(through)) {
-		found, err := w.survey(ctx, repository.Survey{
+		found, err := w.survey(ctx, repository.Check{
 			Series: model.Series{Backups: series.Backups}, From: max(w.verified, 1), Through: through,
 		})
 		_, lost := newDamage(series, found)
@@ -141,7 +141,7 @@ func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through mo
 	known.Archived = w.archived
 
 	// A new primary archives some WAL again, which must not hide a gap before the end of the window.
-	request := repository.Survey{Series: known, Through: max(through, w.archived.LSN), Round: w.round}
+	request := repository.Check{Series: known, Through: max(through, w.archived.LSN), Round: w.round}
 	request.Light = began < w.sampleAt
 	request.Suspects = w.named
 	found, err := w.survey(ctx, request)
@@ -206,7 +206,7 @@ func allNamed(gaps []model.ArchiveGap, files []string) bool {
 }
 
 // survey runs a survey as the cluster's user.
-func (w *watcher) survey(ctx context.Context, s repository.Survey) (model.Series, error) {
+func (w *watcher) survey(ctx context.Context, s repository.Check) (model.Series, error) {
 	var access repository.Access
 	text, err := w.pg.Files().ReadFile(w.pg.RepositoryFile(w.repository.Name))
 	if wanted := w.repository.Spec.Repository; err != nil || json.Unmarshal(text, &access) != nil ||

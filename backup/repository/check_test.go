@@ -15,9 +15,9 @@ import (
 	"github.com/pgctl/pgctl/postgres/archive"
 )
 
-// surveyed is a repository with segments 1 to surveyedEnd-1 of history, and all of catalog. Only the headers of the
+// checkedSeries is a repository with segments 1 to checkedEnd-1 of history, and all of catalog. Only the headers of the
 // segments are valid, so gaps get no time.
-type surveyed struct {
+type checkedSeries struct {
 	*testing.T
 	access Access
 	dir    string
@@ -26,17 +26,17 @@ type surveyed struct {
 	other  *Repository
 }
 
-const surveyedEnd = 60
+const checkedEnd = 60
 
-var surveyedWAL = archive.WAL{History: history, SegmentSize: segment}
+var checkedWAL = archive.WAL{History: history, SegmentSize: segment}
 
-func newSurveyed(t *testing.T) *surveyed {
-	s := &surveyed{T: t, access: Access{URL: t.TempDir(), Identities: must(age.GenerateX25519Identity()).String()}}
+func newCheckedSeries(t *testing.T) *checkedSeries {
+	s := &checkedSeries{T: t, access: Access{URL: t.TempDir(), Identities: must(age.GenerateX25519Identity()).String()}}
 	s.dir = filepath.Join(s.access.URL, "shop/1")
 	s.series.Backups = catalog
 	r := s.open()
 	check(t, r.write("00000003/00000003.history", []byte("1\t0/500064\tfailover\n")))
-	for n := range model.LSN(surveyedEnd - 1) {
+	for n := range model.LSN(checkedEnd - 1) {
 		s.putSegment(n+1, n+1)
 	}
 	for _, b := range catalog {
@@ -54,28 +54,28 @@ func newSurveyed(t *testing.T) *surveyed {
 	return s
 }
 
-func (s *surveyed) open() *Repository { return must(Open(s.access, "shop/1")) }
+func (s *checkedSeries) open() *Repository { return must(Open(s.access, "shop/1")) }
 
 // putSegment stores the content of one segment under the name of another.
-func (s *surveyed) putSegment(name, content model.LSN) {
+func (s *checkedSeries) putSegment(name, content model.LSN) {
 	data := make([]byte, segment)
 	binary.NativeEndian.PutUint64(data[8:], uint64(content*segment))
 	binary.NativeEndian.PutUint32(data[32:], segment)
-	check(s.T, s.open().Delete(surveyedWAL.Key(name*segment)))
-	check(s.T, s.open().write(surveyedWAL.Key(name*segment), data))
+	check(s.T, s.open().Delete(checkedWAL.Key(name*segment)))
+	check(s.T, s.open().write(checkedWAL.Key(name*segment), data))
 }
 
-func (s *surveyed) remove(name string) { check(s.T, os.RemoveAll(filepath.Join(s.dir, name))) }
+func (s *checkedSeries) remove(name string) { check(s.T, os.RemoveAll(filepath.Join(s.dir, name))) }
 
-func (s *surveyed) damage(name string) { check(s.T, os.Truncate(filepath.Join(s.dir, name), 10)) }
+func (s *checkedSeries) damage(name string) { check(s.T, os.Truncate(filepath.Join(s.dir, name), 10)) }
 
-// expect runs full surveys, and compares the unusable backups and the gaps, in segments.
-func (s *surveyed) expect(rounds int, want, reason string) {
+// expect runs full checks, and compares the unusable backups and the gaps, in segments.
+func (s *checkedSeries) expect(rounds int, want, reason string) {
 	s.Helper()
 	for range rounds {
 		s.round++
-		s.series = *must(s.open().survey(Survey{
-			Series: s.series, History: history, Through: surveyedEnd*segment + 8, Round: s.round,
+		s.series = *must(s.open().check(Check{
+			Series: s.series, History: history, Through: checkedEnd*segment + 8, Round: s.round,
 		}, s.other))
 	}
 	var got, reasons []string
@@ -94,34 +94,34 @@ func (s *surveyed) expect(rounds int, want, reason string) {
 	}
 }
 
-func TestSurveyFindsGaps(t *testing.T) {
-	s := newSurveyed(t)
+func TestCheckFindsGaps(t *testing.T) {
+	s := newCheckedSeries(t)
 	s.expect(1, "backup3", "a failover has discarded")
 
 	s.series.Archived = model.RecoveryPoint{Time: day(9), Timeline: 3, LSN: 20*segment - 8}
-	s.remove(surveyedWAL.Key(20 * segment))
-	s.remove(surveyedWAL.Key(21 * segment))
-	s.remove(surveyedWAL.Key((surveyedEnd - 1) * segment))
+	s.remove(checkedWAL.Key(20 * segment))
+	s.remove(checkedWAL.Key(21 * segment))
+	s.remove(checkedWAL.Key((checkedEnd - 1) * segment))
 	if s.expect(1, "backup3 20-22 59-60", "000000030000000000000014 is missing"); len(s.series.Gaps) > 0 &&
 		s.series.Gaps[0].After != s.series.Archived {
 		t.Errorf("the gap begins after %+v", s.series.Gaps[0].After)
 	}
-	for from, want := range map[model.LSN]int{10: 2, 22: 1, surveyedEnd: 0} {
-		request := Survey{History: history, SegmentSize: segment, From: from * segment, Through: surveyedEnd * segment}
-		if got := must(s.open().survey(request, nil)).Gaps; len(got) != want {
+	for from, want := range map[model.LSN]int{10: 2, 22: 1, checkedEnd: 0} {
+		request := Check{History: history, SegmentSize: segment, From: from * segment, Through: checkedEnd * segment}
+		if got := must(s.open().check(request, nil)).Gaps; len(got) != want {
 			t.Errorf("gaps from segment %d on: %+v", from, got)
 		}
 	}
 	s.putSegment(20, 20)
 	s.putSegment(21, 22)
-	s.putSegment(surveyedEnd-1, surveyedEnd-1)
+	s.putSegment(checkedEnd-1, checkedEnd-1)
 	s.expect(4, "backup3 21-22", "does not hold the WAL")
 	s.putSegment(21, 21)
 	s.expect(1, "backup3", "")
 
 	// Samples find a run of damage, and it is remembered when they have moved on.
 	for n := range model.LSN(20) {
-		s.damage(surveyedWAL.Key((10 + n) * segment))
+		s.damage(checkedWAL.Key((10 + n) * segment))
 	}
 	s.expect(4, "backup3 10-30", "is damaged")
 	for range 4 {
@@ -136,8 +136,8 @@ func TestSurveyFindsGaps(t *testing.T) {
 	s.expect(1, "backup1 backup2 backup3 10-30", "catalog/1.json is missing")
 }
 
-func TestSurveyFindsUnusableBackups(t *testing.T) {
-	s := newSurveyed(t)
+func TestCheckFindsUnusableBackups(t *testing.T) {
+	s := newCheckedSeries(t)
 	s.remove("packs-1/000001")
 	s.expect(1, "backup1 backup3", "packs-1/000001 is missing")
 	s.damage("packs-2/000000") // which two backups share
@@ -162,17 +162,17 @@ func TestSurveyFindsUnusableBackups(t *testing.T) {
 	s.expect(1, "backup1 backup2 backup3 backup4", "catalog/2.json is missing")
 
 	check(t, os.RemoveAll(s.access.URL))
-	if _, err := s.open().survey(Survey{Series: s.series, History: history, SegmentSize: segment}, nil); err == nil {
+	if _, err := s.open().check(Check{Series: s.series, History: history, SegmentSize: segment}, nil); err == nil {
 		t.Error("a repository that is not mounted was taken for an empty one")
 	}
 }
 
-func TestShortSurveyFindsEmptiedRepository(t *testing.T) {
-	s := newSurveyed(t)
+func TestShortCheckFindsEmptiedRepository(t *testing.T) {
+	s := newCheckedSeries(t)
 	broken := func() string {
-		const end = surveyedEnd * segment // an idle cluster has no new WAL to look for
-		request := Survey{Series: s.series, History: history, SegmentSize: segment, From: end, Through: end}
-		return must(s.open().survey(request, nil)).Backups[3].Unusable
+		const end = checkedEnd * segment // an idle cluster has no new WAL to look for
+		request := Check{Series: s.series, History: history, SegmentSize: segment, From: end, Through: end}
+		return must(s.open().check(request, nil)).Backups[3].Unusable
 	}
 	if reason := broken(); reason != "" {
 		t.Fatal(reason)
@@ -185,7 +185,7 @@ func TestShortSurveyFindsEmptiedRepository(t *testing.T) {
 
 // A record that cannot be read neither hides the other backups nor lets an expiry delete what it may need.
 func TestUnreadableRecord(t *testing.T) {
-	s := newSurveyed(t)
+	s := newCheckedSeries(t)
 	r := s.open()
 	s.damage(recordName("2"))
 	if got := must(r.Records()); len(got) != 3 {
@@ -205,26 +205,26 @@ func TestUnreadableRecord(t *testing.T) {
 	}
 }
 
-func TestSurveyCopiesWALFromTheOtherRepository(t *testing.T) {
-	s, other := newSurveyed(t), newSurveyed(t) // with another key
+func TestCheckCopiesWALFromTheOtherRepository(t *testing.T) {
+	s, other := newCheckedSeries(t), newCheckedSeries(t) // with another key
 	s.other = other.open()
 	s.remove("00000003")
 	s.expect(1, "backup3", "")
-	s.remove(surveyedWAL.Key(50 * segment))
-	s.remove(surveyedWAL.Key(51 * segment))
-	other.remove(surveyedWAL.Key(51 * segment))
+	s.remove(checkedWAL.Key(50 * segment))
+	s.remove(checkedWAL.Key(51 * segment))
+	other.remove(checkedWAL.Key(51 * segment))
 	s.expect(1, "backup3 51-52", "is missing")
 }
 
-func TestSurveyReadsTheSegmentThatADrillHasNamed(t *testing.T) {
-	s := newSurveyed(t)
-	name := surveyedWAL.Key(30 * segment) // which is in no sample of the first round
+func TestCheckReadsTheSegmentThatADrillHasNamed(t *testing.T) {
+	s := newCheckedSeries(t)
+	name := checkedWAL.Key(30 * segment) // which is in no sample of the first round
 	s.damage(name)
 	_, failure := s.open().Get(name)
 
 	for want, suspects := range [][]string{nil, DamagedFiles(failure.Error())} {
-		request := Survey{Series: s.series, History: history, Through: surveyedEnd * segment, Suspects: suspects}
-		if got := must(s.open().survey(request, nil)).Gaps; len(got) != want {
+		request := Check{Series: s.series, History: history, Through: checkedEnd * segment, Suspects: suspects}
+		if got := must(s.open().check(request, nil)).Gaps; len(got) != want {
 			t.Errorf("with the suspects %q, the gaps are %+v", suspects, got)
 		}
 	}

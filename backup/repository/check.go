@@ -17,19 +17,19 @@ import (
 	"github.com/pgctl/pgctl/postgres/wal"
 )
 
-// sampleBytes is how much a survey reads of each of the newest WAL, older WAL and backups in a directory. From S3, it
+// sampleBytes is how much a check reads of each of the newest WAL, older WAL and backups in a directory. From S3, it
 // reads one file of each.
 const sampleBytes = 16 << 20
 
-// Survey asks whether a repository has the backups of a series, and all WAL that the primary no longer means to
+// Check asks whether a repository has the backups of a series, and all WAL that the primary no longer means to
 // archive. It lists every file, and reads the records of the backups, the oldest and the newest WAL, whatever was
 // unreadable before, and a sample of the rest. It writes only verdicts, and WAL that the other repository has.
-type Survey struct {
+type Check struct {
 	Location
 	Series      model.Series          `json:"series"`      // as last known
 	History     model.TimelineHistory `json:"history"`     // the primary's, in the form of archive.LatestHistory
-	SegmentSize int64                 `json:"segmentSize"` // a full survey takes that of the backups
-	// From, if not 0, limits the survey to the WAL from there on, and to the presence of the usable backups' records.
+	SegmentSize int64                 `json:"segmentSize"` // a full check takes that of the backups
+	// From, if not 0, limits the check to the WAL from there on, and to the presence of the usable backups' records.
 	// The result then tells only whether there is such damage.
 	From    model.LSN `json:"from,omitempty"`
 	Through model.LSN `json:"through"` // the segments that end by then are expected
@@ -41,18 +41,18 @@ type Survey struct {
 }
 
 // Name implements backup.Job.
-func (Survey) Name() string { return "survey" }
+func (Check) Name() string { return "check" }
 
 // Run implements backup.Job.
-func (s Survey) Run(_ context.Context, report func(*model.Series)) error {
+func (s Check) Run(_ context.Context, report func(*model.Series)) error {
 	both, err := s.OpenReachable()
 	if err != nil {
 		return err
 	}
 
-	found, err := both.Repository.survey(s, both.Other)
+	found, err := both.Repository.check(s, both.Other)
 	if err == nil && s.From == 0 {
-		_ = both.Repository.StoreVerdicts(Checked(found.Backups)) // the next survey tries again
+		_ = both.Repository.StoreVerdicts(Checked(found.Backups)) // the next check tries again
 	}
 	report(found)
 	return err
@@ -72,21 +72,21 @@ func DamagedFiles(message string) (names []string) {
 	return names
 }
 
-type surveyor struct {
-	Survey
+type seriesCheck struct {
+	Check
 	repository *Repository
 	other      *Repository // may be nil
 	wal        archive.WAL
 	listings   map[string][]string
-	census     packCensus        // empty in a short survey
+	census     packCensus        // empty in a short check
 	verified   map[string]string // the flaws of the files that it has read
 	err        error             // the first that says nothing about a file, such as a timeout
 }
 
-// survey returns request.Series with the Gaps and the unusable Backups that the repository has now.
-func (r *Repository) survey(request Survey, other *Repository) (*model.Series, error) {
-	s := &surveyor{
-		Survey:     request,
+// check returns request.Series with the Gaps and the unusable Backups that the repository has now.
+func (r *Repository) check(request Check, other *Repository) (*model.Series, error) {
+	s := &seriesCheck{
+		Check:      request,
 		repository: r,
 		other:      other,
 		listings:   map[string][]string{},
@@ -157,7 +157,7 @@ func withoutCutBackups(s model.Series, archived archive.WAL) model.Series {
 }
 
 // flaw returns what the error of reading a file says about the file, or "".
-func (s *surveyor) flaw(name string, err error) string {
+func (s *seriesCheck) flaw(name string, err error) string {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return name + isMissing
@@ -173,7 +173,7 @@ func (s *surveyor) flaw(name string, err error) string {
 }
 
 // look returns what is wrong with a file, or "". It calls read, or consults the listing if that is nil.
-func (s *surveyor) look(name string, read func() error) string {
+func (s *seriesCheck) look(name string, read func() error) string {
 	if s.err != nil {
 		return ""
 	}
@@ -200,7 +200,7 @@ func (s *surveyor) look(name string, read func() error) string {
 }
 
 // read returns what is wrong with the content of a file, or "".
-func (s *surveyor) read(name string) string {
+func (s *seriesCheck) read(name string) string {
 	if _, done := s.verified[name]; !done {
 		s.verified[name] = s.look(name, func() error { return s.repository.verify(name) })
 	}
@@ -208,7 +208,7 @@ func (s *surveyor) read(name string) string {
 }
 
 // sampleSize returns how many files of a size make up a sample.
-func (s *surveyor) sampleSize(fileSize int64) int {
+func (s *seriesCheck) sampleSize(fileSize int64) int {
 	if _, isDir := s.repository.objects.(archive.Dir); isDir {
 		return int(max(1, sampleBytes/fileSize))
 	}
@@ -219,13 +219,13 @@ func (s *surveyor) sampleSize(fileSize int64) int {
 }
 
 // inSample reports whether the sample of this round has file i of n.
-func (s *surveyor) inSample(i, n int, fileSize int64) bool {
+func (s *seriesCheck) inSample(i, n int, fileSize int64) bool {
 	size := s.sampleSize(fileSize)
 	return (i+n-s.Round*size%n)%n < size
 }
 
 // findRecords returns the backups of the series, of which those without a record are unusable. It takes one listing.
-func (s *surveyor) findRecords() []model.BaseBackup {
+func (s *seriesCheck) findRecords() []model.BaseBackup {
 	backups := slices.Clone(s.Series.Backups)
 	for i, b := range backups {
 		if b.Unusable == "" {
@@ -236,7 +236,7 @@ func (s *surveyor) findRecords() []model.BaseBackup {
 }
 
 // checkBackups returns the backups of the series with Unusable and BadFile brought up to date.
-func (s *surveyor) checkBackups() []model.BaseBackup {
+func (s *seriesCheck) checkBackups() []model.BaseBackup {
 	backups := slices.Clone(s.Series.Backups)
 	h, err := archive.LatestHistory(s.repository)
 	var noHistory string
@@ -307,7 +307,7 @@ func (s *surveyor) checkBackups() []model.BaseBackup {
 }
 
 // checkBackup updates b, and returns its record if that is readable.
-func (s *surveyor) checkBackup(b *model.BaseBackup) (stored Record) {
+func (s *seriesCheck) checkBackup(b *model.BaseBackup) (stored Record) {
 	known := b.BadFile
 	b.Unusable = ""
 	b.BadFile = ""
@@ -345,7 +345,7 @@ func (s *surveyor) checkBackup(b *model.BaseBackup) (stored Record) {
 }
 
 // checkPacks returns a pack in which b lacks a block or may lack one, and why, or "". known is b as the store has it.
-func (s *surveyor) checkPacks(b Record, known model.BaseBackup) (name, reason string) {
+func (s *seriesCheck) checkPacks(b Record, known model.BaseBackup) (name, reason string) {
 	for _, name := range s.census.badFiles() {
 		id, isPack := parsePack(name)
 		if !isPack || !b.Packs.has(id) {
@@ -366,7 +366,7 @@ func (s *surveyor) checkPacks(b Record, known model.BaseBackup) (name, reason st
 	return s.census.misfit(b)
 }
 
-func (s *surveyor) findGaps(from model.LSN) []model.ArchiveGap {
+func (s *seriesCheck) findGaps(from model.LSN) []model.ArchiveGap {
 	size := model.LSN(s.SegmentSize)
 	from -= from % size
 	n := int((max(s.Through, from) - from) / size)
@@ -396,7 +396,7 @@ func (s *surveyor) findGaps(from model.LSN) []model.ArchiveGap {
 }
 
 // dateGaps sets After to the latest point that is known to precede each gap.
-func (s *surveyor) dateGaps(from model.LSN, gaps []model.ArchiveGap) {
+func (s *seriesCheck) dateGaps(from model.LSN, gaps []model.ArchiveGap) {
 	for i := range gaps {
 		gap := &gaps[i]
 		for _, known := range s.Series.Gaps {
