@@ -60,7 +60,7 @@ func Command[Update any](job Job[Update]) []string { return process.JobCommand(j
 
 // Run carries out a job in a child process, as the OS user of an instance. It reports and fails like control.RunChild.
 func Run[Update any](
-	ctx context.Context, pg *control.Instance, dir control.WorkDir, job Job[Update], onUpdate func(Update),
+	ctx context.Context, pg *control.Handle, dir control.WorkDir, job Job[Update], onUpdate func(Update),
 ) (Update, error) {
 	return control.RunChild(ctx, pg, dir, Command(job), job, onUpdate)
 }

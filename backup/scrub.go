@@ -13,13 +13,13 @@ import (
 type Scrub struct {
 	Bin         string          `json:"bin"` // directory of PostgreSQL's programs
 	DataDir     string          `json:"dataDir"`
-	Superuser   string          `json:"superuser"` // see control.Instance.ServeDumpSessions
+	Superuser   string          `json:"superuser"` // see control.Handle.ServeDumpSessions
 	Peers       []datacopy.Peer `json:"peers,omitempty"`
 	MaxReadRate string          `json:"maxReadRate,omitempty"` // a size per second, as in model.Backup
 }
 
 // PeerOf returns another instance of the cluster of pg, as the jobs of pg connect to it.
-func PeerOf(pg *control.Instance, name, address string, port int) datacopy.Peer {
+func PeerOf(pg *control.Handle, name, address string, port int) datacopy.Peer {
 	upstream := pg.Upstream(address, port, "pgctl-scrub")
 	upstream.Bulk = true
 	return datacopy.Peer{Name: name, Conninfo: config.GoConninfo(upstream)}

@@ -176,7 +176,7 @@ func BenchmarkIdle(b *testing.B) {
 	measure := func(targets []Target) (cpu time.Duration, written int64) {
 		options := servers["idle-0"].options(b.TempDir())
 		options.Targets = func() []Target { return targets }
-		options.Locate = func(name string) (*control.Instance, error) { return servers[name].pg, nil }
+		options.Locate = func(name string) (*control.Handle, error) { return servers[name].pg, nil }
 		_, stop := runSampler(b, options)
 		defer stop()
 		pids := []int{os.Getpid()}

@@ -26,7 +26,7 @@ var testTarget = Target{Name: "shop-1", Cluster: "shop", Team: "acme", Incarnati
 type testServer struct {
 	*pgtest.Server
 	tb testing.TB
-	pg *control.Instance
+	pg *control.Handle
 }
 
 func must(tb testing.TB, err error) {
@@ -49,7 +49,7 @@ func (s *testServer) options(historyDir string) Options {
 		Host: "db1", HistoryDir: historyDir, LoadDir: filepath.Join(historyDir, "..", "load"),
 		HistoryAge: 24 * time.Hour, HistorySize: 1 << 30,
 		Targets:    func() []Target { return []Target{testTarget} },
-		Locate:     func(string) (*control.Instance, error) { return s.pg, nil },
+		Locate:     func(string) (*control.Handle, error) { return s.pg, nil },
 		MemberName: func(_, name string) string { return name },
 		Log:        slog.New(slog.DiscardHandler),
 	}
@@ -164,4 +164,4 @@ func waitsFor(event string) func(pgview.Process) bool {
 	}
 }
 
-func locateNothing(string) (*control.Instance, error) { return nil, os.ErrNotExist }
+func locateNothing(string) (*control.Handle, error) { return nil, os.ErrNotExist }

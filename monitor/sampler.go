@@ -56,7 +56,7 @@ type Options struct {
 	Targets func() []Target
 	// Locate returns a handle for the current incarnation of a local instance. It must be safe for concurrent use, like
 	// MemberName.
-	Locate func(instance string) (*control.Instance, error)
+	Locate func(instance string) (*control.Handle, error)
 	// MemberName returns the name of the instance that replicates under an application_name, or else that name.
 	MemberName func(cluster, applicationName string) string
 
@@ -239,7 +239,7 @@ func (l *loop) updateTargets() {
 				continue
 			}
 			l.instances[target.Name] = &instance{Target: target, stream: streamName(target), proc: l.proc, session: &session{
-				locate:     func() (*control.Instance, error) { return l.options.Locate(target.Name) },
+				locate:     func() (*control.Handle, error) { return l.options.Locate(target.Name) },
 				memberName: func(name string) string { return l.options.MemberName(target.Cluster, name) },
 			}}
 		}

@@ -19,11 +19,11 @@ const queryTimeout = 5 * time.Second
 
 // A session does the work for one instance that may block: SQL, and access to its data directory.
 type session struct {
-	locate func() (*control.Instance, error)
+	locate func() (*control.Handle, error)
 	// memberName translates the application_name of a standby.
 	memberName func(string) string
 
-	pg         *control.Instance
+	pg         *control.Handle
 	conn       *pgx.Conn
 	previous   *statistics
 	statements statementSampler

@@ -20,7 +20,7 @@ import (
 type Request struct {
 	Database string `json:"database"`
 	Table    string `json:"table,omitempty"` // as in SQL, by default in public; empty for the whole database
-	// Target is the result of control.Instance.ServeDumpSessions on the primary.
+	// Target is the result of control.Handle.ServeDumpSessions on the primary.
 	Target string `json:"target"`
 	// Staging is the name that a database has until it is complete. The caller must drop it after a failure.
 	Staging string `json:"staging"`

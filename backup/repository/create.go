@@ -28,7 +28,7 @@ type Create struct {
 	Conninfo string `json:"conninfo"` // of a role with REPLICATION
 	DataDir  string `json:"dataDir"`
 	Manifest []byte `json:"manifest"`
-	// Superuser is the result of control.Instance.ServeDumpSessions, for comparing the files with the catalog.
+	// Superuser is the result of control.Handle.ServeDumpSessions, for comparing the files with the catalog.
 	Superuser string `json:"superuser"`
 
 	Full  bool   `json:"full,omitempty"`  // use no block of a complete backup

@@ -212,6 +212,6 @@ func (b *Backend) deps() backend.Deps {
 	}
 }
 
-func locateNothing(i model.Instance, _ model.Cluster) (*control.Instance, error) {
+func locateNothing(i model.Instance, _ model.Cluster) (*control.Handle, error) {
 	return nil, model.Errorf(model.CodeUnavailable, "instance %s has no data directory", i.Name)
 }

@@ -192,12 +192,12 @@ func (v *ParameterValidator) accept(major int, parts []string) {
 }
 
 // binaries returns an instance without data, which can run the binaries of a major version.
-func (v *ParameterValidator) binaries(major int) (*control.Instance, error) {
+func (v *ParameterValidator) binaries(major int) (*control.Handle, error) {
 	version, ok := findVersion(v.Versions(), major)
 	if !ok {
 		return nil, model.Errorf(model.CodeNotFound, "PostgreSQL %d is not available on this host", major)
 	}
-	return control.New(control.Options{
+	return control.NewHandle(control.Options{
 		Name:        "check",
 		Cluster:     "check",
 		Incarnation: "checking",

@@ -31,7 +31,7 @@ func (d *daemon) newSampler(deps instance.Deps) *monitor.Sampler {
 			}
 			return targets
 		},
-		Locate: func(name string) (*control.Instance, error) {
+		Locate: func(name string) (*control.Handle, error) {
 			state := d.store.State()
 			i, _ := state.Instance(name)
 			cluster, ok := state.Cluster(i.Cluster)

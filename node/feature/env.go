@@ -46,8 +46,8 @@ type Env struct {
 type Postgres struct {
 	Units      bool
 	Versions   func() []model.PostgresVersion
-	Locate     func(model.Instance, model.Cluster) (*control.Instance, error)
-	NewBuild   func(model.Instance, model.Cluster) (*control.Instance, error)
+	Locate     func(model.Instance, model.Cluster) (*control.Handle, error)
+	NewBuild   func(model.Instance, model.Cluster) (*control.Handle, error)
 	Credential func(model.OSUser) (*syscall.Credential, error)
 	Passwords  func(ctx context.Context, cluster string) (map[string]string, error)
 	TLS        func(model.Incarnation) (cert, key, ca []byte, err error)
@@ -56,7 +56,7 @@ type Postgres struct {
 
 // LocateWithPrograms is like Locate and fails like it. Its result can also run the programs of the cluster's PostgreSQL
 // version, if that is installed.
-func (p Postgres) LocateWithPrograms(i model.Instance, c model.Cluster) (*control.Instance, error) {
+func (p Postgres) LocateWithPrograms(i model.Instance, c model.Cluster) (*control.Handle, error) {
 	pg, err := p.Locate(i, c)
 	if err != nil {
 		return nil, err
@@ -68,7 +68,7 @@ func (p Postgres) LocateWithPrograms(i model.Instance, c model.Cluster) (*contro
 }
 
 // Handle is [Postgres.LocateWithPrograms] for the stored cluster of i, and fails like it.
-func (e Env) Handle(i model.Instance) (*control.Instance, error) {
+func (e Env) Handle(i model.Instance) (*control.Handle, error) {
 	c, _ := e.Store.State().Cluster(i.Cluster)
 	return e.Postgres.LocateWithPrograms(i, c)
 }

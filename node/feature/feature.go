@@ -68,12 +68,12 @@ type ChangedFunc func(cluster string) uint64
 // Hooks are the questions of the core that exactly one feature answers.
 type Hooks struct {
 	// See the fields of these names in [instance.Deps].
-	PrepareRestore func(context.Context, model.Cluster, *control.Instance) (control.Restore, error)
-	PrepareRebuild func(context.Context, model.Cluster, *control.Instance, model.RepairSource) (control.Restore, error)
+	PrepareRestore func(context.Context, model.Cluster, *control.Handle) (control.Restore, error)
+	PrepareRebuild func(context.Context, model.Cluster, *control.Handle, model.RepairSource) (control.Restore, error)
 	OnUnarchived   func()
 	CloneAddresses func(cluster string) []string
 	Migration      func(model.Instance) config.Migration
-	XIDEpoch       func(context.Context, model.Cluster, *control.Instance) (uint32, error)
+	XIDEpoch       func(context.Context, model.Cluster, *control.Handle) (uint32, error)
 	Subscribers    func(cluster string) map[string][]string
 	TokenRole      func() string
 	LDAPOption     func(context.Context, *model.Cluster) (string, error)

@@ -29,15 +29,14 @@ type BackgroundReconciler struct {
 	Name     string        // shown in logs and events
 	Interval time.Duration // minimum time from the end of one run to the start of the next
 	Timeout  time.Duration // deadline of one run; must be positive
-	// New returns the reconciler of one instance. It must not block. The reconciler should run SQL on a connection
-	// of its own (pg.Connect), because the other methods of pg share theirs with the failover protocol.
-	New func(self model.Instance, pg *control.Instance) Reconciler
+	// New returns the reconciler of one instance. It must not block.
+	New func(self model.Instance, pg *control.Handle) Reconciler
 }
 
 // backgroundReconcilers returns the built-in background reconcilers, followed by those of features.
 func backgroundReconcilers(deps Deps, c *components) []BackgroundReconciler {
 	builtIn := func(name string, interval, timeout time.Duration, r Reconciler) BackgroundReconciler {
-		return BackgroundReconciler{name, interval, timeout, func(model.Instance, *control.Instance) Reconciler { return r }}
+		return BackgroundReconciler{name, interval, timeout, func(model.Instance, *control.Handle) Reconciler { return r }}
 	}
 	credentials := &credentialKeeper{env: c.env, secrets: c.secrets, changeIndex: deps.Changed}
 	return append([]BackgroundReconciler{
@@ -64,7 +63,7 @@ func newBackgroundRunner(e env, list []BackgroundReconciler) *backgroundRunner {
 	r := &backgroundRunner{}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	for _, spec := range list {
-		r.jobs = append(r.jobs, &backgroundJob{env: e, spec: spec, reconciler: spec.New(e.self, e.pg)})
+		r.jobs = append(r.jobs, &backgroundJob{env: e, spec: spec, reconciler: spec.New(e.self, e.pg.Handle)})
 	}
 	return r
 }

@@ -19,7 +19,7 @@ import (
 func backgroundFunc(f ReconcilerFunc) BackgroundReconciler {
 	return BackgroundReconciler{
 		Name: "test", Interval: 5 * time.Second, Timeout: 10 * time.Second,
-		New: func(model.Instance, *control.Instance) Reconciler { return f },
+		New: func(model.Instance, *control.Handle) Reconciler { return f },
 	}
 }
 

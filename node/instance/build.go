@@ -22,8 +22,8 @@ import (
 const buildFile = "build.json"
 
 // NewBuild creates the directory of a model.Build, whose incarnation i must have, and returns a handle for
-// control.Instance.Stage. It fails like Locate, and with model.CodeUnavailable if the PostgreSQL version is missing.
-func (d Deps) NewBuild(i model.Instance, cluster model.Cluster) (*control.Instance, error) {
+// control.Handle.Stage. It fails like Locate, and with model.CodeUnavailable if the PostgreSQL version is missing.
+func (d Deps) NewBuild(i model.Instance, cluster model.Cluster) (*control.Handle, error) {
 	pg, err := d.Locate(i, cluster)
 	if err != nil {
 		return nil, err

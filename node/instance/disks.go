@@ -108,7 +108,7 @@ func (d Disks) ServerLog(i model.Instance) string {
 	if err != nil {
 		root = d.defaultRoot
 	}
-	pg := &control.Instance{Options: control.Options{Data: root, Name: i.Name, Incarnation: i.Incarnation}}
+	pg := &control.Handle{Options: control.Options{Data: root, Name: i.Name, Incarnation: i.Incarnation}}
 	return pg.ServerLog()
 }
 
@@ -168,7 +168,7 @@ func (d Disks) RemoveIfEmpty(dir string) {
 
 // KillInDataDir kills the processes of an instance, unless it is in a pool. It needs no access to the disk.
 func (d Disks) KillInDataDir(ctx context.Context, i model.Instance, log *slog.Logger) {
-	pg := &control.Instance{Options: control.Options{Data: d.defaultRoot, Name: i.Name, Incarnation: i.Incarnation}}
+	pg := &control.Handle{Options: control.Options{Data: d.defaultRoot, Name: i.Name, Incarnation: i.Incarnation}}
 	kill(ctx, pg.PGData(), log)
 }
 

@@ -86,7 +86,7 @@ func newHeadroomMonitor(c *components, activity *activityTracker) *headroomMonit
 		Name:     "headroom",
 		Interval: headroomInterval,
 		Timeout:  time.Minute,
-		New:      func(model.Instance, *control.Instance) Reconciler { return m },
+		New:      func(model.Instance, *control.Handle) Reconciler { return m },
 	}})
 	return m
 }

@@ -75,7 +75,7 @@ func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(stri
 			continue
 		}
 
-		if _, err := keepReplacedWAL(cluster, other, local); err != nil {
+		if _, err := keepReplacedWAL(cluster, other.Handle, local); err != nil {
 			e.eventf(model.SeverityError, model.EventArchiveGap, "%v", err)
 		}
 		tablespaces, err := other.SetTablespacesAside(ctx)
@@ -110,7 +110,7 @@ func describeRetired(pg *control.Instance, dir string, tablespaces []string) str
 
 // keepReplacedWAL fills the outbox of a primary that was replaced while its host was away, and so had no stop step.
 // It reports whether there was any WAL to keep.
-func keepReplacedWAL(cluster *model.Cluster, pg *control.Instance, local ha.Local) (bool, error) {
+func keepReplacedWAL(cluster *model.Cluster, pg *control.Handle, local ha.Local) (bool, error) {
 	for _, g := range cluster.Status.Replaced {
 		if g.Leadership.Primary != pg.Incarnation || local.SystemID == "" || !cluster.Spec.ArchivesWAL() {
 			continue

@@ -60,9 +60,9 @@ type Deps struct {
 	// TokenRole returns the role whose members log in with a token by default, or "". It may be nil.
 	TokenRole func() string
 	// PrepareRebuild returns the job that builds a standby from a backup of its own cluster.
-	PrepareRebuild func(context.Context, model.Cluster, *control.Instance, model.RepairSource) (control.Restore, error)
+	PrepareRebuild func(context.Context, model.Cluster, *control.Handle, model.RepairSource) (control.Restore, error)
 	// PrepareRestore returns the job that restores the first instance of a clone. It may wait for the source.
-	PrepareRestore func(context.Context, model.Cluster, *control.Instance) (control.Restore, error)
+	PrepareRestore func(context.Context, model.Cluster, *control.Handle) (control.Restore, error)
 	// OnUnarchived is called when an instance has left WAL for the host to archive; see Outboxes. It may be nil.
 	OnUnarchived func()
 	// CloneAddresses returns the addresses of the hosts that are copying a cluster for a live clone. It may be nil.
@@ -70,7 +70,7 @@ type Deps struct {
 	// Migration returns what a migration requires of an instance's configuration, as of now. It may be nil.
 	Migration func(model.Instance) config.Migration
 	// XIDEpoch returns the epoch of transaction IDs in which a new cluster begins. It may be nil.
-	XIDEpoch func(context.Context, model.Cluster, *control.Instance) (uint32, error)
+	XIDEpoch func(context.Context, model.Cluster, *control.Handle) (uint32, error)
 	// Subscribers returns the addresses of the hosts of a cluster's subscribers, by database. It may be nil.
 	Subscribers func(cluster string) map[string][]string
 	Source      SourceDeps

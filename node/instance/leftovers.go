@@ -92,7 +92,7 @@ func (j *Janitor) keptWAL(dir string, local ha.Local) (all []Leftover) {
 	}
 
 	walRoot, _ := j.Deps.Disks.linkedRoot(local.Instance, model.WALVolume) // a missing disk has nothing to list
-	pg := control.Instance{
+	pg := control.Handle{
 		Options: control.Options{WALRoot: walRoot, Name: local.Instance, Incarnation: local.Incarnation},
 	}
 	pgdata := filepath.Join(dir, "pgdata")

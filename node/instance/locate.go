@@ -11,13 +11,13 @@ import (
 // nothing and shares no state with the instance's manager. The path of an instance that has no data yet may change.
 //
 // It fails with node.ErrVolumePending while a volume of the instance is not mounted, with model.CodeUnavailable if
-// another of its disks is missing, and otherwise like control.New.
-func (d Deps) Locate(i model.Instance, cluster model.Cluster) (*control.Instance, error) {
+// another of its disks is missing, and otherwise like control.NewHandle.
+func (d Deps) Locate(i model.Instance, cluster model.Cluster) (*control.Handle, error) {
 	root, walRoot, err := d.Disks.rootsOf(i.Name)
 	if err != nil {
 		return nil, err
 	}
-	return control.New(control.Options{
+	return control.NewHandle(control.Options{
 		Data:        root,
 		WALRoot:     walRoot,
 		Name:        i.Name,

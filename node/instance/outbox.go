@@ -51,7 +51,7 @@ func (d Deps) Outboxes(instance string) (found []control.Outbox, err error) {
 	for _, path := range paths {
 		dir := filepath.Dir(path)
 		local, loadErr := stateDir(dir).loadLocal()
-		pg, newErr := control.New(control.Options{
+		pg, newErr := control.NewHandle(control.Options{
 			Data:        filepath.Join(dir, "../../.."),
 			Name:        local.Instance,
 			Cluster:     local.Cluster,
@@ -70,7 +70,7 @@ func (d Deps) Outboxes(instance string) (found []control.Outbox, err error) {
 		pg.Incarnation = model.Incarnation(filepath.Base(dir)) // it may have been renamed
 		uid := strings.TrimPrefix(filepath.Base(path), control.OutboxPrefix)
 		if path := pg.OutboxPath(uid); path != "" {
-			found = append(found, control.Outbox{Instance: pg, UID: uid, Path: path})
+			found = append(found, control.Outbox{Handle: pg, UID: uid, Path: path})
 		}
 	}
 	return found, err

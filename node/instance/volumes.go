@@ -94,7 +94,7 @@ func (d Disks) SetAside(i model.Instance, kind model.VolumeKind) (dirs []string)
 // HasData reports whether the data directory of i has been created.
 func (d Disks) HasData(i model.Instance) bool {
 	root, _, _ := d.rootsOf(i.Name) // if a disk is missing, so is the directory
-	pg := control.Instance{Options: control.Options{Data: root, Name: i.Name, Incarnation: i.Incarnation}}
+	pg := control.Handle{Options: control.Options{Data: root, Name: i.Name, Incarnation: i.Incarnation}}
 	_, err := os.Lstat(pg.PGData())
 	return err == nil
 }

@@ -47,7 +47,7 @@ func (c Catalog) NeedsRestart(name string) bool {
 }
 
 // Validate returns a *model.Error for each invalid user parameter, sorted by name. The catalog has no units
-// or enum values; control.Instance.CheckParameters checks those.
+// or enum values; control.Handle.CheckParameters checks those.
 func (c Catalog) Validate(params map[string]string) []error {
 	var errs []error
 	for _, name := range slices.Sorted(maps.Keys(params)) {

@@ -15,7 +15,7 @@ import (
 )
 
 // RepositoryFile returns the path of the file with which the instance's OS user opens a backup repository.
-func (i *Instance) RepositoryFile(name model.RepositoryName) string {
+func (i *Handle) RepositoryFile(name model.RepositoryName) string {
 	file := filepath.Join(i.Dir(), "repository")
 	if name == model.SecondRepository {
 		return OtherAccessFile(file)
@@ -24,7 +24,7 @@ func (i *Instance) RepositoryFile(name model.RepositoryName) string {
 }
 
 // OriginFile is like RepositoryFile for the source of a clone. The file exists only during the restore.
-func (i *Instance) OriginFile() string { return filepath.Join(i.Dir(), "origin") }
+func (i *Handle) OriginFile() string { return filepath.Join(i.Dir(), "origin") }
 
 // OtherAccessFile returns the counterpart of a RepositoryFile or OriginFile for the other repository. It exists only if
 // there is one.
@@ -39,14 +39,14 @@ const secondSuffix = "-second"
 
 // WriteRepositoryFile writes RepositoryFile, or removes it if access is nil. It fails with os.ErrNotExist if the
 // instance has no directory yet.
-func (i *Instance) WriteRepositoryFile(name model.RepositoryName, access []byte) error {
+func (i *Handle) WriteRepositoryFile(name model.RepositoryName, access []byte) error {
 	if _, err := userfs.Own.Stat(i.Passfile()); err != nil {
 		return err
 	}
 	return i.writeAccess(i.RepositoryFile(name), access)
 }
 
-func (i *Instance) writeAccess(file string, access []byte) error {
+func (i *Handle) writeAccess(file string, access []byte) error {
 	if access == nil {
 		return remove(userfs.Own, file)
 	}
@@ -64,11 +64,11 @@ func removeAccess(file string) error {
 }
 
 // MaskFile is like OriginFile for the script that masks a clone.
-func (i *Instance) MaskFile() string { return filepath.Join(i.Dir(), "mask") }
+func (i *Handle) MaskFile() string { return filepath.Join(i.Dir(), "mask") }
 
 // WriteOriginFiles writes the files of a restore, and removes those that it does not have. It attempts every file and
 // joins the errors.
-func (i *Instance) WriteOriginFiles(r Restore) error {
+func (i *Handle) WriteOriginFiles(r Restore) error {
 	return errors.Join(i.writeAccess(i.OriginFile(), r.Access), i.writeAccess(OtherAccessFile(i.OriginFile()), r.Other),
 		i.writeAccess(i.MaskFile(), r.Mask))
 }
@@ -78,7 +78,7 @@ const ConvertingFile = "pgctl_converting"
 
 // removeRestoredTablespaces deletes the private directories that an incomplete restore has linked to, and the
 // tablespaces that its recovery or pg_upgrade has created. Both need an unused place, so they would block a retry.
-func (i *Instance) removeRestoredTablespaces(ctx context.Context) (err error) {
+func (i *Handle) removeRestoredTablespaces(ctx context.Context) (err error) {
 	links, _ := i.Files().Glob(filepath.Join(i.stagingDir(), pgdata.TablespaceDir, "*"))        // well formed
 	aliases, _ := i.Files().Glob(filepath.Join(i.stagingDir(), pgdata.TablespaceDir, "_", "*")) // see archive.AliasDir
 	for _, link := range append(links, aliases...) {
@@ -121,7 +121,7 @@ func (i *Instance) Restore(ctx context.Context, prepare func() (Restore, error),
 // Stage is like Restore for an incarnation that is not assigned yet. The result is no data directory, so nothing can
 // start it, until Restore collects it or, if it is that of a standby, AdoptStandby. To any other copy it is what an
 // interrupted one has left.
-func (i *Instance) Stage(
+func (i *Handle) Stage(
 	ctx context.Context, standby bool, prepare func() (Restore, error), onLine func([]byte),
 ) error {
 	j := job{key: restoreKey, staged: true}
@@ -154,7 +154,7 @@ func (i *Instance) Convert(ctx context.Context, r Restore) error {
 	return i.runProgram(ctx, job{key: "convert"}, func() (Restore, error) { return r, nil }, func([]byte) {})
 }
 
-func (i *Instance) runProgram(ctx context.Context, j job, prepare func() (Restore, error), onLine func([]byte)) error {
+func (i *Handle) runProgram(ctx context.Context, j job, prepare func() (Restore, error), onLine func([]byte)) error {
 	binary, err := os.Executable()
 	if err != nil {
 		return err
@@ -205,10 +205,10 @@ const (
 )
 
 // ChangesCache returns the directory in which jobs in ChangesDir leave what they have read. It goes with the instance.
-func (i *Instance) ChangesCache() string { return filepath.Join(i.Dir(), "changes-cache") }
+func (i *Handle) ChangesCache() string { return filepath.Join(i.Dir(), "changes-cache") }
 
 // ScriptDir returns the directory in which jobs in ObjectDir leave their SQL files. It goes with the instance.
-func (i *Instance) ScriptDir() string { return filepath.Join(i.Dir(), "restore-sql") }
+func (i *Handle) ScriptDir() string { return filepath.Join(i.Dir(), "restore-sql") }
 
 // For returns the variant of d for a job on a repository, so that jobs on different ones may overlap.
 func (d WorkDir) For(name model.RepositoryName) WorkDir {
@@ -226,7 +226,7 @@ var workDirs sync.Map
 // It first waits for an earlier job in the same directory: the cleanup of a canceled one would kill its successor. If
 // ctx is done meanwhile, it returns the cause. A failure of the cleanup is joined to the job's error.
 func RunChild[Request, Update any](
-	ctx context.Context, i *Instance, dir WorkDir, args []string, request Request, onUpdate func(Update),
+	ctx context.Context, i *Handle, dir WorkDir, args []string, request Request, onUpdate func(Update),
 ) (latest Update, err error) {
 	child := process.Child{
 		Name:       i.Name + "." + string(dir),
@@ -253,7 +253,7 @@ func RunChild[Request, Update any](
 }
 
 // prepareWorkDir creates an empty working directory, and any other directory that its job writes to.
-func (i *Instance) prepareWorkDir(ctx context.Context, dir WorkDir) error {
+func (i *Handle) prepareWorkDir(ctx context.Context, dir WorkDir) error {
 	if err := errors.Join(i.RemoveWorkDir(ctx, dir), i.mkdirOwned(filepath.Join(i.Dir(), string(dir)))); err != nil {
 		return err
 	}
@@ -272,7 +272,7 @@ func (i *Instance) prepareWorkDir(ctx context.Context, dir WorkDir) error {
 
 // RemoveWorkDir removes what RunChild has left under an earlier daemon, with any PostgreSQL that runs there. It fails
 // if a process outlasts jobKillTimeout, but removes the files even then.
-func (i *Instance) RemoveWorkDir(ctx context.Context, name WorkDir) (err error) {
+func (i *Handle) RemoveWorkDir(ctx context.Context, name WorkDir) (err error) {
 	dir := filepath.Join(i.Dir(), string(name))
 	if !userfs.Own.Exists(dir) {
 		return nil

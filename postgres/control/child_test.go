@@ -27,7 +27,7 @@ func TestChildHelper(t *testing.T) {
 }
 
 func TestCanceledJobDoesNotDisturbItsSuccessor(t *testing.T) {
-	i := &Instance{Options: Options{Data: t.TempDir(), Name: "shop-0", Processes: process.Local{}}}
+	i := &Handle{Options: Options{Data: t.TempDir(), Name: "shop-0", Processes: process.Local{}}}
 	i.uid, i.gid = os.Getuid(), os.Getgid() // another user could not run the test binary
 	if err := os.MkdirAll(i.Dir(), 0o700); err != nil {
 		t.Fatal(err)

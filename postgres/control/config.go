@@ -67,7 +67,7 @@ func (i *Instance) WriteFiles(ctx context.Context, f config.Files) (bool, error)
 // ClosedLibraries returns the directory for config.Settings.ClosedLibraries.
 func (i *Instance) ClosedLibraries() string { return filepath.Join(i.Dir(), "closed") }
 
-func (i *Instance) file(name string) string { return filepath.Join(i.PGData(), name) }
+func (i *Handle) file(name string) string { return filepath.Join(i.PGData(), name) }
 
 func (i *Instance) errIfAbsent(present bool) error {
 	if present {
@@ -125,7 +125,7 @@ func (i *Instance) checkConf(ctx context.Context, conf string) error {
 }
 
 // tryConf writes conf to the scratch directory dir and runs postgres -C on it.
-func (i *Instance) tryConf(ctx context.Context, dir, conf string, options ...string) error {
+func (i *Handle) tryConf(ctx context.Context, dir, conf string, options ...string) error {
 	path := filepath.Join(dir, confName)
 	if _, err := i.write(path, []byte(conf)); err != nil {
 		return err
@@ -315,7 +315,7 @@ const maxParameterErrors = 5
 
 // CheckParameters validates user parameters with the postgres binary, including units and enum values. It
 // returns a *model.Error for each of the first rejected parameters.
-func (i *Instance) CheckParameters(ctx context.Context, params map[string]string) []error {
+func (i *Handle) CheckParameters(ctx context.Context, params map[string]string) []error {
 	if len(params) == 0 {
 		return nil
 	}
@@ -356,7 +356,7 @@ func (i *Instance) CheckParameters(ctx context.Context, params map[string]string
 
 // CheckNumbers returns an error unless the postgres binary accepts each NAME=VALUE. A name may be repeated, whereas in
 // a file only its last value is checked. The values are visible to all users, so they must not be secret.
-func (i *Instance) CheckNumbers(ctx context.Context, numbers []string) error {
+func (i *Handle) CheckNumbers(ctx context.Context, numbers []string) error {
 	dir, err := i.makeTempDir()
 	if err != nil {
 		return err

@@ -16,13 +16,13 @@ import (
 // ControlData reads pg_control. The file lags behind the data while PostgreSQL runs and after a crash. It returns
 // fs.ErrNotExist without a data directory, and fails if neither wal.ParseControlData nor, for a newer layout,
 // pg_controldata can read the file.
-func (i *Instance) ControlData(ctx context.Context) (wal.ControlData, error) {
+func (i *Handle) ControlData(ctx context.Context) (wal.ControlData, error) {
 	return readControlData(ctx, i.Files(), i.PGData(), func(ctx context.Context) (string, error) {
 		return i.runTool(ctx, "/", nil, "pg_controldata", "-D", i.PGData())
 	})
 }
 
-// ReadControlData is like [Instance.ControlData] for a data directory of the calling user that belongs to no instance.
+// ReadControlData is like [Handle.ControlData] for a data directory of the calling user that belongs to no instance.
 // bin has the programs of its major version; without it, a newer layout is an error.
 func ReadControlData(ctx context.Context, bin, pgdata string) (wal.ControlData, error) {
 	return readControlData(ctx, userfs.Own, pgdata, func(ctx context.Context) (string, error) {

@@ -54,7 +54,7 @@ func (i *Instance) Init(ctx context.Context, options map[string]string, xidEpoch
 }
 
 // CheckInitOptions returns why initdb refuses options on this host, or "" if it accepts them. It creates nothing.
-func (i *Instance) CheckInitOptions(ctx context.Context, options map[string]string) (problem string, err error) {
+func (i *Handle) CheckInitOptions(ctx context.Context, options map[string]string) (problem string, err error) {
 	const impossible = "/dev/null/pgctl" // initdb checks its options before it looks at the directory
 	args, err := initArguments(impossible, options)
 	if err != nil {
@@ -190,7 +190,7 @@ func (i *Instance) CopySource() string {
 }
 
 // Seed returns the most recent data directory of the instance's other incarnations on this host, or "".
-func (i *Instance) Seed() (pgdata string) {
+func (i *Handle) Seed() (pgdata string) {
 	var latest time.Time
 	all, _ := userfs.Own.Glob(filepath.Join(filepath.Dir(i.Dir()), "*", "pgdata")) // well formed
 	for _, dir := range all {
@@ -212,7 +212,7 @@ func (i *Instance) finishBaseBackup(ctx context.Context, j job, output io.Writer
 }
 
 // finishJob waits for j and returns its failure, if any.
-func (i *Instance) finishJob(ctx context.Context, j job, progress io.Writer) error {
+func (i *Handle) finishJob(ctx context.Context, j job, progress io.Writer) error {
 	s, err := i.awaitJob(ctx, progress)
 	if err != nil {
 		return err
@@ -222,7 +222,7 @@ func (i *Instance) finishJob(ctx context.Context, j job, progress io.Writer) err
 
 // createDataDir has j populate a staging directory, writes the marker, and renames the directory into place. It calls
 // prepare for more arguments before it starts j, which it skips if j is already running, and finish to wait for j.
-func (i *Instance) createDataDir(
+func (i *Handle) createDataDir(
 	ctx context.Context, j job, prepare func() ([]string, error), finish func() error,
 ) error {
 	if done, err := i.Exists(""); done || err != nil {
@@ -275,12 +275,12 @@ func (i *Instance) createDataDir(
 }
 
 // canResumeCreation reports whether the job is filling the staging directory or has completed it.
-func (i *Instance) canResumeCreation(s jobStatus) bool {
+func (i *Handle) canResumeCreation(s jobStatus) bool {
 	return s.key != rewindKey && (s.running || s.succeeded) && userfs.Own.Exists(i.stagingDir())
 }
 
 // startCreation starts j in the staging directory, which is empty unless j can resume.
-func (i *Instance) startCreation(ctx context.Context, j job, prepare func() ([]string, error)) error {
+func (i *Handle) startCreation(ctx context.Context, j job, prepare func() ([]string, error)) error {
 	if err := i.endJob(isResumable(j.key)); err != nil {
 		return err
 	}
@@ -304,11 +304,11 @@ func (i *Instance) startCreation(ctx context.Context, j job, prepare func() ([]s
 }
 
 // stagingOwnerFile returns the path of the file that shows that pgctl created the staging directory.
-func (i *Instance) stagingOwnerFile() string { return i.stagingDir() + ".ours" }
+func (i *Handle) stagingOwnerFile() string { return i.stagingDir() + ".ours" }
 
 // removeStaging deletes the staging directory if pgctl created it. With keepData, it deletes only the WAL, and the
 // tablespaces if a recovery may have created some.
-func (i *Instance) removeStaging(ctx context.Context, keepData bool) error {
+func (i *Handle) removeStaging(ctx context.Context, keepData bool) error {
 	if !userfs.Own.Exists(i.stagingOwnerFile()) {
 		return nil
 	}

@@ -40,16 +40,16 @@ func (i *Instance) EnforceFence(ctx context.Context, want model.Fence) error {
 }
 
 // OnOtherPort reports whether the last postmaster was started with Options.OtherPort.
-func (i *Instance) OnOtherPort() bool { return i.onOtherPort.Load() }
+func (i *Handle) OnOtherPort() bool { return i.onOtherPort.Load() }
 
-func (i *Instance) listenPort() int {
+func (i *Handle) listenPort() int {
 	if i.OnOtherPort() && i.lockedPort() != i.Port { // another handle may have restarted it
 		return i.OtherPort
 	}
 	return i.Port
 }
 
-func (i *Instance) lockedPort() int { return i.readLockFile(i.file("postmaster.pid")).port }
+func (i *Handle) lockedPort() int { return i.readLockFile(i.file("postmaster.pid")).port }
 
 // lockFile is the beginning of postmaster.pid, or of the lock file of a socket. See PostgreSQL's utils/pidfile.h.
 type lockFile struct {
@@ -59,7 +59,7 @@ type lockFile struct {
 }
 
 // readLockFile returns the zero value if the file is missing or incomplete.
-func (i *Instance) readLockFile(path string) (f lockFile) {
+func (i *Handle) readLockFile(path string) (f lockFile) {
 	text, _ := i.Files().ReadFile(path)
 	lines := strings.Split(string(text), "\n")
 	if len(lines) > 3 {

@@ -44,7 +44,7 @@ func (i *Instance) linkData(link string) error {
 }
 
 // isOwnData reports whether dir is the data directory, or a link to it.
-func (i *Instance) isOwnData(dir string) bool {
+func (i *Handle) isOwnData(dir string) bool {
 	if dir == i.PGData() {
 		return true
 	}

@@ -205,7 +205,7 @@ func (i *Instance) pruneDivergedSets() (err error) {
 // or the directory has been examined before. One whose pg_control or WAL could not be read is an error, and does not
 // count as examined.
 func (i *Instance) NoteDivergedWAL(ctx context.Context, name string, source Lineage) (*model.DivergedWAL, error) {
-	retired := &Instance{Options: i.Options}
+	retired := newInstance(&Handle{Options: i.Options})
 	retired.Incarnation = model.Incarnation(name)
 	if err := retired.setUser(); err != nil {
 		return nil, err

@@ -13,7 +13,7 @@ import (
 )
 
 func TestDivergedWALIsBounded(t *testing.T) {
-	i := &Instance{Options: Options{Data: t.TempDir(), Name: "shop-1", Incarnation: "aaaaaaaa"}}
+	i := newInstance(&Handle{Options: Options{Data: t.TempDir(), Name: "shop-1", Incarnation: "aaaaaaaa"}})
 	var dirs []string
 	for n, commits := range []int{5, 7, 0, 9} {
 		d := model.DivergedWAL{Timeline: model.Timeline(n + 1), Commits: commits}

@@ -23,7 +23,7 @@ const dumpApplication = "pgctl-dump"
 // connection string for them. That user owns the data already, but pg_hba.conf admits only the daemon's, as which no
 // program should read what a cluster's superusers control. The daemon therefore relays the connections. It fails only
 // if it cannot listen; if PostgreSQL is down, clients see their connections closed.
-func (i *Instance) ServeDumpSessions(ctx context.Context) (conninfo string, stop func(), err error) {
+func (i *Handle) ServeDumpSessions(ctx context.Context) (conninfo string, stop func(), err error) {
 	host := "@pgctl-" + rand.Text() // abstract, because a path below Dir may be too long for a socket
 	address := &net.UnixAddr{Net: "unix", Name: fmt.Sprintf("%s/.s.PGSQL.%d", host, i.Port)}
 	listener, err := net.ListenUnix("unix", address)
@@ -58,7 +58,7 @@ func (i *Instance) ServeDumpSessions(ctx context.Context) (conninfo string, stop
 }
 
 // relay connects a process of the instance's OS user to PostgreSQL, until either side closes or ctx is done.
-func (i *Instance) relay(ctx context.Context, client *net.UnixConn) {
+func (i *Handle) relay(ctx context.Context, client *net.UnixConn) {
 	defer func() { _ = client.Close() }() // nothing is buffered
 	if uid, ok := peerUID(client); !ok || uid != i.uid {
 		return

@@ -26,7 +26,7 @@ func writeDurable(path string, data []byte, uid, gid int) error {
 }
 
 // write durably writes a file in a directory of the instance's OS user, and reports whether its contents changed.
-func (i *Instance) write(path string, data []byte) (bool, error) {
+func (i *Handle) write(path string, data []byte) (bool, error) {
 	if i.hasContents(path, data) {
 		return false, nil
 	}
@@ -34,14 +34,14 @@ func (i *Instance) write(path string, data []byte) (bool, error) {
 }
 
 // provide durably writes a file for the instance's OS user directly in Dir, where that user can create none.
-func (i *Instance) provide(path string, data []byte) error {
+func (i *Handle) provide(path string, data []byte) error {
 	if i.hasContents(path, data) {
 		return nil
 	}
 	return writeDurable(path, data, i.uid, i.gid)
 }
 
-func (i *Instance) hasContents(path string, data []byte) bool {
+func (i *Handle) hasContents(path string, data []byte) bool {
 	old, err := i.Files().ReadFile(path)
 	return err == nil && bytes.Equal(old, data)
 }
@@ -57,7 +57,7 @@ func remove(files userfs.Files, path string) error {
 
 // EnsureDirs creates the instance's directories. Their parents are world-searchable because PostgreSQL runs
 // as a different user than the daemon. It fails if the storage root is missing.
-func (i *Instance) EnsureDirs() error {
+func (i *Handle) EnsureDirs() error {
 	own := []string{filepath.Join(i.Dir(), "log"), filepath.Join(i.Dir(), "tls")}
 	if i.User == 0 && !userfs.Own.Exists(i.SocketDir) {
 		own = append(own, i.SocketDir)
@@ -102,7 +102,7 @@ func (i *Instance) EnsureDirs() error {
 // trusts. The instance's OS user can then read Dir, but write only to subdirectories. An operator's chown may have
 // given Dir to that user. ProtectState does nothing if Dir does not exist. It returns fs.ErrPermission if an owner must
 // change and the daemon is not root.
-func (i *Instance) ProtectState() error {
+func (i *Handle) ProtectState() error {
 	info, err := os.Stat(i.Dir())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -137,7 +137,7 @@ func ownerOf(info fs.FileInfo) durable.Owner {
 }
 
 // mkdirOwned creates a directory private to the instance's OS user.
-func (i *Instance) mkdirOwned(dir string) error {
+func (i *Handle) mkdirOwned(dir string) error {
 	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
@@ -163,7 +163,7 @@ func (i *Instance) ensureClosedLibraries() error {
 }
 
 // makeTempDir creates a temporary directory for the instance's OS user, who can rename or replace it.
-func (i *Instance) makeTempDir() (string, error) {
+func (i *Handle) makeTempDir() (string, error) {
 	dir := filepath.Join(os.TempDir(), "pgctl-parameters-"+rand.Text())
 	return dir, i.Files().Mkdir(dir)
 }

@@ -16,7 +16,7 @@ import (
 
 // withHint appends a suggested fix to an error caused by the host. Other errors and nil are returned
 // unchanged.
-func (i *Instance) withHint(err error) error {
+func (i *Handle) withHint(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -28,7 +28,7 @@ func (i *Instance) withHint(err error) error {
 
 // hint returns a suggested fix for err, or "". Failures of PostgreSQL binaries can only be recognized by
 // their text.
-func (i *Instance) hint(err error) string {
+func (i *Handle) hint(err error) string {
 	text := err.Error()
 	switch {
 	case strings.Contains(text, "Address already in use"):
@@ -55,7 +55,7 @@ func isDiskFull(err error) bool {
 }
 
 // owner describes the OS user that runs PostgreSQL, for use in messages.
-func (i *Instance) owner() string {
+func (i *Handle) owner() string {
 	if i.User != 0 {
 		return i.User.Name()
 	}
@@ -66,7 +66,7 @@ func (i *Instance) owner() string {
 }
 
 // binaryPath returns the path of a PostgreSQL binary, or model.CodeUnavailable if it is missing.
-func (i *Instance) binaryPath(name string) (string, error) {
+func (i *Handle) binaryPath(name string) (string, error) {
 	path := filepath.Join(i.Version.Bin, name)
 	if _, err := userfs.Own.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return "", model.Errorf(model.CodeUnavailable, "binary %s not found", path).

@@ -20,7 +20,7 @@ import (
 // ServeFiles lets the OS user of another instance open the files in this one's data directory for reading, until stop
 // is called. It returns the address for OpenServed. The daemon only passes descriptors: it reads and writes no data. It
 // fails only if it cannot listen.
-func (i *Instance) ServeFiles(to *Instance) (address string, stop func(), err error) {
+func (i *Handle) ServeFiles(to *Handle) (address string, stop func(), err error) {
 	address = "@pgctl-" + rand.Text()
 	listener, err := net.ListenUnix("unixpacket", &net.UnixAddr{Net: "unixpacket", Name: address})
 	if err != nil {
@@ -50,7 +50,7 @@ func (i *Instance) ServeFiles(to *Instance) (address string, stop func(), err er
 }
 
 // serveFile answers a path with one byte, which is an errno or comes with a descriptor. The client reports any failure.
-func (i *Instance) serveFile(client *net.UnixConn) {
+func (i *Handle) serveFile(client *net.UnixConn) {
 	defer time.AfterFunc(10*time.Second, func() { _ = client.Close() }).Stop()
 	path := make([]byte, unix.PathMax)
 	n, err := client.Read(path)
@@ -69,7 +69,7 @@ func (i *Instance) serveFile(client *net.UnixConn) {
 }
 
 // openOwn opens a regular file of the instance's user. It follows links to directories, as tablespaces need.
-func (i *Instance) openOwn(path string) (*os.File, error) {
+func (i *Handle) openOwn(path string) (*os.File, error) {
 	if !filepath.IsLocal(path) {
 		return nil, unix.EPERM
 	}

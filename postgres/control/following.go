@@ -17,7 +17,7 @@ import (
 func (i *Instance) SourceAccessFile() string { return filepath.Join(i.Dir(), "source") }
 
 // SourceCAFile returns the path of the CA certificates for that source.
-func (i *Instance) SourceCAFile() string { return filepath.Join(i.Dir(), "tls", "source-ca.crt") }
+func (i *Handle) SourceCAFile() string { return filepath.Join(i.Dir(), "tls", "source-ca.crt") }
 
 // SourcePassfile returns the content of a password file that gives user a password on any host.
 func SourcePassfile(user, password string) []byte {
@@ -41,7 +41,7 @@ func (i *Instance) WriteSourceRepositories(access, other []byte) error {
 }
 
 // WriteSourceCA writes SourceCAFile and returns its path, or returns "" if there are no certificates.
-func (i *Instance) WriteSourceCA(ca []byte) (string, error) {
+func (i *Handle) WriteSourceCA(ca []byte) (string, error) {
 	if len(ca) == 0 {
 		return "", nil
 	}

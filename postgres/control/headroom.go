@@ -117,7 +117,7 @@ func (i *Instance) queryJSON(ctx context.Context, into any, name, sql string) er
 
 // TerminateClients signals the client sessions that match f to exit, and returns their number. It spares those of
 // pgctl, and works even if max_connections is used up.
-func (i *Instance) TerminateClients(ctx context.Context, f model.SessionFilter) (signaled int, err error) {
+func (i *Handle) TerminateClients(ctx context.Context, f model.SessionFilter) (signaled int, err error) {
 	err = i.newSession(ctx, nil, func(ctx context.Context, c *pgx.Conn) error {
 		return c.QueryRow(ctx, `select count(*) filter (where pg_terminate_backend(pid)) from pg_stat_activity
 			where backend_type = 'client backend' and `+clientFilterSQL+`

@@ -37,9 +37,13 @@ func fillConnections(t *testing.T, dsn string) int {
 func TestExhaustedConnections(t *testing.T) {
 	for _, v := range pgtest.Versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
-			s, pg := pgtest.StartForAgent(t, pgtest.Options{
+			s, handle := pgtest.StartForAgent(t, pgtest.Options{
 				Version: v, Name: "full", Settings: []string{"max_connections=12", "max_wal_senders=4"},
 			})
+			pg, err := control.New(handle.Options)
+			if err != nil {
+				t.Fatal(err)
+			}
 			defer pg.Close()
 			s.SQL("create user app; create user few connection limit 2; create user boss superuser;")
 			s.SQL("create database small connection limit 3")

@@ -12,7 +12,7 @@ import (
 
 // History parses the history file of timeline t. The result is empty for timeline 1 and for a placeholder
 // file. It returns model.CodeNotFound if the file is missing.
-func (i *Instance) History(t model.Timeline) (model.TimelineHistory, error) {
+func (i *Handle) History(t model.Timeline) (model.TimelineHistory, error) {
 	if t <= 1 {
 		return nil, nil
 	}
@@ -27,7 +27,7 @@ func (i *Instance) History(t model.Timeline) (model.TimelineHistory, error) {
 	return model.ParseHistory(string(text))
 }
 
-func (i *Instance) historyFile(t model.Timeline) string {
+func (i *Handle) historyFile(t model.Timeline) string {
 	return filepath.Join(i.PGData(), "pg_wal", wal.HistoryName(t))
 }
 

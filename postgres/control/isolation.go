@@ -27,7 +27,7 @@ func UserOf(dir string, fallback model.OSUser) model.OSUser {
 
 // Sockets returns the directory of the instance's Unix socket. A cluster with its own OS user has one that nobody else
 // can enter, next to SocketDir.
-func (i *Instance) Sockets() string {
+func (i *Handle) Sockets() string {
 	if i.User == 0 {
 		return i.SocketDir
 	}
@@ -36,7 +36,7 @@ func (i *Instance) Sockets() string {
 
 // ensurePrivateSockets creates Sockets, and links by which root finds the socket in SocketDir and the PAM module finds
 // the daemon.
-func (i *Instance) ensurePrivateSockets() error {
+func (i *Handle) ensurePrivateSockets() error {
 	parent := filepath.Dir(i.Sockets())
 	//nolint:forbidigo // its owner is checked below
 	if err := os.Mkdir(parent, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {

@@ -86,10 +86,10 @@ type jobStatus struct {
 	tail      string // end of the tool's output
 }
 
-func (i *Instance) jobFile() string { return filepath.Join(i.Dir(), "job.log") }
+func (i *Handle) jobFile() string { return filepath.Join(i.Dir(), "job.log") }
 
 // jobStatus reads the state of the job. It returns the zero value if there is no job file.
-func (i *Instance) jobStatus() (s jobStatus, err error) {
+func (i *Handle) jobStatus() (s jobStatus, err error) {
 	f, err := userfs.Own.Open(i.jobFile())
 	if errors.Is(err, os.ErrNotExist) {
 		return s, nil
@@ -131,7 +131,7 @@ func (i *Instance) jobStatus() (s jobStatus, err error) {
 
 // startJob starts j in place of any earlier job, which must have ended. prepare is called in between, when the job
 // file is durable and shows that the tool has not started.
-func (i *Instance) startJob(ctx context.Context, j job, prepare func() error) error {
+func (i *Handle) startJob(ctx context.Context, j job, prepare func() error) error {
 	binary := j.binary
 	var err error
 	if binary == "" {
@@ -170,7 +170,7 @@ func (i *Instance) startJob(ctx context.Context, j job, prepare func() error) er
 }
 
 // credentialWith returns the credential of child processes with further groups. groups may be nil.
-func (i *Instance) credentialWith(groups func() []uint32) *syscall.Credential {
+func (i *Handle) credentialWith(groups func() []uint32) *syscall.Credential {
 	as := i.credential
 	if as == nil || groups == nil {
 		return as
@@ -180,7 +180,7 @@ func (i *Instance) credentialWith(groups func() []uint32) *syscall.Credential {
 
 // awaitJob waits for the job to end, and meanwhile copies all its output to progress in whole lines. If ctx is done
 // first, the job keeps running. One that stalls is aborted.
-func (i *Instance) awaitJob(ctx context.Context, progress io.Writer) (jobStatus, error) {
+func (i *Handle) awaitJob(ctx context.Context, progress io.Writer) (jobStatus, error) {
 	f, err := userfs.Own.Open(i.jobFile())
 	if err != nil {
 		return jobStatus{}, err
@@ -242,7 +242,7 @@ func (i *Instance) HasJob() bool {
 func (i *Instance) AbortJob() error { return i.endJob(false) }
 
 // StopJob is like AbortJob, but keeps what a restore or copy has transferred for the next attempt.
-func (i *Instance) StopJob() error {
+func (i *Handle) StopJob() error {
 	s, err := i.jobStatus()
 	if err != nil {
 		return err
@@ -250,7 +250,7 @@ func (i *Instance) StopJob() error {
 	return i.endJob(s.key == "" || isResumable(s.key))
 }
 
-func (i *Instance) endJob(keepData bool) error {
+func (i *Handle) endJob(keepData bool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), jobKillTimeout)
 	defer cancel()
 
@@ -260,7 +260,7 @@ func (i *Instance) endJob(keepData bool) error {
 			return true, err
 		}
 		if s.key == rewindKey {
-			return false, i.KillAll(ctx)
+			return false, i.Processes.KillAll(ctx, i.PGData())
 		}
 		return false, i.Processes.KillAll(ctx, i.stagingDir())
 	})

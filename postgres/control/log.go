@@ -19,7 +19,7 @@ const (
 // RotateLogs moves the contents of each PostgreSQL log (text, CSV, JSON) of limit bytes or more to NAME.1, replacing
 // that file. Of a log of twice that size it keeps less or nothing. It attempts all three and joins the errors. A
 // missing log is no error.
-func (i *Instance) RotateLogs(limit int64) error {
+func (i *Handle) RotateLogs(limit int64) error {
 	base := strings.TrimSuffix(i.ServerLog(), ".log")
 	return errors.Join(
 		i.rotateTextLog(i.ServerLog(), limit),
@@ -29,7 +29,7 @@ func (i *Instance) RotateLogs(limit int64) error {
 }
 
 // renameLog rotates a log of the logging collector between two records, so that both files remain parsable.
-func (i *Instance) renameLog(path string, limit int64) error {
+func (i *Handle) renameLog(path string, limit int64) error {
 	info, err := i.Files().Lstat(path)
 	if err != nil || info.Size() < limit {
 		return nil
@@ -57,7 +57,7 @@ func (i *Instance) renameLog(path string, limit int64) error {
 
 // rotateTextLog copies the log and then shortens it in place, because PostgreSQL cannot reopen its stderr. If the file
 // system cannot collapse a range, the log is truncated, which loses a message that is written at that instant.
-func (i *Instance) rotateTextLog(path string, limit int64) error {
+func (i *Handle) rotateTextLog(path string, limit int64) error {
 	info, err := i.Files().Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

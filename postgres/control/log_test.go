@@ -11,7 +11,7 @@ import (
 // disk only the copied part is removed.
 func TestRotateLogs(t *testing.T) {
 	const maxLogSize = 1 << 20
-	i := &Instance{
+	i := &Handle{
 		Options: Options{Data: t.TempDir(), Name: "shop-0", Incarnation: "abcdefgh"},
 		uid:     os.Getuid(), gid: os.Getgid(),
 	}
@@ -60,7 +60,7 @@ func TestRotateLogs(t *testing.T) {
 	}
 }
 
-func logFiles(t *testing.T, i *Instance) []string {
+func logFiles(t *testing.T, i *Handle) []string {
 	t.Helper()
 	found, err := filepath.Glob(i.ServerLog() + "*")
 	if err != nil {

@@ -34,7 +34,7 @@ const (
 // Exists reports whether this incarnation's data directory exists. It returns model.CodeRefused if a
 // directory is present but unusable: its marker is missing or does not match, its system identifier differs
 // from a non-empty systemID, or a rewind was interrupted.
-func (i *Instance) Exists(systemID string) (bool, error) {
+func (i *Handle) Exists(systemID string) (bool, error) {
 	_, err := userfs.Own.Lstat(i.PGData())
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
@@ -77,13 +77,13 @@ func (i *Instance) Exists(systemID string) (bool, error) {
 	return true, nil
 }
 
-func (i *Instance) foreignDataError(format string, args ...any) *model.Error {
+func (i *Handle) foreignDataError(format string, args ...any) *model.Error {
 	return model.Errorf(model.CodeRefused, "%s is not the data directory of incarnation %s of %s: %s",
 		i.PGData(), i.Incarnation, i.Name, fmt.Sprintf(format, args...)).
 		WithHint("the directory was not modified; move it away, or reinitialize the instance")
 }
 
-func (i *Instance) marker(systemID string) marker {
+func (i *Handle) marker(systemID string) marker {
 	return marker{
 		Version:     markerVersion,
 		Incarnation: i.Incarnation,
@@ -93,7 +93,7 @@ func (i *Instance) marker(systemID string) marker {
 	}
 }
 
-func (i *Instance) writeMarker(dir string) error {
+func (i *Handle) writeMarker(dir string) error {
 	id, err := i.systemIdentifier(dir)
 	if err != nil {
 		return err
@@ -108,7 +108,7 @@ func (i *Instance) writeMarker(dir string) error {
 }
 
 // systemIdentifier reads the system identifier of a data directory of any version.
-func (i *Instance) systemIdentifier(dir string) (string, error) {
+func (i *Handle) systemIdentifier(dir string) (string, error) {
 	f, err := i.Files().Open(filepath.Join(dir, pgdata.ControlFile))
 	if err != nil {
 		return "", err

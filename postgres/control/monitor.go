@@ -13,7 +13,7 @@ import (
 //
 // The statistics views mix text from databases with different encodings, so the session neither converts nor validates
 // text: results may be invalid UTF-8. pgx then refuses its simple protocol, so queries must select another mode.
-func (i *Instance) ConnectMonitor(ctx context.Context) (*pgx.Conn, error) {
+func (i *Handle) ConnectMonitor(ctx context.Context) (*pgx.Conn, error) {
 	profile := session.Agent("pgctl-monitor", i.Version.Major).With(session.Settings{
 		"plan_cache_mode": "force_generic_plan",
 		// A statement per second would flood a log that is meant for the application's.
@@ -37,7 +37,7 @@ const adviceApplication = "pgctl-advice"
 
 // ConnectAdvice opens a read-only superuser session for reading the catalog of a database. A statement may take three
 // seconds and wait half a second for a lock, and UnblockReplay terminates it. The caller must close it.
-func (i *Instance) ConnectAdvice(ctx context.Context, database string) (*pgx.Conn, error) {
+func (i *Handle) ConnectAdvice(ctx context.Context, database string) (*pgx.Conn, error) {
 	return i.open(ctx, adviceApplication, database, session.Settings{
 		"statement_timeout":               "3s",
 		"default_transaction_read_only":   "on",
@@ -47,7 +47,7 @@ func (i *Instance) ConnectAdvice(ctx context.Context, database string) (*pgx.Con
 
 // ConnectPrewarm opens a superuser's session for listing and loading hot blocks. Its timeouts keep it from holding up
 // replay. It fails if max_connections is used up. The caller must close it.
-func (i *Instance) ConnectPrewarm(ctx context.Context, database string) (*pgx.Conn, error) {
+func (i *Handle) ConnectPrewarm(ctx context.Context, database string) (*pgx.Conn, error) {
 	return i.openProfile(ctx, database, session.Agent("pgctl-prewarm", i.Version.Major).With(session.Settings{
 		"statement_timeout":        "1s",
 		"lock_timeout":             "10ms",

@@ -179,6 +179,13 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 	return o, err
 }
 
+// ObserveOnce is like [Instance.Observe], but opens a session of its own and closes it again.
+func (h *Handle) ObserveOnce(ctx context.Context) (Observation, error) {
+	i := newInstance(h)
+	defer i.Close()
+	return i.Observe(ctx)
+}
+
 // queryObservation runs observeSQL in the agent's session c. In a new session, it also reads i.systemID.
 func (i *Instance) queryObservation(ctx context.Context, c *pgx.Conn) (s observeResult, err error) {
 	if i.identified != c {

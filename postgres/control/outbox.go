@@ -17,13 +17,13 @@ const OutboxPrefix = "unarchived-"
 
 // Outbox is the WAL that an incarnation has left for the archive.
 type Outbox struct {
-	*Instance
+	*Handle
 	UID  string // see model.Cluster.UID
 	Path string // of the directory with the files
 }
 
 // OutboxPath returns the directory that holds the WAL which the instance has left for a UID, or "" if there is none.
-func (i *Instance) OutboxPath(uid string) string {
+func (i *Handle) OutboxPath(uid string) string {
 	path, _ := filepath.EvalSymlinks(filepath.Join(i.Dir(), OutboxPrefix+uid)) //nolint:forbidigo // the daemon's link
 	return path
 }
@@ -33,7 +33,7 @@ func (i *Instance) OutboxPath(uid string) string {
 // be linked, it links the others, and returns true with the first error.
 //
 // PostgreSQL must not recycle segments while the outbox exists; see config.Settings.KeepsWAL.
-func (i *Instance) SetWALAside(uid string, newest model.Timeline) (bool, error) {
+func (i *Handle) SetWALAside(uid string, newest model.Timeline) (bool, error) {
 	if i.Files().Exists(i.file("standby.signal")) {
 		return false, nil
 	}
@@ -66,7 +66,7 @@ func (i *Instance) SetWALAside(uid string, newest model.Timeline) (bool, error) 
 }
 
 // SegmentSize returns the size in bytes of the WAL segments in dir, such as pg_wal or an outbox, or 0 if it has none.
-func (i *Instance) SegmentSize(dir string) int64 {
+func (i *Handle) SegmentSize(dir string) int64 {
 	entries, _ := i.Files().ReadDir(dir) // then it has none
 	for _, e := range entries {
 		if wal.ParseName(e.Name()).Kind == wal.Segment {

@@ -29,7 +29,7 @@ func (i *Instance) HasRoomFor(size int64) bool {
 // may take, so the copy fits if need <= available. Of several disks, both describe the one with the least to spare.
 //
 // It counts files for up to five seconds, and fails if a disk cannot be measured.
-func (i *Instance) RoomForCopy(size int64) (need, available int64, err error) {
+func (i *Handle) RoomForCopy(size int64) (need, available int64, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), measureTimeout)
 	defer cancel()
 
@@ -68,7 +68,7 @@ func (i *Instance) RoomForCopy(size int64) (need, available int64, err error) {
 }
 
 // HasRoomForCopy reports whether the copy fits according to RoomForCopy.
-func (i *Instance) HasRoomForCopy(size int64) bool {
+func (i *Handle) HasRoomForCopy(size int64) bool {
 	need, available, err := i.RoomForCopy(size)
 	return err == nil && need <= available
 }
@@ -89,7 +89,7 @@ func lacksSpace(err error) bool { return isDiskFull(err) || disk.IsShortage(err)
 
 // noteSpaceFailure delays the next attempts at j if err is a lack of space. A restore that was refused has cost others
 // nothing, and clients may be waiting for it.
-func (i *Instance) noteSpaceFailure(j job, err error) {
+func (i *Handle) noteSpaceFailure(j job, err error) {
 	refused := disk.IsShortage(err) && !strings.Contains(err.Error(), disk.Stopped)
 	if !lacksSpace(err) || refused && j.key == restoreKey {
 		return

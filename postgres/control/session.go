@@ -17,7 +17,7 @@ const queryTimeout = time.Second
 
 // open connects as the agent. If superusers have taken even the reserved connections, a WAL sender serves the session
 // (fact P14).
-func (i *Instance) open(ctx context.Context, name, database string, extra session.Settings) (*pgx.Conn, error) {
+func (i *Handle) open(ctx context.Context, name, database string, extra session.Settings) (*pgx.Conn, error) {
 	profile := session.Agent(name, i.Version.Major).With(extra)
 	conn, err := i.openProfile(ctx, database, profile)
 	if session.IsTooManyConnections(err) {
@@ -27,7 +27,7 @@ func (i *Instance) open(ctx context.Context, name, database string, extra sessio
 }
 
 // openProfile connects over the Unix socket and verifies that it reached this instance's data directory.
-func (i *Instance) openProfile(ctx context.Context, database string, profile session.Profile) (*pgx.Conn, error) {
+func (i *Handle) openProfile(ctx context.Context, database string, profile session.Profile) (*pgx.Conn, error) {
 	conn, err := i.dial(ctx, database, profile)
 	pgErr, ok := asPgError(err)
 	if ok && database == "postgres" && (pgErr.Code == codeNoDatabase || pgErr.Code == codeConnectionsDisabled) {
@@ -52,7 +52,7 @@ func (i *Instance) openProfile(ctx context.Context, database string, profile ses
 // ConnectForVacuum opens a superuser session for VACUUM and ANALYZE, which run a table's functions as its owner. It
 // gives up on a lock before PostgreSQL would cancel an autovacuum for it, and takes no WAL sender if the connections
 // are used up. The caller must close it, which also ends its statement.
-func (i *Instance) ConnectForVacuum(ctx context.Context, database string) (*pgx.Conn, error) {
+func (i *Handle) ConnectForVacuum(ctx context.Context, database string) (*pgx.Conn, error) {
 	return i.openProfile(ctx, database, session.Agent("pgctl-vacuum", i.Version.Major).With(session.Settings{
 		"search_path":                      "pg_catalog, pg_temp",
 		"statement_timeout":                "0",
@@ -65,7 +65,7 @@ func (i *Instance) ConnectForVacuum(ctx context.Context, database string) (*pgx.
 
 // Connect opens a superuser session for changes that users requested. It has synchronous_commit on,
 // regardless of database defaults, and no timeouts. The caller must close it.
-func (i *Instance) Connect(ctx context.Context, database string) (*pgx.Conn, error) {
+func (i *Handle) Connect(ctx context.Context, database string) (*pgx.Conn, error) {
 	return i.open(ctx, "pgctl-agent", database, session.Settings{
 		"synchronous_commit": "on", "statement_timeout": "0", "lock_timeout": "0",
 	})
@@ -74,7 +74,7 @@ func (i *Instance) Connect(ctx context.Context, database string) (*pgx.Conn, err
 // Alter calls change with a session like that of Connect, and returns its results. The session waits at most two
 // seconds for a lock, so that an open transaction that has altered a role cannot hold up the caller. The changes are
 // returned even with an error: Alter opens no transaction.
-func (i *Instance) Alter(
+func (i *Handle) Alter(
 	ctx context.Context, database string, change func(*pgx.Conn) ([]string, error),
 ) (changes []string, err error) {
 	conn, err := i.Connect(ctx, database)
@@ -184,7 +184,7 @@ func (i *Instance) openSender(ctx context.Context) (conn *pgx.Conn, err error) {
 }
 
 // newSession runs f on a temporary session. Unlike session, it adds no deadline to ctx.
-func (i *Instance) newSession(
+func (i *Handle) newSession(
 	ctx context.Context, extra session.Settings, f func(context.Context, *pgx.Conn) error,
 ) error {
 	conn, err := i.open(ctx, "pgctl-probe", "postgres", extra)

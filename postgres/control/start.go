@@ -206,7 +206,7 @@ func messagesSinceStart(text string) string {
 }
 
 // wait polls until done or the context ends.
-func (i *Instance) wait(ctx context.Context, done func() (bool, error)) error {
+func (i *Handle) wait(ctx context.Context, done func() (bool, error)) error {
 	for delay := pollInterval; ; delay = clock.NextPoll(delay) {
 		if ok, err := done(); ok || err != nil {
 			return err
@@ -218,7 +218,7 @@ func (i *Instance) wait(ctx context.Context, done func() (bool, error)) error {
 }
 
 // signal sends sig to the postmaster. It returns model.CodeConflict if there is none.
-func (i *Instance) signal(sig syscall.Signal) error {
+func (i *Handle) signal(sig syscall.Signal) error {
 	pid, started, _, running := i.Processes.Find(i.PGData())
 	if running {
 		err := i.Processes.Signal(pid, started, sig)

@@ -18,7 +18,7 @@ func SubscriptionFiles(slot string) (passfile, ca string) {
 }
 
 // WriteSubscriptionFiles writes the files that SubscriptionFiles names. libpq reads them for every connection.
-func (i *Instance) WriteSubscriptionFiles(slot, password string, ca []byte) error {
+func (i *Handle) WriteSubscriptionFiles(slot, password string, ca []byte) error {
 	passfile, caFile := SubscriptionFiles(slot)
 	line := "*:*:*:*:" + strings.NewReplacer(`\`, `\\`, `:`, `\:`).Replace(password) + "\n"
 	err := i.provide(filepath.Join(i.PGData(), passfile), []byte(line))
@@ -29,7 +29,7 @@ func (i *Instance) WriteSubscriptionFiles(slot, password string, ca []byte) erro
 }
 
 // PruneSubscriptionFiles removes the files of all but the given slots.
-func (i *Instance) PruneSubscriptionFiles(slots []string) error {
+func (i *Handle) PruneSubscriptionFiles(slots []string) error {
 	entries, err := userfs.Own.ReadDir(i.Dir())
 	for _, entry := range entries {
 		rest, own := strings.CutPrefix(entry.Name(), subscriptionPrefix)

@@ -36,7 +36,7 @@ func PrivateDir(location string, incarnation model.Incarnation) string {
 	return filepath.Join(location, privatePrefix+string(incarnation))
 }
 
-func (i *Instance) privateDir(location string) string { return PrivateDir(location, i.Incarnation) }
+func (i *Handle) privateDir(location string) string { return PrivateDir(location, i.Incarnation) }
 
 // DeclaredLocation returns the location that CREATE TABLESPACE named, given the target of a link in pg_tblspc.
 func DeclaredLocation(target string) string {
@@ -54,7 +54,7 @@ type tablespace struct {
 }
 
 // tablespacesOf returns the tablespaces outside a data directory.
-func (i *Instance) tablespacesOf(dataDir string) ([]tablespace, error) {
+func (i *Handle) tablespacesOf(dataDir string) ([]tablespace, error) {
 	links, err := pgdata.Links(i.Files(), dataDir)
 	if errors.Is(err, fs.ErrNotExist) || (err == nil && len(links) == 0) {
 		return nil, nil
@@ -87,7 +87,7 @@ func (t tablespace) filesIn(location string) string {
 // of t. That happens if a standby replays CREATE TABLESPACE for a location in use, as in a playground.
 //
 // The other may belong to any user, so this looks with the permissions of the daemon. It only compares.
-func (i *Instance) isShared(t tablespace) bool {
+func (i *Handle) isShared(t tablespace) bool {
 	files := t.filesIn(t.target)
 	stopped, _ := userfs.Own.Glob(filepath.Join(i.Data, "instances/*/*/pgdata", pgdata.TablespaceDir, "*")) // well formed
 	running, _ := userfs.Own.Glob(filepath.Join("/proc/[0-9]*/cwd", pgdata.TablespaceDir, "*"))
@@ -107,7 +107,7 @@ func sameFile(a, b string) bool {
 }
 
 // runAsOwner runs commands as the PostgreSQL OS user, up to the first that fails.
-func (i *Instance) runAsOwner(ctx context.Context, commands ...[]string) error {
+func (i *Handle) runAsOwner(ctx context.Context, commands ...[]string) error {
 	for _, args := range commands {
 		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 		cmd.Dir = "/"
@@ -186,7 +186,7 @@ func (i *Instance) placeTablespaces(ctx context.Context) error {
 
 // RemoveTablespaces deletes the tablespaces of the stopped data directory pgdata, except those that another one
 // shares. It leaves their locations and everything else in them. It attempts all of them and joins the errors.
-func (i *Instance) RemoveTablespaces(ctx context.Context, pgdata string) error {
+func (i *Handle) RemoveTablespaces(ctx context.Context, pgdata string) error {
 	all, err := i.tablespacesOf(pgdata)
 	for _, t := range all {
 		if files := t.filesIn(t.target); files != "" && !i.isShared(t) {
@@ -200,7 +200,7 @@ func (i *Instance) RemoveTablespaces(ctx context.Context, pgdata string) error {
 }
 
 // stagedTablespacesFile lists the private directories of the base backup in progress, each followed by a zero byte.
-func (i *Instance) stagedTablespacesFile() string { return i.stagingDir() + ".tablespaces" }
+func (i *Handle) stagedTablespacesFile() string { return i.stagingDir() + ".tablespaces" }
 
 // stageTablespaces creates a private directory for each tablespace of a base backup's source, and returns the
 // arguments that make pg_basebackup use them. It requires an empty directory, which the location often is not.
@@ -249,13 +249,13 @@ func sourceTablespaces(ctx context.Context, from config.Upstream) ([]string, err
 }
 
 // stagedTablespaces returns the directories that stageTablespaces has created, or os.ErrNotExist if there are none.
-func (i *Instance) stagedTablespaces() ([]string, error) {
+func (i *Handle) stagedTablespaces() ([]string, error) {
 	list, err := userfs.Own.ReadFile(i.stagedTablespacesFile())
 	return strings.FieldsFunc(string(list), func(r rune) bool { return r == 0 }), err
 }
 
 // removeStagedTablespaces deletes the private directories of a base backup that did not complete.
-func (i *Instance) removeStagedTablespaces(ctx context.Context) error {
+func (i *Handle) removeStagedTablespaces(ctx context.Context) error {
 	dirs, err := i.stagedTablespaces()
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

@@ -12,7 +12,8 @@ import (
 // Any client can write to the log by raising an error. A directory named postmaster.pid would prevent every
 // start.
 func TestCreateTablespaceDirRejectsForgedLog(t *testing.T) {
-	i := &Instance{Options: Options{Data: t.TempDir(), SocketDir: t.TempDir(), Name: "shop-0", Incarnation: "abcdefgh"}}
+	options := Options{Data: t.TempDir(), SocketDir: t.TempDir(), Name: "shop-0", Incarnation: "abcdefgh"}
+	i := newInstance(&Handle{Options: options})
 	other := t.TempDir()
 	if err := errors.Join(os.MkdirAll(filepath.Dir(i.ServerLog()), 0o700), os.Mkdir(i.PGData(), 0o700),
 		os.Symlink(i.PGData(), other+"/link")); err != nil {
@@ -43,7 +44,7 @@ func TestCreateTablespaceDirRejectsForgedLog(t *testing.T) {
 
 // A failed restore must free the location of a tablespace that it has replayed, unless another instance uses it.
 func TestFailedRestoreRemovesReplayedTablespace(t *testing.T) {
-	i := &Instance{Options: Options{Data: t.TempDir(), Name: "shop-0", Incarnation: "abcdefgh"}}
+	i := newInstance(&Handle{Options: Options{Data: t.TempDir(), Name: "shop-0", Incarnation: "abcdefgh"}})
 	own := t.TempDir()
 	shared := t.TempDir()
 	links := filepath.Join(i.stagingDir(), "pg_tblspc")

@@ -22,7 +22,7 @@ import (
 
 // environment returns the environment for PostgreSQL binaries. It inherits nothing from the daemon and
 // selects untranslated messages, which pgctl parses.
-func (i *Instance) environment() []string {
+func (i *Handle) environment() []string {
 	return []string{"PATH=" + i.Version.Bin + ":/usr/local/bin:/usr/bin:/bin", "LC_ALL=C", noHome}
 }
 
@@ -39,7 +39,7 @@ func (i *Instance) startedExternally(pid int) bool {
 
 // runTool runs a PostgreSQL binary in dir as the instance's OS user and returns its standard output. Standard
 // error is copied to errOut if that is not nil. The process group is killed when ctx is done.
-func (i *Instance) runTool(
+func (i *Handle) runTool(
 	ctx context.Context, dir string, errOut io.Writer, name string, args ...string,
 ) (string, error) {
 	cmd, err := i.toolCommand(ctx, dir, name, args...)
@@ -115,7 +115,7 @@ func runInUnit(ctx context.Context, cmd *exec.Cmd, stdin string, output io.Write
 }
 
 // toolCommand returns the command that runTool runs.
-func (i *Instance) toolCommand(ctx context.Context, dir, name string, args ...string) (*exec.Cmd, error) {
+func (i *Handle) toolCommand(ctx context.Context, dir, name string, args ...string) (*exec.Cmd, error) {
 	binary, err := i.binaryPath(name)
 	if err != nil {
 		return nil, err

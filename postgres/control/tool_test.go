@@ -28,7 +28,7 @@ func TestSummarizeOutput(t *testing.T) {
 // A rewound instance would wait forever for a segment that is missing between the redo point and the
 // checkpoint record.
 func TestMissingSegmentAfterRewind(t *testing.T) {
-	i := &Instance{Options: Options{Data: t.TempDir(), Name: "shop-0", Incarnation: "aaaaaaaa"}}
+	i := newInstance(&Handle{Options: Options{Data: t.TempDir(), Name: "shop-0", Incarnation: "aaaaaaaa"}})
 	wal := filepath.Join(i.PGData(), "pg_wal")
 	label := "START WAL LOCATION: 0/2000028 (file 000000010000000000000002)\n" +
 		"CHECKPOINT LOCATION: 0/5000060\nBACKUP METHOD: pg_rewind\n"

@@ -13,7 +13,7 @@ const PreparedDirName = "upgrade"
 
 // RemoveUpgradeFiles removes what a job in RehearsalDir has left, even under an earlier daemon. It fails like
 // RemoveWorkDir.
-func (i *Instance) RemoveUpgradeFiles(ctx context.Context) error {
+func (i *Handle) RemoveUpgradeFiles(ctx context.Context) error {
 	return errors.Join(i.RemoveWorkDir(ctx, RehearsalDir), userfs.Own.RemoveAll(filepath.Join(i.Dir(), PreparedDirName)))
 }
 
@@ -22,7 +22,7 @@ func (i *Instance) RemoveUpgradeFiles(ctx context.Context) error {
 const StandbyImage = "pgsql_tmp.pgctl-standby"
 
 // RemoveStandbyImage removes StandbyImage. A missing file is no error.
-func (i *Instance) RemoveStandbyImage() error { return remove(i.Files(), i.file(StandbyImage)) }
+func (i *Handle) RemoveStandbyImage() error { return remove(i.Files(), i.file(StandbyImage)) }
 
 // FlushReplay waits until a standby has replayed the WAL that it has received, unless its replay is paused, and has
 // made a restartpoint. It fails if ctx is done first, but a restartpoint then continues.

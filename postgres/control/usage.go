@@ -17,7 +17,7 @@ const maxTablespaces = 64
 
 // TablespaceDirs returns the directories with the instance's files in its first 64 tablespaces. It leaves out those
 // that it cannot read, and those inside the data directory.
-func (i *Instance) TablespaceDirs() (dirs []string) {
+func (i *Handle) TablespaceDirs() (dirs []string) {
 	links, _ := i.Files().ReadDir(i.file(pgdata.TablespaceDir)) // missing until there is data
 	for _, link := range links[:min(len(links), maxTablespaces)] {
 		location, err := i.Files().Readlink(filepath.Join(i.file(pgdata.TablespaceDir), link.Name()))
@@ -56,7 +56,7 @@ func UseOf(path string) model.UseKind {
 
 // OldestSlot returns the replication slot that retains the most WAL, and the bytes since its position. It returns
 // pgx.ErrNoRows if no slot retains any.
-func (i *Instance) OldestSlot(ctx context.Context) (name string, retained int64, err error) {
+func (i *Handle) OldestSlot(ctx context.Context) (name string, retained int64, err error) {
 	const sql = `select slot_name::text, (case when pg_is_in_recovery() then pg_last_wal_replay_lsn()
 			else pg_current_wal_lsn() end - restart_lsn)::bigint
 		from pg_replication_slots where restart_lsn is not null order by restart_lsn limit 1`

@@ -17,12 +17,12 @@ import (
 )
 
 // WALDir returns the directory to which pg_wal links if the instance has a WALRoot.
-func (i *Instance) WALDir() string {
+func (i *Handle) WALDir() string {
 	return filepath.Join(i.WALRoot, "wal", i.Name, string(i.Incarnation))
 }
 
 // CheckWALRoot returns an error if the instance's WAL is on a file system of its own that is not available.
-func (i *Instance) CheckWALRoot() error {
+func (i *Handle) CheckWALRoot() error {
 	if i.WALRoot == "" {
 		return nil
 	}
@@ -31,7 +31,7 @@ func (i *Instance) CheckWALRoot() error {
 }
 
 // makeWALDir replaces WALDir with an empty directory. No data directory may be using it.
-func (i *Instance) makeWALDir() error {
+func (i *Handle) makeWALDir() error {
 	parent := filepath.Dir(i.WALDir())
 	for _, dir := range []string{filepath.Dir(parent), parent} { // never WALRoot: its disk may be unmounted
 		//nolint:forbidigo // the daemon's directories
@@ -48,7 +48,7 @@ func (i *Instance) makeWALDir() error {
 
 // prepareWALDir creates an empty WALDir for j, and returns the arguments that make j write its WAL there, if it can.
 // The remains of earlier attempts are gone by now, so any content belongs to a data directory that was moved away.
-func (i *Instance) prepareWALDir(j job) (args []string, err error) {
+func (i *Handle) prepareWALDir(j job) (args []string, err error) {
 	if i.WALRoot == "" {
 		return nil, nil
 	}
@@ -68,7 +68,7 @@ func (i *Instance) prepareWALDir(j job) (args []string, err error) {
 const orphanedInfix = ".kept-"
 
 // OrphanedWAL returns the former WALDirs that were kept because their data directory had been moved away.
-func (i *Instance) OrphanedWAL() []string {
+func (i *Handle) OrphanedWAL() []string {
 	if i.WALRoot == "" {
 		return nil
 	}
@@ -77,7 +77,7 @@ func (i *Instance) OrphanedWAL() []string {
 }
 
 // removeStagedWAL deletes the WAL of a staging directory, unless that has become the data directory.
-func (i *Instance) removeStagedWAL() error {
+func (i *Handle) removeStagedWAL() error {
 	if _, err := userfs.Own.Lstat(i.PGData()); i.WALRoot == "" || !errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -86,7 +86,7 @@ func (i *Instance) removeStagedWAL() error {
 
 // placeWAL moves the WAL of the new, stopped data directory dir to WALDir, whose previous content is discarded. It does
 // nothing without a WALRoot or if pg_wal is already a link, and can be repeated after an interruption.
-func (i *Instance) placeWAL(ctx context.Context, dir string) error {
+func (i *Handle) placeWAL(ctx context.Context, dir string) error {
 	if i.WALRoot == "" {
 		return nil
 	}

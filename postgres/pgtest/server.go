@@ -58,11 +58,11 @@ func Start(t testing.TB, o Options) *Server {
 
 // StartForAgent is like Start, and also returns the handle with which an agent queries the server. It requires o.Name,
 // and makes the agent's role the superuser.
-func StartForAgent(t testing.TB, o Options) (*Server, *control.Instance) {
+func StartForAgent(t testing.TB, o Options) (*Server, *control.Handle) {
 	t.Helper()
 	o.Superuser = config.AgentRole
 	s := newServer(t, o)
-	instance, err := control.New(control.Options{
+	instance, err := control.NewHandle(control.Options{
 		Data: s.Dir, Name: s.Name, Incarnation: "aaaaaaaa", Version: s.Version, SocketDir: s.Dir, Port: s.Port,
 		Processes: process.Local{}, Log: slog.New(slog.DiscardHandler),
 	})

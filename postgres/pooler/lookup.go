@@ -89,7 +89,7 @@ const repairsSQL = `with pooler as (select * from pg_roles where rolname = $1),
 
 // RepairRole restores what the role spec.User needs in order to run auth_query in every database, apart from the
 // function: CONNECT, no limits of its own, and no timeouts. It returns a description of each fault that it has
-// corrected, also together with an error. conn must come from control.Instance.Connect on the primary.
+// corrected, also together with an error. conn must come from control.Handle.Connect on the primary.
 func RepairRole(ctx context.Context, conn *pgx.Conn, spec model.Pooler) (repaired []string, err error) {
 	rows, _ := conn.Query(ctx, repairsSQL, spec.User) // CollectRows reports the error
 	repairs, err := pgx.CollectRows(rows, pgx.RowToStructByPos[struct{ Fault, SQL string }])

@@ -1,6 +1,6 @@
 // Package pubsub maintains declared publications and subscriptions with SQL. It changes only what it has created:
 // publications that have its comment, and subscriptions that config.ApplyRole owns. Local sessions must come from
-// control.Instance.Connect. They never read a user's table, since planning that can run the functions of its owner.
+// control.Handle.Connect. They never read a user's table, since planning that can run the functions of its owner.
 //
 // A statement that fails is reported with the error of pgx, and the call can be repeated in a new session.
 package pubsub

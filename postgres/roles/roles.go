@@ -75,7 +75,7 @@ func CheckFlags(name string, flags []string) error {
 }
 
 // Apply creates or alters roles and databases to match s, and returns a description of each change made. A role or
-// database that fails does not hold up the others. conn must come from control.Instance.Connect to database postgres
+// database that fails does not hold up the others. conn must come from control.Handle.Connect to database postgres
 // on an open primary.
 func Apply(ctx context.Context, conn *pgx.Conn, s Spec) (applied []string, err error) {
 	e, err := newEditor(ctx, conn)

@@ -61,11 +61,16 @@ func must(t *testing.T, err error) {
 }
 
 func record(t *testing.T, version model.PostgresVersion) recording {
-	s, instance := pgtest.StartForAgent(t, pgtest.Options{
+	s, handle := pgtest.StartForAgent(t, pgtest.Options{
 		Version:  version,
 		Name:     "wal-1",
 		Settings: []string{"wal_keep_size=1GB", "max_prepared_transactions=1", "autovacuum=off"},
 	})
+	instance, err := control.New(handle.Options)
+	if err != nil {
+		t.Fatal(err)
+	}
+
 	dir := filepath.Join(s.Data, "pg_wal")
 	location := pgtest.TempDir(t)
 	pgtest.Chown(t, location)

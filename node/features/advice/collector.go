@@ -39,7 +39,7 @@ const (
 type Collector struct {
 	Host     string // name of this host
 	Store    server.Store
-	Handle   func(model.Instance) (*control.Instance, error)
+	Handle   func(model.Instance) (*control.Handle, error)
 	SampleAt func(instance string, t time.Time) (pgview.Sample, error)
 	Volumes  func(instance string) []model.VolumeUsage
 }
@@ -128,7 +128,7 @@ func brief(err error) string {
 
 // collectPostgres has one session at a time. An error in one database, or in one part of it, does not affect the
 // others.
-func collectPostgres(ctx context.Context, pg *control.Instance) (facts, error) {
+func collectPostgres(ctx context.Context, pg *control.Handle) (facts, error) {
 	out, err := collectServer(ctx, pg)
 
 	room := maxIndexes
@@ -150,7 +150,7 @@ func collectPostgres(ctx context.Context, pg *control.Instance) (facts, error) {
 	return out, err
 }
 
-func collectServer(ctx context.Context, pg *control.Instance) (out facts, err error) {
+func collectServer(ctx context.Context, pg *control.Handle) (out facts, err error) {
 	conn, err := pg.ConnectAdvice(ctx, "postgres")
 	if err != nil {
 		return out, err
@@ -202,7 +202,7 @@ func (db *database) limitTo(limit int) int {
 	return 0
 }
 
-func (db *database) examine(ctx context.Context, pg *control.Instance, instance instanceFacts, room int) {
+func (db *database) examine(ctx context.Context, pg *control.Handle, instance instanceFacts, room int) {
 	conn, err := pg.ConnectAdvice(ctx, db.Name)
 	if err != nil {
 		db.fail(err, partIndexes, partTables, partSequences)
@@ -224,7 +224,7 @@ func (db *database) examine(ctx context.Context, pg *control.Instance, instance 
 	}
 }
 
-func (db *database) readIndexes(ctx context.Context, conn *pgx.Conn, pg *control.Instance, room int) error {
+func (db *database) readIndexes(ctx context.Context, conn *pgx.Conn, pg *control.Handle, room int) error {
 	all, err := query[index](ctx, conn, indexesSQL, room+1)
 	if err != nil {
 		return err

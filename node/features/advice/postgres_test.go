@@ -28,7 +28,7 @@ import (
 // testServer is a PostgreSQL instance with the database app. It listens only on a Unix socket.
 type testServer struct {
 	*testing.T
-	pg     *control.Instance
+	pg     *control.Handle
 	server *pgtest.Server
 }
 
@@ -285,7 +285,7 @@ func (s testServer) testUnused() {
 func (s testServer) startSampler() *monitor.Sampler {
 	sampler := monitor.New(monitor.Options{
 		Targets:    func() []monitor.Target { return []monitor.Target{{Name: "shop-0", Cluster: "shop"}} },
-		Locate:     func(string) (*control.Instance, error) { return s.pg, nil },
+		Locate:     func(string) (*control.Handle, error) { return s.pg, nil },
 		MemberName: func(_, name string) string { return name },
 		HistoryDir: s.TempDir(), HistoryAge: day, HistorySize: 1 << 30, Log: slog.New(slog.DiscardHandler),
 	})

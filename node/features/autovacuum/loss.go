@@ -25,7 +25,7 @@ type Loss struct {
 }
 
 // LastLoss asks the primary pg through conn. It returns the error of the query or of the file system.
-func LastLoss(ctx context.Context, conn *pgx.Conn, pg *control.Instance) (Loss, error) {
+func LastLoss(ctx context.Context, conn *pgx.Conn, pg *control.Handle) (Loss, error) {
 	s, err := readServer(ctx, conn, pg)
 	if err != nil {
 		return Loss{}, err
@@ -54,7 +54,7 @@ const serverSQL = `select now(), pg_postmaster_start_time(), (select stats_reset
 	wal.TimelineSQL + `, (pg_control_checkpoint()).timeline_id,
 	current_setting('autovacuum')::bool and current_setting('track_counts')::bool`
 
-func readServer(ctx context.Context, conn *pgx.Conn, pg *control.Instance) (s server, err error) {
+func readServer(ctx context.Context, conn *pgx.Conn, pg *control.Handle) (s server, err error) {
 	var started time.Time
 	var timeline, checkpointed model.Timeline
 	err = conn.QueryRow(ctx, serverSQL).Scan(&s.now, &started, &s.since, &timeline, &checkpointed, &s.enabled)
@@ -98,10 +98,10 @@ func (n note) updated(s server) note {
 	}
 }
 
-func noteFile(pg *control.Instance) string { return filepath.Join(pg.Dir(), "recount.json") }
+func noteFile(pg *control.Handle) string { return filepath.Join(pg.Dir(), "recount.json") }
 
 // readNote returns the zero note if the file is missing or unreadable, which at worst repeats a recount.
-func readNote(pg *control.Instance) (n note) {
+func readNote(pg *control.Handle) (n note) {
 	text, err := userfs.Own.ReadFile(noteFile(pg))
 	if err != nil || json.Unmarshal(text, &n) != nil {
 		return note{}
@@ -109,7 +109,7 @@ func readNote(pg *control.Instance) (n note) {
 	return n
 }
 
-func (n note) write(pg *control.Instance) error {
+func (n note) write(pg *control.Handle) error {
 	text, err := json.Marshal(n)
 	if err != nil {
 		return err

@@ -32,7 +32,7 @@ const (
 // A recount rebuilds the counters of one primary. It works in rounds, each through all stages, until one has postponed
 // nothing. It may be abandoned at any time: the next one skips the tables that are done.
 type recount struct {
-	pg        *control.Instance
+	pg        *control.Handle
 	turns     *share.Slots // of the host
 	thin      bool         // a thin clone
 	inherited bool         // the data comes from an upgrade, restore or clone

@@ -19,7 +19,7 @@ import (
 type primary struct {
 	*pgtest.Server
 	t  *testing.T
-	pg *control.Instance
+	pg *control.Handle
 }
 
 func onEachVersion(t *testing.T, test func(*testing.T, primary)) {

@@ -56,7 +56,7 @@ func listDatabases(ctx context.Context, conn *pgx.Conn) ([]string, error) {
 // inYieldingSession calls work with a session that is throttled like autovacuum, and that likewise ends when another
 // one waits for it. It returns the error of work or of the login.
 func inYieldingSession(
-	ctx context.Context, pg *control.Instance, database string, work func(context.Context, *pgx.Conn) error,
+	ctx context.Context, pg *control.Handle, database string, work func(context.Context, *pgx.Conn) error,
 ) error {
 	conn, err := connect(ctx, pg, database)
 	if err != nil {
@@ -85,7 +85,7 @@ func inYieldingSession(
 }
 
 // watch makes the backend pid yield, until ctx ends or a query fails. A short visit ends before it logs in.
-func watch(ctx context.Context, pg *control.Instance, pid uint32) error {
+func watch(ctx context.Context, pg *control.Handle, pid uint32) error {
 	if err := clock.Sleep(ctx, yieldInterval); err != nil {
 		return err
 	}
@@ -105,7 +105,7 @@ func watch(ctx context.Context, pg *control.Instance, pid uint32) error {
 	}
 }
 
-func connect(ctx context.Context, pg *control.Instance, database string) (*pgx.Conn, error) {
+func connect(ctx context.Context, pg *control.Handle, database string) (*pgx.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	return pg.ConnectForVacuum(ctx, database)

@@ -42,14 +42,14 @@ type Agent struct {
 	Node        *node.Node
 	Secrets     *secrets.Reader
 	Passwords   func(ctx context.Context, cluster string) (map[string]string, error)
-	Locate      func(model.Instance, model.Cluster) (*control.Instance, error) // with the programs of its version
-	Credential  func(model.OSUser) (*syscall.Credential, error)                // of a cluster's processes on this host
+	Locate      func(model.Instance, model.Cluster) (*control.Handle, error) // with the programs of its version
+	Credential  func(model.OSUser) (*syscall.Credential, error)              // of a cluster's processes on this host
 	RecordEvent func(model.Event)
 	Log         *slog.Logger
 }
 
 // locate returns the handle of an instance, with the programs of its PostgreSQL version.
-func (a *Agent) locate(i model.Instance) (*control.Instance, model.Cluster, error) {
+func (a *Agent) locate(i model.Instance) (*control.Handle, model.Cluster, error) {
 	c, _ := a.Store.State().Cluster(i.Cluster)
 	pg, err := a.Locate(i, c)
 	return pg, c, err
@@ -85,7 +85,7 @@ func (a *Agent) provideAccess(ctx context.Context, key service.Key) (time.Durati
 // writeAccess writes the file for one repository. It also removes that of a second one which the cluster has given up.
 func (a *Agent) writeAccess(
 	ctx context.Context, i model.Instance, name model.RepositoryName,
-) (*control.Instance, error) {
+) (*control.Handle, error) {
 	pg, c, err := a.locate(i)
 	if err != nil {
 		return nil, err
@@ -142,7 +142,7 @@ func flushWanted(state *raftstore.State, cluster string, r model.ClusterReposito
 // It returns CodeUnavailable if that WAL does not arrive and the clone has no target, or if the source of a live copy
 // has no primary; both may be retried. It returns CodeNotFound if that source or a secret of the repository is gone.
 // Once an attempt has proved the restore impossible, it returns that failure again.
-func (a *Agent) Restore(ctx context.Context, c model.Cluster, pg *control.Instance) (control.Restore, error) {
+func (a *Agent) Restore(ctx context.Context, c model.Cluster, pg *control.Handle) (control.Restore, error) {
 	if err := finalFailure(a.Store.State(), c.Name); err != nil {
 		return control.Restore{}, err
 	}
@@ -167,7 +167,7 @@ func (a *Agent) Restore(ctx context.Context, c model.Cluster, pg *control.Instan
 
 // restoreRequest returns the request that restores the origin of c for pg, and a job with the access to that.
 func (a *Agent) restoreRequest(
-	ctx context.Context, c model.Cluster, pg *control.Instance,
+	ctx context.Context, c model.Cluster, pg *control.Handle,
 ) (restore.Restore, control.Restore, error) {
 	goal, job, err := a.prepareRestore(ctx, c, pg)
 	return restore.Restore{
@@ -181,7 +181,7 @@ func (a *Agent) restoreRequest(
 
 // prepareRestore returns the goal of a restore of the origin of c, and a job with the access to that.
 func (a *Agent) prepareRestore(
-	ctx context.Context, c model.Cluster, pg *control.Instance,
+	ctx context.Context, c model.Cluster, pg *control.Handle,
 ) (goal restore.Goal, job control.Restore, err error) {
 	origin := c.Status.Data.Origin
 	flushErr := a.awaitFlush(ctx, c)
@@ -229,12 +229,12 @@ func (a *Agent) prepareRestore(
 }
 
 // replayServer describes the server that replays WAL for c.
-func replayServer(c *model.Cluster, pg *control.Instance) restore.Postgres {
+func replayServer(c *model.Cluster, pg *control.Handle) restore.Postgres {
 	return restore.Postgres{Bin: pg.Version.Bin, Parameters: config.DataParameters(c.Spec.Parameters)}
 }
 
 // postRestoreFor returns what makes recovered data that of c.
-func postRestoreFor(c *model.Cluster, pg *control.Instance) restore.PostRestore {
+func postRestoreFor(c *model.Cluster, pg *control.Handle) restore.PostRestore {
 	h := restore.PostRestore{Port: c.Status.Port, CronDatabase: config.Value(c.Spec.Parameters, "cron.database_name")}
 	if c.Status.Data.Origin.Clone.Mask == "" {
 		return h

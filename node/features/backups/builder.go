@@ -43,7 +43,7 @@ type buildStatus struct {
 // an owner is waiting, and they must not hold a slot that a rewind needs.
 type Builder struct {
 	*Agent
-	NewBuild func(model.Instance, model.Cluster) (*control.Instance, error)
+	NewBuild func(model.Instance, model.Cluster) (*control.Handle, error)
 
 	statuses sync.Map // the latest buildStatus of each instance, by name
 }
@@ -124,7 +124,7 @@ func jobMessage(err error) string {
 }
 
 // awaitRemoval waits until another incarnation of an instance has left the disk, under any name.
-func awaitRemoval(ctx context.Context, pg *control.Instance, other model.Incarnation) error {
+func awaitRemoval(ctx context.Context, pg *control.Handle, other model.Incarnation) error {
 	isOther := func(e fs.DirEntry) bool { return strings.HasPrefix(e.Name(), string(other)) }
 	for {
 		entries, err := userfs.Own.ReadDir(filepath.Dir(pg.Dir()))
@@ -164,7 +164,7 @@ func (b *Builder) build(
 }
 
 func (b *Builder) buildJob(
-	ctx context.Context, c model.Cluster, pg *control.Instance, standby bool,
+	ctx context.Context, c model.Cluster, pg *control.Handle, standby bool,
 ) (control.Restore, error) {
 	pending := c.Status.Restore
 	origin := *pending.Origin

@@ -332,7 +332,7 @@ func (p *drainPass) push(
 		}
 	}
 
-	_, err = backup.Run(ctx, o.Instance, control.DrainDir, request, nil)
+	_, err = backup.Run(ctx, o.Handle, control.DrainDir, request, nil)
 	return errors.Is(err, limit), err
 }
 

@@ -32,7 +32,7 @@ const maxListedDumps = 1000
 
 // dump takes a logical backup and then expires old ones.
 func (t *attempt) dump(
-	ctx context.Context, pg *control.Instance, at repository.Location,
+	ctx context.Context, pg *control.Handle, at repository.Location,
 ) (repository.CatalogUpdate, error) {
 	conninfo, stop, err := pg.ServeDumpSessions(ctx)
 	if err != nil {

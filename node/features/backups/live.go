@@ -32,7 +32,7 @@ func planCopy(source *model.Cluster, current model.Generation, wanted *model.Clu
 
 // copyJob returns the job that copies an instance of a live clone's source. A standby might lack the latest commits,
 // so the copy of one waits for them.
-func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Instance) (control.Restore, error) {
+func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Handle) (control.Restore, error) {
 	state := a.Store.State()
 	source, ok := state.CopySource(&c)
 	if !ok {
@@ -91,8 +91,8 @@ func instanceToCopy(l *model.Leadership, instances []model.Instance) model.Insta
 	return primary
 }
 
-// serveFiles is control.Instance.ServeFiles for the local instance of a cluster.
-func (a *Agent) serveFiles(cluster string, to *control.Instance) (address string, stop func(), err error) {
+// serveFiles is control.Handle.ServeFiles for the local instance of a cluster.
+func (a *Agent) serveFiles(cluster string, to *control.Handle) (address string, stop func(), err error) {
 	for i := range a.Store.State().Instances(cluster) {
 		if i.Host == a.Host {
 			pg, _, err := a.locate(i)

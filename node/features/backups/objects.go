@@ -181,7 +181,7 @@ func (a *Agent) reconcileObjects(ctx context.Context, key service.Key) (time.Dur
 }
 
 // dropStaging drops the databases that restores have left incomplete, also on a former primary.
-func dropStaging(ctx context.Context, pg *control.Instance, all []model.Operation) error {
+func dropStaging(ctx context.Context, pg *control.Handle, all []model.Operation) error {
 	for _, op := range all {
 		if op.Error == nil || op.Object.Table != "" {
 			continue
@@ -199,7 +199,7 @@ func dropStaging(ctx context.Context, pg *control.Instance, all []model.Operatio
 	return nil
 }
 
-func (a *Agent) runObject(ctx context.Context, pg *control.Instance, c model.Cluster, op model.Operation) error {
+func (a *Agent) runObject(ctx context.Context, pg *control.Handle, c model.Cluster, op model.Operation) error {
 	if err := operations.Update(ctx, a.Store, op.Run("waiting for the latest WAL")); err != nil {
 		return err
 	}
@@ -255,7 +255,7 @@ func endObject(op model.Operation, result restore.ObjectUpdate) model.Operation 
 
 // copyObject runs outside the job queue: an owner is waiting, and a backup ahead of it could take hours.
 func (a *Agent) copyObject(
-	ctx context.Context, pg *control.Instance, c model.Cluster, op model.Operation, onUpdate func(restore.ObjectUpdate),
+	ctx context.Context, pg *control.Handle, c model.Cluster, op model.Operation, onUpdate func(restore.ObjectUpdate),
 ) (restore.ObjectUpdate, error) {
 	goal, access, err := a.prepareRestore(ctx, asClone(c, op), pg)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 
 // Rebuild returns the job that builds a standby of c from one of its own backups. It fails like [ReadAccess].
 func (a *Agent) Rebuild(
-	ctx context.Context, c model.Cluster, pg *control.Instance, from model.RepairSource,
+	ctx context.Context, c model.Cluster, pg *control.Handle, from model.RepairSource,
 ) (job control.Restore, err error) {
 	series := c.Repository(from.Repository).Series()
 	job.Access, err = ReadAccess(ctx, a.Secrets, series.Repository, c.Owner())

@@ -19,12 +19,12 @@ import (
 const sqlMediaType = "application/sql"
 
 // scriptFile returns where the restore of a database or table leaves its SQL, which can be too large for the store.
-func scriptFile(pg *control.Instance, op model.Operation) string {
+func scriptFile(pg *control.Handle, op model.Operation) string {
 	return filepath.Join(pg.ScriptDir(), op.Object.Origin.ID+".sql")
 }
 
 // expireScripts removes the files of the operations that the store has forgotten.
-func expireScripts(pg *control.Instance, kept []model.Operation) error {
+func expireScripts(pg *control.Handle, kept []model.Operation) error {
 	files, err := pg.Files().Glob(filepath.Join(pg.ScriptDir(), "*"))
 	for _, file := range files {
 		if !slices.ContainsFunc(kept, func(op model.Operation) bool { return scriptFile(pg, op) == file }) {

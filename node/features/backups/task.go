@@ -374,7 +374,7 @@ func (t *attempt) execute(ctx context.Context) (repository.CatalogUpdate, error)
 
 // drillPeers returns the instances with which a drill can compare its result. The primary comes first. A
 // standby cluster has no role with which to read them.
-func (t *attempt) drillPeers(pg *control.Instance) (peers []datacopy.Peer) {
+func (t *attempt) drillPeers(pg *control.Handle) (peers []datacopy.Peer) {
 	state := t.Store.State()
 	l, _ := state.Leadership(t.cluster.Name)
 	if l.Phase == model.Following {
@@ -410,7 +410,7 @@ func (t *attempt) besideThinClones() bool {
 
 // create takes a backup and then expires old ones.
 func (t *attempt) create(
-	ctx context.Context, pg *control.Instance, at repository.Location, keepWAL model.LSN,
+	ctx context.Context, pg *control.Handle, at repository.Location, keepWAL model.LSN,
 ) (result repository.CatalogUpdate, err error) {
 	superuser, stop, err := pg.ServeDumpSessions(ctx)
 	if err != nil {
@@ -505,7 +505,7 @@ func drillFoundDamage(s model.BackupState) bool {
 }
 
 func (t *attempt) runChild(
-	ctx context.Context, pg *control.Instance, job backup.Job[repository.CatalogUpdate],
+	ctx context.Context, pg *control.Handle, job backup.Job[repository.CatalogUpdate],
 ) (repository.CatalogUpdate, error) {
 	publish := func(u repository.CatalogUpdate) { t.latest.Store(&u) }
 	return backup.Run(ctx, pg, control.ScratchDir, job, publish)

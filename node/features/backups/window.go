@@ -151,7 +151,7 @@ type watcher struct {
 	keeper     *WindowKeeper
 	instance   model.Instance
 	series     uint64
-	pg         *control.Instance
+	pg         *control.Handle
 	cluster    model.Cluster           // as of this step
 	repository model.ClusterRepository // as of this step
 	epoch      model.Epoch             // as of this step

@@ -46,7 +46,7 @@ type Finder struct {
 	Peers *peer.Client
 
 	// These concern local instances.
-	Handle    func(model.Instance) (*control.Instance, error)
+	Handle    func(model.Instance) (*control.Handle, error)
 	SearchLog func(ctx context.Context, instance string, since time.Time, pattern string) ([]api.LogEntry, error)
 	SampleAt  func(instance string, t time.Time) (pgview.Sample, error)
 
@@ -208,7 +208,7 @@ func (f *Finder) runJob(ctx context.Context, request scanRequest) (out api.DataC
 
 // readBoth runs a job on the first repository, and then on the second for the time that the first did not cover.
 func readBoth(
-	ctx context.Context, pg *control.Instance, c *model.Cluster, job changes.Request,
+	ctx context.Context, pg *control.Handle, c *model.Cluster, job changes.Request,
 ) (out api.DataChanges, err error) {
 	for _, r := range c.Repositories() {
 		for _, b := range r.State.Backups {
@@ -278,7 +278,7 @@ func joinOlder(newer, older api.DataChanges) api.DataChanges {
 }
 
 // readEnd completes a job with the WAL that only the running primary has.
-func readEnd(ctx context.Context, pg *control.Instance, job *changes.Request) error {
+func readEnd(ctx context.Context, pg *control.Handle, job *changes.Request) error {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout/2)
 	defer cancel()
 	conn, err := pg.Connect(ctx, "postgres")

@@ -215,7 +215,7 @@ func (m *meter) explainWAL(ctx context.Context, p place, uses []model.DiskUse) [
 }
 
 // retainedWAL returns the reason that retains the most WAL of an instance, and how much.
-func (m *meter) retainedWAL(ctx context.Context, pg *control.Instance) model.DiskUse {
+func (m *meter) retainedWAL(ctx context.Context, pg *control.Handle) model.DiskUse {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	backlog := archive.ReadBacklog(pg.Files(), pg.PGData()).Bytes

@@ -53,7 +53,7 @@ func TestEveryFileCountsOnce(t *testing.T) {
 	}
 	must(t, os.Symlink(root, filepath.Join(root, current, "pgdata/link")))
 
-	pg := &control.Instance{Options: control.Options{Name: "shop-0", Incarnation: "aaaaaaaa"}}
+	pg := &control.Handle{Options: control.Options{Name: "shop-0", Incarnation: "aaaaaaaa"}}
 	places := []place{
 		{kind: poolPlace, path: root, hosted: []string{"shop-0", "unlocated-0"}},
 		{kind: dataPlace, path: root + "/instances/shop-0", pg: pg},

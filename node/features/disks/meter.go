@@ -43,7 +43,7 @@ const (
 	volumesPlace                     // a pool of preallocated files
 	dataPlace                        // has a directory for each incarnation of an instance
 	walPlace                         // the same, for WAL
-	tablespacePlace                  // one of control.Instance.TablespaceDirs
+	tablespacePlace                  // one of control.Handle.TablespaceDirs
 )
 
 // place is a directory in which pgctl keeps files.
@@ -53,11 +53,11 @@ type place struct {
 	files  userfs.Files
 	device device
 
-	pool   string            // of a poolPlace
-	hosted []string          // of a poolPlace: the names of the host's instances
-	pg     *control.Instance // nil for a pool
-	volume model.VolumeKind  // set if it is on a volume
-	thin   bool              // it belongs to a thin clone
+	pool   string           // of a poolPlace
+	hosted []string         // of a poolPlace: the names of the host's instances
+	pg     *control.Handle  // nil for a pool
+	volume model.VolumeKind // set if it is on a volume
+	thin   bool             // it belongs to a thin clone
 }
 
 // fileSystem is what the meter knows of a disk.
@@ -157,7 +157,7 @@ func (m *meter) placeOfPool(name string) place {
 	return place{kind: poolPlace, path: pool.Path, files: userfs.Own, pool: name}
 }
 
-func (m *meter) placesOf(pg *control.Instance) []place {
+func (m *meter) placesOf(pg *control.Handle) []place {
 	state := m.env.Store.State()
 	cluster, _ := state.Cluster(pg.Cluster)
 	thin := cluster.IsThin(slices.Collect(state.Instances(pg.Cluster)))

@@ -25,7 +25,7 @@ type query struct{ role, database, text string }
 // queryEvents names such statements in events: each once a minute, and only a few, since clients retry.
 type queryEvents struct {
 	env    feature.Env
-	pg     *control.Instance
+	pg     *control.Handle
 	recent map[string]time.Duration // by message
 }
 

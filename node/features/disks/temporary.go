@@ -95,7 +95,7 @@ func (t *temporaryFiles) limit(ctx context.Context, w *watch) error {
 }
 
 // inspect returns the disks on which an instance has temporary files, and who holds them where little room is left.
-func (t *temporaryFiles) inspect(pg *control.Instance, dirs []string) (map[device]disk.Budget, []holder) {
+func (t *temporaryFiles) inspect(pg *control.Handle, dirs []string) (map[device]disk.Budget, []holder) {
 	budgets := map[device]disk.Budget{}
 	var holders []holder
 	for _, dir := range dirs {
@@ -191,7 +191,7 @@ func largest(holders []holder, size func(holder) int64, tolerated, enough int64)
 
 // stopper ends the queries of one instance.
 type stopper struct {
-	pg     *control.Instance
+	pg     *control.Handle
 	events *queryEvents
 	conn   *pgx.Conn
 }

@@ -36,7 +36,7 @@ func pauseFor(room int64) time.Duration {
 }
 
 // locate returns the handle of a local instance once it has a directory. Until then, its disk may change.
-func locate(env feature.Env, name string) (pg *control.Instance, exists bool) {
+func locate(env feature.Env, name string) (pg *control.Handle, exists bool) {
 	if local, observed := env.Node.Local(name); observed && hasNoData(&local.Report) {
 		return nil, false // it may be one of a hundred that wait for their turn, and a handle is dear
 	}
@@ -87,7 +87,7 @@ func (w *watcher) controller(name string, run func(context.Context, *watch) erro
 
 // watch waits for changes to the directories of one instance.
 type watch struct {
-	pg      *control.Instance
+	pg      *control.Handle
 	dirs    *dirwatch.Watcher
 	changed chan struct{}
 	poll    bool // a directory could not be watched

@@ -29,7 +29,7 @@ const maxName = 63
 type Deps struct {
 	Store server.Store
 	// Locate returns the handle of a local instance.
-	Locate func(model.Instance, model.Cluster) (*control.Instance, error)
+	Locate func(model.Instance, model.Cluster) (*control.Handle, error)
 	// RoleOrigin tells why pgctl would recreate a role, or returns "".
 	RoleOrigin func(ctx context.Context, cluster *model.Cluster, role string) string
 }

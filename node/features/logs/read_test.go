@@ -140,7 +140,7 @@ func TestHugeEntriesFitIntoAnRPC(t *testing.T) {
 }
 
 func TestPositionSurvivesRotation(t *testing.T) {
-	pg, err := control.New(control.Options{
+	pg, err := control.NewHandle(control.Options{
 		Data: t.TempDir(), Name: "shop-0", Incarnation: "abcdefgh", OSUser: "root", SocketDir: "/tmp",
 	})
 	must(t, err)

@@ -34,7 +34,7 @@ create foreign table public.postgres_log (
 func TableReconciler() instance.BackgroundReconciler {
 	return instance.BackgroundReconciler{
 		Name: "log-table", Interval: time.Second, Timeout: time.Minute,
-		New: func(self model.Instance, pg *control.Instance) instance.Reconciler {
+		New: func(self model.Instance, pg *control.Handle) instance.Reconciler {
 			var checked uint64 // revision of the cluster
 			return instance.ReconcilerFunc(func(ctx context.Context, task node.Task) error {
 				l := &task.View.Leadership
@@ -57,7 +57,7 @@ func TableReconciler() instance.BackgroundReconciler {
 	}
 }
 
-func ensureTable(ctx context.Context, pg *control.Instance) error {
+func ensureTable(ctx context.Context, pg *control.Handle) error {
 	conn, err := pg.Connect(ctx, "postgres")
 	if err != nil {
 		return err

@@ -113,7 +113,7 @@ func (w *Worker) servePreview(ctx context.Context, _ string, r previewRequest) (
 	return p, nil
 }
 
-func readExtensions(ctx context.Context, pg *control.Instance, database string) (logical.Extensions, error) {
+func readExtensions(ctx context.Context, pg *control.Handle, database string) (logical.Extensions, error) {
 	conn, err := pg.Connect(ctx, database)
 	if err != nil {
 		return nil, err

@@ -35,7 +35,7 @@ type Worker struct {
 	Store       *raftstore.Store
 	Node        *node.Node
 	LiveStatus  LiveStatus
-	Locate      func(model.Instance, model.Cluster) (*control.Instance, error)
+	Locate      func(model.Instance, model.Cluster) (*control.Handle, error)
 	Versions    func() []model.PostgresVersion
 	Passwords   func(ctx context.Context, cluster string) (map[string]string, error)
 	SourceLogin func(context.Context, *model.Cluster) (source.Login, error)
@@ -75,7 +75,7 @@ type task struct {
 	key service.Key
 
 	*view // as of the beginning of the pass, or of its last commit
-	pg    *control.Instance
+	pg    *control.Handle
 	link  logical.Link
 
 	revision uint64        // of the migration, to which the rest refers

@@ -16,7 +16,7 @@ const publisherPatience = 20 * time.Second
 
 // XIDEpoch returns the epoch of transaction IDs in which the first instance pg of a new cluster begins. For a
 // subscriber it is beyond the publisher's, and it fails if that cannot be reached. For any other cluster it is 0.
-func (w *Worker) XIDEpoch(ctx context.Context, c model.Cluster, pg *control.Instance) (uint32, error) {
+func (w *Worker) XIDEpoch(ctx context.Context, c model.Cluster, pg *control.Handle) (uint32, error) {
 	if !c.IsSubscriber() {
 		return 0, nil
 	}

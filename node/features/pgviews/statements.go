@@ -17,7 +17,7 @@ func StatementsReconciler() instance.BackgroundReconciler {
 	const passesPerCheck = 300 // the library may come with a restart, long after the change of the manifest
 	return instance.BackgroundReconciler{
 		Name: "statements-extension", Interval: time.Second, Timeout: time.Minute,
-		New: func(self model.Instance, pg *control.Instance) instance.Reconciler {
+		New: func(self model.Instance, pg *control.Handle) instance.Reconciler {
 			var exists bool
 			var skip int
 			return instance.ReconcilerFunc(func(ctx context.Context, task node.Task) (err error) {
@@ -42,7 +42,7 @@ func StatementsReconciler() instance.BackgroundReconciler {
 	}
 }
 
-func ensureExtension(ctx context.Context, pg *control.Instance) (exists bool, err error) {
+func ensureExtension(ctx context.Context, pg *control.Handle) (exists bool, err error) {
 	conn, err := pg.Connect(ctx, "postgres")
 	if err != nil {
 		return false, err

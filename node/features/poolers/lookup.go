@@ -33,7 +33,7 @@ const (
 func (m *Manager) LookupReconciler() instance.BackgroundReconciler {
 	return instance.BackgroundReconciler{
 		Name: "pooler-lookup", Interval: 200 * time.Millisecond, Timeout: time.Minute,
-		New: func(self model.Instance, pg *control.Instance) instance.Reconciler {
+		New: func(self model.Instance, pg *control.Handle) instance.Reconciler {
 			return &lookup{Manager: m, self: self, pg: pg}
 		},
 	}
@@ -42,7 +42,7 @@ func (m *Manager) LookupReconciler() instance.BackgroundReconciler {
 type lookup struct {
 	*Manager
 	self model.Instance
-	pg   *control.Instance
+	pg   *control.Handle
 
 	applied    string           // the revision and epoch for which checked holds
 	checked    map[uint32]check // the databases that had the function, by OID

@@ -22,7 +22,7 @@ type dataDir struct {
 	tablespaces map[uint32]string // by OID, the directory that has those of the databases
 }
 
-func openDataDir(pg *control.Instance) dataDir {
+func openDataDir(pg *control.Handle) dataDir {
 	d := dataDir{files: pg.Files(), root: pg.PGData()}
 	d.tablespaces = map[uint32]string{pgdata.DefaultTablespace: filepath.Join(d.root, pgdata.BaseDir)}
 

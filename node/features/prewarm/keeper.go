@@ -96,7 +96,7 @@ func (k *keeper) instance(state *raftstore.State) (model.Instance, bool) {
 	return model.Instance{}, false
 }
 
-func (k *keeper) postgres() (*control.Instance, error) {
+func (k *keeper) postgres() (*control.Handle, error) {
 	i, exists := k.instance(k.host.Store.State())
 	if !exists {
 		return nil, model.Errorf(model.CodeNotFound, "%s is not on this host", k.key.Instance)

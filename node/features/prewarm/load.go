@@ -43,7 +43,7 @@ var errNoRoom = errors.New("the memory for hot blocks is used up")
 
 // A loader carries out a plan. Each of its statements is a transaction of its own.
 type loader struct {
-	pg  *control.Instance
+	pg  *control.Handle
 	dir dataDir
 	// pace is called after each statement with the bytes that it has added to the kernel's cache, and those that count
 	// for the rate. Its error ends the load.

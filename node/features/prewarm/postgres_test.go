@@ -22,7 +22,7 @@ import (
 type fixture struct {
 	*testing.T
 	server *pgtest.Server
-	pg     *control.Instance
+	pg     *control.Handle
 	dir    dataDir
 	tables map[string]segment
 }

@@ -35,7 +35,7 @@ type Agent struct {
 	Host   string
 	Store  server.Store
 	Local  func(instance string) (node.LocalInstance, bool)
-	Locate func(model.Instance) (*control.Instance, error)
+	Locate func(model.Instance) (*control.Handle, error)
 
 	LiveStatus func(cluster string) []api.LiveStatus
 }
@@ -137,7 +137,7 @@ func outcome(op model.Operation, result backup.ScrubUpdate, failure error) model
 // scrub reads the instance until one postmaster was running throughout: the files of a rewind or an unfinished recovery
 // may be torn. pgctl itself restarts instances, such as a new standby whose parameters have changed.
 func (a Agent) scrub(
-	ctx context.Context, id model.OperationID, i model.Instance, pg *control.Instance,
+	ctx context.Context, id model.OperationID, i model.Instance, pg *control.Handle,
 ) (backup.ScrubUpdate, error) {
 	for range maxReads {
 		before := a.awaitPostmaster(ctx, i, pg)
@@ -153,7 +153,7 @@ func (a Agent) scrub(
 }
 
 // postmaster returns the process ID of a running instance whose files are consistent, or 0.
-func (a Agent) postmaster(i model.Instance, pg *control.Instance) int {
+func (a Agent) postmaster(i model.Instance, pg *control.Handle) int {
 	if local, _ := a.Local(i.Name); local.Report.State != ha.Running || local.Report.NeedsWAL {
 		return 0
 	}
@@ -162,7 +162,7 @@ func (a Agent) postmaster(i model.Instance, pg *control.Instance) int {
 }
 
 // awaitPostmaster is postmaster, but waits for an instance that is to run again with the same data directory.
-func (a Agent) awaitPostmaster(ctx context.Context, i model.Instance, pg *control.Instance) int {
+func (a Agent) awaitPostmaster(ctx context.Context, i model.Instance, pg *control.Handle) int {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	for done := ctx.Err(); done == nil; done = clock.Sleep(ctx, time.Second) {
@@ -179,7 +179,7 @@ func (a Agent) awaitPostmaster(ctx context.Context, i model.Instance, pg *contro
 
 // read runs the job once.
 func (a Agent) read(
-	ctx context.Context, id model.OperationID, i model.Instance, pg *control.Instance,
+	ctx context.Context, id model.OperationID, i model.Instance, pg *control.Handle,
 ) (result backup.ScrubUpdate, err error) {
 	if local, _ := a.Local(i.Name); !local.Role.Primary {
 		// Replay has replaced the bad pages that a rewind or copy has brought, but only a restartpoint writes them.
@@ -224,7 +224,7 @@ func (a Agent) read(
 }
 
 // peers returns the running instances with which i is compared.
-func (a Agent) peers(i model.Instance, pg *control.Instance) (peers []datacopy.Peer) {
+func (a Agent) peers(i model.Instance, pg *control.Handle) (peers []datacopy.Peer) {
 	state := a.Store.State()
 	c, _ := state.Cluster(i.Cluster)
 	l, _ := state.Leadership(i.Cluster)

@@ -39,7 +39,7 @@ type version struct {
 type reconciler struct {
 	*Agent
 	self model.Instance
-	pg   *control.Instance
+	pg   *control.Handle
 
 	cleaned  version // of which nothing undeclared is left
 	due      time.Duration

@@ -51,7 +51,7 @@ func (a *Agent) Reports(i model.Incarnation) []model.PubSubReport {
 func (a *Agent) Reconciler() instance.BackgroundReconciler {
 	return instance.BackgroundReconciler{
 		Name: "subscriptions", Interval: time.Second, Timeout: 15 * time.Minute,
-		New: func(self model.Instance, pg *control.Instance) instance.Reconciler {
+		New: func(self model.Instance, pg *control.Handle) instance.Reconciler {
 			return &reconciler{Agent: a, self: self, pg: pg}
 		},
 	}

@@ -68,7 +68,7 @@ type planFunc func(context.Context, *raftstore.State, *model.Cluster) plan
 func (d Deps) reconciler(name string, makePlan planFunc) instance.BackgroundReconciler {
 	return instance.BackgroundReconciler{
 		Name: name, Interval: time.Second, Timeout: time.Minute,
-		New: func(self model.Instance, pg *control.Instance) instance.Reconciler {
+		New: func(self model.Instance, pg *control.Handle) instance.Reconciler {
 			return &reconciler{Deps: d, name: name, makePlan: makePlan, self: self, pg: pg}
 		},
 	}
@@ -86,7 +86,7 @@ type reconciler struct {
 	name     string
 	makePlan planFunc
 	self     model.Instance
-	pg       *control.Instance
+	pg       *control.Handle
 
 	inputs  inputs        // of the last run
 	due     time.Time     // of the next run with the same inputs

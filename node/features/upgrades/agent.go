@@ -42,7 +42,7 @@ type Agent struct {
 	Address  string // on which PostgreSQL listens
 	Store    *raftstore.Store
 	Jobs     *jobqueue.Queue
-	Locate   func(model.Instance, model.Cluster) (*control.Instance, error)
+	Locate   func(model.Instance, model.Cluster) (*control.Handle, error)
 	Versions func() []model.PostgresVersion
 	Log      *slog.Logger
 
@@ -119,7 +119,7 @@ func (a *Agent) run(ctx context.Context, key service.Key) (again time.Duration, 
 	return again, nil
 }
 
-func cleanUp(ctx context.Context, pg *control.Instance, c *model.Cluster) error {
+func cleanUp(ctx context.Context, pg *control.Handle, c *model.Cluster) error {
 	if err := pg.RemoveUpgradeFiles(ctx); err != nil || c.AwaitsUpgradedStandbys() {
 		return err
 	}
@@ -145,7 +145,7 @@ func (a *Agent) report(ctx context.Context, c *model.Cluster, u upgrade.Update) 
 }
 
 func (a *Agent) work(
-	ctx context.Context, pg *control.Instance, c *model.Cluster,
+	ctx context.Context, pg *control.Handle, c *model.Cluster,
 ) (report model.UpgradeReport, err error) {
 	switch u := c.Status.Upgrade; {
 	case u.In(model.UpgradeChecking):
@@ -166,7 +166,7 @@ func (a *Agent) work(
 	return report, nil
 }
 
-func (a *Agent) rehearse(ctx context.Context, pg *control.Instance, c *model.Cluster) (model.UpgradeReport, error) {
+func (a *Agent) rehearse(ctx context.Context, pg *control.Handle, c *model.Cluster) (model.UpgradeReport, error) {
 	admitted := make(chan struct{})
 	ticket := a.Jobs.Add(jobqueue.Job{Priority: jobqueue.Routine, Owner: c.Team, OnAdmit: func() { close(admitted) }})
 	defer ticket.Done()
@@ -207,7 +207,7 @@ func (a *Agent) permittedPlugins(u *model.Upgrade) []string {
 
 // runJob completes a request from the upgrade of c and runs it in a child process. It returns all its updates, merged.
 func (a *Agent) runJob(
-	ctx context.Context, pg *control.Instance, c *model.Cluster, request upgrade.Request,
+	ctx context.Context, pg *control.Handle, c *model.Cluster, request upgrade.Request,
 ) (latest upgrade.Update, err error) {
 	u := c.Status.Upgrade
 	host := model.Host{Postgres: a.Versions()}
@@ -248,7 +248,6 @@ func (a *Agent) ServeProbe(ctx context.Context, _ string, r ProbeRequest) (p Pro
 	if err != nil {
 		return p, err
 	}
-	defer func() { _ = pg.Close() }() // it has only read
 	if !c.Status.Upgrade.Exclusive() {
 		p = a.result(i.Name, r.Step).Probe
 	}
@@ -260,7 +259,7 @@ func (a *Agent) ServeProbe(ctx context.Context, _ string, r ProbeRequest) (p Pro
 	_, _, _, running := pg.Processes.Find(pg.PGData())
 	switch {
 	case stopping && running:
-		seen, err := pg.Observe(ctx)
+		seen, err := pg.ObserveOnce(ctx)
 		if err == nil && seen.InRecovery {
 			p.End = seen.End
 		}

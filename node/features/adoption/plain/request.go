@@ -162,7 +162,7 @@ func socketDirs(declared []string, user string) []string {
 	return []string{"/tmp"}
 }
 
-func (r *Request) addMounts(pg *control.Instance) error {
+func (r *Request) addMounts(pg *control.Handle) error {
 	store := volume.Store{DataDir: r.DataDir}
 	for _, kind := range model.VolumeKinds {
 		name := instance.VolumeName(pg.Name, kind)
@@ -206,7 +206,7 @@ func (r *Request) addAddresses(kept []model.VirtualIP) error {
 	return nil
 }
 
-func readFiles(pg *control.Instance) (config.Files, error) {
+func readFiles(pg *control.Handle) (config.Files, error) {
 	var files config.Files
 	for name, into := range map[string]*string{confFile: &files.Conf, hbaFile: &files.HBA, identFile: &files.Ident} {
 		text, err := pg.Files().ReadFile(filepath.Join(pg.Dir(), name))
