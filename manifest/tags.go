@@ -94,7 +94,7 @@ func (r *reader) checkTags() {
 			continue
 		}
 
-		if t.NoFailover || t.Delay > 0 {
+		if !t.Promotable() {
 			promotable--
 		}
 		if reason := upstreamProblem(&c, name); reason != "" {

@@ -10,15 +10,12 @@ import (
 func (s *ClusterSpec) MayLinkStandby() bool {
 	promotable := s.Instances
 	for _, tags := range s.Tags {
-		if !tags.CanTakeOver() {
+		if !tags.PromotableAndSync() {
 			promotable--
 		}
 	}
 	return promotable >= 3
 }
-
-// CanTakeOver reports whether a standby with these tags could replace the primary in the rollback of an upgrade.
-func (t Tags) CanTakeOver() bool { return !t.NoFailover && !t.AsyncOnly() }
 
 // UpgradeStandbys describes how the standbys return after pg_upgrade, or is empty if there are none.
 func (s *ClusterSpec) UpgradeStandbys() string {
@@ -65,7 +62,7 @@ func (c *Cluster) PlanLink() (LinkPlan, error) {
 		case i.Incarnation == g.Released:
 			plan.Standby = i
 			plan.Released = true
-		case g.Leadership.Rule.HasStandby(i.Incarnation) && !i.Damaged() && c.Spec.Tags[i.Name].CanTakeOver():
+		case g.Leadership.Rule.HasStandby(i.Incarnation) && !i.Damaged() && c.Spec.Tags[i.Name].PromotableAndSync():
 			plan.Keepers = append(plan.Keepers, i) // see AfterCleanStop
 		}
 	}

@@ -56,7 +56,7 @@ func newRestartPlan(cluster *model.Cluster, instances []model.Instance, v ha.Vie
 		plan.members = append(plan.members, rollout.Member{
 			Instance:       m.Instance,
 			Primary:        m.Incarnation == l.Primary,
-			Promotable:     !m.Tags.NoFailover && m.Tags.Delay == 0 && !m.Damaged && r.PortError == "" && fit,
+			Promotable:     m.Tags.Promotable() && !m.Damaged && r.PortError == "" && fit,
 			PendingRestart: len(parameters) > 0 || requested,
 			InPlace:        r.RestartInPlace || instances[i].PendingRestart == model.RestartInPlace || following,
 			Healthy:        m.Age <= ha.ContactTimeout && r.State == ha.Running && current && (serving || following),

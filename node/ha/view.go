@@ -348,10 +348,8 @@ type Probe struct {
 // promotionBlocker returns why m must not become the primary regardless of its WAL position, or "".
 func (m *Member) promotionBlocker() string {
 	switch {
-	case m.Tags.NoFailover:
-		return "noFailover is set"
-	case m.Tags.Delay > 0:
-		return "replayDelay is set"
+	case !m.Tags.Promotable():
+		return m.Tags.PromotionBlocker()
 	case m.Report.DiskFull:
 		return "its disk is full"
 	}

@@ -46,7 +46,7 @@ func (h *Check) checkPort(i *model.Instance) {
 func (h *Check) isReachableSuccessor(i *model.Instance) bool {
 	live := h.live[i.Incarnation]
 	tags := h.Cluster.Spec.Tags[i.Name]
-	eligible := i.Desired == model.DesiredRunning && !i.Damaged() && !tags.NoFailover && tags.Delay == 0 && tags.From == ""
+	eligible := i.Desired == model.DesiredRunning && !i.Damaged() && tags.PromotableAndDirect()
 	current := live.Streaming && !live.Lagging && !live.DiskFull && !h.Unreachable(i.Incarnation)
 	return eligible && current && live.PortError == ""
 }

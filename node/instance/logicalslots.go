@@ -246,7 +246,7 @@ func (r *logicalSlots) follow(
 		local:    local.ByName,
 		recorded: task.Cluster.Status.Data.LogicalSlots,
 		owned:    before.runtime.LogicalSlots,
-		eligible: !tags.NoFailover && tags.Delay == 0 && tags.From == "",
+		eligible: tags.PromotableAndDirect(),
 	}
 
 	key := fmt.Sprint(epoch, before.settings.generation, v.recorded, v.eligible, slices.Sorted(maps.Keys(v.local)))

@@ -125,13 +125,11 @@ func (v *View) canLead(m *ha.Member) bool {
 	return serves(m) && !m.Leaving && !m.Report.DiskFull && v.hasFinalWAL(m)
 }
 
-func promotable(m *ha.Member) bool { return !m.Tags.NoFailover && m.Tags.Delay == 0 }
-
 // successor returns the best member with data to take over from leader, or nil.
 func (v *View) successor(leader *ha.Member) (best *ha.Member) {
 	for i := range v.Members {
 		m := &v.Members[i]
-		if m == leader || !v.canLead(m) || !promotable(m) {
+		if m == leader || !v.canLead(m) || !m.Tags.Promotable() {
 			continue
 		}
 		if best == nil || v.leadsBetter(m, best) {
@@ -259,7 +257,7 @@ func (v *View) promote(leader *ha.Member) ha.Decision {
 	slices.Sort(next.Rule.Standbys)
 	next.Rule.Acks = len(next.Rule.Standbys)
 
-	if promotable(leader) {
+	if leader.Tags.Promotable() {
 		next.Switchover = &model.Switchover{From: leader.Incarnation, To: leader.Incarnation, Released: true}
 	}
 	next.History = []model.TimelineRecord{{

@@ -64,7 +64,7 @@ func (v *view) slots() (slots []slot, problems []string) {
 		var uncovered []string
 		for _, i := range providers {
 			offered := v.slotsOn(i.Host, service)
-			if len(offered) == 0 && !v.cluster.Spec.Tags[i.Name].NoFailover {
+			if len(offered) == 0 && v.cluster.Spec.Tags[i.Name].Promotable() {
 				uncovered = append(uncovered, i.Host)
 			}
 			own = append(own, slices.DeleteFunc(offered, func(s slot) bool { return slices.Contains(own, s) })...)

@@ -130,7 +130,7 @@ func (s restoreSite) rank(p place) int {
 	switch tags := s.cluster.Spec.Tags[p.Name]; {
 	case p.Name == s.primary.Name:
 		return 0
-	case tags.NoFailover || tags.AsyncOnly():
+	case !tags.PromotableAndSync():
 		return 2
 	}
 	return 1

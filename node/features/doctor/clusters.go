@@ -90,7 +90,7 @@ func healthProblem(c cluster) (message, fix string) {
 
 func (c cluster) canTakeOver(i model.Instance) bool {
 	tags := c.Spec.Tags[i.Name]
-	return i.Name != c.status.Primary && i.Desired == model.DesiredRunning && !tags.NoFailover && tags.Delay == 0
+	return i.Name != c.status.Primary && i.Desired == model.DesiredRunning && tags.Promotable()
 }
 
 func (v *view) placementProblem(c cluster) (message, fix string) {

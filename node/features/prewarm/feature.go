@@ -146,7 +146,7 @@ func (h *host) keeper(key service.Key) *keeper {
 func isPromotable(state *raftstore.State, i model.Instance) bool {
 	c, _ := state.Cluster(i.Cluster)
 	tags := c.Spec.Tags[i.Name]
-	return i.Desired == model.DesiredRunning && !tags.NoFailover && tags.Delay == 0 && !i.Damaged()
+	return i.Desired == model.DesiredRunning && tags.Promotable() && !i.Damaged()
 }
 
 // primaryOf returns the primary of a cluster and its epoch. It returns false during a change of primary.

@@ -201,7 +201,7 @@ func (v view) isSuccessor(i model.Instance) bool {
 
 func isPromotable(c *model.Cluster, i model.Instance) bool {
 	tags := c.Spec.Tags[i.Name]
-	return i.Desired == model.DesiredRunning && !tags.NoFailover && tags.Delay == 0
+	return i.Desired == model.DesiredRunning && tags.Promotable()
 }
 
 func (v view) mayReinit(i model.Instance) bool {

@@ -404,7 +404,7 @@ func (v *view) primary() *member {
 // canTakeOver reports whether a standby could replace the primary in a rollback.
 func (v *view) canTakeOver(i member) bool {
 	return i.Incarnation != v.leadership.Primary && i.Desired == model.DesiredRunning &&
-		v.cluster.Spec.Tags[i.Name].CanTakeOver()
+		v.cluster.Spec.Tags[i.Name].PromotableAndSync()
 }
 
 // reaches reports whether the host of any of the incarnations that were last replaced is alive.
