@@ -51,6 +51,7 @@ func TestLayoutAgreesWithPostgres(t *testing.T) {
 	server := pgtest.Start(t, pgtest.Options{})
 	dataDir := server.SQL("show data_directory")
 	location := pgtest.TempDir(t)
+	pgtest.Chown(t, location)
 	server.SQL("create tablespace disk location '" + location + "'")
 	server.SQL("create unlogged table scratch () tablespace disk")
 
