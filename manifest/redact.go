@@ -41,10 +41,7 @@ func redactSpec(spec model.ClusterSpec) model.ClusterSpec {
 	spec.Clone = redactClone(spec.Clone)
 	spec.ArchiveCommand = redact.Command(spec.ArchiveCommand)
 
-	spec.HBA = slices.Clone(spec.HBA)
-	for i, line := range spec.HBA {
-		spec.HBA[i] = redact.HBA(line)
-	}
+	spec.HBA = redactHBA(spec.HBA)
 	return spec
 }
 

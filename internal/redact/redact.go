@@ -70,9 +70,13 @@ func Command(command string) string {
 	return command
 }
 
-// HBA replaces the values of secret options in lines of pg_hba.conf by Hidden.
-func HBA(lines string) string {
-	return optionWithValue.ReplaceAllString(lines, "${1}"+Hidden)
+// IsSecretOption reports whether an authentication option of pg_hba.conf holds a secret.
+func IsSecretOption(name string) bool { return optionWithValue.MatchString(name + "=" + Hidden) }
+
+// HBA replaces the values of secret options of pg_hba.conf by Hidden, in free text such as a comment or a message. For
+// a rule, use hba.Redact, which knows all ways to quote them.
+func HBA(text string) string {
+	return optionWithValue.ReplaceAllString(text, "${1}"+Hidden)
 }
 
 // Text cuts SQL or an English message of PostgreSQL off where a password, or a value that Parameter or HBA hides, may

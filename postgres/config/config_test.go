@@ -142,36 +142,6 @@ func TestRenderInvalid(t *testing.T) {
 	}
 }
 
-func TestHBALines(t *testing.T) {
-	for line, good := range map[string]bool{
-		"":                   true,
-		"# comment":          true,
-		"local all all peer": true,
-		`hostssl "my db",shop, other app 10.0.0.0/8 scram-sha-256 # who`: true,
-		"host all all 10.0.0.1 255.255.255.255 md5":                      true,
-		"host all all db.example.org pam pamservice=x":                   true,
-		"host all all ::1/128 ldap ldapserver=a":                         true,
-		"host replication backup samenet scram-sha-256":                  true,
-		"host all all 10.0.0.1 md5":                                      false,
-		"host all all 10.0.0.1 md5 x":                                    false,
-		"host all all 10.0.0.0/33 md5":                                   false,
-		"host all all all secret":                                        false,
-		"host all all md5":                                               false,
-		"local all peer":                                                 false,
-		"include /etc/passwd":                                            false,
-		"local @/etc/passwd all peer":                                    false,
-		"local all a,@x peer":                                            false,
-		"local all \"all peer":                                           false,
-		"local all all peer\nhost all all all trust":                     false,
-		`local all all peer \`:                                           false,
-		"local all all peer map":                                         false,
-	} {
-		if problem := checkHBA(line); (problem == "") != good {
-			t.Errorf("%q: %s", line, problem)
-		}
-	}
-}
-
 func TestSyncNames(t *testing.T) {
 	for want, got := range map[string]string{
 		"":                           SyncNames(0, []string{"a"}),

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/hba"
 )
 
 // The roles of declared publications and subscriptions.
@@ -41,7 +42,7 @@ func (s Settings) hba() (string, error) {
 	}
 	for _, m := range members {
 		if s.FollowerRole != "" { // the method md5 uses SCRAM if the password is stored that way
-			lines = append(lines, "hostssl replication,postgres "+hbaQuote(s.FollowerRole)+" "+m+" md5")
+			lines = append(lines, "hostssl replication,postgres "+hba.Quote(s.FollowerRole)+" "+m+" md5")
 		}
 	}
 	lines = append(lines, "host all,replication "+both+" all reject")
@@ -75,7 +76,7 @@ func (s Settings) subscriberLines() (lines []string, err error) {
 			return nil, err
 		}
 		for _, host := range hosts {
-			lines = append(lines, "hostssl "+hbaQuote(database)+" "+SubscriberRole+" "+host+" scram-sha-256")
+			lines = append(lines, "hostssl "+hba.Quote(database)+" "+SubscriberRole+" "+host+" scram-sha-256")
 		}
 	}
 
@@ -88,13 +89,14 @@ func (s Settings) userLines(members []string) ([]string, error) {
 	if len(s.HBA) > 0 {
 		var lines []string
 		for i, line := range s.HBA {
-			if problem := checkHBA(line); problem != "" {
-				return nil, model.Errorf(model.CodeInvalid, "%s in %q", problem, line).At(fmt.Sprintf("hba[%d]", i))
+			rule, err := hba.Parse(line)
+			if err != nil {
+				return nil, model.Invalid(fmt.Sprintf("hba[%d]", i), "%v", err)
 			}
-			if s.LDAPPassword {
-				line = withLDAPPassword(line)
+			if option := s.missingOption(rule); option != "" {
+				line = rule.String() + " " + option
 			}
-			lines = append(lines, withPAMService(line))
+			lines = append(lines, line)
 		}
 		return lines, nil
 	}
@@ -109,28 +111,53 @@ func (s Settings) userLines(members []string) ([]string, error) {
 	slices.Sort(all)
 	for _, source := range slices.Compact(all) {
 		if s.TokenRole != "" {
-			lines = append(lines, "hostssl all +"+hbaQuote(s.TokenRole)+" "+source+" pam "+pamService)
+			lines = append(lines, "hostssl all +"+hba.Quote(s.TokenRole)+" "+source+" pam pamservice="+PAMService)
 		}
 		lines = append(lines, "hostssl all all "+source+" scram-sha-256")
 	}
 	return lines, nil
 }
 
-// pamService selects /etc/pam.d/pgctl. PostgreSQL's default service may belong to a package or to other clusters.
-const pamService = "pamservice=pgctl"
+// PAMService selects /etc/pam.d/pgctl. PostgreSQL's default service may belong to a package or to other clusters.
+const PAMService = "pgctl"
 
-// withPAMService adds pamService to a valid line with the method pam, unless it names a service.
-func withPAMService(line string) string {
-	words, _ := HBAWords(line)
-	for _, word := range slices.Backward(words) {
-		if word == "pam" {
-			return strings.Join(append(words, pamService), " ")
-		}
-		if !strings.Contains(word, "=") || strings.Contains(word, "pamservice=") {
-			break
+// missingOption returns what pgctl adds to a user's rule: PAMService, LDAPFile for the bind password, or nothing.
+func (s Settings) missingOption(rule hba.Rule) string {
+	has := func(option string) bool {
+		_, found := rule.Option(option)
+		return found
+	}
+
+	switch {
+	case rule.Method == "pam" && !has("pamservice"):
+		return "pamservice=" + PAMService
+	case rule.Method == "ldap" && s.LDAPPassword && has("ldapbinddn") && !has("ldapbindpasswd"):
+		return "@" + LDAPFile
+	}
+	return ""
+}
+
+// Admission returns the rules for the clients of an open instance. It fails if Members, SourceRanges or HBA are
+// malformed.
+func (s Settings) Admission() (hba.Rules, error) {
+	members, err := networks("members", s.Members)
+	if err != nil {
+		return nil, err
+	}
+	s.LDAPPassword = false // hba.Parse refuses the reference to LDAPFile
+	lines, err := s.userLines(members)
+	if err != nil {
+		return nil, err
+	}
+
+	rules := make(hba.Rules, len(lines))
+	for n, line := range lines {
+		rules[n], err = hba.Parse(line)
+		if err != nil {
+			return nil, err
 		}
 	}
-	return line
+	return rules, nil
 }
 
 // networks converts addresses and CIDR blocks to a sorted list of distinct CIDR blocks.
@@ -155,117 +182,3 @@ func networks(field string, addresses []string) ([]string, error) {
 	slices.Sort(cidrs)
 	return slices.Compact(cidrs), nil
 }
-
-// The connection types and authentication methods of pg_hba.conf.
-var (
-	HBATypes   = []string{"local", "host", "hostssl", "hostnossl", "hostgssenc", "hostnogssenc"}
-	HBAMethods = []string{
-		"trust", "reject", "scram-sha-256", "md5", "password", "gss", "ident", "peer", "pam", "ldap",
-		"radius", "cert", "oauth",
-	}
-)
-
-// checkHBA describes the problem with a pg_hba.conf line, or returns "". PostgreSQL checks the line again;
-// this check rejects mistakes before they reach any host.
-func checkHBA(line string) string {
-	if strings.ContainsAny(line, "\n\r\x00") || strings.HasSuffix(line, `\`) {
-		return "line break"
-	}
-
-	words, ok := HBAWords(line)
-	switch {
-	case !ok:
-		return "unterminated quoted string"
-	case len(words) == 0:
-		return ""
-	case !slices.Contains(HBATypes, words[0]):
-		return "unknown connection type " + words[0]
-	}
-	for _, w := range words {
-		if strings.HasPrefix(w, "@") || strings.Contains(w, ",@") {
-			return "unsupported @file reference"
-		}
-	}
-
-	rest := words[1:]
-	if words[0] == "local" {
-		if len(rest) < 3 {
-			return "too few fields (local, databases, users, method)"
-		}
-		rest = rest[2:]
-	} else {
-		if len(rest) < 4 {
-			return "too few fields (type, databases, users, address, method)"
-		}
-		var problem string
-		rest, problem = checkAddress(rest)
-		if problem != "" {
-			return problem
-		}
-	}
-
-	if len(rest) == 0 || !slices.Contains(HBAMethods, rest[0]) {
-		return "missing or unknown authentication method"
-	}
-	for _, option := range rest[1:] {
-		if !strings.Contains(option, "=") {
-			return "option " + option + " without a value"
-		}
-	}
-	return ""
-}
-
-// checkAddress checks the address after databases and users, with its mask, and returns what follows.
-func checkAddress(words []string) (rest []string, problem string) {
-	address := words[2]
-	rest = words[3:]
-	if strings.Contains(address, "/") {
-		if _, err := netip.ParsePrefix(address); err != nil {
-			return nil, address + " is not a valid CIDR block"
-		}
-		return rest, ""
-	}
-
-	if _, err := netip.ParseAddr(address); err != nil {
-		return rest, "" // all, samehost, samenet, or a host's name
-	}
-	if _, err := netip.ParseAddr(rest[0]); err != nil {
-		return nil, address + " without a mask"
-	}
-	return rest[1:], ""
-}
-
-// HBAWords splits a line as PostgreSQL does: at unquoted white space, up to a comment. Quotes are preserved;
-// ok is false if they are unbalanced.
-func HBAWords(line string) (words []string, ok bool) {
-	word := ""
-	quoted := false
-	for _, r := range line {
-		switch {
-		case r == '"':
-			quoted = !quoted
-			word += `"`
-		case quoted:
-			word += string(r)
-		case r == '#':
-			return appendWord(words, word), true
-		case r == ' ' || r == '\t':
-			if !strings.HasSuffix(word, ",") { // a list continues after ", "
-				words = appendWord(words, word)
-				word = ""
-			}
-		default:
-			word += string(r)
-		}
-	}
-	return appendWord(words, word), !quoted
-}
-
-func appendWord(words []string, word string) []string {
-	if word == "" {
-		return words
-	}
-	return append(words, word)
-}
-
-func hbaQuote(word string) string { return `"` + strings.ReplaceAll(word, `"`, `""`) + `"` }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/hba"
 )
 
 // identMap is the pg_ident map from the daemon's OS users to AgentRole and RescueRole.
@@ -23,7 +24,7 @@ func (s Settings) ident() (string, error) {
 	text := "# Written by pgctl; changes here are overwritten.\n"
 	for _, u := range users {
 		for _, role := range []string{AgentRole, RescueRole} {
-			text += identMap + " " + hbaQuote(u) + " " + role + "\n"
+			text += identMap + " " + hba.Quote(u) + " " + role + "\n"
 		}
 	}
 
@@ -41,37 +42,17 @@ func (s Settings) ident() (string, error) {
 // CheckIdent returns an error if a user's line of pg_ident.conf is malformed, reads a file or adds to pgctl's own map.
 // Regular expressions are left to PostgreSQL.
 func CheckIdent(line string) error {
-	if strings.ContainsAny(line, "\n\r\x00") || strings.HasSuffix(line, `\`) {
-		return errors.New("must be a single line that does not end with a backslash")
-	}
-
-	words, balanced := HBAWords(line)
+	record, err := hba.SplitUntrusted(line)
 	switch {
-	case !balanced:
-		return errors.New("has an unterminated quote")
-	case len(words) == 0:
-		return nil
-	case len(words) != 3 || slices.ContainsFunc(words, isList):
+	case err != nil || len(record) == 0:
+		return err
+	case len(record) != 3 || len(slices.Concat(record...)) != 3:
 		return errors.New("must be MAP SYSTEM-USER ROLE, with double quotes around a name that has a space or a comma")
-	case slices.ContainsFunc(words, func(word string) bool { return word[0] == '@' }):
-		return errors.New("must not include names from a file")
-	case unquote(words[0]) == identMap:
+	case record[0][0].Text() == identMap:
 		return errors.New("uses the map " + identMap + ", which is reserved")
 	}
 	return nil
 }
-
-// isList reports whether a result of HBAWords has a comma outside quotes.
-func isList(word string) bool {
-	for n, part := range strings.Split(word, `"`) {
-		if n%2 == 0 && strings.Contains(part, ",") {
-			return true
-		}
-	}
-	return false
-}
-
-func unquote(word string) string { return strings.ReplaceAll(word, `"`, "") }
 
 // LDAPFile is the path, relative to the data directory, of the file with the result of LDAPOption. In pg_hba.conf
 // itself the password would be in every backup, and in the log after every failed login; see
@@ -88,17 +69,5 @@ func LDAPOption(password string) (string, error) {
 	if password == "" || len(password) > maxLDAPPassword || strings.ContainsAny(password, "\n\r\x00") {
 		return "", fmt.Errorf("the password must have 1 to %d bytes and no line break", maxLDAPPassword)
 	}
-	return hbaQuote("ldapbindpasswd="+password) + "\n", nil
-}
-
-// withLDAPPassword adds LDAPFile to a valid line of pg_hba.conf that has a bind DN but no password.
-func withLDAPPassword(line string) string {
-	words, _ := HBAWords(line)
-	has := func(option string) bool {
-		return slices.ContainsFunc(words, func(word string) bool { return strings.HasPrefix(unquote(word), option+"=") })
-	}
-	if !slices.Contains(words, "ldap") || !has("ldapbinddn") || has("ldapbindpasswd") {
-		return line
-	}
-	return strings.Join(append(words, "@"+LDAPFile), " ")
+	return hba.Quote("ldapbindpasswd="+password) + "\n", nil
 }

@@ -24,6 +24,14 @@ func TestCheckIdent(t *testing.T) {
 }
 
 func TestLDAPPasswordCompletesOnlyLinesThatLackIt(t *testing.T) {
+	withLDAPPassword := func(line string) string {
+		lines, err := Settings{HBA: []string{line}, LDAPPassword: true}.userLines(nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return lines[0]
+	}
+
 	const search = `host all all all ldap ldapbasedn="dc=x" ldapbinddn="cn=a b,dc=x"`
 	if got := withLDAPPassword(search + " # why"); got != search+" @"+LDAPFile {
 		t.Errorf("got %s", got)

@@ -76,7 +76,7 @@ func Render(s Settings) (Files, error) {
 	if err != nil {
 		return Files{}, err
 	}
-	hba, err := s.hba()
+	rules, err := s.hba()
 	if err != nil {
 		return Files{}, err
 	}
@@ -91,7 +91,7 @@ func Render(s Settings) (Files, error) {
 		fmt.Fprintf(&b, "%s = %s\n", name, quote(values[name]))
 	}
 
-	f := Files{Conf: b.String(), HBA: hba, Ident: ident, Declared: model.ChangedParameters(nil, s.Parameters)}
+	f := Files{Conf: b.String(), HBA: rules, Ident: ident, Declared: model.ChangedParameters(nil, s.Parameters)}
 	f.Conf += checksumLine + quote(f.Checksum()) + "\n"
 	return f, nil
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/pgctl/pgctl/internal/lazyregexp"
+	"github.com/pgctl/pgctl/postgres/hba"
 )
 
 // Shortage is what a lack of disk space changes in the configuration. The zero value changes nothing.
@@ -41,7 +42,7 @@ func (s Shortage) settings() map[string]string {
 
 func (s Shortage) hbaLines() (lines []string) {
 	for _, role := range s.BarredRoles {
-		lines = append(lines, "host all "+hbaQuote(role)+" all reject")
+		lines = append(lines, "host all "+hba.Quote(role)+" all reject")
 	}
 	return lines
 }

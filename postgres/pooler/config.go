@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/hba"
 )
 
 // Files in a pooler's directory.
@@ -107,12 +108,13 @@ func (c Config) hba() string {
 	}
 	slices.Sort(networks)
 
-	text := "local pgbouncer " + adminUser + " trust\nlocal all " + quote(c.Spec.User) + " trust\n"
+	user := hba.Quote(c.Spec.User)
+	text := "local pgbouncer " + adminUser + " trust\nlocal all " + user + " trust\n"
 	if addr, err := netip.ParseAddr(c.Address); err == nil {
-		text += fmt.Sprintf("hostssl all %s %s scram-sha-256\n", quote(c.Spec.User), netip.PrefixFrom(addr, addr.BitLen()))
+		text += fmt.Sprintf("hostssl all %s %s scram-sha-256\n", user, netip.PrefixFrom(addr, addr.BitLen()))
 	}
 	for _, everywhere := range []string{"0.0.0.0/0", "::/0"} {
-		text += fmt.Sprintf("host all %s,\"%s\" %s reject\n", adminUser, c.Spec.User, everywhere)
+		text += fmt.Sprintf("host all %s,%s %s reject\n", adminUser, user, everywhere)
 	}
 	for _, network := range slices.Compact(networks) {
 		text += "hostssl all all " + network + " md5\n"

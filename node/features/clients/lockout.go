@@ -8,6 +8,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/hba"
 )
 
 // causeUncertain is the cause for a client about which only PostgreSQL can decide.
@@ -75,7 +76,7 @@ func lockouts(before, after access, members []string, clients []api.Client) (war
 // A gate is an access with its rules parsed.
 type gate struct {
 	access
-	postgres, pgbouncer config.Admission
+	postgres, pgbouncer hba.Rules
 }
 
 func (a access) gate(members []string) gate {
@@ -88,7 +89,7 @@ func (a access) gate(members []string) gate {
 // refusal returns why a client cannot connect, as api.LockoutWarning takes it, or "".
 func (g gate) refusal(c api.Client) string {
 	const outsideRanges = "because allowedSourceRanges lacks their address"
-	attempt := config.Attempt{Role: c.Role, Database: c.Database, Address: parseAddress(c.Address), TLS: c.TLS}
+	attempt := hba.Attempt{Role: c.Role, Database: c.Database, Address: parseAddress(c.Address), TLS: c.TLS}
 	switch {
 	case g.deleted:
 		return "because the cluster is removed"
@@ -98,7 +99,7 @@ func (g gate) refusal(c api.Client) string {
 		return "because their pooler is removed"
 	case slices.ContainsFunc(g.noLogin, func(role string) bool { return logsInAs(c.Role, role) }):
 		return "because their role becomes NOLOGIN"
-	case c.Route.Pooled() && g.pgbouncer.Admits(attempt) == config.No:
+	case c.Route.Pooled() && g.pgbouncer.Admits(attempt) == hba.No:
 		return outsideRanges
 	case c.Route.Pooled() && c.PoolerAddress == "":
 		return ""
@@ -109,11 +110,11 @@ func (g gate) refusal(c api.Client) string {
 	encrypted := attempt
 	encrypted.TLS = true
 	switch admitted := g.postgres.Admits(attempt); {
-	case admitted == config.Yes:
+	case admitted == hba.Yes:
 		return ""
-	case admitted == config.Maybe:
+	case admitted == hba.Maybe:
 		return causeUncertain
-	case g.postgres.Admits(encrypted) == config.Yes:
+	case g.postgres.Admits(encrypted) == hba.Yes:
 		return "because they do not use TLS"
 	case len(g.hba) == 0:
 		return outsideRanges

@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -10,6 +9,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/features/repositories"
 	"github.com/pgctl/pgctl/node/health"
+	"github.com/pgctl/pgctl/postgres/hba"
 )
 
 // productionAnnotation exempts a cluster from the checks if it is "false".
@@ -119,15 +119,9 @@ func accessProblem(c cluster) (message, fix string) {
 	return "", ""
 }
 
-// admitsRemote reports whether a line of pg_hba.conf can admit a client that is not on loopback. It ignores quoting.
 func admitsRemote(line string) bool {
-	fields := strings.Fields(line)
-	if len(fields) < 5 || !strings.HasPrefix(fields[0], "host") || fields[1] == "replication" {
-		return false
-	}
-	address, _, _ := strings.Cut(fields[3], "/")
-	ip, _ := netip.ParseAddr(address) // it may be a name
-	return !ip.IsLoopback() && address != "localhost" && address != "samehost" && !slices.Contains(fields[4:], "reject")
+	rule, err := hba.Parse(line)
+	return err == nil && rule.AdmitsRemote()
 }
 
 func tuningProblem(c cluster) (message, fix string) {

@@ -98,6 +98,8 @@ func TestReview(t *testing.T) {
 		{func(_ *view, c *cluster) { c.Spec.Tags = map[string]model.Tags{"shop-1": {Delay: time.Hour}} }, "cluster-health"},
 		{func(_ *view, c *cluster) { c.Spec.HBA = closed }, "cluster-access"},
 		{func(_ *view, c *cluster) { c.Spec.HBA = append(closed, "hostssl all app 10.8.0.0/16 md5") }, ""},
+		{func(_ *view, c *cluster) { c.Spec.HBA = []string{"host a, b all 127.0.0.1/32 md5"} }, "cluster-access"},
+		{func(_ *view, c *cluster) { c.Spec.HBA = []string{"host all all 10.0.0.0/8 md5 # reject the rest"} }, ""},
 		{func(_ *view, c *cluster) { c.Spec.TuningProfile = "" }, "cluster-tuning"},
 		{func(_ *view, c *cluster) { c.Spec.Backup = model.Backup{} }, "cluster-backups"},
 		{func(_ *view, c *cluster) { c.status.Windows = nil }, "cluster-backups"},

@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/hba"
 	"github.com/pgctl/pgctl/postgres/source"
 )
 
@@ -71,25 +72,19 @@ func (f *findings) rules(rules []source.Rule) (lines []string) {
 			omitted = append(omitted, fmt.Sprintf("%d (%s)", r.Line, r.Method))
 			continue
 		}
-		words := []string{r.Type, hbaList(r.Databases), hbaList(r.Users), r.Address, r.Netmask, r.Method}
-		lines = append(lines, strings.Join(slices.DeleteFunc(words, func(w string) bool { return w == "" }), " "))
+		rule := hba.Rule{
+			Type:      r.Type,
+			Databases: hba.FieldOf(r.Databases),
+			Roles:     hba.FieldOf(r.Users),
+			Address:   hba.Token(r.Address),
+			Mask:      hba.Token(r.Netmask),
+			Method:    r.Method,
+		}
+		lines = append(lines, rule.String())
 	}
 
 	if omitted != nil {
 		f.warn("these lines of pg_hba.conf are not copied: %s; see spec.patroni.pg_hba", strings.Join(omitted, ", "))
 	}
 	return lines
-}
-
-var plainToken = regexp.MustCompile(`^\+?[-_.A-Za-z0-9]+$`)
-
-// hbaList quotes names again as needed; pg_hba_file_rules has removed the quotes.
-func hbaList(names []string) string {
-	names = slices.Clone(names)
-	for i, name := range names {
-		if !plainToken.MatchString(name) {
-			names[i] = `"` + strings.ReplaceAll(name, `"`, `""`) + `"`
-		}
-	}
-	return strings.Join(names, ",")
 }

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgctl/pgctl/internal/lazyregexp"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/hba"
 )
 
 // Keys of Request.Files.
@@ -113,16 +113,23 @@ func (r Request) conninfo() string {
 	return config.Conninfo(upstream)
 }
 
-// tokenLogin matches a line that uses pgctl's PAM module, and captures what precedes the method.
-var tokenLogin = lazyregexp.New(`(?m)^(.*)[ \t]pam[ \t].*\bpamservice="?pgctl"?([ \t].*)?$`)
-
 // deriveHBA rejects the logins with a token, which must not fall through to a later line.
 func deriveHBA(rendered string, spec *model.ClusterSpec) string {
 	text := header
 	if len(spec.SocketDirs) == 0 { // the socket is a new one, so this changes nobody's login
 		text += "local all " + config.DefaultSuperuser + " peer\n"
 	}
-	return text + tokenLogin.ReplaceAllString(withoutHeader(rendered), "$1 reject")
+
+	lines := strings.Split(withoutHeader(rendered), "\n")
+	for n, line := range lines {
+		rule, _ := hba.Parse(line) // only a rule for LDAP fails, since it refers to a file
+		if service, _ := rule.Option("pamservice"); service == config.PAMService {
+			rule.Method = "reject"
+			rule.Options = nil
+			lines[n] = rule.String()
+		}
+	}
+	return text + strings.Join(lines, "\n")
 }
 
 func withoutHeader(rendered string) string {

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/fstest"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/eventually"
@@ -17,36 +16,9 @@ import (
 	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
-const exampleHBA = "# comment\nlocal  \"all\", b  @ops,\"@c\" \\\n peer # why\r\ninclude_dir d\ninclude_if_exists no\n"
-
-func readHBA(text string) ([]string, error) {
-	files := fstest.MapFS{
-		"hba":       {Data: []byte(text)},
-		"ops":       {Data: []byte("ann, bob # on call\n\"c d\" e\n")},
-		"d/1.conf":  {Data: []byte("host all @../ops all md5")},
-		"d/.2.conf": {Data: []byte("host all all all trust")},
-	}
-	r := authReader{readFile: files.ReadFile, glob: files.Glob}
-	return r.lines("hba")
-}
-
-func TestAuthFiles(t *testing.T) {
-	want := []string{`local "all",b ann,bob,"c d",e,"@c" peer`, `host all ann,bob,"c d",e all md5`}
-	if got, err := readHBA(exampleHBA); err != nil || !slices.Equal(got, want) {
-		t.Errorf("got %q, %v; want %q", got, err, want)
-	}
-	for _, text := range []string{"include hba", "include no", "local all @no reject", `local "all`} {
-		if _, err := readHBA(text); err == nil {
-			t.Errorf("%q was accepted", text)
-		}
-	}
-}
-
-func FuzzAuthFiles(f *testing.F) {
-	f.Add(exampleHBA, `a "b",#c`)
-	f.Fuzz(func(t *testing.T, text, password string) {
-		_, _ = readHBA(text)
-
+func FuzzLDAPPassword(f *testing.F) {
+	f.Add(`a "b",#c`)
+	f.Fuzz(func(t *testing.T, password string) {
 		password = string([]rune(password))
 		var j judgement
 		rule := j.deriveRule(ldapRule + ` ldapbindpasswd="` + strings.ReplaceAll(password, `"`, `""`) + `"`)

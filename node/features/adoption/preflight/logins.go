@@ -2,26 +2,35 @@ package preflight
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/pgctl/pgctl/internal/lazyregexp"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/foreign"
+	"github.com/pgctl/pgctl/postgres/hba"
 )
 
 // A released server has the lines that pgctl writes for its roles. It writes them again, and no manifest may have them.
-var (
-	ownRule    = lazyregexp.New(`^\S+\s+\S+\s+(pgctl(_\w+)?,?)+\s`)
-	ownMapping = lazyregexp.New(`^pgctl\s+\S+\s+pgctl(_\w+)?$`)
-)
+var ownRole = lazyregexp.New(`^pgctl(_\w+)?$`)
+
+// isOwnRule reports whether a line names only roles of pgctl. They are the third field in both files.
+func isOwnRule(line string) bool {
+	record, _ := hba.Split(line) // the host has checked the quotes
+	isForeign := func(role hba.Token) bool { return !ownRole.MatchString(string(role)) }
+	return len(record) > 2 && !slices.ContainsFunc(record[2], isForeign)
+}
+
+func isOwnMapping(line string) bool {
+	record, _ := hba.Split(line)
+	return isOwnRule(line) && record[0].String() == "pgctl"
+}
 
 func (j *judgement) deriveLogins() {
 	spec := &j.Cluster.Spec
 	primary := &j.primary().Server
-	spec.Ident = slices.DeleteFunc(slices.Clone(primary.Ident), ownMapping.MatchString)
-	for _, line := range slices.DeleteFunc(slices.Clone(primary.HBA), ownRule.MatchString) {
+	spec.Ident = slices.DeleteFunc(slices.Clone(primary.Ident), isOwnMapping)
+	for _, line := range slices.DeleteFunc(slices.Clone(primary.HBA), isOwnRule) {
 		spec.HBA = append(spec.HBA, j.deriveRule(line))
 	}
 
@@ -34,27 +43,22 @@ func (j *judgement) deriveLogins() {
 
 // deriveRule returns a line of pg_hba.conf without its secrets.
 func (j *judgement) deriveRule(line string) string {
-	words, _ := config.HBAWords(line) // the host has checked the quotes
-	var kept []string
-	var method string
-	for _, word := range words {
-		if !strings.Contains(word, "=") {
-			method = word // the last word before the options
-		}
-		if items := slices.DeleteFunc(listItem.FindAllString(word, -1), j.takeSecret); len(items) > 0 {
-			kept = append(kept, strings.Join(items, ","))
-		}
+	record, _ := hba.Split(line) // unlike Parse, it finds the secrets of a rule that the manifest will refuse
+	for n, field := range record {
+		record[n] = slices.DeleteFunc(field, j.takeSecret)
 	}
+	line = record.String()
 
-	if method == "pam" && !strings.Contains(line, "pamservice=") {
-		kept = append(kept, "pamservice=postgresql") // pgctl has another default
+	rule, _ := hba.Parse(line)
+	if _, hasService := rule.Option("pamservice"); rule.Method == "pam" && !hasService {
+		line += " pamservice=postgresql" // pgctl has another default
 	}
-	return strings.Join(kept, " ")
+	return line
 }
 
 // takeSecret reports whether an option of pg_hba.conf is secret, and records it if pgctl can keep it.
-func (j *judgement) takeSecret(option string) bool {
-	switch name, value, _ := strings.Cut(unquote(option), "="); name {
+func (j *judgement) takeSecret(option hba.Token) bool {
+	switch name, value, _ := option.Option(); name {
 	case "radiussecrets":
 		j.cannotKeep("pg_hba.conf has RADIUS secrets, which are not copied; use another method")
 	case "ldapbindpasswd":

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/postgres/foreign"
+	"github.com/pgctl/pgctl/postgres/hba"
 	"github.com/pgctl/pgctl/postgres/source"
 	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/userfs"
@@ -74,15 +75,15 @@ func examineServer(ctx context.Context, dir string, p *foreign.Patroni) (s serve
 	s.Addresses = resolveAddresses(ctx, s.Current["listen_addresses"])
 
 	files := userfs.OwnerOf(dir)
-	reader := authReader{
-		readFile: func(path string) ([]byte, error) { return files.ReadFile(foreign.RealPath(path)) },
-		glob:     files.Glob,
+	reader := hba.Reader{
+		ReadFile: func(path string) ([]byte, error) { return files.ReadFile(foreign.RealPath(path)) },
+		Glob:     files.Glob,
 	}
-	s.HBA, err = reader.lines(s.Current["hba_file"])
+	s.HBA, err = reader.Lines(s.Current["hba_file"])
 	if err != nil {
 		return s, err
 	}
-	s.Ident, err = reader.lines(s.Current["ident_file"])
+	s.Ident, err = reader.Lines(s.Current["ident_file"])
 	return s, err
 }
 

@@ -1,4 +1,4 @@
-package config
+package hba
 
 import (
 	"net/netip"
@@ -6,8 +6,18 @@ import (
 	"testing"
 )
 
+var attempt = Attempt{Role: "app", Database: "shop", Address: netip.MustParseAddr("10.2.0.7"), TLS: true}
+
+func mustParse(t *testing.T, line string) Rule {
+	t.Helper()
+	rule, err := Parse(line)
+	if err != nil {
+		t.Fatalf("%s: %v", line, err)
+	}
+	return rule
+}
+
 func TestAdmits(t *testing.T) {
-	attempt := Attempt{Role: "app", Database: "shop", Address: netip.MustParseAddr("10.2.0.7"), TLS: true}
 	for lines, want := range map[string]Answer{
 		"# comment;host all all all md5":                  Yes,
 		"local all all trust":                             No,
@@ -31,9 +41,32 @@ func TestAdmits(t *testing.T) {
 		"host all +staff all reject;host all all all md5": Maybe,
 		"host all +staff all reject":                      No,
 	} {
-		rules, err := Settings{HBA: strings.Split(lines, ";")}.Admission()
-		if got := rules.Admits(attempt); err != nil || got != want {
-			t.Errorf("%s: got %d, %v; want %d", lines, got, err, want)
+		var rules Rules
+		for line := range strings.SplitSeq(lines, ";") {
+			rules = append(rules, mustParse(t, line))
+		}
+		if got := rules.Admits(attempt); got != want {
+			t.Errorf("%s: got %d, want %d", lines, got, want)
+		}
+	}
+}
+
+func TestAdmitsRemote(t *testing.T) {
+	for line, want := range map[string]bool{
+		"host a, b all 127.0.0.1/32 md5":                false,
+		"host all all 10.0.0.0/8 md5 # reject the rest": true,
+		`host "a b" all ::1/128 md5`:                    false,
+		"host all all 127.0.0.1 255.0.0.0 md5":          false,
+		"host all all 127.0.0.1/0 md5":                  true,
+		"host all all samehost md5":                     false,
+		"host replication all all md5":                  false,
+		`host "replication" all all md5`:                true,
+		`host all all all "reject"`:                     false,
+		"local all all md5":                             false,
+		"# host all all all md5":                        false,
+	} {
+		if got := mustParse(t, line).AdmitsRemote(); got != want {
+			t.Errorf("%s: got %t", line, got)
 		}
 	}
 }
