@@ -53,40 +53,45 @@ func (c LiveClone) Run(ctx context.Context, report func(RestoreUpdate)) error {
 
 // Into makes the copy in dir, as a part of another child job. After a failure, the caller must clean dir.
 func (c LiveClone) Into(ctx context.Context, dir string, report func(RestoreUpdate)) (err error) {
-	j, err := newRestorer(c.Postgres, c.Layout, restoreProgress(report))
+	w, err := newWorkspace(c.Layout, restoreProgress(report))
 	if err != nil {
 		return err
 	}
-	j.reflinked = c.Thin != nil
-	j.dir, err = filepath.Abs(dir)
+	w.dir, err = filepath.Abs(dir)
 	if err != nil {
 		return err
 	}
 
-	ctx, end := j.watch(ctx)
+	ctx, end := w.watch(ctx)
 	defer func() { err = end(err) }()
 
-	result, err := c.copyFiles(ctx, j)
+	result, err := c.copyFiles(ctx, w)
 	defer func() { report(result) }()
 	if err != nil {
 		return err
 	}
-	if err := checkCreatedTablespaces(j.dir); err != nil {
+	if err := checkCreatedTablespaces(w.dir); err != nil {
 		return err
 	}
 
-	result.Reached, err = j.replay(ctx, route{}, c.PostRestore)
+	p := replayer{
+		workspace:   w,
+		Postgres:    c.Postgres,
+		baseFiles:   baseFiles{dataDir: w.dir, reflinked: c.Thin != nil},
+		knownDamage: result.Damage,
+	}
+	result.Reached, err = p.replay(ctx, c.PostRestore)
 	return err
 }
 
-func (c LiveClone) copyFiles(ctx context.Context, j *restorer) (RestoreUpdate, error) {
-	j.report(datacopy.Progress{Step: stepConnect})
+func (c LiveClone) copyFiles(ctx context.Context, w workspace) (RestoreUpdate, error) {
+	w.report(datacopy.Progress{Step: stepConnect})
 	source, err := connectOnceAdmitted(ctx, c.Conninfo)
 	if err != nil {
 		return RestoreUpdate{}, err
 	}
 	defer source.Close()
-	if err := c.catchUp(ctx, source, j.report); err != nil {
+	if err := c.catchUp(ctx, source, w.report); err != nil {
 		return RestoreUpdate{}, err
 	}
 
@@ -94,10 +99,10 @@ func (c LiveClone) copyFiles(ctx context.Context, j *restorer) (RestoreUpdate, e
 	switch {
 	case c.Thin != nil:
 		files.Open = func(path string) (*os.File, error) { return control.OpenServed(c.Thin.Files, path) }
-	case c.DataDir != "" && sharesBlocks(c.DataDir, j.dir):
+	case c.DataDir != "" && sharesBlocks(c.DataDir, w.dir):
 		files.Open = func(path string) (*os.File, error) { return os.Open(filepath.Join(c.DataDir, path)) }
 	}
-	return j.transfer(ctx, files)
+	return w.transfer(ctx, files)
 }
 
 // CopyStandby is the job that copies a running instance, and replays nothing.
@@ -112,20 +117,20 @@ func (CopyStandby) Name() string { return "copy-standby" }
 
 // Run implements backup.Job.
 func (c CopyStandby) Run(ctx context.Context, report func(RestoreUpdate)) error {
-	j, err := newRestorer(Postgres{}, c.Layout, restoreProgress(report))
+	w, err := newWorkspace(c.Layout, restoreProgress(report))
 	if err != nil {
 		return err
 	}
 
-	j.report(datacopy.Progress{Step: stepConnect})
+	w.report(datacopy.Progress{Step: stepConnect})
 	source, err := datacopy.Connect(ctx, c.Conninfo)
 	if err != nil {
 		return err
 	}
 	defer source.Close()
 
-	ctx, end := j.watch(ctx)
-	result, err := j.transfer(ctx, &datacopy.Transfer{Source: source, Slot: c.Slot, Durable: true})
+	ctx, end := w.watch(ctx)
+	result, err := w.transfer(ctx, &datacopy.Transfer{Source: source, Slot: c.Slot, Durable: true})
 	report(result)
 	return end(err)
 }
@@ -138,7 +143,7 @@ func (LinkStandby) Name() string { return "link-standby" }
 
 // Run implements backup.Job.
 func (c LinkStandby) Run(ctx context.Context, report func(RestoreUpdate)) error {
-	j, err := newRestorer(Postgres{}, c.Layout, restoreProgress(report))
+	w, err := newWorkspace(c.Layout, restoreProgress(report))
 	if err != nil {
 		return err
 	}
@@ -148,26 +153,26 @@ func (c LinkStandby) Run(ctx context.Context, report func(RestoreUpdate)) error 
 	}
 	defer primary.Close()
 
-	standby := relink.Standby{Primary: primary, Slot: c.Slot, OldData: c.Seed, NewData: j.dir, Place: j.link}
+	standby := relink.Standby{Primary: primary, Slot: c.Slot, OldData: c.Seed, NewData: w.dir, Place: w.link}
 	fetched, linked, err := standby.Build(ctx)
 	report(RestoreUpdate{Summary: repository.Summary{Size: fetched + linked}, Fetched: fetched})
 	return err
 }
 
-// transfer runs c, so that j.dir becomes a base backup of its source.
-func (j *restorer) transfer(ctx context.Context, c *datacopy.Transfer) (result RestoreUpdate, err error) {
-	c.Target = datacopy.Target{Dir: j.dir, Link: j.link, Seed: j.Seed}
-	j.keptWAL = 2 * c.Source.SegmentSize // even if the source is idle
+// transfer runs c, so that w.dir becomes a base backup of its source.
+func (w workspace) transfer(ctx context.Context, c *datacopy.Transfer) (result RestoreUpdate, err error) {
+	c.Target = datacopy.Target{Dir: w.dir, Link: w.link, Seed: w.Seed}
+	keptWAL := 2 * c.Source.SegmentSize // even if the source is idle
 	c.CheckSpace = func(missing reserve.Need) error {
 		if c.Open != nil { // all blocks are shared
 			clear(missing)
 		}
-		return j.checkSpace(j.dir, missing)
+		return w.checkSpace(w.dir, missing, keptWAL)
 	}
 
 	var m *datacopy.Meter
 	for range maxCopies {
-		m = &datacopy.Meter{Report: j.report, Step: "copying"}
+		m = &datacopy.Meter{Report: w.report, Step: "copying"}
 		c.Progress = m.AddOf
 		var fetched int64
 		fetched, result.Damage, err = c.Run(ctx)
@@ -176,7 +181,6 @@ func (j *restorer) transfer(ctx context.Context, c *datacopy.Transfer) (result R
 			break
 		}
 	}
-	j.knownDamage = result.Damage
 
 	if errors.Is(err, datacopy.ErrNoReflink) {
 		err = impossible(err).WithHint("without spec.clone.thin, the clone is a full copy")

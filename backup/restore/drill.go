@@ -39,69 +39,80 @@ func (Drill) Name() string { return "drill" }
 func (d Drill) Run(ctx context.Context, report func(repository.CatalogUpdate)) error {
 	repository.RaiseMemoryLimit()
 	progress := func(p datacopy.Progress) { report(repository.CatalogUpdate{Progress: p}) }
-	j, err := newRestorer(d.Postgres, Layout{}, progress)
+	w, err := newWorkspace(Layout{}, progress)
 	if err != nil {
 		return err
 	}
 
-	j.Goal = d.Goal
-	j.onlyBackup = d.Backup
-	j.fillsGaps = true
-	j.space.Clones = d.BesideClones
-	j.peers = d.Peers
-	j.Pair, err = j.OpenReachable()
+	w.space.Clones = d.BesideClones
+
+	from := source{Location: d.Location}
+	from.Pair, err = from.OpenReachable()
 	if err != nil {
 		return err
 	}
 
-	watched, end := j.watch(ctx)
-	result, err := j.drill(watched, d.Peers)
-	err = end(err)
+	j := &restorer{workspace: w, criteria: criteria{Goal: d.Goal, bin: d.Bin, onlyBackup: d.Backup, fillsGaps: true}}
+	a := j.newAttempt(from)
+	var result drillResult
+	err = j.try(a, func(a *attempt) (err error) {
+		watched, end := a.watch(ctx)
+		result, err = a.drill(watched, d)
+		return end(err)
+	})
 
-	if f, isBad := j.blame(ctx, err); isBad {
+	if f, isBad := j.blame(ctx, a, err); isBad {
 		j.findings = append(j.findings, f)
 	}
 	if err == nil {
-		proof := j.chosen.NextVerdict("")
-		_ = j.Repository.StoreVerdicts(map[string]model.Verdict{result.Backup: proof}) // a check catches up
-		report(repository.CatalogUpdate{Proven: proof.At, Timing: j.timing})
+		proof := a.chooser.chosen.NextVerdict("")
+		_ = from.Repository.StoreVerdicts(map[string]model.Verdict{result.Backup: proof}) // a check catches up
+		report(repository.CatalogUpdate{Proven: proof.At, Timing: result.timing})
 	}
-	return j.Repository.ReportCatalog(report, result, j.withFindings(err))
+	return from.Repository.ReportCatalog(report, result.Summary, j.withFindings(err))
 }
 
-func (j *restorer) drill(ctx context.Context, peers []datacopy.Peer) (result repository.Summary, err error) {
+// drillResult is what a drill has read and measured.
+type drillResult struct {
+	repository.Summary
+	timing model.RestoreTiming // zero unless the drill was typical of a restore
+}
+
+func (a *attempt) drill(ctx context.Context, job Drill) (result drillResult, err error) {
 	began := time.Now()
-	r, err := j.prepare(ctx)
+	r, err := a.prepare(ctx)
 	if err != nil {
 		return result, err
 	}
-	result = r.backup.Summary()
+	result.Summary = r.backup.Summary()
 	planned := time.Now()
 
-	if err := j.Repository.VerifyManifest(r.backup); err != nil {
+	if err := r.from.Repository.VerifyManifest(r.backup); err != nil {
 		return result, err
 	}
 
-	pgdata := filepath.Join(j.dir, "pgdata")
-	if _, err := j.extract(ctx, r.backup, pgdata, false); err != nil {
+	pgdata := filepath.Join(a.dir, "pgdata")
+	files, err := a.extract(ctx, r.backup, extractOptions{dataDir: pgdata, keptWAL: r.replayRoom(), peers: job.Peers})
+	if err != nil {
 		return result, err
 	}
 	// The proof must not depend on the donors of blocks.
-	if err := j.RepairPacks(ctx, j.badPacks, pgdata, j.peers); err != nil {
+	if err := r.from.RepairPacks(ctx, files.BadPacks, pgdata, job.Peers); err != nil {
 		return result, err
 	}
-	server, notes, err := j.recover(ctx, pgdata, r)
+	p := replayer{workspace: a.workspace, Postgres: job.Postgres, route: r, baseFiles: files}
+	server, notes, err := p.recover(ctx)
 	if err != nil {
 		return result, err
 	}
 	defer server.close()
 	recovered := time.Now()
 
-	notes, err = j.compare(ctx, server, pgdata, r, peers, notes)
+	notes, err = p.compare(ctx, server, job.Peers, notes)
 	if err != nil {
 		return result, err
 	}
-	notes, err = j.amcheck(ctx, server, notes)
+	notes, err = p.amcheck(ctx, server, notes)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == foundCorruption &&
 		!r.backup.Checked.Proven() { // otherwise the fault has come with later WAL, as it has to the source
 		err = wrongDataError{err}
@@ -110,16 +121,16 @@ func (j *restorer) drill(ctx context.Context, peers []datacopy.Peer) (result rep
 		return result, err
 	}
 
-	checked := time.Now() // the rest is part of a restore again
-	notes, err = j.checkDatabases(ctx, server, r, notes)
+	checked := time.Now()                                 // the rest is part of a restore again
+	notes, err = p.checkDatabases(ctx, server, "", notes) // a drill excuses no damage
 	if err != nil {
 		return result, err
 	}
-	result.Reached, err = j.finish(ctx, server, pgdata, r, notes)
+	result.Reached, err = p.finish(ctx, server, notes)
 
-	if len(j.badPacks) == 0 {
+	if len(files.BadPacks) == 0 {
 		replayedShare := float64(r.stop.Replayed.Span) / float64(r.stop.Read.Span)
-		j.timing = model.RestoreTiming{
+		result.timing = model.RestoreTiming{
 			Fixed:  time.Since(checked),
 			Size:   r.backup.Size,
 			Data:   server.redoBegan.Sub(planned),
@@ -133,10 +144,10 @@ func (j *restorer) drill(ctx context.Context, peers []datacopy.Peer) (result rep
 
 // amcheck checks the restored data, and adds to the notes what it had to leave out. An index that is out of order for
 // this host's collations says nothing about the backup: a restored primary rebuilds it.
-func (j *restorer) amcheck(ctx context.Context, s *server, notes []string) ([]string, error) {
-	j.report(datacopy.Progress{Step: "running pg_amcheck"})
+func (p replayer) amcheck(ctx context.Context, s *server, notes []string) ([]string, error) {
+	p.report(datacopy.Progress{Step: "running pg_amcheck"})
 	args := []string{"--all", "--install-missing", "-h", s.dir, "-U", config.AgentRole}
-	failure := j.runTool(ctx, "pg_amcheck", args...)
+	failure := p.runTool(ctx, "pg_amcheck", args...)
 	if failure == nil {
 		return notes, nil
 	}
@@ -152,5 +163,5 @@ func (j *restorer) amcheck(ctx context.Context, s *server, notes []string) ([]st
 
 	note := "only the tables have passed pg_amcheck; the indexes were built with other collation versions than this " +
 		"host's " + libraries
-	return append(notes, note), j.runTool(ctx, "pg_amcheck", append(args, "--no-dependent-indexes")...)
+	return append(notes, note), p.runTool(ctx, "pg_amcheck", append(args, "--no-dependent-indexes")...)
 }

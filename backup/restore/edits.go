@@ -7,10 +7,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/pgdata"
 )
@@ -47,22 +50,22 @@ func ApplyPatches(segment, path string) error {
 
 // relocated returns where a tablespace that the WAL creates is restored. If it was created during the backup, that has
 // files in the same place.
-func (j *restorer) relocated(t archive.Tablespace) string {
-	return j.tablespaceDir(fmt.Sprint(t.OID), t.Location)
+func (w workspace) relocated(t archive.Tablespace) string {
+	return w.tablespaceDir(fmt.Sprint(t.OID), t.Location)
 }
 
 // clearRelocated removes what an earlier attempt has left of the tablespaces that the WAL creates. Their directories
 // are private.
-func (j *restorer) clearRelocated(edits archive.Edits) (err error) {
+func (w workspace) clearRelocated(edits archive.Edits) (err error) {
 	for _, t := range edits.Tablespaces {
-		err = errors.Join(err, os.RemoveAll(j.relocated(t)))
+		err = errors.Join(err, os.RemoveAll(w.relocated(t)))
 	}
 	return err
 }
 
 // prepareEdits leaves the patches for restore_command, and makes the aliases of tablespaces lead to private
 // directories.
-func (j *restorer) prepareEdits(dataDir string, edits archive.Edits) error {
+func (w workspace) prepareEdits(dataDir string, edits archive.Edits) error {
 	patches, err := json.Marshal(edits.Patches)
 	err = errors.Join(err, os.MkdirAll(filepath.Join(dataDir, SpoolDir), 0o700),
 		os.WriteFile(filepath.Join(dataDir, patchFile), patches, 0o600))
@@ -75,7 +78,7 @@ func (j *restorer) prepareEdits(dataDir string, edits archive.Edits) error {
 	err = errors.Join(os.Mkdir(filepath.Join(dataDir, aliases), 0o700),
 		os.Symlink(aliases, filepath.Join(dataDir, archive.AliasDir)))
 	for _, t := range edits.Tablespaces {
-		dir := j.relocated(t)
+		dir := w.relocated(t)
 		link := filepath.Join(dataDir, pgdata.TablespaceDir, t.Alias)
 		err = errors.Join(err, os.Symlink(dir, link), os.MkdirAll(dir, 0o700))
 	}
@@ -83,7 +86,7 @@ func (j *restorer) prepareEdits(dataDir string, edits archive.Edits) error {
 }
 
 // finishEdits links the relocated tablespaces directly, once PostgreSQL has stopped.
-func (j *restorer) finishEdits(dataDir string, edits archive.Edits) error {
+func (w workspace) finishEdits(dataDir string, edits archive.Edits) error {
 	if len(edits.Tablespaces) == 0 {
 		return nil
 	}
@@ -95,14 +98,14 @@ func (j *restorer) finishEdits(dataDir string, edits archive.Edits) error {
 		if target, _ := os.Readlink(link); target != t.Alias { // it has been dropped
 			continue
 		}
-		if err := errors.Join(os.Remove(link), os.Symlink(j.relocated(t), link)); err != nil {
+		if err := errors.Join(os.Remove(link), os.Symlink(w.relocated(t), link)); err != nil {
 			return err
 		}
-		used[j.relocated(t)] = true
+		used[w.relocated(t)] = true
 	}
 
 	for _, t := range edits.Tablespaces {
-		if dir := j.relocated(t); !used[dir] {
+		if dir := w.relocated(t); !used[dir] {
 			_ = os.Remove(dir) // fails unless it is empty
 		} else if err := durable.SyncDirs(dir, filepath.Dir(dir)); err != nil {
 			return err
@@ -134,4 +137,50 @@ func (s *server) reviveDatabases(ctx context.Context, overwritten []string) (not
 		from pg_database where datconnlimit = -2 order by datname`, overwritten)
 	notes, err = pgx.CollectRows(rows, pgx.RowTo[string])
 	return notes, errors.Join(err, conn.Close(ctx))
+}
+
+// checkCreatedTablespaces is CheckTablespaces for all WAL in pgdata.
+func checkCreatedTablespaces(pgdata string) error {
+	if err := os.MkdirAll(filepath.Join(pgdata, SpoolDir), 0o700); err != nil {
+		return err
+	}
+
+	segments, _ := filepath.Glob(filepath.Join(pgdata, "pg_wal", "0*")) // well formed; sorted
+	for _, segment := range segments {
+		if err := CheckTablespaces(pgdata, segment); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// CheckTablespaces returns an error if replaying the segment at path in pgdata would create a tablespace in a location
+// that another data directory uses. Recovery would write into that one's files.
+func CheckTablespaces(pgdata, path string) error {
+	locations, err := archive.CreatedTablespaces(path, filepath.Join(pgdata, SpoolDir))
+	if err != nil {
+		return fmt.Errorf("look for new tablespaces: %v", err) // not %w: this is not the end of WAL
+	}
+	return checkLocations(pgdata, locations...)
+}
+
+// checkLocations returns CodeRefused if another data directory than dataDir has a tablespace in one of the locations.
+func checkLocations(dataDir string, locations ...string) error {
+	links, _ := filepath.Glob(filepath.Join(dataDir, pgdata.TablespaceDir, "*")) // well formed
+	for _, location := range locations {
+		entries, _ := os.ReadDir(location) // recovery reports a missing one
+		used := slices.ContainsFunc(entries, func(e os.DirEntry) bool {
+			return strings.HasPrefix(e.Name(), pgdata.AnyVersionPrefix)
+		})
+		own := slices.ContainsFunc(links, func(link string) bool {
+			target, _ := os.Readlink(link)
+			return target == location
+		})
+		if used && !own {
+			return model.Errorf(model.CodeRefused,
+				"the WAL creates a tablespace in %s, which may belong to another instance; "+
+					"use a later backup, or restore on a host where that directory is empty", location)
+		}
+	}
+	return nil
 }

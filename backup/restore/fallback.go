@@ -2,71 +2,103 @@ package restore
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/disk"
-	"github.com/pgctl/pgctl/postgres/archive"
-	"github.com/pgctl/pgctl/postgres/control"
 )
 
-// jointArchive is the WAL that either of two repositories has.
-type jointArchive struct {
-	archive.Store
-	accessFile string // of the first
+// restorer makes the attempts of a job that reads backups, and decides after each whether another is worthwhile.
+type restorer struct {
+	workspace
+	criteria
+	partial bool // the job leaves out most databases
+
+	// What the attempts have found out:
+	findings   []Finding
+	incomplete *incompleteBackup // see lastResort
 }
 
-// archive returns the store from which WAL is restored.
-func (j *restorer) archive() archive.Store {
-	if j.both != nil {
-		return j.both
+// incompleteBackup is the first that a restore has given up because of lost blocks.
+type incompleteBackup struct {
+	from source
+	id   string
+}
+
+// attempt is one pass through the steps of a restore, with one source. It is never used again.
+type attempt struct {
+	workspace
+	chooser chooser
+	losses  lossPolicy
+
+	// Its results, besides those of the job:
+	findings   []Finding // on bad packs that it could not record
+	lostBlocks bool      // no intact copy of some blocks of the chosen backup was found
+	recovered  bool      // what can still fail has nothing to do with the repository
+}
+
+// steps is what a job does in each attempt.
+type steps func(*attempt) error
+
+// outcome is how a number of attempts have ended.
+type outcome struct {
+	err       error
+	recovered bool // see attempt; no other may follow
+}
+
+func (j *restorer) newAttempt(from source) *attempt {
+	return &attempt{
+		workspace: j.workspace,
+		chooser:   chooser{criteria: j.criteria, from: from, findings: j.findings, report: j.report},
 	}
-	return j.Repository
 }
 
-// consultOther makes the restore read the WAL of both repositories, since either may have got some after the store
-// last heard of them. If the other cannot be read, it returns a note that says so.
-func (j *restorer) consultOther() (note string) {
-	both, err := j.JointArchive()
-	switch {
-	case err == nil:
-		j.both = &jointArchive{both, j.AccessFile}
-	case model.CodeOf(err) != model.CodeNotFound && !errors.Is(err, fs.ErrNotExist): // which means that it has no WAL
-		return fmt.Sprintf(" (the other repository may have later commits, but cannot be read: %.300s)", model.Message(err))
+// prepare plans the recovery, and removes what an earlier attempt has left in its way.
+func (a *attempt) prepare(ctx context.Context) (route, error) {
+	r, err := a.chooser.plan(ctx)
+	if err != nil {
+		return r, err
 	}
-	return ""
+	return r, a.clearRelocated(r.stop.Edits)
 }
 
-// fromEither calls restore for the repository of a goal and, if that fails, for the other one. Both are held to the
+// try carries out an attempt, and keeps what that has found out about its backup.
+func (j *restorer) try(a *attempt, restore steps) error {
+	err := restore(a)
+
+	j.findings = append(j.findings, a.findings...)
+	if a.lostBlocks && j.incomplete == nil {
+		j.incomplete = &incompleteBackup{from: a.chooser.from, id: a.chooser.chosen.ID}
+	}
+	return err
+}
+
+// fromEither calls restore for the repository of the goal and, if that fails, for the other one. Both are held to the
 // same Goal.Archived, so the result is the same. note explains what was passed over.
-func (j *restorer) fromEither(ctx context.Context, goal Goal, restore func() error) (note string, err error) {
-	j.Goal = goal
-	j.Pair, err = j.Open()
+func (j *restorer) fromEither(ctx context.Context, restore steps) (note string, err error) {
+	from := source{Location: j.Location}
+	from.Pair, err = from.Open()
 	if err != nil {
 		return "", err
 	}
 
-	if j.Other != nil {
-		err = j.Repository.CheckResponsive()
-		if err == nil && !j.Settled {
-			note = j.consultOther()
+	var last outcome
+	if from.Other != nil {
+		last.err = from.Repository.CheckResponsive()
+		if last.err == nil && !j.Settled {
+			from, note = from.consultOther()
 		}
 	}
-	if err == nil {
-		err = j.withFallback(ctx, restore)
+	if last.err == nil {
+		last = j.withFallback(ctx, from, restore)
 	}
-	if err != nil && ctx.Err() == nil && !j.recovered && !disk.IsShortage(err) && j.Other != nil && !j.OtherForWAL {
-		note, err = j.fromOther(ctx, err, restore)
+	if last.allowsRetry(ctx) && !disk.IsShortage(last.err) && from.Other != nil && !j.OtherForWAL {
+		note, last = j.fromOther(ctx, from.swapped(), last.err, restore)
 	}
 
-	err = j.lastResort(ctx, err, restore)
-	if err != nil {
+	if err := j.lastResort(ctx, last, restore); err != nil {
 		return "", j.withFindings(err)
 	}
 	if len(j.findings) > 0 {
@@ -75,31 +107,88 @@ func (j *restorer) fromEither(ctx context.Context, goal Goal, restore func() err
 	return note, nil
 }
 
+// allowsRetry reports whether the attempts have failed in a way that may be due to what they have read.
+func (o outcome) allowsRetry(ctx context.Context) bool {
+	return o.err != nil && !o.recovered && ctx.Err() == nil
+}
+
+// withFallback calls restore, and again for another backup if the one that it chose turns out to be bad. It adds those
+// to j.findings. If no other is left, it returns the failure of the last.
+func (j *restorer) withFallback(ctx context.Context, from source, restore steps) (last outcome) {
+	var gaps []model.ArchiveGap
+	for range maxBackupsTried {
+		a := j.newAttempt(from)
+		a.chooser.gaps = gaps
+		err := j.try(a, restore)
+		if err != nil && last.err != nil && a.chooser.chosen.ID == "" && ctx.Err() == nil {
+			return last
+		}
+
+		last = outcome{err: err, recovered: a.recovered}
+		f, isBad := j.blame(ctx, a, err)
+		if !isBad {
+			return last
+		}
+		j.findings = append(j.findings, f)
+		if j.Target.Backup != "" || j.onlyBackup != "" {
+			return last
+		}
+
+		gaps = a.chooser.gaps
+		if err := j.clearSpool(); err != nil {
+			return outcome{err: err}
+		}
+	}
+	return last
+}
+
 // fromOther calls restore for the other repository, after a failure with the first.
-func (j *restorer) fromOther(ctx context.Context, failure error, restore func() error) (note string, err error) {
+func (j *restorer) fromOther(ctx context.Context, other source, failure error, restore steps) (note string, _ outcome) {
 	j.report(datacopy.Progress{Step: "turning to the other repository"})
-	j.Repository, j.Other = j.Other, j.Repository
-	j.AccessFile = control.OtherAccessFile(j.AccessFile)
-	j.gaps = nil
-	if err := os.RemoveAll(filepath.Join(j.dir, SpoolDir)); err != nil {
-		return "", err
+	if err := j.clearSpool(); err != nil {
+		return "", outcome{err: err}
 	}
 
-	err = j.Repository.CheckResponsive()
-	if err == nil {
-		err = j.withFallback(ctx, restore)
+	last := outcome{err: other.Repository.CheckResponsive()}
+	if last.err == nil {
+		last = j.withFallback(ctx, other, restore)
 	}
 
 	final := func(err error) bool { return strings.Contains(err.Error(), model.RestoreImpossible) }
 	switch {
-	case err == nil:
-		return fmt.Sprintf(" (from the other repository, because: %.300s)", model.Message(failure)), nil
-	case j.recovered: // it has nothing to do with a repository
-		return "", err
-	case final(err): // a retry can succeed unless both are
-		return "", failure
+	case last.err == nil:
+		return fmt.Sprintf(" (from the other repository, because: %.300s)", model.Message(failure)), last
+	case last.recovered: // it has nothing to do with a repository
+		return "", last
+	case final(last.err): // a retry can succeed unless both are
+		return "", outcome{err: failure}
 	case final(failure):
-		return "", err
+		return "", last
 	}
-	return "", fmt.Errorf("%w; from the other repository: %w", failure, err)
+	return "", outcome{err: fmt.Errorf("%w; from the other repository: %w", failure, last.err)}
+}
+
+// lastResort returns last.err, unless restore succeeds without the lost blocks of a backup. That is tried for a
+// salvage, and for a database or table, which may not need them.
+func (j *restorer) lastResort(ctx context.Context, last outcome, restore steps) error {
+	if !last.allowsRetry(ctx) || j.incomplete == nil || (!j.Target.Salvage && !j.partial) {
+		return last.err
+	}
+	if err := j.clearSpool(); err != nil {
+		return err
+	}
+
+	a := j.newAttempt(j.incomplete.from)
+	a.chooser.onlyBackup = j.incomplete.id
+	if j.Target.Salvage {
+		a.losses = emptyLost
+		return j.try(a, restore)
+	}
+
+	a.losses = invalidateLost
+	err := j.try(a, restore)
+	if err != nil && (!a.recovered || metInvalidPage(err)) {
+		return last.err
+	}
+	return err
 }

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"time"
@@ -89,11 +87,11 @@ var (
 		`server closed the connection|signal: `)
 )
 
-// blame returns the finding if a restore or drill has failed because of the backup that it had chosen. In doubt, it has
+// blame returns the finding if an attempt has failed because of the backup that it had chosen. In doubt, it has
 // not.
-func (j *restorer) blame(ctx context.Context, failure error) (Finding, bool) {
-	b := j.chosen
-	if failure == nil || b.ID == "" || ctx.Err() != nil || j.recovered {
+func (j *restorer) blame(ctx context.Context, a *attempt, failure error) (Finding, bool) {
+	b := a.chooser.chosen
+	if failure == nil || b.ID == "" || ctx.Err() != nil || a.recovered {
 		return Finding{}, false
 	}
 
@@ -110,48 +108,21 @@ func (j *restorer) blame(ctx context.Context, failure error) (Finding, bool) {
 		f.File = damaged[0]
 		text = text[strings.Index(text, f.File+repository.Damaged):]
 	case errors.Is(failure, fs.ErrNotExist) && !isWrong:
-		f.File = j.Repository.MissingFile(b)
+		f.File = a.chooser.from.Repository.MissingFile(b)
 		if f.File == "" {
 			return Finding{}, false
 		}
 		text = f.File + " is missing"
-	case j.partial(), hostFaultPattern.MatchString(text), !isWrong && !wrongDataPattern.MatchString(text):
+	case j.partial, hostFaultPattern.MatchString(text), !isWrong && !wrongDataPattern.MatchString(text):
 		return Finding{}, false
 	}
 
 	f.Verdict = b.NextVerdict(fmt.Sprintf("%.250s", unbracket(strings.Join(strings.Fields(text), " "))))
 	if f.File == "" { // a damaged file speaks for itself
 		// A copy may not write to its source's directory. The verdict then gets there by way of the store.
-		_ = j.Repository.StoreVerdicts(map[string]model.Verdict{b.ID: f.Verdict})
+		_ = a.chooser.from.Repository.StoreVerdicts(map[string]model.Verdict{b.ID: f.Verdict})
 	}
 	return f, true
-}
-
-// withFallback calls restore, and again for another backup if the one that it chose turns out to be bad. It adds those
-// to j.findings. If no other is left, it returns the failure of the last.
-func (j *restorer) withFallback(ctx context.Context, restore func() error) error {
-	var last error
-	for range maxBackupsTried {
-		j.chosen = repository.Record{}
-		err := restore()
-		if err != nil && last != nil && j.chosen.ID == "" && ctx.Err() == nil {
-			return last
-		}
-		f, isBad := j.blame(ctx, err)
-		if !isBad {
-			return err
-		}
-
-		last = err
-		j.findings = append(j.findings, f)
-		if j.Target.Backup != "" || j.onlyBackup != "" {
-			break
-		}
-		if err := os.RemoveAll(filepath.Join(j.dir, SpoolDir)); err != nil {
-			return err
-		}
-	}
-	return last
 }
 
 // describeFindings returns the findings of the job as one text.

@@ -61,11 +61,12 @@ func TestOnlyItsOwnFaultMakesABackupBad(t *testing.T) {
 		model.Errorf(model.CodeRefused, "%s is encrypted with another key", pack):                 false,
 		errors.New(Finding{Backup: b.ID, Verdict: b.NextVerdict("x")}.String()):                   false,
 	} {
-		j := &restorer{chosen: b, Pair: s.Pair}
-		if _, isBad := j.blame(canceled, failure); isBad {
+		j := &restorer{}
+		a := &attempt{chooser: chooser{from: source{Pair: s.Pair}, chosen: b}}
+		if _, isBad := j.blame(canceled, a, failure); isBad {
 			t.Errorf("%v: a canceled job has a verdict", failure)
 		}
-		if f, isBad := j.blame(t.Context(), failure); isBad {
+		if f, isBad := j.blame(t.Context(), a, failure); isBad {
 			j.findings = []Finding{f}
 		}
 		got := Findings(model.Message(j.withFindings(failure)))
@@ -84,16 +85,18 @@ func TestRestoreTurnsToAnEarlierBackup(t *testing.T) {
 		pack := packOf(s.second)
 		check(t, spoil(s.dir+pack))
 
-		j := &restorer{dir: t.TempDir(), report: func(datacopy.Progress) {}, Pair: s.Pair}
-		check(t, j.withFallback(t.Context(), func() error {
-			b, _, err := j.choose(nil)
+		j := &restorer{workspace: workspace{dir: t.TempDir(), report: func(datacopy.Progress) {}}}
+		var chosen repository.Record
+		last := j.withFallback(t.Context(), source{Pair: s.Pair}, func(a *attempt) (err error) {
+			chosen, _, err = a.chooser.choose(nil)
 			if err == nil {
-				_, err = j.extract(t.Context(), b, j.dir, false)
+				_, err = a.extract(t.Context(), chosen, extractOptions{dataDir: a.dir})
 			}
 			return err
-		}))
-		if j.chosen.ID != s.first.ID || len(j.findings) != 1 || !strings.HasPrefix(j.findings[0].Reason, pack+want) {
-			t.Errorf("restored %s after finding %v", j.chosen.ID, j.findings)
+		})
+		check(t, last.err)
+		if chosen.ID != s.first.ID || len(j.findings) != 1 || !strings.HasPrefix(j.findings[0].Reason, pack+want) {
+			t.Errorf("restored %s after finding %v", chosen.ID, j.findings)
 		}
 	}
 }

@@ -21,20 +21,25 @@ import (
 // so the clone would no longer share the pages that it reads.
 const thinAnalyzeLimit = 8 << 20
 
+// maskError is a failure of the mask itself, which another backup or repository would not avoid.
+type maskError struct{ error }
+
+func (e maskError) Unwrap() error { return e.error }
+
 // mask runs the user's script, and then replaces what PostgreSQL has derived from the real rows. It does that in every
 // database, since a script can connect to any. It returns notes for the result.
-func (j *restorer) mask(ctx context.Context, s *server, h PostRestore) (notes []string, err error) {
-	if err := j.runMask(ctx, s, h); err != nil {
+func (p replayer) mask(ctx context.Context, s *server, post PostRestore) (notes []string, err error) {
+	if err := p.runMask(ctx, s, post); err != nil {
 		return nil, err
 	}
 
 	analyzeLimit := int64(math.MaxInt64)
-	if j.reflinked {
+	if p.reflinked {
 		analyzeLimit = thinAnalyzeLimit
 		notes = append(notes, "large tables have no statistics until you run ANALYZE")
 	}
 
-	j.report(datacopy.Progress{Step: "renewing statistics and materialized views"})
+	p.report(datacopy.Progress{Step: "renewing statistics and materialized views"})
 	databases, err := s.sharedQuery(ctx, "select datname::text from pg_database where datallowconn and datconnlimit <> -2")
 	if err != nil {
 		return nil, err
@@ -47,8 +52,8 @@ func (j *restorer) mask(ctx context.Context, s *server, h PostRestore) (notes []
 		s.adoptRegion(ctx, conn)
 		empty, err := renewDerived(ctx, conn, analyzeLimit)
 		if err := errors.Join(err, conn.Close(ctx)); err != nil {
-			j.recovered = true
-			return nil, fmt.Errorf("failed to renew the statistics and materialized views of database %s: %w", database, err)
+			err = fmt.Errorf("failed to renew the statistics and materialized views of database %s: %w", database, err)
+			return nil, maskError{err}
 		}
 
 		if len(empty) > 0 {
@@ -60,18 +65,17 @@ func (j *restorer) mask(ctx context.Context, s *server, h PostRestore) (notes []
 }
 
 // runMask runs the user's script while only this job can reach the server. One that has failed is not tried again.
-func (j *restorer) runMask(ctx context.Context, s *server, h PostRestore) error {
+func (p replayer) runMask(ctx context.Context, s *server, post PostRestore) error {
 	const scriptFailed = 3 // psql's exit status
-	j.report(datacopy.Progress{Step: "running the mask"})
+	p.report(datacopy.Progress{Step: "running the mask"})
 	// Results and the details of errors have rows that are not masked yet. psql would roll back an open transaction, and
 	// report success.
-	err := j.runTool(ctx, "psql", "--no-psqlrc", "--quiet", "--set=ON_ERROR_STOP=1", "--set=VERBOSITY=terse",
-		"--output", os.DevNull, "--file", h.MaskFile, "--command=commit",
-		"--host", s.dir, "--username", config.AgentRole, h.MaskDatabase)
+	err := p.runTool(ctx, "psql", "--no-psqlrc", "--quiet", "--set=ON_ERROR_STOP=1", "--set=VERBOSITY=terse",
+		"--output", os.DevNull, "--file", post.MaskFile, "--command=commit",
+		"--host", s.dir, "--username", config.AgentRole, post.MaskDatabase)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == scriptFailed {
-		j.recovered = true
-		_, reason, _ := strings.Cut(err.Error(), h.MaskFile+":")
-		return impossible(fmt.Errorf("the mask has failed, so the copy stays closed: line %s", reason))
+		_, reason, _ := strings.Cut(err.Error(), post.MaskFile+":")
+		return maskError{impossible(fmt.Errorf("the mask has failed, so the copy stays closed: line %s", reason))}
 	}
 	return err
 }

@@ -56,14 +56,15 @@ func (r RestoreObject) Run(ctx context.Context, report func(ObjectUpdate)) error
 	if err := r.Object.Check(ctx); err != nil {
 		return err
 	}
-	j, err := newRestorer(r.Postgres, Layout{}, func(p datacopy.Progress) { report(ObjectUpdate{Progress: p}) })
+	w, err := newWorkspace(Layout{}, func(p datacopy.Progress) { report(ObjectUpdate{Progress: p}) })
 	if err != nil {
 		return err
 	}
 
+	j := &restorer{workspace: w, criteria: criteria{Goal: r.Goal, bin: r.Bin}, partial: true}
 	var result ObjectUpdate
-	note, err := j.fromEither(ctx, r.Goal, func() (err error) {
-		result, err = j.restoreObject(ctx, r.Object)
+	note, err := j.fromEither(ctx, func(a *attempt) (err error) {
+		result, err = a.restoreObject(ctx, r)
 		return err
 	})
 	result.Result += note
@@ -81,29 +82,29 @@ func (r RestoreObject) Run(ctx context.Context, report func(ObjectUpdate)) error
 	return nil
 }
 
-// restoreObject restores an object from j.repository, and describes it.
+// restoreObject restores the object of a job, and describes it.
 //
 // The files of the other databases are holes, on which the full-page images in the WAL can still be replayed. Only
 // recovery tells which OID has the name at the target, so a database that was renamed since the backup takes two.
-func (j *restorer) restoreObject(ctx context.Context, object objectcopy.Request) (result ObjectUpdate, err error) {
-	r, err := j.prepare(ctx)
+func (a *attempt) restoreObject(ctx context.Context, job RestoreObject) (result ObjectUpdate, err error) {
+	r, err := a.prepare(ctx)
 	if err != nil {
 		return result, err
 	}
 
-	ctx, end := j.watch(ctx, j.liveDir())
+	ctx, end := a.watch(ctx, a.liveDir())
 	defer func() { err = end(err) }()
 
-	wanted, err := j.guessDatabases(ctx, r.backup, object.Database, "template1")
+	wanted, err := r.guessDatabases(ctx, job.Object.Database, "template1")
 	if err != nil {
 		return result, err
 	}
 	wanted = append(wanted, r.stop.Edits.Templates...)
 
-	pgdata := filepath.Join(j.dir, "pgdata")
+	pgdata := filepath.Join(a.dir, "pgdata")
 	for {
 		var omitted []uint32
-		j.omits = func(path string) bool {
+		omits := func(path string) bool {
 			oid, ok := omittableFrom(path)
 			if !ok {
 				return false
@@ -113,34 +114,35 @@ func (j *restorer) restoreObject(ctx context.Context, object objectcopy.Request)
 			}
 			return slices.Contains(omitted, oid)
 		}
-		if _, err := j.extract(ctx, r.backup, pgdata, false); err != nil {
+		files, err := a.extract(ctx, r.backup, extractOptions{dataDir: pgdata, keptWAL: r.replayRoom(), omits: omits})
+		if err != nil {
 			return result, err
 		}
 
+		p := replayer{workspace: a.workspace, Postgres: job.Postgres, route: r, baseFiles: files}
 		var missed uint32
-		result, missed, err = j.recoverAndCopy(ctx, pgdata, r, object, omitted)
+		result, missed, err = a.recoverAndCopy(ctx, p, job.Object, omitted)
 		if missed == 0 {
 			return result, err
 		}
 
 		wanted = append(wanted, missed)
-		if err := errors.Join(os.RemoveAll(pgdata), j.clearRelocated(r.stop.Edits)); err != nil {
+		if err := errors.Join(os.RemoveAll(pgdata), a.clearRelocated(r.stop.Edits)); err != nil {
 			return result, err
 		}
 	}
 }
 
 // liveDir returns the data directory that gets the object. A control.WorkDir lies beside it.
-func (j *restorer) liveDir() string { return filepath.Join(filepath.Dir(j.dir), "pgdata") }
+func (w workspace) liveDir() string { return filepath.Join(filepath.Dir(w.dir), "pgdata") }
 
 // guessDatabases returns the OIDs that precede the names in the backup's pg_database, even in dead rows.
-func (j *restorer) guessDatabases(
-	ctx context.Context, b repository.Record, names ...string,
-) (oids []uint32, err error) {
+func (r route) guessDatabases(ctx context.Context, names ...string) (oids []uint32, err error) {
 	const pgDatabase = "global/1262"
-	files, err := j.Repository.ReadFiles(ctx, b.ID, func(path string) bool { return path == pgDatabase })
+	from := r.from.Repository
+	files, err := from.ReadFiles(ctx, r.backup.ID, func(path string) bool { return path == pgDatabase })
 	if _, found := files[pgDatabase]; !found && err == nil { // VACUUM FULL has moved it
-		files, err = j.Repository.ReadFiles(ctx, b.ID, func(path string) bool { return filepath.Dir(path) == "global" })
+		files, err = from.ReadFiles(ctx, r.backup.ID, func(path string) bool { return filepath.Dir(path) == "global" })
 	}
 
 	for _, content := range files {
@@ -161,10 +163,10 @@ func (j *restorer) guessDatabases(
 const summaryBytes = 750
 
 // recoverAndCopy describes what it has copied, or returns the OID of the database if that is among the omitted.
-func (j *restorer) recoverAndCopy(
-	ctx context.Context, pgdata string, r route, object objectcopy.Request, omitted []uint32,
+func (a *attempt) recoverAndCopy(
+	ctx context.Context, p replayer, object objectcopy.Request, omitted []uint32,
 ) (result ObjectUpdate, missed uint32, err error) {
-	server, _, err := j.recover(ctx, pgdata, r)
+	server, _, err := p.recover(ctx)
 	if err != nil {
 		return result, 0, err
 	}
@@ -180,7 +182,7 @@ func (j *restorer) recoverAndCopy(
 	err = cmp.Or(err, closeErr)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
-		j.recovered = true
+		a.recovered = true
 		return result, 0, fmt.Errorf("database %s did not exist at the target", object.Database)
 	case err != nil:
 		return result, 0, err
@@ -188,29 +190,29 @@ func (j *restorer) recoverAndCopy(
 		return result, oid, nil
 	}
 
-	losses, err := j.settleLosses(ctx, server, pgdata)
+	losses, err := p.settleLosses(ctx, server)
 	if err != nil {
 		return result, 0, err
 	}
 
-	j.recovered = true
-	j.report(datacopy.Progress{Step: StepCopyObject})
+	a.recovered = true
+	a.report(datacopy.Progress{Step: StepCopyObject})
 	copied, err := objectcopy.DumpRestore{
 		Request:    object,
 		Source:     server.conninfo(),
-		Bin:        j.Bin,
-		CheckSpace: func(size int64) error { return j.checkLoad(j.liveDir(), size) },
+		Bin:        p.Bin,
+		CheckSpace: func(size int64) error { return a.checkLoad(a.liveDir(), size) },
 	}.Run(ctx)
-	if err != nil && losses != "" {
-		err = fmt.Errorf("%w%s; a table needs every value to be readable, so salvage with --as NEW", err, losses)
+	if err != nil && losses.text != "" {
+		err = fmt.Errorf("%w%s; a table needs every value to be readable, so salvage with --as NEW", err, losses.text)
 	}
 	if err != nil {
 		return result, 0, err
 	}
 
-	summary := copied.Summary(summaryBytes - len(losses))
-	if last := r.stop.LastCommit; !last.IsZero() {
+	summary := copied.Summary(summaryBytes - len(losses.text))
+	if last := p.stop.LastCommit; !last.IsZero() {
 		summary += "; its last commit is of " + last.Format(time.RFC3339Nano)
 	}
-	return ObjectUpdate{Result: summary + losses, Incomplete: !copied.Complete(), script: copied.Script()}, 0, nil
+	return ObjectUpdate{Result: summary + losses.text, Incomplete: !copied.Complete(), script: copied.Script()}, 0, nil
 }

@@ -16,8 +16,8 @@ import (
 // checkDatabases opens every database that recovery has left, and compares its files with its catalog. The error for a
 // backup that fails has Damaged. Of data that was known to be damaged, the rest is better than nothing, so what is
 // wrong with it is only added to the notes.
-func (j *restorer) checkDatabases(ctx context.Context, s *server, r route, notes []string) ([]string, error) {
-	j.report(datacopy.Progress{Step: "opening the databases"})
+func (p replayer) checkDatabases(ctx context.Context, s *server, knownDamage string, notes []string) ([]string, error) {
+	p.report(datacopy.Progress{Step: "opening the databases"})
 	var damage string
 	err := s.withAllOpen(ctx, func() (err error) {
 		damage, err = datacopy.CheckCatalog(ctx, s.conninfo())
@@ -27,31 +27,29 @@ func (j *restorer) checkDatabases(ctx context.Context, s *server, r route, notes
 	switch {
 	case damage == "":
 		return notes, err
-	case j.knownDamage != "":
+	case knownDamage != "":
 		return append(notes, damage), err
-	case r.backup.ID == "":
+	case p.backup.ID == "":
 		return nil, impossible(fmt.Errorf("the copy is incomplete: %s", damage)).
 			WithHint("run pgctl backup scrub on the source")
 	default:
-		return nil, repository.NewDamageError("backup "+r.backup.ID, errors.New(damage))
+		return nil, repository.NewDamageError("backup "+p.backup.ID, errors.New(damage))
 	}
 }
 
 // compare scrubs a recovered backup against one of the peers, and adds to the notes what that has left open. The
 // instance from which the backup was taken is the last choice, since it would lack the same data.
-func (j *restorer) compare(
-	ctx context.Context, s *server, pgdata string, r route, peers []datacopy.Peer, notes []string,
-) ([]string, error) {
-	if i := slices.IndexFunc(peers, func(p datacopy.Peer) bool { return p.Name != r.backup.Instance }); i >= 0 {
+func (p replayer) compare(ctx context.Context, s *server, peers []datacopy.Peer, notes []string) ([]string, error) {
+	if i := slices.IndexFunc(peers, func(peer datacopy.Peer) bool { return peer.Name != p.backup.Instance }); i >= 0 {
 		peers = peers[i : i+1]
 	}
-	m := &datacopy.Meter{Report: j.report, Step: "comparing with the cluster"}
+	m := &datacopy.Meter{Report: p.report, Step: "comparing with the cluster"}
 	scrub := datacopy.Scrub{
-		Bin:      j.Bin,
-		Dir:      pgdata,
+		Bin:      p.Bin,
+		Dir:      p.dataDir,
 		Conninfo: s.conninfo(),
 		Peers:    peers,
-		Restored: model.Position{Timeline: r.wal.History.Parent().Timeline, LSN: r.stop.End},
+		Restored: model.Position{Timeline: p.wal.History.Parent().Timeline, LSN: p.stop.End},
 		Progress: m.AddOf,
 	}
 
@@ -64,7 +62,7 @@ func (j *restorer) compare(
 		return err
 	})
 	if found.Damage != "" {
-		return nil, repository.NewDamageError("backup "+r.backup.ID, errors.New(found.Damage))
+		return nil, repository.NewDamageError("backup "+p.backup.ID, errors.New(found.Damage))
 	}
 
 	if found.Dispute != "" {

@@ -30,67 +30,67 @@ func (RebuildStandby) Name() string { return "rebuild-standby" }
 // Run implements backup.Job.
 func (s RebuildStandby) Run(ctx context.Context, report func(RestoreUpdate)) error {
 	repository.RaiseMemoryLimit()
-	j, err := newRestorer(Postgres{}, s.Layout, restoreProgress(report))
+	w, err := newWorkspace(s.Layout, restoreProgress(report))
 	if err != nil {
 		return err
 	}
 
+	j := &restorer{workspace: w, criteria: criteria{Goal: s.Goal}}
 	var result RestoreUpdate
-	_, err = j.fromEither(ctx, s.Goal, func() (err error) {
-		result, err = j.rebuildStandby(ctx)
+	_, err = j.fromEither(ctx, func(a *attempt) (err error) {
+		result, err = a.rebuildStandby(ctx)
 		return err
 	})
 	report(result)
 	return err
 }
 
-func (j *restorer) rebuildStandby(ctx context.Context) (result RestoreUpdate, err error) {
-	ctx, end := j.watch(ctx)
+func (a *attempt) rebuildStandby(ctx context.Context) (result RestoreUpdate, err error) {
+	ctx, end := a.watch(ctx)
 	defer func() { err = end(err) }()
 
-	r, err := j.plan(ctx)
+	r, err := a.chooser.plan(ctx)
 	if err != nil {
 		return result, err
 	}
 	for _, t := range r.stop.Edits.Tablespaces { // a standby must have its primary's WAL, without edits
-		if err := checkLocations(j.dir, t.Location); err != nil {
+		if err := checkLocations(a.dir, t.Location); err != nil {
 			return result, err
 		}
 	}
 	r.stop = archive.Stop{End: r.backup.End}
-	j.keptWAL = r.walSize()
-
 	result.Summary = r.backup.Summary()
-	result.Fetched, err = j.extract(ctx, r.backup, j.dir, true)
+	files, err := a.extract(ctx, r.backup, extractOptions{dataDir: a.dir, keptWAL: r.walSize(), durable: true})
+	result.Fetched = files.Fetched
 	if err != nil {
 		return result, err
 	}
 
-	if err := j.addSegments(ctx, r); err != nil {
+	if err := a.addSegments(ctx, r); err != nil {
 		return result, err
 	}
 
-	dir := filepath.Join(j.dir, "pg_wal")
+	dir := filepath.Join(a.dir, "pg_wal")
 	// PostgreSQL stops looking for later timelines at the first ID without a file.
 	if err := blankHistories(dir, r.backup.Timeline, r.wal.History.Parent().Timeline); err != nil {
 		return result, err
 	}
 	for _, s := range r.wal.History {
-		if err := j.addHistory(s.Timeline); err != nil {
+		if err := a.addHistory(r.from.Repository, s.Timeline); err != nil {
 			return result, err
 		}
 	}
 	if err := markArchived(dir); err != nil {
 		return result, err
 	}
-	return result, control.WriteDurable(filepath.Join(j.dir, "standby.signal"), nil)
+	return result, control.WriteDurable(filepath.Join(a.dir, "standby.signal"), nil)
 }
 
 // addHistory copies the history file of a timeline to pg_wal. The archive has none for the first timeline, nor for
 // those before its series began.
-func (j *restorer) addHistory(timeline model.Timeline) error {
+func (w workspace) addHistory(from archive.Store, timeline model.Timeline) error {
 	name := wal.HistoryName(timeline)
-	f, err := j.Repository.Get(archive.Key(name))
+	f, err := from.Get(archive.Key(name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -102,7 +102,7 @@ func (j *restorer) addHistory(timeline model.Timeline) error {
 	if err := errors.Join(err, f.Close()); err != nil {
 		return err
 	}
-	return durable.WriteFile(filepath.Join(j.dir, "pg_wal", name), text)
+	return durable.WriteFile(filepath.Join(w.dir, "pg_wal", name), text)
 }
 
 // markArchived keeps PostgreSQL from archiving the files in a WAL directory again after a promotion.

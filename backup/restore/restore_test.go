@@ -38,7 +38,8 @@ func TestReachedHistory(t *testing.T) {
 func TestRecoveryTargetSyntax(t *testing.T) {
 	const segment = 1 << 20
 	wal := archive.WAL{History: model.TimelineHistory{{Timeline: 16, End: archive.OpenEnded}}, SegmentSize: segment}
-	s := new(restorer).targetSettings(route{wal: wal, stop: archive.Stop{Start: 2*segment - 40, End: 2 * segment}})
+	r := route{wal: wal, stop: archive.Stop{Start: 2*segment - 40, End: 2 * segment}}
+	s := replayer{route: r}.targetSettings()
 	if s["recovery_target_timeline"] != "16" || s["recovery_target_lsn"] != "0/1FFFD8" ||
 		!strings.Contains(s["restore_command"], "000000100000000000000001") {
 		t.Errorf("settings: %v", s)
@@ -53,11 +54,12 @@ func TestTornFilesInBackup(t *testing.T) {
 	for _, name := range append(names, "global/pg_control") {
 		check(t, os.WriteFile(filepath.Join(pgdata, name), []byte("archive_command = 'torn"), 0o600))
 	}
-	_, err := new(restorer).startRecovery(t.Context(), pgdata, route{})
+	p := replayer{baseFiles: baseFiles{dataDir: pgdata}}
+	_, err := p.startRecovery(t.Context())
 	if err == nil || !strings.Contains(err.Error(), "pg_control") {
 		t.Errorf("recovery with a cut pg_control: %v", err)
 	}
-	check(t, configureRecovery(pgdata, new(restorer).recoverySettings(route{})))
+	check(t, configureRecovery(pgdata, p.recoverySettings()))
 	for _, name := range names {
 		if text, _ := os.ReadFile(filepath.Join(pgdata, name)); strings.Contains(string(text), "torn") {
 			t.Errorf("recovery would read the backup's %s", name)

@@ -15,7 +15,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/backup/datacopy"
-	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/pgdata"
 )
@@ -33,53 +32,34 @@ func isDispensable(path string) bool {
 	return path == "postgresql.auto.conf" || path == "pg_hba.conf" || path == "pg_ident.conf"
 }
 
-// incompleteBackup is the first that a restore has given up because of lost blocks.
-type incompleteBackup struct {
-	repository.Pair
-	id         string
-	accessFile string
-}
-
-// lastResort returns failure, unless restore succeeds without the lost blocks of a backup. That is tried for a salvage,
-// and for a database or table, which may not need them.
-func (j *restorer) lastResort(ctx context.Context, failure error, restore func() error) error {
-	if failure == nil || j.incomplete == nil || j.recovered || ctx.Err() != nil || !j.Target.Salvage && !j.partial() {
-		return failure
-	}
-
-	j.Pair = j.incomplete.Pair
-	j.AccessFile = j.incomplete.accessFile
-	j.onlyBackup = j.incomplete.id
-	j.gaps = nil
-	j.tolerant = true
-	if err := os.RemoveAll(filepath.Join(j.dir, SpoolDir)); err != nil {
-		return err
-	}
-
-	err := restore()
-	if err != nil && !j.Target.Salvage && (!j.recovered || metInvalidPage(err)) {
-		return failure
-	}
-	return err
-}
-
 // metInvalidPage reports whether the copy of a database or table has failed on the filler of a lost block. Of pg_dump's
 // error, only the first line is known.
 func metInvalidPage(err error) bool {
 	return wrongDataPattern.MatchString(err.Error()) || strings.Contains(err.Error(), "Dumping the contents of table")
 }
 
-// mayDoWithout reports whether the restore goes on although blocks of a file are lost.
-func (j *restorer) mayDoWithout(path string) bool {
-	isChecked := pgdata.InTablespace(path) // by PostgreSQL when it reads the file, unlike pg_xact
-	return j.tolerant && (j.Target.Salvage || isChecked || isDispensable(path))
+// lossPolicy says what an extraction does about blocks of which no intact copy exists. Replay reads no such block: the
+// first change of a page after the start of a backup has a full image.
+type lossPolicy int
+
+const (
+	refuseLost     lossPolicy = iota // the extraction fails
+	invalidateLost                   // they become invalid pages, so that whatever needs one fails
+	emptyLost                        // they become empty pages, which is a salvage
+)
+
+// allows reports whether the restore goes on although blocks of a file are lost.
+func (l lossPolicy) allows(path string) bool {
+	if l == invalidateLost {
+		isChecked := pgdata.InTablespace(path) // by PostgreSQL when it reads the file, unlike pg_xact
+		return isChecked || isDispensable(path)
+	}
+	return l == emptyLost
 }
 
-// filler returns the byte that replaces lost blocks. A salvage gets empty pages. Other restores get invalid ones, so
-// that whatever needs one fails. Replay reads neither: the first change of a page after the start of a backup has a
-// full image.
-func (j *restorer) filler() byte {
-	if j.Target.Salvage {
+// filler returns the byte with which lost blocks are filled.
+func (l lossPolicy) filler() byte {
+	if l == emptyLost {
 		return 0
 	}
 	return 0xff
@@ -91,8 +71,9 @@ type Loss struct {
 	Relation string `json:"relation,omitempty"` // such as "table public.orders in database shop"; omitted if unknown
 	Bytes    int64  `json:"bytes"`              // that are zeros instead
 
-	places []datacopy.Extent
-	remark string
+	places   []datacopy.Extent
+	remark   string
+	staleMap string // see settlement.removeStaleMaps
 }
 
 // String names what is lost.
@@ -101,9 +82,9 @@ func (l Loss) String() string {
 }
 
 // losses returns the files with lost blocks that matter, in order.
-func (j *restorer) losses() (all []Loss) {
+func (f baseFiles) losses() (all []Loss) {
 	byFile := map[string][]datacopy.Extent{}
-	for _, p := range j.lost {
+	for _, p := range f.Lost {
 		if !isDispensable(p.Path) {
 			byFile[p.Path] = append(byFile[p.Path], p)
 		}
@@ -119,28 +100,38 @@ func (j *restorer) losses() (all []Loss) {
 	return all
 }
 
-// settleLosses describes what the data in pgdata still lacks after recovery, and makes the rest consistent. It returns
-// "" unless it was salvaged.
-func (j *restorer) settleLosses(ctx context.Context, s *server, pgdata string) (string, error) {
-	if !j.Target.Salvage || len(j.lost) == 0 {
-		return "", nil
+// settlement is the result of settleLosses.
+type settlement struct {
+	text      string   // describes the losses, as a suffix of a result
+	staleMaps []string // paths; see removeStaleMaps
+}
+
+// settleLosses describes what the data still lacks after recovery, and makes the rest consistent. It returns
+// the zero value unless the data was salvaged.
+func (p replayer) settleLosses(ctx context.Context, s *server) (settled settlement, err error) {
+	if !p.salvaged {
+		return settled, nil
 	}
-	j.report(datacopy.Progress{Step: "looking for the affected tables"})
+	p.report(datacopy.Progress{Step: "looking for the affected tables"})
 	if _, err := s.sharedQuery(ctx, "checkpoint"); err != nil {
-		return "", err
+		return settled, err
 	}
 
 	var texts []string
-	for _, loss := range j.losses() {
-		if err := j.settle(ctx, s, pgdata, &loss); err != nil { // the catalog may be what is lost
+	for _, loss := range p.losses() {
+		if err := s.settle(ctx, p.dataDir, &loss); err != nil { // the catalog may be what is lost
 			loss.remark = fmt.Sprintf(" (%.150s)", err)
+		}
+		if loss.staleMap != "" {
+			settled.staleMaps = append(settled.staleMaps, loss.staleMap)
 		}
 		if loss.Bytes > 0 {
 			texts = append(texts, loss.String())
 		}
 	}
 	if len(texts) == 0 {
-		return "; salvaged without loss: none of the lost blocks was needed at the target", ctx.Err()
+		settled.text = "; salvaged without loss: none of the lost blocks was needed at the target"
+		return settled, ctx.Err()
 	}
 
 	const maxLength = 500
@@ -149,7 +140,8 @@ func (j *restorer) settleLosses(ctx context.Context, s *server, pgdata string) (
 		text = fmt.Sprintf("%.*s... (%s in the data directory lists all %d)", maxLength, text, salvageReport, len(texts))
 	}
 	report := []byte(strings.Join(texts, "\n") + "\n")
-	return "; salvaged: " + text, os.WriteFile(filepath.Join(pgdata, salvageReport), report, 0o600)
+	settled.text = "; salvaged: " + text
+	return settled, os.WriteFile(filepath.Join(p.dataDir, salvageReport), report, 0o600)
 }
 
 // relationSQL describes the relation with a file node. That is looked for in the default tablespace too, since the
@@ -162,7 +154,7 @@ const relationSQL = `select c.oid::regclass::text, c.relkind::text, pg_relation_
 
 // settle names the relation of a loss, deducts the pages that the WAL has brought back, and rebuilds its indexes, whose
 // entries would come to point at other rows.
-func (j *restorer) settle(ctx context.Context, s *server, dataDir string, loss *Loss) (err error) {
+func (s *server) settle(ctx context.Context, dataDir string, loss *Loss) (err error) {
 	lost, ok := pgdata.ParseRelationFile(loss.File)
 	if !ok || !lost.IsMain() {
 		return nil
@@ -197,7 +189,7 @@ func (j *restorer) settle(ctx context.Context, s *server, dataDir string, loss *
 		loss.remark = " and was rebuilt"
 		_, err = conn.Exec(ctx, "reindex index "+name)
 	default:
-		j.staleMaps = append(j.staleMaps, filepath.Join(dataDir, pgdata.SegmentPath(file, pgdata.VisibilityMap, 0)))
+		loss.staleMap = filepath.Join(dataDir, pgdata.SegmentPath(file, pgdata.VisibilityMap, 0))
 		_, err = conn.Exec(ctx, "reindex table "+name)
 	}
 	return err
@@ -219,8 +211,8 @@ func emptyBytes(dataDir, file string, places []datacopy.Extent) (size int64) {
 
 // removeStaleMaps removes the visibility maps of the tables with emptied pages. PostgreSQL would not clear their bits
 // when it fills those again. It must not be running.
-func (j *restorer) removeStaleMaps() (err error) {
-	for _, name := range j.staleMaps {
+func (s settlement) removeStaleMaps() (err error) {
+	for _, name := range s.staleMaps {
 		err = errors.Join(err, os.RemoveAll(name))
 	}
 	return err

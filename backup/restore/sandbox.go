@@ -18,30 +18,30 @@ import (
 	"github.com/pgctl/pgctl/postgres/session"
 )
 
-// sandboxSettings returns the settings that the base backup in pgdata needs, and those of its source. The settings of
-// extensions are the source's: they may be secret, so a Restore, which is on a command line, cannot have them.
-func (j *restorer) sandboxSettings(ctx context.Context, pgdata string) (settings, source map[string]string, err error) {
-	data, controlErr := control.ReadControlData(ctx, j.Bin, pgdata)
-	major, err := control.MajorOf(pgdata)
+// sandboxSettings returns the settings that the base backup in p.dataDir needs, and those of its source. The settings
+// of extensions are the source's: they may be secret, so a Restore, which is on a command line, cannot have them.
+func (p replayer) sandboxSettings(ctx context.Context) (settings, source map[string]string, err error) {
+	data, controlErr := control.ReadControlData(ctx, p.Bin, p.dataDir)
+	major, err := control.MajorOf(p.dataDir)
 	if err := errors.Join(controlErr, err); err != nil {
 		return nil, nil, err
 	}
 
-	conf, _ := os.ReadFile(filepath.Join(pgdata, "postgresql.conf")) // recovery can do without
+	conf, _ := os.ReadFile(filepath.Join(p.dataDir, "postgresql.conf")) // recovery can do without
 	source = config.ParseLines(string(conf))
 	parameters := maps.Clone(source)
 	// This host may lack the source's libraries, and the restored cluster starts with its own in any case.
 	delete(parameters, "shared_preload_libraries")
-	maps.Copy(parameters, j.Parameters)
+	maps.Copy(parameters, p.Parameters)
 
 	settings = config.Sandbox{Major: major, Parameters: parameters, Replayed: data.PrimaryLimits}.Settings()
-	settings["max_wal_size"] = walLimit(pgdata, data.SegmentSize)
+	settings["max_wal_size"] = walLimit(p.dataDir, data.SegmentSize)
 	settings["min_wal_size"] = settings["max_wal_size"] // the default is too low for large segments
 	return settings, source, nil
 }
 
 // detach keeps the promoted data from acting as its source.
-func (s *server) detach(ctx context.Context, h PostRestore) (err error) {
+func (s *server) detach(ctx context.Context, post PostRestore) (err error) {
 	conn, err := s.sharedSession(ctx)
 	if err != nil {
 		return err
@@ -56,8 +56,8 @@ func (s *server) detach(ctx context.Context, h PostRestore) (err error) {
 	return detach.Promoted{
 		Connect:      s.session,
 		SourcePort:   sourcePort,
-		Port:         h.Port,
-		CronDatabase: cmp.Or(h.CronDatabase, s.source["cron.database_name"]),
+		Port:         post.Port,
+		CronDatabase: cmp.Or(post.CronDatabase, s.source["cron.database_name"]),
 		CronHost:     s.source["cron.host"],
 	}.Adopt(ctx, conn)
 }

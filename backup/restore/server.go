@@ -40,34 +40,34 @@ type server struct {
 	atTarget bool // it has shut down because recovery had reached the target
 }
 
-// startRecovery starts PostgreSQL on the base backup in pgdata.
-func (j *restorer) startRecovery(ctx context.Context, pgdata string, r route) (*server, error) {
-	settings, source, err := j.sandboxSettings(ctx, pgdata)
+// startRecovery starts PostgreSQL on the base backup in p.dataDir.
+func (p replayer) startRecovery(ctx context.Context) (*server, error) {
+	settings, source, err := p.sandboxSettings(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	s := &server{source: source, partial: j.partial(), promoted: make(chan struct{}), exited: make(chan struct{})}
-	m := datacopy.Meter{Report: j.report, Step: StepReplay, Total: int64(r.stop.End - r.backup.Start)}
-	s.restored = func() { m.Add(r.wal.SegmentSize) }
+	s := &server{source: source, partial: p.partial, promoted: make(chan struct{}), exited: make(chan struct{})}
+	m := datacopy.Meter{Report: p.report, Step: StepReplay, Total: int64(p.stop.End - p.backup.Start)}
+	s.restored = func() { m.Add(p.wal.SegmentSize) }
 	// The working directory is private and is removed with the job, but its real path may be too long for a socket.
 	s.dir = fmt.Sprintf("/proc/%d/cwd", os.Getpid())
 
-	maps.Copy(settings, j.recoverySettings(r))
-	if j.unpromoted {
+	maps.Copy(settings, p.recoverySettings())
+	if p.unpromoted {
 		settings["recovery_target_action"] = "shutdown"
 	}
-	if j.followed {
-		if err := j.limitForStandbys(ctx, pgdata, r, settings); err != nil {
+	if p.followed {
+		if err := p.limitForStandbys(ctx, settings); err != nil {
 			return nil, err
 		}
 	}
 	settings["unix_socket_directories"] = s.dir
 	settings["unix_socket_permissions"] = "0700"
-	if err := configureRecovery(pgdata, settings); err != nil {
+	if err := configureRecovery(p.dataDir, settings); err != nil {
 		return nil, err
 	}
-	return s, s.start(ctx, j.Bin, pgdata)
+	return s, s.start(ctx, p.Bin, p.dataDir)
 }
 
 // configureRecovery replaces the configuration in a base backup, which is the source's and may be torn.

@@ -60,14 +60,16 @@ func (x Extraction) Run(ctx context.Context, report func(datacopy.Progress)) (ou
 		return out, err
 	}
 
-	j := &restorer{dir: out.Dir, report: report, readOnly: true, ownWALOnly: !x.AllWAL && !x.Target.HasTarget()}
-	j.Repository, err = repository.OpenSeries(x.Access, &x.Path, x.Target.Backup, "give "+x.Path+"/UID, with")
+	from := source{Location: repository.Location{Path: x.Path}}
+	from.Repository, err = repository.OpenSeries(x.Access, &from.Path, x.Target.Backup, "give "+x.Path+"/UID, with")
 	if err != nil {
 		return out, err
 	}
-	j.Path = x.Path
-	j.Target = x.Target
-	j.Target.Cluster = x.Path
+	j := &restorer{
+		workspace: workspace{dir: out.Dir, report: report},
+		criteria:  criteria{Goal: Goal{Target: x.Target}, ownWALOnly: !x.AllWAL && !x.Target.HasTarget()},
+	}
+	j.Target.Cluster = from.Path
 
 	ctx, end := j.watch(ctx)
 	defer func() {
@@ -77,16 +79,18 @@ func (x Extraction) Run(ctx context.Context, report func(datacopy.Progress)) (ou
 	}()
 
 	var r route
-	restore := func() (err error) {
-		r, err = j.prepare(ctx)
-		if err == nil {
-			j.keptWAL = r.walSize()
-			_, err = j.extract(ctx, r.backup, out.Dir, true)
+	var files baseFiles
+	restore := func(a *attempt) (err error) {
+		r, err = a.prepare(ctx)
+		if err != nil {
+			return err
 		}
+		options := extractOptions{dataDir: out.Dir, keptWAL: r.walSize(), durable: true, readOnly: true}
+		files, err = a.extract(ctx, r.backup, options)
 		return err
 	}
-	err = j.withFallback(ctx, restore)
-	if err := j.lastResort(ctx, err, restore); err != nil {
+	last := j.withFallback(ctx, from, restore)
+	if err := j.lastResort(ctx, last, restore); err != nil {
 		_ = emptyDir(out.Dir) // so that the command can be repeated; its failure matters more
 		return out, explainExtraction(j.withFindings(err))
 	}
@@ -94,12 +98,12 @@ func (x Extraction) Run(ctx context.Context, report func(datacopy.Progress)) (ou
 	out.Backup = r.backup.BaseBackup
 	out.End = r.stop.End
 	out.LastCommit = r.stop.LastCommit
-	out.Warnings = j.warnings()
-	out.Losses = x.named(j.losses(), out.Dir)
+	out.Warnings = j.warnings(r, files)
+	out.Losses = x.named(files.losses(), out.Dir)
 	if err := j.addWAL(ctx, r); err != nil {
 		return out, err
 	}
-	return out, j.leaveToRecover(ctx, r)
+	return out, replayer{workspace: j.workspace, route: r, baseFiles: files}.leaveToRecover(ctx)
 }
 
 func emptyDir(dir string) error {
@@ -138,64 +142,62 @@ func explainExtraction(err error) error {
 }
 
 // warnings returns what is wrong with the backup that was chosen, and with those that were passed over for it.
-func (j *restorer) warnings() (all []string) {
-	if damage := j.chosen.Damage; damage != "" {
+func (j *restorer) warnings(r route, files baseFiles) (all []string) {
+	if damage := r.backup.Damage; damage != "" {
 		all = append(all, "the backup has an "+damage)
 	}
 	for _, f := range j.findings {
 		all = append(all, "backup "+f.Backup+" is bad: "+f.Reason)
 	}
-	if len(j.lost) == 0 {
-		all = append(all, j.describeBadPacks()...)
-	}
+	all = append(all, files.describeBadPacks()...)
 
-	records, _ := j.Repository.Records() // only informs
+	records, _ := r.from.Repository.Records() // only informs
 	for _, b := range records {
-		if b.Checked.Bad() && b.ID >= j.chosen.ID {
+		if b.Checked.Bad() && b.ID >= r.backup.ID {
 			all = append(all, "backup "+b.ID+" is "+b.Checked.String())
 		}
 	}
 	return all
 }
 
-// leaveToRecover configures j.dir so that PostgreSQL follows a route with the WAL in pg_wal.
-func (j *restorer) leaveToRecover(ctx context.Context, r route) error {
-	settings, _, err := j.sandboxSettings(ctx, j.dir)
+// leaveToRecover configures p.dataDir so that PostgreSQL follows the route with the WAL in pg_wal.
+func (p replayer) leaveToRecover(ctx context.Context) error {
+	settings, _, err := p.sandboxSettings(ctx)
 	if err != nil {
 		return err
 	}
-	maps.Copy(settings, j.targetSettings(r))
+	maps.Copy(settings, p.targetSettings())
 	maps.Copy(settings, map[string]string{
-		"unix_socket_directories":  j.dir,
+		"unix_socket_directories":  p.dataDir,
 		"hot_standby":              "off",
 		"restore_command":          "false",
 		"fsync":                    "on",
-		"recovery_target_timeline": fmt.Sprint(r.wal.SegmentTimeline(r.stop.End - 1)),
+		"recovery_target_timeline": fmt.Sprint(p.wal.SegmentTimeline(p.stop.End - 1)),
 		"min_wal_size":             "2GB",
 		"max_wal_size":             "2GB",
 	})
 
 	return errors.Join(
-		j.prepareEdits(j.dir, r.stop.Edits),
-		configureRecovery(j.dir, settings),
-		os.RemoveAll(filepath.Join(j.dir, SpoolDir)),
-		os.Chmod(j.dir, 0o700),
-		durable.SyncDirs(j.dir),
+		p.prepareEdits(p.dataDir, p.stop.Edits),
+		configureRecovery(p.dataDir, settings),
+		os.RemoveAll(filepath.Join(p.dataDir, SpoolDir)),
+		os.Chmod(p.dataDir, 0o700),
+		durable.SyncDirs(p.dataDir),
 	)
 }
 
 // addSegments writes the segments of a route with their edits to pg_wal.
-func (j *restorer) addSegments(ctx context.Context, r route) error {
+func (w workspace) addSegments(ctx context.Context, r route) error {
 	end := r.stop.End
-	dir := filepath.Join(j.dir, "pg_wal")
+	dir := filepath.Join(w.dir, "pg_wal")
 	size := model.LSN(r.wal.SegmentSize)
 	first := r.backup.Start - r.backup.Start%size
-	m := datacopy.Meter{Report: j.report, Step: "fetching WAL", Total: int64(end - first)}
+	m := datacopy.Meter{Report: w.report, Step: "fetching WAL", Total: int64(end - first)}
 	segments := int((end - first + size - 1) / size)
 
 	return datacopy.Each(ctx, segments, func(_ context.Context, n int) error {
 		at := first + model.LSN(n)*size
-		f, err := j.Repository.Get(r.wal.Key(at))
+		f, err := r.from.Repository.Get(r.wal.Key(at))
 		if err != nil {
 			return err
 		}
@@ -213,12 +215,12 @@ func (j *restorer) addSegments(ctx context.Context, r route) error {
 }
 
 // addWAL is addSegments, with the history of their timelines.
-func (j *restorer) addWAL(ctx context.Context, r route) error {
-	if err := j.addSegments(ctx, r); err != nil {
+func (w workspace) addWAL(ctx context.Context, r route) error {
+	if err := w.addSegments(ctx, r); err != nil {
 		return err
 	}
 
-	dir := filepath.Join(j.dir, "pg_wal")
+	dir := filepath.Join(w.dir, "pg_wal")
 	var text []byte
 	for _, s := range r.wal.History {
 		if len(text) > 0 {

@@ -31,18 +31,14 @@ func (u RestoreUnpromoted) Run(ctx context.Context, report func(RestoreUpdate)) 
 	return Restore{Goal: u.Goal, Postgres: u.Postgres, Layout: u.Layout}.restore(ctx, true, report)
 }
 
-// replayUnpromoted recovers the base backup in j.dir along a route, and leaves a standby whose WAL ends there. It
+// replayUnpromoted recovers the files, and leaves a standby whose WAL ends there. It
 // returns that end, or the zero value if the data is only good for sparing a copy its transfers.
-func (j *restorer) replayUnpromoted(ctx context.Context, r route) (none model.TimelineSwitch, err error) {
-	if j.Target.Salvage { // the primary's host may have found other blocks than this one
-		return none, nil
-	}
-
-	j.report(datacopy.Progress{Step: StepReplay})
-	if err := j.prepareEdits(j.dir, r.stop.Edits); err != nil {
+func (p replayer) replayUnpromoted(ctx context.Context) (none model.TimelineSwitch, err error) {
+	p.report(datacopy.Progress{Step: StepReplay})
+	if err := p.prepareEdits(p.dataDir, p.stop.Edits); err != nil {
 		return none, err
 	}
-	s, err := j.startRecovery(ctx, j.dir, r)
+	s, err := p.startRecovery(ctx)
 	if err != nil {
 		return none, err
 	}
@@ -50,20 +46,20 @@ func (j *restorer) replayUnpromoted(ctx context.Context, r route) (none model.Ti
 		return none, err
 	}
 
-	fork := model.TimelineSwitch{Timeline: r.stop.Timeline, End: r.stop.End}
+	fork := model.TimelineSwitch{Timeline: p.stop.Timeline, End: p.stop.End}
 	err = errors.Join(
-		j.finishEdits(j.dir, r.stop.Edits),
-		cutWAL(filepath.Join(j.dir, "pg_wal"), fork, r.wal.SegmentSize),
-		os.RemoveAll(filepath.Join(j.dir, SpoolDir)),
-		os.Remove(filepath.Join(j.dir, "recovery.signal")),
-		control.WriteDurable(filepath.Join(j.dir, "standby.signal"), nil),
+		p.finishEdits(p.dataDir, p.stop.Edits),
+		cutWAL(filepath.Join(p.dataDir, "pg_wal"), fork, p.wal.SegmentSize),
+		os.RemoveAll(filepath.Join(p.dataDir, SpoolDir)),
+		os.Remove(filepath.Join(p.dataDir, "recovery.signal")),
+		control.WriteDurable(filepath.Join(p.dataDir, "standby.signal"), nil),
 	)
 	if err != nil {
 		return none, err
 	}
 
-	data, err := control.ReadControlData(ctx, j.Bin, j.dir)
-	if err != nil || hasEditsFrom(r.stop.Edits, data.Redo, r.wal.SegmentSize) {
+	data, err := control.ReadControlData(ctx, p.Bin, p.dataDir)
+	if err != nil || hasEditsFrom(p.stop.Edits, data.Redo, p.wal.SegmentSize) {
 		return none, err
 	}
 	return fork, nil
@@ -117,14 +113,14 @@ func clearFrom(path string, offset, size int64) error {
 
 // limitForStandbys lowers the settings of the temporary server to what the WAL needs. It logs them when it is promoted,
 // and a hot standby stops at a limit that is above its own.
-func (j *restorer) limitForStandbys(ctx context.Context, pgdata string, r route, settings map[string]string) error {
+func (p replayer) limitForStandbys(ctx context.Context, settings map[string]string) error {
 	const defaultConnections = 100
-	data, err := control.ReadControlData(ctx, j.Bin, pgdata)
+	data, err := control.ReadControlData(ctx, p.Bin, p.dataDir)
 	if err != nil {
 		return err
 	}
 
-	prepared := max(data.PrimaryLimits["max_prepared_transactions"], r.stop.MaxPrepared)
+	prepared := max(data.PrimaryLimits["max_prepared_transactions"], p.stop.MaxPrepared)
 	settings["max_prepared_transactions"] = strconv.Itoa(prepared)
 	settings["max_connections"] = strconv.Itoa(min(data.PrimaryLimits["max_connections"], defaultConnections))
 	settings["max_wal_senders"] = "0"

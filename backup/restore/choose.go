@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -15,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/postgres/archive"
 )
 
@@ -23,9 +26,37 @@ const gapDelay = 3 * time.Second
 
 // route is the way of a recovery from a backup to its end. That of a copy, which has all its WAL, is the zero value.
 type route struct {
+	from   source
 	backup repository.Record
 	wal    archive.WAL
 	stop   archive.Stop
+}
+
+// walSize returns the bytes of the segments that a route reads, or up to two segments more.
+func (r route) walSize() int64 { return int64(r.stop.End-r.backup.Start) + 2*r.wal.SegmentSize }
+
+// replayRoom returns the bytes of WAL that need room while restore_command fetches the segments of a route.
+func (r route) replayRoom() int64 { return min(r.walSize(), disk.LeastWAL) }
+
+// criteria are what a job demands of a backup and its WAL.
+type criteria struct {
+	Goal
+	bin        string // has the programs that must be able to recover the backup; empty if it is only extracted
+	onlyBackup string // if not empty, the ID of the one backup that may be chosen
+	ownWALOnly bool   // recovery ends with the backup
+	fillsGaps  bool   // missing WAL is copied from the other repository
+}
+
+// chooser is the first step of an attempt. It finds a route, and writes no local file.
+type chooser struct {
+	criteria
+	from     source
+	findings []Finding // of earlier attempts
+	report   func(datacopy.Progress)
+
+	// It keeps these up to date even if it fails.
+	gaps   []model.ArchiveGap // that it or an earlier attempt has met with this source
+	chosen repository.Record  // by the last call of choose
 }
 
 // impossible marks an error that no retry can fix.
@@ -34,36 +65,37 @@ func impossible(err error) *model.Error {
 }
 
 // plan chooses the backup, verifies the WAL after it and finds where recovery must end.
-func (j *restorer) plan(ctx context.Context) (r route, err error) {
+func (c *chooser) plan(ctx context.Context) (r route, err error) {
+	r.from = c.from
 	var tooLate []string
 	for {
 		var history model.TimelineHistory
-		r.backup, history, err = j.choose(tooLate)
+		r.backup, history, err = c.choose(tooLate)
 		if err != nil {
 			return r, err
 		}
 
-		r.wal = archive.WAL{Store: j.archive(), History: history, SegmentSize: r.backup.SegmentSize}
-		r.stop, err = j.resolve(ctx, r)
+		r.wal = archive.WAL{Store: c.from.archive(), History: history, SegmentSize: r.backup.SegmentSize}
+		r.stop, err = c.resolve(ctx, r)
 		switch {
 		case errors.Is(err, archive.ErrLaterBackup): // the clock of the host that took it was behind
 			tooLate = append(tooLate, r.backup.ID)
 		case errors.Is(err, archive.ErrNoSuchCommit):
 			return r, impossible(err)
-		case errors.Is(err, archive.ErrBeyond) && !j.Unflushed:
+		case errors.Is(err, archive.ErrBeyond) && !c.Unflushed:
 			return r, impossible(err).WithHint("restore without a target to get everything that was archived")
 		case model.CodeOf(err) != model.CodeNotFound && model.CodeOf(err) != model.CodeRefused:
 			return r, err
-		case !j.passGap(r.backup, tooLate):
+		case !c.passGap(r.backup, tooLate):
 			return r, explainGap(err, r)
 		}
 	}
 }
 
 // passGap notes that the WAL after b is broken, and reports whether a later backup can be tried.
-func (j *restorer) passGap(b repository.Record, except []string) bool {
-	j.gaps = append(j.gaps, model.ArchiveGap{Until: b.Start + 1})
-	next, _, err := j.choose(except)
+func (c *chooser) passGap(b repository.Record, except []string) bool {
+	c.gaps = append(c.gaps, model.ArchiveGap{Until: b.Start + 1})
+	next, _, err := c.choose(except)
 	return err == nil && next.Start > b.Start
 }
 
@@ -82,9 +114,9 @@ func explainGap(err error, r route) error {
 	return e.WithHint("to get the data up to there, use --to-time %s", last)
 }
 
-func (j *restorer) resolve(ctx context.Context, r route) (archive.Stop, error) {
-	if b := r.backup.BaseBackup; b.Detached || j.ownWALOnly {
-		if j.Target.HasTarget() && j.Target.LSN != b.End {
+func (c *chooser) resolve(ctx context.Context, r route) (archive.Stop, error) {
+	if b := r.backup.BaseBackup; b.Detached || c.ownWALOnly {
+		if c.Target.HasTarget() && c.Target.LSN != b.End {
 			return archive.Stop{}, impossible(fmt.Errorf("the WAL after backup %s has expired", b.ID))
 		}
 		return r.wal.Resolve(archive.Goal{Backup: b, Target: model.Clone{LSN: b.End}})
@@ -96,7 +128,7 @@ func (j *restorer) resolve(ctx context.Context, r route) (archive.Stop, error) {
 	}
 	// A directory that was away for a moment has looked empty.
 	next := r.wal.Key(max(listed, r.backup.End))
-	store := j.archive()
+	store := c.from.archive()
 	if f, err := store.Get(next); err == nil {
 		again, err := r.wal.End()
 		if err := errors.Join(err, f.Close()); err != nil {
@@ -105,7 +137,7 @@ func (j *restorer) resolve(ctx context.Context, r route) (archive.Stop, error) {
 		listed = max(again, listed, r.backup.End)
 	}
 
-	m := datacopy.Meter{Report: j.report, Step: StepVerifyWAL, Total: int64(max(listed, r.backup.End) - r.backup.Start)}
+	m := datacopy.Meter{Report: c.report, Step: StepVerifyWAL, Total: int64(max(listed, r.backup.End) - r.backup.Start)}
 	r.wal.Store = watchedStore{Store: store, get: func(name string) (io.ReadCloser, error) {
 		if err := ctx.Err(); err != nil {
 			return nil, err
@@ -113,8 +145,8 @@ func (j *restorer) resolve(ctx context.Context, r route) (archive.Stop, error) {
 		m.Add(r.wal.SegmentSize)
 
 		f, err := store.Get(name)
-		if errors.Is(err, fs.ErrNotExist) && j.fillsGaps && j.Other != nil {
-			if err := j.Repository.CatchUp(j.Other, []string{name}); err != nil { // the next check would
+		if errors.Is(err, fs.ErrNotExist) && c.fillsGaps && c.from.Other != nil {
+			if err := c.from.Repository.CatchUp(c.from.Other, []string{name}); err != nil { // the next check would
 				return nil, err
 			}
 			f, err = store.Get(name)
@@ -125,7 +157,7 @@ func (j *restorer) resolve(ctx context.Context, r route) (archive.Stop, error) {
 		return f, err
 	}}
 
-	return r.wal.Resolve(archive.Goal{Backup: r.backup.BaseBackup, Target: j.Target, Known: j.Archived, Listed: listed})
+	return r.wal.Resolve(archive.Goal{Backup: r.backup.BaseBackup, Target: c.Target, Known: c.Archived, Listed: listed})
 }
 
 // watchedStore is a store with another Get.
@@ -138,19 +170,19 @@ func (s watchedStore) Get(name string) (io.ReadCloser, error) { return s.get(nam
 
 // choose returns the backup that was planned for the target or else, like model.Series.Choose, the best one. It leaves
 // out those with the given IDs, and those that the job has found bad.
-func (j *restorer) choose(except []string) (repository.Record, model.TimelineHistory, error) {
-	all, err := j.Repository.Records()
+func (c *chooser) choose(except []string) (repository.Record, model.TimelineHistory, error) {
+	all, err := c.from.Repository.Records()
 	if err != nil {
 		return repository.Record{}, nil, err
 	}
 	if len(all) == 0 { // not final: the repository may only be away
-		if err := j.Repository.CheckReachable(); err != nil {
+		if err := c.from.Repository.CheckReachable(); err != nil {
 			return repository.Record{}, nil, err
 		}
-		return repository.Record{}, nil, model.Errorf(model.CodeNotFound, "the repository has no backup in %s", j.Path)
+		return repository.Record{}, nil, model.Errorf(model.CodeNotFound, "the repository has no backup in %s", c.from.Path)
 	}
 
-	history, err := archive.LatestHistory(j.archive())
+	history, err := archive.LatestHistory(c.from.archive())
 	if err != nil {
 		return repository.Record{}, nil, err
 	}
@@ -158,12 +190,12 @@ func (j *restorer) choose(except []string) (repository.Record, model.TimelineHis
 		return !repository.InHistory(b.BaseBackup, history) || slices.Contains(except, b.ID)
 	})
 
-	series := j.seriesOf(all)
-	target := j.Target
-	target.Backup = cmp.Or(j.onlyBackup, target.Backup)
+	series := c.seriesOf(all)
+	target := c.Target
+	target.Backup = cmp.Or(c.onlyBackup, target.Backup)
 	i, err := series.Choose(target)
 	if err != nil {
-		if _, none := series.Choose(model.Clone{Backup: j.onlyBackup}); none == nil {
+		if _, none := series.Choose(model.Clone{Backup: c.onlyBackup}); none == nil {
 			err = impossible(err)
 		} else if len(except) > 0 {
 			err = impossible(archive.ErrLaterBackup)
@@ -172,29 +204,42 @@ func (j *restorer) choose(except []string) (repository.Record, model.TimelineHis
 	}
 
 	for n, b := range series.Backups {
-		if target.Backup == "" && slices.Contains(j.Planned, b.ID) && series.Leads(b, target) {
+		if target.Backup == "" && slices.Contains(c.Planned, b.ID) && series.Leads(b, target) {
 			i = n
 		}
 	}
-	j.chosen = all[i]
-	if j.Bin == "" { // it is only extracted
+	c.chosen = all[i]
+	if c.bin == "" {
 		return all[i], history, nil
 	}
-	return all[i], history, j.checkVersion(all[i])
+	return all[i], history, c.checkVersion(all[i])
 }
 
 // seriesOf returns the backups with what the store and this job know about them.
-func (j *restorer) seriesOf(all []repository.Record) model.Series {
-	series := model.Series{Backups: make([]model.BaseBackup, len(all)), Gaps: j.gaps}
+func (c *chooser) seriesOf(all []repository.Record) model.Series {
+	series := model.Series{Backups: make([]model.BaseBackup, len(all)), Gaps: c.gaps}
 	for i := range series.Backups {
 		b := &series.Backups[i]
 		*b = all[i].BaseBackup
-		if slices.Contains(j.Bad, b.ID) && !b.Checked.Bad() {
+		if slices.Contains(c.Bad, b.ID) && !b.Checked.Bad() {
 			b.Checked = model.Verdict{At: b.Finished, Reason: "it has failed a drill or restore"}
 		}
-		for _, f := range j.findings {
+		for _, f := range c.findings {
 			*b, _ = f.Apply(*b)
 		}
 	}
 	return series
+}
+
+func (c *chooser) checkVersion(b repository.Record) error {
+	version, err := exec.Command(filepath.Join(c.bin, "postgres"), "--version").Output()
+	if err != nil {
+		return err
+	}
+
+	major, _, _ := strings.Cut(b.Version, ".")
+	if !strings.Contains(string(version), ") "+major+".") {
+		return impossible(fmt.Errorf("backup %s needs PostgreSQL %s", b.ID, major))
+	}
+	return nil
 }

@@ -1,0 +1,64 @@
+package restore
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/pgctl/pgctl/backup/datacopy"
+	"github.com/pgctl/pgctl/backup/repository"
+	"github.com/pgctl/pgctl/system/reserve"
+)
+
+// extractOptions is the input of the second step of an attempt, besides the backup.
+type extractOptions struct {
+	dataDir  string
+	keptWAL  int64                  // bytes of WAL that need room beside the files
+	durable  bool                   // see datacopy.Target.Finish
+	omits    func(path string) bool // if not nil, the data is thrown away, and these files become holes
+	peers    []datacopy.Peer        // instances that may have the blocks of bad packs
+	readOnly bool                   // nothing about packs is written to the repository
+}
+
+// baseFiles is a base backup on the local disk that has been extracted or copied, and not yet recovered.
+type baseFiles struct {
+	repository.ExtractResult
+	dataDir   string
+	partial   bool // most databases are holes, and the data is thrown away
+	salvaged  bool // blocks are lost, and empty pages stand for them
+	reflinked bool // the files share the blocks of their source
+}
+
+// extract makes a directory equal to a backup. Whatever an earlier attempt has left there only spares transfers.
+func (a *attempt) extract(ctx context.Context, b repository.Record, o extractOptions) (files baseFiles, err error) {
+	files = baseFiles{dataDir: o.dataDir, partial: o.omits != nil}
+	files.ExtractResult, err = a.chooser.from.Extract(ctx, b, repository.ExtractOptions{
+		Target:     &datacopy.Target{Dir: o.dataDir, Link: a.link, Seed: a.Seed, Scratch: files.partial},
+		Durable:    o.durable,
+		Omits:      o.omits,
+		CheckSpace: func(missing reserve.Need) error { return a.checkSpace(o.dataDir, missing, o.keptWAL) },
+		Peers:      o.peers,
+		ReadOnly:   o.readOnly,
+		MayLose:    a.losses.allows,
+		Filler:     a.losses.filler(),
+		Report:     a.report,
+	})
+
+	if pack := files.Unrecorded; pack != "" { // the verdict gets there by way of the store
+		a.findings = append(a.findings, Finding{b.ID, pack, b.NextVerdict(unbracket(files.BadPacks[pack]))})
+	}
+	if len(files.Lost) > 0 {
+		a.lostBlocks = true
+		files.salvaged = a.losses == emptyLost
+	}
+	return files, err
+}
+
+// describeBadPacks returns the notes on the packs that the extraction has found bad, if all their blocks were replaced.
+func (f baseFiles) describeBadPacks() []string {
+	if len(f.BadPacks) == 0 || len(f.Lost) > 0 {
+		return nil
+	}
+	first := slices.Min(slices.Collect(maps.Values(f.BadPacks)))
+	return []string{"blocks were replaced by intact copies, because " + unbracket(first)}
+}
