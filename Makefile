@@ -9,6 +9,10 @@ FROM    ?= 1
 # Only the command line sets these; some systems export the host name as NAME.
 NAME    :=
 AREA    :=
+RUN     :=
+ONLY    :=
+SINCE   :=
+SELECT   = $(if $(AREA),-area '$(AREA)') $(if $(value RUN),-run '$(value RUN)') $(if $(SINCE),-since '$(SINCE)')
 TOOL    := CGO_ENABLED=0 $(GO) tool -modfile=scripts/tools/go.mod
 
 export GO
@@ -35,7 +39,19 @@ check: ## run the linters, and the tests that need no server, with the race dete
 
 .PHONY: test
 test: ## run the main path of every feature on real servers; AREA=backup runs all of an area, AREA=help lists them
-	@scripts/test $(AREA)
+	@scripts/test $(if $(AREA),area,main) $(SELECT)
+
+.PHONY: test-all
+test-all: ## run each test that has no result on this commit (hours): LIMIT=40m ONLY=failed AREA= RUN= SINCE=
+	@scripts/test all $(SELECT) $(if $(ONLY),-only '$(ONLY)') $(if $(LIMIT),-limit '$(LIMIT)')
+
+.PHONY: test-report
+test-report: ## print what is failed, flaky, skipped or missing in make test-all: AREA= RUN= SINCE=
+	@CGO_ENABLED=0 $(GO) run ./lab/cmd/suite $(SELECT) report
+
+.PHONY: test-durations
+test-durations: ## record how long the end-to-end tests took in make test-all, so that the longest start first
+	@CGO_ENABLED=0 $(GO) run ./lab/cmd/suite $(SELECT) durations
 
 .PHONY: soak
 soak: ## run randomized and long tests with new seeds (hours): NAME=e2e selects, LIMIT=30m limits and repeats

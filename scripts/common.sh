@@ -159,6 +159,13 @@ test_environment() {
 	fi
 }
 
+# build_suite builds bin/suite, which runs the tests and keeps their results; see lab/suite.
+build_suite() { "${GO:-go}" build -o bin/suite ./lab/cmd/suite; }
+
+# run_suite OPTION... replaces the shell with bin/suite, so that it gets the signals. RAPID_SEED also fixes the seed of
+# a test that does not use internal/proptest.
+run_suite() { RAPID_SEED=1 exec bin/suite -gotestsum "$(tool -n gotestsum)" "$@" run; }
+
 # list_names prints the functions TARGET_* of scripts/TARGET, with the descriptions after their "##".
 list_names() {
 	awk -F '[(][)] [{] ## ' -v target="$1" \

@@ -1,5 +1,5 @@
 // Package testscope leaves tests out of the smaller runs. From small to large, the runs are go test -short, make test,
-// and make test AREA=NAME or make soak.
+// and make test AREA=NAME, make test-all or make soak.
 package testscope
 
 import (
@@ -15,14 +15,17 @@ func NeedsServer(t testing.TB) {
 	}
 }
 
-// Thorough reports whether PGCTL_TEST_AREA is set, as it is in the largest runs.
-func Thorough() bool { return os.Getenv("PGCTL_TEST_AREA") != "" }
+// ThoroughEnv is the environment variable that the largest runs set.
+const ThoroughEnv = "PGCTL_TEST_THOROUGH"
+
+// Thorough reports whether ThoroughEnv is set.
+func Thorough() bool { return os.Getenv(ThoroughEnv) != "" }
 
 // RareCase skips a slow test of a rare case, unless the run is Thorough. It is not for a test that guards
 // acknowledged commits or fencing.
 func RareCase(t testing.TB) {
 	t.Helper()
 	if !Thorough() {
-		t.Skip("rare case; runs with make test AREA=NAME, or if PGCTL_TEST_AREA is set")
+		t.Skip("rare case; runs with make test AREA=NAME, or if " + ThoroughEnv + " is set")
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 // A cluster leaves pgctl and returns, with its files, port and passwords. Patroni needs lab hosts; see lab/scenario.
 func TestReleaseAndAdopt(t *testing.T) {
-	mainPath(t, "adoption", 20)
+	mainPath(t, "adoption")
 
 	apply(t, manifest("shop", 1))
 	application := dsn(t, "shop")

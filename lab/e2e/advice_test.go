@@ -13,7 +13,7 @@ import (
 // An index that only a standby uses is never called unused: not after a switchover, and not while that standby is down
 // or has lost its statistics.
 func TestAdvice(t *testing.T) {
-	mainPath(t, "monitoring", 35)
+	mainPath(t, "monitoring")
 
 	const name = "advised"
 	apply(t, manifest(name, 3))

@@ -19,7 +19,7 @@ import (
 
 // Users can make changes through a host that is not a server, but that host's own certificate cannot.
 func TestChangesThroughAgent(t *testing.T) {
-	rareCase(t, "hosts", 5)
+	rareCase(t, "hosts")
 
 	var agent, server api.HostDetail
 	eventually(t, "a live agent and a live server", func() (bool, string) {

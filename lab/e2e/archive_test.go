@@ -13,7 +13,7 @@ import (
 // The primary's host fails during an archive outage. The archive must have no gap afterwards: recovery from an
 // earlier base backup crosses the timeline switch and finds every acknowledged row.
 func TestArchiveRecoveryAcrossFailover(t *testing.T) {
-	rareCase(t, "backup", 30)
+	rareCase(t, "backup")
 
 	archive := archiveDir(t)
 	s := newBackupStory(t, "shelf", "15", "repository: "+archive)

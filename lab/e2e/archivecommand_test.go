@@ -69,7 +69,7 @@ func (s stanza) restore() string {
 // pgBackRest archives alone, and then asynchronously beside a repository. It fails for a while, during which pgctl
 // takes a backup and the primary's host is lost. After a shutdown, it restores every row.
 func TestArchiveCommand(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup")
 
 	s := newStanza(t)
 	spec := func(instances int, options, repository string) string {

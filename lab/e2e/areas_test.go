@@ -4,33 +4,25 @@ import (
 	"cmp"
 	"fmt"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/pgctl/pgctl/internal/testscope"
-)
-
-const (
-	// areaEnv selects all tests of some areas, separated by commas, or of "all". If empty, the main paths run.
-	areaEnv = "PGCTL_TEST_AREA"
-	// areasFile has a section for each area.
-	areasFile = "../../scripts/areas"
+	"github.com/pgctl/pgctl/lab/suite"
 )
 
 // mainPath declares a test that make test runs: the shortest story that shows a feature at work. Every test begins with
-// mainPath, rareCase or soakOnly, which start testbed. The arguments are an area from areasFile and the usual duration
-// in seconds. Both must be literals, because selectTests reads them from the source.
-func mainPath(t *testing.T, _ string, _ int, options ...testOption) { setUp(t, options) }
+// mainPath, rareCase or longRun, which start testbed. The argument is an area of scripts/areas. It must be a literal,
+// because suite.Catalog reads it from the source.
+func mainPath(t *testing.T, _ string, options ...testOption) { setUp(t, options) }
 
 // rareCase declares a test that runs with its area, as in make test AREA=backup.
-func rareCase(t *testing.T, _ string, _ int, options ...testOption) { setUp(t, options) }
+func rareCase(t *testing.T, _ string, options ...testOption) { setUp(t, options) }
 
-// soakOnly declares an open-ended test, which runs only if -run selects it, as make soak does.
-func soakOnly(t *testing.T, _ string, _ int) { setUp(t, nil) }
+// longRun declares a test of many minutes, which only make test-all and make soak run.
+func longRun(t *testing.T, options ...testOption) { setUp(t, options) }
 
 type testOption int
 
@@ -51,27 +43,11 @@ func mustStartPlayground(t *testing.T) {
 	}
 }
 
-// declaration is the first line of a test.
-type declaration struct {
-	name    string
-	subtest string // if not empty, the only one to run
-	kind    string // the function that the line calls
-	area    string
-	seconds int
-}
-
-// isSelectedBy reports whether the test runs for a value of areaEnv.
-func (d declaration) isSelectedBy(areas string) bool {
-	if areas == "" {
-		return d.kind == "mainPath"
-	}
-	return d.kind != "soakOnly" && (areas == "all" || slices.Contains(strings.Split(areas, ","), d.area))
-}
-
-// selectTests returns the tests that -run selects, or else areaEnv. The longest are first, so that the lanes end
-// together. It fails if any test lacks a valid declaration.
-func selectTests() ([]declaration, error) {
-	tests, err := readDeclarations()
+// selectTests returns the tests that -run selects, or else those of suite.TestsEnv, or else the main paths. The longest
+// are first. It fails if any test lacks a valid declaration.
+func selectTests() ([]suite.Test, error) {
+	const root = "../.."
+	tests, err := suite.Catalog(root, "./lab/e2e")
 	if err != nil {
 		return nil, err
 	}
@@ -82,44 +58,18 @@ func selectTests() ([]declaration, error) {
 		return nil, fmt.Errorf("-run: %w", err)
 	}
 
-	tests = slices.DeleteFunc(tests, func(d declaration) bool {
-		if pattern != "" {
-			return !run.MatchString(d.name) || d.subtest != "" && !subtests.MatchString(d.subtest)
+	listed := strings.Fields(os.Getenv(suite.TestsEnv))
+	isSelected := func(test suite.Test) bool {
+		name, subtest, _ := strings.Cut(test.Name, "/")
+		switch {
+		case pattern != "":
+			return run.MatchString(name) && (subtest == "" || subtests.MatchString(subtest))
+		case len(listed) > 0:
+			return slices.Contains(listed, test.Name)
 		}
-		return !d.isSelectedBy(os.Getenv(areaEnv))
-	})
-	slices.SortStableFunc(tests, func(a, b declaration) int { return cmp.Compare(b.seconds, a.seconds) })
-	return tests, nil
-}
-
-// testHead matches the beginning of a test and, if it is there, its declaration.
-var testHead = regexp.MustCompile(`(?m)^func (Test\w+)\(\w* ?\*testing\.T\)` +
-	`(?: \{\n\t(mainPath|rareCase|soakOnly)\(t, "(\w+)", (\d+))?`)
-
-func readDeclarations() ([]declaration, error) {
-	areas, err := os.ReadFile(areasFile)
-	if err != nil {
-		return nil, err
+		return test.MainPath
 	}
 
-	var tests []declaration
-	files, _ := filepath.Glob("*_test.go") // well formed
-	for _, file := range files {
-		source, err := os.ReadFile(file)
-		if err != nil {
-			return nil, err
-		}
-		for _, match := range testHead.FindAllStringSubmatch(string(source), -1) {
-			test := declaration{name: match[1], kind: match[2], area: match[3]}
-			test.seconds, err = strconv.Atoi(match[4])
-			if err != nil {
-				return nil, fmt.Errorf(`%s: %s must begin with a line like rareCase(t, "backup", 30)`, file, test.name)
-			}
-			if !strings.Contains(string(areas), "\n["+test.area+"]") {
-				return nil, fmt.Errorf("%s: the area %q of %s is not in %s", file, test.area, test.name, areasFile)
-			}
-			tests = append(tests, withPages(test)...)
-		}
-	}
-	return tests, nil
+	tests = slices.DeleteFunc(tests, func(test suite.Test) bool { return !isSelected(test) })
+	return tests, suite.SortLongestFirst(root, tests)
 }

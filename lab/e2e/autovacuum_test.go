@@ -9,7 +9,7 @@ import (
 // A table that is migrated just before its primary changes is analyzed and vacuumed all the same. So it is after a
 // power loss, on a primary that has the counters of its last term, and on a single instance.
 func TestAutovacuumCarriesOn(t *testing.T) {
-	rareCase(t, "ha", 75)
+	rareCase(t, "ha")
 
 	on := func(cluster string) string {
 		instance, _ := primaryOf(t, cluster)
@@ -63,7 +63,7 @@ func TestAutovacuumCarriesOn(t *testing.T) {
 
 // A restore has no counters at all. An upgrade analyzes the tables itself, and leaves only the inserts uncounted.
 func TestAutovacuumCarriesOnWithReplacedData(t *testing.T) {
-	rareCase(t, "upgrade", 75)
+	rareCase(t, "upgrade")
 
 	installForUpgrade(t, binOf(t, 18))
 	load := func(cluster string) {

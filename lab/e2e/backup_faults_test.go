@@ -89,7 +89,7 @@ func (s *faultyS3) heal() {
 
 // Daemons die, primaries fail and the repository misbehaves while backups, expiries and restores are under way.
 func TestBackupAndRestoreUnderFaults(t *testing.T) {
-	rareCase(t, "backup", 105)
+	rareCase(t, "backup")
 
 	s3 := startFaultyS3(t)
 	mustRun(t, "secret", "set", "faulty", "--team", "acme",
@@ -268,7 +268,7 @@ func (s *backupStory) checkDamagedBackup(s3 *faultyS3) {
 
 // A primary that has lost its daemon still commits. It must not be replaced until it has stopped or is declared dead.
 func TestRestoreWaitsForUnreachablePrimary(t *testing.T) {
-	rareCase(t, "backup", 30)
+	rareCase(t, "backup")
 
 	repository := archiveDir(t)
 	s := &backupStory{t: t, name: "stranded", version: "15", backup: "repository: " + repository}

@@ -37,7 +37,7 @@ func (s *backupStory) waitPurged() {
 
 // Moments from before a change of repository and before a purge are restored by name and time, until they expire.
 func TestRestoreAcrossRepositoriesAndPurge(t *testing.T) {
-	rareCase(t, "backup", 25)
+	rareCase(t, "backup")
 
 	first := archiveDir(t)
 	second := archiveDir(t)
@@ -84,7 +84,7 @@ func TestRestoreAcrossRepositoriesAndPurge(t *testing.T) {
 
 // A moment from before an upgrade is restored as a cluster of the old version.
 func TestRestoreBeforeMajorUpgrade(t *testing.T) {
-	rareCase(t, "backup", 25)
+	rareCase(t, "backup")
 
 	newest := installNewest(t)
 	s := &backupStory{t: t, name: "upgraded", version: "15", backup: "repository: " + archiveDir(t)}

@@ -19,7 +19,7 @@ import (
 // Backups, dumps and drills are canceled, and interrupted by restarts and crashes. None of that is a failure or leaves
 // anything behind. No step is a subtest, since each needs the last.
 func TestAbandonedBackupWork(t *testing.T) {
-	rareCase(t, "backup", 35)
+	rareCase(t, "backup")
 
 	repository := archiveDir(t)
 	s := &backupStory{t: t, name: "hoist", version: "15", backup: "repository: " + repository}
@@ -202,7 +202,7 @@ func (s *backupStory) checkAbandonedDrills(repository string) {
 
 // While the backup work of one cluster hangs, another one on that host is backed up and a third fails over.
 func TestHangingBackupAffectsNoOtherCluster(t *testing.T) {
-	rareCase(t, "backup", 25)
+	rareCase(t, "backup")
 
 	checkOthersAreUnaffected(t, func(stuck *backupStory, repository string) {
 		block(t, filepath.Join(repository, "stuck/*/catalog/*"))
@@ -213,7 +213,7 @@ func TestHangingBackupAffectsNoOtherCluster(t *testing.T) {
 
 // The same holds if it panics. The panic is compiled in with an overlay, so that the daemon needs no hook.
 func TestPanickingBackupAffectsNoOtherCluster(t *testing.T) {
-	mainPath(t, "backup", 65)
+	mainPath(t, "backup")
 
 	const reconcile = "func (a *Agent) work(ctx context.Context, key service.Key) (time.Duration, error) {"
 	const mutation = `if a.Store.State().LastOperation(key.Cluster, model.OpDrill).Active() { panic("injected") }`

@@ -19,7 +19,7 @@ import (
 // Numbered rows are written through two failovers, and the table is dropped. Restores to three points in time must
 // find exactly the rows of those times.
 func TestPointInTimeRestore(t *testing.T) {
-	mainPath(t, "backup", 65)
+	mainPath(t, "backup")
 
 	s := newBackupStory(t, "pitr", "15", "repository: "+archiveDir(t))
 	s.writeThroughFailovers()
@@ -30,7 +30,7 @@ func TestPointInTimeRestore(t *testing.T) {
 
 // A target outside the recovery window is refused, and a drill finds a gap in the archive.
 func TestRestoreRefusalsAndFailedDrill(t *testing.T) {
-	rareCase(t, "backup", 40)
+	rareCase(t, "backup")
 
 	repository := archiveDir(t)
 	s := newBackupStory(t, "pitr", "15", "repository: "+repository)
@@ -42,7 +42,7 @@ func TestRestoreRefusalsAndFailedDrill(t *testing.T) {
 
 // TestPointInTimeRestoreMatrix repeats the story with the other repositories and versions, and adds a total loss.
 func TestPointInTimeRestoreMatrix(t *testing.T) {
-	rareCase(t, "backup", 290)
+	rareCase(t, "backup")
 
 	newest := installNewest(t)
 	key, err := age.GenerateX25519Identity()
@@ -281,7 +281,7 @@ func (s *backupStory) checkTotalLoss() {
 
 // A restore must bring a tablespace back without touching the source's files, which are on the same machine.
 func TestRestoreTablespace(t *testing.T) {
-	rareCase(t, "backup", 25)
+	rareCase(t, "backup")
 
 	s := &backupStory{t: t, name: "spaced", version: "15", backup: "repository: " + archiveDir(t)}
 	apply(t, s.manifest(s.name, 1))
@@ -349,7 +349,7 @@ func requireAgeAndZstd(t *testing.T) {
 
 // The documented recipe must restore an encrypted repository across a timeline switch with tar, zstd and age alone.
 func TestRestoreWithoutPgctl(t *testing.T) {
-	rareCase(t, "backup", 20)
+	rareCase(t, "backup")
 
 	requireAgeAndZstd(t)
 	dir := archiveDir(t)

@@ -68,7 +68,7 @@ func (s *backupStory) disorderIndex() {
 
 // An index is out of order while a backup is taken. After its drill, that backup counts for nothing.
 func TestBackupThatFailsItsDrill(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup")
 
 	repository := archiveDir(t)
 	s := newBackupStory(t, "judged", "15", "maxDataLoss: 5s, repository: "+repository)
@@ -116,7 +116,7 @@ func TestBackupThatFailsItsDrill(t *testing.T) {
 
 // A copy that has failed for good holds nothing, and one that is running only its backup.
 func TestRestoreHoldsOnlyItsBackup(t *testing.T) {
-	rareCase(t, "backup", 30)
+	rareCase(t, "backup")
 
 	s, _ := newSingleStory(t, "hoard")
 	mask := func(sql string) string {
@@ -152,7 +152,7 @@ func TestRestoreHoldsOnlyItsBackup(t *testing.T) {
 
 // The only backup after a gap has a damaged page.
 func TestRestoreTakesDamagedBackupAfterGap(t *testing.T) {
-	rareCase(t, "backup", 45)
+	rareCase(t, "backup")
 
 	s, repository := newWindowStory(t, "scar", 1)
 	s.fillTable(dsn(t, s.name), 1)
@@ -179,7 +179,7 @@ func TestRestoreTakesDamagedBackupAfterGap(t *testing.T) {
 
 // WAL reaches only the second repository, and the host is lost before the store hears of that.
 func TestRestoreReadsWALOfBothRepositories(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup")
 
 	first, second := archiveDir(t), archiveDir(t)
 	s := &backupStory{t: t, name: "pair", version: "15"}
@@ -209,7 +209,7 @@ func TestRestoreReadsWALOfBothRepositories(t *testing.T) {
 
 // Nothing surveys the backups of a purged cluster, so only the restore can find that a pack is cut.
 func TestDamageThatARestoreFindsIsRemembered(t *testing.T) {
-	rareCase(t, "backup", 30)
+	rareCase(t, "backup")
 
 	s, repository := newWindowStory(t, "cut", 1)
 	s.fillTable(dsn(t, s.name), 1)
@@ -234,7 +234,7 @@ func TestDamageThatARestoreFindsIsRemembered(t *testing.T) {
 
 // The error names the last commit before a gap, and that time gets exactly its rows, from the backup that fits.
 func TestExtractUpToGap(t *testing.T) {
-	rareCase(t, "backup", 20)
+	rareCase(t, "backup")
 
 	s, repository := newWindowStory(t, "holed", 1)
 	early := s.commitUpTo(10).Format(time.RFC3339Nano)

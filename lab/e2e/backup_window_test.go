@@ -68,7 +68,7 @@ func setMode(t *testing.T, dir string, mode os.FileMode) {
 
 // WAL that waits for the archive is lost, as it is with a primary's host. Nobody may call that period restorable.
 func TestBackupFollowsGap(t *testing.T) {
-	rareCase(t, "backup", 20)
+	rareCase(t, "backup")
 
 	s, repository := newWindowStory(t, "ledger", 1)
 	before := s.commitUpTo(10)
@@ -101,7 +101,7 @@ func TestBackupFollowsGap(t *testing.T) {
 // The window follows an idle cluster, a failover, a repository that fails, a file that is deleted and put back, a
 // repository that is emptied, and a stop.
 func TestBackupWindowUnderFaults(t *testing.T) {
-	rareCase(t, "backup", 85)
+	rareCase(t, "backup")
 
 	s, repository := newWindowStory(t, "pane", 2)
 	waitHealthy(t, s.name, 1)
@@ -171,7 +171,7 @@ func TestBackupWindowUnderFaults(t *testing.T) {
 
 // The window that the status shows holds after the only instance is lost, although the store learns of it late.
 func TestRestoreAfterLossOfOnlyInstance(t *testing.T) {
-	rareCase(t, "backup", 25)
+	rareCase(t, "backup")
 
 	s, _ := newWindowStory(t, "single", 1)
 	target := s.commitUpTo(10)
@@ -188,7 +188,7 @@ func TestRestoreAfterLossOfOnlyInstance(t *testing.T) {
 
 // The repository gets a second address. Deleting what was under the first must not touch the series that goes on.
 func TestBackupRepositoryIsRenamed(t *testing.T) {
-	rareCase(t, "backup", 15)
+	rareCase(t, "backup")
 
 	s, repository := newWindowStory(t, "renamed", 1)
 	target := s.commitUpTo(10)
@@ -207,7 +207,7 @@ func TestBackupRepositoryIsRenamed(t *testing.T) {
 
 // The window that the status has shown also holds if the repository changes while the primary's daemon is down.
 func TestRepositoryChangesWithoutDaemon(t *testing.T) {
-	rareCase(t, "backup", 25)
+	rareCase(t, "backup")
 
 	s, _ := newWindowStory(t, "unflushed", 1)
 	s.awaitRestorable(s.commitUpTo(10), 1)
@@ -227,7 +227,7 @@ func TestRepositoryChangesWithoutDaemon(t *testing.T) {
 
 // The host returns without its disk before the Raft leader has stored the end of the archive.
 func TestRestoreAfterLossOfOnlyDisk(t *testing.T) {
-	rareCase(t, "backup", 25)
+	rareCase(t, "backup")
 
 	s, _ := newWindowStory(t, "single", 1)
 	target := s.commitUpTo(10)

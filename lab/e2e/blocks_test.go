@@ -58,7 +58,7 @@ func (s *backupStory) damagePage(instance string) {
 // A page is damaged on the primary's disk while clients write. With no command, the cluster switches over and repairs
 // the instance, fetching little. A backup then finds damage in a standby.
 func TestDamagedPageIsRepaired(t *testing.T) {
-	mainPath(t, "backup", 45)
+	mainPath(t, "backup")
 
 	s := newBackupStory(t, "rot", "15", "repository: "+archiveDir(t))
 	target := dsn(t, s.name)
@@ -104,7 +104,7 @@ func TestDamagedPageIsRepaired(t *testing.T) {
 
 // These operations change pages without giving them a new LSN. After each, a backup must have the source's files.
 func TestBackupsMatchTheirSource(t *testing.T) {
-	rareCase(t, "backup", 265)
+	rareCase(t, "backup")
 
 	for _, version := range []string{"15", installNewest(t)} {
 		repository := archiveDir(t)
@@ -164,7 +164,7 @@ func compareRelations(a, b string) (err error) {
 // A daemon is killed when its backup has stored 90%. A restore in place, and the copy of its standby, then find
 // most of their blocks in the old data.
 func TestCopiesKeepWhatTheyHave(t *testing.T) {
-	rareCase(t, "backup", 330)
+	rareCase(t, "backup")
 
 	const megabytes = 300
 	s3 := startFaultyS3(t)
@@ -213,7 +213,7 @@ func TestCopiesKeepWhatTheyHave(t *testing.T) {
 }
 
 func TestKeptBackupOutlivesItsWindow(t *testing.T) {
-	rareCase(t, "backup", 45)
+	rareCase(t, "backup")
 
 	repository := archiveDir(t)
 	s := newBackupStory(t, "kept", "15", "repository: "+repository)
@@ -245,7 +245,7 @@ func TestKeptBackupOutlivesItsWindow(t *testing.T) {
 
 // A query meets a damaged page before any scrub does. The instance is repaired from the other standby, not the primary.
 func TestDamageFoundByQueryIsRepaired(t *testing.T) {
-	rareCase(t, "backup", 40)
+	rareCase(t, "backup")
 
 	s := &backupStory{t: t, name: "worn"}
 	apply(t, manifest(s.name, 3))
@@ -270,7 +270,7 @@ func TestDamageFoundByQueryIsRepaired(t *testing.T) {
 
 // The pack has passed its reading back, and the samples of a large S3 repository would not find it.
 func TestDamageThatADrillFindsIsRepaired(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup")
 
 	s3 := startFaultyS3(t)
 	mustRun(t, "secret", "set", "s3", "--team", "acme",
@@ -292,7 +292,7 @@ func TestDamageThatADrillFindsIsRepaired(t *testing.T) {
 
 // The index is out of order as it would be after a change of the C library, which only the second drill can assume.
 func TestDrillWithOtherCollationVersions(t *testing.T) {
-	rareCase(t, "backup", 40)
+	rareCase(t, "backup")
 
 	s := newBackupStory(t, "collated", "15", "repository: "+archiveDir(t))
 	const define = "create or replace function rank(n int) returns int immutable language plpgsql as "
@@ -319,7 +319,7 @@ func TestDrillWithOtherCollationVersions(t *testing.T) {
 
 // pg_rewind copies a bad page, as it may copy a torn one. Replay replaces it only in memory, which is no damage.
 func TestScrubAfterRewind(t *testing.T) {
-	rareCase(t, "backup", 35)
+	rareCase(t, "backup")
 
 	s, _ := newWindowStory(t, "rewound", 2)
 	waitHealthy(t, s.name, 1)
@@ -343,7 +343,7 @@ func TestScrubAfterRewind(t *testing.T) {
 
 // An instance restarts while a slow scrub reads it. The same operation reads it again.
 func TestScrubOutlastsRestart(t *testing.T) {
-	rareCase(t, "backup", 45)
+	rareCase(t, "backup")
 
 	const name = "restarted"
 	apply(t, manifest(name, 1))

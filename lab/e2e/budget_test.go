@@ -67,7 +67,7 @@ func (s *outageStory) endOutage() {
 // Writes are refused while reads go on. Then the worst happens: the reserve is lost and PostgreSQL crashes. The return
 // of the repository still suffices.
 func TestRepositoryOutageFillsDisk(t *testing.T) {
-	rareCase(t, "backup", 50)
+	rareCase(t, "backup")
 
 	s := newOutageStory(t, false)
 	eventually(t, "writes are refused", func() (bool, string) {
@@ -95,7 +95,7 @@ func TestRepositoryOutageFillsDisk(t *testing.T) {
 }
 
 func TestKeepWritingThroughRepositoryOutage(t *testing.T) {
-	rareCase(t, "backup", 70)
+	rareCase(t, "backup")
 
 	s := newOutageStory(t, true)
 	s.awaitWrite()

@@ -32,7 +32,7 @@ func memoryLeft(t *testing.T) map[string]int64 {
 
 // Five clusters that each need most of a host are applied at once to the two hosts of data center a.
 func TestCapacity(t *testing.T) {
-	mainPath(t, "hosts", 10)
+	mainPath(t, "hosts")
 
 	before := memoryLeft(t)
 	need := min(before["dev-1"], before["dev-4"]) / 4 * 3
@@ -86,7 +86,7 @@ func TestCapacity(t *testing.T) {
 }
 
 func TestTuningAndMove(t *testing.T) {
-	rareCase(t, "hosts", 25)
+	rareCase(t, "hosts")
 
 	const name = "sized"
 	closed := windowIn(6 * time.Hour)

@@ -212,25 +212,25 @@ func (p *publisher) getAhead(kB int, unreported bool) (host string) {
 const strictlySynchronous = "patroni: {synchronous_mode: true, synchronous_mode_strict: true}"
 
 func TestSlotsSurvive(t *testing.T) {
-	mainPath(t, "logical", 50)
+	mainPath(t, "logical")
 
 	testSlotsSurvive(t, 15)
 }
 
 func TestSlotsSurviveOn16(t *testing.T) {
-	rareCase(t, "logical", 90)
+	rareCase(t, "logical")
 
 	testSlotsSurvive(t, 16)
 }
 
 func TestSlotsSurviveOn17(t *testing.T) {
-	rareCase(t, "logical", 90)
+	rareCase(t, "logical")
 
 	testSlotsSurvive(t, 17)
 }
 
 func TestSlotsSurviveOn18(t *testing.T) {
-	rareCase(t, "logical", 90)
+	rareCase(t, "logical")
 
 	testSlotsSurvive(t, 18)
 }
@@ -292,7 +292,7 @@ func testSlotsSurvive(t *testing.T, major int) {
 
 // In lease mode a failover can discard acknowledged rows, but consumers miss none of those that remain or follow.
 func TestSlotsInLeaseMode(t *testing.T) {
-	rareCase(t, "logical", 55)
+	rareCase(t, "logical")
 
 	p := newPublisher(t, 15, 2, "pgctl: {durability: {mode: lease}, placement: {dataCenters: [a, b]}}")
 	awaitReceiver := p.receive("recv")
@@ -315,7 +315,7 @@ const takeInserts = "select count(*) from pg_logical_slot_get_changes('idle', nu
 
 // The consumer of a failover slot is paused, so PostgreSQL cannot synchronize the slot to a standby that lacks it.
 func TestSlotOfPausedConsumer(t *testing.T) {
-	rareCase(t, "logical", 60)
+	rareCase(t, "logical")
 
 	p := newPublisher(t, 17, 2, "patroni: {slots: {idle: {type: logical, database: app, plugin: test_decoding}}}")
 	eventually(t, "the slot is protected", func() (bool, string) {
@@ -349,7 +349,7 @@ func TestSlotOfPausedConsumer(t *testing.T) {
 
 // A restore moves the WAL backwards, so a subscriber would skip new rows if its slot were created again.
 func TestSlotStaysLostAfterRestore(t *testing.T) {
-	rareCase(t, "logical", 60)
+	rareCase(t, "logical")
 
 	p := newPublisher(t, 15, 1, "patroni: {slots: {sub: {type: logical, database: app, plugin: pgoutput}}}",
 		"pgctl: {backup: {repository: "+archiveDir(t)+"}}")
@@ -370,7 +370,7 @@ func TestSlotStaysLostAfterRestore(t *testing.T) {
 
 // The old version's data still has the slot, and its WAL ends before the position that the subscriber has reached.
 func TestRollbackFailsTheSubscriber(t *testing.T) {
-	rareCase(t, "logical", 80)
+	rareCase(t, "logical")
 
 	newBin := binOf(t, 18)
 	p := newPublisher(t, 17, 1)
@@ -406,7 +406,7 @@ func TestRollbackFailsTheSubscriber(t *testing.T) {
 
 // A subscriber has read nothing from restored data that lacks its slot, so an undo lets it continue.
 func TestUndoReturnsTheSlot(t *testing.T) {
-	rareCase(t, "logical", 25)
+	rareCase(t, "logical")
 
 	p := newPublisher(t, 15, 1, "pgctl: {backup: {repository: "+archiveDir(t)+"}}")
 	p.subscribe(1, "synchronous_commit = on")
@@ -423,7 +423,7 @@ func TestUndoReturnsTheSlot(t *testing.T) {
 
 // The worker of a subscription waits for a standby when its primary is closed. The next one must not confirm that row.
 func TestClosedSubscriberConfirmsNothing(t *testing.T) {
-	rareCase(t, "logical", 40)
+	rareCase(t, "logical")
 
 	source := startDebianServer(t)
 	s := &backupStory{t: t, name: "sink"}
@@ -466,7 +466,7 @@ func TestClosedSubscriberConfirmsNothing(t *testing.T) {
 // The old primary has written more after its last heartbeat than the new one skips. One consumer returns at once,
 // one when the WAL has passed its position, and one never, so that only the old primary can tell.
 func TestSlotGapIsReported(t *testing.T) {
-	rareCase(t, "logical", 70)
+	rareCase(t, "logical")
 
 	p := newPublisher(t, 15, 3, strictlySynchronous)
 	p.subscribe(1, "enabled", "pgctl: {placement: {dataCenters: [c]}}")
@@ -502,7 +502,7 @@ func TestSlotGapIsReported(t *testing.T) {
 
 // The recovered cluster has the address and passwords of the lost one, so consumers would find an empty slot.
 func TestSlotStaysLostAfterTotalLoss(t *testing.T) {
-	rareCase(t, "logical", 40, ownPlayground)
+	rareCase(t, "logical", ownPlayground)
 
 	requireAgeAndZstd(t)
 	lost := usePlayground(t, "lost")

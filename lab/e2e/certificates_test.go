@@ -64,7 +64,7 @@ func checkUninterrupted(t *testing.T, w *writer.Writer, cluster string, epoch mo
 
 // Daemons renew short-lived certificates repeatedly without restarting or interrupting writes.
 func TestCertificateRenewal(t *testing.T) {
-	rareCase(t, "access", 45)
+	rareCase(t, "access")
 
 	hosts := []string{"dev-1", "dev-2", "dev-3", "dev-4"}
 	apply(t, manifest("renewed", 3))
@@ -118,7 +118,7 @@ func TestCertificateRenewal(t *testing.T) {
 // A clock jump can expire all certificates at once. The daemons must still reconnect and renew them, even if
 // they all restart together.
 func TestAllCertificatesExpired(t *testing.T) {
-	rareCase(t, "access", 10)
+	rareCase(t, "access")
 
 	hosts := []string{"dev-1", "dev-2", "dev-3", "dev-4"}
 	apply(t, manifest("expired", 3))
@@ -147,7 +147,7 @@ func TestAllCertificatesExpired(t *testing.T) {
 // Removing a host revokes its certificate and rotates the gossip and heartbeat keys. The rotation must not
 // interrupt a lease-mode cluster, which depends on heartbeats. The host can rejoin with a new certificate.
 func TestRemovedHostIsRejected(t *testing.T) {
-	rareCase(t, "access", 25)
+	rareCase(t, "access")
 
 	apply(t, manifest("leased", 3, "pgctl: {durability: {mode: lease}}"))
 	mustRun(t, "host", "drain", "dev-4", "--wait")

@@ -15,13 +15,13 @@ import (
 )
 
 func TestChainOfBackupsOn15(t *testing.T) {
-	rareCase(t, "backup", 200)
+	rareCase(t, "backup")
 
 	testChainOfBackups(t, "15")
 }
 
 func TestChainOfBackupsOnNewest(t *testing.T) {
-	rareCase(t, "backup", 200)
+	rareCase(t, "backup")
 
 	testChainOfBackups(t, installNewest(t))
 }
@@ -107,7 +107,7 @@ func (s *backupStory) divergeStandby() {
 
 // A backup misses a block, as it would through a bug. A drill notices that, and the next backup inherits nothing.
 func TestMissedBlockIsNotInherited(t *testing.T) {
-	rareCase(t, "backup", 40)
+	rareCase(t, "backup")
 
 	repository := archiveDir(t)
 	s := &backupStory{t: t, name: "missed", version: "15", backup: "repository: " + repository}
@@ -135,7 +135,7 @@ func TestMissedBlockIsNotInherited(t *testing.T) {
 
 // The backup of a standby would start before a gap that nobody has noticed yet.
 func TestBackupRightAfterGap(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup")
 
 	repository := archiveDir(t)
 	s := newBackupStory(t, "gap", "15", "repository: "+repository)

@@ -77,7 +77,7 @@ func screenshotThemes(b *browser.Browser, name string) {
 
 // The charts of a cluster with an earlier history that has a gap, and with a real change of the primary.
 func TestCharts(t *testing.T) {
-	rareCase(t, "console", 70)
+	rareCase(t, "console")
 
 	const cluster = "drawn"
 	b := browser.Start(t)

@@ -14,7 +14,7 @@ import (
 )
 
 func TestClustersShareAChosenPort(t *testing.T) {
-	rareCase(t, "clients", 25)
+	rareCase(t, "clients")
 
 	const ports = "port: 5432, patroniPort: 8008"
 	mustRun(t, "settings", "set", "patroni.port.offset", "0")

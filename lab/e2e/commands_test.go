@@ -32,7 +32,7 @@ func waitForOperation(t *testing.T, cluster string, kind model.OperationKind, wa
 
 // A command exits with 0 when its own work has taken effect, no earlier, and whatever else is wrong.
 func TestCommandsReportTheirOwnWork(t *testing.T) {
-	rareCase(t, "clusters", 20)
+	rareCase(t, "clusters")
 
 	const name = "hoist"
 	repository := archiveDir(t)

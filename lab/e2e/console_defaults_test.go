@@ -12,7 +12,7 @@ import (
 
 // The playground has no subnet, so the virtual IP is left to TestTwoFilesAndTwoCommands.
 func TestUntouchedFormGetsDefaults(t *testing.T) {
-	mainPath(t, "console", 25)
+	mainPath(t, "console")
 
 	for key, value := range map[string]string{
 		"backup_repository": archiveDir(t), "defaults.verify_schedule": "0 5 * * 0", "defaults.virtual_ip": "true",

@@ -3,6 +3,7 @@ package e2e
 import (
 	"fmt"
 	"math"
+	"os"
 	"os/exec"
 	"testing"
 	"time"
@@ -15,7 +16,11 @@ import (
 // TestDocumentationImages takes the screenshots in docs/images, for make screenshots. The charts have a point for each
 // minute, so the load runs until MINUTES of them have ended.
 func TestDocumentationImages(t *testing.T) {
-	soakOnly(t, "console", 930)
+	longRun(t, ownPlayground)
+	if os.Getenv("PGCTL_SCREENSHOTS") == "" {
+		t.Skip("only takes pictures; run make screenshots")
+	}
+	mustStartPlayground(t)
 
 	mustRun(t, "settings", "set", "backup_repository", archiveDir(t))
 	mustRun(t, "settings", "set", "db_hosted_zone", "db.example.org")

@@ -105,7 +105,7 @@ func commit(t testing.TB, dsn, sql string) {
 
 // TestConsoleManagesClusters takes a cluster from its creation to its deletion in Chromium.
 func TestConsoleManagesClusters(t *testing.T) {
-	rareCase(t, "console", 70)
+	rareCase(t, "console")
 
 	c := console{browser.Start(t), t}
 	const name, clone = "ordered", "ordered-clone"

@@ -25,7 +25,7 @@ type situation struct {
 // TestConsolePages opens every route of the console while a cluster is healthy, degraded and down, after its failover,
 // and without a quorum. With PGCTL_SCREENSHOTS, it saves each page as SITUATION-PAGE.png.
 func TestConsolePages(t *testing.T) {
-	rareCase(t, "console", 60)
+	rareCase(t, "console")
 
 	c := console{browser.Start(t), t}
 	mustRun(t, "settings", "set", "backup_repository", archiveDir(t))

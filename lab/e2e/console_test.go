@@ -17,7 +17,7 @@ import (
 
 // TestConsole checks the web console in Chromium, and the logs, on one cluster.
 func TestConsole(t *testing.T) {
-	mainPath(t, "console", 65)
+	mainPath(t, "console")
 
 	b := browser.Start(t)
 	const cluster = "watched"
@@ -43,7 +43,7 @@ func TestConsole(t *testing.T) {
 
 // TestConsoleOnNewestVersion repeats the checks that depend on the version of PostgreSQL.
 func TestConsoleOnNewestVersion(t *testing.T) {
-	rareCase(t, "console", 55)
+	rareCase(t, "console")
 
 	const cluster = "watchednew"
 	version := installNewest(t)
@@ -63,7 +63,7 @@ func TestConsoleOnNewestVersion(t *testing.T) {
 
 // The page shows what the drills of two backups have found, and why the older one outlives the retention.
 func TestConsoleShowsVerdictsAndHolds(t *testing.T) {
-	rareCase(t, "console", 30)
+	rareCase(t, "console")
 
 	b := browser.Start(t)
 	s, _ := newSingleStory(t, "shown")

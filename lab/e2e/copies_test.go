@@ -59,7 +59,7 @@ func (s *backupStory) checkDemandingData(cluster string) {
 
 // A restored copy has all of its source's data, and runs none of its jobs until its manifest says so.
 func TestRestoredCopyRunsNoJobs(t *testing.T) {
-	rareCase(t, "backup", 65)
+	rareCase(t, "backup")
 
 	requireLibrary(t, "pg_cron")
 	const (
@@ -109,7 +109,7 @@ func TestRestoredCopyRunsNoJobs(t *testing.T) {
 
 // PostgreSQL 18 has a limit of its own for replication origins.
 func TestRestoreOfManySubscriptionsOnNewestVersion(t *testing.T) {
-	rareCase(t, "backup", 50)
+	rareCase(t, "backup")
 
 	s := &backupStory{t: t, name: "mart", version: installNewest(t), backup: "repository: " + archiveDir(t)}
 	apply(t, withParameters(s.manifest(s.name, 1), "track_commit_timestamp: 'on'"))
@@ -123,7 +123,7 @@ func TestRestoreOfManySubscriptionsOnNewestVersion(t *testing.T) {
 
 // pgctl does not know how pglogical keeps its subscriptions, yet a copy of a subscriber leaves their slots alone.
 func TestRestoredCopyLeavesSlotOfPglogical(t *testing.T) {
-	rareCase(t, "backup", 25)
+	rareCase(t, "backup")
 
 	requireLibrary(t, "pglogical")
 	const parameters = "wal_level: logical, shared_preload_libraries: pglogical, " +
@@ -156,7 +156,7 @@ func TestRestoredCopyLeavesSlotOfPglogical(t *testing.T) {
 
 // The launcher of pg_cron 1.4.2 would not return if closing a primary ended it.
 func TestJobsRunAfterFailoverAndReopening(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup")
 
 	requireLibrary(t, "pg_cron")
 	s := &backupStory{t: t, name: "scheduled"}
@@ -189,7 +189,7 @@ func TestJobsRunAfterFailoverAndReopening(t *testing.T) {
 
 // pg_upgrade starts the old server after it has read the next transaction ID, while the publisher has changes to send.
 func TestMajorUpgradeOfSubscriber(t *testing.T) {
-	rareCase(t, "upgrade", 50)
+	rareCase(t, "upgrade")
 
 	installForUpgrade(t, binOf(t, 18))
 	s := &backupStory{t: t, name: "aged"}
@@ -215,7 +215,7 @@ func TestMajorUpgradeOfSubscriber(t *testing.T) {
 
 // The same password works on a standby cluster and after its promotion, even if the source has changed it meanwhile.
 func TestStandbyOfBackupsKeepsPasswords(t *testing.T) {
-	rareCase(t, "backup", 25)
+	rareCase(t, "backup")
 
 	const name, section = "second", "standby: {cluster: first}"
 	s := &backupStory{t: t, name: "first", version: "15", backup: "repository: " + archiveDir(t)}

@@ -16,7 +16,7 @@ import (
 // A standby whose required WAL has been removed is reinitialized automatically. Its old data is kept, and an
 // event gives the reason.
 func TestStaleStandbyIsReinitialized(t *testing.T) {
-	rareCase(t, "ha", 20)
+	rareCase(t, "ha")
 
 	w, offline := createStaleStandby(t, "belated")
 	waitForEvent(t, "belated", offline.Name,
@@ -38,7 +38,7 @@ func TestStaleStandbyIsReinitialized(t *testing.T) {
 
 // With an archive, a stale standby restores the missing WAL and keeps its data directory.
 func TestStandbyCatchesUpFromArchive(t *testing.T) {
-	rareCase(t, "ha", 25)
+	rareCase(t, "ha")
 
 	w, offline := createStaleStandby(t, "archived", "pgctl: {backup: {repository: "+archiveDir(t)+"}}")
 	waitHealthy(t, "archived", 1)
@@ -110,7 +110,7 @@ func removeRequiredWAL(t *testing.T, cluster, primary string, offline api.Instan
 // with another cluster's data. Each time it is set aside, an event gives the reason, and the standby is
 // reinitialized.
 func TestReplacedDataDirectory(t *testing.T) {
-	rareCase(t, "ha", 55)
+	rareCase(t, "ha")
 
 	apply(t, manifest("swapped", 2))
 	waitHealthy(t, "swapped", 1)

@@ -133,7 +133,7 @@ func (c findable) awaitPrimary(proxyPort int) {
 // Clients find the primary by DNS and through HAProxy, and can verify its certificate, before and after a switchover.
 // DNS also works without a Raft quorum.
 func TestDiscovery(t *testing.T) {
-	mainPath(t, "clients", 20)
+	mainPath(t, "clients")
 
 	apply(t, manifest("find", 3))
 	waitHealthy(t, "find", 2)

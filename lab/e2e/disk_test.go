@@ -18,7 +18,7 @@ import (
 
 // The group stays available while a server's Raft disk is full. Once space is freed, that server votes again by itself.
 func TestRaftDiskFull(t *testing.T) {
-	rareCase(t, "hosts", 40)
+	rareCase(t, "hosts")
 
 	const host = "dev-3"
 	dir, _ := mountTmpfs(t, host, "data/raft", 128)
@@ -46,7 +46,7 @@ func TestRaftDiskFull(t *testing.T) {
 // A lack of space for a new instance is reported once. Creation resumes automatically when space is
 // available.
 func TestDiskFullDuringCreation(t *testing.T) {
-	rareCase(t, "hosts", 15)
+	rareCase(t, "hosts")
 
 	dir, used := mountTmpfs(t, "dev-4", "data/instances", 12)
 	mustRun(t, "dev", "start", "dev-4")
@@ -79,7 +79,7 @@ func TestDiskFullDuringCreation(t *testing.T) {
 // When the only instance's disk is full, status names the host. Without its reserve, the instance comes back from a
 // crash as a standby, and writes resume automatically once space is freed.
 func TestPrimaryDiskFull(t *testing.T) {
-	rareCase(t, "hosts", 10)
+	rareCase(t, "hosts")
 
 	dir, _ := mountTmpfs(t, "dev-3", "data/instances", 400)
 	mustRun(t, "dev", "start", "dev-3")
@@ -203,7 +203,7 @@ func alive(pid int) bool {
 // An unwritable data directory prevents the daemon from starting; one that PostgreSQL cannot access causes an
 // event. Both come with a hint, and the instance is created once access is restored.
 func TestInaccessibleDirectories(t *testing.T) {
-	rareCase(t, "hosts", 15)
+	rareCase(t, "hosts")
 
 	text, err := os.ReadFile(filepath.Join(testbed.dir, "dev-4/pgctl.toml"))
 	if err != nil {

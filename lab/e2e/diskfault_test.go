@@ -16,7 +16,7 @@ import (
 
 // The standby beside a dead Raft disk keeps running. A daemon that crashes there comes back and names the disk.
 func TestDeadRaftDiskSparesInstances(t *testing.T) {
-	rareCase(t, "hosts", 25)
+	rareCase(t, "hosts")
 
 	const host = "dev-3"
 	image := newXFSImage(t, 512<<20)
@@ -60,7 +60,7 @@ func TestDeadRaftDiskSparesInstances(t *testing.T) {
 
 // A server whose data_dir has stalled is elected if its log works, and the only other server left is behind.
 func TestStalledDataDiskSparesRaft(t *testing.T) {
-	rareCase(t, "hosts", 20)
+	rareCase(t, "hosts")
 
 	const host = "dev-3"
 	dir := mountOver(t, host, "data", "-o", "loop", newXFSImage(t, 512<<20))

@@ -11,7 +11,7 @@ import (
 )
 
 func TestDiskUsage(t *testing.T) {
-	mainPath(t, "hosts", 20)
+	mainPath(t, "hosts")
 
 	const name = "measured"
 	apply(t, manifest(name, 1))

@@ -20,56 +20,17 @@ import (
 	"github.com/pgctl/pgctl/lab/transcript"
 )
 
-const (
-	docsTest = "TestDocs"
-	// updateDocsEnv makes TestDocs replace the outputs that are empty or outdated.
-	updateDocsEnv = "UPDATE_DOCS"
-)
-
-// mainPages are those that make test runs: the first that people read, and those that they read in an emergency.
-var mainPages = []string{
-	"quickstart", "backups", "restore", "undo", "total-loss", "disk-space", "failover", "incidents", "operations",
-}
+// updateDocsEnv makes TestDocs replace the outputs that are empty or outdated.
+const updateDocsEnv = "UPDATE_DOCS"
 
 // TestDocs runs the commands that a page shows, and compares their output. Each page is a subtest with a playground of
-// its own; see withPages.
+// its own; see suite.Catalog.
 func TestDocs(t *testing.T) {
-	rareCase(t, "docs", 25, ownPlayground)
+	rareCase(t, "docs", ownPlayground)
 
-	for name, path := range pagesWithSessions() {
+	for name, path := range transcript.Pages("../../docs") {
 		t.Run(name, func(t *testing.T) { runPage(t, path) })
 	}
-}
-
-// pagesWithSessions returns the paths of the pages that have a console block, by their base names.
-func pagesWithSessions() map[string]string {
-	top, _ := filepath.Glob("../../docs/*.md") // well formed
-	below, _ := filepath.Glob("../../docs/*/*.md")
-
-	pages := map[string]string{}
-	for _, path := range slices.Concat(top, below) {
-		text, err := os.ReadFile(path)
-		if err != nil || bytes.Contains(text, []byte("\n```console\n")) {
-			pages[strings.TrimSuffix(filepath.Base(path), ".md")] = path
-		}
-	}
-	return pages
-}
-
-// withPages replaces the declaration of TestDocs by one for each page.
-func withPages(test declaration) (all []declaration) {
-	if test.name != docsTest {
-		return []declaration{test}
-	}
-	for name := range pagesWithSessions() {
-		page := test
-		page.subtest = name
-		if slices.Contains(mainPages, name) {
-			page.kind = "mainPath"
-		}
-		all = append(all, page)
-	}
-	return all
 }
 
 // pageRun is one run of a page.

@@ -11,7 +11,7 @@ import (
 // Draining the primary's host under write load adds a standby elsewhere and then switches over, so the number
 // of synchronous standbys is preserved.
 func TestDrainHost(t *testing.T) {
-	mainPath(t, "hosts", 20)
+	mainPath(t, "hosts")
 
 	apply(t, manifest("move", 3))
 	apply(t, manifest("left", 4)) // on every host

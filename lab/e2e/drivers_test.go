@@ -18,7 +18,7 @@ import (
 // Every real driver accepts its connection string and verifies the server's certificate. With a string from before
 // a switchover, which lists a standby first, those that support host lists write to the new primary.
 func TestDrivers(t *testing.T) {
-	rareCase(t, "clients", 60)
+	rareCase(t, "clients")
 
 	programs, err := drivers.Build(t.Context(), t.TempDir())
 	if err != nil {

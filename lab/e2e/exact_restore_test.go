@@ -37,7 +37,7 @@ func (s *backupStory) restoreAs(name string, args ...string) (string, error) {
 
 // No commit follows either target: one precedes DROP DATABASE, and the other the stop of the cluster.
 func TestRestoreToQuietTime(t *testing.T) {
-	rareCase(t, "backup", 20)
+	rareCase(t, "backup")
 
 	s := newQuietStory(t, "quiet", "15", archiveDir(t))
 	s.addDatabase("books")
@@ -68,7 +68,7 @@ func TestRestoreToQuietTime(t *testing.T) {
 
 // The repository goes away while a restore without a target replays more WAL than it has fetched ahead.
 func TestRestoreLosesItsRepository(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup")
 
 	repository := archiveDir(t)
 	s := newQuietStory(t, "ledger", "15", repository)
@@ -98,7 +98,7 @@ func TestRestoreLosesItsRepository(t *testing.T) {
 
 // A commit at the target lies within DROP DATABASE, and another database was invalid before the backup.
 func TestRestoreDuringDropDatabase(t *testing.T) {
-	rareCase(t, "backup", 55)
+	rareCase(t, "backup")
 
 	s := newQuietStory(t, "dropping", installNewest(t), archiveDir(t))
 	target := s.superuser(s.name)

@@ -41,7 +41,7 @@ printf '%s\n' 'include /etc/ldap/schema/core.schema' 'database ldif' 'suffix o=a
 
 // Clients log in with mapped certificates and through LDAP, first with the files of the hosts and then with a secret.
 func TestExistingLogins(t *testing.T) {
-	rareCase(t, "access", 60)
+	rareCase(t, "access")
 
 	if _, err := os.Stat("/usr/sbin/slapd"); err != nil {
 		t.Skip("slapd is not installed")

@@ -13,7 +13,7 @@ import (
 // Fallback polls and samplers go on during a failover, so one that an overloaded machine drags out may send more.
 // Polling sent ten times that allowance.
 func TestFailoverQueryBudget(t *testing.T) {
-	rareCase(t, "ha", 20)
+	rareCase(t, "ha")
 	const (
 		name      = "frugal"
 		budget    = 25

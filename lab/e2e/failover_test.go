@@ -13,7 +13,7 @@ import (
 
 // The demo fails over under write load without losing a row, gets a dropped table back, and cleans up after itself.
 func TestDemo(t *testing.T) {
-	mainPath(t, "ha", 20, ownPlayground)
+	mainPath(t, "ha", ownPlayground)
 
 	if !netnsAvailable() {
 		t.Skip("requires a network namespace, because the demo uses the playground's addresses")
@@ -33,7 +33,7 @@ func TestDemo(t *testing.T) {
 
 // A postmaster crash causes a failover. A second crash within ten minutes causes a restart in place.
 func TestPostmasterCrash(t *testing.T) {
-	rareCase(t, "ha", 15)
+	rareCase(t, "ha")
 
 	apply(t, manifest("crash", 3))
 	waitHealthy(t, "crash", 2)
@@ -58,7 +58,7 @@ func TestPostmasterCrash(t *testing.T) {
 }
 
 func TestSwitchover(t *testing.T) {
-	mainPath(t, "ha", 20)
+	mainPath(t, "ha")
 
 	apply(t, manifest("planned", 3))
 	waitHealthy(t, "planned", 2)
@@ -89,7 +89,7 @@ func TestSwitchover(t *testing.T) {
 // The only standby fails, and commits resume once it has left the sync rule. Then the primary fails. The
 // returning standby lacks acknowledged commits and must not be promoted.
 func TestStaleStandbyIsNotPromoted(t *testing.T) {
-	mainPath(t, "ha", 20)
+	mainPath(t, "ha")
 
 	apply(t, manifest("pair", 2))
 	waitHealthy(t, "pair", 1)
@@ -130,7 +130,7 @@ func TestStaleStandbyIsNotPromoted(t *testing.T) {
 
 // An asynchronous cluster fails over after the primary's lease expires.
 func TestLeaseModeFailover(t *testing.T) {
-	rareCase(t, "ha", 20)
+	rareCase(t, "ha")
 
 	apply(t, manifest("async", 2, "pgctl: {durability: {mode: lease}}"))
 	waitHealthy(t, "async", 0)

@@ -9,7 +9,7 @@ import (
 
 // With read fencing, a primary whose daemon hangs stops serving reads before its successor accepts a write.
 func TestReadFencing(t *testing.T) {
-	mainPath(t, "ha", 20)
+	mainPath(t, "ha")
 
 	apply(t, manifest("fenced", 3, "pgctl: {durability: {readFencing: true}}"))
 	waitHealthy(t, "fenced", 2)

@@ -30,7 +30,7 @@ func needFirewall(t *testing.T) {
 
 // A switchover leads out of a firewall, but not into one.
 func TestFirewall(t *testing.T) {
-	mainPath(t, "ha", 20)
+	mainPath(t, "ha")
 	needFirewall(t)
 
 	apply(t, manifest("wall", 3))
@@ -61,7 +61,7 @@ func TestFirewall(t *testing.T) {
 
 // Other hosts probe a single instance. A standby that cannot connect says why.
 func TestFirewallWithoutSuccessor(t *testing.T) {
-	rareCase(t, "ha", 30)
+	rareCase(t, "ha")
 	needFirewall(t)
 
 	apply(t, manifest("keep", 1))

@@ -12,7 +12,7 @@ import (
 // The only initial server loses its data directory while the servers that joined later are down. It must wait for
 // them rather than create a second Raft group.
 func TestSoleInitialServerLosesData(t *testing.T) {
-	rareCase(t, "hosts", 10)
+	rareCase(t, "hosts")
 
 	mustRun(t, "settings", "set", "servers.timeout", "6s")
 	seeds := filepath.Join(testbed.dir, "dev-1", "servers.json")

@@ -37,7 +37,7 @@ func wantOutput(t *testing.T, out string, parts ...string) {
 
 // Pushes create, change and prune clusters, and nothing else deletes one.
 func TestGitSync(t *testing.T) {
-	mainPath(t, "clusters", 20)
+	mainPath(t, "clusters")
 
 	repository := gittest.New(t)
 	withWorkMem := func(value string) string {

@@ -21,7 +21,7 @@ import (
 
 // Status says who holds the connections, an admin gets in, and the printed command frees them.
 func TestNoConnectionLeft(t *testing.T) {
-	mainPath(t, "monitoring", 15)
+	mainPath(t, "monitoring")
 
 	const name = "crowded"
 	apply(t, withPostgres(t, manifest(name, 1), "parameters: {max_connections: 20}"))
@@ -52,7 +52,7 @@ func TestNoConnectionLeft(t *testing.T) {
 
 // Superusers take every connection of every instance, and take it again at once.
 func TestFailoverWithoutConnections(t *testing.T) {
-	rareCase(t, "ha", 30)
+	rareCase(t, "ha")
 
 	const name = "besieged"
 	apply(t, withPostgres(t, manifest(name, 3), "parameters: {max_connections: 20}"))
@@ -88,7 +88,7 @@ func TestFailoverWithoutConnections(t *testing.T) {
 }
 
 func TestFullPool(t *testing.T) {
-	rareCase(t, "clients", 20)
+	rareCase(t, "clients")
 
 	const name = "queued"
 	apply(t, manifest(name, 1, "enableConnectionPooler: true",
@@ -159,7 +159,7 @@ func (c *agedCluster) awaitReadsOnly() {
 
 // A forgotten slot has used up the transaction IDs. A restarted or promoted primary opens all the same.
 func TestWraparound(t *testing.T) {
-	rareCase(t, "ha", 60)
+	rareCase(t, "ha")
 
 	const name = "old"
 	c := newAgedCluster(t, name)
@@ -187,7 +187,7 @@ func TestWraparound(t *testing.T) {
 
 // The primary archives its latest WAL on request, although it cannot commit.
 func TestFlushAtWraparound(t *testing.T) {
-	rareCase(t, "backup", 40)
+	rareCase(t, "backup")
 
 	const name = "ancient"
 	c := newAgedCluster(t, name)
@@ -208,7 +208,7 @@ func TestFlushAtWraparound(t *testing.T) {
 }
 
 func TestRepeatedOOMKill(t *testing.T) {
-	rareCase(t, "ha", 25)
+	rareCase(t, "ha")
 
 	const name = "greedy"
 	apply(t, manifest(name, 3))

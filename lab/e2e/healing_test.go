@@ -9,7 +9,7 @@ import (
 
 // A standby whose replay is paused gets no readers, and status names the cause.
 func TestPausedReplayIsUnhealthy(t *testing.T) {
-	rareCase(t, "ha", 5)
+	rareCase(t, "ha")
 
 	const name = "ramp"
 	apply(t, manifest(name, 2))
@@ -30,7 +30,7 @@ func TestPausedReplayIsUnhealthy(t *testing.T) {
 
 // The instance of a lost host is rebuilt under writes, and the host keeps the old data when it returns.
 func TestLostInstanceIsReplaced(t *testing.T) {
-	mainPath(t, "ha", 25)
+	mainPath(t, "ha")
 
 	const name = "healed"
 	mustRun(t, "settings", "set", "replace_instances_after", "10s")

@@ -16,7 +16,7 @@ import (
 
 // A second daemon on the same data directory refuses to start, on both a server and an agent.
 func TestSecondDaemon(t *testing.T) {
-	rareCase(t, "hosts", 5)
+	rareCase(t, "hosts")
 
 	for _, host := range []string{"dev-1", "dev-4"} {
 		config, err := os.ReadFile(filepath.Join(testbed.dir, host, "pgctl.toml"))
@@ -39,7 +39,7 @@ func TestSecondDaemon(t *testing.T) {
 
 // An instance is removed while its daemon is down. The restarted daemon stops it and keeps its data.
 func TestUnassignedInstanceStops(t *testing.T) {
-	rareCase(t, "hosts", 20)
+	rareCase(t, "hosts")
 
 	apply(t, manifest("gone", 2))
 	waitHealthy(t, "gone", 1)
@@ -100,7 +100,7 @@ func killDaemon(t testing.TB, host string) {
 // A port conflict is reported once, not on every attempt. The instance starts automatically when the port is
 // free.
 func TestPortInUse(t *testing.T) {
-	rareCase(t, "hosts", 20)
+	rareCase(t, "hosts")
 
 	apply(t, manifest("taken", 1, "pgctl: {placement: {dataCenters: [c]}}"))
 	waitHealthy(t, "taken", 0)
@@ -146,7 +146,7 @@ func countOf(all []string, want string) (n int) {
 // Missing PostgreSQL binaries are reported with a hint, both at run time and at daemon startup. The cluster
 // stays available, and the instance recovers once they are back.
 func TestMissingBinaries(t *testing.T) {
-	rareCase(t, "hosts", 20)
+	rareCase(t, "hosts")
 
 	bin := filepath.Join(testbed.dir, "bin") // symlinks, so that only one host is affected
 	real, err := filepath.Glob("/usr/lib/postgresql/15/bin/*")

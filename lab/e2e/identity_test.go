@@ -30,7 +30,7 @@ func createToken(t *testing.T, name string, options ...string) string {
 
 // A token grants the access of its role and team. Once revoked, it is rejected by every host.
 func TestTokenRoles(t *testing.T) {
-	mainPath(t, "access", 10)
+	mainPath(t, "access")
 
 	apply(t, manifest("roles", 1))
 	viewer := createToken(t, "eve", "--role", "viewer")

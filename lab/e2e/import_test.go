@@ -197,7 +197,7 @@ func startCutover(t testing.TB, cluster string) (wait func() string) {
 
 // A stock Debian cluster is imported under a writer, which finds the new primary by itself.
 func TestImport(t *testing.T) {
-	mainPath(t, "import", 20)
+	mainPath(t, "import")
 
 	const name = "imported"
 	old := startDebianServer(t)

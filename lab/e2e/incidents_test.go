@@ -49,7 +49,7 @@ func awaitDeleted(t *testing.T, l api.Leftover) {
 
 // A strict cluster loses its standby, and then its primary with a commit that the standby lacks.
 func TestIncidentsAreTold(t *testing.T) {
-	rareCase(t, "ha", 45)
+	rareCase(t, "ha")
 
 	c := console{browser.Start(t), t}
 	const name = "told"
@@ -100,7 +100,7 @@ func TestIncidentsAreTold(t *testing.T) {
 }
 
 func TestLeftoversAreDismissed(t *testing.T) {
-	rareCase(t, "hosts", 10)
+	rareCase(t, "hosts")
 
 	const name = "tidy"
 	apply(t, manifest(name, 2))
@@ -163,7 +163,7 @@ func (r *recoveryRound) dismissLeftovers() {
 }
 
 func TestDismissalEndsTheUndoOfARestore(t *testing.T) {
-	rareCase(t, "backup", 10)
+	rareCase(t, "backup")
 
 	s, _ := newSingleStory(t, "final")
 	mustRun(t, "restore", s.name, "--confirm", s.name, "--wait")
@@ -175,7 +175,7 @@ func TestDismissalEndsTheUndoOfARestore(t *testing.T) {
 }
 
 func TestFormerRaftDataIsDismissed(t *testing.T) {
-	rareCase(t, "hosts", 50)
+	rareCase(t, "hosts")
 
 	mustRun(t, "settings", "set", "servers.timeout", "6s")
 	killHost(t, "dev-1")

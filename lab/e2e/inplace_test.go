@@ -61,7 +61,7 @@ func waitRemoved(t testing.TB, cluster string) {
 
 // An application keeps its connection string through a restore in place and its undoing.
 func TestRestoreInPlace(t *testing.T) {
-	mainPath(t, "backup", 20)
+	mainPath(t, "backup")
 
 	repository := archiveDir(t)
 	s := newBackupStory(t, "rewound", "15", "repository: "+repository)
@@ -104,7 +104,7 @@ func TestRestoreInPlace(t *testing.T) {
 
 // A cluster without a repository is cloned from its primary, on a host that it does not otherwise admit.
 func TestRestoreFromLiveCluster(t *testing.T) {
-	rareCase(t, "backup", 15)
+	rareCase(t, "backup")
 
 	s := &backupStory{t: t, name: "living"}
 	const in = "pgctl: {placement: {dataCenters: [%s]}, backup: {repository: %s}}"
@@ -136,7 +136,7 @@ func TestRestoreFromLiveCluster(t *testing.T) {
 
 // The right target is found at the third attempt, on the newest PostgreSQL, in lease mode and behind a pooler.
 func TestRestoreInPlaceRepeatedly(t *testing.T) {
-	rareCase(t, "backup", 80)
+	rareCase(t, "backup")
 
 	s := &backupStory{t: t, name: "again", version: installNewest(t)}
 	repository := archiveDir(t)
@@ -190,7 +190,7 @@ func TestRestoreInPlaceRepeatedly(t *testing.T) {
 
 // The replaced and the restored data take turns in the location of a tablespace.
 func TestRestoreTablespaceInPlace(t *testing.T) {
-	rareCase(t, "backup", 50)
+	rareCase(t, "backup")
 
 	s := &backupStory{t: t, name: "turns", version: installNewest(t), backup: "repository: " + archiveDir(t)}
 	apply(t, s.manifest(s.name, 1))

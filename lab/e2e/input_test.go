@@ -19,7 +19,7 @@ import (
 
 // Invalid manifests are rejected with a helpful message and have no effect.
 func TestBadManifests(t *testing.T) {
-	rareCase(t, "clusters", 5)
+	rareCase(t, "clusters")
 
 	good := manifest("input", 1)
 	for name, c := range map[string]struct {
@@ -70,7 +70,7 @@ func TestBadManifests(t *testing.T) {
 
 // Manual edits of managed configuration are reverted and reported in an event.
 func TestManualConfigEditsAreReverted(t *testing.T) {
-	rareCase(t, "clusters", 15)
+	rareCase(t, "clusters")
 
 	apply(t, manifest("hands", 1))
 	waitHealthy(t, "hands", 0)
@@ -209,7 +209,7 @@ func decode[T any](t *testing.T, text string) (value T) {
 // A directory that pgctl did not create is reported and left untouched, even if it is named like an
 // incarnation.
 func TestForeignDirectory(t *testing.T) {
-	rareCase(t, "clusters", 5)
+	rareCase(t, "clusters")
 
 	var kept []string
 	for n := range 4 {
@@ -237,7 +237,7 @@ func TestForeignDirectory(t *testing.T) {
 }
 
 func TestPlanWarnsOfMissingVirtualIPPool(t *testing.T) {
-	rareCase(t, "clusters", 5)
+	rareCase(t, "clusters")
 
 	out, _ := runCLI(manifest("novip", 1, "enableMasterLoadBalancer: true"), "diff", "-f", "-") // differences: exit 10
 	if !strings.Contains(out, "no virtual IP until there is a pool") {

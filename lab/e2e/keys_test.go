@@ -73,7 +73,7 @@ func (p *prober) issuer() string {
 // All keys are replaced under a writer, while new connections reach PostgreSQL and its pooler. A server that is down
 // meanwhile catches up, and a failover then works with the new keys.
 func TestKeyRotation(t *testing.T) {
-	mainPath(t, "access", 35)
+	mainPath(t, "access")
 
 	const name = "rotating"
 	apply(t, manifest(name, 3, "enableConnectionPooler: true", "connectionPooler: {numberOfInstances: 3}"))

@@ -23,7 +23,7 @@ const credentialsSuffix = ".credentials.postgresql.acid.zalan.do"
 // TestKubernetes runs the adapter against a real API server, under the RBAC rules that it prints and with the
 // operator's CRD if PGCTL_TEST_OPERATOR_CRD names it. Its steps build on each other.
 func TestKubernetes(t *testing.T) {
-	mainPath(t, "kubernetes", 70, ownPlayground)
+	mainPath(t, "kubernetes", ownPlayground)
 
 	if !onRoutableNetwork(t, "-test.run=^TestKubernetes$", "-test.v") {
 		return

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/lab/harness"
+	"github.com/pgctl/pgctl/lab/suite"
 )
 
 const (
@@ -154,7 +155,7 @@ func buildPgctl(binary string) error {
 
 // runLanes starts the tests in order, each as soon as a lane is free. The output of a test is printed when it ends, or
 // at once if there is only one lane.
-func runLanes(ctx context.Context, tests []declaration, lanes int, binary string) error {
+func runLanes(ctx context.Context, tests []suite.Test, lanes int, binary string) error {
 	var (
 		wg       sync.WaitGroup
 		mu       sync.Mutex
@@ -163,6 +164,9 @@ func runLanes(ctx context.Context, tests []declaration, lanes int, binary string
 	occupied := make(chan struct{}, lanes)
 	for _, test := range tests {
 		occupied <- struct{}{}
+		if harness.TimeIsUp() {
+			break
+		}
 		awaitIdleCPU(func() bool { return len(occupied) > minLanes && ctx.Err() == nil })
 		wg.Go(func() {
 			var buffer bytes.Buffer
@@ -170,14 +174,14 @@ func runLanes(ctx context.Context, tests []declaration, lanes int, binary string
 			if lanes == 1 {
 				output = os.Stdout
 			}
-			err := runTest(ctx, test, binary, output)
+			err := runTest(ctx, test.Name, binary, output)
 			<-occupied
 
 			mu.Lock()
 			defer mu.Unlock()
 			_, _ = buffer.WriteTo(os.Stdout)
 			if err != nil {
-				failures = append(failures, fmt.Errorf("%s: %w", test.name, err))
+				failures = append(failures, fmt.Errorf("%s: %w", test.Name, err))
 			}
 		})
 	}
@@ -205,28 +209,28 @@ func idleSeconds() float64 {
 	return idle
 }
 
-func runTest(ctx context.Context, test declaration, binary string, output io.Writer) error {
-	name := test.name
+// testTimeout ends a test that hangs, unless -timeout limits the whole run.
+const testTimeout = 30 * time.Minute
+
+func runTest(ctx context.Context, name, binary string, output io.Writer) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("not started: %w", context.Cause(ctx))
 	}
-	if harness.TimeIsUp() {
-		report(output, "SKIP", name, harness.TimeIsUpReason)
-		return nil
-	}
 
-	selected := testFlag[string]("run")
-	pattern := "^" + name + "$"
-	if test.subtest != "" {
-		pattern += "/^" + test.subtest + "$"
-	} else if _, subtests, ok := strings.Cut(selected, "/"); ok {
+	function, subtest, _ := strings.Cut(name, "/")
+	pattern := "^" + function + "$"
+	if subtest != "" {
+		pattern += "/^" + subtest + "$"
+	} else if _, subtests, ok := strings.Cut(testFlag[string]("run"), "/"); ok {
 		pattern += "/" + subtests
 	}
-	args := []string{"-test.run=" + pattern, "-test.count=1"}
+
+	timeout := testTimeout
 	if deadline, ok := ctx.Deadline(); ok {
-		args = append(args, "-test.timeout="+max(time.Second, time.Until(deadline)).String())
+		timeout = max(time.Second, time.Until(deadline))
 	}
-	return runAlone(selfCommand(output, args...), binary, name)
+	command := selfCommand(output, "-test.run="+pattern, "-test.count=1", "-test.timeout="+timeout.String())
+	return runAlone(command, binary, name)
 }
 
 // selfCommand returns a command that runs this test binary again, in a new network namespace if possible.
@@ -252,26 +256,27 @@ func runAlone(c *exec.Cmd, binary, name string) error {
 		[]string{binaryEnv + "=" + binary, dirEnv + "=" + dir, "GORACE=atexit_sleep_ms=0"})
 	c.Stderr, c.WaitDelay = c.Stdout, 5*time.Second // a process that the test has left may hold the pipe
 	err = c.Run()
+
+	var logs strings.Builder
 	markers, _ := filepath.Glob(dir + "/*/" + markerFile) // well formed
 	for _, marker := range slices.Backward(markers) {     // a recovered playground writes to the first one's repository
-		logs, problem := newPlayground(binary, filepath.Dir(marker)).remove()
-		if problem != nil {
-			report(c.Stdout, "FAIL", name+":daemons", problem.Error())
-		} else if err != nil {
-			report(c.Stdout, "FAIL", name+":daemons", logs)
-		}
-		err = cmp.Or(err, problem)
+		text, problem := newPlayground(binary, filepath.Dir(marker)).remove()
+		logs.WriteString(text)
+		err = errors.Join(err, problem)
+	}
+	if err != nil {
+		reportFailure(c.Stdout, name+"/daemons", logs.String()+err.Error())
 	}
 	return err
 }
 
-// report prints text as the output of a test with the given result, so that go test -json attributes it.
-func report(w io.Writer, result, name, text string) {
+// reportFailure prints text as the output of a failed test, so that go test -json attributes it.
+func reportFailure(w io.Writer, name, text string) {
 	frame := ""
 	if flag.Lookup("test.v").Value.String() == "test2json" {
 		frame = "\x16"
 	}
-	fmt.Fprintf(w, "%s=== RUN   %s\n%s\n%[1]s--- %[4]s: %[2]s (0.00s)\n", frame, name, text, result)
+	fmt.Fprintf(w, "%s=== RUN   %s\n%s\n%[1]s--- FAIL: %[2]s (0.00s)\n", frame, name, text)
 	if frame != "" {
 		fmt.Fprintf(w, "%s=== NAME  \n", frame) // what follows belongs to no test
 	}

@@ -177,7 +177,7 @@ func waitGuardArmed(t *testing.T, cluster string) {
 // When the primary's daemon hangs in lease mode, the guard kills the primary at lease expiry, before its
 // successor accepts writes. The old primary rejoins as a standby once the daemon resumes.
 func TestGuardFencesWhenDaemonHangs(t *testing.T) {
-	mainPath(t, "ha", 20)
+	mainPath(t, "ha")
 
 	apply(t, leaseManifest("hung", 3))
 	waitHealthy(t, "hung", 0)
@@ -215,7 +215,7 @@ func TestGuardFencesWhenDaemonHangs(t *testing.T) {
 
 // Restarting the guard does not affect the primary. Status reports the missing guard in the meantime.
 func TestGuardRestart(t *testing.T) {
-	rareCase(t, "ha", 10)
+	rareCase(t, "ha")
 
 	apply(t, leaseManifest("calm", 2))
 	waitHealthy(t, "calm", 0)
@@ -242,7 +242,7 @@ func TestGuardRestart(t *testing.T) {
 // Without a Raft quorum, a lease-mode primary keeps running while all members pass the failsafe check. It
 // stops within its lease once a member is unreachable.
 func TestFailsafe(t *testing.T) {
-	rareCase(t, "ha", 30)
+	rareCase(t, "ha")
 
 	apply(t, leaseManifest("safe", 2, "placement: {dataCenters: [a]}")) // server dev-1 and agent dev-4
 	waitHealthy(t, "safe", 0)
@@ -288,7 +288,7 @@ func TestFailsafe(t *testing.T) {
 
 // The guard's resident memory is small and locked.
 func TestGuardMemory(t *testing.T) {
-	rareCase(t, "ha", 5)
+	rareCase(t, "ha")
 
 	if withRace {
 		t.Skip("the race detector multiplies the memory")

@@ -13,7 +13,7 @@ import (
 // Data survives stop and start, and delete and undelete. A purge removes it from every host, including one
 // that was offline, without affecting a new cluster of the same name.
 func TestClusterLifecycle(t *testing.T) {
-	mainPath(t, "clusters", 20)
+	mainPath(t, "clusters")
 
 	apply(t, manifest("cycle", 2))
 	waitHealthy(t, "cycle", 1)

@@ -25,7 +25,7 @@ func nextMinute() time.Time {
 // An index is dropped, and the cluster switches over. The comparison of the minutes before and after puts the query
 // that has become slow first, although another takes more time in both.
 func TestLoadHistoryFindsDroppedIndex(t *testing.T) {
-	mainPath(t, "monitoring", 180)
+	mainPath(t, "monitoring")
 
 	const cluster, slowed = "busy", "select note from orders where customer = ?"
 	b := browser.Start(t)
@@ -102,7 +102,7 @@ func TestLoadHistoryFindsDroppedIndex(t *testing.T) {
 // A query keeps one history through a major upgrade. While the host that recorded it is down, the range is a gap with
 // a warning, not an idle time.
 func TestLoadHistoryThroughUpgradeAndHostLoss(t *testing.T) {
-	rareCase(t, "monitoring", 225)
+	rareCase(t, "monitoring")
 
 	const cluster, query = "aged", "select pg_sleep(?)"
 	installForUpgrade(t, binOf(t, 18))

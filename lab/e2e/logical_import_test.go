@@ -29,7 +29,7 @@ func mustImportLogically(t testing.TB, name, from string, flags ...string) strin
 
 // A source without a superuser is imported under a writer, and changes its schema meanwhile.
 func TestLogicalImport(t *testing.T) {
-	mainPath(t, "import", 45)
+	mainPath(t, "import")
 
 	const name = "managed"
 	old := startLogicalSource(t)
@@ -70,7 +70,7 @@ func TestLogicalImport(t *testing.T) {
 }
 
 func TestLogicalImportAndReturn(t *testing.T) {
-	rareCase(t, "import", 115)
+	rareCase(t, "import")
 
 	testLogicalImportAndReturn(t, 18)
 }

@@ -106,7 +106,7 @@ func logIn(t *testing.T, name string) person {
 
 // A team member logs in once, and uses the API and psql before and after a failover, until leaving the team.
 func TestLoginAtIdentityProvider(t *testing.T) {
-	mainPath(t, "access", 55, ownPlayground)
+	mainPath(t, "access", ownPlayground)
 
 	if os.Getenv(pamEnv) == "" {
 		rerunWithPAM(t)

@@ -11,7 +11,7 @@ import (
 
 // Maintenance requests under write load lose no acknowledged rows.
 func TestMaintenanceRequests(t *testing.T) {
-	rareCase(t, "clusters", 40)
+	rareCase(t, "clusters")
 
 	apply(t, manifest("ops", 3))
 	waitHealthy(t, "ops", 2)
@@ -169,7 +169,7 @@ func checkHistory(t *testing.T) {
 
 // A running cluster switches to lease mode and back without losing rows.
 func TestModeChanges(t *testing.T) {
-	rareCase(t, "clusters", 10)
+	rareCase(t, "clusters")
 
 	apply(t, manifest("modal", 2))
 	waitHealthy(t, "modal", 1)

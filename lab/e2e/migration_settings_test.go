@@ -18,7 +18,7 @@ func sqlAsSuperuser(t *testing.T, cluster, sql string) string {
 }
 
 func TestImportCarriesLibrariesAndSettings(t *testing.T) {
-	rareCase(t, "schemas", 40)
+	rareCase(t, "schemas")
 
 	const name = "lines"
 	version := pgtest.WithExtensions(t, 17)
@@ -55,7 +55,7 @@ func TestImportCarriesLibrariesAndSettings(t *testing.T) {
 
 // The import is declared while its source is down, and without the source's time zone.
 func TestDeclaredImportWaitsForTheEpoch(t *testing.T) {
-	rareCase(t, "import", 40)
+	rareCase(t, "import")
 
 	const name = "declared"
 	old := pgtest.Start(t, pgtest.Options{TCP: true, Settings: []string{"wal_level=logical", "timezone=Asia/Tokyo"}})
@@ -83,7 +83,7 @@ func TestDeclaredImportWaitsForTheEpoch(t *testing.T) {
 
 // Two online upgrades in a row, of which the first has an extension in the wrong schema and a value of ALTER SYSTEM.
 func TestOnlineUpgradeKeepsStateOutsideTheRows(t *testing.T) {
-	rareCase(t, "schemas", 70)
+	rareCase(t, "schemas")
 
 	const name = "events"
 	installVersions(t, pgtest.WithExtensions(t, 15).Bin, pgtest.WithExtensions(t, 17).Bin, binOf(t, 18))

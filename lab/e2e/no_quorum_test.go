@@ -58,7 +58,7 @@ var argumentsWithoutQuorum = map[string]string{
 }
 
 func TestEveryCommandSaysThatThereIsNoQuorum(t *testing.T) {
-	rareCase(t, "hosts", 50)
+	rareCase(t, "hosts")
 
 	apply(t, manifest("shop", 1, ""))
 	dir := t.TempDir()
@@ -104,7 +104,7 @@ func TestEveryCommandSaysThatThereIsNoQuorum(t *testing.T) {
 }
 
 func TestConsoleSaysThatThereIsNoQuorum(t *testing.T) {
-	rareCase(t, "console", 20)
+	rareCase(t, "console")
 
 	killHost(t, "dev-2")
 	killHost(t, "dev-3")

@@ -18,7 +18,7 @@ import (
 // Each odd variant of a running cluster is either refused, or passes through all controllers without a panic and
 // without harm to its neighbor. FuzzStoredCluster in node/features explores further, without daemons.
 func TestOddClustersStopNoController(t *testing.T) {
-	rareCase(t, "clusters", 70)
+	rareCase(t, "clusters")
 
 	extra := append([]string{"pgctl: {backup: {repository: " + archiveDir(t) + ", keep: 2}}"}, apitest.AllFeatures...)
 	apply(t, manifest("odd", 2, extra...)+"---\n"+manifest("even", 2))

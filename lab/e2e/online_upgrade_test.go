@@ -142,7 +142,7 @@ const countLeftovers = `select count(*) from (select slot_name from pg_replicati
 
 // 15 goes to 18 and back. No client of the pooler sees an error, and each period stays restorable.
 func TestOnlineUpgrade(t *testing.T) {
-	mainPath(t, "upgrade", 80)
+	mainPath(t, "upgrade")
 
 	u := newOnlineUpgrade(t, 15, 2, ", backup: {repository: "+archiveDir(t)+", schedule: "+distantSchedule+"}")
 	checkNoDataLoss(t, u.w)
@@ -177,20 +177,20 @@ func TestOnlineUpgrade(t *testing.T) {
 
 // The same on the other versions and in lease mode, with switchovers on both sides, and ending on the new version.
 func TestOnlineUpgradeFrom16InLeaseMode(t *testing.T) {
-	rareCase(t, "upgrade", 170)
+	rareCase(t, "upgrade")
 
 	testOnlineUpgradeToTheEnd(newOnlineUpgrade(t, 16, 2, ", durability: {mode: lease}"))
 }
 
 func TestOnlineUpgradeFrom17(t *testing.T) {
-	rareCase(t, "upgrade", 60)
+	rareCase(t, "upgrade")
 
 	testOnlineUpgradeToTheEnd(newOnlineUpgrade(t, 17, 3, ", instances: {live-2: {noFailover: true}}"))
 }
 
 // pg_upgrade cannot take Debian's 15.20 to 18.6.
 func TestOnlineUpgradeFromLatest15(t *testing.T) {
-	rareCase(t, "upgrade", 60)
+	rareCase(t, "upgrade")
 
 	bin := os.Getenv("PGCTL_TEST_LATEST_15")
 	if bin == "" {
@@ -268,7 +268,7 @@ func (u *onlineUpgrade) stickCutover() (blocker *pgx.Conn, result <-chan string)
 
 // A host is lost in each phase, the schema changes, and the way back meets a conflict.
 func TestOnlineUpgradeFaults(t *testing.T) {
-	rareCase(t, "upgrade", 530)
+	rareCase(t, "upgrade")
 
 	u := newOnlineUpgrade(t, 16, 3, "")
 	u.fillTable(u.direct, 50)
@@ -336,7 +336,7 @@ func TestOnlineUpgradeFaults(t *testing.T) {
 
 // The host of the new primary is lost just after the store has exchanged the versions.
 func TestOnlineUpgradeLosesHostInExchange(t *testing.T) {
-	rareCase(t, "upgrade", 125)
+	rareCase(t, "upgrade")
 
 	u := newOnlineUpgrade(t, 17, 3, "")
 	u.begin()

@@ -11,7 +11,7 @@ import (
 
 // An outage without a failover is named and announced, and the command that status prints ends it.
 func TestOutageWithoutFailover(t *testing.T) {
-	mainPath(t, "monitoring", 18)
+	mainPath(t, "monitoring")
 
 	const name = "mute"
 	apply(t, manifest(name, 1))

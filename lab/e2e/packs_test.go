@@ -35,7 +35,7 @@ func (s *backupStory) fillFrozenTable() {
 }
 
 func TestBackupBuildsOnNoCutPack(t *testing.T) {
-	rareCase(t, "backup", 25)
+	rareCase(t, "backup")
 
 	s, repository := newSingleStory(t, "cut")
 	s.fillFrozenTable()
@@ -50,7 +50,7 @@ func TestBackupBuildsOnNoCutPack(t *testing.T) {
 
 // Only the standby that was backed up is certain to have the same bytes.
 func TestBadBlockIsRepairedFromAnInstance(t *testing.T) {
-	rareCase(t, "backup", 30)
+	rareCase(t, "backup")
 
 	s, repository := newWindowStory(t, "mended", 2)
 	waitHealthy(t, s.name, 1)
@@ -70,7 +70,7 @@ func TestBadBlockIsRepairedFromAnInstance(t *testing.T) {
 }
 
 func TestLostBlockCostsOnlyItsTable(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup")
 
 	s, repository := newSingleStory(t, "decayed")
 	s.fillFrozenTable()
@@ -116,7 +116,7 @@ func TestLostBlockCostsOnlyItsTable(t *testing.T) {
 
 // A restore in place that misses a block stops nothing, and the backups that follow leave it something to salvage.
 func TestFailedRestoreKeepsItsBackupForSalvage(t *testing.T) {
-	rareCase(t, "backup", 35)
+	rareCase(t, "backup")
 
 	s, repository := newSingleStory(t, "spared")
 	mustRun(t, "settings", "set", "read_back.interval", "off")
@@ -143,7 +143,7 @@ func TestFailedRestoreKeepsItsBackupForSalvage(t *testing.T) {
 
 // Nothing but the reading back looks at the backups of a purged cluster.
 func TestEarlierSeriesIsReadBack(t *testing.T) {
-	rareCase(t, "backup", 25)
+	rareCase(t, "backup")
 
 	s, repository := newWindowStory(t, "former", 1)
 	s.fillFrozenTable()

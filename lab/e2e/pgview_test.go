@@ -25,7 +25,7 @@ import (
 // Under pgbench, the JSON and the terminal show a lock chain and a heavy writer as pg_locks and ps do. After the host
 // is killed, its last seconds can be replayed. Prometheus watches all of it.
 func TestPgview(t *testing.T) {
-	mainPath(t, "monitoring", 20)
+	mainPath(t, "monitoring")
 
 	const cluster = "sampled"
 	load := startIncident(t, cluster, 3, "15")
@@ -74,7 +74,7 @@ func TestPgview(t *testing.T) {
 }
 
 func TestPgviewOnNewestVersion(t *testing.T) {
-	rareCase(t, "monitoring", 40)
+	rareCase(t, "monitoring")
 
 	load := startIncident(t, "samplednew", 1, installNewest(t))
 	load.checkJSON()

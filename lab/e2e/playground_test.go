@@ -2,7 +2,7 @@
 // client that records every acknowledged row.
 //
 // Every test has a new playground of four hosts, testbed. It may stop hosts and change settings, and need not undo
-// anything. Its first line declares its area and duration: see mainPath.
+// anything. Its first line declares its area: see mainPath.
 package e2e
 
 import (

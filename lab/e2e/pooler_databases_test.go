@@ -15,7 +15,7 @@ func pooledWithRules(rules string) string {
 
 // What users do to their roles and databases does not lock them out of the pooler, nor does the pooler hold them up.
 func TestPoolerAndUsersDatabases(t *testing.T) {
-	rareCase(t, "clients", 75)
+	rareCase(t, "clients")
 
 	apply(t, pooledWithRules(`"hostssl all all 127.0.0.0/8 md5"`))
 	primary, host := primaryOf(t, pooled)

@@ -30,7 +30,7 @@ func pooledManifest(mode string) string {
 
 // One cluster with a PgBouncer of each kind on every host goes through planned and unplanned changes of primary.
 func TestPooler(t *testing.T) {
-	mainPath(t, "clients", 25)
+	mainPath(t, "clients")
 
 	apply(t, pooledManifest("transaction"))
 	waitHealthy(t, pooled, 2)
@@ -46,7 +46,7 @@ func TestPooler(t *testing.T) {
 
 // Clients of the poolers outlast reloads, and faults during a switchover.
 func TestPoolerUnderFaults(t *testing.T) {
-	rareCase(t, "clients", 45)
+	rareCase(t, "clients")
 
 	apply(t, pooledManifest("transaction"))
 	waitHealthy(t, pooled, 2)

@@ -19,7 +19,7 @@ func newStoryOn19(t *testing.T) *backupStory {
 // The cluster is healthy after a switchover, with no restart. Its backups pass a drill, and can be restored to a time
 // that follows a checkpoint.
 func TestSwitchoverAndRestoreOn19(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup")
 
 	s := newStoryOn19(t)
 	w := startWriter(t, s.name)
@@ -45,7 +45,7 @@ func TestSwitchoverAndRestoreOn19(t *testing.T) {
 // A former primary returns deleted rows in a database that was created with the default strategy, but not in one that
 // pgctl has created or restored.
 func TestDeletedRowsOn19(t *testing.T) {
-	rareCase(t, "undo", 60)
+	rareCase(t, "undo")
 
 	s := newStoryOn19(t)
 	former := s.superuser(s.name) + " dbname="
@@ -84,7 +84,7 @@ func TestDeletedRowsOn19(t *testing.T) {
 
 // The plan or the rehearsal finds what 19 no longer has.
 func TestMajorUpgradeTo19(t *testing.T) {
-	rareCase(t, "upgrade", 60)
+	rareCase(t, "upgrade")
 
 	installVersions(t, binOf(t, 19), binOf(t, 18))
 	s := &backupStory{t: t, name: "raised"}
@@ -111,7 +111,7 @@ func TestMajorUpgradeTo19(t *testing.T) {
 
 // 19 has dropped MULE_INTERNAL. The upgrade names such a database before it changes anything.
 func TestUpgradeOfMuleInternalTo19(t *testing.T) {
-	rareCase(t, "upgrade", 60)
+	rareCase(t, "upgrade")
 
 	installVersions(t, binOf(t, 19), binOf(t, 18))
 	s := &backupStory{t: t, name: "mule"}
@@ -124,31 +124,31 @@ func TestUpgradeOfMuleInternalTo19(t *testing.T) {
 }
 
 func TestOnlineUpgradeTo19(t *testing.T) {
-	rareCase(t, "upgrade", 60)
+	rareCase(t, "upgrade")
 
 	testOnlineUpgradeToTheEnd(newOnlineUpgrade(t, 18, 2, ""))
 }
 
 func TestLogicalImportAndReturnOn19(t *testing.T) {
-	rareCase(t, "import", 60)
+	rareCase(t, "import")
 
 	testLogicalImportAndReturn(t, 19)
 }
 
 func TestSubscriptionSurvivesOn19(t *testing.T) {
-	rareCase(t, "logical", 60)
+	rareCase(t, "logical")
 
 	testSubscriptionSurvives(t, 19)
 }
 
 func TestSubscriptionThroughUpgradeTo19(t *testing.T) {
-	rareCase(t, "logical", 60)
+	rareCase(t, "logical")
 
 	testSubscriptionThroughUpgrade(t, 18, 19)
 }
 
 func TestSlotsSurviveOn19(t *testing.T) {
-	rareCase(t, "logical", 60)
+	rareCase(t, "logical")
 
 	testSlotsSurvive(t, 19)
 }
@@ -156,7 +156,7 @@ func TestSlotsSurviveOn19(t *testing.T) {
 // 19 turns on logical decoding for as long as it has a logical slot. Slots with and without failover must survive, and
 // stay dropped although a standby was away at the time.
 func TestSlotsWithWALLevelReplicaOn19(t *testing.T) {
-	rareCase(t, "logical", 60)
+	rareCase(t, "logical")
 
 	p := newPublisherAtLevel(t, 19, "replica", 3, strictlySynchronous)
 	const levels = "current_setting('wal_level') || ' ' || current_setting('effective_wal_level')"

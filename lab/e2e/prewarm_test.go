@@ -23,7 +23,7 @@ const (
 
 // A standby whose cache was cold answers from memory after a switchover, and after a failover that follows at once.
 func TestSuccessorIsWarm(t *testing.T) {
-	mainPath(t, "ha", 25)
+	mainPath(t, "ha")
 
 	standbys := createHotCluster(t, "warm")
 	coolDown(t, "warm", standbys[0])
@@ -53,7 +53,7 @@ func TestSuccessorIsWarm(t *testing.T) {
 
 // A switchover waits only so long for a slow load, which the new primary then completes.
 func TestNewPrimaryCompletesSlowLoad(t *testing.T) {
-	rareCase(t, "ha", 35)
+	rareCase(t, "ha")
 
 	target := createHotCluster(t, "slow")[0]
 	coolDown(t, "slow", target)

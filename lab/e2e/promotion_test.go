@@ -8,7 +8,7 @@ import (
 // A promoted standby cluster leaves the publisher's slot to the subscriber that it has followed, until it is told to
 // take the subscription over.
 func TestPromotedStandbyLeavesSlotToItsSource(t *testing.T) {
-	rareCase(t, "import", 140)
+	rareCase(t, "import")
 
 	const (
 		name  = "understudy"

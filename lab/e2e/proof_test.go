@@ -11,7 +11,7 @@ import (
 
 // A database moves to another tablespace during a backup, and back during the copy of a standby.
 func TestDatabaseMovesDuringCopies(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup")
 
 	s := &backupStory{t: t, name: "moved", version: "15", backup: "repository: " + archiveDir(t)}
 	apply(t, s.manifest(s.name, 1))
@@ -61,7 +61,7 @@ func TestDatabaseMovesDuringCopies(t *testing.T) {
 
 // A standby loses a file, and later the end of one. Neither leaves a wrong checksum.
 func TestAbsentDataIsRepaired(t *testing.T) {
-	rareCase(t, "backup", 70)
+	rareCase(t, "backup")
 
 	s := newBackupStory(t, "holed", "15", "repository: "+archiveDir(t))
 	target := dsn(t, s.name)
@@ -106,7 +106,7 @@ func TestAbsentDataIsRepaired(t *testing.T) {
 
 // The newest backup lacks the file of a table, in a database that was closed when it was taken.
 func TestRestoreOpensEveryDatabase(t *testing.T) {
-	rareCase(t, "backup", 35)
+	rareCase(t, "backup")
 
 	s := &backupStory{t: t, name: "closed", version: "15", backup: "repository: " + archiveDir(t)}
 	apply(t, s.manifest(s.name, 1))

@@ -40,13 +40,13 @@ const faultLimit = 12 * time.Second
 // The randomized recovery test is described in docs/internals/verification.md. This seed is short, and finds two losses
 // that pgctl once had: from a repository that vanishes during a restore, and from a target just before DROP DATABASE.
 func TestRecoveryFixedSeed(t *testing.T) {
-	rareCase(t, "backup", 50)
+	rareCase(t, "backup")
 
 	playRounds(t, newDirectorySite(t), selection{operations: "^(dump|drop a database)$"}, 12787, 1)
 }
 
 func TestRecoveryOnDirectory(t *testing.T) {
-	soakOnly(t, "backup", 400)
+	longRun(t)
 
 	site := newDirectorySite(t)
 	site.faults = append(site.faults, site.unmount(t)) // in every site, it would change the schedule of the fixed seed
@@ -54,14 +54,14 @@ func TestRecoveryOnDirectory(t *testing.T) {
 }
 
 func TestRecoveryOnS3(t *testing.T) {
-	soakOnly(t, "backup", 400)
+	longRun(t)
 
 	playRounds(t, newS3Site(t), selectedByEnv(), proptest.Seed(), roundsOr(t, 10))
 }
 
 // Instances remove WAL themselves when a disk is short of space, which must cost no moment that was promised.
 func TestRecoveryOnFullDisks(t *testing.T) {
-	soakOnly(t, "backup", 400)
+	longRun(t)
 
 	playRounds(t, newCrampedSite(t), selectedByEnv(), proptest.Seed(), roundsOr(t, 10))
 }
@@ -120,7 +120,10 @@ func playRounds(t *testing.T, site *backupSite, only selection, seed uint64, rou
 	}
 	operations, faults := only.choices(t, site)
 	site.second = archiveDir(t)
-	for n := 1; n <= rounds && !harness.TimeIsUp(); n++ {
+	for n := 1; n <= rounds; n++ {
+		if harness.TimeIsUp() {
+			t.Skip(harness.TimeIsUpReason)
+		}
 		t.Run(strconv.Itoa(n), func(t *testing.T) {
 			r := &recoveryRound{t: t, site: site, name: fmt.Sprintf("r%d-db", n)}
 			r.Round = drawRound(seed, n, operations, faults)

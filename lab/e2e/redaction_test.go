@@ -6,7 +6,7 @@ import (
 )
 
 func TestViewerSeesNoHiddenParameter(t *testing.T) {
-	rareCase(t, "access", 5)
+	rareCase(t, "access")
 
 	withKey := func(value string) string {
 		parameters := `version: "15", parameters: {ext.api_key: ` + value + "}"

@@ -9,7 +9,7 @@ import (
 
 // An online upgrade carries what a dump or a publication leaves out, and the rest must be accepted by name.
 func TestOnlineUpgradeIsRehearsed(t *testing.T) {
-	rareCase(t, "upgrade", 60)
+	rareCase(t, "upgrade")
 
 	installVersions(t, binOf(t, 16))
 	s := &backupStory{t: t, name: "crm"}

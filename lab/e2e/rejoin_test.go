@@ -36,7 +36,7 @@ func execOn(t *testing.T, cluster, instance string, statements ...string) {
 
 // Standbys that went their own way rejoin without a base backup. No step is a subtest, since each needs the last.
 func TestStandbysRejoin(t *testing.T) {
-	rareCase(t, "ha", 35)
+	rareCase(t, "ha")
 
 	const cluster = "rejoin"
 	apply(t, manifest(cluster, 3, "patroni: {synchronous_mode: true, synchronous_mode_strict: true}"))

@@ -38,7 +38,7 @@ func (s *backupStory) awaitRepairs(n int) {
 
 // The primary is damaged while the host of its standby is lost.
 func TestRebuildAvoidsKnownDamage(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup")
 
 	s := newBackupStory(t, "worn", "15", "repository: "+archiveDir(t))
 	s.freezeBulk()
@@ -60,7 +60,7 @@ func TestRebuildAvoidsKnownDamage(t *testing.T) {
 
 // Without a repository, the replacement has the primary's damage. The lost standby stays, and takes over on its return.
 func TestLastIntactInstanceIsKept(t *testing.T) {
-	rareCase(t, "backup", 70)
+	rareCase(t, "backup")
 
 	s := &backupStory{t: t, name: "kept"}
 	mustRun(t, "settings", "set", "replace_instances_after", "10s")
@@ -83,7 +83,7 @@ func TestLastIntactInstanceIsKept(t *testing.T) {
 
 // While failover is paused, the primary stays damaged. A clone avoids it, and the standby is not scaled away.
 func TestIntactStandbyOfDamagedPrimary(t *testing.T) {
-	rareCase(t, "backup", 40)
+	rareCase(t, "backup")
 
 	s := &backupStory{t: t, name: "spare"}
 	apply(t, manifest(s.name, 2))
@@ -108,7 +108,7 @@ func TestIntactStandbyOfDamagedPrimary(t *testing.T) {
 
 // The backup is two timelines old, and only the archive has the WAL after it.
 func TestAllInstancesDamaged(t *testing.T) {
-	rareCase(t, "backup", 70)
+	rareCase(t, "backup")
 
 	s := newBackupStory(t, "rotten", "15", "repository: "+archiveDir(t))
 	s.freezeBulk()
@@ -137,7 +137,7 @@ func TestAllInstancesDamaged(t *testing.T) {
 
 // A single instance stays on its host until the operator runs the command in the status.
 func TestDamagedSingleInstance(t *testing.T) {
-	rareCase(t, "backup", 40)
+	rareCase(t, "backup")
 
 	s, _ := newSingleStory(t, "alone")
 	s.freezeBulk()
@@ -158,7 +158,7 @@ func TestDamagedSingleInstance(t *testing.T) {
 }
 
 func TestRebuildDuringPendingUpgrade(t *testing.T) {
-	rareCase(t, "upgrade", 70)
+	rareCase(t, "upgrade")
 
 	const name = "stuck"
 	installForUpgrade(t, binOf(t, 17))

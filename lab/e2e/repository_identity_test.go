@@ -12,7 +12,7 @@ import (
 
 // An empty directory takes the place of the repository twice: for a while, and then for good.
 func TestRepositoryIdentity(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup")
 
 	s, repository := newWindowStory(t, "share", 1)
 	s.awaitRestorable(s.commitUpTo(10), 1)

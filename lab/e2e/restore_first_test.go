@@ -64,7 +64,7 @@ func (s *backupStory) startHeldRestore(s3 *faultyS3, args ...string) {
 // The cluster commits and fails over while its next data is built. The target precedes a switchover, so the archive
 // would lead a standby past it, and the cluster's limits are below those of a temporary server.
 func TestClusterServesDuringRestoreInPlace(t *testing.T) {
-	rareCase(t, "backup", 70)
+	rareCase(t, "backup")
 
 	s3 := startFaultyS3(t)
 	mustRun(t, "secret", "set", "s3", "--team", "acme",
@@ -133,7 +133,7 @@ func newTightStory(t *testing.T, instances int, dataCenters string) (s *backupSt
 
 // With reflinks, a database is restored beside itself on a disk that has no room for a second copy.
 func TestRestoreInPlaceSharesBlocks(t *testing.T) {
-	rareCase(t, "backup", 25)
+	rareCase(t, "backup")
 
 	mountXFS(t, "dev-2", 700<<20)
 	s, point := newTightStory(t, 1, "b")
@@ -149,7 +149,7 @@ func TestRestoreInPlaceSharesBlocks(t *testing.T) {
 
 // Without room, nothing stops. In the place of the standby, the restore succeeds, and can be undone.
 func TestRestoreInPlaceWithoutRoom(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup")
 
 	for _, host := range []string{"dev-2", "dev-3"} {
 		mountTmpfs(t, host, "data/instances", 580)
@@ -182,7 +182,7 @@ func TestRestoreInPlaceWithoutRoom(t *testing.T) {
 
 // The only standby's host is lost. The restored primary opens without it, as the old one has run.
 func TestRestoreInPlaceWithoutStandby(t *testing.T) {
-	rareCase(t, "backup", 30)
+	rareCase(t, "backup")
 
 	s := newBackupStory(t, "alone", "15", "repository: "+archiveDir(t))
 	target := dsn(t, s.name)
@@ -202,7 +202,7 @@ func TestRestoreInPlaceWithoutStandby(t *testing.T) {
 
 // The result of the primary's build is lost, so that is restored again after the stop. The standby can still follow it.
 func TestRestoreInPlaceLosesBuildOfPrimary(t *testing.T) {
-	rareCase(t, "backup", 30)
+	rareCase(t, "backup")
 
 	s := newBackupStory(t, "redone", "15", "repository: "+archiveDir(t))
 	target := dsn(t, s.name)
@@ -231,7 +231,7 @@ func TestRestoreInPlaceLosesBuildOfPrimary(t *testing.T) {
 
 // A primary that was declared dead archives its waiting WAL when its host returns.
 func TestReplacedPrimaryArchivesOnItsReturn(t *testing.T) {
-	rareCase(t, "backup", 35)
+	rareCase(t, "backup")
 
 	s, repository := newSingleStory(t, "late")
 	s.commitUpTo(10)

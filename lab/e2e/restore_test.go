@@ -15,7 +15,7 @@ import (
 // After an older snapshot is restored, a primary that its standbys confirm keeps running, and one without
 // standbys waits for an operator. The data of clusters missing from the snapshot is kept.
 func TestSnapshotRestore(t *testing.T) {
-	rareCase(t, "hosts", 40)
+	rareCase(t, "hosts")
 
 	apply(t, manifest("kept", 2))
 	apply(t, manifest("lone", 1))
@@ -114,7 +114,7 @@ func promoteManually(t *testing.T, cluster, instance string) {
 // A primary on an agent host survives the loss of a server: first one without an instance, which may be the
 // Raft leader, then the one with its standby.
 func TestAgentHost(t *testing.T) {
-	rareCase(t, "hosts", 20)
+	rareCase(t, "hosts")
 
 	apply(t, manifest("edge", 2, "pgctl: {placement: {dataCenters: [a]}}")) // dev-1 and dev-4
 	waitHealthy(t, "edge", 1)

@@ -12,7 +12,7 @@ import (
 // A goal brings a drill, and WAL that would break it brings a backup. Although only one backup is to be kept, the time
 // before it can still be restored.
 func TestRestoreTimeIsKept(t *testing.T) {
-	rareCase(t, "backup", 100)
+	rareCase(t, "backup")
 
 	s := &backupStory{t: t, name: "goal"}
 	policy := "keep: 1, maxDataLoss: 5s, schedule: " + distantSchedule + ", repository: " + archiveDir(t)
@@ -57,7 +57,7 @@ func TestRestoreTimeIsKept(t *testing.T) {
 
 // In each repository, the first backup outlives the retention and the later WAL, and still has its rows.
 func TestMonthlyAndYearlyBackups(t *testing.T) {
-	rareCase(t, "backup", 35)
+	rareCase(t, "backup")
 
 	s := &backupStory{t: t, name: "calendar"}
 	apply(t, manifest(s.name, 1))

@@ -18,7 +18,7 @@ import (
 
 // Of three idle applications, the one that does not reconnect after a power loss is named.
 func TestClientsReturn(t *testing.T) {
-	mainPath(t, "clients", 20)
+	mainPath(t, "clients")
 
 	const name = "shop"
 	apply(t, manifest(name, 3))
@@ -74,7 +74,7 @@ func TestClientsReturn(t *testing.T) {
 // A missing application is remembered through a second change of primary, the return of the deposed primary and the
 // restart of all daemons. Pooled clients have their own address.
 func TestClientsThroughTwoFailovers(t *testing.T) {
-	rareCase(t, "clients", 70)
+	rareCase(t, "clients")
 
 	apply(t, pooledManifest("transaction"))
 	waitHealthy(t, pooled, 2)
@@ -123,7 +123,7 @@ func TestClientsThroughTwoFailovers(t *testing.T) {
 
 // A change from git names whom it locks out, and a plan succeeds while the cluster's only host is down.
 func TestLockoutFromGit(t *testing.T) {
-	rareCase(t, "clients", 15)
+	rareCase(t, "clients")
 
 	const name = "shop"
 	apply(t, manifest(name, 1))

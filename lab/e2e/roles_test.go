@@ -10,7 +10,7 @@ import (
 
 // Two clusters from manifests written for the Postgres Operator go through what their users would do to them.
 func TestOperatorManifestsAndUserSQL(t *testing.T) {
-	rareCase(t, "access", 35)
+	rareCase(t, "access")
 
 	const sink = "apiVersion: acid.zalan.do/v1\nkind: postgresql\nmetadata: {name: buoy, namespace: live}\n" +
 		"spec:\n  teamId: acme\n  numberOfInstances: 1\n" +

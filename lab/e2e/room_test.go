@@ -54,7 +54,7 @@ func insertUntilStopped(t *testing.T, target string) (stop func()) {
 
 // The backup is small, and the WAL after it creates more data than the disk has room for.
 func TestJobsYieldToClients(t *testing.T) {
-	rareCase(t, "backup", 60)
+	rareCase(t, "backup")
 
 	dir, _ := mountTmpfs(t, "dev-2", "data/instances", 700)
 	mustRun(t, "dev", "start", "dev-2")
@@ -88,7 +88,7 @@ func TestJobsYieldToClients(t *testing.T) {
 }
 
 func TestDrillReplaysMoreWALThanItHasRoomFor(t *testing.T) {
-	rareCase(t, "backup", 30)
+	rareCase(t, "backup")
 
 	mountTmpfs(t, "dev-2", "data/instances", 450)
 	mustRun(t, "dev", "start", "dev-2")
@@ -109,7 +109,7 @@ func TestDrillReplaysMoreWALThanItHasRoomFor(t *testing.T) {
 }
 
 func TestDrillMovesToHostWithRoom(t *testing.T) {
-	rareCase(t, "backup", 30)
+	rareCase(t, "backup")
 
 	dir, _ := mountTmpfs(t, "dev-2", "data/instances", 400)
 	mustRun(t, "dev", "start", "dev-2")
@@ -135,7 +135,7 @@ func TestDrillMovesToHostWithRoom(t *testing.T) {
 
 // The disk has no room for a second copy unless that shares the blocks of the first.
 func TestRestoreAndRepairCountReflinks(t *testing.T) {
-	rareCase(t, "backup", 50)
+	rareCase(t, "backup")
 
 	mountOver(t, "dev-2", "data/instances", "-o", "loop", newXFSImage(t, 700<<20))
 	mustRun(t, "dev", "start", "dev-2")

@@ -31,7 +31,7 @@ func awaitInstallation(t *testing.T, health api.Level, want string) {
 
 // Failing snapshots and a kit that is out of date show in the status, whichever server is the Raft leader.
 func TestBackupKitAndSnapshotStatus(t *testing.T) {
-	rareCase(t, "backup", 15)
+	rareCase(t, "backup")
 
 	dir := t.TempDir()
 	snapshots := filepath.Join(dir, "repository")
@@ -85,7 +85,7 @@ func TestBackupKitAndSnapshotStatus(t *testing.T) {
 
 // A key is rotated and then removed without a question. Another is given up, and backups go on.
 func TestBackupKeyChanges(t *testing.T) {
-	rareCase(t, "backup", 145)
+	rareCase(t, "backup")
 
 	old, _ := age.GenerateX25519Identity()
 	next, _ := age.GenerateX25519Identity()

@@ -64,7 +64,7 @@ func awaitJobs(t *testing.T, dsn string) {
 
 // pg-boss, which creates a partition for each new queue, and graphile-worker go from 15 to 18 and back without a break.
 func TestOnlineUpgradeUnderJobQueues(t *testing.T) {
-	rareCase(t, "schemas", 70)
+	rareCase(t, "schemas")
 
 	const name = "jobs"
 	installVersions(t, binOf(t, 18))

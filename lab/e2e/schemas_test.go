@@ -224,51 +224,51 @@ func (s *realStory) dropAndRestore(major int) {
 }
 
 func TestImportOfApplications(t *testing.T) {
-	rareCase(t, "schemas", 90)
+	rareCase(t, "schemas")
 
 	newRealStory(t, zabbix, icinga, roundcube).importAndReturn(15, 18)
 }
 
 func TestOnlineUpgradeOfApplications(t *testing.T) {
-	rareCase(t, "schemas", 90)
+	rareCase(t, "schemas")
 
 	newRealStory(t, zabbix, icinga, roundcube).upgradeAndRollBack(15, 18)
 }
 
 func TestRestoreOfApplications(t *testing.T) {
-	rareCase(t, "schemas", 90)
+	rareCase(t, "schemas")
 
 	newRealStory(t, zabbix, icinga, roundcube).dropAndRestore(15)
 }
 
 func TestImportOfExtensions(t *testing.T) {
-	rareCase(t, "schemas", 90)
+	rareCase(t, "schemas")
 
 	newRealStory(t, postGIS, pgvector, pgaudit, pgRepack, pgSqueeze, pgq).importAndReturn(17, 17)
 }
 
 func TestImportOfExtensionsWithWorkers(t *testing.T) {
-	rareCase(t, "schemas", 90)
+	rareCase(t, "schemas")
 
 	newRealStory(t, partman, pgCron, timescaleDB).importAndReturn(17, 17)
 }
 
 // Each of these extensions gets a new version too.
 func TestOnlineUpgradeOfExtensions(t *testing.T) {
-	rareCase(t, "schemas", 90)
+	rareCase(t, "schemas")
 
 	newRealStory(t, postGIS, pgCron, pgaudit, pgRepack, pgq).upgradeAndRollBack(15, 17)
 }
 
 func TestRestoreOfExtensions(t *testing.T) {
-	rareCase(t, "schemas", 120)
+	rareCase(t, "schemas")
 
 	newRealStory(t, postGIS, pgvector, pgq, pgaudit, pgRepack, pgSqueeze, partman).dropAndRestore(17)
 }
 
 // pg_cron can exist in only one database, and a hypertable that is restored alone becomes an ordinary table.
 func TestRestoreNamesWhatExtensionsLose(t *testing.T) {
-	rareCase(t, "schemas", 50)
+	rareCase(t, "schemas")
 
 	s := newRealStory(t, pgCron, timescaleDB)
 	s.startWithBackup(17)
@@ -299,7 +299,7 @@ func TestRestoreNamesWhatExtensionsLose(t *testing.T) {
 
 // pg_partman 5 has other columns in its configuration than 4.
 func TestIncompatibleExtensionIsRefusedBeforeTheCopy(t *testing.T) {
-	rareCase(t, "schemas", 30)
+	rareCase(t, "schemas")
 
 	s := newRealStory(t, realDatabase{
 		name: "logs", works: "select count(*) = 1 from part_config", work: []string{"insert into line values (now())"},
@@ -318,7 +318,7 @@ func TestIncompatibleExtensionIsRefusedBeforeTheCopy(t *testing.T) {
 
 // Before 17, pg_init_privs keeps the role that has created an extension, even after that role is dropped.
 func TestImportedClusterCanBeRestoredAndUpgraded(t *testing.T) {
-	rareCase(t, "schemas", 90)
+	rareCase(t, "schemas")
 
 	shop := realDatabase{
 		name: "shop", table: "item", work: []string{changeRows("item")}, works: "select count(*) > 0 from pg_stat_statements",

@@ -50,7 +50,7 @@ func reaches(windows []model.RecoveryWindow, moment time.Time) bool {
 
 // The first repository hangs through a failover. The second goes on, serves a restore, and then fills the first's gap.
 func TestSecondRepositoryTakesOver(t *testing.T) {
-	mainPath(t, "backup", 90)
+	mainPath(t, "backup")
 
 	s, s3, _ := newPairStory(t, "pair")
 	s.awaitBoth(s.commitUpTo(10))
@@ -80,7 +80,7 @@ func TestSecondRepositoryTakesOver(t *testing.T) {
 // The second repository takes a backup and expires its last while the first is away. It keeps the WAL that the first
 // has missed, and pgctl changes says that it cannot see what came before that backup.
 func TestSecondRepositoryKeepsMissedWAL(t *testing.T) {
-	rareCase(t, "backup", 145)
+	rareCase(t, "backup")
 
 	s, s3, _ := newPairStory(t, "missed")
 	s.awaitBoth(s.commitUpTo(10))
@@ -105,7 +105,7 @@ func TestSecondRepositoryKeepsMissedWAL(t *testing.T) {
 
 // The first repository expires a drop that the second can still undo, on an earlier timeline.
 func TestChangesReachIntoSecondRepository(t *testing.T) {
-	rareCase(t, "backup", 145)
+	rareCase(t, "backup")
 
 	s3 := startFaultyS3(t)
 	mustRun(t, "secret", "set", "far", "--team", "acme",
@@ -149,7 +149,7 @@ func TestChangesReachIntoSecondRepository(t *testing.T) {
 
 // A standby cluster gets the WAL that only the second repository has, across a new timeline and up to its promotion.
 func TestStandbyClusterReadsBothRepositories(t *testing.T) {
-	rareCase(t, "backup", 105)
+	rareCase(t, "backup")
 
 	const name, section = "follower", "standby: {cluster: followed}"
 	s, s3, _ := newPairStory(t, "followed")
@@ -178,7 +178,7 @@ func TestStandbyClusterReadsBothRepositories(t *testing.T) {
 
 // The second repository has its own retention, fails by itself, follows a restore in place, and can replace the first.
 func TestSecondRepositoryLifecycle(t *testing.T) {
-	rareCase(t, "backup", 155)
+	rareCase(t, "backup")
 
 	s, s3, dir := newPairStory(t, "twin")
 	oldest := s.backups().SecondRepository.Backups[0].ID

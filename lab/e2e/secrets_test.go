@@ -60,7 +60,7 @@ func waitForLogin(t *testing.T, options, want string) {
 
 // A cluster gets its certificate and a password from secrets. Both, and the replication password, change under load.
 func TestSecrets(t *testing.T) {
-	mainPath(t, "access", 60)
+	mainPath(t, "access")
 
 	const (
 		name     = "app.vault.credentials.postgresql.acid.zalan.do"

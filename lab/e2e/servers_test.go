@@ -33,7 +33,7 @@ func waitForServers(t *testing.T, name string, names ...string) {
 // recovers the group from the survivor, and the returning servers abandon their old group. No acknowledged
 // row is lost.
 func TestServerLossAndRecovery(t *testing.T) {
-	rareCase(t, "hosts", 75)
+	rareCase(t, "hosts")
 
 	mustRun(t, "settings", "set", "servers.timeout", "6s")
 	apply(t, manifest("rim", 2, "pgctl: {placement: {dataCenters: [a]}}")) // dev-1 and dev-4

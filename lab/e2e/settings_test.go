@@ -14,7 +14,7 @@ import (
 
 // The plan, --wait and status say what happens to the instances when parameters change.
 func TestParameterChanges(t *testing.T) {
-	mainPath(t, "clusters", 20)
+	mainPath(t, "clusters")
 
 	apply(t, tunedManifest(t, "max_prepared_transactions: 4, max_connections: 60"))
 	checkWaitCoversAllInstances(t)
@@ -156,7 +156,7 @@ func checkRollback(t *testing.T) {
 
 // The plan cannot foresee every failure of a first start. The status must then always give the cause.
 func TestStatusNamesCauseOfFailedCreation(t *testing.T) {
-	rareCase(t, "clusters", 10)
+	rareCase(t, "clusters")
 
 	text := withPostgres(t, manifest("silo", 1), "parameters: {shared_preload_libraries: /opt/grain_meter}")
 	if out, err := runCLI(text, "apply", "-f", "-"); err != nil {

@@ -19,7 +19,7 @@ import (
 // A logical slot's consumer resumes after a switchover and after a failover. It receives every row, and none
 // that the failover discards.
 func TestLogicalSlotFailover(t *testing.T) {
-	rareCase(t, "logical", 30)
+	rareCase(t, "logical")
 
 	version := installNewest(t)
 	logical := `{version: "` + version + `", parameters: {wal_level: logical}}`

@@ -20,7 +20,7 @@ import (
 
 // Spec changes under write load lose no data and cause no unnecessary restarts.
 func TestOnlineSpecChanges(t *testing.T) {
-	rareCase(t, "clusters", 50)
+	rareCase(t, "clusters")
 
 	apply(t, manifest("grow", 1))
 	waitHealthy(t, "grow", 0)

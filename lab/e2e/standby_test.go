@@ -21,7 +21,7 @@ const patroniEnv = "PGCTL_TEST_PATRONI"
 // A standby cluster replaces a lost leader, refuses a cutover without proof, and is promoted without loss although the
 // host of its leader fails at that moment.
 func TestStandbyFaults(t *testing.T) {
-	rareCase(t, "import", 40)
+	rareCase(t, "import")
 
 	const name = "follower"
 	old := startDebianServer(t)
@@ -82,7 +82,7 @@ func waitForRefusal(t *testing.T, cluster, reason string) {
 
 // An import is restarted, moved and copied again on request, and leaves no trace on the source when it is aborted.
 func TestStandbyMaintenanceAndAbort(t *testing.T) {
-	rareCase(t, "import", 45)
+	rareCase(t, "import")
 
 	const name = "aborted"
 	old := startDebianServer(t)
@@ -114,7 +114,7 @@ func TestStandbyMaintenanceAndAbort(t *testing.T) {
 
 // An abort ends only once the standby leader is known to be stopped, and keeps pgctl's role for those who need it.
 func TestStandbyMaintenanceOfSharedSource(t *testing.T) {
-	rareCase(t, "import", 40)
+	rareCase(t, "import")
 
 	old := startDebianServer(t)
 	const roles = "select count(*) from pg_roles where rolname = 'pgctl'"
@@ -242,7 +242,7 @@ func splitByRole(t *testing.T, members []*patroniMember) (primary *patroniMember
 
 // The primary of a Patroni cluster crashes during the import. Its roles have MD5 passwords.
 func TestStandbyOfPatroni(t *testing.T) {
-	rareCase(t, "import", 60)
+	rareCase(t, "import")
 
 	const name = "from-patroni"
 	members, addresses := startPatroni(t)
@@ -282,7 +282,7 @@ func TestStandbyOfPatroni(t *testing.T) {
 
 // The source fails over to a standby that lacks WAL which the standby cluster has replayed.
 func TestStandbyDiverges(t *testing.T) {
-	rareCase(t, "import", 35)
+	rareCase(t, "import")
 
 	const name = "diverged"
 	old := startDebianServer(t)
@@ -321,7 +321,7 @@ func (s *outsideServer) configure(hba string) {
 
 // A standby cluster follows the backup repository of another cluster through a switchover, and is promoted.
 func TestStandbyOfRepository(t *testing.T) {
-	rareCase(t, "import", 45)
+	rareCase(t, "import")
 
 	const name = "mirror"
 	s := newBackupStory(t, "mirrored", "15", "repository: "+archiveDir(t))
@@ -363,7 +363,7 @@ func TestStandbyOfRepository(t *testing.T) {
 
 // The way out, as in docs/migrating.md: a plain PostgreSQL follows a pgctl cluster under a writer, and is promoted.
 func TestStandbyLeavesPgctl(t *testing.T) {
-	rareCase(t, "import", 25)
+	rareCase(t, "import")
 
 	const name = "leaving"
 	withRules := func(instances int, clients string) string {

@@ -36,25 +36,25 @@ func newSink(t *testing.T, major, instances int) *publisher {
 }
 
 func TestSubscriptionSurvivesOn15(t *testing.T) {
-	rareCase(t, "logical", 85)
+	rareCase(t, "logical")
 
 	testSubscriptionSurvives(t, 15)
 }
 
 func TestSubscriptionSurvivesOn16(t *testing.T) {
-	rareCase(t, "logical", 85)
+	rareCase(t, "logical")
 
 	testSubscriptionSurvives(t, 16)
 }
 
 func TestSubscriptionSurvivesOn17(t *testing.T) {
-	rareCase(t, "logical", 75)
+	rareCase(t, "logical")
 
 	testSubscriptionSurvives(t, 17)
 }
 
 func TestSubscriptionSurvivesOn18(t *testing.T) {
-	rareCase(t, "logical", 75)
+	rareCase(t, "logical")
 
 	testSubscriptionSurvives(t, 18)
 }
@@ -89,13 +89,13 @@ func testSubscriptionSurvives(t *testing.T, major int) {
 }
 
 func TestSubscriptionFollowsTablesOn15(t *testing.T) {
-	rareCase(t, "logical", 45)
+	rareCase(t, "logical")
 
 	testSubscriptionFollowsTables(t, 15)
 }
 
 func TestSubscriptionFollowsTablesOn18(t *testing.T) {
-	rareCase(t, "logical", 45)
+	rareCase(t, "logical")
 
 	testSubscriptionFollowsTables(t, 18)
 }
@@ -139,13 +139,13 @@ func testSubscriptionFollowsTables(t *testing.T, major int) {
 }
 
 func TestSubscriptionThroughUpgradeFrom15(t *testing.T) {
-	rareCase(t, "logical", 55)
+	rareCase(t, "logical")
 
 	testSubscriptionThroughUpgrade(t, 15, 17)
 }
 
 func TestSubscriptionThroughUpgradeFrom17(t *testing.T) {
-	rareCase(t, "logical", 55)
+	rareCase(t, "logical")
 
 	testSubscriptionThroughUpgrade(t, 17, 18)
 }
@@ -187,7 +187,7 @@ func testSubscriptionThroughUpgrade(t *testing.T, from, to int) {
 }
 
 func TestSubscriptionToOutsideServer(t *testing.T) {
-	mainPath(t, "logical", 35)
+	mainPath(t, "logical")
 
 	const password = `tr:i\c'ky-canary`
 	source := startDebianServer(t)
@@ -227,7 +227,7 @@ func TestSubscriptionToOutsideServer(t *testing.T) {
 }
 
 func TestSubscriptionCarriesChildren(t *testing.T) {
-	rareCase(t, "logical", 30)
+	rareCase(t, "logical")
 
 	const child = "create table first (primary key (n)) inherits (numbers);"
 	const later = "create table later (primary key (n)) inherits (numbers);"

@@ -12,7 +12,7 @@ import (
 
 // The Raft leader is deposed while it prepares a switchover. Its successor moves the primary, and only once.
 func TestSwitchoverOutlastsRaftElection(t *testing.T) {
-	rareCase(t, "ha", 25)
+	rareCase(t, "ha")
 
 	const cluster = "deposed"
 	apply(t, manifest(cluster, 3))

@@ -15,7 +15,7 @@ import (
 
 // The playground's hosts share a file system, so each copy must keep its tablespace apart from the primary's.
 func TestTablespaceIsCopiedAndPurged(t *testing.T) {
-	rareCase(t, "clusters", 10)
+	rareCase(t, "clusters")
 
 	location := testbed.dir + "/quick"
 	if err := os.Mkdir(location, 0o777); err != nil {
@@ -47,7 +47,7 @@ func TestTablespaceIsCopiedAndPurged(t *testing.T) {
 
 // A tablespace goes through an upgrade that fails late, one that succeeds, and its rollback.
 func TestMajorUpgradeOfTablespace(t *testing.T) {
-	rareCase(t, "upgrade", 100)
+	rareCase(t, "upgrade")
 
 	b := installBreakpoints(t)
 	location := archiveDir(t) + "/space"
@@ -99,7 +99,7 @@ func TestMajorUpgradeOfTablespace(t *testing.T) {
 
 // A standby cannot replay into a full tablespace, and a primary fails the statement. Neither needs a command.
 func TestFullTablespace(t *testing.T) {
-	rareCase(t, "hosts", 40)
+	rareCase(t, "hosts")
 
 	location := mountDisk(t, filepath.Join(testbed.dir, "quick")) + "/space"
 	yard := func(instances int) string {

@@ -16,7 +16,7 @@ import (
 // A cascading standby and a delayed standby are never synchronous and never promoted. Both keep streaming
 // after a failover.
 func TestTags(t *testing.T) {
-	mainPath(t, "ha", 20)
+	mainPath(t, "ha")
 
 	const tags = "pgctl: {instances: {tags-2: {replicateFrom: tags-1, noFailover: true}, " +
 		"tags-3: {replayDelay: 3s, noLoadBalance: true}}}"
@@ -81,7 +81,7 @@ func waitStreamingFrom(t *testing.T, instance, address string) {
 // The primary fails while only a noFailover standby has the latest commits. The other standby catches up from
 // it and is promoted.
 func TestCatchUpFromNoFailoverStandby(t *testing.T) {
-	rareCase(t, "ha", 15)
+	rareCase(t, "ha")
 
 	apply(t, manifest("tail", 3))
 	waitHealthy(t, "tail", 2)

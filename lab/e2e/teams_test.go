@@ -12,7 +12,7 @@ import (
 
 // One cluster gets a prepared database, a permanent slot and team members, and keeps them through a switchover.
 func TestTeamsAndPreparedDatabases(t *testing.T) {
-	mainPath(t, "access", 20)
+	mainPath(t, "access")
 
 	var response atomic.Value
 	response.Store(`{"member": ["ann", "bob", "app"]}`)
@@ -132,7 +132,7 @@ func checkDrop(t *testing.T) {
 }
 
 func TestTeamLimits(t *testing.T) {
-	rareCase(t, "access", 5)
+	rareCase(t, "access")
 
 	mustRun(t, "settings", "set", "team_limits", `{"frugal": {"hosts": ["dev-3"], "instances": 2, "storage": "2Gi"}}`)
 	defer mustRun(t, "settings", "set", "team_limits", "null")

@@ -21,7 +21,7 @@ import (
 // passwords, ports, earlier backups, secrets and settings back from the repository and the kit. On the way, a logical
 // backup is loaded.
 func TestTotalLoss(t *testing.T) {
-	mainPath(t, "backup", 55, ownPlayground)
+	mainPath(t, "backup", ownPlayground)
 
 	requireAgeAndZstd(t)
 	lost := usePlayground(t, "lost")
@@ -62,7 +62,7 @@ func TestTotalLoss(t *testing.T) {
 // A recovery to a time brings back a cluster that was purged later, and can be continued after a failure. When that
 // installation is lost in turn, the first kit leads to its data, and the moments before both losses remain.
 func TestTotalLossTwice(t *testing.T) {
-	rareCase(t, "backup", 95, ownPlayground)
+	rareCase(t, "backup", ownPlayground)
 
 	requireAgeAndZstd(t)
 	first := usePlayground(t, "first")
@@ -168,7 +168,7 @@ func portsOf(t *testing.T, clusters ...string) (ports []int) {
 
 // The servers save snapshots to S3, and the CLI reads them from there. TestTotalLoss covers the rest.
 func TestRestoreReadsSnapshotFromS3(t *testing.T) {
-	rareCase(t, "backup", 25)
+	rareCase(t, "backup")
 
 	key := filepath.Join(t.TempDir(), "key")
 	writeAgeKey(t, key)

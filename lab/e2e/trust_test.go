@@ -23,7 +23,7 @@ import (
 
 // A host with a certificate from another CA is rejected, and both sides report why. Clusters are unaffected.
 func TestForeignCA(t *testing.T) {
-	rareCase(t, "access", 10)
+	rareCase(t, "access")
 
 	apply(t, manifest("trust", 3, "pgctl: {placement: {dataCenters: [b, c, a]}}"))
 	waitHealthy(t, "trust", 2)
@@ -52,7 +52,7 @@ func TestForeignCA(t *testing.T) {
 
 // A host whose certificate expired while it was offline can reconnect, and renews it immediately.
 func TestExpiredCertificate(t *testing.T) {
-	rareCase(t, "access", 5)
+	rareCase(t, "access")
 
 	forged := filepath.Join(testbed.dir, "expired")
 	forgeCertificate(t, "dev-4", forged, time.Now().Add(-time.Hour), testbed.dir)
@@ -72,7 +72,7 @@ func TestExpiredCertificate(t *testing.T) {
 
 // A host with the wrong gossip key is rejected, and both sides report why.
 func TestWrongGossipKey(t *testing.T) {
-	rareCase(t, "access", 5)
+	rareCase(t, "access")
 
 	key := filepath.Join(testbed.dir, "other.key")
 	raw := make([]byte, 32)

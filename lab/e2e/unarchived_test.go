@@ -74,7 +74,7 @@ func (s walStory) waitDrained() {
 
 // The shutdown ends the archiver in the middle of a backlog.
 func TestStopArchivesLastWAL(t *testing.T) {
-	rareCase(t, "backup", 15)
+	rareCase(t, "backup")
 
 	s := newWALStory(t, "halted", 1)
 	s.insert(1)
@@ -94,7 +94,7 @@ func TestStopArchivesLastWAL(t *testing.T) {
 
 // The primary moves while archiving fails. Its replacement never had the WAL.
 func TestBackupKeepsWALOfMovedPrimary(t *testing.T) {
-	rareCase(t, "backup", 45)
+	rareCase(t, "backup")
 
 	s := newWALStory(t, "ledger", 1)
 	repair := s.breakRepository(1, 2, 3, 4, 5)
@@ -113,7 +113,7 @@ func TestBackupKeepsWALOfMovedPrimary(t *testing.T) {
 
 // A former primary that stays as a standby removes its backlog from pg_wal. Its successor was copied too late for it.
 func TestBackupKeepsWALOfDemotedPrimary(t *testing.T) {
-	rareCase(t, "backup", 45)
+	rareCase(t, "backup")
 
 	s := newWALStory(t, "demoted", 1)
 	old, _ := primaryOf(t, s.name)
@@ -148,7 +148,7 @@ func TestBackupKeepsWALOfDemotedPrimary(t *testing.T) {
 
 // While archiving fails, neither a restore nor a purge takes the archive of a stopped cluster for complete.
 func TestBackupKeepsWALOfStoppedCluster(t *testing.T) {
-	rareCase(t, "backup", 25)
+	rareCase(t, "backup")
 
 	s := newWALStory(t, "stuck", 1)
 	repair := s.breakRepository(1, 2)
@@ -168,7 +168,7 @@ func TestBackupKeepsWALOfStoppedCluster(t *testing.T) {
 
 // A change of repository asks, and the old one gets the latest commits.
 func TestBackupKeepsWALInOldRepository(t *testing.T) {
-	rareCase(t, "backup", 20)
+	rareCase(t, "backup")
 
 	s := newWALStory(t, "mover", 1)
 	s.insert(1)
@@ -183,7 +183,7 @@ func TestBackupKeepsWALInOldRepository(t *testing.T) {
 
 // The old version's series reaches up to the stop of the upgrade.
 func TestMajorUpgradeArchivesLastWAL(t *testing.T) {
-	rareCase(t, "upgrade", 60)
+	rareCase(t, "upgrade")
 
 	newest := installNewest(t)
 	s := newWALStory(t, "aged", 1)

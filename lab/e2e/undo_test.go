@@ -144,32 +144,32 @@ func (s *undoStory) undoInConsole() {
 }
 
 func TestUndoByName(t *testing.T) {
-	mainPath(t, "undo", 70)
+	mainPath(t, "undo")
 
 	newUndoStory(t, "15").undoByCommand()
 }
 
 func TestUndoInConsoleOnNewestVersion(t *testing.T) {
-	rareCase(t, "undo", 100)
+	rareCase(t, "undo")
 
 	newUndoStory(t, installNewest(t)).undoInConsole()
 }
 
 func TestUndoByNameOnNewestVersion(t *testing.T) {
-	rareCase(t, "undo", 90)
+	rareCase(t, "undo")
 
 	newUndoStory(t, installNewest(t)).undoByCommand()
 }
 
 func TestUndoInConsole(t *testing.T) {
-	rareCase(t, "undo", 85)
+	rareCase(t, "undo")
 
 	newUndoStory(t, "15").undoInConsole()
 }
 
 // What cannot be undone says why, and leaves the cluster as it is.
 func TestUndoUnderFaults(t *testing.T) {
-	rareCase(t, "undo", 120)
+	rareCase(t, "undo")
 
 	s := newUndoStory(t, "15")
 	dropped := findChange(t, s.name, api.DropTable, "public.orders")
@@ -215,7 +215,7 @@ func TestUndoUnderFaults(t *testing.T) {
 }
 
 func TestIncompleteUndoAndDerivedRows(t *testing.T) {
-	rareCase(t, "undo", 40)
+	rareCase(t, "undo")
 
 	s := &backupStory{t: t, name: "rest", version: "15", backup: "repository: " + archiveDir(t)}
 	apply(t, s.manifest(s.name, 1))
@@ -259,7 +259,7 @@ func TestIncompleteUndoAndDerivedRows(t *testing.T) {
 
 // The workers of these extensions run in the cluster, but not in the scratch instance.
 func TestUndoWithPreloadedExtensions(t *testing.T) {
-	rareCase(t, "undo", 40)
+	rareCase(t, "undo")
 
 	installVersions(t, pgtest.WithExtensions(t, 17, "pg_cron", "timescaledb").Bin)
 	s := &backupStory{t: t, name: "metrics", version: "17", backup: "repository: " + archiveDir(t)}
@@ -301,7 +301,7 @@ func mountXFS(t testing.TB, host string, size int64) (dir string) {
 }
 
 func TestThinCloneIsMaskedAndExpires(t *testing.T) {
-	mainPath(t, "undo", 85)
+	mainPath(t, "undo")
 
 	disk := mountXFS(t, "dev-2", 1<<30)
 	s := &backupStory{t: t, name: "source"}

@@ -11,7 +11,7 @@ import (
 )
 
 func TestUntestedMajorNeedsSetting(t *testing.T) {
-	rareCase(t, "clusters", 5)
+	rareCase(t, "clusters")
 
 	text := strings.Replace(manifest("future", 0), `version: "15"`, `version: "42"`, 1)
 	if out := mustFail(t, text, "apply", "-f", "-", "--dry-run"); !strings.Contains(out, "allow_untested_major_versions") {
@@ -26,7 +26,7 @@ func TestUntestedMajorNeedsSetting(t *testing.T) {
 }
 
 func TestVersionFollowsTheHosts(t *testing.T) {
-	rareCase(t, "clusters", 5)
+	rareCase(t, "clusters")
 
 	var installed []int
 	for _, v := range getJSON[[]api.HostDetail](t, "hosts")[0].Postgres {

@@ -79,7 +79,7 @@ func (b breakpoints) await(point string) {
 
 // One upgrade is interrupted in each phase, under one writer, until it succeeds.
 func TestMajorUpgradeFaults(t *testing.T) {
-	rareCase(t, "upgrade", 200)
+	rareCase(t, "upgrade")
 
 	const (
 		name      = "shaken"
@@ -184,7 +184,7 @@ func TestMajorUpgradeFaults(t *testing.T) {
 // The rehearsal finds a role's setting that the new version lacks, which pg_upgrade --check does not. The cluster has
 // one instance, whose files are therefore copied.
 func TestMajorUpgradeRehearsal(t *testing.T) {
-	rareCase(t, "upgrade", 75)
+	rareCase(t, "upgrade")
 
 	installForUpgrade(t, binOf(t, 18))
 	s := &backupStory{t: t, name: "rehearsed"}
@@ -224,7 +224,7 @@ func TestMajorUpgradeRehearsal(t *testing.T) {
 // In lease mode a rollback loses no commit either. In strict mode the new primary opens only with its standby, here
 // after a wait for the maintenance window.
 func TestMajorUpgradeDurability(t *testing.T) {
-	rareCase(t, "upgrade", 55)
+	rareCase(t, "upgrade")
 
 	const name, failure = "durable", "pg_upgrade.real.after.fail"
 	b := installBreakpoints(t)

@@ -27,7 +27,7 @@ func agentDSN(t *testing.T, cluster, instance string) string {
 
 // A strict cluster opens with the linked standby alone, fails over to it, and is rolled back from the other one.
 func TestMajorUpgradeLinksStandby(t *testing.T) {
-	rareCase(t, "upgrade", 80)
+	rareCase(t, "upgrade")
 
 	const (
 		name      = "tied"
@@ -86,7 +86,7 @@ func TestMajorUpgradeLinksStandby(t *testing.T) {
 
 // A standby that has received the last commit, but has not replayed it, is copied.
 func TestMajorUpgradeCopiesStandbyInDoubt(t *testing.T) {
-	rareCase(t, "upgrade", 50)
+	rareCase(t, "upgrade")
 
 	const name, prepare = "short", "initdb.real.after"
 	b := installBreakpoints(t)

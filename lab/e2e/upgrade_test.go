@@ -90,7 +90,7 @@ const majorVersion = "select (current_setting('server_version_num')::int / 10000
 
 // A cluster is upgraded under a writer that uses its pooler, and rolled back.
 func TestMajorUpgrade(t *testing.T) {
-	mainPath(t, "upgrade", 65)
+	mainPath(t, "upgrade")
 
 	installForUpgrade(t, binOf(t, 18))
 	s := &backupStory{t: t, name: "raised"}
@@ -168,7 +168,7 @@ func TestMajorUpgrade(t *testing.T) {
 
 // The upgrade is held for a table that 18 would not update, and then for what the upgraded copy shows.
 func TestMajorUpgradeIsHeld(t *testing.T) {
-	rareCase(t, "upgrade", 60)
+	rareCase(t, "upgrade")
 
 	installVersions(t, binOf(t, 18))
 	p := newPublisher(t, 15, 1)

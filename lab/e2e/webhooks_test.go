@@ -61,7 +61,7 @@ func activeAlerts() (map[string]activeAlert, error) {
 // A team's events reach a real Alertmanager, although it is down during a failover, the installation's webhook hangs,
 // and the Raft leader is lost with the events pending.
 func TestWebhooks(t *testing.T) {
-	mainPath(t, "monitoring", 70)
+	mainPath(t, "monitoring")
 
 	program, err := harness.Alertmanager()
 	if err != nil || !netnsAvailable() {
@@ -140,7 +140,7 @@ func TestWebhooks(t *testing.T) {
 }
 
 func TestWebhooksInConsole(t *testing.T) {
-	rareCase(t, "monitoring", 45)
+	rareCase(t, "monitoring")
 
 	received := make(chan string, 100)
 	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {

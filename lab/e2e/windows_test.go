@@ -42,7 +42,7 @@ func applyOutsideWindow(t *testing.T, text string) string {
 
 // A restart waits for its window, while failovers and repairs do not.
 func TestRestartWaitsForWindow(t *testing.T) {
-	rareCase(t, "clusters", 50)
+	rareCase(t, "clusters")
 
 	closed := windowIn(6 * time.Hour)
 	open := windowIn(-2 * time.Hour)
@@ -135,7 +135,7 @@ func countEvents(t *testing.T, cluster string, kind model.EventKind) int {
 
 // A change of several clusters runs in one at a time, and stops at the first failure until an operator continues.
 func TestRolloutStopsAtFirstFailure(t *testing.T) {
-	mainPath(t, "clusters", 20)
+	mainPath(t, "clusters")
 
 	names := []string{"wave-a", "wave-b", "wave-c"}
 	all := func(parameters string) string {
@@ -203,7 +203,7 @@ func TestRolloutStopsAtFirstFailure(t *testing.T) {
 
 // Turning backups on or off needs a restart. While that waits, no backup is attempted and no WAL piles up.
 func TestArchivingChangesOutsideWindow(t *testing.T) {
-	rareCase(t, "clusters", 10)
+	rareCase(t, "clusters")
 
 	const name = "twilight"
 	window := "maintenanceWindows: ['" + windowIn(6*time.Hour) + "']"

@@ -23,12 +23,15 @@ const (
 )
 
 // TimeIsUpReason is the message of a test that is skipped because of TimeIsUp.
-const TimeIsUpReason = "the time limit of make soak has passed"
+const TimeIsUpReason = "the time limit of the run has passed"
 
-// TimeIsUp reports whether the Unix time in PGCTL_TEST_UNTIL has passed. Tests that start hosts then skip, because
+// UntilEnv is the environment variable with the time limit of make soak and make test-all.
+const UntilEnv = "PGCTL_TEST_UNTIL"
+
+// TimeIsUp reports whether the Unix time in UntilEnv has passed. Tests that start hosts then skip, because
 // interrupting them would leave the hosts running.
 func TimeIsUp() bool {
-	until, err := strconv.ParseInt(os.Getenv("PGCTL_TEST_UNTIL"), 10, 64)
+	until, err := strconv.ParseInt(os.Getenv(UntilEnv), 10, 64)
 	return err == nil && time.Now().Unix() >= until
 }
 

@@ -38,7 +38,7 @@ const (
 // two instances accept writes concurrently, and that pgctl keeps the promises of package promise.
 type Scenario struct {
 	Name       string
-	Short      bool // runs with PGCTL_LAB=short, as part of make test AREA=hosts
+	Short      bool // runs with PGCTL_LAB=short, as in CI
 	NoFailover bool // the fault must not cause a failover
 	// MaxGap is the longest allowed pause in writes. It is generous to tolerate busy machines;
 	// docs/benchmarks.md has the targets.

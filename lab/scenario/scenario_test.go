@@ -285,7 +285,7 @@ func build(t *testing.T, command string) string {
 	return binary
 }
 
-const skipUnlessAll = "slow and needs root; set PGCTL_LAB=all or run make soak NAME=lab"
+const skipUnlessAll = "slow and needs root; set PGCTL_LAB=all or run make test-all"
 
 // requireFullLab skips the test unless PGCTL_LAB=all and this machine can run a lab.
 func requireFullLab(t *testing.T) {

@@ -4,6 +4,8 @@ package transcript
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -159,4 +161,20 @@ func (p *Page) String() string {
 		}
 	}
 	return strings.Join(lines, "\n")
+}
+
+// Pages returns the paths of the pages in dir and its subdirectories that have a console block, by their base names. It
+// includes a page that cannot be read, so that its test fails.
+func Pages(dir string) map[string]string {
+	top, _ := filepath.Glob(filepath.Join(dir, "*.md")) // well formed
+	below, _ := filepath.Glob(filepath.Join(dir, "*/*.md"))
+
+	pages := map[string]string{}
+	for _, path := range slices.Concat(top, below) {
+		text, err := os.ReadFile(path)
+		if err != nil || strings.Contains(string(text), "\n"+fence+"console\n") {
+			pages[strings.TrimSuffix(filepath.Base(path), ".md")] = path
+		}
+	}
+	return pages
 }
