@@ -142,20 +142,38 @@ install_c_compiler() {
 	if ! command -v gcc >/dev/null || [ ! -e /usr/include/stdlib.h ]; then apt_install gcc libc6-dev; fi
 }
 
-# test_environment prepares the shell for running tests.
+# free_gb DIR prints the free space in whole GiB, or 0.
+free_gb() { { df -k --output=avail "$1" 2>/dev/null || echo 0; } | awk 'END { print int($1 / 1048576) }'; }
+
+# memory_gb prints the memory of the machine, or the limit of the container, rounded to GiB.
+memory_gb() {
+	local bytes file limit
+	bytes=$(($(getconf _PHYS_PAGES) * $(getconf PAGESIZE)))
+	for file in /sys/fs/cgroup/memory.max /sys/fs/cgroup/memory/memory.limit_in_bytes; do
+		limit=$(cat "$file" 2>/dev/null) || continue
+		if [ "$limit" != max ] && [ "$limit" -lt "$bytes" ]; then bytes=$limit; fi
+	done
+	echo $(((bytes + 2 ** 29) / 2 ** 30))
+}
+
+# test_environment prepares the shell for running tests. It fails if the machine has too little room for them.
 test_environment() {
 	umask 022
 	unset NOTIFY_SOCKET          # set under systemd and in its containers; Unbound exits if it may not write to it
 	export CGO_ENABLED=0         # like the product, so that both share the build cache
 	export RAPID_NOFAILFILE=true # later runs would replay the file
 
+	local space=6 memory=4
+	[ "$(free_gb /var/tmp)" -ge $space ] || fail "the tests need $space GiB free in /var/tmp, not $(free_gb /var/tmp)"
+	[ "$(memory_gb)" -ge $memory ] || fail "the tests need $memory GiB of memory, not $(memory_gb)"
+
+	# /tmp is often small, and the user postgres may be unable to reach the caller's TMPDIR.
+	export TMPDIR=/var/tmp GOTMPDIR=/var/tmp
+
 	# Test data goes to memory if it fits: only the lab simulates power loss, and it has disks of its own.
-	local free_gb
-	free_gb=$(df -BG --output=avail /dev/shm 2>/dev/null | tr -dc 0-9) || free_gb=0
-	if [ "${free_gb:-0}" -ge 6 ] && ! grep -q ' /dev/shm .*noexec' /proc/mounts; then
-		export TMPDIR=/dev/shm GOTMPDIR=/tmp
-	elif [ "$(id -u)" = 0 ]; then
-		export TMPDIR=/tmp # must be accessible to the postgres user
+	if [ "$(free_gb /dev/shm)" -ge $space ] && [ "$(memory_gb)" -ge $((memory + space)) ] &&
+		! grep -q ' /dev/shm .*noexec' /proc/mounts; then
+		TMPDIR=/dev/shm
 	fi
 }
 

@@ -92,7 +92,7 @@ func TestConsoleShowsVerdictsAndHolds(t *testing.T) {
 
 func watchedManifest(name string, instances int, version string) string {
 	return strings.Replace(manifest(name, instances), `version: "15"`,
-		fmt.Sprintf(`version: %q, parameters: {log_destination: csvlog}`, version), 1)
+		fmt.Sprintf(`version: %q, parameters: {log_destination: csvlog, log_rotation_size: 16MB}`, version), 1)
 }
 
 // checkTokenLogin signs in at a daemon with the token of another team.

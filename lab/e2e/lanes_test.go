@@ -23,6 +23,7 @@ import (
 
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/suite"
+	"github.com/pgctl/pgctl/system/process"
 )
 
 const (
@@ -43,19 +44,21 @@ const (
 // The tests mostly wait, so minLanes of them always run at once. More start while the CPUs have time to spare.
 const minLanes = 3
 
-var defaultLanes = min(3*runtime.GOMAXPROCS(0), 8)
+// laneMemory is the memory that a test may take with its files, in bytes.
+const laneMemory = 2 << 30
+
+func defaultLanes() int {
+	fitting := int(process.Memory(os.Getpid()).LeftBytes / laneMemory)
+	return max(min(3*runtime.GOMAXPROCS(0), fitting, 8), 1)
+}
 
 var withRace = os.Getenv(raceEnv) != ""
 
 // netnsCommand returns a command that runs in a new network namespace, where the playground's addresses are
 // free.
 func netnsCommand(name string, args ...string) *exec.Cmd {
-	unshare := []string{"--net"}
-	if os.Getuid() != 0 { // unprivileged users also need a user namespace
-		unshare = append(unshare, "--map-current-user", "--keep-caps")
-	}
 	shell := []string{"sh", "-c", `ip link set lo up && exec "$0" "$@"`, name}
-	return exec.Command("unshare", slices.Concat(unshare, shell, args)...)
+	return unshareCommand("--net", append(shell, args...)...)
 }
 
 var netnsAvailable = sync.OnceValue(func() bool { return netnsCommand("true").Run() == nil })
@@ -95,6 +98,12 @@ func runChild(m *testing.M) error {
 }
 
 func runAll() error {
+	if testFlag[string]("bench") == "" { // benchmarks measure the disk of TMPDIR
+		if err := enterMountNamespace(); err != nil {
+			return err
+		}
+	}
+
 	// The tests' processes get the signal too. This one stays to remove their playgrounds.
 	ctx, stop := ossignal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -125,7 +134,7 @@ func runAll() error {
 	}
 	tests = slices.Repeat(tests, int(testFlag[uint]("count")))
 
-	lanes, err := strconv.Atoi(cmp.Or(os.Getenv(lanesEnv), strconv.Itoa(defaultLanes)))
+	lanes, err := strconv.Atoi(cmp.Or(os.Getenv(lanesEnv), strconv.Itoa(defaultLanes())))
 	if err != nil || lanes < 1 {
 		return fmt.Errorf("%s must be a positive integer", lanesEnv)
 	}
@@ -247,11 +256,12 @@ func selfCommand(output io.Writer, overrides ...string) *exec.Cmd {
 // runAlone runs c, which executes this test binary, with a new playground. c.Env is added to the environment, and all
 // output goes to c.Stdout. The playground is removed even if c panics.
 func runAlone(c *exec.Cmd, binary, name string) error {
-	dir, err := publicTempDir(tempParents[name])
+	dir, remove, err := scratchDir(name)
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
+	defer remove()
+
 	c.Env = slices.Concat(os.Environ(), c.Env,
 		[]string{binaryEnv + "=" + binary, dirEnv + "=" + dir, "GORACE=atexit_sleep_ms=0"})
 	c.Stderr, c.WaitDelay = c.Stdout, 5*time.Second // a process that the test has left may hold the pipe
@@ -280,19 +290,4 @@ func reportFailure(w io.Writer, name, text string) {
 	if frame != "" {
 		fmt.Fprintf(w, "%s=== NAME  \n", frame) // what follows belongs to no test
 	}
-}
-
-// tempParents puts the tests that count reads on a disk. TMPDIR is usually in memory.
-var tempParents = map[string]string{
-	"TestSuccessorIsWarm":             "/var/tmp",
-	"TestNewPrimaryCompletesSlowLoad": "/var/tmp",
-}
-
-// publicTempDir creates a directory that the user postgres can reach, in parent or else in TMPDIR.
-func publicTempDir(parent string) (string, error) {
-	dir, err := os.MkdirTemp(parent, "pgctl-e2e-")
-	if err != nil {
-		return "", err
-	}
-	return dir, os.Chmod(dir, 0o755)
 }

@@ -111,7 +111,7 @@ func checkLogExport(t *testing.T, cluster, standby string) {
 	}
 }
 
-// checkLogTable queries postgres_log on a standby, before and after a rotation.
+// checkLogTable queries postgres_log on a standby, before and after a rotation at the size in watchedManifest.
 func checkLogTable(t *testing.T, cluster, standby string) {
 	conn := connectAsAgent(t, cluster, standby)
 	awaitCount := func(want int) {
@@ -130,7 +130,7 @@ func checkLogTable(t *testing.T, cluster, standby string) {
 	_ = exec.Command("psql", "-h", sockets, "-p", port, "-U", "latin1-\xe9", "-w").Run() // logs invalid UTF-8
 	files := filepath.Join(testbed.dir, "*/data/instances", standby, "*/log/postgresql.csv")
 	if _, err := conn.Exec(t.Context(),
-		"do $$ begin for i in 1..65 loop raise log '%', repeat('x', 1024 * 1024); end loop; end $$"); err != nil {
+		"do $$ begin for i in 1..17 loop raise log '%', repeat('x', 1024 * 1024); end loop; end $$"); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "the CSV log is rotated", func() (bool, string) {
