@@ -57,18 +57,7 @@ func (d *daemon) newFeatures(instances instance.Deps) feature.Feature {
 // withFeatures returns deps with what f adds to every instance.
 func withFeatures(deps instance.Deps, f feature.Feature) instance.Deps {
 	deps.Background = f.Reconcilers
-	deps.PrepareRebuild = f.Hooks.PrepareRebuild
-	deps.PrepareRestore = f.Hooks.PrepareRestore
-	deps.OnUnarchived = f.Hooks.OnUnarchived
-	deps.CloneAddresses = f.Hooks.CloneAddresses
-	deps.Migration = f.Hooks.Migration
-	deps.XIDEpoch = f.Hooks.XIDEpoch
-	deps.Subscribers = f.Hooks.Subscribers
-	deps.TokenRole = f.Hooks.TokenRole
-	deps.LDAPOption = f.Hooks.LDAPOption
-	deps.Source.Login = f.Hooks.SourceLogin
-	deps.Source.Repository = f.Hooks.SourceRepository
-	deps.Source.Groups = f.Hooks.SourceGroups
+	deps.Hooks = f.Hooks.Instance
 
 	coreChanged := deps.InputsChanged
 	deps.InputsChanged = func(cluster string) uint64 {

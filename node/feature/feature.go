@@ -22,9 +22,6 @@ import (
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
-	"github.com/pgctl/pgctl/postgres/config"
-	"github.com/pgctl/pgctl/postgres/control"
-	"github.com/pgctl/pgctl/postgres/source"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -67,21 +64,8 @@ type ChangedFunc func(cluster string) uint64
 
 // Hooks are the questions of the core that exactly one feature answers.
 type Hooks struct {
-	// See the fields of these names in [instance.Deps].
-	PrepareRestore func(context.Context, model.Cluster, *control.Handle) (control.Restore, error)
-	PrepareRebuild func(context.Context, model.Cluster, *control.Handle, model.RepairSource) (control.Restore, error)
-	OnUnarchived   func()
-	CloneAddresses func(cluster string) []string
-	Migration      func(model.Instance) config.Migration
-	XIDEpoch       func(context.Context, model.Cluster, *control.Handle) (uint32, error)
-	Subscribers    func(cluster string) map[string][]string
-	TokenRole      func() string
-	LDAPOption     func(context.Context, *model.Cluster) (string, error)
-
-	// See [instance.SourceDeps].
-	SourceLogin      func(context.Context, *model.Cluster) (source.Login, error)
-	SourceRepository func(context.Context, *model.Cluster) (access, other []byte, err error)
-	SourceGroups     func(*model.Cluster) []uint32
+	// Instance is passed to every local instance. Its fields may come from different features.
+	Instance instance.Hooks
 
 	// See node.Config.
 	WarmUp func(ctx context.Context, cluster string, to model.Incarnation)

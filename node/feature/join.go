@@ -33,7 +33,7 @@ func Join(features ...Feature) Feature {
 		claim(all.Pages, f.Pages)
 		claim(all.Methods, f.Methods)
 		claim(all.Operations, f.Operations)
-		all.Hooks.claim(f.Hooks)
+		claimHooks(reflect.ValueOf(&all.Hooks).Elem(), reflect.ValueOf(f.Hooks))
 		all.Planner = all.Planner.then(f.Planner)
 	}
 
@@ -50,17 +50,17 @@ func claim[K ~string, V any](all, added map[K]V) {
 	}
 }
 
-// claim copies the hooks that are set in added.
-func (h *Hooks) claim(added Hooks) {
-	to := reflect.ValueOf(h).Elem()
-	from := reflect.ValueOf(added)
-	for i := range from.NumField() {
-		if from.Field(i).IsNil() {
-			continue
+// claimHooks copies the hooks that are set in the struct added, or in a struct within it, to all.
+func claimHooks(all, added reflect.Value) {
+	for i := range added.NumField() {
+		switch hook := added.Field(i); {
+		case hook.Kind() == reflect.Struct:
+			claimHooks(all.Field(i), hook)
+		case hook.IsNil():
+		case all.Field(i).IsNil():
+			all.Field(i).Set(hook)
+		default:
+			panic("two features claim the hook " + added.Type().Field(i).Name)
 		}
-		if !to.Field(i).IsNil() {
-			panic("two features claim the hook " + from.Type().Field(i).Name)
-		}
-		to.Field(i).Set(from.Field(i))
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/peer"
 )
@@ -18,7 +19,7 @@ func TestJoinRefusesTwoOwners(t *testing.T) {
 		"/metrics":     {Pages: map[string]http.Handler{"/metrics": http.NotFoundHandler()}},
 		"ping":         {Methods: map[string]peer.Method{"ping": {}}},
 		"scrub":        {Operations: operations.Kinds{model.OpScrub: {}}},
-		"OnUnarchived": {Hooks: Hooks{OnUnarchived: func() {}}},
+		"OnUnarchived": {Hooks: Hooks{Instance: instance.Hooks{OnUnarchived: func() {}}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			once := Join(f, Feature{})

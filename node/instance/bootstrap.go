@@ -26,12 +26,9 @@ type bootstrapSteps struct {
 	dataDir  *dataDir
 	diverged *divergedWAL
 
-	prepareRestore func(context.Context, model.Cluster, *control.Handle) (control.Restore, error)
-	prepareRebuild func(context.Context, model.Cluster, *control.Handle, model.RepairSource) (control.Restore, error)
-	xidEpoch       func(context.Context, model.Cluster, *control.Handle) (uint32, error) // may be nil
-	apply          func(context.Context, raftstore.Command) error
-	versions       func() []model.PostgresVersion
-	liveStatus     func(cluster string) []api.LiveStatus
+	apply      func(context.Context, raftstore.Command) error
+	versions   func() []model.PostgresVersion
+	liveStatus func(cluster string) []api.LiveStatus
 
 	standbyFailed  bool // as the source of a copy; steps do not overlap
 	failedRebuilds int  // from the repository
@@ -51,8 +48,8 @@ func (s *bootstrapSteps) initialize(ctx context.Context, task node.Task) (err er
 	}
 
 	var xidEpoch uint32
-	if s.xidEpoch != nil {
-		xidEpoch, err = s.xidEpoch(ctx, task.Cluster, s.pg.Handle)
+	if s.hooks.XIDEpoch != nil {
+		xidEpoch, err = s.hooks.XIDEpoch(ctx, task.Cluster, s.pg.Handle)
 		if err != nil {
 			return err
 		}
@@ -72,7 +69,7 @@ func (s *bootstrapSteps) restore(ctx context.Context, cluster model.Cluster) err
 
 	defer s.dataDir.setRestoreProgress("", 0, 0)
 	s.dataDir.setRestoreProgress("waiting for the latest WAL of "+cluster.Status.Data.Origin.Clone.Cluster, 0, 0)
-	prepare := func() (control.Restore, error) { return s.prepareRestore(ctx, cluster, s.pg.Handle) }
+	prepare := func() (control.Restore, error) { return s.hooks.PrepareRestore(ctx, cluster, s.pg.Handle) }
 	latest, err := s.runRestore(ctx, prepare)
 	if err != nil {
 		return err
@@ -160,7 +157,7 @@ const maxRebuilds = 4
 // rebuild creates the data directory of a standby from a backup.
 func (s *bootstrapSteps) rebuild(ctx context.Context, task node.Task, from model.RepairSource) error {
 	defer s.dataDir.setRestoreProgress("", 0, 0)
-	prepare := func() (control.Restore, error) { return s.prepareRebuild(ctx, task.Cluster, s.pg.Handle, from) }
+	prepare := func() (control.Restore, error) { return s.hooks.PrepareRebuild(ctx, task.Cluster, s.pg.Handle, from) }
 	result, err := s.runRestore(ctx, prepare)
 	if err != nil {
 		if ctx.Err() == nil && !disk.IsShortage(err) { // a copy would not fit either

@@ -27,12 +27,8 @@ type configurator struct {
 	space   *spaceKeeper
 
 	listen, socketDir, daemonUser string
-	tokenRole                     func() string                         // nil if token logins are not possible
-	cloneAddresses                func(cluster string) []string         // may be nil
-	migration                     func(model.Instance) config.Migration // may be nil
 
-	subscribers func(cluster string) map[string][]string // may be nil
-	allHaveLZ4  func(major int) bool                     // nil if this host lacks it
+	allHaveLZ4 func(major int) bool // nil if this host lacks it
 
 	hurryVacuum   atomic.Bool // see config.Settings
 	archivesToEnd atomic.Bool // the primary is closed only for its shutdown, and keeps its archive_command
@@ -261,18 +257,18 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 		settings.Parameters = rest
 	}
 
-	if c.tokenRole != nil {
-		settings.TokenRole = c.tokenRole()
+	if c.hooks.TokenRole != nil && !c.pg.Version.LacksPAM {
+		settings.TokenRole = c.hooks.TokenRole()
 	}
-	if c.cloneAddresses != nil {
-		settings.CloneHosts = withLoopback(c.cloneAddresses(c.self.Cluster))
+	if c.hooks.CloneAddresses != nil {
+		settings.CloneHosts = withLoopback(c.hooks.CloneAddresses(c.self.Cluster))
 	}
-	if c.migration != nil {
-		settings.Migration = c.migration(c.self)
+	if c.hooks.Migration != nil {
+		settings.Migration = c.hooks.Migration(c.self)
 		settings.Migration.Hosts = withLoopback(settings.Migration.Hosts)
 	}
-	if c.subscribers != nil {
-		settings.Subscribers = c.subscribers(c.self.Cluster)
+	if c.hooks.Subscribers != nil {
+		settings.Subscribers = c.hooks.Subscribers(c.self.Cluster)
 		for database, addresses := range settings.Subscribers {
 			settings.Subscribers[database] = withLoopback(addresses)
 		}

@@ -24,16 +24,6 @@ import (
 // sourceTimeout bounds the preparation of a source, which may have several unreachable hosts.
 const sourceTimeout = time.Minute
 
-// SourceDeps gives the instances of standby clusters access to their sources.
-type SourceDeps struct {
-	// Login returns the credentials for spec.standby.standby_host.
-	Login func(context.Context, *model.Cluster) (source.Login, error)
-	// Repository returns the content of the access files for the repositories of spec.standby.cluster. other may be nil.
-	Repository func(context.Context, *model.Cluster) (access, other []byte, err error)
-	// Groups returns the groups that PostgreSQL needs in order to read those repositories. It may be nil.
-	Groups func(*model.Cluster) []uint32
-}
-
 // outsideUpstream is the part of an upstream that only a standby cluster has. It is stored in runtimeFile.
 type outsideUpstream struct {
 	Conninfo string `json:"conninfo,omitempty"` // has no password
@@ -58,7 +48,6 @@ func (o *outsideUpstream) apply(s *config.Settings) {
 // followingSteps are the steps that differ in a standby cluster; see standby.Act.
 type followingSteps struct {
 	env
-	deps      SourceDeps
 	state     *stateStore
 	config    *configurator
 	startup   *startupTracker
@@ -77,7 +66,7 @@ type route struct {
 // route returns the instance's upstream, and writes the credentials for it.
 func (s *followingSteps) route(ctx context.Context, task *node.Task) (route, error) {
 	spec := task.Cluster.Spec.Standby
-	login, err := s.deps.Login(ctx, &task.Cluster)
+	login, err := s.hooks.SourceLogin(ctx, &task.Cluster)
 	if err != nil {
 		return route{}, err
 	}
@@ -221,7 +210,7 @@ func (s *followingSteps) upstream(ctx context.Context, task *node.Task) (*upstre
 		return up, nil
 	}
 
-	access, other, err := s.deps.Repository(ctx, &task.Cluster)
+	access, other, err := s.hooks.SourceRepository(ctx, &task.Cluster)
 	if err != nil {
 		return nil, err
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/raftstore"
 	"github.com/pgctl/pgctl/system/reserve"
@@ -32,8 +31,6 @@ type Deps struct {
 	ClientCA func(model.Incarnation) []byte
 	// PrepareTLS is called before a start, so that even the first serves the cluster's own certificate. It may be nil.
 	PrepareTLS func(context.Context, model.Instance)
-	// LDAPOption returns config.LDAPOption for the password in a cluster's LDAPSecret.
-	LDAPOption func(context.Context, *model.Cluster) (string, error)
 	// ConfirmEpoch returns nil only if a linearizable read shows that incarnation is still the primary in epoch.
 	ConfirmEpoch func(ctx context.Context, cluster string, incarnation model.Incarnation, epoch model.Epoch) error
 	// LiveStatus returns the latest heartbeat data of a cluster's instances.
@@ -57,23 +54,7 @@ type Deps struct {
 	Versions   func() []model.PostgresVersion // PostgreSQL versions installed on this host
 	// AllHaveLZ4 is raftstore.State.AllHaveLZ4. If it is nil, WAL is not compressed by default.
 	AllHaveLZ4 func(major int) bool
-	// TokenRole returns the role whose members log in with a token by default, or "". It may be nil.
-	TokenRole func() string
-	// PrepareRebuild returns the job that builds a standby from a backup of its own cluster.
-	PrepareRebuild func(context.Context, model.Cluster, *control.Handle, model.RepairSource) (control.Restore, error)
-	// PrepareRestore returns the job that restores the first instance of a clone. It may wait for the source.
-	PrepareRestore func(context.Context, model.Cluster, *control.Handle) (control.Restore, error)
-	// OnUnarchived is called when an instance has left WAL for the host to archive; see Outboxes. It may be nil.
-	OnUnarchived func()
-	// CloneAddresses returns the addresses of the hosts that are copying a cluster for a live clone. It may be nil.
-	CloneAddresses func(cluster string) []string
-	// Migration returns what a migration requires of an instance's configuration, as of now. It may be nil.
-	Migration func(model.Instance) config.Migration
-	// XIDEpoch returns the epoch of transaction IDs in which a new cluster begins. It may be nil.
-	XIDEpoch func(context.Context, model.Cluster, *control.Handle) (uint32, error)
-	// Subscribers returns the addresses of the hosts of a cluster's subscribers, by database. It may be nil.
-	Subscribers func(cluster string) map[string][]string
-	Source      SourceDeps
+	Hooks      Hooks
 	// Background lists the reconcilers that features add to every instance.
 	Background []BackgroundReconciler
 	Log        *slog.Logger
@@ -161,7 +142,7 @@ func (m *manager) ApplyFence(ctx context.Context) error {
 	if err := m.config.update(ctx, nil); err != nil {
 		return err
 	}
-	return m.pg.EnforceFence(ctx, m.config.migration(m.config.self).Fence)
+	return m.pg.EnforceFence(ctx, m.config.hooks.Migration(m.config.self).Fence)
 }
 
 // Kill ends PostgreSQL without writing to its disk. It also blocks the port, on which a postmaster that waits for the

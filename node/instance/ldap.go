@@ -4,7 +4,6 @@ import (
 	"context"
 	"sync"
 
-	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 )
 
@@ -12,7 +11,6 @@ import (
 type ldapKeeper struct {
 	env
 	cluster *clusterCache
-	option  func(context.Context, *model.Cluster) (string, error)
 
 	writing sync.Mutex
 	loaded  *string // the option that PostgreSQL has loaded, if known; used only by Reconcile
@@ -27,7 +25,7 @@ func (k *ldapKeeper) prepareStart(ctx context.Context) {
 
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
-	option, err := k.option(ctx, c)
+	option, err := k.hooks.LDAPOption(ctx, c)
 	if err == nil {
 		err = k.write(option)
 	}
@@ -40,7 +38,7 @@ func (k *ldapKeeper) prepareStart(ctx context.Context) {
 func (k *ldapKeeper) Reconcile(ctx context.Context, task node.Task) (err error) {
 	var option string
 	if task.Cluster.Spec.LDAPSecret != "" {
-		option, err = k.option(ctx, &task.Cluster)
+		option, err = k.hooks.LDAPOption(ctx, &task.Cluster)
 	}
 	if err != nil || k.loaded != nil && *k.loaded == option {
 		return err

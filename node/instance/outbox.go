@@ -17,7 +17,6 @@ type outbox struct {
 	env
 	state   *stateStore
 	cluster *clusterCache
-	filled  func() // may be nil
 }
 
 // fill must be called while PostgreSQL is stopped. A failure holds nothing up, because the cluster needs its standby.
@@ -34,8 +33,8 @@ func (o *outbox) fill() {
 	uid := c.UID(local.SystemID)
 	newest := max(local.MaxTimeline, 1)
 	filled, err := o.pg.SetWALAside(uid, newest)
-	if filled && o.filled != nil {
-		o.filled()
+	if filled && o.hooks.OnUnarchived != nil {
+		o.hooks.OnUnarchived()
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		o.eventf(model.SeverityError, model.EventArchiveGap,

@@ -123,7 +123,7 @@ func (w *sourceWatcher) sweepSlots(ctx context.Context, task *node.Task) error {
 		return err
 	}
 
-	login, err := w.deps.Login(ctx, &task.Cluster)
+	login, err := w.hooks.SourceLogin(ctx, &task.Cluster)
 	if err != nil {
 		return err
 	}
@@ -246,7 +246,7 @@ func (m *manager) InspectSource(ctx context.Context, c model.Cluster, isLeader b
 	if err != nil {
 		return standby.Evidence{}, err
 	}
-	login, err := w.deps.Login(ctx, &c)
+	login, err := w.hooks.SourceLogin(ctx, &c)
 	if err != nil {
 		return standby.Evidence{}, err
 	}

@@ -135,8 +135,8 @@ func (j *Janitor) keepWAL(local ha.Local) error {
 	}
 
 	filled, err := keepReplacedWAL(&cluster, pg, local)
-	if filled && j.Deps.OnUnarchived != nil {
-		j.Deps.OnUnarchived()
+	if filled && j.Deps.Hooks.OnUnarchived != nil {
+		j.Deps.Hooks.OnUnarchived()
 	}
 	return err
 }

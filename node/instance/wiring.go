@@ -17,6 +17,7 @@ type env struct {
 	log         *slog.Logger
 	now         func() time.Duration
 	recordEvent func(model.Event)
+	hooks       *Hooks
 }
 
 // components lists the parts of one instance while they are being connected. No part refers back to it.
@@ -83,14 +84,14 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 	}
 	pg.HostCertificates = func() bool { return c.cluster.spec().HasHostCertificates() }
 	pg.DataLink = func() string { return DataLink(deps.Disks.defaultRoot, c.cluster.get()) }
-	if deps.Source.Groups != nil {
-		pg.Groups = func() []uint32 { return deps.Source.Groups(c.cluster.get()) }
+	if deps.Hooks.SourceGroups != nil {
+		pg.Groups = func() []uint32 { return deps.Hooks.SourceGroups(c.cluster.get()) }
 	}
 	if err := reinstate(pg); err != nil {
 		return nil, err
 	}
 
-	c.env = env{self: self, pg: pg, log: log, now: deps.Clock, recordEvent: deps.RecordEvent}
+	c.env = env{self: self, pg: pg, log: log, now: deps.Clock, recordEvent: deps.RecordEvent, hooks: &deps.Hooks}
 	c.repairs = &repairReporter{env: c.env}
 	pg.OnRepair = c.repairs.add
 
@@ -113,8 +114,8 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 	if err := retireOtherIncarnations(c.env, &cluster, deps.Leadership); err != nil {
 		return nil, err
 	}
-	if len(cluster.Status.Replaced) > 0 && deps.OnUnarchived != nil {
-		deps.OnUnarchived() // see keepReplacedWAL
+	if len(cluster.Status.Replaced) > 0 && deps.Hooks.OnUnarchived != nil {
+		deps.Hooks.OnUnarchived() // see keepReplacedWAL
 	}
 
 	if err := moveIn(c.env, c.state, &cluster); err != nil {
@@ -137,23 +138,17 @@ func DataLink(dataDir string, c *model.Cluster) string {
 func (c *components) connect(deps Deps) {
 	c.gate = &clientGate{ports: deps.Gate, state: c.state, cluster: c.cluster}
 	c.config = &configurator{
-		env:            c.env,
-		state:          c.state,
-		cluster:        c.cluster,
-		trial:          c.trial,
-		gate:           c.gate,
-		listen:         deps.Address,
-		socketDir:      c.pg.Sockets(),
-		daemonUser:     deps.DaemonUser,
-		migration:      deps.Migration,
-		subscribers:    deps.Subscribers,
-		cloneAddresses: deps.CloneAddresses,
+		env:        c.env,
+		state:      c.state,
+		cluster:    c.cluster,
+		trial:      c.trial,
+		gate:       c.gate,
+		listen:     deps.Address,
+		socketDir:  c.pg.Sockets(),
+		daemonUser: deps.DaemonUser,
 	}
 	if !c.pg.Version.LacksLZ4 {
 		c.config.allHaveLZ4 = deps.AllHaveLZ4
-	}
-	if !c.pg.Version.LacksPAM {
-		c.config.tokenRole = deps.TokenRole
 	}
 
 	c.secrets = &secretWriter{
@@ -163,7 +158,7 @@ func (c *components) connect(deps Deps) {
 		clientCA:   deps.ClientCA,
 		accepts:    map[string]bool{},
 		prepareTLS: deps.PrepareTLS,
-		ldap:       &ldapKeeper{env: c.env, cluster: c.cluster, option: deps.LDAPOption},
+		ldap:       &ldapKeeper{env: c.env, cluster: c.cluster},
 	}
 	c.access = &accessKeeper{env: c.env, secrets: c.secrets, repairs: c.repairs}
 
@@ -205,21 +200,17 @@ func (c *components) connect(deps Deps) {
 	c.observer.admission = &admissionMonitor{env: c.env, cluster: c.cluster, activity: activity}
 
 	bootstrap := &bootstrapSteps{
-		env:            c.env,
-		state:          c.state,
-		secrets:        c.secrets,
-		dataDir:        c.dataDir,
-		diverged:       c.diverged,
-		prepareRebuild: deps.PrepareRebuild,
-		prepareRestore: deps.PrepareRestore,
-		xidEpoch:       deps.XIDEpoch,
-		versions:       deps.Versions,
-		apply:          deps.Apply,
-		liveStatus:     deps.LiveStatus,
+		env:        c.env,
+		state:      c.state,
+		secrets:    c.secrets,
+		dataDir:    c.dataDir,
+		diverged:   c.diverged,
+		versions:   deps.Versions,
+		apply:      deps.Apply,
+		liveStatus: deps.LiveStatus,
 	}
 	following := &followingSteps{
 		env:       c.env,
-		deps:      deps.Source,
 		state:     c.state,
 		config:    c.config,
 		startup:   c.startup,
@@ -227,7 +218,7 @@ func (c *components) connect(deps Deps) {
 	}
 	c.observer.source = &sourceWatcher{followingSteps: following}
 
-	outbox := &outbox{env: c.env, state: c.state, cluster: c.cluster, filled: deps.OnUnarchived}
+	outbox := &outbox{env: c.env, state: c.state, cluster: c.cluster}
 	c.executor = &executor{
 		following: following,
 		pg:        c.pg,

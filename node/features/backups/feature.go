@@ -5,6 +5,7 @@ import (
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/forward"
 	"github.com/pgctl/pgctl/node/health"
+	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/secrets"
@@ -72,7 +73,7 @@ func New(env feature.Env, offline bool) feature.Feature {
 		},
 		Settings: declaredSettings(),
 		Secrets:  secrets.Checks{Clusters: SecretUses, Installation: SettingUses, Loss: SecretLoss},
-		Hooks: feature.Hooks{
+		Hooks: feature.Hooks{Instance: instance.Hooks{
 			PrepareRestore:   agent.Restore,
 			PrepareRebuild:   agent.Rebuild,
 			OnUnarchived:     drainer.Wake,
@@ -81,7 +82,7 @@ func New(env feature.Env, offline bool) feature.Feature {
 			SourceGroups: func(c *model.Cluster) []uint32 {
 				return OriginGroups(env.Store.State(), c, env.Config.PostgresUser)
 			},
-		},
+		}},
 		Health: []health.Rules{healthRules()},
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/features/migrations"
+	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/secrets"
@@ -24,7 +25,7 @@ func New(env feature.Env) feature.Feature {
 		Planner:    feature.Planner{Prepare: []feature.Step{CheckSpec}},
 		Operations: operations.Kinds{model.OpCutover: {Track: TrackCutover, Cancel: migrations.CancelCutover}},
 		Secrets:    secrets.Checks{Clusters: SecretUses},
-		Hooks:      feature.Hooks{SourceLogin: SourceLogin(env)},
+		Hooks:      feature.Hooks{Instance: instance.Hooks{SourceLogin: SourceLogin(env)}},
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/postgres/config"
@@ -29,7 +30,7 @@ func New(env feature.Env) feature.Feature {
 	return feature.Feature{
 		Planner: feature.Planner{Prepare: []feature.Step{checkHostTLS}},
 		Secrets: secrets.Checks{Clusters: ldapUses},
-		Hooks:   feature.Hooks{LDAPOption: option},
+		Hooks:   feature.Hooks{Instance: instance.Hooks{LDAPOption: option}},
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/health"
+	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/service"
@@ -34,10 +35,10 @@ func New(env feature.Env, login func(context.Context, *model.Cluster) (source.Lo
 		HostControllers: []service.Controller{worker.Controller()},
 		Planner:         feature.Planner{Prepare: []feature.Step{prepare}, Verify: []feature.Step{previewUpgrade(env.Peers)}},
 		Operations:      operations.Kinds{model.OpCopy: {Track: TrackCopy, Cancel: CancelCopy}},
-		Hooks: feature.Hooks{
+		Hooks: feature.Hooks{Instance: instance.Hooks{
 			Migration: func(i model.Instance) config.Migration { return Requirements(env.Store.State(), i) },
 			XIDEpoch:  worker.XIDEpoch,
-		},
+		}},
 		Health: []health.Rules{healthRules()},
 	}
 }

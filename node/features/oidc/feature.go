@@ -8,6 +8,7 @@ import (
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/features/teams"
+	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/packaging/pam"
@@ -41,7 +42,7 @@ func New(env feature.Env) feature.Feature {
 		Services: []service.Service{{Name: "token-logins", Run: servePAM}},
 		Settings: slices.Concat(pamoauth.Settings(), declaredSettings()),
 		Secrets:  secrets.Checks{Clusters: secretUses, Installation: settingUses},
-		Hooks:    feature.Hooks{People: logins, TokenRole: logins.tokenRole},
+		Hooks:    feature.Hooks{People: logins, Instance: instance.Hooks{TokenRole: logins.tokenRole}},
 	}
 }
 

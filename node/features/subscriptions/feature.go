@@ -23,7 +23,7 @@ func New(env feature.Env) feature.Feature {
 		ConfigInputs: []feature.ChangedFunc{agent.Changed},
 		Planner:      feature.Planner{Prepare: []feature.Step{CheckSpec}},
 		Secrets:      secrets.Checks{Clusters: SecretUses},
-		Hooks:        feature.Hooks{Subscribers: agent.Addresses},
+		Hooks:        feature.Hooks{Instance: instance.Hooks{Subscribers: agent.Addresses}},
 		Health:       []health.Rules{healthRules()},
 	}
 }
