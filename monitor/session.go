@@ -97,7 +97,7 @@ func (s *session) directories() [2]directory {
 
 func (s *session) query(ctx context.Context, request queryRequest, result *queryResult) (err error) {
 	if s.conn == nil {
-		s.conn, err = s.pg.ConnectMonitor(ctx)
+		s.conn, err = connect(ctx, s.pg)
 		if err != nil {
 			return err
 		}

@@ -49,7 +49,7 @@ func (s *Sampler) Send(ctx context.Context, name string, signal Signal) error {
 	if err != nil {
 		return err
 	}
-	conn, err := pg.ConnectMonitor(ctx)
+	conn, err := connect(ctx, pg)
 	if err != nil {
 		return model.Errorf(model.CodeUnavailable, "cannot connect to %s: %v", name, briefError(err))
 	}

@@ -66,7 +66,7 @@ func (i *Instance) repair(ctx context.Context, repairs []roles.Repair) (done []s
 		return failed
 	}
 
-	conn, err := i.open(ctx, "pgctl-agent", "postgres", session.Settings{
+	conn, err := i.Open(ctx, "pgctl-agent", "postgres", session.Settings{
 		"statement_timeout":        "0",
 		"session_replication_role": "replica", // disables event triggers
 	})

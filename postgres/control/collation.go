@@ -21,7 +21,7 @@ func (i *Instance) CompareCollations(ctx context.Context) (libraries string, mis
 // ConnectForIndexes opens a session like Connect for long statements. PostgreSQL ends them soon after the session is
 // closed, so that none can hold up replay. They fire no event triggers.
 func (i *Instance) ConnectForIndexes(ctx context.Context, database string) (*pgx.Conn, error) {
-	return i.open(ctx, "pgctl-collations", database, session.Settings{
+	return i.Open(ctx, "pgctl-collations", database, session.Settings{
 		"synchronous_commit":               "on",
 		"statement_timeout":                "0",
 		"lock_timeout":                     "0",

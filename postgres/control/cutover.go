@@ -31,7 +31,7 @@ func (i *Instance) EnforceFence(ctx context.Context, want model.Fence) error {
 	arriving := i.Processes.TerminateConnecting(i.PGData())
 	for {
 		left, err := i.terminateAll(ctx, func() int { return i.countAlive(arriving) },
-			`select count(pg_terminate_backend(pid)) from `+activitySQL+` where `+clientFilterSQL+`
+			`select count(pg_terminate_backend(pid)) from `+activitySQL+` where `+ClientFilterSQL+`
 			and coalesce(pg_get_userbyid(usesysid), '') not in ($1, $2)`, config.MigrationRole, config.FeedRole)
 		if err != nil || left == 0 {
 			return err

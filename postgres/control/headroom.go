@@ -114,16 +114,3 @@ func (i *Instance) queryJSON(ctx context.Context, into any, name, sql string) er
 	}
 	return json.Unmarshal(text, into)
 }
-
-// TerminateClients signals the client sessions that match f to exit, and returns their number. It spares those of
-// pgctl, and works even if max_connections is used up.
-func (i *Handle) TerminateClients(ctx context.Context, f model.SessionFilter) (signaled int, err error) {
-	err = i.newSession(ctx, nil, func(ctx context.Context, c *pgx.Conn) error {
-		return c.QueryRow(ctx, `select count(*) filter (where pg_terminate_backend(pid)) from pg_stat_activity
-			where backend_type = 'client backend' and `+clientFilterSQL+`
-				and $1::text in ('', usename::text) and $2::text in ('', datname::text) and $3::bigint in (0, pid)
-				and (not $4::bool or state = 'idle') and greatest(age(backend_xid), age(backend_xmin), 0) >= $5::bigint`,
-			f.User, f.Database, f.PID, f.Idle, f.XminAge).Scan(&signaled)
-	})
-	return signaled, err
-}

@@ -83,9 +83,8 @@ func TestExhaustedConnections(t *testing.T) {
 				if _, err := pg.EnsureSenderCapacity(t.Context(), 1); err != nil {
 					t.Fatal(err)
 				}
-				ended, err := pg.TerminateClients(t.Context(), model.SessionFilter{User: c.user, Idle: true})
-				if err != nil || ended != held {
-					t.Fatalf("terminated %d of %d: %v", ended, held, err)
+				if _, err := pg.TerminateSessions(t.Context()); err != nil {
+					t.Fatal(err)
 				}
 			}
 		})

@@ -76,10 +76,12 @@ const sendersSQL = `select a.pid, extract(epoch from a.backend_start)::text star
 	from pg_stat_get_wal_senders() w join ` + activitySQL + ` a on a.pid = w.pid
 	where pg_get_userbyid(a.usesysid) not in ` + agentRolesSQL
 
-// clientFilterSQL selects the sessions, database workers and WAL senders that belong to neither pgctl nor a
+// ClientFilterSQL is a condition on the columns of pg_stat_activity.
+//
+// It selects the sessions, database workers and WAL senders that belong to neither pgctl nor a
 // member. It spares the workers that only start an extension's other workers, because some, such as the launcher of
 // pg_cron, would not be started again. Like a job of postgres, they run as OID 10, so only their names tell them apart.
-const clientFilterSQL = `pid <> pg_backend_pid()
+const ClientFilterSQL = `pid <> pg_backend_pid()
 	and coalesce(pg_get_userbyid(usesysid), '') not in ` + ownRolesSQL + `
 	and backend_type <> 'autovacuum worker'
 	and (usesysid is distinct from 10 or backend_type !~* 'launcher|scheduler|supervisor|manager|master')
@@ -113,7 +115,7 @@ const observeSQL = `with a as materialized (select * from ` + activitySQL + `),
 		from a where wait_event = 'SyncRep'),
 	'oldest', (select coalesce(extract(epoch from max(clock_timestamp() - query_start)) * 1e9, 0)::bigint
 		from a where wait_event = 'SyncRep'),
-	'sessions', (select count(*) from a where ` + clientFilterSQL + `),
+	'sessions', (select count(*) from a where ` + ClientFilterSQL + `),
 	'names', current_setting('synchronous_standby_names'),
 	'open', coalesce(current_setting('` + config.OpenSetting + `', true), '') <> 'off',
 	'loaded', pg_conf_load_time(),

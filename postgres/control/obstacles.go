@@ -155,7 +155,7 @@ func (i *Instance) LoginRefusal(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 
-	conn, err := i.open(ctx, "pgctl-probe", "postgres", nil)
+	conn, err := i.Open(ctx, "pgctl-probe", "postgres", nil)
 	if err == nil {
 		_ = closeConn(conn) // the login has succeeded
 		return ""

@@ -173,7 +173,7 @@ func testUnblockReplay(t *testing.T, a, b *node) {
 	client := func() (*pgx.Conn, error) { return b.connect("reader", "x") }
 	checkUnblockReplay(t, a, b, client, "delete from public.v where x > 500", "vacuum public.v")
 	checkUnblockReplay(t, a, b, client, "begin; lock table public.v; commit")
-	advice := func() (*pgx.Conn, error) { return b.ConnectAdvice(a.c.ctx, "postgres") }
+	advice := func() (*pgx.Conn, error) { return b.Open(a.c.ctx, control.AdviceApplication, "postgres", nil) }
 	checkUnblockReplay(t, a, b, advice, "delete from public.v where x > 250", "vacuum (truncate off) public.v")
 	dump := func() (*pgx.Conn, error) { // has the agent's role, whose other sessions are spared
 		conn, err := b.Connect(a.c.ctx, "postgres")

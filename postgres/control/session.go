@@ -15,15 +15,21 @@ import (
 // queryTimeout bounds each exchange with PostgreSQL, so that a hung instance cannot block the agent.
 const queryTimeout = time.Second
 
-// open connects as the agent. If superusers have taken even the reserved connections, a WAL sender serves the session
-// (fact P14).
-func (i *Handle) open(ctx context.Context, name, database string, extra session.Settings) (*pgx.Conn, error) {
+// Open opens a superuser session with the application_name name. It has the settings of session.Agent, which extra
+// overrides. If superusers have taken even the reserved connections, a WAL sender serves the session (fact P14), and
+// only the simple query protocol works. The caller must close the session.
+func (i *Handle) Open(ctx context.Context, name, database string, extra session.Settings) (*pgx.Conn, error) {
 	profile := session.Agent(name, i.Version.Major).With(extra)
 	conn, err := i.openProfile(ctx, database, profile)
 	if session.IsTooManyConnections(err) {
 		return i.openProfile(ctx, database, profile.InWALSender())
 	}
 	return conn, err
+}
+
+// OpenBackend is like Open, but never takes a WAL sender: it fails if max_connections is used up.
+func (i *Handle) OpenBackend(ctx context.Context, name, database string, extra session.Settings) (*pgx.Conn, error) {
+	return i.openProfile(ctx, database, session.Agent(name, i.Version.Major).With(extra))
 }
 
 // openProfile connects over the Unix socket and verifies that it reached this instance's data directory.
@@ -49,24 +55,10 @@ func (i *Handle) openProfile(ctx context.Context, database string, profile sessi
 	return conn, nil
 }
 
-// ConnectForVacuum opens a superuser session for VACUUM and ANALYZE, which run a table's functions as its owner. It
-// gives up on a lock before PostgreSQL would cancel an autovacuum for it, and takes no WAL sender if the connections
-// are used up. The caller must close it, which also ends its statement.
-func (i *Handle) ConnectForVacuum(ctx context.Context, database string) (*pgx.Conn, error) {
-	return i.openProfile(ctx, database, session.Agent("pgctl-vacuum", i.Version.Major).With(session.Settings{
-		"search_path":                      "pg_catalog, pg_temp",
-		"statement_timeout":                "0",
-		"lock_timeout":                     "100ms",
-		"deadlock_timeout":                 "1s",
-		"client_connection_check_interval": "100ms",
-		"client_min_messages":              "error",
-	}))
-}
-
 // Connect opens a superuser session for changes that users requested. It has synchronous_commit on,
 // regardless of database defaults, and no timeouts. The caller must close it.
 func (i *Handle) Connect(ctx context.Context, database string) (*pgx.Conn, error) {
-	return i.open(ctx, "pgctl-agent", database, session.Settings{
+	return i.Open(ctx, "pgctl-agent", database, session.Settings{
 		"synchronous_commit": "on", "statement_timeout": "0", "lock_timeout": "0",
 	})
 }
@@ -187,7 +179,7 @@ func (i *Instance) openSender(ctx context.Context) (conn *pgx.Conn, err error) {
 func (i *Handle) newSession(
 	ctx context.Context, extra session.Settings, f func(context.Context, *pgx.Conn) error,
 ) error {
-	conn, err := i.open(ctx, "pgctl-probe", "postgres", extra)
+	conn, err := i.Open(ctx, "pgctl-probe", "postgres", extra)
 	if err != nil {
 		return err
 	}

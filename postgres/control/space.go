@@ -23,7 +23,7 @@ func (i *Instance) TerminateWriters(ctx context.Context) (roles []string, err er
 	return i.queryStrings(ctx, `with writers as materialized (
 			select pid, usesysid from `+activitySQL+`
 			where backend_xid is not null and wait_event is distinct from 'SyncRep' and coalesce(query, '') !~* $1
-			and `+clientFilterSQL+`)
+			and `+ClientFilterSQL+`)
 		select coalesce((select rolname::text from pg_roles where oid = usesysid and not rolsuper), '')
 		from writers where pg_terminate_backend(pid)`, freesSpace)
 }
@@ -37,7 +37,7 @@ func (i *Instance) TerminateScans(ctx context.Context) (count int, err error) {
 			select pid from `+activitySQL+`
 			where state = 'active' and query_start < clock_timestamp() - interval '20 ms'
 			and wait_event is distinct from 'SyncRep' and query !~* $1
-			and (backend_type = 'autovacuum worker' or backend_type <> 'walsender' and `+clientFilterSQL+`))
+			and (backend_type = 'autovacuum worker' or backend_type <> 'walsender' and `+ClientFilterSQL+`))
 		select count(*) from scans where pg_terminate_backend(pid)`, freesSpace)
 	return count, err
 }

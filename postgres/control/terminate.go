@@ -96,7 +96,7 @@ func (i *Instance) TerminateSessions(ctx context.Context) (int, error) {
 	arriving := i.Processes.TerminateConnecting(i.PGData())
 	alive := func() int { return i.countAlive(arriving) }
 	return i.terminateAll(ctx, alive,
-		`select count(pg_terminate_backend(pid)) from `+activitySQL+` where `+clientFilterSQL)
+		`select count(pg_terminate_backend(pid)) from `+activitySQL+` where `+ClientFilterSQL)
 }
 
 // TerminateClientSenders terminates the WAL senders of non-members, which would delay a shutdown, and returns
@@ -104,7 +104,7 @@ func (i *Instance) TerminateSessions(ctx context.Context) (int, error) {
 // again while sending the termination error.
 func (i *Instance) TerminateClientSenders(ctx context.Context) (int, error) {
 	return i.terminateAll(ctx, noProcesses, `select count(pg_terminate_backend(pid)) from `+activitySQL+`
-		where backend_type = 'walsender' and `+clientFilterSQL)
+		where backend_type = 'walsender' and `+ClientFilterSQL)
 }
 
 // TerminateSender terminates a WAL sender and reports whether it exited within 300 ms.
@@ -113,6 +113,10 @@ func (i *Instance) TerminateSender(ctx context.Context, s Sender) (bool, error) 
 		where pid = $1 and extract(epoch from backend_start)::text = $2`, s.PID, s.Started)
 	return err == nil && left == 0, err
 }
+
+// AdviceApplication is the application_name of the sessions that read the catalog for advice. Like those of a dump,
+// they are terminated when they hold up WAL replay.
+const AdviceApplication = "pgctl-advice"
 
 // UnblockReplay terminates the sessions whose locks, snapshots or buffer pins may be blocking WAL replay, and
 // returns their number. Use it together with config.Settings.ReplayNow. It reads pg_locks because
@@ -125,7 +129,7 @@ func (i *Instance) UnblockReplay(ctx context.Context) (ended int, err error) {
 					where w.pid = s.pid and not w.granted)
 				or a.backend_type = 'client backend'
 					and (coalesce(a.usename, '') not in `+agentRolesSQL+`
-						or a.application_name in ('`+dumpApplication+`', '`+adviceApplication+`'))
+						or a.application_name in ('`+dumpApplication+`', '`+AdviceApplication+`'))
 					and s.wait_event in ('RecoveryConflictSnapshot', 'RecoveryConflictTablespace', 'BufferPin')
 					and (a.backend_xmin is not null or a.state <> 'idle'))`)
 	return ended, err

@@ -1,12 +1,9 @@
 package control
 
 import (
-	"context"
 	"path/filepath"
 	"strconv"
 	"strings"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/pgdata"
@@ -52,16 +49,4 @@ func UseOf(path string) model.UseKind {
 		return model.UseSetAside
 	}
 	return model.UseJobs
-}
-
-// OldestSlot returns the replication slot that retains the most WAL, and the bytes since its position. It returns
-// pgx.ErrNoRows if no slot retains any.
-func (i *Handle) OldestSlot(ctx context.Context) (name string, retained int64, err error) {
-	const sql = `select slot_name::text, (case when pg_is_in_recovery() then pg_last_wal_replay_lsn()
-			else pg_current_wal_lsn() end - restart_lsn)::bigint
-		from pg_replication_slots where restart_lsn is not null order by restart_lsn limit 1`
-	err = i.newSession(ctx, nil, func(ctx context.Context, c *pgx.Conn) error {
-		return c.QueryRow(ctx, sql).Scan(&name, &retained)
-	})
-	return name, retained, err
 }

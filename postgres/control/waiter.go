@@ -74,7 +74,7 @@ type Waiter struct {
 // StartWaiter starts a commit with synchronous_commit on in a new session. The caller must close the Waiter. It fails
 // only if it cannot connect; Returned has the error of the commit.
 func (i *Instance) StartWaiter(ctx context.Context) (*Waiter, error) {
-	conn, err := i.open(ctx, "pgctl-probe", "postgres", session.Settings{
+	conn, err := i.Open(ctx, "pgctl-probe", "postgres", session.Settings{
 		"synchronous_commit": "on", "statement_timeout": "0",
 	})
 	if err != nil {

@@ -19,6 +19,7 @@ import (
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // MethodFacts is the name of the RPC of [Collector.Method].
@@ -151,7 +152,7 @@ func collectPostgres(ctx context.Context, pg *control.Handle) (facts, error) {
 }
 
 func collectServer(ctx context.Context, pg *control.Handle) (out facts, err error) {
-	conn, err := pg.ConnectAdvice(ctx, "postgres")
+	conn, err := connect(ctx, pg, "postgres")
 	if err != nil {
 		return out, err
 	}
@@ -203,7 +204,7 @@ func (db *database) limitTo(limit int) int {
 }
 
 func (db *database) examine(ctx context.Context, pg *control.Handle, instance instanceFacts, room int) {
-	conn, err := pg.ConnectAdvice(ctx, db.Name)
+	conn, err := connect(ctx, pg, db.Name)
 	if err != nil {
 		db.fail(err, partIndexes, partTables, partSequences)
 		return
@@ -285,4 +286,14 @@ func (db *database) readSequences(ctx context.Context, conn *pgx.Conn) error {
 			db.Sequences = append(db.Sequences, s)
 		}
 	}
+}
+
+// connect opens a read-only superuser session for reading the catalog of a database. A statement may take three
+// seconds and wait half a second for a lock, and it gives way to WAL replay. The caller must close it.
+func connect(ctx context.Context, pg *control.Handle, database string) (*pgx.Conn, error) {
+	return pg.Open(ctx, control.AdviceApplication, database, session.Settings{
+		"statement_timeout":               "3s",
+		"default_transaction_read_only":   "on",
+		"max_parallel_workers_per_gather": "0",
+	})
 }

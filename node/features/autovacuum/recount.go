@@ -91,7 +91,7 @@ func (r *recount) step(ctx context.Context) (time.Duration, error) {
 func (r *recount) beginRound(ctx context.Context) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	conn, err := r.pg.ConnectForVacuum(ctx, "postgres")
+	conn, err := connect(ctx, r.pg, "postgres")
 	if err != nil {
 		return 0, err
 	}

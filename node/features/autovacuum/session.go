@@ -13,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 const (
@@ -105,12 +106,6 @@ func watch(ctx context.Context, pg *control.Handle, pid uint32) error {
 	}
 }
 
-func connect(ctx context.Context, pg *control.Handle, database string) (*pgx.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-	return pg.ConnectForVacuum(ctx, database)
-}
-
 // sqlState returns the code of an error from PostgreSQL, and is empty for any other.
 func sqlState(err error) string {
 	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
@@ -129,4 +124,19 @@ func isTransient(err error) bool {
 		return e.Where == "" // otherwise a function has named it
 	}
 	return code == "" || slices.ContainsFunc([]string{"40", "53", "54000", "55P03", "57"}, matches)
+}
+
+// connect opens a superuser session for VACUUM and ANALYZE, which run a table's functions as its owner. It gives up on
+// a lock before PostgreSQL would cancel an autovacuum for it. The caller must close it, which also ends its statement.
+func connect(ctx context.Context, pg *control.Handle, database string) (*pgx.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	return pg.OpenBackend(ctx, "pgctl-vacuum", database, session.Settings{
+		"search_path":                      "pg_catalog, pg_temp",
+		"statement_timeout":                "0",
+		"lock_timeout":                     "100ms",
+		"deadlock_timeout":                 "1s",
+		"client_connection_check_interval": "100ms",
+		"client_min_messages":              "error",
+	})
 }

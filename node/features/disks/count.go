@@ -219,7 +219,7 @@ func (m *meter) retainedWAL(ctx context.Context, pg *control.Handle) model.DiskU
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	backlog := archive.ReadBacklog(pg.Files(), pg.PGData()).Bytes
-	slot, retained, err := pg.OldestSlot(ctx)
+	slot, retained, err := oldestSlot(ctx, pg)
 	if err != nil || retained <= backlog {
 		return model.DiskUse{Kind: model.UseUnarchivedWAL, Bytes: backlog}
 	}
@@ -262,4 +262,20 @@ func withRemainder(d model.DiskUsage) model.DiskUsage {
 	d.Uses = append(d.Uses[:kept], smaller)
 	d.SortUses()
 	return d
+}
+
+// oldestSlot returns the replication slot that retains the most WAL, and the bytes since its position. It returns
+// pgx.ErrNoRows if no slot retains any.
+func oldestSlot(ctx context.Context, pg *control.Handle) (name string, retained int64, err error) {
+	const sql = `select slot_name::text, (case when pg_is_in_recovery() then pg_last_wal_replay_lsn()
+			else pg_current_wal_lsn() end - restart_lsn)::bigint
+		from pg_replication_slots where restart_lsn is not null order by restart_lsn limit 1`
+	conn, err := pg.Open(ctx, "pgctl-probe", "postgres", nil)
+	if err != nil {
+		return "", 0, err
+	}
+	defer conn.Close(ctx)
+
+	err = conn.QueryRow(ctx, sql).Scan(&name, &retained)
+	return name, retained, err
 }

@@ -3,6 +3,7 @@
 package headroom
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -13,6 +14,7 @@ import (
 	"github.com/pgctl/pgctl/node/forward"
 	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/postgres/control"
 )
 
 // New returns the feature.
@@ -48,7 +50,7 @@ func (h handlers) terminate(w http.ResponseWriter, r *http.Request, instance mod
 	if err != nil {
 		return err
 	}
-	count, err := pg.TerminateClients(r.Context(), filter)
+	count, err := terminateClients(r.Context(), pg, filter)
 	if err != nil {
 		return model.Errorf(model.CodeUnavailable, "cannot terminate sessions of %s: %v", instance.Name, err)
 	}
@@ -67,4 +69,21 @@ func (h handlers) terminate(w http.ResponseWriter, r *http.Request, instance mod
 		Message:  fmt.Sprintf("%s, selected by %.300s", message, selection),
 	})
 	return server.WriteChanged(w, h.Store.State().Index(), message)
+}
+
+// terminateClients signals the client sessions that match f to exit, and returns their number. It spares those of
+// pgctl, and works even if max_connections is used up.
+func terminateClients(ctx context.Context, pg *control.Handle, f model.SessionFilter) (signaled int, err error) {
+	conn, err := pg.Open(ctx, "pgctl-probe", "postgres", nil)
+	if err != nil {
+		return 0, err
+	}
+	defer conn.Close(ctx)
+
+	err = conn.QueryRow(ctx, `select count(*) filter (where pg_terminate_backend(pid)) from pg_stat_activity
+		where backend_type = 'client backend' and `+control.ClientFilterSQL+`
+			and $1::text in ('', usename::text) and $2::text in ('', datname::text) and $3::bigint in (0, pid)
+			and (not $4::bool or state = 'idle') and greatest(age(backend_xid), age(backend_xmin), 0) >= $5::bigint`,
+		f.User, f.Database, f.PID, f.Idle, f.XminAge).Scan(&signaled)
+	return signaled, err
 }

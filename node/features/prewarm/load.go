@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/pgdata"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 const (
@@ -58,7 +59,7 @@ func (l loader) fillCache(ctx context.Context, reads []read, room int64) error {
 	if len(reads) == 0 {
 		return nil
 	}
-	conn, err := l.pg.ConnectPrewarm(ctx, "postgres")
+	conn, err := connect(ctx, l.pg, "postgres")
 	if err != nil {
 		return err
 	}
@@ -112,7 +113,7 @@ func (l loader) fillBuffers(ctx context.Context, reads []read) error {
 		return nil
 	}
 
-	conn, err := l.pg.ConnectPrewarm(ctx, "postgres")
+	conn, err := connect(ctx, l.pg, "postgres")
 	if err != nil {
 		return err
 	}
@@ -154,7 +155,7 @@ func (l loader) fillDatabase(
 		return false, unlessRefused(err)
 	}
 
-	conn, err := l.pg.ConnectPrewarm(ctx, name)
+	conn, err := connect(ctx, l.pg, name)
 	if err != nil {
 		return false, unlessRefused(err)
 	}
@@ -226,4 +227,14 @@ func call(ctx context.Context, conn *pgconn.PgConn, function uint32, arguments .
 			return failure
 		}
 	}
+}
+
+// connect opens a superuser's session for listing and loading hot blocks. Its timeouts keep it from holding up
+// replay. It fails if max_connections is used up. The caller must close it.
+func connect(ctx context.Context, pg *control.Handle, database string) (*pgx.Conn, error) {
+	return pg.OpenBackend(ctx, "pgctl-prewarm", database, session.Settings{
+		"statement_timeout":        "1s",
+		"lock_timeout":             "10ms",
+		"pg_stat_statements.track": "none",
+	})
 }

@@ -87,7 +87,7 @@ func (f fixture) restart() {
 }
 
 func (f fixture) connect() *pgx.Conn {
-	conn, err := f.pg.ConnectPrewarm(f.Context(), "postgres")
+	conn, err := connect(f.Context(), f.pg, "postgres")
 	f.must(err)
 	f.Cleanup(func() { _ = conn.Close(context.Background()) })
 	return conn

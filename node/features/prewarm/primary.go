@@ -139,7 +139,7 @@ func (k *keeper) refresh(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	conn, err := pg.ConnectPrewarm(ctx, "postgres")
+	conn, err := connect(ctx, pg, "postgres")
 	if err != nil {
 		return err
 	}
