@@ -173,7 +173,7 @@ func (n *Node) ensureAgent(ctx context.Context, i model.Instance, state State) {
 	}
 
 	log := n.Log.With("instance", i.Name, "incarnation", i.Incarnation)
-	manager, err := n.OpenInstance(i, cluster)
+	manager, err := n.openInstance(i, cluster)
 	if IsPending(err) {
 		log.Debug("cannot open the instance yet", "reason", err)
 		return

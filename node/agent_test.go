@@ -95,7 +95,7 @@ func TestSlotsAndReconcileRunDuringConfirm(t *testing.T) {
 			Slots: []string{"pgctl_bbbbbbbb", "pgctl_cccccccc"},
 		}}}
 		n := in.node
-		n.OpenInstance = func(model.Instance, model.Cluster) (InstanceManager, error) { return manager, nil }
+		n.openInstance = func(model.Instance, model.Cluster) (InstanceManager, error) { return manager, nil }
 		start := time.Now()
 		n.Clock = func() time.Duration { return boot + time.Since(start) }
 		ctx, cancel := context.WithCancel(t.Context())
@@ -144,7 +144,7 @@ func TestAgentLeavesReplacedDataAlone(t *testing.T) {
 		old := in.store.state.instances[1]
 		old.Incarnation = "dddddddd"
 		in.store.state.cluster.Status.Replaced = []model.Generation{{Instances: []model.Instance{old}}}
-		n.OpenInstance = func(model.Instance, model.Cluster) (InstanceManager, error) { return manager, nil }
+		n.openInstance = func(model.Instance, model.Cluster) (InstanceManager, error) { return manager, nil }
 		start := time.Now()
 		n.Clock = func() time.Duration { return boot + time.Since(start) }
 		n.Store = hostStore{in.store}
@@ -162,7 +162,7 @@ func TestOpeningInstanceDoesNotBlockHeartbeats(t *testing.T) {
 	n := in.node
 	opening := make(chan struct{})
 	opened := make(chan struct{})
-	n.OpenInstance = func(model.Instance, model.Cluster) (InstanceManager, error) {
+	n.openInstance = func(model.Instance, model.Cluster) (InstanceManager, error) {
 		close(opening)
 		<-opened
 		return nil, model.Errorf(model.CodeUnavailable, "previous incarnation did not stop")

@@ -62,7 +62,7 @@ func TestStartFailureEvents(t *testing.T) {
 			defer mu.Unlock()
 			told = append(told, string(e.Severity)+" "+e.Kind.String()+" "+e.Message)
 		}
-		n.OpenInstance = func(model.Instance, model.Cluster) (InstanceManager, error) { return manager, nil }
+		n.openInstance = func(model.Instance, model.Cluster) (InstanceManager, error) { return manager, nil }
 		ctx, cancel := context.WithCancel(t.Context())
 		defer n.stopAgents()
 		defer cancel()

@@ -74,7 +74,7 @@ func TestIdlePrimaryIsProbedOnSuspicion(t *testing.T) {
 				n := in.node
 				n.Clock = func() time.Duration { return boot + time.Since(start) }
 				n.Store = agedStore{hostStore{in.store}, age}
-				n.OpenInstance = func(model.Instance, model.Cluster) (InstanceManager, error) { return m, nil }
+				n.openInstance = func(model.Instance, model.Cluster) (InstanceManager, error) { return m, nil }
 				n.ensureAgent(t.Context(), in.store.state.instances[0], n.Store.State())
 				defer n.stopAgents()
 				time.Sleep(3 * thoroughCheckInterval)

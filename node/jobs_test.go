@@ -50,7 +50,7 @@ func TestQueuedRewindDoesNotDelayElection(t *testing.T) {
 		}
 		n := in.node
 		start := time.Now()
-		n.OpenInstance = func(model.Instance, model.Cluster) (InstanceManager, error) { return manager, nil }
+		n.openInstance = func(model.Instance, model.Cluster) (InstanceManager, error) { return manager, nil }
 		n.Clock = func() time.Duration { return boot + time.Since(start) }
 		n.Store = hostStore{in.store}
 		n.Peers = sourcePeers{}

@@ -153,6 +153,10 @@ type Task struct {
 	Notify      func()                // makes the agent observe and report before the step ends; may be nil
 }
 
+// An InstanceOpener returns the manager of the incarnation that an instance assigns to this host. A Node calls it from
+// a single goroutine, and retries failures. It is no part of Config, which features can read.
+type InstanceOpener func(model.Instance, model.Cluster) (InstanceManager, error)
+
 // Config holds the dependencies of a Node.
 type Config struct {
 	Host           string // name of this host
@@ -161,7 +165,6 @@ type Config struct {
 	Membership     Membership // nil unless this host is a server that may change the voters
 	Proposer       Proposer   // nil unless this host is a server
 	Peers          Peers
-	OpenInstance   func(model.Instance, model.Cluster) (InstanceManager, error)
 	NewIncarnation func() model.Incarnation
 	Jobs           *jobqueue.Queue   // admits initdb, base backups and rewinds
 	RecordEvent    func(model.Event) // stores an event; may block
@@ -189,6 +192,7 @@ type Node struct {
 	Config
 	Observer          *Observer
 	sender            HeartbeatSender
+	openInstance      InstanceOpener
 	wakeHeartbeat     chan struct{}  // a report changed
 	wakeController    chan struct{}  // the controller may have work
 	wakeKeepalive     chan struct{}  // the last heartbeat reported writes on a local primary
@@ -250,8 +254,10 @@ func New(c Config) *Node {
 }
 
 // Run runs the node until ctx is done and all its goroutines have exited. It leaves PostgreSQL running.
-func (n *Node) Run(ctx context.Context, sender HeartbeatSender) {
+func (n *Node) Run(ctx context.Context, sender HeartbeatSender, open InstanceOpener) {
 	n.sender = sender
+	n.openInstance = open
+
 	var running sync.WaitGroup
 	running.Go(func() { n.manageAgents(ctx) })
 	running.Go(func() { n.runHeartbeats(ctx) })

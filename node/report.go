@@ -9,15 +9,15 @@ import (
 	"github.com/pgctl/pgctl/node/standby"
 )
 
-// ErrVolumePending is wrapped by Config.OpenInstance while a volume of the instance has yet to be created or mounted.
+// ErrVolumePending is wrapped by an InstanceOpener while a volume of the instance has yet to be created or mounted.
 // It never does that itself, because other instances wait for it.
 var ErrVolumePending = errors.New("waiting for a volume")
 
-// ErrStillFlushing is returned by Config.OpenInstance while the instance's previous incarnation needs more time to
+// ErrStillFlushing is returned by an InstanceOpener while the instance's previous incarnation needs more time to
 // write its pages before it is stopped.
 var ErrStillFlushing = errors.New("waiting for a restartpoint of the previous incarnation")
 
-// IsPending reports whether an error of Config.OpenInstance only means that it must be called again.
+// IsPending reports whether an error of an InstanceOpener only means that it must be called again.
 func IsPending(err error) bool {
 	return errors.Is(err, ErrVolumePending) || errors.Is(err, ErrStillFlushing)
 }

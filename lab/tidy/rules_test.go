@@ -107,6 +107,18 @@ var rules = []rule{
 		},
 	},
 	{
+		name:     "control of instances",
+		except:   []string{"node/instance/", "node/daemon/node.go", "postgres/control/", "postgres/pgtest/", "lab/"},
+		violates: controlsInstance,
+		advice:   "only the agent starts, stops and promotes an instance; use a control.Handle, and do not rename imports",
+		good:     []string{"var _, _ = control.NewHandle(o)", "var _ model.Instance", "var _ = pg.Processes.Find"},
+		bad: []string{
+			"var _, _ = control.New(o)", "var _ = control.Instance{Handle: pg}", "var _, _ = instance.Open(deps, i, c)",
+			`import c "github.com/pgctl/pgctl/postgres/control"`, `var _ = "select pg_promote()"`,
+			"var _ = pg.Processes.KillAll(ctx, pg.PGData())",
+		},
+	},
+	{
 		name:     "packed assignments",
 		except:   []string{"node/ha/"}, // its mutations match its text
 		tests:    true,
@@ -181,6 +193,24 @@ func spellsWALName(n ast.Node) bool {
 func opensSession(n ast.Node) bool {
 	selector, ok := n.(*ast.SelectorExpr)
 	return mentions(n, "RuntimeParams") || ok && strings.HasPrefix(types.ExprString(selector), "untrusted.Connect")
+}
+
+var (
+	controllingName = regexp.MustCompile(
+		`^(control\.(New|Instance)|instance\.Open|.*\.Processes\.(Start|Signal|KillAll))$`)
+	controllingPackage = regexp.MustCompile(`/(postgres/control|node/instance)"$`)
+)
+
+func controlsInstance(n ast.Node) bool {
+	switch n := n.(type) {
+	case *ast.SelectorExpr:
+		return controllingName.MatchString(types.ExprString(n))
+	case *ast.ImportSpec:
+		return n.Name != nil && controllingPackage.MatchString(n.Path.Value)
+	case *ast.BasicLit:
+		return strings.Contains(n.Value, "pg_promote")
+	}
+	return false
 }
 
 func packsAssignments(n ast.Node) bool {

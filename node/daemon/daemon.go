@@ -133,6 +133,7 @@ type daemon struct {
 	guard    *instance.Guard // nil if the guard is disabled
 	node     *node.Node
 	live     *backend.Live
+	opener   *instanceOpener
 	janitor  *instance.Janitor
 	sampler  *monitor.Sampler
 

@@ -31,7 +31,6 @@ func RunAgents(
 		Host: cfg.Name, Store: view, Peers: peers, BootID: clock.BootID(), Log: log, RecordEvent: func(model.Event) {},
 		Clock: func() time.Duration { return clock.SinceBoot() + offset }, WallClock: time.Now,
 		ReportLiveness: func(string) {},
-		OpenInstance:   func(i model.Instance, _ model.Cluster) (node.InstanceManager, error) { return open(view, i), nil },
 	})
 	own, err := identity.LoadHostKeys(cfg, log)
 	if err != nil {
@@ -50,6 +49,8 @@ func RunAgents(
 	if err != nil {
 		return err
 	}
-	n.Run(ctx, heartbeats)
+	n.Run(ctx, heartbeats, func(i model.Instance, _ model.Cluster) (node.InstanceManager, error) {
+		return open(view, i), nil
+	})
 	return heartbeats.Close()
 }

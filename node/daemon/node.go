@@ -16,14 +16,13 @@ import (
 )
 
 // newNode creates the agent loop and, on a server, the failover controller.
-func (d *daemon) newNode(opener *instanceOpener) *node.Node {
+func (d *daemon) newNode() *node.Node {
 	store := nodeStore{d.store, d.config.Name}
 	cfg := node.Config{
 		Host:           d.config.Name,
 		Store:          store,
 		Proposer:       store,
 		Peers:          d.peers,
-		OpenInstance:   opener.open,
 		NewIncarnation: node.NewIncarnation,
 		Jobs:           jobqueue.New(d.config.MaxJobs),
 		BootID:         clock.BootID(),

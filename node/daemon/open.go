@@ -139,16 +139,15 @@ func (d *daemon) openNode() {
 		Preview:  deps.Preview,
 	}
 
-	opener := &instanceOpener{lastError: map[string]string{}}
-	d.node = d.newNode(opener)
+	d.node = d.newNode()
 	d.live.Observer = d.node.Observer
 
 	// The features use the node, whose instances in turn use the features. Nothing runs before both are complete.
 	d.janitor = &instance.Janitor{Store: d.store, CaughtUp: d.catchUp.isDone}
 	d.features = d.newFeatures(deps)
 	d.namedSecrets.Uses = d.features.Secrets.Clusters
-	opener.deps = withFeatures(deps, d.features)
-	d.janitor.Deps = opener.deps
+	d.opener = &instanceOpener{deps: withFeatures(deps, d.features), lastError: map[string]string{}}
+	d.janitor.Deps = d.opener.deps
 }
 
 func (d *daemon) openHeartbeats(keys identity.KeySet) (err error) {

@@ -28,7 +28,7 @@ func (d *daemon) services() []service.Service {
 		OnRenewed:   d.versions.notify,
 	}
 	rotator := &identity.KeyRotator{Host: d.config.Name, Store: d.store, HostStatus: d.live.Hosts}
-	failover := func(ctx context.Context) { d.node.Run(ctx, d.heartbeats) }
+	failover := func(ctx context.Context) { d.node.Run(ctx, d.heartbeats, d.opener.open) }
 	saveSeeds := func(ctx context.Context) { d.locator.SaveSeeds(ctx, d.store) }
 	recordPeerErrors := func(ctx context.Context) { d.peerErrors.run(ctx, d.store.IsLeader, d.events.record) }
 	recordDeparture := func(context.Context) { d.events.recordDeparture(d.config.Name, d.retiredRaftDir) }
