@@ -23,10 +23,6 @@ const (
 // backupSection covers backups.
 var backupSection = section{
 	fields: slices.Concat([]field{
-		{
-			path: "spec.pgctl.archive", treatment: refused,
-			note: "WAL is archived to the backup repository; set " + backupPath + ".repository instead",
-		},
 		{path: backupPath, treatment: object},
 		bind(backupPath+".repository", func(s *spec) *string { return &s.Backup.Repository.URL },
 			checked(checkRepositoryURL), text("none, s3://BUCKET[/PREFIX], or a directory shared by all hosts")),

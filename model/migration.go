@@ -59,8 +59,6 @@ type Migration struct {
 	Link      uint64   `json:"link,omitempty"`
 	Databases []string `json:"databases,omitempty"`
 	Bytes     int64    `json:"bytes,omitempty"` // their size before the copy
-	// Schemas is only written by earlier versions, whose links are copied again.
-	Schemas map[string]string `json:"schemas,omitempty"`
 	// These are as of the beginning of the link.
 	PublisherTimeline  Timeline `json:"publisherTimeline,omitempty"`
 	SubscriberTimeline Timeline `json:"subscriberTimeline,omitempty"`

@@ -67,7 +67,7 @@ func (n *Node) askChecker(
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(HostTimeout.Get(state.SettingValue))+ha.CheckInterval)
 	defer cancel()
 	host, _ := state.Host(checker)
-	if err := n.Peers.Call(ctx, host.API, "witness", hosts, &answers); err != nil {
+	if err := n.Peers.Call(ctx, host.API, "check-hosts", hosts, &answers); err != nil {
 		n.Log.Debug("failed to ask a checker", "checker", checker, "error", err)
 	}
 	return answers

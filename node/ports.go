@@ -249,7 +249,7 @@ func (n *Node) askAboutPorts(
 		calls.Go(func() {
 			var found map[int]ha.Answer
 			host, _ := state.Host(checker)
-			if err := n.Peers.Call(ctx, host.API, "witness-ports", ports, &found); err != nil {
+			if err := n.Peers.Call(ctx, host.API, "check-ports", ports, &found); err != nil {
 				n.Log.Debug("failed to have ports probed", "checker", checker, "error", err)
 			}
 

@@ -13,10 +13,10 @@ import (
 // Methods returns the RPC methods that the node serves to other daemons, by name.
 func (n *Node) Methods() map[string]peer.Method {
 	return map[string]peer.Method{
-		// Served by checkers. Older daemons call them by these names.
-		"witness":        peer.Handle(peer.ServersOnly, n.serveCheckHosts),
+		// Served by checkers.
+		"check-hosts":    peer.Handle(peer.ServersOnly, n.serveCheckHosts),
 		methodDiskFaults: peer.Handle(peer.AnyHost, n.serveDiskFaults),
-		"witness-ports":  peer.Handle(peer.AnyHost, n.serveCheckPorts),
+		"check-ports":    peer.Handle(peer.AnyHost, n.serveCheckPorts),
 
 		// Served by the host of an instance.
 		"source":        peer.Handle(peer.AnyHost, n.serveUpstream),

@@ -16,8 +16,11 @@ import (
 
 const (
 	versionFile = "VERSION"
-	dirFormat   = "pgctl raftstore 4\n" // content of versionFile
+	dirFormat   = "pgctl raftstore 5\n" // content of versionFile
 )
+
+// otherFormatHint says what to do about a store directory or snapshot that this build cannot read.
+const otherFormatHint = "keep it, and use the pgctl version that wrote it; see pgctl explain reference/compatibility"
 
 // initDir creates the store directory if needed, locks it and returns the server's identity. A new directory is
 // assigned the given generation. A directory in another format is refused without being modified.
@@ -64,7 +67,7 @@ func checkDirFormat(dir string) (initialized bool, err error) {
 		return true, nil
 	}
 	return false, model.Errorf(model.CodeRefused, "store directory %s has unknown format %.40q", dir, format).
-		WithHint("use the pgctl version that wrote it")
+		WithHint(otherFormatHint)
 }
 
 // LockDir takes an exclusive lock on dir. It fails with CodeConflict if another process holds the lock. The lock is

@@ -29,6 +29,11 @@ const (
 // errWrongIncarnation means that another incarnation now listens at a Raft member's address.
 var errWrongIncarnation = errors.New("the server has a new incarnation: its store directory was lost or moved aside")
 
+func otherProtocolError(theirs byte) error {
+	return fmt.Errorf("peer uses store protocol version %d, this daemon uses %d; install the same pgctl on both hosts",
+		theirs, protocolVersion)
+}
+
 // groupIdentity is a daemon's side of the handshake, which keeps generations and incarnations apart.
 type groupIdentity struct {
 	self         *identity // nil on an agent, which follows the newest generation
@@ -79,7 +84,7 @@ func (id *groupIdentity) clientHandshake(conn io.ReadWriter, h handshake) error 
 		return err
 	}
 	if response[0] != protocolVersion {
-		return fmt.Errorf("peer uses store protocol version %d, this daemon uses %d", response[0], protocolVersion)
+		return otherProtocolError(response[0])
 	}
 	if _, err := io.ReadFull(conn, response[1:]); err != nil {
 		return err
@@ -118,8 +123,7 @@ func (id *groupIdentity) serverHandshake(conn io.ReadWriter) (h handshake, err e
 	}
 	if hello[0] != protocolVersion {
 		_, err = conn.Write([]byte{protocolVersion})
-		mismatch := fmt.Errorf("peer uses store protocol version %d, this daemon uses %d", hello[0], protocolVersion)
-		return h, errors.Join(mismatch, err)
+		return h, errors.Join(otherProtocolError(hello[0]), err)
 	}
 
 	if _, err := io.ReadFull(conn, hello[1:]); err != nil {

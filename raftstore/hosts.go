@@ -127,3 +127,14 @@ func (c RemoveHost) apply(t *tx) error {
 	t.forget(HostTopic(c.Name))
 	return nil
 }
+
+// AllHaveLZ4 reports whether every host with a major version of PostgreSQL can replay WAL that is compressed with LZ4.
+// Any of them may get a standby, a clone or a restore.
+func (s *State) AllHaveLZ4(major int) bool {
+	for h := range s.Hosts() {
+		if v, _ := h.Installation(major); v.LacksLZ4 {
+			return false
+		}
+	}
+	return true
+}

@@ -109,18 +109,3 @@ type unsupportedCommand struct{}
 
 func (unsupportedCommand) check() error    { return nil }
 func (unsupportedCommand) apply(*tx) error { return newerVersionError("field %s", "walls") }
-
-func TestOneHostWithoutLZ4PreventsCompression(t *testing.T) {
-	m := newTestFSM(t)
-	versions := []model.PostgresVersion{{Major: 15}, {Major: 16, LacksLZ4: true}}
-	lacking := PutHost{Host: model.Host{Name: "a", Level: Level, Postgres: versions}}
-	m.must(lacking, PutHost{Host: model.Host{Name: "b", Level: Level}})
-	if !m.state().AllHaveLZ4(15) || m.state().AllHaveLZ4(16) {
-		t.Error("only version 15 should have LZ4 everywhere")
-	}
-
-	m.must(PutHost{Host: model.Host{Name: "c", Level: levelProofs}})
-	if m.state().AllHaveLZ4(15) || m.state().Supports(lacking) {
-		t.Error("a host of an earlier level knows nothing about LZ4")
-	}
-}

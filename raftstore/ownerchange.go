@@ -17,8 +17,6 @@ type StartRelease struct {
 	Members []model.Member `json:"members"`
 }
 
-func (StartRelease) minLevel() int { return levelSchemas }
-
 func (c StartRelease) check() error {
 	if len(c.Members) == 0 {
 		return model.Invalid("members", "must not be empty")
@@ -85,8 +83,6 @@ type ReportOwnerChange struct {
 	Checkpoint model.LSN `json:"checkpoint,omitempty"` // of the member that the host has stopped
 	HasPrimary bool      `json:"hasPrimary,omitempty"` // its member is no standby
 }
-
-func (ReportOwnerChange) minLevel() int { return levelSchemas }
 
 func (c ReportOwnerChange) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
 

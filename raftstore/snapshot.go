@@ -18,7 +18,7 @@ import (
 // A snapshot consists of a format line, a JSON header line, rows (table tag, uvarint length, JSON) and a
 // trailer: tag 0, the row count and a CRC-32C of all preceding bytes.
 const (
-	snapshotFormat = "pgctl-state 3\n"
+	snapshotFormat = "pgctl-state 4\n"
 	maxRow         = 4 << 20 // bytes
 )
 
@@ -111,7 +111,8 @@ func readSnapshot(from io.Reader, unmarshal unmarshalFunc, each func(*table, any
 	r := &crcReader{in: bufio.NewReaderSize(from, 64<<10)}
 	format := make([]byte, len(snapshotFormat))
 	if _, err := io.ReadFull(r, format); err != nil || string(format) != snapshotFormat {
-		return 0, model.Errorf(model.CodeInvalid, "not a pgctl snapshot, or unsupported format %q", format)
+		return 0, model.Errorf(model.CodeInvalid, "not a pgctl snapshot, or unsupported format %q", format).
+			WithHint(otherFormatHint)
 	}
 
 	line, err := readLine(r)

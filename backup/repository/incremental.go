@@ -57,7 +57,7 @@ func (l lineage) obstacle() string {
 	case l.parent.Damage != "":
 		return parent + " has damaged pages"
 	case lastFullRead.IsZero():
-		return parent + " was taken by an earlier pgctl"
+		return parent + " does not name the last full read"
 	case !lastFullRead.After(l.doubt.Until):
 		return l.doubt.Reason
 	case next.Sub(lastFullRead) > fullReadInterval:

@@ -227,7 +227,7 @@ func TestObstacles(t *testing.T) {
 		"":                  func(l *lineage) { l.doubt = Doubt{Until: day(1), Reason: "an old doubt"} },
 		"a new doubt":       func(l *lineage) { l.doubt = Doubt{Until: day(2), Reason: "a new doubt"} },
 		"has damaged pages": func(l *lineage) { l.parent.Damage = "a page" },
-		"an earlier pgctl":  func(l *lineage) { l.parent.LastFullRead = "" },
+		"last full read":    func(l *lineage) { l.parent.LastFullRead = "" },
 		"has done so since": func(l *lineage) { l.began = l.began.Add(6 * 24 * time.Hour) },
 		"system identifier": func(l *lineage) { l.control[0]++ },
 		"file formats":      func(l *lineage) { l.control[10]++ },

@@ -13,19 +13,19 @@ import (
 func TestWhoMayCallPeerMethods(t *testing.T) {
 	want := map[peer.Callers][]string{
 		peer.AnyHost: {
-			"changes.scan", "changes.sessions", "clients.read", "disk-faults",
+			"changes.scan", "changes.sessions", "check-ports", "clients.read", "disk-faults",
 			"failsafe", "handover", "host-certificate-root", "index", "instance-certificate", "invite", "keyring",
 			"last-contact", "live", "load.current", "load.read", "logs.read", "named-secret", "passwords",
 			"pause-poolers", "postgres-certificate", "probe", "renew", "serves-writes", "source", "view",
-			"voter-change", "witness-ports",
+			"voter-change",
 		},
 		peer.ServersOnly: {
-			"advice.facts", "checkpoint", "initdb-options", "inspect-source", "installation", "instance-deleted",
+			"advice.facts", "check-hosts", "checkpoint", "initdb-options", "inspect-source", "installation", "instance-deleted",
 			"instance-stopped", "leftovers.list", "leftovers.remove", "maintenance", "mark-repository",
 			"parameters", "preflight-address", "preflight-member", "preflight-recover", "preview-online-upgrade",
 			"preview-parameters", "prewarm.list", "prewarm.load", "probe-address", "probe-port",
 			"probe-source", "profile", "reconcile", "reload", "request", "restore-build", "restore-room",
-			"resume-replay", "secret-keys", "upgrade-probe", "witness",
+			"resume-replay", "secret-keys", "upgrade-probe",
 		},
 	}
 

@@ -93,12 +93,6 @@ func (r *Registrar) register(ctx context.Context, _ service.Key) (time.Duration,
 		again = min(again, foreignPortInterval)
 	}
 
-	if !r.Store.State().Supports(raftstore.PutHost{Host: host}) {
-		host.ForeignPorts = nil
-		host.Postgres = withoutNewFields(host.Postgres)
-		again = time.Second // WAL is compressed once all hosts are upgraded, unless this one objects
-	}
-
 	// These fields are maintained by the store and by operators.
 	host.Revision = stored.Revision
 	host.Drained = stored.Drained
@@ -117,15 +111,6 @@ func (r *Registrar) register(ctx context.Context, _ service.Key) (time.Duration,
 	// Back off after a success too, and despite the change that it causes: the local state may not show it yet.
 	r.writes++
 	return time.Millisecond, clock.Sleep(ctx, backoff.Delay(r.writes, minRegisterBackoff, maxRegisterBackoff))
-}
-
-// withoutNewFields returns the versions in a form that hosts of an earlier feature level can store.
-func withoutNewFields(versions []model.PostgresVersion) []model.PostgresVersion {
-	versions = slices.Clone(versions)
-	for n := range versions {
-		versions[n].LacksLZ4 = false
-	}
-	return versions
 }
 
 // staticRecord returns the part of the host record that does not change while the daemon runs.

@@ -22,7 +22,7 @@ import (
 //
 // Every session derives its own key, which makes the sequence number safe to use as the nonce.
 const (
-	frameVersion  = 3
+	frameVersion  = 4
 	headerSize    = 1 + tokenSize + 8
 	tokenSize     = 16
 	tagSize       = 16

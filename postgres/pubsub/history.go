@@ -29,10 +29,8 @@ const (
 func readHistory(ctx context.Context, conn *pgx.Conn, subscription string) (h history, err error) {
 	comments, err := column[string](ctx, conn, `select description from pg_subscription s
 		join pg_description on objoid = s.oid and classoid = s.tableoid where subname = $1`, subscription)
-	for _, text := range comments { // any other comment is replaced
-		if json.Unmarshal([]byte(text), &h) == nil && h.Tables == nil {
-			_ = json.Unmarshal([]byte(text), &h.Tables) // an earlier pgctl has kept only these
-		}
+	for _, text := range comments {
+		_ = json.Unmarshal([]byte(text), &h) // any other comment is replaced
 	}
 	return h, err
 }

@@ -144,9 +144,9 @@ func (f *fleet) checkNoDowngrade(ctx context.Context) error {
 	for _, h := range out.Hosts {
 		if h.Level > raftstore.Level {
 			return model.Errorf(model.CodeRefused,
-				"%s runs pgctl %s, which is newer than this one (%s): older servers could not read its Raft log",
+				"%s runs pgctl %s, whose Raft log this version (%s) could not read",
 				h.Name, h.Version, f.Version).
-				WithHint("use the newer version; copy /usr/bin/pgctl from %s", h.Name)
+				WithHint("use that version; copy /usr/bin/pgctl from %s", h.Name)
 		}
 	}
 	return nil

@@ -7,7 +7,6 @@ import (
 
 	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/raftstore"
 )
 
 // latestDoubt returns the most recent reason for which the next backup should inherit no block. What is wrong with a
@@ -48,18 +47,4 @@ func describeReading(catalog []model.BaseBackup, id string) string {
 		return fmt.Sprintf("; read all %s, because %s", model.FormatBytes(b.Size), b.FullReadReason)
 	}
 	return fmt.Sprintf("; read %s of %s", model.FormatBytes(b.Read), model.FormatBytes(b.Size))
-}
-
-// storable leaves out what backups have read while a host does not know those fields, so that they are still listed.
-func storable(state *raftstore.State, all []model.BaseBackup) []model.BaseBackup {
-	if state.Supports(raftstore.SetBackups{State: model.BackupState{Backups: all}}) {
-		return all
-	}
-
-	all = slices.Clone(all)
-	for i := range all {
-		all[i].Read = 0
-		all[i].FullReadReason = ""
-	}
-	return all
 }

@@ -146,8 +146,3 @@ func checkRestoreTime(h *health.Check, r model.ClusterRepository) {
 		})
 	}
 }
-
-// storesRestoreTimes reports whether all hosts know BackupState.Timing and Written.
-func storesRestoreTimes(state *raftstore.State) bool {
-	return state.Supports(raftstore.SetBackups{State: model.BackupState{Written: model.WALTally{End: 1}}})
-}

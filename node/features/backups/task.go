@@ -114,14 +114,14 @@ func (t *attempt) relist(ctx context.Context, canceled model.Operation) error {
 	if result.Catalog == nil {
 		backups.Backups = nil
 	}
-	_, err = t.Store.Apply(ctx, setBackupsOf(canceled, withLists(t.Store.State(), backups, result.Lists)))
+	_, err = t.Store.Apply(ctx, setBackupsOf(canceled, withLists(backups, result.Lists)))
 	return err
 }
 
 // withLists returns the backup state with the lists that a job has reported.
-func withLists(state *raftstore.State, s model.BackupState, result repository.Lists) model.BackupState {
+func withLists(s model.BackupState, result repository.Lists) model.BackupState {
 	if all := result.Catalog; all != nil {
-		s.Backups = keepDamage(storable(state, all[max(0, len(all)-maxListed):]), s.Backups)
+		s.Backups = keepDamage(all[max(0, len(all)-maxListed):], s.Backups)
 	}
 	if all := result.Dumps; all != nil {
 		s.Dumps = all[max(0, len(all)-maxListedDumps):]
@@ -313,11 +313,11 @@ func (t *attempt) finish(ctx context.Context, result repository.CatalogUpdate, f
 // withResult returns the backup state with what the job has listed and found.
 func (t *attempt) withResult(s model.BackupState, result repository.CatalogUpdate, failure error) model.BackupState {
 	r := t.repository
-	r.State = withLists(t.Store.State(), s, result.Lists)
+	r.State = withLists(s, result.Lists)
 	if t.op.Kind == model.OpDrill {
 		r.State.Backups, _ = withFindings(r.State.Backups, drillFindings(result, failure))
 	}
-	if result.Timing.Size > 0 && storesRestoreTimes(t.Store.State()) {
+	if result.Timing.Size > 0 {
 		r.State.Timing = r.State.Timing.With(result.Timing)
 	}
 	r.State.Holds = holdsOf(t.Store.State(), &t.cluster, r)

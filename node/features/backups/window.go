@@ -493,7 +493,7 @@ func (w *watcher) store(ctx context.Context, stalled bool) error {
 	if isLater(w.archived, valid) {
 		next.Archived = w.archived
 	}
-	if w.sinceBackup.Span > 0 && storesRestoreTimes(w.Store.State()) {
+	if w.sinceBackup.Span > 0 {
 		next.Written = w.sinceBackup
 	}
 

@@ -239,7 +239,6 @@ func (t *task) baseline() logical.Baseline {
 }
 
 func withBaseline(m model.Migration, b logical.Baseline) model.Migration {
-	m.Schemas = nil
 	m.Rehearsal = nil
 	m.PublisherTimeline = b.FromTimeline
 	m.SubscriberTimeline = b.ToTimeline
