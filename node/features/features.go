@@ -37,7 +37,6 @@ import (
 	"github.com/pgctl/pgctl/node/features/migrations"
 	"github.com/pgctl/pgctl/node/features/oidc"
 	"github.com/pgctl/pgctl/node/features/operatorconfig"
-	"github.com/pgctl/pgctl/node/features/outages"
 	"github.com/pgctl/pgctl/node/features/pgviews"
 	"github.com/pgctl/pgctl/node/features/poolers"
 	"github.com/pgctl/pgctl/node/features/ports"
@@ -135,13 +134,12 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		gitsync.New(env, d.API, d.Parameters.Prepare),
 		headroom.New(env),
 		healing.New(env, reporter.RebalanceInput),
-		incidents.New(reporter),
+		incidents.New(env, reporter),
 		keys.New(env, d.SecretKeys),
 		kits.New(env, snapshots),
 		leftovers.New(env, d.Janitor),
 		logs.New(env, logReader),
 		metrics.New(env, measured, d.API),
-		outages.New(env, reporter),
 		patroni.New(env),
 		oidc.New(env),
 		pgviews.New(env),

@@ -1,4 +1,4 @@
-// Package incidents tells each failover, switchover and outage of a cluster as one item.
+// Package incidents measures the outages of a cluster, and tells each failover, switchover and outage as one item.
 //
 // An account is a pure function of the event log, the timeline records and the current status. It is computed when
 // somebody asks, so nothing is stored and no failover waits for it.
@@ -24,16 +24,17 @@ const (
 	maxLimit     = 1000
 )
 
-// New returns the feature that serves incidents.
-func New(reporter backend.Reporter) feature.Feature {
-	return feature.Feature{Routes: []server.Route{{
+// New returns the feature that records outages and serves incidents.
+func New(env feature.Env, reporter backend.Reporter) feature.Feature {
+	route := server.Route{
 		Method: http.MethodGet, Path: "/clusters/{name}/incidents", Role: model.Viewer, Scope: server.ScopeCluster,
 		Handler: func(w http.ResponseWriter, r *http.Request) error { return list(w, r, reporter) },
 		Doc: server.Doc{
 			ID: "listIncidents", Summary: "Tell the failovers, switchovers and outages of a cluster",
 			Params: []string{"limit=20: how many of the latest to return"}, Response: api.Incidents{},
 		},
-	}}}
+	}
+	return feature.Feature{Routes: []server.Route{route}, Services: outageServices(env, reporter)}
 }
 
 func list(w http.ResponseWriter, r *http.Request, reporter backend.Reporter) error {

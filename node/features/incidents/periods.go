@@ -6,7 +6,6 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/features/outages"
 	"github.com/pgctl/pgctl/node/health"
 )
 
@@ -157,7 +156,7 @@ func (f *facts) faults() (all []period) {
 		p := period{from: e.At, to: e.At, evidence: log{e}}
 		switch {
 		case e.Kind == model.EventOutageBegan && e.Host == "": // an agent cannot omit its host
-			p.from = e.At.Add(-outages.AnnounceAfter)
+			p.from = e.At.Add(-announceAfter)
 		case e.Kind == model.EventOutageEnded && e.Host == "":
 			p.to = e.At.Add(-reportDelay)
 			p.from = p.to.Add(-time.Duration(e.OutageMs) * time.Millisecond)
@@ -189,7 +188,7 @@ func (f *facts) currentOutage() []period {
 	p := period{from: f.now, to: f.now, ongoing: true}
 	last := f.events.of(model.EventOutageBegan, model.EventOutageEnded, model.EventPrimaryServing,
 		model.EventClusterOpened).last()
-	recent := f.events.between(f.now.Add(-outages.AnnounceAfter), f.now).where(func(e model.Event) bool {
+	recent := f.events.between(f.now.Add(-announceAfter), f.now).where(func(e model.Event) bool {
 		return e.At.After(last.At) && (e.Kind == model.EventPrimarySteady || f.isFaultOfPrimary(e))
 	})
 	if last.Kind == model.EventOutageBegan {

@@ -1,4 +1,4 @@
-package outages
+package incidents
 
 import (
 	"fmt"
@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// AnnounceAfter is the age at which an outage is announced. A failover usually ends it sooner.
-	AnnounceAfter = 5 * time.Second
+	// announceAfter is the age at which an outage is announced. A failover usually ends it sooner.
+	announceAfter = 5 * time.Second
 	// shortestOutage is about the error of the measurement.
 	shortestOutage = 2 * time.Second
 )
@@ -111,7 +111,7 @@ func (m *meter) stillServed(at time.Duration) {
 }
 
 func (o *outage) announce(s sample) *notice {
-	if o.announced || !o.certain || s.at-o.began < AnnounceAfter {
+	if o.announced || !o.certain || s.at-o.began < announceAfter {
 		return nil
 	}
 	o.announced = true

@@ -1,8 +1,4 @@
-// Package outages records when the new clients of a cluster cannot commit, and for how long.
-//
-// Every server measures, because an outage often begins with the loss of the Raft leader. Whichever leads records the
-// events.
-package outages
+package incidents
 
 import (
 	"context"
@@ -29,17 +25,19 @@ const (
 	noticeLifetime = 10 * time.Second
 )
 
-// New returns the feature that records outages.
-func New(env feature.Env, reporter backend.Reporter) feature.Feature {
+// outageServices returns the services that record when the new clients of a cluster cannot commit, and for how long.
+// Every server measures, because an outage often begins with the loss of the Raft leader. Whichever leads records the
+// events.
+func outageServices(env feature.Env, reporter backend.Reporter) []service.Service {
 	if !env.Config.Cluster.Server {
-		return feature.Feature{}
+		return nil
 	}
 
 	w := &watcher{env: env, reporter: reporter, batches: make(chan []notice)}
-	return feature.Feature{Services: []service.Service{
+	return []service.Service{
 		{Name: "outages", Run: w.watch},
 		{Name: "outage-events", Run: w.record},
-	}}
+	}
 }
 
 type watcher struct {
@@ -210,8 +208,8 @@ func unrecorded(state *raftstore.State, batch []notice) (events []model.Event) {
 	for _, n := range batch {
 		// An agent can record only events that name it, and must not silence an outage.
 		same := func(e model.Event) bool { return e.Kind == n.event.Kind && e.Host == "" }
-		log := state.Events(raftstore.EventFilter{Cluster: n.event.Cluster, AfterIndex: n.index})
-		if !slices.ContainsFunc(log, same) {
+		later := state.Events(raftstore.EventFilter{Cluster: n.event.Cluster, AfterIndex: n.index})
+		if !slices.ContainsFunc(later, same) {
 			events = append(events, n.event)
 		}
 	}
