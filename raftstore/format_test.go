@@ -66,6 +66,9 @@ func TestStableFormat(t *testing.T) {
 			must(r, err)
 			names = append(names, formattest.Fields(fmt.Sprintf("table %d ", tagOf(tb)), row)...)
 		}
+		for _, kind := range model.EventKinds() {
+			names = append(names, "event "+kind.String())
+		}
 		r.Keeps("fields.txt", names)
 	})
 }

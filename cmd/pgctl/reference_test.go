@@ -16,6 +16,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/manual"
 	manifests "github.com/pgctl/pgctl/manifest"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/features"
 	"github.com/pgctl/pgctl/node/health"
@@ -26,6 +27,7 @@ import (
 func TestReference(t *testing.T) {
 	for name, write := range map[string]func(*page){
 		"cli": writeCLI, "manifest": writeManifest, "settings": writeSettings, "rest": writeREST, "problems": writeProblems,
+		"events": writeEvents,
 	} {
 		p := &page{t: t}
 		path := "../../docs/reference/" + name + ".md"
@@ -195,6 +197,18 @@ func writeProblems(p *page) {
 	list("core", health.CoreProblems())
 	for _, rules := range features.Declared().Health {
 		list(rules.Owner, rules.Problems)
+	}
+}
+
+func writeEvents(p *page) {
+	p.printf("# Kinds of events\n\n" +
+		"Each event in `pgctl events -o json`, the REST API and the console has a kind.\n" +
+		"A [webhook](../guides/notifications.md#choose-the-events) selects events by kind or by severity.\n" +
+		"Match on kinds: a release can add some and reword any message, but renames none.\n")
+
+	p.table("Kind", "Meaning")
+	for _, kind := range model.EventKinds() {
+		p.row("`"+kind.String()+"`", kind.Meaning())
 	}
 }
 

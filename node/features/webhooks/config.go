@@ -26,7 +26,10 @@ const (
 	minKey     = 24       // bytes, likewise
 )
 
-var choicePattern = lazyregexp.New(`^(error|warning|info|\*|[a-z_*-]{1,30}(\.[a-z_*-]{1,30}){1,3})$`)
+const choiceHint = "use error, warning, info, or kinds such as backup.*; pgctl explain reference/events lists them"
+
+// choicePattern admits no malformed pattern of path.Match, and nothing that could be a URL or a key.
+var choicePattern = lazyregexp.New(`^[a-z_*-]{1,30}(\.[a-z_*-]{1,30}){0,3}$`)
 
 // config is the content of a webhook's secret.
 type config struct {
@@ -89,10 +92,32 @@ func (c config) check() error {
 	for n, choice := range c.events {
 		if !choicePattern.MatchString(choice) {
 			return model.Invalid("events", "entry %d is neither a severity nor a kind of event", n+1).
-				WithHint("use error, warning, info, or kinds such as primary.failed and backup.*")
+				WithHint(choiceHint)
+		}
+		if err := checkChoice(choice); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// checkChoice refuses a well-formed entry of config.events that no event can match.
+func checkChoice(choice string) error {
+	kinds := model.EventKinds()
+	matches := func(kind model.EventKind) bool { return matchesKind(choice, kind) }
+	if slices.Contains(severities, model.Severity(choice)) || slices.ContainsFunc(kinds, matches) {
+		return nil
+	}
+
+	var valid []string
+	for _, severity := range severities {
+		valid = append(valid, string(severity))
+	}
+	for _, kind := range kinds {
+		valid = append(valid, kind.String(), kind.Subject()+".*")
+	}
+	return model.Invalid("events", "%q matches no severity and no kind of event", choice).
+		WithHint(choiceHint).Suggest(choice, valid)
 }
 
 // keyBytes returns nil if the key is malformed.

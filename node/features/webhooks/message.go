@@ -31,9 +31,14 @@ func chosen(e model.Event, owner model.Owner, choices []string) bool {
 		return e.Owner == owner
 	}
 	return (e.Owner == owner || owner == model.Installation) && slices.ContainsFunc(choices, func(choice string) bool {
-		matches, _ := path.Match(choice, e.Kind.String()) // config.check admits no malformed pattern
-		return matches || choice == string(e.Severity)
+		return matchesKind(choice, e.Kind) || choice == string(e.Severity)
 	})
+}
+
+// matchesKind reports whether choice names kind. An asterisk stands for any text.
+func matchesKind(choice string, kind model.EventKind) bool {
+	matches, _ := path.Match(choice, kind.String()) // config.check admits no malformed pattern
+	return matches
 }
 
 // firstBatch returns the events for one request. It keeps those of one index together, since a cursor cannot part them.
