@@ -39,6 +39,32 @@ type Event struct {
 
 	// OutageMs is how long new clients could not log in and commit. Only an EventOutageEnded has it.
 	OutageMs int64 `json:"outageMs,omitempty"`
+
+	Details EventDetails `json:"details,omitzero"`
+}
+
+// EventDetails has facts from the message of an event as values. Each field belongs to the kinds that it names.
+type EventDetails struct {
+	// Cause is the part of the message that describes the fault, without what follows from it. It is for display only.
+	// outage.began, primary.failed, primary.slow and primary.stopped have it.
+	Cause string `json:"cause,omitempty"`
+	// Standbys names the instances that may acknowledge commits after rule.confirmed.
+	Standbys []string `json:"standbys,omitempty"`
+	// DivergedWAL is what wal.diverged reports, unless that WAL could not be read.
+	DivergedWAL *DivergedWAL `json:"divergedWAL,omitempty"`
+	// BackupOf names the cluster whose backup was used for backup.restored. It is empty for a live clone.
+	BackupOf string `json:"backupOf,omitempty"`
+	// Reached describes the point up to which backup.restored has replayed WAL. It is for display only.
+	Reached string `json:"reached,omitempty"`
+}
+
+// Size returns about how many bytes of text the details have.
+func (d EventDetails) Size() int {
+	size := len(d.Cause) + len(strings.Join(d.Standbys, ",")) + len(d.BackupOf) + len(d.Reached)
+	if d.DivergedWAL != nil {
+		size += len(d.DivergedWAL.Dir)
+	}
+	return size
 }
 
 // ProblemCode identifies a kind of health problem, such as "primary-disk-full". Unlike messages, codes do not change

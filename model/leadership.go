@@ -126,17 +126,24 @@ type TimelineRecord struct {
 	Parent    Timeline          `json:"parent,omitempty"`
 	Switch    LSN               `json:"switch,omitempty"` // switch point on Parent; 0 until steady
 	State     TimelineState     `json:"state"`
-	Reason    string            `json:"reason"`
-	At        time.Time         `json:"at"` // time of allocation
+	Reason    string            `json:"reason"` // why Primary was chosen; for display only
+	At        time.Time         `json:"at"`     // time of allocation
 	Durations FailoverDurations `json:"durations"`
+
+	// The remaining fields say what protected the commits of the former primary. Only an election or a switchover sets
+	// them.
+
+	// Mode is the one that the cluster was in.
+	Mode Mode `json:"mode,omitempty"`
+	// CleanShutdown is set if the former primary had shut down, and the timeline continues all of its WAL.
+	CleanShutdown bool `json:"cleanShutdown,omitempty"`
+	// DataLossAccepted is set after a failover with --allow-data-loss. Instances that may hold later commits keep their
+	// data instead of being rewound.
+	DataLossAccepted bool `json:"dataLossAccepted,omitempty"`
+	// UnsafeCommits is set if the former primary last reported a setting that lowers synchronous_commit. The store copies
+	// it from the cluster's status.
+	UnsafeCommits bool `json:"unsafeCommits,omitempty"`
 }
-
-// ReasonDataLossAccepted is the prefix of TimelineRecord.Reason after a failover with --allow-data-loss.
-// Instances that may hold later commits keep their data instead of being rewound.
-const ReasonDataLossAccepted = "an operator accepted a loss"
-
-// ReasonCleanShutdown is the suffix of TimelineRecord.Reason if the timeline continues all WAL of its parent.
-const ReasonCleanShutdown = " has replayed all of its WAL"
 
 // FailoverDurations breaks down the duration of a change of primary, as measured by the Raft leader. It is
 // zero while the change is in progress.

@@ -36,6 +36,7 @@ func TestAgentActsOnlyOnItself(t *testing.T) {
 		CreateToken{Token: token},
 		PutSetting{Key: "k"},
 		DeleteCluster{Name: "own"},
+		SetUnsafeCommits{Cluster: "other"},
 		SetInstances{Cluster: "own", Remove: []string{"own-0"}},
 		PutHost{model.Host{Name: "s1"}},
 		PutHost{model.Host{Name: "agent", Server: true}},

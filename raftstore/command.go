@@ -74,6 +74,7 @@ var kinds = map[string]Command{
 	"release.start":        StartRelease{},
 	"ownerchange.report":   ReportOwnerChange{},
 	"scrub.record":         RecordScrub{},
+	"unsafe-commits.set":   SetUnsafeCommits{},
 	"slot.update":          UpdateSlot{},
 	"retired.age":          AgeRetired{},
 	"secrets.put":          PutSecrets{},

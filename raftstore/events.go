@@ -12,7 +12,7 @@ import (
 const (
 	maxEvents        = 10_000
 	maxClusterEvents = 1_000
-	maxEventText     = 8 << 10 // bytes of a message
+	maxEventText     = 8 << 10 // bytes of a message, and of the details
 )
 
 var eventsTable = newTable("events",
@@ -66,6 +66,9 @@ func (c RecordEvents) check() error {
 		if e.Kind.IsZero() || len(e.Kind.String()) > maxHostName || len(e.Message) > maxEventText {
 			return model.Errorf(model.CodeInvalid, "an event needs a kind of 1 to %d bytes and a message of at most %d",
 				maxHostName, maxEventText).At("events")
+		}
+		if e.Details.Size() > maxEventText {
+			return model.Errorf(model.CodeInvalid, "the details of an event have at most %d bytes", maxEventText).At("events")
 		}
 		if len(e.Code) > maxHostName {
 			return model.Errorf(model.CodeInvalid, "the code of an event has at most %d bytes", maxHostName).At("events")

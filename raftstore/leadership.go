@@ -63,6 +63,7 @@ func (c SetLeadership) apply(t *tx) error {
 	for i := range next.History {
 		if r := &next.History[i]; r.At.IsZero() {
 			r.At = t.at
+			r.UnsafeCommits = r.State == model.TimelineAllocated && cluster.Status.Data.UnsafeCommits
 		}
 	}
 	t.put(leadershipsTable, &next)

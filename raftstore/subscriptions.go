@@ -2,7 +2,6 @@ package raftstore
 
 import (
 	"cmp"
-	"strings"
 
 	"github.com/pgctl/pgctl/model"
 )
@@ -29,11 +28,11 @@ func (t *tx) recordLossyFailover(c *model.Cluster, old, next *model.Leadership) 
 	}
 	r := next.History[len(next.History)-1]
 	_, known := old.Record(r.Timeline)
-	if known || r.Parent == 0 || strings.HasSuffix(r.Reason, model.ReasonCleanShutdown) {
+	if known || r.Parent == 0 || r.CleanShutdown {
 		return
 	}
 
-	if old.Mode == model.Lease || strings.HasPrefix(r.Reason, model.ReasonDataLossAccepted) {
+	if old.Mode == model.Lease || r.DataLossAccepted {
 		marked := *c
 		marked.Status.Data.SubscriptionGaps = subscriptionGaps(c, "a failover may have discarded commits")
 		t.putCluster(&marked)

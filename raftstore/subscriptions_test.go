@@ -8,14 +8,14 @@ import (
 
 func TestLossyFailoverLeavesGapInSubscriptions(t *testing.T) {
 	for _, c := range []struct {
-		mode   model.Mode
-		reason string
-		gap    bool
+		mode            model.Mode
+		accepted, clean bool
+		gap             bool
 	}{
-		{model.Quorum, "b has the most WAL", false},
-		{model.Quorum, model.ReasonDataLossAccepted + ": b has the most WAL", true},
-		{model.Lease, "b has the most WAL", true},
-		{model.Lease, "b" + model.ReasonCleanShutdown, false},
+		{mode: model.Quorum},
+		{mode: model.Quorum, accepted: true, gap: true},
+		{mode: model.Lease, gap: true},
+		{mode: model.Lease, clean: true},
 	} {
 		m := newTestFSM(t)
 		put := declare(16, "1MB")
@@ -25,15 +25,16 @@ func TestLossyFailoverLeavesGapInSubscriptions(t *testing.T) {
 		next := l
 		next.Phase = model.Promoting
 		next.Primary = "bbbbbbbb"
-		next.History = []model.TimelineRecord{
-			{Timeline: 2, Parent: 1, Epoch: 1, Primary: next.Primary, State: model.TimelineAllocated, Reason: c.reason},
-		}
+		next.History = []model.TimelineRecord{{
+			Timeline: 2, Parent: 1, Epoch: 1, Primary: next.Primary, State: model.TimelineAllocated,
+			DataLossAccepted: c.accepted, CleanShutdown: c.clean,
+		}}
 		m.must(SetLeadership{Expect: ExpectLeadership(l), Next: next}, put)
 		if gaps := m.cluster("shop").Status.Data.SubscriptionGaps; (gaps["feed"] != "") != c.gap {
-			t.Errorf("%s, %s: the gaps are %v", c.mode, c.reason, gaps)
+			t.Errorf("%+v: the gaps are %v", c, gaps)
 		}
 		if m.must(declare(16, "1MB"), put); m.cluster("shop").Status.Data.SubscriptionGaps != nil {
-			t.Errorf("%s, %s: a subscription that is declared again has the gap", c.mode, c.reason)
+			t.Errorf("%+v: a subscription that is declared again has the gap", c)
 		}
 	}
 }

@@ -228,6 +228,14 @@ func commit(
 	return Decision{Next: &next, Events: []model.Event{e}}
 }
 
+// announceElection completes the event of d, whose message gives the cause of an election.
+func announceElection(d Decision) Decision {
+	e := &d.Events[0]
+	e.Details.Cause = e.Message
+	e.Message += "; starting an election"
+	return d
+}
+
 func event(
 	v View, s model.Severity, kind model.EventKind, subject model.Incarnation, format string, args ...any,
 ) model.Event {

@@ -48,8 +48,9 @@ func promote(v View, best *Member, reason string) Decision {
 		adoptTimeline(&next, best)
 	}
 	number := highestTimeline(v, next.History) + 1
-	if p := next.Switchover; p != nil && p.Lossy {
-		reason = model.ReasonDataLossAccepted + ": " + reason
+	lossy := next.Switchover != nil && next.Switchover.Lossy
+	if lossy {
+		reason = "an operator accepted a loss: " + reason
 	}
 	next.Phase, next.Primary = model.Promoting, best.Incarnation
 	durations := model.FailoverDurations{Detection: next.DetectionTime, Election: v.PhaseAge}
@@ -57,7 +58,7 @@ func promote(v View, best *Member, reason string) Decision {
 	next.History = append(next.History, model.TimelineRecord{
 		Timeline: number, Epoch: next.Epoch, Primary: best.Incarnation,
 		Parent: best.position().Timeline, State: model.TimelineAllocated, Reason: reason,
-		Durations: durations,
+		Durations: durations, Mode: next.Mode, DataLossAccepted: lossy,
 	})
 	for i := range next.History { // Rank needs the fork points of failed promotions
 		if r := &next.History[i]; r.Timeline == best.position().Timeline && r.State != model.TimelineSteady {

@@ -3,7 +3,6 @@ package ha
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/disk"
@@ -268,7 +267,7 @@ func dataLossAccepted(l *model.Leadership, t model.Timeline) bool {
 		// After a restore nothing is lost on r.Parent, where the primary continued.
 		restored := r.State == model.TimelineForeign && r.Parent != t
 		// Check all earlier timelines, not just the parent, which may stem from an external promotion.
-		return t < r.Timeline && (restored || strings.HasPrefix(r.Reason, model.ReasonDataLossAccepted))
+		return t < r.Timeline && (restored || r.DataLossAccepted)
 	})
 }
 

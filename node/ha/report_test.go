@@ -148,7 +148,6 @@ func TestReportAfterStoreRestore(t *testing.T) {
 
 // Commits left behind by a failover with data loss or by a store restore are not destroyed by a rewind.
 func TestNoRewindAfterAcceptedDataLoss(t *testing.T) {
-	const reason = "shop-b has the most WAL"
 	fence := model.TimelineRecord{Timeline: 102, Epoch: 3, Primary: "bbbbbbbb", State: model.TimelineForeign}
 	for _, c := range []struct {
 		name    string
@@ -163,7 +162,7 @@ func TestNoRewindAfterAcceptedDataLoss(t *testing.T) {
 			1,
 			2,
 			model.TimelineHistory{{Timeline: 1, End: 0x500}},
-			[]model.TimelineRecord{steadyTimeline(2, 1, reason)},
+			[]model.TimelineRecord{steadyTimeline(2, 1, false)},
 			false,
 		},
 		{
@@ -171,13 +170,13 @@ func TestNoRewindAfterAcceptedDataLoss(t *testing.T) {
 			1,
 			2,
 			model.TimelineHistory{{Timeline: 1, End: 0x500}},
-			[]model.TimelineRecord{steadyTimeline(2, 1, model.ReasonDataLossAccepted+": "+reason)},
+			[]model.TimelineRecord{steadyTimeline(2, 1, true)},
 			true,
 		},
 		{
 			"after an external promotion", 1, 3,
 			model.TimelineHistory{{Timeline: 1, End: 0x500}, {Timeline: 2, End: 0x600}},
-			[]model.TimelineRecord{steadyTimeline(3, 2, model.ReasonDataLossAccepted+": "+reason)},
+			[]model.TimelineRecord{steadyTimeline(3, 2, true)},
 			true,
 		},
 		{"the store was restored", 2, 1, nil, []model.TimelineRecord{fence}, true},
@@ -216,15 +215,15 @@ func TestNoRewindAfterAcceptedDataLoss(t *testing.T) {
 	}
 }
 
-func steadyTimeline(number, parent model.Timeline, reason string) model.TimelineRecord {
+func steadyTimeline(number, parent model.Timeline, lossAccepted bool) model.TimelineRecord {
 	return model.TimelineRecord{
-		Timeline: number,
-		Epoch:    3,
-		Primary:  "bbbbbbbb",
-		Parent:   parent,
-		Switch:   0x500,
-		State:    model.TimelineSteady,
-		Reason:   reason,
+		Timeline:         number,
+		Epoch:            3,
+		Primary:          "bbbbbbbb",
+		Parent:           parent,
+		Switch:           0x500,
+		State:            model.TimelineSteady,
+		DataLossAccepted: lossAccepted,
 	}
 }
 

@@ -117,7 +117,7 @@ func startFailover(v View, primary *Member, reason string) Decision {
 		}
 	}
 	next.DetectionTime += unaccounted(&v, next.DetectionTime)
-	return commit(v, next, model.SeverityError, model.EventPrimaryFailed, l.Primary, "%s; starting an election", reason)
+	return announceElection(commit(v, next, model.SeverityError, model.EventPrimaryFailed, l.Primary, "%s", reason))
 }
 
 // canRecruit reports whether the reachable members suffice for an election and, if not, what is missing.
@@ -206,6 +206,7 @@ func advanceRuleChange(v View, primary *Member, wanted []model.Incarnation, acks
 		next.Rule.Lost = nil // the confirmation proved that the new rule's standbys have all earlier commits
 		d := commit(v, next, model.SeverityInfo, model.EventRuleConfirmed, l.Primary,
 			"commits now wait for %s", v.formatRule(next.Rule))
+		d.Events[0].Details.Standbys = v.standbyNames(next.Rule)
 		warnRemovals(&d, v, l.Rule, next.Rule)
 		return d
 	}
@@ -326,9 +327,13 @@ func (v *View) formatRule(rule model.SyncRule) string {
 	if len(rule.Standbys) == 0 {
 		return "no standby"
 	}
+	return fmt.Sprintf("%d of %v", rule.Acks, v.standbyNames(rule))
+}
+
+func (v *View) standbyNames(rule model.SyncRule) []string {
 	names := make([]string, len(rule.Standbys))
 	for i, incarnation := range rule.Standbys {
 		names[i] = v.nameOf(incarnation)
 	}
-	return fmt.Sprintf("%d of %v", rule.Acks, names)
+	return names
 }

@@ -22,20 +22,22 @@ func decideSwitchover(v View, from *Member) Decision {
 	switch {
 	case from == nil || from.failed() || from.inContact() && from.Report.Failure != "":
 		next.Switchover = nil
-		return elect(model.SeverityError, model.EventPrimaryFailed, p.From,
-			"primary failed during the switchover; starting an election")
+		return announceElection(elect(model.SeverityError, model.EventPrimaryFailed, p.From,
+			"primary failed during the switchover"))
 	case from.Report.StoppedAt != nil && from.Report.StoppedAt.Epoch == l.Epoch:
 		p.StoppedAt = from.Report.StoppedAt.At
 		switch {
 		case ready && replayedShutdown(&next, to):
-			return promote(v, to, from.Instance+" shut down and "+to.Instance+model.ReasonCleanShutdown)
+			d := promote(v, to, from.Instance+" shut down and "+to.Instance+" has replayed all of its WAL")
+			d.Next.History[len(d.Next.History)-1].CleanShutdown = true
+			return d
 		case ready && v.PhaseAge < p.Timeout && (to.Report.Upstream != "" || to.Report.End.LSN > p.StoppedAt.LSN):
 			return Decision{Waiting: to.Instance + " is replaying the old primary's remaining WAL"}
 		}
 		p.Released = true
-		return elect(model.SeverityWarning, model.EventPrimaryStopped, p.From,
-			"%s shut down at %s, which %s has not reached; starting an election",
-			from.Instance, p.StoppedAt, v.nameOf(p.To))
+		return announceElection(elect(model.SeverityWarning, model.EventPrimaryStopped, p.From,
+			"%s shut down at %s, which %s has not reached",
+			from.Instance, p.StoppedAt, v.nameOf(p.To)))
 	case !ready && v.PhaseAge < p.Timeout && slowTarget(&v, to):
 		return Decision{Waiting: to.Instance + " is slow to report"}
 	case !ready:
@@ -48,8 +50,8 @@ func decideSwitchover(v View, from *Member) Decision {
 			"switchover to %s abandoned: %s", to.Instance, to.Report.PortError)
 	case v.PhaseAge >= p.Timeout:
 		p.Released = true
-		return elect(model.SeverityWarning, model.EventPrimarySlow, p.From,
-			"%s did not shut down within %s; starting an election", from.Instance, p.Timeout)
+		return announceElection(elect(model.SeverityWarning, model.EventPrimarySlow, p.From,
+			"%s did not shut down within %s", from.Instance, p.Timeout))
 	case !p.Prepared && (switchoverPrepared(&v, to) || v.PhaseAge >= PrepareTimeout):
 		p.Prepared = true
 		return commit(v, next, model.SeverityInfo, model.EventSwitchoverPrepared, p.To,

@@ -51,7 +51,7 @@ func TestSwitchoverIsActivityUntilItTakesTooLong(t *testing.T) {
 		"failed rejoin":  {func(v *health.View) { v.Live[1].Problem = "crashed" }, time.Second, api.LevelDegraded},
 	} {
 		v := healthtest.Healthy(3)
-		record := model.TimelineRecord{Epoch: v.Leadership.Epoch, Reason: model.ReasonCleanShutdown, At: v.Now}
+		record := model.TimelineRecord{Epoch: v.Leadership.Epoch, CleanShutdown: true, At: v.Now}
 		v.Leadership.History = append(v.Leadership.History, record)
 		v.Now = v.Now.Add(test.age)
 		test.change(&v)

@@ -2,7 +2,6 @@ package health
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -163,7 +162,7 @@ func (h *Check) switchoverAge() (time.Duration, bool) {
 	}
 
 	for _, r := range slices.Backward(l.History) {
-		if r.Epoch == l.Epoch && strings.HasSuffix(r.Reason, model.ReasonCleanShutdown) {
+		if r.Epoch == l.Epoch && r.CleanShutdown {
 			return r.Durations.Election + h.Now.Sub(r.At).Abs(), true // another host's clock may be ahead
 		}
 	}

@@ -75,12 +75,15 @@ func (s *bootstrapSteps) restore(ctx context.Context, cluster model.Cluster) err
 		return err
 	}
 
-	if latest.Reached != "" && cluster.Status.Data.Origin.Live {
-		s.eventf(model.SeverityInfo, model.EventBackupRestored, "copied %s up to %s",
-			cluster.Status.Data.Origin.Clone.Cluster, latest.Reached)
+	origin := cluster.Status.Data.Origin
+	details := model.EventDetails{Reached: latest.Reached}
+	if latest.Reached != "" && origin.Live {
+		s.detailedEventf(model.SeverityInfo, model.EventBackupRestored, details,
+			"copied %s up to %s", origin.Clone.Cluster, latest.Reached)
 	} else if latest.Reached != "" {
-		s.eventf(model.SeverityInfo, model.EventBackupRestored, "restored backup %s of %s up to %s",
-			latest.Backup, cluster.Status.Data.Origin.Clone.Cluster, latest.Reached)
+		details.BackupOf = origin.Clone.Cluster
+		s.detailedEventf(model.SeverityInfo, model.EventBackupRestored, details,
+			"restored backup %s of %s up to %s", latest.Backup, origin.Clone.Cluster, latest.Reached)
 	}
 	s.reportCopy(ctx, latest, false)
 	return s.ensureRegistered(ctx)

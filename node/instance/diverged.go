@@ -49,22 +49,24 @@ func (w *divergedWAL) noteRetired(ctx context.Context, source *ha.Source) {
 }
 
 func (w *divergedWAL) report(ctx context.Context, d *model.DivergedWAL, err error) {
-	kind := model.EventWALDiverged
 	if d != nil {
 		w.consumers.afterDivergence(ctx, w.cluster.get().Status.Data.LogicalSlots, d)
 	}
 
+	eventf := func(severity model.Severity, format string, args ...any) {
+		w.detailedEventf(severity, model.EventWALDiverged, model.EventDetails{DivergedWAL: d}, format, args...)
+	}
 	switch {
 	case ctx.Err() != nil && err != nil: // the step is repeated
 	case d == nil && err != nil:
-		w.eventf(model.SeverityWarning, kind, "cannot read the WAL that %s is about to discard: %v", w.self.Name, err)
+		eventf(model.SeverityWarning, "cannot read the WAL that %s is about to discard: %v", w.self.Name, err)
 	case d == nil:
 	case err != nil:
-		w.eventf(model.SeverityWarning, kind, "%s has WAL that the primary lacks: %s: %v", w.self.Name, d, err)
+		eventf(model.SeverityWarning, "%s has WAL that the primary lacks: %s: %v", w.self.Name, d, err)
 	case d.Commits == 0:
-		w.eventf(model.SeverityInfo, kind, "%s had WAL that the primary lacks: %s", w.self.Name, d)
+		eventf(model.SeverityInfo, "%s had WAL that the primary lacks: %s", w.self.Name, d)
 	default:
-		w.eventf(model.SeverityWarning, kind, "%s had WAL that the primary lacks: %s on %s; "+
+		eventf(model.SeverityWarning, "%s had WAL that the primary lacks: %s on %s; "+
 			"clients may have been told of those commits if they did not wait for a standby", w.self.Name, d, w.self.Host)
 		w.latest.Store(w.pg.LatestDivergedWAL())
 	}

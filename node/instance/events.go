@@ -12,6 +12,13 @@ import (
 
 // eventf records an event about the instance.
 func (e env) eventf(severity model.Severity, kind model.EventKind, format string, args ...any) {
+	e.detailedEventf(severity, kind, model.EventDetails{}, format, args...)
+}
+
+// detailedEventf is like eventf for a kind that has details.
+func (e env) detailedEventf(
+	severity model.Severity, kind model.EventKind, details model.EventDetails, format string, args ...any,
+) {
 	e.recordEvent(model.Event{
 		Severity: severity,
 		Cluster:  e.self.Cluster,
@@ -19,6 +26,7 @@ func (e env) eventf(severity model.Severity, kind model.EventKind, format string
 		Host:     e.self.Host,
 		Kind:     kind,
 		Message:  fmt.Sprintf(format, args...),
+		Details:  details,
 	})
 }
 

@@ -54,6 +54,7 @@ func orderedReconcilers(deps Deps, c *components) Reconciler {
 		ReconcilerFunc(pass.schedule),
 		&checksumMonitor{env: e, apply: deps.Apply},
 		&riskMonitor{env: e, pass: pass, onVolume: deps.Disks.isVolume(e.pg.Data, e.self.Name)},
+		&unsafeCommitMonitor{env: e, pass: pass, apply: deps.Apply},
 		&settingsAuditor{
 			env:      e,
 			pass:     pass,

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
@@ -20,25 +19,24 @@ type riskMonitor struct {
 	pass     *reconcilePass
 	onVolume bool // the data is on a volume, which grows instead of being freed up
 
-	disk                diskForecast
-	growing             bool // the volume will grow automatically
-	cancellations       control.CanceledWaitCounter
-	unreportedCancels   int
-	nextCancelReport    time.Duration
-	reportedUnprotected string
+	disk              diskForecast
+	growing           bool // the volume will grow automatically
+	cancellations     control.CanceledWaitCounter
+	unreportedCancels int
+	nextCancelReport  time.Duration
 }
 
 // Reconcile runs the checks in an audit pass. Nothing depends on them, so one that fails waits for the next audit.
-func (m *riskMonitor) Reconcile(ctx context.Context, task node.Task) error {
+func (m *riskMonitor) Reconcile(_ context.Context, task node.Task) error {
 	if m.pass.audit {
 		c := &task.Cluster
 		m.growing = m.onVolume && model.SizeBytes(c.Spec.AutoGrow.Maximum) > c.VolumeBytes(model.DataVolume)
-		m.check(ctx, task.View.Postgres.Primary && task.View.Leadership.Rule.Acks > 0, m.pass.auditedAt)
+		m.check(m.pass.auditedAt)
 	}
 	return nil
 }
 
-func (m *riskMonitor) check(ctx context.Context, synchronous bool, now time.Duration) {
+func (m *riskMonitor) check(now time.Duration) {
 	if free, err := m.pg.FreeSpace(); err == nil {
 		remedy := "free up space on " + m.self.Host
 		if m.onVolume {
@@ -63,18 +61,6 @@ func (m *riskMonitor) check(ctx context.Context, synchronous bool, now time.Dura
 				"they succeeded with a warning, and a failover at that time may have lost them", m.unreportedCancels)
 		m.unreportedCancels = 0
 		m.nextCancelReport = now + time.Minute
-	}
-
-	if !synchronous {
-		return
-	}
-	settings, err := m.pg.UnsafeCommitSettings(ctx)
-	if text := strings.Join(settings, "; "); err == nil && text != m.reportedUnprotected {
-		m.reportedUnprotected = text
-		if text != "" {
-			m.eventf(model.SeverityWarning, model.EventCommitsUnprotected,
-				"a failover can lose commits made with %.1000s; set synchronous_commit=on unless intended", text)
-		}
 	}
 }
 

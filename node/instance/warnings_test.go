@@ -52,7 +52,7 @@ func TestCancelledCommitsAreCounted(t *testing.T) {
 	}
 	s := b.start(false) // commits wait for a standby that does not exist
 	monitor := &riskMonitor{env: s.env}
-	monitor.check(b.ctx, true, time.Minute)
+	monitor.check(time.Minute)
 	conn, err := s.pg.Connect(b.ctx, "postgres")
 	if err != nil {
 		t.Fatal(err)
@@ -68,8 +68,8 @@ func TestCancelledCommitsAreCounted(t *testing.T) {
 			t.Fatal(cancelled, err)
 		}
 	}
-	monitor.check(b.ctx, true, 2*time.Minute)
-	monitor.check(b.ctx, true, 4*time.Minute)
+	monitor.check(2 * time.Minute)
+	monitor.check(4 * time.Minute)
 	if len(reported) != 1 || !strings.Contains(reported[0], "standbys: 2;") {
 		t.Errorf("events: %q", reported)
 	}

@@ -115,7 +115,7 @@ func (a *account) title() (api.IncidentKind, string) {
 
 // handedOver reports whether there were promotions, each after a clean shutdown.
 func (a *account) handedOver() bool {
-	unclean := func(r model.TimelineRecord) bool { return !strings.HasSuffix(r.Reason, model.ReasonCleanShutdown) }
+	unclean := func(r model.TimelineRecord) bool { return !r.CleanShutdown }
 	return len(a.promotions) > 0 && !slices.ContainsFunc(a.promotions, unclean)
 }
 
@@ -133,13 +133,13 @@ func (a *account) code() model.ProblemCode {
 func (a *account) cause() string {
 	var causes []string
 	for n, e := range a.evidence {
-		text := strings.TrimSuffix(e.Message, "; starting an election")
+		text := cmp.Or(e.Details.Cause, e.Message)
 		switch {
 		case slices.Contains(electionStarts, e.Kind), a.isFaultOfPrimary(e):
 			causes = append(causes, text)
 		case e.Kind == model.EventOutageBegan && n == 0: // otherwise it is an effect
 			text = strings.ReplaceAll(text, "s ago", "s earlier") // it quotes the status of that time
-			causes = append(causes, strings.TrimPrefix(text, string(e.Code)+": new clients cannot commit: "))
+			causes = append(causes, text)
 		}
 	}
 
@@ -148,8 +148,7 @@ func (a *account) cause() string {
 		return strings.Join(causes[:min(len(causes), maxCauses)], "; then ")
 	}
 	if a.ongoing && len(a.status.Problems) > 0 {
-		p := a.status.Problems[0]
-		return strings.TrimSuffix(p.Message+": "+p.Reason, ": ")
+		return describeProblem(a.status.Problems[0])
 	}
 
 	code := a.code()
@@ -159,6 +158,13 @@ func (a *account) cause() string {
 		}
 	}
 	return "unknown: the event log does not have it"
+}
+
+func describeProblem(p api.Problem) string {
+	if p.Reason == "" {
+		return p.Message
+	}
+	return p.Message + ": " + p.Reason
 }
 
 // wait returns how long clients have waited, or 0 if that was not measured to the end.

@@ -3,6 +3,7 @@ package incidents
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -36,38 +37,77 @@ func ended(at int, ms int64) step {
 	}
 }
 
-func promoted(reason string) step {
+func elected(f *facts) {
+	warning(101, model.EventPrimarySteady, "shop-1", "")(f)
+	f.records = append(f.records, model.TimelineRecord{
+		At: second(100), Primary: "b", State: model.TimelineSteady, Switch: 0x30, Reason: "most WAL",
+		Mode:      f.leadership.Mode,
+		Durations: model.FailoverDurations{Detection: time.Second, Promotion: time.Second / 2},
+	})
+}
+
+// These steps change the record that elected has added.
+func forced(f *facts) { f.records[1].DataLossAccepted = true }
+func clean(f *facts)  { f.records[1].CleanShutdown = true }
+func unsafe(f *facts) { f.records[1].UnsafeCommits = true }
+
+// with adds details to the event that s records.
+func (s step) with(details model.EventDetails) step {
 	return func(f *facts) {
-		warning(101, model.EventPrimarySteady, "shop-1", "")(f)
-		f.records = append(f.records, model.TimelineRecord{
-			At: second(100), Primary: "b", State: model.TimelineSteady, Switch: 0x30, Reason: reason,
-			Durations: model.FailoverDurations{Detection: time.Second, Promotion: time.Second / 2},
-		})
+		s(f)
+		f.events[len(f.events)-1].Details = details
+	}
+}
+
+// verdicts returns all that was decided about the incidents, without the texts that they quote.
+func verdicts(f facts) (all []string) {
+	for _, i := range f.incidents(defaultLimit) {
+		all = append(all, fmt.Sprintln(i.Kind, i.Title, i.Loss, i.WaitMs, len(i.Actions), len(i.Tasks), len(i.Events)))
+	}
+	return all
+}
+
+func blankTexts(f *facts) {
+	for n := range f.events {
+		e := &f.events[n]
+		e.Message = ""
+		e.Details.Cause = ""
+		e.Details.Reached = ""
+	}
+	for n := range f.records {
+		f.records[n].Reason = ""
 	}
 }
 
 func diverged(severity model.Severity, d model.DivergedWAL) step {
 	d.Dir = "/kept"
-	return event(5000, severity, model.EventWALDiverged, "shop-0", "lacks: "+d.String())
+	return event(5000, severity, model.EventWALDiverged, "shop-0", d.String()).with(model.EventDetails{DivergedWAL: &d})
 }
 
 func createdFrom(source string) step {
 	return func(f *facts) {
 		f.status.Name = "shop"
 		warning(1, model.EventClusterBootstrap, "shop-0", "")(f)
-		warning(2, model.EventBackupRestored, "shop-0", "restored backup B of "+source+" up to 0/30")(f)
+		warning(2, model.EventBackupRestored, "shop-0", "restored").with(model.EventDetails{BackupOf: source})(f)
 	}
 }
 
 func TestAccounts(t *testing.T) {
-	failed := warning(100, model.EventPrimaryFailed, "shop-0", "no heartbeat; starting an election")
-	elected := promoted("shop-1 has the most WAL")
+	failed := warning(100, model.EventPrimaryFailed, "shop-0", "no heartbeat; starting an election").
+		with(model.EventDetails{Cause: "no heartbeat"})
+	resumed := warning(101, model.EventPrimaryResumed, "shop-0", "")
+	crashed := warning(9, model.EventInstanceCrashed, "shop-0", "kill")
+	warned := warning(5, model.EventCommitsUnprotected, "shop-0", "a failover can lose commits")
+	confirmed := event(110, model.SeverityInfo, model.EventRuleConfirmed, "shop-1", "1 of [shop-2 shop-0]").
+		with(model.EventDetails{Standbys: []string{"shop-2", "shop-0"}})
+	quorum := func(f *facts) { f.leadership.Mode = model.Quorum }
 	lease := func(f *facts) { f.leadership.Mode = model.Lease }
 	down := func(f *facts) {
 		f.status.Health = api.LevelDown
 		f.status.Problems = []api.Problem{{Message: "no quorum", Hint: "start a server"}}
 	}
 	fork := model.DivergedWAL{From: 0x30}
+	elsewhere := model.DivergedWAL{From: 0x40}
 	partial := model.DivergedWAL{From: 0x30, Partial: true}
 	full := event(100, model.SeverityError, model.EventDiskFull, "shop-0", "no space")
 
@@ -80,25 +120,21 @@ func TestAccounts(t *testing.T) {
 		},
 		"metered failover": {[]step{failed, elected, began(104), ended(109, 9000)}, `failover.*/no heartbeat/.*9.0s/.*`},
 		"lease":            {[]step{lease, failed, elected}, `.*/unknown/.*`},
-		"rejoined": {
-			[]step{failed, elected, event(110, model.SeverityInfo, model.EventRuleConfirmed, "shop-1", "1 of [shop-2 shop-0]")},
-			`.*brought shop-0 back as a standby/`,
-		},
-		"lease back then": {
-			[]step{failed, elected, event(900, model.SeverityInfo, model.EventModeChanged, "", "")}, `.*/unknown/.*`,
-		},
-		"lease since":     {[]step{lease, failed, elected, warning(900, model.EventModeChanged, "", "")}, `.*/none/.*`},
-		"late commits":    {[]step{lease, failed, elected, diverged(model.SeverityWarning, fork)}, `.*/possible/.*`},
-		"no late commits": {[]step{lease, failed, elected, diverged(model.SeverityInfo, fork)}, `.*/none/.*`},
-		"partly examined": {[]step{lease, failed, elected, diverged(model.SeverityInfo, partial)}, `.*/unknown/.*`},
-		"forced":          {[]step{failed, promoted(model.ReasonDataLossAccepted)}, `.*/possible/.*`},
-		"unprotected":     {[]step{warning(5, model.EventCommitsUnprotected, "", ""), failed, elected}, `.*/possible/.*`},
-		"canceled":        {[]step{warning(90, model.EventCommitsCancelled, "", ""), failed, elected}, `.*/possible/.*`},
-		"events are gone": {[]step{elected, func(f *facts) { f.events = nil }}, `failover.*/unknown: .*1.5s/unknown/.*`},
-		"false alarm": {[]step{failed, warning(101, model.EventPrimaryResumed,
-			"shop-0", "")}, `outage .*/none/.*kept shop-0.*`},
-		"crash": {[]step{warning(9, model.EventInstanceCrashed,
-			"shop-0", "kill")}, `crash.*/kill/.*not measured.*`},
+		"rejoined":         {[]step{failed, elected, confirmed}, `.*brought shop-0 back as a standby/`},
+		"lease back then":  {[]step{lease, failed, elected, quorum}, `.*/unknown/.*`},
+		"lease since":      {[]step{failed, elected, lease}, `.*/none/.*`},
+		"another fork":     {[]step{failed, elected, diverged(model.SeverityWarning, elsewhere)}, `.*/none/.*`},
+		"late commits":     {[]step{lease, failed, elected, diverged(model.SeverityWarning, fork)}, `.*/possible/.*`},
+		"no late commits":  {[]step{lease, failed, elected, diverged(model.SeverityInfo, fork)}, `.*/none/.*`},
+		"partly examined":  {[]step{lease, failed, elected, diverged(model.SeverityInfo, partial)}, `.*/unknown/.*`},
+		"forced":           {[]step{failed, elected, forced}, `.*/possible/.*`},
+		"unprotected":      {[]step{warned, failed, elected, unsafe}, `.*/possible/.*`},
+		"warning is gone":  {[]step{failed, elected, unsafe}, `.*/possible/.*`},
+		"old warning":      {[]step{warned, failed, elected}, `.*/none/.*`},
+		"canceled":         {[]step{warning(90, model.EventCommitsCancelled, "", ""), failed, elected}, `.*/possible/.*`},
+		"events are gone":  {[]step{elected, func(f *facts) { f.events = nil }}, `failover.*/unknown: .*1.5s/unknown/.*`},
+		"false alarm":      {[]step{failed, resumed}, `outage .*/none/.*kept shop-0.*`},
+		"crash":            {[]step{crashed}, `crash.*/kill/.*not measured.*`},
 		"crash of standby": {[]step{warning(9, model.EventInstanceCrashed, "shop-1", "kill")}, ``},
 		"full disk":        {[]step{full, began(105), ended(161, 60_000)}, `outage .*/no space/.*1m0s/none/refused.*`},
 		"short outage":     {[]step{ended(50, 3000)}, `outage .*/Too few standbys.*3.0s/none//`},
@@ -110,7 +146,7 @@ func TestAccounts(t *testing.T) {
 		"cloned":           {[]step{createdFrom("other")}, ``},
 		"in place":         {[]step{warning(0, model.EventRestoreRequested, "", ""), createdFrom("shop")}, ``},
 		"switchover": {
-			[]step{lease, warning(100, model.EventSwitchoverStarted, "shop-0", "asked"), promoted(model.ReasonCleanShutdown)},
+			[]step{lease, warning(100, model.EventSwitchoverStarted, "shop-0", "asked"), elected, clean},
 			`switchover from shop-0 to shop-1/asked/.*/none/.*`,
 		},
 	} {
@@ -132,6 +168,12 @@ func TestAccounts(t *testing.T) {
 		}
 		if got := strings.Join(lines, "\n"); !regexp.MustCompile("^" + c.want + "$").MatchString(got) {
 			t.Errorf("%s: got\n%s\nwant\n%s", name, got, c.want)
+		}
+
+		want := verdicts(f)
+		blankTexts(&f)
+		if got := verdicts(f); !slices.Equal(got, want) {
+			t.Errorf("%s: without messages and reasons, got %q, want %q", name, got, want)
 		}
 	}
 }

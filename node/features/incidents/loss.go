@@ -2,7 +2,6 @@ package incidents
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -14,7 +13,7 @@ const cancelWindow = 2 * time.Minute
 
 // loss says "none" only where a guarantee or an examination of the WAL supports that.
 func (a *account) loss() (api.DataLoss, string) {
-	accepted := func(r model.TimelineRecord) bool { return strings.HasPrefix(r.Reason, model.ReasonDataLossAccepted) }
+	accepted := func(r model.TimelineRecord) bool { return r.DataLossAccepted }
 	replaced := a.events.between(a.from, a.to).has(model.EventRestoreReplaced, model.EventClusterCreated,
 		model.EventMigrationCutover)
 	switch {
@@ -42,22 +41,22 @@ func (a *account) lossByFailover() (api.DataLoss, string) {
 	diverged := a.related.where(a.isDivergence)
 	hasCommits := slices.ContainsFunc(diverged, func(e model.Event) bool { return e.Severity != model.SeverityInfo })
 	examined := len(a.promotions) == 1 && slices.ContainsFunc(diverged, func(e model.Event) bool {
-		return e.Instance == a.former && !strings.Contains(e.Message, "partly kept")
+		return e.Instance == a.former && !e.Details.DivergedWAL.Partial
 	})
-	unprotected := a.events.between(time.Time{}, a.to).of(model.EventCommitsUnprotected)
+	asynchronous := slices.ContainsFunc(a.promotions, func(r model.TimelineRecord) bool { return r.Mode != model.Quorum })
+	unsafe := slices.ContainsFunc(a.promotions, func(r model.TimelineRecord) bool { return r.UnsafeCommits })
 
 	switch {
 	case examined && !hasCommits:
 		return api.DataLossNone, a.successor + " has every commit that was found on " + a.former
-	case a.wasAsynchronous() && hasCommits:
+	case asynchronous && hasCommits:
 		return api.DataLossPossible, "replication was asynchronous, and WAL has been found that the new primary lacks"
-	case a.wasAsynchronous():
+	case asynchronous:
 		return api.DataLossUnknown, "replication was asynchronous, so " + a.former + " may have had later commits"
 	case a.events.between(a.from.Add(-cancelWindow), a.to.Add(cancelWindow)).has(model.EventCommitsCancelled):
 		return api.DataLossPossible, "commits were canceled while they waited for a standby, and succeeded with a warning"
-	case len(unprotected) > 0:
-		e := unprotected.last()
-		return api.DataLossPossible, "pgctl had warned on " + e.At.UTC().Format(time.DateOnly) + " that " + e.Message
+	case unsafe:
+		return api.DataLossPossible, a.describeUnsafeCommits()
 	case hasCommits:
 		return api.DataLossPossible, "only for sessions that had lowered synchronous_commit; " + a.successor +
 			" has every other acknowledged commit"
@@ -65,20 +64,20 @@ func (a *account) lossByFailover() (api.DataLoss, string) {
 	return api.DataLossNone, a.successor + " has every commit that waited for a standby"
 }
 
-// wasAsynchronous reports whether the cluster may have been in lease mode. Any later change of mode leaves that open,
-// unless the first was one to lease mode, which is a warning.
-func (a *account) wasAsynchronous() bool {
-	later := a.events.between(a.from, a.now).of(model.EventModeChanged)
-	if len(later) == 0 {
-		return a.leadership.Mode == model.Lease
+// describeUnsafeCommits quotes the warning that names the settings, if the event log still has it.
+func (a *account) describeUnsafeCommits() string {
+	warnings := a.events.between(time.Time{}, a.to).of(model.EventCommitsUnprotected)
+	if len(warnings) == 0 {
+		return "a setting had lowered synchronous_commit, so some commits did not wait for a standby"
 	}
-	return later[0].Severity != model.SeverityWarning || !later[0].At.After(a.to)
+	e := warnings.last()
+	return "pgctl had warned on " + e.At.UTC().Format(time.DateOnly) + " that " + e.Message
 }
 
 // isDivergence reports whether e is about WAL that forks where this incident's timeline does. A host may return with
 // it long afterwards.
 func (a *account) isDivergence(e model.Event) bool {
-	return e.Kind == model.EventWALDiverged && slices.ContainsFunc(a.promotions, func(r model.TimelineRecord) bool {
-		return e.At.After(r.At) && strings.Contains(e.Message, " "+r.Switch.String()+" to ")
-	})
+	wal := e.Details.DivergedWAL
+	forksThere := func(r model.TimelineRecord) bool { return e.At.After(r.At) && r.Switch == wal.From }
+	return e.Kind == model.EventWALDiverged && wal != nil && slices.ContainsFunc(a.promotions, forksThere)
 }

@@ -2,7 +2,6 @@ package incidents
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -116,12 +115,13 @@ func (o *outage) announce(s sample) *notice {
 	}
 	o.announced = true
 
-	cause := strings.TrimSuffix(s.cause.Message+": "+s.cause.Reason, ": ")
+	cause := fmt.Sprintf("%.1000s", describeProblem(s.cause))
 	e := model.Event{
 		Severity: model.SeverityError,
 		Kind:     model.EventOutageBegan,
 		Code:     s.cause.Code,
-		Message:  fmt.Sprintf("%s: new clients cannot commit: %.1000s", s.cause.Code, cause),
+		Message:  fmt.Sprintf("%s: new clients cannot commit: %s", s.cause.Code, cause),
+		Details:  model.EventDetails{Cause: cause},
 	}
 	if s.planned {
 		e.Severity = model.SeverityWarning

@@ -1,7 +1,6 @@
 package incidents
 
 import (
-	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -19,7 +18,7 @@ func (f *facts) recovery() (api.Incident, bool) {
 	}
 
 	restored := creation[1]
-	_, end, isNamesake := strings.Cut(restored.Message, " of "+f.status.Name+" up to ")
+	isNamesake := restored.Details.BackupOf == f.status.Name
 	return api.Incident{
 		Kind:       api.IncidentRecovery,
 		Title:      "recovery from backups",
@@ -27,7 +26,7 @@ func (f *facts) recovery() (api.Incident, bool) {
 		Cause:      "the former cluster " + f.status.Name + " was lost or purged, together with its events",
 		Wait:       "wait not measured; the time of the loss is not recorded",
 		Loss:       api.DataLossPossible,
-		LossReason: "the data ends at " + end,
+		LossReason: "the data ends at " + restored.Details.Reached,
 		Actions:    []string{restored.Message},
 		Tasks:      []string{"if applications wrote after that point, repeat their work"},
 		Events:     creation[:2],

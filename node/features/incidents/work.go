@@ -3,7 +3,6 @@ package incidents
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -33,10 +32,7 @@ func (a *account) actions() (all []string) {
 // formerHasRejoined reports whether the former primary streams now, or has entered the sync rule.
 func (a *account) formerHasRejoined() bool {
 	streams := func(l api.LiveStatus) bool { return l.Instance == a.former && l.Current().Streaming }
-	isWaitedFor := func(e model.Event) bool {
-		_, standbys, _ := strings.Cut(strings.TrimSuffix(e.Message, "]"), "[")
-		return slices.Contains(strings.Fields(standbys), a.former)
-	}
+	isWaitedFor := func(e model.Event) bool { return slices.Contains(e.Details.Standbys, a.former) }
 	return a.latest && slices.ContainsFunc(a.live, streams) ||
 		slices.ContainsFunc(a.related.of(model.EventRuleConfirmed), isWaitedFor)
 }

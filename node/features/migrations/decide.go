@@ -9,7 +9,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -84,8 +83,7 @@ func (s side) failedOver(since, now model.Timeline, keepsSent bool) bool {
 		return now != since
 	}
 	return slices.ContainsFunc(s.leadership.History, func(r model.TimelineRecord) bool {
-		return r.Timeline > since && !strings.HasSuffix(r.Reason, model.ReasonCleanShutdown) &&
-			(!keepsSent || strings.HasPrefix(r.Reason, model.ReasonDataLossAccepted))
+		return r.Timeline > since && !r.CleanShutdown && (!keepsSent || r.Mode == model.Lease || r.DataLossAccepted)
 	})
 }
 

@@ -45,7 +45,7 @@ func matchesKind(choice string, kind model.EventKind) bool {
 func firstBatch(events []model.Event) []model.Event {
 	size := 0
 	for n, e := range events {
-		size += len(e.Message)
+		size += len(e.Message) + e.Details.Size()
 		if n > 0 && (n >= maxBatch || size > maxMessages) && e.Index != events[n-1].Index {
 			return events[:n]
 		}

@@ -1,0 +1,47 @@
+package instance
+
+import (
+	"context"
+	"slices"
+	"testing"
+
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+func TestResetOfSynchronousCommitReachesTheStore(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(false)
+	conn, err := s.pg.Connect(b.ctx, "postgres")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close(b.ctx)
+
+	task := b.task
+	task.View.Postgres.Primary = true
+	task.View.Leadership.Rule.Acks = 1
+	var stored []bool
+	apply := func(_ context.Context, c raftstore.Command) error {
+		task.Cluster.Status.Data.UnsafeCommits = c.(raftstore.SetUnsafeCommits).Unsafe
+		stored = append(stored, task.Cluster.Status.Data.UnsafeCommits)
+		return nil
+	}
+
+	for _, sql := range []string{
+		"set synchronous_commit = local",
+		"alter database template1 set synchronous_commit = off",
+		"alter database template1 set synchronous_commit = local",
+		"alter database template1 reset synchronous_commit",
+	} {
+		if _, err := conn.Exec(b.ctx, sql); err != nil {
+			t.Fatal(err)
+		}
+		monitor := unsafeCommitMonitor{env: s.env, pass: &reconcilePass{audit: true}, apply: apply} // as after a restart
+		if err := monitor.Reconcile(b.ctx, task); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if want := []bool{true, false}; !slices.Equal(stored, want) {
+		t.Errorf("stored %v, want %v", stored, want)
+	}
+}

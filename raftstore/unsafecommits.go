@@ -1,0 +1,37 @@
+package raftstore
+
+import "github.com/pgctl/pgctl/model"
+
+// SetUnsafeCommits sets Data.UnsafeCommits, and keeps the cluster's revision. It fails with model.CodeConflict unless
+// Primary is the cluster's last steady primary.
+type SetUnsafeCommits struct {
+	Cluster string            `json:"cluster"`
+	Primary model.Incarnation `json:"primary"` // on which the settings were read
+	Unsafe  bool              `json:"unsafe,omitempty"`
+}
+
+func (c SetUnsafeCommits) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
+
+func (c SetUnsafeCommits) allowedFor(state *State, host string) bool {
+	for i := range state.Instances(c.Cluster) {
+		if i.Incarnation == c.Primary {
+			return i.Host == host
+		}
+	}
+	return false
+}
+
+func (c SetUnsafeCommits) apply(t *tx) error {
+	old, err := findCluster(t, c.Cluster)
+	if err != nil {
+		return err
+	}
+	if l := find[model.Leadership](t, leadershipsTable, c.Cluster); l == nil || l.Rule.Primary != c.Primary {
+		return model.Errorf(model.CodeConflict, "incarnation %.20q is not the primary of %s", c.Primary, c.Cluster)
+	}
+
+	next := *old
+	next.Status.Data.UnsafeCommits = c.Unsafe
+	t.putCluster(&next)
+	return nil
+}
