@@ -259,6 +259,8 @@ type Operation struct {
 	Repository RepositoryName `json:"repository,omitempty"`
 	// Object is what a restore-object brings back.
 	Object *ObjectRestore `json:"object,omitempty"`
+	// NoRoomOn is the instance on which the previous attempt of a drill has lacked disk space.
+	NoRoomOn string `json:"noRoomOn,omitempty"`
 
 	Phase    OperationPhase `json:"phase"`
 	Instance string         `json:"instance,omitempty"` // whose host does the work, and may report on it

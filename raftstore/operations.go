@@ -209,6 +209,7 @@ func (c UpdateOperation) apply(t *tx) error {
 	next.Phase = in.Phase
 	next.Target = in.Target
 	next.Instance = in.Instance
+	next.NoRoomOn = in.NoRoomOn
 	next.Step = in.Step
 	next.Result = in.Result
 	next.Error = in.Error
@@ -281,6 +282,7 @@ func (t *tx) queueOperations(cluster string) {
 // putOperation replaces old, which is zero for a new operation. It bounds the texts, which hosts and tools supply.
 func (t *tx) putOperation(old, next model.Operation) {
 	clip := func(text string, limit int) string { return fmt.Sprintf("%.*s", limit, text) }
+	next.NoRoomOn = clip(next.NoRoomOn, 200)
 	next.Target = clip(next.Target, 200)
 	next.Step = clip(next.Step, 300)
 	next.Result = clip(next.Result, 1000)

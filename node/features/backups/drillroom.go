@@ -2,13 +2,9 @@ package backups
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/pgctl/pgctl/model"
 )
-
-// leavingStep begins the step of a drill that waits for another instance. The name of the last one follows.
-const leavingStep = "moves to another instance from "
 
 // withoutRoom returns a drill that has lacked disk space as waiting for another instance, or as failed once it has been
 // tried as often as the cluster has instances.
@@ -18,7 +14,8 @@ func withoutRoom(op model.Operation, instances int, failure error) model.Operati
 	}
 
 	next := interrupt(op, "")
-	next.Step = leavingStep + op.Instance + ": " + model.Message(failure)
+	next.NoRoomOn = op.Instance
+	next.Step = "moves to another instance from " + op.Instance + ": " + model.Message(failure)
 	return next
 }
 
@@ -26,12 +23,11 @@ func withoutRoom(op model.Operation, instances int, failure error) model.Operati
 // including standbys that lag, since it reads only the repository.
 func (v view) assign(r model.ClusterRepository, op model.Operation) string {
 	usual := v.chooseInstance(r, op)
-	rest, isLeaving := strings.CutPrefix(op.Step, leavingStep)
-	if !isLeaving || usual == "" {
+	last := op.NoRoomOn
+	if last == "" || usual == "" {
 		return usual
 	}
 
-	last, _, _ := strings.Cut(rest, ":")
 	var others []string
 	for _, l := range v.live {
 		if l.Instance != last && l.Current().Open && l.RepositoryFaultOf(r.Name) == "" {

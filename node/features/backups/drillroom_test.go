@@ -29,6 +29,7 @@ func TestDrillWithoutRoomTriesEveryInstance(t *testing.T) {
 		op := model.Operation{Kind: model.OpDrill, Phase: model.OpPending}
 		var tried []string
 		for op.Active() {
+			op.Step = ""
 			op.Instance = v.assign(model.ClusterRepository{}, op)
 			op.Attempts++
 			tried = append(tried, op.Instance)

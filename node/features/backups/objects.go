@@ -108,7 +108,7 @@ func TrackObject(v operations.View) model.Operation {
 // failObject ends an operation that was interrupted. Repeating it blindly could restore the object twice.
 func failObject(op model.Operation, reason string) model.Operation {
 	err := model.Errorf(model.CodeUnavailable, "%s", reason).WithHint("the cluster is unchanged; repeat the command")
-	if op.Step == restore.StepCopyObject {
+	if op.Phase == model.OpRunning { // the report that the copy has begun may not have reached the store
 		err = err.WithHint("the cluster has either all rows of the copy or none; if it has none, repeat the command")
 	}
 	return op.Fail(err)

@@ -41,6 +41,7 @@ func interrupt(op model.Operation, reason string) model.Operation {
 
 	op.Phase = model.OpPending
 	op.Instance = ""
+	op.NoRoomOn = ""
 	op.Progress = model.Progress{}
 	op.Wait = nil
 	op.Step = "was interrupted and will be repeated: " + reason

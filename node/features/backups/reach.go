@@ -76,21 +76,21 @@ func finalFailure(state *raftstore.State, cluster string) error {
 
 // pointReached returns what the event backup.restored says about the data that an operation has restored, or "".
 func pointReached(state *raftstore.State, op model.Operation) string {
-	if text := lastEvent(state, op, model.EventBackupRestored); text != "" {
-		return "; " + text
+	if e := lastEvent(state, op, model.EventBackupRestored); e != nil {
+		return "; " + e.Message
 	}
 	return ""
 }
 
-// lastEvent returns the message of the cluster's last event of a kind since an operation was requested, or "".
-func lastEvent(state *raftstore.State, op model.Operation, kind model.EventKind) string {
+// lastEvent returns the cluster's last event of a kind since an operation was requested, or nil.
+func lastEvent(state *raftstore.State, op model.Operation, kind model.EventKind) *model.Event {
 	if op.Index == 0 {
-		return ""
+		return nil
 	}
 	for _, e := range slices.Backward(state.Events(raftstore.EventFilter{Cluster: op.Cluster, AfterIndex: op.Index})) {
 		if e.Kind == kind {
-			return e.Message
+			return &e
 		}
 	}
-	return ""
+	return nil
 }

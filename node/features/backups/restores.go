@@ -52,7 +52,7 @@ func TrackClone(v operations.View) model.Operation {
 	op := v.Operation
 	first, open := v.Primary()
 	switch live := v.Status(first); {
-	case open && live.AppliedPasswords == 0 && lastEvent(v.State, op, model.EventSpecFailed) == "":
+	case open && live.AppliedPasswords == 0 && lastEvent(v.State, op, model.EventSpecFailed) == nil:
 		return v.Run("setting the passwords on %s", first.Name)
 	case open && first.Desired != model.DesiredStopped:
 		op = op.Succeed("%s is primary on PostgreSQL %d and accepts writes%s", first.Name, c.Spec.Version,
