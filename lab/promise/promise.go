@@ -11,7 +11,6 @@ package promise
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"time"
 
@@ -135,29 +134,16 @@ func (t Timeline) checkQuiet() error {
 type report struct {
 	model.Event
 	length time.Duration
-	delay  time.Duration // by which the event may follow the end of the outage
 }
 
 func (r report) mayDescribe(o outage) bool {
-	return r.At.After(o.began) && r.At.Before(o.ended.Add(r.delay))
+	return r.At.After(o.began) && r.At.Before(o.ended.Add(eventDelay))
 }
-
-// acceptingWrites finds a claim in the message of any other event, as builds without EventOutageEnded made it.
-var acceptingWrites = regexp.MustCompile(`accepting writes after ([0-9][0-9.hms]*s)`)
 
 func (t Timeline) reports() (all []report) {
 	for _, e := range t.Events {
 		if e.Kind == model.EventOutageEnded {
-			all = append(all, report{e, time.Duration(e.OutageMs) * time.Millisecond, eventDelay})
-			continue
-		}
-
-		match := acceptingWrites.FindStringSubmatch(e.Message)
-		if match == nil {
-			continue
-		}
-		if length, err := time.ParseDuration(match[1]); err == nil {
-			all = append(all, report{e, length, tolerance})
+			all = append(all, report{e, time.Duration(e.OutageMs) * time.Millisecond})
 		}
 	}
 	return all

@@ -129,9 +129,6 @@ func TestCheck(t *testing.T) {
 			i.failBetween(10, 15)
 			i.Events = nil
 		}},
-		{"understated in a message", "H4", func(i *incident) {
-			i.Events[0] = model.Event{At: second(40), Message: "a-1 is accepting writes after 19.6s: detection 19s"}
-		}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			i := newIncident()

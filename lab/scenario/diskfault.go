@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
@@ -59,7 +60,8 @@ func stallForLong(ctx context.Context, r *run) error {
 	if err != nil {
 		return fmt.Errorf("the stalled daemon: %w", err)
 	}
-	if status.Primary == r.victim.name || !strings.Contains(status.Summary, "has stalled") {
+	isStall := func(p api.Problem) bool { return p.Code == "disk-stalled" }
+	if status.Primary == r.victim.name || !slices.ContainsFunc(status.Problems, isStall) {
 		return fmt.Errorf("the stalled daemon takes %s for the primary, and says: %s", status.Primary, status.Summary)
 	}
 	return r.verifyDiskNamed(ctx, model.DiskStalled)
