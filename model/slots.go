@@ -1,6 +1,9 @@
 package model
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // MaxLogicalSlots is the most logical slots of a cluster that pgctl protects.
 const MaxLogicalSlots = 100
@@ -16,18 +19,43 @@ type LogicalSlot struct {
 	// Unchecked is where writes resumed after the first such failover since which the consumer has not been seen.
 	Unchecked LSN `json:"unchecked,omitempty"`
 	// Gap, if not empty, is why the consumer may have missed changes. An operator clears it.
-	Gap string `json:"gap,omitempty"`
+	Gap SlotGap `json:"gap,omitempty"`
+	// GapDetail describes the evidence that the consumer is ahead. It is for display only.
+	GapDetail string `json:"gapDetail,omitempty"`
 }
 
-// The values of LogicalSlot.Gap that pgctl acts on.
+// DescribeGap returns a clause such as "the slot was lost", or "" if the slot has no gap.
+func (s LogicalSlot) DescribeGap() string {
+	switch s.Gap {
+	case GapLost:
+		return "the slot was lost"
+	case GapDataReplaced:
+		return "the slot was lost when the data was replaced"
+	case GapRecreated:
+		return "the slot was lost and created again"
+	case GapEarlierData:
+		return "the cluster has returned to earlier data"
+	default:
+		return cmp.Or(s.GapDetail, string(s.Gap))
+	}
+}
+
+// SlotGap is why the consumer of a logical slot may have missed changes.
+type SlotGap string
+
+// Values of SlotGap.
 const (
 	// GapLost marks a slot that a primary has lacked. Unlike others, it ends if a primary has the original again.
-	GapLost = "the slot was lost"
+	GapLost SlotGap = "lost"
 	// GapDataReplaced marks a slot whose consumer has a position in the WAL of other data. PostgreSQL would skip all
 	// changes up to there, so instances remove the slot before they start.
-	GapDataReplaced = "the slot was lost when the data was replaced"
+	GapDataReplaced SlotGap = "data-replaced"
 	// GapRecreated follows either of them once there is a new slot of the same name.
-	GapRecreated = "the slot was lost and created again"
+	GapRecreated SlotGap = "recreated"
+	// GapEarlierData marks a slot that stays although the cluster has returned to earlier data.
+	GapEarlierData SlotGap = "earlier-data"
+	// GapConsumerAhead marks a slot whose consumer may have seen WAL that the primary lacks.
+	GapConsumerAhead SlotGap = "consumer-ahead"
 )
 
 // SlotLossSteps returns a step for each logical slot, for the plan of an operation that returns to earlier data.

@@ -302,8 +302,6 @@ func flushesInDoubt(r *replacement, _ string) {
 	}
 }
 
-const gapEarlierData = "the cluster has returned to earlier data"
-
 // slotsLost marks the logical slots with model.GapDataReplaced, so that the incoming instances remove any that they
 // have. It spares a slot that the outgoing data was never seen to have, since its consumer has stood still.
 func slotsLost(r *replacement, _ string) {
@@ -311,7 +309,7 @@ func slotsLost(r *replacement, _ string) {
 	for _, s := range r.old.Status.Data.LogicalSlots {
 		record, returns := r.incoming.Data.LogicalSlot(s.Name)
 		if returns && s.Gap == model.GapDataReplaced {
-			record.Gap = cmp.Or(record.Gap, gapEarlierData)
+			record.Gap = cmp.Or(record.Gap, model.GapEarlierData)
 		} else {
 			record = model.LogicalSlot{Name: s.Name, Slot: s.Slot, Gap: model.GapDataReplaced}
 		}
@@ -349,7 +347,7 @@ func slotsInDoubt(r *replacement, _ string) {
 	records := slices.Clone(r.old.Status.Data.LogicalSlots)
 	for n, s := range records {
 		if s.Gap == model.GapDataReplaced {
-			records[n].Gap = gapEarlierData
+			records[n].Gap = model.GapEarlierData
 		}
 	}
 	r.next.Status.Data.LogicalSlots = records
@@ -357,7 +355,7 @@ func slotsInDoubt(r *replacement, _ string) {
 
 // changesMissed marks the declared subscriptions, whose publishers do not repeat what the outgoing data has confirmed.
 func changesMissed(r *replacement, _ string) {
-	r.next.Status.Data.SubscriptionGaps = subscriptionGaps(r.old, gapEarlierData)
+	r.next.Status.Data.SubscriptionGaps = subscriptionGaps(r.old, "the cluster has returned to earlier data")
 }
 
 // ownerChangeInDoubt ends a change of owner. A cluster without instances stays halted, or it would get empty ones.

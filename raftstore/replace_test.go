@@ -40,12 +40,12 @@ func (m *testFSM) restoreStore(t *testing.T) {
 	m.must(restoreCommit{ID: "a", Chunks: 1})
 }
 
-func recordFeed(cluster, gap string) UpdateSlot {
+func recordFeed(cluster string, gap model.SlotGap) UpdateSlot {
 	slot := model.Slot{Database: "shop", Plugin: "pgoutput"}
 	return UpdateSlot{Cluster: cluster, Slot: model.LogicalSlot{Name: "feed", Slot: slot, Gap: gap}}
 }
 
-func expectFeedGap(t *testing.T, m *testFSM, want string) {
+func expectFeedGap(t *testing.T, m *testFSM, want model.SlotGap) {
 	t.Helper()
 	if slot, ok := m.cluster("shop").Status.Data.LogicalSlot("feed"); !ok || slot.Gap != want {
 		t.Errorf("the slot is %+v, want the gap %q", slot, want)
@@ -86,14 +86,14 @@ func TestReplacedDataAndLogicalReplication(t *testing.T) {
 	type steps []func(*testFSM)
 	for name, c := range map[string]struct {
 		steps         steps
-		slotGap       string
+		slotGap       model.SlotGap
 		missesChanges bool
 	}{
 		"restore":               {steps{restore}, model.GapDataReplaced, true},
 		"failover after it":     {steps{restore, start, open, failOver}, model.GapDataReplaced, true},
 		"new slot after it":     {steps{restore, start, open, recreate}, model.GapRecreated, true},
 		"failed restore":        {steps{restore, goBack}, "", false},
-		"undo":                  {steps{restore, start, open, goBack}, gapEarlierData, true},
+		"undo":                  {steps{restore, start, open, goBack}, model.GapEarlierData, true},
 		"undo with a new slot":  {steps{restore, start, open, recreate, goBack}, model.GapDataReplaced, true},
 		"upgrade":               {steps{upgrade, open, analyze}, "", false},
 		"failed upgrade":        {steps{upgrade, giveUp}, "", false},
@@ -135,5 +135,5 @@ func TestRestoredStoreRemovesNoSlot(t *testing.T) {
 	m := newTestFSM(t)
 	m.must(putCluster("shop"), recordFeed("shop", model.GapDataReplaced))
 	m.restoreStore(t)
-	expectFeedGap(t, m, gapEarlierData)
+	expectFeedGap(t, m, model.GapEarlierData)
 }

@@ -27,7 +27,7 @@ func (c UpdateSlot) check() error {
 	if !slotName.MatchString(c.Slot.Name) {
 		return model.Invalid("slot", "%.80q is not the name of a replication slot", c.Slot.Name)
 	}
-	if len(c.Slot.Database)+len(c.Slot.Plugin)+len(c.Slot.Gap) > 1000 {
+	if len(c.Slot.Database)+len(c.Slot.Plugin)+len(c.Slot.Gap)+len(c.Slot.GapDetail) > 1000 {
 		return model.Invalid("slot", "is too long")
 	}
 	return checkName("cluster", c.Cluster, maxClusterName)
@@ -52,6 +52,9 @@ func (c UpdateSlot) apply(t *tx) error {
 		slot.Unchecked = 0
 	}
 	slot.Gap = c.gapAfter(known.Gap)
+	if slot.Gap == known.Gap {
+		slot.GapDetail = known.GapDetail
+	}
 
 	next := *old
 	records := slices.Clone(old.Status.Data.LogicalSlots)
@@ -77,11 +80,11 @@ func (c UpdateSlot) apply(t *tx) error {
 		return nil
 	}
 	return Eventf(c.Cluster, model.SeverityError, model.EventSlotGap,
-		"the consumer of logical slot %s may miss changes: %s", slot.Name, slot.Gap).apply(t)
+		"the consumer of logical slot %s may miss changes: %s", slot.Name, slot.DescribeGap()).apply(t)
 }
 
 // gapAfter returns the gap that a record has after c. The first reason stays, unless it only tells of a missing slot.
-func (c UpdateSlot) gapAfter(known string) string {
+func (c UpdateSlot) gapAfter(known model.SlotGap) model.SlotGap {
 	switch {
 	case known == model.GapLost && (c.Found || c.Slot.Gap != ""):
 		return c.Slot.Gap

@@ -10,12 +10,16 @@ func TestGapOfSlotStaysUntilItIsForgotten(t *testing.T) {
 	m := newTestFSM(t)
 	feed := model.LogicalSlot{Name: "feed", Slot: model.Slot{Database: "shop", Plugin: "pgoutput"}}
 	update := func(s model.LogicalSlot) UpdateSlot { return UpdateSlot{Cluster: "shop", Slot: s} }
+	ahead := func(detail string) UpdateSlot {
+		return update(model.LogicalSlot{Name: "feed", Gap: model.GapConsumerAhead, GapDetail: detail})
+	}
 	lost := update(model.LogicalSlot{Name: "feed", Gap: model.GapLost})
 	found := update(feed)
 	found.Found = true
-	m.must(putCluster("shop"), update(feed), lost, update(model.LogicalSlot{Name: "feed", Gap: "first"}), lost, found,
-		update(model.LogicalSlot{Name: "unknown", Gap: "ignored"}), update(feed), putCluster("shop"))
-	feed.Gap = "first"
+	m.must(putCluster("shop"), update(feed), lost, ahead("first"), ahead("second"), lost, found,
+		update(model.LogicalSlot{Name: "unknown", Gap: model.GapLost}), update(feed), putCluster("shop"))
+	feed.Gap = model.GapConsumerAhead
+	feed.GapDetail = "first"
 	if c, _ := m.state().Cluster("shop"); len(c.Status.Data.LogicalSlots) != 1 || c.Status.Data.LogicalSlots[0] != feed {
 		t.Errorf("slots: %+v", c.Status.Data.LogicalSlots)
 	}

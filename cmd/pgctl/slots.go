@@ -38,7 +38,7 @@ func slotsCommand() *cli.Command {
 				fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", slot.Name, slot.Database, slot.Plugin,
 					orDash(string(slot.State)), model.FormatBytes(slot.Lag), model.FormatBytes(slot.Retained),
 					orDash(strings.Join(slot.ProtectedOn, ", ")),
-					strings.Trim(slot.Gap+"; "+strings.Join(slot.Unprotected, "; "), "; "))
+					strings.Trim(slot.DescribeGap()+"; "+strings.Join(slot.Unprotected, "; "), "; "))
 			}
 		})
 	})

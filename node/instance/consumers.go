@@ -61,7 +61,8 @@ func (g *consumerGuard) afterPromotion(ctx context.Context, task *node.Task) {
 			update.Resumed = resumed
 			update.Unchecked = resumed.LSN
 			if err != nil {
-				update.Gap = fmt.Sprintf("it may be ahead of the new primary %s: %.300s", g.self.Name, err)
+				update.Gap = model.GapConsumerAhead
+				update.GapDetail = fmt.Sprintf("it may be ahead of the new primary %s: %.300s", g.self.Name, err)
 			}
 		}
 		if update != (model.LogicalSlot{Name: s.Name}) {
@@ -133,7 +134,7 @@ func (g *consumerGuard) afterDivergence(ctx context.Context, slots []model.Logic
 	var updates []model.LogicalSlot
 	for _, s := range slots {
 		if d.Timeline < s.Resumed.Timeline && d.To > s.Resumed.LSN {
-			updates = append(updates, model.LogicalSlot{Name: s.Name, Gap: fmt.Sprintf(
+			updates = append(updates, model.LogicalSlot{Name: s.Name, Gap: model.GapConsumerAhead, GapDetail: fmt.Sprintf(
 				"%s had WAL up to %s, and writes resumed at %s after the failover", g.self.Name, d.To, s.Resumed.LSN)})
 		}
 	}
@@ -147,7 +148,7 @@ func (g *consumerGuard) record(ctx context.Context, updates []model.LogicalSlot)
 	for _, s := range updates {
 		for g.apply(ctx, raftstore.UpdateSlot{Cluster: g.self.Cluster, Slot: s}) != nil {
 			if clock.Sleep(ctx, time.Second) != nil {
-				g.log.Error("failed to record the state of a logical slot", "slot", s.Name, "gap", s.Gap)
+				g.log.Error("failed to record the state of a logical slot", "slot", s.Name, "gap", s.DescribeGap())
 				break
 			}
 		}

@@ -217,7 +217,8 @@ func slotUpdate(
 
 	gap, certain := checkConsumer(known, s, local.End)
 	if gap != "" && (known.Gap == "" || known.Gap == model.GapLost) {
-		u.Slot.Gap = gap
+		u.Slot.Gap = model.GapConsumerAhead
+		u.Slot.GapDetail = gap
 	}
 	if known.Unchecked != 0 && s.Streaming && gap == "" {
 		u.Checked = known.Resumed

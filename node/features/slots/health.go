@@ -81,7 +81,7 @@ func checkSlots(h *health.Check) {
 		case s.Gap != "":
 			p.Code = codeSlotGap
 			p.Message = "the consumer of logical slot " + s.Name + " may have missed changes"
-			p.Reason = s.Gap
+			p.Reason = s.DescribeGap()
 			p.Hint = forget
 		case s.State == model.SlotInvalidated:
 			p.Code = codeSlotInvalidated

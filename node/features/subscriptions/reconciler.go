@@ -232,7 +232,7 @@ func (r *reconciler) subscribe(
 		}
 		publisher, _ := state.Cluster(declared.Cluster)
 		slot, _ := publisher.Status.Data.LogicalSlot(from.Slot)
-		if gap := cmp.Or(slot.Gap, c.Status.Data.SubscriptionGaps[name]); err == nil && gap != "" {
+		if gap := cmp.Or(slot.DescribeGap(), c.Status.Data.SubscriptionGaps[name]); err == nil && gap != "" {
 			err = fmt.Errorf("it may have missed changes: %s; %s", gap, pubsub.Resynchronize)
 		}
 
