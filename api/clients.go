@@ -107,9 +107,6 @@ type ApplicationReturn struct {
 	Sessions       int      `json:"sessions"` // that are open now
 }
 
-// LockoutPrefix begins each warning about clients that could no longer connect.
-const LockoutPrefix = "recent clients lose access "
-
 // LockoutWarning returns a warning that names the first five of clients, or "" if there are none. cause is a
 // clause such as "because the cluster is deleted".
 func LockoutWarning(cause string, clients []Client) string {
@@ -129,5 +126,5 @@ func LockoutWarning(cause string, clients []Client) string {
 	if len(clients) > named {
 		names = append(names, fmt.Sprintf("and %d more (see pgctl clients)", len(clients)-named))
 	}
-	return LockoutPrefix + cause + ": " + strings.Join(names, ", ")
+	return "recent clients lose access " + cause + ": " + strings.Join(names, ", ")
 }

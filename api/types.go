@@ -96,6 +96,7 @@ type ClusterPlan struct {
 	Action   Action   `json:"action"`
 	Changes  []Change `json:"changes,omitempty"`
 	Warnings []string `json:"warnings,omitempty"`
+	Lockouts []string `json:"lockouts,omitempty"` // those of the warnings that name clients which lose access
 	Revision uint64   `json:"revision,omitempty"` // new revision; the current one in a dry run
 	// Drift lists where the instances differ from the stored spec, which Changes are relative to.
 	Drift []string `json:"drift,omitempty"`

@@ -66,6 +66,8 @@ type Migration struct {
 	Copies int      `json:"copies,omitempty"` // how many have begun since an operator last asked for one
 	Error  string   `json:"error,omitempty"`  // why it has failed, or why the data is being copied again
 	Notes  []string `json:"notes,omitempty"`  // what the copy leaves out, or what is left to do by hand
+	// XIDNotes name the columns that held transaction IDs at the time of the copy. The plan of a cutover repeats them.
+	XIDNotes []string `json:"xidNotes,omitempty"`
 
 	Cutover MigrationCutover `json:"cutover,omitzero"` // the current or latest one
 	// SourceReadOnly is true if pgctl may have made the source of an import read-only.

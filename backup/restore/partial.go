@@ -196,7 +196,7 @@ func (a *attempt) recoverAndCopy(
 	}
 
 	a.recovered = true
-	a.report(datacopy.Progress{Step: StepCopyObject})
+	a.report(datacopy.Progress{Step: "copying into the cluster"})
 	copied, err := objectcopy.DumpRestore{
 		Request:    object,
 		Source:     server.conninfo(),

@@ -24,9 +24,6 @@ import (
 // SpoolDir is the directory inside the data directory in which restore_command keeps prefetched WAL.
 const SpoolDir = "pgctl_prefetch"
 
-// StepCopyObject is the only step of the restore of a database or table that changes the cluster.
-const StepCopyObject = "copying into the cluster"
-
 // The steps of a restore whose progress is in bytes of WAL.
 const (
 	StepVerifyWAL = "verifying WAL"

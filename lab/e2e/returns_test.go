@@ -54,7 +54,7 @@ func TestClientsReturn(t *testing.T) {
 	wantOutput(t, mustFail(t, narrow, "diff", "-f", "-"), "because pg_hba refuses them: "+mailer)
 	wantOutput(t, mustFail(t, "", "delete", name), "because the cluster is removed", `"web" as app`)
 	wantOutput(t, mustFail(t, "", "drop", "role", name, "app"), "because the role is removed", `"web" as app`)
-	if out := mustFail(t, "", "drop", "database", name, "unused"); strings.Contains(out, api.LockoutPrefix) {
+	if out := mustFail(t, "", "drop", "database", name, "unused"); strings.Contains(out, "lose access") {
 		t.Errorf("the clients of another database are named: %s", out)
 	}
 

@@ -183,6 +183,7 @@ func (h *handlers) compare(ctx context.Context, p *feature.Plan, out *api.Cluste
 	lacking, warnings = checkVolumes(pointers(state.Hosts()), current, wanted)
 	refused = append(refused, lacking...)
 	out.Warnings = slices.Concat(out.Warnings, warnings, p.Warnings)
+	out.Lockouts = p.Lockouts
 
 	newInitDB := len(wanted.Spec.InitDB) > 0 && (current == nil || !maps.Equal(current.Spec.InitDB, wanted.Spec.InitDB))
 	if len(refused) == 0 && newInitDB {

@@ -30,6 +30,7 @@ type Plan struct {
 
 	Changes  []manifest.Change
 	Warnings []string
+	Lockouts []string // see api.ClusterPlan
 }
 
 // A Step works on a plan, and returns what the user must know. Its error fails the plan.

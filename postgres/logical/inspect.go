@@ -20,6 +20,7 @@ type Inspection struct {
 	Obstacles []string // what rules the copy out, each with its fix
 	Losses    []string // data that will not come along
 	Warnings  []string
+	XIDNotes  []string // those of the warnings that name columns with transaction IDs
 	// Identities has advice with the SQL that lets further tables be replicated. In an upgrade, pgctl runs that itself.
 	Identities []string
 }
@@ -150,6 +151,7 @@ func (s *Inspection) addDatabase(ctx context.Context, c *client, optional bool) 
 	s.Bytes += size
 	s.Extensions = append(s.Extensions, extensions...)
 	s.Warnings = append(s.Warnings, xidNotes...)
+	s.XIDNotes = append(s.XIDNotes, xidNotes...)
 
 	var d Inspection
 	if !owner {

@@ -63,11 +63,6 @@ const xidColumnsSQL = `with recursive parts (whole, part) as (
 	where atttypid in (select oid from types) and relkind in ('r', 'p', 'm') and relpersistence <> 't' and attinhcount = 0
 	order by 1`
 
-const xidNotePrefix = "these columns hold transaction IDs: "
-
-// IsXIDNote reports whether a warning or note is one that names columns with transaction IDs.
-func IsXIDNote(text string) bool { return strings.HasPrefix(text, xidNotePrefix) }
-
 // xidNotes names the columns of the database that hold transaction IDs, a few in each note.
 func (c *client) xidNotes(ctx context.Context) (notes []string, err error) {
 	const perNote, limit = 4, 40
@@ -77,7 +72,7 @@ func (c *client) xidNotes(ctx context.Context) (notes []string, err error) {
 	}
 
 	for few := range slices.Chunk(names, perNote) {
-		notes = append(notes, xidNotePrefix+strings.Join(few, ", "))
+		notes = append(notes, "these columns hold transaction IDs: "+strings.Join(few, ", "))
 	}
 	return notes, err
 }

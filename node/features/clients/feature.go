@@ -76,6 +76,7 @@ func (r *Registry) warnOfLockouts(p *feature.Plan) ([]string, error) {
 	defer cancel()
 	out, err := r.fetch(ctx, p.State, p.Current, planTimeout)
 	warnings := lockouts(before, after, memberAddresses(p.State, p.Current.Name), out.Clients)
+	p.Lockouts = warnings
 	if err != nil {
 		warnings = append(warnings, "cannot tell whether this locks out a client: "+model.Message(err))
 	}

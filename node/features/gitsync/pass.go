@@ -306,10 +306,8 @@ func (p *pass) planCluster(ctx context.Context, name, path string, text []byte) 
 		if s.rolledBack {
 			s.description += "; " + current.Status.Rollback.Summary()
 		}
-		for _, warning := range plan.Warnings {
-			if strings.HasPrefix(warning, api.LockoutPrefix) {
-				s.description += "; " + warning
-			}
+		for _, warning := range plan.Lockouts {
+			s.description += "; " + warning
 		}
 	}
 	return s, nil

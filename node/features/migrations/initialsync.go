@@ -74,10 +74,11 @@ func (t *task) initialSync(ctx context.Context) error {
 	m.Bytes = inspection.Bytes
 	m.Rehearsal = nil
 	m.Notes = storedNotes(newVersions)
+	m.XIDNotes = storedNotes(inspection.XIDNotes)
 	m.Copies++
 	err = t.commit(ctx, m, t.event(model.SeverityInfo, model.EventMigrationCopying,
-		"copying %s from %s to %s, with slots and "+
-			"publications named %s_*", model.FormatBytes(m.Bytes), t.publisher.name, t.subscriber.name, t.linkName(m.Link)))
+		"copying %s from %s to %s, with slots and publications named %s_*",
+		model.FormatBytes(m.Bytes), t.publisher.name, t.subscriber.name, t.linkName(m.Link)))
 	if err != nil {
 		return err
 	}

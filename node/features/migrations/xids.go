@@ -65,10 +65,8 @@ func (v *view) xidNotes() (notes []string) {
 		notes = append(notes, "on the way back, "+effect)
 	}
 
-	for _, note := range m.Notes {
-		if m.Rehearsal == nil && logical.IsXIDNote(note) { // a rehearsal has the current columns
-			notes = append(notes, note)
-		}
+	if m.Rehearsal == nil { // a rehearsal has the current columns
+		notes = append(notes, m.XIDNotes...)
 	}
 	return notes
 }
