@@ -218,6 +218,10 @@ type BackupOutcome struct {
 	Retry    time.Time `json:"retry,omitzero"`     // when a backup or dump is due again, whatever its schedule says
 	// Regular is set for an extra backup, to Finished of the last other one. The schedule then counts from there.
 	Regular time.Time `json:"regular,omitzero"`
+	// Reasons are those of the error.
+	Reasons []ErrorReason `json:"reasons,omitempty"`
+	// Findings is what a drill that has failed has found wrong in the repository.
+	Findings RestoreFindings `json:"findings,omitzero"`
 }
 
 // Duration returns Seconds as a duration.

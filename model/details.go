@@ -50,10 +50,16 @@ type InstanceDetails struct {
 	FormerLSN LSN `json:"formerLSN,omitempty"`
 	// DivergedWAL is the latest WAL with commits that the instance gave up and that is still on its host, or nil.
 	DivergedWAL *DivergedWAL `json:"divergedWAL,omitempty"`
+	// LastErrorReasons are the reasons of the error with which the last attempt to create or start PostgreSQL failed.
+	LastErrorReasons []ErrorReason `json:"lastErrorReasons,omitempty"`
+	// RestoreFindings is what the restore of the instance has found wrong in a repository, until the daemon restarts.
+	RestoreFindings RestoreFindings `json:"restoreFindings,omitzero"`
 
 	// Copied and ToCopy are the bytes of a running base backup or restore. ToCopy is an estimate.
 	Copied int64 `json:"copied,omitempty"`
 	ToCopy int64 `json:"toCopy,omitempty"`
+	// WALStep says what a restore does, such as "replaying WAL", while those bytes are WAL rather than data.
+	WALStep string `json:"walStep,omitempty"`
 	// Warmth is set on a standby that has a list of the primary's hot blocks, and on a new primary that loads them.
 	Warmth Warmth `json:"warmth,omitzero"`
 	// Archived is the LSN below which the primary has archived all WAL, also with the team's archive command.
@@ -95,6 +101,8 @@ func (d *InstanceDetails) SameState(o *InstanceDetails) bool {
 		d.PoolerConnections == o.PoolerConnections &&
 		d.ReplicaPoolerConnections == o.ReplicaPoolerConnections &&
 		d.FormerLSN == o.FormerLSN &&
+		slices.Equal(d.LastErrorReasons, o.LastErrorReasons) &&
+		d.RestoreFindings.Equal(o.RestoreFindings) &&
 		sameDivergence(d.DivergedWAL, o.DivergedWAL)
 }
 
@@ -102,6 +110,7 @@ func (d *InstanceDetails) SameState(o *InstanceDetails) bool {
 func (d *InstanceDetails) SameProgress(o *InstanceDetails) bool {
 	return d.Copied == o.Copied &&
 		d.ToCopy == o.ToCopy &&
+		d.WALStep == o.WALStep &&
 		d.Warmth == o.Warmth &&
 		d.Archived == o.Archived &&
 		d.ArchiveError == o.ArchiveError &&

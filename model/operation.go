@@ -269,6 +269,8 @@ type Operation struct {
 	Wait     *Wait          `json:"wait,omitempty"`     // why it does not proceed
 	Result   string         `json:"result,omitempty"`   // what it has achieved, once it has succeeded in whole or in part
 	Error    *Error         `json:"error,omitempty"`    // why it has failed or was canceled
+	// Findings is what its drill or restore has found wrong in a repository.
+	Findings RestoreFindings `json:"findings,omitzero"`
 
 	Attempts int       `json:"attempts,omitempty"` // how often it has begun to run
 	Created  time.Time `json:"created"`
@@ -302,6 +304,21 @@ func (op Operation) Await(cause WaitCause, format string, args ...any) Operation
 	return op
 }
 
+// AwaitRetry is like Await, after an attempt that has failed for the given reasons.
+func (op Operation) AwaitRetry(cause WaitCause, reasons []ErrorReason, format string, args ...any) Operation {
+	op = op.Await(cause, format, args...)
+	op.Wait.Reasons = ReasonsOf(&Error{Reasons: reasons}) // a heartbeat may have any number of them
+	return op
+}
+
+// WithFindings returns op with the findings of its latest attempt, or unchanged if there are none.
+func (op Operation) WithFindings(found RestoreFindings) Operation {
+	if found := found.Bounded(); !found.IsZero() {
+		op.Findings = found
+	}
+	return op
+}
+
 // Succeed returns op as succeeded, with the result that the arguments describe.
 func (op Operation) Succeed(format string, args ...any) Operation {
 	op.Phase = OpSucceeded
@@ -330,6 +347,7 @@ func (op Operation) Unfinished() error {
 		code = CodeRefused
 	}
 	return Errorf(code, "the %s of %s %s", op.Kind, op.Cluster, op.Wait.Message).
+		WithReasons(op.Wait.Reasons...).
 		WithHint("operation %d continues; pgctl status %s shows how to proceed", op.ID, op.Cluster)
 }
 

@@ -10,9 +10,10 @@ import (
 // ReplacedSuffix ends the directory name of an incarnation that a restore in place has set aside.
 const ReplacedSuffix = ".replaced"
 
-// RestoreImpossible is part of the error of a restore that no retry can fix. Only the text of an error gets from a job
-// to its agent, and from there into heartbeats.
-const RestoreImpossible = "no retry can succeed"
+// PermanentFailure returns the error of a restore that no retry can fix. It has CodeRefused and ErrPermanent.
+func PermanentFailure(cause error) *Error {
+	return Errorf(CodeRefused, "no retry can succeed: %w", cause).WithReasons(ErrPermanent)
+}
 
 // PendingRestore is a request to replace the data of an existing cluster. It ends when all instances have stopped and
 // have been given other incarnations. The cluster is then initialized like a clone, or resumes if this is an undo.

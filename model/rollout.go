@@ -162,6 +162,8 @@ type Wait struct {
 	Until   time.Time `json:"until,omitzero"`    // if it is known
 	Cluster string    `json:"cluster,omitempty"` // in which the change failed, unless it belongs to another team
 	Message string    `json:"message"`           // completes a sentence that begins with "the restart"
+	// Reasons are those of the error of the last attempt, while an operation waits for the next.
+	Reasons []ErrorReason `json:"reasons,omitempty"`
 }
 
 // WaitCause is what planned work waits for.

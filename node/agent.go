@@ -47,15 +47,16 @@ type agent struct {
 
 	// Owned by the loop goroutine.
 	op              *operation
-	resting         bool          // the last iteration found the instance idle, with no step to run
-	waiting         bool          // the last iteration neither found a step running nor had one to run
-	hurriedAt       time.Duration // since when it has polled faster than a tick; 0 if it does not
-	counted         bool          // in Node.hurriedAgents
-	queued          queuedStep    // the waiting or running step, if it is heavy
-	launchedAt      time.Duration // time at which a step last started PostgreSQL
-	failedAt        time.Duration // time of the last step failure; 0 after a success
-	lastError       string        // message of that failure
-	failedAfter     time.Duration // how long that step had run
+	resting         bool                // the last iteration found the instance idle, with no step to run
+	waiting         bool                // the last iteration neither found a step running nor had one to run
+	hurriedAt       time.Duration       // since when it has polled faster than a tick; 0 if it does not
+	counted         bool                // in Node.hurriedAgents
+	queued          queuedStep          // the waiting or running step, if it is heavy
+	launchedAt      time.Duration       // time at which a step last started PostgreSQL
+	failedAt        time.Duration       // time of the last step failure; 0 after a success
+	lastError       string              // message of that failure
+	lastReasons     []model.ErrorReason // of that failure
+	failedAfter     time.Duration       // how long that step had run
 	failures        failureStreak
 	lossReported    bool         // the loss of the incarnation was recorded as an event
 	reconciled      reconcileKey // inputs of the last reconciliation

@@ -106,6 +106,7 @@ func (a *agent) handleStepError(task Task, took time.Duration, err error) {
 	a.failedAt = a.node.Clock()
 	a.failedAfter = took
 	a.lastError = err.Error()
+	a.lastReasons = model.ReasonsOf(err)
 	if _, ok := errors.AsType[ReinitRequiredError](err); ok {
 		a.reinitCause = err
 	}

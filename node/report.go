@@ -81,6 +81,9 @@ func (a *agent) buildReport(v ha.InstanceView, observed Observation, queued stri
 	if op != nil && op.task.Action == ha.Initialize && op.task.Cluster.Status.Data.Origin != nil && observed.Detail == "" {
 		report.Detail = "the restore is running"
 	}
+	if report.LastError != "" {
+		report.Details.LastErrorReasons = a.lastReasons
+	}
 	report.Details.Assignment = v.Self.Revision
 	if a.op != nil {
 		report.Details.Assignment = a.op.task.View.Self.Revision // the step may yet start PostgreSQL

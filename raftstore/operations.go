@@ -165,9 +165,9 @@ func (t *tx) startOperation(op model.Operation) error {
 	return nil
 }
 
-// UpdateOperation stores the phase, target, instance, step, progress, wait, result and error of an operation. It fails
-// with model.CodeConflict unless Operation.Revision is current, if the operation has ended, and if it is queued and
-// would run. Of the progress, only Done and Total are read.
+// UpdateOperation stores the phase, target, instance, step, progress, wait, result, error and findings of an operation.
+// It fails with model.CodeConflict unless Operation.Revision is current, if the operation has ended, and if it is
+// queued and would run. Of the progress, only Done and Total are read.
 type UpdateOperation struct {
 	Operation model.Operation `json:"operation"`
 }
@@ -213,6 +213,7 @@ func (c UpdateOperation) apply(t *tx) error {
 	next.Step = in.Step
 	next.Result = in.Result
 	next.Error = in.Error
+	next.Findings = in.Findings.Bounded()
 	next.Progress = model.Progress{}
 	if !old.Queued() {
 		next.Wait = in.Wait

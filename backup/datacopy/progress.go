@@ -13,6 +13,7 @@ type Progress struct {
 	Step  string `json:"step,omitempty"` // such as "replaying WAL"
 	Done  int64  `json:"done"`           // bytes of that step; 0 if it is not measured
 	Total int64  `json:"total"`          // an estimate; 0 if unknown
+	OfWAL bool   `json:"ofWAL"`          // the bytes are WAL rather than data
 }
 
 // Describe returns the step with its progress, such as "restoring 40% of 2048 MiB".
@@ -29,6 +30,7 @@ type Meter struct {
 	Report      func(Progress)
 	Step        string
 	Done, Total int64 // bytes
+	OfWAL       bool  // see Progress
 
 	mu         sync.Mutex
 	reportedAt time.Time
@@ -49,6 +51,6 @@ func (m *Meter) Add(bytes int64) {
 	m.Done += bytes
 	if time.Since(m.reportedAt) > time.Second {
 		m.reportedAt = time.Now()
-		m.Report(Progress{Step: m.Step, Done: min(m.Done, m.Total), Total: m.Total})
+		m.Report(Progress{Step: m.Step, Done: min(m.Done, m.Total), Total: m.Total, OfWAL: m.OfWAL})
 	}
 }

@@ -2,6 +2,7 @@ package repository
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -45,7 +46,7 @@ func TestFilesAreAuthenticated(t *testing.T) {
 	if _, err := age.Decrypt(bytes.NewReader(own), key); err != nil {
 		t.Errorf("age itself cannot read the file: %v", err)
 	}
-	if _, err := read(must(Open(access, "shop/1")), "plain"); err == nil || !strings.Contains(err.Error(), notEncrypted) {
+	if _, err := read(must(Open(access, "shop/1")), "plain"); !errors.Is(err, errNotEncrypted) {
 		t.Errorf("plain: %v", err)
 	}
 	access.AcceptUnencrypted = true

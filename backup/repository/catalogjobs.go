@@ -35,6 +35,8 @@ type Summary struct {
 	Reached string `json:"reached,omitempty"` // describes the point at which recovery ended, if there was one
 	// Repeat is true if a backup has failed only because of what happened meanwhile, such as in wal.CopyCheck.
 	Repeat bool `json:"repeat,omitempty"`
+	// Findings is what a drill or restore has found wrong, whether or not it has succeeded.
+	Findings model.RestoreFindings `json:"findings,omitzero"`
 }
 
 func catalogProgress(report func(CatalogUpdate)) func(datacopy.Progress) {

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -58,13 +57,9 @@ func (s Check) Run(_ context.Context, report func(*model.Series)) error {
 	return err
 }
 
-var damagedFile = regexp.MustCompile(`([\w-]+/[\w.]+)` + Damaged)
-
-// DamagedFiles returns the segments and the files of backups that the message of a failed restore or drill calls
-// damaged.
-func DamagedFiles(message string) (names []string) {
-	for _, m := range damagedFile.FindAllStringSubmatch(message, 4) {
-		name := m[1]
+// DamagedFiles returns the segments and the files of backups whose damage has caused err, which may be nil.
+func DamagedFiles(err error) (names []string) {
+	for _, name := range archive.DamagedFiles(err) {
 		if IsPack(name) || strings.HasPrefix(name, backupPrefix) || wal.ParseName(path.Base(name)).Kind == wal.Segment {
 			names = append(names, name)
 		}

@@ -222,7 +222,7 @@ func TestCheckReadsTheSegmentThatADrillHasNamed(t *testing.T) {
 	s.damage(name)
 	_, failure := s.open().Get(name)
 
-	for want, suspects := range [][]string{nil, DamagedFiles(failure.Error())} {
+	for want, suspects := range [][]string{nil, DamagedFiles(failure)} {
 		request := Check{Series: s.series, History: history, Through: checkedEnd * segment, Suspects: suspects}
 		if got := must(s.open().check(request, nil)).Gaps; len(got) != want {
 			t.Errorf("with the suspects %q, the gaps are %+v", suspects, got)

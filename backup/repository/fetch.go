@@ -11,6 +11,7 @@ import (
 
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/archive"
 )
 
 // maxLostBlocks bounds the memory of a restore from a ruined repository. They hold 4 GB.
@@ -53,7 +54,7 @@ func (f *fetcher) setAside(id packID, fault packFault) error {
 	f.lacking = append(f.lacking, fault.lost...)
 
 	if len(f.lacking) > maxLostBlocks {
-		return NewDamageError(id.name(), "with it, more than 4 GB of the backup are missing or unreadable")
+		return archive.Damaged(id.name(), "with it, more than 4 GB of the backup are missing or unreadable")
 	}
 	return nil
 }
@@ -66,13 +67,11 @@ type LostBlocksError struct {
 
 func (e LostBlocksError) Error() string { return e.Unwrap().Error() }
 
-// Unwrap has the advice in the message, since only that gets into an operation.
+// Unwrap returns a model.Error with model.ErrDamaged. The advice is in its message, which a list of operations shows.
 func (e LostBlocksError) Unwrap() error {
-	return model.Errorf(model.CodeRefused, "%s; %s", e.Reason, SalvageAdvice)
+	return model.Errorf(model.CodeRefused, "%s; --salvage restores the rest and names the affected tables", e.Reason).
+		WithReasons(model.ErrDamaged)
 }
-
-// SalvageAdvice ends the message of a LostBlocksError.
-const SalvageAdvice = "--salvage restores the rest and names the affected tables"
 
 // failure returns the error for blocks that were set aside and not found, or nil if there are none.
 func (f *fetcher) failure(lost []place) error {

@@ -266,7 +266,7 @@ func TestInterruptedCopiesResume(t *testing.T) {
 	}
 	dir := t.TempDir()
 	s.failAfter(size * 3 / 4)
-	if _, err := s.restore(b.ID, dir, ""); err == nil || strings.Contains(err.Error(), Damaged) {
+	if _, err := s.restore(b.ID, dir, ""); err == nil || errors.Is(err, model.ErrDamaged) {
 		t.Fatalf("a restore that loses its connection: %v", err)
 	}
 	s.wrap = nil
@@ -281,13 +281,15 @@ func TestFlawedFilesFailARestore(t *testing.T) {
 		want  string
 	}{
 		"missing pack": {func(p []string, _ string) error { return os.Remove(p[0]) }, isMissing},
-		"cut pack":     {func(p []string, _ string) error { return os.Truncate(p[0], 1000) }, Damaged},
-		"swapped pack": {func(p []string, _ string) error { return os.WriteFile(p[0], must(os.ReadFile(p[1])), 0) }, Damaged},
+		"cut pack":     {func(p []string, _ string) error { return os.Truncate(p[0], 1000) }, "damaged"},
+		"swapped pack": {func(p []string, _ string) error {
+			return os.WriteFile(p[0], must(os.ReadFile(p[1])), 0)
+		}, "damaged"},
 		"flipped bit": {func(p []string, _ string) error {
 			data := must(os.ReadFile(p[0]))
 			data[len(data)/2] ^= 1
 			return os.WriteFile(p[0], data, 0)
-		}, Damaged},
+		}, "damaged"},
 		"missing index": {func(_ []string, i string) error { return os.Remove(i + "1") }, "no such file"},
 		"swapped index": {func(_ []string, i string) error { return os.Rename(i+"1", i+"0") }, "index.00000"},
 	} {

@@ -1,6 +1,7 @@
 package repository
 
 import (
+	"errors"
 	"strings"
 	"time"
 
@@ -11,15 +12,14 @@ import (
 	"github.com/pgctl/pgctl/postgres/wal"
 )
 
-const (
-	otherKey     = "is encrypted with another key"
-	notEncrypted = "is not encrypted, so nothing proves that this cluster wrote it"
+var (
+	errOtherKey     = errors.New("is encrypted with another key")
+	errNotEncrypted = errors.New("is not encrypted, so nothing proves that this cluster wrote it")
 )
 
 // lacksKey reports whether err means that a file may be intact, but needs another key or none.
 func lacksKey(err error) bool {
-	message := model.AsError(err).Message
-	return err != nil && (strings.HasSuffix(message, otherKey) || strings.HasSuffix(message, notEncrypted))
+	return errors.Is(err, errOtherKey) || errors.Is(err, errNotEncrypted)
 }
 
 // Recipients returns the public keys of an age identity file, in its order. It returns nil if Open would refuse it.

@@ -19,6 +19,7 @@ import (
 
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/archive"
 )
 
 const (
@@ -195,7 +196,7 @@ func (r *Repository) readBlocks(p pack, blocks []place, use func(place, []byte) 
 		frames = bytes.NewReader(whole.Bytes())
 	}
 
-	unreadable := func(err error) error { return cmp.Or(stored.err, NewDamageError(p.name(), err)) }
+	unreadable := func(err error) error { return cmp.Or(stored.err, archive.Damaged(p.name(), err)) }
 	if p.Encrypted {
 		decrypted, _, err := age.DecryptReaderAt(frames, p.Size, r.keysFor(p.name())...)
 		if err != nil {

@@ -191,7 +191,7 @@ func (j *repairer) examine(p *suspectPack) ([]place, error) {
 	case err != nil && !isDamage(err):
 		return nil, err
 	case p.repair.Found != 0 && p.repair.Found != p.Size:
-		p.reason = fmt.Sprintf("%s%sit has %d bytes instead of %d", p.name(), Damaged, p.repair.Found, p.Size)
+		p.reason = fmt.Sprintf("%s is damaged: it has %d bytes instead of %d", p.name(), p.repair.Found, p.Size)
 	case err != nil:
 		p.reason = describeDamage(p.name(), err)
 	default:

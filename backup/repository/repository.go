@@ -314,27 +314,27 @@ func (r *Repository) decode(name string, data []byte) ([]byte, error) {
 	case bytes.HasPrefix(data, []byte(ageMagic)):
 		from, err := age.Decrypt(bytes.NewReader(data), r.keysFor(name)...)
 		if _, wrongKey := errors.AsType[*age.NoIdentityMatchError](err); wrongKey || len(r.identities) == 0 {
-			return nil, model.Errorf(model.CodeRefused, "%s %s", name, otherKey).
+			return nil, model.Errorf(model.CodeRefused, "%s %w", name, errOtherKey).
 				WithHint("add that key to the secret that spec.pgctl.backup.encryptionSecret names")
 		}
 		if err != nil {
-			return nil, NewDamageError(name, err)
+			return nil, archive.Damaged(name, err)
 		}
 
 		opened := newBuffer()
 		defer buffers.Put(opened)
 		if _, err := opened.ReadFrom(from); err != nil {
-			return nil, NewDamageError(name, err)
+			return nil, archive.Damaged(name, err)
 		}
 		data = opened.Bytes()
 	case mustBeEncrypted && (hasSummary || bytes.HasPrefix(data, []byte(zstdMagic))):
-		return nil, model.Errorf(model.CodeRefused, "%s %s", name, notEncrypted).
+		return nil, model.Errorf(model.CodeRefused, "%s %w", name, errNotEncrypted).
 			WithHint("if it was written before the repository had a key, set spec.pgctl.backup.acceptUnencrypted")
 	case mustBeEncrypted:
-		return nil, NewDamageError(name, "it is not an age file")
+		return nil, archive.Damaged(name, "it is not an age file")
 	}
 	if len(data) == 0 {
-		return nil, NewDamageError(name, io.ErrUnexpectedEOF)
+		return nil, archive.Damaged(name, io.ErrUnexpectedEOF)
 	}
 
 	room := newBuffer()
@@ -343,20 +343,12 @@ func (r *Repository) decode(name string, data []byte) ([]byte, error) {
 	}
 	plain, err := decoder().DecodeAll(data, room.AvailableBuffer())
 	if err != nil {
-		return nil, NewDamageError(name, err)
+		return nil, archive.Damaged(name, err)
 	}
 	if hasSummary && len(plain) == 0 {
-		return nil, NewDamageError(name, io.ErrUnexpectedEOF)
+		return nil, archive.Damaged(name, io.ErrUnexpectedEOF)
 	}
 	return plain, nil
-}
-
-// Damaged is part of the message of every error about a file whose content is wrong.
-const Damaged = " is damaged: "
-
-// NewDamageError returns an error with CodeRefused that says why the content of a file or backup is wrong.
-func NewDamageError(name string, reason any) error {
-	return model.Errorf(model.CodeRefused, "%s%s%v", name, Damaged, reason)
 }
 
 // pooledReader returns its buffer to the pool when it is closed.

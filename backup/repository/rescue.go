@@ -20,6 +20,7 @@ import (
 
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/archive"
 )
 
 const (
@@ -91,11 +92,12 @@ func describeDamage(name string, err error) string {
 	if errors.Is(err, fs.ErrNotExist) {
 		return name + isMissing
 	}
-	text := model.AsError(err).Message
-	if !strings.HasPrefix(text, name) {
-		text = name + Damaged + text
+	if damage, ok := errors.AsType[archive.DamageError](err); ok && damage.File == name {
+		err = damage
+	} else if !lacksKey(err) {
+		err = archive.Damaged(name, model.AsError(err).Message)
 	}
-	return fmt.Sprintf("%.200s", text)
+	return fmt.Sprintf("%.200s", model.AsError(err).Message)
 }
 
 // packFault is what a reading of blocks has found wrong with their pack.

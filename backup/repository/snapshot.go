@@ -195,8 +195,8 @@ func LoadSnapshot(access Access, name SnapshotName) (portable []byte, err error)
 	}
 
 	portable, err = r.decode(file, raw)
-	if e, ok := errors.AsType[*model.Error](err); ok && e.Hint != "" {
-		e.Hint = "use the key in the secret that the setting snapshot_repository named"
+	if lacksKey(err) {
+		return nil, model.AsError(err).WithHint("use the key in the secret that the setting snapshot_repository named")
 	}
 	return portable, err
 }

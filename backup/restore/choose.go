@@ -51,17 +51,12 @@ type criteria struct {
 type chooser struct {
 	criteria
 	from     source
-	findings []Finding // of earlier attempts
+	findings badBackups // of earlier attempts
 	report   func(datacopy.Progress)
 
 	// It keeps these up to date even if it fails.
 	gaps   []model.ArchiveGap // that it or an earlier attempt has met with this source
 	chosen repository.Record  // by the last call of choose
-}
-
-// impossible marks an error that no retry can fix.
-func impossible(err error) *model.Error {
-	return model.Errorf(model.CodeRefused, "%s: %v", model.RestoreImpossible, err)
 }
 
 // plan chooses the backup, verifies the WAL after it and finds where recovery must end.
@@ -81,9 +76,9 @@ func (c *chooser) plan(ctx context.Context) (r route, err error) {
 		case errors.Is(err, archive.ErrLaterBackup): // the clock of the host that took it was behind
 			tooLate = append(tooLate, r.backup.ID)
 		case errors.Is(err, archive.ErrNoSuchCommit):
-			return r, impossible(err)
+			return r, model.PermanentFailure(err)
 		case errors.Is(err, archive.ErrBeyond) && !c.Unflushed:
-			return r, impossible(err).WithHint("restore without a target to get everything that was archived")
+			return r, model.PermanentFailure(err).WithHint("restore without a target to get everything that was archived")
 		case model.CodeOf(err) != model.CodeNotFound && model.CodeOf(err) != model.CodeRefused:
 			return r, err
 		case !c.passGap(r.backup, tooLate):
@@ -102,9 +97,9 @@ func (c *chooser) passGap(b repository.Record, except []string) bool {
 // explainGap adds to an error about missing or damaged WAL how far the route gets.
 func explainGap(err error, r route) error {
 	last := r.stop.LastCommit.UTC().Format(time.RFC3339Nano)
-	e := *model.AsError(err)
+	e := model.AsError(err)
 	switch {
-	case r.stop.End == 0, e.Code != model.CodeNotFound && !strings.Contains(e.Message, repository.Damaged):
+	case r.stop.End == 0, e.Code != model.CodeNotFound && !errors.Is(err, model.ErrDamaged):
 		return err
 	case r.stop.LastCommit.Before(r.backup.Finished):
 		e.Message += "; no commit lies between the end of backup " + r.backup.ID + " and that file"
@@ -117,7 +112,7 @@ func explainGap(err error, r route) error {
 func (c *chooser) resolve(ctx context.Context, r route) (archive.Stop, error) {
 	if b := r.backup.BaseBackup; b.Detached || c.ownWALOnly {
 		if c.Target.HasTarget() && c.Target.LSN != b.End {
-			return archive.Stop{}, impossible(fmt.Errorf("the WAL after backup %s has expired", b.ID))
+			return archive.Stop{}, model.PermanentFailure(fmt.Errorf("the WAL after backup %s has expired", b.ID))
 		}
 		return r.wal.Resolve(archive.Goal{Backup: b, Target: model.Clone{LSN: b.End}})
 	}
@@ -137,7 +132,8 @@ func (c *chooser) resolve(ctx context.Context, r route) (archive.Stop, error) {
 		listed = max(again, listed, r.backup.End)
 	}
 
-	m := datacopy.Meter{Report: c.report, Step: StepVerifyWAL, Total: int64(max(listed, r.backup.End) - r.backup.Start)}
+	total := int64(max(listed, r.backup.End) - r.backup.Start)
+	m := datacopy.Meter{Report: c.report, Step: "verifying WAL", OfWAL: true, Total: total}
 	r.wal.Store = watchedStore{Store: store, get: func(name string) (io.ReadCloser, error) {
 		if err := ctx.Err(); err != nil {
 			return nil, err
@@ -196,9 +192,9 @@ func (c *chooser) choose(except []string) (repository.Record, model.TimelineHist
 	i, err := series.Choose(target)
 	if err != nil {
 		if _, none := series.Choose(model.Clone{Backup: c.onlyBackup}); none == nil {
-			err = impossible(err)
+			err = model.PermanentFailure(err)
 		} else if len(except) > 0 {
-			err = impossible(archive.ErrLaterBackup)
+			err = model.PermanentFailure(archive.ErrLaterBackup)
 		}
 		return repository.Record{}, nil, err
 	}
@@ -239,7 +235,7 @@ func (c *chooser) checkVersion(b repository.Record) error {
 
 	major, _, _ := strings.Cut(b.Version, ".")
 	if !strings.Contains(string(version), ") "+major+".") {
-		return impossible(fmt.Errorf("backup %s needs PostgreSQL %s", b.ID, major))
+		return model.PermanentFailure(fmt.Errorf("backup %s needs PostgreSQL %s", b.ID, major))
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/backup/relink"
 	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/postgres/wal"
@@ -183,7 +184,7 @@ func (w workspace) transfer(ctx context.Context, c *datacopy.Transfer) (result R
 	}
 
 	if errors.Is(err, datacopy.ErrNoReflink) {
-		err = impossible(err).WithHint("without spec.clone.thin, the clone is a full copy")
+		err = model.PermanentFailure(err).WithHint("without spec.clone.thin, the clone is a full copy")
 	}
 	if c.Open == nil { // otherwise nothing was read
 		result.Size = m.Total

@@ -17,9 +17,6 @@ import (
 // foundCorruption is the exit status of pg_amcheck if a relation has failed its check.
 const foundCorruption = 2
 
-// FailedAmcheck is in the error of a drill that has ended with that status. Only the text gets to the daemon.
-const FailedAmcheck = "pg_amcheck: exit status 2"
-
 // Drill is the job that recovers a backup, compares it with an instance, checks it with pg_amcheck, and stores its
 // verdict. It leaves files for the caller to delete.
 type Drill struct {
@@ -69,7 +66,8 @@ func (d Drill) Run(ctx context.Context, report func(repository.CatalogUpdate)) e
 		_ = from.Repository.StoreVerdicts(map[string]model.Verdict{result.Backup: proof}) // a check catches up
 		report(repository.CatalogUpdate{Proven: proof.At, Timing: result.timing})
 	}
-	return from.Repository.ReportCatalog(report, result.Summary, j.withFindings(err))
+	result.Findings = j.findings.result(err)
+	return from.Repository.ReportCatalog(report, result.Summary, j.findings.explain(err))
 }
 
 // drillResult is what a drill has read and measured.
@@ -113,9 +111,11 @@ func (a *attempt) drill(ctx context.Context, job Drill) (result drillResult, err
 		return result, err
 	}
 	notes, err = p.amcheck(ctx, server, notes)
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == foundCorruption &&
-		!r.backup.Checked.Proven() { // otherwise the fault has come with later WAL, as it has to the source
-		err = wrongDataError{err}
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == foundCorruption {
+		err = model.AsError(err).WithReasons(model.ErrAmcheck)
+		if !r.backup.Checked.Proven() { // otherwise the fault has come with later WAL, as it has to the source
+			err = wrongDataError{err}
+		}
 	}
 	if err != nil {
 		return result, err

@@ -45,7 +45,7 @@ func (a *attempt) extract(ctx context.Context, b repository.Record, o extractOpt
 	})
 
 	if pack := files.Unrecorded; pack != "" { // the verdict gets there by way of the store
-		a.findings = append(a.findings, Finding{b.ID, pack, b.NextVerdict(unbracket(files.BadPacks[pack]))})
+		a.findings = append(a.findings, newFinding(b, pack, files.BadPacks[pack]))
 	}
 	if len(files.Lost) > 0 {
 		a.lostBlocks = true
@@ -60,5 +60,5 @@ func (f baseFiles) describeBadPacks() []string {
 		return nil
 	}
 	first := slices.Min(slices.Collect(maps.Values(f.BadPacks)))
-	return []string{"blocks were replaced by intact copies, because " + unbracket(first)}
+	return []string{"blocks were replaced by intact copies, because " + first}
 }

@@ -2,12 +2,11 @@ package restore
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/model/disk"
 )
 
 // restorer makes the attempts of a job that reads backups, and decides after each whether another is worthwhile.
@@ -17,7 +16,7 @@ type restorer struct {
 	partial bool // the job leaves out most databases
 
 	// What the attempts have found out:
-	findings   []Finding
+	findings   badBackups
 	incomplete *incompleteBackup // see lastResort
 }
 
@@ -34,9 +33,9 @@ type attempt struct {
 	losses  lossPolicy
 
 	// Its results, besides those of the job:
-	findings   []Finding // on bad packs that it could not record
-	lostBlocks bool      // no intact copy of some blocks of the chosen backup was found
-	recovered  bool      // what can still fail has nothing to do with the repository
+	findings   badBackups // on bad packs that it could not record
+	lostBlocks bool       // no intact copy of some blocks of the chosen backup was found
+	recovered  bool       // what can still fail has nothing to do with the repository
 }
 
 // steps is what a job does in each attempt.
@@ -94,15 +93,15 @@ func (j *restorer) fromEither(ctx context.Context, restore steps) (note string, 
 	if last.err == nil {
 		last = j.withFallback(ctx, from, restore)
 	}
-	if last.allowsRetry(ctx) && !disk.IsShortage(last.err) && from.Other != nil && !j.OtherForWAL {
+	if last.allowsRetry(ctx) && !errors.Is(last.err, model.ErrNoSpace) && from.Other != nil && !j.OtherForWAL {
 		note, last = j.fromOther(ctx, from.swapped(), last.err, restore)
 	}
 
 	if err := j.lastResort(ctx, last, restore); err != nil {
-		return "", j.withFindings(err)
+		return "", j.findings.explain(err)
 	}
 	if len(j.findings) > 0 {
-		note = " (" + j.describeFindings() + ")" + note
+		note = " (" + j.findings.describe() + ")" + note
 	}
 	return note, nil
 }
@@ -154,15 +153,14 @@ func (j *restorer) fromOther(ctx context.Context, other source, failure error, r
 		last = j.withFallback(ctx, other, restore)
 	}
 
-	final := func(err error) bool { return strings.Contains(err.Error(), model.RestoreImpossible) }
 	switch {
 	case last.err == nil:
 		return fmt.Sprintf(" (from the other repository, because: %.300s)", model.Message(failure)), last
 	case last.recovered: // it has nothing to do with a repository
 		return "", last
-	case final(last.err): // a retry can succeed unless both are
+	case errors.Is(last.err, model.ErrPermanent): // a retry can succeed unless both are
 		return "", outcome{err: failure}
-	case final(failure):
+	case errors.Is(failure, model.ErrPermanent):
 		return "", last
 	}
 	return "", outcome{err: fmt.Errorf("%w; from the other repository: %w", failure, last.err)}

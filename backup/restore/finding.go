@@ -1,79 +1,75 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"regexp"
+	"slices"
 	"strings"
-	"time"
 
 	"github.com/pgctl/pgctl/backup/repository"
+	"github.com/pgctl/pgctl/internal/redact"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/archive"
 )
 
 // maxBackupsTried limits the backups of a repository that one run of a restore finds bad. The next run knows of them.
 const maxBackupsTried = 3
 
-// Finding is what a drill or restore has found out about a backup. Only text gets from a restore into its operation, so
-// errors and results carry the bad ones in the form of String.
-type Finding struct {
-	Backup string // ID
-	File   string // that is missing or damaged; empty if the verdict is on the restored data
-	model.Verdict
+// newFinding returns the finding that b is bad. file is empty if the fault is in the restored data.
+func newFinding(b repository.Record, file, reason string) model.BackupFinding {
+	reason = cmp.Or(untrusted.Line(redact.Text(reason)), "it cannot be restored") // without one, it would count as proven
+	return model.BackupFinding{Backup: b.ID, File: file, Verdict: b.NextVerdict(fmt.Sprintf("%.250s", reason))}
 }
 
-// foundBad is part of the text of every Finding.
-const foundBad = " was found bad at "
+// badBackups are the backups that a job has found bad, in that order.
+type badBackups []model.BackupFinding
 
-var findingPattern = regexp.MustCompile(`backup (\w+)` + foundBad + `(\S+)(?: in ([\w-]+/[\w.]+))? \[([^\]]+)\]`)
-
-// String describes a bad backup in a way that Findings can read.
-func (f Finding) String() string {
-	text := "backup " + f.Backup + foundBad + f.At.Format(time.RFC3339Nano)
-	if f.File != "" {
-		text += " in " + f.File
-	}
-	return text + " [" + f.Reason + "]"
-}
-
-// Findings returns the bad backups that the error or result of a restore or drill names.
-func Findings(text string) (all []Finding) {
-	if !strings.Contains(text, foundBad) {
-		return nil
-	}
-	for _, m := range findingPattern.FindAllStringSubmatch(text, 2*maxBackupsTried) {
-		if at, err := time.Parse(time.RFC3339Nano, m[2]); err == nil {
-			all = append(all, Finding{Backup: m[1], File: m[3], Verdict: model.Verdict{At: at.UTC(), Reason: m[4]}})
+// result returns the findings that a job reports if it ends with failure, which may be nil.
+func (all badBackups) result(failure error) model.RestoreFindings {
+	files := repository.DamagedFiles(failure)
+	for _, f := range all {
+		if failure != nil && f.File != "" && !slices.Contains(files, f.File) {
+			files = append(files, f.File)
 		}
 	}
-	return all
+	return model.RestoreFindings{BadBackups: all, DamagedFiles: files}.Bounded()
 }
 
-// unbracket keeps a text from ending a Finding, or passing for one. Users of the database choose parts of its errors.
-func unbracket(text string) string { return strings.NewReplacer("[", "(", "]", ")").Replace(text) }
-
-// Apply returns b with the finding, or false if that is about another backup or is no news. A bad file makes the backup
-// unusable until a check can read it.
-func (f Finding) Apply(b model.BaseBackup) (model.BaseBackup, bool) {
-	switch {
-	case b.ID != f.Backup, !f.At.After(b.Checked.At), f.File != "" && !f.At.After(b.RestoreFailed):
-		return b, false
-	case f.File == "":
-		b.Checked = f.Verdict
-	default:
-		b.Unusable = f.Reason
-		b.BadFile = f.File
-		b.RestoreFailed = f.At
+// describe names each backup with its fault.
+func (all badBackups) describe() string {
+	var texts []string
+	for _, f := range all {
+		texts = append(texts, "backup "+f.Backup+" was found bad: "+f.Reason)
 	}
-	return b, true
+	return strings.Join(texts, "; ")
+}
+
+// explain names the backups in the message of failure, which usually has the fault of the last. It returns nil for nil.
+func (all badBackups) explain(failure error) error {
+	if failure == nil {
+		return nil
+	}
+	for _, f := range all {
+		failure = fmt.Errorf("%w; backup %s was found bad", failure, f.Backup)
+	}
+	return failure
 }
 
 // wrongDataError is the failure of a check of restored data.
 type wrongDataError struct{ error }
 
 func (e wrongDataError) Unwrap() error { return e.error }
+
+// damagedBackup returns the error for a backup whose files are as they were stored, but hold wrong data.
+func damagedBackup(id, damage string) error {
+	err := model.Errorf(model.CodeRefused, "backup %s is damaged: %s", id, damage)
+	return wrongDataError{err.WithReasons(model.ErrDamaged)}
+}
 
 var (
 	// wrongDataPattern matches the messages with which PostgreSQL refuses the data that it was given.
@@ -87,72 +83,39 @@ var (
 		`server closed the connection|signal: `)
 )
 
-// blame returns the finding if an attempt has failed because of the backup that it had chosen. In doubt, it has
-// not.
-func (j *restorer) blame(ctx context.Context, a *attempt, failure error) (Finding, bool) {
+// showsWrongData reports whether a check has failed or PostgreSQL has refused the data, with no sign of a fault of the
+// host. The log of PostgreSQL and the output of its tools tell that only in their text, which failure quotes.
+func showsWrongData(failure error) bool {
+	text := failure.Error()
+	_, failedCheck := errors.AsType[wrongDataError](failure)
+	return (failedCheck || wrongDataPattern.MatchString(text)) && !hostFaultPattern.MatchString(text)
+}
+
+// blame returns the finding if an attempt has failed because of the backup that it had chosen. In doubt, it has not.
+func (j *restorer) blame(ctx context.Context, a *attempt, failure error) (model.BackupFinding, bool) {
 	b := a.chooser.chosen
 	if failure == nil || b.ID == "" || ctx.Err() != nil || a.recovered {
-		return Finding{}, false
+		return model.BackupFinding{}, false
 	}
 
-	f := Finding{Backup: b.ID}
-	text := failure.Error()
-	_, isWrong := errors.AsType[wrongDataError](failure)
-	isWrong = isWrong || strings.Contains(text, "backup "+b.ID+repository.Damaged)
 	lost, lacksBlocks := errors.AsType[repository.LostBlocksError](failure)
-	switch damaged := repository.DamagedFiles(text); {
+	damage, isDamaged := errors.AsType[archive.DamageError](failure)
+	_, failedCheck := errors.AsType[wrongDataError](failure)
+	switch {
 	case lacksBlocks:
-		f.File = lost.Pack
-		text = lost.Reason
-	case len(damaged) > 0 && b.Needs(damaged[0]):
-		f.File = damaged[0]
-		text = text[strings.Index(text, f.File+repository.Damaged):]
-	case errors.Is(failure, fs.ErrNotExist) && !isWrong:
-		f.File = a.chooser.from.Repository.MissingFile(b)
-		if f.File == "" {
-			return Finding{}, false
-		}
-		text = f.File + " is missing"
-	case j.partial, hostFaultPattern.MatchString(text), !isWrong && !wrongDataPattern.MatchString(text):
-		return Finding{}, false
+		return newFinding(b, lost.Pack, lost.Reason), true
+	case isDamaged && b.Needs(damage.File):
+		return newFinding(b, damage.File, damage.Error()), true
+	case errors.Is(failure, fs.ErrNotExist) && !failedCheck:
+		file := a.chooser.from.Repository.MissingFile(b)
+		return newFinding(b, file, file+" is missing"), file != ""
+	case j.partial || !showsWrongData(failure):
+		return model.BackupFinding{}, false
 	}
 
-	f.Verdict = b.NextVerdict(fmt.Sprintf("%.250s", unbracket(strings.Join(strings.Fields(text), " "))))
-	if f.File == "" { // a damaged file speaks for itself
-		// A copy may not write to its source's directory. The verdict then gets there by way of the store.
-		_ = a.chooser.from.Repository.StoreVerdicts(map[string]model.Verdict{b.ID: f.Verdict})
-	}
+	// No damaged file shows this fault, so the verdict is stored. A copy may not write to its source's directory; the
+	// verdict then gets there by way of the Raft store.
+	f := newFinding(b, "", failure.Error())
+	_ = a.chooser.from.Repository.StoreVerdicts(map[string]model.Verdict{b.ID: f.Verdict})
 	return f, true
-}
-
-// describeFindings returns the findings of the job as one text.
-func (j *restorer) describeFindings() string {
-	var texts []string
-	for _, f := range j.findings {
-		texts = append(texts, f.String())
-	}
-	return strings.Join(texts, "; ")
-}
-
-// withFindings adds the findings of the job to its failure. Long errors are cut on their way, so what decides anything
-// comes first.
-func (j *restorer) withFindings(failure error) error {
-	if failure == nil || len(j.findings) == 0 && !strings.Contains(failure.Error(), foundBad) {
-		return failure
-	}
-
-	e := *model.AsError(failure)
-	e.Message = unbracket(e.Message)
-	switch n := len(j.findings); {
-	case n == 0:
-	case strings.Contains(e.Message, model.RestoreImpossible):
-		e.Message += "; " + j.describeFindings()
-	case strings.HasSuffix(e.Message, repository.SalvageAdvice):
-		e.Message = "blocks are lost; " + repository.SalvageAdvice + ": " + j.describeFindings()
-	case strings.HasSuffix(j.findings[n-1].Reason, e.Message):
-		e.Message = j.describeFindings()
-	default:
-		e.Message = j.describeFindings() + "; " + e.Message
-	}
-	return &e
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/archive"
 )
 
 // sample is a private copy of a recorded repository. Its second backup has one block of base/1/16384 in a pack of its
@@ -44,22 +45,22 @@ func TestOnlyItsOwnFaultMakesABackupBad(t *testing.T) {
 	cancel()
 
 	for failure, want := range map[error]bool{
-		repository.NewDamageError(pack, "a block does not match its hash"):                        true,
-		amcheck(`heap table "a.b.c", block 1, offset 2: [xmin 9] precedes`):                       true,
-		errors.New("recovery failed: WAL contains references to invalid pages"):                   true,
-		repository.NewDamageError("backup "+b.ID, "a table has no file"):                          true,
-		repository.NewDamageError("packs-1/000000", "another backup has it"):                      false,
-		repository.NewDamageError("00000001/000000010000000000000001", "WAL is not the backup's"): false,
-		amcheck("ERROR: out of memory"):                                                           false,
-		amcheck(`ERROR: could not access file "$libdir/postgis": No such file`):                   false,
-		errors.New("recovery failed: could not extend file: No space left"):                       false,
-		errors.New("recovery failed: recovery needs 0001: connection refused"):                    false,
-		errors.New("recovery failed:  (signal: killed)"):                                          false,
-		fmt.Errorf("open the tablespace's directory: %w", fs.ErrNotExist):                         false,
-		impossible(errors.New("the mask has failed, so the copy stays closed")):                   false,
-		model.Errorf(model.CodeUnavailable, "not enough disk space to restore"):                   false,
-		model.Errorf(model.CodeRefused, "%s is encrypted with another key", pack):                 false,
-		errors.New(Finding{Backup: b.ID, Verdict: b.NextVerdict("x")}.String()):                   false,
+		archive.Damaged(pack, "a block does not match its hash"):                            true,
+		amcheck(`heap table "a.b.c", block 1, offset 2: [xmin 9] precedes`):                 true,
+		errors.New("recovery failed: WAL contains references to invalid pages"):             true,
+		damagedBackup(b.ID, "a table has no file"):                                          true,
+		archive.Damaged("packs-1/000000", "another backup has it"):                          false,
+		archive.Damaged("00000001/000000010000000000000001", "WAL is not the backup's"):     false,
+		amcheck("ERROR: out of memory"):                                                     false,
+		amcheck(`ERROR: could not access file "$libdir/postgis": No such file`):             false,
+		errors.New("recovery failed: could not extend file: No space left"):                 false,
+		errors.New("recovery failed: recovery needs 0001: connection refused"):              false,
+		errors.New("recovery failed:  (signal: killed)"):                                    false,
+		fmt.Errorf("open the tablespace's directory: %w", fs.ErrNotExist):                   false,
+		model.PermanentFailure(errors.New("the mask has failed, so the copy stays closed")): false,
+		model.Errorf(model.CodeUnavailable, "not enough disk space to restore"):             false,
+		model.Errorf(model.CodeRefused, "%s is encrypted with another key", pack):           false,
+		errors.New(archive.Damaged(pack, "as a user's trigger says").Error()):               false,
 	} {
 		j := &restorer{}
 		a := &attempt{chooser: chooser{from: source{Pair: s.Pair}, chosen: b}}
@@ -67,9 +68,9 @@ func TestOnlyItsOwnFaultMakesABackupBad(t *testing.T) {
 			t.Errorf("%v: a canceled job has a verdict", failure)
 		}
 		if f, isBad := j.blame(t.Context(), a, failure); isBad {
-			j.findings = []Finding{f}
+			j.findings = badBackups{f}
 		}
-		got := Findings(model.Message(j.withFindings(failure)))
+		got := j.findings.result(failure).BadBackups
 		if (len(got) == 1) != want || !slices.Equal(got, j.findings) {
 			t.Errorf("%v: found %v, and reported %v", failure, j.findings, got)
 		}
@@ -78,8 +79,8 @@ func TestOnlyItsOwnFaultMakesABackupBad(t *testing.T) {
 
 func TestRestoreTurnsToAnEarlierBackup(t *testing.T) {
 	for want, spoil := range map[string]func(string) error{
-		repository.Damaged: func(pack string) error { return os.Truncate(pack, 10) },
-		" is missing":      os.Remove,
+		" is damaged": func(pack string) error { return os.Truncate(pack, 10) },
+		" is missing": os.Remove,
 	} {
 		s := newSample(t)
 		pack := packOf(s.second)
@@ -101,16 +102,40 @@ func TestRestoreTurnsToAnEarlierBackup(t *testing.T) {
 	}
 }
 
-func FuzzFindings(f *testing.F) {
-	f.Add("backup 1 was found bad at 2026-12-01T00:00:00.5Z in packs-1/000000 [it is damaged]; backup 2 was found bad at")
-	f.Fuzz(func(t *testing.T, text string) {
-		for _, found := range Findings(text) {
-			if !found.Bad() || strings.Count(found.File, "/") > 1 || strings.HasPrefix(found.File, ".") {
-				t.Errorf("%q has %+v", text, found)
+// blanked is an error without its text.
+type blanked struct{ error }
+
+func (blanked) Error() string { return "" }
+
+func (b blanked) Unwrap() error { return b.error }
+
+func TestFindingsNeedNoText(t *testing.T) {
+	s := newSample(t)
+	pack := packOf(s.first)
+	const segment = "00000001/000000010000000000000001"
+	inBoth := errors.Join(archive.Damaged(segment, ""), archive.Damaged("packs-1/000000", ""))
+
+	for _, c := range []struct {
+		failure error
+		bad     int
+		files   []string
+	}{
+		{archive.Damaged(pack, ""), 1, []string{pack}},
+		{repository.LostBlocksError{Pack: pack}, 1, []string{pack}},
+		{damagedBackup(s.first.ID, ""), 1, nil},
+		{inBoth, 0, []string{segment, "packs-1/000000"}},
+		{model.PermanentFailure(archive.ErrBeyond), 0, nil},
+	} {
+		for _, failure := range []error{c.failure, blanked{c.failure}} {
+			j := &restorer{}
+			a := j.newAttempt(source{Pair: s.Pair})
+			a.chooser.chosen = s.first
+			if f, isBad := j.blame(t.Context(), a, failure); isBad {
+				j.findings = append(j.findings, f)
+			}
+			if got := j.findings.result(failure); len(got.BadBackups) != c.bad || !slices.Equal(got.DamagedFiles, c.files) {
+				t.Errorf("%v as %q: found %+v", c.failure, failure, got)
 			}
 		}
-		if forged := Findings(unbracket(text)); forged != nil {
-			t.Errorf("%q passes for %v", text, forged)
-		}
-	})
+	}
 }

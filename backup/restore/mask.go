@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/backup/datacopy"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/session"
 )
@@ -75,7 +76,7 @@ func (p replayer) runMask(ctx context.Context, s *server, post PostRestore) erro
 		"--host", s.dir, "--username", config.AgentRole, post.MaskDatabase)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == scriptFailed {
 		_, reason, _ := strings.Cut(err.Error(), post.MaskFile+":")
-		return maskError{impossible(fmt.Errorf("the mask has failed, so the copy stays closed: line %s", reason))}
+		return maskError{model.PermanentFailure(fmt.Errorf("the mask has failed, so the copy stays closed: line %s", reason))}
 	}
 	return err
 }

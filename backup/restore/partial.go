@@ -19,7 +19,6 @@ import (
 	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/postgres/pgdata"
 )
 
@@ -44,7 +43,10 @@ type ObjectUpdate struct {
 	datacopy.Progress
 	Result     string `json:"result,omitempty"`     // describes the database or table that was restored
 	Incomplete bool   `json:"incomplete,omitempty"` // a part of it has failed, or differs from the backup
-	script     string
+	// Findings is what the restore has found wrong, whether or not it has succeeded.
+	Findings model.RestoreFindings `json:"findings,omitzero"`
+
+	script string
 }
 
 // Name implements backup.Job.
@@ -68,8 +70,9 @@ func (r RestoreObject) Run(ctx context.Context, report func(ObjectUpdate)) error
 		return err
 	})
 	result.Result += note
+	result.Findings = j.findings.result(err)
 	report(result)
-	if disk.IsShortage(err) {
+	if errors.Is(err, model.ErrNoSpace) {
 		return model.AsError(err).WithHint("free up space, or restore a copy with --as instead")
 	}
 	if err != nil {

@@ -9,7 +9,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/backup/datacopy"
-	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -30,10 +29,10 @@ func (p replayer) checkDatabases(ctx context.Context, s *server, knownDamage str
 	case knownDamage != "":
 		return append(notes, damage), err
 	case p.backup.ID == "":
-		return nil, impossible(fmt.Errorf("the copy is incomplete: %s", damage)).
+		return nil, model.PermanentFailure(fmt.Errorf("the copy is incomplete: %s", damage)).
 			WithHint("run pgctl backup scrub on the source")
 	default:
-		return nil, repository.NewDamageError("backup "+p.backup.ID, errors.New(damage))
+		return nil, damagedBackup(p.backup.ID, damage)
 	}
 }
 
@@ -62,7 +61,7 @@ func (p replayer) compare(ctx context.Context, s *server, peers []datacopy.Peer,
 		return err
 	})
 	if found.Damage != "" {
-		return nil, repository.NewDamageError("backup "+p.backup.ID, errors.New(found.Damage))
+		return nil, damagedBackup(p.backup.ID, found.Damage)
 	}
 
 	if found.Dispute != "" {

@@ -41,6 +41,7 @@ func (s RebuildStandby) Run(ctx context.Context, report func(RestoreUpdate)) err
 		result, err = a.rebuildStandby(ctx)
 		return err
 	})
+	result.Findings = j.findings.result(err)
 	report(result)
 	return err
 }

@@ -38,7 +38,7 @@ type replayer struct {
 // recover starts PostgreSQL on the files, and waits until it has followed the route and is promoted. The
 // caller must close the server. For the notes, see reviveDatabases.
 func (p replayer) recover(ctx context.Context) (s *server, notes []string, err error) {
-	p.report(datacopy.Progress{Step: StepReplay})
+	p.report(datacopy.Progress{Step: stepReplay})
 	if err := p.prepareEdits(p.dataDir, p.stop.Edits); err != nil {
 		return nil, nil, err
 	}

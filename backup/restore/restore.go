@@ -24,11 +24,7 @@ import (
 // SpoolDir is the directory inside the data directory in which restore_command keeps prefetched WAL.
 const SpoolDir = "pgctl_prefetch"
 
-// The steps of a restore whose progress is in bytes of WAL.
-const (
-	StepVerifyWAL = "verifying WAL"
-	StepReplay    = "replaying WAL"
-)
+const stepReplay = "replaying WAL"
 
 // Goal says which backups to recover, and how far.
 type Goal struct {
@@ -122,6 +118,7 @@ func (r Restore) restore(ctx context.Context, unpromoted bool, report func(Resto
 		return err
 	})
 	result.Reached += note
+	result.Findings = j.findings.result(err)
 	report(result)
 	return err
 }

@@ -135,7 +135,7 @@ func (p replayer) settleLosses(ctx context.Context, s *server) (settled settleme
 	}
 
 	const maxLength = 500
-	text := unbracket(strings.Join(texts, ", "))
+	text := strings.Join(texts, ", ")
 	if len(text) > maxLength {
 		text = fmt.Sprintf("%.*s... (%s in the data directory lists all %d)", maxLength, text, salvageReport, len(texts))
 	}

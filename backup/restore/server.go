@@ -48,7 +48,7 @@ func (p replayer) startRecovery(ctx context.Context) (*server, error) {
 	}
 
 	s := &server{source: source, partial: p.partial, promoted: make(chan struct{}), exited: make(chan struct{})}
-	m := datacopy.Meter{Report: p.report, Step: StepReplay, Total: int64(p.stop.End - p.backup.Start)}
+	m := datacopy.Meter{Report: p.report, Step: stepReplay, OfWAL: true, Total: int64(p.stop.End - p.backup.Start)}
 	s.restored = func() { m.Add(p.wal.SegmentSize) }
 	// The working directory is private and is removed with the job, but its real path may be too long for a socket.
 	s.dir = fmt.Sprintf("/proc/%d/cwd", os.Getpid())

@@ -9,14 +9,12 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/wal"
 )
@@ -46,7 +44,7 @@ type Extracted struct {
 
 // Run writes the data directory, with the tablespaces inside it. PostgreSQL then recovers it and listens only on a
 // socket in that directory; it runs no background worker. Run fails with model.CodeRefused if Dir is not empty. After
-// disk.Shortage, it leaves Dir empty.
+// model.ErrNoSpace, it leaves Dir empty.
 func (x Extraction) Run(ctx context.Context, report func(datacopy.Progress)) (out Extracted, err error) {
 	out.Dir, err = filepath.Abs(x.Dir)
 	if err != nil {
@@ -73,7 +71,7 @@ func (x Extraction) Run(ctx context.Context, report func(datacopy.Progress)) (ou
 
 	ctx, end := j.watch(ctx)
 	defer func() {
-		if err = end(err); disk.IsShortage(err) {
+		if err = end(err); errors.Is(err, model.ErrNoSpace) {
 			err = errors.Join(err, emptyDir(out.Dir))
 		}
 	}()
@@ -92,7 +90,7 @@ func (x Extraction) Run(ctx context.Context, report func(datacopy.Progress)) (ou
 	last := j.withFallback(ctx, from, restore)
 	if err := j.lastResort(ctx, last, restore); err != nil {
 		_ = emptyDir(out.Dir) // so that the command can be repeated; its failure matters more
-		return out, explainExtraction(j.withFindings(err))
+		return out, j.findings.explain(explainExtraction(err))
 	}
 
 	out.Backup = r.backup.BaseBackup
@@ -128,17 +126,17 @@ func (x Extraction) named(losses []Loss, pgdata string) []Loss {
 
 // explainExtraction rewords the errors that speak of restores and their retries.
 func explainExtraction(err error) error {
-	e := *model.AsError(err)
-	text, isFinal := strings.CutPrefix(e.Message, model.RestoreImpossible+": ")
-	if !isFinal {
+	permanent, ok := errors.AsType[*model.Error](err)
+	if !ok || !permanent.Is(model.ErrPermanent) {
 		return err
 	}
 
-	e.Message = text
-	if strings.Contains(text, archive.ErrBeyond.Error()) {
+	e := model.Errorf(permanent.Code, "%w", permanent.Unwrap()).WithReasons(model.ErrPermanent)
+	e.Hint = permanent.Hint
+	if errors.Is(err, archive.ErrBeyond) {
 		e.Hint = "use --all-wal to get everything that was archived"
 	}
-	return &e
+	return e
 }
 
 // warnings returns what is wrong with the backup that was chosen, and with those that were passed over for it.

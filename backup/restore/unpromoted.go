@@ -34,7 +34,7 @@ func (u RestoreUnpromoted) Run(ctx context.Context, report func(RestoreUpdate)) 
 // replayUnpromoted recovers the files, and leaves a standby whose WAL ends there. It
 // returns that end, or the zero value if the data is only good for sparing a copy its transfers.
 func (p replayer) replayUnpromoted(ctx context.Context) (none model.TimelineSwitch, err error) {
-	p.report(datacopy.Progress{Step: StepReplay})
+	p.report(datacopy.Progress{Step: stepReplay})
 	if err := p.prepareEdits(p.dataDir, p.stop.Edits); err != nil {
 		return none, err
 	}

@@ -13,7 +13,11 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/model/disk"
+)
+
+const (
+	noSpace    = "not enough disk space"
+	jobStopped = noSpace + ": stopped"
 )
 
 // sparseTable takes 36 MiB for 100,000 rows, and a sixth of that in the WAL.
@@ -68,10 +72,10 @@ func TestJobsYieldToClients(t *testing.T) {
 	moment := s.commitUpTo(20).Format(time.RFC3339Nano)
 
 	defer insertUntilStopped(t, dsn(t, s.name))()
-	wantOutput(t, mustFail(t, "", "backup", "verify", s.name, "--wait"), disk.Stopped)
-	wantOutput(t, mustFail(t, "", "restore", s.name, "--database", "app", "--to-time", moment, "--wait"), disk.Stopped)
+	wantOutput(t, mustFail(t, "", "backup", "verify", s.name, "--wait"), jobStopped)
+	wantOutput(t, mustFail(t, "", "restore", s.name, "--database", "app", "--to-time", moment, "--wait"), jobStopped)
 	mustRun(t, "restore", s.name, "--as", "copy")
-	waitForEvent(t, "copy", disk.Stopped)
+	waitForEvent(t, "copy", jobStopped)
 	if n := instanceFiles(t, s.name, "*/*/pgdata") + instanceFiles(t, "copy", "*/pgdata.new"); n > 0 {
 		t.Errorf("%d jobs have left their files", n)
 	}
@@ -81,7 +85,7 @@ func TestJobsYieldToClients(t *testing.T) {
 
 	s.backUp()
 	extracted := filepath.Join(dir, "extracted")
-	wantOutput(t, mustFail(t, "", "backup", "extract", repository, s.name, extracted), disk.Shortage, "are needed")
+	wantOutput(t, mustFail(t, "", "backup", "extract", repository, s.name, extracted), noSpace, "are needed")
 	if left, _ := os.ReadDir(extracted); len(left) > 0 {
 		t.Errorf("the extraction has left %v", left)
 	}
@@ -126,7 +130,7 @@ func TestDrillMovesToHostWithRoom(t *testing.T) {
 	}
 
 	mustRun(t, "backup", "verify", s.name, "--wait")
-	waitForEvent(t, s.name, "moves to another instance", disk.Shortage)
+	waitForEvent(t, s.name, "moves to another instance", noSpace)
 	primary, _ := primaryOf(t, s.name)
 	if op := lastOperation(t, s.name, model.OpDrill); op.Instance != primary {
 		t.Errorf("the drill did not end on %s: %s", primary, toJSON(op))
@@ -149,7 +153,7 @@ func TestRestoreAndRepairCountReflinks(t *testing.T) {
 	s.backUp()
 	moment := s.commitUpTo(10)
 	s.exec(dsn(t, s.name), "delete from item where n < 100")
-	wantOutput(t, mustFail(t, "", "backup", "verify", s.name, "--wait"), disk.Shortage)
+	wantOutput(t, mustFail(t, "", "backup", "verify", s.name, "--wait"), noSpace)
 
 	s.mustRestoreInPlace("--to-time", moment.Format(time.RFC3339Nano))
 	s.expect(s.name, "select count(*) from item", "500000")

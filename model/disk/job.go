@@ -1,17 +1,5 @@
 package disk
 
-import "strings"
-
-// Shortage begins the message of a job that was refused or stopped for lack of room. Only the text of an error gets
-// from a job to the daemon.
-const Shortage = "not enough disk space"
-
-// Stopped begins it if the job had already taken the room that there was.
-const Stopped = Shortage + ": stopped"
-
-// IsShortage reports whether err, which may be nil, has Shortage in its text.
-func IsShortage(err error) bool { return err != nil && strings.Contains(err.Error(), Shortage) }
-
 // LeastWAL is the room for WAL, in bytes, with which a job can replay or write any amount of it, provided that
 // checkpoints come often enough.
 const LeastWAL = 4 * segment

@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/backup/restore"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/postgres/config"
@@ -67,8 +67,8 @@ func (s *bootstrapSteps) restore(ctx context.Context, cluster model.Cluster) err
 		return err
 	}
 
-	defer s.dataDir.setRestoreProgress("", 0, 0)
-	s.dataDir.setRestoreProgress("waiting for the latest WAL of "+cluster.Status.Data.Origin.Clone.Cluster, 0, 0)
+	defer s.dataDir.setRestoreStep("")
+	s.dataDir.setRestoreStep("waiting for the latest WAL of " + cluster.Status.Data.Origin.Clone.Cluster)
 	prepare := func() (control.Restore, error) { return s.hooks.PrepareRestore(ctx, cluster, s.pg.Handle) }
 	latest, err := s.runRestore(ctx, prepare)
 	if err != nil {
@@ -159,11 +159,11 @@ const maxRebuilds = 4
 
 // rebuild creates the data directory of a standby from a backup.
 func (s *bootstrapSteps) rebuild(ctx context.Context, task node.Task, from model.RepairSource) error {
-	defer s.dataDir.setRestoreProgress("", 0, 0)
+	defer s.dataDir.setRestoreStep("")
 	prepare := func() (control.Restore, error) { return s.hooks.PrepareRebuild(ctx, task.Cluster, s.pg.Handle, from) }
 	result, err := s.runRestore(ctx, prepare)
 	if err != nil {
-		if ctx.Err() == nil && !disk.IsShortage(err) { // a copy would not fit either
+		if ctx.Err() == nil && !errors.Is(err, model.ErrNoSpace) { // a copy would not fit either
 			s.failedRebuilds++
 			s.eventf(model.SeverityWarning, model.EventRepairFailed,
 				"failed to build %s from backup %s (attempt %d of %d): %.600s",
@@ -184,7 +184,8 @@ func (s *bootstrapSteps) runRestore(
 ) (latest restore.RestoreUpdate, err error) {
 	err = s.pg.Restore(ctx, prepare, func(line []byte) {
 		if json.Unmarshal(line, &latest) == nil {
-			s.dataDir.setRestoreProgress(latest.Describe(), latest.Done, latest.Total)
+			s.dataDir.setRestoreProgress(latest.Progress)
+			s.dataDir.noteFindings(latest.Findings)
 		}
 	})
 	return latest, err

@@ -27,7 +27,8 @@ type dataDir struct {
 	mu       sync.Mutex
 	verified bool // the directory was found to belong to this incarnation
 	clone    cloneProgress
-	restore  datacopy.Progress // latest report of a restore from a backup repository
+	restore  datacopy.Progress     // latest report of a restore from a backup repository
+	findings model.RestoreFindings // of the last restore that had any
 }
 
 // check reports whether the data directory is usable and describes it in obs, whose Local must be set.
@@ -35,9 +36,13 @@ func (d *dataDir) check(obs *node.Observation) bool {
 	d.mu.Lock()
 	verified := d.verified
 	clone := d.clone
-	obs.Detail = cmp.Or(d.restore.Step, obs.Detail)
+	obs.Detail = cmp.Or(d.restore.Describe(), obs.Detail)
 	obs.Details.Copied = d.restore.Done
 	obs.Details.ToCopy = d.restore.Total
+	if d.restore.OfWAL {
+		obs.Details.WALStep = d.restore.Step
+	}
+	obs.Details.RestoreFindings = d.findings
 	d.mu.Unlock()
 
 	obs.Progress = clone.done
@@ -121,10 +126,24 @@ func (d *dataDir) setCloneProgress(done, total int64) {
 	d.clone.total = uint64(total)
 }
 
-func (d *dataDir) setRestoreProgress(text string, done, total int64) {
+// setRestoreStep shows a step that is not measured, or none if text is empty.
+func (d *dataDir) setRestoreStep(text string) { d.setRestoreProgress(datacopy.Progress{Step: text}) }
+
+func (d *dataDir) setRestoreProgress(p datacopy.Progress) {
+	p.Step = fmt.Sprintf("%.200s", p.Step) // a job supplies it
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.restore = datacopy.Progress{Step: text, Done: done, Total: total}
+	d.restore = p
+}
+
+// noteFindings keeps what a restore has found, for the operation that follows the instance through its heartbeats.
+func (d *dataDir) noteFindings(found model.RestoreFindings) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !found.IsZero() {
+		d.findings = found.Bounded()
+	}
 }
 
 func (d *dataDir) endClone() {

@@ -67,7 +67,7 @@ func (s *bootstrapSteps) link(ctx context.Context, task *node.Task) (done bool, 
 	}
 	s.linkRefused = true
 	s.eventf(severity, model.EventUpgradeCopying,
-		"%s is copied in full after the upgrade: %.600s", s.self.Name, jobReason(err))
+		"%s is copied in full after the upgrade: %.600s", s.self.Name, err)
 	return false, nil
 }
 
@@ -87,8 +87,8 @@ func (s *bootstrapSteps) linkOwnFiles(ctx context.Context, task *node.Task, plan
 		return err
 	}
 
-	defer s.dataDir.setRestoreProgress("", 0, 0)
-	s.dataDir.setRestoreProgress("linking its files from before the upgrade", 0, 0)
+	defer s.dataDir.setRestoreStep("")
+	s.dataDir.setRestoreStep("linking its files from before the upgrade")
 	var result restore.RestoreUpdate
 	onLine := func(line []byte) { _ = json.Unmarshal(line, &result) } // others are errors
 	if err := s.pg.Link(ctx, append(backup.Command(request), string(argument)), onLine); err != nil {

@@ -3,7 +3,6 @@ package instance
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,7 +14,6 @@ import (
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/upgrade"
 	"github.com/pgctl/pgctl/raftstore"
-	"github.com/pgctl/pgctl/system/process"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -56,21 +54,13 @@ func (s *bootstrapSteps) upgrade(ctx context.Context, cluster model.Cluster) err
 		return err
 	}
 
-	defer s.dataDir.setRestoreProgress("", 0, 0)
-	s.dataDir.setRestoreProgress("running pg_upgrade", 0, 0)
+	defer s.dataDir.setRestoreStep("")
+	s.dataDir.setRestoreStep("running pg_upgrade")
 	job := control.Restore{Access: request, Urgent: true, Args: append(upgrade.Command(), s.pg.OriginFile())}
 	if err := s.pg.Convert(ctx, job); err != nil {
-		return jobReason(err)
+		return err
 	}
 	return s.ensureRegistered(ctx)
-}
-
-// jobReason returns the message with which a job has failed, since the rest of err speaks of a restore, or else err.
-func jobReason(err error) error {
-	if _, reason, ok := strings.Cut(err.Error(), "exit status 1: "+process.ErrorPrefix); ok {
-		return errors.New(reason)
-	}
-	return err
 }
 
 // replacedDir returns the directory of an earlier incarnation of the instance.

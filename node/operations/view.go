@@ -22,7 +22,10 @@ func (v View) Run(format string, args ...any) model.Operation {
 
 // Copying returns the operation with the progress of an instance that is getting its data.
 func (v View) Copying(i model.Instance) model.Operation {
-	switch live := v.Status(i); {
+	live := v.Status(i)
+	v.Operation = v.Operation.WithFindings(live.RestoreFindings)
+
+	switch {
 	case live.State == api.StateUnreachable:
 		return v.Operation.Await(model.WaitCluster, "waits for host %s, which is unreachable", i.Host)
 	case live.Copied > 0:
@@ -30,7 +33,8 @@ func (v View) Copying(i model.Instance) model.Operation {
 		op.Progress = model.Progress{Done: live.Copied, Total: live.ToCopy}
 		return op
 	case live.LastError != "":
-		return v.Operation.Await(model.WaitCluster, "will be retried, because %s has failed: %s", i.Name, live.LastError)
+		return v.Operation.AwaitRetry(model.WaitCluster, live.LastErrorReasons,
+			"will be retried, because %s has failed: %s", i.Name, live.LastError)
 	case live.Activity != "":
 		return v.Run("%s: %.200s", i.Name, live.Activity)
 	}

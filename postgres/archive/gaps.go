@@ -59,7 +59,7 @@ func (w WAL) CheckSegment(at model.LSN) error {
 		return err
 	}
 	if invalid != nil || address != at || size != w.SegmentSize || wal.SegmentHeaderSize+rest != size {
-		return model.Errorf(model.CodeRefused, "%s is damaged: it does not hold the WAL at %s", w.Key(at), at)
+		return Damaged(w.Key(at), "it does not hold the WAL at "+at.String())
 	}
 	return nil
 }

@@ -84,7 +84,7 @@ func (w WAL) Records(from, to model.LSN) iter.Seq2[wal.Record, error] {
 		}
 
 		if openErr == nil {
-			err = model.Errorf(model.CodeRefused, "%s is damaged: %v", w.Segment(segment), err)
+			err = Damaged(w.Key(segment), err)
 		}
 		yield(wal.Record{Start: segment, End: segment}, err)
 	}

@@ -107,7 +107,8 @@ type Restore struct {
 
 // Restore is like Init, but fills the data directory from a backup. It calls prepare unless the job is already running,
 // and passes each line of the job's output to onLine. The job finds the files that an earlier one has left. It returns
-// the error of prepare, or the job's last messages. A failed job's files are kept unless the disk is full.
+// the error of prepare, that of the job (see process.ParseFailure), or else the job's last messages. A failed job's
+// files are kept unless the disk is full.
 func (i *Instance) Restore(ctx context.Context, prepare func() (Restore, error), onLine func([]byte)) error {
 	prepareIfRoom := func() (Restore, error) {
 		if err := i.repeatSpaceFailure(); err != nil {

@@ -217,6 +217,9 @@ func (i *Handle) finishJob(ctx context.Context, j job, progress io.Writer) error
 	if err != nil {
 		return err
 	}
+	if err := s.reportedFailure(); err != nil && j.binary != "" {
+		return err
+	}
 	return s.failure(j.tool)
 }
 
@@ -256,7 +259,10 @@ func (i *Handle) createDataDir(
 			_ = i.endJob(isResumable(j.key) && !lacksSpace(err))
 		}
 		i.noteSpaceFailure(j, err)
-		return i.withHint(fmt.Errorf("create data directory of %s: %w", i.Name, err))
+		if _, reported := errors.AsType[reportedError](err); !reported { // otherwise it says what has failed
+			err = fmt.Errorf("create data directory of %s: %w", i.Name, err)
+		}
+		return i.withHint(err)
 	}
 
 	if j.staged {

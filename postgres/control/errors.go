@@ -14,14 +14,14 @@ import (
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
-// withHint appends a suggested fix to an error caused by the host. Other errors and nil are returned
-// unchanged.
+// withHint adds a suggested fix to an error that the host has caused and that has none. Other errors and nil are
+// returned unchanged.
 func (i *Handle) withHint(err error) error {
 	if err == nil {
 		return nil
 	}
-	if hint := i.hint(err); hint != "" {
-		return fmt.Errorf("%w (%s)", err, hint)
+	if hint := i.hint(err); hint != "" && model.AsError(err).Hint == "" {
+		return model.AsError(err).WithHint("%s", hint)
 	}
 	return err
 }

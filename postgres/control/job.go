@@ -56,7 +56,7 @@ const (
 	// jobFileReserve is allocated in advance, so that a job can report that it has filled the disk.
 	jobFileReserve = 1 << 20
 	// jobTail is how much of the end of the output is searched for the exit status and for errors.
-	jobTail = 8 << 10
+	jobTail = process.MaxFailureLine + 4<<10
 
 	maxJobPollInterval = 250 * time.Millisecond
 	jobKillTimeout     = 10 * time.Second
@@ -227,6 +227,21 @@ func (s jobStatus) failure(tool string) error {
 		return nil
 	}
 	return &toolError{name: tool, err: errors.New(cmp.Or(s.exit, "interrupted")), output: summarizeOutput(s.tail)}
+}
+
+// reportedError is a failure that a job of pgctl has reported itself.
+type reportedError struct{ error }
+
+func (e reportedError) Unwrap() error { return e.error }
+
+// reportedFailure returns the error that a job of pgctl has reported before it failed, or nil.
+func (s jobStatus) reportedFailure() (failure error) {
+	for line := range strings.Lines(s.tail) {
+		if reported, ok := process.ParseFailure([]byte(line)); ok && !s.succeeded {
+			failure = reportedError{reported}
+		}
+	}
+	return failure
 }
 
 // HasJob reports whether an initdb, base backup or rewind is running or has a result to collect. Repeating the call

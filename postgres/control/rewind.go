@@ -12,7 +12,6 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/session"
 	"github.com/pgctl/pgctl/postgres/wal"
@@ -126,7 +125,7 @@ func (i *Instance) awaitRewind(ctx context.Context, f config.Files) error {
 	}}
 	watched, end := reserve.Job{Files: i.Files(), Fragile: true}.Watch(ctx, i.PGData())
 	s, err := i.awaitJob(watched, output)
-	if cause := end(err); err != nil && disk.IsShortage(cause) {
+	if cause := end(err); err != nil && errors.Is(cause, model.ErrNoSpace) {
 		return errors.Join(fmt.Errorf("%w: %w", ErrReinitRequired, cause), i.AbortJob())
 	}
 	if err != nil {

@@ -3,11 +3,11 @@ package control
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
@@ -85,12 +85,12 @@ type spaceFailure struct {
 const maxSkippedAttempts = 10
 
 // lacksSpace reports whether a job has failed for lack of disk space, which other instances then need.
-func lacksSpace(err error) bool { return isDiskFull(err) || disk.IsShortage(err) }
+func lacksSpace(err error) bool { return isDiskFull(err) || errors.Is(err, model.ErrNoSpace) }
 
 // noteSpaceFailure delays the next attempts at j if err is a lack of space. A restore that was refused has cost others
 // nothing, and clients may be waiting for it.
 func (i *Handle) noteSpaceFailure(j job, err error) {
-	refused := disk.IsShortage(err) && !strings.Contains(err.Error(), disk.Stopped)
+	refused := errors.Is(err, model.ErrNoSpace) && !errors.Is(err, model.ErrFilledDisk)
 	if !lacksSpace(err) || refused && j.key == restoreKey {
 		return
 	}
@@ -115,7 +115,8 @@ func (i *Instance) repeatSpaceFailure() error {
 func (i *Instance) checkSpace() error {
 	if budget, err := reserve.JobBudget(i.Dir()); err == nil && budget.JobRoom() == 0 {
 		free := model.FormatBytes(max(budget.Available(), 0))
-		return model.Errorf(model.CodeUnavailable, "%s for a base backup: %s free", disk.Shortage, free).
+		return model.Errorf(model.CodeUnavailable, "not enough disk space for a base backup: %s free", free).
+			WithReasons(model.ErrNoSpace).
 			WithHint("free up space on the file system of %s; pgctl leftovers %s lists old data", i.Data, i.Cluster)
 	}
 	return i.repeatSpaceFailure()
@@ -159,8 +160,10 @@ func (i *Instance) checkRewindSpace(ctx context.Context, plan string) error {
 		return err
 	}
 
-	err = model.Errorf(model.CodeUnavailable, "%s to rewind %s: it would grow by %s, and has room for %s",
-		disk.Shortage, i.Name, model.FormatBytes(growth), model.FormatBytes(room)).
+	err = model.Errorf(model.CodeUnavailable,
+		"not enough disk space to rewind %s: it would grow by %s, and has room for %s",
+		i.Name, model.FormatBytes(growth), model.FormatBytes(room)).
+		WithReasons(model.ErrNoSpace).
 		WithHint("free up space on the file system of %s", i.Data)
 	if i.HasRoomForCopy(data) {
 		return fmt.Errorf("%w: %w", ErrReinitRequired, err)

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/model/disk"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/system/userfs"
 )
@@ -40,7 +40,7 @@ func TestBaseBackupYieldsItsRoom(t *testing.T) {
 	from := b.Upstream("127.0.0.1", a.Port, "")
 
 	leave(70)
-	if err := b.BaseBackup(a.c.ctx, from, "", nil); !disk.IsShortage(err) {
+	if err := b.BaseBackup(a.c.ctx, from, "", nil); !errors.Is(err, model.ErrNoSpace) {
 		t.Fatalf("BaseBackup = %v", err)
 	}
 	if _, err := os.Stat(b.PGData() + ".new"); err == nil {
@@ -66,7 +66,7 @@ func TestRewindWaitsForRoom(t *testing.T) {
 	}
 
 	leave(50)
-	if err := rewind(); !disk.IsShortage(err) || errors.Is(err, control.ErrReinitRequired) {
+	if err := rewind(); !errors.Is(err, model.ErrNoSpace) || errors.Is(err, control.ErrReinitRequired) {
 		t.Fatalf("Rewind = %v", err)
 	}
 	leave(200)

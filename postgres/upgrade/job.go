@@ -117,7 +117,7 @@ func (j *job) rehearse(ctx context.Context, copySource CopyFunc) error {
 
 	began := clock.SinceBoot()
 	if err := copySource(ctx, j.Request, copied, j.report); err != nil {
-		return fmt.Errorf("copy the instance: %s", model.Message(err))
+		return fmt.Errorf("copy the instance: %w", err)
 	}
 	result := Update{CopySeconds: (clock.SinceBoot() - began).Seconds()}
 

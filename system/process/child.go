@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -20,7 +19,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/system/systemd"
 
 	"github.com/pgctl/pgctl/internal/clock"
@@ -30,9 +28,6 @@ import (
 // JSON, and writes a line of JSON per update. The daemon keeps stdin open, so its end tells the child that the job was
 // canceled or that the daemon has died.
 const (
-	// ErrorPrefix begins the line in which a child job reports its failure.
-	ErrorPrefix = "error: "
-
 	// maxLine limits the memory that a child, which a cluster's superusers can control, makes the daemon use.
 	maxLine = 4 << 20
 
@@ -60,7 +55,7 @@ type Child struct {
 // its processes end when ctx is done, the job stalls or the daemon dies.
 //
 // An update sets only the fields that its JSON has. onUpdate, which may be nil, gets all updates so far merged, and so
-// does the result, even after a failure.
+// does the result, even after a failure. The error of the job's work is returned as by ParseFailure.
 func RunChild[Request, Update any](
 	ctx context.Context, c Child, request Request, onUpdate func(Update),
 ) (latest Update, err error) {
@@ -72,10 +67,11 @@ func RunChild[Request, Update any](
 	ctx, stop := UntilStalled(ctx, c.Dir, StallTimeout)
 	defer stop()
 
-	var reason, other string
+	var failure error
+	var other string
 	err = c.run(ctx, input, &LineWriter{Max: c.MaxLine, OnLine: func(line []byte) {
-		if text, failed := bytes.CutPrefix(line, []byte(ErrorPrefix)); failed {
-			reason = fmt.Sprintf("%.1200s", text)
+		if reported, failed := ParseFailure(line); failed {
+			failure = reported
 		} else if json.Unmarshal(line, &latest) != nil {
 			other = fmt.Sprintf("%.300s", other+" "+string(line))
 		} else if onUpdate != nil {
@@ -88,10 +84,10 @@ func RunChild[Request, Update any](
 		return latest, nil
 	case ctx.Err() != nil:
 		return latest, context.Cause(ctx)
-	case reason != "":
-		return latest, errors.New(reason)
+	case failure != nil:
+		return latest, failure
 	case other != "": // such as a panic
-		return latest, fmt.Errorf("%w:%s", err, other)
+		return latest, fmt.Errorf("%w:%s", err, sanitizeText(other))
 	}
 	return latest, fmt.Errorf("%w: %w", ErrInterrupted, err)
 }
@@ -174,7 +170,7 @@ func ServeChild[Request, Update any](
 
 	err := serve(ctx, argument, input, output, work)
 	if err != nil && !errors.Is(err, ErrInterrupted) {
-		_, _ = fmt.Fprintln(output, ErrorPrefix+lineBreak.ReplaceAllString(model.Message(err), "; "))
+		writeFailure(output, err)
 	}
 	return err == nil
 }
@@ -211,8 +207,6 @@ func serve[Request, Update any](
 // keepTimerPending limits a rare stall of the Go runtime (seen with 1.26.8) to a second. The stall halts all goroutines
 // until the next timer expires, or for a minute if there is none. The daemon always has timers; a child job may not.
 func keepTimerPending() { time.AfterFunc(time.Second, keepTimerPending) }
-
-var lineBreak = regexp.MustCompile(`\s*\n\s*`)
 
 // supervise calls do with the priorities of jobs, and leaves no descendant of this process behind. It gives up with
 // ErrInterrupted once lifeline ends or ctx is done, even if do hangs in I/O.

@@ -3,6 +3,8 @@ package reserve
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -97,25 +99,31 @@ func (j Job) Demands(need Need) (all []Demand, failure error) {
 	return all, failure
 }
 
-// Check returns a CodeUnavailable error with disk.Shortage if need is known not to fit, and otherwise fails like
+// Check returns a CodeUnavailable error with model.ErrNoSpace if need is known not to fit, and otherwise fails like
 // Demands. On a file system that may compress, any room is worth a try under Watch.
 func (j Job) Check(need Need) error {
 	all, err := j.Demands(need)
 	for _, d := range all {
 		if room := d.JobRoom(); d.Bytes > room && (room == 0 || !d.mayCompress) {
-			return shortage(d, disk.Shortage+": %s are needed, and jobs may take %s of the %s that are free",
+			return shortage(d, "%s are needed, and jobs may take %s of the %s that are free",
 				model.FormatBytes(d.Bytes), model.FormatBytes(room), model.FormatBytes(d.Free))
 		}
 	}
 	return err
 }
 
-func shortage(d Demand, format string, args ...any) error {
+// stopped returns the error of a job that has filled a disk up to what is left.
+func stopped(d Demand, left string) error {
+	return shortage(d, "stopped to leave the last %s to running instances", left).WithReasons(model.ErrFilledDisk)
+}
+
+func shortage(d Demand, format string, args ...any) *model.Error {
 	root, _, _ := strings.Cut(d.Dir, "/instances/") // the job's own directory is gone when the user reads this
 	if root != d.Dir {
 		root += "/instances"
 	}
-	return model.Errorf(model.CodeUnavailable, format, args...).
+	return model.Errorf(model.CodeUnavailable, "not enough disk space: %s", fmt.Sprintf(format, args...)).
+		WithReasons(model.ErrNoSpace).
 		WithHint("free up space on the file system of %.200s", root)
 }
 
@@ -137,7 +145,7 @@ func (j Job) Watch(ctx context.Context, dirs ...string) (_ context.Context, end 
 
 	return ctx, func(result error) error {
 		cancel(nil)
-		if cause := context.Cause(ctx); disk.IsShortage(cause) {
+		if cause := context.Cause(ctx); errors.Is(cause, model.ErrNoSpace) {
 			return cause
 		}
 		return result
@@ -174,9 +182,9 @@ func (w watcher) look() (again time.Duration, err error) {
 		case room > 0 || !filling:
 			again = min(again, time.Duration(room/(fastestJob/1000))*time.Millisecond)
 		case d.LacksInodes():
-			return 0, shortage(d, disk.Stopped+" to leave the last %d inodes to running instances", d.FreeInodes)
+			return 0, stopped(d, fmt.Sprintf("%d inodes", d.FreeInodes))
 		default:
-			return 0, shortage(d, disk.Stopped+" to leave the last %s to running instances", model.FormatBytes(d.Free))
+			return 0, stopped(d, model.FormatBytes(d.Free))
 		}
 	}
 	return max(again, minWatchInterval), nil

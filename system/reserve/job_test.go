@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/model/disk"
 )
 
 // newDisk mounts a file system on which jobs may take the given MiB.
@@ -35,7 +34,7 @@ func TestNeedsOnOneDiskAddUp(t *testing.T) {
 	if err := (Job{}).Check(Need{data: 6 << 20, newDisk(t, 10): 6 << 20, newDisk(t, 0): 0}); err != nil {
 		t.Errorf("on separate disks: %v", err)
 	}
-	if err := (Job{}).Check(Need{data: 6 << 20, beside: 6 << 20}); !disk.IsShortage(err) {
+	if err := (Job{}).Check(Need{data: 6 << 20, beside: 6 << 20}); !errors.Is(err, model.ErrNoSpace) {
 		t.Errorf("on one disk: %v", err)
 	}
 }
@@ -60,7 +59,7 @@ func TestWatchFollowsLinks(t *testing.T) {
 		case <-ctx.Done():
 		case <-time.After(time.Minute):
 		}
-		if err := end(ctx.Err()); !disk.IsShortage(err) || !strings.Contains(model.Message(err), filling) {
+		if err := end(ctx.Err()); !errors.Is(err, model.ErrNoSpace) || !strings.Contains(model.Message(err), filling) {
 			t.Errorf("%s: %v", link, err)
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
+	"errors"
 	"io/fs"
 	"path/filepath"
 	"slices"
@@ -16,11 +16,9 @@ import (
 	"github.com/pgctl/pgctl/backup/restore"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/raftstore"
-	"github.com/pgctl/pgctl/system/process"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -36,7 +34,9 @@ type buildStatus struct {
 	Incarnation model.Incarnation `json:"incarnation"`
 	Progress    datacopy.Progress `json:"progress"`
 	Backup      string            `json:"backup,omitempty"`  // ID of the one that was restored; empty until then
-	Failure     string            `json:"failure,omitempty"` // why it was given up
+	Failure     *model.Error      `json:"failure,omitempty"` // why it was given up
+	// Findings is what the attempt that was given up has found.
+	Findings model.RestoreFindings `json:"findings,omitzero"`
 }
 
 // Builder restores the next incarnations of local instances while the current ones run. Its jobs bypass the job queue:
@@ -97,8 +97,8 @@ func (b *Builder) newStep(key service.Key) service.Step {
 		case ctx.Err() != nil:
 		case err == nil:
 			report(buildStatus{Backup: result.Backup})
-		case attempts >= maxBuildAttempts || isFinal(err):
-			report(buildStatus{Failure: jobMessage(err)})
+		case attempts >= maxBuildAttempts || isFinal(err, result.Findings):
+			report(buildStatus{Failure: model.AsError(err).Bounded(), Findings: result.Findings.Bounded()})
 		default:
 			b.Log.Warn("failed to restore the new data; will retry", "instance", i.Name, "error", err)
 			report(buildStatus{Progress: datacopy.Progress{Step: "waiting to try again"}})
@@ -109,18 +109,8 @@ func (b *Builder) newStep(key service.Key) service.Step {
 }
 
 // isFinal reports whether another attempt would fail in the same way.
-func isFinal(err error) bool {
-	text := err.Error()
-	return strings.Contains(text, model.RestoreImpossible) || disk.IsShortage(err) || len(restore.Findings(text)) > 0
-}
-
-// jobMessage returns a job's own words, without how it was run.
-func jobMessage(err error) string {
-	text := model.Message(err)
-	if _, own, found := strings.Cut(text, "exit status 1: "+process.ErrorPrefix); found {
-		text = own
-	}
-	return fmt.Sprintf("%.900s", text)
+func isFinal(err error, found model.RestoreFindings) bool {
+	return errors.Is(err, model.ErrPermanent) || errors.Is(err, model.ErrNoSpace) || len(found.BadBackups) > 0
 }
 
 // awaitRemoval waits until another incarnation of an instance has left the disk, under any name.

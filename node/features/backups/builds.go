@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/backup/restore"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/operations"
@@ -36,11 +35,12 @@ type buildView struct {
 	lost   bool // its instance was removed, or its host has been silent for abandonAfter
 }
 
-// buildsDecision is how a restore goes on. One field is set.
+// buildsDecision is how a restore goes on. One of failure, awaited and ready is set.
 type buildsDecision struct {
-	failure string
-	awaited *buildView
-	ready   []model.Build
+	failure  error
+	findings model.RestoreFindings // of the build that has failed
+	awaited  *buildView
+	ready    []model.Build
 }
 
 // decideBuilds does without a standby that is lost, as the running cluster does. One that has failed fails the restore:
@@ -51,13 +51,16 @@ func decideBuilds(views []buildView) buildsDecision {
 	for n, v := range views {
 		switch {
 		case v.lost && n == 0:
-			return buildsDecision{failure: fmt.Sprintf("%s on %s, which was to become the primary, is no longer available; "+
+			return buildsDecision{failure: fmt.Errorf("%s on %s, which was to become the primary, is no longer available; "+
 				"repeat the command", v.build.Instance, v.build.Host)}
 		case v.lost:
-		case n > 0 && len(restore.Findings(v.status.Failure)) > 0: // the primary's files may have the lost blocks
+		case n > 0 && len(v.status.Findings.BadBackups) > 0: // the primary's files may have the lost blocks
 			ready = append(ready, v.build)
-		case v.status.Failure != "":
-			return buildsDecision{failure: fmt.Sprintf("the restore on %s has failed: %s", v.build.Host, v.status.Failure)}
+		case v.status.Failure != nil:
+			return buildsDecision{
+				failure:  fmt.Errorf("the restore on %s has failed: %w", v.build.Host, v.status.Failure),
+				findings: v.status.Findings,
+			}
 		case v.status.Backup == "":
 			awaited = cmp.Or(awaited, &v)
 		default:
@@ -80,8 +83,8 @@ func (r *Replacer) awaitBuilds(ctx context.Context, state *raftstore.State, c *m
 	views := r.viewBuilds(ctx, state, c.Status.Restore.Builds, heard)
 	d := decideBuilds(views)
 	switch {
-	case d.failure != "":
-		return r.giveUp(ctx, state, c, d.failure)
+	case d.failure != nil:
+		return r.fail(ctx, state.LastOperation(c.Name, model.OpRestore).WithFindings(d.findings), c, d.failure)
 	case d.awaited != nil:
 		p := d.awaited.status.Progress
 		op := state.LastOperation(c.Name, model.OpRestore)

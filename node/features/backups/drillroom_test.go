@@ -7,7 +7,6 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/model/disk"
 )
 
 func TestDrillWithoutRoomTriesEveryInstance(t *testing.T) {
@@ -33,9 +32,9 @@ func TestDrillWithoutRoomTriesEveryInstance(t *testing.T) {
 			op.Instance = v.assign(model.ClusterRepository{}, op)
 			op.Attempts++
 			tried = append(tried, op.Instance)
-			op = withoutRoom(op, len(c.live), errors.New(disk.Shortage))
+			op = withoutRoom(op, len(c.live), model.ErrNoSpace)
 		}
-		if !slices.Equal(tried, c.want) || !disk.IsShortage(op.Error) {
+		if !slices.Equal(tried, c.want) || !errors.Is(op.Error, model.ErrNoSpace) {
 			t.Errorf("tried %v, want %v; error: %v", tried, c.want, op.Error)
 		}
 	}

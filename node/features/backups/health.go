@@ -3,11 +3,9 @@ package backups
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/backup/restore"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/health"
 )
@@ -169,10 +167,10 @@ func checkBackups(h *health.Check, r model.ClusterRepository) {
 	if t := state.Last[model.OpDrill]; t.Error != "" {
 		hint := "remove the cause, then run pgctl backup verify " + name + " --wait"
 		switch {
-		case strings.Contains(t.Error, restore.FailedAmcheck):
+		case slices.Contains(t.Reasons, model.ErrAmcheck):
 			hint = "the cluster itself may have this fault, which no scrub looks for: run pg_amcheck on it, and repair the " +
 				"index or rows before the next backup and pgctl backup verify " + name + " --wait"
-		case len(restore.Findings(t.Error)) > 0:
+		case len(t.Findings.BadBackups) > 0:
 			hint = "the backup no longer counts; once pgctl backup list " + h.Cluster.Name + " shows a later one, run " +
 				"pgctl backup verify " + name + " --wait"
 		}

@@ -2,7 +2,6 @@ package backups
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -72,7 +71,7 @@ func checkFailedRestore(h *health.Check) {
 	}
 
 	hint := "pgctl keeps retrying; fix the cause, or run "
-	if strings.Contains(live.LastError, model.RestoreImpossible) {
+	if slices.Contains(live.LastErrorReasons, model.ErrPermanent) {
 		hint = "run "
 	}
 	h.Add(api.Problem{

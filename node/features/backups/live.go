@@ -2,6 +2,7 @@ package backups
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 
@@ -102,8 +103,7 @@ func (a *Agent) serveFiles(cluster string, to *control.Handle) (address string, 
 			return pg.ServeFiles(to)
 		}
 	}
-	return "", nil, model.Errorf(model.CodeRefused, "%s: %s no longer has an instance on %s", model.RestoreImpossible,
-		cluster, a.Host)
+	return "", nil, model.PermanentFailure(fmt.Errorf("%s no longer has an instance on %s", cluster, a.Host))
 }
 
 // LiveClones finds the hosts that are copying a cluster. It is safe for concurrent use.

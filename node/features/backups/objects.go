@@ -228,7 +228,7 @@ func (a *Agent) runObject(ctx context.Context, pg *control.Handle, c model.Clust
 	}
 	for err := ctx.Err(); err == nil; err = clock.Sleep(ctx, pollInterval) {
 		if failure != nil {
-			err = update(func(op model.Operation) model.Operation { return op.Fail(failure) })
+			err = update(func(op model.Operation) model.Operation { return op.WithFindings(result.Findings).Fail(failure) })
 		} else {
 			err = update(func(op model.Operation) model.Operation { return endObject(op, result) },
 				raftstore.RecordEvents{Events: []model.Event{{
@@ -245,6 +245,7 @@ func (a *Agent) runObject(ctx context.Context, pg *control.Handle, c model.Clust
 
 // endObject ends an operation whose copy is in the cluster.
 func endObject(op model.Operation, result restore.ObjectUpdate) model.Operation {
+	op = op.WithFindings(result.Findings)
 	if !result.Incomplete {
 		return op.Succeed("%s", result.Result)
 	}

@@ -88,6 +88,8 @@ func withOutcome(s model.BackupState, op model.Operation, now time.Time) model.B
 		}
 	case model.OpFailed:
 		next.Error = fmt.Sprintf("%.1000s", model.Message(op.Error))
+		next.Reasons = op.Error.Reasons
+		next.Findings = op.Findings
 		next.Failures = last.Failures + 1
 		next.Retry = now.Add(backoff.Delay(next.Failures, firstRetry, lastRetry))
 	case model.OpCanceled: // it says nothing about the backups, but the schedule must not start it again at once

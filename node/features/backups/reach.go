@@ -2,9 +2,9 @@ package backups
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
@@ -68,8 +68,8 @@ func finalFailure(state *raftstore.State, cluster string) error {
 	if clone := state.LastOperation(cluster, model.OpClone); clone.ID > op.ID {
 		op = clone
 	}
-	if op.Phase == model.OpFailed && strings.Contains(op.Error.Message, model.RestoreImpossible) {
-		return model.Errorf(model.CodeRefused, "%s", op.Error.Message)
+	if op.Phase == model.OpFailed && errors.Is(op.Error, model.ErrPermanent) {
+		return model.Errorf(model.CodeRefused, "%s", op.Error.Message).WithReasons(op.Error.Reasons...)
 	}
 	return nil
 }

@@ -128,16 +128,20 @@ func (r *Replacer) update(ctx context.Context, c *model.Cluster, next *model.Pen
 
 // giveUp fails a restore that has not stopped its cluster.
 func (r *Replacer) giveUp(ctx context.Context, state *raftstore.State, c *model.Cluster, reason string) error {
+	return r.fail(ctx, state.LastOperation(c.Name, model.OpRestore), c, errors.New(reason))
+}
+
+// fail is like giveUp, and keeps the reasons of cause.
+func (r *Replacer) fail(ctx context.Context, op model.Operation, c *model.Cluster, cause error) error {
 	outcome := "nothing was changed"
 	if pending := c.Status.Restore; pending.Building && pending.Vacated != "" {
 		outcome = "the primary was not changed, and the standby gets its place back"
 	}
 
-	op := state.LastOperation(c.Name, model.OpRestore)
-	failure := model.Errorf(model.CodeConflict, "%s", reason).WithHint("%s", outcome)
+	failure := model.Errorf(model.CodeConflict, "%w", cause).WithHint("%s", outcome)
 	return operations.Update(ctx, r.Store, op.Fail(failure), raftstore.SetRestore{Cluster: c.Name, Expect: c.Revision},
 		raftstore.Eventf(c.Name, model.SeverityError, model.EventRestoreCanceled, "the restore was canceled, and %s: %s",
-			outcome, reason))
+			outcome, cause))
 }
 
 func hasOpenPrimary(live []api.LiveStatus) bool {

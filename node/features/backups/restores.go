@@ -1,10 +1,9 @@
 package backups
 
 import (
-	"strings"
+	"slices"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/backup/restore"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/raftstore"
@@ -49,9 +48,12 @@ func TrackClone(v operations.View) model.Operation {
 
 	c := &v.Cluster
 	l := &v.Leadership
-	op := v.Operation
 	first, open := v.Primary()
-	switch live := v.Status(first); {
+	live := v.Status(first)
+	v.Operation = v.Operation.WithFindings(live.RestoreFindings)
+	op := v.Operation
+
+	switch {
 	case open && live.AppliedPasswords == 0 && lastEvent(v.State, op, model.EventSpecFailed) == nil:
 		return v.Run("setting the passwords on %s", first.Name)
 	case open && first.Desired != model.DesiredStopped:
@@ -65,13 +67,12 @@ func TrackClone(v operations.View) model.Operation {
 		return op.Succeed("%s has a copy of %s and accepts reads", first.Name, c.Spec.Standby)
 	case first.Name == "":
 		return op.Await(model.WaitCluster, "waits for a primary to be chosen; see pgctl status %s", c.Name)
-	case l.Phase == model.Bootstrapping && strings.Contains(live.LastError, model.RestoreImpossible):
-		_, why, _ := strings.Cut(live.LastError, model.RestoreImpossible)
-		return op.Fail(model.Errorf(model.CodeRefused, "%s%.900s", model.RestoreImpossible, why).
+	case l.Phase == model.Bootstrapping && slices.Contains(live.LastErrorReasons, model.ErrPermanent):
+		return op.Fail(model.Errorf(model.CodeRefused, "%s", live.LastError).WithReasons(live.LastErrorReasons...).
 			WithHint("run %s", abandonRestoreCommand(c)))
 	case l.Phase == model.Bootstrapping && live.LastError != "" && live.Copied == 0:
-		return op.Await(model.WaitOperator, "has failed and is being retried: %.900s; fix the cause, or run %s",
-			live.LastError, abandonRestoreCommand(c))
+		return op.AwaitRetry(model.WaitOperator, live.LastErrorReasons,
+			"has failed and is being retried: %.900s; fix the cause, or run %s", live.LastError, abandonRestoreCommand(c))
 	case l.Phase == model.Steady && !l.Serving: // the primary opens once it has synchronous standbys
 		for _, i := range v.Instances {
 			if v.Status(i).State == api.StateCreating {
@@ -82,10 +83,8 @@ func TrackClone(v operations.View) model.Operation {
 	}
 
 	op = v.Copying(first)
-	for _, step := range []string{restore.StepVerifyWAL, restore.StepReplay} {
-		if op.Progress.Done > 0 && strings.Contains(v.Status(first).Activity, step) {
-			op.Step = step + " on " + first.Host
-		}
+	if op.Progress.Done > 0 && live.WALStep != "" {
+		op.Step = live.WALStep + " on " + first.Host
 	}
 	return op
 }

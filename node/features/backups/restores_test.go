@@ -34,11 +34,15 @@ func TestTrackRestore(t *testing.T) {
 		"running: has failed and is being retried: damaged": func(v *operations.View) {
 			bootstrapping(v, api.LiveStatus{LastError: "damaged"})
 		},
-		"failed: no retry can succeed: too late": func(v *operations.View) {
-			bootstrapping(v, api.LiveStatus{LastError: "restore: " + model.RestoreImpossible + ": too late"})
+		"failed: too late": func(v *operations.View) {
+			bootstrapping(v, api.LiveStatus{
+				LastError:       "too late",
+				InstanceDetails: model.InstanceDetails{LastErrorReasons: []model.ErrorReason{model.ErrPermanent}},
+			})
 		},
 		"running: replaying WAL on h1: 10 MiB of 40 MiB": func(v *operations.View) {
-			bootstrapping(v, api.LiveStatus{InstanceDetails: copying, Activity: "replaying WAL 25% of 40 MiB"})
+			bootstrapping(v, api.LiveStatus{InstanceDetails: copying})
+			v.Live[0].WALStep = "replaying WAL"
 		},
 		"canceled: cluster shop was deleted": func(v *operations.View) { v.Cluster.Deleted = &model.Deletion{} },
 	} {

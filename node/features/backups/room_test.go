@@ -62,7 +62,7 @@ func TestPlanOfRestoreInPlace(t *testing.T) {
 
 func TestDecideBuilds(t *testing.T) {
 	done := buildView{status: buildStatus{Backup: "b"}}
-	failed := buildView{status: buildStatus{Failure: "no"}}
+	failed := buildView{status: buildStatus{Failure: &model.Error{}}}
 	lost := buildView{lost: true}
 	for _, c := range []struct {
 		name  string
@@ -76,7 +76,7 @@ func TestDecideBuilds(t *testing.T) {
 		{"a standby has failed", []buildView{{}, failed}, true, 0},
 		{"the primary is lost", []buildView{lost, done}, true, 0},
 	} {
-		if d := decideBuilds(c.views); (d.failure != "") != c.fails || len(d.ready) != c.ready {
+		if d := decideBuilds(c.views); (d.failure != nil) != c.fails || len(d.ready) != c.ready {
 			t.Errorf("%s: %+v", c.name, d)
 		}
 	}

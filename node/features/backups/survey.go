@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
+	"path"
 	"slices"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 const (
@@ -105,15 +107,15 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 // namedAsDamaged returns the files at which the last drill or a restore has failed. Samples may never get there.
 func (w *watcher) namedAsDamaged() []string {
 	state := w.Store.State()
-	names := repository.DamagedFiles(w.repository.State.Last[model.OpDrill].Error)
+	names := slices.Clone(w.repository.State.Last[model.OpDrill].Findings.DamagedFiles)
 	if op := state.LastOperation(w.cluster.Name, model.OpRestore); op.Phase == model.OpFailed {
-		names = append(names, repository.DamagedFiles(op.Error.Message)...)
+		names = append(names, op.Findings.DamagedFiles...)
 	}
 	for _, op := range state.ActiveOperations() {
 		c, _ := state.Cluster(op.Cluster)
 		origin := c.Status.Data.Origin
-		if op.Wait != nil && origin != nil && origin.Clone.Cluster == w.cluster.Name {
-			names = append(names, repository.DamagedFiles(op.Wait.Message)...)
+		if origin != nil && origin.Clone.Cluster == w.cluster.Name {
+			names = append(names, op.Findings.DamagedFiles...)
 		}
 	}
 	return names
@@ -179,7 +181,7 @@ func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through mo
 			delay = confirmAfterHandover
 		}
 		w.suspect = &found
-		if now < w.suspected+delay && (len(backups) > 0 || !allNamed(gaps, w.named)) {
+		if now < w.suspected+delay && (len(backups) > 0 || !allNamed(gaps, w.named, int64(w.segmentSize))) {
 			w.fullDue = now + confirmAfter
 			return nil
 		}
@@ -194,11 +196,17 @@ func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through mo
 	return nil
 }
 
-// allNamed reports whether each gap is due to one of the files. What a drill has found too needs no second survey.
-func allNamed(gaps []model.ArchiveGap, files []string) bool {
+// allNamed reports whether each gap begins at one of the files. What a drill has found too needs no second survey.
+func allNamed(gaps []model.ArchiveGap, files []string, segmentSize int64) bool {
+	var named []model.LSN
+	for _, file := range files {
+		if name := wal.ParseName(path.Base(file)); name.Kind == wal.Segment {
+			named = append(named, name.Start(segmentSize))
+		}
+	}
+
 	for _, gap := range gaps {
-		damaged := repository.DamagedFiles(gap.Reason)
-		if len(damaged) == 0 || !slices.Contains(files, damaged[0]) {
+		if !slices.Contains(named, gap.From) {
 			return false
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -18,7 +17,6 @@ import (
 	"github.com/pgctl/pgctl/internal/jobqueue"
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/service"
@@ -294,10 +292,10 @@ func (t *attempt) finish(ctx context.Context, result repository.CatalogUpdate, f
 			op = interrupt(op, errOtherData.Error())
 		case interrupted:
 			op = interrupt(op, model.Message(failure))
-		case op.Kind == model.OpDrill && disk.IsShortage(failure):
+		case op.Kind == model.OpDrill && errors.Is(failure, model.ErrNoSpace):
 			op = withoutRoom(op, t.cluster.Spec.Instances, failure)
 		case failure != nil:
-			op = op.Fail(failure)
+			op = op.WithFindings(result.Findings).Fail(failure)
 		default:
 			op = succeed(op, result)
 		}
@@ -501,7 +499,7 @@ func hasDamagedPacks(s model.BackupState) bool {
 // located the damage yet.
 func drillFoundDamage(s model.BackupState) bool {
 	drill := s.Last[model.OpDrill]
-	return drill.Finished.After(s.Backups[len(s.Backups)-1].Finished) && strings.Contains(drill.Error, repository.Damaged)
+	return drill.Finished.After(s.Backups[len(s.Backups)-1].Finished) && slices.Contains(drill.Reasons, model.ErrDamaged)
 }
 
 func (t *attempt) runChild(

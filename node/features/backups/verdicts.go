@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/backup/repository"
-	"github.com/pgctl/pgctl/backup/restore"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
@@ -44,17 +43,12 @@ func verdictController(store *raftstore.Store) service.Controller {
 }
 
 // findingsOf returns the bad backups that a restore has reported.
-func findingsOf(op model.Operation) []restore.Finding {
+func findingsOf(op model.Operation) []model.BackupFinding {
 	restoring := []model.OperationKind{model.OpClone, model.OpRestore, model.OpRestoreObject, model.OpReinit, model.OpMove}
-	switch {
-	case !slices.Contains(restoring, op.Kind):
+	if !slices.Contains(restoring, op.Kind) {
 		return nil
-	case op.Error != nil:
-		return restore.Findings(op.Error.Message)
-	case op.Wait != nil:
-		return restore.Findings(op.Wait.Message)
 	}
-	return restore.Findings(op.Result)
+	return op.Findings.BadBackups
 }
 
 // recordFindings returns the commands that store those findings of a restore which are news.
@@ -93,7 +87,9 @@ func recordFindings(state *raftstore.State, op model.Operation) (commands []raft
 }
 
 // withFindings returns a copy of backups with the findings, and those that were news.
-func withFindings(backups []model.BaseBackup, all []restore.Finding) (_ []model.BaseBackup, news []restore.Finding) {
+func withFindings(
+	backups []model.BaseBackup, all []model.BackupFinding,
+) (_ []model.BaseBackup, news []model.BackupFinding) {
 	backups = slices.Clone(backups)
 	for _, f := range all {
 		for i, b := range backups {
@@ -107,11 +103,11 @@ func withFindings(backups []model.BaseBackup, all []restore.Finding) (_ []model.
 }
 
 // drillFindings returns what a drill has found out.
-func drillFindings(result repository.CatalogUpdate, failure error) []restore.Finding {
+func drillFindings(result repository.CatalogUpdate, failure error) []model.BackupFinding {
 	if failure != nil {
-		return restore.Findings(failure.Error())
+		return result.Findings.Bounded().BadBackups
 	}
-	return []restore.Finding{{Backup: result.Backup, Verdict: model.Verdict{At: result.Proven}}}
+	return []model.BackupFinding{{Backup: result.Backup, Verdict: model.Verdict{At: result.Proven}}}
 }
 
 // drillTarget returns the ID of the backup that a scheduled drill takes, or "" if the job must choose.

@@ -2,6 +2,7 @@ package upgrades
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"path/filepath"
@@ -10,7 +11,6 @@ import (
 
 	"github.com/pgctl/pgctl/internal/jobqueue"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/config"
@@ -226,10 +226,13 @@ func (a *Agent) runJob(
 	latest, err = control.RunChild(ctx, pg, control.RehearsalDir, upgrade.Command(), request, func(u upgrade.Update) {
 		a.report(ctx, c, u)
 	})
-	if err != nil && latest.Refused || disk.IsShortage(err) {
-		return latest, model.Errorf(model.CodeRefused, "%v", err)
+	switch {
+	case err == nil:
+		return latest, nil
+	case latest.Refused, errors.Is(err, model.ErrNoSpace):
+		return latest, model.Errorf(model.CodeRefused, "%w", err)
 	}
-	return latest, err
+	return latest, model.Errorf(model.CodeUnavailable, "%w", err) // whatever the job's code, another copy may succeed
 }
 
 // ServeProbe answers MethodProbe. It fails with model.CodeUnavailable until this host knows of the step.
