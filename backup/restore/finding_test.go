@@ -20,6 +20,7 @@ import (
 // own, and shares the other blocks with the first.
 type sample struct {
 	repository.Pair
+	access        repository.Access
 	dir           string // of the series
 	first, second repository.Record
 }
@@ -31,7 +32,13 @@ func newSample(t *testing.T) sample {
 
 	r := must(repository.Open(access, "shop/blocks"))
 	all := must(r.Records())
-	return sample{Pair: repository.Pair{Repository: r}, dir: access.URL + "/shop/blocks/", first: all[0], second: all[1]}
+	return sample{
+		Pair:   repository.Pair{Repository: r},
+		access: access,
+		dir:    access.URL + "/shop/blocks/",
+		first:  all[0],
+		second: all[1],
+	}
 }
 
 func packOf(b repository.Record) string { return model.PackPrefix + b.ID + "/000000" }
