@@ -194,7 +194,7 @@ func (r *Repository) mayBeKept(b Record) bool {
 	return err != nil || slices.Contains(names, keepMark)
 }
 
-// deleteRecords deletes the records of expired backups, oldest first. It includes those that records skips.
+// deleteRecords deletes the records of expired backups, oldest first. It includes those that Records skips.
 func (r *Repository) deleteRecords(expired func(id string) bool) error {
 	names, err := r.List(catalogDir)
 	if err != nil {

@@ -72,7 +72,7 @@ func (b ReadBack) Run(ctx context.Context, report func(model.Series)) (err error
 	return err
 }
 
-// checkEnded is check for a series that has no primary.
+// checkEnded carries out a Check of a series that has no primary.
 func (r *Repository) checkEnded(known model.Series) (*model.Series, error) {
 	archived, err := r.WAL()
 	if err != nil {

@@ -121,8 +121,9 @@ func (a *attempt) drill(ctx context.Context, job Drill) (result drillResult, err
 		return result, err
 	}
 
-	checked := time.Now()                                 // the rest is part of a restore again
-	notes, err = p.checkDatabases(ctx, server, "", notes) // a drill excuses no damage
+	// The rest is part of a restore again, except that known damage is no excuse.
+	checked := time.Now()
+	notes, err = p.checkDatabases(ctx, server, "", notes)
 	if err != nil {
 		return result, err
 	}

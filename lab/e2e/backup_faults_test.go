@@ -69,7 +69,7 @@ func (s *faultyS3) inject(method, path string, respond http.HandlerFunc) (await 
 	}
 }
 
-// duringRestores has respond answer the requests for an index while a data directory is being created. Surveys read
+// duringRestores has respond answer the requests for an index while a data directory is being created. Checks read
 // indexes too.
 func (s *faultyS3) duringRestores(respond http.HandlerFunc) {
 	s.inject("GET", "/index.", func(w http.ResponseWriter, r *http.Request) {

@@ -249,7 +249,7 @@ func (s *backupStory) checkDrillFindsDamage(repository string) {
 	if err := os.Rename(segments[0]+"-away", segments[len(segments)-2]); err != nil {
 		t.Fatal(err)
 	}
-	var now api.Backups // a routine survey may have come upon the gap, and started the backup
+	var now api.Backups // a routine check may have come upon the gap, and started the backup
 	eventually(t, "the archive has no gap", func() (bool, string) {
 		now = s.backups()
 		return now.Gaps == nil && now.Operations == nil, fmt.Sprintf("%+v", now)

@@ -207,7 +207,7 @@ func TestRestoreReadsWALOfBothRepositories(t *testing.T) {
 	waitForResult(t, dsn(t, "copy"), countNumbers, "20 up to 20")
 }
 
-// Nothing surveys the backups of a purged cluster, so only the restore can find that a pack is cut.
+// Nothing checks the backups of a purged cluster, so only the restore can find that a pack is cut.
 func TestDamageThatARestoreFindsIsRemembered(t *testing.T) {
 	rareCase(t, "backup")
 

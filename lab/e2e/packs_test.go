@@ -122,7 +122,7 @@ func TestFailedRestoreKeepsItsBackupForSalvage(t *testing.T) {
 	mustRun(t, "settings", "set", "read_back.interval", "off")
 	s.fillFrozenTable()
 	b := s.backUp()
-	apply(t, s.manifest(s.name, 1)) // keeps a second backup, in case a survey finds the pack first
+	apply(t, s.manifest(s.name, 1)) // keeps a second backup, in case a check finds the pack first
 	before := s.commitUpTo(10).Format(time.RFC3339Nano)
 	s.exec(dsn(t, s.name), "drop table if exists bulk")
 	s.spoilLargestPack(repository, b, flipped)

@@ -110,7 +110,7 @@ func (a *archiver) hasBacklog(much int64) bool {
 	return s.repository.isStuck() || s.command.isStuck() || max(s.repository.backlog.Bytes, s.command.backlog.Bytes) > much
 }
 
-// abandon gives up the backlog of a destination that fails. The survey of the repository later records a gap there,
+// abandon gives up the backlog of a destination that fails. The check of the repository later records a gap there,
 // which causes a new backup.
 func (a *archiver) abandon(to archive.Destination) error {
 	h := &a.state.repository
@@ -164,7 +164,7 @@ func (a *archiver) trackReplay(replayed model.LSN, streaming bool) bool {
 }
 
 // prepareForPromotion queues the WAL that the previous primary may not have archived. A failure does not prevent the
-// promotion; the survey of the repository finds any gap.
+// promotion; the check of the repository finds any gap.
 func (a *archiver) prepareForPromotion(task node.Task) {
 	if !task.Cluster.Spec.ArchiveMode() {
 		return
@@ -186,7 +186,7 @@ func (a *archiver) prepareForPromotion(task node.Task) {
 	if err != nil {
 		a.log.Warn("failed to queue the WAL of the previous primary for archiving", "from", archived, "error", err)
 	}
-	if task.Cluster.Spec.ArchiveCommand != "" { // pgctl cannot survey that archive
+	if task.Cluster.Spec.ArchiveCommand != "" { // pgctl cannot check that archive
 		if oldest, _ := a.pg.WALRange(); err != nil || archived != 0 && archived < oldest {
 			a.eventf(model.SeverityError, model.EventArchiveCommandGap,
 				"%s cannot give the archive command all WAL from %s on, "+

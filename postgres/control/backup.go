@@ -196,7 +196,7 @@ const (
 	ScratchDir  WorkDir = "scratch" // of backups
 	DrainDir    WorkDir = "drain"   // of the job that archives an Outbox
 	ScrubDir    WorkDir = "scrub"
-	SurveyDir   WorkDir = "survey" // of checks of the repository
+	CheckDir    WorkDir = "check" // of checks of the repository
 	ReadBackDir WorkDir = "read-back"
 	// A job in RehearsalDir can also write to the directory PreparedDirName, which remains until RemoveUpgradeFiles.
 	RehearsalDir WorkDir = "rehearsal"

@@ -274,7 +274,7 @@ func (a *Agent) awaitFlush(ctx context.Context, clone model.Cluster) error {
 		_, covered := knownEnd(series, clone.Status.Data.Origin)
 		last := lastWALOf(state, clone.Status.Data.Origin)
 		flushed := !last.running || source.Flushed() >= clone.Revision
-		// A flush includes a survey.
+		// A flush includes a check.
 		whole := last.running && slices.ContainsFunc(series, func(e model.SeriesEntry) bool { return e.Broken() == "" })
 		if covered || flushed && (whole || !last.coming(clock.SinceBoot()-began)) {
 			return checkLastWAL(state, clone.Status.Data.Origin)

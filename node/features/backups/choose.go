@@ -85,7 +85,7 @@ func chooseIntact(all []model.SeriesEntry, target model.Clone) (choice, error) {
 }
 
 // trusting returns e without what drills and restores have found in the backup that a user has named. A flawed file
-// still counts in the current series, where a survey would notice its return.
+// still counts in the current series, where a check would notice its return.
 func trusting(e model.SeriesEntry, id string) model.SeriesEntry {
 	i := slices.IndexFunc(e.Backups, func(b model.BaseBackup) bool { return b.ID == id })
 	if i < 0 || id == "" {

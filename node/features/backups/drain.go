@@ -373,7 +373,7 @@ func (p *drainPass) endWindow(
 ) (model.BackupState, error) {
 	next := r.State
 	if r.Spec.Enabled() && next.Stopped != primary.Revision {
-		found, err := p.surveyUpTo(ctx, r, primary, l, stop)
+		found, err := p.checkUpTo(ctx, r, primary, l, stop)
 		if err != nil {
 			return next, fmt.Errorf("failed to check the repository: %w", err)
 		}
@@ -394,9 +394,9 @@ func (p *drainPass) endWindow(
 	return next, nil
 }
 
-// surveyUpTo returns the current series with the gaps that it has before stop. Unless there are any, it looks only at
+// checkUpTo returns the current series with the gaps that it has before stop. Unless there are any, it looks only at
 // the WAL that the store does not know to be archived.
-func (p *drainPass) surveyUpTo(
+func (p *drainPass) checkUpTo(
 	ctx context.Context, r model.ClusterRepository, primary model.Instance, l *model.Leadership, stop model.RecoveryPoint,
 ) (model.Series, error) {
 	series := p.cluster.Series(r, l.SystemID)
@@ -416,7 +416,7 @@ func (p *drainPass) surveyUpTo(
 	history = append(history, model.TimelineSwitch{Timeline: stop.Timeline, End: archive.OpenEnded})
 	series.Archived = onHistory(series.Archived, history)
 
-	survey := func(from model.LSN) (model.Series, error) {
+	check := func(from model.LSN) (model.Series, error) {
 		ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 		defer cancel()
 		request := repository.Check{
@@ -432,17 +432,17 @@ func (p *drainPass) surveyUpTo(
 			return series, err
 		}
 		if found == nil {
-			return series, errors.New("the survey has reported nothing")
+			return series, errors.New("the check has reported nothing")
 		}
 		return *found, nil
 	}
 
 	if series.Archived.LSN != 0 && series.Broken() == "" {
-		if found, err := survey(series.Archived.LSN); err != nil || len(found.Gaps) == 0 {
+		if found, err := check(series.Archived.LSN); err != nil || len(found.Gaps) == 0 {
 			return series, err
 		}
 	}
-	return survey(0)
+	return check(0)
 }
 
 var digits = regexp.MustCompile(`[0-9A-F]+`)

@@ -145,7 +145,7 @@ func (h handlers) planReplacement(
 		return append([]string{"go on with the restore that is in progress"}, lastSteps(state, c, pending)...), nil
 	}
 
-	site := h.surveySite(ctx, state, c, pending.Origin)
+	site := h.measureSite(ctx, state, c, pending.Origin)
 	layout, err := site.layOut(useStandby)
 	if err != nil {
 		return nil, err

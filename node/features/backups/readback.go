@@ -43,7 +43,7 @@ const (
 	readBackTurn = 2 * time.Minute
 	// readBackTimeout allows for a repair that has to read all indexes of a large cluster.
 	readBackTimeout = 2 * time.Hour
-	// quickRepairTimeout is how long a survey waits for a repair before it calls the backups with the pack bad.
+	// quickRepairTimeout is how long a check waits for a repair before it calls the backups with the pack bad.
 	quickRepairTimeout = 20 * time.Second
 )
 
@@ -161,14 +161,14 @@ func (a *Agent) readBackCurrent(ctx context.Context, key service.Key) (time.Dura
 	return readBackDelay(next, job.Interval), err
 }
 
-// repairPacks makes a short attempt to repair the packs that a survey has found bad. The read-back controller takes
+// repairPacks makes a short attempt to repair the packs that a check has found bad. The read-back controller takes
 // over if that fails.
-func (w *watcher) repairPacks(ctx context.Context, surveyed model.Series) {
+func (w *watcher) repairPacks(ctx context.Context, checked model.Series) {
 	ctx, cancel := context.WithTimeout(ctx, quickRepairTimeout)
 	defer cancel()
 
 	state := w.Store.State()
-	found, err := w.runReadBack(ctx, w.instance, control.SurveyDir, repository.ReadBack{Series: surveyed})
+	found, err := w.runReadBack(ctx, w.instance, control.CheckDir, repository.ReadBack{Series: checked})
 	if err == nil {
 		_, err = w.recordChecks(ctx, state, w.instance, w.repository.Name, found, nil)
 	}

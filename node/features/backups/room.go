@@ -75,8 +75,8 @@ type layout struct {
 	vacated model.Instance // the standby whose data is deleted first, if any
 }
 
-// surveySite asks the hosts of a cluster for their room.
-func (h handlers) surveySite(
+// measureSite asks the hosts of a cluster for their room.
+func (h handlers) measureSite(
 	ctx context.Context, state *raftstore.State, c *model.Cluster, origin *model.Origin,
 ) restoreSite {
 	var live []api.LiveStatus

@@ -486,7 +486,7 @@ func (t *attempt) create(
 	return result, nil
 }
 
-// hasDamagedPacks reports whether a survey or drill has found damage among the blocks that a new backup would share.
+// hasDamagedPacks reports whether a check or drill has found damage among the blocks that a new backup would share.
 // They read only some, so none can be trusted.
 func hasDamagedPacks(s model.BackupState) bool {
 	if len(s.Backups) == 0 {
@@ -495,7 +495,7 @@ func hasDamagedPacks(s model.BackupState) bool {
 	return repository.IsPack(s.Backups[len(s.Backups)-1].BadFile) || drillFoundDamage(s)
 }
 
-// drillFoundDamage reports whether that has happened since the newest backup, which must exist. A survey may not have
+// drillFoundDamage reports whether that has happened since the newest backup, which must exist. A check may not have
 // located the damage yet.
 func drillFoundDamage(s model.BackupState) bool {
 	drill := s.Last[model.OpDrill]

@@ -47,7 +47,7 @@ type WindowKeeper struct {
 	mu        sync.Mutex
 	reports   map[reportKey]windowReport
 	primaries int
-	surveys   chan struct{} // limits those that run at once
+	checks    chan struct{} // limits those that run at once
 }
 
 type reportKey struct {
@@ -98,7 +98,7 @@ func seriesVersion(state *raftstore.State, i model.Instance, name model.Reposito
 
 // Controller returns the controller that has a key for each repository of a local primary.
 func (k *WindowKeeper) Controller() service.Controller {
-	k.surveys = make(chan struct{}, parallelSurveys)
+	k.checks = make(chan struct{}, parallelChecks)
 	return service.Controller{
 		Name: "recovery-window", MaxBackoff: maxErrorDelay, Keys: k.keys, Pause: pollInterval / 2, // Keys is not cheap
 		Topics: []raftstore.Topic{
@@ -178,7 +178,7 @@ type period struct {
 	tally       tally
 	sinceBackup model.WALTally
 
-	surveyState
+	checkState
 }
 
 func (w *watcher) step(
@@ -223,7 +223,7 @@ func isAtRest(c *model.Cluster, state model.BackupState, primary model.Instance)
 		state.Stopped == primary.Revision && state.Archived.LSN != 0
 }
 
-// watchStopped keeps surveying the repository of a stopped cluster.
+// watchStopped keeps checking the repository of a stopped cluster.
 func (w *watcher) watchStopped(ctx context.Context) error {
 	if w.history == nil {
 		if err := w.follow(w.repository.State.Archived.Timeline); err != nil {
@@ -256,11 +256,11 @@ func (w *watcher) watchRunning(
 	}
 
 	if w.history != nil {
-		w.publish() // the survey may take long
+		w.publish() // the check may take long
 		err = w.verify(ctx, failing)
 	}
 	if err == nil && w.history != nil {
-		err = w.store(ctx, failing || w.surveyErr != nil)
+		err = w.store(ctx, failing || w.checkErr != nil)
 	}
 
 	switch {
@@ -408,7 +408,7 @@ func (w *watcher) publish() {
 	if len(w.pending) > 0 {
 		r.overdueAt = w.pending[0].taken + w.repository.Spec.DataLossLimit() + tolerance
 	}
-	if err := cmp.Or(w.surveyErr, w.sampleErr); err == nil {
+	if err := cmp.Or(w.checkErr, w.sampleErr); err == nil {
 		w.failingFrom = 0
 	} else {
 		if w.failingFrom == 0 {

@@ -68,7 +68,7 @@ func (w *watcher) step(ctx context.Context) (time.Duration, error) {
 
 	fault, err := w.finder.find(ctx, w.keeper, u)
 	if err != nil {
-		w.failures++ // archiving and surveys report a repository that cannot be reached
+		w.failures++ // archiving and checks report a repository that cannot be reached
 	}
 	w.setFault(fault)
 

@@ -21,42 +21,42 @@ import (
 )
 
 const (
-	// minSurveyTimeout is raised for a repository whose full surveys take long. Meanwhile the window stands still.
-	minSurveyTimeout = 30 * time.Second
-	maxSurveyTimeout = 30 * time.Minute
-	parallelSurveys  = 4 // on a host, unless they take longer than tolerance
-	// surveySpacing is the average time between the routine full surveys of a host, whatever its number of primaries.
-	surveySpacing     = 10 * time.Second
-	maxSurveyInterval = time.Hour
-	// confirmAfter is how long damage must persist to be recorded. A survey may overlap with an expiry or an unmount.
+	// minCheckTimeout is raised for a repository whose full checks take long. Meanwhile the window stands still.
+	minCheckTimeout = 30 * time.Second
+	maxCheckTimeout = 30 * time.Minute
+	parallelChecks  = 4 // on a host, unless they take longer than tolerance
+	// checkSpacing is the average time between the routine full checks of a host, whatever its number of primaries.
+	checkSpacing     = 10 * time.Second
+	maxCheckInterval = time.Hour
+	// confirmAfter is how long damage must persist to be recorded. A check may overlap with an expiry or an unmount.
 	confirmAfter = 2 * time.Second
 	// confirmAfterHandover is the same while a former primary is known to have WAL that it may yet archive.
 	confirmAfterHandover = 20 * time.Second
 )
 
-// surveyState schedules the surveys of a repository. A full one checks all backups and WAL; see repository.Check.
-type surveyState struct {
-	verified model.LSN // the last survey has covered the WAL before it
-	inputs   uint64    // a version of what calls for a full survey when it changes
+// checkState schedules the checks of a repository. A full one checks all backups and WAL; see repository.Check.
+type checkState struct {
+	verified model.LSN // the last check has covered the WAL before it
+	inputs   uint64    // a version of what calls for a full check when it changes
 	fullDue  time.Duration
-	shortDue time.Duration // a slow full survey postpones the next, but an emptied repository must be found as soon
-	took     time.Duration // by the last full survey
+	shortDue time.Duration // a slow full check postpones the next, but an emptied repository must be found as soon
+	took     time.Duration // by the last full check
 	round    int
 	named    []string      // see namedAsDamaged
-	sampleAt time.Duration // when the next full survey must read a sample; see repository.Check.Light
-	troubles int           // full surveys in a row that have failed, or found the newest backup cut off
+	sampleAt time.Duration // when the next full check must read a sample; see repository.Check.Light
+	troubles int           // full checks in a row that have failed, or found the newest backup cut off
 
-	blocked   bool // the end of the window waits for a full survey
-	surveyErr error
+	blocked   bool // the end of the window waits for a full check
+	checkErr  error
 	suspect   *model.Series // damage that is not recorded yet
 	suspected time.Duration
 }
 
-// verify advances the end of the archive over the WAL that the primary has archived and a survey has found.
+// verify advances the end of the archive over the WAL that the primary has archived and a check has found.
 func (w *watcher) verify(ctx context.Context, failing bool) error {
 	series := w.cluster.Series(w.repository, "")
 	if len(series.Backups) == 0 { // there is no window to verify
-		w.surveyState = surveyState{}
+		w.checkState = checkState{}
 	}
 
 	var accessChanged int64
@@ -79,12 +79,12 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 	}
 	usable := slices.ContainsFunc(series.Backups, func(b model.BaseBackup) bool { return b.Unusable == "" })
 	if !full && !w.blocked && usable && (due || through > w.verified && w.awaits(through)) {
-		found, err := w.survey(ctx, repository.Check{
+		found, err := w.check(ctx, repository.Check{
 			Series: model.Series{Backups: series.Backups}, From: max(w.verified, 1), Through: through,
 		})
 		_, lost := newDamage(series, found)
 		full = err != nil || len(found.Gaps)+len(lost) > 0
-		w.shortDue = clock.SinceBoot() + w.surveyInterval()
+		w.shortDue = clock.SinceBoot() + w.checkInterval()
 	}
 
 	if full {
@@ -92,7 +92,7 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 			w.inputs = inputs
 			w.sampleAt = 0
 		}
-		if err := w.surveyAll(ctx, series, through); err != nil {
+		if err := w.checkAll(ctx, series, through); err != nil {
 			return err
 		}
 	}
@@ -121,15 +121,15 @@ func (w *watcher) namedAsDamaged() []string {
 	return names
 }
 
-// surveyInterval returns the longest time between two surveys of any kind.
-func (w *watcher) surveyInterval() time.Duration {
+// checkInterval returns the longest time between two checks of any kind.
+func (w *watcher) checkInterval() time.Duration {
 	w.keeper.mu.Lock()
 	defer w.keeper.mu.Unlock()
-	return max(w.repository.Spec.DataLossLimit(), time.Duration(w.keeper.primaries)*surveySpacing)
+	return max(w.repository.Spec.DataLossLimit(), time.Duration(w.keeper.primaries)*checkSpacing)
 }
 
-// surveyAll runs a full survey, records what has changed, and schedules the next one.
-func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through model.LSN) error {
+// checkAll runs a full check, records what has changed, and schedules the next one.
+func (w *watcher) checkAll(ctx context.Context, stored model.Series, through model.LSN) error {
 	known := stored
 	began := clock.SinceBoot()
 	if w.suspect != nil {
@@ -146,24 +146,24 @@ func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through mo
 	request := repository.Check{Series: known, Through: max(through, w.archived.LSN), Round: w.round}
 	request.Light = began < w.sampleAt
 	request.Suspects = w.named
-	found, err := w.survey(ctx, request)
+	found, err := w.check(ctx, request)
 	if err == nil && !request.Light {
-		w.sampleAt = began + maxSurveyInterval
+		w.sampleAt = began + maxCheckInterval
 	}
 
 	now := clock.SinceBoot()
-	interval := w.surveyInterval()
+	interval := w.checkInterval()
 	w.took = now - began
 	w.shortDue = now + interval
-	w.fullDue = now + min(max(interval, 20*w.took), maxSurveyInterval)
+	w.fullDue = now + min(max(interval, 20*w.took), maxCheckInterval)
 	w.troubles++
 	if err != nil || found.Broken() != "" {
-		w.fullDue = now + backoff.Delay(w.troubles, time.Second, min(interval, maxSurveyInterval)/4)
+		w.fullDue = now + backoff.Delay(w.troubles, time.Second, min(interval, maxCheckInterval)/4)
 	} else {
 		w.troubles = 0
 	}
 
-	w.surveyErr = err
+	w.checkErr = err
 	w.blocked = true
 	if err != nil {
 		return ctx.Err()
@@ -196,7 +196,7 @@ func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through mo
 	return nil
 }
 
-// allNamed reports whether each gap begins at one of the files. What a drill has found too needs no second survey.
+// allNamed reports whether each gap begins at one of the files. What a drill has found too needs no second check.
 func allNamed(gaps []model.ArchiveGap, files []string, segmentSize int64) bool {
 	var named []model.LSN
 	for _, file := range files {
@@ -213,8 +213,8 @@ func allNamed(gaps []model.ArchiveGap, files []string, segmentSize int64) bool {
 	return true
 }
 
-// survey runs a survey as the cluster's user.
-func (w *watcher) survey(ctx context.Context, s repository.Check) (model.Series, error) {
+// check runs a check as the cluster's user.
+func (w *watcher) check(ctx context.Context, s repository.Check) (model.Series, error) {
 	var access repository.Access
 	text, err := w.pg.Files().ReadFile(w.pg.RepositoryFile(w.repository.Name))
 	if wanted := w.repository.Spec.Repository; err != nil || json.Unmarshal(text, &access) != nil ||
@@ -224,14 +224,14 @@ func (w *watcher) survey(ctx context.Context, s repository.Check) (model.Series,
 
 	if w.flushing() == w.flushed { // otherwise someone is waiting
 		select {
-		case w.keeper.surveys <- struct{}{}:
-			defer func() { <-w.keeper.surveys }()
+		case w.keeper.checks <- struct{}{}:
+			defer func() { <-w.keeper.checks }()
 		case <-time.After(tolerance): // another cluster's repository may hang
 		case <-ctx.Done():
 		}
 	}
 
-	ctx, cancel := context.WithTimeoutCause(ctx, min(max(minSurveyTimeout, 4*w.took), maxSurveyTimeout),
+	ctx, cancel := context.WithTimeoutCause(ctx, min(max(minCheckTimeout, 4*w.took), maxCheckTimeout),
 		model.Errorf(model.CodeUnavailable, "the repository does not respond in time"))
 	defer cancel()
 	s.History = w.history
@@ -239,17 +239,17 @@ func (w *watcher) survey(ctx context.Context, s repository.Check) (model.Series,
 	l, _ := w.Store.State().Leadership(w.cluster.Name)
 	s.AccessFile = w.pg.RepositoryFile(w.repository.Name)
 	s.Path = w.cluster.RepositoryPath(l.SystemID)
-	found, err := backup.Run(ctx, w.pg, control.SurveyDir.For(w.repository.Name), s, nil)
+	found, err := backup.Run(ctx, w.pg, control.CheckDir.For(w.repository.Name), s, nil)
 	if err != nil {
 		return model.Series{}, err
 	}
 	if found == nil {
-		return model.Series{}, model.Errorf(model.CodeInternal, "the survey has reported nothing")
+		return model.Series{}, model.Errorf(model.CodeInternal, "the check has reported nothing")
 	}
 	return *found, nil
 }
 
-// recordDamage stores the result of a full survey, if it is news.
+// recordDamage stores the result of a full check, if it is news.
 func (w *watcher) recordDamage(ctx context.Context, found model.Series) error {
 	state := w.Store.State()
 	c, _ := state.Cluster(w.cluster.Name)
@@ -258,7 +258,7 @@ func (w *watcher) recordDamage(ctx context.Context, found model.Series) error {
 	known := r.Series()
 	if !slices.Equal(backupIDs(next.Backups), backupIDs(found.Backups)) ||
 		!slices.Equal(checkTimes(next.Backups), checkTimes(found.Backups)) {
-		return model.Errorf(model.CodeConflict, "the backups of %s have changed during their survey", c.Name)
+		return model.Errorf(model.CodeConflict, "the backups of %s have changed during their check", c.Name)
 	}
 
 	sameFlaw := func(a, b model.BaseBackup) bool { return a.Unusable == b.Unusable && a.BadFile == b.BadFile }
