@@ -52,7 +52,7 @@ func Run(ctx context.Context, o Options) error {
 	klog.SetSlogLogger(o.Log)
 	kubernetes, err := connect(o.Kubeconfig, o.API.UserAgent)
 	if err != nil {
-		return model.Invalid("kubeconfig", "%v", err)
+		return model.Invalid("kubeconfig", "%w", err)
 	}
 
 	teams := map[string]*client.Client{}
@@ -117,7 +117,7 @@ func teamClient(config client.Config, tokenFile string) (*client.Client, error) 
 	config.TokenSource = func(context.Context) (string, error) {
 		text, err := os.ReadFile(tokenFile)
 		if err != nil {
-			return "", model.Errorf(model.CodeUnauthorized, "the adapter has no token for the team: %v", err)
+			return "", model.Errorf(model.CodeUnauthorized, "the adapter has no token for the team: %w", err)
 		}
 		return strings.TrimSpace(string(text)), nil
 	}

@@ -38,7 +38,7 @@ func (e *encoder) finish(subject string) ([]byte, error) {
 	writer := yaml.NewEncoder(&out)
 	writer.SetIndent(2)
 	if err := errors.Join(e.err, writer.Encode(&e.root)); err != nil {
-		return nil, model.Errorf(model.CodeInternal, "failed to encode the manifest of %s: %v", subject, err)
+		return nil, model.Errorf(model.CodeInternal, "failed to encode the manifest of %s: %w", subject, err)
 	}
 	return out.Bytes(), nil
 }

@@ -51,7 +51,7 @@ func (s *Sampler) Send(ctx context.Context, name string, signal Signal) error {
 	}
 	conn, err := connect(ctx, pg)
 	if err != nil {
-		return model.Errorf(model.CodeUnavailable, "cannot connect to %s: %v", name, briefError(err))
+		return model.Errorf(model.CodeUnavailable, "cannot connect to %s: %w", name, briefError(err))
 	}
 	defer (&session{conn: conn}).close()
 
@@ -60,7 +60,7 @@ func (s *Sampler) Send(ctx context.Context, name string, signal Signal) error {
 		err = conn.QueryRow(ctx, signalSQL, prepared, signal.PID, signal.Terminate, internalRoles).Scan(&outcome)
 	}
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
-		return model.Errorf(model.CodeUnavailable, "cannot signal process %d of %s: %v", signal.PID, name, briefError(err))
+		return model.Errorf(model.CodeUnavailable, "cannot signal process %d of %s: %w", signal.PID, name, briefError(err))
 	}
 	return signalError(outcome, name, signal.PID)
 }

@@ -182,7 +182,7 @@ func (n *Node) reload(ctx context.Context, state State, instances []model.Instan
 
 		timeoutCtx, cancel := context.WithTimeout(ctx, sourceTimeout)
 		if err := n.Peers.Call(timeoutCtx, host.API, "reload", i.Name, nil); err != nil {
-			failed = append(failed, model.Errorf(model.CodeUnavailable, "%s: %v", i.Name, err))
+			failed = append(failed, model.Errorf(model.CodeUnavailable, "%s: %w", i.Name, err))
 		}
 		cancel()
 	}

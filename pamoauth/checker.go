@@ -95,7 +95,7 @@ func (c *Checker) configured(ctx context.Context) (p *provider, err error) {
 		p.clientSecret, err = c.Secret(ctx, p.IntrospectionSecret, ClientSecretKey)
 	}
 	if err != nil {
-		return nil, unavailable("%s: %v", introspectionKey.Name, err)
+		return nil, unavailable("%s: %w", introspectionKey.Name, err)
 	}
 	return p, nil
 }

@@ -135,7 +135,7 @@ func (p *provider) verifyJWT(ctx context.Context, issuer *oidc.Provider, token s
 	_ = verified.Claims(&payload) // an empty payload fails below
 	c, err := parseClaims(payload)
 	if err != nil {
-		return Identity{}, refused("the token's claims are invalid: %v", err)
+		return Identity{}, refused("the token's claims are invalid: %w", err)
 	}
 	return p.issuerPolicy().identify(c, verified.Expiry, now)
 }

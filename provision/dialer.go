@@ -86,7 +86,7 @@ func (d *Dialer) resolve(r Route, depth int) ([]hop, error) {
 	get := func(key string) (string, error) { return d.settings.GetStrict(r.Address, key) }
 	command, err := get("ProxyCommand")
 	if err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "invalid SSH configuration: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "invalid SSH configuration: %w", err)
 	}
 	if command != "" && command != "none" && r.Jump == "" {
 		return nil, model.Errorf(model.CodeInvalid, "SSH ProxyCommand for %s is not supported", r.Address).

@@ -87,7 +87,7 @@ func (r *Remote) Upload(ctx context.Context, b *Binary) error {
 		`echo "%[2]s  %[1]s.new" | sha256sum -c --quiet && chmod 755 %[1]s.new && mv %[1]s.new %[1]s`, path, b.Sum),
 		bytes.NewReader(compressed))
 	if err != nil {
-		return model.Errorf(model.CodeUnavailable, "failed to upload the pgctl binary: %v", err).
+		return model.Errorf(model.CodeUnavailable, "failed to upload the pgctl binary: %w", err).
 			WithHint("check the free space in the SSH user's home directory")
 	}
 	return nil
@@ -171,7 +171,7 @@ func (d *Dialer) sudoPrefix(ctx context.Context, r *Remote) (command, password s
 			return "sudo -kS -p '' ", password, nil
 		}
 	}
-	return "", "", model.Errorf(model.CodeUnauthorized, "sudo failed for user %s: %v", r.User, err)
+	return "", "", model.Errorf(model.CodeUnauthorized, "sudo failed for user %s: %w", r.User, err)
 }
 
 // Execute sends a request and waits for the response. Canceling ctx closes the session. It returns the host's own
@@ -194,7 +194,7 @@ func (e *RemoteExecutor) Execute(ctx context.Context, request host.Request) (hos
 		return response, ctx.Err()
 	case err != nil:
 		stderr := stderrTail(e.stderr.String())
-		return response, model.Errorf(model.CodeUnavailable, "SSH connection lost: %v %s", err, stderr).
+		return response, model.Errorf(model.CodeUnavailable, "SSH connection lost: %w %s", err, stderr).
 			WithHint("run the command again to resume")
 	case response.Error != nil:
 		return response, response.Error

@@ -27,7 +27,7 @@ func (h hop) checkKnownHosts(remote net.Addr, key ssh.PublicKey) error {
 
 	check, err := knownhosts.New(files...)
 	if err != nil {
-		return model.Errorf(model.CodeInvalid, "cannot read known_hosts: %v", err)
+		return model.Errorf(model.CodeInvalid, "cannot read known_hosts: %w", err)
 	}
 	return check(h.address, remote, key)
 }

@@ -142,7 +142,7 @@ func ReadHostList(text []byte) (*HostList, error) {
 		}
 		for _, pool := range slices.Sorted(maps.Keys(h.Pools)) {
 			if err := h.Pools[pool].Check(pool); err != nil {
-				return nil, model.Invalid(at+"pools."+pool, "%v", err)
+				return nil, model.Invalid(at+"pools."+pool, "%w", err)
 			}
 		}
 

@@ -46,14 +46,14 @@ func (b Backups) check() error {
 	case b.Repository == model.NoRepository, b.Repository == "" && (location != model.Repository{} || len(b.Teams) > 0):
 		return model.Invalid("backups.repository", "must be s3://BUCKET[/PREFIX], or a directory that all hosts share")
 	case err != nil:
-		return model.Invalid("backups", "the repository, its endpoint, region or ca %v", err)
+		return model.Invalid("backups", "the repository, its endpoint, region or ca %w", err)
 	case !b.IsS3() && location != model.Repository{URL: b.Repository}:
 		return model.Invalid("backups", "endpoint, region and ca apply only to S3")
 	}
 
 	for n, team := range b.Teams {
 		if err := manifest.CheckTeam(team); err != nil {
-			return model.Invalid(fmt.Sprintf("backups.teams[%d]", n), "%v", err)
+			return model.Invalid(fmt.Sprintf("backups.teams[%d]", n), "%w", err)
 		}
 		if slices.Contains(b.Teams[:n], team) {
 			return model.Invalid(fmt.Sprintf("backups.teams[%d]", n), "%s is listed twice", team)
@@ -64,10 +64,10 @@ func (b Backups) check() error {
 
 func (p Production) check(hosts []HostEntry) error {
 	if err := manifest.CheckNetworks(p.ClientNetworks); err != nil {
-		return model.Invalid("clientNetworks", "%v", err)
+		return model.Invalid("clientNetworks", "%w", err)
 	}
 	if err := manifest.CheckMemory(p.DefaultMemory); err != nil && p.DefaultMemory != "" {
-		return model.Invalid("defaultMemory", "%v", err)
+		return model.Invalid("defaultMemory", "%w", err)
 	}
 
 	var earlier []model.VirtualIPPool

@@ -95,7 +95,7 @@ func (d *Dialer) dialHop(ctx context.Context, from *ssh.Client, h hop) (*ssh.Cli
 	}
 	conn, err := dial(dialCtx, "tcp", h.address)
 	if err != nil {
-		return nil, model.Errorf(model.CodeUnavailable, "cannot connect to %s over SSH: %v", h.address, err).
+		return nil, model.Errorf(model.CodeUnavailable, "cannot connect to %s over SSH: %w", h.address, err).
 			WithHint("check the address, that sshd is running, and any firewall in between")
 	}
 
@@ -120,7 +120,7 @@ func (d *Dialer) dialHop(ctx context.Context, from *ssh.Client, h hop) (*ssh.Cli
 		err = model.Errorf(model.CodeUnauthorized, "SSH authentication failed for %s at %s", h.user, h.address).
 			WithHint("check that `ssh -p %s %s@%s` works, or use --ask-password", h.port(), h.user, h.name())
 	} else {
-		err = model.Errorf(model.CodeUnavailable, "SSH handshake with %s failed: %v", h.address, err)
+		err = model.Errorf(model.CodeUnavailable, "SSH handshake with %s failed: %w", h.address, err)
 	}
 	return nil, errors.Join(err, closeIfOpen(conn))
 }

@@ -174,7 +174,7 @@ func encodeUnit(at time.Time, cmds []Command) ([]byte, error) {
 		}
 		body, err := json.Marshal(c)
 		if err != nil {
-			return nil, model.Errorf(model.CodeInvalid, "cannot encode command %s: %v", kind, err)
+			return nil, model.Errorf(model.CodeInvalid, "cannot encode command %s: %w", kind, err)
 		}
 		unit = appendBytes(append(unit, bodyJSON), body)
 	}
@@ -270,7 +270,7 @@ func decodeCommand(kind string, version byte, body []byte) (Command, error) {
 			WithHint("all daemons need the same version of pgctl")
 	}
 	if err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "malformed body of command %s: %v", kind, err)
+		return nil, model.Errorf(model.CodeInvalid, "malformed body of command %s: %w", kind, err)
 	}
 	return c, nil
 }

@@ -26,7 +26,7 @@ const otherFormatHint = "keep it, and use the pgctl version that wrote it; see p
 // assigned the given generation. A directory in another format is refused without being modified.
 func initDir(dir string, generation uint64) (lock *os.File, self identity, err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, self, model.Errorf(model.CodeUnavailable, "cannot create the store directory: %v", err).
+		return nil, self, model.Errorf(model.CodeUnavailable, "cannot create the store directory: %w", err).
 			WithHint("set data_dir to a directory that the daemon can create and write to")
 	}
 	initialized, err := checkDirFormat(dir)
@@ -46,7 +46,7 @@ func initDir(dir string, generation uint64) (lock *os.File, self identity, err e
 	}
 	if !initialized {
 		if err := durable.WriteFile(filepath.Join(dir, versionFile), []byte(dirFormat)); err != nil {
-			err = model.Errorf(model.CodeUnavailable, "cannot initialize the store directory: %v", err)
+			err = model.Errorf(model.CodeUnavailable, "cannot initialize the store directory: %w", err)
 			return nil, self, errors.Join(err, lock.Close())
 		}
 	}
@@ -57,7 +57,7 @@ func initDir(dir string, generation uint64) (lock *os.File, self identity, err e
 func checkDirFormat(dir string) (initialized bool, err error) {
 	format, err := os.ReadFile(filepath.Join(dir, versionFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return false, model.Errorf(model.CodeUnavailable, "cannot read the store directory: %v", err)
+		return false, model.Errorf(model.CodeUnavailable, "cannot read the store directory: %w", err)
 	}
 
 	switch string(format) {
@@ -75,7 +75,7 @@ func checkDirFormat(dir string) (initialized bool, err error) {
 func LockDir(dir string) (*os.File, error) {
 	lock, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		return nil, model.Errorf(model.CodeUnavailable, "cannot lock the data directory: %v", err).
+		return nil, model.Errorf(model.CodeUnavailable, "cannot lock the data directory: %w", err).
 			WithHint("it must be on a local, writable file system and be owned by the daemon's user")
 	}
 

@@ -62,7 +62,7 @@ func openDisk(dir string, fail func(error), generation uint64) (*disk, identity,
 
 	d := &disk{lock: lock, fail: fail, onFull: func(error) {}, writes: newWriteTimer()}
 	if err := d.openDatabase(filepath.Join(dir, databaseFile)); err != nil {
-		err = model.Errorf(model.CodeUnavailable, "cannot open the Raft log in %s: %v", dir, err).
+		err = model.Errorf(model.CodeUnavailable, "cannot open the Raft log in %s: %w", dir, err).
 			WithHint("if the file is corrupt, replace this server; the other servers hold the same state")
 		return nil, self, errors.Join(err, lock.Close())
 	}
@@ -179,7 +179,7 @@ func (d *disk) checkWrite(what string, err error) error {
 	if err == nil {
 		return nil
 	}
-	err = model.Errorf(model.CodeUnavailable, "%s cannot be written to disk: %v", what, err).
+	err = model.Errorf(model.CodeUnavailable, "%s cannot be written to disk: %w", what, err).
 		WithHint("this server stops so that the others can continue; repair or replace the disk")
 	d.fail(err)
 	return err

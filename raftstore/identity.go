@@ -66,7 +66,7 @@ func PrepareJoin(dir, generationFile string) (incarnation string, err error) {
 		return "", err
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return "", model.Errorf(model.CodeUnavailable, "cannot create the store directory: %v", err)
+		return "", model.Errorf(model.CodeUnavailable, "cannot create the store directory: %w", err)
 	}
 
 	i, err := loadIdentity(dir, n.get())
@@ -143,7 +143,7 @@ func loadIdentity(dir string, generation uint64) (i identity, err error) {
 		err = i.save(dir)
 	}
 	if err != nil {
-		return i, model.Errorf(model.CodeUnavailable, "cannot read or write the server identity in %s: %v", dir, err)
+		return i, model.Errorf(model.CodeUnavailable, "cannot read or write the server identity in %s: %w", dir, err)
 	}
 	return i, nil
 }
@@ -170,7 +170,7 @@ func openGenerationStore(path string) (*generationStore, error) {
 		n.generation, err = strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64)
 	}
 	if err != nil {
-		return nil, model.Errorf(model.CodeUnavailable, "cannot read the Raft group generation: %v", err)
+		return nil, model.Errorf(model.CodeUnavailable, "cannot read the Raft group generation: %w", err)
 	}
 	return n, nil
 }

@@ -340,7 +340,7 @@ func (s *Store) findMember(id raft.ServerID) (configIndex uint64, member *raft.S
 	configIndex = s.fsm.configIndex.Load()
 	f := s.raft.GetConfiguration()
 	if err := f.Error(); err != nil {
-		return 0, nil, model.Errorf(model.CodeUnavailable, "cannot read the Raft configuration: %v", err)
+		return 0, nil, model.Errorf(model.CodeUnavailable, "cannot read the Raft configuration: %w", err)
 	}
 	for _, m := range f.Configuration().Servers {
 		if m.ID == id {
@@ -359,5 +359,5 @@ func (s *Store) awaitChange(f raft.Future) error {
 	case strings.HasPrefix(err.Error(), "configuration changed since"):
 		return model.Errorf(model.CodeConflict, "Raft membership was changed concurrently")
 	}
-	return model.Errorf(model.CodeUnavailable, "Raft membership change failed: %v", err)
+	return model.Errorf(model.CodeUnavailable, "Raft membership change failed: %w", err)
 }

@@ -166,7 +166,7 @@ func (s *Store) openServer(c *Config) error {
 	if listener == nil {
 		listener, err = net.Listen("tcp", c.Listen)
 		if err != nil {
-			return model.Errorf(model.CodeUnavailable, "the Raft transport cannot listen on %s: %v", c.Listen, err).
+			return model.Errorf(model.CodeUnavailable, "the Raft transport cannot listen on %s: %w", c.Listen, err).
 				WithHint("check for another daemon on this host, or change listen.raft")
 		}
 	}
@@ -199,7 +199,7 @@ func (s *Store) startRaft(c *Config) (err error) {
 
 	snapshots, err := raft.NewFileSnapshotStoreWithLogger(filepath.Clean(c.Dir), 2, rc.Logger)
 	if err != nil {
-		return model.Errorf(model.CodeUnavailable, "cannot open the snapshot directory: %v", err)
+		return model.Errorf(model.CodeUnavailable, "cannot open the snapshot directory: %w", err)
 	}
 	if self.Recover {
 		if err := s.recover(c, rc, snapshots); err != nil {
@@ -209,7 +209,7 @@ func (s *Store) startRaft(c *Config) (err error) {
 
 	wrapped := &snapshotStore{snapshots, s.disk}
 	if err := wrapped.loadPosition(); err != nil {
-		return model.Errorf(model.CodeUnavailable, "cannot list Raft snapshots: %v", err)
+		return model.Errorf(model.CodeUnavailable, "cannot list Raft snapshots: %w", err)
 	}
 	cache, err := raft.NewLogCache(64, s.disk)
 	if err != nil {
@@ -224,7 +224,7 @@ func (s *Store) startRaft(c *Config) (err error) {
 	retrying := &retryingTransport{NetworkTransport: s.net, ctx: s.ctx, writes: s.disk.writes}
 	s.raft, err = raft.NewRaft(rc, s.fsm, cache, s.disk, wrapped, retrying)
 	if err != nil {
-		return model.Errorf(model.CodeUnavailable, "cannot start Raft: %v", err)
+		return model.Errorf(model.CodeUnavailable, "cannot start Raft: %w", err)
 	}
 	retrying.raft.Store(s.raft)
 	s.disk.running.Store(true)

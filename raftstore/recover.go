@@ -30,11 +30,11 @@ func (s *Store) recover(c *Config, rc *raft.Config, snapshots raft.SnapshotStore
 	err := raft.RecoverCluster(rc, &recoveryFSM{f}, s.disk, s.disk, &recoverySnapshotStore{snapshots}, s.net,
 		raft.Configuration{Servers: []raft.Server{self.raftServer()}})
 	if err != nil {
-		return model.Errorf(model.CodeUnavailable, "cannot recover the Raft group from %s: %v", c.Dir, err)
+		return model.Errorf(model.CodeUnavailable, "cannot recover the Raft group from %s: %w", c.Dir, err)
 	}
 
 	if err := errors.Join(s.dialer.group.latest.advance(next.Generation), next.save(c.Dir)); err != nil {
-		return model.Errorf(model.CodeUnavailable, "cannot save the new Raft group generation: %v", err)
+		return model.Errorf(model.CodeUnavailable, "cannot save the new Raft group generation: %w", err)
 	}
 	*own = next
 	s.log.Warn("recovered the Raft group from this server's state", "generation", next.Generation)

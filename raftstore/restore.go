@@ -77,7 +77,7 @@ func (s *Store) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 	_, err = readSnapshot(bytes.NewReader(data), unmarshalStrict, func(_ *table, row any) error {
 		if c, ok := row.(*model.Cluster); ok && invalid == nil {
 			if err := s.checkSpecs([]Command{PutCluster{Cluster: *c}}); err != nil {
-				invalid = model.Errorf(model.CodeInvalid, "cluster %.80q of the snapshot is invalid: %v", c.Name, err)
+				invalid = model.Errorf(model.CodeInvalid, "cluster %.80q of the snapshot is invalid: %w", c.Name, err)
 			}
 		}
 		return nil
@@ -102,7 +102,7 @@ func (s *Store) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 	}
 
 	if err := s.Linearize(ctx); err != nil {
-		return model.Errorf(model.CodeUnavailable, "snapshot restored, but this daemon has not caught up yet: %v", err)
+		return model.Errorf(model.CodeUnavailable, "snapshot restored, but this daemon has not caught up yet: %w", err)
 	}
 	return nil
 }

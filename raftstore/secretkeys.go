@@ -25,7 +25,7 @@ func ParseSecretKeys(text string) (keys SecretKeys, err error) {
 	for field := range strings.FieldsSeq(text) {
 		key, err := age.ParseX25519Identity(field)
 		if err != nil {
-			return nil, model.Errorf(model.CodeInvalid, "invalid secret key: %v", err).At("secretKey")
+			return nil, model.Errorf(model.CodeInvalid, "invalid secret key: %w", err).At("secretKey")
 		}
 		keys = append(keys, key)
 	}
@@ -118,7 +118,7 @@ func (s *Store) Decrypt(cipher []byte) ([]byte, error) {
 
 	r, err := age.Decrypt(bytes.NewReader(cipher), identities...)
 	if err != nil {
-		return nil, model.Errorf(model.CodeRefused, "cannot decrypt secret: %v", err).
+		return nil, model.Errorf(model.CodeRefused, "cannot decrypt secret: %w", err).
 			WithHint("all servers need the secret key that the secret was encrypted with")
 	}
 	plain, err := io.ReadAll(r)

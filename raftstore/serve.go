@@ -270,6 +270,7 @@ func (s *Store) Linearize(ctx context.Context) error {
 	}
 
 	if _, err := s.Wait(ctx, index-1, Everything); err != nil {
+		// Not %w: the deadline may be the store's, which callers would take for their own.
 		return model.Errorf(model.CodeUnavailable, "this daemon did not catch up with the Raft leader in time: %v", err)
 	}
 	return nil

@@ -278,5 +278,5 @@ func corruptSnapshotError(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = errors.New("unexpected end of file")
 	}
-	return model.Errorf(model.CodeInvalid, "the snapshot is corrupt: %v", err)
+	return model.Errorf(model.CodeInvalid, "the snapshot is corrupt: %w", err)
 }

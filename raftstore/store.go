@@ -331,7 +331,7 @@ func (s *Store) Servers() ([]ServerInfo, error) {
 
 	future := s.raft.GetConfiguration()
 	if err := future.Error(); err != nil {
-		return nil, model.Errorf(model.CodeUnavailable, "cannot read the Raft configuration: %v", err)
+		return nil, model.Errorf(model.CodeUnavailable, "cannot read the Raft configuration: %w", err)
 	}
 
 	_, leader := s.leaderWithID()

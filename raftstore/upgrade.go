@@ -245,7 +245,7 @@ func (c ReleaseStandby) apply(t *tx) error {
 
 	switch plan, err := old.PlanLink(); {
 	case err != nil:
-		return model.Errorf(model.CodeConflict, "%v", err)
+		return model.Errorf(model.CodeConflict, "%w", err)
 	case plan.Standby.Name != c.Instance || plan.Standby.Incarnation != c.Incarnation:
 		return model.Errorf(model.CodeConflict, "its old data is needed for a rollback")
 	case plan.Released:

@@ -138,7 +138,7 @@ func (c Config) tlsConfig() (*tls.Config, error) {
 	if c.CA != "" {
 		pem, err := os.ReadFile(c.CA)
 		if err != nil {
-			return nil, model.Errorf(model.CodeInvalid, "cannot read the CA certificate: %v", err).At("ca")
+			return nil, model.Errorf(model.CodeInvalid, "cannot read the CA certificate: %w", err).At("ca")
 		}
 		out.RootCAs = x509.NewCertPool()
 		if !out.RootCAs.AppendCertsFromPEM(pem) {
@@ -151,7 +151,7 @@ func (c Config) tlsConfig() (*tls.Config, error) {
 	}
 	pair, err := tls.LoadX509KeyPair(c.Cert, c.Key)
 	if err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "cannot use the client certificate %q with key %q: %v",
+		return nil, model.Errorf(model.CodeInvalid, "cannot use the client certificate %q with key %q: %w",
 			c.Cert, c.Key, err).At("cert")
 	}
 	out.Certificates = []tls.Certificate{pair}
@@ -190,7 +190,7 @@ func (c Config) readToken() (string, error) {
 
 	text, err := os.ReadFile(c.Token)
 	if err != nil {
-		return "", model.Errorf(model.CodeInvalid, "cannot read token file: %v", err).
+		return "", model.Errorf(model.CodeInvalid, "cannot read token file: %w", err).
 			At("token").WithHint("run pgctl login")
 	}
 	token := strings.TrimSpace(string(text))
@@ -240,7 +240,7 @@ func call[T any](ctx context.Context, c *Client, r request) (out T, err error) {
 		if ctx.Err() != nil {
 			return out, ctx.Err()
 		}
-		return out, model.Errorf(model.CodeUnavailable, "cannot read the response from %s: %v",
+		return out, model.Errorf(model.CodeUnavailable, "cannot read the response from %s: %w",
 			response.Request.URL.Host, err)
 	}
 	return out, nil
@@ -371,11 +371,11 @@ func summarizeFailures(bases []string, failures []error) error {
 
 	last := failures[len(failures)-1]
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](last); ok {
-		return model.Errorf(model.CodeUnauthorized, "cannot verify the daemon's certificate: %v", last).At("ca").
+		return model.Errorf(model.CodeUnauthorized, "cannot verify the daemon's certificate: %w", last).At("ca").
 			WithHint("use the CA certificate of this installation")
 	}
 	if op, ok := errors.AsType[*net.OpError](last); ok && op.Op == "remote error" {
-		return model.Errorf(model.CodeUnauthorized, "the daemon rejected the client certificate: %v", op.Err).
+		return model.Errorf(model.CodeUnauthorized, "the daemon rejected the client certificate: %w", op.Err).
 			At("cert").
 			WithHint("it must be signed by the installation's CA and be neither expired nor revoked")
 	}

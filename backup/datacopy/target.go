@@ -118,7 +118,7 @@ func (t *Target) prepareDir(dir Extent) error {
 		// The link comes first, since a cleanup finds the directory by it.
 		err := errors.Join(os.RemoveAll(name), os.Symlink(outside, name), os.MkdirAll(outside, 0o700))
 		if err != nil {
-			return model.Errorf(model.CodeUnavailable, "cannot prepare a tablespace: %v", err).
+			return model.Errorf(model.CodeUnavailable, "cannot prepare a tablespace: %w", err).
 				WithHint("create %s on this host, owned by the cluster's user", filepath.Dir(outside))
 		}
 	} else if err := os.Mkdir(name, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {

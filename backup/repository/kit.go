@@ -71,7 +71,7 @@ func WriteKit(path string, k Kit, to ...age.Recipient) error {
 	var sealed bytes.Buffer
 	plain, err := age.Encrypt(&sealed, to...)
 	if err != nil {
-		return model.Errorf(model.CodeInvalid, "cannot encrypt the kit: %v", err)
+		return model.Errorf(model.CodeInvalid, "cannot encrypt the kit: %w", err)
 	}
 	if err := errors.Join(k.pack(plain), plain.Close()); err != nil {
 		return err
@@ -82,7 +82,7 @@ func WriteKit(path string, k Kit, to ...age.Recipient) error {
 		return model.Errorf(model.CodeConflict, "%s exists", path).WithHint("choose another name; a kit replaces no file")
 	}
 	if err != nil {
-		return model.Errorf(model.CodeInvalid, "cannot write the kit: %v", err)
+		return model.Errorf(model.CodeInvalid, "cannot write the kit: %w", err)
 	}
 
 	_, err = sealed.WriteTo(file)
@@ -123,7 +123,7 @@ func (k Kit) pack(w io.Writer) (err error) {
 func ReadKit(path, identities string, passphrase func() (string, error)) (Kit, error) {
 	file, err := os.Open(path)
 	if err != nil {
-		return Kit{}, model.Errorf(model.CodeInvalid, "cannot read the kit: %v", err)
+		return Kit{}, model.Errorf(model.CodeInvalid, "cannot read the kit: %w", err)
 	}
 	defer file.Close()
 

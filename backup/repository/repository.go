@@ -95,6 +95,7 @@ func OpenFile(file, path string) (*Repository, error) {
 func readAccess(file string) (access Access, err error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
+		// Not %w: a missing access file says nothing about the files of the repository.
 		return access, model.Errorf(model.CodeUnavailable, "the daemon has not provided access to the repository: %v", err)
 	}
 	if json.Unmarshal(text, &access) != nil { // the error could quote a secret

@@ -38,7 +38,7 @@ type bucket struct {
 func openBucket(access Access, dir string) (*bucket, error) {
 	endpoint, err := url.Parse(cmp.Or(access.Endpoint, "https://s3.amazonaws.com"))
 	if err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "invalid S3 endpoint: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "invalid S3 endpoint: %w", err)
 	}
 
 	transport, err := minio.DefaultTransport(endpoint.Scheme == "https")
@@ -58,7 +58,7 @@ func openBucket(access Access, dir string) (*bucket, error) {
 		Transport:  ownBody{transport},
 	})
 	if err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "invalid S3 endpoint: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "invalid S3 endpoint: %w", err)
 	}
 
 	name, prefix, _ := strings.Cut(strings.TrimPrefix(access.URL, "s3://"), "/")
@@ -252,7 +252,7 @@ func (b *bucket) translate(name string, err error) error {
 		return nil
 	}
 	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
-		return model.Errorf(model.CodeUnavailable, "s3://%s: %v", b.name, err).
+		return model.Errorf(model.CodeUnavailable, "s3://%s: %w", b.name, err).
 			WithHint("if the service has a private CA, name it in the repository's field ca")
 	}
 	switch minio.ToErrorResponse(err).Code {

@@ -118,7 +118,7 @@ func readManifest(path string, stdin io.Reader) ([]byte, error) {
 	if path != "-" {
 		file, err := os.Open(path)
 		if err != nil {
-			return nil, usageError("cannot read input: %v", err).At("file")
+			return nil, usageError("cannot read input: %w", err).At("file")
 		}
 		defer file.Close()
 		from = file
@@ -126,7 +126,7 @@ func readManifest(path string, stdin io.Reader) ([]byte, error) {
 
 	text, err := io.ReadAll(io.LimitReader(from, maxManifestSize+1))
 	if err != nil {
-		return nil, usageError("cannot read input: %v", err).At("file")
+		return nil, usageError("cannot read input: %w", err).At("file")
 	}
 	if len(text) > maxManifestSize {
 		return nil, usageError("%s is larger than 1 MiB", path).At("file").WithHint("split it into several files")

@@ -55,14 +55,14 @@ func replayFile(c *cli.Context) error {
 	if path := c.Args().First(); path != "" && path != "-" {
 		file, err := os.Open(path)
 		if err != nil {
-			return usageError("cannot read the view: %v", err)
+			return usageError("cannot read the view: %w", err)
 		}
 		defer file.Close()
 		from = file
 	}
 	view, err := io.ReadAll(from)
 	if err != nil {
-		return usageError("cannot read the view: %v", err)
+		return usageError("cannot read the view: %w", err)
 	}
 
 	decision, err := backend.Replay(view)

@@ -62,7 +62,7 @@ func enableDNSUpdates(ctx context.Context, s *session, args []string) error {
 
 	text, err := os.ReadFile(s.String("key-file"))
 	if err != nil {
-		return model.Invalid("key-file", "%v", err)
+		return model.Invalid("key-file", "%w", err)
 	}
 	updates, err := dns.ParseKeyFile(string(text))
 	if err != nil {

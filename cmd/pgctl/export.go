@@ -144,10 +144,10 @@ func writeExport(s *session, files []manifest) error {
 
 	for i, path := range paths {
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-			return usageError("%v", err).At("dir")
+			return usageError("%w", err).At("dir")
 		}
 		if err := os.WriteFile(path, files[i].text, 0o644); err != nil {
-			return usageError("%v", err).At("dir")
+			return usageError("%w", err).At("dir")
 		}
 	}
 

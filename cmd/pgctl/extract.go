@@ -38,7 +38,7 @@ func applyS3Flags(c *cli.Context, access *repository.Access) error {
 func readFileFlag(c *cli.Context, flag string) (string, error) {
 	text, err := os.ReadFile(c.String(flag))
 	if err != nil && c.IsSet(flag) {
-		return "", usageError("cannot read the file: %v", err).At(flag)
+		return "", usageError("cannot read the file: %w", err).At(flag)
 	}
 	return string(text), nil
 }

@@ -79,7 +79,7 @@ func kubeManifests(_ context.Context, s *session, _ []string) error {
 	}
 	ca, err := os.ReadFile(api.CA)
 	if err != nil {
-		return usageError("cannot read the CA certificate: %v", err).At("ca")
+		return usageError("cannot read the CA certificate: %w", err).At("ca")
 	}
 
 	d := kube.Deployment{

@@ -114,7 +114,7 @@ func (s *session) readToken() (string, error) {
 	if path := s.String("token"); path != "" {
 		text, err := os.ReadFile(path)
 		if err != nil {
-			return "", usageError("cannot read the token: %v", err).At("token")
+			return "", usageError("cannot read the token: %w", err).At("token")
 		}
 		return strings.TrimSpace(string(text)), nil
 	}

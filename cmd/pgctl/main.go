@@ -128,9 +128,9 @@ func usageError(format string, args ...any) *model.Error {
 }
 
 // classify turns a failure to create a file into a usage error, because the CLI writes only where the user tells it
-// to. Other errors are returned unchanged.
+// to. Other errors, and those that have a code, are returned unchanged.
 func classify(err error) error {
-	if errors.Is(err, durable.ErrCreate) {
+	if errors.Is(err, durable.ErrCreate) && model.CodeOf(err) == model.CodeInternal {
 		return usageError("%w", err)
 	}
 	return err

@@ -41,7 +41,7 @@ func saveSnapshot(ctx context.Context, s *session, args []string) error {
 func restoreSnapshot(ctx context.Context, s *session, args []string) error {
 	file, err := os.Open(args[0])
 	if err != nil {
-		return usageError("cannot read the snapshot: %v", err)
+		return usageError("cannot read the snapshot: %w", err)
 	}
 	defer file.Close()
 

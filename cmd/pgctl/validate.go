@@ -36,7 +36,7 @@ func validate(_ context.Context, s *session, _ []string) error {
 
 	results, err := gitsync.Validate(files, settings.NewRegistry(features.Declared().Settings...))
 	if err != nil {
-		return usageError("%v", err).At("file")
+		return usageError("%w", err).At("file")
 	}
 	invalid := 0
 	for _, r := range results {
@@ -78,7 +78,7 @@ func readFiles(path string, stdin io.Reader) ([]fetch.File, error) {
 
 	files, err := fetch.ReadDir(path)
 	if err != nil {
-		return nil, usageError("%v", err).At("file")
+		return nil, usageError("%w", err).At("file")
 	}
 	if len(files) == 0 {
 		return nil, usageError("%s contains no *.yaml, *.yml or *.json files", path).At("file")

@@ -64,7 +64,7 @@ func Run(ctx context.Context, c *client.Client, target Target, view View) error 
 		err = tty.Init()
 	}
 	if err != nil {
-		return model.Errorf(model.CodeInvalid, "cannot use the terminal: %v", err).WithHint("use --once")
+		return model.Errorf(model.CodeInvalid, "cannot use the terminal: %w", err).WithHint("use --once")
 	}
 
 	ctx, cancel := context.WithCancel(ctx)

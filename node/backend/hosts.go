@@ -213,7 +213,7 @@ func parseJoinRequest(r api.JoinRequest) (crypto.PublicKey, error) {
 	}
 	key, err := x509.ParsePKIXPublicKey(block.Bytes)
 	if err != nil {
-		return nil, model.Invalid("key", "invalid public key: %v", err)
+		return nil, model.Invalid("key", "invalid public key: %w", err)
 	}
 	return key, nil
 }

@@ -202,7 +202,7 @@ func (h *handlers) view(w http.ResponseWriter, r *http.Request) error {
 func Replay(view []byte) ([]byte, error) {
 	var record node.DecisionRecord
 	if err := json.Unmarshal(view, &record); err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "input is not the output of pgctl debug view: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "input is not the output of pgctl debug view: %w", err)
 	}
 
 	result := struct {

@@ -79,7 +79,7 @@ func Run(ctx context.Context, cfg config.Daemon, version string) error {
 		case errors.Is(err, raftstore.ErrExcluded):
 			retiredRaftDir, err = raftstore.Leave(cfg.RaftDir())
 			if err != nil {
-				return model.Errorf(model.CodeUnavailable, "cannot move the obsolete Raft directory aside: %v", err)
+				return model.Errorf(model.CodeUnavailable, "cannot move the obsolete Raft directory aside: %w", err)
 			}
 		case errors.Is(err, errRestart):
 			retiredRaftDir = ""

@@ -111,7 +111,7 @@ func markVerified(next http.Handler, hostOf func(*x509.Certificate) string) http
 func startHTTP(ctx context.Context, wg *sync.WaitGroup, s *http.Server, fail func(error)) error {
 	listener, err := net.Listen("tcp", s.Addr)
 	if err != nil {
-		return model.Errorf(model.CodeUnavailable, "cannot listen on %s: %v", s.Addr, err).
+		return model.Errorf(model.CodeUnavailable, "cannot listen on %s: %w", s.Addr, err).
 			WithHint("check that the address belongs to this host and is not in use by another daemon")
 	}
 

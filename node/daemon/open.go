@@ -31,7 +31,7 @@ func (d *daemon) prepareHost(ctx context.Context) error {
 	cfg := d.config
 	for _, dir := range []struct{ path, key string }{{cfg.DataDir, "data_dir"}, {cfg.SocketDir, "socket_dir"}} {
 		if err := os.MkdirAll(dir.path, 0o755); err != nil {
-			return model.Invalid(dir.key, "cannot create the directory: %v", err).
+			return model.Invalid(dir.key, "cannot create the directory: %w", err).
 				WithHint("choose a directory that the daemon can create and write to")
 		}
 	}
@@ -276,7 +276,7 @@ func makePrivateDir(dir string) error {
 		return nil
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return model.Invalid("socket_dir", "cannot create %s next to it: %v", dir, err)
+		return model.Invalid("socket_dir", "cannot create %s next to it: %w", dir, err)
 	}
 
 	var stat syscall.Stat_t

@@ -110,7 +110,7 @@ func Open(config Config) (*Gossip, error) {
 		g.list, err = memberlist.Create(settings)
 	}
 	if err != nil {
-		return nil, model.Errorf(model.CodeUnavailable, "cannot start gossip: %v", err).
+		return nil, model.Errorf(model.CodeUnavailable, "cannot start gossip: %w", err).
 			WithHint("check that the address belongs to this host and is not in use by another daemon")
 	}
 

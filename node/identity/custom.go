@@ -216,7 +216,7 @@ func (t *InstanceTLS) load(ctx context.Context, c *model.Cluster) (own secrets.C
 	read := func(ref secrets.Ref) (secrets.Data, error) { return t.Secrets.Read(ctx, ref) }
 	own, err = secrets.LoadCertificate(read, c, time.Now())
 	if err != nil && ctx.Err() != nil {
-		err = model.Errorf(model.CodeUnavailable, "%v", err)
+		err = model.Errorf(model.CodeUnavailable, "%w", err)
 	}
 	return own, "secret " + c.Spec.TLS.SecretName, err
 }

@@ -94,7 +94,7 @@ func (i Issuer) record(ctx context.Context, host, creator string, chain []byte) 
 func (i Issuer) prepare(publicKey []byte) (*pki.CA, crypto.PublicKey, error) {
 	key, err := x509.ParsePKIXPublicKey(publicKey)
 	if err != nil {
-		return nil, nil, model.Errorf(model.CodeInvalid, "invalid public key: %v", err)
+		return nil, nil, model.Errorf(model.CodeInvalid, "invalid public key: %w", err)
 	}
 	ca, err := i.loadCA()
 	return ca, key, err

@@ -65,6 +65,7 @@ func (d Disks) OpenPool(name string) error {
 		return problem.At("pools." + name)
 	}
 	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
+		// Not %w: a missing pool must not pass for an instance that has no files yet.
 		return model.Errorf(model.CodeRefused, "cannot create the pool directory: %v", err).At("pools." + name)
 	}
 	return nil
@@ -97,6 +98,7 @@ func (d Disks) linkedRoot(instance string, kind model.VolumeKind) (string, error
 	case d.isVolume(root, name):
 		return "", fmt.Errorf("%w: %w", node.ErrVolumePending, err)
 	default:
+		// Not %w: a missing disk must not pass for an instance that has no files yet.
 		return "", model.Errorf(model.CodeUnavailable, "the %s disk of %s is unavailable: %v", kind, instance, err).
 			WithHint("mount it; if it is permanently lost, remove %s", d.Link(name))
 	}

@@ -41,7 +41,7 @@ func (d stateDir) load(name string, record any) error {
 		err = json.Unmarshal(text, record)
 	}
 	if err != nil {
-		return model.Errorf(model.CodeRefused, "cannot read %s: %v", d.path(name), err).
+		return model.Errorf(model.CodeRefused, "cannot read %s: %w", d.path(name), err).
 			WithHint("the instance's failover state is unknown; remove its directory only if its data is not needed")
 	}
 	return nil

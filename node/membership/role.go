@@ -78,7 +78,7 @@ func (g *Group) serveInvitation(_ context.Context, from string, request invitati
 	// An agent does not listen on the Raft port. If it is taken, the daemon would fail to start as a server.
 	listener, err := net.Listen("tcp", g.Config.Listen.Raft)
 	if err != nil {
-		return info, model.Errorf(model.CodeUnavailable, "%s cannot become a server: %v", g.Config.Name, err)
+		return info, model.Errorf(model.CodeUnavailable, "%s cannot become a server: %w", g.Config.Name, err)
 	}
 	if err := listener.Close(); err != nil {
 		return info, err

@@ -116,7 +116,7 @@ func Listen(config Config) (*Heartbeats, error) {
 
 	conn, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(address))
 	if err != nil {
-		return nil, model.Errorf(model.CodeUnavailable, "cannot listen for heartbeats: %v", err).
+		return nil, model.Errorf(model.CodeUnavailable, "cannot listen for heartbeats: %w", err).
 			WithHint("check that the address belongs to this host and is not in use by another daemon")
 	}
 	if err := conn.SetReadBuffer(socketBuffer); err != nil {

@@ -40,7 +40,7 @@ func (c *Client) Relay(r *http.Request, host model.Host, target string) (*http.R
 
 	request, err := http.NewRequestWithContext(ctx, r.Method, "https://"+host.API+Path+target, r.Body)
 	if err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "%v", err)
+		return nil, model.Errorf(model.CodeInvalid, "%w", err)
 	}
 	request.ContentLength = r.ContentLength
 	if r.ContentLength == 0 {

@@ -69,7 +69,7 @@ func Handle[In, Out any](callers Callers, handler func(ctx context.Context, from
 	decode := func(ctx context.Context, from string, body json.RawMessage) (any, error) {
 		var request In
 		if err := json.Unmarshal(body, &request); err != nil {
-			return nil, model.Errorf(model.CodeInvalid, "malformed request: %v", err)
+			return nil, model.Errorf(model.CodeInvalid, "malformed request: %w", err)
 		}
 		return handler(ctx, from, request)
 	}
@@ -134,7 +134,7 @@ func serve(r *http.Request, from string, methods map[string]Method, isServer fun
 
 	body, err := untrusted.ReadAll(r.Body, BodyLimit)
 	if err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "cannot read request: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "cannot read request: %w", err)
 	}
 	if !json.Valid(body) {
 		return nil, model.Errorf(model.CodeInvalid, "request is not valid JSON")
@@ -203,12 +203,12 @@ func (c *Client) CallIdempotent(ctx context.Context, address, method string, in,
 func (c *Client) call(ctx context.Context, address, method string, header http.Header, in, out any) error {
 	body, err := json.Marshal(in)
 	if err != nil {
-		return model.Errorf(model.CodeInternal, "%s: %v", method, err)
+		return model.Errorf(model.CodeInternal, "%s: %w", method, err)
 	}
 	target := "https://" + address + Path + method
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, target, bytes.NewReader(body))
 	if err != nil {
-		return model.Errorf(model.CodeInvalid, "%s: %v", method, err)
+		return model.Errorf(model.CodeInvalid, "%s: %w", method, err)
 	}
 	request.Header = header
 
@@ -240,7 +240,7 @@ func (c *Client) call(ctx context.Context, address, method string, header http.H
 	}
 
 	if err := json.Unmarshal(answer, out); err != nil {
-		return model.Errorf(model.CodeInternal, "RPC %s to %s: malformed response: %v", method, address, err)
+		return model.Errorf(model.CodeInternal, "RPC %s to %s: malformed response: %w", method, address, err)
 	}
 	return nil
 }

@@ -55,7 +55,7 @@ func (u Use) check(read ReadFunc) error {
 	if err = u.Check(read); err == nil || model.CodeOf(err) == model.CodeNotFound {
 		return err
 	}
-	return model.Invalid(u.Field, "secret %s: %v", u.Ref, err)
+	return model.Invalid(u.Field, "secret %s: %w", u.Ref, err)
 }
 
 // CheckCluster validates the secrets that wanted refers to and current, which may be nil, does not yet. It returns

@@ -26,7 +26,7 @@ func ReadJSON(r *http.Request, into any) error {
 	decoder := json.NewDecoder(bytes.NewReader(body))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(into); err != nil {
-		e := model.Errorf(model.CodeInvalid, "invalid JSON in request body: %v", err).
+		e := model.Errorf(model.CodeInvalid, "invalid JSON in request body: %w", err).
 			WithHint("see %s/openapi.yaml for the schema", api.Prefix)
 		if t, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 			_ = e.At(t.Field)
@@ -43,7 +43,7 @@ func ReadJSON(r *http.Request, into any) error {
 func ReadBody(r *http.Request) ([]byte, error) {
 	body, err := untrusted.ReadAll(r.Body, 2*defaultMaxBody) // the route's own limit is normally lower
 	if _, large := errors.AsType[*http.MaxBytesError](err); err != nil && !large {
-		return nil, model.Errorf(model.CodeInvalid, "cannot read request body: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "cannot read request body: %w", err)
 	}
 	return body, err
 }

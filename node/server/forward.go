@@ -68,7 +68,7 @@ func (s *server) forward(w http.ResponseWriter, r *http.Request) error {
 			return nil
 		},
 		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, cause error) {
-			err = model.Errorf(model.CodeUnavailable, "no response from the server at %s: %v", address, cause).
+			err = model.Errorf(model.CodeUnavailable, "no response from the server at %s: %w", address, cause).
 				WithHint("check whether the change was applied before retrying")
 		},
 	}

@@ -164,7 +164,7 @@ func ReadView(r *http.Request, cluster string) (View, error) {
 			return View{}, err
 		}
 		if err := r.Context().Err(); err != nil { // a canceled wait must not look like a change
-			return View{}, model.Errorf(model.CodeUnavailable, "request canceled: %v", err)
+			return View{}, model.Errorf(model.CodeUnavailable, "request canceled: %w", err)
 		}
 	}
 

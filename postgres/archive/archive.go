@@ -43,7 +43,7 @@ func Push(s Store, path string) error {
 		err = push(s, path)
 	}
 	if errors.Is(err, errDiffers) {
-		return model.Errorf(model.CodeRefused, "%s %v", filepath.Base(path), err).
+		return model.Errorf(model.CodeRefused, "%s %w", filepath.Base(path), err).
 			WithHint("archive to another directory or prefix, and take a new base backup")
 	}
 	return err

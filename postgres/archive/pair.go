@@ -2,12 +2,13 @@ package archive
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"github.com/pgctl/pgctl/model"
 )
 
 // Pair is an archive in two stores, either of which suffices. Push stores a file in both, but once one has it, it waits
@@ -79,7 +80,14 @@ func bothFailed[T any](a, b outcome[T]) error {
 	if errors.Is(a.err, fs.ErrNotExist) && errors.Is(b.err, fs.ErrNotExist) {
 		return errs[0]
 	}
-	return fmt.Errorf("%v; second repository: %v", errs[0], errs[1]) // not %w: absence from one proves nothing
+
+	// Absence from one store, or its code, proves nothing about the pair. Only damage is worth a look in any case.
+	for side, err := range errs {
+		if !errors.Is(err, model.ErrDamaged) {
+			errs[side] = errors.New(err.Error())
+		}
+	}
+	return model.Errorf(model.CodeInternal, "%w; second repository: %w", errs[0], errs[1])
 }
 
 // either returns the first success of do. It turns to the second store when the first has failed or taken p.Grace.

@@ -83,7 +83,7 @@ func Servers(ctx context.Context, a, b Side, o Options) (Report, error) {
 		var err error
 		databases, err = r.compareShared(ctx, Pair{cmp.Or(named[0], "postgres"), cmp.Or(named[1], "postgres")})
 		if err != nil && ctx.Err() == nil {
-			return Report{}, model.Errorf(model.CodeUnavailable, "the roles, databases and settings %v", err)
+			return Report{}, model.Errorf(model.CodeUnavailable, "the roles, databases and settings %w", err)
 		}
 	}
 

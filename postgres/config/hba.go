@@ -91,7 +91,7 @@ func (s Settings) userLines(members []string) ([]string, error) {
 		for i, line := range s.HBA {
 			rule, err := hba.Parse(line)
 			if err != nil {
-				return nil, model.Invalid(fmt.Sprintf("hba[%d]", i), "%v", err)
+				return nil, model.Invalid(fmt.Sprintf("hba[%d]", i), "%w", err)
 			}
 			if option := s.missingOption(rule); option != "" {
 				line = rule.String() + " " + option

@@ -30,7 +30,7 @@ func (s Settings) ident() (string, error) {
 
 	for i, line := range s.Ident {
 		if err := CheckIdent(line); err != nil {
-			return "", model.Invalid(fmt.Sprintf("ident[%d]", i), "%v", err)
+			return "", model.Invalid(fmt.Sprintf("ident[%d]", i), "%w", err)
 		}
 		if s.Open {
 			text += line + "\n"

@@ -49,6 +49,7 @@ func (i *Handle) Exists(systemID string) (bool, error) {
 
 	found, err := i.systemIdentifier(i.PGData())
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		// Not %w: the data directory exists.
 		return false, i.foreignDataError("%v", err)
 	}
 	if err != nil {

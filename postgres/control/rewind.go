@@ -139,7 +139,7 @@ func (i *Instance) awaitRewind(ctx context.Context, f config.Files) error {
 			return err
 		}
 		return fmt.Errorf("%w; %w",
-			model.Errorf(model.CodeUnavailable, "rewind of %s did not begin: %v", i.Name, failure), ErrNotRewound)
+			model.Errorf(model.CodeUnavailable, "rewind of %s did not begin: %w", i.Name, failure), ErrNotRewound)
 	}
 
 	if missing := i.missingSegment(); failure == nil && missing != "" {
@@ -206,7 +206,7 @@ func (i *Instance) checkRewindSource(ctx context.Context, source config.Upstream
 	defer cancel()
 	conn, err := dialUpstream(ctx, source, session.Member())
 	if err != nil {
-		return model.Errorf(model.CodeUnavailable, "%s cannot connect to its rewind source: %v", i.Name, err)
+		return model.Errorf(model.CodeUnavailable, "%s cannot connect to its rewind source: %w", i.Name, err)
 	}
 
 	var ready bool
@@ -214,7 +214,7 @@ func (i *Instance) checkRewindSource(ctx context.Context, source config.Upstream
 		timeline_id = `+wal.TimelineSQL+` end
 		from pg_control_checkpoint()`).Scan(&ready)
 	if err := errors.Join(err, closeConn(conn)); err != nil {
-		return model.Errorf(model.CodeUnavailable, "%s cannot query its rewind source: %v", i.Name, err)
+		return model.Errorf(model.CodeUnavailable, "%s cannot query its rewind source: %w", i.Name, err)
 	}
 	if !ready {
 		return model.Errorf(model.CodeUnavailable, "rewind source of %s has no checkpoint on its timeline yet", i.Name)

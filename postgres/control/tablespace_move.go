@@ -227,7 +227,7 @@ func (i *Instance) stageTablespaces(ctx context.Context, from config.Upstream) (
 		return nil, err
 	}
 	if err := i.runAsOwner(ctx, mkdir); err != nil {
-		return nil, model.Errorf(model.CodeUnavailable, "cannot prepare a tablespace: %v", err).
+		return nil, model.Errorf(model.CodeUnavailable, "cannot prepare a tablespace: %w", err).
 			WithHint("create the tablespace's directory on this host, owned by user %s", i.owner())
 	}
 	return args, nil

@@ -68,7 +68,7 @@ func Connect(ctx context.Context, dataDir string, p *Patroni, database string) (
 		}
 		failures = fmt.Errorf("%w; %w", failures, err)
 	}
-	return nil, model.Errorf(model.CodeRefused, "%v", failures).
+	return nil, model.Errorf(model.CodeRefused, "%w", failures).
 		WithHint("admit the superuser by peer, or put its password for localhost into ~/.pgpass of the directory's owner")
 }
 

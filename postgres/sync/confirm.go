@@ -243,6 +243,7 @@ func pollUntil(ctx context.Context, what string, done func() (bool, error)) erro
 		}
 		select {
 		case <-ctx.Done():
+			// Not %w: the agent counts this as a failed step, and a cancellation as none.
 			return model.Errorf(model.CodeUnavailable, "%s: %v", what, ctx.Err())
 		case <-time.After(delay):
 		}

@@ -150,7 +150,7 @@ func Load(path string) (Daemon, error) {
 			WithHint("copy the commented example pgctl.toml there, or specify a file with --config")
 	}
 	if err != nil {
-		return Daemon{}, model.Errorf(model.CodeInvalid, "cannot read the configuration: %v", err)
+		return Daemon{}, model.Errorf(model.CodeInvalid, "cannot read the configuration: %w", err)
 	}
 	cfg, err := parse(path, text)
 	if err != nil {
@@ -169,7 +169,7 @@ func Load(path string) (Daemon, error) {
 	if cfg.Name == "" {
 		cfg.Name, err = os.Hostname()
 		if err != nil {
-			return Daemon{}, model.Errorf(model.CodeInvalid, "cannot determine the host name: %v", err).At("name")
+			return Daemon{}, model.Errorf(model.CodeInvalid, "cannot determine the host name: %w", err).At("name")
 		}
 		cfg.Name, _, _ = strings.Cut(cfg.Name, ".")
 	}
@@ -261,7 +261,7 @@ func (c *Daemon) complete() error {
 
 	for _, pool := range slices.Sorted(maps.Keys(c.Pools)) {
 		if err := c.Pools[pool].Check(pool); err != nil {
-			return model.Invalid("pools."+pool, "%v", err)
+			return model.Invalid("pools."+pool, "%w", err)
 		}
 	}
 	for _, path := range []struct{ key, value string }{
@@ -329,7 +329,7 @@ func (c *Daemon) completeListeners() error {
 
 		host, port, err := splitAddress(*l.value)
 		if err != nil {
-			return model.Invalid(l.key, "%v", err)
+			return model.Invalid(l.key, "%w", err)
 		}
 		if host == "" {
 			host = c.Address

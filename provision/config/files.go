@@ -13,7 +13,7 @@ import (
 func ReadKeyFile(path, field string) ([]byte, error) {
 	info, err := os.Stat(path)
 	if err != nil {
-		return nil, model.Invalid(field, "cannot read the key: %v", err)
+		return nil, model.Invalid(field, "cannot read the key: %w", err)
 	}
 	if info.Mode().Perm()&0o077 != 0 {
 		return nil, model.Invalid(field, "key file %s has group or world access", path).WithHint("chmod 600 %s", path)
@@ -21,7 +21,7 @@ func ReadKeyFile(path, field string) ([]byte, error) {
 
 	key, err := os.ReadFile(path)
 	if err != nil {
-		return nil, model.Invalid(field, "cannot read the key: %v", err)
+		return nil, model.Invalid(field, "cannot read the key: %w", err)
 	}
 	return bytes.TrimSpace(key), nil
 }

@@ -52,7 +52,7 @@ func TrustCA(ctx context.Context, address string, opts TrustOptions) (*x509.Cert
 func readCA(path string) (*x509.Certificate, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
-		return nil, model.Invalid("ca", "cannot read the CA certificate: %v", err)
+		return nil, model.Invalid("ca", "cannot read the CA certificate: %w", err)
 	}
 	block, _ := pem.Decode(text)
 	if block == nil {
@@ -70,7 +70,7 @@ func fetchCA(ctx context.Context, address string) (*x509.Certificate, error) {
 	dialer := tls.Dialer{Config: &tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true}}
 	conn, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
-		return nil, model.Errorf(model.CodeUnavailable, "cannot reach the daemon: %v", err).
+		return nil, model.Errorf(model.CodeUnavailable, "cannot reach the daemon: %w", err).
 			WithHint("check that pgctl is running at %s", address)
 	}
 	chain := conn.(*tls.Conn).ConnectionState().PeerCertificates

@@ -38,7 +38,7 @@ type Context struct {
 func DefaultPath() (string, error) {
 	dir, err := os.UserConfigDir()
 	if err != nil {
-		return "", model.Errorf(model.CodeInvalid, "cannot locate the configuration: %v", err).
+		return "", model.Errorf(model.CodeInvalid, "cannot locate the configuration: %w", err).
 			WithHint("set HOME or PGCTL_CONFIG")
 	}
 	return filepath.Join(dir, "pgctl", "config.toml"), nil
@@ -53,7 +53,7 @@ func Load(path, name string, mustExist bool) (Context, error) {
 		return Context{}, nil
 	}
 	if err != nil {
-		return Context{}, model.Errorf(model.CodeInvalid, "cannot read the configuration: %v", err)
+		return Context{}, model.Errorf(model.CodeInvalid, "cannot read the configuration: %w", err)
 	}
 	cfg, err := Parse(path, text)
 	if err != nil {
@@ -99,7 +99,7 @@ func Parse(path string, text []byte) (Config, error) {
 func readOptional(path string) (text []byte, cfg Config, err error) {
 	text, err = os.ReadFile(path)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, cfg, model.Errorf(model.CodeInvalid, "cannot read the configuration: %v", err)
+		return nil, cfg, model.Errorf(model.CodeInvalid, "cannot read the configuration: %w", err)
 	}
 	cfg, err = Parse(path, text)
 	return text, cfg, err

@@ -96,7 +96,7 @@ func (o LoginOptions) checkConflict() error {
 // them, so that a failed login keeps the old ones. It returns the context, without addresses, and the host list.
 func (o LoginOptions) saveCredentials(ctx context.Context) (Context, []api.HostDetail, error) {
 	if err := os.MkdirAll(o.dir(), 0o700); err != nil {
-		return Context{}, nil, model.Errorf(model.CodeInvalid, "cannot write the configuration: %v", err)
+		return Context{}, nil, model.Errorf(model.CodeInvalid, "cannot write the configuration: %w", err)
 	}
 	newCA := o.file("new-ca.pem")
 	newToken := o.file("new-token")

@@ -84,7 +84,7 @@ func (f *fleet) loadBinary() error {
 		f.platform, err = host.PlatformOf(binary)
 	}
 	if err != nil {
-		return model.Errorf(model.CodeInvalid, "cannot use %s as the binary for the hosts: %v", path, err).
+		return model.Errorf(model.CodeInvalid, "cannot use %s as the binary for the hosts: %w", path, err).
 			WithHint("use --binary with a Linux build of pgctl")
 	}
 	f.binary = provision.NewBinary(binary)

@@ -46,7 +46,7 @@ func (f *fleet) awaitRegistration(ctx context.Context, daemon *client.Client) er
 	if err == nil || ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return model.Errorf(model.CodeUnavailable, "the daemon has not joined after %s: %s", joinTimeout, model.Message(err)).
+	return model.Errorf(model.CodeUnavailable, "the daemon has not joined after %s: %w", joinTimeout, err).
 		WithHint("see `journalctl -u pgctl` on that host")
 }
 

@@ -149,7 +149,7 @@ func (i *installation) readPackages(dir string) error {
 		for _, path := range found {
 			text, err := os.ReadFile(path)
 			if err != nil {
-				return model.Invalid("packages", "cannot read a package: %v", err)
+				return model.Invalid("packages", "cannot read a package: %w", err)
 			}
 			i.packages = append(i.packages, host.File{
 				Path: "/var/cache/pgctl/packages/" + filepath.Base(path), Text: text, Mode: 0o644,
@@ -203,7 +203,7 @@ func (i *installation) decrypt(sealed []byte) error {
 		err = json.NewDecoder(plain).Decode(i)
 	}
 	if err != nil {
-		return model.Errorf(model.CodeInvalid, "%s is corrupt: %v", i.keyFile(), err)
+		return model.Errorf(model.CodeInvalid, "%s is corrupt: %w", i.keyFile(), err)
 	}
 	return nil
 }

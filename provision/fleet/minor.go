@@ -62,7 +62,7 @@ func (f *fleet) awaitRestart(ctx context.Context, ids []model.OperationID) (left
 			switch {
 			case !slices.Contains(ids, op.ID):
 			case op.Error != nil:
-				return false, "", model.Errorf(op.Error.Code, "%s: %s", op.Cluster, op.Error.Message).
+				return false, "", model.Errorf(op.Error.Code, "%s: %w", op.Cluster, op.Error).
 					WithHint("%s", op.Error.Hint)
 			case op.Wait != nil && op.Wait.For == model.WaitFailure:
 				return false, "", op.Unfinished()

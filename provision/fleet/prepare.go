@@ -139,7 +139,7 @@ func (in *installer) checkCredentials(ctx context.Context, secret secretName) er
 		AccessKey: strings.TrimSpace(os.Getenv(credentialKeys[1])),
 	}, "_up") // no cluster has that name
 	if repository.IsWrongAccess(err) {
-		return refuse("has failed its test: %.600s", model.Message(err))
+		return refuse("has failed its test: %.600w", err)
 	}
 	if err != nil {
 		in.Progress("warning: from this machine, the repository has failed its test: %.600s; "+

@@ -223,7 +223,7 @@ func (f *fleet) restartHost(ctx context.Context, t *target) error {
 	if err == nil || ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return model.Errorf(model.CodeUnavailable, "not back after %s: %s", bootTimeout, model.Message(err)).
+	return model.Errorf(model.CodeUnavailable, "not back after %s: %w", bootTimeout, err).
 		WithHint("check the host's console; its clusters continue without it")
 }
 

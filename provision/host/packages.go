@@ -160,7 +160,7 @@ func installedPackages(ctx context.Context) ([]string, error) {
 	const format = "${db:Status-Abbrev} ${Package}\n"
 	out, err := exec.CommandContext(ctx, "dpkg-query", "-f", format, "-W", "postgresql*", "libpq5").Output()
 	if err != nil {
-		return nil, model.Errorf(model.CodeRefused, "cannot list the installed PostgreSQL packages: %v", err).
+		return nil, model.Errorf(model.CodeRefused, "cannot list the installed PostgreSQL packages: %w", err).
 			WithHint("pgctl upgrades packages only on Debian and Ubuntu; " +
 				"elsewhere upgrade them manually, then run `pgctl restart CLUSTER --rolling`")
 	}

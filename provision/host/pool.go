@@ -26,7 +26,7 @@ func checkPools(ctx context.Context, q *Query) (problems []*model.Error) {
 	}
 	for _, group := range q.VolumeGroups {
 		if _, _, err := volume.GroupSpace(ctx, volume.RunDirectly, "", group); err != nil {
-			problems = append(problems, model.Errorf(model.CodeRefused, "volume group %s is not usable: %v", group, err).
+			problems = append(problems, model.Errorf(model.CodeRefused, "volume group %s is not usable: %w", group, err).
 				WithHint("create it with vgcreate, or use a pool of type loop"))
 		}
 	}

@@ -61,7 +61,7 @@ func Serve(ctx context.Context, in io.Reader, out io.Writer) error {
 			return nil
 		}
 		if err != nil {
-			return model.Errorf(model.CodeInvalid, "malformed request: %v", err)
+			return model.Errorf(model.CodeInvalid, "malformed request: %w", err)
 		}
 
 		response, err := executor.Execute(ctx, r)

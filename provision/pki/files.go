@@ -98,7 +98,7 @@ func parseCertificates(file string, text []byte) ([]*x509.Certificate, error) {
 		}
 		c, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
-			return nil, model.Errorf(model.CodeInvalid, "%s: %v", file, err)
+			return nil, model.Errorf(model.CodeInvalid, "%s: %w", file, err)
 		}
 		found = append(found, c)
 	}
@@ -124,7 +124,7 @@ func parseKey(file string, text []byte) (crypto.Signer, error) {
 	}
 	parsed, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "%s: %v", file, err)
+		return nil, model.Errorf(model.CodeInvalid, "%s: %w", file, err)
 	}
 	key, ok := parsed.(crypto.Signer)
 	if !ok {
@@ -158,7 +158,7 @@ func checkKeyMatches(c *x509.Certificate, key crypto.Signer, certificateFile, ke
 func ReadCertificates(path string) ([]byte, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "cannot read the certificate: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "cannot read the certificate: %w", err)
 	}
 
 	found, err := parseCertificates(path, text)

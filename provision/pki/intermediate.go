@@ -147,7 +147,7 @@ func (a *CA) Sign(r Request, key crypto.PublicKey, now time.Time) ([]byte, error
 func (a *CA) signChain(template *x509.Certificate, key crypto.PublicKey) ([]byte, error) {
 	der, err := x509.CreateCertificate(rand.Reader, template, a.Certificate, key, a.key)
 	if err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "cannot sign a certificate for this key: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "cannot sign a certificate for this key: %w", err)
 	}
 	return append(EncodeCertificate(der), EncodeCertificate(a.Certificate.Raw)...), nil
 }

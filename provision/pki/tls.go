@@ -95,7 +95,7 @@ func checkIdentity(id *Identity, chain []*x509.Certificate, caFile, certificateF
 		return model.Errorf(model.CodeInvalid, "the certificate in %s expired on %s",
 			certificateFile, invalid.Cert.NotAfter.Format(time.RFC3339)).WithHint("issue a new certificate")
 	}
-	return model.Errorf(model.CodeInvalid, "%s: %v", certificateFile, err)
+	return model.Errorf(model.CodeInvalid, "%s: %w", certificateFile, err)
 }
 
 // VerifyPEM checks that a PEM chain, leaf first, leads to a trusted CA. It does not check for revocation. It returns
@@ -107,7 +107,7 @@ func (id *Identity) VerifyPEM(certificate []byte) error {
 	}
 	options := x509.VerifyOptions{KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
 	if err := id.verifyChain(chain, options); err != nil {
-		return model.Errorf(model.CodeInvalid, "certificate was not issued by this installation's CA: %v", err)
+		return model.Errorf(model.CodeInvalid, "certificate was not issued by this installation's CA: %w", err)
 	}
 	return nil
 }

@@ -73,7 +73,7 @@ func ensureAccount(ctx context.Context, u model.OSUser) error {
 		err = fmt.Errorf("user %s has ID %s and group ID %s", account.Username, account.Uid, account.Gid)
 	}
 	if err != nil {
-		return model.Errorf(model.CodeUnavailable, "cannot create OS user %s: %v", u.Name(), err).
+		return model.Errorf(model.CodeUnavailable, "cannot create OS user %s: %w", u.Name(), err).
 			WithHint("no other user or group may have ID %d; see journalctl -u %s", u, unit)
 	}
 	return nil

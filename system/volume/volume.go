@@ -188,7 +188,7 @@ func (s *Store) allocate(ctx context.Context, v *Volume, size int64, create bool
 	rounded := (max(size, model.MinVolumeSize) + sizeUnit - 1) / sizeUnit * sizeUnit
 	size, err := s.device(v).allocate(ctx, rounded, create)
 	if short, ok := errors.AsType[shortage](err); ok {
-		return 0, model.Errorf(model.CodeUnavailable, "pool %s is exhausted: %v", v.PoolName, short).
+		return 0, model.Errorf(model.CodeUnavailable, "pool %s is exhausted: %w", v.PoolName, short).
 			WithHint("extend the pool, or remove data that is no longer needed")
 	}
 	return size, err

@@ -87,7 +87,7 @@ func (h handlers) enableUpdates(w http.ResponseWriter, r *http.Request, request 
 		err = s.probe(origin)
 	}
 	if err != nil {
-		return model.Errorf(model.CodeRefused, "cannot update %s on %s: %v", origin, next.Address, err).
+		return model.Errorf(model.CodeRefused, "cannot update %s on %s: %w", origin, next.Address, err).
 			WithHint("check the key, the server's update policy and the setting %s", names.SettingZone)
 	}
 

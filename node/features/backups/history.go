@@ -122,7 +122,7 @@ func (h handlers) addSeries(w http.ResponseWriter, r *http.Request, e model.Seri
 	server.SetAuditCluster(r.Context(), fmt.Sprintf("%.63s", e.Cluster))
 	server.SetAuditDetail(r.Context(), map[string]string{"team": e.Team, "repository": e.Repository.URL, "uid": e.UID})
 	if err := manifest.CheckRepository(e.Repository); err != nil {
-		return model.Invalid("repository", "%s", model.Message(err))
+		return model.Invalid("repository", "%w", err)
 	}
 	return server.CommitChange(w, r, h.store, "the history of "+e.Cluster+" includes "+e.Path(),
 		raftstore.AddSeries{Entry: e})

@@ -82,7 +82,7 @@ func (p *Prober) check(
 
 	switch result := p.probe(ctx, access, wanted.Name); {
 	case result.err != nil:
-		return nil, model.Errorf(model.CodeRefused, "has failed its test: %.600s", model.Message(result.err)).
+		return nil, model.Errorf(model.CodeRefused, "has failed its test: %.600w", result.err).
 			At(fieldOf(named.Name, "repository")).
 			WithHint("if only the cluster's hosts can reach it, add --confirm %s", wanted.Name)
 	case result.weaker:

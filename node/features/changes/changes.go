@@ -200,7 +200,7 @@ func (f *Finder) runJob(ctx context.Context, request scanRequest) (out api.DataC
 	job.CacheDir = pg.ChangesCache()
 	if c.Spec.Instances > 0 && c.Deleted == nil {
 		if err := readEnd(ctx, pg, &job); err != nil {
-			return out, model.Errorf(model.CodeUnavailable, "failed to ask %s for the end of its WAL: %v", i.Name, err)
+			return out, model.Errorf(model.CodeUnavailable, "failed to ask %s for the end of its WAL: %w", i.Name, err)
 		}
 	}
 	return readBoth(ctx, pg, &c, job)
@@ -233,7 +233,7 @@ func readBoth(
 		part, err := control.RunChild(ctx, pg, control.ChangesDir, changes.Command(), job, func(api.DataChanges) {})
 		if err != nil {
 			unread = r
-			failure = model.Errorf(model.CodeUnavailable, "failed to read the WAL of %s: %v", c.Name, err)
+			failure = model.Errorf(model.CodeUnavailable, "failed to read the WAL of %s: %w", c.Name, err)
 			continue
 		}
 

@@ -90,7 +90,7 @@ func (d Deps) drop(ctx context.Context, instance model.Instance, kind, name stri
 // forgetPasswords removes the stored passwords of a role. A later role of that name would otherwise get them.
 func (d Deps) forgetPasswords(ctx context.Context, cluster, role string) error {
 	if _, err := d.Store.Apply(ctx, raftstore.DeleteSecrets{Cluster: cluster, Role: role}); err != nil {
-		return model.Errorf(model.CodeUnavailable, "role %s is dropped, but its password may still be stored: %v", role, err).
+		return model.Errorf(model.CodeUnavailable, "role %s is dropped, but its password may still be stored: %w", role, err).
 			WithHint("run the command again")
 	}
 	return nil
@@ -119,7 +119,7 @@ func explain(err error) error {
 	case err == nil:
 		return nil
 	case !ok:
-		return model.Errorf(model.CodeUnavailable, "the outcome is unknown: %v", err)
+		return model.Errorf(model.CodeUnavailable, "the outcome is unknown: %w", err)
 	case pgErr.Code == "3D000" || pgErr.Code == "42704": // invalid_catalog_name, undefined_object
 		return model.Errorf(model.CodeNotFound, "%s", pgErr.Message)
 	}

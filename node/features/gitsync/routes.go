@@ -221,7 +221,7 @@ func normalize(c *model.GitConfig, caller model.Caller) (keys []string, err erro
 	case c.Role == model.Admin && c.Team != "":
 		return nil, model.Invalid("role", "a source of a team cannot have role admin")
 	case c.Team != "" && manifest.CheckTeamID(c.Team) != nil:
-		return nil, model.Invalid("team", "%v", manifest.CheckTeamID(c.Team))
+		return nil, model.Invalid("team", "%w", manifest.CheckTeamID(c.Team))
 	}
 
 	c.Interval = api.FormatDuration(interval)

@@ -52,7 +52,7 @@ func (h handlers) terminate(w http.ResponseWriter, r *http.Request, instance mod
 	}
 	count, err := terminateClients(r.Context(), pg, filter)
 	if err != nil {
-		return model.Errorf(model.CodeUnavailable, "cannot terminate sessions of %s: %v", instance.Name, err)
+		return model.Errorf(model.CodeUnavailable, "cannot terminate sessions of %s: %w", instance.Name, err)
 	}
 
 	message := fmt.Sprintf("sessions terminated on %s: %d", instance.Name, count)

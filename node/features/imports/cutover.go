@@ -110,8 +110,8 @@ func (h handlers) prove(
 	leader := instances[at]
 	e, err := h.inspect(ctx, state, leader, leaderTimeout)
 	if err != nil {
-		return proof{}, model.Errorf(model.CodeConflict, "standby leader %s cannot be asked: %s",
-			leader.Name, model.Message(err)).WithHint("see pgctl status %s", c.Name)
+		return proof{}, model.Errorf(model.CodeConflict, "standby leader %s cannot be asked: %w",
+			leader.Name, err).WithHint("see pgctl status %s", c.Name)
 	}
 	if obstacle := standby.Prove(e, stated); obstacle != nil {
 		return proof{}, obstacle

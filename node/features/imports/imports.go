@@ -229,7 +229,7 @@ func (h handlers) abort(w http.ResponseWriter, r *http.Request) error {
 		removed, err = clean(ctx, data, c.Spec.Standby, followedSystems(h.store.State()))
 	}
 	if err := errors.Join(err, stopErr); err != nil {
-		return model.Errorf(model.CodeRefused, "cluster %s is deleted, but its source could not be cleaned: %v", c.Name, err).
+		return model.Errorf(model.CodeRefused, "cluster %s is deleted, but its source could not be cleaned: %w", c.Name, err).
 			WithHint("repeat the command; or drop what is named pgctl* there yourself, and run pgctl delete %s --keep 0s",
 				c.Name)
 	}

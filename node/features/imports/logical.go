@@ -24,12 +24,12 @@ func (h handlers) planLogical(
 ) (api.ImportPlan, error) {
 	login, err := source.ParseLogin(request.Credentials)
 	if err != nil {
-		return api.ImportPlan{}, model.Invalid("credentials", "%v", err)
+		return api.ImportPlan{}, model.Invalid("credentials", "%w", err)
 	}
 	addresses, _ := request.Standby.Addresses() // validated by checkRequest
 	inspection, err := logical.Inspect(ctx, logical.Server{Addresses: addresses, Login: login}, request.Databases)
 	if err != nil {
-		return api.ImportPlan{}, model.Errorf(model.CodeRefused, "cannot examine the source: %v", err).
+		return api.ImportPlan{}, model.Errorf(model.CodeRefused, "cannot examine the source: %w", err).
 			WithHint("it must admit %s from pgctl's hosts", login.User)
 	}
 

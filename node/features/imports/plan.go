@@ -114,7 +114,7 @@ func checkRequest(caller model.Caller, state *raftstore.State, request *api.Impo
 func describeSource(ctx context.Context, request *api.ImportRequest) (model.Address, source.Description, error) {
 	login, err := source.ParseLogin(request.Credentials)
 	if err != nil {
-		return model.Address{}, source.Description{}, model.Invalid("credentials", "%v", err)
+		return model.Address{}, source.Description{}, model.Invalid("credentials", "%w", err)
 	}
 
 	addresses, _ := request.Standby.Addresses() // validated by checkRequest
@@ -142,8 +142,8 @@ func chooseHosts(state *raftstore.State, c *model.Cluster) (hosts []model.Host, 
 	request.Cluster.Spec.Parameters = nil
 	plan, err := placement.Place(request)
 	if err != nil {
-		return nil, model.Errorf(model.CodeRefused, "no place for a copy with PostgreSQL %d and a volume of %s: %s",
-			c.Spec.Version, c.Spec.VolumeSize, model.Message(err)).
+		return nil, model.Errorf(model.CodeRefused, "no place for a copy with PostgreSQL %d and a volume of %s: %w",
+			c.Spec.Version, c.Spec.VolumeSize, err).
 			WithHint("the hosts need that major version; see also --instances and --volume-size")
 	}
 

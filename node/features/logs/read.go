@@ -47,7 +47,7 @@ func (q query) filter() (func(api.LogEntry) bool, error) {
 	}
 	pattern, err := regexp.Compile(q.Grep)
 	if err != nil {
-		return nil, model.Invalid("grep", "%v", err).WithHint(`escape special characters, as in \(`)
+		return nil, model.Invalid("grep", "%w", err).WithHint(`escape special characters, as in \(`)
 	}
 
 	return func(e api.LogEntry) bool {

@@ -150,7 +150,7 @@ func parse(file []byte) (object, error) {
 	}
 	text, err := yaml.YAMLToJSONStrict(file)
 	if err != nil {
-		return nil, model.Invalid("file", "is not valid YAML: %.200v", err)
+		return nil, model.Invalid("file", "is not valid YAML: %.200w", err)
 	}
 	var top object
 	if json.Unmarshal(text, &top) != nil || len(top) == 0 {
@@ -186,7 +186,7 @@ func checkOneDocument(file []byte) error {
 		case errors.Is(err, io.EOF):
 			return nil
 		case err != nil:
-			return model.Invalid("file", "is not valid YAML: %.200v", err)
+			return model.Invalid("file", "is not valid YAML: %.200w", err)
 		case n > 0 && len(root.Content) > 0 && root.Content[0].ShortTag() != "!!null":
 			return model.Invalid("file", "has a second document on line %d", root.Line)
 		}

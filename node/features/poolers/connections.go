@@ -151,7 +151,7 @@ func (m *Manager) disconnect(w http.ResponseWriter, r *http.Request, instance mo
 	for _, each := range affected {
 		clients, err := each.disconnectClients(r.Context(), r.PathValue("database"))
 		if err != nil {
-			return model.Errorf(model.CodeUnavailable, "cannot disconnect the clients of %s: %v", each.name, err)
+			return model.Errorf(model.CodeUnavailable, "cannot disconnect the clients of %s: %w", each.name, err)
 		}
 		total += clients
 	}

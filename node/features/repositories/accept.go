@@ -76,8 +76,8 @@ func (k *keeper) serveMark(ctx context.Context, _ string, u use) (string, error)
 		err = k.mark(ctx, u, id)
 	}
 	if err != nil {
-		return "", model.Errorf(model.CodeRefused, "host %s cannot mark the repository: %.600s",
-			k.Config.Name, model.Message(err))
+		return "", model.Errorf(model.CodeRefused, "host %s cannot mark the repository: %.600w",
+			k.Config.Name, err)
 	}
 	return id, nil
 }

@@ -48,7 +48,7 @@ type Local struct {
 func Listen(c *client.Client, port uint, cluster string) (*Local, error) {
 	listener, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
 	if err != nil {
-		return nil, model.Invalid("port", "%v", err).WithHint("choose another port, or omit it")
+		return nil, model.Invalid("port", "%w", err).WithHint("choose another port, or omit it")
 	}
 
 	l := &Local{
@@ -130,7 +130,7 @@ func (l *Local) relay(w http.ResponseWriter, r *http.Request) {
 	}
 	body, err := untrusted.ReadAll(r.Body, maxBody)
 	if err != nil {
-		writeError(w, http.StatusBadRequest, model.Errorf(model.CodeInvalid, "cannot read request body: %v", err))
+		writeError(w, http.StatusBadRequest, model.Errorf(model.CodeInvalid, "cannot read request body: %w", err))
 		return
 	}
 

@@ -199,7 +199,7 @@ func (m *Manager) ReadyPools(ctx context.Context) (ready []string, err error) {
 			}
 		}
 		if problem != nil {
-			err = errors.Join(err, model.Errorf(model.CodeUnavailable, "%v", problem).At("pools."+name))
+			err = errors.Join(err, model.Errorf(model.CodeUnavailable, "%w", problem).At("pools."+name))
 			continue
 		}
 		ready = append(ready, name)

@@ -81,7 +81,7 @@ func writeArchive(ctx context.Context, w io.Writer, parts partSet, progress Prog
 		}
 		text, err := json.MarshalIndent(value, "", "  ")
 		if err != nil {
-			return total, model.Errorf(model.CodeInternal, "%s: %v", name, err)
+			return total, model.Errorf(model.CodeInternal, "%s: %w", name, err)
 		}
 
 		header := &tar.Header{Name: "pgctl-bundle/" + name, Mode: 0o600, Size: int64(len(text))}

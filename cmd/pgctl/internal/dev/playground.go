@@ -114,7 +114,7 @@ func DefaultDir() (string, error) {
 
 	home, err := os.UserHomeDir()
 	if err != nil {
-		return "", model.Errorf(model.CodeInvalid, "cannot determine the playground directory: %v", err).
+		return "", model.Errorf(model.CodeInvalid, "cannot determine the playground directory: %w", err).
 			WithHint("use --dir")
 	}
 	return filepath.Join(home, ".local/share/pgctl-dev"), nil
@@ -133,7 +133,7 @@ func Open(dir string) (*Playground, error) {
 		return nil, notFoundError(dir)
 	}
 	if err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "cannot access the playground: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "cannot access the playground: %w", err)
 	}
 	owner := info.Sys().(*syscall.Stat_t).Uid
 	if !info.IsDir() || int(owner) != os.Getuid() {
@@ -177,7 +177,7 @@ func create(dir string, count int) (*Playground, error) {
 	}
 
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "cannot create the playground: %v", err).
+		return nil, model.Errorf(model.CodeInvalid, "cannot create the playground: %w", err).
 			WithHint("choose another directory with --dir")
 	}
 	// Override the umask so that the postgres user can traverse the directory.
@@ -202,7 +202,7 @@ func create(dir string, count int) (*Playground, error) {
 func checkTraversable(dir string) error {
 	u, err := user.Lookup(config.Default().PostgresUser)
 	if err != nil {
-		return model.Errorf(model.CodeInvalid, "%v", err).
+		return model.Errorf(model.CodeInvalid, "%w", err).
 			WithHint("install PostgreSQL, which creates the user, or run as a non-root user")
 	}
 	groups, err := u.GroupIds()

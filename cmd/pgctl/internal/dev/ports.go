@@ -44,7 +44,7 @@ func (p *Playground) checkPorts() error {
 func portInUseError(network, address string, port int, err error) error {
 	holder := portHolder(network, port)
 	if holder == "" {
-		return model.Errorf(model.CodeConflict, "cannot listen on %s (%s): %v", address, network, err).
+		return model.Errorf(model.CodeConflict, "cannot listen on %s (%s): %w", address, network, err).
 			WithHint("if another playground is running, stop it with `pgctl dev down`")
 	}
 	return model.Errorf(model.CodeConflict, "%s (%s) is in use by %s", address, network, holder).

@@ -97,7 +97,7 @@ func Get(ctx context.Context, store archive.Store, name, path string, allowGap b
 	case errors.Is(err, fs.ErrNotExist), allowGap && model.CodeOf(err) == model.CodeNotFound:
 		return ErrEndOfWAL
 	}
-	return model.Errorf(model.CodeUnavailable, "%v", err)
+	return model.Errorf(model.CodeUnavailable, "%w", err)
 }
 
 // GetForRestore is like Get for a restore job, which follows the given timeline and runs in its data directory. It
@@ -132,6 +132,7 @@ func GetForRestore(ctx context.Context, store archive.Store, timeline model.Time
 	case !isSegment && errors.Is(err, fs.ErrNotExist):
 		return ErrEndOfWAL
 	}
+	// Not %w: a missing segment is not the end of WAL here.
 	return model.Errorf(model.CodeUnavailable, "recovery needs %s: %v", name, err)
 }
 

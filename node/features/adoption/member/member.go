@@ -194,7 +194,7 @@ func await(ctx context.Context, what string, check func() error) error {
 			last = err
 		}
 		if clock.Sleep(ctx, delay) != nil {
-			return model.Errorf(model.CodeUnavailable, "timed out waiting for %s: %v", what, last)
+			return model.Errorf(model.CodeUnavailable, "timed out waiting for %s: %w", what, last)
 		}
 	}
 }

@@ -27,7 +27,7 @@ var agentFiles = []string{"*.json", "changes-cache", "check", "closed", "origin*
 // Check returns model.CodeRefused if MoveOut or Start would fail for a reason that it can foresee. It changes nothing.
 func Check(_ context.Context, r Request) error {
 	if err := errors.Join(r.checkHost(), r.checkAccess()); err != nil {
-		return model.Errorf(model.CodeRefused, "%s cannot become a plain server: %v", r.Instance, err)
+		return model.Errorf(model.CodeRefused, "%s cannot become a plain server: %w", r.Instance, err)
 	}
 	return nil
 }

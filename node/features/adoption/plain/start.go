@@ -48,7 +48,7 @@ func Start(ctx context.Context, r Request) error {
 			return nil
 		}
 		if clock.Sleep(waiting, pollInterval) != nil {
-			return model.Errorf(model.CodeUnavailable, "%s is not ready: %v", r.Instance, err).WithHint("see %s", log)
+			return model.Errorf(model.CodeUnavailable, "%s is not ready: %w", r.Instance, err).WithHint("see %s", log)
 		}
 	}
 }

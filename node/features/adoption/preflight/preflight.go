@@ -212,7 +212,7 @@ func (s *Examiner) examineHere(ctx context.Context, _ string, t target) (f facts
 
 	name := fmt.Sprint(jobName, "-", s.jobs.Add(1))
 	if err := process.RunAsRoot(ctx, name, process.JobCommand(jobName), request, &f); err != nil {
-		return f, model.Errorf(model.CodeRefused, "%v", err)
+		return f, model.Errorf(model.CodeRefused, "%w", err)
 	}
 	return f, nil
 }
