@@ -66,7 +66,9 @@ type InstanceDetails struct {
 	Archived LSN `json:"archived,omitempty"`
 	// ArchiveError is the reason why WAL archiving on the primary fails or lags.
 	ArchiveError string `json:"archiveError,omitempty"`
-	// ArchiveCommandError is the same for the team's archive command.
+	// ArchiveErrorReasons are the reasons of the error with which archive_command has then last failed.
+	ArchiveErrorReasons []ErrorReason `json:"archiveErrorReasons,omitempty"`
+	// ArchiveCommandError is like ArchiveError, for the team's archive command.
 	ArchiveCommandError string `json:"archiveCommandError,omitempty"`
 	// ArchiveCommandPending is the number of WAL files that wait for that command.
 	ArchiveCommandPending int `json:"archiveCommandPending,omitempty"`
@@ -114,10 +116,11 @@ func (d *InstanceDetails) SameProgress(o *InstanceDetails) bool {
 		d.Warmth == o.Warmth &&
 		d.Archived == o.Archived &&
 		d.ArchiveError == o.ArchiveError &&
+		slices.Equal(d.ArchiveErrorReasons, o.ArchiveErrorReasons) &&
 		d.ArchiveCommandError == o.ArchiveCommandError &&
 		d.ArchiveCommandPending == o.ArchiveCommandPending &&
-		d.Repository == o.Repository &&
-		d.SecondRepository == o.SecondRepository
+		d.Repository.equal(&o.Repository) &&
+		d.SecondRepository.equal(&o.SecondRepository)
 }
 
 func sameApartFromLag(a, b PubSubReport) bool {

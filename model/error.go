@@ -40,9 +40,18 @@ const (
 	ErrDamaged    ErrorReason = "damaged"     // a backup or a file in a repository has the wrong content
 	ErrAmcheck    ErrorReason = "amcheck"     // pg_amcheck has found corruption in restored data
 	ErrNoQuorum   ErrorReason = "no_quorum"   // the daemon has not heard from a majority of the servers
+
+	ErrWrongRepository ErrorReason = "wrong_repository" // the location lacks the marker of the repository
+	ErrEncryptionKey   ErrorReason = "encryption_key"   // the repository's key is malformed, or does not open a file
+	ErrNoSecrets       ErrorReason = "no_secrets"       // the secrets of the repository are missing or unfit
+	ErrAccessDenied    ErrorReason = "access_denied"    // an S3 service has rejected the credentials
+	ErrPostgres        ErrorReason = "postgres"         // PostgreSQL has failed, rather than the repository being checked
 )
 
-var errorReasons = []ErrorReason{ErrPermanent, ErrNoSpace, ErrFilledDisk, ErrDamaged, ErrAmcheck, ErrNoQuorum}
+var errorReasons = []ErrorReason{
+	ErrPermanent, ErrNoSpace, ErrFilledDisk, ErrDamaged, ErrAmcheck, ErrNoQuorum,
+	ErrWrongRepository, ErrEncryptionKey, ErrNoSecrets, ErrAccessDenied, ErrPostgres,
+}
 
 // Error returns the name of the reason.
 func (r ErrorReason) Error() string { return string(r) }

@@ -27,9 +27,6 @@ type RepositoryIdentity struct {
 	Accepted uint64             `json:"accepted,omitempty"` // store index at which it has replaced another identity
 }
 
-// NotTheRepository is part of the message of every error about a location that lacks its marker.
-const NotTheRepository = " is not the repository"
-
 // RepositoryFault is what a host finds at the location of a repository instead of it.
 type RepositoryFault string
 

@@ -7,6 +7,8 @@ type SnapshotState struct {
 	Repository Repository `json:"repository"`      // which the other fields are about
 	Saved      time.Time  `json:"saved,omitzero"`  // of the newest snapshot
 	Error      string     `json:"error,omitempty"` // why the last attempt has failed
+	// Reasons are those of the error.
+	Reasons []ErrorReason `json:"reasons,omitempty"`
 
 	// Keys has the age recipients of the snapshots that may still be kept, each with the time of its newest one.
 	Keys map[string]time.Time `json:"keys,omitempty"`

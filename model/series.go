@@ -155,4 +155,11 @@ type ArchiveStatus struct {
 	Overdue  bool          `json:"overdue,omitempty"` // commits older than Backup.MaxDataLoss are not known to be in it
 	Archived RecoveryPoint `json:"archived,omitzero"` // like BackupState.Archived
 	Written  WALTally      `json:"written,omitzero"`  // since the start of the newest backup
+	// Reasons are those of the error.
+	Reasons []ErrorReason `json:"reasons,omitempty"`
+}
+
+func (s *ArchiveStatus) equal(o *ArchiveStatus) bool {
+	return s.Error == o.Error && s.Overdue == o.Overdue && s.Archived == o.Archived && s.Written == o.Written &&
+		slices.Equal(s.Reasons, o.Reasons)
 }

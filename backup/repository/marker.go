@@ -102,7 +102,8 @@ func (m marker) check() error {
 }
 
 func (m marker) mismatch() error {
-	return model.Errorf(model.CodeUnavailable, "%s%s: it lacks the file %s", m.url, model.NotTheRepository, m.name)
+	return model.Errorf(model.CodeUnavailable, "%s is not the repository: it lacks the file %s", m.url, m.name).
+		WithReasons(model.ErrWrongRepository)
 }
 
 // guard runs a write or a deletion, but only in the repository. A share can also be unmounted meanwhile, and the change

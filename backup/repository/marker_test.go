@@ -95,7 +95,7 @@ func checkMarker(t *testing.T, access Access) {
 	_, failures["check"] = wrong.check(Check{}, nil)
 	_, failures["expiry of a series"] = Deletion{Access: access, Path: "marked/2"}.apply()
 	for what, err := range failures {
-		if err == nil || !strings.Contains(err.Error(), model.NotTheRepository) || errors.Is(err, fs.ErrNotExist) {
+		if !errors.Is(err, model.ErrWrongRepository) || errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("%s in %s: error = %v", what, access.URL, err)
 		}
 	}

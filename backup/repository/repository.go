@@ -96,7 +96,8 @@ func readAccess(file string) (access Access, err error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		// Not %w: a missing access file says nothing about the files of the repository.
-		return access, model.Errorf(model.CodeUnavailable, "the daemon has not provided access to the repository: %v", err)
+		return access, model.Errorf(model.CodeUnavailable, "the daemon has not provided access to the repository: %v", err).
+			WithReasons(model.ErrNoSecrets)
 	}
 	if json.Unmarshal(text, &access) != nil { // the error could quote a secret
 		return access, model.Errorf(model.CodeInvalid, "%s is malformed", file)
@@ -122,6 +123,7 @@ func Open(access Access, path string) (r *Repository, err error) {
 	r.identities, _ = age.ParseIdentities(strings.NewReader(access.Identities)) // the error could quote the key
 	if len(r.identities) == 0 || recipientFor(r.identities[0]) == nil {
 		return nil, model.Errorf(model.CodeInvalid, "the encryption key is not an age identity").
+			WithReasons(model.ErrEncryptionKey).
 			WithHint("generate one with age-keygen")
 	}
 	return r, nil
@@ -315,7 +317,7 @@ func (r *Repository) decode(name string, data []byte) ([]byte, error) {
 	case bytes.HasPrefix(data, []byte(ageMagic)):
 		from, err := age.Decrypt(bytes.NewReader(data), r.keysFor(name)...)
 		if _, wrongKey := errors.AsType[*age.NoIdentityMatchError](err); wrongKey || len(r.identities) == 0 {
-			return nil, model.Errorf(model.CodeRefused, "%s %w", name, errOtherKey).
+			return nil, model.Errorf(model.CodeRefused, "%s %w", name, errOtherKey).WithReasons(model.ErrEncryptionKey).
 				WithHint("add that key to the secret that spec.pgctl.backup.encryptionSecret names")
 		}
 		if err != nil {

@@ -255,13 +255,17 @@ func (b *bucket) translate(name string, err error) error {
 		return model.Errorf(model.CodeUnavailable, "s3://%s: %w", b.name, err).
 			WithHint("if the service has a private CA, name it in the repository's field ca")
 	}
-	switch minio.ToErrorResponse(err).Code {
+	switch answer := minio.ToErrorResponse(err); answer.Code {
 	case "NoSuchKey":
 		err = fs.ErrNotExist
 	case "PreconditionFailed":
 		err = fs.ErrExist
 	case "XMinioStorageFull", "XMinioAdminBucketQuotaExceeded", "QuotaExceeded", "InsufficientCapacity":
 		err = fmt.Errorf("%w (%w)", err, syscall.ENOSPC)
+	default:
+		if answer.StatusCode == http.StatusForbidden || answer.StatusCode == http.StatusUnauthorized {
+			err = model.AsError(err).WithReasons(model.ErrAccessDenied)
+		}
 	}
 	return fmt.Errorf("s3://%s/%s%s: %w", b.name, b.prefix, name, err)
 }

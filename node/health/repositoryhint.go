@@ -1,35 +1,29 @@
 package health
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
 )
 
-// RepositoryHint suggests a fix for a failure to write to r, whose secrets belong to owner. Only the error's text
-// survives the way from archive_command, so it matches on that. where and user complete the advice for a directory.
-func RepositoryHint(failure string, r model.Repository, owner model.Owner, where, user string) string {
-	mentions := func(phrases ...string) bool {
-		for _, p := range phrases {
-			if strings.Contains(strings.ToLower(failure), p) {
-				return true
-			}
-		}
-		return false
-	}
+// RepositoryHint suggests a fix for a failure to write to r, whose secrets belong to owner. reasons are those of
+// the error. where and user complete the advice for a directory.
+func RepositoryHint(reasons []model.ErrorReason, r model.Repository, owner model.Owner, where, user string) string {
+	has := func(reason model.ErrorReason) bool { return slices.Contains(reasons, reason) }
 	team := owner.Flag()
 	isS3 := strings.HasPrefix(r.URL, "s3://")
-	denied := isS3 && mentions("access key", "access denied", "accessdenied", "signature", "forbidden", "credential")
+	denied := isS3 && has(model.ErrAccessDenied)
 
 	switch {
-	case mentions(model.NotTheRepository):
+	case has(model.ErrWrongRepository):
 		return MismatchHint(r, where, AcceptCommand(r))
-	case mentions("(sqlstate ", "failed to connect to `user="):
+	case has(model.ErrPostgres):
 		return "this is an error of PostgreSQL, not of the repository; see the other problems, and pgctl logs"
-	case r.EncryptionSecret != "" && mentions("age identity", "another key", "age_secret_key"):
+	case r.EncryptionSecret != "" && has(model.ErrEncryptionKey):
 		return "store the right age key with pgctl secret set " + r.EncryptionSecret + team +
 			" --from-file AGE_SECRET_KEY=FILE"
-	case mentions("has not provided access", "secret ") && !denied && r.EncryptionSecret+r.CredentialsSecret != "":
+	case has(model.ErrNoSecrets) && !denied && r.EncryptionSecret+r.CredentialsSecret != "":
 		return "check the secrets of the repository with pgctl secret list" + team + ", and see pgctl events"
 	case denied && r.CredentialsSecret == "":
 		return "name a secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY as the repository's credentialsSecret"

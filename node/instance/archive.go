@@ -9,11 +9,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/system/process"
 )
 
 const (
@@ -70,7 +70,10 @@ func (a *archiver) scanBacklog(spec model.ClusterSpec, now time.Duration) {
 			*h = archiveHealth{}
 			return
 		}
-		h.update(now, to.Backlog(a.pg.Files(), a.pg.PGData()), a.lastError(errorFile))
+		backlog := to.Backlog(a.pg.Files(), a.pg.PGData())
+		message, reasons := a.lastError(errorFile)
+		h.update(now, backlog, message)
+		h.reasons = reasons
 		s.archived = min(s.archived, h.backlog.From)
 	}
 	scan(&s.repository, spec.ArchivesWAL(), archive.ToRepository, archiveErrorFile(a.pg))
@@ -78,12 +81,17 @@ func (a *archiver) scanBacklog(spec model.ClusterSpec, now time.Duration) {
 }
 
 // lastError reads a file that exists only after a failure. It is empty while it is being written, and on a full disk.
-func (a *archiver) lastError(file string) string {
-	text, err := a.pg.Files().ReadFilePrefix(file, maxErrorText)
+func (a *archiver) lastError(file string) (message string, reasons []model.ErrorReason) {
+	line, err := a.pg.Files().ReadFilePrefix(file, process.MaxFailureLine)
 	if err != nil {
-		return ""
+		return "", nil
 	}
-	return cmp.Or(untrusted.Line(string(text)), unknownArchiveError)
+
+	failure, ok := process.ParseFailure(line)
+	if !ok {
+		return unknownArchiveError, nil
+	}
+	return cmp.Or(failure.Error(), unknownArchiveError), failure.Reasons
 }
 
 // describe sets the position up to which WAL is archived, and any failures.
@@ -92,6 +100,9 @@ func (a *archiver) describe(d *model.InstanceDetails) {
 	defer a.mu.Unlock()
 	d.Archived = a.state.archived
 	d.ArchiveError = a.state.repository.failure
+	if d.ArchiveError != "" {
+		d.ArchiveErrorReasons = a.state.repository.reasons
+	}
 	d.ArchiveCommandError = a.state.command.failure
 	d.ArchiveCommandPending = a.state.command.backlog.Files
 }
@@ -253,11 +264,12 @@ func (h *archiveHealth) updateReported() bool {
 // archiveHealth derives the health of archiving from successive samples of the backlog.
 type archiveHealth struct {
 	backlog    archive.Backlog
-	progressAt time.Duration // when a file was last archived or the backlog was empty
-	emptyAt    time.Duration // when the backlog was last empty
-	failure    string        // empty while archiving keeps up
-	critical   bool          // the backlog will fill the disk within diskFullCritical
-	lastFailed bool          // archive_command has not succeeded since its last failure
+	progressAt time.Duration       // when a file was last archived or the backlog was empty
+	emptyAt    time.Duration       // when the backlog was last empty
+	failure    string              // empty while archiving keeps up
+	critical   bool                // the backlog will fill the disk within diskFullCritical
+	lastFailed bool                // archive_command has not succeeded since its last failure
+	reasons    []model.ErrorReason // of that failure
 
 	abandonedAt time.Duration  // when WAL was first given up in the latest outage
 	reported    model.Severity // of the ongoing failure, if any
@@ -345,5 +357,5 @@ func (r *restoreReconciler) Reconcile(ctx context.Context, task node.Task) error
 	})
 }
 
-// maxErrorText is how much is read of a file in which archive_command or restore_command has left its error, in bytes.
+// maxErrorText is how much is read of a file in which restore_command has left its error, in bytes.
 const maxErrorText = 4 << 10

@@ -84,7 +84,7 @@ func bothFailed[T any](a, b outcome[T]) error {
 	// Absence from one store, or its code, proves nothing about the pair. Only damage is worth a look in any case.
 	for side, err := range errs {
 		if !errors.Is(err, model.ErrDamaged) {
-			errs[side] = errors.New(err.Error())
+			errs[side] = model.Errorf(model.CodeInternal, "%v", err).WithReasons(model.ReasonsOf(err)...)
 		}
 	}
 	return model.Errorf(model.CodeInternal, "%w; second repository: %w", errs[0], errs[1])

@@ -170,7 +170,7 @@ func ServeChild[Request, Update any](
 
 	err := serve(ctx, argument, input, output, work)
 	if err != nil && !errors.Is(err, ErrInterrupted) {
-		writeFailure(output, err)
+		_, _ = output.Write(FormatFailure(err)) // the daemon may have gone
 	}
 	return err == nil
 }

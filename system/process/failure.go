@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"io"
 	"regexp"
 
 	"github.com/pgctl/pgctl/internal/redact"
@@ -15,14 +14,15 @@ import (
 // failurePrefix begins the line in which a child job reports its failure. A model.Error follows as JSON.
 const failurePrefix = "error: "
 
-// MaxFailureLine is an upper bound, in bytes, of the line in which ServeChild reports a failure. JSON takes up to six
-// bytes for each character of a bounded model.Error.
+// MaxFailureLine is an upper bound, in bytes, of the result of FormatFailure. JSON takes up to six bytes for each
+// character of a bounded model.Error.
 const MaxFailureLine = 12 << 10
 
-// writeFailure reports the failure of a job. It is redacted here too, because the output of a job can go to a file.
-func writeFailure(output io.Writer, err error) {
-	line, _ := json.Marshal(sanitize(model.AsError(err)))     // cannot fail
-	_, _ = fmt.Fprintf(output, "%s%s\n", failurePrefix, line) // the daemon may have gone
+// FormatFailure returns the line, with its line feed, in which a process reports err to the daemon; see ParseFailure.
+// It is redacted already, because it may be written to a file.
+func FormatFailure(err error) []byte {
+	data, _ := json.Marshal(sanitize(model.AsError(err))) // cannot fail
+	return fmt.Appendf(nil, "%s%s\n", failurePrefix, data)
 }
 
 // ParseFailure returns the error that a line of a child job's output reports, or false if the line reports none.

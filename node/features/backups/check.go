@@ -219,7 +219,8 @@ func (w *watcher) check(ctx context.Context, s repository.Check) (model.Series, 
 	text, err := w.pg.Files().ReadFile(w.pg.RepositoryFile(w.repository.Name))
 	if wanted := w.repository.Spec.Repository; err != nil || json.Unmarshal(text, &access) != nil ||
 		access.URL != wanted.URL || access.Endpoint != wanted.Endpoint {
-		return model.Series{}, model.Errorf(model.CodeUnavailable, "the daemon has not provided access to the repository")
+		return model.Series{}, model.Errorf(model.CodeUnavailable, "the daemon has not provided access to the repository").
+			WithReasons(model.ErrNoSecrets)
 	}
 
 	if w.flushing() == w.flushed { // otherwise someone is waiting

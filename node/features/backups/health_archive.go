@@ -2,6 +2,7 @@ package backups
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -18,16 +19,17 @@ func checkArchiving(h *health.Check) {
 
 func checkArchive(h *health.Check) {
 	primary, _ := h.Instance(h.Leadership.Primary)
-	if reason := h.LiveOf(primary.Incarnation).ArchiveError; reason != "" {
-		to := h.Cluster.Spec.Backup.Repository
+	if live := h.LiveOf(primary.Incarnation); live.ArchiveError != "" {
+		hint := health.RepositoryHint(live.ArchiveErrorReasons, h.Cluster.Spec.Backup.Repository, h.Cluster.Owner(),
+			"on host "+primary.Host, "the PostgreSQL user")
 		h.Add(api.Problem{
 			Code:     codeArchiveFailing,
 			Level:    api.LevelDegraded,
 			Instance: primary.Name,
 			Host:     primary.Host,
 			Message:  "WAL of " + h.Cluster.Name + " is not being archived",
-			Reason:   reason,
-			Hint:     health.RepositoryHint(reason, to, h.Cluster.Owner(), "on host "+primary.Host, "the PostgreSQL user"),
+			Reason:   live.ArchiveError,
+			Hint:     hint,
 		})
 	}
 }
@@ -65,7 +67,8 @@ func checkRepository(h *health.Check, r model.ClusterRepository) {
 
 	p := api.Problem{Level: api.LevelDegraded, Instance: primary.Name, Host: primary.Host}
 	failure := live.ArchiveError + live.Repository.Error
-	p.Hint = health.RepositoryHint(failure, spec.Repository, h.Cluster.Owner(),
+	reasons := slices.Concat(live.ArchiveErrorReasons, live.Repository.Reasons)
+	p.Hint = health.RepositoryHint(reasons, spec.Repository, h.Cluster.Owner(),
 		"on host "+primary.Host, "the PostgreSQL user")
 	if live.Repository.Error != "" && live.ArchiveError == "" {
 		p.Code = codeRecoveryWindowUnverified

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"maps"
 	"os"
 	"path/filepath"
@@ -11,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/jackc/pgx/v5"
 
@@ -62,7 +65,18 @@ type windowReport struct {
 	archived           model.RecoveryPoint
 	written            model.WALTally
 	failure            string
-	failsAt, overdueAt time.Duration // since boot; 0 for never
+	reasons            []model.ErrorReason // of failure
+	failsAt, overdueAt time.Duration       // since boot; 0 for never
+}
+
+// failureReasons returns the reasons of the error with which a sample or a check of the repository has failed.
+func failureReasons(err error) []model.ErrorReason {
+	_, isAnswer := errors.AsType[*pgconn.PgError](err)
+	_, isConnect := errors.AsType[*pgconn.ConnectError](err)
+	if isAnswer || isConnect {
+		return append(model.ReasonsOf(err), model.ErrPostgres)
+	}
+	return model.ReasonsOf(err)
 }
 
 // status returns the report as of now. Its problems end with its epoch: a primary fails its last sample as it shuts
@@ -76,6 +90,7 @@ func (r windowReport) status(epoch model.Epoch, now time.Duration) model.Archive
 	status.Overdue = r.overdueAt != 0 && now > r.overdueAt
 	if now > r.failsAt {
 		status.Error = r.failure
+		status.Reasons = r.reasons
 	}
 	return status
 }
@@ -415,6 +430,7 @@ func (w *watcher) publish() {
 			w.failingFrom = clock.SinceBoot()
 		}
 		r.failure = shorten(model.Message(err))
+		r.reasons = failureReasons(err)
 		r.failsAt = w.failingFrom + tolerance
 	}
 	w.remember()

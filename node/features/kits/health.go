@@ -78,7 +78,7 @@ func installationHealth(v installationView) api.InstallationStatus {
 	switch {
 	case state.Error != "":
 		degrade(codeSnapshotsFailing, "snapshots of the installation are failing", state.Error,
-			health.RepositoryHint(state.Error, v.Repository, model.Installation, "on all servers", "the daemon's user"))
+			health.RepositoryHint(state.Reasons, v.Repository, model.Installation, "on all servers", "the daemon's user"))
 	case v.HasClusters && !state.Saved.IsZero() && age > overdueSnapshot:
 		degrade(codeSnapshotOverdue, "the snapshot of the installation is overdue", "one is due every day",
 			"check that there is a Raft leader with pgctl servers")

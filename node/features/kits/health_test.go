@@ -29,8 +29,8 @@ func TestInstallationHealth(t *testing.T) {
 			v.Snapshots.Error = "x"
 		}, false, "none yet in /other"},
 		{func(v *view) { v.Snapshots.Error = "connection refused" }, true, "can be reached on all servers"},
-		{func(v *view) { v.Snapshots.Error = "Access Denied." }, true, "write to s3://b with pgctl secret set s3"},
-		{func(v *view) { v.Snapshots.Error = "the key is not an age identity" }, true, "pgctl secret set key --installation"},
+		{failing(model.ErrAccessDenied), true, "write to s3://b with pgctl secret set s3"},
+		{failing(model.ErrEncryptionKey), true, "pgctl secret set key --installation"},
 		{func(v *view) { v.Now = now.Add(27 * time.Hour) }, true, "overdue"},
 		{func(v *view) {
 			v.Now = now.Add(27 * time.Hour)
@@ -52,5 +52,12 @@ func TestInstallationHealth(t *testing.T) {
 		if text := fmt.Sprint(got); (got.Health == api.LevelDegraded) != c.degraded || !strings.Contains(text, c.want) {
 			t.Errorf("got %s, want %q and degraded %t", text, c.want, c.degraded)
 		}
+	}
+}
+
+func failing(reasons ...model.ErrorReason) func(*installationView) {
+	return func(v *installationView) {
+		v.Snapshots.Error = "x"
+		v.Snapshots.Reasons = reasons
 	}
 }

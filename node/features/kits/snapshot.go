@@ -41,7 +41,7 @@ func checkKeyIsPrivate(identities string, all []api.Secret) error {
 			shared := strings.HasPrefix(key, "AGE-SECRET-KEY-") && bytes.Contains(s.Data[repository.SecretIdentity], []byte(key))
 			if shared && s.Owner != model.Installation {
 				return model.Errorf(model.CodeRefused, "the key is also in secret %s of %s; snapshots need their own",
-					s.Name, s.Owner.Describe())
+					s.Name, s.Owner.Describe()).WithReasons(model.ErrNoSecrets)
 			}
 		}
 	}
@@ -53,7 +53,7 @@ func (s *Snapshotter) save(ctx context.Context, state *raftstore.State, to model
 	reader := &secrets.Reader{IsServer: true, Store: s.Store}
 	access, err := backups.ReadAccess(ctx, reader, to, model.Installation)
 	if err != nil {
-		return err
+		return model.AsError(err).WithReasons(model.ErrNoSecrets)
 	}
 	portable, err := export(s.Store, state)
 	if err != nil {

@@ -127,6 +127,7 @@ func (l *snapshotLoop) step(ctx context.Context) (time.Duration, error) {
 	case version == "" && known.Error != "":
 		l.failures.Store(0)
 		known.Error = ""
+		known.Reasons = nil
 		return snapshotInterval, l.store(ctx, known)
 	case version == "":
 		return snapshotInterval, nil
@@ -178,6 +179,7 @@ func (l *snapshotLoop) attempt(ctx context.Context, state *raftstore.State) erro
 func (l *snapshotLoop) fail(ctx context.Context, known model.SnapshotState, cause error) (err error) {
 	if text := fmt.Sprintf("%.1000s", cause.Error()); text != known.Error {
 		known.Error = text
+		known.Reasons = model.ReasonsOf(cause)
 		err = l.store(ctx, known)
 	}
 	if l.failures.Add(1) == 1 {

@@ -43,7 +43,7 @@ func checkRepository(h *health.Check, r model.ClusterRepository) {
 	report := func(on []string) {
 		p.Host = slices.Min(on)
 		p.Message = r.Name.Qualify(url + " on " + strings.Join(slices.Sorted(slices.Values(on)), ", ") +
-			model.NotTheRepository)
+			" is not the repository")
 		h.Add(p)
 	}
 

@@ -19,6 +19,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/wal"
+	"github.com/pgctl/pgctl/system/process"
 	"github.com/pgctl/pgctl/system/reserve"
 )
 
@@ -31,7 +32,7 @@ const (
 // archived WAL.
 var ErrEndOfWAL = errors.New("end of archived WAL")
 
-// Push archives the WAL file at path. If errorFile is set, Push writes a failure's message there for the daemon to
+// Push archives the WAL file at path. If errorFile is set, Push writes a failure there for the daemon to
 // report, and removes the file on success.
 func Push(ctx context.Context, store archive.Store, path, errorFile string) error {
 	err := withTimeout(ctx, func() error { return archive.PushBacklog(store, path) })
@@ -75,7 +76,7 @@ func report(ctx context.Context, errorFile string, err error) error {
 	case err == nil:
 		_ = os.Remove(errorFile) // usually does not exist
 	default:
-		_ = os.WriteFile(errorFile, []byte(model.Message(err)), 0o600) // also appears in PostgreSQL's log
+		_ = os.WriteFile(errorFile, process.FormatFailure(err), 0o600) // also appears in PostgreSQL's log
 	}
 	return err
 }
