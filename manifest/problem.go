@@ -52,6 +52,7 @@ func (ps Problems) As(target any) bool {
 	*to = model.Errorf(code, "%s", ps.Error())
 	for _, p := range ps {
 		(*to).Details = append((*to).Details, p.Cause)
+		(*to).File = p.File
 	}
 	return true
 }

@@ -97,6 +97,7 @@ func (ps Problems) withoutLines() *model.Error {
 	for i, p := range ps {
 		lines[i] = p.Cause.Error()
 	}
+	e.File = ""
 	e.Message = strings.Join(lines, "\n")
 	return e
 }

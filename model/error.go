@@ -77,6 +77,8 @@ type Error struct {
 	Reasons []ErrorReason `json:"reasons,omitempty"`
 	// Details holds the problems that Message lists, each with its own field.
 	Details []Error `json:"details,omitempty"`
+	// File is the name of the manifest file, if each line of Message begins with it.
+	File string `json:"file,omitempty"`
 
 	cause error // its text is part of Message; it does not leave the process
 }
@@ -141,8 +143,8 @@ func (e *Error) WithReasons(reasons ...ErrorReason) *Error {
 	return e
 }
 
-// Bounded returns a copy of e without its cause and details, and with at most 2,000 characters in all. It is for errors
-// that a job or another host supplies.
+// Bounded returns a copy of e without its cause, details and file, and with at most 2,000 characters in all. It is for
+// errors that a job or another host supplies.
 func (e *Error) Bounded() *Error {
 	const maxReasons = 8
 

@@ -184,7 +184,7 @@ func withFileName(name string, err error) error {
 	}
 	e := model.AsError(err)
 	aboutManifest := e.Code == model.CodeInvalid || e.Code == model.CodeRefused || e.Code == model.CodeConflict
-	if !aboutManifest || strings.HasPrefix(e.Message, name+":") {
+	if !aboutManifest || e.File == name {
 		return err
 	}
 
@@ -192,6 +192,7 @@ func withFileName(name string, err error) error {
 		e.Message = e.Field + ": " + e.Message
 		e.Field = ""
 	}
+	e.File = name
 	e.Message = name + ": " + strings.ReplaceAll(e.Message, "\n", "\n"+name+": ")
 	return e
 }

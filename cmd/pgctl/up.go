@@ -174,28 +174,7 @@ func (s *session) printHostPlans(plans []fleet.HostPlan) error {
 	return s.print(plans, func(w io.Writer) {
 		fmt.Fprintln(w, "HOST\tSERVER\tACTIONS")
 		for _, p := range plans {
-			fmt.Fprintf(w, "%s\t%s\t%s\n", p.Host, yesOrDash(p.Server), summarizeSteps(p.Steps))
+			fmt.Fprintf(w, "%s\t%s\t%s\n", p.Host, yesOrDash(p.Server), p.Summary())
 		}
 	})
-}
-
-// summarizeSteps joins the steps for a table cell, reducing file writes to a count. -o json lists them all.
-func summarizeSteps(steps []string) string {
-	var parts []string
-	files := 0
-	for _, s := range steps {
-		if strings.HasPrefix(s, "write ") {
-			files++
-		} else {
-			parts = append(parts, s)
-		}
-	}
-	if files > 0 {
-		parts = append(parts, fmt.Sprintf("write %d files", files))
-	}
-
-	if len(parts) == 0 {
-		return "nothing"
-	}
-	return strings.Join(parts, ", ")
 }

@@ -125,23 +125,23 @@ func dataCenters(hosts []Host) []string {
 	return all
 }
 
-// Advice returns a warning if losing one host or data center would lose the Raft quorum, or "". There must be
-// at least one server.
-func Advice(servers []Host) string {
+// Advice returns a warning and its fix if losing one host or data center would lose the Raft quorum, and otherwise
+// empty strings. There must be at least one server.
+func Advice(servers []Host) (warning, fix string) {
 	if len(servers) < 3 {
-		return "without " + servers[0].Name + ", failover and configuration changes are unavailable; " +
+		return "without " + servers[0].Name + ", failover and configuration changes are unavailable",
 			"three servers tolerate the loss of one"
 	}
 
 	all := dataCenters(servers)
 	if len(all) == 1 {
-		return "" // assume that a single data center is deliberate
+		return "", "" // assume that a single data center is deliberate
 	}
 	for _, c := range all {
 		if countIn(servers, c) > len(servers)/2 {
-			return "when " + c + " is lost, automatic failover stops because most servers are there; " +
+			return "when " + c + " is lost, automatic failover stops because most servers are there",
 				"add a small host with `witness: true` outside " + strings.Join(all, " and ")
 		}
 	}
-	return ""
+	return "", ""
 }

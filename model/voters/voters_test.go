@@ -103,11 +103,11 @@ func TestAdvice(t *testing.T) {
 	for text, want := range map[string]string{
 		"a1": "without a1", "a1 b1 c1": "", "a1 a2 a3": "", "a1 a2 b1": "when a is lost", "a1 a2 b1 b2 c1": "",
 	} {
-		if got := voters.Advice(hosts(text)); (want == "") != (got == "") || !strings.Contains(got, want) {
+		if got, _ := voters.Advice(hosts(text)); (want == "") != (got == "") || !strings.Contains(got, want) {
 			t.Errorf("%s: %q instead of %q", text, got, want)
 		}
 	}
-	if slices.Contains(strings.Fields(voters.Advice(hosts("a1 a2 b1"))), "c") {
+	if _, fix := voters.Advice(hosts("a1 a2 b1")); slices.Contains(strings.Fields(fix), "c") {
 		t.Error("advice names a nonexistent data center")
 	}
 }

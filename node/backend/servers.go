@@ -56,7 +56,9 @@ func (h *handlers) listServers(w http.ResponseWriter, r *http.Request) error {
 	}
 
 	if len(voting) > 0 {
-		list.Advice = voters.Advice(voting)
+		if warning, fix := voters.Advice(voting); warning != "" {
+			list.Advice = warning + "; " + fix
+		}
 	}
 	list.Change = h.pendingChange(ctx, leaderAPI)
 	list.Meta = server.CurrentMeta(h.Store)

@@ -7,11 +7,9 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/gossip"
 	"github.com/pgctl/pgctl/provision/pki"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -97,13 +95,8 @@ func (p *peerErrors) connectionFailed(remote string, err error) error {
 	return err
 }
 
-// gossipFailed queues an event for a gossip error. An error without a sender is skipped, because memberlist also
-// reports the same failure with one.
-func (p *peerErrors) gossipFailed(e *model.Error) {
-	if !strings.Contains(e.Message, gossip.UnknownSender) {
-		p.enqueue(model.EventGossipRefused, e.Error())
-	}
-}
+// gossipFailed queues an event for a gossip error.
+func (p *peerErrors) gossipFailed(e *model.Error) { p.enqueue(model.EventGossipRefused, e.Error()) }
 
 // run drains the queue until ctx is canceled. All daemons see the same errors, so only the Raft leader records them.
 func (p *peerErrors) run(ctx context.Context, isLeader func() bool, record func(model.Event)) {

@@ -37,9 +37,6 @@ func (d *delegate) NotifyConflict(existing, other *memberlist.Node) {
 		WithHint("change the name in the configuration of one of them"))
 }
 
-// UnknownSender replaces the address in a key mismatch error when memberlist does not log one.
-const UnknownSender = "another host"
-
 const reportInterval = time.Minute
 
 // errorReporter reports each distinct error at most once per reportInterval.
@@ -102,17 +99,18 @@ type logWriter struct {
 // Write handles one log line.
 func (w *logWriter) Write(line []byte) (int, error) {
 	text := string(bytes.TrimSpace(line))
-	if !w.errors.reportKeyMismatch(text, sender(text)) {
+	// memberlist also reports a mismatch without a sender in another line that has one.
+	if from := sender(text); from == "" || !w.errors.reportKeyMismatch(text, from) {
 		w.log.Debug("gossip: " + text)
 	}
 	return len(line), nil
 }
 
-// sender returns the IP address from the "from=IP:PORT" field of a memberlist log line.
+// sender returns the IP address from the "from=IP:PORT" field of a memberlist log line, or "".
 func sender(text string) string {
 	_, after, found := strings.Cut(text, "from=")
 	if !found {
-		return UnknownSender
+		return ""
 	}
 	address, _, _ := strings.Cut(after, " ")
 	return withoutPort(address)

@@ -202,7 +202,7 @@ func (h *Check) failure(i *model.Instance) (string, bool) {
 	case !ok:
 		return "no status received yet from host " + i.Host, true
 	case h.Unreachable(i.Incarnation):
-		return fmt.Sprintf("host %s sent its last heartbeat %s ago", i.Host,
+		return fmt.Sprintf("host %s has sent no heartbeat for %s", i.Host,
 			(time.Duration(live.AgeMs) * time.Millisecond).Truncate(time.Second)), true
 	case live.Problem != "":
 		return live.Problem, true

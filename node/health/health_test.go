@@ -103,7 +103,7 @@ func TestHealth(t *testing.T) {
 		{"bootstrapping on a dead host", 3, func(v *health.View) {
 			v.Leadership.Phase = model.Bootstrapping
 			healthtest.StopHeartbeats(v, 1)
-		}, api.LevelDown, []string{"host db1 sent its last heartbeat 9s ago"}, "shop-1 on host db1"},
+		}, api.LevelDown, []string{"host db1 has sent no heartbeat for 9s"}, "shop-1 on host db1"},
 		{
 			"gathers members", 3, func(v *health.View) {
 				v.Leadership.Serving = false
@@ -181,7 +181,7 @@ func TestHealth(t *testing.T) {
 		},
 		{
 			"standby silent", 3, func(v *health.View) { healthtest.StopHeartbeats(v, 3) }, api.LevelDegraded,
-			[]string{"shop-3 is unavailable", "host db3 sent its last heartbeat 9s ago", "start host db3"},
+			[]string{"shop-3 is unavailable", "host db3 has sent no heartbeat for 9s", "start host db3"},
 			"shop-3 on host db3",
 		},
 		{

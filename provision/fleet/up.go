@@ -1,10 +1,13 @@
 package fleet
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize/english"
@@ -42,6 +45,22 @@ type HostPlan struct {
 	Host   string   `json:"host"`
 	Server bool     `json:"server"` // whether the host is an initial Raft server
 	Steps  []string `json:"steps"`  // descriptions, in order of execution
+
+	writesFile map[int]bool // by index in Steps
+}
+
+// Summary joins the steps for a table cell. It only counts those that write a file.
+func (p HostPlan) Summary() string {
+	var parts []string
+	for n, step := range p.Steps {
+		if !p.writesFile[n] {
+			parts = append(parts, step)
+		}
+	}
+	if files := len(p.Steps) - len(parts); files > 0 {
+		parts = append(parts, fmt.Sprintf("write %d files", files))
+	}
+	return cmp.Or(strings.Join(parts, ", "), "nothing")
 }
 
 // UpResult describes a running installation.
@@ -225,7 +244,9 @@ func (in *installer) showPlan() (steps int, err error) {
 	var plans []HostPlan
 	for _, t := range in.targets {
 		p := HostPlan{Host: t.entry.Name, Server: in.installation.isServer(t.entry.Name), Steps: []string{}}
-		for _, s := range t.steps {
+		p.writesFile = map[int]bool{}
+		for n, s := range t.steps {
+			p.writesFile[n] = s.Kind == host.WriteFile
 			p.Steps = append(p.Steps, s.String())
 		}
 		steps += len(p.Steps)
@@ -239,8 +260,8 @@ func (in *installer) showPlan() (steps int, err error) {
 		}
 	}
 	if len(servers) > 0 && len(servers) == len(in.installation.Servers) {
-		if advice := voters.Advice(servers); advice != "" {
-			in.Progress("%s", advice)
+		if warning, fix := voters.Advice(servers); warning != "" {
+			in.Progress("%s; %s", warning, fix)
 		}
 	}
 	return steps, in.opts.ShowPlan(plans)

@@ -107,7 +107,7 @@ func (v *view) checkServers() api.Check {
 		return fail(fmt.Sprintf("failover needs 3 Raft servers to survive the loss of one, but there are %d",
 			len(v.servers)), "add hosts with pgctl host add; see pgctl servers")
 	}
-	if problem, fix, _ := strings.Cut(voters.Advice(v.servers), "; "); problem != "" {
+	if problem, fix := voters.Advice(v.servers); problem != "" {
 		return fail(problem, fix)
 	}
 

@@ -138,7 +138,6 @@ func (a *account) cause() string {
 		case slices.Contains(electionStarts, e.Kind), a.isFaultOfPrimary(e):
 			causes = append(causes, text)
 		case e.Kind == model.EventOutageBegan && n == 0: // otherwise it is an effect
-			text = strings.ReplaceAll(text, "s ago", "s earlier") // it quotes the status of that time
 			causes = append(causes, text)
 		}
 	}
