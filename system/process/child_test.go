@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/system/systemd"
 )
 
@@ -40,6 +41,9 @@ func testWork(ctx context.Context, request string, report func(testUpdate)) erro
 	switch request {
 	case "fail":
 		return errors.New("first\nsecond")
+	case "fail twice":
+		second := model.Errorf(model.CodeRefused, "pack 7 is damaged").WithReasons(model.ErrDamaged).WithHint("use --salvage")
+		return fmt.Errorf("%w; from the other repository: %w", errors.New("connection refused"), second)
 	case "panic":
 		panic("broken")
 	case "die":
@@ -106,4 +110,12 @@ func TestChildLeavesNoProcess(t *testing.T) {
 		_, _ = daemon.Process.Kill(), daemon.Wait()
 		awaitGone(t, pid)
 	})
+}
+
+func TestFailureKeepsItsContextCodeAndReasons(t *testing.T) {
+	_, err := RunChild[string, testUpdate](t.Context(), testChild, "fail twice", nil)
+	const want = "connection refused; from the other repository: pack 7 is damaged\n  use --salvage"
+	if model.Message(err) != want || model.CodeOf(err) != model.CodeRefused || !errors.Is(err, model.ErrDamaged) {
+		t.Errorf("got %#v", err)
+	}
 }
