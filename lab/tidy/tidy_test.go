@@ -55,9 +55,12 @@ func matches(name string, patterns ...string) bool {
 	})
 }
 
-func TestRules(t *testing.T) {
-	root := os.DirFS("../..")
-	var files []string
+// root is the top of the source tree.
+var root = os.DirFS("../..")
+
+// goFiles returns the paths of all Go files below root.
+func goFiles(t *testing.T) (files []string) {
+	t.Helper()
 	err := fs.WalkDir(root, ".", func(name string, _ fs.DirEntry, err error) error {
 		if strings.HasSuffix(name, ".go") {
 			files = append(files, name)
@@ -67,6 +70,11 @@ func TestRules(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	return files
+}
+
+func TestRules(t *testing.T) {
+	files := goFiles(t)
 	for _, r := range rules {
 		t.Run(r.name, func(t *testing.T) {
 			// A renamed file must not escape its rule unnoticed.
