@@ -51,6 +51,9 @@ var statusRules = []struct {
 	{"Reserved", always(stays)},
 	{"FormerOwner", always(stays)},
 
+	// Other data usually has the same settings. If not, its primary corrects this with its first audit.
+	{"Data.UnsafeCommits", always(stays)},
+
 	// These go by the names of the instances, which only a cutover changes.
 	{"Volumes", rules{
 		byRestore: stays, byUndo: stays, byUpgrade: stays, byRollback: stays,
