@@ -145,7 +145,7 @@ func (i *Instance) BaseBackup(
 		tablespaces, _ := i.stagedTablespaces() // pg_basebackup links them only after it has filled them
 		watched, end := reserve.Job{Files: i.Files()}.Watch(ctx, append(tablespaces, j.dir)...)
 		err := end(i.finishBaseBackup(watched, j, progressWriter(progress)))
-		if failed, ok := errors.AsType[*toolError](err); ok && strings.Contains(failed.output, "checksum") {
+		if failedVerification(err) {
 			i.skipChecksums.Store(true)
 			return fmt.Errorf("%w: %w", ErrPageChecksum, err)
 		}
@@ -154,6 +154,13 @@ func (i *Instance) BaseBackup(
 		}
 		return i.checkRepairable(ctx, j.dir, 0)
 	})
+}
+
+// failedVerification reports whether pg_basebackup has failed because of corrupt pages. It prints this message only for
+// SQLSTATE XX001 at the end of the backup. The warnings about single pages are the source's, and may be translated.
+func failedVerification(err error) bool {
+	failed, ok := errors.AsType[*toolError](err)
+	return ok && strings.Contains(failed.output, "pg_basebackup: error: checksum error occurred")
 }
 
 // Copy is like BaseBackup, but runs this program with args, and resumes an earlier attempt. source identifies the

@@ -80,6 +80,13 @@ func TestBaseBackupWithCorruptPage(t *testing.T) {
 	a := c.node(1)
 	b := c.node(2)
 	c.startPrimary(a)
+	from := a.Upstream("127.0.0.1", a.Port, "")
+
+	// Another failure leaves verification on, even if its message mentions checksums.
+	if err := b.BaseBackup(c.ctx, from, "checksums", nil); err == nil || errors.Is(err, control.ErrPageChecksum) {
+		t.Errorf("BaseBackup with a missing slot = %v", err)
+	}
+
 	a.must(a.sql(c.ctx, "create table public.t as select generate_series(1, 5000) x"))
 	var path string
 	conn, err := a.Connect(c.ctx, "postgres")
@@ -94,7 +101,6 @@ func TestBaseBackupWithCorruptPage(t *testing.T) {
 	_, err = file.WriteAt([]byte("damaged"), 8192+5000)
 	a.must(errors.Join(err, file.Close()))
 	a.start()
-	from := a.Upstream("127.0.0.1", a.Port, "")
 	if err := b.BaseBackup(c.ctx, from, "", nil); !errors.Is(err, control.ErrPageChecksum) {
 		t.Fatalf("BaseBackup = %v, want ErrPageChecksum", err)
 	}
