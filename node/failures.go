@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 )
@@ -109,5 +110,8 @@ func (a *agent) recordEvent(severity model.Severity, kind model.EventKind, forma
 		Kind:     kind,
 		Message:  fmt.Sprintf(format, args...),
 	}
-	a.background.Go(func() { a.node.RecordEvent(e) })
+	a.background.Go(func() {
+		defer panics.ToLog(a.log, "event")
+		a.node.RecordEvent(e)
+	})
 }

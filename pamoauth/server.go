@@ -22,6 +22,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/pgctl/pgctl/internal/connlimit"
+	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/internal/share"
 	"github.com/pgctl/pgctl/model"
 )
@@ -89,6 +90,7 @@ func (s *Server) Run(ctx context.Context) error {
 		counted := limits.Admit(conn)
 		connlimit.Assign(counted, uid)
 		wg.Go(func() {
+			defer panics.ToLog(s.Log, "token-login")
 			if err := s.serve(ctx, counted, uid); err != nil && logLimit.Allow() {
 				s.Log.Warn("token login failed", "error", err)
 			}
@@ -162,7 +164,7 @@ func (s *Server) serve(ctx context.Context, conn net.Conn, uid string) error {
 	verdict := make(chan error, 1)
 	go func() {
 		defer release()
-		verdict <- s.check(ctx, l)
+		verdict <- panics.Catch(func() error { return s.check(ctx, l) })
 	}()
 	select {
 	case err = <-verdict:

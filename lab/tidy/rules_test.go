@@ -119,6 +119,29 @@ var rules = []rule{
 		},
 	},
 	{
+		name:  "goroutines",
+		paths: []string{"node/", "monitor/", "pamoauth/", "postgres/", "system/"},
+		except: []string{
+			// Fencing or failover depends on these. After a panic, only a new daemon has a consistent state.
+			"node/*.go", "node/daemon/", "node/peer/heartbeat.go", "node/instance/dirsync.go", "node/instance/stop.go",
+			"postgres/control/attempt.go", "postgres/control/health.go", "postgres/control/waiter.go",
+			// These supervise others.
+			"node/service/", "node/instance/background.go", "monitor/task.go",
+			// These only wait for a process, a pipe or a connection.
+			"system/process/child.go", "system/process/job.go", "node/gossip/transport.go",
+			// These start goroutines only in a command, a child job or a test.
+			"monitor/top/", "node/features/adoption/member/", "node/ha/sim/", "postgres/archive/", "postgres/pgtest/",
+			"postgres/logical/guard.go", "postgres/logical/initialsync.go", "postgres/logical/schema.go",
+		},
+		violates: startsUnsupervised,
+		advice:   "a panic in this goroutine ends the daemon; use service.Each, service.Run or package panics",
+		good: []string{
+			`func f() { go func() { defer panics.ToLog(log, "g"); g() }() }`,
+			"func f() { wg.Go(func() { _ = service.Run(ctx, log, s) }) }",
+		},
+		bad: []string{"func f() { go g() }", "func f() { wg.Go(func() { g() }) }"},
+	},
+	{
 		name:     "packed assignments",
 		except:   []string{"node/ha/"}, // its mutations match its text
 		tests:    true,
@@ -209,6 +232,31 @@ func controlsInstance(n ast.Node) bool {
 		return n.Name != nil && controllingPackage.MatchString(n.Path.Value)
 	case *ast.BasicLit:
 		return strings.Contains(n.Value, "pg_promote")
+	}
+	return false
+}
+
+var supervisor = regexp.MustCompile(`^(panics\.(Catch|ToError|ToLog)|service\.(Run|Recovering))$`)
+
+func startsUnsupervised(n ast.Node) bool {
+	if !startsGoroutine(n) {
+		return false
+	}
+	for inner := range ast.Preorder(n) {
+		if call, ok := inner.(*ast.CallExpr); ok && supervisor.MatchString(types.ExprString(call.Fun)) {
+			return false
+		}
+	}
+	return true
+}
+
+func startsGoroutine(n ast.Node) bool {
+	switch n := n.(type) {
+	case *ast.GoStmt:
+		return true
+	case *ast.CallExpr:
+		method, ok := n.Fun.(*ast.SelectorExpr)
+		return ok && method.Sel.Name == "Go"
 	}
 	return false
 }

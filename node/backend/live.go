@@ -3,12 +3,14 @@ package backend
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
@@ -35,6 +37,7 @@ type Live struct {
 	Store    *raftstore.Store
 	Peers    *peer.Client
 	Observer *node.Observer
+	Log      *slog.Logger
 
 	mu    sync.Mutex
 	cache map[string]*liveCacheEntry // by cluster; "" for queries about hosts
@@ -120,6 +123,7 @@ func (l *Live) queryServers(cluster string) liveResponse {
 			continue
 		}
 		wg.Go(func() {
+			defer panics.ToLog(l.Log, "live-status")
 			var response liveResponse
 			if err := l.Peers.Call(ctx, host.API, methodLive, cluster, &response); err != nil {
 				return

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/jobqueue"
+	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/instance"
@@ -51,11 +52,15 @@ func (d *daemon) newNode() *node.Node {
 	return node.New(cfg)
 }
 
+// warmUp runs a feature in a goroutine of the failover controller, which can switch over without it.
 func (d *daemon) warmUp(ctx context.Context, cluster string, to model.Incarnation) {
+	defer panics.ToLog(d.log, "warm-up")
 	d.features.Hooks.WarmUp(ctx, cluster, to)
 }
 
+// addDetails runs features in the goroutine of an agent, which can report without them.
 func (d *daemon) addDetails(i model.Instance, isPrimary bool, details *model.InstanceDetails) {
+	defer panics.ToLog(d.log, "details")
 	for _, add := range d.features.Details {
 		add(i, isPrimary, details)
 	}

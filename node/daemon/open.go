@@ -127,7 +127,7 @@ func (d *daemon) openNode() {
 	if d.guard != nil {
 		d.onClose(d.guard.Close)
 	}
-	d.live = &backend.Live{IsServer: cfg.Cluster.Server, Store: d.store, Peers: d.peers}
+	d.live = &backend.Live{IsServer: cfg.Cluster.Server, Store: d.store, Peers: d.peers, Log: d.log}
 	deps := d.instanceDeps()
 	d.sampler = d.newSampler(deps)
 	d.parameters = &backend.ParameterValidator{

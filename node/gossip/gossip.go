@@ -22,6 +22,7 @@ import (
 	"github.com/pgctl/pgctl/internal/backoff"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/service"
 )
 
 const (
@@ -116,7 +117,8 @@ func Open(config Config) (*Gossip, error) {
 
 	ctx, cancel := context.WithCancel(context.Background())
 	g.stop = cancel
-	g.joining.Go(func() { g.joinLoop(ctx) })
+	join := service.Service{Name: "gossip-join", Run: service.Loop(g.joinLoop)}
+	g.joining.Go(func() { _ = service.Run(ctx, config.Log, join) }) // it fails only for a critical service
 	return g, nil
 }
 

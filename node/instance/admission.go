@@ -11,6 +11,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/control"
 )
 
@@ -102,7 +103,8 @@ func (m *admissionMonitor) start(ctx context.Context, seen control.Observation, 
 
 	m.running.Go(func() {
 		defer cancel()
-		if err := m.check(ctx, &seen, &found); err != nil {
+		err := service.Recovering(m.log, "admission", func() error { return m.check(ctx, &seen, &found) })
+		if err != nil {
 			m.log.Debug("failed to check whether clients are admitted; will retry", "error", err)
 		}
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/postgres/control"
@@ -70,7 +71,7 @@ func (g *consumerGuard) afterPromotion(ctx context.Context, task *node.Task) {
 		}
 	}
 
-	go g.record(ctx, updates)
+	g.recordLater(ctx, updates)
 }
 
 // checkConsumer returns why the consumer of a primary's slot may have skipped changes, or "". It is certain if the
@@ -138,7 +139,15 @@ func (g *consumerGuard) afterDivergence(ctx context.Context, slots []model.Logic
 				"%s had WAL up to %s, and writes resumed at %s after the failover", g.self.Name, d.To, s.Resumed.LSN)})
 		}
 	}
-	go g.record(ctx, updates)
+	g.recordLater(ctx, updates)
+}
+
+// recordLater calls record in the background, so that no step waits for the store.
+func (g *consumerGuard) recordLater(ctx context.Context, updates []model.LogicalSlot) {
+	go func() {
+		defer panics.ToLog(g.log, "slot-updates")
+		g.record(ctx, updates)
+	}()
 }
 
 // record outlives its step, and tries for a minute.

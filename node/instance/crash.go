@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
@@ -54,6 +55,7 @@ func (r *crashReporter) beforeStart(task *node.Task) {
 	defer r.mu.Unlock()
 	r.quietUntil = r.now() + crashEventInterval
 	r.events.Go(func() {
+		defer panics.ToLog(r.log, "crash-event")
 		r.eventf(model.SeverityWarning, model.EventInstanceCrashed,
 			"PostgreSQL of %s exited unexpectedly and restarts: %.300s",
 			r.self.Name, cmp.Or(untrusted.Line(reason), "its log gives no reason"))

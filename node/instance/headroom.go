@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/monitor/load"
 	"github.com/pgctl/pgctl/node"
@@ -176,6 +177,7 @@ func (m *headroomMonitor) examineExit() bool {
 	}
 	m.shortages.OOMKill = fmt.Sprintf("%.200s", text) // it travels in heartbeats
 	m.events.Go(func() {                              // the restart must not wait for the store
+		defer panics.ToLog(m.log, "memory-event")
 		m.eventf(model.SeverityError, model.EventMemoryExhausted, "%s ran out of memory and restarts: %s", m.self.Name, text)
 	})
 	return true

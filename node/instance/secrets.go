@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/system/userfs"
@@ -266,7 +267,7 @@ func (k *credentialKeeper) Reconcile(ctx context.Context, task node.Task) error 
 	return k.followRotation(ctx, task)
 }
 
-func (k *credentialKeeper) followRotation(ctx context.Context, task node.Task) (failed error) {
+func (k *credentialKeeper) followRotation(ctx context.Context, task node.Task) error {
 	current, previous := k.secrets.known()
 	if current == k.password && previous == "" {
 		return nil
@@ -279,7 +280,7 @@ func (k *credentialKeeper) followRotation(ctx context.Context, task node.Task) (
 	}
 
 	var before map[string]bool
-	failed = k.secrets.updateAccepts(func(accepts map[string]bool) {
+	err := k.secrets.updateAccepts(func(accepts map[string]bool) {
 		if epoch != k.epoch {
 			maps.DeleteFunc(accepts, func(_ string, accepted bool) bool { return accepted })
 		}
@@ -293,19 +294,13 @@ func (k *credentialKeeper) followRotation(ctx context.Context, task node.Task) (
 	k.password = current
 	k.epoch = epoch
 
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	for _, h := range task.Hosts {
-		if accepts, answered := before[h.Address]; previous == "" || accepts || !answered && !retry {
-			continue
+	hosts := slices.Collect(maps.Values(task.Hosts))
+	failures := make([]error, len(hosts))
+	service.Each(hosts, func(n int, h model.Host) {
+		accepts, answered := before[h.Address]
+		if previous != "" && !accepts && (answered || retry) {
+			failures[n] = k.secrets.probe(ctx, h.Address, task.Cluster.Status.Port)
 		}
-		wg.Go(func() {
-			err := k.secrets.probe(ctx, h.Address, task.Cluster.Status.Port)
-			mu.Lock()
-			defer mu.Unlock()
-			failed = errors.Join(failed, err)
-		})
-	}
-	wg.Wait()
-	return failed
+	})
+	return errors.Join(append(failures, err)...)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/node/standby"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/source"
@@ -288,11 +289,9 @@ func (w *sourceWatcher) inspect(
 
 func probeHosts(ctx context.Context, login source.Login, addresses []model.Address) []standby.SourceHost {
 	hosts := make([]standby.SourceHost, len(addresses))
-	var wg sync.WaitGroup
-	for i, a := range addresses {
-		wg.Go(func() { hosts[i] = standby.SourceHost{Address: a.String(), State: probeHost(ctx, login, a)} })
-	}
-	wg.Wait()
+	service.Each(addresses, func(i int, a model.Address) {
+		hosts[i] = standby.SourceHost{Address: a.String(), State: probeHost(ctx, login, a)}
+	})
 	return hosts
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/system/reserve"
@@ -24,7 +25,7 @@ const strikesToBar = 3
 
 // spaceKeeper applies the budgets of an instance's disks; see docs/guides/disk-space.md. It has goroutines of its own,
 // because a disk can fill between two reconciliations, and because it must also work while PostgreSQL is down. They
-// sleep while there is room.
+// sleep while there is room, and are restarted after a panic.
 type spaceKeeper struct {
 	env
 	config   *configurator
@@ -77,21 +78,21 @@ func (k *spaceKeeper) start(all *reserve.Disks, thinClone bool) {
 	k.wakeGuard = make(chan struct{}, 1)
 	k.wakeTrimmer = make(chan struct{}, 1)
 	k.strikes = map[string]int{}
-	recordEvents := k.queueEvents(ctx)
+	recordEvents := k.queueEvents()
 
 	go func() {
 		defer close(k.stopped)
-		var wg sync.WaitGroup
-		wg.Go(recordEvents)
-		wg.Go(func() { k.runTrimmer(ctx) })
-		k.runGuard(ctx)
-		wg.Wait()
+		_ = service.Run(ctx, k.log, // it fails only for a critical service
+			service.Service{Name: "space-guard", Run: service.Loop(k.runGuard)},
+			service.Service{Name: "wal-trimmer", Run: service.Loop(k.runTrimmer)},
+			service.Service{Name: "space-events", Run: service.Loop(recordEvents)},
+		)
 	}()
 }
 
 // queueEvents keeps k from waiting for the store, whose disks may be full too. The result records k's events until ctx
 // is done.
-func (k *spaceKeeper) queueEvents(ctx context.Context) (run func()) {
+func (k *spaceKeeper) queueEvents() (run func(ctx context.Context)) {
 	queue := make(chan model.Event, 8)
 	record := k.recordEvent
 	k.recordEvent = func(e model.Event) {
@@ -102,7 +103,7 @@ func (k *spaceKeeper) queueEvents(ctx context.Context) (run func()) {
 		}
 	}
 
-	return func() {
+	return func(ctx context.Context) {
 		for {
 			select {
 			case e := <-queue:

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -99,30 +100,22 @@ func latestContact(
 	defer cancel()
 
 	var mu sync.Mutex
-	var wg sync.WaitGroup
-	for host := range store.State().Hosts() {
-		if !selected(host) {
-			continue
+	service.Each(slices.Collect(store.State().Hosts()), func(_ int, host model.Host) {
+		var age time.Duration
+		if !selected(host) || peers.Call(ctx, host.API, methodLastContact, nil, &age) != nil {
+			return
 		}
-		wg.Go(func() {
-			var age time.Duration
-			if peers.Call(ctx, host.API, methodLastContact, nil, &age) != nil {
-				return
-			}
 
-			mu.Lock()
-			defer mu.Unlock()
-			if best.Name == "" || age < ago {
-				best = host
-				ago = age
-			}
-			if age <= recentContact {
-				cancel()
-			}
-		})
-	}
-
-	wg.Wait()
+		mu.Lock()
+		defer mu.Unlock()
+		if best.Name == "" || age < ago {
+			best = host
+			ago = age
+		}
+		if age <= recentContact {
+			cancel()
+		}
+	})
 	return best, ago
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/service"
 )
 
 // maxTokenStateAge is how stale the local state may be when a token authorizes more than a viewer's read.
@@ -109,7 +110,7 @@ func (s *server) whileAllowed(w http.ResponseWriter, r *http.Request, route Rout
 	defer end(nil)
 	rechecks := time.AfterFunc(recheckInterval, func() {
 		for err := ctx.Err(); err == nil; err = clock.Sleep(ctx, recheckInterval) {
-			if err := info.recheck(); err != nil {
+			if err := service.Recovering(s.Log, "access-recheck", info.recheck); err != nil {
 				end(err)
 			}
 		}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -268,7 +269,11 @@ func (s *server) finishAudit(w http.ResponseWriter, info *requestInfo, err error
 	if err != nil {
 		entry.Outcome = string(model.CodeOf(err))
 		entry.Changes = nil
-		if !s.failures.admit(entry, func(e model.AuditEntry) { _ = s.storeEntry(e) }) {
+		storeLater := func(e model.AuditEntry) {
+			defer panics.ToLog(s.Log, "audit") // a timer calls it
+			_ = s.storeEntry(e)
+		}
+		if !s.failures.admit(entry, storeLater) {
 			return
 		}
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/backoff"
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -292,7 +293,8 @@ func (l *loop) reconcile(ctx context.Context, key Key) (e model.Event) {
 			l.Log.Warn(subject+" failed; will retry", "cluster", key.Cluster, "instance", key.Instance, "error", err)
 		}
 
-		if !s.failing && (s.failures >= failingAfter || errors.Is(err, errPanic)) {
+		_, panicked := errors.AsType[*panics.Error](err)
+		if !s.failing && (s.failures >= failingAfter || panicked) {
 			s.failing = true
 			l.count(l.Name, 0, 0, 1)
 			e = model.Event{

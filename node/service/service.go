@@ -16,6 +16,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/backoff"
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/panics"
 )
 
 // The delay before a restart doubles from minBackoff to maxBackoff. A run that lasts longer than maxBackoff resets it.
@@ -31,7 +32,7 @@ type Service struct {
 
 	// Run does the work and must return soon after ctx is canceled. If it returns nil, the service has finished. If
 	// it returns an error or panics, it is called again after a delay, so it must release locks and other resources
-	// with defer. Panics in goroutines that it starts are not recovered.
+	// with defer. A goroutine that it starts must recover its own panics; see package panics.
 	Run func(ctx context.Context) error
 
 	// Critical marks a service that the safety of failover depends on. It is never restarted within the process,
@@ -94,29 +95,26 @@ func (s Service) supervise(ctx context.Context, log *slog.Logger) error {
 	}
 }
 
-var errPanic = errors.New("panic")
-
-// Recovering calls run and converts a panic to an error.
-func Recovering(log *slog.Logger, name string, run func() error) (err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			log.Error("service panicked", "service", name, "panic", p, "stack", string(debug.Stack()))
-			err = fmt.Errorf("%w: %v", errPanic, p)
-		}
-	}()
-	return run()
+// Recovering calls run and converts a panic to a [*panics.Error]. It logs the stack of that, or of one that run returns
+// from another goroutine.
+func Recovering(log *slog.Logger, name string, run func() error) error {
+	err := panics.Catch(run)
+	if p, ok := errors.AsType[*panics.Error](err); ok {
+		log.Error("service panicked", "service", name, "panic", p.Value, "stack", p.Stack)
+	}
+	return err
 }
 
 // Each calls do concurrently for all items and waits for the calls. If one panics, Each panics in its caller, where a
 // controller or the HTTP server recovers.
 func Each[T any](items []T, do func(n int, item T)) {
 	var wg sync.WaitGroup
-	panics := make(chan string, len(items))
+	recovered := make(chan string, len(items))
 	for n, item := range items {
 		wg.Go(func() {
 			defer func() {
 				if p := recover(); p != nil {
-					panics <- fmt.Sprintf("%v\n%s", p, debug.Stack())
+					recovered <- fmt.Sprintf("%v\n%s", p, debug.Stack())
 				}
 			}()
 			do(n, item)
@@ -124,7 +122,7 @@ func Each[T any](items []T, do func(n int, item T)) {
 	}
 
 	wg.Wait()
-	if len(panics) > 0 {
-		panic(<-panics)
+	if len(recovered) > 0 {
+		panic(<-recovered)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/session"
 )
@@ -90,7 +91,10 @@ func onBoth[T any](do func(side int) (T, error)) (results [2]T, err error) {
 	var failures [2]error
 	var group sync.WaitGroup
 	for n := range results {
-		group.Go(func() { results[n], failures[n] = do(n) })
+		group.Go(func() {
+			defer panics.ToError(&failures[n])
+			results[n], failures[n] = do(n)
+		})
 	}
 	group.Wait()
 

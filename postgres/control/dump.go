@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/session"
 	"github.com/pgctl/pgctl/system/process"
@@ -35,13 +36,17 @@ func (i *Handle) ServeDumpSessions(ctx context.Context) (conninfo string, stop f
 	context.AfterFunc(ctx, func() { _ = listener.Close() })
 	var wg sync.WaitGroup
 	wg.Go(func() {
+		defer panics.ToLog(i.Log, "dump-listener")
 		defer cancel() // refuses further clients instead of leaving them waiting
 		for {
 			client, err := listener.AcceptUnix()
 			if err != nil {
 				return
 			}
-			wg.Go(func() { i.relay(ctx, client) })
+			wg.Go(func() {
+				defer panics.ToLog(i.Log, "dump-relay")
+				i.relay(ctx, client)
+			})
 		}
 	})
 
@@ -76,8 +81,9 @@ func (i *Handle) relay(ctx context.Context, client *net.UnixConn) {
 
 	var wg sync.WaitGroup
 	wg.Go(func() {
+		defer panics.ToLog(i.Log, "dump-relay")
+		defer closeBoth()
 		_, _ = io.Copy(server, client)
-		closeBoth()
 	})
 	_, _ = io.Copy(client, server)
 	closeBoth()

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -29,6 +30,7 @@ func (i *Handle) ServeFiles(to *Handle) (address string, stop func(), err error)
 
 	var serving sync.WaitGroup
 	serving.Go(func() {
+		defer panics.ToLog(i.Log, "file-server")
 		defer listener.Close() // refuses further clients instead of leaving them waiting
 		for {
 			client, err := listener.AcceptUnix()

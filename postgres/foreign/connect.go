@@ -21,6 +21,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"golang.org/x/sys/unix"
 
+	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/session"
@@ -162,6 +163,7 @@ func causeOf(err error) error {
 func dialAs(uid uint32, path string) (conn net.Conn, err error) {
 	var thread sync.WaitGroup
 	thread.Go(func() {
+		defer panics.ToError(&err)
 		runtime.LockOSThread()
 		if err = setThreadUser(uid); err == nil {
 			conn, err = net.Dial("unix", path)

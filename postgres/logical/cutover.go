@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/compare"
 	"github.com/pgctl/pgctl/postgres/config"
@@ -218,6 +219,7 @@ func (c *Cutover) followLastDDL(ctx context.Context) error {
 	var group errgroup.Group
 	for n, d := range c.databases {
 		group.Go(func() (err error) {
+			defer panics.ToError(&err)
 			changed[n], err = c.link.schemaChanged(ctx, d.pair)
 			return err
 		})
@@ -230,7 +232,10 @@ func (c *Cutover) followLastDDL(ctx context.Context) error {
 		return err
 	}
 	for _, d := range c.databases {
-		group.Go(func() error { return d.listTables(ctx) })
+		group.Go(func() (err error) {
+			defer panics.ToError(&err)
+			return d.listTables(ctx)
+		})
 	}
 	return group.Wait()
 }
@@ -322,6 +327,7 @@ func (c *Cutover) complete(ctx context.Context) (notes []string, err error) {
 	group.SetLimit(4)
 
 	group.Go(func() (err error) {
+		defer panics.ToError(&err)
 		if err := asError(c.link.verifyDatabases(ctx, c.servers.from)); err != nil || c.link.ToOutside {
 			return err
 		}
@@ -334,7 +340,8 @@ func (c *Cutover) complete(ctx context.Context) (notes []string, err error) {
 	})
 
 	for _, d := range c.databases {
-		group.Go(func() error {
+		group.Go(func() (err error) {
+			defer panics.ToError(&err)
 			for _, t := range d.tables {
 				if err := d.unlessAccepted(t.Name, d.reconcile(ctx, t)); err != nil {
 					return err
@@ -386,7 +393,10 @@ func (c *Cutover) createReverseSlots(ctx context.Context) (Baseline, error) {
 		if d.to.major() >= config.FailoverSlotsMajor {
 			sql = "select pg_create_logical_replication_slot($1, 'pgoutput', failover => true)"
 		}
-		group.Go(func() error { return d.to.wrap(d.to.exec(ctx, sql, c.options.Reverse.slot(d.to.database))) })
+		group.Go(func() (err error) {
+			defer panics.ToError(&err)
+			return d.to.wrap(d.to.exec(ctx, sql, c.options.Reverse.slot(d.to.database)))
+		})
 	}
 	return b, group.Wait()
 }

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/postgres/compare"
 	"github.com/pgctl/pgctl/postgres/dump"
 	"github.com/pgctl/pgctl/postgres/session"
@@ -115,11 +116,13 @@ func (p pair) streamRows(ctx context.Context, t table, done *atomic.Int64) error
 	r, w := io.Pipe()
 	var reader errgroup.Group
 	reader.Go(func() error {
-		buffered := bufio.NewWriterSize(countingWriter{w, done}, 64<<10-5) // as much as pgconn sends in one message
-		_, err := p.from.PgConn().CopyTo(ctx, buffered, read)
-		if err == nil {
-			err = buffered.Flush()
-		}
+		err := panics.Catch(func() error {
+			buffered := bufio.NewWriterSize(countingWriter{w, done}, 64<<10-5) // as much as pgconn sends in one message
+			if _, err := p.from.PgConn().CopyTo(ctx, buffered, read); err != nil {
+				return err
+			}
+			return buffered.Flush()
+		})
 		_ = w.CloseWithError(err) // it never fails
 		return p.from.wrap(err)
 	})

@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/compare"
 	"github.com/pgctl/pgctl/postgres/session"
@@ -169,6 +170,7 @@ func both[T any](
 ) (from, to T, err error) {
 	var other errgroup.Group
 	other.Go(func() (err error) {
+		defer panics.ToError(&err)
 		to, err = read(ctx, p.to.Conn)
 		return p.to.wrap(err)
 	})

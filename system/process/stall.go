@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/panics"
 )
 
 // StallTimeout is how long a job may make no progress before it is ended.
@@ -29,6 +30,10 @@ func UntilStalled(ctx context.Context, dir string, timeout time.Duration) (_ con
 
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
+		var failure error
+		defer func() { cancel(failure) }()
+		defer panics.ToError(&failure)
+
 		var last map[int]uint64
 		var used uint64
 		// Checks are counted instead of time, so that a pause of the whole host is no stall.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/system/userfs"
@@ -137,15 +138,17 @@ func (j Job) Watch(ctx context.Context, dirs ...string) (_ context.Context, end 
 	w := watcher{Job: j, dirs: dirs, first: map[uint64]disk.Budget{}}
 	again, err := w.look()
 	go func() { // not awaited, since a disk may hang
+		defer func() { cancel(err) }()
+		defer panics.ToError(&err)
 		for err == nil && clock.Sleep(ctx, again) == nil {
 			again, err = w.look()
 		}
-		cancel(err)
 	}()
 
 	return ctx, func(result error) error {
 		cancel(nil)
-		if cause := context.Cause(ctx); errors.Is(cause, model.ErrNoSpace) {
+		cause := context.Cause(ctx)
+		if _, panicked := errors.AsType[*panics.Error](cause); panicked || errors.Is(cause, model.ErrNoSpace) {
 			return cause
 		}
 		return result

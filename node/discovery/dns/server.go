@@ -15,6 +15,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/pgctl/pgctl/internal/connlimit"
+	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -75,11 +76,12 @@ func (s *Server) Run(ctx context.Context) error {
 		server.Handler = handler
 		server.NotifyStartedFunc = func() { // Shutdown fails before this point
 			wg.Go(func() {
+				defer panics.ToLog(s.Log, "dns-shutdown")
 				<-ctx.Done()
 				_ = server.Shutdown()
 			})
 		}
-		wg.Go(func() { cancel(server.ActivateAndServe()) })
+		wg.Go(func() { cancel(panics.Catch(server.ActivateAndServe)) })
 	}
 
 	<-ctx.Done()
@@ -94,12 +96,8 @@ func (s *Server) handler(ctx context.Context) dns.HandlerFunc {
 		default:
 			return
 		}
-		defer func() {
-			<-inProgress
-			if p := recover(); p != nil { // the library would let it crash the daemon
-				s.Log.Error("DNS handler panicked", "panic", p)
-			}
-		}()
+		defer func() { <-inProgress }()
+		defer panics.ToLog(s.Log, "dns-query") // the library would let it crash the daemon
 
 		reply := s.reply(ctx, query)
 		size := dns.MinMsgSize

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
@@ -12,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -75,14 +75,12 @@ func flushBeforeLeaving(ctx context.Context, store server.Store, wanted *model.C
 
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
-	var flushes sync.WaitGroup // one repository may be down
-	defer flushes.Wait()
-	for _, r := range c.Repositories() {
+	service.Each(c.Repositories(), func(_ int, r model.ClusterRepository) { // one of them may be down
 		// Even if the other one continues: the flush also stores where the window of this one ends.
 		if !wanted.UsesRepository(r.Spec.Repository) && (r.Name == model.FirstRepository || len(r.State.Backups) > 0) {
-			flushes.Go(func() { awaitFlush(ctx, store, c.Name, r) })
+			awaitFlush(ctx, store, c.Name, r)
 		}
-	}
+	})
 }
 
 func awaitFlush(ctx context.Context, store server.Store, cluster string, r model.ClusterRepository) {

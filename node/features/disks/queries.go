@@ -9,6 +9,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/monitor/load"
 	"github.com/pgctl/pgctl/node/feature"
@@ -44,14 +45,17 @@ func (e *queryEvents) record(q query, fate string) {
 	e.recent[message] = now
 
 	// The store may be slow, and other queries go on writing.
-	go e.env.RecordEvent(model.Event{
-		Severity: model.SeverityWarning,
-		Kind:     model.EventQueryStopped,
-		Cluster:  e.pg.Cluster,
-		Instance: e.pg.Name,
-		Host:     e.env.Config.Name,
-		Message:  message,
-	})
+	go func() {
+		defer panics.ToLog(e.env.Log, "query-event")
+		e.env.RecordEvent(model.Event{
+			Severity: model.SeverityWarning,
+			Kind:     model.EventQueryStopped,
+			Cluster:  e.pg.Cluster,
+			Instance: e.pg.Name,
+			Host:     e.env.Config.Name,
+			Message:  message,
+		})
+	}()
 }
 
 // describe leaves out the constants and comments of the statement.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/node"
@@ -107,9 +108,10 @@ func (h *host) callWhile(
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	watcher.Go(func() {
+		defer panics.ToLog(h.Log, "prewarm-watch")
+		defer cancel()
 		for holds() && clock.Sleep(ctx, troubleInterval) == nil {
 		}
-		cancel()
 	})
 
 	in.Instance = keyOf(i)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/backup/repository"
+	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
@@ -115,8 +116,10 @@ func (f *finder) find(ctx context.Context, k *keeper, u use) (model.RepositoryFa
 		result := make(chan finding, 1)
 		f.pending = result
 		go func() {
-			fault, err := repository.FindMarker(ctx, access)
-			result <- finding{fault, err}
+			var found finding
+			defer func() { result <- found }()
+			defer panics.ToError(&found.err)
+			found.fault, found.err = repository.FindMarker(ctx, access)
 		}()
 	}
 	select {
