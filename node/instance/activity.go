@@ -73,7 +73,9 @@ func (t *activityTracker) status(ctx context.Context, allowed reuse) (_ control.
 	mark, ok := t.pg.ActivityMark(&last) // before the query, so that the next mark shows what the query missed
 	idle := t.updateMark(mark, ok, now) && last.Settled()
 	waiting := ok && mark == lastMark && now < waitUntil
-	if idle && allowed == whileIdle || waiting && allowed != never {
+	reusesIdle := idle && allowed == whileIdle
+	reusesWaiting := waiting && allowed != never
+	if reusesIdle || reusesWaiting {
 		return last, true, nil
 	}
 
@@ -81,8 +83,8 @@ func (t *activityTracker) status(ctx context.Context, allowed reuse) (_ control.
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	unfinished := seen.State != control.Running || seen.Paused || len(seen.WaitingCommits) > 0 ||
-		seen.InRecovery && seen.Replay < seen.End.LSN
+	replaying := seen.InRecovery && seen.Replay < seen.End.LSN
+	unfinished := seen.State != control.Running || seen.Paused || len(seen.WaitingCommits) > 0 || replaying
 	changed := seen.PID != last.PID || seen.End != last.End || seen.ConfigLoadTime != last.ConfigLoadTime ||
 		(seen.Receiver == nil) != (last.Receiver == nil)
 	if unfinished || changed {

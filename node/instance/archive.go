@@ -198,7 +198,9 @@ func (a *archiver) prepareForPromotion(task node.Task) {
 		a.log.Warn("failed to queue the WAL of the previous primary for archiving", "from", archived, "error", err)
 	}
 	if task.Cluster.Spec.ArchiveCommand != "" { // pgctl cannot check that archive
-		if oldest, _ := a.pg.WALRange(); err != nil || archived != 0 && archived < oldest {
+		oldest, _ := a.pg.WALRange()
+		lacksUnarchivedWAL := archived != 0 && archived < oldest
+		if err != nil || lacksUnarchivedWAL {
 			a.eventf(model.SeverityError, model.EventArchiveCommandGap,
 				"%s cannot give the archive command all WAL from %s on, "+
 					"which the previous primary may not have archived; take a new backup with the team's tool", a.self.Name, archived)

@@ -129,7 +129,9 @@ func (s *bootstrapSteps) clone(ctx context.Context, task node.Task) error {
 		s.dataDir.setCloneProgress, func(line []byte) { _ = json.Unmarshal(line, &result) }) // others are errors
 	s.dataDir.endClone()
 	if err != nil {
-		s.standbyFailed = s.standbyFailed || isStandby && ctx.Err() == nil
+		if isStandby && ctx.Err() == nil {
+			s.standbyFailed = true
+		}
 		return err
 	}
 

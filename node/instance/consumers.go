@@ -98,11 +98,17 @@ func canBeAhead(task *node.Task, failoverSlot bool) bool {
 	p := task.View.Leadership.Switchover
 	observed := &task.View.Postgres
 	own := max(observed.Position.LSN, observed.Replayed)
-	if p != nil && (!p.Released || p.StoppedAt.Known() && own > p.StoppedAt.LSN) {
-		return false // it has replayed the old primary's shutdown
+	if p != nil {
+		replayedShutdown := p.StoppedAt.Known() && own > p.StoppedAt.LSN
+		if !p.Released || replayedShutdown {
+			return false
+		}
 	}
+
 	// synchronized_standby_slots keeps the consumers of failover slots behind the winner of an election.
-	return !failoverSlot || l.Mode != model.Quorum || l.Rule.Acks == 0 || p != nil && p.Lossy
+	heldBehind := failoverSlot && l.Mode == model.Quorum && l.Rule.Acks != 0
+	lossy := p != nil && p.Lossy
+	return !heldBehind || lossy
 }
 
 // skipWAL returns the new end of the WAL. If that would be too far from end, it drops the slots instead, so that their

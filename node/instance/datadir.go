@@ -54,8 +54,9 @@ func (d *dataDir) check(obs *node.Observation) bool {
 
 	rewinding := unfinishedRewind(obs.Local) != 0
 	obs.HasJob = (rewinding || !verified) && d.pg.HasJob()
+	rewindRuns := rewinding && obs.HasJob
 	walErr := d.pg.CheckWALRoot()
-	if _, err := userfs.Own.Stat(d.pg.PGData()); err == nil && walErr == nil && (verified || rewinding && obs.HasJob) {
+	if _, err := userfs.Own.Stat(d.pg.PGData()); err == nil && walErr == nil && (verified || rewindRuns) {
 		obs.Directory = ha.ReadyDirectory // a directory cannot be verified while pg_rewind replaces its marker
 		return true
 	}

@@ -211,7 +211,9 @@ func checkMounted(dir, current, record string, log *slog.Logger) error {
 		return fmt.Errorf("no disk is mounted at %s (if %s no longer has its own, remove %s)", disk, dir, record)
 	}
 
-	if recorded == dir && disk == current || len(text) == 0 && current == "/" {
+	upToDate := recorded == dir && disk == current
+	neverHadDisk := len(text) == 0 && current == "/"
+	if upToDate || neverHadDisk {
 		return nil
 	}
 	if err := durable.WriteFile(record, []byte(dir+"\n"+current+"\n")); err != nil {

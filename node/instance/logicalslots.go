@@ -58,10 +58,12 @@ func (r *logicalSlots) Reconcile(ctx context.Context, task node.Task) error {
 	observed := &task.View.Postgres
 	before := r.state.snapshot()
 	isPrimary := l.Primary == r.self.Incarnation
-	concerned := len(task.Cluster.Status.Data.LogicalSlots)+len(before.runtime.LogicalSlots) > 0 ||
-		before.runtime.SyncSlots || before.settings.slots != nil ||
-		isPrimary && r.mayHaveSlots(task.Cluster.Spec.Parameters)
-	if !concerned || l.Phase != model.Steady || observed.Primary != isPrimary || isPrimary && !observed.Open {
+	knowsSlots := len(task.Cluster.Status.Data.LogicalSlots)+len(before.runtime.LogicalSlots) > 0 ||
+		before.runtime.SyncSlots || before.settings.slots != nil
+	concerned := knowsSlots || (isPrimary && r.mayHaveSlots(task.Cluster.Spec.Parameters))
+	settled := l.Phase == model.Steady && observed.Primary == isPrimary
+	closedPrimary := isPrimary && !observed.Open
+	if !concerned || !settled || closedPrimary {
 		return nil
 	}
 
@@ -209,7 +211,9 @@ func slotUpdate(
 ) (u raftstore.UpdateSlot, certain bool) {
 	s := local.ByName[name]
 	u.Slot = model.LogicalSlot{Name: name, Slot: s.Slot}
-	if last, had := owned[name]; known.Gap == model.GapLost && (had && last == hadCopy || s.Synced) {
+	last, had := owned[name]
+	wasCopied := had && last == hadCopy
+	if known.Gap == model.GapLost && (wasCopied || s.Synced) {
 		u.Found = true
 	} else if !had && (known.Gap == model.GapLost || known.Gap == model.GapDataReplaced) {
 		u.Slot.Gap = model.GapRecreated // or it would be taken for the original after a switchover or restart
@@ -286,8 +290,11 @@ func (r *logicalSlots) compare(
 		}
 	}
 	primary, files, err := control.UpstreamLogicalSlots(ctx, upstream, absent)
-	if err != nil || primary.Standby && v.eligible { // it is no longer the primary
+	if err != nil {
 		return err
+	}
+	if primary.Standby && v.eligible { // it is no longer the primary
+		return nil
 	}
 
 	v.primary = primary.ByName
@@ -315,7 +322,8 @@ func (r *logicalSlots) compare(
 
 	owned := map[string]model.Epoch{}
 	for name := range v.local {
-		if _, had := v.owned[name]; had || v.local[name].Synced && v.isRecorded(name) {
+		isSyncedCopy := v.local[name].Synced && v.isRecorded(name)
+		if _, had := v.owned[name]; had || isSyncedCopy {
 			owned[name] = hadCopy
 		}
 	}

@@ -38,8 +38,10 @@ func (r *permanentSlots) Reconcile(ctx context.Context, task node.Task) error {
 	declared := task.Cluster.Spec.Slots
 	settled := l.Phase == model.Steady && observed.Primary == (l.Primary == r.self.Incarnation)
 	unchanged := r.revision == task.Cluster.Revision && r.epoch == l.Epoch
-	if !settled || observed.Primary && !observed.Open ||
-		unchanged && (len(declared) == 0 || r.now()-r.checkedAt < slotInterval) {
+	closedPrimary := observed.Primary && !observed.Open
+	recheckDue := len(declared) > 0 && r.now()-r.checkedAt >= slotInterval
+	upToDate := unchanged && !recheckDue
+	if !settled || closedPrimary || upToDate {
 		return nil
 	}
 
@@ -96,7 +98,9 @@ func (r *permanentSlots) apply(
 	for _, name := range names {
 		// An empty slot in place of a lost one would let its consumer go on as if nothing were missing.
 		_, recorded := task.Cluster.Status.Data.LogicalSlot(name)
-		if _, exists := slots.Existing[name]; declared[name].Logical() && (!observed.Primary || recorded && !exists) {
+		_, existed := slots.Existing[name]
+		lost := recorded && !existed
+		if declared[name].Logical() && (!observed.Primary || lost) {
 			kept = append(kept, name)
 			continue
 		}
@@ -104,7 +108,8 @@ func (r *permanentSlots) apply(
 		created, cause := slots.Ensure(ctx, name, declared[name])
 		existing, exists := slots.Existing[name]
 		wasKnown := slices.Contains(known, name)
-		if created || wasKnown || exists && existing.Slot == declared[name] {
+		asDeclared := exists && existing.Slot == declared[name]
+		if created || wasKnown || asDeclared {
 			kept = append(kept, name)
 		}
 

@@ -24,7 +24,8 @@ type positionRecorder struct {
 // Reconcile takes a new sample and records the previous one if it has been flushed by now.
 func (r *positionRecorder) Reconcile(ctx context.Context, task node.Task) error {
 	now := r.now()
-	if now-r.sampledAt < positionInterval || task.Idle && r.sample == r.recorded && r.recorded.Known() {
+	upToDate := task.Idle && r.sample == r.recorded && r.recorded.Known()
+	if now-r.sampledAt < positionInterval || upToDate {
 		return nil
 	}
 	r.sampledAt = now

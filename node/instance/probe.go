@@ -75,7 +75,8 @@ func (p *prober) withReserve(h control.Health) control.Health {
 	p.noSpace = h.DiskFull
 
 	h.Disk = h.Disk || h.DiskFull
-	h.DiskFull = repeated || h.Disk && p.space.state().worst.Exhausted
+	exhausted := h.Disk && p.space.state().worst.Exhausted
+	h.DiskFull = repeated || exhausted
 	if h.DiskFull && h.Unanswered { // a full disk must not hide a hang
 		_, _, _, running := p.pg.Processes.Find(p.pg.PGData())
 		h.DiskFull = !running

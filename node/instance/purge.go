@@ -75,8 +75,9 @@ func purgeable(state *raftstore.State, dir string) (local ha.Local, ok bool) {
 		return local, false
 	}
 
-	unwanted := state.IsPurged(local.Cluster, local.SystemID, local.Incarnation) ||
-		isDiscarded(state, dir, local) && !hasOutbox(dir) || isAbandonedBuild(state, dir, local)
+	purged := state.IsPurged(local.Cluster, local.SystemID, local.Incarnation)
+	discardedAndArchived := isDiscarded(state, dir, local) && !hasOutbox(dir)
+	unwanted := purged || discardedAndArchived || isAbandonedBuild(state, dir, local)
 	if !unwanted {
 		return local, false
 	}

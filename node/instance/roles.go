@@ -75,8 +75,9 @@ func (r *roleReconciler) reconcile(ctx context.Context, task node.Task, spec rol
 	if version.Databases != r.compared.Databases && r.databasesDue == 0 {
 		r.databasesDue = r.now() + databaseGracePeriod
 	}
-	withDatabases := desired != r.applied || r.databasesDue != 0 && (task.Requested || r.now() >= r.databasesDue) ||
-		task.Requested && len(prepared) > 0
+	changeDue := r.databasesDue != 0 && (task.Requested || r.now() >= r.databasesDue)
+	preparedRequested := task.Requested && len(prepared) > 0
+	withDatabases := desired != r.applied || changeDue || preparedRequested
 	if !withDatabases {
 		if version.Roles == r.compared.Roles {
 			return nil

@@ -47,7 +47,8 @@ func (v standbySlots) isGoodCopy(name string) bool {
 // only if another failover slot needs the synchronization.
 func (v standbySlots) plan() (p slotPlan) {
 	for name, s := range v.primary {
-		p.sync = p.sync || s.Failover && !s.Invalidated && !v.isGoodCopy(name)
+		needsSync := s.Failover && !s.Invalidated && !v.isGoodCopy(name)
+		p.sync = p.sync || needsSync
 	}
 	for _, s := range v.local { // only the slot sync worker can drop them
 		p.sync = p.sync || s.Synced
@@ -56,12 +57,14 @@ func (v standbySlots) plan() (p slotPlan) {
 
 	for _, name := range slices.Sorted(maps.Keys(v.local)) {
 		_, owned := v.owned[name]
-		switch original, exists := v.primary[name]; {
+		original, exists := v.primary[name]
+		blocksSync := p.sync && original.Failover
+		switch {
 		case !v.isCopy(name):
 		case !exists && owned && !v.isRecorded(name): // a slot that is still recorded was lost, and this may be the last
 			p.drop = append(p.drop, name)
 		case !exists:
-		case !v.isGoodCopy(name) || p.sync && original.Failover:
+		case !v.isGoodCopy(name) || blocksSync:
 			p.drop = append(p.drop, name)
 		case v.local[name].Confirmed < original.Confirmed:
 			p.advance = append(p.advance, name)
@@ -80,10 +83,12 @@ func (v standbySlots) plan() (p slotPlan) {
 
 // state returns whether a consumer could continue here after a promotion, as far as the local slots tell.
 func (v standbySlots) state(want model.LogicalSlot) model.SlotState {
-	switch s, exists := v.local[want.Name]; {
+	s, exists := v.local[want.Name]
+	fromPrimary := s.Synced || v.isCopy(want.Name)
+	switch {
 	case !v.eligible:
 		return model.SlotExcluded
-	case !exists || s.Slot != want.Slot || !s.Synced && !v.isCopy(want.Name):
+	case !exists || s.Slot != want.Slot || !fromPrimary:
 		return model.SlotMissing
 	case s.Invalidated:
 		return model.SlotInvalidated

@@ -302,7 +302,8 @@ func (k *spaceKeeper) stopWriters(ctx context.Context, b disk.Budget) {
 			"terminating sessions that still write to the full disk of %s", k.self.Name)
 	}
 
-	nearlyExhausted := !b.HasRoomForSegments(1) || b.Owed > 0 && !b.HasRoomForSegments(3)
+	lowWithoutReserve := b.Owed > 0 && !b.HasRoomForSegments(3)
+	nearlyExhausted := !b.HasRoomForSegments(1) || lowWithoutReserve
 	slices.Sort(roles)
 	for _, role := range slices.Compact(roles) {
 		k.strikes[role]++
@@ -383,7 +384,10 @@ func (k *spaceKeeper) describe(obs *node.Observation) {
 	s := k.state()
 	obs.DiskLevel = s.worst.Level
 	obs.Details.DiskShortage = s.shortage
-	if obs.State == ha.Running && s.loaded.RefuseWrites || obs.Crashed && k.isFullNow() {
+
+	refusesWrites := obs.State == ha.Running && s.loaded.RefuseWrites
+	crashedWhileFull := obs.Crashed && k.isFullNow()
+	if refusesWrites || crashedWhileFull {
 		obs.DiskLevel = disk.Full
 	}
 	if obs.Primary && s.wal.Level == disk.Full {

@@ -142,7 +142,8 @@ func (d Disks) Vacate(instance string, kind model.VolumeKind) (bool, error) {
 func isLeftover(path string, kind model.VolumeKind) bool {
 	if kind == model.WALVolume {
 		entries, err := userfs.Own.ReadDir(path)
-		return isProbeFile(path) || err == nil && len(entries) == 0
+		isEmptyDir := err == nil && len(entries) == 0
+		return isProbeFile(path) || isEmptyDir
 	}
 	missing := func(name string) bool {
 		_, err := os.Lstat(filepath.Join(path, name))

@@ -54,8 +54,11 @@ type trimRound struct {
 func (t *walTrimmer) trim(ctx context.Context, task *node.Task, space spaceState) error {
 	l, _ := t.leadership(t.self.Cluster)
 	unconcerned := space.worst.Level == disk.Ample && l.Primary != t.self.Incarnation
-	resting := (unconcerned || t.activity.idle() && space.worst.Level < disk.Full) && t.now()-t.trimmedAt < slotInterval
-	if task == nil || resting || l.Phase != model.Steady && l.Phase != model.Following {
+	idleWithRoom := t.activity.idle() && space.worst.Level < disk.Full
+	trimmedLately := t.now()-t.trimmedAt < slotInterval
+	resting := trimmedLately && (unconcerned || idleWithRoom)
+	settled := l.Phase == model.Steady || l.Phase == model.Following
+	if task == nil || resting || !settled {
 		return nil
 	}
 
@@ -161,8 +164,9 @@ func (t *walTrimmer) checkpoint(ctx context.Context, r *trimRound) error {
 func (t *walTrimmer) canCheckpoint() bool {
 	const files = 8
 	space, err := userfs.Own.Space(t.pg.Dir())
-	lacks := space.Total > 0 && space.Free < disk.Piece || space.Inodes > 0 && space.FreeInodes < files
-	return err == nil && !lacks
+	lacksSpace := space.Total > 0 && space.Free < disk.Piece
+	lacksInodes := space.Inodes > 0 && space.FreeInodes < files
+	return err == nil && !lacksSpace && !lacksInodes
 }
 
 // trimOpen removes the WAL that only wal_keep_size, or the wait for the next checkpoint, would keep.
@@ -170,7 +174,8 @@ func (t *walTrimmer) trimOpen(ctx context.Context, r *trimRound) error {
 	mayRewind := slices.ContainsFunc(r.members, func(m api.LiveStatus) bool {
 		return m.Timeline != r.primary.Timeline // it needs WAL from before its slot
 	})
-	if r.wal.Level == disk.Ample || r.wal.Level == disk.Short && mayRewind {
+	keepsForRewind := mayRewind && r.wal.Level == disk.Short
+	if r.wal.Level == disk.Ample || keepsForRewind {
 		return nil
 	}
 
@@ -236,8 +241,12 @@ func (t *walTrimmer) trimClosed(ctx context.Context, r *trimRound) error {
 		return nil
 	}
 	data, err := t.pg.ControlData(ctx)
-	if err != nil || !r.isPrimary && data.Timeline != r.primary.Timeline {
+	if err != nil {
 		return err
+	}
+	mayRewind := !r.isPrimary && data.Timeline != r.primary.Timeline
+	if mayRewind {
+		return nil
 	}
 
 	limit := t.archivedEnd(r)

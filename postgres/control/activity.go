@@ -53,7 +53,8 @@ func (o *Observation) Settled() bool {
 		return false
 	}
 	streaming := o.Receiver != nil && o.Receiver.Status == "streaming"
-	return !o.InRecovery || !o.Paused && o.Replay >= o.End.LSN && streaming
+	caughtUp := streaming && !o.Paused && o.Replay >= o.End.LSN
+	return !o.InRecovery || caughtUp
 }
 
 // Drained reports whether a standby has no source of WAL, and has replayed what it has. Only a reload or a promotion

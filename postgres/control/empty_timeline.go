@@ -48,7 +48,8 @@ func (i *Instance) timelineSegments(t model.Timeline) ([]string, error) {
 // hasRecords reports whether timeline t has WAL at the point where it branched from its parent.
 func (i *Instance) hasRecords(t model.Timeline) (bool, error) {
 	h, err := i.History(t)
-	if model.CodeOf(err) == model.CodeNotFound || err == nil && len(h) == 0 {
+	isPlaceholder := err == nil && len(h) == 0
+	if model.CodeOf(err) == model.CodeNotFound || isPlaceholder {
 		return false, nil // the history file is written before the first record
 	}
 	if err != nil {

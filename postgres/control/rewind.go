@@ -134,7 +134,9 @@ func (i *Instance) awaitRewind(ctx context.Context, f config.Files) error {
 
 	failure := s.failure("pg_rewind")
 	// A missing line alone proves nothing, since a write may have failed.
-	if failure != nil && (!s.hasOutput || !planned && connectionErrorPattern.MatchString(s.tail)) {
+	disconnectedBeforePlan := !planned && connectionErrorPattern.MatchString(s.tail)
+	dataUntouched := !s.hasOutput || disconnectedBeforePlan
+	if failure != nil && dataUntouched {
 		if err := remove(userfs.Own, i.rewindingFile()); err != nil {
 			return err
 		}

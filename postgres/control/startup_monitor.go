@@ -56,8 +56,9 @@ func (s *StartupMonitor) StalledFor(i *Instance, now time.Duration) time.Duratio
 func (s *StartupMonitor) sample(i *Instance, now time.Duration) {
 	read, ticks, hasReceiver := i.Processes.RecoveryActivity(i.PGData())
 	control, err := i.ControlData(context.Background())
+	readsNewSegment := read != "" && read != s.segment
 	switch {
-	case err != nil || control.State != "in archive recovery" || read != "" && read != s.segment:
+	case err != nil || control.State != "in archive recovery" || readsNewSegment:
 		s.idleSince = now
 		s.busySamples = 0
 	case read == "" || ticks > s.ticks+idleTicks:

@@ -68,8 +68,9 @@ func (i *Instance) TryDrain(ctx context.Context) bool {
 	}
 
 	seen, err := i.Observe(ctx)
-	return err == nil && seen.ConfigChecksum == checksum && seen.Upstream == "" && !seen.receiving &&
-		(seen.AtEnd || seen.Streamed && seen.Replay >= seen.End.LSN)
+	disconnected := seen.ConfigChecksum == checksum && seen.Upstream == "" && !seen.receiving
+	replayedStream := seen.Streamed && seen.Replay >= seen.End.LSN
+	return err == nil && disconnected && (seen.AtEnd || replayedStream)
 }
 
 // signalReceiver tells WAL receivers to exit, and returns how many have yet to.
