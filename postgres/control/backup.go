@@ -15,8 +15,8 @@ import (
 )
 
 // RepositoryFile returns the path of the file with which the instance's OS user opens a backup repository.
-func (i *Handle) RepositoryFile(name model.RepositoryName) string {
-	file := filepath.Join(i.Dir(), "repository")
+func (h *Handle) RepositoryFile(name model.RepositoryName) string {
+	file := filepath.Join(h.Dir(), "repository")
 	if name == model.SecondRepository {
 		return OtherAccessFile(file)
 	}
@@ -24,7 +24,7 @@ func (i *Handle) RepositoryFile(name model.RepositoryName) string {
 }
 
 // OriginFile is like RepositoryFile for the source of a clone. The file exists only during the restore.
-func (i *Handle) OriginFile() string { return filepath.Join(i.Dir(), "origin") }
+func (h *Handle) OriginFile() string { return filepath.Join(h.Dir(), "origin") }
 
 // OtherAccessFile returns the counterpart of a RepositoryFile or OriginFile for the other repository. It exists only if
 // there is one.
@@ -39,18 +39,18 @@ const secondSuffix = "-second"
 
 // WriteRepositoryFile writes RepositoryFile, or removes it if access is nil. It fails with os.ErrNotExist if the
 // instance has no directory yet.
-func (i *Handle) WriteRepositoryFile(name model.RepositoryName, access []byte) error {
-	if _, err := userfs.Own.Stat(i.Passfile()); err != nil {
+func (h *Handle) WriteRepositoryFile(name model.RepositoryName, access []byte) error {
+	if _, err := userfs.Own.Stat(h.Passfile()); err != nil {
 		return err
 	}
-	return i.writeAccess(i.RepositoryFile(name), access)
+	return h.writeAccess(h.RepositoryFile(name), access)
 }
 
-func (i *Handle) writeAccess(file string, access []byte) error {
+func (h *Handle) writeAccess(file string, access []byte) error {
 	if access == nil {
 		return remove(userfs.Own, file)
 	}
-	return i.provide(file, access)
+	return h.provide(file, access)
 }
 
 // RemoveRepositoryFiles removes both RepositoryFile, which only an incarnation in use needs. A missing file is no
@@ -64,13 +64,13 @@ func removeAccess(file string) error {
 }
 
 // MaskFile is like OriginFile for the script that masks a clone.
-func (i *Handle) MaskFile() string { return filepath.Join(i.Dir(), "mask") }
+func (h *Handle) MaskFile() string { return filepath.Join(h.Dir(), "mask") }
 
 // WriteOriginFiles writes the files of a restore, and removes those that it does not have. It attempts every file and
 // joins the errors.
-func (i *Handle) WriteOriginFiles(r Restore) error {
-	return errors.Join(i.writeAccess(i.OriginFile(), r.Access), i.writeAccess(OtherAccessFile(i.OriginFile()), r.Other),
-		i.writeAccess(i.MaskFile(), r.Mask))
+func (h *Handle) WriteOriginFiles(r Restore) error {
+	return errors.Join(h.writeAccess(h.OriginFile(), r.Access), h.writeAccess(OtherAccessFile(h.OriginFile()), r.Other),
+		h.writeAccess(h.MaskFile(), r.Mask))
 }
 
 // ConvertingFile exists in the directory of a Convert job while its tablespaces lie beside those of the old version.
@@ -78,18 +78,18 @@ const ConvertingFile = "pgctl_converting"
 
 // removeRestoredTablespaces deletes the private directories that an incomplete restore has linked to, and the
 // tablespaces that its recovery or pg_upgrade has created. Both need an unused place, so they would block a retry.
-func (i *Handle) removeRestoredTablespaces(ctx context.Context) (err error) {
-	links, _ := i.Files().Glob(filepath.Join(i.stagingDir(), pgdata.TablespaceDir, "*"))        // well formed
-	aliases, _ := i.Files().Glob(filepath.Join(i.stagingDir(), pgdata.TablespaceDir, "_", "*")) // see archive.AliasDir
+func (h *Handle) removeRestoredTablespaces(ctx context.Context) (err error) {
+	links, _ := h.Files().Glob(filepath.Join(h.stagingDir(), pgdata.TablespaceDir, "*"))        // well formed
+	aliases, _ := h.Files().Glob(filepath.Join(h.stagingDir(), pgdata.TablespaceDir, "_", "*")) // see archive.AliasDir
 	for _, link := range append(links, aliases...) {
-		if target, _ := i.Files().Readlink(link); filepath.IsAbs(target) && target == i.privateDir(filepath.Dir(target)) {
-			err = errors.Join(err, i.runAsOwner(context.WithoutCancel(ctx), []string{"rm", "-rf", target}))
+		if target, _ := h.Files().Readlink(link); filepath.IsAbs(target) && target == h.privateDir(filepath.Dir(target)) {
+			err = errors.Join(err, h.runAsOwner(context.WithoutCancel(ctx), []string{"rm", "-rf", target}))
 		}
 	}
 
-	has := func(name string) bool { return i.Files().Exists(filepath.Join(i.stagingDir(), name)) }
+	has := func(name string) bool { return h.Files().Exists(filepath.Join(h.stagingDir(), name)) }
 	if has("recovery.signal") || has(ConvertingFile) {
-		err = errors.Join(err, i.RemoveTablespaces(context.WithoutCancel(ctx), i.stagingDir()))
+		err = errors.Join(err, h.RemoveTablespaces(context.WithoutCancel(ctx), h.stagingDir()))
 	}
 	return err
 }
@@ -122,14 +122,14 @@ func (i *Instance) Restore(ctx context.Context, prepare func() (Restore, error),
 // Stage is like Restore for an incarnation that is not assigned yet. The result is no data directory, so nothing can
 // start it, until Restore collects it or, if it is that of a standby, AdoptStandby. To any other copy it is what an
 // interrupted one has left.
-func (i *Handle) Stage(
+func (h *Handle) Stage(
 	ctx context.Context, standby bool, prepare func() (Restore, error), onLine func([]byte),
 ) error {
 	j := job{key: restoreKey, staged: true}
 	if standby {
 		j.key = standbyKey
 	}
-	return i.runProgram(ctx, j, prepare, onLine)
+	return h.runProgram(ctx, j, prepare, onLine)
 }
 
 // StagedStandby returns the last lines of the job with which Stage has restored a standby, or "" if there is none.
@@ -155,14 +155,14 @@ func (i *Instance) Convert(ctx context.Context, r Restore) error {
 	return i.runProgram(ctx, job{key: "convert"}, func() (Restore, error) { return r, nil }, func([]byte) {})
 }
 
-func (i *Handle) runProgram(ctx context.Context, j job, prepare func() (Restore, error), onLine func([]byte)) error {
+func (h *Handle) runProgram(ctx context.Context, j job, prepare func() (Restore, error), onLine func([]byte)) error {
 	binary, err := os.Executable()
 	if err != nil {
 		return err
 	}
 
 	var r Restore
-	j.dir = i.stagingDir()
+	j.dir = h.stagingDir()
 	j.tool = "restore"
 	j.binary = binary
 	j.groups = func() []uint32 { return r.Groups }
@@ -173,11 +173,11 @@ func (i *Handle) runProgram(ctx context.Context, j job, prepare func() (Restore,
 		if err != nil {
 			return nil, err
 		}
-		return r.Args, i.WriteOriginFiles(r)
+		return r.Args, h.WriteOriginFiles(r)
 	}
-	finish := func() error { return i.finishJob(ctx, j, &process.LineWriter{OnLine: onLine}) }
+	finish := func() error { return h.finishJob(ctx, j, &process.LineWriter{OnLine: onLine}) }
 
-	err = i.createDataDir(ctx, j, arguments, finish)
+	err = h.createDataDir(ctx, j, arguments, finish)
 	if r.Done != nil {
 		r.Done()
 	}
@@ -185,7 +185,7 @@ func (i *Handle) runProgram(ctx context.Context, j job, prepare func() (Restore,
 	if ctx.Err() != nil { // the job may still be running
 		return err
 	}
-	return errors.Join(err, i.WriteOriginFiles(Restore{}))
+	return errors.Join(err, h.WriteOriginFiles(Restore{}))
 }
 
 // WorkDir names the working directory of a child job, beside the data directory.
@@ -206,10 +206,10 @@ const (
 )
 
 // ChangesCache returns the directory in which jobs in ChangesDir leave what they have read. It goes with the instance.
-func (i *Handle) ChangesCache() string { return filepath.Join(i.Dir(), "changes-cache") }
+func (h *Handle) ChangesCache() string { return filepath.Join(h.Dir(), "changes-cache") }
 
 // ScriptDir returns the directory in which jobs in ObjectDir leave their SQL files. It goes with the instance.
-func (i *Handle) ScriptDir() string { return filepath.Join(i.Dir(), "restore-sql") }
+func (h *Handle) ScriptDir() string { return filepath.Join(h.Dir(), "restore-sql") }
 
 // For returns the variant of d for a job on a repository, so that jobs on different ones may overlap.
 func (d WorkDir) For(name model.RepositoryName) WorkDir {
@@ -227,14 +227,14 @@ var workDirs sync.Map
 // It first waits for an earlier job in the same directory: the cleanup of a canceled one would kill its successor. If
 // ctx is done meanwhile, it returns the cause. A failure of the cleanup is joined to the job's error.
 func RunChild[Request, Update any](
-	ctx context.Context, i *Handle, dir WorkDir, args []string, request Request, onUpdate func(Update),
+	ctx context.Context, h *Handle, dir WorkDir, args []string, request Request, onUpdate func(Update),
 ) (latest Update, err error) {
 	child := process.Child{
-		Name:       i.Name + "." + string(dir),
+		Name:       h.Name + "." + string(dir),
 		Args:       args,
-		Env:        i.environment(),
-		Dir:        filepath.Join(i.Dir(), string(dir)),
-		Credential: i.credential,
+		Env:        h.environment(),
+		Dir:        filepath.Join(h.Dir(), string(dir)),
+		Credential: h.credential,
 	}
 
 	entry, _ := workDirs.LoadOrStore(child.Dir, make(chan struct{}, 1))
@@ -246,26 +246,26 @@ func RunChild[Request, Update any](
 		return latest, context.Cause(ctx)
 	}
 
-	err = i.prepareWorkDir(ctx, dir)
+	err = h.prepareWorkDir(ctx, dir)
 	if err == nil {
 		latest, err = process.RunChild(ctx, child, request, onUpdate)
 	}
-	return latest, errors.Join(err, i.RemoveWorkDir(ctx, dir))
+	return latest, errors.Join(err, h.RemoveWorkDir(ctx, dir))
 }
 
 // prepareWorkDir creates an empty working directory, and any other directory that its job writes to.
-func (i *Handle) prepareWorkDir(ctx context.Context, dir WorkDir) error {
-	if err := errors.Join(i.RemoveWorkDir(ctx, dir), i.mkdirOwned(filepath.Join(i.Dir(), string(dir)))); err != nil {
+func (h *Handle) prepareWorkDir(ctx context.Context, dir WorkDir) error {
+	if err := errors.Join(h.RemoveWorkDir(ctx, dir), h.mkdirOwned(filepath.Join(h.Dir(), string(dir)))); err != nil {
 		return err
 	}
 
 	switch dir {
 	case RehearsalDir:
-		return i.mkdirOwned(filepath.Join(i.Dir(), PreparedDirName))
+		return h.mkdirOwned(filepath.Join(h.Dir(), PreparedDirName))
 	case ObjectDir:
-		return i.mkdirOwned(i.ScriptDir())
+		return h.mkdirOwned(h.ScriptDir())
 	case ChangesDir:
-		return i.mkdirOwned(i.ChangesCache())
+		return h.mkdirOwned(h.ChangesCache())
 	default:
 		return nil
 	}
@@ -273,8 +273,8 @@ func (i *Handle) prepareWorkDir(ctx context.Context, dir WorkDir) error {
 
 // RemoveWorkDir removes what RunChild has left under an earlier daemon, with any PostgreSQL that runs there. It fails
 // if a process outlasts jobKillTimeout, but removes the files even then.
-func (i *Handle) RemoveWorkDir(ctx context.Context, name WorkDir) (err error) {
-	dir := filepath.Join(i.Dir(), string(name))
+func (h *Handle) RemoveWorkDir(ctx context.Context, name WorkDir) (err error) {
+	dir := filepath.Join(h.Dir(), string(name))
 	if !userfs.Own.Exists(dir) {
 		return nil
 	}
@@ -289,7 +289,7 @@ func (i *Handle) RemoveWorkDir(ctx context.Context, name WorkDir) (err error) {
 	for _, sub := range []string{"", "pgdata", "pgdata.new"} {
 		path := filepath.Join(dir, sub)
 		if target, _ := userfs.Own.Readlink(path); target == "" {
-			err = errors.Join(err, i.Processes.KillAll(ctx, path))
+			err = errors.Join(err, h.Processes.KillAll(ctx, path))
 		}
 	}
 	return errors.Join(err, userfs.Own.RemoveAll(dir))

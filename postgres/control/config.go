@@ -67,7 +67,7 @@ func (i *Instance) WriteFiles(ctx context.Context, f config.Files) (bool, error)
 // ClosedLibraries returns the directory for config.Settings.ClosedLibraries.
 func (i *Instance) ClosedLibraries() string { return filepath.Join(i.Dir(), "closed") }
 
-func (i *Handle) file(name string) string { return filepath.Join(i.PGData(), name) }
+func (h *Handle) file(name string) string { return filepath.Join(h.PGData(), name) }
 
 func (i *Instance) errIfAbsent(present bool) error {
 	if present {
@@ -125,12 +125,12 @@ func (i *Instance) checkConf(ctx context.Context, conf string) error {
 }
 
 // tryConf writes conf to the scratch directory dir and runs postgres -C on it.
-func (i *Handle) tryConf(ctx context.Context, dir, conf string, options ...string) error {
+func (h *Handle) tryConf(ctx context.Context, dir, conf string, options ...string) error {
 	path := filepath.Join(dir, confName)
-	if _, err := i.write(path, []byte(conf)); err != nil {
+	if _, err := h.write(path, []byte(conf)); err != nil {
 		return err
 	}
-	_, err := i.runTool(ctx, dir, nil, "postgres", append([]string{"-C", "port", "-D", dir}, options...)...)
+	_, err := h.runTool(ctx, dir, nil, "postgres", append([]string{"-C", "port", "-D", dir}, options...)...)
 	return err
 }
 
@@ -315,16 +315,16 @@ const maxParameterErrors = 5
 
 // CheckParameters validates user parameters with the postgres binary, including units and enum values. It
 // returns a *model.Error for each of the first rejected parameters.
-func (i *Handle) CheckParameters(ctx context.Context, params map[string]string) []error {
+func (h *Handle) CheckParameters(ctx context.Context, params map[string]string) []error {
 	if len(params) == 0 {
 		return nil
 	}
 
-	dir, err := i.makeTempDir() // use a file: command-line arguments are visible to all users
+	dir, err := h.makeTempDir() // use a file: command-line arguments are visible to all users
 	if err != nil {
 		return []error{err}
 	}
-	defer func() { _ = i.Files().RemoveAll(dir) }() // the result is valid in any case
+	defer func() { _ = h.Files().RemoveAll(dir) }() // the result is valid in any case
 
 	var errs []error
 	var bisect func(names []string)
@@ -337,7 +337,7 @@ func (i *Handle) CheckParameters(ctx context.Context, params map[string]string) 
 		for _, name := range names {
 			conf.WriteString(config.Line(name, params[name]))
 		}
-		err := i.tryConf(ctx, dir, conf.String())
+		err := h.tryConf(ctx, dir, conf.String())
 		switch failed, rejected := errors.AsType[*toolError](err); {
 		case err == nil:
 		case !rejected || failed.output == "" || ctx.Err() != nil: // PostgreSQL always gives a reason
@@ -356,18 +356,18 @@ func (i *Handle) CheckParameters(ctx context.Context, params map[string]string) 
 
 // CheckNumbers returns an error unless the postgres binary accepts each NAME=VALUE. A name may be repeated, whereas in
 // a file only its last value is checked. The values are visible to all users, so they must not be secret.
-func (i *Handle) CheckNumbers(ctx context.Context, numbers []string) error {
-	dir, err := i.makeTempDir()
+func (h *Handle) CheckNumbers(ctx context.Context, numbers []string) error {
+	dir, err := h.makeTempDir()
 	if err != nil {
 		return err
 	}
-	defer func() { _ = i.Files().RemoveAll(dir) }() // the result is valid in any case
+	defer func() { _ = h.Files().RemoveAll(dir) }() // the result is valid in any case
 
 	var options []string
 	for _, number := range numbers {
 		options = append(options, "-c", number)
 	}
-	return i.tryConf(ctx, dir, "", options...)
+	return h.tryConf(ctx, dir, "", options...)
 }
 
 // Reload sends SIGHUP to the postmaster. It does not wait; see AwaitConfigLoaded.

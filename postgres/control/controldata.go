@@ -16,9 +16,9 @@ import (
 // ControlData reads pg_control. The file lags behind the data while PostgreSQL runs and after a crash. It returns
 // fs.ErrNotExist without a data directory, and fails if neither wal.ParseControlData nor, for a newer layout,
 // pg_controldata can read the file.
-func (i *Handle) ControlData(ctx context.Context) (wal.ControlData, error) {
-	return readControlData(ctx, i.Files(), i.PGData(), func(ctx context.Context) (string, error) {
-		return i.runTool(ctx, "/", nil, "pg_controldata", "-D", i.PGData())
+func (h *Handle) ControlData(ctx context.Context) (wal.ControlData, error) {
+	return readControlData(ctx, h.Files(), h.PGData(), func(ctx context.Context) (string, error) {
+		return h.runTool(ctx, "/", nil, "pg_controldata", "-D", h.PGData())
 	})
 }
 

@@ -54,14 +54,14 @@ func (i *Instance) Init(ctx context.Context, options map[string]string, xidEpoch
 }
 
 // CheckInitOptions returns why initdb refuses options on this host, or "" if it accepts them. It creates nothing.
-func (i *Handle) CheckInitOptions(ctx context.Context, options map[string]string) (problem string, err error) {
+func (h *Handle) CheckInitOptions(ctx context.Context, options map[string]string) (problem string, err error) {
 	const impossible = "/dev/null/pgctl" // initdb checks its options before it looks at the directory
 	args, err := initArguments(impossible, options)
 	if err != nil {
 		return err.Error(), nil
 	}
 
-	_, err = i.runTool(ctx, "/", nil, "initdb", args...)
+	_, err = h.runTool(ctx, "/", nil, "initdb", args...)
 	failed, ok := errors.AsType[*toolError](err)
 	switch {
 	case !ok || ctx.Err() != nil:
@@ -70,7 +70,7 @@ func (i *Handle) CheckInitOptions(ctx context.Context, options map[string]string
 		return "", nil
 	case strings.Contains(failed.output, "--help"): // the line that names the option has no severity
 		return fmt.Sprintf("PostgreSQL %d does not support one of the options %s",
-			i.Version.Major, strings.Join(slices.Sorted(maps.Keys(options)), ", ")), nil
+			h.Version.Major, strings.Join(slices.Sorted(maps.Keys(options)), ", ")), nil
 	}
 	return failed.output, nil
 }
@@ -197,11 +197,11 @@ func (i *Instance) CopySource() string {
 }
 
 // Seed returns the most recent data directory of the instance's other incarnations on this host, or "".
-func (i *Handle) Seed() (pgdata string) {
+func (h *Handle) Seed() (pgdata string) {
 	var latest time.Time
-	all, _ := userfs.Own.Glob(filepath.Join(filepath.Dir(i.Dir()), "*", "pgdata")) // well formed
+	all, _ := userfs.Own.Glob(filepath.Join(filepath.Dir(h.Dir()), "*", "pgdata")) // well formed
 	for _, dir := range all {
-		if info, err := i.Files().Lstat(filepath.Join(dir, "global")); err == nil && info.ModTime().After(latest) {
+		if info, err := h.Files().Lstat(filepath.Join(dir, "global")); err == nil && info.ModTime().After(latest) {
 			pgdata = dir
 			latest = info.ModTime()
 		}
@@ -219,8 +219,8 @@ func (i *Instance) finishBaseBackup(ctx context.Context, j job, output io.Writer
 }
 
 // finishJob waits for j and returns its failure, if any.
-func (i *Handle) finishJob(ctx context.Context, j job, progress io.Writer) error {
-	s, err := i.awaitJob(ctx, progress)
+func (h *Handle) finishJob(ctx context.Context, j job, progress io.Writer) error {
+	s, err := h.awaitJob(ctx, progress)
 	if err != nil {
 		return err
 	}
@@ -232,69 +232,69 @@ func (i *Handle) finishJob(ctx context.Context, j job, progress io.Writer) error
 
 // createDataDir has j populate a staging directory, writes the marker, and renames the directory into place. It calls
 // prepare for more arguments before it starts j, which it skips if j is already running, and finish to wait for j.
-func (i *Handle) createDataDir(
+func (h *Handle) createDataDir(
 	ctx context.Context, j job, prepare func() ([]string, error), finish func() error,
 ) error {
-	if done, err := i.Exists(""); done || err != nil {
+	if done, err := h.Exists(""); done || err != nil {
 		return err
 	}
 
-	if err := i.EnsureDirs(); err != nil {
-		return i.withHint(fmt.Errorf("create directories of %s: %w", i.Name, err))
+	if err := h.EnsureDirs(); err != nil {
+		return h.withHint(fmt.Errorf("create directories of %s: %w", h.Name, err))
 	}
-	if userfs.Own.Exists(i.stagingDir()) && !userfs.Own.Exists(i.stagingOwnerFile()) {
-		return model.Errorf(model.CodeRefused, "%s was not created by pgctl", i.stagingDir()).WithHint("move it away")
+	if userfs.Own.Exists(h.stagingDir()) && !userfs.Own.Exists(h.stagingOwnerFile()) {
+		return model.Errorf(model.CodeRefused, "%s was not created by pgctl", h.stagingDir()).WithHint("move it away")
 	}
 
-	s, err := i.jobStatus()
+	s, err := h.jobStatus()
 	if err != nil {
 		return err
 	}
 	populate := func() error {
-		if s.key != j.key || !i.canResumeCreation(s) {
-			if err := i.startCreation(ctx, j, prepare); err != nil {
+		if s.key != j.key || !h.canResumeCreation(s) {
+			if err := h.startCreation(ctx, j, prepare); err != nil {
 				return err
 			}
 		}
 		if err := finish(); err != nil {
 			return err
 		}
-		return i.placeWAL(ctx, i.stagingDir())
+		return h.placeWAL(ctx, h.stagingDir())
 	}
 	if err := populate(); err != nil {
 		if ctx.Err() == nil { // otherwise the next attempt cleans up
-			_ = i.endJob(isResumable(j.key) && !lacksSpace(err))
+			_ = h.endJob(isResumable(j.key) && !lacksSpace(err))
 		}
-		i.noteSpaceFailure(j, err)
+		h.noteSpaceFailure(j, err)
 		if _, reported := errors.AsType[reportedError](err); !reported { // otherwise it says what has failed
-			err = fmt.Errorf("create data directory of %s: %w", i.Name, err)
+			err = fmt.Errorf("create data directory of %s: %w", h.Name, err)
 		}
-		return i.withHint(err)
+		return h.withHint(err)
 	}
 
 	if j.staged {
 		return nil
 	}
 
-	if err := i.writeMarker(i.stagingDir()); err != nil {
+	if err := h.writeMarker(h.stagingDir()); err != nil {
 		return err
 	}
-	if err := userfs.Own.Rename(i.stagingDir(), i.PGData()); err != nil {
+	if err := userfs.Own.Rename(h.stagingDir(), h.PGData()); err != nil {
 		return err
 	}
 	// These also sync the rename.
-	return errors.Join(remove(userfs.Own, i.stagedTablespacesFile()), remove(userfs.Own, i.stagingOwnerFile()),
-		remove(userfs.Own, i.jobFile()))
+	return errors.Join(remove(userfs.Own, h.stagedTablespacesFile()), remove(userfs.Own, h.stagingOwnerFile()),
+		remove(userfs.Own, h.jobFile()))
 }
 
 // canResumeCreation reports whether the job is filling the staging directory or has completed it.
-func (i *Handle) canResumeCreation(s jobStatus) bool {
-	return s.key != rewindKey && (s.running || s.succeeded) && userfs.Own.Exists(i.stagingDir())
+func (h *Handle) canResumeCreation(s jobStatus) bool {
+	return s.key != rewindKey && (s.running || s.succeeded) && userfs.Own.Exists(h.stagingDir())
 }
 
 // startCreation starts j in the staging directory, which is empty unless j can resume.
-func (i *Handle) startCreation(ctx context.Context, j job, prepare func() ([]string, error)) error {
-	if err := i.endJob(isResumable(j.key)); err != nil {
+func (h *Handle) startCreation(ctx context.Context, j job, prepare func() ([]string, error)) error {
+	if err := h.endJob(isResumable(j.key)); err != nil {
 		return err
 	}
 
@@ -302,46 +302,46 @@ func (i *Handle) startCreation(ctx context.Context, j job, prepare func() ([]str
 	if err != nil {
 		return err
 	}
-	wal, err := i.prepareWALDir(j)
+	wal, err := h.prepareWALDir(j)
 	if err != nil {
 		return err
 	}
 	j.args = slices.Concat(j.args, more, wal)
 
-	return i.startJob(ctx, j, func() error {
-		if err := i.provide(i.stagingOwnerFile(), []byte(i.Incarnation)); err != nil {
+	return h.startJob(ctx, j, func() error {
+		if err := h.provide(h.stagingOwnerFile(), []byte(h.Incarnation)); err != nil {
 			return err
 		}
-		return i.mkdirOwned(i.stagingDir())
+		return h.mkdirOwned(h.stagingDir())
 	})
 }
 
 // stagingOwnerFile returns the path of the file that shows that pgctl created the staging directory.
-func (i *Handle) stagingOwnerFile() string { return i.stagingDir() + ".ours" }
+func (h *Handle) stagingOwnerFile() string { return h.stagingDir() + ".ours" }
 
 // removeStaging deletes the staging directory if pgctl created it. With keepData, it deletes only the WAL, and the
 // tablespaces if a recovery may have created some.
-func (i *Handle) removeStaging(ctx context.Context, keepData bool) error {
-	if !userfs.Own.Exists(i.stagingOwnerFile()) {
+func (h *Handle) removeStaging(ctx context.Context, keepData bool) error {
+	if !userfs.Own.Exists(h.stagingOwnerFile()) {
 		return nil
 	}
 
-	if err := i.Processes.KillAll(ctx, i.stagingDir()); err != nil { // pg_basebackup's child may outlive it
+	if err := h.Processes.KillAll(ctx, h.stagingDir()); err != nil { // pg_basebackup's child may outlive it
 		return err
 	}
-	if !keepData || i.Files().Exists(filepath.Join(i.stagingDir(), "recovery.signal")) {
-		if err := i.removeRestoredTablespaces(ctx); err != nil {
+	if !keepData || h.Files().Exists(filepath.Join(h.stagingDir(), "recovery.signal")) {
+		if err := h.removeRestoredTablespaces(ctx); err != nil {
 			return err
 		}
 	}
 
 	if keepData {
-		return i.removeStagedWAL()
+		return h.removeStagedWAL()
 	}
-	if err := errors.Join(userfs.Own.RemoveAll(i.stagingDir()), i.removeStagedWAL()); err != nil {
+	if err := errors.Join(userfs.Own.RemoveAll(h.stagingDir()), h.removeStagedWAL()); err != nil {
 		return err
 	}
-	return remove(userfs.Own, i.stagingOwnerFile())
+	return remove(userfs.Own, h.stagingOwnerFile())
 }
 
 var progressPattern = regexp.MustCompile(`([0-9]+)/([0-9]+) kB`)

@@ -40,16 +40,16 @@ func (i *Instance) EnforceFence(ctx context.Context, want model.Fence) error {
 }
 
 // OnOtherPort reports whether the last postmaster was started with Options.OtherPort.
-func (i *Handle) OnOtherPort() bool { return i.onOtherPort.Load() }
+func (h *Handle) OnOtherPort() bool { return h.onOtherPort.Load() }
 
-func (i *Handle) listenPort() int {
-	if i.OnOtherPort() && i.lockedPort() != i.Port { // another handle may have restarted it
-		return i.OtherPort
+func (h *Handle) listenPort() int {
+	if h.OnOtherPort() && h.lockedPort() != h.Port { // another handle may have restarted it
+		return h.OtherPort
 	}
-	return i.Port
+	return h.Port
 }
 
-func (i *Handle) lockedPort() int { return i.readLockFile(i.file("postmaster.pid")).port }
+func (h *Handle) lockedPort() int { return h.readLockFile(h.file("postmaster.pid")).port }
 
 // lockFile is the beginning of postmaster.pid, or of the lock file of a socket. See PostgreSQL's utils/pidfile.h.
 type lockFile struct {
@@ -59,8 +59,8 @@ type lockFile struct {
 }
 
 // readLockFile returns the zero value if the file is missing or incomplete.
-func (i *Handle) readLockFile(path string) (f lockFile) {
-	text, _ := i.Files().ReadFile(path)
+func (h *Handle) readLockFile(path string) (f lockFile) {
+	text, _ := h.Files().ReadFile(path)
 	lines := strings.Split(string(text), "\n")
 	if len(lines) > 3 {
 		f.pid, _ = strconv.Atoi(lines[0])

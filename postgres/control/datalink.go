@@ -44,11 +44,11 @@ func (i *Instance) linkData(link string) error {
 }
 
 // isOwnData reports whether dir is the data directory, or a link to it.
-func (i *Handle) isOwnData(dir string) bool {
-	if dir == i.PGData() {
+func (h *Handle) isOwnData(dir string) bool {
+	if dir == h.PGData() {
 		return true
 	}
-	found, err := i.Files().Stat(dir)
-	own, ownErr := i.Files().Stat(i.PGData())
+	found, err := h.Files().Stat(dir)
+	own, ownErr := h.Files().Stat(h.PGData())
 	return err == nil && ownErr == nil && os.SameFile(found, own)
 }

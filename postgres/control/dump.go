@@ -24,9 +24,9 @@ const dumpApplication = "pgctl-dump"
 // connection string for them. That user owns the data already, but pg_hba.conf admits only the daemon's, as which no
 // program should read what a cluster's superusers control. The daemon therefore relays the connections. It fails only
 // if it cannot listen; if PostgreSQL is down, clients see their connections closed.
-func (i *Handle) ServeDumpSessions(ctx context.Context) (conninfo string, stop func(), err error) {
+func (h *Handle) ServeDumpSessions(ctx context.Context) (conninfo string, stop func(), err error) {
 	host := "@pgctl-" + rand.Text() // abstract, because a path below Dir may be too long for a socket
-	address := &net.UnixAddr{Net: "unix", Name: fmt.Sprintf("%s/.s.PGSQL.%d", host, i.Port)}
+	address := &net.UnixAddr{Net: "unix", Name: fmt.Sprintf("%s/.s.PGSQL.%d", host, h.Port)}
 	listener, err := net.ListenUnix("unix", address)
 	if err != nil {
 		return "", nil, err
@@ -36,7 +36,7 @@ func (i *Handle) ServeDumpSessions(ctx context.Context) (conninfo string, stop f
 	context.AfterFunc(ctx, func() { _ = listener.Close() })
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		defer panics.ToLog(i.Log, "dump-listener")
+		defer panics.ToLog(h.Log, "dump-listener")
 		defer cancel() // refuses further clients instead of leaving them waiting
 		for {
 			client, err := listener.AcceptUnix()
@@ -44,8 +44,8 @@ func (i *Handle) ServeDumpSessions(ctx context.Context) (conninfo string, stop f
 				return
 			}
 			wg.Go(func() {
-				defer panics.ToLog(i.Log, "dump-relay")
-				i.relay(ctx, client)
+				defer panics.ToLog(h.Log, "dump-relay")
+				h.relay(ctx, client)
 			})
 		}
 	})
@@ -54,7 +54,7 @@ func (i *Handle) ServeDumpSessions(ctx context.Context) (conninfo string, stop f
 		" -c synchronous_commit=on" + // for the restore of a database or table
 		" -c client_connection_check_interval=50ms" // or a wait for a lock, or an index build, would outlast the job
 	conninfo = fmt.Sprintf("host=%s port=%d user=%s application_name=%s options='%s'",
-		host, i.Port, config.AgentRole, dumpApplication, options)
+		host, h.Port, config.AgentRole, dumpApplication, options)
 	stop = func() {
 		cancel()
 		wg.Wait()
@@ -63,13 +63,13 @@ func (i *Handle) ServeDumpSessions(ctx context.Context) (conninfo string, stop f
 }
 
 // relay connects a process of the instance's OS user to PostgreSQL, until either side closes or ctx is done.
-func (i *Handle) relay(ctx context.Context, client *net.UnixConn) {
+func (h *Handle) relay(ctx context.Context, client *net.UnixConn) {
 	defer func() { _ = client.Close() }() // nothing is buffered
-	if uid, ok := peerUID(client); !ok || uid != i.uid {
+	if uid, ok := peerUID(client); !ok || uid != h.uid {
 		return
 	}
 
-	server, err := process.DialSocket(ctx, i.socketPath())
+	server, err := process.DialSocket(ctx, h.socketPath())
 	if err != nil {
 		return // the client reports that the connection was closed
 	}
@@ -81,7 +81,7 @@ func (i *Handle) relay(ctx context.Context, client *net.UnixConn) {
 
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		defer panics.ToLog(i.Log, "dump-relay")
+		defer panics.ToLog(h.Log, "dump-relay")
 		defer closeBoth()
 		_, _ = io.Copy(server, client)
 	})

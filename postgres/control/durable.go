@@ -26,23 +26,23 @@ func writeDurable(path string, data []byte, uid, gid int) error {
 }
 
 // write durably writes a file in a directory of the instance's OS user, and reports whether its contents changed.
-func (i *Handle) write(path string, data []byte) (bool, error) {
-	if i.hasContents(path, data) {
+func (h *Handle) write(path string, data []byte) (bool, error) {
+	if h.hasContents(path, data) {
 		return false, nil
 	}
-	return true, i.Files().WriteFile(path, data, durable.Options{TempSuffix: ".tmp"})
+	return true, h.Files().WriteFile(path, data, durable.Options{TempSuffix: ".tmp"})
 }
 
 // provide durably writes a file for the instance's OS user directly in Dir, where that user can create none.
-func (i *Handle) provide(path string, data []byte) error {
-	if i.hasContents(path, data) {
+func (h *Handle) provide(path string, data []byte) error {
+	if h.hasContents(path, data) {
 		return nil
 	}
-	return writeDurable(path, data, i.uid, i.gid)
+	return writeDurable(path, data, h.uid, h.gid)
 }
 
-func (i *Handle) hasContents(path string, data []byte) bool {
-	old, err := i.Files().ReadFile(path)
+func (h *Handle) hasContents(path string, data []byte) bool {
+	old, err := h.Files().ReadFile(path)
 	return err == nil && bytes.Equal(old, data)
 }
 
@@ -57,14 +57,14 @@ func remove(files userfs.Files, path string) error {
 
 // EnsureDirs creates the instance's directories. Their parents are world-searchable because PostgreSQL runs
 // as a different user than the daemon. It fails if the storage root is missing.
-func (i *Handle) EnsureDirs() error {
-	own := []string{filepath.Join(i.Dir(), "log"), filepath.Join(i.Dir(), "tls")}
-	if i.User == 0 && !userfs.Own.Exists(i.SocketDir) {
-		own = append(own, i.SocketDir)
+func (h *Handle) EnsureDirs() error {
+	own := []string{filepath.Join(h.Dir(), "log"), filepath.Join(h.Dir(), "tls")}
+	if h.User == 0 && !userfs.Own.Exists(h.SocketDir) {
+		own = append(own, h.SocketDir)
 	}
 
-	upper := filepath.Dir(i.Dir())
-	for _, dir := range []string{filepath.Dir(upper), upper} { // never i.Data: its disk may be unmounted
+	upper := filepath.Dir(h.Dir())
+	for _, dir := range []string{filepath.Dir(upper), upper} { // never h.Data: its disk may be unmounted
 		err := os.Mkdir(dir, 0o755)
 		if err == nil {
 			err = durable.SyncDirs(filepath.Dir(dir))
@@ -74,36 +74,36 @@ func (i *Handle) EnsureDirs() error {
 		}
 	}
 
-	if err := os.Mkdir(i.Dir(), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := os.Mkdir(h.Dir(), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	if err := i.ProtectState(); err != nil {
+	if err := h.ProtectState(); err != nil {
 		return err
 	}
 	for _, dir := range own {
-		if err := i.mkdirOwned(dir); err != nil {
+		if err := h.mkdirOwned(dir); err != nil {
 			return err
 		}
 	}
 
-	if i.User != 0 {
-		return errors.Join(i.ensurePrivateSockets(), durable.SyncDirs(filepath.Dir(i.Dir())))
+	if h.User != 0 {
+		return errors.Join(h.ensurePrivateSockets(), durable.SyncDirs(filepath.Dir(h.Dir())))
 	}
 	const worldAccess = 0o005 // clients must reach the socket; an accessible directory keeps its mode
-	if info, err := os.Stat(i.SocketDir); err != nil || info.Mode()&worldAccess != worldAccess {
-		if err := os.Chmod(i.SocketDir, 0o755); err != nil && os.Getuid() == 0 {
+	if info, err := os.Stat(h.SocketDir); err != nil || info.Mode()&worldAccess != worldAccess {
+		if err := os.Chmod(h.SocketDir, 0o755); err != nil && os.Getuid() == 0 {
 			return err
 		}
 	}
-	return durable.SyncDirs(filepath.Dir(i.Dir()))
+	return durable.SyncDirs(filepath.Dir(h.Dir()))
 }
 
 // ProtectState makes the daemon's user the owner of Dir and the JSON files in it, which hold the state that the daemon
 // trusts. The instance's OS user can then read Dir, but write only to subdirectories. An operator's chown may have
 // given Dir to that user. ProtectState does nothing if Dir does not exist. It returns fs.ErrPermission if an owner must
 // change and the daemon is not root.
-func (i *Handle) ProtectState() error {
-	info, err := os.Stat(i.Dir())
+func (h *Handle) ProtectState() error {
+	info, err := os.Stat(h.Dir())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -113,17 +113,17 @@ func (i *Handle) ProtectState() error {
 
 	const mode = 0o750
 	// Change only what is wrong, so that a read-only file system is no obstacle.
-	if owner := ownerOf(info); owner.UID != os.Getuid() || owner.GID != i.gid || info.Mode().Perm() != mode {
-		if err := errors.Join(os.Chown(i.Dir(), os.Getuid(), i.gid), os.Chmod(i.Dir(), mode)); err != nil {
+	if owner := ownerOf(info); owner.UID != os.Getuid() || owner.GID != h.gid || info.Mode().Perm() != mode {
+		if err := errors.Join(os.Chown(h.Dir(), os.Getuid(), h.gid), os.Chmod(h.Dir(), mode)); err != nil {
 			return err
 		}
 	}
 
-	entries, err := userfs.Own.ReadDir(i.Dir())
+	entries, err := userfs.Own.ReadDir(h.Dir())
 	for _, entry := range entries {
-		path := filepath.Join(i.Dir(), entry.Name())
+		path := filepath.Join(h.Dir(), entry.Name())
 		info, statErr := entry.Info() // fails if the file was just removed
-		state := statErr == nil && filepath.Ext(path) == ".json" && path != i.RestorePermitFile()
+		state := statErr == nil && filepath.Ext(path) == ".json" && path != h.RestorePermitFile()
 		if state && ownerOf(info).UID != os.Getuid() {
 			err = errors.Join(err, os.Lchown(path, os.Getuid(), os.Getgid()))
 		}
@@ -137,11 +137,11 @@ func ownerOf(info fs.FileInfo) durable.Owner {
 }
 
 // mkdirOwned creates a directory private to the instance's OS user.
-func (i *Handle) mkdirOwned(dir string) error {
+func (h *Handle) mkdirOwned(dir string) error {
 	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	return os.Lchown(dir, i.uid, i.gid)
+	return os.Lchown(dir, h.uid, h.gid)
 }
 
 // reclaim undoes mkdirOwned, so that only the daemon's user can change the entries of dir.
@@ -163,9 +163,9 @@ func (i *Instance) ensureClosedLibraries() error {
 }
 
 // makeTempDir creates a temporary directory for the instance's OS user, who can rename or replace it.
-func (i *Handle) makeTempDir() (string, error) {
+func (h *Handle) makeTempDir() (string, error) {
 	dir := filepath.Join(os.TempDir(), "pgctl-parameters-"+rand.Text())
-	return dir, i.Files().Mkdir(dir)
+	return dir, h.Files().Mkdir(dir)
 }
 
 // Secrets holds an instance's credentials. Cert, Key and CA are PEM-encoded.

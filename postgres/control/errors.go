@@ -16,11 +16,11 @@ import (
 
 // withHint adds a suggested fix to an error that the host has caused and that has none. Other errors and nil are
 // returned unchanged.
-func (i *Handle) withHint(err error) error {
+func (h *Handle) withHint(err error) error {
 	if err == nil {
 		return nil
 	}
-	if hint := i.hint(err); hint != "" && model.AsError(err).Hint == "" {
+	if hint := h.hint(err); hint != "" && model.AsError(err).Hint == "" {
 		return model.AsError(err).WithHint("%s", hint)
 	}
 	return err
@@ -28,21 +28,21 @@ func (i *Handle) withHint(err error) error {
 
 // hint returns a suggested fix for err, or "". Failures of PostgreSQL binaries can only be recognized by
 // their text.
-func (i *Handle) hint(err error) string {
+func (h *Handle) hint(err error) string {
 	text := err.Error()
 	switch {
 	case strings.Contains(text, "Address already in use"):
 		return fmt.Sprintf("port %d is in use: find the process with ss -ltnp 'sport = :%d' and stop it",
-			i.Port, i.Port)
+			h.Port, h.Port)
 	case isDiskFull(err) && strings.Contains(text, pgdata.TablespaceDir+"/"):
-		return "free up space on the file system of that tablespace; see the links in " + i.file(pgdata.TablespaceDir)
+		return "free up space on the file system of that tablespace; see the links in " + h.file(pgdata.TablespaceDir)
 	case isDiskFull(err):
-		return "free up space on the file system of " + i.Data
+		return "free up space on the file system of " + h.Data
 	case errors.Is(err, syscall.EROFS), strings.Contains(text, "Read-only file system"):
-		return "the file system of " + i.Data + " is read-only: check the kernel log"
+		return "the file system of " + h.Data + " is read-only: check the kernel log"
 	case errors.Is(err, fs.ErrPermission), strings.Contains(text, "Permission denied"):
 		return fmt.Sprintf("%s and its parent directories must be accessible to user %s, who must own all files in %s",
-			i.Data, i.owner(), i.PGData())
+			h.Data, h.owner(), h.PGData())
 	}
 	return ""
 }
@@ -55,22 +55,22 @@ func isDiskFull(err error) bool {
 }
 
 // owner describes the OS user that runs PostgreSQL, for use in messages.
-func (i *Handle) owner() string {
-	if i.User != 0 {
-		return i.User.Name()
+func (h *Handle) owner() string {
+	if h.User != 0 {
+		return h.User.Name()
 	}
-	if i.credential != nil {
-		return i.OSUser
+	if h.credential != nil {
+		return h.OSUser
 	}
-	return fmt.Sprintf("ID %d", i.uid)
+	return fmt.Sprintf("ID %d", h.uid)
 }
 
 // binaryPath returns the path of a PostgreSQL binary, or model.CodeUnavailable if it is missing.
-func (i *Handle) binaryPath(name string) (string, error) {
-	path := filepath.Join(i.Version.Bin, name)
+func (h *Handle) binaryPath(name string) (string, error) {
+	path := filepath.Join(h.Version.Bin, name)
 	if _, err := userfs.Own.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return "", model.Errorf(model.CodeUnavailable, "binary %s not found", path).
-			WithHint("reinstall PostgreSQL %d, or add its directory to postgres_paths", i.Version.Major)
+			WithHint("reinstall PostgreSQL %d, or add its directory to postgres_paths", h.Version.Major)
 	}
 	return path, nil
 }

@@ -21,7 +21,7 @@ import (
 // ServeFiles lets the OS user of another instance open the files in this one's data directory for reading, until stop
 // is called. It returns the address for OpenServed. The daemon only passes descriptors: it reads and writes no data. It
 // fails only if it cannot listen.
-func (i *Handle) ServeFiles(to *Handle) (address string, stop func(), err error) {
+func (h *Handle) ServeFiles(to *Handle) (address string, stop func(), err error) {
 	address = "@pgctl-" + rand.Text()
 	listener, err := net.ListenUnix("unixpacket", &net.UnixAddr{Net: "unixpacket", Name: address})
 	if err != nil {
@@ -30,7 +30,7 @@ func (i *Handle) ServeFiles(to *Handle) (address string, stop func(), err error)
 
 	var serving sync.WaitGroup
 	serving.Go(func() {
-		defer panics.ToLog(i.Log, "file-server")
+		defer panics.ToLog(h.Log, "file-server")
 		defer listener.Close() // refuses further clients instead of leaving them waiting
 		for {
 			client, err := listener.AcceptUnix()
@@ -38,7 +38,7 @@ func (i *Handle) ServeFiles(to *Handle) (address string, stop func(), err error)
 				return
 			}
 			if uid, ok := peerUID(client); ok && uid == to.uid {
-				i.serveFile(client)
+				h.serveFile(client)
 			}
 			_ = client.Close() // nothing is buffered
 		}
@@ -52,7 +52,7 @@ func (i *Handle) ServeFiles(to *Handle) (address string, stop func(), err error)
 }
 
 // serveFile answers a path with one byte, which is an errno or comes with a descriptor. The client reports any failure.
-func (i *Handle) serveFile(client *net.UnixConn) {
+func (h *Handle) serveFile(client *net.UnixConn) {
 	defer time.AfterFunc(10*time.Second, func() { _ = client.Close() }).Stop()
 	path := make([]byte, unix.PathMax)
 	n, err := client.Read(path)
@@ -60,7 +60,7 @@ func (i *Handle) serveFile(client *net.UnixConn) {
 		return
 	}
 
-	file, err := i.openOwn(string(path[:n]))
+	file, err := h.openOwn(string(path[:n]))
 	if err != nil {
 		errno, _ := errors.AsType[syscall.Errno](err)
 		_, _ = client.Write([]byte{byte(cmp.Or(errno, unix.EIO))})
@@ -71,12 +71,12 @@ func (i *Handle) serveFile(client *net.UnixConn) {
 }
 
 // openOwn opens a regular file of the instance's user. It follows links to directories, as tablespaces need.
-func (i *Handle) openOwn(path string) (*os.File, error) {
+func (h *Handle) openOwn(path string) (*os.File, error) {
 	if !filepath.IsLocal(path) {
 		return nil, unix.EPERM
 	}
 
-	file, err := i.Files().Open(filepath.Join(i.PGData(), path))
+	file, err := h.Files().Open(filepath.Join(h.PGData(), path))
 	if errors.Is(err, unix.ELOOP) || errors.Is(err, userfs.ErrNotRegular) {
 		return nil, unix.EPERM
 	}
@@ -84,7 +84,7 @@ func (i *Handle) openOwn(path string) (*os.File, error) {
 		return nil, err
 	}
 
-	if info, err := file.Stat(); err != nil || ownerOf(info).UID != i.uid {
+	if info, err := file.Stat(); err != nil || ownerOf(info).UID != h.uid {
 		return nil, errors.Join(unix.EPERM, file.Close())
 	}
 	return file, nil

@@ -17,7 +17,7 @@ import (
 func (i *Instance) SourceAccessFile() string { return filepath.Join(i.Dir(), "source") }
 
 // SourceCAFile returns the path of the CA certificates for that source.
-func (i *Handle) SourceCAFile() string { return filepath.Join(i.Dir(), "tls", "source-ca.crt") }
+func (h *Handle) SourceCAFile() string { return filepath.Join(h.Dir(), "tls", "source-ca.crt") }
 
 // SourcePassfile returns the content of a password file that gives user a password on any host.
 func SourcePassfile(user, password string) []byte {
@@ -41,12 +41,12 @@ func (i *Instance) WriteSourceRepositories(access, other []byte) error {
 }
 
 // WriteSourceCA writes SourceCAFile and returns its path, or returns "" if there are no certificates.
-func (i *Handle) WriteSourceCA(ca []byte) (string, error) {
+func (h *Handle) WriteSourceCA(ca []byte) (string, error) {
 	if len(ca) == 0 {
 		return "", nil
 	}
-	_, err := i.write(i.SourceCAFile(), ca)
-	return i.SourceCAFile(), err
+	_, err := h.write(h.SourceCAFile(), ca)
+	return h.SourceCAFile(), err
 }
 
 // RemoveSourceFiles removes what WriteSourceFiles or WriteSourceRepositories has written, if anything.

@@ -74,87 +74,87 @@ func NewHandle(o Options) (*Handle, error) {
 		return nil, model.Errorf(model.CodeInvalid, "invalid incarnation %q", o.Incarnation)
 	}
 
-	i := &Handle{Options: o}
-	if err := i.setUser(); err != nil {
+	h := &Handle{Options: o}
+	if err := h.setUser(); err != nil {
 		return nil, err
 	}
 
-	if path := i.socketPath(); len(path) > maxSocketPath {
+	if path := h.socketPath(); len(path) > maxSocketPath {
 		return nil, model.Errorf(model.CodeInvalid, "socket path %s is too long: %d bytes, maximum %d",
 			path, len(path), maxSocketPath).WithHint("choose a shorter socket directory")
 	}
-	i.onOtherPort.Store(o.OtherPort != 0 && i.lockedPort() == o.OtherPort)
-	return i, nil
+	h.onOtherPort.Store(o.OtherPort != 0 && h.lockedPort() == o.OtherPort)
+	return h, nil
 }
 
 // CredentialOf returns the credential of the processes of a new instance with the given Options.OSUser and
 // Options.User, or nil if they run as the daemon's user. As root, it returns model.CodeInvalid if the user that
 // postgres names does not exist.
 func CredentialOf(postgres string, user model.OSUser) (*syscall.Credential, error) {
-	i := &Handle{Options: Options{Data: os.DevNull, OSUser: postgres, User: user}}
-	err := i.setUser()
-	return i.credential, err
+	h := &Handle{Options: Options{Data: os.DevNull, OSUser: postgres, User: user}}
+	err := h.setUser()
+	return h.credential, err
 }
 
-func (i *Handle) setUser() error {
-	i.uid = os.Getuid()
-	i.gid = os.Getgid()
-	if i.uid != 0 {
-		i.User = 0
+func (h *Handle) setUser() error {
+	h.uid = os.Getuid()
+	h.gid = os.Getgid()
+	if h.uid != 0 {
+		h.User = 0
 		return nil
 	}
 
-	if i.OSUser == "" {
-		i.OSUser = "postgres"
+	if h.OSUser == "" {
+		h.OSUser = "postgres"
 	}
-	u, err := user.Lookup(i.OSUser)
+	u, err := user.Lookup(h.OSUser)
 	if err != nil {
-		return model.Errorf(model.CodeInvalid, "cannot run PostgreSQL: OS user %q does not exist", i.OSUser).
+		return model.Errorf(model.CodeInvalid, "cannot run PostgreSQL: OS user %q does not exist", h.OSUser).
 			WithHint("install the PostgreSQL package, or configure another user")
 	}
 
-	i.User = UserOf(i.Dir(), i.User)
-	if i.User != 0 && i.User.ID() != u.Uid {
-		i.uid = int(i.User)
-		i.gid = int(i.User)
-		i.credential = &syscall.Credential{Uid: uint32(i.User), Gid: uint32(i.User)}
+	h.User = UserOf(h.Dir(), h.User)
+	if h.User != 0 && h.User.ID() != u.Uid {
+		h.uid = int(h.User)
+		h.gid = int(h.User)
+		h.credential = &syscall.Credential{Uid: uint32(h.User), Gid: uint32(h.User)}
 		return nil
 	}
 
-	i.User = 0
-	i.credential, err = userfs.CredentialOf(u)
+	h.User = 0
+	h.credential, err = userfs.CredentialOf(u)
 	if err != nil {
 		return err
 	}
-	i.uid = int(i.credential.Uid)
-	i.gid = int(i.credential.Gid)
+	h.uid = int(h.credential.Uid)
+	h.gid = int(h.credential.Gid)
 	return nil
 }
 
 // Files returns the file system as the instance's OS user may access it. All access below the directories of that user
 // goes through it. The entries of Dir itself are the daemon's, for userfs.Own.
-func (i *Handle) Files() userfs.Files { return userfs.As(i.credential) }
+func (h *Handle) Files() userfs.Files { return userfs.As(h.credential) }
 
 // Dir returns the directory of this incarnation, which holds the data directory, logs and state files.
 // PostgreSQL can write only to its subdirectories; see ProtectState.
-func (i *Handle) Dir() string {
-	return filepath.Join(i.Data, "instances", i.Name, string(i.Incarnation))
+func (h *Handle) Dir() string {
+	return filepath.Join(h.Data, "instances", h.Name, string(h.Incarnation))
 }
 
 // PGData returns the data directory.
-func (i *Handle) PGData() string { return filepath.Join(i.Dir(), "pgdata") }
+func (h *Handle) PGData() string { return filepath.Join(h.Dir(), "pgdata") }
 
 const passfileName = "passfile"
 
 // Passfile returns the path of the libpq password file for the replication role.
-func (i *Handle) Passfile() string { return filepath.Join(i.Dir(), passfileName) }
+func (h *Handle) Passfile() string { return filepath.Join(h.Dir(), passfileName) }
 
 // ServerLog returns the path of the PostgreSQL log.
-func (i *Handle) ServerLog() string { return filepath.Join(i.Dir(), "log", "postgresql.log") }
+func (h *Handle) ServerLog() string { return filepath.Join(h.Dir(), "log", "postgresql.log") }
 
 // TLS returns the paths of the instance's TLS files.
-func (i *Handle) TLS() config.TLS {
-	dir := filepath.Join(i.Dir(), "tls")
+func (h *Handle) TLS() config.TLS {
+	dir := filepath.Join(h.Dir(), "tls")
 	return config.TLS{
 		Cert: filepath.Join(dir, "server.crt"),
 		Key:  filepath.Join(dir, "server.key"),
@@ -162,17 +162,17 @@ func (i *Handle) TLS() config.TLS {
 	}
 }
 
-func (i *Handle) socketPath() string {
-	return filepath.Join(i.Sockets(), fmt.Sprintf(".s.PGSQL.%d", i.listenPort()))
+func (h *Handle) socketPath() string {
+	return filepath.Join(h.Sockets(), fmt.Sprintf(".s.PGSQL.%d", h.listenPort()))
 }
 
-func (i *Handle) stagingDir() string { return i.PGData() + ".new" }
+func (h *Handle) stagingDir() string { return h.PGData() + ".new" }
 
 // Upstream returns the parameters for connecting to host and port with this instance's credentials and the
 // given application_name.
-func (i *Handle) Upstream(host string, port int, name string) config.Upstream {
-	u := config.Upstream{Host: host, Port: port, Name: name, Passfile: i.Passfile(), CA: i.TLS().CA}
-	if i.HostCertificates != nil && i.HostCertificates() {
+func (h *Handle) Upstream(host string, port int, name string) config.Upstream {
+	u := config.Upstream{Host: host, Port: port, Name: name, Passfile: h.Passfile(), CA: h.TLS().CA}
+	if h.HostCertificates != nil && h.HostCertificates() {
 		return u.WithAnyCertificate()
 	}
 	return u

@@ -19,8 +19,8 @@ import (
 )
 
 // Checkpoint runs CHECKPOINT with no timeout other than ctx.
-func (i *Handle) Checkpoint(ctx context.Context) error {
-	return i.newSession(ctx, session.Settings{"statement_timeout": "0"}, func(ctx context.Context, c *pgx.Conn) error {
+func (h *Handle) Checkpoint(ctx context.Context) error {
+	return h.newSession(ctx, session.Settings{"statement_timeout": "0"}, func(ctx context.Context, c *pgx.Conn) error {
 		_, err := c.Exec(ctx, "checkpoint")
 		return err
 	})
@@ -168,17 +168,17 @@ var localConfig = sync.OnceValues(func() (*pgx.ConnConfig, error) {
 
 // dial connects to the local socket as the agent. If SQL has locked config.AgentRole out, it uses config.RescueRole:
 // the change reaches every standby, and none could be promoted without a session.
-func (i *Handle) dial(ctx context.Context, database string, profile session.Profile) (*pgx.Conn, error) {
+func (h *Handle) dial(ctx context.Context, database string, profile session.Profile) (*pgx.Conn, error) {
 	cfg, err := localConfig()
 	if err != nil {
-		return nil, fmt.Errorf("configure connection to %s: %w", i.Name, err)
+		return nil, fmt.Errorf("configure connection to %s: %w", h.Name, err)
 	}
 
 	cfg = cfg.Copy()
-	cfg.Host = i.Sockets()
-	cfg.Port = uint16(i.listenPort())
+	cfg.Host = h.Sockets()
+	cfg.Port = uint16(h.listenPort())
 	cfg.Database = database
-	if i.User != 0 {
+	if h.User != 0 {
 		cfg.DialFunc = func(ctx context.Context, _, path string) (net.Conn, error) { return process.DialSocket(ctx, path) }
 	}
 	cfg.User = config.AgentRole
@@ -242,7 +242,7 @@ func (i *Instance) checkDisk(ctx context.Context, shared *DiskProbes) Health {
 
 // FreeSpace returns the bytes available to PostgreSQL on its disk, or math.MaxUint64 if unknown. It returns
 // fs.ErrNotExist before Dir exists.
-func (i *Handle) FreeSpace() (uint64, error) { return freeSpace(i.Dir()) }
+func (h *Handle) FreeSpace() (uint64, error) { return freeSpace(h.Dir()) }
 
 // freeSpace returns the bytes available to unprivileged users on the file system of dir, or math.MaxUint64 if
 // it reports no size, as some network file systems do.

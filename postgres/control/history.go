@@ -12,14 +12,14 @@ import (
 
 // History parses the history file of timeline t. The result is empty for timeline 1 and for a placeholder
 // file. It returns model.CodeNotFound if the file is missing.
-func (i *Handle) History(t model.Timeline) (model.TimelineHistory, error) {
+func (h *Handle) History(t model.Timeline) (model.TimelineHistory, error) {
 	if t <= 1 {
 		return nil, nil
 	}
 
-	text, err := i.Files().ReadFile(i.historyFile(t))
+	text, err := h.Files().ReadFile(h.historyFile(t))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, model.Errorf(model.CodeNotFound, "%s has no history file for timeline %d", i.Name, t)
+		return nil, model.Errorf(model.CodeNotFound, "%s has no history file for timeline %d", h.Name, t)
 	}
 	if err != nil {
 		return nil, err
@@ -27,8 +27,8 @@ func (i *Handle) History(t model.Timeline) (model.TimelineHistory, error) {
 	return model.ParseHistory(string(text))
 }
 
-func (i *Handle) historyFile(t model.Timeline) string {
-	return filepath.Join(i.PGData(), "pg_wal", wal.HistoryName(t))
+func (h *Handle) historyFile(t model.Timeline) string {
+	return filepath.Join(h.PGData(), "pg_wal", wal.HistoryName(t))
 }
 
 // writePlaceholders creates empty history files for the timelines strictly between from and to. Promotion

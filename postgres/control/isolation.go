@@ -27,17 +27,17 @@ func UserOf(dir string, fallback model.OSUser) model.OSUser {
 
 // Sockets returns the directory of the instance's Unix socket. A cluster with its own OS user has one that nobody else
 // can enter, next to SocketDir.
-func (i *Handle) Sockets() string {
-	if i.User == 0 {
-		return i.SocketDir
+func (h *Handle) Sockets() string {
+	if h.User == 0 {
+		return h.SocketDir
 	}
-	return filepath.Join(filepath.Clean(i.SocketDir)+"-sockets", i.User.ID())
+	return filepath.Join(filepath.Clean(h.SocketDir)+"-sockets", h.User.ID())
 }
 
 // ensurePrivateSockets creates Sockets, and links by which root finds the socket in SocketDir and the PAM module finds
 // the daemon.
-func (i *Handle) ensurePrivateSockets() error {
-	parent := filepath.Dir(i.Sockets())
+func (h *Handle) ensurePrivateSockets() error {
+	parent := filepath.Dir(h.Sockets())
 	//nolint:forbidigo // its owner is checked below
 	if err := os.Mkdir(parent, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
@@ -46,14 +46,14 @@ func (i *Handle) ensurePrivateSockets() error {
 		return errors.Join(err, fmt.Errorf("%s is not a directory of root", parent))
 	}
 
-	if err := i.mkdirOwned(i.Sockets()); err != nil {
+	if err := h.mkdirOwned(h.Sockets()); err != nil {
 		return err
 	}
 
-	err := errors.Join(ensureLink(filepath.Clean(i.SocketDir)+"-pam", i.Sockets()+"-pam"),
-		ensureLink(i.socketPath(), filepath.Join(i.SocketDir, filepath.Base(i.socketPath()))))
+	err := errors.Join(ensureLink(filepath.Clean(h.SocketDir)+"-pam", h.Sockets()+"-pam"),
+		ensureLink(h.socketPath(), filepath.Join(h.SocketDir, filepath.Base(h.socketPath()))))
 	if err != nil { // PostgreSQL and the agent need neither
-		i.Log.Warn("failed to create a link to a socket", "error", err)
+		h.Log.Warn("failed to create a link to a socket", "error", err)
 	}
 	return nil
 }

@@ -86,11 +86,11 @@ type jobStatus struct {
 	tail      string // end of the tool's output
 }
 
-func (i *Handle) jobFile() string { return filepath.Join(i.Dir(), "job.log") }
+func (h *Handle) jobFile() string { return filepath.Join(h.Dir(), "job.log") }
 
 // jobStatus reads the state of the job. It returns the zero value if there is no job file.
-func (i *Handle) jobStatus() (s jobStatus, err error) {
-	f, err := userfs.Own.Open(i.jobFile())
+func (h *Handle) jobStatus() (s jobStatus, err error) {
+	f, err := userfs.Own.Open(h.jobFile())
 	if errors.Is(err, os.ErrNotExist) {
 		return s, nil
 	}
@@ -131,17 +131,17 @@ func (i *Handle) jobStatus() (s jobStatus, err error) {
 
 // startJob starts j in place of any earlier job, which must have ended. prepare is called in between, when the job
 // file is durable and shows that the tool has not started.
-func (i *Handle) startJob(ctx context.Context, j job, prepare func() error) error {
+func (h *Handle) startJob(ctx context.Context, j job, prepare func() error) error {
 	binary := j.binary
 	var err error
 	if binary == "" {
-		binary, err = i.binaryPath(j.tool)
+		binary, err = h.binaryPath(j.tool)
 	}
-	if err := errors.Join(err, ctx.Err(), remove(userfs.Own, i.jobFile())); err != nil {
+	if err := errors.Join(err, ctx.Err(), remove(userfs.Own, h.jobFile())); err != nil {
 		return err
 	}
 
-	f, err := userfs.Own.OpenFile(i.jobFile(), os.O_WRONLY|os.O_APPEND|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := userfs.Own.OpenFile(h.jobFile(), os.O_WRONLY|os.O_APPEND|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
@@ -152,7 +152,7 @@ func (i *Handle) startJob(ctx context.Context, j job, prepare func() error) erro
 
 	_ = unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, jobFileReserve) // not all file systems can
 	_, err = fmt.Fprintln(f, clock.BootID(), j.key)
-	if err := errors.Join(err, f.Sync(), userfs.Own.SyncDirs(i.Dir())); err != nil {
+	if err := errors.Join(err, f.Sync(), userfs.Own.SyncDirs(h.Dir())); err != nil {
 		return err
 	}
 
@@ -161,17 +161,17 @@ func (i *Handle) startJob(ctx context.Context, j job, prepare func() error) erro
 	}
 
 	args := append([]string{"-c", jobScript, "pgctl-job", binary}, j.args...)
-	start := i.Processes.StartJob
+	start := h.Processes.StartJob
 	if j.urgent != nil && j.urgent() {
-		start = i.Processes.StartUrgentJob
+		start = h.Processes.StartUrgentJob
 	}
-	return start(ctx, "/bin/sh", args, append(i.environment(), process.JobMarker), j.dir, f,
-		i.credentialWith(j.groups))
+	return start(ctx, "/bin/sh", args, append(h.environment(), process.JobMarker), j.dir, f,
+		h.credentialWith(j.groups))
 }
 
 // credentialWith returns the credential of child processes with further groups. groups may be nil.
-func (i *Handle) credentialWith(groups func() []uint32) *syscall.Credential {
-	as := i.credential
+func (h *Handle) credentialWith(groups func() []uint32) *syscall.Credential {
+	as := h.credential
 	if as == nil || groups == nil {
 		return as
 	}
@@ -180,19 +180,19 @@ func (i *Handle) credentialWith(groups func() []uint32) *syscall.Credential {
 
 // awaitJob waits for the job to end, and meanwhile copies all its output to progress in whole lines. If ctx is done
 // first, the job keeps running. One that stalls is aborted.
-func (i *Handle) awaitJob(ctx context.Context, progress io.Writer) (jobStatus, error) {
-	f, err := userfs.Own.Open(i.jobFile())
+func (h *Handle) awaitJob(ctx context.Context, progress io.Writer) (jobStatus, error) {
+	f, err := userfs.Own.Open(h.jobFile())
 	if err != nil {
 		return jobStatus{}, err
 	}
 	defer func() { _ = f.Close() }() // read-only
 
-	working, stop := process.UntilStalled(ctx, i.Dir(), process.StallTimeout)
+	working, stop := process.UntilStalled(ctx, h.Dir(), process.StallTimeout)
 	defer stop()
 	var pending bytes.Buffer
 	var waited time.Duration
 	for {
-		s, err := i.jobStatus()
+		s, err := h.jobStatus()
 		if err != nil {
 			return s, err
 		}
@@ -215,7 +215,7 @@ func (i *Handle) awaitJob(ctx context.Context, progress io.Writer) (jobStatus, e
 			return s, ctx.Err()
 		}
 		if err != nil {
-			return s, errors.Join(context.Cause(working), i.StopJob())
+			return s, errors.Join(context.Cause(working), h.StopJob())
 		}
 		waited += delay
 	}
@@ -257,37 +257,37 @@ func (i *Instance) HasJob() bool {
 func (i *Instance) AbortJob() error { return i.endJob(false) }
 
 // StopJob is like AbortJob, but keeps what a restore or copy has transferred for the next attempt.
-func (i *Handle) StopJob() error {
-	s, err := i.jobStatus()
+func (h *Handle) StopJob() error {
+	s, err := h.jobStatus()
 	if err != nil {
 		return err
 	}
-	return i.endJob(s.key == "" || isResumable(s.key))
+	return h.endJob(s.key == "" || isResumable(s.key))
 }
 
-func (i *Handle) endJob(keepData bool) error {
+func (h *Handle) endJob(keepData bool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), jobKillTimeout)
 	defer cancel()
 
-	err := i.wait(ctx, func() (bool, error) {
-		s, err := i.jobStatus()
+	err := h.wait(ctx, func() (bool, error) {
+		s, err := h.jobStatus()
 		if err != nil || !s.running {
 			return true, err
 		}
 		if s.key == rewindKey {
-			return false, i.Processes.KillAll(ctx, i.PGData())
+			return false, h.Processes.KillAll(ctx, h.PGData())
 		}
-		return false, i.Processes.KillAll(ctx, i.stagingDir())
+		return false, h.Processes.KillAll(ctx, h.stagingDir())
 	})
 	if err != nil {
-		return fmt.Errorf("kill the job of %s: %w", i.Name, err)
+		return fmt.Errorf("kill the job of %s: %w", h.Name, err)
 	}
 
-	if err := errors.Join(remove(userfs.Own, i.jobFile()), i.WriteOriginFiles(Restore{})); err != nil {
+	if err := errors.Join(remove(userfs.Own, h.jobFile()), h.WriteOriginFiles(Restore{})); err != nil {
 		return err
 	}
-	if err := i.removeStaging(ctx, keepData); err != nil {
+	if err := h.removeStaging(ctx, keepData); err != nil {
 		return err
 	}
-	return i.removeStagedTablespaces(ctx)
+	return h.removeStagedTablespaces(ctx)
 }

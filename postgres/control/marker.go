@@ -34,34 +34,34 @@ const (
 // Exists reports whether this incarnation's data directory exists. It returns model.CodeRefused if a
 // directory is present but unusable: its marker is missing or does not match, its system identifier differs
 // from a non-empty systemID, or a rewind was interrupted.
-func (i *Handle) Exists(systemID string) (bool, error) {
-	_, err := userfs.Own.Lstat(i.PGData())
+func (h *Handle) Exists(systemID string) (bool, error) {
+	_, err := userfs.Own.Lstat(h.PGData())
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
 	if err != nil {
 		return false, err // an I/O error does not prove that the data is lost
 	}
-	if userfs.Own.Exists(i.rewindingFile()) {
-		return false, i.foreignDataError("pg_rewind was interrupted").
+	if userfs.Own.Exists(h.rewindingFile()) {
+		return false, h.foreignDataError("pg_rewind was interrupted").
 			WithHint("reinitialize the instance")
 	}
 
-	found, err := i.systemIdentifier(i.PGData())
+	found, err := h.systemIdentifier(h.PGData())
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		// Not %w: the data directory exists.
-		return false, i.foreignDataError("%v", err)
+		return false, h.foreignDataError("%v", err)
 	}
 	if err != nil {
 		return false, err // unreadable, but not necessarily foreign
 	}
 	if systemID != "" && found != systemID {
-		return false, i.foreignDataError("its system identifier is %s, the cluster's is %s", found, systemID)
+		return false, h.foreignDataError("its system identifier is %s, the cluster's is %s", found, systemID)
 	}
 
-	text, err := i.Files().ReadFile(filepath.Join(i.PGData(), MarkerName))
+	text, err := h.Files().ReadFile(filepath.Join(h.PGData(), MarkerName))
 	if errors.Is(err, fs.ErrNotExist) {
-		return false, i.foreignDataError("the pgctl marker file is missing")
+		return false, h.foreignDataError("the pgctl marker file is missing")
 	}
 	if err != nil {
 		return false, err
@@ -69,48 +69,48 @@ func (i *Handle) Exists(systemID string) (bool, error) {
 
 	var m marker
 	if err := json.Unmarshal(text, &m); err != nil || m.Version != markerVersion {
-		return false, i.foreignDataError("the pgctl marker file is invalid")
+		return false, h.foreignDataError("the pgctl marker file is invalid")
 	}
-	if want := i.marker(found); m != want {
-		return false, i.foreignDataError("its marker names incarnation %s of %s (%s), system identifier %s",
+	if want := h.marker(found); m != want {
+		return false, h.foreignDataError("its marker names incarnation %s of %s (%s), system identifier %s",
 			m.Incarnation, m.Instance, m.Cluster, m.SystemID)
 	}
 	return true, nil
 }
 
-func (i *Handle) foreignDataError(format string, args ...any) *model.Error {
+func (h *Handle) foreignDataError(format string, args ...any) *model.Error {
 	return model.Errorf(model.CodeRefused, "%s is not the data directory of incarnation %s of %s: %s",
-		i.PGData(), i.Incarnation, i.Name, fmt.Sprintf(format, args...)).
+		h.PGData(), h.Incarnation, h.Name, fmt.Sprintf(format, args...)).
 		WithHint("the directory was not modified; move it away, or reinitialize the instance")
 }
 
-func (i *Handle) marker(systemID string) marker {
+func (h *Handle) marker(systemID string) marker {
 	return marker{
 		Version:     markerVersion,
-		Incarnation: i.Incarnation,
-		Instance:    i.Name,
-		Cluster:     model.BaseName(i.Cluster),
+		Incarnation: h.Incarnation,
+		Instance:    h.Name,
+		Cluster:     model.BaseName(h.Cluster),
 		SystemID:    systemID,
 	}
 }
 
-func (i *Handle) writeMarker(dir string) error {
-	id, err := i.systemIdentifier(dir)
+func (h *Handle) writeMarker(dir string) error {
+	id, err := h.systemIdentifier(dir)
 	if err != nil {
 		return err
 	}
 
-	text, err := json.Marshal(i.marker(id))
+	text, err := json.Marshal(h.marker(id))
 	if err != nil {
 		return err
 	}
-	_, err = i.write(filepath.Join(dir, MarkerName), append(text, '\n'))
+	_, err = h.write(filepath.Join(dir, MarkerName), append(text, '\n'))
 	return err
 }
 
 // systemIdentifier reads the system identifier of a data directory of any version.
-func (i *Handle) systemIdentifier(dir string) (string, error) {
-	f, err := i.Files().Open(filepath.Join(dir, pgdata.ControlFile))
+func (h *Handle) systemIdentifier(dir string) (string, error) {
+	f, err := h.Files().Open(filepath.Join(dir, pgdata.ControlFile))
 	if err != nil {
 		return "", err
 	}

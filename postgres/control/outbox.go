@@ -23,8 +23,8 @@ type Outbox struct {
 }
 
 // OutboxPath returns the directory that holds the WAL which the instance has left for a UID, or "" if there is none.
-func (i *Handle) OutboxPath(uid string) string {
-	path, _ := filepath.EvalSymlinks(filepath.Join(i.Dir(), OutboxPrefix+uid)) //nolint:forbidigo // the daemon's link
+func (h *Handle) OutboxPath(uid string) string {
+	path, _ := filepath.EvalSymlinks(filepath.Join(h.Dir(), OutboxPrefix+uid)) //nolint:forbidigo // the daemon's link
 	return path
 }
 
@@ -33,41 +33,41 @@ func (i *Handle) OutboxPath(uid string) string {
 // be linked, it links the others, and returns true with the first error.
 //
 // PostgreSQL must not recycle segments while the outbox exists; see config.Settings.KeepsWAL.
-func (i *Handle) SetWALAside(uid string, newest model.Timeline) (bool, error) {
-	if i.Files().Exists(i.file("standby.signal")) {
+func (h *Handle) SetWALAside(uid string, newest model.Timeline) (bool, error) {
+	if h.Files().Exists(h.file("standby.signal")) {
 		return false, nil
 	}
-	names, err := archive.Waiting(i.Files(), i.file("pg_wal"), newest)
+	names, err := archive.Waiting(h.Files(), h.file("pg_wal"), newest)
 	if len(names) == 0 {
 		return false, err
 	}
 
-	link := filepath.Join(i.Dir(), OutboxPrefix+uid)
+	link := filepath.Join(h.Dir(), OutboxPrefix+uid)
 	dir := link
-	if i.WALRoot != "" {
-		dir = i.WALDir() + "." + OutboxPrefix + uid
+	if h.WALRoot != "" {
+		dir = h.WALDir() + "." + OutboxPrefix + uid
 		if err := userfs.Own.Symlink(dir, link); err != nil && !errors.Is(err, fs.ErrExist) {
 			return false, err
 		}
 	}
 
 	for _, name := range names {
-		from := filepath.Join(i.file("pg_wal"), name)
+		from := filepath.Join(h.file("pg_wal"), name)
 		to := filepath.Join(dir, name)
-		failed := i.Files().Link(from, to)
+		failed := h.Files().Link(from, to)
 		if errors.Is(failed, fs.ErrNotExist) { // an empty outbox may be removed at any time
-			failed = errors.Join(i.mkdirOwned(dir), i.Files().Link(from, to))
+			failed = errors.Join(h.mkdirOwned(dir), h.Files().Link(from, to))
 		}
-		if !errors.Is(failed, fs.ErrExist) && i.Files().Exists(from) && err == nil {
+		if !errors.Is(failed, fs.ErrExist) && h.Files().Exists(from) && err == nil {
 			err = failed
 		}
 	}
-	return true, errors.Join(err, userfs.Own.SyncDirs(dir, filepath.Dir(dir), i.Dir()))
+	return true, errors.Join(err, userfs.Own.SyncDirs(dir, filepath.Dir(dir), h.Dir()))
 }
 
 // SegmentSize returns the size in bytes of the WAL segments in dir, such as pg_wal or an outbox, or 0 if it has none.
-func (i *Handle) SegmentSize(dir string) int64 {
-	entries, _ := i.Files().ReadDir(dir) // then it has none
+func (h *Handle) SegmentSize(dir string) int64 {
+	entries, _ := h.Files().ReadDir(dir) // then it has none
 	for _, e := range entries {
 		if wal.ParseName(e.Name()).Kind == wal.Segment {
 			if info, err := e.Info(); err == nil {

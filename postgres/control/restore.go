@@ -11,7 +11,7 @@ import (
 // RestorePermitFile returns the path of the JSON file with the timeline history that the standby may restore
 // from the archive. Without the file nothing is restored, even if the startup process still uses an old
 // restore_command.
-func (i *Handle) RestorePermitFile() string { return filepath.Join(i.Dir(), "restore.json") }
+func (h *Handle) RestorePermitFile() string { return filepath.Join(h.Dir(), "restore.json") }
 
 // PermitRestore writes h to RestorePermitFile, or removes the file if h is nil.
 func (i *Instance) PermitRestore(h model.TimelineHistory) error {

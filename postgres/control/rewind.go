@@ -33,7 +33,7 @@ const (
 )
 
 // rewindingFile returns the path of the file that marks an incomplete rewind.
-func (i *Handle) rewindingFile() string { return filepath.Join(i.Dir(), "rewinding") }
+func (h *Handle) rewindingFile() string { return filepath.Join(h.Dir(), "rewinding") }
 
 // rewoundFile returns the path of the file that marks a completed rewind. The caller may crash before it
 // records the result, and a second pg_rewind would fail: the instance is not cleanly shut down and cannot

@@ -29,13 +29,13 @@ func (i *Instance) HasRoomFor(size int64) bool {
 // may take, so the copy fits if need <= available. Of several disks, both describe the one with the least to spare.
 //
 // It counts files for up to five seconds, and fails if a disk cannot be measured.
-func (i *Handle) RoomForCopy(size int64) (need, available int64, err error) {
+func (h *Handle) RoomForCopy(size int64) (need, available int64, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), measureTimeout)
 	defer cancel()
 
-	files := i.Files()
+	files := h.Files()
 	needs := reserve.Need{}
-	for _, dir := range i.TablespaceDirs() {
+	for _, dir := range h.TablespaceDirs() {
 		part, _ := files.Usage(ctx, dir, "") // it then counts for the data disk
 		part = min(part, size)
 		size -= part
@@ -46,15 +46,15 @@ func (i *Handle) RoomForCopy(size int64) (need, available int64, err error) {
 	}
 
 	var shared int64
-	if files.CanReflink(i.PGData()) {
-		shared, _ = files.Usage(ctx, i.PGData(), "pg_wal") // what cannot be read is not shared
+	if files.CanReflink(h.PGData()) {
+		shared, _ = files.Usage(ctx, h.PGData(), "pg_wal") // what cannot be read is not shared
 		if ctx.Err() != nil {
 			shared = size
 		}
 	}
-	needs[i.Dir()] = disk.CopyNeed(size, shared) + disk.LeastWAL // a restore replays there even with a WAL disk
-	if i.WALRoot != "" {
-		needs[i.WALDir()] = disk.LeastWAL
+	needs[h.Dir()] = disk.CopyNeed(size, shared) + disk.LeastWAL // a restore replays there even with a WAL disk
+	if h.WALRoot != "" {
+		needs[h.WALDir()] = disk.LeastWAL
 	}
 
 	all, err := reserve.Job{Files: files}.Demands(needs)
@@ -68,8 +68,8 @@ func (i *Handle) RoomForCopy(size int64) (need, available int64, err error) {
 }
 
 // HasRoomForCopy reports whether the copy fits according to RoomForCopy.
-func (i *Handle) HasRoomForCopy(size int64) bool {
-	need, available, err := i.RoomForCopy(size)
+func (h *Handle) HasRoomForCopy(size int64) bool {
+	need, available, err := h.RoomForCopy(size)
 	return err == nil && need <= available
 }
 
@@ -89,14 +89,14 @@ func lacksSpace(err error) bool { return isDiskFull(err) || errors.Is(err, model
 
 // noteSpaceFailure delays the next attempts at j if err is a lack of space. A restore that was refused has cost others
 // nothing, and clients may be waiting for it.
-func (i *Handle) noteSpaceFailure(j job, err error) {
+func (h *Handle) noteSpaceFailure(j job, err error) {
 	refused := errors.Is(err, model.ErrNoSpace) && !errors.Is(err, model.ErrFilledDisk)
 	if !lacksSpace(err) || refused && j.key == restoreKey {
 		return
 	}
 
-	free, _ := freeSpace(i.Dir()) // it only delays an attempt
-	i.noSpace.CompareAndSwap(nil, &spaceFailure{err: err, free: free})
+	free, _ := freeSpace(h.Dir()) // it only delays an attempt
+	h.noSpace.CompareAndSwap(nil, &spaceFailure{err: err, free: free})
 }
 
 // repeatSpaceFailure returns the error of the last attempt if that did not fit and no space was freed since.

@@ -18,26 +18,26 @@ const queryTimeout = time.Second
 // Open opens a superuser session with the application_name name. It has the settings of session.Agent, which extra
 // overrides. If superusers have taken even the reserved connections, a WAL sender serves the session (fact P14), and
 // only the simple query protocol works. The caller must close the session.
-func (i *Handle) Open(ctx context.Context, name, database string, extra session.Settings) (*pgx.Conn, error) {
-	profile := session.Agent(name, i.Version.Major).With(extra)
-	conn, err := i.openProfile(ctx, database, profile)
+func (h *Handle) Open(ctx context.Context, name, database string, extra session.Settings) (*pgx.Conn, error) {
+	profile := session.Agent(name, h.Version.Major).With(extra)
+	conn, err := h.openProfile(ctx, database, profile)
 	if session.IsTooManyConnections(err) {
-		return i.openProfile(ctx, database, profile.InWALSender())
+		return h.openProfile(ctx, database, profile.InWALSender())
 	}
 	return conn, err
 }
 
 // OpenBackend is like Open, but never takes a WAL sender: it fails if max_connections is used up.
-func (i *Handle) OpenBackend(ctx context.Context, name, database string, extra session.Settings) (*pgx.Conn, error) {
-	return i.openProfile(ctx, database, session.Agent(name, i.Version.Major).With(extra))
+func (h *Handle) OpenBackend(ctx context.Context, name, database string, extra session.Settings) (*pgx.Conn, error) {
+	return h.openProfile(ctx, database, session.Agent(name, h.Version.Major).With(extra))
 }
 
 // openProfile connects over the Unix socket and verifies that it reached this instance's data directory.
-func (i *Handle) openProfile(ctx context.Context, database string, profile session.Profile) (*pgx.Conn, error) {
-	conn, err := i.dial(ctx, database, profile)
+func (h *Handle) openProfile(ctx context.Context, database string, profile session.Profile) (*pgx.Conn, error) {
+	conn, err := h.dial(ctx, database, profile)
 	pgErr, ok := asPgError(err)
 	if ok && database == "postgres" && (pgErr.Code == codeNoDatabase || pgErr.Code == codeConnectionsDisabled) {
-		conn, err = i.dial(ctx, "template1", profile) // failover must work without database postgres
+		conn, err = h.dial(ctx, "template1", profile) // failover must work without database postgres
 	}
 	if err != nil {
 		return nil, err
@@ -45,9 +45,9 @@ func (i *Handle) openProfile(ctx context.Context, database string, profile sessi
 
 	var dir string
 	err = conn.QueryRow(ctx, "show data_directory").Scan(&dir)
-	if err == nil && !i.isOwnData(dir) {
+	if err == nil && !h.isOwnData(dir) {
 		err = model.Errorf(model.CodeConflict, "PostgreSQL at %s uses data directory %s, expected %s",
-			i.socketPath(), dir, i.PGData())
+			h.socketPath(), dir, h.PGData())
 	}
 	if err != nil {
 		return nil, errors.Join(err, closeConn(conn))
@@ -57,8 +57,8 @@ func (i *Handle) openProfile(ctx context.Context, database string, profile sessi
 
 // Connect opens a superuser session for changes that users requested. It has synchronous_commit on,
 // regardless of database defaults, and no timeouts. The caller must close it.
-func (i *Handle) Connect(ctx context.Context, database string) (*pgx.Conn, error) {
-	return i.Open(ctx, "pgctl-agent", database, session.Settings{
+func (h *Handle) Connect(ctx context.Context, database string) (*pgx.Conn, error) {
+	return h.Open(ctx, "pgctl-agent", database, session.Settings{
 		"synchronous_commit": "on", "statement_timeout": "0", "lock_timeout": "0",
 	})
 }
@@ -66,10 +66,10 @@ func (i *Handle) Connect(ctx context.Context, database string) (*pgx.Conn, error
 // Alter calls change with a session like that of Connect, and returns its results. The session waits at most two
 // seconds for a lock, so that an open transaction that has altered a role cannot hold up the caller. The changes are
 // returned even with an error: Alter opens no transaction.
-func (i *Handle) Alter(
+func (h *Handle) Alter(
 	ctx context.Context, database string, change func(*pgx.Conn) ([]string, error),
 ) (changes []string, err error) {
-	conn, err := i.Connect(ctx, database)
+	conn, err := h.Connect(ctx, database)
 	if err != nil {
 		return nil, err
 	}
@@ -176,10 +176,10 @@ func (i *Instance) openSender(ctx context.Context) (conn *pgx.Conn, err error) {
 }
 
 // newSession runs f on a temporary session. Unlike session, it adds no deadline to ctx.
-func (i *Handle) newSession(
+func (h *Handle) newSession(
 	ctx context.Context, extra session.Settings, f func(context.Context, *pgx.Conn) error,
 ) error {
-	conn, err := i.Open(ctx, "pgctl-probe", "postgres", extra)
+	conn, err := h.Open(ctx, "pgctl-probe", "postgres", extra)
 	if err != nil {
 		return err
 	}

@@ -206,7 +206,7 @@ func messagesSinceStart(text string) string {
 }
 
 // wait polls until done or the context ends.
-func (i *Handle) wait(ctx context.Context, done func() (bool, error)) error {
+func (h *Handle) wait(ctx context.Context, done func() (bool, error)) error {
 	for delay := pollInterval; ; delay = clock.NextPoll(delay) {
 		if ok, err := done(); ok || err != nil {
 			return err
@@ -218,15 +218,15 @@ func (i *Handle) wait(ctx context.Context, done func() (bool, error)) error {
 }
 
 // signal sends sig to the postmaster. It returns model.CodeConflict if there is none.
-func (i *Handle) signal(sig syscall.Signal) error {
-	pid, started, _, running := i.Processes.Find(i.PGData())
+func (h *Handle) signal(sig syscall.Signal) error {
+	pid, started, _, running := h.Processes.Find(h.PGData())
 	if running {
-		err := i.Processes.Signal(pid, started, sig)
+		err := h.Processes.Signal(pid, started, sig)
 		if !errors.Is(err, os.ErrProcessDone) {
 			return err
 		}
 	}
-	return model.Errorf(model.CodeConflict, "%s is not running", i.Name)
+	return model.Errorf(model.CodeConflict, "%s is not running", h.Name)
 }
 
 // Stop stops the instance and reports whether the shutdown was clean. It allows a third of timeout for a fast

@@ -18,23 +18,23 @@ func SubscriptionFiles(slot string) (passfile, ca string) {
 }
 
 // WriteSubscriptionFiles writes the files that SubscriptionFiles names. libpq reads them for every connection.
-func (i *Handle) WriteSubscriptionFiles(slot, password string, ca []byte) error {
+func (h *Handle) WriteSubscriptionFiles(slot, password string, ca []byte) error {
 	passfile, caFile := SubscriptionFiles(slot)
 	line := "*:*:*:*:" + strings.NewReplacer(`\`, `\\`, `:`, `\:`).Replace(password) + "\n"
-	err := i.provide(filepath.Join(i.PGData(), passfile), []byte(line))
+	err := h.provide(filepath.Join(h.PGData(), passfile), []byte(line))
 	if err == nil && len(ca) > 0 {
-		err = i.provide(filepath.Join(i.PGData(), caFile), ca)
+		err = h.provide(filepath.Join(h.PGData(), caFile), ca)
 	}
 	return err
 }
 
 // PruneSubscriptionFiles removes the files of all but the given slots.
-func (i *Handle) PruneSubscriptionFiles(slots []string) error {
-	entries, err := userfs.Own.ReadDir(i.Dir())
+func (h *Handle) PruneSubscriptionFiles(slots []string) error {
+	entries, err := userfs.Own.ReadDir(h.Dir())
 	for _, entry := range entries {
 		rest, own := strings.CutPrefix(entry.Name(), subscriptionPrefix)
 		if slot, _, _ := strings.Cut(rest, "."); own && !slices.Contains(slots, slot) {
-			err = errors.Join(err, userfs.Own.Remove(filepath.Join(i.Dir(), entry.Name())))
+			err = errors.Join(err, userfs.Own.Remove(filepath.Join(h.Dir(), entry.Name())))
 		}
 	}
 	return err

@@ -36,7 +36,7 @@ func PrivateDir(location string, incarnation model.Incarnation) string {
 	return filepath.Join(location, privatePrefix+string(incarnation))
 }
 
-func (i *Handle) privateDir(location string) string { return PrivateDir(location, i.Incarnation) }
+func (h *Handle) privateDir(location string) string { return PrivateDir(location, h.Incarnation) }
 
 // DeclaredLocation returns the location that CREATE TABLESPACE named, given the target of a link in pg_tblspc.
 func DeclaredLocation(target string) string {
@@ -54,12 +54,12 @@ type tablespace struct {
 }
 
 // tablespacesOf returns the tablespaces outside a data directory.
-func (i *Handle) tablespacesOf(dataDir string) ([]tablespace, error) {
-	links, err := pgdata.Links(i.Files(), dataDir)
+func (h *Handle) tablespacesOf(dataDir string) ([]tablespace, error) {
+	links, err := pgdata.Links(h.Files(), dataDir)
 	if errors.Is(err, fs.ErrNotExist) || (err == nil && len(links) == 0) {
 		return nil, nil
 	}
-	major, versionErr := i.Files().ReadFile(filepath.Join(dataDir, "PG_VERSION"))
+	major, versionErr := h.Files().ReadFile(filepath.Join(dataDir, "PG_VERSION"))
 	if err := errors.Join(err, versionErr); err != nil {
 		return nil, err
 	}
@@ -67,7 +67,7 @@ func (i *Handle) tablespacesOf(dataDir string) ([]tablespace, error) {
 	var all []tablespace
 	prefix := pgdata.VersionPrefix(string(major))
 	for _, link := range links {
-		all = append(all, tablespace{i.Files(), dataDir, link.Path, filepath.Clean(link.Target), prefix})
+		all = append(all, tablespace{h.Files(), dataDir, link.Path, filepath.Clean(link.Target), prefix})
 	}
 	return all, nil
 }
@@ -87,9 +87,9 @@ func (t tablespace) filesIn(location string) string {
 // of t. That happens if a standby replays CREATE TABLESPACE for a location in use, as in a playground.
 //
 // The other may belong to any user, so this looks with the permissions of the daemon. It only compares.
-func (i *Handle) isShared(t tablespace) bool {
+func (h *Handle) isShared(t tablespace) bool {
 	files := t.filesIn(t.target)
-	stopped, _ := userfs.Own.Glob(filepath.Join(i.Data, "instances/*/*/pgdata", pgdata.TablespaceDir, "*")) // well formed
+	stopped, _ := userfs.Own.Glob(filepath.Join(h.Data, "instances/*/*/pgdata", pgdata.TablespaceDir, "*")) // well formed
 	running, _ := userfs.Own.Glob(filepath.Join("/proc/[0-9]*/cwd", pgdata.TablespaceDir, "*"))
 	return slices.ContainsFunc(append(stopped, running...), func(link string) bool {
 		other := filepath.Dir(filepath.Dir(link))
@@ -107,12 +107,12 @@ func sameFile(a, b string) bool {
 }
 
 // runAsOwner runs commands as the PostgreSQL OS user, up to the first that fails.
-func (i *Handle) runAsOwner(ctx context.Context, commands ...[]string) error {
+func (h *Handle) runAsOwner(ctx context.Context, commands ...[]string) error {
 	for _, args := range commands {
 		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 		cmd.Dir = "/"
-		cmd.Env = i.environment()
-		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: i.credential}
+		cmd.Env = h.environment()
+		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: h.credential}
 		if out, err := untrusted.CombinedOutput(cmd); err != nil {
 			return fmt.Errorf("%s: %w", summarizeOutput(string(out)), err)
 		}
@@ -186,21 +186,21 @@ func (i *Instance) placeTablespaces(ctx context.Context) error {
 
 // RemoveTablespaces deletes the tablespaces of the stopped data directory pgdata, except those that another one
 // shares. It leaves their locations and everything else in them. It attempts all of them and joins the errors.
-func (i *Handle) RemoveTablespaces(ctx context.Context, pgdata string) error {
-	all, err := i.tablespacesOf(pgdata)
+func (h *Handle) RemoveTablespaces(ctx context.Context, pgdata string) error {
+	all, err := h.tablespacesOf(pgdata)
 	for _, t := range all {
-		if files := t.filesIn(t.target); files != "" && !i.isShared(t) {
-			err = errors.Join(err, i.runAsOwner(ctx, []string{"rm", "-rf", files}))
+		if files := t.filesIn(t.target); files != "" && !h.isShared(t) {
+			err = errors.Join(err, h.runAsOwner(ctx, []string{"rm", "-rf", files}))
 		}
 		if DeclaredLocation(t.target) != t.target {
-			_ = i.runAsOwner(ctx, []string{"rmdir", t.target}) // it may be gone, or hold other files
+			_ = h.runAsOwner(ctx, []string{"rmdir", t.target}) // it may be gone, or hold other files
 		}
 	}
 	return err
 }
 
 // stagedTablespacesFile lists the private directories of the base backup in progress, each followed by a zero byte.
-func (i *Handle) stagedTablespacesFile() string { return i.stagingDir() + ".tablespaces" }
+func (h *Handle) stagedTablespacesFile() string { return h.stagingDir() + ".tablespaces" }
 
 // stageTablespaces creates a private directory for each tablespace of a base backup's source, and returns the
 // arguments that make pg_basebackup use them. It requires an empty directory, which the location often is not.
@@ -249,14 +249,14 @@ func sourceTablespaces(ctx context.Context, from config.Upstream) ([]string, err
 }
 
 // stagedTablespaces returns the directories that stageTablespaces has created, or os.ErrNotExist if there are none.
-func (i *Handle) stagedTablespaces() ([]string, error) {
-	list, err := userfs.Own.ReadFile(i.stagedTablespacesFile())
+func (h *Handle) stagedTablespaces() ([]string, error) {
+	list, err := userfs.Own.ReadFile(h.stagedTablespacesFile())
 	return strings.FieldsFunc(string(list), func(r rune) bool { return r == 0 }), err
 }
 
 // removeStagedTablespaces deletes the private directories of a base backup that did not complete.
-func (i *Handle) removeStagedTablespaces(ctx context.Context) error {
-	dirs, err := i.stagedTablespaces()
+func (h *Handle) removeStagedTablespaces(ctx context.Context) error {
+	dirs, err := h.stagedTablespaces()
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -264,12 +264,12 @@ func (i *Handle) removeStagedTablespaces(ctx context.Context) error {
 		return err
 	}
 
-	if _, err := userfs.Own.Lstat(i.PGData()); errors.Is(err, fs.ErrNotExist) {
-		dirs = slices.DeleteFunc(dirs, func(dir string) bool { return dir != i.privateDir(filepath.Dir(dir)) })
-		err = i.runAsOwner(context.WithoutCancel(ctx), append([]string{"rm", "-rf"}, dirs...)) // may take minutes
+	if _, err := userfs.Own.Lstat(h.PGData()); errors.Is(err, fs.ErrNotExist) {
+		dirs = slices.DeleteFunc(dirs, func(dir string) bool { return dir != h.privateDir(filepath.Dir(dir)) })
+		err = h.runAsOwner(context.WithoutCancel(ctx), append([]string{"rm", "-rf"}, dirs...)) // may take minutes
 		if err != nil {
 			return err
 		}
 	}
-	return remove(userfs.Own, i.stagedTablespacesFile())
+	return remove(userfs.Own, h.stagedTablespacesFile())
 }

@@ -22,8 +22,8 @@ import (
 
 // environment returns the environment for PostgreSQL binaries. It inherits nothing from the daemon and
 // selects untranslated messages, which pgctl parses.
-func (i *Handle) environment() []string {
-	return []string{"PATH=" + i.Version.Bin + ":/usr/local/bin:/usr/bin:/bin", "LC_ALL=C", noHome}
+func (h *Handle) environment() []string {
+	return []string{"PATH=" + h.Version.Bin + ":/usr/local/bin:/usr/bin:/bin", "LC_ALL=C", noHome}
 }
 
 // noHome distinguishes postmasters started by pgctl from those started manually or by another systemd unit.
@@ -39,10 +39,10 @@ func (i *Instance) startedExternally(pid int) bool {
 
 // runTool runs a PostgreSQL binary in dir as the instance's OS user and returns its standard output. Standard
 // error is copied to errOut if that is not nil. The process group is killed when ctx is done.
-func (i *Handle) runTool(
+func (h *Handle) runTool(
 	ctx context.Context, dir string, errOut io.Writer, name string, args ...string,
 ) (string, error) {
-	cmd, err := i.toolCommand(ctx, dir, name, args...)
+	cmd, err := h.toolCommand(ctx, dir, name, args...)
 	if err != nil {
 		return "", err
 	}
@@ -54,7 +54,7 @@ func (i *Handle) runTool(
 		cmd.Stderr = io.MultiWriter(&stderr, errOut)
 	}
 
-	if i.CheckOnly && systemd.IsService() {
+	if h.CheckOnly && systemd.IsService() {
 		err = runInUnit(ctx, cmd, "", io.MultiWriter(&stdout, cmd.Stderr))
 	} else {
 		err = cmd.Run()
@@ -115,16 +115,16 @@ func runInUnit(ctx context.Context, cmd *exec.Cmd, stdin string, output io.Write
 }
 
 // toolCommand returns the command that runTool runs.
-func (i *Handle) toolCommand(ctx context.Context, dir, name string, args ...string) (*exec.Cmd, error) {
-	binary, err := i.binaryPath(name)
+func (h *Handle) toolCommand(ctx context.Context, dir, name string, args ...string) (*exec.Cmd, error) {
+	binary, err := h.binaryPath(name)
 	if err != nil {
 		return nil, err
 	}
 
 	cmd := exec.CommandContext(ctx, binary, args...)
 	cmd.Dir = dir
-	cmd.Env = i.environment()
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: i.credential}
+	cmd.Env = h.environment()
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: h.credential}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = time.Second
 	return cmd, nil

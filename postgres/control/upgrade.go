@@ -13,8 +13,8 @@ const PreparedDirName = "upgrade"
 
 // RemoveUpgradeFiles removes what a job in RehearsalDir has left, even under an earlier daemon. It fails like
 // RemoveWorkDir.
-func (i *Handle) RemoveUpgradeFiles(ctx context.Context) error {
-	return errors.Join(i.RemoveWorkDir(ctx, RehearsalDir), userfs.Own.RemoveAll(filepath.Join(i.Dir(), PreparedDirName)))
+func (h *Handle) RemoveUpgradeFiles(ctx context.Context) error {
+	return errors.Join(h.RemoveWorkDir(ctx, RehearsalDir), userfs.Own.RemoveAll(filepath.Join(h.Dir(), PreparedDirName)))
 }
 
 // StandbyImage is the file in an upgraded data directory with what a standby needs besides its own old files. There a
@@ -22,7 +22,7 @@ func (i *Handle) RemoveUpgradeFiles(ctx context.Context) error {
 const StandbyImage = "pgsql_tmp.pgctl-standby"
 
 // RemoveStandbyImage removes StandbyImage. A missing file is no error.
-func (i *Handle) RemoveStandbyImage() error { return remove(i.Files(), i.file(StandbyImage)) }
+func (h *Handle) RemoveStandbyImage() error { return remove(h.Files(), h.file(StandbyImage)) }
 
 // FlushReplay waits until a standby has replayed the WAL that it has received, unless its replay is paused, and has
 // made a restartpoint. It fails if ctx is done first, but a restartpoint then continues.

@@ -14,15 +14,15 @@ const maxTablespaces = 64
 
 // TablespaceDirs returns the directories with the instance's files in its first 64 tablespaces. It leaves out those
 // that it cannot read, and those inside the data directory.
-func (i *Handle) TablespaceDirs() (dirs []string) {
-	links, _ := i.Files().ReadDir(i.file(pgdata.TablespaceDir)) // missing until there is data
+func (h *Handle) TablespaceDirs() (dirs []string) {
+	links, _ := h.Files().ReadDir(h.file(pgdata.TablespaceDir)) // missing until there is data
 	for _, link := range links[:min(len(links), maxTablespaces)] {
-		location, err := i.Files().Readlink(filepath.Join(i.file(pgdata.TablespaceDir), link.Name()))
+		location, err := h.Files().Readlink(filepath.Join(h.file(pgdata.TablespaceDir), link.Name()))
 		if err != nil || !filepath.IsAbs(location) {
 			continue
 		}
 
-		t := tablespace{access: i.Files(), prefix: pgdata.VersionPrefix(strconv.Itoa(i.Version.Major))}
+		t := tablespace{access: h.Files(), prefix: pgdata.VersionPrefix(strconv.Itoa(h.Version.Major))}
 		dir := t.filesIn(location)
 		if dir != "" {
 			dirs = append(dirs, dir)

@@ -17,22 +17,22 @@ import (
 )
 
 // WALDir returns the directory to which pg_wal links if the instance has a WALRoot.
-func (i *Handle) WALDir() string {
-	return filepath.Join(i.WALRoot, "wal", i.Name, string(i.Incarnation))
+func (h *Handle) WALDir() string {
+	return filepath.Join(h.WALRoot, "wal", h.Name, string(h.Incarnation))
 }
 
 // CheckWALRoot returns an error if the instance's WAL is on a file system of its own that is not available.
-func (i *Handle) CheckWALRoot() error {
-	if i.WALRoot == "" {
+func (h *Handle) CheckWALRoot() error {
+	if h.WALRoot == "" {
 		return nil
 	}
-	_, err := userfs.Own.Stat(i.WALRoot)
+	_, err := userfs.Own.Stat(h.WALRoot)
 	return err
 }
 
 // makeWALDir replaces WALDir with an empty directory. No data directory may be using it.
-func (i *Handle) makeWALDir() error {
-	parent := filepath.Dir(i.WALDir())
+func (h *Handle) makeWALDir() error {
+	parent := filepath.Dir(h.WALDir())
 	for _, dir := range []string{filepath.Dir(parent), parent} { // never WALRoot: its disk may be unmounted
 		//nolint:forbidigo // the daemon's directories
 		if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
@@ -40,66 +40,66 @@ func (i *Handle) makeWALDir() error {
 		}
 	}
 
-	if err := userfs.Own.RemoveAll(i.WALDir()); err != nil {
+	if err := userfs.Own.RemoveAll(h.WALDir()); err != nil {
 		return err
 	}
-	return errors.Join(i.mkdirOwned(i.WALDir()), userfs.Own.SyncDirs(i.WALRoot, filepath.Dir(parent), parent))
+	return errors.Join(h.mkdirOwned(h.WALDir()), userfs.Own.SyncDirs(h.WALRoot, filepath.Dir(parent), parent))
 }
 
 // prepareWALDir creates an empty WALDir for j, and returns the arguments that make j write its WAL there, if it can.
 // The remains of earlier attempts are gone by now, so any content belongs to a data directory that was moved away.
-func (i *Handle) prepareWALDir(j job) (args []string, err error) {
-	if i.WALRoot == "" {
+func (h *Handle) prepareWALDir(j job) (args []string, err error) {
+	if h.WALRoot == "" {
 		return nil, nil
 	}
 
-	if err := userfs.Own.Remove(i.WALDir()); errors.Is(err, unix.ENOTEMPTY) {
-		if err := userfs.Own.Rename(i.WALDir(), i.WALDir()+orphanedInfix+rand.Text()[:8]); err != nil {
+	if err := userfs.Own.Remove(h.WALDir()); errors.Is(err, unix.ENOTEMPTY) {
+		if err := userfs.Own.Rename(h.WALDir(), h.WALDir()+orphanedInfix+rand.Text()[:8]); err != nil {
 			return nil, err
 		}
 	}
 
 	if j.tool == "initdb" || j.tool == "pg_basebackup" {
-		args = []string{"--waldir=" + i.WALDir()}
+		args = []string{"--waldir=" + h.WALDir()}
 	}
-	return args, i.makeWALDir()
+	return args, h.makeWALDir()
 }
 
 const orphanedInfix = ".kept-"
 
 // OrphanedWAL returns the former WALDirs that were kept because their data directory had been moved away.
-func (i *Handle) OrphanedWAL() []string {
-	if i.WALRoot == "" {
+func (h *Handle) OrphanedWAL() []string {
+	if h.WALRoot == "" {
 		return nil
 	}
-	dirs, _ := userfs.Own.Glob(i.WALDir() + orphanedInfix + "????????") // the pattern is valid
+	dirs, _ := userfs.Own.Glob(h.WALDir() + orphanedInfix + "????????") // the pattern is valid
 	return dirs
 }
 
 // removeStagedWAL deletes the WAL of a staging directory, unless that has become the data directory.
-func (i *Handle) removeStagedWAL() error {
-	if _, err := userfs.Own.Lstat(i.PGData()); i.WALRoot == "" || !errors.Is(err, fs.ErrNotExist) {
+func (h *Handle) removeStagedWAL() error {
+	if _, err := userfs.Own.Lstat(h.PGData()); h.WALRoot == "" || !errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return errors.Join(i.CheckWALRoot(), userfs.Own.RemoveAll(i.WALDir()))
+	return errors.Join(h.CheckWALRoot(), userfs.Own.RemoveAll(h.WALDir()))
 }
 
 // placeWAL moves the WAL of the new, stopped data directory dir to WALDir, whose previous content is discarded. It does
 // nothing without a WALRoot or if pg_wal is already a link, and can be repeated after an interruption.
-func (i *Handle) placeWAL(ctx context.Context, dir string) error {
-	if i.WALRoot == "" {
+func (h *Handle) placeWAL(ctx context.Context, dir string) error {
+	if h.WALRoot == "" {
 		return nil
 	}
 
-	files := i.Files()
+	files := h.Files()
 	inside := filepath.Join(dir, "pg_wal")
 	moved := inside + ".moved"
 	if info, err := files.Lstat(inside); err == nil && info.IsDir() {
-		if err := i.makeWALDir(); err != nil {
+		if err := h.makeWALDir(); err != nil {
 			return err
 		}
-		if err := copyDir(ctx, files, inside, i.WALDir(), maxWALDepth); err != nil {
-			return fmt.Errorf("move the WAL to %s: %w", i.WALDir(), err)
+		if err := copyDir(ctx, files, inside, h.WALDir(), maxWALDepth); err != nil {
+			return fmt.Errorf("move the WAL to %s: %w", h.WALDir(), err)
 		}
 		if err := files.Rename(inside, moved); err != nil {
 			return err
@@ -109,7 +109,7 @@ func (i *Handle) placeWAL(ctx context.Context, dir string) error {
 		return nil
 	}
 
-	if err := files.Symlink(i.WALDir(), inside); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := files.Symlink(h.WALDir(), inside); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	if err := files.SyncDirs(dir); err != nil {
