@@ -442,7 +442,7 @@ func checkGitSource(t *testing.T, c console, name string) {
 // checkKubernetesSource checks that a cluster from Kubernetes cannot be changed, and yields a resource to copy.
 func checkKubernetesSource(t *testing.T, c console, name string) {
 	c.Eval(`(await import("./js/lib/api.js")).request("POST", "/apply",
-		{body: %q, query: {source: "kubernetes:prod/default/db"}})`, manifest(name, 0))
+		{body: %q, params: {source: "kubernetes:prod/default/db"}})`, manifest(name, 0))
 	c.visit("/clusters/" + name + "/edit")
 	c.Await(`find(".notice", "default/db") && !find("button", "Apply changes")`)
 	c.set("spec.volume.size", "3Gi")

@@ -7,7 +7,8 @@ import { get, poll } from "./lib/poll.js";
 import { loginPage } from "./pages/login.js";
 import { routes } from "./routes.js";
 
-let current; // {path, page, controller}
+/** @type {{path: string, page: {title: string, standalone?: boolean} & ReturnType<Tab>, controller}} */
+let current;
 let frame; // promise of the redraw that is scheduled
 let showShortcuts = false;
 

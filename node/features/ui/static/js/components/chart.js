@@ -16,23 +16,30 @@ export const MARKS = {
 };
 
 /**
+ * @template {{time: number, outage?: string}} [Point={time: number, outage?: string}]
  * @typedef {object} Series Times are milliseconds since the epoch.
  * @property {number} from
  * @property {number} to
  * @property {number} stepMs
- * @property {any[]} points oldest first; each has the time at which it begins, and may have the text of an outage
+ * @property {Point[]} points oldest first; each has the time at which it begins, and may have the text of an outage
  * @property {number} [minGapMs] shorter times without a point are bridged; by default a step
  * @property {number} [completeUntil] later points may still arrive, so their absence is no gap
- * @property {{time: number, kind: string, text: string}[]} [marks]
- *
- * @typedef {{label: string, color?: string, value: (point: any) => number | undefined}} Line
- *
+ * @property {Timed<API.Mark>[]} [marks]
+ */
+
+/**
+ * @template Point
+ * @typedef {{label: string, color?: string, value: (point: Point) => number | undefined}} Line
+ */
+
+/**
+ * @template [Point=any]
  * @typedef {object} Options
  * @property {string} title unique in its group
  * @property {string} unit
- * @property {Line[]} lines
+ * @property {Line<Point>[]} lines
  * @property {(value: number) => string} format
- * @property {Line} [limit] is drawn dashed
+ * @property {Line<Point>} [limit] is drawn dashed
  * @property {number} [maxHeadroom] the axis leaves out a limit that is more than so many times the peak
  * @property {number} [minTop] the axis reaches at least this far, so that noise stays flat; by default 1
  * @property {number} [maxTop] and at most this far
@@ -42,10 +49,17 @@ export const MARKS = {
  * @property {number} [moment] a time to point out, whose values the legend shows instead of the latest
  */
 
+/**
+ * @typedef {ReturnType<typeof layOut>} Plot
+ * @typedef {{time: number, end: number}} Period
+ * @typedef {Period & {low: number, high: number}} Piece
+ */
+
 /** The charts of a page, which share one cursor. A drag calls onzoom(from, to), and a click onpick(time). */
 export class ChartGroup {
   #widths = new Map(); // of the plots in pixels, by title
-  #hover; // {title, fraction of the width}
+  /** @type {{title: string, fraction: number}} */
+  #hover; // the fraction is of the width
   #dragStart; // a fraction of the width
 
   constructor(page, onzoom, onpick = (_time) => {}) {
@@ -55,8 +69,9 @@ export class ChartGroup {
   }
 
   /**
-   * @param {Series} series
-   * @param {Options} options
+   * @template {{time: number}} Point
+   * @param {Series<Point>} series
+   * @param {Options<Point>} options
    */
   view(series, options) {
     const { title, unit, format, moment } = options;
@@ -84,8 +99,11 @@ export class ChartGroup {
         plot.steps.some((step) => step.outage) && h("div.reading.outage", h("span", "PostgreSQL was down"))));
   }
 
+  /** @returns {Props} */
   #handlers(title, plot) {
+    /** @param {ViewEvent} event */
     const move = ({ clientX, currentTarget }) => {
+      /** @type {DOMRect} */
       const { left, width } = currentTarget.getBoundingClientRect();
       this.#hover = { title, fraction: clamp((clientX - left) / width, 0, 0.9999) };
       this.page.update();
@@ -126,7 +144,11 @@ export class ChartGroup {
 
 const clamp = (value, low, high) => Math.min(Math.max(value, low), high);
 
-// Computes the geometry of a chart. x and y return percentages, from the top left.
+/**
+ * Computes the geometry of a chart. x and y return percentages, from the top left.
+ * @param {Series} series
+ * @param {Options} options
+ */
 function layOut(series, options, width) {
   const { from, to, stepMs, points, marks = [], minGapMs = stepMs, completeUntil = to } = series;
   const steps = points.map((point, n) => {
@@ -156,7 +178,11 @@ function layOut(series, options, width) {
   };
 }
 
-// Returns for each line its pieces {time, end, low, high}: one for each step in which it has a value.
+/**
+ * Returns for each line its pieces {time, end, low, high}: one for each step in which it has a value.
+ * @param {Period[]} steps
+ * @param {Line<any>[]} lines
+ */
 function stack(steps, lines, stacked) {
   const floors = steps.map(() => 0);
   return lines.map((line) => steps.flatMap((step, n) => {
@@ -174,7 +200,10 @@ function axisPeak(pieces, limits, { minTop = 1, maxTop = Infinity, maxHeadroom =
   return Math.min(Math.max(peak, ...near), maxTop);
 }
 
-// Splits pieces into runs without gaps.
+/**
+ * Splits pieces into runs without gaps.
+ * @param {Piece[]} pieces
+ */
 function runsOf(pieces) {
   const runs = [];
   pieces.forEach((piece, n) => {
@@ -184,10 +213,18 @@ function runsOf(pieces) {
   return runs;
 }
 
+/**
+ * @param {Plot} plot
+ * @param {Options} options
+ */
 function curves({ x, y, layers, limits }, { title, lines, bars = false }) {
   const at = (time, value) => `${x(time)} ${y(value)}`;
+  /** @param {Piece[]} run */
   const stairs = (run, side) => run.flatMap((p) => [at(p.time, p[side]), at(p.end, p[side])]);
-  // A slope reaches both ends of its run, so that a single step is visible too.
+  /**
+   * A slope reaches both ends of its run, so that a single step is visible too.
+   * @param {Piece[]} run
+   */
   const slope = (run, side) => [
     at(run[0].time, run[0][side]),
     ...run.map((p) => at((p.time + p.end) / 2, p[side])),
@@ -205,11 +242,18 @@ function curves({ x, y, layers, limits }, { title, lines, bars = false }) {
     h("path.limit", { d: trace(limits, stairs) }));
 }
 
+/**
+ * @param {string} kind
+ * @param {Plot} plot
+ * @param {Period} period
+ */
 const band = (kind, { x }, { time, end }, label = undefined) =>
   h("div.band", { key: kind + time, class: kind, style: { left: `${x(time)}%`, width: `${x(end) - x(time)}%` } },
     label);
 
+/** @param {Plot} plot */
 function timeAxis({ from, to, width, x, pixels }) {
+  /** @param {{time: number}} tick */
   const fits = ({ time }) => pixels(time - from) > 20 && pixels(to - time) > 10;
   return h("div.time-axis", { key: "times" },
     h("b.zone", zone(to)),
@@ -217,6 +261,7 @@ function timeAxis({ from, to, width, x, pixels }) {
       .map(({ time, label }) => h("span.x-tick", { style: { left: `${x(time)}%` } }, label)));
 }
 
+/** @param {Plot} plot */
 function markLines({ marks, from, width, x, pixels }) {
   const taken = []; // the left ends of the labels, in pixels
   return Object.entries(MARKS).map(([kind, { label, color }]) =>
@@ -231,20 +276,30 @@ function markLines({ marks, from, width, x, pixels }) {
     }));
 }
 
-// The name and value of each line in a step, which is undefined in a gap.
+/**
+ * The name and value of each line in a step, which is undefined in a gap.
+ * @param {Options} options
+ */
 function readings({ lines, format, limit = undefined }, step) {
   return [...lines, limit].filter(Boolean).map((line) =>
     h("div.reading", { class: line.color ?? "dashed" },
       h("span", line.label), h("b", format(step && line.value(step)))));
 }
 
+/**
+ * @param {Plot} plot
+ * @param {Options} options
+ */
 function tooltip(plot, options, time) {
   const step = plot.stepAt(time);
   const formatTime = plot.stepMs % 60_000 === 0 ? dateMinute : dateTime;
   const marks = plot.marks.filter((mark) => plot.pixels(Math.abs(mark.time - time)) <= NEAR_PX);
   const total = () => options.lines.reduce((sum, line) => sum + (line.value(step) ?? 0), 0);
 
-  // It is beside the cursor, on the side that has more room, and stays within the window.
+  /**
+   * It is beside the cursor, on the side that has more room, and stays within the window.
+   * @param {HTMLElement} element
+   */
   function place(element) {
     const box = element.parentElement.getBoundingClientRect();
     const cursor = box.left + plot.pixels(time - plot.from);

@@ -23,17 +23,27 @@ const USES = {
 /** Rounds up, as df does. */
 const percentUsed = (total, free) => (total > 0 ? 100 - Math.floor((100 * free) / total) : 0);
 
+/** @param {API.DiskUsage} disk */
 export const bytePercent = (disk) => percentUsed(disk.sizeBytes, disk.freeBytes);
+/** @param {API.DiskUsage} disk */
 export const inodePercent = (disk) => percentUsed(disk.inodes, disk.freeInodes);
+/** @param {API.DiskUsage} disk */
 export const lacksInodes = (disk) => disk.low && inodePercent(disk) > bytePercent(disk);
 
-/** Describes what takes the space of a disk, largest first. */
+/**
+ * Describes what takes the space of a disk, largest first.
+ * @param {API.DiskUsage} disk
+ */
 export function diskUses(disk) {
+  /** @param {API.DiskUse} use */
   const amount = (use) => (lacksInodes(disk) ? `${number(use.files)} inodes` : bytes(use.bytes));
   return (disk.uses ?? []).map((use) => `${USES[use.kind] ?? use.kind}: ${amount(use)}`);
 }
 
-/** A bar and a text with the use of a disk: that of its inodes if they run out first. */
+/**
+ * A bar and a text with the use of a disk: that of its inodes if they run out first.
+ * @param {API.DiskUsage} disk
+ */
 export function diskMeter(disk, label = "") {
   const percent = lacksInodes(disk) ? inodePercent(disk) : bytePercent(disk);
   const total = lacksInodes(disk) ? "inodes" : bytes(disk.sizeBytes);

@@ -1,33 +1,46 @@
 // What pgctl has set aside, and the dialog that deletes it.
 
-import { may, path, request } from "../lib/api.js";
+import { may, request } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { bytes, sentence } from "../lib/format.js";
 import { get, poll } from "../lib/poll.js";
 import { plainTable } from "./table.js";
 import { card, closeDialog, dialog, empty, errorNotice, loaded, muted, notice } from "./widgets.js";
 
+/** @param {API.LeftoverDir} d */
 const place = (d) => `${d.host}: ${d.path ?? "no answer"}`;
+/** @param {API.Leftover} l */
 const size = (l) => bytes(l.directories.reduce((sum, d) => sum + d.bytes, 0) || undefined);
 
 /** Returns a view of the leftovers of a cluster. Without one, it shows those of no cluster, if there are any. */
 export function leftoverList(page, cluster) {
-  const base = cluster ? path`/clusters/${cluster}/leftovers` : "/leftovers";
-  const found = poll(page, 30_000, () => get(page, base));
-  let plan; // {leftover, typed, busy, error}
+  const found = poll(page, 30_000, () =>
+    cluster ? get(page, "/clusters/{name}/leftovers", { name: cluster }) : get(page, "/leftovers"));
+  /** @type {{leftover: API.Leftover, typed?: string, busy?: boolean, error?: APIError}} */
+  let plan;
+
+  function remove(id) {
+    const timeoutMs = 75_000;
+    if (!cluster) return request("DELETE", "/leftovers/{id}", { params: { id }, timeoutMs });
+    return request("DELETE", "/clusters/{name}/leftovers/{id}", { params: { name: cluster, id }, timeoutMs });
+  }
 
   function show(next) {
     plan = next;
     page.update();
   }
 
+  /**
+   * @param {ViewEvent} event
+   * @param {typeof plan} state
+   */
   async function submit(event, state) {
     event.preventDefault();
     const element = event.target.closest("dialog");
     state.busy = true;
     page.update();
     try {
-      await request("DELETE", base + path`/${state.leftover.id}`, { timeoutMs: 75_000 });
+      await remove(state.leftover.id);
       element.close();
     } catch (error) {
       state.error = error;
@@ -37,9 +50,11 @@ export function leftoverList(page, cluster) {
     page.update();
   }
 
+  /** @param {typeof plan} state */
   function planDialog(state) {
     const { description, directories, effect } = state.leftover;
     const name = cluster ?? directories[0].host;
+    /** @param {ViewEvent} event */
     const oninput = (event) => show(Object.assign(state, { typed: event.target.value.trim() }));
     return dialog({ title: "Delete this leftover?", onclose: () => show(undefined) },
       h("form.stack", { onsubmit: (event) => submit(event, state) },
@@ -54,11 +69,13 @@ export function leftoverList(page, cluster) {
           h("button.danger", { disabled: Boolean(state.busy) || state.typed !== name }, "Delete"))));
   }
 
+  /** @param {API.Leftover} l */
   const describe = (l) => [
     sentence(l.description),
     l.directories.map((d) => h("div.help", place(d))),
     l.refusal && h("div", `It must stay: ${l.refusal}.`),
   ];
+  /** @param {API.Leftover} leftover */
   const button = (leftover) =>
     h("button", { disabled: Boolean(leftover.refusal), onclick: () => show({ leftover }) }, "Dismiss…");
   const columns = [
@@ -66,6 +83,7 @@ export function leftoverList(page, cluster) {
     { label: "Size", numeric: true, cell: size },
     may("operator") && { label: "Action", cell: button },
   ].filter(Boolean);
+  /** @param {API.Leftovers} found */
   const table = ({ leftovers }) => leftovers.length ? plainTable(columns, leftovers) : empty("No leftovers were found.");
 
   return () => {

@@ -11,10 +11,12 @@ export function openMenu() {
 
 /** A button that opens a list. An item is {label, run, danger}, or false to leave it out. */
 export function menu(label, items) {
+  /** @param {Record<string, any>} details */
   function close(details) {
     details.open = false;
     details.firstChild.focus(); // a dialog returns the focus here
   }
+  /** @param {ViewEvent} event */
   function onkeydown(event) {
     const details = event.currentTarget;
     const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
@@ -26,10 +28,14 @@ export function menu(label, items) {
     const at = buttons.indexOf(event.target);
     buttons.at(at < 0 ? Math.min(step, 0) : (at + step) % buttons.length).focus();
   }
-  // Elements have no property for a handler of focusout.
+  /**
+   * Elements have no property for a handler of focusout.
+   * @param {Record<string, any>} details
+   */
   const closeOnBlur = (details, isNew) => isNew && details.addEventListener("focusout", (event) => {
     if (!details.contains(event.relatedTarget)) details.open = false;
   });
+  /** @param {{label: string, run(): void, danger?: boolean}} item */
   const button = ({ label, run, danger }) => h("button", {
     key: label, type: "button", class: danger && "bad",
     onmousedown: (event) => event.preventDefault(), // Safari would take the focus away, which closes the list

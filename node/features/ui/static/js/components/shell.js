@@ -14,7 +14,12 @@ const quorumNotice = () =>
     "This page may be out of date. Failovers and changes need a quorum.",
     helpLink("quorum-lost", "Runbook: quorum-lost"));
 
+/**
+ * @param {{routes: {path: string, label?: string}[], path: string, page: {title: string, view(): View},
+ *   signOut(): void, toggleShortcuts(): void}} state
+ */
 export function shell({ routes, path, page, signOut, toggleShortcuts }) {
+  /** @param {{path: string, label?: string}} route */
   const link = (route) =>
     h("a", { href: "#" + route.path, "aria-current": path.startsWith(route.path) ? "page" : null }, route.label);
   return [

@@ -6,21 +6,31 @@ const PAGE_SIZE = 100; // rows drawn at first, which keeps a redraw cheap howeve
 
 /**
  * A column is {label, cell(row), value(row), numeric, class, title}. It is sortable if it has value, which also
- * serves as the default cell. Numeric columns are aligned to the right and start with the largest value.
+ * serves as the default cell. Numeric columns are aligned to the right and start with the largest value. false
+ * leaves a column out.
+ * @template Row
  */
 export class Table {
   limit = PAGE_SIZE;
 
-  /** The options are key(row), rowClass(row), the text for an empty table, and the label of the column to sortBy. */
+  /**
+   * The options are key(row), rowClass(row), the text for an empty table, and the label of the column to sortBy.
+   * @param {Page} page
+   * @param {(Column<Row> | false)[]} columns
+   * @param {{key?: (row: Row) => unknown, rowClass?: (row: Row) => unknown, empty: string, sortBy?: string}} options
+   */
   constructor(page, columns, options) {
     this.page = page;
-    this.columns = columns;
+    this.columns = columns.filter((column) => column !== false);
     this.options = options;
-    this.sortColumn = columns.find((c) => c.label === options.sortBy);
+    this.sortColumn = this.columns.find((c) => c.label === options.sortBy);
     this.descending = Boolean(this.sortColumn?.numeric);
   }
 
-  /** Returns rows in the order that the user chose. Missing values come last in both directions. */
+  /**
+   * Returns rows in the order that the user chose. Missing values come last in both directions.
+   * @param {Row[]} rows
+   */
   sorted(rows) {
     const value = this.sortColumn?.value;
     if (!value) return rows;
@@ -28,11 +38,14 @@ export class Table {
       const a = value(rowA);
       const b = value(rowB);
       if (a == null || b == null) return Number(a == null) - Number(b == null);
-      return (typeof a === "string" ? collator.compare(a, b) : a - b) * (this.descending ? -1 : 1);
+      return (typeof a === "string" ? collator.compare(a, String(b)) : a - Number(b)) * (this.descending ? -1 : 1);
     });
   }
 
-  /** Draws rows in the given order. */
+  /**
+   * Draws rows in the given order.
+   * @param {Row[]} rows
+   */
   view(rows) {
     const { key, rowClass, empty: emptyText } = this.options;
     const showMore = () => {
@@ -50,6 +63,7 @@ export class Table {
           h("button", { onclick: showMore }, "Show more")));
   }
 
+  /** @param {Column<Row>} column */
   #heading(column) {
     const active = column === this.sortColumn;
     const sort = () => {
@@ -63,7 +77,12 @@ export class Table {
   }
 }
 
-/** Draws a short table that cannot be sorted. */
+/**
+ * Draws a short table that cannot be sorted.
+ * @template Row
+ * @param {Column<Row>[]} columns
+ * @param {Row[]} rows
+ */
 export const plainTable = (columns, rows) =>
   h("div.table", h("table",
     h("thead", h("tr", columns.map((c) => h("th", { scope: "col", class: classOf(c), title: c.title }, c.label)))),
@@ -72,6 +91,11 @@ export const plainTable = (columns, rows) =>
 const collator = new Intl.Collator("en", { numeric: true });
 const classOf = (column) => [column.numeric && "numeric", column.class].filter(Boolean).join(" ");
 
+/**
+ * @template Row
+ * @param {Column<Row>[]} columns
+ * @param {Row} row
+ */
 const cells = (columns, row) =>
   columns.map((column) => {
     const content = (column.cell ?? column.value)(row) ?? MISSING;
@@ -79,7 +103,10 @@ const cells = (columns, row) =>
     return h("td", { class: classOf(column) + (content === MISSING ? " missing" : ""), title }, content);
   });
 
-// A click anywhere in a row activates its element of class row-link, unless the user is selecting text.
+/**
+ * A click anywhere in a row activates its element of class row-link, unless the user is selecting text.
+ * @param {ViewEvent} event
+ */
 function followRowLink(event) {
   if (event.target.closest("a, button") || !getSelection().isCollapsed) return;
   event.currentTarget.querySelector(".row-link")?.click();

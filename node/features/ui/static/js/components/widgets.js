@@ -25,10 +25,19 @@ export const notice = (tone, title, ...details) =>
 /** Links to a runbook or guide. topic is what `pgctl explain` takes, such as the code of a problem. */
 export const helpLink = (topic, text) => h("a", { href: `help/${topic}`, target: "_blank" }, text);
 
+/**
+ * @param {APIError} error
+ * @param {string} [note]
+ */
 export const errorNotice = (error, note) =>
   error && notice("bad", sentence(error.message), error.hint && sentence(error.hint) + ".", note);
 
-/** Shows view(value) of a polled resource, with a notice while it cannot be refreshed. */
+/**
+ * Shows view(value) of a polled resource, with a notice while it cannot be refreshed.
+ * @template T
+ * @param {Resource<T>} resource
+ * @param {(value: T) => View} view
+ */
 export function loaded({ value, error, loadedAt }, view) {
   return [
     errorNotice(error, value && loadedAt && `The data below is from ${clock(loadedAt)}.`),
@@ -36,6 +45,7 @@ export function loaded({ value, error, loadedAt }, view) {
   ];
 }
 
+/** @param {Props} [props] */
 export const searchBox = (label, value, oninput, props) =>
   h("label.search", icon("search"),
     h("input", {
@@ -79,9 +89,13 @@ export function codeBlock(text) {
   return h("div.code", h("pre", text), iconButton("copy", "Copy", copy));
 }
 
+/** @param {ViewEvent} event */
 export const closeDialog = (event) => event.target.closest("dialog").close();
 
-/** A modal dialog, which is open for as long as the view contains it. */
+/**
+ * A modal dialog, which is open for as long as the view contains it.
+ * @param {{title: string, onclose: () => void}} options
+ */
 export const dialog = ({ title, onclose }, ...content) =>
   h("dialog", { "aria-label": title, onclose, rendered: (element, isNew) => isNew && element.showModal() },
     h("header", h("h2", title), iconButton("close", "Close", closeDialog)),

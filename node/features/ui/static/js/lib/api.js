@@ -5,18 +5,22 @@ const REFRESH = "pgctl.refresh";
 
 /** An error response of the API; see docs/reference/rest-conventions.md. problems lists its parts, each as {field, message, hint}. */
 export class APIError extends Error {
-  /** @param {{code: string, message: string, field?: string, hint?: string, details?: object[]}} response */
+  /** @param {API.Error} response */
   constructor({ code, message, field, hint, details }) {
     super(field ? `${field}: ${message}` : message);
     this.code = code;
     this.field = field;
     this.hint = hint;
+    /** @type {Partial<API.Error>[]} */
     this.problems = details ?? [{ field, message, hint }];
   }
 }
 
 export const session = {
-  /** The response to GET /v1/login/caller, once it is known. */
+  /**
+   * The response to GET /v1/login/caller, once it is known.
+   * @type {API.Caller}
+   */
   caller: undefined,
   /** What the last successful response has said about the lack of a Raft quorum, or null. */
   noQuorum: null,
@@ -26,7 +30,10 @@ export const session = {
     this.signOut();
     (remember ? localStorage : sessionStorage).setItem(TOKEN, token);
   },
-  /** Keeps the result of a login at the identity provider, for this tab. */
+  /**
+   * Keeps the result of a login at the identity provider, for this tab.
+   * @param {API.Grant} grant
+   */
   useGrant({ token, refreshToken }) {
     const { caller } = this;
     this.signIn(token, false);
@@ -54,8 +61,21 @@ export function queryString(values = {}) {
   return text && "?" + text;
 }
 
-/** Escapes the values in a template: path`/clusters/${name}`. */
+/** Escapes the values in a template: path`#/clusters/${name}`. */
 export const path = (parts, ...values) => String.raw(parts, ...values.map(encodeURIComponent));
+
+/**
+ * Puts params into the placeholders of a route, and those that remain into its query string.
+ * @param {string} route
+ */
+function urlOf(route, params) {
+  const query = { ...params };
+  const filled = route.replace(/\{(\w+)\}/g, (_, name) => {
+    delete query[name];
+    return encodeURIComponent(params[name]);
+  });
+  return "../v1" + filled + queryString(query);
+}
 
 let renewal;
 
@@ -66,24 +86,37 @@ async function renew(rejected) {
   if (session.token() !== rejected) return true;
   renewal ??= request("POST", "/login/token", { body: { refreshToken }, token: "none" })
     .then((grant) => sessionStorage.getItem(REFRESH) === refreshToken && session.useGrant(grant))
-    .catch((error) => error.code === "unavailable" && Promise.reject(error))
+    .catch((/** @type {APIError} */ error) => error.code === "unavailable" && Promise.reject(error))
     .finally(() => (renewal = undefined));
   await renewal;
   return session.token() !== rejected;
 }
 
-/** Sends a request to a path below /v1 and returns the decoded response, or its blob. It throws an APIError. */
-export async function request(method, path, options = {}) {
-  const { query, body, signal, token, renewed, blob, timeoutMs = 30_000 } = options;
+/**
+ * Sends a request and returns the decoded response, or its blob. It throws an APIError. route is a path as written in
+ * openapi.yaml, such as "/clusters/{name}". params has the values of its placeholders and of its query.
+ * @template {Method} M
+ * @template {Route<M>} R
+ * @template {ParamsOf<M, R>} P
+ * @template {BodyOf<M, R>} B
+ * @param {M} method
+ * @param {R} route
+ * @param {{params?: Exact<P, ParamsOf<M, R>>, body?: Exact<B, BodyOf<M, R>>, signal?: AbortSignal, token?: string,
+ *   renewed?: boolean, blob?: boolean, timeoutMs?: number}} options
+ * @returns {Promise<ResultOf<M, R>>}
+ */
+export async function request(method, route, options = {}) {
+  const { params, body, signal, token, renewed, blob, timeoutMs = 30_000 } = options;
   const bearer = token ?? session.token();
 
+  /** @type {Response} */
   let response;
   let result;
   try {
-    response = await fetch("../v1" + path + queryString(query), {
+    response = await fetch(urlOf(route, params), {
       method,
       headers: { Authorization: `Bearer ${bearer}` },
-      body: typeof body === "object" ? JSON.stringify(body) : body,
+      body: typeof body === "string" ? body : JSON.stringify(body),
       cache: "no-store",
       signal: AbortSignal.any([AbortSignal.timeout(timeoutMs), signal].filter(Boolean)),
     });
@@ -102,7 +135,7 @@ export async function request(method, path, options = {}) {
 
   const error = new APIError(result);
   if (response.status === 401 && !token) {
-    if (!renewed && (await renew(bearer))) return request(method, path, { ...options, renewed: true });
+    if (!renewed && (await renew(bearer))) return request(method, route, { ...options, renewed: true });
     session.onRejected(error);
   }
   throw error;

@@ -10,16 +10,19 @@ const INVISIBLE = /[\0-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u202a-\u202e\u20
  * Describes an element, as in h("a.button", {href}, "Open"). The props are optional. They are attributes, event
  * handlers such as onclick, a style object, a key that identifies the element among its siblings, and a function
  * rendered(element, isNew). Children that are false, null or undefined show nothing.
+ * @param {string} selector
+ * @param {[props?: Props | View, ...children: View[]]} children
  */
 export function h(selector, ...children) {
   const [tag, ...classes] = selector.split(".");
   const hasProps = children[0]?.constructor === Object;
-  const props = hasProps ? { ...children.shift() } : {};
+  const props = hasProps ? { .../** @type {Props} */ (children.shift()) } : {};
   props.class = [...classes, props.class].filter(Boolean).join(" ") || null;
   return new Description(tag, props, children);
 }
 
 class Description {
+  /** @param {Props} props */
   constructor(tag, props, children) {
     this.tag = tag;
     this.props = props;
@@ -27,12 +30,16 @@ class Description {
   }
 }
 
-const states = new WeakMap(); // DOM node → {id, props}
+/** @type {WeakMap<Node, {id: string, props: Props}>} */
+const states = new WeakMap();
+
+/** @param {Partial<Description>} d */
+const idOf = (d, index) => `${d?.tag} ${d?.props?.key === undefined ? index : "key " + d.props.key}`;
 
 /** Makes the children of parent match the descriptions. */
 export function render(parent, descriptions) {
   const wanted = [descriptions].flat(Infinity);
-  const ids = wanted.map((d, index) => `${d?.tag} ${d?.props?.key === undefined ? index : "key " + d.props.key}`);
+  const ids = wanted.map(idOf);
   const keep = new Set(ids);
   const existing = new Map();
   for (const node of [...parent.childNodes]) {
@@ -61,6 +68,7 @@ function create(description, id, parent) {
   return node;
 }
 
+/** @param {Text} node */
 function updateText(node, value) {
   const text = String(value === false ? "" : (value ?? ""))
     .replaceAll("\r\n", "\n")
@@ -68,6 +76,10 @@ function updateText(node, value) {
   if (node.data !== text) node.data = text;
 }
 
+/**
+ * @param {HTMLElement} node
+ * @param {Description} description
+ */
 function updateElement(node, { props, children }, isNew) {
   const state = states.get(node);
   render(node, children); // first, because the value of a select needs its options
@@ -79,7 +91,7 @@ function updateElement(node, { props, children }, isNew) {
     else if (value === state.props[name]) continue;
     else if (PROPERTIES.has(name)) node[name] = value;
     else if (value == null || (value === false && !name.startsWith("aria-"))) node.removeAttribute(name);
-    else node.setAttribute(name, value);
+    else node.setAttribute(name, String(value));
   }
   state.props = props;
   props.rendered?.(node, isNew);

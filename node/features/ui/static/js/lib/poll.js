@@ -9,6 +9,12 @@ const MAX_BACKOFF_MS = 10_000;
  *
  * A call starts only after the previous result was drawn, which browsers postpone in a hidden tab. A slow or hidden
  * page therefore asks less often, instead of piling up requests.
+ * @template T
+ * @param {Page} page
+ * @param {number | (() => number)} intervalMs
+ * @param {() => Promise<T> | undefined} load
+ * @param {T} [value]
+ * @returns {Resource<T>}
  */
 export function poll(page, intervalMs, load, value) {
   let wake = () => {};
@@ -51,6 +57,13 @@ export function poll(page, intervalMs, load, value) {
   return resource;
 }
 
-/** Sends a GET request that ends when the user leaves the page. */
-export const get = (page, path, query, timeoutMs = 12_000) =>
-  request("GET", path, { query, signal: page.signal, timeoutMs });
+/**
+ * Sends a GET request that ends when the user leaves the page.
+ * @template {Route<"GET">} R
+ * @template {ParamsOf<"GET", R>} P
+ * @param {Page} page
+ * @param {R} route
+ * @param {Exact<P, ParamsOf<"GET", R>>} [params]
+ */
+export const get = (page, route, params, timeoutMs = 12_000) =>
+  request("GET", route, { params, signal: page.signal, timeoutMs });

@@ -10,6 +10,7 @@ import { get, poll } from "../lib/poll.js";
 const LEVELS = Object.keys(HEALTH_TONES); // worst first
 const ONLY_INSTALLATION = { clusters: false };
 
+/** @type {Column<API.ClusterSummary & {load?: API.CurrentLoad}>[]} */
 const COLUMNS = [
   {
     label: "Name", value: (c) => c.name,
@@ -40,6 +41,7 @@ const COLUMNS = [
   { label: "Note", class: "wrap", cell: (c) => (c.health === "healthy" ? "" : c.summary) },
 ];
 
+/** @param {Page} page */
 export function clustersPage(page) {
   const clusters = poll(page, 3000, async () => (await get(page, "/clusters")).clusters);
   const installation = poll(page, 15_000, async () => (await get(page, "/status", ONLY_INSTALLATION)).installation);
@@ -47,6 +49,7 @@ export function clustersPage(page) {
   const table = new Table(page, COLUMNS, { key: (c) => c.name, sortBy: "Health", empty: "No cluster matches." });
   table.limit = 30; // the worst come first, and each row adds to the time until the page is usable
 
+  /** @param {API.ClusterSummary[]} all */
   function healthFilter(all, level) {
     const n = all.filter((c) => !level || c.health === level).length;
     const tone = n > 0 ? HEALTH_TONES[level] : "neutral";
@@ -55,6 +58,7 @@ export function clustersPage(page) {
     }, h("span.label", level ? status(sentence(level), tone) : "All clusters"), h("strong", number(n)));
   }
 
+  /** @param {API.ClusterSummary[]} all */
   function list(all) {
     if (all.length === 0) {
       return h("section.card.welcome", h("h2", "No clusters yet"),
@@ -67,6 +71,7 @@ export function clustersPage(page) {
     const rows = table.sorted(all.filter((c) =>
       (!health || c.health === health) && matches(c.name, c.team, c.hosts, c.health, c.version))
       .map((c) => ({ ...c, load: loads.error ? undefined : loads.value?.[c.name] })));
+    /** @param {ViewEvent} event */
     const openFirst = (event) => {
       if (event.key === "Enter" && rows.length > 0) location.hash = path`/clusters/${rows[0].name}`;
     };

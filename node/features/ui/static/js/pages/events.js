@@ -7,11 +7,17 @@ import { get, poll } from "../lib/poll.js";
 
 const TONES = { error: "bad", warning: "warn", info: "neutral" };
 
-/** Returns a view of the recent events of a cluster, or of all if cluster is undefined. */
+/**
+ * Returns a view of the recent events of a cluster, or of all if cluster is undefined.
+ * @param {Page} page
+ * @param {string} [cluster]
+ */
 export function eventList(page, cluster) {
   const query = { cluster, limit: cluster ? 200 : 1000 };
   const events = poll(page, 3000, async () => (await get(page, "/events", query)).events.reverse());
+  /** @param {API.Event} e */
   const clusterLink = (e) => e.cluster && h("a.row-link", { href: path`#/clusters/${e.cluster}` }, e.cluster);
+  /** @type {Table<API.Event>} */
   const table = new Table(page, [
     { label: "Time", class: "muted", cell: (e) => dateTime(e.at) },
     { label: "Severity", cell: (e) => status(e.severity, TONES[e.severity]) },
@@ -19,7 +25,7 @@ export function eventList(page, cluster) {
     { label: "Host", cell: (e) => e.host },
     { label: "Message", class: "wrap", cell: (e) => e.message },
     { label: "Kind", class: "muted", cell: (e) => e.kind },
-  ].filter(Boolean), { key: (e) => `${e.index}.${e.seq}`, empty: "No event matches." });
+  ], { key: (e) => `${e.index}.${e.seq}`, empty: "No event matches." });
   if (cluster) table.limit = 15;
 
   return () => loaded(events, (all) => {

@@ -4,8 +4,7 @@ import { Table } from "../components/table.js";
 import {
   badge, card, figure, loaded, matcher, meter, muted, notice, searchBox, status,
 } from "../components/widgets.js";
-import { queryString } from "../lib/api.js";
-import { may, session } from "../lib/api.js";
+import { may, queryString, session } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { bytes, duration, number, sentence } from "../lib/format.js";
 import { get, poll } from "../lib/poll.js";
@@ -13,9 +12,12 @@ import { get, poll } from "../lib/poll.js";
 /** The age of a heartbeat beyond which its content is not shown as current. */
 export const SILENT_MS = 5000;
 
+/** @param {API.HostDetail} host */
 export const isUp = (host) => host.state === "up" || host.state === "busy";
+/** @param {API.HostDetail} host */
 const labels = (host) => Object.entries(host.labels ?? {}).map(([key, value]) => `${key}=${value}`);
 
+/** @param {API.HostDetail} host */
 function hostStatus(host) {
   if (host.diskFaults) return status(`Disk ${host.diskFaults[0].state}`, "bad");
   if (host.state === "busy") return status("Busy", "warn");
@@ -25,9 +27,17 @@ function hostStatus(host) {
   return status(`${what} for ${duration(host.heartbeatAgeMs)}`, "bad");
 }
 
-/** A column with what is left of a resource. pick returns its entries in a host's capacity. */
+/**
+ * A column with what is left of a resource. pick returns its entries in a host's capacity.
+ * @param {(room: API.HostRoom) => API.Allotment[]} pick
+ */
 function left(label, pick, format) {
+  /**
+   * @param {HostWithRoom} host
+   * @param {keyof API.Allotment} field
+   */
   const sum = (host, field) => (pick(host.room) ?? []).reduce((total, amounts) => total + (amounts?.[field] ?? 0), 0);
+  /** @param {HostWithRoom} host */
   const cell = (host) => {
     if (!host.room) return null;
     const reserved = sum(host, "reserved");
@@ -39,8 +49,10 @@ function left(label, pick, format) {
   return { label, value: (host) => sum(host, "left"), cell };
 }
 
+/** @param {HostWithRoom} host */
 const fullestDisk = (host) => host.room?.disks?.[0];
 
+/** @type {Column<HostWithRoom & {raftRole?: API.Server["role"]}>[]} */
 const COLUMNS = [
   {
     label: "Name", value: (host) => host.name,
@@ -70,6 +82,7 @@ const COLUMNS = [
   { label: "Labels", class: "fill", cell: (host) => labels(host).map((label) => badge(label)) },
 ];
 
+/** @type {Column<API.DiskUsage & {host: string}>[]} */
 const DISK_COLUMNS = [
   { label: "Host", value: (disk) => disk.host },
   { label: "Mount point", value: (disk) => disk.mount },
@@ -79,10 +92,17 @@ const DISK_COLUMNS = [
   { label: "What takes it", class: "fill", cell: (disk) => diskUses(disk).slice(0, 4).map((use) => badge(use)) },
 ];
 
-/** A column with the clusters of a loss that match. Each links to its page; explain gives the tooltip. */
+/**
+ * A column with the clusters of a loss that match. Each links to its page; explain gives the tooltip.
+ * @param {(c: API.ClusterLoss) => unknown} match
+ * @param {(c: API.ClusterLoss) => string} explain
+ * @returns {Column<API.Loss>}
+ */
 function affected(label, match, explain) {
   const shown = 5;
+  /** @param {API.ClusterLoss} c */
   const link = (c) => [h("a", { href: `#/clusters/${c.name}`, title: explain(c) }, c.name), " "];
+  /** @param {API.Loss} loss */
   const cell = (loss) => {
     const all = loss.clusters.filter(match);
     if (all.length === 0) return muted("none");
@@ -91,8 +111,10 @@ function affected(label, match, explain) {
   return { label, value: (loss) => loss.clusters.filter(match).length, cell };
 }
 
+/** @param {API.Loss} loss */
 const lossName = (loss) => (loss.host ? `Host ${loss.host}` : `Data center ${loss.dataCenter}`);
 
+/** @type {Column<API.Loss>[]} */
 const LOSS_COLUMNS = [
   { label: "Loss of", value: lossName },
   {
@@ -107,6 +129,7 @@ const LOSS_COLUMNS = [
   affected("No room to rebuild", (c) => c.noRoom, (c) => c.noRoom),
 ];
 
+/** @param {Page} page */
 export function hostsPage(page) {
   const hosts = poll(page, 3000, async () => (await get(page, "/hosts")).hosts);
   const raft = poll(page, 3000, () => get(page, "/servers")); // separate: it can fail while there is no quorum
@@ -119,6 +142,7 @@ export function hostsPage(page) {
   const lossTable = new Table(page, LOSS_COLUMNS, { key: lossName, sortBy: "Loss of", empty: "There are no hosts." });
   const leftovers = may("admin") && !session.caller.team ? leftoverList(page) : undefined;
 
+  /** @param {API.HostDetail[]} all */
   function list(all) {
     const { servers, advice, change } = (!raft.error && raft.value) || {};
     const roles = new Map(servers?.map((server) => [server.name, server.role]));

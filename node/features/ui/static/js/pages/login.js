@@ -6,6 +6,7 @@ import { h } from "../lib/dom.js";
 /** Asks for a token, or offers the identity provider. error is why the previous one was rejected, if it was. */
 export function loginPage(page, error, onSignedIn) {
   let oidc = false;
+  /** @type {API.DeviceLogin} */
   let device;
   request("GET", "/login", { token: "none" }).then((methods) => {
     oidc = methods.oidc;
@@ -18,6 +19,7 @@ export function loginPage(page, error, onSignedIn) {
       device = await request("POST", "/login/device", { token: "none" });
       page.update();
       const body = { deviceCode: device.deviceCode };
+      /** @type {API.Grant} */
       let grant;
       let seconds = device.intervalSeconds;
       while (!grant?.token) {
@@ -41,8 +43,10 @@ export function loginPage(page, error, onSignedIn) {
         " and enter or confirm the code ", h("code", device.userCode), ". This page then continues.")
       : h("button", { type: "button", onclick: signInAtProvider }, "Use single sign-on");
 
+  /** @param {ViewEvent} event */
   async function submit(event) {
     event.preventDefault();
+    /** @type {Record<string, HTMLInputElement>} */
     const { token: { value }, remember } = event.target.elements;
     const token = value.trim();
     try {

@@ -5,7 +5,7 @@ import { Table } from "../components/table.js";
 import {
   badge, card, closeDialog, codeBlock, dialog, errorNotice, loaded, muted, notice, select, status,
 } from "../components/widgets.js";
-import { may, path, request, session } from "../lib/api.js";
+import { may, request, session } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { dateTime, sentence } from "../lib/format.js";
 import { get, poll } from "../lib/poll.js";
@@ -19,6 +19,7 @@ const describe = (team) => (team === INSTALLATION ? "the installation" : `team $
 const isAdmin = () => may("admin") && !session.caller.team;
 const mayChange = (team) => (team === INSTALLATION ? isAdmin() : may("operator"));
 
+/** @param {API.Webhook} webhook */
 function state({ error, delivered }) {
   if (error) return [status("Failing:", "bad"), " ", error];
   return delivered ? status("Working", "good") : status("Nothing sent yet", "neutral");
@@ -26,9 +27,12 @@ function state({ error, delivered }) {
 
 export function webhooksPage(page) {
   const webhooks = poll(page, 3000, async () => (await get(page, "/webhooks")).webhooks);
-  let current; // the open dialog: {view, team, url, format, events, busy, error}
-  let result; // {message, key} or {error}
+  /** @type {{view(values): View, team: string, url?: string, format?, events?: string, busy?: boolean, error?}} */
+  let current; // the open dialog
+  /** @type {Partial<API.ChangeResult & API.WebhookResult & {error: APIError}>} */
+  let result;
   const testing = new Set();
+  /** @type {<F extends (...args: any[]) => unknown>(fn: F) => (...args: Parameters<F>) => void} */
   const change = (fn) => (...args) => {
     fn(...args);
     page.update();
@@ -39,15 +43,20 @@ export function webhooksPage(page) {
     result = undefined;
     testing.add(team);
     page.update();
-    result = await request("POST", path`/webhooks/${team}/test`, { timeoutMs: TEST_TIMEOUT_MS })
+    result = await request("POST", "/webhooks/{team}/test", { params: { team }, timeoutMs: TEST_TIMEOUT_MS })
       .catch((error) => ({ error }));
     testing.delete(team);
     webhooks.refresh();
     page.update();
   }
 
-  /** A dialog whose button calls run, which returns the result to show. */
+  /**
+   * A dialog whose button calls run, which returns the result to show.
+   * @param {typeof current} values
+   * @param {{title: string, label: string, danger?: boolean, run(): Promise<typeof result>}} options
+   */
   function form(values, { title, label, danger = false, run }, ...body) {
+    /** @param {ViewEvent} event */
     async function onsubmit(event) {
       event.preventDefault();
       if (values.busy) return;
@@ -77,16 +86,17 @@ export function webhooksPage(page) {
           h("button", { class: danger ? "danger" : "primary", disabled: Boolean(values.busy) }, label))));
   }
 
+  /** @param {typeof current} values */
   function addDialog(values) {
     const team = () => values.team?.trim() || (isAdmin() ? INSTALLATION : "");
     const input = (label, name, props) =>
       h("label.field", label, h("input", {
         name, value: values[name] ?? "", autocomplete: "off", spellcheck: "false",
-        oninput: change((event) => (values[name] = event.target.value)), ...props,
+        oninput: change((/** @type {ViewEvent} */ event) => (values[name] = event.target.value)), ...props,
       }));
     async function run() {
       const body = { url: values.url.trim(), format: values.format, events: values.events.split(",") };
-      const { key } = await request("PUT", path`/webhooks/${team()}`, { body });
+      const { key } = await request("PUT", "/webhooks/{team}", { params: { team: team() }, body });
       return { message: `the webhook of ${describe(team())} is saved`, key };
     }
     const replaces = webhooks.value.some((webhook) => webhook.team === team());
@@ -98,16 +108,19 @@ export function webhooksPage(page) {
       replaces && notice("warn", `${sentence(describe(team()))} already has a webhook.`));
   }
 
+  /** @param {typeof current} values */
   const deleteDialog = (values) =>
     form(values, {
       title: `Delete the webhook of ${describe(values.team)}`, label: "Delete it", danger: true,
-      run: () => request("DELETE", path`/webhooks/${values.team}`),
+      run: () => request("DELETE", "/webhooks/{team}", { params: { team: values.team } }),
     }, h("p", "Its pending events are not sent."));
 
+  /** @param {API.Webhook} webhook */
   const buttons = ({ team }) => [
     h("button", { disabled: testing.has(team), onclick: () => test(team) }, testing.has(team) ? "Testing…" : "Test"),
     " ", h("button", { onclick: () => open(deleteDialog, { team }) }, "Delete…"),
   ];
+  /** @type {Table<API.Webhook>} */
   const table = new Table(page, [
     { label: "Team", cell: ({ team }) => (team === INSTALLATION ? muted("All clusters and hosts") : team) },
     { label: "Format", cell: (webhook) => webhook.format },

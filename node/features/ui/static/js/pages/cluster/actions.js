@@ -22,13 +22,17 @@ export const announce = (message) => (announcement = { message });
  * Returns the views {buttons, backupButtons, drillButton, scrubButton, undoButton, view}.
  * An action is a function (detail, values, set) that describes its dialog as
  * {title, body, label, danger, confirmName, disabled, run}. values holds the user's choices, and set(name) returns a
- * function that changes one. run(send) resolves to a message, or to nothing if the dialog is to stay open.
+ * function that changes one. run(post) resolves to a message, or to nothing if the dialog is to stay open.
+ * @param {Page} page
+ * @param {Resource<Detail>} cluster
  */
 export function clusterActions(page, cluster) {
-  const base = path`/clusters/${page.params.name}`;
-  const send = (method, suffix, options) => request(method, base + suffix, options);
-  let current; // {action, values, busy, error}
-  let result = announcement; // {message} or {error}
+  /** @type {Post} */
+  const post = (route, body) => request("POST", route, { params: /** @type {any} */ (page.params), body });
+  /** @type {{action: Action<any>, values: Record<string, unknown>, busy?: boolean, error?: APIError}} */
+  let current;
+  /** @type {{message?: string, error?: APIError}} */
+  let result = announcement;
   announcement = undefined;
   const change = (fn) => (...args) => {
     fn(...args);
@@ -36,6 +40,10 @@ export function clusterActions(page, cluster) {
   };
   const open = change((action) => (current = { action, values: {} }));
 
+  /**
+   * @param {ViewEvent} event
+   * @param {typeof current} state
+   */
   async function submit(event, state, run) {
     event.preventDefault();
     if (state.busy) return;
@@ -43,7 +51,7 @@ export function clusterActions(page, cluster) {
     state.busy = true;
     state.error = undefined;
     page.update();
-    const message = await run(send).catch((error) => {
+    const message = await run(post).catch((error) => {
       state.error = error;
     });
     state.busy = Boolean(message); // until the dialog has closed
@@ -53,6 +61,7 @@ export function clusterActions(page, cluster) {
     page.update();
   }
 
+  /** @param {typeof current} state */
   function actionDialog(state) {
     const set = (name) => change((value) => (state.values[name] = value));
     const { title, body, label, danger, confirmName, disabled, run } = state.action(cluster.value, state.values, set);
@@ -80,9 +89,11 @@ export function clusterActions(page, cluster) {
     h("button", { onclick: () => open(restore) }, "Restore to a time…"),
     h("button", { onclick: () => open(backUp) }, "Back up now…"),
   ];
+  /** @param {API.BaseBackup} backup */
   const drillButton = (backup) =>
     h("button", { "aria-label": `Verify backup ${backup.id}`, onclick: () => open(drill(backup)) }, "Verify…");
   const scrubButton = () => h("button", { onclick: () => open(scrub) }, "Scrub now…");
+  /** @param {API.DataChange} c */
   const undoButton = (c) => h("button",
     { "aria-label": `Undo the change of ${c.object ?? c.database}`, onclick: () => open(undoChange(c)) }, "Undo…");
   const buttons = () => headerButtons(cluster.value, open);
@@ -96,6 +107,7 @@ const nameInput = (name, onchange) =>
       oninput: (event) => onchange(event.target.value.trim()), rendered: (input, isNew) => isNew && input.focus(),
     }));
 
+/** @param {Detail} detail */
 function headerButtons({ cluster: c, leadership, instances, status }, open) {
   if (c.deleted) return h("button", { onclick: () => open(undelete) }, "Undelete…");
   const item = (label, action) => ({ label: label + "…", run: () => open(action), danger: action === remove });
@@ -121,14 +133,20 @@ function headerButtons({ cluster: c, leadership, instances, status }, open) {
   ];
 }
 
-const order = (body) => async (send) => (await send("POST", "/maintenance", { body })).message;
+/** @type {(body: API.MaintenanceRequest) => ActionDialog["run"]} */
+const order = (body) => async (post) => (await post("/clusters/{name}/maintenance", body)).message;
 
-// Offers to act outside the maintenance window, if that is closed.
+/**
+ * Offers to act outside the maintenance window, if that is closed.
+ * @param {API.StatusResponse} status
+ * @param {{now?: boolean}} values
+ */
 const windowOverride = ({ maintenance: m }, values, set) => m?.nextWindow && [
   notice("info", `The next maintenance window opens at ${dateTime(m.nextWindow)}`),
   toggle("Do not wait for the window", Boolean(values.now), set("now")),
 ];
 
+/** @type {Action<{to: string, now: boolean}>} */
 function switchover({ cluster, instances, status }, values, set) {
   const standbys = instances.filter((i) => i.name !== status.primary)
     .map((i) => [i.name, `${i.name} on ${i.host}, lag ${bytes(i.live?.lagBytes)}`]);
@@ -142,14 +160,16 @@ function switchover({ cluster, instances, status }, values, set) {
       windowOverride(status, values, set),
     ],
     disabled: status.maintenance?.nextWindow && !values.now,
-    run: async (send) => (await send("POST", "/switchover", { body })).message,
+    run: async (post) => (await post("/clusters/{name}/switchover", body)).message,
   };
 }
 
+/** @type {Action<{plan: API.UpgradePlan, reverse: boolean, checksums: boolean, [key: `accept ${string}`]: boolean}>} */
 function cutOver({ cluster: { name, status: { migration: m } } }, values, set) {
   const { plan, reverse, checksums } = values;
   const differing = [...new Set(m?.rehearsal?.differences?.map((d) => d.database ? `${d.database}/${d.object}` : d.object))];
   const accept = differing.filter((object) => values[`accept ${object}`]);
+  /** @type {API.MigrationRequest} */
   const body = { action: m?.reversed ? "rollback" : "cutover", reverse, checksums, accept, dryRun: !plan, revision: plan?.revision };
   return {
     title: `Cut over ${name}`, label: plan ? "Cut over" : "Show the plan",
@@ -162,13 +182,14 @@ function cutOver({ cluster: { name, status: { migration: m } } }, values, set) {
       m?.kind === "import" && !m.reversed && toggle("Let the source follow afterwards", Boolean(reverse), set("reverse")),
       toggle("Compare all rows while writes wait", Boolean(checksums), set("checksums")),
     ],
-    async run(send) {
-      const result = await send("POST", "/migration", { body });
+    async run(post) {
+      const result = await post("/clusters/{name}/migration", body);
       return plan ? `the cutover has begun as operation ${result.operation}` : void set("plan")(result);
     },
   };
 }
 
+/** @type {Action<{rolling: boolean, pending: boolean, now: boolean}>} */
 function restart({ cluster, instances, status }, values, set) {
   const rolling = instances.length > 1 && (values.rolling ?? true);
   return {
@@ -183,6 +204,7 @@ function restart({ cluster, instances, status }, values, set) {
   };
 }
 
+/** @type {Action<{resume: boolean}>} */
 function pause({ cluster, leadership }, values) {
   values.resume ??= Boolean(leadership.paused); // the dialog must not turn into its opposite while it is open
   return values.resume ? {
@@ -195,6 +217,7 @@ function pause({ cluster, leadership }, values) {
   };
 }
 
+/** @type {Action} */
 const startMaintenance = ({ cluster, status }) => ({
   title: `Start the maintenance of ${cluster.name} now`, label: "Start now", danger: true,
   body: [h("p", "This work no longer waits, and can disconnect clients:"),
@@ -202,17 +225,22 @@ const startMaintenance = ({ cluster, status }) => ({
   run: order({ action: "start" }),
 });
 
+/**
+ * @type {Action<{instance: string, to: string, moving: API.InstanceDetail | false, plan: API.InstanceMove,
+ *   loading: Promise<void>, hosts: API.HostDetail[], error: APIError}>}
+ */
 function move({ cluster, instances }, values, set) {
   const title = `Move an instance of ${cluster.name}`;
   values.moving ??= instances.find((i) => i.moveTo) ?? false; // the dialog must keep its meaning while it is open
-  if (values.moving) {
+  const { moving } = values;
+  if (moving) {
     return {
-      title: `Cancel the move of ${values.moving.name}`, label: "Cancel the move",
-      body: h("p", `It stays on ${values.moving.host}, and its copy on ${values.moving.moveTo} is removed.`),
+      title: `Cancel the move of ${moving.name}`, label: "Cancel the move",
+      body: h("p", `It stays on ${moving.host}, and its copy on ${moving.moveTo} is removed.`),
       run: async () => {
-        const { operations } = await request("GET", "/operations", { query: { cluster: cluster.name } });
-        const op = operations.findLast(({ kind, target }) => kind === "move" && target === values.moving.name);
-        await request("POST", `/operations/${op.id}/cancel`);
+        const { operations } = await request("GET", "/operations", { params: { cluster: cluster.name } });
+        const op = operations.findLast(({ kind, target }) => kind === "move" && target === moving.name);
+        await request("POST", "/operations/{id}/cancel", { params: { id: op.id } });
         return `the move of ${op.target} is canceled; ${op.instance} will be removed`;
       },
     };
@@ -232,12 +260,13 @@ function move({ cluster, instances }, values, set) {
         notice("warn", "Every host is down, is drained or has an instance of this cluster"),
       errorNotice(values.error),
     ],
-    async run(send) {
-      values.plan = await send("POST", "/move", { body });
+    async run(post) {
+      values.plan = await post("/clusters/{name}/move", body);
     },
   };
 }
 
+/** @type {(title: string, plan: API.InstanceMove) => ActionDialog} */
 const confirmMove = (title, { instance, from, to, replacement, primary, warnings = [], wait }) => ({
   title, label: "Move",
   body: [
@@ -247,28 +276,35 @@ const confirmMove = (title, { instance, from, to, replacement, primary, warnings
       h("li", `Remove ${instance} from ${from}`)),
     warnings.map((warning) => notice("warn", warning)),
   ],
-  run: (send) => send("POST", "/move", { body: { instance, to } }).then(() => `the move to ${to} has begun`),
+  run: (post) => post("/clusters/{name}/move", { instance, to }).then(() => `the move to ${to} has begun`),
 });
 
+/** @type {Action} */
 const backUp = ({ cluster }) => ({
   title: `Back up ${cluster.name}`, label: "Back up",
   body: h("p", "A base backup is written to ", h("code", cluster.spec.backup.repository.url),
     ". The cluster stays available. Backups that its retention no longer covers are then removed."),
-  run: (send) => send("POST", "/backups").then(() => "the backup has been requested"),
+  run: (post) => post("/clusters/{name}/backups").then(() => "the backup has been requested"),
 });
 
-const drill = ({ id }) => () => ({
+/** @type {(backup: API.BaseBackup) => Action} */
+const drill = ({ id }) => ({ cluster }) => ({
   title: `Verify backup ${id}`, label: "Verify",
   body: h("p", "A restore drill restores it into a scratch directory and checks the data. The cluster stays available."),
-  run: (send) => send("POST", path`/backups/${id}/verify`).then(() => "the restore drill has been requested"),
+  run: () => request("POST", "/clusters/{name}/backups/{id}/verify", { params: { name: cluster.name, id } })
+    .then(() => "the restore drill has been requested"),
 });
 
+/** @type {Action} */
 const scrub = ({ cluster }) => ({
   title: `Scrub ${cluster.name}`, label: "Scrub",
   body: h("p", "Each instance is read at full speed, and its checksums are verified. A damaged one is then repaired."),
-  run: (send) => send("POST", "/scrubs").then(() => "the scrubs have been requested"),
+  run: (post) => post("/clusters/{name}/scrubs").then(() => "the scrubs have been requested"),
 });
 
+/** @typedef {{plan?: API.RestorePlan, body?: API.RestoreRequest, name?: string}} PlannedRestore */
+
+/** @type {Action<PlannedRestore & {time: string, inPlace: boolean, useStandby: boolean}>} */
 function restore(detail, values, set) {
   const { name } = detail.cluster;
   if (values.plan) return confirmRestore(name, values);
@@ -297,34 +333,42 @@ function restore(detail, values, set) {
       values.inPlace &&
         toggle("Delete the data of a standby to make room", Boolean(values.useStandby), set("useStandby")),
     ],
-    async run(send) {
-      if (values.inPlace) return planRestore(send, values, { time, useStandby: values.useStandby });
+    async run(post) {
+      if (values.inPlace) return planRestore(post, values, { time, useStandby: values.useStandby });
       location.hash = path`/clusters/${name}/clone` + queryString({ time });
     },
   };
 }
 
+/** @type {Action<PlannedRestore>} */
 const undoRestore = ({ cluster }, values) => values.plan ? confirmRestore(cluster.name, values) : {
   title: `Undo the restore of ${cluster.name}`, label: "Continue",
   body: h("p", "This cancels a pending restore, or returns to the data that the last one has replaced."),
-  run: (send) => planRestore(send, values, { undo: true }),
+  run: (post) => planRestore(post, values, { undo: true }),
 };
 
-async function planRestore(send, values, body) {
-  values.plan = await send("POST", "/restore", { body: { ...body, dryRun: true } });
+/**
+ * @param {Post} post
+ * @param {PlannedRestore} values
+ * @param {API.RestoreRequest} body
+ */
+async function planRestore(post, values, body) {
+  values.plan = await post("/clusters/{name}/restore", { ...body, dryRun: true });
   values.body = body;
   values.name = "";
 }
 
+/** @type {(name: string, values: PlannedRestore) => ActionDialog} */
 const confirmRestore = (name, { plan, body }) => ({
   title: `Replace the data of ${name}?`, label: "Replace the data", danger: true, confirmName: true,
   body: [notice("warn", sentence(plan.summary)), h("ol", plan.steps?.map((step) => h("li", sentence(step))))],
-  run: (send) => send("POST", "/restore", { body: { ...body, revision: plan.revision } })
+  run: (post) => post("/clusters/{name}/restore", { ...body, revision: plan.revision })
     .then(({ summary }) => "requested to " + summary),
 });
 
 const RETENTIONS = [["7d", "7 days"], ["1d", "1 day"], ["30d", "30 days"], ["0s", "Remove it at once"]];
 
+/** @type {Action<{keep: string, loading: Promise<void>, clients: API.Client[]}>} */
 function remove({ cluster, walAtRisk }, values, set) {
   const title = `Delete ${cluster.name}`;
   const keep = values.keep ?? RETENTIONS[0][0];
@@ -334,7 +378,7 @@ function remove({ cluster, walAtRisk }, values, set) {
   if (cluster.source) {
     return { title, body: h("p", `This cluster is managed by ${describeSource(cluster.source)}. Remove it there.`) };
   }
-  values.loading ??= request("GET", path`/clusters/${cluster.name}/clients`)
+  values.loading ??= request("GET", "/clusters/{name}/clients", { params: { name: cluster.name } })
     .then(({ clients }) => set("clients")(clients), () => {}); // a cluster whose hosts are down can be deleted too
   return {
     title, label: "Delete cluster", danger: true, confirmName: true,
@@ -346,17 +390,19 @@ function remove({ cluster, walAtRisk }, values, set) {
         "WAL that is not archived when the data is removed is lost."),
       h("label.field", "Keep the data for", select("Keep the data for", RETENTIONS, keep, set("keep"))),
     ],
-    async run(send) {
-      const { message } = await send("DELETE", "", { query: { keep, discardWAL: walAtRisk ? true : undefined } });
+    async run() {
+      const params = { name: cluster.name, keep, discardWAL: walAtRisk ? true : undefined };
+      const { message } = await request("DELETE", "/clusters/{name}", { params });
       if (keep === "0s") location.hash = "/clusters";
       return message;
     },
   };
 }
 
+/** @type {Action} */
 const undelete = ({ cluster }) => ({
   title: `Undelete ${cluster.name}`, label: "Undelete",
   body: h("p", "The instances start again with their data.",
     cluster.source && ` From then on, the cluster is no longer managed by ${describeSource(cluster.source)}.`),
-  run: async (send) => (await send("POST", "/undelete")).message,
+  run: async (post) => (await post("/clusters/{name}/undelete")).message,
 });

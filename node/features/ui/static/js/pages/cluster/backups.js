@@ -11,6 +11,7 @@ const KINDS = {
   backup: "base backup", dump: "logical backup", drill: "restore drill", "delete-backup": "deletion", scrub: "scrub",
 };
 
+/** @type {Column<API.BaseBackup | API.Dump>[]} */
 const COLUMNS = [
   { label: "ID", cell: (b) => b.id },
   { label: "Finished", cell: (b) => dateTime(b.finished) },
@@ -19,29 +20,41 @@ const COLUMNS = [
   { label: "Instance", class: "fill", cell: (b) => b.instance },
 ];
 
-// As model.BaseBackup.Verdict.
+/**
+ * As model.BaseBackup.Verdict.
+ * @type {(b: API.BaseBackup) => Partial<API.Verdict>}
+ */
 const verdict = (b) => (b.unusable ? { reason: b.unusable } : b.checked ?? {});
 
 const UNPROVEN = "It has not been tested yet. No damage is known.";
 
+/** @param {Partial<API.Verdict>} verdict */
 function verdictBadge({ at = "", reason = "" }) {
   if (reason) return badge("Bad", "bad");
   return at ? badge(`Proven ${dateMinute(at)}`, "good") : h("span", { title: UNPROVEN }, badge("Unproven"));
 }
 
+/** @type {Column<API.BaseBackup>[]} */
 const BASE_COLUMNS = [
   ...COLUMNS,
   { label: "Read", cell: (b) => (b.fullReadReason ? `All, because ${b.fullReadReason}` : bytes(b.read ?? b.size)) },
   { label: "Verdict", cell: (b) => verdictBadge(verdict(b)) },
 ];
 
+/**
+ * @param {API.BaseBackup} b
+ * @param {API.LongTerm} longTerm
+ */
 function whyKept(b, longTerm) {
   if (b.keep) return "Until deleted";
   if (longTerm) return `Until ${longTerm.until.slice(0, 10)} (${longTerm.rule})`;
   return b.extra ? "Extra, for the restore time" : "";
 }
 
-// As model.Instance.LastScrub.
+/**
+ * As model.Instance.LastScrub.
+ * @type {(i: API.InstanceDetail) => Partial<API.Scrub>}
+ */
 const lastScrub = (i) => (i.scrub?.incarnation === i.incarnation ? i.scrub : {});
 
 // As model.Instance.Verdict.
@@ -50,9 +63,11 @@ function instanceVerdict(i) {
   return dispute ? {} : { at: finished, reason: damage };
 }
 
+/** @param {Partial<API.Scrub>} scrub */
 const scrubResult = ({ finished, damage, dispute }) =>
   damage ?? dispute ?? (finished ? "No damage found" : UNPROVEN);
 
+/** @type {Column<API.InstanceDetail>[]} */
 const SCRUB_COLUMNS = [
   { label: "Instance", cell: (i) => i.name },
   { label: "Last read", cell: (i) => (lastScrub(i).finished ? dateTime(lastScrub(i).finished) : "Never") },
@@ -60,14 +75,19 @@ const SCRUB_COLUMNS = [
   { label: "Result", class: "wrap", cell: (i) => scrubResult(lastScrub(i)) },
 ];
 
+/** @param {API.Cluster} cluster */
 export const hasBackups = ({ spec }) => ![undefined, "none"].includes(spec.backup?.repository.url);
 
-/** Says when a kind of operation is due, or returns undefined if it has no schedule. */
+/**
+ * Says when a kind of operation is due, or returns undefined if it has no schedule.
+ * @param {API.StatusResponse} status
+ */
 export function nextRun({ nextRuns = [] }, kind, repository = "first") {
   const run = nextRuns.find((r) => r.kind === kind && (r.repository ?? "first") === repository);
   return run && `next ${KINDS[kind]} ${run.at ? dateMinute(run.at) : "now"}`;
 }
 
+/** @type {Tab} */
 export function backupsTab(page, resource, actions) {
   const work = poll(page, 2000, async () => {
     const { operations } = await get(page, "/operations", { cluster: page.params.name, active: true });
@@ -75,18 +95,19 @@ export function backupsTab(page, resource, actions) {
   });
   const listed = poll(page, 5000, async () => {
     const isOn = resource.value && hasBackups(resource.value.cluster);
-    return isOn ? get(page, path`/clusters/${page.params.name}/backups`) : {};
+    return isOn ? get(page, "/clusters/{name}/backups", { name: page.params.name }) : undefined;
   });
+  /** @type {Column<API.BaseBackup>[]} */
   const shown = [...BASE_COLUMNS, { label: "Kept", cell: (b) => whyKept(b, listed.value?.longTerm?.[b.id]) }];
   function view() {
     const { name, spec, deleted, status } = resource.value.cluster;
-    const { first: state = {}, second: secondState = {} } = status.data?.backups ?? {};
+    const { first: state, second: secondState } = status.data?.backups ?? {};
     if (!hasBackups(resource.value.cluster)) {
       return notice("warn", "This cluster has no backups",
         h("a", { href: path`#/clusters/${name}/edit` }, "Set a repository"));
     }
     const { recoveryWindows, secondRecoveryWindows, restoreTime, secondRestoreTime } = resource.value.status;
-    const { dumps = [] } = state;
+    const dumps = state?.dumps ?? [];
     const mayAct = may("operator") && !deleted;
     const buttons = mayAct && actions.backupButtons();
     const columns = mayAct ? [...shown, { label: "Restore drill", cell: actions.drillButton }] : shown;
@@ -111,7 +132,10 @@ export function backupsTab(page, resource, actions) {
   return { view: () => [view(), earlier()].flat() };
 }
 
-// The defaults are those of model.Backup.
+/**
+ * The defaults are those of model.Backup.
+ * @param {API.Backup} backup
+ */
 function policy(backup, status) {
   const { schedule, verifySchedule, keep, keepDays, keepMonthly, keepYearly, maxDataLoss, maxRestoreTime } = backup;
   const cron = (expression) => [h("code", expression), muted(" cron, UTC")];
@@ -128,15 +152,21 @@ function policy(backup, status) {
     figure("Commits are archived within", duration((maxDataLoss ?? 60e9) / 1e6)));
 }
 
+/** @param {API.FileChecks} files */
 function packFigure({ packs, since, unread, error }) {
   const counts = Object.entries(packs).filter(([, n]) => n).map(([state, n]) => `${n} ${state}`);
   const reading = unread ? `${unread} files wait to be read back` : `all read back since ${dateMinute(since)}`;
   return figure("Backup files", counts.join(", "), error ? "reading back has failed" : reading);
 }
 
-// The problems, figures and base backups of one repository. target names it in a command.
+/**
+ * The problems, figures and base backups of one repository. target names it in a command.
+ * @param {API.BackupState} state
+ * @param {API.RestoreTime} restoreTime
+ * @param {API.RecoveryWindow[]} windows
+ */
 function repository(tools, columns, target, state, restoreTime, windows = []) {
-  const { backups = [], holds = [], last = {}, verified, files } = state;
+  const { backups = [], holds = [], last = {}, verified, files } = state ?? {};
   return [
     h("div.stack",
       Object.entries(last).filter(([, outcome]) => outcome.error)
@@ -162,7 +192,10 @@ function repository(tools, columns, target, state, restoreTime, windows = []) {
   ];
 }
 
-// The first whole second of a recovery window, as in api.DescribeWindows.
+/**
+ * The first whole second of a recovery window, as in api.DescribeWindows.
+ * @param {API.RecoveryWindow} window
+ */
 export const windowStart = ({ start, end }) =>
   Math.min(Math.floor(Date.parse(start.time) / 1000) * 1000 + 1000, Date.parse(end.time));
 

@@ -9,6 +9,7 @@ import { get, poll } from "../../lib/poll.js";
 import { detail } from "../operations.js";
 import { hasBackups } from "./backups.js";
 
+/** @type {Record<API.DataChange["kind"], [label: string, tone: string]>} */
 const KINDS = {
   "drop-database": ["Dropped database", "bad"], "drop-schema": ["Dropped schema", "bad"],
   "drop-table": ["Dropped table", "bad"], truncate: ["Truncated", "bad"],
@@ -17,9 +18,13 @@ const KINDS = {
 const PERIODS = [["1h", "1 hour"], ["24h", "1 day"], ["168h", "7 days"], ["720h", "30 days"]];
 const OUTCOMES = { succeeded: "good", failed: "bad", canceled: "warn" };
 
-// As api.DataChange.Describe.
+/**
+ * As api.DataChange.Describe.
+ * @param {API.DataChange} c
+ */
 const objectOf = (c) => (c.unnamed ? `name unknown (${c.unnamed})` : c.object ?? c.database);
 
+/** @type {Column<API.DataChange>[]} */
 const COLUMNS = [
   { label: "Committed", cell: (c) => h("span", { title: c.id }, dateTime(c.time)) },
   { label: "Change", cell: (c) => badge(...KINDS[c.kind]) },
@@ -30,21 +35,27 @@ const COLUMNS = [
   { label: "Statement", class: "fill", cell: (c) => c.session?.statement },
 ];
 
+/** @type {Tab} */
 export function changesTab(page, resource, actions) {
   const { name } = page.params;
   let since = "24h";
-  // Each request reads WAL on the primary's host.
+  /**
+   * Each request reads WAL on the primary's host.
+   * @type {Resource<API.DataChanges>}
+   */
   const list = poll(page, () => (list.value?.unread ? 0 : 15_000), () =>
-    hasBackups(resource.value.cluster) ? get(page, path`/clusters/${name}/changes`, { since }, 25_000) : {});
+    hasBackups(resource.value.cluster) ? get(page, "/clusters/{name}/changes", { name, since }, 25_000) : undefined);
   const restores = poll(page, 1000, async () => {
     const { operations } = await get(page, "/operations", { cluster: name });
     return operations.filter((op) => op.object).slice(-3).toReversed();
   });
   const scripts = new Map(); // the URLs of SQL files that are not empty, by operation
+  /** @param {API.Operation} op */
   function scriptLink({ id, instance, result }) {
     if (result && may("operator") && !scripts.has(id)) {
       scripts.set(id, "");
-      request("GET", path`/instances/${instance}/operations/${id}/sql`, { blob: true }).then((file) => {
+      const params = { name: instance, id };
+      request("GET", "/instances/{name}/operations/{id}/sql", { params, blob: true }).then((file) => {
         if (file.size > 0) scripts.set(id, URL.createObjectURL(file));
         page.update();
       }, () => {}); // its instance may be gone
@@ -57,7 +68,9 @@ export function changesTab(page, resource, actions) {
     list.refresh();
     page.update();
   }
+  /** @type {Column<API.DataChange>} */
   const undo = { label: "", cell: (c) => (c.database ? actions.undoButton(c) : "") };
+  /** @param {API.DataChanges} list */
   const content = ({ changes, unread, more, begins, problems = [] }) => [
     problems.map((problem) => notice("warn", "The list is incomplete", sentence(problem))),
     timeline(resource.value.status.recoveryWindows ?? [], changes, Date.now() - parseInt(since) * 3_600_000),
@@ -79,7 +92,11 @@ export function changesTab(page, resource, actions) {
   return { view };
 }
 
-// The recovery windows as bars, and the changes as marks, from a time or the oldest window until now.
+/**
+ * The recovery windows as bars, and the changes as marks, from a time or the oldest window until now.
+ * @param {API.RecoveryWindow[]} windows
+ * @param {API.DataChange[]} changes
+ */
 function timeline(windows, changes, since) {
   const from = Math.max(since, windows[0] ? Date.parse(windows[0].start.time) : since);
   const to = Date.now();
@@ -97,11 +114,15 @@ function timeline(windows, changes, since) {
     muted(dateTime(from)), muted("now"));
 }
 
-/** The action, as in actions.js, that brings back what a change has destroyed. */
+/**
+ * The action, as in actions.js, that brings back what a change has destroyed.
+ * @type {(change: API.DataChange) => Action<{loading: Promise<void>, proposal: API.RestorePlan, error: APIError}>}
+ */
 export const undoChange = (change) => ({ cluster }, values, set) => {
   const table = change.kind === "drop-schema" ? undefined : change.object;
   const body = { before: change.id, database: change.database, table };
-  values.loading ??= request("POST", path`/clusters/${cluster.name}/restore`, { body: { ...body, dryRun: true } })
+  const params = { name: cluster.name };
+  values.loading ??= request("POST", "/clusters/{name}/restore", { params, body: { ...body, dryRun: true } })
     .then(set("proposal"), set("error"));
   const { proposal, error } = values;
   return {
@@ -110,6 +131,6 @@ export const undoChange = (change) => ({ cluster }, values, set) => {
       errorNotice(error),
       proposal && [h("p", sentence(proposal.summary)), h("ol", proposal.steps.map((step) => h("li", sentence(step))))],
     ],
-    run: (send) => send("POST", "/restore", { body }).then(() => "the restore has begun"),
+    run: (post) => post("/clusters/{name}/restore", body).then(() => "the restore has begun"),
   };
 };

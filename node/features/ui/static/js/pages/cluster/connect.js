@@ -1,31 +1,38 @@
 import {
   card, codeBlock, errorNotice, loaded, muted, notice, segments, select, toggle,
 } from "../../components/widgets.js";
-import { may, path } from "../../lib/api.js";
+import { may } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import { sentence } from "../../lib/format.js";
 import { get, poll } from "../../lib/poll.js";
 
 const DRIVERS = ["libpq", "jdbc", "pgx", "asyncpg", "node-postgres", "postgres.js"];
 
+/** @param {API.DSN} value */
 function withPassword({ driver, dsn }, password) {
   const escaped = encodeURIComponent(password);
   return driver === "jdbc" ? `${dsn}&password=${escaped}` : dsn.replace("@", () => `:${escaped}@`);
 }
 
-/** Returns a view of the connection strings. A password is read only on request, because that is audited. */
+/**
+ * Returns a view of the connection strings. A password is read only on request, because that is audited.
+ * @param {Page} page
+ * @param {Resource<Detail>} cluster
+ */
 export function connectCard(page, cluster) {
-  const base = path`/clusters/${page.params.name}`;
+  const { name } = page.params;
   const isReadOnly = cluster.value.status.phase === "following";
-  const query = { driver: DRIVERS[0], replica: isReadOnly ? "true" : "", pooler: false };
-  const dsn = poll(page, 10_000, () => get(page, base + "/dsn", query));
-  const set = (name) => (value) => {
-    query[name] = value;
+  /** @type {ParamsOf<"GET", "/clusters/{name}/dsn">} */
+  const query = { name, driver: "libpq", replica: isReadOnly, pooler: false };
+  const dsn = poll(page, 10_000, () => get(page, "/clusters/{name}/dsn", query));
+  const set = (parameter) => (value) => {
+    query[parameter] = value;
     dsn.refresh();
   };
-  let secret = {}; // {user, password} or {error}
+  /** @type {Partial<API.Password & {error: APIError}>} */
+  let secret = {};
   async function reveal(user) {
-    secret = await get(page, base + path`/users/${user}/password`).catch((error) => ({ error }));
+    secret = await get(page, "/clusters/{name}/users/{user}/password", { name, user }).catch((error) => ({ error }));
     page.update();
   }
   function hide() {
@@ -33,6 +40,7 @@ export function connectCard(page, cluster) {
     page.update();
   }
 
+  /** @param {API.DSN} value */
   function body(value) {
     const isRevealed = secret.user === value.user;
     const command = h("code", `pgctl password ${page.params.name} ${value.user}`);
@@ -52,7 +60,7 @@ export function connectCard(page, cluster) {
     const names = [...new Set([...logins, user, "postgres"])];
     return card("Connect", [
       pooler && toggle("Through the pooler", query.pooler, set("pooler")),
-      segments("Target", [["", "Read-write"], ["true", "Read-only"]], query.replica, set("replica")),
+      segments("Target", [[false, "Read-write"], [true, "Read-only"]], query.replica, set("replica")),
       user && select("User", names.map((name) => [name, name]), user, set("user")),
       select("Driver", DRIVERS.map((driver) => [driver, driver]), query.driver, set("driver")),
     ], h("div.body", loaded(dsn, body)));

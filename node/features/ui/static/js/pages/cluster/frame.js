@@ -10,18 +10,23 @@ import { describeSource, sourceKind } from "../editor/source.js";
 import { clusterActions } from "./actions.js";
 import { ownerKind } from "./manifest.js";
 
+/** @type {Resource<Detail>} */
 let previous; // the resource of the last cluster page, which spares a blank moment between its tabs
 
 /** Returns the response to GET /v1/clusters/{name}, with the cluster's status added. */
 export async function loadDetail(page, name) {
-  const base = path`/clusters/${name}`;
-  const [detail, status] = await Promise.all([get(page, base), get(page, base + "/status")]);
+  const [detail, status] = await Promise.all([
+    get(page, "/clusters/{name}", { name }),
+    get(page, "/clusters/{name}/status", { name }),
+  ]);
   return { ...detail, status };
 }
 
 /**
  * Shows the tab `selected`. A tab is a function (page, cluster, actions) that returns {view, keys}. It is called once
  * cluster.value holds the result of loadDetail.
+ * @param {Page} page
+ * @param {{path: string, label: string, tab: Tab}[]} tabs
  */
 export function clusterPage(page, tabs, selected) {
   const { name } = page.params;
@@ -31,7 +36,9 @@ export function clusterPage(page, tabs, selected) {
   previous = cluster;
 
   const actions = clusterActions(page, cluster);
+  /** @type {ReturnType<Tab>} */
   let tab;
+  /** @type {Record<string, () => unknown>} */
   const keys = Object.fromEntries(tabs.map((t, i) => [(i + 1) % 10, () => (location.hash = base + t.path)]));
   keys.a = openMenu;
   function body() {

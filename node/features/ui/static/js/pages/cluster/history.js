@@ -9,6 +9,7 @@ const ENDS = {
   repository: "Change of repository", purge: "Purge", loss: "Loss of the installation",
 };
 
+/** @param {API.BackupSeries} series */
 function fate({ expiry, keptUntil, holds = [] }) {
   if (expiry?.error) return sentence("deleting expired files has failed: " + expiry.error);
   if (expiry) return "Deleting expired files";
@@ -16,6 +17,7 @@ function fate({ expiry, keptUntil, holds = [] }) {
   return keptUntil ? "Kept until " + dateTime(keptUntil) : "";
 }
 
+/** @type {Column<{series: API.BackupSeries, period?: API.RecoveryWindow}>[]} */
 const COLUMNS = [
   { label: "Restorable from", cell: ({ period }) => dateTime(period && Date.parse(period.start.time) + 1000) },
   { label: "Until", cell: ({ period }) => dateTime(period?.end.time) },
@@ -25,7 +27,10 @@ const COLUMNS = [
   { label: "Expiry", class: "fill", cell: ({ series }) => fate(series) },
 ];
 
-/** Returns a view of the periods that can be restored from before a restore, an upgrade or a change of repository. */
+/**
+ * Returns a view of the periods that can be restored from before a restore, an upgrade or a change of repository.
+ * @param {Page} page
+ */
 export function earlierBackups(page) {
   const all = poll(page, 10_000, () => get(page, "/backup-series", { cluster: page.params.name }));
   return () => {

@@ -3,7 +3,6 @@
 import { leftoverList } from "../../components/leftovers.js";
 import { plainTable } from "../../components/table.js";
 import { badge, card, empty, loaded, muted } from "../../components/widgets.js";
-import { path } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import { count, dateTime, preciseTime, sentence } from "../../lib/format.js";
 import { get, poll } from "../../lib/poll.js";
@@ -11,22 +10,25 @@ import { get, poll } from "../../lib/poll.js";
 const LOSS_TONES = { none: "good", possible: "warn", unknown: "neutral" };
 const PAGE_SIZE = 5;
 
+/** @type {Column<API.Event>[]} */
 const EVENT_COLUMNS = [
   { label: "Time", class: "muted", cell: (e) => preciseTime(e.at) },
   { label: "Event", cell: (e) => e.kind },
   { label: "Message", class: "wrap", cell: (e) => e.message },
 ];
 
+/** @type {Tab} */
 export function historyTab(page) {
   const { name } = page.params;
   let limit = PAGE_SIZE;
-  const history = poll(page, 3000, () => get(page, path`/clusters/${name}/incidents`, { limit: limit + 1 }));
+  const history = poll(page, 3000, () => get(page, "/clusters/{name}/incidents", { name, limit: limit + 1 }));
   const leftovers = leftoverList(page, name);
 
   function showMore() {
     limit *= 4;
     history.refresh();
   }
+  /** @param {API.Incidents} history */
   const list = ({ incidents }) => [
     incidents.length === 0 && card("Incidents", null, empty("No failover, switchover or outage is recorded.")),
     incidents.toReversed().slice(0, limit).map(incidentCard),
@@ -35,6 +37,7 @@ export function historyTab(page) {
   return { view: () => [loaded(history, list), leftovers()] };
 }
 
+/** @param {API.Incident} i */
 function incidentCard(i) {
   const fact = (label, ...content) => [h("dt", label), h("dd", content)];
   const lines = (all, none) => all?.map((text) => h("div", text)) ?? muted(none);

@@ -18,12 +18,17 @@ const COMPARISONS = [
 const COLORS = ["blue", "good", "amber", "violet", "teal", "red", "pink"];
 
 const sessions = (n) => (n > 0 && n < 0.005 ? "<0.01" : number(n, 2));
+/** @param {API.Usage} u */
 const loadOf = (u) => Math.max(u.sessions, (u.timeMs ?? 0) / 1000); // as pgview.Usage.Load
+/** @param {API.Mark} mark */
 const markText = ({ kind, text }) => h("span.key", { class: MARKS[kind]?.color }, sentence(text));
+/** @param {API.Load} load */
 const colorOf = ({ series }, name) => COLORS[series.slice(0, -1).indexOf(name)] ?? "gray";
 
+/** @type {Tab} */
 export function loadTab(page) {
   const by = () => page.query.by ?? "query";
+  /** @type {HistoryRange} */
   const range = new HistoryRange(page, () => {
     const { role, compare } = page.query;
     return { by: by(), role, compare: compare === "previous" ? `${range.minutes()}m` : compare };
@@ -56,6 +61,7 @@ export function loadTab(page) {
   return { view };
 }
 
+/** @type {(load: API.Load) => import("../../components/chart.js").Options<Timed<API.LoadPoint>>} */
 const chartOptions = (load) => ({
   title: "Active sessions", unit: `mean over ${duration(load.stepMs)}`, format: sessions,
   bars: true, stacked: true, minTop: 0.1,
@@ -64,13 +70,17 @@ const chartOptions = (load) => ({
   maxHeadroom: 4, // many idle cores would flatten the bars
 });
 
+/** @param {API.Load} load */
 function loadTable(load, show) {
   const isQuery = load.by === "query";
+  /** @param {API.Usage} u */
   const perCall = (total, u) => (u.calls ? (total ?? 0) / u.calls : null);
+  /** @type {(label: string, title: string, format: (u: API.Usage) => string) => Column<API.LoadRow>} */
   const column = (label, title, format) => ({
     label, title, numeric: true,
     cell: (r) => (r.before ? [muted(format(r.before), " → "), format(r)] : format(r)),
   });
+  /** @param {API.LoadRow} r */
   const name = (r) => h("span.key", { class: colorOf(load, r.name) },
     isQuery ? h("button.row-link", { onclick: () => show(r.name) }, h("code", r.name)) : r.name);
   const columns = [
@@ -82,6 +92,7 @@ function loadTable(load, show) {
       column("Rows per call", "From pg_stat_statements", (u) => compact(perCall(u.rows, u))),
     ] : []),
   ];
+  /** @param {API.Range} r */
   const covered = (r) => percent(Math.min((100_000 * r.seconds) / (Date.parse(r.to) - Date.parse(r.from)), 100));
   const { before } = load;
   const note = [

@@ -1,5 +1,4 @@
 import { badge, empty, errorNotice, muted, notice, searchBox, select, toggle } from "../../components/widgets.js";
-import { path } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import { dateTime, number, preciseTime } from "../../lib/format.js";
 import { get, poll } from "../../lib/poll.js";
@@ -10,7 +9,9 @@ const TONES = { WARNING: "warn", ERROR: "bad", FATAL: "bad", PANIC: "bad" };
 const SEVERITIES = [["", "All severities"], ["warning", "Warnings and above"], ["error", "Errors and above"]];
 const STARTS = [["", "Most recent"], ["15m", "Last 15 minutes"], ["1h", "Last hour"], ["1d", "Last day"]];
 
+/** @type {Tab} */
 export function logsTab(page, cluster) {
+  /** @type {{entries: View[], last?: API.Logs}} */
   let feed = { entries: [] }; // the entries under the current filters, and the last response
   let follow = true;
   let atBottom = true;
@@ -22,8 +23,8 @@ export function logsTab(page, cluster) {
   const logs = poll(page, interval, async () => {
     const target = feed; // a change of the filters replaces feed
     const { instance, severity, grep, since } = page.query;
-    const query = { instance, severity, grep, since, after: target.last?.cursor };
-    target.last = await get(page, path`/clusters/${page.params.name}/logs`, query, SEARCH_TIMEOUT_MS);
+    const params = { name: page.params.name, instance, severity, grep, since, after: target.last?.cursor };
+    target.last = await get(page, "/clusters/{name}/logs", params, SEARCH_TIMEOUT_MS);
     const added = target.last.entries.map((entry) => entryView(entry, nextKey++));
     target.entries = [...target.entries, ...added].slice(-MAX_ENTRIES);
   });
@@ -75,9 +76,13 @@ export function logsTab(page, cluster) {
   return { view, keys: { " ": () => setFollow(!follow) } };
 }
 
-// pgctl ends its own test commit when it no longer needs the answer, which PostgreSQL logs like a fault.
+/**
+ * pgctl ends its own test commit when it no longer needs the answer, which PostgreSQL logs like a fault.
+ * @param {API.LogEntry} e
+ */
 const isRoutine = (e) => e.session === "pgctl@postgres pgctl-probe" && e.message.includes("administrator command");
 
+/** @param {API.LogEntry} e */
 const entryView = (e, key) =>
   h("div.log-entry", { key, class: !isRoutine(e) && TONES[e.severity] },
     h("time.muted", preciseTime(e.time)),

@@ -4,8 +4,10 @@ import { may, path } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import { describeSource } from "../editor/source.js";
 
+/** @param {API.FormerOwner} owner */
 export const ownerKind = ({ scope }) => (scope ? "Patroni" : "plain PostgreSQL");
 
+/** @type {Column<API.Member>[]} */
 const MEMBERS = [
   { label: "Host", cell: (m) => m.host },
   { label: "Member", cell: (m) => m.name },
@@ -14,10 +16,12 @@ const MEMBERS = [
   { label: "Became", cell: (m) => m.instance },
 ];
 
+/** @param {API.FormerOwner} owner */
 const originCard = (owner) => owner &&
   card(`Adopted from ${ownerKind(owner)}`, owner.scope && muted(`Its name there was ${owner.scope}`),
     plainTable(MEMBERS, owner.members));
 
+/** @type {Tab} */
 export function manifestTab(page, cluster) {
   function manifestCard() {
     const { name, source, deleted } = cluster.value.cluster;

@@ -14,6 +14,7 @@ import { hasBackups, nextRun } from "./backups.js";
 import { connectCard } from "./connect.js";
 import { vitalCharts } from "./vitals.js";
 
+/** @type {Tab} */
 export function overviewTab(page, cluster) {
   const connect = connectCard(page, cluster);
   const charts = vitalCharts(page);
@@ -38,10 +39,15 @@ export function overviewTab(page, cluster) {
   return { view };
 }
 
+/** @param {API.VolumeUsage} volume */
 const sizeNote = ({ enforced, sizeBytes }) =>
   enforced ? `of ${bytes(sizeBytes)}` : `${bytes(sizeBytes)} declared, not enforced`;
 
-// What an owner asks first: is it up, how busy is it, and is it backed up.
+/**
+ * What an owner asks first: is it up, how busy is it, and is it backed up.
+ * @param {Detail} detail
+ * @param {API.CurrentLoad} load
+ */
 function glance({ cluster, instances, status: s }, load) {
   const link = (tab, ...content) => h("a", { href: path`#/clusters/${cluster.name}/${tab}` }, content);
   const live = instances.map((i) => i.live).filter(isCurrent);
@@ -59,11 +65,13 @@ function glance({ cluster, instances, status: s }, load) {
       until && (verified ? `restore proven ${dateMinute(verified.finished)}` : "no restore has been proven")));
 }
 
+/** @param {API.Problem} p */
 const problemNotice = (p) =>
   notice(HEALTH_TONES[p.level], p.message, ...[p.reason, p.hint].map((text) => text && sentence(text) + "."),
     p.command && ["Run: ", h("code", p.command)],
     helpLink(p.code, `Runbook: ${p.code}`));
 
+/** @param {Detail} detail */
 const otherNotices = ({ status: { notes = [], activity = [], maintenance: m } }) => [
   activity.map((p) => notice("info", `In progress: ${p.message}`)),
   notes.map((note) => notice("info", note)),
@@ -71,6 +79,7 @@ const otherNotices = ({ status: { notes = [], activity = [], maintenance: m } })
     notice(m.failure ? "warn" : "info", `Maintenance: ${m.summary}`, m.pending && sentence(m.pending.join("; ")) + "."),
 ];
 
+/** @param {API.MaintenanceStatus} m */
 function windowFigure(m) {
   if (!m?.windows?.length) return figure("Maintenance window", "Any time");
   const next = m.open ? "Open" : dateMinute(m.nextWindow);
@@ -79,9 +88,11 @@ function windowFigure(m) {
 
 // The spec has the declared version, which the data gets in these phases; see model.Cluster.UpgradePending.
 const CONVERTED = ["converting", "analyzing", "finishing", "completed"];
+/** @param {API.Cluster} cluster */
 const runningVersion = ({ spec, status: { upgrade } }) =>
   upgrade && !CONVERTED.includes(upgrade.phase) ? upgrade.from : spec.version;
 
+/** @param {API.Upgrade} upgrade */
 function upgradeCard(upgrade) {
   if (!upgrade) return null;
   const { from, to, phase, error, downtime, report = {} } = upgrade;
@@ -95,14 +106,17 @@ function upgradeCard(upgrade) {
     upgradeFindings(upgrade));
 }
 
+/** @param {API.Upgrade} upgrade */
 function upgradeFindings({ from, to, accepted = [], report }) {
   const { hazards = [], differences = [], losses = [] } = report ?? {};
+  /** @param {API.Difference} d */
   const values = (d) => `${d.property ?? "object"}: ${d.a ?? "none"} on ${from}, ${d.b ?? "none"} on ${to}`;
   const rows = [
     ...[...hazards, ...differences].map((d) =>
       ({ kind: d.kind, name: d.database ? `${d.database}/${d.object}` : d.object, text: d.error ?? values(d) })),
     ...losses.map((name) => ({ kind: "loss", name, text: "pg_upgrade drops it" })),
   ];
+  /** @type {Column<typeof rows[number]>[]} */
   const columns = [
     { label: "Name", cell: (r) => r.name },
     { label: "Kind", cell: (r) => r.kind },
@@ -112,6 +126,7 @@ function upgradeFindings({ from, to, accepted = [], report }) {
   return rows.length > 0 && plainTable(columns, rows);
 }
 
+/** @param {API.Cluster} cluster */
 function migrationCard({ name, spec, status: { upgrade, migration: m } }) {
   if (!m) return null;
   const { step, done, total, streaming, lagBytes, retainedBytes, problem } = m.status ?? {};
@@ -129,18 +144,27 @@ function migrationCard({ name, spec, status: { upgrade, migration: m } }) {
       figure("Differences", m.rehearsal ? String(differences.length + more) : MISSING, differences[0]?.object)));
 }
 
+/** @param {API.Cluster} cluster */
 const isSubscriber = ({ name, status: { migration: m } }) =>
   name.endsWith(".follower") || (m?.kind === "import" && !m.reversed && m.phase !== "ending");
 
-/** A bar for each disk of an instance. The bytes of a volume are in volumeUsage. */
+/**
+ * A bar for each disk of an instance. The bytes of a volume are in volumeUsage.
+ * @param {API.InstanceDisk[]} disks
+ * @param {API.InstanceDetail} instance
+ */
 function diskUsage(disks, instance) {
   const own = (disks ?? []).filter((disk) => disk.instance === instance.name).map((disk) => disk.usage);
+  /** @param {API.DiskUsage} disk */
   const label = (disk) => (own.length > 1 && !disk.volume ? disk.mount : "Disk");
   return own.filter((disk) => !disk.volume || lacksInodes(disk))
     .map((disk) => h("div.usage", diskMeter(disk, `${label(disk)}: `)));
 }
 
-/** A bar for a volume. A size that is not enforced gets none, since it cannot run out. */
+/**
+ * A bar for a volume. A size that is not enforced gets none, since it cannot run out.
+ * @param {API.VolumeUsage} volume
+ */
 function volumeUsage({ kind, enforced, sizeBytes, usedBytes }) {
   if (!enforced) return null;
   const fraction = usedBytes / sizeBytes;
@@ -148,6 +172,7 @@ function volumeUsage({ kind, enforced, sizeBytes, usedBytes }) {
     `${kind === "wal" ? "WAL" : "Data"}: ${bytes(usedBytes)} of ${bytes(sizeBytes)}`);
 }
 
+/** @param {Detail} detail */
 function facts({ cluster, leadership, status }) {
   const rule = leadership?.rule;
   const commits = rule?.acks ? `commits wait for ${count(rule.acks, "standby")}` : "commits wait for no standby";
@@ -160,6 +185,7 @@ function facts({ cluster, leadership, status }) {
     figure("Team", cluster.team ?? MISSING, cluster.namespace && `namespace ${cluster.namespace}`));
 }
 
+/** @param {Detail} detail */
 function topology(detail) {
   const byDataCenter = Map.groupBy(detail.instances, (i) => i.dataCenter ?? "unknown");
   const dataCenter = (name) =>
@@ -170,8 +196,10 @@ function topology(detail) {
     byDataCenter.size ? h("div.topology", [...byDataCenter.keys()].sort().map(dataCenter)) : empty("No instances."));
 }
 
+/** @param {API.LiveStatus} live */
 const isCurrent = (live) => live?.ageMs < SILENT_MS && live.state !== "unreachable";
 
+/** @param {API.InstanceDetail} instance */
 function instanceStatus({ live }, cluster, health) {
   if (!live) return status("No heartbeat", "warn");
   if (!isCurrent(live)) return status(`Unreachable for ${duration(live.ageMs)}`, "bad");
@@ -183,7 +211,12 @@ function instanceStatus({ live }, cluster, health) {
   return live.streaming ? status("Streaming", "good") : status("Not streaming", "warn");
 }
 
+/**
+ * @param {Detail} detail
+ * @param {API.InstanceDetail} instance
+ */
 function instanceCard({ cluster, leadership, status: health }, instance) {
+  /** @type {Partial<API.LiveStatus>} */
   const live = isCurrent(instance.live) ? instance.live : {};
   const isPrimary = live.role === "primary";
   // Without an instance, pgview follows the primary through failovers.
@@ -211,8 +244,11 @@ function instanceCard({ cluster, leadership, status: health }, instance) {
     h("footer", h("a", { href: link("pgview") }, "Processes"), h("a", { href: link("logs") }, "Logs")));
 }
 
+/** @param {Detail} detail */
 function positions({ leadership, instances }) {
+  /** @type {(instance: API.InstanceDetail) => Partial<API.LiveStatus>} */
   const known = ({ live }) => (isCurrent(live) && live.timeline ? live : {});
+  /** @type {Column<API.InstanceDetail>[]} */
   const columns = [
     { label: "Instance", cell: (i) => i.name },
     { label: "Timeline", numeric: true, cell: (i) => known(i).timeline },
@@ -222,29 +258,36 @@ function positions({ leadership, instances }) {
     plainTable(columns, instances));
 }
 
+/** @param {API.PubSubReport[]} reports */
 function pubSubCard(reports) {
   if (!reports) return null;
   const states = { active: ["Active", "good"], copying: ["Copying", "warn"], failing: ["Failing", "bad"] };
+  /** @param {API.PubSubReport} r */
   const hasLag = (r) => r.lagBytes || (r.kind === "subscription" && r.state === "active");
+  /** @type {Column<API.PubSubReport>[]} */
   const columns = [
     { label: "Name", cell: (r) => r.name },
     { label: "Kind", cell: (r) => r.kind },
     { label: "State", cell: (r) => status(...(states[r.state] ?? ["Unknown", "warn"])) },
     { label: "Lag", cell: (r) => (hasLag(r) ? bytes(r.lagBytes ?? 0) : MISSING) },
-    { label: "Why it was chosen", class: "wrap", cell: (r) => r.reason ?? MISSING },
+    { label: "Reason", class: "wrap", cell: (r) => r.reason ?? MISSING },
   ];
   return card("Publications and subscriptions", null, plainTable(columns, reports));
 }
 
+/** @param {API.SlotStatus[]} slots */
 function slotsCard(slots) {
   if (!slots) return null;
+  /** @param {API.SlotStatus} s */
   const state = (s) =>
     s.state === "missing" ? status("Lost", "bad") :
     s.gap ? status("May have a gap", "bad") :
     s.state === "invalidated" ? status("Invalidated", "bad") :
     !s.state ? status("Unknown", "warn") :
     s.protectedOn ? status("Protected", "good") : status("Unprotected", "warn");
+  /** @param {API.SlotStatus} s */
   const copies = (s) => [...(s.protectedOn ?? []).map((name) => `${name} has a copy`), ...(s.unprotected ?? [])];
+  /** @type {Column<API.SlotStatus>[]} */
   const columns = [
     { label: "Slot", cell: (s) => s.name },
     { label: "Database", cell: (s) => s.database },
@@ -256,20 +299,22 @@ function slotsCard(slots) {
   return card("Logical replication slots", muted(count(slots.length, "slot")), plainTable(columns, slots));
 }
 
+/** @param {Detail} detail */
 function history({ leadership, instances }) {
   const names = new Map(instances.map((i) => [i.incarnation, i.name]));
-  /** @returns {[name: string, ms: number][]} */
+  /** @type {(r: API.TimelineRecord) => [name: string, ms: number][]} */
   const stages = (r) => (r.durations.opening ? Object.entries(r.durations).map(([name, ns]) => [name, ns / 1e6]) : []);
   const total = (r) => stages(r).length === 0 ? null :
     h("span", { title: stages(r).map(([name, ms]) => `${name} ${duration(ms)}`).join(", ") },
       duration(stages(r).reduce((sum, [, ms]) => sum + ms, 0)));
+  /** @type {Column<API.TimelineRecord>[]} */
   const columns = [
     { label: "Time", class: "muted", cell: (r) => dateTime(r.at) },
     { label: "Timeline", numeric: true, cell: (r) => r.timeline },
     { label: "Primary", cell: (r) => names.get(r.primary) ?? `incarnation ${r.primary}` },
     { label: "State", cell: (r) => status(r.state, r.state === "steady" ? "good" : "warn") },
     { label: "Duration", numeric: true, cell: total },
-    { label: "Reason", class: "wrap", cell: (r) => r.reason },
+    { label: "Why it was chosen", class: "wrap", cell: (r) => r.reason },
   ];
   const records = leadership?.history?.toReversed() ?? [];
   return card("Timelines", null, records.length ? plainTable(columns, records) : empty("No timelines yet."));

@@ -12,6 +12,7 @@ import { loadDetail } from "./frame.js";
 
 const EAGER_MS = 30_000; // a cluster that takes longer is polled less often
 
+/** @param {Detail} detail */
 function stepsOf({ cluster, leadership, instances, status }) {
   const primary = instances.find((i) => i.incarnation === leadership?.primary);
   const streaming = instances.filter((i) => i !== primary && i.live?.streaming).length;
@@ -34,6 +35,7 @@ function stepsOf({ cluster, leadership, instances, status }) {
   ].filter(Boolean);
 }
 
+/** @param {Page} page */
 export function progressPage(page) {
   const { name } = page.params;
   const began = Date.now();
@@ -41,10 +43,12 @@ export function progressPage(page) {
   // A cluster that has had a primary is no longer being created.
   const isDown = () => cluster.value?.status.health === "down" && cluster.value.leadership?.steadyEpoch > 0;
   const interval = () => (isSettled() ? 3000 : Date.now() - began < EAGER_MS ? 250 : 1000);
+  /** @type {Resource<Detail>} */
   const cluster = poll(page, interval, () => loadDetail(page, name));
   const events = eventList(page, name);
   let connect; // set once the cluster has accepted clients
 
+  /** @param {Detail} detail */
   function body(detail) {
     const steps = stepsOf(detail);
     const current = steps.find((step) => !step.done);

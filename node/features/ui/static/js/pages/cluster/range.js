@@ -1,7 +1,6 @@
 // The range of the load history that a page shows. It is kept in the URL, as from and to.
 
 import { muted, notice, segments } from "../../components/widgets.js";
-import { path } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import { dateMinute, sentence } from "../../lib/format.js";
 import { get, poll } from "../../lib/poll.js";
@@ -15,10 +14,15 @@ const SAVE_DELAY_MS = 10_000; // from the end of a minute until the hosts have i
 export class HistoryRange {
   #earlier = []; // the ranges before each zoom
 
+  /**
+   * @param {Page} page
+   * @param {() => Pick<ParamsOf<"GET", "/clusters/{name}/load">, "by" | "role" | "compare">} parameters
+   */
   constructor(page, parameters) {
     this.page = page;
     this.history = poll(page, 15_000, async () => {
-      const load = await get(page, path`/clusters/${page.params.name}/load`, { ...this.#range(), ...parameters() });
+      const params = { name: page.params.name, ...this.#range(), ...parameters() };
+      const load = await get(page, "/clusters/{name}/load", params);
       return { ...load, chart: chartSeries(load) };
     });
   }
@@ -54,11 +58,16 @@ export class HistoryRange {
   }
 }
 
-/** Names the hosts whose part of the history is missing. */
+/**
+ * Names the hosts whose part of the history is missing.
+ * @param {API.Load} load
+ */
 export const historyWarnings = (load) =>
   h("div.stack", load.problems?.map((text) => notice("neutral", "The charts may have gaps", sentence(text) + ".")));
 
+/** @param {API.Load} load */
 function chartSeries({ from, to, stepMs, points, marks }) {
+  /** @type {<T extends {time: string}>(item: T) => Timed<T>} */
   const parseTime = (item) => ({ ...item, time: Date.parse(item.time) });
   return {
     from: Date.parse(from),

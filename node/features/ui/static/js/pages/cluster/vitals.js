@@ -6,6 +6,7 @@ import { h } from "../../lib/dom.js";
 import { bytes, compact, number } from "../../lib/format.js";
 import { HistoryRange, historyWarnings } from "./range.js";
 
+/** @type {import("../../components/chart.js").Options<Timed<API.LoadPoint>>[]} */
 const CHARTS = [
   {
     title: "Transactions", unit: "per second", format: compact, minTop: 10,

@@ -1,22 +1,29 @@
-import { path, request, session } from "../../lib/api.js";
+import { request, session } from "../../lib/api.js";
 import { getIn, merge, setIn } from "../../lib/document.js";
 import { get, poll } from "../../lib/poll.js";
 import { toYAML } from "../../lib/yaml.js";
 
+/**
+ * @typedef {Partial<Awaited<ReturnType<typeof loadCluster>>> & {document: Manifest, text?: string}} DraftState
+ * @typedef {{text: string, revision: number, plan?: API.ClusterPlan, error?: APIError}} Outcome
+ */
+
 const TYPING_MS = 250; // pause after which a change is planned
 const REPLAN_MS = 10_000; // notices changes of the hosts, and those that others make to the cluster
 
+/** @type {Map<string, DraftState>} */
 const unsaved = new Map(); // state of the drafts that the user has left, by caller and URL
 
-export const convert = async (manifest, query) =>
-  (await request("POST", "/convert", { body: manifest, query })).document;
+/** @type {(manifest: string, params?: ParamsOf<"POST", "/convert">) => Promise<Manifest>} */
+export const convert = async (manifest, params) =>
+  (await request("POST", "/convert", { body: manifest, params })).document;
 
 /**
  * Returns a stored cluster as {base, revision, source, placed, oldestVersion}. base is its manifest as a document, and
  * placed names its hosts. oldestVersion is below the declared one while an upgrade may still be withdrawn.
  */
 export async function loadCluster(page, name) {
-  const { cluster, manifest, instances } = await get(page, path`/clusters/${name}`);
+  const { cluster, manifest, instances } = await get(page, "/clusters/{name}", { name });
   const { revision, source, spec, status: { upgrade } } = cluster;
   return {
     base: await convert(manifest), revision, source,
@@ -33,17 +40,21 @@ export class Draft {
   /** Problems that the manifest cannot express, such as a repeated key, by path. */
   formProblems = new Map();
   #timer;
-  #failure; // {text, error} of the last attempt to apply or convert
+  /** @type {Outcome} */
+  #failure; // of the last attempt to apply or convert
 
   /**
    * initial is {document, revision, base, source}; a new cluster has revision 0 and no base. The state also has text
    * while the user edits the YAML instead of the document.
+   * @param {Page} page
+   * @param {DraftState} initial
    */
   constructor(page, initial) {
     this.page = page;
     this.key = `${session.caller?.name} ${location.hash}`;
     this.initial = initial;
     this.restored = unsaved.has(this.key);
+    /** @type {DraftState} */
     this.state = unsaved.get(this.key) ?? initial;
     this.planner = poll(page, REPLAN_MS, () => this.#plan());
   }
@@ -66,7 +77,10 @@ export class Draft {
     return { ...latest, isCurrent: latest?.text === this.text && latest.revision === this.state.revision };
   }
 
-  /** All reasons why the draft cannot be applied, as {field, message, hint}. */
+  /**
+   * All reasons why the draft cannot be applied, as {field, message, hint}.
+   * @returns {Partial<API.Error>[]}
+   */
   get problems() {
     const { error, plan } = this.outcome;
     const local = [...this.formProblems].map(([field, message]) => ({ field, message }));
@@ -124,15 +138,16 @@ export class Draft {
 
   /** Stores the manifest unless the cluster has changed or, if new, exists. It returns the plan that was applied. */
   async apply() {
-    /** @type {{name: string, changes?: object[]}} */
+    /** @type {API.ClusterPlan} */
     let plan;
     await this.#attempt(async (body) => {
-      [plan] = (await request("POST", "/apply", { body, query: { revision: this.state.revision } })).clusters;
+      [plan] = (await request("POST", "/apply", { body, params: { revision: this.state.revision } })).clusters;
       unsaved.delete(this.key);
     });
     return plan;
   }
 
+  /** @param {(text: string) => Promise<void>} action */
   async #attempt(action) {
     const { text, state: { revision } } = this;
     this.#failure = await action(text).then(() => undefined, (error) => ({ text, revision, error }));
@@ -140,12 +155,13 @@ export class Draft {
     return !this.#failure;
   }
 
+  /** @returns {Promise<Outcome>} */
   async #plan() {
     const { text, state: { revision, source } } = this;
     if (!this.isText && !this.get("metadata.name")) return undefined;
-    const query = { dryRun: true, revision, keepSource: source && true };
+    const params = { dryRun: true, revision, keepSource: source && true };
     const failure = this.#failure;
-    const outcome = await request("POST", "/apply", { body: text, query, signal: this.page.signal })
+    const outcome = await request("POST", "/apply", { body: text, params, signal: this.page.signal })
       .then(({ clusters: [plan] }) => ({ plan }), (error) => ({ error }));
     if (failure === this.#failure) this.#failure = undefined; // the plan is newer
     return { text, revision, ...outcome };

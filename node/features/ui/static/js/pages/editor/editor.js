@@ -17,17 +17,20 @@ import { clusterForm } from "./form.js";
 import { loadInstallation, newDocument } from "./installation.js";
 import { changeList, isDisruptive, planCard } from "./plan.js";
 import { forSource, sourceKind, sourceNotice } from "./source.js";
+/** @import { DraftState } from "./draft.js" */
 
 export const createPage = (page) =>
   editorPage(page, "Create a cluster", async (installation) => ({ document: newDocument(installation), revision: 0 }));
 
+/** @param {Page} page */
 export const clonePage = (page) =>
   editorPage(page, `Clone ${page.params.name}`, async () => {
-    const { manifest } = await get(page, path`/clusters/${page.params.name}`);
+    const { manifest } = await get(page, "/clusters/{name}", { name: page.params.name });
     const document = await convert(manifest, { cloneAs: page.params.name.slice(0, 52) + "-clone" });
     return { document: setIn(document, "spec.clone.timestamp", page.query.time), revision: 0 };
   });
 
+/** @param {Page} page */
 export const editPage = (page) =>
   editorPage(page, `Edit ${page.params.name}`, async () => {
     const stored = await loadCluster(page, page.params.name);
@@ -35,6 +38,7 @@ export const editPage = (page) =>
   });
 
 function editorPage(page, title, loadInitial) {
+  /** @type {Resource<Editor>} */
   const editor = poll(page, () => (editor.value ? Infinity : 0), async () => {
     const installation = await loadInstallation(page);
     return new Editor(page, installation, await loadInitial(installation));
@@ -48,11 +52,16 @@ function editorPage(page, title, loadInitial) {
 
 class Editor {
   #busy = false; // also guards against a double click, which can precede the redraw that disables the button
+  /** @type {API.ClusterPlan} */
   #confirming; // the plan that the user is asked about
   #copied; // the text that is on the clipboard
   #overlaps = [];
   #showAll = false;
 
+  /**
+   * @param {Page} page
+   * @param {DraftState} initial
+   */
   constructor(page, installation, initial) {
     this.page = page;
     this.installation = installation;
@@ -225,10 +234,12 @@ class Editor {
   }
 }
 
+/** @param {ViewEvent} event */
 function submitOnControlEnter(event) {
   if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) event.currentTarget.requestSubmit();
 }
 
+/** @param {Draft} draft */
 const textEditor = (draft) =>
   h("textarea.card", {
     "aria-label": "Manifest", value: draft.text, spellcheck: "false", wrap: "off",

@@ -5,6 +5,9 @@ import { toggle } from "../../components/widgets.js";
 import { equal } from "../../lib/document.js";
 import { h } from "../../lib/dom.js";
 import { sentence } from "../../lib/format.js";
+/** @import { Draft } from "./draft.js" */
+
+/** @typedef {{path: string, props?: Props, codec?: {parse(text), format(value): string}, [more: string]: any}} Field */
 
 const isWithin = (field = "", path) => field === path || [".", "["].some((mark) => field.startsWith(path + mark));
 
@@ -20,6 +23,7 @@ export function focusField(field) {
   control?.focus({ preventScroll: true });
 }
 
+/** @param {Partial<API.Error>} problem */
 export const problemText = ({ message, hint }) => [message, hint].filter(Boolean).map(sentence).join(". ") + ".";
 
 // A codec converts between a value and the text of an input. Invalid text is passed on for the daemon to explain.
@@ -39,13 +43,18 @@ export const cell = (label, value, onchange, props) =>
 
 export class Fields {
   #typed = new Map(); // text by path, which is kept for as long as it means the draft's value
-  #rows = new Map(); // likewise {rows, value}
+  /** @type {Map<string, {rows: any[][], value: unknown}>} */
+  #rows = new Map(); // likewise
 
+  /** @param {Draft} draft */
   constructor(draft) {
     this.draft = draft;
   }
 
-  /** Wraps content with a label, a line of help and the problems at path. content receives the ARIA attributes. */
+  /**
+   * Wraps content with a label, a line of help and the problems at path. content receives the ARIA attributes.
+   * @param {Field} field
+   */
   wrap({ path, label = null, help = null, wide = false, group = false }, content) {
     const problems = this.draft.problems.filter((p) => isWithin(p.field, path));
     const aria = { "aria-invalid": problems.length > 0, "aria-describedby": path + "-help" };
@@ -57,9 +66,11 @@ export class Fields {
         problems.length > 0 ? problems.map((p) => h("p.problem", problemText(p))) : help));
   }
 
+  /** @param {Field} field */
   text({ path, codec = STRING, props, ...options }) {
     const value = this.draft.get(path);
     const typed = this.#typed.get(path) ?? "";
+    /** @param {ViewEvent} event */
     const oninput = ({ target }) => {
       this.#typed.set(path, target.value);
       this.draft.set(path, codec.parse(target.value.trim()));
@@ -70,23 +81,33 @@ export class Fields {
     }));
   }
 
-  /** choices are [value, label] pairs. The value "" removes the field. */
+  /**
+   * choices are [value, label] pairs. The value "" removes the field.
+   * @param {Field} field
+   */
   select({ path, choices, fallback = "", codec = STRING, ...options }) {
     const { label } = options;
     const value = String(this.draft.get(path) ?? fallback);
+    /** @param {ViewEvent} event */
     const onchange = (event) => this.draft.set(path, codec.parse(event.target.value));
     return this.wrap({ path, ...options }, (aria) => h("select",
       { name: path, "aria-label": label, value, onchange, ...aria },
       including(choices, value).map(([value, text]) => h("option", { key: value, value }, text))));
   }
 
-  /** A switch for a Boolean field, or for whatever checked and onchange make of it. */
+  /**
+   * A switch for a Boolean field, or for whatever checked and onchange make of it.
+   * @param {Field} field
+   */
   toggle({ path, label, checked, onchange, ...options }) {
     return this.wrap({ path, ...options, group: true }, () => toggle(label, checked ?? this.draft.get(path) === true,
       onchange ?? ((on) => this.draft.set(path, on || undefined))));
   }
 
-  /** Check boxes that add values to the list at path. A choice is {name, values}. */
+  /**
+   * Check boxes that add values to the list at path. A choice is {name, values}.
+   * @param {{name: string, values: string[]}[]} choices
+   */
   chips(path, choices) {
     const list = this.draft.get(path) ?? [];
     const change = (values, on) => {
@@ -105,6 +126,7 @@ export class Fields {
    * Edits a mapping as rows of [key, value] or, with isList, a list as rows of [item]. cells(row, replace, rows)
    * returns the controls of a row, in which replace(n, value) changes its nth element. blank is a new row. Rows without
    * a key are left out of the manifest.
+   * @param {Field} field
    */
   rows({ path, cells, blank, noun, isList, ...options }) {
     const value = this.draft.get(path);

@@ -1,15 +1,24 @@
-// The sections of the form. Each is a function (fields, draft, installation, offers).
+// The sections of the form.
 
 import { card, muted, select } from "../../components/widgets.js";
+import { getIn } from "../../lib/document.js";
 import { h } from "../../lib/dom.js";
 import { count, localDateTime } from "../../lib/format.js";
 import { cell, Fields, including, INTEGER, LIST } from "./fields.js";
 import { defaultsFor, initialSizeFields, sizeFields } from "./installation.js";
 import { distinct, offersFor } from "./offers.js";
+/** @import { Draft } from "./draft.js" */
+/** @import { Installation, Size } from "./installation.js" */
+
+/**
+ * @typedef {ReturnType<typeof offersFor>} Offers
+ * @typedef {(f: Fields, draft: Draft, installation: Installation, offers: Offers) => View} Section
+ */
 
 const ASKED = [basics, origin, standby];
 const FOLDED = [availability, resources, storage, access, network, backups, windows, postgres];
 
+/** @param {Draft} draft */
 export function clusterForm(draft, installation) {
   const fields = new Fields(draft);
   return () => {
@@ -24,6 +33,7 @@ export function clusterForm(draft, installation) {
   };
 }
 
+/** @type {(draft: Draft, installation: {repository?: string}) => string} */
 const repositoryOf = (draft, { repository }) => draft.get("spec.pgctl.backup.repository") ?? repository ?? "none";
 
 /** Returns what someone who never unfolds the form must still know. */
@@ -43,6 +53,7 @@ function foldedValues(draft, installation) {
 const section = (title, note, ...fields) => card(title, note && muted(note), h("div.body.fields", fields));
 const same = (value) => [value, value];
 
+/** @type {Section} */
 function basics(f, draft, installation, offers) {
   const { ownTeams, teams } = installation;
   const team = { path: "spec.teamId", label: "Team" };
@@ -61,6 +72,7 @@ function basics(f, draft, installation, offers) {
     h("datalist", { id: "teams" }, teams.map((value) => h("option", { value }))));
 }
 
+/** @type {(draft: Draft, installation: Installation, offers: Offers) => View} */
 function sizeChoice(draft, installation, { fits }) {
   const { sizes } = installation;
   const { profile, memory } = defaultsFor(draft, installation);
@@ -69,6 +81,7 @@ function sizeChoice(draft, installation, { fits }) {
     const values = (draft.isNew ? initialSizeFields : sizeFields)(size);
     Object.entries(values).forEach(([path, value]) => draft.set(path, value));
   };
+  /** @param {Size} size */
   const option = (size, note) => h("label.option", { key: size.name },
     h("input", { type: "radio", name: "size", onchange: () => choose(size), checked: isChosen(size) }),
     h("strong", size.name), muted(note));
@@ -91,6 +104,7 @@ export const LOCAL_TIME = {
 
 export const timeZone = () => Intl.DateTimeFormat().resolvedOptions().timeZone;
 
+/** @type {Section} */
 function origin(f, draft) {
   const source = draft.isNew && draft.get("spec.clone.cluster");
   return source && section(`Data from ${source}`, `${source} is not changed`,
@@ -100,9 +114,11 @@ function origin(f, draft) {
     }));
 }
 
+/** @type {Section} */
 function standby(f, draft) {
   const path = "spec.standby";
-  const stored = draft.state.base?.spec.standby;
+  /** @type {Manifest} */
+  const stored = getIn(draft.state.base, path);
   return stored && section("Standby cluster", null,
     f.toggle({
       path, wide: true, label: `Follow ${stored.standby_host ?? "the backups of " + stored.cluster}`,
@@ -111,6 +127,7 @@ function standby(f, draft) {
     }));
 }
 
+/** @type {Section} */
 function availability(f, draft, _installation, { dataCenters, hosts, maxInstances, standbys }) {
   const instances = draft.get("spec.numberOfInstances");
   const mode = "spec.pgctl.durability.mode";
@@ -141,6 +158,7 @@ function availability(f, draft, _installation, { dataCenters, hosts, maxInstance
       f.toggle({ path: across, wide: true, label: "Commits wait for a standby in another data center" }));
 }
 
+/** @type {Section} */
 function resources(f, draft, installation) {
   const { profile, memory } = defaultsFor(draft, installation);
   const quantity = (path, label, placeholder) =>
@@ -159,6 +177,7 @@ function resources(f, draft, installation) {
     }));
 }
 
+/** @type {Section} */
 function storage(f, draft, _installation, { pools, autoGrow }) {
   const maximum = "spec.pgctl.volume.autoGrow.maximum";
   const pool = "spec.volume.storageClass";
@@ -174,6 +193,7 @@ const PRIVILEGES = [
   ["", "Can log in"], ["CREATEDB", "Can create databases"], ["SUPERUSER", "Superuser"], ["NOLOGIN", "Cannot log in"],
 ];
 
+/** @type {Section} */
 function access(f, draft) {
   const owners = [...new Set([...Object.keys(draft.get("spec.users") ?? {}), "postgres"])];
   function renameOwner(from, to) {
@@ -200,6 +220,7 @@ function access(f, draft) {
     f.rows({ path: "spec.databases", label: "Databases", noun: "database", blank: ["", owners[0]], cells: database }));
 }
 
+/** @type {Section} */
 function network(f, draft, installation, offers) {
   const { ranges } = installation;
   const defaults = defaultsFor(draft, installation);
@@ -247,6 +268,7 @@ function network(f, draft, installation, offers) {
       !offers.pooler && h("p", "A connection pooler needs PgBouncer on the hosts.")));
 }
 
+/** @type {Section} */
 function backups(f, draft, { repository }) {
   const path = (name) => "spec.pgctl.backup." + name;
   const url = repositoryOf(draft, { repository });
@@ -269,6 +291,7 @@ const DAYS = [
   ...["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"].map((d) => [d.slice(0, 3), d]),
 ];
 
+/** @type {Section} */
 function windows(f, draft, { windows: defaults }) {
   const cells = ([text], replace) => {
     const [, day = "", from = "", to = ""] = text.match(/^(?:([A-Za-z]+):)?(.*)-(.*)$/) ?? [];
@@ -288,6 +311,7 @@ function windows(f, draft, { windows: defaults }) {
     }));
 }
 
+/** @type {Section} */
 function postgres(f, draft, _installation, { versions }) {
   const version = "spec.postgresql.version";
   const isClone = draft.isNew && draft.uses("spec.clone"); // it has the version of its source

@@ -4,13 +4,18 @@ import { badge, card, muted, notice } from "../../components/widgets.js";
 import { h } from "../../lib/dom.js";
 import { sentence } from "../../lib/format.js";
 import { focusField, problemText } from "./fields.js";
+/** @import { Draft } from "./draft.js" */
+/** @import { Installation } from "./installation.js" */
 
 // Any other effect, including one that a later version adds, needs a confirmation; see api.Effect.
 const HARMLESS = ["none", "create", "reload", "sql", "endpoints", "sync rule", "add instance", "start"];
+/** @param {API.Change} change */
 export const isDisruptive = (change) => !HARMLESS.includes(change.effect);
 
+/** @param {string} path */
 const shortPath = (path) => path.replace(/^spec\.(postgresql\.parameters\.|pgctl\.)?/, "");
 
+/** @param {API.Change[]} changes */
 export const changeList = (changes) =>
   h("ul.changes", changes.map((c) => h("li",
     h("div",
@@ -19,6 +24,7 @@ export const changeList = (changes) =>
       c.reason && h("p.muted", sentence(c.reason))),
     !["none", "create"].includes(c.effect) && badge(c.effect, isDisruptive(c) ? "warn" : "neutral"))));
 
+/** @param {Draft} draft */
 export function planCard(draft, installation) {
   const { plan, error, isCurrent } = draft.outcome;
   const isWaiting = !isCurrent && Boolean(plan || error);
@@ -29,6 +35,10 @@ export function planCard(draft, installation) {
       !plan && !error && muted(draft.isNew ? "Enter a name to see the hosts and the DNS name." : "Planning…")));
 }
 
+/**
+ * @param {Draft} draft
+ * @param {APIError} error
+ */
 function problems(draft, error) {
   if (error?.field === "revision") return muted("There is no plan until your changes are merged.");
   if (draft.isText && error) return h("pre.notice.bad", error.message, error.hint && ` (${error.hint})`);
@@ -37,10 +47,15 @@ function problems(draft, error) {
     h("span", problemText(p))));
 }
 
+/**
+ * @param {API.ClusterPlan} plan
+ * @param {Installation} installation
+ */
 function details(draft, plan, installation) {
   const changes = plan.changes ?? [];
   const data = changes.find((c) => c.path === "data");
   const explained = changes.filter((c) => c.reason);
+  /** @param {string} text */
   const warning = (text) => h("div.notice.warn", draft.isText ? text : text.replace(/^line \d+: /, ""));
   return [
     h("dl.facts",

@@ -1,7 +1,6 @@
 // Clusters whose manifests are kept in git or Kubernetes. The console does not change those; see model.ManifestSource.
 
 import { notice } from "../../components/widgets.js";
-import { path } from "../../lib/api.js";
 import { getIn, setIn } from "../../lib/document.js";
 import { get, poll } from "../../lib/poll.js";
 
@@ -19,12 +18,15 @@ export function describeSource(source) {
   return isGit ? `the git source ${name}` : `the resource ${namespace}/${resource} in Kubernetes cluster ${name}`;
 }
 
-/** Returns a view that tells where to make the change. */
+/**
+ * Returns a view that tells where to make the change.
+ * @param {Page} page
+ */
 export function sourceNotice(page, source) {
   const { isGit, name } = parse(source);
-  const sync = isGit ? poll(page, 10_000, () => get(page, path`/git-sources/${name}`)) : {};
+  const sync = isGit ? poll(page, 10_000, () => get(page, "/git-sources/{name}", { name })) : undefined;
   return () => {
-    const file = sync.value?.status?.files?.find((f) => f.clusters?.includes(page.params.name));
+    const file = sync?.value?.status?.files?.find((f) => f.clusters?.includes(page.params.name));
     return notice("info", `This cluster is managed by ${describeSource(source)}`,
       `Copy the changed YAML and apply it there${file ? `, in ${file.path}` : ""}.`,
       "It lacks the original's comments and the fields that pgctl ignores.");
@@ -37,8 +39,10 @@ export function forSource(document, source) {
   const { resource } = parse(source);
   const name = getIn(document, "metadata.name");
   const rename = (instance) => resource + instance.slice(name.length);
+  /** @param {[string, Manifest]} entry */
   const renameTags = ([instance, tags]) =>
     [rename(instance), { ...tags, replicateFrom: tags.replicateFrom && rename(tags.replicateFrom) }];
+  /** @type {Manifest} */
   const { instances, ...section } = getIn(document, "spec.pgctl") ?? {};
   const { "pgctl/resource-digest": _, ...annotations } = getIn(document, "metadata.annotations") ?? {};
   return Object.entries({

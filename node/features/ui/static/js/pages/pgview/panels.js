@@ -7,6 +7,7 @@ import { bytes, count, dateTime, duration, MISSING, number, percent, rate } from
 
 const HOUR_MS = 3600_000;
 
+/** @param {API.HostUsage} host */
 export function hostCard(host) {
   const { name, cores, load, memory = {}, pressure = {} } = host;
   const summary =
@@ -27,16 +28,19 @@ export function hostCard(host) {
       muted(`${bytes(memory.available)} available · ${stalls}`)));
 }
 
+/** @param {API.Partition} partition */
 function untilFull({ untilFullMs: ms }) {
   if (ms < 3 * HOUR_MS) return badge(duration(ms), ms < HOUR_MS ? "bad" : "warn");
   return duration(ms);
 }
 
+/** @param {API.Partition} partition */
 function freeSpace({ free, total }) {
   const used = 1 - free / total;
   return [meter(used, used > 0.9 ? "bad" : "info"), `${bytes(free)} of ${bytes(total)}`];
 }
 
+/** @param {API.Partition[]} partitions */
 export const partitionsCard = (partitions) =>
   h("section.card.partitions", plainTable([
     { label: "Partition", cell: (p) => h("strong", p.type === "wal" ? "WAL" : "Data") },
@@ -52,10 +56,15 @@ export const partitionsCard = (partitions) =>
 
 const idsLeft = (n) => (n >= 1e7 ? `${number(n / 1e6)} million` : number(n));
 
-/** instances serve to show the names of standbys, whose connections and slots are named by incarnation. */
+/**
+ * instances serve to show the names of standbys, whose connections and slots are named by incarnation.
+ * @param {API.Statistics} s
+ * @param {API.InstanceDetail[]} instances
+ */
 export function statisticsCards(s, instances) {
   if (!s) return null;
   const instanceOf = (name) => instances.find((i) => name.match(/^pgctl[._](\w{8})/)?.[1] === i.incarnation)?.name;
+  /** @type {<Row>(title: string, rows: Row[], columns: Column<Row>[]) => View} */
   const list = (title, rows, columns) => rows && card(title, null, plainTable(columns, rows));
   return h("div.stack",
     card(`PostgreSQL ${s.version}`, muted(`${s.role}, started ${dateTime(s.startTime)}`), h("div.figures",

@@ -11,9 +11,11 @@ import { hostCard, partitionsCard, statisticsCards } from "./panels.js";
 import { Player } from "./player.js";
 import { processList } from "./processes.js";
 
+/** @type {[ms: number, label: string][]} */
 const RANGES = [[5 * 60_000, "5m"], [3600_000, "1h"], [6 * 3600_000, "6h"], [24 * 3600_000, "24h"]];
 const OUTAGES = { unresponsive: "PostgreSQL does not answer", stopped: "PostgreSQL is not running" };
 
+/** @param {keyof API.Point} field */
 const line = (label, color, field) => ({ label, color, value: (point) => point[field] });
 const CHARTS = [
   {
@@ -39,6 +41,7 @@ const CHARTS = [
   },
 ];
 
+/** @type {Tab} */
 export function pgviewTab(page, cluster) {
   const instance = page.query.instance ?? cluster.value.status.primary ?? cluster.value.instances[0]?.name;
   if (!instance) return { view: () => empty("This cluster has no instances.") };
@@ -48,7 +51,7 @@ export function pgviewTab(page, cluster) {
   const group = new ChartGroup(page, (from, to) => player.zoom(from, to), (at) => player.seek(at));
   // The load history has the marks, which belong to the whole cluster. A week is read by the hour, and so costs little.
   const marks = poll(page, 30_000, async () => {
-    const load = await get(page, path`/clusters/${page.params.name}/load`, { from: "7d", by: "database" });
+    const load = await get(page, "/clusters/{name}/load", { name: page.params.name, from: "7d", by: "database" });
     return load.marks.map((mark) => ({ ...mark, time: Date.parse(mark.time) }));
   });
 
@@ -57,6 +60,7 @@ export function pgviewTab(page, cluster) {
     const moment = player.mode === "live" ? undefined : player.at;
     return h("div.charts", CHARTS.map((options) => group.view(series, { ...options, moment })));
   }
+  /** @param {Player["sample"]["value"]} sample */
   const details = (sample) => sample.isGap ? h("div.card", empty(`There is no sample for ${dateTime(player.at)}.`)) : [
     h("div.columns", hostCard(sample.host), partitionsCard(sample.partitions)),
     processes.view(sample),
@@ -83,6 +87,10 @@ export function pgviewTab(page, cluster) {
   return { view, keys };
 }
 
+/**
+ * @param {Player["series"]["value"]} series
+ * @param {Timed<API.Mark>[]} marks
+ */
 const chartSeries = ({ start, end, stepMs, points }, marks) => ({
   from: start,
   to: end,
@@ -92,6 +100,7 @@ const chartSeries = ({ start, end, stepMs, points }, marks) => ({
   marks: marks.filter((mark) => start <= mark.time && mark.time <= end),
 });
 
+/** @param {Partial<API.Sample>} sample */
 function sampleNotices({ status, problem, historyProblem }) {
   return [
     status === "unresponsive" && notice("bad", OUTAGES.unresponsive, problem && sentence(problem) + ".",
@@ -101,6 +110,11 @@ function sampleNotices({ status, problem, historyProblem }) {
   ].filter(Boolean);
 }
 
+/**
+ * @param {Page} page
+ * @param {Player} player
+ * @param {Detail} detail
+ */
 function controls(page, player, { instances, status: { primary } }) {
   const { mode, at, series } = player;
   const follows = player.follows && player.instance === primary;
@@ -123,7 +137,7 @@ function controls(page, player, { instances, status: { primary } }) {
     h("input.moment", {
       "aria-label": "Moment shown", title: "Type a time to go there", value: localDateTime(at), size: 19,
       onfocus: () => player.seek(at),
-      onchange: ({ target }) => player.seek(Date.parse(target.value.trim().replace(" ", "T")) + 999 || at),
+      onchange: ({ target }) => player.seek(Date.parse(String(target.value).trim().replace(" ", "T")) + 999 || at),
     }),
     h("span.muted", zone(at)),
     h("button.live", { "aria-pressed": mode === "live", onclick: player.goLive },

@@ -1,4 +1,4 @@
-import { path } from "../../lib/api.js";
+import { APIError } from "../../lib/api.js";
 import { get, poll } from "../../lib/poll.js";
 
 const TICK_MS = 1000; // the sampler's interval
@@ -35,32 +35,36 @@ export class Player {
 
   #now = () => Date.now() + this.#clockOffset;
 
+  /** @returns {Promise<Partial<API.Sample> & {isGap?: boolean}>} */
   async #loadSample() {
     if (this.mode === "replay" && this.at + 2 * TICK_MS >= this.#now()) this.goLive();
     if (this.mode === "replay") this.#moveTo(this.at + TICK_MS);
     const live = this.mode === "live";
     try {
       const query = { at: live ? null : iso(this.at + JITTER_MS) };
-      const sample = await get(this.page, path`/instances/${this.instance}/pgview`, query);
+      const sample = await get(this.page, "/instances/{name}/pgview", { name: this.instance, ...query });
       if (live && this.mode === "live") {
         this.at = Date.parse(sample.time);
         this.#clockOffset = this.at - Date.now();
       }
       return sample;
     } catch (error) {
-      if (!live && error.code === "not_found") return { isGap: true };
+      if (!live && error instanceof APIError && error.code === "not_found") return { isGap: true };
       throw error;
     }
   }
 
-  // The result has the times start and end, between which the history exists.
+  /**
+   * The result has the times start and end, between which the history exists.
+   * @returns {Promise<API.Series & {start: number, end: number}>}
+   */
   async #loadSeries() {
     // A history that is shorter than the range gets all the points.
     const to = this.mode === "live" ? this.#now() : this.#end;
     const length = to - Date.parse(this.series.value?.oldest) + TICK_MS;
     const span = Math.round(length > 0 ? Math.min(length, this.rangeMs) : this.rangeMs);
     const query = this.mode === "live" ? { from: `${span}ms` } : { from: iso(to - span), to: iso(to) };
-    const series = await get(this.page, path`/instances/${this.instance}/pgview/series`, query);
+    const series = await get(this.page, "/instances/{name}/pgview/series", { name: this.instance, ...query });
     const [from, end, oldest] = [series.from, series.to, series.oldest].map(Date.parse);
     return { ...series, start: oldest > from && oldest < end ? oldest : from, end };
   }

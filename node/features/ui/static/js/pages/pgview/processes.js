@@ -5,22 +5,33 @@ import { Table } from "../../components/table.js";
 import {
   badge, card, codeBlock, dialog, errorNotice, matcher, muted, notice, searchBox, toggle,
 } from "../../components/widgets.js";
-import { path, request } from "../../lib/api.js";
+import { request } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import { bytes, dateTime, duration, MISSING, number, percent, rate, sentence } from "../../lib/format.js";
 import { lockTree } from "./locks.js";
+/** @import { ProcessRow } from "./locks.js" */
+/** @import { Player } from "./player.js" */
 
 const MAX_INDENT = 6;
 const HEAVY_IO = 10 << 20; // bytes per second
 const HEAVY_CPU = 25; // percent
 
-// A process without a type has not been seen by SQL yet, and may well be a backend.
+/**
+ * A process without a type has not been seen by SQL yet, and may well be a backend.
+ * @param {API.Process} p
+ */
 const isBackend = (p) => !p.type || p.type === "client backend" || p.type === "parallel worker";
+/** @param {API.Process} p */
 const isIdle = (p) => p.state === "idle" && !p.utime && !p.stime && !p.read && !p.write;
+/** @param {API.Process} p */
 const waitEvent = (p) => p.waitEvent && `${p.waitEventType}: ${p.waitEvent}`;
+/** @param {API.Process} p */
 const blockers = (p) => (p.blockedBy ?? []).map((pid) => pid || "prepared xact");
 
-/** A numeric column that highlights large values and dims zeros. */
+/**
+ * A numeric column that highlights large values and dims zeros.
+ * @param {keyof API.Process} field
+ */
 function usage(label, title, field, format, heavy) {
   function cell(process) {
     const value = process[field];
@@ -30,9 +41,12 @@ function usage(label, title, field, format, heavy) {
   return { label, title, numeric: true, class: field, value: (p) => p[field], cell };
 }
 
+/** @returns {Column<ProcessRow>[]} */
 function columns(open) {
+  /** @param {ProcessRow} p */
   const pid = (p) => h("span.tree", { style: { "--depth": Math.min(Math.max(p.depth - 1, 0), MAX_INDENT) } },
     p.depth > 0 && icon("branch"), h("button.row-link", { onclick: () => open(p) }, p.pid));
+  /** @param {ProcessRow} p */
   const lock = (p) => {
     const [first, ...others] = blockers(p);
     if (first) return badge([`waits for ${first}`, others.length > 0 && ` +${others.length}`], "warn");
@@ -58,6 +72,7 @@ function columns(open) {
   ];
 }
 
+/** @param {Page} page */
 export function processList(page, player) {
   const show = { nonBackends: false, idle: false };
   const set = (name) => (value) => {
@@ -78,6 +93,7 @@ export function processList(page, player) {
     rowClass: (p) => (p.blockedBy ? "blocked" : p.blocks > 0 && "blocker"),
   });
 
+  /** @param {Partial<API.Sample>} sample */
   function view({ processes, connections: c }) {
     const { search } = page.query;
     const matches = matcher(search);
@@ -100,19 +116,24 @@ const ACTIONS = {
   terminate: { label: "Terminate session", effect: "Its client is disconnected, and an open transaction rolls back." },
 };
 
-// The dialog keeps the process as it was when opened, so that it cannot change while the user decides.
+/**
+ * The dialog keeps the process as it was when opened, so that it cannot change while the user decides.
+ * @param {Player} player
+ * @param {API.Process} p
+ */
 function processDialog(page, player, p, onclose) {
   const { mode, sample: { value: { instance, time } } } = player;
   const awaitsStandbys = p.waitEvent === "SyncRep";
+  /** @type {{action?: keyof ACTIONS, busy?: boolean, result?: API.SignalResult, error?: APIError}} */
   let state = {}; // {action, busy} while confirming; then {result} or {error}
   const setState = (next) => {
     state = next;
     page.update();
   };
   async function confirm() {
-    const target = path`/instances/${instance}/processes/${p.pid}/${state.action}`;
+    const options = { params: { name: instance, pid: p.pid }, body: { started: p.started } };
     setState({ ...state, busy: true });
-    setState(await request("POST", target, { body: { started: p.started } })
+    setState(await request("POST", `/instances/{name}/processes/{pid}/${state.action}`, options)
       .then((result) => ({ result }), (error) => ({ error })));
   }
 
@@ -122,6 +143,7 @@ function processDialog(page, player, p, onclose) {
     h("button", { disabled: awaitsStandbys, onclick: () => setState({ action: "cancel" }) },
       ACTIONS.cancel.label + "…"),
     h("button", { onclick: () => setState({ action: "terminate" }) }, ACTIONS.terminate.label + "…"));
+  /** @param {{label: string, effect: string}} action */
   const confirmation = ({ label, effect }) => h("div.stack",
     notice("warn", `${label} of process ${p.pid} on ${instance}?`, effect, "This is recorded in the audit log.",
       mode !== "live" && "You are looking at the past; the session may be running something else now."),
