@@ -20,6 +20,7 @@ after the postmaster has ended: 0 rows unconfirmed'
 dir=$(mktemp -d)
 bin=$dir/pg/usr/lib/postgresql/15/bin
 as=
+# shellcheck disable=SC2154 # the loop assigns it
 trap 'for name in publisher subscriber; do $as "$bin/pg_ctl" -D "$dir/run/$name" -m immediate stop >/dev/null 2>&1 || true
 	done; rm -rf "$dir"' EXIT
 trap 'exit 1' INT TERM

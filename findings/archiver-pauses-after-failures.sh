@@ -17,6 +17,7 @@ after SIGUSR1: archived 1, failed 3'
 
 dir=$(mktemp -d)
 as=
+# shellcheck disable=SC2154 # the loop assigns it
 trap 'for d in data; do $as "$dir/pg/bin/pg_ctl" -D "$dir/run/$d" -m immediate stop >/dev/null 2>&1 || true; done
 	rm -rf "$dir"' EXIT
 trap 'exit 1' INT TERM

@@ -30,7 +30,7 @@ LD_LIBRARY_PATH=$(echo "$dir"/root/usr/lib/*-linux-gnu)
 export LD_LIBRARY_PATH
 root/usr/sbin/named -v | grep -q '^BIND 9\.18\.'
 
-printf '%s\n' '$TTL 3600' '@ SOA ns hostmaster 1 3600 600 86400 3600' '@ NS ns' 'ns A 127.0.0.1' 'shop.db A 192.0.2.1' >zone
+printf '%s\n' "\$TTL 3600" '@ SOA ns hostmaster 1 3600 600 86400 3600' '@ NS ns' 'ns A 127.0.0.1' 'shop.db A 192.0.2.1' >zone
 cat >named.conf <<CONF
 options {
 	directory "$dir"; pid-file none; session-keyfile none; recursion no; dnssec-validation no;

@@ -52,6 +52,7 @@ for v in 2.36 2.41; do
 	for name in en_US lv_LV th_TH; do
 		with "$v" "$v/usr/bin/localedef" -i "$I18NPATH/locales/$name" -f UTF-8 "$LOCPATH/$name.UTF-8"
 	done
+	# shellcheck disable=SC2030,SC2031 # each locale is meant for its subshell only
 	got="$got
 $v lv_LV: $(printf '%s\n' ab āa ib ya | (export LC_ALL=lv_LV.UTF-8 && with "$v" /usr/bin/sort) | paste -sd ' ')
 $v th_TH: $(printf '%s\n' ac a-c | (export LC_ALL=th_TH.UTF-8 && with "$v" /usr/bin/sort) | paste -sd ' ')

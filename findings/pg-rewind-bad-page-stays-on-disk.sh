@@ -23,6 +23,7 @@ after CHECKPOINT, the file has the wrong bytes: no'
 dir=$(mktemp -d)
 as=
 stop() { $as "$dir/pg/bin/pg_ctl" -s -D "$dir/run/$1" -m fast stop; }
+# shellcheck disable=SC2154 # the loop assigns it
 trap 'for name in a b; do stop $name 2>/dev/null || true; done; rm -rf "$dir"' EXIT # one may not be running
 trap 'exit 1' INT TERM
 cd "$dir"

@@ -19,6 +19,7 @@ ERROR:  some relations of database "shop" are already in tablespace "pg_default"
 
 dir=$(mktemp -d)
 as=
+# shellcheck disable=SC2154 # the loop assigns it
 trap 'for d in data copy; do $as "$dir/pg/bin/pg_ctl" -D "$dir/run/$d" -m immediate stop >/dev/null 2>&1 || true; done
 	rm -rf "$dir"' EXIT
 trap 'exit 1' INT TERM
