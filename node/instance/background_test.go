@@ -28,6 +28,7 @@ func backgroundFunc(f ReconcilerFunc) BackgroundReconciler {
 func runBackground(d time.Duration, list ...BackgroundReconciler) (events []string) {
 	start := time.Now()
 	r := newBackgroundRunner(env{
+		pg:   &control.Instance{},
 		self: model.Instance{Name: "shop-0"}, log: slog.New(slog.DiscardHandler),
 		now:         func() time.Duration { return time.Since(start) },
 		recordEvent: func(e model.Event) { events = append(events, e.Kind.String()+": "+e.Message) },
@@ -62,9 +63,9 @@ func TestBackgroundBackoff(t *testing.T) {
 
 func TestBackgroundFailureAndRecoveryAreReportedOnce(t *testing.T) {
 	for message, fail := range map[string]func(context.Context) error{
-		"broken":                    func(context.Context) error { return errors.New("broken") },
-		"panic: bug":                func(context.Context) error { panic("bug") },
-		"context deadline exceeded": func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
+		"broken":                             func(context.Context) error { return errors.New("broken") },
+		"panic: bug (at background_test.go:": func(context.Context) error { panic("bug") },
+		"context deadline exceeded":          func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			runs := 0
@@ -79,7 +80,7 @@ func TestBackgroundFailureAndRecoveryAreReportedOnce(t *testing.T) {
 				"reconciler.failed: test failed on shop-0: " + message,
 				"reconciler.recovered: test has recovered on shop-0",
 			}
-			if !slices.Equal(events, want) {
+			if !slices.EqualFunc(events, want, strings.HasPrefix) {
 				t.Errorf("events = %q, want %q", events, want)
 			}
 		})
