@@ -49,8 +49,8 @@ var backupSection = section{
 			scalar("Time within which commits reach the repository, 5s to 1h; default 60s")).
 			causes(EffectReload, ""),
 		bindAs(backupPath+".maxRestoreTime", func(s *spec) *time.Duration { return &s.Backup.MaxRestoreTime },
-			durationBetween(time.Second, 168*time.Hour, "1s and 168h"), formatDuration,
-			scalar("Time that a restore of the latest data may take, 1s to 168h; extra backups keep it")).
+			durationBetween(time.Second, 7*24*time.Hour, "1s and 7d"), formatDuration,
+			scalar("Time that a restore of the latest data may take, 1s to 7d; extra backups keep it")).
 			causes(EffectNone, "while it is set, pgctl takes extra backups and runs drills as needed"),
 		bind(backupPath+".maxReadRate", func(s *spec) *string { return &s.Backup.MaxReadRate },
 			(*reader).rate,
@@ -227,12 +227,11 @@ func NextTime(schedule string, after time.Time) (time.Time, error) {
 func durationBetween(least, most time.Duration, limits string) readFunc[time.Duration] {
 	return func(r *reader, p *element, into *time.Duration) {
 		s, ok := r.scalar(p)
-		d, err := time.ParseDuration(s)
+		d, err := model.ParseDuration(s, "")
 		switch {
 		case !ok:
 		case err != nil:
-			r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a duration", truncate(s)).
-				WithHint("use a value such as 30s or 5m"))
+			r.problem(p, model.AsError(err))
 		case d < least || d > most:
 			r.invalid(p, "must be between %s", limits)
 		default:

@@ -9,7 +9,6 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -72,10 +71,10 @@ func (r *reader) cloneTime(p *element, into *time.Time) {
 		return
 	}
 	if s, ok := r.scalar(p); ok {
-		t, err := time.Parse(time.RFC3339Nano, s)
-		*into = t.UTC()
-		if err != nil || t.Year() < 2000 || t.Year() > 9000 {
-			r.invalid(p, "%q is not a time with a zone, such as 2026-12-25T14:30:00+01:00", truncate(s))
+		t, err := parseTargetTime(s)
+		*into = t
+		if err != nil {
+			r.problem(p, model.AsError(err))
 		}
 	}
 }
@@ -109,7 +108,7 @@ func (r *reader) cloneBefore(p *element, into *model.Clone) {
 
 func (r *reader) cloneExpires(p *element, into *time.Duration) {
 	if s, ok := r.scalar(p); ok {
-		*into, _ = api.ParseDuration(s, "expires")
+		*into, _ = model.ParseDuration(s, "expires")
 		if *into < time.Second {
 			r.invalid(p, "%q is not a duration, such as 8h or 7d", truncate(s))
 		}
@@ -178,7 +177,7 @@ func formatExpires(d time.Duration) string {
 	if d == 0 {
 		return ""
 	}
-	return api.FormatDuration(d)
+	return model.FormatDuration(d)
 }
 
 // ParseTarget parses a recovery target, of which at most one part may be set. The time is in RFC 3339 format or as
@@ -198,13 +197,17 @@ func ParseTarget(at, lsn string) (target model.Clone, err error) {
 		return target, nil
 	}
 
-	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05-07"} { // both accept fractions of a second
-		if t, err := time.Parse(layout, strings.Replace(at, " ", "T", 1)); err == nil && t.Year() >= 2000 {
-			return model.Clone{Time: t.UTC()}, nil
-		}
+	target.Time, err = parseTargetTime(at)
+	return target, err
+}
+
+// parseTargetTime refuses a time before PostgreSQL's epoch, which no commit can have.
+func parseTargetTime(text string) (time.Time, error) {
+	t, err := model.ParseZonedTime(text, "")
+	if err == nil && t.Year() < 2000 {
+		return time.Time{}, model.Errorf(model.CodeInvalid, "%.40q is before the year 2000", text)
 	}
-	return target, model.Errorf(model.CodeInvalid, "%q is not a time with a zone", truncate(at)).
-		WithHint("for example 2026-12-25T14:30:00+01:00")
+	return t, err
 }
 
 // CloneOf returns a cluster with the spec of source that restores it up to target. It omits what only the source can

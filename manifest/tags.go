@@ -21,7 +21,7 @@ var tagsSection = section{
 			"cloneFrom":        boolean("Prefer this instance as the source of base backups"),
 			"replicateFrom":    text("Instance to stream from instead of the primary; it is then never synchronous"),
 			"failoverPriority": integer("-100 to 100; the highest wins among equal candidates"),
-			"replayDelay":      text("Delay of replay, up to 168h; it is then never synchronous or promoted"),
+			"replayDelay":      scalar("Delay of replay, up to 7d; it is then never synchronous or promoted"),
 		}), "Settings of single instances, by instance name")),
 	},
 	check:  (*reader).checkTags,
@@ -41,18 +41,7 @@ var tagFields = map[string]func(*reader, *element, *model.Tags){
 	"replicateFrom":    func(r *reader, p *element, t *model.Tags) { t.From, _ = r.text(p) },
 	"failoverPriority": func(r *reader, p *element, t *model.Tags) { between(-100, 100)(r, p, &t.Priority) },
 	"replayDelay": func(r *reader, p *element, t *model.Tags) {
-		s, ok := r.text(p)
-		d, err := time.ParseDuration(s)
-		switch {
-		case !ok:
-		case err != nil:
-			r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a duration", truncate(s)).
-				WithHint("use a value such as 30m or 1h"))
-		case d < time.Second || d > maxDelay:
-			r.invalid(p, "must be between 1s and %s", maxDelay)
-		default:
-			t.Delay = d
-		}
+		durationBetween(time.Second, maxDelay, "1s and "+model.FormatDuration(maxDelay))(r, p, &t.Delay)
 	},
 }
 

@@ -87,14 +87,14 @@ func (c PutSetting) check() error {
 // CodeInvalid.
 func CheckSetting(key, value string) error { return PutSetting{Key: key, Value: value}.check() }
 
-// ParseDurationSetting parses a setting whose value is a JSON string in the syntax of time.ParseDuration. It fails with
-// the error of encoding/json or of that function, without a model.Code.
+// ParseDurationSetting parses a setting whose value is a JSON string in the syntax of model.ParseDuration. It fails
+// with the error of encoding/json or of that function.
 func ParseDurationSetting(value string) (time.Duration, error) {
 	var text string
 	if err := json.Unmarshal([]byte(value), &text); err != nil {
 		return 0, err
 	}
-	return time.ParseDuration(text)
+	return model.ParseDuration(text, "")
 }
 
 func (c PutSetting) apply(t *tx) error {

@@ -16,7 +16,7 @@ func ownerChangeFlags() []cli.Flag {
 	return []cli.Flag{
 		yesFlag(),
 		dryRunFlag(),
-		&cli.DurationFlag{Name: "timeout", Value: defaultCutoverTimeout, Usage: "stop waiting after `DURATION`"},
+		durationFlag("timeout", defaultCutoverTimeout, "stop waiting after `DURATION`"),
 	}
 }
 

@@ -28,7 +28,12 @@ func changesCommand() *cli.Command {
 }
 
 func listChanges(ctx context.Context, s *session, args []string) error {
-	out, err := s.api.Changes(ctx, args[0], s.String("since"), s.String("table"), func(unread int64) {
+	since, err := s.pastTime("since")
+	if err != nil {
+		return err
+	}
+
+	out, err := s.api.Changes(ctx, args[0], since, s.String("table"), func(unread int64) {
 		s.progressf("reading WAL: %s left", model.FormatBytes(unread))
 	})
 	if err != nil {

@@ -257,7 +257,7 @@ func passwordCommand() *cli.Command {
 func passwordFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.BoolFlag{Name: "no-wait", Usage: "do not wait until a new password is in effect"},
-		&cli.DurationFlag{Name: "timeout", Value: time.Minute, Usage: "maximum `DURATION` to wait"},
+		durationFlag("timeout", time.Minute, "maximum `DURATION` to wait"),
 	}
 }
 

@@ -30,7 +30,7 @@ func deleteCommand() *cli.Command {
 
 func deleteCluster(ctx context.Context, s *session, args []string) error {
 	name := args[0]
-	keep, err := api.ParseDuration(s.String("keep"), "keep")
+	keep, err := model.ParseDuration(s.String("keep"), "keep")
 	if err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ func deleteCluster(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 
-	effect := fmt.Sprintf("stop cluster %s and remove its data after %s", name, api.FormatDuration(keep))
+	effect := fmt.Sprintf("stop cluster %s and remove its data after %s", name, model.FormatDuration(keep))
 	remove := s.api.Delete
 	if detail.WALAtRisk != "" {
 		s.progressf("warning: the archive lacks %s", detail.WALAtRisk)

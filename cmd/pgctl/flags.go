@@ -8,6 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/contexts"
 )
 
@@ -116,6 +117,25 @@ const (
 func waitFlags(timeout time.Duration) []cli.Flag {
 	return []cli.Flag{
 		&cli.BoolFlag{Name: "wait", Usage: "wait for completion and show progress"},
-		&cli.DurationFlag{Name: "timeout", Value: timeout, Usage: "maximum `DURATION` of --wait"},
+		durationFlag("timeout", timeout, "maximum `DURATION` of --wait"),
 	}
+}
+
+// durationFlag is like cli.DurationFlag, with the syntax of model.ParseDuration. Read it with Context.Duration.
+func durationFlag(name string, value time.Duration, usage string) cli.Flag {
+	return &cli.GenericFlag{Name: name, Value: &durationValue{value}, Usage: usage}
+}
+
+// durationValue keeps the String method of time.Duration, because Context.Duration parses its result.
+type durationValue struct{ time.Duration }
+
+// Set implements flag.Value.
+func (d *durationValue) Set(text string) (err error) {
+	d.Duration, err = model.ParseDuration(text, "")
+	return err
+}
+
+// pastTime returns the value of a flag such as --since in the form for the API.
+func (s *session) pastTime(flag string) (string, error) {
+	return model.PastTimeParameter(s.String(flag), flag, time.Now())
 }

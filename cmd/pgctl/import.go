@@ -161,7 +161,7 @@ func cutoverCommand() *cli.Command {
 			&cli.BoolFlag{Name: "checksums", Usage: "compare all rows once more, while writes wait"},
 			slotLossFlag(),
 			acceptFlag(),
-			&cli.DurationFlag{Name: "timeout", Value: defaultCutoverTimeout, Usage: "stop waiting after `DURATION`"},
+			durationFlag("timeout", defaultCutoverTimeout, "stop waiting after `DURATION`"),
 			dryRunFlag(),
 		},
 	}, cutOver)

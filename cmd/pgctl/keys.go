@@ -37,7 +37,7 @@ func keysCommand() *cli.Command {
 				Flags: []cli.Flag{
 					&cli.StringFlag{Name: "ca-from", Usage: "`DIR` with ca.pem and ca-key.pem, if pgctl up did not create them"},
 					passphraseFlag(),
-					&cli.DurationFlag{Name: "timeout", Value: 5 * time.Minute, Usage: "maximum `DURATION` to wait"},
+					durationFlag("timeout", 5*time.Minute, "maximum `DURATION` to wait"),
 				},
 			}, rotateKey),
 		},

@@ -37,10 +37,8 @@ func kubeCommand() *cli.Command {
 				Flags: kubeFlags(
 					&cli.StringFlag{Name: "token-dir", Usage: "`DIR` with a file per team: an admin token of that team"},
 					&cli.StringFlag{Name: "kubeconfig", Usage: "kubeconfig `FILE` (default: kubectl's, or the pod's)"},
-					&cli.DurationFlag{
-						Name: "lease-duration", Value: 15 * time.Second,
-						Usage: "`DURATION` after which another replica replaces a leader that has failed",
-					}),
+					durationFlag("lease-duration", 15*time.Second,
+						"`DURATION` after which another replica replaces a leader that has failed")),
 				Action: offlineAction(kubeRun),
 			},
 		},

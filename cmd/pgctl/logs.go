@@ -39,8 +39,13 @@ func showLogs(ctx context.Context, s *session, args []string) error {
 		Warn:     s.progressf,
 		Show:     s.printLogEntries,
 	}
+	since, err := s.pastTime("since")
+	if err != nil {
+		return err
+	}
+
 	return viewer.Run(ctx, args[0], client.LogQuery{
-		Since: s.String("since"), Grep: s.String("grep"), Severity: s.String("severity"), Limit: s.Int("limit"),
+		Since: since, Grep: s.String("grep"), Severity: s.String("severity"), Limit: s.Int("limit"),
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
 )
 
 // maintenanceCommand returns a command that submits a fixed maintenance request for a cluster.
@@ -98,7 +99,7 @@ func (s *session) schedule(ctx context.Context, name string, request api.Mainten
 	case s.Bool("cancel"):
 		request = api.MaintenanceRequest{Action: api.MaintenanceCancel}
 	case at != "":
-		when, err := parseTime(at, time.Now())
+		when, err := model.ParseFutureTime(at, "at", time.Now())
 		if err != nil {
 			return err
 		}
@@ -114,22 +115,4 @@ func (s *session) submit(ctx context.Context, name string, request api.Maintenan
 		return s.printChanged(out, err)
 	}
 	return s.followChange(ctx, out, err)
-}
-
-// parseTime parses an RFC 3339 timestamp, or HH:MM as its next occurrence after now.
-func parseTime(text string, now time.Time) (time.Time, error) {
-	if when, err := time.Parse(time.RFC3339, text); err == nil {
-		return when, nil
-	}
-
-	timeOfDay, err := time.ParseInLocation("15:04", text, now.Location())
-	if err != nil {
-		return time.Time{}, usageError("invalid time %q", text).At("at").
-			WithHint("use a format like 2030-01-31T03:00:00Z or 03:00")
-	}
-	when := time.Date(now.Year(), now.Month(), now.Day(), timeOfDay.Hour(), timeOfDay.Minute(), 0, 0, now.Location())
-	if !when.After(now) {
-		when = when.AddDate(0, 0, 1)
-	}
-	return when, nil
 }

@@ -39,7 +39,7 @@ func operationsCommand() *cli.Command {
 			{
 				Name: "wait", ArgsUsage: "ID", Usage: "follow an operation; the exit status is 0 if it succeeds",
 				Flags: append(clientFlags(),
-					&cli.DurationFlag{Name: "timeout", Value: longWaitTimeout, Usage: "maximum `DURATION` to wait"}),
+					durationFlag("timeout", longWaitTimeout, "maximum `DURATION` to wait")),
 				Action: clientAction(withID((*session).awaitOperation)),
 			},
 			clientCommand(&cli.Command{
@@ -64,7 +64,7 @@ func listOperations(ctx context.Context, s *session, _ []string) error {
 			took := "-"
 			if !op.Started.IsZero() {
 				end := cmp.Or(op.Finished, time.Now())
-				took = api.FormatDuration(end.Sub(op.Started).Round(time.Second))
+				took = model.FormatDuration(end.Sub(op.Started).Round(time.Second))
 			}
 			fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%s\t%s\n", op.ID, op.Cluster, op.Kind, op.Phase,
 				formatTime(op.Created), took, op.Describe())

@@ -37,7 +37,7 @@ func rebalanceCommand() *cli.Command {
 			dryRunFlag(),
 			nowFlag(),
 			yesFlag(),
-			&cli.DurationFlag{Name: "timeout", Value: defaultWaitTimeout, Usage: "maximum `DURATION` of each switchover"},
+			durationFlag("timeout", defaultWaitTimeout, "maximum `DURATION` of each switchover"),
 		},
 	}, rebalancePrimaries)
 }

@@ -49,7 +49,7 @@ func syncRunFlags() []cli.Flag {
 		dryRunFlag(),
 		&cli.BoolFlag{Name: "no-wait", Usage: "do not wait for the result"},
 		&cli.BoolFlag{Name: "wait", Usage: "also wait until the manifests are in effect in PostgreSQL"},
-		&cli.DurationFlag{Name: "timeout", Value: defaultWaitTimeout, Usage: "maximum `DURATION` to wait"},
+		durationFlag("timeout", defaultWaitTimeout, "maximum `DURATION` to wait"),
 	}
 }
 

@@ -74,11 +74,11 @@ func showLoad(ctx context.Context, s *session, cluster string) error {
 	if s.IsSet("at") || s.IsSet("sort") {
 		return usageError("--at and --sort apply to one sample, not to the load of a range")
 	}
-	from, err := top.ParseTime(s.String("since"), "since")
+	from, err := s.pastTime("since")
 	if err != nil {
 		return err
 	}
-	to, err := top.ParseTime(s.String("until"), "until")
+	to, err := s.pastTime("until")
 	if err != nil {
 		return err
 	}

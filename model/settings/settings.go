@@ -42,7 +42,7 @@ func (k Key[T]) Get(lookup Lookup) T {
 	return k.Default
 }
 
-// Duration is a setting in the syntax of [time.ParseDuration]. Zero is written "off", and none is negative.
+// Duration is a setting in the syntax of [model.ParseDuration]. Zero is written "off".
 type Duration time.Duration
 
 // MarshalText implements encoding.TextMarshaler.
@@ -60,11 +60,8 @@ func (d *Duration) UnmarshalText(text []byte) error {
 		return nil
 	}
 
-	parsed, err := time.ParseDuration(string(text))
+	parsed, err := model.ParseDuration(string(text), "")
 	*d = Duration(parsed)
-	if parsed < 0 {
-		return errors.New("must not be negative")
-	}
 	return err
 }
 

@@ -129,10 +129,3 @@ func amount(v float64) string {
 	}
 	return strconv.FormatFloat(v, 'f', 2, 64)
 }
-
-// ParseTime returns the form for the API of a duration before now, an RFC 3339 time or a local time. Its error refers
-// to field.
-func ParseTime(text, field string) (string, error) {
-	_, text, err := parseAt(text, field, time.Now())
-	return text, err
-}

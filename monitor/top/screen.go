@@ -180,7 +180,7 @@ func (s *screen) show(sample pgview.Sample, err error) {
 		s.failure = "! " + printable(err.Error()) + "\n"
 	} else {
 		s.sample = sample
-		if _, err := time.Parse(time.RFC3339, s.target.At); err != nil && s.target.At != "" {
+		if _, err := model.ParseZonedTime(s.target.At, "at"); err != nil && s.target.At != "" {
 			s.target.At = sample.Time.Format(time.RFC3339Nano) // a duration would keep moving
 		}
 	}
@@ -292,7 +292,7 @@ func (s *screen) handleKey(event *tcell.EventKey) *tcell.EventKey {
 
 // travel moves through the history. Samples are not exactly a second apart, so it aims between two of them.
 func (s *screen) travel(by time.Duration) {
-	at, err := time.Parse(time.RFC3339, s.target.At)
+	at, err := model.ParseZonedTime(s.target.At, "at")
 	if err != nil || at.Equal(s.sample.Time) {
 		at = s.sample.Time.Add(refreshInterval / 2)
 	}

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
 )
@@ -24,7 +23,7 @@ type Target struct {
 // with model.CodeInvalid if at is malformed, with model.CodeNotFound if the name or the primary is unknown, and
 // otherwise like the client.
 func Resolve(ctx context.Context, c *client.Client, name, at string) (Target, error) {
-	when, at, err := parseAt(at, "at", time.Now())
+	when, at, err := parseAt(at, time.Now())
 	if err != nil {
 		return Target{}, err
 	}
@@ -79,30 +78,12 @@ func primaryAt(l *model.Leadership, t time.Time) (primary model.Incarnation) {
 	return primary
 }
 
-// parseAt returns the time that text means and its form for the API. A duration is passed on as it is, so that the
-// clock of the workstation does not matter. A time of day means its last occurrence.
-func parseAt(text, field string, now time.Time) (time.Time, string, error) {
-	if text == "" {
-		return time.Time{}, "", nil
+// parseAt returns the time that text means, and its form for the API. Both are zero for an empty text.
+func parseAt(text string, now time.Time) (time.Time, string, error) {
+	parameter, err := model.PastTimeParameter(text, "at", now)
+	if err != nil || text == "" {
+		return time.Time{}, "", err
 	}
-	if ago, err := api.ParseDuration(strings.TrimPrefix(text, "-"), field); err == nil {
-		return now.Add(-ago), text, nil
-	}
-
-	layouts := []string{time.RFC3339, time.DateTime, "2006-01-02 15:04", time.DateOnly, time.TimeOnly, "15:04"}
-	for _, layout := range layouts {
-		t, err := time.ParseInLocation(layout, text, now.Location())
-		if err != nil {
-			continue
-		}
-		if t.Year() == 0 {
-			t = time.Date(now.Year(), now.Month(), now.Day(), t.Hour(), t.Minute(), t.Second(), t.Nanosecond(), now.Location())
-			if t.After(now) {
-				t = t.AddDate(0, 0, -1)
-			}
-		}
-		return t, t.UTC().Format(time.RFC3339Nano), nil
-	}
-	return now, "", model.Invalid(field, "%q is neither a time nor a duration", text).
-		WithHint(`such as 90s for that long ago, 14:05:30, "2026-03-01 14:05" or 2026-03-01T14:05:00Z`)
+	when, err := model.ParsePastTime(text, "at", now)
+	return when, parameter, err
 }

@@ -87,7 +87,7 @@ func TestParseAt(t *testing.T) {
 		"90s": "90s", "00:05": "2026-03-01T23:05:00Z", "23:59:30": "2026-03-01T22:59:30Z", "yesterday": "",
 		"2026-02-01 12:00": "2026-02-01T11:00:00Z", "2026-02-01T12:00:00.5Z": "2026-02-01T12:00:00.5Z",
 	} {
-		if _, got, err := parseAt(text, "at", now); got != want || (err != nil) != (want == "") {
+		if _, got, err := parseAt(text, now); got != want || (err != nil) != (want == "") {
 			t.Errorf("%s: got %q, %v; want %q", text, got, err, want)
 		}
 	}

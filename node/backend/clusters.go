@@ -134,7 +134,7 @@ func (h *handlers) deleteCluster(w http.ResponseWriter, r *http.Request) error {
 	keep := model.DefaultKeep
 	if text := r.URL.Query().Get("keep"); text != "" {
 		var err error
-		keep, err = api.ParseDuration(text, "keep")
+		keep, err = model.ParseDuration(text, "keep")
 		if err != nil {
 			return err
 		}
@@ -149,7 +149,7 @@ func (h *handlers) deleteCluster(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if c.Deleted != nil && !r.URL.Query().Has("keep") { // probably a retry
-		message := "cluster " + c.Name + " is already deleted; its data is kept for " + api.FormatDuration(c.Deleted.Keep)
+		message := "cluster " + c.Name + " is already deleted; its data is kept for " + model.FormatDuration(c.Deleted.Keep)
 		return writeStarted(w, c.Revision, message, h.Store.State().LastOperation(c.Name, model.OpDelete).ID)
 	}
 	if err := c.CheckManifestSource(claim.Source, claim.TakeOver); err != nil {
@@ -177,7 +177,7 @@ func (h *handlers) deleteCluster(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 
-	message := "cluster " + c.Name + " is deleted; its data is kept for " + api.FormatDuration(keep)
+	message := "cluster " + c.Name + " is deleted; its data is kept for " + model.FormatDuration(keep)
 	if slot := c.Spec.Standby.Slot; slot != "" {
 		message += "; replication slot " + slot + " retains WAL on the source until it is dropped"
 	}

@@ -70,7 +70,7 @@ func Status(v View) api.ClusterStatus {
 
 	switch {
 	case v.Cluster.Deleted != nil:
-		left := api.FormatDuration(v.Cluster.Deleted.Keep - v.Cluster.Deleted.Kept.Truncate(time.Hour))
+		left := model.FormatDuration(v.Cluster.Deleted.Keep - v.Cluster.Deleted.Kept.Truncate(time.Hour))
 		status.Health = api.LevelStopped
 		status.Deleted = true
 		status.Summary = "deleted; the data is kept for " + left + " more; pgctl undelete " + v.Cluster.Name +

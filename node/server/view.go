@@ -152,9 +152,9 @@ func ReadView(r *http.Request, cluster string) (View, error) {
 		if err != nil {
 			return View{}, err
 		}
-		d, err := time.ParseDuration(wait)
-		if err != nil || d < 0 {
-			return View{}, model.Errorf(model.CodeInvalid, "%q is not a duration such as 30s", wait).At("wait")
+		d, err := model.ParseDuration(wait, "wait")
+		if err != nil {
+			return View{}, err
 		}
 
 		ctx, cancel := context.WithTimeout(r.Context(), min(d, maxWait))

@@ -150,7 +150,7 @@ func (h handlers) cloneManifest(w http.ResponseWriter, r *http.Request) error {
 	target.Thin = request.Thin
 	target.Mask = request.Mask
 	if request.Expires != "" {
-		target.Expires, err = api.ParseDuration(request.Expires, "expires")
+		target.Expires, err = model.ParseDuration(request.Expires, "expires")
 		if err != nil {
 			return err
 		}

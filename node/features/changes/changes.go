@@ -101,7 +101,7 @@ func (f *Finder) serve(w http.ResponseWriter, r *http.Request) error {
 
 	primary, _ := view.State.Primary(c.Name)
 	request := scanRequest{Instance: primary.Name, Query: changes.Query{Table: r.URL.Query().Get("table")}}
-	request.Since, err = api.ParseSince(cmp.Or(r.URL.Query().Get("since"), "24h"), time.Now())
+	request.Since, err = model.ParsePastTime(cmp.Or(r.URL.Query().Get("since"), "24h"), "since", time.Now().UTC())
 	switch {
 	case err != nil:
 		return err

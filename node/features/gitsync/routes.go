@@ -206,7 +206,7 @@ func normalize(c *model.GitConfig, caller model.Caller) (keys []string, err erro
 		c.Path = ""
 	}
 
-	interval, err := api.ParseDuration(c.Interval, "interval")
+	interval, err := model.ParseDuration(c.Interval, "interval")
 	switch {
 	case err != nil:
 		return nil, err
@@ -224,7 +224,7 @@ func normalize(c *model.GitConfig, caller model.Caller) (keys []string, err erro
 		return nil, model.Invalid("team", "%w", manifest.CheckTeamID(c.Team))
 	}
 
-	c.Interval = api.FormatDuration(interval)
+	c.Interval = model.FormatDuration(interval)
 	return fetch.Check(c.URL, c.Branch)
 }
 

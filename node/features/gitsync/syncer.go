@@ -16,7 +16,6 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/internal/backoff"
 	"github.com/pgctl/pgctl/internal/share"
@@ -74,7 +73,7 @@ func (s *Syncer) Controller() service.Controller {
 
 				err = s.check(ctx, key.Name, p, writes)
 				p.trim(maxCached / max(1, len(sources(s.Store.State()))))
-				interval, _ := api.ParseDuration(source.Config.Interval, "interval") // validated when it was stored
+				interval, _ := model.ParseDuration(source.Config.Interval, "interval") // validated when it was stored
 				return max(minInterval, interval, backoff.Delay(p.failures+1, interval, maxBackoff)), err
 			}
 		},

@@ -221,7 +221,7 @@ func parseQuery(values url.Values, now time.Time) (q query, c cursor, err error)
 
 	c = cursor{Positions: map[string]position{}, Since: now}
 	if since := values.Get("since"); since != "" {
-		c.Since, err = api.ParseSince(since, now)
+		c.Since, err = model.ParsePastTime(since, "since", now.UTC())
 		q.Since = c.Since
 	}
 	return q, c, err

@@ -177,7 +177,7 @@ func parseLoadQuery(values url.Values, c *model.Cluster, now time.Time) (q load.
 
 	var earlier time.Duration
 	if text := values.Get("compare"); text != "" {
-		earlier, err = api.ParseDuration(text, "compare")
+		earlier, err = model.ParseDuration(text, "compare")
 		if err != nil {
 			return q, 0, err
 		}

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"path"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -130,20 +129,12 @@ func (s handlers) getSeries(w http.ResponseWriter, r *http.Request, instance mod
 	return server.WriteJSON(w, api.Meta{}, series)
 }
 
-// parseTime accepts an RFC 3339 time, or a duration before now with an optional minus sign. An empty text means now.
+// parseTime parses a query parameter. An empty text means now.
 func parseTime(text, field string, now time.Time) (time.Time, error) {
 	if text == "" {
 		return now, nil
 	}
-	if t, err := time.Parse(time.RFC3339, text); err == nil {
-		return t, nil
-	}
-	ago, err := api.ParseDuration(strings.TrimPrefix(text, "-"), field)
-	if err != nil {
-		return now, model.Invalid(field, "%q is neither a time nor a duration", text).
-			WithHint("such as 2026-03-01T14:05:00Z, or 90s for that long ago")
-	}
-	return now.Add(-ago), nil
+	return model.ParsePastTime(text, field, now.UTC())
 }
 
 func (s handlers) postSignal(w http.ResponseWriter, r *http.Request, instance model.Instance) error {

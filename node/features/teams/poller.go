@@ -76,7 +76,7 @@ func (d Deps) poll(ctx context.Context, key service.Key) (time.Duration, error) 
 	if err == nil {
 		team.Members, team.Problem, err = client.members(ctx, team.ID)
 	}
-	period, _ := time.ParseDuration(interval.Get(state.SettingValue)) // validated
+	period := time.Duration(interval.Get(state.SettingValue))
 	return period, d.record(ctx, team, err)
 }
 

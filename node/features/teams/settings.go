@@ -61,8 +61,8 @@ var (
 		Name: "oauth_token_secret_name",
 		Doc:  "Secret with the token for the teams API",
 	}
-	interval = settings.Key[string]{
-		Name: "teams.interval", Default: "30s", Check: checkPeriod,
+	interval = settings.Key[settings.Duration]{
+		Name: "teams.interval", Default: settings.Duration(30 * time.Second), Check: checkPeriod,
 		Doc: "Time between requests to the teams API for one team",
 	}
 
@@ -128,8 +128,8 @@ func checkURL(text string) error {
 	return nil
 }
 
-func checkPeriod(text string) error {
-	if d, err := time.ParseDuration(text); err != nil || d < time.Second {
+func checkPeriod(d settings.Duration) error {
+	if time.Duration(d) < time.Second {
 		return errors.New("must be a duration of at least 1s")
 	}
 	return nil

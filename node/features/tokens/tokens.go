@@ -109,7 +109,7 @@ func parseValidity(text string) (time.Duration, error) {
 	if text == "" {
 		return defaultValidity, nil
 	}
-	validity, err := api.ParseDuration(text, "expires")
+	validity, err := model.ParseDuration(text, "expires")
 	if err != nil {
 		return 0, err
 	}
