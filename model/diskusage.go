@@ -3,6 +3,7 @@ package model
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 )
@@ -76,19 +77,21 @@ var useLabels = map[UseKind]string{
 }
 
 // BytePercent returns the share of the bytes that is in use, rounded up as by df.
-func (d DiskUsage) BytePercent() int { return percentUsed(d.SizeBytes, d.FreeBytes) }
+func (d DiskUsage) BytePercent() int { return PercentUsed(d.SizeBytes-d.FreeBytes, d.SizeBytes) }
 
 // InodePercent is like BytePercent, for inodes.
-func (d DiskUsage) InodePercent() int { return percentUsed(d.Inodes, d.FreeInodes) }
+func (d DiskUsage) InodePercent() int { return PercentUsed(d.Inodes-d.FreeInodes, d.Inodes) }
 
 // Percent returns the larger of BytePercent and InodePercent.
 func (d DiskUsage) Percent() int { return max(d.BytePercent(), d.InodePercent()) }
 
-func percentUsed(total, free int64) int {
+// PercentUsed returns used as a percentage of total, rounded up as by df, or 0 if there is no total. It can exceed 100.
+// Every threshold for a disk or volume is compared with this figure, so that it agrees with what is shown.
+func PercentUsed(used, total int64) int {
 	if total <= 0 {
 		return 0
 	}
-	return 100 - int(100*float64(free)/float64(total))
+	return int(math.Ceil(100 * float64(used) / float64(total)))
 }
 
 // LacksInodes reports whether the disk is low, and shorter of inodes than of bytes.

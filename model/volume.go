@@ -94,13 +94,5 @@ type VolumeUsage struct {
 	UsedBytes int64  `json:"usedBytes"` // includes the file system's own structures if Enforced
 }
 
-// Percent returns the share in use, rounded down, or 0 if there is no size.
-func (u VolumeUsage) Percent() int {
-	if u.SizeBytes == 0 {
-		return 0
-	}
-	return int(100 * float64(u.UsedBytes) / float64(u.SizeBytes))
-}
-
-// NearlyFull reports whether the volume deserves a warning.
-func (u VolumeUsage) NearlyFull() bool { return u.Percent() >= 90 }
+// Percent returns the share in use, rounded up, or 0 if there is no size.
+func (u VolumeUsage) Percent() int { return PercentUsed(u.UsedBytes, u.SizeBytes) }

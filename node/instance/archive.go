@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/disk"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/control"
@@ -317,7 +318,7 @@ func (h *archiveHealth) update(now time.Duration, b archive.Backlog, lastError s
 	h.failure += fmt.Sprintf("; %d files (%s) pending; %.300s",
 		b.Files, model.FormatBytes(b.Bytes), cmp.Or(lastError, unknownArchiveError))
 	if fullIn < diskFullHorizon {
-		h.failure += "; at this rate the disk will be full in " + formatForecast(fullIn)
+		h.failure += "; at this rate the disk will be full in " + disk.FormatForecast(fullIn)
 	}
 }
 

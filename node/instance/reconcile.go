@@ -53,7 +53,7 @@ func orderedReconcilers(deps Deps, c *components) Reconciler {
 		ReconcilerFunc(c.senders.reportImpostor),
 		ReconcilerFunc(pass.schedule),
 		&checksumMonitor{env: e, apply: deps.Apply},
-		&riskMonitor{env: e, pass: pass, onVolume: deps.Disks.isVolume(e.pg.Data, e.self.Name)},
+		&riskMonitor{env: e, pass: pass},
 		&unsafeCommitMonitor{env: e, pass: pass, apply: deps.Apply},
 		&settingsAuditor{
 			env:      e,

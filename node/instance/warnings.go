@@ -2,8 +2,6 @@ package instance
 
 import (
 	"context"
-	"fmt"
-	"math"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
@@ -12,15 +10,11 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// riskMonitor warns of conditions that only an operator can fix: a disk that is filling up, and commits that bypass
-// synchronous replication.
+// riskMonitor warns of commits that bypass synchronous replication, which only an operator can prevent.
 type riskMonitor struct {
 	env
-	pass     *reconcilePass
-	onVolume bool // the data is on a volume, which grows instead of being freed up
+	pass *reconcilePass
 
-	disk              diskForecast
-	growing           bool // the volume will grow automatically
 	cancellations     control.CanceledWaitCounter
 	unreportedCancels int
 	nextCancelReport  time.Duration
@@ -29,29 +23,12 @@ type riskMonitor struct {
 // Reconcile runs the checks in an audit pass. Nothing depends on them, so one that fails waits for the next audit.
 func (m *riskMonitor) Reconcile(_ context.Context, task node.Task) error {
 	if m.pass.audit {
-		c := &task.Cluster
-		m.growing = m.onVolume && model.SizeBytes(c.Spec.AutoGrow.Maximum) > c.VolumeBytes(model.DataVolume)
 		m.check(m.pass.auditedAt)
 	}
 	return nil
 }
 
 func (m *riskMonitor) check(now time.Duration) {
-	if free, err := m.pg.FreeSpace(); err == nil {
-		remedy := "free up space on " + m.self.Host
-		if m.onVolume {
-			remedy = "raise spec.volume.size"
-		}
-		if fullIn, warn := m.disk.update(free, now); warn && m.growing {
-			m.disk.warned = false
-		} else if warn {
-			m.eventf(model.SeverityWarning, model.EventDiskFilling,
-				"the disk of %s has %s free and will be full in %s at the current rate; "+
-					"%s, but never delete WAL files manually",
-				m.self.Name, model.FormatBytes(int64(free)), formatForecast(fullIn), remedy)
-		}
-	}
-
 	if n, err := m.cancellations.Count(m.pg); err == nil {
 		m.unreportedCancels += n
 	}
@@ -62,37 +39,6 @@ func (m *riskMonitor) check(now time.Duration) {
 		m.unreportedCancels = 0
 		m.nextCancelReport = now + time.Minute
 	}
-}
-
-const (
-	forecastTimeConstant = 10 * time.Minute // smooths over WAL recycling and temporary files
-	forecastWarningTime  = time.Hour        // warn this long before the disk is full
-)
-
-// diskForecast predicts when a disk will be full from an exponentially weighted moving average of its fill rate.
-type diskForecast struct {
-	sampledAt time.Duration // 0 before the first sample
-	free      uint64        // bytes
-	rate      float64       // bytes per second
-	warned    bool
-}
-
-// update adds a sample. It returns the forecast and true when that first drops below forecastWarningTime.
-func (f *diskForecast) update(free uint64, now time.Duration) (fullIn time.Duration, warn bool) {
-	if elapsed := (now - f.sampledAt).Seconds(); f.sampledAt > 0 && elapsed > 0 {
-		weight := 1 - math.Exp(-elapsed/forecastTimeConstant.Seconds())
-		f.rate += weight * ((float64(f.free)-float64(free))/elapsed - f.rate)
-	}
-	f.sampledAt = now
-	f.free = free
-
-	fullWithin := func(d time.Duration) bool { return f.rate*d.Seconds() > float64(free) }
-	if f.warned || !fullWithin(forecastWarningTime) {
-		f.warned = f.warned && fullWithin(3*forecastWarningTime) // hysteresis
-		return 0, false
-	}
-	f.warned = true
-	return time.Duration(float64(free) / f.rate * float64(time.Second)), true
 }
 
 // checksumMonitor records the instance as damaged when PostgreSQL has met an invalid page, which starts a repair.
@@ -131,12 +77,4 @@ func (m *checksumMonitor) Reconcile(ctx context.Context, task node.Task) error {
 		m.reported = last
 	}
 	return nil
-}
-
-// formatForecast formats the time until a disk is full. It is too uncertain for seconds.
-func formatForecast(d time.Duration) string {
-	if d < 2*time.Minute {
-		return "a minute or two"
-	}
-	return fmt.Sprintf("%d minutes", d/time.Minute)
 }

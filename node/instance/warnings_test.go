@@ -9,38 +9,6 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func TestDiskForecast(t *testing.T) {
-	const gigabyte = 1 << 30
-	for name, c := range map[string]struct {
-		free func(time.Duration) uint64
-		want int
-	}{
-		"full after four hours": {func(at time.Duration) uint64 {
-			return uint64((4*time.Hour-at)/time.Second) << 20
-		}, 1},
-		"WAL recycling": {func(at time.Duration) uint64 {
-			return 10*gigabyte - uint64(at/time.Second%300)*gigabyte/300
-		}, 0},
-		"one large file": {func(at time.Duration) uint64 {
-			return 20*gigabyte - min(1, uint64(at/time.Hour))*2*gigabyte
-		}, 0},
-	} {
-		f := diskForecast{}
-		reported := 0
-		for at := auditInterval; at < 4*time.Hour; at += auditInterval {
-			if left, warn := f.update(c.free(at), at); warn {
-				reported++
-				if left.Round(time.Minute) != time.Hour || at.Round(time.Minute) != 3*time.Hour {
-					t.Errorf("%s: after %s, forecast = %s", name, at, left)
-				}
-			}
-		}
-		if reported != c.want {
-			t.Errorf("%s: got %d warnings", name, reported)
-		}
-	}
-}
-
 // A commit that is cancelled while waiting for standbys succeeds, with a warning to its client.
 func TestCancelledCommitsAreCounted(t *testing.T) {
 	b := newFixture(t)

@@ -16,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/internal/share"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/features/autovacuum"
+	"github.com/pgctl/pgctl/node/features/disks"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/postgres/control"
@@ -101,7 +102,7 @@ func (c Collector) volumes(instance string, now time.Time) (all []volume) {
 				all = append(all, volume{Kind: kind, Enforced: slices.ContainsFunc(c.Volumes(instance), enforced)})
 			}
 			if v := slices.IndexFunc(all, func(v volume) bool { return v.Kind == kind }); v >= 0 {
-				all[v].Space = slices.Insert(all[v].Space, 0, space{sample.Time, *p.Total, *p.Free})
+				all[v].Space = slices.Insert(all[v].Space, 0, disks.Sample{At: sample.Time, Total: *p.Total, Free: *p.Free})
 			}
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/features/disks"
 )
 
 const (
@@ -18,10 +19,7 @@ const (
 
 	sequenceUsed = 0.75 // the share of a sequence's range from which it is near its end
 
-	minGrowthSpan   = 12 * time.Hour
-	minGrowthPoints = 5
-	fullWithinDays  = 30
-	roomForDays     = 90
+	roomForDays = 90
 )
 
 // cluster is the input of decide.
@@ -180,27 +178,6 @@ func (r *report) checkSequence(db database, s sequence) {
 	r.add(a)
 }
 
-// growth returns the median of the rates between the measurements, in bytes per day, so that a single import or a
-// burst of WAL does not count. It returns false if they are too few.
-func (v volume) growth() (float64, bool) {
-	if len(v.Space) < minGrowthPoints || v.Space[len(v.Space)-1].At.Sub(v.Space[0].At) < minGrowthSpan {
-		return 0, false
-	}
-
-	var rates []float64
-	for n, b := range v.Space[1:] {
-		a := v.Space[n]
-		rates = append(rates, float64((b.Total-b.Free)-(a.Total-a.Free))*float64(day)/float64(max(b.At.Sub(a.At), 1)))
-	}
-	slices.Sort(rates)
-
-	first := v.Space[0]
-	last := v.Space[len(v.Space)-1]
-	// What grows all day and is deleted at night has a positive median.
-	net := float64((last.Total-last.Free)-(first.Total-first.Free)) * float64(day) / float64(last.At.Sub(first.At))
-	return min(rates[(len(rates)-1)/2], net), true
-}
-
 func (r *report) checkLowDisks() {
 	for _, p := range r.lowDisks {
 		r.advice = append(r.advice, api.Advice{
@@ -222,10 +199,10 @@ func (r *report) checkVolumes() {
 
 		known := len(m.Volumes) > 0
 		for _, v := range m.Volumes {
-			perDay, ok := v.growth()
+			trend, ok := v.Space.Trend(model.SizeBytes(r.maximumOf(v)))
 			known = known && ok
-			if ok && perDay > 0 {
-				r.checkVolume(m.name, v, perDay)
+			if trend.Filling {
+				r.addFilling(m.name, v, trend)
 			}
 		}
 		if !known {
@@ -234,39 +211,39 @@ func (r *report) checkVolumes() {
 	}
 
 	if len(young) > 0 {
-		r.skip("disk space of "+strings.Join(young, ", "), "pgview has less than %s of history", span(minGrowthSpan))
+		r.skip("disk space of "+strings.Join(young, ", "), "pgview has less than %s of history", span(disks.MinTrendSpan))
 	}
 }
 
-func (r *report) checkVolume(instance string, v volume, perDay float64) {
+// maximumOf returns the size to which v grows automatically, or "".
+func (r *report) maximumOf(v volume) string {
+	if !v.Enforced {
+		return ""
+	}
+	return r.spec.Volume(v.Kind).AutoGrow.Maximum
+}
+
+func (r *report) addFilling(instance string, v volume, trend disks.Trend) {
 	now := v.Space[len(v.Space)-1]
 	field := v.Kind.Field() + ".size"
-	room := now.Free
 	evidence := []string{
 		fmt.Sprintf("%s of %s are free", model.FormatBytes(now.Free), model.FormatBytes(now.Total)),
 		fmt.Sprintf("in the last %s, its use has grown steadily by %s a day", span(now.At.Sub(v.Space[0].At)),
-			model.FormatBytes(int64(perDay))),
+			model.FormatBytes(int64(trend.PerDay))),
 	}
-	if maximum := r.spec.Volume(v.Kind).AutoGrow.Maximum; v.Enforced && model.SizeBytes(maximum) > 0 {
-		room += max(model.SizeBytes(maximum)-now.Total, 0)
+	if maximum := r.maximumOf(v); maximum != "" {
 		field = v.Kind.Field() + ".autoGrow.maximum"
 		evidence = append(evidence, "it can grow to "+maximum+", which is counted as free")
 	}
 
-	days := float64(room) / perDay
-	if days >= fullWithinDays {
-		return
-	}
-
 	a := api.Advice{
 		Kind: api.AdviceVolume, Evidence: evidence,
-		Summary: fmt.Sprintf("the %s volume of %s will be full in about %s", v.Kind, instance,
-			span(time.Duration(days*float64(day)))),
-		Action: "It is a directory on a file system that others may share. Enlarge that, or use pgctl move.",
+		Summary: fmt.Sprintf("the %s volume of %s will be full in about %s", v.Kind, instance, span(trend.FullIn)),
+		Action:  "It is a directory on a file system that others may share. Enlarge that, or use pgctl move.",
 	}
 	if v.Enforced {
 		a.Action = fmt.Sprintf("Enlarge it. This is enough for %d days:", roomForDays)
-		a.Manifest = fmt.Sprintf("%s: %.0fGi", field, math.Ceil((float64(now.Total-now.Free)+roomForDays*perDay)/(1<<30)))
+		a.Manifest = fmt.Sprintf("%s: %.0fGi", field, math.Ceil((float64(now.Used())+roomForDays*trend.PerDay)/(1<<30)))
 	}
 	r.add(a)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/features/disks"
 )
 
 var now = time.Date(2026, 3, 14, 0, 0, 0, 0, time.UTC)
@@ -36,7 +37,8 @@ func grown(free int64, changes ...int64) volume {
 	v := volume{Kind: model.DataVolume, Enforced: true}
 	for n, change := range append([]int64{0}, changes...) {
 		free -= change
-		v.Space = append(v.Space, space{now.Add(time.Duration(n) * 4 * time.Hour), 200 << 30, free << 30})
+		at := now.Add(time.Duration(n) * 4 * time.Hour)
+		v.Space = append(v.Space, disks.Sample{At: at, Total: 200 << 30, Free: free << 30})
 	}
 	return v
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/features/autovacuum"
+	"github.com/pgctl/pgctl/node/features/disks"
 )
 
 // facts are what a host knows about one instance. The times are by that host's clock. The names of relations and
@@ -137,11 +138,5 @@ type column struct {
 type volume struct {
 	Kind     model.VolumeKind `json:"kind"`
 	Enforced bool             `json:"enforced"` // it has the size in the manifest; otherwise others may share it
-	Space    []space          `json:"space"`    // oldest first; the last is current
-}
-
-type space struct {
-	At    time.Time `json:"at"`
-	Total int64     `json:"total"`
-	Free  int64     `json:"free"`
+	Space    disks.History    `json:"space"`
 }

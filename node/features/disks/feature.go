@@ -1,5 +1,5 @@
 // Package disks measures what takes the space of each disk, warns before it runs out, and keeps temporary files and
-// logs from taking the rest.
+// logs from taking the rest. Volumes and advice take their warnings and forecasts from here.
 //
 // Every instance, pool and disk has controller keys of its own, and no lock is held during I/O, so a stalled disk holds
 // up only those who use it. Requests read the store, and never a disk.

@@ -12,6 +12,7 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/control"
@@ -139,11 +140,32 @@ func (m *meter) keepMeasuring(ctx context.Context, key service.Key) (time.Durati
 	if !exists {
 		return service.Aligned(locateInterval), nil
 	}
+
+	alarm := &fillAlarm{instance: key.Instance, host: m.env.Config.Name}
 	for ctx.Err() == nil {
-		m.measure(key, m.placesOf(pg))
+		m.warnOfFilling(key, alarm, m.measure(key, m.placesOf(pg)))
 		_ = clock.Sleep(ctx, service.Aligned(measureInterval))
 	}
 	return 0, nil
+}
+
+// warnOfFilling records the warnings of an instance's alarm as events.
+func (m *meter) warnOfFilling(key service.Key, alarm *fillAlarm, readings []reading) {
+	if local, observed := m.env.Node.Local(key.Instance); !observed || local.Report.State != ha.Running {
+		readings = nil // a copy or restore writes fast, but has checked that it fits
+	}
+
+	cluster, _ := m.env.Store.State().Cluster(key.Cluster)
+	for _, message := range alarm.update(&cluster, readings, clock.SinceBoot()) {
+		m.env.RecordEvent(model.Event{
+			Severity: model.SeverityWarning,
+			Kind:     model.EventDiskFilling,
+			Cluster:  key.Cluster,
+			Instance: key.Instance,
+			Host:     m.env.Config.Name,
+			Message:  message,
+		})
+	}
 }
 
 func (m *meter) placeOfPool(name string) place {
@@ -181,7 +203,7 @@ func (m *meter) placesOf(pg *control.Handle) []place {
 }
 
 // measure replaces the places of an owner. It leaves out those that fail, which the health checks report.
-func (m *meter) measure(owner service.Key, places []place) {
+func (m *meter) measure(owner service.Key, places []place) (readings []reading) {
 	var found []place
 	usages := map[device]model.DiskUsage{}
 	for _, p := range places {
@@ -202,6 +224,7 @@ func (m *meter) measure(owner service.Key, places []place) {
 			Inodes:     space.Inodes,
 			FreeInodes: space.FreeInodes,
 		}
+		readings = append(readings, reading{p, usages[p.device]})
 	}
 
 	m.mu.Lock()
@@ -212,6 +235,7 @@ func (m *meter) measure(owner service.Key, places []place) {
 	for id, usage := range usages {
 		m.update(id, usage, moved)
 	}
+	return readings
 }
 
 // mountOf returns the mount point of p. It looks again for a new place, since device numbers are reused.

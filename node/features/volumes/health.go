@@ -6,6 +6,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/features/disks"
 	"github.com/pgctl/pgctl/node/health"
 )
 
@@ -64,8 +65,8 @@ func checkVolumes(h *health.Check) {
 func volumeNotes(h *health.Check) (notes []string) {
 	for _, i := range h.Instances {
 		for _, u := range h.LiveOf(i.Incarnation).Volumes {
-			if u.NearlyFull() {
-				notes = append(notes, volumeWarning(i.Name, u))
+			if warning := disks.VolumeWarning(i.Name, u); warning != "" {
+				notes = append(notes, warning)
 			}
 		}
 	}
@@ -96,14 +97,4 @@ func describeVolumes(h *health.Check) string {
 		parts = append(parts, text)
 	}
 	return strings.Join(parts, ", ")
-}
-
-// volumeWarning returns the text that warns of an instance's nearly full volume.
-func volumeWarning(instance string, u model.VolumeUsage) string {
-	consequence := "writes fail when it is full"
-	if !u.Enforced {
-		consequence = "the size is not enforced, so it can fill a disk that others use"
-	}
-	return fmt.Sprintf("%s uses %d%% of its %s volume of %s; %s; raise %s.size",
-		instance, u.Percent(), u.Kind, model.FormatBytes(u.SizeBytes), consequence, u.Kind.Field())
 }

@@ -44,7 +44,7 @@ func (s sizing) required() int64 {
 func (s sizing) automatic() int64 {
 	threshold := cmp.Or(s.autoGrow.Threshold, model.DefaultGrowThreshold)
 	maximum := model.SizeBytes(s.autoGrow.Maximum)
-	if maximum == 0 || float64(s.used) < float64(s.current)*float64(threshold)/100 {
+	if maximum == 0 || model.PercentUsed(s.used, s.current) < threshold {
 		return s.current
 	}
 	return max(s.current, min(s.current+max(s.current/4, minStep), maximum+s.allowance()))
@@ -68,11 +68,12 @@ func (s sizing) grown() int64 {
 	return size
 }
 
-// inSteps rounds the use of u down to a whole percent, so that the reports of an idle instance do not change. A
-// directory has no such scale, and one that is far below its declared size would show as empty: it keeps seven bits.
+// inSteps rounds the use of u down to just above a whole percent, so that the reports of an idle instance do not
+// change. A directory has no such scale, and one that is far below its declared size would show as empty: it keeps
+// seven bits.
 func inSteps(u model.VolumeUsage) model.VolumeUsage {
 	if u.Enforced || u.Percent() > 50 {
-		u.UsedBytes = int64(u.Percent()) * (u.SizeBytes/100 + 1)
+		u.UsedBytes = min(u.UsedBytes, int64(max(u.Percent()-1, 0))*(u.SizeBytes/100+1))
 	} else if shift := bits.Len64(uint64(u.UsedBytes)) - 7; shift > 0 {
 		u.UsedBytes = u.UsedBytes >> shift << shift
 	}

@@ -53,7 +53,7 @@ func TestDeclaredSizeComesBeforeAnAutomaticStep(t *testing.T) {
 func TestUsageOfDirectoriesIsRoundedByItsOwnSize(t *testing.T) {
 	for _, size := range []int64{0, 100 << 30} {
 		u := inSteps(model.VolumeUsage{SizeBytes: size, UsedBytes: 47<<20 + 8192})
-		if u.UsedBytes != 47<<20 || u.NearlyFull() {
+		if u.UsedBytes != 47<<20 || u.Percent() > 1 {
 			t.Errorf("47 MiB of %d: %+v", size, u)
 		}
 	}

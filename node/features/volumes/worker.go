@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/internal/backoff"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/features/disks"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/raftstore"
 	"github.com/pgctl/pgctl/system/volume"
@@ -44,7 +45,7 @@ type volumeState struct {
 	kind   model.VolumeKind
 	volume *volume.Volume // nil if there is none
 	used   int64
-	warned bool
+	alarm  disks.VolumeAlarm
 
 	err      error // of the last attempt
 	retryAt  time.Duration
@@ -294,7 +295,6 @@ func (w *worker) usageOf(s *volumeState, sizes sizeCache) (u model.VolumeUsage, 
 
 // publishUsage updates Manager.Usage, and warns once each time that a volume becomes nearly full.
 func (w *worker) publishUsage(sizes sizeCache) {
-	const calmBelow = 80 // percent
 	var all []model.VolumeUsage
 	for _, kind := range model.VolumeKinds {
 		s := w.states[kind]
@@ -303,10 +303,9 @@ func (w *worker) publishUsage(sizes sizeCache) {
 			continue
 		}
 
-		if u.NearlyFull() && !s.warned {
-			w.eventf(model.SeverityWarning, model.EventVolumeFilling, "%s", volumeWarning(w.name, u))
+		if warning := s.alarm.Update(w.name, u); warning != "" {
+			w.eventf(model.SeverityWarning, model.EventVolumeFilling, "%s", warning)
 		}
-		s.warned = u.NearlyFull() || s.warned && u.Percent() >= calmBelow
 		all = append(all, inSteps(u))
 	}
 	w.setUsage(w.name, all)

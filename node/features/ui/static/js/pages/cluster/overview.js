@@ -168,7 +168,7 @@ function diskUsage(disks, instance) {
 function volumeUsage({ kind, enforced, sizeBytes, usedBytes }) {
   if (!enforced) return null;
   const fraction = usedBytes / sizeBytes;
-  return h("div.usage", meter(Math.min(fraction, 1), fraction >= 0.9 ? "bad" : "info"),
+  return h("div.usage", meter(Math.min(fraction, 1), Math.ceil(100 * fraction) >= 90 ? "bad" : "info"),
     `${kind === "wal" ? "WAL" : "Data"}: ${bytes(usedBytes)} of ${bytes(sizeBytes)}`);
 }
 
