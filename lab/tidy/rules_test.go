@@ -32,7 +32,7 @@ var rules = []rule{
 			"raftstore/migration.go", "raftstore/follower.go", "node/features/migrations/decide.go",
 			"raftstore/unsafecommits.go",
 			"raftstore/webhooks.go", "raftstore/repositories.go", "node/features/webhooks/message.go",
-			"node/features/autovacuum/decide.go",
+			"node/features/autovacuum/decide.go", "node/features/disks/forecast.go", "node/features/disks/warnings.go",
 			"node/features/advice/decide.go", "node/features/advice/indexes.go", "node/features/advice/vacuum.go",
 		},
 		violates: impure,
@@ -95,6 +95,53 @@ var rules = []rule{
 		advice:   "decode WAL and pg_control with postgres/wal; list the reader of another format in this rule",
 		good:     []string{"var _ = binary.BigEndian.Uint64(message)"},
 		bad:      []string{"var _ = binary.NativeEndian.Uint64(page[8:])"},
+	},
+	{
+		name: "relation paths",
+		except: []string{
+			"postgres/pgdata/", "lab/",
+			"backup/datacopy/catalog.go", // in SQL
+			"system/reserve/job.go",      // a lower layer
+		},
+		violates: func(n ast.Node) bool {
+			literal, ok := n.(*ast.BasicLit)
+			return ok && relationPathText.MatchString(literal.Value)
+		},
+		advice: "parse and format the paths in a data directory with postgres/pgdata",
+		good:   []string{"var _ = pgdata.TablespaceDir"},
+		bad:    []string{`var _ = dir + "/pg_tblspc"`, `var _ = file + "_vm"`, "var _ = `^base/(\\d+)`"},
+	},
+	{
+		name: "durations and times",
+		except: []string{
+			"model/duration.go", "model/times.go", "lab/", "node/ha/sim/",
+			// Names that pgctl has formatted.
+			"backup/repository/keys.go", "backup/repository/snapshot.go", "manifest/clone.go", "model/secrets.go",
+			// The output of PostgreSQL and PgBouncer.
+			"node/features/logs/parse.go", "postgres/pooler/clients.go",
+		},
+		violates: func(n ast.Node) bool {
+			isFlag := mentions(n, "DurationFlag") || mentions(n, "TimestampFlag")
+			return isFlag || selectsTime(n, "Parse", "ParseInLocation", "ParseDuration")
+		},
+		advice: "parse what a user writes with package model; list the reader of another format in this rule",
+		good:   []string{`var _, _ = model.ParseDuration(text, "keep")`},
+		bad:    []string{"var _, _ = time.ParseDuration(s)", "var _, _ = time.Parse(l, s)", "var _ = cli.DurationFlag{}"},
+	},
+	{
+		name: "who may take over",
+		except: []string{
+			"model/tags.go", "lab/", "node/ha/sim/",
+			"manifest/tags.go", "node/discovery/patroni/documents.go", // they only copy the tag
+			"node/ha/catchup.go", // an interim primary is promoted despite it
+		},
+		violates: func(n ast.Node) bool {
+			selector, ok := n.(*ast.SelectorExpr)
+			return ok && selector.Sel.Name == "NoFailover"
+		},
+		advice: "ask model.Tags.Promotable, or one of its stricter variants",
+		good:   []string{"var _ = tags.Promotable()", "var _ = model.Tags{NoFailover: true}"},
+		bad:    []string{"var _ = !tags.NoFailover"},
 	},
 	{
 		name:     "sessions",
@@ -213,6 +260,8 @@ func spellsWALName(n ast.Node) bool {
 	}
 	return false
 }
+
+var relationPathText = regexp.MustCompile(`pg_tblspc|_(fsm|vm)\b|\bbase/\(`)
 
 func opensSession(n ast.Node) bool {
 	selector, ok := n.(*ast.SelectorExpr)
