@@ -1,5 +1,5 @@
 #!/bin/sh
-# Version: github.com/minio/minio-go/v7 v7.0.100.
+# Version: github.com/minio/minio-go/v7 v7.4.1.
 #
 # Behavior: PutObject gives the same reader to every attempt, and rewinds it for a retry without waiting for net/http to
 # finish with it. If a service answers "503 Slow Down" before it has read the body, the first attempt's writer can
@@ -68,7 +68,7 @@ func main() {
 }
 GO
 go mod init finding 2>/dev/null
-go get github.com/minio/minio-go/v7@v7.0.100 >&2
+go get github.com/minio/minio-go/v7@v7.4.1 >&2
 go mod tidy >&2
 got=$(go run .)
 echo "$got"

@@ -71,7 +71,7 @@ func openBucket(access Access, dir string) (*bucket, error) {
 	}, nil
 }
 
-// ownBody gives each attempt of a PUT its own reader of the content in the request's context. minio-go 7.0.100 rewinds
+// ownBody gives each attempt of a PUT its own reader of the content in the request's context. minio-go 7.4.1 rewinds
 // one reader for a retry while net/http may still be reading it; see findings/minio-go-retry-shares-body.sh.
 type ownBody struct{ http.RoundTripper }
 
