@@ -144,7 +144,7 @@ func (c ClusterStatus) Outstanding(reloadOnly bool) (string, error) {
 	}
 
 	problems := slices.DeleteFunc(slices.Concat(c.Problems, c.Activity), func(p Problem) bool {
-		return p.Concern == ConcernOther || p.IsWarning() || p.Concern == ConcernRedundancy && reloadOnly
+		return p.Concern == ConcernOther || p.IsWarning() || (p.Concern == ConcernRedundancy && reloadOnly)
 	})
 	if at := slices.IndexFunc(problems, func(p Problem) bool { return !p.NeedsOperator }); at >= 0 {
 		return strings.TrimSuffix(problems[at].Message+": "+problems[at].Reason, ": "), nil

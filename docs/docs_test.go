@@ -273,7 +273,7 @@ func TestInvalidCommandsAndLinksAreDetected(t *testing.T) {
 		"curl http://127.0.0.1/ --now": "",
 	} {
 		got := checkCommand(line, "all: other\n", getHelp)
-		if problem == "" && got != "" || !strings.Contains(got, problem) {
+		if (problem == "" && got != "") || !strings.Contains(got, problem) {
 			t.Errorf("%s: got %q, want %q", line, got, problem)
 		}
 	}

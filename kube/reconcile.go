@@ -47,7 +47,7 @@ func (a *adapter) reconcile(term context.Context, k key) error {
 	resource := cached(a.resources, k.Namespace, k.Name)
 	managed := resource != nil && resource.GetAnnotations()[controllerAnnotation] == controllerName
 	leaving := !managed || resource.GetDeletionTimestamp() != nil
-	if resource == nil || leaving && !slices.Contains(resource.GetFinalizers(), finalizer) {
+	if resource == nil || (leaving && !slices.Contains(resource.GetFinalizers(), finalizer)) {
 		a.forget(k)
 		return nil
 	}
@@ -401,7 +401,7 @@ func (p *pass) route(ctx context.Context, c *api.ClusterDetail) error {
 	routable := p.owns(c)
 	if !routable {
 		service, err := p.namespace.fetch(ctx, services, k.Name)
-		if err != nil || service == nil && r == nil {
+		if err != nil || (service == nil && r == nil) {
 			return err
 		}
 		routable = c != nil && c.Cluster.Deleted == nil && service != nil && belongsTo(service, p.resource) &&

@@ -177,7 +177,7 @@ func (r *router) publish(ctx context.Context, e *api.Endpoints, instances []api.
 			switch {
 			case !enabled || foreign:
 				err = errors.Join(err, r.namespace.remove(ctx, endpointSlices, slice, r.resource))
-			case exists || len(own) > 0 && failed == nil:
+			case exists || (len(own) > 0 && failed == nil):
 				err = errors.Join(err, r.namespace.maintain(ctx, endpointSlices, slice, r.resource, func(o *object) error {
 					return r.editSlice(ctx, o, name, family.addressType, own, e.Epoch)
 				}))

@@ -134,7 +134,7 @@ func (p *pass) report(ctx context.Context, o outcome) error {
 		eventType = eventWarning
 		topic = fmt.Sprint(next.Phase, o.health.Health, o.err())
 	}
-	if changed && topic != m.topic || eventType == eventWarning && time.Since(m.eventAt) > reminderInterval {
+	if (changed && topic != m.topic) || (eventType == eventWarning && time.Since(m.eventAt) > reminderInterval) {
 		m.topic = topic
 		m.eventAt = time.Now()
 		p.record(ctx, p.resource, eventType, next.Phase, cmp.Or(next.Message, o.health.Summary))

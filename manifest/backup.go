@@ -187,7 +187,7 @@ func checkRepositoryURL(s string) error {
 
 func checkEndpoint(s string) error {
 	u, err := url.Parse(s)
-	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" ||
+	if err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") ||
 		strings.TrimSuffix(s, "/") != u.Scheme+"://"+u.Host {
 		return errors.New("must be https://HOST[:PORT] or http://HOST[:PORT]")
 	}

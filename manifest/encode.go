@@ -57,7 +57,7 @@ func (e *encoder) set(path string, value any) {
 // setOptional is like set but omits a zero value or an empty map or slice.
 func (e *encoder) setOptional(path string, value any) {
 	v := reflect.ValueOf(value)
-	if v.IsZero() || (v.Kind() == reflect.Map || v.Kind() == reflect.Slice) && v.Len() == 0 {
+	if v.IsZero() || ((v.Kind() == reflect.Map || v.Kind() == reflect.Slice) && v.Len() == 0) {
 		e.node(path) // reserve the position, so that key order does not depend on which fields are set
 		return
 	}

@@ -89,7 +89,7 @@ func (r *reader) backupVariable(name string, entry *element) (translated bool, e
 	case "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY":
 		secret := text("valueFrom", "secretKeyRef", "name")
 		earlier := b.Repository.CredentialsSecret
-		if text("valueFrom", "secretKeyRef", "key") != name || earlier != "" && earlier != secret {
+		if text("valueFrom", "secretKeyRef", "key") != name || (earlier != "" && earlier != secret) {
 			return true, errors.New("must come from the key of that name in one secret (valueFrom.secretKeyRef)")
 		}
 		b.Repository.CredentialsSecret = secret

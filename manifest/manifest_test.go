@@ -135,7 +135,7 @@ func TestFieldTableIsConsistent(t *testing.T) {
 	seen := map[string]bool{}
 	for _, f := range fields {
 		parent, _ := splitPath(f.path)
-		if seen[f.path] || parent != "" && !seen[parent] {
+		if seen[f.path] || (parent != "" && !seen[parent]) {
 			t.Errorf("%s is a duplicate or precedes its parent", f.path)
 		}
 		seen[f.path] = true

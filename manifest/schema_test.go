@@ -109,7 +109,7 @@ func compareWithParser(t *testing.T, validate func(any) error, s *JSONSchema, pa
 		for _, value := range []any{"x", 1, 1.5, true, []any{}, map[string]any{}} {
 			problem := problemAt(path, value)
 			err := validate(documentWith(path, value))
-			rejected := wrongTypePattern.MatchString(problem) || (s.Refused || s.Enum != nil) && problem != ""
+			rejected := wrongTypePattern.MatchString(problem) || ((s.Refused || s.Enum != nil) && problem != "")
 			outOfRange := value == 1 && strings.Contains(problem, "must be an integer from") // the schema has no ranges
 			if (rejected && !outOfRange) != (err != nil) {
 				t.Errorf("%s: %#v: the parser says %q, the schema %v", name, value, problem, err)

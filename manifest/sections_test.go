@@ -117,7 +117,7 @@ func zeroEachField(t *testing.T, path string, v reflect.Value, flush func(), vis
 	switch kind := v.Kind(); {
 	case path == "Spec.Pooler.Resources.MemoryRequest": // poolers reserve nothing
 	case v.IsZero() && strings.HasPrefix(path, "Spec.Subscriptions["): // cluster and host exclude each other
-	case v.IsZero() || (kind == reflect.Map || kind == reflect.Slice) && v.Len() == 0:
+	case v.IsZero() || ((kind == reflect.Map || kind == reflect.Slice) && v.Len() == 0):
 		t.Errorf("%s is not set; add it to fullCluster and to a section", path)
 	case kind == reflect.Struct && v.Type() != reflect.TypeFor[time.Time]():
 		for i := range v.NumField() {

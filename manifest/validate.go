@@ -35,7 +35,7 @@ func Validate(c *model.Cluster) error {
 		return model.Invalid("spec.postgresql.version", "is missing")
 	}
 	err := validate(*c)
-	if err == nil || c.Status.Rollback == nil && c.Status.Upgrade == nil {
+	if err == nil || (c.Status.Rollback == nil && c.Status.Upgrade == nil) {
 		return err
 	}
 

@@ -82,8 +82,8 @@ func (r *reader) checkVirtualIPs() {
 	for _, s := range model.Services {
 		fixed := spec.VirtualIPs[s]
 		enabled := slices.Contains(r.loadBalancers, s)
-		noPooler := s == model.ServicePooler && !spec.Pooler.Primary ||
-			s == model.ServiceReplicaPooler && !spec.Pooler.Replica
+		noPooler := (s == model.ServicePooler && !spec.Pooler.Primary) ||
+			(s == model.ServiceReplicaPooler && !spec.Pooler.Replica)
 		switch {
 		case !enabled && len(fixed) > 0:
 			r.invalid(r.at(fixedPath(s)), "requires %s: true", loadBalancerPaths[s])

@@ -157,7 +157,7 @@ func (l AllowList) Includes(r Reference) bool {
 		pattern, only := splitServer(entry)
 		domain, wildcard := strings.CutPrefix(pattern, "*")
 		portMatches := only == "" || only == port
-		hostMatches := host == pattern || wildcard && strings.HasSuffix(host, domain)
-		return inNetwork(entry) || portMatches && hostMatches
+		hostMatches := host == pattern || (wildcard && strings.HasSuffix(host, domain))
+		return inNetwork(entry) || (portMatches && hostMatches)
 	})
 }

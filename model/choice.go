@@ -33,7 +33,7 @@ func (s Series) Leads(b BaseBackup, target Clone) bool {
 		return false
 	}
 	gap := s.gapAfter(b)
-	return gap < 0 || target.HasTarget() && RecoveryWindow{End: s.Gaps[gap].After}.Covers(target)
+	return gap < 0 || (target.HasTarget() && RecoveryWindow{End: s.Gaps[gap].After}.Covers(target))
 }
 
 // Suspect reports whether backup i has not been checked, and the checked one of the same instance that comes before or
@@ -97,7 +97,7 @@ func (s Series) refusal(target Clone) error {
 	}
 
 	for _, b := range s.Backups {
-		if b.ID == target.Backup || target.Backup == "" && !b.Verdict().Bad() && !b.Detached {
+		if b.ID == target.Backup || (target.Backup == "" && !b.Verdict().Bad() && !b.Detached) {
 			return Errorf(CodeRefused, "the target precedes the recovery window of %s, which begins at %s (LSN %s)",
 				target.Cluster, b.WindowStart().Format(time.RFC3339), b.End)
 		}

@@ -22,8 +22,8 @@ type CollationReport struct {
 
 // DiffersFrom reports whether a standby with the report r may sort text differently from its primary.
 func (r *CollationReport) DiffersFrom(primary *CollationReport) bool {
-	return r.Mismatch && !primary.Mismatch ||
-		r.Libraries != primary.Libraries && r.Libraries != "" && primary.Libraries != ""
+	return (r.Mismatch && !primary.Mismatch) ||
+		(r.Libraries != primary.Libraries && r.Libraries != "" && primary.Libraries != "")
 }
 
 // SwitchoverObstacle returns why a standby with the report r must not replace its primary by plan, or "". Other

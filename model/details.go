@@ -129,5 +129,5 @@ func sameApartFromLag(a, b PubSubReport) bool {
 }
 
 func sameDivergence(a, b *DivergedWAL) bool {
-	return a == b || a != nil && b != nil && *a == *b
+	return a == b || (a != nil && b != nil && *a == *b)
 }

@@ -18,7 +18,7 @@ func NormalizeLocale(name string) string {
 	}
 
 	codeset = strings.Map(func(r rune) rune {
-		if 'a' <= r && r <= 'z' || '0' <= r && r <= '9' {
+		if ('a' <= r && r <= 'z') || ('0' <= r && r <= '9') {
 			return r
 		}
 		return -1

@@ -20,7 +20,7 @@ func TestHistoryFiles(t *testing.T) {
 		if err != nil {
 			h = make(model.TimelineHistory, 0)
 		}
-		if (err != nil) != (want < 0) || err == nil && len(h) != want {
+		if (err != nil) != (want < 0) || (err == nil && len(h) != want) {
 			t.Errorf("%q: %v, %v", text, h, err)
 		}
 	}

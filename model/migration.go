@@ -170,7 +170,7 @@ func (c *Cluster) LinkPrefix() string { return fmt.Sprintf("%s%.8s_", LinkPrefix
 
 // IsSubscriber reports whether c follows another server in a migration. Its primary then admits no clients.
 func (c *Cluster) IsSubscriber() bool {
-	return IsFollower(c.Name) || c.Status.Migration.Is(MigrationImport) && !c.Status.Migration.Reversed
+	return IsFollower(c.Name) || (c.Status.Migration.Is(MigrationImport) && !c.Status.Migration.Reversed)
 }
 
 // Fence is why a primary that is open to the failover protocol admits no clients.
@@ -188,7 +188,7 @@ func (c *Cluster) FenceOf(i Instance, epoch Epoch) Fence {
 	if c.IsSubscriber() {
 		return FenceSubscriber
 	}
-	if !c.HasOrdinal(i.Ordinal) || c.Status.Migration.In(MigrationFenced) && c.Status.Migration.Cutover.Epoch == epoch {
+	if !c.HasOrdinal(i.Ordinal) || (c.Status.Migration.In(MigrationFenced) && c.Status.Migration.Cutover.Epoch == epoch) {
 		return FenceCutover
 	}
 	return ""
@@ -224,7 +224,7 @@ func (c *Cluster) CheckMigration(next *Cluster) error {
 	from := c.Spec.Import
 	to := next.Spec.Import
 	upgrades := next.Spec.Version > c.Spec.Version
-	begins := c.Revision == 0 && to.Enabled() || c.Revision != 0 && upgrades && next.Spec.OnlineUpgrade
+	begins := (c.Revision == 0 && to.Enabled()) || (c.Revision != 0 && upgrades && next.Spec.OnlineUpgrade)
 
 	switch {
 	case c.Revision != 0 && to.Enabled() && !from.Enabled():

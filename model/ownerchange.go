@@ -179,7 +179,7 @@ func (o *OwnerChange) Pending() (hosts []string) {
 
 	step := ownerChangeSteps[o.Step]
 	for n, m := range o.Members {
-		acts := n == 0 && step.primary || n > 0 && step.standbys
+		acts := (n == 0 && step.primary) || (n > 0 && step.standbys)
 		if acts && !slices.Contains(o.Done, m.Host) {
 			hosts = append(hosts, m.Host)
 		}
@@ -199,7 +199,7 @@ func (o *OwnerChange) MaySkip() bool {
 	if o.In(StepMoveOut, StepStartStandbys) {
 		return !slices.Contains(o.Pending(), o.Members[0].Host)
 	}
-	return o.In(StepStart, StepVerify) || o.In(StepRevert) && o.PrimaryFound
+	return o.In(StepStart, StepVerify) || (o.In(StepRevert) && o.PrimaryFound)
 }
 
 // Stops reports whether pgctl must neither run nor place instances of the cluster. o may be nil.
@@ -224,5 +224,5 @@ func (o *OwnerChange) admits(kind OperationKind, others []Operation) bool {
 	proceeds := slices.ContainsFunc(others, func(op Operation) bool {
 		return op.Kind == o.Kind && op.Active() && op.Wait == nil
 	})
-	return kind == o.Kind || kind == OpDelete && !o.Reversible() && !proceeds
+	return kind == o.Kind || (kind == OpDelete && !o.Reversible() && !proceeds)
 }

@@ -118,5 +118,5 @@ func (r PubSubReport) Describe() string {
 
 // HasLag reports whether Lag is known.
 func (r PubSubReport) HasLag() bool {
-	return r.Lag > 0 || r.Kind == KindSubscription && r.State == PubSubActive
+	return r.Lag > 0 || (r.Kind == KindSubscription && r.State == PubSubActive)
 }

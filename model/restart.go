@@ -16,7 +16,7 @@ type RestartCauses struct {
 // Add adds the causes of one instance: its requested restart, if any, and the parameters that need one.
 func (p *RestartCauses) Add(requested RestartMode, parameters []string) {
 	p.Upgrade = p.Upgrade || requested == RestartUpgrade
-	p.Requested = p.Requested || requested != "" && requested != RestartUpgrade
+	p.Requested = p.Requested || (requested != "" && requested != RestartUpgrade)
 	for _, name := range parameters {
 		name = strings.ToLower(name)
 		if at, found := slices.BinarySearch(p.Parameters, name); !found {

@@ -123,7 +123,7 @@ func (c *Cluster) RepairSources(instances []Instance) []RepairSource {
 			source := RepairSource{Repository: r.Name, Backup: b.ID}
 			switch {
 			case b.Damage != "" || !s.Leads(b, Clone{}):
-			case s.Suspect(n) || hidden[b.Instance] && !b.Verdict().Proven():
+			case s.Suspect(n) || (hidden[b.Instance] && !b.Verdict().Proven()):
 				doubtful = append(doubtful, source)
 			default:
 				sound = append(sound, source)

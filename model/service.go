@@ -161,7 +161,7 @@ func (s *ClusterSpec) ListensOnVirtualIPs() bool {
 // not present when the service starts, so it takes the wildcard. Hosts with a loopback address share a machine and
 // have no virtual IPs.
 func ListenAddress(host string, virtualIPs bool) string {
-	if addr, err := netip.ParseAddr(host); !virtualIPs || err == nil && addr.IsLoopback() {
+	if addr, err := netip.ParseAddr(host); !virtualIPs || (err == nil && addr.IsLoopback()) {
 		return host
 	}
 	return "*"

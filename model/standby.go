@@ -87,7 +87,7 @@ func (s Standby) Addresses() ([]Address, error) {
 		host = strings.TrimSpace(host)
 		ip, err := netip.ParseAddr(host)
 		isAddress := err == nil && ip.Zone() == ""
-		if len(host) > maxHostName || !isAddress && !hostName.MatchString(host) {
+		if len(host) > maxHostName || (!isAddress && !hostName.MatchString(host)) {
 			return nil, Invalid("spec.standby.standby_host", "%.80q is neither a host name nor an IP address", host)
 		}
 

@@ -74,7 +74,7 @@ func (l *Leadership) checkRule(field string, r *SyncRule) error {
 func (l *Leadership) CheckSuccessor(next *Leadership) error {
 	unknown := l.Phase == Unknown || next.Phase == Unknown
 	switch {
-	case next.Epoch < l.Epoch || next.Epoch > l.Epoch+1 && !unknown:
+	case next.Epoch < l.Epoch || (next.Epoch > l.Epoch+1 && !unknown):
 		return invalidLeadership(next, "epoch", "%d cannot follow %d", next.Epoch, l.Epoch)
 	case next.Phase == Following && l.Phase != Following:
 		return invalidLeadership(next, "phase", "a cluster cannot become a standby cluster")
@@ -92,7 +92,7 @@ func (l *Leadership) CheckSuccessor(next *Leadership) error {
 		}
 	}
 	for _, incarnation := range lost {
-		if next.Rule.HasStandby(incarnation) || next.NextRule != nil && next.NextRule.HasStandby(incarnation) {
+		if next.Rule.HasStandby(incarnation) || (next.NextRule != nil && next.NextRule.HasStandby(incarnation)) {
 			return invalidLeadership(next, "rule", "%s is lost and cannot be a standby", incarnation)
 		}
 	}

@@ -140,7 +140,7 @@ func (c *Cluster) Declared() *Cluster {
 // synchronous standbys.
 func (c *Cluster) OpensWithoutStandbys() bool {
 	origin := c.Status.Data.Origin
-	wouldWaitLong := c.Status.Upgrade.In(UpgradeConverting) || origin != nil && origin.LacksStandbys
+	wouldWaitLong := c.Status.Upgrade.In(UpgradeConverting) || (origin != nil && origin.LacksStandbys)
 	return wouldWaitLong && !c.Spec.Durability.Strict
 }
 

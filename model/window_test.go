@@ -71,7 +71,7 @@ func FuzzWindow(f *testing.F) {
 			if w.start <= w.end {
 				return minute >= w.start && minute <= w.end && on(at)
 			}
-			return minute >= w.start && on(at) || minute <= w.end && on(at.AddDate(0, 0, -1))
+			return (minute >= w.start && on(at)) || (minute <= w.end && on(at.AddDate(0, 0, -1)))
 		}
 		now := time.Unix(int64(seconds), 0).UTC()
 		want := now

@@ -90,8 +90,8 @@ func (i *instance) scan(ctx context.Context, now time.Time, interval time.Durati
 	age := now.Add(Interval / 2).Sub(i.statisticsAt) // ticks are not exactly one Interval apart
 	statements := thorough || i.activeAt.After(i.statementsAt)
 	statistics := age > idleStatisticsInterval ||
-		thorough && age > statisticsInterval ||
-		statements && !sameMinute(now, i.statisticsAt) // so that they count for the minute in which they ran
+		(thorough && age > statisticsInterval) ||
+		(statements && !sameMinute(now, i.statisticsAt)) // so that they count for the minute in which they ran
 	request := queryRequest{
 		at:         now,
 		find:       i.postmaster == nil,
@@ -101,7 +101,7 @@ func (i *instance) scan(ctx context.Context, now time.Time, interval time.Durati
 	}
 
 	for _, p := range i.processes {
-		if !p.sample(i.proc, interval, thorough || request.statistics && request.sql) {
+		if !p.sample(i.proc, interval, thorough || (request.statistics && request.sql)) {
 			i.forget(p, now)
 		} else if p.numbers[colUserCPU] != missing { // not the first sample of an old process
 			i.totals.CPU += p.cpuDelta
@@ -128,7 +128,7 @@ func (i *instance) scan(ctx context.Context, now time.Time, interval time.Durati
 		}
 	}
 
-	if request.find || len(request.untyped)+len(request.pids) > 0 || request.statistics && request.sql {
+	if request.find || len(request.untyped)+len(request.pids) > 0 || (request.statistics && request.sql) {
 		session := i.session
 		i.query.start(now, func() queryResult { return session.run(ctx, request) })
 	}
@@ -321,7 +321,7 @@ func (i *instance) publish(now time.Time) {
 	significant := i.latest == nil || i.isActive(now) || i.latest.Status != i.header.Status ||
 		i.latest.Problem != i.header.Problem
 	for _, p := range i.processes {
-		if p.published == nil || p.dirty && *p.published != p.row {
+		if p.published == nil || (p.dirty && *p.published != p.row) {
 			p.published = new(p.row)
 			i.changed = true
 			significant = significant || p.working || p.settling

@@ -66,7 +66,7 @@ func (c *loadCounter) count(i *instance, now time.Time, host *hostRecord) (compl
 	start := now.UnixMilli() / load.Minute * load.Minute
 	primary := known && s.Statistics.Role == "primary"
 
-	if m := c.current; m != nil && (m.start != start || known && m.primary != primary) {
+	if m := c.current; m != nil && (m.start != start || (known && m.primary != primary)) {
 		complete = c.ended
 		c.ended = m
 		c.endedAt = now

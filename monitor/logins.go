@@ -25,7 +25,7 @@ type Logins struct {
 // login returns the zero Login unless the process serves a connection of a database user.
 func (p *process) login() Login {
 	t := &p.texts
-	if !p.client || t[colType] != "client backend" && t[colType] != "walsender" {
+	if !p.client || (t[colType] != "client backend" && t[colType] != "walsender") {
 		return Login{}
 	}
 	return Login{
@@ -41,7 +41,7 @@ func (p *process) login() Login {
 // publishLogins updates logins after publish, and reports whether they have changed.
 func (i *instance) publishLogins() bool {
 	h := &i.header
-	known := h.Status == pgview.StatusStopped || h.Status == pgview.StatusRunning && h.Statistics != nil
+	known := h.Status == pgview.StatusStopped || (h.Status == pgview.StatusRunning && h.Statistics != nil)
 	if !i.loginsChanged && known == i.logins.Known {
 		return false
 	}

@@ -67,10 +67,10 @@ func (p *process) checkClock() bool {
 // unless it has run and thorough is set. It returns false if the process has exited.
 func (p *process) sample(proc *procReader, interval time.Duration, thorough bool) bool {
 	ran := p.cpu != p.cpuAtRead
-	read := p.working || p.texts[colOSState] != "S" || ran && (thorough || p.texts[colType] == "")
+	read := p.working || p.texts[colOSState] != "S" || (ran && (thorough || p.texts[colType] == ""))
 	if p.texts[colType] != pgview.TypePostmaster {
 		// The blockers of a lock waiter can change while it sleeps.
-		p.stale = p.stale || read && ran || p.texts[colWaitType] == "Lock" || p.cpuDelta != 0 && !p.isWaitingForWork()
+		p.stale = p.stale || (read && ran) || p.texts[colWaitType] == "Lock" || (p.cpuDelta != 0 && !p.isWaitingForWork())
 	}
 	if read {
 		return p.read(proc, interval)
@@ -97,7 +97,7 @@ func (p *process) read(proc *procReader, interval time.Duration) bool {
 	p.texts[colOSState] = ""
 	p.dirty = true
 	if stat, ok := parseStat(proc.read(p.pid, &p.files, statFile, keep)); ok {
-		if started := p.numbers[colStarted]; stat.state == "Z" || started != missing && started != stat.started {
+		if started := p.numbers[colStarted]; stat.state == "Z" || (started != missing && started != stat.started) {
 			return false // it has exited, and the PID may have been reused
 		}
 		p.numbers[colStarted] = stat.started

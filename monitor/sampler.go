@@ -279,7 +279,7 @@ func (l *loop) measureSizes(ctx context.Context, now time.Time) {
 	var next *instance
 	for _, i := range l.instances {
 		age := now.Sub(i.sizedAt)
-		due := age > idleSizeInterval || age > sizeIntervalAfter(i.sizingTook) && i.activeAt.After(i.sizedAt)
+		due := age > idleSizeInterval || (age > sizeIntervalAfter(i.sizingTook) && i.activeAt.After(i.sizedAt))
 		if due && i.header.Directories[0].Path != "" && (next == nil || i.sizedAt.Before(next.sizedAt)) {
 			next = i
 		}

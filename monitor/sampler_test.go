@@ -172,7 +172,7 @@ func testSignals(t *testing.T, server *testServer, l *testLoop) {
 	send := func(signal Signal, want model.Code, text string) {
 		t.Helper()
 		err := l.Send(t.Context(), testTarget.Name, signal)
-		if model.CodeOf(err) != want || err != nil && !strings.Contains(err.Error(), text) {
+		if model.CodeOf(err) != want || (err != nil && !strings.Contains(err.Error(), text)) {
 			t.Fatalf("%+v: got %v, want %q with %q", signal, err, want, text)
 		}
 	}

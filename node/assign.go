@@ -220,7 +220,7 @@ func (c *controller) awaitsWAL(cluster *model.Cluster, l *model.Leadership, inst
 	if !cluster.Deleted.DiscardWAL {
 		return cluster.LacksLastWAL(l, primary) || len(cluster.Status.Data.Unarchived) > 0
 	}
-	return cluster.ArchivesLastWAL(l, primary) && !c.node.Observer.Host(primary.Host).Lost() ||
+	return (cluster.ArchivesLastWAL(l, primary) && !c.node.Observer.Host(primary.Host).Lost()) ||
 		slices.ContainsFunc(cluster.Status.Data.Unarchived, func(w model.UnarchivedWAL) bool {
 			return w.Error == "" && !c.node.Observer.Host(w.Host).Lost()
 		})
@@ -244,7 +244,7 @@ func assignmentStatus(
 // isMoving reports whether i is to be replaced by an instance on another host.
 func isMoving(state State, i model.Instance) bool {
 	host, known := state.Host(i.Host)
-	return i.MoveTo != "" || known && host.Drained
+	return i.MoveTo != "" || (known && host.Drained)
 }
 
 func (c *controller) primaryHealthy(l model.Leadership, instances []model.Instance) bool {
@@ -276,13 +276,13 @@ func replacementsReady(
 
 	for _, i := range instances {
 		if i.Desired == model.DesiredRemoved || isMoving(state, i) || i.Incarnation == l.Primary ||
-			l.Rule.HasStandby(i.Incarnation) || allLost && len(targets) > 0 && !targets[i.Host] {
+			l.Rule.HasStandby(i.Incarnation) || (allLost && len(targets) > 0 && !targets[i.Host]) {
 			continue
 		}
 
 		heard := reports[i.Name]
 		streaming := heard.Age <= ha.ContactTimeout && heard.Report.Incarnation == i.Incarnation &&
-			(heard.Report.Upstream != "" || cluster.Spec.Standby.Cluster != "" && heard.Report.State == ha.Running)
+			(heard.Report.Upstream != "" || (cluster.Spec.Standby.Cluster != "" && heard.Report.State == ha.Running))
 		shouldBeSync := l.Rule.Acks > 0 && !cluster.Spec.Tags[i.Name].AsyncOnly() &&
 			!(cluster.Spec.Durability.AcrossDataCenters && dataCenterOf(state, i.Host) == center)
 		if !streaming || shouldBeSync {

@@ -93,7 +93,7 @@ func (n *Node) serveCheckHosts(_ context.Context, server string, hosts []string)
 
 	asker, _ := state.Host(server)
 	reliable := !slices.Contains(found, ha.NoAnswer) ||
-		peer.Handshake(asker.API, wait) == nil && n.Clock()-began <= 4*wait
+		(peer.Handshake(asker.API, wait) == nil && n.Clock()-began <= 4*wait)
 	answers := map[string]ha.Answer{}
 	for k, name := range hosts {
 		if found[k] != ha.NoAnswer || reliable {

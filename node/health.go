@@ -36,7 +36,7 @@ func (a *agent) runHealthChecks(ctx context.Context) {
 		a.checkedAt = 0
 		thorough := needsThoroughCheck(a.self.Incarnation, &a.observed, &l, a.node.Clock() >= due)
 		required := a.observed.State == ha.Running || a.observed.Unresponsive
-		diskOnly := a.observed.State == ha.Down && a.observed.Crashed || a.diskFull ||
+		diskOnly := (a.observed.State == ha.Down && a.observed.Crashed) || a.diskFull ||
 			a.observed.Failure != "" || a.diskFault.State != ""
 		a.mu.Unlock()
 

@@ -64,7 +64,7 @@ func TestBusyPrimarySendsKeepalives(t *testing.T) {
 				}
 				running.Wait()
 				full := beats.all - beats.keepalives
-				if full < 10 || full > 22 || busy && beats.keepalives < 17 || !busy && beats.keepalives > 0 {
+				if full < 10 || full > 22 || (busy && beats.keepalives < 17) || (!busy && beats.keepalives > 0) {
 					t.Errorf("%d heartbeats in 3 s, including %d keepalives", beats.all, beats.keepalives)
 				}
 			})

@@ -29,8 +29,8 @@ func (n *Node) extendLease(cluster string, epoch model.Epoch, until model.Instan
 func (n *Node) renewLease(cluster string, epoch model.Epoch, until model.Instant) bool {
 	old := n.leases[cluster]
 	_, unexpired := old.Until.Since(model.Instant{Boot: n.BootID, Up: n.Clock()})
-	if old.Epoch > epoch && unexpired ||
-		old.Epoch == epoch && old.Until.Boot == until.Boot && old.Until.Up >= until.Up {
+	if (old.Epoch > epoch && unexpired) ||
+		(old.Epoch == epoch && old.Until.Boot == until.Boot && old.Until.Up >= until.Up) {
 		return false
 	}
 

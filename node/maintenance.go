@@ -150,7 +150,7 @@ func (n *Node) requestReinit(ctx context.Context, m MaintenanceRequest) error {
 		switch {
 		case i.Name != m.Instance:
 			continue
-		case l.Primary == i.Incarnation && l.Phase != model.Following || !l.Phase.Stable():
+		case (l.Primary == i.Incarnation && l.Phase != model.Following) || !l.Phase.Stable():
 			return model.Errorf(model.CodeConflict,
 				"cannot reinitialize %s: it is the primary, or the cluster has no primary to clone from", i.Name).
 				WithHint("run pgctl switchover %s first", m.Cluster)

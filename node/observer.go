@@ -116,7 +116,7 @@ func (o *Observer) CalmFor(d time.Duration) bool {
 	now := o.tracker.Now()
 	for _, h := range o.tracker.Hosts() {
 		silence := now - h.At
-		if now-h.ChangedAt < d || silence > ha.ContactTimeout && silence < ha.HangTimeout+d {
+		if now-h.ChangedAt < d || (silence > ha.ContactTimeout && silence < ha.HangTimeout+d) {
 			return false
 		}
 	}

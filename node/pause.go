@@ -71,7 +71,7 @@ func (c *controller) decideWithPause(
 ) (ha.View, ha.Decision) {
 	d := ha.Decide(v)
 	if c.awaitsPortProbe(ctx, v, d) ||
-		startsSwitchover(v, d) && !c.poolersPaused(ctx, cluster, instances, v.Leadership, false) {
+		(startsSwitchover(v, d) && !c.poolersPaused(ctx, cluster, instances, v.Leadership, false)) {
 		v.Request = nil
 		d = ha.Decide(v)
 	}

@@ -58,7 +58,7 @@ func (c *controller) admitRestart(
 func (c *controller) recordRestart(ctx context.Context, cluster string) {
 	coversRestart := func(op model.Operation) bool {
 		return op.Active() &&
-			(op.Kind == model.OpRestart && !op.Scheduled() || model.OpRestart.During(op.Kind) == model.AdmitNever)
+			((op.Kind == model.OpRestart && !op.Scheduled()) || model.OpRestart.During(op.Kind) == model.AdmitNever)
 	}
 	key := "operation " + cluster
 	if !c.isFree(key) || slices.ContainsFunc(c.node.Store.State().Operations(cluster), coversRestart) {

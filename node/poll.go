@@ -84,7 +84,7 @@ func mayAwaitChange(l *model.Leadership, primary bool) bool {
 	case l.Phase == model.Recruiting:
 		return !l.UsesLease()
 	}
-	return l.Phase == model.Promoting || l.Phase == model.Steady && l.Serving
+	return l.Phase == model.Promoting || (l.Phase == model.Steady && l.Serving)
 }
 
 // awaitsEndOfWAL reports whether a detached standby has yet to be seen at the end of its WAL, which takes two

@@ -44,7 +44,7 @@ func (a *agent) publish(v ha.InstanceView, observed Observation, queued string) 
 	}
 	electing := !v.Leadership.Phase.Stable() && v.Leadership.Phase != model.Bootstrapping
 	changed := !report.SameState(&a.report) ||
-		electing && (!report.SameStateAndProgress(&a.report) || now-a.announcedAt >= ha.TickInterval)
+		(electing && (!report.SameStateAndProgress(&a.report) || now-a.announcedAt >= ha.TickInterval))
 	if changed {
 		a.announcedAt = now
 	}

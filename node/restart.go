@@ -47,9 +47,9 @@ func newRestartPlan(cluster *model.Cluster, instances []model.Instance, v ha.Vie
 		}
 		// Pending settings are known only once the spec is applied. If PostgreSQL rejected the spec, an operator can
 		// still request a restart.
-		current := (r.AppliedRevision == cluster.Revision || r.SpecRejected && requested) && examined
+		current := (r.AppliedRevision == cluster.Revision || (r.SpecRejected && requested)) && examined
 		connectable := r.AdmitsClients() && r.PortError == "" // or a restarted standby could not stream again
-		serving := m.Incarnation == l.Primary && connectable || r.Upstream == m.Incarnation.MemberName(l.Epoch)
+		serving := (m.Incarnation == l.Primary && connectable) || r.Upstream == m.Incarnation.MemberName(l.Epoch)
 		following := l.Phase == model.Following // no switchover would spare a writer anything
 
 		plan.causes.Add(instances[i].PendingRestart, parameters)

@@ -36,7 +36,7 @@ func roleOf(v *ha.InstanceView) Role {
 	primary := s.Primary && (l.Primary == v.Self.Incarnation || handsOver)
 
 	const grace = ha.HeartbeatInterval + ha.TickInterval // between two observations, with some slack
-	unacked := s.CommitWait > grace || l.EffectiveRule().Acks > 0 && v.UnackedFor > time.Second+grace
+	unacked := s.CommitWait > grace || (l.EffectiveRule().Acks > 0 && v.UnackedFor > time.Second+grace)
 
 	return Role{
 		Cluster:  v.Self.Cluster,

@@ -105,7 +105,8 @@ func (p *primaryCache) on(state State, host string) []string {
 
 	for i := range state.InstancesOf(host) {
 		l, exists := state.Leadership(i.Cluster)
-		if i.Desired != model.DesiredStopped && (exists && nextPrimary(&l) == i.Incarnation || !exists && i.Ordinal == 0) {
+		if i.Desired != model.DesiredStopped && ((exists && nextPrimary(&l) == i.Incarnation) ||
+			(!exists && i.Ordinal == 0)) {
 			clusters = append(clusters, i.Cluster)
 		}
 	}
@@ -124,7 +125,7 @@ func nextPrimary(l *model.Leadership) model.Incarnation {
 // countPrimaries sets Member.Primaries if the decision for v may choose a primary.
 func (c *controller) countPrimaries(state State, v *ha.View) {
 	phase := v.Leadership.Phase
-	if phase == model.Bootstrapping || phase == model.Promoting || phase == model.Steady && v.Request == nil {
+	if phase == model.Bootstrapping || phase == model.Promoting || (phase == model.Steady && v.Request == nil) {
 		return
 	}
 	for at := range v.Members {

@@ -57,10 +57,10 @@ func answer(status int, body string) http.HandlerFunc {
 func expect(t *testing.T, c *Checker, user, token string, want model.Code) {
 	t.Helper()
 	err := (&Server{Checker: c}).check(t.Context(), attempt{user, "192.0.2.1", token})
-	if (err == nil) != (want == pass) || err != nil && model.CodeOf(err) != want {
+	if (err == nil) != (want == pass) || (err != nil && model.CodeOf(err) != want) {
 		t.Fatalf("got %v, want code %q", err, want)
 	}
-	if text := fmt.Sprint(err); len(token) > 8 && strings.Contains(text, token[:8]) || len(text) > 400 ||
+	if text := fmt.Sprint(err); (len(token) > 8 && strings.Contains(text, token[:8])) || len(text) > 400 ||
 		strings.ContainsAny(text, "\r\n") {
 		t.Fatalf("the error is not fit for a log: %q", text)
 	}

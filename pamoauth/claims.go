@@ -100,7 +100,7 @@ func (p policy) identify(c claims, expires, now time.Time) (Identity, error) {
 func isBearerToken(text string) bool {
 	alphanumeric := false
 	for _, c := range []byte(strings.TrimRight(text, "=")) {
-		if 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' {
+		if ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9') {
 			alphanumeric = true
 		} else if strings.IndexByte("-._~+/", c) < 0 {
 			return false

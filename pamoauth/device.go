@@ -138,7 +138,7 @@ func (c *Checker) asClient(ctx context.Context, source, endpoint string, form ur
 	body, _ := untrusted.ReadAll(response.Body, maxResponseSize) // a partial body is not valid JSON
 	reply, err := parseClaims(body)
 	status := response.StatusCode
-	if err != nil || status >= http.StatusTooManyRequests || status != http.StatusOK && reply.text("error") == "" {
+	if err != nil || status >= http.StatusTooManyRequests || (status != http.StatusOK && reply.text("error") == "") {
 		return nil, unavailable("unexpected response from the identity provider, with HTTP status %d", status)
 	}
 	return reply, nil

@@ -75,7 +75,7 @@ func (p *provider) tokenInfo(ctx context.Context, token string, now time.Time) (
 	c, status, err := fetchClaims(p.http, request)
 	refusals := []int{http.StatusBadRequest, http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound}
 	switch {
-	case slices.Contains(refusals, status) || c["active"] != nil && c["active"] != true:
+	case slices.Contains(refusals, status) || (c["active"] != nil && c["active"] != true):
 		return Identity{}, refused("the token-info endpoint does not accept the token (HTTP status %d)", status)
 	case err != nil:
 		return Identity{}, unavailable("the token-info request failed: %s", excerpt(err, token))

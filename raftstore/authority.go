@@ -72,7 +72,7 @@ type peerAuthority struct {
 func (s *Store) newPeerAuthority(c *Config) *peerAuthority {
 	return &peerAuthority{secretKeys: s.SecretKeys, hostOf: c.HostOf, isMember: func(host string) bool {
 		initial := slices.ContainsFunc(c.Servers, func(p Peer) bool { return p.Name == host })
-		return s.IsServer(host) || initial && s.raft.LastIndex() == 0
+		return s.IsServer(host) || (initial && s.raft.LastIndex() == 0)
 	}}
 }
 

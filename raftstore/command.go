@@ -385,7 +385,7 @@ func checkName(field, name string, limit int) error {
 
 func isName(name string) bool {
 	for i, c := range []byte(name) {
-		alphanumeric := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9'
+		alphanumeric := (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9')
 		separator := c == '-' || c == '_' || c == '.'
 		atEdge := i == 0 || i == len(name)-1
 		if !alphanumeric && (atEdge || !separator) {

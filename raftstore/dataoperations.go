@@ -130,7 +130,7 @@ func (t *tx) withdrawMove(op model.Operation) error {
 	old := row(op.Target)
 	added := row(op.Instance)
 	l := find[model.Leadership](t, leadershipsTable, op.Cluster)
-	if old == nil || added == nil || old.Desired == model.DesiredRemoved || l != nil && l.Primary == added.Incarnation {
+	if old == nil || added == nil || old.Desired == model.DesiredRemoved || (l != nil && l.Primary == added.Incarnation) {
 		return model.Errorf(model.CodeRefused, "the move of %s is too far along to be canceled", op.Target).
 			WithHint("let it finish, then move the new instance back")
 	}

@@ -168,7 +168,7 @@ func (d *disk) checkSnapshotSpace() error {
 	const needed = 16 // blocks, and inodes
 	var fs unix.Statfs_t
 	known := unix.Fstatfs(int(d.file.Fd()), &fs) == nil
-	if known && (fs.Blocks > 0 && fs.Bavail < needed || fs.Files > 0 && fs.Ffree < needed) {
+	if known && ((fs.Blocks > 0 && fs.Bavail < needed) || (fs.Files > 0 && fs.Ffree < needed)) {
 		return unix.ENOSPC
 	}
 	return nil

@@ -38,7 +38,7 @@ func chargedTo(e *model.Event) model.Owner {
 // largest returns the key with the highest count, and of several the same one on every server.
 func largest(counts map[model.Owner]int) (owner model.Owner) {
 	for other, n := range counts {
-		if n > counts[owner] || n == counts[owner] && other < owner {
+		if n > counts[owner] || (n == counts[owner] && other < owner) {
 			owner = other
 		}
 	}
@@ -86,7 +86,7 @@ func (c RecordEvents) allowedFor(state *State, host string) bool {
 		hosted[i.Cluster] = true
 	}
 	return !slices.ContainsFunc(c.Events, func(e model.Event) bool {
-		return e.Host != host || e.Owner != model.NoTeam || !hosted[e.Cluster] && !slices.Contains(leftoverKinds, e.Kind)
+		return e.Host != host || e.Owner != model.NoTeam || (!hosted[e.Cluster] && !slices.Contains(leftoverKinds, e.Kind))
 	})
 }
 

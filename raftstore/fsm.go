@@ -266,7 +266,7 @@ func (r *changeBuffer) add(index uint64, changes []change) {
 	r.entries = append(r.entries, &delta{index: index, changes: changes})
 	r.changes += len(changes)
 
-	for len(r.entries) > maxRecentEntries || r.changes > maxRecentChanges && len(r.entries) > 0 {
+	for len(r.entries) > maxRecentEntries || (r.changes > maxRecentChanges && len(r.entries) > 0) {
 		r.since = r.entries[0].index
 		r.changes -= len(r.entries[0].changes)
 		r.entries[0] = nil

@@ -204,7 +204,7 @@ func applyFails(t testing.TB, s *Store, code model.Code, field string, cmds ...C
 func wantError(t testing.TB, err error, code model.Code, field string) {
 	t.Helper()
 	e, ok := errors.AsType[*model.Error](err)
-	if !ok || e.Code != code || field != "" && e.Field != field {
+	if !ok || e.Code != code || (field != "" && e.Field != field) {
 		t.Fatalf("error %v, want code %s, field %q", err, code, field)
 	}
 }

@@ -21,7 +21,7 @@ func (c SetRestore) apply(t *tx) error {
 		return err
 	}
 
-	if old.Deleted != nil || c.Restore != nil && c.Restore.Origin == nil && len(old.Status.Replaced) == 0 {
+	if old.Deleted != nil || (c.Restore != nil && c.Restore.Origin == nil && len(old.Status.Replaced) == 0) {
 		return model.Errorf(model.CodeRefused, "cluster %s is deleted, or has no earlier data", c.Cluster)
 	}
 	if old.Status.Upgrade.Exclusive() {

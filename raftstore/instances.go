@@ -143,7 +143,7 @@ func (c RecordScrub) allowedFor(state *State, host string) bool {
 
 func (c RecordScrub) apply(t *tx) error {
 	old := find[model.Instance](t, instancesTable, instanceKey(clusterOf(t.txn, c.Instance), c.Instance))
-	if old == nil || old.Incarnation != c.Incarnation || c.Damage == "" && c.Began < old.LastScrub().Index {
+	if old == nil || old.Incarnation != c.Incarnation || (c.Damage == "" && c.Began < old.LastScrub().Index) {
 		return nil
 	}
 

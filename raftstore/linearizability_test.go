@@ -62,7 +62,7 @@ var registers = porcupine.Model{
 		case out.unknown:
 			return true, registerState{s.revision, in.value, true, s.seen || in.expect != nil}
 		}
-		after := in.expect == nil && s.allowsRevision(out.revision) || out.revision > s.revision
+		after := (in.expect == nil && s.allowsRevision(out.revision)) || out.revision > s.revision
 		return after, registerState{out.revision, in.value, false, false}
 	},
 }
@@ -70,7 +70,7 @@ var registers = porcupine.Model{
 // allowsRevision reports whether the next write can have the given revision. It may share the previous
 // write's entry if that has not been observed.
 func (s registerState) allowsRevision(revision uint64) bool {
-	return revision > s.revision || revision == s.revision && !s.seen
+	return revision > s.revision || (revision == s.revision && !s.seen)
 }
 
 func (s registerState) reads(out registerOutput) (bool, any) {

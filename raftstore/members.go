@@ -65,7 +65,7 @@ func (s *Store) Status() (ServerStatus, error) {
 
 // Behind reports whether the log of s is less up to date than that of other (Raft paper, section 5.4.1).
 func (s ServerStatus) Behind(other ServerStatus) bool {
-	return s.LastTerm < other.LastTerm || s.LastTerm == other.LastTerm && s.LastIndex < other.LastIndex
+	return s.LastTerm < other.LastTerm || (s.LastTerm == other.LastTerm && s.LastIndex < other.LastIndex)
 }
 
 // HasMember reports whether Members includes the given server incarnation.
@@ -262,7 +262,7 @@ func (s *Store) AddServer(ctx context.Context, m ServerInfo) error {
 	member := m.raftServer()
 	needed := s.raft.CommitIndex()
 	configIndex, existing, err := s.findMember(member.ID)
-	if err != nil || existing != nil && existing.Suffrage == raft.Voter {
+	if err != nil || (existing != nil && existing.Suffrage == raft.Voter) {
 		return err
 	}
 

@@ -150,7 +150,7 @@ func (c CompleteCutover) apply(t *tx) error {
 
 	old := next.Status.Migration
 	if !old.In(model.MigrationFenced) || next.Deleted != nil || !t.isSteady(c.Cluster, old.Cutover.Epoch) ||
-		old.Kind == model.MigrationUpgrade && !t.isSteady(model.FollowerOf(c.Cluster), c.FollowerEpoch) {
+		(old.Kind == model.MigrationUpgrade && !t.isSteady(model.FollowerOf(c.Cluster), c.FollowerEpoch)) {
 		return model.Errorf(model.CodeConflict, "a primary has changed during the cutover of %s", c.Cluster)
 	}
 

@@ -291,7 +291,7 @@ func (t *tx) putOperation(old, next model.Operation) {
 		next.Error = next.Error.Bounded()
 	}
 
-	if next.Phase != model.OpPending && (next.Started.IsZero() || old.Phase == model.OpPending && next.Active()) {
+	if next.Phase != model.OpPending && (next.Started.IsZero() || (old.Phase == model.OpPending && next.Active())) {
 		next.Started = t.at
 	}
 	if next.Phase == model.OpRunning && old.Phase != model.OpRunning {

@@ -94,7 +94,7 @@ func (c ReportOwnerChange) apply(t *tx) error {
 		return err
 	}
 	current := old.Status.OwnerChange
-	if current == nil || current.Began != c.Began || c.Host != "" && !slices.Contains(current.Pending(), c.Host) {
+	if current == nil || current.Began != c.Began || (c.Host != "" && !slices.Contains(current.Pending(), c.Host)) {
 		return model.Errorf(model.CodeConflict, "cluster %s is past that step", c.Cluster)
 	}
 

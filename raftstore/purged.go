@@ -79,7 +79,7 @@ func (s *State) IsPurged(cluster, systemID string, incarnation model.Incarnation
 		return g.Leadership.SystemID == systemID
 	})
 	return marked(Purged{Incarnation: incarnation, Cluster: cluster}) ||
-		marked(Purged{SystemID: systemID, Cluster: cluster}) && l.SystemID != systemID && !kept
+		(marked(Purged{SystemID: systemID, Cluster: cluster}) && l.SystemID != systemID && !kept)
 }
 
 // retire starts the retention of an instance's data if it has been removed because its host was lost.

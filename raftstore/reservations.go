@@ -67,7 +67,7 @@ func (t *tx) useReservation(c *model.Cluster) {
 	next := model.Reservation{Cluster: old.Cluster, Team: old.Team, Until: old.Until}
 	for _, wanted := range old.VirtualIPs {
 		assigned := slices.ContainsFunc(c.Status.VirtualIPs, func(v model.VirtualIP) bool {
-			return v.Address == wanted.Address || v.Service == wanted.Service && v.Subnet == wanted.Subnet
+			return v.Address == wanted.Address || (v.Service == wanted.Service && v.Subnet == wanted.Subnet)
 		})
 		if !assigned {
 			next.VirtualIPs = append(next.VirtualIPs, wanted)

@@ -47,7 +47,7 @@ var securityTables = []*table{
 
 // savedTables are written by SaveSnapshot.
 var savedTables = slices.DeleteFunc(slices.Clone(tables), func(t *table) bool {
-	return t == restoresTable || t == topicsTable || slices.Contains(securityTables, t) && t != certificatesTable
+	return t == restoresTable || t == topicsTable || (slices.Contains(securityTables, t) && t != certificatesTable)
 })
 
 // SaveSnapshot writes this server's state to w. Secrets remain encrypted. Tokens, the CA, gossip keys

@@ -246,7 +246,7 @@ func checkRoomForNew(t *tx, c *model.Cluster, put []model.Instance) error {
 
 func isReplacing(t *tx, c *model.Cluster) bool {
 	for i := range rows[model.Instance](t.txn, instancesTable, "id_prefix", c.Name+"\x00") {
-		if h := find[model.Host](t, hostsTable, i.Host); i.MoveTo != "" || h != nil && h.Drained {
+		if h := find[model.Host](t, hostsTable, i.Host); i.MoveTo != "" || (h != nil && h.Drained) {
 			return true
 		}
 	}

@@ -124,7 +124,7 @@ func (c DeleteSecrets) apply(t *tx) error {
 
 	for _, s := range slices.Collect(rows[model.Secret](t.txn, secretsTable, "id_prefix", c.Cluster+"\x00")) {
 		login, isLogin := model.ParseLogin(s.User)
-		if s.User == c.Role || isLogin && (login.Role == c.Role || login.Name() == c.Role) {
+		if s.User == c.Role || (isLogin && (login.Role == c.Role || login.Name() == c.Role)) {
 			t.drop(secretsTable, s)
 			t.touchCluster(c.Cluster)
 		}

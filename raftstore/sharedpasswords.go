@@ -51,7 +51,7 @@ func (s *State) HasSourcePassword(c *model.Cluster, role string) bool {
 func sharesPasswords(c, source *model.Cluster, own, other *model.Leadership) bool {
 	origin := c.Status.Data.Origin
 	return c.Spec.Standby.Enabled() && origin != nil && origin.Passwords == source.Name && c.Team == source.Team &&
-		(own == nil || own.SystemID == "" || other != nil && own.SystemID == other.SystemID)
+		(own == nil || own.SystemID == "" || (other != nil && own.SystemID == other.SystemID))
 }
 
 // isShared excludes pgctl's own roles, and the role whose secret has the credentials for spec.standby.

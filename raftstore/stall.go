@@ -123,7 +123,7 @@ func shouldResign(pending time.Duration, voters int, peers []ServerStatus) bool 
 
 	quorum := voters/2 + 1
 	isolated := len(peers)+1 < quorum // Raft checks its lease in the loop that is blocked
-	return faster >= quorum || isolated && pending >= isolationTimeout
+	return faster >= quorum || (isolated && pending >= isolationTimeout)
 }
 
 // leading returns the server's own entry among the members, if it takes itself for the leader.

@@ -71,7 +71,7 @@ func (s *Store) serveStream(conn net.Conn) {
 	kind, payload, err := readStreamFrame(r)
 	have, n := binary.Uvarint(payload)
 	toServer := kind == frameResumeServer
-	if err != nil || kind != frameResume && !toServer || n <= 0 {
+	if err != nil || (kind != frameResume && !toServer) || n <= 0 {
 		return
 	}
 

@@ -268,7 +268,7 @@ func readEvents(stream io.Reader, last *model.Event, handle func(model.Event) er
 		if json.Unmarshal(lines.Bytes(), &e) != nil || e.Index == 0 {
 			continue // keep-alive or truncated line
 		}
-		if e.Index < last.Index || e.Index == last.Index && e.Seq <= last.Seq {
+		if e.Index < last.Index || (e.Index == last.Index && e.Seq <= last.Seq) {
 			continue
 		}
 

@@ -370,7 +370,7 @@ func (c *Client) Services(ctx context.Context, names []string, request api.DSNRe
 			switch code := model.CodeOf(err); {
 			case err == nil:
 				services[service] = out
-			case !all || code != model.CodeRefused && code != model.CodeNotFound:
+			case !all || (code != model.CodeRefused && code != model.CodeNotFound):
 				return nil, err
 			}
 		}
@@ -440,7 +440,7 @@ func (c *Client) DropWarning(ctx context.Context, cluster, kind, name string) st
 
 	out, _ := c.Clients(ctx, cluster) // a warning must not keep anybody from removing a broken cluster
 	affected := slices.DeleteFunc(out.Clients, func(client api.Client) bool {
-		return kind == "role" && client.Role != name || kind == "database" && client.Database != name
+		return (kind == "role" && client.Role != name) || (kind == "database" && client.Database != name)
 	})
 	return api.LockoutWarning("because the "+kind+" is removed", affected)
 }

@@ -188,7 +188,7 @@ func (c *Cluster) targets(primary api.InstanceDetail) (targets []api.InstanceDet
 	for _, i := range c.Instances {
 		promotable := spec.Tags[i.Name].PromotableAndSync() && i.Desired == model.DesiredRunning && !i.Reinit &&
 			!i.Damaged() && (i.Live == nil || !i.Live.Collations.Mismatch) // balance is not worth a rebuild of indexes
-		asynchronous := rule.Acks == 0 || spec.Durability.AcrossDataCenters && i.DataCenter == primary.DataCenter
+		asynchronous := rule.Acks == 0 || (spec.Durability.AcrossDataCenters && i.DataCenter == primary.DataCenter)
 		if i.Name != primary.Name && promotable && spec.Placement.Allows(i.DataCenter) &&
 			(asynchronous || rule.HasStandby(i.Incarnation)) {
 			targets = append(targets, i)

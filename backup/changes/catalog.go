@@ -233,7 +233,7 @@ func (c *catalogs) row(catalog, database, oid uint32) (found row) {
 	ambiguous := false
 	c.each(catalog, database, func(_ place, t tuple) {
 		if t.Row.oid() == oid && c.isVisible(t) {
-			ambiguous = ambiguous || found != nil && found.name() != t.Row.name()
+			ambiguous = ambiguous || (found != nil && found.name() != t.Row.name())
 			found = t.Row
 		}
 	})

@@ -192,7 +192,7 @@ func (j *job) advance(ctx context.Context, p *period, until model.LSN) error {
 	wal := j.wal
 	s := newState()
 	cached := p.load(fmt.Sprint(cacheFormat, " ", j.Path), wal, until, s)
-	if p.Reached >= until || j.hasRead && clock.SinceBoot() > j.deadline {
+	if p.Reached >= until || (j.hasRead && clock.SinceBoot() > j.deadline) {
 		return nil
 	}
 
@@ -280,7 +280,7 @@ func (p *period) add(changes []api.DataChange) {
 		if size(c) == limit {
 			ties--
 		}
-		return size(c) < limit || size(c) == limit && ties >= 0
+		return size(c) < limit || (size(c) == limit && ties >= 0)
 	})
 	p.Trimmed = true
 }

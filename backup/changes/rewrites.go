@@ -76,7 +76,7 @@ func (s *state) excuseHelpers(found effects) (retractions []api.DataChange) {
 func isHelper(table, leftover, rewritten row) bool {
 	isBetween := isYounger(table.oid(), rewritten.oid()) && isYounger(leftover.oid(), table.oid())
 	isApart := table.namespace() == leftover.namespace() && table.namespace() != rewritten.namespace()
-	return table.oid() == leftover.oid() || isBetween && isApart
+	return table.oid() == leftover.oid() || (isBetween && isApart)
 }
 
 // appendChanges adds changes to a list. A retraction instead removes those to the rows of its table.

@@ -83,7 +83,7 @@ func TestFilesThatChangeWhileTheyAreRead(t *testing.T) {
 			got = append(got, data...)
 			return nil
 		})
-		if err != nil || found != (want != "") || string(got) != want || found && e.Size != int64(len(want)) {
+		if err != nil || found != (want != "") || string(got) != want || (found && e.Size != int64(len(want))) {
 			t.Errorf("%s: read %q as %+v, %v, %v", name, got, e, found, err)
 		}
 	}

@@ -111,7 +111,7 @@ func weigh(differences []difference, r relation, peerIsBehind bool) (_ differenc
 		return differences[i], true
 	}
 	first := differences[0]
-	mayBeTruncated := peerIsBehind || first.beyondEnd && r.vacuumed
+	mayBeTruncated := peerIsBehind || (first.beyondEnd && r.vacuumed)
 	return first, !mayBeTruncated
 }
 

@@ -143,7 +143,7 @@ func (r *Reader) open(name string) (*os.File, error) {
 // readAt fills buffer unless the file ends first. With O_DIRECT, a read from an end that is not aligned may fail.
 func readAt(f *os.File, buffer []byte, offset int64) (int, error) {
 	n, err := f.ReadAt(buffer, offset)
-	if errors.Is(err, io.EOF) || n > 0 && errors.Is(err, syscall.EINVAL) {
+	if errors.Is(err, io.EOF) || (n > 0 && errors.Is(err, syscall.EINVAL)) {
 		err = nil
 	}
 	return n, err

@@ -292,7 +292,7 @@ func (t *Target) Finish(ctx context.Context, ending Ending, durable bool) error 
 			return err
 		}
 
-		if info, statErr := f.Stat(); statErr != nil || !e.Dir && info.Size() < e.Size {
+		if info, statErr := f.Stat(); statErr != nil || (!e.Dir && info.Size() < e.Size) {
 			err = errors.Join(statErr, fmt.Errorf("the copy of %s is incomplete", e.Path))
 		} else if !e.Dir && info.Size() > e.Size {
 			err = f.Truncate(e.Size)

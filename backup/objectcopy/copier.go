@@ -49,7 +49,7 @@ func (c *copier) settle(ctx context.Context, steps []step) error {
 			if err != nil {
 				return fmt.Errorf("failed to restore %s: %w", s, err)
 			}
-			progressed = progressed || done && len(c.omissions) > earlier
+			progressed = progressed || (done && len(c.omissions) > earlier)
 		}
 
 		if !progressed {
@@ -135,7 +135,7 @@ func (c *copier) applyAsOwner(ctx context.Context, s step) error {
 		return c.applyForeignKey(ctx, s, owner, run)
 	}
 	// The session's own role stands in for any superuser.
-	if err := run(s.Create); err != nil || !s.Is("STATISTICS") && !owner.Superuser {
+	if err := run(s.Create); err != nil || (!s.Is("STATISTICS") && !owner.Superuser) {
 		return err
 	}
 	return c.live.run(ctx, s.SetOwner())

@@ -158,7 +158,7 @@ func (d *databaseCopy) enter(ctx context.Context, name string) (err error) {
 func (d *databaseCopy) fill(ctx context.Context, steps []step) error {
 	first, rest := partition(steps, func(s step) bool {
 		isOfContainer := strings.HasPrefix(s.Name, "DATABASE ") || strings.HasPrefix(s.Name, "SCHEMA ")
-		return s.Is("SCHEMA", "EXTENSION") || s.Is("ACL") && isOfContainer
+		return s.Is("SCHEMA", "EXTENSION") || (s.Is("ACL") && isOfContainer)
 	})
 	if err := d.carryOut(ctx, first); err != nil {
 		return err
@@ -269,7 +269,7 @@ func (d *databaseCopy) retryExtensions(ctx context.Context) error {
 	}
 	d.omissions = slices.DeleteFunc(d.omissions, func(o omission) bool {
 		again := o.Is("EXTENSION") || retried[d.members[o.relation.Quoted()].Extension] ||
-			o.IsAnnotation() && o.relation.Kind == ""
+			(o.IsAnnotation() && o.relation.Kind == "")
 		if again {
 			o.Create = strings.Replace(o.Create, "EXTENSION IF NOT EXISTS", "EXTENSION", 1) // a client's keeps its rows
 			steps = append(steps, o.step)

@@ -31,7 +31,7 @@ func (t *tableCopy) findLost(ctx context.Context, steps []step) (lost []step, _ 
 		found = len(lost)
 		lost = nil
 		for _, s := range steps {
-			if t.owns(s.relation.Quoted()) || !gone[s.Key()] && !slices.ContainsFunc(s.Requires, isGone) {
+			if t.owns(s.relation.Quoted()) || (!gone[s.Key()] && !slices.ContainsFunc(s.Requires, isGone)) {
 				continue
 			}
 			exists, err := t.exists(ctx, known, s.Entry)

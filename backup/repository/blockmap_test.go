@@ -66,7 +66,7 @@ func TestRuleOfChangedBlocks(t *testing.T) {
 		readsAll := s.summary.Databases != nil
 		b := s.backUp()
 		must(s.restore(b.ID, dir, ""))
-		if t.Failed() || !readsAll && b.Read > b.Size/10 {
+		if t.Failed() || (!readsAll && b.Read > b.Size/10) {
 			t.Fatalf("after %s, a backup has read %d of %d bytes", step.name, b.Read, b.Size)
 		}
 	}

@@ -48,7 +48,7 @@ func (r Record) dir() string { return backupPrefix + r.ID }
 // Needs reports whether a file is one of the backup's own or a pack that it uses.
 func (r Record) Needs(name string) bool {
 	id, isPack := parsePack(name)
-	return path.Dir(name) == r.dir() || isPack && r.Packs.has(id)
+	return path.Dir(name) == r.dir() || (isPack && r.Packs.has(id))
 }
 
 func recordName(id string) string { return catalogDir + "/" + id + ".json" }
@@ -185,7 +185,7 @@ func summaries(records []Record) []model.BaseBackup {
 // InHistory reports whether recovery from b can follow h. If h is nil, it is assumed to.
 func InHistory(b model.BaseBackup, h model.TimelineHistory) bool {
 	end, known := h.EndOf(b.Timeline)
-	return h == nil || known && b.End <= end
+	return h == nil || (known && b.End <= end)
 }
 
 // mayBeKept reports whether b has, or may have, the mark of a backup that never expires.

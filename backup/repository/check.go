@@ -383,7 +383,7 @@ func (s *seriesCheck) findGaps(from model.LSN) []model.ArchiveGap {
 		known = known || s.census.Files[s.wal.Key(at)].Bad() || slices.Contains(s.Suspects, s.wal.Key(at))
 		isNewest := i >= n-s.sampleSize(s.SegmentSize)
 		isOldest := i == 0 && s.sampleSize(s.SegmentSize) > 0
-		if suspect || known || isNewest || s.From == 0 && (isOldest || s.inSample(i, n, s.SegmentSize)) {
+		if suspect || known || isNewest || (s.From == 0 && (isOldest || s.inSample(i, n, s.SegmentSize))) {
 			return s.look(s.wal.Key(at), func() error { return s.wal.CheckSegment(at) })
 		}
 		return s.look(s.wal.Key(at), nil)

@@ -238,7 +238,7 @@ func TestObstacles(t *testing.T) {
 		l.parent.Control = control
 
 		change(&l)
-		if got := l.obstacle(); !strings.Contains(got, want) || want == "" && got != "" {
+		if got := l.obstacle(); !strings.Contains(got, want) || (want == "" && got != "") {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

@@ -61,7 +61,7 @@ func Inspect(access Access, known model.SeriesEntry) (found model.SeriesEntry, s
 	}
 	request := Check{Series: found.Series, History: wal.History, SegmentSize: wal.SegmentSize, Through: end}
 	checked, err := r.check(request, nil)
-	if err != nil || reachErr != nil && checked.Broken() == "" {
+	if err != nil || (reachErr != nil && checked.Broken() == "") {
 		return known, false, cmp.Or(err, reachErr)
 	}
 	found.Series = *checked

@@ -89,7 +89,7 @@ func (l *ledger) verdict(name string) model.Verdict {
 // of this host is behind.
 func (l *ledger) judge(name, reason string, repair *packRepair) {
 	old, known := l.Files[name]
-	if reason == "" && !old.Bad() || !known && len(l.Files) >= maxFileVerdicts {
+	if (reason == "" && !old.Bad()) || (!known && len(l.Files) >= maxFileVerdicts) {
 		return
 	}
 
@@ -104,7 +104,7 @@ func (l *ledger) judge(name, reason string, repair *packRepair) {
 
 func (l *ledger) merge(other ledger) {
 	for dir, p := range other.Passes {
-		if own := l.Passes[dir]; p.Began.After(own.Began) || p.Began.Equal(own.Began) && p.Through > own.Through {
+		if own := l.Passes[dir]; p.Began.After(own.Began) || (p.Began.Equal(own.Began) && p.Through > own.Through) {
 			l.Passes[dir] = p
 		}
 	}

@@ -67,7 +67,7 @@ func OpenSeries(access Access, path *string, backup, advice string) (*Repository
 	if len(uids) > 1 { // a versioned bucket may go on listing a directory whose files are all deleted
 		uids = slices.DeleteFunc(uids, func(uid string) bool {
 			records, err := repository.List(uid + "/" + catalogDir)
-			if err == nil && (len(records) == 0 || backup != "" && !slices.Contains(records, backup+".json")) {
+			if err == nil && (len(records) == 0 || (backup != "" && !slices.Contains(records, backup+".json"))) {
 				return true
 			}
 			described = append(described, fmt.Sprintf("%s (last backup %s)", uid, newestID(records)))

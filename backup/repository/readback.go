@@ -181,7 +181,7 @@ func (j *backReader) beginPasses(interval time.Duration) {
 	now := time.Now().UTC()
 	for dir, names := range j.files {
 		p, known := j.Passes[dir]
-		if len(names) > 0 && (!known || p.Done && now.Sub(p.Began).Abs() >= interval/3*2) {
+		if len(names) > 0 && (!known || (p.Done && now.Sub(p.Began).Abs() >= interval/3*2)) {
 			j.Passes[dir] = pass{Began: now, EarlierBegan: p.Began, EarlierThrough: p.Through}
 			j.changed = true
 		}

@@ -71,7 +71,7 @@ func (j *repairer) suspectKnown(backedUp time.Time) {
 			return b.Packs.has(id) && j.repairOf(id, b) == nil
 		})
 		delay := min(max(v.At.Sub(v.First), minSearchDelay), maxSearchDelay)
-		if unexamined || !v.repaired() && (v.At.Before(backedUp) || time.Since(v.At) > delay) {
+		if unexamined || (!v.repaired() && (v.At.Before(backedUp) || time.Since(v.At) > delay)) {
 			j.suspect(name)
 		}
 	}

@@ -210,7 +210,7 @@ func (r *Repository) Delete(names ...string) error {
 // List implements archive.Store.
 func (r *Repository) List(dir string) ([]string, error) {
 	names, err := r.objects.List(dir)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && len(names) == 0 {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && len(names) == 0) {
 		return names, r.marker.explainAbsence(err)
 	}
 	return names, err

@@ -97,7 +97,7 @@ func (r Retention) Apply(backups []model.BaseBackup) (passed []string, holds []m
 		}
 		passed = append(passed, b.ID)
 		for _, h := range wanted {
-			if h.Backup == b.ID && (h.WAL || !b.Keep && !isLongTerm(b.ID)) {
+			if h.Backup == b.ID && (h.WAL || (!b.Keep && !isLongTerm(b.ID))) {
 				holds = append(holds, h)
 			}
 		}

@@ -71,7 +71,7 @@ func exportClusters(ctx context.Context, s *session) (files []manifest, err erro
 	}
 
 	for _, c := range list.Clusters {
-		if c.Deleted || s.IsSet("team") && c.Team != s.String("team") {
+		if c.Deleted || (s.IsSet("team") && c.Team != s.String("team")) {
 			continue
 		}
 

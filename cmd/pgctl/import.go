@@ -45,7 +45,7 @@ func importCommand() *cli.Command {
 	}, func(ctx context.Context, s *session, args []string) error {
 		given := slices.DeleteFunc([]string{"from", "retry", "finish", "abort"}, func(f string) bool { return !s.IsSet(f) })
 		switch {
-		case len(given) != 1 || s.Bool("abort") && s.Bool("dry-run"):
+		case len(given) != 1 || (s.Bool("abort") && s.Bool("dry-run")):
 			return usageError("give one of --from DSN, --retry, --finish, or --abort without --dry-run")
 		case s.Bool("retry"):
 			return s.controlMigration(ctx, args[0], api.MigrationRetry)

@@ -58,8 +58,8 @@ func isCrowded(detail *api.ClusterDetail, request api.DSNRequest, user string) b
 		}
 
 		use := i.Live.Shortages.Connections
-		applies := use.Scope == model.ScopeInstance || use.Scope == model.ScopeRole && use.Name == user ||
-			use.Scope == model.ScopeDatabase && use.Name == request.Database && user != pgconfig.DefaultSuperuser
+		applies := use.Scope == model.ScopeInstance || (use.Scope == model.ScopeRole && use.Name == user) ||
+			(use.Scope == model.ScopeDatabase && use.Name == request.Database && user != pgconfig.DefaultSuperuser)
 		return applies && use.Exhausted()
 	})
 }

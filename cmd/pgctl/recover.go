@@ -103,7 +103,7 @@ func (s *session) lostInstallation() (installation string, access repository.Acc
 	if err := applyS3Flags(s.Context, &access); err != nil {
 		return "", access, err
 	}
-	if access.AccessID == "" || s.Args().Present() && os.Getenv("AWS_ACCESS_KEY_ID") != "" {
+	if access.AccessID == "" || (s.Args().Present() && os.Getenv("AWS_ACCESS_KEY_ID") != "") {
 		access.AccessID = os.Getenv("AWS_ACCESS_KEY_ID")
 		access.AccessKey = os.Getenv("AWS_SECRET_ACCESS_KEY")
 	}

@@ -61,7 +61,7 @@ func listRollouts(ctx context.Context, s *session, _ []string) error {
 	}
 	list := slices.DeleteFunc(out.Clusters, func(c api.ClusterStatus) bool {
 		m := c.Maintenance
-		return m == nil || len(m.Pending) == 0 && !m.Running && m.Failure == ""
+		return m == nil || (len(m.Pending) == 0 && !m.Running && m.Failure == "")
 	})
 
 	return s.print(list, func(w io.Writer) {

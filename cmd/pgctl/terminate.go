@@ -60,7 +60,7 @@ func (s *session) instanceOrPrimary(ctx context.Context, cluster, name string) (
 	}
 
 	for _, i := range detail.Instances {
-		if i.Name == name || name == "" && detail.Leadership != nil && i.Incarnation == detail.Leadership.Primary {
+		if i.Name == name || (name == "" && detail.Leadership != nil && i.Incarnation == detail.Leadership.Primary) {
 			return i.Name, nil
 		}
 	}

@@ -100,7 +100,7 @@ func (l *Limits) move(c *conn, group string) {
 	}
 
 	for name, members := range l.groups {
-		if len(members) > len(l.groups[group]) || len(l.groups[group]) == 1 && name != group {
+		if len(members) > len(l.groups[group]) || (len(l.groups[group]) == 1 && name != group) {
 			group = name
 		}
 	}

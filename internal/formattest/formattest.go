@@ -99,7 +99,7 @@ func fields(path string, t reflect.Type, outer []reflect.Type) (all []string) {
 		return fields(path, t.Elem(), outer)
 	case p.Implements(reflect.TypeFor[encoding.TextMarshaler]()):
 		return []string{path + " string"}
-	case p.Implements(reflect.TypeFor[json.Marshaler]()) && kind != reflect.Struct || slices.Contains(outer, t):
+	case (p.Implements(reflect.TypeFor[json.Marshaler]()) && kind != reflect.Struct) || slices.Contains(outer, t):
 		return []string{path + " json"}
 	case kind == reflect.Slice || kind == reflect.Array:
 		return fields(path+"[]", t.Elem(), outer)

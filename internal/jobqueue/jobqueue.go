@@ -143,7 +143,7 @@ func (q *Queue) canStart(t *Ticket) bool {
 	}
 
 	monopoly := len(owners) == 1 && !owners[t.job.Owner]
-	return t.job.Priority == Immediate || t.backoff == nil && (competing < q.limit || monopoly)
+	return t.job.Priority == Immediate || (t.backoff == nil && (competing < q.limit || monopoly))
 }
 
 // SetPriority changes the priority of the job. It keeps its time of arrival.

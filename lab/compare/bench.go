@@ -74,7 +74,7 @@ func (b *bench) runFault(ctx context.Context, f fault) result {
 	if ctx.Err() == nil && (err != nil || missedTarget) {
 		err = errors.Join(err, b.saveLogs(ctx, r))
 	}
-	if err != nil || f.needsNewLab && b.name == pgctlName {
+	if err != nil || (f.needsNewLab && b.name == pgctlName) {
 		err = errors.Join(err, b.down())
 	}
 	if err != nil {

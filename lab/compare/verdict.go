@@ -54,7 +54,7 @@ func verdicts(results []result) string {
 
 // violatedBy reports whether r misses the target regardless of its write gap.
 func (a target) violatedBy(r result) bool {
-	return r.Failure != "" || r.Lost > 0 || len(r.SplitBrain) > 0 || a.noFailover && r.Moved
+	return r.Failure != "" || r.Lost > 0 || len(r.SplitBrain) > 0 || (a.noFailover && r.Moved)
 }
 
 func sorted(runs []result, of func(result) time.Duration) (values []time.Duration) {

@@ -152,7 +152,7 @@ func compareRelations(a, b string) (err error) {
 			for _, name := range names {
 				want, _ := os.ReadFile(filepath.Join(dirs[0], name))
 				got, readErr := os.ReadFile(filepath.Join(dirs[1], name))
-				if relation.MatchString(name) && (readErr != nil && len(want) > 0 || !bytes.Equal(got, want)) {
+				if relation.MatchString(name) && ((readErr != nil && len(want) > 0) || !bytes.Equal(got, want)) {
 					err = errors.Join(err, fmt.Errorf("%s differs", name))
 				}
 			}

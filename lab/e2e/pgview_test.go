@@ -202,7 +202,7 @@ func (i *incident) compareProcesses(s pgview.Sample) (problem string) {
 		}
 		title := titles[p.PID]
 		waiting := strings.HasSuffix(title, " waiting")
-		if n != postmaster && !strings.Contains(title, ": "+want) || p.BlockedBy != nil && !waiting {
+		if (n != postmaster && !strings.Contains(title, ": "+want)) || (p.BlockedBy != nil && !waiting) {
 			problem += fmt.Sprintf("process %d is %q, but ps shows %q\n", p.PID, want, title)
 		}
 		if p.Write != nil && (writer.Write == nil || *p.Write > *writer.Write) {

@@ -132,7 +132,7 @@ func (r *recoveryRound) sql(c oracle.Change, format string, args ...any) {
 		l.with(func(h *oracle.History) {
 			err := l.exec(waitTimeout, sql)
 			var refusal *pgconn.PgError
-			done = err == nil || errors.As(err, &refusal) && strings.HasSuffix(refusal.Message, "already exists")
+			done = err == nil || (errors.As(err, &refusal) && strings.HasSuffix(refusal.Message, "already exists"))
 			c.Acked = time.Now()
 			detail = fmt.Sprint(err)
 			if done && c.Fact != "" {

@@ -301,7 +301,7 @@ func (r *recoveryRound) calm() {
 		for _, c := range getJSON[api.Statuses](r.t, "status").Clusters {
 			unsettled := slices.ContainsFunc(c.Problems, func(p api.Problem) bool { return p.Concern != api.ConcernOther })
 			busy := c.Operations != nil || c.Activity != nil
-			if strings.HasPrefix(c.Name, r.name) && (busy || unsettled && c.Health != api.LevelStopped) {
+			if strings.HasPrefix(c.Name, r.name) && (busy || (unsettled && c.Health != api.LevelStopped)) {
 				return false, toJSON(c)
 			}
 		}

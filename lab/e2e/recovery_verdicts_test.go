@@ -59,7 +59,7 @@ func (r *recoveryRound) expire() {
 	eventually(r.t, "the newest backups are kept, and no others", func() (bool, string) {
 		var left []string
 		for _, b := range r.idleBackups().Backups {
-			if slices.Contains(taken, b.ID) || !b.Keep && !drilled {
+			if slices.Contains(taken, b.ID) || (!b.Keep && !drilled) {
 				left = append(left, b.ID)
 			}
 		}
@@ -134,7 +134,7 @@ func (r *recoveryRound) checkVerdicts() {
 	findings := []model.EventKind{model.EventBackupUnusable, model.EventBackupDamaged, model.EventBackupRepaired}
 	for _, e := range events(r.t, r.name) {
 		falseDamage := e.Kind == model.EventDataDamaged && !slices.Contains(r.harmed, e.Instance)
-		if falseDamage || slices.Contains(findings, e.Kind) && !r.disturbed && r.harmed == nil {
+		if falseDamage || (slices.Contains(findings, e.Kind) && !r.disturbed && r.harmed == nil) {
 			r.t.Fatalf("FALSE VERDICT: %s; the test has damaged only %v", e.Message, r.harmed)
 		}
 	}

@@ -45,7 +45,7 @@ func failoverGap(b *testing.B, name string, hasSlot bool) time.Duration {
 	waitForHosts(b)
 	eventually(b, "both standbys can take over", func() (bool, string) {
 		s := getJSON[api.StatusResponse](b, "status", name)
-		return s.Operations == nil && (!hasSlot || len(s.Slots) == 1 && len(s.Slots[0].ProtectedOn) == 2), toJSON(s)
+		return s.Operations == nil && (!hasSlot || (len(s.Slots) == 1 && len(s.Slots[0].ProtectedOn) == 2)), toJSON(s)
 	})
 	eventually(b, "the consumer has been seen since the last failover", func() (bool, string) {
 		slots := getJSON[api.ClusterDetail](b, "show", name).Cluster.Status.Data.LogicalSlots

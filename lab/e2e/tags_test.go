@@ -28,7 +28,7 @@ func TestTags(t *testing.T) {
 			for _, i := range detail.Instances {
 				special := i.Name == "tags-2" || i.Name == "tags-3"
 				switch primary := i.Incarnation == detail.Leadership.Primary; {
-				case i.Live == nil || !primary && !i.Live.Streaming:
+				case i.Live == nil || (!primary && !i.Live.Streaming):
 					return false, i.Name + " does not stream"
 				case !i.Live.Open:
 					return false, i.Name + " admits no clients"

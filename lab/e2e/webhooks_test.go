@@ -122,8 +122,8 @@ func TestWebhooks(t *testing.T) {
 			if want := !old && (e.Severity != model.SeverityInfo || e.Kind == model.EventPrimarySteady); sent != want {
 				return false, fmt.Sprintf("%+v: sent = %t\n%s", e, sent, mustRun(t, "webhook", "list"))
 			}
-			failed = failed || a.Labels["alertname"] == "primary.failed" && a.Labels["severity"] == "critical" &&
-				a.Labels["team"] == "acme" && a.Labels["cluster"] == "hooked" && a.Annotations["summary"] == e.Message
+			failed = failed || (a.Labels["alertname"] == "primary.failed" && a.Labels["severity"] == "critical" &&
+				a.Labels["team"] == "acme" && a.Labels["cluster"] == "hooked" && a.Annotations["summary"] == e.Message)
 		}
 		return failed, toJSON(alerts)
 	})

@@ -63,7 +63,7 @@ func (l *Lab) Start(ctx context.Context, h Host) error {
 	}
 	return await(ctx, bootTimeout, h.Name+" did not boot, see "+h.Console(), func() bool {
 		state, err := l.Exec(ctx, h, "systemctl", "is-system-running")
-		return strings.HasPrefix(state, "running") || strings.HasPrefix(state, "degraded") && err != nil
+		return strings.HasPrefix(state, "running") || (strings.HasPrefix(state, "degraded") && err != nil)
 	})
 }
 
@@ -113,7 +113,7 @@ func (l *Lab) spawn(h Host) error {
 // discards unsynced writes to its data disk. It fails if a process survives, or the disk stays in use, for 20 seconds.
 func (l *Lab) Kill(ctx context.Context, h Host) error {
 	ran := l.Running(h)
-	if err := l.halt(ctx, h); err != nil || !ran && !h.diskFailed() {
+	if err := l.halt(ctx, h); err != nil || (!ran && !h.diskFailed()) {
 		return err
 	}
 	return l.dropCache(ctx, h)

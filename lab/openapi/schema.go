@@ -156,7 +156,7 @@ func fieldsOf(t reflect.Type) (fields []field) {
 		case f.IsExported() && key != "-":
 			key = cmp.Or(key, f.Name)
 			optional := strings.Contains(options, "omitzero") ||
-				strings.Contains(options, "omitempty") && f.Type.Kind() != reflect.Struct
+				(strings.Contains(options, "omitempty") && f.Type.Kind() != reflect.Struct)
 			fields = slices.DeleteFunc(fields, func(o field) bool { return o.key == key })
 			fields = append(fields, field{f, t, key, !optional})
 		}

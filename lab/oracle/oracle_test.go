@@ -114,7 +114,7 @@ func TestDraw(t *testing.T) {
 			if got := more.Steps[i].Operation; got != s.Operation && got != "new" {
 				t.Errorf("a new operation has turned %s into %s", s.Operation, got)
 			}
-			if (s.Operation == "last") != (i == len(r.Steps)-1) || i > 0 && s.Target.Step >= i {
+			if (s.Operation == "last") != (i == len(r.Steps)-1) || (i > 0 && s.Target.Step >= i) {
 				t.Errorf("step %d of\n%s", i+1, r)
 			}
 			counts[s.Operation+s.Point]++

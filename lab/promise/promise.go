@@ -76,7 +76,7 @@ func (t Timeline) checkStatus(o outage, f Fault) error {
 
 		namesCause := len(s.Problems) > 0 && slices.Contains(f.Causes, s.Problems[0].Code)
 		causeIsGone := s.At.After(t.Healed)
-		if s.Health == api.LevelHealthy || !namesCause && !causeIsGone {
+		if s.Health == api.LevelHealthy || (!namesCause && !causeIsGone) {
 			return fmt.Errorf("H1: at %s the client had failed for %.1f s because of %v, but %s said: %s",
 				clock(s.At), s.At.Sub(o.began).Seconds(), f.Causes, s.Server, s)
 		}

@@ -54,8 +54,8 @@ func TestSelfHealing(t *testing.T) {
 		o.must(err)
 		name, host := harness.Primary(detail)
 		primary := api.InstanceRef{Instance: name, Host: host}
-		asPredicted := c.Outcome == api.LossContinues && after[c.Name].Epoch == before[c.Name].Epoch ||
-			c.Outcome == api.LossFailsOver && (*c.NewPrimary == primary || slices.Contains(c.Alternatives, primary))
+		asPredicted := (c.Outcome == api.LossContinues && after[c.Name].Epoch == before[c.Name].Epoch) ||
+			(c.Outcome == api.LossFailsOver && (*c.NewPrimary == primary || slices.Contains(c.Alternatives, primary)))
 		var on []string
 		for _, i := range detail.Instances {
 			on = append(on, i.Host)

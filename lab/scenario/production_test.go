@@ -179,7 +179,7 @@ func (w *workstation) awaitFindings(want ...string) {
 			}
 		}
 		slices.Sort(got)
-		if !slices.Equal(got, want) || (err == nil) != (len(want) == 0) || err != nil && exitCode(err) != 3 {
+		if !slices.Equal(got, want) || (err == nil) != (len(want) == 0) || (err != nil && exitCode(err) != 3) {
 			return fmt.Errorf("%v: %+v", err, checkup.Checks)
 		}
 		return nil

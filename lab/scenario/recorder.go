@@ -182,7 +182,7 @@ func (r *run) finishTimeline(ctx context.Context) (promise.Timeline, error) {
 	defer cancel()
 	events, err := r.api.Events(ctx, "", r.since)
 
-	foreign := func(e model.Event) bool { return e.Index <= r.since || e.Cluster != "" && e.Cluster != r.cluster }
+	foreign := func(e model.Event) bool { return e.Index <= r.since || (e.Cluster != "" && e.Cluster != r.cluster) }
 	t.Events = slices.DeleteFunc(events.Events, foreign)
 	t.Deliveries = slices.DeleteFunc(slices.Clone(t.Deliveries), func(d promise.Delivery) bool { return foreign(d.Event) })
 	return t, err

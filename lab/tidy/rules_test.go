@@ -199,6 +199,15 @@ var rules = []rule{
 		bad:      []string{"func f() { a, b, c = 1, 2, 3 }", "func f() { a, b, c := 1, 2, 3 }", "var a, b, c = 1, 2, 3"},
 	},
 	{
+		name:     "mixed condition",
+		except:   []string{"node/ha/"},
+		tests:    true,
+		violates: mixesAndWithOr,
+		advice:   "name the parts of the condition, or put parentheses around &&",
+		good:     []string{"var _ = a || (b && c)", "var _ = (a || b) && c"},
+		bad:      []string{"var _ = a || b && c", "var _ = a && b || c"},
+	},
+	{
 		name:     "hidden assignment",
 		except:   []string{"node/ha/"},
 		tests:    true,
@@ -265,7 +274,7 @@ var relationPathText = regexp.MustCompile(`pg_tblspc|_(fsm|vm)\b|\bbase/\(`)
 
 func opensSession(n ast.Node) bool {
 	selector, ok := n.(*ast.SelectorExpr)
-	return mentions(n, "RuntimeParams") || ok && strings.HasPrefix(types.ExprString(selector), "untrusted.Connect")
+	return mentions(n, "RuntimeParams") || (ok && strings.HasPrefix(types.ExprString(selector), "untrusted.Connect"))
 }
 
 var (
@@ -319,6 +328,15 @@ func packsAssignments(n ast.Node) bool {
 		return len(n.Values) > 2
 	}
 	return false
+}
+
+func mixesAndWithOr(n ast.Node) bool {
+	isAnd := func(operand ast.Expr) bool {
+		binary, ok := operand.(*ast.BinaryExpr)
+		return ok && binary.Op == token.LAND
+	}
+	binary, ok := n.(*ast.BinaryExpr)
+	return ok && binary.Op == token.LOR && (isAnd(binary.X) || isAnd(binary.Y))
 }
 
 func hidesAssignment(n ast.Node) bool {

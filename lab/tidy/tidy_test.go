@@ -51,7 +51,7 @@ func (r rule) covers(name string) bool {
 func matches(name string, patterns ...string) bool {
 	return slices.ContainsFunc(patterns, func(pattern string) bool {
 		ok, _ := path.Match(pattern, name) // a malformed pattern matches nothing, which TestRules reports
-		return ok || strings.HasSuffix(pattern, "/") && strings.HasPrefix(name, pattern)
+		return ok || (strings.HasSuffix(pattern, "/") && strings.HasPrefix(name, pattern))
 	})
 }
 

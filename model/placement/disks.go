@@ -57,5 +57,5 @@ func (h Host) isOnOtherDisks(instance string, spec *model.ClusterSpec) (apart bo
 
 // isFull reports whether a disk that is low on space is of no use even as a last resort.
 func isFull(d model.DiskUsage) bool {
-	return d.FreeBytes < minFreeBytes || d.Percent() >= 99 || d.Inodes > 0 && d.FreeInodes < minFreeInodes
+	return d.FreeBytes < minFreeBytes || d.Percent() >= 99 || (d.Inodes > 0 && d.FreeInodes < minFreeInodes)
 }

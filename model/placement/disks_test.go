@@ -44,7 +44,7 @@ func TestFaultyDiskGetsNoInstance(t *testing.T) {
 		}
 
 		_, err := Place(r)
-		if (err != nil) != c.rejected || err != nil && !strings.Contains(err.Error(), string(c.fault.State)+" disk") {
+		if (err != nil) != c.rejected || (err != nil && !strings.Contains(err.Error(), string(c.fault.State)+" disk")) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -224,7 +224,7 @@ func (r Request) freeOrdinal(from int) int {
 	from = max(from, r.Cluster.Status.Data.FirstOrdinal)
 	replaces := len(r.Instances) >= r.Cluster.Spec.Instances
 	for slices.ContainsFunc(r.Instances, func(i model.Instance) bool { return i.Ordinal == from }) ||
-		replaces && hasTags(r.Cluster, from) {
+		(replaces && hasTags(r.Cluster, from)) {
 		from++
 	}
 	return from

@@ -324,7 +324,7 @@ func TestSpreadIsOptimal(t *testing.T) {
 			}
 			other := unevenness(r, func(h Host) bool {
 				at := slices.IndexFunc(free, func(f Host) bool { return f.Name == h.Name })
-				return occupied(h) || at >= 0 && set&(1<<at) != 0
+				return occupied(h) || (at >= 0 && set&(1<<at) != 0)
 			})
 			if other < got {
 				t.Fatalf("%+v is worse spread than %b of %v", plan, set, free)
@@ -359,7 +359,7 @@ func TestRemovalsLeaveEnough(t *testing.T) {
 		if len(plan.Remove) != surplus {
 			t.Fatalf("removes %v to keep %d of %d", plan.Remove, want, len(r.Instances))
 		}
-		if slices.Contains(plan.Remove, r.Primary) || len(plan.Remove) > 0 && len(plan.Add) > 0 {
+		if slices.Contains(plan.Remove, r.Primary) || (len(plan.Remove) > 0 && len(plan.Add) > 0) {
 			t.Fatalf("plan %+v with primary %s", plan, r.Primary)
 		}
 	})

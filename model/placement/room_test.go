@@ -91,7 +91,7 @@ func TestReserve(t *testing.T) {
 		hosts, err := Reserve(Request{Cluster: demanding(2), Hosts: []Host{test.second, sized("a a", nil)}})
 		e, failed := errors.AsType[*model.Error](err)
 		if strings.Join(hosts, " ") != test.hosts || failed != (test.field != "") ||
-			failed && (e.Code != model.CodeRefused || e.Field != test.field || !strings.Contains(e.Message, test.text)) {
+			(failed && (e.Code != model.CodeRefused || e.Field != test.field || !strings.Contains(e.Message, test.text))) {
 			t.Errorf("%s: got %v, %v", name, hosts, err)
 		}
 	}

@@ -20,7 +20,7 @@ func TestNormalize(t *testing.T) {
 		{"custom.note", `{"any":1}`, `{"any":1}`},
 	} {
 		got, err := r.Normalize(c.name, []byte(c.value))
-		if err == nil && string(got) != c.want || err != nil && !strings.Contains(err.Error(), c.want) {
+		if (err == nil && string(got) != c.want) || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s = %s: got %s, %v, want %s", c.name, c.value, got, err, c.want)
 		}
 	}

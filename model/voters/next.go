@@ -136,7 +136,7 @@ func (v View) desiredVoters() []string {
 		switch {
 		case isVoter && (unwanted || h.Silent >= v.Timeout):
 			fallback = append(fallback, h)
-		case !unwanted && (isVoter || joining && h.Silent < v.Timeout || stable):
+		case !unwanted && (isVoter || (joining && h.Silent < v.Timeout) || stable):
 			eligible = append(eligible, h)
 			if isVoter {
 				incumbents++

@@ -88,9 +88,9 @@ func TestNext(t *testing.T) {
 			v.Hosts = v.Hosts[:2]
 		}
 		next := voters.Next(v)
-		if got := strings.TrimSpace(string(next.Action) + " " + next.Host); next.Action == voters.Nothing &&
-			test.want != "" ||
-			next.Action != voters.Nothing && got != test.want || !strings.Contains(next.Reason, test.why) {
+		if got := strings.TrimSpace(string(next.Action) + " " + next.Host); (next.Action == voters.Nothing &&
+			test.want != "") ||
+			(next.Action != voters.Nothing && got != test.want) || !strings.Contains(next.Reason, test.why) {
 			t.Errorf("%s: got %q (%q), want %q (%q)", test.group, got, next.Reason, test.want, test.why)
 		}
 	}
@@ -148,7 +148,7 @@ func (w *simulation) step() bool {
 	case voters.TransferLeadership:
 		w.electLeader(next.Host)
 	}
-	if after := w.margin(); after < 0 || after < before && count > 3 && count%2 == 0 {
+	if after := w.margin(); after < 0 || (after < before && count > 3 && count%2 == 0) {
 		w.Fatalf("%+v: fault tolerance fell from %d to %d: %+v", next, before, after, w.Members)
 	}
 	return true

@@ -96,7 +96,7 @@ func processes(all []pgview.Process) []Object {
 
 	list := []Object{}
 	for _, p := range all {
-		if p.Type == pgview.TypePostmaster || p.Type == pgview.TypeClient && p.State == "idle" && !blockers[p.PID] {
+		if p.Type == pgview.TypePostmaster || (p.Type == pgview.TypeClient && p.State == "idle" && !blockers[p.PID]) {
 			continue
 		}
 		list = append(list, process(p))

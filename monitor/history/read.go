@@ -53,7 +53,7 @@ func (r Reader) Summaries(from, to int64) ([]Record, error) {
 	segments, err := listSegments(string(r))
 	var all []Record
 	for _, s := range segments {
-		if s.start > to || !s.open && s.end < from {
+		if s.start > to || (!s.open && s.end < from) {
 			continue
 		}
 		records, _ := r.read(s, none)
@@ -73,7 +73,7 @@ func (r Reader) Records(from, to int64, wanted Filter) iter.Seq[Record] {
 	return func(yield func(Record) bool) {
 		segments, _ := listSegments(string(r))
 		for _, s := range segments {
-			if s.start > to || !s.open && s.end < from {
+			if s.start > to || (!s.open && s.end < from) {
 				continue
 			}
 			records, _ := r.read(s, wanted)

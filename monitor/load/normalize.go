@@ -118,7 +118,7 @@ func constantLength(text string) int {
 
 func stringLength(text string, backslashes bool) int {
 	for n := 1; n < len(text); n++ {
-		if strings.HasPrefix(text[n:], "''") || backslashes && text[n] == '\\' {
+		if strings.HasPrefix(text[n:], "''") || (backslashes && text[n] == '\\') {
 			n++
 		} else if text[n] == '\'' {
 			return n + 1
@@ -161,4 +161,4 @@ func lengthWhile(text string, matches func(byte) bool) (n int) {
 
 func isDigit(c byte) bool { return '0' <= c && c <= '9' }
 
-func isLetter(c byte) bool { return 'a' <= c|0x20 && c|0x20 <= 'z' || c == '_' || c >= 0x80 }
+func isLetter(c byte) bool { return ('a' <= c|0x20 && c|0x20 <= 'z') || c == '_' || c >= 0x80 }

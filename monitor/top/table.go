@@ -52,7 +52,7 @@ func (v View) matches(p pgview.Process) bool {
 	}
 	busy := value(p.UserCPU) > 0 || value(p.SystemCPU) > 0 || value(p.Read) > 0 || value(p.Write) > 0
 	return v.All || busy || p.TransactionAgeMs != nil || len(p.BlockedBy) > 0 || p.OSState == "D" ||
-		p.Type == pgview.TypeClient && p.State != "idle"
+		(p.Type == pgview.TypeClient && p.State != "idle")
 }
 
 // entries returns the selected processes and everything that blocks them. Each blocked process follows the first of its

@@ -72,7 +72,7 @@ func primaryAt(l *model.Leadership, t time.Time) (primary model.Incarnation) {
 			primary = record.Primary
 		}
 	}
-	if primary == "" || t.IsZero() && l.Primary != "" {
+	if primary == "" || (t.IsZero() && l.Primary != "") {
 		return l.Primary
 	}
 	return primary

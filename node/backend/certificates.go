@@ -48,7 +48,7 @@ func (h *handlers) setCA(w http.ResponseWriter, r *http.Request, next api.CAKey)
 	replaces = replaces && pki.FingerprintPEM(old.Certificate) != pki.FingerprintPEM(certificate)
 	isRoot := func(root *x509.Certificate) bool { return pki.IssuerID(root) == pki.ID(certificate) }
 	if view.State.IsRevoked(pki.ID(certificate)) || slices.ContainsFunc(h.Identity.CACertificates(), isRoot) ||
-		replaces && pki.ID(old.Certificate) == pki.ID(certificate) {
+		(replaces && pki.ID(old.Certificate) == pki.ID(certificate)) {
 		return model.Invalid("certificate", "must have another subject than the root and all earlier intermediate CAs")
 	}
 

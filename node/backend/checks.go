@@ -40,7 +40,7 @@ func checkNameSetting(state *raftstore.State, key, value string) error {
 // allows it. A cluster that has such a version can still be changed after the permission is withdrawn.
 func checkTested(lookup settings.Lookup, current, wanted *model.Cluster) error {
 	version := wanted.Spec.Version
-	if version <= pgconfig.NewestMajor || current != nil && current.Spec.Version == version ||
+	if version <= pgconfig.NewestMajor || (current != nil && current.Spec.Version == version) ||
 		settings.AllowUntestedMajors.Get(lookup) {
 		return nil
 	}

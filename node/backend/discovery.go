@@ -157,7 +157,7 @@ func (h *handlers) findEndpoints(state *raftstore.State, c *model.Cluster, targe
 		}
 
 		readOnly := status.DiskFull && status.Role == api.RoleStandby
-		if leadership.Phase == model.Steady && leadership.Serving && (!reported || status.Open && !readOnly) {
+		if leadership.Phase == model.Steady && leadership.Serving && (!reported || (status.Open && !readOnly)) {
 			out.Primary = &e
 		}
 	}

@@ -91,7 +91,7 @@ func instanceAddresses(state *raftstore.State, c *model.Cluster, replica bool, l
 		case !ok || !placed || i.Desired != model.DesiredRunning:
 		case i.Incarnation == leadership.Primary:
 			primary = append(primary, host.Address)
-		case !replica || !c.Spec.Tags[i.Name].NoLoadBalance && !slices.ContainsFunc(live, lags):
+		case !replica || (!c.Spec.Tags[i.Name].NoLoadBalance && !slices.ContainsFunc(live, lags)):
 			standbys = append(standbys, host.Address)
 		}
 	}

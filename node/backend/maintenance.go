@@ -105,7 +105,7 @@ func plannedWait(
 		return c.Effect == api.EffectRestart || c.Effect == api.EffectUpgrade
 	})
 	pending := status.Maintenance != nil && len(status.Maintenance.Pending) > 0
-	if !restarts && !pending || status.Health == api.LevelStopped || desired.Spec.Instances == 0 {
+	if (!restarts && !pending) || status.Health == api.LevelStopped || desired.Spec.Instances == 0 {
 		return nil
 	}
 	return state.Maintenance().SwitchoverWait(desired, time.Now())
@@ -123,7 +123,7 @@ func validateMaintenance(req api.MaintenanceRequest) error {
 	case (req.Now || req.Upgrade) && (!restart || req.At != nil):
 		return model.Errorf(model.CodeInvalid, "now and upgrade apply only to a restart that is not scheduled").At("now")
 	case req.Work != "" &&
-		(req.Action != api.MaintenanceStart || req.Work != model.WorkRestart && req.Work != model.WorkUpgrade):
+		(req.Action != api.MaintenanceStart || (req.Work != model.WorkRestart && req.Work != model.WorkUpgrade)):
 		return model.Invalid("work", "applies only to start, and must be restart or upgrade")
 	case req.At != nil && !restart && !switchover:
 		return model.Errorf(model.CodeInvalid, "a %s cannot be scheduled", req.Action).At("at")

@@ -99,7 +99,7 @@ func TestRequestsReachTheHostOfTheInstance(t *testing.T) {
 		{"ecom", "POST", "shop-2/echo", 404, "no instance"},
 	} {
 		w := apitest.DoWithAuth(h, "Bearer "+c.team, c.method, "/v1/instances/"+c.path, "body")
-		if w.Code != c.status || !strings.Contains(w.Body.String(), c.want) || w.Code == 200 && w.Body.Len() < 2<<20 {
+		if w.Code != c.status || !strings.Contains(w.Body.String(), c.want) || (w.Code == 200 && w.Body.Len() < 2<<20) {
 			t.Errorf("%s %s by %s: %d, %d bytes: %.100s", c.method, c.path, c.team, w.Code, w.Body.Len(), w.Body)
 		}
 	}

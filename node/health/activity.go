@@ -82,7 +82,7 @@ func (h *Check) showsFault() bool {
 
 		live, reported := h.live[i.Incarnation]
 		comesOrGoes := !reported && (h.isJoining(i) || i.Desired == model.DesiredRemoved)
-		if h.Unreachable(i.Incarnation) && !comesOrGoes || live.Problem != "" || live.LastError != "" || i.Reinit {
+		if (h.Unreachable(i.Incarnation) && !comesOrGoes) || live.Problem != "" || live.LastError != "" || i.Reinit {
 			return true
 		}
 	}
@@ -95,7 +95,7 @@ func (h *Check) expectedEffects() (codes []model.ProblemCode) {
 	if switched && age < handoverLimit {
 		codes = append(codes, handoverEffects...)
 	}
-	if switched && age < rejoinLimit || h.isRestarting() {
+	if (switched && age < rejoinLimit) || h.isRestarting() {
 		codes = append(codes, rejoinEffects...)
 		for _, rules := range h.Features {
 			codes = append(codes, rules.Passing...)
@@ -126,7 +126,7 @@ func (h *Check) isRecent(t time.Time) bool {
 // isJoining reports whether i was added to a serving cluster, and is on time. Its copy needs no limit, because one that
 // stalls ends with an error.
 func (h *Check) isJoining(i *model.Instance) bool {
-	return h.isRecent(i.Added) || !i.Added.IsZero() && h.live[i.Incarnation].State == api.StateCreating
+	return h.isRecent(i.Added) || (!i.Added.IsZero() && h.live[i.Incarnation].State == api.StateCreating)
 }
 
 // concernsNewcomer reports whether p says only that an added standby has not joined yet.

@@ -166,7 +166,7 @@ func (h *Check) checkStandby(i *model.Instance) {
 // checkReplay reports a standby whose readers see stale data.
 func (h *Check) checkReplay(i *model.Instance) {
 	live := h.live[i.Incarnation]
-	if !live.Lagging || !live.Streaming && !live.ReplayPaused || h.Unreachable(i.Incarnation) {
+	if !live.Lagging || (!live.Streaming && !live.ReplayPaused) || h.Unreachable(i.Incarnation) {
 		return
 	}
 
@@ -249,7 +249,7 @@ func (h *Check) electionBlocker(reachable []model.Incarnation) (string, []api.In
 	}
 	registered := func(id model.Incarnation) bool { return h.live[id].FailsafePrimary == rule.Primary }
 	if slices.Contains(reachable, rule.Primary) ||
-		h.Leadership.Mode == model.Lease && slices.ContainsFunc(reachable, registered) {
+		(h.Leadership.Mode == model.Lease && slices.ContainsFunc(reachable, registered)) {
 		return "", nil
 	}
 

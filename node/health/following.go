@@ -71,7 +71,7 @@ func (h *Check) followsEndedSeries() bool {
 	}
 
 	url := current.Repository.URL
-	return current.UID != origin.Clone.UID || url != origin.Repository.URL && url != origin.Fallback.URL
+	return current.UID != origin.Clone.UID || (url != origin.Repository.URL && url != origin.Fallback.URL)
 }
 
 // followingProblem returns the problem of one instance of a standby cluster, or the zero value.

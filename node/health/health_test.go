@@ -429,7 +429,7 @@ func TestHealthInvariants(t *testing.T) {
 			t.Fatalf("%s while %s", got.Health, l.Phase)
 		}
 		for i, p := range got.Problems {
-			if p.Message == "" || i > 0 && p.Level.Worse(got.Problems[i-1].Level) {
+			if p.Message == "" || (i > 0 && p.Level.Worse(got.Problems[i-1].Level)) {
 				t.Fatalf("problem %d: %+v", i, p)
 			}
 		}

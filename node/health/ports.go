@@ -14,7 +14,7 @@ func (h *Check) checkPort(i *model.Instance) {
 	live := h.live[i.Incarnation]
 	l := h.Leadership
 	deposed := (l.Phase == model.Recruiting || l.Phase == model.Promoting) && i.Incarnation == l.Rule.Primary
-	if live.PortError == "" || live.State != api.StateRunning && !deposed || h.Unreachable(i.Incarnation) {
+	if live.PortError == "" || (live.State != api.StateRunning && !deposed) || h.Unreachable(i.Incarnation) {
 		return
 	}
 

@@ -72,5 +72,5 @@ func (h *Check) dependsOn(symptom *api.Problem, host string) bool {
 	}
 
 	onHost := func(i api.InstanceRef) bool { return i.Host == host }
-	return host != "" && symptom.Host == host || slices.ContainsFunc(symptom.WaitingFor, onHost)
+	return (host != "" && symptom.Host == host) || slices.ContainsFunc(symptom.WaitingFor, onHost)
 }

@@ -66,7 +66,7 @@ func (h *Check) explainFullStandby(p *api.Problem, i *model.Instance) {
 func (h *Check) explainFullTablespace(p *api.Problem, i *model.Instance) {
 	at := slices.IndexFunc(h.Disks[i.Host], func(d model.DiskUsage) bool {
 		const precision = 200 // reports of a low disk are better than one part in this many
-		full := d.FreeBytes <= d.SizeBytes/precision || d.Inodes > 0 && d.FreeInodes <= d.Inodes/precision
+		full := d.FreeBytes <= d.SizeBytes/precision || (d.Inodes > 0 && d.FreeInodes <= d.Inodes/precision)
 		return d.Low && full && slices.Contains(d.Instances, i.Name)
 	})
 	if at < 0 || h.isFull(i) || h.Unreachable(i.Incarnation) {

@@ -273,7 +273,7 @@ func (h *Check) pendingChange(i *model.Instance) (api.Problem, bool) {
 func (h *Check) checkStopped() {
 	for _, i := range h.Instances {
 		live, reachable := h.live[i.Incarnation]
-		if reachable && (live.State == api.StateStopped || live.State == api.StateFailed) || h.NoHeartbeats {
+		if (reachable && (live.State == api.StateStopped || live.State == api.StateFailed)) || h.NoHeartbeats {
 			continue // trust the last report, however old
 		}
 

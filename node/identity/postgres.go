@@ -136,7 +136,7 @@ func (p *PostgresTLS) isDue(c *x509.Certificate) bool {
 
 // improves reports whether next is worth a reload. It is not if both expire with the same CA.
 func (p *PostgresTLS) improves(next, current *x509.Certificate) bool {
-	return next.NotAfter.After(current.NotAfter) || p.isRetired(current) && !p.isRetired(next)
+	return next.NotAfter.After(current.NotAfter) || (p.isRetired(current) && !p.isRetired(next))
 }
 
 // validLeaf returns the first certificate of a PEM chain, or nil if it is untrusted or not for this host's address.

@@ -62,7 +62,7 @@ func (r *KeyRotator) allLiveHostsAt(step uint64) bool {
 	hosts := r.HostStatus()
 	for host := range r.Store.State().Hosts() {
 		status := hosts[host.Name]
-		alive := status.Heard() && status.Age < RotationHostTimeout || host.Name == r.Host
+		alive := (status.Heard() && status.Age < RotationHostTimeout) || host.Name == r.Host
 		if alive && host.Keyring != step {
 			return false
 		}

@@ -63,7 +63,7 @@ func TestHostOfSubscriberGetsOnlyItsPassword(t *testing.T) {
 			raftstore.SetInstances{Cluster: team, Put: []model.Instance{{Name: team + "-0", Cluster: team, Host: team}}})
 		check(t, err)
 		got, err := s.servePasswords(t.Context(), team, "shop")
-		if len(got) != want || want > 0 && got[pgconfig.SubscriberRole] == "" {
+		if len(got) != want || (want > 0 && got[pgconfig.SubscriberRole] == "") {
 			t.Errorf("the host of team %s gets %d passwords: %v", team, len(got), err)
 		}
 	}

@@ -75,7 +75,7 @@ func (v *Verifier) revoked(c *x509.Certificate) bool {
 	fingerprints := pki.Fingerprints(c)
 	record, ok := state.Certificate(fingerprints[0])
 	// The key of a replaced CA can still sign. What the servers have signed with it lasts until its renewal.
-	if state.IsRevoked(fingerprints...) || !record.Issued && state.IsRevoked(pki.IssuerID(c)) {
+	if state.IsRevoked(fingerprints...) || (!record.Issued && state.IsRevoked(pki.IssuerID(c))) {
 		return true
 	}
 

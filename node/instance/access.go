@@ -57,7 +57,7 @@ func (k *accessKeeper) ensure(ctx context.Context, task node.Task, rotate bool) 
 
 	l := &task.View.Leadership // the first primary of a cluster is expected to create the roles
 	first := l.Phase == model.Bootstrapping || task.Cluster.Status.OwnerChange.In(model.StepStart) ||
-		l.InheritedTimeline() != 0 && l.Phase == model.Promoting && len(l.History) == 2
+		(l.InheritedTimeline() != 0 && l.Phase == model.Promoting && len(l.History) == 2)
 	if len(repaired) > 0 && !first {
 		k.repairs.add("repaired what pgctl needs in order to connect: " + strings.Join(repaired, "; "))
 	}
@@ -83,7 +83,7 @@ func (k *accessKeeper) Reconcile(ctx context.Context, task node.Task) error {
 
 	password, _ := k.secrets.known()
 	rotate := k.mayRotate(task)
-	outdated := password != k.password || rotate && !k.rotated
+	outdated := password != k.password || (rotate && !k.rotated)
 	if task.Idle && k.checked != (roles.Version{}) && !outdated {
 		return nil
 	}

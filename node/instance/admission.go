@@ -73,7 +73,7 @@ func (m *admissionMonitor) observe(ctx context.Context, obs *node.Observation, s
 	if seen.State == control.Running {
 		m.seen = seen
 	}
-	up := seen.State == control.Running || obs.Unresponsive && seen.PID == m.seen.PID // as under a lock on pg_authid
+	up := seen.State == control.Running || (obs.Unresponsive && seen.PID == m.seen.PID) // as under a lock on pg_authid
 	if !up || !obs.Open {
 		return
 	}
@@ -199,7 +199,7 @@ func (m *admissionMonitor) checkSettings(ctx context.Context, seen *control.Obse
 	}
 
 	version, err := m.pg.LoginSettingsVersion(ctx)
-	if err != nil || version == m.version && !due {
+	if err != nil || (version == m.version && !due) {
 		return err
 	}
 	if err := m.readSettings(ctx, seen.InRecovery, found); err != nil {

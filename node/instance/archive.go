@@ -256,7 +256,7 @@ func (h *archiveHealth) updateReported() bool {
 	case h.lastFailed: // the backlog has shrunk, but not because it was archived
 		return false
 	}
-	if severity == h.reported || severity != "" && h.reported == model.SeverityError {
+	if severity == h.reported || (severity != "" && h.reported == model.SeverityError) {
 		return false
 	}
 
@@ -307,7 +307,7 @@ func (h *archiveHealth) update(now time.Duration, b archive.Backlog, lastError s
 	h.failure = ""
 	h.critical = fullIn < diskFullCritical
 	switch {
-	case stalled >= archiveStallTimeout || stalled >= archiveErrorTimeout && lastError != "":
+	case stalled >= archiveStallTimeout || (stalled >= archiveErrorTimeout && lastError != ""):
 		h.failure = "no WAL archived for " + stalled.Truncate(time.Second).String()
 	case h.critical:
 		h.failure = "WAL is archived more slowly than it is written"

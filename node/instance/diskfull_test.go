@@ -86,7 +86,7 @@ func (b *fixture) awaitWrites(accepted bool) {
 	b.t.Helper()
 	eventually.True(b.t, fmt.Sprint("writes are accepted: ", accepted), func() bool {
 		err := b.asApp("insert into t values ('')")
-		return accepted && err == nil || !accepted && strings.Contains(fmt.Sprint(err), "read-only transaction")
+		return (accepted && err == nil) || (!accepted && strings.Contains(fmt.Sprint(err), "read-only transaction"))
 	})
 }
 

@@ -40,7 +40,7 @@ func (k *ldapKeeper) Reconcile(ctx context.Context, task node.Task) (err error) 
 	if task.Cluster.Spec.LDAPSecret != "" {
 		option, err = k.hooks.LDAPOption(ctx, &task.Cluster)
 	}
-	if err != nil || k.loaded != nil && *k.loaded == option {
+	if err != nil || (k.loaded != nil && *k.loaded == option) {
 		return err
 	}
 

@@ -116,7 +116,7 @@ func (r *logicalSlots) dropReplaced(
 // mayHaveSlots spares the many clusters without wal_level logical a connection every second.
 func (r *logicalSlots) mayHaveSlots(parameters map[string]string) bool {
 	return config.LogicalDecodingEnabled(parameters) ||
-		config.PermitsLogicalSlots(r.pg.Version.Major, parameters) && r.pg.HasLogicalSlotFiles()
+		(config.PermitsLogicalSlots(r.pg.Version.Major, parameters) && r.pg.HasLogicalSlotFiles())
 }
 
 // unlessStopped drops an error that a stop of PostgreSQL explains.

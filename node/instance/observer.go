@@ -88,7 +88,7 @@ func (o *observer) observe(ctx context.Context, allowed reuse) node.Observation 
 	}
 
 	// After a cutover, the requested restart waits for the steady phase, which members on two ports would never reach.
-	obs.StartedExternally = seen.StartedExternally || seen.State == control.Running && o.pg.OnOtherPort()
+	obs.StartedExternally = seen.StartedExternally || (seen.State == control.Running && o.pg.OnOtherPort())
 	obs.Unsynced = !o.dirSync.done.Load()
 	obs.Idle = o.activity.idle()
 	obs.Reused = reused
@@ -114,7 +114,7 @@ func (o *observer) describe(ctx context.Context, obs *node.Observation, seen con
 	obs.Promoted = st.runtime.Promoted
 	obs.Stopped = st.stopped
 	// The postmaster passes a reload on to the agent's session and reads pg_hba.conf before it accepts the next client.
-	obs.Opening = obs.Open && (st.opening || seen.State == control.Running && !seen.Open)
+	obs.Opening = obs.Open && (st.opening || (seen.State == control.Running && !seen.Open))
 	if st.stopped != nil {
 		obs.SwitchoverEpoch = st.stopped.Epoch
 	}
@@ -297,7 +297,7 @@ func (o *observer) describePrimary(
 	obs.CheckpointTimeline = st.controlData.Timeline
 
 	now := o.now()
-	if o.oldestWAL == 0 || now-o.oldestWALAt > walScanInterval && !obs.Reused {
+	if o.oldestWAL == 0 || (now-o.oldestWALAt > walScanInterval && !obs.Reused) {
 		o.oldestWAL, _ = o.pg.WALRange()
 		o.oldestWALAt = now
 	}

@@ -220,7 +220,7 @@ func (p *reconcilePass) schedule(_ context.Context, task node.Task) error {
 	settings := p.state.snapshot().settings
 	// A restart can be pending for days, until the maintenance window opens.
 	p.outdated = settings.appliedRevision != task.Cluster.Revision || settings.limitsRaised ||
-		len(settings.pendingRestart) > 0 && !settings.restartHeld && !task.Idle
+		(len(settings.pendingRestart) > 0 && !settings.restartHeld && !task.Idle)
 
 	interval := auditInterval
 	if task.Idle {

@@ -39,7 +39,7 @@ func (b *fixture) declare(s *testInstance, p parameters) node.Observation {
 	eventually.True(b.t, "the parameters are loaded", func() bool {
 		err := s.Reconcile(b.ctx, b.task)
 		status := s.state.snapshot().settings
-		return err == nil && status.appliedRevision == b.task.Cluster.Revision || status.rejection != ""
+		return (err == nil && status.appliedRevision == b.task.Cluster.Revision) || status.rejection != ""
 	})
 	b.must(s.pg.AwaitConfigLoaded(b.ctx))
 	return s.Observe(b.ctx)

@@ -92,7 +92,7 @@ type resourceReconciler struct {
 func (r *resourceReconciler) Reconcile(ctx context.Context, _ node.Task) error {
 	_, started, _ := r.trial.current()
 	desired := runningLimits(r.cluster.spec(), started)
-	if !r.enabled || r.applied != nil && *r.applied == desired {
+	if !r.enabled || (r.applied != nil && *r.applied == desired) {
 		return nil
 	}
 
@@ -111,7 +111,7 @@ func runningLimits(spec model.ClusterSpec, started *model.ClusterSpec) model.Res
 	if started == nil || started.Parameters["shared_buffers"] == spec.Parameters["shared_buffers"] {
 		return limits
 	}
-	if before := started.Resources.MemoryLimit; before == 0 || limits.MemoryLimit != 0 && before > limits.MemoryLimit {
+	if before := started.Resources.MemoryLimit; before == 0 || (limits.MemoryLimit != 0 && before > limits.MemoryLimit) {
 		limits.MemoryLimit = before
 	}
 	return limits

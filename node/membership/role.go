@@ -16,7 +16,7 @@ import (
 // configuration file, which names only the initial servers.
 func IsServer(cfg config.Daemon) bool {
 	initial := cfg.Cluster.Server && len(cfg.Cluster.Servers) > 0
-	return raftstore.IsServerDir(cfg.RaftDir()) || initial && !raftstore.HasLeft(cfg.RaftDir())
+	return raftstore.IsServerDir(cfg.RaftDir()) || (initial && !raftstore.HasLeft(cfg.RaftDir()))
 }
 
 // RemoveStaleSecretKey deletes the secret key if this host has left the Raft group. Failures are only logged, because

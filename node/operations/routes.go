@@ -50,7 +50,7 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View)
 	name := r.URL.Query().Get("cluster")
 	onlyActive := r.URL.Query().Get("active") == "true"
 	all := slices.DeleteFunc(view.State.Operations(name), func(op model.Operation) bool {
-		return !isVisible(r, view.State, op) || onlyActive && !op.Active()
+		return !isVisible(r, view.State, op) || (onlyActive && !op.Active())
 	})
 
 	if name != "" && len(all) == 0 {

@@ -110,7 +110,7 @@ func (h *Heartbeats) handle(datagram []byte, from netip.AddrPort) error {
 		h.handleChallenge(f)
 	case f.kind == kindAnswer && h.config.OnAnswer != nil && len(f.payloads) == 1:
 		last := r.answered[string(f.host)]
-		if f.heartbeat < last.heartbeat || f.heartbeat == last.heartbeat && f.part <= last.part {
+		if f.heartbeat < last.heartbeat || (f.heartbeat == last.heartbeat && f.part <= last.part) {
 			return nil
 		}
 		host := string(f.host)

@@ -29,7 +29,7 @@ type Progress struct {
 // manifest has been corrected and the changes are different ones.
 func Begin(r model.Rollout, c *model.Cluster, changes []string, now time.Time) model.Rollout {
 	failedBefore := func(change string) bool { return slices.Contains(r.Changes, change) }
-	if r.Failure == "" || c.Status.Rollback == nil && len(changes) > 0 && !slices.ContainsFunc(changes, failedBefore) {
+	if r.Failure == "" || (c.Status.Rollback == nil && len(changes) > 0 && !slices.ContainsFunc(changes, failedBefore)) {
 		r.Changes = changes
 		r.Failure = ""
 	}

@@ -199,7 +199,7 @@ func checkAlgorithms(chain []*x509.Certificate) error {
 		pss := slices.Contains([]x509.SignatureAlgorithm{
 			x509.SHA256WithRSAPSS, x509.SHA384WithRSAPSS, x509.SHA512WithRSAPSS,
 		}, c.SignatureAlgorithm)
-		strong := isRSA && rsaKey.N.BitLen() >= minRSABits || isEC && ecKey.Params().BitSize >= 256
+		strong := (isRSA && rsaKey.N.BitLen() >= minRSABits) || (isEC && ecKey.Params().BitSize >= 256)
 		if pss || !strong || c.SignatureAlgorithm == x509.PureEd25519 {
 			return fmt.Errorf("certificate %.80q must use RSA (PKCS #1 v1.5) with at least %d bits, "+
 				"or ECDSA with at least 256", c.Subject, minRSABits)

@@ -68,7 +68,7 @@ func TestUnauthenticatedAccess(t *testing.T) {
 			"", "Bearer ", "Bearer wrong", "Bearer late", "Basic good", "good",
 		} {
 			w := apitest.DoWithAuth(h, auth, method, path, "")
-			if public != (w.Code == 200) || !public && w.Code != http.StatusUnauthorized {
+			if public != (w.Code == 200) || (!public && w.Code != http.StatusUnauthorized) {
 				t.Errorf("%s %s with %q: %d %s", method, path, auth, w.Code, w.Body)
 			}
 		}
@@ -80,7 +80,7 @@ func TestUnauthenticatedAccess(t *testing.T) {
 		}
 		w = apitest.DoWithAuth(plain, "Bearer good", method, path, "")
 		missing := w.Code == http.StatusNotFound || w.Code == http.StatusMethodNotAllowed
-		if public != (w.Code == 200) || !public && !missing {
+		if public != (w.Code == 200) || (!public && !missing) {
 			t.Errorf("%s %s on the discovery port: %d", method, path, w.Code)
 		}
 	})

@@ -210,7 +210,7 @@ func Confirmed(ctx context.Context, name string) bool {
 
 // audited reports whether r belongs in the audit log.
 func audited(r *http.Request, route Route) bool {
-	return r.Method != http.MethodGet && !route.ReadOnly || route.AuditReads
+	return (r.Method != http.MethodGet && !route.ReadOnly) || route.AuditReads
 }
 
 // clientAddress returns the IP address that r came from.
@@ -257,7 +257,7 @@ func truncate(text string) string { return strings.ToValidUTF8(text[:min(len(tex
 
 // finishAudit records an audited request that failed or whose entry was not claimed.
 func (s *server) finishAudit(w http.ResponseWriter, info *requestInfo, err error) {
-	if !info.audited || info.internal || err == nil && info.recorded {
+	if !info.audited || info.internal || (err == nil && info.recorded) {
 		return
 	}
 

@@ -138,7 +138,8 @@ func (f accessFixture) call(c model.Caller, route server.Route, body string) ans
 	w := apitest.DoWithAuth(server.New(f.Options()), credentials, route.Method, "/v1"+f.paths.Replace(route.Path), body)
 	a := answer{status: w.Code, body: w.Body.String()}
 	for e := range f.Store.State().AuditEntriesAfter(before) {
-		a.changed = a.changed || route.Method != "GET" && (e.Outcome == model.AuditDone || e.Outcome == model.AuditRequested)
+		a.changed = a.changed ||
+			(route.Method != "GET" && (e.Outcome == model.AuditDone || e.Outcome == model.AuditRequested))
 	}
 	return a
 }

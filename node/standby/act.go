@@ -37,7 +37,7 @@ func Act(v ha.InstanceView, source model.Standby) []ha.Step {
 
 	isLeader := l.Primary == v.Self.Incarnation
 	switch {
-	case s.Busy != "" || v.Self.Desired != model.DesiredRunning && !isLeader || v.Self.Desired == model.DesiredStopped:
+	case s.Busy != "" || (v.Self.Desired != model.DesiredRunning && !isLeader) || v.Self.Desired == model.DesiredStopped:
 		return nil
 	case v.Local.Promise > l.Epoch || v.Local.Rule != nil: // it has been promoted; the store is stale
 		return nil
@@ -59,7 +59,7 @@ func follow(v *ha.InstanceView, source model.Standby) []ha.Step {
 	l := &v.Leadership
 	s := &v.Postgres
 	hasLeader := slices.ContainsFunc(v.Members, func(m model.Instance) bool { return m.Incarnation == l.Primary })
-	hasUpstream := l.Primary == v.Self.Incarnation || hasLeader && l.Serving
+	hasUpstream := l.Primary == v.Self.Incarnation || (hasLeader && l.Serving)
 	switch {
 	case s.Directory == ha.NoDirectory && hasUpstream:
 		return []ha.Step{{Action: ha.Clone, Reason: "instance has no data directory"}}

@@ -63,7 +63,7 @@ func Decide(v View) ha.Decision {
 	var d ha.Decision
 	for i := range v.Members {
 		m := &v.Members[i]
-		if m != leader && (inContact(m) && m.Report.IncarnationLost != "" || slices.Contains(v.Reinit, m.Incarnation)) {
+		if m != leader && ((inContact(m) && m.Report.IncarnationLost != "") || slices.Contains(v.Reinit, m.Incarnation)) {
 			d.Replace = append(d.Replace, m.Incarnation)
 		}
 	}
@@ -144,7 +144,7 @@ func (v *View) successor(leader *ha.Member) (best *ha.Member) {
 func (v *View) leadsBetter(a, b *ha.Member) bool {
 	byWAL := a.Report.End.Compare(b.Report.End)
 	open := a.Report.PortError == ""
-	if open != (b.Report.PortError == "") && (byWAL == 0 || v.Source.Enabled() && v.Request != nil) {
+	if open != (b.Report.PortError == "") && (byWAL == 0 || (v.Source.Enabled() && v.Request != nil)) {
 		return open
 	}
 	return cmp.Or(byWAL, cmp.Compare(a.Preference, b.Preference), cmp.Compare(a.Tags.Priority, b.Tags.Priority)) > 0
@@ -248,8 +248,8 @@ func (v *View) promote(leader *ha.Member) ha.Decision {
 	next.Rule = model.SyncRule{Primary: leader.Incarnation, Version: l.Rule.Version + 1}
 	for i := range v.Members {
 		m := &v.Members[i]
-		holds := v.Cutover != nil && v.Cutover.End == p.Position && slices.Contains(v.Cutover.Holders, m.Incarnation) ||
-			serves(m) && m.Report.End.Timeline == p.Position.Timeline && m.Report.End.LSN >= p.Position.LSN
+		holds := (v.Cutover != nil && v.Cutover.End == p.Position && slices.Contains(v.Cutover.Holders, m.Incarnation)) ||
+			(serves(m) && m.Report.End.Timeline == p.Position.Timeline && m.Report.End.LSN >= p.Position.LSN)
 		if m != leader && holds && next.Mode == model.Quorum {
 			next.Rule.Standbys = append(next.Rule.Standbys, m.Incarnation)
 		}

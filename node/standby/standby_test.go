@@ -91,7 +91,7 @@ func TestDecide(t *testing.T) {
 			leader = d.Next.Primary
 		}
 		if leader != test.leader || !slices.Equal(d.Replace, test.replace) ||
-			d.Next != nil && d.Next.Phase != model.Following {
+			(d.Next != nil && d.Next.Phase != model.Following) {
 			t.Errorf("%s: leader %q, replace %v, next %+v", name, leader, d.Replace, d.Next)
 		}
 	}
@@ -188,7 +188,7 @@ func TestProve(t *testing.T) {
 		}
 		test.change(&e)
 		err := Prove(e, test.stated)
-		if (err == nil) != (test.want == "") || err != nil && !strings.Contains(err.Message, test.want) {
+		if (err == nil) != (test.want == "") || (err != nil && !strings.Contains(err.Message, test.want)) {
 			t.Errorf("Prove(%+v, %s) = %v, want %q", e, test.stated, err, test.want)
 		}
 	}

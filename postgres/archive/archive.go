@@ -211,7 +211,7 @@ func missingSegmentError(s Store, h model.TimelineHistory, wanted wal.File) erro
 					return err
 				}
 			}
-			later = later || f.Timeline == wanted.Timeline && f.After(wanted)
+			later = later || (f.Timeline == wanted.Timeline && f.After(wanted))
 		}
 	}
 

@@ -168,7 +168,7 @@ func TestGetFollowsTimelineHistory(t *testing.T) {
 		} else if err != nil {
 			found = hole
 		}
-		if found != c.want || c.file == "00000002.history" && got != "" {
+		if found != c.want || (c.file == "00000002.history" && got != "") {
 			t.Errorf("%s: got %s, want %s (%v)", c.file, found, c.want, err)
 		}
 	}

@@ -107,7 +107,7 @@ func Requeue(files userfs.Files, data string, h model.TimelineHistory, from mode
 
 		_, known := h.EndOf(f.Timeline)
 		unarchived := inHistory(f, h, info.Size()) && f.End(info.Size()) > from
-		if f.Kind == wal.History && known || unarchived {
+		if (f.Kind == wal.History && known) || unarchived {
 			if err := files.Rename(filepath.Join(status, m.Name()), filepath.Join(status, name+readySuffix)); err != nil {
 				return err
 			}

@@ -55,7 +55,7 @@ func PushBatch(s Store, path string) (others []string, err error) {
 	dir := filepath.Dir(path)
 	first := wal.ParseName(filepath.Base(path))
 	info, err := os.Stat(path)
-	if err != nil || first.Kind != wal.Segment && first.Kind != wal.History || info.Size() == 0 {
+	if err != nil || (first.Kind != wal.Segment && first.Kind != wal.History) || info.Size() == 0 {
 		return nil, Push(s, path)
 	}
 	if first.Kind == wal.History {

@@ -61,7 +61,7 @@ func (w WAL) Resolve(g Goal) (stop Stop, err error) {
 		}
 
 		t, commit := r.Stamp()
-		later := g.Target.LSN != 0 && r.End > g.Target.LSN || !g.Target.Time.IsZero() && t.After(g.Target.Time)
+		later := (g.Target.LSN != 0 && r.End > g.Target.LSN) || (!g.Target.Time.IsZero() && t.After(g.Target.Time))
 		reached = later && stop.End != 0
 		if reached {
 			isTargetCommit := commit && r.Start == g.Target.LSN && w.TimelineAt(r.Start+1) == g.Target.Timeline

@@ -105,7 +105,7 @@ func (w *testWAL) switchSegment() model.LSN {
 
 func (w *testWAL) segment(name string) []byte {
 	at := int(wal.ParseName(path.Base(name)).Start(testSegment)) - testSegment
-	if at+testSegment > len(w.data) || w.missing != "" && strings.HasSuffix(name, w.missing) {
+	if at+testSegment > len(w.data) || (w.missing != "" && strings.HasSuffix(name, w.missing)) {
 		return nil
 	}
 	return w.data[at : at+testSegment]
@@ -173,7 +173,7 @@ func TestResolve(t *testing.T) {
 			c.goal.Listed = end
 		}
 		stop, err := w.wal().Resolve(c.goal)
-		if c.err != "" && !strings.Contains(fmt.Sprint(err), c.err) || c.err == "" && (err != nil || stop.End != c.want) {
+		if (c.err != "" && !strings.Contains(fmt.Sprint(err), c.err)) || (c.err == "" && (err != nil || stop.End != c.want)) {
 			t.Errorf("%s: %s, %v; want %s %s", name, stop.End, err, c.want, c.err)
 		}
 		if len(stop.Edits.Patches) > 0 {

@@ -43,7 +43,7 @@ func (s sessions) readCatalogs(
 		return both, err
 	}
 	both, err = readBoth(ctx, s, read)
-	if err != nil || !managed[0] && !managed[1] {
+	if err != nil || (!managed[0] && !managed[1]) {
 		return both, err
 	}
 

@@ -131,8 +131,8 @@ func (s Settings) markOwnDefaults() {
 	addsStatements := s.ByName[SharedLibraries].Value == "pg_stat_statements" && s.ByName[trackUtility].Value == "off"
 
 	for name, setting := range s.ByName {
-		isOwn := setting.Class == Tuning && config.IsOwnChoice(name, setting.Value) ||
-			addsStatements && (name == SharedLibraries || name == trackUtility)
+		isOwn := (setting.Class == Tuning && config.IsOwnChoice(name, setting.Value)) ||
+			(addsStatements && (name == SharedLibraries || name == trackUtility))
 		if isOwn && !setting.AlterSystem {
 			setting.Default = true
 			s.ByName[name] = setting

@@ -64,8 +64,8 @@ func (c Catalog) SplitNumbers(params map[string]string) (rest map[string]string,
 	rest = maps.Clone(params)
 	for key, value := range params {
 		name := strings.ToLower(key)
-		summed := slices.Contains(HotStandbyLimits, name) || strings.HasPrefix(name, "autovacuum_") &&
-			strings.Contains(name, "worker") // the total of all processes is limited
+		summed := slices.Contains(HotStandbyLimits, name) || (strings.HasPrefix(name, "autovacuum_") &&
+			strings.Contains(name, "worker")) // the total of all processes is limited
 		if kind := c[name].Type; (kind == "INTEGER" || kind == "REAL") && !summed {
 			rest[key] = ""
 			numbers = append(numbers, name+"="+value)

@@ -57,8 +57,8 @@ var situational = []string{
 // IsOwnChoice reports whether an instance can have this value of a parameter although its manifest does not set it.
 func IsOwnChoice(name, value string) bool {
 	own, hasDefault := defaults[name]
-	return hasDefault && value == own || slices.Contains(situational, name) ||
-		name == "wal_compression" && value == "lz4"
+	return (hasDefault && value == own) || slices.Contains(situational, name) ||
+		(name == "wal_compression" && value == "lz4")
 }
 
 // Header is the first line of a generated postgresql.conf.
@@ -143,7 +143,7 @@ func (s Settings) parameters() (map[string]string, error) {
 		// Open instances keep less, because pg_rewind copies all WAL of its source.
 		values["wal_keep_size"] = cmp.Or(values["max_wal_size"], "1GB")
 	}
-	holdsWorkers := !s.Open || s.Shortage.RefuseWrites && !s.Standby // they ignore default_transaction_read_only
+	holdsWorkers := !s.Open || (s.Shortage.RefuseWrites && !s.Standby) // they ignore default_transaction_read_only
 	if holdsWorkers && s.PrimaryConninfo == "" && s.ClosedLibraries != "" {
 		// A subscription's worker that starts confirms the local commits to its publisher, even if no standby has them.
 		// No setting stops the workers without a restart, so they are denied the library with which they connect.

@@ -92,7 +92,7 @@ func (i *Instance) RolesVersion(ctx context.Context) (v roles.Version, err error
 func IsLockedOut(err error) bool {
 	pgErr, ok := asPgError(err)
 	return ok && (pgErr.Code == codeNoPrivilege ||
-		pgErr.Code == codeNoLogin && pgErr.Routine == "InitializeSessionUserId")
+		(pgErr.Code == codeNoLogin && pgErr.Routine == "InitializeSessionUserId"))
 }
 
 // needsRescue reports whether a connection may have failed because of its role. That includes the connection limits

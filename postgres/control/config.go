@@ -293,7 +293,7 @@ func (i *Instance) reportEdits(f config.Files) {
 	present := config.Files{Conf: text[0], HBA: text[1], Ident: text[2]}
 	_, _, _, running := i.Processes.Find(i.PGData())
 	rendered := strings.HasPrefix(present.Conf, config.Header)
-	if rendered && present.Intact() || !rendered && !running {
+	if (rendered && present.Intact()) || (!rendered && !running) {
 		return // unmodified, or a new data directory that has no generated files yet
 	}
 	if _, err := i.Files().Lstat(i.file("backup_label")); err == nil && !running {

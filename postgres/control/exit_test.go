@@ -27,7 +27,7 @@ func FuzzParseExitReason(f *testing.F) {
 	f.Add("[7] PANIC:  could not write to file\n[7] LOG:  received fast shutdown request")
 	f.Fuzz(func(t *testing.T, log string) {
 		reason, requested := parseExitReason(log)
-		if strings.Contains(reason, "\n") || requested && reason != "" {
+		if strings.Contains(reason, "\n") || (requested && reason != "") {
 			t.Errorf("got %q, %v", reason, requested)
 		}
 	})

@@ -202,7 +202,7 @@ func (h *Handle) awaitJob(ctx context.Context, progress io.Writer) (jobStatus, e
 			return s, err
 		}
 		lines := pending.Next(bytes.LastIndexByte(pending.Bytes(), '\n') + 1)
-		if _, err := progress.Write(lines); err != nil || !s.running && n < untrusted.MaxFile {
+		if _, err := progress.Write(lines); err != nil || (!s.running && n < untrusted.MaxFile) {
 			return s, err
 		}
 		if pending.Len() > untrusted.MaxFile {

@@ -31,7 +31,7 @@ func TestRotateLogs(t *testing.T) {
 	}
 	for round := range 3 {
 		write("first")
-		if err := i.RotateLogs(maxLogSize); err != nil || round == 0 && len(logFiles(t, i)) != 1 {
+		if err := i.RotateLogs(maxLogSize); err != nil || (round == 0 && len(logFiles(t, i)) != 1) {
 			t.Fatalf("a short log: %v, %v", err, logFiles(t, i))
 		}
 		if err := log.Truncate(maxLogSize + 5); err != nil {

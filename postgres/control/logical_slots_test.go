@@ -20,7 +20,7 @@ func FuzzSlotFile(f *testing.F) {
 		binary.NativeEndian.PutUint32(file[12:], 184)
 		binary.NativeEndian.PutUint32(file[4:], crc32.Checksum(file[8:], crc32.MakeTable(crc32.Castagnoli)))
 		got := file.Name()
-		if got != "" && (filepath.Base(got) != got || got[0] == '.') || name == "feed" && got != name {
+		if (got != "" && (filepath.Base(got) != got || got[0] == '.')) || (name == "feed" && got != name) {
 			t.Errorf("%q has the name %q", name, got)
 		}
 		file[199]++

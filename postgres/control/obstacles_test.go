@@ -82,7 +82,7 @@ func TestRestrictionsAreFoundAndUndone(t *testing.T) {
 		a.must(err)
 		a.must(a.sql(c.ctx, sql))
 		after, err := a.LoginSettingsVersion(c.ctx)
-		if err != nil || before == after && !strings.Contains(sql, "system") {
+		if err != nil || (before == after && !strings.Contains(sql, "system")) {
 			t.Errorf("%s: the version is still %q: %v", sql, after, err)
 		}
 

@@ -55,7 +55,7 @@ func TestWALPositionsAtBoundary(t *testing.T) {
 				{"8 bytes into a segment", segmentSize, 8, 48},
 			} {
 				end, inserted, flushed := n.padWAL(tc.boundary, tc.overhang, tc.offset)
-				if inserted != end || tc.overhang == 0 && flushed != end {
+				if inserted != end || (tc.overhang == 0 && flushed != end) {
 					t.Errorf("%s: inserted %s, flushed %s; last record ends at %s", tc.name, inserted, flushed, end)
 				}
 				if tc.overhang == 0 {

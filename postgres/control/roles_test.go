@@ -116,7 +116,7 @@ func testPreparedDatabase(t *testing.T, n *node) {
 				} {
 					err := as(role, fmt.Sprintf(sql, table))
 					denied := err != nil && strings.Contains(err.Error(), "42501")
-					if reach[schema] >= needed && err != nil || reach[schema] < needed && !denied {
+					if (reach[schema] >= needed && err != nil) || (reach[schema] < needed && !denied) {
 						t.Errorf("%s: %s: %v", role, fmt.Sprintf(sql, table), err)
 					}
 				}
@@ -214,7 +214,7 @@ func testUnchangedRolesWriteNoWAL(t *testing.T, n *node) {
 	// The first reads prune the catalogs' pages, and the background writer logs running transactions now and then.
 	for attempt := 1; ; attempt++ {
 		changes, wal := reconcile()
-		if len(changes) > 0 || wal > 0 && attempt == 5 {
+		if len(changes) > 0 || (wal > 0 && attempt == 5) {
 			t.Fatalf("reconciling unchanged roles wrote %d bytes of WAL: %.5q", wal, changes)
 		}
 		if wal == 0 {

@@ -91,7 +91,7 @@ func lacksSpace(err error) bool { return isDiskFull(err) || errors.Is(err, model
 // nothing, and clients may be waiting for it.
 func (h *Handle) noteSpaceFailure(j job, err error) {
 	refused := errors.Is(err, model.ErrNoSpace) && !errors.Is(err, model.ErrFilledDisk)
-	if !lacksSpace(err) || refused && j.key == restoreKey {
+	if !lacksSpace(err) || (refused && j.key == restoreKey) {
 		return
 	}
 

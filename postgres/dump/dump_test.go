@@ -50,7 +50,7 @@ func TestUndoAndCreate(t *testing.T) {
 		all := readServer(t, s)
 
 		undone := all.WithDependents(all.Where(func(e Entry) bool {
-			return e.IsAnnotation() && !strings.Contains(e.Name, "citext") || e.Name == "queue" ||
+			return (e.IsAnnotation() && !strings.Contains(e.Name, "citext")) || e.Name == "queue" ||
 				e.Is("TABLE ATTACH", "ROW SECURITY", "DEFAULT ACL")
 		}))
 		var script strings.Builder

@@ -209,7 +209,7 @@ func WithExtensionTables(plain, binaryUpgrade Entries) (all Entries) {
 		if usual, found := dumped[e.Key()]; found {
 			usual.Requires = slices.Concat(usual.Requires, e.Requires) // it has none on what it leaves out
 			all = append(all, usual)
-		} else if isRelation || isPart && slices.ContainsFunc(e.Requires, isAdded) {
+		} else if isRelation || (isPart && slices.ContainsFunc(e.Requires, isAdded)) {
 			e.OfExtension = true
 			e.Create = strings.TrimSpace(upgradeOnlyPattern.ReplaceAllString(e.Create, ""))
 			added[e.Key()] = true

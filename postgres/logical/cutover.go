@@ -548,7 +548,7 @@ func (c *client) setReadOnly(ctx context.Context, databases []string, on bool) e
 
 	altered, err := column(ctx, c, "select datname::text from pg_database d where datname = any ($1::text[]) and "+
 		condition, databases, value)
-	if err != nil || !on && len(altered) == 0 {
+	if err != nil || (!on && len(altered) == 0) {
 		return err
 	}
 

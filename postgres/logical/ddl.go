@@ -70,7 +70,7 @@ func obsolete(r *record, wanted, present dump.Entries, tables []table) dump.Entr
 		case !exists:
 			return r.knows(e)
 		case e.Is("TABLE") && hasRows: // another version of an extension has its own definitions
-			return r.isStale(t) || r.isOutdated(next) && t.Extension == ""
+			return r.isStale(t) || (r.isOutdated(next) && t.Extension == "")
 		}
 		return r.isOutdated(next)
 	})
@@ -95,7 +95,7 @@ func isIdentity(e dump.Entry) bool {
 // precedesRows reports whether an entry is created before a new table is filled. The apply worker needs its indexes at
 // once. A partition is attached only afterwards, since it would otherwise get indexes with made-up names.
 func precedesRows(e dump.Entry) bool {
-	return e.Section == dump.PreData && !e.Is("TABLE ATTACH") || e.Is("INDEX", "CONSTRAINT")
+	return (e.Section == dump.PreData && !e.Is("TABLE ATTACH")) || e.Is("INDEX", "CONSTRAINT")
 }
 
 // tableNames returns the quoted names of the tables among entries.

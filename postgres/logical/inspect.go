@@ -134,7 +134,7 @@ func (s *Inspection) addDatabase(ctx context.Context, c *client, optional bool) 
 		return err
 	}
 	tables, err := c.tables(ctx, "")
-	if err != nil || optional && !owner && c.database == "postgres" && len(tables) == 0 {
+	if err != nil || (optional && !owner && c.database == "postgres" && len(tables) == 0) {
 		return err
 	}
 

@@ -69,7 +69,7 @@ func (r *record) learn(entries ...dump.Entry) {
 
 // isStale reports whether t should be published, but To may lack some of its changes.
 func (r *record) isStale(t table) bool {
-	return t.Replication != t.Published || t.Replication != noChanges && r.Tables[t.Name] != t.stamp()
+	return t.Replication != t.Published || (t.Replication != noChanges && r.Tables[t.Name] != t.stamp())
 }
 
 func (l Link) recordName() string { return l.Name + "_record" }

@@ -176,7 +176,7 @@ func (r *replica) missing() dump.Entries {
 	present := r.present.ByKey()
 	return r.wanted.Where(func(e dump.Entry) bool {
 		other, found := present[e.Key()]
-		return !found || e.IsAnnotation() && other.Create != e.Create
+		return !found || (e.IsAnnotation() && other.Create != e.Create)
 	})
 }
 

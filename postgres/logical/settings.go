@@ -35,7 +35,8 @@ func (l Link) compareSettings(ctx context.Context, servers pair) ([]model.Differ
 	}
 
 	all := from.Differences(to, func(s compare.Setting) bool {
-		return s.Class == compare.Behavior && !s.BelongsTo(l.SkipExtensions) || l.Mirror && from.ByName[s.Name].AlterSystem
+		return (s.Class == compare.Behavior && !s.BelongsTo(l.SkipExtensions)) ||
+			(l.Mirror && from.ByName[s.Name].AlterSystem)
 	})
 	return slices.DeleteFunc(all, func(d model.Difference) bool {
 		return d.Kind == compare.KindLibrary && IsLibraryOf(d.Object, l.SkipExtensions)

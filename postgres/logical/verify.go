@@ -56,7 +56,7 @@ func (l Link) compareShared(ctx context.Context, servers pair) ([]model.Differen
 	tables, err := compare.ReadTables(ctx, servers.to.Conn)
 	return slices.DeleteFunc(all, func(d model.Difference) bool {
 		isEmpty := d.Object == servers.to.database && len(tables) == 0 // postgres cannot be created again
-		return l.isPartOfImport(d) || isEmpty && (d.Property == "locale" || d.Property == "encoding")
+		return l.isPartOfImport(d) || (isEmpty && (d.Property == "locale" || d.Property == "encoding"))
 	}), err
 }
 
@@ -69,7 +69,7 @@ func (l Link) isPartOfImport(d model.Difference) bool {
 	case compare.KindDatabase:
 		isLost := (l.ToOutside || l.AllDatabases) && d.B == model.Missing && d.Object != "postgres" &&
 			!slices.Contains(strings.Split(serviceDatabases, ","), d.Object)
-		return !slices.ContainsFunc(l.Databases, isObject) && !isLost ||
+		return (!slices.ContainsFunc(l.Databases, isObject) && !isLost) ||
 			strings.HasSuffix(d.Property, " default_transaction_read_only") // see SetReadOnly
 	}
 	return false
@@ -281,7 +281,7 @@ func (v verifier) verifyTable(ctx context.Context, t sharedTable) error {
 // rehearseTable does to a carried table what a cutover would, and rolls that back. Since that writes WAL, it goes by an
 // earlier trial until the table has doubled.
 func (v verifier) rehearseTable(ctx context.Context, t sharedTable) error {
-	mayFail := t.source.Extension != "" || t.source.View && !v.to.superuser
+	mayFail := t.source.Extension != "" || (t.source.View && !v.to.superuser)
 	if v.pass.Purpose != Rehearse && !mayFail {
 		return nil
 	}
@@ -294,7 +294,7 @@ func (v verifier) rehearseTable(ctx context.Context, t sharedTable) error {
 	if !v.pass.Cutover.Fenced { // see Cutover.state
 		r.took *= 3
 	}
-	if r.want == r.have || t.source.View && v.to.superuser { // a view is copied before the pause
+	if r.want == r.have || (t.source.View && v.to.superuser) { // a view is copied before the pause
 		v.expect(name, t.source.whyCarried()+", and is compared", r.took)
 		return nil
 	}

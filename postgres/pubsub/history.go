@@ -53,7 +53,7 @@ func (h history) advance(tables map[string]int64, members []member) (next histor
 	joined = map[int64][]int64{}
 	for _, m := range members {
 		switch state := h.Partitions[m.OID]; {
-		case m.SentAs == "" || m.SentAs == m.Name && m.Logged && state == "":
+		case m.SentAs == "" || (m.SentAs == m.Name && m.Logged && state == ""):
 		case !m.Logged:
 			next.Partitions[m.OID] = partitionUnlogged
 		case h.Tables[m.SentAs] == 0 || h.Partitions == nil:

@@ -104,7 +104,7 @@ func (e *editor) exec(ctx context.Context, subject, sql string) bool {
 func (e *editor) fail(subject string, err error) {
 	e.errs = append(e.errs, fmt.Errorf("%s: %w", subject, err))
 	pgErr, ok := errors.AsType[*pgconn.PgError](err)
-	if ok && pgErr.Code == codeLockTimeout || e.conn.IsClosed() {
+	if (ok && pgErr.Code == codeLockTimeout) || e.conn.IsClosed() {
 		e.stopped = true
 	}
 }

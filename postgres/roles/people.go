@@ -64,7 +64,7 @@ func (e *editor) claim(ctx context.Context, name string, p People) bool {
 		e.roles[name] = &role{person: true, created: true, flags: map[string]bool{"INHERIT": true}}
 		e.changed("role %s created", name)
 		return true
-	case r.hasMembers && (!r.person || p.Members[name] && !r.flags["SUPERUSER"]):
+	case r.hasMembers && (!r.person || (p.Members[name] && !r.flags["SUPERUSER"])):
 		// Its members could SET ROLE to it, and use the person's privileges.
 		e.fail(subject, errors.New("skipped, because a role of that name exists and has members"))
 		return false

@@ -124,10 +124,10 @@ func (c Change) checkSenders(
 
 		// A sender in catchup reloads before it releases any commit, so it need not have replied. Its
 		// priority must still be current, because other senders read it.
-		answered := s.State != "streaming" && s.State != "stopping" || s.Write >= probe
+		answered := (s.State != "streaming" && s.State != "stopping") || s.Write >= probe
 		stale := slices.Contains(c.Joint, incarnation) && existing[senderID{s.PID, s.Started}] &&
 			(s.Priority != wanted || !answered)
-		if stale || wanted > 0 && s.Impostor() {
+		if stale || (wanted > 0 && s.Impostor()) {
 			blockers = append(blockers, s)
 		}
 
@@ -238,7 +238,7 @@ func (c Change) setAndVerify(ctx context.Context, primary Primary, names string)
 func pollUntil(ctx context.Context, what string, done func() (bool, error)) error {
 	for delay := pollInterval; ; delay = clock.NextPoll(delay) {
 		ok, err := done()
-		if ok || err != nil && ctx.Err() == nil {
+		if ok || (err != nil && ctx.Err() == nil) {
 			return err
 		}
 		select {

@@ -213,7 +213,7 @@ func expandPGLZ(page, rest []byte) []byte {
 		case control&1 == 0:
 			page = append(page, rest[0])
 			rest = rest[1:]
-		case len(rest) < 2 || rest[0]&0x0F == 0x0F && len(rest) < 3:
+		case len(rest) < 2 || (rest[0]&0x0F == 0x0F && len(rest) < 3):
 			return nil
 		default:
 			length := int(rest[0]&0x0F) + 3

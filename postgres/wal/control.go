@@ -107,7 +107,7 @@ func ParseControlData(data []byte) (ControlData, error) {
 // Clean reports whether PostgreSQL was shut down cleanly. A former primary that was stopped during crash
 // recovery also shows "shut down in recovery", but has no minimum recovery point and does not count as clean.
 func (c ControlData) Clean() bool {
-	return c.State == "shut down" || c.State == "shut down in recovery" && c.MinRecovery.LSN > 0
+	return c.State == "shut down" || (c.State == "shut down in recovery" && c.MinRecovery.LSN > 0)
 }
 
 // SwitchedAt returns the end of the last segment with commits, if a primary has completed it at a clean shutdown. While

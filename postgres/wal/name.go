@@ -101,7 +101,7 @@ func (f File) MayHold(lsn model.LSN) bool {
 
 // After reports whether a segment has higher LSNs than another, whatever their timelines.
 func (f File) After(other File) bool {
-	return f.high > other.high || f.high == other.high && f.low > other.low
+	return f.high > other.high || (f.high == other.high && f.low > other.low)
 }
 
 // SegmentName returns the name of the segment of the given size in bytes that contains lsn.

@@ -210,7 +210,7 @@ func checkRecords(t *testing.T, records []wal.Record, lines []string) {
 		name := m[1] + " " + m[4]
 		seen[name] = true
 
-		if kind, named := kinds[name]; r.Start != start || fmt.Sprint(r.XID()) != m[2] || named && r.Kind() != kind {
+		if kind, named := kinds[name]; r.Start != start || fmt.Sprint(r.XID()) != m[2] || (named && r.Kind() != kind) {
 			t.Fatalf("got kind %#x of transaction %d at %s for %s", r.Kind(), r.XID(), r.Start, line)
 		}
 		if got := describeBlocks(t, r); !slices.Equal(got, blockPattern.FindAllString(line, -1)) {

@@ -246,7 +246,7 @@ func (r *Reader) skipHeader(missing int) error {
 	}
 
 	continues := r.header.flags&pageContinues != 0
-	if continues != inRecord || inRecord && r.header.remaining != missing {
+	if continues != inRecord || (inRecord && r.header.remaining != missing) {
 		return invalid("the page at %s does not continue the one before it", r.next)
 	}
 	r.next = afterHeader(r.next, r.SegmentSize)

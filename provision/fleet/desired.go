@@ -93,7 +93,7 @@ func (i *installation) desiredState(
 	// Once the daemon has run, the servers distribute, rotate and remove the secret key themselves.
 	const keyPath = "/etc/pgctl/secret.key"
 	hasRun := facts != nil &&
-		(facts.Units[host.DaemonUnit].Active || facts.CA == i.Certificate && facts.Files[keyPath] != "")
+		(facts.Units[host.DaemonUnit].Active || (facts.CA == i.Certificate && facts.Files[keyPath] != ""))
 	if i.isServer(h.Name) && !hasRun {
 		put(keyPath, 0o600, []byte(i.SecretKey+"\n"), host.DaemonUnit)
 	}

@@ -66,7 +66,7 @@ func (f *fleet) awaitRestart(ctx context.Context, ids []model.OperationID) (left
 					WithHint("%s", op.Error.Hint)
 			case op.Wait != nil && op.Wait.For == model.WaitFailure:
 				return false, "", op.Unfinished()
-			case !op.Active() || op.Wait != nil && op.Wait.For == model.WaitWindow:
+			case !op.Active() || (op.Wait != nil && op.Wait.For == model.WaitWindow):
 				f.Progress("%s: %s", op.Cluster, op.Describe())
 			default:
 				left = append(left, op.ID)

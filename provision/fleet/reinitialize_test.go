@@ -65,7 +65,7 @@ func TestUpAfterTotalLoss(t *testing.T) {
 	expect := func(in *installer, isNew bool, want string) {
 		t.Helper()
 		err := in.checkFounding(t.Context(), isNew)
-		if (err == nil) != (want == "") || err != nil && !strings.Contains(model.Message(err), want) {
+		if (err == nil) != (want == "") || (err != nil && !strings.Contains(model.Message(err), want)) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}

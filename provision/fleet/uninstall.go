@@ -111,7 +111,7 @@ func (u *uninstaller) check(ctx context.Context) error {
 
 	// An interrupted run may have ended the quorum, but only after it had disabled all daemons.
 	u.ends = !slices.ContainsFunc(u.targets, func(t *target) bool {
-		return t.facts.Units[host.DaemonUnit].Enabled || t.hasPgctl() && !slices.Contains(u.chosen, t)
+		return t.facts.Units[host.DaemonUnit].Enabled || (t.hasPgctl() && !slices.Contains(u.chosen, t))
 	})
 	if u.ends {
 		return nil

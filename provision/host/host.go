@@ -155,7 +155,7 @@ const (
 
 // accepts reports whether p can install the package file.
 func (p PackageManager) accepts(file string) bool {
-	return p == Apt && filepath.Ext(file) == ".deb" || p == Dnf && filepath.Ext(file) == ".rpm"
+	return (p == Apt && filepath.Ext(file) == ".deb") || (p == Dnf && filepath.Ext(file) == ".rpm")
 }
 
 // Unit is the state of a systemd unit.
@@ -310,7 +310,7 @@ func (d *DesiredState) packageSteps(facts *Facts) (steps []Step) {
 	}
 
 	// Debian generates the locale from files that PostgreSQL depends on. dnf has to download it.
-	if facts.LacksLocale && (facts.Packager == Apt || facts.Packager == Dnf && len(d.Packages) == 0) {
+	if facts.LacksLocale && (facts.Packager == Apt || (facts.Packager == Dnf && len(d.Packages) == 0)) {
 		steps = append(steps, Step{Kind: InstallLocale})
 	}
 	if facts.LacksPgBouncer && facts.Packager != "" && len(d.Packages) == 0 {

@@ -264,7 +264,7 @@ const allocationTimeout = 20 * time.Second
 func Await(ctx context.Context, w wait.Waiter, items []Recovered) error {
 	for n := range items {
 		item := &items[n]
-		if item.Kind != kindCluster || item.Outcome != Created && item.Outcome != Exists {
+		if item.Kind != kindCluster || (item.Outcome != Created && item.Outcome != Exists) {
 			continue
 		}
 		err := awaitRestore(ctx, w, item)

@@ -50,7 +50,7 @@ func joinMirrors(history []lostSeries) {
 	b.Ended = a.Ended
 
 	order := cmp.Or(cmp.Compare(a.Archived.Timeline, b.Archived.Timeline), cmp.Compare(a.Archived.LSN, b.Archived.LSN))
-	if len(a.Backups) == 0 || len(b.Backups) > 0 && (order < 0 || order == 0 && a.unread+a.incomplete() != "") {
+	if len(a.Backups) == 0 || (len(b.Backups) > 0 && (order < 0 || (order == 0 && a.unread+a.incomplete() != ""))) {
 		*a, *b = *b, *a
 	}
 	if a.unread == "" && b.unread != "" {
@@ -116,7 +116,7 @@ func chooseAt(history []lostSeries, t time.Time) (lostSeries, model.Clone, error
 		windows := s.Windows()
 		all = slices.Concat(windows, all)
 		switch n := len(windows); {
-		case n == 0 || !s.current && t.After(s.Ended):
+		case n == 0 || (!s.current && t.After(s.Ended)):
 		case slices.ContainsFunc(windows, func(w model.RecoveryWindow) bool { return w.Covers(target) }):
 			return s, target, nil
 		case t.Before(windows[n-1].End.Time) || s.incomplete() != "":

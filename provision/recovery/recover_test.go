@@ -32,7 +32,7 @@ func TestChooseInstallation(t *testing.T) {
 		{"recovered twice", []head{a, b, {"d/4", "a/1"}}, "a", "", "their newest are b/2, d/4"},
 	} {
 		h, err := chooseInstallation(test.heads, test.start, test.resumed)
-		if err == nil && string(h.name) != test.want || err != nil && !strings.Contains(model.Message(err), test.want) {
+		if (err == nil && string(h.name) != test.want) || (err != nil && !strings.Contains(model.Message(err), test.want)) {
 			t.Errorf("%s: %v, %v", test.what, h, err)
 		}
 	}

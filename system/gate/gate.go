@@ -91,7 +91,7 @@ func (g *Gate) Run(ctx context.Context) {
 		}
 
 		g.mu.Lock()
-		if g.stale || len(g.ports) > 0 && (n%10 == 0 || !g.rulesExist()) {
+		if g.stale || (len(g.ports) > 0 && (n%10 == 0 || !g.rulesExist())) {
 			g.refresh()
 		}
 		g.mu.Unlock()

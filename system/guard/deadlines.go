@@ -177,7 +177,7 @@ func (d *Deadlines) Extend(incarnation model.Incarnation, epoch model.Epoch, unt
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	if until.Boot != d.boot || until.Up <= d.clock() || d.file == nil && !exists(d.path) {
+	if until.Boot != d.boot || until.Up <= d.clock() || (d.file == nil && !exists(d.path)) {
 		return nil // keep an expired deadline: the kill count to be reported is tied to it
 	}
 	if err := d.ensureOpen(); err != nil {
@@ -234,7 +234,7 @@ type Slot struct {
 func (d *Deadlines) Lookup(incarnation model.Incarnation) Slot {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.file == nil && !exists(d.path) || d.ensureOpen() != nil {
+	if (d.file == nil && !exists(d.path)) || d.ensureOpen() != nil {
 		return Slot{}
 	}
 

@@ -227,7 +227,7 @@ func (f *file) newest(slot int, scratch *[2]record) (*record, slotState) {
 		return nil, slotEmpty
 	case !a.valid && !b.valid:
 		return nil, slotTorn
-	case !a.valid || b.valid && b.Sequence > a.Sequence:
+	case !a.valid || (b.valid && b.Sequence > a.Sequence):
 		return b, slotValid
 	}
 	return a, slotValid

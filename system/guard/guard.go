@@ -100,7 +100,7 @@ func (g *Guard) Run(ctx context.Context) error {
 // idle reports whether the last poll found nothing that could require a kill.
 func (g *Guard) idle() bool {
 	for i := range g.slots {
-		if w := &g.slots[i]; w.known && w.State == stateArmed || w.tornReads > 0 || g.orphans[i].known {
+		if w := &g.slots[i]; (w.known && w.State == stateArmed) || w.tornReads > 0 || g.orphans[i].known {
 			return false
 		}
 	}
@@ -241,7 +241,7 @@ func (g *Guard) removeOrphan(r *record) {
 // orphan is -1.
 func (g *Guard) enforce(w *slotWatch, slot int, now time.Duration) {
 	expired := w.known && w.State == stateArmed && w.fromBoot(g.options.Boot) && now >= w.Deadline
-	if !expired || w.done && now < w.nextScan {
+	if !expired || (w.done && now < w.nextScan) {
 		return
 	}
 

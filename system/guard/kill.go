@@ -123,8 +123,8 @@ func (k *killer) scan(r *record) (grown bool) {
 // belongs reports whether p is the instance's postmaster, a postgres process in its data directory, or a
 // child or session member of a victim.
 func (k *killer) belongs(p process, r *record) bool {
-	return p.pid == r.PID && p.started == r.Started && r.PID > 0 ||
-		k.isVictim(p.parent) || p.session != p.pid && k.isVictim(p.session) || k.runsInDataDir(p.pid, r)
+	return (p.pid == r.PID && p.started == r.Started && r.PID > 0) ||
+		k.isVictim(p.parent) || (p.session != p.pid && k.isVictim(p.session)) || k.runsInDataDir(p.pid, r)
 }
 
 func (k *killer) isKnown(pid int32) bool {

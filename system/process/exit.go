@@ -33,7 +33,7 @@ func (l Local) AwaitExit(ctx context.Context, pid int, started uint64) bool {
 	defer context.AfterFunc(ctx, func() { _ = f.SetReadDeadline(time.Unix(1, 0)) })()
 	err = conn.Read(func(fd uintptr) bool {
 		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
-		return n > 0 || err != nil && !errors.Is(err, unix.EINTR)
+		return n > 0 || (err != nil && !errors.Is(err, unix.EINTR))
 	})
 	return err == nil
 }

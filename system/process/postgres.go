@@ -139,7 +139,7 @@ func isJobIn(pid int, dir string) bool {
 // the path within the file system. That still identifies an instance's directory, which has a random incarnation.
 func isDataDir(cwd, dir string) bool {
 	cwd = strings.TrimSuffix(cwd, " (deleted)")
-	return cwd == dir || strings.Contains(cwd, "/instances/") && strings.HasSuffix(dir, cwd)
+	return cwd == dir || (strings.Contains(cwd, "/instances/") && strings.HasSuffix(dir, cwd))
 }
 
 // KillAll sends SIGKILL to all PostgreSQL binaries and jobs running in dir, their descendants and the other processes

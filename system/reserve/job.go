@@ -180,7 +180,7 @@ func (w watcher) look() (again time.Duration, err error) {
 			room = d.LastRoom()
 		}
 		// A tablespace that was full all along is no reason to stop a job that writes elsewhere.
-		filling := now.Free < first.Free-disk.Piece || d.LacksInodes() && now.FreeInodes < first.FreeInodes-fewInodes
+		filling := now.Free < first.Free-disk.Piece || (d.LacksInodes() && now.FreeInodes < first.FreeInodes-fewInodes)
 		switch {
 		case room > 0 || !filling:
 			again = min(again, time.Duration(room/(fastestJob/1000))*time.Millisecond)

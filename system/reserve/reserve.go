@@ -144,7 +144,7 @@ func (d *Disk) Maintain(now time.Duration) (Status, error) {
 func (d *Disk) trackLoss(b disk.Budget, now time.Duration) {
 	const fewInodes = 8
 	b = b.Released(-b.Owed)
-	if b.Free < d.mark.Free-disk.Piece || b.LacksInodes() && b.FreeInodes < d.mark.FreeInodes-fewInodes {
+	if b.Free < d.mark.Free-disk.Piece || (b.LacksInodes() && b.FreeInodes < d.mark.FreeInodes-fewInodes) {
 		d.fellAt = now
 		d.mark = b
 	}

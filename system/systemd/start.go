@@ -149,7 +149,7 @@ type exitStatus struct{ code, status int32 }
 // systemd.exec(5).
 func (e exitStatus) executed() bool {
 	const exited = 1 // CLD_EXITED; higher codes mean a signal
-	return e.code > exited || e.code == exited && e.status < 200
+	return e.code > exited || (e.code == exited && e.status < 200)
 }
 
 // parseExitStatus extracts the exit status from a PropertiesChanged signal of the named unit.
@@ -169,7 +169,7 @@ func parseExitStatus(signal *dbus.Signal, name string) (e exitStatus, ok bool) {
 func unitPath(name string) dbus.ObjectPath {
 	path := "/org/freedesktop/systemd1/unit/"
 	for _, c := range []byte(name) {
-		if '0' <= c && c <= '9' || 'A' <= c && c <= 'Z' || 'a' <= c && c <= 'z' {
+		if ('0' <= c && c <= '9') || ('A' <= c && c <= 'Z') || ('a' <= c && c <= 'z') {
 			path += string(c)
 		} else {
 			path += fmt.Sprintf("_%02x", c)

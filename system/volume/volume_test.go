@@ -128,7 +128,7 @@ func (f *fixture) expectRow(v *volume.Volume, want string) {
 func (f *fixture) expectRoom(v *volume.Volume, size int64, want bool) {
 	f.Helper()
 	err := volumetest.Allocate(f.path(v, "ballast"), size)
-	if want && err != nil || !want && !errors.Is(err, unix.ENOSPC) {
+	if (want && err != nil) || (!want && !errors.Is(err, unix.ENOSPC)) {
 		f.Errorf("allocating %s: %v", model.FormatBytes(size), err)
 	}
 	f.must(os.Remove(f.path(v, "ballast")))

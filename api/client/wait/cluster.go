@@ -38,7 +38,7 @@ func (w Waiter) Applied(ctx context.Context, changes map[string]Change) error {
 	}
 	w.hide = func(e model.Event) bool {
 		c, awaited := changes[e.Cluster]
-		return !awaited || e.Index < c.Index || only == "" && e.Severity == model.SeverityInfo
+		return !awaited || e.Index < c.Index || (only == "" && e.Severity == model.SeverityInfo)
 	}
 
 	var failures []error

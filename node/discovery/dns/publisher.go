@@ -171,7 +171,7 @@ func (p *publication) changes(state *raftstore.State) []change {
 		case len(current) == 0: // the last records stay: resolvers keep an empty answer for the zone's negative TTL
 		case !same:
 			due = append(due, change{name: name, cluster: e.cluster, records: current, urgency: l.Revision})
-		case last.audit || last.retryAt != 0 && now >= last.retryAt:
+		case last.audit || (last.retryAt != 0 && now >= last.retryAt):
 			due = append(due, change{name: name, cluster: e.cluster, records: current})
 		}
 	}

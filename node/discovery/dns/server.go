@@ -195,7 +195,7 @@ func (s *Server) answer(ctx context.Context, m *dns.Msg, r *resolver, stale bool
 	targets := r.targets(e)
 	// A restored store is current as far as Raft is concerned, but may be older than the cluster.
 	if l, _ := r.state.Leadership(e.cluster); stale || l.Phase == model.Unknown {
-		if len(targets) == 0 || targets[0].primary != nil && !s.Confirm(ctx, *targets[0].primary) {
+		if len(targets) == 0 || (targets[0].primary != nil && !s.Confirm(ctx, *targets[0].primary)) {
 			return dns.RcodeServerFailure
 		}
 	}

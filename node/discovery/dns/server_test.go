@@ -69,7 +69,7 @@ func TestAnswers(t *testing.T) {
 			continue
 		}
 		first := append(reply.Answer, reply.Ns...)[0]
-		if soa, negative := first.(*dns.SOA); first.Header().Ttl != 1 || negative && soa.Minttl != 1 ||
+		if soa, negative := first.(*dns.SOA); first.Header().Ttl != 1 || (negative && soa.Minttl != 1) ||
 			!reply.Authoritative || reply.RecursionAvailable {
 			t.Errorf("%s: want an authoritative response with a TTL of 1 s, got %v", c.name, reply)
 		}

@@ -96,9 +96,9 @@ func (m *member) passes(path string, query url.Values) bool {
 	case "async", "asynchronous":
 		ok = replica && role == roleReplica
 	case "read-only-sync", "read-only-synchronous":
-		ok = m.ServesWrites() || replica && role == roleSync
+		ok = m.ServesWrites() || (replica && role == roleSync)
 	case "read-only-quorum":
-		ok = m.ServesWrites() || replica && role != roleReplica
+		ok = m.ServesWrites() || (replica && role != roleReplica)
 	}
 	return ok && m.hasTags(query)
 }

@@ -80,7 +80,7 @@ func (s *Service) bindings(state *raftstore.State) service.Keys {
 	for i := range state.InstancesOf(s.Host) {
 		c, _ := state.Cluster(i.Cluster)
 		port := c.PatroniPort(state.PatroniOffset())
-		if i.Desired != model.DesiredRunning || c.Spec.PatroniPort == 0 && reserved[port] {
+		if i.Desired != model.DesiredRunning || (c.Spec.PatroniPort == 0 && reserved[port]) {
 			continue
 		}
 

@@ -98,7 +98,7 @@ func claimsOf(state *raftstore.State, host string) (all []claim) {
 			l, _ := state.Leadership(c.Name)
 			addr, err := netip.ParseAddr(v.Address)
 			primary := v.Service == model.ServicePrimary
-			if err != nil || i.Desired == model.DesiredStopped || primary && !slices.Contains(self.Subnets, v.Subnet) {
+			if err != nil || i.Desired == model.DesiredStopped || (primary && !slices.Contains(self.Subnets, v.Subnet)) {
 				continue
 			}
 

@@ -161,7 +161,7 @@ func (n *network) connect() {
 	n.await("the link is ready", func() bool {
 		both := n.ip("address show eth0") + n.ipIn(n.rival, "address show eth0")
 		return strings.Count(both, "state UP") == 2 &&
-			(!n.is6() || strings.Count(both, "scope link") == 2 && !strings.Contains(both, "tentative"))
+			(!n.is6() || (strings.Count(both, "scope link") == 2 && !strings.Contains(both, "tentative")))
 	})
 	subnets, err := netif.Subnets()
 	if err != nil || !slices.Equal(subnets, []string{n.subnet}) {

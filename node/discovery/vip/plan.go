@@ -78,7 +78,7 @@ func (v *view) slots() (slots []slot, problems []string) {
 			}
 		}
 		// The primary can move to any host, whereas the other addresses choose theirs.
-		if len(problems) == before && (len(own) == 0 || service == model.ServicePrimary && len(uncovered) > 0) {
+		if len(problems) == before && (len(own) == 0 || (service == model.ServicePrimary && len(uncovered) > 0)) {
 			problems = append(problems, fmt.Sprintf("no pool or fixed address for the %s is in a subnet of %s",
 				service, cmp.Or(strings.Join(uncovered, ", "), "its hosts")))
 		}
@@ -169,7 +169,7 @@ func (v *view) candidates(ip model.VirtualIP) []string {
 		case ip.Service.Pooled() && (!v.alive(i.Host) || v.hosts[i.Host].PgBouncer == ""):
 		case isPrimary && (ip.Service.Pooled() || v.serves(i, api.RolePrimary)):
 			primary = append(primary, i.Host)
-		case ip.Service.Pooled() || !v.cluster.Spec.Tags[i.Name].NoLoadBalance && v.serves(i, api.RoleStandby):
+		case ip.Service.Pooled() || (!v.cluster.Spec.Tags[i.Name].NoLoadBalance && v.serves(i, api.RoleStandby)):
 			standbys = append(standbys, i.Host)
 		}
 	}
@@ -201,7 +201,7 @@ func (v *view) holder(ip model.VirtualIP) (host string, confirm bool) {
 	// A server that has just started has heard a host before it has reports of its instances.
 	return host, slices.ContainsFunc(v.providers(ip.Service), func(i model.Instance) bool {
 		reported := slices.ContainsFunc(v.live, func(l api.LiveStatus) bool { return l.Incarnation == i.Incarnation })
-		return i.Host == ip.Host && (!v.alive(i.Host) || !ip.Service.Pooled() && !reported)
+		return i.Host == ip.Host && (!v.alive(i.Host) || (!ip.Service.Pooled() && !reported))
 	})
 }
 

@@ -57,7 +57,7 @@ func TestSlots(t *testing.T) {
 		slots, problems := v.slots()
 		problem := strings.Join(problems, "; ")
 		if fmt.Sprint(slots) != test.slots || !strings.Contains(problem, test.problem) ||
-			test.problem == "" && problem != "" {
+			(test.problem == "" && problem != "") {
 			t.Errorf("slots = %v, %q; want %s, %q", slots, problem, test.slots, test.problem)
 		}
 	}

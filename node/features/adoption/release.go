@@ -116,7 +116,7 @@ func obstacles(
 	for _, i := range instances {
 		isReady := func(s api.LiveStatus) bool {
 			isFresh := s.Incarnation == i.Incarnation && s.AgeMs < api.HeartbeatTimeout.Milliseconds()
-			return isFresh && s.Open && (i.Incarnation == l.Primary || s.Streaming && !s.Lagging)
+			return isFresh && s.Open && (i.Incarnation == l.Primary || (s.Streaming && !s.Lagging))
 		}
 		if !slices.ContainsFunc(live, isReady) || i.Desired != model.DesiredRunning {
 			all = append(all, fmt.Sprintf("%s on %s is down, behind or leaving", i.Name, i.Host))

@@ -63,7 +63,7 @@ func (s supervisor) superviseStep(key service.Key) service.Step {
 		}
 
 		problem, isDue := s.judge(state, &c, clock.SinceBoot()-began)
-		if !isDue || problem == reported && !o.MaySkip() {
+		if !isDue || (problem == reported && !o.MaySkip()) {
 			return superviseInterval, nil
 		}
 		_, err := s.Store.Apply(ctx, raftstore.ReportOwnerChange{Cluster: c.Name, Began: o.Began, Error: problem})

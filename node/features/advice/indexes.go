@@ -163,7 +163,7 @@ func (r *report) idleFor(m member, name string, oid int64) (idle time.Duration, 
 func (r *report) memberOf(name string) string {
 	incarnation, _, streams := model.ParseMemberName(name)
 	for _, m := range r.members {
-		if streams && m.incarnation == incarnation || m.incarnation.Slot() == name {
+		if (streams && m.incarnation == incarnation) || m.incarnation.Slot() == name {
 			return m.name
 		}
 	}

@@ -73,7 +73,7 @@ func (h holder) isOld(now time.Time) bool {
 
 func (r *report) oldestHolder(db database, match func(holder) bool) (holder, bool) {
 	all := slices.DeleteFunc(slices.Clone(r.primary.Holders), func(h holder) bool {
-		return h.Database != "" && h.Database != db.Name || !match(h) || !h.isOld(r.primary.Now)
+		return (h.Database != "" && h.Database != db.Name) || !match(h) || !h.isOld(r.primary.Now)
 	})
 	if len(all) == 0 {
 		return holder{}, false

@@ -52,7 +52,7 @@ type visibility struct {
 
 // isDue reports whether a stage has work to do on t.
 func (t table) isDue(s stage, thin bool) bool {
-	if t.pages == 0 || t.catalog && t.changed < minCatalogPages || thin && t.pages > maxThinPages {
+	if t.pages == 0 || (t.catalog && t.changed < minCatalogPages) || (thin && t.pages > maxThinPages) {
 		return false
 	}
 	if s == vacuumUncounted {

@@ -215,7 +215,7 @@ func (a *Agent) prepareRestore(
 		Archived:  known,
 		Unflushed: flushErr != nil,
 
-		Settled:     covered || flushErr == nil && lastWALOf(state, origin).running,
+		Settled:     covered || (flushErr == nil && lastWALOf(state, origin).running),
 		OtherForWAL: origin.FallbackBackup == "",
 	}
 	for _, e := range sources {
@@ -276,7 +276,7 @@ func (a *Agent) awaitFlush(ctx context.Context, clone model.Cluster) error {
 		flushed := !last.running || source.Flushed() >= clone.Revision
 		// A flush includes a check.
 		whole := last.running && slices.ContainsFunc(series, func(e model.SeriesEntry) bool { return e.Broken() == "" })
-		if covered || flushed && (whole || !last.coming(clock.SinceBoot()-began)) {
+		if covered || (flushed && (whole || !last.coming(clock.SinceBoot()-began))) {
 			return checkLastWAL(state, clone.Status.Data.Origin)
 		}
 

@@ -78,7 +78,7 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 		return err
 	}
 	usable := slices.ContainsFunc(series.Backups, func(b model.BaseBackup) bool { return b.Unusable == "" })
-	if !full && !w.blocked && usable && (due || through > w.verified && w.awaits(through)) {
+	if !full && !w.blocked && usable && (due || (through > w.verified && w.awaits(through))) {
 		found, err := w.check(ctx, repository.Check{
 			Series: model.Series{Backups: series.Backups}, From: max(w.verified, 1), Through: through,
 		})

@@ -158,7 +158,7 @@ func unreachable(history []model.SeriesEntry, target model.Clone) error {
 	var before, after *model.RecoveryWindow
 	var reason string
 	for i, e := range history {
-		if err := e.CheckNotBad(target); err != nil && (i == 0 || target.HasTarget() && target.Time.Before(e.Ended)) {
+		if err := e.CheckNotBad(target); err != nil && (i == 0 || (target.HasTarget() && target.Time.Before(e.Ended))) {
 			return err
 		}
 		for _, w := range e.Windows() {

@@ -143,7 +143,7 @@ func TestRetentionOfEarlierSeries(t *testing.T) {
 		}
 		gone := len(e.Backups) - len(left)
 		if got := strings.Join(left, " "); got != c.want || expired != (gone > 0) ||
-			expired && next.Expiry.Through != e.Backups[gone-1].ID {
+			(expired && next.Expiry.Through != e.Backups[gone-1].ID) {
 			t.Errorf("%s: %q remain with %+v (%t), want %q", name, got, next.Expiry, expired, c.want)
 		}
 	}
@@ -176,7 +176,7 @@ func TestHoldsInEarlierSeries(t *testing.T) {
 			}
 		}
 		r.history[1] = next
-		if _, again := r.expire(next, onDay(30)); strings.Join(left, " ") != c.want || again && c.want != "" {
+		if _, again := r.expire(next, onDay(30)); strings.Join(left, " ") != c.want || (again && c.want != "") {
 			t.Errorf("%s: %v remain, and more expire: %t; want %q", name, left, again, c.want)
 		}
 	}

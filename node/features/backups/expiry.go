@@ -117,7 +117,7 @@ func (a *Agent) expireSeries(ctx context.Context, state *raftstore.State, e mode
 		_, err := a.Store.Apply(ctx, raftstore.UpdateSeries{Entry: e, Forget: true})
 		return pollInterval, err
 	}
-	lacksUnexpired := len(e.Backups) > 0 && len(left.Catalog) == 0 || len(e.Dumps) > 0 && len(left.Dumps) == 0
+	lacksUnexpired := (len(e.Backups) > 0 && len(left.Catalog) == 0) || (len(e.Dumps) > 0 && len(left.Dumps) == 0)
 	if err == nil && lacksUnexpired {
 		err = fmt.Errorf("%s lacks the backups in %s that have not expired; it may not be mounted on %s",
 			e.Repository.URL, e.Path(), a.Host)

@@ -148,7 +148,7 @@ func TestRestoreTimeProblems(t *testing.T) {
 		for _, p := range status.Problems {
 			got += p.Code
 		}
-		if got != c.want || c.timing.Size > 0 && !strings.Contains(status.Backups, "a restore takes about 20m0s") {
+		if got != c.want || (c.timing.Size > 0 && !strings.Contains(status.Backups, "a restore takes about 20m0s")) {
 			t.Errorf("goal %s: %q with %q, want %q", c.goal, status.Backups, got, c.want)
 		}
 	}

@@ -67,7 +67,7 @@ func findLineage(state *raftstore.State, caller model.Caller, name, team string)
 		if e.Cluster != name || !server.MayAccess(caller, e.Team) {
 			continue
 		}
-		if last == nil || e.Team == team || last.Team != team && e.Ended.After(last.Ended) {
+		if last == nil || e.Team == team || (last.Team != team && e.Ended.After(last.Ended)) {
 			last = &e
 		}
 	}
@@ -216,7 +216,7 @@ func (h handlers) prune(w http.ResponseWriter, r *http.Request) error {
 	}
 
 	selected := slices.DeleteFunc(l.earlier(), func(e model.SeriesEntry) bool {
-		return !request.Before.IsZero() && e.Ended.After(request.Before) || e.Revision == 0 // a follower writes to it
+		return (!request.Before.IsZero() && e.Ended.After(request.Before)) || e.Revision == 0 // a follower writes to it
 	})
 	var commands []raftstore.Command
 	for _, e := range selected {

@@ -38,8 +38,8 @@ func restoreHolds(state *raftstore.State, cluster string, s model.Series) (holds
 		}
 
 		reads := s.Repository.SameLocation(origin.Repository) ||
-			origin.FallbackBackup != "" && s.Repository.SameLocation(origin.Fallback)
-		if !reads || origin.Clone.UID != "" && origin.Clone.UID != s.UID {
+			(origin.FallbackBackup != "" && s.Repository.SameLocation(origin.Fallback))
+		if !reads || (origin.Clone.UID != "" && origin.Clone.UID != s.UID) {
 			continue
 		}
 		if id := neededBackup(s, origin); id != "" {

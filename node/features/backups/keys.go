@@ -192,7 +192,7 @@ func SecretLoss(state *raftstore.State, ref secrets.Ref, old, next secrets.Data)
 	}
 
 	for c := range state.Clusters() {
-		reads := isRestoring(state, &c) || c.Spec.Standby.Cluster != "" && c.Status.Data.Origin != nil
+		reads := isRestoring(state, &c) || (c.Spec.Standby.Cluster != "" && c.Status.Data.Origin != nil)
 		if reads && len(k.dropped()) > 0 && c.Status.Data.Origin.External &&
 			ref == (secrets.Ref{Owner: c.Status.Data.Origin.Owner(), Name: c.Status.Data.Origin.Repository.EncryptionSecret}) {
 			needers = append(needers, "the backups that cluster "+c.Name+" is reading")
@@ -219,7 +219,7 @@ func clusterLoss(
 		if next, kept := wanted.RepositoryAt(e.Repository); e.UID == current.UID(l.SystemID) && kept {
 			to = next.Spec.Repository.EncryptionSecret // it goes on writing to that series, or returns to it
 		}
-		if from == to && current.Team == wanted.Team || e.RepositoryName != name {
+		if (from == to && current.Team == wanted.Team) || e.RepositoryName != name {
 			continue
 		}
 

@@ -32,7 +32,7 @@ func TestKeysThatASeriesNeeds(t *testing.T) {
 			e.Dumps = []model.Dump{{ID: c.dump + model.DumpSuffix}}
 		}
 		got := keyChange{strings.Fields(c.old), strings.Fields(c.next), changed}.inSeries(e)
-		if !strings.Contains(got, c.want) || c.want == "" && got != "" {
+		if !strings.Contains(got, c.want) || (c.want == "" && got != "") {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}

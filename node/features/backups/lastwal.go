@@ -35,7 +35,7 @@ func lastWALOf(state *raftstore.State, origin *model.Origin) lastWAL {
 	switch {
 	case !series.Current():
 		stopped := series.EndedBy == model.EndedByPurge || series.EndedBy == model.EndedByRestore
-		w.complete = series.Complete || sources[len(sources)-1].Complete || len(w.left) == 0 && !stopped
+		w.complete = series.Complete || sources[len(sources)-1].Complete || (len(w.left) == 0 && !stopped)
 	case isRunning(&source):
 		w.running = true
 	default:
@@ -54,7 +54,7 @@ func (w lastWAL) coming(waited time.Duration) bool {
 	if w.complete && !w.expected {
 		return false
 	}
-	return w.expected && waited < abandonAfter || slices.ContainsFunc(w.left, func(w model.UnarchivedWAL) bool {
+	return (w.expected && waited < abandonAfter) || slices.ContainsFunc(w.left, func(w model.UnarchivedWAL) bool {
 		return w.Files > 0 && (w.Error == "" || waited < maxDrainDelay+maxErrorDelay) // the cause may be gone
 	})
 }

@@ -19,7 +19,8 @@ func passwordSource(state *raftstore.State, c *model.Cluster) string {
 		}
 		l, _ := state.Leadership(source.Name)
 		from := c.Status.Data.Origin.Clone
-		if from.Cluster == source.Name && from.UID == source.UID(l.SystemID) || streamsFrom(state, c.Spec.Standby, &source) {
+		if (from.Cluster == source.Name && from.UID == source.UID(l.SystemID)) ||
+			streamsFrom(state, c.Spec.Standby, &source) {
 			return source.Name
 		}
 	}

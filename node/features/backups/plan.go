@@ -131,7 +131,7 @@ func encryptionWarnings(state *raftstore.State, current, wanted *model.Cluster) 
 	key := DefaultRepository(state).EncryptionSecret
 	r := wanted.Spec.Backup.Repository
 	if key == "" || !wanted.Spec.Backup.Enabled() || r.EncryptionSecret != "" ||
-		current != nil && current.Spec.Backup.Repository == r {
+		(current != nil && current.Spec.Backup.Repository == r) {
 		return nil
 	}
 	return []string{"the backups will not be encrypted; set spec.pgctl.backup.encryptionSecret to " + key +
@@ -222,7 +222,7 @@ func restoringFrom(state *raftstore.State, source string) (clones []model.Cluste
 		pending := c.Name == source && c.Status.Restore != nil && c.Status.Restore.Origin != nil
 		origin := c.Status.Data.Origin
 		fromBackups := origin != nil && !origin.Live && origin.Clone.Cluster == source
-		if pending || fromBackups && isRestoring(state, &c) && finalFailure(state, c.Name) == nil {
+		if pending || (fromBackups && isRestoring(state, &c) && finalFailure(state, c.Name) == nil) {
 			clones = append(clones, c)
 		}
 	}

@@ -41,7 +41,7 @@ func (p *progress) add(s sample, segmentSize model.LSN, failing bool) {
 		p.archived.Time = s.Time
 	case idle:
 		p.pending[n-1].Time = s.Time
-	case n >= maxPending || n > 0 && (p.pending[n-1].LSN-1)/segmentSize == (s.LSN-1)/segmentSize:
+	case n >= maxPending || (n > 0 && (p.pending[n-1].LSN-1)/segmentSize == (s.LSN-1)/segmentSize):
 		s.taken = p.pending[n-1].taken
 		s.flush = max(s.flush, p.pending[n-1].flush)
 		p.pending[n-1] = s
@@ -73,7 +73,7 @@ func (p *progress) flushing() uint64 {
 
 // isLater reports whether a is a later recovery point than b, on the same history.
 func isLater(a, b model.RecoveryPoint) bool {
-	return a.LSN > b.LSN || a.LSN == b.LSN && a.Time.After(b.Time)
+	return a.LSN > b.LSN || (a.LSN == b.LSN && a.Time.After(b.Time))
 }
 
 // onHistory returns p, or the zero value if a failover has discarded its WAL.

@@ -33,7 +33,7 @@ func TestReachOfSeries(t *testing.T) {
 	} {
 		known, _ := knownEnd([]model.SeriesEntry{{Series: s}}, &model.Origin{Clone: c.target, Archived: point(45)})
 		why := whyUnreachable(s, c.target)
-		if known != point(c.known) || !strings.Contains(why, c.refusal) || c.refusal == "" && why != "" {
+		if known != point(c.known) || !strings.Contains(why, c.refusal) || (c.refusal == "" && why != "") {
 			t.Errorf("%+v: known up to %v, %q", c, known, why)
 		}
 	}

@@ -236,7 +236,7 @@ func (r *Replacer) replace(ctx context.Context, state *raftstore.State, c *model
 	var available []model.Build
 	for _, i := range instances {
 		stopped, err := r.ask(ctx, state, MethodStopped, i)
-		if err == nil && !stopped || err != nil && pending.WaitsFor(&l, i.Incarnation) {
+		if (err == nil && !stopped) || (err != nil && pending.WaitsFor(&l, i.Incarnation)) {
 			return nil
 		}
 		if err == nil && i.Incarnation == l.Primary && c.ArchivesLastWAL(&l, i) {

@@ -73,7 +73,7 @@ func longTermOf(state *raftstore.State, history []model.SeriesEntry) map[string]
 // nothing has.
 func (r retention) expire(e model.SeriesEntry, now time.Time) (model.SeriesEntry, bool) {
 	justLost := func(e model.SeriesEntry) bool { return now.Sub(e.Added) < lossGrace }
-	if slices.ContainsFunc(r.history, justLost) || r.history[0].Current() && len(r.history[0].Windows()) == 0 {
+	if slices.ContainsFunc(r.history, justLost) || (r.history[0].Current() && len(r.history[0].Windows()) == 0) {
 		return e, false
 	}
 
@@ -147,7 +147,7 @@ func (r retention) keeps(e model.SeriesEntry, i int, now time.Time) bool {
 		neededUntil = e.Backups[i+1].Finished
 	}
 	return len(newer) < max(repository.LeastKept(r.policy), 1) ||
-		r.policy.KeepDays > 0 && !neededUntil.Before(now.AddDate(0, 0, -r.policy.KeepDays))
+		(r.policy.KeepDays > 0 && !neededUntil.Before(now.AddDate(0, 0, -r.policy.KeepDays)))
 }
 
 func (r retention) hasDumpAfter(t time.Time) bool {
@@ -188,7 +188,7 @@ func withExpiry(e model.SeriesEntry, n int, spared, dumps []string) model.Series
 func laterBackups(history []model.SeriesEntry, e model.SeriesEntry) (ids []string, settled bool) {
 	settled = true
 	for _, other := range history {
-		if other.UID != e.UID || !other.Current() && !other.Ended.After(e.Ended) {
+		if other.UID != e.UID || (!other.Current() && !other.Ended.After(e.Ended)) {
 			continue
 		}
 		later := slices.DeleteFunc(slices.Clone(other.Backups), func(b model.BaseBackup) bool {

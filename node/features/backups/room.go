@@ -163,7 +163,7 @@ func (s restoreSite) layOut(useStandby bool) (l layout, err error) {
 // stopsFirst reports whether the restore had better follow the stop. Without a target it needs all WAL, and the last of
 // a primary that is not open is archived only then.
 func (s restoreSite) stopsFirst() bool {
-	return !isRunning(s.cluster) || !s.serving && !s.target.HasTarget()
+	return !isRunning(s.cluster) || (!s.serving && !s.target.HasTarget())
 }
 
 func (s restoreSite) noRoomError() error {

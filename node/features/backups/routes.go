@@ -129,7 +129,7 @@ func (h handlers) submit(kind model.OperationKind) server.HandlerFunc {
 		}
 
 		switch {
-		case op.Mode != "" && (kind != model.OpBackup || op.Mode != model.ModeFull && op.Mode != model.ModeKeep):
+		case op.Mode != "" && (kind != model.OpBackup || (op.Mode != model.ModeFull && op.Mode != model.ModeKeep)):
 			return model.Invalid("mode", "must be full or keep, and applies only to a base backup")
 		case op.Repository != model.FirstRepository && kind == model.OpDump:
 			return model.Invalid("repository", "logical backups go only to the first repository")

@@ -51,7 +51,7 @@ func TestCloneNeedsAccessToItsSource(t *testing.T) {
 		for teams, allowed := range map[string]bool{"": true, "a,b": true, "b,a": true, "b": false, "ab,b": false} {
 			wanted := cloneOf(model.Clone{Cluster: "shop"})
 			_, err := backups.Prepare(store.State(), model.Caller{Team: teams}, nil, wanted)
-			if allowed && err != nil || !allowed && model.CodeOf(err) != model.CodeNotFound {
+			if (allowed && err != nil) || (!allowed && model.CodeOf(err) != model.CodeNotFound) {
 				t.Errorf("a caller in the teams %q: %v", teams, err)
 			}
 		}
@@ -136,7 +136,7 @@ func TestStandbyStaysInTheTeamOfItsRepository(t *testing.T) {
 		wanted.Spec.Standby = model.Standby{Cluster: "shop", UID: test.uid}
 		wanted.Spec.Backup.Repository.URL = "/backups"
 		_, err := backups.Prepare(state, model.Caller{Team: test.caller}, nil, wanted)
-		if (err == nil) != (test.want == "") || err != nil && model.CodeOf(err) != test.want {
+		if (err == nil) != (test.want == "") || (err != nil && model.CodeOf(err) != test.want) {
 			t.Errorf("%+v: %v", test, err)
 		}
 	}

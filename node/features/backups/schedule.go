@@ -99,7 +99,7 @@ func (s Scheduler) newStep(key service.Key) service.Step {
 		op, again := v.decide()
 		// A restore or a change of repository may be waiting for such news.
 		flushing := func(r model.ClusterRepository) bool { return r.State.FlushWanted > r.State.Flushed }
-		if len(restoringFrom(state, c.Name)) > 0 || isRunning(&c) && slices.ContainsFunc(c.Repositories(), flushing) {
+		if len(restoringFrom(state, c.Name)) > 0 || (isRunning(&c) && slices.ContainsFunc(c.Repositories(), flushing)) {
 			again = min(again, pollInterval)
 		}
 
@@ -238,7 +238,7 @@ func (v view) mayNotArchive(r model.ClusterRepository) bool {
 		// The revision is 0 while the spec's SQL fails, which must not prevent a backup.
 		applying := l.AppliedRevision > 0 && l.AppliedRevision < v.cluster.Revision && l.SpecError == ""
 		return l.Current().Role == api.RolePrimary &&
-			(isFirst && applying || slices.Contains(l.PendingRestart, "archive_mode"))
+			((isFirst && applying) || slices.Contains(l.PendingRestart, "archive_mode"))
 	})
 }
 
@@ -340,7 +340,7 @@ func (v view) chooseInstance(r model.ClusterRepository, op model.Operation) stri
 		return primary
 	case v.damaged[primary] || order > 0:
 		return standby
-	case order < 0 || kind == model.OpBackup && needsPrimary || dumpFailed:
+	case order < 0 || (kind == model.OpBackup && needsPrimary) || dumpFailed:
 		return primary
 	}
 	return standby

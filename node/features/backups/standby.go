@@ -30,7 +30,7 @@ func planStandby(state *raftstore.State, caller model.Caller, wanted *model.Clus
 	// Unlike a clone, it keeps the repository's credentials and key, where its superusers can read them.
 	owner, exists := state.Cluster(source.Cluster)
 	origin := wanted.Status.Data.Origin
-	if exists && owner.Team != wanted.Team || !origin.Live && origin.Team != wanted.Team {
+	if (exists && owner.Team != wanted.Team) || (!origin.Live && origin.Team != wanted.Team) {
 		return "", model.Errorf(model.CodeRefused, "cluster %s belongs to another team", source.Cluster).
 			At("spec.standby.cluster").WithHint("use the same teamId, or standby_host")
 	}

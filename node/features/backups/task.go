@@ -200,7 +200,7 @@ func (t *attempt) run(ctx context.Context) error {
 	})
 	ticket.Done()
 
-	interrupted := errors.Is(err, process.ErrInterrupted) || err != nil && result.Repeat
+	interrupted := errors.Is(err, process.ErrInterrupted) || (err != nil && result.Repeat)
 	readsInstance := t.op.Kind == model.OpBackup || t.op.Kind == model.OpDump
 	if err != nil && readsInstance {
 		_ = clock.Sleep(ctx, settleTime) // finish notices the end of ctx
@@ -273,7 +273,7 @@ func (t *attempt) publishProgress(ctx context.Context) error {
 			op.Progress.Total = backups.Dumps[n-1].Size
 		}
 		err := operations.Update(ctx, t.Store, op.Run("%s", cmp.Or(u.Step, op.Step)), commands...)
-		askedForWAL = askedForWAL || u.NeedsWAL && err == nil
+		askedForWAL = askedForWAL || (u.NeedsWAL && err == nil)
 	}
 	return nil
 }

@@ -209,7 +209,7 @@ func (w *watcher) step(
 	serving := ok && local.ServesWrites()
 	changed := w.history != nil && local.Report.End.Timeline > w.history.Parent().Timeline
 	stopped := !serving && isAtRest(&w.cluster, w.repository.State, w.instance)
-	if stopped != w.stopped || !stopped && (!serving || changed) {
+	if stopped != w.stopped || (!stopped && (!serving || changed)) {
 		if w.history != nil && !w.stopped {
 			_ = w.store(ctx, true) // without it, the window merely ends earlier
 		}
@@ -499,7 +499,7 @@ func (w *watcher) store(ctx context.Context, stalled bool) error {
 	next := storedRepository(w.Store.State(), w.cluster.Name, w.repository.Name).State
 	now := clock.SinceBoot()
 	valid := onHistory(next.Archived, w.history)
-	due := stalled || valid.LSN == 0 || w.archived.LSN > valid.LSN && now >= w.storedAt+storeInterval
+	due := stalled || valid.LSN == 0 || (w.archived.LSN > valid.LSN && now >= w.storedAt+storeInterval)
 	if w.flushed <= next.Flushed && valid == next.Archived && (!due || !isLater(w.archived, valid)) {
 		return nil
 	}

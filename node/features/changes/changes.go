@@ -223,7 +223,7 @@ func readBoth(
 	for _, r := range c.Repositories() {
 		job.AccessFile = pg.RepositoryFile(r.Name)
 		job.Backups = slices.DeleteFunc(slices.Clone(r.State.Backups), func(b model.BaseBackup) bool {
-			return b.Verdict().Bad() || b.Detached || hasRead && b.End >= job.Until
+			return b.Verdict().Bad() || b.Detached || (hasRead && b.End >= job.Until)
 		})
 		if len(job.Backups) == 0 {
 			unread = r
@@ -240,7 +240,7 @@ func readBoth(
 		hasRead = true
 		job.Until = job.Backups[0].End
 		out = joinOlder(out, part)
-		if out.Begins.IsZero() || out.Unread > 0 || out.More && len(out.Changes) == changes.MaxListed {
+		if out.Begins.IsZero() || out.Unread > 0 || (out.More && len(out.Changes) == changes.MaxListed) {
 			return out, nil
 		}
 	}

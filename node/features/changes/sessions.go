@@ -102,7 +102,7 @@ func fromLog(c api.DataChange, pattern *regexp.Regexp, entries []api.LogEntry) (
 		application = strings.TrimSuffix(application, "[unknown]")
 		at := strings.LastIndex(login, "@")
 		m := loggedStatement.FindStringSubmatch(e.Message)
-		late := e.Time.After(c.Time.Add(logDelay)) || e.Time.After(c.Time) && !strings.HasPrefix(e.Message, "duration")
+		late := e.Time.After(c.Time.Add(logDelay)) || (e.Time.After(c.Time) && !strings.HasPrefix(e.Message, "duration"))
 		if m != nil && at >= 0 && !late && isInDatabase(c, login[at+1:]) && pattern.MatchString(m[1]) {
 			found = &api.ChangeSession{User: login[:at], Application: application, Statement: shorten(m[1]), Source: "log"}
 		}

@@ -61,7 +61,7 @@ type entry struct {
 
 // wasOpen reports whether the client had a session at the given time or later.
 func (e entry) wasOpen(at time.Time) bool {
-	return !e.LastSeen.Before(at) || e.Open && at.Sub(e.LastSeen) < staleAfter
+	return !e.LastSeen.Before(at) || (e.Open && at.Sub(e.LastSeen) < staleAfter)
 }
 
 // A ledger has the clients of all hosts of a cluster. Its times are on the clock of the host that keeps it.

@@ -44,7 +44,7 @@ func (a access) mayNarrow(next access) bool {
 	if a.deleted || a.stopped {
 		return false
 	}
-	return next.deleted || next.stopped || a.pooler && !next.pooler || a.replicaPooler && !next.replicaPooler ||
+	return next.deleted || next.stopped || (a.pooler && !next.pooler) || (a.replicaPooler && !next.replicaPooler) ||
 		!slices.Equal(a.hba, next.hba) || !includes(next.sourceRanges, a.sourceRanges) || !includes(a.noLogin, next.noLogin)
 }
 
@@ -127,7 +127,7 @@ func (g gate) refusal(c api.Client) string {
 // logsInAs reports whether name is role, or a login that a password rotation has added for it.
 func logsInAs(name, role string) bool {
 	login, rotated := model.ParseLogin(role + "/" + name[min(len(role), len(name)):])
-	return name == role || rotated && login.Name() == name
+	return name == role || (rotated && login.Name() == name)
 }
 
 // parseAddress returns the zero value for api.LocalAddress.

@@ -68,8 +68,8 @@ func (t *tracker) merge(p *pass, e handover.Entry[record]) {
 
 	// A roll call that has overtaken the store is taken in a later pass. The primary's host takes none for its own term.
 	r := &e.Value.RollCall
-	isNewer := r.Epoch > t.rollCall.Epoch || isNew && r.Epoch == t.rollCall.Epoch
-	isPlausible := r.Epoch < p.promotion.Epoch || r.Epoch == p.promotion.Epoch && !p.isPrimary()
+	isNewer := r.Epoch > t.rollCall.Epoch || (isNew && r.Epoch == t.rollCall.Epoch)
+	isPlausible := r.Epoch < p.promotion.Epoch || (r.Epoch == p.promotion.Epoch && !p.isPrimary())
 	if r.Epoch != 0 && isNewer && isPlausible {
 		if r.Epoch != t.rollCall.Epoch || len(r.Missing()) != len(t.rollCall.Missing()) {
 			t.saveBy(p.now.Add(newClientSaveDelay))

@@ -40,7 +40,7 @@ func prepare(p *feature.Plan) (warnings []string, err error) {
 		return nil, model.Invalid("spec.clone.thin", "copies the present, so it excludes a target and a backup")
 	case wanted.Spec.Standby.Enabled() && (clone.Thin || clone.Mask != ""):
 		return nil, model.Invalid("spec.standby", "cannot be combined with spec.clone.thin or spec.clone.mask")
-	case wanted.Spec.DeletionProtection && (clone.Expires != 0 || clone.Thin && current == nil):
+	case wanted.Spec.DeletionProtection && (clone.Expires != 0 || (clone.Thin && current == nil)):
 		return nil, model.Invalid(protection, "cannot be combined with spec.clone.expires or spec.clone.thin")
 	case current != nil && current.Spec.Clone.Expires == 0 && wanted.Spec.Clone.Expires != 0:
 		return nil, model.Invalid("spec.clone.expires", "cannot be added to a cluster that exists").
@@ -98,7 +98,7 @@ func (c candidate) obstacle() string {
 		return "is damaged"
 	case c.delayed || c.live.ReplayPaused:
 		return "does not replay the latest commits"
-	case !c.live.Open || c.live.Role != api.RolePrimary && !c.live.Streaming:
+	case !c.live.Open || (c.live.Role != api.RolePrimary && !c.live.Streaming):
 		return "is neither an open primary nor a streaming standby"
 	}
 	return ""
@@ -194,7 +194,7 @@ func SpaceGuard(host string, store server.Store, space func(pool string) (model.
 		Reconcile: func(ctx context.Context, key service.Key) (time.Duration, error) {
 			state := store.State()
 			c, _ := state.Cluster(key.Cluster)
-			if !c.IsThin(slices.Collect(state.Instances(c.Name))) || c.Deleted != nil && c.Deleted.Keep == 0 {
+			if !c.IsThin(slices.Collect(state.Instances(c.Name))) || (c.Deleted != nil && c.Deleted.Keep == 0) {
 				return time.Minute, nil
 			}
 

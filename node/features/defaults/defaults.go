@@ -225,7 +225,7 @@ func (r request) offer(c *model.Cluster) (offer model.ClusterSpec, warnings []st
 	tuned := c.Spec
 	takeTuning(&tuned, &offer)
 	// The default memory says nothing about a cluster that is sized by hand.
-	if _, sized := c.Spec.Parameters["shared_buffers"]; sized && memoryOf(&c.Spec) == 0 || tuning.Check(&tuned) != nil {
+	if _, sized := c.Spec.Parameters["shared_buffers"]; (sized && memoryOf(&c.Spec) == 0) || tuning.Check(&tuned) != nil {
 		offer.TuningProfile = ""
 	}
 

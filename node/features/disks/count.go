@@ -118,7 +118,7 @@ func (p place) countFiles(ctx context.Context, all []place) (uses []model.DiskUs
 		}
 		stat := info.Sys().(*syscall.Stat_t)
 		use := p.useOf(path)
-		if use.Kind == model.UseForeign || device(stat.Dev) != p.device || info.IsDir() && isOtherPlace(path) {
+		if use.Kind == model.UseForeign || device(stat.Dev) != p.device || (info.IsDir() && isOtherPlace(path)) {
 			return fs.SkipDir
 		}
 

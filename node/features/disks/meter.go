@@ -278,7 +278,7 @@ func isLow(d model.DiskUsage, wasLow, playground bool) bool {
 		threshold--
 	}
 	hasRoom := playground && d.FreeBytes >= playgroundRoom
-	return d.InodePercent() >= threshold || d.BytePercent() >= threshold && !hasRoom
+	return d.InodePercent() >= threshold || (d.BytePercent() >= threshold && !hasRoom)
 }
 
 // placesByDisk returns the places on each disk, sorted by path. The caller holds mu.

@@ -14,7 +14,7 @@ const maxPrune = 10
 
 // isMassDeletion reports whether deleting n of a source's clusters looks like an accident: it would delete all of
 // them, more than maxPrune, or several that make up more than a quarter.
-func isMassDeletion(n, of int) bool { return n > 0 && n == of || n > min(maxPrune, max(1, of/4)) }
+func isMassDeletion(n, of int) bool { return (n > 0 && n == of) || n > min(maxPrune, max(1, of/4)) }
 
 // pruneView is the input of findOrphans.
 type pruneView struct {
@@ -50,7 +50,7 @@ func findOrphans(v pruneView) []model.GitOrphan {
 
 	n := add(kindCluster, v.clusters, clusters)
 	add(kindTeam, v.teams, teams)
-	if !isMassDeletion(n, len(v.clusters)) || v.sync.Run != nil && v.sync.Run.ConfirmPrune == n {
+	if !isMassDeletion(n, len(v.clusters)) || (v.sync.Run != nil && v.sync.Run.ConfirmPrune == n) {
 		return orphans
 	}
 

@@ -65,7 +65,7 @@ func TestFindOrphans(t *testing.T) {
 
 func TestMassDeletion(t *testing.T) {
 	for of, most := range map[int]int{0: 0, 1: 0, 2: 1, 7: 1, 8: 2, 40: 10, 500: 10} {
-		if isMassDeletion(most, of) || of > 0 && !isMassDeletion(most+1, of) {
+		if isMassDeletion(most, of) || (of > 0 && !isMassDeletion(most+1, of)) {
 			t.Errorf("the limit for %d clusters is not %d", of, most)
 		}
 	}

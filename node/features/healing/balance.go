@@ -105,7 +105,7 @@ func (v View) nextMove(all func(*raftstore.State) []rebalance.Cluster) (rebalanc
 func (v View) mayMove(c *model.Cluster) bool {
 	when := rebalanceWhen.Get(v.State.SettingValue)
 	m := v.State.Maintenance()
-	if when == "off" || when == "window" && len(m.Windows(c)) == 0 || m.WindowWait(c, v.Now) != nil {
+	if when == "off" || (when == "window" && len(m.Windows(c)) == 0) || m.WindowWait(c, v.Now) != nil {
 		return false
 	}
 
@@ -113,7 +113,7 @@ func (v View) mayMove(c *model.Cluster) bool {
 	recent := func(t time.Time) bool { return v.Now.Sub(t).Abs() < v.settleTime() }
 	recentlyPromoted := slices.ContainsFunc(l.History, func(r model.TimelineRecord) bool { return recent(r.At) })
 	busy := slices.ContainsFunc(v.State.Operations(c.Name), func(op model.Operation) bool {
-		return op.Active() || op.Kind == model.OpSwitchover && recent(op.Finished)
+		return op.Active() || (op.Kind == model.OpSwitchover && recent(op.Finished))
 	})
 	decodes := config.LogicalDecodingEnabled(c.Spec.Parameters) || len(c.Status.Data.LogicalSlots) > 0
 	return l.Phase == model.Steady && !decodes && !recentlyPromoted && !busy

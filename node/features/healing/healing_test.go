@@ -294,7 +294,7 @@ func TestRebalance(t *testing.T) {
 		c.prepare(f)
 		reporter := backend.Reporter{HostStatus: f.Hosts, LiveStatus: f.LiveStatus, Features: new(f.Features())}
 		move, _ := f.view().NextMove(reporter.RebalanceInput)
-		if move.Cluster != c.want || c.want != "" && !slices.Contains([]string{"db2", "db3"}, move.To.Host) {
+		if move.Cluster != c.want || (c.want != "" && !slices.Contains([]string{"db2", "db3"}, move.To.Host)) {
 			t.Errorf("%s: %+v", name, move)
 		}
 	}

@@ -267,7 +267,7 @@ func (v View) cancelReason(op model.Operation) string {
 	added, _ := v.State.Instance(op.Instance)
 	l, _ := v.State.Leadership(op.Cluster)
 	if op.Kind != model.OpMove || !old.Lost || old.Desired != model.DesiredRunning || !l.Phase.Stable() ||
-		l.Primary == added.Incarnation || old.Damaged() && added.Verdict().Proven() {
+		l.Primary == added.Incarnation || (old.Damaged() && added.Verdict().Proven()) {
 		return ""
 	}
 

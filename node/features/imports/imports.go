@@ -117,7 +117,7 @@ func CheckSpec(p *feature.Plan) (warnings []string, err error) {
 	_, reserved := wanted.Spec.Roles()[model.StandbyRole]
 	promotes := current != nil && current.Spec.Standby.Enabled() && !s.Enabled()
 	switch {
-	case promotes && (l.Phase == "" || l.Phase == model.Following && !l.Serving):
+	case promotes && (l.Phase == "" || (l.Phase == model.Following && !l.Serving)):
 		return nil, model.Errorf(model.CodeRefused, "cannot be removed before the source has been copied").
 			At("spec.standby").WithHint("wait for it, or delete the cluster")
 	case promotes && wanted.Source != current.Source && wanted.Source != model.Manual: // nothing asks for confirmation
@@ -149,7 +149,7 @@ func checkTeams(state *raftstore.State, current, wanted *model.Cluster) error {
 	}
 	for c := range state.Clusters() {
 		followed := c.Spec.Standby.Cluster
-		if followed != "" && (c.Name == current.Name || followed == current.Name && c.Team == current.Team) {
+		if followed != "" && (c.Name == current.Name || (followed == current.Name && c.Team == current.Team)) {
 			return model.Errorf(model.CodeRefused, "cannot be changed while %s follows the repository of %s",
 				c.Name, followed).At("spec.teamId").WithHint("promote %s first, or delete it with --keep 0s", c.Name)
 		}
@@ -176,7 +176,7 @@ func streamingCluster(state *raftstore.State, r *http.Request) (model.Cluster, e
 	switch {
 	case !ok:
 		return c, model.Errorf(model.CodeNotFound, "cluster %.80s does not exist", name)
-	case !c.Spec.Standby.Enabled() || started && l.Phase != model.Following:
+	case !c.Spec.Standby.Enabled() || (started && l.Phase != model.Following):
 		return c, model.Errorf(model.CodeRefused, "%s is not a standby cluster, or has been promoted", name).
 			WithHint("this applies to a standby cluster, or during an import or an online upgrade")
 	case !c.Spec.Standby.Streams():
@@ -257,7 +257,7 @@ func (h handlers) awaitLeaderStop(ctx context.Context, cluster string) error {
 		host, known := state.Host(leader.Host)
 		gone := !exists || leader.Desired == model.DesiredRemoved || !known
 		var stopped bool
-		if gone || h.peers.Call(waiting, host.API, backups.MethodStopped, leader, &stopped) == nil && stopped {
+		if gone || (h.peers.Call(waiting, host.API, backups.MethodStopped, leader, &stopped) == nil && stopped) {
 			return clock.Sleep(ctx, abortSettleTime)
 		}
 

@@ -70,7 +70,7 @@ func (a *account) gather(until time.Time) {
 	}
 	a.related = a.events.where(func(e model.Event) bool {
 		inTime := !e.At.Before(a.from) && !e.At.After(until)
-		return inTime && slices.Contains(subjects, e.Kind.Subject()) || a.isDivergence(e)
+		return (inTime && slices.Contains(subjects, e.Kind.Subject())) || a.isDivergence(e)
 	})
 }
 

@@ -97,7 +97,7 @@ func (m *meter) extend(s sample, newPrimary bool) {
 	o := m.outage
 	o.ended = 0
 	o.certain = certain
-	if o.cause.Code == "" || s.cause.RootCause && !o.cause.RootCause {
+	if o.cause.Code == "" || (s.cause.RootCause && !o.cause.RootCause) {
 		o.cause = s.cause
 	}
 }

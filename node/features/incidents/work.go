@@ -33,7 +33,7 @@ func (a *account) actions() (all []string) {
 func (a *account) formerHasRejoined() bool {
 	streams := func(l api.LiveStatus) bool { return l.Instance == a.former && l.Current().Streaming }
 	isWaitedFor := func(e model.Event) bool { return slices.Contains(e.Details.Standbys, a.former) }
-	return a.latest && slices.ContainsFunc(a.live, streams) ||
+	return (a.latest && slices.ContainsFunc(a.live, streams)) ||
 		slices.ContainsFunc(a.related.of(model.EventRuleConfirmed), isWaitedFor)
 }
 

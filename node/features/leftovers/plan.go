@@ -144,7 +144,7 @@ func (v *inventory) isSoundPrimary(live api.LiveStatus) bool {
 	if live.Incarnation != v.leadership.Rule.Primary || state == api.StateUnreachable {
 		return false
 	}
-	return state == api.StateRunning || live.DiskFull || state == api.StateStopped && v.cluster.Spec.Instances == 0
+	return state == api.StateRunning || live.DiskFull || (state == api.StateStopped && v.cluster.Spec.Instances == 0)
 }
 
 // copying returns a refusal while a copy may be reusing the blocks of an instance's earlier data. One that fails, as

@@ -49,7 +49,7 @@ func TestRefusals(t *testing.T) {
 		id := v.plans()[0].ID
 		c.change(v)
 		_, err := v.choose(id)
-		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+		if (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s: got %v, want %q", name, err, c.want)
 		}
 	}

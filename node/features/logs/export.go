@@ -54,7 +54,7 @@ func parseDestination(key string, value []byte) (*url.URL, error) {
 
 	var text string
 	err := json.Unmarshal(value, &text)
-	if len(value) == 0 || err == nil && text == "off" {
+	if len(value) == 0 || (err == nil && text == "off") {
 		return nil, nil
 	}
 	to, err := url.Parse(text)

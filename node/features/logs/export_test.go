@@ -29,7 +29,7 @@ func TestCheckSetting(t *testing.T) {
 		{"logs.export", `""`, "unknown setting"},
 	} {
 		err := CheckSetting(c.key, []byte(c.value))
-		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+		if (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s = %s: %v, want %q", c.key, c.value, err, c.want)
 		}
 	}

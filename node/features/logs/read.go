@@ -115,7 +115,7 @@ func (r reading) scanner(from, to int64) *scanner { return newScanner(r.file, fr
 // next scans one entry. It returns nil if the entry does not match, and false at the end.
 func (r reading) next(s *scanner) (*record, bool) {
 	e, ok := s.scan()
-	if !ok || !e.Time.IsZero() && e.Time.Before(r.Since) || !r.matches(e) {
+	if !ok || (!e.Time.IsZero() && e.Time.Before(r.Since)) || !r.matches(e) {
 		return nil, ok
 	}
 	e.Instance = r.Instance

@@ -22,7 +22,7 @@ func TestStableFormat(t *testing.T) {
 		}
 		for _, m := range call.FindAllStringSubmatch(string(source), -1) {
 			kind := "gauge"
-			if m[1] == "counter" || m[1] == "optional" && strings.HasSuffix(m[2], "_total") {
+			if m[1] == "counter" || (m[1] == "optional" && strings.HasSuffix(m[2], "_total")) {
 				kind = "counter"
 			}
 			facts = append(facts, "pgctl_"+m[2]+" "+kind)

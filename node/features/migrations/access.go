@@ -91,7 +91,7 @@ func (t *task) newLink(ctx context.Context, number uint64, from, to side) (logic
 		Name:         t.linkName(number),
 		Databases:    t.migration.Databases,
 		Mirror:       t.migration.Kind == model.MigrationUpgrade,
-		AllDatabases: t.migration.Kind == model.MigrationUpgrade || from.cluster == nil && t.selected() == nil,
+		AllDatabases: t.migration.Kind == model.MigrationUpgrade || (from.cluster == nil && t.selected() == nil),
 		ToOutside:    to.cluster == nil,
 
 		SkipExtensions: t.skippedExtensions(),

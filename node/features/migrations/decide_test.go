@@ -38,7 +38,7 @@ func TestChangesOfPrimaryThatNeedANewCopy(t *testing.T) {
 	} {
 		v := view{nil, model.Migration{PublisherTimeline: 1, SubscriberTimeline: 1}, c.publisher, c.subscriber}
 		got := v.broken(logical.Status{FromTimeline: 2, ToTimeline: 2})
-		if !strings.HasSuffix(got, c.want) || c.want == "" && got != "" {
+		if !strings.HasSuffix(got, c.want) || (c.want == "" && got != "") {
 			t.Errorf("%s: %q", name, got)
 		}
 	}

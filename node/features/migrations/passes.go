@@ -90,7 +90,7 @@ func (s *passSchedule) due(now time.Duration, altered, streaming bool) (logical.
 	case now < s.notBefore:
 		return logical.Pass{}, false
 	case !streaming || now < s.rehearseAt:
-		return logical.Pass{Purpose: logical.FollowDDL}, altered || streaming && s.failure != nil
+		return logical.Pass{Purpose: logical.FollowDDL}, altered || (streaming && s.failure != nil)
 	case s.recheckAt != 0 && now >= s.recheckAt:
 		return logical.Pass{Purpose: logical.Rehearse, Recheck: math.MaxInt64}, true
 	}
@@ -214,7 +214,7 @@ func (t *task) progressReporter(ctx context.Context) func(model.MigrationStatus)
 	var reported time.Duration
 	return func(status model.MigrationStatus) {
 		now := clock.SinceBoot()
-		if status.Step == "" || status.Step == step && now-reported < 2*time.Second {
+		if status.Step == "" || (status.Step == step && now-reported < 2*time.Second) {
 			return
 		}
 

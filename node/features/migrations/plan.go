@@ -40,5 +40,5 @@ func prepare(p *feature.Plan) (warnings []string, err error) {
 func NeedsSource(state *raftstore.State, c *model.Cluster) bool {
 	stored, exists := state.Cluster(c.Name)
 	return c.Spec.Import.Enabled() &&
-		(!exists || stored.Status.Migration != nil && stored.Status.Migration.Kind == model.MigrationImport)
+		(!exists || (stored.Status.Migration != nil && stored.Status.Migration.Kind == model.MigrationImport))
 }

@@ -51,7 +51,7 @@ func Requirements(state *raftstore.State, self model.Instance) (r config.Migrati
 
 	l, _ := state.Leadership(name)
 	r.Fence = c.FenceOf(self, l.Epoch)
-	r.Feed = m.Is(model.MigrationImport) && (m.Reversed || m.CutsOver() && m.Cutover.Reverse)
+	r.Feed = m.Is(model.MigrationImport) && (m.Reversed || (m.CutsOver() && m.Cutover.Reverse))
 	for _, cluster := range []string{model.BaseName(name), model.FollowerOf(name)} {
 		for i := range state.Instances(cluster) {
 			if host, known := state.Host(i.Host); known {

@@ -52,7 +52,7 @@ func (w *Worker) Controller() service.Controller {
 			keys := service.Keys{}
 			for i := range state.InstancesOf(w.Host) {
 				c, _ := state.Cluster(i.Cluster)
-				if c.Status.Migration == nil && !model.IsFollower(c.Name) || c.Deleted != nil {
+				if (c.Status.Migration == nil && !model.IsFollower(c.Name)) || c.Deleted != nil {
 					continue
 				}
 

@@ -257,7 +257,7 @@ func (w *worker) abandonFormerTargets(ctx context.Context, c pooler.Config) erro
 		}
 		if _, known := usable[s.Host]; !known {
 			usable[s.Host] = sameAddress(s.Host, c.ServerHost) ||
-				w.id.service == model.ServiceReplicaPooler && peer.Reachable(ctx, s.Host, c.ServerPort, dialTimeout)
+				(w.id.service == model.ServiceReplicaPooler && peer.Reachable(ctx, s.Host, c.ServerPort, dialTimeout))
 		}
 		if !usable[s.Host] {
 			done[s.Database] = true

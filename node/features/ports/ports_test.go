@@ -48,7 +48,7 @@ func TestWhoMayChoose(t *testing.T) {
 		wanted := &model.Cluster{Name: "shop", Team: "acme", Spec: c.wanted}
 		plan := feature.Plan{State: store.State(), Caller: c.caller, Current: c.current, Wanted: wanted}
 		err := plan.Run(New(env).Planner.Prepare)
-		if (err == nil) != (c.refusal == "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
+		if (err == nil) != (c.refusal == "") || (err != nil && !strings.Contains(err.Error(), c.refusal)) {
 			t.Errorf("%+v: got %v", c, err)
 		}
 	}

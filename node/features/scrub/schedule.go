@@ -104,7 +104,7 @@ func (v view) decide() action {
 // investigate scrubs an instance on which another finding has cast doubt, even if nothing can be repaired now.
 func (v view) investigate() action {
 	for _, i := range v.instances {
-		if i.Damaged() || !v.hasBadBackup(i) && !v.mayEndHold(i) {
+		if i.Damaged() || (!v.hasBadBackup(i) && !v.mayEndHold(i)) {
 			continue
 		}
 		if a := v.verify(i); a.kind != "" {

@@ -72,7 +72,7 @@ func subscribersOf(state *raftstore.State, name string) (all []struct{ cluster, 
 				return id == c.ID && s.Database == p.Database
 			})
 			for _, s := range c.Spec.Subscriptions {
-				admitted = admitted || s.Cluster == publisher.Name && s.Publication == name
+				admitted = admitted || (s.Cluster == publisher.Name && s.Publication == name)
 			}
 			if admitted && c.MaySubscribeTo(&publisher) {
 				all = append(all, struct{ cluster, database string }{c.Name, p.Database})

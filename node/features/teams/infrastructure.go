@@ -78,7 +78,7 @@ func parseRoleSecret(text string) ([]roleSecret, error) {
 
 func checkRoleSecrets(list []roleSecret) error {
 	for i, s := range list {
-		if s.SecretName == "" || s.PasswordKey == "" || s.UserKey == "" && (s.DefaultUser == "" || s.Template) {
+		if s.SecretName == "" || s.PasswordKey == "" || (s.UserKey == "" && (s.DefaultUser == "" || s.Template)) {
 			return fmt.Errorf("entry %d needs secretname, passwordkey, and userkey or defaultuservalue", i+1)
 		}
 	}

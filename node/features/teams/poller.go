@@ -103,7 +103,7 @@ func (d Deps) record(ctx context.Context, team model.Team, failure error) error 
 		team.Members = old.Members
 		team.Problem = fmt.Sprintf("cannot read the teams API, so the members stay as they were: %.300v", failure)
 	}
-	if ctx.Err() != nil || known && old.Problem == team.Problem && slices.Equal(old.Members, team.Members) {
+	if ctx.Err() != nil || (known && old.Problem == team.Problem && slices.Equal(old.Members, team.Members)) {
 		return nil
 	}
 	if _, err := server.Commit(ctx, d.Store, raftstore.PutTeam{Team: team}); err != nil {

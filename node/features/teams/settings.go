@@ -122,7 +122,7 @@ func secretRef(name string) secrets.Ref {
 
 func checkURL(text string) error {
 	u, err := url.Parse(text)
-	if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || u.User != nil || u.RawQuery != "" {
+	if err != nil || (u.Scheme != "https" && u.Scheme != "http") || u.Host == "" || u.User != nil || u.RawQuery != "" {
 		return errors.New("must be an http or https URL without credentials or a query")
 	}
 	return nil

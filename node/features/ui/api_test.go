@@ -86,7 +86,7 @@ func TestPresetsAreChecked(t *testing.T) {
 		{"source_ranges", `[{"name":"Office"}]`, "no ranges"},
 	} {
 		_, err := registry.Normalize("console."+c.key, []byte(c.value))
-		if (err == nil) != (c.problem == "") || err != nil && !strings.Contains(err.Error(), c.problem) {
+		if (err == nil) != (c.problem == "") || (err != nil && !strings.Contains(err.Error(), c.problem)) {
 			t.Errorf("%s: got %v, want %q", c.value, err, c.problem)
 		}
 	}

@@ -87,7 +87,7 @@ func TestLocalListenerRefusesOthers(t *testing.T) {
 		must(t, response.Body.Close())
 		text := fmt.Sprint(response.Header, string(body))
 		if response.StatusCode != c.status || !strings.Contains(text, c.contains) ||
-			c.name != "launch" && strings.Contains(text, key) || strings.Contains(text, "Access-Control-Allow") {
+			(c.name != "launch" && strings.Contains(text, key)) || strings.Contains(text, "Access-Control-Allow") {
 			t.Errorf("%s: %s %s", c.name, response.Status, text)
 		}
 	}

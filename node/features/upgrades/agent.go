@@ -243,7 +243,7 @@ func (a *Agent) ServeProbe(ctx context.Context, _ string, r ProbeRequest) (p Pro
 	// A standby's position does not depend on what its host knows.
 	stopping := c.Status.Upgrade.In(model.UpgradePreparing, model.UpgradeStopping) && c.Status.Upgrade.Instance != i.Name
 	if i.Host != a.Host || i.Incarnation != r.Incarnation || c.Status.Upgrade == nil ||
-		c.Status.Upgrade.Step != r.Step && !stopping {
+		(c.Status.Upgrade.Step != r.Step && !stopping) {
 		return p, model.Errorf(model.CodeUnavailable, "%s does not know of this step of the upgrade", a.Host)
 	}
 

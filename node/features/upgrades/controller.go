@@ -163,7 +163,7 @@ func (c *Controller) probe(ctx context.Context, v *view) {
 		return
 	}
 	ask(worker)
-	if worker.probe == nil || !worker.probe.Done && !worker.probe.Stopped {
+	if worker.probe == nil || (!worker.probe.Done && !worker.probe.Stopped) {
 		return
 	}
 

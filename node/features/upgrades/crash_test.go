@@ -164,8 +164,8 @@ func (w *world) step() {
 		}
 	default:
 		wasDown := h.down
-		h.down = w.chance(10) || h.down && w.chance(70)
-		h.cut = w.chance(10) || h.cut && w.chance(70)
+		h.down = w.chance(10) || (h.down && w.chance(70))
+		h.cut = w.chance(10) || (h.cut && w.chance(70))
 		if _, d := w.local(name); h.down && d != nil && d.running {
 			d.running = false
 			d.clean = false

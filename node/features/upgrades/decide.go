@@ -96,7 +96,7 @@ func decide(v *view) move {
 		return m
 	}
 	if v.cluster.Deleted != nil || v.cluster.Status.Restore != nil ||
-		v.leadership.Phase == model.Unknown && !m.next.Exclusive() {
+		(v.leadership.Phase == model.Unknown && !m.next.Exclusive()) {
 		return m
 	}
 
@@ -318,7 +318,7 @@ func (m *move) convert(v *view) {
 			m.event.Severity = model.SeverityWarning
 		}
 	case l.Phase == model.Unknown:
-	case source == nil || l.Phase == model.Bootstrapping && l.Primary != source.Incarnation:
+	case source == nil || (l.Phase == model.Bootstrapping && l.Primary != source.Incarnation):
 		reason = "the host of " + u.Instance + " was lost"
 	case l.Primary != source.Incarnation: // the new standbys are replacing it
 	case source.status.Age > lostAfter:
@@ -354,7 +354,7 @@ func (m *move) analyze(v *view) {
 
 func (m *move) finish(v *view) {
 	c := &v.cluster
-	if v.unhealthy != "" || c.Spec.Backup.Enabled() && c.Spec.Instances > 0 && !c.HasBackups() {
+	if v.unhealthy != "" || (c.Spec.Backup.Enabled() && c.Spec.Instances > 0 && !c.HasBackups()) {
 		return
 	}
 

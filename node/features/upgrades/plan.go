@@ -102,7 +102,7 @@ func refusal(state *raftstore.State, current, wanted *model.Cluster) string {
 	}
 	before := &current.Spec
 	after := &wanted.Spec
-	if after.TuningProfile != before.TuningProfile || after.TuningProfile != "" && after.Resources != before.Resources {
+	if after.TuningProfile != before.TuningProfile || (after.TuningProfile != "" && after.Resources != before.Resources) {
 		return "tuned parameters would follow the resources only with the upgrade; change them before or after it"
 	}
 	if wanted.Spec.Version == current.Declared().Spec.Version { // a pending upgrade checks the hosts itself

@@ -176,7 +176,7 @@ func planRollback(
 	state *raftstore.State, c *model.Cluster, oldPrimaryIsDead bool,
 ) (raftstore.Command, api.UpgradePlan, error) {
 	l, _ := state.Leadership(c.Name)
-	if c.Status.Upgrade.Exclusive() && !l.Serving || c.Status.Upgrade.In(model.UpgradeStopping) {
+	if (c.Status.Upgrade.Exclusive() && !l.Serving) || c.Status.Upgrade.In(model.UpgradeStopping) {
 		u := *c.Status.Upgrade
 		u.Phase = model.UpgradeRollingBack
 		u.Error = "an operator rolled it back"

@@ -145,7 +145,7 @@ func (w *worker) reconcile(ctx context.Context, s *volumeState, caughtUp bool) (
 		return err
 	}
 	pool := w.Disks.PoolFor(&w.cluster.Spec, s.kind)
-	needed := w.assigned() && (inUse || isNew && w.Pools[pool].Enforces())
+	needed := w.assigned() && (inUse || (isNew && w.Pools[pool].Enforces()))
 
 	switch {
 	case s.volume != nil:
@@ -217,7 +217,7 @@ func (w *worker) sizing(s *volumeState) sizing {
 		current:  s.volume.Size,
 		used:     s.used,
 		setAside: max(s.setAsideBytes, s.replacedBytes),
-		creating: s.setAsideBytes > 0 && !w.Disks.HasData(w.self) || s.replacedBytes > 0,
+		creating: (s.setAsideBytes > 0 && !w.Disks.HasData(w.self)) || s.replacedBytes > 0,
 	}
 }
 
@@ -329,7 +329,7 @@ func (w *worker) report(ctx context.Context, caughtUp bool) {
 	stored := w.cluster.Status.Volumes.Errors[w.name]
 	now := clock.SinceBoot()
 	newError := report.Error != stored && (report.Error == "" || stored == "" || now >= w.refreshErrorAt)
-	if !caughtUp || !newError && len(report.Grown) == 0 {
+	if !caughtUp || (!newError && len(report.Grown) == 0) {
 		return
 	}
 

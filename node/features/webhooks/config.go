@@ -78,7 +78,7 @@ func (c config) check() error {
 	switch {
 	case c.url == "":
 		return model.Invalid("url", "a new webhook needs a URL").WithHint("use --url-file")
-	case err != nil || len(c.url) > maxURL || u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "":
+	case err != nil || len(c.url) > maxURL || (u.Scheme != "https" && u.Scheme != "http") || u.Hostname() == "":
 		return model.Invalid("url", "must be an https or http URL of at most %d characters", maxURL)
 	case !slices.Contains([]api.WebhookFormat{api.WebhookSlack, api.WebhookAlertmanager, api.WebhookJSON}, c.format):
 		return model.Invalid("format", "must be slack, alertmanager or json").WithHint("use slack for Mattermost")

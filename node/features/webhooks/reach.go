@@ -99,5 +99,5 @@ func (r reach) permits(to netip.AddrPort) bool {
 	case !addr.IsGlobalUnicast() || slices.Contains(r.own, addr):
 		return false
 	}
-	return in(r.allowed) || !addr.IsPrivate() && !in(notPublic) && !in(r.subnets)
+	return in(r.allowed) || (!addr.IsPrivate() && !in(notPublic) && !in(r.subnets))
 }

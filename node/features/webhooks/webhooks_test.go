@@ -393,7 +393,7 @@ func TestOutageShortensThePause(t *testing.T) {
 		f.await("the event is delivered", func() bool {
 			again, err := step(t.Context())
 			delivered := f.row("acme").Cursor >= index
-			if err != nil || !delivered && again > interval/2 {
+			if err != nil || (!delivered && again > interval/2) {
 				t.Fatalf("step = %s, %v", again, err)
 			}
 			return delivered

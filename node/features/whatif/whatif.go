@@ -164,7 +164,7 @@ func (d Deps) capture(state *raftstore.State) (*fleet, error) {
 
 func (f *fleet) lostIn(loss *api.Loss) func(host string) bool {
 	return func(host string) bool {
-		return host == loss.Host || loss.Host == "" && f.centers[host] == loss.DataCenter
+		return host == loss.Host || (loss.Host == "" && f.centers[host] == loss.DataCenter)
 	}
 }
 
@@ -181,7 +181,7 @@ func (f *fleet) predict(loss *api.Loss) {
 
 	affected := map[string]bool{}
 	for host := range f.centers {
-		if lost(host) || !loss.RaftQuorum && !f.status[host].Responsive() { // the failsafe check needs every instance
+		if lost(host) || (!loss.RaftQuorum && !f.status[host].Responsive()) { // the failsafe check needs every instance
 			for i := range f.state.InstancesOf(host) {
 				affected[i.Cluster] = true
 			}

@@ -201,7 +201,7 @@ func trackDeletion(v operations.View) model.Operation {
 		switch state := v.Status(i).State; {
 		case v.Leadership.Epoch == 0: // no agent has begun
 		case stopped && i.Desired != model.DesiredRunning && last.Assignment >= i.Revision:
-		case state != "" && state != api.StateUnreachable || v.Now.Sub(op.Created) < stopTimeout:
+		case (state != "" && state != api.StateUnreachable) || v.Now.Sub(op.Created) < stopTimeout:
 			return op.Run("stopping %s on host %s", i.Name, i.Host)
 		default:
 			silent = model.Errorf(model.CodeUnavailable, "the cluster is deleted, but %s is not known to have stopped", i.Name).

@@ -36,8 +36,8 @@ func restartStateOf(v operations.View) (s restartState) {
 		s.touched = s.touched || i.Revision > v.Operation.Index
 
 		switch target := v.Operation.Target; {
-		case i.Desired == model.DesiredRemoved || target != "" && target != i.Name:
-		case i.PendingRestart != "" || len(live.PendingRestart) > 0 && live.Restarted == i.Restart:
+		case i.Desired == model.DesiredRemoved || (target != "" && target != i.Name):
+		case i.PendingRestart != "" || (len(live.PendingRestart) > 0 && live.Restarted == i.Restart):
 			s.pending = i.Name
 		case !ready:
 			s.unready = i.Name

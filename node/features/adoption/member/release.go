@@ -66,7 +66,7 @@ func (j *job) checkRename() error {
 	}
 
 	entries, err := userfs.Own.ReadDir(j.self.DataDir)
-	if len(entries) > 0 || err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if len(entries) > 0 || (err != nil && !errors.Is(err, fs.ErrNotExist)) {
 		return fmt.Errorf("%s is in use again; move it away", j.self.DataDir)
 	}
 

@@ -29,7 +29,7 @@ func (t topology) refusals() []string {
 	rule := t.leadership.EffectiveRule()
 	following := t.leadership.Phase == model.Following
 	n.addIf(following, "it is a standby cluster; promote it first")
-	n.addIf(!following && (rule.Acks == 0 && t.cluster.Spec.Acks() > 0 || len(rule.Lost) > 0),
+	n.addIf(!following && ((rule.Acks == 0 && t.cluster.Spec.Acks() > 0) || len(rule.Lost) > 0),
 		"its synchronous standbys are missing, and nothing would restore its durability; wait until it is healthy")
 	return n
 }
@@ -40,7 +40,7 @@ func subscriptionRefusals(state *raftstore.State, c *model.Cluster) []string {
 	for subscriber := range state.Clusters() {
 		for _, name := range slices.Sorted(maps.Keys(subscriber.Spec.Subscriptions)) {
 			publisher := subscriber.Spec.Subscriptions[name].Cluster
-			n.addIf(publisher == c.Name || publisher != "" && subscriber.Name == c.Name,
+			n.addIf(publisher == c.Name || (publisher != "" && subscriber.Name == c.Name),
 				"subscription %s of %s names the cluster %s, which works only within pgctl; give it a host and a secret",
 				name, subscriber.Name, publisher)
 		}

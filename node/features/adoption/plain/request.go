@@ -231,7 +231,7 @@ func (r Request) canUse(tls model.HostTLS) bool {
 		return false
 	}
 	ofRoot := key.Sys().(*syscall.Stat_t).Uid == 0
-	return key.Mode()&0o077 == 0 || ofRoot && key.Mode()&0o037 == 0
+	return key.Mode()&0o077 == 0 || (ofRoot && key.Mode()&0o037 == 0)
 }
 
 // addCertificate replaces pgctl's certificate, which would expire within a month.

@@ -159,7 +159,7 @@ func (j *judgement) settleManifest() {
 // checkManifest compares a cluster with what the data and the hosts dictate.
 func (j *judgement) checkManifest(c *model.Cluster) {
 	derived := &j.Cluster
-	if c.Name != derived.Name || derived.Team != "" && c.Team != derived.Team {
+	if c.Name != derived.Name || (derived.Team != "" && c.Team != derived.Team) {
 		j.refuse("the manifest has another name or team than the request")
 	}
 	if c.Spec.Version != derived.Spec.Version || c.Spec.Instances != derived.Spec.Instances {
@@ -196,5 +196,5 @@ func (j *judgement) checkManifest(c *model.Cluster) {
 // must be declared, since other parameters depend on it; see config.Settings.WALSegmentMB.
 func fitsSegments(declared, actual string) bool {
 	size, _ := strconv.Atoi(actual)
-	return declared == actual || declared == "" && size <= 16
+	return declared == actual || (declared == "" && size <= 16)
 }

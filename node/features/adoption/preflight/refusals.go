@@ -142,7 +142,7 @@ func (j *judgement) checkServers() {
 
 	for _, m := range j.members {
 		s := &m.Server
-		if len(s.PendingRestart) > 0 || m.Patroni != nil && m.Patroni.Status.PendingRestart {
+		if len(s.PendingRestart) > 0 || (m.Patroni != nil && m.Patroni.Status.PendingRestart) {
 			j.refuse("%s has a pending restart; restart it first, so that the adoption changes no parameter", m)
 		} else if len(s.BadLines) > 0 {
 			j.refuse("%s has lines that are invalid or need a restart: %s", m, strings.Join(s.BadLines, ", "))

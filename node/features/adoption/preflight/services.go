@@ -54,7 +54,7 @@ func hasStuckWatchdog(pid int) bool {
 		if number, ok := strings.CutPrefix(path, "/dev/watchdog"); ok {
 			dir := "/sys/class/watchdog/watchdog" + cmp.Or(number, "0")
 			options, err := strconv.ParseUint(readText(dir+"/options"), 0, 32)
-			return readText(dir+"/nowayout") == "1" || err == nil && options&unix.WDIOF_MAGICCLOSE == 0
+			return readText(dir+"/nowayout") == "1" || (err == nil && options&unix.WDIOF_MAGICCLOSE == 0)
 		}
 	}
 	return false
@@ -72,7 +72,7 @@ func companionsOf(ctx context.Context, p *foreign.Patroni) (all []companion) {
 		if c.Program == "vip-manager" {
 			c.VirtualIP = virtualIPOf(process, p)
 		}
-		if c.VirtualIP != "" || c.Program == "confd" && watchesScope(process, p.Scope) {
+		if c.VirtualIP != "" || (c.Program == "confd" && watchesScope(process, p.Scope)) {
 			c.Unit = unitOf(ctx, process.PID).Name
 			all = append(all, c)
 		}

@@ -114,7 +114,7 @@ func (j *judgement) listCommitRisks() {
 		elsewhere := m.host.DataCenter != primary.host.DataCenter
 		synchronous = synchronous || s.Sync
 		remote = remote || elsewhere
-		synchronousRemote = synchronousRemote || s.Sync && elsewhere
+		synchronousRemote = synchronousRemote || (s.Sync && elsewhere)
 	}
 
 	switch c := &primary.Patroni.Config; {

@@ -59,9 +59,10 @@ func Check(url, branch string) (keys []string, err error) {
 
 	endpoint, err := transport.NewEndpoint(url)
 	switch {
-	case err != nil || endpoint.Host == "" || endpoint.Protocol != "https" && endpoint.Protocol != "ssh":
+	case err != nil || endpoint.Host == "" || (endpoint.Protocol != "https" && endpoint.Protocol != "ssh"):
 		return nil, model.Invalid("url", "must be https://HOST/PATH, ssh://USER@HOST/PATH, USER@HOST:PATH or /PATH")
-	case endpoint.Password != "" || strings.ContainsAny(url, "?#") || endpoint.Protocol == "https" && endpoint.User != "":
+	case endpoint.Password != "" || strings.ContainsAny(url, "?#") ||
+		(endpoint.Protocol == "https" && endpoint.User != ""):
 		return nil, model.Invalid("url", "must not contain credentials or a query, because viewers can read it").
 			WithHint("put them in a secret with the keys %s and %s", KeyUsername, KeyPassword)
 	case endpoint.Protocol == "ssh":
