@@ -3001,6 +3001,7 @@ components:
         overdue: {type: boolean, description: commits older than Backup.MaxDataLoss are not known to be in it}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: like BackupState.Archived}
         written: {$ref: '#/components/schemas/WALTally', description: since the start of the newest backup}
+        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, wrong_repository, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` are those of the error.'}
     AuditEntry:
       type: object
       description: AuditEntry records one REST API request and its outcome. It never contains secrets.
@@ -3051,6 +3052,15 @@ components:
         maxUploadRate: {type: string}
         keepWriting: {type: boolean, description: '`keepWriting` lets a primary give up WAL that it cannot archive, instead of refusing writes when a disk is full.'}
         second: {$ref: '#/components/schemas/SecondBackup'}
+    BackupFinding:
+      type: object
+      description: BackupFinding is what a drill or restore has found out about a backup.
+      required: [backup]
+      properties:
+        backup: {type: string, description: ID}
+        file: {type: string, description: '`file` is the file of the repository that is missing or damaged. It is empty if the verdict is on the restored data.'}
+        at: {type: string, format: date-time, description: when the check ended}
+        reason: {type: string, description: why the copy is bad; empty if it has passed}
     BackupOutcome:
       type: object
       description: BackupOutcome is how a backup, drill, dump or deletion of a backup has ended.
@@ -3063,6 +3073,8 @@ components:
         failures: {type: integer, description: in a row}
         retry: {type: string, format: date-time, description: 'when a backup or dump is due again, whatever its schedule says'}
         regular: {type: string, format: date-time, description: '`regular` is set for an extra backup, to `finished` of the last other one. The schedule then counts from there.'}
+        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, wrong_repository, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` are those of the error.'}
+        findings: {$ref: '#/components/schemas/RestoreFindings', description: '`findings` is what a drill that has failed has found wrong in the repository.'}
     BackupSeries:
       type: object
       description: BackupSeries is a directory of a repository to which a cluster no longer writes. Its backups can be restored until they expire.
@@ -3422,6 +3434,7 @@ components:
         action: {type: string, enum: [create, change, none]}
         changes: {type: array, items: {$ref: '#/components/schemas/Change'}}
         warnings: {type: array, items: {type: string}}
+        lockouts: {type: array, items: {type: string}, description: those of the warnings that name clients which lose access}
         revision: {type: integer, description: new revision; the current one in a dry run}
         drift: {type: array, items: {type: string}, description: '`drift` lists where the instances differ from the stored spec, which `changes` are relative to.'}
         missingSecrets: {type: array, items: {$ref: '#/components/schemas/MissingSecret'}, description: '`missingSecrets` must be created before the manifest can be applied. Only a dry run lists them instead of failing.'}
@@ -3701,6 +3714,7 @@ components:
         unarchived: {type: array, items: {$ref: '#/components/schemas/UnarchivedWAL'}, description: '`unarchived` is the WAL that stopped and former primaries have left.'}
         logicalSlots: {type: array, items: {$ref: '#/components/schemas/LogicalSlot'}, description: '`logicalSlots` is sorted by name.'}
         subscriptionGaps: {type: object, additionalProperties: {type: string}, description: '`subscriptionGaps` has, for declared subscriptions, why the cluster may lack changes that they have confirmed.'}
+        unsafeCommits: {type: boolean, description: '`unsafeCommits` is set while a role, database, subscription or ALTER SYSTEM lowers synchronous_commit, so that some commits wait for no standby. Only a primary with synchronous standbys updates it.'}
     DataChange:
       type: object
       description: DataChange is the effect of a destructive commit on one object. Names are those from before the transaction.
@@ -3865,7 +3879,9 @@ components:
         message: {type: string}
         field: {type: string}
         hint: {type: string}
+        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, wrong_repository, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` names the causes on which a program can act. Most errors have none.'}
         details: {type: array, items: {$ref: '#/components/schemas/Error'}, description: '`details` holds the problems that `message` lists, each with its own field.'}
+        file: {type: string, description: '`file` is the name of the manifest file, if each line of `message` begins with it.'}
     Event:
       type: object
       description: Event is an entry of the bounded event log. `at` is wall-clock time and is for display only.
@@ -3881,10 +3897,20 @@ components:
         instance: {type: string}
         host: {type: string}
         epoch: {type: integer}
-        kind: {type: string, description: 'stable identifier for filters, such as "primary.failed"'}
+        kind: {type: string}
         message: {type: string}
         code: {type: string, description: of the problem that has begun or ended}
         outageMs: {type: integer, description: '`outageMs` is how long new clients could not log in and commit. Only an EventOutageEnded has it.'}
+        details: {$ref: '#/components/schemas/EventDetails'}
+    EventDetails:
+      type: object
+      description: EventDetails has facts from the message of an event as values. Each field belongs to the kinds that it names.
+      properties:
+        cause: {type: string, description: '`cause` is the part of the message that describes the fault, without what follows from it. It is for display only. outage.began, primary.failed, primary.slow and primary.stopped have it.'}
+        standbys: {type: array, items: {type: string}, description: '`standbys` names the instances that may acknowledge commits after rule.confirmed.'}
+        divergedWAL: {$ref: '#/components/schemas/DivergedWAL', description: '`divergedWAL` is what wal.diverged reports, unless that WAL could not be read.'}
+        backupOf: {type: string, description: '`backupOf` names the cluster whose backup was used for backup.restored. It is empty for a live clone.'}
+        reached: {type: string, description: '`reached` describes the point up to which backup.restored has replayed WAL. It is for display only.'}
     Events:
       type: object
       description: Events is the response to GET /v1/events. With ?follow=true the response is one Event per line instead.
@@ -4497,12 +4523,16 @@ components:
         replicaPoolerConnections: {$ref: '#/components/schemas/ConnectionUse', description: '`replicaPoolerConnections` is the same for the replica pooler.'}
         formerLSN: {type: string, examples: [16/B374D848], description: '`formerLSN` is where a primary''s WAL was last seen to end, from when it stops until its position is known again.'}
         divergedWAL: {$ref: '#/components/schemas/DivergedWAL', description: '`divergedWAL` is the latest WAL with commits that the instance gave up and that is still on its host, or absent.'}
+        lastErrorReasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, wrong_repository, encryption_key, no_secrets, access_denied, postgres]}, description: '`lastErrorReasons` are the reasons of the error with which the last attempt to create or start PostgreSQL failed.'}
+        restoreFindings: {$ref: '#/components/schemas/RestoreFindings', description: '`restoreFindings` is what the restore of the instance has found wrong in a repository, until the daemon restarts.'}
         copied: {type: integer, description: '`copied` and `toCopy` are the bytes of a running base backup or restore. `toCopy` is an estimate.'}
         toCopy: {type: integer}
+        walStep: {type: string, description: '`walStep` says what a restore does, such as "replaying WAL", while those bytes are WAL rather than data.'}
         warmth: {$ref: '#/components/schemas/Warmth', description: '`warmth` is set on a standby that has a list of the primary''s hot blocks, and on a new primary that loads them.'}
         archived: {type: string, examples: [16/B374D848], description: '`archived` is the LSN below which the primary has archived all WAL, also with the team''s archive command.'}
         archiveError: {type: string, description: '`archiveError` is the reason why WAL archiving on the primary fails or lags.'}
-        archiveCommandError: {type: string, description: '`archiveCommandError` is the same for the team''s archive command.'}
+        archiveErrorReasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, wrong_repository, encryption_key, no_secrets, access_denied, postgres]}, description: '`archiveErrorReasons` are the reasons of the error with which archive_command has then last failed.'}
+        archiveCommandError: {type: string, description: '`archiveCommandError` is like `archiveError`, for the team''s archive command.'}
         archiveCommandPending: {type: integer, description: '`archiveCommandPending` is the number of WAL files that wait for that command.'}
         repository: {$ref: '#/components/schemas/ArchiveStatus', description: '`repository` is what the primary''s host has verified in the backup repository.'}
         secondRepository: {$ref: '#/components/schemas/ArchiveStatus', description: '`secondRepository` is the same for the second one.'}
@@ -4587,7 +4617,8 @@ components:
         plugin: {type: string, description: output plugin of a logical slot}
         resumed: {$ref: '#/components/schemas/Position', description: '`resumed` is where writes resumed after the last failover in which the consumer may have been ahead of the new primary. If it had seen WAL beyond that, it has skipped changes.'}
         unchecked: {type: string, examples: [16/B374D848], description: '`unchecked` is where writes resumed after the first such failover since which the consumer has not been seen.'}
-        gap: {type: string, description: '`gap`, if not empty, is why the consumer may have missed changes. An operator clears it.'}
+        gap: {type: string, enum: [lost, data-replaced, recreated, earlier-data, consumer-ahead], description: '`gap`, if not empty, is why the consumer may have missed changes. An operator clears it.'}
+        gapDetail: {type: string, description: '`gapDetail` describes the evidence that the consumer is ahead. It is for display only.'}
     LoginMethods:
       type: object
       description: LoginMethods is the response to GET /v1/login.
@@ -4706,12 +4737,12 @@ components:
         link: {type: integer, description: '`link` numbers the current set of slots, publications and subscriptions. Each copy and each cutover makes a new one.'}
         databases: {type: array, items: {type: string}}
         bytes: {type: integer, description: their size before the copy}
-        schemas: {type: object, additionalProperties: {type: string}, description: '`schemas` is only written by earlier versions, whose links are copied again.'}
         publisherTimeline: {type: integer, description: These are as of the beginning of the link.}
         subscriberTimeline: {type: integer}
         copies: {type: integer, description: how many have begun since an operator last asked for one}
         error: {type: string, description: 'why it has failed, or why the data is being copied again'}
         notes: {type: array, items: {type: string}, description: 'what the copy leaves out, or what is left to do by hand'}
+        xidNotes: {type: array, items: {type: string}, description: '`xidNotes` name the columns that held transaction IDs at the time of the copy. The plan of a cutover repeats them.'}
         cutover: {$ref: '#/components/schemas/MigrationCutover', description: the current or latest one}
         sourceReadOnly: {type: boolean, description: '`sourceReadOnly` is true if pgctl may have made the source of an import read-only.'}
         status: {$ref: '#/components/schemas/MigrationStatus'}
@@ -4826,6 +4857,7 @@ components:
         mode: {type: string, enum: [full, keep, extra, slow, logical, repair], description: '`mode` is a variant of the kind, or empty.'}
         repository: {type: string, enum: [first, second], description: '`repository` is the one that a backup, drill, dump or deletion of a backup concerns.'}
         object: {$ref: '#/components/schemas/ObjectRestore', description: '`object` is what a restore-object brings back.'}
+        noRoomOn: {type: string, description: '`noRoomOn` is the instance on which the previous attempt of a drill has lacked disk space.'}
         phase: {type: string, enum: [pending, running, succeeded, failed, canceled]}
         instance: {type: string, description: 'whose host does the work, and may report on it'}
         step: {type: string, description: 'what is being done, such as "copying the data"'}
@@ -4833,6 +4865,7 @@ components:
         wait: {$ref: '#/components/schemas/Wait', description: why it does not proceed}
         result: {type: string, description: 'what it has achieved, once it has succeeded in whole or in part'}
         error: {$ref: '#/components/schemas/Error', description: why it has failed or was canceled}
+        findings: {$ref: '#/components/schemas/RestoreFindings', description: '`findings` is what its drill or restore has found wrong in a repository.'}
         attempts: {type: integer, description: how often it has begun to run}
         created: {type: string, format: date-time}
         started: {type: string, format: date-time, description: when it last began to run}
@@ -4875,6 +4908,20 @@ components:
         lacksStandbys: {type: boolean, description: '`lacksStandbys` is true if a restore in place has too few standbys for its sync rule, for want of hosts or room.'}
         sourceUser: {type: integer, description: These tell whose files the restore may read in a repository that is a directory. that of a source in this installation}
         external: {type: boolean, description: the source is unknown; only callers without a team can ask for it}
+    OwnerChange:
+      type: object
+      description: 'An OwnerChange is a change of a cluster''s owner in progress: an adoption or a release. The members'' hosts carry out one step at a time. The cluster is pgctl''s exactly while it has instances, so one commit changes the owner.'
+      required: [kind, step, began, members]
+      properties:
+        kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete, scrub, restore-object, copy, adoption, release]}
+        step: {type: string, enum: [prepare, pause, disable, stop-primary, stop-standbys, start, verify, revert, check, shut-down, move-out, start-primary, start-standbys, resume, unknown]}
+        began: {type: integer, description: store index at which `step` began}
+        done: {type: array, items: {type: string}, description: hosts that have completed `step`}
+        scope: {type: string, description: as in FormerOwner; empty if the other side is plain PostgreSQL}
+        members: {type: array, items: {$ref: '#/components/schemas/Member'}, description: the primary first}
+        epoch: {type: integer, description: in which a release began}
+        failure: {type: string, description: '`failure` is why an adoption is being reverted.'}
+        primaryFound: {type: boolean, description: '`primaryFound` is true once the primary of a failed adoption is known to be stopped or within Patroni''s reach.'}
     PackCounts:
       type: object
       description: PackCounts is the number of packs with each verdict.
@@ -5307,6 +5354,12 @@ components:
         cpuLimit: {type: integer, description: millicores}
         memoryLimit: {type: integer, description: bytes}
         memoryRequest: {type: integer, description: bytes; affects only placement and tuning}
+    RestoreFindings:
+      type: object
+      description: RestoreFindings is what a drill or restore has found wrong in its repositories. One that has succeeded with an earlier backup has findings too.
+      properties:
+        badBackups: {type: array, items: {$ref: '#/components/schemas/BackupFinding'}, description: '`badBackups` are the backups that it has tried and found bad, in that order.'}
+        damagedFiles: {type: array, items: {type: string}, description: '`damagedFiles` are the files at which it has failed, as paths below the cluster''s directory in the repository.'}
     RestorePlan:
       type: object
       description: RestorePlan is the response to a RestoreRequest.
@@ -5654,7 +5707,8 @@ components:
         plugin: {type: string, description: output plugin of a logical slot}
         resumed: {$ref: '#/components/schemas/Position', description: '`resumed` is where writes resumed after the last failover in which the consumer may have been ahead of the new primary. If it had seen WAL beyond that, it has skipped changes.'}
         unchecked: {type: string, examples: [16/B374D848], description: '`unchecked` is where writes resumed after the first such failover since which the consumer has not been seen.'}
-        gap: {type: string, description: '`gap`, if not empty, is why the consumer may have missed changes. An operator clears it.'}
+        gap: {type: string, enum: [lost, data-replaced, recreated, earlier-data, consumer-ahead], description: '`gap`, if not empty, is why the consumer may have missed changes. An operator clears it.'}
+        gapDetail: {type: string, description: '`gapDetail` describes the evidence that the consumer is ahead. It is for display only.'}
         state: {type: string, enum: [usable, missing, invalidated, staged, behind, excluded], description: '`state` is that on the primary, and is omitted while that is unknown.'}
         lagBytes: {type: integer, description: WAL that the consumer has yet to confirm}
         retainedBytes: {type: integer, description: WAL that the slot keeps on the primary}
@@ -5721,7 +5775,7 @@ components:
         restore: {$ref: '#/components/schemas/PendingRestore', description: present while a restore in place is being prepared}
         upgrade: {$ref: '#/components/schemas/Upgrade', description: changes without a new Revision until it replaces the data}
         migration: {$ref: '#/components/schemas/Migration', description: changes without a new Revision until a cutover}
-        transfer: {$ref: '#/components/schemas/Transfer', description: present during an adoption or release}
+        ownerChange: {$ref: '#/components/schemas/OwnerChange', description: present during an adoption or release}
         formerOwner: {$ref: '#/components/schemas/FormerOwner', description: present if the cluster was adopted}
         data: {$ref: '#/components/schemas/Data'}
         replaced: {type: array, items: {$ref: '#/components/schemas/Generation'}, description: 'the data that restores and upgrades have set aside, oldest first'}
@@ -5850,9 +5904,13 @@ components:
         parent: {type: integer}
         switch: {type: string, examples: [16/B374D848], description: switch point on `parent`; 0 until steady}
         state: {type: string, enum: [allocated, steady, failed, foreign]}
-        reason: {type: string}
+        reason: {type: string, description: why `primary` was chosen; for display only}
         at: {type: string, format: date-time, description: time of allocation}
         durations: {$ref: '#/components/schemas/FailoverDurations'}
+        mode: {type: string, enum: [quorum, lease], description: '`mode` is the one that the cluster was in.'}
+        cleanShutdown: {type: boolean, description: '`cleanShutdown` is set if the former primary had shut down, and the timeline continues all of its WAL.'}
+        dataLossAccepted: {type: boolean, description: '`dataLossAccepted` is set after a failover with --allow-data-loss. Instances that may hold later commits keep their data instead of being rewound.'}
+        unsafeCommits: {type: boolean, description: '`unsafeCommits` is set if the former primary last reported a setting that lowers synchronous_commit. The store copies it from the cluster''s status.'}
     TokenEntry:
       type: object
       description: TokenEntry describes a token. Its secret text is not stored.
@@ -5881,20 +5939,6 @@ components:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         tokens: {type: array, items: {$ref: '#/components/schemas/TokenEntry'}, description: sorted by name}
-    Transfer:
-      type: object
-      description: 'A Transfer is a change of a cluster''s owner in progress: an adoption or a release. The members'' hosts carry out one step at a time. The cluster is pgctl''s exactly while it has instances, so one commit changes the owner.'
-      required: [kind, step, began, members]
-      properties:
-        kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete, scrub, restore-object, copy, adoption, release]}
-        step: {type: string, enum: [prepare, pause, disable, stop-primary, stop-standbys, start, verify, revert, check, shut-down, move-out, start-primary, start-standbys, resume, unknown]}
-        began: {type: integer, description: store index at which `step` began}
-        done: {type: array, items: {type: string}, description: hosts that have completed `step`}
-        scope: {type: string, description: as in FormerOwner; empty if the other side is plain PostgreSQL}
-        members: {type: array, items: {$ref: '#/components/schemas/Member'}, description: the primary first}
-        epoch: {type: integer, description: in which a release began}
-        failure: {type: string, description: '`failure` is why an adoption is being reverted.'}
-        primaryFound: {type: boolean, description: '`primaryFound` is true once the primary of a failed adoption is known to be stopped or within Patroni''s reach.'}
     UnarchivedWAL:
       type: object
       description: UnarchivedWAL is WAL that a stopped or former primary has left on its host. That host archives it, even after the instance was removed.
@@ -6113,6 +6157,7 @@ components:
         until: {type: string, format: date-time, description: if it is known}
         cluster: {type: string, description: 'in which the change failed, unless it belongs to another team'}
         message: {type: string, description: completes a sentence that begins with "the restart"}
+        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, wrong_repository, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` are those of the error of the last attempt, while an operation waits for the next.'}
     Warmth:
       type: object
       description: Warmth is how much of the primary's hot blocks an instance had in memory when it last checked.
