@@ -41,7 +41,7 @@ func TestFailureOfAJobReachesJSON(t *testing.T) {
 		},
 		"beyond the daemon": func() error {
 			pg, err := control.NewHandle(control.Options{
-				Data: t.TempDir(), Name: "shop-0", Incarnation: "a0000001", Processes: process.Local{},
+				Data: t.TempDir(), SocketDir: t.TempDir(), Name: "shop-0", Incarnation: "a0000001", Processes: process.Local{},
 				OSUser: "root", // ignored unless the test runs as root; another user could not run the test binary
 			})
 			if err != nil {
