@@ -75,6 +75,8 @@ type Error struct {
 	Hint    string `json:"hint,omitempty"`
 	// Reasons names the causes on which a program can act. Most errors have none.
 	Reasons []ErrorReason `json:"reasons,omitempty"`
+	// FromJob is true if a job such as a backup has failed. Code then says nothing about the request that started it.
+	FromJob bool `json:"fromJob,omitempty"`
 	// Details holds the problems that Message lists, each with its own field.
 	Details []Error `json:"details,omitempty"`
 	// File is the name of the manifest file, if each line of Message begins with it.
@@ -153,6 +155,7 @@ func (e *Error) Bounded() *Error {
 		Message: clip(e.Message, 1200),
 		Field:   clip(e.Field, 200),
 		Hint:    clip(e.Hint, 300),
+		FromJob: e.FromJob,
 	}
 	for _, r := range e.Reasons[:min(len(e.Reasons), maxReasons)] {
 		bounded.Reasons = append(bounded.Reasons, clip(r, 32))

@@ -358,7 +358,7 @@ func (op Operation) String() string { return fmt.Sprintf("operation %d (%s)", op
 func (op Operation) Describe() string {
 	switch {
 	case op.Error != nil:
-		return op.Error.Message
+		return op.Error.Error()
 	case !op.Active():
 		return op.Result
 	case op.Wait != nil:

@@ -56,6 +56,7 @@ func TestFailureOfAJobReachesJSON(t *testing.T) {
 		Message: "the drill of shop failed: connection refused; from the other repository: pack 7 is damaged",
 		Hint:    "use --salvage",
 		Reasons: []model.ErrorReason{model.ErrDamaged},
+		FromJob: true,
 	}
 
 	w := apitest.New(t)
@@ -77,7 +78,7 @@ func TestFailureOfAJobReachesJSON(t *testing.T) {
 
 		var got model.Error
 		err = json.Unmarshal(stderr.Bytes(), &got)
-		if err != nil || !reflect.DeepEqual(got, want) || wait.ProcessState.ExitCode() != exitStatusByCode[want.Code] {
+		if err != nil || !reflect.DeepEqual(got, want) || wait.ProcessState.ExitCode() != 1 {
 			t.Errorf("a job that runs %s: %v, %s", name, wait.ProcessState, &stderr)
 		}
 	}

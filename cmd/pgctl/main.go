@@ -119,6 +119,9 @@ func run(app *cli.App, args []string, stderr io.Writer) int {
 	if errors.As(err, new(troubleError)) {
 		return exitTrouble
 	}
+	if model.AsError(err).FromJob { // a script must not take it for a timeout, or for a mistake of its own
+		return exitStatusByCode[model.CodeInternal]
+	}
 	return exitStatusByCode[model.CodeOf(err)]
 }
 

@@ -47,6 +47,7 @@ func sanitize(e *model.Error) *model.Error {
 		Field:   sanitizeText(e.Field),
 		Hint:    sanitizeText(e.Hint),
 		Reasons: model.ReasonsOf(e),
+		FromJob: true,
 	}
 	// Clients take CodeUnauthorized to be about their own credentials, of which a job knows nothing.
 	if !e.Code.Known() || e.Code == model.CodeUnauthorized {

@@ -16,6 +16,7 @@ const forgedFailure = `error: {"code": "unauthorized", "message": "a\n\u001b[2J 
 
 func TestForgedFailureIsValidatedAndRedacted(t *testing.T) {
 	want := &model.Error{
+		FromJob: true,
 		Code:    model.CodeInternal,
 		Message: `a; \u001b[2J password '` + redact.Ellipsis,
 		Field:   "password=" + redact.Ellipsis,

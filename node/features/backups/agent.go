@@ -117,6 +117,9 @@ func ReadAccess(ctx context.Context, reader *secrets.Reader, r model.Repository,
 		if err == nil && text == "" { // would silently turn encryption off
 			err = model.Errorf(model.CodeInvalid, "%s in secret %s is empty", key, secret)
 		}
+		if err != nil && key == repository.SecretIdentity {
+			err = model.AsError(err).WithReasons(model.ErrEncryptionKey)
+		}
 		errs = errors.Join(errs, err)
 		return text
 	}

@@ -59,7 +59,7 @@ func record(ctx context.Context, store server.Store, host string, op model.Opera
 	case op.Error != nil:
 		e.Severity = model.SeverityError
 		e.Kind = model.EventBackupFailed
-		e.Message = fmt.Sprintf("%s has failed: %.1000s", op, op.Error.Message)
+		e.Message = fmt.Sprintf("%s has failed: %.1000s", op, op.Error)
 	case op.Kind == model.OpDrill:
 		e.Kind = model.EventBackupVerified
 		e.Message = op.Result

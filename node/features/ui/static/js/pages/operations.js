@@ -22,6 +22,7 @@ export function detail({ error, result, wait, step, progress: p }) {
   ];
   return [
     error?.message ?? result ?? wait?.message ?? step ?? "about to begin",
+    error?.hint && ` (${error.hint})`,
     p && `: ${figures.filter(Boolean).join(", ")}`,
     p?.total >= p?.done && meter(p.done / p.total),
   ];
