@@ -13,6 +13,7 @@ func TestPAMLinesNeedABuildWithPAM(t *testing.T) {
 		`local all all pam pamservice="a b" # why`,
 		`local "a#b" all "pam" "pamservice=a b"`,
 		"local all all pam pam_use_hostname=1",
+		"hostssl all all all pam clientcert=verify-ca",
 		"local pam pam md5",
 		`local all "a pam #" md5`,
 		"local all all md5 # not pam",

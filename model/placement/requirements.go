@@ -87,7 +87,7 @@ func (r Requirement) Installed(postgres model.PostgresVersion) []string {
 
 // pamLine matches a pg_hba.conf line with the method pam: the last word that is not an option or a comment.
 // This layer cannot import postgres/hba, so a test compares the two.
-var pamLine = regexp.MustCompile(`^("[^"]*"|[^"#])*\s"?pam"?(\s+"?pam\w+"?=.*|[\s,]*(#.*)?)$`)
+var pamLine = regexp.MustCompile(`^("[^"]*"|[^"#])*\s"?pam"?(\s+"?\w+"?=.*|[\s,]*(#.*)?)$`)
 
 // Unmet returns the requirements of spec that host is known to lack. A host without an inventory lacks nothing.
 func Unmet(spec model.ClusterSpec, host *model.Host) []Requirement {
