@@ -14,7 +14,7 @@ let showShortcuts = false;
 
 function match(path) {
   for (const route of routes) {
-    const found = path.match(`^${route.path.replace(/:(\w+)/g, "(?<$1>[a-z0-9-]+)")}$`);
+    const found = path.match(`^${route.path.replace(/:(\w+)/g, "(?<$1>[a-z0-9.-]+)")}$`);
     if (found) return { route, params: found.groups ?? {} };
   }
   return { route: routes[0], params: {} };
