@@ -12,7 +12,8 @@ import (
 )
 
 // Report prints the tests that have not passed, and then the counts, since readers look at the end first. It returns
-// whether every selected test has passed or was skipped. If brief, it names only the first missing tests of a stage.
+// whether every selected test has passed or was skipped, except that ScopeAll needs its scenarios.
+// If brief, it names only the first missing tests of a stage.
 func (s *Suite) Report(brief bool) bool {
 	byOutcome := groupBy(s.selected, s.outcomeOf)
 	if s.Scope != ScopeCheck { // make test runs what that skips
@@ -27,6 +28,10 @@ func (s *Suite) Report(brief bool) bool {
 
 	if s.Scope == ScopeAll && len(byOutcome[Failed]) > 0 {
 		fmt.Fprintln(s.Out, "To repeat what failed, also after a fix: make test-all ONLY=failed")
+	}
+	if s.Scope == ScopeAll && len(groupBy(byOutcome[Skipped], s.Scope.stageOf)[stageScenarios]) > 0 {
+		fmt.Fprintln(s.Out, "The lab has not run. Provide what it lacks, and then: make test-all ONLY=skipped")
+		return false
 	}
 	return len(byOutcome[Passed])+len(byOutcome[Skipped]) == len(s.selected)
 }

@@ -67,6 +67,19 @@ func (h history) verdict(id ID) (Outcome, Result) {
 	return outcome, evidence
 }
 
+// seenFrom removes the results that say too little about the current revision: all others if the test has run on that,
+// and a pass with uncommitted changes that may have been discarded.
+func (h history) seenFrom(current string) history {
+	for id, results := range h {
+		ranHere := slices.ContainsFunc(results, func(r Result) bool { return r.Revision == current && r.Outcome != Skipped })
+		h[id] = slices.DeleteFunc(results, func(r Result) bool {
+			uncommittedPass := r.Outcome == Passed && strings.Contains(r.Revision, "+")
+			return r.Revision != current && (ranHere || uncommittedPass)
+		})
+	}
+	return h
+}
+
 // readHistory returns the results of a scope on the revisions that count.
 func readHistory(dir string, scope Scope, counts func(revision string) bool) (history, error) {
 	revisions, err := os.ReadDir(dir)

@@ -94,7 +94,8 @@ func (s *Suite) earlierResults() (history, error) {
 	if err != nil {
 		return nil, err
 	}
-	return readHistory(s.Results, s.Scope, counts)
+	all, err := readHistory(s.Results, s.Scope, counts)
+	return all.seenFrom(s.revision), err
 }
 
 func (s *Suite) outcomeOf(test Test) Outcome {
@@ -128,7 +129,7 @@ func (s *Suite) Run(ctx context.Context) error {
 		}
 		fmt.Fprintf(s.Out, "==> %s took %s\n", b.stage, time.Since(start).Round(time.Second))
 	}
-	return nil
+	return s.checkRevision()
 }
 
 func (s *Suite) checkRevision() error {

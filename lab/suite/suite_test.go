@@ -165,6 +165,19 @@ func TestResultsBelongToTheirRevision(t *testing.T) {
 	s.run(t.Context(), "", "", Passed, Skipped, Passed)
 }
 
+func TestDiscardedFixHidesNoFailure(t *testing.T) {
+	s := newSample(t)
+	s.run(t.Context(), "fail", "ABC", Passed, Failed, Passed)
+
+	s.options.Only = Failed
+	s.write("fix", "uncommitted")
+	s.run(t.Context(), "", "B", Passed, Passed, Passed)
+
+	s.git("clean", "--force")
+	s.commit()
+	s.run(t.Context(), "fail", "B", Passed, Failed, Passed)
+}
+
 func TestRunStopsIfTheSourcesChange(t *testing.T) {
 	s := newSample(t)
 	tests := s.open()
