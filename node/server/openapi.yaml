@@ -3880,6 +3880,7 @@ components:
         field: {type: string}
         hint: {type: string}
         reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, wrong_repository, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` names the causes on which a program can act. Most errors have none.'}
+        fromJob: {type: boolean, description: '`fromJob` is true if a job such as a backup has failed. `code` then says nothing about the request that started it.'}
         details: {type: array, items: {$ref: '#/components/schemas/Error'}, description: '`details` holds the problems that `message` lists, each with its own field.'}
         file: {type: string, description: '`file` is the name of the manifest file, if each line of `message` begins with it.'}
     Event:
