@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"slices"
+	"strings"
 	"syscall"
 )
 
@@ -13,7 +14,7 @@ const mountsEnv = "PGCTL_E2E_MOUNTS"
 // scratchOptions describes the file system that each test gets. pgctl derives limits, warnings and forecasts from the
 // size and the free space of a disk, so these must depend neither on the machine nor on the other tests. A tmpfs can
 // have any size, and takes only the memory that its files use.
-const scratchOptions = "size=24g,nr_inodes=3m,mode=755"
+const scratchOptions = "size=24g,nr_inodes=3m"
 
 // testsOnDisk count the reads from a disk, so their files cannot be in memory.
 var testsOnDisk = []string{"TestSuccessorIsWarm", "TestNewPrimaryCompletesSlowLoad"}
@@ -21,11 +22,27 @@ var testsOnDisk = []string{"TestSuccessorIsWarm", "TestNewPrimaryCompletesSlowLo
 // enterMountNamespace restarts this process in a new mount namespace, whose mounts cannot outlive the run. It returns
 // nil if that has happened already, or is not permitted.
 func enterMountNamespace() error {
-	if os.Getenv(mountsEnv) != "" || unshareCommand("--mount", "true").Run() != nil {
+	if os.Getenv(mountsEnv) != "" {
+		replaceSharedMemory()
+		return nil
+	}
+	if unshareCommand("--mount", "true").Run() != nil {
 		return nil
 	}
 	c := unshareCommand("--mount", os.Args...)
 	return syscall.Exec(c.Path, c.Args, append(os.Environ(), mountsEnv+"=1"))
+}
+
+// replaceSharedMemory gives the run a /dev/shm of its own. That of a container is small, and each PostgreSQL that a
+// test kills leaves a megabyte there. It does nothing if that would hide files of the run.
+func replaceSharedMemory() {
+	workDir, _ := os.Getwd()
+	for _, path := range []string{os.Args[0], os.TempDir(), workDir} {
+		if strings.HasPrefix(path, "/dev/shm/") {
+			return
+		}
+	}
+	_ = syscall.Mount("tmpfs", "/dev/shm", "tmpfs", 0, scratchOptions+",mode=1777") // a container may forbid it
 }
 
 // unshareCommand returns a command that runs in the new namespace that an option of unshare(1) names.
@@ -50,7 +67,7 @@ func scratchDir(test string) (dir string, remove func(), err error) {
 
 	if parent == "" && os.Getenv(mountsEnv) != "" {
 		// Where mounts are forbidden, TMPDIR must do. scripts/common.sh has checked its room.
-		_ = syscall.Mount("tmpfs", dir, "tmpfs", 0, scratchOptions)
+		_ = syscall.Mount("tmpfs", dir, "tmpfs", 0, scratchOptions+",mode=755")
 	}
 	remove = func() {
 		_ = syscall.Unmount(dir, syscall.MNT_DETACH)
