@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/system/reserve"
@@ -111,6 +112,7 @@ func TestPrimaryDiskFull(t *testing.T) {
 		missing, err := w.MissingAt(t.Context(), reads)
 		return err == nil && len(missing) == 0, fmt.Sprint(missing, err)
 	})
+	time.Sleep(4 * time.Second) // only outages of 2 s or more are timed
 	if err := os.Remove(filler); err != nil {
 		t.Fatal(err)
 	}
