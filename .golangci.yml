@@ -115,8 +115,13 @@ linters:
           files:
             - "${base-path}/{system,raftstore,api,model,internal}/**"
             - "!$test"
+          list-mode: lax
+          allow: [github.com/pgctl/pgctl/postgres/hba$, github.com/pgctl/pgctl/postgres/pgdata$]
           deny:
             - pkg: github.com/pgctl/pgctl/postgres
+        formats: # lie directly above model, so that no layer needs a parser of its own
+          files: ["${base-path}/postgres/{hba,pgdata}/*.go", "!$test"]
+          allow: [$gostd, github.com/pgctl/pgctl/internal, github.com/pgctl/pgctl/model$]
         below-system:
           files:
             - "${base-path}/{raftstore,api,model,internal}/**"
@@ -137,7 +142,7 @@ linters:
           deny: [{pkg: github.com/pgctl/pgctl/model}]
         pure:
           files: ["${base-path}/{api,model,model/disk,model/placement,model/voters,node/ha,node/rollout}/*.go", "!$test"]
-          allow: [$gostd, github.com/pgctl/pgctl/model]
+          allow: [$gostd, github.com/pgctl/pgctl/model, github.com/pgctl/pgctl/postgres/hba$]
         pure-health:
           files: ["${base-path}/node/health/*.go", "!$test"]
           allow: [$gostd, github.com/pgctl/pgctl/api$, github.com/pgctl/pgctl/model]

@@ -74,9 +74,9 @@ func (w workspace) prepareEdits(dataDir string, edits archive.Edits) error {
 	}
 
 	// Recovery resolves a location both from the data directory and from the link that it creates in pg_tblspc.
-	aliases := filepath.Join(pgdata.TablespaceDir, archive.AliasDir)
+	aliases := filepath.Join(pgdata.TablespaceDir, pgdata.AliasDir)
 	err = errors.Join(os.Mkdir(filepath.Join(dataDir, aliases), 0o700),
-		os.Symlink(aliases, filepath.Join(dataDir, archive.AliasDir)))
+		os.Symlink(aliases, filepath.Join(dataDir, pgdata.AliasDir)))
 	for _, t := range edits.Tablespaces {
 		dir := w.relocated(t)
 		link := filepath.Join(dataDir, pgdata.TablespaceDir, t.Alias)
@@ -113,8 +113,8 @@ func (w workspace) finishEdits(dataDir string, edits archive.Edits) error {
 	}
 
 	return errors.Join(
-		os.RemoveAll(filepath.Join(links, archive.AliasDir)),
-		os.Remove(filepath.Join(dataDir, archive.AliasDir)),
+		os.RemoveAll(filepath.Join(links, pgdata.AliasDir)),
+		os.Remove(filepath.Join(dataDir, pgdata.AliasDir)),
 		durable.SyncDirs(links),
 	)
 }

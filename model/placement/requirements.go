@@ -2,11 +2,11 @@ package placement
 
 import (
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/hba"
 )
 
 // RequirementKind tells what a Requirement names.
@@ -71,7 +71,7 @@ func Requirements(spec model.ClusterSpec) []Requirement {
 		}
 	}
 
-	if slices.ContainsFunc(spec.HBA, pamLine.MatchString) {
+	if slices.ContainsFunc(spec.HBA, usesPAM) {
 		all = append(all, Requirement{Support, "PAM", "spec.patroni.pg_hba"})
 	}
 	return all
@@ -85,9 +85,10 @@ func (r Requirement) Installed(postgres model.PostgresVersion) []string {
 	return postgres.Libraries
 }
 
-// pamLine matches a pg_hba.conf line with the method pam: the last word that is not an option or a comment.
-// This layer cannot import postgres/hba, so a test compares the two.
-var pamLine = regexp.MustCompile(`^("[^"]*"|[^"#])*\s"?pam"?(\s+"?\w+"?=.*|[\s,]*(#.*)?)$`)
+func usesPAM(hbaLine string) bool {
+	rule, err := hba.Parse(hbaLine)
+	return err == nil && rule.Method == "pam"
+}
 
 // Unmet returns the requirements of spec that host is known to lack. A host without an inventory lacks nothing.
 func Unmet(spec model.ClusterSpec, host *model.Host) []Requirement {

@@ -12,10 +12,6 @@ import (
 	"github.com/pgctl/pgctl/postgres/wal"
 )
 
-// AliasDir is the relative directory in which edited WAL locates tablespaces. Its name is short, because an edit cannot
-// make a record longer.
-const AliasDir = "_"
-
 // Edits keep a recovery from acting on files in ways that no rollback undoes. It must not create a tablespace where the
 // source has it, nor remove a database or tablespace for a transaction that has not committed when recovery ends.
 type Edits struct {
@@ -39,7 +35,7 @@ type Patch struct {
 type Tablespace struct {
 	OID      uint32
 	Location string // in the source
-	Alias    string // what recovery sees instead: an entry of AliasDir
+	Alias    string // what recovery sees instead: an entry of pgdata.AliasDir
 }
 
 // editor collects the records that may need an edit.
@@ -95,7 +91,7 @@ func (e *editor) upTo(end model.LSN) (edits Edits, err error) {
 		t := Tablespace{
 			OID:      oid,
 			Location: string(path),
-			Alias:    AliasDir + "/" + strconv.FormatInt(int64(len(edits.Tablespaces)), 36),
+			Alias:    pgdata.AliasDir + "/" + strconv.FormatInt(int64(len(edits.Tablespaces)), 36),
 		}
 		if len(t.Alias) > len(t.Location) {
 			return edits, model.Errorf(model.CodeRefused,

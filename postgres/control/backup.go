@@ -79,8 +79,8 @@ const ConvertingFile = "pgctl_converting"
 // removeRestoredTablespaces deletes the private directories that an incomplete restore has linked to, and the
 // tablespaces that its recovery or pg_upgrade has created. Both need an unused place, so they would block a retry.
 func (h *Handle) removeRestoredTablespaces(ctx context.Context) (err error) {
-	links, _ := h.Files().Glob(filepath.Join(h.stagingDir(), pgdata.TablespaceDir, "*"))        // well formed
-	aliases, _ := h.Files().Glob(filepath.Join(h.stagingDir(), pgdata.TablespaceDir, "_", "*")) // see archive.AliasDir
+	links, _ := h.Files().Glob(filepath.Join(h.stagingDir(), pgdata.TablespaceDir, "*")) // well formed
+	aliases, _ := h.Files().Glob(filepath.Join(h.stagingDir(), pgdata.TablespaceDir, pgdata.AliasDir, "*"))
 	for _, link := range append(links, aliases...) {
 		if target, _ := h.Files().Readlink(link); filepath.IsAbs(target) && target == h.privateDir(filepath.Dir(target)) {
 			err = errors.Join(err, h.runAsOwner(context.WithoutCancel(ctx), []string{"rm", "-rf", target}))

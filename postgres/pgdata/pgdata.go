@@ -19,5 +19,9 @@ const (
 	ControlFile   = GlobalDir + "/pg_control"
 )
 
+// AliasDir is pgctl's addition: a directory in TablespaceDir with the links to the tablespaces that a restore creates
+// from edited WAL. Its name is short, because an edit cannot make a record longer.
+const AliasDir = "_"
+
 // TemporaryDirName is the name of the directory for temporary files in each tablespace, and the prefix of their names.
 const TemporaryDirName = "pgsql_tmp"

@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/disk"
+	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -199,7 +200,7 @@ func (j Job) WithLinks(dirs ...string) Need {
 	for _, dir := range dirs {
 		need[dir] = 0
 		links := []string{filepath.Join(dir, "pg_wal")}
-		for _, parent := range []string{"pg_tblspc", "pg_tblspc/_"} { // see archive.AliasDir
+		for _, parent := range []string{pgdata.TablespaceDir, filepath.Join(pgdata.TablespaceDir, pgdata.AliasDir)} {
 			entries, _ := j.Files.ReadDir(filepath.Join(dir, parent)) // it may not exist
 			for _, e := range entries[:min(len(entries), maxLinks)] {
 				links = append(links, filepath.Join(dir, parent, e.Name()))
