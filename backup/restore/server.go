@@ -17,7 +17,10 @@ import (
 
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/internal/redact"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // server is the temporary PostgreSQL that recovers a backup.
@@ -28,6 +31,7 @@ type server struct {
 	exited   chan struct{}
 	restored func() // is called for each segment that restore_command has fetched
 
+	wal     archive.WAL       // what restore_command reads
 	source  map[string]string // the settings in the base backup
 	partial bool              // most databases are holes
 
@@ -36,6 +40,7 @@ type server struct {
 	// From its log; valid once it has exited.
 	err      error
 	failures []string
+	unread   string // the file at which restore_command has aborted recovery
 	commit   string
 	atTarget bool // it has shut down because recovery had reached the target
 }
@@ -47,7 +52,13 @@ func (p replayer) startRecovery(ctx context.Context) (*server, error) {
 		return nil, err
 	}
 
-	s := &server{source: source, partial: p.partial, promoted: make(chan struct{}), exited: make(chan struct{})}
+	s := &server{
+		wal:      p.wal,
+		source:   source,
+		partial:  p.partial,
+		promoted: make(chan struct{}),
+		exited:   make(chan struct{}),
+	}
 	m := datacopy.Meter{Report: p.report, Step: stepReplay, OfWAL: true, Total: int64(p.stop.End - p.backup.Start)}
 	s.restored = func() { m.Add(p.wal.SegmentSize) }
 	// The working directory is private and is removed with the job, but its real path may be too long for a socket.
@@ -114,6 +125,7 @@ func (s *server) start(ctx context.Context, bin, pgdata string) error {
 var (
 	commitPattern  = regexp.MustCompile(`LOG:  last completed transaction was at log time (.*)`)
 	segmentPattern = regexp.MustCompile(`LOG:  restored log file "\w+" from archive`) // other files have a suffix
+	unreadPattern  = regexp.MustCompile(`FATAL:  could not restore file "(\w+)" from archive`)
 	failurePattern = regexp.MustCompile(`(?:FATAL:  |PANIC:  |^pgctl: |^error: )(.*)`)
 )
 
@@ -130,6 +142,9 @@ func (s *server) readLog(log io.Reader) {
 		}
 		if promoted != nil && segmentPattern.MatchString(line) {
 			s.restored()
+		}
+		if m := unreadPattern.FindStringSubmatch(line); m != nil {
+			s.unread = m[1]
 		}
 		if m := failurePattern.FindStringSubmatch(line); m != nil && len(s.failures) < 3 {
 			s.failures = append(s.failures, redact.Text(m[1]))
@@ -167,7 +182,20 @@ func (s *server) recoveryError(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
+	if err := s.checkUnread(); errors.Is(err, model.ErrDamaged) {
+		return fmt.Errorf("recovery failed: %w", err)
+	}
 	return fmt.Errorf("recovery failed: %s (%w)", strings.Join(s.failures, "; "), s.err)
+}
+
+// checkUnread reads the segment again at which restore_command has failed, if any. That command's error has passed
+// through PostgreSQL's log, and lost its type there.
+func (s *server) checkUnread() error {
+	file := wal.ParseName(s.unread)
+	if file.Kind != wal.Segment || s.wal.Store == nil {
+		return nil
+	}
+	return s.wal.CheckSegment(file.Start(s.wal.SegmentSize))
 }
 
 // stop shuts PostgreSQL down cleanly.
