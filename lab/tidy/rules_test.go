@@ -279,7 +279,7 @@ func opensSession(n ast.Node) bool {
 
 var (
 	controllingName = regexp.MustCompile(
-		`^(control\.(New|Instance)|instance\.Open|.*\.Processes\.(Start|Signal|KillAll))$`)
+		`^(control\.(New|Instance)|instance\.Open|.*\.Processes\.(Start\w*|Signal|Terminate\w*|KillAll))$`)
 	controllingPackage = regexp.MustCompile(`/(postgres/control|node/instance)"$`)
 )
 

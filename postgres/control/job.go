@@ -215,7 +215,7 @@ func (h *Handle) awaitJob(ctx context.Context, progress io.Writer) (jobStatus, e
 			return s, ctx.Err()
 		}
 		if err != nil {
-			return s, errors.Join(context.Cause(working), h.StopJob())
+			return s, errors.Join(context.Cause(working), h.stopJob())
 		}
 		waited += delay
 	}
@@ -257,7 +257,9 @@ func (i *Instance) HasJob() bool {
 func (i *Instance) AbortJob() error { return i.endJob(false) }
 
 // StopJob is like AbortJob, but keeps what a restore or copy has transferred for the next attempt.
-func (h *Handle) StopJob() error {
+func (i *Instance) StopJob() error { return i.stopJob() }
+
+func (h *Handle) stopJob() error {
 	s, err := h.jobStatus()
 	if err != nil {
 		return err
