@@ -47,8 +47,14 @@ func lockCatalog(name string) fault {
 // Only the first crash may cause a failover; otherwise one bad query would take down each instance in turn.
 func killBackendTwice(ctx context.Context, r *run) error {
 	kill := func(m member) error {
-		err := r.exec(ctx, m.host, "pkill", "-KILL", "-n", "-f", "postgres: "+m.name+": "+user+" "+database+" ")
+		// The session is a new one, because those of the probes can end before the signal arrives.
+		victim, err := r.connect(ctx)
 		if err != nil {
+			return err
+		}
+		defer func() { _ = victim.Close(ctx) }() // its backend is gone
+
+		if err := r.exec(ctx, m.host, "kill", "-KILL", fmt.Sprint(victim.PgConn().PID())); err != nil {
 			return err
 		}
 		return r.waitForWrites(ctx)
