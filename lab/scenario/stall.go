@@ -86,6 +86,10 @@ func freezeRepeatedly(selectHosts hostSelector, d time.Duration, times int) faul
 			if err := harness.Sleep(ctx, 3*time.Second); err != nil {
 				return err
 			}
+			// While the last primary is still rewinding, the next freeze would be a double fault, with a longer gap.
+			if err := r.WaitHealthy(ctx); err != nil {
+				return err
+			}
 		}
 		return nil
 	}
