@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -115,7 +116,11 @@ func EnsureRootFS(ctx context.Context, suite Suite, extraPackages []string, logf
 	if _, err := run(ctx, "mmdebstrap", append(args, made)...); err != nil {
 		return "", err
 	}
-	return root, os.Rename(made, root) // publish atomically
+	err = os.Rename(made, root)      // publish atomically
+	if errors.Is(err, os.ErrExist) { // another process was faster
+		return root, nil
+	}
+	return root, err
 }
 
 // InstallLocale gives a running host en_US.UTF-8 in place of its locales. The result is cached beside the root file

@@ -1,6 +1,8 @@
 package suite
 
 import (
+	"fmt"
+	"hash/crc32"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -78,6 +80,25 @@ type batch struct {
 	whole bool // it has all tests of its packages
 }
 
+// heavyLabTests load the whole machine on purpose, and judge times under that load.
+var heavyLabTests = []string{"TestHostileTeam", "TestOverload"}
+
+// mayOverlap reports whether the batch is a test of the lab that mostly waits.
+func (b batch) mayOverlap() bool {
+	return b.stage == stageLab && !slices.Contains(heavyLabTests, b.tests[0].Name)
+}
+
+func (b batch) title() string {
+	if b.stage == stageLab {
+		return b.tests[0].Name
+	}
+	return string(b.stage)
+}
+
+// labNameFor gives each test a lab of its own. The name is the same in each run, so that a test removes the hosts
+// that it has left behind.
+func labNameFor(test string) string { return fmt.Sprintf("lab-%08x", crc32.ChecksumIEEE([]byte(test))) }
+
 // plan divides the wanted tests of a catalog into batches. If the run has a time limit, the batches of packages are
 // small, because a batch that has begun runs to its end.
 func (s Scope) plan(catalog, wanted []Test, limited bool) []batch {
@@ -94,7 +115,7 @@ func (s Scope) plan(catalog, wanted []Test, limited bool) []batch {
 		case len(tests) == 0:
 		case stage == stageEndToEnd || stage == stageScenarios: // these observe the limit themselves
 			batches = append(batches, batch{stage: stage, tests: tests})
-		case stage == stageLab: // each runs alone, since many judge times
+		case stage == stageLab: // each takes minutes
 			for _, test := range tests {
 				batches = append(batches, batch{stage: stage, tests: []Test{test}})
 			}
@@ -158,7 +179,7 @@ func (b batch) command() (args, env []string) {
 		run = exactly([]string{scenariosTest})
 	case stageLab:
 		args = append(args, "-timeout=1h")
-		env = []string{"PGCTL_LAB=all"}
+		env = []string{"PGCTL_LAB=all", "PGCTL_LAB_NAME=" + labNameFor(names[0])}
 	}
 
 	args = append(args, "-run="+run)

@@ -13,8 +13,11 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"sync"
 	"syscall"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/lab/harness"
@@ -35,6 +38,8 @@ type Options struct {
 	// empty and Only is not Missing, the results of all ancestors count.
 	Since string
 	Until time.Time // no test starts afterwards; zero means no limit
+	// Labs is how many tests of the lab may run at once. Zero means one.
+	Labs int
 
 	Gotestsum string // the program that shows the progress; if empty, only the stages are shown
 	Out       io.Writer
@@ -46,7 +51,9 @@ type Suite struct {
 	revision string
 	catalog  []Test // of the scope
 	selected []Test
-	history  history
+
+	mu      sync.Mutex // guards history and Out while batches overlap
+	history history
 }
 
 // Open lists the tests and reads their results. It fails if the options select no test.
@@ -99,6 +106,8 @@ func (s *Suite) earlierResults() (history, error) {
 }
 
 func (s *Suite) outcomeOf(test Test) Outcome {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	outcome, _ := s.history.verdict(test.ID)
 	return outcome
 }
@@ -114,22 +123,48 @@ func (s *Suite) Run(ctx context.Context) error {
 		wanted = groupBy(s.selected, s.outcomeOf)[s.Only]
 	}
 
+	var overlapping []batch
 	for _, b := range s.Scope.plan(s.catalog, wanted, !s.Until.IsZero()) {
-		if ctx.Err() != nil || s.timeIsUp() {
-			break
-		}
-		if err := s.checkRevision(); err != nil {
+		if b.mayOverlap() {
+			overlapping = append(overlapping, b)
+		} else if err := s.runInTime(ctx, b, len(wanted)); err != nil {
 			return err
 		}
+	}
 
-		start := time.Now()
-		fmt.Fprintf(s.Out, "==> %s: %d of %d tests\n", b.stage, len(b.tests), len(wanted))
-		if err := s.runBatch(ctx, b); err != nil {
-			return err
-		}
-		fmt.Fprintf(s.Out, "==> %s took %s\n", b.stage, time.Since(start).Round(time.Second))
+	var labs errgroup.Group
+	labs.SetLimit(max(s.Labs, 1))
+	for _, b := range overlapping {
+		labs.Go(func() error { return s.runInTime(ctx, b, len(wanted)) })
+	}
+	if err := labs.Wait(); err != nil {
+		return err
 	}
 	return s.checkRevision()
+}
+
+// runInTime runs a batch unless the run is over. total is the number of tests in the run.
+func (s *Suite) runInTime(ctx context.Context, b batch, total int) error {
+	if over := ctx.Err() != nil || s.timeIsUp(); over {
+		return nil
+	}
+	if err := s.checkRevision(); err != nil {
+		return err
+	}
+
+	start := time.Now()
+	s.announce("%s: %d of %d tests", b.title(), len(b.tests), total)
+	if err := s.runBatch(ctx, b); err != nil {
+		return err
+	}
+	s.announce("%s took %s", b.title(), time.Since(start).Round(time.Second))
+	return nil
+}
+
+func (s *Suite) announce(format string, args ...any) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	fmt.Fprintf(s.Out, "==> "+format+"\n", args...)
 }
 
 func (s *Suite) checkRevision() error {
@@ -245,6 +280,9 @@ func (s *Suite) save(result Result, logs, output string) error {
 	result.Ended = time.Now()
 	result.Load = loadAverage()
 	result.Log = filepath.Join(dir, logs, result.Package, url.PathEscape(result.Name)+".log")
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.history.add(result)
 
 	log := filepath.Join(s.Results, result.Log)

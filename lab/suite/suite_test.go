@@ -216,6 +216,40 @@ func TestFailureOfAPackageIsKept(t *testing.T) {
 	s.wantReported("undefined: nothing")
 }
 
+// meetingTests pass only if they run at the same time, in labs of different names.
+const meetingTests = `package scenario
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+)
+
+func meet(t *testing.T) {
+	prefix := os.Getenv("TRACE") + "-"
+	os.WriteFile(prefix+os.Getenv("PGCTL_LAB_NAME"), nil, 0o644)
+	for i := 0; i < 3000; i++ {
+		if labs, _ := filepath.Glob(prefix + "*"); len(labs) == 2 {
+			return
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+	t.Error("no other lab has started")
+}
+
+func TestOne(t *testing.T) { meet(t) }
+
+func TestOther(t *testing.T) { meet(t) }
+`
+
+func TestLabsOverlap(t *testing.T) {
+	s := newSample(t)
+	s.write(labPackage+"/meeting_test.go", meetingTests)
+	s.options.Labs = 2
+	s.run(t.Context(), "", "ABC", Passed, Passed, Passed, Passed, Passed)
+}
+
 func TestRecorder(t *testing.T) {
 	const name = "TestDocs/undo"
 	for title, c := range map[string]struct {

@@ -17,6 +17,7 @@ import (
 	"os/signal"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -83,6 +84,10 @@ func run(action string, options suite.Options) error {
 	selected, err := areas.Select(options.Areas)
 	if err != nil {
 		return err
+	}
+	options.Labs, err = strconv.Atoi(cmp.Or(os.Getenv("PGCTL_LAB_PARALLEL"), "1"))
+	if err != nil || options.Labs < 1 {
+		return errors.New("PGCTL_LAB_PARALLEL must be a positive number")
 	}
 	tests, err := suite.Open(options)
 	if err != nil {
