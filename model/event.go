@@ -56,6 +56,9 @@ type EventDetails struct {
 	BackupOf string `json:"backupOf,omitempty"`
 	// Reached describes the point up to which backup.restored has replayed WAL. It is for display only.
 	Reached string `json:"reached,omitempty"`
+	// InheritedIn is set on commits.unprotected if the primary of that epoch has found the setting at its first look,
+	// and its predecessor had not reported it.
+	InheritedIn Epoch `json:"inheritedIn,omitempty"`
 }
 
 // Size returns about how many bytes of text the details have.

@@ -62,7 +62,7 @@ type Data struct {
 	LogicalSlots []LogicalSlot `json:"logicalSlots,omitempty"`
 	// SubscriptionGaps has, for declared subscriptions, why the cluster may lack changes that they have confirmed.
 	SubscriptionGaps map[string]string `json:"subscriptionGaps,omitempty"`
-	// UnsafeCommits is set while a role, database, subscription or ALTER SYSTEM lowers synchronous_commit, so that some
-	// commits wait for no standby. Only a primary with synchronous standbys updates it.
+	// UnsafeCommits is set while a configuration file, role, database or subscription lowers synchronous_commit, so that
+	// some commits wait for no standby. Only the primary of a cluster with standbys updates it.
 	UnsafeCommits bool `json:"unsafeCommits,omitempty"`
 }

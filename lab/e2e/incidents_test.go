@@ -191,3 +191,27 @@ func TestFormerRaftDataIsDismissed(t *testing.T) {
 	awaitDeleted(t, all[0])
 	waitForHosts(t)
 }
+
+// However synchronous_commit was lowered, and however shortly before the failure, the verdict is not "none".
+func TestFailoverWithLoweredSynchronousCommit(t *testing.T) {
+	rareCase(t, "ha")
+
+	const name = "hasty"
+	sql := func(statement string) { mustRun(t, "psql", name, "-U", "postgres", "--", "-c", statement) }
+	failOver := func(lower func(), setting string) {
+		waitHealthy(t, name, 2)
+		_, host := primaryOf(t, name)
+		lower()
+		killHost(t, host)
+		awaitIncident(t, name, "possible", setting)
+		mustRun(t, "dev", "start", host)
+	}
+
+	apply(t, manifest(name, 3))
+	failOver(func() { sql("alter role app set synchronous_commit = off") }, "off for role app")
+
+	waitHealthy(t, name, 2)
+	sql("alter role app reset synchronous_commit")
+	lowered := strings.Replace(manifest(name, 3), `"15"`, `"15", parameters: {synchronous_commit: local}`, 1)
+	failOver(func() { apply(t, lowered) }, "local in the manifest")
+}

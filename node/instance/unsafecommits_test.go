@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -19,7 +20,8 @@ func TestResetOfSynchronousCommitReachesTheStore(t *testing.T) {
 
 	task := b.task
 	task.View.Postgres.Primary = true
-	task.View.Leadership.Rule.Acks = 1
+	task.View.Leadership.Phase = model.Steady
+	task.Cluster.Spec.Instances = 2
 	var stored []bool
 	apply := func(_ context.Context, c raftstore.Command) error {
 		task.Cluster.Status.Data.UnsafeCommits = c.(raftstore.SetUnsafeCommits).Unsafe

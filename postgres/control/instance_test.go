@@ -189,7 +189,7 @@ func testStripAlterSystem(t *testing.T, n *node) {
 	n.must(n.sql(n.c.ctx, `create role hasty; alter role hasty set synchronous_commit = 'No';
 		create role sure; alter role sure set synchronous_commit = true;
 		create subscription feed connection '' publication feed with (connect = false, slot_name = none)`))
-	const want = "synchronous_commit=No for role hasty in database all; synchronous_commit=off for subscription feed"
+	const want = "synchronous_commit=No for role hasty; synchronous_commit=off for subscription feed"
 	if found, err := n.UnsafeCommitSettings(n.c.ctx); err != nil || strings.Join(found, "; ") != want {
 		t.Errorf("UnsafeCommitSettings = %q, %v", found, err)
 	}

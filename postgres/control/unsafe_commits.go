@@ -9,13 +9,13 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// UnsafeCommitSettings describes each synchronous_commit override under which commits do not wait for a
-// standby's flush. It covers roles, databases, ALTER SYSTEM and subscriptions, whose publisher would discard
-// changes that a failover here can lose.
+// UnsafeCommitSettings describes each setting of synchronous_commit under which commits do not wait for a standby's
+// flush. It covers the configuration files, roles, databases and subscriptions, whose publisher would discard changes
+// that a failover here can lose.
 func (i *Instance) UnsafeCommitSettings(ctx context.Context) ([]string, error) {
 	return i.queryStrings(ctx, `select format('synchronous_commit=%s %s', value, whose) from (
 		select split_part(s, '=', 2) "value",
-			format('for role %s in database %s', coalesce(r.rolname, 'all'), coalesce(d.datname, 'all')) whose
+			concat(coalesce('for role ' || r.rolname, 'for all roles'), ' in database ' || d.datname) whose
 			from pg_db_role_setting x
 			left join pg_roles r on r.oid = setrole left join pg_database d on d.oid = setdatabase,
 			unnest(setconfig) s where s ~ '^synchronous_commit='
@@ -23,8 +23,8 @@ func (i *Instance) UnsafeCommitSettings(ctx context.Context) ([]string, error) {
 		select subsynccommit, 'for subscription ' || subname from pg_subscription
 			where not starts_with(subname, '`+model.LinkPrefix+`') -- a migration notices the failover
 		union all
-		select setting, 'by ALTER SYSTEM' from pg_file_settings
-			where lower(name) = 'synchronous_commit' and sourcefile <> current_setting('config_file')
+		select setting, case sourcefile when current_setting('config_file') then 'in the manifest' else 'by ALTER SYSTEM' end
+			from pg_file_settings where lower(name) = 'synchronous_commit'
 		) x where lower(value) not in ('on', 'true', 'yes', '1', 'remote_apply') order by 1`)
 }
 

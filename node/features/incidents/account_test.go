@@ -40,7 +40,7 @@ func ended(at int, ms int64) step {
 func elected(f *facts) {
 	warning(101, model.EventPrimarySteady, "shop-1", "")(f)
 	f.records = append(f.records, model.TimelineRecord{
-		At: second(100), Primary: "b", State: model.TimelineSteady, Switch: 0x30, Reason: "most WAL",
+		At: second(100), Epoch: 2, Primary: "b", State: model.TimelineSteady, Switch: 0x30, Reason: "most WAL",
 		Mode:      f.leadership.Mode,
 		Durations: model.FailoverDurations{Detection: time.Second, Promotion: time.Second / 2},
 	})
@@ -98,6 +98,8 @@ func TestAccounts(t *testing.T) {
 	resumed := warning(101, model.EventPrimaryResumed, "shop-0", "")
 	crashed := warning(9, model.EventInstanceCrashed, "shop-0", "kill")
 	warned := warning(5, model.EventCommitsUnprotected, "shop-0", "a failover can lose commits")
+	warnedLater := warning(103, model.EventCommitsUnprotected, "shop-1", "a failover can lose commits")
+	inherited := warnedLater.with(model.EventDetails{InheritedIn: 2})
 	confirmed := event(110, model.SeverityInfo, model.EventRuleConfirmed, "shop-1", "1 of [shop-2 shop-0]").
 		with(model.EventDetails{Standbys: []string{"shop-2", "shop-0"}})
 	quorum := func(f *facts) { f.leadership.Mode = model.Quorum }
@@ -130,6 +132,9 @@ func TestAccounts(t *testing.T) {
 		"forced":           {[]step{failed, elected, forced}, `.*/possible/.*`},
 		"unprotected":      {[]step{warned, failed, elected, unsafe}, `.*/possible/.*`},
 		"warning is gone":  {[]step{failed, elected, unsafe}, `.*/possible/.*`},
+		"never flushed":    {[]step{failed, elected, unsafe, diverged(model.SeverityInfo, fork)}, `.*/possible/.*`},
+		"set just before":  {[]step{failed, elected, inherited}, `.*/possible/.*`},
+		"set afterwards":   {[]step{failed, elected, warnedLater}, `.*/none/.*`},
 		"old warning":      {[]step{warned, failed, elected}, `.*/none/.*`},
 		"canceled":         {[]step{warning(90, model.EventCommitsCancelled, "", ""), failed, elected}, `.*/possible/.*`},
 		"events are gone":  {[]step{elected, func(f *facts) { f.events = nil }}, `failover.*/unknown: .*1.5s/unknown/.*`},

@@ -45,8 +45,13 @@ func (a *account) lossByFailover() (api.DataLoss, string) {
 	})
 	asynchronous := slices.ContainsFunc(a.promotions, func(r model.TimelineRecord) bool { return r.Mode != model.Quorum })
 	unsafe := slices.ContainsFunc(a.promotions, func(r model.TimelineRecord) bool { return r.UnsafeCommits })
+	inherited := a.events.where(a.isInheritedSetting)
 
 	switch {
+	case unsafe: // with off, a commit need not be in the former primary's WAL either
+		return api.DataLossPossible, a.describeUnsafeCommits()
+	case len(inherited) > 0:
+		return api.DataLossPossible, "the new primary has found that " + inherited.first().Message
 	case examined && !hasCommits:
 		return api.DataLossNone, a.successor + " has every commit that was found on " + a.former
 	case asynchronous && hasCommits:
@@ -55,8 +60,6 @@ func (a *account) lossByFailover() (api.DataLoss, string) {
 		return api.DataLossUnknown, "replication was asynchronous, so " + a.former + " may have had later commits"
 	case a.events.between(a.from.Add(-cancelWindow), a.to.Add(cancelWindow)).has(model.EventCommitsCancelled):
 		return api.DataLossPossible, "commits were canceled while they waited for a standby, and succeeded with a warning"
-	case unsafe:
-		return api.DataLossPossible, a.describeUnsafeCommits()
 	case hasCommits:
 		return api.DataLossPossible, "only for sessions that had lowered synchronous_commit; " + a.successor +
 			" has every other acknowledged commit"
@@ -72,6 +75,13 @@ func (a *account) describeUnsafeCommits() string {
 	}
 	e := warnings.last()
 	return "pgctl had warned on " + e.At.UTC().Format(time.DateOnly) + " that " + e.Message
+}
+
+// isInheritedSetting reports whether e is about a lowered synchronous_commit that was made so shortly before this
+// incident that only the successor has seen it.
+func (a *account) isInheritedSetting(e model.Event) bool {
+	promotedThen := func(r model.TimelineRecord) bool { return e.At.After(r.At) && r.Epoch == e.Details.InheritedIn }
+	return e.Details.InheritedIn != 0 && slices.ContainsFunc(a.promotions, promotedThen)
 }
 
 // isDivergence reports whether e is about WAL that forks where this incident's timeline does. A host may return with
