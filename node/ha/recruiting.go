@@ -298,8 +298,10 @@ func decideRequest(v View, primary *Member) Decision {
 		case checkOldPrimaryFenced(v) != nil:
 			return Decision{Rejection: checkOldPrimaryFenced(v)}
 		}
-		return startRecruiting(v, &model.Switchover{From: l.Primary, To: r.To, Released: true, Lossy: r.AllowDataLoss},
-			"operator requested a failover")
+		next := recruitingFor(v, &model.Switchover{From: l.Primary, To: r.To, Released: true, Lossy: r.AllowDataLoss})
+		d := commit(v, next, model.SeverityError, model.EventFailoverManual, r.To, "operator requested a failover")
+		d.Accepted = true
+		return d
 	}
 	_, failed := primaryFailed(&v, primary) // a pending switchover must not delay a failover
 	switch to := v.member(r.To); {
@@ -455,10 +457,15 @@ func switchoverBlocker(v View, primary, m *Member) string {
 	return m.backlog()
 }
 
-func startRecruiting(v View, p *model.Switchover, reason string) Decision {
+// recruitingFor returns the leadership of a new epoch without a primary.
+func recruitingFor(v View, p *model.Switchover) model.Leadership {
 	next := clone(v.Leadership)
 	next.Epoch, next.Phase, next.Primary, next.Switchover, next.DetectionTime = next.Epoch+1, model.Recruiting, "", p, 0
-	d := commit(v, next, model.SeverityInfo, model.EventSwitchoverStarted, p.From, "%s", reason)
+	return next
+}
+
+func startRecruiting(v View, p *model.Switchover, reason string) Decision {
+	d := commit(v, recruitingFor(v, p), model.SeverityInfo, model.EventSwitchoverStarted, p.From, "%s", reason)
 	d.Accepted = true
 	return d
 }
