@@ -72,7 +72,7 @@ func FuzzParse(f *testing.F) {
 		if again, err := Parse(rule.String()); err != nil || !reflect.DeepEqual(again, rule) {
 			t.Errorf("%q is %#v, but then %#v, %v", text, rule, again, err)
 		}
-		if (Rules{rule}).Admits(attempt) == Yes && !rule.AdmitsRemote() {
+		if (Rules{rule}).Admits(attempt) == Yes && !(Rules{rule}).AdmitsRemote() {
 			t.Errorf("%q admits %s, but no remote client", text, attempt.Address)
 		}
 	})

@@ -51,8 +51,49 @@ func (rules Rules) Admits(a Attempt) Answer {
 	return admitted
 }
 
-// AdmitsRemote reports whether the rule, taken alone, can admit a client on another machine to a database.
-func (r Rule) AdmitsRemote() bool {
+// AdmitsRemote reports whether some rule can admit a client on another machine to a database. A rule does not count if
+// a single earlier one rejects all of its clients.
+func (rules Rules) AdmitsRemote() bool {
+	for n, rule := range rules {
+		if rule.admitsRemote() && !slices.ContainsFunc(rules[:n], rule.isShadowedBy) {
+			return true
+		}
+	}
+	return false
+}
+
+// isShadowedBy reports whether an earlier rule is sure to reject every TCP client of r that names a database.
+func (r Rule) isShadowedBy(earlier Rule) bool {
+	coversType := earlier.Type == "host" || earlier.Type == r.Type
+	coversNames := earlier.Databases.covers(r.Databases) && earlier.Roles.covers(r.Roles)
+	return earlier.Method == "reject" && coversType && coversNames && earlier.coversAddressOf(r)
+}
+
+func (f Field) covers(other Field) bool {
+	isAll := func(t Token) bool { return t.Is("all") }
+	isMissing := func(t Token) bool { return !slices.Contains(f, t) }
+	return slices.ContainsFunc(f, isAll) || !slices.ContainsFunc(other, isMissing)
+}
+
+func (r Rule) coversAddressOf(other Rule) bool {
+	_, mask, isNetwork := r.network()
+	otherBase, otherMask, otherIsNetwork := other.network()
+	if !isNetwork || !otherIsNetwork {
+		return r.Address.Is("all") || r.Address == other.Address
+	}
+
+	if (Attempt{Address: otherBase}).matchAddress(r) != Yes {
+		return false
+	}
+	for n := range mask {
+		if mask[n]&^otherMask[n] != 0 { // r looks at a bit that other ignores
+			return false
+		}
+	}
+	return true
+}
+
+func (r Rule) admitsRemote() bool {
 	hasDatabase := slices.ContainsFunc(r.Databases, func(t Token) bool { return !t.Is("replication") })
 	return hasDatabase && r.Method != "reject" && !r.isForOwnMachine()
 }

@@ -65,8 +65,28 @@ func TestAdmitsRemote(t *testing.T) {
 		"local all all md5":                             false,
 		"# host all all all md5":                        false,
 	} {
-		if got := mustParse(t, line).AdmitsRemote(); got != want {
+		if got := (Rules{mustParse(t, line)}).AdmitsRemote(); got != want {
 			t.Errorf("%s: got %t", line, got)
+		}
+	}
+}
+
+func TestEarlierRejectionHidesARule(t *testing.T) {
+	later := mustParse(t, "hostssl a,b app 10.1.0.0/16 md5")
+	for earlier, want := range map[string]bool{
+		"host all all all reject":                  false,
+		"hostssl b,c,a app 10.0.0.0/8 reject":      false,
+		"host all all 10.1.0.0 255.255.0.0 reject": false,
+		"host all all 10.1.0.0/17 reject":          true,
+		"host all all 10.2.0.0/16 reject":          true,
+		"host all all ::/0 reject":                 true,
+		"hostnossl all all all reject":             true,
+		"host a all all reject":                    true,
+		`host all "all" all reject`:                true,
+		"local all all reject":                     true,
+	} {
+		if got := (Rules{mustParse(t, earlier), later}).AdmitsRemote(); got != want {
+			t.Errorf("after %s: got %t", earlier, got)
 		}
 	}
 }
