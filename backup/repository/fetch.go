@@ -69,8 +69,8 @@ func (e LostBlocksError) Error() string { return e.Unwrap().Error() }
 
 // Unwrap returns a model.Error with model.ErrDamaged. The advice is in its message, which a list of operations shows.
 func (e LostBlocksError) Unwrap() error {
-	return model.Errorf(model.CodeRefused, "%s; --salvage restores the rest and names the affected tables", e.Reason).
-		WithReasons(model.ErrDamaged)
+	const advice = "a restore with --salvage gets the rest and names the affected tables"
+	return model.Errorf(model.CodeRefused, "%s; %s", e.Reason, advice).WithReasons(model.ErrDamaged)
 }
 
 // failure returns the error for blocks that were set aside and not found, or nil if there are none.

@@ -204,7 +204,8 @@ func writeEvents(p *page) {
 	p.printf("# Kinds of events\n\n" +
 		"Each event in `pgctl events -o json`, the REST API and the console has a kind.\n" +
 		"A [webhook](../guides/notifications.md#choose-the-events) selects events by kind or by severity.\n" +
-		"Match on kinds: a release can add some and reword any message, but renames none.\n")
+		"Match on kinds: a release can add some and reword any message, but renames none.\n" +
+		"Some kinds have values in `details`; see `EventDetails` in [openapi.yaml](../../node/server/openapi.yaml).\n")
 
 	p.table("Kind", "Meaning")
 	for _, kind := range model.EventKinds() {

@@ -143,7 +143,7 @@ func (a *Agent) checkEvents(
 	}
 	if i := slices.IndexFunc(next.Flaws, func(flaw string) bool { return !slices.Contains(last.Flaws, flaw) }); i >= 0 {
 		add(model.SeverityError, model.EventBackupDamaged,
-			fmt.Sprintf("%s; no repair is possible at present (%d files in all)", shorten(next.Flaws[i]), next.Damaged))
+			fmt.Sprintf("%s; no repair is possible at present (damaged files: %d)", shorten(next.Flaws[i]), next.Damaged))
 	}
 	return commands
 }
