@@ -204,8 +204,13 @@ var waitTimeout = map[bool]time.Duration{false: time.Minute, true: 3 * time.Minu
 // recent events.
 func eventually(t testing.TB, name string, cond func() (ok bool, detail string)) {
 	t.Helper()
+	eventuallyWithin(t, waitTimeout, name, cond)
+}
+
+func eventuallyWithin(t testing.TB, timeout time.Duration, name string, cond func() (ok bool, detail string)) {
+	t.Helper()
 	// Cleanup functions also poll, and t.Context is canceled before they run.
-	err := harness.Poll(context.Background(), waitTimeout, strconv.Quote(name), func(context.Context) error {
+	err := harness.Poll(context.Background(), timeout, strconv.Quote(name), func(context.Context) error {
 		if ok, detail := cond(); !ok {
 			return errors.New(detail)
 		}

@@ -71,7 +71,8 @@ func (b breakpoints) clear(point string) {
 
 func (b breakpoints) await(point string) {
 	b.t.Helper()
-	eventually(b.t, "the upgrade reaches "+point, func() (bool, string) {
+	timeout := 3 * waitTimeout // a whole rehearsal may come first
+	eventuallyWithin(b.t, timeout, "the upgrade reaches "+point, func() (bool, string) {
 		_, err := os.Stat(b.dir + "/" + point + ".reached")
 		return err == nil, fmt.Sprint(err)
 	})
