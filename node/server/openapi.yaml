@@ -3714,7 +3714,7 @@ components:
         unarchived: {type: array, items: {$ref: '#/components/schemas/UnarchivedWAL'}, description: '`unarchived` is the WAL that stopped and former primaries have left.'}
         logicalSlots: {type: array, items: {$ref: '#/components/schemas/LogicalSlot'}, description: '`logicalSlots` is sorted by name.'}
         subscriptionGaps: {type: object, additionalProperties: {type: string}, description: '`subscriptionGaps` has, for declared subscriptions, why the cluster may lack changes that they have confirmed.'}
-        unsafeCommits: {type: boolean, description: '`unsafeCommits` is set while a role, database, subscription or ALTER SYSTEM lowers synchronous_commit, so that some commits wait for no standby. Only a primary with synchronous standbys updates it.'}
+        unsafeCommits: {type: boolean, description: '`unsafeCommits` is set while a configuration file, role, database or subscription lowers synchronous_commit, so that some commits wait for no standby. Only the primary of a cluster with standbys updates it.'}
     DataChange:
       type: object
       description: DataChange is the effect of a destructive commit on one object. Names are those from before the transaction.
@@ -3912,6 +3912,7 @@ components:
         divergedWAL: {$ref: '#/components/schemas/DivergedWAL', description: '`divergedWAL` is what wal.diverged reports, unless that WAL could not be read.'}
         backupOf: {type: string, description: '`backupOf` names the cluster whose backup was used for backup.restored. It is empty for a live clone.'}
         reached: {type: string, description: '`reached` describes the point up to which backup.restored has replayed WAL. It is for display only.'}
+        inheritedIn: {type: integer, description: '`inheritedIn` is set on commits.unprotected if the primary of that epoch has found the setting at its first look, and its predecessor had not reported it.'}
     Events:
       type: object
       description: Events is the response to GET /v1/events. With ?follow=true the response is one Event per line instead.
