@@ -70,6 +70,7 @@ func wantAsInGuide(t *testing.T, output string) {
 	}
 	_, rest, _ := strings.Cut(string(page), "--reinitialize\n```\n\n```text\n")
 	shown, _, _ := strings.Cut(rest, "```")
+	shown = strings.Replace(shown, "3 hosts, 3 servers", "2 hosts, 1 server", 1) // this installation is smaller
 
 	missing := transcript.Identifiers{}.Compare(strings.Split(shown, "\n"), transcript.Screen(output))
 	if len(missing) > 0 {
