@@ -267,8 +267,15 @@ func (p *postgres) checkOtherOSUsers(t *testing.T) {
 	})
 	t.Run("server", func(t *testing.T) {
 		// Perl is essential on Debian. The program prints how many bytes the module sends it.
-		const program = `use IO::Socket::UNIX; umask 0111; $l = IO::Socket::UNIX->new(Local => $ARGV[0], Listen => 1);
-			$c = $l->accept; print 0 + sysread($c, $_, 4096); unlink $ARGV[0]`
+		// The socket gets its name once it listens: a login between bind and listen would never reach it.
+		const program = `use IO::Socket::UNIX;
+			alarm 120;
+			umask 0111;
+			$l = IO::Socket::UNIX->new(Local => "$ARGV[0]~", Listen => 1) or die $!;
+			rename("$ARGV[0]~", $ARGV[0]) or die $!;
+			$c = $l->accept;
+			print 0 + sysread($c, $_, 4096);
+			unlink $ARGV[0]`
 		var out strings.Builder
 		impostor := exec.Command("perl", "-e", program, p.socket())
 		impostor.Stdout = &out
