@@ -47,3 +47,28 @@ func TestResetOfSynchronousCommitReachesTheStore(t *testing.T) {
 		t.Errorf("stored %v, want %v", stored, want)
 	}
 }
+
+func TestNewPrimaryReportsInheritedSynchronousCommit(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(false)
+	b.sql(s, "set synchronous_commit = local; alter database template1 set synchronous_commit = off")
+
+	var got []model.Epoch
+	monitor := unsafeCommitMonitor{env: s.env, pass: &reconcilePass{}} // no audit is due
+	monitor.apply = func(context.Context, raftstore.Command) error { return nil }
+	monitor.recordEvent = func(e model.Event) { got = append(got, e.Details.InheritedIn) }
+
+	task := b.task
+	task.View.Postgres.Primary = true
+	task.View.Leadership.Phase = model.Steady
+	task.View.Leadership.Epoch = 7
+	task.Cluster.Spec.Instances = 2
+	for range 2 {
+		if err := monitor.Reconcile(b.ctx, task); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if want := []model.Epoch{7}; !slices.Equal(got, want) {
+		t.Errorf("events for the epochs %v, want %v", got, want)
+	}
+}
