@@ -14,7 +14,7 @@ type Access struct {
 	ProbeError string `json:"probeError,omitempty"`
 	// Unanswered is true if the last two health checks got no response to a login, although PostgreSQL had a CPU.
 	Unanswered bool `json:"unanswered,omitempty"`
-	// Queued is true if the agent's last two connections to the port have each waited BlockedAfter for a backend.
+	// Queued is true if the agent's last connection to the port has waited BlockedAfter for a backend.
 	Queued bool `json:"queued,omitempty"`
 }
 

@@ -35,6 +35,7 @@ type admissionMonitor struct {
 	running    sync.WaitGroup
 
 	mu        sync.Mutex
+	queue     queueMonitor
 	found     admission
 	seen      control.Observation // the last one in which PostgreSQL answered
 	startedAt time.Duration
@@ -45,7 +46,6 @@ type admissionMonitor struct {
 	arrivals  int
 	arrivedAt time.Duration
 	refused   bool // the last login
-	queued    bool // the last connection to the port
 	inputs    settingsInputs
 	changedAt time.Duration // of inputs
 	version   string        // see control.Instance.LoginSettingsVersion
@@ -85,6 +85,9 @@ func (m *admissionMonitor) observe(ctx context.Context, obs *node.Observation, s
 	obs.Details.Access.Unanswered = m.unanswered.Load()
 	obs.Details.LoginError = m.found.loginBlocker
 	obs.Details.InvalidDatabases = m.found.invalidDatabases
+	if !m.seen.InRecovery {
+		obs.Details.Access.Queued = m.queue.observe(ctx, m.pg, m.activity.currentMark())
+	}
 
 	quiet := obs.Reused && m.found == admission{postmaster: seen.PID}
 	if isDetached(&seen, m.cluster) { // an election needs the agent's session, also for a moment after it
@@ -121,6 +124,7 @@ func (m *admissionMonitor) stop() {
 	if m.cancel != nil {
 		m.cancel()
 	}
+	m.queue.stop()
 	m.mu.Unlock()
 	m.running.Wait()
 }
@@ -132,12 +136,6 @@ func (m *admissionMonitor) check(ctx context.Context, seen *control.Observation,
 	}
 
 	arrived := m.countArrival()
-	if m.queued || m.arrivals >= arrivalsPerLogin { // first, because the queries below may then time out
-		queued := m.pg.ConnectionsQueue(ctx)
-		found.access.Queued = m.queued && queued
-		m.queued = queued
-	}
-
 	if arrived || found.access.Lock.Catalog != "" {
 		lock, err := m.pg.CatalogLock(ctx)
 		if err != nil {

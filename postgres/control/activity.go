@@ -45,6 +45,11 @@ func (m ActivityMark) PostmasterRanSince(earlier ActivityMark) bool {
 	return m.postmasterCPU == 0 || m.postmasterCPU != earlier.postmasterCPU
 }
 
+// PostmasterCPUSince returns the CPU time of the postmaster between two marks. It can be negative after a restart.
+func (m ActivityMark) PostmasterCPUSince(earlier ActivityMark) time.Duration {
+	return m.postmasterCPU - earlier.postmasterCPU
+}
+
 // Settled reports whether the instance has nothing in progress that could change o without changing its ActivityMark:
 // all its WAL has been replayed, and acknowledged by everything that streams from it.
 func (o *Observation) Settled() bool {

@@ -22,7 +22,7 @@ type probeDelay struct{ begin, end time.Duration }
 var probeDelays = map[model.ProblemCode]probeDelay{
 	"primary-port-unreachable": {begin: 2 * time.Second},
 	"logins-failing":           {begin: 2 * time.Second},
-	"logins-slow":              {begin: 5 * time.Second},
+	"logins-slow":              {begin: model.BlockedAfter + busyInterval},
 	"connections-exhausted":    {begin: time.Second, end: time.Second},
 }
 
