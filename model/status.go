@@ -63,6 +63,9 @@ type Data struct {
 	// SubscriptionGaps has, for declared subscriptions, why the cluster may lack changes that they have confirmed.
 	SubscriptionGaps map[string]string `json:"subscriptionGaps,omitempty"`
 	// UnsafeCommits is set while a configuration file, role, database or subscription lowers synchronous_commit, so that
-	// some commits wait for no standby. Only the primary of a cluster with standbys updates it.
+	// some commits wait for no standby. The primary updates it.
 	UnsafeCommits bool `json:"unsafeCommits,omitempty"`
+	// UnsafeCommitsFrom is when UnsafeCommits was first set, and UnsafeCommitsUntil when it was last cleared.
+	UnsafeCommitsFrom  time.Time `json:"unsafeCommitsFrom,omitzero"`
+	UnsafeCommitsUntil time.Time `json:"unsafeCommitsUntil,omitzero"`
 }

@@ -53,6 +53,8 @@ var statusRules = []struct {
 
 	// Other data usually has the same settings. If not, its primary corrects this with its first audit.
 	{"Data.UnsafeCommits", always(stays)},
+	{"Data.UnsafeCommitsFrom", always(stays)},
+	{"Data.UnsafeCommitsUntil", always(stays)},
 
 	// These go by the names of the instances, which only a cutover changes.
 	{"Volumes", rules{

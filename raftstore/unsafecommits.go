@@ -31,7 +31,14 @@ func (c SetUnsafeCommits) apply(t *tx) error {
 	}
 
 	next := *old
-	next.Status.Data.UnsafeCommits = c.Unsafe
+	data := &next.Status.Data
+	if c.Unsafe && data.UnsafeCommitsFrom.IsZero() {
+		data.UnsafeCommitsFrom = t.at
+	}
+	if !c.Unsafe && data.UnsafeCommits {
+		data.UnsafeCommitsUntil = t.at
+	}
+	data.UnsafeCommits = c.Unsafe
 	t.putCluster(&next)
 	return nil
 }

@@ -25,6 +25,11 @@ func TestTimelineRecordsKeepTheUnsafeCommitsOfTheirTime(t *testing.T) {
 		m.must(SetLeadership{Expect: ExpectLeadership(l), Next: l})
 	}
 
+	c, _ := m.state().Cluster("shop")
+	if data := c.Status.Data; data.UnsafeCommitsFrom.IsZero() || data.UnsafeCommitsUntil.Before(data.UnsafeCommitsFrom) {
+		t.Errorf("the period is from %v until %v", data.UnsafeCommitsFrom, data.UnsafeCommitsUntil)
+	}
+
 	var got []bool
 	l, _ := m.state().Leadership("shop")
 	for _, r := range l.History {

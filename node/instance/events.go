@@ -19,15 +19,20 @@ func (e env) eventf(severity model.Severity, kind model.EventKind, format string
 func (e env) detailedEventf(
 	severity model.Severity, kind model.EventKind, details model.EventDetails, format string, args ...any,
 ) {
-	e.recordEvent(model.Event{
+	e.recordEvent(e.event(severity, kind, details, fmt.Sprintf(format, args...)))
+}
+
+// event returns an event about the instance.
+func (e env) event(severity model.Severity, kind model.EventKind, details model.EventDetails, text string) model.Event {
+	return model.Event{
 		Severity: severity,
 		Cluster:  e.self.Cluster,
 		Instance: e.self.Name,
 		Host:     e.self.Host,
 		Kind:     kind,
-		Message:  fmt.Sprintf(format, args...),
+		Message:  text,
 		Details:  details,
-	})
+	}
 }
 
 // errorReporter turns errors of the ordered reconcilers into events. It is not safe for concurrent use.

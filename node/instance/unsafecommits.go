@@ -2,6 +2,7 @@ package instance
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"time"
 
@@ -25,9 +26,9 @@ type unsafeCommitMonitor struct {
 // before it noticed one. Nothing else in the pass depends on it, so it only logs a failure.
 func (m *unsafeCommitMonitor) Reconcile(ctx context.Context, task node.Task) error {
 	l := &task.View.Leadership
-	canFailOver := task.View.Postgres.Primary && l.Phase == model.Steady && task.Cluster.Spec.Instances > 1
+	isPrimary := task.View.Postgres.Primary && l.Phase == model.Steady
 	due := m.pass.audit || m.epoch != l.Epoch
-	if !canFailOver || !due {
+	if !isPrimary || !due {
 		return nil
 	}
 
@@ -43,31 +44,41 @@ func (m *unsafeCommitMonitor) check(ctx context.Context, task node.Task) error {
 		return err
 	}
 
-	stored := task.Cluster.Status.Data.UnsafeCommits
-	var details model.EventDetails
-	if epoch := task.View.Leadership.Epoch; epoch != m.epoch {
-		m.epoch = epoch
-		if !stored {
-			details.InheritedIn = epoch
-		}
-	}
-
-	unsafe := len(settings) > 0
-	found := strings.Join(settings, "; ")
-	if unsafe && (found != m.reported || details.InheritedIn != 0) {
-		m.detailedEventf(model.SeverityWarning, model.EventCommitsUnprotected, details,
-			"a failover can lose commits made with %.1000s; set synchronous_commit=on unless intended", found)
-	}
-	m.reported = found
-
-	if unsafe == stored {
-		return nil
-	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
+
+	found := strings.Join(settings, "; ")
+	if err := m.warn(ctx, task, found); err != nil {
+		return err
+	}
+	m.reported = found
+	m.epoch = task.View.Leadership.Epoch
+
+	unsafe := len(settings) > 0
+	if unsafe == task.Cluster.Status.Data.UnsafeCommits {
+		return nil
+	}
 	return m.apply(ctx, raftstore.SetUnsafeCommits{
 		Cluster: task.Cluster.Name,
 		Primary: m.self.Incarnation,
 		Unsafe:  unsafe,
 	})
+}
+
+// warn records an event if the settings that were found are news. The verdict on a failover can rest on that event, so
+// unlike others it must not get lost.
+func (m *unsafeCommitMonitor) warn(ctx context.Context, task node.Task, found string) error {
+	var details model.EventDetails
+	if epoch := task.View.Leadership.Epoch; epoch != m.epoch && !task.Cluster.Status.Data.UnsafeCommits {
+		details.InheritedIn = epoch
+	}
+
+	known := found == m.reported && details.InheritedIn == 0
+	if found == "" || known || task.Cluster.Spec.Instances < 2 {
+		return nil
+	}
+
+	text := fmt.Sprintf("a failover can lose commits made with %.1000s; set synchronous_commit=on unless intended", found)
+	event := m.event(model.SeverityWarning, model.EventCommitsUnprotected, details, text)
+	return m.apply(ctx, raftstore.RecordEvents{Events: []model.Event{event}})
 }

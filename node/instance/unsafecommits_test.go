@@ -21,7 +21,7 @@ func TestResetOfSynchronousCommitReachesTheStore(t *testing.T) {
 	task := b.task
 	task.View.Postgres.Primary = true
 	task.View.Leadership.Phase = model.Steady
-	task.Cluster.Spec.Instances = 2
+	task.Cluster.Spec.Instances = 1
 	var stored []bool
 	apply := func(_ context.Context, c raftstore.Command) error {
 		task.Cluster.Status.Data.UnsafeCommits = c.(raftstore.SetUnsafeCommits).Unsafe
@@ -55,15 +55,24 @@ func TestNewPrimaryReportsInheritedSynchronousCommit(t *testing.T) {
 
 	var got []model.Epoch
 	monitor := unsafeCommitMonitor{env: s.env, pass: &reconcilePass{}} // no audit is due
-	monitor.apply = func(context.Context, raftstore.Command) error { return nil }
-	monitor.recordEvent = func(e model.Event) { got = append(got, e.Details.InheritedIn) }
+	calls := 0
+	monitor.apply = func(_ context.Context, c raftstore.Command) error {
+		calls++
+		if calls == 1 {
+			return context.DeadlineExceeded
+		}
+		if record, ok := c.(raftstore.RecordEvents); ok {
+			got = append(got, record.Events[0].Details.InheritedIn)
+		}
+		return nil
+	}
 
 	task := b.task
 	task.View.Postgres.Primary = true
 	task.View.Leadership.Phase = model.Steady
 	task.View.Leadership.Epoch = 7
 	task.Cluster.Spec.Instances = 2
-	for range 2 {
+	for range 3 {
 		if err := monitor.Reconcile(b.ctx, task); err != nil {
 			t.Fatal(err)
 		}

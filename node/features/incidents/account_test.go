@@ -51,6 +51,13 @@ func forced(f *facts) { f.records[1].DataLossAccepted = true }
 func clean(f *facts)  { f.records[1].CleanShutdown = true }
 func unsafe(f *facts) { f.records[1].UnsafeCommits = true }
 
+// lowered makes synchronous_commit lowered between two times.
+func lowered(from, until int) step {
+	return func(f *facts) {
+		f.data = model.Data{UnsafeCommitsFrom: second(from), UnsafeCommitsUntil: second(until)}
+	}
+}
+
 // with adds details to the event that s records.
 func (s step) with(details model.EventDetails) step {
 	return func(f *facts) {
@@ -131,6 +138,9 @@ func TestAccounts(t *testing.T) {
 		"partly examined":  {[]step{lease, failed, elected, diverged(model.SeverityInfo, partial)}, `.*/unknown/.*`},
 		"forced":           {[]step{failed, elected, forced}, `.*/possible/.*`},
 		"unprotected":      {[]step{warned, failed, elected, unsafe}, `.*/possible/.*`},
+		"unsafe crash":     {[]step{crashed, ended(12, 3000), lowered(1, 500)}, `crash.*/possible/.*`},
+		"reset earlier":    {[]step{crashed, ended(12, 3000), lowered(1, 2)}, `crash.*/none/.*`},
+		"lowered later":    {[]step{crashed, ended(12, 3000), lowered(400, 500)}, `crash.*/none/.*`},
 		"warning is gone":  {[]step{failed, elected, unsafe}, `.*/possible/.*`},
 		"never flushed":    {[]step{failed, elected, unsafe, diverged(model.SeverityInfo, fork)}, `.*/possible/.*`},
 		"set just before":  {[]step{failed, elected, inherited}, `.*/possible/.*`},

@@ -50,6 +50,7 @@ func list(w http.ResponseWriter, r *http.Request, reporter backend.Reporter) err
 	f := facts{
 		now:      time.Now().UTC(),
 		events:   view.State.Events(raftstore.EventFilter{Cluster: c.Name}),
+		data:     c.Status.Data,
 		status:   reporter.ClusterStatus(view.State, c),
 		live:     reporter.LiveStatus(c.Name),
 		problems: health.CoreProblems(),

@@ -11,6 +11,9 @@ import (
 // cancelWindow is how far from an incident a report of canceled commits may concern it. Agents send one a minute.
 const cancelWindow = 2 * time.Minute
 
+// auditWindow is how long a primary may take to notice a setting that lowers synchronous_commit.
+const auditWindow = time.Minute
+
 // loss says "none" only where a guarantee or an examination of the WAL supports that.
 func (a *account) loss() (api.DataLoss, string) {
 	accepted := func(r model.TimelineRecord) bool { return r.DataLossAccepted }
@@ -31,10 +34,18 @@ func (a *account) loss() (api.DataLoss, string) {
 		return a.lossByFailover()
 	case a.lacksEnd():
 		return api.DataLossUnknown, "it is not recorded how the outage ended"
+	case a.restarted() && a.mayHaveHadUnsafeCommits():
+		return api.DataLossPossible, "a setting had lowered synchronous_commit; with off, a crash can lose the last commits"
 	case a.restarted():
 		return api.DataLossNone, "crash recovery keeps every commit that did not use synchronous_commit=off"
 	}
 	return api.DataLossNone, a.former + " remained the primary"
+}
+
+// mayHaveHadUnsafeCommits reports whether synchronous_commit may have been lowered when the incident began.
+func (a *account) mayHaveHadUnsafeCommits() bool {
+	lasted := a.data.UnsafeCommits || a.data.UnsafeCommitsUntil.After(a.from)
+	return lasted && a.data.UnsafeCommitsFrom.Before(a.to.Add(auditWindow))
 }
 
 func (a *account) lossByFailover() (api.DataLoss, string) {

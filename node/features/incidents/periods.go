@@ -23,6 +23,7 @@ type facts struct {
 	leadership model.Leadership
 	records    []model.TimelineRecord // including those of replaced data
 	instances  []model.Instance       // likewise
+	data       model.Data
 	status     api.ClusterStatus
 	live       []api.LiveStatus
 	problems   health.Catalog
