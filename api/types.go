@@ -78,7 +78,11 @@ type InstanceDetail struct {
 // ChangeResult is the response to a write that returns no resource. Its Index is that of the change.
 type ChangeResult struct {
 	Meta
+	// Changed is false if the requested state already held. In a dry run it tells whether there would be a change.
+	Changed bool   `json:"changed"`
 	Message string `json:"message"`
+	// Plan has, in a dry run, what the caller cannot tell from its request, such as which standby would be promoted.
+	Plan []string `json:"plan,omitempty"`
 
 	Operation model.OperationID `json:"operation,omitempty"` // that carries out the change, if there is one
 }

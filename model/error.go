@@ -40,6 +40,7 @@ const (
 	ErrDamaged    ErrorReason = "damaged"     // a backup or a file in a repository has the wrong content
 	ErrAmcheck    ErrorReason = "amcheck"     // pg_amcheck has found corruption in restored data
 	ErrNoQuorum   ErrorReason = "no_quorum"   // the daemon has not heard from a majority of the servers
+	ErrPending    ErrorReason = "pending"     // the work is stored, and awaits a person, a maintenance window or its time
 
 	ErrWrongRepository ErrorReason = "wrong_repository" // the location lacks the marker of the repository
 	ErrEncryptionKey   ErrorReason = "encryption_key"   // the repository's key is malformed, or does not open a file
@@ -49,7 +50,7 @@ const (
 )
 
 var errorReasons = []ErrorReason{
-	ErrPermanent, ErrNoSpace, ErrFilledDisk, ErrDamaged, ErrAmcheck, ErrNoQuorum,
+	ErrPermanent, ErrNoSpace, ErrFilledDisk, ErrDamaged, ErrAmcheck, ErrNoQuorum, ErrPending,
 	ErrWrongRepository, ErrEncryptionKey, ErrNoSecrets, ErrAccessDenied, ErrPostgres,
 }
 

@@ -17,14 +17,25 @@ func Confirming(ctx context.Context, names ...string) context.Context {
 	return context.WithValue(ctx, confirmKey{}, names)
 }
 
-// confirmedQuery returns the query of r with the names that were passed to Confirming.
+type dryRunKey struct{}
+
+// DryRun returns a context whose requests are checked, but change nothing. A route that cannot do that fails with
+// model.CodeInvalid.
+func DryRun(ctx context.Context) context.Context { return context.WithValue(ctx, dryRunKey{}, true) }
+
+// confirmedQuery returns the query of r with the parameters of Confirming and DryRun.
 func confirmedQuery(ctx context.Context, r request) url.Values {
-	names, _ := ctx.Value(confirmKey{}).([]string)
-	if len(names) == 0 || r.method == http.MethodGet {
+	if r.method == http.MethodGet {
 		return r.query
 	}
+
 	query := url.Values{}
 	maps.Copy(query, r.query)
-	query[api.ConfirmParam] = names
+	if names, _ := ctx.Value(confirmKey{}).([]string); len(names) > 0 {
+		query[api.ConfirmParam] = names
+	}
+	if ctx.Value(dryRunKey{}) != nil {
+		query.Set("dryRun", "true")
+	}
 	return query
 }

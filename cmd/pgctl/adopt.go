@@ -20,8 +20,8 @@ func ownerChangeFlags() []cli.Flag {
 	}
 }
 
-func adoptCommand() *cli.Command {
-	return clientCommand(&cli.Command{
+func adoptCommand() *command {
+	return clientCommand(&command{
 		Name: "adopt", ArgsUsage: "NAME", Usage: "take over a Patroni cluster or a plain server where it runs",
 		Description: withExamples(
 			"Shows the manifest, what would change and what is at risk today, and asks. Each server is restarted\n"+
@@ -125,8 +125,8 @@ func printMembers(w io.Writer, prefix string, members []model.Member) {
 	}
 }
 
-func releaseCommand() *cli.Command {
-	return clusterCommand(&cli.Command{
+func releaseCommand() *command {
+	return clientCommand(&command{
 		Name: "release", ArgsUsage: "NAME", Usage: "give a cluster back to Patroni, or leave it as plain PostgreSQL",
 		Description: withExamples(
 			"A cluster that came from Patroni returns there. Any other becomes plain replicating PostgreSQL under\n"+

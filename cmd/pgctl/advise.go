@@ -6,14 +6,12 @@ import (
 	"io"
 	"strings"
 
-	"github.com/urfave/cli/v2"
-
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/untrusted"
 )
 
-func adviseCommand() *cli.Command {
-	return clusterCommand(&cli.Command{
+func adviseCommand() *command {
+	return clientCommand(&command{
 		Name: "advise", ArgsUsage: "[NAME]", Usage: "find problems with indexes, vacuum, sequences and disk space",
 		Description: withExamples(
 			"Prints each problem with its evidence and the SQL or manifest change that solves it, and what could\n"+

@@ -19,15 +19,15 @@ import (
 // maxManifestSize is the daemon's limit on a request body, in bytes.
 const maxManifestSize = 1 << 20
 
-func fileFlag() cli.Flag {
+func manifestsFlag() cli.Flag {
 	return &cli.StringFlag{
 		Name: "file", Aliases: []string{"f"},
 		Usage: "manifest `FILE`, directory of *.yaml, *.yml and *.json files, or - for standard input",
 	}
 }
 
-func applyCommand() *cli.Command {
-	return clientCommand(&cli.Command{
+func applyCommand() *command {
+	return clientCommand(&command{
 		Name: "apply", ArgsUsage: "-f FILE|DIR|-", Usage: "create or update clusters from a manifest",
 		Description: withExamples(
 			"Prints the planned changes and applies them. Changes that disrupt connected applications\n"+
@@ -36,7 +36,7 @@ func applyCommand() *cli.Command {
 			"pgctl apply -f shop.yaml --wait",
 			"pgctl apply -f clusters/ --dry-run"),
 		Flags: slices.Concat([]cli.Flag{
-			fileFlag(),
+			manifestsFlag(),
 			yesFlag(),
 			confirmLossFlag("cluster or secret"),
 			&cli.BoolFlag{Name: "take-over", Usage: "manage clusters from git or Kubernetes manually from now on"},
@@ -47,13 +47,13 @@ func applyCommand() *cli.Command {
 	}, apply)
 }
 
-func diffCommand() *cli.Command {
-	return clientCommand(&cli.Command{
+func diffCommand() *command {
+	return clientCommand(&command{
 		Name: "diff", ArgsUsage: "-f FILE|DIR|-", Usage: "show what apply would change",
 		Description: withExamples(
 			"Exits with status 10 if the manifest or the running instances differ from the stored spec.",
 			"pgctl diff -f shop.yaml"),
-		Flags: []cli.Flag{fileFlag(), confirmLossFlag("cluster or secret")},
+		Flags: []cli.Flag{manifestsFlag(), confirmLossFlag("cluster or secret")},
 	}, func(ctx context.Context, s *session, _ []string) error {
 		manifests, err := readManifests(s.String("file"), s.App.Reader)
 		if err != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"os"
 	"slices"
 	"strings"
 
@@ -178,4 +179,22 @@ func checkArguments(c *cli.Context) error {
 func isOptional(name string) bool {
 	_, rest, _ := strings.Cut(name, "]")
 	return name[0] == '[' && rest == ""
+}
+
+// requestedFormat returns the value of --output, even in a command line that does not parse.
+func requestedFormat(args []string) string {
+	format := os.Getenv(outputVariable)
+	for n, word := range args {
+		name, value, hasValue := strings.Cut(word, "=")
+		switch {
+		case word == "--":
+			return format
+		case name != "-o" && name != "--output":
+		case hasValue:
+			format = value
+		case n+1 < len(args):
+			format = args[n+1]
+		}
+	}
+	return format
 }

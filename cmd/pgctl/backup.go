@@ -14,9 +14,9 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func backupCommand() *cli.Command {
-	task := func(name string, kind model.OperationKind, args, usage, description string) *cli.Command {
-		return clientCommand(&cli.Command{
+func backupGroup() *command {
+	task := func(name string, kind model.OperationKind, args, usage, description string) *command {
+		return clientCommand(&command{
 			Name: name, ArgsUsage: args, Usage: usage, Description: description,
 			Flags: waitFlags(longWaitTimeout),
 		}, func(ctx context.Context, s *session, args []string) error {
@@ -43,11 +43,11 @@ func backupCommand() *cli.Command {
 		"pgctl backup verify shop --wait"))
 	verify.Flags = append(verify.Flags, &cli.BoolFlag{Name: "second", Usage: "take the newest of the second repository"})
 
-	return &cli.Command{
+	return &command{
 		Name: "backup", Usage: "create, list, verify or delete backups; recover from a total loss",
-		Subcommands: []*cli.Command{
+		Subcommands: []*command{
 			create,
-			clientCommand(&cli.Command{
+			clientCommand(&command{
 				Name: "list", ArgsUsage: "[NAME]", Usage: "list a cluster's backups, or summarize those of all clusters",
 			}, listBackups),
 			verify,
@@ -62,8 +62,8 @@ func backupCommand() *cli.Command {
 	}
 }
 
-func acceptRepositoryCommand() *cli.Command {
-	return clientCommand(&cli.Command{
+func acceptRepositoryCommand() *command {
+	return clientCommand(&command{
 		Name: "accept", ArgsUsage: "URL", Usage: "accept the replacement of a lost repository",
 		Description: withExamples(
 			"pgctl writes only to the repository that it has marked. This marks what is now at its location,\n"+
@@ -82,8 +82,8 @@ func acceptRepositoryCommand() *cli.Command {
 	})
 }
 
-func scrubCommand() *cli.Command {
-	return clientCommand(&cli.Command{
+func scrubCommand() *command {
+	return clientCommand(&command{
 		Name: "scrub", ArgsUsage: "NAME", Usage: "check all pages of a cluster's instances for damage",
 		Description: withExamples(
 			"Reads each instance from its disk, verifies the checksums, and compares it with its catalog\n"+

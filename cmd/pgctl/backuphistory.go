@@ -17,8 +17,8 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func pruneBackupsCommand() *cli.Command {
-	return clusterCommand(&cli.Command{
+func pruneBackupsCommand() *command {
+	return clientCommand(&command{
 		Name: "prune", ArgsUsage: "NAME", Usage: "delete earlier backups before they expire",
 		Description: withExamples(
 			"Deletes, in the background, the backups and WAL from before a restore in place, an upgrade,\n"+

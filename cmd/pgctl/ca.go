@@ -4,13 +4,11 @@ import (
 	"context"
 	"io"
 
-	"github.com/urfave/cli/v2"
-
 	"github.com/pgctl/pgctl/provision/pki"
 )
 
-func caCommand() *cli.Command {
-	return clientCommand(&cli.Command{
+func caCommand() *command {
+	return clientCommand(&command{
 		Name: "ca", Usage: "print the root certificate, for sslmode=verify-full",
 		Description: withExamples(
 			"Prints the CA that this client trusts. It also signs the certificates of PostgreSQL, which are\n"+

@@ -13,8 +13,8 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func changesCommand() *cli.Command {
-	return clusterCommand(&cli.Command{
+func undoCommand() *command {
+	return clientCommand(&command{
 		Name: "changes", ArgsUsage: "NAME", Usage: "list the drops, truncations and mass changes that can be undone",
 		Description: withExamples(fmt.Sprintf(
 			"Reads the WAL in the recovery window for dropped databases, schemas and tables, truncations, and\n"+

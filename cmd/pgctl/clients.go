@@ -7,13 +7,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
 	"github.com/pgctl/pgctl/api"
 )
 
-func clientsCommand() *cli.Command {
-	return clusterCommand(&cli.Command{
+func clientsCommand() *command {
+	return clientCommand(&command{
 		Name: "clients", ArgsUsage: "NAME", Usage: "list who connects, and who has not returned after a failover",
 		Description: withExamples(
 			"Lists the clients of the primary, the standbys and the poolers in the last 8 days. After a failover or\n"+

@@ -32,8 +32,8 @@ type troubleError struct{ error }
 
 func (t troubleError) Unwrap() error { return t.error }
 
-func compareCommand() *cli.Command {
-	return &cli.Command{
+func compareCommand() *command {
+	return &command{
 		Name: "compare", ArgsUsage: "A B", Usage: "list the differences between two clusters or servers",
 		Description: withExamples(
 			"A and B are names of clusters, or connection strings. Compares the roles and settings, and the\n"+
@@ -51,8 +51,7 @@ func compareCommand() *cli.Command {
 			&cli.BoolFlag{Name: "schema-only", Usage: "skip rows, the values of sequences, and large objects"},
 			&cli.StringFlag{Name: "user", Aliases: []string{"U"}, Usage: "connect to clusters as `ROLE` (default: postgres)"},
 		}, clientFlags()),
-		BashComplete: completeClusters,
-		Action:       offlineAction(runCompare),
+		Run: runCompare,
 	}
 }
 
@@ -66,8 +65,6 @@ func runCompare(ctx context.Context, s *session, args []string) error {
 	case ctx.Err() != nil:
 		s.progressf("pgctl: interrupted; nothing was changed")
 		return exitError(exitInterrupted)
-	case err != nil && s.format != "table":
-		return troubleError{formattedError{model.AsError(err), s.format}}
 	case err != nil:
 		return troubleError{err}
 	case report.Verdict == compare.Incomplete:

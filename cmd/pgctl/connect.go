@@ -35,8 +35,8 @@ func roleFlags() []cli.Flag {
 	}
 }
 
-func psqlCommand() *cli.Command {
-	return clusterCommand(&cli.Command{
+func psqlCommand() *command {
+	return clientCommand(&command{
 		Name: "psql", ArgsUsage: "NAME [-- PSQL-ARGUMENTS]", Usage: "run psql on a cluster's primary or a standby",
 		Description: withExamples("Looks up the addresses and the password, then runs the local psql.\n"+
 			"After pgctl login --oidc it connects as you, with your token, unless --user names another role.\n"+
@@ -159,8 +159,8 @@ func (s *session) dsnRequest() api.DSNRequest {
 	}
 }
 
-func dsnCommand() *cli.Command {
-	return clusterCommand(&cli.Command{
+func dsnCommand() *command {
+	return clientCommand(&command{
 		Name: "dsn", ArgsUsage: "NAME", Usage: "print a connection string for a driver, without the password",
 		Description: withExamples(
 			"The string remains valid after a failover. It uses the cluster's virtual IP or DNS name if there\n"+
@@ -206,8 +206,8 @@ func printDSN(ctx context.Context, s *session, args []string) error {
 	return s.print(out, func(w io.Writer) { fmt.Fprintln(w, text) })
 }
 
-func serviceFileCommand() *cli.Command {
-	return clusterCommand(&cli.Command{
+func serviceFileCommand() *command {
+	return clientCommand(&command{
 		Name: "service-file", ArgsUsage: "[NAME...]", Usage: "print a libpq connection service file",
 		Description: withExamples(
 			"Prints the services NAME and NAME-repl for the given clusters, or for all that have instances.\n"+
@@ -228,8 +228,8 @@ func serviceFileCommand() *cli.Command {
 	})
 }
 
-func passwordCommand() *cli.Command {
-	return clusterCommand(&cli.Command{
+func passwordCommand() *command {
+	return clientCommand(&command{
 		Name: "password", ArgsUsage: "NAME USER", Usage: "print or rotate a role's password",
 		Description: withExamples(
 			"With --rotate it prints the new password at once, and exits with status 0 when the primary has it.",

@@ -12,11 +12,11 @@ func daemonConfigFlag() cli.Flag {
 }
 
 // daemonCommand is run by systemd and by pgctl dev.
-func daemonCommand() *cli.Command {
-	return &cli.Command{
-		Name:      "daemon",
-		Usage:     "run this host's daemon in the foreground",
-		UsageText: "pgctl daemon [--config FILE]",
+func daemonCommand() *command {
+	return &command{
+		Name:  "daemon",
+		Usage: "run this host's daemon in the foreground",
+
 		Description: "Every host runs one daemon. It exits on SIGTERM or SIGINT. PostgreSQL instances keep running,\n" +
 			"and the daemon adopts them when it starts again.",
 		Flags: []cli.Flag{daemonConfigFlag()},

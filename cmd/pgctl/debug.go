@@ -15,11 +15,11 @@ import (
 	"github.com/pgctl/pgctl/node/backend"
 )
 
-func debugCommand() *cli.Command {
-	return &cli.Command{
+func debugCommand() *command {
+	return &command{
 		Name: "debug", Usage: "inspect failover decisions and collect diagnostics",
-		Subcommands: []*cli.Command{
-			clusterCommand(&cli.Command{
+		Subcommands: []*command{
+			clientCommand(&command{
 				Name: "view", ArgsUsage: "NAME", Usage: "print the input of a cluster's failover decision as JSON",
 			}, func(ctx context.Context, s *session, args []string) error {
 				view, err := s.api.View(ctx, args[0])
@@ -37,7 +37,7 @@ func debugCommand() *cli.Command {
 					"pgctl debug view shop | pgctl debug replay"),
 				Action: replayFile,
 			},
-			clientCommand(&cli.Command{
+			clientCommand(&command{
 				Name: "bundle", ArgsUsage: "[FILE]", Usage: "save redacted state and events for a bug report",
 			}, saveBundle),
 			profileCommand(),
@@ -83,8 +83,8 @@ func saveBundle(ctx context.Context, s *session, _ []string) error {
 	return nil
 }
 
-func profileCommand() *cli.Command {
-	return clientCommand(&cli.Command{
+func profileCommand() *command {
+	return clientCommand(&command{
 		Name: "profile", ArgsUsage: "HOST KIND [FILE]", Usage: "save a pprof profile of a host's daemon",
 		Description: withExamples(
 			"KIND is cpu, heap, allocs or goroutine. FILE is HOST-KIND.pprof by default; read it with go tool pprof.\n"+

@@ -12,8 +12,8 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func deleteCommand() *cli.Command {
-	return clusterCommand(&cli.Command{
+func deleteCommand() *command {
+	return clientCommand(&command{
 		Name: "delete", ArgsUsage: "NAME", Usage: "stop a cluster and remove its data after a retention period",
 		Description: withExamples(
 			"Prompts for the cluster name as confirmation; in scripts, use --confirm NAME. During the\n"+
@@ -81,8 +81,8 @@ func deleteCluster(ctx context.Context, s *session, args []string) error {
 	return s.followChange(ctx, out, err)
 }
 
-func undeleteCommand() *cli.Command {
-	return clusterCommand(&cli.Command{
+func undeleteCommand() *command {
+	return clientCommand(&command{
 		Name: "undelete", ArgsUsage: "NAME", Usage: "restore a deleted cluster within its retention period",
 		Flags: waitFlags(defaultWaitTimeout),
 	}, func(ctx context.Context, s *session, args []string) error {

@@ -25,8 +25,8 @@ To look at a cluster in the web console, start one that stays:
     %[1]s ui
 `
 
-func devCommand() *cli.Command {
-	commands := []*cli.Command{
+func devGroup() *command {
+	commands := []*command{
 		{
 			Name: "up", Usage: "create a playground or start the existing one",
 			Flags: []cli.Flag{
@@ -92,7 +92,7 @@ func devCommand() *cli.Command {
 		})
 	}
 
-	return &cli.Command{
+	return &command{
 		Name: "dev", Usage: "run a multi-host playground on this machine", Subcommands: commands,
 		Before: func(*cli.Context) error {
 			host.ResetUmask()
@@ -230,7 +230,7 @@ type devHostStatus struct {
 
 // devStatus lists each host's processes and, if the API responds, its instances and the cluster health.
 func devStatus(c *cli.Context, p *dev.Playground, _ []string) error {
-	s, err := offlineSession(c)
+	s, err := newSession(c, &command{})
 	if err != nil {
 		return err
 	}

@@ -14,18 +14,18 @@ import (
 	"github.com/pgctl/pgctl/node/discovery/dns"
 )
 
-func dnsCommand() *cli.Command {
-	return &cli.Command{
+func dnsCommand() *command {
+	return &command{
 		Name: "dns", Usage: "list the DNS names of clusters, or send them to an existing DNS server",
 		Description: withExamples(
 			"Every daemon serves the names, by default on port 7453. Settings select the zone and the formats.",
 			"pgctl dns list",
 			"pgctl settings set db_hosted_zone db.example.org"),
-		Subcommands: []*cli.Command{
-			clientCommand(&cli.Command{
+		Subcommands: []*command{
+			clientCommand(&command{
 				Name: "list", Usage: "list the names of all clusters",
 			}, showAction((*client.Client).DNS, printDNSNames)),
-			clientCommand(&cli.Command{
+			clientCommand(&command{
 				Name: "enable-updates", ArgsUsage: "SERVER[:PORT]", Usage: "send the names to a server (RFC 2136)",
 				Description: withExamples(
 					"Tries the key before storing it, encrypted. pgctl never changes a name that it did not create.",
@@ -34,7 +34,7 @@ func dnsCommand() *cli.Command {
 					&cli.StringFlag{Name: "key-file", Usage: "`FILE` with the TSIG key, as tsig-keygen writes it"},
 				},
 			}, enableDNSUpdates),
-			clientCommand(&cli.Command{
+			clientCommand(&command{
 				Name: "disable-updates", Usage: "stop sending updates; the records remain",
 			}, func(ctx context.Context, s *session, _ []string) error {
 				return s.printChanged(s.api.DisableDNSUpdates(ctx))

@@ -6,14 +6,12 @@ import (
 	"io"
 	"strings"
 
-	"github.com/urfave/cli/v2"
-
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/untrusted"
 )
 
-func doctorCommand() *cli.Command {
-	return clientCommand(&cli.Command{
+func doctorCommand() *command {
+	return clientCommand(&command{
 		Name: "doctor", Usage: "list what the installation lacks for production, each with its fix",
 		Description: withExamples(
 			"Changes nothing. Exits with status 0 if every check passes, and 3 otherwise. The annotation\n"+

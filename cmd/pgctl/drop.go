@@ -4,15 +4,13 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/urfave/cli/v2"
-
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
 )
 
-func dropCommand() *cli.Command {
-	subcommand := func(kind, description string) *cli.Command {
-		return clusterCommand(&cli.Command{
+func dropCommand() *command {
+	subcommand := func(kind, description string) *command {
+		return clientCommand(&command{
 			Name: kind, ArgsUsage: "CLUSTER NAME", Usage: "drop a " + kind + " that is no longer declared",
 			Description: withExamples(description+"\nPrompts for confirmation; in scripts, use --confirm CLUSTER.",
 				"pgctl drop "+kind+" shop legacy"),
@@ -22,9 +20,9 @@ func dropCommand() *cli.Command {
 		})
 	}
 
-	return &cli.Command{
+	return &command{
 		Name: "drop", Usage: "drop a database or role",
-		Subcommands: []*cli.Command{
+		Subcommands: []*command{
 			subcommand("database", "Deletes the data for good. Refused while sessions are connected to the database."),
 			subcommand("role", "Refused while the role owns objects or has privileges."),
 		},

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 
@@ -13,8 +12,8 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func eventsCommand() *cli.Command {
-	return clusterCommand(&cli.Command{
+func eventsCommand() *command {
+	return clientCommand(&command{
 		Name: "events", ArgsUsage: "[NAME]", Usage: "show the event log or the audit log",
 		Description: withExamples("Shows the events of one cluster or, without NAME, of all clusters and hosts.",
 			"pgctl events shop --follow",
@@ -63,14 +62,7 @@ func showEvents(ctx context.Context, s *session, _ []string) error {
 
 // printStreamEvent prints one event of a stream as a line of text, a line of JSON or a YAML document.
 func (s *session) printStreamEvent(e model.Event) error {
-	switch s.format {
-	case "json":
-		s.slowNotice.Stop()
-		return json.NewEncoder(s.App.Writer).Encode(e)
-	case "yaml":
-		fmt.Fprintln(s.App.Writer, "---")
-	}
-	return s.print(e, func(w io.Writer) { printEvent(w, e) })
+	return s.printEntry(e, func(w io.Writer) { printEvent(w, e) })
 }
 
 func printEvent(w io.Writer, e model.Event) {

@@ -13,8 +13,8 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func explainCommand() *cli.Command {
-	return &cli.Command{
+func explainCommand() *command {
+	return &command{
 		Name: "explain", ArgsUsage: "[CODE]", Usage: "print the runbook of a problem or alert, or a guide",
 		Description: withExamples(
 			"CODE is the code of a problem, or the name of an alert, a runbook or a guide. Without it, all are\n"+
@@ -22,14 +22,8 @@ func explainCommand() *cli.Command {
 			"pgctl explain primary-disk-full",
 			"pgctl explain PgctlClusterDown",
 			"pgctl explain guides/undo"),
-		Flags:  []cli.Flag{outputFlag()},
-		Action: offlineAction(explain),
-		BashComplete: func(c *cli.Context) {
-			cli.DefaultCompleteWithFlags(c.Command)(c)
-			if c.NArg() == 0 {
-				fmt.Fprintln(c.App.Writer, strings.Join(manual.Names(), "\n"))
-			}
-		},
+		Flags: []cli.Flag{outputFlag()},
+		Run:   explain,
 	}
 }
 
@@ -40,7 +34,7 @@ func explain(_ context.Context, s *session, args []string) error {
 
 	topic, ok := manual.Find(args[0])
 	if !ok {
-		return inFormat(unknownTopic(args[0]), s.format)
+		return unknownTopic(args[0])
 	}
 	return s.print(topic, func(w io.Writer) { fmt.Fprint(w, topic.Text()) })
 }

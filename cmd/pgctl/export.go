@@ -20,8 +20,8 @@ import (
 	"github.com/pgctl/pgctl/model/names"
 )
 
-func exportCommand() *cli.Command {
-	return clientCommand(&cli.Command{
+func exportCommand() *command {
+	return clientCommand(&command{
 		Name: "export", Usage: "write the manifests of all clusters",
 		Description: withExamples(
 			"Prints one YAML document per cluster. With --dir, writes DIR/clusters/NAME.yaml instead, and\n"+

@@ -43,8 +43,8 @@ func readFileFlag(c *cli.Context, flag string) (string, error) {
 	return string(text), nil
 }
 
-func extractCommand() *cli.Command {
-	return &cli.Command{
+func extractCommand() *command {
+	return &command{
 		Name: "extract", ArgsUsage: "REPOSITORY NAME[/UID] DIR", Usage: "turn a backup into a plain data directory",
 		Description: withExamples(
 			"Needs only the repository: no daemon, installation or PostgreSQL. DIR must be empty or new.\n"+
@@ -60,7 +60,7 @@ func extractCommand() *cli.Command {
 			&cli.StringFlag{Name: "key", Usage: "`FILE` with the age key of the backups"},
 			outputFlag(),
 		}, s3Flags()...),
-		Action: offlineAction(extractBackup),
+		Run: extractBackup,
 	}
 }
 

@@ -19,20 +19,22 @@ func clientFlags() []cli.Flag {
 	}
 	return []cli.Flag{
 		outputFlag(),
-		flag("context", "PGCTL_CONTEXT", "`NAME` of the context (installation) to use"),
+		flag("context", "PGCTL_CONTEXT", "the `CONTEXT`, that is the installation, to use"),
 		flag("address", "PGCTL_ADDRESS", "`HOST:PORT` of a daemon, or a comma-separated list"),
 		flag("ca", "PGCTL_CA", "CA certificate `FILE` for verifying the daemon"),
 		flag("cert", "PGCTL_CERT", "client certificate `FILE`"),
-		flag("key", "PGCTL_KEY", "client private key `FILE`"),
-		flag("token", "PGCTL_TOKEN", "`FILE` containing an API token, instead of a certificate"),
+		flag("key-file", "PGCTL_KEY", "client private key `FILE`"),
+		flag("token-file", "PGCTL_TOKEN", "`FILE` containing an API token, instead of a certificate"),
 		flag("config", "PGCTL_CONFIG", "configuration `FILE` (default: ~/.config/pgctl/config.toml)"),
 	}
 }
 
+const outputVariable = "PGCTL_OUTPUT"
+
 func outputFlag() cli.Flag {
 	return &cli.StringFlag{
-		Name: "output", Aliases: []string{"o"}, EnvVars: []string{"PGCTL_OUTPUT"}, Value: "table",
-		Usage: "output `FORMAT`: table, json or yaml",
+		Name: "output", Aliases: []string{"o"}, EnvVars: []string{outputVariable}, Value: "table",
+		Usage: "print the result as `table|json|yaml`",
 	}
 }
 
@@ -40,20 +42,16 @@ func yesFlag() cli.Flag {
 	return &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not prompt for confirmation"}
 }
 
-// confirmFlags returns the flags of a command that destroys data; see session.confirmByName.
-func confirmFlags() []cli.Flag {
-	return []cli.Flag{
-		&cli.StringFlag{Name: "confirm", Usage: "confirm with the cluster's `NAME` instead of being prompted"},
-		&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not prompt; --confirm is still required"},
-	}
+// confirmFlag returns the flag of session.confirmByName. The daemon gets its values too, and may need one for a change
+// that makes backups unreadable.
+func confirmFlag() cli.Flag {
+	return &cli.StringSliceFlag{Name: "confirm", Usage: "accept a loss of data by repeating the `NAME` of what loses it"}
 }
 
-// confirmLossFlag returns the flag with which clientAction accepts that a change makes backups unreadable.
-func confirmLossFlag(what string) cli.Flag {
-	return &cli.StringSliceFlag{
-		Name: "confirm", Usage: "accept that backups may become unreadable, with the `NAME` of the " + what,
-	}
-}
+// TODO: delete these two; command.Effect adds the flags.
+func confirmFlags() []cli.Flag { return []cli.Flag{confirmFlag(), yesFlag()} }
+
+func confirmLossFlag(string) cli.Flag { return confirmFlag() }
 
 func dryRunFlag() cli.Flag {
 	return &cli.BoolFlag{Name: "dry-run", Usage: "show the plan without applying it"}
@@ -80,7 +78,7 @@ func clientConfig(c *cli.Context) (client.Config, error) {
 	if err != nil {
 		return client.Config{}, err
 	}
-	if c.String("token") != "" { // the certificate may have more rights than the user means to use
+	if c.String("token-file") != "" { // the certificate may have more rights than the user means to use
 		chosen.Cert = ""
 		chosen.Key = ""
 	}
@@ -90,8 +88,8 @@ func clientConfig(c *cli.Context) (client.Config, error) {
 		CA:        cmp.Or(c.String("ca"), chosen.CA),
 		UserAgent: userAgent(),
 		Cert:      cmp.Or(c.String("cert"), chosen.Cert),
-		Key:       cmp.Or(c.String("key"), chosen.Key),
-		Token:     cmp.Or(c.String("token"), chosen.Token),
+		Key:       cmp.Or(c.String("key-file"), chosen.Key),
+		Token:     cmp.Or(c.String("token-file"), chosen.Token),
 	}
 	if list := c.String("address"); list != "" {
 		out.Addresses = strings.Split(list, ",")
@@ -100,13 +98,25 @@ func clientConfig(c *cli.Context) (client.Config, error) {
 		return out, usageError("no daemon address is configured").WithHint("either write %s:\n"+
 			"    current = \"prod\"\n    [contexts.prod]\n    addresses = [\"10.0.0.11:7432\"]\n"+
 			"    ca = \"ca.pem\"\n    cert = \"me.pem\"\n    key = \"me-key.pem\"\n"+
-			"  or log in with a token: pgctl login HOST:7432\n"+
-			"  or use --address HOST:7432 --ca ca.pem --cert me.pem --key me-key.pem\n"+
+			"  or log in with a token: pgctl context login HOST:7432\n"+
+			"  or use --address HOST:7432 --ca ca.pem --cert me.pem --key-file me-key.pem\n"+
 			"  or start a playground on this machine: pgctl dev up", path)
 	}
 
 	out.TokenSource = contexts.PersonalToken(out)
 	return out, nil
+}
+
+// describeInstallation returns the name of the context that cfg comes from, or else its addresses.
+func describeInstallation(c *cli.Context, cfg client.Config) string {
+	addresses := "at " + strings.Join(cfg.Addresses, ",")
+	path, err := configPath(c)
+	if err != nil || c.String("address") != "" {
+		return addresses
+	}
+
+	name, _ := contexts.ResolveName(path, c.String("context")) // clientConfig has just read the file
+	return cmp.Or(name, addresses)
 }
 
 const (
@@ -116,9 +126,13 @@ const (
 
 func waitFlags(timeout time.Duration) []cli.Flag {
 	return []cli.Flag{
-		&cli.BoolFlag{Name: "wait", Usage: "wait for completion and show progress"},
-		durationFlag("timeout", timeout, "maximum `DURATION` of --wait"),
+		&cli.BoolFlag{Name: "wait", Value: true, Usage: "wait until it is done; --wait=false only submits it"},
+		timeoutFlag(timeout),
 	}
+}
+
+func timeoutFlag(timeout time.Duration) cli.Flag {
+	return durationFlag("timeout", timeout, "stop waiting after `DURATION`; the work continues")
 }
 
 // durationFlag is like cli.DurationFlag, with the syntax of model.ParseDuration. Read it with Context.Duration.

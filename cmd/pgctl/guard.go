@@ -11,11 +11,11 @@ import (
 )
 
 // guardCommand is run by systemd and by pgctl dev.
-func guardCommand() *cli.Command {
-	return &cli.Command{
-		Name:      "guard",
-		Usage:     "run this host's fencing guard in the foreground",
-		UsageText: "pgctl guard [--config FILE]",
+func guardCommand() *command {
+	return &command{
+		Name:  "guard",
+		Usage: "run this host's fencing guard in the foreground",
+
 		Description: "Kills an instance of a lease-mode cluster when its lease expires, even if the daemon hangs.\n" +
 			"The guard keeps its state in a file in socket_dir and can be restarted at any time.",
 		Flags:  []cli.Flag{daemonConfigFlag()},

@@ -16,8 +16,8 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func historyCommand() *cli.Command {
-	return clusterCommand(&cli.Command{
+func historyCommand() *command {
+	return clientCommand(&command{
 		Name: "history", ArgsUsage: "NAME", Usage: "tell a cluster's failovers, switchovers and outages",
 		Description: withExamples(
 			"Each incident says what failed, how long clients waited, whether commits were lost, what pgctl did and\n"+

@@ -18,15 +18,15 @@ import (
 	"github.com/pgctl/pgctl/provision/host"
 )
 
-func hostCommand() *cli.Command {
-	return &cli.Command{
+func hostGroup() *command {
+	return &command{
 		Name: "host", Usage: "show, add, replace, drain, reboot, remove or uninstall a host",
-		Subcommands: []*cli.Command{
-			clientCommand(&cli.Command{Name: "list", Usage: "list hosts"}, listHosts),
-			clientCommand(&cli.Command{Name: "show", ArgsUsage: "HOST", Usage: "show the details of a host"}, showHost),
+		Subcommands: []*command{
+			clientCommand(&command{Name: "list", Usage: "list hosts"}, listHosts),
+			clientCommand(&command{Name: "show", ArgsUsage: "HOST", Usage: "show the details of a host"}, showHost),
 			hostAddCommand(),
 			hostReplaceCommand(),
-			clientCommand(&cli.Command{
+			clientCommand(&command{
 				Name: "drain", ArgsUsage: "HOST", Usage: "move a host's instances to other hosts",
 				Description: withExamples(
 					"Clones each instance to another host before removing it; primaries switch over. The old\n"+
@@ -35,10 +35,10 @@ func hostCommand() *cli.Command {
 					"pgctl host drain db-3 --wait"),
 				Flags: slices.Concat([]cli.Flag{nowFlag()}, waitFlags(defaultWaitTimeout)),
 			}, drainHost),
-			clientCommand(&cli.Command{
+			clientCommand(&command{
 				Name: "undrain", ArgsUsage: "HOST", Usage: "allow instances on a drained host again",
-			}, changeAction((*client.Client).Undrain)),
-			clientCommand(&cli.Command{
+			}, changeAction("TODO %s", (*client.Client).Undrain)),
+			clientCommand(&command{
 				Name: "remove", ArgsUsage: "HOST", Usage: "remove a drained host whose daemon has stopped",
 				Flags: []cli.Flag{
 					&cli.BoolFlag{Name: "discard-wal", Usage: "give up WAL that the host has failed to archive"},
@@ -53,7 +53,7 @@ func hostCommand() *cli.Command {
 				Flags: append(fleetFlags(), nowFlag(), &cli.BoolFlag{
 					Name: "force", Usage: "reboot even if a cluster accepts no writes meanwhile; see pgctl whatif",
 				}),
-				Action: offlineAction(rebootHosts),
+				Run: rebootHosts,
 			},
 			hostUninstallCommand(),
 			{
@@ -87,8 +87,8 @@ func rebootHosts(ctx context.Context, s *session, hosts []string) error {
 	})
 }
 
-func hostsCommand() *cli.Command {
-	return clientCommand(&cli.Command{Name: "hosts", Usage: "list hosts and the room left on them"}, listHosts)
+func hostsCommand() *command {
+	return clientCommand(&command{Name: "hosts", Usage: "list hosts and the room left on them"}, listHosts)
 }
 
 func listHosts(ctx context.Context, s *session, _ []string) error {

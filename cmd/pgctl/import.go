@@ -14,8 +14,8 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func importCommand() *cli.Command {
-	return clientCommand(&cli.Command{
+func importCommand() *command {
+	return clientCommand(&command{
 		Name: "import", ArgsUsage: "NAME", Usage: "copy a running PostgreSQL into a new cluster",
 		Description: withExamples(
 			"Checks the source, shows the manifest and what will be created on the source, and asks. The new\n"+
@@ -140,8 +140,8 @@ func printImportPlan(w io.Writer, plan api.ImportPlan) {
 	fmt.Fprint(w, plan.Manifest)
 }
 
-func cutoverCommand() *cli.Command {
-	return clusterCommand(&cli.Command{
+func cutoverCommand() *command {
+	return clientCommand(&command{
 		Name: "cutover", ArgsUsage: "NAME", Usage: "move the writes to an imported or upgraded copy",
 		Description: withExamples(
 			"A standby cluster is promoted if the last WAL received is its source's shutdown checkpoint, and the\n"+

@@ -27,11 +27,11 @@ func jobHandlers() []process.Handler {
 	)
 }
 
-func jobCommand() *cli.Command {
-	command := &cli.Command{Name: process.JobsCommand, Usage: "carry out a request of the daemon", Hidden: true}
+func jobCommand() *command {
+	jobs := &command{Name: process.JobsCommand, Usage: "carry out a request of the daemon", Hidden: true}
 	for _, handler := range jobHandlers() {
-		command.Subcommands = append(command.Subcommands, &cli.Command{
-			Name: handler.Name, ArgsUsage: "[REQUEST]", Usage: command.Usage, Hidden: true,
+		jobs.Subcommands = append(jobs.Subcommands, &command{
+			Name: handler.Name, ArgsUsage: "[REQUEST]", Usage: jobs.Usage, Hidden: true,
 			Action: func(c *cli.Context) error {
 				if !handler.Serve(c.Context, c.Args().First(), c.App.Reader, c.App.Writer) {
 					return exitError(exitFailed)
@@ -40,5 +40,5 @@ func jobCommand() *cli.Command {
 			},
 		})
 	}
-	return command
+	return jobs
 }

@@ -19,8 +19,8 @@ func localHostFlags() []cli.Flag {
 		dryRunFlag(), yesFlag(), packagesFlag(), outputFlag())
 }
 
-func initCommand() *cli.Command {
-	return &cli.Command{
+func initCommand() *command {
+	return &command{
 		Name: "init", Usage: "make this machine the first host of a new installation",
 		Description: withExamples(
 			"An alternative to pgctl up that needs no SSH access; add further hosts with pgctl join.\n"+
@@ -29,7 +29,7 @@ func initCommand() *cli.Command {
 		Flags: append(localHostFlags(),
 			&cli.StringFlag{Name: "installation", Value: "pgctl", Usage: "`NAME` of the new installation"},
 			caFromFlag(), reinitializeFlag(), passphraseFlag()),
-		Action: offlineAction(initInstallation),
+		Run: initInstallation,
 	}
 }
 
@@ -49,8 +49,8 @@ func initInstallation(ctx context.Context, s *session, _ []string) error {
 	return nil
 }
 
-func joinCommand() *cli.Command {
-	return &cli.Command{
+func joinCommand() *command {
+	return &command{
 		Name: "join", ArgsUsage: "ADDRESS", Usage: "add this machine to an existing installation",
 		Description: withExamples(
 			"ADDRESS is the address of a Raft server. An admin token is prompted for or read from standard\n"+
@@ -60,7 +60,7 @@ func joinCommand() *cli.Command {
 			&cli.StringFlag{Name: "ca", Usage: "the installation's CA certificate `FILE`"},
 			caFingerprintFlag(),
 			&cli.StringFlag{Name: "token", Usage: "`FILE` containing an admin token"}),
-		Action: offlineAction(joinInstallation),
+		Run: joinInstallation,
 	}
 }
 

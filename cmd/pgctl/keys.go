@@ -15,11 +15,11 @@ import (
 	"github.com/pgctl/pgctl/provision/fleet"
 )
 
-func keysCommand() *cli.Command {
-	return &cli.Command{
+func keysCommand() *command {
+	return &command{
 		Name: "keys", Usage: "list or replace the keys of the installation",
-		Subcommands: []*cli.Command{
-			clientCommand(&cli.Command{Name: "list", Usage: "show the keys, and what remains of their rotations"},
+		Subcommands: []*command{
+			clientCommand(&command{Name: "list", Usage: "show the keys, and what remains of their rotations"},
 				func(ctx context.Context, s *session, _ []string) error {
 					out, err := s.api.Keys(ctx, client.ReadOptions{})
 					if err != nil {
@@ -27,7 +27,7 @@ func keysCommand() *cli.Command {
 					}
 					return s.printKeys(out.Keys...)
 				}),
-			clientCommand(&cli.Command{
+			clientCommand(&command{
 				Name: "rotate", ArgsUsage: "secret|ca|gossip", Usage: "replace a key while all clusters keep serving",
 				Description: withExamples(
 					"secret encrypts the passwords and secrets in the store, ca signs the certificates of hosts and of\n"+

@@ -14,8 +14,8 @@ import (
 	"github.com/pgctl/pgctl/provision/fleet"
 )
 
-func kitCommand() *cli.Command {
-	return clientCommand(&cli.Command{
+func kitCommand() *command {
+	return clientCommand(&command{
 		Name: "kit", ArgsUsage: "FILE", Usage: "write everything that must be kept outside the installation to one file",
 		Description: withExamples(
 			"FILE gets the locations, credentials and keys of the snapshots and backups, the servers' secret key,\n"+

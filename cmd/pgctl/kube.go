@@ -13,10 +13,10 @@ import (
 	"github.com/pgctl/pgctl/kube"
 )
 
-func kubeCommand() *cli.Command {
-	return &cli.Command{
+func kubeCommand() *command {
+	return &command{
 		Name: "kube", Usage: "let Kubernetes resources declare clusters",
-		Subcommands: []*cli.Command{
+		Subcommands: []*command{
 			{
 				Name: "manifests", Usage: "print the Kubernetes objects that install the adapter",
 				Description: withExamples(
@@ -26,7 +26,7 @@ func kubeCommand() *cli.Command {
 				Flags: kubeFlags(
 					&cli.StringFlag{Name: "image", Usage: "container `IMAGE` built from packaging/Containerfile"},
 					&cli.BoolFlag{Name: "crd", Usage: "include a CRD; only if the Zalando operator is not installed"}),
-				Action: offlineAction(kubeManifests),
+				Run: kubeManifests,
 			},
 			{
 				Name: "run", Usage: "run the adapter",
@@ -39,7 +39,7 @@ func kubeCommand() *cli.Command {
 					&cli.StringFlag{Name: "kubeconfig", Usage: "kubeconfig `FILE` (default: kubectl's, or the pod's)"},
 					durationFlag("lease-duration", 15*time.Second,
 						"`DURATION` after which another replica replaces a leader that has failed")),
-				Action: offlineAction(kubeRun),
+				Run: kubeRun,
 			},
 		},
 	}

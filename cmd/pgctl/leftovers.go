@@ -14,8 +14,8 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func leftoversCommand() *cli.Command {
-	return clusterCommand(&cli.Command{
+func leftoversCommand() *command {
+	return clientCommand(&command{
 		Name: "leftovers", ArgsUsage: "[NAME]", Usage: "list or delete the WAL and data that pgctl has set aside",
 		Description: withExamples(
 			"pgctl keeps what a failover, reinit, move, restore or upgrade has made obsolete. Dismissing a leftover\n"+

@@ -39,9 +39,9 @@ func orNegative(n *int64) int64 {
 	return *n
 }
 
-func listCommand() *cli.Command {
+func listCommand() *command {
 	orders := strings.Join(slices.Sorted(maps.Keys(listOrders)), ", ")
-	return clientCommand(&cli.Command{
+	return clientCommand(&command{
 		Name: "list", Usage: "list clusters",
 		Description: withExamples("LOAD is the number of active sessions on the primary, and of its cores. RESTORABLE is "+
 			"the latest time to which a cluster can be restored.", "pgctl list", "pgctl list --sort load"),

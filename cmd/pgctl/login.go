@@ -18,8 +18,8 @@ import (
 	"github.com/pgctl/pgctl/provision/fleet"
 )
 
-func loginCommand() *cli.Command {
-	return &cli.Command{
+func loginCommand() *command {
+	return &command{
 		Name: "login", ArgsUsage: "[ADDRESS]", Usage: "save the address and credentials of an installation",
 		Description: withExamples(
 			"ADDRESS is the address of any daemon. The token is prompted for or read from standard input.\n"+
@@ -32,7 +32,7 @@ func loginCommand() *cli.Command {
 			caFingerprintFlag(),
 			&cli.BoolFlag{Name: "oidc", Usage: "sign in at the identity provider with a browser, instead of using a token"},
 		}, clientFlags()...),
-		Action: offlineAction(login),
+		Run: login,
 	}
 }
 

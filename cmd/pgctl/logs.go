@@ -14,8 +14,8 @@ import (
 	"github.com/pgctl/pgctl/cmd/pgctl/internal/logview"
 )
 
-func logsCommand() *cli.Command {
-	return clusterCommand(&cli.Command{
+func logsCommand() *command {
+	return clientCommand(&command{
 		Name: "logs", ArgsUsage: "NAME", Usage: "show the PostgreSQL logs of a cluster or an instance",
 		Description: withExamples("Merges the logs of all instances by time. With -o json, each line is one entry.",
 			"pgctl logs shop -f",

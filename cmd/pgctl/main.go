@@ -7,6 +7,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -32,6 +33,7 @@ const (
 	exitDegraded    = 3
 	exitDown        = 4
 	exitDifferent   = 10
+	exitPending     = 11
 	exitInterrupted = 130
 )
 
@@ -60,34 +62,22 @@ func newApp() *cli.App {
 			"Run pgctl COMMAND --help for details on a command, and pgctl help --all for more than the everyday ones.",
 			"pgctl dev demo                   # watch a failover on this machine",
 			"pgctl up -f hosts.yaml           # install pgctl on your hosts",
-			"pgctl apply -f shop.yaml --wait  # create a cluster",
+			"pgctl apply -f shop.yaml         # create a cluster",
 			"pgctl status                     # check its health"),
 		Version:               version(),
 		HideVersion:           true,
 		HideHelpCommand:       true,
 		Flags:                 append(clientFlags(), cli.HelpFlag), // urfave/cli omits it if there is a command help
-		Commands:              commands(),
-		EnableBashCompletion:  true,
+		Commands:              buildAll(commands()),
 		CustomAppHelpTemplate: appHelpTemplate,
 		ExitErrHandler:        func(*cli.Context, error) {}, // run handles errors
-		OnUsageError:          func(_ *cli.Context, err error, _ bool) error { return usageError("%w", err) },
+		OnUsageError:          onUsageError,
 	}
-
-	for _, c := range app.Commands {
-		c.OnUsageError = app.OnUsageError
-	}
-	hideHelpCommands(app.Commands)
 	app.Metadata = map[string]any{listedKey: everydayCommands(app.Commands)}
 	return app
 }
 
-// hideHelpCommands keeps an argument "help" or "h" from printing the help and reporting success.
-func hideHelpCommands(commands []*cli.Command) {
-	for _, c := range commands {
-		c.HideHelpCommand = true
-		hideHelpCommands(c.Subcommands)
-	}
-}
+func onUsageError(_ *cli.Context, err error, _ bool) error { return usageError("%w", err) }
 
 // run executes a command line, prints any error to stderr and returns the exit status.
 func run(app *cli.App, args []string, stderr io.Writer) int {
@@ -95,32 +85,53 @@ func run(app *cli.App, args []string, stderr io.Writer) int {
 	defer stop()
 	stderr = untrusted.Terminal{Raw: stderr}
 
+	format := requestedFormat(args)
 	args, err := reorderArgs(app, args)
 	if err == nil {
 		err = classify(app.RunContext(ctx, args))
 	}
 
-	status, ok := errors.AsType[exitError](err)
-	switch {
-	case err == nil:
+	if err == nil {
 		return 0
-	case ok:
+	}
+	if status, ok := errors.AsType[exitError](err); ok {
 		return int(status)
-	case errors.Is(err, context.Canceled) && ctx.Err() != nil:
-		fmt.Fprintln(stderr, "pgctl: interrupted; submitted operations continue (see pgctl operations); rerun to finish")
-		return exitInterrupted
 	}
 
-	if f, ok := errors.AsType[formattedError](err); ok {
-		_ = encode(stderr, f.format, model.AsError(err)) // there is nowhere to report a failure
-	} else {
+	status := exitStatusOf(err)
+	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
+		status = exitInterrupted
+		err = model.Errorf(model.CodeUnavailable,
+			"interrupted; submitted operations continue (see pgctl operation list); rerun to finish")
+	}
+
+	switch {
+	case format == "json" || format == "yaml":
+		_ = encodeError(stderr, format, err) // there is nowhere to report a failure
+	case status == exitPending:
+		fmt.Fprintf(stderr, "pgctl: pending: %s\n", model.Message(err))
+	default:
 		fmt.Fprintf(stderr, "pgctl: %s\n", model.Message(err))
 	}
-	if errors.As(err, new(troubleError)) {
-		return exitTrouble
+	return status
+}
+
+// encodeError writes JSON on one line, so that a script finds it after the lines of progress.
+func encodeError(w io.Writer, format string, err error) error {
+	if format == "json" {
+		return json.NewEncoder(w).Encode(model.AsError(err))
 	}
-	if model.AsError(err).FromJob { // a script must not take it for a timeout, or for a mistake of its own
-		return exitStatusByCode[model.CodeInternal]
+	return encode(w, format, model.AsError(err))
+}
+
+func exitStatusOf(err error) int {
+	switch {
+	case errors.As(err, new(troubleError)):
+		return exitTrouble
+	case errors.Is(err, model.ErrPending):
+		return exitPending
+	case model.AsError(err).FromJob: // a script must not take it for a timeout, or for a mistake of its own
+		return exitFailed
 	}
 	return exitStatusByCode[model.CodeOf(err)]
 }

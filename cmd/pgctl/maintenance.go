@@ -12,33 +12,33 @@ import (
 )
 
 // maintenanceCommand returns a command that submits a fixed maintenance request for a cluster.
-func maintenanceCommand(name, usage, description string, request api.MaintenanceRequest) *cli.Command {
-	return clusterCommand(&cli.Command{
+func maintenanceCommand(name, usage, description string, request api.MaintenanceRequest) *command {
+	return clientCommand(&command{
 		Name: name, ArgsUsage: "NAME", Usage: usage, Description: description,
 	}, func(ctx context.Context, s *session, args []string) error {
 		return s.printChanged(s.api.RequestMaintenance(ctx, args[0], request))
 	})
 }
 
-func pauseCommand() *cli.Command {
+func pauseCommand() *command {
 	return maintenanceCommand("pause", "disable automatic failover",
 		"An election in progress is completed. Durability is unaffected. Nothing is restarted\n"+
 			"automatically until pgctl resume.",
 		api.MaintenanceRequest{Action: api.MaintenancePause})
 }
 
-func resumeCommand() *cli.Command {
+func resumeCommand() *command {
 	return maintenanceCommand("resume", "enable automatic failover again", "",
 		api.MaintenanceRequest{Action: api.MaintenanceResume})
 }
 
-func reloadCommand() *cli.Command {
+func reloadCommand() *command {
 	return maintenanceCommand("reload", "reload the PostgreSQL configuration on all instances", "",
 		api.MaintenanceRequest{Action: api.MaintenanceReload})
 }
 
-func reinitCommand() *cli.Command {
-	return clusterCommand(&cli.Command{
+func reinitCommand() *command {
+	return clientCommand(&command{
 		Name: "reinit", ArgsUsage: "NAME INSTANCE", Usage: "reinitialize a standby from a new base backup",
 		Description: withExamples(
 			"The standby is first removed from synchronous replication. Its old data directory is kept\n"+
@@ -50,8 +50,8 @@ func reinitCommand() *cli.Command {
 	})
 }
 
-func restartCommand() *cli.Command {
-	return clusterCommand(&cli.Command{
+func restartCommand() *command {
+	return clientCommand(&command{
 		Name: "restart", ArgsUsage: "NAME [INSTANCE]", Usage: "restart instances one at a time, standbys first",
 		Description: withExamples(
 			"Without --rolling the primary restarts in place, which interrupts writes for a few seconds.\n"+

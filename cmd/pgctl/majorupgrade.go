@@ -13,9 +13,9 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func majorUpgradeCommand() *cli.Command {
-	control := func(a api.UpgradeAction, usage, description string, flags ...cli.Flag) *cli.Command {
-		return clusterCommand(&cli.Command{
+func upgradeGroup() *command {
+	control := func(a api.UpgradeAction, usage, description string, flags ...cli.Flag) *command {
+		return clientCommand(&command{
 			Name: string(a), ArgsUsage: "NAME", Usage: usage, Description: description,
 			Flags: slices.Concat(flags, []cli.Flag{dryRunFlag()}),
 		}, func(ctx context.Context, s *session, args []string) error {
@@ -23,12 +23,12 @@ func majorUpgradeCommand() *cli.Command {
 		})
 	}
 
-	return &cli.Command{
+	return &command{
 		Name: "major-upgrade", Usage: "follow, retry or roll back an upgrade to another major version",
 		Description: "To begin an upgrade, raise spec.postgresql.version in the cluster's manifest and apply it.\n" +
 			"With spec.pgctl.upgrade.method: logical, it runs online and waits for pgctl cutover.",
-		Subcommands: []*cli.Command{
-			clusterCommand(&cli.Command{
+		Subcommands: []*command{
+			clientCommand(&command{
 				Name: "show", ArgsUsage: "NAME", Usage: "show the state of the upgrade and the findings of its rehearsal",
 			}, showUpgrade),
 			control(api.UpgradeRetry, "continue an upgrade that has failed or is held", withExamples(

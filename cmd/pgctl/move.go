@@ -13,8 +13,8 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func moveCommand() *cli.Command {
-	return clientCommand(&cli.Command{
+func moveCommand() *command {
+	return clientCommand(&command{
 		Name: "move", ArgsUsage: "INSTANCE --to HOST", Usage: "move an instance to another host",
 		Description: withExamples(
 			"Clones a new instance on HOST, and removes the old one once the new one has joined. A primary switches\n"+

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/urfave/cli/v2"
 	"golang.org/x/term"
 
 	"github.com/pgctl/pgctl/api"
@@ -19,7 +18,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func operationsCommand() *cli.Command {
+func operationGroup() *command {
 	withID := func(do func(*session, context.Context, model.OperationID) error) action {
 		return func(ctx context.Context, s *session, args []string) error {
 			id, err := strconv.ParseUint(args[0], 10, 64)
@@ -30,22 +29,22 @@ func operationsCommand() *cli.Command {
 		}
 	}
 
-	return clusterCommand(&cli.Command{
+	return clientCommand(&command{
 		Name: "operations", ArgsUsage: "[CLUSTER]", Usage: "list, follow or cancel backups, restarts and other operations",
 		Description: withExamples("Lists the operations in progress, and the last five of each kind that have ended.",
 			"pgctl operations shop", "pgctl operations wait 12", "pgctl operations cancel 12",
 			"pgctl operations sql 12 > rest.sql"),
-		Subcommands: []*cli.Command{
+		Subcommands: []*command{
 			{
 				Name: "wait", ArgsUsage: "ID", Usage: "follow an operation; the exit status is 0 if it succeeds",
 				Flags: append(clientFlags(),
 					durationFlag("timeout", longWaitTimeout, "maximum `DURATION` to wait")),
-				Action: clientAction(withID((*session).awaitOperation)),
+				Run: connected(withID((*session).awaitOperation)),
 			},
-			clientCommand(&cli.Command{
+			clientCommand(&command{
 				Name: "cancel", ArgsUsage: "ID", Usage: "cancel an operation, if it is not too far along",
 			}, withID((*session).cancelOperation)),
-			clientCommand(&cli.Command{
+			clientCommand(&command{
 				Name: "sql", ArgsUsage: "ID", Usage: "print what the restore of a database or table has left out, as SQL",
 			}, withID((*session).printOperationSQL)),
 		},
@@ -132,44 +131,15 @@ func (s *session) awaitOperation(ctx context.Context, id model.OperationID) erro
 	return s.print(op, func(w io.Writer) { fmt.Fprintf(w, "%s: %s\n", op.Cluster, op.Result) })
 }
 
-// follow ends a command that has started an operation and printed its own result. With --wait it waits for the
-// operation, and otherwise says how to.
-func (s *session) follow(ctx context.Context, id model.OperationID) error {
-	if !s.Bool("wait") {
-		s.progressf("follow it with pgctl operations wait %d", id)
-		return nil
-	}
-	return s.await(ctx, id)
+// awaitManifest waits until a cluster runs as its manifest declares at the given store index.
+func (s *session) awaitManifest(ctx context.Context, name string, index uint64) error {
+	return s.waiter().Applied(ctx, map[string]wait.Change{name: {Index: index}})
 }
 
-// await waits for the operation that a request has started. id is 0 if the daemon has found none.
-func (s *session) await(ctx context.Context, id model.OperationID) error {
-	if id == 0 {
-		return model.Errorf(model.CodeUnavailable, "the request is stored, but is not known to be in effect").
-			WithHint("see pgctl operations and pgctl status")
-	}
-
-	op, err := s.waiter().Operation(ctx, id)
-	s.listLeftOut(ctx, op)
-	if err != nil {
-		return err
-	}
-	s.progressf("%s: %s", op.Cluster, op.Result)
-	return nil
-}
-
-// followChange prints the response to a request, and follows the operation that the request has started.
+// TODO: delete; use carryOut.
 func (s *session) followChange(ctx context.Context, out api.ChangeResult, err error) error {
 	if err := s.printChanged(out, err); err != nil {
 		return err
 	}
-	if out.Operation == 0 && !s.Bool("wait") {
-		return nil
-	}
 	return s.follow(ctx, out.Operation)
-}
-
-// awaitManifest waits until a cluster runs as its manifest declares at the given store index.
-func (s *session) awaitManifest(ctx context.Context, name string, index uint64) error {
-	return s.waiter().Applied(ctx, map[string]wait.Change{name: {Index: index}})
 }

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -65,35 +66,44 @@ func (s *session) ask(question string) string {
 	return strings.TrimSpace(line)
 }
 
+// in adds the installation to an effect, so that nobody confirms in the wrong context.
+func (s *session) in(effect string) string {
+	if s.installation == "" {
+		return effect
+	}
+	return effect + " (installation " + s.installation + ")"
+}
+
 // confirm has the user agree to an effect, which completes "this would", with --yes or at a prompt.
 func (s *session) confirm(effect string) error {
 	if s.Bool("yes") {
 		return nil
 	}
 	if isTerminal() {
-		if answer := s.ask("This will " + effect + ". Continue? [y/N] "); answer == "y" || answer == "yes" {
+		if answer := s.ask("This will " + s.in(effect) + ". Continue? [y/N] "); answer == "y" || answer == "yes" {
 			return nil
 		}
 	}
-	return model.Errorf(model.CodeRefused, "this would %s", effect).WithHint("nothing was changed; use --yes to confirm")
+	return model.Errorf(model.CodeRefused, "this would %s", s.in(effect)).
+		WithHint("nothing was changed; use --yes to confirm")
 }
 
-// confirmByName is like confirm for an effect that destroys data. It takes the cluster's name, in --confirm or at a
-// prompt, so that a script cannot hit another cluster through a variable.
-func (s *session) confirmByName(cluster, effect string) error {
-	given := s.String("confirm")
-	if given == "" && !s.Bool("yes") && isTerminal() {
-		given = s.ask("This will " + effect + ".\nType the name of the cluster to continue: ")
+// confirmByName is like confirm for an effect that destroys data. It takes the name of what loses the data, in --confirm
+// or at a prompt, so that a script cannot hit something else through a variable.
+func (s *session) confirmByName(name, effect string) error {
+	given := s.StringSlice("confirm")
+	if len(given) == 0 && !s.Bool("yes") && isTerminal() {
+		given = strings.Fields(s.ask("This will " + s.in(effect) + ".\nType " + name + " to continue: "))
 	}
 
-	switch given {
-	case cluster:
+	switch {
+	case slices.Contains(given, name):
 		return nil
-	case "":
-		return model.Errorf(model.CodeRefused, "this would %s", effect).
-			WithHint("nothing was changed; use --confirm %s", cluster)
+	case len(given) == 0:
+		return model.Errorf(model.CodeRefused, "this would %s", s.in(effect)).
+			WithHint("nothing was changed; use --confirm %s", name)
 	}
-	return model.Errorf(model.CodeRefused, "%q does not match %q: nothing was changed", given, cluster)
+	return model.Errorf(model.CodeRefused, "%q does not match %q: nothing was changed", given[0], name)
 }
 
 // remindInterval is the longest silence of a command that works on hosts.

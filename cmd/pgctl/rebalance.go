@@ -17,8 +17,8 @@ import (
 	"github.com/pgctl/pgctl/model/settings"
 )
 
-func rebalanceCommand() *cli.Command {
-	return clientCommand(&cli.Command{
+func rebalanceCommand() *command {
+	return clientCommand(&command{
 		Name: "rebalance", Usage: "spread primaries evenly over the hosts, or move them out of a data center",
 		Description: withExamples(
 			"Prints a plan and, after confirmation, switches one cluster over at a time. It waits until each\n"+

@@ -15,8 +15,8 @@ import (
 	"github.com/pgctl/pgctl/provision/recovery"
 )
 
-func recoverBackupsCommand() *cli.Command {
-	return clientCommand(&cli.Command{
+func recoverBackupsCommand() *command {
+	return clientCommand(&command{
 		Name: "recover", ArgsUsage: "[REPOSITORY]", Usage: "rebuild a lost installation's clusters in this one",
 		Description: withExamples(
 			"Reads the newest snapshot, adds its secrets and settings, and restores its clusters from their\n"+

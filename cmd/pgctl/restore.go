@@ -15,8 +15,8 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func restoreCommand() *cli.Command {
-	return clusterCommand(&cli.Command{
+func restoreCommand() *command {
+	return clientCommand(&command{
 		Name: "restore", ArgsUsage: "NAME", Usage: "restore a table, a database or a cluster to a point in time",
 		Description: withExamples(
 			"With --database, copies that database, or a --table of it, from the backups into the running cluster.\n"+
@@ -185,3 +185,5 @@ func (s *session) followClone(ctx context.Context, name string, index uint64) er
 	}
 	return err
 }
+
+func cloneCommand() *command { return &command{Name: "clone"} } // TODO

@@ -18,16 +18,16 @@ func nowFlag() cli.Flag {
 	return &cli.BoolFlag{Name: "now", Usage: "do not wait for a maintenance window"}
 }
 
-func rolloutCommand() *cli.Command {
-	return &cli.Command{
+func rolloutCommand() *command {
+	return &command{
 		Name: "rollout", Usage: "list, start or continue planned restarts and upgrades",
 		Description: "Planned work begins in a cluster's maintenance window, in as many clusters at a time as the\n" +
 			"setting workers allows. If a change fails in one cluster, it is held back in the others.",
-		Subcommands: []*cli.Command{
-			clientCommand(&cli.Command{
+		Subcommands: []*command{
+			clientCommand(&command{
 				Name: "list", Usage: "list the clusters whose planned work is pending, running or has failed",
 			}, listRollouts),
-			clusterCommand(&cli.Command{
+			clientCommand(&command{
 				Name: "start", ArgsUsage: "NAME", Usage: "let a cluster's pending work begin outside its window",
 				Description: withExamples("The work still waits for a free worker.", "pgctl rollout start shop --wait"),
 				Flags:       waitFlags(defaultWaitTimeout),

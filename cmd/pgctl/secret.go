@@ -15,7 +15,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func secretCommand() *cli.Command {
+func secretGroup() *command {
 	flags := func(more ...cli.Flag) []cli.Flag {
 		team := &cli.StringFlag{Name: "team", Usage: "the secret's `TEAM` (default: your token's, or none)"}
 		installation := &cli.BoolFlag{
@@ -30,10 +30,10 @@ func secretCommand() *cli.Command {
 		return append([]cli.Flag{team, installation}, more...)
 	}
 
-	return &cli.Command{
+	return &command{
 		Name: "secret", Usage: "store, show, list or delete secrets",
-		Subcommands: []*cli.Command{
-			clientCommand(&cli.Command{
+		Subcommands: []*command{
+			clientCommand(&command{
 				Name: "set", ArgsUsage: "NAME [KEY=VALUE...]", Usage: "create a secret, or replace all of its keys",
 				Description: withExamples(
 					"Other users of this machine can see a VALUE in the process list; --from-file avoids that.",
@@ -44,12 +44,12 @@ func secretCommand() *cli.Command {
 					Name: "from-file", Usage: "read a value from a file, given as `KEY=PATH`; - is standard input",
 				})...),
 			}, setSecret),
-			clientCommand(&cli.Command{
+			clientCommand(&command{
 				Name: "get", ArgsUsage: "NAME [KEY]", Usage: "print a secret, or exactly the value of one key",
 				Flags: flags(),
 			}, getSecret),
-			clientCommand(&cli.Command{Name: "list", Usage: "list secrets without their values", Flags: flags()}, listSecrets),
-			clientCommand(&cli.Command{
+			clientCommand(&command{Name: "list", Usage: "list secrets without their values", Flags: flags()}, listSecrets),
+			clientCommand(&command{
 				Name: "delete", ArgsUsage: "NAME", Usage: "delete a secret that nothing needs",
 				Flags: flags(confirmLossFlag("secret")),
 			}, func(ctx context.Context, s *session, args []string) error {

@@ -15,8 +15,8 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func serversCommand() *cli.Command {
-	return clientCommand(&cli.Command{
+func serversCommand() *command {
+	return clientCommand(&command{
 		Name: "servers", Usage: "list the Raft servers and pending membership changes",
 	}, showAction((*client.Client).Servers, (*session).showServers))
 }
@@ -56,11 +56,11 @@ func (s *session) showServers(out api.Servers) error {
 	return err
 }
 
-func raftCommand() *cli.Command {
-	return &cli.Command{
+func raftCommand() *command {
+	return &command{
 		Name: "raft", Usage: "recover from a permanent loss of Raft quorum",
-		Subcommands: []*cli.Command{
-			clientCommand(&cli.Command{
+		Subcommands: []*command{
+			clientCommand(&command{
 				Name: "recover", ArgsUsage: "SERVER", Usage: "start a new Raft group from one surviving server",
 				Description: withExamples(
 					"SERVER starts a new group from its own state, and reachable hosts are added as servers.\n"+

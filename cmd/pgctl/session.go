@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/api/client/wait"
+	"github.com/pgctl/pgctl/api/output"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/untrusted"
 )
@@ -27,11 +28,21 @@ const progressDelay = 2 * time.Second
 // session holds the state of one command invocation.
 type session struct {
 	*cli.Context
+	command    *command
 	raw        io.Writer      // standard output, for data that must stay as it is
 	api        *client.Client // nil in an offline session
 	format     string         // "table", "json" or "yaml"
 	slowNotice notice         // stopped by any other output
 	noQuorum   atomic.Bool    // a daemon has said so
+
+	// installation is what a confirmation calls the installation. A command that finds it by other means than a context
+	// sets it.
+	installation string
+
+	// A change prints one document, when it ends.
+	plain  bool // this invocation only reads
+	value  any  // the last one that was given to print
+	result output.Change
 }
 
 // notice is a line that is printed after progressDelay, and then repeated until Stop is called.
@@ -57,33 +68,6 @@ func startChangingNotice(w io.Writer, text func(context.Context) string) notice 
 // action carries out a command. Its arguments have been checked against the command's ArgsUsage.
 type action func(ctx context.Context, s *session, args []string) error
 
-// clientCommand completes a command that calls the REST API with clientFlags and its action.
-func clientCommand(c *cli.Command, do action) *cli.Command {
-	c.Flags = slices.Concat(c.Flags, clientFlags())
-	c.Action = clientAction(do)
-	return c
-}
-
-// clusterCommand is like clientCommand for a command whose argument the shell completes with the names of clusters.
-func clusterCommand(c *cli.Command, do action) *cli.Command {
-	c.BashComplete = completeClusters
-	return clientCommand(c, do)
-}
-
-// offlineAction checks the arguments and calls do with a session that has no API client.
-func offlineAction(do action) cli.ActionFunc {
-	return func(c *cli.Context) error {
-		if err := checkArguments(c); err != nil {
-			return err
-		}
-		s, err := offlineSession(c)
-		if err != nil {
-			return err
-		}
-		return do(client.OnNoQuorum(c.Context, s.warnOfNoQuorum), s, c.Args().Slice())
-	}
-}
-
 // warnOfNoQuorum prints a daemon's message, once per command.
 func (s *session) warnOfNoQuorum(message string) {
 	if !s.noQuorum.Swap(true) {
@@ -92,9 +76,9 @@ func (s *session) warnOfNoQuorum(message string) {
 	}
 }
 
-// clientAction is like offlineAction, but creates the API client.
-func clientAction(do action) cli.ActionFunc {
-	return offlineAction(func(ctx context.Context, s *session, args []string) error {
+// connected returns an action that creates the session's API client, and then calls do.
+func connected(do action) action {
+	return func(ctx context.Context, s *session, args []string) error {
 		cfg, err := clientConfig(s.Context)
 		if err != nil {
 			return err
@@ -104,14 +88,13 @@ func clientAction(do action) cli.ActionFunc {
 			return err
 		}
 		defer s.api.Close()
+		s.installation = describeInstallation(s.Context, cfg)
 
 		s.slowNotice = startNotice(s.App.ErrWriter, "waiting for a response from "+strings.Join(cfg.Addresses, ", ")+" ...")
 		defer s.slowNotice.Stop()
 
-		format := s.format // do may change it
-		err = do(client.Confirming(ctx, s.StringSlice("confirm")...), s, args)
-		return inFormat(err, format)
-	})
+		return do(client.Confirming(ctx, s.StringSlice("confirm")...), s, args)
+	}
 }
 
 // showAction returns the action of a command without arguments that prints the result of one API call.
@@ -125,44 +108,18 @@ func showAction[T any](get func(*client.Client, context.Context) (T, error), sho
 	}
 }
 
-// changeAction returns the action of a command that passes its only argument to a modifying API call.
-func changeAction(change func(*client.Client, context.Context, string) (api.ChangeResult, error)) action {
-	return func(ctx context.Context, s *session, args []string) error {
-		return s.printChanged(change(s.api, ctx, args[0]))
-	}
-}
-
-// offlineSession returns a session without an API client, whose output is escaped for a terminal. It fails
-// if --output is invalid.
-func offlineSession(c *cli.Context) (*session, error) {
+// newSession returns a session without an API client, whose output is escaped for a terminal. It fails if --output is
+// invalid.
+func newSession(c *cli.Context, command *command) (*session, error) {
 	format := c.String("output")
 	if !slices.Contains([]string{"table", "json", "yaml"}, format) {
 		return nil, usageError("unknown format %q", format).At("output").WithHint("use table, json or yaml")
 	}
 
-	s := &session{Context: c, format: format, raw: c.App.Writer, slowNotice: notice{func() {}}}
-	if escaped, ok := s.raw.(untrusted.Terminal); ok { // by an earlier session
-		s.raw = escaped.Raw
-	}
+	s := &session{Context: c, command: command, plain: command.Effect == reads, format: format, raw: c.App.Writer, slowNotice: notice{func() {}}}
 	c.App.Writer = untrusted.Terminal{Raw: s.raw}
 	c.App.ErrWriter = untrusted.Terminal{Raw: c.App.ErrWriter}
 	return s, nil
-}
-
-// formattedError is an error to be printed as JSON or YAML.
-type formattedError struct {
-	error
-	format string
-}
-
-func (f formattedError) Unwrap() error { return f.error }
-
-// inFormat makes an error print in an output format. It returns nil for nil.
-func inFormat(err error, format string) error {
-	if err == nil || format == "table" {
-		return err
-	}
-	return formattedError{err, format}
 }
 
 // encode writes value as "json" or "yaml".
@@ -181,18 +138,48 @@ func encode(w io.Writer, format string, value any) error {
 	return err
 }
 
-// print writes value to standard output in the session's format. For the table format it calls table, which
-// writes tab-separated cells, and aligns the columns.
+// print writes value to standard output in the session's format. For the table format it calls table, which writes
+// tab-separated cells, and aligns the columns. For the others, value must have a type that the command Prints, and a
+// change prints only the last value, when it ends.
 func (s *session) print(value any, table func(w io.Writer)) error {
 	s.slowNotice.Stop()
-	out := s.App.Writer
-	if s.format == "yaml" { // it has escapes of its own, and others would change a value
-		out = s.raw
+	switch {
+	case s.format == "table":
+		return s.printTable(table)
+	case !s.command.prints(value):
+		return fmt.Errorf("%s does not declare its output %T", s.Command.HelpName, value)
+	case s.plain:
+		return s.printDocument(value)
 	}
-	if s.format != "table" {
-		return encode(out, s.format, value)
+	s.value = value
+	return nil
+}
+
+// printEntry is like print for one entry of a stream: a line of JSON, or a YAML document.
+func (s *session) printEntry(value any, table func(w io.Writer)) error {
+	switch s.format {
+	case "json":
+		s.slowNotice.Stop()
+		return json.NewEncoder(s.App.Writer).Encode(value)
+	case "yaml":
+		fmt.Fprintln(s.App.Writer, "---")
+	}
+	return s.print(value, table)
+}
+
+func (s *session) printDocument(values ...any) error {
+	document, err := output.New(values...)
+	if err != nil {
+		return err
 	}
 
+	if s.format == "yaml" { // it has escapes of its own, and others would change a value
+		return encode(s.raw, s.format, document)
+	}
+	return encode(s.App.Writer, s.format, document)
+}
+
+func (s *session) printTable(table func(w io.Writer)) error {
 	var buffer strings.Builder
 	w := tabwriter.NewWriter(&buffer, 0, 0, 2, ' ', 0)
 	table(w)
@@ -201,7 +188,7 @@ func (s *session) print(value any, table func(w io.Writer)) error {
 	}
 
 	for line := range strings.Lines(buffer.String()) {
-		fmt.Fprintln(out, strings.TrimRight(line, " \n"))
+		fmt.Fprintln(s.App.Writer, strings.TrimRight(line, " \n"))
 	}
 	return nil
 }
@@ -216,12 +203,4 @@ func (s *session) progressf(format string, args ...any) {
 func (s *session) waiter() wait.Waiter {
 	s.slowNotice.Stop()
 	return wait.Waiter{Client: s.api, Timeout: s.Duration("timeout"), Progress: s.progressf}
-}
-
-// printChanged prints the response of a modifying API call, or returns the call's error.
-func (s *session) printChanged(out api.ChangeResult, err error) error {
-	if err != nil {
-		return err
-	}
-	return s.print(out, func(w io.Writer) { fmt.Fprintln(w, out.Message) })
 }

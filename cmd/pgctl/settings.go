@@ -12,12 +12,12 @@ import (
 	"github.com/pgctl/pgctl/api/client"
 )
 
-func settingsCommand() *cli.Command {
+func settingsCommand() *command {
 	file := &cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "YAML or JSON `FILE`, or - for standard input"}
-	return &cli.Command{
+	return &command{
 		Name: "settings", Usage: "show or change installation-wide settings",
-		Subcommands: []*cli.Command{
-			clientCommand(&cli.Command{
+		Subcommands: []*command{
+			clientCommand(&command{
 				Name: "list", Usage: "list all settings",
 			}, showAction((*client.Client).Settings, func(s *session, out api.Settings) error {
 				return s.print(out.Settings, func(w io.Writer) {
@@ -27,19 +27,19 @@ func settingsCommand() *cli.Command {
 					}
 				})
 			})),
-			clientCommand(&cli.Command{
+			clientCommand(&command{
 				Name: "get", ArgsUsage: "KEY", Usage: "print the value of a setting as JSON",
 			}, func(ctx context.Context, s *session, args []string) error {
 				return s.printSetting(s.api.Setting(ctx, args[0]))
 			}),
-			clientCommand(&cli.Command{
+			clientCommand(&command{
 				Name: "set", ArgsUsage: "KEY VALUE", Usage: "change a setting; a VALUE that is not JSON is a string",
 				Flags: []cli.Flag{
 					&cli.Uint64Flag{Name: "revision", Usage: "fail unless the setting is at `REVISION` (0: unset)"},
 					confirmLossFlag("setting"),
 				},
 			}, setSetting),
-			clientCommand(&cli.Command{
+			clientCommand(&command{
 				Name: "apply", ArgsUsage: "-f FILE|-", Usage: "store the settings in a file, and print the changes",
 				Description: withExamples(
 					"The file is an OperatorConfiguration, the operator's ConfigMap, or a map of keys to values.\n"+
@@ -47,7 +47,7 @@ func settingsCommand() *cli.Command {
 					"pgctl settings apply -f operator.yaml"),
 				Flags: []cli.Flag{file, confirmLossFlag("setting")},
 			}, applySettings),
-			clientCommand(&cli.Command{
+			clientCommand(&command{
 				Name: "diff", ArgsUsage: "-f FILE|-", Usage: "show what settings apply would change; exit status 10 if any",
 				Flags: []cli.Flag{file, confirmLossFlag("setting")},
 			}, applySettings),

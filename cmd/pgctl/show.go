@@ -16,8 +16,8 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func showCommand() *cli.Command {
-	return clusterCommand(&cli.Command{
+func showCommand() *command {
+	return clientCommand(&command{
 		Name: "show", ArgsUsage: "NAME", Usage: "show a cluster's spec, leadership and instances",
 		Description: withExamples("Lists each instance with its role, timeline, LSN and replication lag.",
 			"pgctl show shop",

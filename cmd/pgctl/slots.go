@@ -13,8 +13,8 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func slotsCommand() *cli.Command {
-	return clusterCommand(&cli.Command{
+func slotsCommand() *command {
+	return clientCommand(&command{
 		Name: "slots", ArgsUsage: "NAME", Usage: "list logical replication slots and the standbys that protect them",
 		Description: withExamples(
 			"A slot that is lost, or whose consumer may have missed changes, degrades the cluster until you\n"+

@@ -11,14 +11,14 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func snapshotCommand() *cli.Command {
-	return &cli.Command{
+func snapshotCommand() *command {
+	return &command{
 		Name: "snapshot", Usage: "save or restore a snapshot of the Raft store",
-		Subcommands: []*cli.Command{
-			clientCommand(&cli.Command{
+		Subcommands: []*command{
+			clientCommand(&command{
 				Name: "save", ArgsUsage: "FILE", Usage: "write a snapshot, including encrypted secrets, to a file",
 			}, saveSnapshot),
-			clientCommand(&cli.Command{
+			clientCommand(&command{
 				Name: "restore", ArgsUsage: "FILE", Usage: "replace the installation's entire state with a snapshot",
 				Description: "The snapshot may be older than the databases, so the leadership of every cluster is\n" +
 					"unknown until its running primary confirms it or you choose a primary with\n" +

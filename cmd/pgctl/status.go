@@ -10,8 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/internal/clock"
@@ -22,8 +20,8 @@ import (
 // serverHeartbeatTimeout is the heartbeat age at which a Raft server counts as unreachable.
 const serverHeartbeatTimeout = 5 * time.Second
 
-func statusCommand() *cli.Command {
-	return clusterCommand(&cli.Command{
+func statusCommand() *command {
+	return clientCommand(&command{
 		Name: "status", ArgsUsage: "[NAME]", Usage: "show cluster health, problems and suggested fixes",
 		Description: withExamples("Exits with status 0 if healthy, 3 if degraded or being created, and 4 if down.",
 			"pgctl status",

@@ -36,8 +36,8 @@ func switchoverNotice(detail api.ClusterDetail, to string) string {
 	return "waiting for a checkpoint, and for any poolers to pause ..."
 }
 
-func switchoverCommand() *cli.Command {
-	return clusterCommand(&cli.Command{
+func switchoverCommand() *command {
+	return clientCommand(&command{
 		Name: "switchover", ArgsUsage: "NAME", Usage: "move the primary role to a standby without data loss",
 		Description: withExamples(
 			"Requires a running primary. If the primary is lost, see pgctl failover. Outside the cluster's\n"+
@@ -76,8 +76,8 @@ func switchoverCommand() *cli.Command {
 	})
 }
 
-func failoverCommand() *cli.Command {
-	return clusterCommand(&cli.Command{
+func failoverCommand() *command {
+	return clientCommand(&command{
 		Name: "failover", ArgsUsage: "NAME --to INSTANCE", Usage: "promote an instance when the primary is lost",
 		Description: withExamples(
 			"Refused while the primary is healthy. --allow-data-loss may discard acknowledged commits;\n"+

@@ -16,15 +16,15 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func syncCommand() *cli.Command {
-	return &cli.Command{
+func syncCommand() *command {
+	return &command{
 		Name: "sync", Usage: "apply the manifests in a git repository continuously",
-		Subcommands: []*cli.Command{
+		Subcommands: []*command{
 			syncAddCommand(),
-			clientCommand(&cli.Command{
+			clientCommand(&command{
 				Name: "list", Usage: "list git sources",
 			}, showAction((*client.Client).GitSources, printGitSources)),
-			clientCommand(&cli.Command{
+			clientCommand(&command{
 				Name: "status", ArgsUsage: "NAME", Usage: "show the commit and the result for each file",
 				Description: withExamples("Exits with status 1 if the source has errors, and 10 if there is drift.",
 					"pgctl sync status infra"),
@@ -36,9 +36,9 @@ func syncCommand() *cli.Command {
 				return s.printGitSource(out)
 			}),
 			syncRunCommand(),
-			clientCommand(&cli.Command{
+			clientCommand(&command{
 				Name: "remove", ArgsUsage: "NAME", Usage: "stop following a repository; its clusters keep running",
-			}, changeAction((*client.Client).RemoveGitSource)),
+			}, changeAction("TODO %s", (*client.Client).RemoveGitSource)),
 		},
 	}
 }
@@ -53,8 +53,8 @@ func syncRunFlags() []cli.Flag {
 	}
 }
 
-func syncAddCommand() *cli.Command {
-	return clientCommand(&cli.Command{
+func syncAddCommand() *command {
+	return clientCommand(&command{
 		Name: "add", ArgsUsage: "NAME URL", Usage: "follow a branch and apply its manifests",
 		Description: withExamples(
 			"URL is https://HOST/PATH, ssh://USER@HOST/PATH, USER@HOST:PATH or a directory on the servers.\n"+
@@ -97,8 +97,8 @@ func syncAddCommand() *cli.Command {
 	})
 }
 
-func syncRunCommand() *cli.Command {
-	return clientCommand(&cli.Command{
+func syncRunCommand() *command {
+	return clientCommand(&command{
 		Name: "run", ArgsUsage: "NAME", Usage: "synchronize now and show the result",
 		Description: withExamples("The options apply to this run only. The exit status is that of pgctl sync status.",
 			"pgctl sync run infra",

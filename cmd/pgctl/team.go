@@ -12,14 +12,14 @@ import (
 	"github.com/pgctl/pgctl/api/client"
 )
 
-func teamCommand() *cli.Command {
-	return &cli.Command{
+func teamCommand() *command {
+	return &command{
 		Name: "team", Usage: "list the members of teams, or manage PostgresTeam resources",
-		Subcommands: []*cli.Command{
-			clientCommand(&cli.Command{
+		Subcommands: []*command{
+			clientCommand(&command{
 				Name: "list", Usage: "list who has access to each team's clusters",
 			}, showAction((*client.Client).Teams, printTeams)),
-			clientCommand(&cli.Command{
+			clientCommand(&command{
 				Name: "apply", Usage: "create or replace the PostgresTeam resources in a file",
 				Description: withExamples("A PostgresTeam gives other teams and people access to a team's clusters.",
 					"pgctl team apply -f teams.yaml --dry-run"),
@@ -28,9 +28,9 @@ func teamCommand() *cli.Command {
 					&cli.BoolFlag{Name: "dry-run", Usage: "only show the changes"},
 				},
 			}, applyTeams),
-			clientCommand(&cli.Command{
+			clientCommand(&command{
 				Name: "delete", ArgsUsage: "NAME", Usage: "delete a PostgresTeam; the people it added lose their logins",
-			}, changeAction((*client.Client).DeletePostgresTeam)),
+			}, changeAction("TODO %s", (*client.Client).DeletePostgresTeam)),
 		},
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func terminateCommand() *cli.Command {
-	return clusterCommand(&cli.Command{
+func terminateCommand() *command {
+	return clientCommand(&command{
 		Name: "terminate", ArgsUsage: "NAME", Usage: "end client sessions, even if no connection is left",
 		Description: withExamples("Ends the sessions that match all given flags, and rolls back their transactions.",
 			"pgctl terminate shop --user app --idle",

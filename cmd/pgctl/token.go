@@ -16,11 +16,11 @@ import (
 	"github.com/pgctl/pgctl/provision/pki"
 )
 
-func tokenCommand() *cli.Command {
-	return &cli.Command{
+func tokenCommand() *command {
+	return &command{
 		Name: "token", Usage: "create, list or revoke API tokens",
-		Subcommands: []*cli.Command{
-			clientCommand(&cli.Command{
+		Subcommands: []*command{
+			clientCommand(&command{
 				Name: "create", ArgsUsage: "NAME", Usage: "create a token and print it once",
 				Description: withExamples(
 					"A viewer can read, an operator can also change clusters, and an admin can do everything.\n"+
@@ -32,7 +32,7 @@ func tokenCommand() *cli.Command {
 					&cli.StringFlag{Name: "expires", Value: "90d", Usage: "validity `DURATION`, such as 720h or 30d"},
 				},
 			}, createToken),
-			clientCommand(&cli.Command{
+			clientCommand(&command{
 				Name: "list", Usage: "list tokens",
 			}, showAction((*client.Client).Tokens, func(s *session, out api.Tokens) error {
 				return s.print(out.Tokens, func(w io.Writer) {
@@ -43,15 +43,15 @@ func tokenCommand() *cli.Command {
 					}
 				})
 			})),
-			clientCommand(&cli.Command{
+			clientCommand(&command{
 				Name: "revoke", ArgsUsage: "NAME", Usage: "revoke a token immediately",
-			}, changeAction((*client.Client).RevokeToken)),
+			}, changeAction("TODO %s", (*client.Client).RevokeToken)),
 		},
 	}
 }
 
-func revokeCommand() *cli.Command {
-	return clientCommand(&cli.Command{
+func revokeCommand() *command {
+	return clientCommand(&command{
 		Name: "revoke", ArgsUsage: "FILE|SHA256", Usage: "revoke a certificate immediately",
 		Description: "Takes a certificate file or its SHA-256 fingerprint. Host certificates are revoked\n" +
 			"automatically when the host is removed. For tokens, use pgctl token revoke.",

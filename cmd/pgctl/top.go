@@ -16,8 +16,8 @@ import (
 	"github.com/pgctl/pgctl/monitor/top"
 )
 
-func topCommand() *cli.Command {
-	return &cli.Command{
+func topCommand() *command {
+	return &command{
 		Name: "top", ArgsUsage: "CLUSTER|INSTANCE", Usage: "show what every PostgreSQL process is doing, now or earlier",
 		Description: withExamples("Displays an instance, or the primary of a cluster, and refreshes every second. "+
 			"Blocked processes appear under their blocker. The last lines list the keys. With --since, it prints "+
@@ -39,8 +39,7 @@ func topCommand() *cli.Command {
 			&cli.StringFlag{Name: "compare", Usage: "order by the change against the range that is `DURATION` earlier"},
 			&cli.StringFlag{Name: "role", Usage: "print the load of the instances in `ROLE`: primary or standby"},
 		),
-		BashComplete: completeClusters,
-		Action:       clientAction(showTop),
+		Run: connected(showTop),
 	}
 }
 

@@ -14,8 +14,8 @@ import (
 	"github.com/pgctl/pgctl/node/features/ui"
 )
 
-func uiCommand() *cli.Command {
-	return clusterCommand(&cli.Command{
+func uiCommand() *command {
+	return clientCommand(&command{
 		Name: "ui", ArgsUsage: "[NAME]", Usage: "open the web console in a browser",
 		Description: withExamples(
 			"Serves the console on 127.0.0.1 with your credentials until you press Ctrl-C. The printed link\n"+

@@ -5,21 +5,19 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/urfave/cli/v2"
-
 	"github.com/pgctl/pgctl/provision/fleet"
 )
 
-func hostUninstallCommand() *cli.Command {
-	return &cli.Command{
+func hostUninstallCommand() *command {
+	return &command{
 		Name: "uninstall", ArgsUsage: "HOST...", Usage: "remove pgctl from hosts, and keep all data",
 		Description: withExamples(
 			"Connects over SSH like pgctl up. A host must have no instances and be no Raft server. To end\n"+
 				"an installation without clusters, name all its hosts. PostgreSQL, released clusters, data\n"+
 				"directories, their owners, volumes and backup repositories stay.",
 			"pgctl host uninstall db-4 --dry-run", "pgctl host uninstall db-1 db-2 db-3"),
-		Flags:  fleetFlags(),
-		Action: offlineAction(uninstallHosts),
+		Flags: fleetFlags(),
+		Run:   uninstallHosts,
 	}
 }
 

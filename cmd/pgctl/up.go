@@ -16,8 +16,8 @@ import (
 
 const sshDestination = "[USER@]ADDRESS[:PORT]"
 
-func upCommand() *cli.Command {
-	return &cli.Command{
+func upCommand() *command {
+	return &command{
 		Name: "up", Usage: "install and configure pgctl on hosts over SSH",
 		Description: withExamples(
 			"Inspects the listed hosts, shows a plan, and installs what is missing: PostgreSQL, pgctl,\n"+
@@ -31,26 +31,26 @@ func upCommand() *cli.Command {
 			"pgctl up -f hosts.yaml",
 			"pgctl up -f new-hosts.yaml --reinitialize"),
 		Flags: append(upFlags(), caFromFlag(), reinitializeFlag()),
-		Action: offlineAction(func(ctx context.Context, s *session, _ []string) error {
+		Run: func(ctx context.Context, s *session, _ []string) error {
 			inventory, err := s.readInventory()
 			if err != nil {
 				return err
 			}
 			_, err = s.up(ctx, fleet.UpOptions{Options: s.sshOptions(), Inventory: inventory})
 			return err
-		}),
+		},
 	}
 }
 
-func hostAddCommand() *cli.Command {
-	return &cli.Command{
+func hostAddCommand() *command {
+	return &command{
 		Name: "add", ArgsUsage: sshDestination, Usage: "add a host to the installation over SSH",
 		Description: withExamples(
 			"Adds an entry to the saved host list and runs pgctl up. If you maintain your own host list,\n"+
 				"add the host there too.",
 			"pgctl host add admin@10.0.3.11 --dc ams1 --label disk=nvme"),
-		Flags:  slices.Concat(entryFlags(), upFlags()),
-		Action: offlineAction(addHost),
+		Flags: slices.Concat(entryFlags(), upFlags()),
+		Run:   addHost,
 	}
 }
 
@@ -72,13 +72,13 @@ func addHost(ctx context.Context, s *session, args []string) error {
 	return err
 }
 
-func hostReplaceCommand() *cli.Command {
-	return &cli.Command{
+func hostReplaceCommand() *command {
+	return &command{
 		Name: "replace", ArgsUsage: "HOST [ADDRESS]", Usage: "set up a new machine under the name of a lost host",
 		Description: "The host's instances are cloned from their primaries. If the SSH address changed, give it\n" +
 			"as " + sshDestination + ". The old machine must never be started again.",
-		Flags:  upFlags(),
-		Action: offlineAction(replaceHost),
+		Flags: upFlags(),
+		Run:   replaceHost,
 	}
 }
 

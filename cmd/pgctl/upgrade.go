@@ -12,8 +12,8 @@ import (
 	"github.com/pgctl/pgctl/provision/fleet"
 )
 
-func upgradeCommand() *cli.Command {
-	return &cli.Command{
+func upgradeCommand() *command {
+	return &command{
 		Name: "upgrade", Usage: "upgrade pgctl, or PostgreSQL's minor version, on all hosts",
 		Description: withExamples(
 			"Installs this binary on one host at a time, Raft servers last, without restarting PostgreSQL.\n"+
@@ -29,7 +29,7 @@ func upgradeCommand() *cli.Command {
 			nowFlag(),
 			&cli.BoolFlag{Name: "ignore-slots", Usage: "upgrade even if logical replication slots would stop working"},
 		}, fleetFlags()...),
-		Action: offlineAction(upgrade),
+		Run: upgrade,
 	}
 }
 

@@ -15,16 +15,16 @@ import (
 	"github.com/pgctl/pgctl/node/features/gitsync/fetch"
 )
 
-func validateCommand() *cli.Command {
-	return &cli.Command{
+func validateCommand() *command {
+	return &command{
 		Name: "validate", ArgsUsage: "-f FILE|DIR|-", Usage: "check manifests without a daemon",
 		Description: withExamples(
 			"Reads a directory recursively, as pgctl sync does, and exits with status 2 if a file is invalid.\n"+
 				"Only pgctl diff can check what depends on the installation: the names and values of most\n"+
 				"PostgreSQL parameters, secrets, and changes that are refused.",
 			"pgctl validate -f databases/"),
-		Flags:  []cli.Flag{fileFlag(), outputFlag()},
-		Action: offlineAction(validate),
+		Flags: []cli.Flag{manifestsFlag(), outputFlag()},
+		Run:   validate,
 	}
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"runtime"
@@ -27,26 +28,23 @@ func version() string {
 	return "(devel)"
 }
 
-func versionCommand() *cli.Command {
-	return &cli.Command{
+func versionCommand() *command {
+	return &command{
 		Name: "version", Usage: "print the version of this binary or of a daemon",
 		Flags: slices.Concat([]cli.Flag{
 			&cli.BoolFlag{Name: "daemon", Usage: "print the daemon's version"},
 		}, clientFlags()),
-		Action: func(c *cli.Context) error {
-			if c.Bool("daemon") {
+		Prints: []any{api.Version{}},
+		Run: func(ctx context.Context, s *session, args []string) error {
+			if s.Bool("daemon") {
 				show := showAction((*client.Client).Version, func(s *session, out api.Version) error {
 					return s.print(out, func(w io.Writer) {
 						fmt.Fprintf(w, "pgctl %s on host %s, %s\n", out.Version, out.Host, out.Go)
 					})
 				})
-				return clientAction(show)(c)
+				return connected(show)(ctx, s, args)
 			}
 
-			s, err := offlineSession(c)
-			if err != nil {
-				return err
-			}
 			return s.print(api.Version{Version: version(), Go: runtime.Version()}, func(w io.Writer) {
 				fmt.Fprintf(w, "pgctl %s, %s\n", version(), runtime.Version())
 			})

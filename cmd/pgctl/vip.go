@@ -14,13 +14,13 @@ import (
 	"github.com/pgctl/pgctl/system/vipguard"
 )
 
-func vipCommand() *cli.Command {
-	return &cli.Command{
+func vipCommand() *command {
+	return &command{
 		Name: "vip", Usage: "manage the address pools of virtual IPs",
-		Subcommands: []*cli.Command{{
+		Subcommands: []*command{{
 			Name: "pool", Usage: "add, list or remove address pools",
-			Subcommands: []*cli.Command{
-				clientCommand(&cli.Command{
+			Subcommands: []*command{
+				clientCommand(&command{
 					Name: "add", ArgsUsage: "NAME RANGE", Usage: "reserve a range of addresses for virtual IPs",
 					Description: withExamples(
 						"The range must be in a subnet of the hosts, and outside any DHCP range. Clusters with\n"+
@@ -29,12 +29,12 @@ func vipCommand() *cli.Command {
 				}, func(ctx context.Context, s *session, args []string) error {
 					return s.printChanged(s.api.AddVirtualIPPool(ctx, api.VirtualIPPoolRequest{Name: args[0], Range: args[1]}))
 				}),
-				clientCommand(&cli.Command{
+				clientCommand(&command{
 					Name: "list", Usage: "list pools; -o json includes the allocated addresses",
 				}, showAction((*client.Client).VirtualIPPools, printVirtualIPPools)),
-				clientCommand(&cli.Command{
+				clientCommand(&command{
 					Name: "remove", ArgsUsage: "NAME", Usage: "remove a pool that no cluster uses",
-				}, changeAction((*client.Client).RemoveVirtualIPPool)),
+				}, changeAction("TODO %s", (*client.Client).RemoveVirtualIPPool)),
 			},
 		}, {
 			Name: "guard", Hidden: true, ArgsUsage: "FILE", Usage: "remove this host's dead or outdated virtual IPs",

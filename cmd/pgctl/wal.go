@@ -14,10 +14,10 @@ import (
 const exitAbort = 200
 
 // walCommand implements PostgreSQL's archive_command and restore_command.
-func walCommand() *cli.Command {
-	return &cli.Command{
+func walCommand() *command {
+	return &command{
 		Name: "wal", Usage: "archive and restore WAL files",
-		Subcommands: []*cli.Command{
+		Subcommands: []*command{
 			{
 				Name: "push", ArgsUsage: "PATH", Usage: "archive a WAL file (archive_command)",
 				Flags: []cli.Flag{

@@ -13,11 +13,11 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func webhookCommand() *cli.Command {
-	return &cli.Command{
+func webhookCommand() *command {
+	return &command{
 		Name: "webhook", Usage: "send events to Slack, Mattermost, Alertmanager or a service of your own",
-		Subcommands: []*cli.Command{
-			webhookSubcommand(&cli.Command{
+		Subcommands: []*command{
+			webhookSubcommand(&command{
 				Name: "set", Usage: "create or change the webhook of a team or of the installation",
 				Description: withExamples(
 					"Options that you omit stay as they are. A new webhook has the format slack, which Mattermost\n"+
@@ -31,14 +31,14 @@ func webhookCommand() *cli.Command {
 					&cli.BoolFlag{Name: "new-key", Usage: "replace the signing key"},
 				},
 			}, setWebhook),
-			clientCommand(&cli.Command{Name: "list", Usage: "list webhooks and how their deliveries go"},
+			clientCommand(&command{Name: "list", Usage: "list webhooks and how their deliveries go"},
 				showAction((*client.Client).Webhooks, printWebhooks)),
-			webhookSubcommand(&cli.Command{Name: "test", Usage: "send an event and wait until it is delivered"},
+			webhookSubcommand(&command{Name: "test", Usage: "send an event and wait until it is delivered"},
 				func(ctx context.Context, s *session, owner model.Owner) error {
 					s.progressf("waiting for the delivery, which can take 10 s")
 					return s.printChanged(s.api.TestWebhook(ctx, owner))
 				}),
-			webhookSubcommand(&cli.Command{Name: "delete", Usage: "delete a webhook"},
+			webhookSubcommand(&command{Name: "delete", Usage: "delete a webhook"},
 				func(ctx context.Context, s *session, owner model.Owner) error {
 					return s.printChanged(s.api.DeleteWebhook(ctx, owner))
 				}),
@@ -47,7 +47,7 @@ func webhookCommand() *cli.Command {
 }
 
 // webhookSubcommand adds the flags that select one webhook.
-func webhookSubcommand(c *cli.Command, do func(context.Context, *session, model.Owner) error) *cli.Command {
+func webhookSubcommand(c *command, do func(context.Context, *session, model.Owner) error) *command {
 	c.Flags = append([]cli.Flag{
 		&cli.StringFlag{Name: "team", Usage: "the webhook of `TEAM`, which gets the events of its clusters"},
 		&cli.BoolFlag{Name: "installation", Usage: "the webhook that gets the events of all clusters and hosts"},

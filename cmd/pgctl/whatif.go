@@ -11,8 +11,8 @@ import (
 	"github.com/pgctl/pgctl/api"
 )
 
-func whatifCommand() *cli.Command {
-	return clientCommand(&cli.Command{
+func whatifCommand() *command {
+	return clientCommand(&command{
 		Name: "whatif", Usage: "predict what the loss of a host or a data center would do",
 		Description: withExamples(
 			"Runs the failover decisions and placement on the current state, and changes nothing. Without a\n"+

@@ -1,0 +1,67 @@
+package main
+
+import "github.com/urfave/cli/v2"
+
+// The options below belong to several unrelated commands. Each has one meaning; a command only words its usage, in which
+// it must call the value as the comment does.
+
+// teamFlag takes a TEAM.
+func teamFlag(usage string) cli.Flag { return &cli.StringFlag{Name: "team", Usage: usage} }
+
+// hostFlag takes a HOST.
+func hostFlag(usage string) cli.Flag { return &cli.StringFlag{Name: "host", Usage: usage} }
+
+// databaseFlag takes a DATABASE.
+func databaseFlag(usage string) cli.Flag {
+	return &cli.StringFlag{Name: "database", Aliases: []string{"d"}, Usage: usage}
+}
+
+// userFlag takes a ROLE of PostgreSQL.
+func userFlag(usage string) cli.Flag {
+	return &cli.StringFlag{Name: "user", Aliases: []string{"U"}, Usage: usage}
+}
+
+// fileFlag takes the FILE that declares what the command works on.
+func fileFlag(usage string) cli.Flag {
+	return &cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: usage}
+}
+
+// atFlag takes a TIME.
+func atFlag(usage string) cli.Flag { return &cli.StringFlag{Name: "at", Usage: usage} }
+
+// formatFlag takes a choice, as in a|b.
+func formatFlag(usage string) cli.Flag { return &cli.StringFlag{Name: "format", Usage: usage} }
+
+// limitFlag takes the NUMBER of the latest entries to show.
+func limitFlag(value int, usage string) cli.Flag {
+	return &cli.IntFlag{Name: "limit", Aliases: []string{"n"}, Value: value, Usage: usage}
+}
+
+// sinceFlag is read with session.pastTime. value may be empty.
+func sinceFlag(value string) cli.Flag {
+	return &cli.StringFlag{Name: "since", Value: value, Usage: "begin at `TIME`: 10m, 2d or 2026-03-01T14:30:00Z"}
+}
+
+func followFlag() cli.Flag {
+	return &cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "keep printing new entries"}
+}
+
+func takeOverFlag(usage string) cli.Flag { return &cli.BoolFlag{Name: "take-over", Usage: usage} }
+
+func allowSlotLossFlag(usage string) cli.Flag {
+	return &cli.BoolFlag{Name: "allow-slot-loss", Usage: usage}
+}
+
+func allowCollationChangeFlag(usage string) cli.Flag {
+	return &cli.BoolFlag{Name: "allow-collation-change", Usage: usage}
+}
+
+func oldPrimaryIsDeadFlag() cli.Flag {
+	return &cli.BoolFlag{Name: "old-primary-is-dead", Usage: "assert that no primary runs on an unreachable host"}
+}
+
+// repeatable lets a string option be given several times. Read it with Context.StringSlice.
+func repeatable(flag cli.Flag) cli.Flag {
+	single := flag.(*cli.StringFlag)
+	return &cli.StringSliceFlag{Name: single.Name, Aliases: single.Aliases, Usage: single.Usage}
+}

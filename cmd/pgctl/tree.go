@@ -1,0 +1,92 @@
+package main
+
+import "slices"
+
+// commands returns the tree, in the order of the help. Daily verbs are on top; all else is a singular noun and a verb.
+func commands() []*command {
+	return slices.Concat(
+		category("Create and change clusters",
+			applyCommand(), diffCommand(), deleteCommand(), clusterGroup(), manifestGroup()),
+		category("Inspect clusters",
+			listCommand(), showCommand(), statusCommand(), explainCommand(), historyCommand(), eventsCommand(),
+			topCommand(), logsCommand(), uiCommand()),
+		category("Connect applications",
+			psqlCommand(), dsnCommand(), roleGroup(), databaseGroup(), clientGroup()),
+		category("Switch over and maintain clusters",
+			switchoverCommand(), failoverCommand(), restartCommand(), instanceGroup(), upgradeGroup(), operationGroup()),
+		category("Back up and restore",
+			backupGroup(), undoCommand(), cloneCommand(), restoreCommand()),
+		category("Bring existing databases in",
+			adoptCommand(), releaseCommand(), migrationGroup()),
+		category("Run the installation",
+			upCommand(), doctorCommand(), whatifCommand(), hostGroup(), secretGroup(), accessGroup(), systemGroup()),
+		category("On this machine",
+			contextGroup(), devGroup(), versionCommand(), completionCommand(), helpCommand()),
+		hidden(daemonCommand(), guardCommand(), walCommand(), jobCommand(), manCommand()),
+	)
+}
+
+func category(name string, commands ...*command) []*command {
+	for _, c := range commands {
+		c.Category = name
+	}
+	return commands
+}
+
+// hidden leaves commands that only programs call out of the help.
+func hidden(commands ...*command) []*command {
+	for _, c := range commands {
+		c.Hidden = true
+	}
+	return commands
+}
+
+func group(name, usage string, commands ...*command) *command {
+	return &command{Name: name, Usage: usage, Subcommands: commands}
+}
+
+func clusterGroup() *command {
+	return group("cluster", "edit, pause, resume, reload, undelete, advise, compare; slots and leftovers",
+		undeleteCommand(), pauseCommand(), resumeCommand(), reloadCommand(), adviseCommand(), compareCommand(),
+		slotsCommand(), leftoversCommand())
+}
+
+func instanceGroup() *command {
+	return group("instance", "reinitialize an instance, or move it to another host", reinitCommand(), moveCommand())
+}
+
+func databaseGroup() *command {
+	return group("database", "drop a database", dropCommand())
+}
+
+func roleGroup() *command {
+	return group("role", "print or rotate a role's password, or drop a role", passwordCommand(), serviceFileCommand())
+}
+
+func clientGroup() *command {
+	return group("client", "list who connects, or terminate sessions", clientsCommand(), terminateCommand())
+}
+
+func migrationGroup() *command {
+	return group("migration", "import a running PostgreSQL, and cut over to it", importCommand(), cutoverCommand())
+}
+
+func manifestGroup() *command {
+	return group("manifest", "validate or export manifests, or apply them from git",
+		validateCommand(), exportCommand(), schemaCommand(), syncCommand())
+}
+
+func accessGroup() *command {
+	return group("access", "manage API tokens, teams, keys and certificates",
+		tokenCommand(), teamCommand(), keysCommand(), caCommand(), revokeCommand())
+}
+
+func systemGroup() *command {
+	return group("system", "upgrade or recover pgctl; settings, webhooks, virtual IPs, DNS, Kubernetes, Raft",
+		upgradeCommand(), settingsCommand(), webhookCommand(), vipCommand(), dnsCommand(), kubeCommand(), raftCommand(),
+		debugCommand())
+}
+
+func contextGroup() *command {
+	return group("context", "log in to an installation, or switch to another", loginCommand())
+}
