@@ -124,7 +124,7 @@ func LockoutWarning(cause string, clients []Client) string {
 		names = append(names, fmt.Sprintf("%s from %s (%s)", c.Describe(), c.Address, seen))
 	}
 	if len(clients) > named {
-		names = append(names, fmt.Sprintf("and %d more (see pgctl clients)", len(clients)-named))
+		names = append(names, fmt.Sprintf("and %d more (see pgctl client list)", len(clients)-named))
 	}
 	return "recent clients lose access " + cause + ": " + strings.Join(names, ", ")
 }

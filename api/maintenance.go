@@ -69,13 +69,13 @@ func (s *MaintenanceStatus) WaitsFor(cause model.WaitCause) bool {
 func (s *MaintenanceStatus) Hint(cluster string) string {
 	switch {
 	case s.Failure != "":
-		return "repair this cluster, or let the others go on with pgctl rollout continue " + cluster
+		return "repair this cluster, or let the others go on with pgctl operation continue " + cluster
 	case s.WaitsFor(model.WaitWindow):
-		return "to begin now, run pgctl rollout start " + cluster
+		return "to begin now, run pgctl operation start " + cluster
 	case s.WaitsFor(model.WaitFailure) && s.Wait.Cluster != "":
-		return "repair " + s.Wait.Cluster + ", or go on with pgctl rollout continue " + s.Wait.Cluster
+		return "repair " + s.Wait.Cluster + ", or go on with pgctl operation continue " + s.Wait.Cluster
 	case s.WaitsFor(model.WaitFailure):
-		return "an admin can go on earlier; see pgctl rollout list"
+		return "an admin can go on earlier; see pgctl operation list --planned"
 	}
 	return ""
 }

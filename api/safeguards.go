@@ -23,7 +23,7 @@ type InstallationStatus struct {
 	Health       Level     `json:"health"`
 	Snapshots    string    `json:"snapshots"`             // one phrase, with the age of the newest
 	LastSnapshot time.Time `json:"lastSnapshot,omitzero"` // in the current repository
-	KitWritten   time.Time `json:"kitWritten,omitzero"`   // when pgctl backup kit last succeeded
+	KitWritten   time.Time `json:"kitWritten,omitzero"`   // when pgctl system kit last succeeded
 	Problems     []Problem `json:"problems"`
 	Notes        []string  `json:"notes,omitempty"` // advice that does not affect Health
 }

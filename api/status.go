@@ -152,7 +152,7 @@ func (c ClusterStatus) Outstanding(reloadOnly bool) (string, error) {
 
 	switch m := c.Maintenance; {
 	case c.NoHeartbeats:
-		return "this daemon has no heartbeat data; if that persists, connect to one listed by pgctl servers", nil
+		return "this daemon has no heartbeat data; if that persists, connect to one listed by pgctl system raft list", nil
 	case len(problems) > 0:
 		p := problems[0]
 		return "", model.Errorf(model.CodeRefused, "%s: %s: %s", c.Name, p.Message, p.Reason).WithHint("%s", p.Hint)
@@ -170,7 +170,7 @@ func (c ClusterStatus) Outstanding(reloadOnly bool) (string, error) {
 
 	if c.UpgradeCanceled {
 		return "", model.Errorf(model.CodeRefused, "%s: the upgrade to the declared version was canceled", c.Name).
-			WithHint("run pgctl major-upgrade retry %s, or set the version back", c.Name)
+			WithHint("run pgctl upgrade retry %s, or set the version back", c.Name)
 	}
 	for _, op := range c.Operations {
 		forSpec := op.Kind == model.OpClone || op.Kind == model.OpUpgrade || op.Kind == model.OpCopy

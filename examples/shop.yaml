@@ -13,7 +13,7 @@ spec:
       work_mem: 8MB
       log_min_duration_statement: 500ms
   users:
-    shop_owner: [] # a login role; `pgctl password shop shop_owner` shows its password
+    shop_owner: [] # a login role; `pgctl role password shop shop_owner` shows its password
   databases:
     shop: shop_owner # database: owner
   volume:

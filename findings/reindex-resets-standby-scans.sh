@@ -3,7 +3,7 @@
 #
 # Behaviour: REINDEX CONCURRENTLY carries an index's idx_scan over to the rebuilt index on the primary, but not on a
 # standby. There the counter starts again at 0, and pg_stat_database.stats_reset does not change. A tool that adds up the
-# scans of all instances then takes an index that only standbys use for unused. pgctl advise also checks the age of the
+# scans of all instances then takes an index that only standbys use for unused. pgctl also checks the age of the
 # index's file.
 #
 # Output seen:

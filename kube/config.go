@@ -53,8 +53,9 @@ func ParseTeams(entries []string) (map[string]string, error) {
 func (c Config) Check() error {
 	switch {
 	case len(validation.IsDNS1123Label(c.Name)) > 0:
-		return model.Invalid("name", "the Kubernetes cluster needs a name of lower-case letters, digits and dashes").
-			WithHint("for example --name production; never change it")
+		return model.Invalid("kubernetes-name",
+			"the Kubernetes cluster needs a name of lower-case letters, digits and dashes").
+			WithHint("for example --kubernetes-name production; never change it")
 	case len(c.Teams) == 0:
 		return model.Invalid("namespace", "no namespace is mapped to a team").WithHint("use --namespace NAMESPACE=TEAM")
 	case len(validation.IsDNS1123Label(c.Namespace)) > 0:

@@ -46,7 +46,7 @@ func Run(ctx context.Context, o Options) error {
 	}
 	if info, err := os.Stat(o.TokenDir); err != nil || !info.IsDir() {
 		return model.Invalid("token-dir", "%q is not a directory", o.TokenDir).
-			WithHint("it needs a file per team, with a token from pgctl token create NAME --role admin --team TEAM")
+			WithHint("it needs a file per team, with a token from pgctl access token create NEW-TOKEN --role admin --team TEAM")
 	}
 
 	klog.SetSlogLogger(o.Log)

@@ -180,10 +180,10 @@ func TestDiff(t *testing.T) {
 			c.Spec.Databases = map[string]string{"shop": "new", "newdb": "new"}
 		}, []string{
 			`spec.databases.newdb: "" -> "new" sql`,
-			`spec.databases.olddb: "owner" -> "" none (the database is kept; see pgctl drop)`,
+			`spec.databases.olddb: "owner" -> "" none (the database is kept; see pgctl database drop)`,
 			`spec.databases.shop: "owner" -> "new" sql`,
 			`spec.users.new: "" -> "[]" sql`,
-			`spec.users.old: "[]" -> "" none (the role is kept; see pgctl drop)`,
+			`spec.users.old: "[]" -> "" none (the role is kept; see pgctl role drop)`,
 			`spec.users.owner: "[CREATEDB]" -> "[LOGIN]" sql`,
 		}},
 		{"volume shrinks", func(c *model.Cluster) { c.Spec.VolumeSize = "10G" }, []string{

@@ -206,9 +206,9 @@ func (f *file) skip(n *yaml.Node) bool {
 	reason := "pgctl reads only kind postgresql"
 	switch kind {
 	case "PostgresTeam":
-		reason = "apply it with pgctl team apply"
+		reason = "apply it with pgctl access team apply"
 	case "OperatorConfiguration":
-		reason = "apply it with pgctl settings apply"
+		reason = "apply it with pgctl system setting apply"
 	case "Secret":
 		reason = "pgctl apply stores it with a separate request, POST /v1/secrets"
 	}

@@ -27,7 +27,7 @@ var preparedSection = section{
 	encode: encodePrepared,
 	diff: func(d *differ, old, new *model.Cluster) {
 		d.entries(preparedPath, describePrepared(old), describePrepared(new),
-			sqlUnlessRemoved("the database and its roles are kept; see pgctl drop"))
+			sqlUnlessRemoved("the database and its roles are kept; see pgctl database drop and pgctl role drop"))
 	},
 }
 

@@ -57,7 +57,7 @@ func diffStandby(d *differ, old, new *model.Cluster) {
 	if from.Enabled() && !to.Enabled() {
 		reason := "the cluster stops following for good and accepts writes, whether or not the source does"
 		if from.Streams() {
-			reason += "; pgctl cutover verifies that nothing is lost"
+			reason += "; pgctl migration cutover verifies that nothing is lost"
 		}
 		d.value(standbyPath, from.String(), "", EffectPromote, reason)
 		return

@@ -125,11 +125,11 @@ func diffUsers(d *differ, old, new *model.Cluster) {
 		if name == config.DefaultSuperuser && new == "" {
 			return EffectSQL, "the role becomes the default superuser"
 		}
-		return sqlUnlessRemoved("the role is kept; see pgctl drop")(name, old, new)
+		return sqlUnlessRemoved("the role is kept; see pgctl role drop")(name, old, new)
 	}
 	d.entries("spec.users", joinFlags(old.Spec.Users), joinFlags(new.Spec.Users), userEffect)
 	d.entries("spec.databases", old.Spec.Databases, new.Spec.Databases,
-		sqlUnlessRemoved("the database is kept; see pgctl drop"))
+		sqlUnlessRemoved("the database is kept; see pgctl database drop"))
 }
 
 func sqlUnlessRemoved(reason string) effectFunc {

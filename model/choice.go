@@ -103,7 +103,7 @@ func (s Series) refusal(target Clone) error {
 		}
 	}
 	return Errorf(CodeRefused, "cluster %s has no usable backup", target.Cluster).
-		WithHint("after a restore or upgrade, its first one takes a moment; see pgctl operations %s", target.Cluster)
+		WithHint("after a restore or upgrade, its first one takes a moment; see pgctl operation list %s", target.Cluster)
 }
 
 // CheckNotBad explains a target that cannot be restored: it returns CodeRefused if a backup would lead there, had it

@@ -15,7 +15,7 @@ func ParseChangeID(id string) (Clone, error) {
 		return Clone{Timeline: Timeline(t), LSN: lsn}, nil
 	}
 	return Clone{}, Errorf(CodeInvalid, "%.40q is not the ID of a change", id).
-		WithHint("pgctl changes lists them, such as 2@0/3A000F8")
+		WithHint("pgctl undo CLUSTER lists them, such as 2@0/3A000F8")
 }
 
 // ChangeID returns the ID of the commit before which recovery ends, or "" if the target is of another kind.

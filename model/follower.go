@@ -124,7 +124,7 @@ func (c *Cluster) CheckNotFollower(action string) error {
 		return nil
 	}
 	return Errorf(CodeRefused, "cannot %s %s, which belongs to the upgrade of %s", action, c.Name, BaseName(c.Name)).
-		WithHint("pgctl major-upgrade discard %s removes it", BaseName(c.Name))
+		WithHint("pgctl upgrade discard %s removes it", BaseName(c.Name))
 }
 
 // servedUntil returns the last point at which the data of the subscriber c was the cluster's, or the zero value.

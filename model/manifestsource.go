@@ -65,7 +65,7 @@ func (c *Cluster) CheckManifestSource(from ManifestSource, takeOver bool) error 
 	e := Errorf(CodeConflict, "cluster %s is managed %s", c.Name, owner).At("source")
 
 	if name, ok := from.Git(); ok {
-		return e.WithHint("to take it over, run pgctl sync run %s --take-over", name)
+		return e.WithHint("to take it over, run pgctl manifest git run %s --take-over", name)
 	}
 	if from == Manual {
 		return e.WithHint("make the change there, or use --take-over to manage the cluster manually from now on; " +

@@ -117,7 +117,7 @@ func (r *MigrationRehearsal) DescribeDifferences(publisher, subscriber string) (
 		lines = append(lines, d.Describe(publisher, subscriber))
 	}
 	if r.More > 0 {
-		lines = append(lines, fmt.Sprint(r.More, " more, which pgctl compare lists"))
+		lines = append(lines, fmt.Sprint(r.More, " more, which pgctl cluster compare lists"))
 	}
 	return lines
 }
@@ -239,16 +239,16 @@ func (c *Cluster) CheckMigration(next *Cluster) error {
 		return Errorf(CodeConflict, "cluster %s is being cut over", c.Name).WithHint("try again in a moment")
 	case m.Kind == MigrationImport && (!to.Enabled() || !slices.Equal(from.Databases, to.Databases)):
 		return Errorf(CodeRefused, "must stay, with the same databases, until the import has ended").At(ImportField).
-			WithHint("see pgctl cutover --help and pgctl import --help")
+			WithHint("see pgctl migration --help")
 	case m.Kind == MigrationImport && upgrades:
 		return Errorf(CodeRefused, "cannot be raised until the import has ended").At(version)
 	case !m.Is(MigrationUpgrade):
 	case upgrades && (m.Reversed || next.Spec.Version != c.Status.Upgrade.To):
 		return Errorf(CodeRefused, "cannot be raised while %s exists", FollowerOf(c.Name)).At(version).
-			WithHint("run pgctl major-upgrade discard %s first", c.Name)
+			WithHint("run pgctl upgrade discard %s first", c.Name)
 	case !next.Spec.OnlineUpgrade && (upgrades || m.Reversed):
 		return Errorf(CodeRefused, "must stay logical while %s exists", FollowerOf(c.Name)).At("spec.pgctl.upgrade.method").
-			WithHint("run pgctl major-upgrade discard %s first", c.Name)
+			WithHint("run pgctl upgrade discard %s first", c.Name)
 	}
 	return nil
 }
@@ -257,11 +257,11 @@ func (c *Cluster) CheckMigration(next *Cluster) error {
 func (c *Cluster) CheckNotMigrating(action string) error {
 	if c.Status.Migration.Is(MigrationUpgrade) {
 		return Errorf(CodeRefused, "cannot %s %s during its online upgrade", action, c.Name).
-			WithHint("run pgctl major-upgrade discard %s first", c.Name)
+			WithHint("run pgctl upgrade discard %s first", c.Name)
 	}
 	if c.Status.Migration.Is(MigrationImport) {
 		return Errorf(CodeRefused, "cannot %s %s during its import", action, c.Name).
-			WithHint("end that first; see pgctl import --help")
+			WithHint("end that first; see pgctl migration --help")
 	}
 	return c.CheckNotFollower(action)
 }

@@ -211,7 +211,7 @@ func (op Operation) Admit(c *Cluster, l *Leadership, others []Operation) error {
 		}
 		if other.Active() && op.Kind.During(other.Kind) == AdmitNever {
 			return Errorf(CodeConflict, "cannot start the %s of %s during %s", op.Kind, other.Cluster, other).
-				WithHint("run pgctl operations wait %d, or pgctl operations cancel %[1]d", other.ID)
+				WithHint("run pgctl operation wait %d, or pgctl operation cancel %[1]d", other.ID)
 		}
 	}
 	return nil

@@ -215,7 +215,7 @@ func (c *Cluster) CheckNoOwnerChange() error {
 		return nil
 	}
 	return Errorf(CodeConflict, "cluster %s is changing its owner (%s)", c.Name, o.Step.Describe()).
-		WithHint("see pgctl operations %s", c.Name)
+		WithHint("see pgctl operation list %s", c.Name)
 }
 
 // admits reports whether an operation may begin during o. A deletion is the way out of a step that is stuck for good.

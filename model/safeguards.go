@@ -14,7 +14,7 @@ type SnapshotState struct {
 	Keys map[string]time.Time `json:"keys,omitempty"`
 }
 
-// KitState describes the last file that `pgctl backup kit` wrote.
+// KitState describes the last file that `pgctl system kit` wrote.
 type KitState struct {
 	Written time.Time `json:"written,omitzero"`
 	Digests []string  `json:"digests,omitempty"` // one for each item in it

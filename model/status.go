@@ -44,7 +44,7 @@ type Status struct {
 // their reversals give the cluster another set.
 type Data struct {
 	Origin  *Origin  `json:"origin,omitempty"`  // non-nil if the data stems from a clone, a restore or a standby
-	Cutover *Cutover `json:"cutover,omitempty"` // non-nil after pgctl cutover
+	Cutover *Cutover `json:"cutover,omitempty"` // non-nil after pgctl migration cutover
 	// Adoption gives adopted data a series of its own, since an earlier one may belong to another branch of its history.
 	Adoption string `json:"adoption,omitempty"`
 

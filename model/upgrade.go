@@ -89,7 +89,7 @@ func (u *Upgrade) Hold(cluster string) (reason, remedy string) {
 	if findings := Unaccepted(u.Report.Findings(), u.Accepted); len(findings) > 0 {
 		reasons = append(reasons, u.Describe(findings[0]))
 		if len(findings) > 1 {
-			reasons = append(reasons, fmt.Sprintf("pgctl major-upgrade show %s lists %d more", cluster, len(findings)-1))
+			reasons = append(reasons, fmt.Sprintf("pgctl upgrade show %s lists %d more", cluster, len(findings)-1))
 		}
 		flags += " --accept NAME"
 	}
@@ -101,7 +101,7 @@ func (u *Upgrade) Hold(cluster string) (reason, remedy string) {
 	if reasons == nil {
 		return "", ""
 	}
-	remedy = "remove the cause and run pgctl major-upgrade retry " + cluster + ", or run that with" + flags
+	remedy = "remove the cause and run pgctl upgrade retry " + cluster + ", or run that with" + flags
 	return strings.Join(reasons, "; "), remedy
 }
 

@@ -155,7 +155,7 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 	}
 
 	if err := ha.Check(view, decision); err != nil {
-		data, _ := json.Marshal(view) // for pgctl debug replay; views contain no secrets
+		data, _ := json.Marshal(view) // for pgctl system debug replay; views contain no secrets
 		c.node.Log.Error("failover decision failed the safety check and was discarded",
 			"error", err, "view", string(data))
 		return
@@ -376,7 +376,7 @@ func findMember(members []ha.Member, incarnation model.Incarnation) *ha.Member {
 	return nil
 }
 
-// DecisionRecord pairs a failover decision with its input, as shown by pgctl debug view.
+// DecisionRecord pairs a failover decision with its input, as shown by pgctl system debug view.
 type DecisionRecord struct {
 	View     ha.View     `json:"view"`
 	Decision ha.Decision `json:"decision"`

@@ -193,7 +193,7 @@ func (n *Node) waiveWindow(ctx context.Context, name string, work model.Work) (e
 // dismissFailures releases the clusters that the failed rollouts of a cluster hold back.
 func (n *Node) dismissFailures(ctx context.Context, name string) error {
 	err := error(model.Errorf(model.CodeConflict, "no rollout has failed in cluster %s", name).
-		WithHint("name the cluster that pgctl rollout list shows as failed"))
+		WithHint("name the cluster that pgctl operation list --planned shows as failed"))
 	for _, r := range n.Store.State().Maintenance().Rollouts {
 		if r.Cluster != name || r.Failure == "" {
 			continue

@@ -187,7 +187,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The daemon at {{ $labels.instance }} cannot be scraped"
-          description: "Run: pgctl hosts"
+          description: "Run: pgctl host list"
           runbook: pgctl explain PgctlDaemonDown
       - alert: PgctlNoRaftLeader
         expr: max(pgctl_raft_is_leader) == 0
@@ -195,7 +195,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: There is no Raft leader, so no cluster can fail over
-          description: "Run: pgctl servers"
+          description: "Run: pgctl system raft list"
           runbook: pgctl explain PgctlNoRaftLeader
       - alert: PgctlStateStale
         expr: pgctl_raft_state_age_seconds > 60
@@ -203,7 +203,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The daemon at {{ $labels.instance }} has lost contact with the Raft leader"
-          description: "Run: pgctl hosts"
+          description: "Run: pgctl host list"
           runbook: pgctl explain PgctlStateStale
       - alert: PgctlJobsQueued
         expr: pgctl_jobs{state="queued"} > 0

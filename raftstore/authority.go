@@ -40,7 +40,7 @@ func (s *Store) authorize(host string, unit []byte) error {
 		if own, ok := c.(hostCommand); !ok || !own.allowedFor(s.State(), host) {
 			return model.Errorf(model.CodeUnauthorized,
 				"command %s was refused: %s is not a Raft server and may act only on itself and its instances",
-				kindOf(c), host).WithHint("send the request to one of the hosts listed by pgctl servers")
+				kindOf(c), host).WithHint("send the request to one of the hosts listed by pgctl system raft list")
 		}
 	}
 	return s.checkSpecs(commands)

@@ -81,7 +81,7 @@ func (t *tx) recordUpgrade(c *model.Cluster, previous *model.Upgrade) error {
 		return nil
 	case u.In(model.UpgradeFailed):
 		next = next.Fail(model.Errorf(model.CodeRefused, "%s", u.Error).
-			WithHint("the data is unchanged; remove the cause and run pgctl major-upgrade retry %s", c.Name))
+			WithHint("the data is unchanged; remove the cause and run pgctl upgrade retry %s", c.Name))
 	case u.In(model.UpgradeRollingBack):
 		next = next.Fail(model.Errorf(model.CodeRefused, "%s", u.Error).
 			WithHint("the cluster is returning to PostgreSQL %d with every commit; see pgctl status %s", u.From, c.Name))
@@ -111,7 +111,7 @@ func (t *tx) withdraw(op model.Operation) error {
 	case op.Kind != model.OpUpgrade || c.Status.Upgrade == nil:
 	case c.Status.Upgrade.Exclusive() || !c.UpgradePending():
 		return model.Errorf(model.CodeRefused, "cluster %s has been stopped for its upgrade already", c.Name).
-			WithHint("see pgctl major-upgrade rollback --help")
+			WithHint("see pgctl upgrade rollback --help")
 	default:
 		u := *c.Status.Upgrade
 		u.Phase = model.UpgradeCanceled

@@ -42,7 +42,7 @@ type ServerStatus struct {
 func (s *Store) Status() (ServerStatus, error) {
 	if s.raft == nil {
 		return ServerStatus{}, model.Errorf(model.CodeUnavailable, "this daemon is an agent").
-			WithHint("connect to a server; `pgctl servers` lists them")
+			WithHint("connect to a server; `pgctl system raft list` shows them")
 	}
 
 	members, err := s.Servers()

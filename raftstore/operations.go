@@ -153,7 +153,7 @@ func (t *tx) startOperation(op model.Operation) error {
 	})
 	if len(active) >= maxActiveOperations {
 		return model.Errorf(model.CodeConflict, "cluster %s has %d operations in progress", op.Cluster, len(active)).
-			WithHint("see pgctl operations %s", op.Cluster)
+			WithHint("see pgctl operation list %s", op.Cluster)
 	}
 
 	op.Team = cluster.Team

@@ -89,7 +89,7 @@ func (c PutSecrets) apply(t *tx) error {
 
 	if grown != "" && count(t.txn, secretsTable, grown+"\x00") > maxPasswords {
 		return model.Errorf(model.CodeRefused, "cluster %s would have more than %d stored passwords", grown, maxPasswords).
-			WithHint("remove unused roles with pgctl drop")
+			WithHint("remove unused roles with pgctl role drop")
 	}
 	return nil
 }

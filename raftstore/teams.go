@@ -84,7 +84,7 @@ func (c DeletePostgresTeam) apply(t *tx) error {
 	old := find[model.PostgresTeam](t, postgresTeamsTable, c.Name)
 	if old == nil {
 		return model.Errorf(model.CodeNotFound, "PostgresTeam %s does not exist", c.Name).
-			WithHint("see pgctl team list")
+			WithHint("see pgctl access team list")
 	}
 	t.drop(postgresTeamsTable, old)
 	t.touch(TeamsTopic)

@@ -77,7 +77,7 @@ func (c RevokeToken) check() error { return checkName("name", c.Name, maxHostNam
 func (c RevokeToken) apply(t *tx) error {
 	old := find[model.Token](t, tokensTable, c.Name)
 	if old == nil {
-		return model.Errorf(model.CodeNotFound, "token %s does not exist", c.Name).WithHint("see `pgctl token list`")
+		return model.Errorf(model.CodeNotFound, "token %s does not exist", c.Name).WithHint("see `pgctl access token list`")
 	}
 	t.drop(tokensTable, old)
 

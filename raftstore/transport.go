@@ -341,5 +341,5 @@ func (q *warnLimiter) warn(log *slog.Logger, message, peer string, err error) {
 		err = q.explain(host, err)
 	}
 	log.Warn(message, "peer", peer, "err", err,
-		"hint", "will retry and log once a minute; `pgctl servers` shows which servers are reachable")
+		"hint", "will retry and log once a minute; `pgctl system raft list` shows which servers are reachable")
 }

@@ -91,7 +91,7 @@ func endRollout(t *tx, cluster string, u *model.Upgrade) error {
 
 func errUpgrading(c *model.Cluster) error {
 	return model.Errorf(model.CodeConflict, "cluster %s is being upgraded to PostgreSQL %d", c.Name, c.Status.Upgrade.To).
-		WithHint("wait for it, or run pgctl major-upgrade rollback %s", c.Name)
+		WithHint("wait for it, or run pgctl upgrade rollback %s", c.Name)
 }
 
 // SetUpgrade advances the upgrade of a cluster, provided that Upgrade.Revision is current. Three phases do more:

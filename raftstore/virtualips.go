@@ -66,7 +66,7 @@ func (c RemoveVirtualIPPool) check() error { return checkName("name", c.Name, ma
 func (c RemoveVirtualIPPool) apply(t *tx) error {
 	pool := find[model.VirtualIPPool](t, virtualIPPoolsTable, c.Name)
 	if pool == nil {
-		return model.Errorf(model.CodeNotFound, "pool %s does not exist", c.Name).WithHint("see `pgctl vip pool list`")
+		return model.Errorf(model.CodeNotFound, "pool %s does not exist", c.Name).WithHint("see `pgctl system vip list`")
 	}
 	for cluster := range rows[model.Cluster](t.txn, clustersTable, "id_prefix", "") {
 		for _, v := range cluster.Status.VirtualIPs {

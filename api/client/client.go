@@ -191,12 +191,12 @@ func (c Config) readToken() (string, error) {
 	text, err := os.ReadFile(c.Token)
 	if err != nil {
 		return "", model.Errorf(model.CodeInvalid, "cannot read token file: %w", err).
-			At("token").WithHint("run pgctl login")
+			At("token").WithHint("run pgctl context login")
 	}
 	token := strings.TrimSpace(string(text))
 	if token == "" { // do not fall back to a certificate, which may grant more
 		return "", model.Errorf(model.CodeInvalid, "token file %s is empty", c.Token).
-			At("token").WithHint("run pgctl login")
+			At("token").WithHint("run pgctl context login")
 	}
 	return token, nil
 }

@@ -97,7 +97,7 @@ func (r *Result) Script() string {
 	for _, o := range slices.SortedStableFunc(slices.Values(r.omissions), inOrder) {
 		script.WriteString("\n" + comment(o.String()))
 		if o.Is(kindRows) {
-			script.WriteString(comment("are not in this file; restore them with --table, or the cluster with --as"))
+			script.WriteString(comment("are not in this file; restore them with --table, or clone the cluster"))
 			continue
 		}
 

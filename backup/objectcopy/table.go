@@ -101,7 +101,7 @@ func (t *tableCopy) findFamily(ctx context.Context) error {
 		return err
 	}
 	if len(t.family) == 0 {
-		return fmt.Errorf("database %s had no table %s at the target; pgctl changes shows the names of that time",
+		return fmt.Errorf("database %s had no table %s at the target; pgctl undo shows the names of that time",
 			t.Database, t.Table)
 	}
 	return t.readNames(ctx)

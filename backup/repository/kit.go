@@ -61,7 +61,7 @@ func (k Kit) Describe() (holds, lacks []string) {
 	}
 	holds = append(holds, "the secret key of the servers", "the names and addresses of the hosts")
 	if len(k.Files) == 0 {
-		lacks = append(lacks, "keys.age and hosts.yaml, which only the machine that ran pgctl up or init has")
+		lacks = append(lacks, "keys.age and hosts.yaml, which only the machine that ran pgctl up or pgctl host init has")
 	}
 	return append(holds, slices.Sorted(maps.Keys(k.Files))...), lacks
 }
@@ -141,7 +141,7 @@ func ReadKit(path, identities string, passphrase func() (string, error)) (Kit, e
 		k, err = unpackKit(io.LimitReader(plain, maxKitSize))
 	}
 	if err != nil { // it could quote a key file that was given by mistake
-		return Kit{}, model.Errorf(model.CodeInvalid, "%s is damaged, or was not written by pgctl backup kit", path)
+		return Kit{}, model.Errorf(model.CodeInvalid, "%s is damaged, or was not written by pgctl system kit", path)
 	}
 	return k, nil
 }

@@ -35,7 +35,7 @@ const (
 type Snapshot struct {
 	Access       Access `json:"access"`       // must have Identities
 	Installation string `json:"installation"` // tells installations in one repository apart
-	State        []byte `json:"state"`        // input of pgctl snapshot restore
+	State        []byte `json:"state"`        // input of pgctl system raft restore
 	Portable     []byte `json:"portable"`     // what LoadSnapshot returns
 }
 

@@ -73,7 +73,7 @@ func (r RestoreObject) Run(ctx context.Context, report func(ObjectUpdate)) error
 	result.Findings = j.findings.result(err)
 	report(result)
 	if errors.Is(err, model.ErrNoSpace) {
-		return model.AsError(err).WithHint("free up space, or restore a copy with --as instead")
+		return model.AsError(err).WithHint("free up space, or restore a copy with pgctl clone")
 	}
 	if err != nil {
 		return err
@@ -207,7 +207,7 @@ func (a *attempt) recoverAndCopy(
 		CheckSpace: func(size int64) error { return a.checkLoad(a.liveDir(), size) },
 	}.Run(ctx)
 	if err != nil && losses.text != "" {
-		err = fmt.Errorf("%w%s; a table needs every value to be readable, so salvage with --as NEW", err, losses.text)
+		err = fmt.Errorf("%w%s; a table needs every value to be readable, so use pgctl clone --salvage", err, losses.text)
 	}
 	if err != nil {
 		return result, 0, err

@@ -8,7 +8,7 @@ import (
 // EvacuatedDataCenter is the data center that the primaries of all clusters avoid.
 var EvacuatedDataCenter = settings.Key[string]{
 	Name: "evacuated_data_center",
-	Doc:  "Data center that all primaries avoid; set by pgctl rebalance --evacuate",
+	Doc:  "Data center that all primaries avoid; set by pgctl host rebalance --evacuate",
 }
 
 // Results of Preference.

@@ -226,7 +226,7 @@ func (s Shortages) Err(spec *model.ClusterSpec, subject string) error {
 	if len(list) > maxListed {
 		list = append(list[:maxListed:maxListed], fmt.Sprintf("and %d more", len(list)-maxListed))
 	}
-	hint := "request less, or make room; pgctl hosts shows what is left"
+	hint := "request less, or make room; pgctl host list shows what is left"
 	if !first.Enforced {
 		hint += ", and an admin can raise the setting overcommit." + first.Resource.Kind
 	}

@@ -103,5 +103,5 @@ func Methods(live *Live, parameters *ParameterValidator) map[string]peer.Method 
 // notServerError is the response of an agent to a request that needs data held only by servers.
 func notServerError() error {
 	return model.Errorf(model.CodeUnavailable, "this daemon is an agent, but the request requires a server").
-		WithHint("connect to one of the hosts listed by pgctl servers")
+		WithHint("connect to one of the hosts listed by pgctl system raft list")
 }

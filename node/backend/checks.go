@@ -46,7 +46,7 @@ func checkTested(lookup settings.Lookup, current, wanted *model.Cluster) error {
 	}
 	return model.Errorf(model.CodeRefused, "PostgreSQL %d is newer than %d, the newest version that pgctl was tested with",
 		version, pgconfig.NewestMajor).At("spec.postgresql.version").
-		WithHint("upgrade pgctl, or have an admin run pgctl settings set %s true", settings.AllowUntestedMajors.Name)
+		WithHint("upgrade pgctl, or have an admin run pgctl system setting set %s true", settings.AllowUntestedMajors.Name)
 }
 
 // checkVolumes compares the volumes of wanted with the pools that the hosts have. current is nil for a new cluster.

@@ -24,7 +24,7 @@ func readClaim(r *http.Request) (claim api.Claim, err error) {
 		return claim, err
 	}
 	if _, isGit := claim.Source.Git(); isGit && !server.IsInternal(r.Context()) {
-		return claim, model.Invalid("source", "only pgctl sync may act as a git source")
+		return claim, model.Invalid("source", "only pgctl manifest git may act as a git source")
 	}
 
 	claim.TakeOver, err = server.ParseBool(query.Get("takeOver"), "takeOver")

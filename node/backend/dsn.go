@@ -21,7 +21,8 @@ func (h *handlers) getDSN(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if c.Deleted != nil {
-		return model.Errorf(model.CodeRefused, "cluster %s is deleted", c.Name).WithHint("see pgctl undelete")
+		return model.Errorf(model.CodeRefused, "cluster %s is deleted", c.Name).
+			WithHint("run pgctl cluster undelete %s", c.Name)
 	}
 
 	request.Target = dsn.WithDefaults(request.Target, c.Spec)

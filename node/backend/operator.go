@@ -196,13 +196,13 @@ func (h *handlers) view(w http.ResponseWriter, r *http.Request) error {
 	return server.WriteJSON(w, view.Meta, record)
 }
 
-// Replay runs the failover decision and its safety check on the output of "pgctl debug view", and returns both
+// Replay runs the failover decision and its safety check on the output of "pgctl system debug view", and returns both
 // results as JSON. It needs no daemon. It fails with model.CodeInvalid if view cannot be decoded; a failed safety check
 // is part of the result.
 func Replay(view []byte) ([]byte, error) {
 	var record node.DecisionRecord
 	if err := json.Unmarshal(view, &record); err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "input is not the output of pgctl debug view: %w", err)
+		return nil, model.Errorf(model.CodeInvalid, "input is not the output of pgctl system debug view: %w", err)
 	}
 
 	result := struct {

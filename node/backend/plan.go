@@ -39,7 +39,7 @@ func (h *handlers) plan(
 		}
 		if current.Deleted != nil {
 			return out, model.Errorf(model.CodeConflict, "cluster %s is deleted", desired.Name).
-				WithHint("run pgctl undelete %s, then apply again", desired.Name)
+				WithHint("run pgctl cluster undelete %s, then apply again", desired.Name)
 		}
 		if err := current.CheckManifestSource(desired.Source, claim.TakeOver); err != nil {
 			return out, err
@@ -200,7 +200,7 @@ func (h *handlers) compare(ctx context.Context, p *feature.Plan, out *api.Cluste
 	}
 	if needsVirtualIPPool(wanted.Spec) && len(slices.Collect(state.VirtualIPPools())) == 0 {
 		out.Warnings = append(out.Warnings,
-			"the cluster gets no virtual IP until there is a pool; see pgctl vip pool add")
+			"the cluster gets no virtual IP until there is a pool; see pgctl system vip add")
 	}
 	out.DNSName = names.FromSettings(state.SettingValue).For(wanted).Primary
 	if current == nil || wanted.Spec.Instances > current.Spec.Instances {

@@ -90,7 +90,7 @@ func chooseCandidate(v View, recruits []*Member) (best *Member, waiting string) 
 	}
 	if len(recruits) == 0 {
 		if at := slices.IndexFunc(v.Members, func(m Member) bool { return m.rolledBack() }); at >= 0 {
-			return nil, v.Members[at].Instance + " was rolled back to an older state; " + dataLossHint
+			return nil, v.Members[at].Instance + " was rolled back to an older state; " + dataLossHint(l.Cluster)
 		}
 		return nil, cmp.Or(unregisteredReason(v), "no instance has joined the election yet")
 	}
@@ -99,7 +99,8 @@ func chooseCandidate(v View, recruits []*Member) (best *Member, waiting string) 
 	eligible, reason := e.candidates(furthest)
 	switch {
 	case len(eligible) == 0:
-		return nil, reason + "; waiting for another instance with as much WAL, or for pgctl failover NAME --to INSTANCE"
+		return nil, reason + "; waiting for another instance with as much WAL, " +
+			"or for pgctl failover " + l.Cluster + " --to INSTANCE"
 	case l.Mode == model.Lease && exceedsMaximumLag(v, eligible[0]):
 		return nil, "replication lag of " + eligible[0].Instance + " is unknown or exceeds maximum_lag_on_failover"
 	}

@@ -177,11 +177,11 @@ func decideUnknown(v View) Decision {
 				m.Instance, m.Report.HighestEpoch)
 		}
 	}
+
+	choose := fmt.Sprintf("choose a primary with pgctl failover %s --to INSTANCE", v.Leadership.Cluster)
 	return Decision{
-		Waiting: "the store was restored or recovered and may be out of date; compare the WAL positions " +
-			"and choose a primary with pgctl failover NAME --to INSTANCE",
-		Rejection: refuse(v.Request,
-			"the store may be out of date; choose a primary with pgctl failover NAME --to INSTANCE"),
+		Waiting:   "the store was restored or recovered and may be out of date; compare the WAL positions and " + choose,
+		Rejection: refuse(v.Request, "the store may be out of date; %s", choose),
 	}
 }
 

@@ -197,7 +197,7 @@ func abortPromotion(v View, primary *Member, reason string) Decision {
 	if subject != "" && subject == lastFailedCandidate(&earlier) {
 		reason += "; retrying because no other instance is known to have all acknowledged commits; " +
 			"check the PostgreSQL log on " + primary.Host +
-			"; " + dataLossHint
+			"; " + dataLossHint(v.Leadership.Cluster)
 	}
 	return commit(v, nextElection(v.Leadership), model.SeverityError, model.EventPromotionFailed, subject,
 		"promotion failed: %s", reason)

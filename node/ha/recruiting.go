@@ -308,7 +308,7 @@ func decideRequest(v View, primary *Member) Decision {
 	case primary == nil || !primary.inContact() || failed && !runningDiskFull(primary):
 		return Decision{Rejection: model.Errorf(model.CodeConflict,
 			"the primary is unhealthy; a switchover requires a clean shutdown").
-			WithHint("if it has failed, run pgctl failover NAME --to INSTANCE")}
+			WithHint("if it has failed, run pgctl failover %s --to INSTANCE", l.Cluster)}
 	case r.To == l.Primary && r.To != "":
 		return Decision{Rejection: model.Errorf(model.CodeConflict, "%s is already the primary", to.Instance)}
 	case l.NextRule != nil && !ruleChangeStuck(&l, primary):
@@ -358,7 +358,7 @@ func replacementHint(v View, primary *Member) string {
 	case !primary.inContact():
 		return "start pgctl on host " + primary.Host + ", or stop PostgreSQL there"
 	case switchoverCandidate(v, primary) != nil:
-		return "use pgctl switchover"
+		return "use pgctl switchover " + v.Leadership.Cluster
 	case primary.portBlocked():
 		return primary.Report.PortError + "; open it, since a standby needs all WAL of " + primary.Instance + " to take over"
 	}
@@ -403,7 +403,7 @@ func startSwitchover(v View, primary, to *Member) Decision {
 	case len(lacking) > 0:
 		return Decision{Rejection: model.Errorf(model.CodeRefused, "a switchover to %s would lose logical slot %s",
 			to.Instance, strings.Join(lacking, ", ")).
-			WithHint("wait until pgctl slots %s shows a copy, or pass --allow-slot-loss", v.Leadership.Cluster)}
+			WithHint("wait until pgctl cluster slot list %s shows a copy, or pass --allow-slot-loss", v.Leadership.Cluster)}
 	}
 	reason := cmp.Or(v.Request.Reason, "operator requested a switchover") + " to " + to.Instance
 	return startRecruiting(v, newSwitchover(primary, to), reason)

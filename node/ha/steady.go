@@ -91,7 +91,7 @@ func openNewCluster(v View, complete bool, d Decision) Decision {
 func startFailover(v View, primary *Member, reason string) Decision {
 	l := v.Leadership
 	if l.Paused {
-		return Decision{Waiting: reason + "; automatic failover is paused (pgctl resume)"}
+		return Decision{Waiting: reason + "; automatic failover is paused (pgctl cluster resume " + l.Cluster + ")"}
 	}
 	if primary != nil && primary.inContact() && primary.crashed() && v.Crashes > 1 &&
 		primary.IdleFor <= ProgressTimeout {
@@ -143,7 +143,9 @@ func canRecruit(v View) (missing string, ok bool) {
 }
 
 // dataLossHint ends the messages about elections that cannot complete safely.
-const dataLossHint = "to accept data loss, run pgctl failover NAME --to INSTANCE --allow-data-loss"
+func dataLossHint(cluster string) string {
+	return fmt.Sprintf("to accept data loss, run pgctl failover %s --to INSTANCE --allow-data-loss", cluster)
+}
 
 // missingQuorumReason tells the operator which instances an election needs in addition to r.
 func missingQuorumReason(v View, rule model.SyncRule, r IncarnationSet) string {
@@ -155,19 +157,21 @@ func missingQuorumReason(v View, rule model.SyncRule, r IncarnationSet) string {
 			names = append(names, v.nameOf(incarnation))
 		}
 	}
+
+	hint := dataLossHint(v.Leadership.Cluster)
 	primary := v.nameOf(rule.Primary)
 	if m := v.member(rule.Primary); m != nil && m.inContact() && m.Report.Promise != nil &&
 		m.Report.Promise.Position.Known() && onForeignTimeline(v.Leadership, m) {
 		return fmt.Sprintf("%s was promoted outside pgctl and no other instance is known to have "+
-			"all acknowledged commits; inspect its data; %s", primary, dataLossHint)
+			"all acknowledged commits; inspect its data; %s", primary, hint)
 	}
 	if m := v.member(rule.Primary); m != nil && m.rolledBack() {
 		primary = m.describeRollback()
 	}
 	if rule.Acks == 0 || len(names) == 0 {
-		return fmt.Sprintf("only %s has all acknowledged commits and must be brought back; %s", primary, dataLossHint)
+		return fmt.Sprintf("only %s has all acknowledged commits and must be brought back; %s", primary, hint)
 	}
-	return fmt.Sprintf("a safe failover needs %s or enough of %v; %s", primary, names, dataLossHint)
+	return fmt.Sprintf("a safe failover needs %s or enough of %v; %s", primary, names, hint)
 }
 
 func (m *Member) describeRollback() string {

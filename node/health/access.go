@@ -143,7 +143,7 @@ func (h *Check) checkEvidence() {
 			Level:   api.LevelDegraded,
 			Message: "the health is unknown: this daemon has no heartbeat data",
 			Reason:  "it has just started, or reaches no server",
-			Hint:    "try again, or connect to a daemon that pgctl servers lists",
+			Hint:    "try again, or connect to a daemon that pgctl system raft list shows",
 			Concern: api.ConcernOther,
 		})
 	}

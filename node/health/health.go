@@ -73,7 +73,7 @@ func Status(v View) api.ClusterStatus {
 		left := model.FormatDuration(v.Cluster.Deleted.Keep - v.Cluster.Deleted.Kept.Truncate(time.Hour))
 		status.Health = api.LevelStopped
 		status.Deleted = true
-		status.Summary = "deleted; the data is kept for " + left + " more; pgctl undelete " + v.Cluster.Name +
+		status.Summary = "deleted; the data is kept for " + left + " more; pgctl cluster undelete " + v.Cluster.Name +
 			" restores it"
 		h.checkStopped()
 		h.runStage(StageStopped)
@@ -119,7 +119,7 @@ func (h *Check) divergenceNotes() (notes []string) {
 	for _, i := range h.Instances {
 		if d := h.live[i.Incarnation].DivergedWAL; d != nil {
 			notes = append(notes, fmt.Sprintf("%s had WAL that the primary lacks: %s on %s; "+
-				"dismiss it with pgctl leftovers %s", i.Name, d, i.Host, h.Cluster.Name))
+				"to delete it, see pgctl cluster leftover list %s", i.Name, d, i.Host, h.Cluster.Name))
 		}
 	}
 	return notes
@@ -202,7 +202,7 @@ func (h *Check) checkAll() {
 			Level:   api.LevelDegraded,
 			Message: "automatic failover is paused",
 			Concern: api.ConcernOther,
-			Reason:  "paused by an operator; a failed primary is not replaced until pgctl resume",
+			Reason:  "paused by an operator; a failed primary is not replaced until pgctl cluster resume " + h.Cluster.Name,
 		})
 	}
 }
@@ -211,7 +211,7 @@ func (h *Check) placementHint() string {
 	if h.Unplaced == "" {
 		return "wait, or check pgctl events " + h.Cluster.Name + " for why hosts were rejected"
 	}
-	return "add a host or change the manifest; pgctl hosts shows what is left"
+	return "add a host or change the manifest; pgctl host list shows what is left"
 }
 
 // desiredRunning returns the incarnations of the instances that should be running.

@@ -65,7 +65,7 @@ func TestHealth(t *testing.T) {
 				At: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), Keep: 24 * time.Hour,
 			}
 			healthtest.Stop(v)
-		}, api.LevelStopped, []string{"kept for", "pgctl undelete shop"}, ""},
+		}, api.LevelStopped, []string{"kept for", "pgctl cluster undelete shop"}, ""},
 		{"being deleted", 3, func(v *health.View) {
 			v.Cluster.Deleted = &model.Deletion{}
 			healthtest.StopHeartbeats(v, 1)

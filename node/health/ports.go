@@ -36,7 +36,7 @@ func (h *Check) checkPort(i *model.Instance) {
 		p.RootCause = true
 		if l.Phase.Stable() && slices.ContainsFunc(h.Instances, h.isReachableSuccessor) {
 			p.Hint += ", or switch over while a standby still streams"
-			p.Command = "pgctl switchover " + h.Cluster.Name + " --wait"
+			p.Command = "pgctl switchover " + h.Cluster.Name
 		}
 	}
 	h.Add(p)

@@ -32,7 +32,7 @@ func TestUnreachablePortOfPrimary(t *testing.T) {
 			t.Errorf("%s: %+v", got.Health, got.Problems)
 		}
 	}
-	check("pgctl switchover shop --wait", "firewall of host db1")
+	check("pgctl switchover shop", "firewall of host db1")
 
 	v.Live[1].Streaming = false
 	v.Live[1].Activity = "WAL replay is 57s behind"

@@ -24,7 +24,7 @@ func (h *Check) explainFullPrimary(p *api.Problem, primary *model.Instance) {
 	p.Hint = h.spaceRemedy(primary) + "; writes then resume automatically"
 	if live.State == api.StateRunning && !h.waitsForRepository() && slices.ContainsFunc(h.Instances, h.isRoomySuccessor) {
 		p.Hint += ". A standby has room; pgctl itself switches over at most once in ten minutes"
-		p.Command = "pgctl switchover " + h.Cluster.Name + " --wait"
+		p.Command = "pgctl switchover " + h.Cluster.Name
 	}
 	if live.DiskFull || live.State != api.StateRunning {
 		p.Reason = h.shortage(primary) + ", so writes fail"

@@ -17,7 +17,7 @@ func TestFullPrimaryGetsTheRemedyThatWorks(t *testing.T) {
 		change        func(*health.View)
 		hint, command string
 	}{
-		"a standby has room": {func(*health.View) {}, "A standby has room", "pgctl switchover shop --wait"},
+		"a standby has room": {func(*health.View) {}, "A standby has room", "pgctl switchover shop"},
 		"none has":           {fillStandby, "free disk space on host db1", ""},
 		"unarchived WAL":     {func(v *health.View) { v.Live[0].ArchiveError = "not mounted" }, "repository work", ""},
 		"no daemon":          {func(v *health.View) { healthtest.StopHeartbeats(v, 1) }, "start pgctl on host db1", ""},

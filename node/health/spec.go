@@ -166,7 +166,7 @@ func (h *Check) pendingWork(i *model.Instance) (api.Problem, bool) {
 			Code:    codeInstanceMoving,
 			Message: i.Name + " is moving to " + i.MoveTo,
 			Reason:  "its replacement there must join first",
-			Hint:    "to keep it on " + i.Host + ", run pgctl move " + i.Name + " --cancel",
+			Hint:    "to keep it on " + i.Host + ", run pgctl instance move " + i.Name + " --cancel",
 			Concern: api.ConcernOther,
 		}, true
 	case slices.Contains(h.Drained, i.Host) && !waits:

@@ -104,7 +104,7 @@ func (i Issuer) loadCA() (*pki.CA, error) {
 	stored, ok := i.Store.State().CA()
 	if !ok {
 		return nil, model.Errorf(model.CodeNotFound, "the servers have no intermediate CA to sign host certificates").
-			WithHint("install one with pgctl keys rotate ca")
+			WithHint("install one with pgctl access key rotate ca")
 	}
 	key, err := i.Store.Decrypt(stored.Key)
 	if err != nil {

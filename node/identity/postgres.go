@@ -90,7 +90,7 @@ func (p *PostgresTLS) installed(ca []byte) (_, _, _ []byte, err error) {
 		return nil, nil, nil, model.Errorf(model.CodeUnavailable,
 			"PostgreSQL has no TLS certificate: %s holds none for %s, and no server has signed one: %v",
 			path, p.Config.Address, p.lastError).
-			WithHint("give the servers an intermediate CA with pgctl keys rotate ca")
+			WithHint("give the servers an intermediate CA with pgctl access key rotate ca")
 	}
 
 	hostKey := bytes.Equal(leaf.RawSubjectPublicKeyInfo, p.Identity.Leaf().RawSubjectPublicKeyInfo)

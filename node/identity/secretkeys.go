@@ -112,7 +112,7 @@ func (k *SecretKeys) Prepare(ctx context.Context) (raftstore.Command, error) {
 
 	if servers, errs := k.exchange(ctx, k.Store.SecretKeys()); 2*len(errs) >= servers {
 		return nil, model.Errorf(model.CodeUnavailable, "no majority of the servers has saved the new key: %v",
-			errors.Join(errs...)).WithHint("the old key is still in use; see pgctl servers")
+			errors.Join(errs...)).WithHint("the old key is still in use; see pgctl system raft list")
 	}
 	return raftstore.SetSecretKey{ID: key.Recipient().String()}, nil
 }

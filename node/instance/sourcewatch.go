@@ -231,7 +231,7 @@ func (w *sourceWatcher) diagnose(
 	}
 	reason := fmt.Sprintf("%s has removed the WAL at %s", link.Address, own)
 	if r.isSource { // without a slot, one copy after another could fail in this way
-		return "", fmt.Errorf("%s; to copy the source again, run pgctl reinit %s %s", reason, w.self.Cluster, w.self.Name)
+		return "", fmt.Errorf("%s; to copy the source again, run pgctl instance reinit %s", reason, w.self.Name)
 	}
 	return reason, nil
 }

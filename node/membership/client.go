@@ -54,7 +54,7 @@ func (c *Client) CallAny(ctx context.Context, method string, in, out any) error 
 // operator's request. It returns the error of the last call, or CodeUnavailable if no leader was elected in time.
 func (c *Client) WithLeader(ctx context.Context, call func(address string) error) error {
 	var err error = model.Errorf(model.CodeUnavailable, "the Raft group has no leader").
-		WithHint("run pgctl servers to see which servers are unreachable")
+		WithHint("run pgctl system raft list to see which servers are unreachable")
 	var called leadership
 
 	for began := time.Now(); time.Since(began) < retryWindow; {
@@ -112,7 +112,7 @@ func (c *Client) Reachable(ctx context.Context) (string, error) {
 	best, _ := latestContact(ctx, c.Store, c.Peers, func(h model.Host) bool { return h.Server })
 	if best.API == "" {
 		return "", model.Errorf(model.CodeUnavailable, "the request requires a Raft server, and none is reachable").
-			WithHint("run pgctl hosts to see which hosts are servers")
+			WithHint("run pgctl host list to see which hosts are servers")
 	}
 	return best.API, nil
 }

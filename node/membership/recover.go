@@ -61,11 +61,11 @@ func (g *Group) Recover(ctx context.Context, lost []string) (uint64, error) {
 	if len(reachable) > votes/2 {
 		return 0, model.Errorf(model.CodeRefused, "recovery is not needed: %d of %d servers (%s) form a majority",
 			len(reachable), votes, strings.Join(reachable, ", ")).
-			WithHint("they will elect a leader once they can reach each other; check with pgctl servers")
+			WithHint("they will elect a leader once they can reach each other; check with pgctl system raft list")
 	}
 	if ahead != "" { // only now: in a working group, any write between the two statuses makes a server look ahead
 		return 0, model.Errorf(model.CodeRefused, "%s is running and has newer state than %s", ahead, local.Name).
-			WithHint("recover from that server instead: pgctl raft recover %s", ahead)
+			WithHint("recover from that server instead: pgctl system raft recover %s", ahead)
 	}
 
 	slices.Sort(others)

@@ -71,7 +71,7 @@ func find(r *http.Request, state *raftstore.State) (model.Operation, error) {
 	op, exists := state.Operation(model.OperationID(id))
 	if !exists || !isVisible(r, state, op) {
 		return model.Operation{}, model.Errorf(model.CodeNotFound, "operation %d does not exist", id).
-			WithHint("see pgctl operations")
+			WithHint("see pgctl operation list")
 	}
 	return op, nil
 }

@@ -51,7 +51,7 @@ func (c *Client) Relay(r *http.Request, host model.Host, target string) (*http.R
 	response, err := c.http.Do(request)
 	if err != nil {
 		return nil, model.Errorf(model.CodeUnavailable, "no response from host %s: %s", host.Name, cause(err)).
-			WithHint("pgctl hosts shows whether it is up")
+			WithHint("pgctl host list shows whether it is up")
 	}
 	if response.StatusCode == http.StatusOK {
 		return response, nil

@@ -26,7 +26,7 @@ func (s *server) authenticate(r *http.Request, route Route) (model.Caller, error
 
 	if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 {
 		return model.Caller{}, model.Errorf(model.CodeUnauthorized, "a token or client certificate is required").
-			WithHint("run pgctl login, or pass --token, or --cert and --key")
+			WithHint("run pgctl context login, or pass --token-file, or --cert and --key-file")
 	}
 	// Unlike a token, a certificate that is installed in a browser also accompanies the requests of other sites.
 	if new(http.CrossOriginProtection).Check(r) != nil {
@@ -61,12 +61,12 @@ func (s *server) authenticateToken(r *http.Request, route Route, scheme, text st
 	if !ok || !bearer {
 		revoked, _ := view.State.RevokedToken(hash[:])
 		return revoked.Caller, model.Errorf(model.CodeUnauthorized, "unknown token").
-			WithHint("it was revoked or belongs to another installation; get a new one and run pgctl login")
+			WithHint("it was revoked or belongs to another installation; get a new one and run pgctl context login")
 	}
 	if time.Now().After(token.Expires) {
 		return token.Caller, model.Errorf(model.CodeUnauthorized, "token %s expired on %s", token.Name,
 			token.Expires.UTC().Format(time.RFC3339)).
-			WithHint("get a new token from an admin and run pgctl login")
+			WithHint("get a new token from an admin and run pgctl context login")
 	}
 
 	if confirm {
@@ -139,7 +139,7 @@ func authorize(caller model.Caller, needed model.Role, scope Scope) error {
 // Forbidden returns the error for an authenticated caller that lacks permission.
 func Forbidden(format string, args ...any) error {
 	return &statusError{http.StatusForbidden, model.Errorf(model.CodeUnauthorized, format, args...).
-		WithHint("an admin can issue a suitable token with pgctl token create")}
+		WithHint("an admin can issue a suitable token with pgctl access token create")}
 }
 
 // RequireRole returns an error unless the caller of the request in ctx has at least the given role.

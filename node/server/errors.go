@@ -55,7 +55,7 @@ func (s *server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	case hasCode: // even if its cause is a timeout, it says more than the next case
 	case errors.Is(err, context.DeadlineExceeded):
 		e = model.Errorf(model.CodeUnavailable, "request timed out").
-			WithHint("try again; pgctl servers shows whether there is a Raft leader")
+			WithHint("try again; pgctl system raft list shows whether there is a Raft leader")
 	default:
 		s.Log.Error("request failed", "method", r.Method, "path", r.URL.Path, "error", err)
 	}

@@ -36,12 +36,12 @@ func (s *server) authenticatePerson(r *http.Request, token string, confirm bool)
 	}
 
 	if model.CodeOf(err) == model.CodeUnauthorized {
-		return caller, model.AsError(err).WithHint("sign in again, or run pgctl login --oidc")
+		return caller, model.AsError(err).WithHint("sign in again, or run pgctl context login --oidc")
 	}
 	if err == nil && caller.Role == "" {
 		err = &statusError{http.StatusForbidden, model.Errorf(model.CodeUnauthorized,
 			"permission denied: %s is not a member of any team", caller.Name).
-			WithHint("pgctl team list shows the members that pgctl knows")}
+			WithHint("pgctl access team list shows the members that pgctl knows")}
 	}
 	return caller, err
 }

@@ -163,7 +163,8 @@ func (v *View) empty(leader *ha.Member) *ha.Member {
 
 func (v *View) replaceLeader(leader *ha.Member, reason string) ha.Decision {
 	if v.Leadership.Paused && leader != nil {
-		return ha.Decision{Waiting: reason + "; automatic failover is paused (pgctl resume)"}
+		name := v.Leadership.Cluster
+		return ha.Decision{Waiting: reason + "; automatic failover is paused (pgctl cluster resume " + name + ")"}
 	}
 
 	best := v.successor(leader)
@@ -210,7 +211,8 @@ func (v *View) decideRequest(leader *ha.Member) ha.Decision {
 	switch name := v.Leadership.Cluster; {
 	case v.Request.Failover:
 		return ha.Decision{Rejection: model.Errorf(model.CodeRefused, "%s is a standby cluster and has no primary", name).
-			WithHint("pgctl switchover moves its leader; to promote it, run pgctl cutover or remove spec.standby")}
+			WithHint("pgctl switchover %s moves its leader; "+
+				"to promote it, run pgctl migration cutover %[1]s, or remove spec.standby", name)}
 	case to != nil && to == leader:
 		return ha.Decision{Rejection: model.Errorf(model.CodeConflict, "%s is already the standby leader", to.Instance)}
 	case to == nil || !v.canLead(to):

@@ -117,7 +117,7 @@ func (i *Instance) checkSpace() error {
 		free := model.FormatBytes(max(budget.Available(), 0))
 		return model.Errorf(model.CodeUnavailable, "not enough disk space for a base backup: %s free", free).
 			WithReasons(model.ErrNoSpace).
-			WithHint("free up space on the file system of %s; pgctl leftovers %s lists old data", i.Data, i.Cluster)
+			WithHint("free up space on the file system of %s; pgctl cluster leftover list %s lists old data", i.Data, i.Cluster)
 	}
 	return i.repeatSpaceFailure()
 }

@@ -160,7 +160,7 @@ func WriteToken(path string, read func() (string, error)) error {
 	}
 	if token == "" {
 		return model.Errorf(model.CodeInvalid, "no token provided").
-			WithHint("an admin can create one with pgctl token create NAME")
+			WithHint("an admin can create one with pgctl access token create NEW-TOKEN")
 	}
 	return durable.WriteFile(path, []byte(token+"\n"))
 }

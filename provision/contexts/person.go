@@ -103,7 +103,7 @@ func PersonalToken(cfg client.Config) func(context.Context) (string, error) {
 		token, err := currentToken(ctx, anonymous, path)
 		if model.CodeOf(err) == model.CodeUnauthorized {
 			return "", model.AsError(err).
-				WithHint("run pgctl login --oidc %s", strings.TrimPrefix(cfg.Addresses[0], "https://"))
+				WithHint("run pgctl context login --oidc %s", strings.TrimPrefix(cfg.Addresses[0], "https://"))
 		}
 		return token, err
 	}

@@ -132,7 +132,7 @@ func checkLoss(loss api.Loss, votes bool, matters func(api.ClusterLoss) bool) er
 		return model.Errorf(model.CodeRefused,
 			"stopping %s would lose the Raft quorum and disable failover (%d servers, %d others reachable)",
 			loss.Host, loss.Voters, loss.VotersLeft).
-			WithHint("restore the other servers first; see pgctl servers")
+			WithHint("restore the other servers first; see pgctl system raft list")
 	}
 
 	for _, c := range loss.Clusters {

@@ -102,7 +102,7 @@ func (in *installer) resumeJoin(ctx context.Context, t *target) error {
 			return err
 		}
 	}
-	in.Progress("this machine is already a host of the installation; see pgctl hosts")
+	in.Progress("this machine is already a host of the installation; see pgctl host list")
 	return nil
 }
 
@@ -201,9 +201,9 @@ func LocalAddress() (string, error) {
 		}
 	}
 	if len(found) != 1 {
-		return "", model.Invalid("address", "cannot choose among the %d addresses of this machine: %s",
+		return "", model.Invalid("advertise-address", "cannot choose among the %d addresses of this machine: %s",
 			len(found), strings.Join(found, ", ")).
-			WithHint("use --address with the one that other hosts can reach")
+			WithHint("use --advertise-address with the one that other hosts can reach")
 	}
 	return found[0], nil
 }

@@ -22,7 +22,7 @@ import (
 )
 
 // recoveringFile is in the directory of an installation that was reinitialized. Until its recovery has ended, Up adds
-// nothing: pgctl backup recover keeps what exists, so new settings and pools would take the place of the old ones.
+// nothing: pgctl system recover keeps what exists, so new settings and pools would take the place of the old ones.
 const recoveringFile = "recovering"
 
 // The environment variables with the credentials for S3, and the keys of a secret that holds them.
@@ -223,7 +223,7 @@ func (in *installer) prepareProduction(ctx context.Context) error {
 	}
 	marker := in.installation.file(recoveringFile)
 	if in.isRecovering(has) {
-		in.Progress("the keys, settings and virtual IPs are left to pgctl backup recover; "+
+		in.Progress("the keys, settings and virtual IPs are left to pgctl system recover; "+
 			"to begin without them, delete %s and run pgctl up", marker)
 		return nil
 	}

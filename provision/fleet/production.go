@@ -110,7 +110,7 @@ func (a *additions) want(has inventoried, name string, value any) {
 	if err != nil || !reflect.DeepEqual(stored.Elem().Interface(), value) {
 		text, _ := json.Marshal(value) // plain data
 		a.notes = append(a.notes, fmt.Sprintf("the setting %s differs from the host list, and is left as it is; "+
-			"to change it for new clusters, run pgctl settings set %[1]s '%s'", name, text))
+			"to change it for new clusters, run pgctl system setting set %[1]s '%s'", name, text))
 	}
 }
 

@@ -51,7 +51,7 @@ func TestPlanAdditions(t *testing.T) {
 	expect("", 4)
 }
 
-// New keys would keep pgctl backup recover from bringing back those that open the backups.
+// New keys would keep pgctl system recover from bringing back those that open the backups.
 func TestNothingIsAddedBeforeRecovery(t *testing.T) {
 	i, _ := newTestInstallation(t)
 	in := &installer{fleet: &fleet{}, installation: i}

@@ -94,7 +94,7 @@ func (in *installer) checkFounding(ctx context.Context, isNew bool) error {
 		return model.Errorf(model.CodeRefused, "no server of %s answers, and its initial servers (%s) are not all listed, "+
 			"so the hosts would have nothing to join", name, strings.Join(servers, ", ")).
 			WithHint("nothing was changed. Start or list the servers. If all hosts are lost, repeat this with " +
-				"--reinitialize, which sets the old keys and context aside, and then run pgctl backup recover; " +
+				"--reinitialize, which sets the old keys and context aside, and then run pgctl system recover; " +
 				"see pgctl explain all-hosts-are-lost")
 	}
 	return ctx.Err()

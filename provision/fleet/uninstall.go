@@ -157,7 +157,7 @@ func (n hostNeeds) check(names []string) error {
 	for _, h := range n.hosts {
 		if slices.Contains(names, h.Name) && len(h.Instances) > 0 {
 			return model.Errorf(model.CodeRefused, "%s has instances: %s", h.Name, strings.Join(h.Instances, ", ")).
-				WithHint("move them with pgctl host drain %s --wait, or leave them there with pgctl release CLUSTER", h.Name)
+				WithHint("move them with pgctl host drain %s, or leave them there with pgctl release CLUSTER", h.Name)
 		}
 	}
 
@@ -167,7 +167,7 @@ func (n hostNeeds) check(names []string) error {
 		switch {
 		case c.Status.OwnerChange != nil: // its members are no instances for some of that time
 			return model.Errorf(model.CodeRefused, "cluster %s is being adopted or released", c.Name).
-				WithHint("wait until that has ended; see pgctl operations")
+				WithHint("wait until that has ended; see pgctl operation list")
 		case slices.ContainsFunc(c.Status.Data.Unarchived, hasWAL):
 			return model.Errorf(model.CodeRefused, "cluster %s has WAL there that is not archived yet", c.Name).
 				WithHint("wait until pgctl status %s no longer shows it", c.Name)
@@ -180,7 +180,7 @@ func (n hostNeeds) check(names []string) error {
 	for _, s := range n.servers {
 		if slices.Contains(names, s.Name) && !ends {
 			return model.Errorf(model.CodeRefused, "%s is a Raft server", s.Name).
-				WithHint("pgctl host drain %s --wait gives its vote to another host, if there is one; "+
+				WithHint("pgctl host drain %s gives its vote to another host, if there is one; "+
 					"to end the installation, name all its hosts", s.Name)
 		}
 	}

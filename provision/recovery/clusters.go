@@ -220,7 +220,7 @@ func changedPasswords(saved SavedCluster) []string {
 			return nil
 		}
 	}
-	return []string{"role postgres gets a new password, because the snapshot has none; pgctl password shows it"}
+	return []string{"role postgres gets a new password, because the snapshot has none; pgctl role password shows it"}
 }
 
 // differences describes what else is not as it was in a recovered cluster.

@@ -368,7 +368,7 @@ func (r *recovery) addGitSource(ctx context.Context, source model.GitConfig, fai
 		return err
 	})
 	if item.Outcome == Created {
-		item.Detail = "once its clusters are restored, run pgctl sync run " + source.Name + " --take-over"
+		item.Detail = "once its clusters are restored, run pgctl manifest git run " + source.Name + " --take-over"
 	}
 }
 

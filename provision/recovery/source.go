@@ -16,7 +16,7 @@ import (
 // RecoveredFrom is the snapshot that was the newest of a lost installation when this one was recovered from it.
 var RecoveredFrom = settings.Key[string]{
 	Name: "recovered_from",
-	Doc:  "Set by pgctl backup recover, to link the snapshots of the lost installation to those of this one",
+	Doc:  "Set by pgctl system recover, to link the snapshots of the lost installation to those of this one",
 }
 
 // head is the newest complete snapshot of an installation.

@@ -141,7 +141,7 @@ func (w Waiter) Drained(ctx context.Context, host string, index uint64) error {
 			w.Progress("%s is drained", host)
 		}
 		if done && len(deleted) > 0 {
-			w.Progress("%s retains data of deleted clusters: %s (remove it with pgctl delete NAME --keep 0s)",
+			w.Progress("%s retains data of deleted clusters: %s (remove it with pgctl delete CLUSTER --keep 0s)",
 				host, strings.Join(deleted, ", "))
 		}
 		return done, host + " still has instances of " + strings.Join(remaining, ", "), err

@@ -39,7 +39,7 @@ func (w Waiter) KeyRotation(ctx context.Context, name api.KeyName) (key api.Key,
 
 		if clock.SinceBoot() > deadline {
 			return key, model.Errorf(model.CodeUnavailable, "the rotation is not complete after %s: %s", w.Timeout, reported).
-				WithHint("it continues; see pgctl keys list")
+				WithHint("it continues; see pgctl access key list")
 		}
 		if err := clock.Sleep(ctx, 250*time.Millisecond); err != nil {
 			return key, err

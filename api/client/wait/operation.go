@@ -46,7 +46,7 @@ func (w Waiter) Operation(ctx context.Context, id model.OperationID) (op model.O
 
 	switch {
 	case model.CodeOf(err) == model.CodeUnavailable:
-		return op, model.AsError(err).WithHint("the operation continues; follow it with pgctl operations wait %d", id)
+		return op, model.AsError(err).WithHint("the operation continues; follow it with pgctl operation wait %d", id)
 	case err == nil && op.Active():
 		return op, op.Unfinished()
 	case err != nil || op.Error == nil:

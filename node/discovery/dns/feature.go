@@ -52,7 +52,7 @@ func serverOf(env feature.Env, confirmer *Confirmer) *Server {
 func declaredSettings() []settings.Declaration {
 	refuse := func(name, _ string) error {
 		return model.Invalid(name, "this setting cannot be changed directly").
-			WithHint("use pgctl dns enable-updates or pgctl dns disable-updates")
+			WithHint("use pgctl system dns enable-updates or pgctl system dns disable-updates")
 	}
 
 	return []settings.Declaration{
@@ -74,7 +74,7 @@ func declaredSettings() []settings.Declaration {
 		},
 		settings.Raw{
 			Name: names.SettingUpdates, Check: refuse,
-			Doc: "Server that receives DNS updates; set by pgctl dns enable-updates",
+			Doc: "Server that receives DNS updates; set by pgctl system dns enable-updates",
 		},
 	}
 }

@@ -97,7 +97,7 @@ func (p *publication) restart(setting string) error {
 	server, _ := parseUpdateServer(setting)
 	secret, err := p.Store.Decrypt(server.Secret)
 	if err != nil {
-		return fmt.Errorf("cannot read the TSIG key; run pgctl dns enable-updates again: %w", err)
+		return fmt.Errorf("cannot read the TSIG key; run pgctl system dns enable-updates again: %w", err)
 	}
 
 	*p = publication{

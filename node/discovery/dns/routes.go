@@ -162,7 +162,7 @@ func ParseKeyFile(text string) (api.DNSUpdates, error) {
 	for _, pattern := range []*regexp.Regexp{keyNamePattern, algorithmPattern, secretPattern} {
 		matches := pattern.FindAllStringSubmatch(text, 2)
 		if len(matches) != 1 {
-			return api.DNSUpdates{}, model.Invalid("key-file", "the file must contain exactly one TSIG key").
+			return api.DNSUpdates{}, model.Invalid("tsig-key-file", "the file must contain exactly one TSIG key").
 				WithHint(`create it with tsig-keygen, or write: key "NAME" { algorithm hmac-sha256; secret "BASE64"; };`)
 		}
 		fields = append(fields, matches[0][1])

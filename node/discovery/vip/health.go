@@ -44,7 +44,7 @@ func checkVirtualIPs(h *health.Check) {
 			Level:   api.LevelDegraded,
 			Message: "a virtual IP is missing",
 			Reason:  c.Status.VirtualIPError,
-			Hint:    "see pgctl vip pool list; allocation is retried automatically",
+			Hint:    "see pgctl system vip list; allocation is retried automatically",
 		})
 		return
 	}

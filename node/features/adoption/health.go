@@ -31,7 +31,7 @@ func checkOwnerChange(h *health.Check) {
 		Level:   api.LevelDegraded,
 		Message: "the cluster is being released",
 		Reason:  o.Step.Describe(),
-		Hint:    "see pgctl operations " + h.Cluster.Name,
+		Hint:    "see pgctl operation list " + h.Cluster.Name,
 	}
 	if o.Kind == model.OpAdopt {
 		p.Message = "the cluster is being adopted"

@@ -239,7 +239,7 @@ func (r *report) addFilling(instance string, v volume, trend disks.Trend) {
 	a := api.Advice{
 		Kind: api.AdviceVolume, Evidence: evidence,
 		Summary: fmt.Sprintf("the %s volume of %s will be full in about %s", v.Kind, instance, span(trend.FullIn)),
-		Action:  "It is a directory on a file system that others may share. Enlarge that, or use pgctl move.",
+		Action:  "It is a directory on a file system that others may share. Enlarge that, or use pgctl instance move.",
 	}
 	if v.Enforced {
 		a.Action = fmt.Sprintf("Enlarge it. This is enough for %d days:", roomForDays)

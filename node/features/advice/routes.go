@@ -23,7 +23,7 @@ import (
 // unusedAfter is how long every instance must have counted no scan of an index. With off, none is called unused.
 var unusedAfter = settings.Key[settings.Duration]{
 	Name: "advice.unused_after", Default: settings.Duration(14 * day),
-	Doc: "Time without a scan on any instance after which pgctl advise calls an index unused, or off",
+	Doc: "Time without a scan on any instance after which pgctl cluster advise calls an index unused, or off",
 }
 
 // declaredSettings returns the installation settings of advice.

@@ -41,7 +41,7 @@ func choose(all []model.SeriesEntry, target model.Clone) (choice, error) {
 	if !target.Salvage {
 		return choice{}, model.Errorf(model.CodeRefused, "backup %s of %s lacks blocks, and no other reaches the target: %s",
 			chosen.backup.ID, target.Cluster, chosen.backup.Unusable).
-			WithHint("add --salvage to restore the rest and name the affected tables, or restore only a --database")
+			WithHint("add --salvage to restore the rest and name the affected tables, or use pgctl undo --database")
 	}
 	return chosen, nil
 }
@@ -181,7 +181,7 @@ func unreachable(history []model.SeriesEntry, target model.Clone) error {
 	switch {
 	case before == nil && after == nil:
 		return model.Errorf(model.CodeRefused, "cluster %s has no usable backup", name).
-			WithHint("after a restore or upgrade, its first one takes a moment; see pgctl operations %s", name)
+			WithHint("after a restore or upgrade, its first one takes a moment; see pgctl operation list %s", name)
 	case before == nil:
 		text = fmt.Sprintf("the target precedes the recovery window of %s, which begins at %s", name, startOf(*after))
 	case !target.HasTarget():

@@ -151,7 +151,7 @@ func checkBackups(h *health.Check, r model.ClusterRepository) {
 			Message:  "the last backup has failed",
 			Reason:   t.Error,
 			Instance: t.Instance,
-			Hint:     "pgctl retries by itself; to retry now, run pgctl backup create " + name + " --wait",
+			Hint:     "pgctl retries by itself; to retry now, run pgctl backup create " + name,
 		})
 	}
 	if t := state.Last[model.OpDump]; t.Error != "" && h.Cluster.Spec.LogicalBackup.Enabled {
@@ -161,18 +161,18 @@ func checkBackups(h *health.Check, r model.ClusterRepository) {
 			Message:  "the last logical backup has failed",
 			Reason:   t.Error,
 			Instance: t.Instance,
-			Hint:     "pgctl retries by itself; to retry now, run pgctl backup create " + name + " --logical --wait",
+			Hint:     "pgctl retries by itself; to retry now, run pgctl backup create " + name + " --logical",
 		})
 	}
 	if t := state.Last[model.OpDrill]; t.Error != "" {
-		hint := "remove the cause, then run pgctl backup verify " + name + " --wait"
+		hint := "remove the cause, then run pgctl backup verify " + name
 		switch {
 		case slices.Contains(t.Reasons, model.ErrAmcheck):
 			hint = "the cluster itself may have this fault, which no scrub looks for: run pg_amcheck on it, and repair the " +
-				"index or rows before the next backup and pgctl backup verify " + name + " --wait"
+				"index or rows before the next backup and pgctl backup verify " + name
 		case len(t.Findings.BadBackups) > 0:
 			hint = "the backup no longer counts; once pgctl backup list " + h.Cluster.Name + " shows a later one, run " +
-				"pgctl backup verify " + name + " --wait"
+				"pgctl backup verify " + name
 		}
 		h.Add(api.Problem{
 			Code:          codeDrillFailed,

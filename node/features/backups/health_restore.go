@@ -28,7 +28,7 @@ func checkPendingRestore(h *health.Check) bool {
 		Code:    codeRestoreStopping,
 		Level:   api.LevelDown,
 		Message: "the instances are stopping for a restore",
-		Hint:    "pgctl restore " + h.Cluster.Name + " --undo cancels it",
+		Hint:    "pgctl restore " + h.Cluster.Name + " --revert cancels it",
 	}
 	if !pending.Stopping {
 		p.Level = api.LevelDegraded
@@ -89,7 +89,7 @@ func checkFailedRestore(h *health.Check) {
 // abandonRestoreCommand returns the command that gives up the restore of a cluster that has no data yet.
 func abandonRestoreCommand(c *model.Cluster) string {
 	if len(c.Status.Replaced) > 0 {
-		return "pgctl restore " + c.Name + " --undo"
+		return "pgctl restore " + c.Name + " --revert"
 	}
 	return "pgctl delete " + c.Name + " --keep 0"
 }

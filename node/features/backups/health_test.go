@@ -88,7 +88,7 @@ func TestUnarchivedWAL(t *testing.T) {
 	for name, test := range map[string]struct {
 		edits           edits
 		summary, atRisk string
-		waits           bool // apply --wait
+		waits           bool // whether pgctl apply waits for it
 	}{
 		"running":         {},
 		"failing":         {edits{failing}, "is not being archived", "the latest WAL of shop-1 (denied)", false},

@@ -77,7 +77,8 @@ func planOldClone(store *raftstore.Store, team string, version int) (*model.Clus
 func TestEarlierSeriesIsFound(t *testing.T) {
 	store := newHistory(t)
 	askAs(t, store, "a", "GET", "/clusters/shop/backups", "", oldBackup, `"endedBy":"upgrade"`, "!old_snapshot")
-	askAs(t, store, "a", "POST", "/clusters/shop/restore", "{"+oldTarget+"}", "add --as NEW", "PostgreSQL 16")
+	askAs(t, store, "a", "POST", "/clusters/shop/restore", "{"+oldTarget+"}",
+		"pgctl clone shop NEW-CLUSTER", "PostgreSQL 16")
 	askAs(t, store, "a", "POST", "/clusters/shop/clone-manifest", `{"name":"copy","sameSpec":true,`+oldTarget+"}",
 		`version: \"16\"`, "old_snapshot_threshold", "/new", "!uid")
 	askAs(t, store, "a", "POST", "/clusters/shop/clone-manifest", `{"name":"copy"}`, `version: \"17\"`)

@@ -83,7 +83,8 @@ func planRestore(
 	case c.Spec.DeletionProtection && c.Status.Restore == nil && !isRestoring(state, c):
 		err = c.CheckUnprotected("replace the data of")
 	case c.Deleted != nil:
-		err = model.Errorf(model.CodeRefused, "cluster %s is deleted", c.Name).WithHint("run pgctl undelete %s", c.Name)
+		err = model.Errorf(model.CodeRefused, "cluster %s is deleted", c.Name).
+			WithHint("run pgctl cluster undelete %s", c.Name)
 	case c.CheckNotMigrating("restore") != nil:
 		err = c.CheckNotMigrating("restore")
 	case c.Spec.Standby.Enabled():
@@ -99,7 +100,7 @@ func planRestore(
 		plan, err = planUndo(state, c)
 	case !c.Spec.Backup.Enabled():
 		err = noRepositoryError(c.Name).
-			WithHint("set spec.pgctl.backup.repository, or restore any earlier backups as a new cluster with --as")
+			WithHint("set spec.pgctl.backup.repository, or restore any earlier backups with pgctl clone %s NEW-CLUSTER", c.Name)
 	case isRestoring(state, c):
 		err = model.Errorf(model.CodeConflict, "cluster %s is still being restored", c.Name).
 			WithHint("wait for it, or give up with %s", abandonRestoreCommand(c))
@@ -127,7 +128,7 @@ func chooseOwn(state *raftstore.State, c *model.Cluster, origin *model.Origin) (
 	case chosen.Version != c.Spec.Version:
 		return "", model.Errorf(model.CodeRefused, "at the target, %s had PostgreSQL %d instead of %d",
 			c.Name, chosen.Version, c.Spec.Version).
-			WithHint("add --as NEW to restore it as a new cluster of PostgreSQL %d", chosen.Version)
+			WithHint("restore it as a new cluster of PostgreSQL %d with pgctl clone %s NEW-CLUSTER", chosen.Version, c.Name)
 	case chosen.OSUser != c.Status.OSUser:
 		origin.SourceUser = &chosen.OSUser
 	}
@@ -172,7 +173,7 @@ func planUndo(state *raftstore.State, c *model.Cluster) (api.RestorePlan, error)
 	last := c.Status.Replaced[len(c.Status.Replaced)-1]
 	if c.VersionOf(last) != c.Spec.Version {
 		return api.RestorePlan{}, model.Errorf(model.CodeRefused, "the previous data of %s is of PostgreSQL %d",
-			c.Name, last.Version).WithHint("see pgctl major-upgrade rollback --help")
+			c.Name, last.Version).WithHint("see pgctl upgrade rollback --help")
 	}
 	if c.WasDiscarded(last.Leadership.Rule.Primary) {
 		return api.RestorePlan{}, model.Errorf(model.CodeRefused, "the previous data of %s has been dismissed", c.Name).
@@ -212,5 +213,5 @@ func lastSteps(state *raftstore.State, c *model.Cluster, pending *model.PendingR
 func describeKept(state *raftstore.State, cluster string, pending *model.PendingRestore) string {
 	isDisplaced := func(i model.Instance) bool { return pending.Displaces(i.Name) }
 	kept := slices.DeleteFunc(slices.Collect(state.Instances(cluster)), isDisplaced)
-	return model.ReplacedDirs(kept) + "; pgctl restore " + cluster + " --undo returns to it"
+	return model.ReplacedDirs(kept) + "; pgctl restore " + cluster + " --revert returns to it"
 }

@@ -68,7 +68,7 @@ func planObject(
 	case !isRunning(c) || c.Spec.Standby.Enabled() || c.IsSubscriber() || c.Status.Upgrade.Exclusive() ||
 		isRestoring(state, c):
 		err = model.Errorf(model.CodeRefused, "cluster %s does not accept writes", c.Name).
-			WithHint("see pgctl status %s, or restore a copy with --as", c.Name)
+			WithHint("see pgctl status %s, or restore a copy with pgctl clone %[1]s NEW-CLUSTER", c.Name)
 	}
 	if err != nil {
 		return nil, api.RestorePlan{}, err
@@ -251,7 +251,7 @@ func endObject(op model.Operation, result restore.ObjectUpdate) model.Operation 
 	}
 	op.Result = result.Result
 	return op.Fail(model.Errorf(model.CodeInternal, "the copy is incomplete: %s", result.Result).
-		WithHint("the rest is restored and stays; pgctl operations sql %d prints all that is left to do", op.ID))
+		WithHint("the rest is restored and stays; pgctl operation sql %d prints all that is left to do", op.ID))
 }
 
 // copyObject runs outside the job queue: an owner is waiting, and a backup ahead of it could take hours.

@@ -207,7 +207,7 @@ func checkChange(state *raftstore.State, target *model.Clone) error {
 		return nil
 	}
 	return model.Errorf(model.CodeRefused, "change %s is not in the history of %s; a failover or restore may have "+
-		"abandoned its timeline", target.ChangeID(), c.Name).WithHint("see pgctl changes %s", c.Name)
+		"abandoned its timeline", target.ChangeID(), c.Name).WithHint("see pgctl undo %s", c.Name)
 }
 
 func noRepositoryError(cluster string) *model.Error {

@@ -51,7 +51,7 @@ func TestDecisionsIgnoreTheMessage(t *testing.T) {
 			if clone.Active() {
 				shown = clone.Unfinished()
 			}
-			expect("--wait has the reasons", slices.Equal(model.ReasonsOf(shown), c.reasons), true)
+			expect("a waiting command has the reasons", slices.Equal(model.ReasonsOf(shown), c.reasons), true)
 
 			drill := model.Operation{Kind: model.OpDrill}.Fail(failure)
 			state := withOutcome(model.BackupState{Backups: []model.BaseBackup{{ID: "1"}}}, drill, now)

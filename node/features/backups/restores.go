@@ -99,7 +99,7 @@ func CancelRestore(state *raftstore.State, op model.Operation) ([]raftstore.Comm
 		set.Restore = &model.PendingRestore{Stopping: true}
 	case restoring || c.Status.Restore == nil:
 		return nil, model.Errorf(model.CodeRefused, "the data of %s has been replaced already", c.Name).
-			WithHint("see pgctl restore %s --undo --dry-run", c.Name)
+			WithHint("see pgctl restore %s --revert --dry-run", c.Name)
 	}
 	return []raftstore.Command{set}, nil
 }
@@ -110,7 +110,7 @@ func CancelClone(state *raftstore.State, op model.Operation) ([]raftstore.Comman
 	switch c, _ := state.Cluster(op.Cluster); {
 	case c.Spec.Standby.Streams():
 		return nil, model.Errorf(model.CodeRefused, "%s may have a replication slot on its source", c.Name).
-			WithHint("run pgctl import %s --abort", c.Name)
+			WithHint("run pgctl migration abort %s", c.Name)
 	case !isRestoring(state, &c):
 		return nil, model.Errorf(model.CodeRefused, "%s has its data already", c.Name).WithHint("see pgctl delete --help")
 	default:

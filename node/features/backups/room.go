@@ -174,7 +174,7 @@ func (s restoreSite) noRoomError() error {
 		}
 	}
 
-	hint := "free up space, or restore on other hosts with --as NEW"
+	hint := fmt.Sprintf("free up space, or restore on other hosts with pgctl clone %s NEW-CLUSTER", s.cluster.Name)
 	if standby, err := s.standbyToVacate(); err == nil {
 		hint = "add --use-standby to delete the data of " + standby.Name + " and restore in its place; or " + hint
 	}
@@ -237,7 +237,7 @@ func (s restoreSite) firstSteps(l layout) []string {
 		" while the cluster keeps running; if that fails, it is not stopped")
 
 	stop := "stop all instances for a few seconds; commits made meanwhile leave the live database, " +
-		"but are archived and kept for --undo"
+		"but are archived and kept for --revert"
 	if !s.target.HasTarget() {
 		stop += "; to keep every commit, stop the applications first"
 	}

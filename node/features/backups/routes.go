@@ -170,7 +170,7 @@ func checkListed(state *raftstore.State, c *model.Cluster, op model.Operation) e
 		return model.Errorf(model.CodeRefused, "%s is a logical backup; a drill needs a base backup", op.Target)
 	case !listed && len(selectSeries(state.History(c.Name, c.Team), model.Clone{Backup: op.Target})) > 0:
 		return model.Errorf(model.CodeRefused, "%s belongs to an earlier series of %s", op.Target, c.Name).
-			WithHint("test it with pgctl restore %s --backup %s --as NEW, or see pgctl backup prune --help", c.Name, op.Target)
+			WithHint("test it with pgctl clone %s NEW-CLUSTER --backup %s, or see pgctl backup prune --help", c.Name, op.Target)
 	case !listed && (op.Kind != model.OpDeleteBackup || !delisted): // an earlier attempt may have left its files
 		return model.Errorf(model.CodeNotFound, "cluster %s has no backup %.40s", c.Name, op.Target).
 			WithHint("see pgctl backup list %s", c.Name)
@@ -195,7 +195,7 @@ func checkNotLast(s model.Series, cluster, id string) error {
 	_, another := others.LastProven()
 	if b, ok := s.LastProven(); ok && !another && !b.Keep {
 		return model.Errorf(model.CodeRefused, "%s is the only backup of %s that has passed a drill", id, cluster).
-			WithHint("prove another one first, with pgctl backup verify %s --wait", cluster)
+			WithHint("prove another one first, with pgctl backup verify %s", cluster)
 	}
 	return nil
 }

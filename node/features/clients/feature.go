@@ -126,7 +126,7 @@ func (r *Registry) fetch(
 		}
 	}
 	return api.Clients{}, model.Errorf(model.CodeUnavailable, "no host of cluster %s answers", c.Name).
-		WithHint("pgctl hosts shows which are down")
+		WithHint("pgctl host list shows which are down")
 }
 
 func (r *Registry) ask(

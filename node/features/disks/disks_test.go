@@ -101,11 +101,11 @@ func TestIsLow(t *testing.T) {
 func TestFixFitsWhatFillsTheDisk(t *testing.T) {
 	data := model.DiskUse{Kind: model.UseData, Instance: "shop-1", Bytes: 6 * gib}
 	for want, uses := range map[string][]model.DiskUse{
-		"not pgctl's":      nil,
-		"drop or truncate": {data},
-		"slot feed":        {data, {Kind: model.UseSlotWAL, Instance: "shop-1", Name: "feed", Bytes: gib}},
-		"its repository":   {data, {Kind: model.UseUnarchivedWAL, Instance: "shop-1", Bytes: gib}},
-		"pgctl move":       {{Kind: model.UseSlotWAL, Instance: "rival-0", Name: "rival_feed", Bytes: 7 * gib}},
+		"not pgctl's":         nil,
+		"drop or truncate":    {data},
+		"slot feed":           {data, {Kind: model.UseSlotWAL, Instance: "shop-1", Name: "feed", Bytes: gib}},
+		"its repository":      {data, {Kind: model.UseUnarchivedWAL, Instance: "shop-1", Bytes: gib}},
+		"pgctl instance move": {{Kind: model.UseSlotWAL, Instance: "rival-0", Name: "rival_feed", Bytes: 7 * gib}},
 	} {
 		v := healthtest.Healthy(3, healthRules())
 		v.Disks = map[string][]model.DiskUsage{"db1": {withRemainder(model.DiskUsage{

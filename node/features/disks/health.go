@@ -164,13 +164,15 @@ func howToReduce(cluster string, d api.InstanceDisk) string {
 	case model.UseLogs:
 		return "lower the parameter log_rotation_size of " + cluster
 	case model.UseSetAside:
-		return "dismiss old data on " + d.Host + " that you no longer need; pgctl leftovers " + cluster + " lists it"
+		return fmt.Sprintf("delete old data on %s that you no longer need; see pgctl cluster leftover list %s",
+			d.Host, cluster)
 	case model.UseJobs:
-		return "wait for the work that pgctl operations " + cluster + " lists, or cancel it"
+		return "wait for the work that pgctl operation list " + cluster + " lists, or cancel it"
 	case model.UseClones:
 		return "delete thin clones on " + d.Host
 	case model.UseOtherClusters, model.UseVolumes:
-		return "move an instance off " + d.Host + " with pgctl move, and dismiss its data with pgctl leftovers"
+		return "move an instance off " + d.Host + " with pgctl instance move, " +
+			"and delete its data with pgctl cluster leftover delete"
 	case model.UseForeign:
 		command := "du -axh -d2 "
 		if d.Usage.LacksInodes() {

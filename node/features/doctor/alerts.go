@@ -65,7 +65,7 @@ func (a alerting) review(clusters []cluster) (checks []api.Check) {
 func (a alerting) wayTo(owner model.Owner) (string, webhooks.Obstacle) {
 	obstacle := webhooks.Obstacle{
 		Message: "there is no webhook",
-		Fix: "run pgctl webhook set --installation --url-file FILE; for Prometheus, see pgctl explain " +
+		Fix: "run pgctl system webhook set --installation --url-file FILE; for Prometheus, see pgctl explain " +
 			"guides/notifications",
 	}
 

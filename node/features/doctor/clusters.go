@@ -61,7 +61,7 @@ func (v *view) reviewClusters(all []cluster) (checks []api.Check) {
 		}
 		for n, f := range found {
 			if len(f.Clusters) == 1 {
-				found[n].Fix = strings.ReplaceAll(f.Fix, "NAME", f.Clusters[0])
+				found[n].Fix = strings.ReplaceAll(f.Fix, "CLUSTER", f.Clusters[0])
 			}
 		}
 
@@ -76,12 +76,12 @@ func (v *view) reviewClusters(all []cluster) (checks []api.Check) {
 func healthProblem(c cluster) (message, fix string) {
 	switch {
 	case slices.ContainsFunc(c.status.Problems, health.IsPortProblem):
-		return "other hosts cannot connect to the port of an instance", "open the port that pgctl status NAME shows"
+		return "other hosts cannot connect to the port of an instance", "open the port that pgctl status CLUSTER shows"
 	case c.Spec.Instances < 2:
 		return "no standby can take over", `set spec.numberOfInstances to 3, or add the annotation ` +
 			productionAnnotation + `: "false"`
 	case c.status.Health != api.LevelHealthy || c.status.NoHeartbeats:
-		return "not healthy", "see pgctl status NAME"
+		return "not healthy", "see pgctl status CLUSTER"
 	case !slices.ContainsFunc(c.instances, c.canTakeOver):
 		return "every standby has noFailover or replayDelay", "change spec.pgctl.instances, or add an instance"
 	}
@@ -99,10 +99,10 @@ func (v *view) placementProblem(c cluster) (message, fix string) {
 		switch at := slices.IndexFunc(v.hosts, func(h model.Host) bool { return h.Name == i.Host }); {
 		case at < 0:
 		case v.hosts[at].Witness:
-			return "an instance is on witness " + i.Host, "move it with pgctl move"
+			return "an instance is on witness " + i.Host, "move it with pgctl instance move"
 		case i.Name == c.status.Primary && preferred != "" && preferred != v.evacuated && preferred != v.hosts[at].DataCenter:
 			return "the primary is outside its preferred data center " + preferred,
-				"run pgctl rebalance; if no instance is there, first move one with pgctl move"
+				"run pgctl host rebalance; if no instance is there, first move one with pgctl instance move"
 		}
 	}
 	return "", ""
@@ -155,13 +155,13 @@ func (v *view) backupProblem(c cluster) (message, fix string) {
 		return "its backups are not encrypted, unlike those in the default repository",
 			"set spec.pgctl.backup.encryptionSecret; see pgctl explain guides/backups"
 	case len(c.status.Windows) == 0:
-		return "no backup can be restored yet", "wait for the first one; see pgctl backup list NAME"
+		return "no backup can be restored yet", "wait for the first one; see pgctl backup list CLUSTER"
 	case c.Spec.Backup.VerifySchedule == "":
 		return "no drills are scheduled", `set spec.pgctl.backup.verifySchedule, for example to "0 5 * * 0"`
 	case state.Last[model.OpDrill].Error != "":
-		return "the last drill has failed", "see pgctl backup list NAME, and then run pgctl backup verify NAME --wait"
+		return "the last drill has failed", "see pgctl backup list CLUSTER, and then run pgctl backup verify CLUSTER"
 	case state.Verified == nil || v.now.Sub(state.Verified.Finished) > maxDrillAge:
-		return "no drill has passed in the last 35 days", "wait for one, or run pgctl backup verify NAME --wait"
+		return "no drill has passed in the last 35 days", "wait for one, or run pgctl backup verify CLUSTER"
 	}
 	return "", ""
 }

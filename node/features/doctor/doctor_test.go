@@ -141,7 +141,7 @@ func TestReview(t *testing.T) {
 func TestFixForUnusedPool(t *testing.T) {
 	v := ready()
 	v.defaults.VirtualIPs = nil
-	if fix := v.checkAddress().Fix; fix != "run pgctl settings set defaults.virtual_ip true" {
+	if fix := v.checkAddress().Fix; fix != "run pgctl system setting set defaults.virtual_ip true" {
 		t.Errorf("fix = %s", fix)
 	}
 }

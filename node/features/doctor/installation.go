@@ -69,7 +69,7 @@ func (v *view) review() api.Checkup {
 	if v.evacuated != "" {
 		out.Checks = append(out.Checks, api.Check{
 			Name: "evacuation", Message: "primaries avoid data center " + v.evacuated,
-			Fix: "when it is fit again, run pgctl rebalance --end-evacuation",
+			Fix: "when it is fit again, run pgctl host rebalance --end-evacuation",
 		})
 	}
 	for _, p := range v.lowDisks {
@@ -78,7 +78,7 @@ func (v *view) review() api.Checkup {
 	for _, owner := range slices.Sorted(maps.Keys(v.failingWebhooks)) {
 		out.Checks = append(out.Checks, api.Check{
 			Name: "webhooks", Message: "the webhook of " + owner.Describe() + " keeps failing: " + v.failingWebhooks[owner],
-			Fix: "correct it, and run pgctl webhook test" + owner.Flag(),
+			Fix: "correct it, and run pgctl system webhook test" + owner.Flag(),
 		})
 	}
 
@@ -105,7 +105,7 @@ func viaUp(field string) string { return "add " + field + " to hosts.yaml, and r
 func (v *view) checkServers() api.Check {
 	if len(v.servers) < 3 {
 		return fail(fmt.Sprintf("failover needs 3 Raft servers to survive the loss of one, but there are %d",
-			len(v.servers)), "add hosts with pgctl host add; see pgctl servers")
+			len(v.servers)), "add hosts with pgctl host add; see pgctl system raft list")
 	}
 	if problem, fix := voters.Advice(v.servers); problem != "" {
 		return fail(problem, fix)
@@ -116,11 +116,11 @@ func (v *view) checkServers() api.Check {
 			return failDisk(s.Name, fault)
 		}
 		if !v.responsive[s.Name] {
-			return fail("Raft server "+s.Name+" does not respond", "start its daemon; see pgctl servers")
+			return fail("Raft server "+s.Name+" does not respond", "start its daemon; see pgctl system raft list")
 		}
 	}
 	if !v.hasLeader { // heartbeats need neither the Raft port nor a disk
-		return fail("there is no Raft leader", "see pgctl servers, and the daemons' logs")
+		return fail("there is no Raft leader", "see pgctl system raft list, and the daemons' logs")
 	}
 	return pass("%d Raft servers respond", len(v.servers))
 }
@@ -136,7 +136,7 @@ func (v *view) checkHosts() api.Check {
 			return fail("PostgreSQL cannot read the PAM module on host "+h.Name+", so logins with a token fail there",
 				"run pgctl up, or on that host: chmod go+rX "+strings.Join(h.ClosedPAM, " "))
 		case h.Version != v.hosts[0].Version:
-			return fail("the hosts run different versions of pgctl", "run pgctl upgrade")
+			return fail("the hosts run different versions of pgctl", "run pgctl system upgrade")
 		}
 	}
 	if len(v.hosts) == 1 {
@@ -150,7 +150,7 @@ func (v *view) checkRepository() api.Check {
 	case !(model.Backup{Repository: v.repository}).Enabled():
 		return fail("new clusters get no backups", viaUp("backups.repository"))
 	case v.defaults.Backup.VerifySchedule == "":
-		return fail("new clusters get no restore drills", "run pgctl settings set "+settings.DefaultVerifySchedule+
+		return fail("new clusters get no restore drills", "run pgctl system setting set "+settings.DefaultVerifySchedule+
 			` "0 5 * * 0"`)
 	}
 	return pass("new clusters are backed up to %s, with drills at %q", v.repository.URL, v.defaults.Backup.VerifySchedule)
@@ -169,7 +169,7 @@ func (v *view) checkAddress() api.Check {
 		return pass("new clusters get a DNS name")
 	}
 	if len(v.defaults.VirtualIPs) == 0 && len(v.freeAddresses) > 0 { // pgctl up would leave the setting as it is
-		return fail("new clusters get no virtual IP", "run pgctl settings set "+settings.DefaultVirtualIP+" true")
+		return fail("new clusters get no virtual IP", "run pgctl system setting set "+settings.DefaultVirtualIP+" true")
 	}
 	if len(v.freeAddresses) == 0 {
 		return fail("new clusters get no address that follows the primary",
@@ -195,7 +195,7 @@ func (v *view) checkAddress() api.Check {
 
 func (v *view) checkTuning() api.Check {
 	if v.defaults.TuningProfile == "" {
-		return fail("new clusters are not tuned", "run pgctl settings set "+settings.DefaultTuningProfile+" mixed")
+		return fail("new clusters are not tuned", "run pgctl system setting set "+settings.DefaultTuningProfile+" mixed")
 	}
 	return pass("new clusters are tuned for %s use, and for %s of memory unless they name theirs",
 		v.defaults.TuningProfile, model.FormatBytes(v.defaults.Resources.MemoryRequest))
@@ -220,7 +220,7 @@ func (v *view) checkSnapshots() api.Check {
 }
 
 func (v *view) checkKit() api.Check {
-	const fix = "run pgctl backup kit FILE, and keep that file outside the installation"
+	const fix = "run pgctl system kit FILE, and keep that file outside the installation"
 	switch {
 	case v.kit.Written.IsZero():
 		return fail("no recovery kit has been written", fix)

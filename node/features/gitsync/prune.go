@@ -58,7 +58,7 @@ func findOrphans(v pruneView) []model.GitOrphan {
 		if o := &orphans[i]; o.State == model.GitPending {
 			o.State = model.GitFailed
 			o.Message = fmt.Sprintf(
-				"refusing to delete %d of %d clusters; to confirm, run pgctl sync run %s --confirm-prune %d",
+				"refusing to delete %d of %d clusters; to confirm, run pgctl manifest git run %s --confirm-prune %d",
 				n, len(v.clusters), v.sync.Config.Name, n)
 		}
 	}

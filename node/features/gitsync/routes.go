@@ -82,7 +82,7 @@ func (h handlers) requested(r *http.Request) (api.GitSource, error) {
 	sync, ok := view.State.GitSync(r.PathValue("name"))
 	if !ok || !server.MayAccess(server.CallerFrom(r.Context()), sync.Config.Team) {
 		return api.GitSource{}, model.Errorf(model.CodeNotFound, "there is no git source %.80q", r.PathValue("name")).
-			WithHint("pgctl sync list shows all sources")
+			WithHint("pgctl manifest git list shows all sources")
 	}
 	return api.GitSource{Meta: view.Meta, GitSync: sync}, nil
 }
@@ -255,7 +255,7 @@ func checkSecret(state *raftstore.State, c model.GitConfig, keys []string) error
 	secret, exists := state.NamedSecret(c.Owner(), c.Secret)
 	if c.Secret != "" && !exists {
 		return model.Invalid("secret", "secret %.300s does not exist", secrets.Ref{Owner: c.Owner(), Name: c.Secret}).
-			WithHint("create it with pgctl secret set NAME%s", c.Owner().Flag())
+			WithHint("create it with pgctl secret set %.300s%s", c.Secret, c.Owner().Flag())
 	}
 	if slices.ContainsFunc(keys, func(key string) bool { return !slices.Contains(secret.Keys, key) }) {
 		return model.Invalid("secret", "SSH needs a secret with the keys %s", strings.Join(keys, " and "))

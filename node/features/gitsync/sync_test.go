@@ -246,7 +246,7 @@ func TestRights(t *testing.T) {
 		{"operator", "POST", "/git-sources/all/run", "", 403, "needs an admin"},
 		{"operator", "DELETE", "/git-sources/all", "", 403, "needs an admin"},
 		{"viewer", "GET", "/git-sources/all", "", 200, "/srv/a"},
-		{"admin", "DELETE", "/clusters/shop?source=git:all", "", 400, "only pgctl sync"},
+		{"admin", "DELETE", "/clusters/shop?source=git:all", "", 400, "only pgctl manifest git"},
 		{"operator", "DELETE", "/git-sources/a", "", 200, "is removed"},
 	} {
 		w := apitest.DoWithAuth(f.API, "Bearer "+c.who, c.method, "/v1"+c.path, c.body)

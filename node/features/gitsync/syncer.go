@@ -259,7 +259,7 @@ func (s *Syncer) save(ctx context.Context, sync model.GitSync, status model.GitS
 		if failed {
 			e.Severity = model.SeverityWarning
 			e.Kind = model.EventSyncFailed
-			e.Message = fmt.Sprintf("git source %s has errors; see pgctl sync status %[1]s", name)
+			e.Message = fmt.Sprintf("git source %s has errors; see pgctl manifest git show %[1]s", name)
 		}
 		commands = append(commands, raftstore.RecordEvents{Events: []model.Event{e}})
 	}

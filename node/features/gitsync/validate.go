@@ -26,7 +26,7 @@ func Validate(files []fetch.File, declared settings.Registry) ([]Validation, err
 		case d.IsEmpty():
 			result.Warnings = append(result.Warnings, "has no object that concerns pgctl")
 		case d.Secrets:
-			result.Warnings = append(result.Warnings, "has a Secret, which pgctl apply stores but pgctl sync refuses")
+			result.Warnings = append(result.Warnings, "has a Secret, which pgctl apply stores but pgctl manifest git refuses")
 		}
 
 		if d.Err != nil {

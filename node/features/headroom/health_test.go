@@ -24,7 +24,7 @@ func TestProblemsAndRemedies(t *testing.T) {
 	const (
 		down     = api.LevelDown
 		degraded = api.LevelDegraded
-		end      = "pgctl terminate shop --instance shop-1 --user app"
+		end      = "pgctl client terminate shop-1 --user app"
 		sql      = "pgctl psql shop -U postgres -d "
 	)
 	for _, c := range []struct {
@@ -44,13 +44,13 @@ func TestProblemsAndRemedies(t *testing.T) {
 		},
 		{
 			1, connections(model.ScopeInstance, "", 95, 95, 0), codeConnectionsExhausted, degraded,
-			"pgctl terminate shop --instance shop-2 --user app",
+			"pgctl client terminate shop-2 --user app",
 		},
-		{0, ids(400, model.HeldBySession, "app", 7), codeWraparoundNear, degraded, "pgctl terminate shop --pid 7"},
+		{0, ids(400, model.HeldBySession, "app", 7), codeWraparoundNear, degraded, "pgctl client terminate shop --pid 7"},
 		{0, ids(0, model.HeldByPrepared, "x", 0), codeWraparoundReached, down, sql + `shop -- -c "ROLLBACK PREPARED 'x'"`},
 		{
 			0, ids(0, model.HeldBySlot, healthtest.Incarnation(3).Slot(), 7), codeWraparoundReached, down,
-			"pgctl terminate shop --instance shop-3 --xmin-age 1000000000",
+			"pgctl client terminate shop-3 --xmin-age 1000000000",
 		},
 		{0, ids(0, "", "", 0), codeWraparoundReached, down, ""},
 		{0, model.Shortages{Memory: model.MemoryUse{TotalBytes: 1 << 30}}, codeMemoryLow, degraded, ""},

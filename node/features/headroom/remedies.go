@@ -56,7 +56,7 @@ func wraparoundRemedy(cluster string, holder model.HorizonHolder) (hint, command
 			psql(cluster, holder.Database, "ROLLBACK PREPARED "+session.Literal(holder.Name))
 	case model.HeldBySession:
 		return "end that session, which rolls back its transaction" + thenAutovacuum,
-			health.Command("terminate", cluster, "--pid", strconv.Itoa(holder.PID))
+			health.Command("client", "terminate", cluster, "--pid", strconv.Itoa(holder.PID))
 	case model.HeldByStandby:
 		return "end the long queries on that standby, or stop it" + thenAutovacuum, ""
 	}
@@ -84,7 +84,7 @@ func dropSlot(cluster string, slot model.HorizonHolder) string {
 }
 
 func terminate(i *model.Instance, filter ...string) string {
-	return health.Command(append([]string{"terminate", i.Cluster, "--instance", i.Name}, filter...)...)
+	return health.Command(append([]string{"client", "terminate", i.Name}, filter...)...)
 }
 
 func psql(cluster, database, sql string) string {

@@ -154,7 +154,7 @@ func deriveSubscriber(request *api.ImportRequest, s *logical.Inspection, version
 func checkAbortable(c *model.Cluster) error {
 	if m := c.Status.Migration; m.Reversed || m.CutsOver() {
 		return model.Errorf(model.CodeRefused, "%s has been cut over, or is being cut over", c.Name).
-			WithHint("pgctl cutover %s --back returns to the source, and pgctl import %[1]s --finish lets it go", c.Name)
+			WithHint("pgctl migration rollback %s returns to the source, and pgctl migration finish %[1]s lets it go", c.Name)
 	}
 	return nil
 }

@@ -99,7 +99,7 @@ func checkRequest(caller model.Caller, state *raftstore.State, request *api.Impo
 	}
 	if _, exists := state.Cluster(request.Name); exists {
 		return model.Errorf(model.CodeConflict, "cluster %s already exists", request.Name).At("name").
-			WithHint("pgctl status %s shows an import in progress; pgctl import %[1]s --abort ends it", request.Name)
+			WithHint("pgctl status %s shows an import in progress; pgctl migration abort %[1]s ends it", request.Name)
 	}
 	if request.Instances < 1 || !request.Standby.Streams() {
 		return model.Errorf(model.CodeInvalid, "an import needs a source and at least one instance")

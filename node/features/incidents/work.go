@@ -99,18 +99,18 @@ func (a *account) tasks() (all []string) {
 		all = append(all, text)
 	}
 
-	dismiss := ", then dismiss it: pgctl leftovers " + a.status.Name
+	thenDelete := ", then delete it; see pgctl cluster leftover list " + a.status.Name
 	for _, l := range a.live {
 		forksHere := func(r model.TimelineRecord) bool { return r.Switch == l.DivergedWAL.From }
 		if l.DivergedWAL != nil && slices.ContainsFunc(a.promotions, forksHere) {
-			all = append(all, "examine the WAL that only "+l.Instance+" had"+dismiss)
+			all = append(all, "examine the WAL that only "+l.Instance+" had"+thenDelete)
 		}
 	}
 
 	ofFormer := func(e model.Event) bool { return e.Instance == a.former }
 	kept := a.related.of(model.EventInstanceKept).where(ofFormer)
 	if len(kept) > 0 && !a.events.between(kept.last().At, a.now).where(ofFormer).has(model.EventLeftoverDismissed) {
-		all = append(all, "check that you do not need the old data of "+a.former+dismiss)
+		all = append(all, "check that you do not need the old data of "+a.former+thenDelete)
 	}
 	return all
 }

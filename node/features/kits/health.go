@@ -81,10 +81,10 @@ func installationHealth(v installationView) api.InstallationStatus {
 			health.RepositoryHint(state.Reasons, v.Repository, model.Installation, "on all servers", "the daemon's user"))
 	case v.HasClusters && !state.Saved.IsZero() && age > overdueSnapshot:
 		degrade(codeSnapshotOverdue, "the snapshot of the installation is overdue", "one is due every day",
-			"check that there is a Raft leader with pgctl servers")
+			"check that there is a Raft leader with pgctl system raft list")
 	}
 
-	const write = "run pgctl backup kit FILE, and keep that file outside the installation"
+	const write = "run pgctl system kit FILE, and keep that file outside the installation"
 	switch lacks := "it lacks " + strings.Join(v.Kit.Lacks, ", "); {
 	case v.Kit.Unusable:
 		degrade(CodeKitUnusable, "the recovery kit is out of date, and may not open the snapshots", lacks, write)

@@ -162,7 +162,7 @@ func (h *handlers) remove(ctx context.Context, hostName string, in request) erro
 	err := h.env.Peers.Call(ctx, host.API, methodRemove, in, nil)
 	if err != nil && ctx.Err() != nil {
 		return model.Errorf(model.CodeUnavailable, "%s has not finished deleting", hostName).
-			WithHint("dismiss it again to delete the rest")
+			WithHint("repeat the request to delete the rest")
 	}
 	return err
 }

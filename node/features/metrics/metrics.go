@@ -136,7 +136,7 @@ func (s exporter) addInstallation(b *batch, statuses []api.ClusterStatus) {
 	for host, status := range s.HostStatus() {
 		b.gauge("host_heartbeat_age_seconds", "Time since a host's last heartbeat.", status.Age.Seconds(),
 			labels{"host": host})
-		b.gauge("host_state", "1 for the state that pgctl hosts reports.", 1,
+		b.gauge("host_state", "1 for the state that pgctl host list reports.", 1,
 			labels{"host": host, "state": string(status.State)})
 		b.gauge("host_disk_fault", "1 if a disk of the host has stalled or failed.", flag(len(status.DiskFaults) > 0),
 			labels{"host": host})

@@ -72,7 +72,7 @@ func checkMigration(h *health.Check) {
 	case m.CutsOver():
 		p.Code = codeMigrationCuttingOver
 		p.Message = "a cutover to " + to + " is in progress"
-		p.Hint = "see pgctl operations " + c.Name
+		p.Hint = "see pgctl operation list " + c.Name
 	case m.In(model.MigrationEnding):
 		p.Code = codeMigrationEnding
 		p.Message = "the slots and roles of the " + string(m.Kind) + " are being dropped"
@@ -88,11 +88,7 @@ func checkMigration(h *health.Check) {
 		p.Code = codeMigrationDiffers
 		p.Message = to + " differs from " + from
 		p.Reason = model.Unaccepted(m.Rehearsal.Differences, m.Cutover.Accept)[0].Describe(from, to)
-		p.Hint = "pgctl cutover " + c.Name + " --dry-run"
-		if m.Reversed {
-			p.Hint += " --back"
-		}
-		p.Hint += " lists all differences; remove them, or accept them by name"
+		p.Hint = cutoverCommand(c) + " --dry-run lists all differences; remove them, or accept them by name"
 		p.NeedsOperator = true
 	default:
 		return
@@ -112,11 +108,11 @@ func migrationNotes(h *health.Check) []string {
 	}
 
 	from, to := c.MigrationSides()
-	next := "pgctl cutover " + c.Name + " moves the writes there"
+	next := cutoverCommand(c) + " moves the writes there"
 	if m.Reversed && m.Kind == model.MigrationUpgrade {
-		next = fmt.Sprintf("pgctl major-upgrade rollback %s returns to it, and discard deletes it", c.Name)
+		next = fmt.Sprintf("pgctl upgrade rollback %s returns to it, and pgctl upgrade discard %[1]s deletes it", c.Name)
 	} else if m.Reversed {
-		next = fmt.Sprintf("pgctl cutover %s --back returns to it, and pgctl import %[1]s --finish lets it go", c.Name)
+		next = fmt.Sprintf("pgctl migration rollback %s returns to it, and pgctl migration finish %[1]s lets it go", c.Name)
 	}
 
 	lag := "less than 1 MiB"
@@ -127,15 +123,28 @@ func migrationNotes(h *health.Check) []string {
 	return slices.Concat([]string{follows}, m.Rehearsal.DescribePause(), m.Notes)
 }
 
+// cutoverCommand returns the command that moves the writes of c to the side that follows.
+func cutoverCommand(c *model.Cluster) string {
+	switch m := c.Status.Migration; {
+	case m.Kind == model.MigrationUpgrade && m.Reversed:
+		return "pgctl upgrade rollback " + c.Name
+	case m.Kind == model.MigrationUpgrade:
+		return "pgctl upgrade cutover " + c.Name
+	case m.Reversed:
+		return "pgctl migration rollback " + c.Name
+	}
+	return "pgctl migration cutover " + c.Name
+}
+
 // migrationHint names the commands that repair or give up the migration of c.
 func migrationHint(c *model.Cluster) string {
-	retry := "pgctl import " + c.Name + " --retry"
-	end := "pgctl import " + c.Name + " --abort"
+	retry := "pgctl migration retry " + c.Name
+	end := "pgctl migration abort " + c.Name
 	if c.Status.Migration.Kind == model.MigrationUpgrade {
-		retry = "pgctl major-upgrade retry " + c.Name
-		end = "pgctl major-upgrade discard " + c.Name
+		retry = "pgctl upgrade retry " + c.Name
+		end = "pgctl upgrade discard " + c.Name
 	} else if c.Status.Migration.Reversed {
-		end = "pgctl import " + c.Name + " --finish"
+		end = "pgctl migration finish " + c.Name
 	}
 	return "remove the cause; " + retry + " copies the data again, and " + end + " gives the copy up"
 }

@@ -89,13 +89,15 @@ func (v *view) plan(r api.MigrationRequest) (plan api.UpgradePlan, err error) {
 		err = model.Errorf(model.CodeConflict, "cluster %s has changed since the plan was made", name).
 			WithHint("repeat the command")
 	case m.CutsOver():
-		err = model.Errorf(model.CodeConflict, "cluster %s is being cut over", name).WithHint("see pgctl operations %s", name)
+		err = model.Errorf(model.CodeConflict, "cluster %s is being cut over", name).
+			WithHint("see pgctl operation list %s", name)
 	case r.Action == api.MigrationCutover, r.Action == api.MigrationRollback:
 		if err = v.checkCutover(r); err == nil {
 			plan = v.planCutover(r)
 		}
 	case r.Action == api.MigrationRetry && m.In(model.MigrationCopying):
-		err = model.Errorf(model.CodeConflict, "the data is being copied already").WithHint("see pgctl operations %s", name)
+		err = model.Errorf(model.CodeConflict, "the data is being copied already").
+			WithHint("see pgctl operation list %s", name)
 	case r.Action == api.MigrationRetry:
 		m.Phase = model.MigrationCopying
 		m.Copies = 0
@@ -225,7 +227,7 @@ func (v *view) planEnd() (plan api.UpgradePlan, err error) {
 		plan.Summary = "open " + name + " with the data that it has, which MAY BE INCOMPLETE"
 	default:
 		return plan, model.Errorf(model.CodeRefused, "%s has not been cut over", name).
-			WithHint("run pgctl cutover %s, or pgctl import %[1]s --abort", name)
+			WithHint("run pgctl migration cutover %s, or pgctl migration abort %[1]s", name)
 	}
 	v.migration.Phase = model.MigrationEnding
 	return plan, nil

@@ -121,7 +121,7 @@ func (p *profiler) fetch(ctx context.Context, name string, req request) (profile
 	}
 	host, ok := p.store.State().Host(name)
 	if !ok {
-		return nil, model.Errorf(model.CodeNotFound, "there is no host %.80q", name).WithHint("see pgctl hosts")
+		return nil, model.Errorf(model.CodeNotFound, "there is no host %.80q", name).WithHint("see pgctl host list")
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, req.duration()+answerTimeout)

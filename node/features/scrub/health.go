@@ -79,14 +79,14 @@ func checkDamage(h *health.Check, i *model.Instance, all []model.Instance) {
 			"the relation and scrub again"
 		p.NeedsOperator = true
 	case i.Incarnation == h.Leadership.Primary && !slices.ContainsFunc(all, mayTakeOver):
-		p.Hint = "no standby can take over; to repair it without an outage, run pgctl move " + i.Name + " --to HOST, " +
-			"or raise numberOfInstances"
+		p.Hint = "no standby can take over; to repair it without an outage, " +
+			"run pgctl instance move " + i.Name + " --to-host HOST, or raise numberOfInstances"
 		p.NeedsOperator = true
 	case i.LastScrub().RepairObstacle() != "":
 		p.Hint = "it is not repaired: " + i.LastScrub().RepairObstacle()
 		p.NeedsOperator = true
 	case h.Leadership.Paused || h.Leadership.Phase == model.Following:
-		p.Hint = "a paused or standby cluster is not repaired by itself; see pgctl reinit"
+		p.Hint = "a paused or standby cluster is not repaired by itself; see pgctl instance reinit"
 		p.NeedsOperator = true
 	case noneIntact:
 		p.Hint = "check the disk of " + i.Host + "; no instance is intact, so a standby is built from the repository"
@@ -140,7 +140,7 @@ func checkDispute(h *health.Check, i *model.Instance) {
 		Reason:   i.LastScrub().Dispute,
 		Instance: i.Name,
 		Host:     i.Host,
-		Hint: "query the table on both, run pgctl reinit for the one that is wrong, and then pgctl backup scrub " +
+		Hint: "query the table on both, run pgctl instance reinit for the one that is wrong, and then pgctl backup scrub " +
 			i.Cluster,
 		Concern:       api.ConcernOther,
 		NeedsOperator: true,

@@ -67,7 +67,7 @@ func describeSlots(h *health.Check) (all []api.SlotStatus) {
 func checkSlots(h *health.Check) {
 	for _, s := range describeSlots(h) {
 		p := api.Problem{Level: api.LevelDegraded, Concern: api.ConcernOther, NeedsOperator: true}
-		forget := fmt.Sprintf("resynchronize the consumer and run pgctl slots %s --forget %s", h.Cluster.Name, s.Name)
+		forget := fmt.Sprintf("resynchronize the consumer and run pgctl cluster slot forget %s %s", h.Cluster.Name, s.Name)
 		switch {
 		case s.State == model.SlotMissing:
 			p.Code = codeSlotLost

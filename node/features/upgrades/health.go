@@ -49,7 +49,7 @@ func checkUpgrade(h *health.Check) {
 		Code:    codeUpgradeRunning,
 		Level:   api.LevelDegraded,
 		Message: subject + "is " + string(u.Phase),
-		Hint:    "see pgctl operations " + name,
+		Hint:    "see pgctl operation list " + name,
 	}
 	withdraw := fmt.Sprintf("; or set the version back to %d", u.From)
 	switch u.Phase {
@@ -63,7 +63,7 @@ func checkUpgrade(h *health.Check) {
 			p.Message = subject + "is opening the new primary"
 			p.Reason = h.Cluster.Spec.UpgradeDurability()
 		}
-		p.Hint = "pgctl major-upgrade rollback " + name + " gives it up"
+		p.Hint = "pgctl upgrade rollback " + name + " gives it up"
 	case model.UpgradeAnalyzing, model.UpgradeFinishing:
 		p.Reason = "it ends when ANALYZE has run, the cluster is healthy, and any first backup is made"
 		p.Hint = ""
@@ -79,7 +79,7 @@ func checkUpgrade(h *health.Check) {
 		p.Code = codeUpgradeFailed
 		p.Message = fmt.Sprintf("%swas given up; the cluster has version %d", subject, u.From)
 		p.Reason = u.Error
-		p.Hint = "remove the cause and run pgctl major-upgrade retry " + name + withdraw
+		p.Hint = "remove the cause and run pgctl upgrade retry " + name + withdraw
 		p.NeedsOperator = true
 	default:
 	}
@@ -96,12 +96,12 @@ func upgradeNotes(h *health.Check) (notes []string) {
 		notes = append(notes, fmt.Sprintf("the upgrade to PostgreSQL %d has been rehearsed and will pause writes for "+
 			"about %s", u.To, api.ExpectedDowntime(c)))
 	} else if u.In(model.UpgradeCanceled) {
-		notes = append(notes, fmt.Sprintf("the upgrade to PostgreSQL %d was canceled; run pgctl major-upgrade retry %s, "+
+		notes = append(notes, fmt.Sprintf("the upgrade to PostgreSQL %d was canceled; run pgctl upgrade retry %s, "+
 			"or set the version back to %d", u.To, c.Name, u.From))
 	}
 
 	if len(c.KeptByUpgrades()) > 0 && !c.Status.Upgrade.Active() {
-		notes = append(notes, "data of another PostgreSQL version is kept; pgctl major-upgrade discard "+c.Name+
+		notes = append(notes, "data of another PostgreSQL version is kept; pgctl upgrade discard "+c.Name+
 			" deletes it")
 	}
 	return notes

@@ -138,7 +138,7 @@ func describe(c *model.Cluster) []string {
 	if c.Spec.OnlineUpgrade {
 		return []string{
 			"the new version runs beside the old one as " + model.FollowerOf(c.Name) + ", so the hosts need room for both",
-			"clients stay on the old version until pgctl cutover " + c.Name,
+			"clients stay on the old version until pgctl upgrade cutover " + c.Name,
 			"changes of the schema are followed, but a table that is altered is copied again",
 		}
 	}
@@ -146,7 +146,7 @@ func describe(c *model.Cluster) []string {
 	lines := []string{
 		"pg_upgrade is first rehearsed on a copy; if that passes, the cluster stops for the real one",
 		c.Spec.UpgradeDurability(),
-		"the old data is kept for pgctl major-upgrade rollback, so the hosts need room for a second copy",
+		"the old data is kept for pgctl upgrade rollback, so the hosts need room for a second copy",
 	}
 	if standbys := c.Spec.UpgradeStandbys(); standbys != "" {
 		lines = append(lines, standbys)

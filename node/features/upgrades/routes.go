@@ -93,7 +93,8 @@ func planRequest(
 ) (command raftstore.Command, plan api.UpgradePlan, err error) {
 	switch {
 	case c.Deleted != nil:
-		err = model.Errorf(model.CodeRefused, "cluster %s is deleted", c.Name).WithHint("run pgctl undelete %s", c.Name)
+		err = model.Errorf(model.CodeRefused, "cluster %s is deleted", c.Name).
+			WithHint("run pgctl cluster undelete %s", c.Name)
 	case r.Revision != 0 && r.Revision != c.Revision:
 		err = model.Errorf(model.CodeConflict, "cluster %s has changed since the plan was made", c.Name).
 			WithHint("repeat the command")
@@ -151,7 +152,7 @@ func accept(u *model.Upgrade, r api.UpgradeRequest) (steps []string, err error) 
 		listed := slices.ContainsFunc(findings, func(d model.Difference) bool { return d.Name() == name })
 		if !listed && !slices.Contains(u.Accepted, name) {
 			return nil, model.Invalid("accept", "the upgrade has found nothing named %.200q", name).
-				WithHint("pgctl major-upgrade show lists the names")
+				WithHint("pgctl upgrade show lists the names")
 		}
 	}
 	for _, d := range findings {

@@ -29,11 +29,11 @@ func obstacleOf(cipher secrets.Cipher, state *raftstore.State, owner model.Owner
 	}
 
 	subject := "the webhook of " + owner.Describe()
-	set := "run pgctl webhook set" + owner.Flag()
-	test := "run pgctl webhook test" + owner.Flag()
+	set := "run pgctl system webhook set" + owner.Flag()
+	test := "run pgctl system webhook test" + owner.Flag()
 	switch {
 	case cmp.Or(err, c.check()) != nil:
-		return Obstacle{subject + " has an unusable secret", "see pgctl webhook list, and " + set}
+		return Obstacle{subject + " has an unusable secret", "see pgctl system webhook list, and " + set}
 	case !reports(model.EventOutageBegan) && !reports(model.EventProblemBegan):
 		return Obstacle{subject + " leaves out the events of an outage", set + " --events error,warning,primary.steady"}
 	case row.Failures >= FailingAfter:

@@ -58,7 +58,7 @@ func load(cipher secrets.Cipher, state *raftstore.State, owner model.Owner) (con
 	data, err := secrets.Open(cipher, state, secretOf(owner))
 	if model.CodeOf(err) == model.CodeNotFound {
 		err = model.Errorf(model.CodeNotFound, "%s has no webhook", owner.Describe()).
-			WithHint("create it with pgctl webhook set%s", owner.Flag())
+			WithHint("create it with pgctl system webhook set%s", owner.Flag())
 	}
 	c := config{url: string(data["url"]), key: string(data["key"]), format: api.WebhookFormat(data["format"])}
 	c.events = strings.FieldsFunc(string(data["events"]), func(r rune) bool { return r == ',' })

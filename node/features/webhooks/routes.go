@@ -200,12 +200,12 @@ func (h handlers) test(w http.ResponseWriter, r *http.Request) error {
 			return server.WriteChanged(w, index, "the webhook of "+owner.Describe()+" has accepted the test")
 		case row.Tried >= index && row.Error != "":
 			return model.Errorf(model.CodeRefused, "the test has failed: %s", row.Error).
-				WithHint("it will be retried; see pgctl webhook list")
+				WithHint("it will be retried; see pgctl system webhook list")
 		}
 
 		state, err = h.store.Wait(ctx, state.Index(), raftstore.WebhooksTopic)
 		if err != nil {
-			return model.Errorf(model.CodeRefused, "the test is still pending").WithHint("see pgctl webhook list")
+			return model.Errorf(model.CodeRefused, "the test is still pending").WithHint("see pgctl system webhook list")
 		}
 	}
 }

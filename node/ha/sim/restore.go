@@ -9,7 +9,7 @@ import (
 // StoreRestored therefore exclude ExternalPromotion, and stop restoring once a timeline ID may have been
 // reused.
 
-// restoreStore reverts the store to an earlier, usually recent, version, like "pgctl snapshot restore".
+// restoreStore reverts the store to an earlier, usually recent, version, like "pgctl system raft restore".
 func (w *World) restoreStore() bool {
 	last := w.raft.last()
 	if w.raft.leader < 0 || last < 1 || w.timelineReused {

@@ -222,5 +222,5 @@ func trackDeletion(v operations.View) model.Operation {
 }
 
 func cancelDeletion(_ *raftstore.State, op model.Operation) ([]raftstore.Command, error) {
-	return nil, model.Errorf(model.CodeRefused, "%s has begun", op).WithHint("run pgctl undelete %s", op.Cluster)
+	return nil, model.Errorf(model.CodeRefused, "%s has begun", op).WithHint("run pgctl cluster undelete %s", op.Cluster)
 }

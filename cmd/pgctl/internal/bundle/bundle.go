@@ -1,4 +1,4 @@
-// Package bundle collects the diagnostic archive of pgctl debug bundle.
+// Package bundle collects the diagnostic archive of pgctl system debug bundle.
 package bundle
 
 import (

@@ -320,10 +320,10 @@ func (d *demo) undoDrop(ctx context.Context, dsn string) error {
 		return err
 	}
 	if len(found.Changes) == 0 {
-		return fmt.Errorf("pgctl changes does not list the drop: %q", found.Problems)
+		return fmt.Errorf("pgctl undo does not list the drop: %q", found.Problems)
 	}
 	c := found.Changes[0]
-	d.progress("==> pgctl changes %s: %s  %s  %s", demoCluster, c.ID, c.Kind, c.Object)
+	d.progress("==> pgctl undo %s: %s  %s  %s", demoCluster, c.ID, c.Kind, c.Object)
 
 	d.progress("==> %s", c.UndoCommand(demoCluster))
 	plan, err := d.api.Restore(ctx, demoCluster, api.RestoreRequest{

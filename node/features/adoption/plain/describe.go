@@ -89,7 +89,7 @@ func (t topology) losses() []string {
 	c := t.cluster
 	n := notes{
 		"automatic failover, DNS names, health checks for load balancers, logins with a token and monitoring end",
-		"passwords stay, but pgctl forgets them; save those that you need with pgctl password " + c.Name,
+		"passwords stay, but pgctl forgets them; save those that you need with pgctl role password " + c.Name,
 	}
 	n.addIf(c.Spec.ArchivesWAL(), "pgctl's backups and WAL archiving end; the repository keeps what it has")
 	n.addIf(c.Spec.Pooler.Enabled(), "the pooler ends; its clients must connect to port %d", c.Status.Port)

@@ -23,7 +23,8 @@ func (j *judgement) checkHost(m *member) {
 
 	major := m.Directory.Major
 	if major < config.OldestMajor {
-		j.refuse("it runs PostgreSQL %d, and pgctl needs %d or later; see pgctl import --logical", major, config.OldestMajor)
+		j.refuse("it runs PostgreSQL %d, and pgctl needs %d or later; see pgctl migration import --logical",
+			major, config.OldestMajor)
 	} else if _, installed := h.Installation(major); !installed {
 		j.refuse("pgctl finds no installation of PostgreSQL %d on %s", major, h.Name)
 	}
@@ -102,7 +103,7 @@ func (j *judgement) checkPatroni(m *member) {
 		j.refuse("it is a group of a Citus cluster, which pgctl does not support")
 	}
 	if p.listed().Role == "standby_leader" {
-		j.refuse("it is a standby cluster; promote it first, or see pgctl import")
+		j.refuse("it is a standby cluster; promote it first, or see pgctl migration import")
 	}
 	if p.StuckWatchdog {
 		j.refuse("the watchdog of %s cannot be disabled, so pausing Patroni would reset that host", m.host.Name)

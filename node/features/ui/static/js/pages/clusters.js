@@ -63,7 +63,7 @@ export function clustersPage(page) {
     if (all.length === 0) {
       return h("section.card.welcome", h("h2", "No clusters yet"),
         h("p.muted", may("operator") ? "Create one here, or from a manifest:" : "An operator can create one:"),
-        h("code", "pgctl apply -f shop.yaml --wait"),
+        h("code", "pgctl apply -f shop.yaml"),
         h("p.muted", "Do these hosts replace lost ones? Then first ", helpLink("all-hosts-are-lost", "recover the clusters"), "."));
     }
     const { search, health } = page.query;

@@ -72,7 +72,7 @@ export function loginPage(page, error, onSignedIn) {
         h("label.toggle", h("input", { name: "remember", type: "checkbox" }), "Stay signed in on this browser"),
         h("button.primary", "Sign in"),
         oidc && provider(),
-        h("p.muted", "An admin creates tokens with ", h("code", "pgctl token create"), ". If the command line is set ",
-          "up on this machine, ", h("code", "pgctl ui"), " signs you in without one.")));
+        h("p.muted", "An admin creates tokens with ", h("code", "pgctl access token create"),
+          ". If the command line is set up on this machine, ", h("code", "pgctl ui"), " signs you in without one.")));
   return { title: "Sign in", standalone: true, view };
 }

@@ -43,7 +43,7 @@ export function connectCard(page, cluster) {
   /** @param {API.DSN} value */
   function body(value) {
     const isRevealed = secret.user === value.user;
-    const command = h("code", `pgctl password ${page.params.name} ${value.user}`);
+    const command = h("code", `pgctl role password ${page.params.name} ${value.user}`);
     return [
       codeBlock(isRevealed ? withPassword(value, secret.password) : value.dsn),
       h("div.stack", value.warnings?.map((warning) => notice("warn", sentence(warning))), errorNotice(secret.error)),

@@ -98,7 +98,7 @@ function upgradeCard(upgrade) {
   const { from, to, phase, error, downtime, report = {} } = upgrade;
   const seconds = (value) => duration(value ? value * 1000 : null);
   const tone = { completed: "good", failed: "bad", held: "warn" }[phase] ?? "info";
-  return card(`Upgrade from PostgreSQL ${from} to ${to}`, muted("Details, retry and rollback: pgctl major-upgrade"),
+  return card(`Upgrade from PostgreSQL ${from} to ${to}`, muted("Details, retry and rollback: pgctl upgrade --help"),
     h("div.figures",
       figure("Phase", status(sentence(phase), tone), error),
       figure("Rehearsal of pg_upgrade", seconds(report.seconds)),

@@ -122,7 +122,8 @@ function standby(f, draft) {
   return stored && section("Standby cluster", null,
     f.toggle({
       path, wide: true, label: `Follow ${stored.standby_host ?? "the backups of " + stored.cluster}`,
-      help: "Turning this off promotes the cluster, which cannot be undone. To lose no commit, use pgctl cutover.",
+      help: "Turning this off promotes the cluster, which cannot be undone. " +
+        "To lose no commit, use pgctl migration cutover.",
       checked: draft.get(path) !== undefined, onchange: (on) => draft.set(path, on ? stored : undefined),
     }));
 }
@@ -264,7 +265,7 @@ function network(f, draft, installation, offers) {
         pooled(standbyPooler, "Connection pooler for the standbys", "spec.enableReplicaPoolerLoadBalancer",
           "Virtual IP for the standbys' pooler")),
     h("div.help.wide",
-      !offers.virtualIPs && h("p", "Virtual IPs need a pool of addresses in the hosts' subnet: pgctl vip pool add."),
+      !offers.virtualIPs && h("p", "Virtual IPs need a pool of addresses in the hosts' subnet: pgctl system vip add."),
       !offers.pooler && h("p", "A connection pooler needs PgBouncer on the hosts.")));
 }
 
