@@ -31,13 +31,14 @@ type NewToken struct {
 	Meta
 	model.Caller
 	Expires time.Time `json:"expires"`
-	Text    string    `json:"text"`
+	Text    string    `json:"text"` // empty in a dry run
 }
 
 // AuditLog is the response to GET /v1/audit.
 type AuditLog struct {
 	Meta
 	Entries []model.AuditEntry `json:"entries"` // most recent entries, oldest first
+	Omitted int `json:"omitted,omitempty"` // earlier entries that the limit has left out
 }
 
 // CA is the response to GET /v1/ca: the intermediate CA that signs host certificates.

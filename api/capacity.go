@@ -53,6 +53,9 @@ type MoveRequest struct {
 // InstanceMove is the response to POST /v1/clusters/{name}/move.
 type InstanceMove struct {
 	Meta
+	// Changed is false if the move is under way, or if there is nothing to move.
+	Changed bool `json:"changed"`
+
 	Instance    string   `json:"instance"`
 	From        string   `json:"from"`
 	To          string   `json:"to"`

@@ -12,6 +12,8 @@ type GitSources struct {
 type GitSource struct {
 	Meta
 	model.GitSync
+	// Changed is true if the request has added or reconfigured the source or, in a dry run, would.
+	Changed bool `json:"changed,omitempty"`
 }
 
 // GitSourceRequest is the body of POST /v1/git-sources.

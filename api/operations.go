@@ -11,5 +11,10 @@ type Operations struct {
 // OperationResult is the response to a request that starts, reads or cancels an operation.
 type OperationResult struct {
 	Meta
+	// Operation has the ID 0 if none was started: in a dry run, or because the backup to delete is gone.
 	Operation model.Operation `json:"operation"`
+	// Changed is true if the request has started or canceled the operation or, in a dry run, would.
+	Changed bool `json:"changed,omitempty"`
+	// Message says why a request had nothing to change.
+	Message string `json:"message,omitempty"`
 }

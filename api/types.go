@@ -197,7 +197,7 @@ type Password struct {
 	Meta
 	Cluster  string `json:"cluster"`
 	User     string `json:"user"`
-	Password string `json:"password"`
+	Password string `json:"password"` // empty in a dry run
 	Warning  string `json:"warning,omitempty"` // why PostgreSQL may not accept the password
 
 	Operation model.OperationID `json:"operation,omitempty"` // after a rotation: it ends when the password is in effect
@@ -256,6 +256,8 @@ type RecoverRequest struct {
 type Events struct {
 	Meta
 	Events []model.Event `json:"events"` // oldest first
+	// Omitted counts the events that the limit has left out: later ones with ?after=, and otherwise earlier ones.
+	Omitted int `json:"omitted,omitempty"`
 }
 
 // Setting is the response to GET and PUT /v1/settings/{key}.
@@ -264,6 +266,8 @@ type Setting struct {
 	Key      string          `json:"key"`
 	Value    json.RawMessage `json:"value"`
 	Revision uint64          `json:"revision"` // pass as ?revision= for a conditional PUT
+	// Changed is true if a PUT has stored another value or, in a dry run, would.
+	Changed bool `json:"changed,omitempty"`
 }
 
 // Settings is the response to GET /v1/settings.

@@ -224,6 +224,24 @@ func (c *Client) Events(ctx context.Context, name string, after uint64) (api.Eve
 	return get[api.Events](ctx, c, "/events", eventQuery(name, after))
 }
 
+// Recent selects the newest entries of a log.
+type Recent struct {
+	Since string // an RFC 3339 time, or a duration before now such as 10m; empty for no bound
+	Limit int // 0 selects all entries since that time or, without one, the server's default
+}
+
+func (r Recent) query() url.Values {
+	return url.Values{"since": {r.Since}, "limit": {strconv.Itoa(r.Limit)}}
+}
+
+// RecentEvents returns the newest events of a cluster, or of all if name is empty. To get later ones, pass the Index of
+// the result to [Client.FollowEvents].
+func (c *Client) RecentEvents(ctx context.Context, name string, recent Recent) (api.Events, error) {
+	query := recent.query()
+	query.Set("cluster", name)
+	return get[api.Events](ctx, c, "/events", query)
+}
+
 func eventQuery(name string, after uint64) url.Values {
 	q := url.Values{}
 	if name != "" {
@@ -304,8 +322,10 @@ func (c *Client) PutSetting(
 }
 
 // Audit lists the newest entries of the audit log, oldest first.
-func (c *Client) Audit(ctx context.Context, cluster, caller string, limit int) (api.AuditLog, error) {
-	query := url.Values{"cluster": {cluster}, "caller": {caller}, "limit": {strconv.Itoa(limit)}}
+func (c *Client) Audit(ctx context.Context, cluster, caller string, recent Recent) (api.AuditLog, error) {
+	query := recent.query()
+	query.Set("cluster", cluster)
+	query.Set("caller", caller)
 	return get[api.AuditLog](ctx, c, "/audit", query)
 }
 

@@ -31,10 +31,9 @@ func (c *Client) Operation(ctx context.Context, id model.OperationID, options Re
 }
 
 // CancelOperation cancels an operation. It fails with model.CodeRefused if that is no longer possible.
-func (c *Client) CancelOperation(ctx context.Context, id model.OperationID) (model.Operation, error) {
+func (c *Client) CancelOperation(ctx context.Context, id model.OperationID) (api.OperationResult, error) {
 	r := request{method: http.MethodPost, path: fmt.Sprint("/operations/", id, "/cancel")}
-	out, err := call[api.OperationResult](ctx, c, r)
-	return out.Operation, err
+	return call[api.OperationResult](ctx, c, r)
 }
 
 // Backups returns the backups of a cluster and the work on them.
@@ -50,7 +49,7 @@ func (c *Client) AddSeries(ctx context.Context, e model.SeriesEntry) (api.Change
 
 // StartBackupWork starts a backup, dump, drill or deletion of a backup. It reads the cluster, kind, mode and target
 // of op, and its repository.
-func (c *Client) StartBackupWork(ctx context.Context, op model.Operation) (model.Operation, error) {
+func (c *Client) StartBackupWork(ctx context.Context, op model.Operation) (api.OperationResult, error) {
 	name := op.Cluster
 	id := op.Target
 	r := request{method: http.MethodPost, path: clusterPath(name, "/backups"), query: url.Values{}}
@@ -71,8 +70,7 @@ func (c *Client) StartBackupWork(ctx context.Context, op model.Operation) (model
 		r.path += "/" + url.PathEscape(id)
 	}
 
-	out, err := call[api.OperationResult](ctx, c, r)
-	return out.Operation, err
+	return call[api.OperationResult](ctx, c, r)
 }
 
 // Scrub starts a scrub of each instance of a cluster, and returns those operations.

@@ -4,14 +4,13 @@ import (
 	"context"
 	"net/http"
 	"net/url"
-	"strconv"
 
 	"github.com/pgctl/pgctl/api"
 )
 
-// Incidents returns the latest failovers, switchovers and outages of a cluster. A limit of 0 means 20.
-func (c *Client) Incidents(ctx context.Context, name string, limit int) (api.Incidents, error) {
-	return get[api.Incidents](ctx, c, clusterPath(name, "/incidents"), url.Values{"limit": {strconv.Itoa(limit)}})
+// Incidents returns the latest failovers, switchovers and outages of a cluster.
+func (c *Client) Incidents(ctx context.Context, name string, recent Recent) (api.Incidents, error) {
+	return get[api.Incidents](ctx, c, clusterPath(name, "/incidents"), recent.query())
 }
 
 // Leftovers returns what pgctl has set aside for a cluster or, if that is empty, what belongs to none.

@@ -63,7 +63,7 @@ func TestHostileTeam(t *testing.T) {
 		t.Error("the targets are 50 MB and 1.5×")
 	}
 	l.expectNoKill(l.host)
-	audit, err := l.api.Audit(t.Context(), "", "", 10_000)
+	audit, err := l.api.Audit(t.Context(), "", "", client.Recent{Limit: 10_000})
 	creation := func(e model.AuditEntry) bool { return e.Request == "POST /tokens" && !e.Failed() }
 	if err != nil || !slices.ContainsFunc(audit.Entries, creation) || len(audit.Entries) > 1000 {
 		t.Errorf("the audit log has %d entries, or has lost the creation of the token: %v", len(audit.Entries), err)

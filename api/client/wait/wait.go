@@ -19,12 +19,14 @@ const (
 	noEvents   = 1 << 62         // a store index that no event follows
 )
 
-// Waiter waits for operations, clusters and hosts. All exported fields are required.
+// Waiter waits for operations, clusters and hosts. All exported fields but Patient are required.
 type Waiter struct {
 	Client  *client.Client
 	Timeout time.Duration // limit for each wait
 	// Progress prints one line. It may be called concurrently.
 	Progress func(format string, args ...any)
+	// Patient makes Operation sit through a wait that is due to end within Timeout, as for a maintenance window.
+	Patient bool
 
 	hide     func(model.Event) bool // if not nil, selects events that are not reported
 	interval time.Duration          // between polls; 0 means 250 ms
